@@ -71,7 +71,7 @@ verify: ## check format, vet, lint, import rules, go.mod files and generated fil
 	hack/verify.sh
 
 .PHONY: test
-test: unit race clients torture real e2e ## unit tests, race detector, real clients, faults, development cluster and end-to-end tests; root on Linux
+test: unit race clients torture devcluster-test e2e ## unit tests, race detector, real clients, faults, development cluster and end-to-end tests; root on Linux
 
 .PHONY: unit
 unit: programs ## unit tests of every module, including the operator on a real API server
@@ -98,8 +98,8 @@ torture: build ## kill real processes, damage their files, make their disks hang
 clients: build ## compare etcd and Raftsman with etcdctl, the Go client and a client for Node; RUN=Script for a part, PERF=yes for two more minutes of load
 	cd hack/e2e && RAFTSMAN_CLIENTS=$(BIN)/raftsman go test ./clients -count=1 -v -timeout 15m -run 'Test$(RUN)' $(if $(PERF),-clients.perf)
 
-.PHONY: real
-real: ## test the development cluster and the quickstart; root on Linux; five minutes
+.PHONY: devcluster-test
+devcluster-test: ## test the development cluster and the quickstart; root on Linux; five minutes
 	cd hack/devcluster && DEVCLUSTER_REAL=1 go test -count=1 -v -timeout 40m -run TestReal .
 	cd hack/e2e && RAFTSMAN_E2E=1 go test -count=1 -v -timeout 20m -run TestQuickstart .
 

@@ -110,7 +110,7 @@ func TestBadRequests(t *testing.T) {
 func TestAddBeforeStart(t *testing.T) {
 	b, c := single(t, nil)
 	other := b.config("b")
-	other.Form = true
+	other.Bootstrap = true
 	b.start(other)
 	for address, want := range map[string]string{"127.0.0.1:1": "start the new member first", b.configs["b"].ListenPeer: "belongs to another cluster"} {
 		_, err := c.cluster.MemberAdd(testContext(t), &pb.MemberAddRequest{PeerURLs: []string{membership.PeerURL(address)}, IsLearner: true})

@@ -58,7 +58,7 @@ func (b *testCluster) start(cfg Config) *Member {
 		b.t.Fatalf("start %s: %v", cfg.Name, err)
 	}
 	// The next start uses the same ports and bootstraps no cluster.
-	cfg.Form = false
+	cfg.Bootstrap = false
 	cfg.ListenClient, cfg.ListenPeer = m.ClientAddress(), m.ports.Peer.Addr().String()
 	cfg.ListenMetrics, cfg.ListenAdmin = m.ports.Metrics.Addr().String(), m.AdminAddress()
 	b.members[cfg.Name], b.configs[cfg.Name] = m, cfg
@@ -136,7 +136,7 @@ func (b *testCluster) bootstrap(change func(*Config), names ...string) {
 	b.t.Helper()
 	for i, name := range names {
 		cfg := b.config(name)
-		cfg.Form = i == 0
+		cfg.Bootstrap = i == 0
 		if change != nil {
 			change(&cfg)
 		}

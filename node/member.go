@@ -201,7 +201,7 @@ func (m *Member) applied(c kv.Changes) {
 	m.watch.Publish(c)
 }
 
-// run starts the goroutines and servers, and bootstraps a cluster if Config.Form is set.
+// run starts the goroutines and servers, and bootstraps a cluster if Config.Bootstrap is set.
 func (m *Member) run() error {
 	m.runner.Start()
 	m.background.Go(func() {
@@ -225,7 +225,7 @@ func (m *Member) run() error {
 	if m.membership.Local.Cluster() != 0 {
 		return nil
 	}
-	if m.cfg.Form {
+	if m.cfg.Bootstrap {
 		return m.membership.BootstrapAndOpen(m.running)
 	}
 	m.background.Go(func() { m.membership.ExplainWaiting(m.running) })

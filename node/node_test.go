@@ -263,7 +263,7 @@ func TestInvalidStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := b.config("other")
-	other.Form = true
+	other.Bootstrap = true
 	b.start(other)
 	b.stop("other")
 	for _, c := range []struct {
@@ -273,7 +273,7 @@ func TestInvalidStart(t *testing.T) {
 	}{
 		{"no name", func(c *Config) { c.Name = "" }, []string{"--name"}},
 		{"no directory", func(c *Config) { c.DataDir = "" }, []string{"--data-dir"}},
-		{"form under an operator", func(c *Config) { c.Form, c.Managed = true, true }, []string{"--form", "--managed", "contradict"}},
+		{"form under an operator", func(c *Config) { c.Bootstrap, c.Managed = true, true }, []string{"--form", "--managed", "contradict"}},
 		{"heartbeat too long", func(c *Config) { c.HeartbeatInterval = c.ElectionTimeout }, []string{"--election-timeout", "three heartbeat"}},
 		{"address without port", func(c *Config) { c.ListenPeer = "127.0.0.1" }, []string{"--listen-peer", "host:port"}},
 		{"unspecified peer address", func(c *Config) { c.AdvertisePeer = "0.0.0.0:2380" }, []string{"--advertise-peer"}},
@@ -336,7 +336,7 @@ func tree(t *testing.T, dir string) string {
 func TestDamagedLog(t *testing.T) {
 	b := newTestCluster(t)
 	cfg := b.config("a")
-	cfg.Form = true
+	cfg.Bootstrap = true
 	b.start(cfg)
 	put(t, pb.NewKVClient(b.dial("a")), "k", "v")
 	b.stop("a")
@@ -387,7 +387,7 @@ func damageLog(t *testing.T, dir string) {
 func TestStoreFailureStopsMember(t *testing.T) {
 	b := newTestCluster(t)
 	cfg := b.config("a")
-	cfg.Form = true
+	cfg.Bootstrap = true
 	m := b.start(cfg)
 	if err := os.RemoveAll(filepath.Join(cfg.DataDir, "store")); err != nil {
 		t.Fatal(err)
@@ -412,7 +412,7 @@ func TestFormRefusesASecondCluster(t *testing.T) {
 	hints := []string{b.configs["b"].ListenPeer, b.configs["c"].ListenPeer}
 	b.stop("a")
 	cfg := b.configs["a"]
-	cfg.DataDir, cfg.Form, cfg.Peers = filepath.Join(b.dir, "new"), true, hints
+	cfg.DataDir, cfg.Bootstrap, cfg.Peers = filepath.Join(b.dir, "new"), true, hints
 	m, err := Start(cfg)
 	if err == nil {
 		t.Fatal("a second cluster was bootstrapped", m.Stop(context.Background()))

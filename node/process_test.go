@@ -41,7 +41,7 @@ func TestMemberProcess(t *testing.T) {
 		t.Skip("only other tests start it")
 	}
 	m, err := Start(Config{
-		Name: "a", DataDir: dir, Form: true, Log: testr.New(t),
+		Name: "a", DataDir: dir, Bootstrap: true, Log: testr.New(t),
 		Limits:       etcdapi.Limits{QuotaBytes: processQuota},
 		ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0", ListenMetrics: "127.0.0.1:0", ListenAdmin: "127.0.0.1:0",
 	})

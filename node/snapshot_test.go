@@ -223,7 +223,7 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 			b := newTestCluster(t)
 			p := newProxy(t, c.cutAfter...)
 			first := b.config("a")
-			first.Form, first.KeepEntries = true, 20
+			first.Bootstrap, first.KeepEntries = true, 20
 			b.start(first)
 			b.leader()
 			b.fill("a", mebibytes)

@@ -145,7 +145,7 @@ func (b *testCluster) checkRejected(what, name string, creds credentials.Transpo
 func (b *testCluster) startWithTLS(files certs.Files, c *tls.Config) {
 	b.t.Helper()
 	cfg := b.config("a")
-	cfg.Form, cfg.ClientTLS = true, files
+	cfg.Bootstrap, cfg.ClientTLS = true, files
 	b.start(cfg)
 	b.wait("the member to serve clients", func() error { return b.tryRead("a", credentials.NewTLS(c)) })
 }
@@ -213,7 +213,7 @@ func (b *testCluster) checkMembersOverTLS(issue func(name string) certs.Files, c
 	clusters := map[string]pb.ClusterClient{}
 	for i, name := range []string{"a", "b", "c", "d", "e"} {
 		cfg := b.config(name)
-		cfg.Form, cfg.ClientTLS = i == 0, issue(name)
+		cfg.Bootstrap, cfg.ClientTLS = i == 0, issue(name)
 		m := b.start(cfg)
 		conn, err := grpc.NewClient(m.ClientAddress(), grpc.WithTransportCredentials(credentials.NewTLS(client)))
 		if err != nil {

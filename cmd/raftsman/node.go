@@ -67,7 +67,7 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f.StringVar(&o.peers, "peers", "", "comma-separated addresses of other members, used only to find them; they do not define the membership")
 	f.StringVar(&o.cfg.Discover, "discover", "", "name:port that resolves to the addresses of all members, such as a headless service")
 	f.BoolVar(&o.cfg.Managed, "managed", false, "leave bootstrap and membership changes to the operator")
-	f.BoolVar(&o.cfg.Form, "form", false, "bootstrap a new cluster on this member if its data directory is empty; use it for exactly one member")
+	f.BoolVar(&o.cfg.Bootstrap, "form", false, "bootstrap a new cluster on this member if its data directory is empty; use it for exactly one member")
 	f.BoolVar(&o.cfg.Moved, "moved", false, "confirm that the data directory was moved here from another address and that no copy of it runs there; use it for one start")
 	f.DurationVar(&o.cfg.ElectionTimeout, "election-timeout", 0, "time without contact to the leader after which a follower starts an election (default 1s)")
 	f.DurationVar(&o.cfg.HeartbeatInterval, "heartbeat-interval", 0, "interval between leader heartbeats (default 100ms)")

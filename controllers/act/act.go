@@ -155,7 +155,7 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	switch s := step.Action.(type) {
 	case plan.BootstrapCluster:
 		to = s.Pod
-		err = members.Form(ctx, observe.AdminURL(to.IP), admin.FormRequest{ClusterID: id, Founder: c.Status.BootstrapMember})
+		err = members.Bootstrap(ctx, observe.AdminURL(to.IP), admin.BootstrapRequest{ClusterID: id, MemberID: c.Status.BootstrapMember})
 	case plan.ChangeMembership:
 		to = s.Leader
 		err = members.Change(ctx, observe.AdminURL(to.IP), admin.ChangeRequest{

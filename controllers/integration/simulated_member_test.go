@@ -46,10 +46,10 @@ func (g *group) find(id string) *admin.Member {
 }
 
 func isVoter(m admin.Member) bool {
-	return m.Seat == admin.SeatVoter || m.Seat == admin.SeatIncoming
+	return m.Suffrage == admin.SuffrageVoter || m.Suffrage == admin.SuffrageIncoming
 }
 func isOldVoter(m admin.Member) bool {
-	return m.Seat == admin.SeatVoter || m.Seat == admin.SeatOutgoing
+	return m.Suffrage == admin.SuffrageVoter || m.Suffrage == admin.SuffrageOutgoing
 }
 
 // hasQuorum reports whether both configurations have a majority of running members.
@@ -108,10 +108,10 @@ func (g *group) turn(up map[string]bool, rng *rand.Rand) {
 	case !g.committed:
 		g.committed = rng.IntN(2) == 0
 	case g.joint && rng.IntN(2) == 0:
-		g.members = slices.DeleteFunc(g.members, func(m admin.Member) bool { return m.Seat == admin.SeatOutgoing })
+		g.members = slices.DeleteFunc(g.members, func(m admin.Member) bool { return m.Suffrage == admin.SuffrageOutgoing })
 		for i := range g.members {
-			if g.members[i].Seat == admin.SeatIncoming {
-				g.members[i].Seat = admin.SeatVoter
+			if g.members[i].Suffrage == admin.SuffrageIncoming {
+				g.members[i].Suffrage = admin.SuffrageVoter
 			}
 		}
 		g.joint, g.index = false, g.index+1
@@ -197,14 +197,14 @@ func (w *simulation) progress(g *group) []admin.Progress {
 	return all
 }
 
-// Form bootstraps a cluster if this member is the requested one and has no data.
-func (m *member) Form(_ context.Context, r admin.FormRequest) error {
+// Bootstrap bootstraps a cluster if this member is the requested one and has no data.
+func (m *member) Bootstrap(_ context.Context, r admin.BootstrapRequest) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	m.w.forms = append(m.w.forms, r)
 	switch {
-	case r.Founder != m.disk.member:
-		return &admin.Error{Reason: admin.ReasonOtherFounder, Message: "the founder is " + r.Founder}
+	case r.MemberID != m.disk.member:
+		return &admin.Error{Reason: admin.ReasonOtherMember, Message: "the first member is " + r.MemberID}
 	case m.disk.cluster == r.ClusterID:
 		return nil
 	case m.disk.cluster != "" || m.disk.corrupt:
@@ -213,7 +213,7 @@ func (m *member) Form(_ context.Context, r admin.FormRequest) error {
 	m.disk.cluster = r.ClusterID
 	m.w.groups[r.ClusterID] = &group{
 		id: r.ClusterID, index: 1, committed: true, leader: m.disk.member, term: 1, caught: map[string]bool{m.disk.member: true},
-		members: []admin.Member{{ID: m.disk.member, Name: m.name, Seat: admin.SeatVoter}},
+		members: []admin.Member{{ID: m.disk.member, Name: m.name, Suffrage: admin.SuffrageVoter}},
 	}
 	return nil
 }
@@ -251,27 +251,27 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 		if g.find(a.ID) != nil {
 			return &admin.Error{Reason: admin.ReasonExists, Message: a.ID}
 		}
-		a.Seat, words = admin.SeatLearner, words+" +"+a.Name
+		a.Suffrage, words = admin.SuffrageLearner, words+" +"+a.Name
 		next = append(next, a)
 	}
 	joint := false
 	for i := range next {
 		switch {
 		case slices.Contains(r.Promote, next[i].ID):
-			if next[i].Seat != admin.SeatLearner || !g.caught[next[i].ID] {
+			if next[i].Suffrage != admin.SuffrageLearner || !g.caught[next[i].ID] {
 				return &admin.Error{Reason: admin.ReasonLagging, Message: next[i].ID}
 			}
-			next[i].Seat, joint, words = admin.SeatIncoming, true, words+" ^"+next[i].Name
+			next[i].Suffrage, joint, words = admin.SuffrageIncoming, true, words+" ^"+next[i].Name
 		case slices.Contains(r.Remove, next[i].ID):
 			words += " -" + next[i].Name
-			if next[i].Seat == admin.SeatVoter {
-				next[i].Seat, joint = admin.SeatOutgoing, true
+			if next[i].Suffrage == admin.SuffrageVoter {
+				next[i].Suffrage, joint = admin.SuffrageOutgoing, true
 			} else {
-				next[i].Seat = ""
+				next[i].Suffrage = ""
 			}
 		}
 	}
-	g.members = slices.DeleteFunc(next, func(e admin.Member) bool { return e.Seat == "" })
+	g.members = slices.DeleteFunc(next, func(e admin.Member) bool { return e.Suffrage == "" })
 	g.index, g.joint, g.committed = g.index+1, joint, false
 	g.changes = append(g.changes, words)
 	if !g.hasQuorum(m.w.reachableMembers(g)) {

@@ -42,7 +42,7 @@ type simulation struct {
 	running map[types.UID]*process
 	silent  map[string]bool
 	fuses   map[string]*crashPlan
-	forms   []admin.FormRequest
+	forms   []admin.BootstrapRequest
 	// broken are the violated invariants.
 	broken []string
 	boots  uint64

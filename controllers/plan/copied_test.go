@@ -32,7 +32,7 @@ func TestCopiedVolumesStay(t *testing.T) {
 	seen.Pods[0].Ready = true
 	seen.Pods[0].Report = &admin.Status{
 		MemberID: "new", ClusterID: "new", State: admin.StateJoined, Term: 2, Role: admin.RoleLeader, Quorate: true, Ready: true, Open: true,
-		Membership: &admin.Membership{Index: 9, Committed: true, Members: []admin.Member{{ID: "new", Name: "db-0", Seat: admin.SeatVoter}}},
+		Membership: &admin.Membership{Index: 9, Committed: true, Members: []admin.Member{{ID: "new", Name: "db-0", Suffrage: admin.SuffrageVoter}}},
 	}
 	step := Next(want, seen, time.Now())
 	if !step.Waiting() || !strings.Contains(step.Message, problem) || !strings.Contains(step.Message, "delete the claims (data-db-1, data-db-2)") {

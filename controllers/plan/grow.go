@@ -22,7 +22,7 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 			s.Operation, s.Reason = bootstrapOr(seen, api.OperationReplaceMember), api.ReasonReplacingMember
 		}
 		change.Add = append(change.Add, admin.Member{
-			ID: p.Report.MemberID, Name: p.Name, PeerAddress: p.PeerAddress, ClientURLs: []string{p.ClientURL}, Seat: admin.SeatLearner,
+			ID: p.Report.MemberID, Name: p.Name, PeerAddress: p.PeerAddress, ClientURLs: []string{p.ClientURL}, Suffrage: admin.SuffrageLearner,
 		})
 		names = append(names, p.Name)
 	}
@@ -41,7 +41,7 @@ func votersOfSameName(m *Membership, e admin.Member) []string {
 // the cluster.
 func newLearners(want Spec, seen Observation, m *Membership) (replacing, fresh []string) {
 	for _, e := range m.Members {
-		if e.Seat != admin.SeatLearner || !want.isDesired(e.Name) || seen.superseded(e) {
+		if e.Suffrage != admin.SuffrageLearner || !want.isDesired(e.Name) || seen.superseded(e) {
 			continue
 		}
 		if len(votersOfSameName(m, e)) > 0 {

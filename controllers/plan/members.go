@@ -15,7 +15,7 @@ func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 		return Step{}, false
 	}
 	reason := api.ReasonRemovingMember
-	if slices.ContainsFunc(m.Members, func(e admin.Member) bool { return e.Seat == admin.SeatIncoming }) {
+	if slices.ContainsFunc(m.Members, func(e admin.Member) bool { return e.Suffrage == admin.SuffrageIncoming }) {
 		reason = api.ReasonPromotingLearners
 	}
 	return Step{Action: Wait{}, Reason: reason, Operation: bootstrapOr(seen, ""), Message: fmt.Sprintf("waiting for the membership change at index %d to complete", m.Index)}, true

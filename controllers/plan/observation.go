@@ -169,7 +169,9 @@ type Membership admin.Membership
 func (p Pod) membership() *Membership { return (*Membership)(p.Report.Membership) }
 
 // isVoter reports whether a member votes in the new configuration.
-func isVoter(e admin.Member) bool { return e.Seat == admin.SeatVoter || e.Seat == admin.SeatIncoming }
+func isVoter(e admin.Member) bool {
+	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageIncoming
+}
 
 // Voters returns the IDs of the voters of the new configuration.
 func (m *Membership) Voters() []string {
@@ -179,12 +181,14 @@ func (m *Membership) Voters() []string {
 // OldVoters returns the IDs of the voters of the old configuration while the membership is joint, otherwise the same as
 // Voters.
 func (m *Membership) OldVoters() []string {
-	return m.ids(func(e admin.Member) bool { return e.Seat == admin.SeatVoter || e.Seat == admin.SeatOutgoing })
+	return m.ids(func(e admin.Member) bool {
+		return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageOutgoing
+	})
 }
 
 // Learners returns the IDs of the members that receive the log and do not vote.
 func (m *Membership) Learners() []string {
-	return m.ids(func(e admin.Member) bool { return e.Seat == admin.SeatLearner })
+	return m.ids(func(e admin.Member) bool { return e.Suffrage == admin.SuffrageLearner })
 }
 
 func (m *Membership) ids(which func(admin.Member) bool) []string {

@@ -12,7 +12,7 @@ func TestMembershipIsTheLeaders(t *testing.T) {
 	membership := func(index uint64, ids ...string) *admin.Membership {
 		m := &admin.Membership{Index: index, Committed: true}
 		for _, id := range ids {
-			m.Members = append(m.Members, admin.Member{ID: id, Name: "db-" + id, Seat: admin.SeatVoter})
+			m.Members = append(m.Members, admin.Member{ID: id, Name: "db-" + id, Suffrage: admin.SuffrageVoter})
 		}
 		return m
 	}

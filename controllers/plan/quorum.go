@@ -29,7 +29,7 @@ func isHealthy(leader Pod, id string) bool {
 	}
 	p := progress(leader, id)
 	e, _ := leader.membership().Find(id)
-	return p.Active && (p.Caught || p.Mode == "stream" && e.Seat != admin.SeatLearner)
+	return p.Active && (p.Caught || p.Mode == "stream" && e.Suffrage != admin.SuffrageLearner)
 }
 
 // progress returns the leader's view of another member.

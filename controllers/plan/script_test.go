@@ -119,7 +119,7 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		var cluster string
 		d.ScanArgs(t, "cluster", &cluster)
 		w.claims[at].cluster, w.claims[at].copied = cluster, false
-		w.groups = append(w.groups, &group{id: cluster, membership: &Membership{Index: 1, Committed: true, Members: []admin.Member{{ID: w.claims[at].member, Name: w.names[at], Seat: admin.SeatVoter}}}})
+		w.groups = append(w.groups, &group{id: cluster, membership: &Membership{Index: 1, Committed: true, Members: []admin.Member{{ID: w.claims[at].member, Name: w.names[at], Suffrage: admin.SuffrageVoter}}}})
 	case "restore":
 		size := w.want.Storage
 		if w.claims[at] == nil {

@@ -121,7 +121,7 @@ func role(seen Observation, m *Membership, id string) string {
 		return "leader"
 	case !ok:
 		return string(admin.StateRemoved)
-	case e.Seat == admin.SeatLearner:
+	case e.Suffrage == admin.SuffrageLearner:
 		return "learner"
 	}
 	return "voter"

@@ -376,7 +376,7 @@ func (w *world) bootstrap(at *snapshot, s Step, pod Pod, c *claimState) {
 		c.cluster, c.caughtUp = w.persisted.ClusterID, true
 		w.groups = append(w.groups, &group{
 			id: c.cluster, leader: c.member, term: 1,
-			membership: &Membership{Index: 1, Committed: true, Members: []admin.Member{{ID: c.member, Name: pod.Name, Seat: admin.SeatVoter}}},
+			membership: &Membership{Index: 1, Committed: true, Members: []admin.Member{{ID: c.member, Name: pod.Name, Suffrage: admin.SuffrageVoter}}},
 		})
 	}
 }
@@ -409,9 +409,9 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 			if !w.hasCaughtUp(e.ID) {
 				return
 			}
-			e.Seat, joint = admin.SeatIncoming, true
+			e.Suffrage, joint = admin.SuffrageIncoming, true
 		case slices.Contains(change.Remove, e.ID):
-			e.Seat, joint = admin.SeatOutgoing, true
+			e.Suffrage, joint = admin.SuffrageOutgoing, true
 		}
 	}
 	w.checkRemovals(at, g, change)

@@ -335,8 +335,12 @@ func (w *world) healthyMembers(g *group) ids {
 
 // votes reports whether a member votes in the new configuration, and voted whether it votes in the old one. The world does not
 // use the planner's functions, because they are what is tested.
-func votes(e admin.Member) bool { return e.Seat == admin.SeatVoter || e.Seat == admin.SeatIncoming }
-func voted(e admin.Member) bool { return e.Seat == admin.SeatVoter || e.Seat == admin.SeatOutgoing }
+func votes(e admin.Member) bool {
+	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageIncoming
+}
+func voted(e admin.Member) bool {
+	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageOutgoing
+}
 
 // hasQuorum reports whether both configurations of a membership have a majority.
 func hasQuorum(m *Membership, up ids) bool {
@@ -387,10 +391,10 @@ func (w *world) runGroup(g *group) {
 	case g.membership.Joint && w.rng.IntN(2) == 0:
 		var members []admin.Member
 		for _, e := range g.membership.Members {
-			if e.Seat == admin.SeatIncoming {
-				e.Seat = admin.SeatVoter
+			if e.Suffrage == admin.SuffrageIncoming {
+				e.Suffrage = admin.SuffrageVoter
 			}
-			if e.Seat != admin.SeatOutgoing {
+			if e.Suffrage != admin.SuffrageOutgoing {
 				members = append(members, e)
 			}
 		}
@@ -440,7 +444,7 @@ func (w *world) startCluster() {
 		id := w.id("m")
 		w.pods[n] = &podState{uid: w.id("pod"), revision: w.revision, minor: w.minor, running: true}
 		w.claims[n] = &claimState{uid: w.id("claim"), annotated: id, member: id, cluster: g.id, caughtUp: true, size: w.want.Storage, capacity: w.want.Storage, boot: 1}
-		g.membership.Members = append(g.membership.Members, admin.Member{ID: id, Name: w.names[n], Seat: admin.SeatVoter})
+		g.membership.Members = append(g.membership.Members, admin.Member{ID: id, Name: w.names[n], Suffrage: admin.SuffrageVoter})
 	}
 	w.rng.Shuffle(int(size), func(i, j int) { m := g.membership.Members; m[i], m[j] = m[j], m[i] })
 	g.leader = w.claims[w.rng.IntN(int(size))].member

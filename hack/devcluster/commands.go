@@ -58,7 +58,7 @@ or taken from --raftsman. See the commands members, stop-member and start-member
 		if c.Exists() && !f.Changed("api-server-flag") {
 			plan.APIServerFlags = c.State.APIServerFlags
 		}
-		if err := c.Shelf.Need(cmd.Context(), programs.Node()...); err != nil {
+		if err := c.Cache.Need(cmd.Context(), programs.Node()...); err != nil {
 			return err
 		}
 		return c.Up(cmd.Context(), plan)
@@ -126,7 +126,7 @@ imagePullPolicy Never or IfNotPresent.`,
 kubectl; --name goes before the word kubectl.`,
 			DisableFlagParsing: true,
 			RunE: o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error {
-				kubectl, err := c.Shelf.Tool(ctx, "kubectl")
+				kubectl, err := c.Cache.Tool(ctx, "kubectl")
 				if err != nil {
 					return err
 				}
@@ -145,11 +145,11 @@ PATH, that one is used.`,
 		ValidArgs: programs.Tools(),
 		Args:      cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			shelf, err := programs.Open(os.Stderr)
+			programCache, err := programs.Open(os.Stderr)
 			if err != nil {
 				return err
 			}
-			path, err := shelf.Tool(cmd.Context(), args[0])
+			path, err := programCache.Tool(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}

@@ -44,11 +44,11 @@ type options struct {
 
 // open returns the cluster that --name selects.
 func (o *options) open() (*cluster.Cluster, error) {
-	shelf, err := programs.Open(os.Stderr)
+	programCache, err := programs.Open(os.Stderr)
 	if err != nil {
 		return nil, err
 	}
-	return cluster.Open(o.name, shelf, os.Stderr)
+	return cluster.Open(o.name, programCache, os.Stderr)
 }
 
 // runE is the function of a command.

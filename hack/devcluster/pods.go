@@ -8,7 +8,7 @@ import (
 
 	"raftsman.dev/hack/devcluster/internal/cluster"
 	"raftsman.dev/hack/devcluster/internal/forward"
-	"raftsman.dev/hack/devcluster/internal/space"
+	"raftsman.dev/hack/devcluster/internal/netns"
 )
 
 func newSignal(o *options) *cobra.Command {
@@ -53,7 +53,7 @@ the DNS names of the cluster resolve. The command sees the files of the machine,
 
 // newHold, newEnter and newForward make the hidden commands that this program starts as processes of the cluster.
 func newHold() *cobra.Command {
-	var n space.Node
+	var n netns.Node
 	var procs string
 	cmd := &cobra.Command{
 		Use:    "hold",
@@ -61,10 +61,10 @@ func newHold() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			if err := space.Join(procs); err != nil {
+			if err := netns.Join(procs); err != nil {
 				return err
 			}
-			return space.Hold(n)
+			return netns.Hold(n)
 		},
 	}
 	cmd.Flags().StringArrayVar(&n.Keep, "keep", nil, "a directory that stays visible")
@@ -76,13 +76,13 @@ func newHold() *cobra.Command {
 }
 
 func newEnter() *cobra.Command {
-	var e space.Entry
+	var e netns.Entry
 	cmd := &cobra.Command{
 		Use:    "enter --pid PID -- COMMAND [ARGS…]",
 		Short:  "Run a command in the namespaces of a process",
 		Hidden: true,
 		Args:   cobra.MinimumNArgs(1),
-		RunE:   func(_ *cobra.Command, args []string) error { return space.Enter(e, args) },
+		RunE:   func(_ *cobra.Command, args []string) error { return netns.Enter(e, args) },
 	}
 	cmd.Flags().IntVar(&e.PID, "pid", 0, "a process inside")
 	cmd.Flags().BoolVar(&e.Mount, "mount", false, "enter the mount namespace too")

@@ -28,12 +28,12 @@ func (s *suite) scenarios() []scenario {
 		{"all containers killed: the cluster returns with all data", s.allKilled, false},
 		{"all Pods deleted: the cluster returns with all data", s.allDeleted, false},
 		{"Pod and volume deleted: the member is replaced under a new ID", s.volumeDeleted, false},
-		{"pod-0's volume deleted: no second cluster is formed", s.founderLost, false},
+		{"pod-0's volume deleted: no second cluster is formed", s.firstMemberLost, false},
 		{"operator killed repeatedly: leader killed", s.leaderKilledWithoutOperator, false},
 		{"operator killed repeatedly: scale", s.scaleWithoutOperator, false},
 		{"operator killed repeatedly: all Pods deleted", s.allDeletedWithoutOperator, false},
 		{"operator killed repeatedly: Pod and volume deleted", s.volumeDeletedWithoutOperator, false},
-		{"operator killed repeatedly: pod-0's volume deleted", s.founderLostWithoutOperator, false},
+		{"operator killed repeatedly: pod-0's volume deleted", s.firstMemberLostWithoutOperator, false},
 		{"isolated leader: acknowledges nothing and steps down", s.isolatedLeader, false},
 		{"stopped member: catches up from the log", s.stoppedBriefly, false},
 		{"stopped member: catches up by snapshot, states are equal", s.stoppedLong, false},
@@ -42,15 +42,15 @@ func (s *suite) scenarios() []scenario {
 		{"volumes grow: under load, and no Pod restarts", s.growVolumes, false},
 		{"volumes damaged: those of pod-0 and another member, which are replaced", s.volumesDamaged, false},
 		{"disk full: reported before writes are rejected, and the cluster recovers with free space", s.diskFull, false},
-		{"invalid changes: reported by name, and reverted without effect", s.impossible, false},
+		{"invalid changes: reported by name, and reverted without effect", s.invalidChanges, false},
 		{"foreign volume: reported, and its data is not served", s.foreignVolume, false},
 		{"all disks lost: reported, and no new cluster is formed", s.allDisksLost, false},
 		{"quorum lost: reported within seconds with the state of every disk, and not repaired", s.quorumLost, false},
 		{"hibernate: to zero replicas and back, with all data", s.hibernate, false},
 		{"operator killed repeatedly: roll", s.rollWithoutOperator, false},
-		{"leader killed repeatedly: grow", s.growUnseated, false},
-		{"leader killed repeatedly: shrink", s.shrinkUnseated, false},
-		{"leader killed repeatedly: roll", s.rollUnseated, false},
+		{"leader killed repeatedly: grow", s.growKillingLeaders, false},
+		{"leader killed repeatedly: shrink", s.shrinkKillingLeaders, false},
+		{"leader killed repeatedly: roll", s.rollKillingLeaders, false},
 		{"follower killed: clients are not affected", s.followerKilled, false},
 		{"transfer: leadership moves to every member under load", s.transfer, false},
 		{"leader's Pod deleted: it transfers leadership first", s.leaderDeleted, false},
@@ -69,9 +69,9 @@ func (s *suite) scenarios() []scenario {
 		{"sizes: one to three to five and back to one under load", s.sizes, false},
 		{"bad image: the cluster recovers once the image is reverted", s.badImage, false},
 		{"paused: nothing is changed", s.paused, false},
-		{"created again, volumes kept: it is the same cluster", s.anewKept, false},
-		{"created again, volumes deleted: it is a new cluster", s.anewEmpty, false},
-		{"changes by others: a policy, an edit and a deleted StatefulSet lose no data", s.amongOthers, false},
+		{"created again, volumes kept: it is the same cluster", s.recreatedWithVolumes, false},
+		{"created again, volumes deleted: it is a new cluster", s.recreatedEmpty, false},
+		{"changes by others: a policy, an edit and a deleted StatefulSet lose no data", s.changesByOthers, false},
 		{"Pods blocked: the status contains the message of Kubernetes, and the cluster recovers", s.blocked, false},
 		{"status lost: the RaftCluster is restored from a manifest while its members run", s.statusLost, false},
 		{"two operators at once: growing and shrinking", s.twoOperators, false},
@@ -98,7 +98,7 @@ func TestEndToEnd(t *testing.T) {
 	began := time.Now()
 	scenarios := s.scenarios()
 	picked, ran := s.resume(t), 0
-	defer func() { s.tell(t, len(scenarios)) }()
+	defer func() { s.printTable(t, len(scenarios)) }()
 	for i, x := range scenarios {
 		if !picked.takes(i, x.name, x.vital) {
 			continue

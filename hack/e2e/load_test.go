@@ -22,12 +22,12 @@ import (
 )
 
 const (
-	atLeast  = 100             // minimum rate of acknowledged writes per second for a recorded load
-	maxGap   = 3 * time.Second // maximum time between two acknowledgements if writes must continue
-	opLimit  = time.Second     // for one attempt of a client operation
-	insist   = 3 * time.Second // how long a client retries an operation
-	redial   = time.Second / 2 // maximum backoff between two attempts of a client to connect to a member
-	judgment = time.Minute     // time limit for the linearizability check
+	atLeast        = 100             // minimum rate of acknowledged writes per second for a recorded load
+	maxGap         = 3 * time.Second // maximum time between two acknowledgements if writes must continue
+	opLimit        = time.Second     // for one attempt of a client operation
+	retryUntilDone = 3 * time.Second // how long a client retries an operation
+	redial         = time.Second / 2 // maximum backoff between two attempts of a client to connect to a member
+	judgment       = time.Minute     // time limit for the linearizability check
 )
 
 // condition returns the condition of the given type, or an empty one if it does not exist.
@@ -124,7 +124,7 @@ func (c cluster) load(t *testing.T) running {
 	c.runs++
 	p := load.Plan{
 		Endpoints: []string{c.service()}, Prefix: fmt.Sprintf("run-%d-%d", time.Now().Unix(), c.runs), Writers: 20, Readers: 6,
-		WritesPerSecond: 200, Timeout: opLimit, Patience: insist, Redial: redial, Registers: 8, Seed: uint64(time.Now().UnixNano()),
+		WritesPerSecond: 200, Timeout: opLimit, Patience: retryUntilDone, Redial: redial, Registers: 8, Seed: uint64(time.Now().UnixNano()),
 	}
 	t.Logf("load: seed=%d prefix=%s", p.Seed, p.Prefix)
 	if _, err := c.order(t.Context(), http.MethodPost, "/start", p); err != nil {

@@ -243,16 +243,16 @@ func (c cluster) replaced(t *testing.T, ordinal int, old string) {
 			continue
 		}
 		for _, x := range m.Membership.Members {
-			if x.ID == old || x.Seat != admin.SeatVoter {
-				t.Errorf("%s has %s (%s) as %s in its membership", m.Name, x.Name, x.ID, x.Seat)
+			if x.ID == old || x.Suffrage != admin.SuffrageVoter {
+				t.Errorf("%s has %s (%s) as %s in its membership", m.Name, x.Name, x.ID, x.Suffrage)
 			}
 		}
 	}
 }
 
-// founderLost deletes pod-0 and its volume twice: first alone, and then together with all other Pods. The second time,
+// firstMemberLost deletes pod-0 and its volume twice: first alone, and then together with all other Pods. The second time,
 // pod-0 starts without data while no other member is reachable.
-func (s *suite) founderLost(t *testing.T) {
+func (s *suite) firstMemberLost(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
 	r := c.load(t)

@@ -51,8 +51,8 @@ func (c cluster) on(t *testing.T, node int) int {
 	return here[0]
 }
 
-// expendable returns a node without control plane, clients and operator.
-func (s *suite) expendable(t *testing.T) int {
+// spareNode returns a node without control plane, clients and operator.
+func (s *suite) spareNode(t *testing.T) int {
 	t.Helper()
 	pods, err := s.k.Pods(t.Context(), system, api.LabelComponent+"=operator")
 	if err != nil {
@@ -157,7 +157,7 @@ func (s *suite) leaderNodeOff(t *testing.T) { s.off(t, true) }
 func (s *suite) off(t *testing.T, leads bool) {
 	c := s.demo()
 	kept := c.keeps(t, 3)
-	node := s.expendable(t)
+	node := s.spareNode(t)
 	victim := c.on(t, node)
 	what := "follower's node powered off"
 	if leads {
@@ -189,8 +189,8 @@ func (s *suite) off(t *testing.T, leads bool) {
 	kept()
 }
 
-// apart partitions a node from others while during runs.
-func (s *suite) apart(t *testing.T, node int, others []int, during func()) {
+// whilePartitioned partitions a node from others while during runs.
+func (s *suite) whilePartitioned(t *testing.T, node int, others []int, during func()) {
 	t.Helper()
 	s.say("  partitioning %s from %v", nodeName(node), others)
 	heal := undo(t, func() error { return s.dev.Heal(context.Background()) })
@@ -211,7 +211,7 @@ func (s *suite) partition(t *testing.T) {
 	c.lead(t, leads)
 	r := c.load(t)
 	r.during(lost, "partition between leader and follower", func() {
-		s.apart(t, 1, []int{2}, func() { pass(t, long) })
+		s.whilePartitioned(t, 1, []int{2}, func() { pass(t, long) })
 	})
 	r.during(lost, "partition healed", func() {
 		c.ready(t, 3)
@@ -226,7 +226,7 @@ func (s *suite) partition(t *testing.T) {
 func (s *suite) leaderNodeCutOff(t *testing.T) {
 	c := s.demo()
 	kept := c.keeps(t, 3)
-	node := s.expendable(t)
+	node := s.spareNode(t)
 	c.lead(t, c.on(t, node))
 	var others []int
 	for n := range nodes {
@@ -236,7 +236,7 @@ func (s *suite) leaderNodeCutOff(t *testing.T) {
 	}
 	r := c.load(t)
 	r.during(lost, "leader's node partitioned", func() {
-		s.apart(t, node, others, func() {
+		s.whilePartitioned(t, node, others, func() {
 			r.more(600)
 			c.until(t, "the node is not ready", func(ctx context.Context) error {
 				text, err := s.k.Run(ctx, s.k.Kubectl, "get", "node", nodeName(node), "-o", `jsonpath={.status.conditions[?(@.type=="Ready")].status}`)

@@ -16,20 +16,20 @@ import (
 // until the lease expires, and the kubelet increases its delay before it restarts a container.
 const mostKills = 4
 
-// strike kills a process at a step of an operation. It returns false if there was no such process.
-type strike func(ctx context.Context, moment string) (bool, error)
+// killFunc kills a process at a step of an operation. It returns false if there was no such process.
+type killFunc func(ctx context.Context, moment string) (bool, error)
 
 // disturbed runs fault while the operator is killed whenever it reports a new step, and before the fault too if before is
 // set. The next operator must continue with what it finds.
 func (c cluster) disturbed(t *testing.T, before bool, fault func()) {
 	t.Helper()
-	c.struck(t, mostKills, before, fault, func(ctx context.Context, moment string) (bool, error) {
+	c.killingAtEachStep(t, mostKills, before, fault, func(ctx context.Context, moment string) (bool, error) {
 		return true, c.killOperator(ctx, moment)
 	})
 }
 
-// struck runs fault and calls hit whenever the operator reports a new step, at most most times.
-func (c cluster) struck(t *testing.T, most int, before bool, fault func(), hit strike) {
+// killingAtEachStep runs fault and calls hit whenever the operator reports a new step, at most most times.
+func (c cluster) killingAtEachStep(t *testing.T, most int, before bool, fault func(), hit killFunc) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -53,7 +53,7 @@ func (c cluster) struck(t *testing.T, most int, before bool, fault func(), hit s
 }
 
 // killAtSteps calls hit at every new step of an operation until ctx ends.
-func (c cluster) killAtSteps(ctx context.Context, from, most int, kills *int, hit strike) error {
+func (c cluster) killAtSteps(ctx context.Context, from, most int, kills *int, hit killFunc) error {
 	known := map[string]bool{}
 	for {
 		changed := c.seen.Changed()
@@ -169,7 +169,7 @@ func (s *suite) volumeDeletedWithoutOperator(t *testing.T) {
 	c.oneCluster(t, 3, id)
 }
 
-func (s *suite) founderLostWithoutOperator(t *testing.T) {
+func (s *suite) firstMemberLostWithoutOperator(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
 	r := c.load(t)

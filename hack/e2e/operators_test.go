@@ -64,8 +64,8 @@ func (s *suite) release(verb, chart string, more ...string) []string {
 	return append([]string{verb, release, chart, "--namespace", system, "--wait", "--timeout", "3m", "--set", "image.pullPolicy=Never"}, more...)
 }
 
-// inCharge waits until the only running operator holds the lease. Before that, another one may still be active.
-func (s *suite) inCharge(t *testing.T) {
+// awaitOperatorLease waits until the only running operator holds the lease. Before that, another one may still be active.
+func (s *suite) awaitOperatorLease(t *testing.T) {
 	t.Helper()
 	s.until(t, "the operator holds the lease", func(ctx context.Context) error {
 		pods, err := s.k.Pods(ctx, system, api.LabelComponent+"=operator")
@@ -143,14 +143,14 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 	r.during(planned, "operator upgraded", func() {
 		s.upgrade(t, "image.tag="+s.version+"-next")
 		s.operators(t, 1, next)
-		s.inCharge(t)
+		s.awaitOperatorLease(t)
 		r.more(1000) // gives the operator time to reconcile
 		c.ready(t, 3)
 	})
 	r.during(planned, "and back", func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
-		s.inCharge(t)
+		s.awaitOperatorLease(t)
 		c.defaultImage(t)
 		c.ready(t, 3)
 	})

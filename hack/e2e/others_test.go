@@ -38,10 +38,10 @@ metadata: {name: e2e-requests}
 spec: {policyName: e2e-requests}
 `
 
-// amongOthers applies changes by others to a cluster whose volumes are deleted with it. The operator tolerates an admission
+// changesByOthers applies changes by others to a cluster whose volumes are deleted with it. The operator tolerates an admission
 // policy. It reverts edits of the StatefulSet, before they affect a Pod, and of the disruption budget. Neither a GitOps tool
 // that prunes by label nor deleting the StatefulSet loses data.
-func (s *suite) amongOthers(t *testing.T) {
+func (s *suite) changesByOthers(t *testing.T) {
 	c := s.fresh(t, "others", "kept", "{replicas: 3, resources: {requests: {cpu: 10m}}, storage: {retention: {whenDeleted: Delete}}}")
 	id := c.ready(t, 3).Status.ClusterID
 	c.put(t, "among", "others")
@@ -114,5 +114,5 @@ func (s *suite) amongOthers(t *testing.T) {
 	if got := c.read(t, "among"); got != "others" {
 		t.Errorf("the key holds %q", got)
 	}
-	c.goes(t, 0)
+	c.deleteAndWait(t, 0)
 }

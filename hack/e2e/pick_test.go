@@ -147,8 +147,8 @@ func (s *suite) note(t *testing.T, passed bool, took time.Duration) {
 	}
 }
 
-// tell prints the table of all recorded operations.
-func (s *suite) tell(t *testing.T, scenarios int) {
+// printTable prints the table of all recorded operations.
+func (s *suite) printTable(t *testing.T, scenarios int) {
 	t.Helper()
 	var rows []row
 	passed := 0

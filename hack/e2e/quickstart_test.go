@@ -22,10 +22,10 @@ import (
 // processes, mounts, control groups, namespaces, network links and state directories.
 func TestQuickstartLeavesNothing(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
-		t.Skip("NOT RUN: this test starts a Kubernetes cluster on this machine, as root on Linux: run `make real`")
+		t.Skip("NOT RUN: this test starts a Kubernetes cluster on this machine, as root on Linux: run `make devcluster-test`")
 	}
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
-		t.Fatal("this needs Linux and root: run `sudo make real`")
+		t.Fatal("this needs Linux and root: run `sudo make devcluster-test`")
 	}
 	before := machineNow(t, nil)
 	down := func(ctx context.Context) (string, error) { return makeTarget(ctx, "quickstart-down") }
@@ -41,7 +41,7 @@ func TestQuickstartLeavesNothing(t *testing.T) {
 	}
 	during := machineNow(t, before.processes)
 	for kind, here := range during.things {
-		if kind != "network links" && len(news(before.things[kind], here)) == 0 {
+		if kind != "network links" && len(addedSince(before.things[kind], here)) == 0 {
 			t.Errorf("no new %s while the quickstart's cluster runs: this test checks nothing", kind)
 		}
 	}
@@ -52,13 +52,13 @@ func TestQuickstartLeavesNothing(t *testing.T) {
 		after := machineNow(t, before.processes)
 		var left []string
 		for kind, here := range after.things {
-			if more := news(before.things[kind], here); len(more) > 0 {
+			if more := addedSince(before.things[kind], here); len(more) > 0 {
 				left = append(left, fmt.Sprintf("new %s: %v", kind, more))
 			}
 			if kind == "processes" || kind == "namespaces" || kind == "mounts" {
 				continue // other processes may exit during the test, together with their namespaces and mounts
 			}
-			if less := news(here, before.things[kind]); len(less) > 0 {
+			if less := addedSince(here, before.things[kind]); len(less) > 0 {
 				left = append(left, fmt.Sprintf("%s gone: %v", kind, less))
 			}
 		}
@@ -200,8 +200,8 @@ func directories(t *testing.T, top string) []string {
 	return all
 }
 
-// news returns the elements of now that are not in before, considering duplicates.
-func news(before, now []string) []string {
+// addedSince returns the elements of now that are not in before, considering duplicates.
+func addedSince(before, now []string) []string {
 	count := map[string]int{}
 	for _, x := range before {
 		count[x]++
@@ -216,7 +216,7 @@ func news(before, now []string) []string {
 }
 
 func TestNews(t *testing.T) {
-	if got := news([]string{"a", "b", "b"}, []string{"b", "b", "b", "c"}); !slices.Equal(got, []string{"b", "c"}) {
+	if got := addedSince([]string{"a", "b", "b"}, []string{"b", "b", "b", "c"}); !slices.Equal(got, []string{"b", "c"}) {
 		t.Errorf("got %v", got)
 	}
 }

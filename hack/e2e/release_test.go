@@ -43,17 +43,17 @@ func unpack(ctx context.Context, repo, commit, dir string) error {
 	return os.Remove(archive)
 }
 
-// edition is a release: its version, its image, and the path of its chart.
-type edition struct{ version, image, chart string }
+// builtRelease is a release: its version, its image, and the path of its chart.
+type builtRelease struct{ version, image, chart string }
 
 // former builds the previous release from its own source, chart and Dockerfile, and loads its image.
-func (s *suite) former(t *testing.T) edition {
+func (s *suite) former(t *testing.T) builtRelease {
 	t.Helper()
 	dir := filepath.Join(s.dir, "previous")
 	if err := unpack(t.Context(), s.repo, previous, dir); err != nil {
 		t.Fatal(err)
 	}
-	e := edition{version: appVersion(t, dir), chart: filepath.Join(dir, "charts/raftsman")}
+	e := builtRelease{version: appVersion(t, dir), chart: filepath.Join(dir, "charts/raftsman")}
 	e.image = imageOf(e.version)
 	if e.version == s.version {
 		t.Fatalf("the previous release has the same version %s: increase the version in charts/raftsman/Chart.yaml", e.version)
@@ -67,7 +67,7 @@ func (s *suite) former(t *testing.T) edition {
 
 // backdate replaces this release by the previous one until the scenario ends. The sample cluster is paused during that
 // time, so that it is not rolled to another version.
-func (s *suite) backdate(t *testing.T) edition {
+func (s *suite) backdate(t *testing.T) builtRelease {
 	t.Helper()
 	e, c := s.former(t), s.demo()
 	c.ready(t, 3)
@@ -99,25 +99,25 @@ func (s *suite) chartUpgraded(t *testing.T) {
 	old := s.backdate(t)
 	c := s.fresh(t, "settled", "named", fmt.Sprintf("{replicas: 3, image: %q}", old.image))
 	id := c.ready(t, 3).Status.ClusterID
-	c.speaks(t, 3, old.version)
+	c.checkVersion(t, 3, old.version)
 	before, pods, boots := c.ids(t, 3), c.uids(t), c.boots(t, 3)
 	r := c.load(t)
 	r.during(planned, fmt.Sprintf("helm upgrade %s to %s, image named", old.version, s.version), func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
-		s.inCharge(t)
+		s.awaitOperatorLease(t)
 		r.more(1000) // gives the operator time to reconcile
 		c.ready(t, 3)
 	})
 	c.samePods(t, pods)
 	c.sameBoots(t, boots) // no container was restarted either
-	c.speaks(t, 3, old.version)
+	c.checkVersion(t, 3, old.version)
 	from := len(c.seen.Of(c.namespace, c.name, 0))
 	r.during(planned, fmt.Sprintf("members rolled from %s to %s", old.version, s.version), func() {
 		c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, s.image))
 		c.ready(t, 3)
 	})
-	c.speaks(t, 3, s.version)
+	c.checkVersion(t, 3, s.version)
 	c.mixed(t, from, old.version, s.version)
 	pods = c.uids(t)
 	r.during(planned, "back to "+old.version+", rejected", func() {
@@ -139,7 +139,7 @@ func (s *suite) followersUpgraded(t *testing.T) {
 	old := s.backdate(t)
 	c := s.fresh(t, "following", "unnamed", "{replicas: 3}")
 	id := c.ready(t, 3).Status.ClusterID
-	c.speaks(t, 3, old.version)
+	c.checkVersion(t, 3, old.version)
 	before, from := c.ids(t, 3), len(c.seen.Of(c.namespace, c.name, 0))
 	r := c.load(t)
 	r.during(planned, fmt.Sprintf("helm upgrade %s to %s, members upgraded too", old.version, s.version), func() {
@@ -154,14 +154,14 @@ func (s *suite) followersUpgraded(t *testing.T) {
 		c.ready(t, 3)
 	})
 	r.steady(r.stop())
-	c.speaks(t, 3, s.version)
+	c.checkVersion(t, 3, s.version)
 	c.mixed(t, from, old.version, s.version)
 	c.oneCluster(t, 3, id)
 	c.same(t, before)
 }
 
-// speaks checks that the status and all members report a version.
-func (c cluster) speaks(t *testing.T, n int, version string) {
+// checkVersion checks that the status and all members report a version.
+func (c cluster) checkVersion(t *testing.T, n int, version string) {
 	t.Helper()
 	status := c.get(t).Status
 	if status.Version != version || len(status.Members) != n {

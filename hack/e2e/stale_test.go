@@ -11,36 +11,36 @@ import (
 	"raftsman.dev/node/admin"
 )
 
-// hermits are three members without an operator. They use their Pods' IPs as addresses in the membership. When all Pods are
+// unmanagedNamespace holds three members without an operator. They use their Pods' IPs as addresses in the membership. When all Pods are
 // replaced, all these addresses are wrong, and the members can find each other only through the DNS name of the headless
 // Service.
-const hermits = `apiVersion: v1
+const unmanagedNamespace = `apiVersion: v1
 kind: Namespace
 metadata:
-  name: hermits
+  name: unmanaged
   labels: {pod-security.kubernetes.io/enforce: restricted}
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: peers, namespace: hermits}
+metadata: {name: peers, namespace: unmanaged}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {app: hermit}
+  selector: {app: unmanaged}
   ports: [{name: client, port: 2379}, {name: peer, port: 2380}]
 `
 
-const hermit = `---
+const unmanagedSet = `---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: %[1]s, namespace: hermits}
+metadata: {name: %[1]s, namespace: unmanaged}
 spec:
   replicas: %[2]d
   serviceName: peers
   podManagementPolicy: Parallel
-  selector: {matchLabels: {app: hermit, set: %[1]s}}
+  selector: {matchLabels: {app: unmanaged, set: %[1]s}}
   template:
-    metadata: {labels: {app: hermit, set: %[1]s}}
+    metadata: {labels: {app: unmanaged, set: %[1]s}}
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 5
@@ -59,7 +59,7 @@ spec:
         - --listen-admin=:2382
         - --advertise-peer=$(POD_IP):2380
         - --advertise-client=http://$(POD_IP):2379
-        - --discover=peers.hermits.svc:2380
+        - --discover=peers.unmanaged.svc:2380
         %[4]s
         env:
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -71,29 +71,29 @@ spec:
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 100Mi}}}
 `
 
-func hermitPods() []kube.Pod {
-	return []kube.Pod{{Namespace: "hermits", Name: "founder-0"}, {Namespace: "hermits", Name: "other-0"}, {Namespace: "hermits", Name: "other-1"}}
+func unmanagedPods() []kube.Pod {
+	return []kube.Pod{{Namespace: "unmanaged", Name: "first-0"}, {Namespace: "unmanaged", Name: "other-0"}, {Namespace: "unmanaged", Name: "other-1"}}
 }
 
-// staleAddresses forms a cluster of hermits, replaces all their Pods, and waits until they have found each other.
+// staleAddresses forms a cluster without an operator, replaces all their Pods, and waits until they have found each other.
 func (s *suite) staleAddresses(t *testing.T) {
 	s.client(t)
-	s.apply(t, hermits+fmt.Sprintf(hermit, "founder", 1, s.image, "- --form")+fmt.Sprintf(hermit, "other", 2, s.image, ""))
+	s.apply(t, unmanagedNamespace+fmt.Sprintf(unmanagedSet, "first", 1, s.image, "- --form")+fmt.Sprintf(unmanagedSet, "other", 2, s.image, ""))
 	t.Cleanup(func() {
-		if _, err := s.k.Run(context.Background(), s.k.Kubectl, "delete", "namespace", "hermits", "--timeout=90s"); err != nil {
+		if _, err := s.k.Run(context.Background(), s.k.Kubectl, "delete", "namespace", "unmanaged", "--timeout=90s"); err != nil {
 			t.Error(err)
 		}
 	})
 	s.gather(t)
 	old := s.addresses(t)
-	founder := "http://founder-0.peers.hermits.svc:2379"
-	if a := s.one(t, load.One{Endpoints: []string{founder}, Key: "k", Value: "before"}); a.Error != "" {
+	firstURL := "http://first-0.peers.unmanaged.svc:2379"
+	if a := s.one(t, load.One{Endpoints: []string{firstURL}, Key: "k", Value: "before"}); a.Error != "" {
 		t.Fatalf("put: %s", a.Error)
 	}
 	s.say("  replacing all Pods")
-	s.kubectl(t, "delete", "pods", "-n", "hermits", "-l", "app=hermit", "--timeout=60s")
+	s.kubectl(t, "delete", "pods", "-n", "unmanaged", "-l", "app=unmanaged", "--timeout=60s")
 	known := map[string]bool{}
-	for _, p := range hermitPods() {
+	for _, p := range unmanagedPods() {
 		s.until(t, p.Name+" has a leader", func(ctx context.Context) error {
 			m, err := s.k.Member(ctx, p, admin.StatusOptions{Quorum: true})
 			switch {
@@ -122,8 +122,8 @@ func (s *suite) staleAddresses(t *testing.T) {
 			t.Errorf("the membership contains %s, which was never the address of a member", ip)
 		}
 	}
-	for _, p := range hermitPods() {
-		at := fmt.Sprintf("http://%s.peers.hermits.svc:2379", p.Name)
+	for _, p := range unmanagedPods() {
+		at := fmt.Sprintf("http://%s.peers.unmanaged.svc:2379", p.Name)
 		if a := s.one(t, load.One{Endpoints: []string{at}, Key: "k"}); a.Value != "before" {
 			t.Errorf("get at %s: %+v", p.Name, a)
 		}
@@ -138,7 +138,7 @@ func (s *suite) addresses(t *testing.T) map[string]bool {
 	t.Helper()
 	ips := map[string]bool{}
 	s.until(t, "three Pods have addresses", func(ctx context.Context) error {
-		pods, err := s.k.Pods(ctx, "hermits", "app=hermit")
+		pods, err := s.k.Pods(ctx, "unmanaged", "app=unmanaged")
 		if err != nil {
 			return err
 		}
@@ -156,17 +156,17 @@ func (s *suite) addresses(t *testing.T) map[string]bool {
 	return ips
 }
 
-// gather adds the other members to the founder's cluster with etcdctl, first as learners and then as voters.
+// gather adds the other members to the first member's cluster with etcdctl, first as learners and then as voters.
 func (s *suite) gather(t *testing.T) {
 	t.Helper()
 	etcdctl := func(ctx context.Context, args ...string) (string, error) {
-		return s.k.Run(ctx, s.k.Kubectl, append([]string{"exec", "-n", elsewhere, "client", "--", "/etcdctl", "--endpoints=http://founder-0.peers.hermits.svc:2379"}, args...)...)
+		return s.k.Run(ctx, s.k.Kubectl, append([]string{"exec", "-n", elsewhere, "client", "--", "/etcdctl", "--endpoints=http://first-0.peers.unmanaged.svc:2379"}, args...)...)
 	}
-	s.until(t, "the founder serves requests", func(ctx context.Context) error {
+	s.until(t, "the first member serves requests", func(ctx context.Context) error {
 		_, err := etcdctl(ctx, "put", "first", "v")
 		return err
 	})
-	for _, p := range hermitPods()[1:] {
+	for _, p := range unmanagedPods()[1:] {
 		id := ""
 		s.until(t, p.Name+" reports its ID", func(ctx context.Context) error {
 			m, err := s.k.Member(ctx, p, admin.StatusOptions{})

@@ -42,7 +42,7 @@ type suite struct {
 	image     string // of the operator and the members
 	dev       kube.Dev
 	k         *kube.Cluster
-	seen      *kube.Sightings
+	seen      *kube.Recorder
 	out       io.Writer
 	runs      int
 	scene     string // name of the current scenario
@@ -71,7 +71,7 @@ func begin(t *testing.T) *suite {
 	if cluster == "" {
 		cluster = "e2e"
 	}
-	s := &suite{repo: repo, dir: filepath.Join(cache, "raftsman", "e2e", cluster), out: os.Stderr, seen: kube.NewSightings()}
+	s := &suite{repo: repo, dir: filepath.Join(cache, "raftsman", "e2e", cluster), out: os.Stderr, seen: kube.NewRecorder()}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -111,12 +111,12 @@ func begin(t *testing.T) *suite {
 		close(done)
 	}()
 	t.Cleanup(func() { stop(); <-done })
-	s.haunt(t)
+	s.killStoreLeaders(t)
 	return s
 }
 
-// haunt kills the leader of the API server's store at the interval RAFTSMAN_E2E_KILL until the tests end, if that is set.
-func (s *suite) haunt(t *testing.T) {
+// killStoreLeaders kills the leader of the API server's store at the interval RAFTSMAN_E2E_KILL until the tests end, if that is set.
+func (s *suite) killStoreLeaders(t *testing.T) {
 	t.Helper()
 	text := os.Getenv("RAFTSMAN_E2E_KILL")
 	if text == "" {

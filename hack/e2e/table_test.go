@@ -46,8 +46,8 @@ type row struct {
 	GaveUp, Discarded   int
 }
 
-// judge returns an error if the row exceeds the limits of its kind.
-func (r row) judge() error {
+// checkLimits returns an error if the row exceeds the limits of its kind.
+func (r row) checkLimits() error {
 	switch most := r.Kind.most(); {
 	case most > 0 && r.Gap > most:
 		return fmt.Errorf("%s: no write was acknowledged for %v, the limit is %v", r.Operation, r.Gap, most)
@@ -91,8 +91,8 @@ func (r running) rows(result load.Result) {
 		}
 		r.s.rows = append(r.s.rows, line)
 		r.s.say("  %s (%s): write gap %v, %d failed, %d discarded", line.Operation, line.Kind, line.Gap, line.GaveUp, line.Discarded)
-		if err := line.judge(); err != nil {
-			r.t.Errorf("%v; errors of the clients: %s", err, result.History.Told(w.Gap))
+		if err := line.checkLimits(); err != nil {
+			r.t.Errorf("%v; errors of the clients: %s", err, result.History.ClientErrors(w.Gap))
 		}
 	}
 	still := time.Duration(0)
@@ -143,7 +143,7 @@ func TestRowsAreJudged(t *testing.T) {
 		{row{Kind: outage, Gap: time.Minute, GaveUp: 5}, false},
 	}
 	for _, c := range cases {
-		if err := c.row.judge(); (err != nil) != c.bad {
+		if err := c.row.checkLimits(); (err != nil) != c.bad {
 			t.Errorf("%+v: %v", c.row, err)
 		}
 	}

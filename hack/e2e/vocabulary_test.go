@@ -16,7 +16,7 @@ import (
 )
 
 // constants returns the conditions, reasons and events that api/v1alpha1 declares, and the columns of RaftCluster, by name.
-// The values have the form in which Sightings records them.
+// The values have the form in which kube.Recorder records them.
 func constants(t *testing.T) map[string]string {
 	t.Helper()
 	parsed, err := parser.ParseFile(token.NewFileSet(), "../../api/v1alpha1/vocabulary.go", nil, 0)

@@ -144,7 +144,7 @@ func (s *suite) diskFull(t *testing.T) {
 		text += fmt.Sprintf(tightVolume, n)
 	}
 	c := cluster{s, "tight", "tight"}
-	t.Cleanup(func() { c.loosen(t) })
+	t.Cleanup(func() { c.removeTightCluster(t) })
 	s.apply(t, text+tight)
 	c.ready(t, 3)
 	put := func(key string) string {
@@ -200,8 +200,8 @@ func (s *suite) diskFull(t *testing.T) {
 	}
 }
 
-// loosen removes the cluster tight with its volumes.
-func (c cluster) loosen(t *testing.T) {
+// removeTightCluster removes the cluster tight with its volumes.
+func (c cluster) removeTightCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	for _, args := range [][]string{{"namespace", c.namespace}, {"pv", "tight-0", "tight-1", "tight-2"}, {"storageclass", "tight"}} {
@@ -245,7 +245,7 @@ func (s *suite) quorumLost(t *testing.T) {
 		if is.Status != "False" || is.Reason != api.ReasonQuorumLost {
 			return fmt.Errorf("Available is %s, %s", is.Status, is.Reason)
 		}
-		return c.disksTold(live, left, before, stopped)
+		return c.disksReported(live, left, before, stopped)
 	})
 	took := time.Since(began).Round(100 * time.Millisecond)
 	c.say("  reported after %v", took)
@@ -267,8 +267,8 @@ func (s *suite) quorumLost(t *testing.T) {
 	}
 }
 
-// disksTold returns an error if the status does not report the state of all disks.
-func (c cluster) disksTold(live *api.RaftCluster, left int, ids, stopped []string) error {
+// disksReported returns an error if the status does not report the state of all disks.
+func (c cluster) disksReported(live *api.RaftCluster, left int, ids, stopped []string) error {
 	says := condition(live, api.ConditionAvailable).Message
 	for i, id := range ids {
 		if !strings.Contains(says, "member "+id) {

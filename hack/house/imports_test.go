@@ -15,9 +15,9 @@ import (
 
 const module = "raftsman.dev/"
 
-// room is the entry of one package in the import table: which packages of this module and which others (by prefix)
+// importRule is the entry of one package in the import table: which packages of this module and which others (by prefix)
 // its non-test files may import, which packages of the standard library, and why.
-type room struct {
+type importRule struct {
 	ours   []string
 	others []string
 	std    []string // nil allows all packages
@@ -31,7 +31,7 @@ var pure = []string{"bytes", "cmp", "encoding/binary", "errors", "fmt", "hash/cr
 var kubernetes = []string{"k8s.io/", "sigs.k8s.io/", "github.com/go-logr/logr", "github.com/prometheus/client_golang"}
 
 // table lists which package may import which. A package without an entry fails the test.
-var table = map[string]room{
+var table = map[string]importRule{
 	"node/raft/quorum":    {std: pure, why: "arithmetic only"},
 	"node/raft":           {ours: []string{"node/raft/quorum"}, std: pure, why: "the core is a deterministic state machine"},
 	"node/vfs":            {others: []string{"golang.org/x/sys/unix"}, why: "a leaf"},
@@ -42,8 +42,8 @@ var table = map[string]room{
 	"node/kv/lsm":         {ours: []string{"node/kv/engine"}, others: []string{"github.com/cockroachdb/pebble/v2"}, why: "stores rows in Pebble without interpreting them"},
 	"node/kv/memory":      {ours: []string{"node/kv/engine"}, std: append(slices.Clone(pure), "io", "sync", "sync/atomic"), why: "stores rows in memory, for deterministic simulations"},
 	"node/kv/seeds":       {std: []string{"os", "strconv", "testing"}, why: "for tests only"},
-	"node/kv/tally":       {std: pure, why: "counts keys in ranges; no locks, no access to rows"},
-	"node/kv":             {ours: []string{"node/kv/engine", "node/kv/lsm", "node/kv/tally"}, others: []string{"github.com/cockroachdb/pebble/v2"}, why: "the store does not depend on Raft"},
+	"node/kv/rangecount":  {std: pure, why: "counts keys in ranges; no locks, no access to rows"},
+	"node/kv":             {ours: []string{"node/kv/engine", "node/kv/lsm", "node/kv/rangecount"}, others: []string{"github.com/cockroachdb/pebble/v2"}, why: "the store does not depend on Raft"},
 	"node/lease":          {ours: []string{"node/kv", "node/outcome"}, std: append(slices.Clone(pure), "container/heap", "context", "sync", "time"), why: "lease expiry on the leader; depends only on the log and the store, time is an argument"},
 	"node/compactor":      {ours: []string{"node/kv"}, others: []string{"github.com/go-logr/logr"}, why: "automatic compaction by the leader; depends only on the log and the store"},
 	"node/watch":          {ours: []string{"node/kv"}, std: append(slices.Clone(pure), "container/list", "context", "sync", "sync/atomic", "time"), why: "events from the store to watchers; independent of Raft and gRPC"},
@@ -103,7 +103,7 @@ func TestImportsRunOneWay(t *testing.T) {
 	}
 }
 
-func (r room) allows(dep string) bool {
+func (r importRule) allows(dep string) bool {
 	if own, ok := strings.CutPrefix(dep, module); ok {
 		return slices.ContainsFunc(r.ours, func(p string) bool {
 			prefix, wild := strings.CutSuffix(p, "*")

@@ -19,7 +19,7 @@ const (
 )
 
 // core lists the packages that get clocks, random sources, files and sockets only as arguments.
-var core = []string{"node/raft", "node/raft/quorum", "node/replica", "node/wal", "node/snapshot", "node/kv", "node/kv/engine", "node/kv/lsm", "node/kv/memory", "node/kv/tally", "node/lease", "node/watch"}
+var core = []string{"node/raft", "node/raft/quorum", "node/replica", "node/wal", "node/snapshot", "node/kv", "node/kv/engine", "node/kv/lsm", "node/kv/memory", "node/kv/rangecount", "node/lease", "node/watch"}
 
 // constant lists functions whose results may be stored in package-level variables, which are never assigned again.
 var constant = []string{"errors.New", "crc32.MakeTable", "regexp.MustCompile", "schema.GroupVersion"}

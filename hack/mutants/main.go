@@ -79,7 +79,7 @@ func run(o options) error {
 		if !strings.Contains(b.name+"\n"+b.pieces[0].file, o.only) {
 			continue
 		}
-		caught, err := look(b, o)
+		caught, err := tryBug(b, o)
 		switch {
 		case err != nil:
 			return fmt.Errorf("%s: %w", b.name, err)
@@ -98,9 +98,9 @@ func run(o options) error {
 	return nil
 }
 
-// look plants one bug and runs the suites until one fails, or all of them with -all. It returns the suites that
+// tryBug plants one bug and runs the suites until one fails, or all of them with -all. It returns the suites that
 // caught it, with their times.
-func look(b bug, o options) (caught []string, err error) {
+func tryBug(b bug, o options) (caught []string, err error) {
 	dir, err := os.MkdirTemp("", "mutant-")
 	if err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func look(b bug, o options) (caught []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if out, err := exec.Command("go", append([]string{"build", "-overlay", overlay}, b.homes()...)...).CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", append([]string{"build", "-overlay", overlay}, b.packages()...)...).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("the planted bug does not compile: %w\n%s", err, out)
 	}
 	if o.check {

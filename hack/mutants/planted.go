@@ -14,13 +14,13 @@ type piece struct {
 	from, to string
 }
 
-// homes returns the packages that the bug changes.
-func (b bug) homes() []string {
-	var homes []string
+// packages returns the packages that the bug changes.
+func (b bug) packages() []string {
+	var packages []string
 	for _, p := range b.pieces {
-		homes = append(homes, "./"+filepath.Dir(p.file))
+		packages = append(packages, "./"+filepath.Dir(p.file))
 	}
-	return homes
+	return packages
 }
 
 // one returns a bug that consists of a single piece.
@@ -29,7 +29,7 @@ func one(name, file, from, to string) bug { return bug{name, []piece{{file, from
 // planted returns the bugs that the tests must catch.
 func planted() []bug {
 	var all []bug
-	for _, some := range [][]bug{elections(), reads(), storage(), membership(), duplicates(), more(), crossings(), surroundings(), planner()} {
+	for _, some := range [][]bug{elections(), reads(), storage(), membership(), duplicates(), more(), interactions(), aroundReplica(), planner()} {
 		all = append(all, some...)
 	}
 	return all
@@ -55,9 +55,9 @@ func elections() []bug {
 	}
 }
 
-// surroundings returns bugs in what surrounds the replica: its disk, snapshots, state checksums, the batching of proposals, and leases. The
+// aroundReplica returns bugs in what surrounds the replica: its disk, snapshots, state checksums, the batching of proposals, and leases. The
 // simulator alone catches each of them (-sim-only).
-func surroundings() []bug {
+func aroundReplica() []bug {
 	return []bug{
 		one("a store that was found damaged opened again", "node/storage/storage.go",
 			"	if reason != \"\" {\n		return fmt.Errorf(\"store of", "	if reason == \"-\" {\n		return fmt.Errorf(\"store of"),
@@ -157,8 +157,8 @@ func more() []bug {
 	}
 }
 
-// crossings returns bugs where log, store and core interact: each package by itself is right.
-func crossings() []bug {
+// interactions returns bugs where log, store and core interact: each package by itself is right.
+func interactions() []bug {
 	return []bug{
 		one("the vote lost when the log restarts at the store's position", "node/replica/replica.go",
 			"		if found.Hard.Term < at.Term {", "		if found.Hard.Term <= at.Term {"),

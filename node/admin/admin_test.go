@@ -22,7 +22,7 @@ func (s *scripted) Status(_ context.Context, o StatusOptions) (Status, error) {
 	s.asked = o
 	return Status{MemberID: "00000000000000aa", Name: "m-0", State: StateUnjoined}, s.err
 }
-func (s *scripted) Form(_ context.Context, r FormRequest) error { s.asked = r; return s.err }
+func (s *scripted) Bootstrap(_ context.Context, r BootstrapRequest) error { s.asked = r; return s.err }
 func (s *scripted) Change(_ context.Context, r ChangeRequest) error {
 	s.asked = r
 	return s.err
@@ -44,12 +44,12 @@ func TestRequestsArriveAsTheyWereMade(t *testing.T) {
 	if err != nil || status.Name != "m-0" || m.asked != (StatusOptions{Hash: true, Quorum: true}) {
 		t.Fatalf("status %+v, received %+v, error %v", status, m.asked, err)
 	}
-	change := ChangeRequest{ClusterID: "c", Index: 7, AddLearners: []Member{{ID: "b", Name: "m-1", PeerAddress: "p", Seat: SeatLearner}}, Promote: []string{"x"}, Remove: []string{"y"}}
+	change := ChangeRequest{ClusterID: "c", Index: 7, AddLearners: []Member{{ID: "b", Name: "m-1", PeerAddress: "p", Suffrage: SuffrageLearner}}, Promote: []string{"x"}, Remove: []string{"y"}}
 	for _, call := range []struct {
 		want any
 		do   func() error
 	}{
-		{FormRequest{ClusterID: "c", Founder: "f"}, func() error { return c.Form(ctx, base, FormRequest{ClusterID: "c", Founder: "f"}) }},
+		{BootstrapRequest{ClusterID: "c", MemberID: "f"}, func() error { return c.Bootstrap(ctx, base, BootstrapRequest{ClusterID: "c", MemberID: "f"}) }},
 		{change, func() error { return c.Change(ctx, base, change) }},
 		{TransferRequest{ClusterID: "c", To: "x"}, func() error { return c.Transfer(ctx, base, TransferRequest{ClusterID: "c", To: "x"}) }},
 		{OpenRequest{ClusterID: "c"}, func() error { return c.Open(ctx, base, OpenRequest{ClusterID: "c"}) }},
@@ -64,7 +64,7 @@ func TestRequestsArriveAsTheyWereMade(t *testing.T) {
 }
 
 func TestRefusalsKeepTheirReason(t *testing.T) {
-	for _, reason := range []Reason{ReasonNotLeader, ReasonNotJoined, ReasonOtherCluster, ReasonOtherFounder, ReasonStaleIndex, ReasonInFlight, ReasonUnknownMember, ReasonExists, ReasonLagging, ReasonInvalid, ReasonUnavailable} {
+	for _, reason := range []Reason{ReasonNotLeader, ReasonNotJoined, ReasonOtherCluster, ReasonOtherMember, ReasonStaleIndex, ReasonInFlight, ReasonUnknownMember, ReasonExists, ReasonLagging, ReasonInvalid, ReasonUnavailable} {
 		m := &scripted{err: &Error{Reason: reason, Message: "why", Leader: "00000000000000bb"}}
 		err := Client{}.Open(t.Context(), serve(t, m), OpenRequest{})
 		var refusal *Error

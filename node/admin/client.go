@@ -37,8 +37,8 @@ func (c Client) Status(ctx context.Context, base string, options StatusOptions) 
 	return status, err
 }
 
-// Form bootstraps a cluster of one on the member, which must be the named founder.
-func (c Client) Form(ctx context.Context, base string, request FormRequest) error {
+// Bootstrap bootstraps a cluster of one on the member, which must be the one that the request names.
+func (c Client) Bootstrap(ctx context.Context, base string, request BootstrapRequest) error {
 	return c.do(ctx, http.MethodPost, base, "/v1/form", request, nil)
 }
 

@@ -31,7 +31,7 @@ const quorumPatience = 1500 * time.Millisecond
 // ReasonUnavailable, because the outcome may be unknown.
 type Node interface {
 	Status(ctx context.Context, options StatusOptions) (Status, error)
-	Form(ctx context.Context, request FormRequest) error
+	Bootstrap(ctx context.Context, request BootstrapRequest) error
 	Change(ctx context.Context, request ChangeRequest) error
 	Transfer(ctx context.Context, request TransferRequest) error
 	Open(ctx context.Context, request OpenRequest) error
@@ -57,7 +57,7 @@ func NewHandler(m Node) http.Handler {
 		}
 		answer(w, http.StatusOK, status)
 	})
-	handle(mux, "form", m.Form)
+	handle(mux, "form", m.Bootstrap)
 	handle(mux, "change", m.Change)
 	handle(mux, "transfer", m.Transfer)
 	handle(mux, "open", m.Open)

@@ -27,14 +27,14 @@ const (
 	RoleLearner   Role = "learner"
 )
 
-// Seat is a member's part in the Raft configuration.
-type Seat string
+// Suffrage is a member's part in the Raft configuration.
+type Suffrage string
 
 const (
-	SeatLearner  Seat = "learner"
-	SeatVoter    Seat = "voter"
-	SeatIncoming Seat = "incoming" // votes only in the new half of a joint configuration
-	SeatOutgoing Seat = "outgoing" // votes only in the old half of a joint configuration
+	SuffrageLearner  Suffrage = "learner"
+	SuffrageVoter    Suffrage = "voter"
+	SuffrageIncoming Suffrage = "incoming" // votes only in the new half of a joint configuration
+	SuffrageOutgoing Suffrage = "outgoing" // votes only in the old half of a joint configuration
 )
 
 // Status is a member's report about itself. IDs have 16 hex digits; "" means none. Indexes are log indexes.
@@ -159,7 +159,7 @@ type Member struct {
 	Name        string   `json:"name"`
 	PeerAddress string   `json:"peerAddress"`
 	ClientURLs  []string `json:"clientURLs,omitempty"`
-	Seat        Seat     `json:"seat"`
+	Suffrage    Suffrage `json:"seat"`
 }
 
 // Progress is the leader's view of one other member.
@@ -176,11 +176,11 @@ type Progress struct {
 	Diverged *Divergence `json:"diverged,omitempty"`
 }
 
-// FormRequest bootstraps a cluster of one. The unjoined member Founder must receive it; any other member rejects it.
+// BootstrapRequest bootstraps a cluster of one. The unjoined member MemberID must receive it; any other member rejects it.
 // Repeating it with the same cluster has no effect.
-type FormRequest struct {
+type BootstrapRequest struct {
 	ClusterID string `json:"clusterID"`
-	Founder   string `json:"founder"`
+	MemberID  string `json:"founder"`
 }
 
 // ChangeRequest requests one membership change from the leader, planned on configuration Index. Promotions and removals
@@ -211,10 +211,10 @@ const (
 	ReasonNotLeader     Reason = "NotLeader"     // send the request to the member named in Leader
 	ReasonNotJoined     Reason = "NotJoined"     // the member has no cluster
 	ReasonOtherCluster  Reason = "OtherCluster"  // the member belongs to another cluster
-	ReasonOtherFounder  Reason = "OtherFounder"  // the named founder is not this member
+	ReasonOtherMember   Reason = "OtherFounder"  // the request names another member
 	ReasonStaleIndex    Reason = "StaleIndex"    // planned on another configuration index
 	ReasonInFlight      Reason = "InFlight"      // another change is in progress
-	ReasonUnknownMember Reason = "UnknownMember" // no such member, or it has the wrong seat
+	ReasonUnknownMember Reason = "UnknownMember" // no such member, or it has the wrong suffrage
 	ReasonExists        Reason = "Exists"        // the member to be added exists already
 	ReasonLagging       Reason = "Lagging"       // a learner to be promoted has not caught up
 	ReasonInvalid       Reason = "Invalid"       // the request itself is wrong

@@ -43,10 +43,10 @@ type Config struct {
 	// LookupHost resolves the host names of peers, of Discover and of client URLs. Default: the system's resolver.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
 
-	// Managed says that an operator bootstraps the cluster and changes its membership. Form bootstraps a cluster of one if this
+	// Managed says that an operator bootstraps the cluster and changes its membership. Bootstrap bootstraps a cluster of one if this
 	// member is empty. They exclude each other.
-	Managed bool
-	Form    bool
+	Managed   bool
+	Bootstrap bool
 
 	// Moved confirms that the data directory was moved here from another address and that no copy of it runs there. Without it,
 	// a data directory that may be a copy is rejected.
@@ -121,7 +121,7 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("--name is missing: give the member a name that is unique in its cluster")
 	case c.DataDir == "":
 		return fmt.Errorf("--data-dir is missing: name a directory for the member's log and store")
-	case c.Managed && c.Form:
+	case c.Managed && c.Bootstrap:
 		return fmt.Errorf("--form and --managed contradict each other: with --managed, only the operator bootstraps the cluster")
 	case c.HeartbeatInterval < 5*time.Millisecond:
 		return fmt.Errorf("--heartbeat-interval is %v: it must be at least 5ms", c.HeartbeatInterval)

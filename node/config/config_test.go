@@ -16,7 +16,7 @@ func TestValidate(t *testing.T) {
 	}{
 		"defaults":                 {func(*Config) {}, ""},
 		"no name":                  {func(c *Config) { c.Name = "" }, "--name"},
-		"two ways to bootstrap":    {func(c *Config) { c.Managed, c.Form = true, true }, "--form"},
+		"two ways to bootstrap":    {func(c *Config) { c.Managed, c.Bootstrap = true, true }, "--form"},
 		"progress every 1 ms":      {func(c *Config) { c.WatchProgressInterval = time.Millisecond }, "--watch-progress-notify-interval"},
 		"election before contact":  {func(c *Config) { c.ElectionTimeout = c.HeartbeatInterval }, "--election-timeout"},
 		"largest requests":         {func(c *Config) { c.Limits.RequestBytes = etcdapi.MaxRequestBytes }, ""},

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/kv/engine"
-	"raftsman.dev/node/kv/tally"
+	"raftsman.dev/node/kv/rangecount"
 )
 
 // batch collects the writes of an apply batch, on top of the database. The store reuses one batch.
@@ -370,9 +370,9 @@ type pending struct {
 // writeSet contains the keys that a batch has written, in order of their first write.
 type writeSet struct {
 	list    []pending
-	newest  map[uint64]int32 // by hash: index in list of the newest key, plus 1
-	sorted  []int32          // indexes into list, in key order; those from len(sorted) on are not sorted in yet
-	changes []tally.Change   // scratch
+	newest  map[uint64]int32    // by hash: index in list of the newest key, plus 1
+	sorted  []int32             // indexes into list, in key order; those from len(sorted) on are not sorted in yet
+	changes []rangecount.Change // scratch
 }
 
 // maxReused is the largest number of keys for which a set's memory is used again.

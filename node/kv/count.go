@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"raftsman.dev/node/kv/engine"
-	"raftsman.dev/node/kv/tally"
+	"raftsman.dev/node/kv/rangecount"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 type published struct {
 	gen    *generation
 	meta   meta
-	counts tally.Index // number of keys, as far as known
+	counts rangecount.Index // number of keys, as far as known
 }
 
 // publisher publishes the state that readers see, with the counts known for it.
@@ -43,15 +43,15 @@ type publisher struct {
 // countScan records the stretches that a scan of a viewed state has counted. It also collects the keys that are created and
 // deleted in the meantime.
 type countScan struct {
-	observed []tally.Stretch
-	changes  []tally.Change // under publisher.mu
+	observed []rangecount.Stretch
+	changes  []rangecount.Change // under publisher.mu
 }
 
 // rangeCount is a count of a view's keys in a range. It begins before the range is read, so that the scan receives all
 // changes from then on.
 type rangeCount struct {
 	view  *View
-	known tally.Index
+	known rangecount.Index
 	scan  *countScan // nil if nothing is recorded
 	past  *pastState // the earlier state to count, nil for the view itself
 	it    engine.Iterator
@@ -84,7 +84,7 @@ func (c *rangeCount) count(lo, hi []byte) (int64, error) {
 func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
 	defer c.end()
 	for p := range c.known.Pieces(lo, hi) {
-		if p.Kind != tally.Known {
+		if p.Kind != rangecount.Known {
 			if p.N, err = c.countPiece(p, hi); err != nil {
 				break
 			}
@@ -104,14 +104,14 @@ func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
 }
 
 // countPiece counts the keys of one piece of a range that ends at hi, by a scan.
-func (c *rangeCount) countPiece(p tally.Piece, hi []byte) (n int64, err error) {
+func (c *rangeCount) countPiece(p rangecount.Piece, hi []byte) (n int64, err error) {
 	if c.it == nil {
 		if c.it, err = c.view.snap.NewIter(rowKey(nil, p.Lo), upperRow(prefixKey, hi)); err != nil {
 			return 0, readError("a range", err)
 		}
 	}
 	piece := observedCounts{scan: c.scan, size: c.known.Size(), from: bytes.Clone(p.Lo)} // the memory may belong to the client
-	if p.Kind == tally.Partial {
+	if p.Kind == rangecount.Partial {
 		piece.scan = nil
 	}
 	for ok := c.it.Seek(rowKey(nil, p.Lo)); ok; ok = c.it.Next() {
@@ -151,7 +151,7 @@ func (l *observedCounts) add(key []byte) {
 }
 
 func (l *observedCounts) endStretch(hi []byte) {
-	l.scan.observed = append(l.scan.observed, tally.Stretch{Lo: l.from, Hi: hi, N: l.n})
+	l.scan.observed = append(l.scan.observed, rangecount.Stretch{Lo: l.from, Hi: hi, N: l.n})
 	l.from, l.n, l.cut = hi, 0, true
 }
 
@@ -169,11 +169,11 @@ func (l *observedCounts) closeGap(hi []byte) {
 
 // countsAt returns the known counts of the state at that applied index if it is still the published one, and an empty index
 // otherwise.
-func (p *publisher) countsAt(gen *generation, index uint64) tally.Index {
+func (p *publisher) countsAt(gen *generation, index uint64) rangecount.Index {
 	if now := p.Load(); now.gen == gen && now.meta.Index == index {
 		return now.counts
 	}
-	return tally.New(p.stretchKeys)
+	return rangecount.New(p.stretchKeys)
 }
 
 // pin returns the published state, whose generation the caller must release. The only error is ErrClosed.
@@ -192,7 +192,7 @@ func (p *publisher) pin() (*published, error) {
 // beginScan registers a scan of a viewed state and returns the counts known for that state. The scan is nil if there are too
 // many, or if the state is not the published one. A view may already see a commit that is about to be published. Stretches
 // recorded from it would count the changes of that commit twice.
-func (p *publisher) beginScan(viewed *published) (*countScan, tally.Index) {
+func (p *publisher) beginScan(viewed *published) (*countScan, rangecount.Index) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.Load()
@@ -220,7 +220,7 @@ func (p *publisher) learn(w *countScan) {
 	changes := w.changes
 	w.changes = nil
 	p.mu.Unlock()
-	tally.Adjust(w.observed, changes) // most changes are processed without the lock
+	rangecount.Adjust(w.observed, changes) // most changes are processed without the lock
 	for len(w.observed) > 0 && p.learnSome(w) {
 	}
 }
@@ -232,7 +232,7 @@ func (p *publisher) learnSome(w *countScan) (ok bool) {
 	if !p.scans[w] {
 		return false
 	}
-	tally.Adjust(w.observed, w.changes)
+	rangecount.Adjust(w.observed, w.changes)
 	w.changes = nil
 	next := *p.Load()
 	n := min(maxLearnedStretches, len(w.observed))
@@ -250,7 +250,7 @@ func (p *publisher) replace(gen *generation, m meta) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.scans = map[*countScan]bool{}
-	p.Store(&published{gen: gen, meta: m, counts: tally.New(p.stretchKeys)})
+	p.Store(&published{gen: gen, meta: m, counts: rangecount.New(p.stretchKeys)})
 }
 
 // update publishes the state after a commit. w contains the commit's writes; nil is none.
@@ -269,7 +269,7 @@ func (p *publisher) update(m meta, w *writeSet) {
 }
 
 // recordChanges passes the created and deleted keys to all scans. A scan that would have to keep too many is removed.
-func (p *publisher) recordChanges(changes []tally.Change) {
+func (p *publisher) recordChanges(changes []rangecount.Change) {
 	if len(p.scans) > 0 { // the keys belong to the batch
 		for i := range changes {
 			changes[i].Key = bytes.Clone(changes[i].Key)
@@ -284,15 +284,15 @@ func (p *publisher) recordChanges(changes []tally.Change) {
 
 // countChanges returns the keys that the batch creates in or deletes from the database, in order. The result is valid until the
 // next call.
-func (w *writeSet) countChanges() []tally.Change {
+func (w *writeSet) countChanges() []rangecount.Change {
 	w.changes = w.changes[:0]
 	for _, index := range w.inOrder() {
 		p := &w.list[index]
 		switch existed, exists := p.before.version > 0, p.kv.Version > 0; {
 		case exists && !existed:
-			w.changes = append(w.changes, tally.Change{Key: p.kv.Key, Delta: 1})
+			w.changes = append(w.changes, rangecount.Change{Key: p.kv.Key, Delta: 1})
 		case existed && !exists:
-			w.changes = append(w.changes, tally.Change{Key: p.kv.Key, Delta: -1})
+			w.changes = append(w.changes, rangecount.Change{Key: p.kv.Key, Delta: -1})
 		}
 	}
 	return w.changes

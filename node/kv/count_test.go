@@ -11,8 +11,8 @@ import (
 
 	"raftsman.dev/node/kv/engine"
 	"raftsman.dev/node/kv/memory"
+	"raftsman.dev/node/kv/rangecount"
 	"raftsman.dev/node/kv/seeds"
-	"raftsman.dev/node/kv/tally"
 )
 
 // countByScan counts the keys of [lo, hi) one by one.
@@ -31,9 +31,9 @@ func countKeys(t *testing.T, v *View, lo, hi []byte) int64 {
 }
 
 // stretches returns the known stretches in order.
-func stretches(x tally.Index) (all []tally.Stretch) {
+func stretches(x rangecount.Index) (all []rangecount.Stretch) {
 	for p := range x.Pieces(nil, nil) {
-		if p.Kind == tally.Known {
+		if p.Kind == rangecount.Known {
 			all = append(all, p.Stretch)
 		}
 	}
@@ -629,7 +629,7 @@ func TestCountChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := fmt.Sprint([]tally.Change{{Key: []byte("b"), Delta: -1}, {Key: []byte("e"), Delta: 1}, {Key: []byte("f"), Delta: 1}})
+	want := fmt.Sprint([]rangecount.Change{{Key: []byte("b"), Delta: -1}, {Key: []byte("e"), Delta: 1}, {Key: []byte("f"), Delta: 1}})
 	if got := fmt.Sprint(b.writes.countChanges()); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}

@@ -90,7 +90,7 @@
 // # Counts
 //
 // A range returns the number of all its keys, also of those beyond its limit. To avoid a full scan, the store keeps the
-// number of keys for parts of the key space, called stretches (package tally). A count adds up the stretches within its
+// number of keys for parts of the key space, called stretches (package rangecount). A count adds up the stretches within its
 // range and scans only the rest. Each scan records new stretches with Options.StretchKeys keys each. They are kept in memory only and
 // no result depends on them. After a start or a switch to a snapshot they are collected again.
 //

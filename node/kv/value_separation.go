@@ -31,15 +31,15 @@ func appendStored(b []byte, kv *KeyValue) []byte {
 
 // decodeStored decodes a version in its stored form. The value aliases b and is missing if it is separated.
 func decodeStored(key, b []byte) (KeyValue, error) {
-	apart := len(b) > 0 && b[0] == 0 // no create revision is 0
-	if apart {
+	separated := len(b) > 0 && b[0] == 0 // no create revision is 0
+	if separated {
 		b = b[1:]
 	}
 	kv, err := decodeVersion(key, b)
-	if err == nil && apart && len(kv.Value) > 0 {
+	if err == nil && separated && len(kv.Value) > 0 {
 		return KeyValue{}, fmt.Errorf("row of key %q has a value, and a separated value as well: %w", key, ErrCorrupt)
 	}
-	kv.separated = apart
+	kv.separated = separated
 	return kv, err
 }
 

@@ -214,17 +214,17 @@ func (g *group) advance(ctx context.Context) (done bool, err error) {
 		return false, errors.New("no leader yet")
 	}
 	now := statuses[leader].Membership
-	seats := map[string]admin.Seat{}
+	suffrages := map[string]admin.Suffrage{}
 	for _, x := range now.Members {
-		seats[x.ID] = x.Seat
+		suffrages[x.ID] = x.Suffrage
 	}
 	change := admin.ChangeRequest{ClusterID: statuses[leader].ClusterID, Index: now.Index}
 	for i, m := range g.members {
 		id := statuses[i].MemberID
-		switch seats[id] {
+		switch suffrages[id] {
 		case "":
 			change.AddLearners = append(change.AddLearners, admin.Member{ID: id, Name: m.Name, PeerAddress: m.Peer, ClientURLs: []string{g.cfg.clientScheme() + "://" + m.Client}})
-		case admin.SeatLearner:
+		case admin.SuffrageLearner:
 			change.Promote = append(change.Promote, id)
 		}
 	}

@@ -196,7 +196,7 @@ func (s *Service) Bootstrap(ctx context.Context, cluster raft.ClusterID) error {
 	if err := s.Runner.Bootstrap(ctx, s.Self); err != nil {
 		return err
 	}
-	s.Logger.Info("bootstrapped a cluster", "cluster", cluster.String(), "founder", s.Self.ID.String())
+	s.Logger.Info("bootstrapped a cluster", "cluster", cluster.String(), "member", s.Self.ID.String())
 	return nil
 }
 

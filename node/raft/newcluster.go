@@ -12,7 +12,7 @@ func (r Restored) Membership() (Membership, error) {
 	return r.LogStart.Membership, nil
 }
 
-// BootstrapBatch returns the first batch of a new cluster, which its founder writes into its empty log: term 1 with a vote for
+// BootstrapBatch returns the first batch of a new cluster, which its first member writes into its empty log: term 1 with a vote for
 // itself, and one committed entry that makes it the only voter.
 func BootstrapBatch(m Member) Batch { return onlyVoter(m, Position{Index: 1, Term: 1}) }
 

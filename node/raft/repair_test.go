@@ -92,7 +92,7 @@ func TestAcksStopBeforeTheFirstLostEntryAboveCommit(t *testing.T) {
 	}
 }
 
-// A restored entry counts once its fill is durable. Only then it is applied, and the ack that depends on it is sent.
+// A repaired entry is applied and acknowledged only after it is durable.
 func TestRepairCountsOnceDurable(t *testing.T) {
 	l := newDamagedHarness(t, 1, []Term{1, 1, 1}, 3)
 	l.slow = true

@@ -16,7 +16,7 @@ func singleMember(t *testing.T, seed uint64, tuning Tuning) (*world, *host) {
 	h := w.add(1)
 	h.must(h.replica.Bootstrap(raft.Member{ID: 1, Name: "m1"}))
 	h.replica.Pump()
-	w.until("a founder that leads and has applied its first entry", func() bool { return w.leader() != nil && h.replica.applier.backlog() == 0 })
+	w.until("a first member that leads and has applied its first entry", func() bool { return w.leader() != nil && h.replica.applier.backlog() == 0 })
 	return w, h
 }
 

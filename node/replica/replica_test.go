@@ -223,7 +223,7 @@ func TestStoreBehindLog(t *testing.T) {
 	w := newWorld(t, 6, Tuning{})
 	h := w.add(1)
 	h.must(h.replica.Bootstrap(raft.Member{ID: 1, Name: "m1"}))
-	w.until("a founder that has applied something", func() bool { return h.store.Applied().Index > 0 })
+	w.until("a first member that has applied something", func() bool { return h.store.Applied().Index > 0 })
 	_, err = New(Config{
 		Core: raft.Config{ID: 1, Boot: 2, Rand: rand.New(rand.NewPCG(1, 1))}, Log: log, Store: h.store, Env: h,
 		Restored: raft.Restored{LogStart: start, Hard: raft.HardState{Term: 2}},

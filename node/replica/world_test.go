@@ -311,7 +311,7 @@ func newCluster(t *testing.T, seed uint64, n int, tuning Tuning) *world {
 		change.AddLearners = append(change.AddLearners, raft.Member{ID: id, Name: fmt.Sprint("m", id)})
 		change.Promote = append(change.Promote, id)
 	}
-	w.until("a founder that leads", func() bool { return w.leader() != nil })
+	w.until("a first member that leads", func() bool { return w.leader() != nil })
 	w.change(raft.Change{AddLearners: change.AddLearners})
 	w.change(raft.Change{Promote: change.Promote})
 	w.until("the membership", func() bool {

@@ -66,7 +66,7 @@ func coveredFaults() []coveredFault {
 const minPerHour = 100
 
 // checkCoverage prints how often each listed fault occurred. In a run of an hour or more it fails the test if a fault
-// occurred fewer than leastAnHour times.
+// occurred fewer than minPerHour times.
 func (s *summary) checkCoverage(t *testing.T) {
 	elapsed := time.Since(s.began)
 	for _, l := range coveredFaults() {

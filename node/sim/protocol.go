@@ -1,12 +1,12 @@
 package sim
 
-// protocol is the version of the peer protocol that a process speaks: the newest, or the previous one. heard and
+// protocol is the version of the peer protocol that a process speaks: the newest, or the previous one. sent and
 // received report that a host with the previous version has sent a message to one with the newest, and received one from
 // it.
 type protocol struct{ previous, sent, received bool }
 
 // drawProtocol makes a restarted host speak the previous version until its next restart, as during a rolling upgrade.
-// That version does not carry the life of a process, nor reports about past boots.
+// That version does not carry the run ID of a process, nor reports about past boots.
 func (h *host) drawProtocol() {
 	w := h.w
 	if w.noFaults || h.runID == 1 || !w.chance(w.plan.PreviousProtocol) {

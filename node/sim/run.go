@@ -84,7 +84,7 @@ func (w *World) bootstrap() error {
 			if len(s.Membership.Members) > 1 {
 				change = raft.Change{Promote: w.caughtUpLearners(s)}
 			}
-			w.after(0, func() { w.change(l, voters, change, "birth") })
+			w.after(0, func() { w.change(l, voters, change, "bootstrap") })
 		}
 		return len(voters) == w.plan.Members
 	})

@@ -253,7 +253,7 @@ func (d *decoder) message(kind uint8, body []byte) (m raft.Message, known bool, 
 func (d *decoder) decode() (err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("%v", r)
+			err = fmt.Errorf("invalid msgpack: %v", r)
 		}
 	}()
 	return d.dec.Decode(&d.env)

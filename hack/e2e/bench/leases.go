@@ -66,7 +66,7 @@ func leases(ctx context.Context, args []string) (err error) {
 		if err != nil {
 			return err
 		}
-		verdict = o.judge(all)
+		verdict = o.checkRuns(all)
 	}
 	if o.etcd != "" {
 		_, err = o.repeat(ctx, etcd, o.etcd, 1)
@@ -172,7 +172,7 @@ func (o *leaseOptions) expire(ctx context.Context, g *group, due time.Time, term
 		return err
 	}
 	stop := o.begin(ctx, g, &f.impact)
-	err = o.watchThemGo(ctx, g, due, term, f)
+	err = o.awaitExpiry(ctx, g, due, term, f)
 	end := time.Now()
 	stop()
 	f.split(due.Add(-o.quiet), due, end)
@@ -190,8 +190,8 @@ func (o *leaseOptions) expire(ctx context.Context, g *group, due time.Time, term
 // lookEvery is the interval at which the remaining keys are counted.
 const lookEvery = 500 * time.Millisecond
 
-// watchThemGo checks that no lease expires early, and then waits until none is left.
-func (o *leaseOptions) watchThemGo(ctx context.Context, g *group, due time.Time, term uint64, f *leaseFigures) (err error) {
+// awaitExpiry checks that no lease expires early, and then waits until none is left.
+func (o *leaseOptions) awaitExpiry(ctx context.Context, g *group, due time.Time, term uint64, f *leaseFigures) (err error) {
 	c := g.clients[0]
 	pause(ctx, time.Until(due)-o.quiet-time.Second)
 	n, err := countLeased(ctx, c)
@@ -242,9 +242,9 @@ func (f *leaseFigures) print(name string, o leaseOptions) {
 	o.progress("%s: longest fsync of a separate file: %v before, %v during", name, f.hung[0].Round(time.Millisecond), f.hung[1].Round(time.Millisecond))
 }
 
-// judge checks the runs against the requirements: the time until all leases were gone in every run, and the median of the
+// checkRuns checks the runs against the requirements: the time until all leases were gone in every run, and the median of the
 // p99 ratios. It returns an error for every requirement that is not met.
-func (o *leaseOptions) judge(all []leaseFigures) error {
+func (o *leaseOptions) checkRuns(all []leaseFigures) error {
 	var slower []float64
 	gone, failed, left := time.Duration(0), 0, 0
 	for i := range all {

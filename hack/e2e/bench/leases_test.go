@@ -52,7 +52,7 @@ func TestLeasesVerdict(t *testing.T) {
 		var said strings.Builder
 		var o leaseOptions
 		o.progress = func(format string, _ ...any) { said.WriteString(format) }
-		err := o.judge(runs)
+		err := o.checkRuns(runs)
 		if (err == nil) != (what == "") || err != nil && !strings.Contains(err.Error(), what) {
 			t.Errorf("%q: %v", what, err)
 		}

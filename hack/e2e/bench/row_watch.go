@@ -22,9 +22,9 @@ const (
 	eventPatience = 20 * time.Second
 )
 
-// audience is a group of watchers, each on one key or all on the prefix. A client puts its own key and waits until all
+// watcherGroup is a group of watchers, each on one key or all on the prefix. A client puts its own key and waits until all
 // watchers of the key have received the event.
-type audience struct {
+type watcherGroup struct {
 	watchers, keys int
 	prefix         bool
 	began          time.Time
@@ -34,23 +34,23 @@ type audience struct {
 // post is a key with its last put, and a channel for the latency at each watcher.
 type post struct {
 	// last is the time of the put, in nanoseconds since audience.began. The value begins with it.
-	last  atomic.Uint64
-	heard chan time.Duration
+	last      atomic.Uint64
+	latencies chan time.Duration
 }
 
 // prepare creates the watchers, which end with ctx.
-func (a audience) prepare(ctx context.Context, conns []*clientv3.Client) (operation, error) {
+func (a watcherGroup) prepare(ctx context.Context, conns []*clientv3.Client) (operation, error) {
 	a.began, a.posts = time.Now(), make([]post, a.keys)
 	for i := range a.posts {
-		a.posts[i].heard = make(chan time.Duration, a.watchers)
+		a.posts[i].latencies = make(chan time.Duration, a.watchers)
 	}
-	return a.tell, a.gather(ctx, conns)
+	return a.putAndWait, a.gather(ctx, conns)
 }
 
-func (a *audience) key(i int) string { return fmt.Sprintf("%s%06d", watchPrefix, i%a.keys) }
+func (a *watcherGroup) key(i int) string { return fmt.Sprintf("%s%06d", watchPrefix, i%a.keys) }
 
-// hearers returns the number of watchers that receive the events of a key.
-func (a *audience) hearers() int {
+// receivers returns the number of watchers that receive the events of a key.
+func (a *watcherGroup) receivers() int {
 	if a.prefix {
 		return a.watchers
 	}
@@ -58,7 +58,7 @@ func (a *audience) hearers() int {
 }
 
 // gather opens the streams and creates the watchers, evenly distributed over the streams.
-func (a *audience) gather(ctx context.Context, conns []*clientv3.Client) error {
+func (a *watcherGroup) gather(ctx context.Context, conns []*clientv3.Client) error {
 	streams := min(watchStreams, a.watchers)
 	for s := range streams {
 		stream, err := pb.NewWatchClient(conns[s%len(conns)].ActiveConnection()).Watch(ctx)
@@ -88,7 +88,7 @@ func (a *audience) gather(ctx context.Context, conns []*clientv3.Client) error {
 
 // listen records the latency of every event until the stream ends. A missing event is detected by the client that has put
 // the key.
-func (a *audience) listen(ctx context.Context, stream pb.Watch_WatchClient) {
+func (a *watcherGroup) listen(ctx context.Context, stream pb.Watch_WatchClient) {
 	for {
 		r, err := stream.Recv()
 		if err != nil {
@@ -104,7 +104,7 @@ func (a *audience) listen(ctx context.Context, stream pb.Watch_WatchClient) {
 				continue // event of an earlier put, for which the client has stopped waiting
 			}
 			select {
-			case p.heard <- time.Since(a.began) - time.Duration(began):
+			case p.latencies <- time.Since(a.began) - time.Duration(began):
 			case <-ctx.Done():
 				return
 			}
@@ -113,7 +113,7 @@ func (a *audience) listen(ctx context.Context, stream pb.Watch_WatchClient) {
 }
 
 // find returns the post for the key of an event, or nil if the event is not from this row.
-func (a *audience) find(kv *mvccpb.KeyValue) *post {
+func (a *watcherGroup) find(kv *mvccpb.KeyValue) *post {
 	i, err := strconv.Atoi(strings.TrimPrefix(string(kv.Key), watchPrefix))
 	if err != nil || i < 0 || i >= len(a.posts) || len(kv.Value) < 8 {
 		return nil
@@ -121,13 +121,13 @@ func (a *audience) find(kv *mvccpb.KeyValue) *post {
 	return &a.posts[i]
 }
 
-// tell puts the worker's key and waits until all watchers have received the event.
-func (a *audience) tell(ctx context.Context, c *clientv3.Client, w *worker) error {
+// putAndWait puts the worker's key and waits until all watchers have received the event.
+func (a *watcherGroup) putAndWait(ctx context.Context, c *clientv3.Client, w *worker) error {
 	ctx, cancel := context.WithTimeout(ctx, eventPatience)
 	defer cancel()
 	p := &a.posts[w.i]
-	for len(p.heard) > 0 { // events of an earlier put that timed out
-		<-p.heard
+	for len(p.latencies) > 0 { // events of an earlier put that timed out
+		<-p.latencies
 	}
 	w.refresh()
 	began := uint64(time.Since(a.began))
@@ -137,12 +137,12 @@ func (a *audience) tell(ctx context.Context, c *clientv3.Client, w *worker) erro
 		return err
 	}
 	w.several = w.several[:0]
-	for n := range a.hearers() {
+	for n := range a.receivers() {
 		select {
-		case took := <-p.heard:
+		case took := <-p.latencies:
 			w.several = append(w.several, took)
 		case <-ctx.Done():
-			return fmt.Errorf("%d of %d watchers received a put of %s: %w", n, a.hearers(), a.key(w.i), ctx.Err())
+			return fmt.Errorf("%d of %d watchers received a put of %s: %w", n, a.receivers(), a.key(w.i), ctx.Err())
 		}
 	}
 	return nil

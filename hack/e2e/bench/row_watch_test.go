@@ -8,10 +8,10 @@ import (
 
 // TestAudience checks the number of watchers of a key and the key of an event.
 func TestAudience(t *testing.T) {
-	each := audience{watchers: 6, keys: 3, posts: make([]post, 3)}
-	all := audience{watchers: 6, keys: 3, prefix: true, posts: make([]post, 3)}
-	if each.hearers() != 2 || all.hearers() != 6 {
-		t.Errorf("%d and %d watchers receive an event, want 2 and 6", each.hearers(), all.hearers())
+	each := watcherGroup{watchers: 6, keys: 3, posts: make([]post, 3)}
+	all := watcherGroup{watchers: 6, keys: 3, prefix: true, posts: make([]post, 3)}
+	if each.receivers() != 2 || all.receivers() != 6 {
+		t.Errorf("%d and %d watchers receive an event, want 2 and 6", each.receivers(), all.receivers())
 	}
 	if each.key(1) != each.key(4) || each.key(1) == each.key(2) {
 		t.Errorf("watchers 1, 2, 4 watch %s, %s, %s", each.key(1), each.key(2), each.key(4))

@@ -61,7 +61,7 @@ func newGroup(t *testing.T, system string, p programs) *group {
 	}
 	t.Cleanup(func() { g.close(ports) })
 	if system == raftsman {
-		if err := ports.Form(t.Context(), p.path(system), g.dir); err != nil {
+		if err := ports.Bootstrap(t.Context(), p.path(system), g.dir); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -24,21 +24,21 @@ func (g *generator) txnOp() op {
 		if g.rarely(10) {
 			t.Success = g.rewrite()
 		}
-		if !disputed(t) {
+		if !putsAndDeletesOpenRange(t) {
 			return op{Kind: "Txn", Req: t}
 		}
 	}
 }
 
-// disputed reports whether a transaction may put a key and also delete it with an open-ended range ("\0"). etcd accepts
+// putsAndDeletesOpenRange reports whether a transaction may put a key and also delete it with an open-ended range ("\0"). etcd accepts
 // that and Raftsman does not: see node/etcdapi/differences.md.
-func disputed(t *pb.TxnRequest) bool {
+func putsAndDeletesOpenRange(t *pb.TxnRequest) bool {
 	for _, branch := range [][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
 		puts, deletes := writes(branch)
 		if len(puts) > 0 && len(deletes) > 0 && slices.Max(puts) >= slices.Min(deletes) {
 			return true
 		}
-		if slices.ContainsFunc(branch, func(o *pb.RequestOp) bool { return disputed(o.GetRequestTxn()) }) {
+		if slices.ContainsFunc(branch, func(o *pb.RequestOp) bool { return putsAndDeletesOpenRange(o.GetRequestTxn()) }) {
 			return true
 		}
 	}
@@ -150,11 +150,11 @@ func (g *generator) branch(depth int, reads bool) (all []*pb.RequestOp) {
 	if careless {
 		return all
 	}
-	return g.apart(all)
+	return g.withoutDuplicateWrites(all)
 }
 
-// apart removes most puts and transactions after which a key would be written twice.
-func (g *generator) apart(ops []*pb.RequestOp) (kept []*pb.RequestOp) {
+// withoutDuplicateWrites removes most puts and transactions after which a key would be written twice.
+func (g *generator) withoutDuplicateWrites(ops []*pb.RequestOp) (kept []*pb.RequestOp) {
 	for _, o := range ops {
 		kept = append(kept, o)
 		if (o.GetRequestPut() != nil || o.GetRequestTxn() != nil) && collides(kept) {

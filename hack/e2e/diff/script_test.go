@@ -249,7 +249,7 @@ func TestJudge(t *testing.T) {
 		for _, at := range c.tell {
 			r := event(at)
 			r.Fragment = c.parts
-			w.judge(r)
+			w.checkOrder(r)
 		}
 		if len(w.wrong) != c.wrong {
 			t.Errorf("%s: %q", c.name, w.wrong)
@@ -276,7 +276,7 @@ func TestDisputed(t *testing.T) {
 		if err := prototext.Unmarshal([]byte(c.text), q); err != nil {
 			t.Fatal(err)
 		}
-		if got := disputed(q); got != c.want {
+		if got := putsAndDeletesOpenRange(q); got != c.want {
 			t.Errorf("%s: %v", c.text, got)
 		}
 	}

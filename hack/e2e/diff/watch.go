@@ -53,19 +53,19 @@ func (s *side) open(n, member int) (*stream, error) {
 		rpc: rpc, cancel: cancel, member: member, live: map[int64]int64{},
 		changed: make(chan struct{}, 1), last: map[int64]int64{}, more: map[int64]bool{},
 	}
-	go w.hear()
+	go w.recordReceived()
 	s.streams[n] = w
 	return w, nil
 }
 
-func (w *stream) hear() {
+func (w *stream) recordReceived() {
 	for {
 		r, err := w.rpc.Recv()
 		w.mu.Lock()
 		if err != nil {
 			w.end = err
 		} else {
-			w.judge(r)
+			w.checkOrder(r)
 			w.got = append(w.got, r)
 		}
 		w.mu.Unlock()
@@ -79,9 +79,9 @@ func (w *stream) hear() {
 	}
 }
 
-// judge checks the rules that need no comparison: events are in order, and all events of a revision are in one response
+// checkOrder checks the rules that need no comparison: events are in order, and all events of a revision are in one response
 // unless that is marked as a fragment.
-func (w *stream) judge(r *pb.WatchResponse) {
+func (w *stream) checkOrder(r *pb.WatchResponse) {
 	id := r.GetWatchId()
 	if r.GetCreated() || r.GetCanceled() {
 		delete(w.last, id)
@@ -186,15 +186,15 @@ func (s *side) createWatcher(ctx context.Context, w *stream, q *pb.WatchRequest)
 		}
 		out.CompactRevision = late.GetCompactRevision()
 		delete(w.live, r.GetWatchId())
-		return out, s.bury(ctx, w, r.GetWatchId())
+		return out, s.cancelCompacted(ctx, w, r.GetWatchId())
 	}
 	_, err = s.settle(ctx, w)
 	return out, err
 }
 
-// bury cancels a watcher that etcd has already canceled because of a compaction. Until the client does this, the watcher's
+// cancelCompacted cancels a watcher that etcd has already canceled because of a compaction. Until the client does this, the watcher's
 // ID stays in use and etcd does not respond to progress requests on the stream.
-func (s *side) bury(ctx context.Context, w *stream, id int64) error {
+func (s *side) cancelCompacted(ctx context.Context, w *stream, id int64) error {
 	if !s.oracle {
 		return nil
 	}

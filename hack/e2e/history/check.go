@@ -60,7 +60,7 @@ func (h History) CheckLinearizable(limit time.Duration) error {
 	}
 	for _, part := range model.Partition(operations) {
 		if !porcupine.CheckOperations(model, part) {
-			return fmt.Errorf("the history is not linearizable: no order explains the %d operations on key %s:\n%s", len(part), part[0].Input.(input).key, story(part))
+			return fmt.Errorf("the history is not linearizable: no order explains the %d operations on key %s:\n%s", len(part), part[0].Input.(input).key, recentOperations(part))
 		}
 	}
 	return fmt.Errorf("the history of %d operations is not linearizable", len(operations))
@@ -122,8 +122,8 @@ func (h History) operations() []porcupine.Operation {
 	return all
 }
 
-// story lists the last 40 operations on a key as text.
-func story(part []porcupine.Operation) string {
+// recentOperations lists the last 40 operations on a key as text.
+func recentOperations(part []porcupine.Operation) string {
 	const most = 40
 	slices.SortFunc(part, func(a, b porcupine.Operation) int { return int(a.Call - b.Call) })
 	var text []byte

@@ -66,8 +66,8 @@ func (g Gap) touches(o Gap) bool { return g.From < o.To && o.From < g.To }
 
 func (g Gap) stalled(stalls []Gap) bool { return slices.ContainsFunc(stalls, g.touches) }
 
-// Told returns the errors that clients received during a gap, with their number, the most frequent first.
-func (h History) Told(g Gap) string {
+// ClientErrors returns the errors that clients received during a gap, with their number, the most frequent first.
+func (h History) ClientErrors(g Gap) string {
 	count := map[string]int{}
 	for _, o := range h {
 		if o.Error != "" && g.touches(Gap{o.Start, o.End}) {

@@ -40,7 +40,7 @@ func TestTold(t *testing.T) {
 		{Start: 0, End: 10, Error: "before"}, {Start: 5, End: 20, Error: "late"}, {Start: 15, End: 20, Error: "gone"},
 		{Start: 15, End: 20}, {Start: 16, End: 40, Error: "gone"}, {Start: 30, End: 40, Error: "after"},
 	}
-	if got, want := h.Told(Gap{10, 30}), `2 times "gone", 1 times "late"`; got != want {
+	if got, want := h.ClientErrors(Gap{10, 30}), `2 times "gone", 1 times "late"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

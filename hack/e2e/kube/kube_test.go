@@ -38,7 +38,7 @@ func TestUntil(t *testing.T) {
 }
 
 func TestSightings(t *testing.T) {
-	s := NewSightings()
+	s := NewRecorder()
 	changed := s.Changed()
 	for _, status := range []metav1.ConditionStatus{metav1.ConditionFalse, metav1.ConditionTrue} {
 		c := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "c"}}

@@ -51,7 +51,7 @@ func perform(ctx context.Context, targets []target, do try) *work {
 	for range workers {
 		all.Go(func() {
 			for t := range queue {
-				w.insist(ctx, t, do)
+				w.retryUntilDone(ctx, t, do)
 			}
 		})
 	}
@@ -64,8 +64,8 @@ func perform(ctx context.Context, targets []target, do try) *work {
 	return w
 }
 
-// insist retries until the operation succeeds or fails permanently.
-func (w *work) insist(ctx context.Context, t target, do try) {
+// retryUntilDone retries until the operation succeeds or fails permanently.
+func (w *work) retryUntilDone(ctx context.Context, t target, do try) {
 	ctx, cancel := context.WithTimeout(ctx, allTries)
 	defer cancel()
 	pause := time.NewTicker(between)

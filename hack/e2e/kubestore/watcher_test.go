@@ -98,15 +98,15 @@ func (i *informer) once(ctx context.Context) error {
 	i.ledger.mu.streams++
 	i.ledger.mu.Unlock()
 	for event := range w.ResultChan() {
-		if err := i.hear(event, time.Now()); err != nil {
+		if err := i.recordReceived(event, time.Now()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// hear records one event.
-func (i *informer) hear(event watch.Event, at time.Time) error {
+// recordReceived records one event.
+func (i *informer) recordReceived(event watch.Event, at time.Time) error {
 	if event.Type == watch.Error {
 		return apierrors.FromObject(event.Object)
 	}

@@ -75,7 +75,7 @@ type Run struct {
 	cancel  context.CancelFunc
 	clients []*clientv3.Client
 	wg      sync.WaitGroup
-	beat    metronome
+	beat    stallDetector
 	mu      struct {
 		sync.Mutex
 		history history.History
@@ -185,7 +185,7 @@ func (r *Run) write(c *clientv3.Client, client, n int, rng *rand.Rand) {
 	} else {
 		r.remember(o.Key)
 	}
-	r.insist(o, func(ctx context.Context, o *history.Operation) error {
+	r.retryUntilDone(o, func(ctx context.Context, o *history.Operation) error {
 		_, err := c.Put(ctx, o.Key, o.Value)
 		return err
 	})
@@ -196,7 +196,7 @@ func (r *Run) read(c *clientv3.Client, client int, rng *rand.Rand) {
 	if own, ok := r.recent(rng); ok && rng.IntN(3) == 0 {
 		o.Key = own
 	}
-	r.insist(o, func(ctx context.Context, o *history.Operation) error {
+	r.retryUntilDone(o, func(ctx context.Context, o *history.Operation) error {
 		answer, err := c.Get(ctx, o.Key)
 		if err == nil && len(answer.Kvs) > 0 {
 			o.Value = string(answer.Kvs[0].Value)
@@ -208,9 +208,9 @@ func (r *Run) read(c *clientv3.Client, client int, rng *rand.Rand) {
 // pause is the time between two attempts, the same as in the official client.
 const pause = 25 * time.Millisecond
 
-// insist retries an operation until it is acknowledged or Patience is over. Every attempt to write uses its own value,
+// retryUntilDone retries an operation until it is acknowledged or Patience is over. Every attempt to write uses its own value,
 // because an earlier one may still take effect.
-func (r *Run) insist(o history.Operation, do func(context.Context, *history.Operation) error) {
+func (r *Run) retryUntilDone(o history.Operation, do func(context.Context, *history.Operation) error) {
 	o.First = time.Since(r.began)
 	again := time.NewTimer(0)
 	defer again.Stop()
@@ -379,7 +379,7 @@ func Fill(ctx context.Context, endpoints []string, prefix string, n int) error {
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(writers)
 	for k := range n {
-		all.Go(func() error { return insist(ctx, clients[k%connections], fmt.Sprintf("%s/%08d", prefix, k)) })
+		all.Go(func() error { return retryUntilDone(ctx, clients[k%connections], fmt.Sprintf("%s/%08d", prefix, k)) })
 	}
 	if err := errors.Join(all.Wait(), Disconnect(clients)); err != nil {
 		return fmt.Errorf("write %d keys: %w", n, err)
@@ -387,7 +387,7 @@ func Fill(ctx context.Context, endpoints []string, prefix string, n int) error {
 	return nil
 }
 
-func insist(ctx context.Context, c *clientv3.Client, key string) error {
+func retryUntilDone(ctx context.Context, c *clientv3.Client, key string) error {
 	for {
 		once, cancel := context.WithTimeout(ctx, 2*time.Second)
 		_, err := c.Put(once, key, key)

@@ -21,7 +21,7 @@ import (
 func member(t *testing.T) (endpoint string, stop func()) {
 	t.Helper()
 	m, err := node.Start(node.Config{
-		Name: "m", DataDir: t.TempDir(), Form: true, Log: logr.Discard(),
+		Name: "m", DataDir: t.TempDir(), Bootstrap: true, Log: logr.Discard(),
 		ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0", ListenMetrics: "127.0.0.1:0", ListenAdmin: "127.0.0.1:0",
 	})
 	if err != nil {

@@ -111,8 +111,8 @@ func (g *Group) Close() error {
 
 func (g *Group) stop() error { return local.Stop(stopPatience, g.processes...) }
 
-// Form forms a cluster of Raftsman with its data in dir, and stops it again. Its members can then be started one by one.
-func (p *Ports) Form(ctx context.Context, binary, dir string, flags ...string) error {
+// Bootstrap forms a cluster of Raftsman with its data in dir, and stops it again. Its members can then be started one by one.
+func (p *Ports) Bootstrap(ctx context.Context, binary, dir string, flags ...string) error {
 	g, err := p.start(ctx, Raftsman([]string{binary}, flags...), dir, nil)
 	if err != nil {
 		err = fmt.Errorf("form a cluster: %w", errors.Join(err, g.Tails()))

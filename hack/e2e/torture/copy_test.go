@@ -34,7 +34,7 @@ func copied(t *testing.T) {
 	places := ports.Members(dir)
 	r := g.load()
 	for range 2 {
-		if err := ports.Form(t.Context(), os.Getenv(envBinary), dir); err == nil {
+		if err := ports.Bootstrap(t.Context(), os.Getenv(envBinary), dir); err == nil {
 			t.Error("the copies have started")
 		}
 		if says := places[0].Tail(4000); !strings.Contains(says, "raftsman new-cluster --data-dir "+places[0].Dir) {
@@ -51,7 +51,7 @@ func copied(t *testing.T) {
 		t.Fatalf("create a new cluster: %v: %s", err, out)
 	}
 	for range 2 {
-		if err := ports.Form(t.Context(), os.Getenv(envBinary), dir); err != nil {
+		if err := ports.Bootstrap(t.Context(), os.Getenv(envBinary), dir); err != nil {
 			t.Errorf("start the new cluster: %v; see %s", err, filepath.Join(dir, "m0.log"))
 		}
 		r.more(100)

@@ -113,7 +113,7 @@ func fsyncFails(t *testing.T) {
 		return nil
 	})
 	stopped := time.Since(began)
-	m.forgive()
+	m.expectExit()
 	last := lastLine(m.Tail(4000))
 	if !strings.Contains(last, syscall.EIO.Error()) || !strings.Contains(last, m.Dir) {
 		t.Errorf("the last message does not contain the file and the error:\n%s", last)

@@ -68,7 +68,7 @@ func newGroup(t *testing.T, flags ...string) *group {
 	for _, m := range g.layout {
 		g.members = append(g.members, &member{g: g, Member: m})
 	}
-	if err := ports.Form(t.Context(), os.Getenv(envBinary), g.dir, flags...); err != nil {
+	if err := ports.Bootstrap(t.Context(), os.Getenv(envBinary), g.dir, flags...); err != nil {
 		g.tails()
 		t.Fatal(errors.Join(err, ports.Release()))
 	}
@@ -182,8 +182,8 @@ func (m *member) gone() (state string, gone bool) {
 	return state, done && !m.mu.killed
 }
 
-// forgive marks an exit of the process as expected.
-func (m *member) forgive() {
+// expectExit marks an exit of the process as expected.
+func (m *member) expectExit() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.killed = true
@@ -195,7 +195,7 @@ func (g *group) tails() {
 	}
 }
 
-// until polls is until it returns nil. It fails the test after 30 s.
+// until polls a condition until it returns nil. It fails the test after 30 s.
 func (g *group) until(what string, is func(context.Context) error) {
 	g.t.Helper()
 	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
@@ -229,7 +229,7 @@ func (g *group) ready(members ...*member) {
 	for _, m := range members {
 		g.until(m.Name+" is ready", func(ctx context.Context) error {
 			if state, gone := m.gone(); gone {
-				m.forgive()
+				m.expectExit()
 				g.t.Fatalf("%s exited unexpectedly: %s; the end of its log:\n%s", m.Name, state, m.Tail(2000))
 			}
 			s, err := m.status(ctx, admin.StatusOptions{Quorum: true})

@@ -26,7 +26,7 @@ func allKilled(t *testing.T) {
 			r.more(1 + rng.IntN(20))
 			g.pause(upTo(rng, time.Second))
 		}
-		g.massacre(rng)
+		g.killAll(rng)
 		g.start(g.members...)
 		if t.Failed() {
 			t.Fatalf("in cycle %d", cycle)
@@ -40,8 +40,8 @@ func allKilled(t *testing.T) {
 		*asked.cycles, early, each.Round(time.Millisecond), figures.Writes, figures.Unknown, figures.Gap)
 }
 
-// massacre kills all members in random order, at once or within some milliseconds.
-func (g *group) massacre(rng *rand.Rand) {
+// killAll kills all members in random order, at once or within some milliseconds.
+func (g *group) killAll(rng *rand.Rand) {
 	all := slices.Clone(g.members)
 	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	if rng.IntN(2) == 0 {

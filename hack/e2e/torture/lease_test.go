@@ -60,7 +60,7 @@ func leasesKept(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 6*patience)
 	defer cancel()
 	promises := g.promise(ctx, c)
-	deletions := deaths(ctx, c)
+	deletions := keyDeletions(ctx, c)
 	renewing, stop := context.WithCancel(ctx)
 	var owners sync.WaitGroup
 	for i, p := range promises {
@@ -69,7 +69,7 @@ func leasesKept(t *testing.T) {
 		}
 	}
 	for range upsets {
-		g.upset(rng)
+		g.disruptLeader(rng)
 	}
 	g.untilLeft(c, leaseCount/2)
 	early, gone := verdicts(promises, drain(deletions), t)
@@ -148,27 +148,27 @@ func (p *promise) renew(ctx context.Context, c *clientv3.Client) {
 	}
 }
 
-// death is the deletion of a lease's key, as a watcher received it.
-type death struct {
+// keyDeletion is the deletion of a lease's key, as a watcher received it.
+type keyDeletion struct {
 	key string
 	at  time.Time
 }
 
-// deaths watches the keys of the leases.
-func deaths(ctx context.Context, c *clientv3.Client) <-chan death {
-	all := make(chan death, leaseCount)
+// keyDeletions watches the keys of the leases.
+func keyDeletions(ctx context.Context, c *clientv3.Client) <-chan keyDeletion {
+	all := make(chan keyDeletion, leaseCount)
 	events := c.Watch(ctx, "lease/", clientv3.WithPrefix(), clientv3.WithFilterPut())
 	go func() {
 		for r := range events {
 			for _, e := range r.Events {
-				all <- death{string(e.Kv.Key), time.Now()}
+				all <- keyDeletion{string(e.Kv.Key), time.Now()}
 			}
 		}
 	}()
 	return all
 }
 
-func drain(from <-chan death) (all []death) {
+func drain(from <-chan keyDeletion) (all []keyDeletion) {
 	for {
 		select {
 		case d := <-from:
@@ -180,7 +180,7 @@ func drain(from <-chan death) (all []death) {
 }
 
 // verdicts compares the deletions with the confirmed times of the leases.
-func verdicts(promises []*promise, dead []death, t *testing.T) (early, gone int) {
+func verdicts(promises []*promise, dead []keyDeletion, t *testing.T) (early, gone int) {
 	t.Helper()
 	for _, d := range dead {
 		gone++
@@ -196,8 +196,8 @@ func verdicts(promises []*promise, dead []death, t *testing.T) (early, gone int)
 	return early, gone
 }
 
-// upset kills and restarts the leader, or pauses it so that another member may depose it, or pauses all members.
-func (g *group) upset(rng *rand.Rand) {
+// disruptLeader kills and restarts the leader, or pauses it so that another member may depose it, or pauses all members.
+func (g *group) disruptLeader(rng *rand.Rand) {
 	g.t.Helper()
 	l := g.leading()
 	switch rng.IntN(3) {

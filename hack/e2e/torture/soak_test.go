@@ -130,14 +130,14 @@ func (s *soak) greedy(m *member) {
 	}
 	for address, connections := range map[string]int{m.Client: soakIdle, m.Peer: soakOther, m.Metrics: soakOther, m.Admin: soakOther} {
 		for range connections {
-			s.repeat(func() { s.sayNothing(address) })
+			s.repeat(func() { s.stayIdle(address) })
 		}
 	}
 	txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("greedy/" + m.Name), Value: make([]byte, soakValue)}}}}}
 	for range 60 {
 		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: all}})
 	}
-	s.repeat(func() { s.writeMuch(m, txn) })
+	s.repeat(func() { s.sendLargeTxn(m, txn) })
 }
 
 // readNothing sends requests without reading the responses, until the member closes the connection.
@@ -163,8 +163,8 @@ func (s *soak) readNothing(m *member, method string, request proto.Message) {
 	c.WaitForStateChange(ctx, connectivity.Ready)
 }
 
-// sayNothing opens an idle connection, until the member closes it.
-func (s *soak) sayNothing(address string) {
+// stayIdle opens an idle connection, until the member closes it.
+func (s *soak) stayIdle(address string) {
 	c, err := (&net.Dialer{Timeout: patience}).DialContext(s.ctx, "tcp", address)
 	if err != nil {
 		return
@@ -175,8 +175,8 @@ func (s *soak) sayNothing(address string) {
 	_, _ = c.Read(make([]byte, 1))
 }
 
-// writeMuch sends a transaction with a large value and a far larger response.
-func (s *soak) writeMuch(m *member, txn *pb.TxnRequest) {
+// sendLargeTxn sends a transaction with a large value and a far larger response.
+func (s *soak) sendLargeTxn(m *member, txn *pb.TxnRequest) {
 	c, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	if err != nil {
 		s.g.t.Error(err)

@@ -93,7 +93,7 @@ func (g *group) rebuilt(members ...*member) {
 				if restarts++; restarts > maxRestarts {
 					g.t.Fatalf("%s has stopped %d times (%s): %s", m.Name, restarts, state, lastLine(m.Tail(4000)))
 				}
-				m.forgive()
+				m.expectExit()
 				g.start(m)
 			}
 			s, err := m.status(ctx, admin.StatusOptions{Hash: true, Quorum: true})

@@ -87,18 +87,18 @@ func (m Member) state() admin.State {
 	return admin.StateJoined
 }
 
-// Form implements admin.Node.
-func (m Member) Form(ctx context.Context, request admin.FormRequest) error {
+// Bootstrap implements admin.Node.
+func (m Member) Bootstrap(ctx context.Context, request admin.BootstrapRequest) error {
 	cluster, err := parseID[raft.ClusterID]("clusterID", request.ClusterID)
 	if err != nil {
 		return err
 	}
-	founder, err := parseID[raft.MemberID]("founder", request.Founder)
+	member, err := parseID[raft.MemberID]("founder", request.MemberID)
 	if err != nil {
 		return err
 	}
-	if founder != m.Identity.Member {
-		return &admin.Error{Reason: admin.ReasonOtherFounder, Message: fmt.Sprintf("the request is for member %v, but this is member %v", founder, m.Identity.Member)}
+	if member != m.Identity.Member {
+		return &admin.Error{Reason: admin.ReasonOtherMember, Message: fmt.Sprintf("the request is for member %v, but this is member %v", member, m.Identity.Member)}
 	}
 	err = m.Membership.Bootstrap(ctx, cluster)
 	if errors.Is(err, datadir.ErrForeign) {
@@ -249,7 +249,7 @@ func roleOf(s raft.Status) admin.Role {
 func membershipOf(s raft.Status) *admin.Membership {
 	out := &admin.Membership{Index: uint64(s.Config), Committed: s.ConfigCommitted, Joint: s.Membership.Joint()}
 	for _, x := range s.Membership.Members {
-		out.Members = append(out.Members, admin.Member{ID: formatID(x.ID), Name: x.Name, PeerAddress: x.PeerAddress, ClientURLs: x.ClientURLs, Seat: admin.Seat(x.Suffrage.String())})
+		out.Members = append(out.Members, admin.Member{ID: formatID(x.ID), Name: x.Name, PeerAddress: x.PeerAddress, ClientURLs: x.ClientURLs, Suffrage: admin.Suffrage(x.Suffrage.String())})
 	}
 	return out
 }

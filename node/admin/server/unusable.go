@@ -26,8 +26,8 @@ func (b UnusableMember) Status(context.Context, admin.StatusOptions) (admin.Stat
 	return st, nil
 }
 
-// Form implements admin.Node.
-func (b UnusableMember) Form(context.Context, admin.FormRequest) error {
+// Bootstrap implements admin.Node.
+func (b UnusableMember) Bootstrap(context.Context, admin.BootstrapRequest) error {
 	return &admin.Error{Reason: admin.ReasonInvalid, Message: b.Problem}
 }
 

@@ -86,13 +86,13 @@ type pebbleLogger struct {
 
 // Infof logs a message at verbosity 2.
 func (l pebbleLogger) Infof(format string, args ...any) {
-	l.Logger.V(2).Info("store: " + fmt.Sprintf(format, args...))
+	l.Logger.V(2).Info("Pebble reports an event", "event", fmt.Sprintf(format, args...))
 }
 
 // Errorf stops the member, unless the store is opening or waits for space or file descriptors.
 func (l pebbleLogger) Errorf(format string, args ...any) {
 	if transient(args) || l.opening.Load() {
-		l.Logger.V(1).Info("store: " + fmt.Sprintf(format, args...))
+		l.Logger.V(1).Info("Pebble reports an error", "error", fmt.Sprintf(format, args...))
 		return
 	}
 	l.Failed(fmt.Errorf("the store's Pebble database: "+format, args...))

@@ -45,14 +45,14 @@ type Cluster struct {
 	layout.Cluster
 	State State
 	Out   io.Writer // progress, one line each
-	Shelf programs.Shelf
+	Cache programs.Cache
 	tree  cgroup.Tree
 	store process.Store
 	api   *api.Client // with the administrator's certificate
 }
 
 // Open returns the cluster with the given name. If it does not exist, State is zero and Exists returns false.
-func Open(name string, shelf programs.Shelf, out io.Writer) (*Cluster, error) {
+func Open(name string, programCache programs.Cache, out io.Writer) (*Cluster, error) {
 	if err := layout.CheckName(name); err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func Open(name string, shelf programs.Shelf, out io.Writer) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Cluster: layout.Cluster{Base: layout.Root, Name: name}, Out: out, Shelf: shelf, tree: tree}
+	c := &Cluster{Cluster: layout.Cluster{Base: layout.Root, Name: name}, Out: out, Cache: programCache, tree: tree}
 	c.store = process.Store{Records: c.Path("processes"), Logs: c.Path("log")}
 	c.api = api.New(c.server, c.Path("pki", "ca.crt"), c.Path("pki", "admin.crt"), c.Path("pki", "admin.key"))
 	return c, c.restore()

@@ -18,7 +18,7 @@ const apiPort = 6443
 // launch starts argv as the process name, in the namespaces and the control group of a node. It inherits files as
 // descriptors 3 and up. A program without a path comes from the cache.
 func (c *Cluster) launch(node int, name string, argv []string, files ...*os.File) (*process.Process, error) {
-	path, err := c.Shelf.SearchPath()
+	path, err := c.Cache.SearchPath()
 	if err != nil {
 		return nil, err
 	}

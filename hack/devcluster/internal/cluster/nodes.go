@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"raftsman.dev/hack/devcluster/internal/layout"
-	"raftsman.dev/hack/devcluster/internal/space"
+	"raftsman.dev/hack/devcluster/internal/netns"
 )
 
 // Load imports an image archive on every running node.
@@ -36,7 +36,7 @@ func (c *Cluster) importImage(ctx context.Context, node int, file string) error 
 		return err
 	}
 	defer in.Close()
-	ctr, err := c.Shelf.Path("ctr")
+	ctr, err := c.Cache.Path("ctr")
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (c *Cluster) setLink(node int, up bool) error {
 	if err != nil {
 		return err
 	}
-	return space.SetPort(first.PID, node, up)
+	return netns.SetPort(first.PID, node, up)
 }
 
 // StartNode starts a stopped node with its old disk and waits until it is ready.

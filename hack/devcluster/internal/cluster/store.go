@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"raftsman.dev/hack/devcluster/internal/netns"
 	"raftsman.dev/hack/devcluster/internal/process"
-	"raftsman.dev/hack/devcluster/internal/space"
 	"raftsman.dev/node/admin"
 	"raftsman.dev/node/local"
 )
@@ -88,7 +88,7 @@ func (c *Cluster) provideRaftsman(ctx context.Context, named string) error {
 	if named != "" {
 		return copyProgram(named, c.raftsman())
 	}
-	repo := filepath.Join(c.Shelf.Source, "..", "..", "..")
+	repo := filepath.Join(c.Cache.Source, "..", "..", "..")
 	if mod, err := os.ReadFile(filepath.Join(repo, "go.mod")); err != nil || !strings.HasPrefix(string(mod), "module raftsman.dev\n") {
 		return fmt.Errorf("no source of Raftsman in %s: give a built binary with --raftsman", repo)
 	}
@@ -226,7 +226,7 @@ func (c *Cluster) askMember(ctx context.Context, member int) (admin.Status, erro
 		return admin.Status{}, err
 	}
 	inside := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-		return space.Dial(ctx, holder.PID, address)
+		return netns.Dial(ctx, holder.PID, address)
 	}}
 	client := admin.Client{HTTP: &http.Client{Transport: inside, Timeout: 2 * time.Second}}
 	return client.Status(ctx, "http://"+c.storeMembers()[member].Admin, admin.StatusOptions{})

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/hack/devcluster/internal/netns"
 	"raftsman.dev/hack/devcluster/internal/programs"
-	"raftsman.dev/hack/devcluster/internal/space"
 )
 
 func TestPlanCheck(t *testing.T) {
@@ -112,7 +112,7 @@ func TestProvideRaftsman(t *testing.T) {
 	if text, err := os.ReadFile(c.raftsman()); err != nil || string(text) != "binary" {
 		t.Errorf("the copy is %q, %v", text, err)
 	}
-	c.Shelf = programs.Shelf{Source: filepath.Join(t.TempDir(), "a", "b", "c")}
+	c.Cache = programs.Cache{Source: filepath.Join(t.TempDir(), "a", "b", "c")}
 	if err := c.provideRaftsman(t.Context(), ""); err == nil || !strings.Contains(err.Error(), "--raftsman") {
 		t.Errorf("without a source: %v", err)
 	}
@@ -131,14 +131,14 @@ func TestDialInside(t *testing.T) {
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { _ = server.Close() })
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-		return space.Dial(ctx, os.Getpid(), address)
+		return netns.Dial(ctx, os.Getpid(), address)
 	}}}
 	response, err := client.Get("http://" + l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = response.Body.Close()
-	if _, err := space.Dial(t.Context(), 1<<30, l.Addr().String()); err == nil {
+	if _, err := netns.Dial(t.Context(), 1<<30, l.Addr().String()); err == nil {
 		t.Error("Dial succeeds for a process that does not exist")
 	}
 }

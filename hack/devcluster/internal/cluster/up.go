@@ -17,8 +17,8 @@ import (
 
 	"raftsman.dev/hack/devcluster/internal/image"
 	"raftsman.dev/hack/devcluster/internal/layout"
+	"raftsman.dev/hack/devcluster/internal/netns"
 	"raftsman.dev/hack/devcluster/internal/process"
-	"raftsman.dev/hack/devcluster/internal/space"
 )
 
 const (
@@ -99,7 +99,7 @@ func (c *Cluster) begin(ctx context.Context, plan Plan) error {
 		return err
 	}
 	defer listener.Close()
-	if err := c.lay(); err != nil {
+	if err := c.createFiles(); err != nil {
 		return err
 	}
 	steps := []step{{"namespaces and network", c.spaces}}
@@ -179,8 +179,8 @@ func (c *Cluster) awaitReadyLine(ctx context.Context, limit time.Duration, name 
 	})
 }
 
-// lay creates the files of the cluster.
-func (c *Cluster) lay() error {
+// createFiles creates the files of the cluster.
+func (c *Cluster) createFiles() error {
 	for _, dir := range []string{"log", "processes", "bin", c.State.Store, "volumes", "no-plugins"} {
 		if err := os.MkdirAll(c.Path(dir), 0o755); err != nil {
 			return err
@@ -217,21 +217,21 @@ func (c *Cluster) listen() (*os.File, error) {
 
 // spaces starts the holders and connects their network namespaces.
 func (c *Cluster) spaces(ctx context.Context) error {
-	var ports []space.Port
+	var ports []netns.Port
 	for n := range c.State.Nodes {
 		p, err := c.startHolder(n)
 		if err != nil {
 			return err
 		}
 		address := netip.PrefixFrom(c.NodeIP(n), c.NodeRange().Bits())
-		ports = append(ports, space.Port{Holder: p.PID, Address: address, Pods: c.NodePodRange(n)})
+		ports = append(ports, netns.Port{Holder: p.PID, Address: address, Pods: c.NodePodRange(n)})
 	}
 	for n := range c.State.Nodes {
 		if err := c.awaitReadyLine(ctx, holderWait, onNode("holder", n)); err != nil {
 			return err
 		}
 	}
-	return space.Wire(ports, c.ServiceRange())
+	return netns.Wire(ports, c.ServiceRange())
 }
 
 // startHolder creates the control groups of a node and starts the process that keeps its namespaces open.
@@ -240,8 +240,8 @@ func (c *Cluster) startHolder(node int) (*process.Process, error) {
 		return nil, err
 	}
 	cmd := exec.Command(c.self(), "hold", "--cgroup", c.tree.ProcsFile(c.SystemCgroup(node)),
-		"--keep", c.Base, "--keep", c.Shelf.Dir, "--dir", c.NodeDir(node), "--dns", c.DNS().String(), "--domain", layout.Domain)
-	cmd.SysProcAttr = space.Attributes()
+		"--keep", c.Base, "--keep", c.Cache.Dir, "--dir", c.NodeDir(node), "--dns", c.DNS().String(), "--domain", layout.Domain)
+	cmd.SysProcAttr = netns.Attributes()
 	return c.store.Start(onNode("holder", node), cmd)
 }
 
@@ -278,7 +278,7 @@ func (c *Cluster) apply(ctx context.Context, objects []object) error {
 
 // systemImage writes the archive of an image with one of our programs and returns its path.
 func (c *Cluster) systemImage(program, ref string) (string, error) {
-	bin, err := c.Shelf.Path(program)
+	bin, err := c.Cache.Path(program)
 	if err != nil {
 		return "", err
 	}

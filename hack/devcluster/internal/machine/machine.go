@@ -15,7 +15,7 @@ import (
 	"syscall"
 
 	"raftsman.dev/hack/devcluster/internal/cgroup"
-	"raftsman.dev/hack/devcluster/internal/space"
+	"raftsman.dev/hack/devcluster/internal/netns"
 )
 
 // PluginDirs returns the directories that are searched for container network plugins, Debian's first.
@@ -103,7 +103,7 @@ func Check(v View) []Finding {
 
 // Here returns the view of this machine.
 func Here() View {
-	v := View{UID: os.Geteuid(), LookPath: exec.LookPath, Cgroups: missingControllers, Kernel: space.Probe, Filesystem: filesystems}
+	v := View{UID: os.Geteuid(), LookPath: exec.LookPath, Cgroups: missingControllers, Kernel: netns.Probe, Filesystem: filesystems}
 	var info syscall.Sysinfo_t
 	if syscall.Sysinfo(&info) == nil {
 		v.Memory = uint64(info.Totalram) * uint64(info.Unit)

@@ -23,24 +23,24 @@ import (
 	"raftsman.dev/hack/devcluster/internal/lock"
 )
 
-// Shelf is the cache of built programs, together with their source.
-type Shelf struct {
+// Cache is the cache of built programs, together with their source.
+type Cache struct {
 	Dir    string    // cache directory
 	Source string    // directory of the programs module
 	Out    io.Writer // receives progress, one line each
 }
 
 // Open returns the cache in the user's cache directory. It finds the source of the programs in the repository.
-func Open(out io.Writer) (Shelf, error) {
+func Open(out io.Writer) (Cache, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		return Shelf{}, fmt.Errorf("find the cache directory (set HOME or XDG_CACHE_HOME): %w", err)
+		return Cache{}, fmt.Errorf("find the cache directory (set HOME or XDG_CACHE_HOME): %w", err)
 	}
 	source, err := findSource()
 	if err != nil {
-		return Shelf{}, err
+		return Cache{}, err
 	}
-	return Shelf{Dir: filepath.Join(cache, "raftsman", "devcluster"), Source: source, Out: out}, nil
+	return Cache{Dir: filepath.Join(cache, "raftsman", "devcluster"), Source: source, Out: out}, nil
 }
 
 // findSource searches the working directory and its parents, then the directory in which this tool was compiled.
@@ -77,7 +77,7 @@ func find(name string) (Program, error) {
 }
 
 // Path returns the path of a program, whether or not it is built.
-func (s Shelf) Path(name string) (string, error) {
+func (s Cache) Path(name string) (string, error) {
 	p, err := find(name)
 	if err != nil {
 		return "", err
@@ -87,7 +87,7 @@ func (s Shelf) Path(name string) (string, error) {
 }
 
 // SearchPath returns a PATH with the programs of a node, followed by those of the system, even if the caller's PATH is short.
-func (s Shelf) SearchPath() (string, error) {
+func (s Cache) SearchPath() (string, error) {
 	var dirs []string
 	for _, name := range Node() {
 		path, err := s.Path(name)
@@ -103,7 +103,7 @@ func (s Shelf) SearchPath() (string, error) {
 func (p Program) ldflags() string { return "-s -w" + p.Ldflags }
 
 // dir returns the directory of a program. Its name contains a hash of all that the build depends on.
-func (s Shelf) dir(p Program) (string, error) {
+func (s Cache) dir(p Program) (string, error) {
 	h := sha256.New()
 	fmt.Fprintln(h, runtime.Version(), runtime.GOOS, runtime.GOARCH, p.Package, p.Version, p.ldflags(), []string{p.Name})
 	var files []string
@@ -130,7 +130,7 @@ func (s Shelf) dir(p Program) (string, error) {
 }
 
 // Missing returns the programs among names that are not built yet.
-func (s Shelf) Missing(names []string) ([]string, error) {
+func (s Cache) Missing(names []string) ([]string, error) {
 	var missing []string
 	for _, name := range names {
 		path, err := s.Path(name)
@@ -146,7 +146,7 @@ func (s Shelf) Missing(names []string) ([]string, error) {
 
 // Need builds the missing programs among names one after the other, because one build already uses all cores. A lock keeps
 // two processes from building at the same time.
-func (s Shelf) Need(ctx context.Context, names ...string) error {
+func (s Cache) Need(ctx context.Context, names ...string) error {
 	missing, err := s.Missing(names)
 	if err != nil || len(missing) == 0 {
 		return err
@@ -179,7 +179,7 @@ func (s Shelf) Need(ctx context.Context, names ...string) error {
 }
 
 // build builds one program in a temporary directory and renames that once it is complete.
-func (s Shelf) build(ctx context.Context, p Program, which string) error {
+func (s Cache) build(ctx context.Context, p Program, which string) error {
 	final, err := s.dir(p)
 	if err != nil {
 		return err
@@ -217,7 +217,7 @@ func (s Shelf) build(ctx context.Context, p Program, which string) error {
 }
 
 // watch runs the compiler and prints a line every 30 seconds while it runs.
-func (s Shelf) watch(ctx context.Context, p Program, work string, began time.Time) ([]byte, error) {
+func (s Cache) watch(ctx context.Context, p Program, work string, began time.Time) ([]byte, error) {
 	const silence = 30 * time.Second
 	var out []byte
 	var err error
@@ -240,7 +240,7 @@ func (s Shelf) watch(ctx context.Context, p Program, work string, began time.Tim
 
 // command returns the compiler's command line. Programs whose module is in the requirements of the programs module are
 // built there: they use the same versions of their dependencies, so that most packages are compiled only once.
-func (s Shelf) command(ctx context.Context, p Program, work string) *exec.Cmd {
+func (s Cache) command(ctx context.Context, p Program, work string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "go", "build", "-ldflags", p.ldflags(), "-o", filepath.Join(work, p.Name), cmp.Or(p.Package, "./"+p.Name))
 	cmd.Dir = s.Source
 	if p.Version != "" {
@@ -253,7 +253,7 @@ func (s Shelf) command(ctx context.Context, p Program, work string) *exec.Cmd {
 
 // Tool returns the path of a program and builds it if necessary. It prefers a helm on PATH. The other programs always come
 // from the cache, so that their versions are known.
-func (s Shelf) Tool(ctx context.Context, name string) (string, error) {
+func (s Cache) Tool(ctx context.Context, name string) (string, error) {
 	if name == "helm" {
 		if path, err := exec.LookPath("helm"); err == nil {
 			return path, nil

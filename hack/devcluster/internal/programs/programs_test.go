@@ -22,7 +22,7 @@ func source(t *testing.T) string {
 // TestNeed builds the smallest program into an empty cache and checks that the second call does not build it again.
 func TestNeed(t *testing.T) {
 	var out bytes.Buffer
-	s := Shelf{Dir: filepath.Join(t.TempDir(), "cache"), Source: source(t), Out: &out}
+	s := Cache{Dir: filepath.Join(t.TempDir(), "cache"), Source: source(t), Out: &out}
 	if err := s.Need(t.Context(), "pause"); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestNeed(t *testing.T) {
 
 // TestFailedBuild: after a compile error the program still counts as missing.
 func TestFailedBuild(t *testing.T) {
-	s := Shelf{Dir: t.TempDir(), Source: t.TempDir(), Out: &bytes.Buffer{}}
+	s := Cache{Dir: t.TempDir(), Source: t.TempDir(), Out: &bytes.Buffer{}}
 	for name, text := range map[string]string{"go.mod": "module x\n\ngo 1.26.0\n", "go.sum": "", "pause/main.go": "package main\n\nfunc main() { nonsense }\n"} {
 		path := filepath.Join(s.Source, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -100,7 +100,7 @@ func TestCatalogueFitsTheModule(t *testing.T) {
 			t.Errorf("program %s is needed and not known", name)
 		}
 	}
-	s := Shelf{Dir: t.TempDir(), Source: source(t), Out: &bytes.Buffer{}}
+	s := Cache{Dir: t.TempDir(), Source: source(t), Out: &bytes.Buffer{}}
 	if _, err := s.Tool(t.Context(), "nonsense"); err == nil || !strings.Contains(err.Error(), "kube-apiserver") {
 		t.Errorf("an unknown tool gives %v", err)
 	}

@@ -91,22 +91,22 @@ func (c cluster) read(t *testing.T, key string) string {
 	return a.Value
 }
 
-// goes deletes the RaftCluster and waits until its Pods are gone and the given number of volumes is left.
-func (c cluster) goes(t *testing.T, volumes int) {
+// deleteAndWait deletes the RaftCluster and waits until its Pods are gone and the given number of volumes is left.
+func (c cluster) deleteAndWait(t *testing.T, volumes int) {
 	t.Helper()
 	c.kubectl(t, "delete", "raftcluster", "-n", c.namespace, c.name, "--timeout=60s")
 	c.gone(t, "the Pods of a deleted cluster are gone", c.namespace, "")
 	c.volumes(t, volumes)
 }
 
-// anewKept deletes a RaftCluster that retains its volumes, and creates it again with the same name: it is the same cluster.
-func (s *suite) anewKept(t *testing.T) {
+// recreatedWithVolumes deletes a RaftCluster that retains its volumes, and creates it again with the same name: it is the same cluster.
+func (s *suite) recreatedWithVolumes(t *testing.T) {
 	const spec = "{replicas: 3}"
 	c := s.fresh(t, "recreated-kept", "phoenix", spec)
 	id := c.ready(t, 3).Status.ClusterID
 	before := c.ids(t, 3)
 	c.put(t, "from/before", "v")
-	c.goes(t, 3)
+	c.deleteAndWait(t, 3)
 	s.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
 	c.ready(t, 3)
 	c.oneCluster(t, 3, id)
@@ -118,13 +118,13 @@ func (s *suite) anewKept(t *testing.T) {
 	c.oneCluster(t, 5, id)
 }
 
-// anewEmpty deletes a RaftCluster with its volumes and creates it again with the same name: it is a new, empty cluster.
-func (s *suite) anewEmpty(t *testing.T) {
+// recreatedEmpty deletes a RaftCluster with its volumes and creates it again with the same name: it is a new, empty cluster.
+func (s *suite) recreatedEmpty(t *testing.T) {
 	const spec = "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}"
 	c := s.fresh(t, "recreated-empty", "lamb", spec)
 	id := c.ready(t, 3).Status.ClusterID
 	c.put(t, "from/before", "v")
-	c.goes(t, 0)
+	c.deleteAndWait(t, 0)
 	s.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
 	now := c.ready(t, 3).Status.ClusterID
 	if now == id {

@@ -1,4 +1,4 @@
-// Package space creates the isolated environment of a node: a network namespace and a mount namespace. A process without
+// Package netns creates the isolated environment of a node: a network namespace and a mount namespace. A process without
 // any other task, the holder, keeps them open. All other processes of the node enter them.
 //
 // In its mount namespace a node has its own /run, /var/lib, /var/log and resolv.conf. Programs with fixed paths there
@@ -6,7 +6,7 @@
 // Mounts inside are invisible outside, and disappear with the last process of the node. The kubelet requires certain kernel
 // settings. The node has files with the required values mounted over them, so that the settings of the machine do not
 // change.
-package space
+package netns
 
 import (
 	"errors"
@@ -104,7 +104,7 @@ func (n Node) mounts() error {
 		return err
 	}
 	for name, value := range wanted() {
-		if err := n.pretend(name, value); err != nil {
+		if err := n.overrideSysctl(name, value); err != nil {
 			return err
 		}
 	}
@@ -163,8 +163,8 @@ func (n Node) resolver(target string) error {
 	return bind(file, target, false)
 }
 
-// pretend mounts a file with the value over a kernel setting, if the kernel has that setting.
-func (n Node) pretend(name, value string) error {
+// overrideSysctl mounts a file with the value over a kernel setting, if the kernel has that setting.
+func (n Node) overrideSysctl(name, value string) error {
 	setting := "/proc/sys/" + name
 	if _, err := os.Stat(setting); err != nil {
 		return nil

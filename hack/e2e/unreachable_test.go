@@ -15,14 +15,14 @@ import (
 	"raftsman.dev/node/admin"
 )
 
-// lone is a connection to a member through its own node. It still works when the Pod is isolated from all other Pods.
-type lone struct {
+// directClient is a connection to a member through its own node. It still works when the Pod is isolated from all other Pods.
+type directClient struct {
 	client *clientv3.Client
 	report string // URL of the member's status
 	asked  int
 }
 
-func (c cluster) lone(t *testing.T, pod kube.Pod) *lone {
+func (c cluster) directClient(t *testing.T, pod kube.Pod) *directClient {
 	t.Helper()
 	reach := func(port int) string {
 		address, stop, err := c.k.Forward(pod, port)
@@ -32,7 +32,7 @@ func (c cluster) lone(t *testing.T, pod kube.Pod) *lone {
 		t.Cleanup(stop)
 		return "http://" + address
 	}
-	l := &lone{report: reach(2382)}
+	l := &directClient{report: reach(2382)}
 	var err error
 	if l.client, err = load.Dial([]string{reach(clientPort)}); err != nil {
 		t.Fatal(err)
@@ -41,12 +41,12 @@ func (c cluster) lone(t *testing.T, pod kube.Pod) *lone {
 	return l
 }
 
-func (l *lone) status(ctx context.Context) (admin.Status, error) {
+func (l *directClient) status(ctx context.Context) (admin.Status, error) {
 	return admin.Client{}.Status(ctx, l.report, admin.StatusOptions{})
 }
 
 // ask tries one write and one read, and reports which of them succeeded.
-func (l *lone) ask(t *testing.T) (written, read bool) {
+func (l *directClient) ask(t *testing.T) (written, read bool) {
 	t.Helper()
 	l.asked++
 	try := func(do func(context.Context) error) bool {
@@ -66,7 +66,7 @@ func (l *lone) ask(t *testing.T) (written, read bool) {
 }
 
 // refused checks that an isolated member serves neither reads nor writes.
-func (l *lone) refused(t *testing.T) {
+func (l *directClient) refused(t *testing.T) {
 	t.Helper()
 	if written, read := l.ask(t); written || read {
 		t.Errorf("attempt %d on the isolated member: write succeeded: %v, read succeeded: %v", l.asked, written, read)
@@ -74,7 +74,7 @@ func (l *lone) refused(t *testing.T) {
 }
 
 // serves waits until the member serves reads and writes through this connection.
-func (c cluster) serves(t *testing.T, l *lone) {
+func (c cluster) serves(t *testing.T, l *directClient) {
 	t.Helper()
 	c.until(t, "the member serves requests through its node", func(context.Context) error {
 		if written, read := l.ask(t); !written || !read {
@@ -91,7 +91,7 @@ func (s *suite) isolatedLeader(t *testing.T) {
 	id := c.ready(t, 3).Status.ClusterID
 	r := c.load(t)
 	leader := c.named(c.leader(t))
-	l := c.lone(t, leader)
+	l := c.directClient(t, leader)
 	before, err := l.status(t.Context())
 	if err != nil {
 		t.Fatal(err)

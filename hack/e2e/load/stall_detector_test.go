@@ -9,9 +9,9 @@ import (
 	"raftsman.dev/hack/e2e/history"
 )
 
-func TestMetronome(t *testing.T) {
+func TestStallDetector(t *testing.T) {
 	const ms = time.Millisecond
-	var m metronome
+	var m stallDetector
 	for _, at := range []time.Duration{10, 20, 35, 150, 160, 500, 510} {
 		m.tick(at * ms)
 	}

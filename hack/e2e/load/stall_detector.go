@@ -14,14 +14,14 @@ const (
 	late = 150 * time.Millisecond
 )
 
-// metronome measures the delay of its own timer ticks. It waits for nothing else, so only the machine can delay it.
-type metronome struct {
+// stallDetector measures the delay of its own timer ticks. It waits for nothing else, so only the machine can delay it.
+type stallDetector struct {
 	last   time.Duration
 	stalls []history.Gap
 }
 
 // run measures until ctx ends.
-func (m *metronome) run(ctx context.Context, began time.Time) {
+func (m *stallDetector) run(ctx context.Context, began time.Time) {
 	ticks := time.NewTicker(beat)
 	defer ticks.Stop()
 	m.last = time.Since(began)
@@ -36,7 +36,7 @@ func (m *metronome) run(ctx context.Context, began time.Time) {
 }
 
 // tick records a stall if too much time has passed since the previous tick.
-func (m *metronome) tick(now time.Duration) {
+func (m *stallDetector) tick(now time.Duration) {
 	if now-m.last > beat+late {
 		m.stalls = append(m.stalls, history.Gap{From: m.last, To: now})
 	}

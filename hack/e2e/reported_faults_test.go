@@ -9,9 +9,9 @@ import (
 	"raftsman.dev/node/admin"
 )
 
-// impossible makes invalid changes under load. Each must be reported with its own reason, affect no running member, and
+// invalidChanges makes invalid changes under load. Each must be reported with its own reason, affect no running member, and
 // leave no trace once it is reverted.
-func (s *suite) impossible(t *testing.T) {
+func (s *suite) invalidChanges(t *testing.T) {
 	c := s.fresh(t, "impossible", "patient", "{replicas: 3, progressDeadlineSeconds: 30}")
 	kept, pods := c.keeps(t, 3), c.uids(t)
 	r := c.load(t)

@@ -1,11 +1,11 @@
-// Package tally counts the keys in ranges without scanning them. It keeps the number of keys for parts of the key space,
+// Package rangecount counts the keys in ranges without scanning them. It keeps the number of keys for parts of the key space,
 // called stretches. A count adds up the stretches in its range, and only the gaps are scanned. The index is updated with
 // every key that is created or deleted, and each scan adds new stretches to it.
 //
 // An Index is an immutable value: a change returns a new one that shares most of its memory. Stretches do not overlap. Each
 // has between half and four times the configured number of keys, so their number is limited by the number of keys. A
 // stretch that grows or shrinks beyond these bounds is dropped, and later scans add it again in pieces of the right size.
-package tally
+package rangecount
 
 import (
 	"bytes"

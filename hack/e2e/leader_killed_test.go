@@ -14,10 +14,10 @@ import (
 // and the quorum is lost if two of three members wait at the same time.
 const mostUnseated = 2
 
-// unseated runs order and kills the leader's container at new steps of it.
-func (c cluster) unseated(t *testing.T, order func()) {
+// whileKillingLeaders runs order and kills the leader's container at new steps of it.
+func (c cluster) whileKillingLeaders(t *testing.T, order func()) {
 	t.Helper()
-	c.struck(t, mostUnseated, false, order, c.killLeaderAt)
+	c.killingAtEachStep(t, mostUnseated, false, order, c.killLeaderAt)
 }
 
 // killLeaderAt kills the leader's container, if there is a leader, and waits until that member is ready again.
@@ -46,19 +46,19 @@ func (c cluster) killLeaderAt(ctx context.Context, moment string) (bool, error) 
 	return true, ctx.Err()
 }
 
-func (s *suite) growUnseated(t *testing.T) {
+func (s *suite) growKillingLeaders(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
 	r := c.load(t)
-	r.during(lost, "grow 3 to 5, leader killed", func() { c.unseated(t, func() { c.resize(t, 5) }) })
+	r.during(lost, "grow 3 to 5, leader killed", func() { c.whileKillingLeaders(t, func() { c.resize(t, 5) }) })
 	r.more(300)
 	r.stop()
 	c.oneCluster(t, 5, id)
 	c.volumes(t, 5)
 }
 
-// shrinkUnseated continues with the cluster that growUnseated has left, or grows it first.
-func (s *suite) shrinkUnseated(t *testing.T) {
+// shrinkKillingLeaders continues with the cluster that growKillingLeaders has left, or grows it first.
+func (s *suite) shrinkKillingLeaders(t *testing.T) {
 	c := s.demo()
 	if *c.get(t).Spec.Replicas != 5 {
 		c.resize(t, 5)
@@ -66,19 +66,19 @@ func (s *suite) shrinkUnseated(t *testing.T) {
 	id := c.ready(t, 5).Status.ClusterID
 	c.lead(t, 4)
 	r := c.load(t)
-	r.during(lost, "shrink 5 to 3, leader killed", func() { c.unseated(t, func() { c.resize(t, 3) }) })
+	r.during(lost, "shrink 5 to 3, leader killed", func() { c.whileKillingLeaders(t, func() { c.resize(t, 3) }) })
 	r.more(300)
 	r.stop()
 	c.oneCluster(t, 3, id)
 	c.volumes(t, 3)
 }
 
-func (s *suite) rollUnseated(t *testing.T) {
+func (s *suite) rollKillingLeaders(t *testing.T) {
 	c := s.demo()
 	kept := c.keeps(t, 3)
 	r := c.load(t)
 	r.during(outage, "roll, leader killed", func() {
-		c.unseated(t, func() { c.rolled(t, fmt.Sprintf("unseated-%d", c.runs)) })
+		c.whileKillingLeaders(t, func() { c.rolled(t, fmt.Sprintf("unseated-%d", c.runs)) })
 	})
 	r.more(300)
 	r.stop()

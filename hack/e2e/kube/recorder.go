@@ -18,9 +18,9 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// Sightings records what the API server reports about RaftClusters: every status in order, and every condition, reason and
+// Recorder records what the API server reports about RaftClusters: every status in order, and every condition, reason and
 // event.
-type Sightings struct {
+type Recorder struct {
 	mu       sync.Mutex
 	words    map[string]int
 	statuses map[string][]*api.RaftCluster
@@ -28,9 +28,9 @@ type Sightings struct {
 	events   []string
 }
 
-// NewSightings returns an empty record.
-func NewSightings() *Sightings {
-	return &Sightings{words: map[string]int{}, statuses: map[string][]*api.RaftCluster{}, changed: make(chan struct{})}
+// NewRecorder returns an empty record.
+func NewRecorder() *Recorder {
+	return &Recorder{words: map[string]int{}, statuses: map[string][]*api.RaftCluster{}, changed: make(chan struct{})}
 }
 
 // The prefixes of recorded words, by kind.
@@ -50,7 +50,7 @@ func mapper() meta.RESTMapper {
 }
 
 // Watch records until ctx ends. It restarts a watch that ends, or that fails because the CRD is not installed yet.
-func (s *Sightings) Watch(ctx context.Context, c client.WithWatch) {
+func (s *Recorder) Watch(ctx context.Context, c client.WithWatch) {
 	var both sync.WaitGroup
 	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &api.RaftClusterList{} }, s.cluster) })
 	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &corev1.EventList{} }, s.event) })
@@ -76,7 +76,7 @@ func follow(ctx context.Context, c client.WithWatch, list func() client.ObjectLi
 	}
 }
 
-func (s *Sightings) cluster(o runtime.Object) {
+func (s *Recorder) cluster(o runtime.Object) {
 	c, ok := o.(*api.RaftCluster)
 	if !ok {
 		return
@@ -95,7 +95,7 @@ func (s *Sightings) cluster(o runtime.Object) {
 	s.changed = make(chan struct{})
 }
 
-func (s *Sightings) event(o runtime.Object) {
+func (s *Recorder) event(o runtime.Object) {
 	e, ok := o.(*corev1.Event)
 	if !ok || e.InvolvedObject.Kind != api.Kind {
 		return
@@ -107,28 +107,28 @@ func (s *Sightings) event(o runtime.Object) {
 }
 
 // Note adds a word that occurred elsewhere.
-func (s *Sightings) Note(word string) {
+func (s *Recorder) Note(word string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.words[word]++
 }
 
 // Words returns all recorded words, sorted.
-func (s *Sightings) Words() []string {
+func (s *Recorder) Words() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Sorted(maps.Keys(s.words))
 }
 
 // Events returns the recorded events from the n-th on, one line each.
-func (s *Sightings) Events(n int) []string {
+func (s *Recorder) Events(n int) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.events[min(n, len(s.events)):])
 }
 
 // Of returns the recorded versions of a RaftCluster from the n-th on.
-func (s *Sightings) Of(namespace, name string, n int) []*api.RaftCluster {
+func (s *Recorder) Of(namespace, name string, n int) []*api.RaftCluster {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := s.statuses[namespace+"/"+name]
@@ -136,7 +136,7 @@ func (s *Sightings) Of(namespace, name string, n int) []*api.RaftCluster {
 }
 
 // Changed returns a channel that is closed at the next change of a RaftCluster.
-func (s *Sightings) Changed() <-chan struct{} {
+func (s *Recorder) Changed() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changed
