@@ -176,3 +176,17 @@ func TestSkippedTestsExist(t *testing.T) {
 		}
 	}
 }
+
+// TestSimulatorListsEveryPackage: the simulator's package doc says for every package of a member whether it runs there.
+func TestSimulatorListsEveryPackage(t *testing.T) {
+	doc, err := os.ReadFile(filepath.Join(root, "node", "sim", "doc.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for pkg := range table {
+		name, ok := strings.CutPrefix(pkg, "node/")
+		if ok && name != "sim" && !strings.Contains(string(doc), "//\t"+name+" ") {
+			t.Errorf("node/sim/doc.go does not list package %s: add a row that says how it takes part", name)
+		}
+	}
+}

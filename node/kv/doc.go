@@ -66,6 +66,10 @@
 // rewrite it. A read costs a second lookup. GC removes the value together with the event that replaced its version. A
 // reference to a missing row is corruption. Members may separate different values; checksums do not depend on it.
 //
+// With values of 1 KiB and 64 or 1000 clients, puts reach 1.3 to 1.7 times the rate at 0.74 of the CPU time. Listing 10,000
+// such values takes 33 ms instead of 9. To stop separating values, set the threshold above the largest request. The code that
+// reads them (value_separation.go) must stay until a new layout version has rewritten existing stores.
+//
 // # History
 //
 // A put writes one event and reads no history. A read at an earlier revision starts at the key's row k, or at its
@@ -98,6 +102,10 @@
 // scans that are running on an older state, which update their own counts before they publish them. Counts are dropped if
 // the scan began on a state that was not the published one, missed a change, or failed. The count at an earlier revision is
 // the present one, corrected by the events since; if there are more events than keys, the keys are scanned instead.
+//
+// With a million keys, a page of 500 keys and its count takes 3 ms of CPU time instead of 357 ms (BenchmarkCount), and the
+// stretches take about 250 KiB. To remove them, let rangeCount.countView scan the whole range, and delete package rangecount,
+// countScan and the counts of the publisher. Nothing on disk changes.
 //
 // # Results
 //

@@ -9,19 +9,41 @@
 //
 // # Production code
 //
-//	package    in the simulator
-//	raft       whole
-//	replica    whole, with the batching of proposals
-//	wal        whole, on a simulated disk
-//	kv         whole, on an engine in memory (kv/memory) or a real Pebble
-//	datadir    whole
-//	storage    whole: opening, damaged stores, recorded divergence, free space, cuts of the log
-//	snapshot   whole but for Dispatcher.Send and Receiver.Receive, which wait for a connection: the world calls the steps they consist of
-//	lease      whole but for the waiting in Manager.Run and Manager.Renew
-//	transport  what the handshake decides, and what members record of each other
-//	vfs        the disk in memory, which loses power and injects errors
-//	runner     not: the world's events take the place of its goroutines (see env.go)
-//	watch, compactor, membership, etcdapi and what serves requests: not; clients talk to the replica directly
+//	package         part in the simulator
+//	raft            runs
+//	raft/quorum     runs
+//	replica         runs, with the batching of proposals
+//	wal             runs, on a simulated disk
+//	kv              runs, with its state hashes
+//	kv/engine       runs
+//	kv/rangecount   runs
+//	kv/lsm          runs if FaultPlan.Pebble is set
+//	kv/memory       the engine otherwise; for tests only, because Pebble is not deterministic
+//	datadir         runs
+//	storage         runs: opening, damaged stores, recorded divergence, free space, log compaction
+//	snapshot        runs, with resume and rate limit; events call the steps of Dispatcher.Send and Receiver.Receive
+//	lease           runs; events call the steps of Manager.Run and Manager.Renew
+//	transport       the decisions of the handshake and the records of peers run; connections and encoding do not
+//	vfs             its disk in memory runs, which loses power and injects errors
+//	outcome         its errors are used
+//	runner          none: events call the replica, the log writer and the applier in place of its goroutines (env.go)
+//	storage/ondisk  none: it connects storage to a real disk and clock
+//	membership      none: the simulated operator requests changes from the replica
+//	admin           none, for the same reason
+//	admin/server    none, for the same reason
+//	compactor       none: compactions are proposed at random (housekeeping.go)
+//	watch           none: it has random tests of its own
+//	etcdapi         none: simulated clients call the replica
+//	clientport      none: it serves ports
+//	gateway         none: it serves ports
+//	certs           none: it serves ports
+//	listen          none: it serves ports
+//	quota           none: it serves ports
+//	health          none: it serves ports
+//	config          none: the fault plan holds the settings
+//	limits          none, for the same reason
+//	local           none: it starts processes
+//	kv/seeds        none: it is a part of the tests of kv
 //
 // The network and the operator are simulated. A host that speaks the previous version of the peer protocol does not
 // exchange reports about past boots.

@@ -77,7 +77,7 @@ func (h *host) deliverResult(report func()) {
 	})
 }
 
-// sealAfter is the time after which an idle log is sealed, as in package node.
+// sealAfter is the time after which an idle log is sealed, as in package runner.
 const sealAfter = 20 * millisecond
 
 // sealSoon seals the log after sealAfter, unless something is written before.

@@ -1,5 +1,15 @@
 // Package lsm is the storage engine for production: each generation is a Pebble database without a write-ahead log, in a
 // directory of its own beside the file that names the current one. The package doc of kv specifies the files.
+//
+// # Throttled compactions
+//
+// During writes, flushes and compactions that are not urgent pause regularly, which leaves the processors to requests
+// (compaction_throttle.go). On two cores, the p99 of puts fell to 0.7 with 64 and 1000 clients, and from 215 ms to between 27
+// and 72 ms while 100,000 leases expire. These figures include a change of the tables' boundaries, see
+// hack/e2e/bench/findings.md.
+//
+// A zero Options.Clock turns throttling off. To remove it, delete that field and the throttler; Pebble then uses its own
+// scheduler. Nothing on disk changes.
 package lsm
 
 import (
