@@ -327,14 +327,13 @@ type block struct {
 type blocks struct {
 	list  []block // the last one is open
 	spare []byte  // buffer for the first block
-	room  int     // expected size of the next block: that of the previous one
 }
 
 // next returns the block for the next event, which takes about size bytes: a new one if the open one is full or if fresh is set.
 func (b *blocks) next(size int, fresh bool) *block {
 	if n := len(b.list); n == 0 || fresh || len(b.list[n-1].events)+size > blockBytes {
 		if b.spare == nil {
-			b.spare = make([]byte, 0, max(b.room, size+32))
+			b.spare = make([]byte, 0, size+32) // no more: the watch hub keeps blocks and counts only their length
 		}
 		b.list = append(b.list, block{events: b.spare})
 		b.spare = nil
@@ -346,10 +345,6 @@ func (b *blocks) next(size int, fresh bool) *block {
 func (b *blocks) clear(handedOver bool) {
 	if n := len(b.list); n > 0 {
 		last := b.list[n-1].events
-		b.room = min(len(last)+len(last)/8, blockBytes)
-		if n > 1 {
-			b.room = blockBytes
-		}
 		if !handedOver && cap(last) <= maxScratchBytes {
 			b.spare = last[:0]
 		}
