@@ -270,15 +270,19 @@ func (p *publisher) update(m meta, w *writeSet) {
 
 // recordChanges passes the created and deleted keys to all scans. A scan that would have to keep too many is removed.
 func (p *publisher) recordChanges(changes []rangecount.Change) {
+	for w := range p.scans {
+		if len(w.changes)+len(changes) > maxScanChanges {
+			w.changes = nil
+			delete(p.scans, w)
+		}
+	}
 	if len(p.scans) > 0 { // the keys belong to the batch
 		for i := range changes {
 			changes[i].Key = bytes.Clone(changes[i].Key)
 		}
 	}
 	for w := range p.scans {
-		if w.changes = append(w.changes, changes...); len(w.changes) > maxScanChanges {
-			delete(p.scans, w)
-		}
+		w.changes = append(w.changes, changes...)
 	}
 }
 

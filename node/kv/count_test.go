@@ -301,6 +301,9 @@ func TestInvalidScanLearnsNothing(t *testing.T) {
 			if c.beside != nil {
 				c.beside(t, s, w)
 			}
+			if count.scan != nil && len(count.scan.changes) > maxScanChanges {
+				t.Errorf("the scan keeps %d changes, want at most %d", len(count.scan.changes), maxScanChanges)
+			}
 			if n, err := count.count(nil, nil); n != 100 || err != nil {
 				t.Fatalf("counted %d of 100 keys: %v", n, err)
 			}
