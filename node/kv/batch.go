@@ -93,7 +93,7 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int)
 	}
 	b.history.add(&kv, previous, row, b.rows[from:])
 	if kv.Lease != 0 && kv.Lease != previous.lease {
-		b.leases.attached = append(b.leases.attached, attachedKey{kv.Lease, kv.Key})
+		b.leases.attach(kv.Lease, kv.Key)
 	}
 	b.writes.put(pending{kv: kv, hash: hash, from: from, to: len(b.rows), before: previous})
 	return nil

@@ -24,3 +24,20 @@ func TestBlocksHaveLittleSpareCapacity(t *testing.T) {
 		t.Fatalf("blocks of %d bytes occupy %d bytes", length, capacity)
 	}
 }
+
+// BenchmarkShortLeases applies a backlog in one batch, in which each lease is granted, gets a key and is revoked.
+func BenchmarkShortLeases(b *testing.B) {
+	w := &entryBuilder{}
+	var entries []Entry
+	for id := int64(1); id <= 30_000; id++ {
+		entries = append(entries,
+			w.command(Command{Grant: &Lease{ID: id, TTL: 5}}),
+			w.entry(Op{Put: &PutRequest{Key: numbered(int(id)), Lease: id}}),
+			w.command(Command{Revoke: &Revocation{Leases: []int64{id}}}))
+	}
+	for b.Loop() {
+		s := mustOpen(b, b.TempDir(), Options{})
+		mustApply(b, s, entries)
+		mustClose(b, s)
+	}
+}

@@ -35,21 +35,28 @@ func eachLease(r engine.Reader, f func(Lease) bool) error {
 // leaseChanges collects the changes of leases in a batch. It allocates little, because leases are granted and revoked by the
 // thousand.
 type leaseChanges struct {
-	changes  []LeaseChange   // in order
-	latest   map[int64]int32 // by lease: index of its newest change in changes, plus 1
-	attached []attachedKey   // keys that the batch has attached to leases, also those that it has detached again
+	changes      []LeaseChange   // in order
+	latest       map[int64]int32 // by lease: index of its newest change in changes, plus 1
+	attached     []attachedKey   // keys that the batch has attached to leases, also those that it has detached again
+	lastAttached map[int64]int32 // by lease: index of its newest key in attached, plus 1
 }
 
 type attachedKey struct {
-	lease int64
-	key   []byte
+	key    []byte
+	before int32 // index of the lease's previous key, plus 1; 0 is none
+}
+
+func (c *leaseChanges) attach(id int64, key []byte) {
+	c.attached = append(c.attached, attachedKey{key, c.lastAttached[id]})
+	c.lastAttached[id] = int32(len(c.attached))
 }
 
 func (c *leaseChanges) clear() {
-	if c.latest == nil || len(c.changes) > 1<<12 { // maps do not shrink, and clearing a large one for each batch is slow
-		c.latest = map[int64]int32{}
+	if c.latest == nil || len(c.changes)+len(c.attached) > 1<<12 { // maps do not shrink, and clearing a large one for each batch is slow
+		*c = leaseChanges{latest: map[int64]int32{}, lastAttached: map[int64]int32{}}
 	}
 	clear(c.latest)
+	clear(c.lastAttached)
 	clear(c.attached)
 	c.changes, c.attached = nil, c.attached[:0] // the receiver of the changes owns them
 }
@@ -127,10 +134,8 @@ func (b *batch) leaseKeys(id int64) [][]byte {
 	for key := range l.keys.all() {
 		keys = append(keys, []byte(key))
 	}
-	for _, a := range b.leases.attached {
-		if a.lease == id {
-			keys = append(keys, a.key)
-		}
+	for i := b.leases.lastAttached[id]; i > 0; i = b.leases.attached[i-1].before {
+		keys = append(keys, b.leases.attached[i-1].key)
 	}
 	slices.SortFunc(keys, bytes.Compare)
 	return keys
