@@ -250,14 +250,23 @@ func (b *batch) fill(rows *rowWriter, stored []block) {
 		rows.set(rowKept(nil, b.kept[i].Key), appendStored(nil, &b.kept[i]))
 	}
 	b.fillLeases(rows, order)
-	for origin, w := range b.windows {
-		key := rowWindow(origin)
+	for _, origin := range sortedKeys(make([]uint64, 0, 8), b.windows) {
+		key, w := rowWindow(origin), b.windows[origin]
 		b.buf = w.appendTo(append(b.buf[:0], key...))
 		rows.set(b.buf[:len(key)], b.buf[len(key):])
 	}
 	key := rowApplied()
 	b.buf = b.meta.append(append(b.buf[:0], key...))
 	rows.set(b.buf[:len(key)], b.buf[len(key):])
+}
+
+// sortedKeys returns the keys of a map in order, in the empty slice buf if they fit.
+func sortedKeys[K int64 | uint64, V any](buf []K, m map[K]V) []K {
+	for key := range m {
+		buf = append(buf, key)
+	}
+	slices.Sort(buf)
+	return buf
 }
 
 // history collects a batch's events in two forms. plain contains all events with their values, for Options.OnChange. Its

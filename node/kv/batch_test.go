@@ -1,8 +1,10 @@
 package kv
 
 import (
+	"slices"
 	"testing"
 
+	"raftsman.dev/node/kv/engine"
 	"raftsman.dev/node/kv/memory"
 )
 
@@ -39,5 +41,36 @@ func BenchmarkShortLeases(b *testing.B) {
 		s := mustOpen(b, b.TempDir(), Options{})
 		mustApply(b, s, entries)
 		mustClose(b, s)
+	}
+}
+
+// rowRecorder records the keys of the rows that are set, by kind.
+type rowRecorder struct {
+	engine.Batch
+	keys map[byte][]string
+}
+
+func (r rowRecorder) Set(key, _ []byte) error {
+	r.keys[key[0]] = append(r.keys[key[0]], string(key))
+	return nil
+}
+
+// TestRowOrder: the order of a map does not reach the database.
+func TestRowOrder(t *testing.T) {
+	s := mustOpen(t, "s", Options{Engine: memory.New()})
+	defer mustClose(t, s)
+	b := &s.batch
+	b.begin()
+	defer b.end()
+	for i := range 50 {
+		b.admit(&Command{ID: CommandID{Origin: uint64(i + 1), Boot: 1, Seq: 1}})
+		must(t, b.grant(&Lease{ID: int64(i + 1), TTL: 5}))
+	}
+	rows := rowRecorder{keys: map[byte][]string{}}
+	b.fill(&rowWriter{Batch: rows}, nil)
+	for _, kind := range []byte{prefixLease, prefixWindow} {
+		if keys := rows.keys[kind]; len(keys) != 50 || !slices.IsSorted(keys) {
+			t.Errorf("rows of kind %c are %q, want 50 in order", kind, keys)
+		}
 	}
 }

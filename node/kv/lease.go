@@ -167,7 +167,7 @@ func (b *batch) fillLeases(rows *rowWriter, order []int32) {
 			rows.set(b.buf, nil)
 		}
 	}
-	for id := range b.leases.latest {
+	for _, id := range sortedKeys(nil, b.leases.latest) {
 		l, present := b.lease(id)
 		b.buf = rowLease(b.buf[:0], id)
 		n := len(b.buf)
