@@ -81,8 +81,11 @@ func (s *namespaces) add() error {
 func (s *namespaces) manage(ctx context.Context, ns string) {
 	wait.NonSlidingUntilWithContext(ctx, func(ctx context.Context) {
 		err := s.readable(ctx, ns)
-		if err == nil {
+		switch {
+		case err == nil:
 			err = s.run(ctx, ns)
+		case apierrors.IsForbidden(err):
+			s.markUnwatched(ctx, ns, err)
 		}
 		if ctx.Err() == nil {
 			s.record(ns, nil, err)
@@ -90,8 +93,8 @@ func (s *namespaces) manage(ctx context.Context, ns string) {
 	}, namespaceInterval)
 }
 
-// run manages a namespace with its own manager until that fails or the context ends. If the namespace is deleted or becomes
-// forbidden in the meantime, run records it; the cache recovers by itself.
+// run manages a namespace with its own manager until that fails or the context ends. It also ends when the operator loses a
+// permission there, because the cache then no longer follows the API server.
 func (s *namespaces) run(ctx context.Context, ns string) error {
 	m, err := ctrl.NewManager(s.config, manager.Options{
 		Scheme: s.outer.GetScheme(), Logger: s.options.Log, Cache: cached(ns),
@@ -104,20 +107,36 @@ func (s *namespaces) run(ctx context.Context, ns string) error {
 	if err := setUp(m, s.options, s.steps); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	var checks sync.WaitGroup
 	defer checks.Wait()
-	defer cancel()
+	defer cancel(nil)
 	checks.Go(func() {
 		m.GetCache().WaitForCacheSync(ctx)
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
 			// If the API server is unreachable, the state of this namespace is unknown.
-			if err := s.readable(ctx, ns); err == nil || apierrors.IsForbidden(err) {
-				s.record(ns, m.GetClient(), err)
+			switch err := s.readable(ctx, ns); {
+			case err == nil:
+				s.record(ns, m.GetClient(), nil)
+			case apierrors.IsForbidden(err):
+				cancel(err)
 			}
 		}, namespaceInterval)
 	})
-	return m.Start(ctx)
+	return errors.Join(m.Start(ctx), context.Cause(ctx))
+}
+
+// markUnwatched writes into the status of a namespace's RaftClusters that it is out of date, and why. If the operator may not
+// access RaftClusters either, only its log and metrics report the namespace.
+func (s *namespaces) markUnwatched(ctx context.Context, ns string, cause error) {
+	for _, c := range listClusters(ctx, s.outer.GetAPIReader(), ns) {
+		if !plan.DescribeUnwatched(&c.Status, cause, time.Now()) {
+			continue
+		}
+		if err := s.outer.GetClient().Status().Update(ctx, &c); err != nil {
+			s.options.Log.Error(err, "cannot mark the status as out of date, retrying later", "namespace", c.Namespace, "name", c.Name)
+		}
+	}
 }
 
 // readable lists each kind that the cache holds and returns the first error.
@@ -173,22 +192,30 @@ func (s *namespaces) ready(*http.Request) error {
 	return fmt.Errorf("no namespace can be managed: %s", strings.Join(troubles, "; "))
 }
 
-// clusters returns the RaftClusters of all managed namespaces. It omits namespaces that cannot be read and RaftClusters that
-// cannot be decoded.
+// clusters returns the RaftClusters of all managed namespaces.
 func (s *namespaces) clusters(ctx context.Context) []api.RaftCluster {
 	s.mu.Lock()
 	states := maps.Clone(s.state)
 	s.mu.Unlock()
 	var all []api.RaftCluster
-	for _, state := range states {
-		list := observe.RawList()
-		if state.trouble != nil || state.reader.List(ctx, list) != nil {
-			continue
+	for ns, state := range states {
+		if state.trouble == nil {
+			all = append(all, listClusters(ctx, state.reader, ns)...)
 		}
-		for i := range list.Items {
-			if c, err := observe.Decode(&list.Items[i]); err == nil {
-				all = append(all, *c)
-			}
+	}
+	return all
+}
+
+// listClusters returns the RaftClusters of a namespace that can be decoded; none if the namespace cannot be read.
+func listClusters(ctx context.Context, reader client.Reader, ns string) []api.RaftCluster {
+	list := observe.RawList()
+	if reader.List(ctx, list, client.InNamespace(ns)) != nil {
+		return nil
+	}
+	var all []api.RaftCluster
+	for i := range list.Items {
+		if c, err := observe.Decode(&list.Items[i]); err == nil {
+			all = append(all, *c)
 		}
 	}
 	return all

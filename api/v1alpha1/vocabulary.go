@@ -49,6 +49,8 @@ const (
 	ReasonVolumeExpansionRefused = "VolumeExpansionRefused"
 	// ReasonLowDiskSpace means that the disk of a member is filling up or full.
 	ReasonLowDiskSpace = "LowDiskSpace"
+	// ReasonNotWatched means that the status is out of date, because the operator may not read the cluster's objects.
+	ReasonNotWatched = "NotWatched"
 )
 
 // Reasons of events.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,11 +13,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers"
 )
 
 // TestForbiddenNamespace checks an operator that watches a namespace which it may not read. It manages the others and is
-// ready. Once the namespace exists and the operator has its role there, it manages this one, too.
+// ready. Once the namespace exists and the operator has its role there, it manages this one, too. While it
+// lacks a part of its role, the status says that it is out of date.
 func TestForbiddenNamespace(t *testing.T) {
 	c := newCluster(t, "{replicas: 1}")
 	ports, err := freePorts(1)
@@ -71,6 +74,21 @@ func TestForbiddenNamespace(t *testing.T) {
 	}
 	c.bindRole(t, late.namespace, account)
 	late.waitReady(t)
+
+	c.kubectl(t, "create", "role", "partial", "-n", c.namespace, "--verb=*", "--resource=raftclusters,raftclusters/status")
+	c.kubectl(t, "create", "rolebinding", "partial", "-n", c.namespace, "--role=partial", "--user="+account)
+	c.kubectl(t, "delete", "rolebinding", "operator", "-n", c.namespace)
+	stale := c.waitFor(t, "Ready is Unknown", func(r *api.RaftCluster) bool {
+		return condition(r, api.ConditionReady).Status == metav1.ConditionUnknown
+	})
+	if ready := condition(stale, api.ConditionReady); ready.Reason != api.ReasonNotWatched || !strings.Contains(ready.Message, "statefulsets") {
+		t.Errorf("Ready does not name the missing permission: %+v", ready)
+	}
+	if initialized := condition(stale, api.ConditionInitialized); initialized.Status != metav1.ConditionTrue {
+		t.Errorf("Initialized has changed: %+v", initialized)
+	}
+	c.bindRole(t, c.namespace, account)
+	c.waitReady(t)
 }
 
 // bindRole binds the operator's role in one namespace to an account.

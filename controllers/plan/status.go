@@ -45,6 +45,19 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	conditions(status, generation, want, seen, step, now)
 }
 
+// DescribeUnwatched sets the conditions that depend on an observation to Unknown, because the operator cannot watch the
+// cluster's objects. It reports whether the status has changed. The next Describe reverts it.
+func DescribeUnwatched(status *api.RaftClusterStatus, cause error, now time.Time) (changed bool) {
+	message := fmt.Sprintf("this status is out of date: the operator does not manage the cluster until you grant it the missing permission: %v", cause)
+	for _, kind := range []string{api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded} {
+		changed = meta.SetStatusCondition(&status.Conditions, metav1.Condition{
+			Type: kind, Status: metav1.ConditionUnknown, Reason: api.ReasonNotWatched, Message: message,
+			ObservedGeneration: status.ObservedGeneration, LastTransitionTime: metav1.NewTime(now.Truncate(time.Second)),
+		}) || changed
+	}
+	return changed
+}
+
 // operation returns the operation of a step. It keeps the start time and the progress of the same operation from the previous
 // status.
 func operation(seen Observation, step Step, now time.Time) *api.Operation {

@@ -160,6 +160,9 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 	c.oneCluster(t, 3, id)
 }
 
+// deletedNamespace is a watched namespace that the scenario namespaced deletes.
+const deletedNamespace = "deleted-later"
+
 // namespaced restricts the operator to two namespaces, with rights only there, deletes one of them, and then removes the
 // restriction.
 func (s *suite) namespaced(t *testing.T) {
@@ -170,12 +173,12 @@ func (s *suite) namespaced(t *testing.T) {
 		s.operators(t, 1, s.image)
 	}
 	defer s.handingOver(everywhere) // even if the scenario fails
-	s.restrict(t, "deleted-later")
+	s.restrict(t, deletedNamespace)
 	s.handingOver(func() {
-		s.upgrade(t, "watchNamespaces={"+home+",deleted-later}")
+		s.upgrade(t, "watchNamespaces={"+home+","+deletedNamespace+"}")
 		s.operators(t, 1, s.image)
 		// The operator starts again without one of its namespaces, and still manages the other one.
-		s.kubectl(t, "delete", "namespace", "deleted-later", "--timeout=2m")
+		s.kubectl(t, "delete", "namespace", deletedNamespace, "--timeout=2m")
 		s.kubectl(t, "delete", "pod", "-n", system, "-l", api.LabelComponent+"=operator", "--timeout=60s")
 		s.kubectl(t, "wait", "-n", system, "--for=condition=Available", "deployment", "--all", "--timeout=2m")
 		s.operators(t, 1, s.image)
@@ -196,7 +199,12 @@ func (s *suite) namespaced(t *testing.T) {
 	if live := outside.get(t); len(live.Status.Conditions) > 0 {
 		t.Errorf("a cluster outside of the operator's namespaces has a status: %v", live.Status)
 	}
-	s.handingOver(everywhere)
+	s.handingOver(func() {
+		s.kubectl(t, "patch", "role", release, "-n", home, "--type=merge", "-p",
+			`{"rules":[{"apiGroups":["raftsman.dev"],"resources":["raftclusters","raftclusters/status"],"verbs":["*"]}]}`)
+		s.kubectl(t, "wait", "-n", home, "raftcluster/"+c.name, "--for=condition=Ready=Unknown", "--timeout=2m")
+		everywhere()
+	})
 	outside.ready(t, 3)
 	c.ready(t, 3)
 	c.oneCluster(t, 3, id)
