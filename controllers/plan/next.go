@@ -143,7 +143,7 @@ func addCopiedVolumes(want Spec, seen Observation, step Step) Step {
 		return step
 	}
 	step.Reason = api.ReasonMemberUnhealthy
-	step.Message = fmt.Sprintf("%s; members cannot join because their volumes are copies of other members' volumes: %s; to start them with empty volumes, delete the claims (%s) and then the Pods; %s reports%s",
+	step.Message = fmt.Sprintf("%s; members cannot join because their volumes were copied or moved from other members: %s; if you do not need their data, delete the claims (%s) and then the Pods; %s reports%s",
 		step.Message, strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], withReason(reports))
 	return step
 }
