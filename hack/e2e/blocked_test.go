@@ -54,7 +54,7 @@ spec: {policyName: e2e-refuse-ids, validationActions: [Deny]}
 const probePod = `
 apiVersion: v1
 kind: Pod
-metadata: {namespace: blocked, name: probe}
+metadata: {namespace: %s, name: probe}
 spec:
   securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}%s}
   containers: [{name: c, image: none, securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}}]
@@ -71,19 +71,14 @@ const (
 // the message of Kubernetes, and the RaftCluster must become Ready once the obstacle is gone. Each obstacle is removed as
 // soon as it is reported, because the StatefulSet controller doubles its delay after each failed attempt.
 func (s *suite) blocked(t *testing.T) {
-	t.Cleanup(func() {
-		if _, err := s.k.RunWith(context.Background(), userIDs+"---\n"+membersClass, s.k.Kubectl, "delete", "-f", "-", "--ignore-not-found"); err != nil {
-			t.Error(err)
-		}
-	})
-	s.apply(t, userIDs+"---\n"+membersClass)
+	s.applyForScenario(t, userIDs+"---\n"+membersClass)
 	c := s.fresh(t, "blocked", "members", "{replicas: 3, paused: true, priorityClassName: e2e-members, resources: {requests: {memory: 64Mi}}}")
 	c.until(t, "the policies are in force", func(ctx context.Context) error {
-		_, refused := s.k.RunWith(ctx, fmt.Sprintf(probePod, ", runAsUser: 7"), s.k.Kubectl, "create", "-f", "-", "--dry-run=server")
+		_, refused := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ", runAsUser: 7"), s.k.Kubectl, "create", "-f", "-", "--dry-run=server")
 		if refused == nil || !strings.Contains(refused.Error(), "range of the namespace") {
 			return fmt.Errorf("a Pod with a user ID: %w", errors.Join(refused, errors.New("not rejected by the policy")))
 		}
-		_, err := s.k.RunWith(ctx, fmt.Sprintf(probePod, ""), s.k.Kubectl, "create", "-f", "-", "--dry-run=server")
+		_, err := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ""), s.k.Kubectl, "create", "-f", "-", "--dry-run=server")
 		return err
 	})
 	c.patch(t, `{"spec":{"paused":false}}`)
@@ -101,6 +96,7 @@ func (s *suite) blocked(t *testing.T) {
 	})
 	c.deleteFollower(t)
 	c.quotes(t, api.ReasonPodBlocked, "exceeded quota: small")
+	s.kubectl(t, "wait", "-n", c.namespace, "raftcluster/"+c.name, "--for=condition=Degraded", "--timeout=1m")
 	s.apply(t, fmt.Sprintf(smallQuota, 3))
 	c.ready(t, 3)
 

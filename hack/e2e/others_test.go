@@ -46,12 +46,7 @@ func (s *suite) changesByOthers(t *testing.T) {
 	id := c.ready(t, 3).Status.ClusterID
 	c.put(t, "among", "others")
 
-	t.Cleanup(func() {
-		if _, err := s.k.RunWith(context.Background(), requestsPolicy, s.k.Kubectl, "delete", "-f", "-", "--ignore-not-found"); err != nil {
-			t.Error(err)
-		}
-	})
-	s.apply(t, requestsPolicy)
+	s.applyForScenario(t, requestsPolicy)
 	requests := "jsonpath={.spec.template.spec.containers[0].resources.requests.cpu}"
 	c.until(t, "the policy is active", func(ctx context.Context) error {
 		cpu, err := s.k.Run(ctx, s.k.Kubectl, "annotate", "statefulset", "-n", c.namespace, c.name, "trial=1", "--dry-run=server", "-o", requests)

@@ -64,6 +64,13 @@ func (s *suite) foreignVolume(t *testing.T) {
 			move(t, dir, stash)
 			move(t, other.disk(t, at), dir)
 		}, at)
+		c.quotes(t, api.ReasonMemberUnhealthy, "copied or moved from other members")
+		// Volumes of the previous release do not record their address, so only the cluster ID reveals them.
+		c.altered(t, func(_ int, dir string) {
+			if err := os.Remove(filepath.Join(dir, "home")); err != nil {
+				t.Fatal(err)
+			}
+		}, at)
 		c.stalled(t, api.ReasonClusterIDMismatch, "is a member of cluster "+theirs)
 		r.more(1000)
 		c.altered(t, func(_ int, dir string) {

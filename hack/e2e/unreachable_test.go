@@ -218,7 +218,7 @@ func (s *suite) stoppedLong(t *testing.T) {
 	// snapshot.
 	received := 0
 	for _, e := range c.logs(t, c.pod(victim)) {
-		if e.Message == "snapshot ends" && e.Direction == string(admin.Receiving) && e.Error == "" && e.Index > before.Last {
+		if e.Message == "snapshot transfer ended" && e.Direction == string(admin.Receiving) && e.Error == "" && e.Index > before.Last {
 			received++
 		}
 	}
