@@ -177,7 +177,7 @@ func (r *Replica) observe() {
 	last, s := r.seen, r.core.BasicStatus()
 	r.seen = s
 	if now := r.clusterSpace.Load(); now == nil || *now != s.Space {
-		r.clusterSpace.Store(&s.Space)
+		r.clusterSpace.Store(new(s.Space))
 	}
 	if s.Config != last.Config {
 		r.env.MembershipChanged(r.core.Membership())

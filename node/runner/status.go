@@ -86,6 +86,6 @@ func (r *Runner) publish() {
 		endLast = r.endLeaderContext
 		next.LeaderContext, r.endLeaderContext = context.WithCancel(context.Background())
 	}
-	r.status.Store(&next)
+	r.status.Store(new(next))
 	endLast() // requests that this wakes read the new status
 }
