@@ -310,11 +310,15 @@ func (h *history) stored() []block {
 	return slices.Concat(h.plain.list[:h.storedPlain], h.bare.list)
 }
 
-// all returns all blocks with their values.
+// all returns all blocks with their values. They have little spare capacity, because the watch hub keeps them and counts only
+// their length.
 func (h *history) all() [][]byte {
 	var all [][]byte
-	for i := range h.plain.list {
-		all = append(all, h.plain.list[i].events)
+	for _, b := range h.plain.list {
+		if cap(b.events) > len(b.events)+len(b.events)/4 {
+			b.events = slices.Clone(b.events)
+		}
+		all = append(all, b.events)
 	}
 	return all
 }
@@ -336,13 +340,14 @@ type block struct {
 type blocks struct {
 	list  []block // the last one is open
 	spare []byte  // buffer for the first block
+	hint  int     // expected size of a block: the largest of the previous batch
 }
 
 // next returns the block for the next event, which takes about size bytes: a new one if the open one is full or if fresh is set.
 func (b *blocks) next(size int, fresh bool) *block {
 	if n := len(b.list); n == 0 || fresh || len(b.list[n-1].events)+size > blockBytes {
 		if b.spare == nil {
-			b.spare = make([]byte, 0, size+32) // no more: the watch hub keeps blocks and counts only their length
+			b.spare = make([]byte, 0, max(b.hint, size+32))
 		}
 		b.list = append(b.list, block{events: b.spare})
 		b.spare = nil
@@ -357,6 +362,10 @@ func (b *blocks) clear(handedOver bool) {
 		if !handedOver && cap(last) <= maxScratchBytes {
 			b.spare = last[:0]
 		}
+	}
+	b.hint = 0
+	for i := range b.list {
+		b.hint = min(max(b.hint, len(b.list[i].events)), blockBytes)
 	}
 	clear(b.list)
 	b.list = b.list[:0]

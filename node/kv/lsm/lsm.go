@@ -80,7 +80,7 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 // options returns the Pebble options that all databases share.
 func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	options := &pebble.Options{
-		FS:                          newRetryFS(orderedFS{e.opts.FS}, e.opts.DiskFull),
+		FS:                          newRetryFS(bufferedFS{orderedFS{e.opts.FS}}, e.opts.DiskFull),
 		DisableWAL:                  true,
 		MemTableSize:                e.opts.MemTableBytes,
 		MaxOpenFiles:                e.opts.OpenFiles,

@@ -1,0 +1,44 @@
+package lsm
+
+import (
+	"bufio"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// tableBufferBytes is the size of the writes of a table.
+const tableBufferBytes = 128 << 10
+
+// bufferedFS writes tables in large pieces. Pebble's own buffer has a fixed size of 4 KiB, which makes one system call for each
+// block. Pebble writes a table from start to end, and reads it only after it has synced and closed it.
+type bufferedFS struct{ vfs.FS }
+
+func (b bufferedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := b.FS.Create(name, category)
+	if err != nil || !isTable(name) {
+		return f, err
+	}
+	return bufferedFile{f, bufio.NewWriterSize(f, tableBufferBytes)}, nil
+}
+
+// bufferedFile empties its buffer before every sync. After a failed write, all later calls fail, too.
+type bufferedFile struct {
+	vfs.File
+	buffer *bufio.Writer
+}
+
+func (f bufferedFile) Write(b []byte) (int, error) { return f.buffer.Write(b) }
+
+func (f bufferedFile) Sync() error { return errors.Join(f.buffer.Flush(), f.File.Sync()) }
+
+func (f bufferedFile) SyncData() error { return errors.Join(f.buffer.Flush(), f.File.SyncData()) }
+
+func (f bufferedFile) SyncTo(length int64) (fullSync bool, err error) {
+	if err := f.buffer.Flush(); err != nil {
+		return false, err
+	}
+	return f.File.SyncTo(length)
+}
+
+func (f bufferedFile) Close() error { return errors.Join(f.buffer.Flush(), f.File.Close()) }
