@@ -60,11 +60,11 @@ func (s *cacheSlot) set(p keyMeta) {
 }
 
 const (
-	// cacheWays is the number of consecutive slots that a key may use.
-	cacheWays = 8
+	// cacheWays is the number of consecutive slots that a key may use. With fewer, a nearly full table loses many keys.
+	cacheWays = 32
 	// cacheFull is how many eighths of a shard's slots must be in use before it grows. Below that, a key without an empty
 	// slot replaces another one, because a larger table would be mostly empty.
-	cacheFull = 7
+	cacheFull = 6
 	// cacheKeyBytes is the size of the ring per slot. All keys fit if they are that long on average.
 	cacheKeyBytes = 32
 	// cacheShards is the number of shards if each may have cacheLeast slots, which is their initial size.
@@ -157,7 +157,7 @@ func (c *cacheShard) put(key []byte, hash uint64, p keyMeta) {
 
 // fits reports whether a new key needs no larger shard.
 func (c *cacheShard) fits(key []byte, hash uint64) bool {
-	hasSlot := c.hashes[c.victim(hash)] == 0 || c.used <= c.size()/cacheWays*cacheFull
+	hasSlot := c.hashes[c.victim(hash)] == 0 || c.used <= c.size()/8*cacheFull
 	return hasSlot && c.at+uint64(len(key)) <= uint64(len(c.ring))
 }
 

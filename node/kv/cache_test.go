@@ -143,3 +143,24 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 		}
 	}
 }
+
+// TestCacheKeepsKeysThatFit: a cache that has grown to 95 % of its limit has lost few keys on the way. Each lost key costs a
+// put a read of the database.
+func TestCacheKeepsKeysThatFit(t *testing.T) {
+	const slots, keys = 1 << 18, 250_000
+	c := newMetaCache(slots)
+	hashes := rand.New(rand.NewPCG(1, 2))
+	for i := range keys {
+		c.put(numbered(i), hashes.Uint64(), keyMeta{version: 1})
+	}
+	hashes, lost := rand.New(rand.NewPCG(1, 2)), 0
+	for i := range keys {
+		if _, ok := c.get(numbered(i), hashes.Uint64()); !ok {
+			lost++
+		}
+	}
+	t.Logf("lost %d of %d keys", lost, keys)
+	if lost > keys/25 {
+		t.Error("the cache has lost more than 4 % of the keys")
+	}
+}
