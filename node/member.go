@@ -37,7 +37,7 @@ type Config = config.Config
 type Member struct {
 	*lifecycle
 	cfg      Config
-	identity datadir.Identity // as of the start
+	identity datadir.Identity // as of the start; only the name if the data directory cannot be opened
 	runID    uint64           // random, identifies this process to the peers
 
 	ports      *listen.Ports
@@ -58,7 +58,7 @@ func Start(cfg Config) (*Member, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	m := &Member{cfg: cfg, lifecycle: newLifecycle(), runID: datadir.RandomID()}
+	m := &Member{cfg: cfg, identity: datadir.Identity{Name: cfg.Name}, lifecycle: newLifecycle(), runID: datadir.RandomID()}
 	m.servers.http.Failed = m.storageFailed
 	if err := m.prepare(); err != nil {
 		return nil, outcome.OneLine(err)

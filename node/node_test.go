@@ -421,3 +421,15 @@ func TestFormRefusesASecondCluster(t *testing.T) {
 		t.Errorf("the error does not say what to do: %v", err)
 	}
 }
+
+// TestDamagedIdentity: a member that cannot read its identity still reports its name. The operator ignores a report without it,
+// and would never replace the member.
+func TestDamagedIdentity(t *testing.T) {
+	b := newTestCluster(t)
+	b.bootstrap(nil, "a")
+	b.stop("a")
+	if err := os.WriteFile(filepath.Join(b.configs["a"].DataDir, "identity"), []byte("damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b.checkReportedCorrupt("a", "identity")
+}

@@ -188,8 +188,8 @@ func (b *testCluster) checkReportedCorrupt(name, want string) {
 	cfg, plain := b.configs[name], b.configs[name]
 	cfg.Managed = true
 	b.start(cfg)
-	if s := b.status(name); s.State != admin.StateCorrupt || !strings.Contains(s.Problem, want) {
-		b.t.Errorf("state %s, problem %q", s.State, s.Problem)
+	if s := b.status(name); s.Name != name || s.State != admin.StateCorrupt || !strings.Contains(s.Problem, want) {
+		b.t.Errorf("name %q, state %s, problem %q", s.Name, s.State, s.Problem)
 	}
 	b.stop(name)
 	b.configs[name] = plain
