@@ -119,6 +119,18 @@ func TestReadsAreRetried(t *testing.T) {
 	}
 }
 
+// TestLateGrantServesNoNewerRead: the grant of an abandoned round may be older than a write that a later read must see.
+func TestLateGrantServesNoNewerRead(t *testing.T) {
+	r := newReadRounds()
+	addBarrier(&r, 50)
+	abandoned, _ := r.begin(1)
+	r.refuse(abandoned)
+	newer := addBarrier(&r, 50)
+	r.begin(2)
+	r.grant(raft.ReadGrant{Ref: abandoned, Index: 1}, 1)
+	wantAnswer(t, "a read that began after the abandoned round", newer, false, nil)
+}
+
 // TestStoppedReads: all barriers are answered, in every state.
 func TestStoppedReads(t *testing.T) {
 	r := newReadRounds()
