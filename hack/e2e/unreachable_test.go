@@ -189,6 +189,8 @@ func (s *suite) stoppedBriefly(t *testing.T) {
 // a snapshot.
 func (s *suite) stoppedLong(t *testing.T) {
 	const batch, most = 6000, 20
+	// Up to 256 appends wait in the sockets of the stopped member, each with at most one entry of each of the 64 writers.
+	const inFlight = 256 * 64
 	c := s.demo()
 	c.ready(t, 3)
 	c.client(t)
@@ -199,7 +201,7 @@ func (s *suite) stoppedLong(t *testing.T) {
 	c.stopFor(t, victim, func() {
 		for i := range most {
 			first := c.logStart(t, leader.Name)
-			if first > before.Last+1 {
+			if first > before.Last+inFlight+1 {
 				c.say("  the leader's log begins at index %d, that of %s ends at %d", first, c.pod(victim).Name, before.Last)
 				return
 			}
