@@ -189,8 +189,8 @@ func (s *suite) stoppedBriefly(t *testing.T) {
 // a snapshot.
 func (s *suite) stoppedLong(t *testing.T) {
 	const batch, most = 6000, 20
-	// Up to 256 appends wait in the sockets of the stopped member, each with at most one entry of each of the 64 writers.
-	const inFlight = 256 * 64
+	// Up to 256 appends wait in the sockets of the stopped member, each with at most one entry of each of the 128 writers.
+	const inFlight = 256 * 128
 	c := s.demo()
 	c.ready(t, 3)
 	c.client(t)
