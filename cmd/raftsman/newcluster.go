@@ -20,8 +20,8 @@ Use it on a copy of a data directory or a restored volume, to run a second clust
 gets a new ID and a new cluster ID, so it cannot interfere with the cluster that the copy comes from. Start it
 afterwards with ` + "`raftsman node`" + ` as usual, without --form, and add further members with empty data directories.
 
-Do not use it on the original directory: the other members would continue without this one, and both clusters
-would accept writes.`,
+Use it on the original directory only if the quorum is permanently lost and all other members are stopped.
+Otherwise they would continue without this member, and both clusters would accept writes.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			keepPrivate()
