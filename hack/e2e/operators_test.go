@@ -72,9 +72,9 @@ func (s *suite) awaitOperatorLease(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		holders, err := s.k.Run(ctx, s.k.Kubectl, "get", "leases", "-n", system, "-o", "jsonpath={.items[*].spec.holderIdentity}")
-		if err == nil && (len(pods) != 1 || !strings.HasPrefix(holders, pods[0].Name+"_")) {
-			err = fmt.Errorf("the holder is %q, and %d operators run", holders, len(pods))
+		holder, err := s.k.Run(ctx, s.k.Kubectl, "get", "lease", release, "-n", system, "-o", "jsonpath={.spec.holderIdentity}")
+		if err == nil && (len(pods) != 1 || !strings.HasPrefix(holder, pods[0].Name+"_")) {
+			err = fmt.Errorf("the holder is %q, and %d operators run", holder, len(pods))
 		}
 		return err
 	})
