@@ -42,3 +42,30 @@ func TestBatchesWaitForInstall(t *testing.T) {
 		t.Errorf("the switch is not over: %v", err)
 	}
 }
+
+// TestRestartedLogKeepsVote: a log that restarts at the store's position keeps a vote in the term of that position. Otherwise
+// the member could vote twice in it.
+func TestRestartedLogKeepsVote(t *testing.T) {
+	w, h := singleMember(t, 23, Tuning{})
+	w.until("an entry is applied", func() bool { return h.store.Applied().Index > 0 })
+	at := h.store.Applied()
+	voted := raft.HardState{Term: raft.Term(at.Term), Vote: 7}
+	restored, err := reconcile(w.add(9).wal, raft.Restored{Hard: voted}, at)
+	if err != nil || restored.Hard != voted || uint64(restored.LogStart.Position.Index) != at.Index {
+		t.Fatalf("log from %v with %+v (%v), want index %d and %+v", restored.LogStart.Position, restored.Hard, err, at.Index, voted)
+	}
+}
+
+// TestCompactionWaitsForQueuedBatches: after a snapshot, the log is compacted only when the entries before it are written.
+func TestCompactionWaitsForQueuedBatches(t *testing.T) {
+	_, h := singleMember(t, 24, Tuning{})
+	r := h.replica
+	r.pendingCompaction = &pendingCompaction{after: r.written + 1}
+	if r.startPendingCompaction(); len(h.compactions) != 0 {
+		t.Fatal("the log is compacted while a batch is queued")
+	}
+	r.written++
+	if r.startPendingCompaction(); len(h.compactions) != 1 {
+		t.Fatal("the log is not compacted after the batch is written")
+	}
+}
