@@ -16,7 +16,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 )
@@ -50,8 +49,8 @@ type suite struct {
 	args []string // of go test
 }
 
-// suites returns the suites in the order in which they run: the tests of the changed package, those of related
-// packages, and the simulator. For bugs of the operator these are the planner's tests, and the operator's tests on a
+// suites returns the suites in the order in which they run: the tests of the changed package, those of its
+// importers, and the simulator. For bugs of the operator these are the planner's tests, and the operator's tests on a
 // real API server.
 func suites(o options, b bug) []suite {
 	sim := suite{"node/sim", []string{"./node/sim", "-run", "TestSim", "-timeout", (o.patience + time.Minute).String(), "-sim.for", o.patience.String()}}
@@ -68,9 +67,20 @@ func suites(o options, b bug) []suite {
 			{"controllers/integration", []string{"-failfast", "-skip", "^TestManyClusters$", "-timeout", "20m", "./controllers/integration"}},
 		}
 	}
-	others := []string{"./node/raft/quorum", "./node/raft", "./node/replica", "./node/wal", "./node/kv"}
-	others = slices.DeleteFunc(others, func(pkg string) bool { return pkg == "./"+home })
-	return []suite{unit(home, "./"+home), unit("unit tests", others...), sim}
+	all := []suite{unit(home, "./"+home)}
+	for _, pkg := range importers[home] {
+		all = append(all, unit(pkg, "./"+pkg))
+	}
+	return append(all, sim)
+}
+
+// importers lists for a package the core packages that depend on it.
+var importers = map[string][]string{
+	"node/raft/quorum": {"node/raft", "node/replica"},
+	"node/raft":        {"node/replica", "node/wal"},
+	"node/wal":         {"node/replica"},
+	"node/kv":          {"node/replica"},
+	"node/kv/lsm":      {"node/kv", "node/replica"},
 }
 
 func run(o options) error {
