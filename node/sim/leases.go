@@ -157,9 +157,22 @@ func (w *World) confirmRenewal(h *host, held *heldLease, requested int64, tries 
 // unexpiredLease returns a lease that should have expired by now, 0 for none.
 func (w *World) unexpiredLease() int64 {
 	for id := int64(firstLease); id < firstLease+int64(len(w.leases)); id++ {
-		if held := w.leases[id]; held.granted && !held.revoked {
+		if held := w.leases[id]; held.granted && !held.revoked && !w.revokedUnreported(held) {
 			return id
 		}
 	}
 	return 0
+}
+
+// revokedUnreported reports whether a lease has expired as promised although no store has reported its revocation. That happens
+// if an only member loses power after its store has written the batch.
+func (w *World) revokedUnreported(held *heldLease) bool {
+	l := w.leader()
+	if l == nil || held.expiryDecided < held.promisedUntil {
+		return false
+	}
+	view, present := l.store.View(), false
+	err := view.Leases(func(x kv.Lease) bool { present = x.ID == held.id; return !present })
+	l.failOnError("read the leases", errors.Join(err, view.Close()))
+	return !present
 }
