@@ -180,6 +180,17 @@ type RaftClusterSpec struct {
 	// +kubebuilder:validation:Minimum=5
 	// +kubebuilder:validation:Maximum=600
 	TerminationGracePeriodSeconds *int64 `json:"terminationGracePeriodSeconds,omitempty"`
+
+	// TLS configures encryption and certificates. By default all ports use TLS with certificates from the operator.
+	// +optional
+	TLS TLSSpec `json:"tls,omitzero"`
+	// Access grants ServiceAccounts access to keys. The certificate in the Secret NAME-client always has full access.
+	// +optional
+	// +listType=atomic
+	Access []AccessEntry `json:"access,omitempty"`
+	// NetworkPolicy selects who may connect to the members.
+	// +optional
+	NetworkPolicy NetworkPolicySpec `json:"networkPolicy,omitzero"`
 }
 
 // Duration is a length of time in Go's notation, for example 100ms or 1.5s.
@@ -341,6 +352,9 @@ type RaftClusterStatus struct {
 	// Version that all members run. Empty while they run different versions.
 	// +optional
 	Version string `json:"version,omitempty"`
+	// TLS is the state of encryption and certificates.
+	// +optional
+	TLS TLSStatus `json:"tls,omitzero"`
 	// Selector is the label selector of the members' Pods, for the scale subresource.
 	// +optional
 	Selector string `json:"selector,omitempty"`

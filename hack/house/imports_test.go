@@ -51,6 +51,7 @@ var table = map[string]importRule{
 	"node/replica":        {ours: []string{"node/kv", "node/outcome", "node/raft", "node/wal"}, why: "the only package that combines core, log and store"},
 	"node/certs":          {why: "files in, TLS configurations out; a leaf"},
 	"node/admin":          {why: "the operator's interface to a member; a leaf"},
+	"node/admin/pki":      {why: "what the operator and the members agree on about certificates; a leaf"},
 	"node/etcdapi":        {ours: []string{"node/kv", "node/outcome", "node/quota", "node/raft", "node/watch"}, others: []string{"go.etcd.io/etcd/api/v3", "google.golang.org/"}, why: "the client API, on top of small interfaces; of Raft it uses only the types of the membership and the size of an entry"},
 	"node/gateway":        {others: []string{"go.etcd.io/etcd/api/v3", "google.golang.org/", "github.com/grpc-ecosystem/grpc-gateway/v2"}, why: "HTTP and gRPC on one port, on top of a given gRPC server"},
 	"node/health":         {ours: []string{"node/kv", "node/outcome", "node/quota", "node/raft", "node/runner", "node/snapshot", "node/storage", "node/transport", "node/watch"}, others: []string{"github.com/prometheus/client_golang", "google.golang.org/grpc"}, why: "readiness, probes and metrics; reads the state of the other packages"},

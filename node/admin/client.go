@@ -57,6 +57,11 @@ func (c Client) Open(ctx context.Context, base string, request OpenRequest) erro
 	return c.do(ctx, http.MethodPost, base, "/v1/open", request, nil)
 }
 
+// SetAccess sets the users that the operator manages.
+func (c Client) SetAccess(ctx context.Context, base string, request AccessRequest) error {
+	return c.do(ctx, http.MethodPost, base, "/v1/access", request, nil)
+}
+
 func (c Client) do(ctx context.Context, method, base, path string, request, into any) error {
 	var body io.Reader
 	if request != nil {

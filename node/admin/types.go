@@ -101,6 +101,11 @@ type Status struct {
 	Rebuilding bool `json:"rebuilding,omitempty"`
 	// SnapshotStreams are the snapshots that are being sent to or from this member.
 	SnapshotStreams []SnapshotStream `json:"snapshotStreams,omitempty"`
+
+	// TLS is nil only if the member's version does not support a TLS directory.
+	TLS *TLS `json:"tls,omitempty"`
+	// Access is nil if the member has no usable store, or its version does not support users.
+	Access *AccessStatus `json:"access,omitempty"`
 }
 
 // Direction is the direction of a snapshot transfer, as seen by the member that reports it.

@@ -30,6 +30,7 @@
 //	storage/ondisk  none: it connects storage to a real disk and clock
 //	membership      none: the simulated operator requests changes from the replica
 //	admin           none, for the same reason
+//	admin/pki       none, for the same reason
 //	admin/server    none, for the same reason
 //	compactor       none: compactions are proposed at random (housekeeping.go)
 //	watch           none: it has random tests of its own

@@ -1,0 +1,91 @@
+// Package pki is what the operator and the members agree on about certificates: how a certificate names its holder, how
+// it is issued, and the files in which a member receives it. It reads no files and no clock.
+//
+// Each cluster has two roots. The member root signs the certificates of members and of the operator, for the peer and admin
+// ports. The client root signs the certificates of clients and the server certificate of the client and metrics ports.
+//
+// A certificate names its holder in a URI, because a Common Name is limited to 64 bytes (RFC 5280):
+//
+//	spiffe://raftsman.dev/cluster/CLUSTER/member      a member; under the operator CLUSTER is NAMESPACE.NAME
+//	spiffe://raftsman.dev/cluster/CLUSTER/operator    the operator, or an administrator
+//	spiffe://raftsman.dev/ns/NAMESPACE/sa/NAME        a Pod with this ServiceAccount
+//
+// Any other client is the user of its Common Name, as in etcd.
+package pki
+
+import (
+	"crypto/x509"
+	"net/url"
+	"strings"
+)
+
+// trustDomain is the host of all URIs.
+const trustDomain = "raftsman.dev"
+
+// Role is what the holder of a certificate does in its cluster.
+type Role string
+
+const (
+	RoleMember   Role = "member"
+	RoleOperator Role = "operator"
+)
+
+// Identity is the holder of a certificate for the peer and admin ports.
+type Identity struct {
+	// Cluster is the name of the cluster. It contains no slash.
+	Cluster string
+	Role    Role
+}
+
+// URI returns the name of the identity in a certificate.
+func (id Identity) URI() *url.URL { return uri("cluster", id.Cluster, string(id.Role)) }
+
+// String returns the URI.
+func (id Identity) String() string { return id.URI().String() }
+
+// IdentityOf returns the identity that a certificate names, if any. It does not verify the certificate.
+func IdentityOf(c *x509.Certificate) (Identity, bool) {
+	p := uriPath(c)
+	if len(p) != 3 || p[0] != "cluster" {
+		return Identity{}, false
+	}
+	return Identity{Cluster: p[1], Role: Role(p[2])}, true
+}
+
+// ServiceAccountPrefix begins the user name of every ServiceAccount, as in Kubernetes.
+const ServiceAccountPrefix = "system:serviceaccount:"
+
+// ServiceAccount is a ServiceAccount of Kubernetes.
+type ServiceAccount struct{ Namespace, Name string }
+
+// URI returns the name of the ServiceAccount in a certificate.
+func (a ServiceAccount) URI() *url.URL { return uri("ns", a.Namespace, "sa", a.Name) }
+
+// User returns the name of the ServiceAccount's user.
+func (a ServiceAccount) User() string { return ServiceAccountPrefix + a.Namespace + ":" + a.Name }
+
+// UserOf returns the user that a client certificate names; "" for none. Members and the operator are never users. It does not
+// verify the certificate.
+func UserOf(c *x509.Certificate) string {
+	switch p := uriPath(c); {
+	case p == nil:
+		return c.Subject.CommonName
+	case len(p) == 4 && p[0] == "ns" && p[2] == "sa":
+		return ServiceAccount{Namespace: p[1], Name: p[3]}.User()
+	}
+	return ""
+}
+
+func uri(path ...string) *url.URL {
+	return &url.URL{Scheme: "spiffe", Host: trustDomain, Path: "/" + strings.Join(path, "/")}
+}
+
+// uriPath returns the path elements of the certificate's first URI in the trust domain; nil if it has none.
+func uriPath(c *x509.Certificate) []string {
+	for _, u := range c.URIs {
+		if u.Scheme == "spiffe" && u.Host == trustDomain {
+			return strings.Split(strings.TrimPrefix(u.Path, "/"), "/")
+		}
+	}
+	return nil
+}

@@ -1,0 +1,132 @@
+package pki
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"net/url"
+	"time"
+)
+
+// Backdate is how long before its issue a certificate is valid, so that machines whose clocks are behind accept it.
+const Backdate = 2 * time.Minute
+
+// KeyPair is a certificate and its private key, both in PEM.
+type KeyPair struct{ Cert, Key []byte }
+
+// Root is a certificate authority with its private key.
+type Root struct {
+	KeyPair
+	Certificate *x509.Certificate
+	key         crypto.PrivateKey
+}
+
+// NewRoot creates a self-signed root with a new ECDSA P-256 key. It expires at now + lifetime.
+func NewRoot(name string, now time.Time, lifetime time.Duration) (*Root, error) {
+	key, keyPEM, err := newKey()
+	if err != nil {
+		return nil, err
+	}
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-Backdate), NotAfter: now.Add(lifetime),
+		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
+	}
+	cert, err := create(template, template, key.Public(), key)
+	if err != nil {
+		return nil, err
+	}
+	return ParseRoot(KeyPair{Cert: EncodeCertificates(cert), Key: keyPEM})
+}
+
+// ParseRoot parses a root. It fails if the key does not belong to the certificate, or the certificate is not a CA's.
+func ParseRoot(pair KeyPair) (*Root, error) {
+	parsed, err := tls.X509KeyPair(pair.Cert, pair.Key)
+	if err != nil {
+		return nil, err
+	}
+	if !parsed.Leaf.IsCA {
+		return nil, fmt.Errorf("certificate %q is not that of a CA", parsed.Leaf.Subject)
+	}
+	return &Root{KeyPair: pair, Certificate: parsed.Leaf, key: parsed.PrivateKey}, nil
+}
+
+// Leaf describes the holder of a certificate.
+type Leaf struct {
+	CommonName string
+	// URI is that of an Identity or a ServiceAccount; nil for none.
+	URI *url.URL
+	// Hosts are the DNS names and IP addresses of a server.
+	Hosts []string
+	// Server and Client are the sides of a connection on which the certificate may be used.
+	Server, Client bool
+}
+
+// Issue creates an ECDSA P-256 key and a certificate for it, as Sign does.
+func (r *Root) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair, error) {
+	key, keyPEM, err := newKey()
+	if err != nil {
+		return KeyPair{}, err
+	}
+	cert, err := r.Sign(leaf, key.Public(), now, lifetime)
+	if err != nil {
+		return KeyPair{}, err
+	}
+	return KeyPair{Cert: EncodeCertificates(cert), Key: keyPEM}, nil
+}
+
+// Sign creates a certificate for a public key. It expires at now + lifetime, or with the root if that is earlier.
+func (r *Root) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: leaf.CommonName}, KeyUsage: x509.KeyUsageDigitalSignature, BasicConstraintsValid: true,
+		NotBefore: now.Add(-Backdate), NotAfter: now.Add(min(lifetime, r.Certificate.NotAfter.Sub(now))),
+	}
+	if leaf.URI != nil {
+		template.URIs = []*url.URL{leaf.URI}
+	}
+	for _, host := range leaf.Hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, host)
+		}
+	}
+	if leaf.Server {
+		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
+	}
+	if leaf.Client {
+		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageClientAuth)
+	}
+	return create(template, r.Certificate, key, r.key)
+}
+
+// RenewalTime returns when two thirds of the lifetime of a certificate of this package have passed.
+func RenewalTime(c *x509.Certificate) time.Time {
+	return c.NotAfter.Add(-(c.NotAfter.Sub(c.NotBefore) - Backdate) / 3)
+}
+
+func create(template, parent *x509.Certificate, key crypto.PublicKey, signer crypto.PrivateKey) (*x509.Certificate, error) {
+	der, err := x509.CreateCertificate(rand.Reader, template, parent, key, signer)
+	if err != nil {
+		return nil, fmt.Errorf("create the certificate %q: %w", template.Subject, err)
+	}
+	return x509.ParseCertificate(der)
+}
+
+func newKey() (*ecdsa.PrivateKey, []byte, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, nil, fmt.Errorf("generate a key: %w", err)
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, nil, fmt.Errorf("encode a key: %w", err)
+	}
+	return key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
+}

@@ -1,0 +1,81 @@
+package pki
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// EncodeCertificates returns the certificates in PEM.
+func EncodeCertificates(all ...*x509.Certificate) (text []byte) {
+	for _, c := range all {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
+	}
+	return text
+}
+
+// ParseCertificates parses all certificates of a PEM file, at least one. A truncated certificate at the end is an error: the
+// file may still be written.
+func ParseCertificates(data []byte) (all []*x509.Certificate, err error) {
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(data) {
+		data = rest
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, fmt.Errorf("certificate %d: %w", len(all)+1, err)
+		}
+		all = append(all, c)
+	}
+	if bytes.Contains(data, []byte("-----BEGIN")) {
+		return nil, errors.New("truncated or corrupt PEM data")
+	}
+	if len(all) == 0 {
+		return nil, errors.New("no certificate found")
+	}
+	return all, nil
+}
+
+// NewPool returns a pool with the certificates.
+func NewPool(all []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, c := range all {
+		pool.AddCert(c)
+	}
+	return pool
+}
+
+// Verify checks that a certificate, which is followed by its intermediate certificates, is valid at that time, is signed by one
+// of the roots, and names one of the accepted identities. Host names are not checked: they depend on DNS, and prove less than
+// the identity does.
+func Verify(chain, roots []*x509.Certificate, now time.Time, accepted ...Identity) error {
+	if len(chain) == 0 {
+		return errors.New("no certificate was presented")
+	}
+	options := x509.VerifyOptions{Roots: NewPool(roots), Intermediates: NewPool(chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	if _, err := chain[0].Verify(options); err != nil {
+		return err
+	}
+	if id, ok := IdentityOf(chain[0]); !ok || !slices.Contains(accepted, id) {
+		return fmt.Errorf("the certificate %q has the URIs %v, but needs one of %v", chain[0].Subject, chain[0].URIs, accepted)
+	}
+	return nil
+}
+
+// DialConfig returns the configuration for a connection to the peer or admin port of a member of that cluster.
+func DialConfig(cluster string, own tls.Certificate, roots []*x509.Certificate, now func() time.Time) *tls.Config {
+	return &tls.Config{
+		MinVersion:           tls.VersionTLS13,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil },
+		InsecureSkipVerify:   true, // VerifyConnection checks the identity instead of the host name
+		VerifyConnection: func(s tls.ConnectionState) error {
+			return Verify(s.PeerCertificates, roots, now(), Identity{Cluster: cluster, Role: RoleMember})
+		},
+	}
+}
