@@ -1,6 +1,6 @@
 module raftsman.dev/hack/devcluster
 
-go 1.26.0
+go 1.26.8
 
 require (
 	github.com/google/go-containerregistry v0.22.1

@@ -1,6 +1,6 @@
 module raftsman.dev/hack/e2e
 
-go 1.26.0
+go 1.26.8
 
 replace raftsman.dev => ../..
 
