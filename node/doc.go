@@ -32,8 +32,8 @@
 // # Requests that only the leader can serve
 //
 // Followers forward lease renewals, requests for the remaining time of leases, and membership changes to the
-// leader's client port (etcdapi/leader.go). Its URL is in the membership, which the leader keeps up to date
-// (membership/publish.go). The follower cancels a forwarded request when the leader changes, since a leader that hangs
-// does not respond. It then sends lease requests to the next leader. It does the same with a membership change, but only
-// if the change certainly has not started.
+// leader's peer port (etcdapi/leader.go), where only members can connect and clients cannot use up the connections. The
+// follower cancels a forwarded request when the leader changes, since a leader that hangs does not respond. It then sends
+// lease requests to the next leader. It does the same with a membership change, but only if the change certainly has not
+// started.
 package node

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"time"
 
 	"raftsman.dev/node/clientport"
@@ -91,9 +90,7 @@ func (m *Member) prepare() error {
 		return err
 	}
 	m.servers.descriptors, m.servers.quota = descriptors, quota.New(m.cfg.Limits.QuotaBytes)
-	// m.transport is set before the client port serves connections.
-	isMember := func(remote net.Addr) bool { return m.transport.MemberAt(remote) }
-	m.ports, err = listen.OpenPorts(listen.Addresses{Client: m.cfg.ListenClient, Peer: m.cfg.ListenPeer, Metrics: m.cfg.ListenMetrics, Admin: m.cfg.ListenAdmin}, descriptors, m.cfg.Sizes.Connections, isMember)
+	m.ports, err = listen.OpenPorts(listen.Addresses{Client: m.cfg.ListenClient, Peer: m.cfg.ListenPeer, Metrics: m.cfg.ListenMetrics, Admin: m.cfg.ListenAdmin}, descriptors, m.cfg.Sizes.Connections)
 	if err != nil {
 		return err
 	}

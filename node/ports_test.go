@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/net/http2"
 
 	"raftsman.dev/node/limits"
@@ -38,43 +37,6 @@ func getPage(c net.Conn, path string) error {
 	}
 	_, err = io.Copy(io.Discard, r.Body)
 	return err
-}
-
-// TestRenewalOnFullPort: followers can renew leases at the leader while clients use all connections of its client
-// port. This holds for clients on other machines and on those of the members.
-func TestRenewalOnFullPort(t *testing.T) {
-	for name, ip := range map[string]string{"other addresses": "127.0.0.2", "the members' address": "127.0.0.1"} {
-		t.Run(name, func(t *testing.T) {
-			b := newTestCluster(t)
-			b.bootstrap(func(c *Config) { c.Sizes = limits.For(1 << 30); c.Sizes.Connections = 40 }, "a", "b")
-			leader := b.leader()
-			follower := map[string]string{"a": "b", "b": "a"}[leader]
-			ctx := testContext(t)
-			granted, err := pb.NewLeaseClient(b.dial(follower)).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 60})
-			if err != nil {
-				t.Fatal(err)
-			}
-			for range 80 {
-				c := dialFrom(t, ip, b.members[leader].ClientAddress())
-				go func() {
-					for tick := time.Tick(time.Second); getPage(c, "/version") == nil; <-tick {
-					}
-				}()
-			}
-			stream, err := pb.NewLeaseClient(b.dial(follower)).LeaseKeepAlive(ctx)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for range 5 {
-				if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: granted.ID}); err != nil {
-					t.Fatal(err)
-				}
-				if r, err := stream.Recv(); err != nil || r.TTL != 60 {
-					t.Fatalf("a renewal through the follower returns %v (%v)", r, err)
-				}
-			}
-		})
-	}
 }
 
 // TestProbesOnBusyPort: clients that keep connections to the metrics port or the admin port open do not delay a probe.

@@ -125,6 +125,8 @@ func duplicates() []bug {
 	return []bug{
 		one("a duplicate forwarded command applied", "node/kv/dedup.go",
 			"	if w.bits[word]&bit != 0 {\n		return false\n	}", "	if w.bits[word]&bit != 0 {\n		return true\n	}"),
+		one("requests forwarded from outside the membership", "node/transport/requests.go",
+			"	return p != nil && p.isMember", "	return p != nil"),
 		one("a message of an earlier boot accepted", "node/raft/step.go",
 			"	if m.ToBoot != 0 && m.ToBoot != c.cfg.Boot {", "	if m.ToBoot > c.cfg.Boot {"),
 		one("a snapshot installed without an atomic switch", "node/kv/generation.go",

@@ -1,4 +1,5 @@
-// Package clientport serves the client port: gRPC, and on the same port HTTP with etcd's JSON gateway, probes and metrics.
+// Package clientport serves the client port: gRPC, and on the same port HTTP with etcd's JSON gateway, probes and metrics. It
+// also serves the client requests that other members forward over the peer port, with the same checks and limits.
 package clientport
 
 import (
@@ -10,7 +11,6 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -69,6 +69,7 @@ type Config struct {
 type Port struct {
 	cfg         Config
 	grpc        *grpc.Server
+	members     *grpc.Server // serves forwarded requests
 	http        *http.Server
 	closeLeader func() // closes the connection for requests that are forwarded to the leader
 	serving     sync.WaitGroup
@@ -94,8 +95,11 @@ func Serve(cfg Config) (*Port, error) {
 		options = append(options, grpc.Creds(acceptedTLS{credentials.NewTLS(nil)}))
 	}
 	limiter := etcdapi.NewMemoryLimiter(cfg.Quota)
-	p := &Port{cfg: cfg, grpc: grpc.NewServer(slices.Concat(options, limiter.Options())...)}
-	p.closeLeader = etcdapi.Register(p.grpc, cfg.Backend.services(), cfg.Limits, limiter)
+	options = append(options, limiter.Options()...)
+	p := &Port{cfg: cfg, grpc: grpc.NewServer(options...)}
+	// Idle workers take memory, and renewals arrive on streams that stay open.
+	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
+	p.closeLeader = etcdapi.Register(etcdapi.Servers{Clients: p.grpc, Members: p.members}, cfg.Backend.services(), cfg.Limits, limiter)
 	healthpb.RegisterHealthServer(p.grpc, cfg.Backend.Readiness.GRPC())
 	handler, err := gateway.Handler(gateway.Options{
 		GRPC: p.grpc, HTTPHandler: cfg.HTTPHandler, MaxRequestBytes: int64(jsonGrowth * cfg.Limits.MaxMessageBytes()), WriteTimeout: unreadTimeout, ReadTimeout: bodyTimeout,
@@ -113,6 +117,8 @@ func Serve(cfg Config) (*Port, error) {
 	p.serving.Go(port.Serve)
 	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(port.GRPC())) })
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
+	forwarded := cfg.Quota.Listener(cfg.Backend.Membership.Transport.Requests())
+	p.serving.Go(func() { p.reportFailure(p.members.Serve(forwarded)) })
 	return p, nil
 }
 
@@ -131,12 +137,15 @@ func (p *Port) Drain(ctx context.Context) {
 	defer cancel()
 	_ = p.http.Shutdown(httpCtx) // the rest ends with the gRPC server
 	p.grpc.GracefulStop()
+	defer context.AfterFunc(ctx, p.members.Stop)()
+	p.members.GracefulStop()
 }
 
 // Close interrupts the requests that still run, and waits until the servers have ended.
 func (p *Port) Close() {
 	_ = p.http.Close()
 	p.grpc.Stop()
+	p.members.Stop()
 	p.closeLeader()
 	p.serving.Wait()
 }

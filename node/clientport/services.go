@@ -2,7 +2,6 @@ package clientport
 
 import (
 	"context"
-	"crypto/tls"
 	"time"
 
 	"raftsman.dev/node/certs"
@@ -104,19 +103,3 @@ func (b Backend) Serving() error { return b.Readiness.Serving() }
 
 // Stopping implements etcdapi.Member.
 func (b Backend) Stopping() <-chan struct{} { return b.Readiness.Stopping() }
-
-// Leader implements etcdapi.Member.
-func (b Backend) Leader() (context.Context, []string) {
-	status := b.Runner.Status()
-	x, _ := status.Membership.Find(status.Leader)
-	return status.LeaderContext, x.ClientURLs
-}
-
-// TLS returns the configuration for a connection to another member. If this member has no certificates, it trusts the system's
-// certificate authorities.
-func (b Backend) TLS(host string) *tls.Config {
-	if b.Certs == nil {
-		return &tls.Config{MinVersion: tls.VersionTLS12, ServerName: host}
-	}
-	return b.Certs.Client(host)
-}

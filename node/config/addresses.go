@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Clients connect to the URLs of --advertise-client. Other members do so too, to forward requests that only the leader can
-// serve. So URLs are rejected if no client, or no client on another machine, could connect to them.
+// Clients connect to the URLs of --advertise-client. So URLs are rejected if no client, or no client on another machine,
+// could connect to them.
 
 // maxClientURLs bounds the length of all client URLs together, in bytes: the handshake between peers carries them.
 const maxClientURLs = 255
@@ -24,7 +24,7 @@ func (c *Config) validateClientURLs() error {
 		return err
 	}
 	if host, _, _ := net.SplitHostPort(c.ListenClient); len(c.AdvertiseClient) == 0 && isUnspecified(host) {
-		return fmt.Errorf("--advertise-client is missing, and --listen-client is %q, which is every address of this machine: add --advertise-client=%s://HOST:PORT with a host that clients and other members can reach", c.ListenClient, c.clientScheme())
+		return fmt.Errorf("--advertise-client is missing, and --listen-client is %q, which is every address of this machine: add --advertise-client=%s://HOST:PORT with a host that clients can reach", c.ListenClient, c.clientScheme())
 	}
 	for _, raw := range c.AdvertiseClient {
 		if err := c.validateClientURL(raw); err != nil {
@@ -45,9 +45,9 @@ func (c *Config) validateClientURL(raw string) error {
 	case u.Scheme != c.clientScheme():
 		return fmt.Errorf("--advertise-client is %q, but clients are served over %s: write it as %s://host:port, or correct --client-cert-file", raw, c.clientScheme(), c.clientScheme())
 	case isUnspecified(u.Hostname()):
-		return fmt.Errorf("--advertise-client is %q, to which clients cannot connect: write %s://HOST:%s with a host that clients and other members can reach", raw, c.clientScheme(), u.Port())
+		return fmt.Errorf("--advertise-client is %q, to which clients cannot connect: write %s://HOST:%s with a host that clients can reach", raw, c.clientScheme(), u.Port())
 	case isLoopback(u.Hostname()) && !isLoopback(c.peerHost()):
-		return fmt.Errorf("--advertise-client is %q, which only this machine can reach, but other members reach this one at %q: write %s://HOST:%s with a host that the other members can reach", raw, c.peerHost(), c.clientScheme(), u.Port())
+		return fmt.Errorf("--advertise-client is %q, which only this machine can reach, but other members reach this one at %q: write %s://HOST:%s with a host that clients on other machines can reach", raw, c.peerHost(), c.clientScheme(), u.Port())
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (c *Config) Resolve(ctx context.Context) error {
 		}
 		var dns *net.DNSError
 		if _, err := c.LookupHost(ctx, u.Hostname()); errors.As(err, &dns) && dns.IsNotFound {
-			return fmt.Errorf("--advertise-client is %q, and its host does not resolve: use a host that clients and other members can reach: %w", raw, err)
+			return fmt.Errorf("--advertise-client is %q, and its host does not resolve: use a host that clients can reach: %w", raw, err)
 		}
 	}
 	return nil

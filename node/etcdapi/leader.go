@@ -2,11 +2,9 @@ package etcdapi
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
-	"fmt"
 	"math"
-	"net/url"
+	"net"
 	"sync"
 	"time"
 
@@ -14,17 +12,17 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
 )
 
-// forwardedKey is the metadata key of a request that a member has forwarded to the leader. Such a request is not forwarded
-// again.
+// forwardedKey is the metadata key that keeps a member of version 0.1.0 from forwarding a request again. This version does not
+// read it, because any client can send it.
 const forwardedKey = "raftsman-passed-on"
 
 // leaderRetryTimeout bounds the time for retries of a request. As in etcd, it is 5 s and two election timeouts.
@@ -41,13 +39,14 @@ const (
 )
 
 // serveOrForward serves a request that only the leader can serve. local serves it on this member, and returns ErrNotLeader
-// if this member does not lead. remote then sends it to the leader's client port. A forwarded request is canceled when
+// if this member does not lead. remote then sends it to the leader's peer port. A forwarded request is canceled when
 // this member learns of a leader change, because a hung process would never respond. serveOrForward retries the request
-// at the next leader if it was certainly not executed or is repeatable. Errors are gRPC statuses.
+// at the next leader if it was certainly not executed or is repeatable. A request is forwarded only once. Errors are
+// gRPC statuses.
 func serveOrForward[R any](ctx context.Context, l *leaderConn, mayRepeat bool, local func() (R, error), remote func(context.Context, *grpc.ClientConn) (R, error)) (R, error) {
 	for timeout := time.After(leaderRetryTimeout); ; {
 		r, err := local()
-		if !errors.Is(err, outcome.ErrNotLeader) || len(metadata.ValueFromIncomingContext(ctx, forwardedKey)) > 0 {
+		if !errors.Is(err, outcome.ErrNotLeader) || FromMember(ctx) {
 			return r, toStatus(err)
 		}
 		conn, leaderCtx, err := l.get()
@@ -94,15 +93,13 @@ type leaderConn struct {
 
 	mu        sync.Mutex
 	leaderCtx context.Context // ends when conn's leader no longer leads
-	url       string          // conn's URL
 	conn      *grpc.ClientConn
 	closed    bool
 }
 
 // get returns the connection to the leader, and a context that ends when the leader changes, even if there is an error.
 // gRPC connects when the connection is used. The connection is shared: the caller must not close it. When another member
-// leads, when the leader's URL changes, and at close, the connection is closed and its requests are canceled. Errors:
-// ErrNoLeader, ErrStopped, or an invalid URL of the leader.
+// leads, and at close, the connection is closed and its requests are canceled. Errors: ErrNoLeader, ErrStopped.
 func (l *leaderConn) get() (*grpc.ClientConn, context.Context, error) {
 	var replaced *grpc.ClientConn
 	defer func() {
@@ -113,18 +110,18 @@ func (l *leaderConn) get() (*grpc.ClientConn, context.Context, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// Called under the lock: a goroutine with an outdated result would restore the connection to the previous leader.
-	leaderCtx, urls := l.member.Leader()
+	leaderCtx, leader := l.member.Leader()
 	switch {
 	case l.closed:
 		return nil, leaderCtx, outcome.ErrStopped
-	case len(urls) == 0:
+	case leader == 0:
 		return nil, leaderCtx, outcome.ErrNoLeader
-	case l.conn != nil && l.leaderCtx == leaderCtx && l.url == urls[0]:
+	case l.conn != nil && l.leaderCtx == leaderCtx:
 		return l.conn, leaderCtx, nil
 	}
-	conn, err := dialMember(urls[0], l.member.TLS)
+	conn, err := dialMember(l.member, leader)
 	if err == nil {
-		replaced, l.conn, l.leaderCtx, l.url = l.conn, conn, leaderCtx, urls[0]
+		replaced, l.conn, l.leaderCtx = l.conn, conn, leaderCtx
 	}
 	return conn, leaderCtx, err
 }
@@ -151,21 +148,13 @@ const (
 	pingTimeout    = 5 * time.Second
 )
 
-// dialMember creates a connection to another member's client port, with TLS if its URL is https.
-func dialMember(raw string, trust func(host string) *tls.Config) (*grpc.ClientConn, error) {
-	u, err := url.Parse(raw)
-	if err != nil || u.Host == "" {
-		return nil, fmt.Errorf("the leader has the invalid client URL %q: start it with --advertise-client as http://host:port or https://host:port", raw)
-	}
-	secure := insecure.NewCredentials()
-	if u.Scheme == "https" {
-		secure = credentials.NewTLS(trust(u.Hostname()))
-	}
+// dialMember creates a connection to another member's server for forwarded requests.
+func dialMember(self Member, id raft.MemberID) (*grpc.ClientConn, error) {
 	backoffConfig := backoff.DefaultConfig
 	backoffConfig.BaseDelay, backoffConfig.MaxDelay = minRetryDelay, maxRetryDelay
-	return grpc.NewClient("dns:///"+u.Host,
-		grpc.WithTransportCredentials(secure),
-		grpc.WithNoProxy(),
+	return grpc.NewClient("passthrough:///"+id.String(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // TLS belongs to the connection that DialMember returns
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return self.DialMember(ctx, id) }),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoffConfig, MinConnectTimeout: connectTimeout}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), // no limit, as in etcd's client

@@ -2,9 +2,10 @@ package etcdapi
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,42 +16,55 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
 )
 
-// fakeFollower implements the services that only knows the leader's URL.
+// fakeFollower implements the services of a member that knows only the leader's address.
 type fakeFollower struct {
 	Services
-	now atomic.Pointer[leadership]
+	now    atomic.Pointer[leadership]
+	dialed atomic.Pointer[net.Conn] // the newest connection
 }
 
 type leadership struct {
 	leaderCtx context.Context
 	end       context.CancelFunc
-	urls      []string
+	address   string // "" for no leader
 }
 
-func newFakeFollower(urls ...string) *fakeFollower {
+func newFakeFollower(address string) *fakeFollower {
 	f := &fakeFollower{}
-	f.setLeader(urls...)
+	f.setLeader(address)
 	return f
 }
 
-func (f *fakeFollower) setLeader(urls ...string) {
-	next := &leadership{urls: urls}
+func (f *fakeFollower) setLeader(address string) {
+	next := &leadership{address: address}
 	next.leaderCtx, next.end = context.WithCancel(context.Background())
 	if last := f.now.Swap(next); last != nil {
 		last.end()
 	}
 }
 
-func (f *fakeFollower) Leader() (context.Context, []string) {
+// Leader uses the leader's port as its member ID.
+func (f *fakeFollower) Leader() (context.Context, raft.MemberID) {
 	now := f.now.Load()
-	return now.leaderCtx, now.urls
+	address, _ := netip.ParseAddrPort(now.address)
+	return now.leaderCtx, raft.MemberID(address.Port())
 }
-func (f *fakeFollower) TLS(string) *tls.Config                      { return &tls.Config{MinVersion: tls.VersionTLS12} }
+
+func (f *fakeFollower) DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error) {
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", fmt.Sprint("127.0.0.1:", uint64(id)))
+	if err == nil {
+		f.dialed.Store(&c)
+	}
+	return c, err
+}
+
 func (f *fakeFollower) Serving() error                              { return nil }
 func (f *fakeFollower) Header() Header                              { return Header{} }
 func (f *fakeFollower) Renew(context.Context, int64) (int64, error) { return 0, outcome.ErrNotLeader }
@@ -106,7 +120,7 @@ func newFakeLeader(t *testing.T, name string) (*fakeLeader, string) {
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = s.Serve(countingListener{l, &lead.accepts}) })
 	t.Cleanup(func() { s.Stop(); wg.Wait() })
-	return lead, "http://" + l.Addr().String()
+	return lead, l.Addr().String()
 }
 
 func promote(ctx context.Context, l *leaderConn) (string, error) {
@@ -123,9 +137,9 @@ func promote(ctx context.Context, l *leaderConn) (string, error) {
 func TestLeaderConn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	a, urlA := newFakeLeader(t, "a")
-	b, urlB := newFakeLeader(t, "b")
-	f := newFakeFollower(urlA)
+	a, addressA := newFakeLeader(t, "a")
+	b, addressB := newFakeLeader(t, "b")
+	f := newFakeFollower(addressA)
 	l := &leaderConn{member: f}
 	defer l.close()
 	close(b.release)
@@ -153,14 +167,14 @@ func TestLeaderConn(t *testing.T) {
 	if n, m := a.accepts.Load(), a.forwarded.Load(); n != 1 || m != 10 {
 		t.Fatalf("%d connections, %d marked requests", n, m)
 	}
-	f.setLeader(urlB)
+	f.setLeader(addressB)
 	if got := <-responses; !errors.Is(got.err, rpctypes.ErrGRPCLeaderChanged) {
 		t.Fatalf("a request to the previous leader ended with %q, %v", got.name, got.err)
 	}
 	if name, err := promote(ctx, l); name != "b" || err != nil {
 		t.Fatal(name, err)
 	}
-	f.setLeader()
+	f.setLeader("")
 	go func() {
 		name, err := promote(ctx, l)
 		responses <- answer{name, err}
@@ -170,7 +184,7 @@ func TestLeaderConn(t *testing.T) {
 		t.Fatal("answered without a leader:", got)
 	case <-time.After(2 * leaderRetryInterval):
 	}
-	f.setLeader(urlB)
+	f.setLeader(addressB)
 	if got := <-responses; got.name != "b" || got.err != nil {
 		t.Fatal(got)
 	}
@@ -181,10 +195,10 @@ func TestLeaderConn(t *testing.T) {
 func TestLeaderConnRejects(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	a, url := newFakeLeader(t, "a")
-	f := newFakeFollower(url)
+	a, address := newFakeLeader(t, "a")
+	f := newFakeFollower(address)
 	l := &leaderConn{member: f}
-	marked := metadata.NewIncomingContext(ctx, metadata.Pairs(forwardedKey, "1"))
+	marked := peer.NewContext(ctx, &peer.Peer{AuthInfo: memberInfo{}})
 	if _, err := promote(marked, l); !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
 		t.Fatal(err)
 	}
@@ -199,13 +213,6 @@ func TestLeaderConnRejects(t *testing.T) {
 	if err := <-response; status.Code(err) != codes.Canceled {
 		t.Fatal(err)
 	}
-	for _, bad := range []string{"127.0.0.1:2379", "", "http://", "http://%zz"} {
-		f.setLeader(bad)
-		if _, err := promote(ctx, l); status.Code(err) != codes.Unavailable {
-			t.Errorf("leader's URL %q: %v", bad, err)
-		}
-	}
-	f.setLeader(url)
 	go func() {
 		_, err := promote(ctx, l)
 		response <- err
@@ -231,7 +238,7 @@ func TestLeaderConnReconnects(t *testing.T) {
 	}
 	address := listener.Addr().String()
 	listener.Close()
-	l := &leaderConn{member: newFakeFollower("http://" + address)}
+	l := &leaderConn{member: newFakeFollower(address)}
 	defer l.close()
 	if _, err := promote(ctx, l); status.Code(err) != codes.Unavailable {
 		t.Fatal(err)
@@ -292,7 +299,7 @@ func TestLargeResponseOfLeader(t *testing.T) {
 	pb.RegisterLeaseServer(server, fakeLeaseLeader{})
 	go func() { _ = server.Serve(listener) }()
 	defer server.Stop()
-	f := newFakeFollower("http://" + listener.Addr().String())
+	f := newFakeFollower(listener.Addr().String())
 	l := &leaderConn{member: f}
 	defer l.close()
 	r, err := (&leaseServer{b: Services{Member: f, Leases: f}, leader: l}).LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
@@ -303,7 +310,8 @@ func TestLargeResponseOfLeader(t *testing.T) {
 
 // A leader whose process hangs accepts connections but never responds. A lease request that was forwarded to it goes to
 // the next leader as soon as that one is known, even over a keep-alive stream that was already in use. The same happens
-// if no process listens at the leader's known URL.
+// if no process listens at the leader's known address. A request is also repeated if its connection is closed, as at a
+// change of the TLS mode.
 func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	hung, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -318,9 +326,9 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	pb.RegisterLeaseServer(server, fakeLeaseLeader{})
 	go func() { _ = server.Serve(good) }()
 	defer server.Stop()
-	url := "http://" + good.Addr().String()
+	address := good.Addr().String()
 
-	f := newFakeFollower(url)
+	f := newFakeFollower(address)
 	l := &leaderConn{member: f}
 	defer l.close()
 	s, toLeader := &leaseServer{b: Services{Member: f, Leases: f}, leader: l}, &leaderStream{}
@@ -337,13 +345,17 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 			return r.GetTTL(), err
 		},
 	} {
-		for what, before := range map[string]string{"it hangs": "http://" + hung.Addr().String(), "nothing listens there": "http://127.0.0.1:1"} {
-			f.setLeader(url)
+		for what, before := range map[string]string{"it hangs": hung.Addr().String(), "nothing listens there": "127.0.0.1:1"} {
+			f.setLeader(address)
 			if ttl, err := request(); ttl != 7 || err != nil {
 				t.Fatalf("%s: %d, %v", name, ttl, err)
 			}
+			(*f.dialed.Load()).Close()
+			if ttl, err := request(); ttl != 7 || err != nil {
+				t.Fatalf("%s after the connection was closed: %d, %v", name, ttl, err)
+			}
 			f.setLeader(before)
-			time.AfterFunc(3*leaderRetryInterval, func() { f.setLeader(url) })
+			time.AfterFunc(3*leaderRetryInterval, func() { f.setLeader(address) })
 			began := time.Now()
 			if ttl, err := request(); ttl != 7 || err != nil || time.Since(began) > leaderRetryTimeout/2 {
 				t.Errorf("%s, previous leader: %s: %d, %v after %v", name, what, ttl, err, time.Since(began))

@@ -2,9 +2,9 @@ package etcdapi
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 
 	"raftsman.dev/node/kv"
 	"raftsman.dev/node/outcome"
@@ -78,11 +78,11 @@ type Member interface {
 	Serving() error
 	// Stopping is closed when clients' streams have to end.
 	Stopping() <-chan struct{}
-	// Leader returns the leader's client URLs, for requests that only the leader can serve; none if no leader is known.
+	// Leader returns the member to which requests are forwarded; 0 if no leader is known, or if this member leads.
 	// The context ends when this changes: another member leads, the leader is lost, or a leader becomes known.
-	Leader() (leaderCtx context.Context, urls []string)
-	// TLS returns the TLS configuration for another member's client port at that host, for https URLs.
-	TLS(host string) *tls.Config
+	Leader() (leaderCtx context.Context, leader raft.MemberID)
+	// DialMember connects to another member's server for forwarded requests (NewMemberServer).
+	DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error)
 }
 
 // KV reads and writes keys.

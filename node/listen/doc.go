@@ -9,14 +9,6 @@
 // A connection ends if its peer neither acknowledges nor reads sent data for userTimeout (Linux's TCP_USER_TIMEOUT; see
 // tcp(7)). The layers above limit the time for a handshake and for the first request.
 //
-// # Reserved places
-//
-// Followers forward requests to the leader's client port, and these must not wait for clients. Some places are therefore
-// reserved for connections from the members' IP addresses. A connection takes a reserved place only if it finds no other.
-// Clients may share an address with a member, for example behind a proxy or on loopback. A connection in a reserved place
-// may therefore be closed once it has been idle for 200 ms.
-//
-// The address of a connection is known only after it has been accepted, and members may wait behind it. On a port with
-// reserved places, a connection is therefore closed if it finds no place within 20 ms, and a member's connection within
-// 300 ms. Clients of a full member thus get an error quickly and can use another member.
+// On the client port a connection is closed if it finds no place within 20 ms. Clients of a full member thus get an error
+// quickly and can use another member.
 package listen

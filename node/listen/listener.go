@@ -16,27 +16,14 @@ const userTimeout = 20 * time.Second
 // normally sends its first bytes right after connecting.
 const firstDataGrace = 100 * time.Millisecond
 
-// reservedIdle is Options.Idle for reserved places. Clients that share an address with a member compete for these places,
-// and the member must get one before the request that it forwards fails.
-const reservedIdle = 200 * time.Millisecond
-
-// How long a connection waits for a place on a port with reserved places, where members may wait behind it. A client
-// waits long enough for a short request to end, a member until a connection in a reserved place may be closed.
-const (
-	clientWaitTimeout = 20 * time.Millisecond
-	memberWaitTimeout = reservedIdle + 100*time.Millisecond
-)
-
 // Options limit the connections of a port.
 type Options struct {
-	// MaxConnections is how many connections may be open at the same time, not counting reserved places. One more is open
-	// while it waits.
+	// MaxConnections is how many connections may be open at the same time. One more is open while it waits.
 	MaxConnections int
 	// Idle is how long a connection must have been idle before it may be closed in favor of a waiting one.
 	Idle time.Duration
-	// Reserved is the number of additional places for connections from addresses for which IsMember returns true.
-	Reserved int
-	IsMember func(remote net.Addr) bool
+	// MaxWait is how long a connection waits for a place before it is closed. 0 means without a limit.
+	MaxWait time.Duration
 }
 
 // Listener is a TCP listener with a limit on its open connections.
@@ -48,15 +35,8 @@ type Listener struct {
 	freed   chan struct{}      // receives a signal when a connection is closed
 	mu      struct {
 		sync.Mutex
-		ordinary, reserved places
+		conns map[*conn]struct{}
 	}
-}
-
-// places is a set of connections with a maximum size. The listener's lock guards it.
-type places struct {
-	limit int
-	idle  time.Duration
-	conns map[*conn]struct{}
 }
 
 // Listen listens on a TCP address, host:port.
@@ -68,13 +48,11 @@ func Listen(address string, o Options) (*Listener, error) {
 	}
 	l := &Listener{Listener: inner, options: o, freed: make(chan struct{}, 1)}
 	l.closed, l.stop = context.WithCancel(context.Background())
-	l.mu.ordinary = places{limit: o.MaxConnections, idle: o.Idle, conns: map[*conn]struct{}{}}
-	l.mu.reserved = places{limit: o.Reserved, idle: reservedIdle, conns: map[*conn]struct{}{}}
+	l.mu.conns = map[*conn]struct{}{}
 	return l, nil
 }
 
-// Accept returns the next connection once there is a place for it. On a port with reserved places, it closes connections
-// that find no place in time.
+// Accept returns the next connection once there is a place for it. It closes connections that find no place in time.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		inner, err := l.Listener.Accept()
@@ -93,18 +71,14 @@ func (l *Listener) Accept() (net.Conn, error) {
 // awaitPlace waits until there is a place for the connection. It returns false after the connection's time limit, and when
 // the listener is closed.
 func (l *Listener) awaitPlace(c *conn) bool {
-	ctx, member := l.closed, false
-	if l.options.Reserved > 0 {
-		timeout := clientWaitTimeout
-		if member = l.options.IsMember(c.RemoteAddr()); member {
-			timeout = memberWaitTimeout
-		}
+	ctx := l.closed
+	if l.options.MaxWait > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
+		ctx, cancel = context.WithTimeout(ctx, l.options.MaxWait)
 		defer cancel()
 	}
 	for {
-		wait := l.admit(c, member)
+		wait := l.admit(c)
 		if wait == 0 {
 			return true
 		}
@@ -117,37 +91,28 @@ func (l *Listener) awaitPlace(c *conn) bool {
 	}
 }
 
-// admit assigns a place to the connection; a reserved one only to a member's connection, and only if there is no other.
-// If there is none, admit returns the time until one may become free.
-func (l *Listener) admit(c *conn, member bool) (wait time.Duration) {
+// admit takes a place. If there is none, it replaces the connection that has been idle for the longest time, or returns the
+// time until it may do so.
+func (l *Listener) admit(c *conn) (wait time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	wait = l.mu.ordinary.admit(c)
-	if wait > 0 && member {
-		wait = min(wait, l.mu.reserved.admit(c))
-	}
-	return wait
-}
-
-// admit takes a place. If there is none, it replaces the connection that has been idle for the longest time.
-func (p *places) admit(c *conn) (wait time.Duration) {
-	if len(p.conns) >= p.limit {
-		longest, wait := p.nextToClose()
+	if len(l.mu.conns) >= l.options.MaxConnections {
+		longest, wait := l.nextToCloseLocked()
 		if wait > 0 {
 			return wait
 		}
-		delete(p.conns, longest)
+		delete(l.mu.conns, longest)
 		_ = longest.Conn.Close() // its server receives the error
 	}
-	p.conns[c] = struct{}{}
+	l.mu.conns[c] = struct{}{}
 	return 0
 }
 
-// nextToClose returns the connection to be closed next, and for how long it is still protected.
-func (p *places) nextToClose() (next *conn, wait time.Duration) {
+// nextToCloseLocked returns the connection to be closed next, and for how long it is still protected.
+func (l *Listener) nextToCloseLocked() (next *conn, wait time.Duration) {
 	now := time.Now()
-	for c := range p.conns {
-		protection := p.idle
+	for c := range l.mu.conns {
+		protection := l.options.Idle
 		if !c.received.Load() {
 			protection = min(protection, firstDataGrace)
 		}
@@ -194,8 +159,7 @@ func (c *conn) Write(b []byte) (int, error) {
 func (c *conn) Close() error {
 	err := c.Conn.Close()
 	c.listener.mu.Lock()
-	delete(c.listener.mu.ordinary.conns, c)
-	delete(c.listener.mu.reserved.conns, c)
+	delete(c.listener.mu.conns, c)
 	c.listener.mu.Unlock()
 	select {
 	case c.listener.freed <- struct{}{}:

@@ -76,7 +76,7 @@ func TestLongestIdleConnectionIsClosed(t *testing.T) {
 	sendByte(t, fourth, fourthServer)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := len(l.mu.ordinary.conns); n != 3 {
+	if n := len(l.mu.conns); n != 3 {
 		t.Errorf("%d connections are open, the bound is 3", n)
 	}
 }
@@ -155,41 +155,18 @@ func TestCloseEndsWait(t *testing.T) {
 	}
 }
 
-// TestReservedPlaces: a full port serves a connection from a member's address, even if clients are waiting before it.
-func TestReservedPlaces(t *testing.T) {
-	member := net.IPv4(127, 0, 0, 2)
-	l := open(t, Options{MaxConnections: 2, Idle: time.Hour, Reserved: 1, IsMember: func(a net.Addr) bool { return a.(*net.TCPAddr).IP.Equal(member) }})
+// TestMaxWait: a connection that finds no place in time is closed.
+func TestMaxWait(t *testing.T) {
+	l := open(t, Options{MaxConnections: 1, Idle: time.Hour, MaxWait: time.Millisecond})
 	client, server := connect(t, l)
 	sendByte(t, client, server)
-	other, otherServer := connect(t, l)
-	sendByte(t, other, otherServer)
-	for range 20 {
-		dial(t, l)
-	}
-	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: member}}
-	late, err := from.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Skip("only Linux has this address: ", err)
-	}
-	defer late.Close()
-	accepted, err := l.Accept()
-	if err != nil {
+	go func() { _, _ = l.Accept() }() // ends with the listener
+	late := dial(t, l)
+	if err := late.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	defer accepted.Close()
-	sendByte(t, late, accepted)
-	sendByte(t, client, server)
-	sendByte(t, other, otherServer)
-}
-
-// TestReservedPlacesAreShared: clients with a member's address do not keep a reserved place for long.
-func TestReservedPlacesAreShared(t *testing.T) {
-	l := open(t, Options{MaxConnections: 1, Idle: time.Hour, Reserved: 1, IsMember: func(net.Addr) bool { return true }})
-	client, server := connect(t, l)
-	sendByte(t, client, server)
-	for range 3 {
-		late, lateServer := connect(t, l)
-		sendByte(t, late, lateServer)
+	if _, err := late.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("the connection that waited is still open: %v", err)
 	}
 	sendByte(t, client, server)
 }

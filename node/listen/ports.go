@@ -12,6 +12,9 @@ import (
 // that ping every 30 s, such as kube-apiserver, keep theirs.
 const idleConnection = 40 * time.Second
 
+// clientWaitTimeout is how long a client waits for a place: long enough for a short request to end.
+const clientWaitTimeout = 20 * time.Millisecond
+
 // Ports are a member's four listeners.
 type Ports struct{ Client, Peer, Metrics, Admin net.Listener }
 
@@ -19,15 +22,15 @@ type Ports struct{ Client, Peer, Metrics, Admin net.Listener }
 type Addresses struct{ Client, Peer, Metrics, Admin string }
 
 // OpenPorts opens all four ports, or none. The client port serves at most clients connections at a time, whatever the
-// descriptors allow, and has places reserved for connections of which isMember returns true.
-func OpenPorts(a Addresses, d Descriptors, clients int, isMember func(remote net.Addr) bool) (*Ports, error) {
+// descriptors allow.
+func OpenPorts(a Addresses, d Descriptors, clients int) (*Ports, error) {
 	p := &Ports{}
 	for _, l := range []struct {
 		flag, address string
 		options       Options
 		into          *net.Listener
 	}{
-		{"--listen-client", a.Client, Options{MaxConnections: min(d.Client, clients), Reserved: memberConnections, IsMember: isMember}, &p.Client},
+		{"--listen-client", a.Client, Options{MaxConnections: min(d.Client, clients), MaxWait: clientWaitTimeout}, &p.Client},
 		{"--listen-peer", a.Peer, Options{MaxConnections: d.Peer}, &p.Peer},
 		{"--listen-metrics", a.Metrics, Options{MaxConnections: d.Metrics}, &p.Metrics},
 		{"--listen-admin", a.Admin, Options{MaxConnections: d.Admin}, &p.Admin},
@@ -64,9 +67,6 @@ type Descriptors struct{ Client, Peer, Metrics, Admin, Store int }
 const (
 	// minDescriptors is the lowest limit of open files with which a member starts: it leaves clients 48 connections.
 	minDescriptors = 256
-	// memberConnections is how many more connections the client port serves if they come from other members, which
-	// forward requests over it. Each member has one; more than nine members are rare, and then share them.
-	memberConnections = 8
 	// internalDescriptors are those of the log, the connections to other members, snapshots and the runtime.
 	internalDescriptors = 64
 )
@@ -89,9 +89,9 @@ func divide(limit uint64) (Descriptors, error) {
 	}
 	n := int(min(limit, 1<<20))
 	d := Descriptors{
-		Peer: clamp(n/16, 16, 256), Metrics: clamp(n/32, 8, 64), Admin: clamp(n/32, 8, 64), Store: clamp(n/4, 74, 1000),
+		Peer: clamp(n/16, 24, 256), Metrics: clamp(n/32, 8, 64), Admin: clamp(n/32, 8, 64), Store: clamp(n/4, 74, 1000),
 	}
-	left := n - internalDescriptors - memberConnections - d.Peer - d.Metrics - d.Admin - d.Store - d.Store/4
+	left := n - internalDescriptors - d.Peer - d.Metrics - d.Admin - d.Store - d.Store/4
 	d.Client = left / 5 * 4 // a quarter more may wait, see the package documentation
 	return d, nil
 }

@@ -13,7 +13,7 @@ func TestDivideDescriptors(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		client := d.Client + d.Client/4 + memberConnections
+		client := d.Client + d.Client/4
 		if sum := client + d.Peer + d.Metrics + d.Admin + d.Store + internalDescriptors; sum > int(limit) || min(d.Client, d.Peer, d.Metrics, d.Admin, d.Store) < 8 {
 			t.Errorf("%d descriptors are divided into %+v", limit, d)
 		}

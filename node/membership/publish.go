@@ -11,9 +11,9 @@ import (
 )
 
 // PublishClientURLs keeps the client URLs in the membership up to date while this member leads, until ctx ends. They
-// may change with every start of a member. The membership holds them because every member lists all URLs to clients,
-// and because members forward requests to the leader's URLs. Each member reports its own URLs in the handshake
-// between peers. Peer addresses are not published: as in etcd, only `member update` changes them.
+// may change with every start of a member. The membership holds them because every member lists all URLs to clients.
+// Each member reports its own URLs in the handshake between peers. Peer addresses are not published: as in etcd, only
+// `member update` changes them.
 func (s *Service) PublishClientURLs(ctx context.Context, interval time.Duration) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()

@@ -88,6 +88,8 @@ func (t *Transport) serve(c net.Conn) error {
 		return t.readMessages(c, in)
 	case kindSnapshot:
 		return t.receiveSnapshot(c, in)
+	case kindRequests:
+		return t.serveRequests(c, in)
 	}
 	return nil
 }

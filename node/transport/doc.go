@@ -1,5 +1,5 @@
 // Package transport connects the members of a cluster. It finds peers, verifies which member answers, and carries Raft
-// messages and snapshots. It is the only package that uses msgpack.
+// messages, snapshots and forwarded requests. It is the only package that uses msgpack.
 //
 // # Terms
 //
@@ -19,14 +19,18 @@
 // answers with one zero byte, or with an error: its length (1 byte, not 0) and its text. A new snapshot connection from a
 // member ends its previous one, which may hang.
 //
-// # Handshake (versions 1 and 2; integers are little-endian)
+// A request connection (since version 3) carries the client requests that a follower forwards to the leader. After the
+// handshake the transport does not read it: both sides use gRPC (see package etcdapi). It is closed after the handshake if the
+// dialer is not in the membership.
+//
+// # Handshake (versions 1 to 3; integers are little-endian)
 //
 // The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the protocol.
 // After a refusal neither side sends anything more.
 //
 //	offset size
 //	0      8    magic "RAFTPEER"
-//	8      1    kind: 1 messages, 2 snapshot, 3 identity request; in an answer 128 accepted, 129 refused
+//	8      1    kind: 1 messages, 2 snapshot, 3 identity request, 4 requests; in an answer 128 accepted, 129 refused
 //	9      1    lowest version of the protocol that the sender supports
 //	10     1    highest version that the sender supports. Both sides use the highest version that both support
 //	11     8    cluster ID, 0 if the sender has not joined a cluster
@@ -43,11 +47,11 @@
 //	       u    client URLs, separated by commas
 //	       4    CRC-32C of all bytes before
 //
-// # Detection of restored volumes (version 2; integers are little-endian)
+// # Detection of restored volumes (since version 2; integers are little-endian)
 //
 // A member whose volume was restored from an older copy may vote twice in a term, or lack entries that it has acknowledged.
 // Peers detect this, because they remember what they have received from each member. If both sides support version 2, an
-// accepted hello of kind 1 or 2 is followed by one recollection from the dialer, and then one from the other side. Nothing
+// accepted hello of kind 1, 2 or 4 is followed by one recollection from the dialer, and then one from the other side. Nothing
 // else is sent before them. Version 1 has no recollections, and detects nothing.
 //
 //	offset size
@@ -81,7 +85,7 @@
 // address at which the member answered last. If another boot answers there, the dialer is refused with reason 6. A
 // restarted member answers at its address itself. If a member has moved, nothing answers at its old address.
 //
-// # Frames (versions 1 and 2; integers are little-endian)
+// # Frames (versions 1 to 3; integers are little-endian)
 //
 //	offset size
 //	0      4    n, the length of the body, at most 64 MiB

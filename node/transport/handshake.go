@@ -15,14 +15,17 @@ const (
 	handshakeFixed = 47
 	maxString      = 255
 
-	// The versions of the protocol that this program supports, and the first one with recollections.
+	// The versions of the protocol that this program supports, and the first ones with recollections and with request
+	// connections.
 	lowestVersion       = 1
-	highestVersion      = 2
+	highestVersion      = 3
 	recollectionVersion = 2
+	requestsVersion     = 3
 
 	kindMessages = 1
 	kindSnapshot = 2
 	kindIdentity = 3
+	kindRequests = 4
 	kindAccepted = 128
 	kindRefused  = 129
 )

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"raftsman.dev/node/raft"
@@ -17,6 +18,8 @@ type peer struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wake   chan struct{}
+
+	highestVersion atomic.Uint32 // of the protocol, from its last answer
 
 	// Guarded by the transport's lock.
 	isMember bool     // in the membership
@@ -109,6 +112,7 @@ func (p *peer) run() {
 			continue
 		}
 		backoff = minBackoff
+		p.highestVersion.Store(uint32(answer.highest))
 		p.setConnected(true, answer.ClientURLs)
 		p.t.cfg.Handler.Connected(p.id, answer.Boot)
 		err = p.write(c)

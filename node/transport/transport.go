@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -106,6 +105,7 @@ type Transport struct {
 
 	handshaker handshaker
 	streams    streams
+	requests   *requestListener
 
 	messages, writes, bytes atomic.Uint64
 	mu                      struct {
@@ -132,6 +132,7 @@ func New(cfg Config) *Transport {
 	t := &Transport{cfg: cfg}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.handshaker = handshaker{cfg: &t.cfg, records: records{isPeer: t.isPeer, byMember: map[raft.MemberID]PeerRecord{}}}
+	t.requests = newRequestListener(t.ctx, cfg.Listener.Addr())
 	t.streams.byMember = map[raft.MemberID]*stream{}
 	t.mu.peers, t.mu.lastAddresses, t.mu.conns = map[raft.MemberID]*peer{}, map[raft.MemberID]string{}, map[net.Conn]raft.MemberID{}
 	t.wg.Go(t.accept)
@@ -217,27 +218,6 @@ func (t *Transport) Peers() []PeerStatus {
 	}
 	slices.SortFunc(all, func(a, b PeerStatus) int { return cmp.Compare(a.ID, b.ID) })
 	return all
-}
-
-// MemberAt reports whether a member of the cluster is connected to this one from the IP address of remote.
-func (t *Transport) MemberAt(remote net.Addr) bool {
-	ip := ipOf(remote)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for c, id := range t.mu.conns {
-		if p := t.mu.peers[id]; p != nil && p.isMember && ipOf(c.RemoteAddr()) == ip {
-			return true
-		}
-	}
-	return false
-}
-
-// ipOf returns the IP address of a TCP address, the zero Addr for any other.
-func ipOf(a net.Addr) netip.Addr {
-	if tcp, ok := a.(*net.TCPAddr); ok {
-		return tcp.AddrPort().Addr().Unmap()
-	}
-	return netip.Addr{}
 }
 
 // Close closes all connections and waits for all goroutines.

@@ -204,29 +204,6 @@ func TestMessagesAndRestart(t *testing.T) {
 	}
 }
 
-// TestMemberAt: a connection counts only if it is from a member of the cluster that sends messages.
-func TestMemberAt(t *testing.T) {
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
-	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 1}, nil)
-	other, err := net.Dial("tcp", b.address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer other.Close()
-	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
-	wait(t, "a connection", a.connected)
-	a.Send([]raft.Message{{From: 1, To: 2, Term: 3, Body: raft.TimeoutNow{}}})
-	wait(t, "a message", b.received)
-	here, elsewhere := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2), Port: 1}
-	if b.MemberAt(here) {
-		t.Error("a sender outside the membership counts as a member")
-	}
-	b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
-	if !b.MemberAt(here) || b.MemberAt(elsewhere) {
-		t.Errorf("MemberAt returned %v for 127.0.0.1 and %v for 127.0.0.2, want true and false", b.MemberAt(here), b.MemberAt(elsewhere))
-	}
-}
-
 // TestStaleAddresses: all hints are wrong, and one leads to another member. Discovery returns the right address.
 func TestStaleAddresses(t *testing.T) {
 	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 1}, nil)

@@ -1,0 +1,69 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+// dialAsMember returns a connection from one member to the peer port of another.
+func (b *testCluster) dialAsMember(from, to string) *grpc.ClientConn {
+	b.t.Helper()
+	dialer, id := b.members[from].transport, b.members[to].identity.Member
+	conn, err := grpc.NewClient("passthrough:///"+to, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dialer.DialRequests(ctx, id) }))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.conns = append(b.conns, conn)
+	return conn
+}
+
+// TestForwardingOverPeerPort: followers forward requests without the leader's client port. The peer port serves only such
+// requests and does not forward them again. A client cannot pose as a member.
+func TestForwardingOverPeerPort(t *testing.T) {
+	b := newTestCluster(t)
+	b.bootstrap(func(c *Config) { c.AdvertiseClient = []string{"http://127.0.0.1:1"} }, "a", "b")
+	leader := b.leader()
+	follower := map[string]string{"a": "b", "b": "a"}[leader]
+	ctx := metadata.AppendToOutgoingContext(testContext(t), "raftsman-passed-on", "1")
+	leases := pb.NewLeaseClient(b.dial(follower))
+	if _, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 1, TTL: 60}); err != nil {
+		t.Fatal(err)
+	}
+	stream, err := leases.LeaseKeepAlive(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := stream.Recv(); r.GetTTL() != 60 {
+		t.Errorf("LeaseKeepAlive returns %v (%v)", r, err)
+	}
+	if r, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1}); r.GetGrantedTTL() != 60 {
+		t.Errorf("LeaseTimeToLive returns %v (%v)", r, err)
+	}
+	if _, err := pb.NewClusterClient(b.dial(follower)).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1}); !errors.Is(err, rpctypes.ErrGRPCMemberNotFound) {
+		t.Errorf("MemberRemove returns %v", err)
+	}
+
+	peerPort := b.dialAsMember(leader, follower)
+	if _, err := pb.NewLeaseClient(peerPort).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1}); !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
+		t.Errorf("a request that is forwarded to a follower returns %v", err)
+	}
+	for _, method := range []string{pb.KV_Range_FullMethodName, pb.Lease_LeaseRevoke_FullMethodName, pb.Watch_Watch_FullMethodName} {
+		if err := peerPort.Invoke(ctx, method, &pb.RangeRequest{}, &pb.RangeResponse{}); status.Code(err) != codes.Unimplemented {
+			t.Errorf("%s on the peer port returns %v", method, err)
+		}
+	}
+}
