@@ -41,6 +41,9 @@ func (g *generator) createWatch() op {
 	r := &pb.WatchCreateRequest{
 		Key: g.key(), PrevKv: g.rarely(2), Fragment: g.rarely(4), ProgressNotify: g.rarely(4), StartRevision: g.start(),
 	}
+	if r.StartRevision == g.oracle.compacted && slices.Contains(g.oracle.deletedPuts, r.StartRevision) {
+		r.StartRevision++ // see deletedOwnPut
+	}
 	r.RangeEnd = g.end(r.Key, 2)
 	if g.rarely(3) {
 		r.WatchId = g.watcher(w)

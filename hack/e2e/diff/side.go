@@ -30,6 +30,8 @@ type side struct {
 	head, compacted int64
 	// compactions are the revisions of all compactions.
 	compactions map[int64]bool
+	// deletedPuts are the revisions in which a transaction has put a key and then deleted it.
+	deletedPuts []int64
 	// written is the number of requests that may have written. seen holds its value when a member last caught up.
 	written int
 	seen    map[int]int
@@ -92,6 +94,9 @@ func (s *side) catchUp(ctx context.Context, member int) error {
 func (s *side) learn(o op, m proto.Message) {
 	if h, ok := m.(interface{ GetHeader() *pb.ResponseHeader }); ok {
 		s.head = max(s.head, h.GetHeader().GetRevision())
+	}
+	if q, ok := o.Req.(*pb.TxnRequest); ok && deletedOwnPut(q, m.(*pb.TxnResponse)) {
+		s.deletedPuts = append(s.deletedPuts, s.head)
 	}
 	if q, ok := o.Req.(*pb.CompactionRequest); ok {
 		s.compacted = max(s.compacted, q.GetRevision())
