@@ -1,6 +1,6 @@
 // Command mutants checks that the tests can fail. It plants one bug after the other into the source, by a build
-// overlay and never in the working tree, and requires that a test fails. It prints "caught NAME by SUITE in N s" or
-// "MISSED NAME".
+// overlay and never in the working tree, and requires that a test fails. It prints "caught NAME by SUITE (FAILURE) in
+// N s" or "MISSED NAME".
 //
 // A planted bug consists of pieces of source and their replacements (planted.go). Each piece must occur exactly once.
 // If it does not, the code has changed, and the bug must be adapted. With -check the command only plants the bugs and
@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -139,12 +140,18 @@ func tryBug(b bug, o options) (caught []string, err error) {
 		case strings.Contains(string(out), "[build failed]") || strings.Contains(string(out), "[setup failed]"):
 			return nil, fmt.Errorf("the tests do not compile with the planted bug:\n%s", out)
 		}
-		caught = append(caught, fmt.Sprintf("%s in %.0f s", s.name, time.Since(began).Seconds()))
+		caught = append(caught, fmt.Sprintf("%s (%s) in %.0f s", s.name, firstFailure(out), time.Since(began).Seconds()))
 		if !o.all {
 			break
 		}
 	}
 	return caught, nil
+}
+
+// firstFailure returns the first failed test or panic in the output of go test. It shows whether a check has caught the bug, or
+// only a time limit, which a slow machine exceeds without a bug.
+func firstFailure(out []byte) string {
+	return cmp.Or(string(regexp.MustCompile(`FAIL: \S+|panic: .{1,60}`).Find(out)), "failed outside a test")
 }
 
 // plant writes the changed files and an overlay that replaces the original ones.
