@@ -18,9 +18,9 @@
 //
 // --list prints the names of the rows. --rows selects rows by a regular expression, --only a single row by its name. --etcd
 // and --raftsman may be commands with arguments ("kube etcd"). --system raftsman runs only Raftsman. --profiles DIR writes
-// CPU profiles of the members. --before FILE compares with another build of Raftsman instead of etcd. --data-dir selects
-// the disk; a file system in memory is rejected. Ctrl-C stops the members and removes their data and their control group.
-// If a run fails, the results up to then are still reported.
+// CPU profiles of the members. --before FILE also compares with another build of Raftsman; --etcd= leaves etcd out.
+// --data-dir selects the disk; a file system in memory is rejected. Ctrl-C stops the members and removes their data and
+// their control group. If a run fails, the results up to then are still reported.
 //
 // # What is measured
 //

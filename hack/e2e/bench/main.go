@@ -51,11 +51,11 @@ func parse(args []string) (options, error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&o.raftsman, "raftsman", "../../../bin/raftsman", "the raftsman program")
 	f.StringVar(&o.etcd, "etcd", "", "the etcd program; (cd hack/devcluster && go run . tool etcd) builds one and prints its path")
-	f.StringVar(&o.before, "before", "", "another raftsman program to compare with, instead of etcd")
+	f.StringVar(&o.before, "before", "", "another raftsman program to compare with; with --etcd as well, there are two tables")
 	f.StringVar(&o.system, "system", "both", "systems to run: both, raftsman or etcd")
 	f.IntVar(&o.pairs, "pairs", 5, "number of runs of each system")
 	f.BoolVar(&o.quick, "quick", false, "run one short pair, only to check that everything works")
-	f.StringVar(&o.json, "json", "", "file for the figures of every run")
+	f.StringVar(&o.json, "json", "", "file for the figures of every run in the last table")
 	f.IntVar((*int)(&o.keys), "keys", million, "number of keys to load first")
 	f.IntVar(&o.clients, "clients", 256, "number of clients in the workloads with many clients")
 	f.IntVar(&o.conns, "conns", 16, "number of clientv3 clients that they share, each with a connection to every member")
@@ -133,11 +133,16 @@ func bench(ctx context.Context, args []string) (err error) {
 	o.progress = func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
 	debug.SetGCPercent(400) // the load generator shares the cores with the members, and there is enough memory
 	c := observeConditions(o.plan, o.pairs)
-	c.Other = systems[len(systems)-1].Name
 	o.progress("%v", c)
-	results, err := o.runPairs(ctx, systems)
+	results, err := o.runPairs(ctx, slices.Clone(systems))
 	// If a run fails, the results up to then are still reported.
-	return errors.Join(err, o.report(results, c))
+	for _, s := range systems {
+		if s.Name != "raftsman" || len(systems) == 1 {
+			c.Other = s.Name
+			err = errors.Join(err, o.report(results, c))
+		}
+	}
+	return err
 }
 
 // runPairs measures the systems alternately, in reverse order in every second pair.
@@ -185,19 +190,17 @@ func (o *options) report(results map[string]runs, c conditions) error {
 	return nil
 }
 
-// systems returns the systems to run: Raftsman and the one to compare with, or one of them.
+// systems returns the systems to run: Raftsman and those to compare with, or one of them. Raftsman runs between the
+// others, so that the two runs of each pair follow each other.
 func (o *options) systems() ([]system, error) {
 	type side struct {
 		name, command string
 		make          func([]string) system
 	}
-	sides := []side{{"raftsman", o.raftsman, raftsman}, {"etcd", o.etcd, etcd}}
-	if o.before != "" {
-		sides[1] = side{"before", o.before, raftsman}
-	}
+	sides := []side{{"before", o.before, raftsman}, {"raftsman", o.raftsman, raftsman}, {"etcd", o.etcd, etcd}}
 	var all []system
 	for _, x := range sides {
-		if o.system != "both" && o.system != x.name {
+		if x.command == "" || o.system != "both" && o.system != x.name {
 			continue
 		}
 		program, err := command(x.command)
