@@ -25,6 +25,6 @@ func (r *Runner) LogEvent(e raft.Event) {
 	case raft.ConfigChanged:
 		log.Info("membership changed", "index", uint64(e.Index), "joint", e.Membership.Joint(), "members", e.Membership.String())
 	default:
-		log.Info("event", "event", e.String())
+		log.Info("Raft reported an event", "event", e.String())
 	}
 }
