@@ -109,9 +109,9 @@ func For(memory int64) Sizes {
 	s := Sizes{
 		RequestBytes:    share(6, 1<<30),
 		EventBytes:      share(24, 256<<20),
-		MemTableBytes:   uint64(share(64, 8<<20)),
+		MemTableBytes:   uint64(share(64, 12<<20)),
 		BlockCacheBytes: share(16, 64<<20),
-		CachedKeys:      int(share(32, 96<<20) / 96),
+		CachedKeys:      int(share(32, 192<<20) / 96),
 		RemovalBytes:    int(share(10, 1<<30)),
 		TailBytes:       int(share(64, 4<<20)),
 		RingBytes:       int(share(32, 8<<20)),

@@ -72,7 +72,7 @@ func TestSizesGrowWithMemory(t *testing.T) {
 		t.Errorf("with the least memory %d clients may connect", s.Connections)
 	}
 	// Larger sizes do not make a member faster: these are the measured ones (hack/e2e/bench/findings.md).
-	if s := For(64 << 30); s.MemTableBytes != 8<<20 || s.BlockCacheBytes != 64<<20 || s.RingBytes != 8<<20 {
+	if s := For(64 << 30); s.MemTableBytes != 12<<20 || s.BlockCacheBytes != 64<<20 || s.RingBytes != 8<<20 {
 		t.Errorf("with plenty of memory the sizes are %+v", s)
 	}
 }
