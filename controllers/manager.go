@@ -12,6 +12,7 @@ import (
 	"github.com/go-logr/logr"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/labels"
@@ -57,6 +58,9 @@ type Options struct {
 	WatchNamespaces []string
 	// Concurrency is how many RaftClusters of each watched namespace are reconciled at the same time; at least 1.
 	Concurrency int
+	// NetworkPolicies enables a NetworkPolicy for each RaftCluster. The policies admit the operator by Namespace and by the labels
+	// that the chart and config/ give its Pods.
+	NetworkPolicies bool
 	// Poll is the interval between status requests to the members while no operation is in progress; at least 1 s.
 	Poll time.Duration
 	Log  logr.Logger
@@ -130,7 +134,7 @@ func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 	if err != nil {
 		return err
 	}
-	defaults := resource.Defaults{Image: o.MemberImage, PullSecrets: o.PullSecrets, AssignedIDs: assigned}
+	defaults := resource.Defaults{Image: o.MemberImage, PullSecrets: o.PullSecrets, AssignedIDs: assigned, NetworkPolicies: o.NetworkPolicies, OperatorNamespace: o.Namespace}
 	// Requests to members are frequent and never use a proxy. Idle connections do not outlive their Pod for long.
 	members := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 1, IdleConnTimeout: 30 * time.Second}}
 	r := &Reconciler{
@@ -149,6 +153,7 @@ func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 		Named("raftcluster").
 		For(observe.Raw(), builder.WithPredicates(predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
 		Owns(&appsv1.StatefulSet{}).Owns(&corev1.Service{}).Owns(&corev1.ServiceAccount{}).Owns(&policyv1.PodDisruptionBudget{}).
+		Owns(&networkingv1.NetworkPolicy{}).
 		Watches(&corev1.Pod{}, owner).Watches(&corev1.PersistentVolumeClaim{}, owner).
 		WithOptions(controller.Options{MaxConcurrentReconciles: o.Concurrency, SkipNameValidation: new(true)}).
 		Complete(r)

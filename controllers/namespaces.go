@@ -13,6 +13,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/wait"
@@ -143,7 +144,7 @@ func (s *namespaces) markUnwatched(ctx context.Context, ns string, cause error) 
 func (s *namespaces) readable(ctx context.Context, ns string) error {
 	for _, list := range []client.ObjectList{
 		observe.RawList(), &appsv1.StatefulSetList{}, &corev1.PodList{}, &corev1.PersistentVolumeClaimList{},
-		&corev1.ServiceList{}, &corev1.ServiceAccountList{}, &policyv1.PodDisruptionBudgetList{},
+		&corev1.ServiceList{}, &corev1.ServiceAccountList{}, &policyv1.PodDisruptionBudgetList{}, &networkingv1.NetworkPolicyList{},
 	} {
 		if err := s.outer.GetAPIReader().List(ctx, list, client.InNamespace(ns), client.Limit(1)); err != nil {
 			return err

@@ -50,6 +50,8 @@ operator:
   logLevel: info
   # Interval at which the status of the members is polled while no operation is in progress, as a Go duration.
   pollInterval: 10s
+  # Create a NetworkPolicy for each RaftCluster (see its spec.networkPolicy). If false, the operator deletes its policies.
+  networkPolicies: true
   # Further flags of `raftsman operator`, for example ["--leader-elect=false"].
   extraArgs: []
 

@@ -4,7 +4,7 @@ imagePullSecrets: [{name: registry}]
 fullnameOverride: keeper
 rbac: {aggregate: false}
 serviceAccount: {name: keeper-account, annotations: {team: blue}}
-operator: {concurrency: 8, logLevel: debug, pollInterval: 30s, extraArgs: [--leader-elect=false]}
+operator: {concurrency: 8, logLevel: debug, pollInterval: 30s, networkPolicies: false, extraArgs: [--leader-elect=false]}
 metrics: {port: 9090, serviceMonitor: {enabled: true, interval: 15s, labels: {release: prometheus}}}
 podLabels: {team: blue}
 podAnnotations: {note: hello}

@@ -50,6 +50,7 @@ func newOperatorCommand() *cobra.Command {
 	f.StringSliceVar(&o.WatchNamespaces, "watch-namespaces", nil, "comma-separated namespaces to watch; empty for all")
 	f.IntVar(&o.Concurrency, "concurrency", 4, "number of RaftClusters that are reconciled at the same time: in all namespaces together, or in each of --watch-namespaces")
 	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second, "interval between status requests to the members while no operation is in progress")
+	f.BoolVar(&o.NetworkPolicies, "network-policies", false, "create a NetworkPolicy for each RaftCluster; it locks out an operator that runs outside Kubernetes or on the host network")
 	f.StringVar(&level, "log-level", level, "lowest level to log: debug, info or error")
 	cmd.AddCommand(newProbeCommand())
 	return cmd

@@ -32,6 +32,7 @@ spec:
           args:
             - operator
             - --leader-elect
+            - --network-policies
             - --health-address=:8081
             - --metrics-address=:8080
           env:

@@ -37,11 +37,21 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 	if err != nil {
 		return err
 	}
-	var problems []error
+	problems := []error{a.deleteUnwantedPolicy(ctx, c)}
 	for _, o := range objects {
 		problems = append(problems, a.applyOne(ctx, c, o))
 	}
 	return errors.Join(problems...)
+}
+
+// deleteUnwantedPolicy deletes the operator's NetworkPolicy if the cluster must not have one.
+func (a Actor) deleteUnwantedPolicy(ctx context.Context, c *api.RaftCluster) error {
+	policy, err := observe.UnwantedPolicy(ctx, a.Objects, c, a.Defaults)
+	if policy == nil {
+		return err
+	}
+	err = a.Objects.Delete(ctx, policy, client.Preconditions{UID: &policy.UID, ResourceVersion: &policy.ResourceVersion})
+	return rejected("delete NetworkPolicy "+policy.Name, client.IgnoreNotFound(err))
 }
 
 // setMinAvailable applies only the PodDisruptionBudget.
@@ -157,15 +167,10 @@ func (a Actor) takeOverFields(ctx context.Context, live client.Object, what stri
 
 // checkOwner returns an error if this RaftCluster does not own an existing object.
 func checkOwner(c *api.RaftCluster, live client.Object, what string) error {
-	owner := metav1.GetControllerOf(live)
-	if owner != nil && owner.UID == c.UID {
-		if live.GetDeletionTimestamp() != nil {
-			return fmt.Errorf("%w: %s is being deleted", ErrTemporary, what)
-		}
-		return nil
+	if metav1.IsControlledBy(live, c) && live.GetDeletionTimestamp() != nil {
+		return fmt.Errorf("%w: %s is being deleted", ErrTemporary, what)
 	}
-	// An orphan of a deleted RaftCluster of the same name has the operator's labels and no owner.
-	if labels := live.GetLabels(); owner == nil && labels[api.LabelCluster] == c.Name && labels[api.LabelManagedBy] == resource.FieldOwner {
+	if resource.BelongsTo(c, live) {
 		return nil
 	}
 	return fmt.Errorf("%w: %s exists but does not belong to this RaftCluster: delete it, or choose another name for the RaftCluster", ErrInvalid, what)

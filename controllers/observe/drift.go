@@ -63,7 +63,7 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 			s.Seen.Outdated = append(s.Seen.Outdated, fmt.Sprintf("%s %s (%s)", kind, want.GetName(), why))
 		}
 	}
-	return nil
+	return o.unwantedPolicy(ctx, s)
 }
 
 // read reads an object of the RaftCluster and reports whether it exists.

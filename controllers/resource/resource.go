@@ -47,11 +47,17 @@ type Defaults struct {
 	PullSecrets []string
 	// AssignedIDs reports that the platform assigns user and group IDs to Pods and rejects others, as OpenShift does.
 	AssignedIDs bool
+	// NetworkPolicies enables the clusters' NetworkPolicies. They admit the operator's Pods in OperatorNamespace.
+	NetworkPolicies   bool
+	OperatorNamespace string
 }
 
 // All returns the objects of a RaftCluster in the order in which they are applied.
 func All(c *api.RaftCluster, d Defaults, s Sizes) ([]client.Object, error) {
 	objects := []client.Object{ServiceAccount(c, d), PeerService(c), ClientService(c), DisruptionBudget(c, s.MinAvailable), StatefulSet(c, d, s)}
+	if policy := NetworkPolicy(c, d); policy != nil {
+		objects = append(objects, policy)
+	}
 	for _, o := range objects {
 		if err := AddChecksum(o); err != nil {
 			return nil, err
@@ -111,6 +117,15 @@ func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 		Name: name, Namespace: c.Namespace, Labels: labels(c, nil),
 		OwnerReferences: []metav1.OwnerReference{*metav1.NewControllerRef(c, api.GroupVersion().WithKind(api.Kind))},
 	}
+}
+
+// BelongsTo reports whether the RaftCluster owns an object or may adopt it. An orphan of a deleted RaftCluster of the same name
+// has the operator's labels and no owner.
+func BelongsTo(c *api.RaftCluster, o client.Object) bool {
+	if owner := metav1.GetControllerOf(o); owner != nil {
+		return owner.UID == c.UID
+	}
+	return o.GetLabels()[api.LabelCluster] == c.Name && o.GetLabels()[api.LabelManagedBy] == FieldOwner
 }
 
 // AddChecksum adds a checksum of the object as an annotation. It reveals every change of the desired object, including removed

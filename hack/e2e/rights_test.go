@@ -158,7 +158,7 @@ func readRoles(file string) (map[right]bool, error) {
 func unlogged(r right) (why string, ok bool) {
 	switch {
 	case r.resource == "raftclusters/finalizers",
-		r.verb == "delete" && slices.Contains([]string{"services", "serviceaccounts", "poddisruptionbudgets"}, r.resource):
+		r.verb == "delete" && slices.Contains([]string{"services", "serviceaccounts", "poddisruptionbudgets", "networkpolicies"}, r.resource):
 		return "required by the admission plugin OwnerReferencesPermissionEnforcement, which is not always enabled", true
 	case r.resource == "events":
 		return "the client library chooses the API group, and creates an event or patches a repeated one", r.verb != "create" || r.group == ""

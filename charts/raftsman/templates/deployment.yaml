@@ -43,6 +43,9 @@ spec:
             - --lease-name={{ include "raftsman.fullname" . }}
             - --health-address=:8081
             - --metrics-address={{ if .Values.metrics.enabled }}:{{ .Values.metrics.port }}{{ else }}0{{ end }}
+            {{- if .Values.operator.networkPolicies }}
+            - --network-policies
+            {{- end }}
             - --concurrency={{ .Values.operator.concurrency }}
             - --log-level={{ .Values.operator.logLevel }}
             - --poll-interval={{ .Values.operator.pollInterval }}

@@ -1143,8 +1143,9 @@ spec:
                 description: NetworkPolicy selects who may connect to the members.
                 properties:
                   clients:
-                    description: Clients may connect to the client port. Empty means
-                      all.
+                    description: |-
+                      Clients may connect to the client port. Empty means all, as long as clients need a certificate (spec.tls.clients is
+                      Require). A cluster that accepts clients without a certificate has a NetworkPolicy only if this list is not empty.
                     items:
                       description: |-
                         NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of
@@ -1277,14 +1278,16 @@ spec:
                           type: object
                           x-kubernetes-map-type: atomic
                       type: object
+                    maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
                   disabled:
-                    description: Disabled removes the NetworkPolicy.
+                    description: Disabled removes the NetworkPolicy. Set it if you
+                      write your own.
                     type: boolean
                   metrics:
                     description: Metrics may connect to the metrics port. Empty means
-                      all.
+                      all if clients need a certificate, and none otherwise.
                     items:
                       description: |-
                         NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of
@@ -1417,6 +1420,7 @@ spec:
                           type: object
                           x-kubernetes-map-type: atomic
                       type: object
+                    maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object

@@ -52,3 +52,6 @@ spec:
     annotations: {cloud.example/internal: "true"}
     loadBalancerSourceRanges: [10.0.0.0/8]
     ipFamilyPolicy: PreferDualStack
+  networkPolicy:
+    clients: [{podSelector: {matchLabels: {app: shop}}}]
+    metrics: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]

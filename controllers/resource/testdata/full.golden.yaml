@@ -312,3 +312,66 @@ spec:
 status:
   availableReplicas: 0
   replicas: 0
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  annotations:
+    raftsman.dev/applied: b599f3428cbb741d
+  labels:
+    app.kubernetes.io/component: member
+    app.kubernetes.io/instance: full
+    app.kubernetes.io/managed-by: raftsman-operator
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    raftsman.dev/cluster: full
+  name: full-member
+  namespace: prod
+  ownerReferences:
+  - apiVersion: raftsman.dev/v1alpha1
+    blockOwnerDeletion: true
+    controller: true
+    kind: RaftCluster
+    name: full
+    uid: 00000000-0000-0000-0000-000000000002
+spec:
+  ingress:
+  - from:
+    - podSelector:
+        matchLabels:
+          raftsman.dev/cluster: full
+    ports:
+    - port: 2380
+      protocol: TCP
+    - port: 2379
+      protocol: TCP
+  - from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: raftsman-system
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/component: operator
+          app.kubernetes.io/name: raftsman
+    ports:
+    - port: 2382
+      protocol: TCP
+  - from:
+    - podSelector:
+        matchLabels:
+          app: shop
+    ports:
+    - port: 2379
+      protocol: TCP
+  - from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: monitoring
+    ports:
+    - port: 2381
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      raftsman.dev/cluster: full
+  policyTypes:
+  - Ingress

@@ -1,0 +1,56 @@
+package resource
+
+import (
+	"slices"
+	"testing"
+
+	networkingv1 "k8s.io/api/networking/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+)
+
+// TestNetworkPolicyOpensOnlyAuthenticatedPorts checks when a policy exists, and which ports it opens to all sources.
+func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
+	some := []networkingv1.NetworkPolicyPeer{{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}}
+	for name, x := range map[string]struct {
+		wanted, inUse api.TLSMode
+		spec          api.NetworkPolicySpec
+		operatorOff   bool
+		exists        bool
+		open          []int
+	}{
+		"default":                   {inUse: api.TLSRequire, exists: true, open: []int{ClientPort, MetricsPort}},
+		"named clients":             {inUse: api.TLSRequire, spec: api.NetworkPolicySpec{Clients: some}, exists: true, open: []int{MetricsPort}},
+		"named Prometheus":          {inUse: api.TLSRequire, spec: api.NetworkPolicySpec{Metrics: some}, exists: true, open: []int{ClientPort}},
+		"disabled":                  {inUse: api.TLSRequire, spec: api.NetworkPolicySpec{Clients: some, Disabled: true}},
+		"disabled in the operator":  {inUse: api.TLSRequire, operatorOff: true},
+		"unknown mode":              {},
+		"upgraded from plain text":  {inUse: api.TLSAllow},
+		"moving to Require":         {wanted: api.TLSRequire, inUse: api.TLSAllow},
+		"leaving Require":           {wanted: api.TLSAllow, inUse: api.TLSRequire},
+		"plain text, named clients": {inUse: api.TLSAllow, spec: api.NetworkPolicySpec{Clients: some}, exists: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := load(t, "testdata/demo.cr.yaml")
+			c.Spec.TLS.Clients, c.Status.TLS.Clients, c.Spec.NetworkPolicy = x.wanted, x.inUse, x.spec
+			policy := NetworkPolicy(c, Defaults{NetworkPolicies: !x.operatorOff})
+			if (policy != nil) != x.exists {
+				t.Fatalf("got the policy %v, want one: %v", policy, x.exists)
+			}
+			if policy == nil {
+				return
+			}
+			var open []int
+			for _, rule := range policy.Spec.Ingress {
+				for _, port := range rule.Ports {
+					if len(rule.From) == 0 {
+						open = append(open, port.Port.IntValue())
+					}
+				}
+			}
+			if !slices.Equal(open, x.open) {
+				t.Errorf("ports %v are open to all, want %v", open, x.open)
+			}
+		})
+	}
+}
