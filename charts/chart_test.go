@@ -170,6 +170,23 @@ func TestRolesWhereWatched(t *testing.T) {
 	}
 }
 
+// TestMetrics: only metrics.insecure opens the metrics, and a namespaced install gets ClusterRoles for them only on request.
+func TestMetrics(t *testing.T) {
+	for set, want := range map[string]struct{ open, roles bool }{
+		"replicas=1":             {roles: true},
+		"watchNamespaces={blue}": {},
+		"watchNamespaces={blue},metrics.clusterRoles=true": {roles: true},
+		"metrics.insecure=true":                            {open: true},
+	} {
+		out := template(t, "--set=crds.enabled=false,metrics.serviceMonitor.enabled=true,"+set)
+		for text, want := range map[string]bool{"--metrics-insecure": want.open, "scheme: https": !want.open, "tokenreviews": want.roles} {
+			if strings.Contains(out, text) != want {
+				t.Errorf("%s: %q is rendered: %v, want %v", set, text, !want, want)
+			}
+		}
+	}
+}
+
 // TestRefusals: the schema rejects invalid values.
 func TestRefusals(t *testing.T) {
 	for _, set := range []string{

@@ -27,7 +27,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/handler"
-	"sigs.k8s.io/controller-runtime/pkg/healthz"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 	"sigs.k8s.io/controller-runtime/pkg/metrics"
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
@@ -38,6 +37,7 @@ import (
 	"raftsman.dev/controllers/act"
 	"raftsman.dev/controllers/observe"
 	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/ports"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -54,6 +54,7 @@ type Options struct {
 	Namespace   string
 	// HealthAddress serves /healthz and /readyz, MetricsAddress serves /metrics; "0" disables them.
 	HealthAddress, MetricsAddress string
+	MetricsSecurity               ports.MetricsSecurity
 	// WatchNamespaces are the namespaces to watch; empty means all.
 	WatchNamespaces []string
 	// Concurrency is how many RaftClusters of each watched namespace are reconciled at the same time; at least 1.
@@ -71,6 +72,8 @@ func (o Options) Validate() error {
 	switch {
 	case o.MemberImage == "":
 		return errors.New("no image for the members: set --member-image or RAFTSMAN_MEMBER_IMAGE")
+	case o.MetricsSecurity.Insecure && o.MetricsSecurity.CertDir != "":
+		return errors.New("--metrics-insecure serves no TLS: remove it or --metrics-cert-dir")
 	case o.Concurrency < 1:
 		return fmt.Errorf("--concurrency is %d: it must be at least 1", o.Concurrency)
 	case o.Poll < time.Second:
@@ -95,8 +98,7 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 		LeaderElectionNamespace: o.Namespace,
 		// The process exits right after the manager, so it does nothing more once another operator takes over.
 		LeaderElectionReleaseOnCancel: true,
-		HealthProbeBindAddress:        o.HealthAddress,
-		Metrics:                       metricsserver.Options{BindAddress: o.MetricsAddress},
+		Metrics:                       metricsserver.Options{BindAddress: "0"}, // see addMetrics
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create the manager: %w", err)
@@ -108,8 +110,8 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	if err := all.add(); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(m.AddHealthzCheck("ping", healthz.Ping), m.AddReadyzCheck("namespaces", all.ready)); err != nil {
-		return nil, fmt.Errorf("add the health checks: %w", err)
+	if err := errors.Join(addProbes(m, o, all.ready), addMetrics(m, o)); err != nil {
+		return nil, err
 	}
 	return m, nil
 }

@@ -16,10 +16,11 @@ func TestOptionsAreRefusedWithTheRemedy(t *testing.T) {
 		t.Fatal(err)
 	}
 	for flag, spoil := range map[string]func(*Options){
-		"--member-image":  func(o *Options) { o.MemberImage = "" },
-		"--concurrency":   func(o *Options) { o.Concurrency = 0 },
-		"--poll-interval": func(o *Options) { o.Poll = time.Millisecond },
-		"--namespace":     func(o *Options) { o.LeaderElect = true },
+		"--member-image":     func(o *Options) { o.MemberImage = "" },
+		"--metrics-insecure": func(o *Options) { o.MetricsSecurity.Insecure, o.MetricsSecurity.CertDir = true, "tls" },
+		"--concurrency":      func(o *Options) { o.Concurrency = 0 },
+		"--poll-interval":    func(o *Options) { o.Poll = time.Millisecond },
+		"--namespace":        func(o *Options) { o.LeaderElect = true },
 	} {
 		o := good
 		spoil(&o)

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -169,28 +166,22 @@ func (s *namespaces) record(ns string, reader client.Reader, err error) {
 
 // ready is the readiness check. An operator that is not elected is ready. The elected one is ready once it has tried all
 // namespaces and manages at least one.
-func (s *namespaces) ready(*http.Request) error {
+func (s *namespaces) ready() bool {
 	select {
 	case <-s.outer.Elected():
 	default:
-		return nil
+		return true
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var troubles []string
-	for ns, state := range s.state {
+	managed := false
+	for _, state := range s.state {
 		if errors.Is(state.trouble, errNotTried) {
-			return fmt.Errorf("namespace %q: %w", ns, state.trouble)
+			return false
 		}
-		if state.trouble != nil {
-			troubles = append(troubles, fmt.Sprintf("namespace %q: %v", ns, state.trouble))
-		}
+		managed = managed || state.trouble == nil
 	}
-	if len(troubles) < len(s.state) {
-		return nil
-	}
-	slices.Sort(troubles)
-	return fmt.Errorf("no namespace can be managed: %s", strings.Join(troubles, "; "))
+	return managed
 }
 
 // clusters returns the RaftClusters of all managed namespaces.

@@ -56,12 +56,20 @@ operator:
   extraArgs: []
 
 metrics:
-  # Serve the operator's metrics over HTTP at /metrics.
+  # Serve the operator's metrics at /metrics: over TLS, to users who have the ClusterRole NAME-metrics-reader.
   enabled: true
   # The port on which they are served.
   port: 8080
+  # Serve them in plain text to every client instead.
+  insecure: false
+  # A Secret with ca.crt, tls.crt and tls.key for the host NAME.NAMESPACE.svc. Empty means a self-signed certificate, which the
+  # ServiceMonitor cannot verify.
+  tlsSecret: ""
+  # Create the ClusterRoles for the metrics even with watchNamespaces. Without them the operator cannot check tokens, and
+  # rejects all requests for metrics.
+  clusterRoles: false
   serviceMonitor:
-    # Create a ServiceMonitor (needs the CRDs of the Prometheus operator).
+    # Create a ServiceMonitor (needs the CRDs of the Prometheus operator), and a ServiceAccount with a token for it.
     enabled: false
     # The scrape interval.
     interval: 30s

@@ -15,6 +15,46 @@ metadata:
     helm.sh/chart: raftsman-0.2.0
 
 ---
+# Source: raftsman/templates/metrics-rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: raftsman-metrics-auth
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+rules:
+  - apiGroups: [authentication.k8s.io]
+    resources: [tokenreviews]
+    verbs: [create]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
+
+---
+# Source: raftsman/templates/metrics-rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: raftsman-metrics-reader
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+rules:
+  - nonResourceURLs: [/metrics]
+    verbs: [get]
+
+---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -77,6 +117,17 @@ rules:
   - apps
   resources:
   - statefulsets
+  verbs:
+  - create
+  - delete
+  - get
+  - list
+  - patch
+  - watch
+- apiGroups:
+  - networking.k8s.io
+  resources:
+  - networkpolicies
   verbs:
   - create
   - delete
@@ -151,6 +202,29 @@ rules:
   - apiGroups: [raftsman.dev]
     resources: [raftclusters, raftclusters/status, raftclusters/scale]
     verbs: [get, list, watch]
+
+---
+# Source: raftsman/templates/metrics-rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: raftsman-metrics-auth
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: raftsman-metrics-auth
+subjects:
+  - kind: ServiceAccount
+    name: raftsman
+    namespace: raftsman-system
 
 ---
 # Source: raftsman/templates/rbac.yaml
@@ -313,6 +387,7 @@ spec:
             - --lease-name=raftsman
             - --health-address=:8081
             - --metrics-address=:8080
+            - --network-policies
             - --concurrency=4
             - --log-level=info
             - --poll-interval=10s

@@ -17,6 +17,85 @@ metadata:
     team: blue
 
 ---
+# Source: raftsman/templates/servicemonitor.yaml
+# Prometheus sends the token of this account, which can read only metrics, instead of its own.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: keeper-metrics-reader
+  namespace: raftsman-system
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+automountServiceAccountToken: false
+
+---
+# Source: raftsman/templates/servicemonitor.yaml
+apiVersion: v1
+kind: Secret
+metadata:
+  name: keeper-metrics-reader
+  namespace: raftsman-system
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+  annotations:
+    kubernetes.io/service-account.name: keeper-metrics-reader
+    # Kubernetes deletes this Secret if it is created before its ServiceAccount.
+    argocd.argoproj.io/sync-wave: "1"
+type: kubernetes.io/service-account-token
+
+---
+# Source: raftsman/templates/metrics-rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: keeper-metrics-auth
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+rules:
+  - apiGroups: [authentication.k8s.io]
+    resources: [tokenreviews]
+    verbs: [create]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
+
+---
+# Source: raftsman/templates/metrics-rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: keeper-metrics-reader
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+rules:
+  - nonResourceURLs: [/metrics]
+    verbs: [get]
+
+---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -87,6 +166,17 @@ rules:
   - patch
   - watch
 - apiGroups:
+  - networking.k8s.io
+  resources:
+  - networkpolicies
+  verbs:
+  - create
+  - delete
+  - get
+  - list
+  - patch
+  - watch
+- apiGroups:
   - policy
   resources:
   - poddisruptionbudgets
@@ -112,6 +202,52 @@ rules:
   - raftclusters/status
   verbs:
   - update
+
+---
+# Source: raftsman/templates/metrics-rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: keeper-metrics-auth
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: keeper-metrics-auth
+subjects:
+  - kind: ServiceAccount
+    name: keeper-account
+    namespace: raftsman-system
+
+---
+# Source: raftsman/templates/metrics-rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: keeper-metrics-reader
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: keeper-metrics-reader
+subjects:
+  - kind: ServiceAccount
+    name: keeper-metrics-reader
+    namespace: raftsman-system
 
 ---
 # Source: raftsman/templates/rbac.yaml
@@ -280,6 +416,7 @@ spec:
             - --lease-name=keeper
             - --health-address=:8081
             - --metrics-address=:9090
+            - --metrics-cert-dir=/etc/raftsman/metrics
             - --concurrency=8
             - --log-level=debug
             - --poll-interval=30s
@@ -319,6 +456,11 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
+          volumeMounts:
+            - {name: metrics-tls, mountPath: /etc/raftsman/metrics, readOnly: true}
+      volumes:
+        - name: metrics-tls
+          secret: {secretName: "keeper-tls"}
       nodeSelector:
         disk: fast
       tolerations:
@@ -357,6 +499,13 @@ spec:
   endpoints:
     - port: metrics
       interval: 15s
+      scheme: https
+      authorization:
+        credentials: {name: keeper-metrics-reader, key: token}
+      tlsConfig:
+        serverName: keeper.raftsman-system.svc
+        ca:
+          secret: {name: "keeper-tls", key: ca.crt}
 ---
 # Source: raftsman/templates/tests/ready.yaml
 # helm test: the operator answers through its Service that it is ready.

@@ -127,6 +127,17 @@ rules:
   - patch
   - watch
 - apiGroups:
+  - networking.k8s.io
+  resources:
+  - networkpolicies
+  verbs:
+  - create
+  - delete
+  - get
+  - list
+  - patch
+  - watch
+- apiGroups:
   - policy
   resources:
   - poddisruptionbudgets
@@ -217,6 +228,17 @@ rules:
   - apps
   resources:
   - statefulsets
+  verbs:
+  - create
+  - delete
+  - get
+  - list
+  - patch
+  - watch
+- apiGroups:
+  - networking.k8s.io
+  resources:
+  - networkpolicies
   verbs:
   - create
   - delete
@@ -437,6 +459,7 @@ spec:
             - --lease-name=raftsman
             - --health-address=:8081
             - --metrics-address=:8080
+            - --network-policies
             - --concurrency=4
             - --log-level=info
             - --poll-interval=10s

@@ -47,6 +47,8 @@ func newOperatorCommand() *cobra.Command {
 	f.StringVar(&o.Namespace, "namespace", os.Getenv("POD_NAMESPACE"), "namespace of the Lease (POD_NAMESPACE)")
 	f.StringVar(&o.HealthAddress, "health-address", ":8081", "address of /healthz and /readyz; 0 disables them")
 	f.StringVar(&o.MetricsAddress, "metrics-address", ":8080", "address of /metrics; 0 disables it")
+	f.BoolVar(&o.MetricsSecurity.Insecure, "metrics-insecure", false, "serve /metrics in plain text to every client, instead of over TLS to users who may get /metrics")
+	f.StringVar(&o.MetricsSecurity.CertDir, "metrics-cert-dir", "", "directory with tls.crt and tls.key for /metrics; empty for a self-signed certificate")
 	f.StringSliceVar(&o.WatchNamespaces, "watch-namespaces", nil, "comma-separated namespaces to watch; empty for all")
 	f.IntVar(&o.Concurrency, "concurrency", 4, "number of RaftClusters that are reconciled at the same time: in all namespaces together, or in each of --watch-namespaces")
 	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second, "interval between status requests to the members while no operation is in progress")

@@ -1,9 +1,6 @@
 package integration
 
 import (
-	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -11,8 +8,6 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"raftsman.dev/controllers"
 
 	api "raftsman.dev/api/v1alpha1"
 )
@@ -103,29 +98,4 @@ func TestSizeChangedBeforeBootstrap(t *testing.T) {
 		return r.Status.VotingMembers == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 	})
 	c.checkMembers(t, 3)
-}
-
-// TestEndpoints checks the operator's health and metrics endpoints.
-func TestEndpoints(t *testing.T) {
-	c := newCluster(t, "replicas: 1")
-	ports, err := freePorts(2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	health, metrics := fmt.Sprintf("127.0.0.1:%d", ports[0]), fmt.Sprintf("127.0.0.1:%d", ports[1])
-	c.runOperator(t, func(o *controllers.Options) { o.HealthAddress, o.MetricsAddress = health, metrics })
-	c.waitReady(t)
-	for url, message := range map[string]string{
-		health + "/healthz": "ok", health + "/readyz": "ok", metrics + "/metrics": "raftsman_operator_steps_total",
-	} {
-		answer, err := http.Get("http://" + url)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, err := io.ReadAll(answer.Body)
-		answer.Body.Close()
-		if err != nil || answer.StatusCode != http.StatusOK || !strings.Contains(string(text), message) {
-			t.Errorf("%s: %s, %v, %.200s", url, answer.Status, err, text)
-		}
-	}
 }

@@ -45,7 +45,8 @@ func (s *suite) startProgram(ctx context.Context) (*service, error) {
 		return nil, err
 	}
 	health, metrics := fmt.Sprintf("127.0.0.1:%d", ports[0]), fmt.Sprintf("127.0.0.1:%d", ports[1])
-	cmd := exec.Command(path, "operator", "--leader-elect", "--health-address="+health, "--metrics-address="+metrics)
+	// The reviews of a token would count as requests of an idle operator.
+	cmd := exec.Command(path, "operator", "--leader-elect", "--network-policies", "--metrics-insecure", "--health-address="+health, "--metrics-address="+metrics)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+kubeconfig, "RAFTSMAN_MEMBER_IMAGE="+image, "POD_NAMESPACE=raftsman-system")
 	process, err := s.plane.launch("operator", cmd)
 	if err != nil {

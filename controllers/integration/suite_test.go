@@ -120,7 +120,7 @@ func (s *suite) install(ctx context.Context) error {
 	if err := s.makeClasses(ctx); err != nil {
 		return err
 	}
-	files := []string{"crd/bases/raftsman.dev_raftclusters.yaml", "rbac/service_account.yaml", "rbac/role.yaml", "rbac/role_binding.yaml"}
+	files := []string{"crd/bases/raftsman.dev_raftclusters.yaml", "rbac/service_account.yaml", "rbac/role.yaml", "rbac/role_binding.yaml", "rbac/metrics_roles.yaml"}
 	for _, file := range files {
 		text, err := os.ReadFile(filepath.Join("../../config", file))
 		if err != nil {

@@ -177,6 +177,11 @@ func (s *suite) rights(t *testing.T, whole bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	reviews, err := readRoles(filepath.Join(s.repo, "config/rbac/metrics_roles.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	maps.Copy(granted, reviews)
 	log, err := os.Open(s.auditLog())
 	if err != nil {
 		t.Fatal(err)

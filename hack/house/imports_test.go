@@ -70,6 +70,7 @@ var table = map[string]importRule{
 	"node":                {ours: []string{"node/*"}, why: "assembles a member"},
 	"node/local":          {ours: []string{"node/admin"}, why: "a cluster of child processes, used only through its ports"},
 
+	"controllers/ports":     {ours: []string{"node/admin/pki"}, others: kubernetes, why: "the operator's own ports; independent of RaftClusters"},
 	"api/v1alpha1":          {others: kubernetes, why: "types only"},
 	"controllers/plan":      {ours: []string{"api/v1alpha1", "node/admin"}, others: []string{"k8s.io/apimachinery"}, why: "pure: computes a step from an observation"},
 	"controllers/resource":  {ours: []string{"api/v1alpha1"}, others: kubernetes, why: "pure builders"},

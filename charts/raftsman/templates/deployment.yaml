@@ -43,6 +43,12 @@ spec:
             - --lease-name={{ include "raftsman.fullname" . }}
             - --health-address=:8081
             - --metrics-address={{ if .Values.metrics.enabled }}:{{ .Values.metrics.port }}{{ else }}0{{ end }}
+            {{- if .Values.metrics.insecure }}
+            - --metrics-insecure
+            {{- end }}
+            {{- if .Values.metrics.tlsSecret }}
+            - --metrics-cert-dir=/etc/raftsman/metrics
+            {{- end }}
             {{- if .Values.operator.networkPolicies }}
             - --network-policies
             {{- end }}
@@ -86,6 +92,13 @@ spec:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
+      {{- with .Values.metrics.tlsSecret }}
+          volumeMounts:
+            - {name: metrics-tls, mountPath: /etc/raftsman/metrics, readOnly: true}
+      volumes:
+        - name: metrics-tls
+          secret: {secretName: {{ . | quote }}}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}

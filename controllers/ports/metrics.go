@@ -1,0 +1,64 @@
+package ports
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/go-logr/logr"
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/node/admin/pki"
+)
+
+const metricsPath = "/metrics"
+
+// MetricsSecurity configures the protection of the metrics. The zero value means TLS 1.3 with a self-signed certificate, and a
+// bearer token whose user may get the non-resource URL /metrics.
+type MetricsSecurity struct {
+	// Insecure serves the metrics in plain text to every client.
+	Insecure bool
+	// CertDir holds the server's tls.crt and tls.key. They are read at every handshake.
+	CertDir string
+}
+
+// Metrics opens the port that serves page at /metrics. It sends the reviews of tokens to apiServer.
+func Metrics(address string, security MetricsSecurity, page http.Handler, apiServer client.Writer, log logr.Logger) (*Server, error) {
+	mux := http.NewServeMux()
+	if security.Insecure {
+		log.Info("serving metrics without TLS and authentication because of --metrics-insecure", "address", address)
+		mux.Handle("GET "+metricsPath, page)
+		return listen(address, nil, mux)
+	}
+	secure, err := serverTLS(security.CertDir)
+	if err != nil {
+		return nil, err
+	}
+	mux.Handle("GET "+metricsPath, newAuthorizer(page, apiServer, log))
+	return listen(address, secure, mux)
+}
+
+func serverTLS(dir string) (*tls.Config, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS13}
+	if dir == "" {
+		const lifetime = 10 * 365 * 24 * time.Hour // the key exists only as long as the process
+		self, err := pki.NewRoot("raftsman-operator", time.Now(), lifetime)
+		if err != nil {
+			return nil, err
+		}
+		pair, err := tls.X509KeyPair(self.Cert, self.Key)
+		config.Certificates = []tls.Certificate{pair}
+		return config, err
+	}
+	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, corev1.TLSCertKey), filepath.Join(dir, corev1.TLSPrivateKeyKey))
+		return &pair, err
+	}
+	if _, err := config.GetCertificate(nil); err != nil {
+		return nil, fmt.Errorf("--metrics-cert-dir %s must hold tls.crt and tls.key: %w", dir, err)
+	}
+	return config, nil
+}
