@@ -18,7 +18,7 @@ DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|
 CLUSTER ?= raftsman
 
 # The same settings everywhere (no cgo, no -trimpath) allow checks, tests and programs to share compiled packages.
-# Exceptions are the race detector, which needs cgo, and the image that the Dockerfile builds, which uses -trimpath.
+# Exceptions are the race detector, which needs cgo, and releases and the Dockerfile, which use -trimpath.
 export CGO_ENABLED := 0
 
 .PHONY: help
@@ -49,6 +49,10 @@ chart: ## lint the Helm chart and pack it into dist/
 .PHONY: install-manifest
 install-manifest: ## render the one-file install with the image IMG into dist/install.yaml
 	hack/manifest.sh $(IMG) $(DIST)/install.yaml
+
+.PHONY: release
+release: ## write binary, image IMG, chart, manifest, SBOM and checksums into dist/VERSION; SIGNING_KEY=file signs them with an SSH key
+	hack/release.sh $(VERSION) $(IMG) $(DIST)/$(VERSION)
 
 .PHONY: generate
 generate: ## regenerate deepcopy code, CRDs, roles and the chart's copies of them

@@ -1,5 +1,5 @@
 # The client of the end-to-end tests. Build it at the top of the repository: docker build -f hack/e2e/Dockerfile .
-FROM golang:1.26 AS build
+FROM golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
 WORKDIR /src
 COPY . .
 RUN cd hack/e2e && CGO_ENABLED=0 go build -trimpath -o /out/e2e-client ./cmd/e2e-client

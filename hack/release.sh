@@ -1,0 +1,39 @@
+#!/usr/bin/env bash
+# Writes the files of a release for this machine's architecture: hack/release.sh VERSION IMAGE DIRECTORY.
+# SIGNING_KEY is the file of an SSH key that signs the checksums. BUILD_FLAGS replaces the compiler's flag -trimpath.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+fail() { echo "hack/release.sh: $*" >&2; exit 2; }
+[ $# -eq 3 ] || fail "usage: hack/release.sh VERSION REPOSITORY:TAG DIRECTORY"
+version=$1 image=$2 final=$(realpath -m "$3") key=${SIGNING_KEY:-}
+
+grep -qxF "version: $version" charts/raftsman/Chart.yaml || fail "charts/raftsman/Chart.yaml does not have the version $version: change it there"
+[ -z "$(git status --porcelain)" ] || fail "the working tree has changes: commit or remove them"
+[ -z "$key" ] || [ -r "$key" ] || fail "cannot read SIGNING_KEY $key: give the file of an SSH key"
+[ ! -e "$final" ] || fail "$final exists: remove it"
+
+# The directory gets its name only when it is complete.
+mkdir -p "$(dirname "$final")"
+out=$(mktemp -d "$final.XXXXXX")
+trap 'rm -rf "$out"' EXIT
+export CGO_ENABLED=0
+binary=$out/raftsman-$version-linux-$(go env GOARCH)
+
+read -ra flags <<< "${BUILD_FLAGS--trimpath}"
+go build "${flags[@]}" -ldflags "-s -w -X main.version=$version" -o "$binary" ./cmd/raftsman
+go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" --binary "$binary" --tag "$image" --out "$binary.image.tar"
+hack/chart.sh "$out"
+hack/manifest.sh "$image" "$out/install.yaml"
+# The image contains only the binary, so this SBOM describes both. The tool is not in hack/tools, because only a release needs it.
+go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -version "v$version" -output "$binary.cdx.json" "$binary"
+
+sums=$(cd "$out" && sha256sum -- *)
+echo "$sums" > "$out/SHA256SUMS"
+if [ -n "$key" ]; then
+  ssh-keygen -Y sign -n file -f "$key" "$out/SHA256SUMS"
+else
+  echo "the release is not signed: set SIGNING_KEY to sign it" >&2
+fi
+chmod -R go+rX "$out"
+mv "$out" "$final"
+echo "wrote $final"
