@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -21,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
+	"k8s.io/client-go/util/workqueue"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
@@ -39,6 +39,7 @@ import (
 	"raftsman.dev/controllers/plan"
 	"raftsman.dev/controllers/ports"
 	"raftsman.dev/controllers/resource"
+	"raftsman.dev/controllers/secrets"
 )
 
 // Options are the operator's settings.
@@ -51,7 +52,8 @@ type Options struct {
 	// Namespace.
 	LeaderElect bool
 	LeaseName   string
-	Namespace   string
+	// Namespace is the operator's own. It holds the roots of all RaftClusters.
+	Namespace string
 	// HealthAddress serves /healthz and /readyz, MetricsAddress serves /metrics; "0" disables them.
 	HealthAddress, MetricsAddress string
 	MetricsSecurity               ports.MetricsSecurity
@@ -78,8 +80,8 @@ func (o Options) Validate() error {
 		return fmt.Errorf("--concurrency is %d: it must be at least 1", o.Concurrency)
 	case o.Poll < time.Second:
 		return fmt.Errorf("--poll-interval is %s: it must be at least 1s", o.Poll)
-	case o.LeaderElect && o.Namespace == "":
-		return errors.New("--leader-elect needs a namespace for its lease: set --namespace or POD_NAMESPACE")
+	case o.Namespace == "":
+		return errors.New("the operator needs a namespace for the roots of its certificates: set --namespace or POD_NAMESPACE")
 	}
 	return nil
 }
@@ -130,19 +132,21 @@ func cached(namespace string) cache.Options {
 	return options
 }
 
-// setUp adds the reconciler and its watches to a manager.
-func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
+// setUp adds the reconciler and its watches to the manager of a namespace; "" stands for all namespaces.
+func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)) error {
 	assigned, err := assignsIDs(m.GetRESTMapper())
 	if err != nil {
 		return err
 	}
 	defaults := resource.Defaults{Image: o.MemberImage, PullSecrets: o.PullSecrets, AssignedIDs: assigned, NetworkPolicies: o.NetworkPolicies, OperatorNamespace: o.Namespace}
-	// Requests to members are frequent and never use a proxy. Idle connections do not outlive their Pod for long.
-	members := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 1, IdleConnTimeout: 30 * time.Second}}
+	store := &secrets.Store{Objects: m.GetClient(), Live: m.GetAPIReader(), Namespace: o.Namespace}
+	if err := m.Add(releaseRoots(store, namespace, o.Log)); err != nil {
+		return fmt.Errorf("add the deletion of unused roots: %w", err)
+	}
 	r := &Reconciler{
-		Observer: observe.Observer{Objects: m.GetClient(), DryRun: client.NewDryRunClient(m.GetClient()), Live: m.GetAPIReader(), HTTP: members, Defaults: defaults},
+		Observer: observe.Observer{Objects: m.GetClient(), DryRun: client.NewDryRunClient(m.GetClient()), Live: m.GetAPIReader(), Secrets: store, Defaults: defaults},
 		Actor: act.Actor{
-			Objects: m.GetClient(), Live: m.GetAPIReader(), HTTP: members, Defaults: defaults, NewClusterID: newClusterID,
+			Objects: m.GetClient(), Live: m.GetAPIReader(), Defaults: defaults, NewClusterID: newClusterID,
 		},
 		Events: m.GetEventRecorder("raftsman-operator"),
 		Steps:  steps,
@@ -157,7 +161,10 @@ func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 		Owns(&appsv1.StatefulSet{}).Owns(&corev1.Service{}).Owns(&corev1.ServiceAccount{}).Owns(&policyv1.PodDisruptionBudget{}).
 		Owns(&networkingv1.NetworkPolicy{}).
 		Watches(&corev1.Pod{}, owner).Watches(&corev1.PersistentVolumeClaim{}, owner).
-		WithOptions(controller.Options{MaxConcurrentReconciles: o.Concurrency, SkipNameValidation: new(true)}).
+		WithOptions(controller.Options{
+			MaxConcurrentReconciles: o.Concurrency, SkipNameValidation: new(true),
+			RateLimiter: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](5*time.Millisecond, maxErrorDelay),
+		}).
 		Complete(r)
 	if err != nil {
 		return fmt.Errorf("watch RaftClusters and their objects: %w", err)

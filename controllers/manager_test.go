@@ -11,7 +11,7 @@ import (
 
 // TestOptionsAreRefusedWithTheRemedy checks that the error for each invalid setting names its flag.
 func TestOptionsAreRefusedWithTheRemedy(t *testing.T) {
-	good := Options{MemberImage: "i", Concurrency: 1, Poll: time.Second}
+	good := Options{MemberImage: "i", Namespace: "n", Concurrency: 1, Poll: time.Second}
 	if err := good.Validate(); err != nil {
 		t.Fatal(err)
 	}
@@ -20,7 +20,7 @@ func TestOptionsAreRefusedWithTheRemedy(t *testing.T) {
 		"--metrics-insecure": func(o *Options) { o.MetricsSecurity.Insecure, o.MetricsSecurity.CertDir = true, "tls" },
 		"--concurrency":      func(o *Options) { o.Concurrency = 0 },
 		"--poll-interval":    func(o *Options) { o.Poll = time.Millisecond },
-		"--namespace":        func(o *Options) { o.LeaderElect = true },
+		"--namespace":        func(o *Options) { o.Namespace = "" },
 	} {
 		o := good
 		spoil(&o)

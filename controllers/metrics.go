@@ -44,12 +44,14 @@ type clusterCollector struct {
 	source  source
 	elected <-chan struct{}
 
-	conditions, members, disks, namespaces *prometheus.Desc
+	conditions, members, disks, namespaces, expiry, plainText *prometheus.Desc
 }
 
 func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector {
 	return &clusterCollector{
 		source: from, elected: elected,
+		expiry:     prometheus.NewDesc("raftsman_cluster_certificate_expiry_timestamp_seconds", "Time at which the first certificate of a RaftCluster expires, by kind: leaf or root.", []string{"namespace", "name", "kind"}, nil),
+		plainText:  prometheus.NewDesc("raftsman_cluster_plain_text_clients", "Number of addresses from which clients connect to a RaftCluster without TLS, at most 32.", []string{"namespace", "name"}, nil),
 		conditions: prometheus.NewDesc("raftsman_cluster_condition", "1 while a condition of a RaftCluster is True, else 0.", []string{"namespace", "name", "condition"}, nil),
 		disks:      prometheus.NewDesc("raftsman_cluster_disks", "Number of members of a RaftCluster by the state of their disk: ok, filling, low or full.", []string{"namespace", "name", "state"}, nil),
 		namespaces: prometheus.NewDesc("raftsman_operator_namespace_watched", "1 for a namespace whose RaftClusters the operator manages, 0 for one that it cannot read: status there is out of date. An empty name stands for all namespaces.", []string{"namespace"}, nil),
@@ -59,7 +61,7 @@ func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector
 
 // Describe implements prometheus.Collector.
 func (c *clusterCollector) Describe(descriptions chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.conditions, c.members, c.disks, c.namespaces} {
+	for _, d := range []*prometheus.Desc{c.conditions, c.members, c.disks, c.namespaces, c.expiry, c.plainText} {
 		descriptions <- d
 	}
 }
@@ -78,6 +80,19 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 	}
 	for _, r := range c.source.clusters(ctx) {
 		c.collectCluster(&r, metrics)
+		c.collectTLS(&r, metrics)
+	}
+}
+
+func (c *clusterCollector) collectTLS(r *api.RaftCluster, metrics chan<- prometheus.Metric) {
+	s := r.Status.TLS
+	for kind, at := range map[string]*metav1.Time{"leaf": s.CertificatesExpireAt, "root": s.RootsExpireAt} {
+		if at != nil {
+			metrics <- prometheus.MustNewConstMetric(c.expiry, prometheus.GaugeValue, float64(at.Unix()), r.Namespace, r.Name, kind)
+		}
+	}
+	if s.Clients != "" {
+		metrics <- prometheus.MustNewConstMetric(c.plainText, prometheus.GaugeValue, float64(len(s.PlainTextClients)), r.Namespace, r.Name)
 	}
 }
 

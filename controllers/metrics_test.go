@@ -24,6 +24,9 @@ func TestCensus(t *testing.T) {
 	r.Status.ReadyReplicas, r.Status.VotingMembers = 2, 3
 	r.Status.Conditions = []metav1.Condition{{Type: api.ConditionReady, Status: metav1.ConditionFalse}, {Type: api.ConditionReconciling, Status: metav1.ConditionTrue}}
 	r.Status.Members = []api.MemberStatus{{Name: "demo-0", Disk: "ok"}, {Name: "demo-1", Disk: "filling"}, {Name: "demo-2"}}
+	r.Status.TLS = api.TLSStatus{
+		Clients: api.TLSAllow, PlainTextClients: []string{"192.0.2.1"}, CertificatesExpireAt: new(metav1.Unix(100, 0)), RootsExpireAt: new(metav1.Unix(900, 0)),
+	}
 	objects, elected := &found{items: []api.RaftCluster{r}}, make(chan struct{})
 	c := newClusterCollector(objects, elected)
 	if n := testutil.CollectAndCount(c); n != 0 {
@@ -31,6 +34,13 @@ func TestCensus(t *testing.T) {
 	}
 	close(elected)
 	want := `
+# HELP raftsman_cluster_certificate_expiry_timestamp_seconds Time at which the first certificate of a RaftCluster expires, by kind: leaf or root.
+# TYPE raftsman_cluster_certificate_expiry_timestamp_seconds gauge
+raftsman_cluster_certificate_expiry_timestamp_seconds{kind="leaf",name="demo",namespace="a"} 100
+raftsman_cluster_certificate_expiry_timestamp_seconds{kind="root",name="demo",namespace="a"} 900
+# HELP raftsman_cluster_plain_text_clients Number of addresses from which clients connect to a RaftCluster without TLS, at most 32.
+# TYPE raftsman_cluster_plain_text_clients gauge
+raftsman_cluster_plain_text_clients{name="demo",namespace="a"} 1
 # HELP raftsman_cluster_condition 1 while a condition of a RaftCluster is True, else 0.
 # TYPE raftsman_cluster_condition gauge
 raftsman_cluster_condition{condition="Ready",name="demo",namespace="a"} 0

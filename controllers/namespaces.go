@@ -102,7 +102,7 @@ func (s *namespaces) run(ctx context.Context, ns string) error {
 	if err != nil {
 		return fmt.Errorf("create the manager: %w", err)
 	}
-	if err := setUp(m, s.options, s.steps); err != nil {
+	if err := setUp(m, ns, s.options, s.steps); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -9,7 +9,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/tools/events"
 	ctrl "sigs.k8s.io/controller-runtime"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/act"
@@ -37,13 +36,29 @@ type Reconciler struct {
 	backoff writeBackoff
 }
 
-// Reconcile observes the RaftCluster, plans one step, performs it and reports the result. It announces an operation in status
-// before the first step. Otherwise it writes status once, at the end, and only if it has changed.
+// Reconcile observes the RaftCluster, updates its Secrets and takes one step. The Secrets do not depend on the step, and the
+// step is taken even if they cannot be updated.
 func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	observed, err := r.Observer.Observe(ctx, request.NamespacedName)
-	if err != nil {
-		return ctrl.Result{}, client.IgnoreNotFound(err)
+	if apierrors.IsNotFound(err) {
+		return ctrl.Result{}, r.Observer.Secrets.Release(ctx, request.NamespacedName)
 	}
+	if err != nil {
+		return ctrl.Result{}, err
+	}
+	nextSync := r.syncSecrets(ctx, observed)
+	if observed.Seen.RunsWithoutTLS() && observed.Secrets.TLS().HasSecret && !observed.Seen.TLS.HasSecret {
+		// The template can mount the Secret now. Applying a new image without it would replace the Pods twice.
+		return ctrl.Result{RequeueAfter: retryInterval}, nil
+	}
+	result, err := r.takeStep(ctx, observed)
+	result.RequeueAfter = min(result.RequeueAfter, nextSync)
+	return result, err
+}
+
+// takeStep plans one step, performs it and reports the result. It announces an operation in status before the first step.
+// Otherwise it writes status once, at the end, and only if it has changed.
+func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation) (ctrl.Result, error) {
 	step := r.next(observed)
 	r.Steps(step)
 	ctx = logr.NewContext(ctx, logr.FromContextOrDiscard(ctx).WithValues("step", step.String()))
@@ -51,7 +66,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	if err := r.announce(ctx, observed, step); err != nil {
 		return r.retry(ctx, err)
 	}
-	err = r.Actor.Perform(ctx, observed.Cluster, step)
+	actor := r.Actor
+	actor.HTTP = observed.Secrets.HTTP
+	err := actor.Perform(ctx, observed.Cluster, step)
 	if step.Waiting() {
 		r.retryCreation(ctx, observed)
 	}

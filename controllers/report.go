@@ -65,6 +65,7 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 	}
 	s.Cluster.ResourceVersion, s.Cluster.Status = written.ResourceVersion, written.Status
 	r.recordChanges(s.Cluster, before, step)
+	r.recordTLSChanges(s.Cluster, before.TLS)
 	return nil
 }
 

@@ -55,12 +55,12 @@ rules() {
   echo '{{- define "raftsman.clusterRules" -}}'
   rules ClusterRole
   echo '{{- end -}}'
-  echo '{{- define "raftsman.leaseRules" -}}'
+  echo '{{- define "raftsman.ownRules" -}}'
   rules Role
   echo '{{- end -}}'
 } > "$out/charts/raftsman/templates/_rules.tpl"
 
-for part in clusterRules leaseRules; do
+for part in clusterRules ownRules; do
   sed -n "/define \"raftsman.$part\"/,/end -/p" "$out/charts/raftsman/templates/_rules.tpl" | grep -q apiGroups || {
     echo "no rules for $part in config/rbac/role.yaml: check the markers in controllers/ and this script" >&2
     exit 1

@@ -17,6 +17,8 @@ const (
 )
 
 // TLSSpec configures encryption and certificates. Changes take effect without a restart.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds() >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime) : duration('2160h')).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.certificateLifetime (default 2160h), so that a root can be replaced in time; raise rootLifetime or lower certificateLifetime"
 type TLSSpec struct {
 	// Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain text;
 	// status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that can connect
@@ -27,17 +29,62 @@ type TLSSpec struct {
 	// CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means 2160h (90
 	// days).
 	// +optional
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1m') && duration(self) <= duration('21900h')",message="tls.certificateLifetime must be between 1m and 21900h"
 	CertificateLifetime *metav1.Duration `json:"certificateLifetime,omitempty"`
 	// RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means 87600h (ten
-	// years).
+	// years). A change replaces the roots.
 	// +optional
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10m') && duration(self) <= duration('876000h')",message="tls.rootLifetime must be between 10m and 876000h"
 	RootLifetime *metav1.Duration `json:"rootLifetime,omitempty"`
+	// TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root. Empty means
+	// a third of certificateLifetime, but at least 2m, or 7m with spec.access.
+	// +optional
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('21900h')",message="tls.trustDelay must be between 0s and 21900h"
+	TrustDelay *metav1.Duration `json:"trustDelay,omitempty"`
 	// ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as that of a load balancer.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=253
+	// +kubebuilder:validation:items:Pattern=`^((\*\.)?[-a-zA-Z0-9]+(\.[-a-zA-Z0-9]+)*|[0-9a-fA-F]*(:[0-9a-fA-F]*){2,7})$`
 	// +listType=set
 	ExtraHosts []string `json:"extraHosts,omitempty"`
+	// ServerSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the client and metrics ports. Empty
+	// means a certificate from the operator.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
+	ServerSecretName string `json:"serverSecretName,omitempty"`
+	// MemberSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the peer and admin ports. It needs
+	// the URI spiffe://raftsman.dev/cluster/NAMESPACE.NAME/member. Empty means a certificate from the operator.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
+	MemberSecretName string `json:"memberSecretName,omitempty"`
+	// ClientCASecretName names your own Secret whose ca.crt holds further roots of client certificates. They can sign a certificate
+	// for any user, including root.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
+	ClientCASecretName string `json:"clientCASecretName,omitempty"`
 }
+
+// RotationStep is a step in the replacement of a root.
+type RotationStep string
+
+const (
+	// RotationTrusting distributes the new root to members and clients.
+	RotationTrusting RotationStep = "Trusting"
+	// RotationIssuing replaces the certificates of the previous root.
+	RotationIssuing RotationStep = "Issuing"
+	// RotationRetiring waits until the client certificates of the previous root have expired, and removes it.
+	RotationRetiring RotationStep = "Retiring"
+)
 
 // TLSStatus is the observed state of encryption and certificates.
 type TLSStatus struct {
@@ -52,4 +99,22 @@ type TLSStatus struct {
 	// +optional
 	// +listType=atomic
 	PlainTextClients []string `json:"plainTextClients,omitempty"`
+	// CertificatesExpireAt is when the first certificate in the cluster's Secrets, or in use by a member, expires.
+	// +optional
+	CertificatesExpireAt *metav1.Time `json:"certificatesExpireAt,omitempty"`
+	// RootsExpireAt is when the first of the two roots with which the operator signs expires.
+	// +optional
+	RootsExpireAt *metav1.Time `json:"rootsExpireAt,omitempty"`
+	// Rotation is the current step while roots change: Trusting, Issuing or Retiring.
+	// +optional
+	Rotation RotationStep `json:"rotation,omitempty"`
+	// Message says what the rotation waits for.
+	// +optional
+	Message string `json:"message,omitempty"`
+	// RotationRequest is the last value of the annotation raftsman.dev/rotate-roots on which the operator has acted.
+	// +optional
+	RotationRequest string `json:"rotationRequest,omitempty"`
+	// Problem names Secrets that cannot be used or written, and certificates whose renewal is overdue.
+	// +optional
+	Problem string `json:"problem,omitempty"`
 }

@@ -134,7 +134,7 @@ type RaftClusterSpec struct {
 	// +kubebuilder:validation:Maximum=86400
 	ProgressDeadlineSeconds *int32 `json:"progressDeadlineSeconds,omitempty"`
 
-	// Paused stops all changes by the operator. It still updates the status.
+	// Paused stops all changes by the operator. It still updates the status, and renews certificates and roots.
 	// +optional
 	Paused bool `json:"paused,omitempty"`
 
@@ -216,8 +216,8 @@ const (
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.type == 'LoadBalancer'",message="service.loadBalancerSourceRanges applies to a load balancer only: set service.type to LoadBalancer, or remove the ranges"
 type ServiceSpec struct {
-	// Type of the Service. NodePort and LoadBalancer make the cluster reachable from outside Kubernetes. The members require
-	// neither password nor certificate: restrict access with loadBalancerSourceRanges or a firewall.
+	// Type of the Service. NodePort and LoadBalancer make the cluster reachable from outside Kubernetes. Add the outside names to
+	// tls.extraHosts. Unless tls.clients is Require, restrict access with loadBalancerSourceRanges or a firewall.
 	// +optional
 	// +kubebuilder:default=ClusterIP
 	// +kubebuilder:validation:Enum=ClusterIP;NodePort;LoadBalancer

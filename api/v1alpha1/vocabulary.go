@@ -7,6 +7,7 @@ const (
 	ConditionProgressing = "Progressing" // an operation is in progress
 	ConditionDegraded    = "Degraded"    // the cluster tolerates fewer failures than it should with its replicas
 	ConditionInitialized = "Initialized" // the cluster once had the desired number of voters; stays True from then on
+	ConditionEncrypted   = "Encrypted"   // all ports of all members require TLS
 	ConditionReconciling = "Reconciling"
 	ConditionStalled     = "Stalled"
 )
@@ -47,6 +48,12 @@ const (
 	ReasonExpandingVolumes = "ExpandingVolumes"
 	// ReasonVolumeExpansionRefused means that the volumes cannot be expanded to storage.size.
 	ReasonVolumeExpansionRefused = "VolumeExpansionRefused"
+	// ReasonTLSRequired means that no port accepts plain text.
+	ReasonTLSRequired = "TLSRequired"
+	// ReasonPlainTextAllowed means that clients may connect in plain text, or that the members' image does not support TLS.
+	ReasonPlainTextAllowed = "PlainTextAllowed"
+	// ReasonUpdatingTLS means that not all members use the desired TLS modes yet, or that a Secret cannot be read or written.
+	ReasonUpdatingTLS = "UpdatingTLS"
 	// ReasonLowDiskSpace means that the disk of a member is filling up or full.
 	ReasonLowDiskSpace = "LowDiskSpace"
 	// ReasonNotWatched means that the status is out of date, because the operator may not read the cluster's objects.
@@ -68,6 +75,9 @@ const (
 	EventQuorumLost             = "QuorumLost"
 	EventQuorumRestored         = "QuorumRestored"
 	EventVolumeExpanded         = "VolumeExpanded"
+	EventCertificatesIssued     = "CertificatesIssued"
+	EventCertificateProblem     = "CertificateProblem"
+	EventRootRotation           = "RootRotation"
 )
 
 // Labels and annotations. Services, disruption budgets and StatefulSets select by LabelCluster alone.
@@ -82,6 +92,10 @@ const (
 
 	// AnnotationRestartedAt on a RaftCluster is copied to its Pods. Any new value triggers a rolling restart.
 	AnnotationRestartedAt = "raftsman.dev/restartedAt"
+	// AnnotationRotateRoots on a RaftCluster replaces both roots whenever it gets a new value.
+	AnnotationRotateRoots = "raftsman.dev/rotate-roots"
+	// AnnotationTLSDigest on a Pod changes when the kubelet should update the member's certificates.
+	AnnotationTLSDigest = "raftsman.dev/tls-digest"
 	// AnnotationMember on a PersistentVolumeClaim is the ID of the member whose data it holds.
 	AnnotationMember = "raftsman.dev/member-id"
 	// AnnotationClaim on a PersistentVolumeClaim is that claim's own UID. If it differs, the annotations were copied from

@@ -410,6 +410,11 @@ func (in *TLSSpec) DeepCopyInto(out *TLSSpec) {
 		*out = new(metav1.Duration)
 		**out = **in
 	}
+	if in.TrustDelay != nil {
+		in, out := &in.TrustDelay, &out.TrustDelay
+		*out = new(metav1.Duration)
+		**out = **in
+	}
 	if in.ExtraHosts != nil {
 		in, out := &in.ExtraHosts, &out.ExtraHosts
 		*out = make([]string, len(*in))
@@ -434,6 +439,14 @@ func (in *TLSStatus) DeepCopyInto(out *TLSStatus) {
 		in, out := &in.PlainTextClients, &out.PlainTextClients
 		*out = make([]string, len(*in))
 		copy(*out, *in)
+	}
+	if in.CertificatesExpireAt != nil {
+		in, out := &in.CertificatesExpireAt, &out.CertificatesExpireAt
+		*out = (*in).DeepCopy()
+	}
+	if in.RootsExpireAt != nil {
+		in, out := &in.RootsExpireAt, &out.RootsExpireAt
+		*out = (*in).DeepCopy()
 	}
 }
 

@@ -44,7 +44,7 @@ func newOperatorCommand() *cobra.Command {
 	f.StringSliceVar(&o.PullSecrets, "member-image-pull-secrets", nil, "comma-separated names of the Secrets for pulling the members' image if their RaftCluster sets none; they must exist in its namespace")
 	f.BoolVar(&o.LeaderElect, "leader-elect", false, "elect a leader, so that only one of several operators is active")
 	f.StringVar(&o.LeaseName, "lease-name", "raftsman-operator", "name of the Lease for leader election")
-	f.StringVar(&o.Namespace, "namespace", os.Getenv("POD_NAMESPACE"), "namespace of the Lease (POD_NAMESPACE)")
+	f.StringVar(&o.Namespace, "namespace", os.Getenv("POD_NAMESPACE"), "the operator's own namespace, for the Lease and the roots of all RaftClusters (POD_NAMESPACE)")
 	f.StringVar(&o.HealthAddress, "health-address", ":8081", "address of /healthz and /readyz; 0 disables them")
 	f.StringVar(&o.MetricsAddress, "metrics-address", ":8080", "address of /metrics; 0 disables it")
 	f.BoolVar(&o.MetricsSecurity.Insecure, "metrics-insecure", false, "serve /metrics in plain text to every client, instead of over TLS to users who may get /metrics")

@@ -43,7 +43,7 @@ type Actor struct {
 	// Objects writes objects. Live reads from the API server, never from a cache.
 	Objects client.Client
 	Live    client.Reader
-	// HTTP sends the requests to members.
+	// HTTP sends the requests to the members. Each cluster has its own.
 	HTTP     *http.Client
 	Defaults resource.Defaults
 	// NewClusterID returns 64 random bits as 16 hex digits.
@@ -155,18 +155,18 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	switch s := step.Action.(type) {
 	case plan.BootstrapCluster:
 		to = s.Pod
-		err = members.Bootstrap(ctx, observe.AdminURL(to.IP), admin.BootstrapRequest{ClusterID: id, MemberID: c.Status.BootstrapMember})
+		err = members.Bootstrap(ctx, observe.AdminURL(to), admin.BootstrapRequest{ClusterID: id, MemberID: c.Status.BootstrapMember})
 	case plan.ChangeMembership:
 		to = s.Leader
-		err = members.Change(ctx, observe.AdminURL(to.IP), admin.ChangeRequest{
+		err = members.Change(ctx, observe.AdminURL(to), admin.ChangeRequest{
 			ClusterID: id, Index: s.Index, AddLearners: s.Add, Promote: s.Promote, Remove: s.Remove,
 		})
 	case plan.TransferLeadership:
 		to = s.Leader
-		err = members.Transfer(ctx, observe.AdminURL(to.IP), admin.TransferRequest{ClusterID: id, To: s.To.Report.MemberID})
+		err = members.Transfer(ctx, observe.AdminURL(to), admin.TransferRequest{ClusterID: id, To: s.To.Report.MemberID})
 	case plan.OpenToClients:
 		to = s.Leader
-		err = members.Open(ctx, observe.AdminURL(to.IP), admin.OpenRequest{ClusterID: id})
+		err = members.Open(ctx, observe.AdminURL(to), admin.OpenRequest{ClusterID: id})
 	default:
 		return fmt.Errorf("unknown step %s", step.Kind())
 	}

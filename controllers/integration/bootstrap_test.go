@@ -69,15 +69,15 @@ func checkStatus(t *testing.T, got *api.RaftCluster) {
 	if s.ObservedGeneration != got.Generation || s.Replicas != 3 || s.ReadyReplicas != 3 || s.UpdatedReplicas != 3 || s.VotingMembers != 3 || s.Learners != 0 {
 		t.Errorf("numbers: %s", describe(got))
 	}
-	if len(s.ClusterID) != 16 || s.Version != "0.1.0" || s.Leader == "" || s.Operation != nil || s.Selector == "" {
+	if len(s.ClusterID) != 16 || s.Version != "0.2.0" || s.Leader == "" || s.Operation != nil || s.Selector == "" {
 		t.Errorf("identity: %s", describe(got))
 	}
-	if is := conditions(got); !slices.Equal(is, []string{api.ConditionAvailable, api.ConditionInitialized, api.ConditionReady}) {
+	if is := conditions(got); !slices.Equal(is, []string{api.ConditionAvailable, api.ConditionEncrypted, api.ConditionInitialized, api.ConditionReady}) {
 		t.Errorf("conditions that are True: %v", is)
 	}
 	leaders := 0
 	for i, m := range s.Members {
-		if m.Name != "demo-"+string(rune('0'+i)) || len(m.ID) != 16 || !m.Ready || m.Version != "0.1.0" || m.Lag != "ok" {
+		if m.Name != "demo-"+string(rune('0'+i)) || len(m.ID) != 16 || !m.Ready || m.Version != "0.2.0" || m.Lag != "ok" {
 			t.Errorf("member %d: %+v", i, m)
 		}
 		if m.Role == "leader" {
@@ -140,7 +140,7 @@ func (c *cluster) checkColumns(t *testing.T, got *api.RaftCluster) {
 	}
 	row := strings.Fields(lines[1])
 	row[7] = ""
-	if !slices.Equal(row, []string{"demo", "3", "3", got.Status.Leader, "0.1.0", "True", "QuorumHealthy", "", got.Status.ClusterID, "0", "3"}) {
+	if !slices.Equal(row, []string{"demo", "3", "3", got.Status.Leader, "0.2.0", "True", "QuorumHealthy", "", got.Status.ClusterID, "0", "3"}) {
 		t.Errorf("row: %v", row)
 	}
 	if all := c.kubectl(t, "get", "all"); !strings.Contains(all, "raftcluster.raftsman.dev/demo") {

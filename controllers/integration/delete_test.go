@@ -29,6 +29,7 @@ func TestDelete(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.checkNoEvent(t, api.EventQuorumLost)
+			c.waitRootsDeleted(t)
 			err = wait(t.Context(), waitLimit, "the claims", func() error {
 				if n := len(c.claims(t)); n != left {
 					return fmt.Errorf("%d claims, want %d", n, left)
@@ -94,12 +95,16 @@ func TestOrphansAreAdopted(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	old, pods := c.waitReady(t), c.podUIDs(t)
+	root := string(c.roots(t).Data["member-root.crt"])
 	c.kubectl(t, "delete", "raftcluster/demo", "--cascade=orphan")
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
 	}
 	if r := c.waitReady(t); r.UID == old.UID || r.Status.ClusterID != old.Status.ClusterID || !maps.Equal(c.podUIDs(t), pods) {
 		t.Errorf("cluster %s with Pods %v was taken over as %s with %v", old.Status.ClusterID, pods, r.Status.ClusterID, c.podUIDs(t))
+	}
+	if string(c.roots(t).Data["member-root.crt"]) != root {
+		t.Error("the roots were replaced")
 	}
 	c.checkMembers(t, 3)
 }

@@ -31,10 +31,11 @@ func TestForbiddenNamespace(t *testing.T) {
 	late.namespace = c.namespace + "-late"
 	account := "system:serviceaccount:raftsman-system:" + c.namespace
 	c.bindRole(t, c.namespace, account)
+	c.kubectl(t, "create", "rolebinding", c.namespace, "-n", "raftsman-system", "--role=raftsman-operator", "--user="+account)
 	config := rest.CopyConfig(c.suite.plane.admin)
 	config.Impersonate = rest.ImpersonationConfig{UserName: account}
 	m, err := controllers.NewManager(config, controllers.Options{
-		MemberImage: image, HealthAddress: health, MetricsAddress: "0", Concurrency: 1, Poll: time.Second,
+		MemberImage: image, Namespace: "raftsman-system", HealthAddress: health, MetricsAddress: "0", Concurrency: 1, Poll: time.Second,
 		WatchNamespaces: []string{c.namespace, late.namespace},
 		Log:             funcr.New(func(prefix, args string) { c.journal.add(prefix + " " + args) }, funcr.Options{}),
 	})

@@ -155,20 +155,20 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	before := c.pod(t, "demo-0").UID
-	if err := c.apply(t.Context(), "{replicas: 5, image: 'raftsman.dev/raftsman:0.3.0'}"); err != nil {
+	if err := c.apply(t.Context(), "{replicas: 5, image: 'raftsman.dev/raftsman:0.4.0'}"); err != nil {
 		t.Fatal(err)
 	}
 	r := c.waitFor(t, "UnsupportedUpgradePath, and five voters", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonUnsupportedUpgradePath && condition(r, api.ConditionReady).Reason == api.ReasonUnsupportedUpgradePath && len(c.voters()) == 5
 	})
-	if r.Status.Version != "0.1.0" || r.Status.UpdatedReplicas != 5 || c.pod(t, "demo-0").UID != before || condition(r, api.ConditionReconciling).Type != "" {
+	if r.Status.Version != "0.2.0" || r.Status.UpdatedReplicas != 5 || c.pod(t, "demo-0").UID != before || condition(r, api.ConditionReconciling).Type != "" {
 		t.Errorf("refused: %s", describe(r))
 	}
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
-	if err := c.apply(t.Context(), "{replicas: 5, image: 'raftsman.dev/raftsman:0.2.0'}"); err != nil {
+	if err := c.apply(t.Context(), "{replicas: 5, image: 'raftsman.dev/raftsman:0.3.0'}"); err != nil {
 		t.Fatal(err)
 	}
-	if r := c.waitReady(t); r.Status.Version != "0.2.0" || c.pod(t, "demo-0").UID == before {
+	if r := c.waitReady(t); r.Status.Version != "0.3.0" || c.pod(t, "demo-0").UID == before {
 		t.Errorf("upgraded: %s", describe(r))
 	}
 	c.checkMembers(t, 5)

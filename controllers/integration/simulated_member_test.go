@@ -131,6 +131,7 @@ type member struct {
 	disk            *disk
 	// boot increases with each start.
 	boot uint64
+	tls  tlsVolume
 }
 
 func (m *member) group() *group { return m.w.groups[m.disk.cluster] }
@@ -139,7 +140,7 @@ func (m *member) group() *group { return m.w.groups[m.disk.cluster] }
 func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.Status, error) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
-	s := admin.Status{MemberID: m.disk.member, Name: m.name, Version: m.version, Boot: m.boot, State: admin.StateUnjoined, Disk: m.disk.space}
+	s := admin.Status{MemberID: m.disk.member, Name: m.name, Version: m.version, Boot: m.boot, State: admin.StateUnjoined, Disk: m.disk.space, TLS: m.tlsReport()}
 	g := m.group()
 	switch {
 	case m.disk.corrupt:

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"log"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -160,10 +162,11 @@ func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.Persis
 	case strings.HasSuffix(memberContainer(p).Image, ":bad"):
 		w.writeStatus(ctx, p, status(p, corev1.PodPending, "", corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}}, false, metav1.Time{}))
 	case process == nil:
-		if claim.UID != "" && claim.DeletionTimestamp == nil {
-			w.startMember(p, claim)
+		if volume, ok := w.mount(ctx, p); ok && claim.UID != "" && claim.DeletionTimestamp == nil {
+			w.startMember(p, claim, volume)
 		}
 	default:
+		w.remount(ctx, p, process.member)
 		w.mu.Lock()
 		ready := process.member.servesClients() && !w.silent[p.Namespace+"/"+p.Name]
 		w.mu.Unlock()
@@ -227,7 +230,7 @@ func same(a, b corev1.PodStatus) bool {
 
 // startMember starts the member of a Pod on its claim's disk. It gets a new ID if the disk is empty or its group has
 // removed the old one.
-func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeClaim) {
+func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeClaim, volume tlsVolume) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	d := w.disks[claim.UID]
@@ -242,13 +245,14 @@ func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeCla
 		d.member = fmt.Sprintf("%016x", w.rng.Uint64())
 	}
 	w.boots++
-	m := &member{w: w, namespace: p.Namespace, name: p.Name, version: resource.Tag(memberContainer(p).Image), disk: d, boot: w.boots}
+	m := &member{w: w, namespace: p.Namespace, name: p.Name, version: resource.Tag(memberContainer(p).Image), disk: d, boot: w.boots, tls: volume}
 	ip := w.address()
 	l, err := net.Listen("tcp", net.JoinHostPort(ip, fmt.Sprint(resource.AdminPort)))
 	if err != nil {
 		return // the address is in use: the next turn uses another one
 	}
-	s := &http.Server{Handler: w.handler(m)}
+	l = m.secure(l, p.Labels[api.LabelCluster])
+	s := &http.Server{Handler: w.handler(m), ErrorLog: log.New(io.Discard, "", 0)} // some tests make handshakes fail
 	go func() { _ = s.Serve(l) }()
 	w.running[p.UID] = &process{member: m, ip: ip, server: s, since: metav1.Now()}
 }

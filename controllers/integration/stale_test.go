@@ -2,7 +2,6 @@ package integration
 
 import (
 	"errors"
-	"net/http"
 	"slices"
 	"testing"
 
@@ -15,6 +14,7 @@ import (
 	"raftsman.dev/controllers/observe"
 	"raftsman.dev/controllers/plan"
 	"raftsman.dev/controllers/resource"
+	"raftsman.dev/controllers/secrets"
 )
 
 // TestStaleStepsAreRejected performs steps that are based on outdated observations: each of them must be rejected before it
@@ -28,14 +28,15 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	}
 	op.done <- nil
 	defaults := resource.Defaults{Image: image}
+	store := &secrets.Store{Live: c.suite.api, Namespace: "raftsman-system"}
 	look := func() *observe.Observation {
-		s, err := observe.Observer{Objects: c.suite.api, HTTP: http.DefaultClient, Defaults: defaults}.Observe(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name})
+		s, err := observe.Observer{Objects: c.suite.api, Secrets: store, Defaults: defaults}.Observe(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return s
 	}
-	actor := act.Actor{Objects: c.suite.api, Live: c.suite.api, HTTP: http.DefaultClient, Defaults: defaults, NewClusterID: func() string { return "0000000000000bad" }}
+	actor := act.Actor{Objects: c.suite.api, Live: c.suite.api, HTTP: look().Secrets.HTTP, Defaults: defaults, NewClusterID: func() string { return "0000000000000bad" }}
 	refused := func(what string, s *observe.Observation, action plan.Action) {
 		t.Helper()
 		if err := actor.Perform(t.Context(), s.Cluster, plan.Step{Action: action}); !errors.Is(err, act.ErrChanged) {

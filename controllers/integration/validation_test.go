@@ -42,6 +42,10 @@ func refusals() []refusal {
 		{"hasty progress", "", "{watchProgressNotifyInterval: 1ms}", "watchProgressNotifyInterval must be between 1s and 60m"},
 		{"ranges without a load balancer", "", "{service: {loadBalancerSourceRanges: [10.0.0.0/8]}}", "set service.type to LoadBalancer, or remove the ranges"},
 		{"no such budget", "", "{disruptionBudget: Some}", "supported values"},
+		{"short certificates", "", "{tls: {certificateLifetime: 59s}}", "tls.certificateLifetime must be between 1m and"},
+		{"lifetime in days", "", "{tls: {certificateLifetime: 90d}}", "tls.certificateLifetime must be between 1m and"},
+		{"short roots", "", "{tls: {rootLifetime: 2160h}}", "raise rootLifetime or lower certificateLifetime"},
+		{"no host", "", "{tls: {extraHosts: ['https://a']}}", "spec.tls.extraHosts"},
 		{"no grace", "", "{terminationGracePeriodSeconds: 1}", "should be greater than or equal to 5"},
 	}
 }

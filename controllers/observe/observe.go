@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"slices"
 	"strconv"
 	"sync"
@@ -27,6 +26,7 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/plan"
 	"raftsman.dev/controllers/resource"
+	"raftsman.dev/controllers/secrets"
 	"raftsman.dev/node/admin"
 )
 
@@ -42,8 +42,8 @@ type Observer struct {
 	// Live reads what is not in the cache from the API server: events, and objects without the label by which the cache
 	// selects.
 	Live client.Reader
-	// HTTP sends the status requests to members.
-	HTTP     *http.Client
+	// Secrets reads the Secrets, and with them the credentials for the requests to members.
+	Secrets  *secrets.Store
 	Defaults resource.Defaults
 }
 
@@ -65,14 +65,19 @@ type Observation struct {
 	Cluster *api.RaftCluster
 	Want    plan.Spec
 	Seen    plan.Observation
+	Secrets *secrets.Set
 	pods    []corev1.Pod // in the order of Seen.Pods
 	// set is the StatefulSet. It is read only once, because its revision and its template must match.
 	set *appsv1.StatefulSet
 }
 
 // AdminURL returns the base URL of the admin endpoint of the member in a Pod.
-func AdminURL(podIP string) string {
-	return "http://" + net.JoinHostPort(podIP, strconv.Itoa(resource.AdminPort))
+func AdminURL(p plan.Pod) string {
+	scheme := "https://"
+	if p.PlainText {
+		scheme = "http://"
+	}
+	return scheme + net.JoinHostPort(p.IP, strconv.Itoa(resource.AdminPort))
 }
 
 // Observe observes one RaftCluster. It returns an error if the RaftCluster does not exist or cannot be decoded, or if the API
@@ -86,8 +91,8 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	if err != nil {
 		return nil, err
 	}
-	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults))}
-	s.Seen.Persisted = persisted(c)
+	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults)), Secrets: o.Secrets.Load(ctx, c)}
+	s.Seen.Persisted, s.Seen.TLS = persisted(c), s.Secrets.TLS()
 	for _, step := range []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects} {
 		if err := step(ctx, s); err != nil {
 			return nil, err
@@ -146,6 +151,7 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	seen := &plan.StatefulSet{
 		Replicas: ptr.Deref(set.Spec.Replicas, 1), UID: string(set.UID), Generation: set.Generation, Storage: VolumeSize(set),
 		Terminating: set.DeletionTimestamp != nil, Image: image, Version: resource.Tag(image), CreationRetriedAt: set.Annotations[api.AnnotationCreationRetriedAt],
+		TLS: resource.HasTLS(&set.Spec.Template.Spec),
 	}
 	// Until the StatefulSet controller has observed the newest template, the status shows the previous revision.
 	if set.Status.ObservedGeneration >= set.Generation {
@@ -165,22 +171,26 @@ func (o Observer) pods(ctx context.Context, s *Observation) error {
 	s.pods, s.Seen.Pods = found, make([]plan.Pod, len(found))
 	var queried sync.WaitGroup
 	for i := range found {
-		queried.Go(func() { s.Seen.Pods[i] = o.pod(ctx, s.Cluster, &found[i]) })
+		queried.Go(func() { s.Seen.Pods[i] = s.pod(ctx, &found[i]) })
 	}
 	queried.Wait()
 	return nil
 }
 
 // pod returns one Pod with the report of its member.
-func (o Observer) pod(ctx context.Context, c *api.RaftCluster, p *corev1.Pod) plan.Pod {
+func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
+	c := s.Cluster
 	seen := plan.Pod{
 		Name: p.Name, UID: string(p.UID), IP: p.Status.PodIP,
-		Revision:    p.Labels[appsv1.ControllerRevisionHashLabelKey],
-		Terminating: p.DeletionTimestamp != nil,
-		PeerAddress: resource.PeerAddress(c, p.Name),
-		ClientURL:   resource.ClientURL(c, p.Name),
+		Revision:      p.Labels[appsv1.ControllerRevisionHashLabelKey],
+		Terminating:   p.DeletionTimestamp != nil,
+		PeerAddress:   resource.PeerAddress(c, p.Name),
+		ClientURL:     resource.ClientURL(c, p.Name),
+		Image:         memberImage(&p.Spec),
+		TLSAnnotation: p.Annotations[api.AnnotationTLSDigest],
+		PlainText:     !s.Seen.TLS.Mandatory && !resource.HasTLS(&p.Spec),
 	}
-	seen.Version = resource.Tag(memberImage(&p.Spec))
+	seen.Version = resource.Tag(seen.Image)
 	for _, cond := range p.Status.Conditions {
 		seen.Ready = seen.Ready || cond.Type == corev1.PodReady && cond.Status == corev1.ConditionTrue
 	}
@@ -193,7 +203,7 @@ func (o Observer) pod(ctx context.Context, c *api.RaftCluster, p *corev1.Pod) pl
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	report, err := admin.Client{HTTP: o.HTTP}.Status(ctx, AdminURL(p.Status.PodIP), admin.StatusOptions{Quorum: true})
+	report, err := admin.Client{HTTP: s.Secrets.HTTP}.Status(ctx, AdminURL(seen), admin.StatusOptions{Quorum: true})
 	switch {
 	case err != nil:
 		seen.UnreachableReason = unreachableReason(p)

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/secrets"
 	"raftsman.dev/node/admin"
 )
 
@@ -26,8 +27,9 @@ func TestProblemIsObserved(t *testing.T) {
 	const problem = "what it is, and what to do"
 	for _, state := range []admin.State{admin.StateUnjoined, admin.StateJoined, admin.StateRemoved, admin.StateCorrupt, admin.StateCopied} {
 		p := podWith("demo-1", func(s *corev1.PodStatus) { s.PodIP = "10.0.0.1" })
-		o := Observer{HTTP: &http.Client{Transport: answer{Name: "demo-1", State: state, Problem: problem}}}
-		seen := o.pod(t.Context(), &api.RaftCluster{}, &p)
+		members := &http.Client{Transport: answer{Name: "demo-1", State: state, Problem: problem}}
+		o := Observation{Cluster: &api.RaftCluster{}, Secrets: &secrets.Set{HTTP: members}}
+		seen := o.pod(t.Context(), &p)
 		if r := seen.Report; r == nil || r.State != state || r.Problem != problem {
 			t.Errorf("of a member that is %s: %+v %s", state, r, seen.UnreachableReason)
 		}

@@ -22,7 +22,7 @@ func TestMemberBesideASidecar(t *testing.T) {
 		}
 	})
 	p.Spec = spec
-	if seen := (Observer{}).pod(t.Context(), c, &p); seen.Version != "1.5.0" || seen.Running {
+	if seen := (&Observation{Cluster: c}).pod(t.Context(), &p); seen.Version != "1.5.0" || seen.Running {
 		t.Errorf("version %s, running %v; want 1.5.0 of a member that has ended", seen.Version, seen.Running)
 	}
 }

@@ -55,7 +55,8 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	step = addBlockedPod(seen, step)
 	step = addUnsupportedUpgrade(want, seen, step)
 	step = addDeadline(want, seen, step, now)
-	return addWithheldTemplate(seen, step)
+	step = addWithheldTemplate(seen, step)
+	return addTLS(want, seen, step)
 }
 
 // firstStep returns the step of the first rule that returns one.
@@ -208,7 +209,7 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 		minAvailable = budget(int(max(want.Replicas, seen.Persisted.HibernatedReplicas)))
 	}
 	s := Step{
-		Action: ApplyObjects{StatefulSet: seen.StatefulSet, Image: seen.Image(want), Replicas: size, MinAvailable: minAvailable, Outdated: seen.Outdated},
+		Action: ApplyObjects{StatefulSet: seen.StatefulSet, Image: seen.Image(want), Replicas: size, MinAvailable: minAvailable, Outdated: seen.Outdated, TLS: seen.TemplateTLS(want)},
 		Reason: api.ReasonApplyingObjects, Operation: bootstrapOr(seen, ""), Message: "updating objects: " + strings.Join(seen.Outdated, ", "),
 	}
 	return finishExpansion(want, seen, s), true

@@ -81,6 +81,7 @@ type Observation struct {
 	Garbage []string
 	// Blocked are the Pods that Kubernetes refuses to create or cannot run, by ordinal.
 	Blocked []BlockedPod
+	TLS     TLS
 }
 
 // BlockedPod is a Pod that should run and does not. Reason quotes Kubernetes.
@@ -115,6 +116,8 @@ type StatefulSet struct {
 	CreationRetriedAt string
 	// Edited reports that another field manager has changed it. No Pod is updated to its template then.
 	Edited bool
+	// TLS reports that its template mounts the members' Secret.
+	TLS bool
 }
 
 // Pod is one Pod of the cluster with the report of its member.
@@ -125,9 +128,13 @@ type Pod struct {
 	IP string
 	// Revision is the controller-revision-hash of the template from which it was created.
 	Revision string
-	// Version is the tag of its image; empty if it has none.
-	Version string
-	Ready   bool
+	// Image is the member's image. Version is its tag; empty if it has none.
+	Image, Version string
+	// PlainText reports that the member has no certificates, and that the operator may still connect to it without TLS.
+	PlainText bool
+	// TLSAnnotation is its annotation api.AnnotationTLSDigest.
+	TLSAnnotation string
+	Ready         bool
 	// Running reports that the kubelet runs the member's container, whether or not the member answers.
 	Running bool
 	// Terminating is true while it is being deleted.

@@ -37,7 +37,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	if seen.quorumLost(want) {
 		setLastKnownStates(status.Members, before, seen)
 	}
-	status.Version = commonVersion(seen)
+	status.Version, status.TLS = commonVersion(seen), seen.TLS.Status
 	if size := seen.volumeSize(want); !size.IsZero() { // while the StatefulSet is recreated, the previous size stays
 		status.VolumeSize = &size
 	}
@@ -189,6 +189,8 @@ func conditions(status *api.RaftClusterStatus, generation int64, want Spec, seen
 		degraded, reason, message = true, api.ReasonLowDiskSpace, short
 	}
 	set(api.ConditionDegraded, degraded, reason, message)
+	encrypted, reason, message := encryption(want, seen)
+	set(api.ConditionEncrypted, encrypted, reason, message)
 	if seen.Persisted.Initialized {
 		set(api.ConditionInitialized, true, api.ReasonQuorumHealthy, "the cluster has reached the desired number of voters")
 	} else {

@@ -28,7 +28,7 @@ const (
 // FieldOwner is the field manager of everything that the operator applies.
 const FieldOwner = "raftsman-operator"
 
-// Sizes are the numbers that the plan determines. They are never taken from the spec, so that the cluster is scaled only in
+// Sizes are the values that the plan determines. They are never taken from the spec, so that the cluster is scaled only in
 // safe steps.
 type Sizes struct {
 	// Replicas of the StatefulSet.
@@ -37,6 +37,8 @@ type Sizes struct {
 	MinAvailable int32
 	// Storage is the size of new volumes; zero means the size in the spec. It must not change for an existing StatefulSet.
 	Storage quantity.Quantity
+	// TLS gives the members their TLS directory. Images before version 0.2 do not support it.
+	TLS bool
 }
 
 // Defaults are the settings of the operator for what a RaftCluster does not set.
@@ -119,13 +121,15 @@ func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 	}
 }
 
-// BelongsTo reports whether the RaftCluster owns an object or may adopt it. An orphan of a deleted RaftCluster of the same name
-// has the operator's labels and no owner.
+// BelongsTo reports whether the RaftCluster owns an object or may adopt it.
 func BelongsTo(c *api.RaftCluster, o client.Object) bool {
-	if owner := metav1.GetControllerOf(o); owner != nil {
-		return owner.UID == c.UID
-	}
-	return o.GetLabels()[api.LabelCluster] == c.Name && o.GetLabels()[api.LabelManagedBy] == FieldOwner
+	return metav1.IsControlledBy(o, c) || IsOrphan(o, c.Name)
+}
+
+// IsOrphan reports whether a deleted RaftCluster of that name has left the object behind: it has the operator's labels and no
+// owner.
+func IsOrphan(o metav1.Object, cluster string) bool {
+	return metav1.GetControllerOf(o) == nil && o.GetLabels()[api.LabelCluster] == cluster && o.GetLabels()[api.LabelManagedBy] == FieldOwner
 }
 
 // AddChecksum adds a checksum of the object as an annotation. It reveals every change of the desired object, including removed

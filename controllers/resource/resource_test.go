@@ -26,7 +26,7 @@ func TestGolden(t *testing.T) {
 	}
 	for _, sample := range samples {
 		t.Run(filepath.Base(sample), func(t *testing.T) {
-			objects, err := All(load(t, sample), Defaults{Image: "raftsman.dev/raftsman:0.1.0", NetworkPolicies: true, OperatorNamespace: "raftsman-system"}, Sizes{Replicas: 2, MinAvailable: 1})
+			objects, err := All(load(t, sample), Defaults{Image: "raftsman.dev/raftsman:0.1.0", NetworkPolicies: true, OperatorNamespace: "raftsman-system"}, Sizes{Replicas: 2, MinAvailable: 1, TLS: true})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -27,6 +27,10 @@ const dataDir = "/var/lib/raftsman"
 // answer. Only the operator replaces Pods, because it knows the leader. The StatefulSet never deletes a volume claim,
 // see WithRetention.
 func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
+	spec := pod(c, d)
+	if s.TLS {
+		addTLS(c, &spec)
+	}
 	return &appsv1.StatefulSet{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"},
 		ObjectMeta: meta(c, c.Name),
@@ -42,7 +46,7 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{claim(c, s.Storage)},
 			Template: corev1.PodTemplateSpec{
 				ObjectMeta: podMeta(c, d),
-				Spec:       pod(c, d),
+				Spec:       spec,
 			},
 		},
 	}

@@ -64,6 +64,7 @@ func suites(o options, b bug) []suite {
 	home := filepath.Dir(b.pieces[0].file)
 	if strings.HasPrefix(home, "controllers/") {
 		return []suite{
+			unit("controllers/authority", "./controllers/authority"),
 			unit("controllers/plan", "./controllers/plan"),
 			{"controllers/integration", []string{"-failfast", "-skip", "^TestManyClusters$", "-timeout", "20m", "./controllers/integration"}},
 		}

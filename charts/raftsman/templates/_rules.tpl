@@ -26,6 +26,15 @@
 - apiGroups:
   - ""
   resources:
+  - secrets
+  verbs:
+  - create
+  - delete
+  - get
+  - update
+- apiGroups:
+  - ""
+  resources:
   - serviceaccounts
   - services
   verbs:
@@ -93,7 +102,17 @@
   verbs:
   - update
 {{- end -}}
-{{- define "raftsman.leaseRules" -}}
+{{- define "raftsman.ownRules" -}}
+- apiGroups:
+  - ""
+  resources:
+  - secrets
+  verbs:
+  - create
+  - delete
+  - get
+  - list
+  - update
 - apiGroups:
   - ""
   - events.k8s.io

@@ -64,7 +64,7 @@ metadata:
   labels:
     {{- include "raftsman.labels" . | nindent 4 }}
 rules:
-{{ include "raftsman.leaseRules" . }}
+{{ include "raftsman.ownRules" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -1431,7 +1431,7 @@ spec:
                 type: object
               paused:
                 description: Paused stops all changes by the operator. It still updates
-                  the status.
+                  the status, and renews certificates and roots.
                 type: boolean
               podSecurityContext:
                 description: |-
@@ -1966,8 +1966,8 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      Type of the Service. NodePort and LoadBalancer make the cluster reachable from outside Kubernetes. The members require
-                      neither password nor certificate: restrict access with loadBalancerSourceRanges or a firewall.
+                      Type of the Service. NodePort and LoadBalancer make the cluster reachable from outside Kubernetes. Add the outside names to
+                      tls.extraHosts. Unless tls.clients is Require, restrict access with loadBalancerSourceRanges or a firewall.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -2056,6 +2056,18 @@ spec:
                     description: |-
                       CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means 2160h (90
                       days).
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: tls.certificateLifetime must be between 1m and 21900h
+                      rule: duration(self) >= duration('1m') && duration(self) <=
+                        duration('21900h')
+                  clientCASecretName:
+                    description: |-
+                      ClientCASecretName names your own Secret whose ca.crt holds further roots of client certificates. They can sign a certificate
+                      for any user, including root.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   clients:
                     description: |-
@@ -2072,16 +2084,54 @@ spec:
                     description: ExtraHosts are further DNS names and IP addresses
                       at which clients reach the cluster, such as that of a load balancer.
                     items:
+                      maxLength: 253
+                      pattern: ^((\*\.)?[-a-zA-Z0-9]+(\.[-a-zA-Z0-9]+)*|[0-9a-fA-F]*(:[0-9a-fA-F]*){2,7})$
                       type: string
                     maxItems: 32
                     type: array
                     x-kubernetes-list-type: set
+                  memberSecretName:
+                    description: |-
+                      MemberSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the peer and admin ports. It needs
+                      the URI spiffe://raftsman.dev/cluster/NAMESPACE.NAME/member. Empty means a certificate from the operator.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
                   rootLifetime:
                     description: |-
                       RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means 87600h (ten
-                      years).
+                      years). A change replaces the roots.
+                    maxLength: 32
                     type: string
+                    x-kubernetes-validations:
+                    - message: tls.rootLifetime must be between 10m and 876000h
+                      rule: duration(self) >= duration('10m') && duration(self) <=
+                        duration('876000h')
+                  serverSecretName:
+                    description: |-
+                      ServerSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the client and metrics ports. Empty
+                      means a certificate from the operator.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                  trustDelay:
+                    description: |-
+                      TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root. Empty means
+                      a third of certificateLifetime, but at least 2m, or 7m with spec.access.
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: tls.trustDelay must be between 0s and 21900h
+                      rule: duration(self) >= duration('0s') && duration(self) <=
+                        duration('21900h')
                 type: object
+                x-kubernetes-validations:
+                - message: tls.rootLifetime must be at least 4 times tls.certificateLifetime
+                    (default 2160h), so that a root can be replaced in time; raise
+                    rootLifetime or lower certificateLifetime
+                  rule: '!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds()
+                    >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime)
+                    : duration(''2160h'')).getSeconds()'
               tolerations:
                 description: Tolerations of the members' Pods.
                 items:
@@ -2532,6 +2582,11 @@ spec:
               tls:
                 description: TLS is the state of encryption and certificates.
                 properties:
+                  certificatesExpireAt:
+                    description: CertificatesExpireAt is when the first certificate
+                      in the cluster's Secrets, or in use by a member, expires.
+                    format: date-time
+                    type: string
                   clients:
                     description: Clients is the mode of the client port that all members
                       use.
@@ -2545,6 +2600,9 @@ spec:
                       Members is the mode of the peer and admin ports that all members use: Require, or Allow and Prefer while a cluster that was
                       created without TLS moves to it.
                     type: string
+                  message:
+                    description: Message says what the rotation waits for.
+                    type: string
                   plainTextClients:
                     description: PlainTextClients are the IP addresses of clients
                       that connect without TLS, at most 32.
@@ -2552,6 +2610,23 @@ spec:
                       type: string
                     type: array
                     x-kubernetes-list-type: atomic
+                  problem:
+                    description: Problem names Secrets that cannot be used or written,
+                      and certificates whose renewal is overdue.
+                    type: string
+                  rootsExpireAt:
+                    description: RootsExpireAt is when the first of the two roots
+                      with which the operator signs expires.
+                    format: date-time
+                    type: string
+                  rotation:
+                    description: 'Rotation is the current step while roots change:
+                      Trusting, Issuing or Retiring.'
+                    type: string
+                  rotationRequest:
+                    description: RotationRequest is the last value of the annotation
+                      raftsman.dev/rotate-roots on which the operator has acted.
+                    type: string
                 type: object
               updatedReplicas:
                 description: UpdatedReplicas is the number of Pods with the newest

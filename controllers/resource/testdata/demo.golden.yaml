@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 8a1167c05a471756
+    raftsman.dev/applied: ea5d33ba8ef09aea
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -203,6 +203,7 @@ spec:
         - --managed
         - --election-timeout=1s
         - --heartbeat-interval=100ms
+        - --tls-dir=/etc/raftsman/tls
         env:
         - name: POD_NAME
           valueFrom:
@@ -221,7 +222,7 @@ spec:
           httpGet:
             path: /livez
             port: metrics
-            scheme: HTTP
+            scheme: HTTPS
           periodSeconds: 10
           successThreshold: 1
           timeoutSeconds: 2
@@ -244,7 +245,7 @@ spec:
           httpGet:
             path: /readyz
             port: metrics
-            scheme: HTTP
+            scheme: HTTPS
           periodSeconds: 2
           successThreshold: 1
           timeoutSeconds: 2
@@ -260,13 +261,16 @@ spec:
           httpGet:
             path: /livez
             port: metrics
-            scheme: HTTP
+            scheme: HTTPS
           periodSeconds: 1
           successThreshold: 1
           timeoutSeconds: 2
         volumeMounts:
         - mountPath: /var/lib/raftsman
           name: data
+        - mountPath: /etc/raftsman/tls
+          name: raftsman-tls
+          readOnly: true
       enableServiceLinks: false
       securityContext:
         fsGroup: 65532
@@ -286,6 +290,11 @@ spec:
         maxSkew: 1
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: ScheduleAnyway
+      volumes:
+      - name: raftsman-tls
+        secret:
+          defaultMode: 292
+          secretName: demo-member
   updateStrategy:
     type: OnDelete
   volumeClaimTemplates:

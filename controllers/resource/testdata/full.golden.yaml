@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 2c60b87cba7d0453
+    raftsman.dev/applied: 9a958d9b144a7f77
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -206,6 +206,7 @@ spec:
         - --auto-compaction-mode=revision
         - --auto-compaction-retention=10000
         - --watch-progress-notify-interval=5s
+        - --tls-dir=/etc/raftsman/tls
         env:
         - name: POD_NAME
           valueFrom:
@@ -224,7 +225,7 @@ spec:
           httpGet:
             path: /livez
             port: metrics
-            scheme: HTTP
+            scheme: HTTPS
           periodSeconds: 10
           successThreshold: 1
           timeoutSeconds: 2
@@ -247,7 +248,7 @@ spec:
           httpGet:
             path: /readyz
             port: metrics
-            scheme: HTTP
+            scheme: HTTPS
           periodSeconds: 2
           successThreshold: 1
           timeoutSeconds: 2
@@ -264,13 +265,16 @@ spec:
           httpGet:
             path: /livez
             port: metrics
-            scheme: HTTP
+            scheme: HTTPS
           periodSeconds: 1
           successThreshold: 1
           timeoutSeconds: 2
         volumeMounts:
         - mountPath: /var/lib/raftsman
           name: data
+        - mountPath: /etc/raftsman/tls
+          name: raftsman-tls
+          readOnly: true
       enableServiceLinks: false
       imagePullSecrets:
       - name: pull
@@ -294,6 +298,11 @@ spec:
         maxSkew: 1
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: ScheduleAnyway
+      volumes:
+      - name: raftsman-tls
+        secret:
+          defaultMode: 292
+          secretName: full-member
   updateStrategy:
     type: OnDelete
   volumeClaimTemplates:

@@ -1,0 +1,101 @@
+package authority
+
+import (
+	"bytes"
+	"crypto/x509"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/admin/pki"
+)
+
+// bundle is a list of trusted roots.
+type bundle []trustedRoot
+
+// trustedRoot is a root in a bundle, with its progress through the steps of a rotation.
+type trustedRoot struct {
+	Cert []byte `json:"cert"`
+	// Own is true for a root from a user's Secret.
+	Own bool `json:"own,omitempty"`
+	// DeliveredAt is when it had reached all members and Secrets. Established says that its certificates may be used.
+	DeliveredAt time.Time `json:"deliveredAt,omitzero"`
+	Established bool      `json:"established,omitempty"`
+	// Replaced says that no new certificates come from it. UnusedAt is when all members and Secrets had other certificates.
+	Replaced bool      `json:"replaced,omitempty"`
+	UnusedAt time.Time `json:"unusedAt,omitzero"`
+	// PodLifetime is the longest lifetime of the Pod certificates that it may have signed.
+	PodLifetime time.Duration `json:"podLifetime,omitempty"`
+}
+
+// PEM returns all roots.
+func (b bundle) PEM() (text []byte) {
+	for _, r := range b {
+		text = append(text, r.Cert...)
+	}
+	return text
+}
+
+// established returns the roots whose certificates may be used.
+func (b bundle) established() bundle {
+	return slices.DeleteFunc(slices.Clone(b), func(r trustedRoot) bool { return !r.Established })
+}
+
+func (b bundle) index(cert []byte) int {
+	return slices.IndexFunc(b, func(r trustedRoot) bool { return bytes.Equal(r.Cert, cert) })
+}
+
+// isEstablished reports whether the certificates of a root may be used.
+func (b bundle) isEstablished(root *pki.Root) bool {
+	return b.established().index(pki.EncodeCertificates(root.Certificate)) >= 0
+}
+
+// add adds roots, or takes them into use again.
+func (b *bundle) add(roots []*x509.Certificate, own bool) {
+	for _, root := range roots {
+		cert := pki.EncodeCertificates(root)
+		if b.index(cert) < 0 {
+			*b = append(*b, trustedRoot{Cert: cert})
+		}
+		r := &(*b)[b.index(cert)]
+		r.Own, r.Replaced, r.UnusedAt = own, false, time.Time{}
+	}
+}
+
+// want adds the roots of an issuer and of a user's Secret, and marks all others as replaced. While the user's Secret is
+// unusable, its previous roots stay as they are.
+func (b *bundle) want(from issuer, own ownSecret) {
+	for i, r := range *b {
+		if !r.Own || own.err == nil {
+			(*b)[i].Replaced = true
+		}
+	}
+	b.add(own.roots, true)
+	b.add(append(parse(from.Root.Cert), parse(from.Next.Cert)...), false)
+}
+
+// establish is called while the bundle is delivered. It establishes the roots that have been delivered for some time.
+func (b bundle) establish(now time.Time, delay time.Duration) {
+	for i := range b {
+		r := &b[i]
+		if r.DeliveredAt.IsZero() {
+			r.DeliveredAt = now
+		}
+		r.Established = r.Established || now.Sub(r.DeliveredAt) >= delay
+	}
+}
+
+// retire is called while the given certificates are delivered. It removes the replaced roots that none of them has needed for
+// some time.
+func (b *bundle) retire(now time.Time, keep time.Duration, inUse ...certificate) {
+	for i, r := range *b {
+		needs := func(c certificate) bool { return c.verify(r.Cert, now) == nil }
+		if r.Replaced && r.UnusedAt.IsZero() && !slices.ContainsFunc(inUse, needs) {
+			(*b)[i].UnusedAt = now
+		}
+	}
+	*b = slices.DeleteFunc(*b, func(r trustedRoot) bool { return !r.UnusedAt.IsZero() && !now.Before(r.removalTime(keep)) })
+}
+
+func (r trustedRoot) removalTime(keep time.Duration) time.Time {
+	return r.UnusedAt.Add(max(keep, r.PodLifetime))
+}

@@ -1,0 +1,133 @@
+package authority
+
+import (
+	"crypto/x509"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/plan"
+	"raftsman.dev/node/admin/pki"
+)
+
+// maxPlainTextClients bounds the list in status.
+const maxPlainTextClients = 32
+
+// Describe returns what the planner and the status need to know about a stored state, which may be nil.
+func Describe(s *State, in Input) plan.TLS {
+	t, own := in.Seen.TLS, in.ownSecrets()
+	// The modes in status outlive a lost state, see firstModes.
+	t.Status = api.TLSStatus{Members: in.Cluster.Status.TLS.Members, Clients: in.Cluster.Status.TLS.Clients}
+	if err := own.err(); err != nil {
+		t.Refuse(err.Error())
+	}
+	if s == nil {
+		return t
+	}
+	want := s.wantedModes(in.Cluster)
+	t.WantedClients, t.PublishedClients, t.Clients = api.TLSMode(want.Clients), api.TLSMode(s.Modes.Clients), api.TLSMode(s.Confirmed.Clients)
+	if s.Confirmed.valid() {
+		t.Status.Members, t.Status.Clients = string(s.Confirmed.Members), t.Clients
+	}
+	t.Status.PlainTextClients, t.Status.RotationRequest = plainTextClients(in.Seen), s.RotationRequest
+	t.Status.RootsExpireAt = new(metav1.NewTime(expiry(s.MemberIssuer.Root.Cert, s.ClientIssuer.Root.Cert)))
+	t.Status.Rotation, t.Status.Message = s.rotation(in)
+	if s.Confirmed != want || s.Modes != want {
+		t.Pending = fmt.Sprintf("changing the TLS mode to %s for members and %s for clients: %s", want.Members, want.Clients, s.waitingFor(in))
+	}
+	s.describeExpiry(in, &t)
+	for _, o := range []ownSecret{own.member, own.server, own.clientCA} {
+		if o.usable() && !slices.ContainsFunc(o.roots, func(c *x509.Certificate) bool { return !overdue(c, in.Now) }) {
+			t.Warn(fmt.Sprintf("the root in Secret %s expires at %s: replace it", o.name, formatTime(o.roots[0].NotAfter)))
+		}
+	}
+	return t
+}
+
+// describeExpiry reports the expiry of the certificates in use. If writing or loading fails, those are older than the state's.
+func (s *State) describeExpiry(in Input, t *plan.TLS) {
+	inUse := map[string][]byte{"the members' certificate": in.Directory[pki.FileMemberCert], "the server certificate": in.Directory[pki.FileServerCert]}
+	for name := range in.Clients {
+		inUse["the certificate in Secret "+name] = in.Published[name][keyCert]
+	}
+	for _, what := range slices.Sorted(maps.Keys(inUse)) {
+		if chain := parse(inUse[what]); len(chain) > 0 && overdue(chain[0], in.Now) {
+			t.Warn(fmt.Sprintf("%s expires at %s and has not been renewed: check its issuer", what, formatTime(chain[0].NotAfter)))
+		}
+	}
+	first, digest := expiry(slices.Collect(maps.Values(inUse))...), pki.Digest(s.Directory())
+	for _, p := range in.Seen.Pods {
+		if p.Report == nil || p.Report.TLS == nil || Uses(p, digest) {
+			continue
+		}
+		if problem := p.Report.TLS.Problem; problem != "" {
+			t.Warn(fmt.Sprintf("%s cannot use its new certificates: %s", p.Name, problem))
+		}
+		if s.ConfirmedExpiry.After(in.Now) && !s.ConfirmedExpiry.After(first) {
+			if first = s.ConfirmedExpiry; first.Sub(in.Now) < Lifetime(in.Cluster)/6 {
+				t.Warn(fmt.Sprintf("%s still uses certificates that expire at %s: check the kubelet of its node", p.Name, formatTime(first)))
+			}
+		}
+	}
+	if !first.IsZero() {
+		t.Status.CertificatesExpireAt = new(metav1.NewTime(first))
+	}
+}
+
+// rotation returns the earliest step that some root is in, and what it waits for.
+func (s *State) rotation(in Input) (api.RotationStep, string) {
+	all := slices.Concat(s.MemberCA, s.ClientCA, s.ServerCA)
+	for _, r := range all {
+		switch {
+		case r.Established || r.Replaced:
+		case r.DeliveredAt.IsZero() || in.Now.Sub(r.DeliveredAt) >= trustDelay(in.Cluster):
+			return api.RotationTrusting, "adding a root: " + s.waitingFor(in)
+		default:
+			until := formatTime(r.DeliveredAt.Add(trustDelay(in.Cluster)))
+			return api.RotationTrusting, fmt.Sprintf("clients have until %s to load the new ca.crt; spec.tls.trustDelay sets this time", until)
+		}
+	}
+	if slices.ContainsFunc(all, func(r trustedRoot) bool { return r.Replaced && r.UnusedAt.IsZero() }) {
+		return api.RotationIssuing, "replacing the certificates of the previous root: " + s.waitingFor(in)
+	}
+	for _, r := range all {
+		if r.Replaced {
+			until := formatTime(r.removalTime(Lifetime(in.Cluster)))
+			return api.RotationRetiring, fmt.Sprintf("members accept client certificates of the previous root until %s", until)
+		}
+	}
+	if in.Cluster.Status.TLS.Rotation != "" && !s.delivered(in) {
+		return api.RotationRetiring, "removing the previous root: " + s.waitingFor(in)
+	}
+	return "", ""
+}
+
+func (s *State) waitingFor(in Input) string {
+	if names := in.awaited(pki.Digest(s.Directory())); len(names) > 0 {
+		return fmt.Sprintf("waiting for %s to load the members' Secret", strings.Join(names, ", "))
+	}
+	if s.Modes.Clients == pki.ModeRequire && s.wantedModes(in.Cluster).Clients != pki.ModeRequire {
+		return "waiting for authentication to be disabled"
+	}
+	return "waiting for the Secrets and the StatefulSet to be updated"
+}
+
+func plainTextClients(seen plan.Observation) (addresses []string) {
+	for _, p := range seen.Pods {
+		if p.Report != nil && p.Report.TLS != nil {
+			for _, c := range p.Report.TLS.PlainClients {
+				addresses = append(addresses, c.Address)
+			}
+		}
+	}
+	slices.Sort(addresses)
+	addresses = slices.Compact(addresses)
+	return addresses[:min(len(addresses), maxPlainTextClients)]
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -1,0 +1,103 @@
+package authority
+
+import (
+	"slices"
+	"time"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/plan"
+	"raftsman.dev/node/admin/pki"
+)
+
+// Data is the contents of a Secret.
+type Data = map[string][]byte
+
+// The keys of a client's Secret and of a user's own Secret.
+const keyCA, keyCert, keyKey = "ca.crt", "tls.crt", "tls.key"
+
+const (
+	defaultLifetime     = 90 * 24 * time.Hour
+	defaultRootLifetime = 3650 * 24 * time.Hour
+	// The kubelet updates a mounted Secret within secretDelay. It caches a ClusterTrustBundle for five more minutes.
+	secretDelay      = 2 * time.Minute
+	trustBundleDelay = 7 * time.Minute
+)
+
+// Input is everything besides the State on which the decisions depend.
+type Input struct {
+	Cluster *api.RaftCluster
+	Seen    plan.Observation
+	// Hosts are the names and addresses in the server certificate.
+	Hosts []string
+	// Clients are the client certificates to issue, by the name of their Secret.
+	Clients map[string]pki.Leaf
+	// Directory is the members' Secret; nil if the cluster has none.
+	Directory Data
+	// Published are the cluster's existing client Secrets by name, including those that are no longer in Clients.
+	Published map[string]Data
+	// Own are the user's Secrets that spec.tls names and that could be read.
+	Own map[string]Data
+	Now time.Time
+}
+
+// Name returns the name of a cluster in certificates.
+func Name(c *api.RaftCluster) string { return c.Namespace + "." + c.Name }
+
+// Lifetime returns how long the certificates of a cluster are valid.
+func Lifetime(c *api.RaftCluster) time.Duration {
+	if d := c.Spec.TLS.CertificateLifetime; d != nil {
+		return d.Duration
+	}
+	return defaultLifetime
+}
+
+// PodCertificateLifetime returns the longest lifetime of a Pod certificate. Kubernetes accepts none below one hour.
+func PodCertificateLifetime(c *api.RaftCluster) time.Duration {
+	return min(max(Lifetime(c), time.Hour), 24*time.Hour)
+}
+
+func rootLifetime(c *api.RaftCluster) time.Duration {
+	if d := c.Spec.TLS.RootLifetime; d != nil {
+		return d.Duration
+	}
+	return defaultRootLifetime
+}
+
+// trustDelay returns how long clients have to load a new ca.crt. By default it is as long as they have to load a renewed
+// certificate.
+func trustDelay(c *api.RaftCluster) time.Duration {
+	switch {
+	case c.Spec.TLS.TrustDelay != nil:
+		return c.Spec.TLS.TrustDelay.Duration
+	case len(c.Spec.Access) > 0:
+		return max(Lifetime(c)/3, trustBundleDelay)
+	}
+	return max(Lifetime(c)/3, secretDelay)
+}
+
+// Uses reports whether the member of a Pod reports the TLS directory with a digest.
+func Uses(p plan.Pod, digest string) bool {
+	return p.Report != nil && p.Report.TLS != nil && p.Report.TLS.Digest == digest
+}
+
+// awaited returns the Pods, existing or not, whose members do not report a digest.
+func (in Input) awaited(digest string) (names []string) {
+	if set := in.Seen.StatefulSet; set != nil {
+		for n := range set.Replicas {
+			names = append(names, plan.Spec{Name: in.Cluster.Name}.Pod(n))
+		}
+	}
+	for _, p := range in.Seen.Pods {
+		names = slices.DeleteFunc(names, func(name string) bool { return name == p.Name })
+		if !Uses(p, digest) {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
+// loadedByAll reports whether all members use the directory with a digest, and so will every member that starts later.
+func (in Input) loadedByAll(digest string) bool {
+	set := in.Seen.StatefulSet
+	return set != nil && set.TLS && pki.Digest(in.Directory) == digest && len(in.awaited(digest)) == 0
+}

@@ -1,0 +1,163 @@
+package authority
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"slices"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin/pki"
+)
+
+// Next returns the state that follows the stored one, which is nil if there is none. It does not change its arguments. The
+// result is nil while a cluster without certificates waits for a user's Secret.
+func Next(stored *State, in Input) (*State, error) {
+	in.Now = in.Now.UTC()
+	own := in.ownSecrets()
+	if stored == nil {
+		return first(in, own)
+	}
+	s := stored.clone()
+	if s.delivered(in) {
+		s.confirm(in)
+	}
+	if !in.Cluster.Spec.Paused {
+		s.advanceModes(in)
+	}
+	if err := s.rotate(in); err != nil {
+		return nil, err
+	}
+	s.trust(in, own)
+	return s, s.issue(in, own)
+}
+
+// first returns a state with new roots. It keeps the roots and certificates that the cluster's Secrets still hold, so that lost
+// roots are replaced like in a rotation.
+func first(in Input, own ownSecrets) (*State, error) {
+	isNew := in.Directory == nil && len(in.Published) == 0
+	if isNew && own.err() != nil {
+		return nil, nil
+	}
+	s := &State{
+		Member:  certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
+		Server:  certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
+		Clients: map[string]certificate{}, Modes: firstModes(in), RotationRequest: in.Cluster.Annotations[api.AnnotationRotateRoots],
+	}
+	s.PlainByDefault = s.Modes.Clients == pki.ModeAllow && in.Cluster.Spec.TLS.Clients == ""
+	s.MemberCA.add(parse(in.Directory[pki.FileMemberCA]), false)
+	s.ClientCA.add(parse(in.Directory[pki.FileClientCA]), false)
+	for name, data := range in.Published {
+		s.Clients[name] = certificate{Cert: data[keyCert], Key: data[keyKey]}
+	}
+	s.recoverServerCA(in)
+
+	var memberErr, clientErr error
+	s.MemberIssuer.Root, memberErr = newRoot(in, "member")
+	s.ClientIssuer.Root, clientErr = newRoot(in, "client")
+	if err := errors.Join(memberErr, clientErr); err != nil {
+		return nil, err
+	}
+	s.trust(in, own)
+	if in.Directory == nil { // there are no certificates that could stay in use
+		for _, b := range []bundle{s.MemberCA, s.ClientCA, s.ServerCA} {
+			b.establish(in.Now, 0)
+		}
+	}
+	return s, s.issue(in, own)
+}
+
+// recoverServerCA keeps the root of the server certificate, and the roots that clients and members both trust: some members may
+// still have the previous server certificate. Other roots in the Secret of one client must not spread to all clients.
+func (s *State) recoverServerCA(in Input) {
+	var ofClients bundle
+	for _, data := range in.Published {
+		ofClients.add(parse(data[keyCA]), false)
+	}
+	for _, r := range slices.Concat(s.ClientCA, ofClients) {
+		if ofClients.index(r.Cert) >= 0 && s.ClientCA.index(r.Cert) >= 0 || s.Server.verify(r.Cert, in.Now) == nil {
+			s.ServerCA.add(parse(r.Cert), false)
+		}
+	}
+}
+
+// delivered reports whether all members and all existing client Secrets have this state.
+func (s *State) delivered(in Input) bool {
+	for name := range in.Clients {
+		if data, exists := in.Published[name]; exists && !Contains(data, s.ClientSecret(name)) {
+			return false
+		}
+	}
+	return in.loadedByAll(pki.Digest(s.Directory()))
+}
+
+// Contains reports whether a Secret has all wanted keys with their values. Other keys do no harm.
+func Contains(have, want Data) bool {
+	for key, value := range want {
+		if !bytes.Equal(have[key], value) {
+			return false
+		}
+	}
+	return true
+}
+
+// confirm takes the steps that wait for all members.
+func (s *State) confirm(in Input) {
+	s.Confirmed, s.ConfirmedExpiry = s.Modes, expiry(s.Member.Cert, s.Server.Cert)
+	s.MemberCA.establish(in.Now, 0)
+	s.ClientCA.establish(in.Now, 0)
+	s.ServerCA.establish(in.Now, trustDelay(in.Cluster))
+	s.MemberCA.retire(in.Now, 0, s.Member)
+	s.ServerCA.retire(in.Now, 0, s.Server)
+	s.ClientCA.retire(in.Now, Lifetime(in.Cluster), slices.Collect(maps.Values(s.Clients))...)
+}
+
+func (s *State) rotate(in Input) error {
+	request := in.Cluster.Annotations[api.AnnotationRotateRoots]
+	requested := request != "" && request != s.RotationRequest
+	if requested {
+		s.RotationRequest = request
+	}
+	return errors.Join(
+		s.MemberIssuer.rotate(in, "member", requested, s.MemberCA),
+		s.ClientIssuer.rotate(in, "client", requested, s.ClientCA, s.ServerCA))
+}
+
+// trust puts the roots that sign, or are about to, into the bundles.
+func (s *State) trust(in Input, own ownSecrets) {
+	s.MemberCA.want(s.MemberIssuer, own.member)
+	s.ServerCA.want(s.ClientIssuer, own.server)
+	s.ClientCA.want(s.ClientIssuer, own.clientCA)
+	if own.clientCA.name == "" { // removing the field revokes access
+		s.ClientCA = slices.DeleteFunc(s.ClientCA, func(r trustedRoot) bool { return r.Own })
+	}
+	for i, r := range s.ClientCA {
+		if len(in.Cluster.Spec.Access) > 0 && !r.Own && r.UnusedAt.IsZero() {
+			s.ClientCA[i].PodLifetime = max(r.PodLifetime, PodCertificateLifetime(in.Cluster))
+		}
+	}
+}
+
+// issue creates and renews certificates. A client that is no longer wanted stays in the state until its Secret is deleted: the
+// operator may not list Secrets, so it would not find that one again.
+func (s *State) issue(in Input, own ownSecrets) (err error) {
+	member := pki.Leaf{CommonName: string(pki.RoleMember), URI: in.memberIdentity().URI(), Server: true, Client: true}
+	if s.Member, err = s.MemberIssuer.choose(in, s.Member, member, s.MemberCA, own.member); err != nil {
+		return err
+	}
+	server := pki.Leaf{CommonName: "raftsman-server", Hosts: in.Hosts, Server: true}
+	if s.Server, err = s.ClientIssuer.choose(in, s.Server, server, s.ServerCA, own.server); err != nil {
+		return err
+	}
+	for name, leaf := range in.Clients {
+		if s.Clients[name], err = s.ClientIssuer.renew(in, s.Clients[name], leaf, s.ClientCA); err != nil {
+			return err
+		}
+	}
+	maps.DeleteFunc(s.Clients, func(name string, _ certificate) bool {
+		_, wanted := in.Clients[name]
+		_, exists := in.Published[name]
+		return !wanted && !exists
+	})
+	return nil
+}

@@ -1,0 +1,330 @@
+package authority
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin/pki"
+)
+
+// TestClusterOutlivesItsCertificatesAndRoots runs a cluster with the defaults for eleven years, in which no person acts.
+func TestClusterOutlivesItsCertificatesAndRoots(t *testing.T) {
+	w := running(t)
+	w.wantModes(pki.ModeRequire, pki.ModeRequire)
+	first := w.Directory
+	for range 11 * 365 / 80 {
+		w.Now = w.Now.Add(80 * day)
+		w.check()
+		w.settle()
+		if s := w.tls.Status; s.Problem != "" || s.CertificatesExpireAt.Sub(w.Now) < 30*day || s.RootsExpireAt.Sub(w.Now) < 1000*day {
+			t.Fatalf("%s: %+v", w.Now, s)
+		}
+	}
+	w.wantOnlyNewRoots(first)
+}
+
+func TestRenewalAfterTwoThirds(t *testing.T) {
+	for name, prepare := range map[string]func(*world){
+		"healthy":       func(*world) {},
+		"paused":        func(w *world) { w.Cluster.Spec.Paused = true },
+		"hibernated":    func(w *world) { w.Seen.StatefulSet.Replicas = 0 },
+		"quorum lost":   func(w *world) { w.down = 2 },
+		"in a rotation": func(w *world) { w.down = 1; w.rotate() },
+		"invalid spec":  func(w *world) { w.Cluster.Spec.TLS.ServerSecretName = "missing" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := running(t)
+			prepare(w)
+			w.settle()
+			before := w.stored
+			if w.pass(60*day - time.Second); !equal(before, w.stored) {
+				t.Error("the state has changed before the renewal was due")
+			}
+			if w.pass(time.Second); w.tls.Status.CertificatesExpireAt.Sub(w.Now) != 90*day {
+				t.Errorf("at %s the certificates expire at %s", w.Now, w.tls.Status.CertificatesExpireAt)
+			}
+		})
+	}
+}
+
+// TestEverythingHasExpired checks that one reconcile repairs the Secrets, although no member can answer.
+func TestEverythingHasExpired(t *testing.T) {
+	for _, absence := range []time.Duration{100 * day, 4000 * day, -day} {
+		w := running(t)
+		w.rotate()
+		w.reconcile()
+		w.Now, w.down = w.Now.Add(absence), 3
+		w.reconcile()
+		w.down = 0
+		w.load()
+		w.check()
+	}
+}
+
+func TestSpecChangesReplaceCertificates(t *testing.T) {
+	w := running(t)
+	first := w.Directory
+	w.Hosts = append(w.Hosts, "192.0.2.1")
+	w.settle()
+	if err := parse(w.Directory[pki.FileServerCert])[0].VerifyHostname("192.0.2.1"); err != nil {
+		t.Error(err)
+	}
+	w.Cluster.Spec.TLS = api.TLSSpec{CertificateLifetime: duration(time.Minute), RootLifetime: duration(10 * time.Minute)}
+	if w.settle(); w.tls.Status.CertificatesExpireAt.Sub(w.Now) != time.Minute {
+		t.Errorf("the certificates expire at %s", w.tls.Status.CertificatesExpireAt)
+	}
+	w.pass(4 * time.Minute)
+	w.wantOnlyNewRoots(first)
+	w.pass(10 * time.Minute)
+}
+
+func TestRotationWaits(t *testing.T) {
+	w := running(t)
+	first := w.Directory
+	w.down = 1
+	w.rotate()
+	w.pass(10 * day)
+	w.wantRotation(api.RotationTrusting)
+	if !bytes.Equal(w.Directory[pki.FileMemberCert], first[pki.FileMemberCert]) || !strings.Contains(w.tls.Status.Message, "demo-0") {
+		t.Fatalf("the rotation does not wait for demo-0: %s", w.tls.Status.Message)
+	}
+	w.down = 0
+	w.settle()
+	w.pass(30*day - time.Second)
+	w.wantRotation(api.RotationTrusting)
+	if !bytes.Equal(w.Directory[pki.FileServerCert], first[pki.FileServerCert]) {
+		t.Fatal("the server certificate has changed before clients had time to load the new root")
+	}
+	w.Now = w.Now.Add(time.Second)
+	w.reconcile()
+	w.down = 1
+	w.pass(day)
+	w.wantRotation(api.RotationIssuing)
+	w.down = 0
+	w.check()
+	w.settle()
+	w.pass(90*day - time.Second)
+	w.wantRotation(api.RotationRetiring)
+	if !bytes.Contains(w.Directory[pki.FileClientCA], first[pki.FileClientCA]) {
+		t.Fatal("the previous client root was removed while its certificates may be valid")
+	}
+	w.pass(time.Second)
+	w.wantOnlyNewRoots(first)
+}
+
+func TestRotationWaitsForClientSecrets(t *testing.T) {
+	w := running(t)
+	w.Cluster.Spec.TLS.TrustDelay = duration(0)
+	w.rotate()
+	for range 5 { // only the members' Secret can be written
+		w.decide()
+		w.Directory = Decode(w.stored).Directory()
+		w.load()
+	}
+	w.check()
+}
+
+func TestRootOutlivesPodCertificates(t *testing.T) {
+	w := running(t)
+	first := w.Directory
+	w.Cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
+	w.settle()
+	w.Cluster.Spec.Access, w.Cluster.Spec.TLS = nil, api.TLSSpec{CertificateLifetime: duration(6 * time.Hour), TrustDelay: duration(0)}
+	w.rotate()
+	w.settle()
+	w.pass(day - time.Second)
+	w.wantRotation(api.RotationRetiring)
+	w.pass(time.Second)
+	w.wantOnlyNewRoots(first)
+}
+
+func TestLostRootsAreReplacedWithoutFailure(t *testing.T) {
+	for _, key := range []string{keyState, keyMemberRootKey, keyClientRoot} {
+		w := running(t)
+		first := w.Directory
+		w.stored[key] = []byte("damaged")
+		planted := w.foreignSecret(pki.Leaf{}, day)[keyCA]
+		w.Published[clientName][keyCA] = slices.Concat(w.client[keyCA], planted)
+		if w.settle(); bytes.Contains(w.client[keyCA], planted) {
+			t.Error("a root that was added to a client's Secret is trusted")
+		}
+		w.pass(90 * day)
+		w.wantOnlyNewRoots(first)
+	}
+}
+
+func TestLossOpensNoPort(t *testing.T) {
+	for name, lose := range map[string]func(*world){
+		"Secrets and status":   func(w *world) { w.Directory, w.Cluster.Status = nil, api.RaftClusterStatus{} },
+		"Secrets and template": func(w *world) { w.Directory, w.Seen.StatefulSet.TLS = nil, false },
+		"status and template":  func(w *world) { w.Cluster.Status, w.Seen.StatefulSet.TLS = api.RaftClusterStatus{}, false },
+		"edited modes": func(w *world) {
+			w.Directory = Data{pki.FileMemberMode: []byte("Allow"), pki.FileClientMode: []byte("Allow")}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := running(t)
+			w.stored = nil
+			lose(w)
+			w.reconcile()
+			w.wantModes(pki.ModeRequire, pki.ModeRequire)
+			w.client = nil // clients cannot continue with their files
+			w.settle()
+		})
+	}
+}
+
+func TestModes(t *testing.T) {
+	w := newWorld(t)
+	spec := &w.Cluster.Spec.TLS
+	w.Seen.StatefulSet.TLS = false
+	w.reconcile()
+	w.Seen.StatefulSet.TLS, w.down = true, 1
+	w.settle()
+	w.wantModes(pki.ModeAllow, pki.ModeAllow)
+	w.down = 0
+	w.settle()
+	w.wantModes(pki.ModeRequire, pki.ModeAllow)
+
+	w.stored = nil
+	w.settle()
+	w.wantModes(pki.ModeRequire, pki.ModeAllow)
+
+	spec.Clients, w.Cluster.Spec.Paused = api.TLSRequire, true
+	w.settle()
+	w.wantModes(pki.ModeRequire, pki.ModeAllow)
+	w.Cluster.Spec.Paused = false
+	w.settle()
+
+	spec.Clients, w.auth = api.TLSDisable, true
+	w.settle()
+	w.wantModes(pki.ModeRequire, pki.ModeRequire)
+	if !strings.Contains(w.tls.Pending, "authentication") {
+		t.Errorf("the status does not name the cause: %q", w.tls.Pending)
+	}
+	w.auth, w.down = false, 1
+	w.settle()
+	w.wantModes(pki.ModeRequire, pki.ModeAllow)
+	spec.Clients = ""
+	w.settle()
+	w.wantModes(pki.ModeRequire, pki.ModeRequire)
+	spec.Clients, w.down = api.TLSDisable, 0
+	w.settle()
+	w.wantModes(pki.ModeRequire, pki.ModeDisable)
+}
+
+func TestOwnSecrets(t *testing.T) {
+	w := newWorld(t)
+	w.Cluster.Spec.TLS = api.TLSSpec{MemberSecretName: "m", ServerSecretName: "s", ClientCASecretName: "c", TrustDelay: duration(day)}
+	if w.reconcile(); w.stored != nil || !strings.Contains(w.tls.Refusal, "spec.tls.serverSecretName") {
+		t.Fatalf("a new cluster does not wait for its Secrets: %q", w.tls.Refusal)
+	}
+	var clients []Data
+	for _, delay := range []time.Duration{0, day} { // the second set has other roots
+		w.Own = map[string]Data{
+			"m": w.foreignSecret(pki.Leaf{URI: w.memberIdentity().URI(), Server: true, Client: true}, 60*day),
+			"s": w.foreignSecret(pki.Leaf{Server: true}, 60*day), "c": w.foreignSecret(pki.Leaf{Client: true}, 200*day),
+		}
+		clients = append(clients, w.Own["c"])
+		w.settle()
+		w.pass(delay)
+		if !Contains(w.Directory, Data{pki.FileMemberCert: w.Own["m"][keyCert], pki.FileServerCert: w.Own["s"][keyCert]}) {
+			t.Fatal("the members do not use the user's certificates")
+		}
+	}
+	wantAccepted := func(old, current bool) {
+		t.Helper()
+		if a, b := w.accepts(w.Directory, clients[0]), w.accepts(w.Directory, clients[1]); (a == nil) != old || (b == nil) != current {
+			t.Fatalf("clients of the previous root: %v; of the current root: %v", a, b)
+		}
+	}
+	wantAccepted(true, true)
+	if w.accepts(w.Directory, w.Own["s"]) == nil {
+		t.Error("the root of the server certificate may sign client certificates")
+	}
+
+	own := w.Own["s"]
+	w.Own = nil
+	w.pass(51 * day)
+	if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) || !strings.Contains(w.tls.Status.Problem, "the server certificate expires at") {
+		t.Fatalf("the last certificate is not kept, or its expiry is not reported: %s", w.tls.Status.Problem)
+	}
+	w.pass(8*day - ownMargin/2)
+	w.pass(40 * day) // with certificates from the operator
+	wantAccepted(false, true)
+	w.Cluster.Spec.TLS = api.TLSSpec{}
+	w.settle()
+	wantAccepted(false, false)
+	w.wantOnlyNewRoots(nil)
+}
+
+func TestUnusableOwnSecrets(t *testing.T) {
+	w := running(t)
+	member := pki.Leaf{URI: w.memberIdentity().URI(), Server: true}
+	good, other := w.foreignSecret(member, day), w.foreignSecret(pki.Leaf{Server: true}, day)
+	for want, data := range map[string]Data{
+		"ca.crt: no certificate": {keyCert: good[keyCert], keyKey: good[keyKey]},
+		"does not match":         {keyCA: good[keyCA], keyCert: good[keyCert], keyKey: other[keyKey]},
+		"unknown authority":      {keyCA: other[keyCA], keyCert: good[keyCert], keyKey: good[keyKey]},
+		"larger than":            {keyCA: bytes.Repeat(good[keyCA], 200)},
+		"shop.demo/member":       other,
+		"valid only from":        w.foreignSecret(member, time.Second),
+	} {
+		before := w.stored
+		w.Cluster.Spec.TLS.MemberSecretName, w.Own["m"] = "m", data
+		if w.settle(); !strings.Contains(w.tls.Refusal, want) || !equal(before, w.stored) {
+			t.Errorf("the Secret is used, or %q does not contain %q", w.tls.Refusal, want)
+		}
+	}
+}
+
+func TestMembersThatLoadNothingAreReported(t *testing.T) {
+	w := running(t)
+	w.Now = w.Now.Add(80 * day)
+	w.reconcile()
+	if s := w.tls.Status; s.CertificatesExpireAt.Sub(w.Now) != 10*day || !strings.Contains(s.Problem, "demo-1 still uses") {
+		t.Errorf("%+v", s)
+	}
+}
+
+// TestRandomOrder mixes rotations, lost roots and changes of the mode with operators that stop between two writes, and with
+// members and a client that load their files late. No connection may ever fail.
+func TestRandomOrder(t *testing.T) {
+	for seed := range uint64(4) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w, rng := running(t), rand.New(rand.NewPCG(seed, 0))
+			w.Cluster.Spec.TLS.TrustDelay = duration(2 * time.Hour)
+			for range 250 {
+				switch n := rng.IntN(60); {
+				case n == 0:
+					w.rotate()
+				case n == 1:
+					w.stored = nil
+				case n < 4:
+					w.Cluster.Spec.TLS.Clients = api.TLSMode(clientModes[rng.IntN(3)])
+				case n < 8:
+					w.decide()
+				case n < 12:
+					w.decide()
+					w.Directory = Decode(w.stored).Directory()
+				case n < 24:
+					w.reconcile()
+				case n < 32:
+					w.Now, w.client = w.Now.Add(time.Hour), w.Published[clientName]
+				default:
+					w.members[n%3] = w.Directory
+				}
+				w.check()
+			}
+			w.Cluster.Spec.TLS.CertificateLifetime = duration(day)
+			w.pass(2 * day)
+			w.wantOnlyNewRoots(nil)
+		})
+	}
+}

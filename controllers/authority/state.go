@@ -1,0 +1,104 @@
+package authority
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/admin/pki"
+)
+
+// State is the roots, certificates and modes of one cluster. Its JSON form is stored: do not rename fields.
+type State struct {
+	MemberIssuer issuer `json:"memberIssuer"`
+	ClientIssuer issuer `json:"clientIssuer"`
+	// Members and the operator verify each other with MemberCA. Members verify clients with ClientCA. Clients verify members
+	// with ServerCA.
+	MemberCA bundle `json:"memberCA"`
+	ClientCA bundle `json:"clientCA"`
+	ServerCA bundle `json:"serverCA"`
+
+	Member certificate `json:"member"`
+	Server certificate `json:"server"`
+	// Clients are the client certificates by the name of their Secret.
+	Clients map[string]certificate `json:"clients"`
+
+	Modes modes `json:"modes"`
+	// Confirmed and ConfirmedExpiry describe the newest directory that all members have reported.
+	Confirmed       modes     `json:"confirmed"`
+	ConfirmedExpiry time.Time `json:"confirmedExpiry,omitzero"`
+	// PlainByDefault is true for a cluster that was created without TLS, until it requires TLS from clients for the first time.
+	PlainByDefault bool `json:"plainByDefault,omitempty"`
+	// RotationRequest is the last value of the annotation that has started a rotation.
+	RotationRequest string `json:"rotationRequest,omitempty"`
+}
+
+// The keys of the Secret that stores a State. The roots that sign have keys of their own, for use with other tools.
+const (
+	keyState                        = "state.json"
+	keyMemberRoot, keyMemberRootKey = "member-root.crt", "member-root.key"
+	keyClientRoot, keyClientRootKey = "client-root.crt", "client-root.key"
+)
+
+// Encode returns the contents of the Secret that stores the state.
+func (s *State) Encode() (Data, error) {
+	text, err := json.Marshal(s)
+	member, client := s.MemberIssuer.Root, s.ClientIssuer.Root
+	return Data{keyState: text, keyMemberRoot: member.Cert, keyMemberRootKey: member.Key, keyClientRoot: client.Cert, keyClientRootKey: client.Key}, err
+}
+
+// Decode returns the state in a Secret; nil if it is missing or damaged.
+func Decode(data Data) *State {
+	s := &State{}
+	if json.Unmarshal(data[keyState], s) != nil || s.Clients == nil || !s.Modes.valid() {
+		return nil
+	}
+	var memberErr, clientErr error
+	s.MemberIssuer.Root, memberErr = pki.ParseRoot(pki.KeyPair{Cert: data[keyMemberRoot], Key: data[keyMemberRootKey]})
+	s.ClientIssuer.Root, clientErr = pki.ParseRoot(pki.KeyPair{Cert: data[keyClientRoot], Key: data[keyClientRootKey]})
+	if memberErr != nil || clientErr != nil {
+		return nil
+	}
+	return s
+}
+
+func (s *State) clone() *State {
+	c := *s
+	c.MemberCA, c.ClientCA, c.ServerCA = slices.Clone(s.MemberCA), slices.Clone(s.ClientCA), slices.Clone(s.ServerCA)
+	c.Clients = maps.Clone(s.Clients)
+	return &c
+}
+
+// Directory returns the contents of the members' Secret.
+func (s *State) Directory() Data {
+	return Data{
+		pki.FileMemberCert: s.Member.Cert, pki.FileMemberKey: s.Member.Key, pki.FileMemberCA: s.MemberCA.PEM(),
+		pki.FileServerCert: s.Server.Cert, pki.FileServerKey: s.Server.Key, pki.FileClientCA: s.ClientCA.PEM(),
+		pki.FileMemberMode: []byte(s.Modes.Members), pki.FileClientMode: []byte(s.Modes.Clients),
+	}
+}
+
+// ClientSecret returns the contents of a client's Secret.
+func (s *State) ClientSecret(name string) Data {
+	return Data{keyCA: s.ServerCA.PEM(), keyCert: s.Clients[name].Cert, keyKey: s.Clients[name].Key}
+}
+
+// parse returns the certificates in PEM data; none if the data is damaged.
+func parse(text []byte) []*x509.Certificate {
+	all, _ := pki.ParseCertificates(text)
+	return all
+}
+
+// expiry returns when the first of the certificates in some PEM data expires; zero if there are none.
+func expiry(texts ...[]byte) (first time.Time) {
+	for _, text := range texts {
+		for _, c := range parse(text) {
+			if first.IsZero() || c.NotAfter.Before(first) {
+				first = c.NotAfter
+			}
+		}
+	}
+	return first
+}

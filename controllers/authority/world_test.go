@@ -1,0 +1,210 @@
+package authority
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/plan"
+	"raftsman.dev/node/admin"
+	"raftsman.dev/node/admin/pki"
+)
+
+const (
+	day        = 24 * time.Hour
+	clientName = "demo-client"
+)
+
+// world is a cluster of three members and one client. The operator keeps nothing in memory between two reconciles.
+type world struct {
+	Input
+	t      *testing.T
+	stored Data
+	// members and client are the files that each has loaded. A member without files runs without TLS.
+	members [3]Data
+	client  Data
+	// down is the number of members that neither answer nor load files.
+	down int
+	auth bool
+	tls  plan.TLS
+}
+
+func newWorld(t *testing.T) *world {
+	return &world{t: t, Input: Input{
+		Cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", Annotations: map[string]string{}}},
+		Seen:    plan.Observation{StatefulSet: &plan.StatefulSet{Replicas: 3, TLS: true}, Persisted: plan.PersistedState{ClusterID: "c"}},
+		Hosts:   []string{"demo"}, Clients: map[string]pki.Leaf{clientName: {CommonName: "root", Client: true}},
+		Published: map[string]Data{}, Own: map[string]Data{}, Now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC),
+	}}
+}
+
+func running(t *testing.T) *world {
+	w := newWorld(t)
+	w.settle()
+	return w
+}
+
+// decide stores the next state.
+func (w *world) decide() {
+	w.t.Helper()
+	w.Seen.Pods = nil
+	for i, files := range w.members[:w.Seen.StatefulSet.Replicas] {
+		p := plan.Pod{Name: fmt.Sprint("demo-", i)}
+		if i >= w.down {
+			p.Report = &admin.Status{
+				State: admin.StateJoined, ClusterID: "c", Role: admin.RoleLeader, Quorate: true, Membership: &admin.Membership{},
+				TLS: &admin.TLS{Digest: pki.Digest(files)}, Access: &admin.AccessStatus{Enabled: w.auth},
+			}
+		}
+		w.Seen.Pods = append(w.Seen.Pods, p)
+	}
+	next, err := Next(Decode(w.stored), w.Input)
+	if next != nil && err == nil {
+		w.stored, err = next.Encode()
+	}
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// reconcile also writes the Secrets and the status.
+func (w *world) reconcile() {
+	w.t.Helper()
+	w.decide()
+	s := Decode(w.stored)
+	if s != nil {
+		w.Directory, w.Published[clientName] = s.Directory(), s.ClientSecret(clientName)
+	}
+	w.tls = Describe(s, w.Input)
+	w.Cluster.Status.TLS = w.tls.Status
+}
+
+// load makes the running members and then the client load their Secrets. If everything worked before, it must work while
+// only one member has the new files.
+func (w *world) load() {
+	w.t.Helper()
+	worked := w.failure() == nil
+	for i := w.down; i < len(w.members); i++ {
+		if !equal(w.members[i], w.Directory) {
+			if w.members[i] = w.Directory; worked && i == w.down {
+				w.check()
+			}
+		}
+	}
+	w.client = w.Published[clientName]
+}
+
+// settle runs until nothing changes without time passing. Everything must work then.
+func (w *world) settle() {
+	w.t.Helper()
+	for range 12 {
+		before := w.stored
+		w.reconcile()
+		behind := slices.ContainsFunc(w.members[w.down:], func(d Data) bool { return !equal(d, w.Directory) })
+		if !behind && equal(before, w.stored) && equal(w.client, w.Published[clientName]) {
+			w.check()
+			return
+		}
+		w.load()
+	}
+	w.t.Fatal("the state does not stop changing")
+}
+
+// pass lets time pass with a running operator. Everything must work all the time.
+func (w *world) pass(d time.Duration) {
+	w.t.Helper()
+	for d > 0 {
+		step := min(d, Lifetime(w.Cluster)/9)
+		w.Now, d = w.Now.Add(step), d-step
+		w.check()
+		w.settle()
+	}
+}
+
+func (w *world) check() {
+	w.t.Helper()
+	if err := w.failure(); err != nil {
+		w.t.Fatalf("%s: %v; status: %+v", formatTime(w.Now), err, w.tls.Status)
+	}
+}
+
+// failure returns why some connection between the running members, or between the client and one of them, fails.
+func (w *world) failure() error {
+	members := slices.CompactFunc(slices.Clone(w.members[w.down:]), equal)
+	for _, a := range members {
+		if err := w.accepts(a, w.client); err != nil {
+			return fmt.Errorf("a member rejects the client: %w", err)
+		}
+		if err := (certificate{Cert: a[pki.FileServerCert], Key: a[pki.FileServerKey]}).verify(w.client[keyCA], w.Now); err != nil {
+			return fmt.Errorf("the client rejects a member: %w", err)
+		}
+		for _, b := range members {
+			if err := pki.Verify(parse(b[pki.FileMemberCert]), parse(a[pki.FileMemberCA]), w.Now, pki.Identity{Cluster: "shop.demo", Role: pki.RoleMember}); err != nil {
+				return fmt.Errorf("a member rejects another: %w", err)
+			}
+			if modesOf(a).Members == pki.ModeAllow && modesOf(b).Members == pki.ModeRequire || modesOf(a).Clients == pki.ModeDisable && modesOf(b).Clients == pki.ModeRequire {
+				return fmt.Errorf("members have the modes %v and %v", modesOf(a), modesOf(b))
+			}
+		}
+	}
+	return nil
+}
+
+func (w *world) accepts(member, client Data) error {
+	return certificate{Cert: client[keyCert], Key: client[keyKey]}.verify(member[pki.FileClientCA], w.Now)
+}
+
+func (w *world) rotate() { w.Cluster.Annotations[api.AnnotationRotateRoots] += "x" }
+
+func (w *world) wantRotation(want api.RotationStep) {
+	w.t.Helper()
+	if got := w.tls.Status; got.Rotation != want {
+		w.t.Fatalf("the rotation is at %q (%s), want %q", got.Rotation, got.Message, want)
+	}
+}
+
+func (w *world) wantModes(members, clients pki.Mode) {
+	w.t.Helper()
+	if got, want := modesOf(w.Directory), (modes{members, clients}); got != want {
+		w.t.Fatalf("the modes are %v, want %v", got, want)
+	}
+}
+
+// wantOnlyNewRoots checks that each bundle has one root, which an earlier directory did not have.
+func (w *world) wantOnlyNewRoots(old Data) {
+	w.t.Helper()
+	w.wantRotation("")
+	for i, roots := range [][]byte{w.Directory[pki.FileMemberCA], w.Directory[pki.FileClientCA], w.client[keyCA]} {
+		if len(parse(roots)) != 1 || bytes.Equal(roots, old[pki.FileMemberCA]) || bytes.Equal(roots, old[pki.FileClientCA]) {
+			w.t.Fatalf("bundle %d has %d roots, or an old one", i, len(parse(roots)))
+		}
+	}
+}
+
+// foreignSecret returns a Secret with a new root, as cert-manager writes it.
+func (w *world) foreignSecret(leaf pki.Leaf, lifetime time.Duration) Data {
+	w.t.Helper()
+	root, err := pki.NewRoot("company", w.Now, 3650*day)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	pair, err := root.Issue(leaf, w.Now, lifetime)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return Data{keyCA: root.Cert, keyCert: pair.Cert, keyKey: pair.Key}
+}
+
+func modesOf(d Data) modes {
+	return modes{pki.Mode(d[pki.FileMemberMode]), pki.Mode(d[pki.FileClientMode])}
+}
+
+func equal(a, b Data) bool { return maps.EqualFunc(a, b, bytes.Equal) }
+
+func duration(d time.Duration) *metav1.Duration { return &metav1.Duration{Duration: d} }

@@ -1,0 +1,68 @@
+package controllers
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/go-logr/logr"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/authority"
+	"raftsman.dev/controllers/observe"
+	"raftsman.dev/controllers/resource"
+	"raftsman.dev/controllers/secrets"
+)
+
+const (
+	// releaseInterval is the interval between two searches for the roots of deleted RaftClusters.
+	releaseInterval = 10 * time.Minute
+	// maxErrorDelay is the longest delay after a failed reconcile. Certificates with the shortest lifetime must be renewed within
+	// 20 s.
+	maxErrorDelay = 10 * time.Second
+	// syncAction is the action of the events about certificates.
+	syncAction = "SyncSecrets"
+)
+
+// syncSecrets renews certificates, advances rotations and modes, and adds the outcome to the observation. It returns the longest
+// delay until its next call.
+func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) time.Duration {
+	result := s.Secrets.Sync(ctx, s.Want, s.Seen, time.Now())
+	s.Seen.TLS = result.TLS
+	if result.Issued {
+		logr.FromContextOrDiscard(ctx).Info("certificates issued")
+		r.Events.Eventf(s.Cluster, nil, corev1.EventTypeNormal, api.EventCertificatesIssued, syncAction,
+			"Secret %s has new certificates", resource.MemberSecretName(s.Cluster.Name))
+	}
+	if result.InProgress {
+		return operationInterval
+	}
+	return authority.Lifetime(s.Cluster) / 12 // four attempts between renewal time and expiry
+}
+
+// recordTLSChanges records events for the steps of a rotation and for new problems.
+func (r *Reconciler) recordTLSChanges(c *api.RaftCluster, before api.TLSStatus) {
+	now := c.Status.TLS
+	if now.Rotation != before.Rotation {
+		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventRootRotation, syncAction, "%s",
+			observe.Truncate(cmp.Or(now.Message, "the change of roots is complete"), maxNote))
+	}
+	if now.Problem != before.Problem && now.Problem != "" {
+		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventCertificateProblem, syncAction, "%s", observe.Truncate(now.Problem, maxNote))
+	}
+}
+
+// releaseRoots returns a task that deletes the roots of a namespace's deleted RaftClusters.
+func releaseRoots(store *secrets.Store, namespace string, log logr.Logger) manager.RunnableFunc {
+	return func(ctx context.Context) error {
+		wait.UntilWithContext(ctx, func(ctx context.Context) {
+			if err := store.ReleaseAll(ctx, namespace); err != nil && ctx.Err() == nil {
+				log.Error(err, "cannot delete the roots of deleted RaftClusters, retrying later")
+			}
+		}, releaseInterval)
+		return nil
+	}
+}

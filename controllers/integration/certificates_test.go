@@ -1,0 +1,184 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers"
+	"raftsman.dev/controllers/secrets"
+	"raftsman.dev/node/admin/pki"
+)
+
+// readSecret returns a Secret; an empty one if it does not exist.
+func readSecret(t *testing.T, namespace, name string) *corev1.Secret {
+	t.Helper()
+	secret := &corev1.Secret{}
+	if err := shared.api.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: name}, secret); client.IgnoreNotFound(err) != nil {
+		t.Fatal(err)
+	}
+	return secret
+}
+
+func (c *cluster) roots(t *testing.T) *corev1.Secret {
+	t.Helper()
+	return readSecret(t, "raftsman-system", secrets.RootsName(client.ObjectKey{Namespace: c.namespace, Name: c.name}))
+}
+
+func (c *cluster) memberFile(t *testing.T, file string) []byte {
+	t.Helper()
+	return readSecret(t, c.namespace, "demo-member").Data[file]
+}
+
+func (c *cluster) waitRootsDeleted(t *testing.T) {
+	t.Helper()
+	err := wait(t.Context(), waitLimit, "the roots are deleted", func() error {
+		if name := c.roots(t).Name; name != "" {
+			return fmt.Errorf("%s exists", name)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (c *cluster) setSpec(t *testing.T, spec string) {
+	t.Helper()
+	if err := c.apply(t.Context(), spec); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestUpgradeToTLS starts with an image without TLS. With a newer one the members move to TLS in one rolling update, and clients
+// stay in plain text. Later changes of their mode replace no Pod.
+func TestUpgradeToTLS(t *testing.T) {
+	c := newCluster(t, "{replicas: 3, image: 'raftsman.dev/raftsman:0.1.0'}")
+	c.runOperator(t)
+	if r := c.waitReady(t); !strings.Contains(condition(r, api.ConditionEncrypted).Message, "unencrypted") || c.roots(t).Name != "" {
+		t.Errorf("with the old image: %s", describe(r))
+	}
+	generation := c.statefulSet(t).Generation
+	c.setSpec(t, "{replicas: 3, image: 'raftsman.dev/raftsman:0.1.0', tls: {clients: Require}}")
+	c.waitReason(t, api.ReasonInvalidSpec, "does not support TLS")
+
+	c.setSpec(t, "replicas: 3")
+	r := c.waitReady(t)
+	if s := r.Status.TLS; s.Members != "Require" || s.Clients != api.TLSAllow || !slices.Equal(s.PlainTextClients, []string{plainTextClient}) ||
+		condition(r, api.ConditionEncrypted).Reason != api.ReasonPlainTextAllowed {
+		t.Errorf("after the upgrade: %s", describe(r))
+	}
+	pods := c.podUIDs(t)
+	for _, mode := range []api.TLSMode{api.TLSRequire, api.TLSDisable} {
+		c.setSpec(t, fmt.Sprintf("{replicas: 3, tls: {clients: %s}}", mode))
+		if r := c.waitReady(t); r.Status.TLS.Clients != mode || slices.Contains(conditions(r), api.ConditionEncrypted) != (mode == api.TLSRequire) {
+			t.Errorf("with %s: %s", mode, describe(r))
+		}
+	}
+	if changes := c.statefulSet(t).Generation - generation; changes != 1 || !maps.Equal(pods, c.podUIDs(t)) {
+		t.Errorf("the template has changed %d times, or Pods were replaced for a mode", changes)
+	}
+}
+
+// TestRotationWithCrashes replaces both roots with operators that crash between any two writes. Then the RaftCluster is deleted
+// while no operator runs.
+func TestRotationWithCrashes(t *testing.T) {
+	c := newCluster(t, "{replicas: 1, tls: {trustDelay: 0s}}")
+	op := c.runOperator(t)
+	c.waitReady(t)
+	op.done <- op.stop()
+	old := c.roots(t).Data
+	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateRoots+"=1")
+	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), &crashes{at: map[crash]bool{}}, "rotation", func() bool {
+		s := c.get(t).Status.TLS
+		return s.RotationRequest == "1" && s.Rotation == api.RotationRetiring && bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.roots(t).Data["member-root.crt"])
+	})
+	if bytes.Contains(c.memberFile(t, pki.FileMemberCA), old["member-root.crt"]) ||
+		!bytes.Equal(c.memberFile(t, pki.FileClientCA), slices.Concat(old["client-root.crt"], c.roots(t).Data["client-root.crt"])) {
+		t.Error("the members must trust only the new member root, and both client roots")
+	}
+	c.delete(t)
+	c.runOperator(t)
+	c.waitRootsDeleted(t)
+}
+
+// TestSecretsHeal edits and deletes the cluster's Secrets, and then deletes its roots.
+func TestSecretsHeal(t *testing.T) {
+	c := newCluster(t, "{replicas: 1, tls: {trustDelay: 0s}}")
+	c.runOperator(t)
+	c.waitReady(t)
+	key, root := readSecret(t, c.namespace, "demo-client").Data["tls.key"], c.memberFile(t, pki.FileMemberCA)
+	c.kubectl(t, "delete", "secret/demo-client", "--wait=false")
+	c.kubectl(t, "patch", "secret/demo-member", "-p", `{"stringData":{"member-mode":"Allow"}}`)
+	c.waitFor(t, "the Secrets are restored", func(*api.RaftCluster) bool {
+		return string(c.memberFile(t, pki.FileMemberMode)) == "Require" && bytes.Equal(key, readSecret(t, c.namespace, "demo-client").Data["tls.key"])
+	})
+	if err := c.suite.api.Delete(t.Context(), c.roots(t)); err != nil {
+		t.Fatal(err)
+	}
+	c.waitFor(t, "new roots", func(r *api.RaftCluster) bool {
+		return r.Status.TLS.Rotation == api.RotationRetiring && !bytes.Contains(c.memberFile(t, pki.FileMemberCA), root)
+	})
+	c.waitReady(t)
+}
+
+// TestSecretProblemsStopNoRescue replaces a lost member while a Secret belongs to another owner and another one is missing.
+func TestSecretProblemsStopNoRescue(t *testing.T) {
+	c := newCluster(t, "replicas: 3")
+	foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo-client"}, StringData: map[string]string{"a": "b"}}
+	c.create(t, foreign)
+	c.runOperator(t)
+	c.waitReason(t, api.ReasonInvalidSpec, "Secret demo-client exists but does not belong")
+	c.setSpec(t, "{replicas: 3, tls: {serverSecretName: own, trustDelay: 0s}}")
+	c.waitReason(t, api.ReasonInvalidSpec, "cannot use Secret own")
+	lost := c.suite.world.ids(c.namespace)["demo-1"]
+	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
+		t.Fatal(err)
+	}
+	c.waitFor(t, "demo-1 is replaced", func(r *api.RaftCluster) bool {
+		return r.Status.ReadyReplicas == 3 && !slices.ContainsFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.ID == lost })
+	})
+	if readSecret(t, c.namespace, foreign.Name).ResourceVersion != foreign.ResourceVersion {
+		t.Error("the operator has changed a Secret of another owner")
+	}
+
+	root, err := pki.NewRoot("company", time.Now(), time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pair, err := root.Issue(pki.Leaf{Server: true}, time.Now(), time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.create(t, &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "own"}, Data: map[string][]byte{"ca.crt": root.Cert, "tls.crt": pair.Cert, "tls.key": pair.Key},
+	})
+	c.kubectl(t, "delete", "secret/demo-client", "--wait=false")
+	c.waitReady(t)
+	c.waitFor(t, "the user's certificate is in use", func(*api.RaftCluster) bool { return bytes.Equal(c.memberFile(t, pki.FileServerCert), pair.Cert) })
+}
+
+// TestRenewalWhilePausedAndUnreachable checks that a renewal needs no poll, no event and no answer of a member.
+func TestRenewalWhilePausedAndUnreachable(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t, func(o *controllers.Options) { o.Poll = time.Hour })
+	c.waitReady(t)
+	c.suite.world.disconnect(c.namespace, "demo-0", true)
+	c.setSpec(t, "{replicas: 1, paused: true, tls: {certificateLifetime: 1m}}")
+	first := c.waitFor(t, "short certificates", func(r *api.RaftCluster) bool {
+		return time.Until(r.Status.TLS.CertificatesExpireAt.Time) <= time.Minute
+	})
+	c.waitFor(t, "their renewal", func(r *api.RaftCluster) bool {
+		return first.Status.TLS.CertificatesExpireAt.Before(r.Status.TLS.CertificatesExpireAt)
+	})
+}

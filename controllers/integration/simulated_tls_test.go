@@ -1,0 +1,88 @@
+package integration
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin"
+	"raftsman.dev/node/admin/pki"
+)
+
+// tlsVolume is the Secret volume of a Pod. The zero value stands for a Pod without one.
+type tlsVolume struct {
+	files map[string][]byte
+	// annotation is that of the Pod when the files were read.
+	annotation string
+}
+
+// mount reads the Secret of a Pod; ok is false if it is missing.
+func (w *simulation) mount(ctx context.Context, p *corev1.Pod) (_ tlsVolume, ok bool) {
+	i := slices.IndexFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.Secret != nil })
+	if i < 0 {
+		return tlsVolume{}, true
+	}
+	secret := &corev1.Secret{}
+	err := w.api.Get(ctx, client.ObjectKey{Namespace: p.Namespace, Name: p.Spec.Volumes[i].Secret.SecretName}, secret)
+	return tlsVolume{files: secret.Data, annotation: p.Annotations[api.AnnotationTLSDigest]}, err == nil
+}
+
+// remount updates the volume when the Pod's annotation changes. A real kubelet also does so once a minute.
+func (w *simulation) remount(ctx context.Context, p *corev1.Pod, m *member) {
+	if m.tls.annotation == p.Annotations[api.AnnotationTLSDigest] { // only this goroutine writes it
+		return
+	}
+	if volume, ok := w.mount(ctx, p); ok {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		m.tls = volume
+	}
+}
+
+// secure makes the admin port of a member with a TLS directory accept only the operator of its cluster.
+func (m *member) secure(l net.Listener, cluster string) net.Listener {
+	if m.tls.files == nil {
+		return l
+	}
+	return tls.NewListener(l, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		m.w.mu.Lock()
+		files := m.tls.files
+		m.w.mu.Unlock()
+		roots, err := pki.ParseCertificates(files[pki.FileMemberCA])
+		if err != nil {
+			return nil, err
+		}
+		own, err := tls.X509KeyPair(files[pki.FileMemberCert], files[pki.FileMemberKey])
+		return &tls.Config{
+			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{own}, ClientAuth: tls.RequireAnyClientCert,
+			VerifyConnection: func(s tls.ConnectionState) error {
+				return pki.Verify(s.PeerCertificates, roots, time.Now(), pki.Identity{Cluster: m.namespace + "." + cluster, Role: pki.RoleOperator})
+			},
+		}, err
+	}})
+}
+
+// plainTextClient is the address of a client that connects to every member that accepts plain text.
+const plainTextClient = "192.0.2.9"
+
+// tlsReport returns the member's report about its TLS directory. The caller holds mu.
+func (m *member) tlsReport() *admin.TLS {
+	if strings.HasPrefix(m.version, "0.1.") {
+		return nil
+	}
+	report := &admin.TLS{}
+	if m.tls.files != nil {
+		report.Digest = pki.Digest(m.tls.files)
+	}
+	if pki.Mode(m.tls.files[pki.FileClientMode]) != pki.ModeRequire {
+		report.PlainClients = []admin.PlainClient{{Address: plainTextClient, Connections: 1, LastSeen: time.Now()}}
+	}
+	return report
+}

@@ -1,0 +1,53 @@
+package resource
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+)
+
+// tlsVolume is the name of the volume with the members' Secret, and tlsDir its mount path.
+const tlsVolume, tlsDir = "raftsman-tls", "/etc/raftsman/tls"
+
+// MemberSecretName returns the name of the Secret that is the members' TLS directory.
+func MemberSecretName(cluster string) string { return cluster + "-member" }
+
+// Secret returns a Secret of the RaftCluster.
+func Secret(c *api.RaftCluster, name string, data map[string][]byte) *corev1.Secret {
+	s := &corev1.Secret{ObjectMeta: meta(c, name), Data: data}
+	if data[corev1.TLSCertKey] != nil {
+		s.Type = corev1.SecretTypeTLS
+	}
+	return s
+}
+
+// Hosts returns the names and addresses at which clients reach the members; the loopback addresses are for port forwarding.
+// Names with another DNS domain than the usual one must be listed in the spec.
+func Hosts(c *api.RaftCluster) []string {
+	hosts := []string{"localhost", "127.0.0.1", "::1"}
+	for _, service := range []string{c.Name, PeerServiceName(c), "*." + PeerServiceName(c)} {
+		name := service + "." + c.Namespace
+		hosts = append(hosts, service, name, name+".svc", name+".svc.cluster.local")
+	}
+	return append(hosts, c.Spec.TLS.ExtraHosts...)
+}
+
+// addTLS gives the member its TLS directory. Certificates and modes are files in it, so their changes replace no Pod.
+func addTLS(c *api.RaftCluster, pod *corev1.PodSpec) {
+	// Without an fsGroup the files belong to root, so they must be readable for all users of the container.
+	secret := &corev1.SecretVolumeSource{SecretName: MemberSecretName(c.Name), DefaultMode: new(int32(0o444))}
+	pod.Volumes = append(pod.Volumes, corev1.Volume{Name: tlsVolume, VolumeSource: corev1.VolumeSource{Secret: secret}})
+	member := &pod.Containers[0]
+	member.VolumeMounts = append(member.VolumeMounts, corev1.VolumeMount{Name: tlsVolume, MountPath: tlsDir, ReadOnly: true})
+	member.Args = append(member.Args, "--tls-dir="+tlsDir)
+	for _, p := range []*corev1.Probe{member.StartupProbe, member.LivenessProbe, member.ReadinessProbe} {
+		p.HTTPGet.Scheme = corev1.URISchemeHTTPS
+	}
+}
+
+// HasTLS reports whether a Pod has the members' TLS directory.
+func HasTLS(pod *corev1.PodSpec) bool {
+	return slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == tlsVolume })
+}

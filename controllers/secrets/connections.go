@@ -1,0 +1,101 @@
+package secrets
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/authority"
+	"raftsman.dev/node/admin/pki"
+)
+
+// operatorLifetime is the lifetime of the operator's certificates. Their keys never leave the process.
+const operatorLifetime = time.Hour
+
+// connections holds one HTTP client for each cluster. Clusters share no connection, because an address can pass from a Pod of
+// one to a Pod of another. The zero value is ready to use.
+type connections struct {
+	mu  sync.Mutex
+	all map[client.ObjectKey]connection
+}
+
+// connection is an HTTP client with the state from which it was made.
+type connection struct {
+	http     *http.Client
+	uid      types.UID
+	state    *authority.State
+	issuedAt time.Time
+}
+
+// client returns the client for a cluster, also with an error. It keeps its connections until the roots change or its certificate
+// is renewed. If state is nil, the previous one applies; without any, the client trusts no certificate.
+func (cs *connections) client(c *api.RaftCluster, state *authority.State, now time.Time) (*http.Client, error) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	key := client.ObjectKeyFromObject(c)
+	last, exists := cs.all[key]
+	if exists && last.uid == c.UID {
+		state = cmp.Or(state, last.state)
+		if sameRoots(state, last.state) && !now.Before(last.issuedAt) && now.Sub(last.issuedAt) < operatorLifetime*2/3 {
+			return last.http, nil
+		}
+	}
+	if exists {
+		last.http.CloseIdleConnections()
+	}
+	own, roots, err := credentials(c, state, now)
+	// Requests to members are frequent and never use a proxy. Idle connections do not outlive their Pod for long.
+	next := &http.Client{
+		Transport: &http.Transport{
+			TLSClientConfig: pki.DialConfig(authority.Name(c), own, roots, time.Now), TLSHandshakeTimeout: 10 * time.Second,
+			MaxIdleConnsPerHost: 1, IdleConnTimeout: 30 * time.Second,
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	if err != nil {
+		return next, fmt.Errorf("create the operator's certificate: %w", err)
+	}
+	if cs.all == nil {
+		cs.all = map[client.ObjectKey]connection{}
+	}
+	// Certificates expire by the wall clock, so the monotonic reading is removed.
+	cs.all[key] = connection{http: next, uid: c.UID, state: state, issuedAt: now.Round(0)}
+	return next, nil
+}
+
+func (cs *connections) forget(key client.ObjectKey) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	delete(cs.all, key)
+}
+
+func sameRoots(a, b *authority.State) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return bytes.Equal(a.MemberIssuer.Root.Cert, b.MemberIssuer.Root.Cert) && bytes.Equal(a.MemberCA.PEM(), b.MemberCA.PEM())
+}
+
+// credentials returns a new certificate of the operator, and the roots of the members.
+func credentials(c *api.RaftCluster, state *authority.State, now time.Time) (own tls.Certificate, roots []*x509.Certificate, err error) {
+	if state == nil {
+		return own, nil, nil
+	}
+	id := pki.Identity{Cluster: authority.Name(c), Role: pki.RoleOperator}
+	pair, err := state.MemberIssuer.Root.Issue(pki.Leaf{CommonName: string(id.Role), URI: id.URI(), Client: true}, now, operatorLifetime)
+	if err != nil {
+		return own, nil, err
+	}
+	roots, _ = pki.ParseCertificates(state.MemberCA.PEM()) // the next state repairs an empty bundle
+	own, err = tls.X509KeyPair(pair.Cert, pair.Key)
+	return own, roots, err
+}

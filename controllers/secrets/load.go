@@ -1,0 +1,174 @@
+// Package secrets reads and writes the Secrets of a RaftCluster for package authority, and holds the operator's own
+// certificates. Outside the operator's namespace it reads Secrets only by name, so it has no cache. Its errors are part of the
+// observation: they never stop a reconcile.
+package secrets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/authority"
+	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/resource"
+	"raftsman.dev/node/admin/pki"
+)
+
+// timeout bounds Load and Sync, so that a slow admission webhook or key management service does not block the reconcile.
+const timeout = 15 * time.Second
+
+// errForeign means that a Secret of another owner has a name that the operator needs.
+var errForeign = errors.New("exists but does not belong to this RaftCluster: delete it, or choose another name for the RaftCluster")
+
+// Store gives access to the Secrets of RaftClusters. It is safe for concurrent use.
+type Store struct {
+	// Objects writes objects. Live reads from the API server, never from a cache.
+	Objects client.Writer
+	Live    client.Reader
+	// Namespace is the operator's own, which holds the roots.
+	Namespace string
+	// MoreClients, if set, returns further client certificates by the name of their Secret.
+	MoreClients func(*api.RaftCluster) map[string]pki.Leaf
+
+	connections connections
+}
+
+// Set is the Secrets of one RaftCluster during one reconcile.
+type Set struct {
+	// HTTP sends requests to the members, as the operator of this cluster.
+	HTTP *http.Client
+
+	store   *Store
+	cluster *api.RaftCluster
+	clients map[string]pki.Leaf
+	// found are the existing Secrets with names that the operator uses, whoever owns them. own are those that spec.tls names.
+	found map[string]*corev1.Secret
+	own   map[string]authority.Data
+	// roots is the Secret that stores state. Each is nil if there is none.
+	roots *corev1.Secret
+	state *authority.State
+	// err is why the Secrets could not be read. Nothing is written then.
+	err error
+}
+
+// Load reads the Secrets of a RaftCluster. If that fails, the operator connects to the members with the roots that it has read
+// before.
+func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	set := &Set{store: s, cluster: c, found: map[string]*corev1.Secret{}, own: map[string]authority.Data{}}
+	set.clients = map[string]pki.Leaf{
+		c.Name + "-client":  {CommonName: "root", Client: true},
+		c.Name + "-metrics": {CommonName: "raftsman-metrics", Client: true},
+	}
+	if s.MoreClients != nil {
+		maps.Copy(set.clients, s.MoreClients(c))
+	}
+	// The copies are read before the state. If another operator publishes a newer state, their resource versions then keep this
+	// one from publishing an older state after it.
+	copiesErr := set.read(ctx, append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name)))
+	rootsErr := set.readRoots(ctx)
+	unwantedErr := set.read(ctx, set.unwanted())
+	for _, name := range []string{c.Spec.TLS.MemberSecretName, c.Spec.TLS.ServerSecretName, c.Spec.TLS.ClientCASecretName} {
+		if name == "" {
+			continue
+		}
+		if secret, _ := get(ctx, s.Live, c.Namespace, name); secret != nil { // package authority reports a missing one
+			set.own[name] = secret.Data
+		}
+	}
+	var err error
+	set.HTTP, err = s.connections.client(c, set.state, time.Now())
+	set.err = errors.Join(copiesErr, rootsErr, unwantedErr, err)
+	return set
+}
+
+// TLS returns what the observer needs to know before it connects to the members. Sync adds the rest.
+func (s *Set) TLS() plan.TLS {
+	return plan.TLS{Mandatory: !authority.PlainTextAllowed(s.state, s.cluster), HasSecret: s.memberSecret() != nil}
+}
+
+func (s *Set) read(ctx context.Context, names []string) (err error) {
+	for _, name := range names {
+		if s.found[name], err = get(ctx, s.store.Live, s.cluster.Namespace, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readRoots reads the state. That of a deleted RaftCluster of the same name counts only if its members' Secret was kept, as by
+// kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new one.
+func (s *Set) readRoots(ctx context.Context) (err error) {
+	if s.roots, err = getRoots(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster)); s.roots == nil {
+		return err
+	}
+	if s.roots.Labels[labelUID] == string(s.cluster.UID) || s.memberSecret() != nil {
+		s.state = authority.Decode(s.roots.Data)
+	}
+	return nil
+}
+
+// unwanted returns the names of the client Secrets that are to be deleted.
+func (s *Set) unwanted() (names []string) {
+	if s.state != nil {
+		for _, name := range slices.Sorted(maps.Keys(s.state.Clients)) {
+			if _, wanted := s.clients[name]; !wanted {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
+func (s *Set) memberSecret() *corev1.Secret {
+	return s.owned(resource.MemberSecretName(s.cluster.Name))
+}
+
+// owned returns the Secret with a name if it belongs to this RaftCluster; otherwise nil.
+func (s *Set) owned(name string) *corev1.Secret {
+	if secret := s.found[name]; secret != nil && resource.BelongsTo(s.cluster, secret) {
+		return secret
+	}
+	return nil
+}
+
+// input returns the input of package authority, including the writes so far.
+func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
+	in := authority.Input{
+		Cluster: s.cluster, Seen: seen, Hosts: resource.Hosts(s.cluster), Clients: s.clients,
+		Published: map[string]authority.Data{}, Own: s.own, Now: now,
+	}
+	for name := range s.found {
+		switch secret := s.owned(name); secret {
+		case nil:
+		case s.memberSecret():
+			in.Directory = secret.Data
+		default:
+			in.Published[name] = secret.Data
+		}
+	}
+	return in
+}
+
+// get returns a Secret; nil if it does not exist.
+func get(ctx context.Context, from client.Reader, namespace, name string) (*corev1.Secret, error) {
+	secret := &corev1.Secret{}
+	err := from.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, secret)
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read Secret %s/%s: %w", namespace, name, err)
+	}
+	return secret, nil
+}

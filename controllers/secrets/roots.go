@@ -1,0 +1,117 @@
+package secrets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/authority"
+	"raftsman.dev/controllers/resource"
+	"raftsman.dev/node/admin/pki"
+)
+
+// These labels and api.LabelCluster name the RaftCluster of a Secret with roots: an owner reference cannot cross namespaces.
+const (
+	labelNamespace = "raftsman.dev/cluster-namespace"
+	labelUID       = "raftsman.dev/cluster-uid"
+)
+
+// ErrNoRoots means that the operator has not created the roots of a RaftCluster yet.
+var ErrNoRoots = errors.New("the RaftCluster has no roots yet")
+
+// RootsName returns the name of the Secret in the operator's namespace that holds the roots of a RaftCluster.
+func RootsName(cluster client.ObjectKey) string {
+	return "raftsman-roots." + cluster.Namespace + "." + cluster.Name
+}
+
+func rootsSecret(namespace string, c *api.RaftCluster, data authority.Data) *corev1.Secret {
+	return &corev1.Secret{Data: data, ObjectMeta: metav1.ObjectMeta{
+		Namespace: namespace, Name: RootsName(client.ObjectKeyFromObject(c)),
+		Labels: map[string]string{api.LabelManagedBy: resource.FieldOwner, api.LabelCluster: c.Name, labelNamespace: c.Namespace, labelUID: string(c.UID)},
+	}}
+}
+
+// getRoots returns the Secret with the roots of a RaftCluster; nil if there is none.
+func getRoots(ctx context.Context, from client.Reader, namespace string, cluster client.ObjectKey) (*corev1.Secret, error) {
+	secret, err := get(ctx, from, namespace, RootsName(cluster))
+	if secret != nil && secret.Labels[labelNamespace] != cluster.Namespace && authority.Decode(secret.Data) == nil {
+		return nil, fmt.Errorf("a Secret %s/%s %w", namespace, secret.Name, errForeign)
+	}
+	return secret, err
+}
+
+// ClientAuthority returns the root that signs the client certificates of a RaftCluster now, and the roots with which clients
+// verify its members. namespace is the operator's. Certificates may live for up to authority.PodCertificateLifetime.
+func ClientAuthority(ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster) (signer *pki.Root, serverCA []byte, err error) {
+	secret, err := getRoots(ctx, live, namespace, client.ObjectKeyFromObject(c))
+	if err != nil {
+		return nil, nil, err
+	}
+	if secret != nil && secret.Labels[labelUID] == string(c.UID) {
+		if state := authority.Decode(secret.Data); state != nil {
+			return state.ClientIssuer.Root, state.ServerCA.PEM(), nil
+		}
+	}
+	return nil, nil, ErrNoRoots
+}
+
+// Release deletes the roots of a RaftCluster if it no longer exists. They stay while its members' Secret is an orphan: the
+// members may still run, and a new RaftCluster adopts them.
+func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
+	// The roots are read first: if a new RaftCluster takes them over after the checks, the deletion fails.
+	roots, rootsErr := getRoots(ctx, s.Live, s.Namespace, cluster)
+	if live, err := s.getCluster(ctx, cluster); live != nil || err != nil {
+		return err
+	}
+	s.connections.forget(cluster)
+	if errors.Is(rootsErr, errForeign) {
+		return nil
+	}
+	if roots == nil {
+		return rootsErr
+	}
+	member, err := get(ctx, s.Live, cluster.Namespace, resource.MemberSecretName(cluster.Name))
+	if err != nil || member != nil && resource.IsOrphan(member, cluster.Name) {
+		return err
+	}
+	return s.delete(ctx, roots)
+}
+
+// ReleaseAll calls Release for all roots of a namespace's RaftClusters; "" stands for all namespaces. It finds those that were
+// deleted while no operator ran. A finalizer would block their deletion instead.
+func (s *Store) ReleaseAll(ctx context.Context, namespace string) error {
+	list := &metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "SecretList"}}
+	if err := s.Live.List(ctx, list, client.InNamespace(s.Namespace), client.HasLabels{labelNamespace, api.LabelCluster}); err != nil {
+		return fmt.Errorf("list the roots in namespace %s: %w", s.Namespace, err)
+	}
+	var errs []error
+	for _, secret := range list.Items {
+		if of := secret.Labels[labelNamespace]; namespace == "" || of == namespace {
+			errs = append(errs, s.Release(ctx, client.ObjectKey{Namespace: of, Name: secret.Labels[api.LabelCluster]}))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// getCluster returns the metadata of a RaftCluster; nil if it does not exist.
+func (s *Store) getCluster(ctx context.Context, key client.ObjectKey) (*metav1.PartialObjectMetadata, error) {
+	live := &metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion().String(), Kind: api.Kind}}
+	if err := s.Live.Get(ctx, key, live); err != nil {
+		return nil, client.IgnoreNotFound(fmt.Errorf("read RaftCluster %s: %w", key, err))
+	}
+	return live, nil
+}
+
+// delete deletes a Secret unless it has changed since it was read.
+func (s *Store) delete(ctx context.Context, secret *corev1.Secret) error {
+	err := s.Objects.Delete(ctx, secret, client.Preconditions{UID: &secret.UID, ResourceVersion: &secret.ResourceVersion})
+	if client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("delete Secret %s/%s: %w", secret.Namespace, secret.Name, err)
+	}
+	return nil
+}

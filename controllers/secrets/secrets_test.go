@@ -1,0 +1,153 @@
+package secrets
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/plan"
+	"raftsman.dev/node/admin/pki"
+)
+
+const rootsName = "raftsman-roots.shop.demo"
+
+// server is an API server with one RaftCluster. It rejects reads of the Secret unreadable and writes of the Secret unwritable.
+type server struct {
+	client.Client
+	cluster                *api.RaftCluster
+	secrets                map[string]*corev1.Secret
+	unreadable, unwritable string
+	writes                 int
+}
+
+func (s *server) Get(_ context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
+	switch secret := s.secrets[key.Name]; {
+	case key.Name == s.cluster.Name:
+		into.(*metav1.PartialObjectMetadata).ObjectMeta = s.cluster.ObjectMeta
+	case key.Name == s.unreadable:
+		return errors.New("rejected")
+	case secret == nil:
+		return apierrors.NewNotFound(corev1.Resource("secrets"), key.Name)
+	default:
+		secret.DeepCopyInto(into.(*corev1.Secret))
+	}
+	return nil
+}
+
+func (s *server) Create(ctx context.Context, o client.Object, _ ...client.CreateOption) error {
+	return s.Update(ctx, o)
+}
+
+func (s *server) Update(_ context.Context, o client.Object, _ ...client.UpdateOption) error {
+	if o.GetName() == s.unwritable {
+		return errors.New("rejected")
+	}
+	s.secrets[o.GetName()], s.writes = o.(*corev1.Secret).DeepCopy(), s.writes+1
+	return nil
+}
+
+func (s *server) Delete(_ context.Context, o client.Object, _ ...client.DeleteOption) error {
+	delete(s.secrets, o.GetName())
+	return nil
+}
+
+func (s *server) clientKey() []byte { return s.secrets["demo-client"].Data["tls.key"] }
+
+// start returns a cluster that has its Secrets, and a function that reconciles it some days from now.
+func start(t *testing.T) (*server, *Store, func(days time.Duration) plan.TLS) {
+	s := &server{secrets: map[string]*corev1.Secret{}, cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", UID: "1"}}}
+	store := &Store{Objects: s, Live: s, Namespace: "operator"}
+	reconcile := func(days time.Duration) plan.TLS {
+		result := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now().Add(days*24*time.Hour))
+		s.cluster.Status.TLS = result.TLS.Status
+		return result.TLS
+	}
+	reconcile(0)
+	s.writes = 0
+	return s, store, reconcile
+}
+
+func TestUnreadableRootsAreNotLost(t *testing.T) {
+	s, store, reconcile := start(t)
+	before := store.Load(t.Context(), s.cluster).HTTP
+	s.unreadable = rootsName
+	if got := reconcile(0).Status; s.writes != 0 || !strings.Contains(got.Problem, rootsName) || got.CertificatesExpireAt == nil {
+		t.Errorf("%d writes, status %+v", s.writes, got)
+	}
+	if store.Load(t.Context(), s.cluster).HTTP != before {
+		t.Error("the operator has lost its connections to the members")
+	}
+}
+
+func TestFailedWrites(t *testing.T) {
+	s, _, reconcile := start(t)
+	key := s.clientKey()
+	s.unwritable = rootsName
+	delete(s.secrets, "demo-client")
+	if reconcile(80); !bytes.Equal(s.clientKey(), key) {
+		t.Error("a state was published that is not stored")
+	}
+	s.unwritable = "demo-member"
+	got := reconcile(80).Status.Problem
+	if bytes.Equal(s.clientKey(), key) || !strings.Contains(got, "write Secret shop/demo-member") || !strings.Contains(got, "has not been renewed") {
+		t.Errorf("one rejected Secret stops the others, or is not reported: %q", got)
+	}
+}
+
+func TestOnlyOrphansPassOnTheirRoots(t *testing.T) {
+	for _, orphaned := range []bool{false, true} {
+		s, _, reconcile := start(t)
+		root := s.secrets[rootsName].Data["client-root.crt"]
+		if s.cluster.UID = "2"; orphaned {
+			s.secrets["demo-member"].OwnerReferences = nil
+		}
+		if _, _, err := ClientAuthority(t.Context(), s, "operator", s.cluster); !errors.Is(err, ErrNoRoots) {
+			t.Errorf("before the first reconcile: %v", err)
+		}
+		reconcile(0)
+		if member := s.secrets["demo-member"]; bytes.Contains(member.Data[pki.FileClientCA], root) != orphaned || !metav1.IsControlledBy(member, s.cluster) {
+			t.Errorf("orphaned %t: the members' Secret has the wrong roots or owner", orphaned)
+		}
+	}
+}
+
+func TestOutdatedClusterWritesNothing(t *testing.T) {
+	s, store, _ := start(t)
+	cached := s.cluster.DeepCopy()
+	s.cluster.DeletionTimestamp, s.secrets["demo-member"].OwnerReferences = new(metav1.Now()), nil
+	if store.Load(t.Context(), cached).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now()); s.writes != 0 {
+		t.Error("a RaftCluster that is being deleted has adopted its orphan")
+	}
+}
+
+func TestMoreClients(t *testing.T) {
+	s, store, reconcile := start(t)
+	store.MoreClients = func(*api.RaftCluster) map[string]pki.Leaf {
+		return map[string]pki.Leaf{"app": {CommonName: "app", Client: true}}
+	}
+	if reconcile(0); s.secrets["app"] == nil {
+		t.Fatal("the Secret was not created")
+	}
+	store.MoreClients = nil
+	reconcile(0)
+	if reconcile(0); s.secrets["app"] != nil || store.Load(t.Context(), s.cluster).unwanted() != nil {
+		t.Error("the Secret or its key still exists")
+	}
+}
+
+func TestOperatorRenewsItsCertificate(t *testing.T) {
+	s, store, _ := start(t)
+	before := store.Load(t.Context(), s.cluster).HTTP
+	if after, err := store.connections.client(s.cluster, nil, time.Now().Add(operatorLifetime*3/4)); err != nil || after == before {
+		t.Errorf("the client was not replaced: %v", err)
+	}
+}

@@ -1,0 +1,201 @@
+package secrets
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/authority"
+	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/resource"
+	"raftsman.dev/node/admin/pki"
+)
+
+// reminderInterval is the interval between two annotations of a Pod whose member still reports old files.
+const reminderInterval = 5 * time.Second
+
+// Result is the outcome of Sync.
+type Result struct {
+	TLS plan.TLS
+	// Issued reports that the members' Secret has got a new certificate.
+	Issued bool
+	// InProgress reports that a change is on its way to the members, so that the next step may be possible soon.
+	InProgress bool
+}
+
+// Sync stores the next state, copies it into the cluster's Secrets, and makes the kubelets load them. If one write fails, it
+// still tries the others, with the state that is stored.
+func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, now time.Time) (r Result) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	before, errs := s.input(seen, now), []error{s.err}
+	if s.err == nil && s.mayWrite(want, seen) {
+		errs = append(errs, s.advance(ctx, before))
+		if s.state != nil {
+			errs = append(errs, s.publish(ctx)...)
+			errs = append(errs, s.annotatePods(ctx, seen.Pods, now)...)
+		}
+	}
+	after := s.input(seen, now)
+	changed := func(file string) bool { return !bytes.Equal(before.Directory[file], after.Directory[file]) }
+	r.TLS, r.Issued = authority.Describe(s.state, after), changed(pki.FileMemberCert) || changed(pki.FileServerCert)
+	if s.err != nil { // the certificates still expire
+		r.TLS.Status = *s.cluster.Status.TLS.DeepCopy()
+		r.TLS.Status.Problem = ""
+	}
+	digest := pki.Digest(after.Directory)
+	r.InProgress = after.Directory != nil && slices.ContainsFunc(seen.Pods, func(p plan.Pod) bool { return p.Report != nil && isBehind(p, digest) })
+	if s.cluster.Spec.TLS.Clients == api.TLSRequire && !seen.SupportsTLS(want) {
+		r.TLS.Refuse(fmt.Sprintf("spec.tls.clients is Require, but image %s does not support TLS: use version 0.2 or later", seen.Image(want)))
+	}
+	for _, err := range errs {
+		switch {
+		case err == nil:
+		case apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err):
+			r.InProgress = true
+		case errors.Is(err, errForeign):
+			r.TLS.Refuse(err.Error())
+		default:
+			r.TLS.Warn(err.Error())
+			r.TLS.Pending = r.TLS.Status.Problem
+		}
+	}
+	return r
+}
+
+// mayWrite reports whether the cluster should have certificates. Once it has some, only its deletion stops their renewal.
+func (s *Set) mayWrite(want plan.Spec, seen plan.Observation) bool {
+	switch {
+	case want.Deleting:
+		return false
+	case s.state != nil || s.memberSecret() != nil || seen.TLS.Mandatory:
+		return true
+	}
+	return !want.Paused && len(seen.Garbage) == 0 && seen.SupportsTLS(want)
+}
+
+// advance stores the next state.
+func (s *Set) advance(ctx context.Context, in authority.Input) error {
+	next, err := authority.Next(s.state, in)
+	if err != nil || next == nil {
+		return err
+	}
+	data, err := next.Encode()
+	if err != nil {
+		return fmt.Errorf("encode the roots: %w", err)
+	}
+	written, err := s.write(ctx, s.roots, rootsSecret(s.store.Namespace, s.cluster, data))
+	if err == nil {
+		s.roots, s.state = written, next
+	}
+	return err
+}
+
+// publish makes the Secrets in the cluster's namespace match the state.
+func (s *Set) publish(ctx context.Context) []error {
+	errs := []error{s.publishOne(ctx, resource.MemberSecretName(s.cluster.Name), s.state.Directory())}
+	for _, name := range slices.Sorted(maps.Keys(s.state.Clients)) {
+		if _, wanted := s.clients[name]; wanted {
+			errs = append(errs, s.publishOne(ctx, name, s.state.ClientSecret(name)))
+		} else if secret := s.owned(name); secret != nil {
+			errs = append(errs, s.store.delete(ctx, secret))
+		}
+	}
+	return errs
+}
+
+// publishOne writes one Secret. It replaces that of a deleted RaftCluster of the same name, which Kubernetes is about to delete.
+func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) error {
+	have := s.found[name]
+	if have != nil && s.owned(name) == nil {
+		if owner := metav1.GetControllerOf(have); owner == nil || owner.Kind != api.Kind || owner.Name != s.cluster.Name {
+			return fmt.Errorf("a Secret %s %w", name, errForeign)
+		}
+	}
+	written, err := s.write(ctx, have, resource.Secret(s.cluster, name, data))
+	if err == nil {
+		s.found[name] = written
+	}
+	return err
+}
+
+// write creates or updates a Secret if necessary. It fails if the Secret has changed since it was read. It keeps the keys, labels
+// and annotations that others have added.
+func (s *Set) write(ctx context.Context, have, want *corev1.Secret) (*corev1.Secret, error) {
+	if have != nil && authority.Contains(have.Data, want.Data) && have.Labels[labelUID] == want.Labels[labelUID] &&
+		(want.OwnerReferences == nil || metav1.IsControlledBy(have, s.cluster)) {
+		return have, nil
+	}
+	err := s.checkCluster(ctx)
+	switch {
+	case err != nil:
+	case have == nil:
+		err = s.store.Objects.Create(ctx, want, client.FieldOwner(resource.FieldOwner))
+	default:
+		next := have.DeepCopy()
+		next.Labels, next.OwnerReferences, next.Data = labels.Merge(have.Labels, want.Labels), want.OwnerReferences, authority.Data{}
+		maps.Copy(next.Data, have.Data)
+		maps.Copy(next.Data, want.Data)
+		want, err = next, s.store.Objects.Update(ctx, next, client.FieldOwner(resource.FieldOwner))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("write Secret %s/%s: %w", want.Namespace, want.Name, err)
+	}
+	return want, nil
+}
+
+// checkCluster returns a conflict if the cache has shown an outdated RaftCluster. The operator would otherwise publish an old
+// mode, or become the owner of a Secret again that a deletion has just orphaned.
+func (s *Set) checkCluster(ctx context.Context) error {
+	c := s.cluster
+	live, err := s.store.getCluster(ctx, client.ObjectKeyFromObject(c))
+	if err == nil && (live == nil || live.UID != c.UID || live.Generation != c.Generation || live.DeletionTimestamp != nil ||
+		live.Annotations[api.AnnotationRotateRoots] != c.Annotations[api.AnnotationRotateRoots]) {
+		return apierrors.NewConflict(api.GroupVersion().WithResource("raftclusters").GroupResource(), c.Name, errors.New("it has changed"))
+	}
+	return err
+}
+
+// annotatePods changes the Pods whose members do not report the members' Secret. The kubelet then updates their volumes at once
+// instead of within a minute. It may see the Pod's change before the Secret's, so the change is repeated while the member
+// reports old files.
+func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) (errs []error) {
+	secret := s.memberSecret()
+	if secret == nil {
+		return nil
+	}
+	digest := pki.Digest(secret.Data)
+	for _, p := range pods {
+		value := digest + "-" + secret.ResourceVersion // an edited Secret is restored with the same digest
+		if p.Report != nil && p.Report.TLS != nil && p.Report.TLS.Problem == "" {
+			value += fmt.Sprint("-", now.Truncate(reminderInterval).Unix())
+		}
+		if !isBehind(p, digest) || p.TLSAnnotation == value {
+			continue
+		}
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: s.cluster.Namespace, Name: p.Name}}
+		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, api.AnnotationTLSDigest, value)
+		err := s.store.Objects.Patch(ctx, pod, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(resource.FieldOwner))
+		if client.IgnoreNotFound(err) != nil {
+			errs = append(errs, fmt.Errorf("annotate Pod %s: %w", p.Name, err))
+		}
+	}
+	return errs
+}
+
+// isBehind reports whether a running member has a TLS directory and does not report a digest.
+func isBehind(p plan.Pod, digest string) bool {
+	return p.Running && !p.Terminating && !p.PlainText && !authority.Uses(p, digest)
+}
