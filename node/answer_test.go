@@ -38,7 +38,7 @@ func TestOnlyProposerBuildsResponse(t *testing.T) {
 	follower := b.members[b.follower()]
 	b.putBytes(follower, data)
 	took := allocated(func() {
-		res, err := (clientport.Backend{Disk: follower.disk, Runner: follower.runner}).Propose(t.Context(), largeResponseTxn(reads), nil)
+		res, err := (clientport.Backend{Disk: follower.disk, Runner: follower.runner}).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil)
 		if err != nil || len(res.Responses) != reads+1 {
 			t.Fatalf("%d responses, %v", len(res.Responses), err)
 		}
@@ -58,7 +58,7 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 	b.bootstrap(nil, "a")
 	m := b.members["a"]
 	b.putBytes(m, data)
-	if _, err := (clientport.Backend{Disk: m.disk, Runner: m.runner}).Propose(t.Context(), largeResponseTxn(reads), nil); err != nil {
+	if _, err := (clientport.Backend{Disk: m.disk, Runner: m.runner}).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil); err != nil {
 		t.Fatal(err)
 	}
 	revision, last := m.disk.Store.Revision(), m.disk.Store.Applied().Index
@@ -84,7 +84,7 @@ func (b *testCluster) putBytes(m *Member, bytes int) {
 	b.t.Helper()
 	for i := range 64 {
 		op := kv.Op{Put: &kv.PutRequest{Key: fmt.Appendf(nil, "%02d", i), Value: make([]byte, bytes/64)}}
-		if _, err := (clientport.Backend{Disk: m.disk, Runner: m.runner}).Propose(b.t.Context(), kv.Txn{Success: []kv.Op{op}}, nil); err != nil {
+		if _, err := (clientport.Backend{Disk: m.disk, Runner: m.runner}).Propose(b.t.Context(), kv.Command{Txn: kv.Txn{Success: []kv.Op{op}}}, nil); err != nil {
 			b.t.Fatal(err)
 		}
 	}
@@ -112,7 +112,7 @@ func TestLargeResponsesAreRejectedFirst(t *testing.T) {
 	m := b.members["a"]
 	b.putBytes(m, 8<<20)
 	before, reserved := m.disk.Store.Revision(), 0
-	_, err := (clientport.Backend{Disk: m.disk, Runner: m.runner}).Propose(t.Context(), largeResponseTxn(60), func(n int) error {
+	_, err := (clientport.Backend{Disk: m.disk, Runner: m.runner}).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(60)}, func(n int) error {
 		if reserved += n; reserved > 16<<20 {
 			return outcome.ErrBusy
 		}

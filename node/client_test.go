@@ -124,15 +124,13 @@ func TestAddBeforeStart(t *testing.T) {
 func TestUnimplemented(t *testing.T) {
 	b, _ := single(t, nil)
 	ctx, conn := testContext(t), b.dial("a")
-	_, user := pb.NewAuthClient(conn).UserAdd(ctx, &pb.AuthUserAddRequest{Name: "u"})
-	_, role := pb.NewAuthClient(conn).RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"})
 	_, downgrade := pb.NewMaintenanceClient(conn).Downgrade(ctx, &pb.DowngradeRequest{})
 	stream, err := pb.NewMaintenanceClient(conn).Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, snapshot := stream.Recv()
-	for name, err := range map[string]error{"UserAdd": user, "RoleAdd": role, "Downgrade": downgrade, "Snapshot": snapshot} {
+	for name, err := range map[string]error{"Downgrade": downgrade, "Snapshot": snapshot} {
 		if status.Code(err) != codes.Unimplemented {
 			t.Errorf("%s: %v", name, err)
 		}

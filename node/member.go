@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"raftsman.dev/node/auth/login"
 	"raftsman.dev/node/clientport"
 	"raftsman.dev/node/compactor"
 	"raftsman.dev/node/config"
@@ -83,6 +84,9 @@ func Start(cfg Config) (*Member, error) {
 func (m *Member) prepare() error {
 	var err error
 	if m.servers.certs, err = clientport.LoadCerts(m.cfg.ClientTLS, m.cfg.Log); err != nil {
+		return err
+	}
+	if m.servers.logins, err = login.New(m.cfg.Login); err != nil {
 		return err
 	}
 	descriptors, err := listen.ProcessDescriptors()

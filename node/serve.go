@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/node/admin"
 	"raftsman.dev/node/admin/server"
+	"raftsman.dev/node/auth/login"
 	"raftsman.dev/node/certs"
 	"raftsman.dev/node/clientport"
 	"raftsman.dev/node/datadir"
@@ -20,6 +21,7 @@ type servers struct {
 	descriptors listen.Descriptors
 	quota       *quota.Quota    // memory of clients' requests and responses
 	certs       *certs.Reloader // of the client port; nil without TLS
+	logins      *login.Service
 	clients     *clientport.Port
 	http        listen.HTTPServers // of the admin and metrics ports
 }
@@ -35,8 +37,9 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 		Listener: m.ports.Client, Guard: guard, HTTPHandler: pages,
 		Backend: clientport.Backend{
 			Disk: m.disk, Runner: m.runner, Membership: m.membership, Leases: m.leases, Watch: m.watch, Readiness: m.readiness, Certs: m.servers.certs,
+			Logins: m.servers.logins,
 		},
-		Limits: m.cfg.Limits, Quota: m.servers.quota, AdvertisedURLs: m.cfg.AdvertiseClient, OnFailure: m.storageFailed,
+		Limits: m.cfg.Limits, Quota: m.servers.quota, AdvertisedURLs: m.cfg.AdvertiseClient, OnFailure: m.storageFailed, AuditLog: m.cfg.Log,
 	}
 	if m.servers.clients, err = clientport.Serve(port); err != nil {
 		return err

@@ -80,6 +80,9 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f.DurationVar(&o.cfg.WatchProgressInterval, "watch-progress-notify-interval", 0, "interval between progress notifications on idle watches that request them, at least 1s (default 10m, as in etcd)")
 	f.IntVar(&o.cfg.Limits.RequestBytes, "max-request-bytes", 0, "maximum size of a write request in bytes (default 1572864, as in etcd)")
 	f.IntVar(&o.cfg.Limits.TxnOps, "max-txn-ops", 0, "maximum number of operations in a transaction (default 128, as in etcd)")
+	f.StringVar(&o.cfg.Login.Token, "auth-token", "simple", "kind of tokens, the same on all members: simple, or jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m]")
+	f.Uint32Var(&o.cfg.Login.TTLSeconds, "auth-token-ttl", 0, "seconds without use after which a simple token expires (default 300, as in etcd)")
+	f.IntVar(&o.cfg.Login.BcryptCost, "bcrypt-cost", 0, "cost of new password hashes, 4 to 31 (default 10, as in etcd)")
 	f.BoolVar(&o.cfg.Pprof, "pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
 	f.StringVar(&o.level, "log-level", "info", "lowest level to log: debug, info or error")
 }

@@ -35,10 +35,11 @@ type Node interface {
 	Change(ctx context.Context, request ChangeRequest) error
 	Transfer(ctx context.Context, request TransferRequest) error
 	Open(ctx context.Context, request OpenRequest) error
+	SetAccess(ctx context.Context, request AccessRequest) error
 }
 
-// NewHandler returns the handler of the admin port: GET /v1/status, and POST /v1/form, /v1/change, /v1/transfer and
-// /v1/open. Every response that is not 2xx has an *Error as its body.
+// NewHandler returns the handler of the admin port: GET /v1/status, and POST /v1/form, /v1/change, /v1/transfer,
+// /v1/open and /v1/access. Every response that is not 2xx has an *Error as its body.
 func NewHandler(m Node) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
@@ -61,8 +62,9 @@ func NewHandler(m Node) http.Handler {
 	handle(mux, "change", m.Change)
 	handle(mux, "transfer", m.Transfer)
 	handle(mux, "open", m.Open)
+	handle(mux, "access", m.SetAccess)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, http.StatusNotFound, &Error{Reason: ReasonInvalid, Message: fmt.Sprintf("unknown endpoint %s %s: use GET /v1/status, or POST /v1/form, /v1/change, /v1/transfer or /v1/open", r.Method, r.URL.Path)})
+		answer(w, http.StatusNotFound, &Error{Reason: ReasonInvalid, Message: fmt.Sprintf("unknown endpoint %s %s: use GET /v1/status, or POST /v1/form, /v1/change, /v1/transfer, /v1/open or /v1/access", r.Method, r.URL.Path)})
 	})
 	return mux
 }

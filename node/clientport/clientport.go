@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/go-logr/logr"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -61,6 +62,8 @@ type Config struct {
 	Quota       *quota.Quota
 	// AdvertisedURLs are the URLs at which clients reach the port.
 	AdvertisedURLs []string
+	// AuditLog receives a line for every administrative call.
+	AuditLog logr.Logger
 	// OnFailure is called when a server ends with an error although the port was not stopped.
 	OnFailure func(error)
 }
@@ -96,6 +99,8 @@ func Serve(cfg Config) (*Port, error) {
 	}
 	limiter := etcdapi.NewMemoryLimiter(cfg.Quota)
 	options = append(options, limiter.Options()...)
+	authorizer := &etcdapi.Authorizer{Services: cfg.Backend.services(), Log: cfg.AuditLog}
+	options = append(options, authorizer.Options()...)
 	p := &Port{cfg: cfg, grpc: grpc.NewServer(options...)}
 	// Idle workers take memory, and renewals arrive on streams that stay open.
 	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"raftsman.dev/node/auth"
+	"raftsman.dev/node/auth/login"
 	"raftsman.dev/node/certs"
 	"raftsman.dev/node/etcdapi"
 	"raftsman.dev/node/health"
@@ -24,13 +26,14 @@ func Versions() health.Versions {
 	return health.Versions{Server: etcdapi.Version, Cluster: etcdapi.StorageVersion, Storage: etcdapi.StorageVersion}
 }
 
-// Backend holds the components of the member that serve the client port. It implements etcdapi.Member, KV and Maintenance.
+// Backend holds the components of the member that serve the client port. It implements etcdapi.Member, KV, Auth and Maintenance.
 type Backend struct {
 	Disk       *storage.Disk
 	Runner     *runner.Runner
 	Membership *membership.Service
 	Leases     *lease.Manager
 	Watch      *watch.Hub
+	Logins     *login.Service
 	Readiness  *health.Readiness
 	// Certs are the port's certificates; nil without TLS.
 	Certs *certs.Reloader
@@ -38,19 +41,24 @@ type Backend struct {
 
 // services returns the component that implements each of etcd's services.
 func (b Backend) services() etcdapi.Services {
-	return etcdapi.Services{Member: b, KV: b, Watch: b.Watch, Leases: b.Leases, Cluster: b.Membership, Maintenance: b}
+	return etcdapi.Services{Member: b, KV: b, Watch: b.Watch, Leases: b.Leases, Cluster: b.Membership, Maintenance: b, Auth: b, Logins: b.Logins}
 }
 
 // Propose implements etcdapi.KV.
-func (b Backend) Propose(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error) {
-	if err := b.Disk.Store.CheckRemoval(ctx, &txn); err != nil {
+func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
+	if c.Auth != nil {
+		if err := b.Membership.CheckAuthSupported(b.AuthState()); err != nil {
+			return kv.Result{}, err
+		}
+	}
+	if err := b.Disk.Store.CheckRemoval(ctx, &c.Txn); err != nil {
 		return kv.Result{}, err
 	}
-	maxBytes, err := b.Disk.Store.ReserveAnswer(ctx, &txn, reserve)
+	maxBytes, err := b.Disk.Store.ReserveAnswer(ctx, &c.Txn, reserve)
 	if err != nil {
 		return kv.Result{}, err
 	}
-	res, err := b.Runner.Propose(ctx, kv.Command{Txn: txn}, maxBytes)
+	res, err := b.Runner.Propose(ctx, c, maxBytes)
 	if err == nil && res.AnswerTooLarge {
 		err = &etcdapi.AppliedError{Revision: res.Revision}
 	}
@@ -68,14 +76,24 @@ func (b Backend) Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) e
 // View implements etcdapi.KV.
 func (b Backend) View() *kv.View { return b.Disk.Store.View() }
 
-// Compact implements etcdapi.KV.
-func (b Backend) Compact(ctx context.Context, at kv.Revision, physical bool) (kv.Result, error) {
-	res, err := b.Runner.Propose(ctx, kv.Command{Compact: &kv.Compaction{Revision: at}}, 0)
-	if err != nil || res.Err != nil || !physical {
-		return res, err
-	}
+// AwaitPurged implements etcdapi.KV.
+func (b Backend) AwaitPurged(ctx context.Context) error {
 	runner.WaitWhile(ctx, requestTimeout, func() bool { return !b.Disk.Store.Purged() })
-	return res, ctx.Err()
+	return ctx.Err()
+}
+
+// AuthState implements etcdapi.Auth.
+func (b Backend) AuthState() *auth.State { return b.Disk.Store.Auth() }
+
+// CatchUp implements etcdapi.Auth.
+func (b Backend) CatchUp(ctx context.Context) error { return b.Runner.Barrier(ctx) }
+
+// Authorize implements etcdapi.Auth.
+func (b Backend) Authorize(r auth.Rights, c kv.Command) error { return b.Disk.Store.Authorize(r, c) }
+
+// AuthorizeLease implements etcdapi.Auth.
+func (b Backend) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
+	return b.Disk.Store.AuthorizeLease(r, access, id)
 }
 
 // HashKeys implements etcdapi.Maintenance.

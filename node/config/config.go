@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-logr/logr"
 
+	"raftsman.dev/node/auth/login"
 	"raftsman.dev/node/certs"
 	"raftsman.dev/node/compactor"
 	"raftsman.dev/node/etcdapi"
@@ -75,6 +76,8 @@ type Config struct {
 	// WatchProgressInterval is the time without events after which a watcher that requested progress notifications
 	// receives one. Default 10 minutes, as in etcd, at least 1 s.
 	WatchProgressInterval time.Duration
+	// Login configures tokens and password hashes. All members need the same kind of tokens and the same keys.
+	Login login.Config
 	// Limits bound client requests.
 	Limits etcdapi.Limits
 	// Sizes bound the memory of this member's components. Default: the sizes for 1 GiB of memory.

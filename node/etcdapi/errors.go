@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"raftsman.dev/node/auth"
+	"raftsman.dev/node/auth/login"
 	"raftsman.dev/node/kv"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/quota"
@@ -17,6 +19,25 @@ import (
 // translations is the only place where our errors are mapped to etcd's codes and messages, which clients match word for
 // word. The first match wins. A request that may have been executed gets Unavailable, unless its context has ended.
 var translations = []struct{ internal, etcd error }{
+	{auth.ErrNoUser, rpctypes.ErrGRPCUserEmpty},
+	{auth.ErrInvalidToken, rpctypes.ErrGRPCInvalidAuthToken},
+	{auth.ErrDenied, rpctypes.ErrGRPCPermissionDenied},
+	{auth.ErrUserExists, rpctypes.ErrGRPCUserAlreadyExist},
+	{auth.ErrUserNotFound, rpctypes.ErrGRPCUserNotFound},
+	{auth.ErrRoleExists, rpctypes.ErrGRPCRoleAlreadyExist},
+	{auth.ErrRoleNotFound, rpctypes.ErrGRPCRoleNotFound},
+	{auth.ErrEmptyUser, rpctypes.ErrGRPCUserEmpty},
+	{auth.ErrEmptyRole, rpctypes.ErrGRPCRoleEmpty},
+	{auth.ErrRoleNotGranted, rpctypes.ErrGRPCRoleNotGranted},
+	{auth.ErrPermissionNotGranted, rpctypes.ErrGRPCPermissionNotGranted},
+	{auth.ErrNoRootUser, rpctypes.ErrGRPCRootUserNotExist},
+	{auth.ErrNoRootRole, rpctypes.ErrGRPCRootRoleNotExist},
+	{auth.ErrInvalidChange, rpctypes.ErrGRPCInvalidAuthMgmt},
+	{auth.ErrTooLarge, status.Error(codes.FailedPrecondition, "raftsman: "+auth.ErrTooLarge.Error())},
+	{login.ErrNotEnabled, rpctypes.ErrGRPCAuthNotEnabled},
+	{login.ErrFailed, rpctypes.ErrGRPCAuthFailed},
+	{login.ErrVerifyOnly, status.Error(codes.FailedPrecondition, "raftsman: "+login.ErrVerifyOnly.Error())},
+	{login.ErrPasswordTooLong, status.Error(codes.Unknown, login.ErrPasswordTooLong.Error())},
 	{kv.ErrKeyNotFound, rpctypes.ErrGRPCKeyNotFound},
 	{kv.ErrLeaseNotFound, rpctypes.ErrGRPCLeaseNotFound},
 	{kv.ErrLeaseExists, rpctypes.ErrGRPCLeaseExist},

@@ -70,7 +70,7 @@ func (g *Guard) admit(ctx context.Context, method string) error {
 	if requiresLeader(ctx) && !g.hasLeader() {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	return authErrors[method]
+	return nil
 }
 
 // Unary is the interceptor for unary requests.
@@ -97,14 +97,14 @@ func (g *Guard) Stream(srv any, stream grpc.ServerStream, info *grpc.StreamServe
 	lost := g.leaderLost
 	g.mu.Unlock()
 	defer context.AfterFunc(lost, func() { cancel(rpctypes.ErrGRPCNoLeader) })()
-	return toStatus(handle(srv, cancelableStream{stream, ctx}))
+	return toStatus(handle(srv, contextStream{stream, ctx}))
 }
 
-// cancelableStream is a stream whose context the guard can cancel.
-type cancelableStream struct {
+// contextStream is a stream whose context an interceptor has replaced.
+type contextStream struct {
 	grpc.ServerStream
 	ctx context.Context
 }
 
-// Context returns a context that ends with the stream or when the leader is lost.
-func (s cancelableStream) Context() context.Context { return s.ctx }
+// Context returns the new context.
+func (s contextStream) Context() context.Context { return s.ctx }

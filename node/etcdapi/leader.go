@@ -71,7 +71,7 @@ func serveOrForward[R any](ctx context.Context, l *leaderConn, mayRepeat bool, l
 
 // forward sends a request to the leader, and cancels it when the leader changes.
 func forward[R any](ctx, leaderCtx context.Context, conn *grpc.ClientConn, remote func(context.Context, *grpc.ClientConn) (R, error)) (R, error) {
-	forwardCtx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, forwardedKey, "1"))
+	forwardCtx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(withForwardedCaller(ctx), forwardedKey, "1"))
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, cancel)()
 	r, err := remote(forwardCtx, conn)

@@ -302,7 +302,7 @@ func TestLargeResponseOfLeader(t *testing.T) {
 	f := newFakeFollower(listener.Addr().String())
 	l := &leaderConn{member: f}
 	defer l.close()
-	r, err := (&leaseServer{b: Services{Member: f, Leases: f}, leader: l}).LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
+	r, err := (&leaseServer{b: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}).LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
 	if err != nil || len(r.GetKeys()) != 1 {
 		t.Errorf("%d keys, %v", len(r.GetKeys()), err)
 	}
@@ -331,7 +331,7 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	f := newFakeFollower(address)
 	l := &leaderConn{member: f}
 	defer l.close()
-	s, toLeader := &leaseServer{b: Services{Member: f, Leases: f}, leader: l}, &leaderStream{}
+	s, toLeader := &leaseServer{b: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}, &leaderStream{}
 	defer toLeader.close()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
+	"raftsman.dev/node/auth"
 	"raftsman.dev/node/kv"
 	"raftsman.dev/node/outcome"
 )
@@ -63,7 +64,7 @@ func (s *leaseServer) grant(ctx context.Context, l *kv.Lease) (kv.Result, error)
 		if choose {
 			l.ID = s.ids.next()
 		}
-		res, err := appliedResult(s.b.Grant(ctx, *l))
+		res, err := s.b.propose(ctx, kv.Command{Grant: l}, nil)
 		if !choose || !errors.Is(err, kv.ErrLeaseExists) {
 			return res, err
 		}
@@ -75,7 +76,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	if err := s.b.Serving(); err != nil {
 		return nil, err
 	}
-	res, err := appliedResult(s.b.Revoke(ctx, r.GetID()))
+	res, err := s.b.propose(ctx, kv.Command{Revoke: &kv.Revocation{Leases: []int64{r.GetID()}}}, nil)
 	return &pb.LeaseRevokeResponse{Header: header(s.b, res.Revision)}, err
 }
 
@@ -91,12 +92,25 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		ids = append(ids, l.ID)
 		return true
 	})
+	if err == nil {
+		err = s.authorize(ctx, auth.Read, ids...)
+	}
 	s.b.SortByExpiry(ids)
 	out := &pb.LeaseLeasesResponse{Header: header(s.b, v.Revision())}
 	for _, id := range ids {
 		out.Leases = append(out.Leases, &pb.LeaseStatus{ID: id})
 	}
 	return out, err
+}
+
+// authorize checks the caller's access to all keys that are attached to the leases.
+func (s *leaseServer) authorize(ctx context.Context, access auth.Access, ids ...int64) error {
+	return s.b.authorize(ctx, func(r auth.Rights) (err error) {
+		for i := 0; i < len(ids) && err == nil; i++ {
+			err = s.b.AuthorizeLease(r, access, ids[i])
+		}
+		return err
+	})
 }
 
 // LeaseTimeToLive returns the remaining TTL of a lease, -1 if it does not exist. Only the leader knows the TTL.
@@ -127,7 +141,16 @@ func (s *leaseServer) timeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReque
 			return true
 		})
 	}
-	return out, err
+	if err != nil {
+		return nil, err
+	}
+	// The keys that were read are checked, because the lease may have other keys by now.
+	return out, check(ctx, s.b.AuthState(), func(r auth.Rights) (err error) {
+		for i := 0; i < len(out.Keys) && err == nil; i++ {
+			err = r.Check(auth.Read, auth.RangeOf(out.Keys[i], nil))
+		}
+		return err
+	})
 }
 
 // LeaseKeepAlive renews leases one after the other. The header is created before the renewal: a lease that is gone at
@@ -180,6 +203,9 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 func (s *leaseServer) keepAlive(ctx context.Context, toLeader *leaderStream, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
 	out := &pb.LeaseKeepAliveResponse{Header: header(s.b, s.b.Header().Revision), ID: r.GetID()}
 	local := func() (int64, error) {
+		if err := s.authorize(ctx, auth.Write, r.GetID()); err != nil {
+			return 0, err
+		}
 		ttl, err := s.b.Renew(ctx, r.GetID())
 		if errors.Is(err, kv.ErrLeaseNotFound) {
 			return 0, nil

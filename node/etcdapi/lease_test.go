@@ -21,7 +21,8 @@ func (g *fakeLeases) Serving() error { return nil }
 func (g *fakeLeases) MinTTL() int64  { return 2 }
 func (g *fakeLeases) Header() Header { return Header{} }
 
-func (g *fakeLeases) Grant(_ context.Context, l kv.Lease) (kv.Result, error) {
+func (g *fakeLeases) Propose(_ context.Context, c kv.Command, _ func(int) error) (kv.Result, error) {
+	l := c.Grant
 	if g.calls++; g.taken[l.ID] {
 		return kv.Result{Err: kv.ErrLeaseExists}, nil
 	}
@@ -49,7 +50,7 @@ func TestChosenLeaseIDs(t *testing.T) {
 		}
 	}
 	g := &fakeLeases{taken: map[int64]bool{}}
-	s := &leaseServer{b: Services{Member: g, Leases: g}}
+	s := &leaseServer{b: Services{Member: g, Leases: g, KV: g, Auth: authDisabled()}}
 	s.ids.begin(7, now)
 	first := s.ids.last.Load() + 1
 	g.taken[first], g.taken[first+1] = true, true

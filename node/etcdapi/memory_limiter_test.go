@@ -26,7 +26,7 @@ func TestUnreadResponsesStayCharged(t *testing.T) {
 		q := quota.New(limit)
 		c := NewMemoryLimiter(q)
 		s := &kvServer{memory: c}
-		read := func(_ context.Context, _ kv.Txn, reserve func(bytes int) error) (kv.Result, error) {
+		read := func(_ context.Context, _ kv.Command, reserve func(bytes int) error) (kv.Result, error) {
 			return kv.Result{}, reserve(value)
 		}
 		handle := func(ctx context.Context, _ any) (any, error) {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"raftsman.dev/node/auth"
 	"raftsman.dev/node/kv"
 	"raftsman.dev/node/quota"
 )
@@ -29,6 +30,12 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	if err := s.b.awaitReadable(out.Context(), r.GetSerializable()); err != nil {
 		return err
 	}
+	permits := func(r auth.Rights) error {
+		return s.b.Authorize(r, kv.Command{Txn: kv.Txn{Success: []kv.Op{{Range: q}}}})
+	}
+	if err := s.b.authorize(out.Context(), permits); err != nil {
+		return err
+	}
 	account, reserved := s.memory.account(out.Context()), int64(0)
 	defer func() { account.Release(reserved) }()
 	timeout := quota.WaitTimeout
@@ -44,6 +51,9 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	v := s.b.View()
 	defer v.Close()
 	return v.Stream(q, min(s.limits.RequestBytes, streamChunk), room, func(c kv.Chunk) error {
+		if err := check(out.Context(), s.b.AuthState(), permits); err != nil { // the view may be newer than the first check
+			return err
+		}
 		timeout = streamReadTimeout // the client has read a part of the response
 		part := &pb.RangeResponse{Kvs: toKeyValues(c.KVs)}
 		if c.Last {
@@ -59,6 +69,14 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 	if err := s.b.Serving(); err != nil {
 		return nil, err
 	}
-	res, err := appliedResult(s.b.Compact(ctx, kv.Revision(r.GetRevision()), r.GetPhysical()))
+	// The store accepts a compaction without a caller as an automatic one. So this member must not propose one only because it
+	// has not applied AuthEnable yet.
+	if err := s.b.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	res, err := s.b.propose(ctx, kv.Command{Compact: &kv.Compaction{Revision: kv.Revision(r.GetRevision())}}, nil)
+	if err == nil && r.GetPhysical() {
+		err = s.b.AwaitPurged(ctx)
+	}
 	return &pb.CompactionResponse{Header: header(s.b, res.Revision)}, err
 }

@@ -146,7 +146,7 @@ func (s *kvServer) read(ctx context.Context, t kv.Txn, serializable bool) (kv.Re
 	if err := s.b.awaitReadable(ctx, serializable); err != nil {
 		return kv.Result{}, err
 	}
-	return s.withReservedMemory(ctx, t, s.b.Read)
+	return s.withReservedMemory(ctx, t, s.b.read)
 }
 
 // reserveAttempts is how often a request is tried if there is no room for its response.
@@ -155,10 +155,10 @@ const reserveAttempts = 3
 // withReservedMemory executes a transaction and reserves memory for its response while the response is built. If there is no room,
 // the transaction ends without having written anything. The request then holds no memory while it waits for the next
 // attempt.
-func (s *kvServer) withReservedMemory(ctx context.Context, t kv.Txn, run func(context.Context, kv.Txn, func(bytes int) error) (kv.Result, error)) (kv.Result, error) {
+func (s *kvServer) withReservedMemory(ctx context.Context, t kv.Txn, run func(context.Context, kv.Command, func(bytes int) error) (kv.Result, error)) (kv.Result, error) {
 	reservation := &ctx.Value(requestContextKey{}).(*requestContext).reservation // released with the response
 	for range reserveAttempts {
-		res, err := run(ctx, t, reservation.Add)
+		res, err := run(ctx, kv.Command{Txn: t}, reservation.Add)
 		if !errors.Is(err, quota.ErrFull) {
 			return res, err
 		}
@@ -176,12 +176,7 @@ func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Res
 	if etcdLogBytes(r) > s.limits.RequestBytes {
 		return kv.Result{}, rpctypes.ErrGRPCRequestTooLarge
 	}
-	return appliedResult(s.withReservedMemory(ctx, t, s.b.Propose))
-}
-
-// appliedResult returns the result of a command, or the command's own error.
-func appliedResult(res kv.Result, err error) (kv.Result, error) {
-	return res, cmp.Or(err, res.Err)
+	return s.withReservedMemory(ctx, t, s.b.propose)
 }
 
 // etcdLogBytes returns the size in bytes that etcd compares with its limit: the request as it would be encoded in etcd's log,

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 
+	"raftsman.dev/node/auth"
+	"raftsman.dev/node/auth/login"
 	"raftsman.dev/node/kv"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
@@ -55,7 +57,9 @@ type Services struct {
 	Leases
 	Cluster
 	Maintenance
-	Watch *watch.Hub
+	Auth
+	Watch  *watch.Hub
+	Logins *login.Service
 }
 
 // awaitReadable returns once this member's state may be read: at once for serializable reads, which learners serve, too,
@@ -87,11 +91,11 @@ type Member interface {
 
 // KV reads and writes keys.
 type KV interface {
-	// Propose replicates a transaction and returns its result once this member has applied it. Errors of the transaction
+	// Propose replicates a command and returns its result once this member has applied it. Errors of the command
 	// itself are in Result.Err. If the response may hold more than one key, Propose first calls reserve with the response's
 	// maximum size in bytes; an error of reserve ends the request and is returned. *AppliedError: the transaction was
 	// applied, but it has no response.
-	Propose(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error)
+	Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error)
 	// Barrier returns once this member has applied everything that was committed when it was called. A read of its store
 	// is then linearizable (ReadIndex, thesis §6.4).
 	Barrier(ctx context.Context) error
@@ -100,16 +104,23 @@ type KV interface {
 	Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error)
 	// View opens a snapshot of this member's current state. The caller closes it.
 	View() *kv.View
-	// Compact removes the history before a revision. It returns once this member has applied the compaction and, if
-	// physical, has deleted the compacted versions. Errors of the command itself are in Result.Err.
-	Compact(ctx context.Context, at kv.Revision, physical bool) (kv.Result, error)
+	// AwaitPurged waits, for a limited time, until this member has deleted the compacted versions.
+	AwaitPurged(ctx context.Context) error
+}
+
+// Auth provides the users and roles.
+type Auth interface {
+	// AuthState returns this member's current users and roles: see kv.Store.Auth.
+	AuthState() *auth.State
+	// CatchUp is KV.Barrier, but is not counted as a read.
+	CatchUp(ctx context.Context) error
+	// Authorize and AuthorizeLease are the methods of kv.Store.
+	Authorize(r auth.Rights, c kv.Command) error
+	AuthorizeLease(r auth.Rights, access auth.Access, id int64) error
 }
 
 // Leases serves leases. TTLs are in seconds.
 type Leases interface {
-	// Grant creates a lease, and Revoke deletes a lease with its keys. Errors of the command itself are in Result.Err.
-	Grant(ctx context.Context, l kv.Lease) (kv.Result, error)
-	Revoke(ctx context.Context, id int64) (kv.Result, error)
 	// Renew restarts a lease's time to live and returns the granted TTL. TimeLeft returns the granted and the remaining
 	// TTL. Only the leader can serve both (ErrNotLeader). They return kv.ErrLeaseNotFound if the lease does not exist.
 	Renew(ctx context.Context, id int64) (ttl int64, err error)

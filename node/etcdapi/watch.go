@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"raftsman.dev/node/auth"
 	"raftsman.dev/node/kv"
 	"raftsman.dev/node/quota"
 	"raftsman.dev/node/watch"
@@ -30,8 +31,10 @@ const keyCopies = 2
 // watchers are the watchers of one client stream. They are used by one goroutine.
 type watchers struct {
 	*watch.Stream
-	account *quota.Account
-	bytes   map[int64]int64 // charged for the keys of each watcher, by ID
+	b         *Services
+	authorize func(keys auth.Range) error // for all watchers of the stream
+	account   *quota.Account
+	bytes     map[int64]int64 // charged for the keys of each watcher, by ID
 }
 
 // Watch serves one stream with any number of watchers. One goroutine reads the client's requests, another one sends the
@@ -44,7 +47,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	defer cancel(nil)
 	w := s.b.Watch.Stream()
 	defer w.Close()
-	all := watchers{w, s.memory.account(ctx), map[int64]int64{}}
+	all := watchers{w, &s.b, s.authorizer(callerOf(ctx)), s.memory.account(ctx), map[int64]int64{}}
 	go func() {
 		if err := s.receive(ctx, all, stream); err != nil {
 			cancel(err)
@@ -68,6 +71,17 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 		if err != nil {
 			return err
 		}
+	}
+}
+
+// authorizer returns the watch.Request.Authorize of a caller.
+func (s *watchServer) authorizer(caller auth.Caller) func(keys auth.Range) error {
+	return func(keys auth.Range) error {
+		rights, err := s.b.AuthState().RightsOf(caller)
+		if err != nil {
+			return err
+		}
+		return rights.Check(auth.Read, keys)
 	}
 }
 
@@ -105,7 +119,7 @@ func (w watchers) release(id int64) {
 func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	q := watch.Request{
 		ID: r.GetWatchId(), Key: r.GetKey(), End: r.GetRangeEnd(), Start: kv.Revision(r.GetStartRevision()),
-		PrevKV: r.GetPrevKv(), Progress: r.GetProgressNotify(), Fragment: r.GetFragment(),
+		PrevKV: r.GetPrevKv(), Progress: r.GetProgressNotify(), Fragment: r.GetFragment(), Authorize: w.authorize,
 	}
 	for _, f := range r.GetFilters() {
 		q.NoPut = q.NoPut || f == pb.WatchCreateRequest_NOPUT
@@ -117,13 +131,17 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	} else if err != nil {
 		return err
 	}
-	id, err := w.Watch(ctx, q)
+	var id int64
+	err := w.b.confirmRefusal(ctx, func() (err error) {
+		id, err = w.Watch(ctx, q)
+		return err
+	})
 	if err == nil {
 		w.bytes[id] += keys // an earlier watcher with this ID may have ended by itself
 		return nil
 	}
 	w.account.Release(keys)
-	if errors.Is(err, kv.ErrCompacted) || errors.Is(err, watch.ErrDuplicate) || errors.Is(err, watch.ErrEmptyRange) {
+	if auth.IsRefusal(err) || errors.Is(err, kv.ErrCompacted) || errors.Is(err, watch.ErrDuplicate) || errors.Is(err, watch.ErrEmptyRange) {
 		return w.Reject(ctx, err)
 	}
 	return err
@@ -165,7 +183,9 @@ func (s *watchServer) response(r *watch.Response) *pb.WatchResponse {
 	if r.CompactRevision != 0 {
 		out.Header.Revision = 0 // as in etcd, a watcher that is canceled because of a compaction gets no revision
 	}
-	if r.Err != nil {
+	if auth.IsRefusal(r.Err) {
+		out.CancelReason = toStatus(r.Err).Error() // with the code, as in etcd: its clients compare the text
+	} else if r.Err != nil {
 		out.CancelReason = status.Convert(toStatus(r.Err)).Message()
 	}
 	return out

@@ -61,6 +61,17 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 	if !b.admit(&c) {
 		return Result{ID: c.ID, Duplicate: true, Revision: b.meta.revision}, nil
 	}
+	if err = b.authorize(&c); err == nil {
+		res, err = b.execute(&c, e)
+	}
+	if err != nil && isCommandError(err) {
+		res.Err, err = err, nil
+	}
+	res.ID, res.Revision = c.ID, b.meta.revision
+	return res, err
+}
+
+func (b *batch) execute(c *Command, e *Entry) (res Result, err error) {
 	switch c.kind() {
 	case kindTxn:
 		res, err = b.txn(&c.Txn, e)
@@ -74,11 +85,9 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 		err = b.revoke(c.Revoke)
 	case kindCheckpoint:
 		err = b.checkpoint(c.Checkpoint)
+	case kindAuth:
+		res.Err = b.changeAuth(c.Auth)
 	}
-	if err != nil && isCommandError(err) {
-		res.Err, err = err, nil
-	}
-	res.ID, res.Revision = c.ID, b.meta.revision
 	return res, err
 }
 
@@ -95,13 +104,13 @@ func (b *batch) admit(c *Command) bool {
 
 // txn checks the whole transaction, then executes it at one new revision if it writes.
 func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
-	rewrites := len(e.Command) > 0 && e.Command[0] == rewriteVersion
+	rewrites := false
 	chosen, err := choose(b, t)
 	if err == nil {
 		err = check(b, &chosen)
 	}
 	if err == nil {
-		err = checkWrites(t, rewrites)
+		rewrites, err = checkWrites(t, len(e.Command) > 0 && e.Command[0] >= rewriteVersion)
 	}
 	if err != nil {
 		return Result{}, err
@@ -118,12 +127,12 @@ func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
 }
 
 // checkWrites rejects transactions that write a key twice, as the client API does: the history cannot represent them.
-func checkWrites(t *Txn, rewrites bool) error {
-	deletesPuts, err := t.checkDuplicateWrites(context.Background())
-	if err == nil && deletesPuts && !rewrites {
+func checkWrites(t *Txn, mayRewrite bool) (deletesPuts bool, err error) {
+	deletesPuts, err = t.checkDuplicateWrites(context.Background())
+	if err == nil && deletesPuts && !mayRewrite {
 		err = fmt.Errorf("the transaction puts and deletes the same key: %w", ErrDuplicateKey)
 	}
-	return err
+	return deletesPuts, err
 }
 
 // txnExecution is a transaction in execution. It reads its own writes, and its first write advances the revision.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"raftsman.dev/node/auth"
 	"raftsman.dev/node/kv/engine"
 	"raftsman.dev/node/kv/rangecount"
 )
@@ -20,6 +21,7 @@ type batch struct {
 	history     history           // the events
 	windows     map[uint64]window // the deduplication windows that it has changed, by origin
 	leases      leaseChanges
+	auth        *auth.State
 	stateHashes []StateHash
 	answerBytes int // bytes of the responses to its entries
 	lookup      *lookup
@@ -29,7 +31,7 @@ type batch struct {
 
 // begin resets the batch to the store's current state.
 func (b *batch) begin() {
-	b.meta = b.s.meta
+	b.meta, b.auth = b.s.meta, b.s.Auth()
 	b.end()
 	b.history.events = 0
 	b.lookup.db, b.lookup.hasTombstones = b.s.gen.db, b.s.hasTombstones

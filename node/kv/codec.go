@@ -5,17 +5,20 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/bits"
+
+	"raftsman.dev/node/auth"
 )
 
 // Limits and constants of the encoded command (see the package doc). Frozen.
 const (
-	commandVersion = 1 // transactions and open; all other kinds have leaseVersion
-	leaseVersion   = 2
+	commandVersion = 1 // transactions and open
+	leaseVersion   = 2 // compactions and leases
 	rewriteVersion = 3 // transactions that may delete a key that they have put
+	authVersion    = 4 // commands with a caller, and changes of users and roles
 	maxNesting     = 256
 	maxListed      = 1 << 16
 
-	kindTxn, kindOpen, kindCompact, kindGrant, kindRevoke, kindCheckpoint = 0, 1, 2, 3, 4, 5
+	kindTxn, kindOpen, kindCompact, kindGrant, kindRevoke, kindCheckpoint, kindAuth = 0, 1, 2, 3, 4, 5, 6
 
 	opRange, opPut, opDelete, opTxn = 1, 2, 3, 4
 
@@ -26,12 +29,17 @@ const (
 // Check returns an error that matches ErrMalformed if the command must not be proposed, because members could not decode
 // it.
 func (c *Command) Check() error {
-	kinds := bits.OnesCount8(flags(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil))
+	kinds := bits.OnesCount8(flags(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil))
 	switch {
 	case kinds > 1:
 		return fmt.Errorf("command of %d kinds at once: %w", kinds, ErrMalformed)
 	case c.Revoke != nil && len(c.Revoke.Leases) > maxListed, c.Checkpoint != nil && len(c.Checkpoint.Leases) > maxListed:
 		return fmt.Errorf("command with more than %d leases: %w", maxListed, ErrMalformed)
+	case c.Auth != nil:
+		if _, ok := auth.DecodeChange(c.Auth.AppendTo(nil)); !ok {
+			return fmt.Errorf("%w: %w", auth.ErrInvalidChange, ErrMalformed)
+		}
+		return nil
 	case kinds == 1:
 		return nil
 	}
@@ -84,7 +92,7 @@ func (r *RangeRequest) known() bool { return r.Order <= SortDescend && r.Target 
 // AppendTo appends the encoded command to dst. The command must pass Check.
 func (c *Command) AppendTo(dst []byte) []byte {
 	if dst == nil {
-		dst = make([]byte, 0, 64+c.Txn.size())
+		dst = make([]byte, 0, 64+len(c.Caller.Name)+c.Txn.size())
 	}
 	kind := c.kind()
 	version := c.version
@@ -95,8 +103,13 @@ func (c *Command) AppendTo(dst []byte) []byte {
 	for _, v := range []uint64{c.ID.Origin, c.ID.Boot, c.ID.Seq, c.Floor} {
 		dst = binary.AppendUvarint(dst, v)
 	}
+	if version == authVersion {
+		dst = binary.AppendUvarint(appendBytes(dst, []byte(c.Caller.Name)), c.Caller.Number)
+	}
 	dst = append(dst, kind)
 	switch kind {
+	case kindAuth:
+		dst = c.Auth.AppendTo(dst)
 	case kindTxn:
 		dst = appendTxn(dst, &c.Txn)
 	case kindCompact:
@@ -131,6 +144,8 @@ func (c *Command) kind() byte {
 		return kindRevoke
 	case c.Checkpoint != nil:
 		return kindCheckpoint
+	case c.Auth != nil:
+		return kindAuth
 	}
 	return kindTxn
 }
@@ -138,6 +153,9 @@ func (c *Command) kind() byte {
 // versionOf returns the format version that introduced this kind of command. A program that does not know the version stops
 // at the entry, because it would apply it differently.
 func (c *Command) versionOf(kind byte) byte {
+	if kind == kindAuth || c.Caller != (auth.Caller{}) {
+		return authVersion
+	}
 	if kind > kindOpen {
 		return leaseVersion
 	}
@@ -229,20 +247,26 @@ func DecodeCommand(b []byte) (Command, error) {
 	d := decoder{b: b}
 	var c Command
 	version := d.byte()
-	if version > rewriteVersion && !d.bad {
-		return c, fmt.Errorf("command has version %d, this program supports up to %d: %w", version, rewriteVersion, ErrMalformed)
+	if version > authVersion && !d.bad {
+		return c, fmt.Errorf("command has version %d, this program supports up to %d: %w", version, authVersion, ErrMalformed)
 	}
 	c.ID = CommandID{Origin: d.uvarint(), Boot: d.uvarint(), Seq: d.uvarint()}
 	c.Floor = d.uvarint()
+	if version == authVersion {
+		c.Caller = auth.Caller{Name: string(d.bytes()), Number: d.uvarint()}
+	}
 	kind := d.byte()
 	d.body(&c, kind)
-	if d.bad || len(d.b) != 0 || !knownVersion(kind, version) {
+	if d.bad || len(d.b) != 0 || !c.knownVersion(kind, version) {
 		return Command{}, fmt.Errorf("command of %d bytes: %w", len(b), ErrMalformed)
 	}
 	return c, nil
 }
 
-func knownVersion(kind, version byte) bool {
+func (c *Command) knownVersion(kind, version byte) bool {
+	if kind == kindAuth || c.Caller != (auth.Caller{}) {
+		return version == authVersion
+	}
 	switch kind {
 	case kindTxn:
 		return version == commandVersion || version == rewriteVersion
@@ -273,6 +297,9 @@ func (d *decoder) body(c *Command, kind byte) {
 		for n := d.count(); n > 0 && !d.bad; n-- {
 			c.Checkpoint.Leases = append(c.Checkpoint.Leases, Lease{ID: d.varint(), RemainingTTL: d.varint()})
 		}
+	case kindAuth:
+		change, ok := auth.DecodeChange(d.b)
+		c.Auth, d.b, d.bad = change, nil, d.bad || !ok
 	default:
 		d.bad = true
 	}

@@ -263,6 +263,9 @@ func decodeAll(b []byte) {
 }
 
 func FuzzDecodeCommand(f *testing.F) {
+	for _, e := range authEntries() {
+		f.Add(e.Command)
+	}
 	g := newGenerator(2)
 	for range 20 {
 		c := g.command()

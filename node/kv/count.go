@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"raftsman.dev/node/auth"
 	"raftsman.dev/node/kv/engine"
 	"raftsman.dev/node/kv/rangecount"
 )
@@ -34,6 +35,7 @@ type publisher struct {
 	// seq is odd while a batch is being committed. The published state matches the database whenever seq is even.
 	seq         atomic.Uint64
 	stretchKeys int
+	auth        atomic.Pointer[auth.State] // see Store.Auth
 
 	mu sync.Mutex // taken to publish a state. No disk access happens under it
 	// scans are the scans that record stretches and have received all changes since they began.

@@ -5,7 +5,7 @@
 // All members apply the same commands in the same order and reach the same logical state. Nothing local (clock, random
 // numbers, map order) influences it.
 //
-// # Files (layout version 3)
+// # Files (layout versions 3 and 4)
 //
 // The state consists of rows, pairs of a key and a value, in an engine (package engine): Pebble in production (package
 // lsm), memory in simulations. On Pebble, the store's directory holds generations. A generation is one Pebble database,
@@ -43,6 +43,7 @@
 //	l <lease (8)>        lease: granted TTL in seconds (s), remaining TTL in seconds by the newest checkpoint or 0 (s), index
 //	                     of the entry that granted it
 //	a <lease (8)> <key>  a key that is attached to a lease; the value is empty
+//	u                    all users and roles, in the format of package auth; missing before their first change
 //	w <origin (8)>       deduplication window of one proposing member: boot, floor, then words (8). Bit i of word n is set if
 //	                     sequence (floor/64+n)*64+i was applied. Bits below the floor are 0; those commands count as applied
 //
@@ -57,7 +58,8 @@
 // Options.OnChange receives, contain all values.
 //
 // Any change of a row's format needs a new layout version. Version 2 had no separated values. Its stores are read, and
-// become version 3 with their next batch. Other versions are rejected.
+// become version 3 with their next batch. A store becomes version 4 with row u, so that older programs can read it and its
+// snapshots until then, but never serve it without its permissions. Other versions are rejected.
 //
 // # Separated values
 //
@@ -114,18 +116,19 @@
 // proposed, so that a request for too much data is rejected before it changes anything (answer.go). A batch ends early once
 // the writes and responses of its entries take about 16 MiB, because an entry can write far more than its own size.
 //
-// # Commands (versions 1 to 3, frozen)
+// # Commands (versions 1 to 4, frozen)
 //
 // The form of a command in the log. Numbers are unsigned varints, (s) signed ones, (1) one byte. Byte strings are
 // length-prefixed. A list is its length, at most 65536, and its elements. Transactions are nested at most 256 deep.
 //
-//	command       version (1), origin, boot, sequence, floor, kind (1), then
+//	command       version (1), origin, boot, sequence, floor; only in version 4: the caller's name and number; kind (1), then
 //	0 txn         version 1: a transaction; version 3: one that may delete a key that it has put (see CheckWrites)
 //	1 open        version 1: nothing
 //	2 compact     version 2: revision (s)
 //	3 grant       version 2: lease (s), TTL in seconds (s)
 //	4 revoke      version 2: term, seen index, list of leases (s); see Revocation
 //	5 checkpoint  version 2: term, seen index, list of: lease (s), remaining TTL in seconds (s); see Checkpoint
+//	6 auth        version 4: a change of users or roles, in the format of package auth
 //
 //	txn        list of compares, list of operations if all compares hold, list of operations otherwise
 //	compare    target (1): 0 version, 1 create revision, 2 modification revision, 3 value, 4 lease;
@@ -142,6 +145,10 @@
 // Trailing bytes and unknown flags, kinds, targets or orders make a command malformed. The program may write a higher
 // version only when all members can read it.
 //
+// A command of any kind has version 4 if it has a caller; its transaction is as in version 3. While authentication is enabled, a
+// command fails unless the caller's permissions at that position in the log allow it (auth.go). The commands of the cluster
+// itself need no caller: open, checkpoint, revoke with a term, compact, and the operator's change of users.
+//
 // A command is applied at most once. It is a duplicate if its boot is older than the newest one of its origin, or if its
 // sequence is below the floor, 65536 or more above it, or marked in the window. A newer boot starts an empty window. The
 // floor is the highest that any command of that boot carried, where a command's floor counts as its own sequence at most.
@@ -153,7 +160,8 @@
 // StateHash is a running CRC-32C of everything that commands have written, in order. A put adds the length of the key, the
 // key and the version as in row k, with its value. A deletion adds the length of the key, the key and four zero bytes. A
 // change of a lease adds the key and the value of row l, both length-prefixed, with an empty value if the lease was
-// revoked. A compaction adds "h" and the key of row h for the compacted revision and number 0, both length-prefixed.
+// revoked. A compaction adds "h" and the key of row h for the compacted revision and number 0, both length-prefixed. A change of
+// users or roles adds the key and the value of row u in the same way.
 //
 // Data at rest is protected by Pebble's block checksums. A mismatch is reported as an error that matches ErrCorrupt and
 // names the file. One case cannot be detected here: a damaged end of Pebble's manifest looks like a torn write, and the

@@ -28,6 +28,8 @@ type Changes struct {
 	Blocks [][]byte
 	// Leases are the changes of leases, in order: grants, checkpoints and revocations.
 	Leases []LeaseChange
+	// AuthChanged is set if the batch has changed users or roles.
+	AuthChanged bool
 	// Switched is set if the store has switched to the state of a snapshot. Blocks and Leases are empty then, and the
 	// receiver reads the new state from a View.
 	Switched bool

@@ -28,7 +28,7 @@ func (s *Store) Hash() (sum, applied uint64, err error) {
 				return err
 			}
 			writeRow(h, key, appendVersion(nil, &kv))
-		case prefixWindow, prefixLease, prefixAttached:
+		case prefixWindow, prefixLease, prefixAttached, prefixAuth:
 			writeRow(h, key, value)
 		}
 		return nil

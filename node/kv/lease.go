@@ -51,6 +51,14 @@ func (c *leaseChanges) attach(id int64, key []byte) {
 	c.lastAttached[id] = int32(len(c.attached))
 }
 
+// attachedTo returns the keys that the batch has attached to a lease.
+func (c *leaseChanges) attachedTo(id int64) (keys [][]byte) {
+	for i := c.lastAttached[id]; i > 0; i = c.attached[i-1].before {
+		keys = append(keys, c.attached[i-1].key)
+	}
+	return keys
+}
+
 func (c *leaseChanges) clear() {
 	if c.latest == nil || len(c.changes)+len(c.attached) > 1<<12 { // maps do not shrink, and clearing a large one for each batch is slow
 		*c = leaseChanges{latest: map[int64]int32{}, lastAttached: map[int64]int32{}}
@@ -129,13 +137,10 @@ func (b *batch) revokeOne(id int64) error {
 
 // leaseKeys returns the keys attached to a lease, in order. Some may be repeated, or be detached by now.
 func (b *batch) leaseKeys(id int64) [][]byte {
-	var keys [][]byte
+	keys := b.leases.attachedTo(id)
 	l := b.s.leases[id]
 	for key := range l.keys.all() {
 		keys = append(keys, []byte(key))
-	}
-	for i := b.leases.lastAttached[id]; i > 0; i = b.leases.attached[i-1].before {
-		keys = append(keys, b.leases.attached[i-1].key)
 	}
 	slices.SortFunc(keys, bytes.Compare)
 	return keys

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+
+	"raftsman.dev/node/auth"
 )
 
 const (
@@ -12,6 +14,8 @@ const (
 	// values.
 	layoutVersion = 3
 	oldestLayout  = 2
+	// authLayout is written from the first user or role on, so that a program that would ignore them rejects the store.
+	authLayout = 4
 
 	prefixMeta      = 'm'
 	prefixKey       = 'k'
@@ -22,10 +26,12 @@ const (
 	prefixLease     = 'l'
 	prefixAttached  = 'a'
 	prefixValue     = 'v'
+	prefixAuth      = 'u'
 )
 
 func rowVersion() []byte { return []byte("mv") }
 func rowApplied() []byte { return []byte("ma") }
+func rowAuth() []byte    { return []byte{prefixAuth} }
 
 func rowKey(dst, key []byte) []byte { return append(append(dst, prefixKey), key...) }
 
@@ -101,6 +107,8 @@ func checkRow(key, value []byte) error {
 		err = checkBlock(key, value)
 	case key[0] == prefixTombstone:
 		_, err = decodeTombstone(key[1:], value)
+	case key[0] == prefixAuth:
+		_, err = decodeAuth(key, value)
 	case key[0] == prefixLease:
 		_, err = decodeLease(key, value)
 	case key[0] == prefixAttached && len(key) > 9 && len(value) == 0:
@@ -187,11 +195,6 @@ func decodeVersion(key, b []byte) (KeyValue, error) {
 // bounds converts etcd's key and range_end to the keys [lo, hi). A nil hi is no upper bound. If one is set, the range is
 // the key lo alone.
 func bounds(key, end []byte) (lo, hi []byte, one bool) {
-	switch {
-	case len(end) == 0:
-		return key, nil, true
-	case len(end) == 1 && end[0] == 0:
-		return key, nil, false
-	}
-	return key, end, false
+	r := auth.RangeOf(key, end)
+	return r.Lo, r.Hi, r.Single
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"raftsman.dev/node/auth"
 	"raftsman.dev/node/kv/engine"
 	"raftsman.dev/node/kv/lsm"
 )
@@ -163,6 +164,11 @@ func (s *Store) adopt(gen *generation) error {
 	if err != nil {
 		return err
 	}
+	users, err := readAuth(gen.db)
+	if err != nil {
+		return err
+	}
+	s.published.auth.Store(users)
 	s.gen, s.layout, s.meta, s.windows, s.hasTombstones = gen, layout, m, windows, buried
 	s.leasesMu.Lock()
 	s.leases = leases
@@ -204,8 +210,8 @@ func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error)) (layout byte
 
 // checkLayout rejects a store or snapshot whose layout version this program does not support.
 func checkLayout(v []byte) (layout byte, err error) {
-	if len(v) != 1 || v[0] < oldestLayout || v[0] > layoutVersion {
-		return 0, fmt.Errorf("store has layout version 0x%x, this program supports %d to %d: run the version of raftsman that wrote the store", v, oldestLayout, layoutVersion)
+	if len(v) != 1 || v[0] < oldestLayout || v[0] > authLayout {
+		return 0, fmt.Errorf("store has layout version 0x%x, this program supports %d to %d: run the version of raftsman that wrote the store", v, oldestLayout, authLayout)
 	}
 	return v[0], nil
 }
@@ -228,14 +234,20 @@ func (s *Store) commitBatch(b *batch) error {
 	}
 	rows := rowWriter{Batch: s.gen.db.NewBatch(size)}
 	defer rows.Close()
-	if s.layout != layoutVersion {
-		rows.set(rowVersion(), []byte{layoutVersion})
+	layout, authChanged := max(s.layout, layoutVersion), b.auth != s.Auth()
+	if authChanged {
+		layout = authLayout
+		rows.set(rowAuth(), b.auth.AppendTo(nil))
+		s.published.auth.Store(b.auth) // before the commit: see Auth
+	}
+	if s.layout != layout {
+		rows.set(rowVersion(), []byte{layout})
 	}
 	b.fill(&rows, stored)
 	if err := s.commit(&rows, b.meta, &b.writes); err != nil {
 		return fmt.Errorf("commit to the store: %w", err)
 	}
-	s.layout = layoutVersion
+	s.layout = layout
 	maps.Copy(s.windows, b.windows)
 	for i := range b.writes.list {
 		p := &b.writes.list[i]
@@ -243,7 +255,7 @@ func (s *Store) commitBatch(b *batch) error {
 		s.hasTombstones = s.hasTombstones || p.kv.Version == 0
 	}
 	s.applyLeases(b)
-	s.opts.OnChange(Changes{Index: s.meta.Index, Term: s.meta.Term, Revision: s.meta.revision, Compacted: s.meta.compacted, Blocks: b.history.all(), Leases: b.leases.changes})
+	s.opts.OnChange(Changes{Index: s.meta.Index, Term: s.meta.Term, Revision: s.meta.revision, Compacted: s.meta.compacted, Blocks: b.history.all(), Leases: b.leases.changes, AuthChanged: authChanged})
 	return nil
 }
 
@@ -328,7 +340,7 @@ func (s *Store) Close() error {
 // isCommandError reports whether an error is that of a command, which has changed nothing, and not of the store.
 func isCommandError(err error) bool {
 	all := []error{ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrCompacted, ErrFutureRevision, ErrFenced}
-	return slices.ContainsFunc(all, func(of error) bool { return errors.Is(err, of) })
+	return auth.IsRefusal(err) || slices.ContainsFunc(all, func(of error) bool { return errors.Is(err, of) })
 }
 
 // discardLogger drops Pebble's log messages, except for fatal ones.

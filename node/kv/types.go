@@ -1,5 +1,7 @@
 package kv
 
+import "raftsman.dev/node/auth"
+
 // Revision is the store's logical time, as in etcd: 1 for an empty store, and one more for each transaction that writes.
 type Revision int64
 
@@ -30,12 +32,15 @@ type CommandID struct {
 type Command struct {
 	ID    CommandID
 	Floor uint64
+	// Caller is the client that has sent the command. It is set only while authentication is enabled.
+	Caller auth.Caller
 	// At most one of these is set; then Txn is ignored. Open marks the cluster as open to clients.
 	Open       bool
 	Compact    *Compaction
 	Grant      *Lease // only ID and TTL are used
 	Revoke     *Revocation
 	Checkpoint *Checkpoint
+	Auth       *auth.Change
 
 	Txn Txn
 

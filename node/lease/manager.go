@@ -202,16 +202,6 @@ func decisions(w Work, seen uint64, store *kv.Store) (all []Decision) {
 	return all
 }
 
-// Grant creates a lease. Errors of the command itself are in Result.Err.
-func (m *Manager) Grant(ctx context.Context, l kv.Lease) (kv.Result, error) {
-	return m.log.Propose(ctx, kv.Command{Grant: &l})
-}
-
-// Revoke deletes a lease and its keys. Errors of the command itself are in Result.Err.
-func (m *Manager) Revoke(ctx context.Context, id int64) (kv.Result, error) {
-	return m.log.Propose(ctx, kv.Command{Revoke: &kv.Revocation{Leases: []int64{id}}})
-}
-
 // MinTTL is the shortest time that a lease is granted for, in seconds: one and a half election timeouts, as in etcd.
 func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.election.Seconds())) }
 

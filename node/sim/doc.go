@@ -33,6 +33,8 @@
 //	admin/pki       none, for the same reason
 //	admin/server    none, for the same reason
 //	compactor       none: compactions are proposed at random (housekeeping.go)
+//	auth            none: authentication stays disabled; the tests of kv cover its commands
+//	auth/login      none, for the same reason
 //	watch           none: it has random tests of its own
 //	etcdapi         none: simulated clients call the replica
 //	clientport      none: it serves ports

@@ -3,6 +3,7 @@ package watch
 import (
 	"sync/atomic"
 
+	"raftsman.dev/node/auth"
 	"raftsman.dev/node/kv"
 )
 
@@ -83,6 +84,9 @@ type Request struct {
 	// Fragment accepts a response in several messages. Without it, a revision whose events take more than
 	// Options.QueueBytes cancels the watcher with ErrTooLarge.
 	Fragment bool
+	// Authorize returns an error if the client may not read the keys now; the watcher is then rejected or canceled. It is called
+	// at creation, after each change of users or roles, and before events are queued. It must not block. nil permits everything.
+	Authorize func(keys auth.Range) error
 }
 
 // passesFilters reports whether the event passes the filters.

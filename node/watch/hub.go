@@ -129,6 +129,9 @@ func (h *Hub) Publish(c kv.Changes) {
 		h.mu.ring.add(newSpan(h.mu.revision, c.Revision, c.Blocks))
 	}
 	h.mu.revision = c.Revision
+	if (c.AuthChanged || c.Switched) && h.watchers.Load() > 0 {
+		h.mu.commands = append(h.mu.commands, (*pump).cancelDenied)
+	}
 	h.mu.Unlock()
 	if h.watchers.Load() > 0 {
 		wake(h.notify)

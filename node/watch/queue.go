@@ -15,7 +15,7 @@ func (s *Stream) offer(w *watcher, events []*Event, room bool) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.ended || s.mu.err != nil {
+	if w.ended || s.mu.err != nil || s.cancelIfDeniedLocked(w) {
 		return true
 	}
 	reserve := s.hub.limits.reservedBytes

@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"bytes"
 	"container/list"
 	"context"
 	"errors"
@@ -92,10 +91,13 @@ func (h *Hub) Stream() *Stream {
 
 // Watch adds a watcher and queues the response that it was created, which precedes all its events. It waits while too
 // many responses to requests are queued. On an error nothing is queued: ErrDuplicate, ErrEmptyRange, kv.ErrCompacted for
-// a negative Start, the context's error, or the error that ended the stream.
+// a negative Start, the error of Request.Authorize or of the context, or the error that ended the stream.
 func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 	if r.Start < 0 {
 		return 0, kv.ErrCompacted
+	}
+	if err := r.authorize(); err != nil {
+		return 0, err
 	}
 	w, err := newWatcher(s, r)
 	if err != nil {
@@ -115,19 +117,14 @@ func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 	}
 	s.mu.watchers[w.ID] = w
 	s.pushLocked(item{Response: Response{ID: w.ID, Revision: revision, Created: true, Request: &w.Request}, control: true})
+	s.cancelIfDeniedLocked(w) // the permissions may have changed during the wait
 	return w.ID, nil
 }
 
 func newWatcher(s *Stream, r Request) (*watcher, error) {
-	w := &watcher{Request: r, stream: s, single: len(r.End) == 0, key: string(r.Key), end: string(r.End)}
-	if w.key == "" {
-		w.key = "\x00"
-	}
-	switch {
-	case w.single:
-	case bytes.Equal(r.End, []byte{0}):
-		w.end = ""
-	case w.key >= w.end:
+	keys := r.keys()
+	w := &watcher{Request: r, stream: s, single: keys.Single, key: string(keys.Lo), end: string(keys.Hi)}
+	if keys.Hi != nil && w.key >= w.end {
 		return nil, fmt.Errorf("watch [%q, %q): %w", w.key, w.end, ErrEmptyRange)
 	}
 	return w, nil

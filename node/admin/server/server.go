@@ -52,6 +52,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	fillRaftStatus(&st, raftStatus)
 	store, space, stats := m.Disk.Store, m.Disk.Space, m.Runner.Stats()
 	st.Revision, st.Open = int64(store.Revision()), store.OpenToClients()
+	st.Access = accessStatus(store.Auth())
 	st.Applied = uint64(m.Runner.Status().Applied)
 	st.Forwarded, st.Snapshots = stats.Forwarded, stats.Installed
 	for _, t := range m.Runner.Transfers().List() {

@@ -40,6 +40,9 @@ func (b UnusableMember) Transfer(context.Context, admin.TransferRequest) error {
 // Open implements admin.Node.
 func (b UnusableMember) Open(context.Context, admin.OpenRequest) error { return b.notJoined() }
 
+// SetAccess implements admin.Node.
+func (b UnusableMember) SetAccess(context.Context, admin.AccessRequest) error { return b.notJoined() }
+
 func (b UnusableMember) notJoined() error {
 	return &admin.Error{Reason: admin.ReasonNotJoined, Message: b.Problem}
 }

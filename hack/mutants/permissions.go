@@ -1,0 +1,13 @@
+package main
+
+// permissions returns bugs in the checks of permissions.
+func permissions() []bug {
+	return []bug{
+		one("permissions of a nested transaction not checked", "node/kv/auth.go",
+			"		return o.Txn.authorize(r, leases)", "		return nil"),
+		one("permissions not checked before a watcher receives events", "node/watch/queue.go",
+			" || s.cancelIfDeniedLocked(w) {", " {"),
+		one("permissions not checked again after a read", "node/etcdapi/authorize.go",
+			"after != before {", "after == before {"),
+	}
+}

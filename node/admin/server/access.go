@@ -1,0 +1,99 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"raftsman.dev/node/admin"
+	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/node/auth"
+	"raftsman.dev/node/kv"
+)
+
+// SetAccess implements admin.Node: it returns once this member has applied the change.
+func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) error {
+	if err := m.checkJoined(request.ClusterID); err != nil {
+		return err
+	}
+	managed, err := toManaged(request.Access)
+	if err != nil {
+		return &admin.Error{Reason: admin.ReasonInvalid, Message: err.Error()}
+	}
+	if err := m.Runner.Barrier(ctx); err != nil {
+		return err
+	}
+	now := m.Disk.Store.Auth()
+	if *accessStatus(now) == (admin.AccessStatus{Enabled: request.Enabled, UsersDigest: admin.UsersDigest(request.Users)}) {
+		return nil
+	}
+	if err := m.Membership.CheckAuthSupported(now); err != nil {
+		return err
+	}
+	res, err := m.Runner.Propose(ctx, kv.Command{Auth: &auth.Change{Op: auth.SetManaged, Managed: managed}}, 0)
+	if res.Err != nil {
+		return &admin.Error{Reason: admin.ReasonInvalid, Message: res.Err.Error()}
+	}
+	return err
+}
+
+func toManaged(access admin.Access) (auth.Managed, error) {
+	m := auth.Managed{Prefix: pki.ServiceAccountPrefix, Enabled: access.Enabled}
+	users := slices.SortedFunc(slices.Values(access.Users), func(a, b admin.User) int { return strings.Compare(a.Name, b.Name) })
+	for i, u := range users {
+		if !strings.HasPrefix(u.Name, m.Prefix) || i > 0 && u.Name == users[i-1].Name {
+			return m, fmt.Errorf("user %q: the name must begin with %s and occur once", u.Name, m.Prefix)
+		}
+		role, err := toRole(u)
+		if err != nil {
+			return m, err
+		}
+		m.Roles = append(m.Roles, role)
+	}
+	return m, nil
+}
+
+func toRole(u admin.User) (auth.Role, error) {
+	role := auth.Role{Name: u.Name}
+	all := slices.SortedFunc(slices.Values(u.Permissions), func(a, b admin.Permission) int { return strings.Compare(a.Prefix, b.Prefix) })
+	for i, p := range all {
+		var access auth.Access
+		if p.Read {
+			access |= auth.Read
+		}
+		if p.Write {
+			access |= auth.Write
+		}
+		if access == 0 || i > 0 && p.Prefix == all[i-1].Prefix {
+			return role, fmt.Errorf("user %q: prefix %q must occur once, with read, write or both", u.Name, p.Prefix)
+		}
+		role.Permissions = append(role.Permissions, auth.OnPrefix(access, p.Prefix))
+	}
+	return role, nil
+}
+
+// modifiedDigest is the digest of managed users that no request can describe.
+const modifiedDigest = "modified"
+
+func accessStatus(state *auth.State) *admin.AccessStatus {
+	managed, intact := state.Managed(pki.ServiceAccountPrefix)
+	var users []admin.User
+	for _, role := range managed.Roles {
+		u := admin.User{Name: role.Name}
+		for _, p := range role.Permissions {
+			prefix := p.Key
+			if p == auth.OnPrefix(p.Access, "") {
+				prefix = ""
+			}
+			intact = intact && p == auth.OnPrefix(p.Access, prefix)
+			u.Permissions = append(u.Permissions, admin.Permission{Prefix: prefix, Read: p.Access&auth.Read != 0, Write: p.Access&auth.Write != 0})
+		}
+		users = append(users, u)
+	}
+	status := &admin.AccessStatus{Enabled: managed.Enabled, UsersDigest: modifiedDigest}
+	if intact {
+		status.UsersDigest = admin.UsersDigest(users)
+	}
+	return status
+}

@@ -1,0 +1,190 @@
+package auth
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// apply applies a change and checks that the original state stays as it is, and that the new one can be stored.
+func apply(t testing.TB, s *State, c Change) (*State, error) {
+	t.Helper()
+	before := s.AppendTo(nil)
+	next, err := s.Apply(&c)
+	if !bytes.Equal(before, s.AppendTo(nil)) {
+		t.Fatalf("%+v has modified the original state", c)
+	}
+	if err == nil {
+		if again, ok := DecodeState(next.AppendTo(nil)); !ok || fmt.Sprint(again) != fmt.Sprint(next) {
+			t.Fatalf("after %+v: %v is decoded as %v", c, next, again)
+		}
+	}
+	return next, err
+}
+
+func must(t testing.TB, s *State, changes ...Change) *State {
+	t.Helper()
+	for _, c := range changes {
+		var err error
+		if s, err = apply(t, s, c); err != nil {
+			t.Fatalf("%+v: %v", c, err)
+		}
+	}
+	return s
+}
+
+func grant(role string, access Access, key, end string) Change {
+	return Change{Op: GrantPermission, Role: role, Permission: Permission{access, key, end}}
+}
+
+// example is enabled, and has the users root and u. u has the role r.
+func example(t testing.TB) *State {
+	return must(t, New(), Change{Op: AddUser, User: Root, NoPassword: true}, Change{Op: GrantRole, User: Root, Role: Root}, Change{Op: Enable},
+		Change{Op: AddUser, User: "u", Hash: "h"}, Change{Op: AddRole, Role: "r"}, Change{Op: GrantRole, User: "u", Role: "r"})
+}
+
+func managed(enabled bool, names ...string) Change {
+	m := Managed{Prefix: "s:", Enabled: enabled}
+	for _, name := range names {
+		m.Roles = append(m.Roles, Role{Name: name, Permissions: []Permission{OnPrefix(Read, "a")}})
+	}
+	return Change{Op: SetManaged, Managed: m}
+}
+
+func TestErrorsAndRevisions(t *testing.T) {
+	s := New()
+	for i, step := range []struct {
+		Change
+		err      error
+		revision uint64
+	}{
+		{Change{Op: Disable}, nil, 1},
+		{Change{Op: Enable}, ErrNoRootUser, 1},
+		{Change{Op: AddUser}, ErrEmptyUser, 1},
+		{Change{Op: AddUser, User: Root}, nil, 2},
+		{Change{Op: AddUser, User: Root}, ErrUserExists, 2},
+		{Change{Op: Enable}, ErrNoRootRole, 2},
+		{Change{Op: GrantRole, User: "u", Role: "r"}, ErrUserNotFound, 2},
+		{Change{Op: GrantRole, User: Root, Role: "r"}, ErrRoleNotFound, 2},
+		{Change{Op: GrantRole, User: Root, Role: Root}, nil, 3},
+		{Change{Op: GrantRole, User: Root, Role: Root}, nil, 3},
+		{Change{Op: Enable}, nil, 3},
+		{Change{Op: DeleteUser, User: Root}, ErrInvalidChange, 3},
+		{Change{Op: DeleteRole, Role: Root}, ErrInvalidChange, 3},
+		{Change{Op: RevokeRole, User: Root, Role: Root}, ErrInvalidChange, 3},
+		{Change{Op: AddRole}, ErrEmptyRole, 3},
+		{Change{Op: AddRole, Role: "r"}, nil, 4},
+		{Change{Op: AddRole, Role: "r"}, ErrRoleExists, 4},
+		{grant("r", Read, "", "b"), ErrInvalidChange, 4},
+		{grant("r", Read, "b", "b"), ErrInvalidChange, 4},
+		{grant("r", 0, "a", "b"), ErrInvalidChange, 4},
+		{grant("r", Read, strings.Repeat("k", maxBytes), ""), ErrTooLarge, 4},
+		{grant("r", Read, "a", "c"), nil, 5},
+		{Change{Op: RevokePermission, Role: "r", Permission: Permission{Key: "a"}}, ErrPermissionNotGranted, 5},
+		{Change{Op: RevokePermission, Role: "r", Permission: Permission{Key: "a", End: "c"}}, nil, 6},
+		{Change{Op: GrantRole, User: Root, Role: "r"}, nil, 7},
+		{Change{Op: DeleteRole, Role: "r"}, nil, 8},
+		{Change{Op: RevokeRole, User: Root, Role: "r"}, ErrRoleNotGranted, 8},
+		{Change{Op: Disable}, nil, 9},
+		{Change{Op: DeleteUser, User: Root}, nil, 10},
+		{managed(true, "other"), ErrInvalidChange, 10},
+		{managed(true, "s:b", "s:a"), ErrInvalidChange, 10},
+		{managed(true, "s:a", "s:b"), nil, 11},
+		{managed(true, "s:a", "s:b"), nil, 11},
+	} {
+		next, err := apply(t, s, step.Change)
+		if err == nil {
+			s = next
+		}
+		if !errors.Is(err, step.err) || s.Revision() != step.revision {
+			t.Fatalf("step %d: %v at revision %d, want %v at %d", i, err, s.Revision(), step.err, step.revision)
+		}
+	}
+}
+
+// TestRangesAgainstSingleKeys compares the check of a range with a search for a permission for each of its keys.
+func TestRangesAgainstSingleKeys(t *testing.T) {
+	keys := []string{"a", "a\x00", "a\x00\x00", "b", "b\x00", "c", "c\x00", "d", "d\x00"} // all bounds, and the key after each
+	starts := []string{"a", "a\x00", "b", "c", "d"}
+	ends := append([]string{"", "\x00"}, starts...)
+	rng := rand.New(rand.NewPCG(1, 2))
+	random := func() (p Permission) {
+		for p.invalid() {
+			p = Permission{Access(1 + rng.IntN(3)), starts[rng.IntN(len(starts))], ends[rng.IntN(len(ends))]}
+		}
+		return p
+	}
+	has := func(p Permission, k string) bool { return k == p.Key || k > p.Key && (p.End == "\x00" || k < p.End) }
+	base := must(t, example(t), Change{Op: AddRole, Role: "s"}, Change{Op: GrantRole, User: "u", Role: "s"})
+	for range 500 {
+		s, granted := base, map[[3]string]Permission{}
+		for range rng.IntN(9) {
+			role, p := []string{"r", "s"}[rng.IntN(2)], random()
+			s, granted[[3]string{role, p.Key, p.End}] = must(t, s, grant(role, p.Access, p.Key, p.End)), p
+		}
+		rights, _ := s.RightsOf(Caller{Name: "u"})
+		for range 30 {
+			request := random()
+			denied := slices.ContainsFunc(keys, func(k string) bool {
+				missing := request.Access
+				for _, p := range granted {
+					if has(p, k) {
+						missing &^= p.Access
+					}
+				}
+				return has(request, k) && missing != 0
+			})
+			if err := rights.Check(request.Access, request.keys()); (err != nil) != denied {
+				t.Fatalf("%#v with %#v: %v", request, granted, err)
+			}
+		}
+	}
+}
+
+func TestSetManagedKeepsOtherUsers(t *testing.T) {
+	s := must(t, example(t), managed(true, "s:a", "s:b"),
+		Change{Op: GrantRole, User: "u", Role: "s:a"}, Change{Op: GrantRole, User: "u", Role: "s:b"},
+		Change{Op: GrantRole, User: "s:a", Role: Root}, Change{Op: AddUser, User: "s:x"})
+	want := managed(true, "s:a", "s:c")
+	s = must(t, s, want)
+	if got, intact := s.Managed("s:"); !intact || !got.equal(want.Managed) || !slices.Equal(s.User("u").Roles, []string{"r", "s:a"}) {
+		t.Fatalf("%+v", s)
+	}
+}
+
+func TestFormatIsFrozen(t *testing.T) {
+	change := Change{Op: SetManaged, User: "u", Role: "r", Hash: "h", NoPassword: true, Permission: Permission{Write, "a", "b"}, Managed: managed(true, "s:a").Managed}
+	for want, got := range map[string][]byte{
+		"07 01 02 04726f6f74 02 01 00 01 04726f6f74 0175 04 00 0168 01 0172 01 0172 01 03 0161 0100": must(t, example(t), grant("r", Read|Write, "a", "\x00")).AppendTo(nil),
+		"0c 0175 0172 0168 01 02 0161 0162 02733a 01 01 03733a61 01 01 0161 0162":                    change.AppendTo(nil),
+	} {
+		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") {
+			t.Errorf("%x, want %s", got, want)
+		}
+	}
+}
+
+// FuzzApply: every state and change that can be decoded can be applied, and the result can be decoded.
+func FuzzApply(f *testing.F) {
+	for op := Enable; op <= SetManaged; op++ {
+		c := Change{Op: op, User: "u", Role: "r", Permission: OnPrefix(Read, "a"), Managed: managed(true, "s:a").Managed}
+		f.Add(example(f).AppendTo(nil), c.AppendTo(nil))
+	}
+	f.Fuzz(func(t *testing.T, state, change []byte) {
+		s, stateOK := DecodeState(state)
+		c, changeOK := DecodeChange(change)
+		if !stateOK || !changeOK || s.revision+1 == 0 {
+			return
+		}
+		if again, ok := DecodeChange(c.AppendTo(nil)); !ok || !reflect.DeepEqual(c, again) {
+			t.Fatalf("%+v is decoded as %+v", c, again)
+		}
+		_, _ = apply(t, s, *c)
+	})
+}

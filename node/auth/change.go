@@ -1,0 +1,231 @@
+package auth
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+// Errors of a change. The state stays as it is.
+var (
+	ErrUserExists           = errors.New("user exists")
+	ErrUserNotFound         = errors.New("user not found")
+	ErrRoleExists           = errors.New("role exists")
+	ErrRoleNotFound         = errors.New("role not found")
+	ErrEmptyUser            = errors.New("the new user has no name")
+	ErrEmptyRole            = errors.New("the new role has no name")
+	ErrRoleNotGranted       = errors.New("role is not granted to the user")
+	ErrPermissionNotGranted = errors.New("permission is not granted to the role")
+	ErrNoRootUser           = errors.New("user root does not exist")
+	ErrNoRootRole           = errors.New("user root does not have the role root")
+	ErrInvalidChange        = errors.New("invalid change of users or roles")
+	ErrTooLarge             = errors.New("users and roles would take more than 2 MiB: delete those that are not needed")
+)
+
+// maxBytes bounds the encoded state, which every member holds in memory and writes again at each change. Frozen: all members
+// must reject the same changes.
+const maxBytes = 2 << 20
+
+// Op is the kind of a change. Frozen: it is part of the format.
+type Op uint64
+
+// The operations, with the fields of Change that they use.
+const (
+	Enable           Op = iota + 1
+	Disable             // also invalidates all tokens
+	AddUser             // User, Hash, NoPassword
+	DeleteUser          // User
+	ChangePassword      // User, Hash
+	GrantRole           // User, Role
+	RevokeRole          // User, Role
+	AddRole             // Role
+	DeleteRole          // Role
+	GrantPermission     // Role, Permission
+	RevokePermission    // Role, Permission without Access
+	SetManaged          // Managed; only the admin port proposes it, so it needs no caller
+)
+
+// Change is one change of the state.
+type Change struct {
+	Op         Op
+	User, Role string
+	Hash       string
+	NoPassword bool
+	Permission Permission
+	Managed    Managed
+}
+
+// Apply returns the state after a change; s itself if the change has no effect. It does not check who requests the change.
+func (s *State) Apply(c *Change) (*State, error) {
+	if s.includes(c) {
+		return s, nil
+	}
+	next := &State{revision: s.revision + 1, enabled: s.enabled, users: slices.Clone(s.users), roles: slices.Clone(s.roles)}
+	if err := next.change(c); err != nil {
+		return nil, err
+	}
+	adds := slices.Contains([]Op{AddUser, ChangePassword, GrantRole, AddRole, GrantPermission, SetManaged}, c.Op)
+	if adds && len(next.AppendTo(nil)) > maxBytes {
+		return nil, ErrTooLarge
+	}
+	return next, nil
+}
+
+// includes reports whether a change succeeds without a new revision.
+func (s *State) includes(c *Change) bool {
+	switch c.Op {
+	case Enable, Disable:
+		return s.enabled == (c.Op == Enable)
+	case GrantRole:
+		u := s.User(c.User)
+		return u != nil && u.HasRole(c.Role)
+	case SetManaged:
+		now, intact := s.Managed(c.Managed.Prefix)
+		return intact && now.equal(c.Managed)
+	}
+	return false
+}
+
+// change modifies a copy that Apply has made. The slices within its users and roles are still shared with the original.
+func (s *State) change(c *Change) error {
+	removesRoot := c.Op == DeleteUser && c.User == Root || c.Op == DeleteRole && c.Role == Root ||
+		c.Op == RevokeRole && c.User == Root && c.Role == Root
+	if s.enabled && removesRoot || c.Op == GrantPermission && c.Permission.invalid() {
+		return ErrInvalidChange
+	}
+	switch c.Op {
+	case Enable:
+		s.revision-- // as in etcd
+		return s.enable()
+	case Disable:
+		s.disable()
+		return nil
+	case AddUser:
+		return s.addUser(User{Name: c.User, Hash: c.Hash, NoPassword: c.NoPassword})
+	case DeleteUser, ChangePassword, GrantRole, RevokeRole:
+		return s.changeUser(c)
+	case AddRole:
+		return s.addRole(Role{Name: c.Role})
+	case DeleteRole, GrantPermission, RevokePermission:
+		return s.changeRole(c)
+	case SetManaged:
+		return s.setManaged(c.Managed)
+	}
+	return ErrInvalidChange
+}
+
+func (s *State) enable() error {
+	switch u := s.User(Root); {
+	case u == nil:
+		return ErrNoRootUser
+	case !u.HasRole(Root):
+		return ErrNoRootRole
+	}
+	s.enabled = true
+	return nil
+}
+
+func (s *State) disable() {
+	s.enabled = false
+	for i := range s.users {
+		s.users[i].Number = s.revision
+	}
+}
+
+func (s *State) addUser(u User) error {
+	i, found := s.findUser(u.Name)
+	switch {
+	case u.Name == "":
+		return ErrEmptyUser
+	case found:
+		return ErrUserExists
+	}
+	u.setPassword(u.Hash, s.revision)
+	s.users = slices.Insert(s.users, i, u)
+	return nil
+}
+
+func (s *State) changeUser(c *Change) error {
+	i, found := s.findUser(c.User)
+	if !found {
+		return ErrUserNotFound
+	}
+	switch u := &s.users[i]; c.Op {
+	case DeleteUser:
+		s.users = slices.Delete(s.users, i, i+1)
+	case ChangePassword:
+		u.setPassword(c.Hash, s.revision)
+	case GrantRole:
+		if c.Role != Root && s.Role(c.Role) == nil {
+			return ErrRoleNotFound
+		}
+		u.grant(c.Role)
+	case RevokeRole:
+		if !u.HasRole(c.Role) {
+			return ErrRoleNotGranted
+		}
+		u.revoke(func(role string) bool { return role == c.Role })
+	}
+	return nil
+}
+
+func (u *User) setPassword(hash string, revision uint64) {
+	if u.NoPassword {
+		hash = ""
+	}
+	u.Hash, u.Number = hash, revision
+}
+
+func (u *User) grant(role string) {
+	if i, found := slices.BinarySearch(u.Roles, role); !found {
+		u.Roles = slices.Insert(slices.Clone(u.Roles), i, role)
+	}
+}
+
+func (u *User) revoke(matches func(role string) bool) {
+	u.Roles = slices.DeleteFunc(slices.Clone(u.Roles), matches)
+}
+
+func (s *State) addRole(r Role) error {
+	i, found := s.findRole(r.Name)
+	switch {
+	case r.Name == "":
+		return ErrEmptyRole
+	case found:
+		return ErrRoleExists
+	}
+	s.roles = slices.Insert(s.roles, i, r)
+	return nil
+}
+
+func (s *State) changeRole(c *Change) error {
+	role := s.Role(c.Role)
+	if role == nil {
+		return ErrRoleNotFound
+	}
+	all := slices.Clone(role.Permissions)
+	switch i := slices.IndexFunc(all, c.Permission.sameKeys); {
+	case c.Op == DeleteRole:
+		s.deleteRoles(func(name string) bool { return name == c.Role })
+		return nil
+	case c.Op == RevokePermission && i < 0:
+		return ErrPermissionNotGranted
+	case c.Op == RevokePermission:
+		all = slices.Delete(all, i, i+1)
+	case i >= 0:
+		all[i] = c.Permission
+	default:
+		all = append(all, c.Permission)
+		slices.SortStableFunc(all, func(a, b Permission) int { return strings.Compare(a.Key, b.Key) }) // etcd's order
+	}
+	*role = newRole(c.Role, all)
+	return nil
+}
+
+// deleteRoles deletes roles and revokes them from all users.
+func (s *State) deleteRoles(matches func(name string) bool) {
+	s.roles = slices.DeleteFunc(s.roles, func(r Role) bool { return matches(r.Name) })
+	for i := range s.users {
+		s.users[i].revoke(matches)
+	}
+}

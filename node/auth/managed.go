@@ -1,0 +1,67 @@
+package auth
+
+import (
+	"slices"
+	"strings"
+)
+
+// Managed is the part of the state that the operator manages. One change replaces all of it, so that a permission that stays is
+// never missing in between.
+type Managed struct {
+	// Prefix begins the names of the managed users and roles, and of no others.
+	Prefix string
+	// Enabled enables or disables authentication. Enabling adds the user root if it is missing, and grants it the role root.
+	Enabled bool
+	// Roles are sorted by name. For each there is a user of the same name, with only this role and without a password.
+	Roles []Role
+}
+
+// Managed returns the managed part of the state. intact is false if its users do not correspond to its roles.
+func (s *State) Managed(prefix string) (m Managed, intact bool) {
+	m = Managed{Prefix: prefix, Enabled: s.enabled}
+	m.Roles = slices.DeleteFunc(slices.Clone(s.roles), func(r Role) bool { return !m.owns(r.Name) })
+	users := slices.DeleteFunc(slices.Clone(s.users), func(u User) bool { return !m.owns(u.Name) })
+	return m, slices.EqualFunc(users, m.Roles, func(u User, r Role) bool { return u.Name == r.Name && u.hasManagedForm() })
+}
+
+func (u *User) hasManagedForm() bool { return u.NoPassword && slices.Equal(u.Roles, []string{u.Name}) }
+
+func (m Managed) owns(name string) bool { return strings.HasPrefix(name, m.Prefix) }
+
+func (m Managed) equal(other Managed) bool {
+	return m.Enabled == other.Enabled && slices.EqualFunc(m.Roles, other.Roles, func(a, b Role) bool {
+		return a.Name == b.Name && slices.Equal(a.Permissions, b.Permissions)
+	})
+}
+
+func (s *State) setManaged(m Managed) error {
+	if m.owns(Root) || !validRoles(m.Roles) || slices.ContainsFunc(m.Roles, func(r Role) bool { return !m.owns(r.Name) }) {
+		return ErrInvalidChange
+	}
+	wanted := State{roles: m.Roles}
+	s.deleteRoles(func(name string) bool { return m.owns(name) && wanted.Role(name) == nil })
+	var users []User
+	var roles []Role
+	for _, r := range m.Roles {
+		u := s.User(r.Name)
+		if u == nil || !u.hasManagedForm() {
+			u = &User{Name: r.Name, Number: s.revision, NoPassword: true, Roles: []string{r.Name}}
+		}
+		users, roles = append(users, *u), append(roles, newRole(r.Name, r.Permissions))
+	}
+	// Names with the same prefix are adjacent.
+	firstUser, _ := s.findUser(m.Prefix)
+	s.users = slices.Insert(slices.DeleteFunc(s.users, func(u User) bool { return m.owns(u.Name) }), firstUser, users...)
+	firstRole, _ := s.findRole(m.Prefix)
+	s.roles = slices.Insert(slices.DeleteFunc(s.roles, func(r Role) bool { return m.owns(r.Name) }), firstRole, roles...)
+
+	if m.Enabled {
+		_ = s.addUser(User{Name: Root, NoPassword: true}) // fails only if the user exists
+		s.User(Root).grant(Root)
+		return s.enable()
+	}
+	if s.enabled {
+		s.disable()
+	}
+	return nil
+}

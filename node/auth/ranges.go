@@ -1,0 +1,99 @@
+package auth
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+)
+
+// Range is the keys [Lo, Hi), or the key Lo alone if Single is set. A nil Hi is no upper bound.
+type Range struct {
+	Lo, Hi []byte
+	Single bool
+}
+
+// RangeOf interprets etcd's key and range_end. Permission checks, the store and watchers all use it, so that the range that is
+// checked is the range that is accessed.
+func RangeOf(key, end []byte) Range {
+	switch {
+	case len(end) == 0:
+		return Range{Lo: key, Single: true}
+	case len(end) == 1 && end[0] == 0:
+		return Range{Lo: key}
+	}
+	return Range{Lo: key, Hi: end}
+}
+
+// Access is Read, Write, or both. Frozen: it is part of the format.
+type Access uint64
+
+// The kinds of access.
+const (
+	Read Access = 1 << iota
+	Write
+)
+
+// Permission allows access to the keys RangeOf(Key, End).
+type Permission struct {
+	Access   Access
+	Key, End string
+}
+
+// OnPrefix returns the permission for all keys with a prefix. The empty prefix stands for all keys.
+func OnPrefix(access Access, prefix string) Permission {
+	for end := []byte(prefix); len(end) > 0; end = end[:len(end)-1] {
+		if last := &end[len(end)-1]; *last < 0xff {
+			*last++
+			return Permission{access, prefix, string(end)}
+		}
+	}
+	return Permission{access, max(prefix, "\x00"), "\x00"}
+}
+
+func (p Permission) keys() Range { return RangeOf([]byte(p.Key), []byte(p.End)) }
+
+func (p Permission) invalid() bool {
+	return p.Access == 0 || p.Access > Read|Write || p.Key == "" || p.keys().Hi != nil && p.End <= p.Key
+}
+
+func (p Permission) sameKeys(q Permission) bool { return p.Key == q.Key && p.End == q.End }
+
+// spans are sorted ranges with gaps between them. None is Single.
+type spans []Range
+
+// spansOf returns the union of the permissions that allow an access.
+func spansOf(all []Permission, access Access) (union spans) {
+	var ranges []Range
+	for _, p := range all {
+		r := p.keys()
+		if r.Single {
+			r = Range{Lo: r.Lo, Hi: []byte(p.Key + "\x00")}
+		}
+		if p.Access&access != 0 {
+			ranges = append(ranges, r)
+		}
+	}
+	slices.SortFunc(ranges, func(a, b Range) int { return bytes.Compare(a.Lo, b.Lo) })
+	for _, r := range ranges {
+		if last := len(union) - 1; last < 0 || !reaches(union[last].Hi, r.Lo) {
+			union = append(union, r)
+		} else if !reaches(union[last].Hi, r.Hi) {
+			union[last].Hi = r.Hi
+		}
+	}
+	return union
+}
+
+// reaches reports whether hi >= target, where nil is greater than all keys.
+func reaches(hi, target []byte) bool {
+	return hi == nil || target != nil && bytes.Compare(hi, target) >= 0
+}
+
+// endOf returns the upper bound of the span that contains a key.
+func (s spans) endOf(key []byte) (hi []byte, found bool) {
+	i := sort.Search(len(s), func(i int) bool { return s[i].Hi == nil || bytes.Compare(key, s[i].Hi) < 0 })
+	if i == len(s) || bytes.Compare(key, s[i].Lo) < 0 {
+		return nil, false
+	}
+	return s[i].Hi, true
+}

@@ -1,0 +1,88 @@
+package auth
+
+// Caller is the sender of a request. The zero value is a caller without a token and without a certificate.
+type Caller struct {
+	Name string
+	// Number is the user's number if the caller has a token, and 0 if it has a certificate.
+	Number uint64
+}
+
+// InvalidCaller returns the caller of a request with an invalid token. It matches no user.
+func InvalidCaller() Caller { return Caller{Number: 1} }
+
+// Rights are what one caller may do in one state. The zero value permits nothing.
+type Rights struct {
+	// User is the caller's user; empty while authentication is disabled.
+	User User
+
+	state        *State
+	unrestricted bool
+}
+
+// RightsOf returns the rights of a caller. While authentication is enabled, it refuses a caller that is not a user.
+func (s *State) RightsOf(c Caller) (Rights, error) {
+	if !s.enabled {
+		return Rights{unrestricted: true}, nil
+	}
+	u := s.User(c.Name)
+	switch {
+	case c.Number != 0 && (u == nil || u.Number != c.Number):
+		return Rights{}, ErrInvalidToken
+	case c.Name == "":
+		return Rights{}, ErrNoUser
+	case u == nil:
+		return Rights{}, ErrDenied
+	}
+	return Rights{User: *u, state: s, unrestricted: u.HasRole(Root)}, nil
+}
+
+// Unrestricted reports whether the caller may do everything: it has the role root, or authentication is disabled.
+func (r Rights) Unrestricted() bool { return r.unrestricted }
+
+// CheckRoot returns ErrDenied unless the caller may do everything.
+func (r Rights) CheckRoot() error {
+	if !r.unrestricted {
+		return ErrDenied
+	}
+	return nil
+}
+
+// Check returns ErrDenied unless the permissions of all the caller's roles together allow an access to a whole range.
+func (r Rights) Check(access Access, keys Range) error {
+	if r.unrestricted {
+		return nil
+	}
+	if access&Read != 0 && !r.covers(Read, keys) || access&Write != 0 && !r.covers(Write, keys) {
+		return ErrDenied
+	}
+	return nil
+}
+
+// covers follows adjacent spans from the start of the range until one reaches its end. The spans of several roles are not merged
+// in advance, because that would take memory for each pair of a user and a permission.
+func (r Rights) covers(access Access, keys Range) bool {
+	for at := keys.Lo; ; {
+		hi, found := r.endOf(access, at)
+		if !found || keys.Single || reaches(hi, keys.Hi) {
+			return found
+		}
+		at = hi
+	}
+}
+
+// endOf returns the upper bound of a span that contains a key, in any of the caller's roles.
+func (r Rights) endOf(access Access, key []byte) (hi []byte, found bool) {
+	for _, name := range r.User.Roles {
+		switch role := r.state.Role(name); {
+		case role == nil:
+		case access == Read:
+			hi, found = role.readable.endOf(key)
+		default:
+			hi, found = role.writable.endOf(key)
+		}
+		if found {
+			break
+		}
+	}
+	return hi, found
+}

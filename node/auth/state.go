@@ -1,0 +1,102 @@
+package auth
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+// Root is the name of the role that permits everything, and of the user that must have it while authentication is enabled.
+const Root = "root"
+
+// Errors for a caller that may not make a request. The request has changed nothing.
+var (
+	ErrNoUser       = errors.New("user name is empty")
+	ErrInvalidToken = errors.New("invalid token")
+	ErrDenied       = errors.New("permission denied")
+)
+
+// IsRefusal reports whether err is one of the errors for a caller that may not make a request.
+func IsRefusal(err error) bool {
+	return errors.Is(err, ErrNoUser) || errors.Is(err, ErrInvalidToken) || errors.Is(err, ErrDenied)
+}
+
+// State contains all users and roles. Neither it nor the slices that its methods return may be modified.
+type State struct {
+	revision uint64
+	enabled  bool
+	users    []User // sorted by name
+	roles    []Role // sorted by name
+}
+
+// User is one user.
+type User struct {
+	Name string
+	// Number is explained in the package documentation.
+	Number uint64
+	// NoPassword says that the user can never have a password.
+	NoPassword bool
+	// Hash is the bcrypt hash of the password; "" if the user cannot log in.
+	Hash  string
+	Roles []string // sorted
+}
+
+// HasRole reports whether the role is granted to the user.
+func (u *User) HasRole(name string) bool {
+	_, found := slices.BinarySearch(u.Roles, name)
+	return found
+}
+
+// Role is a named list of permissions.
+type Role struct {
+	Name        string
+	Permissions []Permission
+
+	readable, writable spans
+}
+
+func newRole(name string, all []Permission) Role {
+	return Role{Name: name, Permissions: all, readable: spansOf(all, Read), writable: spansOf(all, Write)}
+}
+
+// New returns the state of a new cluster: no users, no roles, authentication disabled.
+func New() *State { return &State{revision: 1} }
+
+// IsNew reports whether the state has never changed.
+func (s *State) IsNew() bool { return s.revision == 1 }
+
+// Revision is 1 plus the number of changes. As in etcd, Enable does not count.
+func (s *State) Revision() uint64 { return s.revision }
+
+// Enabled reports whether authentication is enabled. If not, every caller may do everything.
+func (s *State) Enabled() bool { return s.enabled }
+
+// Users returns all users, sorted by name.
+func (s *State) Users() []User { return s.users }
+
+// Roles returns all roles, sorted by name.
+func (s *State) Roles() []Role { return s.roles }
+
+// User returns the user with a name, or nil.
+func (s *State) User(name string) *User {
+	if i, found := s.findUser(name); found {
+		return &s.users[i]
+	}
+	return nil
+}
+
+// Role returns the role with a name, or nil.
+func (s *State) Role(name string) *Role {
+	if i, found := s.findRole(name); found {
+		return &s.roles[i]
+	}
+	return nil
+}
+
+func (s *State) findUser(name string) (int, bool) {
+	return slices.BinarySearchFunc(s.users, name, func(u User, name string) int { return strings.Compare(u.Name, name) })
+}
+
+func (s *State) findRole(name string) (int, bool) {
+	return slices.BinarySearchFunc(s.roles, name, func(r Role, name string) int { return strings.Compare(r.Name, name) })
+}
