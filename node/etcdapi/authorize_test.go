@@ -27,6 +27,7 @@ func (m *laggingMember) Header() Header                          { return Header
 func (m *laggingMember) Serving() error                          { return nil }
 func (m *laggingMember) AuthState() *auth.State                  { return m.state }
 func (m *laggingMember) CatchUp(context.Context) error           { m.state = m.committed; return nil }
+func (m *laggingMember) Barrier(ctx context.Context) error       { return m.CatchUp(ctx) }
 func (m *laggingMember) Authorize(auth.Rights, kv.Command) error { return nil }
 
 func (m *laggingMember) Read(context.Context, kv.Txn, func(int) error) (kv.Result, error) {
@@ -57,6 +58,10 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 		_, err := (&kvServer{b: *b}).Compact(ctx, &pb.CompactionRequest{})
 		return kv.Result{}, err
 	}
+	members := func(b *Services, ctx context.Context, _ kv.Command, _ func(int) error) (kv.Result, error) {
+		_, err := (&clusterServer{b: *b}).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
+		return kv.Result{}, err
+	}
 	for name, c := range map[string]struct {
 		request          func(*Services, context.Context, kv.Command, func(int) error) (kv.Result, error)
 		state, committed *auth.State
@@ -73,6 +78,7 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 		"refused write":             {write, without, without, nil, auth.ErrDenied},
 		"read after a grant":        {read, without, with, []string{"read"}, nil},
 		"read during a revocation":  {read, with, without, []string{"read"}, auth.ErrDenied},
+		"members after a deletion":  {members, with, without, nil, auth.ErrDenied},
 		"refused read":              {read, without, without, nil, auth.ErrDenied},
 	} {
 		m := &laggingMember{state: c.state, committed: c.committed}

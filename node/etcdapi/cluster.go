@@ -62,6 +62,9 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 		if err := s.b.Barrier(ctx); err != nil {
 			return nil, err
 		}
+		if _, err := s.b.AuthState().RightsOf(callerOf(ctx)); err != nil { // the user may be deleted by now
+			return nil, err
+		}
 	}
 	return &pb.MemberListResponse{Header: s.header(), Members: toMembers(s.b.Members())}, nil
 }
