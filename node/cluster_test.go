@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"path/filepath"
 	"testing"
@@ -10,7 +11,6 @@ import (
 	"github.com/go-logr/logr/testr"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"raftsman.dev/node/admin"
 )
@@ -25,6 +25,8 @@ type testCluster struct {
 	members map[string]*Member
 	configs map[string]Config
 	conns   []*grpc.ClientConn
+	// The TLS settings of status and of dial; nil for plain text.
+	operatorTLS, clientTLS *tls.Config
 }
 
 func newTestCluster(t *testing.T) *testCluster {
@@ -98,7 +100,7 @@ func (b *testCluster) wait(what string, holds func() error) {
 
 func (b *testCluster) status(name string) admin.Status {
 	b.t.Helper()
-	s, err := admin.Client{}.Status(context.Background(), "http://"+b.members[name].AdminAddress(), admin.StatusOptions{Hash: true})
+	s, err := admin.Client{HTTP: httpClient(b.operatorTLS)}.Status(context.Background(), baseURL(b.operatorTLS, b.members[name].AdminAddress()), admin.StatusOptions{Hash: true})
 	if err != nil {
 		b.t.Fatalf("status of %s: %v", name, err)
 	}
@@ -107,7 +109,7 @@ func (b *testCluster) status(name string) admin.Status {
 
 func (b *testCluster) dial(name string) *grpc.ClientConn {
 	b.t.Helper()
-	c, err := grpc.NewClient(b.members[name].ClientAddress(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	c, err := grpc.NewClient(b.members[name].ClientAddress(), grpc.WithTransportCredentials(grpcCredentials(b.clientTLS)))
 	if err != nil {
 		b.t.Fatal(err)
 	}

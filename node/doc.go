@@ -1,6 +1,7 @@
 // Package node assembles one member, starts it and stops it. The work is done by the packages below it:
 //
 //	config       settings and their checks
+//	certs        TLS on all ports
 //	storage      data directory, log and store: opening, repair, free space
 //	runner       the goroutines of the replica; offers the replicated log to the other packages
 //	transport    connections to the other members
@@ -15,7 +16,7 @@
 //
 // # Start and stop
 //
-// Start checks flags, the limit of open files, ports and names before it touches the data directory. Then the store
+// Start checks flags, certificates, the limit of open files, ports and names before it touches the data directory. Then the store
 // opens, and then the log. A damaged store is replaced while the member votes and keeps the log. Any other damage
 // means that the member must be replaced: under an operator it keeps running with only its admin and metrics ports, and
 // reports the damage there.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/auth/login"
-	"raftsman.dev/node/clientport"
+	"raftsman.dev/node/certs"
 	"raftsman.dev/node/compactor"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/datadir"
@@ -83,8 +83,11 @@ func Start(cfg Config) (*Member, error) {
 // prepare performs the steps that must succeed before the data directory is opened.
 func (m *Member) prepare() error {
 	var err error
-	if m.servers.certs, err = clientport.LoadCerts(m.cfg.ClientTLS, m.cfg.Log); err != nil {
+	if m.servers.certs, err = certs.Load(m.cfg.TLS(), time.Now, m.cfg.Log); err != nil {
 		return err
+	}
+	if exposed := m.cfg.ExposedPorts(); len(exposed) > 0 {
+		m.cfg.Log.Info("serving plain text beyond loopback: restrict access to these ports, or use --tls-dir", "ports", exposed)
 	}
 	if m.servers.logins, err = login.New(m.cfg.Login); err != nil {
 		return err
@@ -94,11 +97,10 @@ func (m *Member) prepare() error {
 		return err
 	}
 	m.servers.descriptors, m.servers.quota = descriptors, quota.New(m.cfg.Limits.QuotaBytes)
-	m.ports, err = listen.OpenPorts(listen.Addresses{Client: m.cfg.ListenClient, Peer: m.cfg.ListenPeer, Metrics: m.cfg.ListenMetrics, Admin: m.cfg.ListenAdmin}, descriptors, m.cfg.Sizes.Connections)
+	m.ports, err = listen.OpenPorts(listen.Addresses{Client: m.cfg.ListenClient, Peer: m.cfg.ListenPeer, Metrics: m.cfg.ListenMetrics, Admin: m.cfg.ListenAdmin}, m.servers.handshakes(), descriptors, m.cfg.Sizes.Connections)
 	if err != nil {
 		return err
 	}
-	m.ports.Client = m.servers.quota.Listener(m.ports.Client)
 	m.cfg.Advertise(m.ports.Peer.Addr(), m.ports.Client.Addr())
 	if err := m.cfg.Resolve(m.running); err != nil {
 		return errors.Join(err, m.ports.Close())
@@ -136,7 +138,7 @@ func (m *Member) open() (err error) {
 		Self: raft.Member{ID: m.identity.Member, Name: m.identity.Name, PeerAddress: m.cfg.AdvertisePeer, ClientURLs: m.cfg.AdvertiseClient},
 	})
 	m.transport = transport.New(transport.Config{
-		Self: m.peerIdentity, Listener: m.ports.Peer, Handler: handler{m.runner, local, m}, Discover: m.cfg.FindPeers,
+		Self: m.peerIdentity, Listener: m.ports.Peer, Dial: m.servers.certs.DialPeer, Handler: handler{m.runner, local, m}, Discover: m.cfg.FindPeers,
 		DiskState: transport.DiskStateOf(m.dir.LastBoot(), restored), Committed: m.runner.Committed, Log: m.cfg.Log.V(1).Info,
 	})
 	m.membership.Transport = m.transport

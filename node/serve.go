@@ -19,19 +19,25 @@ import (
 // servers holds the servers of the client, admin and metrics ports, and the limits that they share.
 type servers struct {
 	descriptors listen.Descriptors
-	quota       *quota.Quota    // memory of clients' requests and responses
-	certs       *certs.Reloader // of the client port; nil without TLS
+	quota       *quota.Quota // memory of clients' requests and responses
+	certs       *certs.Keeper
 	logins      *login.Service
 	clients     *clientport.Port
 	http        listen.HTTPServers // of the admin and metrics ports
 }
 
+func (s *servers) handshakes() listen.Handshakes {
+	return listen.Handshakes{
+		Client: clientport.Handshake(s.certs, s.quota), Peer: s.certs.Handshake(certs.Peer), Metrics: s.certs.Handshake(certs.Metrics), Admin: s.certs.Handshake(certs.Admin),
+	}
+}
+
 // serve starts the servers of the client, admin and metrics ports.
 func (m *Member) serve(guard *etcdapi.Guard) (err error) {
-	pages := http.NewServeMux()
-	health.Register(pages, m.readiness.Member(clientport.Versions()))
+	pages, probes := http.NewServeMux(), m.readiness.Member(clientport.Versions())
+	health.Register(pages, probes)
 	pages.Handle("GET /metrics", health.Metrics(health.Sources{
-		Disk: m.disk, Runner: m.runner, Transport: m.transport, Quota: m.servers.quota, Watch: m.watch,
+		Disk: m.disk, Runner: m.runner, Transport: m.transport, Quota: m.servers.quota, Watch: m.watch, Certs: m.servers.certs,
 	}))
 	port := clientport.Config{
 		Listener: m.ports.Client, Guard: guard, HTTPHandler: pages,
@@ -44,25 +50,29 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 	if m.servers.clients, err = clientport.Serve(port); err != nil {
 		return err
 	}
-	m.servers.http.Serve(m.ports.Admin, admin.NewHandler(server.Member{
+	m.serveAdminAndMetrics(server.Member{
 		Identity: m.adminIdentity(), Disk: m.disk, Runner: m.runner, Membership: m.membership, Readiness: m.readiness,
-	}))
-	metrics := http.Handler(pages)
-	if m.cfg.Pprof {
-		metrics = health.WithProfiles(pages) // only here, not on the client port
-	}
-	m.servers.http.Serve(m.ports.Metrics, metrics)
+	}, pages, probes)
 	return nil
 }
 
+// serveAdminAndMetrics starts the two ports that a member serves in every state, and the reloading of certificates.
+func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probes health.Member) {
+	m.every(certs.ReloadInterval, m.servers.certs.Reload)
+	m.servers.http.Serve(m.ports.Admin, server.Protect(admin.NewHandler(node), m.cfg.AdminHosts(), m.cfg.Log))
+	if m.cfg.Pprof {
+		pages = health.WithProfiles(pages) // only here, not on the client port
+	}
+	m.servers.http.Serve(m.ports.Metrics, health.Restrict(pages, probes, m.servers.certs.MayMonitor))
+}
+
 func (m *Member) adminIdentity() server.Identity {
-	return server.Identity{Identity: m.identity, Version: m.cfg.Version}
+	return server.Identity{Identity: m.identity, Version: m.cfg.Version, TLS: m.servers.certs.Status}
 }
 
 // serveUnusable starts the admin and metrics ports of a member that cannot use its data directory. Both report the problem.
 func (m *Member) serveUnusable(problem error) {
-	m.servers.http.Serve(m.ports.Admin, admin.NewHandler(server.UnusableMember{Identity: m.adminIdentity(), Copied: errors.Is(problem, datadir.ErrCopy), Problem: problem.Error()}))
-	pages := http.NewServeMux()
-	health.Register(pages, health.UnusableMember(problem, clientport.Versions()))
-	m.servers.http.Serve(m.ports.Metrics, pages)
+	pages, probes := http.NewServeMux(), health.UnusableMember(problem, clientport.Versions())
+	health.Register(pages, probes)
+	m.serveAdminAndMetrics(server.UnusableMember{Identity: m.adminIdentity(), Copied: errors.Is(problem, datadir.ErrCopy), Problem: problem.Error()}, pages, probes)
 }

@@ -2,22 +2,13 @@ package node
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -29,75 +20,6 @@ import (
 	"raftsman.dev/node/certs"
 	"raftsman.dev/node/config"
 )
-
-// authority is a certificate authority. pem is its own certificate.
-type authority struct {
-	t    *testing.T
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	pem  []byte
-}
-
-// newAuthority creates a certificate authority with a self-signed certificate.
-func newAuthority(t *testing.T, name string) *authority {
-	t.Helper()
-	a := &authority{t: t}
-	a.cert, a.key, a.pem = a.sign(&x509.Certificate{Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
-	return a
-}
-
-// sign completes and signs a certificate. If the authority has no certificate yet, the new one is self-signed.
-func (a *authority) sign(draft *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey, []byte) {
-	a.t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	draft.SerialNumber, draft.NotBefore, draft.NotAfter = big.NewInt(time.Now().UnixNano()), time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
-	parent, parentKey := a.cert, a.key
-	if parent == nil {
-		parent, parentKey = draft, key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, draft, parent, key.Public(), parentKey)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return cert, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-}
-
-// issue creates a certificate for 127.0.0.1, for use by servers and clients. It returns certificate and key as PEM.
-func (a *authority) issue(name string) (cert, key []byte) {
-	a.t.Helper()
-	_, private, cert := a.sign(&x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	})
-	der, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return cert, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
-}
-
-// client returns the TLS configuration of a client that trusts this authority. The client presents a certificate of
-// authority own, or none if that is nil.
-func (a *authority) client(own *authority) *tls.Config {
-	a.t.Helper()
-	c := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
-	c.RootCAs.AddCert(a.cert)
-	if own != nil {
-		pair, err := tls.X509KeyPair(own.issue("client"))
-		if err != nil {
-			a.t.Fatal(err)
-		}
-		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
-	}
-	return c
-}
 
 func (b *testCluster) write(path string, content []byte) {
 	b.t.Helper()
@@ -115,7 +37,7 @@ func (b *testCluster) tlsFiles(name string, cert, key []byte, clients ...*author
 	b.write(f.Key, key)
 	if len(clients) > 0 {
 		f.CA = path("ca")
-		b.write(f.CA, clients[0].pem)
+		b.write(f.CA, clients[0].Cert)
 	}
 	return f
 }
@@ -174,16 +96,17 @@ func TestTLSOfClients(t *testing.T) {
 	b.checkRejected("no certificate", "a", credentials.NewTLS(one.client(nil)))
 	b.checkRejected("a certificate of another authority", "a", ofTwo)
 
-	b.write(files.CA, two.pem)
+	b.write(files.CA, two.Cert)
 	b.wait("clients of the new authority", func() error { return b.tryRead("a", ofTwo) })
 	b.checkRejected("a certificate of the previous authority", "a", ofOne)
 
-	// Write the new certificate without its key, and a new CA file. Once the CA file is loaded, the certificate was
-	// checked too.
 	cert, key = two.issue("a")
 	b.write(files.Cert, cert)
-	b.write(files.CA, one.pem)
-	b.wait("clients of the first authority, with the previous server certificate", func() error { return b.tryRead("a", ofOne) })
+	b.write(files.CA, one.Cert)
+	b.members["a"].servers.certs.Reload()
+	if err, problem := b.tryRead("a", ofTwo), b.status("a").TLS.Problem; err != nil || !strings.Contains(problem, files.Key) {
+		t.Fatalf("with half a pair: %v; reported problem: %q", err, problem)
+	}
 	b.write(files.Key, key)
 	b.wait("the new certificate", func() error { return b.tryRead("a", credentials.NewTLS(two.client(one))) })
 	b.checkRejected("a client that trusts only the authority of the previous server certificate", "a", ofOne)

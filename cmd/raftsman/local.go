@@ -19,7 +19,8 @@ func newLocalCommand() *cobra.Command {
 		Short: "Run a whole cluster on this machine, for a first try, tests and benchmarks",
 		Long: `Run all members of a cluster as child processes on loopback, until interrupted. The first start creates
 the cluster, later starts resume it. The client, peer, metrics and admin ports of member i are
-base-port + 10*i + 0, 1, 2 and 3. Flags after -- are passed to every member.`,
+base-port + 10*i + 0, 1, 2 and 3. Flags after -- are passed to every member.
+The peer and admin ports use TLS, with certificates in DIR/tls. The client and metrics ports use plain text.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			binary, err := os.Executable()
 			if err != nil {
@@ -35,5 +36,6 @@ base-port + 10*i + 0, 1, 2 and 3. Flags after -- are passed to every member.`,
 	f.IntVar(&cfg.Members, "members", 3, "number of members")
 	f.StringVar(&cfg.DataDir, "data-dir", "", "directory of the members' data and logs")
 	f.IntVar(&cfg.BasePort, "base-port", 2379, "client port of the first member")
+	f.BoolVar(&cfg.Plain, "plain", false, "use plain text on the peer and admin ports, too")
 	return cmd
 }

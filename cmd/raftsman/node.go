@@ -48,6 +48,7 @@ Under the operator (--managed) the operator does all of this.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 	o.register(cmd)
+	o.registerTLS(cmd)
 	return cmd
 }
 
@@ -58,12 +59,9 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f.StringVar(&o.cfg.ListenClient, "listen-client", "127.0.0.1:2379", "address for clients: the etcd v3 API over gRPC and, in JSON, over HTTP; /health, /version and /metrics")
 	f.StringVar(&o.cfg.ListenPeer, "listen-peer", "127.0.0.1:2380", "address for connections from other members")
 	f.StringVar(&o.cfg.ListenMetrics, "listen-metrics", "127.0.0.1:2381", "address of /metrics, /livez, /readyz, /health and /version")
-	f.StringVar(&o.cfg.ListenAdmin, "listen-admin", "127.0.0.1:2382", "address of the admin endpoint, which lets every caller change the membership: restrict access to it")
+	f.StringVar(&o.cfg.ListenAdmin, "listen-admin", "127.0.0.1:2382", "address of the admin endpoint, which reports the status and changes the membership")
 	f.StringVar(&o.cfg.AdvertisePeer, "advertise-peer", "", "address at which other members reach this one (default: --listen-peer)")
 	f.StringVar(&o.advertise, "advertise-client", "", "comma-separated URLs at which clients and other members reach the client port (default: http://, or https:// with TLS, and --listen-client, which must then be a single address)")
-	f.StringVar(&o.cfg.ClientTLS.Cert, "client-cert-file", "", "PEM certificate that enables TLS on the client port; reloaded when the file changes")
-	f.StringVar(&o.cfg.ClientTLS.Key, "client-key-file", "", "PEM private key of --client-cert-file")
-	f.StringVar(&o.cfg.ClientTLS.CA, "client-ca-file", "", "PEM certificates of the client CAs: clients, and other members that connect to the client port, must present a certificate signed by one of them")
 	f.StringVar(&o.peers, "peers", "", "comma-separated addresses of other members, used only to find them; they do not define the membership")
 	f.StringVar(&o.cfg.Discover, "discover", "", "name:port that resolves to the addresses of all members, such as a headless service")
 	f.BoolVar(&o.cfg.Managed, "managed", false, "leave bootstrap and membership changes to the operator")
@@ -85,6 +83,21 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f.IntVar(&o.cfg.Login.BcryptCost, "bcrypt-cost", 0, "cost of new password hashes, 4 to 31 (default 10, as in etcd)")
 	f.BoolVar(&o.cfg.Pprof, "pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
 	f.StringVar(&o.level, "log-level", "info", "lowest level to log: debug, info or error")
+}
+
+func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&o.cfg.TLSDir, "tls-dir", "", "directory with the certificates and TLS modes of all ports, as the certs command creates it; reloaded when it changes")
+	f.StringVar(&o.cfg.PeerTLS.Cert, "peer-cert-file", "", "PEM certificate with a member's identity that enables mutual TLS between members; reloaded when the file changes")
+	f.StringVar(&o.cfg.PeerTLS.Key, "peer-key-file", "", "PEM private key of --peer-cert-file")
+	f.StringVar(&o.cfg.PeerTLS.CA, "peer-ca-file", "", "PEM roots that sign the certificates of members")
+	f.StringVar(&o.cfg.AdminTLS.Cert, "admin-cert-file", "", "PEM certificate with a member's identity that enables mutual TLS on the admin port (default: --peer-cert-file)")
+	f.StringVar(&o.cfg.AdminTLS.Key, "admin-key-file", "", "PEM private key of --admin-cert-file (default: --peer-key-file)")
+	f.StringVar(&o.cfg.AdminTLS.CA, "admin-ca-file", "", "PEM roots that sign the certificates of operators (default: --peer-ca-file)")
+	f.StringVar(&o.cfg.ClientTLS.Cert, "client-cert-file", "", "PEM certificate that enables TLS on the client and metrics ports; reloaded when the file changes")
+	f.StringVar(&o.cfg.ClientTLS.Key, "client-key-file", "", "PEM private key of --client-cert-file")
+	f.StringVar(&o.cfg.ClientTLS.CA, "client-ca-file", "", "PEM roots of clients: clients must present a certificate signed by one of them")
+	f.BoolVar(&o.cfg.Insecure, "insecure", false, "let ports without a certificate listen beyond loopback; every program that reaches them controls the cluster")
 }
 
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.

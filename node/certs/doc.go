@@ -1,19 +1,25 @@
-// Package certs loads the certificates of one port, and reloads them when their files change while the member runs.
+// Package certs secures the four ports of a member. Keeper is the only constructor of TLS settings: it performs the handshakes
+// of accepted connections, dials peers, and reloads certificates, roots and modes. Package pki defines identities and modes.
 //
-// Two things are reloaded independently: the pair of certificate and key, and the bundle of authorities (CAs) for client
-// certificates. A handshake first checks the files, at most once a second. It compares their contents, because a
-// Kubernetes Secret volume is updated by replacing a symbolic link: neither names nor times show the change. Changed
-// files are read twice, and are used only if both reads agree; otherwise an update is in progress, and the next check
-// reads them again. Unusable files (half a pair, a truncated file, invalid data, a missing file) are reported once, and
-// the previous certificates stay in use: a handshake never fails because of them.
+// # Who may connect in mode Require
 //
-// Open connections stay open when the certificates change. TLS sessions are not resumed: every handshake is checked
-// against the current authorities.
+//	peer     a member of this cluster
+//	admin    an operator of this cluster
+//	client   the holder of a certificate of a client root, unless it names a member or an operator
+//	metrics  the same; also TLS clients without a certificate, because the kubelet's probes have none (see Keeper.MayMonitor)
 //
-// A member that forwards a request to the leader's client port is a client of that port. It presents its own certificate.
-// Under mutual TLS this certificate must therefore be signed by one of the client authorities, and allow both server and
-// client authentication. The member trusts a leader that presents
-//   - the member's own certificate, whatever its names: only a holder of the same key can use it. So one self-signed
-//     certificate is enough for a whole cluster;
-//   - or a certificate for the host of the leader's URL, signed by an authority of the bundle or of the system.
+// The name of the cluster is that in the member's own certificate. The modes Allow and Prefer also accept plain text on the same
+// port: the first byte shows which of the two a client uses. TLS sessions are not resumed, so every handshake is checked against
+// the current roots.
+//
+// # Reloading
+//
+// All files are taken over together, or not at all. Keeper.Reload compares their contents, because a Kubernetes Secret volume is
+// updated by replacing a symbolic link: neither names nor times show the change. It uses them only if two reads agree. Unusable
+// files are reported, and the previous ones stay in use. An expired certificate is usable: the member must keep running to load
+// its replacement.
+//
+// A reload closes the connections that the new mode forbids, and peer and admin connections whose root is no longer trusted.
+// Clients with a certificate stay connected, so that a new root interrupts no request; their permissions are checked for every
+// request. The expiry of a certificate closes no connection.
 package certs

@@ -2,151 +2,179 @@ package certs
 
 import (
 	"bytes"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
+	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
 	"os"
-	"slices"
-	"time"
+	"path/filepath"
+
+	"raftsman.dev/node/admin/pki"
 )
+
+// Port names one of a member's ports, as in its flags.
+type Port string
+
+// The ports of a member.
+const (
+	Client  Port = "client"
+	Peer    Port = "peer"
+	Metrics Port = "metrics"
+	Admin   Port = "admin"
+)
+
+// Ports returns all ports.
+func Ports() []Port { return []Port{Client, Peer, Metrics, Admin} }
+
+// role returns the role that may connect to the port; "" for the ports of clients.
+func (p Port) role() pki.Role {
+	switch p {
+	case Peer:
+		return pki.RoleMember
+	case Admin:
+		return pki.RoleOperator
+	}
+	return ""
+}
 
 // Files are the PEM files with the certificates of one port.
 type Files struct {
-	// FlagPrefix is the common beginning of the flags that name the files, such as "--client": errors then name
-	// --client-cert-file.
-	FlagPrefix string
-	// Cert holds the certificate, followed by its intermediate certificates; Key holds its private key. Set both or
-	// neither.
+	// Cert holds the certificate, followed by its intermediate certificates; Key holds its private key.
 	Cert, Key string
-	// CA holds the certificates of the authorities for client certificates. Without it clients need no certificate.
+	// CA holds the roots for the other side's certificate. The client port may omit it: its clients then need no certificate.
 	CA string
 }
 
 // Enabled reports whether the port uses TLS.
 func (f Files) Enabled() bool { return f.Cert != "" }
 
-// Validate rejects a certificate without a key, a key without a certificate, and authorities without both. It reads no
-// file.
-func (f Files) Validate() error {
+// Options say where the certificates are: in a directory, or in single files. A port without any uses plain text.
+type Options struct {
+	// Dir is a TLS directory with the files of pki.Files, for all ports.
+	Dir string
+	// The files of Admin default to those of Peer. The metrics port uses those of Client.
+	Peer, Admin, Client Files
+	// PlainMetrics keeps the metrics port open, in plain text too, although Client is set. It has no effect with Dir.
+	PlainMetrics bool
+}
+
+// Files returns the files of a port.
+func (o Options) Files(port Port) Files {
 	switch {
-	case f.Cert != "" && f.Key == "":
-		return fmt.Errorf("%s-cert-file is given without %s-key-file: name the file of its private key as well", f.FlagPrefix, f.FlagPrefix)
-	case f.Cert == "" && f.Key != "":
-		return fmt.Errorf("%s-key-file is given without %s-cert-file: name the file of the certificate as well", f.FlagPrefix, f.FlagPrefix)
-	case f.Cert == "" && f.CA != "":
-		return fmt.Errorf("%s-ca-file is given without %s-cert-file and %s-key-file: a port that requires client certificates needs its own", f.FlagPrefix, f.FlagPrefix, f.FlagPrefix)
+	case o.Dir != "" && port.role() != "":
+		return Files{o.path(pki.FileMemberCert), o.path(pki.FileMemberKey), o.path(pki.FileMemberCA)}
+	case o.Dir != "":
+		return Files{o.path(pki.FileServerCert), o.path(pki.FileServerKey), o.path(pki.FileClientCA)}
+	case port == Peer:
+		return o.Peer
+	case port == Admin:
+		return Files{cmp.Or(o.Admin.Cert, o.Peer.Cert), cmp.Or(o.Admin.Key, o.Peer.Key), cmp.Or(o.Admin.CA, o.Peer.CA)}
+	}
+	return o.Client
+}
+
+func (o Options) path(name string) string { return filepath.Join(o.Dir, name) }
+
+// Validate rejects incomplete and contradictory flags. It reads no file.
+func (o Options) Validate() error {
+	if o.Dir != "" && cmp.Or(o.Peer, o.Admin, o.Client) != (Files{}) {
+		return errors.New("--tls-dir holds the certificates of all ports: remove it, or the --peer-*-file, --admin-*-file and --client-*-file flags")
+	}
+	for _, port := range []Port{Client, Peer, Admin} {
+		switch f := o.Files(port); {
+		case f.Cert != "" && f.Key == "":
+			return fmt.Errorf("--%s-cert-file is given without --%[1]s-key-file: name the file of its private key as well", port)
+		case f.Cert == "" && f.Key != "":
+			return fmt.Errorf("--%s-key-file is given without --%[1]s-cert-file: name the file of the certificate as well", port)
+		case f.Cert == "" && f.CA != "":
+			return fmt.Errorf("--%s-ca-file is given without --%[1]s-cert-file and --%[1]s-key-file: a port that requires client certificates needs its own", port)
+		case f.Cert != "" && f.CA == "" && port.role() != "":
+			return fmt.Errorf("--%s-cert-file is given without --%[1]s-ca-file: name the file with the roots that sign certificates of the role %s", port, port.role())
+		}
 	}
 	return nil
+}
+
+// describe names a file and its flag in a message. kind is cert, key or ca.
+func (o Options) describe(port Port, kind, path string) string {
+	if o.Dir != "" {
+		return "--tls-dir: " + path
+	}
+	return fmt.Sprintf("--%s-%s-file %s", port, kind, path)
+}
+
+// contents holds the contents of files by path. A mode file that does not exist has no entry.
+type contents map[string][]byte
+
+func (c contents) equal(other contents) bool { return maps.EqualFunc(c, other, bytes.Equal) }
+
+// readStable reads all files until two reads agree, so that the result does not mix two versions. last is an earlier result.
+func (o Options) readStable(last contents) (contents, error) {
+	var lastErr error
+	for range 5 {
+		next, err := o.read()
+		if next.equal(last) && (err == nil) == (lastErr == nil) {
+			return next, err
+		}
+		last, lastErr = next, err
+	}
+	return nil, errors.New("the certificate files change continuously: check the program that writes them")
+}
+
+func (o Options) read() (contents, error) {
+	all := contents{}
+	for _, port := range Ports() {
+		f := o.Files(port)
+		for _, file := range []struct{ kind, path string }{{"cert", f.Cert}, {"key", f.Key}, {"ca", f.CA}} {
+			if err := all.add(file.path); err != nil {
+				return nil, fmt.Errorf("%s: %w: use a PEM file that this process can read", o.describe(port, file.kind, file.path), err)
+			}
+		}
+	}
+	if o.Dir == "" {
+		return all, nil
+	}
+	for _, path := range []string{o.path(pki.FileMemberMode), o.path(pki.FileClientMode)} {
+		if err := all.add(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("--tls-dir: %s: %w: use a file that this process can read", path, err)
+		}
+	}
+	return all, nil
 }
 
 // maxFileBytes is the maximum size of a file in bytes: several times the largest bundle of authorities that is in use.
 const maxFileBytes = 1 << 20
 
-// flagFile is a file and the flag that names it.
-type flagFile struct{ flag, path string }
-
-func (f flagFile) String() string { return f.flag + " " + f.path }
-
-// read reads the file. It opens only regular files, because others could block a handshake.
-func (f flagFile) read() ([]byte, error) {
-	info, err := os.Stat(f.path)
+// add reads a file, unless it has been read or the path is empty. It opens only regular files, because others could block.
+func (c contents) add(path string) error {
+	if _, done := c[path]; done || path == "" {
+		return nil
+	}
+	info, err := os.Stat(path)
 	switch {
 	case err != nil:
-		return nil, err
+		return err
 	case !info.Mode().IsRegular():
-		return nil, errors.New("not a regular file")
+		return errors.New("not a regular file")
 	case info.Size() > maxFileBytes:
-		return nil, fmt.Errorf("larger than %d bytes", maxFileBytes)
+		return fmt.Errorf("larger than %d bytes", maxFileBytes)
 	}
-	return os.ReadFile(f.path)
-}
-
-// reading is the contents of some files at one moment, or why one of them cannot be read.
-type reading struct {
-	contents [][]byte
-	err      error
-}
-
-func readAll(files []flagFile) (r reading) {
-	for _, f := range files {
-		data, err := f.read()
-		if err != nil {
-			return reading{err: fmt.Errorf("%v: %w: use a PEM file that this process can read", f, err)}
-		}
-		r.contents = append(r.contents, data)
+	data, err := os.ReadFile(path)
+	if err == nil {
+		c[path] = data
 	}
-	return r
-}
-
-func (r reading) equal(other reading) bool {
-	return slices.EqualFunc(r.contents, other.contents, bytes.Equal) && fmt.Sprint(r.err) == fmt.Sprint(other.err)
-}
-
-// parseCertificates parses every certificate of a PEM file. A truncated certificate at the end is an error: the file may still
-// be written.
-func parseCertificates(data []byte) (all []*x509.Certificate, err error) {
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(data) {
-		data = rest
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, fmt.Errorf("certificate %d: %w", len(all)+1, err)
-		}
-		all = append(all, c)
-	}
-	if bytes.Contains(data, []byte("-----BEGIN")) {
-		return nil, errors.New("truncated or corrupt PEM data")
-	}
-	if len(all) == 0 {
-		return nil, errors.New("no certificate found")
-	}
-	return all, nil
-}
-
-// keyPair is a certificate with its key. chain is the certificate, followed by its intermediate certificates.
-type keyPair struct {
-	tls   tls.Certificate
-	chain []*x509.Certificate
-}
-
-// parsePair parses the contents of the certificate file and the key file.
-func parsePair(files []flagFile, contents [][]byte) (*keyPair, error) {
-	cert, key := files[0], files[1]
-	chain, err := parseCertificates(contents[0])
-	if err != nil {
-		return nil, fmt.Errorf("%v: %w: use a PEM file with the certificate, followed by its intermediate certificates", cert, err)
-	}
-	pair, err := tls.X509KeyPair(contents[0], contents[1])
-	if err != nil {
-		return nil, fmt.Errorf("%v: %w: use the PEM private key of %v", key, err, cert)
-	}
-	return &keyPair{pair, chain}, nil
-}
-
-// parseBundle parses the authorities in the file.
-func parseBundle(files []flagFile, contents [][]byte) (*x509.CertPool, error) {
-	all, err := parseCertificates(contents[0])
-	if err != nil {
-		return nil, fmt.Errorf("%v: %w: use the PEM certificates of the authorities that sign client certificates", files[0], err)
-	}
-	return newPool(all), nil
-}
-
-func newPool(all []*x509.Certificate) *x509.CertPool {
-	pool := x509.NewCertPool()
-	for _, c := range all {
-		pool.AddCert(c)
-	}
-	return pool
-}
-
-// verify checks a certificate, which is followed by its intermediate certificates, against the roots (nil: the system's), a
-// host (empty: any) and a usage.
-func verify(chain []*x509.Certificate, roots *x509.CertPool, host string, now time.Time, usage x509.ExtKeyUsage) error {
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: newPool(chain[1:]), DNSName: host, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
 	return err
+}
+
+// digest returns the pki.Digest of the TLS directory; "" without one.
+func (o Options) digest(c contents) string {
+	if o.Dir == "" {
+		return ""
+	}
+	byName := map[string][]byte{}
+	for _, name := range pki.Files() {
+		byName[name] = c[o.path(name)]
+	}
+	return pki.Digest(byName)
 }

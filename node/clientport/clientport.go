@@ -4,7 +4,6 @@ package clientport
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -16,7 +15,7 @@ import (
 
 	"github.com/go-logr/logr"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
@@ -34,7 +33,7 @@ const (
 	connWindow    = 4 << 20
 	// maxHeaderBytes bounds the headers of a request; gRPC's default is 16 MiB.
 	maxHeaderBytes = 64 << 10
-	// handshakeTimeout is how long a client may take for the handshakes of TLS and HTTP/2 before it is disconnected,
+	// handshakeTimeout is how long a client may take for the handshake of HTTP/2 before it is disconnected,
 	// as in etcd.
 	handshakeTimeout = 10 * time.Second
 )
@@ -91,11 +90,7 @@ func Serve(cfg Config) (*Port, error) {
 		grpc.InitialConnWindowSize(connWindow),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
-	}
-	var secure *tls.Config
-	if cfg.Backend.Certs != nil {
-		secure = cfg.Backend.Certs.Server()
-		options = append(options, grpc.Creds(acceptedTLS{credentials.NewTLS(nil)}))
+		grpc.Creds(acceptedTLS{insecure.NewCredentials()}),
 	}
 	limiter := etcdapi.NewMemoryLimiter(cfg.Quota)
 	options = append(options, limiter.Options()...)
@@ -118,7 +113,7 @@ func Serve(cfg Config) (*Port, error) {
 		Handler: quota.Handler(handler), ConnContext: quota.ConnContext, ReadHeaderTimeout: handshakeTimeout, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog: log.New(io.Discard, "", 0), // it would log only errors that clients cause
 	}
-	port := gateway.Split(cfg.Listener, secure, handshakeTimeout)
+	port := gateway.Split(cfg.Listener, handshakeTimeout)
 	p.serving.Go(port.Serve)
 	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(port.GRPC())) })
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
@@ -153,14 +148,4 @@ func (p *Port) Close() {
 	p.members.Stop()
 	p.closeLeader()
 	p.serving.Wait()
-}
-
-// acceptedTLS are the credentials of connections that gateway.Splitter has accepted over TLS.
-type acceptedTLS struct {
-	credentials.TransportCredentials
-}
-
-// ServerHandshake returns the state of the TLS handshake, which is already complete.
-func (acceptedTLS) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return c, credentials.TLSInfo{State: c.(*tls.Conn).ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
 }

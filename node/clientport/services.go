@@ -35,13 +35,12 @@ type Backend struct {
 	Watch      *watch.Hub
 	Logins     *login.Service
 	Readiness  *health.Readiness
-	// Certs are the port's certificates; nil without TLS.
-	Certs *certs.Reloader
+	Certs      *certs.Keeper
 }
 
 // services returns the component that implements each of etcd's services.
 func (b Backend) services() etcdapi.Services {
-	return etcdapi.Services{Member: b, KV: b, Watch: b.Watch, Leases: b.Leases, Cluster: b.Membership, Maintenance: b, Auth: b, Logins: b.Logins}
+	return etcdapi.Services{Member: b, KV: b, Watch: b.Watch, Leases: b.Leases, Cluster: b.Membership, Maintenance: b, Auth: b, Logins: b.Logins, ClientScheme: b.Certs.ClientScheme}
 }
 
 // Propose implements etcdapi.KV.

@@ -20,9 +20,6 @@ const maxClientURLs = 255
 
 // validateClientURLs checks the client URLs without resolving names.
 func (c *Config) validateClientURLs() error {
-	if err := c.ClientTLS.Validate(); err != nil {
-		return err
-	}
 	if host, _, _ := net.SplitHostPort(c.ListenClient); len(c.AdvertiseClient) == 0 && isUnspecified(host) {
 		return fmt.Errorf("--advertise-client is missing, and --listen-client is %q, which is every address of this machine: add --advertise-client=%s://HOST:PORT with a host that clients can reach", c.ListenClient, c.clientScheme())
 	}
@@ -42,7 +39,7 @@ func (c *Config) validateClientURL(raw string) error {
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" || u.Port() == "0":
 		return fmt.Errorf("--advertise-client is %q: write it as http://host:port, or https://host:port with TLS", raw)
-	case u.Scheme != c.clientScheme():
+	case u.Scheme != c.clientScheme() && c.TLSDir == "": // with a TLS directory, MemberList sets the scheme
 		return fmt.Errorf("--advertise-client is %q, but clients are served over %s: write it as %s://host:port, or correct --client-cert-file", raw, c.clientScheme(), c.clientScheme())
 	case isUnspecified(u.Hostname()):
 		return fmt.Errorf("--advertise-client is %q, to which clients cannot connect: write %s://HOST:%s with a host that clients can reach", raw, c.clientScheme(), u.Port())
@@ -54,8 +51,7 @@ func (c *Config) validateClientURL(raw string) error {
 
 // peerHost returns the host at which other members reach this one.
 func (c *Config) peerHost() string {
-	host, _, _ := net.SplitHostPort(cmp.Or(c.AdvertisePeer, c.ListenPeer))
-	return host
+	return hostOf(cmp.Or(c.AdvertisePeer, c.ListenPeer))
 }
 
 // isUnspecified reports whether a host stands for all addresses of a machine. A server can listen there, but no client can
@@ -73,7 +69,7 @@ func isLoopback(host string) bool {
 
 // clientScheme returns the scheme of the client port's URLs.
 func (c *Config) clientScheme() string {
-	if c.ClientTLS.Enabled() {
+	if c.ClientTLS.Enabled() || c.TLSDir != "" {
 		return "https"
 	}
 	return "http"

@@ -32,9 +32,12 @@ type Config struct {
 	AdvertisePeer   string
 	AdvertiseClient []string
 
-	// ClientTLS are the certificate files of the client port. Without them the port does not use TLS. The member reloads them
-	// when they change.
-	ClientTLS certs.Files
+	// TLSDir holds the certificates and modes of all ports. Without it, PeerTLS, AdminTLS and ClientTLS name single files; see
+	// certs.Options. The member reloads the files when they change.
+	TLSDir                       string
+	PeerTLS, AdminTLS, ClientTLS certs.Files
+	// Insecure lets ports without a certificate listen beyond loopback.
+	Insecure bool
 
 	// Peers are the host:port of other members, as hints to find them. Discover is a host:port whose name resolves to the
 	// addresses of all members (a headless Service). It is resolved again for every search for a peer.
@@ -108,7 +111,6 @@ func (c *Config) Default() {
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 5*time.Second)
 	c.Program = cmp.Or(c.Program, "raftsman")
 	c.Version = cmp.Or(c.Version, "dev")
-	c.ClientTLS.FlagPrefix = "--client"
 	if c.LookupHost == nil {
 		c.LookupHost = net.DefaultResolver.LookupHost
 	}
@@ -141,7 +143,7 @@ func (c *Config) Validate() error {
 	case c.WatchProgressInterval < time.Second:
 		return fmt.Errorf("--watch-progress-notify-interval is %v: it must be at least 1s", c.WatchProgressInterval)
 	}
-	return c.validateAddresses()
+	return cmp.Or(c.TLS().Validate(), c.validateAddresses(), c.validatePlainText())
 }
 
 func (c *Config) validateAddresses() error {

@@ -2,9 +2,12 @@ package etcdapi
 
 import (
 	"context"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/raft"
@@ -66,7 +69,25 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 			return nil, err
 		}
 	}
-	return &pb.MemberListResponse{Header: s.header(), Members: toMembers(s.b.Members())}, nil
+	members := toMembers(s.b.Members())
+	if caller, ok := peer.FromContext(ctx); ok && s.b.ClientScheme != nil {
+		_, secure := caller.AuthInfo.(credentials.TLSInfo)
+		for _, m := range members {
+			m.ClientURLs = withScheme(m.ClientURLs, s.b.ClientScheme(secure))
+		}
+	}
+	return &pb.MemberListResponse{Header: s.header(), Members: members}, nil
+}
+
+// withScheme returns a copy of the URLs with another scheme, unless that is "".
+func withScheme(urls []string, scheme string) (all []string) {
+	for _, u := range urls {
+		if _, rest, ok := strings.Cut(u, "://"); ok && scheme != "" {
+			u = scheme + "://" + rest
+		}
+		all = append(all, u)
+	}
+	return all
 }
 
 // header returns a header without a revision, as in etcd: the store's revision is unrelated to the membership.

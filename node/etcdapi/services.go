@@ -60,6 +60,9 @@ type Services struct {
 	Auth
 	Watch  *watch.Hub
 	Logins *login.Service
+	// ClientScheme returns the scheme of the members' client URLs for a caller with or without TLS. If it is nil or returns "",
+	// the URLs are listed as advertised.
+	ClientScheme func(secure bool) string
 }
 
 // awaitReadable returns once this member's state may be read: at once for serializable reads, which learners serve, too,

@@ -3,8 +3,8 @@
 //
 // # Which server gets a connection
 //
-// Split examines the client's first bytes. On a port without TLS, gRPC clients begin with the HTTP/2 preface, "PRI"; all
-// other clients use HTTP/1.1. On a port with TLS, gRPC clients offer only the protocol "h2" (ALPN). Clients that also
+// Split examines the client's first bytes. Without TLS, gRPC clients begin with the HTTP/2 preface, "PRI"; all
+// other clients use HTTP/1.1. With TLS, gRPC clients offer only the protocol "h2" (ALPN). Clients that also
 // offer "http/1.1", such as browsers, curl and proxies, and clients that offer no protocol are passed to the HTTP server.
 // The HTTP server forwards gRPC requests over HTTP/2 to the gRPC server; this is slower than the gRPC server's own
 // transport.

@@ -227,7 +227,7 @@ func newSplitter(t *testing.T, timeout time.Duration) (*Splitter, net.Addr) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := Split(l, nil, timeout)
+	s := Split(l, timeout)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

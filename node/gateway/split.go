@@ -16,18 +16,16 @@ import (
 // one closes both, and the underlying listener.
 type Splitter struct {
 	inner            net.Listener
-	tls              *tls.Config // nil for plain text
 	handshakeTimeout time.Duration
 	stopped          context.Context
 	stop             context.CancelFunc
 	grpc, http       *subListener
 }
 
-// Split creates a Splitter; Serve runs it. Without a TLS configuration, connections are plain text. A TLS configuration
-// must have GetConfigForClient and offer "h2" and "http/1.1"; both listeners then return *tls.Conn after the handshake.
-// timeout limits the time for the handshake and the client's first bytes.
-func Split(l net.Listener, secure *tls.Config, timeout time.Duration) *Splitter {
-	s := &Splitter{inner: l, tls: secure, handshakeTimeout: timeout}
+// Split creates a Splitter; Serve runs it. l returns plain-text connections, or *tls.Conn after the handshake. timeout limits
+// the time for the first bytes in plain text.
+func Split(l net.Listener, timeout time.Duration) *Splitter {
+	s := &Splitter{inner: l, handshakeTimeout: timeout}
 	s.stopped, s.stop = context.WithCancel(context.Background())
 	s.grpc, s.http = &subListener{s, make(chan acceptResult)}, &subListener{s, make(chan acceptResult)}
 	return s
@@ -69,14 +67,13 @@ func (s *Splitter) route(raw net.Conn) {
 }
 
 func (s *Splitter) detectProtocol(raw net.Conn) (to *subListener, conn net.Conn, err error) {
+	if secure, ok := raw.(*tls.Conn); ok {
+		return s.byALPN(secure), secure, nil
+	}
 	if err := raw.SetDeadline(time.Now().Add(s.handshakeTimeout)); err != nil {
 		return nil, nil, err
 	}
-	detect := s.byPreface
-	if s.tls != nil {
-		detect = s.byALPN
-	}
-	to, conn, err = detect(raw)
+	to, conn, err = s.byPreface(raw)
 	return to, conn, errors.Join(err, raw.SetDeadline(time.Time{}))
 }
 
@@ -95,22 +92,13 @@ func (s *Splitter) byPreface(raw net.Conn) (*subListener, net.Conn, error) {
 	return s.http, conn, nil
 }
 
-func (s *Splitter) byALPN(raw net.Conn) (*subListener, net.Conn, error) {
-	onlyHTTP2 := false
-	conn := tls.Server(raw, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		onlyHTTP2 = slices.Equal(hello.SupportedProtos, []string{"h2"})
-		return s.tls.GetConfigForClient(hello)
-	}})
-	if err := conn.HandshakeContext(s.stopped); err != nil {
-		if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil {
-			_, _ = io.WriteString(raw, "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n")
-		}
-		return nil, nil, err
+// byALPN needs all protocols that the client has offered. crypto/tls keeps only the chosen one, so the connection below it
+// provides them.
+func (s *Splitter) byALPN(c *tls.Conn) *subListener {
+	if hello, ok := c.NetConn().(interface{ OfferedProtocols() []string }); ok && slices.Equal(hello.OfferedProtocols(), []string{"h2"}) {
+		return s.grpc
 	}
-	if onlyHTTP2 {
-		return s.grpc, conn, nil
-	}
-	return s.http, conn, nil
+	return s.http
 }
 
 // prefixedConn is a connection whose first bytes have been read already. reader returns them again.

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"raftsman.dev/node/certs"
 	"raftsman.dev/node/quota"
 	"raftsman.dev/node/runner"
 	"raftsman.dev/node/storage"
@@ -21,12 +22,13 @@ type Sources struct {
 	Transport *transport.Transport
 	Quota     *quota.Quota
 	Watch     *watch.Hub
+	Certs     *certs.Keeper
 }
 
 // Metrics serves a member's metrics for Prometheus. Every value is read when it is scraped.
 func Metrics(m Sources) http.Handler {
 	r := prometheus.NewRegistry()
-	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), tlsMetrics(m.Certs))
 	counter := func(name, help string, read func() float64) {
 		r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "raftsman", Name: name, Help: help}, read))
 	}

@@ -1,14 +1,22 @@
 // Package listen opens the ports of a member. Each port has a limit on its connections, so that idle clients cannot use
 // up the file descriptors that the log and the store need.
 //
-// A connection beyond the limit waits. It is served as soon as another connection ends, or has been idle for
-// Options.Idle: then the connection that has been idle for the longest time is closed. A connection on which the client
-// has not sent any data may already be closed after 100 ms, so that a flood of such connections does not delay probes.
-// Active connections are never closed, and idle ones only while others wait.
+// # Strangers
 //
-// A connection ends if its peer neither acknowledges nor reads sent data for userTimeout (Linux's TCP_USER_TIMEOUT; see
-// tcp(7)). The layers above limit the time for a handshake and for the first request.
+// A connection is a stranger until its Handshake has found it trusted. Handshakes run concurrently, for at most 10 s. On a full
+// port a new connection replaces a stranger at once: any wait would let a flood fill the kernel's queue in front of members and
+// probes. It replaces the oldest stranger from the IP address that has the most, so a flood displaces only its own connections.
+// A flood from as many addresses as the port has places, or from the client's own address, displaces a client if it renews all
+// places during that client's handshake.
+//
+// # Trusted connections
+//
+// If a full port has no strangers, a new connection waits. It is served as soon as another connection ends, or has been idle for
+// Options.Idle: then the connection that has been idle for the longest time is closed. Active connections are never closed.
 //
 // On the client port a connection is closed if it finds no place within 20 ms. Clients of a full member thus get an error
 // quickly and can use another member.
+//
+// A connection ends if its peer neither acknowledges nor reads sent data for userTimeout (Linux's TCP_USER_TIMEOUT; see
+// tcp(7)). The layers above limit the time for the first request.
 package listen

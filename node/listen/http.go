@@ -22,7 +22,8 @@ type HTTPServers struct {
 
 // Serve starts a server.
 func (s *HTTPServers) Serve(l net.Listener, h http.Handler) {
-	server := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, MaxHeaderBytes: 64 << 10}
+	// The write timeout includes the handler, which may hash the whole store. A profile extends it by its own duration.
+	server := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 5 * time.Minute, MaxHeaderBytes: 16 << 10}
 	server.SetKeepAlivesEnabled(false)
 	s.servers = append(s.servers, server)
 	s.running.Go(func() {

@@ -2,7 +2,9 @@ package listen
 
 import (
 	"context"
+	"errors"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,11 +14,17 @@ import (
 // it only on connections that are not wrapped.
 const userTimeout = 20 * time.Second
 
-// firstDataGrace is how long a connection on which the client has not sent any data is protected from waiting ones. A client
-// normally sends its first bytes right after connecting.
-const firstDataGrace = 100 * time.Millisecond
+// maxHandshakeBytes bounds what a client may send in its handshake, and so its memory: crypto/tls would buffer 256 KiB. A
+// handshake with a chain of three RSA certificates has about 8 KiB.
+const maxHandshakeBytes = 32 << 10
 
-// Options limit the connections of a port.
+var errLargeHandshake = errors.New("the handshake is larger than 32 KiB")
+
+// Handshake prepares an accepted connection, and returns the connection that the server uses. If trusted is false, the
+// connection is served, but remains a stranger.
+type Handshake func(raw net.Conn) (_ net.Conn, trusted bool, _ error)
+
+// Options configure a port.
 type Options struct {
 	// MaxConnections is how many connections may be open at the same time. One more is open while it waits.
 	MaxConnections int
@@ -24,19 +32,23 @@ type Options struct {
 	Idle time.Duration
 	// MaxWait is how long a connection waits for a place before it is closed. 0 means without a limit.
 	MaxWait time.Duration
+	// Handshake runs for each connection, in a goroutine of its own. The connection is closed if it fails or takes longer than
+	// HandshakeTimeout.
+	Handshake        Handshake
+	HandshakeTimeout time.Duration
 }
 
-// Listener is a TCP listener with a limit on its open connections.
+// Listener is a TCP listener with a limit on its open connections. It returns them after their handshake.
 type Listener struct {
 	net.Listener
 	options Options
+	places  *places
 	closed  context.Context
 	stop    context.CancelFunc // ends closed
-	freed   chan struct{}      // receives a signal when a connection is closed
-	mu      struct {
-		sync.Mutex
-		conns map[*conn]struct{}
-	}
+	start   sync.Once          // of run, by the first Accept: a port without a server performs no handshakes
+	running sync.WaitGroup
+	ready   chan net.Conn
+	failed  chan error
 }
 
 // Listen listens on a TCP address, host:port.
@@ -46,104 +58,99 @@ func Listen(address string, o Options) (*Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Listener{Listener: inner, options: o, freed: make(chan struct{}, 1)}
+	l := &Listener{Listener: inner, options: o, places: newPlaces(o), ready: make(chan net.Conn), failed: make(chan error)}
 	l.closed, l.stop = context.WithCancel(context.Background())
-	l.mu.conns = map[*conn]struct{}{}
 	return l, nil
 }
 
-// Accept returns the next connection once there is a place for it. It closes connections that find no place in time.
+// Accept returns the next connection that has a place and has completed its handshake.
 func (l *Listener) Accept() (net.Conn, error) {
-	for {
+	l.start.Do(func() { l.running.Go(l.run) })
+	select {
+	case c := <-l.ready:
+		return c, nil
+	case err := <-l.failed:
+		return nil, err
+	case <-l.closed.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// run accepts connections until the listener is closed.
+func (l *Listener) run() {
+	for l.closed.Err() == nil {
 		inner, err := l.Listener.Accept()
 		if err != nil {
-			return nil, err
+			select {
+			case l.failed <- err: // the server decides whether and when to retry
+			case <-l.closed.Done():
+			}
+			continue
 		}
-		c := &conn{Conn: inner, listener: l}
-		c.lastUsed.Store(time.Now().UnixNano())
-		if l.awaitPlace(c) {
-			return c, nil
+		c := &conn{Conn: inner, places: l.places, ip: inner.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(), accepted: time.Now()}
+		c.lastUsed.Store(c.accepted.UnixNano())
+		if !l.places.await(l.closed, c) {
+			_ = inner.Close() // it was never served
+			continue
 		}
-		_ = inner.Close() // it was never served
+		l.running.Go(func() { l.handshake(c) })
 	}
 }
 
-// awaitPlace waits until there is a place for the connection. It returns false after the connection's time limit, and when
-// the listener is closed.
-func (l *Listener) awaitPlace(c *conn) bool {
-	ctx := l.closed
-	if l.options.MaxWait > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, l.options.MaxWait)
-		defer cancel()
+// handshake passes a connection to Accept, or closes it.
+func (l *Listener) handshake(c *conn) {
+	release := context.AfterFunc(l.closed, func() { _ = c.Close() })
+	_ = c.SetDeadline(time.Now().Add(l.options.HandshakeTimeout)) // fails only on a closed connection, like all further calls
+	prepared, trusted, err := l.options.Handshake(c)
+	release()
+	if err != nil {
+		_ = c.Close()
+		return
 	}
-	for {
-		wait := l.admit(c)
-		if wait == 0 {
-			return true
-		}
-		select {
-		case <-l.freed:
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return false
-		}
+	_ = c.SetDeadline(time.Time{})
+	c.established = true
+	if trusted {
+		l.places.trust(c)
+	}
+	select {
+	case l.ready <- prepared:
+	case <-l.closed.Done():
+		_ = prepared.Close()
 	}
 }
 
-// admit takes a place. If there is none, it replaces the connection that has been idle for the longest time, or returns the
-// time until it may do so.
-func (l *Listener) admit(c *conn) (wait time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.mu.conns) >= l.options.MaxConnections {
-		longest, wait := l.nextToCloseLocked()
-		if wait > 0 {
-			return wait
-		}
-		delete(l.mu.conns, longest)
-		_ = longest.Conn.Close() // its server receives the error
-	}
-	l.mu.conns[c] = struct{}{}
-	return 0
-}
-
-// nextToCloseLocked returns the connection to be closed next, and for how long it is still protected.
-func (l *Listener) nextToCloseLocked() (next *conn, wait time.Duration) {
-	now := time.Now()
-	for c := range l.mu.conns {
-		protection := l.options.Idle
-		if !c.received.Load() {
-			protection = min(protection, firstDataGrace)
-		}
-		if left := protection - now.Sub(time.Unix(0, c.lastUsed.Load())); next == nil || left < wait {
-			next, wait = c, left
-		}
-	}
-	return next, max(wait, 0)
-}
-
-// Close stops listening. Accepted connections stay open.
+// Close stops listening and ends the handshakes. Connections that Accept has returned stay open.
 func (l *Listener) Close() error {
 	l.stop()
-	return l.Listener.Close()
+	err := l.Listener.Close()
+	l.start.Do(func() {})
+	l.running.Wait()
+	return err
 }
 
 // conn is an accepted connection that records when it last transferred data.
 type conn struct {
 	net.Conn
-	listener *Listener
+	places   *places
+	ip       netip.Addr
+	accepted time.Time
 	lastUsed atomic.Int64 // Unix time in ns
-	received atomic.Bool  // the client has sent data
+
+	// Only the goroutine of the handshake writes these.
+	established    bool
+	handshakeBytes int
 }
 
 func (c *conn) Read(b []byte) (int, error) {
+	if !c.established && c.handshakeBytes >= maxHandshakeBytes {
+		return 0, errLargeHandshake
+	}
 	n, err := c.Conn.Read(b)
 	if n > 0 {
 		c.lastUsed.Store(time.Now().UnixNano())
-		if !c.received.Load() {
-			c.received.Store(true)
-		}
+	}
+	if !c.established {
+		c.handshakeBytes += n
 	}
 	return n, err
 }
@@ -157,13 +164,6 @@ func (c *conn) Write(b []byte) (int, error) {
 }
 
 func (c *conn) Close() error {
-	err := c.Conn.Close()
-	c.listener.mu.Lock()
-	delete(c.listener.mu.conns, c)
-	c.listener.mu.Unlock()
-	select {
-	case c.listener.freed <- struct{}{}:
-	default:
-	}
-	return err
+	defer c.places.release(c)
+	return c.Conn.Close()
 }

@@ -1,6 +1,7 @@
 package listen
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net"
@@ -14,6 +15,10 @@ const testTimeout = 10 * time.Second
 
 func open(t *testing.T, o Options) *Listener {
 	t.Helper()
+	o.HandshakeTimeout = cmp.Or(o.HandshakeTimeout, time.Hour)
+	if o.Handshake == nil {
+		o.Handshake = func(c net.Conn) (net.Conn, bool, error) { return c, true, nil }
+	}
 	l, err := Listen("127.0.0.1:0", o)
 	if err != nil {
 		t.Fatal(err)
@@ -74,23 +79,11 @@ func TestLongestIdleConnectionIsClosed(t *testing.T) {
 	sendByte(t, first, firstServer)
 	sendByte(t, third, thirdServer)
 	sendByte(t, fourth, fourthServer)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if n := len(l.mu.conns); n != 3 {
+	l.places.mu.Lock()
+	defer l.places.mu.Unlock()
+	if n := len(l.places.mu.trusted); n != 3 {
 		t.Errorf("%d connections are open, the bound is 3", n)
 	}
-}
-
-// TestConnectionsWithoutDataAreClosedFirst: connections on which the client has not sent any data are replaced first, and do not block
-// others.
-func TestConnectionsWithoutDataAreClosedFirst(t *testing.T) {
-	l := open(t, Options{MaxConnections: 2, Idle: time.Hour})
-	client, server := connect(t, l)
-	sendByte(t, client, server)
-	for range 3 {
-		connect(t, l)
-	}
-	sendByte(t, client, server)
 }
 
 // TestActiveConnectionsStayOpen: while all connections are active, another one waits until one of them ends.

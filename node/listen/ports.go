@@ -15,27 +15,33 @@ const idleConnection = 40 * time.Second
 // clientWaitTimeout is how long a client waits for a place: long enough for a short request to end.
 const clientWaitTimeout = 20 * time.Millisecond
 
+// handshakeTimeout is how long a client may take for its first bytes and the TLS handshake, as in etcd.
+const handshakeTimeout = 10 * time.Second
+
 // Ports are a member's four listeners.
 type Ports struct{ Client, Peer, Metrics, Admin net.Listener }
 
 // Addresses are where they listen, as host:port; an empty host is every address.
 type Addresses struct{ Client, Peer, Metrics, Admin string }
 
+// Handshakes are their handshakes.
+type Handshakes struct{ Client, Peer, Metrics, Admin Handshake }
+
 // OpenPorts opens all four ports, or none. The client port serves at most clients connections at a time, whatever the
 // descriptors allow.
-func OpenPorts(a Addresses, d Descriptors, clients int) (*Ports, error) {
+func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, error) {
 	p := &Ports{}
 	for _, l := range []struct {
 		flag, address string
 		options       Options
 		into          *net.Listener
 	}{
-		{"--listen-client", a.Client, Options{MaxConnections: min(d.Client, clients), MaxWait: clientWaitTimeout}, &p.Client},
-		{"--listen-peer", a.Peer, Options{MaxConnections: d.Peer}, &p.Peer},
-		{"--listen-metrics", a.Metrics, Options{MaxConnections: d.Metrics}, &p.Metrics},
-		{"--listen-admin", a.Admin, Options{MaxConnections: d.Admin}, &p.Admin},
+		{"--listen-client", a.Client, Options{Handshake: h.Client, MaxConnections: min(d.Client, clients), MaxWait: clientWaitTimeout}, &p.Client},
+		{"--listen-peer", a.Peer, Options{Handshake: h.Peer, MaxConnections: d.Peer}, &p.Peer},
+		{"--listen-metrics", a.Metrics, Options{Handshake: h.Metrics, MaxConnections: d.Metrics}, &p.Metrics},
+		{"--listen-admin", a.Admin, Options{Handshake: h.Admin, MaxConnections: d.Admin}, &p.Admin},
 	} {
-		l.options.Idle = idleConnection
+		l.options.Idle, l.options.HandshakeTimeout = idleConnection, handshakeTimeout
 		listener, err := Listen(l.address, l.options)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("%s %s: %w: stop what listens there, or give another address", l.flag, l.address, err), p.Close())

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"os"
 	"runtime"
 	"slices"
@@ -27,6 +26,8 @@ type Config struct {
 	// BasePort is the client port of member 0. Its peer, metrics and admin ports follow, and the ports of each further
 	// member are 10 higher.
 	BasePort int
+	// Plain makes the peer and admin ports use plain text. Otherwise they use certificates that Run creates in DataDir.
+	Plain bool
 	// Out receives progress messages.
 	Out io.Writer
 }
@@ -36,6 +37,7 @@ const (
 	maxMembers   = 9
 	tailBytes    = 2048 // of a log that is printed
 	formPatience = 60 * time.Second
+	adminTimeout = 5 * time.Second
 	stopPatience = 15 * time.Second
 )
 
@@ -48,6 +50,11 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("--members is %d: it must be 1 to %d", c.Members, maxMembers)
 	case c.BasePort < 1024 || c.BasePort+portsEach*c.Members > 65536:
 		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports from there on", c.BasePort, portsEach*c.Members)
+	}
+	for _, name := range []string{"--tls-dir", "--peer-cert-file", "--peer-ca-file", "--admin-cert-file", "--admin-ca-file"} {
+		if c.flag(name) != "" {
+			return fmt.Errorf("%s cannot be passed to the members: remove it, because `raftsman local` manages their peer and admin certificates", name)
+		}
 	}
 	return nil
 }
@@ -129,7 +136,11 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return fmt.Errorf("create directory %s: %w", cfg.DataDir, err)
 	}
-	g := &group{cfg: cfg, members: Layout(cfg.DataDir, cfg.BasePort, cfg.Members), ended: make(chan int, cfg.Members), client: admin.Client{HTTP: &http.Client{Timeout: 5 * time.Second}}}
+	client, err := cfg.prepareTLS()
+	if err != nil {
+		return err
+	}
+	g := &group{cfg: cfg, members: Layout(cfg.DataDir, cfg.BasePort, cfg.Members), ended: make(chan int, cfg.Members), client: client}
 	// The children end with the thread that started them, however this process ends.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -156,6 +167,9 @@ func (g *group) start() error {
 	})
 	for i, m := range g.members {
 		command := append([]string{g.cfg.Binary}, m.Args(g.members)...)
+		if !g.cfg.Plain {
+			command = append(command, TLSArgs(g.cfg.DataDir)...)
+		}
 		if i == 0 && fresh {
 			command = append(command, "--form")
 		}
@@ -202,7 +216,7 @@ func (g *group) grow(ctx context.Context) error {
 func (g *group) advance(ctx context.Context) (done bool, err error) {
 	statuses, leader, ready := make([]admin.Status, len(g.members)), -1, true
 	for i, m := range g.members {
-		if statuses[i], err = g.client.Status(ctx, "http://"+m.Admin, admin.StatusOptions{}); err != nil {
+		if statuses[i], err = g.client.Status(ctx, g.cfg.adminURL(m), admin.StatusOptions{}); err != nil {
 			return false, fmt.Errorf("member %s: %w", m.Name, err)
 		}
 		if statuses[i].Role == admin.RoleLeader {
@@ -234,13 +248,16 @@ func (g *group) advance(ctx context.Context) (done bool, err error) {
 	if len(change.AddLearners) > 0 {
 		change.Promote = nil // in the next step
 	}
-	return false, g.client.Change(ctx, "http://"+g.members[leader].Admin, change)
+	return false, g.client.Change(ctx, g.cfg.adminURL(g.members[leader]), change)
 }
 
 // describe prints the addresses and the log file of every member.
 func (g *group) describe() {
 	for i, m := range g.members {
-		fmt.Fprintf(g.cfg.Out, "%s  pid %-8d client %s://%s  admin http://%s/v1/status  metrics http://%s/metrics  log %s\n", m.Name, g.processes[i].Pid, g.cfg.clientScheme(), m.Client, m.Admin, m.Metrics, m.Log)
+		fmt.Fprintf(g.cfg.Out, "%s  pid %-8d client %s://%s  admin %s/v1/status  metrics http://%s/metrics  log %s\n", m.Name, g.processes[i].Pid, g.cfg.clientScheme(), m.Client, g.cfg.adminURL(m), m.Metrics, m.Log)
+	}
+	if f := operatorFiles(g.cfg.DataDir); !g.cfg.Plain {
+		fmt.Fprintf(g.cfg.Out, "status: curl --cacert %s --cert %s --key %s %s/v1/status\n", f.CA, f.Cert, f.Key, g.cfg.adminURL(g.members[0]))
 	}
 	fmt.Fprintf(g.cfg.Out, "ready: %s put hello world\n", g.cfg.etcdctl())
 }

@@ -16,9 +16,14 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return l.q.Conn(inner), nil
+}
+
+// Conn opens an account for one connection. Closing the result closes the account.
+func (q *Quota) Conn(inner net.Conn) net.Conn {
 	c := &conn{Conn: inner}
-	c.remote = &remote{Addr: inner.RemoteAddr(), account: l.q.Open(func() { _ = inner.Close() })} // its server gets the error
-	return c, nil
+	c.remote = &remote{Addr: inner.RemoteAddr(), account: q.Open(func() { _ = inner.Close() })} // its server gets the error
+	return c
 }
 
 // conn closes its account when it is closed.

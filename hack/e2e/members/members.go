@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -40,12 +41,21 @@ type System struct {
 }
 
 // Raftsman runs a group with `raftsman local`: the members are child processes of one command. program is the executable,
-// possibly with arguments.
+// possibly with arguments. All ports use plain text.
 func Raftsman(program []string, flags ...string) System {
 	return System{"raftsman", flags, Size, func(dir string, all []local.Member, flags []string) [][]string {
 		_, port, _ := strings.Cut(all[0].Client, ":")
-		return [][]string{slices.Concat(program, []string{"local", "--members", fmt.Sprint(Size), "--data-dir", dir, "--base-port", port, "--"}, flags)}
+		return [][]string{slices.Concat(program, []string{"local", "--members", fmt.Sprint(Size), "--data-dir", dir, "--base-port", port}, plainFlag(program), []string{"--"}, flags)}
 	}}
+}
+
+// plainFlag returns the flag that makes `raftsman local` use plain text on all ports. Version 0.1.0 has none and needs none.
+func plainFlag(program []string) []string {
+	help, _ := exec.Command(program[0], slices.Concat(program[1:], []string{"local", "--help"})...).Output() // the start reports a failure
+	if strings.Contains(string(help), "--plain") {
+		return []string{"--plain"}
+	}
+	return nil
 }
 
 // Etcd runs a group of etcd members.

@@ -23,10 +23,11 @@ import (
 type Identity struct {
 	datadir.Identity
 	Version string
+	TLS     func() *admin.TLS
 }
 
 func (i Identity) status(state admin.State) admin.Status {
-	return admin.Status{MemberID: formatID(i.Member), Name: i.Name, Version: i.Version, Boot: uint64(i.Boot), State: state}
+	return admin.Status{MemberID: formatID(i.Member), Name: i.Name, Version: i.Version, Boot: uint64(i.Boot), State: state, TLS: i.TLS()}
 }
 
 // Member implements admin.Node for a running member.

@@ -1,0 +1,13 @@
+package main
+
+// handshakes returns bugs in the checks of certificates.
+func handshakes() []bug {
+	return []bug{
+		one("a certificate of another role or cluster accepted", "node/admin/pki/verify.go",
+			"!ok || !slices.Contains(accepted, id) {", "!ok && !slices.Contains(accepted, id) {"),
+		one("a connection kept after the root of its certificate was removed", "node/certs/policy.go",
+			"		return p.verifyRole(c.chain, c.since)", "		return nil"),
+		one("a handshake admitted by certificates that were replaced meanwhile", "node/certs/handshake.go",
+			"p != admittedBy {", "p == admittedBy {"),
+	}
+}

@@ -1,0 +1,102 @@
+package pki
+
+import (
+	"crypto/x509"
+	"net/url"
+	"slices"
+	"testing"
+	"time"
+)
+
+var issuedAt = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// testRoot returns a new root. All have the same name, as during a rotation.
+func testRoot() *Root { return must(NewRoot("root", issuedAt, 24*time.Hour)) }
+
+func chainOf(r *Root, leaf Leaf, lifetime time.Duration) []*x509.Certificate {
+	return must(ParseCertificates(must(r.Issue(leaf, issuedAt, lifetime)).Cert))
+}
+
+func TestVerify(t *testing.T) {
+	one, two, untrusted, member := testRoot(), testRoot(), testRoot(), Identity{"ns.a", RoleMember}
+	of := func(r *Root, id Identity) []*x509.Certificate { return chainOf(r, Leaf{URI: id.URI()}, time.Hour) }
+	for name, c := range map[string]struct {
+		chain []*x509.Certificate
+		after time.Duration
+		valid bool
+	}{
+		"first root":            {of(one, member), 0, true},
+		"second root":           {of(two, member), 0, true},
+		"clock a little behind": {of(one, member), -Backdate, true},
+		"not yet valid":         {of(one, member), -Backdate - time.Second, false},
+		"expired":               {of(one, member), time.Hour + time.Second, false},
+		"another role":          {of(one, Identity{"ns.a", RoleOperator}), 0, false},
+		"another cluster":       {of(one, Identity{"ns.b", RoleMember}), 0, false},
+		"brings its own root":   {append(of(untrusted, member), untrusted.Certificate), 0, false},
+		"followed by a member":  {append(chainOf(one, Leaf{CommonName: member.String()}, time.Hour), of(one, member)...), 0, false},
+		"no certificate":        {nil, 0, false},
+	} {
+		if err := Verify(c.chain, []*x509.Certificate{one.Certificate, two.Certificate}, issuedAt.Add(c.after), member); (err == nil) != c.valid {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestUserOf(t *testing.T) {
+	for uri, want := range map[string]string{
+		"spiffe://raftsman.dev/ns/shop/sa/web":      "system:serviceaccount:shop:web",
+		"spiffe://raftsman.dev/ns/shop/sa/web/more": "",
+		"spiffe://raftsman.dev/cluster/a/member":    "",
+		"spiffe://raftsman.dev/cluster/a/operator":  "",
+		"spiffe://other.example/ns/shop/sa/web":     "alice",
+	} {
+		if got := UserOf(chainOf(testRoot(), Leaf{CommonName: "alice", URI: must(url.Parse(uri))}, time.Hour)[0]); got != want {
+			t.Errorf("%s is the user %q, want %q", uri, got, want)
+		}
+	}
+}
+
+func TestLifetimes(t *testing.T) {
+	r := testRoot()
+	if after := RenewalTime(chainOf(r, Leaf{}, time.Minute)[0]).Sub(issuedAt); after != 40*time.Second {
+		t.Errorf("a certificate for one minute is renewed after %v", after)
+	}
+	if end := chainOf(r, Leaf{}, 48*time.Hour)[0].NotAfter; !end.Equal(r.Certificate.NotAfter) {
+		t.Errorf("a certificate expires at %v, its root at %v", end, r.Certificate.NotAfter)
+	}
+}
+
+func TestParse(t *testing.T) {
+	one, two := testRoot(), testRoot()
+	if all, err := ParseCertificates(slices.Concat(one.Key, one.Cert, two.Cert)); len(all) != 2 {
+		t.Errorf("a key and two certificates: %d, %v", len(all), err)
+	}
+	for name, text := range map[string][]byte{"empty": nil, "only a key": one.Key, "truncated": slices.Concat(one.Cert, two.Cert[:100])} {
+		if _, err := ParseCertificates(text); err == nil {
+			t.Errorf("%s: accepted", name)
+		}
+	}
+	for name, pair := range map[string]KeyPair{"another key": {one.Cert, two.Key}, "a leaf": must(one.Issue(Leaf{}, issuedAt, time.Hour))} {
+		if _, err := ParseRoot(pair); err == nil {
+			t.Errorf("%s: accepted as a root", name)
+		}
+	}
+}
+
+// TestDigest: every file counts. The value is frozen, because operators and members of different versions compare it.
+func TestDigest(t *testing.T) {
+	seen := map[string]bool{Digest(nil): true}
+	for _, name := range Files() {
+		seen[Digest(map[string][]byte{name: []byte("x")})] = true
+	}
+	if len(seen) != len(Files())+1 || !seen["a80ca3d944961163"] {
+		t.Errorf("the digests are %v", seen)
+	}
+}

@@ -1,0 +1,105 @@
+package server
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/admin"
+	"raftsman.dev/node/admin/pki"
+)
+
+// maxAuditBytes bounds each value of an audit line that the caller controls.
+const maxAuditBytes = 1024
+
+// Protect writes an audit line for every call of the admin port, and rejects calls that a web page may have caused. hosts are the
+// names, besides IP addresses, under which the port accepts plain-text requests. The handshake has checked the caller's
+// certificate.
+func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var request excerpt
+		response := &auditedResponse{ResponseWriter: w}
+		if err := checkBrowser(r, hosts); err != nil {
+			response.Header().Set("Content-Type", "application/json")
+			response.WriteHeader(http.StatusForbidden)
+			_ = json.NewEncoder(response).Encode(admin.Error{Reason: admin.ReasonInvalid, Message: err.Error()}) // fails if the client has disconnected
+		} else {
+			recorded := *r
+			recorded.Body = io.NopCloser(io.TeeReader(r.Body, &request))
+			h.ServeHTTP(response, &recorded)
+		}
+		audit := log
+		if r.Method == http.MethodGet && response.failure == 0 {
+			audit = log.V(1) // the operator polls the status
+		}
+		call := fmt.Sprintf("%.*s", maxAuditBytes, r.Method+" "+r.URL.Path)
+		audit.Info("audit", "caller", callerOf(r), "remote", r.RemoteAddr, "call", call, "result", response.result(), "request", string(request))
+	})
+}
+
+// checkBrowser rejects cross-origin requests. In plain text it also rejects unknown host names: a page can make its own name
+// resolve to this member (DNS rebinding), and its GET requests then look like those of any other client.
+func checkBrowser(r *http.Request, hosts []string) error {
+	if err := new(http.CrossOriginProtection).Check(r); err != nil {
+		return fmt.Errorf("web pages must not call the admin port: %w", err)
+	}
+	host := (&url.URL{Host: r.Host}).Hostname()
+	_, err := netip.ParseAddr(host)
+	if r.TLS != nil || err == nil || slices.ContainsFunc(hosts, func(h string) bool { return strings.EqualFold(h, host) }) {
+		return nil
+	}
+	return fmt.Errorf("the host %q is unknown: without TLS use this member's IP address, or the host of --advertise-peer", host)
+}
+
+func callerOf(r *http.Request) string {
+	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+		if id, ok := pki.IdentityOf(r.TLS.PeerCertificates[0]); ok {
+			return id.String()
+		}
+	}
+	return "anonymous"
+}
+
+// excerpt keeps the first maxAuditBytes that are written to it.
+type excerpt []byte
+
+func (e *excerpt) Write(b []byte) (int, error) {
+	*e = append(*e, b[:min(len(b), maxAuditBytes-len(*e))]...)
+	return len(b), nil
+}
+
+// auditedResponse records the result of a call.
+type auditedResponse struct {
+	http.ResponseWriter
+	failure int // the status, unless it is 2xx
+	body    excerpt
+}
+
+func (w *auditedResponse) WriteHeader(status int) {
+	if status/100 != 2 {
+		w.failure = status
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *auditedResponse) Write(b []byte) (int, error) {
+	return io.MultiWriter(&w.body, w.ResponseWriter).Write(b)
+}
+
+func (w *auditedResponse) result() string {
+	var refusal admin.Error
+	switch {
+	case w.failure == 0:
+		return "ok"
+	case json.Unmarshal(w.body, &refusal) == nil:
+		return refusal.Error()
+	}
+	return http.StatusText(w.failure)
+}

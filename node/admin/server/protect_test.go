@@ -1,0 +1,47 @@
+package server
+
+import (
+	"crypto/x509"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/go-logr/logr/funcr"
+
+	"raftsman.dev/node/admin"
+	"raftsman.dev/node/admin/pki"
+)
+
+// TestProtect: calls of web pages are rejected, and every call has one audit line of bounded length.
+func TestProtect(t *testing.T) {
+	member := UnusableMember{Identity: Identity{TLS: func() *admin.TLS { return nil }}, Problem: "damaged"}
+	operator := pki.Identity{Cluster: "demo", Role: pki.RoleOperator}
+	for _, c := range []struct {
+		method, url, origin string
+		code                int
+		audit               string
+	}{
+		{"GET", "http://10.0.0.1:2382/v1/status", "", 200, `"level"=1 "msg"="audit" "caller"="anonymous" "remote"="192.0.2.1:1234" "call"="GET /v1/status" "result"="ok"`},
+		{"GET", "http://[::1]:2382/v1/status", "", 200, `"ok"`},
+		{"GET", "http://Member.example/v1/status", "", 200, `"ok"`},
+		{"GET", "http://rebound.example/v1/status", "", 403, `"level"=0`},
+		{"GET", "https://any.example/v1/status", "", 200, `"caller"="` + operator.String()},
+		{"POST", "http://10.0.0.1/v1/change", "http://page.example", 403, "web pages"},
+		{"POST", "https://10.0.0.1/v1/change", "http://page.example", 403, "web pages"},
+		{"POST", "https://10.0.0.1/v1/change", "", 409, `"result"="NotJoined: damaged" "request"="{\"index\":7}`},
+		{"GET", "http://10.0.0.1/" + strings.Repeat("x", 9000), "", 404, `"result"="Not Found"`},
+	} {
+		var lines []string
+		log := funcr.New(func(_, line string) { lines = append(lines, line) }, funcr.Options{Verbosity: 1})
+		r, w := httptest.NewRequest(c.method, c.url, strings.NewReader(`{"index":7}`+strings.Repeat(" ", 9000))), httptest.NewRecorder()
+		r.Header.Set("Origin", c.origin)
+		if r.TLS != nil {
+			r.TLS.PeerCertificates = []*x509.Certificate{{URIs: []*url.URL{operator.URI()}}}
+		}
+		Protect(admin.NewHandler(member), []string{"member.example"}, log).ServeHTTP(w, r)
+		if w.Code != c.code || len(lines) != 1 || !strings.Contains(lines[0], c.audit) || len(lines[0]) > 2*maxAuditBytes {
+			t.Errorf("%s %.40s: status %d, log %q", c.method, c.url, w.Code, lines)
+		}
+	}
+}

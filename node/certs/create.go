@@ -1,0 +1,119 @@
+package certs
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"raftsman.dev/node/admin/pki"
+)
+
+// The directories that Create makes.
+const (
+	// DirMember is a TLS directory for all members.
+	DirMember = "member"
+	// DirOperator holds the CredentialFiles for the admin port, and DirClient those of the user root.
+	DirOperator, DirClient = "operator", "client"
+	// DirRoots holds both roots with their keys. Members do not need them.
+	DirRoots = "roots"
+)
+
+// CredentialFiles returns the files of a directory that has the form of a Kubernetes TLS Secret.
+func CredentialFiles(dir string) Files {
+	return Files{Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key"), CA: filepath.Join(dir, "ca.crt")}
+}
+
+// Create makes a new directory with two roots and all certificates of a cluster whose members run at the hosts. It never
+// overwrites: if the directory exists, the error matches os.ErrExist.
+func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Duration) error {
+	switch {
+	case dir == "":
+		return errors.New("--dir is missing: name a new directory for the certificates")
+	case !regexp.MustCompile(`^[\w.-]+$`).MatchString(cluster):
+		return fmt.Errorf("--cluster is %q: use letters, digits, dots, hyphens and underscores", cluster)
+	case len(hosts) == 0:
+		return errors.New("--hosts is empty: list the DNS names and IP addresses at which clients reach the members")
+	case lifetime <= 0:
+		return fmt.Errorf("--lifetime is %v: it must be positive", lifetime)
+	}
+	if _, err := os.Lstat(dir); err == nil {
+		return fmt.Errorf("%s: %w: name a new directory, because certificates are never overwritten", dir, os.ErrExist)
+	}
+	files, err := issueAll(cluster, hosts, now, lifetime)
+	if err != nil {
+		return err
+	}
+	if err := files.write(filepath.Clean(dir)); err != nil {
+		return fmt.Errorf("create directory %s: %w", dir, err)
+	}
+	return nil
+}
+
+func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Duration) (contents, error) {
+	all, roots := contents{}, map[string]*pki.Root{}
+	for _, name := range []string{"member", "client"} {
+		root, err := pki.NewRoot("raftsman "+name+" root", now, lifetime)
+		if err != nil {
+			return nil, err
+		}
+		roots[name] = root
+		all[filepath.Join(DirRoots, name+".crt")], all[filepath.Join(DirRoots, name+".key")] = root.Cert, root.Key
+	}
+	member, operator := pki.Identity{Cluster: cluster, Role: pki.RoleMember}, pki.Identity{Cluster: cluster, Role: pki.RoleOperator}
+	for _, x := range []struct {
+		files Files
+		root  *pki.Root
+		leaf  pki.Leaf
+	}{
+		// Members check no host names, but curl does on the admin port.
+		{Options{Dir: DirMember}.Files(Peer), roots["member"], pki.Leaf{CommonName: "member", URI: member.URI(), Hosts: hosts, Server: true, Client: true}},
+		{Options{Dir: DirMember}.Files(Client), roots["client"], pki.Leaf{CommonName: "server", Hosts: hosts, Server: true}},
+		{CredentialFiles(DirOperator), roots["member"], pki.Leaf{CommonName: "operator", URI: operator.URI(), Client: true}},
+		{CredentialFiles(DirClient), roots["client"], pki.Leaf{CommonName: "root", Client: true}},
+	} {
+		pair, err := x.root.Issue(x.leaf, now, lifetime)
+		if err != nil {
+			return nil, err
+		}
+		all[x.files.Cert], all[x.files.Key], all[x.files.CA] = pair.Cert, pair.Key, x.root.Cert
+	}
+	return all, nil
+}
+
+// write creates a directory with all files, or nothing. Only the owner can read it.
+func (c contents) write(dir string) error {
+	temporary, err := os.MkdirTemp(filepath.Dir(dir), ".certs-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(temporary)
+	for name, data := range c {
+		path := filepath.Join(temporary, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, data, 0o600)); err != nil {
+			return err
+		}
+	}
+	return os.Rename(temporary, dir)
+}
+
+// OperatorConfig returns the settings for connections to the admin ports of the cluster that an operator's certificate names.
+func OperatorConfig(f Files) (*tls.Config, error) {
+	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	if err != nil {
+		return nil, fmt.Errorf("load the operator's certificate %s: %w", f.Cert, err)
+	}
+	text, err := os.ReadFile(f.CA)
+	if err != nil {
+		return nil, err
+	}
+	roots, err := pki.ParseCertificates(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", f.CA, err)
+	}
+	id, _ := pki.IdentityOf(pair.Leaf) // without one, no member is accepted
+	return pki.DialConfig(id.Cluster, pair, roots, time.Now), nil
+}

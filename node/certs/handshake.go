@@ -1,0 +1,150 @@
+package certs
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"raftsman.dev/node/admin/pki"
+)
+
+// tlsHandshakeRecord is the first byte of a TLS connection. HTTP and the peer protocol begin with a letter.
+const tlsHandshakeRecord = 0x16
+
+// firstReadBytes is enough for a short HTTP request. Closing a connection with unread data resets it, and the client might lose
+// the response that explains the refusal.
+const firstReadBytes = 1024
+
+// Handshake returns the handshake of a port, a listen.Handshake. Its caller sets the deadline, and closes the connection after an
+// error. On the HTTP ports a connection with TLS is a *tls.Conn.
+//
+// Clients of the metrics and admin ports are trusted only with a certificate. Their requests are short, so they need no lasting
+// place, and must not be able to keep probes out.
+func (k *Keeper) Handshake(port Port) func(net.Conn) (_ net.Conn, trusted bool, _ error) {
+	return func(raw net.Conn) (net.Conn, bool, error) {
+		first := make([]byte, firstReadBytes)
+		n, err := io.ReadAtLeast(raw, first, 1)
+		if err != nil {
+			return nil, false, err // not logged: TCP health checks send no data
+		}
+		c := &conn{Conn: raw, keeper: k, port: port, unread: first[:n], secure: first[0] == tlsHandshakeRecord}
+		accepted, err := k.accept(c)
+		if err != nil {
+			k.reportFailure(c, err)
+			return nil, false, err
+		}
+		return accepted, len(c.chain) > 0 || port == Client || port == Peer, nil
+	}
+}
+
+func (k *Keeper) accept(c *conn) (net.Conn, error) {
+	p := k.policy(c.port)
+	switch {
+	case !c.secure && p.mode == pki.ModeRequire:
+		if c.port != Peer {
+			_, _ = io.WriteString(c, "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n") // only a hint
+		}
+		return nil, errPlainText
+	case !c.secure:
+		return c, k.track(c, p)
+	case p.mode == pki.ModeDisable:
+		return nil, errNoTLS
+	}
+	server := tls.Server(c, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		c.protocols = hello.SupportedProtos
+		return p.server, nil
+	}})
+	return k.completeTLS(context.Background(), c, server, p)
+}
+
+// DialPeer connects to the peer port of another member, with TLS if the mode says so. It never falls back to plain text.
+func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error) {
+	raw, err := (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	p := k.policy(Peer)
+	c := &conn{Conn: raw, keeper: k, port: Peer, dialed: true, secure: p.dialsTLS()}
+	dialed := net.Conn(c)
+	if c.secure {
+		dialed, err = k.completeTLS(ctx, c, tls.Client(c, pki.DialConfig(p.cluster, p.pair, p.roots, k.now)), p)
+	} else {
+		err = k.track(c, p)
+	}
+	if err != nil {
+		k.reportFailure(c, err)
+		_ = raw.Close() // it was never used
+		return nil, fmt.Errorf("TLS handshake with the peer at %s: %w", address, err)
+	}
+	return dialed, nil
+}
+
+func (k *Keeper) completeTLS(ctx context.Context, c *conn, secure *tls.Conn, p *policy) (net.Conn, error) {
+	err := secure.HandshakeContext(ctx)
+	c.chain, c.since = secure.ConnectionState().PeerCertificates, k.now()
+	if err != nil {
+		return nil, err
+	}
+	if c.port == Peer {
+		return peerConn{secure}, k.track(c, p)
+	}
+	return secure, k.track(c, p)
+}
+
+// track records a connection for later reloads. It fails if a reload during the handshake has forbidden the connection.
+func (k *Keeper) track(c *conn, admittedBy *policy) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if p := k.policy(c.port); p != admittedBy {
+		if err := p.recheck(c); err != nil {
+			return err
+		}
+	}
+	k.mu.conns[c] = struct{}{}
+	return nil
+}
+
+// conn is a connection below TLS, with the result of its handshake.
+type conn struct {
+	net.Conn
+	keeper *Keeper
+	port   Port
+	dialed bool   // by this member
+	unread []byte // the first bytes, which Read returns again
+
+	secure    bool
+	chain     []*x509.Certificate // of the other side
+	since     time.Time           // when the chain was verified
+	protocols []string
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	if c.unread == nil {
+		return c.Conn.Read(b)
+	}
+	n := copy(b, c.unread)
+	if c.unread = c.unread[n:]; len(c.unread) == 0 {
+		c.unread = nil
+	}
+	return n, nil
+}
+
+func (c *conn) Close() error {
+	c.keeper.mu.Lock()
+	c.keeper.forgetLocked(c)
+	c.keeper.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// OfferedProtocols returns the protocols that a TLS client has offered (ALPN), for package gateway.
+func (c *conn) OfferedProtocols() []string { return c.protocols }
+
+// peerConn is a TLS connection between members.
+type peerConn struct{ *tls.Conn }
+
+// Close sends no closing alert, which could block for seconds on a peer that hangs. The peer protocol detects truncation itself.
+func (c peerConn) Close() error { return c.NetConn().Close() }

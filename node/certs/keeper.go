@@ -1,0 +1,130 @@
+package certs
+
+import (
+	"crypto/tls"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/admin/pki"
+)
+
+// ReloadInterval is how often a member calls Keeper.Reload.
+const ReloadInterval = time.Second
+
+// Keeper holds the newest usable certificates and modes of all ports, and applies them to connections. It is safe for concurrent
+// use.
+type Keeper struct {
+	options Options
+	now     func() time.Time
+	log     logr.Logger
+
+	reloading sync.Mutex              // taken before mu
+	current   atomic.Pointer[version] // replaced only while mu is held, so that no connection escapes a new policy
+	mu        struct {
+		sync.Mutex
+		problem     string // why the newest files cannot be used
+		conns       map[*conn]struct{}
+		plainClosed map[string]time.Time // by IP address: when a plain-text client last disconnected
+		failures    map[Port]failures
+	}
+}
+
+// version is one usable version of the files. It is immutable.
+type version struct {
+	files    contents
+	digest   string
+	policies map[Port]*policy
+}
+
+// Load reads the files for the first time. The options must be valid. The error names the flag, the file and the remedy.
+func Load(o Options, now func() time.Time, log logr.Logger) (*Keeper, error) {
+	k := &Keeper{options: o, now: now, log: log}
+	k.mu.conns, k.mu.plainClosed, k.mu.failures = map[*conn]struct{}{}, map[string]time.Time{}, map[Port]failures{}
+	files, err := o.readStable(nil)
+	if err == nil {
+		err = k.use(files)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return k, nil
+}
+
+// Reload takes over changed files, and closes the connections that they forbid. If they cannot be used, it logs the reason once.
+func (k *Keeper) Reload() {
+	k.reloading.Lock()
+	defer k.reloading.Unlock()
+	inUse := k.current.Load().files
+	files, err := k.options.readStable(inUse)
+	if err == nil && !files.equal(inUse) {
+		err = k.use(files)
+	}
+	problem := ""
+	if err != nil {
+		problem = err.Error()
+	}
+	k.mu.Lock()
+	changed := problem != k.mu.problem
+	k.mu.problem = problem
+	k.mu.Unlock()
+	if changed && err != nil {
+		k.log.Error(err, "cannot reload the certificates: the previous ones stay in use")
+	}
+}
+
+func (k *Keeper) use(files contents) (err error) {
+	next := &version{files: files, digest: k.options.digest(files), policies: map[Port]*policy{}}
+	for _, port := range Ports() {
+		if next.policies[port], err = k.options.parse(port, files, k.now); err != nil {
+			return err
+		}
+	}
+	closed := k.enforce(next)
+	if len(files) > 0 {
+		k.log.Info("loaded the certificates", "digest", next.digest, "memberMode", string(next.policies[Peer].mode), "clientMode", string(next.policies[Client].mode), "closedConnections", closed)
+	}
+	for _, port := range []Port{Client, Peer, Admin} {
+		if warning := next.policies[port].warning(k.now()); warning != "" {
+			k.log.Info("check the certificate", "port", string(port), "file", k.options.Files(port).Cert, "warning", warning)
+		}
+	}
+	return nil
+}
+
+// enforce makes a version the current one. Status reports its digest only after the forbidden connections are closed.
+func (k *Keeper) enforce(next *version) (closed int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.current.Store(next)
+	for c := range k.mu.conns {
+		if next.policies[c.port].recheck(c) != nil {
+			k.forgetLocked(c)
+			_ = c.Conn.Close() // does not block; its user receives the error
+			closed++
+		}
+	}
+	return closed
+}
+
+func (k *Keeper) policy(port Port) *policy { return k.current.Load().policies[port] }
+
+// MayMonitor reports whether a client of the metrics port may read more than the verdict of the probes. state is nil for plain
+// text.
+func (k *Keeper) MayMonitor(state *tls.ConnectionState) bool {
+	return !k.policy(Metrics).needsCertificate() || state != nil && len(state.VerifiedChains) > 0
+}
+
+// ClientScheme returns the scheme of the client URLs for a client that is connected with or without TLS. If both work, the client
+// keeps its own. Without a TLS directory the result is "": the mode cannot change, and the advertised URLs are correct.
+func (k *Keeper) ClientScheme(secure bool) string {
+	switch mode := k.policy(Client).mode; {
+	case k.options.Dir == "":
+		return ""
+	case mode == pki.ModeRequire, mode == pki.ModeAllow && secure:
+		return "https"
+	}
+	return "http"
+}

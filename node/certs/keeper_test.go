@@ -1,0 +1,309 @@
+package certs
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/funcr"
+
+	"raftsman.dev/node/admin/pki"
+)
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
+
+// fixture is a Keeper with a set of Create, a clock that the test sets, and its log.
+type fixture struct {
+	*Keeper
+	t     *testing.T
+	dir   string
+	clock time.Time
+	lines []string
+}
+
+func newFixture(t *testing.T) *fixture {
+	f := &fixture{t: t, dir: filepath.Join(t.TempDir(), "certs"), clock: time.Now()}
+	check(Create(f.dir, "demo", []string{"127.0.0.1"}, f.clock, time.Hour))
+	check(f.load(Options{Dir: f.path("")}))
+	return f
+}
+
+func (f *fixture) load(o Options) (err error) {
+	log := funcr.New(func(_, line string) { f.lines = append(f.lines, line) }, funcr.Options{})
+	f.Keeper, err = Load(o, func() time.Time { return f.clock }, log)
+	return err
+}
+
+func (f *fixture) path(name string) string { return filepath.Join(f.dir, DirMember, name) }
+func (f *fixture) read(name string) string { return string(must(os.ReadFile(f.path(name)))) }
+
+// update changes a file and reloads. The modification time does not show the change.
+func (f *fixture) update(name, text string) {
+	check(os.WriteFile(f.path(name), []byte(text), 0o600))
+	check(os.Chtimes(f.path(name), time.Unix(1, 0), time.Unix(1, 0)))
+	f.Reload()
+}
+
+func (f *fixture) wantLogged(text string, want int) {
+	f.t.Helper()
+	if all := strings.Join(f.lines, "\n"); strings.Count(all, text) != want {
+		f.t.Errorf("want %q %d times in the log:\n%s", text, want, all)
+	}
+}
+
+// as returns the settings of a client that trusts any server, with the certificate in one of Create's directories.
+func (f *fixture) as(dir string) *tls.Config {
+	files := CredentialFiles(filepath.Join(f.dir, dir))
+	if dir == DirMember {
+		files = Options{Dir: f.path("")}.Files(Peer)
+	}
+	return &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(files.Cert, files.Key))}}
+}
+
+func anonymous() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
+
+// connect returns the server's side of a new connection. A nil config stands for plain text.
+func (f *fixture) connect(port Port, config *tls.Config) (net.Conn, error) {
+	return f.connectFrom(1, port, config)
+}
+
+func (f *fixture) connectFrom(host byte, port Port, config *tls.Config) (net.Conn, error) {
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer l.Close()
+	client := must((&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}).Dial("tcp", l.Addr().String()))
+	raw := must(l.Accept())
+	if config != nil {
+		client = tls.Client(client, config)
+	}
+	f.t.Cleanup(func() { _, _ = raw.Close(), client.Close() })
+	go client.Write([]byte("GET")) // the server's result counts
+	c, _, err := f.Handshake(port)(raw)
+	return c, err
+}
+
+func isOpen(c net.Conn) bool { return c.SetDeadline(time.Time{}) == nil }
+
+func TestModes(t *testing.T) {
+	f := newFixture(t)
+	for _, c := range []struct {
+		port                        Port
+		mode                        string
+		plain, anonymous, certified bool
+	}{
+		{Client, "Disable", true, false, false}, {Client, "Allow\n", true, true, true}, {Client, "Require", false, false, true},
+		{Metrics, "Disable", true, true, true}, {Metrics, "Allow", true, true, true}, {Metrics, "Require", false, true, true},
+		{Peer, "Allow", true, false, true}, {Peer, "Prefer", true, false, true}, {Peer, "Require", false, false, true},
+		{Admin, "Allow", true, false, true}, {Admin, "Prefer", true, false, true}, {Admin, "Require", false, false, true},
+	} {
+		file, holder := pki.FileClientMode, DirClient
+		if role := c.port.role(); role != "" {
+			file, holder = pki.FileMemberMode, string(role)
+		}
+		f.update(file, c.mode)
+		var got []bool
+		for _, config := range []*tls.Config{nil, anonymous(), f.as(holder)} {
+			_, err := f.connect(c.port, config)
+			got = append(got, err == nil)
+		}
+		if !slices.Equal(got, []bool{c.plain, c.anonymous, c.certified}) {
+			t.Errorf("%+v: accepted %v", c, got)
+		}
+	}
+}
+
+// TestSingleFiles: the admin port takes what it lacks from the peer port, and the metrics port follows the client port.
+func TestSingleFiles(t *testing.T) {
+	f, other := newFixture(t), newFixture(t)
+	o := Options{Peer: f.options.Files(Peer), Admin: Files{CA: other.path(pki.FileMemberCA)}, Client: f.options.Files(Client)}
+	for _, o.PlainMetrics = range []bool{false, true} {
+		check(f.load(o))
+		if _, err := f.connect(Metrics, nil); (err == nil) != o.PlainMetrics || f.MayMonitor(&tls.ConnectionState{}) != o.PlainMetrics {
+			t.Errorf("PlainMetrics is %v: %v", o.PlainMetrics, err)
+		}
+	}
+	must(f.connect(Admin, other.as(DirOperator)))
+	if _, err := f.connect(Admin, f.as(DirOperator)); err == nil {
+		t.Error("the admin port trusts the peer's roots beside its own")
+	}
+	old := f.as(DirClient)
+	old.MaxVersion = tls.VersionTLS12
+	must(f.connect(Client, old))
+}
+
+func TestReloadClosesForbiddenConnections(t *testing.T) {
+	f, other := newFixture(t), newFixture(t)
+	f.update(pki.FileMemberMode, "Allow")
+	f.update(pki.FileClientMode, "Allow")
+	open := map[string]net.Conn{
+		"plain peer": must(f.connect(Peer, nil)), "plain admin": must(f.connect(Admin, nil)),
+		"plain client": must(f.connect(Client, nil)), "anonymous client": must(f.connect(Client, anonymous())),
+		"member": must(f.connect(Peer, f.as(DirMember))), "operator": must(f.connect(Admin, f.as(DirOperator))),
+		"client": must(f.connect(Client, f.as(DirClient))),
+	}
+	f.clock = f.clock.Add(2 * time.Hour) // expiry closes nothing
+	for i, step := range []struct {
+		file, text string
+		closes     []string
+	}{
+		{pki.FileMemberMode, "Prefer", nil},
+		{pki.FileMemberMode, "Require", []string{"plain peer", "plain admin"}},
+		{pki.FileClientMode, "Require", []string{"plain client", "anonymous client"}},
+		{pki.FileMemberCA, other.read(pki.FileMemberCA) + f.read(pki.FileMemberCA), nil},
+		{pki.FileMemberCA, other.read(pki.FileMemberCA), []string{"member", "operator"}},
+		{pki.FileClientCA, other.read(pki.FileClientCA), nil},
+	} {
+		f.update(step.file, step.text)
+		for name, c := range open {
+			if isOpen(c) == slices.Contains(step.closes, name) {
+				t.Errorf("step %d: the connection of the %s is open: %v", i, name, isOpen(c))
+			}
+			if !isOpen(c) {
+				delete(open, name)
+			}
+		}
+	}
+}
+
+// TestReloadDuringHandshake: a client cannot keep a removed root valid by delaying its handshake.
+func TestReloadDuringHandshake(t *testing.T) {
+	f, other := newFixture(t), newFixture(t)
+	slow := f.as(DirMember)
+	slow.VerifyConnection = func(tls.ConnectionState) error {
+		f.update(pki.FileMemberCA, other.read(pki.FileMemberCA))
+		return nil
+	}
+	if _, err := f.connect(Peer, slow); err == nil {
+		t.Error("accepted")
+	}
+	f.wantLogged("no valid member root", 1)
+}
+
+// TestDialPeerVerifies: a member does not talk to a server that is not a member of its cluster.
+func TestDialPeerVerifies(t *testing.T) {
+	f := newFixture(t)
+	f.update(pki.FileMemberMode, "Prefer")
+	for name, config := range map[string]*tls.Config{"member": f.as(DirMember), "operator": f.as(DirOperator), "another root": newFixture(t).as(DirMember)} {
+		l := must(tls.Listen("tcp", "127.0.0.1:0", config))
+		defer l.Close()
+		go func() {
+			if c, err := l.Accept(); err == nil {
+				_, _ = c.Read(make([]byte, 1)) // performs the handshake
+				c.Close()
+			}
+		}()
+		c, err := f.DialPeer(t.Context(), l.Addr().String())
+		if (err == nil) != (name == "member") {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err == nil {
+			c.Close()
+		}
+	}
+}
+
+// TestUnusableFiles: they prevent a start. Later they are reported once, and change nothing.
+func TestUnusableFiles(t *testing.T) {
+	f := newFixture(t)
+	f.update(pki.FileMemberMode, "Require")
+	f.update(pki.FileClientMode, "Require")
+	digest := f.Status().Digest
+	for i, c := range []struct{ file, text, says string }{
+		{pki.FileMemberCert, "garbage", "no certificate found"},
+		{pki.FileServerKey, f.read(pki.FileMemberKey), "does not match"},
+		{pki.FileClientCA, "", "no certificate found"},
+		{pki.FileMemberCA, f.read(pki.FileMemberCA) + "-----BEGIN", "truncated"},
+		{pki.FileServerCert, strings.Repeat("x", maxFileBytes+1), "larger than"},
+		{pki.FileMemberMode, "Disable", "[Allow Prefer Require]"},
+		{pki.FileClientMode, "", "[Disable Allow Require]"},
+	} {
+		good := f.read(c.file)
+		f.update(c.file, c.text)
+		f.Reload()
+		_, err := Load(f.options, time.Now, f.log)
+		if s := f.Status(); s.Digest != digest || s.Problem != fmt.Sprint(err) || !strings.Contains(s.Problem, c.says) || !strings.Contains(s.Problem, f.path(c.file)) {
+			t.Errorf("%s: %+v; at a start: %v", c.file, s, err)
+		}
+		f.wantLogged("cannot reload", i+1)
+		must(f.connect(Client, f.as(DirClient)))
+		if f.update(c.file, good); f.Status().Problem != "" {
+			t.Errorf("%s is restored: %+v", c.file, f.Status())
+		}
+	}
+	for says, files := range map[string]Files{"does not name a member": f.options.Files(Client), "not a regular file": {Cert: f.dir}} {
+		if err := f.load(Options{Peer: files}); !strings.Contains(fmt.Sprint(err), "--peer-cert-file") || !strings.Contains(err.Error(), says) {
+			t.Errorf("%v, want %q", err, says)
+		}
+	}
+}
+
+func TestPlainClients(t *testing.T) {
+	f := newFixture(t)
+	f.update(pki.FileClientMode, "Allow")
+	must(f.connectFrom(1, Client, nil))
+	must(f.connectFrom(1, Client, nil))
+	must(f.connectFrom(2, Client, nil)).Close()
+	must(f.connectFrom(3, Client, anonymous()))
+	must(f.connectFrom(4, Metrics, nil))
+	for _, want := range []string{"127.0.0.1=2 127.0.0.2=0 ", "127.0.0.1=2 "} {
+		got := ""
+		for _, c := range f.Status().PlainClients {
+			got += fmt.Sprintf("%s=%d ", c.Address, c.Connections)
+		}
+		if s := f.Stats(Client); got != want || s.Plain != 2 || s.Anonymous != 1 {
+			t.Errorf("listed %q, want %q; %+v", got, want, s)
+		}
+		f.clock = f.clock.Add(plainRetention + time.Second)
+	}
+	for i := range byte(2 * maxPlainClients) {
+		must(f.connectFrom(10+i, Client, nil)).Close()
+	}
+	if listed, kept := len(f.Status().PlainClients), len(f.mu.plainClosed); listed != maxPlainClients || kept != maxPlainClients {
+		t.Errorf("%d addresses are listed and %d kept", listed, kept)
+	}
+}
+
+func TestFailedHandshakesAreLogged(t *testing.T) {
+	f := newFixture(t)
+	for range 2 {
+		for range 3 {
+			_, _ = f.connect(Peer, f.as(DirOperator))
+		}
+		f.clock = f.clock.Add(failureLogInterval)
+	}
+	f.wantLogged("needs one of [spiffe://raftsman.dev/cluster/demo/member]", 2)
+	f.wantLogged(`"subject"="CN=operator"`, 2)
+	if n := f.Stats(Peer).FailedHandshakes; n != 6 {
+		t.Errorf("%d failures are counted", n)
+	}
+}
+
+func TestCreate(t *testing.T) {
+	f := newFixture(t)
+	must(f.connect(Admin, must(OperatorConfig(CredentialFiles(filepath.Join(f.dir, DirOperator))))))
+	key := f.read(pki.FileMemberKey)
+	if err := Create(f.dir, "demo", []string{"a"}, f.clock, time.Hour); !errors.Is(err, os.ErrExist) || f.read(pki.FileMemberKey) != key {
+		t.Errorf("over an existing set: %v", err)
+	}
+	if mode := must(os.Stat(f.path(pki.FileMemberKey))).Mode(); mode != 0o600 {
+		t.Errorf("a key has the mode %v", mode)
+	}
+	if err := Create(f.dir+"2", "a/b", []string{"a"}, f.clock, time.Hour); !strings.Contains(fmt.Sprint(err), "--cluster") {
+		t.Errorf("a name with a slash: %v", err)
+	}
+}

@@ -1,0 +1,152 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/admin/pki"
+)
+
+// policy says who may use one port, according to one version of the files. It is immutable.
+type policy struct {
+	port Port
+	mode pki.Mode // ModeDisable for a port without a certificate
+
+	pair    tls.Certificate
+	chain   []*x509.Certificate // that of pair
+	cluster string              // named in pair; only on the peer and admin ports
+	roots   []*x509.Certificate
+	server  *tls.Config
+}
+
+// parse returns the policy of a port.
+func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, err error) {
+	p = &policy{port: port, mode: pki.ModeDisable}
+	f := o.Files(port)
+	if !f.Enabled() {
+		return p, nil
+	}
+	if p.mode, err = o.mode(port, c); err != nil {
+		return nil, err
+	}
+	cert := o.describe(port, "cert", f.Cert)
+	if p.chain, err = pki.ParseCertificates(c[f.Cert]); err != nil {
+		return nil, fmt.Errorf("%s: %w: use a PEM file with the certificate, followed by its intermediate certificates", cert, err)
+	}
+	if p.pair, err = tls.X509KeyPair(c[f.Cert], c[f.Key]); err != nil {
+		return nil, fmt.Errorf("%s: %w: use the PEM private key of %s", o.describe(port, "key", f.Key), err, f.Cert)
+	}
+	if f.CA != "" {
+		if p.roots, err = pki.ParseCertificates(c[f.CA]); err != nil {
+			return nil, fmt.Errorf("%s: %w: use the PEM certificates of the trusted roots", o.describe(port, "ca", f.CA), err)
+		}
+	}
+	if port.role() != "" {
+		id, _ := pki.IdentityOf(p.chain[0])
+		if id.Role != pki.RoleMember {
+			return nil, fmt.Errorf("%s: the certificate does not name a member: issue it with the URI %v", cert, pki.Identity{Cluster: "NAME", Role: pki.RoleMember})
+		}
+		p.cluster = id.Cluster
+	}
+	p.server = p.serverConfig(now)
+	if o.Dir == "" && port.role() == "" {
+		p.server.MinVersion = tls.VersionTLS12 // as in etcd, for existing users of --client-cert-file
+	}
+	return p, nil
+}
+
+// mode returns the mode of a port that has a certificate.
+func (o Options) mode(port Port, c contents) (pki.Mode, error) {
+	if o.Dir == "" && port == Metrics && o.PlainMetrics {
+		return pki.ModeAllow, nil
+	}
+	path, valid := o.path(pki.FileClientMode), []pki.Mode{pki.ModeDisable, pki.ModeAllow, pki.ModeRequire}
+	if port.role() != "" {
+		path, valid = o.path(pki.FileMemberMode), []pki.Mode{pki.ModeAllow, pki.ModePrefer, pki.ModeRequire}
+	}
+	text, exists := c[path]
+	switch mode := pki.Mode(bytes.TrimSpace(text)); {
+	case !exists:
+		return pki.ModeRequire, nil
+	case !slices.Contains(valid, mode):
+		return "", fmt.Errorf("--tls-dir: %s holds %.20q: write one of %v", path, mode, valid)
+	case port == Metrics && mode == pki.ModeDisable:
+		return pki.ModeAllow, nil // probes use HTTPS in every mode
+	default:
+		return mode, nil
+	}
+}
+
+func (p *policy) serverConfig(now func() time.Time) *tls.Config {
+	c := &tls.Config{MinVersion: tls.VersionTLS13, Time: now, SessionTicketsDisabled: true, Certificates: []tls.Certificate{p.pair}}
+	if p.port == Client {
+		c.NextProtos = []string{"h2", "http/1.1"}
+	}
+	switch {
+	case p.port.role() != "":
+		c.ClientAuth = tls.RequireAnyClientCert // VerifyConnection verifies it
+		c.VerifyConnection = func(s tls.ConnectionState) error { return p.verifyRole(s.PeerCertificates, now()) }
+	case p.roots != nil:
+		c.ClientCAs, c.ClientAuth, c.VerifyConnection = pki.NewPool(p.roots), tls.VerifyClientCertIfGiven, rejectMembers
+		if p.port == Client && p.needsCertificate() {
+			c.ClientAuth = tls.RequireAndVerifyClientCert
+		}
+	}
+	return c
+}
+
+func (p *policy) needsCertificate() bool { return p.mode == pki.ModeRequire && p.roots != nil }
+
+func (p *policy) dialsTLS() bool { return p.mode == pki.ModePrefer || p.mode == pki.ModeRequire }
+
+// verifyRole verifies the other side of a peer or admin connection.
+func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
+	return pki.Verify(chain, p.roots, at, pki.Identity{Cluster: p.cluster, Role: p.port.role()})
+}
+
+// rejectMembers keeps the roles apart even if one root signs for both members and clients.
+func rejectMembers(s tls.ConnectionState) error {
+	if len(s.PeerCertificates) > 0 {
+		if id, ok := pki.IdentityOf(s.PeerCertificates[0]); ok {
+			return fmt.Errorf("the certificate names %v: use a client's certificate on this port", id)
+		}
+	}
+	return nil
+}
+
+var (
+	errPlainText = errors.New("the port requires TLS, but the connection uses plain text")
+	errNoTLS     = errors.New("the port does not use TLS: connect in plain text, or check its certificate flags and mode")
+)
+
+// recheck returns why a connection that an earlier policy has admitted must be closed; nil if it may stay open.
+func (p *policy) recheck(c *conn) error {
+	switch {
+	case !c.secure && p.mode == pki.ModeRequire:
+		return errPlainText
+	case c.secure && p.port.role() != "":
+		return p.verifyRole(c.chain, c.since)
+	case p.port == Client && p.needsCertificate() && len(c.chain) == 0:
+		return errors.New("the port requires a client certificate")
+	}
+	return nil
+}
+
+// warning returns why others will reject the port's certificate, or "".
+func (p *policy) warning(now time.Time) string {
+	switch {
+	case p.chain == nil:
+	case now.After(p.chain[0].NotAfter):
+		return fmt.Sprintf("the certificate has expired at %s: new connections fail until it is renewed", p.chain[0].NotAfter.Format(time.RFC3339))
+	case now.Before(p.chain[0].NotBefore):
+		return fmt.Sprintf("the certificate is not valid before %s: check this machine's clock", p.chain[0].NotBefore.Format(time.RFC3339))
+	case p.port == Peer && p.verifyRole(p.chain, now) != nil:
+		return "no valid member root has signed the certificate: members with the same roots reject it"
+	}
+	return ""
+}

@@ -1,0 +1,136 @@
+package certs
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/admin"
+)
+
+const (
+	// maxPlainClients bounds the list of plain-text clients. They stay in it for plainRetention after they disconnect.
+	maxPlainClients = 32
+	plainRetention  = time.Minute
+	// failureLogInterval is the minimum time between two lines about failed handshakes on one port, except at level debug.
+	failureLogInterval = 10 * time.Second
+)
+
+// Status returns the report for the operator.
+func (k *Keeper) Status() *admin.TLS {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.expirePlainLocked()
+	now, lastSeen, open := k.now(), maps.Clone(k.mu.plainClosed), map[string]int{}
+	for c := range k.mu.conns {
+		if c.isPlainClient() {
+			ip := c.remoteIP()
+			lastSeen[ip] = now
+			open[ip]++
+		}
+	}
+	status := &admin.TLS{Digest: k.current.Load().digest, Problem: k.mu.problem}
+	for _, ip := range slices.Sorted(maps.Keys(lastSeen))[:min(len(lastSeen), maxPlainClients)] {
+		status.PlainClients = append(status.PlainClients, admin.PlainClient{Address: ip, Connections: open[ip], LastSeen: lastSeen[ip]})
+	}
+	return status
+}
+
+// forgetLocked removes a connection that is being closed.
+func (k *Keeper) forgetLocked(c *conn) {
+	delete(k.mu.conns, c)
+	if !c.isPlainClient() {
+		return
+	}
+	k.expirePlainLocked()
+	if ip := c.remoteIP(); len(k.mu.plainClosed) < maxPlainClients || !k.mu.plainClosed[ip].IsZero() {
+		k.mu.plainClosed[ip] = k.now()
+	}
+}
+
+func (k *Keeper) expirePlainLocked() {
+	now := k.now()
+	maps.DeleteFunc(k.mu.plainClosed, func(_ string, closed time.Time) bool { return now.Sub(closed) > plainRetention })
+}
+
+func (c *conn) isPlainClient() bool { return c.port == Client && !c.secure }
+
+func (c *conn) remoteIP() string {
+	ip, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // a TCP address
+	return ip
+}
+
+// Stats are the metrics of one port.
+type Stats struct {
+	// Plain and Anonymous count the open connections without TLS, and those with TLS but without a client certificate.
+	Plain, Anonymous int
+	FailedHandshakes uint64
+	// CertificateExpiry is that of the port's own certificate, RootExpiry that of the trusted root that expires last. They are
+	// zero if there is none.
+	CertificateExpiry, RootExpiry time.Time
+}
+
+// Stats returns the metrics of a port.
+func (k *Keeper) Stats(port Port) (s Stats) {
+	p := k.policy(port)
+	if p.chain != nil {
+		s.CertificateExpiry = p.chain[0].NotAfter
+	}
+	for _, root := range p.roots {
+		if root.NotAfter.After(s.RootExpiry) {
+			s.RootExpiry = root.NotAfter
+		}
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	s.FailedHandshakes = k.mu.failures[port].total
+	for c := range k.mu.conns {
+		switch {
+		case c.port != port:
+		case !c.secure:
+			s.Plain++
+		case len(c.chain) == 0:
+			s.Anonymous++
+		}
+	}
+	return s
+}
+
+// failures counts the failed handshakes of a port.
+type failures struct {
+	total  uint64
+	logged time.Time
+}
+
+// reportFailure counts and logs a failed handshake. Strangers can cause it, so the rate and the length of the lines are limited.
+func (k *Keeper) reportFailure(c *conn, err error) {
+	if errors.Is(err, net.ErrClosed) || errors.Is(err, context.Canceled) {
+		return // this member has ended the handshake
+	}
+	log, now := k.log.V(1), k.now()
+	k.mu.Lock()
+	f := k.mu.failures[c.port]
+	f.total++
+	if now.Sub(f.logged) >= failureLogInterval {
+		log, f.logged = k.log, now
+	}
+	k.mu.failures[c.port] = f
+	k.mu.Unlock()
+
+	values := []any{"port", string(c.port), "remote", c.RemoteAddr().String(), "outgoing", c.dialed, "error", clip(err), "failures", f.total}
+	chain := c.chain
+	if invalid, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		chain = invalid.UnverifiedCertificates
+	}
+	if len(chain) > 0 {
+		values = append(values, "subject", clip(chain[0].Subject), "issuer", clip(chain[0].Issuer), "expires", chain[0].NotAfter)
+	}
+	log.Info("handshake failed", values...)
+}
+
+func clip(v any) string { return fmt.Sprintf("%.400s", v) }

@@ -1,0 +1,92 @@
+package listen
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// echoPort serves a port whose handshake is one line, and trusts the line "trusted". It echoes all further data.
+func echoPort(t *testing.T, o Options) *Listener {
+	o.Handshake = func(c net.Conn) (net.Conn, bool, error) {
+		line, err := bufio.NewReader(c).ReadString('\n')
+		return c, line == "trusted\n", err
+	}
+	l := open(t, o)
+	go func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			go func() {
+				defer c.Close()
+				_, _ = io.Copy(c, io.MultiReader(strings.NewReader("+"), c)) // until the test closes the other end
+			}()
+		}
+	}()
+	return l
+}
+
+// begin connects from an address of the loopback device and sends some text.
+func begin(t *testing.T, l *Listener, ip, text string) net.Conn {
+	t.Helper()
+	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}}).Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
+	_, _ = io.WriteString(c, text) // the port may have closed it already
+	return c
+}
+
+// finish ends the line of the handshake, and waits until the connection is served.
+func finish(t *testing.T, c net.Conn) net.Conn {
+	t.Helper()
+	_, _ = io.WriteString(c, "\n") // the read reports a failure
+	if _, err := c.Read(make([]byte, 1)); err != nil {
+		t.Fatalf("the connection is not served: %v", err)
+	}
+	return c
+}
+
+func wantClosed(t *testing.T, c net.Conn) {
+	t.Helper()
+	if _, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatal("the connection is still open")
+	}
+}
+
+// TestFloodDisplacesOnlyItself: strangers displace neither a trusted connection nor a slow handshake from another address.
+func TestFloodDisplacesOnlyItself(t *testing.T) {
+	for name, text := range map[string]string{"silent": "", "slow": "x", "served without trust": "x\n"} {
+		t.Run(name, func(t *testing.T) {
+			l := echoPort(t, Options{MaxConnections: 8, Idle: time.Nanosecond})
+			idle := finish(t, begin(t, l, "127.0.0.2", "trusted"))
+			slow := begin(t, l, "127.0.0.1", "trusted")
+			first := begin(t, l, "127.0.0.2", text)
+			for range 50 {
+				begin(t, l, "127.0.0.2", text)
+			}
+			finish(t, begin(t, l, "127.0.0.2", "trusted"))
+			finish(t, slow)
+			sendByte(t, idle, idle)
+			wantClosed(t, first)
+		})
+	}
+}
+
+// TestHandshakeLimits: a handshake ends after its time, after too many bytes, and with the listener.
+func TestHandshakeLimits(t *testing.T) {
+	wantClosed(t, begin(t, echoPort(t, Options{MaxConnections: 8, HandshakeTimeout: time.Millisecond}), "127.0.0.1", "x"))
+
+	l := echoPort(t, Options{MaxConnections: 8})
+	slow := begin(t, l, "127.0.0.1", "x")
+	wantClosed(t, begin(t, l, "127.0.0.1", strings.Repeat("x", maxHandshakeBytes)))
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	wantClosed(t, slow)
+}
