@@ -178,7 +178,7 @@ func (w *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 }
 
 // due fails the proposals that are past their deadline. It returns, in order, those that are to be proposed again now.
-// If all is set, because the leader has changed, these are all that were proposed before.
+// If all is set, because the leader or the connection to it has changed, these are all that were proposed before.
 func (w *proposalTracker) due(now uint64, all bool) []*Proposal {
 	w.mu.Lock()
 	defer w.mu.Unlock()

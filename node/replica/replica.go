@@ -72,9 +72,10 @@ type Replica struct {
 	clusterSpace atomic.Pointer[raft.Space] // the state of the cluster's free disk space, shared with the goroutines of clients
 	low          bool                       // this member's own disk is low on space
 
-	now     uint64 // ticks since the start
-	applied raft.Index
-	seen    raft.BasicStatus // as of the last call of observe
+	now      uint64 // ticks since the start
+	resendAt uint64 // tick at which all unanswered requests are sent again
+	applied  raft.Index
+	seen     raft.BasicStatus // as of the last call of observe
 
 	changes               map[uint64]chan<- ChangeOutcome // membership changes and transfers, by ref
 	nextRef               uint64
@@ -229,8 +230,12 @@ func (r *Replica) Barrier(bs []*Barrier) {
 func (r *Replica) Tick() {
 	r.now++
 	r.core.Tick()
-	r.reads.tick(r.now, r.tuning.RetryTicks)
-	r.propose(r.proposals.due(r.now, false))
+	retryTicks := r.tuning.RetryTicks
+	if r.now == r.resendAt {
+		retryTicks = 0
+	}
+	r.reads.tick(r.now, retryTicks)
+	r.propose(r.proposals.due(r.now, r.now == r.resendAt))
 	r.batcher.ticked = true
 }
 
@@ -240,8 +245,14 @@ func (r *Replica) Now() uint64 { return r.now }
 // Fetched reports the result of Env.Fetch: see raft.Core.Fetched.
 func (r *Replica) Fetched(f raft.Fetch, s raft.Span) { r.core.Fetched(f, s) }
 
-// Connected reports a new connection to a peer, and the boot that the peer runs.
-func (r *Replica) Connected(peer raft.MemberID, boot raft.Boot) { r.core.RecordBoot(peer, boot) }
+// Connected reports a new connection to a peer, and the boot that the peer runs. Requests to the leader may have been lost with
+// the previous connection. They are sent again after one full tick, in which the leader can reconnect for its answers, too.
+func (r *Replica) Connected(peer raft.MemberID, boot raft.Boot) {
+	r.core.RecordBoot(peer, boot)
+	if peer == r.seen.Leader {
+		r.resendAt = r.now + 2
+	}
+}
 
 // Unreachable reports that messages to a peer were lost.
 func (r *Replica) Unreachable(peer raft.MemberID) { r.core.Unreachable(peer) }

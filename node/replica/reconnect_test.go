@@ -1,0 +1,39 @@
+package replica
+
+import (
+	"testing"
+
+	"raftsman.dev/node/raft"
+)
+
+// TestReconnectRepeatsRequests: after a new connection to the leader, lost requests do not wait for Tuning.RetryTicks.
+func TestReconnectRepeatsRequests(t *testing.T) {
+	for _, toLeader := range []bool{false, true} {
+		w := newCluster(t, 1, 3, Tuning{})
+		follower := w.hosts[w.leader().id%3+1]
+		follower.replica.Barrier([]*Barrier{NewBarrier()})
+		_, err := follower.put("k", "v")
+		follower.must(err)
+		w.inflight = nil
+
+		peer, want := follower.id%3+1, 0
+		if toLeader {
+			peer, want = w.leader().id, 2
+		}
+		follower.replica.Connected(peer, 0)
+		for range 4 {
+			follower.replica.Tick()
+			follower.replica.Pump()
+		}
+		repeated := 0
+		for _, m := range w.inflight {
+			switch m.Body.(type) {
+			case raft.Forward, raft.ReadRequest:
+				repeated++
+			}
+		}
+		if repeated != want {
+			t.Errorf("connected to the leader: %v: %d requests are repeated, want %d", toLeader, repeated, want)
+		}
+	}
+}
