@@ -108,8 +108,8 @@ devcluster-test: ## test the development cluster and the quickstart; root on Lin
 	cd hack/e2e && RAFTSMAN_E2E=1 go test -count=1 -v -timeout 20m -run TestQuickstart .
 
 .PHONY: e2e
-e2e: ## end-to-end tests on a development cluster; root on Linux; under ten minutes; ALL=yes for all tests (an hour), RUN=name for some, SHARD=1/3 for a part, RESUME=yes for those that have not passed yet; STORE=raftsman to run the API server on Raftsman, KILL=30s to kill its leader
-	cd hack/e2e && RAFTSMAN_E2E=1 RAFTSMAN_E2E_ALL=$(ALL) RAFTSMAN_E2E_SHARD=$(SHARD) RAFTSMAN_E2E_RESUME=$(RESUME) RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) go test -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(RUN)))' .
+e2e: ## end-to-end tests on a development cluster; root on Linux; under ten minutes; ALL=yes for all tests (an hour), RUN=name for some, SHARD=1/3 for a part, RESUME=yes for those that have not passed yet; STORE=raftsman to run the API server on Raftsman, KILL=30s to kill its leader; RUN=rotation ROTATE=30m to rotate certificates for that long
+	cd hack/e2e && RAFTSMAN_E2E=1 RAFTSMAN_E2E_ALL=$(ALL) RAFTSMAN_E2E_SHARD=$(SHARD) RAFTSMAN_E2E_RESUME=$(RESUME) RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) RAFTSMAN_E2E_ROTATE=$(ROTATE) go test -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(RUN)))' .
 
 .PHONY: kubestore
 kubestore: ## test a Kubernetes API server on Raftsman while the leader is killed every 30 s; root on Linux; FOR=20m, or OBJECTS=10000 for one round

@@ -8,6 +8,7 @@ cd "$(dirname "$0")/.."
 IMG_GIVEN=yes # this script pulls no image
 go build -C hack/devcluster -o "$program" .
 choose_cluster
+rm -rf "$certs"
 if $own; then
   say "removing the development cluster"
   devcluster down

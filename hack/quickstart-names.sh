@@ -6,6 +6,8 @@ program=$PWD/bin/devcluster
 cluster=${CLUSTER:-raftsman}
 image=${IMG:?run make quickstart}
 given=${KUBECONFIG:-}
+certs=$PWD/dist/$cluster-demo-client
+tls=(--cacert="$certs/ca.crt" --cert="$certs/tls.crt" --key="$certs/tls.key")
 
 devcluster() { "$program" --name "$cluster" "$@"; }
 say() { echo "== $*"; }
@@ -43,11 +45,21 @@ find_tools() {
   done
 }
 
+# fetch_certificates copies the Secret demo-client into a directory that only this user can read.
+fetch_certificates() {
+  local file
+  mkdir -p "$certs"
+  chmod 700 "$certs"
+  for file in ca.crt tls.crt tls.key; do
+    kubectl -n "$namespace" get secret demo-client -o go-template="{{index .data \"$file\" | base64decode}}" > "$certs/$file"
+  done
+}
+
 # through_service runs etcdctl with the client Service: by its DNS name on a node of the development cluster, and through a
 # forwarded port on other clusters.
 through_service() {
   if $own; then
-    devcluster exec -- "$(command -v etcdctl)" --endpoints="http://demo.$namespace.svc:2379" "$@"
+    devcluster exec -- "$(command -v etcdctl)" --endpoints="https://demo.$namespace.svc:2379" "${tls[@]}" "$@"
     return
   fi
   local log port= forward status=0
@@ -60,7 +72,7 @@ through_service() {
     sleep 0.2
   done
   if [ -n "$port" ]; then
-    etcdctl --endpoints="http://127.0.0.1:$port" "$@" || status=$?
+    etcdctl --endpoints="https://127.0.0.1:$port" "${tls[@]}" "$@" || status=$?
   else
     cat "$log" >&2
     status=1
@@ -74,8 +86,8 @@ through_service() {
 # service_hint prints the same command for users.
 service_hint() {
   if $own; then
-    echo "  $program --name $cluster exec -- $(command -v etcdctl) --endpoints=http://demo.$namespace.svc:2379 get greeting"
+    echo "  $program --name $cluster exec -- $(command -v etcdctl) --endpoints=https://demo.$namespace.svc:2379 ${tls[*]} get greeting"
   else
-    echo "  kubectl -n $namespace port-forward service/demo 2379 &  etcdctl get greeting"
+    echo "  kubectl -n $namespace port-forward service/demo 2379 &  etcdctl --endpoints=https://127.0.0.1:2379 ${tls[*]} get greeting"
   fi
 }

@@ -57,7 +57,8 @@ while :; do
 done
 kubectl -n "$namespace" get raftcluster demo
 
-say "writing and reading a key through the Service demo, with etcdctl"
+say "writing and reading a key through the Service demo, with etcdctl and the certificate in the Secret demo-client"
+fetch_certificates
 value="agreed on by three members at $(date -u +%H:%M:%S)"
 through_service put greeting "$value" || fail "the write through Service $namespace/demo failed: see kubectl -n $namespace describe raftcluster demo"
 read_back=$(through_service get greeting --print-value-only) || fail "the read through Service $namespace/demo failed: see kubectl -n $namespace describe raftcluster demo"
@@ -77,6 +78,8 @@ The cluster works. Next steps:
   $by_hand -n $namespace delete pod demo-0                          # restart a member
   $by_hand -n $namespace describe raftcluster demo                  # show its events
 $(service_hint)
+
+Programs mount the Secret demo-client. README.md, "Use it from a program", has the lines for etcdctl, Go and Python.
 
   make quickstart-down$down_with                                          # remove everything
 TEXT

@@ -76,28 +76,33 @@ func (s *suite) clients(t *testing.T) {
 	c.ready(t, 3)
 	s.client(t)
 	etcdctl := func(endpoint string, args ...string) string {
-		return s.kubectl(t, append([]string{"exec", "-n", elsewhere, "client", "--", "/etcdctl", "--endpoints=" + endpoint, "--command-timeout=10s"}, args...)...)
+		text, err := c.etcdctl(t.Context(), endpoint, args...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
 	}
+	etcdctl(c.service(), "endpoint", "health", "--cluster") // uses the URLs that the members advertise
 	if got := etcdctl(c.service(), "put", "by/etcdctl", "hello"); got != "OK" {
 		t.Errorf("etcdctl put: %q", got)
 	}
 	if got := etcdctl(c.service(), "get", "by/etcdctl", "--print-value-only"); got != "hello" {
 		t.Errorf("etcdctl get: %q", got)
 	}
-	if a := s.one(t, load.One{Endpoints: []string{c.service()}, Key: "by/go", Value: "hello"}); a.Error != "" {
+	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "by/go", Value: "hello"}); a.Error != "" {
 		t.Errorf("put with the Go client: %s", a.Error)
 	}
-	if a := s.one(t, load.One{Endpoints: []string{c.service()}, Key: "by/go"}); a.Value != "hello" {
+	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "by/go"}); a.Value != "hello" {
 		t.Errorf("get with the Go client: %+v", a)
 	}
 	before := c.members(t, 3, admin.StatusOptions{})
 	for i := range 3 {
 		key, value := fmt.Sprintf("at/%d", i), fmt.Sprint("value ", i)
-		if a := s.one(t, load.One{Endpoints: []string{c.own(i)}, Key: key, Value: value}); a.Error != "" {
+		if a := c.one(t, load.One{Endpoints: []string{c.own(i)}, Key: key, Value: value}); a.Error != "" {
 			t.Errorf("put at member %d: %s", i, a.Error)
 		}
 		for j := range 3 {
-			if a := s.one(t, load.One{Endpoints: []string{c.own(j)}, Key: key}); a.Value != value {
+			if a := c.one(t, load.One{Endpoints: []string{c.own(j)}, Key: key}); a.Value != value {
 				t.Errorf("get at member %d of what was put at %d: %+v", j, i, a)
 			}
 		}
@@ -177,7 +182,8 @@ func (s *suite) manifest(t *testing.T) {
 	old.oneCluster(t, 3, id) // the clusters run without an operator
 	s.kubectl(t, "apply", "--server-side", "--force-conflicts", "-f", file)
 	s.kubectl(t, "wait", "-n", system, "--for=condition=Available", "deployment", "--all", "--timeout=3m")
-	c := cluster{s, "manifest", "second"}
+	s.client(t)
+	c := cluster{suite: s, namespace: "manifest", name: "second"}
 	s.apply(t, `apiVersion: v1
 kind: Namespace
 metadata:
@@ -190,10 +196,10 @@ metadata: {name: second, namespace: manifest}
 spec: {replicas: 3}
 `)
 	s.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "raftcluster/"+c.name, "--timeout=4m")
-	if a := s.one(t, load.One{Endpoints: []string{c.service()}, Key: "k", Value: "v"}); a.Error != "" {
+	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "k", Value: "v"}); a.Error != "" {
 		t.Errorf("put: %s", a.Error)
 	}
-	if a := s.one(t, load.One{Endpoints: []string{c.service()}, Key: "k"}); a.Value != "v" {
+	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "k"}); a.Value != "v" {
 		t.Errorf("get: %+v", a)
 	}
 	s.kubectl(t, "delete", "raftcluster", "-n", c.namespace, c.name, "--timeout=60s")

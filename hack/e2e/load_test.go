@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,7 +16,6 @@ import (
 
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/hack/e2e/history"
-	"raftsman.dev/hack/e2e/kube"
 	"raftsman.dev/hack/e2e/load"
 )
 
@@ -40,75 +38,6 @@ func condition(c *api.RaftCluster, kind string) metav1.Condition {
 	return metav1.Condition{}
 }
 
-// clientPod returns the Pod in which the clients run.
-func clientPod() kube.Pod { return kube.Pod{Namespace: elsewhere, Name: "client"} }
-
-const clientManifest = `apiVersion: v1
-kind: Namespace
-metadata:
-  name: elsewhere
-  labels: {pod-security.kubernetes.io/enforce: restricted}
----
-apiVersion: v1
-kind: Pod
-metadata: {name: client, namespace: elsewhere}
-spec:
-  nodeSelector: {kubernetes.io/hostname: node-0} # this node is never stopped
-  automountServiceAccountToken: false
-  securityContext: {runAsNonRoot: true, runAsUser: 65532, seccompProfile: {type: RuntimeDefault}}
-  terminationGracePeriodSeconds: 1
-  containers:
-  - name: client
-    image: ` + clientTag + `
-    imagePullPolicy: Never
-    securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
-    readinessProbe: {httpGet: {path: /ready, port: 8080}, periodSeconds: 1}
-`
-
-// client creates the clients' Pod if necessary.
-func (s *suite) client(t *testing.T) {
-	t.Helper()
-	s.apply(t, clientManifest)
-	s.kubectl(t, "wait", "-n", elsewhere, "--for=condition=Ready", "pod/client", "--timeout=120s")
-}
-
-// order sends a request to the clients' Pod and returns the response.
-func (s *suite) order(ctx context.Context, method, path string, body any) ([]byte, error) {
-	text, err := json.Marshal(body)
-	if err != nil {
-		return nil, err
-	}
-	request, err := http.NewRequestWithContext(ctx, method, s.k.URL(clientPod(), orderPort)+path, bytes.NewReader(text))
-	if err != nil {
-		return nil, err
-	}
-	answer, err := s.k.HTTP().Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer answer.Body.Close()
-	got, err := io.ReadAll(answer.Body)
-	if err == nil && answer.StatusCode/100 != 2 {
-		err = fmt.Errorf("%s %s: %s: %s", method, path, answer.Status, got)
-	}
-	return got, err
-}
-
-// one performs one operation with the Go client from the clients' Pod.
-func (s *suite) one(t *testing.T, o load.One) load.Answer {
-	t.Helper()
-	o.Timeout = 10 * time.Second
-	var answer load.Answer
-	text, err := s.order(t.Context(), http.MethodPost, "/one", o)
-	if err == nil {
-		err = json.Unmarshal(text, &answer)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return answer
-}
-
 // running is a recorded load in progress.
 type running struct {
 	s     *suite
@@ -123,11 +52,12 @@ func (c cluster) load(t *testing.T) running {
 	c.client(t)
 	c.runs++
 	p := load.Plan{
-		Endpoints: []string{c.service()}, Prefix: fmt.Sprintf("run-%d-%d", time.Now().Unix(), c.runs), Writers: 20, Readers: 6,
+		Endpoints: []string{c.service()}, TLS: c.credentials(t), Prefix: fmt.Sprintf("run-%d-%d", time.Now().Unix(), c.runs), Writers: 20, Readers: 6,
 		WritesPerSecond: 200, Timeout: opLimit, Patience: retryUntilDone, Redial: redial, Registers: 8, Seed: uint64(time.Now().UnixNano()),
+		RegisterLife: 5 * time.Minute, // keeps the check of a long run feasible
 	}
 	t.Logf("load: seed=%d prefix=%s", p.Seed, p.Prefix)
-	if _, err := c.order(t.Context(), http.MethodPost, "/start", p); err != nil {
+	if _, err := c.order(t.Context(), clientPod(), http.MethodPost, "/start", p); err != nil {
 		t.Fatal(err)
 	}
 	r := running{s: c.suite, t: t, spans: &[]span{}}
@@ -142,7 +72,7 @@ func (c cluster) load(t *testing.T) running {
 // stats returns the current statistics of the load.
 func (r running) stats(ctx context.Context) (load.Stats, error) {
 	var stats load.Stats
-	text, err := r.s.order(ctx, http.MethodGet, "/stats", nil)
+	text, err := r.s.order(ctx, clientPod(), http.MethodGet, "/stats", nil)
 	if err == nil {
 		err = json.Unmarshal(text, &stats)
 	}
@@ -171,7 +101,7 @@ func (r running) more(n int) {
 // stop ends the load and checks its history: it must be linearizable and contain every acknowledged write.
 func (r running) stop() history.Figures {
 	r.t.Helper()
-	packed, err := r.s.order(r.t.Context(), http.MethodPost, "/stop", nil)
+	packed, err := r.s.order(r.t.Context(), clientPod(), http.MethodPost, "/stop", nil)
 	if err != nil {
 		r.t.Fatal(err)
 	}

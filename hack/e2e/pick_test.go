@@ -20,7 +20,7 @@ import (
 // brief returns the short names of the scenarios that run by default.
 func brief() []string {
 	return []string{
-		"install", "clients", "scale", "leader killed", "Pod and volume deleted", "isolated leader", "roll", "transfer",
+		"install", "clients", "scan", "scale", "leader killed", "Pod and volume deleted", "isolated leader", "roll", "transfer",
 		"node drained", "leader's Pod deleted", "bad image", "columns",
 	}
 }

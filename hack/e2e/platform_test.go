@@ -68,7 +68,7 @@ func (s *suite) platform(t *testing.T) {
 	c.put(t, "k", "old")
 	c.put(t, "k", "new")
 	c.until(t, "the history is compacted", func(ctx context.Context) error {
-		text, err := s.k.Run(ctx, s.k.Kubectl, "exec", "-n", elsewhere, "client", "--", "/etcdctl", "--endpoints="+c.service(), "get", "k", "--rev=2")
+		text, err := c.etcdctl(ctx, c.service(), "get", "k", "--rev=2")
 		if !strings.Contains(text, "required revision has been compacted") {
 			return errors.Join(err, errors.New("revision 2 is not compacted"))
 		}

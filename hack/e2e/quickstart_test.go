@@ -19,7 +19,7 @@ import (
 )
 
 // TestQuickstartLeavesNothing runs `make quickstart` and `make quickstart-down`, and compares the machine before and after:
-// processes, mounts, control groups, namespaces, network links and state directories.
+// processes, mounts, control groups, namespaces, network links, state directories and private keys.
 func TestQuickstartLeavesNothing(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
 		t.Skip("NOT RUN: this test starts a Kubernetes cluster on this machine, as root on Linux: run `make devcluster-test`")
@@ -125,6 +125,7 @@ func machineNow(t *testing.T, known map[int]process) machine {
 	}
 	m.things["control groups"] = directories(t, "/sys/fs/cgroup")
 	m.things["state directories"] = directories(t, "/var/lib/raftsman-devcluster")
+	m.things["private keys"], _ = filepath.Glob("../../dist/*/tls.key") // the pattern is valid
 	m.things["network links"] = children(t, "/sys/class/net")
 	return m
 }

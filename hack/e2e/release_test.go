@@ -101,7 +101,7 @@ func (s *suite) chartUpgraded(t *testing.T) {
 	id := c.ready(t, 3).Status.ClusterID
 	c.checkVersion(t, 3, old.version)
 	before, pods, boots := c.ids(t, 3), c.uids(t), c.boots(t, 3)
-	r := c.load(t)
+	r := c.inPlainText().load(t)
 	r.during(planned, fmt.Sprintf("helm upgrade %s to %s, image named", old.version, s.version), func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
@@ -111,10 +111,14 @@ func (s *suite) chartUpgraded(t *testing.T) {
 	})
 	c.samePods(t, pods)
 	c.sameBoots(t, boots) // no container was restarted either
+	if is := condition(c.get(t), api.ConditionEncrypted); is.Status != "False" {
+		t.Errorf("with members of %s, Encrypted is %q: %s", old.version, is.Status, is.Message)
+	}
 	c.checkVersion(t, 3, old.version)
 	from := len(c.seen.Of(c.namespace, c.name, 0))
 	r.during(planned, fmt.Sprintf("members rolled from %s to %s", old.version, s.version), func() {
 		c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, s.image))
+		c.reportsPlainClient(t)
 		c.ready(t, 3)
 	})
 	c.checkVersion(t, 3, s.version)
@@ -134,14 +138,14 @@ func (s *suite) chartUpgraded(t *testing.T) {
 }
 
 // followersUpgraded runs helm upgrade from the previous release with a cluster without spec.image: its members must be
-// upgraded too.
+// upgraded too and move to TLS, while its clients continue in plain text. Then the clients move to TLS.
 func (s *suite) followersUpgraded(t *testing.T) {
 	old := s.backdate(t)
 	c := s.fresh(t, "following", "unnamed", "{replicas: 3}")
 	id := c.ready(t, 3).Status.ClusterID
 	c.checkVersion(t, 3, old.version)
 	before, from := c.ids(t, 3), len(c.seen.Of(c.namespace, c.name, 0))
-	r := c.load(t)
+	r := c.inPlainText().load(t)
 	r.during(planned, fmt.Sprintf("helm upgrade %s to %s, members upgraded too", old.version, s.version), func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
@@ -151,9 +155,16 @@ func (s *suite) followersUpgraded(t *testing.T) {
 			}
 			return nil
 		})
+		c.reportsPlainClient(t)
 		c.ready(t, 3)
 	})
 	r.steady(r.stop())
+	internal := slices.DeleteFunc(c.memberTargets(t, 3), func(x target) bool { return x.port != peerPort && x.port != adminPort })
+	s.attempt(t, attempt{who: "plain text", from: clientPod(), targets: internal}, newScanReport())
+	r = c.load(t)
+	r.during(planned, "then clients from Allow to Require", func() { c.setClientMode(t, api.TLSRequire) })
+	r.steady(r.stop())
+	c.inPlainText().refuses(t)
 	c.checkVersion(t, 3, s.version)
 	c.mixed(t, from, old.version, s.version)
 	c.oneCluster(t, 3, id)

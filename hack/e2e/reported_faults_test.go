@@ -27,6 +27,12 @@ func (s *suite) invalidChanges(t *testing.T) {
 		c.defaultImage(t)
 		c.ready(t, 3)
 	})
+	r.during(planned, "missing Secret for the server certificate, reverted", func() {
+		c.patch(t, `{"spec":{"tls":{"serverSecretName":"no-such-secret"}}}`)
+		c.stalled(t, api.ReasonInvalidSpec, "no-such-secret")
+		c.patch(t, `{"spec":{"tls":null}}`)
+		c.ready(t, 3)
+	})
 	c.samePods(t, pods)
 	r.during(planned, "missing image until the progress deadline, reverted", func() {
 		c.patch(t, `{"spec":{"image":"raftsman.dev/no-such-image:1"}}`)

@@ -73,7 +73,7 @@ func (s *suite) hibernate(t *testing.T) {
 	id := c.ready(t, 3).Status.ClusterID
 	s.client(t)
 	before := c.ids(t, 3)
-	if a := s.one(t, load.One{Endpoints: []string{c.service()}, Key: "winter", Value: "sleep"}); a.Error != "" {
+	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "winter", Value: "sleep"}); a.Error != "" {
 		t.Fatal(a.Error)
 	}
 	s.kubectl(t, "scale", "raftcluster/"+name, "--replicas=0")
@@ -89,7 +89,7 @@ func (s *suite) hibernate(t *testing.T) {
 	c.resize(t, 3)
 	c.oneCluster(t, 3, id)
 	c.same(t, before)
-	if a := s.one(t, load.One{Endpoints: []string{c.service()}, Key: "winter"}); a.Value != "sleep" {
+	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "winter"}); a.Value != "sleep" {
 		t.Errorf("the key that was written before hibernation holds %+v", a)
 	}
 	for _, m := range c.members(t, 3, admin.StatusOptions{}) {

@@ -58,7 +58,7 @@ func (c cluster) lead(t *testing.T, ordinal int) {
 			return nil
 		}
 		request := admin.TransferRequest{ClusterID: to.ClusterID, To: to.MemberID}
-		if err := (admin.Client{HTTP: c.k.HTTP()}).Transfer(ctx, c.k.URL(c.named(leader), 2382), request); err != nil {
+		if err := c.k.Transfer(ctx, c.named(leader), request); err != nil {
 			return err
 		}
 		return fmt.Errorf("%s leads", leader)

@@ -32,7 +32,7 @@ func (s *suite) fresh(t *testing.T, namespace, name, spec string) cluster {
 		}
 	})
 	s.apply(t, fmt.Sprintf(fresh, namespace, name, spec))
-	return cluster{s, namespace, name}
+	return cluster{suite: s, namespace: namespace, name: name}
 }
 
 // sizeOne kills and deletes the only member. All acknowledged writes must still exist afterwards.

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -58,18 +59,35 @@ spec:
         - --listen-metrics=:2381
         - --listen-admin=:2382
         - --advertise-peer=$(POD_IP):2380
-        - --advertise-client=http://$(POD_IP):2379
+        - --advertise-client=https://$(POD_IP):2379
         - --discover=peers.unmanaged.svc:2380
+        - --tls-dir=/etc/raftsman/tls
         %[4]s
         env:
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
-        volumeMounts: [{name: data, mountPath: /var/lib/raftsman}]
+        volumeMounts: [{name: data, mountPath: /var/lib/raftsman}, {name: tls, mountPath: /etc/raftsman/tls}]
+      volumes: [{name: tls, secret: {secretName: peers-member}}]
   volumeClaimTemplates:
   - metadata: {name: data}
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 100Mi}}}
 `
+
+// unmanaged returns the cluster in unmanagedNamespace. It has no RaftCluster, but Secrets with the usual names.
+func (s *suite) unmanaged() cluster { return cluster{suite: s, namespace: "unmanaged", name: "peers"} }
+
+// createCertificates creates the Secrets of the unmanaged cluster with `raftsman certs`.
+func (c cluster) createCertificates(t *testing.T) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "tls")
+	if _, err := c.k.Run(t.Context(), filepath.Join(c.dir, "raftsman"), "certs", "--dir="+dir, "--cluster="+c.certifiedName(), "--hosts=*.peers.unmanaged.svc"); err != nil {
+		t.Fatal(err)
+	}
+	for _, holder := range []string{"member", "operator", "client"} {
+		c.kubectl(t, "create", "secret", "generic", "-n", c.namespace, c.name+"-"+holder, "--from-file="+filepath.Join(dir, holder))
+	}
+}
 
 func unmanagedPods() []kube.Pod {
 	return []kube.Pod{{Namespace: "unmanaged", Name: "first-0"}, {Namespace: "unmanaged", Name: "other-0"}, {Namespace: "unmanaged", Name: "other-1"}}
@@ -78,16 +96,19 @@ func unmanagedPods() []kube.Pod {
 // staleAddresses forms a cluster without an operator, replaces all their Pods, and waits until they have found each other.
 func (s *suite) staleAddresses(t *testing.T) {
 	s.client(t)
-	s.apply(t, unmanagedNamespace+fmt.Sprintf(unmanagedSet, "first", 1, s.image, "- --form")+fmt.Sprintf(unmanagedSet, "other", 2, s.image, ""))
+	c := s.unmanaged()
+	s.apply(t, unmanagedNamespace)
 	t.Cleanup(func() {
 		if _, err := s.k.Run(context.Background(), s.k.Kubectl, "delete", "namespace", "unmanaged", "--timeout=90s"); err != nil {
 			t.Error(err)
 		}
 	})
+	c.createCertificates(t)
+	s.apply(t, fmt.Sprintf(unmanagedSet, "first", 1, s.image, "- --form")+fmt.Sprintf(unmanagedSet, "other", 2, s.image, ""))
 	s.gather(t)
 	old := s.addresses(t)
-	firstURL := "http://first-0.peers.unmanaged.svc:2379"
-	if a := s.one(t, load.One{Endpoints: []string{firstURL}, Key: "k", Value: "before"}); a.Error != "" {
+	firstURL := "https://first-0.peers.unmanaged.svc:2379"
+	if a := c.one(t, load.One{Endpoints: []string{firstURL}, Key: "k", Value: "before"}); a.Error != "" {
 		t.Fatalf("put: %s", a.Error)
 	}
 	s.say("  replacing all Pods")
@@ -123,11 +144,11 @@ func (s *suite) staleAddresses(t *testing.T) {
 		}
 	}
 	for _, p := range unmanagedPods() {
-		at := fmt.Sprintf("http://%s.peers.unmanaged.svc:2379", p.Name)
-		if a := s.one(t, load.One{Endpoints: []string{at}, Key: "k"}); a.Value != "before" {
+		at := fmt.Sprintf("https://%s.peers.unmanaged.svc:2379", p.Name)
+		if a := c.one(t, load.One{Endpoints: []string{at}, Key: "k"}); a.Value != "before" {
 			t.Errorf("get at %s: %+v", p.Name, a)
 		}
-		if a := s.one(t, load.One{Endpoints: []string{at}, Key: "after/" + p.Name, Value: "v"}); a.Error != "" {
+		if a := c.one(t, load.One{Endpoints: []string{at}, Key: "after/" + p.Name, Value: "v"}); a.Error != "" {
 			t.Errorf("put at %s: %s", p.Name, a.Error)
 		}
 	}
@@ -160,7 +181,7 @@ func (s *suite) addresses(t *testing.T) map[string]bool {
 func (s *suite) gather(t *testing.T) {
 	t.Helper()
 	etcdctl := func(ctx context.Context, args ...string) (string, error) {
-		return s.k.Run(ctx, s.k.Kubectl, append([]string{"exec", "-n", elsewhere, "client", "--", "/etcdctl", "--endpoints=http://first-0.peers.unmanaged.svc:2379"}, args...)...)
+		return s.unmanaged().etcdctl(ctx, "https://first-0.peers.unmanaged.svc:2379", args...)
 	}
 	s.until(t, "the first member serves requests", func(ctx context.Context) error {
 		_, err := etcdctl(ctx, "put", "first", "v")
@@ -175,7 +196,7 @@ func (s *suite) gather(t *testing.T) {
 		})
 		pod := s.kubectl(t, "get", "pod", "-n", p.Namespace, p.Name, "-o", "jsonpath={.status.podIP}")
 		s.until(t, p.Name+" is added", func(ctx context.Context) error {
-			text, err := etcdctl(ctx, "member", "add", p.Name, "--learner", "--peer-urls=http://"+pod+":2380")
+			text, err := etcdctl(ctx, "member", "add", p.Name, "--learner", "--peer-urls=https://"+pod+":2380")
 			if err != nil && strings.Contains(text, "already exists") {
 				return nil
 			}

@@ -182,6 +182,7 @@ func (s *suite) connect(ctx context.Context) error {
 	if s.k, err = kube.Open(kubeconfig, s.out); err != nil {
 		return err
 	}
+	s.k.AdminTLS = s.adminTLS
 	if s.k.Kubectl, err = s.dev.Run(ctx, "tool", "kubectl"); err != nil {
 		return err
 	}
@@ -246,9 +247,16 @@ func (s *suite) until(t *testing.T, what string, check func(context.Context) err
 type cluster struct {
 	*suite
 	namespace, name string
+	plainClients    bool // the suite's clients connect without TLS
 }
 
-func (s *suite) demo() cluster { return cluster{s, home, name} }
+// inPlainText returns the same cluster for clients without TLS.
+func (c cluster) inPlainText() cluster {
+	c.plainClients = true
+	return c
+}
+
+func (s *suite) demo() cluster { return cluster{suite: s, namespace: home, name: name} }
 
 func (c cluster) pod(ordinal int) kube.Pod {
 	return kube.Pod{Namespace: c.namespace, Name: fmt.Sprintf("%s-%d", c.name, ordinal)}
@@ -401,15 +409,20 @@ func undo(t *testing.T, back func() error) func() {
 	})
 }
 
-// service returns the URL of the client Service.
-func (c cluster) service() string {
-	return fmt.Sprintf("http://%s.%s.svc:%d", c.name, c.namespace, clientPort)
+// url returns the URL of the client port of a host in the cluster's namespace.
+func (c cluster) url(host string) string {
+	scheme := "https"
+	if c.plainClients {
+		scheme = "http"
+	}
+	return fmt.Sprintf("%s://%s.%s.svc:%d", scheme, host, c.namespace, clientPort)
 }
 
+// service returns the URL of the client Service.
+func (c cluster) service() string { return c.url(c.name) }
+
 // own returns the URL of a single member.
-func (c cluster) own(ordinal int) string {
-	return fmt.Sprintf("http://%s-%d.%s-peer.%s.svc:%d", c.name, ordinal, c.name, c.namespace, clientPort)
-}
+func (c cluster) own(ordinal int) string { return c.url(c.pod(ordinal).Name + "." + c.name + "-peer") }
 
 // lines joins strings for output on separate lines.
 func lines(all []string) string { return strings.Join(all, "\n  ") }

@@ -18,31 +18,27 @@ import (
 // directClient is a connection to a member through its own node. It still works when the Pod is isolated from all other Pods.
 type directClient struct {
 	client *clientv3.Client
-	report string // URL of the member's status
 	asked  int
 }
 
 func (c cluster) directClient(t *testing.T, pod kube.Pod) *directClient {
 	t.Helper()
-	reach := func(port int) string {
-		address, stop, err := c.k.Forward(pod, port)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(stop)
-		return "http://" + address
+	address, stop, err := c.k.Forward(pod, clientPort)
+	if err != nil {
+		t.Fatal(err)
 	}
-	l := &directClient{report: reach(2382)}
-	var err error
-	if l.client, err = load.Dial([]string{reach(clientPort)}); err != nil {
+	t.Cleanup(stop)
+	dir, secret := t.TempDir(), c.secret(t, "client")
+	paths := &load.Credentials{CA: dir + "/ca.crt", Cert: dir + "/tls.crt", Key: dir + "/tls.key"}
+	if err := (load.Files{paths.CA: secret["ca.crt"], paths.Cert: secret["tls.crt"], paths.Key: secret["tls.key"]}).Write(); err != nil {
+		t.Fatal(err)
+	}
+	l := &directClient{}
+	if l.client, err = load.Dial([]string{"https://" + address}, paths.DialOptions()...); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.client.Close() }) // its server may be gone
 	return l
-}
-
-func (l *directClient) status(ctx context.Context) (admin.Status, error) {
-	return admin.Client{}.Status(ctx, l.report, admin.StatusOptions{})
 }
 
 // ask tries one write and one read, and reports which of them succeeded.
@@ -92,7 +88,7 @@ func (s *suite) isolatedLeader(t *testing.T) {
 	r := c.load(t)
 	leader := c.named(c.leader(t))
 	l := c.directClient(t, leader)
-	before, err := l.status(t.Context())
+	before, err := c.k.Member(t.Context(), leader, admin.StatusOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +106,7 @@ func (s *suite) isolatedLeader(t *testing.T) {
 	l.refused(t)
 	c.until(t, leader.Name+" steps down", func(ctx context.Context) error {
 		l.refused(t)
-		now, err := l.status(ctx)
+		now, err := c.k.Member(ctx, leader, admin.StatusOptions{})
 		switch {
 		case err != nil:
 			return err
@@ -205,9 +201,9 @@ func (s *suite) stoppedLong(t *testing.T) {
 				c.say("  the leader's log begins at index %d, that of %s ends at %d", first, c.pod(victim).Name, before.Last)
 				return
 			}
-			job := load.Job{Endpoints: running, Prefix: fmt.Sprintf("fill/%d/%d", time.Now().UnixNano(), i), Keys: batch}
+			job := load.Job{Endpoints: running, TLS: c.credentials(t), Prefix: fmt.Sprintf("fill/%d/%d", time.Now().UnixNano(), i), Keys: batch}
 			began := time.Now()
-			if _, err := c.order(t.Context(), "POST", "/fill", job); err != nil {
+			if _, err := c.order(t.Context(), clientPod(), "POST", "/fill", job); err != nil {
 				t.Fatal(err)
 			}
 			c.say("  %d writes in %v", batch, time.Since(began).Round(time.Millisecond))

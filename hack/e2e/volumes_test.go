@@ -143,12 +143,12 @@ func (s *suite) diskFull(t *testing.T) {
 		s.onNode(t, n, "mkdir -p /var/lib/tight && mount -t tmpfs -o size=96m,mode=0777 tight /var/lib/tight")
 		text += fmt.Sprintf(tightVolume, n)
 	}
-	c := cluster{s, "tight", "tight"}
+	c := cluster{suite: s, namespace: "tight", name: "tight"}
 	t.Cleanup(func() { c.removeTightCluster(t) })
 	s.apply(t, text+tight)
 	c.ready(t, 3)
 	put := func(key string) string {
-		return s.one(t, load.One{Endpoints: []string{c.service()}, Key: key, Value: "v"}).Error
+		return c.one(t, load.One{Endpoints: []string{c.service()}, Key: key, Value: "v"}).Error
 	}
 	leave := func(mib int) { // leaves the given number of free MiB on every volume
 		for n := range 3 {
@@ -174,7 +174,7 @@ func (s *suite) diskFull(t *testing.T) {
 	if e := put("while/full"); !strings.Contains(e, "space") {
 		t.Errorf("a put without space: %q", e)
 	}
-	if a := s.one(t, load.One{Endpoints: []string{c.service()}, Key: "while/filling"}); a.Value != "v" {
+	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "while/filling"}); a.Value != "v" {
 		t.Errorf("a get without space: %+v", a)
 	}
 	c.patch(t, `{"spec":{"storage":{"size":"192Mi"}}}`)

@@ -2,6 +2,7 @@ package kube
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/tools/portforward"
 	"k8s.io/client-go/transport/spdy"
+	"k8s.io/klog/v2"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
@@ -36,8 +38,10 @@ type Cluster struct {
 	Out        io.Writer
 	API        client.WithWatch
 	Core       kubernetes.Interface
-	config     *rest.Config
-	http       *http.Client
+	// AdminTLS returns the configuration for the admin port of a member; nil for plain text.
+	AdminTLS func(context.Context, *corev1.Pod) (*tls.Config, error)
+	config   *rest.Config
+	http     *http.Client
 }
 
 // Open connects to the cluster of a kubeconfig.
@@ -47,7 +51,8 @@ func Open(kubeconfig string, out io.Writer) (*Cluster, error) {
 		return nil, fmt.Errorf("read kubeconfig %s: %w", kubeconfig, err)
 	}
 	config.QPS, config.Burst = 200, 400
-	log.SetLogger(logr.Discard()) // otherwise the client library prints a warning
+	log.SetLogger(logr.Discard())  // otherwise the client library prints a warning
+	klog.SetLogger(logr.Discard()) // and an error for every forwarded connection that ends
 	c := &Cluster{Kubeconfig: kubeconfig, Out: out, config: config}
 	scheme := runtime.NewScheme()
 	if err := errors.Join(clientscheme.AddToScheme(scheme), api.AddToScheme(scheme)); err != nil {
@@ -95,14 +100,54 @@ const (
 )
 
 // Member returns the status of a member.
-func (c *Cluster) Member(ctx context.Context, p Pod, options admin.StatusOptions) (admin.Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, memberPatience)
-	defer cancel()
-	status, err := admin.Client{HTTP: c.http}.Status(ctx, c.URL(p, adminPort), options)
+func (c *Cluster) Member(ctx context.Context, p Pod, options admin.StatusOptions) (status admin.Status, err error) {
+	err = c.withAdmin(ctx, p, func(client admin.Client, url string) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, memberPatience)
+		defer cancel()
+		status, err = client.Status(ctx, url, options)
+		return err
+	})
 	if err != nil {
 		return status, fmt.Errorf("status of %s: %w", p.Name, err)
 	}
 	return status, nil
+}
+
+// Transfer requests a leadership transfer from the leader.
+func (c *Cluster) Transfer(ctx context.Context, leader Pod, request admin.TransferRequest) error {
+	return c.withAdmin(ctx, leader, func(client admin.Client, url string) error { return client.Transfer(ctx, url, request) })
+}
+
+// withAdmin calls do with a client for a member's admin port. It forwards the port, because the proxy of the API server cannot
+// present a client certificate.
+func (c *Cluster) withAdmin(ctx context.Context, p Pod, do func(client admin.Client, url string) error) error {
+	pod, err := c.Core.CoreV1().Pods(p.Namespace).Get(ctx, p.Name, metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	config, err := c.AdminTLS(ctx, pod)
+	if err != nil {
+		return err
+	}
+	address, stop, err := c.Forward(p, adminPort)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	scheme := "https://"
+	if config == nil {
+		scheme = "http://"
+	}
+	return do(admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}}, scheme+address)
+}
+
+// Secret returns the data of a Secret.
+func (c *Cluster) Secret(ctx context.Context, namespace, name string) (map[string][]byte, error) {
+	secret, err := c.Core.CoreV1().Secrets(namespace).Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return nil, err
+	}
+	return secret.Data, nil
 }
 
 // Forward forwards a port on this machine's loopback address to a Pod's port until stop is called. The connection goes

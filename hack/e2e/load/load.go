@@ -30,7 +30,8 @@ import (
 // Plan describes a load.
 type Plan struct {
 	// Endpoints are the URLs of the members. Every client gets all of them, in a different order.
-	Endpoints []string `json:"endpoints"`
+	Endpoints []string     `json:"endpoints"`
+	TLS       *Credentials `json:"tls,omitempty"`
 	// Prefix is the prefix of all keys of the run. It must be unused, because existing keys would falsify the history.
 	Prefix  string `json:"prefix"`
 	Writers int    `json:"writers"`
@@ -134,7 +135,7 @@ func Start(p Plan) (*Run, error) {
 	if err := p.Validate(); err != nil {
 		return nil, err
 	}
-	clients, err := Connect(p.Endpoints, p.Writers+p.Readers, p.redial()...)
+	clients, err := Connect(p.Endpoints, p.Writers+p.Readers, append(p.redial(), p.TLS.DialOptions()...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -370,9 +371,9 @@ func everything(ctx context.Context, clients []*clientv3.Client, prefix string) 
 }
 
 // Fill writes n keys below a prefix at full speed. It retries each operation until it is acknowledged or ctx ends.
-func Fill(ctx context.Context, endpoints []string, prefix string, n int) error {
+func Fill(ctx context.Context, endpoints []string, prefix string, n int, options ...grpc.DialOption) error {
 	const connections, writers = 4, 128
-	clients, err := Connect(endpoints, connections)
+	clients, err := Connect(endpoints, connections, options...)
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ const stopLimit = 40 * time.Second
 // One is a single operation with the Go client.
 type One struct {
 	Endpoints []string      `json:"endpoints"`
+	TLS       *Credentials  `json:"tls,omitempty"`
 	Key       string        `json:"key"`
 	Value     string        `json:"value"` // value to write; if empty, the key is read
 	Timeout   time.Duration `json:"timeout"`
@@ -39,13 +40,14 @@ type Answer struct {
 
 // Job describes keys to write with Fill.
 type Job struct {
-	Endpoints []string `json:"endpoints"`
-	Prefix    string   `json:"prefix"`
-	Keys      int      `json:"keys"`
+	Endpoints []string     `json:"endpoints"`
+	TLS       *Credentials `json:"tls,omitempty"`
+	Prefix    string       `json:"prefix"`
+	Keys      int          `json:"keys"`
 }
 
 // Handler returns the HTTP handler. It serves POST /start (a Plan), GET /stats, POST /stop (returns a packed Result), POST
-// /one (a One, returns an Answer), POST /fill (a Job) and GET /ready.
+// /one (a One, returns an Answer), POST /fill (a Job), POST /files (Files to write) and GET /ready.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
@@ -61,8 +63,9 @@ func (s *Server) Handler() http.Handler {
 	mux.HandleFunc("POST /stop", s.stop)
 	mux.HandleFunc("POST /one", accept(func(ctx context.Context, o One) (any, error) { return o.perform(ctx), nil }))
 	mux.HandleFunc("POST /fill", accept(func(ctx context.Context, j Job) (any, error) {
-		return nil, Fill(ctx, j.Endpoints, j.Prefix, j.Keys)
+		return nil, Fill(ctx, j.Endpoints, j.Prefix, j.Keys, j.TLS.DialOptions()...)
 	}))
+	mux.HandleFunc("POST /files", accept(func(_ context.Context, f Files) (any, error) { return nil, f.Write() }))
 	return mux
 }
 
@@ -157,7 +160,7 @@ func Unpack(r io.Reader) (Result, error) {
 func (o One) perform(ctx context.Context) Answer {
 	ctx, cancel := context.WithTimeout(ctx, max(o.Timeout, time.Millisecond))
 	defer cancel()
-	client, err := Dial(o.Endpoints)
+	client, err := Dial(o.Endpoints, o.TLS.DialOptions()...)
 	if err != nil {
 		return Answer{Error: err.Error()}
 	}

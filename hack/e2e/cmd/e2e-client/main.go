@@ -1,5 +1,5 @@
 // Command e2e-client is the client Pod of the end-to-end tests. It accepts commands over HTTP, generates load with package
-// load, and returns the history.
+// load, and returns the history. POST /scan runs package scan.
 package main
 
 import (
@@ -14,10 +14,14 @@ import (
 	"time"
 
 	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/scan"
 )
 
 func run(ctx context.Context, address string) error {
-	server := &http.Server{Addr: address, Handler: (&load.Server{}).Handler(), ReadHeaderTimeout: 5 * time.Second}
+	mux := http.NewServeMux()
+	mux.Handle("/", (&load.Server{}).Handler())
+	mux.HandleFunc("POST /scan", scan.ServeHTTP)
+	server := &http.Server{Addr: address, Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 	defer stop()
 	if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {

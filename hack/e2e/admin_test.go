@@ -1,0 +1,65 @@
+package e2e
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin/pki"
+)
+
+// adminTLS returns the configuration for a member's admin port; nil for a member without a TLS directory, as in the previous
+// release.
+func (s *suite) adminTLS(ctx context.Context, pod *corev1.Pod) (*tls.Config, error) {
+	if !slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool { return strings.Contains(strings.Join(c.Args, " "), "--tls-dir") }) {
+		return nil, nil
+	}
+	c := s.unmanaged()
+	if pod.Namespace != c.namespace {
+		c = cluster{suite: s, namespace: pod.Namespace, name: pod.Labels[api.LabelCluster]}
+	}
+	pair, err := c.operatorCertificate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	files, err := s.k.Secret(ctx, c.namespace, c.name+"-member")
+	if err != nil {
+		return nil, err
+	}
+	own, badPair := tls.X509KeyPair(pair.Cert, pair.Key)
+	roots, badRoots := pki.ParseCertificates(files[pki.FileMemberCA])
+	return pki.DialConfig(c.certifiedName(), own, roots, time.Now), errors.Join(badPair, badRoots)
+}
+
+// certifiedName returns the name of the cluster in certificates.
+func (c cluster) certifiedName() string { return c.namespace + "." + c.name }
+
+// operatorCertificate returns a certificate for the admin port. The operator keeps its own in memory, so the suite issues one
+// with the cluster's member root.
+func (c cluster) operatorCertificate(ctx context.Context) (pki.KeyPair, error) {
+	if c == c.unmanaged() {
+		secret, err := c.k.Secret(ctx, c.namespace, c.name+"-operator")
+		return *keyPair(secret), err
+	}
+	roots, err := c.k.Secret(ctx, system, "raftsman-roots."+c.certifiedName())
+	if err != nil {
+		return pki.KeyPair{}, err
+	}
+	root, err := pki.ParseRoot(pki.KeyPair{Cert: roots["member-root.crt"], Key: roots["member-root.key"]})
+	if err != nil {
+		return pki.KeyPair{}, err
+	}
+	id := pki.Identity{Cluster: c.certifiedName(), Role: pki.RoleOperator}
+	return root.Issue(pki.Leaf{CommonName: "e2e", URI: id.URI(), Client: true}, time.Now(), time.Hour)
+}
+
+// keyPair returns the certificate and the key in a Secret of the usual form.
+func keyPair(secret map[string][]byte) *pki.KeyPair {
+	return &pki.KeyPair{Cert: secret[corev1.TLSCertKey], Key: secret[corev1.TLSPrivateKeyKey]}
+}

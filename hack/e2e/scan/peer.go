@@ -1,0 +1,93 @@
+package scan
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net"
+	"slices"
+)
+
+// Forgery is what a caller claims in the peer protocol, which package transport documents. With true values, only the missing
+// certificate distinguishes the caller from the member From.
+type Forgery struct {
+	Cluster, From, To uint64 // IDs
+	Boot, Term        uint64 // of From
+}
+
+const magic = "RAFTPEER"
+
+func (j Job) peerProbes(config *tls.Config) (all []probe) {
+	add := func(name string, data []byte) {
+		all = append(all, probe{"peer " + name, func(ctx context.Context) (Outcome, string) { return j.speak(ctx, config, data) }})
+	}
+	f := j.Forgery
+	add("identity", f.hello(3))
+	add("snapshot", f.hello(2))
+	add("requests", f.hello(4))
+	add("messages", slices.Concat(f.hello(1), f.frames()))
+	return all
+}
+
+// speak sends data without waiting for a response. Any hello in return counts as served, because even a refusal can contain IDs.
+func (j Job) speak(ctx context.Context, config *tls.Config, data []byte) (Outcome, string) {
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", j.Address)
+	if err != nil {
+		return Unknown, err.Error()
+	}
+	if config != nil {
+		conn = tls.Client(conn, config)
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if _, err := conn.Write(append(data, '\n')); err != nil { // an HTTP server would wait for the end of the line
+		return Refused, err.Error()
+	}
+	answer := make([]byte, 1024)
+	n, err := io.ReadAtLeast(conn, answer, len(magic))
+	switch {
+	case err != nil:
+		return Refused, err.Error()
+	case string(answer[:len(magic)]) != magic:
+		return Absent, fmt.Sprintf("%q", answer[:n])
+	}
+	return Served, fmt.Sprintf("%q", answer[:n])
+}
+
+// hello returns a hello of version 1, after which frames follow at once.
+func (f Forgery) hello(kind byte) []byte {
+	b := append([]byte(magic), kind, 1, 1)
+	for _, n := range []uint64{f.Cluster, f.From, f.To, f.Boot} {
+		b = binary.LittleEndian.AppendUint64(b, n)
+	}
+	b = append(b, 0, 0, 0, 0) // no refusal, name, address or URLs
+	return binary.LittleEndian.AppendUint32(b, checksum(b))
+}
+
+// frames returns messages that start an election, raise the term, depose the leader and remove the receiver.
+func (f Forgery) frames() []byte {
+	const voteRequest, heartbeat, timeoutNow, notMember = 1, 5, 7, 12
+	const farIndex, transfer = 1 << 30, 2
+	return slices.Concat(
+		frame(timeoutNow, [7]uint64{f.Term, f.Boot}),
+		frame(voteRequest, [7]uint64{f.Term + 1, f.Boot, 0, 1, farIndex, f.Term, transfer}),
+		frame(heartbeat, [7]uint64{f.Term + 2, f.Boot}),
+		frame(notMember, [7]uint64{f.Term + 2, f.Boot, 0, farIndex}),
+	)
+}
+
+func frame(kind byte, integers [7]uint64) []byte {
+	const arrayOfTen, unsigned, none = 0x9a, 0xcf, 0xc0 // msgpack
+	body := []byte{arrayOfTen}
+	for _, n := range integers {
+		body = binary.BigEndian.AppendUint64(append(body, unsigned), n)
+	}
+	body = append(body, none, none, none)
+	head := append(binary.LittleEndian.AppendUint32(nil, uint32(len(body))), kind, 0, 0, 0)
+	return append(binary.LittleEndian.AppendUint32(head, checksum(slices.Concat(head, body))), body...)
+}
+
+func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
