@@ -47,8 +47,11 @@ func (g *generator) next() op {
 		{180, g.rangeOp}, {80, g.rangeStreamOp}, {220, g.putOp}, {70, g.deleteOp}, {190, g.txnOp}, {20, g.compactOp},
 		{45, g.createWatch}, {20, g.cancelWatch}, {15, g.progressWatch}, {6, g.closeWatch},
 		{40, g.grantOp}, {20, g.revokeOp}, {15, g.keepAliveOp}, {20, g.timeToLiveOp}, {10, g.leasesOp},
-		{10, g.hashKVOp}, {1, g.defragmentOp}, {2, g.alarmOp}, {1, g.hashOp},
+		{16, g.hashKVOp}, {1, fixed("Defragment", &pb.DefragmentRequest{})}, {4, g.alarmOp}, {2, fixed("Hash", &pb.HashRequest{})},
+		{2, fixed("Status", &pb.StatusRequest{})}, {2, fixed("MemberList", &pb.MemberListRequest{})},
+		{4, fixed("MemberPromote", &pb.MemberPromoteRequest{ID: 1})}, // no member has this ID
 	}
+	all = append(all, g.authChoices()...)
 	sum := 0
 	for _, c := range all {
 		sum += c.weight
@@ -56,7 +59,7 @@ func (g *generator) next() op {
 	n := g.IntN(sum)
 	for _, c := range all {
 		if n -= c.weight; n < 0 {
-			o := c.draw()
+			o := g.withCaller(c.draw())
 			o.Member = g.IntN(members.Size)
 			return o
 		}
@@ -73,7 +76,7 @@ func pick[T any](g *generator, all ...T) T { return all[g.IntN(len(all))] }
 // key returns one of a few keys, so that requests affect the same keys. Rarely it is unusual: an empty key is usually an
 // error.
 func (g *generator) key() []byte {
-	if g.rarely(60) {
+	if g.rarely(40) {
 		return pick(g, nil, []byte{0}, []byte("\xff"), []byte("b\x00"), bytes.Repeat([]byte("k"), 300))
 	}
 	return []byte(pick(g, "a", "b", "c", "d", "aa", "ab", "b1", "b2", "b3", "b4"))
@@ -222,16 +225,18 @@ func (g *generator) put() *pb.PutRequest {
 	return r
 }
 
-// large is the maximum size of a request in bytes, and frame that of a gRPC message.
+// large is the maximum size of a request in bytes, and frame that of a gRPC message. A put with a value of nearlyLarge bytes
+// just fits.
 const (
-	large = 3 << 19
-	frame = large + 512<<10
+	large       = 3 << 19
+	nearlyLarge = large - 50
+	frame       = large + 512<<10
 )
 
 func (g *generator) putOp() op {
 	o := op{Kind: "Put", Req: g.put()}
 	if g.rarely(150) {
-		o.Pad = pick(g, large/2, large-50, large-16, large, large+1, frame-100, frame, frame+1)
+		o.Pad = pick(g, large/2, nearlyLarge, large-16, large, large+1, frame-100, frame, frame+1)
 	}
 	return o
 }
@@ -269,9 +274,6 @@ func (g *generator) hashKVOp() op {
 		}
 	}
 }
-
-func (g *generator) hashOp() op       { return op{Kind: "Hash", Req: &pb.HashRequest{}} }
-func (g *generator) defragmentOp() op { return op{Kind: "Defragment", Req: &pb.DefragmentRequest{}} }
 
 func (g *generator) alarmOp() op {
 	return op{Kind: "Alarm", Req: &pb.AlarmRequest{

@@ -132,7 +132,7 @@ func (g *generator) branch(depth int, reads bool) (all []*pb.RequestOp) {
 		switch n := g.IntN(10); {
 		case reads || n < 3:
 			r := g.sorted(g.rangeRequest())
-			if !g.rarely(4) {
+			if g.rarely(2) {
 				r.Revision = 0
 			}
 			r.Revision = max(r.Revision, 0) // see node/etcdapi/differences.md

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -51,7 +52,7 @@ func kinds() map[string]kind {
 	serializable := func(m proto.Message) bool { return m.(*pb.RangeRequest).GetSerializable() }
 	txn := call(pb.NewKVClient, pb.KVClient.Txn)
 	txn.own = func(m proto.Message) bool { return serializableTxn(m.(*pb.TxnRequest)) }
-	return map[string]kind{
+	all := map[string]kind{
 		"Range":            call(pb.NewKVClient, pb.KVClient.Range).local(serializable),
 		"RangeStream":      {request: &pb.RangeRequest{}, do: rangeStream, reads: true, own: serializable},
 		"Put":              call(pb.NewKVClient, pb.KVClient.Put),
@@ -68,9 +69,14 @@ func kinds() map[string]kind {
 		"Hash":             call(pb.NewMaintenanceClient, pb.MaintenanceClient.Hash).local(always),
 		"Defragment":       call(pb.NewMaintenanceClient, pb.MaintenanceClient.Defragment).local(always),
 		"Alarm":            call(pb.NewMaintenanceClient, pb.MaintenanceClient.Alarm).local(always),
+		"Status":           call(pb.NewMaintenanceClient, pb.MaintenanceClient.Status).local(always),
+		"MemberList":       call(pb.NewClusterClient, pb.ClusterClient.MemberList).local(always),
+		"MemberPromote":    call(pb.NewClusterClient, pb.ClusterClient.MemberPromote).local(always),
 		"Watch":            {request: &pb.WatchRequest{}, do: watchRequest, reads: true, own: always},
 		"CloseWatch":       {request: &pb.WatchRequest{}, do: closeWatch, reads: true},
 	}
+	maps.Copy(all, authKinds())
+	return all
 }
 
 // serializableTxn reports whether a transaction consists only of serializable reads.
@@ -199,6 +205,10 @@ func plain(q, m proto.Message) {
 		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.GetID(), b.GetID()) })
 	case *pb.HashKVResponse:
 		r.Hash = 0
+	case *pb.AuthenticateResponse:
+		r.Token = ""
+	case *pb.StatusResponse, *pb.MemberListResponse: // only the permission is compared
+		proto.Reset(r)
 	case *pb.HashResponse:
 		r.Hash = 0
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 )
 
@@ -103,7 +104,7 @@ func watchCell(q *pb.WatchRequest, got outcome) cell {
 	return c
 }
 
-// atLeast is how often each outcome must occur in a full run, which has fullRun operations.
+// atLeast is how often each reachable outcome must occur in a full run, which has fullRun operations.
 const (
 	atLeast = 10
 	fullRun = 100_000
@@ -111,7 +112,8 @@ const (
 
 // print writes the matrix and reports whether each reachable outcome occurred often enough.
 func (m *matrix) print(w io.Writer) bool {
-	for row, columns := range reachable() {
+	required := reachable()
+	for row, columns := range required {
 		for _, column := range columns {
 			m.cells[cell{row, column}] += 0
 		}
@@ -123,7 +125,7 @@ func (m *matrix) print(w io.Writer) bool {
 			fmt.Fprintln(w, row)
 		}
 		n, note := m.cells[c], ""
-		if n < atLeast {
+		if n < atLeast && slices.Contains(required[c.row], c.column) {
 			enough, note = false, "   <- too few"
 		}
 		fmt.Fprintf(w, "  %8d  %s%s\n", n, c.column, note)
@@ -150,7 +152,7 @@ func reachable() map[string][]string {
 		frame     = "ResourceExhausted: grpc: received message larger than max (N vs. N)"
 		noLease   = "NotFound: etcdserver: requested lease not found"
 	)
-	return map[string][]string{
+	return withAuthOutcomes(map[string][]string{
 		"Range": {"ok", emptyKey, sort, compacted, future},
 		"RangeStream": {
 			"ok", emptyKey, sort, compacted, future,
@@ -181,5 +183,48 @@ func reachable() map[string][]string {
 		"Hash":            {"ok"},
 		"Defragment":      {"ok"},
 		"Alarm":           {"ok"},
+		"Status":          {"ok"},
+		"MemberList":      {"ok"},
+		"MemberPromote":   {"NotFound: etcdserver: member not found"},
+	})
+}
+
+// withAuthOutcomes adds the outcomes of the Auth service, and the refusals of other requests.
+func withAuthOutcomes(all map[string][]string) map[string][]string {
+	denied, noUser, noRole := rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCUserNotFound, rpctypes.ErrGRPCRoleNotFound
+	anonymous, invalidToken, invalid := rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCInvalidAuthMgmt
+	refusals := []error{denied, anonymous, invalidToken}
+	for row, errs := range map[string][]error{
+		"Range": refusals, "RangeStream": refusals, "Put": refusals, "DeleteRange": refusals, "Txn": refusals, "Compact": refusals,
+		"LeaseGrant": {anonymous, invalidToken}, "LeaseRevoke": {anonymous, invalidToken}, "LeaseKeepAlive": {anonymous, invalidToken},
+		"LeaseTimeToLive": {anonymous, invalidToken}, "LeaseLeases": {denied}, "HashKV": {denied}, "MemberPromote": {denied},
+
+		"AuthEnable":           {denied, rpctypes.ErrGRPCRootUserNotExist, rpctypes.ErrGRPCRootRoleNotExist},
+		"AuthStatus":           {invalidToken},
+		"Authenticate":         {rpctypes.ErrGRPCAuthFailed, rpctypes.ErrGRPCAuthNotEnabled},
+		"UserAdd":              {denied, rpctypes.ErrGRPCUserAlreadyExist},
+		"UserGet":              {denied, noUser},
+		"UserList":             {denied},
+		"UserDelete":           {denied, noUser, invalid},
+		"UserChangePassword":   {denied, noUser},
+		"UserGrantRole":        {denied, noUser, noRole},
+		"UserRevokeRole":       {denied, noUser, invalid, rpctypes.ErrGRPCRoleNotGranted},
+		"RoleAdd":              {denied, rpctypes.ErrGRPCRoleAlreadyExist, rpctypes.ErrGRPCRoleEmpty},
+		"RoleGet":              {denied, noRole},
+		"RoleList":             {denied},
+		"RoleDelete":           {denied, noRole, invalid},
+		"RoleGrantPermission":  {denied, noRole, invalid},
+		"RoleRevokePermission": {denied, noRole, rpctypes.ErrGRPCPermissionNotGranted},
+	} {
+		for _, err := range errs {
+			all[row] = append(all[row], failure(err).String())
+		}
 	}
+	for row := range authKinds() {
+		all[row] = append(all[row], "ok")
+	}
+	for _, err := range refusals {
+		all["Watch create"] = append(all["Watch create"], err.Error())
+	}
+	return all
 }

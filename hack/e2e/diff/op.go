@@ -16,6 +16,9 @@ import (
 type op struct {
 	// Member is the member that receives the request. A stream stays with the member on which it was opened.
 	Member int
+	// User is the caller. The request has the token of the user's last login, an invalid token if there was none, and no token
+	// if User is empty. A stream keeps the token with which it was opened.
+	User string
 	// Kind is the name of the request in kinds.
 	Kind string
 	// Stream is the number of the watch stream, for Watch and CloseWatch.
@@ -34,7 +37,11 @@ func (o op) String() string {
 	if o.Pad != 0 {
 		name += fmt.Sprintf("+%d", o.Pad)
 	}
-	return strings.TrimSpace(fmt.Sprintf("m%d %s %s", o.Member, name, oneLine(o.Req)))
+	to := fmt.Sprintf("m%d", o.Member)
+	if o.User != "" {
+		to += "@" + o.User
+	}
+	return strings.TrimSpace(fmt.Sprintf("%s %s %s", to, name, oneLine(o.Req)))
 }
 
 // spaces matches the spaces after a colon or another space. It also matches quoted strings, whose spaces must remain.
@@ -52,22 +59,22 @@ func oneLine(m proto.Message) string {
 }
 
 // line matches a line of a script.
-var line = regexp.MustCompile(`^m(\d) ([A-Za-z]+)(?:/(\d+))?(?:\+(\d+))?(?: (.*))?$`)
+var line = regexp.MustCompile(`^m(\d)(?:@(\w+))? ([A-Za-z]+)(?:/(\d+))?(?:\+(\d+))?(?: (.*))?$`)
 
 func parseOp(text string) (op, error) {
 	m := line.FindStringSubmatch(text)
 	if m == nil {
 		return op{}, fmt.Errorf("invalid request %q: see the format in doc.go", text)
 	}
-	k, ok := kinds()[m[2]]
+	k, ok := kinds()[m[3]]
 	if !ok {
-		return op{}, fmt.Errorf("unknown request %s", m[2])
+		return op{}, fmt.Errorf("unknown request %s", m[3])
 	}
-	o := op{Kind: m[2], Req: k.request.ProtoReflect().New().Interface()}
+	o := op{User: m[2], Kind: m[3], Req: k.request.ProtoReflect().New().Interface()}
 	o.Member, _ = strconv.Atoi(m[1])
-	o.Stream, _ = strconv.Atoi(m[3])
-	o.Pad, _ = strconv.Atoi(m[4])
-	return o, prototext.Unmarshal([]byte(m[5]), o.Req)
+	o.Stream, _ = strconv.Atoi(m[4])
+	o.Pad, _ = strconv.Atoi(m[5])
+	return o, prototext.Unmarshal([]byte(m[6]), o.Req)
 }
 
 // freshMark is the line of a script that needs fresh stores, because it depends on revisions or compactions.

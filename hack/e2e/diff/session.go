@@ -58,17 +58,40 @@ func (s *session) step(o op) (diff string, err error) {
 			return diff, err
 		}
 	}
+	if diff, err := s.closeAffectedStreams(o); diff != "" || err != nil {
+		return diff, err
+	}
 	got, diff, err := s.compare(o)
 	if err != nil {
 		return "", err
 	}
 	s.met.count(o, got)
 	if diff == "" && o.Kind == "CloseWatch" {
-		diff = s.compareStream(o.Stream)
-		delete(s.etcd.streams, o.Stream)
-		delete(s.raftsman.streams, o.Stream)
+		diff = s.removeStream(o.Stream)
 	}
 	return diff, nil
+}
+
+// closeAffectedStreams closes and compares the streams whose watchers Raftsman may cancel because of a request.
+func (s *session) closeAffectedStreams(o op) (diff string, err error) {
+	for _, n := range slices.Sorted(maps.Keys(s.etcd.streams)) {
+		if !s.etcd.auth.mayCancelWatchers(o.Req, s.etcd.streams[n].user) {
+			continue
+		}
+		_, diff, err = s.compare(op{Kind: "CloseWatch", Stream: n, Req: &pb.WatchRequest{}})
+		if diff += s.removeStream(n); diff != "" || err != nil {
+			return diff, err
+		}
+	}
+	return "", nil
+}
+
+// removeStream compares a closed stream for the last time.
+func (s *session) removeStream(n int) (diff string) {
+	diff = s.compareStream(n)
+	delete(s.etcd.streams, n)
+	delete(s.raftsman.streams, n)
+	return diff
 }
 
 // compare runs one request on both sides. It returns etcd's outcome and the difference. It returns an error if a program
@@ -85,6 +108,10 @@ func (s *session) compare(o op) (got outcome, diff string, err error) {
 	}
 	if a.unknown || b.unknown {
 		return a, "", fmt.Errorf("%w: %s: etcd %s, raftsman %s", errVoid, o, a, b)
+	}
+	if s.etcd.auth.checkedInAnotherOrder(o, a, b) {
+		s.met.remark("only one side refuses the caller of a malformed or empty request")
+		return a, "", nil
 	}
 	return a, differ(a, b), nil
 }
@@ -143,7 +170,8 @@ func (s *session) finish() (diff string, err error) {
 	if diff, err := s.compareStreams(); diff != "" || err != nil {
 		return diff, err
 	}
-	for _, o := range s.finalOps() {
+	for _, o := range slices.Concat(s.finalAuthOps(), s.finalOps()) {
+		o.User = root
 		_, diff, err := s.compare(o)
 		if err != nil {
 			return "", err
@@ -153,6 +181,25 @@ func (s *session) finish() (diff string, err error) {
 		}
 	}
 	return s.compareHashes()
+}
+
+// finalAuthOps logs in as root and reads the users and roles.
+func (s *session) finalAuthOps() []op {
+	auth := s.etcd.auth
+	all := []op{auth.login(root)}
+	for m := range members.Size {
+		add := func(kind string, q proto.Message) { all = append(all, op{Member: m, Kind: kind, Req: q}) }
+		add("AuthStatus", &pb.AuthStatusRequest{})
+		add("UserList", &pb.AuthUserListRequest{})
+		add("RoleList", &pb.AuthRoleListRequest{})
+		for _, name := range slices.Sorted(maps.Keys(auth.users)) {
+			add("UserGet", &pb.AuthUserGetRequest{Name: name})
+		}
+		for _, name := range slices.Sorted(maps.Keys(auth.permissions)) {
+			add("RoleGet", &pb.AuthRoleGetRequest{Role: name})
+		}
+	}
+	return all
 }
 
 func (s *session) finalOps() []op {
@@ -182,7 +229,7 @@ func (s *session) compareHashes() (diff string, err error) {
 		err := s.raftsman.catchUp(ctx, m)
 		var r *pb.HashKVResponse
 		if err == nil {
-			r, err = pb.NewMaintenanceClient(s.raftsman.conn(m)).HashKV(ctx, &pb.HashKVRequest{Revision: s.raftsman.head})
+			r, err = pb.NewMaintenanceClient(s.raftsman.conn(m)).HashKV(s.raftsman.auth.as(ctx, root), &pb.HashKVRequest{Revision: s.raftsman.head})
 		}
 		cancel()
 		if err != nil {

@@ -27,6 +27,7 @@ type side struct {
 	ctx             context.Context
 	kinds           map[string]kind
 	streams         map[int]*stream
+	auth            *authState
 	head, compacted int64
 	// compactions are the revisions of all compactions.
 	compactions map[int64]bool
@@ -38,7 +39,7 @@ type side struct {
 }
 
 func newSide(ctx context.Context, s *store, oracle bool) *side {
-	return &side{store: s, oracle: oracle, ctx: ctx, kinds: kinds(), streams: map[int]*stream{}, head: 1, compactions: map[int64]bool{}, seen: map[int]int{}}
+	return &side{store: s, oracle: oracle, ctx: ctx, kinds: kinds(), streams: map[int]*stream{}, auth: newAuthState(), head: 1, compactions: map[int64]bool{}, seen: map[int]int{}}
 }
 
 func (s *side) conn(member int) *grpc.ClientConn { return s.conns[member%len(s.conns)] }
@@ -50,6 +51,12 @@ type outcome struct {
 	text string
 	// unknown is set if the request failed for a temporary reason, such as an election.
 	unknown bool
+}
+
+// failure returns the outcome of a request that has failed.
+func failure(err error) outcome {
+	st := status.Convert(err)
+	return outcome{code: st.Code(), text: st.Message(), unknown: st.Code() == codes.Unavailable}
 }
 
 // run sends a request and waits for its outcome.
@@ -65,25 +72,28 @@ func (s *side) run(o op) outcome {
 	if !k.reads {
 		s.written++
 	}
-	m, err := k.do(ctx, s, o)
+	m, err := k.do(s.auth.as(ctx, o.User), s, o)
+	if s.oracle {
+		err = hideNoPassword(err)
+	}
 	if err != nil {
-		st := status.Convert(err)
-		return outcome{code: st.Code(), text: st.Message(), unknown: st.Code() == codes.Unavailable}
+		return failure(err)
 	}
 	if m == nil {
 		return outcome{}
 	}
 	s.learn(o, m)
+	s.auth.learn(o.Req, m)
 	plain(o.Req, m)
 	return outcome{resp: m}
 }
 
-// catchUp waits until the member has applied all earlier writes, with a linearizable read.
+// catchUp waits until the member has applied all earlier writes, with a linearizable read that needs no user.
 func (s *side) catchUp(ctx context.Context, member int) error {
 	if len(s.conns) == 1 || s.seen[member] == s.written {
 		return nil
 	}
-	_, err := pb.NewKVClient(s.conn(member)).Range(ctx, &pb.RangeRequest{Key: []byte("?"), CountOnly: true})
+	_, err := pb.NewAuthClient(s.conn(member)).AuthStatus(s.auth.as(ctx, ""), &pb.AuthStatusRequest{})
 	if err == nil {
 		s.seen[member] = s.written
 	}

@@ -13,14 +13,17 @@ import (
 // maxAnswer is the maximum size of one response, in bytes.
 const maxAnswer = 256 << 20
 
+// Both systems hash passwords at the lowest cost, and their tokens outlast a sequence.
+const cheapPasswords, lastingTokens = "--bcrypt-cost=4", "--auth-token-ttl=3600"
+
 // etcdProgram returns a single etcd member. It runs without fsync, because durability is not compared.
 func etcdProgram(binary string) members.System {
-	return members.Etcd(1, []string{binary}, "--unsafe-no-fsync", "--quota-backend-bytes=8589934592")
+	return members.Etcd(1, []string{binary}, "--unsafe-no-fsync", "--quota-backend-bytes=8589934592", cheapPasswords, lastingTokens)
 }
 
 // raftsmanProgram returns a group of three members. Their data is small, so they may run with little free disk space.
 func raftsmanProgram(binary string) members.System {
-	return members.Raftsman([]string{binary}, "--log-level=error", "--low-space-bytes=1048576", "--out-of-space-bytes=1048576")
+	return members.Raftsman([]string{binary}, "--log-level=error", "--low-space-bytes=1048576", "--out-of-space-bytes=1048576", cheapPasswords, lastingTokens)
 }
 
 // store is a running group that started without data, with a connection to each member.

@@ -23,6 +23,7 @@ type stream struct {
 	rpc    pb.Watch_WatchClient
 	cancel context.CancelFunc
 	member int
+	user   string
 	// live are the watchers that were created and not canceled, with their start revision.
 	live map[int64]int64
 	// closed is set once closeWatch has closed the stream.
@@ -39,18 +40,18 @@ type stream struct {
 	wrong []string
 }
 
-func (s *side) open(n, member int) (*stream, error) {
+func (s *side) open(n, member int, user string) (*stream, error) {
 	if w, ok := s.streams[n]; ok {
 		return w, nil
 	}
-	ctx, cancel := context.WithCancel(s.ctx)
+	ctx, cancel := context.WithCancel(s.auth.as(s.ctx, user))
 	rpc, err := pb.NewWatchClient(s.conn(member)).Watch(ctx)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
 	w := &stream{
-		rpc: rpc, cancel: cancel, member: member, live: map[int64]int64{},
+		rpc: rpc, cancel: cancel, member: member, user: user, live: map[int64]int64{},
 		changed: make(chan struct{}, 1), last: map[int64]int64{}, more: map[int64]bool{},
 	}
 	go w.recordReceived()
@@ -138,7 +139,7 @@ func (w *stream) await(ctx context.Context, from int, wanted func(*pb.WatchRespo
 
 // watchRequest sends a request on a stream, which it opens if necessary, and waits for the response and pending events.
 func watchRequest(ctx context.Context, s *side, o op) (proto.Message, error) {
-	w, err := s.open(o.Stream, o.Member)
+	w, err := s.open(o.Stream, o.Member, o.User)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+)
+
+// TestCheckedInAnotherOrder: this exception hides neither a request that Raftsman serves wrongly nor one that it refuses wrongly.
+func TestCheckedInAnotherOrder(t *testing.T) {
+	auth := &authState{enabled: true, users: map[string]*user{"alice": {loggedIn: true}}}
+	anonymous, invalid, denied, form := rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCEmptyKey
+	for _, c := range []struct {
+		line           string
+		etcd, raftsman error
+		want           bool
+	}{
+		{`m0 Put`, form, anonymous, true},
+		{`m0@stranger Put`, form, invalid, true},
+		{`m0 Txn success:{request_txn:{}}`, nil, anonymous, true},
+		{`m0 Put`, form, invalid, false},
+		{`m0@alice Put`, form, denied, false},
+		{`m0 Put key:"a"`, anonymous, nil, false},
+		{`m0@stranger Txn`, invalid, nil, false},
+		{`m0 AuthStatus`, nil, anonymous, false},
+		{`m0 Txn failure:{request_txn:{compare:{key:"a"}}}`, nil, anonymous, false},
+	} {
+		o, err := parseOp(c.line)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := auth.checkedInAnotherOrder(o, failure(c.etcd), failure(c.raftsman)); got != c.want {
+			t.Errorf("%s, etcd %v, Raftsman %v: %v", c.line, c.etcd, c.raftsman, got)
+		}
+	}
+}
