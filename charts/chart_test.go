@@ -187,6 +187,18 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
+// TestSigner: the operator is a signer exactly if it gets the signer's ClusterRole. With watchNamespaces that must be asked for.
+func TestSigner(t *testing.T) {
+	for set, want := range map[string]bool{
+		"replicas=1": true, "signer=null": true, "signer.enabled=false": false, "watchNamespaces={blue}": false, "watchNamespaces={blue},signer.enabled=true": true,
+	} {
+		out := template(t, "--set=crds.enabled=false,"+set)
+		if role, flag := strings.Contains(out, "podcertificaterequests"), !strings.Contains(out, "--signer=false"); role != want || flag != want {
+			t.Errorf("%s: role %v, flag %v, want %v", set, role, flag, want)
+		}
+	}
+}
+
 // TestRefusals: the schema rejects invalid values.
 func TestRefusals(t *testing.T) {
 	for _, set := range []string{

@@ -1,7 +1,7 @@
 // Package controllers is the operator: the manager and the reconciler. A reconcile observes one RaftCluster, plans one step,
 // performs it and reports the result.
 //
-// The markers below are the list of the operator's permissions; config/ and the chart are generated from them. The
+// The markers here and in package signer list the operator's permissions; config/ and the chart are generated from them. The
 // operator never deletes Services, ServiceAccounts or disruption budgets. It still needs the permission: where Kubernetes
 // checks it, as on OpenShift, only a client that may delete an object may become its owner.
 //

@@ -40,6 +40,7 @@ import (
 	"raftsman.dev/controllers/ports"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/controllers/secrets"
+	"raftsman.dev/controllers/signer"
 )
 
 // Options are the operator's settings.
@@ -59,6 +60,10 @@ type Options struct {
 	MetricsSecurity               ports.MetricsSecurity
 	// WatchNamespaces are the namespaces to watch; empty means all.
 	WatchNamespaces []string
+	// Signer makes the operator the signer of Pod certificates, if Kubernetes and its permissions allow it.
+	Signer bool
+	// noSigner says why it is not; empty if it is. NewManager sets it.
+	noSigner string
 	// Concurrency is how many RaftClusters of each watched namespace are reconciled at the same time; at least 1.
 	Concurrency int
 	// NetworkPolicies enables a NetworkPolicy for each RaftCluster. The policies admit the operator by Namespace and by the labels
@@ -94,6 +99,7 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	}
 	m, err := ctrl.NewManager(config, manager.Options{
 		Scheme:                  scheme,
+		Cache:                   signer.Cached(), // all other objects are in the caches of the namespaces
 		Logger:                  o.Log,
 		LeaderElection:          o.LeaderElect,
 		LeaderElectionID:        o.LeaseName,
@@ -104,6 +110,9 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create the manager: %w", err)
+	}
+	if o.noSigner, err = addSigner(m, o); err != nil {
+		return nil, err
 	}
 	all := newNamespaces(config, m, o)
 	if all.steps, err = register(metrics.Registry, newClusterCollector(all, m.Elected())); err != nil {
@@ -116,6 +125,21 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 		return nil, err
 	}
 	return m, nil
+}
+
+// addSigner adds the signer of Pod certificates to the outer manager, or returns why the operator is not a signer.
+func addSigner(m manager.Manager, o Options) (whyNot string, err error) {
+	if !o.Signer {
+		return "the operator's signer is disabled (chart value signer.enabled)", nil
+	}
+	if whyNot, err = signer.Unavailable(m.GetConfig()); whyNot != "" || err != nil {
+		return whyNot, err
+	}
+	s := &signer.Signer{
+		Objects: m.GetClient(), Live: m.GetAPIReader(), Events: m.GetEventRecorder("raftsman-operator"),
+		Namespace: o.Namespace, WatchNamespaces: o.WatchNamespaces, Poll: o.Poll,
+	}
+	return "", s.AddTo(m)
 }
 
 // cached returns cache options that select RaftClusters and their objects, in one namespace or, if it is empty, in all.
@@ -139,12 +163,15 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 		return err
 	}
 	defaults := resource.Defaults{Image: o.MemberImage, PullSecrets: o.PullSecrets, AssignedIDs: assigned, NetworkPolicies: o.NetworkPolicies, OperatorNamespace: o.Namespace}
-	store := &secrets.Store{Objects: m.GetClient(), Live: m.GetAPIReader(), Namespace: o.Namespace}
+	store := &secrets.Store{Objects: m.GetClient(), Live: m.GetAPIReader(), Namespace: o.Namespace, Signer: o.noSigner == ""}
 	if err := m.Add(releaseRoots(store, namespace, o.Log)); err != nil {
 		return fmt.Errorf("add the deletion of unused roots: %w", err)
 	}
 	r := &Reconciler{
-		Observer: observe.Observer{Objects: m.GetClient(), DryRun: client.NewDryRunClient(m.GetClient()), Live: m.GetAPIReader(), Secrets: store, Defaults: defaults},
+		Observer: observe.Observer{
+			Objects: m.GetClient(), DryRun: client.NewDryRunClient(m.GetClient()), Live: m.GetAPIReader(), Secrets: store, Defaults: defaults,
+			NoSigner: o.noSigner,
+		},
 		Actor: act.Actor{
 			Objects: m.GetClient(), Live: m.GetAPIReader(), Defaults: defaults, NewClusterID: newClusterID,
 		},

@@ -80,7 +80,7 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 	case step.RetryKey() != "" && !errors.Is(err, act.ErrChanged):
 		r.backoff.add(observed.Cluster, step, err, time.Now())
 		if err != nil {
-			logr.FromContextOrDiscard(ctx).Error(err, "cannot write an object, retrying later")
+			logr.FromContextOrDiscard(ctx).Error(err, "cannot perform a step, retrying later")
 			step, err = r.next(observed), nil // the status shows the next step, which the next reconcile performs
 		}
 	case err != nil && !patched:

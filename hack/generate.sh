@@ -23,7 +23,8 @@ gen crd paths=./api/... output:crd:dir="$out/config/crd/bases"
 # (1e-2000000000).
 sed -i -e '/pattern:/s/(\[eE\](\\+|-)?(.*))?\$$/([eE](\\+|-)?[0-9]{1,2}))?$/' "$out"/config/crd/bases/*.yaml
 # The markers contain the operator's namespace in config/. The chart's copy contains only the rules.
-gen rbac:roleName=raftsman-operator paths=./controllers/... output:rbac:dir="$out/config/rbac"
+gen rbac:roleName=raftsman-operator paths=./controllers output:rbac:dir="$out/config/rbac"
+gen rbac:roleName=raftsman-operator-signer,fileName=signer_role.yaml paths=./controllers/signer output:rbac:dir="$out/config/rbac"
 
 notice='{{- /* Written by hack/generate.sh from config/: edit the Go types or markers and run make generate. */ -}}'
 
@@ -42,27 +43,30 @@ for crd in "$out"/config/crd/bases/*.yaml; do
   } > "$out/charts/raftsman/templates/crd-${name#*_}.yaml"
 done
 
-# rules KIND NAME prints the rules of a role in config/rbac/role.yaml.
+# rules KIND [FILE] prints the rules of a role in a file of config/rbac, by default role.yaml.
 rules() {
   awk -v kind="$1" '
     /^---$/ { inside = 0; rules = 0; next }
     $1 == "kind:" { inside = ($2 == kind) }
     inside && /^rules:$/ { rules = 1; next }
-    inside && rules { print }' "$out/config/rbac/role.yaml"
+    inside && rules { print }' "$out/config/rbac/${2:-role.yaml}"
 }
 {
   echo "$notice"
   echo '{{- define "raftsman.clusterRules" -}}'
   rules ClusterRole
   echo '{{- end -}}'
+  echo '{{- define "raftsman.signerRules" -}}'
+  rules ClusterRole signer_role.yaml
+  echo '{{- end -}}'
   echo '{{- define "raftsman.ownRules" -}}'
   rules Role
   echo '{{- end -}}'
 } > "$out/charts/raftsman/templates/_rules.tpl"
 
-for part in clusterRules ownRules; do
+for part in clusterRules signerRules ownRules; do
   sed -n "/define \"raftsman.$part\"/,/end -/p" "$out/charts/raftsman/templates/_rules.tpl" | grep -q apiGroups || {
-    echo "no rules for $part in config/rbac/role.yaml: check the markers in controllers/ and this script" >&2
+    echo "no rules for $part in config/rbac: check the markers in controllers/ and this script" >&2
     exit 1
   }
 done

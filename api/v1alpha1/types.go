@@ -186,6 +186,7 @@ type RaftClusterSpec struct {
 	TLS TLSSpec `json:"tls,omitzero"`
 	// Access grants ServiceAccounts access to keys. The certificate in the Secret NAME-client always has full access.
 	// +optional
+	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic
 	Access []AccessEntry `json:"access,omitempty"`
 	// NetworkPolicy selects who may connect to the members.

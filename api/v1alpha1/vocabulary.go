@@ -60,6 +60,22 @@ const (
 	ReasonNotWatched = "NotWatched"
 )
 
+// ConditionAccessControlled is True while the members check the permissions of clients as spec.access says.
+const ConditionAccessControlled = "AccessControlled"
+
+// Reasons of ConditionAccessControlled.
+const (
+	// ReasonPodCertificates means that Pods get their certificates from the signer.
+	ReasonPodCertificates = "PodCertificates"
+	// ReasonSecrets means that the operator is not a signer, and writes a Secret for each ServiceAccount instead.
+	ReasonSecrets = "Secrets"
+	// ReasonNotEnforced means that every client that can connect has full access.
+	ReasonNotEnforced = "NotEnforced"
+	// ReasonUpdatingAccess means that the members' users and permissions are not known to match the spec yet. Other conditions
+	// have this reason while the operator updates them.
+	ReasonUpdatingAccess = "UpdatingAccess"
+)
+
 // Reasons of events.
 const (
 	EventMemberAdded            = "MemberAdded"

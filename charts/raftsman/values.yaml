@@ -29,6 +29,11 @@ crds:
 # gets a Role in each of them and no permissions elsewhere. All of them must exist: remove a namespace here when you delete it.
 watchNamespaces: []
 
+signer:
+  # Sign the certificates that Pods project from raftsman.dev/client (Kubernetes 1.37 and later). This needs a ClusterRole. If
+  # false, the operator writes a Secret for each entry of spec.access. auto means true unless watchNamespaces is set.
+  enabled: auto
+
 rbac:
   # Create the roles and their bindings. If false, you must create them yourself.
   create: true

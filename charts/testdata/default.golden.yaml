@@ -213,6 +213,53 @@ rules:
     verbs: [get, list, watch]
 
 ---
+# Source: raftsman/templates/signer.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: raftsman-signer
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+rules:
+- apiGroups:
+  - certificates.k8s.io
+  resources:
+  - clustertrustbundles
+  verbs:
+  - create
+  - delete
+  - get
+  - update
+- apiGroups:
+  - certificates.k8s.io
+  resources:
+  - podcertificaterequests
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - certificates.k8s.io
+  resources:
+  - podcertificaterequests/status
+  verbs:
+  - update
+- apiGroups:
+  - certificates.k8s.io
+  resourceNames:
+  - raftsman.dev/client
+  resources:
+  - signers
+  verbs:
+  - attest
+  - sign
+
+---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -253,6 +300,29 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: raftsman
+subjects:
+  - kind: ServiceAccount
+    name: raftsman
+    namespace: raftsman-system
+
+---
+# Source: raftsman/templates/signer.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: raftsman-signer
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: raftsman-signer
 subjects:
   - kind: ServiceAccount
     name: raftsman
@@ -410,6 +480,7 @@ spec:
             - --concurrency=4
             - --log-level=info
             - --poll-interval=10s
+            - --signer=true
           env:
             - name: RAFTSMAN_MEMBER_IMAGE
               value: "raftsman.dev/raftsman:0.2.0"

@@ -213,6 +213,53 @@ rules:
   - update
 
 ---
+# Source: raftsman/templates/signer.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: keeper-signer
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+rules:
+- apiGroups:
+  - certificates.k8s.io
+  resources:
+  - clustertrustbundles
+  verbs:
+  - create
+  - delete
+  - get
+  - update
+- apiGroups:
+  - certificates.k8s.io
+  resources:
+  - podcertificaterequests
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - certificates.k8s.io
+  resources:
+  - podcertificaterequests/status
+  verbs:
+  - update
+- apiGroups:
+  - certificates.k8s.io
+  resourceNames:
+  - raftsman.dev/client
+  resources:
+  - signers
+  verbs:
+  - attest
+  - sign
+
+---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -276,6 +323,29 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: keeper
+subjects:
+  - kind: ServiceAccount
+    name: keeper-account
+    namespace: raftsman-system
+
+---
+# Source: raftsman/templates/signer.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: keeper-signer
+  labels:
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: raftsman-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: keeper-signer
 subjects:
   - kind: ServiceAccount
     name: keeper-account
@@ -439,6 +509,7 @@ spec:
             - --concurrency=8
             - --log-level=debug
             - --poll-interval=30s
+            - --signer=true
             - --member-image-pull-secrets=registry
             - "--leader-elect=false"
           env:

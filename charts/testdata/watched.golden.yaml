@@ -491,6 +491,7 @@ spec:
             - --concurrency=4
             - --log-level=info
             - --poll-interval=10s
+            - --signer=false
             - --watch-namespaces=blue,green
           env:
             - name: RAFTSMAN_MEMBER_IMAGE

@@ -50,6 +50,7 @@ func newOperatorCommand() *cobra.Command {
 	f.BoolVar(&o.MetricsSecurity.Insecure, "metrics-insecure", false, "serve /metrics in plain text to every client, instead of over TLS to users who may get /metrics")
 	f.StringVar(&o.MetricsSecurity.CertDir, "metrics-cert-dir", "", "directory with tls.crt and tls.key for /metrics; empty for a self-signed certificate")
 	f.StringSliceVar(&o.WatchNamespaces, "watch-namespaces", nil, "comma-separated namespaces to watch; empty for all")
+	f.BoolVar(&o.Signer, "signer", true, "sign the certificates of Pods if Kubernetes and the operator's permissions allow it; otherwise write Secrets for spec.access")
 	f.IntVar(&o.Concurrency, "concurrency", 4, "number of RaftClusters that are reconciled at the same time: in all namespaces together, or in each of --watch-namespaces")
 	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second, "interval between status requests to the members while no operation is in progress")
 	f.BoolVar(&o.NetworkPolicies, "network-policies", false, "create a NetworkPolicy for each RaftCluster; it locks out an operator that runs outside Kubernetes or on the host network")

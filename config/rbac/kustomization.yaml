@@ -5,4 +5,6 @@ resources:
   - metrics_roles.yaml
   - role.yaml
   - role_binding.yaml
+  - signer_role.yaml
+  - signer_role_binding.yaml
   - aggregate_roles.yaml

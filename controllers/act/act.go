@@ -167,6 +167,9 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	case plan.OpenToClients:
 		to = s.Leader
 		err = members.Open(ctx, observe.AdminURL(to), admin.OpenRequest{ClusterID: id})
+	case plan.SetAccess:
+		to = s.Pod
+		err = members.SetAccess(ctx, observe.AdminURL(to), admin.AccessRequest{ClusterID: id, Access: s.Access})
 	default:
 		return fmt.Errorf("unknown step %s", step.Kind())
 	}

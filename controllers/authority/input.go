@@ -35,6 +35,8 @@ type Input struct {
 	Directory Data
 	// Published are the cluster's existing client Secrets by name, including those that are no longer in Clients.
 	Published map[string]Data
+	// TrustBundleOutdated reports that the ClusterTrustBundle does not have the roots of the stored State.
+	TrustBundleOutdated bool
 	// Own are the user's Secrets that spec.tls names and that could be read.
 	Own map[string]Data
 	Now time.Time

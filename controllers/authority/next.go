@@ -106,7 +106,9 @@ func (s *State) confirm(in Input) {
 	s.Confirmed, s.ConfirmedExpiry = s.Modes, expiry(s.Member.Cert, s.Server.Cert)
 	s.MemberCA.establish(in.Now, 0)
 	s.ClientCA.establish(in.Now, 0)
-	s.ServerCA.establish(in.Now, trustDelay(in.Cluster))
+	if !in.TrustBundleOutdated {
+		s.ServerCA.establish(in.Now, trustDelay(in.Cluster))
+	}
 	s.MemberCA.retire(in.Now, 0, s.Member)
 	s.ServerCA.retire(in.Now, 0, s.Server)
 	s.ClientCA.retire(in.Now, Lifetime(in.Cluster), slices.Collect(maps.Values(s.Clients))...)

@@ -130,6 +130,17 @@ func TestRotationWaitsForClientSecrets(t *testing.T) {
 	w.check()
 }
 
+func TestRotationWaitsForTheTrustBundle(t *testing.T) {
+	w := running(t)
+	w.Cluster.Spec.TLS.TrustDelay, w.TrustBundleOutdated = duration(0), true
+	w.rotate()
+	w.settle()
+	w.wantRotation(api.RotationTrusting)
+	w.TrustBundleOutdated = false
+	w.settle()
+	w.wantRotation(api.RotationRetiring)
+}
+
 func TestRootOutlivesPodCertificates(t *testing.T) {
 	w := running(t)
 	first := w.Directory

@@ -2,11 +2,143 @@ package integration
 
 import (
 	"context"
+	"crypto/x509"
+	"fmt"
+	"strings"
+	"testing"
 
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/node/admin"
+	"raftsman.dev/node/admin/pki"
 )
 
-// SetAccess rejects the request: simulated members report no users.
-func (m *member) SetAccess(context.Context, admin.AccessRequest) error {
-	return &admin.Error{Reason: admin.ReasonInvalid, Message: "this member does not support users"}
+// SetAccess sets the group's users. Like a real member, it accepts the request whenever the group has a leader.
+func (m *member) SetAccess(_ context.Context, r admin.AccessRequest) error {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	g := m.group()
+	if g == nil || g.id != r.ClusterID || g.leader == "" || g.refusesAccess {
+		return &admin.Error{Reason: admin.ReasonUnavailable, Message: "the users cannot be changed now"}
+	}
+	g.access = r.Access
+	return nil
+}
+
+// applyAccess applies a spec and waits until the condition AccessControlled has a reason and a part of a message for it.
+func (c *cluster) applyAccess(t *testing.T, spec, reason, message string) {
+	t.Helper()
+	if err := c.apply(t.Context(), spec); err != nil {
+		t.Fatal(err)
+	}
+	c.waitFor(t, "AccessControlled has the reason "+reason, func(r *api.RaftCluster) bool {
+		is := condition(r, api.ConditionAccessControlled)
+		return is.ObservedGeneration == r.Generation && is.Reason == reason && strings.Contains(is.Message, message)
+	})
+}
+
+// groupAccess returns what the members have stored.
+func (c *cluster) groupAccess() (access admin.Access) {
+	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { access = g.access })
+	return access
+}
+
+// exists reads an object, and reports whether it exists. The namespace does not matter for cluster-wide kinds.
+func (c *cluster) exists(t *testing.T, name string, o client.Object) bool {
+	t.Helper()
+	err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: name}, o)
+	if client.IgnoreNotFound(err) != nil {
+		t.Fatal(err)
+	}
+	return err == nil
+}
+
+// checkUser checks that the members would accept a client certificate as that of a ServiceAccount, and returns it.
+func (c *cluster) checkUser(t *testing.T, text []byte, namespace, account string) *x509.Certificate {
+	t.Helper()
+	chain, err := pki.ParseCertificates(text)
+	directory, roots := &corev1.Secret{}, x509.NewCertPool()
+	if err != nil || !c.exists(t, c.name+"-member", directory) || !roots.AppendCertsFromPEM(directory.Data[pki.FileClientCA]) {
+		t.Fatalf("the certificate or the members' roots are missing: %v", err)
+	}
+	_, err = chain[0].Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	if got, want := pki.UserOf(chain[0]), "system:serviceaccount:"+namespace+":"+account; got != want || err != nil {
+		t.Errorf("a certificate for %s, want a valid one for %s: %v", got, want, err)
+	}
+	return chain[0]
+}
+
+// TestAccessWithSecrets grants and revokes access with an operator that is not a signer at first.
+func TestAccessWithSecrets(t *testing.T) {
+	const reports = "{serviceAccount: reports, namespace: finance, prefixes: [''], permission: Read}"
+	const shop = "{serviceAccount: shop, prefixes: [shop/]}"
+	c := newCluster(t, "")
+	first := c.runOperator(t)
+	c.applyAccess(t, "{replicas: 1, access: ["+reports+", "+shop+"]}", api.ReasonSecrets, "signer is disabled")
+	want := "{true [{system:serviceaccount:finance:reports [{ true false}]} {system:serviceaccount:" + c.namespace + ":shop [{shop/ true true}]}]}"
+	if got := fmt.Sprint(c.groupAccess()); got != want {
+		t.Fatalf("the members have %s, want %s", got, want)
+	}
+	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.access = admin.Access{} })
+	c.waitFor(t, "a client's changes are reverted", func(*api.RaftCluster) bool { return fmt.Sprint(c.groupAccess()) == want })
+	secret := &corev1.Secret{}
+	hasSecret := func(namespace, account string) bool { return c.exists(t, "demo-client."+namespace+"."+account, secret) }
+	for namespace, account := range map[string]string{"finance": "reports", c.namespace: "shop"} {
+		if !hasSecret(namespace, account) {
+			t.Fatalf("no Secret for %s", account)
+		}
+		c.checkUser(t, secret.Data[corev1.TLSCertKey], namespace, account)
+	}
+
+	if err := first.crash(); err != nil {
+		t.Fatal(err)
+	}
+	first.done <- nil
+	c.runOperator(t, asSigner)
+	c.applyAccess(t, "{replicas: 1, access: ["+shop+", {serviceAccount: new, prefixes: [new/]}]}", api.ReasonPodCertificates, "")
+	if kept, removed, added := hasSecret(c.namespace, "shop"), hasSecret("finance", "reports"), hasSecret(c.namespace, "new"); !kept || removed || added {
+		t.Errorf("a signer has Secrets for the kept entry: %v, the removed one: %v, the added one: %v; want only the first", kept, removed, added)
+	}
+	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}}", api.ReasonNotEnforced, "")
+	if mode, got := c.waitReady(t).Status.TLS.Clients, c.groupAccess(); mode != api.TLSAllow || got.Enabled || len(got.Users) > 0 {
+		t.Errorf("the members have the mode %s and %v", mode, got)
+	}
+}
+
+// TestAccessBesideOtherOperations checks that neither of access and membership waits for the other.
+func TestAccessBesideOtherOperations(t *testing.T) {
+	c := newCluster(t, "")
+	c.runOperator(t)
+	c.applyAccess(t, "{replicas: 1, access: [{serviceAccount: shop, prefixes: [a]}]}", api.ReasonSecrets, "")
+	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess, g.slow = true, true })
+	c.applyAccess(t, "{replicas: 3}", api.ReasonUpdatingAccess, "the users cannot be changed now")
+	c.waitFor(t, "learners are added although SetAccess fails", func(r *api.RaftCluster) bool { return r.Status.Learners == 2 })
+	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = false })
+	c.waitFor(t, "access is revoked although the learners lag", func(*api.RaftCluster) bool { return len(c.groupAccess().Users) == 0 })
+}
+
+// TestLargestAccess checks that the largest valid spec.access fits into a request to a member.
+func TestLargestAccess(t *testing.T) {
+	spec := func(entries, prefixes, length int) string {
+		var list, all []string
+		for i := range prefixes {
+			list = append(list, fmt.Sprintf("'%c%s'", 'a'+i, strings.Repeat("<", length-1))) // six bytes each in JSON
+		}
+		for i := range entries {
+			all = append(all, fmt.Sprintf("{serviceAccount: s%0127d, namespace: n%062d, prefixes: [%s]}", i, i, strings.Join(list, ", ")))
+		}
+		return "{replicas: 1, access: [" + strings.Join(all, ", ") + "]}"
+	}
+	c := newCluster(t, "{replicas: 1}")
+	for _, size := range [][3]int{{65, 1, 1}, {1, 17, 1}, {1, 1, 129}} {
+		if err := c.apply(t.Context(), spec(size[0], size[1], size[2])); !apierrors.IsInvalid(err) {
+			t.Errorf("entries, prefixes and length %v: %v", size, err)
+		}
+	}
+	c.runOperator(t, asSigner)
+	c.waitReady(t)
+	c.applyAccess(t, spec(64, 16, 128), api.ReasonPodCertificates, "")
 }

@@ -102,6 +102,8 @@ func indirect(verb, resource string) bool {
 	switch {
 	case resource == "raftclusters/finalizers":
 		return true // needed to own objects with blockOwnerDeletion, if the API server checks it
+	case resource == "signers":
+		return true // checked when a certificate or a trust bundle is written
 	case resource == "events":
 		return verb != "create" // a repeated event is patched, and renewed after minutes
 	case verb == "list":

@@ -91,7 +91,7 @@ func TestOperatorCrashes(t *testing.T) {
 	for _, effect := range []string{
 		"update raftclusters/status", "patch statefulsets", "patch services", "patch serviceaccounts", "patch poddisruptionbudgets",
 		"patch persistentvolumeclaims", "delete persistentvolumeclaims", "create pods/eviction", "delete statefulsets", "create secrets",
-		"POST /v1/form", "POST /v1/change", "POST /v1/open", "POST /v1/transfer",
+		"POST /v1/form", "POST /v1/change", "POST /v1/access", "POST /v1/open", "POST /v1/transfer",
 	} {
 		for _, late := range []bool{false, true} {
 			if !d.at[crash{effect, late}] {

@@ -38,7 +38,8 @@ func TestManifest(t *testing.T) {
 	}
 	kinds := checkInstall(t, string(text), "example.org:5000/raftsman:v9")
 	want := []string{
-		"ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole", "ClusterRoleBinding", "ClusterRoleBinding", "CustomResourceDefinition", "Deployment",
+		"ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole",
+		"ClusterRoleBinding", "ClusterRoleBinding", "ClusterRoleBinding", "CustomResourceDefinition", "Deployment",
 		"Namespace", "Role", "RoleBinding", "Service", "ServiceAccount",
 	}
 	if !slices.Equal(kinds, want) {

@@ -37,6 +37,7 @@ func TestForbiddenNamespace(t *testing.T) {
 	m, err := controllers.NewManager(config, controllers.Options{
 		MemberImage: image, Namespace: "raftsman-system", HealthAddress: health, MetricsAddress: "0", Concurrency: 1, Poll: time.Second,
 		WatchNamespaces: []string{c.namespace, late.namespace},
+		Signer:          true, // without the permissions for it
 		Log:             funcr.New(func(prefix, args string) { c.journal.add(prefix + " " + args) }, funcr.Options{}),
 	})
 	if err != nil {
@@ -51,7 +52,9 @@ func TestForbiddenNamespace(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	c.waitReady(t)
+	if access := condition(c.waitReady(t), api.ConditionAccessControlled); access.Reason != api.ReasonSecrets || !strings.Contains(access.Message, "ClusterRole") {
+		t.Errorf("AccessControlled does not name the missing role: %+v", access)
+	}
 	err = wait(t.Context(), waitLimit, "the operator is ready", func() error {
 		answer, err := http.Get("http://" + health + "/readyz")
 		if err != nil {

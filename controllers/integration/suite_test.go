@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -120,7 +121,10 @@ func (s *suite) install(ctx context.Context) error {
 	if err := s.makeClasses(ctx); err != nil {
 		return err
 	}
-	files := []string{"crd/bases/raftsman.dev_raftclusters.yaml", "rbac/service_account.yaml", "rbac/role.yaml", "rbac/role_binding.yaml", "rbac/metrics_roles.yaml"}
+	files := []string{
+		"crd/bases/raftsman.dev_raftclusters.yaml", "rbac/service_account.yaml", "rbac/role.yaml", "rbac/role_binding.yaml", "rbac/metrics_roles.yaml",
+		"rbac/signer_role.yaml", "rbac/signer_role_binding.yaml",
+	}
 	for _, file := range files {
 		text, err := os.ReadFile(filepath.Join("../../config", file))
 		if err != nil {
@@ -149,11 +153,12 @@ func (s *suite) makeNamespace(ctx context.Context, name string) error {
 
 // rules returns the rules of the operator's roles.
 func (s *suite) rules(ctx context.Context) ([]rbacv1.PolicyRule, error) {
-	all, one := &rbacv1.ClusterRole{}, &rbacv1.Role{}
+	all, signer, one := &rbacv1.ClusterRole{}, &rbacv1.ClusterRole{}, &rbacv1.Role{}
 	err := errors.Join(
 		s.api.Get(ctx, types.NamespacedName{Name: "raftsman-operator"}, all),
+		s.api.Get(ctx, types.NamespacedName{Name: "raftsman-operator-signer"}, signer),
 		s.api.Get(ctx, types.NamespacedName{Namespace: "raftsman-system", Name: "raftsman-operator"}, one))
-	return append(all.Rules, one.Rules...), err
+	return slices.Concat(all.Rules, signer.Rules, one.Rules), err
 }
 
 // wait repeats a check until it returns no error.

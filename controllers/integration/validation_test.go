@@ -34,6 +34,8 @@ func refusals() []refusal {
 		{"short elections", "", "{electionTimeout: 50ms, heartbeatInterval: 10ms}", "electionTimeout must be between 100ms and 60s"},
 		{"rare heartbeats", "", "{electionTimeout: 60s, heartbeatInterval: 11s}", "heartbeatInterval must be between 10ms and 10s"},
 		{"no duration", "", "{electionTimeout: soon}", "spec.electionTimeout"},
+		{"a user as ServiceAccount", "", "{access: [{serviceAccount: 'other:shop', prefixes: [a]}]}", "set its namespace in the field namespace"},
+		{"access for all namespaces", "", "{access: [{serviceAccount: shop, namespace: '*', prefixes: [a]}]}", "must be the name of one namespace"},
 		{"no pull policy", "", "{imagePullPolicy: Sometimes}", "supported values"},
 		{"no retention", "", "{storage: {retention: {whenScaled: Burn}}}", "supported values"},
 		{"no size", "", "{storage: {size: much}}", "spec.storage.size"},
@@ -56,7 +58,7 @@ func TestRefusals(t *testing.T) {
 	for i, r := range refusals() {
 		t.Run(r.name, func(t *testing.T) {
 			one := *c
-			one.name = fmt.Sprintf("refused-%c", 'a'+i)
+			one.name = fmt.Sprintf("refused-%d", i)
 			if r.before != "" {
 				if err := one.apply(t.Context(), r.before); err != nil {
 					t.Fatalf("the spec before: %v", err)

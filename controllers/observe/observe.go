@@ -45,6 +45,8 @@ type Observer struct {
 	// Secrets reads the Secrets, and with them the credentials for the requests to members.
 	Secrets  *secrets.Store
 	Defaults resource.Defaults
+	// NoSigner says why the operator does not sign Pod certificates; empty if it does.
+	NoSigner string
 }
 
 // memberContainer is the name of the member's container. Admission may add other containers before and after it.
@@ -93,6 +95,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	}
 	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults)), Secrets: o.Secrets.Load(ctx, c)}
 	s.Seen.Persisted, s.Seen.TLS = persisted(c), s.Secrets.TLS()
+	s.Want.Users, s.Want.NoSigner = plan.Users(c.AccessEntries()), o.NoSigner
 	for _, step := range []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects} {
 		if err := step(ctx, s); err != nil {
 			return nil, err

@@ -18,14 +18,14 @@ type DeferredStep struct {
 	Permanent bool
 }
 
-// Housekeeping reports whether a step only updates Kubernetes objects and affects no member. If such a step is rejected, or
+// Housekeeping reports whether a step only updates Kubernetes objects or users and disrupts no member. If such a step is rejected, or
 // reverted by another manager, it is deferred: it must not delay the replacement of lost members.
 func (s Step) Housekeeping() bool {
 	_, scales := s.Action.(ScaleStatefulSet)
 	return s.RetryKey() != "" && !scales
 }
 
-// RetryKey identifies the change that a step makes to Kubernetes objects, whatever its reason: the same change is repeated only
+// RetryKey identifies the change that a step makes to objects or users, whatever its reason: the same change is repeated only
 // after a delay. It is empty for steps whose repetition is not delayed.
 func (s Step) RetryKey() string {
 	switch a := s.Action.(type) {
@@ -42,6 +42,8 @@ func (s Step) RetryKey() string {
 		return fmt.Sprint(s.Kind(), a.MinAvailable)
 	case AnnotateClaim:
 		return fmt.Sprint(s.Kind(), a.Claim.UID, a.MemberID)
+	case SetAccess:
+		return fmt.Sprint(s.Kind(), a.Access.Enabled) // the users change only with the spec, which resets the delay
 	case SetClaimOwner:
 		return fmt.Sprint(s.Kind(), a.Claim.UID)
 	}
@@ -78,7 +80,7 @@ func awaitStatefulSet(_ Spec, seen Observation) (Step, bool) {
 	}
 	s := Step{Action: Wait{}, Reason: api.ReasonApplyingObjects, Message: "waiting for the StatefulSet to be created"}
 	if len(seen.Deferred) > 0 {
-		s = seen.Deferred[0].AwaitRetry()
+		s = seen.Deferred[len(seen.Deferred)-1].AwaitRetry()
 	}
 	return s, true
 }

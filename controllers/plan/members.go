@@ -38,6 +38,9 @@ func openToClients(_ Spec, seen Observation, leader Pod, _ *Membership) (Step, b
 	if !seen.Persisted.Initialized || leader.Report.Open {
 		return Step{}, false
 	}
+	if lacksAuthentication(seen, leader) { // updateAccess enables it; until then the later rules still replace lost members
+		return Step{}, false
+	}
 	return Step{Action: OpenToClients{leader}, Reason: api.ReasonOpeningToClients, Operation: api.OperationBootstrap, Message: "all members have joined: opening the cluster to clients"}, true
 }
 

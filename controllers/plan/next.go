@@ -24,7 +24,7 @@ type quorumRule func(want Spec, seen Observation, leader Pod, m *Membership) (St
 // rules in order of priority: the first rule that returns a step wins. First come the reasons to change nothing, then what
 // restores members without a quorum.
 var rules = []rule{
-	deleting, paused, awaitGarbageCollection, foreignMembers, adoptCluster,
+	deleting, paused, awaitGarbageCollection, updateAccess, foreignMembers, adoptCluster,
 	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, hibernate, resume,
 	deleteDeadPods, scaleBeforeBootstrap, abandonCluster, bootstrap, requestBootstrap, restorePods,
 }

@@ -33,6 +33,9 @@ type Spec struct {
 	Image, Version string
 	// ProgressDeadline is how long an operation may go without progress; 0 means DefaultDeadline.
 	ProgressDeadline time.Duration
+	// Users are those of spec.access. NoSigner says why they get Secrets instead of Pod certificates; empty if they do not.
+	Users    []admin.User
+	NoSigner string
 }
 
 // Ordinal returns the ordinal in the name of a member; -1 for a name that this cluster does not use.

@@ -43,13 +43,16 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	}
 	status.Operation = operation(seen, step, now)
 	conditions(status, generation, want, seen, step, now)
+	access := metav1.Condition{Type: api.ConditionAccessControlled, ObservedGeneration: generation, LastTransitionTime: metav1.NewTime(now.Truncate(time.Second))}
+	access.Status, access.Reason, access.Message = accessControl(want, seen)
+	meta.SetStatusCondition(&status.Conditions, access)
 }
 
 // DescribeUnwatched sets the conditions that depend on an observation to Unknown, because the operator cannot watch the
 // cluster's objects. It reports whether the status has changed. The next Describe reverts it.
 func DescribeUnwatched(status *api.RaftClusterStatus, cause error, now time.Time) (changed bool) {
 	message := fmt.Sprintf("this status is out of date: the operator does not manage the cluster until you grant it the missing permission: %v", cause)
-	for _, kind := range []string{api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded} {
+	for _, kind := range []string{api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded, api.ConditionAccessControlled} {
 		changed = meta.SetStatusCondition(&status.Conditions, metav1.Condition{
 			Type: kind, Status: metav1.ConditionUnknown, Reason: api.ReasonNotWatched, Message: message,
 			ObservedGeneration: status.ObservedGeneration, LastTransitionTime: metav1.NewTime(now.Truncate(time.Second)),

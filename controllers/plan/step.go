@@ -89,6 +89,12 @@ type TransferLeadership struct{ Leader, To Pod }
 // OpenToClients requests the leader to open the cluster to clients.
 type OpenToClients struct{ Leader Pod }
 
+// SetAccess requests the member in Pod to set the users of spec.access, and to enable or disable authentication.
+type SetAccess struct {
+	Pod    Pod
+	Access admin.Access
+}
+
 // AnnotateClaim records in the annotations of a claim the ID of the member whose data it holds.
 type AnnotateClaim struct {
 	Claim    Claim

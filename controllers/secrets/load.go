@@ -36,8 +36,8 @@ type Store struct {
 	Live    client.Reader
 	// Namespace is the operator's own, which holds the roots.
 	Namespace string
-	// MoreClients, if set, returns further client certificates by the name of their Secret.
-	MoreClients func(*api.RaftCluster) map[string]pki.Leaf
+	// Signer says that the operator signs Pod certificates. spec.access then needs a ClusterTrustBundle instead of Secrets.
+	Signer bool
 
 	connections connections
 }
@@ -50,6 +50,7 @@ type Set struct {
 	store   *Store
 	cluster *api.RaftCluster
 	clients map[string]pki.Leaf
+	bundle  trustBundle
 	// found are the existing Secrets with names that the operator uses, whoever owns them. own are those that spec.tls names.
 	found map[string]*corev1.Secret
 	own   map[string]authority.Data
@@ -70,14 +71,14 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 		c.Name + "-client":  {CommonName: "root", Client: true},
 		c.Name + "-metrics": {CommonName: "raftsman-metrics", Client: true},
 	}
-	if s.MoreClients != nil {
-		maps.Copy(set.clients, s.MoreClients(c))
-	}
+	set.addAccessClients()
 	// The copies are read before the state. If another operator publishes a newer state, their resource versions then keep this
 	// one from publishing an older state after it.
 	copiesErr := set.read(ctx, append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name)))
+	set.bundle = s.readTrustBundle(ctx, c)
 	rootsErr := set.readRoots(ctx)
 	unwantedErr := set.read(ctx, set.unwanted())
+	set.addAccessClients() // now those that a signer keeps
 	for _, name := range []string{c.Spec.TLS.MemberSecretName, c.Spec.TLS.ServerSecretName, c.Spec.TLS.ClientCASecretName} {
 		if name == "" {
 			continue
@@ -146,7 +147,7 @@ func (s *Set) owned(name string) *corev1.Secret {
 func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
 	in := authority.Input{
 		Cluster: s.cluster, Seen: seen, Hosts: resource.Hosts(s.cluster), Clients: s.clients,
-		Published: map[string]authority.Data{}, Own: s.own, Now: now,
+		Published: map[string]authority.Data{}, Own: s.own, Now: now, TrustBundleOutdated: s.trustBundleOutdated(),
 	}
 	for name := range s.found {
 		switch secret := s.owned(name); secret {

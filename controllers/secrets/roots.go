@@ -45,19 +45,19 @@ func getRoots(ctx context.Context, from client.Reader, namespace string, cluster
 	return secret, err
 }
 
-// ClientAuthority returns the root that signs the client certificates of a RaftCluster now, and the roots with which clients
-// verify its members. namespace is the operator's. Certificates may live for up to authority.PodCertificateLifetime.
-func ClientAuthority(ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster) (signer *pki.Root, serverCA []byte, err error) {
+// ClientRoot returns the root that signs the client certificates of a RaftCluster now. namespace is the operator's.
+// Certificates may live for up to authority.PodCertificateLifetime.
+func ClientRoot(ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster) (*pki.Root, error) {
 	secret, err := getRoots(ctx, live, namespace, client.ObjectKeyFromObject(c))
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if secret != nil && secret.Labels[labelUID] == string(c.UID) {
 		if state := authority.Decode(secret.Data); state != nil {
-			return state.ClientIssuer.Root, state.ServerCA.PEM(), nil
+			return state.ClientIssuer.Root, nil
 		}
 	}
-	return nil, nil, ErrNoRoots
+	return nil, ErrNoRoots
 }
 
 // Release deletes the roots of a RaftCluster if it no longer exists. They stay while its members' Secret is an orphan: the
@@ -77,6 +77,9 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 	}
 	member, err := get(ctx, s.Live, cluster.Namespace, resource.MemberSecretName(cluster.Name))
 	if err != nil || member != nil && resource.IsOrphan(member, cluster.Name) {
+		return err
+	}
+	if err := s.deleteTrustBundle(ctx, cluster); err != nil { // first, because ReleaseAll finds it only by the roots
 		return err
 	}
 	return s.delete(ctx, roots)

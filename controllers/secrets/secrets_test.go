@@ -110,7 +110,7 @@ func TestOnlyOrphansPassOnTheirRoots(t *testing.T) {
 		if s.cluster.UID = "2"; orphaned {
 			s.secrets["demo-member"].OwnerReferences = nil
 		}
-		if _, _, err := ClientAuthority(t.Context(), s, "operator", s.cluster); !errors.Is(err, ErrNoRoots) {
+		if _, err := ClientRoot(t.Context(), s, "operator", s.cluster); !errors.Is(err, ErrNoRoots) {
 			t.Errorf("before the first reconcile: %v", err)
 		}
 		reconcile(0)
@@ -129,17 +129,25 @@ func TestOutdatedClusterWritesNothing(t *testing.T) {
 	}
 }
 
-func TestMoreClients(t *testing.T) {
+func TestAccessSecrets(t *testing.T) {
+	const app, web = "demo-client.shop.app", "demo-client.shop.web"
 	s, store, reconcile := start(t)
-	store.MoreClients = func(*api.RaftCluster) map[string]pki.Leaf {
-		return map[string]pki.Leaf{"app": {CommonName: "app", Client: true}}
+	s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}, {ServiceAccount: "web"}}
+	if reconcile(0); s.secrets[app] == nil || s.secrets[web] == nil {
+		t.Fatal("the Secrets were not created")
 	}
-	if reconcile(0); s.secrets["app"] == nil {
-		t.Fatal("the Secret was not created")
+	key := s.secrets[app].Data["tls.key"]
+	store.Signer, s.unreadable = true, "raftsman.dev:client:shop.demo"
+	delete(s.secrets, web)
+	if got := reconcile(80).Status.Problem; !strings.Contains(got, s.unreadable) {
+		t.Errorf("the trust bundle cannot be published, and the problem is %q", got)
 	}
-	store.MoreClients = nil
-	reconcile(0)
-	if reconcile(0); s.secrets["app"] != nil || store.Load(t.Context(), s.cluster).unwanted() != nil {
+	if bytes.Equal(s.secrets[app].Data["tls.key"], key) || s.secrets[web] != nil {
+		t.Error("a signer must renew the existing Secret, and must not restore the deleted one")
+	}
+	s.cluster.Spec.Access = nil
+	reconcile(80)
+	if reconcile(80); s.secrets[app] != nil || store.Load(t.Context(), s.cluster).unwanted() != nil {
 		t.Error("the Secret or its key still exists")
 	}
 }

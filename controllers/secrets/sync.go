@@ -46,6 +46,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 		if s.state != nil {
 			errs = append(errs, s.publish(ctx)...)
 			errs = append(errs, s.annotatePods(ctx, seen.Pods, now)...)
+			errs = append(errs, s.publishTrustBundle(ctx))
 		}
 	}
 	after := s.input(seen, now)

@@ -77,6 +77,8 @@ func (s *suite) scenarios() []scenario {
 		{"platform: a sidecar, settings for Pod and Service, and the drain of an only member", s.platform, false},
 		{"rotation: clients move to TLS, roots and certificates are replaced, and no request fails", s.rotation, false},
 		{"status lost: the RaftCluster is restored from a manifest while its members run", s.statusLost, false},
+		{"access: a Pod with a projected certificate may use its prefix until its entry is removed", s.access, false},
+		{"access by Secret: the same with an operator that is not a signer", s.accessBySecret, false},
 		{"two operators at once: growing and shrinking", s.twoOperators, false},
 		{"operator upgraded: no Pod restarts", s.operatorUpgraded, false},
 		{"chart upgraded from the previous release: no Pod restarts if spec.image is set", s.chartUpgraded, false},

@@ -160,6 +160,8 @@ func unlogged(r right) (why string, ok bool) {
 	case r.resource == "raftclusters/finalizers",
 		r.verb == "delete" && slices.Contains([]string{"services", "serviceaccounts", "poddisruptionbudgets", "networkpolicies"}, r.resource):
 		return "required by the admission plugin OwnerReferencesPermissionEnforcement, which is not always enabled", true
+	case r.resource == "signers":
+		return "checked when a certificate or a trust bundle is written", true
 	case r.resource == "events":
 		return "the client library chooses the API group, and creates an event or patches a repeated one", r.verb != "create" || r.group == ""
 	case r.verb == "list":
@@ -182,6 +184,11 @@ func (s *suite) rights(t *testing.T, whole bool) {
 		t.Fatal(err)
 	}
 	maps.Copy(granted, reviews)
+	signer, err := readRoles(filepath.Join(s.repo, "config/rbac/signer_role.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	maps.Copy(granted, signer)
 	log, err := os.Open(s.auditLog())
 	if err != nil {
 		t.Fatal(err)

@@ -74,12 +74,13 @@ var table = map[string]importRule{
 
 	"controllers/ports":     {ours: []string{"node/admin/pki"}, others: kubernetes, why: "the operator's own ports; independent of RaftClusters"},
 	"api/v1alpha1":          {others: kubernetes, why: "types only"},
-	"controllers/plan":      {ours: []string{"api/v1alpha1", "node/admin"}, others: []string{"k8s.io/apimachinery"}, why: "pure: computes a step from an observation"},
+	"controllers/plan":      {ours: []string{"api/v1alpha1", "node/admin", "node/admin/pki"}, others: []string{"k8s.io/apimachinery"}, why: "pure: computes a step from an observation"},
 	"controllers/resource":  {ours: []string{"api/v1alpha1"}, others: kubernetes, why: "pure builders"},
 	"controllers/ownership": {others: []string{"k8s.io/apimachinery", "sigs.k8s.io/structured-merge-diff"}, why: "pure: finds the last writer of a field"},
 	"controllers/authority": {ours: []string{"api/v1alpha1", "controllers/plan", "node/admin", "node/admin/pki"}, others: []string{"k8s.io/apimachinery"}, why: "pure: computes the next roots, certificates and TLS modes"},
 	"controllers/secrets":   {ours: []string{"api/v1alpha1", "controllers/authority", "controllers/plan", "controllers/resource", "node/admin/pki"}, others: kubernetes, why: "reads and writes Secrets"},
 	"controllers/observe":   {ours: []string{"api/v1alpha1", "controllers/secrets", "controllers/ownership", "controllers/plan", "controllers/resource", "node/admin"}, others: kubernetes, why: "reads the state of the cluster"},
+	"controllers/signer":    {ours: []string{"api/v1alpha1", "controllers/authority", "controllers/secrets", "node/admin/pki"}, others: kubernetes, why: "signs the certificates of Pods"},
 	"controllers/act":       {ours: []string{"api/v1alpha1", "controllers/observe", "controllers/ownership", "controllers/plan", "controllers/resource", "node/admin"}, others: kubernetes, why: "performs one step"},
 	"controllers":           {ours: []string{"api/v1alpha1", "controllers/*", "node/admin"}, others: kubernetes, why: "the reconcile loop: observe, plan, act, report"},
 

@@ -25,7 +25,7 @@ func planner() []bug {
 				"	if seen.Persisted.BootstrapMember == \"\" {\n		return Step{}, false\n	}\n	p, ok := seen.pod(seen.Pods[0].Name)"},
 			{"controllers/plan/bootstrap.go", "	if !ok || p.Report.State != admin.StateUnjoined {\n		return Step{}, false\n	}\n	return Step{\n		Action: BootstrapCluster{",
 				"	if !ok || p.Report == nil || p.Report.State != admin.StateUnjoined {\n		return Step{}, false\n	}\n	return Step{\n		Action: BootstrapCluster{"},
-			{"controllers/plan/next.go", "	deleting, paused, awaitGarbageCollection, foreignMembers,", "	deleting, paused, founding, awaitGarbageCollection, foreignMembers,"},
+			{"controllers/plan/next.go", "	deleting, paused, awaitGarbageCollection,", "	deleting, paused, founding, awaitGarbageCollection,"},
 			{"controllers/plan/next.go", "func paused(want Spec,", "func founding(want Spec, seen Observation) (Step, bool) {\n	if len(seen.Pods) == 0 {\n		return Step{}, false\n	}\n	return requestBootstrap(want, seen)\n}\n\nfunc paused(want Spec,"},
 		}},
 		one("a cluster abandoned after it was initialized", "controllers/plan/bootstrap.go",
@@ -80,5 +80,17 @@ func certificateBugs() []bug {
 		one("a client root removed while its certificates are valid", "controllers/authority/next.go",
 			"s.ClientCA.retire(in.Now, Lifetime(in.Cluster),", "s.ClientCA.retire(in.Now, 0,"),
 		one("plain-text clients accepted while authentication is enabled", "controllers/authority/modes.go", "|| authDisabled(in.Seen) {", "|| true {"),
+	}
+}
+
+// accessBugs returns bugs in the access of ServiceAccounts.
+func accessBugs() []bug {
+	return []bug{
+		one("a new cluster opened to clients without authentication", "controllers/plan/members.go",
+			"	if lacksAuthentication(seen, leader) {", "	if false {"),
+		one("users sent while a member of version 0.1 may run", "controllers/plan/access.go",
+			"	if !seen.TLS.Mandatory || !seen.Persisted.Initialized {", "	if !seen.Persisted.Initialized {"),
+		one("a certificate for a ServiceAccount of the same name in another namespace", "controllers/signer/requests.go",
+			"e.Namespace == r.Namespace && ", ""),
 	}
 }

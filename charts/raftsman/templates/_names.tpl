@@ -42,3 +42,9 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
+
+{{/* Whether the operator is the signer of Pod certificates: true or false. After helm upgrade --reuse-values the value may be missing. */}}
+{{- define "raftsman.signer" -}}
+{{- $enabled := (.Values.signer).enabled -}}
+{{- if kindIs "bool" $enabled }}{{ $enabled }}{{ else }}{{ empty .Values.watchNamespaces }}{{ end -}}
+{{- end -}}

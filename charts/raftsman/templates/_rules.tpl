@@ -102,6 +102,39 @@
   verbs:
   - update
 {{- end -}}
+{{- define "raftsman.signerRules" -}}
+- apiGroups:
+  - certificates.k8s.io
+  resources:
+  - clustertrustbundles
+  verbs:
+  - create
+  - delete
+  - get
+  - update
+- apiGroups:
+  - certificates.k8s.io
+  resources:
+  - podcertificaterequests
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - certificates.k8s.io
+  resources:
+  - podcertificaterequests/status
+  verbs:
+  - update
+- apiGroups:
+  - certificates.k8s.io
+  resourceNames:
+  - raftsman.dev/client
+  resources:
+  - signers
+  verbs:
+  - attest
+  - sign
+{{- end -}}
 {{- define "raftsman.ownRules" -}}
 - apiGroups:
   - ""

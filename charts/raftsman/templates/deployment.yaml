@@ -55,6 +55,7 @@ spec:
             - --concurrency={{ .Values.operator.concurrency }}
             - --log-level={{ .Values.operator.logLevel }}
             - --poll-interval={{ .Values.operator.pollInterval }}
+            - --signer={{ include "raftsman.signer" . }}
             {{- with .Values.imagePullSecrets }}
             - --member-image-pull-secrets={{ range $i, $s := . }}{{ if $i }},{{ end }}{{ $s.name }}{{ end }}
             {{- end }}

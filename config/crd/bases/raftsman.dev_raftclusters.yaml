@@ -90,7 +90,12 @@ spec:
                     namespace:
                       description: Namespace of the ServiceAccount. Empty means the
                         namespace of the RaftCluster.
+                      maxLength: 63
                       type: string
+                      x-kubernetes-validations:
+                      - message: namespace must be the name of one namespace; omit
+                          it for that of the RaftCluster
+                        rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
                     permission:
                       default: ReadWrite
                       description: Permission is Read, Write or ReadWrite.
@@ -103,17 +108,25 @@ spec:
                       description: Prefixes are the beginnings of the keys. The empty
                         prefix stands for all keys.
                       items:
+                        maxLength: 128
                         type: string
+                      maxItems: 16
                       minItems: 1
                       type: array
                       x-kubernetes-list-type: set
                     serviceAccount:
                       description: ServiceAccount is the name of the ServiceAccount.
+                      maxLength: 128
                       type: string
+                      x-kubernetes-validations:
+                      - message: serviceAccount must be the name of one ServiceAccount,
+                          such as shop; set its namespace in the field namespace
+                        rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                   required:
                   - prefixes
                   - serviceAccount
                   type: object
+                maxItems: 64
                 type: array
                 x-kubernetes-list-type: atomic
               affinity:

@@ -64,6 +64,11 @@ func (a ServiceAccount) URI() *url.URL { return uri("ns", a.Namespace, "sa", a.N
 // User returns the name of the ServiceAccount's user.
 func (a ServiceAccount) User() string { return ServiceAccountPrefix + a.Namespace + ":" + a.Name }
 
+// Leaf describes the ServiceAccount's client certificate. Its Common Name is not a user's: the URI names the holder.
+func (a ServiceAccount) Leaf() Leaf {
+	return Leaf{CommonName: "raftsman-serviceaccount", URI: a.URI(), Client: true}
+}
+
 // UserOf returns the user that a client certificate names; "" for none. Members and the operator are never users. It does not
 // verify the certificate.
 func UserOf(c *x509.Certificate) string {

@@ -1,0 +1,25 @@
+{{- if and .Values.rbac.create (eq (include "raftsman.signer" .) "true") }}
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ include "raftsman.fullname" . }}-signer
+  labels:
+    {{- include "raftsman.labels" . | nindent 4 }}
+rules:
+{{ include "raftsman.signerRules" . }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ include "raftsman.fullname" . }}-signer
+  labels:
+    {{- include "raftsman.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ include "raftsman.fullname" . }}-signer
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "raftsman.serviceAccount" . }}
+    namespace: {{ .Release.Namespace }}
+{{- end }}

@@ -1,0 +1,123 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin"
+	"raftsman.dev/node/admin/pki"
+)
+
+// Users returns the users for the entries of spec.access: one for each ServiceAccount, with one permission for each prefix.
+func Users(entries []api.AccessEntry) (users []admin.User) {
+	for _, e := range entries {
+		name := pki.ServiceAccount{Namespace: e.Namespace, Name: e.ServiceAccount}.User()
+		u := findOrAdd(&users, admin.User{Name: name}, func(u admin.User) bool { return u.Name == name })
+		for _, prefix := range e.Prefixes {
+			p := findOrAdd(&u.Permissions, admin.Permission{Prefix: prefix}, func(p admin.Permission) bool { return p.Prefix == prefix })
+			p.Read = p.Read || e.Permission != api.PermissionWrite
+			p.Write = p.Write || e.Permission != api.PermissionRead
+		}
+	}
+	return users
+}
+
+func findOrAdd[T any](list *[]T, added T, is func(T) bool) *T {
+	i := slices.IndexFunc(*list, is)
+	if i < 0 {
+		*list, i = append(*list, added), len(*list)
+	}
+	return &(*list)[i]
+}
+
+// updateAccess sets the members' users and enables or disables authentication. It comes before all rules that may wait, because
+// it revokes access. It is housekeeping, so its failure does not stop them. A member of version 0.1 could not apply the request;
+// none can take part once TLS is mandatory.
+func updateAccess(want Spec, seen Observation) (Step, bool) {
+	if !seen.TLS.Mandatory || !seen.Persisted.Initialized {
+		return Step{}, false
+	}
+	action, known := wantedAccess(want, seen)
+	if _, deferred := seen.deferredAccess(); !known || deferred || action.inForce() {
+		return Step{}, false
+	}
+	s := Step{Action: action, Reason: api.ReasonUpdatingAccess, Operation: seen.Persisted.Operation.Name()}
+	switch enabled := action.Access.Enabled; {
+	case enabled == action.Pod.Report.Access.Enabled:
+		s.Message = "updating the users and permissions of spec.access"
+	case enabled:
+		s.Message = "enabling authentication"
+	default:
+		s.Message = "disabling authentication before clients may connect without a certificate"
+	}
+	return s, true
+}
+
+// wantedAccess returns the request that describes the desired state, and the member for it: one that has just reached a quorum,
+// so that its report is current. known is false if there is none.
+//
+// Authentication changes only while the members' Secret has the client mode Require. In the other modes it is the user's choice.
+// Package authority leaves Require only after authentication is disabled.
+func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
+	p, known := seen.Leader()
+	if !known {
+		p, known = find(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Quorate })
+	}
+	if !known || p.Report.Access == nil {
+		return SetAccess{}, false
+	}
+	access := admin.Access{Enabled: p.Report.Access.Enabled, Users: want.Users}
+	if seen.TLS.PublishedClients == api.TLSRequire {
+		access.Enabled = !seen.TLS.wantsPlainText()
+	}
+	return SetAccess{Pod: p, Access: access}, true
+}
+
+func (a SetAccess) inForce() bool {
+	return *a.Pod.Report.Access == admin.AccessStatus{Enabled: a.Access.Enabled, UsersDigest: admin.UsersDigest(a.Access.Users)}
+}
+
+// wantsPlainText reports whether the spec is known to admit clients without a certificate.
+func (t TLS) wantsPlainText() bool {
+	return t.WantedClients == api.TLSAllow || t.WantedClients == api.TLSDisable
+}
+
+// deferredAccess returns the SetAccess step that waits for its retry.
+func (o Observation) deferredAccess() (DeferredStep, bool) {
+	return find(o.Deferred, func(d DeferredStep) bool {
+		_, is := d.Step.Action.(SetAccess)
+		return is
+	})
+}
+
+// lacksAuthentication reports whether opening the cluster would give every holder of a certificate full access against the spec.
+// The modes are unknown while the Secrets cannot be read.
+func lacksAuthentication(seen Observation, leader Pod) bool {
+	needed := seen.TLS.Mandatory && !seen.TLS.wantsPlainText() || seen.StatefulSet.TLS && seen.TLS.WantedClients == ""
+	return needed && (leader.Report.Access == nil || !leader.Report.Access.Enabled)
+}
+
+// accessControl returns the condition AccessControlled.
+func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reason, message string) {
+	reason = api.ReasonPodCertificates
+	message = "the Pods of spec.access get their certificates from the signer " + api.SignerName
+	if want.NoSigner != "" {
+		reason = api.ReasonSecrets
+		message = fmt.Sprintf("the certificates for spec.access are in the Secrets %s-client.NAMESPACE.SERVICEACCOUNT, because %s", want.Name, want.NoSigner)
+	}
+	switch action, known := wantedAccess(want, seen); {
+	case !seen.SupportsTLS(want):
+		return metav1.ConditionFalse, api.ReasonNotEnforced, "every client that can connect has full access: spec.access needs members of version 0.2 or later"
+	case !known:
+		return metav1.ConditionUnknown, api.ReasonUpdatingAccess, "no member with a quorum reports its users and permissions"
+	case !action.Access.Enabled && !action.Pod.Report.Access.Enabled:
+		return metav1.ConditionFalse, api.ReasonNotEnforced, "every client that can connect has full access until spec.tls.clients is Require; " + message
+	case !action.inForce():
+		deferred, _ := seen.deferredAccess()
+		return metav1.ConditionFalse, api.ReasonUpdatingAccess, "the members do not check permissions as the spec says yet" + withReason(deferred.Refusal)
+	}
+	return metav1.ConditionTrue, reason, message
+}

@@ -1,0 +1,134 @@
+package plan
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin"
+)
+
+func TestEntriesAddUp(t *testing.T) {
+	got := fmt.Sprint(Users([]api.AccessEntry{
+		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"r", "rw"}, Permission: api.PermissionRead},
+		{Namespace: "b", ServiceAccount: "shop", Prefixes: []string{"r"}, Permission: api.PermissionReadWrite},
+		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"rw", "w"}, Permission: api.PermissionWrite},
+	}))
+	if want := "[{system:serviceaccount:a:shop [{r true false} {rw true true} {w false true}]} {system:serviceaccount:b:shop [{r true true}]}]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// observeAccess observes a world as a cluster in the mode Require whose members report an access.
+func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
+	seen := w.observe().seen
+	seen.TLS, seen.StatefulSet.TLS = TLS{Mandatory: true, WantedClients: api.TLSRequire, PublishedClients: api.TLSRequire}, true
+	for _, p := range seen.Pods {
+		if p.joined() {
+			p.Report.Access = &admin.AccessStatus{Enabled: enabled, UsersDigest: admin.UsersDigest(users)}
+		}
+	}
+	return seen
+}
+
+func readyWorld(t *testing.T) *world {
+	w := newWorld(rand.New(rand.NewPCG(8, 1)), Spec{Name: "db", Replicas: 3})
+	w.requireDone(t)
+	return w
+}
+
+func TestAuthenticationFollowsTheClientMode(t *testing.T) {
+	w := readyWorld(t)
+	for _, c := range []struct {
+		wanted, published api.TLSMode
+		before, after     bool
+		reason            string
+	}{
+		{api.TLSRequire, api.TLSRequire, false, true, api.ReasonUpdatingAccess},
+		{api.TLSRequire, api.TLSRequire, true, true, api.ReasonPodCertificates},
+		{api.TLSRequire, api.TLSAllow, false, false, api.ReasonNotEnforced},
+		{api.TLSAllow, api.TLSRequire, true, false, api.ReasonUpdatingAccess},
+		{api.TLSDisable, api.TLSRequire, true, false, api.ReasonUpdatingAccess},
+		{api.TLSAllow, api.TLSAllow, false, false, api.ReasonNotEnforced},
+		{api.TLSAllow, api.TLSAllow, true, true, api.ReasonPodCertificates}, // a user has enabled it
+		{"", "", true, true, api.ReasonPodCertificates},                     // the Secrets cannot be read
+	} {
+		for _, users := range [][]admin.User{nil, {{Name: "removed"}}} {
+			seen := w.observeAccess(c.before, users...)
+			seen.TLS.WantedClients, seen.TLS.PublishedClients = c.wanted, c.published
+			step := Next(w.want, seen, w.now)
+			if a, sent := step.Action.(SetAccess); sent != (c.before != c.after || users != nil) || sent && a.Access.Enabled != c.after {
+				t.Errorf("%+v with users %v: %s", c, users, step)
+			}
+			if _, reason, _ := accessControl(w.want, seen); users == nil && reason != c.reason {
+				t.Errorf("%+v: the condition has the reason %s", c, reason)
+			}
+		}
+	}
+}
+
+func TestRevocationWaitsForNoOperation(t *testing.T) {
+	w := readyWorld(t)
+	for _, c := range []struct {
+		state  string
+		change func(*Spec, *Observation)
+		sent   bool
+	}{
+		{"a blocked scale-out", func(s *Spec, _ *Observation) { s.Replicas = 5 }, true},
+		{"outdated objects", func(_ *Spec, o *Observation) { o.Outdated = []string{"Service db"} }, true},
+		{"a foreign member", func(_ *Spec, o *Observation) { o.Pods[2].Report.ClusterID = "other" }, true},
+		{"an unreachable leader", func(s *Spec, o *Observation) {
+			leader, _ := o.Leader()
+			o.Pods[s.Ordinal(leader.Name)].Report = nil
+		}, true},
+		{"spec.paused", func(s *Spec, _ *Observation) { s.Paused = true }, false},
+		{"a member that may be of version 0.1", func(_ *Spec, o *Observation) { o.TLS.Mandatory = false }, false},
+	} {
+		want, seen := w.want, w.observeAccess(true, admin.User{Name: "removed"})
+		c.change(&want, &seen)
+		if step := Next(want, seen, w.now); (step.Kind() == "SetAccess") != c.sent {
+			t.Errorf("with %s: %s", c.state, step)
+		}
+	}
+}
+
+// failAccess returns the observation after its SetAccess has failed.
+func (w *world) failAccess(t *testing.T, seen Observation) Observation {
+	t.Helper()
+	step := Next(w.want, seen, w.now)
+	if step.Kind() != "SetAccess" || !step.Housekeeping() {
+		t.Fatalf("got %s, want a SetAccess that can be deferred", step)
+	}
+	return seen.AssumeDone(DeferredStep{Step: step, Refusal: "refused"})
+}
+
+func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
+	w := readyWorld(t)
+	seen := w.failAccess(t, w.observeAccess(false))
+	if is, _, message := accessControl(w.want, seen); is != "False" || !strings.Contains(message, "refused") || Next(w.want, seen, w.now).Done() {
+		t.Errorf("AccessControlled is %s: %s; the step is %s", is, message, Next(w.want, seen, w.now))
+	}
+	w.claims[1].corrupt = true
+	if step := Next(w.want, w.failAccess(t, w.observeAccess(false)), w.now); step.Kind() != "ChangeMembership" {
+		t.Errorf("with a corrupt member: %s", step)
+	}
+}
+
+func TestNewClusterOpensWithAuthentication(t *testing.T) {
+	w := readyWorld(t)
+	w.currentGroup().openToClients = false
+	check := func(state string, seen Observation, opens bool) {
+		if step := Next(w.want, seen, w.now); (step.Kind() == "OpenToClients") != opens {
+			t.Errorf("%s: %s", state, step)
+		}
+	}
+	check("authentication is enabled", w.observeAccess(true), true)
+	check("enabling it has failed", w.failAccess(t, w.observeAccess(false)), false)
+	seen := w.observeAccess(false)
+	seen.TLS.WantedClients, seen.TLS.PublishedClients = api.TLSAllow, api.TLSAllow
+	check("the mode is Allow", seen, true)
+	seen.TLS = TLS{}
+	check("the mode is unknown", seen, false)
+}

@@ -1,0 +1,165 @@
+package signer
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/go-logr/logr"
+	certificatesv1 "k8s.io/api/certificates/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
+	ctrl "sigs.k8s.io/controller-runtime"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/authority"
+	"raftsman.dev/controllers/secrets"
+	"raftsman.dev/node/admin/pki"
+)
+
+// eventPending is the reason of the event that says why a Pod has no certificate yet.
+const eventPending = "CertificatePending"
+
+// errNotWatched means that a request is left to other operators.
+var errNotWatched = errors.New("the request is not for a RaftCluster in a watched namespace")
+
+// errNoEntry means that the RaftCluster grants the ServiceAccount no access.
+var errNoEntry = errors.New("add it to spec.access")
+
+// denial is an error that only a new Pod can resolve.
+type denial struct{ error }
+
+// Reconcile answers a request, or reports why it must wait.
+func (s *Signer) Reconcile(ctx context.Context, item ctrl.Request) (ctrl.Result, error) {
+	r := &certificatesv1.PodCertificateRequest{}
+	if err := s.Objects.Get(ctx, item.NamespacedName, r); err != nil || len(r.Status.Conditions) > 0 {
+		return ctrl.Result{}, client.IgnoreNotFound(err)
+	}
+	log := logr.FromContextOrDiscard(ctx).WithValues("pod", r.Spec.PodName, "serviceAccount", r.Spec.ServiceAccountName)
+	switch err := s.answer(ctx, r); {
+	case err == nil:
+		log.Info("certificate request answered", "answer", r.Status.Conditions[0].Type, "message", r.Status.Conditions[0].Message)
+	case errors.Is(err, errNotWatched):
+	case apierrors.IsConflict(err): // the request has changed, which triggers another attempt
+	default:
+		log.Info("certificate request is pending", "reason", err.Error())
+		if s.watches(r.Namespace) {
+			pod := &corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: r.Namespace, Name: r.Spec.PodName, UID: r.Spec.PodUID}
+			s.Events.Eventf(pod, nil, corev1.EventTypeWarning, eventPending, actionOf(err), "%.900s", err.Error())
+		}
+		return ctrl.Result{RequeueAfter: s.Poll}, nil
+	}
+	return ctrl.Result{}, nil
+}
+
+// actionOf returns the action of the event about an error. The recorder only counts further events with the same action, so the
+// Pod would otherwise show nothing but the first cause.
+func actionOf(err error) string {
+	switch {
+	case apierrors.IsNotFound(err):
+		return "FindCluster"
+	case errors.Is(err, errNoEntry):
+		return "CheckAccess"
+	case errors.Is(err, secrets.ErrNoRoots):
+		return "FindRoot"
+	}
+	return "Sign"
+}
+
+// answer writes a certificate or a denial to the status of a request.
+func (s *Signer) answer(ctx context.Context, r *certificatesv1.PodCertificateRequest) error {
+	key, err := s.clusterOf(ctx, r)
+	if err == nil {
+		err = s.issue(ctx, r, key)
+	}
+	answer := metav1.Condition{Type: certificatesv1.PodCertificateRequestConditionTypeIssued, Reason: "AccessGranted", Message: "a client certificate for RaftCluster " + key.String()}
+	if errors.As(err, &denial{}) {
+		answer = metav1.Condition{Type: certificatesv1.PodCertificateRequestConditionTypeDenied, Reason: certificatesv1.PodCertificateRequestConditionInvalidUserConfig, Message: err.Error()}
+	} else if err != nil {
+		return err
+	}
+	answer.Status = metav1.ConditionTrue
+	meta.SetStatusCondition(&r.Status.Conditions, answer)
+	return s.Objects.Status().Update(ctx, r)
+}
+
+// clusterOf returns the RaftCluster that a request is for. It depends only on the Pod's volumes, which are immutable, so every
+// renewal and every operator finds the same one.
+func (s *Signer) clusterOf(ctx context.Context, r *certificatesv1.PodCertificateRequest) (key types.NamespacedName, err error) {
+	switch value := r.Spec.UnverifiedUserAnnotations[api.AnnotationCluster]; {
+	case value != "":
+		key, err = annotatedCluster(value, r.Namespace)
+	case !s.watches(r.Namespace):
+		return key, errNotWatched
+	default:
+		pod := &corev1.Pod{}
+		if err := s.Live.Get(ctx, types.NamespacedName{Namespace: r.Namespace, Name: r.Spec.PodName}, pod); err != nil {
+			return key, fmt.Errorf("read the Pod: %w", err)
+		}
+		if pod.UID != r.Spec.PodUID {
+			return key, fmt.Errorf("the request is for an earlier Pod with the name %s", pod.Name)
+		}
+		key, err = projectedCluster(pod.Spec.Volumes)
+	}
+	switch {
+	case err != nil && s.watches(r.Namespace):
+		return key, denial{err}
+	case err != nil || !s.watches(key.Namespace):
+		return key, errNotWatched
+	}
+	return key, nil
+}
+
+// issue sets the certificate of a request if the RaftCluster grants access to its ServiceAccount.
+func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequest, key types.NamespacedName) error {
+	for name := range r.Spec.UnverifiedUserAnnotations {
+		if name != api.AnnotationCluster {
+			return denial{fmt.Errorf("the user annotation %s is unknown: remove it from the podCertificate", name)}
+		}
+	}
+	c := &api.RaftCluster{}
+	if err := s.Live.Get(ctx, key, c); err != nil {
+		return fmt.Errorf("waiting for RaftCluster %s: %w", key, err)
+	}
+	if !slices.ContainsFunc(c.AccessEntries(), func(e api.AccessEntry) bool {
+		return e.Namespace == r.Namespace && e.ServiceAccount == r.Spec.ServiceAccountName
+	}) {
+		return fmt.Errorf("RaftCluster %s grants no access to ServiceAccount %s of namespace %s: %w", key, r.Spec.ServiceAccountName, r.Namespace, errNoEntry)
+	}
+	root, err := secrets.ClientRoot(ctx, s.Live, s.Namespace, c)
+	if err != nil {
+		return fmt.Errorf("waiting for the client root of RaftCluster %s: %w", key, err)
+	}
+	return sign(r, root, authority.PodCertificateLifetime(c), time.Now())
+}
+
+// sign sets the certificate of a request. It takes nothing but the public key from the PKCS #10 request. The API server has
+// checked the type of this key, and that the kubelet holds it.
+func sign(r *certificatesv1.PodCertificateRequest, root *pki.Root, lifetime time.Duration, now time.Time) error {
+	stub, err := x509.ParseCertificateRequest(r.Spec.StubPKCS10Request)
+	if err != nil {
+		return fmt.Errorf("cannot read the key of the request; the kubelet must be of version 1.37 or later: %w", err)
+	}
+	if root.Certificate.NotAfter.Sub(now) < time.Hour {
+		return errors.New("the client root expires within an hour, and Kubernetes accepts no shorter certificate: raise spec.tls.rootLifetime, or replace the root")
+	}
+	lifetime = min(lifetime, time.Duration(ptr.Deref(r.Spec.MaxExpirationSeconds, 0))*time.Second)
+	account := pki.ServiceAccount{Namespace: r.Namespace, Name: r.Spec.ServiceAccountName}
+	cert, err := root.Sign(account.Leaf(), stub.PublicKey, now, lifetime-pki.Backdate) // Kubernetes counts from NotBefore
+	if err != nil {
+		return err
+	}
+	r.Status = certificatesv1.PodCertificateRequestStatus{
+		CertificateChain: string(pki.EncodeCertificates(cert)),
+		NotBefore:        &metav1.Time{Time: cert.NotBefore}, BeginRefreshAt: &metav1.Time{Time: pki.RenewalTime(cert)}, NotAfter: &metav1.Time{Time: cert.NotAfter},
+	}
+	return nil
+}
