@@ -25,7 +25,7 @@ type lifecycle struct {
 	failure    chan error
 	diskFailed chan struct{} // closed after a failure of the disk: closing the store may then hang
 	// Each of these happens once, whatever else has failed before.
-	failOnce, diskOnce, damageOnce, rollbackOnce, stopOnce sync.Once
+	failOnce, diskOnce, damageOnce, stopOnce sync.Once
 }
 
 func newLifecycle() *lifecycle {

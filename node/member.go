@@ -118,6 +118,10 @@ func (m *Member) open() (err error) {
 	if err != nil {
 		return err
 	}
+	held := transport.DiskStateOf(m.dir.LastBoot(), restored)
+	if held.Gaps, err = m.dir.BootGaps(); err != nil {
+		return err
+	}
 	local := membership.NewLocal(m.dir, m.cfg.Log)
 	if m.runner, err = runner.New(m.runnerConfig(local.Cluster), m.disk, restored, environment{m}); err != nil {
 		return fmt.Errorf("data directory %s: %w", m.cfg.DataDir, err)
@@ -138,8 +142,9 @@ func (m *Member) open() (err error) {
 		Self: raft.Member{ID: m.identity.Member, Name: m.identity.Name, PeerAddress: m.cfg.AdvertisePeer, ClientURLs: m.cfg.AdvertiseClient},
 	})
 	m.transport = transport.New(transport.Config{
-		Self: m.peerIdentity, Listener: m.ports.Peer, Dial: m.servers.certs.DialPeer, Handler: handler{m.runner, local, m}, Discover: m.cfg.FindPeers,
-		DiskState: transport.DiskStateOf(m.dir.LastBoot(), restored), Committed: m.runner.Committed, Log: m.cfg.Log.V(1).Info,
+		Self: m.peerIdentity, Listener: m.ports.Peer, Dial: m.servers.certs.DialPeer, Handler: handler{runner.Peers{Runner: m.runner}, local, m}, Discover: m.cfg.FindPeers,
+		DiskState: held, Committed: m.runner.Committed, Log: m.cfg.Log.V(1).Info,
+		Warn: m.cfg.Log.Info, ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
 	})
 	m.membership.Transport = m.transport
 	environment{m}.MembershipChanged(m.runner.Status().Membership)
@@ -210,6 +215,7 @@ func (m *Member) run() error {
 	m.background.Go(func() {
 		compactor.Run(m.running, m.cfg.AutoCompaction, m.disk.Store, runner.Commands{Runner: m.runner}, m.cfg.Log)
 	})
+	m.background.Go(func() { m.membership.CheckClaims(m.running) })
 	m.background.Go(func() { m.leases.Run(m.running) })
 	m.background.Go(func() { m.membership.PublishClientURLs(m.running, m.cfg.HeartbeatInterval) })
 	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() bool { return m.runner.Status().Leader != 0 })

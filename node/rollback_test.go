@@ -111,6 +111,42 @@ func (b *testCluster) awaitRollbackDetected(m *Member, want string) {
 	}
 }
 
+// awaitIsolated waits until a member reports that it must be replaced. The problem must contain the text.
+func (b *testCluster) awaitIsolated(name, want string) {
+	b.t.Helper()
+	b.wait(name+" isolated", func() error {
+		if s := b.status(name); s.State != admin.StateCorrupt || !strings.Contains(s.Problem, want) || b.members[name].readiness.Serving() == nil {
+			return fmt.Errorf("state %s, problem %q", s.State, s.Problem)
+		}
+		return nil
+	})
+}
+
+// TestRolledBackOnOnePeersWord: if only one peer reports a rollback, the member isolates itself, but neither stops nor marks its
+// volume.
+func TestRolledBackOnOnePeersWord(t *testing.T) {
+	b := newTestCluster(t)
+	b.bootstrap(nil, "a", "b", "c")
+	b.stop("c")
+	old := copyDir(t, b.configs["c"].DataDir)
+	b.start(b.configs["c"])
+	b.awaitConnected("c")
+	b.stop("c")
+	b.stop("b")
+	replaceDir(t, b.configs["c"].DataDir, old)
+	for range 2 { // the second start would fail after a mark, and must detect the rollback again
+		m := b.start(b.configs["c"])
+		b.awaitIsolated("c", unknownBoot)
+		result := m.transport.Poll(t.Context(), raft.Question{Claim: raft.ClaimRolledBack}, m.membership.Members())
+		if result.Confirmed {
+			t.Error("one peer of three confirms the rollback")
+		}
+		if b.stop("c"); len(m.Failed()) > 0 {
+			t.Fatalf("the member has stopped: %v", <-m.Failed())
+		}
+	}
+}
+
 // unknownBoot is a part of the error if a peer has recorded a later boot of the member than its disk.
 const unknownBoot = "has been seen, and its disk knows of boot"
 
@@ -118,7 +154,8 @@ const unknownBoot = "has been seen, and its disk knows of boot"
 // started elsewhere in the meantime. The cluster continues, and the member does not start again on the copy. It can
 // start on its current volume.
 //
-// If the copy was started elsewhere, maybe only the leader can detect that entries are missing. Another peer may
+// If the copy was started elsewhere, maybe only the leader can detect that entries are missing, and the copy is only isolated.
+// Another peer may
 // accept the copy before the leader rejects it. Then the copy may have sent votes or acknowledgements, and the peers
 // reject the current volume too, because it does not hold that boot.
 func TestRolledBackVolume(t *testing.T) {
@@ -146,13 +183,19 @@ func TestRolledBackVolume(t *testing.T) {
 			}
 			addBoots(t, victim, old, c.boots)
 			current := replaceDir(t, dir, old)
-			b.awaitRollbackDetected(b.start(b.configs[victim]), c.want)
+			m := b.start(b.configs[victim])
+			b.awaitIsolated(victim, c.want)
+			if !c.maybeAccepted { // both peers know of the later boots
+				b.awaitRollbackDetected(m, c.want)
+			}
 			b.stop(victim)
 			put(t, pb.NewKVClient(b.dial(b.follower())), "on", "v")
-			if _, err := Start(b.configs[victim]); !errors.Is(err, datadir.ErrCorrupt) || !strings.Contains(err.Error(), c.want) {
-				t.Fatalf("second start on the copy: %v", err)
+			if !c.maybeAccepted {
+				if _, err := Start(b.configs[victim]); !errors.Is(err, datadir.ErrCorrupt) || !strings.Contains(err.Error(), c.want) {
+					t.Fatalf("second start on the copy: %v", err)
+				}
+				b.checkReportedCorrupt(victim, c.want)
 			}
-			b.checkReportedCorrupt(victim, c.want)
 			replaceDir(t, dir, current)
 			b.restartOnOwnVolume(victim, c.maybeAccepted)
 			b.awaitEqual()
@@ -168,17 +211,17 @@ func (b *testCluster) restartOnOwnVolume(name string, maybeAccepted bool) {
 	refused := false
 	b.wait(name+" ready or rejected", func() error {
 		reason := m.readiness.UnreadyReason()
-		if refused = m.running.Err() != nil; reason == "" || refused {
+		if refused = m.membership.Claims.Isolation.Load() != nil; reason == "" || refused {
 			return nil
 		}
 		return errors.New(reason)
 	})
 	switch {
 	case refused && maybeAccepted:
-		b.awaitRollbackDetected(m, unknownBoot)
+		b.awaitIsolated(name, unknownBoot)
 		b.stop(name)
 	case refused:
-		b.t.Errorf("rejected on its current volume: %v", <-m.Failed())
+		b.t.Errorf("rejected on its current volume: %s", b.status(name).Problem)
 	}
 }
 
@@ -253,8 +296,8 @@ func TestRestartsAreNoRollback(t *testing.T) {
 	checkRunning := func() {
 		t.Helper()
 		for name, m := range b.members {
-			if m.running.Err() != nil {
-				t.Fatalf("%s is rejected on its own volume: %v", name, <-m.Failed())
+			if isolation := m.membership.Claims.Isolation.Load(); isolation != nil {
+				t.Fatalf("%s is rejected on its own volume: %v", name, isolation.Problem)
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -97,6 +98,10 @@ func TestDivergedStoreIsRebuilt(t *testing.T) {
 		}
 	}
 	checkRejects()
+	b.wait("confirmation by a quorum", func() error {
+		_, err := os.Stat(filepath.Join(b.configs[victim].DataDir, "store-damaged"))
+		return err
+	})
 	put(t, client, "after", "all")
 	for _, name := range []string{"a", "b", "c"} {
 		if name != victim {

@@ -49,7 +49,7 @@ var table = map[string]importRule{
 	"node/lease":          {ours: []string{"node/kv", "node/outcome"}, std: append(slices.Clone(pure), "container/heap", "context", "sync", "time"), why: "lease expiry on the leader; depends only on the log and the store, time is an argument"},
 	"node/compactor":      {ours: []string{"node/kv"}, others: []string{"github.com/go-logr/logr"}, why: "automatic compaction by the leader; depends only on the log and the store"},
 	"node/watch":          {ours: []string{"node/auth", "node/kv"}, std: append(slices.Clone(pure), "container/list", "context", "sync", "sync/atomic", "time"), why: "events from the store to watchers; independent of Raft and gRPC"},
-	"node/transport":      {ours: []string{"node/raft"}, others: []string{"github.com/hashicorp/go-msgpack/v2"}, why: "the only package that uses msgpack"},
+	"node/transport":      {ours: []string{"node/raft", "node/raft/quorum"}, others: []string{"github.com/hashicorp/go-msgpack/v2", "golang.org/x/sync"}, why: "the only package that uses msgpack"},
 	"node/replica":        {ours: []string{"node/kv", "node/outcome", "node/raft", "node/wal"}, why: "the only package that combines core, log and store"},
 	"node/certs":          {ours: []string{"node/admin", "node/admin/pki"}, others: []string{"github.com/go-logr/logr"}, why: "applies certificate files to connections; knows no protocol above TLS"},
 	"node/admin":          {why: "the operator's interface to a member; a leaf"},

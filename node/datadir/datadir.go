@@ -22,8 +22,9 @@
 //     and the CRC-32C of these three lines in hex.
 //   - "store-damaged" exists if the store was found damaged while the member ran, and holds the reason as text. The next start
 //     moves the store to "aside-store", where it stays until a new store has replaced it.
-//   - "rolled-back" exists if peers found that the volume is an older copy of itself, and holds the reason as text. The
+//   - "rolled-back" exists if a quorum found that the volume is an older copy of itself, and holds the reason as text. The
 //     directory is never opened again.
+//   - "boot-gaps" exists if one peer has reported that. Each line holds two consecutive boots of this directory, in decimal.
 //   - "new-cluster-unfinished" exists while `raftsman new-cluster` changes the directory, and prevents a start.
 //   - "aside-" and a member ID is a directory with the data of a removed member.
 package datadir
@@ -148,7 +149,7 @@ func hasIdentity(fsys vfs.FS, path string) (exists bool, err error) {
 	for _, n := range names {
 		switch {
 		case n == lockFile || n == identityFile+".tmp" || n == homeFile || n == "lost+found" || strings.HasPrefix(n, "aside-"):
-		case n == "log" || n == "store" || n == damagedFile || n == rolledBackFile || n == unfinishedFile:
+		case n == "log" || n == "store" || n == damagedFile || n == rolledBackFile || n == bootGapsFile || n == unfinishedFile:
 			return false, fmt.Errorf("data directory %s holds %q but no identity: do not restart this member: remove it from the cluster and add a new one: %w", path, n, ErrCorrupt)
 		default:
 			return false, &sentinelError{fmt.Sprintf("%s is not a Raftsman data directory, because it contains %q: use an empty directory", path, n), []error{ErrForeign}}
@@ -224,7 +225,7 @@ func (d *Dir) quarantineRemoved(name string, minBoot raft.Boot, draw func() uint
 	if err := errors.Join(d.fs.MkdirAll(quarantined), d.fs.SyncDir(d.path)); err != nil {
 		return fmt.Errorf("move the data of removed member %v aside: %w", d.id.Member, err)
 	}
-	for _, part := range []string{"log", "store", damagedFile, quarantinedStore, rolledBackFile, homeFile} {
+	for _, part := range []string{"log", "store", damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile} {
 		if err := d.rename(part, filepath.Join(aside, part)); err != nil {
 			return fmt.Errorf("move %s of removed member %v aside: %w", part, d.id.Member, err)
 		}

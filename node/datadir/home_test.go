@@ -103,3 +103,12 @@ func TestOpenStoppedErrors(t *testing.T) {
 		t.Errorf("an unjoined member: %v", err)
 	}
 }
+
+func FuzzDecodeHome(f *testing.F) {
+	f.Add(encodeHome(Home{Address: "a:1", DirID: "7"}))
+	f.Fuzz(func(t *testing.T, s string) {
+		if h := decodeHome(s); h != (Home{}) && encodeHome(h) != s {
+			t.Fatalf("%q was read as %+v", s, h)
+		}
+	})
+}

@@ -1,8 +1,45 @@
 package datadir
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
 
-const rolledBackFile = "rolled-back"
+	"raftsman.dev/node/raft"
+)
+
+const (
+	rolledBackFile = "rolled-back"
+	bootGapsFile   = "boot-gaps"
+	// maxBootGaps bounds the file. The first gap is the one of a rollback, and later ones come from restarts after it.
+	maxBootGaps = 16
+)
+
+// RecordBootGap records durably that the directory had no boot between the previous start and this one. A peer that has seen such
+// a boot proves a rollback, and without the record the next start would take that boot for one of its own. The record is true
+// whether or not the volume was rolled back, and prevents no start.
+func (d *Dir) RecordBootGap(boot raft.Boot) error {
+	gaps, err := d.BootGaps()
+	if err != nil || len(gaps) >= maxBootGaps {
+		return err
+	}
+	var text strings.Builder
+	for _, gap := range append(gaps, [2]raft.Boot{d.lastBoot, boot}) {
+		fmt.Fprintln(&text, gap[0], gap[1])
+	}
+	return d.writeMark(bootGapsFile, text.String())
+}
+
+// BootGaps returns the pairs of consecutive boots that RecordBootGap has recorded.
+func (d *Dir) BootGaps() (gaps [][2]raft.Boot, err error) {
+	text, err := d.readMark(bootGapsFile, "")
+	for line := range strings.Lines(text) {
+		var gap [2]raft.Boot
+		if _, err := fmt.Sscan(line, &gap[0], &gap[1]); err == nil {
+			gaps = append(gaps, gap)
+		}
+	}
+	return gaps, err
+}
 
 // MarkRolledBack records durably that the directory is an older copy of itself, and why. Every later Open fails. It may
 // be called concurrently with any other method.

@@ -259,6 +259,8 @@ func decodeAll(b []byte) {
 	_, _ = decodeStored(nil, b)
 	_ = EachEvent(b, func(Event) bool { return true })
 	_, _ = decodeWindow(b)
+	_, _ = decodeHistoryKey(b)
+	_, _, _ = decodeAttached(b)
 	_, _, _ = decodeWindowRow(b[:min(len(b), 9)], b[min(len(b), 9):])
 }
 

@@ -86,7 +86,8 @@ type Sizes struct {
 	// answered, appended but not committed, committed but not applied. Beyond it clients get "too many requests". A
 	// single entry may be larger.
 	PendingBytes int
-	// InflightBytes bounds the entries that are sent to one follower and not acknowledged yet.
+	// InflightBytes bounds the entries that are sent to one follower and not acknowledged yet. It also bounds the large
+	// frames from all peers that this member is reading or has not handled yet.
 	InflightBytes int
 	// Connections is how many clients may be connected at the same time, at ConnectionBytes each.
 	Connections int

@@ -27,7 +27,6 @@ func TestAssertionsFire(t *testing.T) {
 	}
 	mustPanic(t, "would campaign", func() { inRole(t, RoleLeader).becomePreCandidate() })
 	mustPanic(t, "would campaign", func() { inRole(t, RoleLeader).becomeCandidate(true) })
-	mustPanic(t, "both lead term 5", func() { inRole(t, RoleLeader).followLeader(Message{From: 2, Term: 5}) })
 	mustPanic(t, "cannot read", func() { inRole(t, RoleLeader).append(EntryMembership, []byte("no membership")) })
 	mustPanic(t, "cannot read", func() {
 		l := inRole(t, RoleFollower)

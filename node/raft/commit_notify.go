@@ -30,7 +30,9 @@ func (c *Core) heartbeat(p *progress) {
 
 // handleHeartbeat handles a heartbeat on a follower.
 func (c *Core) handleHeartbeat(from MemberID, b Heartbeat) {
-	c.advanceCommit(b.Commit)
+	if b.Commit <= c.log.last.Index { // a leader sends at most what this member has acknowledged
+		c.advanceCommit(b.Commit)
+	}
 	c.setClusterSpace(b.Space)
 	if !b.NoReply {
 		c.send(from, HeartbeatReply{Read: b.Read, Space: c.space, StateHash: c.compareState(b)})

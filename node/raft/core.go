@@ -2,6 +2,7 @@ package raft
 
 import (
 	"fmt"
+	"maps"
 
 	"raftsman.dev/node/raft/quorum"
 )
@@ -374,9 +375,15 @@ func (c *Core) sendAfterPersist(to MemberID, b Body) {
 
 // RecordBoot records the boot of another member, as a new connection or a message shows it. The disk of a restarted member may have lost entries that it had
 // acknowledged, so a leader starts to probe its log again. The commit index does not change.
+//
+// Messages only raise the boot. A connection that this member has opened may also lower it. Otherwise one message with a false
+// boot would lock out the real member.
 func (c *Core) RecordBoot(id MemberID, boot Boot) {
-	if boot <= c.boots[id] {
+	if boot == c.boots[id] {
 		return
+	}
+	if len(c.boots) > 2*maxMembers { // senders choose their IDs
+		maps.DeleteFunc(c.boots, func(other MemberID, _ Boot) bool { return !c.isMember(other) })
 	}
 	c.boots[id] = boot
 	delete(c.stateCheck.sums, id) // its state may have been replaced

@@ -53,6 +53,8 @@ func (e ConfigChanged) String() string {
 type CommittedConflict struct {
 	Leader MemberID
 	Index  Index
+	Term   Term   // of the leader's entry
+	Sum    uint32 // of the leader's entry if both have the same term, else 0
 }
 
 // String is stable: golden scripts print it.

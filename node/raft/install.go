@@ -2,8 +2,12 @@ package raft
 
 // SnapshotReceived reports that a complete, verified snapshot of a peer's state is ready to be installed. It holds committed state
 // and gives its sender no authority: receiving it does not make the sender the leader. The core answers with Output.Install, or
-// ignores the snapshot if it does not need it. A leader ignores it: its log holds everything that is committed.
+// ignores the snapshot if it does not need it or if it is impossible.
+// A leader ignores it: its log holds everything that is committed.
 func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
+	if !c.isPossibleSnapshot(start) {
+		return
+	}
 	at := start.Position
 	switch {
 	case c.role == RoleLeader:

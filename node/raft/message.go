@@ -225,7 +225,7 @@ type Output struct {
 	Refused              []Refused
 	Fetches              []Fetch    // read from the log, answer with Fetched
 	Snapshots            []MemberID // start a snapshot stream to each, answer with SnapshotSent
-	Removed              bool       // this member was removed from the cluster: a leader reported it, or it led its own removal
+	Removed              bool       // a peer claims that this member was removed from the cluster, or it led its own removal
 	Events               []Event    // state changes, for logs, metrics and golden tests
 }
 

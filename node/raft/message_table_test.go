@@ -21,7 +21,7 @@ type cell struct {
 }
 
 // TestEveryKindInEveryRole checks the core against the tables below. The member is 1 of three voters. Every message
-// comes from member 2, which is the follower's leader. "stops" means that the member panics, because the protocol rules
+// comes from member 2, which is the follower's leader. "malformed" means that Step returns an error, because the protocol rules
 // this case out.
 func TestEveryKindInEveryRole(t *testing.T) {
 	for _, c := range append(peerTable(), inputTable()...) {
@@ -66,7 +66,7 @@ func TestMessagesWithoutASenderAreMalformed(t *testing.T) {
 	for role := range Role(4) {
 		for _, c := range peerTable() {
 			l := inRole(t, role)
-			b := body(l, c.kind)
+			b := body(l, c.kind, l.hard.Term)
 			before := fingerprint(l)
 			err := l.Step(Message{To: 1, FromBoot: 1, Term: l.hard.Term, Body: b})
 			if l.run(); !errors.Is(err, ErrMalformed) || fingerprint(l) != before {
@@ -105,7 +105,7 @@ func declaredKinds(t *testing.T) map[string]bool {
 func declaredInputs() map[string]bool {
 	inputs := map[string]bool{}
 	for method := range reflect.TypeFor[*Core]().Methods() {
-		inputs[method.Name] = !slices.Contains([]string{"Tick", "Step", "Take", "BasicStatus", "Status", "Membership", "LogStartAt"}, method.Name)
+		inputs[method.Name] = !slices.Contains([]string{"Tick", "Step", "Take", "BasicStatus", "Status", "Membership", "LogStartAt", "Answer"}, method.Name)
 	}
 	maps.DeleteFunc(inputs, func(_ string, isInput bool) bool { return !isInput })
 	return inputs
@@ -136,7 +136,7 @@ func inRole(t *testing.T, role Role) *harness {
 }
 
 // body returns a message of a kind, with contents that the member is most likely to accept.
-func body(l *harness, kind string) Body {
+func body(l *harness, kind string, term Term) Body {
 	last := l.log.last
 	switch base(kind) {
 	case "VoteRequest":
@@ -144,6 +144,7 @@ func body(l *harness, kind string) Body {
 	case "VoteReply":
 		return VoteReply{Pre: strings.HasSuffix(kind, " pre"), Granted: !strings.HasSuffix(kind, " refused"), Campaign: l.Core.campaign}
 	case "Append":
+		last = l.log.findConflictByTerm(last.Index, term) // a leader has no entries of later terms
 		return Append{Prev: last, Commit: last.Index, Entries: commands(last.Index, last.Term)}
 	case "AppendReply":
 		return AppendReply{Match: last.Index, Rejected: strings.HasSuffix(kind, " rejected"), Hint: Position{1, 1}}
@@ -189,6 +190,8 @@ func passInput(l *harness, kind string) {
 		l.Compacted(LogStart{Position: Position{1, 1}, Config: 1, Membership: voters(3)})
 	case "RecordBoot":
 		l.RecordBoot(2, 2)
+	case "ClearDivergence":
+		l.ClearDivergence()
 	case "Unreachable":
 		l.Unreachable(2)
 	case "ReportSpace":
@@ -219,14 +222,9 @@ func observe(t *testing.T, role Role, c cell) (does string) {
 		l.takeSent()
 	}
 	before, role0, leader, hard, last, commit := fingerprint(l), l.role, l.leader, l.hard, l.log.last, l.commit
-	defer func() {
-		if stop := recover(); stop != nil {
-			does = "stops"
-		}
-	}()
 	if c.term == "" {
 		passInput(l, c.kind)
-	} else if err := l.Step(Message{From: 2, To: 1, FromBoot: 1, Term: term, Body: body(l, c.kind)}); err != nil {
+	} else if err := l.Step(Message{From: 2, To: 1, FromBoot: 1, Term: term, Body: body(l, c.kind, term)}); err != nil {
 		return "malformed"
 	}
 	l.run()
@@ -332,7 +330,7 @@ func peerTable() []cell {
 			"log grows, commits, acks",
 			"becomes follower, follows, log grows, commits, acks",
 			"becomes follower, follows, log grows, commits, acks",
-			"stops",
+			"malformed",
 		}},
 		{"Append", "higher", [4]string{
 			"enters the term, log grows, commits, acks",
@@ -357,7 +355,7 @@ func peerTable() []cell {
 			"enters the term, becomes follower, refuses to clients",
 		}},
 		{"Heartbeat", "lower", all("answers")},
-		{"Heartbeat", "same", [4]string{"answers", "becomes follower, follows, answers", "becomes follower, follows, answers", "stops"}},
+		{"Heartbeat", "same", [4]string{"answers", "becomes follower, follows, answers", "becomes follower, follows, answers", "malformed"}},
 		{"Heartbeat", "higher", [4]string{
 			"enters the term, answers",
 			"enters the term, becomes follower, follows, answers",
@@ -365,7 +363,7 @@ func peerTable() []cell {
 			"enters the term, becomes follower, follows, answers, refuses to clients",
 		}},
 		{"Heartbeat quiet", "lower", all("answers")},
-		{"Heartbeat quiet", "same", [4]string{"ignored", "becomes follower, follows", "becomes follower, follows", "stops"}},
+		{"Heartbeat quiet", "same", [4]string{"ignored", "becomes follower, follows", "becomes follower, follows", "malformed"}},
 		{"Heartbeat quiet", "higher", [4]string{
 			"enters the term",
 			"enters the term, becomes follower, follows",
@@ -439,6 +437,7 @@ func inputTable() []cell {
 		{"SnapshotSent", "", all("ignored")},
 		{"Compacted", "", all("updates its state")},
 		{"RecordBoot", "", [4]string{"updates its state", "updates its state", "updates its state", "sends Append"}},
+		{"ClearDivergence", "", [4]string{"ignored", "ignored", "ignored", "ignored"}},
 		{"Unreachable", "", [4]string{"refuses to clients", "ignored", "ignored", "updates its state"}},
 		{"ReportSpace", "", all("updates its state")},
 	}

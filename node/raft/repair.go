@@ -2,7 +2,6 @@ package raft
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 )
 
@@ -181,10 +180,7 @@ func (c *Core) others() []MemberID {
 
 // handleRepairRequest answers a peer with the entries of the range that this member holds undamaged, in any role and term.
 // They come from memory or are read from the log.
-func (c *Core) handleRepairRequest(m Message, req RepairRequest) error {
-	if req.From == 0 || req.To < req.From {
-		return fmt.Errorf("repair request of member %v for entries %d to %d: %w", m.From, req.From, req.To, ErrMalformed)
-	}
+func (c *Core) handleRepairRequest(m Message, req RepairRequest) {
 	_, reading := c.repair.pendingRequests[m.From]
 	from := max(req.From, c.log.start.Position.Index+1)
 	to := min(req.To, c.log.last.Index)
@@ -199,7 +195,6 @@ func (c *Core) handleRepairRequest(m Message, req RepairRequest) error {
 	default:
 		c.replyRepair(m.From, req, nil)
 	}
-	return nil
 }
 
 // handleRepairFetched answers a peer with entries that were read from the log.

@@ -219,7 +219,7 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 		return // the leader sends it again once this member reports free space
 	}
 	if at := c.committedConflict(a); at != 0 {
-		c.out.Events = append(c.out.Events, CommittedConflict{Leader: from, Index: at})
+		c.out.Events = append(c.out.Events, c.conflictAt(from, a, at))
 		c.send(from, AppendReply{Match: a.Prev.Index, Rejected: true, Hint: c.log.findConflictByTerm(a.Prev.Index, a.Prev.Term)})
 		return
 	}

@@ -130,13 +130,17 @@ func (c *Core) compareState(b Heartbeat) StateHash {
 	return own
 }
 
-// markDiverged marks this member's own state as different. The mark stays until the state is replaced.
+// markDiverged marks this member's own state as different. The mark stays until the state is replaced, or until
+// ClearDivergence.
 func (c *Core) markDiverged(d Divergence) {
 	if c.stateCheck.diverged.Index == 0 {
 		c.stateCheck.diverged = d
 		c.out.Events = append(c.out.Events, Diverged{Affected: c.cfg.ID, Divergence: d})
 	}
 }
+
+// ClearDivergence reports that a quorum has the same state as this member: the report of a divergence was false.
+func (c *Core) ClearDivergence() { c.stateCheck.diverged = Divergence{} }
 
 // handleStateHash handles a peer's answer. If the peer was found to differ and no longer has that point, its state may have
 // been replaced: it is compared like the others again.

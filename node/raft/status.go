@@ -35,6 +35,7 @@ type Status struct {
 	Boot       Boot
 	Vote       MemberID
 	Applied    Index
+	StateHash  StateHash // the newest one of this member
 	Membership Membership
 	// ConfigCommitted is set if the entry of the membership in force is known to be committed.
 	ConfigCommitted    bool
@@ -78,6 +79,9 @@ func (c *Core) Status() Status {
 		BasicStatus: c.BasicStatus(), ID: c.cfg.ID, Boot: c.cfg.Boot, Vote: c.hard.Vote, Applied: c.applied,
 		Membership: c.Membership(), ConfigCommitted: c.configIndex <= c.commit,
 		StepDowns: c.stepDowns, LastStepDownReason: c.lastStepDownReason,
+	}
+	if hashes := c.stateCheck.hashes; len(hashes) > 0 {
+		s.StateHash = hashes[len(hashes)-1]
 	}
 	for _, p := range c.peers {
 		s.Progress = append(s.Progress, Progress{ID: p.id, Match: p.match, Next: p.next, Mode: p.mode, Active: p.alive(), CaughtUp: c.caughtUp(p), Space: p.space, Diverged: p.divergence})

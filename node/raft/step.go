@@ -2,9 +2,12 @@ package raft
 
 import "fmt"
 
-// Step handles one message of a peer. An error reports that the message is malformed or meant for another member. Such a
-// message has changed nothing and can be dropped.
+// Step handles one message of a peer. An error matches ErrMalformed: no member that follows the protocol sends this message to
+// this member. Such a message changes neither the log nor the term. No message makes Step panic.
 func (c *Core) Step(m Message) error {
+	if err := m.Check(); err != nil {
+		return err
+	}
 	switch {
 	case m.To != c.cfg.ID:
 		return fmt.Errorf("message for member %v reached member %v: %w", m.To, c.cfg.ID, ErrMalformed)
@@ -59,7 +62,7 @@ func (c *Core) stepPeer(m Message) error {
 	case NotMember:
 		c.handleNotMember(b)
 	case RepairRequest:
-		return c.handleRepairRequest(m, b)
+		c.handleRepairRequest(m, b)
 	case RepairReply:
 		c.handleRepairReply(m.From, b)
 	case SnapshotRequest:
@@ -84,13 +87,14 @@ func (c *Core) stepLeaderTerm(m Message) error {
 	}
 	switch b := m.Body.(type) {
 	case Append:
-		if err := checkAppend(b, m.Term); err != nil {
+		if err := c.followLeader(m); err != nil {
 			return err
 		}
-		c.followLeader(m)
 		c.handleAppend(m.From, b)
 	case Heartbeat:
-		c.followLeader(m)
+		if err := c.followLeader(m); err != nil {
+			return err
+		}
 		c.handleHeartbeat(m.From, b)
 	case AppendReply:
 		if c.followHigherTerm(m) && c.role == RoleLeader {
@@ -98,6 +102,9 @@ func (c *Core) stepLeaderTerm(m Message) error {
 		}
 	case HeartbeatReply:
 		if c.followHigherTerm(m) && c.role == RoleLeader {
+			if b.Read > c.readSeq { // it would confirm future rounds
+				return fmt.Errorf("member %v answers read round %d, which has not begun: %w", m.From, b.Read, ErrMalformed)
+			}
 			c.handleHeartbeatReply(m.From, b)
 		}
 	case TimeoutNow:
@@ -126,39 +133,20 @@ func (c *Core) followHigherTerm(m Message) bool {
 	return false
 }
 
-// followLeader follows the sender, which leads m.Term.
-func (c *Core) followLeader(m Message) {
-	if m.Term == c.hard.Term && c.role == RoleLeader {
-		panic(fmt.Sprintf("raft: members %v and %v both lead term %d", m.From, c.cfg.ID, m.Term))
+// followLeader follows the sender, which leads m.Term. A second leader of one term is an error. If the first one is this member,
+// it steps down: after a rollback of disks the other one may be real.
+func (c *Core) followLeader(m Message) error {
+	if first := c.leader; m.Term == c.hard.Term && first != 0 && first != m.From {
+		if c.role == RoleLeader {
+			c.becomeFollower(m.Term, 0, fmt.Sprintf("member %v claims to lead the same term", m.From))
+		}
+		return fmt.Errorf("members %v and %v both lead term %d: %w", m.From, first, m.Term, ErrMalformed)
 	}
 	if m.Term > c.hard.Term || c.role != RoleFollower || c.leader != m.From {
 		c.becomeFollower(m.Term, m.From, fmt.Sprintf("member %v leads the higher term %d", m.From, m.Term))
-		return
+		return nil
 	}
 	c.resetElectionTimer()
-}
-
-// checkAppend validates the entries of an append before anything is changed.
-func checkAppend(a Append, term Term) error {
-	at := a.Prev
-	for i := range a.Entries {
-		e := &a.Entries[i]
-		if e.Index != at.Index+1 || e.Term < at.Term {
-			return fmt.Errorf("append: entry %v does not follow %v: %w", e.Position(), at, ErrMalformed)
-		}
-		if e.Lost() {
-			return fmt.Errorf("append: entry %v has no content: %w", e.Position(), ErrMalformed)
-		}
-		if e.Kind == EntryMembership {
-			if _, err := DecodeMembership(e.Payload); err != nil {
-				return fmt.Errorf("append: entry %v: %w", e.Position(), err)
-			}
-		}
-		at = e.Position()
-	}
-	if at.Term > term {
-		return fmt.Errorf("append: position %v is of a higher term than its leader's, %d: %w", at, term, ErrMalformed)
-	}
 	return nil
 }
 

@@ -15,7 +15,7 @@ import (
 // 1. Reply false if term < currentTerm.
 func TestFigure31AppendOfALowerTermIsRejected(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 4)
-	l.step(2, 3, Append{Prev: Position{2, 4}, Entries: commands(2, 3)})
+	l.step(2, 3, Append{Prev: Position{1, 1}, Entries: commands(1, 3, 3)})
 	if r := onlySent[AppendReply](l, 2); !r.Rejected || l.sent[0].Term != 4 {
 		t.Errorf("%v, want a rejection in term 4", l.sent)
 	}

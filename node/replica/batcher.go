@@ -24,7 +24,8 @@ func (r *Replica) Propose(ps []*Proposal) {
 	r.batcher.count += len(ps)
 }
 
-// Receive passes messages of peers to the core. Forwarded proposals reach it with one of the next calls of Pump.
+// Receive passes messages of peers, which have passed CheckMessage, to the core.
+// Forwarded proposals reach it with one of the next calls of Pump.
 func (r *Replica) Receive(msgs []raft.Message) {
 	for i := range msgs {
 		if f, ok := msgs[i].Body.(raft.Forward); ok {
@@ -37,8 +38,9 @@ func (r *Replica) Receive(msgs []raft.Message) {
 }
 
 func (r *Replica) receive(m raft.Message) {
-	// An error is about the sender's message, not about this member. The message is dropped, as if it had been lost.
-	_ = r.core.Step(m)
+	if err := r.core.Step(m); err != nil {
+		r.env.Events([]raft.Event{MessageRejected{From: m.From, Reason: err}})
+	}
 }
 
 // releaseProposals passes the waiting proposals to the core, unless they had better wait.

@@ -2,7 +2,7 @@ package runner
 
 import "raftsman.dev/node/raft"
 
-// LogEvent logs an event of the core, except raft.CommittedConflict, which stops the member with an error.
+// LogEvent logs an event of the core, except raft.CommittedConflict, which is logged once another member supports it.
 func (r *Runner) LogEvent(e raft.Event) {
 	log, name := r.cfg.Logger, r.Status().Name
 	switch e := e.(type) {

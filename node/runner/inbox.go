@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/node/replica"
 )
 
-// inbox collects the input of the main loop. It has no size limit of its own: the replica bounds the proposals, and the peers
-// bound their messages in flight.
+// inbox collects the input of the main loop. It has no size limit of its own: the replica bounds the proposals, and the
+// transport the messages (Peers.AwaitReceived).
 type inbox struct {
 	wake chan struct{}
 	mu   struct {

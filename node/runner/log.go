@@ -69,21 +69,6 @@ func (r *Runner) request(ctx context.Context, start func(*replica.Replica, chan<
 	return o.At, cmp.Or(err, o.Err)
 }
 
-// Receive passes messages of peers to the replica.
-func (r *Runner) Receive(msgs []raft.Message) {
-	r.inbox.put(func(a *arrivals) { a.messages = append(a.messages, msgs...) })
-}
-
-// Connected reports a new connection to a peer, and the peer's boot.
-func (r *Runner) Connected(peer raft.MemberID, boot raft.Boot) {
-	r.inbox.call(func(x *replica.Replica) { x.Connected(peer, boot) })
-}
-
-// Unreachable reports that the connection to a peer has failed or was lost.
-func (r *Runner) Unreachable(peer raft.MemberID) {
-	r.inbox.call(func(x *replica.Replica) { x.Unreachable(peer) })
-}
-
 // WaitWhile polls every 10 ms until holds returns false, for at most timeout.
 func WaitWhile(ctx context.Context, timeout time.Duration, holds func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -227,10 +227,4 @@ func (e replicaEnv) MembershipChanged(m raft.Membership) {
 	e.env.MembershipChanged(m)
 }
 
-// Removed passes on only the first report: a member that was removed receives one in response to each of its messages.
-func (e replicaEnv) Removed() {
-	if !e.state.Removed {
-		e.state.Removed = true
-		e.env.Removed()
-	}
-}
+func (e replicaEnv) Removed() { e.env.Removed() }

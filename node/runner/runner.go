@@ -39,7 +39,7 @@ type Env interface {
 	SendSnapshot(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error
 	// MembershipChanged receives the new membership.
 	MembershipChanged(m raft.Membership)
-	// Removed is called once, when the cluster has removed this member.
+	// Removed is called for each claim that the cluster has removed this member. See Peers.ConfirmRemoval.
 	Removed()
 	// Events receives the events of the core.
 	Events(events []raft.Event)

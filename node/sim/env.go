@@ -206,6 +206,9 @@ func (h *host) Events(events []raft.Event) {
 		if c, ok := e.(raft.CommittedConflict); ok {
 			h.w.fail("member %d holds committed entries that its leader does not have: %v", h.id, c)
 		}
+		if _, ok := e.(replica.MessageRejected); ok {
+			h.w.fail("member %d %v", h.id, e)
+		}
 		h.handleDivergence(e)
 		h.injectTargetedFault(e)
 	}

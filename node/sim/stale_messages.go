@@ -4,12 +4,17 @@ import (
 	"slices"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replica"
 )
 
 // receive passes a message to the core. A message addressed to an earlier boot of this member must change nothing,
 // since it answers a request that this boot did not send. If it also announces a new boot of its sender (newBoot), it
 // may change the state.
 func (h *host) receive(m raft.Message, newBoot bool) {
+	if err := replica.CheckMessage(&m); err != nil {
+		h.w.fail("member %d rejects a message of member %d: %w", h.id, m.From, err)
+		return
+	}
 	stale := m.ToBoot != 0 && m.ToBoot != h.boot && !newBoot
 	var before raft.Status
 	if stale {

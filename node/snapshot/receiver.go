@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -157,6 +158,10 @@ func (in *Incoming) Finish() error {
 	applied, err := in.state.Finish()
 	if at := in.start.Position; err == nil && (applied.Index != uint64(at.Index) || applied.Term != uint64(at.Term)) {
 		err = fmt.Errorf("the snapshot is of %v, but its state of %d@%d: %w", at, applied.Index, applied.Term, ErrMalformed)
+	}
+	// The next start, and every snapshot that this member sends, take the membership from the state.
+	if err == nil && (applied.ConfigIndex != uint64(in.start.Config) || !bytes.Equal(applied.Membership, in.start.Membership.AppendTo(nil))) {
+		err = fmt.Errorf("the state of the snapshot has another membership than its header: %w", ErrMalformed)
 	}
 	return err
 }

@@ -231,7 +231,7 @@ func (r *Reader) fill(n int) error {
 	r.buf = r.buf[:0]
 	for len(r.buf) < n {
 		at := len(r.buf)
-		r.buf = append(r.buf, make([]byte, min(n-at, 1<<20))...)
+		r.buf = append(r.buf, make([]byte, min(n-at, max(16*at, 64<<10), 1<<20))...)
 		if _, err := io.ReadFull(r.r, r.buf[at:]); err != nil {
 			return err
 		}

@@ -1,9 +1,7 @@
 package transport
 
 import (
-	"bufio"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -28,17 +26,18 @@ func (t *Transport) accept() {
 			}
 			continue
 		}
-		if t.cfg.ServerTLS != nil {
-			c = tls.Server(c, t.cfg.ServerTLS)
-		}
 		if !t.track(c, true) {
 			c.Close()
-			return
+			continue
 		}
 		t.wg.Go(func() {
 			defer t.track(c, false)
 			defer c.Close()
-			if err := t.serve(c); err != nil && t.ctx.Err() == nil && !errors.Is(err, io.EOF) {
+			switch err := t.serve(c); {
+			case err == nil || t.ctx.Err() != nil || errors.Is(err, io.EOF):
+			case errors.Is(err, ErrFrame):
+				t.cfg.Warn("peer connection closed after invalid input", "from", c.RemoteAddr().String(), "error", err.Error())
+			default:
 				t.cfg.Log("peer connection failed", "from", c.RemoteAddr().String(), "error", err.Error())
 			}
 		})
@@ -71,12 +70,22 @@ func (t *Transport) serve(c net.Conn) error {
 		return err
 	}
 	r, adopt := checkHello(t.cfg.Self(), t.cfg.supported, in)
-	if r == notRefused && in.kind != kindIdentity && t.isDuplicate(in.Identity) {
-		r, adopt = refusedDuplicate, false
+	if r == notRefused && in.kind != kindIdentity && t.handshaker.records.of(in.Member).Boot != in.Boot {
+		switch boot := t.bootAtKnownAddress(in.Member); {
+		case boot == in.Boot:
+		case boot != 0:
+			r, adopt = refusedDuplicate, false
+		case t.inMembership(in.Member) && in.Boot > raft.Boot(time.Now().Add(maxBootLead).UnixMilli()):
+			return fmt.Errorf("member %v (%s) does not answer at a known address, and its boot %d is in the future: check the clocks and its address in the membership: %w", in.Member, in.Name, in.Boot, ErrFrame)
+		}
 	}
 	if err := t.handshaker.answer(c, &in, r, adopt); err != nil {
 		if errors.Is(err, ErrRolledBack) {
-			t.reportRollback(err)
+			// If the claim is true, a handshake of the poll isolates this member. A member that knows neither a cluster nor another
+			// member can ask only the dialer, and has no data to lose.
+			if result, _ := t.pollForDialer(in.Cluster, raft.Question{Claim: raft.ClaimRolledBack}); adopt && result.alone {
+				t.handleRefusal(hello{}, err)
+			}
 		}
 		return err
 	}
@@ -85,7 +94,9 @@ func (t *Transport) serve(c net.Conn) error {
 	}
 	switch in.kind {
 	case kindMessages:
-		return t.readMessages(c, in)
+		return t.readMessages(c, in.Identity)
+	case kindQuestion:
+		return answerQuestion(t.ctx, c, in.Member, t.cfg.Handler)
 	case kindSnapshot:
 		return t.receiveSnapshot(c, in)
 	case kindRequests:
@@ -94,75 +105,47 @@ func (t *Transport) serve(c net.Conn) error {
 	return nil
 }
 
-// isDuplicate reports whether the dialer runs on a copy of the data of a member: another boot of that member answers
-// at its expected address, which is one in the membership or the last one that worked. It checks only boots that it has not
-// seen yet. If no member answers there, the member has moved or is restarting.
-func (t *Transport) isDuplicate(dialer Identity) bool {
-	if t.handshaker.records.of(dialer.Member).Boot == dialer.Boot {
-		return false
-	}
+// bootAtKnownAddress returns the boot of a member that answers at its address in the membership, or at the last one that worked.
+// It returns 0 if the member does not answer there, because it has moved or is restarting.
+func (t *Transport) bootAtKnownAddress(id raft.MemberID) raft.Boot {
 	ctx, cancel := context.WithTimeout(t.ctx, identityTimeout)
 	defer cancel()
-	last, hints, _ := t.addresses(dialer.Member)
+	last, hints, _ := t.addresses(id)
 	for _, address := range append(slices.Clone(hints), last) {
 		if address == "" {
 			continue
 		}
-		if identity, err := t.RequestIdentity(ctx, address); err == nil && identity.Member == dialer.Member {
-			return identity.Boot != dialer.Boot
+		if identity, err := t.RequestIdentity(ctx, address); err == nil && identity.Member == id {
+			return identity.Boot
 		}
 	}
-	return false
-}
-
-// readMessages passes the messages of a peer to the handler, in batches of what has already arrived.
-func (t *Transport) readMessages(c net.Conn, in hello) error {
-	if !t.addSender(c, in.Identity) {
-		return fmt.Errorf("member %v is not in the membership, and the limit of such connections is reached: %w", in.Member, ErrHandshake)
-	}
-	self := t.cfg.Self().Member
-	br := bufio.NewReaderSize(c, 64<<10)
-	dec := newDecoder()
-	for {
-		var batch []raft.Message
-		for len(batch) == 0 || br.Buffered() >= frameHeader && len(batch) < 256 {
-			kind, body, err := readFrame(br)
-			if err != nil {
-				return err
-			}
-			m, known, err := dec.message(kind, body)
-			if err != nil {
-				return err
-			}
-			if known {
-				m.From, m.To = in.Member, self
-				batch = append(batch, m)
-			}
-		}
-		if t.ctx.Err() != nil {
-			return t.ctx.Err()
-		}
-		var committed raft.Index
-		var at raft.Term
-		if t.cfg.Committed != nil {
-			committed, at = t.cfg.Committed()
-		}
-		t.handshaker.records.update(in.Identity, batch, committed, at)
-		t.cfg.Handler.Receive(batch)
-	}
+	return 0
 }
 
 // addSender records which member sends messages on an accepted connection. While the connection is open, this member keeps a
-// sending side towards that member, so that it can answer even if the membership does not contain that member yet.
-func (t *Transport) addSender(c net.Conn, from Identity) bool {
+// sending side towards that member, so that it can answer even if the membership does not contain that member yet. It returns
+// that side, or nil if the sender is not accepted.
+func (t *Transport) addSender(c net.Conn, from Identity) *peer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.mu.closed || t.mu.peers[from.Member] == nil && len(t.mu.peers) >= maxNonMembers {
-		return false
+		return nil
 	}
 	t.mu.conns[c] = from.Member
-	t.ensureLocked(from.Member).reported = from.Address
-	return true
+	p := t.ensureLocked(from.Member)
+	p.reported = from.Address
+	return p
+}
+
+// Disconnect closes the connections on which a member sends messages to this one.
+func (t *Transport) Disconnect(from raft.MemberID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for c, id := range t.mu.conns {
+		if id == from {
+			c.Close()
+		}
+	}
 }
 
 // deadlineConn is a connection on which a read or write fails after streamTimeout without progress.

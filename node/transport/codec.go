@@ -101,6 +101,9 @@ func (e *encoder) add(m raft.Message) error {
 	return nil
 }
 
+// keepAliveFrame returns an empty frame of kind 0, which every version skips.
+func keepAliveFrame() []byte { return appendSum(make([]byte, frameHeader-4)) }
+
 func frameSum(head, body []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head, castagnoli()), castagnoli(), body)
 }
@@ -205,7 +208,7 @@ func readFrame(r io.Reader) (kind uint8, body []byte, err error) {
 	}
 	for len(body) < int(n) { // grows as data arrives: a wrong length alone does not allocate memory
 		at := len(body)
-		body = append(body, make([]byte, min(int(n)-at, 1<<20))...)
+		body = append(body, make([]byte, min(int(n)-at, max(16*at, readBufferBytes), 2<<20))...)
 		if _, err := io.ReadFull(r, body[at:]); err != nil {
 			return 0, nil, err
 		}
@@ -226,6 +229,12 @@ type decoder struct {
 func newDecoder() *decoder {
 	h := handle()
 	return &decoder{dec: codec.NewDecoderBytes(nil, h), handle: h}
+}
+
+// reset drops the references to the last frame.
+func (d *decoder) reset() {
+	d.env = envelope{}
+	d.dec.ResetBytes([]byte{})
 }
 
 // message decodes the body of a frame. known is false for a kind that this version does not support.

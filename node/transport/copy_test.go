@@ -32,9 +32,11 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 		"nothing is known":                   {nil, false},
 	} {
 		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
-		a.Transport.mu.Lock()
-		a.Transport.mu.peers[2] = &peer{t: a.Transport, hints: c.expected, isMember: true, cancel: func() {}}
-		a.Transport.mu.Unlock()
+		a.know(2, c.expected...)
+		dialer := dialer
+		if c.refused { // a refused member isolates itself
+			dialer = startWithDisk(t, dialer.self(), DiskState{Boot: 5})
+		}
 		conn, _, err := dialer.connect(t.Context(), kindMessages, a.address, 1)
 		if (err != nil) != c.refused || c.refused && !errors.Is(err, ErrHandshake) {
 			t.Errorf("%s: %v", name, err)

@@ -7,13 +7,15 @@
 //   - Boot: the number of a start of a member. It is stored in the data directory and grows with every start.
 //   - Run ID (Identity.RunID): a random number that a process draws when it starts. Two processes with the same boot and
 //     different run IDs run on two copies of one volume.
+//   - Known address: an address from the membership or from discovery, as opposed to one that a dialer has named.
+//   - Isolated: the member has closed its peer connections and rejects clients until its next start. That start checks again.
 //
 // # Connections
 //
 // Every member dials every other one, and sends messages only on connections that it has opened itself. On accepted
 // connections it only receives. Names are resolved at every dial. A member tries the address at which the peer answered
-// last, then the addresses in the membership, then the one that the peer has sent itself, then all addresses from
-// discovery. The handshake shows which member answers, so the addresses of members are learned, not configured.
+// last, then the addresses in the membership, then all addresses from discovery, then the one that the peer has sent
+// itself. The handshake shows which member answers, so the addresses of members are learned, not configured.
 //
 // Every snapshot has a connection of its own, on which both sides send (see package snapshot). At the end the receiver
 // answers with one zero byte, or with an error: its length (1 byte, not 0) and its text. A new snapshot connection from a
@@ -30,7 +32,8 @@
 //
 //	offset size
 //	0      8    magic "RAFTPEER"
-//	8      1    kind: 1 messages, 2 snapshot, 3 identity request, 4 requests; in an answer 128 accepted, 129 refused
+//	8      1    kind: 1 messages, 2 snapshot, 3 identity request, 4 requests, 5 question;
+//	            in an answer 128 accepted, 129 refused
 //	9      1    lowest version of the protocol that the sender supports
 //	10     1    highest version that the sender supports. Both sides use the highest version that both support
 //	11     8    cluster ID, 0 if the sender has not joined a cluster
@@ -51,7 +54,7 @@
 //
 // A member whose volume was restored from an older copy may vote twice in a term, or lack entries that it has acknowledged.
 // Peers detect this, because they remember what they have received from each member. If both sides support version 2, an
-// accepted hello of kind 1, 2 or 4 is followed by one recollection from the dialer, and then one from the other side. Nothing
+// accepted hello of any kind but 3 is followed by one recollection from the dialer, and then one from the other side. Nothing
 // else is sent before them. Version 1 has no recollections, and detects nothing.
 //
 //	offset size
@@ -67,10 +70,11 @@
 //
 // A member compares the recollection of its peer with its own disk. Its volume is an older copy if the peer has seen a boot
 // that the disk does not contain, another run ID in the same boot, or durable state of an earlier boot that the disk did
-// not hold at the start. The member then closes all connections and stops for good. PeerRecord.RecordMessage documents which reports
+// not hold at the start. The member then isolates itself, see Trust. PeerRecord.RecordMessage documents which reports
 // count, and why a volume that is up to date is never rejected.
 //
-// A boot counts as seen once the member has sent messages in it or accepted a connection. An older copy that is detected by
+// A boot counts as seen once it has accepted a connection at a known address. Before that the peer sends it nothing there.
+// An older copy that is detected by
 // its first peer therefore leaves no trace, and the original volume can be used again. But another peer may have accepted
 // the copy before. The copy may have voted then, and the original volume holds no record of it. The original is rejected
 // too, because it holds no record of the boot of the copy, and the member must be replaced.
@@ -84,6 +88,50 @@
 // boot that it has not seen, it sends an identity request to the address of that member in the membership, and to the
 // address at which the member answered last. If another boot answers there, the dialer is refused with reason 6. A
 // restarted member answers at its address itself. If a member has moved, nothing answers at its old address.
+//
+// # Trust
+//
+// Only mutual TLS, in the listener and the dial function, keeps other programs out. Raft does not tolerate members that lie.
+// Without TLS, or with the key of a member, a program can read all data, start elections, and send well-formed appends, commands
+// and snapshots in the name of a member. These are obeyed, and can destroy data. The rules below limit the harm of faulty,
+// outdated and misdirected peers, and of all other frames.
+//
+// Impossible input closes its connection. A claim about this member starts a poll: the member dials all known addresses and
+// asks. A quorum must agree, without this member, before any irreversible step and before the process stops:
+//
+//	claim                     before that                                  with a quorum
+//	added to a cluster        the dialer is refused                        joins
+//	removed                   nothing                                      gives up its ID
+//	volume rolled back        isolated if one known address agrees         marks the volume, stops
+//	copy of another process   isolated if one known address agrees         stops
+//	committed entry differs   isolated if one known address agrees         stops
+//	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
+//
+// For the first two, the quorum is that of the membership in the answers. There are two exceptions. A member without a cluster
+// that reaches no other member at a known address believes its dialer. A member with a version below 3 cannot be asked and
+// counts as agreeing, except about rollbacks and copies; its word suffices for the first two claims.
+//
+// A term may exceed that of this member by raft.MaxTermJump. A higher one needs the agreement of one known address or, if no
+// member can be asked, must be below 2^48. A boot that does not answer at a known address is not recorded, may be at most an hour
+// ahead of this member's clock, and is replaced by the boot that does answer there. So a member that was away for any time can
+// return. A member that has moved to an address which is not known is not protected against rollbacks and copies.
+//
+// # Questions (since version 3; integers are little-endian)
+//
+// After the handshake of kind 5, which a dialer without a cluster may use too, the dialer sends a raft.Question: claim (1 byte),
+// index (8), term (8), checksum (4), and the CRC-32C of these (4). The other side sends a raft.Answer and closes the connection:
+// verdict (1), membership in the encoding of package raft, and the CRC-32C of both (4).
+//
+// # Limits
+//
+// A handshake may take 3 s, a write 5 s, and a frame 10 s from its header on. A snapshot ends after 30 s without progress. A
+// connection for messages is closed after a minute without a frame. Dialers of version 3 send a keep-alive frame every 20 s, and
+// older ones dial again.
+//
+// Frames above 64 KiB share the budget Config.ReceiveBytes until the handler has handled them. Of smaller frames, a connection
+// holds at most 128 KiB. These are encoded sizes, see maxGrowth. Buffers grow as data arrives. The send queue of a member accepts
+// messages up to 64 MiB, mostly entries that the core holds anyway, and that of another peer up to 1 MiB. One snapshot chunk is
+// received at a time. The listener limits the number of connections.
 //
 // # Frames (versions 1 to 3; integers are little-endian)
 //
@@ -99,6 +147,7 @@
 // strings payloads. Unused elements are 0 or nil. Package raft documents the meaning of the messages.
 //
 //	kind  message           content
+//	0     keep-alive        no body
 //	1     VoteRequest       a campaign, b index and c term of the last entry; flags 1 pre-vote, 2 leadership transfer
 //	2     VoteReply         a campaign; flags 1 pre-vote, 2 granted
 //	3     Append            a index and b term of the previous entry, c commit index; raw entries

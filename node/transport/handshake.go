@@ -15,17 +15,19 @@ const (
 	handshakeFixed = 47
 	maxString      = 255
 
-	// The versions of the protocol that this program supports, and the first ones with recollections and with request
-	// connections.
+	// The versions of the protocol that this program supports, and the first ones with recollections, with request
+	// connections and with questions.
 	lowestVersion       = 1
 	highestVersion      = 3
 	recollectionVersion = 2
 	requestsVersion     = 3
+	questionVersion     = 3
 
 	kindMessages = 1
 	kindSnapshot = 2
 	kindIdentity = 3
 	kindRequests = 4
+	kindQuestion = 5
 	kindAccepted = 128
 	kindRefused  = 129
 )
@@ -80,6 +82,8 @@ type hello struct {
 	Identity
 	intended raft.MemberID
 	refusal  refusal
+
+	unknownAddress string // not sent: the address of an answer, if only the peer itself has named it
 }
 
 // usesRecollections reports whether a connection that begins with this hello continues with recollections, if the other side
@@ -159,9 +163,11 @@ func checkHello(self Identity, supported versions, in hello) (r refusal, adopt b
 		return refusedVersion, false
 	case in.kind == kindIdentity:
 		return notRefused, false
-	case in.intended != self.Member:
+	case in.intended != self.Member || in.Member == 0 || in.Member == self.Member || in.Boot == 0:
 		return refusedMember, false
-	case self.Cluster == 0 && in.Cluster != 0:
+	case in.kind == kindQuestion && in.Cluster == 0 && self.Cluster != 0: // the dialer asks whether it was added
+		return notRefused, false
+	case self.Cluster == 0 && in.Cluster != 0 && (in.kind == kindMessages || in.kind == kindSnapshot):
 		return notRefused, true
 	case in.Cluster != self.Cluster || in.Cluster == 0:
 		return refusedCluster, false

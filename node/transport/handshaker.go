@@ -13,6 +13,7 @@ import (
 type handshaker struct {
 	cfg     *Config
 	records records
+	poll    func(raft.ClusterID, raft.Question) (result PollResult, ok bool)
 }
 
 // dial performs the handshake on a connection that this member has opened. intended is the member that must answer, 0 for any.
@@ -42,9 +43,6 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 		if err := h.exchangeRecollections(c, &answer); err != nil {
 			return answer, err
 		}
-	}
-	if kind != kindIdentity {
-		h.records.update(answer.Identity, nil, 0, 0)
 	}
 	return answer, c.SetDeadline(time.Time{})
 }
@@ -76,8 +74,16 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error 
 	return nil
 }
 
-// joinCluster adds this member, which has no cluster yet, to the cluster of a dialer.
+// joinCluster adds this member, which has no cluster yet, to the cluster of a dialer, if a quorum of that cluster confirms it. A
+// member that knows no other member can ask only the dialer, and joins.
 func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
+	result, ok := h.poll(cluster, raft.Question{Claim: raft.ClaimAdded})
+	if !result.Confirmed && !result.alone {
+		if ok {
+			h.cfg.Warn("not joining a cluster yet: no quorum confirms that it has added this member", "cluster", cluster.String(), "next", "if this repeats, check that --peers or --discover leads to a member of that cluster")
+		}
+		return refusedCluster
+	}
 	if err := h.cfg.Handler.Join(cluster); err != nil {
 		return refusedCluster
 	}

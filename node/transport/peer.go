@@ -1,9 +1,11 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +22,7 @@ type peer struct {
 	wake   chan struct{}
 
 	highestVersion atomic.Uint32 // of the protocol, from its last answer
+	boot           atomic.Uint64 // see verifiedBoot
 
 	// Guarded by the transport's lock.
 	isMember bool     // in the membership
@@ -49,14 +52,17 @@ func (p *peer) status() PeerStatus {
 	return PeerStatus{ID: p.id, Connected: p.mu.connected, ClientURLs: p.mu.clientURLs}
 }
 
-// send queues messages. If they do not fit or the peer is not connected, it drops all of them and notifies the handler.
-func (p *peer) send(msgs []raft.Message) {
+// verifiedBoot returns the boot of the peer while this member is connected to it at a known address, else 0.
+func (p *peer) verifiedBoot() raft.Boot { return raft.Boot(p.boot.Load()) }
+
+// send queues messages. If the queue holds maxBytes, or the peer is not connected, it drops all of them and notifies the handler.
+func (p *peer) send(msgs []raft.Message, maxBytes int) {
 	bytes := 0
 	for i := range msgs {
 		bytes += messageBytes(&msgs[i])
 	}
 	p.mu.Lock()
-	fits := p.mu.connected && len(p.mu.queue)+len(msgs) <= maxQueueMessages && p.mu.bytes+bytes <= maxQueueBytes
+	fits := p.mu.connected && len(p.mu.queue)+len(msgs) <= maxQueueMessages && p.mu.bytes < maxBytes
 	notify := !fits && !p.mu.reported
 	if fits {
 		p.mu.queue = append(p.mu.queue, msgs...)
@@ -69,10 +75,26 @@ func (p *peer) send(msgs []raft.Message) {
 		p.t.cfg.Handler.Unreachable(p.id)
 	}
 	if fits {
-		select {
-		case p.wake <- struct{}{}:
-		default:
-		}
+		p.signal()
+	}
+}
+
+// signal wakes the goroutine that writes.
+func (p *peer) signal() {
+	select {
+	case p.wake <- struct{}{}:
+	default:
+	}
+}
+
+// verifyAddress records the peer once the membership names the address at which it has answered. A new member connects to the
+// others before it has the membership.
+func (p *peer) verifyAddress(answer *hello) {
+	if _, hints, _ := p.t.addresses(p.id); slices.Contains(hints, answer.unknownAddress) {
+		p.t.setLastAddress(p.id, answer.unknownAddress, true)
+		p.t.handshaker.records.update(answer.Identity, ReportedState{})
+		p.boot.Store(uint64(answer.Boot))
+		answer.unknownAddress = ""
 	}
 }
 
@@ -113,9 +135,13 @@ func (p *peer) run() {
 		}
 		backoff = minBackoff
 		p.highestVersion.Store(uint32(answer.highest))
+		if answer.unknownAddress == "" {
+			p.boot.Store(uint64(answer.Boot))
+		}
 		p.setConnected(true, answer.ClientURLs)
 		p.t.cfg.Handler.Connected(p.id, answer.Boot)
-		err = p.write(c)
+		err = p.write(c, answer)
+		p.boot.Store(0)
 		p.setConnected(false, answer.ClientURLs)
 		p.t.cfg.Handler.Unreachable(p.id)
 		if p.ctx.Err() == nil {
@@ -133,29 +159,36 @@ func (p *peer) setConnected(up bool, clientURLs string) {
 	p.mu.queue, p.mu.bytes = nil, 0
 }
 
-// write sends all queued messages with one call at a time, until the connection fails or the peer is canceled.
-func (p *peer) write(c net.Conn) error {
+// write sends the queued messages until the connection fails or the peer is canceled.
+func (p *peer) write(c net.Conn, answer hello) error {
 	broken := make(chan error, 1)
 	p.t.wg.Go(func() { // the other side never sends data here, so a read returns only when the connection ends
-		_, err := io.Copy(io.Discard, c)
-		if err == nil {
-			err = io.EOF
-		}
-		broken <- err
+		_, err := io.ReadFull(c, make([]byte, 1))
+		broken <- cmp.Or(err, ErrFrame)
 	})
 	defer c.Close()
 	enc := newEncoder()
 	var spare []raft.Message
+	keepAlive := time.NewTicker(p.t.cfg.idleTimeout / 3)
+	defer keepAlive.Stop()
 	for {
 		select {
 		case <-p.ctx.Done():
 			return p.ctx.Err()
 		case err := <-broken:
 			return err
+		case <-keepAlive.C:
+			enc = newEncoder() // frees buffers that large messages have left
+			if err := writeFrames(c, keepAliveFrame()); err != nil {
+				return err
+			}
 		case <-p.wake:
 		}
 		if p.ctx.Err() != nil {
 			return p.ctx.Err()
+		}
+		if answer.unknownAddress != "" {
+			p.verifyAddress(&answer)
 		}
 		p.mu.Lock()
 		msgs := p.mu.queue
@@ -169,23 +202,31 @@ func (p *peer) write(c net.Conn) error {
 	}
 }
 
+// flush sends messages, with one write call unless they exceed maxWriteBytes.
 func (p *peer) flush(c net.Conn, enc *encoder, msgs []raft.Message) error {
-	enc.buf.Reset()
+	p.t.messages.Add(uint64(len(msgs)))
 	for i := range msgs {
 		if err := enc.add(msgs[i]); err != nil {
 			p.t.cfg.Log("message to peer dropped, because it cannot be encoded", "peer", p.id.String(), "error", err.Error())
 		}
+		if enc.buf.Len() < maxWriteBytes && i < len(msgs)-1 {
+			continue
+		}
+		p.t.writes.Add(1)
+		p.t.bytes.Add(uint64(enc.buf.Len()))
+		if err := writeFrames(c, enc.buf.Bytes()); err != nil {
+			return err
+		}
+		enc.buf.Reset()
 	}
-	if enc.buf.Len() == 0 {
-		return nil
-	}
+	return nil
+}
+
+func writeFrames(c net.Conn, frames []byte) error {
 	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err
 	}
-	p.t.messages.Add(uint64(len(msgs)))
-	p.t.writes.Add(1)
-	p.t.bytes.Add(uint64(enc.buf.Len()))
-	_, err := c.Write(enc.buf.Bytes())
+	_, err := c.Write(frames)
 	return err
 }
 

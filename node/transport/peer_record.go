@@ -16,6 +16,8 @@ type DiskState struct {
 	Boot raft.Boot // the previous one
 	Term raft.Term
 	Last raft.Index // last index of the log, damaged entries included
+	// Gaps are pairs of earlier boots between which the disk had no other boot.
+	Gaps [][2]raft.Boot
 }
 
 // DiskStateOf returns the DiskState of a disk. boot is the previous boot, found the content of the log at the start.
@@ -36,7 +38,7 @@ type ReportedState struct {
 // one volume. RunID 0 stands for a start with version 1 of the protocol, which does not send it. Two of these cannot be
 // distinguished, but a start with a run ID differs from them.
 type PeerRecord struct {
-	Boot     raft.Boot // the newest that has sent messages or accepted a connection, 0 for none
+	Boot     raft.Boot // the newest that has accepted a connection at a known address, 0 for none
 	RunID    uint64
 	Reported ReportedState
 }
@@ -77,8 +79,11 @@ func (s *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raf
 	default:
 		return
 	}
-	c := &s.Reported
-	c.Boot, c.Term, c.DurableIndex = max(c.Boot, m.FromBoot), max(c.Term, m.Term), max(c.DurableIndex, kept)
+	s.Reported.raise(ReportedState{Boot: m.FromBoot, Term: m.Term, DurableIndex: kept})
+}
+
+func (s *ReportedState) raise(to ReportedState) {
+	s.Boot, s.Term, s.DurableIndex = max(s.Boot, to.Boot), max(s.Term, to.Term), max(s.DurableIndex, to.DurableIndex)
 }
 
 // Supersedes reports whether a later boot of the member has been seen, or another run ID in the same boot.
@@ -90,6 +95,11 @@ func (s PeerRecord) Supersedes(id Identity) bool {
 // its identity, and held is what its disk held when its boot began. State that was reported in the same boot is not
 // compared, because it is newer than held.
 func (s PeerRecord) CheckRollback(id Identity, held DiskState) error {
+	for _, gap := range held.Gaps {
+		if gap[0] < s.Boot && s.Boot < gap[1] {
+			return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d and then of boot %d", ErrRolledBack, s.Boot, gap[0], gap[1])
+		}
+	}
 	switch {
 	case s.Boot > held.Boot && s.Boot != id.Boot:
 		return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d only", ErrRolledBack, s.Boot, held.Boot)
@@ -123,10 +133,10 @@ func (r *records) of(id raft.MemberID) PeerRecord {
 	return r.byMember[id]
 }
 
-// update records that a member takes part in the cluster, and then what the messages report that it has sent. committed and at
-// are those of PeerRecord.RecordMessage. A peer that sends messages has not been rejected by the recollection of this member.
+// update records that a member takes part in the cluster, and what its messages have reported. Its boot must have answered at a
+// known address. A peer that sends messages has not been rejected by the recollection of this member.
 // Nothing is recorded of an older copy that was rejected, so that the original volume can still be used.
-func (r *records) update(from Identity, batch []raft.Message, committed raft.Index, at raft.Term) {
+func (r *records) update(from Identity, reported ReportedState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	record, known := r.byMember[from.Member]
@@ -139,10 +149,6 @@ func (r *records) update(from Identity, batch []raft.Message, committed raft.Ind
 		}
 	}
 	record.RecordRun(from.Boot, from.RunID)
-	for i := range batch {
-		if batch[i].FromBoot == from.Boot {
-			record.RecordMessage(&batch[i], committed, at)
-		}
-	}
+	record.Reported.raise(reported)
 	r.byMember[from.Member] = record
 }

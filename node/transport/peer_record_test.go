@@ -10,7 +10,7 @@ import (
 )
 
 func TestCheckRollback(t *testing.T) {
-	held := DiskState{Boot: 6, Term: 4, Last: 100}
+	held := DiskState{Boot: 6, Term: 4, Last: 100, Gaps: [][2]raft.Boot{{4, 6}}}
 	for _, c := range []struct {
 		name string
 		seen PeerRecord
@@ -18,6 +18,8 @@ func TestCheckRollback(t *testing.T) {
 	}{
 		{"never seen", PeerRecord{}, ""},
 		{"an earlier boot", PeerRecord{Boot: 6, RunID: 1}, ""},
+		{"the boot before a gap", PeerRecord{Boot: 4}, ""},
+		{"a boot within a gap", PeerRecord{Boot: 5}, "knows of boot 4 and then of boot 6"},
 		{"this very life", PeerRecord{Boot: 7, RunID: 70, Reported: ReportedState{Boot: 7, Term: 9, DurableIndex: 900}}, ""},
 		{"a later boot", PeerRecord{Boot: 8, RunID: 1}, "boot 8 has been seen, and its disk knows of boot 6 only"},
 		{"another life in this boot", PeerRecord{Boot: 7, RunID: 71}, "another process with the same boot 7"},
@@ -89,11 +91,12 @@ func connectedPair(t *testing.T) (a, b *testMember) {
 	t.Helper()
 	a = start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
 	b = start(t, Identity{Member: 2, Cluster: 9, Boot: 5, RunID: 50, Name: "b"}, nil)
+	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
+	wait(t, "a to connect", a.connected)
 	b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
 	wait(t, "b to connect", b.connected)
 	b.Send([]raft.Message{{From: 2, To: 1, FromBoot: 5, Term: 3, Body: raft.AppendReply{Match: 40}}})
 	wait(t, "the ack", a.received)
-	wait(t, "the way back", a.connected)
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -119,6 +122,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 		for _, dials := range []bool{true, false} {
 			a, _ := connectedPair(t)
 			again := startWithDisk(t, Identity{Member: 2, Cluster: 9, Boot: c.boot, RunID: 60, Name: "b"}, c.held)
+			again.know(1, a.address)
 			from, to := again, a
 			if !dials {
 				from, to = a, again
@@ -185,7 +189,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	a, _ := connectedPair(t)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1"}}})
 	for id := range raft.MemberID(2 * maxRecords) {
-		a.handshaker.records.update(Identity{Member: 100 + id, Boot: 1}, nil, 0, 0)
+		a.handshaker.records.update(Identity{Member: 100 + id, Boot: 1}, ReportedState{})
 	}
 	if a.handshaker.records.of(2).Boot != 5 {
 		t.Error("the record of a peer was removed")

@@ -97,6 +97,7 @@ func TestMixedVersions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, b := startTwo(t, protocol[0], protocol[1], 5, DiskState{})
 			a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
+			b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
 			if boot := wait(t, "a connection", a.connected); boot != 5 {
 				t.Errorf("connected to boot %d", boot)
 			}
@@ -131,7 +132,8 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 		for _, dials := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, " dials ", dials), func(t *testing.T) {
 				a, old := startTwo(t, protocol[0], protocol[1], 4, DiskState{})
-				a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, nil, 0, 0)
+				a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, ReportedState{})
+				old.know(1, a.address)
 				from, to := old, a
 				if !dials {
 					from, to = a, old
@@ -192,7 +194,7 @@ func TestNoCommonVersion(t *testing.T) {
 // dialer is refused if a later boot of it has been seen.
 func TestRecollectionComesFirst(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
-	a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, nil, 0, 0)
+	a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, ReportedState{})
 	c := dialHello(t, a, versions{1, 2})
 	if _, err := c.Write(frames(t, bytes.Repeat([]byte{1}, recollectionSize))); err != nil {
 		t.Fatal(err)
@@ -240,7 +242,7 @@ func dialHello(t *testing.T, to *testMember, supported versions) net.Conn {
 }
 
 // frames returns before, followed by the frame of one message.
-func frames(t *testing.T, before []byte) []byte {
+func frames(t testing.TB, before []byte) []byte {
 	t.Helper()
 	enc := newEncoder()
 	if err := enc.add(raft.Message{Term: 3, FromBoot: 4, Body: raft.TimeoutNow{}}); err != nil {

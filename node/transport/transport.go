@@ -3,7 +3,6 @@ package transport
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -13,13 +12,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"raftsman.dev/node/raft"
 )
 
-// Handler receives messages and events. Goroutines of the transport call its methods. All of them except ReceiveSnapshot must
-// return quickly.
+// Handler receives messages and events. Goroutines of the transport call its methods. Those without a context must
+// return quickly, except ReceiveSnapshot.
 type Handler interface {
-	Receive(msgs []raft.Message)
+	// Receive queues messages. An error means that one of them is impossible, and closes the connection.
+	Receive(msgs []raft.Message) error
+	// AwaitReceived returns once the queued messages are handled.
+	AwaitReceived(ctx context.Context) error
+	// Answer answers the question of another member's Poll.
+	Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error)
+	// Connected reports the boot of a peer to which this member has opened a connection.
 	Connected(peer raft.MemberID, boot raft.Boot)
 	Unreachable(peer raft.MemberID)
 	// Join makes this member, which has no cluster yet, join a cluster durably. It returns an error if the member does
@@ -28,11 +35,11 @@ type Handler interface {
 	// ReceiveSnapshot receives a snapshot from a member. It may read and write on the connection. It returns nil when this member
 	// holds the snapshot durably. There is at most one call for each sender at a time.
 	ReceiveSnapshot(from raft.MemberID, connection io.ReadWriter) error
-	// RolledBack is called, possibly more than once, when a peer has seen a newer state of this member than its volume
-	// holds. All connections are closed for good.
+	// RolledBack is called, possibly more than once, when a peer at a known address has seen a newer state of this member
+	// than its volume holds. The transport is isolated.
 	RolledBack(reason error)
-	// Copied is called, possibly more than once, when a peer refuses this member because another process with its member
-	// ID answers at the expected address.
+	// Copied is called, possibly more than once, when a peer at a known address refuses this member because another process
+	// with its member ID answers at the expected address. The transport is isolated.
 	Copied(reason error)
 }
 
@@ -51,24 +58,30 @@ type Config struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Discover returns additional addresses at which members may answer. nil means none.
 	Discover func(ctx context.Context) ([]string, error)
-	// ServerTLS and ClientTLS enable mutual TLS. Set both or neither.
-	ServerTLS, ClientTLS *tls.Config
-	// Log receives log messages for operators.
-	Log func(message string, keysAndValues ...any)
+	// ReceiveBytes bounds the large frames of all peers that are being read or wait for the handler. A frame above this size
+	// is read alone. Default 16 MiB.
+	ReceiveBytes int64
+	// Log receives debug messages, and Warn those about rejected input.
+	Log, Warn func(message string, keysAndValues ...any)
 
-	supported versions // zero for all versions that this program supports
+	supported                 versions      // zero for all versions that this program supports
+	idleTimeout, frameTimeout time.Duration // zero for the constants of these names
 }
 
 // The limits of the transport.
 const (
 	maxQueueBytes    = 64 << 20
+	maxWriteBytes    = 1 << 20 // encoded frames are written once they have this size
 	maxQueueMessages = 8192
 	maxNonMembers    = 64 // with this many peers, no further sender outside the membership is accepted
 	dialTimeout      = 2 * time.Second
 	helloTimeout     = 3 * time.Second
 	writeTimeout     = 5 * time.Second
 	streamTimeout    = 30 * time.Second
-	identityTimeout  = time.Second // for the check whether another process has the ID of a dialer
+	identityTimeout  = time.Second      // for the check whether another process has the ID of a dialer
+	frameTimeout     = 2 * writeTimeout // from the header of a frame to its end
+	idleTimeout      = time.Minute      // a dialer sends three keep-alive frames in this time
+	maxBootLead      = time.Hour        // of a boot over this member's clock, unless it answers at a known address
 	minBackoff       = 50 * time.Millisecond
 	maxBackoff       = time.Second
 )
@@ -83,7 +96,7 @@ type Peer struct {
 type PeerStatus struct {
 	ID        raft.MemberID
 	Connected bool
-	Address   string // the address at which it answered last
+	Address   string // the known address at which it answered last
 	// ClientURLs are the client URLs that the member sent when this member last connected to it, separated by commas.
 	ClientURLs string
 }
@@ -105,13 +118,15 @@ type Transport struct {
 
 	handshaker handshaker
 	streams    streams
+	budget     *semaphore.Weighted // of Config.ReceiveBytes
+	polling    sync.Mutex          // see pollForDialer
 	requests   *requestListener
 
 	messages, writes, bytes atomic.Uint64
 	mu                      struct {
 		sync.Mutex
 		peers         map[raft.MemberID]*peer
-		lastAddresses map[raft.MemberID]string   // the address at which each member answered last
+		lastAddresses map[raft.MemberID]string   // the known address at which each member answered last
 		conns         map[net.Conn]raft.MemberID // accepted connections; 0 until the peer may send messages
 		closed        bool
 	}
@@ -129,9 +144,14 @@ func New(cfg Config) *Transport {
 	if cfg.supported == (versions{}) {
 		cfg.supported = supportedVersions()
 	}
-	t := &Transport{cfg: cfg}
+	if cfg.Warn == nil {
+		cfg.Warn = cfg.Log
+	}
+	cfg.ReceiveBytes = cmp.Or(cfg.ReceiveBytes, 16<<20)
+	cfg.idleTimeout, cfg.frameTimeout = cmp.Or(cfg.idleTimeout, idleTimeout), cmp.Or(cfg.frameTimeout, frameTimeout)
+	t := &Transport{cfg: cfg, budget: semaphore.NewWeighted(cfg.ReceiveBytes)}
 	t.ctx, t.stop = context.WithCancel(context.Background())
-	t.handshaker = handshaker{cfg: &t.cfg, records: records{isPeer: t.isPeer, byMember: map[raft.MemberID]PeerRecord{}}}
+	t.handshaker = handshaker{cfg: &t.cfg, poll: t.pollForDialer, records: records{isPeer: t.isPeer, byMember: map[raft.MemberID]PeerRecord{}}}
 	t.requests = newRequestListener(t.ctx, cfg.Listener.Addr())
 	t.streams.byMember = map[raft.MemberID]*stream{}
 	t.mu.peers, t.mu.lastAddresses, t.mu.conns = map[raft.MemberID]*peer{}, map[raft.MemberID]string{}, map[net.Conn]raft.MemberID{}
@@ -159,6 +179,7 @@ func (t *Transport) SetPeers(peers []Peer) {
 		}
 		p := t.ensureLocked(x.ID)
 		p.isMember, p.hints = true, slices.Clone(x.Addresses)
+		p.signal() // its address may be known now
 	}
 	t.sweepLocked()
 }
@@ -197,10 +218,13 @@ func (t *Transport) Send(msgs []raft.Message) {
 			j++
 		}
 		t.mu.Lock()
-		p := t.mu.peers[msgs[i].To]
+		p, limit := t.mu.peers[msgs[i].To], maxQueueBytes
+		if p != nil && !p.isMember {
+			limit /= maxNonMembers
+		}
 		t.mu.Unlock()
 		if p != nil {
-			p.send(msgs[i:j])
+			p.send(msgs[i:j], limit)
 		}
 		i = j
 	}
@@ -222,14 +246,14 @@ func (t *Transport) Peers() []PeerStatus {
 
 // Close closes all connections and waits for all goroutines.
 func (t *Transport) Close() error {
-	t.disconnect()
+	t.Isolate()
 	err := t.cfg.Listener.Close()
 	t.wg.Wait()
 	return err
 }
 
-// disconnect closes all connections and prevents new ones.
-func (t *Transport) disconnect() {
+// Isolate closes all connections and prevents new ones, except those of Poll.
+func (t *Transport) Isolate() {
 	t.mu.Lock()
 	t.mu.closed = true
 	for c := range t.mu.conns {
@@ -239,34 +263,49 @@ func (t *Transport) disconnect() {
 	t.stop()
 }
 
-// connect dials an address and verifies that the intended member answers there. 0 means any member.
-func (t *Transport) connect(ctx context.Context, kind uint8, address string, intended raft.MemberID) (net.Conn, hello, error) {
+// open dials an address and verifies that the intended member answers there. 0 means any member.
+func (t *Transport) open(ctx context.Context, kind uint8, address string, intended raft.MemberID) (net.Conn, hello, error) {
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	c, err := t.cfg.Dial(dialCtx, address)
 	if err != nil {
 		return nil, hello{}, err
 	}
-	if t.cfg.ClientTLS != nil {
-		c = tls.Client(c, t.cfg.ClientTLS)
-	}
+	stop := context.AfterFunc(ctx, func() { c.Close() })
+	defer stop()
 	answer, err := t.handshaker.dial(ctx, c, kind, intended)
-	switch {
-	case err == nil:
-		return c, answer, nil
-	case errors.Is(err, ErrRolledBack):
-		t.reportRollback(err)
-	case answer.refusal == refusedDuplicate:
-		t.cfg.Handler.Copied(err)
+	if err != nil {
+		return nil, answer, errors.Join(fmt.Errorf("peer at %s: %w", address, err), c.Close())
 	}
-	return nil, answer, errors.Join(fmt.Errorf("peer at %s: %w", address, err), c.Close())
+	return c, answer, nil
 }
 
-// reportRollback closes all connections for good: this member may contradict votes and acknowledgements that its volume does not
-// contain.
-func (t *Transport) reportRollback(reason error) {
-	t.disconnect()
-	t.cfg.Handler.RolledBack(reason)
+// connect is open for a known address: what the member there says in the handshake is recorded and acted on.
+func (t *Transport) connect(ctx context.Context, kind uint8, address string, intended raft.MemberID) (net.Conn, hello, error) {
+	c, answer, err := t.open(ctx, kind, address, intended)
+	t.setLastAddress(answer.Member, address, err == nil)
+	if err != nil {
+		t.handleRefusal(answer, err)
+		return nil, answer, err
+	}
+	t.handshaker.records.update(answer.Identity, ReportedState{})
+	return c, answer, nil
+}
+
+// handleRefusal returns the claim about this member with which a handshake has failed, or 0. After a claim it isolates this
+// member, which may contradict votes and acknowledgements that its volume does not contain.
+func (t *Transport) handleRefusal(answer hello, err error) raft.Claim {
+	switch {
+	case errors.Is(err, ErrRolledBack):
+		t.Isolate()
+		t.cfg.Handler.RolledBack(err)
+		return raft.ClaimRolledBack
+	case answer.refusal == refusedDuplicate:
+		t.Isolate()
+		t.cfg.Handler.Copied(err)
+		return raft.ClaimCopy
+	}
+	return 0
 }
 
 // setLastAddress records the address at which a member answered. Unless sure is set, because a connection to this member was
@@ -281,15 +320,15 @@ func (t *Transport) setLastAddress(id raft.MemberID, address string, sure bool) 
 
 // RequestIdentity returns the identity of the member that answers at an address.
 func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identity, error) {
-	c, answer, err := t.connect(ctx, kindIdentity, address, 0)
+	c, answer, err := t.open(ctx, kindIdentity, address, 0)
 	if err != nil {
 		return Identity{}, err
 	}
 	return answer.Identity, c.Close()
 }
 
-// dialPeer connects to a peer. It tries the address that worked last, then the hints, then the address that the peer sent
-// itself, then all addresses from discovery. It also records the addresses of other members that answer.
+// dialPeer connects to a peer. It tries the address that worked last, then the hints, then all addresses from discovery,
+// then the address that the peer sent itself. It also records the addresses of other members that answer.
 func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
 	tried := map[string]bool{}
 	errs := []error{fmt.Errorf("member %v does not answer at any known address", id)}
@@ -300,7 +339,6 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 			}
 			tried[address] = true
 			c, answer, err := t.connect(ctx, kind, address, id)
-			t.setLastAddress(answer.Member, address, err == nil)
 			if err == nil {
 				return c, answer, true
 			}
@@ -309,7 +347,7 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		return nil, hello{}, false
 	}
 	last, hints, reported := t.addresses(id)
-	if c, answer, ok := try(slices.Concat([]string{last}, hints, []string{reported})); ok {
+	if c, answer, ok := try(slices.Concat([]string{last}, hints)); ok {
 		return c, answer, nil
 	}
 	if t.cfg.Discover != nil {
@@ -320,6 +358,14 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		if c, answer, ok := try(more); ok {
 			return c, answer, nil
 		}
+	}
+	if reported != "" && !tried[reported] {
+		c, answer, err := t.open(ctx, kind, reported, id)
+		if err == nil {
+			answer.unknownAddress = reported
+			return c, answer, nil
+		}
+		errs = append(errs, err)
 	}
 	return nil, hello{}, errors.Join(errs...)
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -23,6 +24,8 @@ type recordingHandler struct {
 	unreachable chan raft.MemberID
 	rolledBack  chan error
 	copied      chan error
+	answer      atomic.Pointer[raft.Answer]
+	busy        sync.RWMutex // locked while received messages are not handled
 	adopt       func(raft.ClusterID) error
 	snapshot    func(io.ReadWriter) error
 }
@@ -31,10 +34,19 @@ func newRecordingHandler() *recordingHandler {
 	return &recordingHandler{received: make(chan raft.Message, 1000), connected: make(chan raft.Boot, 100), unreachable: make(chan raft.MemberID, 1000), rolledBack: make(chan error, 100), copied: make(chan error, 100)}
 }
 
-func (s *recordingHandler) Receive(msgs []raft.Message) {
+func (s *recordingHandler) Receive(msgs []raft.Message) error {
 	for _, m := range msgs {
 		s.received <- m
 	}
+	return nil
+}
+func (s *recordingHandler) AwaitReceived(context.Context) error {
+	s.busy.RLock()
+	defer s.busy.RUnlock()
+	return nil
+}
+func (s *recordingHandler) Answer(context.Context, raft.MemberID, raft.Question) (raft.Answer, error) {
+	return *cmp.Or(s.answer.Load(), &raft.Answer{}), nil
 }
 func (s *recordingHandler) Connected(_ raft.MemberID, boot raft.Boot) { s.connected <- boot }
 func (s *recordingHandler) Unreachable(id raft.MemberID) {
@@ -90,7 +102,7 @@ func startWith(t *testing.T, id Identity, cfg Config) *testMember {
 	e := &testMember{recordingHandler: newRecordingHandler(), address: l.Addr().String(), id: id}
 	e.id.Address = e.address
 	cfg.Self, cfg.Listener, cfg.Handler = e.self, l, e.recordingHandler
-	cfg.Committed = func() (raft.Index, raft.Term) { return 1000, 1 }
+	cfg.Committed = func() (raft.Index, raft.Term) { return 1000, 3 }
 	e.Transport = New(cfg)
 	t.Cleanup(func() { e.Close() })
 	return e

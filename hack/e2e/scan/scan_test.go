@@ -19,10 +19,11 @@ type receiver struct {
 func (receiver) Connected(raft.MemberID, raft.Boot) {}
 func (receiver) Unreachable(raft.MemberID)          {}
 
-func (r receiver) Receive(all []raft.Message) {
+func (r receiver) Receive(all []raft.Message) error {
 	for _, m := range all {
 		r.messages <- m
 	}
+	return nil
 }
 
 // TestForgedFramesAreValid sends the forged frames to a transport without TLS, which must deliver them. Malformed frames would

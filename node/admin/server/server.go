@@ -46,6 +46,12 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	if st.State == admin.StateRemoved {
 		st.Problem = "the cluster has removed this member: restart the process, and it gets a new member ID"
 	}
+	if isolation := m.Membership.Claims.Isolation.Load(); isolation != nil {
+		st.Problem = isolation.Problem
+	}
+	if st.State == admin.StateCorrupt || st.State == admin.StateCopied {
+		return st, nil
+	}
 	raftStatus, err := m.Runner.CoreStatus(ctx)
 	if err != nil {
 		return admin.Status{}, err
@@ -80,9 +86,13 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 }
 
 func (m Member) state() admin.State {
-	switch {
+	switch isolation := m.Membership.Claims.Isolation.Load(); {
 	case m.Runner.Status().Removed:
 		return admin.StateRemoved
+	case isolation != nil && isolation.Claim == raft.ClaimRolledBack:
+		return admin.StateCorrupt
+	case isolation != nil && isolation.Claim == raft.ClaimCopy:
+		return admin.StateCopied
 	case m.Membership.Local.Cluster() == 0:
 		return admin.StateUnjoined
 	}

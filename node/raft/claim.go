@@ -1,0 +1,96 @@
+package raft
+
+// Claim is a statement of one peer about this member that needs confirmation by others. Its values are frozen: they are part
+// of the peer protocol.
+type Claim uint8
+
+const (
+	// ClaimAdded: this member, which has no cluster yet, is in the membership.
+	ClaimAdded Claim = iota + 1
+	// ClaimRemoved: a committed membership at Question.Index or later does not contain this member.
+	ClaimRemoved
+	// ClaimConflict: the entry with Question's Index and Term, and its Sum unless that is 0, is committed.
+	ClaimConflict
+	// ClaimDiverged: the state checksum at Question.Index is not Question.Sum.
+	ClaimDiverged
+	// ClaimTerm: the cluster has reached Question.Term, or campaigns for it.
+	ClaimTerm
+	// ClaimRolledBack: the volume of this member is an older copy. The handshake answers it.
+	ClaimRolledBack
+	// ClaimCopy: another process runs with the ID of this member. The handshake answers it.
+	ClaimCopy
+)
+
+// String returns the name of the claim.
+func (c Claim) String() string {
+	if c > ClaimCopy {
+		c = 0
+	}
+	return [...]string{"unknown", "added", "removed", "conflict", "diverged", "term", "rolled back", "copy"}[c]
+}
+
+// Question asks another member whether a claim is true.
+type Question struct {
+	Claim Claim
+	Index Index
+	Term  Term
+	Sum   uint32
+}
+
+// Verdict says whether a claim is true. Its values are frozen.
+type Verdict uint8
+
+// The verdicts.
+const (
+	VerdictUnknown Verdict = iota
+	VerdictYes
+	VerdictNo
+)
+
+// Answer is a member's verdict, with the membership in force on that member.
+type Answer struct {
+	Verdict    Verdict
+	Membership Membership
+}
+
+// Answer answers the question of another member from this member's own state. It changes nothing.
+func (c *Core) Answer(from MemberID, q Question) Answer {
+	known, yes := true, false
+	switch q.Claim {
+	case ClaimAdded:
+		yes = c.isMember(from)
+	case ClaimRemoved:
+		// An older membership may be from before the member was added.
+		yes = !c.isMember(from)
+		known = !yes || c.log.configUpTo(c.commit).index >= q.Index
+	case ClaimConflict:
+		yes = q.Index <= c.commit && c.log.holds(Position{q.Index, q.Term}) &&
+			(q.Sum == 0 || q.Index >= c.log.firstInMemory() && c.log.at(q.Index).Sum == q.Sum)
+	case ClaimDiverged:
+		own := c.stateCheck.at(q.Index)
+		known, yes = own.Index != 0, own.Sum != q.Sum
+	case ClaimTerm:
+		yes = q.Term <= c.hard.Term+1
+	default:
+		known = false
+	}
+	switch {
+	case !known:
+		return Answer{VerdictUnknown, c.Membership()}
+	case yes:
+		return Answer{VerdictYes, c.Membership()}
+	}
+	return Answer{VerdictNo, c.Membership()}
+}
+
+// conflictAt describes the leader's entry at an index for which this member has committed another one.
+func (c *Core) conflictAt(leader MemberID, a Append, at Index) CommittedConflict {
+	conflict := CommittedConflict{Leader: leader, Index: at, Term: a.Prev.Term}
+	if at > a.Prev.Index {
+		e := &a.Entries[at-a.Prev.Index-1]
+		if conflict.Term = e.Term; c.log.holds(e.Position()) {
+			conflict.Sum = e.Sum
+		}
+	}
+	return conflict
+}

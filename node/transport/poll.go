@@ -1,0 +1,212 @@
+package transport
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/raft/quorum"
+)
+
+const (
+	// pollTimeout bounds a whole poll.
+	pollTimeout = dialTimeout + helloTimeout
+	// maxPolled bounds the addresses of one poll.
+	maxPolled = 64
+	// questionSize and maxAnswerSize are in bytes, with the checksum.
+	questionSize  = 25
+	maxAnswerSize = 1 << 20
+)
+
+// PollResult is what the other members say about a claim.
+type PollResult struct {
+	// Supported: at least one member says that the claim is true. Denied: at least one says that it is false.
+	Supported, Denied bool
+	// Confirmed: a quorum says that it is true. This member does not count.
+	Confirmed bool
+	// Refuted: no member supports it, and those that deny it are a quorum together with this member.
+	Refuted bool
+
+	alone bool // discovery works, and no other member of any cluster answers at a known address
+}
+
+// Poll asks the members at all known addresses whether a claim is true. own is the membership in force on this member. Poll
+// also works after Isolate.
+func (t *Transport) Poll(ctx context.Context, q raft.Question, own raft.Membership) PollResult {
+	return (&poll{t: t, cluster: t.cfg.Self().Cluster, question: q, own: own}).run(ctx)
+}
+
+// pollForDialer polls because of a claim on an accepted connection. Only one such poll runs at a time, so that dialers cannot
+// use up the file descriptors. ok is false if another one runs: a real member dials again.
+func (t *Transport) pollForDialer(cluster raft.ClusterID, q raft.Question) (result PollResult, ok bool) {
+	if !t.polling.TryLock() {
+		return PollResult{}, false
+	}
+	defer t.polling.Unlock()
+	return (&poll{t: t, cluster: cluster, question: q}).run(t.ctx), true
+}
+
+// poll is one question to the members of a cluster.
+type poll struct {
+	t        *Transport
+	cluster  raft.ClusterID
+	question raft.Question
+	own      raft.Membership
+
+	asked   map[string]bool // addresses
+	replies chan reply
+}
+
+// reply is the result at one address. from is 0 if no other member answers there.
+type reply struct {
+	from raft.MemberID
+	raft.Answer
+}
+
+func (p *poll) run(ctx context.Context) (result PollResult) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	p.asked, p.replies = map[string]bool{}, make(chan reply, maxPolled)
+	result.alone = p.askKnown(ctx) == nil
+	yes, no := map[raft.MemberID]bool{}, map[raft.MemberID]bool{p.t.cfg.Self().Member: true}
+	for received := 0; received < len(p.asked); received++ {
+		r := <-p.replies
+		result.alone = result.alone && r.from == 0
+		switch r.Verdict {
+		case raft.VerdictNo:
+			result.Denied, no[r.from] = true, true
+		case raft.VerdictYes:
+			result.Supported, yes[r.from] = true, true
+			voters := p.own
+			if claim := p.question.Claim; claim == raft.ClaimAdded || claim == raft.ClaimRemoved {
+				voters = r.Membership // this member does not have the current membership
+				for _, x := range voters.Members {
+					p.ask(ctx, x.PeerAddress)
+				}
+			}
+			if isQuorum(voters, yes) {
+				result.Confirmed = true
+				cancel()
+			}
+		}
+	}
+	result.Refuted = !result.Supported && isQuorum(p.own, no)
+	return result
+}
+
+func isQuorum(m raft.Membership, members map[raft.MemberID]bool) bool {
+	incoming, outgoing := m.Voters()
+	return quorum.Vote(quorum.Joint[raft.MemberID]{Incoming: incoming, Outgoing: outgoing}, members) == quorum.Won
+}
+
+// askKnown asks at all known addresses. It returns the error of the discovery.
+func (p *poll) askKnown(ctx context.Context) error {
+	for _, peer := range p.t.Peers() {
+		last, hints, _ := p.t.addresses(peer.ID)
+		p.ask(ctx, last)
+		p.ask(ctx, hints...)
+	}
+	if p.t.cfg.Discover == nil {
+		return nil
+	}
+	found, err := p.t.cfg.Discover(ctx)
+	p.ask(ctx, found...)
+	return err
+}
+
+// ask asks at each new address in the background.
+func (p *poll) ask(ctx context.Context, addresses ...string) {
+	for _, address := range addresses {
+		if address != "" && !p.asked[address] && len(p.asked) < maxPolled {
+			p.asked[address] = true
+			go func() { p.replies <- p.askAt(ctx, address) }()
+		}
+	}
+}
+
+func (p *poll) askAt(ctx context.Context, address string) reply {
+	c, peer, err := p.t.open(ctx, kindIdentity, address, 0)
+	if err != nil {
+		return reply{}
+	}
+	c.Close()
+	claim, r := p.question.Claim, reply{from: peer.Member}
+	inHandshake := claim == raft.ClaimRolledBack || claim == raft.ClaimCopy
+	switch {
+	case peer.Member == p.t.cfg.Self().Member:
+		return reply{}
+	case peer.Cluster != p.cluster:
+		return r
+	case !inHandshake && p.t.cfg.supported.common(peer.versions) < questionVersion:
+		if claim != raft.ClaimTerm { // an old member cannot be asked, and must not block a change during an upgrade
+			r.Verdict, r.Membership.Members = raft.VerdictYes, []raft.Member{{ID: peer.Member, Suffrage: raft.SuffrageVoter}}
+		}
+		return r
+	}
+	c, peer, err = p.t.open(ctx, kindQuestion, address, peer.Member)
+	if err != nil {
+		if p.t.handleRefusal(peer, err) == claim {
+			r.Verdict = raft.VerdictYes
+		}
+		return r
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+	if _, err := c.Write(encodeQuestion(p.question)); err == nil {
+		r.Answer, _ = readAnswer(c) // without an answer the verdict is unknown
+	}
+	return r
+}
+
+// answerQuestion serves a connection of kindQuestion.
+func answerQuestion(ctx context.Context, c net.Conn, from raft.MemberID, h Handler) error {
+	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
+		return err
+	}
+	q, err := readQuestion(c)
+	if err != nil {
+		return err
+	}
+	a, err := h.Answer(ctx, from, q)
+	if err == nil {
+		_, err = c.Write(encodeAnswer(a))
+	}
+	return err
+}
+
+func encodeQuestion(q raft.Question) []byte {
+	b := binary.LittleEndian.AppendUint64([]byte{byte(q.Claim)}, uint64(q.Index))
+	b = binary.LittleEndian.AppendUint64(b, uint64(q.Term))
+	return appendSum(binary.LittleEndian.AppendUint32(b, q.Sum))
+}
+
+func readQuestion(r io.Reader) (raft.Question, error) {
+	b := make([]byte, questionSize)
+	if _, err := io.ReadFull(r, b); err != nil {
+		return raft.Question{}, err
+	}
+	le := binary.LittleEndian
+	return raft.Question{Claim: raft.Claim(b[0]), Index: raft.Index(le.Uint64(b[1:])), Term: raft.Term(le.Uint64(b[9:])), Sum: le.Uint32(b[17:])}, checkSum(b)
+}
+
+func encodeAnswer(a raft.Answer) []byte {
+	return appendSum(a.Membership.AppendTo([]byte{byte(a.Verdict)}))
+}
+
+// readAnswer reads to the end of the connection. With an error it returns the zero Answer.
+func readAnswer(r io.Reader) (raft.Answer, error) {
+	b, err := io.ReadAll(io.LimitReader(r, maxAnswerSize))
+	if err != nil || len(b) < 5 {
+		return raft.Answer{}, errors.Join(err, fmt.Errorf("answer ends after %d bytes: %w", len(b), ErrFrame))
+	}
+	m, err := raft.DecodeMembership(b[1 : len(b)-4])
+	if err := errors.Join(checkSum(b), err); err != nil {
+		return raft.Answer{}, err
+	}
+	return raft.Answer{Verdict: raft.Verdict(b[0]), Membership: m}, nil
+}

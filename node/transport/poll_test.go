@@ -1,0 +1,115 @@
+package transport
+
+import (
+	"bytes"
+	"encoding/hex"
+	"reflect"
+	"testing"
+
+	"raftsman.dev/node/raft"
+)
+
+func votersOf(ids ...raft.MemberID) (m raft.Membership) {
+	for _, id := range ids {
+		m.Members = append(m.Members, raft.Member{ID: id, Suffrage: raft.SuffrageVoter})
+	}
+	return m
+}
+
+// know gives a member the known addresses of another one, without connecting to it.
+func (e *testMember) know(id raft.MemberID, addresses ...string) {
+	e.Transport.mu.Lock()
+	defer e.Transport.mu.Unlock()
+	e.Transport.mu.peers[id] = &peer{t: e.Transport, id: id, hints: addresses, isMember: true, cancel: func() {}}
+}
+
+// TestPoll: member 1 of three asks the other two.
+func TestPoll(t *testing.T) {
+	const yes, no, unknown, old = raft.VerdictYes, raft.VerdictNo, raft.VerdictUnknown, raft.Verdict(99)
+	for name, c := range map[string]struct {
+		claim              raft.Claim
+		verdicts           [2]raft.Verdict
+		theirs             raft.Membership
+		confirmed, refuted bool
+	}{
+		"both agree":                   {raft.ClaimDiverged, [2]raft.Verdict{yes, yes}, votersOf(1, 2, 3), true, false},
+		"one agrees":                   {raft.ClaimDiverged, [2]raft.Verdict{yes, unknown}, votersOf(2), false, false},
+		"they disagree":                {raft.ClaimDiverged, [2]raft.Verdict{yes, no}, votersOf(1, 2, 3), false, false},
+		"one denies":                   {raft.ClaimDiverged, [2]raft.Verdict{unknown, no}, votersOf(1, 2, 3), false, true},
+		"none knows":                   {raft.ClaimDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
+		"one of two remaining members": {raft.ClaimRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2, 3), false, false},
+		"the only remaining member":    {raft.ClaimRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2), true, false},
+		"a removal during an upgrade":  {raft.ClaimRemoved, [2]raft.Verdict{old, unknown}, votersOf(2, 3), true, false},
+		"old members see no rollback":  {raft.ClaimRolledBack, [2]raft.Verdict{old, old}, votersOf(1, 2, 3), false, false},
+		"old members confirm no term":  {raft.ClaimTerm, [2]raft.Verdict{old, old}, votersOf(1, 2, 3), false, false},
+	} {
+		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
+		for i, verdict := range c.verdicts {
+			var cfg Config
+			if verdict == old {
+				cfg.supported = versions{1, 2}
+			}
+			x := startWith(t, Identity{Member: raft.MemberID(2 + i), Cluster: 9, Boot: 1}, cfg)
+			x.answer.Store(&raft.Answer{Verdict: verdict, Membership: c.theirs})
+			a.know(x.self().Member, x.address)
+		}
+		if got := a.Poll(t.Context(), raft.Question{Claim: c.claim}, votersOf(1, 2, 3)); got.Confirmed != c.confirmed || got.Refuted != c.refuted {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+// TestTermJump: a far term closes the connection, unless a member at a known address has reached it.
+func TestTermJump(t *testing.T) {
+	a, b := startTwo(t, versions{}, versions{}, 1, DiskState{})
+	b.know(1, a.address)
+	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
+	send := func(verdict raft.Verdict, term raft.Term) {
+		a.answer.Store(&raft.Answer{Verdict: verdict})
+		wait(t, "a connection", a.connected)
+		a.Send([]raft.Message{{To: 2, Term: term, Body: raft.Heartbeat{}}})
+	}
+	send(raft.VerdictNo, 2*raft.MaxTermJump)
+	wait(t, "the end of the connection", a.unreachable)
+	send(raft.VerdictYes, 1<<50)
+	if m := wait(t, "the confirmed term", b.received); m.Term != 1<<50 {
+		t.Errorf("received term %d", m.Term)
+	}
+}
+
+// TestClaimFromAnUnknownAddress: a rollback is not believed of a dialer, nor at the address that the dialer has sent.
+func TestClaimFromAnUnknownAddress(t *testing.T) {
+	liar, b := startTwo(t, versions{}, versions{}, 1, DiskState{})
+	liar.handshaker.records.update(Identity{Member: 2, Boot: 99}, ReportedState{})
+	b.know(1)
+	b.Transport.mu.peers[1].reported = liar.address
+	_, _, in := liar.connect(t.Context(), kindMessages, b.address, 2)
+	_, _, out := b.dialPeer(t.Context(), kindMessages, 1)
+	if in == nil || out == nil || len(b.rolledBack) > 0 || b.ctx.Err() != nil {
+		t.Errorf("accepting: %v; dialing: %v; %d calls of RolledBack", in, out, len(b.rolledBack))
+	}
+}
+
+func TestGoldenQuestion(t *testing.T) {
+	b := encodeQuestion(raft.Question{Claim: raft.ClaimConflict, Index: 4, Term: 5, Sum: 6})
+	if got := hex.EncodeToString(b[:questionSize-4]); got != "030400000000000000050000000000000006000000" {
+		t.Errorf("the question has changed (version 3 is frozen): %s", got)
+	}
+}
+
+func FuzzQuestionAndAnswer(f *testing.F) {
+	for _, b := range [][]byte{encodeQuestion(raft.Question{Claim: 1, Index: 2, Term: 3, Sum: 4}), encodeAnswer(raft.Answer{Verdict: 1, Membership: votersOf(1, 2)})} {
+		f.Add(b[:len(b)-4])
+	}
+	f.Fuzz(func(t *testing.T, content []byte) {
+		b := appendSum(bytes.Clone(content))
+		if q, err := readQuestion(bytes.NewReader(b)); err == nil && !bytes.HasPrefix(b, encodeQuestion(q)) {
+			t.Fatalf("%x was read as %+v", b, q)
+		}
+		if a, err := readAnswer(bytes.NewReader(b)); err == nil {
+			if again, err := readAnswer(bytes.NewReader(encodeAnswer(a))); err != nil || !reflect.DeepEqual(again, a) {
+				t.Fatalf("%+v became %+v: %v", a, again, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,138 @@
+package transport
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/raft"
+)
+
+func send(t *testing.T, c net.Conn, m raft.Message) {
+	t.Helper()
+	enc := newEncoder()
+	if err := errors.Join(enc.add(m), writeFrames(c, enc.buf.Bytes())); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func awaitClosed(t *testing.T, what string, c net.Conn) {
+	t.Helper()
+	if _, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("%s: the connection stays open", what)
+	}
+}
+
+// TestStalledConnectionsAreClosed: the member closes an idle connection, and one that stops within a frame, whose memory it frees.
+func TestStalledConnectionsAreClosed(t *testing.T) {
+	id := Identity{Member: 1, Cluster: 9, Boot: 1}
+	awaitClosed(t, "idle", dialHello(t, startWith(t, id, Config{idleTimeout: 30 * time.Millisecond}), versions{1, 1}))
+	a := startWith(t, id, Config{frameTimeout: 30 * time.Millisecond})
+	c := dialHello(t, a, versions{1, 1})
+	if err := writeFrames(c, append(binary.LittleEndian.AppendUint32(nil, maxFrame), make([]byte, 20)...)); err != nil {
+		t.Fatal(err)
+	}
+	if awaitClosed(t, "within a frame", c); !a.budget.TryAcquire(a.cfg.ReceiveBytes) {
+		t.Error("the frame still holds memory")
+	}
+}
+
+func TestIdleDialerSendsKeepAlives(t *testing.T) {
+	a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1}, Config{idleTimeout: 3 * time.Millisecond})
+	ours, theirs := net.Pipe()
+	defer theirs.Close()
+	a.wg.Go(func() { _ = newPeer(a.Transport, 2).write(ours, hello{}) })
+	_ = theirs.SetDeadline(time.Now().Add(10 * time.Second))
+	if kind, body, err := readFrame(theirs); err != nil || kind != 0 || len(body) != 0 {
+		t.Errorf("frame of kind %d with %x: %v", kind, body, err)
+	}
+}
+
+// TestLargeFramesShareABudget: a large frame holds its memory until it is handled. Other large frames wait, small ones do not.
+func TestLargeFramesShareABudget(t *testing.T) {
+	a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1}, Config{ReceiveBytes: readBufferBytes})
+	large := raft.Forward{Proposals: []raft.Proposal{{Payload: make([]byte, readBufferBytes)}}}
+	expect := func(term raft.Term) {
+		t.Helper()
+		if m := wait(t, "a message", a.received); m.Term != term {
+			t.Errorf("received message %d, want %d", m.Term, term)
+		}
+	}
+	func() {
+		a.busy.Lock()
+		defer a.busy.Unlock()
+		send(t, dialHello(t, a, versions{1, 1}), raft.Message{Term: 1, Body: large})
+		expect(1)
+		send(t, dialHello(t, a, versions{1, 1}), raft.Message{Term: 2, Body: large})
+		send(t, dialHello(t, a, versions{1, 1}), raft.Message{Term: 3, Body: raft.Heartbeat{}})
+		expect(3)
+	}()
+	expect(2)
+}
+
+// TestDisconnect: it closes the connection of a sender, as a message of a later boot than its connection does.
+func TestDisconnect(t *testing.T) {
+	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
+	c := dialHello(t, a, versions{1, 1})
+	send(t, c, raft.Message{FromBoot: 4, Body: raft.Heartbeat{}})
+	wait(t, "a message", a.received)
+	a.Disconnect(2)
+	awaitClosed(t, "Disconnect", c)
+	c = dialHello(t, a, versions{1, 1})
+	send(t, c, raft.Message{FromBoot: 5, Body: raft.Heartbeat{}})
+	awaitClosed(t, "a later boot", c)
+}
+
+// TestIgnoredTermIsNotRecorded: a term that this member has not reached is no evidence of a later rollback.
+func TestIgnoredTermIsNotRecorded(t *testing.T) {
+	a, b := startTwo(t, versions{}, versions{}, 4, DiskState{})
+	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
+	wait(t, "a connection", a.connected)
+	send(t, dialHello(t, a, versions{1, 1}), raft.Message{FromBoot: 4, Term: 50, Body: raft.VoteRequest{}})
+	wait(t, "a message", a.received)
+	if got := a.handshaker.records.of(2).Reported.Term; got != 3 {
+		t.Errorf("recorded term %d, want the member's own, 3", got)
+	}
+}
+
+// scriptedConn is a connection whose other side sends fixed bytes.
+type scriptedConn struct {
+	net.Conn
+	script io.Reader
+}
+
+func (c scriptedConn) Read(b []byte) (int, error)  { return c.script.Read(b) }
+func (c scriptedConn) Write(b []byte) (int, error) { return len(b), nil }
+
+// FuzzHandshake runs both sides of the handshake of a running transport, and what follows it. The checksums are added, so that
+// the input gets past them. Nothing that comes from an unknown address isolates the member or is recorded.
+func FuzzHandshake(f *testing.F) {
+	for _, kind := range []uint8{kindMessages, kindSnapshot, kindIdentity, kindRequests, kindQuestion, kindAccepted, kindRefused} {
+		h := (&hello{kind: kind, versions: supportedVersions(), Identity: Identity{Member: 2, Cluster: 9, Boot: 4}, intended: 1}).encode()
+		for _, seen := range []raft.Boot{0, 99} {
+			r := (&recollection{Record: PeerRecord{Boot: seen}}).encode()
+			f.Add(h[:len(h)-4], r[:len(r)-4], frames(f, keepAliveFrame()))
+			f.Add(h[:len(h)-4], r[:len(r)-4], encodeQuestion(raft.Question{}))
+		}
+	}
+	f.Fuzz(func(t *testing.T, h, r, rest []byte) {
+		conn := func() net.Conn {
+			c, _ := net.Pipe()
+			return scriptedConn{c, bytes.NewReader(slices.Concat(appendSum(bytes.Clone(h)), appendSum(bytes.Clone(r)), rest[:min(len(rest), 4096)]))}
+		}
+		a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1}, Config{Dial: func(context.Context, string) (net.Conn, error) { return conn(), nil }})
+		a.snapshot = func(c io.ReadWriter) error { _, err := io.ReadAll(c); return err }
+		_ = a.serve(conn())
+		_, _, _ = a.open(t.Context(), kindMessages, "unknown", 2)
+		if a.ctx.Err() != nil || a.handshaker.records.of(2) != (PeerRecord{}) || !a.budget.TryAcquire(a.cfg.ReceiveBytes) {
+			t.Fatalf("the member is isolated (%v), has a record (%+v), or has lost memory", a.ctx.Err(), a.handshaker.records.of(2))
+		}
+	})
+}
