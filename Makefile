@@ -13,7 +13,7 @@ MODULES := . hack/devcluster hack/e2e
 FUZZTIME ?= 10s
 # Tests of package node for disks and processes, not for goroutines. They would take ten minutes under the race detector, so
 # only `make unit` runs them.
-DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|RolledBack.*|Copy.*|NewerVolume.*|WritesThroughAnOlderVolume|UnreadAnswers|IdleConnectionsLeaveFiles|ClientURLsArePublishedAtEveryStart|WatchALargeDeletion|ClientMemoryOverJSON
+DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|RolledBack.*|Copy.*|NewerVolume.*|WritesThroughAnOlderVolume|UnreadAnswers|IdleConnectionsLeaveFiles|ClientURLsArePublishedAtEveryStart|WatchALargeDeletion|ClientMemoryOverJSON|UnfinishedRequests
 # The name of quickstart's development cluster. Several clusters with different names can exist at the same time.
 CLUSTER ?= raftsman
 

@@ -146,6 +146,8 @@ func more() []bug {
 			"	reached := quorum.Reached(c.voters, func(id MemberID) Index {\n		if !c.voters.Has(c.cfg.ID) || id == c.cfg.ID {\n			return c.writer.durable\n		}"),
 		one("two leaders elected because a member votes twice", "node/raft/election.go",
 			"	granted := upToDate && (c.hard.Vote == m.From || c.hard.Vote == 0 && c.leader == 0)", "	granted := upToDate"),
+		one("a stream that the client has reset stays charged", "node/grpcmeter/conn.go",
+			"		defer c.mu.Unlock()\n		c.endLocked(f.stream)", "		defer c.mu.Unlock()"),
 		one("a vote for a candidate with an outdated log", "node/raft/election.go",
 			"	upToDate := req.Last.AtLeast(c.log.last)", "	upToDate := true"),
 		one("a vote in a known term not made durable", "node/raft/core.go",

@@ -21,6 +21,7 @@ import (
 
 	"raftsman.dev/node/etcdapi"
 	"raftsman.dev/node/gateway"
+	"raftsman.dev/node/grpcmeter"
 	"raftsman.dev/node/quota"
 )
 
@@ -48,6 +49,10 @@ const (
 	httpDrainTimeout = time.Second
 	// jsonGrowth is how many times larger a request may be in JSON than in protobuf: base64 takes 4 bytes for 3.
 	jsonGrowth = 2
+	// The limits of an HTTP/2 connection. Its frame and its window are not charged, and default to 1 MiB each.
+	httpStreams    = 250
+	httpFrameBytes = 16 << 10
+	httpWindow     = 64 << 10
 )
 
 // Config configures a Port.
@@ -80,8 +85,8 @@ type Port struct {
 // Serve starts the servers of the client port.
 func Serve(cfg Config) (*Port, error) {
 	options := []grpc.ServerOption{
-		grpc.UnaryInterceptor(cfg.Guard.Unary),
-		grpc.StreamInterceptor(cfg.Guard.Stream),
+		grpc.ChainUnaryInterceptor(cfg.Guard.Unary),
+		grpc.ChainStreamInterceptor(cfg.Guard.Stream),
 		grpc.MaxRecvMsgSize(cfg.Limits.MaxMessageBytes()),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
@@ -90,13 +95,13 @@ func Serve(cfg Config) (*Port, error) {
 		grpc.InitialConnWindowSize(connWindow),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
-		grpc.Creds(acceptedTLS{insecure.NewCredentials()}),
 	}
 	limiter := etcdapi.NewMemoryLimiter(cfg.Quota)
 	options = append(options, limiter.Options()...)
 	authorizer := &etcdapi.Authorizer{Services: cfg.Backend.services(), Log: cfg.AuditLog}
 	options = append(options, authorizer.Options()...)
-	p := &Port{cfg: cfg, grpc: grpc.NewServer(options...)}
+	meter := grpcmeter.Options(quota.New(cfg.Quota.Limit()), acceptedTLS{insecure.NewCredentials()})
+	p := &Port{cfg: cfg, grpc: grpc.NewServer(append(meter, options...)...)}
 	// Idle workers take memory, and renewals arrive on streams that stay open.
 	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
 	p.closeLeader = etcdapi.Register(etcdapi.Servers{Clients: p.grpc, Members: p.members}, cfg.Backend.services(), cfg.Limits, limiter)
@@ -111,6 +116,7 @@ func Serve(cfg Config) (*Port, error) {
 	// No ReadTimeout: a watch reads from its client until it ends. The gateway has a timeout for other requests.
 	p.http = &http.Server{
 		Handler: quota.Handler(handler), ConnContext: quota.ConnContext, ReadHeaderTimeout: handshakeTimeout, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
+		HTTP2:    &http.HTTP2Config{MaxConcurrentStreams: httpStreams, MaxReadFrameSize: httpFrameBytes, MaxReceiveBufferPerConnection: httpWindow},
 		ErrorLog: log.New(io.Discard, "", 0), // it would log only errors that clients cause
 	}
 	port := gateway.Split(cfg.Listener, handshakeTimeout)

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Guard decides which requests reach the services, and converts all errors to gRPC statuses. It must be the outermost
-// interceptor.
+// Guard decides which requests reach the services, and converts all errors to gRPC statuses. It must precede every
+// interceptor that returns errors.
 //
 // Requests wait until this member has rejoined its cluster: before that, its state may lack writes that this or another
 // member has acknowledged. Only health checks are served earlier.

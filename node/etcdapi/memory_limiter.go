@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"raftsman.dev/node/grpcmeter"
 	"raftsman.dev/node/quota"
 )
 
@@ -47,7 +48,7 @@ func (c *MemoryLimiter) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		// Clients that reach this limit wait. With a limit beyond the quota they would get errors.
 		grpc.MaxConcurrentStreams(uint32(min(maxStreams, c.quota.MaxAccountBytes()/requestOverhead))),
-		grpc.ForceServerCodecV2(codec{encoding.GetCodecV2(encodingproto.Name)}),
+		grpc.ForceServerCodecV2(codec{grpcmeter.Codec{CodecV2: encoding.GetCodecV2(encodingproto.Name)}}),
 		grpc.ChainUnaryInterceptor(c.unary), grpc.ChainStreamInterceptor(c.stream),
 	}
 }
@@ -82,6 +83,7 @@ func copies(relay *quota.Relay) int {
 func (c *MemoryLimiter) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	account, relay := c.accountAndRelay(ctx)
 	cost := int64(requestOverhead + proto.Size(request.(proto.Message)))
+	grpcmeter.ReleaseRequest(ctx)
 	if err := account.Admit(ctx, cost); err != nil {
 		return nil, err
 	}

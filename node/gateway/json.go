@@ -56,7 +56,7 @@ func Handler(o Options) (http.Handler, error) {
 		r2.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, "/v3beta/")
 		jsonHandler.ServeHTTP(w, r2)
 	}))
-	mux.Handle("/", o.HTTPHandler)
+	mux.Handle("/", withLimits(o, o.HTTPHandler))
 	return http.NewCrossOriginProtection().Handler(rejectDNSRebinding(hosts, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
 			o.GRPC.ServeHTTP(w, r)

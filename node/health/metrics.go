@@ -77,7 +77,8 @@ func Metrics(m Sources) http.Handler {
 	gauge("diverged_members", "Other members whose state differs from the majority's. Only the leader reports them.", func() float64 { return float64(m.Runner.Status().Differing) })
 	gauge("attested_index", "The newest log index at which this leader found the same state on a majority of members.", func() float64 { return float64(m.Runner.Status().Agreed) })
 	gauge("suspected_index", "The newest log index at which this leader found different states, and none of them on a majority of members; 0 for none.", func() float64 { return float64(m.Runner.Status().DivergenceSuspected) })
-	return promhttp.HandlerFor(r, promhttp.HandlerOpts{})
+	// A compressor takes about 1 MiB for each request, far more than the page.
+	return promhttp.HandlerFor(r, promhttp.HandlerOpts{DisableCompression: true})
 }
 
 func boolToFloat(b bool) float64 {

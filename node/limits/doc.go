@@ -20,7 +20,8 @@
 // From MinMemory on, all sizes together are at most 80 % of the memory (TestSizesFitTogether). A tenth of the memory is
 // for the deletion of keys. Client connections get what the other parts leave of 70 %: 130 connections with 96 MiB, 3,700
 // with 1 GiB. The remaining 20 % are for the program (about 20 MiB), for memory that depends on the data (leases,
-// watchers, table indexes), and for garbage that Go has not collected yet.
+// watchers, table indexes), and for garbage that Go has not collected yet. Requests that are still arriving have no share: they
+// normally take memory only for a moment, and at most RequestBytes (package grpcmeter).
 //
 // # Startup
 //

@@ -36,16 +36,16 @@
 // # HTTP
 //
 // HTTP connections have accounts, too. A response that the JSON gateway translates stays charged until its JSON is
-// written (Relay). It counts twice, because the JSON is larger than the response and both exist for a moment. The body of
-// a request is charged from its arrival until the request ends.
+// written (Relay). It counts twice, because the JSON is larger than the response and both exist for a moment. Headers and
+// body of a request are charged from their arrival until the request ends.
 //
 // # Watchers
 //
 // The keys of a watcher are charged until it is canceled or its stream ends. Events that wait for watchers have a
 // separate limit, see package watch.
 //
-// # Not charged
+// # Requests that are arriving
 //
-// A gRPC request is charged once it has arrived completely. The memory that gRPC holds for partly received requests is
-// bounded only by the number of streams and their flow-control windows.
+// A gRPC request is charged once it has arrived completely. Until then package grpcmeter charges it to a second quota of the same
+// size. That package also disconnects clients that do not read the response to a unary request.
 package quota

@@ -5,10 +5,14 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"time"
 )
 
 // bodyCopies is how many times the bytes of a request's body are charged: a decoder's buffer grows by doubling.
 const bodyCopies = 2
+
+// httpOverhead is the memory of an HTTP request without its headers and body: its goroutines and buffers, and a page of metrics.
+const httpOverhead = 32 << 10
 
 // accountKey and relayKey are the context's keys for an *Account and a *Relay.
 type (
@@ -31,16 +35,42 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, accountKey{}, AccountOf(c.RemoteAddr()))
 }
 
-// Handler charges the parts of request bodies that h reads, and makes each request a Relay. The server needs ConnContext and
+// Handler charges each request and the part of its body that h reads, and makes it a Relay. The server needs ConnContext and
 // a listener of Quota.Listener.
 func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		relay := &Relay{Account: r.Context().Value(accountKey{}).(*Account)}
+		cost := requestCost(r)
+		if relay.Account.Admit(r.Context(), cost) != nil {
+			rejectRequest(w)
+			return
+		}
+		defer relay.Account.Release(cost)
 		defer relay.release()
 		r = r.WithContext(context.WithValue(r.Context(), relayKey{}, relay))
 		r.Body = &body{ReadCloser: r.Body, ctx: r.Context(), relay: relay}
 		h.ServeHTTP(w, r)
 	})
+}
+
+func requestCost(r *http.Request) int64 {
+	const fieldOverhead = 64
+	cost := httpOverhead + len(r.RequestURI)
+	for key, values := range r.Header {
+		for _, value := range values {
+			cost += len(key) + len(value) + fieldOverhead
+		}
+	}
+	return int64(cost)
+}
+
+// rejectRequest responds as the JSON gateway does when the quota is used up. The response is not charged, so its deadline is short.
+func rejectRequest(w http.ResponseWriter) {
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(WaitTimeout)) // it fails only on a closed connection
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Connection", "close") // otherwise the server waits for the rest of the body
+	w.WriteHeader(http.StatusTooManyRequests)
+	_, _ = io.WriteString(w, `{"code":8,"message":"etcdserver: too many requests"}`)
 }
 
 // RelayOf returns the HTTP request for which a call is made, nil if there is none.

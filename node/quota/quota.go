@@ -44,6 +44,9 @@ func New(limit int64) *Quota {
 	return q
 }
 
+// Limit returns the limit in bytes.
+func (q *Quota) Limit() int64 { return q.limit }
+
 // Used returns how many bytes are reserved.
 func (q *Quota) Used() int64 { return q.used.Load() }
 

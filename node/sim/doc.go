@@ -41,6 +41,7 @@
 //	gateway         none: it serves ports
 //	certs           none: it serves ports
 //	listen          none: it serves ports
+//	grpcmeter       none: it serves ports
 //	quota           none: it serves ports
 //	health          none: it serves ports
 //	config          none: the fault plan holds the settings

@@ -1,0 +1,53 @@
+package grpcmeter
+
+import "encoding/binary"
+
+// The parts of HTTP/2 that this package reads (RFC 9113, sections 3.4, 4.1 and 6).
+const (
+	prefaceBytes  = 24
+	headerBytes   = 9
+	maxFrameBytes = 16 << 10
+
+	frameData    = 0
+	frameHeaders = 1
+	frameReset   = 3
+
+	flagEndStream = 1
+	flagPadded    = 8
+)
+
+// frame is the header of a frame.
+type frame struct {
+	length      int
+	kind, flags byte
+	stream      uint32
+}
+
+func parseFrame(header []byte) frame {
+	return frame{
+		length: int(binary.BigEndian.Uint32(header) >> 8), kind: header[3], flags: header[4],
+		stream: binary.BigEndian.Uint32(header[5:]) &^ (1 << 31),
+	}
+}
+
+// scanner finds the frames in a sequence of writes.
+type scanner struct {
+	header  [headerBytes]byte
+	filled  int // bytes of header
+	payload int // bytes before the next header
+}
+
+// scan calls found for each header that b completes.
+func (s *scanner) scan(b []byte, found func(frame)) {
+	for len(b) > s.payload {
+		b, s.payload = b[s.payload:], 0
+		n := copy(s.header[s.filled:], b)
+		b, s.filled = b[n:], s.filled+n
+		if s.filled == headerBytes {
+			f := parseFrame(s.header[:])
+			s.filled, s.payload = 0, f.length
+			found(f)
+		}
+	}
+	s.payload -= len(b)
+}
