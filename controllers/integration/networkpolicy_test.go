@@ -12,11 +12,11 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestNetworkPolicy checks that the operator creates its policy, reverts edits, deletes it by either switch, and leaves a user's
-// policy of the same name alone.
+// TestNetworkPolicy checks that the operator creates its policy, reverts edits, deletes it by either switch or when it would
+// open an unauthenticated port, and leaves a user's policy of the same name alone.
 func TestNetworkPolicy(t *testing.T) {
 	const named = "{replicas: 1, networkPolicy: {clients: [{podSelector: {}}], metrics: [{namespaceSelector: {}}]}}"
-	c := newCluster(t, named)
+	c := newCluster(t, "{replicas: 1}")
 	change := func(spec string) {
 		t.Helper()
 		if err := c.apply(t.Context(), spec); err != nil {
@@ -26,6 +26,10 @@ func TestNetworkPolicy(t *testing.T) {
 	}
 	first := c.runOperator(t, func(o *controllers.Options) { o.NetworkPolicies = true })
 	c.waitReady(t)
+	c.waitSources(t, 1, 1, 0, 0)
+	change("{replicas: 1, tls: {clients: Allow}}")
+	c.waitSources(t)
+	change(named)
 	c.waitSources(t, 1, 1, 1, 1)
 	c.kubectl(t, "patch", "networkpolicy", "demo-member", "--type=merge", "-p", `{"spec":{"ingress":[{}]}}`)
 	c.waitSources(t, 1, 1, 1, 1)

@@ -64,6 +64,8 @@ func suites(o options, b bug) []suite {
 	home := filepath.Dir(b.pieces[0].file)
 	if strings.HasPrefix(home, "controllers/") {
 		return []suite{
+			unit("controllers/resource", "./controllers/resource"),
+			unit("controllers/ports", "./controllers/ports"),
 			unit("controllers/authority", "./controllers/authority"),
 			unit("controllers/plan", "./controllers/plan"),
 			{"controllers/integration", []string{"-failfast", "-skip", "^TestManyClusters$", "-timeout", "20m", "./controllers/integration"}},
