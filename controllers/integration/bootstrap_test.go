@@ -72,7 +72,7 @@ func checkStatus(t *testing.T, got *api.RaftCluster) {
 	if len(s.ClusterID) != 16 || s.Version != "0.2.0" || s.Leader == "" || s.Operation != nil || s.Selector == "" {
 		t.Errorf("identity: %s", describe(got))
 	}
-	if is := conditions(got); !slices.Equal(is, []string{api.ConditionAvailable, api.ConditionEncrypted, api.ConditionInitialized, api.ConditionReady}) {
+	if is := conditions(got); !slices.Equal(is, []string{api.ConditionAccessControlled, api.ConditionAvailable, api.ConditionEncrypted, api.ConditionInitialized, api.ConditionReady}) {
 		t.Errorf("conditions that are True: %v", is)
 	}
 	leaders := 0
