@@ -29,6 +29,10 @@ func TestNetworkPolicy(t *testing.T) {
 	c.waitSources(t, 1, 1, 0, 0)
 	change("{replicas: 1, tls: {clients: Allow}}")
 	c.waitSources(t)
+	change("{replicas: 1, tls: {clients: Require}}")
+	if err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: "demo-member"}, &networkingv1.NetworkPolicy{}); err != nil {
+		t.Errorf("the cluster is Ready without its policy: %v", err)
+	}
 	change(named)
 	c.waitSources(t, 1, 1, 1, 1)
 	c.kubectl(t, "patch", "networkpolicy", "demo-member", "--type=merge", "-p", `{"spec":{"ingress":[{}]}}`)
