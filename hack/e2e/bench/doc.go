@@ -11,6 +11,8 @@
 //	make bench SMOKE=1                          one short pair with few keys, about a minute: checks only that it works
 //	make bench BENCH_FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
 //	make bench BENCH_FLAGS='--json figures.json'
+//	make bench BENCH_FLAGS=--tls                mutual TLS on the peer and client ports of both systems
+//	make bench BENCH_FLAGS='--tls --plain'      adds a table of Raftsman with TLS against Raftsman in plain text
 //
 // or by hand, in this directory, after `make build`:
 //
@@ -21,6 +23,9 @@
 // CPU profiles of the members. --before FILE also compares with another build of Raftsman; --etcd= leaves etcd out.
 // --data-dir selects the disk; a file system in memory is rejected. Ctrl-C stops the members and removes their data and
 // their control group. If a run fails, the results up to then are still reported.
+//
+// Without --tls all connections use plain text. With TLS, both systems get ECDSA P-256 certificates and use
+// TLS 1.3. Users and roles stay disabled.
 //
 // # What is measured
 //

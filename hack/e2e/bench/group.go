@@ -15,6 +15,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
 	"raftsman.dev/hack/e2e/load"
 	"raftsman.dev/hack/e2e/members"
@@ -24,7 +25,7 @@ import (
 // system is one of the two programs to compare.
 type system struct {
 	members.System
-	// pages returns the address (host:port) of a member's metrics and profiles. profiled is the flag that enables profiles.
+	// pages returns the address (host:port) of a member's profiles. profiled is the flag that enables profiles.
 	pages    func(local.Member) string
 	profiled string
 	// syncs and entries are the metrics that count fsyncs of the log and the entries in it.
@@ -110,7 +111,7 @@ func (p *place) start(ctx context.Context, s system, cgroup *members.Cgroup) (*g
 	if err != nil {
 		return nil, fmt.Errorf("%w (--base-port selects other ports)", err)
 	}
-	clients, err := load.Connect(running.URLs(), p.conns)
+	clients, err := load.Connect(running.URLs(), p.conns, grpc.WithTransportCredentials(running.Credentials))
 	if err != nil {
 		return nil, errors.Join(err, running.Close())
 	}
@@ -135,7 +136,7 @@ type usage struct {
 
 func (g *group) usage(ctx context.Context) (sum usage, err error) {
 	for _, m := range g.Members {
-		values, err := members.Metrics(ctx, g.pages(m), g.syncs, g.entries)
+		values, err := members.Metrics(ctx, m.Metrics, g.syncs, g.entries)
 		if err != nil {
 			return sum, err
 		}

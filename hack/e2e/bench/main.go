@@ -41,7 +41,7 @@ func main() {
 type options struct {
 	raftsman, etcd, before, system string
 	pairs                          int
-	quick, list                    bool
+	quick, list, tls, plain        bool
 	json                           string
 	plan
 }
@@ -52,6 +52,8 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.raftsman, "raftsman", "../../../bin/raftsman", "the raftsman program")
 	f.StringVar(&o.etcd, "etcd", "", "the etcd program; (cd hack/devcluster && go run . tool etcd) builds one and prints its path")
 	f.StringVar(&o.before, "before", "", "another raftsman program to compare with; with --etcd as well, there are two tables")
+	f.BoolVar(&o.tls, "tls", false, "use mutual TLS on the peer and client ports of all systems")
+	f.BoolVar(&o.plain, "plain", false, "with --tls: also compare with the same raftsman program in plain text")
 	f.StringVar(&o.system, "system", "both", "systems to run: both, raftsman or etcd")
 	f.IntVar(&o.pairs, "pairs", 5, "number of runs of each system")
 	f.BoolVar(&o.quick, "quick", false, "run one short pair, only to check that everything works")
@@ -84,7 +86,11 @@ func (o *options) validate() error {
 		return nil
 	case o.system != "both" && o.system != "raftsman" && o.system != "etcd":
 		return fmt.Errorf("--system is %q: it must be both, raftsman or etcd", o.system)
-	case o.system != "raftsman" && o.etcd == "" && o.before == "":
+	case o.plain && (!o.tls || o.before != "" || o.system != "both"):
+		return errors.New("--plain needs --tls, and cannot be combined with --before or --system")
+	case o.tls && o.profiles != "" && o.system != "raftsman" && o.etcd != "":
+		return errors.New("--profiles cannot read etcd's profiles with --tls: add --system raftsman")
+	case o.system != "raftsman" && o.etcd == "" && o.before == "" && !o.plain:
 		return errors.New("--etcd is missing: set it to an etcd program; (cd hack/devcluster && go run . tool etcd) builds one and prints its path")
 	case o.system != "etcd" && o.raftsman == "":
 		return errors.New("--raftsman is missing: set it to a raftsman program, built with make build")
@@ -133,6 +139,7 @@ func bench(ctx context.Context, args []string) (err error) {
 	o.progress = func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
 	debug.SetGCPercent(400) // the load generator shares the cores with the members, and there is enough memory
 	c := observeConditions(o.plan, o.pairs)
+	c.TLS = o.tls
 	o.progress("%v", c)
 	results, err := o.runPairs(ctx, slices.Clone(systems))
 	// If a run fails, the results up to then are still reported.
@@ -198,6 +205,9 @@ func (o *options) systems() ([]system, error) {
 		make          func([]string) system
 	}
 	sides := []side{{"before", o.before, raftsman}, {"raftsman", o.raftsman, raftsman}, {"etcd", o.etcd, etcd}}
+	if o.plain {
+		sides[0] = side{"plain", o.raftsman, raftsman}
+	}
 	var all []system
 	for _, x := range sides {
 		if x.command == "" || o.system != "both" && o.system != x.name {
@@ -208,7 +218,7 @@ func (o *options) systems() ([]system, error) {
 			return nil, err
 		}
 		s := x.make(program)
-		s.Name = x.name
+		s.Name, s.TLS = x.name, o.tls && x.name != "plain"
 		all = append(all, s)
 	}
 	return all, nil

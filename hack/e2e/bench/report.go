@@ -29,7 +29,7 @@ func (r runs) column(f figure) []number {
 	return values
 }
 
-// line is one line of the comparison. Other is the figure of etcd, or of the program that --before names. Ratio is
+// line is one line of the comparison. Other is the figure of etcd, or of --before or --plain. Ratio is
 // Raftsman's figure divided by Other. Verdict is the bar and whether it is met.
 type line struct {
 	figure
@@ -126,12 +126,13 @@ type conditions struct {
 	Clients  int       `json:"clients"`
 	Conns    int       `json:"connections"`
 	Other    string    `json:"other"`
+	TLS      bool      `json:"tls"`
 	Measured string    `json:"measured"`
 }
 
 func (c conditions) String() string {
-	return fmt.Sprintf("%s, %s, %d cores, Linux %s, load average %s; %d pairs, %d keys, %d clients on %d connections, %s each workload",
-		c.When.UTC().Format(time.DateTime), c.CPU, c.Cores, c.Kernel, c.Load, c.Pairs, c.Keys, c.Clients, c.Conns, c.Measured)
+	return fmt.Sprintf("%s, %s, %d cores, Linux %s, load average %s; %d pairs, %d keys, %d clients on %d connections, %s each workload; TLS: %v",
+		c.When.UTC().Format(time.DateTime), c.CPU, c.Cores, c.Kernel, c.Load, c.Pairs, c.Keys, c.Clients, c.Conns, c.Measured, c.TLS)
 }
 
 func observeConditions(p plan, pairs int) conditions {

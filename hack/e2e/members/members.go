@@ -16,6 +16,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"raftsman.dev/node/local"
@@ -35,17 +36,23 @@ const (
 type System struct {
 	Name  string
 	Flags []string // for every member
-	size  int
-	// commands returns the commands that run the given members, with their data in dir.
-	commands func(dir string, all []local.Member, flags []string) [][]string
+	// TLS selects mutual TLS on the peer and client ports; the metrics port stays in plain text. Without it all ports use plain text.
+	TLS  bool
+	size int
+	// commands returns the commands that run the members of a group.
+	commands func(*Group) [][]string
 }
 
 // Raftsman runs a group with `raftsman local`: the members are child processes of one command. program is the executable,
-// possibly with arguments. All ports use plain text.
+// possibly with arguments.
 func Raftsman(program []string, flags ...string) System {
-	return System{"raftsman", flags, Size, func(dir string, all []local.Member, flags []string) [][]string {
-		_, port, _ := strings.Cut(all[0].Client, ":")
-		return [][]string{slices.Concat(program, []string{"local", "--members", fmt.Sprint(Size), "--data-dir", dir, "--base-port", port}, plainFlag(program), []string{"--"}, flags)}
+	return System{Name: "raftsman", Flags: flags, size: Size, commands: func(g *Group) [][]string {
+		_, port, _ := strings.Cut(g.Members[0].Client, ":")
+		command := slices.Concat(program, []string{"local", "--members", fmt.Sprint(Size), "--data-dir", g.Dir, "--base-port", port})
+		if g.TLS {
+			return [][]string{slices.Concat(command, []string{"--"}, raftsmanTLSArgs(g.Dir), g.Flags)}
+		}
+		return [][]string{slices.Concat(command, plainFlag(program), []string{"--"}, g.Flags)}
 	}}
 }
 
@@ -60,24 +67,30 @@ func plainFlag(program []string) []string {
 
 // Etcd runs a group of etcd members.
 func Etcd(size int, program []string, flags ...string) System {
-	return System{"etcd", flags, size, func(_ string, all []local.Member, flags []string) (commands [][]string) {
-		for _, m := range all {
-			commands = append(commands, slices.Concat(program, EtcdArgs(m, all), flags))
+	return System{Name: "etcd", Flags: flags, size: size, commands: func(g *Group) (commands [][]string) {
+		for _, m := range g.Members {
+			args := append(etcdArgs(g.scheme(), m, g.Members), "--listen-metrics-urls=http://"+m.Metrics)
+			if g.TLS {
+				args = append(args, etcdTLSArgs(g.Dir)...)
+			}
+			commands = append(commands, slices.Concat(program, args, g.Flags))
 		}
 		return commands
 	}}
 }
 
 // EtcdArgs returns the arguments of etcd for a member of a group.
-func EtcdArgs(m local.Member, group []local.Member) []string {
+func EtcdArgs(m local.Member, group []local.Member) []string { return etcdArgs("http://", m, group) }
+
+func etcdArgs(scheme string, m local.Member, group []local.Member) []string {
 	var all []string
 	for _, p := range group {
-		all = append(all, p.Name+"=http://"+p.Peer)
+		all = append(all, p.Name+"="+scheme+p.Peer)
 	}
 	return []string{
 		"--name=" + m.Name, "--data-dir=" + m.Dir, "--log-level=error",
-		"--listen-client-urls=http://" + m.Client, "--advertise-client-urls=http://" + m.Client,
-		"--listen-peer-urls=http://" + m.Peer, "--initial-advertise-peer-urls=http://" + m.Peer,
+		"--listen-client-urls=" + scheme + m.Client, "--advertise-client-urls=" + scheme + m.Client,
+		"--listen-peer-urls=" + scheme + m.Peer, "--initial-advertise-peer-urls=" + scheme + m.Peer,
 		"--initial-cluster=" + strings.Join(all, ","),
 	}
 }
@@ -85,11 +98,13 @@ func EtcdArgs(m local.Member, group []local.Member) []string {
 // Group is a running group.
 type Group struct {
 	System
-	Members   []local.Member
-	Dir       string
-	ports     *Ports
-	processes []*local.Process
-	pids      []int // of the members
+	Members []local.Member
+	Dir     string
+	// Credentials are those with which clients connect.
+	Credentials credentials.TransportCredentials
+	ports       *Ports
+	processes   []*local.Process
+	pids        []int // of the members
 }
 
 // Start starts a group without data, in a new directory below root, and returns when it is ready. Its ports begin at base;
@@ -133,8 +148,14 @@ func (p *Ports) Bootstrap(ctx context.Context, binary, dir string, flags ...stri
 // start starts a group with its data in dir and waits until its members are voters that serve linearizable reads. If it
 // fails, some processes may run.
 func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup) (*Group, error) {
-	g := &Group{System: s, Members: p.Members(dir)[:s.size], Dir: dir, ports: p}
-	for i, command := range s.commands(dir, g.Members, s.Flags) {
+	g := &Group{System: s, Members: p.Members(dir)[:s.size], Dir: dir, Credentials: insecure.NewCredentials(), ports: p}
+	if s.TLS {
+		var err error
+		if g.Credentials, err = createCertificates(dir); err != nil {
+			return g, err
+		}
+	}
+	for i, command := range s.commands(g) {
 		process, err := local.Start(filepath.Join(dir, fmt.Sprintf("%s-%d.log", s.Name, i)), memory.Command(command)...)
 		if err != nil {
 			return g, err
@@ -162,7 +183,7 @@ func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup)
 
 // ready checks that a member reports the complete membership and serves a linearizable read.
 func (g *Group) ready(ctx context.Context, m local.Member) error {
-	conn, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	conn, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(g.Credentials), grpc.WithNoProxy())
 	if err != nil {
 		return err
 	}
@@ -183,7 +204,7 @@ func (g *Group) ready(ctx context.Context, m local.Member) error {
 func (g *Group) URLs() []string {
 	var all []string
 	for _, m := range g.Members {
-		all = append(all, "http://"+m.Client)
+		all = append(all, g.scheme()+m.Client)
 	}
 	return all
 }
