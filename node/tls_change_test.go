@@ -16,8 +16,8 @@ import (
 	"raftsman.dev/node/admin/pki"
 )
 
-// startLoad writes, reads and queries a lease through every member until the test ends, without retries. The result waits
-// until each member has completed two more rounds.
+// startLoad writes, reads, and queries and renews a lease through every member until the test ends, without retries. The
+// result waits until each member has completed two more rounds.
 func (c *tlsCluster) startLoad() (awaitProgress func()) {
 	var running sync.WaitGroup
 	c.t.Cleanup(running.Wait)
@@ -25,9 +25,13 @@ func (c *tlsCluster) startLoad() (awaitProgress func()) {
 	for name := range c.members {
 		conn, done := c.dial(name), new(atomic.Int64)
 		rounds[name] = done
+		renewals, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
+		if err != nil {
+			c.t.Fatal(err)
+		}
 		running.Go(func() {
 			for ; ctx.Err() == nil; done.Add(1) {
-				if err := loadRound(ctx, conn, []byte(name), done.Load()+1); err != nil && ctx.Err() == nil {
+				if err := loadRound(ctx, conn, renewals, []byte(name), done.Load()+1); err != nil && ctx.Err() == nil {
 					c.t.Errorf("a request through %s failed: %v", name, err)
 					return
 				}
@@ -49,13 +53,19 @@ func (c *tlsCluster) startLoad() (awaitProgress func()) {
 	return awaitProgress
 }
 
-func loadRound(ctx context.Context, conn *grpc.ClientConn, key []byte, version int64) error {
+func loadRound(ctx context.Context, conn *grpc.ClientConn, renewals pb.Lease_LeaseKeepAliveClient, key []byte, version int64) error {
 	kv := pb.NewKVClient(conn)
 	if _, err := kv.Put(ctx, &pb.PutRequest{Key: key}); err != nil {
 		return err
 	}
 	if r, err := kv.Range(ctx, &pb.RangeRequest{Key: key}); err != nil || r.Kvs[0].Version != version {
 		return fmt.Errorf("read after write %d: %v, %w", version, r, err)
+	}
+	if err := renewals.Send(&pb.LeaseKeepAliveRequest{ID: 1}); err != nil {
+		return err
+	}
+	if _, err := renewals.Recv(); err != nil {
+		return err
 	}
 	_, err := pb.NewLeaseClient(conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1})
 	return err
