@@ -117,7 +117,7 @@ func (s *session) clear() (diff string, err error) {
 	for n := range s.etcd.streams {
 		all = append(all, op{Kind: "CloseWatch", Stream: n, Req: &pb.WatchRequest{}})
 	}
-	leases, err := pb.NewLeaseClient(s.etcd.conn(0)).LeaseLeases(s.etcd.ctx, &pb.LeaseLeasesRequest{})
+	leases, err := pb.NewLeaseClient(s.etcd.conn(0)).LeaseLeases(s.etcd.auth.as(s.etcd.ctx, root), &pb.LeaseLeasesRequest{})
 	if err != nil {
 		return "", err
 	}
@@ -126,6 +126,7 @@ func (s *session) clear() (diff string, err error) {
 	}
 	all = append(all, op{Kind: "DeleteRange", Req: &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}})
 	for _, o := range all {
+		o.User = root
 		if diff, err := s.step(o); diff != "" || err != nil {
 			return diff, err
 		}
