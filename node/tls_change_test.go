@@ -171,3 +171,23 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 	c.publish("b")
 	c.awaitCount("a", 1)
 }
+
+// TestSnapshotOverTLS: a new member catches up from a snapshot that spans many TLS records.
+func TestSnapshotOverTLS(t *testing.T) {
+	c := newTLSCluster(t)
+	c.bootstrap(func(cfg *Config) { c.withTLS(cfg); cfg.KeepEntries = 8 }, "a")
+	conn := c.dial("a")
+	c.wait("a compacted log", func() error {
+		put(t, pb.NewKVClient(conn), "k", strings.Repeat("v", 32<<10))
+		if first := c.status("a").First; first <= 1 {
+			return fmt.Errorf("it begins at %d", first)
+		}
+		return nil
+	})
+	cfg := c.config("b")
+	c.withTLS(&cfg)
+	c.start(cfg)
+	c.join(pb.NewClusterClient(conn), "b")
+	c.awaitSnapshots("b", 1)
+	c.awaitEqual()
+}

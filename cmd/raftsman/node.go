@@ -61,7 +61,7 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f.StringVar(&o.cfg.ListenMetrics, "listen-metrics", "127.0.0.1:2381", "address of /metrics, /livez, /readyz, /health and /version")
 	f.StringVar(&o.cfg.ListenAdmin, "listen-admin", "127.0.0.1:2382", "address of the admin endpoint, which reports the status and changes the membership")
 	f.StringVar(&o.cfg.AdvertisePeer, "advertise-peer", "", "address at which other members reach this one (default: --listen-peer)")
-	f.StringVar(&o.advertise, "advertise-client", "", "comma-separated URLs at which clients and other members reach the client port (default: http://, or https:// with TLS, and --listen-client, which must then be a single address)")
+	f.StringVar(&o.advertise, "advertise-client", "", "comma-separated URLs at which clients reach the client port (default: http://, or https:// with TLS, and --listen-client, which must then be a single address)")
 	f.StringVar(&o.peers, "peers", "", "comma-separated addresses of other members, used only to find them; they do not define the membership")
 	f.StringVar(&o.cfg.Discover, "discover", "", "name:port that resolves to the addresses of all members, such as a headless service")
 	f.BoolVar(&o.cfg.Managed, "managed", false, "leave bootstrap and membership changes to the operator")

@@ -27,8 +27,8 @@ type Config struct {
 
 	// The addresses at which the member listens, as host:port. An empty host stands for all addresses of the machine.
 	ListenClient, ListenPeer, ListenMetrics, ListenAdmin string
-	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient are the URLs at which clients and other
-	// members reach its client port. Defaults: the addresses at which the member listens.
+	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient are the URLs at which clients
+	// reach its client port. Defaults: the addresses at which the member listens.
 	AdvertisePeer   string
 	AdvertiseClient []string
 
