@@ -9,6 +9,10 @@
 // A flood from as many addresses as the port has places, or from the client's own address, displaces a client if it renews all
 // places during that client's handshake.
 //
+// Parsed handshakes and HTTP headers can take many times their size in memory, certificates about 75 times. So the first 32 KiB
+// that each stranger sends count against Options.StrangerBytes. Beyond it, the IP address that has sent the most loses its oldest
+// strangers.
+//
 // # Trusted connections
 //
 // If a full port has no strangers, a new connection waits. It is served as soon as another connection ends, or has been idle for

@@ -14,7 +14,7 @@ import (
 // it only on connections that are not wrapped.
 const userTimeout = 20 * time.Second
 
-// maxHandshakeBytes bounds what a client may send in its handshake, and so its memory: crypto/tls would buffer 256 KiB. A
+// maxHandshakeBytes bounds what a client may send in its handshake: crypto/tls would buffer 256 KiB. A
 // handshake with a chain of three RSA certificates has about 8 KiB.
 const maxHandshakeBytes = 32 << 10
 
@@ -28,6 +28,8 @@ type Handshake func(raw net.Conn) (_ net.Conn, trusted bool, _ error)
 type Options struct {
 	// MaxConnections is how many connections may be open at the same time. One more is open while it waits.
 	MaxConnections int
+	// StrangerBytes bounds the bytes that all open strangers together have sent. Values below 128 KiB mean 128 KiB.
+	StrangerBytes int
 	// Idle is how long a connection must have been idle before it may be closed in favor of a waiting one.
 	Idle time.Duration
 	// MaxWait is how long a connection waits for a place before it is closed. 0 means without a limit.
@@ -108,7 +110,7 @@ func (l *Listener) handshake(c *conn) {
 		return
 	}
 	_ = c.SetDeadline(time.Time{})
-	c.established = true
+	c.established, c.trusted = true, trusted
 	if trusted {
 		l.places.trust(c)
 	}
@@ -138,6 +140,7 @@ type conn struct {
 
 	// Only the goroutine of the handshake writes these.
 	established    bool
+	trusted        bool
 	handshakeBytes int
 }
 
@@ -151,6 +154,9 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 	if !c.established {
 		c.handshakeBytes += n
+	}
+	if !c.trusted {
+		c.places.charge(c, n)
 	}
 	return n, err
 }

@@ -11,19 +11,24 @@ import (
 // same time. Further strangers displace each other.
 const minStrangers = 4
 
+// minStrangerBytes is the lowest Options.StrangerBytes: enough for about 50 handshakes at the same time.
+const minStrangerBytes = 128 << 10
+
 // places limits the open connections of a port.
 type places struct {
 	options Options
 	freed   chan struct{} // receives a signal when a connection is closed
 	mu      struct {
 		sync.Mutex
-		trusted, strangers map[*conn]struct{}
+		trusted       map[*conn]struct{}
+		strangers     map[*conn]int // the bytes that each has sent, up to maxHandshakeBytes
+		strangerBytes int           // their sum
 	}
 }
 
 func newPlaces(o Options) *places {
 	p := &places{options: o, freed: make(chan struct{}, 1)}
-	p.mu.trusted, p.mu.strangers = map[*conn]struct{}{}, map[*conn]struct{}{}
+	p.mu.trusted, p.mu.strangers = map[*conn]struct{}{}, map[*conn]int{}
 	return p
 }
 
@@ -57,18 +62,42 @@ func (p *places) admit(c *conn) (wait time.Duration) {
 		if wait > 0 {
 			return wait
 		}
-		delete(p.mu.trusted, next)
-		delete(p.mu.strangers, next)
-		_ = next.Conn.Close() // its server receives the error
+		p.closeLocked(next)
 	}
-	p.mu.strangers[c] = struct{}{}
+	p.mu.strangers[c] = 0
 	return 0
+}
+
+// charge counts bytes that a stranger has sent, and closes strangers until their total is within the limit.
+func (p *places) charge(c *conn, bytes int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before, open := p.mu.strangers[c]
+	if !open {
+		return
+	}
+	p.mu.strangers[c] = min(before+bytes, maxHandshakeBytes)
+	p.mu.strangerBytes += p.mu.strangers[c] - before
+	for p.mu.strangerBytes > max(p.options.StrangerBytes, minStrangerBytes) {
+		p.closeLocked(p.nextStrangerLocked(byBytes))
+	}
+}
+
+func (p *places) closeLocked(c *conn) {
+	p.removeLocked(c)
+	_ = c.Conn.Close() // its server receives the error
+}
+
+func (p *places) removeLocked(c *conn) {
+	p.mu.strangerBytes -= p.mu.strangers[c]
+	delete(p.mu.strangers, c)
+	delete(p.mu.trusted, c)
 }
 
 // nextToCloseLocked returns the connection to be closed next, and for how long it is still protected.
 func (p *places) nextToCloseLocked() (next *conn, wait time.Duration) {
 	if len(p.mu.strangers) >= minStrangers || len(p.mu.trusted) == 0 {
-		return p.nextStrangerLocked(), 0
+		return p.nextStrangerLocked(byConnections), 0
 	}
 	for c := range p.mu.trusted {
 		if next == nil || c.lastUsed.Load() < next.lastUsed.Load() {
@@ -77,16 +106,19 @@ func (p *places) nextToCloseLocked() (next *conn, wait time.Duration) {
 	}
 	wait = p.options.Idle - time.Since(time.Unix(0, next.lastUsed.Load()))
 	if wait > 0 && len(p.mu.strangers) > 0 {
-		return p.nextStrangerLocked(), 0
+		return p.nextStrangerLocked(byConnections), 0
 	}
 	return next, max(wait, 0)
 }
 
-// nextStrangerLocked returns the oldest stranger from the IP address that has the most.
-func (p *places) nextStrangerLocked() (next *conn) {
+func byConnections(int) int { return 1 }
+func byBytes(bytes int) int { return bytes }
+
+// nextStrangerLocked returns the oldest stranger from the IP address whose strangers have the greatest total weight.
+func (p *places) nextStrangerLocked(weight func(bytes int) int) (next *conn) {
 	count := map[netip.Addr]int{}
-	for c := range p.mu.strangers {
-		count[c.ip]++
+	for c, bytes := range p.mu.strangers {
+		count[c.ip] += weight(bytes)
 	}
 	for c := range p.mu.strangers {
 		if next == nil || count[c.ip] > count[next.ip] || count[c.ip] == count[next.ip] && c.accepted.Before(next.accepted) {
@@ -101,7 +133,7 @@ func (p *places) trust(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, open := p.mu.strangers[c]; open {
-		delete(p.mu.strangers, c)
+		p.removeLocked(c)
 		p.mu.trusted[c] = struct{}{}
 	}
 }
@@ -109,8 +141,7 @@ func (p *places) trust(c *conn) {
 // release frees the place of a closed connection.
 func (p *places) release(c *conn) {
 	p.mu.Lock()
-	delete(p.mu.trusted, c)
-	delete(p.mu.strangers, c)
+	p.removeLocked(c)
 	p.mu.Unlock()
 	select {
 	case p.freed <- struct{}{}:

@@ -18,6 +18,9 @@ const clientWaitTimeout = 20 * time.Millisecond
 // handshakeTimeout is how long a client may take for its first bytes and the TLS handshake, as in etcd.
 const handshakeTimeout = 10 * time.Second
 
+// clientHandshakeBytes is what a client sends in a typical handshake, rounded up. All clients may connect at the same time.
+const clientHandshakeBytes = 4 << 10
+
 // Ports are a member's four listeners.
 type Ports struct{ Client, Peer, Metrics, Admin net.Listener }
 
@@ -36,7 +39,7 @@ func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, e
 		options       Options
 		into          *net.Listener
 	}{
-		{"--listen-client", a.Client, Options{Handshake: h.Client, MaxConnections: min(d.Client, clients), MaxWait: clientWaitTimeout}, &p.Client},
+		{"--listen-client", a.Client, Options{Handshake: h.Client, MaxConnections: min(d.Client, clients), StrangerBytes: clients * clientHandshakeBytes, MaxWait: clientWaitTimeout}, &p.Client},
 		{"--listen-peer", a.Peer, Options{Handshake: h.Peer, MaxConnections: d.Peer}, &p.Peer},
 		{"--listen-metrics", a.Metrics, Options{Handshake: h.Metrics, MaxConnections: d.Metrics}, &p.Metrics},
 		{"--listen-admin", a.Admin, Options{Handshake: h.Admin, MaxConnections: d.Admin}, &p.Admin},

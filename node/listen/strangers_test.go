@@ -90,3 +90,30 @@ func TestHandshakeLimits(t *testing.T) {
 	}
 	wantClosed(t, slow)
 }
+
+// TestBytesOfStrangers: on a port with free places, strangers that send much displace each other, but not an address with more
+// connections. Trusted connections do not count.
+func TestBytesOfStrangers(t *testing.T) {
+	large := strings.Repeat("x", maxHandshakeBytes-1)
+	for name, text := range map[string]string{"in the handshake": large, "served without trust": "\n" + large} {
+		t.Run(name, func(t *testing.T) {
+			l := echoPort(t, Options{MaxConnections: 64})
+			var slow []net.Conn
+			for range 8 {
+				slow = append(slow, begin(t, l, "127.0.0.1", "trusted"))
+			}
+			first := begin(t, l, "127.0.0.2", text)
+			for range minStrangerBytes / maxHandshakeBytes {
+				begin(t, l, "127.0.0.2", text)
+			}
+			wantClosed(t, first)
+			for _, c := range slow {
+				_, _ = io.WriteString(finish(t, c), large) // the read reports a failure
+				if _, err := io.CopyN(io.Discard, c, int64(len(large))); err != nil {
+					t.Fatal(err)
+				}
+			}
+			sendByte(t, slow[0], slow[0])
+		})
+	}
+}
