@@ -4,6 +4,7 @@
 package secrets
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -108,13 +109,16 @@ func (s *Set) read(ctx context.Context, names []string) (err error) {
 }
 
 // readRoots reads the state. That of a deleted RaftCluster of the same name counts only if its members' Secret was kept, as by
-// kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new one.
+// kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new one. Labels do not prove
+// that it was kept: the next owner of the namespace could set them, and would receive the keys of the previous one.
 func (s *Set) readRoots(ctx context.Context) (err error) {
 	if s.roots, err = getRoots(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster)); s.roots == nil {
 		return err
 	}
-	if s.roots.Labels[labelUID] == string(s.cluster.UID) || s.memberSecret() != nil {
-		s.state = authority.Decode(s.roots.Data)
+	state, member := authority.Decode(s.roots.Data), s.memberSecret()
+	kept := state != nil && member != nil && bytes.Equal(member.Data[pki.FileMemberKey], state.Member.Key)
+	if kept || s.roots.Labels[labelUID] == string(s.cluster.UID) {
+		s.state = state
 	}
 	return nil
 }

@@ -117,6 +117,21 @@ func TestOnlyOrphansPassOnTheirRoots(t *testing.T) {
 		if member := s.secrets["demo-member"]; bytes.Contains(member.Data[pki.FileClientCA], root) != orphaned || !metav1.IsControlledBy(member, s.cluster) {
 			t.Errorf("orphaned %t: the members' Secret has the wrong roots or owner", orphaned)
 		}
+		if kept := bytes.Equal(s.secrets[rootsName].Data["client-root.crt"], root); kept != orphaned {
+			t.Errorf("orphaned %t: the previous root still signs: %t", orphaned, kept)
+		}
+	}
+}
+
+// TestForgedOrphanReceivesNoKeys recreates the namespace before the roots are deleted. Its new owner knows all but the keys.
+func TestForgedOrphanReceivesNoKeys(t *testing.T) {
+	s, _, reconcile := start(t)
+	forged := s.secrets["demo-member"]
+	serverKey, clientKey := forged.Data[pki.FileServerKey], s.clientKey()
+	forged.OwnerReferences, forged.Data[pki.FileMemberKey], forged.Data[pki.FileServerKey] = nil, nil, nil
+	s.cluster.UID, s.secrets = "2", map[string]*corev1.Secret{rootsName: s.secrets[rootsName], forged.Name: forged}
+	if reconcile(0); bytes.Equal(s.secrets[forged.Name].Data[pki.FileServerKey], serverKey) || bytes.Equal(s.clientKey(), clientKey) {
+		t.Error("the new RaftCluster has the keys of the deleted one")
 	}
 }
 
