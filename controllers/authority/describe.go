@@ -112,7 +112,7 @@ func (s *State) waitingFor(in Input) string {
 		return fmt.Sprintf("waiting for %s to load the members' Secret", strings.Join(names, ", "))
 	}
 	if s.Modes.Clients == pki.ModeRequire && s.wantedModes(in.Cluster).Clients != pki.ModeRequire {
-		return "waiting for authentication to be disabled"
+		return "waiting for authentication to be disabled and the NetworkPolicy to be updated"
 	}
 	return "waiting for the Secrets and the StatefulSet to be updated"
 }

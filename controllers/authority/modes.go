@@ -63,13 +63,19 @@ func (s *State) wantedModes(c *api.RaftCluster) modes {
 }
 
 // advanceModes moves each mode by at most one step. Clients stay at Require while authentication is enabled, because requests
-// without a certificate would fail.
+// without a certificate would fail, and while the NetworkPolicy may still admit all sources. They do not wait for all members:
+// the change may have locked clients out. So some members may still use Require when the step to Disable is due.
 func (s *State) advanceModes(in Input) {
 	want := s.wantedModes(in.Cluster)
-	s.Modes.Members = nextMode(memberModes, s.Confirmed.Members, s.Modes.Members, want.Members)
-	if s.Modes.Clients != pki.ModeRequire || authDisabled(in.Seen) {
-		s.Modes.Clients = nextMode(clientModes, s.Confirmed.Clients, s.Modes.Clients, want.Clients)
+	switch next := nextMode(clientModes, s.Confirmed.Clients, s.Modes.Clients, want.Clients); {
+	case s.Modes.Clients == pki.ModeRequire:
+		if want.Clients != pki.ModeRequire && authDisabled(in.Seen) && !in.Seen.PolicyOutdated() {
+			s.Modes.Clients = pki.ModeAllow
+		}
+	case next != pki.ModeDisable || s.delivered(in):
+		s.Modes.Clients = next
 	}
+	s.Modes.Members = nextMode(memberModes, s.Confirmed.Members, s.Modes.Members, want.Members)
 	s.PlainByDefault = s.PlainByDefault && s.Modes.Clients != pki.ModeRequire
 }
 

@@ -230,6 +230,19 @@ func TestModes(t *testing.T) {
 	w.wantModes(pki.ModeRequire, pki.ModeDisable)
 }
 
+func TestRequireIsRevertedWhileAMemberIsDown(t *testing.T) {
+	w := newWorld(t)
+	for _, mode := range []api.TLSMode{api.TLSAllow, api.TLSRequire, api.TLSAllow} {
+		w.Cluster.Spec.TLS.Clients = mode
+		w.settle()
+		w.wantModes(pki.ModeRequire, pki.Mode(mode))
+		w.down = 1
+	}
+	w.Cluster.Spec.TLS.Clients = api.TLSDisable
+	w.settle()
+	w.wantModes(pki.ModeRequire, pki.ModeAllow) // the silent member may have loaded Require
+}
+
 func TestOwnSecrets(t *testing.T) {
 	w := newWorld(t)
 	w.Cluster.Spec.TLS = api.TLSSpec{MemberSecretName: "m", ServerSecretName: "s", ClientCASecretName: "c", TrustDelay: duration(day)}

@@ -90,6 +90,41 @@ func TestUpgradeToTLS(t *testing.T) {
 	}
 }
 
+// TestLeavingRequire checks that members accept plain text only once authentication is disabled, and once the NetworkPolicy that
+// admits all sources is deleted.
+func TestLeavingRequire(t *testing.T) {
+	const allow = "{replicas: 1, tls: {clients: Allow}}"
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t, func(o *controllers.Options) { o.NetworkPolicies = true })
+	c.waitReady(t)
+	wantMode := func(want pki.Mode, when string) {
+		t.Helper()
+		if got := pki.Mode(c.memberFile(t, pki.FileClientMode)); got != want {
+			t.Fatalf("the client mode is %s %s", got, when)
+		}
+	}
+	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = true })
+	c.setSpec(t, allow)
+	c.waitSources(t)
+	c.applyAccess(t, "{replicas: 1, tls: {clients: Disable}}", api.ReasonUpdatingAccess, "cannot be changed now")
+	wantMode(pki.ModeRequire, "while authentication is enabled")
+
+	c.setSpec(t, "replicas: 1")
+	c.waitReady(t)
+	finalizers := func(list string) {
+		c.kubectl(t, "patch", "networkpolicy/demo-member", "--type=merge", "-p", `{"metadata":{"finalizers":`+list+`}}`)
+	}
+	finalizers(`["example.com/keep"]`)
+	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = false })
+	c.applyAccess(t, allow, api.ReasonNotEnforced, "")
+	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow, trustDelay: 1h}}", api.ReasonNotEnforced, "") // one more reconcile
+	wantMode(pki.ModeRequire, "while the NetworkPolicy admits all")
+
+	finalizers("null")
+	c.waitReady(t)
+	wantMode(pki.ModeAllow, "when the cluster is ready")
+}
+
 // TestRotationWithCrashes replaces both roots with operators that crash between any two writes. Then the RaftCluster is deleted
 // while no operator runs.
 func TestRotationWithCrashes(t *testing.T) {

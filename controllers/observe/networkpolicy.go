@@ -21,7 +21,7 @@ func UnwantedPolicy(ctx context.Context, from client.Reader, c *api.RaftCluster,
 	if err := from.Get(ctx, key, policy); err != nil {
 		return nil, client.IgnoreNotFound(fmt.Errorf("read NetworkPolicy %s: %w", key, err))
 	}
-	if !resource.BelongsTo(c, policy) || policy.DeletionTimestamp != nil {
+	if !resource.BelongsTo(c, policy) {
 		return nil, nil
 	}
 	return policy, nil

@@ -38,6 +38,11 @@ func (t *TLS) Refuse(problem string) {
 	t.Refusal = t.Status.Problem
 }
 
+// PolicyOutdated reports whether the NetworkPolicy has yet to be applied or deleted.
+func (o Observation) PolicyOutdated() bool {
+	return slices.ContainsFunc(o.Outdated, func(object string) bool { return strings.HasPrefix(object, "NetworkPolicy ") })
+}
+
 // RunsWithoutTLS reports whether the StatefulSet or, without one, a Pod was created without the members' Secret.
 func (o Observation) RunsWithoutTLS() bool {
 	if o.StatefulSet != nil {

@@ -79,7 +79,7 @@ func certificateBugs() []bug {
 		one("a root that signs before all members trust it", "controllers/authority/input.go", " && len(in.awaited(digest)) == 0", ""),
 		one("a client root removed while its certificates are valid", "controllers/authority/next.go",
 			"s.ClientCA.retire(in.Now, Lifetime(in.Cluster),", "s.ClientCA.retire(in.Now, 0,"),
-		one("plain-text clients accepted while authentication is enabled", "controllers/authority/modes.go", "|| authDisabled(in.Seen) {", "|| true {"),
+		one("plain-text clients accepted while authentication is enabled", "controllers/authority/modes.go", " && authDisabled(in.Seen) && ", " && "),
 	}
 }
 
