@@ -3,7 +3,10 @@ package observe
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
+	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -181,4 +184,10 @@ func unreachableReason(p *corev1.Pod) string {
 		return "it has not started yet"
 	}
 	return fmt.Sprintf("no answer on port %d; if this does not change, check its log and the NetworkPolicies", resource.AdminPort)
+}
+
+// failedHandshake reports whether the operator has rejected the certificate of a member, or the member has sent a TLS alert.
+func failedHandshake(err error) bool {
+	alert, ok := errors.AsType[*net.OpError](err)
+	return ok && alert.Op == "remote error" || errors.As(err, &x509.UnknownAuthorityError{}) || errors.As(err, &x509.CertificateInvalidError{})
 }

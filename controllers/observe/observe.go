@@ -208,6 +208,8 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	defer cancel()
 	report, err := admin.Client{HTTP: s.Secrets.HTTP}.Status(ctx, AdminURL(seen), admin.StatusOptions{Quorum: true})
 	switch {
+	case failedHandshake(err):
+		seen.UnreachableReason = "its TLS handshake with the operator fails, but it may still serve clients; if this does not change, check status.tls and the clocks of the nodes"
 	case err != nil:
 		seen.UnreachableReason = unreachableReason(p)
 	case report.Name != p.Name:

@@ -1,9 +1,14 @@
 package observe
 
 import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -32,6 +37,25 @@ func TestProblemIsObserved(t *testing.T) {
 		seen := o.pod(t.Context(), &p)
 		if r := seen.Report; r == nil || r.State != state || r.Problem != problem {
 			t.Errorf("of a member that is %s: %+v %s", state, r, seen.UnreachableReason)
+		}
+	}
+}
+
+func TestFailedHandshakeIsNamed(t *testing.T) {
+	member := httptest.NewUnstartedServer(nil)
+	member.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
+	member.StartTLS()
+	defer member.Close()
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		return net.Dial("tcp", member.Listener.Addr().String())
+	}
+	for rejects, config := range map[string]*tls.Config{"the operator": {RootCAs: x509.NewCertPool()}, "the member": {MaxVersion: tls.VersionTLS12}} {
+		p := podWith("demo-1", func(s *corev1.PodStatus) { s.PodIP = "127.0.0.1" })
+		members := &http.Client{Transport: &http.Transport{DialContext: dial, TLSClientConfig: config}}
+		o := Observation{Cluster: &api.RaftCluster{}, Secrets: &secrets.Set{HTTP: members}}
+		o.Seen.TLS.Mandatory = true
+		if got := o.pod(t.Context(), &p).UnreachableReason; !strings.Contains(got, "TLS handshake") {
+			t.Errorf("if %s rejects the handshake: %q", rejects, got)
 		}
 	}
 }
