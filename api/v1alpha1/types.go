@@ -185,6 +185,7 @@ type RaftClusterSpec struct {
 	// +optional
 	TLS TLSSpec `json:"tls,omitzero"`
 	// Access grants ServiceAccounts access to keys. The certificate in the Secret NAME-client always has full access.
+	// Permissions are checked only in the client mode Require (tls.clients); see the condition AccessControlled.
 	// +optional
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic

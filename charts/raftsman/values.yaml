@@ -26,7 +26,8 @@ crds:
   keep: true
 
 # The namespaces whose RaftClusters the operator manages. Empty means all namespaces, with a ClusterRole. Otherwise the operator
-# gets a Role in each of them and no permissions elsewhere. All of them must exist: remove a namespace here when you delete it.
+# gets a Role in each of them and in its own namespace; see also signer.enabled and metrics.clusterRoles. The permissions include
+# reading Secrets. All of these namespaces must exist: remove a namespace here when you delete it.
 watchNamespaces: []
 
 signer:

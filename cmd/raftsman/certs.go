@@ -14,7 +14,7 @@ import (
 func newCertsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certs --dir DIR --hosts HOST,...",
-		Short: "Create certificates for a first try without Kubernetes",
+		Short: "Create the certificates of a cluster without Kubernetes",
 		Long: `Create a new directory with the certificates of one cluster. They are not renewed.
   member/    the TLS directory of every member (--tls-dir)
   operator/  the certificate for the admin port

@@ -81,8 +81,9 @@ spec:
             description: RaftClusterSpec is the desired state of the cluster.
             properties:
               access:
-                description: Access grants ServiceAccounts access to keys. The certificate
-                  in the Secret NAME-client always has full access.
+                description: |-
+                  Access grants ServiceAccounts access to keys. The certificate in the Secret NAME-client always has full access.
+                  Permissions are checked only in the client mode Require (tls.clients); see the condition AccessControlled.
                 items:
                   description: AccessEntry grants the Pods of a ServiceAccount access
                     to keys. Several entries for one ServiceAccount add up.
