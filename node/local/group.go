@@ -81,7 +81,8 @@ func (c *Config) flag(name string) string {
 }
 
 // etcdctl returns the beginning of an etcdctl command that connects to the members. Without --client-ca-file the command
-// trusts the members' certificate itself.
+// trusts the members' certificate itself. With it, the user must name a client's files: a server certificate may not allow
+// client authentication.
 func (c *Config) etcdctl() string {
 	var urls []string
 	for _, m := range Layout(c.DataDir, c.BasePort, c.Members) {
@@ -95,7 +96,7 @@ func (c *Config) etcdctl() string {
 	case ca == "":
 		return cmd + " --cacert=" + cert
 	}
-	return cmd + " --cacert=" + ca + " --cert=" + cert + " --key=" + c.flag("--client-key-file")
+	return cmd + " --cacert=" + ca + " --cert=CLIENT.crt --key=CLIENT.key"
 }
 
 // portsAreFree returns an error if another process listens on one of the ports: its responses would be taken for a new
