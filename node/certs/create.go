@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -39,6 +40,11 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 		return errors.New("--hosts is empty: list the DNS names and IP addresses at which clients reach the members")
 	case lifetime <= 0:
 		return fmt.Errorf("--lifetime is %v: it must be positive", lifetime)
+	}
+	for _, host := range hosts {
+		if net.ParseIP(host) == nil && !regexp.MustCompile(`^(\*\.)?[\w.-]+$`).MatchString(host) {
+			return fmt.Errorf("--hosts contains %q: list DNS names and IP addresses, without scheme and port", host)
+		}
 	}
 	if _, err := os.Lstat(dir); err == nil {
 		return fmt.Errorf("%s: %w: name a new directory, because certificates are never overwritten", dir, os.ErrExist)
