@@ -147,6 +147,23 @@ func TestRolledBackOnOnePeersWord(t *testing.T) {
 	}
 }
 
+// TestRolledBackToASingleMember: the restored volume is from before the cluster grew, so the member knows no peer that it could
+// ask. It must not continue as a second cluster.
+func TestRolledBackToASingleMember(t *testing.T) {
+	b := newTestCluster(t)
+	b.bootstrap(nil, "a")
+	b.stop("a")
+	old := copyDir(t, b.configs["a"].DataDir)
+	b.start(b.configs["a"])
+	b.awaitReady("a")
+	b.start(b.config("b"))
+	b.join(pb.NewClusterClient(b.dial("a")), "b")
+	b.stop("a")
+	replaceDir(t, b.configs["a"].DataDir, old)
+	b.start(b.configs["a"])
+	b.awaitIsolated("a", unknownBoot)
+}
+
 // unknownBoot is a part of the error if a peer has recorded a later boot of the member than its disk.
 const unknownBoot = "has been seen, and its disk knows of boot"
 

@@ -81,9 +81,9 @@ func (t *Transport) serve(c net.Conn) error {
 	}
 	if err := t.handshaker.answer(c, &in, r, adopt); err != nil {
 		if errors.Is(err, ErrRolledBack) {
-			// If the claim is true, a handshake of the poll isolates this member. A member that knows neither a cluster nor another
-			// member can ask only the dialer, and has no data to lose.
-			if result, _ := t.pollForDialer(in.Cluster, raft.Question{Claim: raft.ClaimRolledBack}); adopt && result.alone {
+			// If the claim is true, a handshake of the poll isolates this member. If no other member answers, two kinds of member
+			// believe the dialer: one without a cluster has no data to lose, and an only voter would serve clients on its own.
+			if result, _ := t.pollForDialer(in.Cluster, raft.Question{Claim: raft.ClaimRolledBack}); result.alone && (adopt || isOnlyVoter(t.ctx, t.cfg.Self().Member, t.cfg.Handler)) {
 				t.handleRefusal(hello{}, err)
 			}
 		}

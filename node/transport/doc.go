@@ -107,8 +107,9 @@
 //	committed entry differs   isolated if one known address agrees         stops
 //	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
 //
-// For the first two, the quorum is that of the membership in the answers. There are two exceptions. A member without a cluster
-// that reaches no other member at a known address believes its dialer. A member with a version below 3 cannot be asked and
+// For the first two, the quorum is that of the membership in the answers. There are three exceptions. A member without a cluster
+// that reaches no other member at a known address believes its dialer. An only voter that reaches none is isolated if a dialer
+// reports a rollback: its volume may be from before the cluster grew. A member with a version below 3 cannot be asked and
 // counts as agreeing, except about rollbacks and copies; its word suffices for the first two claims.
 //
 // A term may exceed that of this member by raft.MaxTermJump. A higher one needs the agreement of one known address or, if no

@@ -104,6 +104,12 @@ func isQuorum(m raft.Membership, members map[raft.MemberID]bool) bool {
 	return quorum.Vote(quorum.Joint[raft.MemberID]{Incoming: incoming, Outgoing: outgoing}, members) == quorum.Won
 }
 
+// isOnlyVoter reports whether this member is a quorum by itself.
+func isOnlyVoter(ctx context.Context, self raft.MemberID, h Handler) bool {
+	own, err := h.Answer(ctx, self, raft.Question{}) // every answer holds the membership
+	return err == nil && len(own.Membership.Members) > 0 && isQuorum(own.Membership, map[raft.MemberID]bool{self: true})
+}
+
 // askKnown asks at all known addresses. It returns the error of the discovery.
 func (p *poll) askKnown(ctx context.Context) error {
 	for _, peer := range p.t.Peers() {
