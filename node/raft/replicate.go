@@ -24,13 +24,29 @@ func (c *Core) append(kind EntryKind, payload []byte) Position {
 // leader. Each command that is refused is reported as a Refused with its ref.
 func (c *Core) Propose(ps []Proposal) {
 	if c.role != RoleLeader && c.leader != 0 {
-		c.send(c.leader, Forward{Proposals: ps})
+		c.forward(ps)
 		return
 	}
 	for _, p := range ps {
 		if reason := c.accept(p); reason != NotRefused {
 			c.refuse(p.Ref, reason)
 		}
+	}
+}
+
+// maxForwardBytes bounds the payloads of a Forward with several proposals. The leader reserves memory for a whole message while
+// it arrives. If a member fails within one, enough must be left for the messages of the others.
+const maxForwardBytes = 1 << 20
+
+// forward sends proposals to the leader.
+func (c *Core) forward(ps []Proposal) {
+	for len(ps) > 0 {
+		n, bytes := 1, len(ps[0].Payload)
+		for ; n < len(ps) && bytes+len(ps[n].Payload) <= maxForwardBytes; n++ {
+			bytes += len(ps[n].Payload)
+		}
+		c.send(c.leader, Forward{Proposals: ps[:n:n]})
+		ps = ps[n:]
 	}
 }
 

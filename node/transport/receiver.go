@@ -13,7 +13,7 @@ import (
 
 const (
 	// readBufferBytes is the read buffer of a connection. Frames that fit into it are not charged to Config.ReceiveBytes, so
-	// that heartbeats and votes never wait for the large frames of another connection.
+	// that heartbeats and votes wait for the budget only behind a large frame of their own connection.
 	readBufferBytes = 64 << 10
 	maxBatch        = 256
 	// maxUnconfirmedTerm bounds the term that a member accepts if it can ask no other member.
