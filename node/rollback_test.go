@@ -164,6 +164,26 @@ func TestRolledBackToASingleMember(t *testing.T) {
 	b.awaitIsolated("a", unknownBoot)
 }
 
+// TestIsolatedLearnerServesNoReads: a learner serves serializable reads, but not after a peer has reported a rollback.
+func TestIsolatedLearnerServesNoReads(t *testing.T) {
+	b := newTestCluster(t)
+	b.bootstrap(nil, "a")
+	m := b.start(b.config("b"))
+	if _, _, err := b.members["a"].membership.Add(t.Context(), []string{"http://" + m.cfg.AdvertisePeer}); err != nil {
+		t.Fatal(err)
+	}
+	client := pb.NewKVClient(b.dial("b"))
+	read := func() error {
+		_, err := client.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Serializable: true})
+		return err
+	}
+	b.wait("a read at the learner", read)
+	handler{member: m}.RolledBack(transport.ErrRolledBack)
+	if read() == nil {
+		t.Error("the isolated learner serves a read")
+	}
+}
+
 // unknownBoot is a part of the error if a peer has recorded a later boot of the member than its disk.
 const unknownBoot = "has been seen, and its disk knows of boot"
 

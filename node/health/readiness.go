@@ -127,6 +127,9 @@ func (r *Readiness) Stop() {
 // Serving returns nil for a voter of a cluster that was opened to clients. Errors: outcome.ErrLearner, ErrNotOpen or
 // ErrDiverged.
 func (r *Readiness) Serving() error {
+	if r.disabled.Load() { // before ErrLearner, which permits serializable reads
+		return outcome.ErrNotOpen
+	}
 	status := r.runner.Status()
 	switch status.Suffrage(status.Self) {
 	case raft.SuffrageVoter, raft.SuffrageOutgoing:
@@ -135,7 +138,7 @@ func (r *Readiness) Serving() error {
 	default:
 		return outcome.ErrNotOpen
 	}
-	if status.Removed || r.disabled.Load() || !r.store.OpenToClients() {
+	if status.Removed || !r.store.OpenToClients() {
 		return outcome.ErrNotOpen
 	}
 	if status.IsDiverged() {
