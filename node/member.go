@@ -142,7 +142,7 @@ func (m *Member) open() (err error) {
 		Self: raft.Member{ID: m.identity.Member, Name: m.identity.Name, PeerAddress: m.cfg.AdvertisePeer, ClientURLs: m.cfg.AdvertiseClient},
 	})
 	m.transport = transport.New(transport.Config{
-		Self: m.peerIdentity, Listener: m.ports.Peer, Dial: m.servers.certs.DialPeer, Handler: handler{runner.Peers{Runner: m.runner}, local, m}, Discover: m.cfg.FindPeers,
+		Self: m.peerIdentity, Listener: m.ports.Peer, Dial: m.servers.certs.DialPeer, Handler: handler{runner.Peers{Runner: m.runner}, local, m.reports()}, Discover: m.cfg.FindPeers,
 		DiskState: held, Committed: m.runner.Committed, Log: m.cfg.Log.V(1).Info,
 		Warn: m.cfg.Log.Info, ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
 	})

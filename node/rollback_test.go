@@ -178,7 +178,7 @@ func TestIsolatedLearnerServesNoReads(t *testing.T) {
 		return err
 	}
 	b.wait("a read at the learner", read)
-	handler{member: m}.RolledBack(transport.ErrRolledBack)
+	m.reports().RolledBack(transport.ErrRolledBack)
 	if read() == nil {
 		t.Error("the isolated learner serves a read")
 	}
