@@ -2,9 +2,11 @@ package transport
 
 import (
 	"bytes"
+	"context"
 	"encoding/hex"
 	"reflect"
 	"testing"
+	"time"
 
 	"raftsman.dev/node/raft"
 )
@@ -74,6 +76,39 @@ func TestTermJump(t *testing.T) {
 	send(raft.VerdictYes, 1<<50)
 	if m := wait(t, "the confirmed term", b.received); m.Term != 1<<50 {
 		t.Errorf("received term %d", m.Term)
+	}
+}
+
+// TestBootJump: a boot far ahead of the clock is accepted only if it answers at a known address, as it does after a start with a
+// wrong clock.
+func TestBootJump(t *testing.T) {
+	for name, c := range map[string]struct {
+		lead                        time.Duration
+		known, discovered, accepted bool
+	}{
+		"within the bound":                 {lead: maxBootLead / 2, accepted: true},
+		"beyond the bound":                 {lead: 2 * maxBootLead},
+		"at its address in the membership": {lead: 2 * maxBootLead, known: true, accepted: true},
+		"at an address from discovery":     {lead: 2 * maxBootLead, discovered: true, accepted: true},
+	} {
+		dialer := start(t, Identity{Member: 2, Cluster: 9, Boot: raft.Boot(time.Now().Add(c.lead).UnixMilli())}, nil)
+		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, func(context.Context) ([]string, error) { return []string{dialer.address}, nil })
+		switch {
+		case c.known:
+			a.know(2, dialer.address)
+		case c.discovered:
+			a.SetPeers([]Peer{{ID: 2}})
+			wait(t, "a connection", a.connected)
+		default:
+			a.know(2)
+		}
+		conn, _, err := dialer.open(t.Context(), kindMessages, a.address, 1)
+		if (err == nil) != c.accepted {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err == nil {
+			conn.Close()
+		}
 	}
 }
 
