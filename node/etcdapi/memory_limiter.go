@@ -48,7 +48,7 @@ func (c *MemoryLimiter) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		// Clients that reach this limit wait. With a limit beyond the quota they would get errors.
 		grpc.MaxConcurrentStreams(uint32(min(maxStreams, c.quota.MaxAccountBytes()/requestOverhead))),
-		grpc.ForceServerCodecV2(codec{grpcmeter.Codec{CodecV2: encoding.GetCodecV2(encodingproto.Name)}}),
+		grpc.ForceServerCodecV2(codec{grpcmeter.Codec{CodecV2: deferringCodec{encoding.GetCodecV2(encodingproto.Name)}}}),
 		grpc.ChainUnaryInterceptor(c.unary), grpc.ChainStreamInterceptor(c.stream),
 	}
 }
@@ -82,9 +82,14 @@ func copies(relay *quota.Relay) int {
 
 func (c *MemoryLimiter) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	account, relay := c.accountAndRelay(ctx)
-	cost := int64(requestOverhead + proto.Size(request.(proto.Message)))
+	message := request.(proto.Message)
+	cost := int64(requestOverhead+proto.Size(message)) + deferredBytes(message)
 	grpcmeter.ReleaseRequest(ctx)
 	if err := account.Admit(ctx, cost); err != nil {
+		return nil, err
+	}
+	if err := decodeDeferred(message); err != nil {
+		account.Release(cost)
 		return nil, err
 	}
 	x := &requestContext{Context: ctx, reservation: account.NewReservation(copies(relay))}
@@ -151,6 +156,24 @@ func awaitRoom(ctx context.Context, account *quota.Account, cost int64) error {
 		return ErrSlowClient
 	}
 	return err
+}
+
+// RecvMsg reserves memory while it decodes a message that grows much. The handler charges what it keeps.
+func (s *chargedStream) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	message := m.(proto.Message)
+	growth := deferredBytes(message)
+	if growth == 0 {
+		return nil
+	}
+	cost := int64(proto.Size(message)) + growth
+	if err := s.account.Admit(s.Context(), cost); err != nil {
+		return err
+	}
+	defer s.account.Release(cost)
+	return decodeDeferred(message)
 }
 
 // SendMsg reserves memory before it encodes a message. If there is none within streamReadTimeout, because the client does

@@ -20,8 +20,11 @@
 // From MinMemory on, all sizes together are at most 80 % of the memory (TestSizesFitTogether). A tenth of the memory is
 // for the deletion of keys. Client connections get what the other parts leave of 70 %: 130 connections with 96 MiB, 3,700
 // with 1 GiB. The remaining 20 % are for the program (about 20 MiB), for memory that depends on the data (leases,
-// watchers, table indexes), and for garbage that Go has not collected yet. Requests that are still arriving have no share: they
-// normally take memory only for a moment, and at most RequestBytes (package grpcmeter).
+// watchers, table indexes), and for garbage that Go has not collected yet.
+//
+// Two limits are not part of the 80 %, because they are normally used only for a moment: requests that are still arriving may take
+// another RequestBytes (package grpcmeter), and requests that wait for room a quarter of it (package quota). Together that is up
+// to 21 % of the memory. A member can therefore run out of memory if clients fill these and all other limits at the same time.
 //
 // # Startup
 //

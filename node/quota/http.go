@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net"
@@ -10,6 +11,16 @@ import (
 
 // bodyCopies is how many times the bytes of a request's body are charged: a decoder's buffer grows by doubling.
 const bodyCopies = 2
+
+// Estimates for the memory of a decoded request, in addition to its encoded size.
+const (
+	// MessageBytes is charged for each message in a request.
+	MessageBytes = 192
+	// ElementBytes is charged for each string or number in a list.
+	ElementBytes = 32
+	// jsonListBytes is the JSON decoder's stack for a list, which may nest another transaction.
+	jsonListBytes = 4 << 10
+)
 
 // httpOverhead is the memory of an HTTP request without its headers and body: its goroutines and buffers, and a page of metrics.
 const httpOverhead = 32 << 10
@@ -114,15 +125,27 @@ func (r *Relay) release() {
 // body is a request's body whose bytes are charged until the request ends.
 type body struct {
 	io.ReadCloser
-	ctx   context.Context
-	relay *Relay
+	ctx     context.Context
+	relay   *Relay
+	hasList bool // in the bytes read so far
+}
+
+// decodedGrowth estimates by how much the next bytes grow when they are decoded as JSON. Counting characters is enough, because
+// keys and values are in base64. A request without a list has only a few messages, so streams of lease renewals add nothing.
+func (b *body) decodedGrowth(p []byte) int64 {
+	count := func(c byte) int64 { return int64(bytes.Count(p, []byte{c})) }
+	lists := count('[')
+	if b.hasList = b.hasList || lists > 0; !b.hasList {
+		return 0
+	}
+	return lists*jsonListBytes + count('{')*MessageBytes + count(',')*ElementBytes
 }
 
 // Read implements io.Reader. The error is ErrFull if there is no room.
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if n > 0 {
-		if full := b.relay.chargeBody(b.ctx, bodyCopies*int64(n)); full != nil {
+		if full := b.relay.chargeBody(b.ctx, bodyCopies*int64(n)+b.decodedGrowth(p[:n])); full != nil {
 			return 0, full
 		}
 	}

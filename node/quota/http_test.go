@@ -2,6 +2,8 @@ package quota
 
 import (
 	"context"
+	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -25,6 +27,27 @@ func TestHTTPRequestsAreCharged(t *testing.T) {
 		h.ServeHTTP(w, r)
 		if served != 2 || w.Code != http.StatusTooManyRequests || q.Used() != 0 {
 			t.Errorf("%d requests were served, want 2; the next got status %d; %d bytes stay charged", served, w.Code, q.Used())
+		}
+	})
+}
+
+// TestDecodedJSONIsCharged checks that a body is charged for what it becomes, before a decoder receives it.
+func TestDecodedJSONIsCharged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for body, want := range map[string]error{
+			`{"compare":[` + strings.Repeat(`{},`, 20_000):        ErrFull,
+			`{"peerURLs":[` + strings.Repeat(`"",`, 100_000):      ErrFull,
+			strings.Repeat(`{"success":[{"request_txn":`, 2000):   ErrFull,
+			`{"compare":[{"key":"` + strings.Repeat("a", 500_000): nil,
+			strings.Repeat(`{"ID":1}`, 20_000):                    nil,
+		} {
+			q := New(4 << 20)
+			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, q.Open(nil)), http.MethodPost, "/", strings.NewReader(body))
+			var err error
+			Handler(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })).ServeHTTP(httptest.NewRecorder(), r)
+			if !errors.Is(err, want) || q.Used() != 0 {
+				t.Errorf("%.30s: %v, want %v; %d bytes stay charged", body, err, want, q.Used())
+			}
 		}
 	})
 }
