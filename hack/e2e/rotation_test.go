@@ -24,6 +24,7 @@ func (s *suite) rotation(t *testing.T) {
 	}
 	c := s.fresh(t, "rotation", "rotated", "{replicas: 3, tls: {clients: Disable, certificateLifetime: 1m, trustDelay: 10s}}")
 	kept, pods, boots := c.keeps(t, 3), c.uids(t), c.boots(t, 3)
+	from := len(s.seen.Of(c.namespace, c.name, 0))
 	r := c.inPlainText().load(t)
 	c.refuses(t)
 	r.during(planned, "Disable to Allow", func() {
@@ -44,6 +45,11 @@ func (s *suite) rotation(t *testing.T) {
 	r.steady(r.stop())
 	c.samePods(t, pods)
 	c.sameBoots(t, boots)
+	for _, live := range s.seen.Of(c.namespace, c.name, from) { // the operator must not lose contact either
+		if is := condition(live, api.ConditionAvailable); is.Status != "True" {
+			t.Errorf("Available was %s in step %q: %s", is.Status, live.Status.TLS.Rotation, is.Message)
+		}
+	}
 	c.deleteFollower(t) // the members may have kept their connections so far
 	c.ready(t, 3)
 	kept()
