@@ -136,7 +136,7 @@ func (c cluster) useAndRevoke(t *testing.T, files *load.Credentials) {
 	removed := time.Now()
 	c.patch(t, `{"spec":{"access":null}}`)
 	for _, awaitOutput := range watches {
-		awaitOutput("permission denied")
+		awaitOutput("watch is canceled by the server") // the Go client drops the reason for a watch that was open
 	}
 	took := time.Since(removed).Round(time.Millisecond)
 	c.say("  all watches had ended %v after the removal of the entry", took)
@@ -144,6 +144,7 @@ func (c cluster) useAndRevoke(t *testing.T, files *load.Credentials) {
 		t.Errorf("the watches ended after %v, want at most %v", took, revocationLimit)
 	}
 	expect("permission denied", "put shop/a pears", "get shop/a")
+	c.watchShop(t, pod, files, c.service())("permission denied")
 }
 
 // watchShop runs etcdctl watch in a Pod. The returned function waits until it has printed a text.

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"text/tabwriter"
 
-	"github.com/prometheus/procfs"
 	corev1 "k8s.io/api/core/v1"
 
 	api "raftsman.dev/api/v1alpha1"
@@ -185,33 +184,46 @@ func (s *suite) targets(t *testing.T, namespace, selector string, documented ...
 }
 
 // listening returns the listening TCP ports in a Pod's network namespace. The Pod's process runs on this machine.
-func listening(t *testing.T, p corev1.Pod) (ports []int) {
+func listening(t *testing.T, p corev1.Pod) []int {
 	t.Helper()
-	const listen = 10 // the state of a socket
 	_, container, _ := strings.Cut(p.Status.ContainerStatuses[0].ContainerID, "://")
 	for pid := range processes(t) {
-		dir := fmt.Sprintf("/proc/%d", pid)
-		if groups, _ := os.ReadFile(dir + "/cgroup"); !bytes.Contains(groups, []byte(container)) { // empty if it has exited
-			continue
+		if groups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid)); bytes.Contains(groups, []byte(container)) { // empty if it has exited
+			return listeningBeside(t, pid)
 		}
-		view, err := procfs.NewFS(dir)
-		if err != nil {
+	}
+	t.Fatalf("found no process of %s", p.Name)
+	return nil
+}
+
+// listeningBeside returns the listening TCP ports in the network namespace of a process, sorted.
+func listeningBeside(t *testing.T, pid int) (ports []int) {
+	t.Helper()
+	socket := regexp.MustCompile(`(?m)^ *\d+: \w+:([0-9A-F]{4}) \w+:\w+ 0A `) // number, local and remote address, state LISTEN
+	for _, table := range []string{"tcp", "tcp6"} {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table))
+		if err != nil && !os.IsNotExist(err) { // the kernel may lack IPv6
 			t.Fatal(err)
 		}
-		for _, table := range []func() (procfs.NetTCP, error){view.NetTCP, view.NetTCP6} {
-			sockets, err := table()
-			if err != nil && !os.IsNotExist(err) { // the kernel may lack IPv6
-				t.Fatal(err)
-			}
-			for _, x := range sockets {
-				if x.St == listen {
-					ports = append(ports, int(x.LocalPort))
-				}
-			}
+		for _, match := range socket.FindAllStringSubmatch(string(text), -1) {
+			port, _ := strconv.ParseUint(match[1], 16, 16) // four hex digits
+			ports = append(ports, int(port))
 		}
 	}
 	slices.Sort(ports)
 	return slices.Compact(ports)
+}
+
+// TestListeningPortIsFound needs no cluster.
+func TestListeningPortIsFound(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	if ports := listeningBeside(t, os.Getpid()); !slices.Contains(ports, l.Addr().(*net.TCPAddr).Port) {
+		t.Errorf("%v is not among the ports %v", l.Addr(), ports)
+	}
 }
 
 // fingerprint describes everything that a scan must not change: the Pods of members and operator, and each member's part in
