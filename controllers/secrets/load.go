@@ -52,7 +52,7 @@ type Set struct {
 	cluster *api.RaftCluster
 	clients map[string]pki.Leaf
 	bundle  trustBundle
-	// found are the existing Secrets with names that the operator uses, whoever owns them. own are those that spec.tls names.
+	// found are the existing Secrets with names that the operator uses, of any owner. own are those that spec.tls names.
 	found map[string]*corev1.Secret
 	own   map[string]authority.Data
 	// roots is the Secret that stores state. Each is nil if there is none.
