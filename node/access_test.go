@@ -89,6 +89,25 @@ func TestSetAccess(t *testing.T) {
 	checkRepair(client.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{Name: shop.Name, Perm: &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: []byte("a/"), RangeEnd: []byte{0}}}))
 }
 
+func TestEnablingDrawsATokenKey(t *testing.T) {
+	b := newAuthCluster(t, nil, "a")
+	ok, seen := b.expect(nil), map[string]bool{"": true}
+	checkKey := func(response any, err error) {
+		t.Helper()
+		ok(response, err)
+		key := b.members["a"].disk.Store.Auth().TokenKey()
+		if seen[key] {
+			t.Errorf("the token key %q is not new", key)
+		}
+		seen[key] = true
+		ok("disable", b.setAccess("a", false))
+	}
+	checkKey("first AuthEnable", nil)
+	checkKey(b.auth.AuthEnable(testContext(t), &pb.AuthEnableRequest{}))
+	checkKey("operator", b.setAccess("a", true))
+	checkKey("operator again", b.setAccess("a", true))
+}
+
 // TestAccessChangesFailNoRequest enables and disables authentication, and changes other permissions, while clients with
 // certificates use every member. Each write must be applied exactly once.
 func TestAccessChangesFailNoRequest(t *testing.T) {

@@ -45,7 +45,7 @@ func grant(role string, access Access, key, end string) Change {
 
 // example is enabled, and has the users root and u. u has the role r.
 func example(t testing.TB) *State {
-	return must(t, New(), Change{Op: AddUser, User: Root, NoPassword: true}, Change{Op: GrantRole, User: Root, Role: Root}, Change{Op: Enable},
+	return must(t, New(), Change{Op: AddUser, User: Root, NoPassword: true}, Change{Op: GrantRole, User: Root, Role: Root}, Change{Op: Enable, TokenKey: "k"},
 		Change{Op: AddUser, User: "u", Hash: "h"}, Change{Op: AddRole, Role: "r"}, Change{Op: GrantRole, User: "u", Role: "r"})
 }
 
@@ -159,10 +159,10 @@ func TestSetManagedKeepsOtherUsers(t *testing.T) {
 }
 
 func TestFormatIsFrozen(t *testing.T) {
-	change := Change{Op: SetManaged, User: "u", Role: "r", Hash: "h", NoPassword: true, Permission: Permission{Write, "a", "b"}, Managed: managed(true, "s:a").Managed}
+	change := Change{Op: SetManaged, TokenKey: "k", User: "u", Role: "r", Hash: "h", NoPassword: true, Permission: Permission{Write, "a", "b"}, Managed: managed(true, "s:a").Managed}
 	for want, got := range map[string][]byte{
-		"07 01 02 04726f6f74 02 01 00 01 04726f6f74 0175 04 00 0168 01 0172 01 0172 01 03 0161 0100": must(t, example(t), grant("r", Read|Write, "a", "\x00")).AppendTo(nil),
-		"0c 0175 0172 0168 01 02 0161 0162 02733a 01 01 03733a61 01 01 0161 0162":                    change.AppendTo(nil),
+		"07 01 016b 02 04726f6f74 02 01 00 01 04726f6f74 0175 04 00 0168 01 0172 01 0172 01 03 0161 0100": must(t, example(t), grant("r", Read|Write, "a", "\x00")).AppendTo(nil),
+		"0c 0175 0172 0168 01 02 0161 0162 02733a 01 01 03733a61 01 01 0161 0162 016b":                    change.AppendTo(nil),
 	} {
 		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") {
 			t.Errorf("%x, want %s", got, want)

@@ -31,18 +31,18 @@ type Op uint64
 
 // The operations, with the fields of Change that they use.
 const (
-	Enable           Op = iota + 1
-	Disable             // also invalidates all tokens
-	AddUser             // User, Hash, NoPassword
-	DeleteUser          // User
-	ChangePassword      // User, Hash
-	GrantRole           // User, Role
-	RevokeRole          // User, Role
-	AddRole             // Role
-	DeleteRole          // Role
-	GrantPermission     // Role, Permission
-	RevokePermission    // Role, Permission without Access
-	SetManaged          // Managed; only the admin port proposes it, so it needs no caller
+	Enable           Op = iota + 1 // TokenKey
+	Disable                        // also invalidates all tokens
+	AddUser                        // User, Hash, NoPassword
+	DeleteUser                     // User
+	ChangePassword                 // User, Hash
+	GrantRole                      // User, Role
+	RevokeRole                     // User, Role
+	AddRole                        // Role
+	DeleteRole                     // Role
+	GrantPermission                // Role, Permission
+	RevokePermission               // Role, Permission without Access
+	SetManaged                     // Managed, TokenKey; only the admin port proposes it, so it needs no caller
 )
 
 // Change is one change of the state.
@@ -53,6 +53,8 @@ type Change struct {
 	NoPassword bool
 	Permission Permission
 	Managed    Managed
+	// TokenKey becomes State.TokenKey if the change enables authentication. The proposer draws it with crypto/rand.Text.
+	TokenKey string
 }
 
 // Apply returns the state after a change; s itself if the change has no effect. It does not check who requests the change.
@@ -60,7 +62,7 @@ func (s *State) Apply(c *Change) (*State, error) {
 	if s.includes(c) {
 		return s, nil
 	}
-	next := &State{revision: s.revision + 1, enabled: s.enabled, users: slices.Clone(s.users), roles: slices.Clone(s.roles)}
+	next := &State{revision: s.revision + 1, enabled: s.enabled, tokenKey: s.tokenKey, users: slices.Clone(s.users), roles: slices.Clone(s.roles)}
 	if err := next.change(c); err != nil {
 		return nil, err
 	}
@@ -96,7 +98,7 @@ func (s *State) change(c *Change) error {
 	switch c.Op {
 	case Enable:
 		s.revision-- // as in etcd
-		return s.enable()
+		return s.enable(c.TokenKey)
 	case Disable:
 		s.disable()
 		return nil
@@ -109,24 +111,26 @@ func (s *State) change(c *Change) error {
 	case DeleteRole, GrantPermission, RevokePermission:
 		return s.changeRole(c)
 	case SetManaged:
-		return s.setManaged(c.Managed)
+		return s.setManaged(c.Managed, c.TokenKey)
 	}
 	return ErrInvalidChange
 }
 
-func (s *State) enable() error {
+func (s *State) enable(tokenKey string) error {
 	switch u := s.User(Root); {
 	case u == nil:
 		return ErrNoRootUser
 	case !u.HasRole(Root):
 		return ErrNoRootRole
 	}
-	s.enabled = true
+	if !s.enabled { // a change of the managed users must not invalidate tokens
+		s.enabled, s.tokenKey = true, tokenKey
+	}
 	return nil
 }
 
 func (s *State) disable() {
-	s.enabled = false
+	s.enabled, s.tokenKey = false, ""
 	for i := range s.users {
 		s.users[i].Number = s.revision
 	}

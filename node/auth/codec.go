@@ -7,14 +7,14 @@ import (
 
 // AppendTo appends the encoded state to b.
 func (s *State) AppendTo(b []byte) []byte {
-	b = appendBool(binary.AppendUvarint(b, s.revision), s.enabled)
+	b = appendString(appendBool(binary.AppendUvarint(b, s.revision), s.enabled), s.tokenKey)
 	return appendList(appendList(b, s.users, appendUser), s.roles, appendRole)
 }
 
 // DecodeState decodes the output of State.AppendTo. ok is false if b is malformed.
 func DecodeState(b []byte) (s *State, ok bool) {
 	d := &decoder{b: b}
-	s = &State{revision: d.number(), enabled: d.bool(), users: list(d, d.user), roles: list(d, d.role)}
+	s = &State{revision: d.number(), enabled: d.bool(), tokenKey: d.string(), users: list(d, d.user), roles: list(d, d.role)}
 	if !d.done() || s.revision == 0 || !ascending(s.users, func(u User) string { return u.Name }) || !validRoles(s.roles) {
 		return nil, false
 	}
@@ -28,7 +28,8 @@ func DecodeState(b []byte) (s *State, ok bool) {
 func (c *Change) AppendTo(b []byte) []byte {
 	b = appendString(appendString(binary.AppendUvarint(b, uint64(c.Op)), c.User), c.Role)
 	b = appendPermission(appendBool(appendString(b, c.Hash), c.NoPassword), c.Permission)
-	return appendList(appendBool(appendString(b, c.Managed.Prefix), c.Managed.Enabled), c.Managed.Roles, appendRole)
+	b = appendList(appendBool(appendString(b, c.Managed.Prefix), c.Managed.Enabled), c.Managed.Roles, appendRole)
+	return appendString(b, c.TokenKey)
 }
 
 // DecodeChange decodes the output of Change.AppendTo. ok is false if b is malformed. State.Apply validates the fields.
@@ -39,7 +40,7 @@ func DecodeChange(b []byte) (c *Change, ok bool) {
 	d := &decoder{b: b}
 	c = &Change{
 		Op: Op(d.number()), User: d.string(), Role: d.string(), Hash: d.string(), NoPassword: d.bool(), Permission: d.permission(),
-		Managed: Managed{Prefix: d.string(), Enabled: d.bool(), Roles: list(d, d.role)},
+		Managed: Managed{Prefix: d.string(), Enabled: d.bool(), Roles: list(d, d.role)}, TokenKey: d.string(),
 	}
 	return c, d.done() && c.Op >= Enable && c.Op <= SetManaged
 }

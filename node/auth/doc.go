@@ -14,9 +14,9 @@
 // Numbers are unsigned varints; booleans are 0 or 1. Strings are length-prefixed. A list is its length and its elements. The
 // version and the checksum are those of the row or command that contains the value (see package kv).
 //
-//	state       revision, enabled, list of users, list of roles; both lists are sorted by name
+//	state       revision, enabled, token key, list of users, list of roles; both lists are sorted by name
 //	user        name, number, no password, password hash, sorted list of role names
 //	role        name, list of permissions
 //	permission  access (1 read, 2 write, 3 both), key, end
-//	change      operation (see Op), user, role, password hash, no password, permission, prefix, enabled, list of roles
+//	change      operation (see Op), user, role, password hash, no password, permission, prefix, enabled, list of roles, token key
 package auth

@@ -34,7 +34,7 @@ func (m Managed) equal(other Managed) bool {
 	})
 }
 
-func (s *State) setManaged(m Managed) error {
+func (s *State) setManaged(m Managed, tokenKey string) error {
 	if m.owns(Root) || !validRoles(m.Roles) || slices.ContainsFunc(m.Roles, func(r Role) bool { return !m.owns(r.Name) }) {
 		return ErrInvalidChange
 	}
@@ -58,7 +58,7 @@ func (s *State) setManaged(m Managed) error {
 	if m.Enabled {
 		_ = s.addUser(User{Name: Root, NoPassword: true}) // fails only if the user exists
 		s.User(Root).grant(Root)
-		return s.enable()
+		return s.enable(tokenKey)
 	}
 	if s.enabled {
 		s.disable()

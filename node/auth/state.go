@@ -25,6 +25,7 @@ func IsRefusal(err error) bool {
 type State struct {
 	revision uint64
 	enabled  bool
+	tokenKey string
 	users    []User // sorted by name
 	roles    []Role // sorted by name
 }
@@ -70,6 +71,10 @@ func (s *State) Revision() uint64 { return s.revision }
 
 // Enabled reports whether authentication is enabled. If not, every caller may do everything.
 func (s *State) Enabled() bool { return s.enabled }
+
+// TokenKey is the secret for signing simple tokens; "" while authentication is disabled. No API, log line or export may contain
+// it. To import users, build a disabled state and apply Enable with a new key, which keeps the revision.
+func (s *State) TokenKey() string { return s.tokenKey }
 
 // Users returns all users, sorted by name.
 func (s *State) Users() []User { return s.users }

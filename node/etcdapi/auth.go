@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"slices"
 
@@ -77,7 +78,7 @@ func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 
 // AuthEnable enables authentication.
 func (s *authServer) AuthEnable(ctx context.Context, _ *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
-	h, err := s.change(ctx, auth.Change{Op: auth.Enable})
+	h, err := s.change(ctx, auth.Change{Op: auth.Enable, TokenKey: rand.Text()})
 	return &pb.AuthEnableResponse{Header: h}, err
 }
 

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,7 +32,7 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 	if err := m.Membership.CheckAuthSupported(now); err != nil {
 		return err
 	}
-	res, err := m.Runner.Propose(ctx, kv.Command{Auth: &auth.Change{Op: auth.SetManaged, Managed: managed}}, 0)
+	res, err := m.Runner.Propose(ctx, kv.Command{Auth: &auth.Change{Op: auth.SetManaged, Managed: managed, TokenKey: rand.Text()}}, 0)
 	if res.Err != nil {
 		return &admin.Error{Reason: admin.ReasonInvalid, Message: res.Err.Error()}
 	}

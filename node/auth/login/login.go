@@ -3,8 +3,8 @@
 // Both kinds of tokens are JWTs with etcd's claims: username, revision and exp. A token is valid if its revision lies between
 // the user's number (see package auth) and the current auth revision.
 //
-//   - A "simple" token is signed with HMAC-SHA256. The key is the user's password hash, which contains 128 random bits and which
-//     no API returns. So every member can verify the token, also after a restart or a snapshot, without configuration. As in
+//   - A "simple" token is signed with HMAC-SHA256. The key is auth.State.TokenKey followed by the user's password hash. Both are
+//     replicated, so every member can verify the token, also after a restart or a snapshot, without configuration. As in
 //     etcd, each use extends its life on the member that receives it.
 //   - A "jwt" token is signed with a configured key and has a fixed life.
 package login

@@ -43,7 +43,7 @@ type fixture struct {
 func newFixture(token string) *fixture {
 	f := &fixture{state: auth.New(), clock: time.Unix(1e9, 0)}
 	f.start(token)
-	f.change(auth.Change{Op: auth.SetManaged, Managed: auth.Managed{Prefix: "s:", Enabled: true}},
+	f.change(auth.Change{Op: auth.SetManaged, TokenKey: "k", Managed: auth.Managed{Prefix: "s:", Enabled: true}},
 		auth.Change{Op: auth.AddUser, User: "u", Hash: must(f.Hash(context.Background(), "p"))})
 	return f
 }
@@ -105,7 +105,7 @@ func TestTokenEndsWithItsUser(t *testing.T) {
 			token, hash := f.login(), f.state.User("u").Hash
 			before := f.accepts(token)
 			for _, op := range ops {
-				f.change(auth.Change{Op: op, User: "u", Hash: hash})
+				f.change(auth.Change{Op: op, User: "u", Hash: hash, TokenKey: "k"})
 			}
 			cached := f.accepts(token)
 			if f.start(kind); !before || cached || f.accepts(token) {
@@ -125,21 +125,49 @@ func TestSimpleTokenExpiresWithoutUse(t *testing.T) {
 	}
 }
 
+func TestSimpleTokenNeedsTheTokenKey(t *testing.T) {
+	f := newFixture("simple")
+	f.change(auth.Change{Op: auth.Disable})
+	disabled := f.state
+	enabled := func(key string) *auth.State {
+		return must(disabled.Apply(&auth.Change{Op: auth.Enable, TokenKey: key}))
+	}
+	managed := auth.Change{Op: auth.SetManaged, TokenKey: "b", Managed: auth.Managed{Prefix: "s:", Enabled: true, Roles: []auth.Role{{Name: "s:a"}}}}
+	for name, c := range map[string]struct {
+		issuer, verifier *auth.State
+		err              error
+	}{
+		"same key":               {enabled("a"), enabled("a"), nil},
+		"other key":              {enabled("a"), enabled("b"), auth.ErrInvalidToken},
+		"no key":                 {enabled(""), enabled(""), auth.ErrInvalidToken},
+		"Enable not applied yet": {enabled("a"), disabled, ErrNewer},
+		"managed users changed":  {enabled("a"), must(enabled("a").Apply(&managed)), nil},
+	} {
+		f.start("simple")
+		f.state = c.issuer
+		if _, err := f.Verify(c.verifier, f.login()); !errors.Is(err, c.err) {
+			t.Errorf("%s: %v, want %v", name, err, c.err)
+		}
+	}
+}
+
 func TestForgedTokens(t *testing.T) {
 	f := newFixture("simple")
-	key, later := []byte(f.state.User("u").Hash), f.clock.Unix()+9
+	key, later := simpleKey(f.state, f.state.User("u")), f.clock.Unix()+9
 	sign := func(method jwt.SigningMethod, key any, user string, expires any) string {
 		return must(jwt.NewWithClaims(method, jwt.MapClaims{"username": user, "revision": f.state.Revision(), "exp": expires}).SignedString(key))
 	}
 	for name, token := range map[string]string{
-		"valid":        sign(jwt.SigningMethodHS256, key, "u", later),
-		"no expiry":    sign(jwt.SigningMethodHS256, key, "u", nil),
-		"other key":    sign(jwt.SigningMethodHS256, []byte("p"), "u", later),
-		"other user":   sign(jwt.SigningMethodHS256, key, "root", later),
-		"empty key":    sign(jwt.SigningMethodHS256, []byte{}, "root", later),
-		"other method": sign(jwt.SigningMethodHS512, key, "u", later),
-		"no signature": sign(jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "u", later),
-		"empty":        "",
+		"valid":         sign(jwt.SigningMethodHS256, key, "u", later),
+		"no expiry":     sign(jwt.SigningMethodHS256, key, "u", nil),
+		"other key":     sign(jwt.SigningMethodHS256, []byte("p"), "u", later),
+		"only the hash": sign(jwt.SigningMethodHS256, []byte(f.state.User("u").Hash), "u", later),
+		"no password":   sign(jwt.SigningMethodHS256, []byte(f.state.TokenKey()), "root", later),
+		"other user":    sign(jwt.SigningMethodHS256, key, "root", later),
+		"empty key":     sign(jwt.SigningMethodHS256, []byte{}, "root", later),
+		"other method":  sign(jwt.SigningMethodHS512, key, "u", later),
+		"no signature":  sign(jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "u", later),
+		"empty":         "",
 	} {
 		if f.accepts(token) != (name == "valid") {
 			t.Errorf("%s: accepted %t", name, f.accepts(token))

@@ -32,7 +32,7 @@ func (s *Service) Login(ctx context.Context, state *auth.State, name, password s
 	if err := s.inTurn(ctx, func() error { return s.checkPassword(u, password) }); err != nil {
 		return "", err
 	}
-	return s.issue(u)
+	return s.issue(state, u)
 }
 
 // checkPassword computes one hash for every failure, so that the time does not reveal which users exist. A correct password is

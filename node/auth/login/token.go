@@ -10,8 +10,7 @@ import (
 	"raftsman.dev/node/auth"
 )
 
-// ErrNewer means that a token claims a later auth revision than the given state has. It may be valid once this member has caught
-// up.
+// ErrNewer means that a token may belong to a later state than the given one. It may be valid once this member has caught up.
 var ErrNewer = errors.New("the token is newer than this member's state")
 
 // payload is the content of a token.
@@ -27,10 +26,13 @@ type claims struct {
 	expires time.Time
 }
 
-func (s *Service) issue(u *auth.User) (string, error) {
+// simpleKey returns the key of a user's simple tokens. The password hash alone is not enough: etcd's snapshots contain it.
+func simpleKey(state *auth.State, u *auth.User) []byte { return []byte(state.TokenKey() + u.Hash) }
+
+func (s *Service) issue(state *auth.State, u *auth.User) (string, error) {
 	key := s.signer.private
 	if s.signer.simple {
-		key = []byte(u.Hash)
+		key = simpleKey(state, u)
 	}
 	if key == nil {
 		return "", ErrVerifyOnly
@@ -81,9 +83,11 @@ func (s *Service) keyFor(state *auth.State, p *payload) (any, error) {
 		return nil, auth.ErrInvalidToken
 	case !s.signer.simple:
 		return s.signer.public, nil
-	case u.Hash == "": // every client could sign with the empty key
+	case !state.Enabled(): // auth.Enable sets the token key without a new revision
+		return nil, ErrNewer
+	case state.TokenKey() == "" || u.Hash == "":
 		return nil, auth.ErrInvalidToken
 	default:
-		return []byte(u.Hash), nil
+		return simpleKey(state, u), nil
 	}
 }
