@@ -47,7 +47,7 @@ var table = map[string]importRule{
 	"node/kv/rangecount":  {std: pure, why: "counts keys in ranges; no locks, no access to rows"},
 	"node/kv":             {ours: []string{"node/auth", "node/kv/engine", "node/kv/lsm", "node/kv/rangecount"}, others: []string{"github.com/cockroachdb/pebble/v2"}, why: "the store does not depend on Raft"},
 	"node/lease":          {ours: []string{"node/kv", "node/outcome"}, std: append(slices.Clone(pure), "container/heap", "context", "sync", "time"), why: "lease expiry on the leader; depends only on the log and the store, time is an argument"},
-	"node/compactor":      {ours: []string{"node/kv"}, others: []string{"github.com/go-logr/logr"}, why: "automatic compaction by the leader; depends only on the log and the store"},
+	"node/compactor":      {ours: []string{"node/auth", "node/kv"}, others: []string{"github.com/go-logr/logr"}, why: "automatic compaction by the leader; depends only on the log and the store"},
 	"node/watch":          {ours: []string{"node/auth", "node/kv"}, std: append(slices.Clone(pure), "container/list", "context", "sync", "sync/atomic", "time"), why: "events from the store to watchers; independent of Raft and gRPC"},
 	"node/transport":      {ours: []string{"node/raft", "node/raft/quorum"}, others: []string{"github.com/hashicorp/go-msgpack/v2", "golang.org/x/sync"}, why: "the only package that uses msgpack"},
 	"node/replica":        {ours: []string{"node/kv", "node/outcome", "node/raft", "node/wal"}, why: "the only package that combines core, log and store"},

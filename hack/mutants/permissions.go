@@ -9,5 +9,7 @@ func permissions() []bug {
 			" || s.cancelIfDeniedLocked(w) {", " {"),
 		one("permissions not checked again after a read", "node/etcdapi/authorize.go",
 			"after != before {", "after == before {"),
+		one("a compaction without a caller accepted as automatic", "node/kv/auth.go",
+			"case kindOpen, kindCheckpoint:", "case kindOpen, kindCheckpoint, kindCompact:"),
 	}
 }

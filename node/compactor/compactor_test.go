@@ -1,9 +1,15 @@
 package compactor
 
 import (
+	"context"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/auth"
 	"raftsman.dev/node/kv"
 )
 
@@ -49,6 +55,41 @@ func TestHistoryByTime(t *testing.T) {
 			t.Fatalf("%d notes are kept", len(h.samples))
 		}
 	}
+}
+
+// enablingLeader enables authentication just before it applies the first proposal.
+type enablingLeader struct {
+	state     *auth.State
+	compacted kv.Revision
+	callers   []auth.Caller
+}
+
+func (l *enablingLeader) Revision() kv.Revision  { return 10 }
+func (l *enablingLeader) Compacted() kv.Revision { return l.compacted }
+func (l *enablingLeader) Auth() *auth.State      { return l.state }
+func (l *enablingLeader) Leads() bool            { return true }
+
+func (l *enablingLeader) Propose(_ context.Context, c kv.Command) (res kv.Result, err error) {
+	l.callers = append(l.callers, c.Caller)
+	if l.state, err = l.state.Apply(&auth.Change{Op: auth.SetManaged, Managed: auth.Managed{Prefix: "s:", Enabled: true}}); err != nil {
+		return res, err
+	}
+	if _, res.Err = l.state.RightsOf(c.Caller); res.Err == nil {
+		l.compacted = c.Compact.Revision
+	}
+	return res, nil
+}
+
+func TestCallerOnlyWhileAuthIsEnabled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		l := &enablingLeader{state: auth.New()}
+		Run(ctx, Retention{Revisions: 1}, l, l, logr.Discard())
+		if l.compacted != 9 || !slices.Equal(l.callers, []auth.Caller{{}, {Name: auth.Root}}) {
+			t.Fatalf("compacted at %d by %+v", l.compacted, l.callers)
+		}
+	})
 }
 
 func TestHistoryByNumber(t *testing.T) {

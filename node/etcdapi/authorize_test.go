@@ -71,7 +71,7 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 		"write while disabled":      {write, off, off, []string{""}, nil},
 		"write during enabling":     {write, off, with, []string{"", "u"}, nil},
 		"refused during enabling":   {write, off, without, []string{""}, auth.ErrDenied},
-		"compact during enabling":   {compact, off, without, nil, auth.ErrDenied},
+		"compact during enabling":   {compact, off, without, []string{""}, auth.ErrDenied},
 		"write after a grant":       {write, without, with, []string{"u"}, nil},
 		"write after disabling":     {write, without, off, []string{""}, nil},
 		"write during a revocation": {write, with, without, []string{"u"}, auth.ErrDenied},

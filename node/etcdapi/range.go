@@ -69,11 +69,6 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 	if err := s.b.Serving(); err != nil {
 		return nil, err
 	}
-	// The store accepts a compaction without a caller as an automatic one. So this member must not propose one only because it
-	// has not applied AuthEnable yet.
-	if err := s.b.CatchUp(ctx); err != nil {
-		return nil, err
-	}
 	res, err := s.b.propose(ctx, kv.Command{Compact: &kv.Compaction{Revision: kv.Revision(r.GetRevision())}}, nil)
 	if err == nil && r.GetPhysical() {
 		err = s.b.AwaitPurged(ctx)

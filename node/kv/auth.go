@@ -48,8 +48,6 @@ func (c *Command) isInternal() bool {
 		return true
 	case kindRevoke:
 		return c.Revoke.Term != 0
-	case kindCompact:
-		return c.Caller == auth.Caller{}
 	case kindAuth:
 		return c.Auth.Op == auth.SetManaged
 	}

@@ -60,7 +60,8 @@ func authSteps() []authStep {
 		{"checkpoint", "", Command{Checkpoint: &Checkpoint{Term: 1}}, nil},
 		{"expiry", "", revoke(1, 1), nil},
 		{"compact", "u", Command{Compact: &Compaction{Revision: 2}}, denied},
-		{"automatic compaction", "", Command{Compact: &Compaction{Revision: 2}}, nil},
+		{"compact without a caller", "", Command{Compact: &Compaction{Revision: 2}}, auth.ErrNoUser},
+		{"compact as root", "root", Command{Compact: &Compaction{Revision: 2}}, nil},
 		{"remove the permissions", "", access(), nil},
 		{"no longer permitted", "u", txn(put("w", 0)), denied},
 	}

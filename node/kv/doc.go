@@ -147,7 +147,8 @@
 //
 // A command of any kind has version 4 if it has a caller; its transaction is as in version 3. While authentication is enabled, a
 // command fails unless the caller's permissions at that position in the log allow it (auth.go). The commands of the cluster
-// itself need no caller: open, checkpoint, revoke with a term, compact, and the operator's change of users.
+// itself need no caller: open, checkpoint, revoke with a term, and the operator's change of users. Automatic compaction names
+// the user root.
 //
 // A command is applied at most once. It is a duplicate if its boot is older than the newest one of its origin, or if its
 // sequence is below the floor, 65536 or more above it, or marked in the window. A newer boot starts an empty window. The
