@@ -21,43 +21,39 @@ import (
 // operatorLifetime is the lifetime of the operator's certificates. Their keys never leave the process.
 const operatorLifetime = time.Hour
 
-// connections holds one HTTP client for each cluster. Clusters share no connection, because an address can pass from a Pod of
-// one to a Pod of another. The zero value is ready to use.
-type connections struct {
+// httpClients holds one HTTP client for each cluster, so that a reconcile needs no new certificate, and works while the roots
+// cannot be read. The zero value is ready to use.
+type httpClients struct {
 	mu  sync.Mutex
-	all map[client.ObjectKey]connection
+	all map[client.ObjectKey]httpClient
 }
 
-// connection is an HTTP client with the state from which it was made.
-type connection struct {
+// httpClient is an HTTP client with the state from which it was made.
+type httpClient struct {
 	http     *http.Client
 	uid      types.UID
 	state    *authority.State
 	issuedAt time.Time
 }
 
-// client returns the client for a cluster, also with an error. It keeps its connections until the roots change or its certificate
-// is renewed. If state is nil, the previous one applies; without any, the client trusts no certificate.
-func (cs *connections) client(c *api.RaftCluster, state *authority.State, now time.Time) (*http.Client, error) {
+// client returns the client for a cluster, also with an error. The client is replaced when the roots change or its certificate
+// must be renewed. If state is nil, the previous one applies; without any, the client trusts no certificate.
+func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now time.Time) (*http.Client, error) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	key := client.ObjectKeyFromObject(c)
-	last, exists := cs.all[key]
-	if exists && last.uid == c.UID {
+	if last, exists := cs.all[key]; exists && last.uid == c.UID {
 		state = cmp.Or(state, last.state)
 		if sameRoots(state, last.state) && !now.Before(last.issuedAt) && now.Sub(last.issuedAt) < operatorLifetime*2/3 {
 			return last.http, nil
 		}
 	}
-	if exists {
-		last.http.CloseIdleConnections()
-	}
 	own, roots, err := credentials(c, state, now)
-	// Requests to members are frequent and never use a proxy. Idle connections do not outlive their Pod for long.
+	// Requests to members never use a proxy. The admin port serves one request per connection.
 	next := &http.Client{
 		Transport: &http.Transport{
 			TLSClientConfig: pki.DialConfig(authority.Name(c), own, roots, time.Now), TLSHandshakeTimeout: 10 * time.Second,
-			MaxIdleConnsPerHost: 1, IdleConnTimeout: 30 * time.Second,
+			DisableKeepAlives: true,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
@@ -65,14 +61,14 @@ func (cs *connections) client(c *api.RaftCluster, state *authority.State, now ti
 		return next, fmt.Errorf("create the operator's certificate: %w", err)
 	}
 	if cs.all == nil {
-		cs.all = map[client.ObjectKey]connection{}
+		cs.all = map[client.ObjectKey]httpClient{}
 	}
 	// Certificates expire by the wall clock, so the monotonic reading is removed.
-	cs.all[key] = connection{http: next, uid: c.UID, state: state, issuedAt: now.Round(0)}
+	cs.all[key] = httpClient{http: next, uid: c.UID, state: state, issuedAt: now.Round(0)}
 	return next, nil
 }
 
-func (cs *connections) forget(key client.ObjectKey) {
+func (cs *httpClients) forget(key client.ObjectKey) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	delete(cs.all, key)

@@ -40,7 +40,7 @@ type Store struct {
 	// Signer says that the operator signs Pod certificates. spec.access then needs a ClusterTrustBundle instead of Secrets.
 	Signer bool
 
-	connections connections
+	http httpClients
 }
 
 // Set is the Secrets of one RaftCluster during one reconcile.
@@ -89,7 +89,7 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 		}
 	}
 	var err error
-	set.HTTP, err = s.connections.client(c, set.state, time.Now())
+	set.HTTP, err = s.http.client(c, set.state, time.Now())
 	set.err = errors.Join(copiesErr, rootsErr, unwantedErr, err)
 	return set
 }

@@ -68,7 +68,7 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 	if live, err := s.getCluster(ctx, cluster); live != nil || err != nil {
 		return err
 	}
-	s.connections.forget(cluster)
+	s.http.forget(cluster)
 	if errors.Is(rootsErr, errForeign) {
 		return nil
 	}

@@ -84,7 +84,7 @@ func TestUnreadableRootsAreNotLost(t *testing.T) {
 		t.Errorf("%d writes, status %+v", s.writes, got)
 	}
 	if store.Load(t.Context(), s.cluster).HTTP != before {
-		t.Error("the operator has lost its connections to the members")
+		t.Error("the operator has lost its client for the members")
 	}
 }
 
@@ -170,7 +170,7 @@ func TestAccessSecrets(t *testing.T) {
 func TestOperatorRenewsItsCertificate(t *testing.T) {
 	s, store, _ := start(t)
 	before := store.Load(t.Context(), s.cluster).HTTP
-	if after, err := store.connections.client(s.cluster, nil, time.Now().Add(operatorLifetime*3/4)); err != nil || after == before {
+	if after, err := store.http.client(s.cluster, nil, time.Now().Add(operatorLifetime*3/4)); err != nil || after == before {
 		t.Errorf("the client was not replaced: %v", err)
 	}
 }
