@@ -32,10 +32,7 @@ func (c certificate) verifyFor(usage x509.ExtKeyUsage, roots []byte, now time.Ti
 	if _, err := tls.X509KeyPair(c.Cert, c.Key); err != nil {
 		return err
 	}
-	_, err = chain[0].Verify(x509.VerifyOptions{
-		Roots: pki.NewPool(parse(roots)), Intermediates: pki.NewPool(chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage},
-	})
-	return err
+	return pki.VerifyChain(chain, parse(roots), now, usage)
 }
 
 // canWait reports whether the certificate may stay in use while the root of its successor is not established.

@@ -2,17 +2,12 @@ package gateway
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -29,6 +24,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/admin/pki"
 )
 
 const testTimeout = 10 * time.Second
@@ -73,28 +70,22 @@ func newServer(options ...grpc.ServerOption) *grpc.Server {
 	return s
 }
 
-// issue creates a self-signed certificate for 127.0.0.1 and for clients.
+// issue creates a certificate for 127.0.0.1 and for clients, and a pool with its root.
 func issue(t *testing.T, name string) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	root, err := pki.NewRoot("root of "+name, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	pair, err := root.Issue(pki.Leaf{CommonName: name, Hosts: []string{"127.0.0.1"}, Server: true, Client: true}, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := x509.ParseCertificate(der)
+	certificate, err := tls.X509KeyPair(pair.Cert, pair.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	pool := x509.NewCertPool()
-	pool.AddCert(leaf)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, pool
+	return certificate, pki.NewPool([]*x509.Certificate{root.Certificate})
 }
 
 // A service sees the certificate and the address of the HTTP caller. The request cannot replace them.

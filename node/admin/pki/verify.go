@@ -51,15 +51,20 @@ func NewPool(all []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// Verify checks that a certificate, which is followed by its intermediate certificates, is valid at that time, is signed by one
-// of the roots, and names one of the accepted identities. Host names are not checked: they depend on DNS, and prove less than
-// the identity does.
-func Verify(chain, roots []*x509.Certificate, now time.Time, accepted ...Identity) error {
+// VerifyChain checks that a certificate, which is followed by its intermediate certificates, is valid at that time and for that
+// usage, and is signed by one of the roots.
+func VerifyChain(chain, roots []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
 	if len(chain) == 0 {
 		return errors.New("no certificate was presented")
 	}
-	options := x509.VerifyOptions{Roots: NewPool(roots), Intermediates: NewPool(chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
-	if _, err := chain[0].Verify(options); err != nil {
+	_, err := chain[0].Verify(x509.VerifyOptions{Roots: NewPool(roots), Intermediates: NewPool(chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
+	return err
+}
+
+// Verify checks that a certificate passes VerifyChain for any usage, and names one of the accepted identities. Host names are not
+// checked: they depend on DNS, and prove less than the identity does.
+func Verify(chain, roots []*x509.Certificate, now time.Time, accepted ...Identity) error {
+	if err := VerifyChain(chain, roots, now, x509.ExtKeyUsageAny); err != nil {
 		return err
 	}
 	if id, ok := IdentityOf(chain[0]); !ok || !slices.Contains(accepted, id) {
