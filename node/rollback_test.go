@@ -172,7 +172,8 @@ func TestIsolatedLearnerServesNoReads(t *testing.T) {
 	if _, _, err := b.members["a"].membership.Add(t.Context(), []string{"http://" + m.cfg.AdvertisePeer}); err != nil {
 		t.Fatal(err)
 	}
-	client := pb.NewKVClient(b.dial("b"))
+	conn := b.dial("b")
+	client := pb.NewKVClient(conn)
 	read := func() error {
 		_, err := client.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Serializable: true})
 		return err
@@ -182,6 +183,7 @@ func TestIsolatedLearnerServesNoReads(t *testing.T) {
 	if read() == nil {
 		t.Error("the isolated learner serves a read")
 	}
+	b.awaitClientPortClosed("b", conn)
 }
 
 // unknownBoot is a part of the error if a peer has recorded a later boot of the member than its disk.

@@ -40,7 +40,7 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 		Disk: m.disk, Runner: m.runner, Transport: m.transport, Quota: m.servers.quota, Watch: m.watch, Certs: m.servers.certs,
 	}))
 	port := clientport.Config{
-		Listener: m.ports.Client, Guard: guard, HTTPHandler: pages,
+		Listener: m.ports.Client, Guard: guard, HTTPHandler: pages, DrainTimeout: m.cfg.DrainTimeout,
 		Backend: clientport.Backend{
 			Disk: m.disk, Runner: m.runner, Membership: m.membership, Leases: m.leases, Watch: m.watch, Readiness: m.readiness, Certs: m.servers.certs,
 			Logins: m.servers.logins,

@@ -68,6 +68,8 @@ type Config struct {
 	AdvertisedURLs []string
 	// AuditLog receives a line for every administrative call.
 	AuditLog logr.Logger
+	// DrainTimeout is how long running requests may continue after Backend.Readiness was disabled.
+	DrainTimeout time.Duration
 	// OnFailure is called when a server ends with an error although the port was not stopped.
 	OnFailure func(error)
 }
@@ -78,7 +80,8 @@ type Port struct {
 	grpc        *grpc.Server
 	members     *grpc.Server // serves forwarded requests
 	http        *http.Server
-	closeLeader func() // closes the connection for requests that are forwarded to the leader
+	closeLeader func()             // closes the connection for requests that are forwarded to the leader
+	cancel      context.CancelFunc // ends drainWhenDisabled
 	serving     sync.WaitGroup
 }
 
@@ -125,7 +128,22 @@ func Serve(cfg Config) (*Port, error) {
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
 	forwarded := cfg.Quota.Listener(cfg.Backend.Membership.Transport.Requests())
 	p.serving.Go(func() { p.reportFailure(p.members.Serve(forwarded)) })
+	var open context.Context
+	open, p.cancel = context.WithCancel(context.Background())
+	p.serving.Go(func() { p.drainWhenDisabled(open) })
 	return p, nil
+}
+
+// drainWhenDisabled drains the port once the member rejects clients permanently. Errors alone do not move a client to another
+// member: it retries on the same connection as long as that is open.
+func (p *Port) drainWhenDisabled(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-p.cfg.Backend.Readiness.Disabled():
+		ctx, cancel := context.WithTimeout(ctx, p.cfg.DrainTimeout)
+		defer cancel()
+		p.Drain(ctx)
+	}
 }
 
 // reportFailure calls OnFailure if a server has ended although the port was not stopped.
@@ -135,7 +153,7 @@ func (p *Port) reportFailure(err error) {
 	}
 }
 
-// Drain rejects new requests and waits for the running ones. It interrupts them when ctx ends.
+// Drain rejects new requests and waits for the running ones. It interrupts them when ctx ends. Calls may overlap.
 func (p *Port) Drain(ctx context.Context) {
 	defer context.AfterFunc(ctx, p.grpc.Stop)() // ends GracefulStop, too
 	// The gRPC server also serves requests of the JSON gateway, but cannot end these gracefully.
@@ -149,6 +167,7 @@ func (p *Port) Drain(ctx context.Context) {
 
 // Close interrupts the requests that still run, and waits until the servers have ended.
 func (p *Port) Close() {
+	p.cancel()
 	_ = p.http.Close()
 	p.grpc.Stop()
 	p.members.Stop()

@@ -45,7 +45,8 @@ type Readiness struct {
 	stopping context.Context // ends when clients' streams must end
 	stop     context.CancelFunc
 	draining atomic.Bool
-	disabled atomic.Bool
+	disabled context.Context // ends when the member rejects clients permanently
+	disable  context.CancelFunc
 	mu       struct {
 		sync.Mutex
 		readyUntil time.Time
@@ -55,7 +56,11 @@ type Readiness struct {
 // NewReadiness creates the readiness of a member that has just started.
 func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Duration) *Readiness {
 	stopping, stop := context.WithCancel(context.Background())
-	return &Readiness{runner: r, store: store, electionTimeout: electionTimeout, grpc: health.NewServer(), caughtUp: make(chan struct{}), stopping: stopping, stop: stop}
+	disabled, disable := context.WithCancel(context.Background())
+	return &Readiness{
+		runner: r, store: store, electionTimeout: electionTimeout, grpc: health.NewServer(), caughtUp: make(chan struct{}),
+		stopping: stopping, stop: stop, disabled: disabled, disable: disable,
+	}
 }
 
 // CatchUp waits until this member has applied everything that was committed before it started. Without a quorum it
@@ -91,7 +96,7 @@ func (r *Readiness) CaughtUp(ctx context.Context) error {
 	switch {
 	case r.hasCaughtUp():
 		return nil
-	case len(status.Membership.Members) == 0 || status.Removed || r.disabled.Load():
+	case len(status.Membership.Members) == 0 || status.Removed || r.disabled.Err() != nil:
 		return outcome.ErrNotOpen
 	}
 	select {
@@ -110,7 +115,10 @@ func (r *Readiness) CaughtUp(ctx context.Context) error {
 }
 
 // Disable makes the member reject all requests permanently.
-func (r *Readiness) Disable() { r.disabled.Store(true) }
+func (r *Readiness) Disable() { r.disable() }
+
+// Disabled returns a channel that Disable closes.
+func (r *Readiness) Disabled() <-chan struct{} { return r.disabled.Done() }
 
 // Drain makes the member permanently not ready. It still serves requests.
 func (r *Readiness) Drain() { r.draining.Store(true) }
@@ -127,7 +135,7 @@ func (r *Readiness) Stop() {
 // Serving returns nil for a voter of a cluster that was opened to clients. Errors: outcome.ErrLearner, ErrNotOpen or
 // ErrDiverged.
 func (r *Readiness) Serving() error {
-	if r.disabled.Load() { // before ErrLearner, which permits serializable reads
+	if r.disabled.Err() != nil { // before ErrLearner, which permits serializable reads
 		return outcome.ErrNotOpen
 	}
 	status := r.runner.Status()

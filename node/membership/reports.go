@@ -15,7 +15,8 @@ type Reports struct {
 	Boot    raft.Boot
 	// Program and DataDir appear in errors.
 	Program, DataDir string
-	// RejectClients makes the member reject clients until its next start.
+	// RejectClients ends the clients' streams and drains the client port, which stays closed until the next start. It does not
+	// wait for running requests.
 	RejectClients func()
 	// Fail stops an isolated member, and StorageFailed one whose disk has failed.
 	Fail, StorageFailed func(error)
@@ -51,10 +52,12 @@ func (r Reports) isolated(claim raft.Claim, problem error) {
 	}
 }
 
-// Removed records that the cluster has removed this member, once a quorum confirms it, so that its ID is never used again.
+// Removed records that the cluster has removed this member, once a quorum confirms it, so that its ID is never used again. Its
+// clients must move to other members at once: the process may run much longer.
 func (r Reports) Removed() {
 	r.Service.Claims.Add(Claim{Question: raft.Question{Claim: raft.ClaimRemoved}, Confirmed: func() {
 		r.Service.Logger.Info("this member was removed from the cluster", "member", r.Service.Self.ID.String(), "next", "restart the process: it archives its data and gets a new member ID")
+		r.RejectClients()
 		if err := r.Service.Local.MarkRemoved(); err != nil {
 			r.StorageFailed(err)
 		}
