@@ -44,17 +44,19 @@ func (b *testCluster) olderVolumes(names ...string) (copies map[string]string, n
 // TestWritesThroughAnOlderVolume: the volume of a member was rolled back to an older state, and no peer can detect
 // it, because all have restarted. The member accepts writes. None of them is mistaken for a duplicate of an earlier
 // proposal of this member.
+//
+// The other two members elect a leader first. One of them may lack the last committed entries, because they stopped one
+// after the other. The rolled back member would vote for it, and the third member would then report a conflict.
 func TestWritesThroughAnOlderVolume(t *testing.T) {
 	b := newTestCluster(t)
-	names := []string{"a", "b", "c"}
-	older, _ := b.olderVolumes(names...)
+	older, _ := b.olderVolumes("a", "b", "c")
 	replaceDir(t, b.configs["c"].DataDir, older["c"])
-	for _, name := range names {
-		b.start(b.configs[name])
-	}
-	for _, name := range names {
-		b.awaitReady(name)
-	}
+	b.start(b.configs["a"])
+	b.start(b.configs["b"])
+	b.awaitReady("a")
+	b.awaitReady("b")
+	b.start(b.configs["c"])
+	b.awaitReady("c")
 	b.checkWrites("later")
 	b.awaitCount("c", 63)
 }
