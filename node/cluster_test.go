@@ -43,11 +43,11 @@ func newTestCluster(t *testing.T) *testCluster {
 	return b
 }
 
-// config returns the settings of a member. The system chooses its ports.
+// config returns the settings of a member. Each call chooses new ports.
 func (b *testCluster) config(name string) Config {
 	return Config{
 		Name: name, DataDir: filepath.Join(b.dir, name),
-		ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0", ListenMetrics: "127.0.0.1:0", ListenAdmin: "127.0.0.1:0",
+		ListenClient: freeAddress(b.t), ListenPeer: freeAddress(b.t), ListenMetrics: freeAddress(b.t), ListenAdmin: freeAddress(b.t),
 		ElectionTimeout: 400 * time.Millisecond, HeartbeatInterval: 40 * time.Millisecond,
 		Program: "/raftsman", Log: testr.New(b.t),
 	}

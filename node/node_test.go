@@ -136,21 +136,6 @@ func TestStaleAddresses(t *testing.T) {
 	b.awaitEqual()
 }
 
-// freePort returns a port of the loopback device that is not in use.
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	_, port, err := net.SplitHostPort(l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return port
-}
-
 // TestCatchUp: a member that missed a few entries while it was stopped catches up from the leader's log. If the
 // leader has compacted these entries, it catches up by a snapshot. In both cases the states are equal afterwards.
 func TestCatchUp(t *testing.T) {

@@ -22,7 +22,7 @@ func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
 	for _, name := range names {
 		b.stop(name)
 		cfg := b.configs[name]
-		cfg.ListenClient = "127.0.0.1:0"
+		cfg.ListenClient = freeAddress(t)
 		b.start(cfg)
 	}
 	b.renewThroughAll(insecure.NewCredentials())
