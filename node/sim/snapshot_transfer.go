@@ -141,6 +141,7 @@ func (s *snapshotTransfer) deliverChunk() {
 		return
 	}
 	s.corruptChunk()
+	held := s.in.HeldChunks().Chunks
 	more, err := s.in.Next()
 	switch {
 	case err != nil && s.corrupted && errors.Is(err, snapshot.ErrMalformed):
@@ -150,6 +151,8 @@ func (s *snapshotTransfer) deliverChunk() {
 		w.fail("member %d must reject a chunk of a snapshot if and only if it was corrupted (%v): %v", s.to.id, s.corrupted, err)
 	case !more:
 		s.install()
+	case s.in.HeldChunks().Chunks != held+1:
+		w.fail("member %d has received %d chunks of a snapshot, but would resume it after %d", s.to.id, held+1, s.in.HeldChunks().Chunks)
 	default:
 		delay := w.between(millisecond, 50*millisecond)
 		if len(s.departures) > 0 {
