@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -28,13 +29,21 @@ type requests struct {
 	reads map[string]int
 }
 
-// auditLogSize returns the size of the audit log. It contains a request before the client has the complete response.
+// maxAuditLine is the longest line of the audit log, in bytes.
+const maxAuditLine = 1 << 20
+
+// auditLogSize returns the size of the complete lines of the audit log. While the API server writes, the file can end within a
+// line. The log contains a request before the client has the complete response.
 func (p *controlPlane) auditLogSize() int64 {
-	info, err := os.Stat(p.audit)
+	f, err := os.Open(p.audit)
 	if err != nil {
 		return 0 // the first request creates it
 	}
-	return info.Size()
+	defer f.Close()
+	size, _ := f.Seek(0, io.SeekEnd)
+	from := max(0, size-maxAuditLine)
+	tail, _ := io.ReadAll(io.NewSectionReader(f, from, size-from)) // auditedRequests reports a log that cannot be read
+	return from + int64(bytes.LastIndexByte(tail, '\n')+1)
 }
 
 // auditedRequests reads a section of the audit log.
@@ -52,7 +61,7 @@ func (p *controlPlane) auditedRequests(from, to int64) (seen requests, err error
 		return seen, fmt.Errorf("the API server has truncated the audit log %s from %d to %d bytes: use a shorter measurement", p.audit, to, size)
 	}
 	lines := bufio.NewScanner(io.NewSectionReader(f, from, to-from))
-	lines.Buffer(nil, 1<<20)
+	lines.Buffer(nil, maxAuditLine)
 	for lines.Scan() {
 		if err := seen.add(lines.Bytes()); err != nil {
 			return seen, err
@@ -242,7 +251,7 @@ func TestAuditedRequests(t *testing.T) {
 	if seen, err := p.auditedRequests(0, p.auditLogSize()); err != nil || len(seen.writes) != 0 {
 		t.Errorf("without a file: %v, %v", seen, err)
 	}
-	if err := os.WriteFile(p.audit, []byte(before+within+before), 0o600); err != nil {
+	if err := os.WriteFile(p.audit, []byte(before+within+before+before[:10]), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	seen, err := p.auditedRequests(int64(len(before)), int64(len(before+within)))
@@ -254,6 +263,9 @@ func TestAuditedRequests(t *testing.T) {
 	}
 	if w := "2026-01-01T00:00:00.000000Z update raftclusters/status of n/o: answered 200: /status"; seen.writes[0] != w {
 		t.Errorf("the first write is reported as %q, want %q", seen.writes[0], w)
+	}
+	if _, err := p.auditedRequests(0, p.auditLogSize()); err != nil {
+		t.Errorf("the last line is not complete yet: %v", err)
 	}
 	if _, err := p.auditedRequests(0, p.auditLogSize()+1); err == nil {
 		t.Error("a truncated log causes no error")

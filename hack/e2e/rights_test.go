@@ -108,6 +108,8 @@ func readAudit(r io.Reader, handovers []handover) (used map[right]int, refused [
 	used = map[right]int{}
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 1<<20)
+	// The API server may still be writing a last line that has no line break.
+	lines.Split(func(data []byte, _ bool) (int, []byte, error) { return bufio.ScanLines(data, false) })
 	for lines.Scan() {
 		var q request
 		if err := json.Unmarshal(lines.Bytes(), &q); err != nil {
