@@ -68,6 +68,9 @@ func suites(o options, b bug) []suite {
 			unit("controllers/ports", "./controllers/ports"),
 			unit("controllers/authority", "./controllers/authority"),
 			unit("controllers/plan", "./controllers/plan"),
+			unit("controllers/signer", "./controllers/signer"),
+			// These catch the known bugs in a small part of the time of the whole package.
+			unit("controllers/integration", "./controllers/integration", "-run", "^Test(StaleStepsAreRejected|Signer)$"),
 			{"controllers/integration", []string{"-failfast", "-skip", "^TestManyClusters$", "-timeout", "20m", "./controllers/integration"}},
 		}
 	}
