@@ -68,8 +68,6 @@ func aroundReplica() []bug {
 		one("received chunks of a snapshot forgotten", "node/snapshot/receiver.go",
 			"	in.held = in.reader.HeldChunks()\n	in.transfer", "	in.transfer"),
 		one("snapshots sent without a bound on the rate", "node/snapshot/throttle.go", "	return wait\n", "	return 0 * wait\n"),
-		one("a claim confirmed by one peer", "node/transport/poll.go", "if isQuorum(voters, yes) {", "if len(yes) > 0 {"),
-		one("a removal confirmed from an older membership", "node/raft/claim.go", "c.log.configUpTo(c.commit).index >= q.Index", "c.commit > 0"),
 		one("a differing state not noticed by its member", "node/raft/state_hash.go",
 			"if b.Diverged && own.Index != 0 && own.Sum != b.StateHash.Sum {", "if b.Diverged && own.Index == 0 && own.Sum != b.StateHash.Sum {"),
 		one("a proposal held back while nothing is in flight", "node/replica/batcher.go", "r.written < r.queued ||", "r.written <= r.queued ||"),
@@ -111,6 +109,8 @@ func storage() []bug {
 // membership returns bugs in which members count.
 func membership() []bug {
 	return []bug{
+		one("a claim confirmed by one peer", "node/transport/poll.go", "if isQuorum(voters, yes) {", "if len(yes) > 0 {"),
+		one("a removal confirmed from an older membership", "node/raft/claim.go", "c.log.configUpTo(c.commit).index >= q.Index", "c.commit > 0"),
 		one("a joint commit with a majority in one half only", "node/raft/quorum/quorum.go",
 			"	return min(in, reached(j.Outgoing, value))", "	return in"),
 		one("a removed member still counted", "node/raft/types.go",
