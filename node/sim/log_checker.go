@@ -122,7 +122,7 @@ func (t *stateChecker) readBack(h *host) {
 	m.maxWritten = before + n
 	repaired := h.log.Stats().Repaired
 	if m.restarting && t.hasLogRestarted(h) {
-		*m = durableLog{start: m.restartAt, appended: total, repaired: repaired}
+		*m = durableLog{start: m.restartAt, appended: total, repaired: repaired, maxWritten: max(before, m.restartAt) + n}
 		t.readEntries(h, m.start+1)
 		return
 	}
