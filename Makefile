@@ -11,9 +11,9 @@ TOOL    := go tool -modfile=hack/tools/go.mod
 CORE    := ./node/...
 MODULES := . hack/devcluster hack/e2e
 FUZZTIME ?= 10s
-# Tests of package node for disks and processes, not for goroutines. They would take ten minutes under the race detector, so
-# only `make unit` runs them.
-DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|RolledBack.*|Copy.*|NewerVolume.*|WritesThroughAnOlderVolume|UnreadAnswers|IdleConnectionsLeaveFiles|ClientURLsArePublishedAtEveryStart|WatchALargeDeletion|ClientMemoryOverJSON|UnfinishedRequests
+# Tests of package node for disks, processes, memory use and start-up time, not for goroutines. Under the race detector they
+# would take ten minutes or exceed their time limits, so only `make unit` runs them.
+DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|RolledBack.*|Copy.*|NewerVolume.*|WritesThroughAnOlderVolume|UnreadAnswers|IdleConnectionsLeaveFiles|ClientURLsArePublishedAtEveryStart|WatchALargeDeletion|ClientMemoryOverJSON|UnfinishedRequests|OnlyProposerBuildsResponse|ReplayBuildsNoResponses|OnlyVoterStartsAtOnce
 # The name of quickstart's development cluster. Several clusters with different names can exist at the same time.
 CLUSTER ?= raftsman
 
