@@ -159,10 +159,15 @@ func fill(t *testing.T, dir string, leave int64) (free func()) {
 	t.Helper()
 	ballast := filepath.Join(dir, "lost+found") // the only unknown name that a data directory may contain
 	f, err := os.Create(ballast)
-	if err == nil {
-		err = errors.Join(syscall.Fallocate(int(f.Fd()), 0, 0, space(t, dir)-leave), f.Close())
-	}
 	if err != nil {
+		t.Fatal(err)
+	}
+	for range 100 { // the member may take some of the space after it was measured
+		if err = syscall.Fallocate(int(f.Fd()), 0, 0, space(t, dir)-leave); !errors.Is(err, syscall.ENOSPC) {
+			break
+		}
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return func() {
