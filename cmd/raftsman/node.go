@@ -103,6 +103,7 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.
 func (o *nodeOptions) run(cmd *cobra.Command) error {
 	keepPrivate()
+	raiseTimerSlack()
 	log, err := newLog(o.level)
 	if err != nil {
 		return err

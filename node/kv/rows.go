@@ -123,8 +123,8 @@ type meta struct {
 	Applied
 	revision      Revision
 	openToClients bool
-	// compacted is the oldest revision that can be read, or never before the first compaction. tidied is the purged
-	// revision: history blocks whose events are all older are removed. It differs between members.
+	// compacted is the oldest revision that can be read, or never before the first compaction. History blocks whose
+	// events are all older than purged are removed; purged differs between members.
 	compacted, purged Revision
 }
 
