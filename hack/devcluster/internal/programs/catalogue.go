@@ -30,6 +30,7 @@ func catalogue() []Program {
 		},
 		{Name: "etcd", Package: "go.etcd.io/etcd/server/v3"},
 		{Name: "etcdctl", Package: "go.etcd.io/etcd/etcdctl/v3"},
+		{Name: "etcdutl", Package: "go.etcd.io/etcd/etcdutl/v3"},
 		{Name: "coredns"},
 		{Name: "provisioner"},
 		{Name: "pause"},
