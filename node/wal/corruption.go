@@ -16,13 +16,26 @@ type laterHead struct {
 	head   head
 }
 
-// heads returns every valid head record at or after from, with its offset. It checks every aligned offset.
+// candidates returns every aligned offset at or after from at which a record of a kind and size may begin: its kind byte matches.
+func (s *segment) candidates(from int64, kind byte, size int64) iter.Seq[int64] {
+	const kindOffset = 8
+	return func(yield func(int64) bool) {
+		for at := from; at+size <= s.size; at++ {
+			window := s.scan(at+kindOffset, 1)
+			skip := bytes.IndexByte(window, kind)
+			if skip < 0 {
+				at += int64(len(window)) - 1
+			} else if at += int64(skip); at%align == 0 && at+size <= s.size && !yield(at) {
+				return
+			}
+		}
+	}
+}
+
+// heads returns every valid head record at or after from, with its offset.
 func (s *segment) heads(from int64) iter.Seq2[int64, head] {
 	return func(yield func(int64, head) bool) {
-		for at := (from + align - 1) / align * align; at+recordHeaderSize+headBodySize <= s.size; at += align {
-			if s.scan(at, recordHeaderSize)[8] != kindHead {
-				continue
-			}
+		for at := range s.candidates(from, kindHead, recordHeaderSize+headBodySize) {
 			if h, _, ok := s.headAt(at); ok && !yield(at, h) {
 				return
 			}
@@ -32,8 +45,8 @@ func (s *segment) heads(from int64) iter.Seq2[int64, head] {
 
 // hasNextRecord reports whether a next record stands at or after from.
 func (s *segment) hasNextRecord(from int64) bool {
-	for at := (from + align - 1) / align * align; at+nextRecordSize <= s.size; at += align {
-		if s.scan(at, recordHeaderSize)[8] == kindNext && s.isNextRecord(at) {
+	for at := range s.candidates(from, kindNext, nextRecordSize) {
+		if s.isNextRecord(at) {
 			return true
 		}
 	}
