@@ -67,3 +67,21 @@ func TestForwardingOverPeerPort(t *testing.T) {
 		}
 	}
 }
+
+// TestRemoveLeaderThroughFollower: the removal succeeds, although it changes the leader while the follower waits for the response.
+func TestRemoveLeaderThroughFollower(t *testing.T) {
+	b := newTestCluster(t)
+	b.bootstrap(nil, "a", "b", "c")
+	leader, follower := b.leader(), "b"
+	if leader == follower {
+		follower = "c"
+	}
+	status, err := pb.NewMaintenanceClient(b.dial(leader)).Status(testContext(t), &pb.StatusRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cluster, request := pb.NewClusterClient(b.dial(follower)), &pb.MemberRemoveRequest{ID: status.Header.MemberId}
+	if r, err := cluster.MemberRemove(testContext(t), request); err != nil || len(r.Members) != 2 {
+		t.Errorf("remove the leader: %v, %v", r, err)
+	}
+}

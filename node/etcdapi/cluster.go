@@ -2,9 +2,11 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
@@ -50,13 +52,24 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 	return serveOrForward(ctx, s.leader, notRepeatable, update, remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberUpdate))
 }
 
-// MemberRemove removes a member.
+// MemberRemove removes a member. If that is the leader, it steps down before its response reaches a follower that has forwarded
+// the request. The follower then finds the result in the next leader's membership.
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
+	id := raft.MemberID(r.GetID())
 	remove := func() (*pb.MemberRemoveResponse, error) {
-		all, err := s.b.Remove(ctx, raft.MemberID(r.GetID()))
+		all, err := s.b.Remove(ctx, id)
 		return &pb.MemberRemoveResponse{Header: s.header(), Members: toMembers(all)}, err
 	}
-	return serveOrForward(ctx, s.leader, notRepeatable, remove, remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberRemove))
+	_, wasMember := s.b.Members().Find(id)
+	out, err := serveOrForward(ctx, s.leader, notRepeatable, remove, remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberRemove))
+	if !wasMember || !errors.Is(err, rpctypes.ErrGRPCLeaderChanged) || s.b.CatchUp(ctx) != nil {
+		return out, err
+	}
+	all := s.b.Members()
+	if _, isMember := all.Find(id); isMember {
+		return out, err
+	}
+	return &pb.MemberRemoveResponse{Header: s.header(), Members: toMembers(all)}, nil
 }
 
 // MemberList lists this member's current membership, after a barrier if the request is linearizable.
