@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -40,6 +41,9 @@ func newInspectCommand() *cobra.Command {
 			durable, revision, err := kv.Inspect(partOf(args[0], "store"))
 			if errors.Is(err, kv.ErrNoStore) {
 				err = fmt.Errorf("%s contains no store: pass a member's data directory or its subdirectory store", args[0])
+			}
+			if errors.Is(err, syscall.EAGAIN) {
+				err = fmt.Errorf("%s is in use by another process: stop the member first: %w", args[0], err)
 			}
 			if err != nil {
 				return err

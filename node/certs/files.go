@@ -127,7 +127,9 @@ func (o Options) read() (contents, error) {
 	for _, port := range Ports() {
 		f := o.Files(port)
 		for _, file := range []struct{ kind, path string }{{"cert", f.Cert}, {"key", f.Key}, {"ca", f.CA}} {
-			if err := all.add(file.path); err != nil {
+			if err := all.add(file.path); o.Dir != "" && errors.Is(err, fs.ErrNotExist) {
+				return nil, fmt.Errorf("--tls-dir: %w: name a directory with a member's files, such as the subdirectory %s that `raftsman certs` creates", err, DirMember)
+			} else if err != nil {
 				return nil, fmt.Errorf("%s: %w: use a PEM file that this process can read", o.describe(port, file.kind, file.path), err)
 			}
 		}
