@@ -13,7 +13,7 @@ MODULES := . hack/devcluster hack/e2e
 FUZZTIME ?= 10s
 # Tests of package node for disks, processes, memory use and start-up time, not for goroutines. Under the race detector they
 # would take ten minutes or exceed their time limits, so only `make unit` runs them.
-DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|RolledBack.*|Copy.*|NewerVolume.*|WritesThroughAnOlderVolume|UnreadAnswers|IdleConnectionsLeaveFiles|ClientURLsArePublishedAtEveryStart|WatchALargeDeletion|ClientMemoryOverJSON|UnfinishedRequests|OnlyProposerBuildsResponse|ReplayBuildsNoResponses|OnlyVoterStartsAtOnce
+DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|RolledBack.*|Copy.*|NewerVolume.*|WritesThroughAnOlderVolume|UnreadAnswers.*|KeptValuesAreBounded|IdleConnectionsLeaveFiles|ClientURLsArePublishedAtEveryStart|WatchALargeDeletion|ClientMemoryOverJSON|UnfinishedRequests|OnlyProposerBuildsResponse|ReplayBuildsNoResponses
 # The name of quickstart's development cluster. Several clusters with different names can exist at the same time.
 CLUSTER ?= raftsman
 
@@ -84,7 +84,7 @@ unit: programs ## unit tests of every module, including the operator on a real A
 
 .PHONY: programs
 programs: $(BIN)/devcluster ## build the programs that tests need: etcd, the Kubernetes control plane, kubectl, Helm
-	@for p in etcd etcdctl kube-apiserver kube-controller-manager kubectl helm; do $(BIN)/devcluster tool $$p > /dev/null; done
+	@for p in etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm; do $(BIN)/devcluster tool $$p > /dev/null; done
 
 .PHONY: race
 race: ## core packages under the race detector
@@ -101,6 +101,10 @@ torture: build ## kill real processes, damage their files, make their disks hang
 .PHONY: clients
 clients: build ## compare etcd and Raftsman with etcdctl, the Go client and a client for Node; RUN=Script for a part, PERF=yes for two more minutes of load
 	cd hack/e2e && RAFTSMAN_CLIENTS=$(BIN)/raftsman go test ./clients -count=1 -v -timeout 15m -run 'Test$(RUN)' $(if $(PERF),-clients.perf)
+
+.PHONY: snapshots
+snapshots: build ## move a million keys and a random history between etcd and Raftsman by snapshots; KEYS=n, SEED=n; with fewer keys part of `make clients`
+	cd hack/e2e && RAFTSMAN_CLIENTS=$(BIN)/raftsman go test ./clients -count=1 -v -timeout 60m -run TestSnapshots -clients.keys $(or $(KEYS),1000000) $(if $(SEED),-clients.seed $(SEED))
 
 .PHONY: devcluster-test
 devcluster-test: ## test the development cluster and the quickstart; root on Linux; five minutes

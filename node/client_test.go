@@ -124,16 +124,8 @@ func TestAddBeforeStart(t *testing.T) {
 func TestUnimplemented(t *testing.T) {
 	b, _ := single(t, nil)
 	ctx, conn := testContext(t), b.dial("a")
-	_, downgrade := pb.NewMaintenanceClient(conn).Downgrade(ctx, &pb.DowngradeRequest{})
-	stream, err := pb.NewMaintenanceClient(conn).Snapshot(ctx, &pb.SnapshotRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, snapshot := stream.Recv()
-	for name, err := range map[string]error{"Downgrade": downgrade, "Snapshot": snapshot} {
-		if status.Code(err) != codes.Unimplemented {
-			t.Errorf("%s: %v", name, err)
-		}
+	if _, err := pb.NewMaintenanceClient(conn).Downgrade(ctx, &pb.DowngradeRequest{}); status.Code(err) != codes.Unimplemented {
+		t.Errorf("Downgrade: %v", err)
 	}
 }
 

@@ -26,6 +26,7 @@
 //     directory is never opened again.
 //   - "boot-gaps" exists if one peer has reported that. Each line holds two consecutive boots of this directory, in decimal.
 //   - "new-cluster-unfinished" exists while `raftsman new-cluster` changes the directory, and prevents a start.
+//   - "import-unfinished" exists while `raftsman snapshot import` fills the directory. It prevents a start if there is no identity.
 //   - "aside-" and a member ID is a directory with the data of a removed member.
 package datadir
 
@@ -86,8 +87,8 @@ type Dir struct {
 //
 // If the cluster has removed this member, Open first moves all its data aside and then creates a new identity.
 func Open(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() uint64) (*Dir, error) {
-	if name == "" || len(name) > maxNameBytes {
-		return nil, fmt.Errorf("invalid member name %q: it must have 1 to %d bytes", name, maxNameBytes)
+	if err := checkName(name); err != nil {
+		return nil, err
 	}
 	if _, err := hasIdentity(fsys, path); err != nil {
 		return nil, err
@@ -107,6 +108,13 @@ func Open(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() uint64)
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
+}
+
+func checkName(name string) error {
+	if name == "" || len(name) > maxNameBytes {
+		return fmt.Errorf("invalid member name %q: it must have 1 to %d bytes", name, maxNameBytes)
+	}
+	return nil
 }
 
 func lock(fsys vfs.FS, path string) (*Dir, error) {
@@ -145,6 +153,9 @@ func hasIdentity(fsys vfs.FS, path string) (exists bool, err error) {
 	}
 	if slices.Contains(names, identityFile) {
 		return true, nil
+	}
+	if slices.Contains(names, importFile) {
+		return false, &sentinelError{fmt.Sprintf("the import of a snapshot into data directory %s has not finished: run `raftsman snapshot import` again", path), []error{ErrForeign}}
 	}
 	for _, n := range names {
 		switch {

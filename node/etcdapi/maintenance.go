@@ -13,7 +13,8 @@ import (
 
 type maintenanceServer struct {
 	pb.UnimplementedMaintenanceServer
-	b Services
+	b      Services
+	memory *MemoryLimiter
 }
 
 // Status reports the state of this member.

@@ -54,7 +54,7 @@ func Register(s grpc.ServiceRegistrar, b Services, l Limits, c *MemoryLimiter) (
 	leader := &leaderConn{member: b}
 	pb.RegisterKVServer(s, &kvServer{b: b, limits: l, memory: c})
 	pb.RegisterClusterServer(s, &clusterServer{b: b, leader: leader})
-	pb.RegisterMaintenanceServer(s, &maintenanceServer{b: b})
+	pb.RegisterMaintenanceServer(s, &maintenanceServer{b: b, memory: c})
 	pb.RegisterWatchServer(s, &watchServer{b: b, limits: l, memory: c})
 	leases := &leaseServer{b: b, leader: leader}
 	leases.ids.begin(b.Header().MemberID, time.Now())

@@ -109,12 +109,19 @@
 // stretches take about 250 KiB. To remove them, let rangeCount.countView scan the whole range, and delete package rangecount,
 // countScan and the counts of the publisher. Nothing on disk changes.
 //
+// # Backups
+//
+// View.CurrentByRevision reads a state without its history, in the order of revisions. Store.Restore writes such a state into an
+// empty store: each version becomes the only event of its key, at its original revision, and GC purges these events as after any
+// compaction.
+//
 // # Results
 //
 // Only the member whose client waits needs the responses of a command. Apply skips them for entries with NoAnswer: commands
 // of other members, and entries that are replayed at start. ReserveAnswer measures a response before its command is
 // proposed, so that a request for too much data is rejected before it changes anything (answer.go). A batch ends early once
-// the writes and responses of its entries take about 16 MiB, because an entry can write far more than its own size.
+// the writes and responses of its entries take about 16 MiB, because an entry can write far more than its own size. CheckCost
+// limits what a single entry deletes, keeps and scans (cost.go).
 //
 // # Commands (versions 1 to 4, frozen)
 //

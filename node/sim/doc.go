@@ -37,6 +37,7 @@
 //	auth/login      none, for the same reason
 //	watch           none: it has random tests of its own
 //	etcdapi         none: simulated clients call the replica
+//	etcdfile        none: it converts the state of one store
 //	clientport      none: it serves ports
 //	gateway         none: it serves ports
 //	certs           none: it serves ports

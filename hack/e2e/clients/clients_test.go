@@ -16,7 +16,7 @@ const (
 	raftsman = "raftsman"
 )
 
-// Environment variables: the Raftsman binary under test, and a directory that contains etcd and etcdctl. Without the
+// Environment variables: the Raftsman binary under test, and a directory that contains etcd, etcdctl and etcdutl. Without the
 // latter, hack/devcluster builds them.
 const (
 	envBinary   = "RAFTSMAN_CLIENTS"
@@ -26,9 +26,15 @@ const (
 // flags are the command-line flags for the extent of the test.
 type flags struct {
 	perf *bool
+	keys *int
+	seed *uint64
 }
 
-var asked = flags{perf: flag.Bool("clients.perf", false, "also run `etcdctl check perf`, for a minute on each system")}
+var asked = flags{
+	perf: flag.Bool("clients.perf", false, "also run `etcdctl check perf`, for a minute on each system"),
+	keys: flag.Int("clients.keys", 5000, "number of keys in snapshots, besides those of the random history"),
+	seed: flag.Uint64("clients.seed", 0, "seed of the random history in snapshots; 0 is a random one"),
+}
 
 // programs maps the names of programs to their paths.
 type programs map[string]string
@@ -56,7 +62,7 @@ func need(t *testing.T, names ...string) programs {
 	return p
 }
 
-// program returns the path of etcd or etcdctl.
+// program returns the path of etcd, etcdctl or etcdutl.
 func program(t *testing.T, name string) (string, error) {
 	if dir := os.Getenv(envPrograms); dir != "" {
 		path := filepath.Join(dir, name)

@@ -18,8 +18,8 @@ import (
 // peerAddress is the host:port at which new members reach it. An interrupted call can be repeated. If the checks before the
 // first change fail, the directory is unchanged.
 func NewCluster(dataDir, peerAddress string) (datadir.Identity, error) {
-	if host, _, err := net.SplitHostPort(peerAddress); err != nil || host == "" {
-		return datadir.Identity{}, fmt.Errorf("--advertise-peer is %q: set it to the host:port at which other members will reach this one", peerAddress)
+	if err := checkPeerAddress(peerAddress); err != nil {
+		return datadir.Identity{}, err
 	}
 	dir, err := datadir.OpenStopped(vfs.OS(), dataDir)
 	if err != nil {
@@ -29,6 +29,13 @@ func NewCluster(dataDir, peerAddress string) (datadir.Identity, error) {
 		return datadir.Identity{}, fmt.Errorf("create a new cluster from data directory %s: %w", dataDir, err)
 	}
 	return dir.Identity(), nil
+}
+
+func checkPeerAddress(address string) error {
+	if host, _, err := net.SplitHostPort(address); err != nil || host == "" {
+		return fmt.Errorf("--advertise-peer is %q: set it to the host:port at which other members will reach this one", address)
+	}
+	return nil
 }
 
 // leaveCluster checks store and log, and then replaces the identity and the membership in the log.

@@ -1,5 +1,5 @@
 // Package ondisk connects package storage to a real disk: it opens the store in Pebble, waits while the disk is full,
-// closes the store within a time limit, and creates a new cluster from the data of a stopped member.
+// closes the store within a time limit, and creates a new cluster from the data of a stopped member or from a snapshot.
 package ondisk
 
 import (
