@@ -28,7 +28,10 @@ type slowClient struct {
 // request. Other clients are served meanwhile.
 func TestUnreadAnswers(t *testing.T) {
 	everything := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), StartRevision: 1}}}
+	readOne := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("large/0")}}}
 	for _, g := range []slowClient{
+		{"writes that read", pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{opPut("k", "v"), readOne}}, 1500},
+		{"keys of a lease", pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}, 1500},
 		{"gets", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("large/0")}, 1500},
 		{"ranges", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), Limit: 10}, 300},
 		{"streamed ranges", pb.KV_RangeStream_FullMethodName, &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")}, 1500},
@@ -40,6 +43,7 @@ func TestUnreadAnswers(t *testing.T) {
 			for i := range 20 {
 				put(t, kv, fmt.Sprintf("large/%d", i), strings.Repeat("x", 1<<20))
 			}
+			p.leaseWithLongKeys(t, 7)
 			g.send(t, p.dial(t, grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
 			for i := range 1000 {
 				key := fmt.Sprintf("small/%d", i)
@@ -48,10 +52,29 @@ func TestUnreadAnswers(t *testing.T) {
 					t.Fatalf("%s is %q", key, got)
 				}
 			}
-			if peak := p.peakMemory(t); peak > processMemory+processMemory/8 {
-				t.Errorf("the member took %d MiB, its limit is %d", peak>>20, processMemory>>20)
-			}
+			p.checkPeakMemory(t)
 		})
+	}
+}
+
+// leaseWithLongKeys grants a lease with 1 MiB of keys.
+func (p process) leaseWithLongKeys(t *testing.T, id int64) {
+	t.Helper()
+	conn := p.dial(t)
+	_, err := pb.NewLeaseClient(conn).LeaseGrant(testContext(t), &pb.LeaseGrantRequest{ID: id, TTL: 600})
+	for i := 0; i < 16 && err == nil; i++ {
+		_, err = pb.NewKVClient(conn).Put(testContext(t), &pb.PutRequest{Key: fmt.Appendf(nil, "leased/%065536d", i), Lease: id})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// checkPeakMemory checks that the member has stayed near its memory limit.
+func (p process) checkPeakMemory(t *testing.T) {
+	t.Helper()
+	if peak := p.peakMemory(t); peak > processMemory+processMemory/8 {
+		t.Errorf("the member took %d MiB, its limit is %d", peak>>20, processMemory>>20)
 	}
 }
 
@@ -75,9 +98,7 @@ func TestClientMemoryOverJSON(t *testing.T) {
 			}
 			send(t, p)
 			put(t, kv, "small", "value")
-			if peak := p.peakMemory(t); peak > processMemory+processMemory/8 {
-				t.Errorf("the member took %d MiB, its limit is %d", peak>>20, processMemory>>20)
-			}
+			p.checkPeakMemory(t)
 		})
 	}
 }

@@ -50,7 +50,7 @@ func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes i
 			return kv.Result{}, err
 		}
 	}
-	if err := b.Disk.Store.CheckRemoval(ctx, &c.Txn); err != nil {
+	if err := b.Disk.Store.CheckCost(ctx, &c.Txn); err != nil {
 		return kv.Result{}, err
 	}
 	maxBytes, err := b.Disk.Store.ReserveAnswer(ctx, &c.Txn, reserve)

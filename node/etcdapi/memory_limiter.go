@@ -24,6 +24,13 @@ const (
 	relayCopies     = 2        // of a response that the JSON gateway translates: the response itself and its JSON
 )
 
+// maxUnreserved is by how many bytes a response may exceed the reservation of its request even if the quota has no room. A larger
+// one is dropped then. That happens to responses that reserve nothing, such as the keys of a lease, and to those of writes if the
+// values have grown since they were measured.
+const maxUnreserved = requestOverhead
+
+var errResponseDropped = errors.New("no memory for the response")
+
 // MemoryLimiter reserves the memory of requests and responses in a quota. Each is charged to the account of its connection: a
 // request while it is handled, a response until gRPC or the JSON gateway has written it. Requests without such a
 // connection share one account.
@@ -104,7 +111,12 @@ func (c *MemoryLimiter) unary(ctx context.Context, request any, _ *grpc.UnarySer
 	sent := int64(requestOverhead + copies(relay)*max(size, minBufferBytes))
 	// This must be one step: memory that is released in between admits another request, and many responses may become
 	// ready at the same time.
-	account.Exchange(cost, sent)
+	if sent-cost <= maxUnreserved {
+		account.Exchange(cost, sent)
+	} else if account.Reserve(sent-cost) != nil {
+		account.Release(cost)
+		return nil, errResponseDropped
+	}
 	charged := quota.OutgoingResponse{Account: account, Bytes: sent, Relay: relay, IsLast: true}
 	return &outgoingMessage{OutgoingResponse: charged, message: m, size: size}, nil
 }

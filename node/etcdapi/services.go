@@ -95,7 +95,7 @@ type Member interface {
 // KV reads and writes keys.
 type KV interface {
 	// Propose replicates a command and returns its result once this member has applied it. Errors of the command
-	// itself are in Result.Err. If the response may hold more than one key, Propose first calls reserve with the response's
+	// itself are in Result.Err. If the response may hold keys, Propose first calls reserve with the response's
 	// maximum size in bytes; an error of reserve ends the request and is returned. *AppliedError: the transaction was
 	// applied, but it has no response.
 	Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error)

@@ -25,8 +25,11 @@ type watchServer struct {
 	memory *MemoryLimiter
 }
 
-// keyCopies is how many copies of its key and range end a watcher holds.
-const keyCopies = 2
+// Memory that is charged for a watcher.
+const (
+	watcherOverhead = 512 // about 400 bytes were measured
+	keyCopies       = 2   // of its key and range end
+)
 
 // watchers are the watchers of one client stream. They are used by one goroutine.
 type watchers struct {
@@ -34,7 +37,7 @@ type watchers struct {
 	b         *Services
 	authorize func(keys auth.Range) error // for all watchers of the stream
 	account   *quota.Account
-	bytes     map[int64]int64 // charged for the keys of each watcher, by ID
+	headroom  int64 // bytes of the account that a new watcher must leave free, for the responses of the stream
 }
 
 // Watch serves one stream with any number of watchers. One goroutine reads the client's requests, another one sends the
@@ -47,14 +50,10 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	defer cancel(nil)
 	w := s.b.Watch.Stream()
 	defer w.Close()
-	all := watchers{w, &s.b, s.authorizer(callerOf(ctx)), s.memory.account(ctx), map[int64]int64{}}
+	all := watchers{w, &s.b, s.authorizer(callerOf(ctx)), s.memory.account(ctx), s.memory.quota.MaxAccountBytes() / 8}
 	go func() {
 		if err := s.receive(ctx, all, stream); err != nil {
 			cancel(err)
-		}
-		<-ctx.Done()
-		for id := range all.bytes {
-			all.release(id)
 		}
 	}()
 	for {
@@ -99,7 +98,6 @@ func (s *watchServer) receive(ctx context.Context, w watchers, stream pb.Watch_W
 			err = w.create(ctx, r.GetCreateRequest())
 		case r.GetCancelRequest() != nil:
 			_, err = w.Cancel(ctx, r.GetCancelRequest().GetWatchId())
-			w.release(r.GetCancelRequest().GetWatchId())
 		case r.GetProgressRequest() != nil:
 			w.Progress()
 		}
@@ -107,12 +105,6 @@ func (s *watchServer) receive(ctx context.Context, w watchers, stream pb.Watch_W
 			return err
 		}
 	}
-}
-
-// release releases the memory that is charged for a watcher's keys.
-func (w watchers) release(id int64) {
-	w.account.Release(w.bytes[id])
-	delete(w.bytes, id)
 }
 
 // create adds a watcher, or sends the client the reason why it cannot.
@@ -125,22 +117,22 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 		q.NoPut = q.NoPut || f == pb.WatchCreateRequest_NOPUT
 		q.NoDelete = q.NoDelete || f == pb.WatchCreateRequest_NODELETE
 	}
-	keys := int64(keyCopies * (len(q.Key) + len(q.End)))
-	if err := w.account.Admit(ctx, keys); errors.Is(err, quota.ErrFull) {
+	account, cost := w.account, int64(watcherOverhead+keyCopies*(len(q.Key)+len(q.End)))
+	if err := account.Admit(ctx, cost+w.headroom); errors.Is(err, quota.ErrFull) {
 		return w.Reject(ctx, err)
 	} else if err != nil {
 		return err
 	}
-	var id int64
-	err := w.b.confirmRefusal(ctx, func() (err error) {
-		id, err = w.Watch(ctx, q)
+	account.Release(w.headroom)
+	q.OnEnd = func() { account.Release(cost) }
+	err := w.b.confirmRefusal(ctx, func() error {
+		_, err := w.Watch(ctx, q)
 		return err
 	})
 	if err == nil {
-		w.bytes[id] += keys // an earlier watcher with this ID may have ended by itself
 		return nil
 	}
-	w.account.Release(keys)
+	account.Release(cost)
 	if auth.IsRefusal(err) || errors.Is(err, kv.ErrCompacted) || errors.Is(err, watch.ErrDuplicate) || errors.Is(err, watch.ErrEmptyRange) {
 		return w.Reject(ctx, err)
 	}

@@ -45,10 +45,10 @@ const answerHeadroomBytes = 4 << 20
 
 // ReserveAnswer measures the response to a writing transaction on the current state, including the transaction's own
 // writes, for the larger of the branches. reserve receives the bytes as they add up; its error stops the measurement and is
-// returned. limit is the value for Entry.MaxAnswerBytes: the measured size and some reserve. It is 0, and nothing is read,
-// if the transaction returns at most one key.
+// returned. limit is the value for Entry.MaxAnswerBytes: the measured size and some reserve. It is 0 if the transaction
+// returns at most one key, whose size the limit for requests bounds.
 func (s *Store) ReserveAnswer(ctx context.Context, t *Txn, reserve func(bytes int) error) (limit int, err error) {
-	if !t.returnsSeveralKeys() {
+	if t.count(func(op *Op) bool { return op.returnedRange() != nil }) == 0 {
 		return 0, nil
 	}
 	v := s.View()
@@ -61,7 +61,7 @@ func (s *Store) ReserveAnswer(ctx context.Context, t *Txn, reserve func(bytes in
 		}
 		return nil
 	})
-	if err != nil {
+	if err != nil || !t.returnsSeveralKeys() {
 		return 0, err
 	}
 	return m.total + m.total/4 + answerHeadroomBytes, nil

@@ -32,9 +32,9 @@ func (e *RemovalError) Error() string {
 	return "the request deletes more keys at once than the memory limit of the members allows: delete smaller ranges one after the other, or raise the memory limit of all members"
 }
 
-// CheckRemoval returns a *RemovalError if a transaction would delete too many keys at once on the current state, in either
+// checkRemoval returns a *RemovalError if a transaction would delete too many keys at once on the current state, in either
 // branch.
-func (s *Store) CheckRemoval(ctx context.Context, t *Txn) error {
+func (s *Store) checkRemoval(ctx context.Context, t *Txn) error {
 	if s.opts.RemovalBytes == 0 {
 		return nil
 	}

@@ -56,7 +56,7 @@ func TestRemovalIsBounded(t *testing.T) {
 		"a key that the lease has":    {txn: Txn{Success: []Op{put("a3", 7)}}},
 		"a lease that does not exist": {txn: Txn{Success: []Op{put("d", 9)}}},
 	} {
-		err := s.CheckRemoval(t.Context(), &test.txn)
+		err := s.CheckCost(t.Context(), &test.txn)
 		var got *RemovalError
 		if errors.As(err, &got); test.want == nil && err != nil || test.want != nil && (got == nil || *got != *test.want) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)

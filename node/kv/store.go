@@ -45,7 +45,7 @@ type Options struct {
 	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may differ in it.
 	// Default 512.
 	ValueSeparationThreshold int
-	// RemovalBytes is how much memory one command may take to delete keys; see CheckRemoval. 0 is no limit.
+	// RemovalBytes is how much memory one command may take to delete keys, and to keep values; see CheckCost. 0 is no limit.
 	RemovalBytes int
 	// Logger receives Pebble's log messages; nil drops them, except for fatal ones.
 	Logger pebble.Logger

@@ -76,7 +76,7 @@ type Sizes struct {
 	BlockCacheBytes int64
 	// CachedKeys is how many keys' newest versions the store caches, at about 96 bytes each.
 	CachedKeys int
-	// RemovalBytes is how much memory one request, or the expiry of one lease, may use to delete keys.
+	// RemovalBytes is how much memory one request, or the expiry of one lease, may use to delete keys or to keep values.
 	RemovalBytes int
 	// TailBytes is how much of the end of the log is kept in memory for slow followers; older entries are read from disk.
 	TailBytes int

@@ -13,7 +13,8 @@
 //
 // Memory is charged before it is allocated: a value is copied from the store only once there is room for it, and the
 // memory reserved for a response becomes the charge of the encoded response in one step. Hundreds of requests may be at
-// this point at the same time, and a moment without a charge would admit all of them.
+// this point at the same time, and a moment without a charge would admit all of them. A response that
+// turns out much larger than its reservation is dropped if there is no room for it.
 //
 // # Waiting
 //
@@ -41,8 +42,7 @@
 //
 // # Watchers
 //
-// The keys of a watcher are charged until it is canceled or its stream ends. Events that wait for watchers have a
-// separate limit, see package watch.
+// A watcher and its keys are charged until it ends. Events that wait for watchers have a separate limit, see package watch.
 //
 // # Requests that are arriving
 //

@@ -87,6 +87,9 @@ type Request struct {
 	// Authorize returns an error if the client may not read the keys now; the watcher is then rejected or canceled. It is called
 	// at creation, after each change of users or roles, and before events are queued. It must not block. nil permits everything.
 	Authorize func(keys auth.Range) error
+	// OnEnd is called once when a watcher that was created ends, for whatever reason. It must not wait or use the stream. It
+	// may be nil.
+	OnEnd func()
 }
 
 // passesFilters reports whether the event passes the filters.

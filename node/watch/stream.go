@@ -34,6 +34,14 @@ type watcher struct {
 	lastProgress uint64 // under the stream's lock: number of its newest progress notification
 }
 
+// endLocked marks the watcher as ended. The caller holds the stream's lock.
+func (w *watcher) endLocked() {
+	if !w.ended && w.OnEnd != nil {
+		w.OnEnd()
+	}
+	w.ended = true
+}
+
 // maxControls is how many responses to requests may be queued on a stream before the next request waits.
 const maxControls = 256
 
@@ -164,7 +172,7 @@ func (s *Stream) Cancel(ctx context.Context, id int64) (bool, error) {
 
 // endLocked removes a watcher and queues its last response.
 func (s *Stream) endLocked(w *watcher, r Response, control bool) {
-	w.ended = true
+	w.endLocked()
 	delete(s.mu.watchers, w.ID)
 	s.mu.blocked.remove(w)
 	r.ID, r.Canceled, r.Request = w.ID, true, &w.Request
@@ -338,7 +346,7 @@ func (s *Stream) fail(reason error) {
 	s.mu.items, s.mu.bytes, s.mu.sending = nil, 0, nil
 	s.mu.blocked.take()
 	for _, w := range s.mu.watchers {
-		w.ended = true
+		w.endLocked()
 	}
 	wake(s.notify)
 	wake(s.controlRoom)
