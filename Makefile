@@ -13,7 +13,7 @@ MODULES := . hack/devcluster hack/e2e
 FUZZTIME ?= 10s
 # Tests of package node for disks, processes, memory use and start-up time, not for goroutines. Under the race detector they
 # would take ten minutes or exceed their time limits, so only `make unit` runs them.
-DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|RolledBack.*|Copy.*|NewerVolume.*|WritesThroughAnOlderVolume|UnreadAnswers.*|KeptValuesAreBounded|IdleConnectionsLeaveFiles|ClientURLsArePublishedAtEveryStart|WatchALargeDeletion|ClientMemoryOverJSON|UnfinishedRequests|OnlyProposerBuildsResponse|ReplayBuildsNoResponses
+DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|RolledBack.*|Copy.*|NewerVolume.*|WritesThroughAnOlderVolume|UnreadAnswers.*|KeptValuesAreBounded|ScansAreBounded|IdleConnectionsLeaveFiles|ClientURLsArePublishedAtEveryStart|WatchALargeDeletion|ClientMemoryOverJSON|UnfinishedRequests|OnlyProposerBuildsResponse|ReplayBuildsNoResponses
 # The name of quickstart's development cluster. Several clusters with different names can exist at the same time.
 CLUSTER ?= raftsman
 

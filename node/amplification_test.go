@@ -35,7 +35,7 @@ func TestKeptValuesAreBounded(t *testing.T) {
 // applied meanwhile.
 func TestScansAreBounded(t *testing.T) {
 	_, c := single(t, nil)
-	for batch := range 10 {
+	for batch := range 400 {
 		puts := repeat(128, func(i int) *pb.RequestOp { return opPut(fmt.Sprintf("k/%d/%d", batch, i), "v") })
 		if _, err := c.kv.Txn(testContext(t), &pb.TxnRequest{Success: puts}); err != nil {
 			t.Fatal(err)
@@ -50,8 +50,8 @@ func TestScansAreBounded(t *testing.T) {
 	if _, err := c.kv.Txn(testContext(t), &pb.TxnRequest{Success: append(nested, write)}); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "scan") {
 		t.Errorf("3600 scans: %v", err)
 	}
-	if _, err := c.kv.Txn(testContext(t), &pb.TxnRequest{Success: []*pb.RequestOp{nested[0], write}}); err != nil {
-		t.Errorf("60 scans: %v", err)
+	if _, err := c.kv.Txn(testContext(t), &pb.TxnRequest{Compare: compares.Compare[:2], Success: []*pb.RequestOp{write}}); err != nil {
+		t.Errorf("2 scans: %v", err)
 	}
 }
 

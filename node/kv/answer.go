@@ -179,14 +179,18 @@ func putsOf(t *Txn) (w txnPuts) {
 	return w
 }
 
-// within returns the size in a response of the puts in [lo, hi); a nil hi is no upper bound.
+// find returns the positions of the puts in [lo, hi); a nil hi is no upper bound.
+func (w *txnPuts) find(lo, hi []byte) (from, to int) {
+	compare := func(p *PutRequest, key []byte) int { return bytes.Compare(p.Key, key) }
+	from, _ = slices.BinarySearchFunc(w.keys, lo, compare)
+	if to = len(w.keys); hi != nil {
+		to, _ = slices.BinarySearchFunc(w.keys, hi, compare)
+	}
+	return from, max(from, to)
+}
+
+// within returns the size in a response of the puts in [lo, hi).
 func (w *txnPuts) within(lo, hi []byte) int {
-	before := func(key []byte) int { // size of the puts before key
-		i, _ := slices.BinarySearchFunc(w.keys, key, func(p *PutRequest, key []byte) int { return bytes.Compare(p.Key, key) })
-		return w.sums[i]
-	}
-	if hi == nil {
-		return w.sums[len(w.keys)] - before(lo)
-	}
-	return max(0, before(hi)-before(lo))
+	from, to := w.find(lo, hi)
+	return w.sums[to] - w.sums[from]
 }

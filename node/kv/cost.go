@@ -1,9 +1,10 @@
 package kv
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"time"
 )
 
 // A small command can take far more memory and time than its size: it may delete a range, keep large values, or scan the same keys
@@ -14,28 +15,28 @@ import (
 // Errors of CheckCost, besides *RemovalError.
 var (
 	ErrKeepsTooMuch = errors.New("the transaction keeps more bytes of values with ignore_value than the memory limit of the members allows: split it, or raise the memory limit of all members")
-	ErrScansTooMuch = errors.New("the compares and ranges of the transaction scan too many keys for one write: use smaller ranges, or read them in a request that does not write")
+	ErrScansTooMuch = errors.New("the compares and ranges of the transaction take too long to scan for one write: use fewer or smaller ranges, or read them in a request that does not write")
 )
 
 const (
 	// keptFactor is how many times a kept value is in memory while it is written: 3.6 were measured with values of 1.4 MB.
 	keptFactor = 4
-	// maxScanned is how many keys a writing transaction may scan, besides those of its largest range. It takes about a quarter
-	// of a second. scannedValueBytes of values count as one more key.
-	maxScanned        = 1 << 20
-	scannedValueBytes = 1 << 10
+	// maxScanTime is how long the scans of a writing transaction may take, besides the slowest one.
+	maxScanTime = time.Second
+	// ownPutTime is how long a scan takes for a key that the transaction itself has put, as measured.
+	ownPutTime = 50 * time.Nanosecond
 )
 
 // CheckCost returns an error if a writing transaction would take too much memory or time on the current state: a *RemovalError,
 // ErrKeepsTooMuch or ErrScansTooMuch. It does not evaluate compares, so either branch counts.
 func (s *Store) CheckCost(ctx context.Context, t *Txn) error {
+	if err := s.checkScans(ctx, t); err != nil { // first, because it also bounds the time of checkRemoval
+		return err
+	}
 	if err := s.checkRemoval(ctx, t); err != nil {
 		return err
 	}
-	if err := s.checkKeptValues(t); err != nil {
-		return err
-	}
-	return s.checkScans(ctx, t)
+	return s.checkKeptValues(t)
 }
 
 // checkKeptValues limits the values that puts with IgnoreValue write again. One is always allowed: a request has contained it.
@@ -72,45 +73,53 @@ func (t *Txn) count(matches func(*Op) bool) (n int) {
 	return n
 }
 
-// checkScans limits the keys that compares and ranges scan. The largest scan does not count, so that a store of any size allows one.
+// checkScans executes the scans of a transaction and limits their time. The slowest one does not count, so that a store of any size
+// allows one scan, and one pause of this process rejects nothing. Counting keys would not suffice: a scan also passes deleted keys
+// and history that it does not return. Without Options.Clock there is no limit.
 func (s *Store) checkScans(ctx context.Context, t *Txn) error {
-	scans := t.appendScans(nil)
-	if len(scans) < 2 {
+	now, scans := s.opts.Clock.Now, t.appendScans(nil)
+	if now == nil || len(scans) < 2 {
 		return nil
 	}
 	v := s.View()
 	defer v.Close()
 	v.ctx = ctx
-	total, largest := 0, 0
+	puts := putsOf(t)
+	var total, slowest time.Duration
 	for _, r := range scans {
-		if checkRevision(&v.meta, r.Revision) != nil {
-			continue // fails when the command is applied
-		}
-		src, err := stateFor(v, r)
-		if err != nil {
+		began := now()
+		ownPuts, err := v.tryScan(r, &puts)
+		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
-		lo, hi, one := bounds(r.Key, r.End)
-		if one {
-			hi = append(bytes.Clone(lo), 0)
-		}
-		before := total
-		err = src.scan(lo, hi, one || r.readsValues(), func(kv KeyValue) error {
-			total += 1 + len(kv.Value)/scannedValueBytes
-			if largest = max(largest, total-before); total-largest > maxScanned {
-				return ErrScansTooMuch
-			}
-			return nil
-		})
-		if err != nil {
-			return err
+		took := now().Sub(began) + time.Duration(ownPuts)*ownPutTime
+		if total, slowest = total+took, max(slowest, took); total-slowest > maxScanTime {
+			return ErrScansTooMuch
 		}
 	}
 	return nil
 }
 
-// appendScans appends what the compares and ranges of both branches read beyond their responses. A limit saves nothing, because a
-// batch counts the remaining keys by a scan.
+// tryScan scans a range without a result. It returns how many of the transaction's own puts the range covers.
+func (v *View) tryScan(r *RangeRequest, puts *txnPuts) (ownPuts int, err error) {
+	if checkRevision(&v.meta, r.Revision) != nil {
+		return 0, nil // fails when the command is applied
+	}
+	src, err := stateFor(v, r)
+	if err != nil {
+		return 0, err
+	}
+	lo, hi, one := bounds(r.Key, r.End)
+	if one {
+		_, _, err := src.get(lo, nil)
+		return 0, err
+	}
+	from, to := puts.find(lo, hi)
+	return to - from, src.scan(lo, hi, r.readsValues(), func(KeyValue) error { return nil })
+}
+
+// appendScans appends what the compares and operations of both branches read beyond their responses. The limit of a range saves
+// nothing, because a batch counts the remaining keys by a scan.
 func (t *Txn) appendScans(scans []*RangeRequest) []*RangeRequest {
 	for i := range t.Compares {
 		if c := &t.Compares[i]; len(c.End) > 0 || c.Target == CompareValue {
@@ -119,10 +128,13 @@ func (t *Txn) appendScans(scans []*RangeRequest) []*RangeRequest {
 	}
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		for i := range ops {
-			if r := ops[i].Range; r != nil && (len(r.End) > 0 || r.CountOnly) {
-				scans = append(scans, r)
-			} else if ops[i].Txn != nil {
-				scans = ops[i].Txn.appendScans(scans)
+			switch op := &ops[i]; {
+			case op.Range != nil && (len(op.Range.End) > 0 || op.Range.CountOnly || op.Range.Revision > 0):
+				scans = append(scans, op.Range)
+			case op.Delete != nil && len(op.Delete.End) > 0:
+				scans = append(scans, &RangeRequest{Key: op.Delete.Key, End: op.Delete.End, KeysOnly: true})
+			case op.Txn != nil:
+				scans = op.Txn.appendScans(scans)
 			}
 		}
 	}

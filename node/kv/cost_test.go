@@ -1,10 +1,12 @@
 package kv
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"raftsman.dev/node/kv/memory"
 )
@@ -12,6 +14,8 @@ import (
 func TestCheckCost(t *testing.T) {
 	o := small(nil)
 	o.Engine, o.RemovalBytes = memory.New(), 3<<20*keptFactor
+	var now time.Time // every scan takes a tenth of the limit
+	o.Clock.Now = func() time.Time { now = now.Add(maxScanTime / 10); return now }
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
 	mustApply(t, s, puts(1, 4, letter, strings.Repeat("x", 1<<20))) // b to e
@@ -24,8 +28,10 @@ func TestCheckCost(t *testing.T) {
 	compares := func(n int, target CompareTarget, end string) Txn {
 		return Txn{Compares: slices.Repeat([]Compare{{Key: []byte("b"), End: []byte(end), Target: target}}, n)}
 	}
-	ranges := func(n int, r RangeRequest) Txn { return Txn{Failure: slices.Repeat([]Op{{Range: &r}}, n)} }
-	nested := compares(300, CompareValue, "z")
+	repeated := func(n int, op Op) Txn { return Txn{Failure: slices.Repeat([]Op{op}, n)} }
+	nested, b := compares(12, CompareVersion, "z"), []byte("b")
+	ownPuts := repeated(11, Op{Range: &RangeRequest{Key: b, End: []byte("z")}})
+	ownPuts.Success = []Op{putOf(b)}
 	for name, test := range map[string]struct {
 		txn  Txn
 		want error
@@ -34,17 +40,23 @@ func TestCheckCost(t *testing.T) {
 		"two in each branch":          {Txn{Success: keep("b", "c"), Failure: keep("d", "e")}, nil},
 		"four kept values":            {Txn{Success: keep("b", "c", "d", "e")}, ErrKeepsTooMuch},
 		"four, two of them nested":    {Txn{Success: append(keep("b", "c"), Op{Txn: &Txn{Failure: keep("d", "e")}})}, ErrKeepsTooMuch},
-		"many compares of versions":   {compares(300, CompareVersion, "z"), nil},
-		"many compares of values":     {compares(300, CompareValue, "z"), ErrScansTooMuch},
+		"the slowest does not count":  {compares(11, CompareVersion, "z"), nil},
+		"one more compare":            {compares(12, CompareVersion, "z"), ErrScansTooMuch},
 		"nested compares":             {Txn{Success: []Op{{Txn: &nested}}}, ErrScansTooMuch},
-		"many compares of one value":  {compares(1100, CompareValue, ""), ErrScansTooMuch},
-		"the largest does not count":  {compares(1+maxScanned/1025, CompareValue, ""), nil},
-		"ranges that return nothing":  {ranges(300, RangeRequest{Key: []byte("b"), End: []byte("z"), MinMod: 99}), ErrScansTooMuch},
-		"counts of one key":           {ranges(1100, RangeRequest{Key: []byte("b"), CountOnly: true}), ErrScansTooMuch},
-		"ranges at a future revision": {ranges(300, RangeRequest{Key: []byte("b"), End: []byte("z"), Revision: 99}), nil},
+		"compares of one version":     {compares(100, CompareVersion, ""), nil},
+		"compares of one value":       {compares(12, CompareValue, ""), ErrScansTooMuch},
+		"counts of one key":           {repeated(12, Op{Range: &RangeRequest{Key: b, CountOnly: true}}), ErrScansTooMuch},
+		"reads of the past":           {repeated(12, Op{Range: &RangeRequest{Key: b, Revision: 2}}), ErrScansTooMuch},
+		"deletions of an empty range": {repeated(12, Op{Delete: &DeleteRequest{Key: []byte("x"), End: []byte("z")}}), ErrScansTooMuch},
+		"ranges over own puts":        {ownPuts, ErrScansTooMuch},
 	} {
 		if err := s.CheckCost(t.Context(), &test.txn); !errors.Is(err, test.want) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if empty := compares(2, CompareVersion, "a"); !errors.Is(s.CheckCost(ctx, &empty), context.Canceled) {
+		t.Error("the check continues after the request has ended")
 	}
 }

@@ -60,8 +60,8 @@ type Options struct {
 	OnChange func(Changes)
 	// DiskFull configures how Pebble waits while the disk is full or no file descriptor is left.
 	DiskFull lsm.DiskFullPolicy
-	// Clock throttles Pebble's flushes and compactions during writes, so that reads and writes get the processors. The zero
-	// value does not throttle.
+	// Clock throttles Pebble's flushes and compactions during writes, so that reads and writes get the processors. CheckCost times
+	// scans with it. The zero value does neither. It influences nothing that is stored.
 	Clock lsm.Clock
 }
 
