@@ -153,10 +153,6 @@ func (w *World) checkImmediateAppend() {
 	if l.writing || len(l.results) > 0 || before.Space != (raft.Space{}) {
 		return
 	}
-	if before.Last != before.Commit {
-		w.fail("nothing is pending, but entries %d to %d are not committed", before.Commit+1, before.Last)
-		return
-	}
 	p, err := l.replica.Register(kv.Command{Txn: kv.Txn{Success: put("at rest", "")}}, l.replica.Now())
 	if l.failOnError("propose at rest", err); err != nil {
 		return
@@ -178,6 +174,11 @@ func (w *World) pendingWork() string {
 			return fmt.Sprintf("member %d waits for a snapshot that no member sends", h.id)
 		case len(h.deferred) > 0:
 			return fmt.Sprintf("member %d has %d events pending after a pause", h.id, len(h.deferred))
+		}
+	}
+	if l := w.leader(); l != nil { // the operator's changes are not among the proposals
+		if s := l.replica.BasicStatus(); s.Last != s.Commit {
+			return fmt.Sprintf("entries %d to %d are not committed", s.Commit+1, s.Last)
 		}
 	}
 	if id := w.unexpiredLease(); id != 0 {
