@@ -85,7 +85,8 @@ func (w *World) canLoseEntries(h *host, lost []raft.Position) bool {
 }
 
 // canDamageStore reports whether a host's store may be damaged. If the damage is not detected at once, the log may later
-// drop entries that a rebuilt store needs. Such a store therefore counts as a destroyed copy.
+// drop entries that a rebuilt store needs. Such a store therefore counts as a destroyed copy. It must not be the only source
+// of an entry that another member has lost.
 func (w *World) canDamageStore(h *host, atOnce bool) bool {
 	v, certain := w.voters()
 	if !certain {
@@ -94,7 +95,7 @@ func (w *World) canDamageStore(h *host, atOnce bool) bool {
 	was, known := h.storeCorrupt, h.corruptionKnown
 	h.storeCorrupt, h.corruptionKnown = true, atOnce
 	defer func() { h.storeCorrupt, h.corruptionKnown = was, known }()
-	return (atOnce || v.majority((*host).isIntact)) && v.canRebuildStores()
+	return (atOnce || v.majority((*host).isIntact)) && v.canRepairLogs() && v.canRebuildStores()
 }
 
 // canRepairLogs reports whether each entry that a voter lost can be repaired.
