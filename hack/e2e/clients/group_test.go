@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/node/etcdapi"
 	"raftsman.dev/node/local"
 )
 
@@ -86,7 +87,8 @@ func (g *group) identify() {
 			if err != nil {
 				return err
 			}
-			if status.StorageVersion == "" || slices.ContainsFunc(list.Members, func(o *pb.Member) bool { return o.Name == "" || o.IsLearner }) {
+			// A new etcd member reports no storage version, or 3.5.0, until its periodic upgrade has run.
+			if status.StorageVersion != etcdapi.StorageVersion || slices.ContainsFunc(list.Members, func(o *pb.Member) bool { return o.Name == "" || o.IsLearner }) {
 				return fmt.Errorf("storage version %q, members %v", status.StorageVersion, list.Members)
 			}
 			m.id, g.cluster = status.Header.GetMemberId(), status.Header.GetClusterId()
