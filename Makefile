@@ -83,8 +83,8 @@ unit: programs ## unit tests of every module, including the operator on a real A
 	go test -count=1 ./node/sim # run with new seeds, even if the result is cached
 
 .PHONY: programs
-programs: $(BIN)/devcluster ## build the programs that tests need: etcd, the Kubernetes control plane, kubectl, Helm
-	@for p in etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm; do $(BIN)/devcluster tool $$p > /dev/null; done
+programs: $(BIN)/devcluster ## build the programs that tests need: etcd, the Kubernetes control plane, kubectl, Helm, an S3 server
+	@for p in etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw; do $(BIN)/devcluster tool $$p > /dev/null; done
 
 .PHONY: race
 race: ## core packages under the race detector
@@ -112,12 +112,16 @@ devcluster-test: ## test the development cluster and the quickstart; root on Lin
 	cd hack/e2e && RAFTSMAN_E2E=1 go test -count=1 -v -timeout 20m -run TestQuickstart .
 
 .PHONY: e2e
-e2e: ## end-to-end tests on a development cluster; root on Linux; under ten minutes; ALL=yes for all tests (an hour), RUN=name for some, SHARD=1/3 for a part, RESUME=yes for those that have not passed yet; STORE=raftsman to run the API server on Raftsman, KILL=30s to kill its leader; RUN=rotation ROTATE=30m to rotate certificates for that long
-	cd hack/e2e && RAFTSMAN_E2E=1 RAFTSMAN_E2E_ALL=$(ALL) RAFTSMAN_E2E_SHARD=$(SHARD) RAFTSMAN_E2E_RESUME=$(RESUME) RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) RAFTSMAN_E2E_ROTATE=$(ROTATE) go test -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(RUN)))' .
+e2e: ## end-to-end tests on a development cluster; root on Linux; under ten minutes; ALL=yes for all tests (an hour), RUN=name for some, SHARD=1/3 for a part, RESUME=yes for those that have not passed yet; STORE=raftsman to run the API server on Raftsman, KILL=30s to kill its leader; RUN=rotation ROTATE=30m to rotate certificates for that long; RUN=recovery RECOVERIES=50; RUN=backup.latency P99=1.2
+	cd hack/e2e && RAFTSMAN_E2E=1 RAFTSMAN_E2E_ALL=$(ALL) RAFTSMAN_E2E_SHARD=$(SHARD) RAFTSMAN_E2E_RESUME=$(RESUME) RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) RAFTSMAN_E2E_ROTATE=$(ROTATE) RAFTSMAN_E2E_RECOVERIES=$(RECOVERIES) RAFTSMAN_E2E_BACKUP_P99=$(P99) go test -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(RUN)))' .
 
 .PHONY: kubestore
 kubestore: ## test a Kubernetes API server on Raftsman while the leader is killed every 30 s; root on Linux; FOR=20m, or OBJECTS=10000 for one round
 	cd hack/e2e && RAFTSMAN_KUBESTORE=1 go test ./kubestore -count=1 -v -timeout 0 -run TestKubeStore -kubestore.for $(or $(FOR),$(if $(OBJECTS),0s,20m)) $(if $(OBJECTS),-kubestore.objects $(OBJECTS))
+
+.PHONY: kubestore-migration
+kubestore-migration: build ## move a Kubernetes API server from etcd to Raftsman under load, and back by a snapshot; root on Linux; two minutes
+	cd hack/e2e && RAFTSMAN_KUBESTORE_MIGRATION=$(BIN)/raftsman go test ./kubestore -count=1 -v -timeout 20m -run TestMigration
 
 .PHONY: scale-test
 scale-test: ## measure one operator process with CLUSTERS=100 RaftClusters and simulated members: creation, changes, then IDLE=10m; reports reconcile times, memory and CPU
@@ -153,6 +157,11 @@ bench: build $(BIN)/devcluster ## compare the performance with etcd (half an hou
 bench-leases: build $(BIN)/devcluster ## measure how 100,000 leases that expire within a second affect puts, compared with etcd
 	cd hack/e2e && go build -o $(BIN)/bench ./bench
 	etcd=$$($(BIN)/devcluster tool etcd); $(BIN)/bench leases --raftsman $(BIN)/raftsman --etcd $$etcd $(LEASES_FLAGS)
+
+.PHONY: bench-backup
+bench-backup: build $(BIN)/devcluster ## measure backup and restore of 5 GB, compared with etcd; BACKUP_FLAGS='--gigabytes 0.2' for a small store
+	cd hack/e2e && go build -o $(BIN)/bench ./bench
+	programs=$$(for p in etcd etcdctl etcdutl versitygw; do echo --$$p=$$($(BIN)/devcluster tool $$p); done); $(BIN)/bench backup --raftsman $(BIN)/raftsman $$programs $(BACKUP_FLAGS)
 
 .PHONY: join
 join: build ## measure how a member joins a filled store under load; JOIN_FLAGS='--gigabytes 0.3' for a small store

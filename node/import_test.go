@@ -56,7 +56,7 @@ func TestImport(t *testing.T) {
 
 	b := newTestCluster(t)
 	cfg := b.config("a")
-	if _, err := ondisk.Import(cfg.DataDir, cfg.Name, cfg.ListenPeer, file.Contents); err != nil {
+	if err := importContents(cfg, file.Contents); err != nil {
 		t.Fatal(err)
 	}
 	b.start(cfg)
@@ -85,23 +85,33 @@ func TestFailedImport(t *testing.T) {
 
 	b := newTestCluster(t)
 	cfg := b.config("a")
-	if _, err := ondisk.Import(cfg.DataDir, cfg.Name, cfg.ListenPeer, failing); !errors.Is(err, failure) {
+	if err := importContents(cfg, failing); !errors.Is(err, failure) {
 		t.Fatalf("import with an error: %v", err)
 	}
 	// A crash leaves more than an error.
 	if err := os.MkdirAll(filepath.Join(cfg.DataDir, "store", "gen-0000000000000002"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Start(cfg); err == nil || !strings.Contains(err.Error(), "run `raftsman snapshot import` again") {
+	if _, err := Start(cfg); err == nil || !strings.Contains(err.Error(), "run the import, restore or migration again") {
 		t.Fatalf("start after a failed import: %v", err)
 	}
-	if _, err := ondisk.Import(cfg.DataDir, cfg.Name, cfg.ListenPeer, contents); err != nil {
+	if err := importContents(cfg, contents); err != nil {
 		t.Fatal(err)
 	}
 	before := tree(t, cfg.DataDir)
-	if _, err := ondisk.Import(cfg.DataDir, cfg.Name, cfg.ListenPeer, contents); err == nil || tree(t, cfg.DataDir) != before {
+	if err := importContents(cfg, contents); err == nil || tree(t, cfg.DataDir) != before {
 		t.Errorf("import into a member's directory: %v", err)
 	}
 	b.start(cfg)
 	b.awaitCount("a", 1)
+}
+
+func importContents(cfg Config, c kv.Contents) error {
+	_, err := ondisk.Import(ondisk.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer}, func(in *ondisk.Importer) error {
+		if err := in.Load(c); err != nil {
+			return err
+		}
+		return in.Finish(kv.Completion{Auth: c.Auth, Leases: c.Leases})
+	})
+	return err
 }

@@ -69,24 +69,34 @@ func (m *Member) storageFailed(err error) {
 
 // Run starts a member and runs it until ctx ends or it fails. Under an operator, a member whose volume was rolled back to an
 // older state restarts at once with only its admin and metrics ports, and reports there why it must be replaced.
+// It also restarts after a migration.
 func Run(ctx context.Context, cfg Config) error {
-	err := run(ctx, cfg)
-	if cfg.Managed && errors.Is(err, transport.ErrRolledBack) && ctx.Err() == nil {
-		return run(ctx, cfg)
+	for rolledBack := false; ; {
+		restart, err := run(ctx, cfg)
+		if cfg.Managed && errors.Is(err, transport.ErrRolledBack) && !rolledBack {
+			restart, rolledBack = true, true
+		}
+		if !restart || ctx.Err() != nil {
+			return err
+		}
 	}
-	return err
 }
 
-func run(ctx context.Context, cfg Config) error {
+func run(ctx context.Context, cfg Config) (restart bool, err error) {
 	m, err := Start(cfg)
 	if err != nil {
-		return err
+		return false, err
 	}
 	select {
 	case <-ctx.Done():
-		return m.Stop(context.Background())
+		return false, m.Stop(context.Background())
 	case err := <-m.Failed():
-		return outcome.OneLine(errors.Join(err, m.Stop(context.Background())))
+		return false, outcome.OneLine(errors.Join(err, m.Stop(context.Background())))
+	case order := <-m.migration:
+		if err = m.Stop(context.Background()); err == nil {
+			err = runMigration(ctx, m, order)
+		}
+		return err == nil, err
 	}
 }
 

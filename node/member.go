@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"raftsman.dev/node/archive"
 	"raftsman.dev/node/auth/login"
 	"raftsman.dev/node/certs"
 	"raftsman.dev/node/compactor"
@@ -49,7 +50,9 @@ type Member struct {
 	leases     *lease.Manager
 	watch      *watch.Hub
 	readiness  *health.Readiness
+	archiver   *archive.Archiver // nil without an archive
 	servers    servers
+	migration  chan migrationOrder
 }
 
 // Start starts a member. If it returns an error, nothing is left running. The error names the cause and the remedy.
@@ -58,8 +61,7 @@ func Start(cfg Config) (*Member, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	m := &Member{cfg: cfg, identity: datadir.Identity{Name: cfg.Name}, lifecycle: newLifecycle(), runID: datadir.RandomID()}
-	m.servers.http.Failed = m.storageFailed
+	m := newMember(cfg)
 	if err := m.prepare(); err != nil {
 		return nil, outcome.OneLine(err)
 	}
@@ -78,6 +80,12 @@ func Start(cfg Config) (*Member, error) {
 		return nil, outcome.OneLine(errors.Join(err, m.Stop(context.Background())))
 	}
 	return m, nil
+}
+
+func newMember(cfg Config) *Member {
+	m := &Member{cfg: cfg, identity: datadir.Identity{Name: cfg.Name}, lifecycle: newLifecycle(), runID: datadir.RandomID(), migration: make(chan migrationOrder, 1)}
+	m.servers.http.Failed = m.storageFailed
+	return m
 }
 
 // prepare performs the steps that must succeed before the data directory is opened.
@@ -110,7 +118,7 @@ func (m *Member) prepare() error {
 
 // open opens the data directory and creates the components of the member. Of these, only the transport runs afterwards.
 func (m *Member) open() (err error) {
-	if m.dir, err = datadir.Open(vfs.OS(), m.cfg.DataDir, m.cfg.Name, raft.Boot(time.Now().UnixMilli()), datadir.Random64); err != nil {
+	if m.dir, err = m.openDataDir(); err != nil {
 		return err
 	}
 	m.identity = m.dir.Identity()
@@ -146,9 +154,34 @@ func (m *Member) open() (err error) {
 		DiskState: held, Committed: m.runner.Committed, Log: m.cfg.Log.V(1).Info,
 		Warn: m.cfg.Log.Info, ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
 	})
+	m.archiver = archive.New(m.cfg.Archive, archive.Member{
+		Store: store, Barrier: m.runner.Barrier, Log: m.cfg.Log,
+		LeaderTerm: func() uint64 { return uint64(m.runner.Status().LeaderTerm()) }, Cluster: func() string { return local.Cluster().String() },
+	})
 	m.membership.Transport = m.transport
 	environment{m}.MembershipChanged(m.runner.Status().Membership)
 	return nil
+}
+
+// openDataDir first removes what the member must not start with: the data of an abandoned cluster, and under an operator, which
+// repeats it, an unfinished import.
+func (m *Member) openDataDir() (*datadir.Dir, error) {
+	fs, cfg := vfs.OS(), m.cfg
+	if len(cfg.AbandonedClusters) > 0 {
+		retired, err := datadir.Retire(fs, cfg.DataDir, cfg.AbandonedClusters)
+		if err != nil {
+			return nil, err
+		}
+		if retired {
+			cfg.Log.Info("the data belongs to an abandoned cluster: it is moved aside, and the member starts empty")
+		}
+	}
+	if cfg.Managed {
+		if err := datadir.DiscardImport(fs, cfg.DataDir, cfg.Name); err != nil {
+			return nil, err
+		}
+	}
+	return datadir.Open(fs, cfg.DataDir, cfg.Name, raft.Boot(time.Now().UnixMilli()), datadir.Random64)
 }
 
 func (m *Member) openDisk() (restored raft.Restored, err error) {
@@ -217,6 +250,7 @@ func (m *Member) run() error {
 	})
 	m.background.Go(func() { m.membership.CheckClaims(m.running) })
 	m.background.Go(func() { m.leases.Run(m.running) })
+	m.background.Go(func() { m.archiver.Run(m.running) })
 	m.background.Go(func() { m.membership.PublishClientURLs(m.running, m.cfg.HeartbeatInterval) })
 	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() bool { return m.runner.Status().Leader != 0 })
 	m.every(time.Second, func() {

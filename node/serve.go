@@ -37,7 +37,7 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 	pages, probes := http.NewServeMux(), m.readiness.Member(clientport.Versions())
 	health.Register(pages, probes)
 	pages.Handle("GET /metrics", health.Metrics(health.Sources{
-		Disk: m.disk, Runner: m.runner, Transport: m.transport, Quota: m.servers.quota, Watch: m.watch, Certs: m.servers.certs,
+		Disk: m.disk, Runner: m.runner, Transport: m.transport, Quota: m.servers.quota, Watch: m.watch, Certs: m.servers.certs, Archive: m.archiver.Status,
 	}))
 	port := clientport.Config{
 		Listener: m.ports.Client, Guard: guard, HTTPHandler: pages, DrainTimeout: m.cfg.DrainTimeout,
@@ -50,9 +50,11 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 	if m.servers.clients, err = clientport.Serve(port); err != nil {
 		return err
 	}
-	m.serveAdminAndMetrics(server.Member{
-		Identity: m.adminIdentity(), Disk: m.disk, Runner: m.runner, Membership: m.membership, Readiness: m.readiness,
-	}, pages, probes)
+	node := server.Member{Identity: m.adminIdentity(), Disk: m.disk, Runner: m.runner, Membership: m.membership, Readiness: m.readiness, Archive: m.archiver.Status}
+	if m.cfg.Managed {
+		node.BeginMigration = m.beginMigration
+	}
+	m.serveAdminAndMetrics(node, pages, probes)
 	return nil
 }
 

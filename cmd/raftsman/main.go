@@ -20,7 +20,8 @@ func main() {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	})
-	root.AddCommand(newNodeCommand(), newLocalCommand(), newCertsCommand(), newInspectCommand(), newNewClusterCommand(), newSnapshotCommand(), newOperatorCommand(), newVersionCommand())
+	root.AddCommand(newNodeCommand(), newLocalCommand(), newCertsCommand(), newInspectCommand(), newNewClusterCommand(), newSnapshotCommand(),
+		newBackupCommand(), newRestoreCommand(), newMigrateCommand(), newOperatorCommand(), newVersionCommand())
 	if err := root.Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "raftsman:", err)
 		os.Exit(1)

@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/compactor"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/limits"
+	"raftsman.dev/node/raft"
 )
 
 // managedRetention is the history that members under the operator keep if their RaftCluster does not set it. Without a limit
@@ -29,6 +30,7 @@ const managedRetention = "1h"
 type nodeOptions struct {
 	cfg                                      node.Config
 	peers, advertise, level, mode, retention string
+	abandoned                                []string
 }
 
 // newNodeCommand is `raftsman node`: it runs one member.
@@ -49,6 +51,7 @@ Under the operator (--managed) the operator does all of this.`,
 	}
 	o.register(cmd)
 	o.registerTLS(cmd)
+	o.registerDataSafety(cmd)
 	return cmd
 }
 
@@ -100,6 +103,14 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f.BoolVar(&o.cfg.Insecure, "insecure", false, "let ports without a certificate listen beyond loopback; every program that reaches them controls the cluster")
 }
 
+func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&o.cfg.Archive.Location, "archive", "", "location to which the leader copies all changes, the same on all members; see raftsman backup --help")
+	f.StringArrayVar(&o.cfg.Archive.Recipients, "archive-recipient", nil, "public key of age to which the archive is encrypted; repeat it for several")
+	f.DurationVar(&o.cfg.Archive.Interval, "archive-interval", 0, "time between two uploads to the archive (default 5s)")
+	f.StringSliceVar(&o.abandoned, "abandoned-clusters", nil, "comma-separated IDs of clusters that a recovery has replaced; a member of one moves its data aside and starts empty")
+}
+
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.
 func (o *nodeOptions) run(cmd *cobra.Command) error {
 	keepPrivate()
@@ -119,6 +130,13 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	}
 	if cfg.AutoCompaction, err = compactor.ParseRetention(o.mode, o.retention); err != nil {
 		return err
+	}
+	for _, text := range o.abandoned {
+		var id idFlag[raft.ClusterID]
+		if err := id.Set(text); err != nil {
+			return fmt.Errorf("--abandoned-clusters has %q: %w", text, err)
+		}
+		cfg.AbandonedClusters = append(cfg.AbandonedClusters, id.id)
 	}
 	memory, err := limitMemory(cfg.Log)
 	if err != nil {

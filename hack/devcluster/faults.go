@@ -57,6 +57,25 @@ SIGSTOP until thaw. While kube-apiserver is suspended, only thaw, freeze, partit
 	}
 }
 
+// processCommands returns the commands with which a test replaces the store of the API server.
+func processCommands(o *options) []*cobra.Command {
+	return []*cobra.Command{
+		{
+			Use:   "stop-process PROCESS",
+			Short: "Kill etcd or kube-apiserver",
+			Long:  `Stop-process kills etcd or kube-apiserver. Its data stays, and a program that you start with exec can take its ports.`,
+			Args:  cobra.ExactArgs(1),
+			RunE:  o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error { return c.StopProcess(ctx, args[0]) }),
+		},
+		{
+			Use:   "start-process PROCESS",
+			Short: "Undo stop-process, without waiting until the process is ready",
+			Args:  cobra.ExactArgs(1),
+			RunE:  o.onRunning(func(_ context.Context, c *cluster.Cluster, args []string) error { return c.StartProcess(args[0]) }),
+		},
+	}
+}
+
 // networkCommands returns the commands that disconnect nodes and Pods, and those that connect them again.
 func networkCommands(o *options) []*cobra.Command {
 	return []*cobra.Command{

@@ -121,6 +121,7 @@ can run at the same time.`,
 	root.AddCommand(newUp(o), newTool(), newImage(), newExec(o), newSignal(o), newHold(), newEnter(), newForward())
 	root.AddCommand(clusterCommands(o)...)
 	root.AddCommand(stopCommands(o)...)
+	root.AddCommand(processCommands(o)...)
 	root.AddCommand(networkCommands(o)...)
 	return root
 }

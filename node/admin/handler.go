@@ -36,10 +36,11 @@ type Node interface {
 	Transfer(ctx context.Context, request TransferRequest) error
 	Open(ctx context.Context, request OpenRequest) error
 	SetAccess(ctx context.Context, request AccessRequest) error
+	Migrate(ctx context.Context, request MigrateRequest) error
 }
 
 // NewHandler returns the handler of the admin port: GET /v1/status, and POST /v1/form, /v1/change, /v1/transfer,
-// /v1/open and /v1/access. Every response that is not 2xx has an *Error as its body.
+// /v1/open, /v1/access and /v1/migrate. Every response that is not 2xx has an *Error as its body.
 func NewHandler(m Node) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
@@ -63,8 +64,9 @@ func NewHandler(m Node) http.Handler {
 	handle(mux, "transfer", m.Transfer)
 	handle(mux, "open", m.Open)
 	handle(mux, "access", m.SetAccess)
+	handle(mux, "migrate", m.Migrate)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, http.StatusNotFound, &Error{Reason: ReasonInvalid, Message: fmt.Sprintf("unknown endpoint %s %s: use GET /v1/status, or POST /v1/form, /v1/change, /v1/transfer, /v1/open or /v1/access", r.Method, r.URL.Path)})
+		answer(w, http.StatusNotFound, &Error{Reason: ReasonInvalid, Message: fmt.Sprintf("unknown endpoint %s %s: use GET /v1/status, or POST /v1/form, /v1/change, /v1/transfer, /v1/open, /v1/access or /v1/migrate", r.Method, r.URL.Path)})
 	})
 	return mux
 }

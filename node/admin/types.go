@@ -57,6 +57,8 @@ type Status struct {
 	// First and Last are the bounds of this member's log.
 	First uint64 `json:"first,omitempty"`
 	Last  uint64 `json:"last,omitempty"`
+	// LastTerm is the term of the entry at Last. Unlike Term, it does not rise while a member is cut off.
+	LastTerm uint64 `json:"lastTerm,omitempty"`
 	// Revision is the store's revision.
 	Revision int64 `json:"revision,omitempty"`
 	// StateHash is a checksum of the store's logical state at HashIndex, equal on members with equal state. It is only
@@ -107,6 +109,10 @@ type Status struct {
 	TLS *TLS `json:"tls,omitempty"`
 	// Access is nil if the member has no usable store, or its version does not support users.
 	Access *AccessStatus `json:"access,omitempty"`
+	// Archive is set on a leader that archives changes.
+	Archive *Archive `json:"archive,omitempty"`
+	// Migration is set while an unjoined member copies an etcd cluster.
+	Migration *Migration `json:"migration,omitempty"`
 }
 
 // Direction is the direction of a snapshot transfer, as seen by the member that reports it.

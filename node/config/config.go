@@ -11,11 +11,13 @@ import (
 
 	"github.com/go-logr/logr"
 
+	"raftsman.dev/node/archive"
 	"raftsman.dev/node/auth/login"
 	"raftsman.dev/node/certs"
 	"raftsman.dev/node/compactor"
 	"raftsman.dev/node/etcdapi"
 	"raftsman.dev/node/limits"
+	"raftsman.dev/node/raft"
 )
 
 // Config holds the settings of a member. Name and DataDir identify the member: they must be the same at every start. The others
@@ -79,6 +81,10 @@ type Config struct {
 	// WatchProgressInterval is the time without events after which a watcher that requested progress notifications
 	// receives one. Default 10 minutes, as in etcd, at least 1 s.
 	WatchProgressInterval time.Duration
+	// Archive copies all changes to a backup repository. Its default interval is 5 s, at least 1 s.
+	Archive archive.Config
+	// AbandonedClusters are clusters that a recovery has replaced. A member of one of them moves its data aside when it starts.
+	AbandonedClusters []raft.ClusterID
 	// Login configures tokens and password hashes. All members need the same kind of tokens and the same keys.
 	Login login.Config
 	// Limits bound client requests.
@@ -109,6 +115,7 @@ func (c *Config) Default() {
 	c.SnapshotBytesPerSecond = cmp.Or(c.SnapshotBytesPerSecond, 16<<20)
 	c.WatchProgressInterval = cmp.Or(c.WatchProgressInterval, 10*time.Minute)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 5*time.Second)
+	c.Archive.Interval = cmp.Or(c.Archive.Interval, 5*time.Second)
 	c.Program = cmp.Or(c.Program, "raftsman")
 	c.Version = cmp.Or(c.Version, "dev")
 	if c.LookupHost == nil {
@@ -142,6 +149,10 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("--max-txn-ops is %d: it must be positive, or 0 for the default", c.Limits.TxnOps)
 	case c.WatchProgressInterval < time.Second:
 		return fmt.Errorf("--watch-progress-notify-interval is %v: it must be at least 1s", c.WatchProgressInterval)
+	case c.Archive.Interval < time.Second:
+		return fmt.Errorf("--archive-interval is %v: it must be at least 1s", c.Archive.Interval)
+	case c.Archive.Location == "" && len(c.Archive.Recipients) > 0:
+		return fmt.Errorf("--archive-recipient is set without --archive: set the location of the archive")
 	}
 	return cmp.Or(c.TLS().Validate(), c.validateAddresses(), c.validatePlainText())
 }

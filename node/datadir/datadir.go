@@ -26,8 +26,9 @@
 //     directory is never opened again.
 //   - "boot-gaps" exists if one peer has reported that. Each line holds two consecutive boots of this directory, in decimal.
 //   - "new-cluster-unfinished" exists while `raftsman new-cluster` changes the directory, and prevents a start.
-//   - "import-unfinished" exists while `raftsman snapshot import` fills the directory. It prevents a start if there is no identity.
-//   - "aside-" and a member ID is a directory with the data of a removed member.
+//   - "import-unfinished" exists while an import fills the directory. It prevents a start until the identity has a cluster.
+//     "import" holds the temporary files of an import.
+//   - "aside-" and a member ID is a directory with the data of a member that was removed, or whose cluster was abandoned.
 package datadir
 
 import (
@@ -87,6 +88,17 @@ type Dir struct {
 //
 // If the cluster has removed this member, Open first moves all its data aside and then creates a new identity.
 func Open(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() uint64) (*Dir, error) {
+	d, err := lockAndLoad(fsys, path, name, minBoot, draw)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.checkImportFinished(); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+func lockAndLoad(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() uint64) (*Dir, error) {
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
@@ -153,9 +165,6 @@ func hasIdentity(fsys vfs.FS, path string) (exists bool, err error) {
 	}
 	if slices.Contains(names, identityFile) {
 		return true, nil
-	}
-	if slices.Contains(names, importFile) {
-		return false, &sentinelError{fmt.Sprintf("the import of a snapshot into data directory %s has not finished: run `raftsman snapshot import` again", path), []error{ErrForeign}}
 	}
 	for _, n := range names {
 		switch {
@@ -236,7 +245,7 @@ func (d *Dir) quarantineRemoved(name string, minBoot raft.Boot, draw func() uint
 	if err := errors.Join(d.fs.MkdirAll(quarantined), d.fs.SyncDir(d.path)); err != nil {
 		return fmt.Errorf("move the data of removed member %v aside: %w", d.id.Member, err)
 	}
-	for _, part := range []string{"log", "store", damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile} {
+	for _, part := range []string{"log", "store", damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile, unfinishedFile} {
 		if err := d.rename(part, filepath.Join(aside, part)); err != nil {
 			return fmt.Errorf("move %s of removed member %v aside: %w", part, d.id.Member, err)
 		}

@@ -3,6 +3,7 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/vfs"
@@ -33,6 +34,25 @@ func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
 	}
 	return d, nil
 }
+
+// Retire marks a stopped member as removed if it belongs to one of the clusters, so that Open moves its data aside. It leaves a
+// directory that it cannot open to Open, which reports why.
+func Retire(fsys vfs.FS, path string, clusters []raft.ClusterID) (retired bool, err error) {
+	d, err := OpenStopped(fsys, path)
+	if errors.Is(err, ErrForeign) || errors.Is(err, ErrCorrupt) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if retired = slices.Contains(clusters, d.id.Cluster); retired {
+		err = d.MarkRemoved()
+	}
+	return retired, errors.Join(err, d.Close())
+}
+
+// NewClusterUnfinished reports whether BeginNewCluster was called without FinishNewCluster.
+func (d *Dir) NewClusterUnfinished() (bool, error) { return d.has(unfinishedFile) }
 
 // BeginNewCluster replaces the identity by that of a new member in a new cluster. Until FinishNewCluster only
 // OpenStopped opens the directory, because its log still belongs to the old cluster.

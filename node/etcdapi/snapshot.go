@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/etcdfile"
 	"raftsman.dev/node/quota"
@@ -28,10 +29,11 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	}
 	v := s.b.View()
 	defer v.Close()
-	export, err := etcdfile.NewExport(ctx, v, int(reserved/2))
+	export, err := etcdfile.NewExport(v, int(reserved/2), throttle(ctx))
 	if err != nil {
 		return err
 	}
+	out.SetTrailer(metadata.Pairs(etcdfile.MetadataKeysSum, export.KeysSum().String()))
 	stream := &snapshotStream{out: out, header: header(s.b, v.Revision()), remaining: export.Bytes()}
 	buffered := bufio.NewWriterSize(stream, streamChunk)
 	sum, err := export.Write(buffered)

@@ -18,7 +18,8 @@
 //	           "storageVersion"                 text, such as "3.6.0"
 //
 // The revision of the file is the greatest of those in key and meta. Other buckets (members, alarms) are neither written nor read.
-// A written file is compacted at its revision, and the history in a file that is read is skipped.
+// A written file is compacted at its revision, and the history in a file that is read is skipped unless it is
+// opened with OpenWithHistory.
 //
 // # Writing without a temporary file
 //

@@ -62,10 +62,13 @@ func export(t *testing.T, s state) []byte {
 		for i := 0; i < len(s.versions) && yield(s.versions[i], nil); i++ {
 		}
 	}
-	must(t, store.Restore(s.Contents, kv.Applied{Index: 1, Term: 1}))
+	loader, err := store.Load(s.Contents, kv.Applied{Index: 1, Term: 1})
+	must(t, err)
+	defer loader.Close()
+	must(t, loader.Finish(kv.Completion{Auth: s.Auth, Leases: s.Leases}))
 	v := store.View()
 	defer v.Close()
-	e, err := NewExport(t.Context(), v, 64<<10)
+	e, err := NewExport(v, 64<<10, func(int) error { return nil })
 	must(t, err)
 	var file bytes.Buffer
 	sum, err := e.Write(&file)

@@ -31,6 +31,13 @@ const (
 	keyStorageVersion   = "storageVersion"
 )
 
+// Metadata of the gRPC method Maintenance.Snapshot, which only Raftsman knows. MetadataBytesPerSecond in a request limits
+// the member's rate. The trailer MetadataKeysSum is the KeysSum of the file.
+const (
+	MetadataBytesPerSecond = "raftsman-bytes-per-second"
+	MetadataKeysSum        = "raftsman-keys-sum"
+)
+
 // revisionBytes is the size of an encoded revision. That of a deletion is followed by deletionMark.
 const (
 	revisionBytes = 17
@@ -57,8 +64,7 @@ func encodeVersion(buf []byte, v kv.KeyValue, sub uint64) (record, error) {
 	if v.Version == 0 {
 		key = append(key, deletionMark)
 	} else {
-		message.CreateRevision, message.ModRevision = int64(v.CreateRevision), int64(v.ModRevision)
-		message.Version, message.Value, message.Lease = v.Version, v.Value, v.Lease
+		message = ToMessage(v)
 	}
 	value, err := proto.MarshalOptions{}.MarshalAppend(buf, message)
 	return record{key, value}, err

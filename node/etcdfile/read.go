@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -38,17 +39,29 @@ type File struct {
 	// forever, so Contents has them without a lease.
 	Keys, Detached int
 
-	db     *bbolt.DB
-	newest map[string]int // by key: the number of its last record, counted from 1
-	leases map[int64]bool
+	// Bytes is the size of the file.
+	Bytes int64
+	// Head is the revision of the file. It is that of Contents, unless the file was opened with its history.
+	Head kv.Revision
+
+	history bool
+	db      *bbolt.DB
+	newest  map[string]int // by key: the number of its last record, counted from 1
+	leases  map[int64]bool
 }
 
 // Open verifies the checksum of a snapshot file and reads it. It does not change the file.
-func Open(path string) (*File, error) {
-	f := &File{newest: map[string]int{}, leases: map[int64]bool{}}
+func Open(path string) (*File, error) { return open(path, false) }
+
+// OpenWithHistory is Open for a caller that replays Events. The versions of Contents are those at the file's compacted revision, and
+// keep their leases. Its leases, users and roles are those at Head.
+func OpenWithHistory(path string) (*File, error) { return open(path, true) }
+
+func open(path string, history bool) (*File, error) {
+	f := &File{history: history, newest: map[string]int{}, leases: map[int64]bool{}}
 	err := verifySum(path)
 	if err == nil {
-		err = catchDamage(func() error { return f.open(path) })
+		err = catchDamage(func() error { return f.read(path) })
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("snapshot %s: %w", path, err), f.Close())
@@ -101,12 +114,15 @@ func catchDamage(read func() error) (err error) {
 	return read()
 }
 
-func (f *File) open(path string) (err error) {
+func (f *File) read(path string) (err error) {
 	if f.db, err = bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second}); err != nil {
 		return fmt.Errorf("%w: %w", err, ErrInvalid)
 	}
-	f.Contents = kv.Contents{Revision: 1, Versions: f.versions}
+	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(func(tx *bbolt.Tx, visit func(kv.KeyValue) error) error {
+		return f.eachCurrent(tx, func(v kv.KeyValue, _ bool) error { return visit(v) })
+	})}
 	return f.db.View(func(tx *bbolt.Tx) error {
+		f.Bytes = tx.Size()
 		if tx.Bucket([]byte(bucketKeys)) == nil || tx.Bucket([]byte(bucketMeta)) == nil {
 			return fmt.Errorf("the database is not one of etcd: %w", ErrInvalid)
 		}
@@ -216,8 +232,7 @@ func eachVersion(tx *bbolt.Tx, visit func(number int, v kv.KeyValue) error) erro
 		}
 		v := kv.KeyValue{Key: m.GetKey(), ModRevision: revision}
 		if !deletion && len(r.value) > 0 {
-			v.Value, v.CreateRevision, v.Version, v.Lease = m.GetValue(), kv.Revision(m.GetCreateRevision()), m.GetVersion(), m.GetLease()
-			if len(v.Key) == 0 || v.Version < 1 || kv.Revision(m.GetModRevision()) != revision {
+			if v = FromMessage(m); len(v.Key) == 0 || v.Version < 1 || v.ModRevision != revision {
 				return invalidRecord(bucketKeys, r.key)
 			}
 		}
@@ -226,11 +241,14 @@ func eachVersion(tx *bbolt.Tx, visit func(number int, v kv.KeyValue) error) erro
 	})
 }
 
-// findNewest finds the last record of each key, and the revision of the file.
+// findNewest finds the revision of the file, and for each key its record in Contents.
 func (f *File) findNewest(tx *bbolt.Tx) error {
+	f.Head = f.Contents.Revision
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
-		f.Contents.Revision = max(f.Contents.Revision, v.ModRevision)
-		if len(v.Key) > 0 {
+		if f.Head = max(f.Head, v.ModRevision); !f.history {
+			f.Contents.Revision = f.Head
+		}
+		if len(v.Key) > 0 && v.ModRevision <= f.Contents.Revision {
 			f.newest[string(v.Key)] = number
 		}
 		return nil
@@ -243,7 +261,7 @@ func (f *File) eachCurrent(tx *bbolt.Tx, visit func(v kv.KeyValue, detached bool
 		if f.newest[string(v.Key)] != number || v.Version == 0 && v.ModRevision < f.Contents.Revision {
 			return nil
 		}
-		detached := v.Lease != 0 && !f.leases[v.Lease]
+		detached := !f.history && v.Lease != 0 && !f.leases[v.Lease]
 		if detached {
 			v.Lease = 0
 		}
@@ -263,18 +281,32 @@ func (f *File) countKeys(tx *bbolt.Tx) error {
 	})
 }
 
-// versions implements kv.Contents.Versions. It needs no catchDamage, because Open has read the same pages.
-func (f *File) versions(yield func(kv.KeyValue, error) bool) {
-	stopped := errors.New("stopped")
-	err := f.db.View(func(tx *bbolt.Tx) error {
-		return f.eachCurrent(tx, func(v kv.KeyValue, _ bool) error {
-			if !yield(v, nil) {
-				return stopped
+// Events yields the events after the revision of Contents, up to Head. The caller owns them.
+func (f *File) Events() iter.Seq2[kv.KeyValue, error] {
+	return f.sequence(func(tx *bbolt.Tx, visit func(kv.KeyValue) error) error {
+		return eachVersion(tx, func(_ int, v kv.KeyValue) error {
+			if v.ModRevision <= f.Contents.Revision {
+				return nil
 			}
-			return nil
+			return visit(v)
 		})
 	})
-	if err != nil && err != stopped {
-		yield(kv.KeyValue{}, err)
+}
+
+// sequence yields what each visits. It needs no catchDamage, because Open has read the same pages.
+func (f *File) sequence(each func(*bbolt.Tx, func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
+	return func(yield func(kv.KeyValue, error) bool) {
+		stopped := errors.New("stopped")
+		err := f.db.View(func(tx *bbolt.Tx) error {
+			return each(tx, func(v kv.KeyValue) error {
+				if !yield(v, nil) {
+					return stopped
+				}
+				return nil
+			})
+		})
+		if err != nil && err != stopped {
+			yield(kv.KeyValue{}, err)
+		}
 	}
 }

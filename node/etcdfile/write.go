@@ -1,9 +1,11 @@
 package etcdfile
 
 import (
-	"context"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
+	"hash/crc64"
 	"io"
 
 	"google.golang.org/protobuf/proto"
@@ -16,7 +18,18 @@ import (
 type Export struct {
 	buckets []bucket // sorted by name
 	pages   int64
+	sum     KeysSum
 }
+
+// KeysSum is a checksum of all keys with their values, revisions, versions and leases. It does not depend on their order, on
+// the history, or on the revision of the store.
+type KeysSum struct {
+	Keys int64
+	Hash uint64
+}
+
+// String returns the number of keys and the hash.
+func (s KeysSum) String() string { return fmt.Sprintf("%d:%016x", s.Keys, s.Hash) }
 
 // bucket is a bucket of the file. each passes its records to add, in the order of their keys.
 type bucket struct {
@@ -25,9 +38,10 @@ type bucket struct {
 	each func(add func(record) error) error
 }
 
-// NewExport measures the file of a view, for which it reads all keys and values. The view must stay open, and ctx must not end,
-// until the file is written. sortBytes bounds the memory for sorting the keys; less of it means more scans.
-func NewExport(ctx context.Context, v *kv.View, sortBytes int) (*Export, error) {
+// NewExport measures the file of a view, for which it reads all keys and values. The view must stay open until the file is
+// written. sortBytes bounds the memory for sorting the keys; less of it means more scans. Measuring and writing call pace
+// for every key, with its cost in bytes. pace may pause them briefly, or end them with an error.
+func NewExport(v *kv.View, sortBytes int, pace func(bytes int) error) (*Export, error) {
 	state, err := v.Auth()
 	if err != nil {
 		return nil, err
@@ -36,7 +50,7 @@ func NewExport(ctx context.Context, v *kv.View, sortBytes int) (*Export, error) 
 	if err != nil {
 		return nil, err
 	}
-	keys, err := keyBucket(ctx, v, sortBytes)
+	keys, sum, err := keyBucket(v, sortBytes, pace)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +59,7 @@ func NewExport(ctx context.Context, v *kv.View, sortBytes int) (*Export, error) 
 		return nil, err
 	}
 	meta := bucketOf(bucketMeta, record{[]byte(keyCompacted), encodeRevision(v.Revision(), 0)}, record{[]byte(keyStorageVersion), []byte(StorageVersion)})
-	e := &Export{buckets: append(buckets, keys, leases, meta), pages: metaPages + 1}
+	e := &Export{buckets: append(buckets, keys, leases, meta), pages: metaPages + 1, sum: sum}
 	for _, b := range e.buckets {
 		e.pages += b.size.maxPages()
 	}
@@ -54,6 +68,9 @@ func NewExport(ctx context.Context, v *kv.View, sortBytes int) (*Export, error) 
 
 // Bytes returns the size of the database, without the checksum that follows it.
 func (e *Export) Bytes() int64 { return e.pages * pageBytes }
+
+// KeysSum returns the checksum of the view's keys.
+func (e *Export) KeysSum() KeysSum { return e.sum }
 
 // Write writes the database and returns its checksum, which must follow it in the file. out may wait.
 func (e *Export) Write(out io.Writer) (sum []byte, err error) {
@@ -127,23 +144,33 @@ func authBuckets(s *auth.State) ([]bucket, error) {
 	return []bucket{bucketOf(bucketAuth, enabled, revision), bucketOf(bucketRoles, roles...), bucketOf(bucketUsers, users...)}, nil
 }
 
+// Looking up a key costs about as much as sending keyCost bytes. A scan sends nothing, and may be scanSpeed times as fast.
+const keyCost, scanSpeed = 256, 4
+
 // keyBucket measures the current versions, and returns the bucket that reads them again in the order of their revisions.
 //
 // etcdutl raises the revision from that of the last record. If no version has the revision of the view, as after an import that
 // raised it, the bucket therefore ends with an empty record, like the one that etcdutl itself adds.
-func keyBucket(ctx context.Context, v *kv.View, sortBytes int) (bucket, error) {
+func keyBucket(v *kv.View, sortBytes int, pace func(bytes int) error) (_ bucket, sum KeysSum, err error) {
 	b, mark := bucket{name: bucketKeys}, record{key: encodeRevision(v.Revision(), 0)}
 	b.size.add(mark)
 	b.each = func(add func(record) error) error {
-		e := versionEncoder{revision: 1, add: add} // revision 1 is that of an empty store
-		if err := v.CurrentByRevision(ctx, sortBytes, e.encode); err != nil || e.revision == v.Revision() {
+		e := versionEncoder{revision: 1} // that of an empty store
+		e.add = func(r record) error { return cmp.Or(add(r), pace(keyCost+len(r.value))) }
+		if err := v.CurrentByRevision(sortBytes, func() error { return pace(keyCost / scanSpeed) }, e.encode); err != nil || e.revision == v.Revision() {
 			return err
 		}
 		return add(mark)
 	}
-	measure := versionEncoder{add: func(r record) error { b.size.add(r); return nil }}
-	err := v.Current(ctx, measure.encode)
-	return b, err
+	table := crc64.MakeTable(crc64.ECMA)
+	measure := versionEncoder{add: func(r record) error {
+		if b.size.add(r); len(r.key) == revisionBytes { // not a deletion
+			sum.Keys, sum.Hash = sum.Keys+1, sum.Hash+crc64.Checksum(r.value, table)
+		}
+		return pace((keyCost + len(r.value)) / scanSpeed)
+	}}
+	err = v.Current(measure.encode)
+	return b, sum, err
 }
 
 // versionEncoder converts versions to records, and numbers those of one revision.

@@ -42,6 +42,13 @@ func UnusableMember(problem error, versions Versions) Member {
 	}
 }
 
+// MigratingMember describes a member that is alive, but serves no clients yet.
+func MigratingMember(reason error, versions Versions) Member {
+	m := UnusableMember(reason, versions)
+	m.Ready[0].Name, m.Alarms = "migration", func() []string { return nil }
+	return m
+}
+
 // Versions are the versions that /version reports, under etcd's names.
 type Versions struct {
 	Server  string `json:"etcdserver"`

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"raftsman.dev/node/admin"
 	"raftsman.dev/node/certs"
 	"raftsman.dev/node/quota"
 	"raftsman.dev/node/runner"
@@ -23,12 +24,14 @@ type Sources struct {
 	Quota     *quota.Quota
 	Watch     *watch.Hub
 	Certs     *certs.Keeper
+	// Archive returns the state of the archive; nil if the member does not upload one.
+	Archive func() *admin.Archive
 }
 
 // Metrics serves a member's metrics for Prometheus. Every value is read when it is scraped.
 func Metrics(m Sources) http.Handler {
 	r := prometheus.NewRegistry()
-	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), tlsMetrics(m.Certs))
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), tlsMetrics(m.Certs), archiveMetrics(m.Archive))
 	counter := func(name, help string, read func() float64) {
 		r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "raftsman", Name: name, Help: help}, read))
 	}

@@ -64,9 +64,10 @@ func (b *batch) hash(key []byte) uint64 { return b.s.opts.Hash(key) }
 const maxBatchBytes = 16 << 20
 
 // full reports whether the batch must end.
-func (b *batch) full() bool {
-	return len(b.rows)+writeOverhead*len(b.writes.list)+b.answerBytes >= maxBatchBytes
-}
+func (b *batch) full() bool { return b.bytes() >= maxBatchBytes }
+
+// bytes returns about how many bytes the writes and responses of the batch take.
+func (b *batch) bytes() int { return len(b.rows) + writeOverhead*len(b.writes.list) + b.answerBytes }
 
 // writeOverhead is about how many bytes a write takes in a batch besides its key and value.
 const writeOverhead = 128

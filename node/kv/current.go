@@ -3,7 +3,6 @@ package kv
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 
@@ -14,14 +13,21 @@ import (
 func (v *View) Auth() (*auth.State, error) { return readAuth(v.snap) }
 
 // Current calls f for what a store keeps after a compaction at the view's revision: the newest version of every key, and the
-// deletions of that revision, which have version 0. The order is not defined. f must not keep its argument and must not wait,
-// because an open iterator keeps tables in memory. Current stops at the first error of f or ctx, and returns it.
-func (v *View) Current(ctx context.Context, f func(KeyValue) error) error {
-	return v.current(ctx, true, f)
+// deletions of that revision, which have version 0. The order is not defined. f must not keep its argument and must not wait
+// for a client, because an open iterator keeps tables in memory. Current stops at the first error of f, and returns it.
+func (v *View) Current(f func(KeyValue) error) error { return v.current(true, f) }
+
+// CurrentFrom calls f for the newest versions of the keys from a key on, in order, until f returns false. f must not keep its argument.
+func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
+	return withoutStop(v.scan(key, nil, true, func(kv KeyValue) error {
+		if !f(kv) {
+			return errStop
+		}
+		return nil
+	}))
 }
 
-func (v *View) current(ctx context.Context, values bool, f func(KeyValue) error) error {
-	v.ctx = ctx
+func (v *View) current(values bool, f func(KeyValue) error) error {
 	if err := v.scan(nil, nil, values, f); err != nil {
 		return err
 	}
@@ -37,12 +43,13 @@ func (v *View) current(ctx context.Context, values bool, f func(KeyValue) error)
 // may wait.
 //
 // The store is sorted by key, so the order takes memory: at most about sortBytes, besides the version that f receives. If
-// that is too little for all keys, they are scanned repeatedly, and each scan selects the next ones.
-func (v *View) CurrentByRevision(ctx context.Context, sortBytes int, f func(KeyValue) error) error {
+// that is too little for all keys, they are scanned repeatedly, and each scan selects the next ones. The scans call pace
+// for every key. It may pause them briefly, or end them with an error.
+func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyValue) error) error {
 	var after versionRef
 	for {
 		s := selection{after: after, maxBytes: sortBytes}
-		if err := v.current(ctx, false, s.offer); err != nil {
+		if err := v.current(false, func(kv KeyValue) error { s.offer(kv); return pace() }); err != nil {
 			return err
 		}
 		slices.SortFunc(s.refs, versionRef.compare)
@@ -103,10 +110,10 @@ type selection struct {
 }
 
 // offer adds a version if it belongs to the selection. At the limit it drops the greater half.
-func (s *selection) offer(kv KeyValue) error {
+func (s *selection) offer(kv KeyValue) {
 	ref := versionRef{kv.Key, kv.ModRevision, kv.Version == 0}
 	if ref.compare(s.after) <= 0 || s.cut && ref.compare(s.last) > 0 {
-		return nil
+		return
 	}
 	ref.key = bytes.Clone(ref.key)
 	s.refs, s.bytes = append(s.refs, ref), s.bytes+ref.bytes()
@@ -119,5 +126,4 @@ func (s *selection) offer(kv KeyValue) error {
 		s.refs = slices.Delete(s.refs, keep, len(s.refs))
 		s.cut, s.last = true, s.refs[keep-1]
 	}
-	return nil
 }

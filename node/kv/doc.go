@@ -111,9 +111,9 @@
 //
 // # Backups
 //
-// View.CurrentByRevision reads a state without its history, in the order of revisions. Store.Restore writes such a state into an
+// View.CurrentByRevision reads a state without its history, in the order of revisions. Store.Load writes such a state into an
 // empty store: each version becomes the only event of its key, at its original revision, and GC purges these events as after any
-// compaction.
+// compaction. The Loader then replays later events, from an archive or from a running etcd.
 //
 // # Results
 //

@@ -24,6 +24,16 @@ func versions(all ...KeyValue) func(func(KeyValue, error) bool) {
 	}
 }
 
+// restore loads contents into a store and opens it to clients.
+func restore(s *Store, c Contents) error {
+	l, err := s.Load(c, Applied{Index: 1, Term: 1})
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	return l.Finish(Completion{Auth: c.Auth, Leases: c.Leases, Open: true})
+}
+
 // contentsOf returns the contents of a store, and their versions as a list.
 func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 	t.Helper()
@@ -32,7 +42,7 @@ func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 	var all []KeyValue
 	c := Contents{Revision: v.Revision(), Auth: s.Auth()}
 	err := errors.Join(
-		v.CurrentByRevision(t.Context(), sortBytes, func(kv KeyValue) error { all = append(all, kv); return nil }),
+		v.CurrentByRevision(sortBytes, t.Context().Err, func(kv KeyValue) error { all = append(all, kv); return nil }),
 		v.Leases(func(l Lease) bool { l.Granted = 0; c.Leases = append(c.Leases, l); return true }),
 	)
 	if err != nil {
@@ -74,7 +84,7 @@ func testRestore(t *testing.T, g testEngine) {
 				p.fatalf("current versions\n have %s\n want %s", got, want)
 			}
 			restored := p.open(fmt.Sprint("r", seed, "-", round))
-			if err := restored.Restore(c, Applied{Index: 1, Term: 1}); err != nil {
+			if err := restore(restored, c); err != nil {
 				p.fatalf("restore: %v", err)
 			}
 			again, allAgain := contentsOf(t, restored, 1<<20)
@@ -118,7 +128,7 @@ func TestRestoreOfManyBatches(t *testing.T) {
 	}
 	fs := vfs.NewMem()
 	s := mustOpen(t, "s", Options{FS: fs})
-	if err := s.Restore(Contents{Revision: 3, Auth: auth.New(), Versions: versions(all...)}, Applied{Index: 1, Term: 1}); err != nil {
+	if err := restore(s, Contents{Revision: 3, Auth: auth.New(), Versions: versions(all...)}); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, s)
@@ -143,14 +153,14 @@ func TestRestoreRejectsInvalidContents(t *testing.T) {
 		"a missing lease":        {version("a", 2, 2, 7)},
 	} {
 		s := mustOpen(t, "s", small(vfs.NewMem()))
-		if err := s.Restore(Contents{Revision: 9, Auth: auth.New(), Versions: versions(all...)}, Applied{Index: 1, Term: 1}); !errors.Is(err, ErrMalformed) {
+		if err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions(all...)}); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 		mustClose(t, s)
 	}
 	s := filled(t, small(vfs.NewMem()), 1, 1)
 	defer mustClose(t, s)
-	if err := s.Restore(Contents{Revision: 9, Auth: auth.New(), Versions: versions()}, Applied{Index: 1, Term: 1}); err == nil {
+	if err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions()}); err == nil {
 		t.Error("a store with data was restored")
 	}
 }

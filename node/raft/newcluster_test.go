@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestNewCluster: the whole log is kept and committed, the new member is the only voter, and its term is above any in
+// TestNewCluster: the new log begins after the whole old one, the new member is the only voter, and its term is above any in
 // the log.
 func TestNewCluster(t *testing.T) {
 	found := Restored{
@@ -15,11 +15,11 @@ func TestNewCluster(t *testing.T) {
 	if m, err := found.Membership(); err != nil || len(m.Members) != 3 {
 		t.Errorf("membership %v, %v", m, err)
 	}
-	batch, err := NewCluster(found, Member{ID: 77, Name: "a", PeerAddress: "a:1"})
+	start, err := NewCluster(found, Member{ID: 77, Name: "a", PeerAddress: "a:1"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	found.Hard, found.Entries = *batch.Hard, append(found.Entries, batch.Entries...)
+	found = Restored{LogStart: start, Hard: HardState{Term: start.Position.Term, Commit: start.Position.Index}, Applied: start.Position.Index}
 	if m, err := found.Membership(); err != nil || len(m.Members) != 1 || m.Members[0].PeerAddress != "a:1" {
 		t.Errorf("membership %v, %v", m, err)
 	}

@@ -35,6 +35,7 @@ type Status struct {
 	Boot       Boot
 	Vote       MemberID
 	Applied    Index
+	LastTerm   Term      // of the last entry in the log
 	StateHash  StateHash // the newest one of this member
 	Membership Membership
 	// ConfigCommitted is set if the entry of the membership in force is known to be committed.
@@ -76,7 +77,7 @@ func (c *Core) LogStartAt(i Index) (LogStart, bool) { return c.log.startAt(i) }
 // Status returns the complete status.
 func (c *Core) Status() Status {
 	s := Status{
-		BasicStatus: c.BasicStatus(), ID: c.cfg.ID, Boot: c.cfg.Boot, Vote: c.hard.Vote, Applied: c.applied,
+		BasicStatus: c.BasicStatus(), ID: c.cfg.ID, Boot: c.cfg.Boot, Vote: c.hard.Vote, Applied: c.applied, LastTerm: c.log.last.Term,
 		Membership: c.Membership(), ConfigCommitted: c.configIndex <= c.commit,
 		StepDowns: c.stepDowns, LastStepDownReason: c.lastStepDownReason,
 	}

@@ -38,6 +38,11 @@
 //	watch           none: it has random tests of its own
 //	etcdapi         none: simulated clients call the replica
 //	etcdfile        none: it converts the state of one store
+//	backup          none: it works on stopped members and on files. Its tests use real members
+//	archive         none: it only reads the store
+//	migrate         none: it needs a running etcd; `make clients` has one
+//	objectstore     none: files and S3
+//	etcdclient      none: a client
 //	clientport      none: it serves ports
 //	gateway         none: it serves ports
 //	certs           none: it serves ports

@@ -98,4 +98,16 @@
 // If the leader changes before the leases expire, the run is repeated, because a new leader restarts the leases with their
 // different TTLs. etcd's figures are only for comparison. --profiles DIR writes CPU profiles that start when the leases
 // expire.
+//
+// # Backup and restore
+//
+//	make bench-backup                                a store of 5 GB; some minutes and 25 GB of disk
+//	make bench-backup BACKUP_FLAGS='--gigabytes 0.2'
+//
+// This fills one member of Raftsman, and later one of etcd, with the same values of 4000 bytes, which compress to about half.
+// For Raftsman it measures `raftsman backup create` without a rate limit to an S3 server on loopback (versitygw, in plain
+// text), `etcdctl snapshot save`, and `raftsman restore` from that server. For etcd it measures `etcdctl snapshot save` and
+// `etcdutl snapshot restore`. The report shows the times, the sizes, and the peak anonymous memory of each command and of the
+// member that sends the snapshot, sampled every 20 ms. The page cache is not dropped between the steps. The command fails
+// unless each restored member starts, has the right number of keys, and has the right values for 1000 of them.
 package main

@@ -203,9 +203,14 @@ func (g *group) watchMemory(ctx context.Context) *atomic.Uint64 {
 // lower than what the store can sustain. The members count as idle when together they use less than a quarter of one core
 // during the interval look. The result says whether they are.
 func (g *group) settle(ctx context.Context, look, bound time.Duration) (result string, err error) {
+	return settle(ctx, g.CPU, look, bound)
+}
+
+// settle is group.settle for the members whose CPU time used returns.
+func settle(ctx context.Context, used func() (time.Duration, error), look, bound time.Duration) (result string, err error) {
 	atRest, began := look/4, time.Now()
 	for last := time.Duration(-1); time.Since(began) < bound; pause(ctx, look) {
-		cpu, err := g.CPU()
+		cpu, err := used()
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return "", err
 		}

@@ -24,6 +24,8 @@ func main() {
 		switch args[0] {
 		case "join":
 			what, args = join, args[1:]
+		case "backup":
+			what, args = backups, args[1:]
 		case "leases":
 			what, args = leases, args[1:]
 		}

@@ -16,8 +16,8 @@ const (
 	raftsman = "raftsman"
 )
 
-// Environment variables: the Raftsman binary under test, and a directory that contains etcd, etcdctl and etcdutl. Without the
-// latter, hack/devcluster builds them.
+// Environment variables: the Raftsman binary under test, and a directory that contains etcd, etcdctl, etcdutl and versitygw.
+// Without the latter, hack/devcluster builds them.
 const (
 	envBinary   = "RAFTSMAN_CLIENTS"
 	envPrograms = "RAFTSMAN_PROGRAMS"
@@ -62,7 +62,7 @@ func need(t *testing.T, names ...string) programs {
 	return p
 }
 
-// program returns the path of etcd, etcdctl or etcdutl.
+// program returns the path of etcd, etcdctl, etcdutl or versitygw.
 func program(t *testing.T, name string) (string, error) {
 	if dir := os.Getenv(envPrograms); dir != "" {
 		path := filepath.Join(dir, name)

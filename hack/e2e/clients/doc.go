@@ -6,6 +6,8 @@
 //
 // Requests of programs that use HTTP instead of gRPC are in testdata/gateway.txt, which describes its own format.
 //
+// The tests of backups run the commands of Raftsman, and those of docs/backup.md, against a real S3 server (versitygw).
+//
 // # The script
 //
 // Each line in testdata/etcdctl.txt is a command that must succeed on both systems, or fail on both if the line begins with

@@ -56,7 +56,7 @@ var asked = flags{
 	cluster: flag.String("kubestore.cluster", "kubestore", "name of the development cluster"),
 }
 
-// stage is a Kubernetes cluster with Raftsman as its store, and the state of the test.
+// stage is a Kubernetes cluster, and the state of the test.
 type stage struct {
 	dev     kube.Dev
 	api     client.WithWatch
@@ -82,14 +82,9 @@ func TestKubeStore(t *testing.T) {
 	if os.Getenv(askedFor) == "" {
 		t.Skipf("NOT RUN: this test needs root and Linux, and takes several minutes: run `make kubestore`")
 	}
-	s := begin(t)
+	s := begin(t, *asked.cluster, "raftsman")
 	s.ready(t)
-	watching, stop := context.WithCancel(context.Background())
-	var watchers sync.WaitGroup
-	for _, i := range s.informers {
-		watchers.Go(func() { i.run(watching) })
-	}
-	t.Cleanup(func() { stop(); watchers.Wait() })
+	s.startInformers(t)
 	began := time.Now()
 	c := kube.KillStoreLeaders(s.dev, *asked.every)
 	t.Cleanup(func() { _ = c.Stop() }) // a test that completes has already checked the error
@@ -114,8 +109,20 @@ func TestKubeStore(t *testing.T) {
 	}
 }
 
+// startInformers runs the informers until stop is called or the test ends.
+func (s *stage) startInformers(t *testing.T) (stop func()) {
+	watching, cancel := context.WithCancel(context.Background())
+	var watchers sync.WaitGroup
+	for _, i := range s.informers {
+		watchers.Go(func() { i.run(watching) })
+	}
+	stop = func() { cancel(); watchers.Wait() }
+	t.Cleanup(stop)
+	return stop
+}
+
 // begin builds the devcluster binary and starts a cluster with one node.
-func begin(t *testing.T) *stage {
+func begin(t *testing.T, cluster, store string) *stage {
 	t.Helper()
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
 		t.Fatal("this test needs Linux and root: run `sudo make kubestore`")
@@ -127,7 +134,7 @@ func begin(t *testing.T) *stage {
 	}
 	s := &stage{out: os.Stderr}
 	s.cached, s.direct = kinds()
-	if s.dev, err = kube.BuildDev(ctx, repo, t.TempDir(), *asked.cluster, s.out); err != nil {
+	if s.dev, err = kube.BuildDev(ctx, repo, t.TempDir(), cluster, s.out); err != nil {
 		t.Fatal(err)
 	}
 	down := func() {
@@ -139,7 +146,7 @@ func begin(t *testing.T) *stage {
 	}
 	down()
 	t.Cleanup(down)
-	if _, err := s.dev.Run(ctx, "up", "--nodes", "1", "--store", "raftsman",
+	if _, err := s.dev.Run(ctx, "up", "--nodes", "1", "--store", store,
 		"--api-server-flag=--etcd-compaction-interval="+compactEvery.String(),
 		"--api-server-flag=--watch-cache-sizes="+s.direct.name+"#0"); err != nil {
 		t.Fatal(err)

@@ -39,6 +39,9 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 		if r.Method == http.MethodGet && response.failure == 0 {
 			audit = log.V(1) // the operator polls the status
 		}
+		if strings.Contains(r.URL.Path, "migrate") {
+			request = excerpt("(omitted: it contains credentials)")
+		}
 		call := fmt.Sprintf("%.*s", maxAuditBytes, r.Method+" "+r.URL.Path)
 		audit.Info("audit", "caller", callerOf(r), "remote", r.RemoteAddr, "call", call, "result", response.result(), "request", string(request))
 	})

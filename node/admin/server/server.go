@@ -37,6 +37,10 @@ type Member struct {
 	Runner     *runner.Runner
 	Membership *membership.Service
 	Readiness  *health.Readiness
+	// Archive returns the state of the archive; nil if the member does not upload one.
+	Archive func() *admin.Archive
+	// BeginMigration stops the member for a migration. It is nil if no operator manages the member.
+	BeginMigration func(raft.ClusterID, admin.MigrateRequest)
 }
 
 // Status implements admin.Node.
@@ -59,7 +63,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	fillRaftStatus(&st, raftStatus)
 	store, space, stats := m.Disk.Store, m.Disk.Space, m.Runner.Stats()
 	st.Revision, st.Open = int64(store.Revision()), store.OpenToClients()
-	st.Access = accessStatus(store.Auth())
+	st.Access, st.Archive = accessStatus(store.Auth()), m.Archive()
 	st.Applied = uint64(m.Runner.Status().Applied)
 	st.Forwarded, st.Snapshots = stats.Forwarded, stats.Installed
 	for _, t := range m.Runner.Transfers().List() {
@@ -101,16 +105,9 @@ func (m Member) state() admin.State {
 
 // Bootstrap implements admin.Node.
 func (m Member) Bootstrap(ctx context.Context, request admin.BootstrapRequest) error {
-	cluster, err := parseID[raft.ClusterID]("clusterID", request.ClusterID)
+	cluster, err := m.Identity.checkFirstMember(request.ClusterID, request.MemberID)
 	if err != nil {
 		return err
-	}
-	member, err := parseID[raft.MemberID]("founder", request.MemberID)
-	if err != nil {
-		return err
-	}
-	if member != m.Identity.Member {
-		return &admin.Error{Reason: admin.ReasonOtherMember, Message: fmt.Sprintf("the request is for member %v, but this is member %v", member, m.Identity.Member)}
 	}
 	err = m.Membership.Bootstrap(ctx, cluster)
 	if errors.Is(err, datadir.ErrForeign) {
@@ -232,7 +229,7 @@ var reasons = map[raft.Refusal]admin.Reason{
 
 // fillRaftStatus copies the status of the core.
 func fillRaftStatus(st *admin.Status, s raft.Status) {
-	st.Term, st.Leader = uint64(s.Term), formatID(s.Leader)
+	st.Term, st.LastTerm, st.Leader = uint64(s.Term), uint64(s.LastTerm), formatID(s.Leader)
 	st.Commit, st.First, st.Last = uint64(s.Commit), uint64(s.First), uint64(s.Last)
 	st.StepDowns, st.LastStepDown = s.StepDowns, s.LastStepDownReason
 	st.Lost, st.Repaired, st.Rebuilding = uint64(s.Lost), s.Repaired, s.Rebuilding

@@ -43,6 +43,9 @@ func (b UnusableMember) Open(context.Context, admin.OpenRequest) error { return 
 // SetAccess implements admin.Node.
 func (b UnusableMember) SetAccess(context.Context, admin.AccessRequest) error { return b.notJoined() }
 
+// Migrate implements admin.Node.
+func (b UnusableMember) Migrate(context.Context, admin.MigrateRequest) error { return b.notJoined() }
+
 func (b UnusableMember) notJoined() error {
 	return &admin.Error{Reason: admin.ReasonNotJoined, Message: b.Problem}
 }

@@ -1,9 +1,9 @@
 package ondisk
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"iter"
 	"path/filepath"
 	"syscall"
 
@@ -15,73 +15,153 @@ import (
 	"raftsman.dev/node/wal"
 )
 
-// Import creates, in an empty data directory, the only member of a new cluster with the given contents. peerAddress is the
-// host:port at which new members reach it. After an error or a crash no member starts on the directory, and Import can be
-// repeated.
-func Import(dataDir, name, peerAddress string, contents kv.Contents) (datadir.Identity, error) {
-	if err := checkPeerAddress(peerAddress); err != nil {
+// Target describes the only member of a new cluster.
+type Target struct {
+	DataDir, Name string
+	// PeerAddress is the host:port at which new members reach it.
+	PeerAddress string
+	// Cluster is the ID of the new cluster; 0 draws a random one.
+	Cluster raft.ClusterID
+	// Closed leaves the cluster closed to clients. The operator opens it.
+	Closed bool
+}
+
+// smallStore returns the options of a store that serves no clients, and must fit into any member's memory.
+func smallStore() kv.Options { return kv.Options{CacheSlots: 1 << 16, BlockCacheBytes: 16 << 20} }
+
+// UndoUnused undoes a finished import of the target's cluster, so that it can be repeated with other data. It does nothing to another
+// directory, or to a member that has ever added an entry to its log.
+func UndoUnused(t Target) error {
+	dir, err := datadir.OpenStopped(vfs.OS(), t.DataDir)
+	if err != nil {
+		return nil // Import accepts the directory, or reports why not
+	}
+	defer dir.Close()
+	if dir.Identity().Cluster != t.Cluster {
+		return nil
+	}
+	log, found, err := wal.Open(vfs.OS(), dir.Log(), wal.Options{})
+	if err == nil {
+		err = log.Close()
+	}
+	if err != nil || found.LogStart.Position.Index != 1 || len(found.Entries) > 0 {
+		return err
+	}
+	return dir.UndoImport()
+}
+
+// Importer fills the store of a new member. Call Load, then any of the Loader's methods, and Finish last.
+type Importer struct {
+	*kv.Loader // nil before Load
+	Store      *kv.Store
+	// Member is the ID of the new member. It is the same in every attempt on one data directory.
+	Member raft.MemberID
+	// Scratch is a directory on the same volume for temporary files. Import deletes it.
+	Scratch string
+
+	target           Target
+	start            raft.LogStart
+	untilMeasurement int // bytes
+	finished         bool
+}
+
+// Import creates the only member of a new cluster in a data directory without data. fill writes its state. After an error or a
+// crash no member starts on the directory, and Import can be repeated. The error matches datadir.ErrImported if an earlier call for
+// the same cluster has succeeded.
+func Import(t Target, fill func(*Importer) error) (datadir.Identity, error) {
+	if err := checkPeerAddress(t.PeerAddress); err != nil {
 		return datadir.Identity{}, err
 	}
-	id := datadir.Identity{Member: raft.MemberID(datadir.RandomID()), Cluster: raft.ClusterID(datadir.RandomID()), Name: name}
-	dir, err := datadir.BeginImport(vfs.OS(), dataDir, id)
+	t.Cluster = cmp.Or(t.Cluster, raft.ClusterID(datadir.RandomID()))
+	dir, err := datadir.BeginImport(vfs.OS(), t.DataDir, t.Name, t.Cluster)
 	if err != nil {
 		return datadir.Identity{}, err
 	}
-	// The contents take the place of the first entry. The log begins after it, so that new members receive them as a snapshot.
-	self := raft.Member{ID: id.Member, Name: name, PeerAddress: peerAddress, Suffrage: raft.SuffrageVoter}
+	// The state takes the place of the first entry. The log begins after it, so that new members receive it as a snapshot.
+	self := raft.Member{ID: dir.Identity().Member, Name: t.Name, PeerAddress: t.PeerAddress, Suffrage: raft.SuffrageVoter}
 	start := raft.LogStart{Position: raft.Position{Index: 1, Term: 1}, Config: 1, Membership: raft.Membership{Members: []raft.Member{self}}}
-	contents.Versions = whileSpaceIsLeft(dataDir, contents.Versions)
 	if err = createLog(dir, start); err == nil {
-		err = createStore(dir, start, contents)
+		err = fillStore(dir, &Importer{Member: self.ID, Scratch: dir.Scratch(), target: t, start: start}, fill)
 	}
 	if err == nil {
-		err = dir.FinishImport()
+		err = dir.FinishImport(t.Cluster)
 	} else {
 		err = errors.Join(err, dir.AbortImport())
 	}
-	if err := errors.Join(err, dir.Close()); err != nil {
-		return datadir.Identity{}, fmt.Errorf("import into data directory %s: %w", dataDir, err)
-	}
-	return id, nil
+	return dir.Identity(), errors.Join(err, dir.Close())
 }
 
-// importReserve is the free space, in bytes, below which an import stops: room for the batch, the memtables and a compaction.
-// Pebble would wait forever on a full disk.
-const importReserve = 192 << 20
+func fillStore(dir *datadir.Dir, in *Importer, fill func(*Importer) error) (err error) {
+	if in.Store, err = kv.Open(dir.Store(), smallStore()); err != nil {
+		return err
+	}
+	if err = fill(in); err == nil && !in.finished {
+		err = errors.New("the import has ended without Finish")
+	}
+	if in.Loader != nil {
+		in.Loader.Close()
+	}
+	return errors.Join(err, in.Store.Close())
+}
 
-// whileSpaceIsLeft ends the versions with an error if the volume gets low on space. It measures after every MiB.
-func whileSpaceIsLeft(dir string, versions iter.Seq2[kv.KeyValue, error]) iter.Seq2[kv.KeyValue, error] {
-	return func(yield func(kv.KeyValue, error) bool) {
-		untilMeasurement := 0 // bytes
+// Load is kv.Store.Load. Like Replay, it fails with ENOSPC before the volume is full.
+func (in *Importer) Load(c kv.Contents) (err error) {
+	versions := c.Versions
+	c.Versions = func(yield func(kv.KeyValue, error) bool) {
 		for v, err := range versions {
-			if untilMeasurement -= len(v.Key) + len(v.Value); untilMeasurement <= 0 && err == nil {
-				untilMeasurement, err = 1<<20, checkImportSpace(dir)
-			}
-			if !yield(v, err) {
+			if !yield(v, cmp.Or(err, in.checkSpace(v))) {
 				return
 			}
 		}
 	}
+	in.Loader, err = in.Store.Load(c, appliedAt(in.start))
+	return err
 }
 
-func checkImportSpace(dir string) error {
-	free, _, err := vfs.OS().Free(dir)
-	if err == nil && free < importReserve {
-		err = fmt.Errorf("only %d MiB are left on the volume: use one with twice the size of the snapshot and another %d MiB free: %w", free>>20, 2*importReserve>>20, syscall.ENOSPC)
+// Replay is kv.Loader.Replay.
+func (in *Importer) Replay(event kv.KeyValue) error {
+	if err := in.checkSpace(event); err != nil {
+		return err
+	}
+	return in.Loader.Replay(event)
+}
+
+// Finish is kv.Loader.Finish. The Target decides whether the store is open to clients.
+func (in *Importer) Finish(c kv.Completion) error {
+	c.Open = !in.target.Closed
+	err := in.Loader.Finish(c)
+	in.finished = err == nil
+	return err
+}
+
+// maxReserve is the free space, in bytes, below which an import stops: room for the batch, the memtables and a compaction. Pebble
+// would wait forever on a full disk.
+const maxReserve = 192 << 20
+
+// checkSpace measures the free space after every MiB of versions.
+func (in *Importer) checkSpace(v kv.KeyValue) error {
+	if in.untilMeasurement -= len(v.Key) + len(v.Value); in.untilMeasurement > 0 {
+		return nil
+	}
+	in.untilMeasurement = 1 << 20
+	return in.Require(0)
+}
+
+// Require returns an error that matches ENOSPC unless the volume has room for that many bytes, and a reserve.
+func (in *Importer) Require(bytes int64) error {
+	free, size, err := vfs.OS().Free(in.target.DataDir)
+	if need := bytes + min(maxReserve, size/2); err == nil && free < need {
+		err = fmt.Errorf("the volume of %s has %d MiB free, and the import needs at least %d MiB more: use a larger volume: %w", in.target.DataDir, free>>20, (need-free)>>20+1, syscall.ENOSPC)
 	}
 	return err
 }
 
-func createStore(dir *datadir.Dir, start raft.LogStart, contents kv.Contents) error {
-	store, err := kv.Open(dir.Store(), kv.Options{})
-	if err != nil {
-		return err
-	}
-	at := kv.Applied{
+// appliedAt returns the position of a store that holds everything before the start of a log.
+func appliedAt(start raft.LogStart) kv.Applied {
+	return kv.Applied{
 		Index: uint64(start.Position.Index), Term: uint64(start.Position.Term),
 		ConfigIndex: uint64(start.Config), Membership: start.Membership.AppendTo(nil),
 	}
-	return errors.Join(store.Restore(contents, at), store.Close())
 }
 
 func createLog(dir *datadir.Dir, start raft.LogStart) error {
@@ -93,6 +173,11 @@ func createLog(dir *datadir.Dir, start raft.LogStart) error {
 	if err != nil {
 		return err
 	}
-	hard := raft.HardState{Term: start.Position.Term, Vote: dir.Identity().Member, Commit: start.Position.Index}
-	return errors.Join(log.Append([]raft.Batch{{Seq: 1, LogStart: &start, Hard: &hard}}), log.Close())
+	return errors.Join(restartLog(log, start), log.Close())
+}
+
+// restartLog empties the log of a cluster's only member, which has voted for itself.
+func restartLog(log *wal.Log, start raft.LogStart) error {
+	hard := raft.HardState{Term: start.Position.Term, Vote: start.Membership.Members[0].ID, Commit: start.Position.Index}
+	return log.Append([]raft.Batch{{Seq: 1, LogStart: &start, Hard: &hard}})
 }

@@ -38,6 +38,8 @@ type State struct {
 	Store          string   `json:"store"`          // store of the API server: StoreEtcd or StoreRaftsman
 	MembersStopped []int    `json:"membersStopped"` // members of the store that were stopped with stop-member
 	APIServerFlags []string `json:"apiServerFlags"` // additional flags of the API server
+
+	ProcessesStopped []string `json:"processesStopped"` // processes that were stopped with stop-process
 }
 
 // Cluster is a development cluster, running or not.
@@ -163,7 +165,7 @@ func (c *Cluster) expected() []string {
 			names = append(names, nodeProcesses(n)...)
 		}
 	}
-	return names
+	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(c.State.ProcessesStopped, name) })
 }
 
 // onNode returns the name of the process that runs a program on a node.

@@ -47,7 +47,8 @@ func (c *Cluster) etcd() []string {
 		"etcd", "--name=devcluster", "--data-dir=" + c.Path("etcd"), "--log-level=warn",
 		"--listen-client-urls=" + client, "--advertise-client-urls=" + client,
 		"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer, "--initial-cluster=devcluster=" + peer,
-		"--unsafe-no-fsync", // the state of a development cluster need not survive a power failure
+		"--watch-progress-notify-interval=5s", // as kubeadm sets it, so that idle watches can resume after a compaction
+		"--unsafe-no-fsync",                   // the state of a development cluster need not survive a power failure
 	}
 }
 

@@ -9,6 +9,7 @@ const (
 	containerdPrograms = "github.com/containerd/containerd/v2/cmd/"
 	containerdVersion  = "v2.4.2"
 	helmVersion        = "v4.3.1"
+	versitygwVersion   = "v1.8.0"
 )
 
 // Program is one build. It creates a file with the name of the program.
@@ -38,6 +39,7 @@ func catalogue() []Program {
 		{Name: "containerd-shim-runc-v2", Package: containerdPrograms + "containerd-shim-runc-v2", Version: containerdVersion},
 		{Name: "ctr", Package: containerdPrograms + "ctr", Version: containerdVersion},
 		{Name: "helm", Package: "helm.sh/helm/v4/cmd/helm", Version: helmVersion},
+		{Name: "versitygw", Package: "github.com/versity/versitygw/cmd/versitygw", Version: versitygwVersion},
 	}
 }
 

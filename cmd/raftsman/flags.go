@@ -1,0 +1,154 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime/debug"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/node/admin"
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/etcdclient"
+	"raftsman.dev/node/limits"
+	"raftsman.dev/node/objectstore"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/storage/ondisk"
+)
+
+// idFlag is a flag with the ID of a member or a cluster.
+type idFlag[ID raft.MemberID | raft.ClusterID] struct{ id ID }
+
+func (f *idFlag[ID]) Set(text string) error {
+	id, err := strconv.ParseUint(text, 16, 64)
+	if f.id = ID(id); err != nil || len(text) != 16 || id == 0 {
+		return errors.New("write the ID as 16 hex digits")
+	}
+	return nil
+}
+
+func (f *idFlag[ID]) String() string {
+	if f.id == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%016x", uint64(f.id))
+}
+
+func (*idFlag[ID]) Type() string { return "ID" }
+
+// targetFlags describe the first member of a new cluster.
+type targetFlags struct{ ondisk.Target }
+
+func (t *targetFlags) register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&t.DataDir, "data-dir", "", "empty or missing directory for the member's data")
+	f.StringVar(&t.Name, "name", "", "name of the member")
+	f.StringVar(&t.PeerAddress, "advertise-peer", "", "address at which further members will reach this one")
+}
+
+func (t *targetFlags) check() error {
+	if t.DataDir == "" || t.Name == "" || t.PeerAddress == "" {
+		return errors.New("--data-dir, --name and --advertise-peer are required: set them to the values with which the member will start")
+	}
+	return nil
+}
+
+// passwordVariable is the environment variable with the password of --user. A flag would show it to other users of the machine.
+const passwordVariable = "RAFTSMAN_PASSWORD"
+
+// clientFlags describe the connection to a cluster, as those of etcdctl do.
+type clientFlags struct {
+	endpoints           []string
+	ca, cert, key, user string
+}
+
+func (c *clientFlags) register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringSliceVar(&c.endpoints, "endpoints", []string{"http://127.0.0.1:2379"}, "comma-separated client URLs of the members")
+	f.StringVar(&c.ca, "cacert", "", "PEM roots of the members' certificates")
+	f.StringVar(&c.cert, "cert", "", "PEM client certificate")
+	f.StringVar(&c.key, "key", "", "PEM private key of --cert")
+	f.StringVar(&c.user, "user", "", "user with the role root; its password is read from "+passwordVariable)
+}
+
+func (c *clientFlags) config() (etcdclient.Config, error) {
+	config := etcdclient.Config{Endpoints: c.endpoints, User: c.user, Password: os.Getenv(passwordVariable)}
+	if len(c.endpoints) == 0 || c.user != "" && (config.Password == "" || strings.Contains(c.user, ":")) {
+		return config, fmt.Errorf("--endpoints must not be empty, and --user needs its password in the environment variable %s", passwordVariable)
+	}
+	var errs []error
+	read := func(path string) []byte {
+		if path != "" {
+			content, err := os.ReadFile(path)
+			errs = append(errs, err)
+			return content
+		}
+		return nil
+	}
+	config.CA, config.Cert, config.Key = read(c.ca), read(c.cert), read(c.key)
+	return config, errors.Join(errs...)
+}
+
+// repositoryFlags describe a backup repository.
+type repositoryFlags struct {
+	location string
+	keys     backup.Keys
+}
+
+func (r *repositoryFlags) register(cmd *cobra.Command, name string) {
+	cmd.Flags().StringVar(&r.location, name, "", "location of the backups: a directory or s3://BUCKET/PREFIX; see raftsman backup --help")
+	_ = cmd.MarkFlagRequired(name) // fails only for an unknown flag
+}
+
+func (r *repositoryFlags) registerIdentity(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&r.keys.IdentityFile, "identity", "", "file with private keys of age, for encrypted backups")
+}
+
+func (r *repositoryFlags) open(cmd *cobra.Command) (backup.Repository, error) {
+	store, err := objectstore.Open(r.location)
+	return backup.Repository{Store: store, Keys: r.keys, Progress: cmd.ErrOrStderr()}, err
+}
+
+// maxResultError is the length of an error in a result, in bytes. A termination message has at most 4 KiB.
+const maxResultError = 2000
+
+// limitGarbage makes the garbage collector respect the memory limit of a container. A command also works if the limit is unknown.
+func limitGarbage() {
+	if p, err := limits.Measure(); err == nil {
+		debug.SetMemoryLimit(p.GoLimit)
+	}
+}
+
+// asJob makes run the action of a command that the operator may run in a Job. run's context ends with a signal to stop.
+func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error)) *cobra.Command {
+	var file string
+	cmd.Flags().StringVar(&file, "result-file", "", "file to which the result is written as JSON")
+	cmd.Args = noArguments
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		keepPrivate()
+		limitGarbage()
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		result, err := run(ctx)
+		if err != nil && ctx.Err() != nil {
+			err = fmt.Errorf("%s was stopped by a signal before it had finished: run it again (%w)", cmd.CommandPath(), err)
+		}
+		if err = outcome.OneLine(err); err != nil {
+			result = admin.JobResult{Error: fmt.Sprintf("%.*s", maxResultError, err)}
+		}
+		if file == "" {
+			return err
+		}
+		text, encodeErr := json.Marshal(result)
+		return errors.Join(err, encodeErr, os.WriteFile(file, text, 0o600))
+	}
+	return cmd
+}

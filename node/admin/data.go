@@ -1,0 +1,121 @@
+package admin
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"time"
+)
+
+// Archive is the state of the archive of changes, as the leader reports it.
+type Archive struct {
+	// Revision is the newest archived revision.
+	Revision int64 `json:"revision,omitempty"`
+	// Until is the time up to which all changes are archived; zero if it is unknown. RPOSeconds is its age.
+	Until      time.Time `json:"until,omitzero"`
+	RPOSeconds float64   `json:"rpoSeconds,omitempty"`
+	// NeedsBackup says that the archive cannot be restored, because no backup at its location reaches its beginning.
+	NeedsBackup bool `json:"needsBackup,omitempty"`
+	// Problem says why the last upload has failed, and what to do.
+	Problem string `json:"problem,omitempty"`
+}
+
+// MigrateRequest makes the unjoined member MemberID copy a running etcd, and then become the first member of cluster ClusterID.
+// It can be repeated with another CutOver or Source.
+type MigrateRequest struct {
+	ClusterID string `json:"clusterID"`
+	MemberID  string `json:"memberID"`
+	// Source is nil to cancel the migration.
+	Source *Source `json:"source,omitempty"`
+	// CutOver requests that the source be frozen and the migration finished, once the copy is complete.
+	CutOver bool `json:"cutOver,omitempty"`
+}
+
+// Source is an etcd cluster with the credentials for it. The member keeps them only in memory.
+type Source struct {
+	Endpoints []string `json:"endpoints"`
+	// CA, Cert and Key are PEM.
+	CA       []byte `json:"ca,omitempty"`
+	Cert     []byte `json:"cert,omitempty"`
+	Key      []byte `json:"key,omitempty"`
+	User     string `json:"user,omitempty"`
+	Password string `json:"password,omitempty"`
+}
+
+// Digest identifies a source with its credentials; "" for nil.
+func (s *Source) Digest() string {
+	if s == nil {
+		return ""
+	}
+	text, _ := json.Marshal(s) // cannot fail for strings and bytes
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:4])
+}
+
+// MigrationPhase is a step of a migration.
+type MigrationPhase string
+
+const (
+	MigrationChecking    MigrationPhase = "Checking"    // pre-flight checks of the source
+	MigrationCopying     MigrationPhase = "Copying"     // the snapshot is downloaded and loaded
+	MigrationComparing   MigrationPhase = "Comparing"   // the copy follows the source, and all keys are compared
+	MigrationFollowing   MigrationPhase = "Following"   // the copy follows the source, and is ready for the cut-over
+	MigrationCuttingOver MigrationPhase = "CuttingOver" // the source is about to be frozen, or is frozen
+)
+
+// Migration is the state of a migration in progress.
+type Migration struct {
+	// ClusterID, SourceDigest and CutOver are those of the newest request.
+	ClusterID    string         `json:"clusterID"`
+	SourceDigest string         `json:"sourceDigest"`
+	CutOver      bool           `json:"cutOver,omitempty"`
+	Phase        MigrationPhase `json:"phase"`
+	// CopiedBytes of SnapshotBytes are downloaded.
+	CopiedBytes   int64 `json:"copiedBytes,omitempty"`
+	SnapshotBytes int64 `json:"snapshotBytes,omitempty"`
+	ComparedKeys  int64 `json:"comparedKeys,omitempty"`
+	// Revision is that of the copy, and SourceRevision the last one that the source has reported.
+	Revision       int64 `json:"revision,omitempty"`
+	SourceRevision int64 `json:"sourceRevision,omitempty"`
+	// Findings are results of the pre-flight checks that do not prevent the migration.
+	Findings []string `json:"findings,omitempty"`
+	// Problem says why the migration does not progress, or why its last attempt has failed.
+	Problem string `json:"problem,omitempty"`
+}
+
+// Describe returns the state in one line.
+func (m Migration) Describe() string {
+	text := map[MigrationPhase]string{
+		MigrationChecking:    "checking the source",
+		MigrationCopying:     fmt.Sprintf("copying a snapshot of the source: %d of %d MiB are downloaded", m.CopiedBytes>>20, m.SnapshotBytes>>20),
+		MigrationComparing:   fmt.Sprintf("comparing the copy with the source: %d keys are equal so far", m.ComparedKeys),
+		MigrationFollowing:   fmt.Sprintf("ready for the cut-over: all keys are equal, and the copy is at revision %d of %d", m.Revision, m.SourceRevision),
+		MigrationCuttingOver: "cutting over",
+	}[m.Phase]
+	if m.Problem != "" {
+		text += "; " + m.Problem
+	}
+	return text
+}
+
+// JobResult is what a command reports to the operator in the termination message of its Job's container, which has at most 4 KiB.
+type JobResult struct {
+	// Error is set if the command has failed.
+	Error string `json:"error,omitempty"`
+	// Location is the snapshot that was written or restored, and Revision that of the state.
+	Location string `json:"location,omitempty"`
+	Revision int64  `json:"revision,omitempty"`
+	// NewRevision is the first revision of a restored cluster.
+	NewRevision int64 `json:"newRevision,omitempty"`
+	// The remaining fields describe a backup. Bytes and SHA256 are those of the stored object.
+	ClusterID string    `json:"clusterID,omitempty"`
+	Bytes     int64     `json:"bytes,omitempty"`
+	SHA256    string    `json:"sha256,omitempty"`
+	Started   time.Time `json:"started,omitzero"`
+	Finished  time.Time `json:"finished,omitzero"`
+	Verified  bool      `json:"verified,omitempty"`
+	// Pruned are the names of the first deleted backups. Pruning says what was deleted, or why not.
+	Pruned  []string `json:"pruned,omitempty"`
+	Pruning string   `json:"pruning,omitempty"`
+}

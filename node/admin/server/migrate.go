@@ -1,0 +1,71 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"raftsman.dev/node/admin"
+	"raftsman.dev/node/raft"
+)
+
+// Migrate implements admin.Node: the member stops, and continues as a MigratingMember.
+func (m Member) Migrate(_ context.Context, request admin.MigrateRequest) error {
+	cluster, err := m.Identity.checkFirstMember(request.ClusterID, request.MemberID)
+	switch {
+	case err != nil || request.Source == nil || m.Membership.Local.Cluster() == cluster:
+		return err
+	case m.state() != admin.StateUnjoined:
+		return m.otherCluster(request.ClusterID)
+	case m.BeginMigration == nil:
+		return &admin.Error{Reason: admin.ReasonInvalid, Message: "only a member under the operator accepts this request: use raftsman migrate"}
+	}
+	m.BeginMigration(cluster, request)
+	return nil
+}
+
+// checkFirstMember parses the IDs of a request that makes this member the first one of a cluster.
+func (i Identity) checkFirstMember(clusterID, memberID string) (raft.ClusterID, error) {
+	cluster, err := parseID[raft.ClusterID]("clusterID", clusterID)
+	if err != nil {
+		return 0, err
+	}
+	member, err := parseID[raft.MemberID]("the member's ID", memberID)
+	if err == nil && member != i.Member {
+		err = &admin.Error{Reason: admin.ReasonOtherMember, Message: fmt.Sprintf("the request is for member %v, but this is member %v", member, i.Member)}
+	}
+	return cluster, err
+}
+
+// ErrMigrating is why a MigratingMember serves nothing else.
+var ErrMigrating = errors.New("this member is copying an etcd cluster")
+
+// MigratingMember implements admin.Node while a member copies an etcd cluster.
+type MigratingMember struct {
+	UnusableMember
+	Cluster   raft.ClusterID
+	Migration interface {
+		Status() *admin.Migration
+		Update(admin.MigrateRequest)
+	}
+}
+
+// Status implements admin.Node.
+func (m MigratingMember) Status(context.Context, admin.StatusOptions) (admin.Status, error) {
+	st := m.Identity.status(admin.StateUnjoined)
+	st.Migration = m.Migration.Status()
+	return st, nil
+}
+
+// Migrate implements admin.Node. A request for another cluster cancels the migration.
+func (m MigratingMember) Migrate(_ context.Context, request admin.MigrateRequest) error {
+	cluster, err := m.Identity.checkFirstMember(request.ClusterID, request.MemberID)
+	if err != nil {
+		return err
+	}
+	if cluster != m.Cluster {
+		request.Source = nil
+	}
+	m.Migration.Update(request)
+	return nil
+}

@@ -1,0 +1,124 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
+)
+
+// Suffixes of the names of objects.
+const (
+	compressedSuffix = ".zst"
+	encryptedSuffix  = ".age"
+)
+
+// Keys encrypt and decrypt. The zero value does neither.
+type Keys struct {
+	// Recipients are public keys of age. Each of their private keys can decrypt what is written.
+	Recipients []string
+	// IdentityFile holds private keys of age.
+	IdentityFile string
+}
+
+// Check returns an error for an invalid public key.
+func (k Keys) Check() error {
+	_, err := k.recipients()
+	return err
+}
+
+func (k Keys) recipients() ([]age.Recipient, error) {
+	if len(k.Recipients) == 0 {
+		return nil, nil
+	}
+	all, err := age.ParseRecipients(strings.NewReader(strings.Join(k.Recipients, "\n")))
+	if err != nil { // without the cause, which would quote a private key that was given by mistake
+		return nil, errors.New("a recipient is not a public key of age: use one that begins with age1, as age-keygen prints it")
+	}
+	return all, nil
+}
+
+func (k Keys) suffix() string {
+	if len(k.Recipients) == 0 {
+		return compressedSuffix
+	}
+	return compressedSuffix + encryptedSuffix
+}
+
+// recipientsSum returns a checksum of a set of public keys.
+func recipientsSum(recipients []string) uint32 {
+	return crc32.ChecksumIEEE([]byte(strings.Join(slices.Sorted(slices.Values(recipients)), "\n")))
+}
+
+// encode compresses and encrypts what write writes. It uses one goroutine and a few MiB.
+func (k Keys) encode(out io.Writer, write func(io.Writer) error) error {
+	recipients, err := k.recipients()
+	if err != nil {
+		return err
+	}
+	var encrypted io.WriteCloser
+	if len(recipients) > 0 {
+		if encrypted, err = age.Encrypt(out, recipients...); err != nil {
+			return err
+		}
+		out = encrypted
+	}
+	compressed, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	if err == nil {
+		err = write(compressed)
+	}
+	if err == nil { // after an error the output must stay incomplete
+		err = compressed.Close()
+	}
+	if err == nil && encrypted != nil {
+		err = encrypted.Close()
+	}
+	return err
+}
+
+// errKey matches the errors for a private key that is missing or wrong.
+var errKey = errors.New("set the private key (identity) that belongs to one of its recipients")
+
+// decode decrypts and decompresses an object, as far as its name says so, and passes the result to read.
+func (k Keys) decode(name string, in io.Reader, read func(io.Reader) error) (err error) {
+	name, encrypted := strings.CutSuffix(name, encryptedSuffix)
+	if encrypted {
+		if in, err = k.decrypt(in); err != nil {
+			return err
+		}
+	}
+	if !strings.HasSuffix(name, compressedSuffix) {
+		return read(in)
+	}
+	decompressed, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(128<<20))
+	if err != nil {
+		return err
+	}
+	defer decompressed.Close()
+	return read(decompressed)
+}
+
+func (k Keys) decrypt(in io.Reader) (io.Reader, error) {
+	if k.IdentityFile == "" {
+		return nil, fmt.Errorf("it is encrypted: %w", errKey)
+	}
+	text, err := os.ReadFile(k.IdentityFile)
+	if err != nil {
+		return nil, fmt.Errorf("it is encrypted: %w: %w", err, errKey)
+	}
+	identities, err := age.ParseIdentities(strings.NewReader(string(text)))
+	if err != nil {
+		return nil, fmt.Errorf("it is encrypted, and %s holds no private keys of age: %w", k.IdentityFile, errKey)
+	}
+	in, err = age.Decrypt(in, identities...)
+	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
+		return nil, fmt.Errorf("it is encrypted to other keys than those in %s: %w", k.IdentityFile, errKey)
+	}
+	return in, err
+}

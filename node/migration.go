@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"raftsman.dev/node/admin"
+	"raftsman.dev/node/admin/server"
+	"raftsman.dev/node/clientport"
+	"raftsman.dev/node/health"
+	"raftsman.dev/node/migrate"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/storage/ondisk"
+)
+
+// migrationOrder is the operator's request that a member without a cluster copy an etcd cluster.
+type migrationOrder struct {
+	cluster raft.ClusterID
+	request admin.MigrateRequest
+}
+
+// beginMigration makes Run stop the member for a migration.
+func (m *Member) beginMigration(cluster raft.ClusterID, request admin.MigrateRequest) {
+	select {
+	case m.migration <- migrationOrder{cluster, request}:
+	default: // the operator repeats its request
+	}
+}
+
+// runMigration fills the data directory of a stopped member, and serves only the admin and metrics ports meanwhile.
+func runMigration(ctx context.Context, stopped *Member, order migrationOrder) error {
+	m := newMember(stopped.cfg)
+	m.identity = stopped.identity
+	if err := m.prepare(); err != nil {
+		return err
+	}
+	target := ondisk.Target{DataDir: m.cfg.DataDir, Name: m.cfg.Name, PeerAddress: m.cfg.AdvertisePeer, Cluster: order.cluster, Closed: true}
+	service := migrate.NewService(target, order.request, m.cfg.Log)
+	pages, probes := http.NewServeMux(), health.MigratingMember(server.ErrMigrating, clientport.Versions())
+	health.Register(pages, probes)
+	unusable := server.UnusableMember{Identity: m.adminIdentity(), Problem: server.ErrMigrating.Error()}
+	m.serveAdminAndMetrics(server.MigratingMember{UnusableMember: unusable, Cluster: order.cluster, Migration: service}, pages, probes)
+	// Clients that are already pointed at this member must fail at once, not wait for an answer.
+	err := m.ports.Client.Close()
+	service.Run(ctx)
+	return errors.Join(err, m.Stop(context.Background()))
+}

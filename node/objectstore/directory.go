@@ -1,0 +1,129 @@
+package objectstore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+// directory is a Store in a file system. It writes each object to a temporary file beside it, whose name ends with ".tmp" and
+// digits. A crash leaves that file, and List returns it.
+type directory string
+
+func (d directory) String() string { return string(d) }
+
+func (directory) LockPeriod() time.Duration { return 0 }
+
+func (d directory) path(name string) string {
+	return filepath.Join(string(d), filepath.FromSlash(name))
+}
+
+func (d directory) Put(_ context.Context, name string, content io.Reader, _ int64) error {
+	return d.explain(d.write(d.path(name), content, os.Rename))
+}
+
+func (d directory) PutIfAbsent(_ context.Context, name string, content []byte) error {
+	return d.explain(d.write(d.path(name), bytes.NewReader(content), linkIfAbsent))
+}
+
+// linkIfAbsent gives a file a second name unless that exists. Without hard links, as on SMB, the check is not atomic.
+func linkIfAbsent(from, to string) error {
+	err := os.Link(from, to)
+	if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, syscall.EPERM) {
+		return err
+	}
+	if _, err := os.Lstat(to); err == nil {
+		return fmt.Errorf("%s: %w", to, fs.ErrExist)
+	}
+	return os.Rename(from, to)
+}
+
+// write makes the content durable in a temporary file, and then gives it its name with publish.
+func (d directory) write(path string, content io.Reader, publish func(from, to string) error) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
+		return err
+	}
+	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".tmp")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(file.Name())
+	_, err = io.Copy(file, content)
+	// The group can read it: Pods of another namespace may have another user ID.
+	if err = errors.Join(err, file.Chmod(0o640), file.Sync(), file.Close()); err == nil {
+		err = publish(file.Name(), path)
+	}
+	for dir := filepath.Dir(path); err == nil; dir = filepath.Dir(dir) {
+		if err = syncDir(dir); dir == filepath.Dir(d.path("")) {
+			break
+		}
+	}
+	return err
+}
+
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if errors.Is(err, fs.ErrPermission) { // a parent that this process cannot have changed
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+func (d directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
+	file, err := os.Open(d.path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", d.path(name), ErrNotFound)
+	}
+	if err != nil {
+		return nil, d.explain(err)
+	}
+	return file, nil
+}
+
+func (d directory) List(_ context.Context, dir string) (all []Object, err error) {
+	entries, err := os.ReadDir(d.path(dir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		info, err := e.Info()
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, d.explain(err)
+		}
+		all = append(all, Object{Name: e.Name(), IsDir: e.IsDir(), Bytes: info.Size(), Modified: info.ModTime()})
+	}
+	return all, d.explain(err)
+}
+
+func (d directory) Delete(_ context.Context, name string) error {
+	if err := os.Remove(d.path(name)); !errors.Is(err, fs.ErrNotExist) {
+		return d.explain(err)
+	}
+	return nil
+}
+
+// explain adds the remedy to an error.
+func (d directory) explain(err error) error {
+	switch {
+	case errors.Is(err, fs.ErrExist):
+		return fmt.Errorf("%w: %w", err, ErrExists)
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return fmt.Errorf("%w; the volume of %s is full: expand it, or keep fewer backups", err, d)
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("%w; give user ID %d access to %s", err, os.Geteuid(), d)
+	}
+	return err
+}

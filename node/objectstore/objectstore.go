@@ -1,0 +1,71 @@
+// Package objectstore stores named objects in an S3 bucket or in a directory. It knows nothing about their contents.
+//
+// A location is a path, or a URL of the form
+//
+//	s3://BUCKET/PREFIX?PARAMETER=VALUE&...
+//
+//	endpoint     URL of the server; default https://s3.amazonaws.com
+//	region       default: the server is asked
+//	pathStyle    "true" puts the bucket into the path instead of the host name
+//	ca           file with the PEM roots of the server; default: those of the system, or Mozilla's if it has none
+//	credentials  directory with the files AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN, which
+//	             are read for every request; default: environment variables of these names, ~/.aws/credentials, or the identity
+//	             of the Pod or the machine
+//	lockMode     "governance" or "compliance" protects new objects with S3 Object Lock
+//	lockDays     for how many days
+package objectstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+)
+
+// Errors that callers match.
+var (
+	ErrNotFound = errors.New("no such object")
+	ErrExists   = errors.New("the object already exists")
+)
+
+// Store is a bucket or a directory. Names are relative to its location, and use slashes. An object becomes visible only when it is
+// complete and durable. Errors name the location and the remedy. A Store is safe for concurrent use.
+type Store interface {
+	// Put stores a stream of about maxBytes or less, under a name that is never used twice.
+	Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error
+	// PutIfAbsent stores a small object. The error matches ErrExists if there is one of this name.
+	PutIfAbsent(ctx context.Context, name string, content []byte) error
+	// Get opens an object. The error matches ErrNotFound if there is none.
+	Get(ctx context.Context, name string) (io.ReadCloser, error)
+	// List returns the objects and the directories in a directory, sorted by name. "" is the top directory.
+	List(ctx context.Context, dir string) ([]Object, error)
+	// Delete deletes an object, if it exists.
+	Delete(ctx context.Context, name string) error
+	// LockPeriod returns for how long new objects are protected from deletion.
+	LockPeriod() time.Duration
+	// String returns the location without its parameters.
+	String() string
+}
+
+// Object is an entry of a directory.
+type Object struct {
+	// Name does not include the directory.
+	Name  string
+	IsDir bool
+	Bytes int64
+	// Modified is by the clock of the store, not by that of the writer.
+	Modified time.Time
+}
+
+// Open returns the store at a location. It checks the form of the location, but sends no request.
+func Open(location string) (Store, error) {
+	switch {
+	case strings.HasPrefix(location, "s3://"):
+		return openS3(location)
+	case location == "" || strings.Contains(location, "://"):
+		return nil, fmt.Errorf("the location %q is not supported: use s3://BUCKET/PREFIX or the path of a directory", location)
+	}
+	return directory(location), nil
+}

@@ -1,0 +1,207 @@
+package objectstore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// maxAttempts is how often a request is sent before its error is returned. Callers retry later.
+const maxAttempts = 4
+
+var parameters = []string{"endpoint", "region", "pathStyle", "ca", "credentials", "lockMode", "lockDays"}
+
+// bucket is a Store in S3.
+type bucket struct {
+	client       *minio.Client
+	name, prefix string
+	lockMode     minio.RetentionMode
+	lockPeriod   time.Duration
+}
+
+func openS3(location string) (*bucket, error) {
+	u, err := url.Parse(location)
+	if err != nil || u.Host == "" || u.User != nil {
+		return nil, errors.New("the location is not a valid URL: write it as s3://BUCKET/PREFIX, without credentials")
+	}
+	b := &bucket{name: u.Host, prefix: strings.Trim(u.Path, "/")}
+	query, err := url.ParseQuery(u.RawQuery)
+	if err == nil {
+		err = b.configure(query)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("location %s: %w", b, err)
+	}
+	return b, nil
+}
+
+func (b *bucket) configure(query url.Values) error {
+	for name := range query {
+		if !slices.Contains(parameters, name) {
+			return fmt.Errorf("the parameter %q is unknown: use %s", name, strings.Join(parameters, ", "))
+		}
+	}
+	if query.Has("lockMode") || query.Has("lockDays") {
+		days, err := strconv.ParseUint(query.Get("lockDays"), 10, 16)
+		b.lockMode, b.lockPeriod = minio.RetentionMode(strings.ToUpper(query.Get("lockMode"))), time.Duration(days)*24*time.Hour
+		if err != nil || days == 0 || !b.lockMode.IsValid() {
+			return errors.New("set lockMode to governance or compliance, and lockDays to a positive number")
+		}
+	}
+	endpoint, err := url.Parse(cmp.Or(query.Get("endpoint"), "https://s3.amazonaws.com"))
+	if err != nil || endpoint.Scheme != "https" && endpoint.Scheme != "http" || endpoint.Host == "" || len(endpoint.Path) > 1 || endpoint.User != nil {
+		return errors.New("the endpoint is not valid: write it as https://HOST or https://HOST:PORT, without credentials") // unquoted, because it may have some
+	}
+	options := &minio.Options{Secure: endpoint.Scheme == "https", Region: query.Get("region"), Creds: credentialsIn(query.Get("credentials")), MaxRetries: maxAttempts}
+	switch style := query.Get("pathStyle"); style {
+	case "true":
+		options.BucketLookup = minio.BucketLookupPath
+	case "false", "":
+	default:
+		return fmt.Errorf("pathStyle is %q: set it to true or false", style)
+	}
+	transport, err := minio.DefaultTransport(options.Secure)
+	if err == nil && options.Secure {
+		transport.TLSClientConfig.RootCAs, err = rootsIn(query.Get("ca"))
+	}
+	if err != nil {
+		return err
+	}
+	dial := transport.DialContext
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		c, err := dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return deadlineConn{c}, nil
+	}
+	options.Transport = transport
+	b.client, err = minio.New(endpoint.Host, options)
+	return err
+}
+
+// stallTimeout is how long a connection may be without progress. A server that hangs would otherwise block a transfer forever.
+const stallTimeout = time.Minute
+
+// deadlineConn is a connection whose reads and writes fail after stallTimeout without progress of either.
+type deadlineConn struct{ net.Conn }
+
+func (c deadlineConn) Read(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(stallTimeout)) // Read fails, too, if the connection is closed
+	return c.Conn.Read(p)
+}
+
+func (c deadlineConn) Write(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(stallTimeout))
+	return c.Conn.Write(p)
+}
+
+func (b *bucket) String() string { return "s3://" + path.Join(b.name, b.prefix) }
+
+func (b *bucket) LockPeriod() time.Duration { return b.lockPeriod }
+
+func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
+
+// putOptions sends an MD5, which Object Lock requires. Unlike newer checksums, all implementations of S3 accept it. It disables
+// the library's uploads in parts, which drop the condition of PutIfAbsent.
+func (b *bucket) putOptions() minio.PutObjectOptions {
+	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true, DisableMultipart: true}
+	if b.lockPeriod > 0 {
+		o.Mode, o.RetainUntilDate = b.lockMode, time.Now().Add(b.lockPeriod).UTC()
+	}
+	return o
+}
+
+func (b *bucket) PutIfAbsent(ctx context.Context, name string, content []byte) error {
+	o := b.putOptions()
+	o.SetMatchETagExcept("*")
+	_, err := b.client.PutObject(ctx, b.name, b.key(name), bytes.NewReader(content), int64(len(content)), o)
+	return b.explain("write", name, err)
+}
+
+func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	body, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.key(name), minio.GetObjectOptions{})
+	return body, b.explain("read", name, err)
+}
+
+func (b *bucket) List(ctx context.Context, dir string) (all []Object, err error) {
+	prefix := strings.TrimPrefix(b.key(dir)+"/", "/")
+	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
+		if o.Err != nil {
+			return nil, b.explain("list", dir, o.Err)
+		}
+		if name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/"); name != "" {
+			all = append(all, Object{Name: name, IsDir: isDir, Bytes: o.Size, Modified: o.LastModified})
+		}
+	}
+	slices.SortFunc(all, func(a, b Object) int { return strings.Compare(a.Name, b.Name) })
+	return all, b.explain("list", dir, ctx.Err()) // the library ends a canceled listing without an error
+}
+
+func (b *bucket) Delete(ctx context.Context, name string) error {
+	return b.explain("delete", name, b.client.RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{}))
+}
+
+// remedies says what to do about the error codes of S3.
+var remedies = map[string]string{
+	"InvalidAccessKeyId":           "correct the credentials",
+	"XAdminUserNotFound":           "correct the credentials",
+	"SignatureDoesNotMatch":        "correct the credentials",
+	"ExpiredToken":                 "renew the credentials",
+	"AccessDenied":                 "use credentials that may list the bucket, and get, put and delete its objects",
+	"NoSuchBucket":                 "create the bucket, or correct its name",
+	"NoSuchUpload":                 "try again, and let no lifecycle rule abort uploads that are still running",
+	"ConditionalRequestConflict":   "try again",
+	"RequestTimeTooSkewed":         "correct the clock of this machine",
+	"AuthorizationHeaderMalformed": "correct the region",
+	"PermanentRedirect":            "correct the region or the endpoint",
+	"QuotaExceeded":                "free space in the bucket, or keep fewer backups",
+	"XMinioStorageFull":            "free space in the bucket, or keep fewer backups",
+	"InsufficientStorage":          "free space in the bucket, or keep fewer backups",
+}
+
+// remedy returns what to do about an error response.
+func remedy(response minio.ErrorResponse) string {
+	// The code for a bucket without Object Lock is that of many other errors.
+	if strings.Contains(strings.ReplaceAll(response.Message, " ", ""), "missingObjectLockConfiguration") {
+		return "enable Object Lock for the bucket, or do not request a lock"
+	}
+	return cmp.Or(remedies[response.Code], "check the bucket's settings, its free space, and the log of the server")
+}
+
+// explain adds the object and the remedy to an error.
+func (b *bucket) explain(verb, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	what := fmt.Sprintf("%s s3://%s", verb, path.Join(b.name, b.key(name)))
+	response, answered := errors.AsType[minio.ErrorResponse](err)
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, unreachable := errors.AsType[net.Error](err)
+	switch {
+	case response.Code == "NoSuchKey":
+		return fmt.Errorf("%s: %w", what, ErrNotFound)
+	case response.Code == "PreconditionFailed":
+		return fmt.Errorf("%s: %w", what, ErrExists)
+	case answered:
+		return fmt.Errorf("%s: %s (%s); %s", what, strings.TrimSuffix(response.Error(), "."), response.Code, remedy(response))
+	case untrusted:
+		return fmt.Errorf("%s: %w; set the CA of the server", what, err)
+	case unreachable && !errors.Is(err, context.Canceled):
+		return fmt.Errorf("%s: %w; check the endpoint, and that the server runs and is reachable", what, err)
+	}
+	return fmt.Errorf("%s: %w", what, err)
+}
