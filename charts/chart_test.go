@@ -56,7 +56,7 @@ func TestLint(t *testing.T) {
 	}
 }
 
-// TestGolden renders the chart with each testdata/*.values.yaml, without the CRD, which TestDefinition covers.
+// TestGolden renders the chart with each testdata/*.values.yaml, without the CRDs, which TestDefinition covers.
 func TestGolden(t *testing.T) {
 	cases, err := filepath.Glob("testdata/*.values.yaml")
 	if err != nil || len(cases) == 0 {
@@ -82,9 +82,18 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestDefinition compares the chart's CRD with the one generated from the Go types.
+// TestDefinition compares the chart's CRDs with those generated from the Go types.
 func TestDefinition(t *testing.T) {
-	text, err := os.ReadFile("../config/crd/bases/raftsman.dev_raftclusters.yaml")
+	for _, plural := range []string{"raftclusters", "raftbackups", "raftbackupschedules"} {
+		t.Run(plural, func(t *testing.T) { checkDefinition(t, plural) })
+	}
+	if out := template(t, "--set=crds.enabled=false"); strings.Contains(out, "kind: CustomResourceDefinition") {
+		t.Error("crds.enabled=false renders a CRD")
+	}
+}
+
+func checkDefinition(t *testing.T, plural string) {
+	text, err := os.ReadFile("../config/crd/bases/raftsman.dev_" + plural + ".yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +103,7 @@ func TestDefinition(t *testing.T) {
 		"helm.sh/resource-policy": "keep", "argocd.argoproj.io/sync-options": "Prune=false,Delete=false", "kustomize.toolkit.fluxcd.io/prune": "disabled",
 	}
 	for _, set := range []string{"crds.keep=true", "crds.keep=false"} {
-		got := fields(t, template(t, "--show-only=templates/crd-raftclusters.yaml", "--set="+set))
+		got := fields(t, template(t, "--show-only=templates/crd-"+plural+".yaml", "--set="+set))
 		notes := got["metadata"].(map[string]any)["annotations"].(map[string]any)
 		for note, value := range keep {
 			if kept := notes[note] == value; kept != (set == "crds.keep=true") {
@@ -105,9 +114,6 @@ func TestDefinition(t *testing.T) {
 		if !bytes.Equal(encode(t, got), encode(t, want)) {
 			t.Errorf("%s: the CRD in the chart differs from the one in config/crd: run make generate", set)
 		}
-	}
-	if out := template(t, "--set=crds.enabled=false"); strings.Contains(out, "kind: CustomResourceDefinition") {
-		t.Error("crds.enabled=false renders the CRD")
 	}
 }
 

@@ -1,7 +1,7 @@
 // Package controllers is the operator: the manager and the reconciler. A reconcile observes one RaftCluster, plans one step,
 // performs it and reports the result.
 //
-// The markers here and in package signer list the operator's permissions; config/ and the chart are generated from them. The
+// The markers here and in packages backups and signer list the operator's permissions; config/ and the chart are generated from them. The
 // operator never deletes Services, ServiceAccounts or disruption budgets. It still needs the permission: where Kubernetes
 // checks it, as on OpenShift, only a client that may delete an object may become its owner.
 //
@@ -10,6 +10,7 @@
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftclusters,verbs=get;list;watch
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftclusters/status,verbs=update
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftclusters/finalizers,verbs=update
+// +kubebuilder:rbac:groups=batch,resources=jobs,verbs=get;create;delete
 // +kubebuilder:rbac:groups=apps,resources=statefulsets,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=services;serviceaccounts,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups=networking.k8s.io,resources=networkpolicies,verbs=get;list;watch;create;patch;delete

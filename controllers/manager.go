@@ -35,6 +35,7 @@ import (
 
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/act"
+	"raftsman.dev/controllers/backups"
 	"raftsman.dev/controllers/observe"
 	"raftsman.dev/controllers/plan"
 	"raftsman.dev/controllers/ports"
@@ -143,12 +144,16 @@ func addSigner(m manager.Manager, o Options) (whyNot string, err error) {
 }
 
 // cached returns cache options that select RaftClusters and their objects, in one namespace or, if it is empty, in all.
-func cached(namespace string) cache.Options {
+func cached(namespace string, withBackups bool) cache.Options {
 	var ours client.ListOptions
 	client.HasLabels{api.LabelCluster}.ApplyToList(&ours)
 	options := cache.Options{
 		DefaultLabelSelector: ours.LabelSelector,
 		ByObject:             map[client.Object]cache.ByObject{observe.Raw(): {Label: labels.Everything()}},
+	}
+	if withBackups {
+		options.ByObject[&api.RaftBackup{}] = cache.ByObject{Label: labels.Everything()}
+		options.ByObject[&api.RaftBackupSchedule{}] = cache.ByObject{Label: labels.Everything()}
 	}
 	if namespace != "" {
 		options.DefaultNamespaces = map[string]cache.Config{namespace: {}}
@@ -157,7 +162,7 @@ func cached(namespace string) cache.Options {
 }
 
 // setUp adds the reconciler and its watches to the manager of a namespace; "" stands for all namespaces.
-func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)) error {
+func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step), withBackups bool) error {
 	assigned, err := assignsIDs(m.GetRESTMapper())
 	if err != nil {
 		return err
@@ -170,7 +175,7 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 	r := &Reconciler{
 		Observer: observe.Observer{
 			Objects: m.GetClient(), DryRun: client.NewDryRunClient(m.GetClient()), Live: m.GetAPIReader(), Secrets: store, Defaults: defaults,
-			NoSigner: o.noSigner,
+			NoSigner: o.noSigner, Reports: &observe.Reports{},
 		},
 		Actor: act.Actor{
 			Objects: m.GetClient(), Live: m.GetAPIReader(), Defaults: defaults, NewClusterID: newClusterID,
@@ -196,7 +201,10 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 	if err != nil {
 		return fmt.Errorf("watch RaftClusters and their objects: %w", err)
 	}
-	return nil
+	if !withBackups {
+		return nil
+	}
+	return (&backups.Controller{Objects: m.GetClient(), Live: m.GetAPIReader(), Events: r.Events, Defaults: defaults}).AddTo(m)
 }
 
 // assignsIDs reports whether this Kubernetes assigns user IDs to Pods by namespace and rejects others, as OpenShift does.

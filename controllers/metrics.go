@@ -44,7 +44,7 @@ type clusterCollector struct {
 	source  source
 	elected <-chan struct{}
 
-	conditions, members, disks, namespaces, expiry, plainText *prometheus.Desc
+	conditions, members, disks, namespaces, expiry, plainText, rpo *prometheus.Desc
 }
 
 func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector {
@@ -52,6 +52,7 @@ func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector
 		source: from, elected: elected,
 		expiry:     prometheus.NewDesc("raftsman_cluster_certificate_expiry_timestamp_seconds", "Time at which the first certificate of a RaftCluster expires, by kind: leaf or root.", []string{"namespace", "name", "kind"}, nil),
 		plainText:  prometheus.NewDesc("raftsman_cluster_plain_text_clients", "Number of addresses from which clients connect to a RaftCluster without TLS, at most 32.", []string{"namespace", "name"}, nil),
+		rpo:        prometheus.NewDesc("raftsman_cluster_archive_rpo_seconds", "Age of the newest state in the archive of a RaftCluster, at the last observation.", []string{"namespace", "name"}, nil),
 		conditions: prometheus.NewDesc("raftsman_cluster_condition", "1 while a condition of a RaftCluster is True, else 0.", []string{"namespace", "name", "condition"}, nil),
 		disks:      prometheus.NewDesc("raftsman_cluster_disks", "Number of members of a RaftCluster by the state of their disk: ok, filling, low or full.", []string{"namespace", "name", "state"}, nil),
 		namespaces: prometheus.NewDesc("raftsman_operator_namespace_watched", "1 for a namespace whose RaftClusters the operator manages, 0 for one that it cannot read: status there is out of date. An empty name stands for all namespaces.", []string{"namespace"}, nil),
@@ -61,7 +62,7 @@ func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector
 
 // Describe implements prometheus.Collector.
 func (c *clusterCollector) Describe(descriptions chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.conditions, c.members, c.disks, c.namespaces, c.expiry, c.plainText} {
+	for _, d := range []*prometheus.Desc{c.conditions, c.members, c.disks, c.namespaces, c.expiry, c.plainText, c.rpo} {
 		descriptions <- d
 	}
 }
@@ -81,6 +82,9 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 	for _, r := range c.source.clusters(ctx) {
 		c.collectCluster(&r, metrics)
 		c.collectTLS(&r, metrics)
+		if a := r.Status.Archive; a != nil && a.RPOSeconds != nil {
+			metrics <- prometheus.MustNewConstMetric(c.rpo, prometheus.GaugeValue, float64(*a.RPOSeconds), r.Namespace, r.Name)
+		}
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/backups"
 	"raftsman.dev/controllers/observe"
 	"raftsman.dev/controllers/plan"
 )
@@ -93,16 +94,22 @@ func (s *namespaces) manage(ctx context.Context, ns string) {
 
 // run manages a namespace with its own manager until that fails or the context ends. It also ends when the operator loses a
 // permission there, because the cache then no longer follows the API server.
+//
+// Without the CRDs or permissions for backups it still manages RaftClusters, and ends when they appear.
 func (s *namespaces) run(ctx context.Context, ns string) error {
+	noBackups := backups.Readable(ctx, s.outer.GetAPIReader(), ns)
+	if noBackups != nil {
+		s.options.Log.Error(noBackups, "cannot take backups in this namespace: install the CRDs and the role of this version", "namespace", ns)
+	}
 	m, err := ctrl.NewManager(s.config, manager.Options{
-		Scheme: s.outer.GetScheme(), Logger: s.options.Log, Cache: cached(ns),
+		Scheme: s.outer.GetScheme(), Logger: s.options.Log, Cache: cached(ns, noBackups == nil),
 		Client:                 client.Options{Cache: &client.CacheOptions{Unstructured: true}}, // RaftClusters, see observe.Raw
 		HealthProbeBindAddress: "0", Metrics: metricsserver.Options{BindAddress: "0"},
 	})
 	if err != nil {
 		return fmt.Errorf("create the manager: %w", err)
 	}
-	if err := setUp(m, ns, s.options, s.steps); err != nil {
+	if err := setUp(m, ns, s.options, s.steps, noBackups == nil); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -114,6 +121,8 @@ func (s *namespaces) run(ctx context.Context, ns string) error {
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
 			// If the API server is unreachable, the state of this namespace is unknown.
 			switch err := s.readable(ctx, ns); {
+			case err == nil && noBackups != nil && backups.Readable(ctx, s.outer.GetAPIReader(), ns) == nil:
+				cancel(errors.New("restarting, because backups have become available"))
 			case err == nil:
 				s.record(ns, m.GetClient(), nil)
 			case apierrors.IsForbidden(err):

@@ -41,6 +41,7 @@ type Reconciler struct {
 func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	observed, err := r.Observer.Observe(ctx, request.NamespacedName)
 	if apierrors.IsNotFound(err) {
+		r.Observer.Reports.Forget(request.NamespacedName)
 		return ctrl.Result{}, r.Observer.Secrets.Release(ctx, request.NamespacedName)
 	}
 	if err != nil {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Removes what make quickstart has created, for make quickstart-down. It removes the development cluster completely. From
-# another cluster it removes the sample with its volumes and, if there is no other RaftCluster, the operator and the CRD.
+# another cluster it removes the sample with its volumes and, if there is no other RaftCluster, the operator and the CRDs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . hack/quickstart-names.sh
@@ -28,5 +28,5 @@ if [ -n "$others" ]; then
   exit
 fi
 helm uninstall "$release" --namespace "$system" --ignore-not-found --wait
-kubectl delete crd raftclusters.raftsman.dev --ignore-not-found
+kubectl delete crd raftclusters.raftsman.dev raftbackups.raftsman.dev raftbackupschedules.raftsman.dev --ignore-not-found
 kubectl delete namespace "$system" --ignore-not-found

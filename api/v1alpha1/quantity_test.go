@@ -9,19 +9,21 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestQuantitiesThatPassTheSchemaAreDecoded tries all short texts: Go must be able to decode every quantity that the CRD's
+// TestQuantitiesThatPassTheSchemaAreDecoded tries all short texts: Go must be able to decode every quantity that the CRDs'
 // pattern accepts. The operator cannot manage an object that it cannot decode.
 func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
-	text, err := os.ReadFile("../../config/crd/bases/raftsman.dev_raftclusters.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var crd any
-	if err := yaml.Unmarshal(text, &crd); err != nil {
-		t.Fatal(err)
-	}
 	patterns := map[string]int{}
-	quantities(crd, patterns)
+	for _, plural := range []string{"raftclusters", "raftbackups", "raftbackupschedules"} {
+		text, err := os.ReadFile("../../config/crd/bases/raftsman.dev_" + plural + ".yaml")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var crd any
+		if err := yaml.Unmarshal(text, &crd); err != nil {
+			t.Fatal(err)
+		}
+		quantities(crd, patterns)
+	}
 	if len(patterns) != 1 {
 		t.Fatalf("patterns of quantities: %v", patterns)
 	}

@@ -10,8 +10,10 @@ import (
 const (
 	Group   = "raftsman.dev"
 	Version = "v1alpha1"
-	// Kind is the only kind of the group.
-	Kind = "RaftCluster"
+	// The kinds of the group.
+	Kind               = "RaftCluster"
+	KindBackup         = "RaftBackup"
+	KindBackupSchedule = "RaftBackupSchedule"
 )
 
 // GroupVersion returns Group and Version as a schema.GroupVersion.
@@ -21,7 +23,7 @@ func GroupVersion() schema.GroupVersion {
 
 // AddToScheme registers the types of this group in a scheme.
 func AddToScheme(s *runtime.Scheme) error {
-	s.AddKnownTypes(GroupVersion(), &RaftCluster{}, &RaftClusterList{})
+	s.AddKnownTypes(GroupVersion(), &RaftCluster{}, &RaftClusterList{}, &RaftBackup{}, &RaftBackupList{}, &RaftBackupSchedule{}, &RaftBackupScheduleList{})
 	metav1.AddToGroupVersion(s, GroupVersion())
 	return nil
 }

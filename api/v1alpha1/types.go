@@ -26,6 +26,8 @@ import (
 // +kubebuilder:printcolumn:name=Updated,type=integer,JSONPath=`.status.updatedReplicas`,priority=1
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 45 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",message="metadata.name must be at most 45 characters: a lower case letter first, then letters, digits and dashes; choose another name, Services and Pods are named after it"
 // +kubebuilder:validation:XValidation:rule="quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.status.volumeSize))) >= 0)",message="storage.size must not shrink: volumes cannot be made smaller; keep storage.size, or create a new cluster and copy the data"
+// +kubebuilder:validation:XValidation:rule="has(self.spec.restore) || !has(oldSelf.spec.restore) || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="restore cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
+// +kubebuilder:validation:XValidation:rule="has(self.spec.migrateFrom) || !has(oldSelf.spec.migrateFrom) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="migrateFrom cannot be removed before the migration is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
 type RaftCluster struct {
 	metav1.TypeMeta `json:",inline"`
 	// +optional
@@ -51,6 +53,8 @@ type RaftClusterList struct {
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.replicas) || self.replicas % 2 == 1 || self.replicas == 0 || (has(self.allowEvenReplicas) && self.allowEvenReplicas)",message="replicas must be odd (or 0 to hibernate): an even number of members tolerates no more failures than one member fewer; choose an odd number or set allowEvenReplicas: true"
 // +kubebuilder:validation:XValidation:rule="!has(self.electionTimeout) || !has(self.heartbeatInterval) || duration(self.electionTimeout) >= duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)",message="electionTimeout must be at least 5 times heartbeatInterval, or a few lost heartbeats cause an election although the leader is healthy; raise electionTimeout or lower heartbeatInterval"
+// +kubebuilder:validation:XValidation:rule="!(has(self.restore) && has(self.migrateFrom))",message="restore and migrateFrom exclude each other: remove one"
+// +kubebuilder:validation:XValidation:rule="has(oldSelf.restore) || has(oldSelf.migrateFrom) || !(has(self.restore) || has(self.migrateFrom))",message="restore and migrateFrom cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
 type RaftClusterSpec struct {
 	// Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are kept.
 	// +optional
@@ -193,6 +197,23 @@ type RaftClusterSpec struct {
 	// NetworkPolicy selects who may connect to the members.
 	// +optional
 	NetworkPolicy NetworkPolicySpec `json:"networkPolicy,omitzero"`
+
+	// Archive copies all changes to a backup target every few seconds, so that the cluster can be restored to any second or
+	// revision. A change replaces the Pods one by one.
+	// +optional
+	Archive *ArchiveSpec `json:"archive,omitempty"`
+	// Restore makes a new cluster begin with the data of a backup. It has no effect once the cluster is initialized, or if its
+	// volumes already hold data.
+	// +optional
+	Restore *RestoreSpec `json:"restore,omitempty"`
+	// MigrateFrom makes a new cluster copy a running etcd, and take over from it. It has no effect once the cluster is initialized,
+	// or if its volumes already hold data.
+	// +optional
+	MigrateFrom *MigrationSpec `json:"migrateFrom,omitempty"`
+	// Recovery makes a new cluster from one surviving member after a majority has permanently lost its data. Acknowledged writes
+	// may be lost. It has no effect while the cluster has a quorum.
+	// +optional
+	Recovery *RecoverySpec `json:"recovery,omitempty"`
 }
 
 // Duration is a length of time in Go's notation, for example 100ms or 1.5s.
@@ -318,7 +339,8 @@ type RetentionSpec struct {
 }
 
 // RaftClusterStatus is the observed state of the cluster. The operator also relies on ClusterID, BootstrapMember,
-// HibernatedReplicas, Operation and the Initialized condition as persisted state. It computes all other fields from scratch.
+// HibernatedReplicas, Operation, Restore, Recovery, AbandonedClusterIDs and the Initialized condition as persisted state.
+// It computes all other fields from scratch.
 type RaftClusterStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to.
 	// +optional
@@ -341,7 +363,7 @@ type RaftClusterStatus struct {
 	// Leader is the name of the member that is the Raft leader.
 	// +optional
 	Leader string `json:"leader,omitempty"`
-	// ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped and never changes.
+	// ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery changes it.
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
 	// BootstrapMember is the ID of the member on which the cluster was bootstrapped. The operator relies on it while the
@@ -370,6 +392,23 @@ type RaftClusterStatus struct {
 	// Operation is the operation that the operator performs. It is written before the operation starts.
 	// +optional
 	Operation *Operation `json:"operation,omitempty"`
+	// Archive is the state of spec.archive.
+	// +optional
+	Archive *ArchiveStatus `json:"archive,omitempty"`
+	// Restore is the state of spec.restore.
+	// +optional
+	Restore *RestoreStatus `json:"restore,omitempty"`
+	// Migration is the state of spec.migrateFrom.
+	// +optional
+	Migration *MigrationStatus `json:"migration,omitempty"`
+	// Recovery is the plan for spec.recovery, and its progress.
+	// +optional
+	Recovery *RecoveryStatus `json:"recovery,omitempty"`
+	// AbandonedClusterIDs are the IDs that the cluster had before its last recoveries. A member of one of them moves its data
+	// aside when it starts.
+	// +optional
+	// +listType=atomic
+	AbandonedClusterIDs []string `json:"abandonedClusterIDs,omitempty"`
 	// Conditions of the cluster. Package v1alpha1 defines all types and reasons.
 	// +optional
 	// +listType=map
@@ -410,10 +449,20 @@ type LastKnownState struct {
 	Boot int64 `json:"boot"`
 	// Term is the newest Raft term that the member knows.
 	Term int64 `json:"term"`
+	// LastTerm is the term of the last entry in its log. The newest log has the highest LastTerm and, among equals, the highest
+	// LastIndex.
+	// +optional
+	LastTerm int64 `json:"lastTerm"`
 	// LastIndex is the index of the last entry in its log.
 	LastIndex int64 `json:"lastIndex"`
 	// CommitIndex is the highest index that the member knows to be committed.
 	CommitIndex int64 `json:"commitIndex"`
+	// Revision is the revision that its store has applied.
+	// +optional
+	Revision int64 `json:"revision"`
+	// LastSeen is when the member last answered the operator. It is not set while the member answers.
+	// +optional
+	LastSeen *metav1.Time `json:"lastSeen,omitempty"`
 }
 
 // OperationType is a kind of operation on the members.
@@ -428,6 +477,9 @@ const (
 	OperationHibernate     OperationType = "Hibernate"
 	OperationResume        OperationType = "Resume"
 	OperationExpandVolumes OperationType = "ExpandVolumes"
+	OperationRestore       OperationType = "Restore"
+	OperationMigrate       OperationType = "Migrate"
+	OperationRecover       OperationType = "Recover"
 )
 
 // Operation is an operation in progress.

@@ -76,6 +76,32 @@ const (
 	ReasonUpdatingAccess = "UpdatingAccess"
 )
 
+// Reasons of conditions during a restore, a migration and a recovery.
+const (
+	ReasonRestoring     = "Restoring"
+	ReasonRestoreFailed = "RestoreFailed"
+	ReasonMigrating     = "Migrating"
+	// ReasonMigrationFailing means that the migration makes no progress, or has begun again. It is retried.
+	ReasonMigrationFailing = "MigrationFailing"
+	ReasonReadyForCutOver  = "ReadyForCutOver"
+	ReasonRecoveryRefused  = "RecoveryRefused"
+	// ReasonRecoveryPlanned means that status.recovery has a plan that waits for its confirmation.
+	ReasonRecoveryPlanned = "RecoveryPlanned"
+	ReasonRecovering      = "Recovering"
+)
+
+// ConditionArchiving is True while the cluster could be restored to a moment ago. It is present only with spec.archive.
+const ConditionArchiving = "Archiving"
+
+// Reasons of ConditionArchiving.
+const (
+	ReasonChangesArchived = "ChangesArchived"
+	ReasonArchiveFailing  = "ArchiveFailing"
+	// ReasonBackupNeeded means that no backup reaches the beginning of the archive, or its last gap. The operator takes one.
+	ReasonBackupNeeded      = "BackupNeeded"
+	ReasonWaitingForArchive = "WaitingForArchive"
+)
+
 // Reasons of events.
 const (
 	EventMemberAdded            = "MemberAdded"
@@ -94,6 +120,9 @@ const (
 	EventCertificatesIssued     = "CertificatesIssued"
 	EventCertificateProblem     = "CertificateProblem"
 	EventRootRotation           = "RootRotation"
+	EventRestored               = "Restored"
+	EventMigrated               = "Migrated"
+	EventRecovered              = "Recovered"
 )
 
 // Labels and annotations. Services, disruption budgets and StatefulSets select by LabelCluster alone.
@@ -117,6 +146,8 @@ const (
 	// AnnotationClaim on a PersistentVolumeClaim is that claim's own UID. If it differs, the annotations were copied from
 	// another claim and are ignored.
 	AnnotationClaim = "raftsman.dev/claim-uid"
+	// AnnotationAbandonedClusters on a PersistentVolumeClaim is a copy of status.abandonedClusterIDs, in case the status is lost.
+	AnnotationAbandonedClusters = "raftsman.dev/abandoned-clusters"
 	// AnnotationRemovedInstanceLabel on a PersistentVolumeClaim is the value of LabelInstance that the operator has
 	// removed from it.
 	AnnotationRemovedInstanceLabel = "raftsman.dev/removed-instance-label"

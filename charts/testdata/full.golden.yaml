@@ -175,6 +175,14 @@ rules:
   - patch
   - watch
 - apiGroups:
+  - batch
+  resources:
+  - jobs
+  verbs:
+  - create
+  - delete
+  - get
+- apiGroups:
   - networking.k8s.io
   resources:
   - networkpolicies
@@ -199,18 +207,37 @@ rules:
 - apiGroups:
   - raftsman.dev
   resources:
-  - raftclusters
+  - raftbackups
   verbs:
+  - create
+  - delete
   - get
   - list
   - watch
 - apiGroups:
   - raftsman.dev
   resources:
+  - raftbackups/status
+  - raftbackupschedules/status
   - raftclusters/finalizers
   - raftclusters/status
   verbs:
   - update
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftbackupschedules
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftclusters
+  verbs:
+  - get
+  - list
+  - watch
 
 ---
 # Source: raftsman/templates/signer.yaml

@@ -32,7 +32,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [raftsman.dev]
-    resources: [raftclusters, raftclusters/scale]
+    resources: [raftclusters, raftclusters/scale, raftbackups, raftbackupschedules]
     verbs: [create, delete, deletecollection, patch, update]
 
 ---
@@ -52,7 +52,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [raftsman.dev]
-    resources: [raftclusters, raftclusters/status, raftclusters/scale]
+    resources: [raftclusters, raftclusters/status, raftclusters/scale, raftbackups, raftbackupschedules]
     verbs: [get, list, watch]
 
 ---
@@ -136,6 +136,14 @@ rules:
   - patch
   - watch
 - apiGroups:
+  - batch
+  resources:
+  - jobs
+  verbs:
+  - create
+  - delete
+  - get
+- apiGroups:
   - networking.k8s.io
   resources:
   - networkpolicies
@@ -160,18 +168,37 @@ rules:
 - apiGroups:
   - raftsman.dev
   resources:
-  - raftclusters
+  - raftbackups
   verbs:
+  - create
+  - delete
   - get
   - list
   - watch
 - apiGroups:
   - raftsman.dev
   resources:
+  - raftbackups/status
+  - raftbackupschedules/status
   - raftclusters/finalizers
   - raftclusters/status
   verbs:
   - update
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftbackupschedules
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftclusters
+  verbs:
+  - get
+  - list
+  - watch
 
 ---
 # Source: raftsman/templates/rbac.yaml
@@ -254,6 +281,14 @@ rules:
   - patch
   - watch
 - apiGroups:
+  - batch
+  resources:
+  - jobs
+  verbs:
+  - create
+  - delete
+  - get
+- apiGroups:
   - networking.k8s.io
   resources:
   - networkpolicies
@@ -278,18 +313,37 @@ rules:
 - apiGroups:
   - raftsman.dev
   resources:
-  - raftclusters
+  - raftbackups
   verbs:
+  - create
+  - delete
   - get
   - list
   - watch
 - apiGroups:
   - raftsman.dev
   resources:
+  - raftbackups/status
+  - raftbackupschedules/status
   - raftclusters/finalizers
   - raftclusters/status
   verbs:
   - update
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftbackupschedules
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftclusters
+  verbs:
+  - get
+  - list
+  - watch
 
 ---
 # Source: raftsman/templates/rbac.yaml

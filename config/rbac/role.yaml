@@ -69,6 +69,14 @@ rules:
   - patch
   - watch
 - apiGroups:
+  - batch
+  resources:
+  - jobs
+  verbs:
+  - create
+  - delete
+  - get
+- apiGroups:
   - networking.k8s.io
   resources:
   - networkpolicies
@@ -93,18 +101,37 @@ rules:
 - apiGroups:
   - raftsman.dev
   resources:
-  - raftclusters
+  - raftbackups
   verbs:
+  - create
+  - delete
   - get
   - list
   - watch
 - apiGroups:
   - raftsman.dev
   resources:
+  - raftbackups/status
+  - raftbackupschedules/status
   - raftclusters/finalizers
   - raftclusters/status
   verbs:
   - update
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftbackupschedules
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftclusters
+  verbs:
+  - get
+  - list
+  - watch
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -18,6 +18,10 @@ spec:
   autoCompaction:
     mode: Periodic
     retention: 24h
+  # Uploads all changes every few seconds. Use the target of your RaftBackupSchedule; see docs/backup.md.
+  # archive:
+  #   target:
+  #     s3: {bucket: backups, prefix: production, credentialsSecret: s3}
   # For a kube-apiserver that uses this cluster as its store.
   watchProgressNotifyInterval: 5s
   service:

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -82,6 +84,10 @@ func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		return a.expandClaim(ctx, c, s.Claim)
 	case plan.RecreateStatefulSet:
 		return a.orphanPods(ctx, c, s.StatefulSet)
+	case plan.RunJob:
+		return a.runJob(ctx, c, s)
+	case plan.DeleteJob:
+		return DeleteJob(ctx, a.Objects, c.Namespace, s.Job)
 	}
 	return a.request(ctx, c, step)
 }
@@ -115,9 +121,16 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 		s.ClusterID, s.BootstrapMember = a.NewClusterID(), p.BootstrapMember
 	case p.AdoptCluster != "":
 		s.ClusterID = p.AdoptCluster
+		if c.Spec.Restore != nil {
+			s.Restore = &api.RestoreStatus{Phase: api.PhaseSkipped}
+		}
+		if c.Spec.MigrateFrom != nil {
+			s.Migration = &api.MigrationStatus{Phase: api.PhaseSkipped}
+		}
 	case p.AbandonCluster:
-		s.ClusterID, s.BootstrapMember = "", ""
+		s.ClusterID, s.BootstrapMember, s.Restore, s.Migration = "", "", nil, nil
 	}
+	a.patchJobs(s, p)
 	if p.Hibernated != nil {
 		s.HibernatedReplicas = *p.Hibernated
 	}
@@ -170,6 +183,9 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	case plan.SetAccess:
 		to = s.Pod
 		err = members.SetAccess(ctx, observe.AdminURL(to), admin.AccessRequest{ClusterID: id, Access: s.Access})
+	case plan.RequestMigration:
+		to = s.Pod
+		err = members.Migrate(ctx, observe.AdminURL(to), admin.MigrateRequest{ClusterID: id, MemberID: c.Status.BootstrapMember, Source: s.Source, CutOver: s.CutOver})
 	default:
 		return fmt.Errorf("unknown step %s", step.Kind())
 	}
@@ -186,11 +202,16 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	return fmt.Errorf("%w: %s: %w", ErrTemporary, what, err)
 }
 
-// annotateClaim sets the annotations of a claim to the ID of the member whose data it holds, and to the claim's own UID.
+// annotateClaim sets the annotations of a claim to the ID of the member whose data it holds, to the claim's own UID, and to the
+// abandoned clusters.
 func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.AnnotateClaim) error {
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: step.Claim.Name}}
-	patch := fmt.Sprintf(`{"metadata":{"uid":%q,"annotations":{%q:%q,%q:%q}}}`,
-		step.Claim.UID, api.AnnotationMember, step.MemberID, api.AnnotationClaim, step.Claim.UID)
+	abandoned := "null"
+	if ids := c.Status.AbandonedClusterIDs; len(ids) > 0 {
+		abandoned = strconv.Quote(strings.Join(ids, ","))
+	}
+	patch := fmt.Sprintf(`{"metadata":{"uid":%q,"annotations":{%q:%q,%q:%q,%q:%s}}}`,
+		step.Claim.UID, api.AnnotationMember, step.MemberID, api.AnnotationClaim, step.Claim.UID, api.AnnotationAbandonedClusters, abandoned)
 	err := a.Objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, []byte(patch)), client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsInvalid(err) {
 		return fmt.Errorf("%w: claim %s was recreated: %w", ErrChanged, step.Claim.Name, err) // the UID is immutable

@@ -134,7 +134,7 @@ func TestRotationWithCrashes(t *testing.T) {
 	op.done <- op.stop()
 	old := c.roots(t).Data
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateRoots+"=1")
-	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), &crashes{at: map[crash]bool{}}, "rotation", func() bool {
+	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), (&crashes{at: map[crash]bool{}}).next, "rotation", func() bool {
 		s := c.get(t).Status.TLS
 		return s.RotationRequest == "1" && s.Rotation == api.RotationRetiring && bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.roots(t).Data["member-root.crt"])
 	})

@@ -153,12 +153,12 @@ func (p *controlPlane) auditPolicy() (policy string, err error) {
 	return policy, os.WriteFile(policy, []byte(text), 0o600)
 }
 
-// startControllers runs the controllers that create the Pods and claims of StatefulSets, count disruptions, protect claims in
-// use and collect garbage. It must run after the CRDs are installed, so that the garbage collector knows them.
+// startControllers runs the controllers that create the Pods and claims of StatefulSets and Jobs, count disruptions, protect
+// claims in use and collect garbage. It must run after the CRDs are installed, so that the garbage collector knows them.
 func (p *controlPlane) startControllers(ctx context.Context) error {
 	return p.run(ctx, "kube-controller-manager", "--kubeconfig="+p.kubeconfig, "--leader-elect=false", "--secure-port=0",
 		"--kube-api-qps=500", "--kube-api-burst=500", // the tests do not depend on its rate limit
-		"--controllers=statefulset-controller,disruption-controller,persistentvolumeclaim-protection-controller,garbage-collector-controller,serviceaccount-controller")
+		"--controllers=statefulset-controller,job-controller,disruption-controller,persistentvolumeclaim-protection-controller,garbage-collector-controller,serviceaccount-controller")
 }
 
 // secrets creates the key for ServiceAccount tokens and the token of the tests.

@@ -43,11 +43,11 @@ func (d *crashes) next(request string) (crashes, late bool) {
 // runCrashingOperators runs operators one after the other, each of which crashes after a few requests, until done
 // returns true. The last one keeps running until then. Each crashes just before a request, or just after it with the
 // response lost.
-func (c *cluster) runCrashingOperators(t *testing.T, rng *rand.Rand, d *crashes, what string, done func() bool) {
+func (c *cluster) runCrashingOperators(t *testing.T, rng *rand.Rand, choose func(request string) (crash, late bool), what string, done func() bool) {
 	t.Helper()
 	over := time.After(waitLimit)
 	for !done() {
-		f := &crashPlan{remaining: 1 + rng.IntN(8), afterRequest: rng.IntN(2) == 0, choose: d.next}
+		f := &crashPlan{remaining: 1 + rng.IntN(8), afterRequest: rng.IntN(2) == 0, choose: choose}
 		op, err := c.suite.startOperator(c.namespace, f, c.journal)
 		if err != nil {
 			t.Fatal(err)
@@ -110,7 +110,7 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 			return ready.Status == metav1.ConditionTrue && ready.ObservedGeneration == r.Generation && len(c.voters()) == voters
 		}
 	}
-	c.runCrashingOperators(t, rng, d, "bootstrap", is(3))
+	c.runCrashingOperators(t, rng, d.next, "bootstrap", is(3))
 	id := c.get(t).Status.ClusterID
 	c.checkMembers(t, 3)
 	for _, size := range []int{5, 3} {
@@ -119,7 +119,7 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		}
 		c.scale(t, size)
 		before := len(c.membershipChanges())
-		c.runCrashingOperators(t, rng, d, fmt.Sprintf("%d voters", size), is(size))
+		c.runCrashingOperators(t, rng, d.next, fmt.Sprintf("%d voters", size), is(size))
 		c.checkMembers(t, size)
 		joint := slices.DeleteFunc(c.membershipChanges()[before:], func(s string) bool { return !strings.ContainsAny(s, "^-") || strings.Contains(s, "+") })
 		if len(joint) != 1 {
@@ -130,17 +130,17 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
-	c.runCrashingOperators(t, rng, d, "pod 0 replaced", func() bool { return is(3)() && c.suite.world.ids(c.namespace)["demo-0"] != first })
+	c.runCrashingOperators(t, rng, d.next, "pod 0 replaced", func() bool { return is(3)() && c.suite.world.ids(c.namespace)["demo-0"] != first })
 	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}}"); err != nil {
 		t.Fatal(err)
 	}
-	c.runCrashingOperators(t, rng, d, "rolled", is(3))
+	c.runCrashingOperators(t, rng, d.next, "rolled", is(3))
 	c.checkMembers(t, 3)
 	before := c.podUIDs(t)
 	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}, storage: {size: 2Gi}}"); err != nil {
 		t.Fatal(err)
 	}
-	c.runCrashingOperators(t, rng, d, "larger volumes", func() bool { return is(3)() && c.templateVolumeSize(t) == "2Gi" })
+	c.runCrashingOperators(t, rng, d.next, "larger volumes", func() bool { return is(3)() && c.templateVolumeSize(t) == "2Gi" })
 	c.checkExpansion(t, 3, "2Gi", before)
 	c.checkMembers(t, 3)
 	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) || c.get(t).Status.ClusterID != id {

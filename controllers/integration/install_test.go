@@ -39,7 +39,8 @@ func TestManifest(t *testing.T) {
 	kinds := checkInstall(t, string(text), "example.org:5000/raftsman:v9")
 	want := []string{
 		"ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole",
-		"ClusterRoleBinding", "ClusterRoleBinding", "ClusterRoleBinding", "CustomResourceDefinition", "Deployment",
+		"ClusterRoleBinding", "ClusterRoleBinding", "ClusterRoleBinding",
+		"CustomResourceDefinition", "CustomResourceDefinition", "CustomResourceDefinition", "Deployment",
 		"Namespace", "Role", "RoleBinding", "Service", "ServiceAccount",
 	}
 	if !slices.Equal(kinds, want) {

@@ -34,13 +34,13 @@ func TestNetworkPolicy(t *testing.T) {
 		t.Errorf("the cluster is Ready without its policy: %v", err)
 	}
 	change(named)
-	c.waitSources(t, 1, 1, 1, 1)
+	c.waitSources(t, 1, 1, 1, 1, 1)
 	c.kubectl(t, "patch", "networkpolicy", "demo-member", "--type=merge", "-p", `{"spec":{"ingress":[{}]}}`)
-	c.waitSources(t, 1, 1, 1, 1)
+	c.waitSources(t, 1, 1, 1, 1, 1)
 	change("{replicas: 1, networkPolicy: {disabled: true}}")
 	c.waitSources(t)
 	change(named)
-	c.waitSources(t, 1, 1, 1, 1)
+	c.waitSources(t, 1, 1, 1, 1, 1)
 
 	first.cancel()
 	c.runOperator(t)

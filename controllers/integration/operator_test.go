@@ -89,6 +89,9 @@ func (c crashingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if refused {
 		return nil, errCrashed
 	}
+	if lost { // the crash has canceled the context, but this request must arrive
+		r = r.WithContext(context.WithoutCancel(r.Context()))
+	}
 	answer, err := c.next.RoundTrip(r)
 	if err == nil && lost {
 		answer.Body.Close()

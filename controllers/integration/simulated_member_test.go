@@ -38,6 +38,10 @@ type group struct {
 	// changes are the membership changes in short form. transfers counts the requested leadership transfers.
 	changes   []string
 	transfers int
+	// archive is what a leader that archives reports.
+	archive *admin.Archive
+	// recovered is true once a recovery has made a new cluster from one of its disks.
+	recovered bool
 }
 
 func (g *group) find(id string) *admin.Member {
@@ -135,6 +139,11 @@ type member struct {
 	// boot increases with each start.
 	boot uint64
 	tls  tlsVolume
+	// archives is true if its Pod has the flag --archive.
+	archives bool
+	// migration is the migration in progress, and migrate its newest request.
+	migration *admin.Migration
+	migrate   admin.MigrateRequest
 }
 
 func (m *member) group() *group { return m.w.groups[m.disk.cluster] }
@@ -153,6 +162,9 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 		s.State, s.ClusterID, s.Problem = admin.StateRemoved, m.disk.cluster, "its group has removed it: it draws a new ID at the next start"
 		return s, nil
 	case m.disk.cluster == "":
+		if m.migration != nil {
+			s.Migration = new(*m.migration)
+		}
 		return s, nil
 	}
 	s.State, s.ClusterID, s.Role = admin.StateJoined, m.disk.cluster, admin.RoleFollower
@@ -160,6 +172,7 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 		return s, nil // the volume belongs to a cluster that is not simulated
 	}
 	s.First, s.Last, s.NoSpace = 1, g.commit+1, s.Disk != nil && s.Disk.Low
+	s.LastTerm = g.term
 	s.Term, s.Commit, s.Open, s.Ready, s.Leader = g.term, g.commit, g.open, m.servesClients(), g.leader
 	if s.TLS != nil { // both came with the same version
 		s.Access = &admin.AccessStatus{Enabled: g.access.Enabled, UsersDigest: admin.UsersDigest(g.access.Users)}
@@ -173,6 +186,9 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 	})
 	if g.leader == m.disk.member {
 		s.Role, s.Progress = admin.RoleLeader, m.w.progress(g)
+		if m.archives {
+			s.Archive = g.archive
+		}
 	}
 	return s, nil
 }
@@ -217,11 +233,35 @@ func (m *member) Bootstrap(_ context.Context, r admin.BootstrapRequest) error {
 	case m.disk.cluster != "" || m.disk.corrupt:
 		return &admin.Error{Reason: admin.ReasonOtherCluster, Message: "it is in " + m.disk.cluster}
 	}
-	m.disk.cluster = r.ClusterID
-	m.w.groups[r.ClusterID] = &group{
-		id: r.ClusterID, index: 1, committed: true, leader: m.disk.member, term: 1, caught: map[string]bool{m.disk.member: true},
-		members: []admin.Member{{ID: m.disk.member, Name: m.name, Suffrage: admin.SuffrageVoter}},
+	m.w.createGroup(r.ClusterID, m.name, m.disk)
+	return nil
+}
+
+// createGroup makes the member of a disk the only voter of a new group. The caller holds mu.
+func (w *simulation) createGroup(id, name string, d *disk) {
+	d.cluster = id
+	w.groups[id] = &group{
+		id: id, index: 1, committed: true, leader: d.member, term: 1, caught: map[string]bool{d.member: true},
+		members: []admin.Member{{ID: d.member, Name: name, Suffrage: admin.SuffrageVoter}},
 	}
+}
+
+// Migrate starts, changes or cancels a migration. The test sets its progress.
+func (m *member) Migrate(_ context.Context, r admin.MigrateRequest) error {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	switch {
+	case r.MemberID != m.disk.member:
+		return &admin.Error{Reason: admin.ReasonOtherMember, Message: "the first member is " + r.MemberID}
+	case r.Source == nil || m.disk.cluster == r.ClusterID:
+		m.migration = nil
+		return nil
+	case m.disk.cluster != "":
+		return &admin.Error{Reason: admin.ReasonOtherCluster, Message: "it is in " + m.disk.cluster}
+	case m.migration == nil || m.migration.SourceDigest != r.Source.Digest():
+		m.migration = &admin.Migration{ClusterID: r.ClusterID, SourceDigest: r.Source.Digest(), Phase: admin.MigrationChecking}
+	}
+	m.migrate, m.migration.CutOver = r, r.CutOver
 	return nil
 }
 

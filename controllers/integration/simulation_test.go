@@ -100,6 +100,7 @@ func (w *simulation) turn(ctx context.Context) {
 		w.volume(ctx, &c)
 		byName[client.ObjectKeyFromObject(&c)] = c
 	}
+	w.checkJobs(pods.Items)
 	there := map[types.UID]bool{}
 	for i := range pods.Items {
 		p := &pods.Items[i]
@@ -159,6 +160,7 @@ func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.Persis
 	case p.Spec.NodeName == "":
 		binding := &corev1.Binding{Target: corev1.ObjectReference{Kind: "Node", Name: "node-0"}}
 		_ = w.api.SubResource("binding").Create(ctx, p, binding)
+	case p.Labels[api.LabelJobOf] != "": // it runs until the test ends it, see endJob
 	case strings.HasSuffix(memberContainer(p).Image, ":bad"):
 		w.writeStatus(ctx, p, status(p, corev1.PodPending, "", corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}}, false, metav1.Time{}))
 	case process == nil:
@@ -229,7 +231,7 @@ func same(a, b corev1.PodStatus) bool {
 }
 
 // startMember starts the member of a Pod on its claim's disk. It gets a new ID if the disk is empty or its group has
-// removed the old one.
+// removed the old one, or if the Pod names its cluster as abandoned.
 func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeClaim, volume tlsVolume) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -237,6 +239,12 @@ func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeCla
 	if d == nil {
 		d = &disk{}
 		w.disks[claim.UID] = d
+	}
+	if slices.Contains(resource.AbandonedClusters(&p.Spec), d.cluster) {
+		*d = disk{}
+	}
+	if g := w.groups[d.cluster]; g != nil && g.recovered {
+		w.broken = append(w.broken, fmt.Sprintf("%s/%s starts as a member of the abandoned cluster %s", p.Namespace, p.Name, g.id))
 	}
 	if g := w.groups[d.cluster]; d.removed || g != nil && g.find(d.member) == nil && g.leader != "" {
 		*d = disk{}
@@ -246,6 +254,7 @@ func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeCla
 	}
 	w.boots++
 	m := &member{w: w, namespace: p.Namespace, name: p.Name, version: resource.Tag(memberContainer(p).Image), disk: d, boot: w.boots, tls: volume}
+	m.archives = argument(p, "--archive") != ""
 	ip := w.address()
 	l, err := net.Listen("tcp", net.JoinHostPort(ip, fmt.Sprint(resource.AdminPort)))
 	if err != nil {

@@ -72,6 +72,8 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	refused("a StatefulSet with another volume size", now, plan.ScaleStatefulSet{StatefulSet: &larger, Replicas: 5})
 	refused("objects for a StatefulSet that was not observed", now, plan.ApplyObjects{Replicas: 1, MinAvailable: 1})
 	refused("a second bootstrap", now, plan.PatchStatus{BootstrapMember: pod.Report.MemberID})
+	refused("a Job on a volume in use", now, plan.RunJob{Member: pod.Name})
+	refused("a Job while other members run", now, plan.RunJob{Member: "demo-3"})
 	c.checkUntouched(t, now)
 }
 
@@ -86,6 +88,7 @@ func everyAction(seen plan.Observation) []plan.Action {
 		plan.TransferLeadership{Leader: leader, To: pod}, plan.AnnotateClaim{Claim: claim, MemberID: seen.Pods[1].Report.MemberID},
 		plan.SetClaimOwner{Claim: claim}, plan.EvictPod{Pod: pod, StatefulSet: set}, plan.DeletePod{Pod: pod, StatefulSet: set},
 		plan.DeleteClaim{Claim: claim, Pod: &pod}, plan.ExpandClaim{Claim: claim}, plan.RecreateStatefulSet{StatefulSet: set},
+		plan.RunJob{Member: pod.Name}, plan.DeleteJob{Job: plan.Job{Name: "demo-restore"}}, plan.RequestMigration{Pod: pod},
 	}
 }
 

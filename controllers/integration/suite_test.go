@@ -29,6 +29,7 @@ import (
 	logf "sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/yaml"
 
+	"raftsman.dev/controllers/backups"
 	"raftsman.dev/controllers/observe"
 
 	api "raftsman.dev/api/v1alpha1"
@@ -112,7 +113,7 @@ func withSuite(run func()) (err error) {
 	return incomplete
 }
 
-// install applies the operator's own files: the CRD, its role and binding. The namespaces of the tests enforce the restricted
+// install applies the operator's own files: the CRDs, its role and binding. The namespaces of the tests enforce the restricted
 // Pod Security Standard.
 func (s *suite) install(ctx context.Context) error {
 	if err := s.makeNamespace(ctx, "raftsman-system"); err != nil {
@@ -122,7 +123,8 @@ func (s *suite) install(ctx context.Context) error {
 		return err
 	}
 	files := []string{
-		"crd/bases/raftsman.dev_raftclusters.yaml", "rbac/service_account.yaml", "rbac/role.yaml", "rbac/role_binding.yaml", "rbac/metrics_roles.yaml",
+		"crd/bases/raftsman.dev_raftclusters.yaml", "crd/bases/raftsman.dev_raftbackups.yaml", "crd/bases/raftsman.dev_raftbackupschedules.yaml",
+		"rbac/service_account.yaml", "rbac/role.yaml", "rbac/role_binding.yaml", "rbac/metrics_roles.yaml",
 		"rbac/signer_role.yaml", "rbac/signer_role_binding.yaml",
 	}
 	for _, file := range files {
@@ -140,8 +142,8 @@ func (s *suite) install(ctx context.Context) error {
 			}
 		}
 	}
-	return wait(ctx, waitLimit, "the API server serves RaftClusters", func() error {
-		return s.api.List(ctx, &api.RaftClusterList{})
+	return wait(ctx, waitLimit, "the API server serves the CRDs", func() error {
+		return errors.Join(s.api.List(ctx, &api.RaftClusterList{}), backups.Readable(ctx, s.api, ""))
 	})
 }
 
@@ -296,9 +298,14 @@ func (c *cluster) delete(t *testing.T) {
 
 // apply applies a RaftCluster with this spec, like kubectl apply.
 func (c *cluster) apply(ctx context.Context, spec string) error {
-	o := &unstructured.Unstructured{Object: map[string]any{"apiVersion": api.GroupVersion().String(), "kind": api.Kind}}
+	return c.applyKind(ctx, api.Kind, c.name, spec)
+}
+
+// applyKind applies an object of the operator's API in the cluster's namespace.
+func (c *cluster) applyKind(ctx context.Context, kind, name, spec string) error {
+	o := &unstructured.Unstructured{Object: map[string]any{"apiVersion": api.GroupVersion().String(), "kind": kind}}
 	o.SetNamespace(c.namespace)
-	o.SetName(c.name)
+	o.SetName(name)
 	var fields map[string]any
 	if err := yaml.Unmarshal([]byte(spec), &fields); err != nil {
 		return err

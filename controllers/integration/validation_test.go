@@ -49,6 +49,21 @@ func refusals() []refusal {
 		{"short roots", "", "{tls: {rootLifetime: 2160h}}", "raise rootLifetime or lower certificateLifetime"},
 		{"no host", "", "{tls: {extraHosts: ['https://a']}}", "spec.tls.extraHosts"},
 		{"no grace", "", "{terminationGracePeriodSeconds: 1}", "should be greater than or equal to 5"},
+		{"restore and migration", "", "{restore: {backup: a}, migrateFrom: {endpoints: ['http://a']}}", "restore and migrateFrom exclude each other"},
+		{"a restore added", "{}", "{restore: {backup: a}}", "cannot be added to an existing RaftCluster"},
+		{"a migration added", "{}", "{migrateFrom: {endpoints: ['http://a']}}", "cannot be added to an existing RaftCluster"},
+		{"a restore removed", "{restore: {backup: a}}", "{}", "restore cannot be removed before it is complete"},
+		{"a migration removed", "{migrateFrom: {endpoints: ['http://a']}}", "{}", "migrateFrom cannot be removed"},
+		{"a restore from nowhere", "", "{restore: {revision: 5}}", "restore needs from, or backup"},
+		{"time and revision", "", "{restore: {backup: a, revision: 5, time: '2026-12-24T14:05:00Z'}}", "restore.time and restore.revision exclude each other"},
+		{"a time without a zone", "", "{restore: {backup: a, time: '2026-12-24T14:05:00'}}", "spec.restore.time"},
+		{"a file at a revision", "", "{restore: {from: {s3: {bucket: abc}}, file: a.db, revision: 5}}", "restore.file has only one state"},
+		{"no location", "", "{archive: {target: {}}}", "set either s3 or volume"},
+		{"two locations", "", "{archive: {target: {s3: {bucket: abc}, volume: {claimName: a}}}}", "set either s3 or volume"},
+		{"a path outside the volume", "", "{archive: {target: {volume: {claimName: a, path: a/../..}}}}", "spec.archive.target.volume.path"},
+		{"a password in an endpoint", "", "{migrateFrom: {endpoints: ['https://root:secret@a']}}", "spec.migrateFrom.endpoints"},
+		{"a private key as recipient", "", "{archive: {target: {s3: {bucket: abc}}, recipients: [AGE-SECRET-KEY-1]}}", "spec.archive.recipients"},
+		{"a recovery of no cluster", "", "{recovery: {clusterID: demo, survivor: demo-0, abandon: []}}", "spec.recovery.clusterID"},
 	}
 }
 

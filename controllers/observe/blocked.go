@@ -68,11 +68,11 @@ func terminatingReason(p *corev1.Pod) string {
 // from those of its claim if that has no volume, from the Pod's status, or from the events of the Pod.
 func (o Observer) notStartedReason(ctx context.Context, s *Observation, name string, i int) string {
 	if i < 0 {
-		return o.lastWarning(ctx, s, s.Seen.StatefulSet.UID, " Pod "+name+" ")
+		return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.StatefulSet.UID, " Pod "+name+" ")
 	}
 	c := slices.IndexFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == name })
 	if c >= 0 && !s.Seen.Claims[c].Bound {
-		if why := o.lastWarning(ctx, s, s.Seen.Claims[c].UID, ""); why != "" {
+		if why := lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.Claims[c].UID, ""); why != "" {
 			return fmt.Sprintf("no volume for claim %s: %s", resource.ClaimName(name), why)
 		}
 		return notRunningReason(&s.pods[i])
@@ -80,14 +80,14 @@ func (o Observer) notStartedReason(ctx context.Context, s *Observation, name str
 	if why := notRunningReason(&s.pods[i]); why != "" {
 		return why
 	}
-	return o.lastWarning(ctx, s, s.Seen.Pods[i].UID, "")
+	return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.Pods[i].UID, "")
 }
 
 // lastWarning returns the message of the newest event about an object, among those that contain a text, if it is a warning.
 // If the newest event is not a warning, the problem is solved.
-func (o Observer) lastWarning(ctx context.Context, s *Observation, uid, mentions string) string {
+func lastWarning(ctx context.Context, live client.Reader, namespace, uid, mentions string) string {
 	list := &corev1.EventList{}
-	err := o.Live.List(ctx, list, client.InNamespace(s.Cluster.Namespace), client.MatchingFields{"involvedObject.uid": uid})
+	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.uid": uid})
 	if err != nil {
 		return ""
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -47,6 +48,8 @@ type Observer struct {
 	Defaults resource.Defaults
 	// NoSigner says why the operator does not sign Pod certificates; empty if it does.
 	NoSigner string
+	// Reports remembers the members' last reports; nil remembers none.
+	Reports *Reports
 }
 
 // memberContainer is the name of the member's container. Admission may add other containers before and after it.
@@ -96,17 +99,22 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults)), Secrets: o.Secrets.Load(ctx, c)}
 	s.Seen.Persisted, s.Seen.TLS = persisted(c), s.Secrets.TLS()
 	s.Want.Users, s.Want.NoSigner = plan.Users(c.AccessEntries()), o.NoSigner
-	for _, step := range []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects} {
+	for _, step := range []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects, o.dataSources} {
 		if err := step(ctx, s); err != nil {
 			return nil, err
 		}
 	}
 	o.blockedPods(ctx, s)
+	s.Seen.LastReports = o.Reports.record(key, s.Seen, time.Now())
 	return s, nil
 }
 
 func desired(c *api.RaftCluster, image string) plan.Spec {
+	election, _ := time.ParseDuration(string(c.Spec.ElectionTimeout)) // the API server has checked it
 	return plan.Spec{
+		ElectionTimeout:  election,
+		Archive:          c.Spec.Archive != nil,
+		Recovery:         c.Spec.Recovery,
 		ProgressDeadline: time.Duration(ptr.Deref(c.Spec.ProgressDeadlineSeconds, 0)) * time.Second,
 		Name:             c.Name,
 		Replicas:         c.DesiredReplicas(),
@@ -127,6 +135,9 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 		Initialized:        meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized),
 		HibernatedReplicas: c.Status.HibernatedReplicas,
 		Operation:          c.Status.Operation,
+		Restore:            c.Status.Restore,
+		Recovery:           c.Status.Recovery,
+		AbandonedClusters:  c.Status.AbandonedClusterIDs,
 	}
 }
 
@@ -154,7 +165,7 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	seen := &plan.StatefulSet{
 		Replicas: ptr.Deref(set.Spec.Replicas, 1), UID: string(set.UID), Generation: set.Generation, Storage: VolumeSize(set),
 		Terminating: set.DeletionTimestamp != nil, Image: image, Version: resource.Tag(image), CreationRetriedAt: set.Annotations[api.AnnotationCreationRetriedAt],
-		TLS: resource.HasTLS(&set.Spec.Template.Spec),
+		TLS: resource.HasTLS(&set.Spec.Template.Spec), AbandonedClusters: resource.AbandonedClusters(&set.Spec.Template.Spec),
 	}
 	// Until the StatefulSet controller has observed the newest template, the status shows the previous revision.
 	if set.Status.ObservedGeneration >= set.Generation {
@@ -194,6 +205,9 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 		PlainText:     !s.Seen.TLS.Mandatory && !resource.HasTLS(&p.Spec),
 	}
 	seen.Version = resource.Tag(seen.Image)
+	if seen.Terminating {
+		seen.TerminatingReason = terminatingReason(p)
+	}
 	for _, cond := range p.Status.Conditions {
 		seen.Ready = seen.Ready || cond.Type == corev1.PodReady && cond.Status == corev1.ConditionTrue
 	}
@@ -240,6 +254,7 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 		claim := plan.Claim{Name: c.Name, UID: string(c.UID), Pod: pod, Terminating: c.DeletionTimestamp != nil, WrongMetadata: !resource.HasRetention(s.Cluster, &c)}
 		if c.Annotations[api.AnnotationClaim] == string(c.UID) {
 			claim.MemberID = c.Annotations[api.AnnotationMember]
+			claim.AbandonedClusters = strings.Fields(strings.ReplaceAll(c.Annotations[api.AnnotationAbandonedClusters], ",", " "))
 		}
 		if resource.InstanceLabelRestored(&c) {
 			s.Seen.ChangedByAdmission = append(s.Seen.ChangedByAdmission, fmt.Sprintf("the label %s of PersistentVolumeClaim %s", api.LabelInstance, c.Name))

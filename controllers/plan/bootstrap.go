@@ -21,7 +21,7 @@ func awaitGarbageCollection(_ Spec, seen Observation) (Step, bool) {
 // foreignMembers stops all changes if a member belongs to another cluster than the one in status, or if two Pods
 // report the same member. Only a person can decide which data is the right one.
 func foreignMembers(_ Spec, seen Observation) (Step, bool) {
-	if seen.Persisted.ClusterID == "" {
+	if seen.Persisted.ClusterID == "" || seen.Persisted.Recovery.InProgress() { // a recovery stops all Pods
 		return Step{}, false
 	}
 	first := map[string]string{}
@@ -64,7 +64,7 @@ func otherClusterMessage(seen Observation, p Pod) string {
 func (p Pod) joined() bool { return p.Report != nil && p.Report.State == admin.StateJoined }
 
 // adoptCluster persists the ID of an existing cluster if status has none and the members already belong to one.
-func adoptCluster(_ Spec, seen Observation) (Step, bool) {
+func adoptCluster(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID != "" {
 		return Step{}, false
 	}
@@ -81,10 +81,14 @@ func adoptCluster(_ Spec, seen Observation) (Step, bool) {
 	if shared == "" {
 		return Step{}, false
 	}
-	return Step{
+	s := Step{
 		Action: PatchStatus{AdoptCluster: shared, Initialized: served}, Reason: api.ReasonForming, Operation: api.OperationBootstrap,
 		Message: fmt.Sprintf("adopting cluster %s, to which the members already belong", shared),
-	}, true
+	}
+	if want.Restore != nil || want.Migration != nil {
+		s.Message += "; spec.restore and spec.migrateFrom are skipped, because they never replace data"
+	}
+	return s, true
 }
 
 // scaleBeforeBootstrap scales the StatefulSet to the size in the spec while status has no cluster ID. It removes a
@@ -213,15 +217,20 @@ func withReason(reason string) string {
 	return ": " + reason
 }
 
-// requestBootstrap requests the member in status to bootstrap the cluster. It never does so after the cluster has
-// been initialized.
-func requestBootstrap(_ Spec, seen Observation) (Step, bool) {
+// requestBootstrap requests the member in status to bootstrap the cluster, or begins a restore or a migration on it.
+// It never does so after the cluster has been initialized.
+func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.Initialized || seen.Persisted.BootstrapMember == "" {
 		return Step{}, false
 	}
 	p, ok := seen.podOfMember(seen.Persisted.BootstrapMember)
-	if !ok || p.Report.State != admin.StateUnjoined {
+	switch {
+	case !ok || p.Report.State != admin.StateUnjoined:
 		return Step{}, false
+	case want.Migration != nil || p.Report.Migration != nil:
+		return migrate(want, seen, p), true
+	case want.Restore != nil:
+		return beginRestore(want), true
 	}
 	return Step{
 		Action: BootstrapCluster{Pod: p}, Reason: api.ReasonForming, Operation: api.OperationBootstrap, Event: api.EventMemberAdded,
@@ -236,6 +245,9 @@ func awaitQuorum(want Spec, seen Observation) Step {
 	s.Reason, s.Message = leaderless(seen)
 	if !seen.Persisted.Initialized {
 		s.Reason, s.Operation, s.Message = api.ReasonForming, api.OperationBootstrap, "waiting for the first member to become leader"
+		if want.Migration != nil && want.Migration.CutOver {
+			s.Message += "; etcd may be frozen: if that member does not return, delete the RaftCluster and its claims, and run etcdctl alarm disarm"
+		}
 		return s
 	}
 	if !allAnswered(want, seen) {
@@ -249,7 +261,7 @@ func awaitQuorum(want Spec, seen Observation) Step {
 		s.Message = fmt.Sprintf("no Pod holds data of cluster %s: restore the volumes, or delete and recreate the RaftCluster; members: %s", seen.Persisted.ClusterID, describeVolumes(want, seen))
 	case !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters()):
 		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
-		s.Message = "a majority of the voters has lost its data: restore their volumes, because the operator never repairs a lost quorum; members: " + describeVolumes(want, seen)
+		s.Message = "a majority of the voters has lost its data: restore their volumes, or set spec.recovery to continue with one member; members: " + describeVolumes(want, seen)
 	default:
 		s.Message += ": " + describeVolumes(want, seen)
 	}

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/node/admin"
@@ -69,21 +72,32 @@ func (o Observation) quorumLost(want Spec) bool {
 	return o.Persisted.Initialized && !hasLeader && want.Replicas > 0 && !want.Deleting
 }
 
-// setLastKnownStates records the last known state of the members' disks. A member that does not answer keeps its
-// previous record.
+// setLastKnownStates records the last known state of the members' disks. A member that does not answer has the state
+// of its last report, or keeps its previous record.
 func setLastKnownStates(list, before []api.MemberStatus, seen Observation) {
 	for i := range list {
 		m := &list[i]
 		if p, ok := seen.pod(m.Name); ok && p.Report != nil && p.Report.MemberID == m.ID {
-			r := p.Report
-			m.LastKnownState = &api.LastKnownState{Boot: int64(r.Boot), Term: int64(r.Term), LastIndex: int64(r.Last), CommitIndex: int64(r.Commit)}
+			m.LastKnownState = lastKnownState(p.Report)
 			continue
 		}
 		if c, ok := seen.claim(m.Name); ok && m.ID == "" {
 			m.ID = c.MemberID
 		}
 		m.LastKnownState = previous(before, m).LastKnownState
+		if last := seen.LastReports[m.Name]; last.Status != nil && last.MemberID == m.ID {
+			m.LastKnownState = lastKnownState(last.Status)
+			m.LastKnownState.LastSeen = new(metav1.NewTime(last.At.Truncate(time.Second)))
+		}
 	}
+}
+
+func lastKnownState(r *admin.Status) *api.LastKnownState {
+	return &api.LastKnownState{Boot: int64(r.Boot), Term: int64(r.Term), LastTerm: int64(r.LastTerm), LastIndex: int64(r.Last), CommitIndex: int64(r.Commit), Revision: r.Revision}
+}
+
+func describeLog(r *admin.Status) string {
+	return fmt.Sprintf("last term %d, last index %d, commit index %d, revision %d", r.LastTerm, r.Last, r.Commit, r.Revision)
 }
 
 // describeVolumes returns what is known about every disk, for the person who must decide how to recover the quorum.
@@ -105,7 +119,7 @@ func describeVolume(seen Observation, name string) string {
 	p, exists := seen.pod(name)
 	if exists && p.Report != nil {
 		r := p.Report
-		at := fmt.Sprintf("boot %d, term %d, last index %d, commit index %d", r.Boot, r.Term, r.Last, r.Commit)
+		at := fmt.Sprintf("boot %d, %s", r.Boot, describeLog(r))
 		switch r.State {
 		case admin.StateUnjoined:
 			return fmt.Sprintf("%s has an empty volume and the new member ID %s", name, r.MemberID)

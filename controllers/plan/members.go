@@ -21,8 +21,15 @@ func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 	return Step{Action: Wait{}, Reason: reason, Operation: bootstrapOr(seen, ""), Message: fmt.Sprintf("waiting for the membership change at index %d to complete", m.Index)}, true
 }
 
-// initialize persists that the cluster has reached the desired number of voters for the first time.
+// initialize persists that the cluster has reached the desired number of voters for the first time. After a migration
+// one voter is enough, because clients wait from the moment that etcd is frozen.
 func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
+	if want.Migration != nil && !seen.Persisted.Initialized {
+		return Step{
+			Action: PatchStatus{Initialized: true}, Reason: api.ReasonOpeningToClients, Operation: api.OperationBootstrap, Event: api.EventMigrated,
+			Message: fmt.Sprintf("etcd is frozen, and %s continues at revision %d", leader.Name, leader.Report.Revision),
+		}, true
+	}
 	voters := m.Voters()
 	if seen.Persisted.Initialized || len(voters) != int(want.Replicas) || countHealthy(leader, voters, nil) < int32(len(voters)) {
 		return Step{}, false

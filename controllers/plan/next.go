@@ -24,8 +24,8 @@ type quorumRule func(want Spec, seen Observation, leader Pod, m *Membership) (St
 // rules in order of priority: the first rule that returns a step wins. First come the reasons to change nothing, then what
 // restores members without a quorum.
 var rules = []rule{
-	deleting, paused, awaitGarbageCollection, updateAccess, foreignMembers, adoptCluster,
-	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, hibernate, resume,
+	deleting, paused, awaitGarbageCollection, adoptAbandonedClusters, updateAccess, foreignMembers, adoptCluster,
+	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, hibernate, resume, continueRecovery, continueRestore,
 	deleteDeadPods, scaleBeforeBootstrap, abandonCluster, bootstrap, requestBootstrap, restorePods,
 }
 
@@ -42,7 +42,7 @@ var quorumRules = []quorumRule{
 
 // Next returns the step to perform now. Its action is None if the cluster is as desired or nothing may be done.
 func Next(want Spec, seen Observation, now time.Time) Step {
-	step := firstStep(want, seen.withoutRollout())
+	step := firstStep(want, seen.withoutRollout(), now)
 	if step.Waiting() && step.Operation == "" {
 		step.Operation = seen.Persisted.Operation.Name()
 	}
@@ -60,11 +60,14 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 }
 
 // firstStep returns the step of the first rule that returns one.
-func firstStep(want Spec, seen Observation) Step {
+func firstStep(want Spec, seen Observation, now time.Time) Step {
 	for _, r := range rules {
 		if s, ok := r(want, seen); ok {
 			return s
 		}
+	}
+	if !seen.Available() && requestsRecovery(want, seen) {
+		return proposeRecovery(want, seen, now)
 	}
 	leader, ok := seen.Leader()
 	if !ok {
@@ -167,6 +170,9 @@ func addUnsupportedUpgrade(want Spec, seen Observation, step Step) Step {
 func addDeadline(want Spec, seen Observation, step Step, now time.Time) Step {
 	limit := cmp.Or(want.ProgressDeadline, DefaultDeadline)
 	last := seen.Persisted.Operation
+	if step.Operation == api.OperationRestore || step.Operation == api.OperationMigrate {
+		return step // their time depends on the data, and they report their own failures
+	}
 	if step.Operation == "" || step.Stalled != "" || last == nil || last.Type != step.Operation || now.Sub(last.ProgressedAt.Time) <= limit {
 		return step
 	}
@@ -196,6 +202,8 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 	size := want.Replicas
 	if seen.StatefulSet != nil {
 		size = seen.StatefulSet.Replicas
+	} else if seen.Persisted.Recovery.InProgress() || seen.Persisted.Restore.InProgress() {
+		size = 0
 	} else if seen.Persisted.ClusterID != "" {
 		size = podsBeforeDeletion(want, seen)
 	}

@@ -36,6 +36,14 @@ type Spec struct {
 	// Users are those of spec.access. NoSigner says why they get Secrets instead of Pod certificates; empty if they do not.
 	Users    []admin.User
 	NoSigner string
+	// ElectionTimeout is that of the members.
+	ElectionTimeout time.Duration
+	// Archive reports that the members archive their changes.
+	Archive bool
+	// Restore and Migration are nil once the cluster is initialized.
+	Restore   *Restore
+	Migration *Migration
+	Recovery  *api.RecoverySpec
 }
 
 // Ordinal returns the ordinal in the name of a member; -1 for a name that this cluster does not use.
@@ -85,6 +93,16 @@ type Observation struct {
 	// Blocked are the Pods that Kubernetes refuses to create or cannot run, by ordinal.
 	Blocked []BlockedPod
 	TLS     TLS
+	// Job is that of a restore or a recovery in progress; nil if there is none.
+	Job *Job
+	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.
+	LastReports map[string]LastReport
+}
+
+// LastReport is a member's report, and when it was received.
+type LastReport struct {
+	*admin.Status
+	At time.Time
 }
 
 // BlockedPod is a Pod that should run and does not. Reason quotes Kubernetes.
@@ -98,6 +116,10 @@ type PersistedState struct {
 	// HibernatedReplicas is the number of Pods before hibernation; 0 if the cluster is not hibernated.
 	HibernatedReplicas int32
 	Operation          *api.Operation
+	Restore            *api.RestoreStatus
+	Recovery           *api.RecoveryStatus
+	// AbandonedClusters are the IDs of the clusters that recoveries have replaced.
+	AbandonedClusters []string
 }
 
 // StatefulSet is the relevant state of the StatefulSet.
@@ -121,6 +143,8 @@ type StatefulSet struct {
 	Edited bool
 	// TLS reports that its template mounts the members' Secret.
 	TLS bool
+	// AbandonedClusters are those that its template names.
+	AbandonedClusters []string
 }
 
 // Pod is one Pod of the cluster with the report of its member.
@@ -142,6 +166,8 @@ type Pod struct {
 	Running bool
 	// Terminating is true while it is being deleted.
 	Terminating bool
+	// TerminatingReason says why it still exists after its grace period, and what to do.
+	TerminatingReason string
 	// PeerAddress and ClientURL are the addresses of the member for other members and for clients.
 	PeerAddress string
 	ClientURL   string
@@ -158,8 +184,10 @@ type Claim struct {
 	Pod string
 	// MemberID is the annotated ID of the member whose data it holds; empty if it has no annotation, or one that was copied
 	// from another claim.
-	MemberID    string
-	Terminating bool
+	MemberID string
+	// AbandonedClusters are those that were abandoned when the claim was annotated.
+	AbandonedClusters []string
+	Terminating       bool
 	// WrongMetadata reports that its labels or owner references are wrong: something may delete the claim that must
 	// not, or it is not deleted with the RaftCluster although it should be.
 	WrongMetadata bool

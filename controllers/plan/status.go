@@ -41,7 +41,8 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	if size := seen.volumeSize(want); !size.IsZero() { // while the StatefulSet is recreated, the previous size stays
 		status.VolumeSize = &size
 	}
-	status.Operation = operation(seen, step, now)
+	status.Operation, status.Migration = operation(seen, step, now), migrationStatus(want, seen, status.Migration)
+	describeArchive(status, generation, want, seen, now)
 	conditions(status, generation, want, seen, step, now)
 	access := metav1.Condition{Type: api.ConditionAccessControlled, ObservedGeneration: generation, LastTransitionTime: metav1.NewTime(now.Truncate(time.Second))}
 	access.Status, access.Reason, access.Message = accessControl(want, seen)

@@ -61,7 +61,8 @@ type SetMinAvailable struct{ MinAvailable int32 }
 type PatchStatus struct {
 	// BootstrapMember is the ID of the member on which a cluster with a new random ID will be bootstrapped.
 	BootstrapMember string
-	// AdoptCluster is the ID of an existing cluster to which the members already belong.
+	// AdoptCluster is the ID of an existing cluster to which the members already belong. spec.restore and spec.migrateFrom are
+	// skipped then.
 	AdoptCluster string
 	// AbandonCluster removes the ID of a cluster that has never served clients, so that a new one is bootstrapped.
 	AbandonCluster bool
@@ -69,6 +70,29 @@ type PatchStatus struct {
 	Initialized bool
 	// Hibernated is the number of Pods before hibernation; 0 ends the hibernation.
 	Hibernated *int32
+	// Restore and Recovery replace these parts of the status, or remove them if they have no phase. A recovery that enters the phase
+	// Running gets a new random cluster ID, which replaces the old one when it enters Starting.
+	Restore  *api.RestoreStatus
+	Recovery *api.RecoveryStatus
+	// AbandonedClusters are the IDs that a lost status had.
+	AbandonedClusters []string
+}
+
+// RunJob creates a Job on the volume of a stopped member: that of a restore, or without Restore that of the recovery in status.
+// Key identifies its task.
+type RunJob struct {
+	Member, Image, Key string
+	Restore            *api.RestoreSpec
+}
+
+// DeleteJob deletes a Job with its Pods.
+type DeleteJob struct{ Job Job }
+
+// RequestMigration requests the member in Pod to copy an etcd cluster. Without a Source it cancels that.
+type RequestMigration struct {
+	Pod     Pod
+	Source  *admin.Source
+	CutOver bool
 }
 
 // BootstrapCluster requests the member in Pod to bootstrap the cluster.
@@ -156,6 +180,10 @@ func (s Step) Member() string {
 		return a.Member
 	case BootstrapCluster:
 		return a.Pod.Name
+	case RunJob:
+		return a.Member
+	case RequestMigration:
+		return a.Pod.Name
 	case ChangeMembership:
 		if len(a.Add) > 0 {
 			return a.Add[0].Name
@@ -233,6 +261,12 @@ func (p PatchStatus) describe() string {
 	}
 	if p.Hibernated != nil {
 		fmt.Fprintf(&b, " hibernated=%d", *p.Hibernated)
+	}
+	if p.Restore != nil {
+		fmt.Fprintf(&b, " restore=%s", p.Restore.Phase)
+	}
+	if p.Recovery != nil {
+		fmt.Fprintf(&b, " recovery=%s", p.Recovery.Phase)
 	}
 	return b.String()
 }

@@ -9,14 +9,18 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// claimsInUse returns the volume claims of existing Pods and of Pods that hibernation has stopped. Claims of removed
+// claimsInUse returns the volume claims of existing Pods and of Pods that hibernation or a Job has stopped. Claims of removed
 // members that the retention policy keeps are not in use.
 func (o Observation) claimsInUse(want Spec) []Claim {
 	return slices.DeleteFunc(slices.Clone(o.Claims), func(c Claim) bool { return !o.isInUse(want, c) })
 }
 
 func (o Observation) isInUse(want Spec, c Claim) bool {
-	return o.StatefulSet != nil && !c.Terminating && want.Ordinal(c.Pod) < max(o.StatefulSet.Replicas, o.Persisted.HibernatedReplicas)
+	stopped := o.Persisted.HibernatedReplicas
+	if o.Persisted.Restore.InProgress() || o.Persisted.Recovery.InProgress() {
+		stopped = max(stopped, want.Replicas)
+	}
+	return o.StatefulSet != nil && !c.Terminating && want.Ordinal(c.Pod) < max(o.StatefulSet.Replicas, stopped)
 }
 
 // setClaimOwners makes sure that nothing can delete a volume claim by mistake, before any other change to the claim.

@@ -38,6 +38,10 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 		{From: []networkingv1.NetworkPolicyPeer{operator}, Ports: tcpPorts(AdminPort)},
 		{From: spec.Clients, Ports: tcpPorts(ClientPort)},
 	}
+	if len(spec.Clients) > 0 { // for backups
+		jobs := networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{MatchLabels: jobLabels(c)}}
+		rules = append(rules, networkingv1.NetworkPolicyIngressRule{From: []networkingv1.NetworkPolicyPeer{jobs}, Ports: tcpPorts(ClientPort)})
+	}
 	// Probes need no rule: a Pod always accepts connections from its node.
 	if len(spec.Metrics) > 0 || authenticated {
 		rules = append(rules, networkingv1.NetworkPolicyIngressRule{From: spec.Metrics, Ports: tcpPorts(MetricsPort)})

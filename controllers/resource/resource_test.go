@@ -30,28 +30,42 @@ func TestGolden(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var out strings.Builder
-			for _, o := range objects {
-				text, err := yaml.Marshal(o)
-				if err != nil {
-					t.Fatal(err)
-				}
-				out.WriteString("---\n" + string(text))
-			}
-			golden := strings.TrimSuffix(sample, ".cr.yaml") + ".golden.yaml"
-			if *rewrite {
-				if err := os.WriteFile(golden, []byte(out.String()), 0o644); err != nil {
-					t.Fatal(err)
-				}
-			}
-			want, err := os.ReadFile(golden)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if out.String() != string(want) {
-				t.Errorf("%s differs; look at the diff after: go test ./controllers/resource -args -rewrite\n%s", golden, out.String())
-			}
+			checkGolden(t, strings.TrimSuffix(sample, ".cr.yaml")+".golden.yaml", objects...)
 		})
+	}
+}
+
+func TestGoldenJobs(t *testing.T) {
+	c, d := load(t, "testdata/archive.cr.yaml"), Defaults{Image: "raftsman.dev/raftsman:0.2.0"}
+	b := &api.RaftBackup{Spec: api.RaftBackupSpec{
+		Target: c.Spec.Archive.Target, Recipients: c.Spec.Archive.Recipients, Verify: true, IdentitySecret: "keys", MiBPerSecond: new(int32(4096)),
+	}}
+	b.Name, b.UID, b.Labels = "daily-20261224030000", "00000000-0000-0000-0000-000000000004", map[string]string{api.LabelSchedule: "daily"}
+	checkGolden(t, "testdata/jobs.golden.yaml", RestoreJob(c, d, "archive-0"), RecoveryJob(c, d), BackupJob(b, api.KeepSpec{Count: 7, Days: 30}, c, d))
+}
+
+// checkGolden compares objects with a golden file.
+func checkGolden[T any](t *testing.T, golden string, objects ...T) {
+	t.Helper()
+	var out strings.Builder
+	for _, o := range objects {
+		text, err := yaml.Marshal(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		out.WriteString("---\n" + string(text))
+	}
+	if *rewrite {
+		if err := os.WriteFile(golden, []byte(out.String()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want, err := os.ReadFile(golden)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out.String() != string(want) {
+		t.Errorf("%s differs; look at the diff after: go test ./controllers/resource -args -rewrite\n%s", golden, out.String())
 	}
 }
 

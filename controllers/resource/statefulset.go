@@ -31,6 +31,12 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	if s.TLS {
 		addTLS(c, &spec)
 	}
+	if c.Spec.Archive != nil {
+		addArchive(&spec, c.Spec.Archive)
+	}
+	if ids := c.Status.AbandonedClusterIDs; len(ids) > 0 {
+		addArgs(&spec, abandonedFlag+strings.Join(ids, ","))
+	}
 	return &appsv1.StatefulSet{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"},
 		ObjectMeta: meta(c, c.Name),

@@ -23,8 +23,7 @@ func planner() []bug {
 		{"a cluster bootstrapped again after it was initialized", []piece{
 			{"controllers/plan/bootstrap.go", "	if seen.Persisted.Initialized || seen.Persisted.BootstrapMember == \"\" {\n		return Step{}, false\n	}\n	p, ok := seen.podOfMember(seen.Persisted.BootstrapMember)",
 				"	if seen.Persisted.BootstrapMember == \"\" {\n		return Step{}, false\n	}\n	p, ok := seen.pod(seen.Pods[0].Name)"},
-			{"controllers/plan/bootstrap.go", "	if !ok || p.Report.State != admin.StateUnjoined {\n		return Step{}, false\n	}\n	return Step{\n		Action: BootstrapCluster{",
-				"	if !ok || p.Report == nil || p.Report.State != admin.StateUnjoined {\n		return Step{}, false\n	}\n	return Step{\n		Action: BootstrapCluster{"},
+			{"controllers/plan/bootstrap.go", "	case !ok || p.Report.State != admin.StateUnjoined:", "	case !ok || p.Report == nil || p.Report.State != admin.StateUnjoined:"},
 			{"controllers/plan/next.go", "	deleting, paused, awaitGarbageCollection,", "	deleting, paused, founding, awaitGarbageCollection,"},
 			{"controllers/plan/next.go", "func paused(want Spec,", "func founding(want Spec, seen Observation) (Step, bool) {\n	if len(seen.Pods) == 0 {\n		return Step{}, false\n	}\n	return requestBootstrap(want, seen)\n}\n\nfunc paused(want Spec,"},
 		}},
@@ -70,6 +69,20 @@ func planner() []bug {
 		}},
 		one("a step executed after the spec has changed", "controllers/act/act.go",
 			"	if live.UID != c.UID || live.ResourceVersion != c.ResourceVersion ||", "	if live.UID != c.UID ||"),
+	}
+}
+
+// recoveryBugs returns bugs in the fences of a recovery from a lost quorum.
+func recoveryBugs() []bug {
+	return []bug{
+		one("a recovery although a majority has its data", "controllers/plan/recovery.go",
+			"	case haveQuorumOfData(seen, m.Voters()) && haveQuorumOfData(seen, m.OldVoters()):", "	case false:"),
+		one("a recovery from the longest log instead of the newest", "controllers/plan/recovery.go",
+			"cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))", "cmp.Compare(a.Last, b.Last)"),
+		one("a recovery confirmed for other logs", "controllers/plan/recovery.go",
+			"pod.Report.MemberID, pod.Report.LastTerm, pod.Report.Last)", "pod.Report.MemberID)"),
+		one("a recovery that starts Pods before their template names the old cluster", "controllers/plan/recovery.go",
+			" || !slices.Equal(set.AbandonedClusters, seen.Persisted.AbandonedClusters) {", " {"),
 	}
 }
 

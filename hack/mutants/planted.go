@@ -29,7 +29,7 @@ func one(name, file, from, to string) bug { return bug{name, []piece{{file, from
 // planted returns the bugs that the tests must catch.
 func planted() []bug {
 	var all []bug
-	for _, some := range [][]bug{elections(), reads(), handshakes(), permissions(), storage(), membership(), duplicates(), exposure(), more(), interactions(), aroundReplica(), planner(), certificateBugs(), accessBugs()} {
+	for _, some := range [][]bug{elections(), reads(), handshakes(), permissions(), storage(), membership(), duplicates(), exposure(), more(), interactions(), aroundReplica(), planner(), recoveryBugs(), certificateBugs(), accessBugs()} {
 		all = append(all, some...)
 	}
 	return all

@@ -65,6 +65,14 @@
   - patch
   - watch
 - apiGroups:
+  - batch
+  resources:
+  - jobs
+  verbs:
+  - create
+  - delete
+  - get
+- apiGroups:
   - networking.k8s.io
   resources:
   - networkpolicies
@@ -89,18 +97,37 @@
 - apiGroups:
   - raftsman.dev
   resources:
-  - raftclusters
+  - raftbackups
   verbs:
+  - create
+  - delete
   - get
   - list
   - watch
 - apiGroups:
   - raftsman.dev
   resources:
+  - raftbackups/status
+  - raftbackupschedules/status
   - raftclusters/finalizers
   - raftclusters/status
   verbs:
   - update
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftbackupschedules
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - raftsman.dev
+  resources:
+  - raftclusters
+  verbs:
+  - get
+  - list
+  - watch
 {{- end -}}
 {{- define "raftsman.signerRules" -}}
 - apiGroups:

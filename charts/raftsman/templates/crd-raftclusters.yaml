@@ -1057,6 +1057,124 @@ spec:
                   type: string
                 description: Annotations are added to the members' Pods.
                 type: object
+              archive:
+                description: |-
+                  Archive copies all changes to a backup target every few seconds, so that the cluster can be restored to any second or
+                  revision. A change replaces the Pods one by one.
+                properties:
+                  intervalSeconds:
+                    default: 5
+                    description: IntervalSeconds is the time between two uploads,
+                      and about how much is lost with the whole cluster.
+                    format: int32
+                    maximum: 3600
+                    minimum: 1
+                    type: integer
+                  recipients:
+                    description: Recipients are public keys of age to which the archive
+                      is encrypted.
+                    items:
+                      maxLength: 4096
+                      pattern: ^age1[a-z0-9]{58,}$
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  target:
+                    description: 'Target is where the archive is stored. Use the target
+                      of your backups: a restore replays the archive on one of them.'
+                    properties:
+                      s3:
+                        description: S3 is a bucket of Amazon S3, or of another server
+                          with its API.
+                        properties:
+                          bucket:
+                            description: Bucket must exist.
+                            maxLength: 222
+                            pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
+                            type: string
+                          caSecret:
+                            description: CASecret names a Secret whose ca.crt holds
+                              the roots of the server. Empty means the public roots.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's own
+                              identity: that of the ServiceAccount NAME-member, or of the node.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: Endpoint is the URL of the server. Empty
+                              means Amazon S3.
+                            maxLength: 512
+                            pattern: ^https?://[^/@?#\s]+/?$
+                            type: string
+                          objectLock:
+                            description: ObjectLock protects new objects from deletion.
+                              The bucket must have Object Lock enabled.
+                            properties:
+                              days:
+                                description: Days for which an object is protected.
+                                format: int32
+                                maximum: 36500
+                                minimum: 1
+                                type: integer
+                              mode:
+                                description: Mode is Governance, which privileged
+                                  users can override, or Compliance.
+                                enum:
+                                - Governance
+                                - Compliance
+                                type: string
+                            required:
+                            - days
+                            - mode
+                            type: object
+                          pathStyle:
+                            description: PathStyle puts the bucket into the path of
+                              requests instead of the host name.
+                            type: boolean
+                          prefix:
+                            description: Prefix of all objects.
+                            maxLength: 512
+                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                            type: string
+                          region:
+                            description: Region of the bucket. Empty means that the
+                              server is asked.
+                            maxLength: 64
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      volume:
+                        description: Volume is a directory on a volume.
+                        properties:
+                          claimName:
+                            description: ClaimName names a PersistentVolumeClaim.
+                              All members mount that of an archive, so it must be
+                              ReadWriteMany then.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          path:
+                            description: Path of the directory within the volume.
+                            maxLength: 512
+                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set either s3 or volume
+                      rule: has(self.s3) != has(self.volume)
+                required:
+                - target
+                type: object
               autoCompaction:
                 description: |-
                   AutoCompaction limits the history of old revisions that the members keep. By default they keep one hour. Older
@@ -1159,6 +1277,38 @@ spec:
                   type: string
                 description: Labels are added to the members' Pods. They cannot override
                   the operator's own labels.
+                type: object
+              migrateFrom:
+                description: |-
+                  MigrateFrom makes a new cluster copy a running etcd, and take over from it. It has no effect once the cluster is initialized,
+                  or if its volumes already hold data.
+                properties:
+                  cutOver:
+                    description: |-
+                      CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on, and this
+                      cluster opens to clients.
+                    type: boolean
+                  endpoints:
+                    description: |-
+                      Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a Service
+                      may have no endpoints.
+                    items:
+                      maxLength: 512
+                      pattern: ^https?://[^/@?#\s]+$
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  secretName:
+                    description: |-
+                      SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as etcd needs
+                      them. With authentication they must have the role root. A change of the Secret begins the copy again.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - endpoints
                 type: object
               networkPolicy:
                 description: NetworkPolicy selects who may connect to the members.
@@ -1699,6 +1849,45 @@ spec:
                 maximum: 86400
                 minimum: 30
                 type: integer
+              recovery:
+                description: |-
+                  Recovery makes a new cluster from one surviving member after a majority has permanently lost its data. Acknowledged writes
+                  may be lost. It has no effect while the cluster has a quorum.
+                properties:
+                  abandon:
+                    description: Abandon are the names of all other members. Their
+                      data is never used again.
+                    items:
+                      description: ObjectName is the name of an object in the same
+                        namespace.
+                      maxLength: 253
+                      pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: set
+                  clusterID:
+                    description: ClusterID is status.clusterID. The recovered cluster
+                      gets a new ID, so the request has no effect afterwards.
+                    maxLength: 16
+                    pattern: ^[0-9a-f]{16}$
+                    type: string
+                  confirm:
+                    description: Confirm is status.recovery.plan. The operator acts
+                      only while both are equal.
+                    maxLength: 64
+                    type: string
+                  survivor:
+                    description: Survivor is the name of the member whose data is
+                      kept.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - abandon
+                - clusterID
+                - survivor
+                type: object
               replicas:
                 default: 3
                 description: 'Replicas is the number of voting members. 0 hibernates
@@ -1766,6 +1955,155 @@ spec:
                       More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/
                     type: object
                 type: object
+              restore:
+                description: |-
+                  Restore makes a new cluster begin with the data of a backup. It has no effect once the cluster is initialized, or if its
+                  volumes already hold data.
+                properties:
+                  backup:
+                    description: Backup is the name of a backup. With time or revision,
+                      the archive is replayed on it.
+                    maxLength: 512
+                    pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                    type: string
+                  clusterID:
+                    description: ClusterID is the ID of the old cluster. It is needed
+                      only if the location has several that fit.
+                    maxLength: 16
+                    pattern: ^[0-9a-f]{16}$
+                    type: string
+                  file:
+                    description: File is a snapshot file at the location, as etcdctl
+                      snapshot save writes it for etcd or Raftsman.
+                    maxLength: 512
+                    pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                    type: string
+                  from:
+                    description: From is the location of the backups. Empty means
+                      the target of the RaftBackup that backup names.
+                    properties:
+                      s3:
+                        description: S3 is a bucket of Amazon S3, or of another server
+                          with its API.
+                        properties:
+                          bucket:
+                            description: Bucket must exist.
+                            maxLength: 222
+                            pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
+                            type: string
+                          caSecret:
+                            description: CASecret names a Secret whose ca.crt holds
+                              the roots of the server. Empty means the public roots.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's own
+                              identity: that of the ServiceAccount NAME-member, or of the node.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: Endpoint is the URL of the server. Empty
+                              means Amazon S3.
+                            maxLength: 512
+                            pattern: ^https?://[^/@?#\s]+/?$
+                            type: string
+                          objectLock:
+                            description: ObjectLock protects new objects from deletion.
+                              The bucket must have Object Lock enabled.
+                            properties:
+                              days:
+                                description: Days for which an object is protected.
+                                format: int32
+                                maximum: 36500
+                                minimum: 1
+                                type: integer
+                              mode:
+                                description: Mode is Governance, which privileged
+                                  users can override, or Compliance.
+                                enum:
+                                - Governance
+                                - Compliance
+                                type: string
+                            required:
+                            - days
+                            - mode
+                            type: object
+                          pathStyle:
+                            description: PathStyle puts the bucket into the path of
+                              requests instead of the host name.
+                            type: boolean
+                          prefix:
+                            description: Prefix of all objects.
+                            maxLength: 512
+                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                            type: string
+                          region:
+                            description: Region of the bucket. Empty means that the
+                              server is asked.
+                            maxLength: 64
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      volume:
+                        description: Volume is a directory on a volume.
+                        properties:
+                          claimName:
+                            description: ClaimName names a PersistentVolumeClaim.
+                              All members mount that of an archive, so it must be
+                              ReadWriteMany then.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          path:
+                            description: Path of the directory within the volume.
+                            maxLength: 512
+                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set either s3 or volume
+                      rule: has(self.s3) != has(self.volume)
+                  identitySecret:
+                    description: IdentitySecret names a Secret whose key "identity"
+                      holds private keys of age, for encrypted backups.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                  keepRevision:
+                    description: |-
+                      KeepRevision continues at the restored revision. By default the revision is raised and everything before it is compacted, so
+                      that no watcher or cache keeps a later write. Set it only if no write has followed the restored state.
+                    type: boolean
+                  revision:
+                    description: Revision restores the state at this revision.
+                    format: int64
+                    minimum: 1
+                    type: integer
+                  time:
+                    description: Time restores the state at the beginning of this
+                      second, such as 2026-12-24T14:05:00Z. It needs an archive.
+                    maxLength: 25
+                    pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: restore needs from, or backup with the name of a RaftBackup
+                    in this namespace
+                  rule: has(self.from) || has(self.backup)
+                - message: 'restore.time and restore.revision exclude each other:
+                    remove one'
+                  rule: '!(has(self.time) && has(self.revision))'
+                - message: 'restore.file has only one state: remove backup, time,
+                    revision and clusterID'
+                  rule: '!has(self.file) || !(has(self.backup) || has(self.time) ||
+                    has(self.revision) || has(self.clusterID))'
               securityContext:
                 description: |-
                   SecurityContext replaces the security context of the members' container. By default the container has no privileges, no
@@ -2395,14 +2733,47 @@ spec:
                 duration(self.electionTimeout) >= duration(self.heartbeatInterval)
                 + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)
                 + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)'
+            - message: 'restore and migrateFrom exclude each other: remove one'
+              rule: '!(has(self.restore) && has(self.migrateFrom))'
+            - message: 'restore and migrateFrom cannot be added to an existing RaftCluster,
+                because they never replace data: create a new RaftCluster with them'
+              rule: has(oldSelf.restore) || has(oldSelf.migrateFrom) || !(has(self.restore)
+                || has(self.migrateFrom))
           status:
             description: |-
               RaftClusterStatus is the observed state of the cluster. The operator also relies on ClusterID, BootstrapMember,
-              HibernatedReplicas, Operation and the Initialized condition as persisted state. It computes all other fields from scratch.
+              HibernatedReplicas, Operation, Restore, Recovery, AbandonedClusterIDs and the Initialized condition as persisted state.
+              It computes all other fields from scratch.
             properties:
+              abandonedClusterIDs:
+                description: |-
+                  AbandonedClusterIDs are the IDs that the cluster had before its last recoveries. A member of one of them moves its data
+                  aside when it starts.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
+              archive:
+                description: Archive is the state of spec.archive.
+                properties:
+                  revision:
+                    description: Revision is the newest archived revision.
+                    format: int64
+                    type: integer
+                  rpoSeconds:
+                    description: 'RPOSeconds is the recovery point objective: the
+                      age of Until at the last observation.'
+                    format: int64
+                    type: integer
+                  until:
+                    description: Until is the time up to which all changes are archived.
+                    format: date-time
+                    type: string
+                type: object
               clusterID:
                 description: ClusterID is the ID of the cluster, 16 hex digits. It
-                  is set when the cluster is bootstrapped and never changes.
+                  is set when the cluster is bootstrapped. Only a recovery changes
+                  it.
                 type: string
               conditions:
                 description: Conditions of the cluster. Package v1alpha1 defines all
@@ -2521,6 +2892,22 @@ spec:
                             its log.
                           format: int64
                           type: integer
+                        lastSeen:
+                          description: LastSeen is when the member last answered the
+                            operator. It is not set while the member answers.
+                          format: date-time
+                          type: string
+                        lastTerm:
+                          description: |-
+                            LastTerm is the term of the last entry in its log. The newest log has the highest LastTerm and, among equals, the highest
+                            LastIndex.
+                          format: int64
+                          type: integer
+                        revision:
+                          description: Revision is the revision that its store has
+                            applied.
+                          format: int64
+                          type: integer
                         term:
                           description: Term is the newest Raft term that the member
                             knows.
@@ -2551,6 +2938,41 @@ spec:
                   type: object
                 type: array
                 x-kubernetes-list-type: atomic
+              migration:
+                description: Migration is the state of spec.migrateFrom.
+                properties:
+                  copiedBytes:
+                    description: CopiedBytes is how much of the snapshot is downloaded.
+                    format: int64
+                    type: integer
+                  findings:
+                    description: Findings are results of the pre-flight checks that
+                      do not prevent the migration.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  lag:
+                    description: Lag is how many revisions the copy was behind etcd
+                      when they were last compared.
+                    format: int64
+                    type: integer
+                  phase:
+                    description: |-
+                      Phase is Checking, Copying, Comparing, Following (ready for the cut-over), CuttingOver or Complete; or Skipped, if the volumes
+                      already held a cluster.
+                    type: string
+                  revision:
+                    description: Revision is that of the copy.
+                    format: int64
+                    type: integer
+                  snapshotBytes:
+                    description: SnapshotBytes is the size of the snapshot.
+                    format: int64
+                    type: integer
+                required:
+                - phase
+                type: object
               observedGeneration:
                 description: ObservedGeneration is the generation of the spec that
                   this status refers to.
@@ -2592,10 +3014,87 @@ spec:
                 description: ReadyReplicas is the number of members that serve clients.
                 format: int32
                 type: integer
+              recovery:
+                description: Recovery is the plan for spec.recovery, and its progress.
+                properties:
+                  evidence:
+                    description: Evidence has one line for each disk.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  jobCreated:
+                    description: JobCreated is true once the survivor's volume may
+                      have been changed. The recovery can then no longer be canceled.
+                    type: boolean
+                  mayBeLost:
+                    description: MayBeLost says which writes the recovered cluster
+                      may lack.
+                    type: string
+                  newClusterID:
+                    description: NewClusterID is the ID of the recovered cluster.
+                      It is set when the recovery begins.
+                    type: string
+                  phase:
+                    description: Phase is Planned, Running, Starting or Complete.
+                    type: string
+                  plan:
+                    description: Plan is the hash to quote in spec.recovery.confirm.
+                      It changes with the facts on which the plan is based.
+                    type: string
+                  plannedAt:
+                    description: PlannedAt is when the operator first saw these facts.
+                    format: date-time
+                    type: string
+                  steps:
+                    description: Steps are what the operator does after the confirmation.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  survivor:
+                    description: Survivor is the name of the member whose data is
+                      kept.
+                    type: string
+                  survivorID:
+                    description: SurvivorID is its member ID in the old cluster.
+                    type: string
+                required:
+                - evidence
+                - mayBeLost
+                - phase
+                - plan
+                - plannedAt
+                - steps
+                - survivor
+                - survivorID
+                type: object
               replicas:
                 description: Replicas is the number of Pods.
                 format: int32
                 type: integer
+              restore:
+                description: Restore is the state of spec.restore.
+                properties:
+                  newRevision:
+                    description: NewRevision is the first revision of this cluster.
+                    format: int64
+                    type: integer
+                  phase:
+                    description: Phase is Running, Starting or Complete; or Skipped,
+                      if the volumes already held a cluster.
+                    type: string
+                  revision:
+                    description: Revision is that of the restored state.
+                    format: int64
+                    type: integer
+                  source:
+                    description: Source is the snapshot with which the restore has
+                      begun.
+                    type: string
+                required:
+                - phase
+                type: object
               selector:
                 description: Selector is the label selector of the members' Pods,
                   for the scale subresource.
@@ -2682,6 +3181,16 @@ spec:
           rule: quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size)))
             >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.status.volumeSize)))
             >= 0)
+        - message: 'restore cannot be removed before it is complete, because the cluster
+            would start empty: correct it, or delete the RaftCluster'
+          rule: has(self.spec.restore) || !has(oldSelf.spec.restore) || (has(oldSelf.status)
+            && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete',
+            'Skipped'])
+        - message: 'migrateFrom cannot be removed before the migration is complete,
+            because the cluster would start empty: correct it, or delete the RaftCluster'
+          rule: has(self.spec.migrateFrom) || !has(oldSelf.spec.migrateFrom) || (has(oldSelf.status)
+            && has(oldSelf.status.migration) && oldSelf.status.migration.phase in
+            ['Complete', 'Skipped'])
     served: true
     storage: true
     subresources:

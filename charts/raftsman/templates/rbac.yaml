@@ -93,7 +93,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [raftsman.dev]
-    resources: [raftclusters, raftclusters/scale]
+    resources: [raftclusters, raftclusters/scale, raftbackups, raftbackupschedules]
     verbs: [create, delete, deletecollection, patch, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -105,7 +105,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [raftsman.dev]
-    resources: [raftclusters, raftclusters/status, raftclusters/scale]
+    resources: [raftclusters, raftclusters/status, raftclusters/scale, raftbackups, raftbackupschedules]
     verbs: [get, list, watch]
 {{- end }}
 {{- end }}

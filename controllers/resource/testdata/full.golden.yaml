@@ -326,7 +326,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    raftsman.dev/applied: b599f3428cbb741d
+    raftsman.dev/applied: 26cdbfeced1ab14b
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -369,6 +369,13 @@ spec:
     - podSelector:
         matchLabels:
           app: shop
+    ports:
+    - port: 2379
+      protocol: TCP
+  - from:
+    - podSelector:
+        matchLabels:
+          raftsman.dev/job-of: full
     ports:
     - port: 2379
       protocol: TCP

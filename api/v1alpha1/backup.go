@@ -1,0 +1,313 @@
+package v1alpha1
+
+import (
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Conditions of a RaftBackup, as those of a Job, and their reasons. A RaftBackupSchedule has ConditionReady.
+const (
+	BackupComplete = "Complete"
+	BackupFailed   = "Failed"
+
+	BackupReasonPending   = "Pending"   // the cluster does not exist or is not available, or the Job cannot be created
+	BackupReasonRunning   = "Running"   // the message has the error of the last attempt, if any
+	BackupReasonSucceeded = "Succeeded" // the manifest is written
+	BackupReasonFailed    = "BackupFailed"
+
+	ScheduleReasonScheduled = "Scheduled"
+	ScheduleReasonSuspended = "Suspended"
+	ScheduleReasonInvalid   = "InvalidSchedule"
+)
+
+// Labels of RaftBackups and of the Pods of Jobs.
+const (
+	// LabelSchedule on a RaftBackup is the name of its schedule.
+	LabelSchedule = "raftsman.dev/schedule"
+	// LabelArchive on a RaftBackup is the name of the RaftCluster whose archive has needed it.
+	LabelArchive = "raftsman.dev/archive"
+	// LabelJobOf on the Pod of a Job is the name of its RaftCluster. With LabelCluster, Services would select the Pod.
+	LabelJobOf = "raftsman.dev/job-of"
+)
+
+// RaftBackup takes one backup of a RaftCluster. Deleting it does not delete the stored backup.
+//
+// +kubebuilder:object:root=true
+// +kubebuilder:subresource:status
+// +kubebuilder:printcolumn:name=Cluster,type=string,JSONPath=`.spec.cluster`
+// +kubebuilder:printcolumn:name=State,type=string,JSONPath=`.status.conditions[?(@.type=="Complete")].reason`
+// +kubebuilder:printcolumn:name=Revision,type=integer,JSONPath=`.status.revision`
+// +kubebuilder:printcolumn:name=Bytes,type=integer,JSONPath=`.status.bytes`
+// +kubebuilder:printcolumn:name=Duration,type=string,JSONPath=`.status.duration`
+// +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
+// +kubebuilder:printcolumn:name=Location,type=string,JSONPath=`.status.location`,priority=1
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 56",message="metadata.name must be at most 56 characters: choose a shorter one, a Job is named after it"
+type RaftBackup struct {
+	metav1.TypeMeta `json:",inline"`
+	// +optional
+	metav1.ObjectMeta `json:"metadata,omitempty"`
+
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="the spec of a RaftBackup is immutable: create another RaftBackup"
+	Spec RaftBackupSpec `json:"spec"`
+	// +optional
+	Status RaftBackupStatus `json:"status,omitempty"`
+}
+
+// RaftBackupList is a list of RaftBackups.
+//
+// +kubebuilder:object:root=true
+type RaftBackupList struct {
+	metav1.TypeMeta `json:",inline"`
+	metav1.ListMeta `json:"metadata,omitempty"`
+	Items           []RaftBackup `json:"items"`
+}
+
+// RaftBackupSpec describes a backup.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.verify) || !self.verify || !has(self.recipients) || self.recipients.size() == 0 || has(self.identitySecret)",message="verify needs the private key of an encrypted backup: set identitySecret"
+type RaftBackupSpec struct {
+	// Cluster is the name of a RaftCluster in this namespace.
+	// +kubebuilder:validation:MaxLength=45
+	// +kubebuilder:validation:Pattern=`^[a-z]([-a-z0-9]*[a-z0-9])?$`
+	Cluster string `json:"cluster"`
+	// Target is where the backup is stored.
+	Target Location `json:"target"`
+	// Recipients are public keys of age to which the backup is encrypted. Each of their private keys can decrypt it.
+	// +optional
+	Recipients Recipients `json:"recipients,omitempty"`
+	// Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with the member's.
+	// The backup exists only if they are equal. It needs about twice the size of the data on the node's disk.
+	// +optional
+	Verify bool `json:"verify,omitempty"`
+	// IdentitySecret names a Secret whose key "identity" holds a private key of age. Only verify needs it.
+	// +optional
+	IdentitySecret ObjectName `json:"identitySecret,omitempty"`
+	// MiBPerSecond limits the rate before compression, so that clients are not slowed down. 0 is no limit.
+	// +optional
+	// +kubebuilder:default=16
+	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:validation:Maximum=100000
+	MiBPerSecond *int32 `json:"mibPerSecond,omitempty"`
+	// DeadlineSeconds is how long the backup may take, from the creation of the RaftBackup, before it fails.
+	// +optional
+	// +kubebuilder:default=43200
+	// +kubebuilder:validation:Minimum=10
+	// +kubebuilder:validation:Maximum=2592000
+	DeadlineSeconds int32 `json:"deadlineSeconds,omitempty"`
+	// Resources of the Job's container.
+	// +optional
+	Resources corev1.ResourceRequirements `json:"resources,omitzero"`
+}
+
+// ObjectName is the name of an object in the same namespace.
+//
+// +kubebuilder:validation:MaxLength=253
+// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
+type ObjectName string
+
+// RelativePath is a path without a leading slash, whose elements do not begin with a dot.
+//
+// +kubebuilder:validation:MaxLength=512
+// +kubebuilder:validation:Pattern=`^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$`
+type RelativePath string
+
+// Recipients are public keys of age, as age-keygen prints them.
+//
+// +kubebuilder:validation:MaxItems=16
+// +kubebuilder:validation:items:MaxLength=4096
+// +kubebuilder:validation:items:Pattern=`^age1[a-z0-9]{58,}$`
+// +listType=atomic
+type Recipients []string
+
+// Location is a place for backups. Several clusters and schedules can share one.
+//
+// +kubebuilder:validation:XValidation:rule="has(self.s3) != has(self.volume)",message="set either s3 or volume"
+type Location struct {
+	// S3 is a bucket of Amazon S3, or of another server with its API.
+	// +optional
+	S3 *S3Location `json:"s3,omitempty"`
+	// Volume is a directory on a volume.
+	// +optional
+	Volume *VolumeLocation `json:"volume,omitempty"`
+}
+
+// S3Location is a prefix in a bucket.
+type S3Location struct {
+	// Bucket must exist.
+	// +kubebuilder:validation:MaxLength=222
+	// +kubebuilder:validation:Pattern=`^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$`
+	Bucket string `json:"bucket"`
+	// Prefix of all objects.
+	// +optional
+	Prefix RelativePath `json:"prefix,omitempty"`
+	// Endpoint is the URL of the server. Empty means Amazon S3.
+	// +optional
+	// +kubebuilder:validation:MaxLength=512
+	// +kubebuilder:validation:Pattern=`^https?://[^/@?#\s]+/?$`
+	Endpoint string `json:"endpoint,omitempty"`
+	// Region of the bucket. Empty means that the server is asked.
+	// +optional
+	// +kubebuilder:validation:MaxLength=64
+	Region string `json:"region,omitempty"`
+	// PathStyle puts the bucket into the path of requests instead of the host name.
+	// +optional
+	PathStyle bool `json:"pathStyle,omitempty"`
+	// CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's own
+	// identity: that of the ServiceAccount NAME-member, or of the node.
+	// +optional
+	CredentialsSecret ObjectName `json:"credentialsSecret,omitempty"`
+	// CASecret names a Secret whose ca.crt holds the roots of the server. Empty means the public roots.
+	// +optional
+	CASecret ObjectName `json:"caSecret,omitempty"`
+	// ObjectLock protects new objects from deletion. The bucket must have Object Lock enabled.
+	// +optional
+	ObjectLock *ObjectLock `json:"objectLock,omitempty"`
+}
+
+// ObjectLock is a retention of S3 Object Lock.
+type ObjectLock struct {
+	// Mode is Governance, which privileged users can override, or Compliance.
+	// +kubebuilder:validation:Enum=Governance;Compliance
+	Mode string `json:"mode"`
+	// Days for which an object is protected.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=36500
+	Days int32 `json:"days"`
+}
+
+// VolumeLocation is a directory on a volume.
+type VolumeLocation struct {
+	// ClaimName names a PersistentVolumeClaim. All members mount that of an archive, so it must be ReadWriteMany then.
+	ClaimName ObjectName `json:"claimName"`
+	// Path of the directory within the volume.
+	// +optional
+	Path RelativePath `json:"path,omitempty"`
+}
+
+// RaftBackupStatus is the state of a backup.
+type RaftBackupStatus struct {
+	// Conditions are Complete, and Failed once the backup has failed permanently.
+	// +optional
+	// +listType=map
+	// +listMapKey=type
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+	// ClusterID is the ID of the cluster that was backed up.
+	// +optional
+	ClusterID string `json:"clusterID,omitempty"`
+	// Revision is that of the backup. It has all writes that were acknowledged before StartedAt.
+	// +optional
+	Revision int64 `json:"revision,omitempty"`
+	// Location of the stored snapshot.
+	// +optional
+	Location string `json:"location,omitempty"`
+	// Bytes is the size of the stored snapshot.
+	// +optional
+	Bytes int64 `json:"bytes,omitempty"`
+	// SHA256 is the checksum of the stored snapshot.
+	// +optional
+	SHA256 string `json:"sha256,omitempty"`
+	// StartedAt is when the successful attempt began.
+	// +optional
+	StartedAt *metav1.Time `json:"startedAt,omitempty"`
+	// Duration of that attempt.
+	// +optional
+	Duration string `json:"duration,omitempty"`
+	// Verified is true if the backup was restored and compared.
+	// +optional
+	Verified bool `json:"verified,omitempty"`
+	// Pruning says what was deleted after this backup of a schedule, or why not.
+	// +optional
+	Pruning string `json:"pruning,omitempty"`
+	// Pruned are the names of the first 20 deleted backups.
+	// +optional
+	// +listType=atomic
+	Pruned []string `json:"pruned,omitempty"`
+}
+
+// RaftBackupSchedule creates RaftBackups at regular times, and deletes old backups.
+//
+// +kubebuilder:object:root=true
+// +kubebuilder:subresource:status
+// +kubebuilder:printcolumn:name=Cluster,type=string,JSONPath=`.spec.backup.cluster`
+// +kubebuilder:printcolumn:name=Schedule,type=string,JSONPath=`.spec.schedule`
+// +kubebuilder:printcolumn:name=State,type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`
+// +kubebuilder:printcolumn:name=Last Success,type=date,JSONPath=`.status.lastSuccessfulTime`
+// +kubebuilder:printcolumn:name=Next,type=string,JSONPath=`.status.nextScheduleTime`
+// +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 41",message="metadata.name must be at most 41 characters: choose a shorter one, RaftBackups and Jobs are named after it"
+type RaftBackupSchedule struct {
+	metav1.TypeMeta `json:",inline"`
+	// +optional
+	metav1.ObjectMeta `json:"metadata,omitempty"`
+
+	Spec RaftBackupScheduleSpec `json:"spec"`
+	// +optional
+	Status RaftBackupScheduleStatus `json:"status,omitempty"`
+}
+
+// RaftBackupScheduleList is a list of RaftBackupSchedules.
+//
+// +kubebuilder:object:root=true
+type RaftBackupScheduleList struct {
+	metav1.TypeMeta `json:",inline"`
+	metav1.ListMeta `json:"metadata,omitempty"`
+	Items           []RaftBackupSchedule `json:"items"`
+}
+
+// RaftBackupScheduleSpec describes a schedule. One backup runs at a time, and any number of missed runs count as one.
+type RaftBackupScheduleSpec struct {
+	// Schedule has the five fields of cron, as in a CronJob, or is a descriptor such as @daily or @every 6h.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=256
+	Schedule string `json:"schedule"`
+	// TimeZone of the schedule, such as Europe/Berlin. Empty means UTC.
+	// +optional
+	// +kubebuilder:validation:MaxLength=64
+	TimeZone string `json:"timeZone,omitempty"`
+	// Suspend stops new backups.
+	// +optional
+	Suspend bool `json:"suspend,omitempty"`
+	// Keep selects the backups that stay after each successful one. The newest always does. Empty means all.
+	// +optional
+	Keep KeepSpec `json:"keep,omitzero"`
+	// Backup is the spec of the RaftBackups.
+	Backup RaftBackupSpec `json:"backup"`
+}
+
+// KeepSpec limits the backups of a schedule. A backup is deleted if it exceeds either limit.
+type KeepSpec struct {
+	// Count is the greatest number of backups.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=100000
+	Count int32 `json:"count,omitempty"`
+	// Days is the greatest age of a backup, counted from the newest one.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=36500
+	Days int32 `json:"days,omitempty"`
+}
+
+// RaftBackupScheduleStatus is the state of a schedule.
+type RaftBackupScheduleStatus struct {
+	// Conditions has Ready: the schedule is valid and active, and its last backup has not failed.
+	// +optional
+	// +listType=map
+	// +listMapKey=type
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+	// LastScheduleTime is the time for which the last RaftBackup was created.
+	// +optional
+	LastScheduleTime *metav1.Time `json:"lastScheduleTime,omitempty"`
+	// NextScheduleTime is the time of the next backup.
+	// +optional
+	NextScheduleTime *metav1.Time `json:"nextScheduleTime,omitempty"`
+	// LastSuccessfulTime is when the newest complete backup began.
+	// +optional
+	LastSuccessfulTime *metav1.Time `json:"lastSuccessfulTime,omitempty"`
+	// LastSuccessfulBackup is the name of that backup.
+	// +optional
+	LastSuccessfulBackup string `json:"lastSuccessfulBackup,omitempty"`
+	// Pruning says what was deleted after that backup, or why not.
+	// +optional
+	Pruning string `json:"pruning,omitempty"`
+}

@@ -1,0 +1,196 @@
+package v1alpha1
+
+import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+// ID is the ID of a cluster or a member.
+//
+// +kubebuilder:validation:MaxLength=16
+// +kubebuilder:validation:Pattern=`^[0-9a-f]{16}$`
+type ID string
+
+// ArchiveSpec configures the archive of changes.
+type ArchiveSpec struct {
+	// Target is where the archive is stored. Use the target of your backups: a restore replays the archive on one of them.
+	Target Location `json:"target"`
+	// Recipients are public keys of age to which the archive is encrypted.
+	// +optional
+	Recipients Recipients `json:"recipients,omitempty"`
+	// IntervalSeconds is the time between two uploads, and about how much is lost with the whole cluster.
+	// +optional
+	// +kubebuilder:default=5
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=3600
+	IntervalSeconds int32 `json:"intervalSeconds,omitempty"`
+}
+
+// ArchiveStatus is the state of the archive.
+type ArchiveStatus struct {
+	// Revision is the newest archived revision.
+	// +optional
+	Revision int64 `json:"revision,omitempty"`
+	// Until is the time up to which all changes are archived.
+	// +optional
+	Until *metav1.Time `json:"until,omitempty"`
+	// RPOSeconds is the recovery point objective: the age of Until at the last observation.
+	// +optional
+	RPOSeconds *int64 `json:"rpoSeconds,omitempty"`
+}
+
+// RestoreSpec selects the state with which a new cluster begins. By default that is the newest one at the location.
+//
+// +kubebuilder:validation:XValidation:rule="has(self.from) || has(self.backup)",message="restore needs from, or backup with the name of a RaftBackup in this namespace"
+// +kubebuilder:validation:XValidation:rule="!(has(self.time) && has(self.revision))",message="restore.time and restore.revision exclude each other: remove one"
+// +kubebuilder:validation:XValidation:rule="!has(self.file) || !(has(self.backup) || has(self.time) || has(self.revision) || has(self.clusterID))",message="restore.file has only one state: remove backup, time, revision and clusterID"
+type RestoreSpec struct {
+	// From is the location of the backups. Empty means the target of the RaftBackup that backup names.
+	// +optional
+	From *Location `json:"from,omitempty"`
+	// Backup is the name of a backup. With time or revision, the archive is replayed on it.
+	// +optional
+	Backup RelativePath `json:"backup,omitempty"`
+	// ClusterID is the ID of the old cluster. It is needed only if the location has several that fit.
+	// +optional
+	ClusterID ID `json:"clusterID,omitempty"`
+	// Time restores the state at the beginning of this second, such as 2026-12-24T14:05:00Z. It needs an archive.
+	// +optional
+	// +kubebuilder:validation:MaxLength=25
+	// +kubebuilder:validation:Pattern=`^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$`
+	Time string `json:"time,omitempty"`
+	// Revision restores the state at this revision.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	Revision int64 `json:"revision,omitempty"`
+	// File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman.
+	// +optional
+	File RelativePath `json:"file,omitempty"`
+	// IdentitySecret names a Secret whose key "identity" holds private keys of age, for encrypted backups.
+	// +optional
+	IdentitySecret ObjectName `json:"identitySecret,omitempty"`
+	// KeepRevision continues at the restored revision. By default the revision is raised and everything before it is compacted, so
+	// that no watcher or cache keeps a later write. Set it only if no write has followed the restored state.
+	// +optional
+	KeepRevision bool `json:"keepRevision,omitempty"`
+}
+
+// Phase is a step of a restore, a migration or a recovery. Restore and recovery stop all Pods, run a Job on one volume, and start the Pods again.
+type Phase string
+
+const (
+	PhasePlanned  Phase = "Planned"  // a recovery waits for its confirmation
+	PhaseRunning  Phase = "Running"  // the Pods are stopped, and the Job runs
+	PhaseStarting Phase = "Starting" // the Job has succeeded, and the Pods are started
+	PhaseComplete Phase = "Complete"
+	PhaseSkipped  Phase = "Skipped" // a restore or a migration did not begin, because the volumes already held a cluster
+)
+
+// RestoreStatus is the state of a restore. The operator relies on its phase.
+type RestoreStatus struct {
+	// Phase is Running, Starting or Complete; or Skipped, if the volumes already held a cluster.
+	Phase Phase `json:"phase"`
+	// Source is the snapshot with which the restore has begun.
+	// +optional
+	Source string `json:"source,omitempty"`
+	// Revision is that of the restored state.
+	// +optional
+	Revision int64 `json:"revision,omitempty"`
+	// NewRevision is the first revision of this cluster.
+	// +optional
+	NewRevision int64 `json:"newRevision,omitempty"`
+}
+
+// MigrationSpec describes the etcd cluster that a new cluster takes over.
+type MigrationSpec struct {
+	// Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a Service
+	// may have no endpoints.
+	// +kubebuilder:validation:MinItems=1
+	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:items:MaxLength=512
+	// +kubebuilder:validation:items:Pattern=`^https?://[^/@?#\s]+$`
+	// +listType=atomic
+	Endpoints []string `json:"endpoints"`
+	// SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as etcd needs
+	// them. With authentication they must have the role root. A change of the Secret begins the copy again.
+	// +optional
+	SecretName ObjectName `json:"secretName,omitempty"`
+	// CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on, and this
+	// cluster opens to clients.
+	// +optional
+	CutOver bool `json:"cutOver,omitempty"`
+}
+
+// MigrationStatus is the state of a migration.
+type MigrationStatus struct {
+	// Phase is Checking, Copying, Comparing, Following (ready for the cut-over), CuttingOver or Complete; or Skipped, if the volumes
+	// already held a cluster.
+	Phase Phase `json:"phase"`
+	// CopiedBytes is how much of the snapshot is downloaded.
+	// +optional
+	CopiedBytes int64 `json:"copiedBytes,omitempty"`
+	// SnapshotBytes is the size of the snapshot.
+	// +optional
+	SnapshotBytes int64 `json:"snapshotBytes,omitempty"`
+	// Revision is that of the copy.
+	// +optional
+	Revision int64 `json:"revision,omitempty"`
+	// Lag is how many revisions the copy was behind etcd when they were last compared.
+	// +optional
+	Lag int64 `json:"lag"`
+	// Findings are results of the pre-flight checks that do not prevent the migration.
+	// +optional
+	// +listType=atomic
+	Findings []string `json:"findings,omitempty"`
+}
+
+// RecoverySpec requests a recovery from a lost quorum. The operator answers with a plan in status.recovery.
+type RecoverySpec struct {
+	// ClusterID is status.clusterID. The recovered cluster gets a new ID, so the request has no effect afterwards.
+	ClusterID ID `json:"clusterID"`
+	// Survivor is the name of the member whose data is kept.
+	Survivor ObjectName `json:"survivor"`
+	// Abandon are the names of all other members. Their data is never used again.
+	// +kubebuilder:validation:MaxItems=32
+	// +listType=set
+	Abandon []ObjectName `json:"abandon"`
+	// Confirm is status.recovery.plan. The operator acts only while both are equal.
+	// +optional
+	// +kubebuilder:validation:MaxLength=64
+	Confirm string `json:"confirm,omitempty"`
+}
+
+// RecoveryStatus is the plan of a recovery, and its progress. The operator relies on it.
+type RecoveryStatus struct {
+	// Phase is Planned, Running, Starting or Complete.
+	Phase Phase `json:"phase"`
+	// Plan is the hash to quote in spec.recovery.confirm. It changes with the facts on which the plan is based.
+	Plan string `json:"plan"`
+	// PlannedAt is when the operator first saw these facts.
+	PlannedAt metav1.Time `json:"plannedAt"`
+	// Evidence has one line for each disk.
+	// +listType=atomic
+	Evidence []string `json:"evidence"`
+	// MayBeLost says which writes the recovered cluster may lack.
+	MayBeLost string `json:"mayBeLost"`
+	// Steps are what the operator does after the confirmation.
+	// +listType=atomic
+	Steps []string `json:"steps"`
+	// Survivor is the name of the member whose data is kept.
+	Survivor string `json:"survivor"`
+	// SurvivorID is its member ID in the old cluster.
+	SurvivorID string `json:"survivorID"`
+	// NewClusterID is the ID of the recovered cluster. It is set when the recovery begins.
+	// +optional
+	NewClusterID string `json:"newClusterID,omitempty"`
+	// JobCreated is true once the survivor's volume may have been changed. The recovery can then no longer be canceled.
+	// +optional
+	JobCreated bool `json:"jobCreated,omitempty"`
+}
+
+// InProgress reports whether the Pods are stopped for the recovery.
+func (s *RecoveryStatus) InProgress() bool {
+	return s != nil && (s.Phase == PhaseRunning || s.Phase == PhaseStarting)
+}
+
+// InProgress reports whether the Pods are stopped for the restore.
+func (s *RestoreStatus) InProgress() bool {
+	return s != nil && (s.Phase == PhaseRunning || s.Phase == PhaseStarting)
+}

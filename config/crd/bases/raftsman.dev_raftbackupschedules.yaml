@@ -1,0 +1,399 @@
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
+  name: raftbackupschedules.raftsman.dev
+spec:
+  group: raftsman.dev
+  names:
+    kind: RaftBackupSchedule
+    listKind: RaftBackupScheduleList
+    plural: raftbackupschedules
+    singular: raftbackupschedule
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.backup.cluster
+      name: Cluster
+      type: string
+    - jsonPath: .spec.schedule
+      name: Schedule
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: State
+      type: string
+    - jsonPath: .status.lastSuccessfulTime
+      name: Last Success
+      type: date
+    - jsonPath: .status.nextScheduleTime
+      name: Next
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: RaftBackupSchedule creates RaftBackups at regular times, and
+          deletes old backups.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: RaftBackupScheduleSpec describes a schedule. One backup runs
+              at a time, and any number of missed runs count as one.
+            properties:
+              backup:
+                description: Backup is the spec of the RaftBackups.
+                properties:
+                  cluster:
+                    description: Cluster is the name of a RaftCluster in this namespace.
+                    maxLength: 45
+                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  deadlineSeconds:
+                    default: 43200
+                    description: DeadlineSeconds is how long the backup may take,
+                      from the creation of the RaftBackup, before it fails.
+                    format: int32
+                    maximum: 2592000
+                    minimum: 10
+                    type: integer
+                  identitySecret:
+                    description: IdentitySecret names a Secret whose key "identity"
+                      holds a private key of age. Only verify needs it.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                  mibPerSecond:
+                    default: 16
+                    description: MiBPerSecond limits the rate before compression,
+                      so that clients are not slowed down. 0 is no limit.
+                    format: int32
+                    maximum: 100000
+                    minimum: 0
+                    type: integer
+                  recipients:
+                    description: Recipients are public keys of age to which the backup
+                      is encrypted. Each of their private keys can decrypt it.
+                    items:
+                      maxLength: 4096
+                      pattern: ^age1[a-z0-9]{58,}$
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  resources:
+                    description: Resources of the Job's container.
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims,
+                          that are used by this container.
+
+                          This field depends on the
+                          DynamicResourceAllocation feature gate.
+
+                          This field is immutable. It can only be set for containers.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: |-
+                                Name must match the name of one entry in pod.spec.resourceClaims of
+                                the Pod where this field is used. It makes that resource available
+                                inside a container.
+                              type: string
+                            request:
+                              description: |-
+                                Request is the name chosen for a request in the referenced claim.
+                                If empty, everything from the claim is made available, otherwise
+                                only the result of this request.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                      limits:
+                        additionalProperties:
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
+                          x-kubernetes-int-or-string: true
+                        description: |-
+                          Limits describes the maximum amount of compute resources allowed.
+                          More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/
+                        type: object
+                      requests:
+                        additionalProperties:
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
+                          x-kubernetes-int-or-string: true
+                        description: |-
+                          Requests describes the minimum amount of compute resources required.
+                          If Requests is omitted for a container, it defaults to Limits if that is explicitly specified,
+                          otherwise to an implementation-defined value. Requests cannot exceed Limits.
+                          More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/
+                        type: object
+                    type: object
+                  target:
+                    description: Target is where the backup is stored.
+                    properties:
+                      s3:
+                        description: S3 is a bucket of Amazon S3, or of another server
+                          with its API.
+                        properties:
+                          bucket:
+                            description: Bucket must exist.
+                            maxLength: 222
+                            pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
+                            type: string
+                          caSecret:
+                            description: CASecret names a Secret whose ca.crt holds
+                              the roots of the server. Empty means the public roots.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's own
+                              identity: that of the ServiceAccount NAME-member, or of the node.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: Endpoint is the URL of the server. Empty
+                              means Amazon S3.
+                            maxLength: 512
+                            pattern: ^https?://[^/@?#\s]+/?$
+                            type: string
+                          objectLock:
+                            description: ObjectLock protects new objects from deletion.
+                              The bucket must have Object Lock enabled.
+                            properties:
+                              days:
+                                description: Days for which an object is protected.
+                                format: int32
+                                maximum: 36500
+                                minimum: 1
+                                type: integer
+                              mode:
+                                description: Mode is Governance, which privileged
+                                  users can override, or Compliance.
+                                enum:
+                                - Governance
+                                - Compliance
+                                type: string
+                            required:
+                            - days
+                            - mode
+                            type: object
+                          pathStyle:
+                            description: PathStyle puts the bucket into the path of
+                              requests instead of the host name.
+                            type: boolean
+                          prefix:
+                            description: Prefix of all objects.
+                            maxLength: 512
+                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                            type: string
+                          region:
+                            description: Region of the bucket. Empty means that the
+                              server is asked.
+                            maxLength: 64
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      volume:
+                        description: Volume is a directory on a volume.
+                        properties:
+                          claimName:
+                            description: ClaimName names a PersistentVolumeClaim.
+                              All members mount that of an archive, so it must be
+                              ReadWriteMany then.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          path:
+                            description: Path of the directory within the volume.
+                            maxLength: 512
+                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set either s3 or volume
+                      rule: has(self.s3) != has(self.volume)
+                  verify:
+                    description: |-
+                      Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with the member's.
+                      The backup exists only if they are equal. It needs about twice the size of the data on the node's disk.
+                    type: boolean
+                required:
+                - cluster
+                - target
+                type: object
+                x-kubernetes-validations:
+                - message: 'verify needs the private key of an encrypted backup: set
+                    identitySecret'
+                  rule: '!has(self.verify) || !self.verify || !has(self.recipients)
+                    || self.recipients.size() == 0 || has(self.identitySecret)'
+              keep:
+                description: Keep selects the backups that stay after each successful
+                  one. The newest always does. Empty means all.
+                properties:
+                  count:
+                    description: Count is the greatest number of backups.
+                    format: int32
+                    maximum: 100000
+                    minimum: 1
+                    type: integer
+                  days:
+                    description: Days is the greatest age of a backup, counted from
+                      the newest one.
+                    format: int32
+                    maximum: 36500
+                    minimum: 1
+                    type: integer
+                type: object
+              schedule:
+                description: Schedule has the five fields of cron, as in a CronJob,
+                  or is a descriptor such as @daily or @every 6h.
+                maxLength: 256
+                minLength: 1
+                type: string
+              suspend:
+                description: Suspend stops new backups.
+                type: boolean
+              timeZone:
+                description: TimeZone of the schedule, such as Europe/Berlin. Empty
+                  means UTC.
+                maxLength: 64
+                type: string
+            required:
+            - backup
+            - schedule
+            type: object
+          status:
+            description: RaftBackupScheduleStatus is the state of a schedule.
+            properties:
+              conditions:
+                description: 'Conditions has Ready: the schedule is valid and active,
+                  and its last backup has not failed.'
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              lastScheduleTime:
+                description: LastScheduleTime is the time for which the last RaftBackup
+                  was created.
+                format: date-time
+                type: string
+              lastSuccessfulBackup:
+                description: LastSuccessfulBackup is the name of that backup.
+                type: string
+              lastSuccessfulTime:
+                description: LastSuccessfulTime is when the newest complete backup
+                  began.
+                format: date-time
+                type: string
+              nextScheduleTime:
+                description: NextScheduleTime is the time of the next backup.
+                format: date-time
+                type: string
+              pruning:
+                description: Pruning says what was deleted after that backup, or why
+                  not.
+                type: string
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name must be at most 41 characters: choose a shorter
+            one, RaftBackups and Jobs are named after it'
+          rule: self.metadata.name.size() <= 41
+    served: true
+    storage: true
+    subresources:
+      status: {}

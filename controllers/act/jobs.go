@@ -1,0 +1,82 @@
+package act
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/resource"
+)
+
+// runJob creates the Job of a restore or a recovery, if the API server confirms that no member runs or is about to.
+func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob) error {
+	if err := a.checkUnused(ctx, c, plan.Claim{Name: resource.ClaimName(step.Member), Pod: step.Member}); err != nil {
+		return err
+	}
+	pods := &corev1.PodList{}
+	if err := a.Live.List(ctx, pods, client.InNamespace(c.Namespace), client.MatchingLabels(resource.ClusterLabel(c))); err != nil {
+		return fmt.Errorf("list the Pods: %w", err)
+	}
+	if slices.ContainsFunc(pods.Items, func(p corev1.Pod) bool { return (plan.Spec{Name: c.Name}).Ordinal(p.Name) >= 0 }) {
+		return fmt.Errorf("%w: the Pod of a member still exists", ErrChanged)
+	}
+	c = c.DeepCopy()
+	c.Spec.Image, c.Spec.Restore = step.Image, step.Restore
+	var job *batchv1.Job
+	if step.Restore != nil {
+		job = resource.RestoreJob(c, a.Defaults, step.Member)
+	} else {
+		job = resource.RecoveryJob(c, a.Defaults)
+	}
+	job.Annotations = map[string]string{api.AnnotationChecksum: step.Key}
+	err := a.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner))
+	if apierrors.IsAlreadyExists(err) {
+		return fmt.Errorf("%w: Job %s exists", ErrChanged, job.Name)
+	}
+	return rejected("create Job "+job.Name, err)
+}
+
+// DeleteJob deletes an observed Job. It disappears only after its Pods.
+func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j plan.Job) error {
+	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: j.Name}}
+	err := objects.Delete(ctx, job, client.Preconditions{UID: new(types.UID(j.UID))}, client.PropagationPolicy(metav1.DeletePropagationForeground))
+	return changed("delete Job "+j.Name, client.IgnoreNotFound(err))
+}
+
+// maxAbandoned is how many abandoned clusters the status and the Pod template name. Members of older ones are still rejected by
+// their peers.
+const maxAbandoned = 8
+
+// patchJobs records the progress of a restore or a recovery. The cluster ID changes in the same write that ends the recovery's Job.
+func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
+	if p.AbandonedClusters != nil {
+		s.AbandonedClusterIDs = p.AbandonedClusters
+	}
+	if p.Restore != nil {
+		if s.Restore = p.Restore.DeepCopy(); s.Restore.Phase == "" {
+			s.Restore = nil
+		}
+	}
+	if p.Recovery == nil {
+		return
+	}
+	switch s.Recovery = p.Recovery.DeepCopy(); s.Recovery.Phase {
+	case "":
+		s.Recovery = nil
+	case api.PhaseRunning:
+		s.Recovery.NewClusterID = cmp.Or(s.Recovery.NewClusterID, a.NewClusterID())
+	case api.PhaseStarting:
+		s.AbandonedClusterIDs = append(s.AbandonedClusterIDs[max(len(s.AbandonedClusterIDs)+1-maxAbandoned, 0):], s.ClusterID)
+		s.ClusterID, s.BootstrapMember, s.Members, s.Archive = s.Recovery.NewClusterID, "", nil, nil
+	}
+}

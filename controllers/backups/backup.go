@@ -1,0 +1,142 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/act"
+	"raftsman.dev/controllers/observe"
+	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/resource"
+	"raftsman.dev/node/admin"
+)
+
+// jobInterval is the time between two observations of an unfinished backup.
+const jobInterval = 2 * time.Second
+
+func isComplete(b *api.RaftBackup) bool {
+	return meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete)
+}
+
+func isFailed(b *api.RaftBackup) bool {
+	return meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupFailed)
+}
+
+// message returns what a backup does, or how it has ended.
+func message(b *api.RaftBackup) string {
+	if c := meta.FindStatusCondition(b.Status.Conditions, api.BackupComplete); c != nil {
+		return c.Message
+	}
+	return "it has not begun"
+}
+
+// reconcileBackup creates the Job of a backup and copies its outcome to the status. It then deletes the Job, unless that has failed
+// and its log may be needed.
+func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) (time.Duration, error) {
+	b := &api.RaftBackup{}
+	if err := c.Live.Get(ctx, key, b); err != nil || b.DeletionTimestamp != nil { // an outdated status would run the Job again
+		return 0, err
+	}
+	job, err := observe.Job(ctx, c.Live, b, resource.BackupJobName(b))
+	if isComplete(b) || isFailed(b) {
+		if job == nil || job.Foreign || job.Terminating || job.Failed {
+			return 0, err
+		}
+		return 0, act.DeleteJob(ctx, c.Objects, b.Namespace, *job)
+	}
+	before := b.Status.DeepCopy()
+	c.advance(ctx, b, job, err)
+	if equality.Semantic.DeepEqual(*before, b.Status) {
+		return jobInterval, nil
+	}
+	if err := c.Objects.Status().Update(ctx, b); err != nil {
+		return 0, err
+	}
+	switch {
+	case isComplete(b):
+		c.Events.Eventf(b, nil, corev1.EventTypeNormal, api.BackupReasonSucceeded, "Backup", "%s", message(b))
+	case isFailed(b):
+		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.BackupReasonFailed, "Backup", "%s", observe.Truncate(message(b), 1000))
+	}
+	return jobInterval, nil
+}
+
+// advance sets the status of an unfinished backup, and creates its Job if there is none. readErr is the error of reading the Job.
+func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.Job, readErr error) {
+	deadline := time.Duration(b.Spec.DeadlineSeconds) * time.Second
+	switch {
+	case job != nil && job.Succeeded:
+		setResult(b, job.Result)
+	case job != nil && job.Failed:
+		setState(b, api.BackupReasonFailed, job.Problem)
+	case readErr != nil:
+		setState(b, api.BackupReasonPending, "cannot read its Job: "+readErr.Error())
+	case time.Since(b.CreationTimestamp.Time) > deadline:
+		setState(b, api.BackupReasonFailed, fmt.Sprintf("not complete after %s (deadlineSeconds): %s", deadline, message(b)))
+	case job == nil:
+		if err := c.createJob(ctx, b); err != nil {
+			setState(b, api.BackupReasonPending, observe.Truncate(err.Error(), 1000))
+		}
+	case job.Problem != "":
+		setState(b, api.BackupReasonRunning, fmt.Sprintf("Job %s has not succeeded yet: %s", job.Name, job.Problem))
+	default:
+		setState(b, api.BackupReasonRunning, fmt.Sprintf("see its progress with: kubectl logs -n %s job/%s", b.Namespace, job.Name))
+	}
+}
+
+func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
+	cluster, err := c.cluster(ctx, client.ObjectKey{Namespace: b.Namespace, Name: b.Spec.Cluster})
+	if err != nil {
+		return fmt.Errorf("waiting for RaftCluster %s: %w", b.Spec.Cluster, err)
+	}
+	if s := cluster.Status.Conditions; !meta.IsStatusConditionTrue(s, api.ConditionInitialized) || !meta.IsStatusConditionTrue(s, api.ConditionAvailable) {
+		return fmt.Errorf("waiting until RaftCluster %s is available", cluster.Name)
+	}
+	schedule := &api.RaftBackupSchedule{}
+	if name := b.Labels[api.LabelSchedule]; name != "" {
+		if err := c.Objects.Get(ctx, client.ObjectKey{Namespace: b.Namespace, Name: name}, schedule); client.IgnoreNotFound(err) != nil {
+			return err
+		}
+	}
+	job := resource.BackupJob(b, schedule.Spec.Keep, cluster, c.Defaults)
+	if err := c.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner)); err != nil {
+		return fmt.Errorf("cannot create Job %s: %w", job.Name, err)
+	}
+	setState(b, api.BackupReasonRunning, "created Job "+job.Name)
+	return nil
+}
+
+func setState(b *api.RaftBackup, reason, message string) {
+	c := metav1.Condition{Type: api.BackupComplete, Status: metav1.ConditionFalse, Reason: reason, Message: message, ObservedGeneration: b.Generation}
+	if reason == api.BackupReasonSucceeded {
+		c.Status = metav1.ConditionTrue
+	}
+	meta.SetStatusCondition(&b.Status.Conditions, c)
+	if reason == api.BackupReasonFailed {
+		c.Type, c.Status = api.BackupFailed, metav1.ConditionTrue
+		meta.SetStatusCondition(&b.Status.Conditions, c)
+	}
+}
+
+// setResult completes a backup. The result is empty if the Job's Pod was deleted before it was read.
+func setResult(b *api.RaftBackup, r admin.JobResult) {
+	s := &b.Status
+	s.ClusterID, s.Revision, s.Location, s.Bytes, s.SHA256 = r.ClusterID, r.Revision, r.Location, r.Bytes, r.SHA256
+	s.Verified, s.Pruning, s.Pruned = r.Verified, r.Pruning, r.Pruned
+	s.StartedAt = new(metav1.NewTime(cmp.Or(r.Started, b.CreationTimestamp.Time)))
+	if r.Location == "" {
+		setState(b, api.BackupReasonSucceeded, "the backup is complete; its Pod is gone, so see raftsman backup list for details")
+		return
+	}
+	s.Duration = r.Finished.Sub(r.Started).Round(100 * time.Millisecond).String()
+	setState(b, api.BackupReasonSucceeded, fmt.Sprintf("revision %d is stored in %s", r.Revision, r.Location))
+}

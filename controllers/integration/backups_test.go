@@ -1,0 +1,224 @@
+package integration
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin"
+)
+
+// backupSpec are the required fields of a RaftBackup's spec.
+const backupSpec = "cluster: demo, target: " + bucketOne
+
+func (c *cluster) setKind(t *testing.T, kind, name, spec string) {
+	t.Helper()
+	if err := c.applyKind(t.Context(), kind, name, spec); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// waitCondition reads an object until a condition in its list has a reason and a part of a message for the current spec.
+func (c *cluster) waitCondition(t *testing.T, name string, o client.Object, list *[]metav1.Condition, kind, reason, quote string) {
+	t.Helper()
+	err := wait(t.Context(), waitLimit, name+" has the reason "+reason+": "+quote, func() error {
+		c.exists(t, name, o)
+		is := meta.FindStatusCondition(*list, kind)
+		if is == nil || is.ObservedGeneration != o.GetGeneration() || is.Reason != reason || !strings.Contains(is.Message, quote) {
+			return fmt.Errorf("its condition is %+v", is)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (c *cluster) waitBackup(t *testing.T, name, reason, quote string) *api.RaftBackup {
+	t.Helper()
+	b := &api.RaftBackup{}
+	c.waitCondition(t, name, b, &b.Status.Conditions, api.BackupComplete, reason, quote)
+	return b
+}
+
+func (c *cluster) waitSchedule(t *testing.T, reason, quote string) *api.RaftBackupSchedule {
+	t.Helper()
+	s := &api.RaftBackupSchedule{}
+	c.waitCondition(t, "yearly", s, &s.Status.Conditions, api.ConditionReady, reason, quote)
+	return s
+}
+
+// waitBackups waits until the namespace has n RaftBackups, and returns them by name.
+func (c *cluster) waitBackups(t *testing.T, n int) []api.RaftBackup {
+	t.Helper()
+	list := &api.RaftBackupList{}
+	c.waitFor(t, fmt.Sprint(n, " RaftBackups"), func(*api.RaftCluster) bool {
+		return c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace)) == nil && len(list.Items) == n
+	})
+	return list.Items
+}
+
+// TestBackup takes a backup, and restores it by its name into another cluster. Both are applied before they can begin.
+func TestBackup(t *testing.T) {
+	c := newCluster(t, "")
+	c.runOperator(t)
+	clone := *c
+	clone.name = "clone"
+	clone.setSpec(t, "{replicas: 1, restore: {backup: first}}")
+	clone.waitReason(t, api.ReasonRestoreFailed, "cannot read RaftBackup first")
+	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+", identitySecret: keys}")
+	c.waitBackup(t, "first", api.BackupReasonPending, "waiting for RaftCluster demo")
+	clone.waitReason(t, api.ReasonRestoreFailed, "RaftBackup first is not complete")
+	c.setSpec(t, "replicas: 1")
+	p := c.waitJob(t, "first-backup")
+	checkArguments(t, p, "--name=first", "--to=s3://one/", "--bytes-per-second=16777216", "--cert=/mnt/client-secret/tls.crt")
+	id, began := c.get(t).Status.ClusterID, time.Now()
+	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db", Revision: 7, ClusterID: id, Bytes: 9, SHA256: "ab", Started: began, Finished: began.Add(time.Minute)})
+	s := c.waitBackup(t, "first", api.BackupReasonSucceeded, "revision 7 is stored in s3://one/a.db").Status
+	if !meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) || s.ClusterID != id || s.Bytes != 9 || s.SHA256 != "ab" || s.Duration != "1m0s" || s.StartedAt.Unix() != began.Unix() {
+		t.Errorf("the status of a complete backup is %+v", s)
+	}
+	c.waitGone(t, "first-backup", &batchv1.Job{})
+	p = clone.waitJob(t, "clone-restore")
+	checkArguments(t, p, "--from=s3://one/", "--backup=first", "--from-cluster="+id, "--identity=/mnt/identity-secret/identity")
+	clone.endJob(t, p, restored(7))
+	clone.waitReady(t)
+	if c.exists(t, "first-backup", &batchv1.Job{}) {
+		t.Error("a complete backup runs again")
+	}
+}
+
+// TestBackupFails checks that a failed Job stays for its log, and that a Job is stopped at the deadline.
+func TestBackupFails(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t)
+	c.waitReady(t)
+	c.setKind(t, api.KindBackup, "slow", "{"+backupSpec+", deadlineSeconds: 10}")
+	c.setKind(t, api.KindBackup, "denied", "{"+backupSpec+"}")
+	c.endJob(t, c.waitJob(t, "denied-backup"), admin.JobResult{Error: "access denied"})
+	for name, quote := range map[string]string{"denied": "access denied", "slow": "not complete after 10s"} {
+		s := c.waitBackup(t, name, api.BackupReasonFailed, quote).Status
+		if !meta.IsStatusConditionTrue(s.Conditions, api.BackupFailed) || meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) {
+			t.Errorf("the status of %s is %+v", name, s)
+		}
+	}
+	c.waitGone(t, "slow-backup", &batchv1.Job{})
+	if !c.exists(t, "denied-backup", &batchv1.Job{}) {
+		t.Error("the failed Job is deleted")
+	}
+}
+
+// TestBackupRefusals checks the validation of RaftBackups and RaftBackupSchedules.
+func TestBackupRefusals(t *testing.T) {
+	c := newCluster(t, "")
+	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
+	encrypted := "{" + backupSpec + ", verify: true, recipients: [age1" + strings.Repeat("q", 58) + "]}"
+	for _, r := range []struct{ kind, name, spec, message string }{
+		{api.KindBackup, "first", "{" + backupSpec + ", verify: true}", "the spec of a RaftBackup is immutable"},
+		{api.KindBackup, "encrypted", encrypted, "set identitySecret"},
+		{api.KindBackup, strings.Repeat("a", 57), "{" + backupSpec + "}", "at most 56 characters"},
+		{api.KindBackupSchedule, strings.Repeat("a", 42), "{schedule: '@daily', backup: {" + backupSpec + "}}", "at most 41 characters"},
+		{api.KindBackupSchedule, "encrypted", "{schedule: '@daily', backup: " + encrypted + "}", "set identitySecret"},
+		{api.KindBackupSchedule, "none", "{schedule: '@daily', keep: {count: 0}, backup: {" + backupSpec + "}}", "spec.keep.count"},
+	} {
+		if err := c.applyKind(t.Context(), r.kind, r.name, r.spec); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), r.message) {
+			t.Errorf("%s %s: got %v, want an error that contains %q", r.kind, r.spec, err, r.message)
+		}
+	}
+}
+
+// missRuns moves the last run of the schedule into the past.
+func (c *cluster) missRuns(t *testing.T, last time.Time) {
+	t.Helper()
+	c.kubectl(t, "patch", "raftbackupschedule/yearly", "--subresource=status", "--type=merge", fmt.Sprintf(`--patch={"status":{"lastScheduleTime":%q}}`, last.Format(time.RFC3339)))
+}
+
+// TestSchedule checks a schedule that is invalid, then suspended for years, and then runs once.
+func TestSchedule(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t)
+	set := func(fields string) {
+		c.setKind(t, api.KindBackupSchedule, "yearly", "{"+fields+", keep: {count: 1}, backup: {"+backupSpec+"}}")
+	}
+	set("schedule: sometimes")
+	c.waitSchedule(t, api.ScheduleReasonInvalid, `schedule "sometimes" is invalid`)
+	// The latest run was half a year ago, so none becomes due during the test.
+	now := time.Now().UTC()
+	latest := time.Date(now.Year(), now.Month()-6, 1, 0, 0, 0, 0, time.UTC)
+	schedule := fmt.Sprintf("schedule: '0 9 1 %d *', timeZone: Asia/Tokyo", latest.Month())
+	set(schedule + ", suspend: true")
+	c.waitSchedule(t, api.ScheduleReasonSuspended, "")
+	c.missRuns(t, latest.AddDate(-3, 0, 0))
+	set(strings.Replace(schedule, "Tokyo", "Seoul", 1) + ", suspend: true") // a new generation, whose status follows the missed runs
+	if s := c.waitSchedule(t, api.ScheduleReasonSuspended, ""); s.Status.NextScheduleTime != nil || s.Status.LastScheduleTime.Time.Equal(latest) {
+		t.Errorf("a suspended schedule runs: %+v", s.Status)
+	}
+	set(schedule)
+	s := c.waitSchedule(t, api.ScheduleReasonScheduled, "is not finished")
+	name := "yearly-" + latest.Format("20060102150405")
+	if got := c.waitBackups(t, 1)[0].Name; got != name || !s.Status.NextScheduleTime.Time.Equal(latest.AddDate(1, 0, 0)) {
+		t.Fatalf("three missed runs have created %s, want %s; the next run is at %v", got, name, s.Status.NextScheduleTime)
+	}
+	p := c.waitJob(t, name+"-backup")
+	checkArguments(t, p, "--schedule=yearly", "--keep=1")
+	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db", Pruning: "nothing was deleted"})
+	s = c.waitSchedule(t, api.ScheduleReasonScheduled, name+" is complete")
+	if s.Status.LastSuccessfulBackup != name || s.Status.Pruning != "nothing was deleted" || !s.Status.LastScheduleTime.Time.Equal(latest) {
+		t.Errorf("after a backup: %+v", s.Status)
+	}
+
+	set(fmt.Sprintf("schedule: '0 0 2 %d *'", latest.Month())) // due since the day after
+	second := c.waitBackups(t, 2)[1].Name
+	c.endJob(t, c.waitJob(t, second+"-backup"), admin.JobResult{Error: "access denied"})
+	if s = c.waitSchedule(t, api.BackupReasonFailed, "access denied"); s.Status.LastSuccessfulBackup != name {
+		t.Errorf("after a failed backup: %+v", s.Status)
+	}
+	set(fmt.Sprintf("schedule: '0 0 3 %d *'", latest.Month()))
+	third := c.waitBackups(t, 3)[2].Name
+	c.endJob(t, c.waitJob(t, third+"-backup"), admin.JobResult{Location: "s3://one/b.db", Pruned: []string{name}})
+	if left := c.waitBackups(t, 2); left[0].Name != second || left[1].Name != third {
+		t.Errorf("after %s was pruned, %s and %s are left", name, left[0].Name, left[1].Name)
+	}
+}
+
+// TestArchive checks the condition Archiving, and the backup that an archive without one triggers.
+func TestArchive(t *testing.T) {
+	c := newCluster(t, "{replicas: 1, archive: {target: "+bucketOne+"}}")
+	c.runOperator(t)
+	c.waitReady(t)
+	report := func(a *admin.Archive, reason, quote string) *api.RaftCluster {
+		c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.archive = a })
+		r := &api.RaftCluster{}
+		c.waitCondition(t, c.name, r, &r.Status.Conditions, api.ConditionArchiving, reason, quote)
+		return r
+	}
+	report(nil, api.ReasonWaitingForArchive, "")
+	report(&admin.Archive{Problem: "access denied", NeedsBackup: true}, api.ReasonArchiveFailing, "demo-0 cannot archive changes: access denied")
+	c.waitBackups(t, 0)
+	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "")
+	name := c.waitBackups(t, 1)[0].Name
+	p := c.waitJob(t, name+"-backup")
+	checkArguments(t, p, "--to=s3://one/", "--schedule=*")
+	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
+	c.waitBackup(t, name, api.BackupReasonSucceeded, "")
+	report(&admin.Archive{NeedsBackup: true, Revision: 6, Until: time.Now()}, api.ReasonBackupNeeded, "")
+	c.waitFor(t, "the leader has not found the backup yet", func(r *api.RaftCluster) bool { return r.Status.Archive != nil })
+	r := report(&admin.Archive{Revision: 7, Until: time.Now().Add(-time.Minute)}, api.ReasonChangesArchived, "")
+	if a := r.Status.Archive; a.Revision != 7 || *a.RPOSeconds < 60 || !slices.Contains(conditions(r), api.ConditionArchiving) {
+		t.Errorf("with a complete archive: %s", describe(r))
+	}
+	c.setSpec(t, "replicas: 1")
+	if r := c.waitReady(t); r.Status.Archive != nil || condition(r, api.ConditionArchiving).Type != "" {
+		t.Errorf("without an archive: %s", describe(r))
+	}
+	c.waitBackups(t, 1)
+}

@@ -1,0 +1,151 @@
+package integration
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	batchv1 "k8s.io/api/batch/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin"
+)
+
+// recoverySpec returns the spec of a cluster of three that is recovered from demo-1.
+func recoverySpec(id, confirm string) string {
+	return fmt.Sprintf("{replicas: 3, recovery: {clusterID: '%s', survivor: demo-1, abandon: [demo-2, demo-0], confirm: '%s'}}", id, confirm)
+}
+
+// breakMajority makes the disks of all members except demo-1 unreadable, and returns a function that repairs them.
+func (c *cluster) breakMajority() (repair func()) {
+	var a, b *disk
+	c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
+		a, b = members["demo-0"].member.disk, members["demo-2"].member.disk
+		a.corrupt, b.corrupt, g.leader = true, true, ""
+	})
+	return func() {
+		c.suite.world.withGroup(c.namespace, func(*group, map[string]*process) { a.corrupt, b.corrupt = false, false })
+	}
+}
+
+// waitPlan waits for the plan of a recovery that differs from an earlier one, and returns its hash.
+func (c *cluster) waitPlan(t *testing.T, earlier string) string {
+	t.Helper()
+	return c.waitFor(t, "a new plan", func(r *api.RaftCluster) bool {
+		p := r.Status.Recovery
+		return p != nil && p.Phase == api.PhasePlanned && p.Plan != earlier && condition(r, api.ConditionReady).Reason == api.ReasonRecoveryPlanned
+	}).Status.Recovery.Plan
+}
+
+// TestRecoveryNotPerformed checks refusals, a confirmation of outdated facts, and a quorum that returns. None of them stops a Pod.
+func TestRecoveryNotPerformed(t *testing.T) {
+	c := newCluster(t, "replicas: 3")
+	c.runOperator(t)
+	id := c.waitReady(t).Status.ClusterID
+	pods, repair := c.podUIDs(t), c.breakMajority()
+	for quote, spec := range map[string]string{
+		"status.clusterID is " + id:       recoverySpec("00000000000000ab", ""),
+		"demo-0 does not answer":          "{replicas: 3, recovery: {clusterID: '" + id + "', survivor: demo-0, abandon: [demo-1, demo-2]}}",
+		"set abandon to [demo-0, demo-2]": "{replicas: 3, recovery: {clusterID: '" + id + "', survivor: demo-1, abandon: [demo-2]}}",
+	} {
+		c.setSpec(t, spec)
+		c.waitReason(t, api.ReasonRecoveryRefused, quote)
+	}
+	c.setSpec(t, recoverySpec(id, ""))
+	first := c.waitPlan(t, "")
+	if evidence := c.get(t).Status.Recovery.Evidence; len(evidence) != 3 || !strings.Contains(evidence[1], "last answered at") {
+		t.Errorf("the evidence lacks the last report of demo-0: %q", evidence)
+	}
+	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.commit++ })
+	c.setSpec(t, recoverySpec(id, first))
+	c.waitPlan(t, first)
+	c.waitReason(t, api.ReasonRecoveryPlanned, "is not the current plan")
+	repair()
+	if r := c.waitReady(t); r.Status.Recovery != nil || r.Status.ClusterID != id || fmt.Sprint(c.podUIDs(t)) != fmt.Sprint(pods) {
+		t.Errorf("after the quorum has returned: %s", describe(r))
+	}
+}
+
+// TestRecoveryFailed checks that the Pods stay stopped after a failed Job, until spec.recovery is removed.
+func TestRecoveryFailed(t *testing.T) {
+	c := newCluster(t, "replicas: 3")
+	c.runOperator(t)
+	id := c.waitReady(t).Status.ClusterID
+	repair := c.breakMajority()
+	c.setSpec(t, recoverySpec(id, ""))
+	c.setSpec(t, recoverySpec(id, c.waitPlan(t, "")))
+	c.endJob(t, c.waitJob(t, "demo-recovery"), admin.JobResult{Error: "the store is damaged"})
+	if r := c.waitReason(t, api.ReasonRecovering, "has failed: the store is damaged"); r.Status.Replicas != 0 || condition(r, api.ConditionStalled).Status != metav1.ConditionTrue {
+		t.Errorf("after a failed Job: %s", describe(r))
+	}
+	repair()
+	c.setSpec(t, "replicas: 3")
+	if r := c.waitReady(t); r.Status.Recovery != nil || r.Status.ClusterID != id || len(r.Status.AbandonedClusterIDs) > 0 {
+		t.Errorf("after the recovery was canceled: %s", describe(r))
+	}
+}
+
+// TestRecoveryWithCrashes recovers with operators that crash at every step. The other disks become readable while the Job runs: the
+// simulation fails if their members start in the old cluster, or if a member's Pod exists together with that of the Job.
+func TestRecoveryWithCrashes(t *testing.T) {
+	c := newCluster(t, "replicas: 3")
+	op := c.runOperator(t)
+	old := c.waitReady(t).Status.ClusterID
+	before, repair := c.suite.world.ids(c.namespace), c.breakMajority()
+	c.setSpec(t, recoverySpec(old, ""))
+	confirm := c.waitPlan(t, "")
+	if err := op.crash(); err != nil {
+		t.Fatal(err)
+	}
+	op.done <- nil
+	c.setSpec(t, recoverySpec(old, confirm))
+	var created []string
+	// Each operator loses the response to its first write that changes the status, the StatefulSet or the Job.
+	afterFirstWrite := func(request string) (crash, late bool) {
+		return slices.Contains([]string{"update raftclusters/status", "patch statefulsets", "create jobs", "delete jobs"}, request), true
+	}
+	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), afterFirstWrite, "the recovery", func() bool {
+		if p := c.jobPod(t, "demo-recovery"); p != nil {
+			repair()
+			c.endJob(t, p, admin.JobResult{})
+			created = append(created, argument(p, "--cluster-id"))
+		}
+		return c.get(t).Status.Recovery.Phase == api.PhaseComplete
+	})
+	c.runOperator(t)
+	s := c.waitReady(t).Status
+	if s.ClusterID == old || !slices.Equal(created, []string{s.ClusterID}) || !slices.Equal(c.clusterIDs(), created) || !slices.Equal(s.AbandonedClusterIDs, []string{old}) {
+		t.Errorf("Jobs have made %v from cluster %s, and the members run %v: %s", created, old, c.clusterIDs(), describe(c.get(t)))
+	}
+	for name, id := range c.suite.world.ids(c.namespace) {
+		if id == before[name] {
+			t.Errorf("%s has kept its member ID", name)
+		}
+	}
+	if c.exists(t, "demo-recovery", &batchv1.Job{}) {
+		t.Error("the Job is not deleted")
+	}
+	c.checkMembers(t, 3)
+	c.checkStatusHistory(t)
+}
+
+// TestRecoveryOfLostDisks recovers a cluster whose other two disks are deleted.
+func TestRecoveryOfLostDisks(t *testing.T) {
+	c := newCluster(t, "replicas: 3")
+	c.runOperator(t)
+	old := c.waitReady(t).Status.ClusterID
+	c.breakMajority()
+	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0", "demo-2"); err != nil {
+		t.Fatal(err)
+	}
+	c.setSpec(t, recoverySpec(old, ""))
+	c.setSpec(t, recoverySpec(old, c.waitPlan(t, "")))
+	c.endJob(t, c.waitJob(t, "demo-recovery"), admin.JobResult{})
+	if s := c.waitReady(t).Status; s.ClusterID == old || s.Recovery.Phase != api.PhaseComplete || s.Recovery.NewClusterID != s.ClusterID {
+		t.Errorf("after the recovery of cluster %s: %s", old, describe(c.get(t)))
+	}
+	c.checkMembers(t, 3)
+}

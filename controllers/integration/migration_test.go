@@ -1,0 +1,59 @@
+package integration
+
+import (
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin"
+)
+
+// withFirstMember calls f with the member in Pod 0 while it holds the world's lock.
+func (c *cluster) withFirstMember(f func(*member)) {
+	c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) { f(members[c.name+"-0"].member) })
+}
+
+// TestMigration migrates with a Secret that is missing at first. The cluster opens to clients before the other members have joined.
+func TestMigration(t *testing.T) {
+	const source = "endpoints: ['https://etcd:2379'], secretName: etcd"
+	c := newCluster(t, "{replicas: 3, migrateFrom: {"+source+"}}")
+	c.runOperator(t)
+	c.waitReason(t, api.ReasonMigrationFailing, "cannot read Secret etcd")
+	c.create(t, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "etcd"}, StringData: map[string]string{"username": "root", "ca.crt": "roots"}})
+	id := c.waitReason(t, api.ReasonMigrating, "checking the source").Status.ClusterID
+	c.withFirstMember(func(m *member) {
+		if r := m.migrate; r.ClusterID != id || r.CutOver || r.Source.User != "root" || string(r.Source.CA) != "roots" || !slices.Equal(r.Source.Endpoints, []string{"https://etcd:2379"}) {
+			t.Errorf("the request is %+v with the source %+v", r, r.Source)
+		}
+		m.migration.Problem = "etcd has no leader"
+	})
+	c.waitReason(t, api.ReasonMigrationFailing, "etcd has no leader")
+	c.withFirstMember(func(m *member) {
+		m.migration.Phase, m.migration.Problem, m.migration.Revision, m.migration.SourceRevision = admin.MigrationFollowing, "", 40, 42
+	})
+	r := c.waitReason(t, api.ReasonReadyForCutOver, "set spec.migrateFrom.cutOver")
+	if s := r.Status.Migration; s.Phase != "Following" || s.Revision != 40 || s.Lag != 2 || condition(r, api.ConditionInitialized).Status == metav1.ConditionTrue {
+		t.Errorf("before the cut-over: %s", describe(r))
+	}
+
+	c.setSpec(t, "{replicas: 3, migrateFrom: {"+source+", cutOver: true}}")
+	c.waitFor(t, "the cut-over is requested", func(*api.RaftCluster) (requested bool) {
+		c.withFirstMember(func(m *member) {
+			if requested = m.migration.CutOver && m.migration.Phase == admin.MigrationFollowing; requested {
+				m.w.createGroup(id, m.name, m.disk)
+				m.migration, m.group().slow = nil, true
+			}
+		})
+		return requested
+	})
+	c.waitFor(t, "one voter serves clients", func(r *api.RaftCluster) bool { return r.Status.ReadyReplicas == 1 && r.Status.VotingMembers == 1 })
+	c.withFirstMember(func(m *member) { m.group().slow = false })
+	if r := c.waitReady(t); r.Status.Migration.Phase != "Complete" || r.Status.ClusterID != id {
+		t.Errorf("after the cut-over: %s", describe(r))
+	}
+	c.checkMembers(t, 3)
+	c.checkStatusHistory(t)
+}

@@ -1,0 +1,143 @@
+package integration
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/resource"
+	"raftsman.dev/node/admin"
+)
+
+// argument returns the value of a flag of a Pod's program; empty if it has none.
+func argument(p *corev1.Pod, flag string) string {
+	for _, arg := range memberContainer(p).Args {
+		if value, ok := strings.CutPrefix(arg, flag+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// checkArguments checks that a Pod's program has these arguments.
+func checkArguments(t *testing.T, p *corev1.Pod, want ...string) {
+	t.Helper()
+	for _, arg := range want {
+		if got := memberContainer(p).Args; !slices.Contains(got, arg) {
+			t.Errorf("Pod %s lacks the argument %s: %q", p.Name, arg, got)
+		}
+	}
+}
+
+// mountedMember returns the member whose volume the Pod of a Job mounts; empty if there is none.
+func mountedMember(p *corev1.Pod) string {
+	for _, v := range p.Spec.Volumes {
+		if claim := v.PersistentVolumeClaim; claim != nil && p.Labels[api.LabelJobOf] != "" {
+			if name, ok := strings.CutPrefix(claim.ClaimName, resource.ClaimName("")); ok {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+// checkJobs checks that no member has a Pod while the Pod of a Job mounts a member's volume.
+func (w *simulation) checkJobs(pods []corev1.Pod) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i := range pods {
+		job := &pods[i]
+		if mountedMember(job) == "" {
+			continue
+		}
+		for j := range pods {
+			if p := &pods[j]; p.Namespace == job.Namespace && p.Labels[api.LabelCluster] == job.Labels[api.LabelJobOf] {
+				if problem := fmt.Sprintf("the Pods %s and %s exist together in %s", job.Name, p.Name, p.Namespace); !slices.Contains(w.broken, problem) {
+					w.broken = append(w.broken, problem)
+				}
+			}
+		}
+	}
+}
+
+// jobPod returns the running Pod of a Job; nil if there is none.
+func (c *cluster) jobPod(t *testing.T, job string) *corev1.Pod {
+	t.Helper()
+	pods := &corev1.PodList{}
+	if err := c.suite.api.List(t.Context(), pods, client.InNamespace(c.namespace), client.MatchingLabels{batchv1.JobNameLabel: job}); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range pods.Items {
+		if p.Spec.NodeName != "" && p.DeletionTimestamp == nil && p.Status.Phase == corev1.PodPending {
+			return &p
+		}
+	}
+	return nil
+}
+
+// waitJob waits until a Job has a running Pod, and returns it.
+func (c *cluster) waitJob(t *testing.T, job string) (p *corev1.Pod) {
+	t.Helper()
+	c.waitFor(t, "Job "+job+" runs", func(*api.RaftCluster) bool { p = c.jobPod(t, job); return p != nil })
+	return p
+}
+
+// waitGone waits until an object does not exist.
+func (c *cluster) waitGone(t *testing.T, name string, o client.Object) {
+	t.Helper()
+	c.waitFor(t, fmt.Sprintf("%T %s is gone", o, name), func(*api.RaftCluster) bool { return !c.exists(t, name, o) })
+}
+
+// endJob ends the Pod of a Job. With an error in the result the Job fails without further attempts, which would take 70 s.
+// Otherwise a Job on a member's volume first creates its cluster there.
+func (c *cluster) endJob(t *testing.T, p *corev1.Pod, result admin.JobResult) {
+	t.Helper()
+	message, err := json.Marshal(result)
+	if err != nil {
+		t.Fatal(err)
+	}
+	phase, end := corev1.PodSucceeded, &corev1.ContainerStateTerminated{Message: string(message)}
+	if result.Error != "" {
+		phase, end.ExitCode = corev1.PodFailed, 1
+		job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: p.Labels[batchv1.JobNameLabel]}}
+		if err := c.suite.api.Patch(t.Context(), job, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"backoffLimit":0}}`))); err != nil {
+			t.Fatal(err)
+		}
+	} else if name := mountedMember(p); name != "" {
+		c.createCluster(t, p, name)
+	}
+	ended := p.DeepCopy()
+	ended.Status = status(p, phase, "", corev1.ContainerState{Terminated: end}, false, metav1.Now())
+	if err := c.suite.api.Status().Patch(t.Context(), ended, client.MergeFrom(p)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// createCluster changes the disk of a member as raftsman restore and raftsman new-cluster do.
+func (c *cluster) createCluster(t *testing.T, p *corev1.Pod, name string) {
+	t.Helper()
+	claim, w := &corev1.PersistentVolumeClaim{}, c.suite.world
+	if !c.exists(t, resource.ClaimName(name), claim) {
+		t.Fatalf("%s has no claim", name)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	d := w.disks[claim.UID]
+	switch command := memberContainer(p).Args[0]; {
+	case command == "new-cluster" && d.member == argument(p, "--member-id"):
+		w.groups[d.cluster].recovered = true
+		d.member = fmt.Sprintf("%016x", w.rng.Uint64())
+	case command != "restore" || d.cluster != "":
+		t.Fatalf("%q runs on the disk %+v", memberContainer(p).Args, *d)
+	}
+	w.createGroup(argument(p, "--cluster-id"), name, d)
+}

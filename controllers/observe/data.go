@@ -1,0 +1,109 @@
+package observe
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/types"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/resource"
+	"raftsman.dev/node/admin"
+)
+
+// dataSources reads what spec.restore and spec.migrateFrom refer to, and the Job of a restore or a recovery in progress.
+func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
+	c := s.Cluster
+	if c.Spec.Restore != nil && !s.Seen.Persisted.Initialized {
+		s.Want.Restore = o.restore(ctx, c)
+	}
+	if m := c.Status.Migration; c.Spec.MigrateFrom != nil && !s.Seen.Persisted.Initialized && (m == nil || m.Phase != api.PhaseSkipped) {
+		s.Want.Migration = o.migration(ctx, c)
+	}
+	switch {
+	case c.Status.Recovery.InProgress():
+		s.Seen.Job, err = Job(ctx, o.Live, c, resource.RecoveryJobName(c))
+	case c.Status.Restore.InProgress():
+		s.Seen.Job, err = Job(ctx, o.Live, c, resource.RestoreJobName(c))
+	}
+	return err
+}
+
+// restore returns the restore of the spec, with the location of its RaftBackup if it names none.
+func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore {
+	text, _ := json.Marshal([]any{c.Spec.Restore, c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image}) // API types can always be encoded
+	r := &plan.Restore{Spec: *c.Spec.Restore, Digest: fmt.Sprintf("%.8x", sha256.Sum256(text))}
+	if r.Spec.From != nil {
+		return r
+	}
+	b := &api.RaftBackup{}
+	switch err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(r.Spec.Backup)}, b); {
+	case err != nil:
+		r.Problem = fmt.Sprintf("cannot read RaftBackup %s: %v; correct spec.restore.backup, or set spec.restore.from to the location of the backup", r.Spec.Backup, err)
+	case !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete):
+		r.Problem = fmt.Sprintf("RaftBackup %s is not complete: wait for it, or choose another one", b.Name)
+	}
+	r.Spec.From, r.Spec.ClusterID, r.Spec.IdentitySecret = &b.Spec.Target, api.ID(b.Status.ClusterID), cmp.Or(r.Spec.IdentitySecret, b.Spec.IdentitySecret)
+	return r
+}
+
+func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migration {
+	spec, secret := c.Spec.MigrateFrom, &corev1.Secret{}
+	if spec.SecretName != "" {
+		if err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(spec.SecretName)}, secret); err != nil {
+			return &plan.Migration{Problem: fmt.Sprintf("cannot read Secret %s: %v; create it, or correct spec.migrateFrom.secretName", spec.SecretName, err)}
+		}
+	}
+	return &plan.Migration{CutOver: spec.CutOver, Source: &admin.Source{
+		Endpoints: spec.Endpoints, CA: secret.Data["ca.crt"], Cert: secret.Data[corev1.TLSCertKey], Key: secret.Data[corev1.TLSPrivateKeyKey],
+		User: string(secret.Data[corev1.BasicAuthUsernameKey]), Password: string(secret.Data[corev1.BasicAuthPasswordKey]),
+	}}
+}
+
+// Reports remembers the last report of every member, as evidence for a recovery. The status cannot hold them while the cluster
+// runs, because it would change with every write. The zero value is ready to use, and safe for concurrent use.
+type Reports struct {
+	mu       sync.Mutex
+	clusters map[types.NamespacedName]map[string]plan.LastReport
+}
+
+// record adds the reports of the cluster's members, and returns all by the name of the member. A nil Reports remembers nothing.
+func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now time.Time) map[string]plan.LastReport {
+	if r == nil {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := map[string]plan.LastReport{}
+	maps.Copy(all, r.clusters[key])
+	for _, p := range seen.Pods {
+		if p.Report != nil && p.Report.State == admin.StateJoined {
+			all[p.Name] = plan.LastReport{Status: p.Report, At: now}
+		}
+	}
+	maps.DeleteFunc(all, func(_ string, last plan.LastReport) bool { return last.ClusterID != seen.Persisted.ClusterID })
+	if r.clusters == nil {
+		r.clusters = map[types.NamespacedName]map[string]plan.LastReport{}
+	}
+	r.clusters[key] = all
+	return all
+}
+
+// Forget drops the reports of a deleted RaftCluster.
+func (r *Reports) Forget(key types.NamespacedName) {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.clusters, key)
+}

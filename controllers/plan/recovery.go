@@ -1,0 +1,248 @@
+package plan
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin"
+)
+
+// A recovery from a lost quorum has these fences:
+//
+//   - The disks that answer cannot form a quorum, and the facts are the same in two observations several elections apart.
+//   - The survivor has the newest log of all usable disks, and a person has confirmed a plan for exactly these facts.
+//   - All Pods are gone before the survivor's volume is changed. The survivor gets a new cluster ID, so old members and new ones
+//     reject each other forever.
+//   - No Pod starts again before its template names the old cluster as abandoned. Otherwise old members that return could form
+//     their old quorum behind the same Service.
+//
+// Each step follows from status.recovery and the observation, so the operator can be interrupted at any time.
+
+// minSecondLook is the least time between the two observations, beside three election timeouts.
+const minSecondLook = 3 * time.Second
+
+// requestsRecovery reports whether the spec requests a recovery of the current cluster.
+func requestsRecovery(want Spec, seen Observation) bool {
+	return want.Recovery != nil && seen.Persisted.Initialized && !slices.Contains(seen.Persisted.AbandonedClusters, string(want.Recovery.ClusterID))
+}
+
+// proposeRecovery answers spec.recovery while there is no quorum: with a refusal, with a plan, or by beginning a confirmed one.
+func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
+	s := Step{Action: None{}, Reason: api.ReasonRecoveryPlanned, Stalled: api.ReasonQuorumLost}
+	status := seen.Persisted.Recovery
+	planned := status != nil && status.Phase == api.PhasePlanned
+	if refusal := checkRecovery(want, seen); refusal != "" {
+		s.Reason, s.Message = api.ReasonRecoveryRefused, fmt.Sprintf("spec.recovery is refused: %s; members: %s", refusal, describeVolumes(want, seen))
+		if planned {
+			s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
+		}
+		return s
+	}
+	p := recoveryPlan(want, seen, now)
+	s.Message = fmt.Sprintf("the quorum is lost; read the plan in status.recovery, and set spec.recovery.confirm to %q to perform it; %s", p.Plan, p.MayBeLost)
+	switch {
+	case !planned || status.Plan != p.Plan:
+		s.Action = PatchStatus{Recovery: p}
+	case want.Recovery.Confirm == "":
+	case want.Recovery.Confirm != p.Plan:
+		s.Message = "spec.recovery.confirm is not the current plan, because the facts have changed or it is mistyped: " + s.Message
+	case now.Sub(status.PlannedAt.Time).Abs() < max(minSecondLook, 3*want.ElectionTimeout)+time.Second: // PlannedAt is rounded down
+		s.Action, s.Stalled, s.Message = Wait{}, "", "the recovery is confirmed: checking that no quorum forms by itself"
+	default:
+		running := status.DeepCopy()
+		running.Phase = api.PhaseRunning
+		return Step{Action: PatchStatus{Recovery: running}, Reason: api.ReasonRecovering, Operation: api.OperationRecover, Message: "beginning the confirmed recovery " + p.Plan}
+	}
+	return s
+}
+
+// checkRecovery returns why spec.recovery must not be performed; empty if it may.
+func checkRecovery(want Spec, seen Observation) string {
+	r, m := want.Recovery, seen.Membership()
+	survivor, _ := seen.pod(string(r.Survivor))
+	claim, _ := seen.claim(survivor.Name)
+	switch {
+	case string(r.ClusterID) != seen.Persisted.ClusterID:
+		return fmt.Sprintf("it names cluster %s, but status.clusterID is %s", r.ClusterID, seen.Persisted.ClusterID)
+	case m == nil || !seen.isMember(survivor):
+		return fmt.Sprintf("%s does not answer with data of this cluster: choose a survivor that does, or restore a backup", r.Survivor)
+	case haveQuorumOfData(seen, m.Voters()) && haveQuorumOfData(seen, m.OldVoters()):
+		return "a majority of the voters still has its data, and can elect a leader without losing any: check their logs and the network between them"
+	case unusable(survivor.Report) != "":
+		return fmt.Sprintf("%s cannot be the survivor, because %s", survivor.Name, unusable(survivor.Report))
+	case survivor.Terminating || claim.Terminating || claim.Name == "":
+		return fmt.Sprintf("the Pod or the volume claim of %s is being deleted: a claim that is being deleted disappears when its Pod stops, so copy the volume first", survivor.Name)
+	case survivor.Report.Disk != nil && (survivor.Report.Disk.Low || survivor.Report.Disk.Out):
+		return fmt.Sprintf("the volume of %s is too full: raise storage.size first", survivor.Name)
+	}
+	for _, p := range seen.Pods {
+		if p.Report == nil && p.Ready && !p.Terminating {
+			return fmt.Sprintf("%s does not answer the operator, but Kubernetes reports it as ready, so it may serve clients with a quorum: stop it, or wait until it is no longer ready", p.Name)
+		}
+		if seen.isMember(p) && unusable(p.Report) == "" && compareLogs(p.Report, survivor.Report) > 0 {
+			return fmt.Sprintf("%s has a newer log than %s: choose the member with the highest lastTerm and, among equals, the highest lastIndex", p.Name, survivor.Name)
+		}
+	}
+	var named []string
+	for _, name := range r.Abandon {
+		named = append(named, string(name))
+	}
+	if others := otherMembers(want, m, survivor.Name); !slices.Equal(slices.SortedFunc(slices.Values(named), want.Compare), others) {
+		return fmt.Sprintf("the survivor alone becomes the cluster: set abandon to [%s]", strings.Join(others, ", "))
+	}
+	return ""
+}
+
+// unusable returns why a joined member's disk cannot become a cluster by itself; empty if it can.
+func unusable(r *admin.Status) string {
+	switch {
+	case r.Lost > 0:
+		return "its log has lost entries"
+	case r.Rebuilding:
+		return "its store is missing"
+	case r.Diverged != nil:
+		return "its state differs from that of the majority"
+	case r.LastTerm == 0:
+		return "its log is empty, or its version does not support a recovery"
+	}
+	return ""
+}
+
+// compareLogs orders two logs as an election does (Raft thesis §3.6.1).
+func compareLogs(a, b *admin.Status) int {
+	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
+}
+
+// otherMembers returns the names of the members except one, by ordinal.
+func otherMembers(want Spec, m *Membership, except string) (names []string) {
+	for _, e := range m.Members {
+		if e.Name != except && !slices.Contains(names, e.Name) {
+			names = append(names, e.Name)
+		}
+	}
+	slices.SortFunc(names, want.Compare)
+	return names
+}
+
+// recoveryPlan returns the plan for a request that checkRecovery accepts. Its hash covers the cluster, the survivor, and the end of
+// every log that answers. It does not cover terms and boots, which change while nothing is written.
+func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatus {
+	survivor, _ := seen.pod(string(want.Recovery.Survivor))
+	others := otherMembers(want, seen.Membership(), survivor.Name)
+	p := &api.RecoveryStatus{Phase: api.PhasePlanned, PlannedAt: metav1.NewTime(now.Truncate(time.Second)), Survivor: survivor.Name, SurvivorID: survivor.Report.MemberID}
+	p.MayBeLost = fmt.Sprintf("writes after entry %d of the log of %s are lost, even if they were acknowledged", survivor.Report.Last, survivor.Name)
+	facts := []any{seen.Persisted.ClusterID}
+	for _, name := range append([]string{survivor.Name}, others...) {
+		pod, _ := seen.pod(name)
+		if facts = append(facts, name); seen.isMember(pod) {
+			facts = append(facts, pod.Report.MemberID, pod.Report.LastTerm, pod.Report.Last)
+		}
+		evidence, last := describeVolume(seen, name), seen.LastReports[name]
+		if last.Status != nil && !seen.isMember(pod) {
+			evidence += fmt.Sprintf("; member %s last answered at %s: %s", last.MemberID, last.At.UTC().Format(time.RFC3339), describeLog(last.Status))
+		}
+		if last.Status != nil && compareLogs(last.Status, survivor.Report) > 0 {
+			p.MayBeLost += fmt.Sprintf("; %s had entries up to %d", name, last.Last)
+		}
+		p.Evidence = append(p.Evidence, evidence)
+	}
+	p.Plan = fmt.Sprintf("plan-%.6x", sha256.Sum256(fmt.Appendln(nil, facts...))) // with the prefix, YAML never reads it as a number
+	p.Steps = []string{
+		"stop all Pods, and wait until they are gone",
+		fmt.Sprintf("make %s, with its whole log, the only member of a cluster with a new ID", survivor.Name),
+		"raise the revision by 1,000,000,000 and compact there, so that watchers list again",
+		fmt.Sprintf("start all Pods; %s move their old data aside, and join with new IDs", strings.Join(others, ", ")),
+	}
+	return p
+}
+
+// continueRecovery performs a recovery that has begun, and drops a plan that is no longer needed.
+func continueRecovery(want Spec, seen Observation) (Step, bool) {
+	status := seen.Persisted.Recovery
+	if status == nil || status.Phase == api.PhaseComplete {
+		return Step{}, false
+	}
+	s := Step{Reason: api.ReasonRecovering, Operation: api.OperationRecover, Message: "recovering from the volume of " + status.Survivor}
+	switch status.Phase {
+	case api.PhaseRunning:
+		return runRecovery(want, seen, s), true
+	case api.PhaseStarting:
+		return finishRecovery(want, seen, s), true
+	}
+	s.Action, s.Operation, s.Message = PatchStatus{Recovery: &api.RecoveryStatus{}}, "", "dropping the plan of a recovery that is not needed or not requested"
+	return s, seen.Available() || !requestsRecovery(want, seen)
+}
+
+// runRecovery stops the Pods and runs the Job. The spec can cancel it only until the Job exists: a survivor that is half changed starts
+// in neither cluster.
+func runRecovery(want Spec, seen Observation, s Step) Step {
+	status, j := seen.Persisted.Recovery, seen.Job
+	withdrawn := want.Recovery == nil || want.Recovery.Confirm != status.Plan || seen.Available()
+	claim, exists := seen.claim(status.Survivor)
+	switch gone := !exists || claim.Terminating; {
+	case (j == nil || j.Foreign) && (gone || withdrawn && !status.JobCreated):
+		s.Action, s.Message = PatchStatus{Recovery: &api.RecoveryStatus{}}, "the recovery is canceled: it is no longer confirmed, a quorum answers, or the survivor's claim is deleted"
+		return s
+	case j != nil && j.Failed && gone:
+		return deleteJob(j, s)
+	case j != nil && !j.Foreign && j.Key == status.NewClusterID && !status.JobCreated:
+		created := status.DeepCopy()
+		created.JobCreated = true
+		s.Action = PatchStatus{Recovery: created}
+		return s
+	}
+	if s, ok := stopForJob(seen, s, RunJob{Member: status.Survivor, Image: seen.Image(want), Key: status.NewClusterID}); ok {
+		return s
+	}
+	if j.Failed {
+		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
+		s.Message = fmt.Sprintf("the recovery has failed: %s; correct that and delete Job %s to try again; to give up the data of %s instead, delete its volume claim", j.Problem, j.Name, status.Survivor)
+		return s
+	}
+	starting := status.DeepCopy()
+	starting.Phase = api.PhaseStarting
+	s.Action, s.Message = PatchStatus{Recovery: starting}, fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, seen.Persisted.ClusterID)
+	return s
+}
+
+// adoptAbandonedClusters puts the abandoned clusters back into a status that was lost. It precedes applyObjects, which would remove
+// them from the Pod template.
+func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
+	var ids []string
+	if seen.StatefulSet != nil {
+		ids = seen.StatefulSet.AbandonedClusters
+	}
+	for _, c := range seen.Claims {
+		if len(c.AbandonedClusters) > len(ids) {
+			ids = c.AbandonedClusters
+		}
+	}
+	return Step{
+		Action: PatchStatus{AbandonedClusters: ids}, Reason: api.ReasonForming, Operation: api.OperationBootstrap,
+		Message: "earlier recoveries have abandoned the clusters " + strings.Join(ids, ", "),
+	}, len(ids) > 0 && len(seen.Persisted.AbandonedClusters) == 0 && seen.Persisted.ClusterID == ""
+}
+
+// finishRecovery starts the Pods. The other rules then add the members to the survivor.
+func finishRecovery(want Spec, seen Observation, s Step) Step {
+	status, set := seen.Persisted.Recovery, seen.StatefulSet
+	if set.Revision == "" || !slices.Equal(set.AbandonedClusters, seen.Persisted.AbandonedClusters) {
+		s, _ = s.wait("%s: waiting until the StatefulSet's template names the old cluster as abandoned", s.Message)
+		return s
+	}
+	if s, ok := startAfterJob(seen, s, max(want.Replicas, want.Ordinal(status.Survivor)+1)); ok {
+		return s
+	}
+	done := status.DeepCopy()
+	done.Phase = api.PhaseComplete
+	s.Action, s.Event = PatchStatus{Recovery: done}, api.EventRecovered
+	s.Message = fmt.Sprintf("%s is the first member of the recovered cluster %s; %s", status.Survivor, status.NewClusterID, status.MayBeLost)
+	return s
+}

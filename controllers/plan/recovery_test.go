@@ -1,0 +1,258 @@
+package plan
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin"
+)
+
+// recoveryCase is the input of the planner for a cluster of five that has lost its quorum.
+type recoveryCase struct {
+	want Spec
+	seen Observation
+	now  time.Time
+}
+
+// newRecoveryCase returns a valid request. Only db-0 and db-1 answer, and the survivor db-1 has the newer log.
+func newRecoveryCase() *recoveryCase {
+	c := &recoveryCase{
+		want: Spec{Name: "db", Replicas: 5, ElectionTimeout: time.Second, Recovery: &api.RecoverySpec{
+			ClusterID: "old", Survivor: "db-1", Abandon: []api.ObjectName{"db-4", "db-0", "db-2", "db-3"},
+		}},
+		seen: Observation{Persisted: PersistedState{ClusterID: "old", Initialized: true}, StatefulSet: &StatefulSet{Replicas: 5, Revision: "r"}, MinAvailable: new(int32(3))},
+		now:  time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
+	}
+	m := &admin.Membership{Index: 3, Committed: true}
+	for n := range c.want.Replicas {
+		name := c.want.Pod(n)
+		m.Members = append(m.Members, admin.Member{ID: fmt.Sprint("m", n), Name: name, Suffrage: admin.SuffrageVoter})
+		c.seen.Pods = append(c.seen.Pods, Pod{Name: name, Revision: "r"})
+		c.seen.Claims = append(c.seen.Claims, Claim{Name: "data-" + name, Pod: name})
+	}
+	for n := range 2 {
+		c.seen.Pods[n].Report = &admin.Status{MemberID: fmt.Sprint("m", n), ClusterID: "old", State: admin.StateJoined, Term: 4, LastTerm: 4, Last: uint64(10 + n), Membership: m}
+	}
+	return c
+}
+
+func (c *recoveryCase) report(n int) *admin.Status { return c.seen.Pods[n].Report }
+func (c *recoveryCase) next() Step                 { return Next(c.want, c.seen, c.now) }
+
+// answer makes another member answer with the same log as db-0.
+func (c *recoveryCase) answer(n int) {
+	r := *c.report(0)
+	r.MemberID = fmt.Sprint("m", n)
+	c.seen.Pods[n].Report = &r
+}
+
+// persist records the next step, which must enter a phase.
+func (c *recoveryCase) persist(t *testing.T, phase api.Phase) *api.RecoveryStatus {
+	t.Helper()
+	p, _ := c.next().Action.(PatchStatus)
+	if p.Recovery == nil || p.Recovery.Phase != phase {
+		t.Fatalf("the step is %s, want the phase %s", c.next(), phase)
+	}
+	c.seen.Persisted.Recovery = p.Recovery
+	return p.Recovery
+}
+
+// recoveryIn returns a confirmed recovery that has just entered a phase. In the phase Starting its Job has succeeded.
+func recoveryIn(t *testing.T, phase api.Phase) *recoveryCase {
+	t.Helper()
+	c := newRecoveryCase()
+	c.want.Recovery.Confirm = c.persist(t, api.PhasePlanned).Plan
+	if c.now = c.now.Add(4 * time.Second); phase == api.PhasePlanned {
+		return c
+	}
+	if c.persist(t, api.PhaseRunning).NewClusterID = "new"; phase == api.PhaseRunning {
+		return c
+	}
+	c.stop(&Job{Key: "new", Succeeded: true})
+	c.persist(t, api.PhaseStarting)
+	c.seen.Persisted.ClusterID, c.seen.Persisted.AbandonedClusters, c.seen.StatefulSet.AbandonedClusters = "new", []string{"old"}, []string{"old"}
+	return c
+}
+
+// stop removes all Pods, and sets the Job, which the status has recorded if it is the recovery's.
+func (c *recoveryCase) stop(j *Job) {
+	c.seen.StatefulSet.Replicas, c.seen.Pods, c.seen.Job = 0, nil, j
+	c.seen.Persisted.Recovery.JobCreated = j != nil && !j.Foreign && j.Key == "new"
+}
+
+func TestRecoveryRefusals(t *testing.T) {
+	for _, r := range []struct {
+		name, message string
+		change        func(*recoveryCase)
+	}{
+		{"another cluster", "it names cluster other", func(c *recoveryCase) { c.want.Recovery.ClusterID = "other" }},
+		{"unknown survivor", "db-9 does not answer", func(c *recoveryCase) { c.want.Recovery.Survivor = "db-9" }},
+		{"unreachable survivor", "db-1 does not answer", func(c *recoveryCase) { c.seen.Pods[1].Report = nil }},
+		{"corrupt survivor", "db-1 does not answer", func(c *recoveryCase) { c.report(1).State = admin.StateCorrupt }},
+		{"a majority has data", "a majority of the voters still has its data", func(c *recoveryCase) { c.answer(2) }},
+		{"a ready Pod does not answer", "it may serve clients", func(c *recoveryCase) { c.seen.Pods[3].Ready = true }},
+		{"lost entries", "has lost entries", func(c *recoveryCase) { c.report(1).Lost = 1 }},
+		{"no store", "its store is missing", func(c *recoveryCase) { c.report(1).Rebuilding = true }},
+		{"diverged", "its state differs", func(c *recoveryCase) { c.report(1).Diverged = &admin.Divergence{} }},
+		{"old version", "does not support a recovery", func(c *recoveryCase) { c.report(1).LastTerm = 0 }},
+		{"terminating Pod", "is being deleted", func(c *recoveryCase) { c.seen.Pods[1].Terminating = true }},
+		{"terminating claim", "is being deleted", func(c *recoveryCase) { c.seen.Claims[1].Terminating = true }},
+		{"no claim", "is being deleted", func(c *recoveryCase) { c.seen.Claims = c.seen.Claims[:1] }},
+		{"full disk", "too full", func(c *recoveryCase) { c.report(1).Disk = &admin.Disk{Low: true} }},
+		{"a longer log", "db-0 has a newer log", func(c *recoveryCase) { c.report(0).Last = 12 }},
+		{"a shorter log of a later term", "db-0 has a newer log", func(c *recoveryCase) { c.report(0).LastTerm = 5 }},
+		{"a member not abandoned", "set abandon to [db-0, db-2, db-3, db-4]", func(c *recoveryCase) { c.want.Recovery.Abandon = c.want.Recovery.Abandon[1:] }},
+		{"the survivor abandoned", "set abandon to", func(c *recoveryCase) { c.want.Recovery.Abandon = append(c.want.Recovery.Abandon, "db-1") }},
+	} {
+		t.Run(r.name, func(t *testing.T) {
+			c := recoveryIn(t, api.PhasePlanned)
+			r.change(c)
+			s := c.next()
+			if p, _ := s.Action.(PatchStatus); p.Recovery == nil || p.Recovery.Phase != "" {
+				t.Errorf("the confirmed plan is not dropped: %s", s)
+			}
+			c.seen.Persisted.Recovery = nil
+			if s := c.next(); !s.Done() || s.Reason != api.ReasonRecoveryRefused || !strings.Contains(s.Message, r.message) {
+				t.Errorf("the step is %s, want a refusal with %q", s, r.message)
+			}
+		})
+	}
+}
+
+// TestRecoveryHash checks which changes invalidate a confirmation.
+func TestRecoveryHash(t *testing.T) {
+	for _, r := range []struct {
+		name    string
+		changes bool
+		change  func(*recoveryCase)
+	}{
+		{"the survivor's last index", true, func(c *recoveryCase) { c.report(1).Last++ }},
+		{"the survivor's last term", true, func(c *recoveryCase) { c.report(1).LastTerm++ }},
+		{"another log", true, func(c *recoveryCase) { c.report(0).Last++ }},
+		{"a member stops answering", true, func(c *recoveryCase) { c.seen.Pods[0].Report = nil }},
+		{"a newer log that is unusable", true, func(c *recoveryCase) { c.report(0).Last, c.report(0).Lost = 20, 1 }},
+		{"a majority of only the new voters", true, func(c *recoveryCase) {
+			m := c.report(0).Membership.Members
+			m[2].Suffrage, m[3].Suffrage, m[4].Suffrage = admin.SuffrageOutgoing, admin.SuffrageOutgoing, admin.SuffrageOutgoing
+			c.report(1).Last++
+		}},
+		{"an election", false, func(c *recoveryCase) { c.report(0).Term = 9 }},
+		{"a restart", false, func(c *recoveryCase) { c.report(1).Boot++ }},
+		{"a member with an empty volume", false, func(c *recoveryCase) {
+			c.seen.Pods[2].Report = &admin.Status{MemberID: "fresh", State: admin.StateUnjoined}
+		}},
+	} {
+		t.Run(r.name, func(t *testing.T) {
+			c := recoveryIn(t, api.PhasePlanned)
+			if r.change(c); !r.changes {
+				c.persist(t, api.PhaseRunning)
+				return
+			}
+			c.persist(t, api.PhasePlanned)
+			c.now = c.now.Add(time.Hour)
+			if s := c.next(); !s.Done() || !strings.Contains(s.Message, "is not the current plan") {
+				t.Errorf("with the old confirmation the step is %s", s)
+			}
+		})
+	}
+}
+
+func TestRecoveryNamesLostEntries(t *testing.T) {
+	c := newRecoveryCase()
+	c.seen.LastReports = map[string]LastReport{"db-2": {&admin.Status{LastTerm: 4, Last: 15}, c.now}, "db-3": {&admin.Status{LastTerm: 3, Last: 99}, c.now}}
+	if got := c.persist(t, api.PhasePlanned).MayBeLost; !strings.Contains(got, "after entry 11") || !strings.HasSuffix(got, "db-2 had entries up to 15") {
+		t.Errorf("mayBeLost is %q", got)
+	}
+}
+
+// TestRecoverySteps checks the next step in each phase. want is the beginning of its text.
+func TestRecoverySteps(t *testing.T) {
+	const planned, running, starting = api.PhasePlanned, api.PhaseRunning, api.PhaseStarting
+	const dropped = "PatchStatus recovery= "
+	withdraw := func(c *recoveryCase) { c.want.Recovery = nil }
+	for _, r := range []struct {
+		phase      api.Phase
+		name, want string
+		change     func(*recoveryCase)
+	}{
+		{planned, "confirmed", "PatchStatus recovery=Running", func(*recoveryCase) {}},
+		{planned, "not confirmed", "None", func(c *recoveryCase) { c.want.Recovery.Confirm = "" }},
+		{planned, "mistyped", "None", func(c *recoveryCase) { c.want.Recovery.Confirm += "0" }},
+		{planned, "too soon", "Wait", func(c *recoveryCase) { c.now = c.now.Add(-time.Millisecond) }},
+		{planned, "too soon for slow elections", "Wait", func(c *recoveryCase) { c.want.ElectionTimeout = 2 * time.Second }},
+		{planned, "paused", "None", func(c *recoveryCase) { c.want.Paused = true }},
+		{planned, "withdrawn", dropped, withdraw},
+		{planned, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
+
+		{running, "Pods run", "ScaleStatefulSet replicas=0", func(*recoveryCase) {}},
+		{running, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
+		{running, "a quorum answers beside a foreign Job", dropped, func(c *recoveryCase) { c.report(0).Quorate, c.seen.Job = true, &Job{Foreign: true} }},
+		{running, "withdrawn", dropped, withdraw},
+		{running, "withdrawn beside a foreign Job", dropped, func(c *recoveryCase) { c.stop(&Job{Foreign: true}); withdraw(c) }},
+		{running, "the survivor's claim is terminating", dropped, func(c *recoveryCase) { c.seen.Claims[1].Terminating = true }},
+		{running, "the survivor's claim is gone", dropped, func(c *recoveryCase) { c.stop(nil); c.seen.Claims = nil }},
+		{running, "another Pod is left", "Wait", func(c *recoveryCase) { c.stop(nil); c.seen.Pods = []Pod{{Name: "db-4", Terminating: true}} }},
+		{running, "all Pods are gone", "RunJob", func(c *recoveryCase) { c.stop(nil) }},
+		{running, "no StatefulSet", "ApplyObjects replicas=0", func(c *recoveryCase) {
+			c.stop(&Job{Key: "new"})
+			c.seen.StatefulSet, c.seen.Outdated = nil, []string{"StatefulSet"}
+		}},
+		{running, "a foreign Job", "Wait", func(c *recoveryCase) { c.stop(&Job{Key: "new", Foreign: true}) }},
+		{running, "the Job of another recovery", "DeleteJob", func(c *recoveryCase) { c.stop(&Job{Key: "other", Succeeded: true}) }},
+		{running, "withdrawn while the Job runs", "Wait", func(c *recoveryCase) { c.stop(&Job{Key: "new"}); withdraw(c) }},
+		{running, "withdrawn after success", "PatchStatus recovery=Starting", func(c *recoveryCase) { c.stop(&Job{Key: "new", Succeeded: true}); withdraw(c) }},
+		{running, "scaled up after success", "ScaleStatefulSet replicas=0", func(c *recoveryCase) {
+			c.seen.Job, c.report(1).ClusterID, c.seen.Persisted.Recovery.JobCreated = &Job{Key: "new", Succeeded: true}, "new", true
+		}},
+		{running, "failed", "None", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}) }},
+		{running, "withdrawn after a failure", "None", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); withdraw(c) }},
+		{running, "withdrawn, and the failed Job deleted", "RunJob", func(c *recoveryCase) { c.stop(&Job{Key: "new"}); c.seen.Job = nil; withdraw(c) }},
+		{running, "the survivor given up after a failure", "DeleteJob", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); c.seen.Claims[1].Terminating = true }},
+		{running, "the Job has appeared", "PatchStatus recovery=Running", func(c *recoveryCase) { c.stop(nil); c.seen.Job = &Job{Key: "new"} }},
+
+		{starting, "the Job exists", "DeleteJob", func(*recoveryCase) {}},
+		{starting, "the Job is terminating", "Wait", func(c *recoveryCase) { c.seen.Job.Terminating = true }},
+		{starting, "an old template", "Wait", func(c *recoveryCase) { c.seen.Job, c.seen.StatefulSet.AbandonedClusters = nil, nil }},
+		{starting, "a template that is not observed", "Wait", func(c *recoveryCase) { c.seen.Job, c.seen.StatefulSet.Revision = nil, "" }},
+		{starting, "the Job is gone", "ScaleStatefulSet replicas=5", func(c *recoveryCase) { c.seen.Job = nil }},
+		{starting, "withdrawn", "ScaleStatefulSet replicas=5", func(c *recoveryCase) { c.seen.Job = nil; withdraw(c) }},
+		{starting, "a survivor beyond replicas", "ScaleStatefulSet replicas=2", func(c *recoveryCase) { c.seen.Job, c.want.Replicas = nil, 1 }},
+		{starting, "started", "PatchStatus recovery=Complete", func(c *recoveryCase) { c.seen.Job, c.seen.StatefulSet.Replicas = nil, 5 }},
+	} {
+		t.Run(string(r.phase)+"/"+r.name, func(t *testing.T) {
+			c := recoveryIn(t, r.phase)
+			r.change(c)
+			if s := c.next().String(); !strings.HasPrefix(s, r.want) {
+				t.Errorf("the step is %q, want %q", s, r.want)
+			}
+		})
+	}
+}
+
+// TestRecoveryIsPerformedOnce checks that a request that stays in the spec has no effect on the recovered cluster.
+func TestRecoveryIsPerformedOnce(t *testing.T) {
+	c := recoveryIn(t, api.PhaseStarting)
+	c.seen.Job, c.seen.StatefulSet.Replicas = nil, 5
+	c.persist(t, api.PhaseComplete)
+	if s := c.next(); !s.Waiting() || s.Reason != api.ReasonQuorumLost {
+		t.Errorf("until the Pods answer the step is %s", s)
+	}
+}
+
+// TestAbandonedClustersOutliveTheStatus checks that a lost status gets them back before the Pod template is applied without them.
+func TestAbandonedClustersOutliveTheStatus(t *testing.T) {
+	for name, keep := range map[string]func(*Observation){
+		"in the StatefulSet": func(o *Observation) { o.StatefulSet.AbandonedClusters = []string{"older"} },
+		"in a claim":         func(o *Observation) { o.StatefulSet, o.Claims[1].AbandonedClusters = nil, []string{"older"} },
+	} {
+		c := newRecoveryCase()
+		c.seen.Persisted, c.seen.Outdated = PersistedState{}, []string{"StatefulSet"}
+		keep(&c.seen)
+		if p, _ := c.next().Action.(PatchStatus); len(p.AbandonedClusters) != 1 {
+			t.Errorf("%s: the step is %s", name, c.next())
+		}
+	}
+}

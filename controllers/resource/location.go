@@ -1,0 +1,90 @@
+package resource
+
+import (
+	"fmt"
+	"net/url"
+	"path"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+)
+
+// mount adds a volume to a Pod and its first container, and returns the mount path.
+func mount(pod *corev1.PodSpec, name string, source corev1.VolumeSource, readOnly bool) string {
+	dir := "/mnt/" + name
+	pod.Volumes = append(pod.Volumes, corev1.Volume{Name: name, VolumeSource: source})
+	pod.Containers[0].VolumeMounts = append(pod.Containers[0].VolumeMounts, corev1.VolumeMount{Name: name, MountPath: dir, ReadOnly: readOnly})
+	return dir
+}
+
+// mountSecret mounts a Secret as an optional one. If it is missing, the program reports that, and a member still starts.
+func mountSecret(pod *corev1.PodSpec, purpose string, secret api.ObjectName) string {
+	source := &corev1.SecretVolumeSource{SecretName: string(secret), DefaultMode: new(int32(0o444)), Optional: new(true)}
+	return mount(pod, purpose, corev1.VolumeSource{Secret: source}, true)
+}
+
+// mountLocation mounts what a location needs, and returns it in the form of package objectstore.
+func mountLocation(pod *corev1.PodSpec, l api.Location, readOnly bool) string {
+	if v := l.Volume; v != nil {
+		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: string(v.ClaimName)}
+		return path.Join(mount(pod, "backups", corev1.VolumeSource{PersistentVolumeClaim: claim}, readOnly), string(v.Path))
+	}
+	s3, query := l.S3, url.Values{}
+	if s3.Endpoint != "" {
+		query.Set("endpoint", s3.Endpoint)
+	}
+	if s3.Region != "" {
+		query.Set("region", s3.Region)
+	}
+	if s3.PathStyle {
+		query.Set("pathStyle", "true")
+	}
+	if s3.CredentialsSecret != "" {
+		query.Set("credentials", mountSecret(pod, "credentials-secret", s3.CredentialsSecret))
+	}
+	if s3.CASecret != "" {
+		query.Set("ca", mountSecret(pod, "ca-secret", s3.CASecret)+"/ca.crt")
+	}
+	if lock := s3.ObjectLock; lock != nil {
+		query.Set("lockMode", strings.ToLower(lock.Mode))
+		query.Set("lockDays", fmt.Sprint(lock.Days))
+	}
+	return (&url.URL{Scheme: "s3", Host: s3.Bucket, Path: "/" + string(s3.Prefix), RawQuery: query.Encode()}).String()
+}
+
+// addArgs adds arguments to the first container of a Pod.
+func addArgs(pod *corev1.PodSpec, args ...string) {
+	pod.Containers[0].Args = append(pod.Containers[0].Args, args...)
+}
+
+// addIdentity gives a command the private keys of a Secret, if there is one.
+func addIdentity(pod *corev1.PodSpec, secret api.ObjectName) {
+	if secret != "" {
+		addArgs(pod, "--identity="+mountSecret(pod, "identity-secret", secret)+"/identity")
+	}
+}
+
+// addArchive makes the members archive their changes.
+func addArchive(pod *corev1.PodSpec, a *api.ArchiveSpec) {
+	addArgs(pod, "--archive="+mountLocation(pod, a.Target, false), fmt.Sprintf("--archive-interval=%ds", a.IntervalSeconds))
+	for _, key := range a.Recipients {
+		addArgs(pod, "--archive-recipient="+key)
+	}
+}
+
+// abandonedFlag lists the clusters whose members move their data aside when they start.
+const abandonedFlag = "--abandoned-clusters="
+
+// AbandonedClusters returns the clusters whose members cannot start with their data in this Pod.
+func AbandonedClusters(pod *corev1.PodSpec) []string {
+	for _, c := range pod.Containers {
+		for _, arg := range c.Args {
+			if list, ok := strings.CutPrefix(arg, abandonedFlag); ok {
+				return strings.Split(list, ",")
+			}
+		}
+	}
+	return nil
+}
