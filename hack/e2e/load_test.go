@@ -98,8 +98,8 @@ func (r running) more(n int) {
 	})
 }
 
-// stop ends the load and checks its history: it must be linearizable and contain every acknowledged write.
-func (r running) stop() history.Figures {
+// end ends the load and returns its result.
+func (r running) end() load.Result {
 	r.t.Helper()
 	packed, err := r.s.order(r.t.Context(), clientPod(), http.MethodPost, "/stop", nil)
 	if err != nil {
@@ -114,16 +114,35 @@ func (r running) stop() history.Figures {
 		r.t.Fatal(err)
 	}
 	result.Stalls = append(result.Stalls, stalls...)
+	return result
+}
+
+// stop is judged, and returns the figures.
+func (r running) stop() history.Figures {
+	r.t.Helper()
+	return figuresOf(r.judged())
+}
+
+func figuresOf(result load.Result) history.Figures {
 	figures := result.History.Figures(result.Length)
 	figures.Gap = result.History.Window(0, result.Length, result.Length, result.Stalls).Gap
+	return figures
+}
+
+// judged ends the load and checks its history: it must be linearizable and contain every acknowledged write.
+func (r running) judged() load.Result {
+	r.t.Helper()
+	result := r.end()
+	figures := figuresOf(result)
 	r.rows(result)
 	r.s.say("  %v in %v", figures, result.Length.Round(time.Millisecond))
 	r.t.Logf("%v in %v", figures, result.Length.Round(time.Millisecond))
 	if err := errors.Join(result.History.CheckLinearizable(judgment), result.History.CheckKept(result.Final)); err != nil {
 		file := filepath.Join(r.s.dir, fmt.Sprintf("history-%d.json.gz", time.Now().Unix()))
-		r.t.Errorf("%v\nthe whole history is in %s (%v)", err, file, os.WriteFile(file, packed, 0o644))
+		var packed bytes.Buffer
+		r.t.Errorf("%v\nthe whole history is in %s (%v)", err, file, errors.Join(result.Pack(&packed), os.WriteFile(file, packed.Bytes(), 0o644)))
 	}
-	return figures
+	return result
 }
 
 // steady checks that writes continued: at a sufficient rate and without a long gap.

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/node/admin"
 )
@@ -126,10 +128,12 @@ func (c cluster) disk(t *testing.T, ordinal int) string {
 func (c cluster) altered(t *testing.T, change func(ordinal int, dir string), ordinals ...int) {
 	t.Helper()
 	for _, signal := range []string{"STOP", "KILL"} {
+		var all errgroup.Group
 		for _, o := range ordinals {
-			if err := c.dev.Signal(t.Context(), c.pod(o), signal); err != nil {
-				t.Fatal(err)
-			}
+			all.Go(func() error { return c.dev.Signal(t.Context(), c.pod(o), signal) })
+		}
+		if err := all.Wait(); err != nil {
+			t.Fatal(err)
 		}
 		if signal == "STOP" { // so that they do not write at the same time
 			for _, o := range ordinals {

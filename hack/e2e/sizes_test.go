@@ -24,6 +24,13 @@ spec: %[3]s
 // fresh creates a cluster in a new namespace, which is deleted when the scenario ends.
 func (s *suite) fresh(t *testing.T, namespace, name, spec string) cluster {
 	t.Helper()
+	s.deleteAfterwards(t, namespace)
+	s.apply(t, fmt.Sprintf(fresh, namespace, name, spec))
+	return cluster{suite: s, namespace: namespace, name: name}
+}
+
+// deleteAfterwards deletes a namespace when the test ends.
+func (s *suite) deleteAfterwards(t *testing.T, namespace string) {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
@@ -31,8 +38,6 @@ func (s *suite) fresh(t *testing.T, namespace, name, spec string) cluster {
 			t.Error(err)
 		}
 	})
-	s.apply(t, fmt.Sprintf(fresh, namespace, name, spec))
-	return cluster{suite: s, namespace: namespace, name: name}
 }
 
 // sizeOne kills and deletes the only member. All acknowledged writes must still exist afterwards.

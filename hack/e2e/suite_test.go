@@ -37,19 +37,20 @@ const (
 
 // suite is the state that all scenarios share: a development cluster and the record of its RaftClusters.
 type suite struct {
-	repo, dir string
-	version   string
-	image     string // of the operator and the members
-	dev       kube.Dev
-	k         *kube.Cluster
-	seen      *kube.Recorder
-	out       io.Writer
-	runs      int
-	scene     string // name of the current scenario
-	rows      []row  // operations of the current scenario
-	records   []record
-	handovers []handover
-	build     string // hash of the Raftsman binary
+	repo, dir      string
+	version        string
+	image          string // of the operator and the members
+	dev            kube.Dev
+	k              *kube.Cluster
+	seen           *kube.Recorder
+	out            io.Writer
+	runs           int
+	scene          string // name of the current scenario
+	rows           []row  // operations of the current scenario
+	records        []record
+	handovers      []handover
+	build          string // hash of the Raftsman binary
+	servicesLoaded bool   // the nodes have the image of the S3 server and etcd
 }
 
 // begin builds everything and starts the development cluster.

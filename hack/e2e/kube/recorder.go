@@ -44,7 +44,9 @@ const (
 // mapper returns a REST mapper for the watched kinds, so that they can be watched before the CRD is installed.
 func mapper() meta.RESTMapper {
 	m := meta.NewDefaultRESTMapper(nil)
-	m.Add(api.GroupVersion().WithKind(api.Kind), meta.RESTScopeNamespace)
+	for _, kind := range []string{api.Kind, api.KindBackup, api.KindBackupSchedule} {
+		m.Add(api.GroupVersion().WithKind(kind), meta.RESTScopeNamespace)
+	}
 	m.Add(corev1.SchemeGroupVersion.WithKind("Event"), meta.RESTScopeNamespace)
 	return m
 }

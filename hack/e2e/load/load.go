@@ -7,12 +7,15 @@ package load
 
 import (
 	"context"
+	crand "crypto/rand"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -77,6 +80,7 @@ type Run struct {
 	clients []*clientv3.Client
 	wg      sync.WaitGroup
 	beat    stallDetector
+	paused  atomic.Bool
 	mu      struct {
 		sync.Mutex
 		history history.History
@@ -167,7 +171,9 @@ func (r *Run) pace(ctx context.Context, sharers int, do func(n int)) {
 		if ctx.Err() != nil {
 			return
 		}
-		do(n)
+		if !r.paused.Load() {
+			do(n)
+		}
 	}
 }
 
@@ -309,6 +315,8 @@ func (r *Run) Stats() Stats {
 
 // Result is the result of a completed run.
 type Result struct {
+	// Began is the start of the run, to which all times are relative.
+	Began time.Time
 	// Length is the duration of the load, without the final reads.
 	Length  time.Duration
 	History history.History
@@ -325,7 +333,7 @@ func (r *Run) Stop(ctx context.Context) (Result, error) {
 	length := time.Since(r.began)
 	r.cancel()
 	r.wg.Wait()
-	result := Result{Length: length, History: r.mu.history, Final: map[string]string{}, Stalls: r.beat.stalls}
+	result := Result{Began: r.began, Length: length, History: r.mu.history, Final: map[string]string{}, Stalls: r.beat.stalls}
 	for _, o := range result.History {
 		if o.Kind == history.Put {
 			result.Final[o.Key] = ""
@@ -371,7 +379,8 @@ func everything(ctx context.Context, clients []*clientv3.Client, prefix string) 
 }
 
 // Fill writes n keys below a prefix at full speed. It retries each operation until it is acknowledged or ctx ends.
-func Fill(ctx context.Context, endpoints []string, prefix string, n int, options ...grpc.DialOption) error {
+// Each value is its key, followed by valueBytes that compress to about half.
+func Fill(ctx context.Context, endpoints []string, prefix string, n, valueBytes int, options ...grpc.DialOption) error {
 	const connections, writers = 4, 128
 	clients, err := Connect(endpoints, connections, options...)
 	if err != nil {
@@ -380,7 +389,9 @@ func Fill(ctx context.Context, endpoints []string, prefix string, n int, options
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(writers)
 	for k := range n {
-		all.Go(func() error { return retryUntilDone(ctx, clients[k%connections], fmt.Sprintf("%s/%08d", prefix, k)) })
+		all.Go(func() error {
+			return retryUntilDone(ctx, clients[k%connections], fmt.Sprintf("%s/%08d", prefix, k), valueBytes)
+		})
 	}
 	if err := errors.Join(all.Wait(), Disconnect(clients)); err != nil {
 		return fmt.Errorf("write %d keys: %w", n, err)
@@ -388,10 +399,12 @@ func Fill(ctx context.Context, endpoints []string, prefix string, n int, options
 	return nil
 }
 
-func retryUntilDone(ctx context.Context, c *clientv3.Client, key string) error {
+func retryUntilDone(ctx context.Context, c *clientv3.Client, key string, valueBytes int) error {
+	random := make([]byte, valueBytes/2)
+	_, _ = crand.Read(random) // never fails
 	for {
 		once, cancel := context.WithTimeout(ctx, 2*time.Second)
-		_, err := c.Put(once, key, key)
+		_, err := c.Put(once, key, key+hex.EncodeToString(random))
 		cancel()
 		if err == nil {
 			return nil

@@ -40,13 +40,14 @@ type Answer struct {
 
 // Job describes keys to write with Fill.
 type Job struct {
-	Endpoints []string     `json:"endpoints"`
-	TLS       *Credentials `json:"tls,omitempty"`
-	Prefix    string       `json:"prefix"`
-	Keys      int          `json:"keys"`
+	Endpoints  []string     `json:"endpoints"`
+	TLS        *Credentials `json:"tls,omitempty"`
+	Prefix     string       `json:"prefix"`
+	Keys       int          `json:"keys"`
+	ValueBytes int          `json:"valueBytes,omitempty"`
 }
 
-// Handler returns the HTTP handler. It serves POST /start (a Plan), GET /stats, POST /stop (returns a packed Result), POST
+// Handler returns the HTTP handler. It serves POST /start (a Plan), GET /stats, POST /pause (true or false), POST /stop (returns a packed Result), POST
 // /one (a One, returns an Answer), POST /fill (a Job), POST /files (Files to write) and GET /ready.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
@@ -60,10 +61,17 @@ func (s *Server) Handler() http.Handler {
 		}
 		reply(w, run.Stats(), nil)
 	})
+	mux.HandleFunc("POST /pause", accept(func(_ context.Context, paused bool) (any, error) {
+		run, err := s.current()
+		if err == nil {
+			run.paused.Store(paused)
+		}
+		return nil, err
+	}))
 	mux.HandleFunc("POST /stop", s.stop)
 	mux.HandleFunc("POST /one", accept(func(ctx context.Context, o One) (any, error) { return o.perform(ctx), nil }))
 	mux.HandleFunc("POST /fill", accept(func(ctx context.Context, j Job) (any, error) {
-		return nil, Fill(ctx, j.Endpoints, j.Prefix, j.Keys, j.TLS.DialOptions()...)
+		return nil, Fill(ctx, j.Endpoints, j.Prefix, j.Keys, j.ValueBytes, j.TLS.DialOptions()...)
 	}))
 	mux.HandleFunc("POST /files", accept(func(_ context.Context, f Files) (any, error) { return nil, f.Write() }))
 	return mux

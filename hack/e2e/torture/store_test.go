@@ -64,7 +64,7 @@ func (m *member) damageStore(name string, do func(string, *rand.Rand) error, rng
 // cutLogs writes until every member has truncated the start of its log.
 func (g *group) cutLogs(round int) {
 	g.t.Helper()
-	if err := load.Fill(g.t.Context(), g.endpoints(), fmt.Sprintf("fill/%d", round), 3000); err != nil {
+	if err := load.Fill(g.t.Context(), g.endpoints(), fmt.Sprintf("fill/%d", round), 3000, 0); err != nil {
 		g.t.Fatal(err)
 	}
 	for _, m := range g.members {

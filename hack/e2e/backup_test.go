@@ -1,0 +1,227 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/node/backup"
+)
+
+// s3Target is the target of the examples in docs/backup.md.
+const s3Target = `{s3: {bucket: backups, prefix: demo, endpoint: "` + s3URL + `", pathStyle: true, credentialsSecret: s3}}`
+
+// exampleTime is the time in the example of a restore.
+const exampleTime = "2026-12-24T14:05:00Z"
+
+// backedUp follows docs/backup.md under load, deletes the namespace, and restores a second between two writes.
+func (s *suite) backedUp(t *testing.T) {
+	s.objectStore(t)
+	c := s.fresh(t, "backed-up", name, "{networkPolicy: {clients: [{namespaceSelector: {}}]}}")
+	c.ready(t, 3)
+	c.documented(t, docCredentials)
+	r := c.load(t)
+	c.documented(t, docArchive)
+	c.documented(t, docBackup)
+	c.documented(t, docSchedule, "30 2 * * *", "@every 15s", "count: 14", "count: 2")
+	c.pruned(t, "nightly")
+	c.kubectl(t, "patch", "-n", c.namespace, "raftbackupschedule/nightly", "--type=merge", "-p", `{"spec":{"suspend":true}}`)
+
+	c.put(t, "before", "1")
+	second := time.Now().Truncate(time.Second).Add(time.Second)
+	<-time.After(time.Until(second.Add(backup.MarkTolerance)))
+	c.put(t, "after", "1")
+	c.archivedUntil(t, time.Now())
+	result := r.judged()
+	c.say("  deleting namespace %s, and restoring %s", c.namespace, second.UTC().Format(time.RFC3339))
+	c.kubectl(t, "delete", "namespace", c.namespace, "--timeout=3m")
+
+	restored := s.in(t, "restored", "restored")
+	restored.documented(t, docCredentials)
+	c.say("  %s", restored.documented(t, docRestore, exampleTime, second.UTC().Format(time.RFC3339)))
+	restored.ready(t, 3)
+	keys := restored.keys(t, "")
+	if !keys["before"] || keys["after"] {
+		t.Errorf("the write before the second is there: %v; the write after it: %v", keys["before"], keys["after"])
+	}
+	checkRestoredTo(t, result, keys, second.Sub(result.Began))
+	if status := restored.get(t).Status.Restore; status.NewRevision < status.Revision+backup.DefaultBump {
+		t.Errorf("the revision was not raised: %+v", status)
+	}
+}
+
+// checkRestoredTo checks the keys that were written once: all that were acknowledged before a moment exist, and none that began later.
+func checkRestoredTo(t *testing.T, result load.Result, keys map[string]bool, at time.Duration) {
+	t.Helper()
+	var before, after int
+	var latest time.Duration
+	began := map[string]time.Duration{} // the first attempt
+	for _, o := range result.History {
+		if first, ok := began[o.Key]; o.Kind == history.Put && (!ok || o.Start < first) {
+			began[o.Key] = o.Start
+		}
+	}
+	for _, o := range result.History {
+		switch start := began[o.Key]; {
+		case o.Kind != history.Put || !strings.Contains(o.Key, "/own/"):
+		case o.Outcome == history.OK && o.End < at:
+			if before++; !keys[o.Key] {
+				t.Errorf("%s was acknowledged %v before the second, and is missing", o.Key, at-o.End)
+			}
+		case start > at && keys[o.Key]:
+			latest = max(latest, start-at)
+		case start > at:
+			after++
+		}
+	}
+	t.Logf("%d writes before the second are there, %d after it are not; the latest restored write began %v after it", before, after, latest)
+	if before < 100 || after < 100 || latest > backup.MarkTolerance {
+		t.Error("too few writes were checked, or a later one was restored")
+	}
+}
+
+// keys returns the keys with a prefix.
+func (c cluster) keys(t *testing.T, prefix string) map[string]bool {
+	t.Helper()
+	out, err := c.etcdctl(t.Context(), c.service(), "get", "--prefix", prefix, "--keys-only")
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys := map[string]bool{}
+	for _, key := range strings.Fields(out) {
+		keys[key] = true
+	}
+	return keys
+}
+
+// pruned waits until a schedule has deleted a backup.
+func (c cluster) pruned(t *testing.T, name string) {
+	t.Helper()
+	c.until(t, "the schedule prunes", func(ctx context.Context) error {
+		s := &api.RaftBackupSchedule{}
+		if err := c.k.API.Get(ctx, client.ObjectKey{Namespace: c.namespace, Name: name}, s); err != nil {
+			return err
+		}
+		if !strings.HasPrefix(s.Status.Pruning, "deleted 1 ") {
+			return fmt.Errorf("pruning %q, conditions %v", s.Status.Pruning, s.Status.Conditions)
+		}
+		return nil
+	})
+}
+
+// archivedUntil waits until the cluster can be restored to a time.
+func (c cluster) archivedUntil(t *testing.T, at time.Time) {
+	t.Helper()
+	c.reaches(t, "the archive is up to date", func(live *api.RaftCluster) error {
+		if is, a := condition(live, api.ConditionArchiving), live.Status.Archive; is.Status != "True" || a == nil || !a.Until.After(at) || a.RPOSeconds == nil {
+			return fmt.Errorf("%s: %s", is.Reason, is.Message)
+		}
+		return nil
+	})
+}
+
+// beginBackup creates a RaftBackup with further fields of its spec.
+func (c cluster) beginBackup(t *testing.T, name, fields string) {
+	t.Helper()
+	c.apply(t, fmt.Sprintf("{apiVersion: raftsman.dev/v1alpha1, kind: RaftBackup, metadata: {namespace: %s, name: %s}, spec: {cluster: %s, %s}}", c.namespace, name, c.name, fields))
+}
+
+// finishedBackup waits until a RaftBackup is complete, and returns its status.
+func (c cluster) finishedBackup(t *testing.T, name string) api.RaftBackupStatus {
+	t.Helper()
+	c.kubectl(t, "wait", "-n", c.namespace, "--for=jsonpath={.status.conditions[?(@.status==\"True\")]}", "raftbackup/"+name, "--timeout=4m")
+	b := &api.RaftBackup{}
+	if err := c.k.API.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: name}, b); err != nil || !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {
+		t.Fatalf("RaftBackup %s: %v: %+v", name, err, b.Status)
+	}
+	return b.Status
+}
+
+// backupToVolume backs up to a volume, and restores by the name of the RaftBackup.
+func (s *suite) backupToVolume(t *testing.T) {
+	c := s.fresh(t, "volume-backup", name, "{replicas: 1}")
+	c.ready(t, 1)
+	c.client(t)
+	c.put(t, "saved", "1")
+	c.apply(t, fmt.Sprintf("{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {namespace: %s, name: backups}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}", c.namespace))
+	// On one node, because both claims are local volumes.
+	node := c.kubectl(t, "get", "pod", "-n", c.namespace, c.pod(0).Name, "-o", "jsonpath={.spec.nodeName}")
+	pinned := fmt.Sprintf("nodeSelector: {kubernetes.io/hostname: %s}", node)
+	c.patchSpec(t, "{"+pinned+"}")
+	c.ready(t, 1)
+	c.beginBackup(t, "first", "verify: true, target: {volume: {claimName: backups, path: a/b}}")
+	c.finishedBackup(t, "first")
+	c.put(t, "later", "1")
+	restored := s.fresh(t, c.namespace, "copy", "{replicas: 1, restore: {backup: first}, "+pinned+"}")
+	restored.ready(t, 1)
+	if keys := restored.keys(t, ""); !keys["saved"] || keys["later"] {
+		t.Errorf("the restored cluster has the keys %v", keys)
+	}
+}
+
+// backupLatency measures puts before and during backups of a store that is larger than the members' memory limit, and than the Job's.
+// It checks the ratio only against RAFTSMAN_E2E_BACKUP_P99, because that needs an idle machine.
+func (s *suite) backupLatency(t *testing.T) {
+	const pairs, parts, keys, valueBytes = 5, 10, 4000, 8 << 10
+	s.objectStore(t)
+	c := s.fresh(t, "backup-latency", name, "{storage: {size: 4Gi}, resources: {limits: {memory: 256Mi}}}")
+	c.ready(t, 3)
+	c.client(t)
+	c.documented(t, docCredentials)
+	for part := range parts {
+		job := load.Job{Endpoints: []string{c.service()}, TLS: c.credentials(t), Prefix: fmt.Sprint("fill-", part), Keys: keys, ValueBytes: valueBytes}
+		if _, err := c.order(t.Context(), clientPod(), http.MethodPost, "/fill", job); err != nil {
+			t.Fatal(err)
+		}
+	}
+	boots, r := c.boots(t, 3), c.load(t)
+	r.more(2000) // until the compactions after the fill have ended
+	var done []api.RaftBackupStatus
+	var idle []history.Gap
+	for i := range pairs {
+		from := r.now()
+		r.more(4000)
+		idle = append(idle, history.Gap{From: from, To: r.now()})
+		c.beginBackup(t, fmt.Sprint("b", i), "target: "+s3Target+", resources: {limits: {memory: 96Mi}}")
+		done = append(done, c.finishedBackup(t, fmt.Sprint("b", i)))
+	}
+	result := r.judged()
+	c.sameBoots(t, boots)
+	var ratios []float64
+	for i, b := range done {
+		took, _ := time.ParseDuration(b.Duration)
+		from := b.StartedAt.Sub(result.Began) // rounded down to a second
+		before, during := p99(result.History, idle[i]), p99(result.History, history.Gap{From: from, To: from + took + time.Second})
+		ratios = append(ratios, float64(during)/float64(before))
+		c.say("  backup of %d MiB in %v: p99 of puts %v before, %v during: %.2f", b.Bytes>>20, took, before.Round(10*time.Microsecond), during.Round(10*time.Microsecond), ratios[i])
+	}
+	slices.Sort(ratios)
+	c.say("  median ratio %.2f; %d MiB of data, no member exceeded 256 MiB of memory and no Job 96 MiB", ratios[pairs/2], parts*keys*valueBytes>>20)
+	if bar, err := strconv.ParseFloat(os.Getenv("RAFTSMAN_E2E_BACKUP_P99"), 64); err == nil && ratios[pairs/2] > bar {
+		t.Errorf("the p99 of puts during a backup is %.2f times that before, want at most %.2f", ratios[pairs/2], bar)
+	}
+}
+
+// p99 returns the 99th percentile of the latency of the puts that began in a period.
+func p99(h history.History, period history.Gap) time.Duration {
+	var all []time.Duration
+	for _, o := range h {
+		if o.Kind == history.Put && o.Start >= period.From && o.Start < period.To {
+			all = append(all, o.End-o.Start)
+		}
+	}
+	slices.Sort(all)
+	return all[len(all)*99/100]
+}

@@ -1,0 +1,144 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/node/admin"
+)
+
+// storeService is the address of the load, whatever serves it. Its parameters are the namespace and the selector.
+const storeService = "{apiVersion: v1, kind: Service, metadata: {namespace: %s, name: store}, spec: {selector: {%s}, ports: [{port: 2379}]}}"
+
+// dataSafety moves one recorded load through a migration from etcd, backups and the archive, a recovery and a restore. Leaders, the
+// operator and the object store are killed on the way. The whole history must be linearizable, so no step may lose a write.
+func (s *suite) dataSafety(t *testing.T) {
+	s.objectStore(t)
+	c := s.in(t, "data-safety", name).inPlainText()
+	c.documented(t, docCredentials)
+	c.apply(t, fmt.Sprintf(etcdManifest, c.namespace))
+	c.apply(t, fmt.Sprintf(storeService, c.namespace, "app: etcd"))
+	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "pod/etcd-0", "--timeout=2m")
+	store := c
+	store.name = "store"
+	r := store.load(t)
+	c.migrateWithFaults(t, r)
+	c.backUpWithFaults(t, r)
+	c.recoverWithFaults(t, r)
+	c.restoreWithFaults(t, r)
+	r.more(300)
+	r.stop()
+}
+
+// killingOperator runs an operation, and kills the operator at the first step that reports one of the reasons.
+func (c cluster) killingOperator(t *testing.T, operation func(), reasons ...string) {
+	t.Helper()
+	c.killingAtEachStep(t, 1, false, operation, func(ctx context.Context, moment string) (bool, error) {
+		if !slices.Contains(reasons, condition(c.get(t), api.ConditionProgressing).Reason) {
+			return false, nil
+		}
+		return true, c.killOperator(ctx, moment)
+	})
+}
+
+func (c cluster) patchSpec(t *testing.T, spec string) {
+	t.Helper()
+	c.kubectl(t, "patch", "-n", c.namespace, "raftcluster/"+c.name, "--type=merge", "-p", "spec: "+spec)
+}
+
+func (c cluster) migrateWithFaults(t *testing.T, r running) {
+	c.documented(t, docCopy, "spec:\n", "spec:\n  tls: {clients: Disable}\n")
+	c.patchSpec(t, `{migrateFrom: {endpoints: ["http://etcd-0.etcd:1"]}}`)
+	c.reports(t, api.ConditionProgressing, api.ReasonMigrationFailing, "check the endpoints")
+	c.patchSpec(t, `{migrateFrom: {endpoints: ["http://etcd-0.etcd:2379"]}}`)
+	c.reports(t, api.ConditionProgressing, api.ReasonReadyForCutOver, "")
+	c.kill(t, c.pod(0).Name)
+	if err := c.killOperator(t.Context(), "while the copy begins again"); err != nil {
+		t.Fatal(err)
+	}
+	c.until(t, "the copy follows again", c.following)
+	r.during(outage, "cut-over from etcd", func() {
+		c.documented(t, docCutOver)
+		c.kubectl(t, "delete", "pod", "-n", c.namespace, "etcd-0")
+		c.apply(t, fmt.Sprintf(storeService, c.namespace, api.LabelCluster+": "+c.name))
+		r.more(200)
+	})
+	if live := c.ready(t, 3); live.Status.Migration.Phase != "Complete" {
+		t.Errorf("status.migration is %+v", live.Status.Migration)
+	}
+}
+
+func (c cluster) following(ctx context.Context) error {
+	m, err := c.k.Member(ctx, c.pod(0), admin.StatusOptions{})
+	if err == nil && (m.Migration == nil || m.Migration.Phase != admin.MigrationFollowing) {
+		err = fmt.Errorf("its migration is %+v", m.Migration)
+	}
+	return err
+}
+
+func (c cluster) backUpWithFaults(t *testing.T, r running) {
+	c.documented(t, docArchive)
+	c.ready(t, 3)
+	c.objectStoreReplicas(t, 0)
+	c.beginBackup(t, "disturbed", "target: "+s3Target+", verify: true")
+	c.reports(t, api.ConditionArchiving, api.ReasonArchiveFailing, "check the endpoint")
+	c.killLeader(t)
+	c.objectStoreReplicas(t, 1)
+	if err := c.killOperator(t.Context(), "during a backup"); err != nil {
+		t.Fatal(err)
+	}
+	c.finishedBackup(t, "disturbed")
+	c.archivedUntil(t, time.Now())
+	r.more(200)
+}
+
+// recoverWithFaults keeps the leader, whose log has every acknowledged write.
+func (c cluster) recoverWithFaults(t *testing.T, r running) {
+	id := c.ready(t, 3).Status.ClusterID
+	leader := c.leader(t)
+	survivor := slices.IndexFunc([]int{0, 1, 2}, func(n int) bool { return c.pod(n).Name == leader })
+	r.during(outage, "recovery from a lost quorum", func() {
+		c.wipe(t, others(survivor)...)
+		c.awaitEmptyDisks(t, survivor)
+		c.patchSpec(t, fmt.Sprintf("{recovery: {clusterID: %q, survivor: %s, abandon: []}}", id, leader))
+		c.reports(t, api.ConditionProgressing, api.ReasonRecoveryRefused, "set abandon to")
+		c.killingOperator(t, func() { c.recoverFrom(t, survivor) }, api.ReasonRecovering)
+		r.more(200)
+	})
+	c.archivedUntil(t, time.Now()) // the new cluster has a backup
+	c.killLeader(t)                // the restore replays the segments of two leaders
+	r.more(200)
+}
+
+// restoreWithFaults pauses the load, because the writes after the last upload would be lost.
+func (c cluster) restoreWithFaults(t *testing.T, r running) {
+	id := c.ready(t, 3).Status.ClusterID
+	r.pause(true)
+	c.archivedUntil(t, time.Now().Add(retryUntilDone+opLimit))
+	c.kubectl(t, "delete", "-n", c.namespace, "raftcluster/"+c.name, "--cascade=foreground")
+	c.kubectl(t, "delete", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name)
+	r.pause(false)
+	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{tls: {clients: Disable}, restore: {from: "+s3Target+"}}"))
+	c.reports(t, api.ConditionStalled, api.ReasonRestoreFailed, "set the cluster ID")
+	c.killingOperator(t, func() {
+		c.patchSpec(t, fmt.Sprintf("{restore: {clusterID: %q}}", id))
+		if err := c.killObjectStore(t.Context(), "during a restore"); err != nil {
+			t.Fatal(err)
+		}
+		c.killLeader(t) // as soon as the restored member leads
+		c.ready(t, 3)
+	}, api.ReasonRestoring)
+}
+
+// pause stops or resumes new operations of the load.
+func (r running) pause(paused bool) {
+	r.t.Helper()
+	if _, err := r.s.order(r.t.Context(), clientPod(), http.MethodPost, "/pause", paused); err != nil {
+		r.t.Fatal(err)
+	}
+}
