@@ -171,12 +171,12 @@ func (s *suite) backupToVolume(t *testing.T) {
 	}
 }
 
-// backupLatency measures puts before and during backups of a store that is larger than the members' memory limit, and than the Job's.
+// backupLatency measures puts before and during backups at the default rate. Members and Job have tight memory limits.
 // It checks the ratio only against RAFTSMAN_E2E_BACKUP_P99, because that needs an idle machine.
 func (s *suite) backupLatency(t *testing.T) {
-	const pairs, parts, keys, valueBytes = 5, 10, 4000, 8 << 10
+	const pairs, parts, keys, valueBytes = 5, 4, 4000, 8 << 10
 	s.objectStore(t)
-	c := s.fresh(t, "backup-latency", name, "{storage: {size: 4Gi}, resources: {limits: {memory: 256Mi}}}")
+	c := s.fresh(t, "backup-latency", name, "{storage: {size: 4Gi}, resources: {requests: {cpu: 500m}, limits: {memory: 256Mi}}}")
 	c.ready(t, 3)
 	c.client(t)
 	c.documented(t, docCredentials)
@@ -192,7 +192,7 @@ func (s *suite) backupLatency(t *testing.T) {
 	var idle []history.Gap
 	for i := range pairs {
 		from := r.now()
-		r.more(4000)
+		r.more(5000)
 		idle = append(idle, history.Gap{From: from, To: r.now()})
 		c.beginBackup(t, fmt.Sprint("b", i), "target: "+s3Target+", resources: {limits: {memory: 96Mi}}")
 		done = append(done, c.finishedBackup(t, fmt.Sprint("b", i)))

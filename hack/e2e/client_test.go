@@ -38,6 +38,7 @@ spec:
     image: ` + clientTag + `
     imagePullPolicy: Never
     securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+    resources: {requests: {cpu: 200m}} # so that Pods without a request do not delay its measurements
     readinessProbe: {httpGet: {path: /ready, port: 8080}, periodSeconds: 1}
     volumeMounts: [{name: certs, mountPath: /certs}]
   volumes: [{name: certs, %[3]s}]

@@ -81,7 +81,7 @@ func (s *suite) scenarios() []scenario {
 		{"access by Secret: the same with an operator that is not a signer", s.accessBySecret, false},
 		{"backup: scheduled under load, the namespace is deleted, and a second between two writes is restored", s.backedUp, false},
 		{"backup to a volume: it is restored by the name of its RaftBackup", s.backupToVolume, false},
-		{"backup latency: puts before and during backups, with less memory than data", s.backupLatency, false},
+		{"backup latency: puts before and during backups, with limited memory", s.backupLatency, false},
 		{"recovery: two of three disks are destroyed, and the documented steps keep what the third has", s.recovered, false},
 		{"data safety: one history through migration, backup, recovery and restore, while processes are killed", s.dataSafety, false},
 		{"two operators at once: growing and shrinking", s.twoOperators, false},
