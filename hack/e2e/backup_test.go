@@ -174,7 +174,7 @@ func (s *suite) backupToVolume(t *testing.T) {
 // backupLatency measures puts before and during backups at the default rate. Members and Job have tight memory limits.
 // It checks the ratio only against RAFTSMAN_E2E_BACKUP_P99, because that needs an idle machine.
 func (s *suite) backupLatency(t *testing.T) {
-	const pairs, parts, keys, valueBytes = 5, 4, 4000, 8 << 10
+	const pairs, parts, keys, valueBytes = 8, 4, 4000, 8 << 10
 	s.objectStore(t)
 	c := s.fresh(t, "backup-latency", name, "{storage: {size: 4Gi}, resources: {requests: {cpu: 500m}, limits: {memory: 256Mi}}}")
 	c.ready(t, 3)
@@ -199,29 +199,30 @@ func (s *suite) backupLatency(t *testing.T) {
 	}
 	result := r.judged()
 	c.sameBoots(t, boots)
-	var ratios []float64
+	var busy []history.Gap
 	for i, b := range done {
 		took, _ := time.ParseDuration(b.Duration)
 		from := b.StartedAt.Sub(result.Began) // rounded down to a second
-		before, during := p99(result.History, idle[i]), p99(result.History, history.Gap{From: from, To: from + took + time.Second})
-		ratios = append(ratios, float64(during)/float64(before))
-		c.say("  backup of %d MiB in %v: p99 of puts %v before, %v during: %.2f", b.Bytes>>20, took, before.Round(10*time.Microsecond), during.Round(10*time.Microsecond), ratios[i])
+		busy = append(busy, history.Gap{From: from, To: from + took + time.Second})
+		c.say("  backup of %d MiB in %v: p99 of puts %v before, %v during", b.Bytes>>20, took, p99(result.History, idle[i]), p99(result.History, busy[i]))
 	}
-	slices.Sort(ratios)
-	c.say("  median ratio %.2f; %d MiB of data, no member exceeded 256 MiB of memory and no Job 96 MiB", ratios[pairs/2], parts*keys*valueBytes>>20)
-	if bar, err := strconv.ParseFloat(os.Getenv("RAFTSMAN_E2E_BACKUP_P99"), 64); err == nil && ratios[pairs/2] > bar {
-		t.Errorf("the p99 of puts during a backup is %.2f times that before, want at most %.2f", ratios[pairs/2], bar)
+	// One stall of the machine decides the p99 of a single period, so the ratio is that of all periods together.
+	before, during := p99(result.History, idle...), p99(result.History, busy...)
+	ratio := float64(during) / float64(before)
+	c.say("  all periods: %v before, %v during: %.2f; %d MiB of data, no member exceeded 256 MiB of memory and no Job 96 MiB", before, during, ratio, parts*keys*valueBytes>>20)
+	if bar, err := strconv.ParseFloat(os.Getenv("RAFTSMAN_E2E_BACKUP_P99"), 64); err == nil && ratio > bar {
+		t.Errorf("the p99 of puts during a backup is %.2f times that before, want at most %.2f", ratio, bar)
 	}
 }
 
-// p99 returns the 99th percentile of the latency of the puts that began in a period.
-func p99(h history.History, period history.Gap) time.Duration {
+// p99 returns the 99th percentile of the latency of the puts that began in one of the periods.
+func p99(h history.History, periods ...history.Gap) time.Duration {
 	var all []time.Duration
 	for _, o := range h {
-		if o.Kind == history.Put && o.Start >= period.From && o.Start < period.To {
+		if o.Kind == history.Put && slices.ContainsFunc(periods, func(p history.Gap) bool { return o.Start >= p.From && o.Start < p.To }) {
 			all = append(all, o.End-o.Start)
 		}
 	}
 	slices.Sort(all)
-	return all[len(all)*99/100]
+	return all[len(all)*99/100].Round(10 * time.Microsecond)
 }
