@@ -9,6 +9,7 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/node/admin"
@@ -69,7 +70,8 @@ func TestRecoveryNotPerformed(t *testing.T) {
 	}
 }
 
-// TestRecoveryFailed checks that the Pods stay stopped after a failed Job, until spec.recovery is removed.
+// TestRecoveryFailed checks that the Pods stay stopped after a failed Job, even without spec.recovery, until the Job is
+// deleted and its repetition succeeds.
 func TestRecoveryFailed(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -83,8 +85,14 @@ func TestRecoveryFailed(t *testing.T) {
 	}
 	repair()
 	c.setSpec(t, "replicas: 3")
-	if r := c.waitReady(t); r.Status.Recovery != nil || r.Status.ClusterID != id || len(r.Status.AbandonedClusterIDs) > 0 {
-		t.Errorf("after the recovery was canceled: %s", describe(r))
+	c.waitFor(t, "the new spec is seen", func(r *api.RaftCluster) bool { return r.Status.ObservedGeneration == r.Generation })
+	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo-recovery"}}
+	if err := c.suite.api.Delete(t.Context(), job, client.PropagationPolicy(metav1.DeletePropagationBackground)); err != nil {
+		t.Fatal(err)
+	}
+	c.endJob(t, c.waitJob(t, job.Name), admin.JobResult{})
+	if r := c.waitReady(t); r.Status.ClusterID == id || !slices.Equal(r.Status.AbandonedClusterIDs, []string{id}) {
+		t.Errorf("after the Job was repeated: %s", describe(r))
 	}
 }
 

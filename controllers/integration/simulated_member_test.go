@@ -273,7 +273,7 @@ func (m *member) ledGroup(cluster string) (*group, error) {
 		return nil, &admin.Error{Reason: admin.ReasonNotJoined, Message: "no cluster"}
 	case cluster != g.id:
 		return nil, &admin.Error{Reason: admin.ReasonOtherCluster, Message: "it is in " + g.id}
-	case g.leader != m.disk.member:
+	case g.leader != m.disk.member || !m.w.reachableMembers(g)[g.leader]: // a request can outlive the stopped member's server
 		return nil, &admin.Error{Reason: admin.ReasonNotLeader, Leader: g.leader, Message: "not the leader"}
 	}
 	return g, nil
