@@ -197,3 +197,21 @@ func TestArchiveLocationVanishes(t *testing.T) {
 	b.awaitArchived(false)
 	r.wantState(backup.Restore{}, b.leaderState())
 }
+
+// TestArchiveAtStop stops all members long before the next upload is due.
+func TestArchiveAtStop(t *testing.T) {
+	t.Parallel()
+	for _, names := range [][]string{{"a"}, {"a", "b", "c"}} {
+		b, r := newTestCluster(t), newTestRepository(t)
+		b.bootstrap(func(cfg *Config) {
+			r.archiveTo(cfg)
+			cfg.Archive.Interval = time.Hour
+		}, names...)
+		b.awaitArchived(true)
+		r.create(b.backupRequest("base"))
+		put(t, pb.NewKVClient(b.dial(b.leader())), "k", "last")
+		want := b.leaderState()
+		b.stopTogether(names...)
+		r.wantState(backup.Restore{}, want)
+	}
+}

@@ -4,7 +4,8 @@
 // Every member records a mark at the beginning of each second: the revision after a linearizable read. Only the leader uploads. It
 // reads the events from the store's history, so writes never wait for it, and it holds one segment in memory. A new leader continues
 // after the last segment in the repository, with its own marks. If the history has been compacted beyond that segment, the archive
-// begins again at the current revision, and needs a new backup.
+// begins again at the current revision, and needs a new backup. A leader that stops or steps down uploads once more, because it may
+// have no successor.
 package archive
 
 import (
@@ -81,19 +82,23 @@ func (a *Archiver) Run(ctx context.Context) {
 	var marking sync.WaitGroup
 	defer marking.Wait()
 	marking.Go(func() { a.recordMarks(ctx) })
-	var u *uploader
-	for pause := time.Duration(0); wait(ctx, pause); {
-		term := a.member.LeaderTerm()
-		if term == 0 || !a.member.Store.OpenToClients() {
-			u, pause = nil, 200*time.Millisecond
-			continue
+	for wait(ctx, 200*time.Millisecond) {
+		if term := a.member.LeaderTerm(); term != 0 && a.member.Store.OpenToClients() {
+			a.lead(ctx, term)
 		}
-		if u == nil || u.term != term {
-			u = &uploader{Archiver: a, term: term}
-		}
+	}
+}
+
+// lead uploads until the member's leadership in a term or ctx has ended.
+func (a *Archiver) lead(ctx context.Context, term uint64) {
+	u := &uploader{Archiver: a, term: term}
+	for pause := time.Duration(0); wait(ctx, pause) && a.member.LeaderTerm() == term; {
 		began := time.Now()
 		a.report(term, u.turn(ctx))
 		pause = a.cfg.Interval - time.Since(began)
+	}
+	if err := u.finish(ctx); err != nil {
+		a.member.Log.Info("cannot archive the last changes, the next leader will", "archived", u.run.Last, "problem", err.Error())
 	}
 }
 

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ const (
 	// archive, which find segments that others have deleted.
 	checkInterval = 5 * time.Minute
 	listInterval  = 6 * time.Hour
+	// finishTimeout bounds the last upload of a term, which delays the stop of a member.
+	finishTimeout = 3 * time.Second
 )
 
 // uploader uploads segments during one term of leadership.
@@ -81,6 +84,17 @@ func (u *uploader) catchUp(ctx context.Context) error {
 	backups, err := u.repository.Backups(ctx, u.member.Cluster())
 	if err == nil {
 		u.checked, u.status.NeedsBackup = time.Now(), !u.repository.Continues(backups, u.run)
+	}
+	return err
+}
+
+// finish uploads the rest of the store's changes, even if ctx has ended. They are committed, so this needs no leadership. The next
+// leader may upload the same revisions.
+func (u *uploader) finish(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	defer cancel()
+	for more := u.hasRun && u.fatal == nil; more && err == nil; err = cmp.Or(err, ctx.Err()) {
+		more, err = u.uploadNext(ctx)
 	}
 	return err
 }
