@@ -87,6 +87,9 @@ const (
 type RestoreStatus struct {
 	// Phase is Running, Starting or Complete; or Skipped, if the volumes already held a cluster.
 	Phase Phase `json:"phase"`
+	// Message says why the restore has failed or was skipped. A failed restore stays Running, because it continues once it is corrected.
+	// +optional
+	Message string `json:"message,omitempty"`
 	// Source is the snapshot with which the restore has begun.
 	// +optional
 	Source string `json:"source,omitempty"`

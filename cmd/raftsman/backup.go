@@ -119,7 +119,7 @@ func newBackupListCommand() *cobra.Command {
 		}
 		all, err := r.Catalogs(cmd.Context())
 		if err == nil && len(all) == 0 {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s has no backup\n", r.Store)
+			fmt.Fprintf(cmd.OutOrStdout(), "%s has no backup: check the location\n", r.Store)
 		}
 		out := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		for _, c := range all {

@@ -113,6 +113,9 @@ func (r *repositoryFlags) registerIdentity(cmd *cobra.Command) {
 }
 
 func (r *repositoryFlags) open(cmd *cobra.Command) (backup.Repository, error) {
+	if _, err := os.Stat(r.keys.IdentityFile); r.keys.IdentityFile != "" && err != nil {
+		return backup.Repository{}, fmt.Errorf("--identity must name a file with private keys of age: %w", err)
+	}
 	store, err := objectstore.Open(r.location)
 	return backup.Repository{Store: store, Keys: r.keys, Progress: cmd.ErrOrStderr()}, err
 }

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -28,7 +29,7 @@ func TestRestore(t *testing.T) {
 	checkArguments(t, p, "--from=s3://one/", "--revision=7", "--name=demo-0", "--cluster-id="+id)
 	c.endJob(t, p, admin.JobResult{Error: "no space left on device"})
 	r := c.waitReason(t, api.ReasonRestoreFailed, "no space left on device")
-	if condition(r, api.ConditionStalled).Reason != api.ReasonRestoreFailed || r.Status.Replicas != 0 {
+	if condition(r, api.ConditionStalled).Reason != api.ReasonRestoreFailed || r.Status.Replicas != 0 || !strings.Contains(r.Status.Restore.Message, "no space left") {
 		t.Errorf("after a failed restore: %s", describe(r))
 	}
 
@@ -55,9 +56,13 @@ func TestRestore(t *testing.T) {
 	if r.Status.ClusterID != id || !slices.Equal(c.clusterIDs(), []string{id}) || r.Status.Restore.Phase != api.PhaseSkipped || c.exists(t, "demo-restore", &batchv1.Job{}) {
 		t.Errorf("applied again to the volumes of cluster %s: %s", id, describe(r))
 	}
+	if !strings.Contains(r.Status.Restore.Message, "nothing was restored") {
+		t.Errorf("the status does not explain the skipped restore: %s", describe(r))
+	}
 }
 
-// TestRestoreChanged checks that a running Job is replaced when spec.restore changes, which can be removed once it is complete.
+// TestRestoreChanged checks that a running Job is replaced when spec.restore changes. Once it is complete, it can be removed, but
+// cannot select another state.
 func TestRestoreChanged(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, restore: {from: "+bucketOne+", revision: 7}}")
 	c.runOperator(t)
@@ -68,6 +73,10 @@ func TestRestoreChanged(t *testing.T) {
 	checkArguments(t, second, "--revision=8")
 	c.endJob(t, second, restored(8))
 	c.waitReady(t)
+	if err := c.apply(t.Context(), "{replicas: 1, restore: {from: "+bucketOne+", revision: 9}}"); err == nil || !strings.Contains(err.Error(), "cannot select another state") {
+		t.Errorf("another revision after the restore: %v", err)
+	}
+	c.setSpec(t, "{replicas: 1, restore: {from: "+bucketOne+"}}")
 	c.setSpec(t, "{replicas: 1}")
 }
 

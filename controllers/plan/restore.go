@@ -70,3 +70,16 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 	s.Action = PatchStatus{Restore: &api.RestoreStatus{Phase: api.PhaseStarting, Source: j.Result.Location, Revision: j.Result.Revision, NewRevision: j.Result.NewRevision}}
 	return s
 }
+
+// describeRestore sets the message of a restore, if there is one.
+func describeRestore(status *api.RestoreStatus, step Step) {
+	switch {
+	case status == nil:
+	case status.Phase == api.PhaseSkipped:
+		status.Message = "nothing was restored, because the volumes already hold a cluster: to give up its data, delete the RaftCluster and its volume claims, and apply it again"
+	case step.Reason == api.ReasonRestoreFailed:
+		status.Message = step.Message
+	default:
+		status.Message = ""
+	}
+}

@@ -42,6 +42,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 		status.VolumeSize = &size
 	}
 	status.Operation, status.Migration = operation(seen, step, now), migrationStatus(want, seen, status.Migration)
+	describeRestore(status.Restore, step)
 	describeArchive(status, generation, want, seen, now)
 	conditions(status, generation, want, seen, step, now)
 	access := metav1.Condition{Type: api.ConditionAccessControlled, ObservedGeneration: generation, LastTransitionTime: metav1.NewTime(now.Truncate(time.Second))}

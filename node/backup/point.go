@@ -34,9 +34,12 @@ type Catalog struct {
 	damaged []objectstore.Object // manifests
 }
 
-// Catalogs lists the repository. It omits clusters without a backup.
+// Catalogs lists the repository. It omits clusters without a backup, and reports them to Progress.
 func (r Repository) Catalogs(ctx context.Context) ([]Catalog, error) {
-	all, _, err := r.catalogs(ctx)
+	all, unusable, err := r.catalogs(ctx)
+	for _, c := range unusable {
+		r.printf("cluster %s has no usable backup, so its archive cannot be restored: create one", c.Cluster)
+	}
 	return all, err
 }
 
@@ -94,14 +97,40 @@ func second(unix int64) time.Time { return time.Unix(unix, 0).UTC() }
 
 func format(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// String returns a summary in one line.
+// String says in one line which revisions and times can be restored.
 func (c Catalog) String() string {
 	last := c.Backups[len(c.Backups)-1]
-	text := fmt.Sprintf("cluster %s: revisions %d to %d, newest backup %s of %s", c.Cluster, c.Backups[0].Revision, c.Newest(), last.Name, format(last.Started))
-	if from, until := c.Times(); !from.IsZero() {
-		return fmt.Sprintf("%s, archive from %s until %s", text, format(from), format(until))
+	text := fmt.Sprintf("cluster %s: revisions %s, newest backup %s of %s", c.Cluster, c.revisions(), last.Name, format(last.Started))
+	from, until := c.Times()
+	if afterBackup := second(c.Backups[0].Finished.Unix() + 1); from.Before(afterBackup) {
+		from = afterBackup
 	}
-	return text + ", no archive"
+	if until.Before(from) {
+		return text + ", no archived time after a backup"
+	}
+	return fmt.Sprintf("%s, archive from %s until %s", text, format(from), format(until))
+}
+
+// revisions describes the newest ranges of revisions that can be restored. Gaps in the archive separate them.
+func (c Catalog) revisions() string {
+	const most = 3
+	var runs []Run
+	for _, m := range c.Backups {
+		n := len(runs)
+		if n > 0 && m.Revision <= runs[n-1].Last {
+			continue
+		}
+		_, reached := c.chain(m, c.Newest())
+		runs = append(runs, Run{m.Revision, reached})
+	}
+	var texts []string
+	if len(runs) > most {
+		texts, runs = []string{fmt.Sprintf("of %d older backups", len(runs)-most)}, runs[len(runs)-most:]
+	}
+	for _, run := range runs {
+		texts = append(texts, fmt.Sprintf("%d to %d", run.First, run.Last))
+	}
+	return strings.Join(texts, " and ")
 }
 
 // fits reports whether the point may be in the catalog.
@@ -122,7 +151,7 @@ func (r Repository) choose(all []Catalog, p Point) (Catalog, error) {
 	case len(fitting) == 0:
 		return Catalog{}, fmt.Errorf("%s does not have the requested backup, time or revision: choose one that it has: %s", r.Store, summary(all))
 	case len(fitting) > 1:
-		return Catalog{}, fmt.Errorf("%s has backups of several clusters: set the cluster ID: %s", r.Store, summary(fitting))
+		return Catalog{}, fmt.Errorf("%s has backups of several clusters: set the cluster ID (--from-cluster, or restore.clusterID): %s", r.Store, summary(fitting))
 	}
 	return fitting[0], nil
 }
@@ -200,7 +229,7 @@ func (r Repository) route(ctx context.Context, p Point) (w route, err error) {
 		return w, err
 	}
 	if p == (Point{}) && len(unusable) > 0 {
-		return w, fmt.Errorf("cluster %s in %s may be newer, but has no usable backup: to restore the other one, set the cluster ID: %s", unusable[0].Cluster, r.Store, c)
+		return w, fmt.Errorf("cluster %s in %s may be newer, but has no usable backup: to restore the other one, set the cluster ID (--from-cluster, or restore.clusterID): %s", unusable[0].Cluster, r.Store, c)
 	}
 	w.lastBackup = c.Backups[len(c.Backups)-1].stored
 	for _, other := range slices.Concat(all, unusable) {
@@ -244,14 +273,20 @@ func (c Catalog) base(name string, revision int64) (Manifest, error) {
 	return Manifest{}, fmt.Errorf("the requested state has revision %d, and the backup is newer: choose a later state, or an older backup: %s", revision, c)
 }
 
-// between returns the segments that lead from a backup to a revision.
-func (c Catalog) between(base Manifest, revision int64) (chain []Segment, err error) {
-	reached := base.Revision
+// chain returns the segments that lead from a backup toward a revision, and the last revision in them.
+func (c Catalog) chain(base Manifest, revision int64) (chain []Segment, reached int64) {
+	reached = base.Revision
 	for _, s := range c.Segments {
 		if reached < revision && s.First <= reached+1 && s.Last > reached {
 			chain, reached = append(chain, s), s.Last
 		}
 	}
+	return chain, reached
+}
+
+// between returns the segments that lead from a backup to a revision.
+func (c Catalog) between(base Manifest, revision int64) ([]Segment, error) {
+	chain, reached := c.chain(base, revision)
 	if reached < revision {
 		return nil, fmt.Errorf("revision %d cannot be restored, because the archive of cluster %s has a gap after revision %d: restore to revision %d or earlier", revision, c.Cluster, reached, reached)
 	}

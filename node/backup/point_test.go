@@ -27,6 +27,9 @@ func TestRoute(t *testing.T) {
 		_, err := f.PutSegment(t.Context(), testCluster, s.first, s.last, SegmentHeader{Marks: s.marks, Auth: [][]byte{users}}, nil)
 		must(t, err)
 	}
+	if all, err := f.Catalogs(t.Context()); err != nil || !strings.Contains(all[0].String(), "revisions 10 to 30 and 50 to 60,") {
+		t.Errorf("the summary hides the gap: %v, %v", all, err)
+	}
 	for p, want := range map[Point]string{
 		{}:                                "new+1=60",
 		{Backup: "old"}:                   "old+0=10",

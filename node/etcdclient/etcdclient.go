@@ -97,7 +97,7 @@ func (c Config) Members(ctx context.Context) ([]Member, error) {
 		}
 		reasons = append(reasons, fmt.Sprintf("%s: %v", m.Endpoint, m.Err))
 	}
-	return nil, fmt.Errorf("no member answers: check the endpoints, the credentials, and that the cluster runs: %s", strings.Join(reasons, "; "))
+	return nil, fmt.Errorf("no member reports its status: check the endpoints, the credentials, and that the cluster runs: %s", strings.Join(reasons, "; "))
 }
 
 func (c Config) status(ctx context.Context, endpoint string) (*pb.StatusResponse, error) {

@@ -3069,6 +3069,11 @@ spec:
               restore:
                 description: Restore is the state of spec.restore.
                 properties:
+                  message:
+                    description: Message says why the restore has failed or was skipped.
+                      A failed restore stays Running, because it continues once it
+                      is corrected.
+                    type: string
                   newRevision:
                     description: NewRevision is the first revision of this cluster.
                     format: int64
@@ -3179,6 +3184,13 @@ spec:
           rule: has(self.spec.restore) || !has(oldSelf.spec.restore) || (has(oldSelf.status)
             && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete',
             'Skipped'])
+        - message: 'restore cannot select another state, because the cluster already
+            has data: create a new RaftCluster for that, or remove restore'
+          rule: '!has(self.spec.restore) || !has(oldSelf.spec.restore) || self.spec.restore
+            == oldSelf.spec.restore || !(has(self.spec.restore.time) || has(self.spec.restore.revision)
+            || has(self.spec.restore.backup) || has(self.spec.restore.file)) || !(has(oldSelf.status)
+            && has(oldSelf.status.restore) && oldSelf.status.restore.phase in [''Complete'',
+            ''Skipped''])'
         - message: 'migrateFrom cannot be removed before the migration is complete,
             because the cluster would start empty: correct it, or delete the RaftCluster'
           rule: has(self.spec.migrateFrom) || !has(oldSelf.spec.migrateFrom) || (has(oldSelf.status)

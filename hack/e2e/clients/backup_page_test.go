@@ -177,7 +177,7 @@ func (p *backupPage) awaitArchive(revision int64, after time.Time) (until time.T
 			return err
 		}
 		out := p.output(`raftsman backup list --from "$LOCATION"`)
-		if match := regexp.MustCompile(`revisions \d+ to (\d+),.* until (\S+)`).FindStringSubmatch(out); match != nil {
+		if match := regexp.MustCompile(` to (\d+),.* until (\S+)`).FindStringSubmatch(out); match != nil {
 			newest, _ := strconv.ParseInt(match[1], 10, 64)
 			if until, _ = time.Parse(time.RFC3339, match[2]); newest >= revision && until.After(after) {
 				return nil
