@@ -195,7 +195,7 @@ func (p *backupPage) restore(text, prefix string, want ...string) {
 	p.kill(p.members...)
 	must(p.t, os.RemoveAll(p.members[0].Dir))
 	p.run(text)
-	p.startMember("")
+	p.startMember("--archive=" + filepath.Join(p.dir, "other")) // the next restore must find only the first cluster
 	r, err := p.client.Get(p.t.Context(), prefix, clientv3.WithPrefix())
 	must(p.t, err)
 	var got []string
