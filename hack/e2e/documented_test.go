@@ -45,6 +45,9 @@ func TestDocumentedCommandsRun(t *testing.T) {
 			if strings.Contains(commands, "kubectl") && !slices.Contains(run, section{page, heading}) {
 				t.Errorf("no scenario runs the commands of %q in docs/%s", heading, page)
 			}
+			if slices.Contains(run, section{page, heading}) && strings.Contains("\n"+commands, "\nraftsman ") {
+				t.Errorf("%q in docs/%s also has commands for use without Kubernetes: give these another heading", heading, page)
+			}
 		}
 	}
 }
