@@ -106,16 +106,20 @@ func (c cluster) keys(t *testing.T, prefix string) map[string]bool {
 	return keys
 }
 
-// pruned waits until a schedule has deleted a backup.
-func (c cluster) pruned(t *testing.T, name string) {
+// pruned waits until a schedule has deleted one of its own backups, and then the RaftBackup of that.
+func (c cluster) pruned(t *testing.T, schedule string) {
 	t.Helper()
 	c.until(t, "the schedule prunes", func(ctx context.Context) error {
-		s := &api.RaftBackupSchedule{}
-		if err := c.k.API.Get(ctx, client.ObjectKey{Namespace: c.namespace, Name: name}, s); err != nil {
+		list := &api.RaftBackupList{}
+		if err := c.k.API.List(ctx, list, client.InNamespace(c.namespace)); err != nil {
 			return err
 		}
-		if !strings.HasPrefix(s.Status.Pruning, "deleted 1 ") {
-			return fmt.Errorf("pruning %q, conditions %v", s.Status.Pruning, s.Status.Conditions)
+		var names, pruned []string
+		for _, b := range list.Items {
+			names, pruned = append(names, b.Name), append(pruned, b.Status.Pruned...)
+		}
+		if !slices.ContainsFunc(pruned, func(name string) bool { return strings.HasPrefix(name, schedule) && !slices.Contains(names, name) }) {
+			return fmt.Errorf("RaftBackups %v, pruned %v", names, pruned)
 		}
 		return nil
 	})
