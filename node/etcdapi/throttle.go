@@ -13,8 +13,9 @@ import (
 const (
 	// minBytesPerSecond is the lowest rate of a snapshot, whose view keeps old data on the disk.
 	minBytesPerSecond = 256 << 10
-	// A throttled snapshot pauses when it is minPause ahead of its rate. After a delay it catches up by at most maxBurst.
-	minPause = 2 * time.Millisecond
+	// A throttled snapshot pauses when it is minPause ahead of its rate. Each pause costs a wake-up: with 2 ms, those took a
+	// third of the snapshot's CPU time. After a delay it catches up by at most maxBurst.
+	minPause = 20 * time.Millisecond
 	maxBurst = 10 * time.Millisecond
 )
 

@@ -21,7 +21,7 @@ func TestThrottle(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if took := time.Since(began); (took - want).Abs() > maxBurst {
+			if took := time.Since(began); (took - want).Abs() > minPause {
 				t.Errorf("8 MiB at the rate %s take %v, want %v", rate, took, want)
 			}
 		})

@@ -26,7 +26,7 @@ const abortTimeout = 10 * time.Second
 // rejects an MD5 for Google Cloud Storage.
 func (b *bucket) Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error {
 	source := partReader{content, max(minPartBytes, maxBytes/maxParts)}
-	first := bytes.NewBuffer(make([]byte, 0, min(maxBytes, source.partBytes)+bytes.MinRead))
+	first := newPart(min(maxBytes, source.partBytes))
 	if err := source.read(first); err != nil {
 		return err
 	}
@@ -47,19 +47,18 @@ func (b *bucket) Put(ctx context.Context, name string, content io.Reader, maxByt
 	return err
 }
 
-// putParts uploads part and the rest of source, and completes the upload.
-func (b *bucket) putParts(ctx context.Context, name, id string, part *bytes.Buffer, source partReader) error {
-	core, next := minio.Core{Client: b.client}, bytes.NewBuffer(make([]byte, 0, part.Cap()))
+// putParts uploads current and the rest of source, and completes the upload.
+func (b *bucket) putParts(ctx context.Context, name, id string, current *part, source partReader) error {
+	core, next := minio.Core{Client: b.client}, newPart(source.partBytes)
 	var parts []minio.CompletePart
-	for ; part.Len() > 0; part, next = next, part {
+	for ; current.Len() > 0; current, next = next, current {
 		sent := make(chan error)
-		go func(content []byte) {
-			sum := md5.Sum(content)
-			options := minio.PutObjectPartOptions{Md5Base64: base64.StdEncoding.EncodeToString(sum[:]), DisableContentSha256: true}
-			stored, err := core.PutObjectPart(ctx, b.name, b.key(name), id, len(parts)+1, bytes.NewReader(content), int64(len(content)), options)
+		go func(p *part) {
+			options := minio.PutObjectPartOptions{Md5Base64: p.md5, DisableContentSha256: true}
+			stored, err := core.PutObjectPart(ctx, b.name, b.key(name), id, len(parts)+1, bytes.NewReader(p.Bytes()), int64(p.Len()), options)
 			parts = append(parts, minio.CompletePart{PartNumber: len(parts) + 1, ETag: stored.ETag})
 			sent <- b.explain("write", name, err)
-		}(part.Bytes())
+		}(current)
 		readErr := source.read(next)
 		if err := cmp.Or(<-sent, readErr); err != nil {
 			return err
@@ -69,15 +68,29 @@ func (b *bucket) putParts(ctx context.Context, name, id string, part *bytes.Buff
 	return b.explain("write", name, err)
 }
 
+// part is a part of an upload, with its MD5 in base64.
+type part struct {
+	*bytes.Buffer
+	md5 string
+}
+
+// newPart returns a part that can read maxBytes without growing.
+func newPart(maxBytes int64) *part {
+	return &part{Buffer: bytes.NewBuffer(make([]byte, 0, maxBytes+bytes.MinRead))}
+}
+
 // partReader divides a stream into parts.
 type partReader struct {
 	stream    io.Reader
 	partBytes int64
 }
 
-// read replaces the content of part. It is shorter than partBytes only at the end of the stream.
-func (r partReader) read(part *bytes.Buffer) error {
-	part.Reset()
-	_, err := part.ReadFrom(io.LimitReader(r.stream, r.partBytes))
+// read replaces the content of p. It is shorter than partBytes only at the end of the stream. The sum is computed while the
+// content arrives, so that a throttled stream causes no bursts of CPU time, which would delay members on the same node.
+func (r partReader) read(p *part) error {
+	p.Reset()
+	sum := md5.New()
+	_, err := p.ReadFrom(io.TeeReader(io.LimitReader(r.stream, r.partBytes), sum))
+	p.md5 = base64.StdEncoding.EncodeToString(sum.Sum(nil))
 	return err
 }
