@@ -60,6 +60,7 @@ func (c cluster) load(t *testing.T) running {
 	if _, err := c.order(t.Context(), clientPod(), http.MethodPost, "/start", p); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { c.stopAbandonedLoad(t) })
 	r := running{s: c.suite, t: t, spans: &[]span{}}
 	var err error
 	if r.disk, err = load.WatchDisk(t.Context(), c.dir, time.Now().Add(-r.now()), load.DiskStall); err != nil {
@@ -67,6 +68,16 @@ func (c cluster) load(t *testing.T) running {
 	}
 	r.more(200)
 	return r
+}
+
+// stopAbandonedLoad stops the load of a scenario that has failed, because later scenarios could not start theirs.
+func (s *suite) stopAbandonedLoad(t *testing.T) {
+	if !t.Failed() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Second)
+	defer cancel()
+	_, _ = s.order(ctx, clientPod(), http.MethodPost, "/stop", nil) // the scenario may have stopped it, or deleted its cluster
 }
 
 // stats returns the current statistics of the load.

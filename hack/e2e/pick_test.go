@@ -21,7 +21,7 @@ import (
 func brief() []string {
 	return []string{
 		"install", "clients", "scan", "scale", "leader killed", "Pod and volume deleted", "isolated leader", "roll", "transfer",
-		"node drained", "leader's Pod deleted", "bad image", "access", "columns",
+		"node drained", "leader's Pod deleted", "bad image", "access", "backup to a volume", "columns",
 	}
 }
 
