@@ -84,7 +84,7 @@ type RaftBackupSpec struct {
 	IdentitySecret ObjectName `json:"identitySecret,omitempty"`
 	// MiBPerSecond limits the rate before compression, so that clients are not slowed down. 0 is no limit.
 	// +optional
-	// +kubebuilder:default=4
+	// +kubebuilder:default=2
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=100000
 	MiBPerSecond *int32 `json:"mibPerSecond,omitempty"`

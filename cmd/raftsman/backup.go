@@ -61,7 +61,7 @@ With --schedule, --keep and --keep-for it then deletes older backups of the same
 	f.StringVar(&o.request.Name, "name", "", "name of the backup (default: the time)")
 	f.StringVar(&o.request.RequestID, "request-id", "", "any unique text; if a backup with this name and ID exists, the command succeeds with it")
 	f.StringArrayVar(&o.repository.keys.Recipients, "recipient", nil, "public key of age to which the backup is encrypted; repeat it for several")
-	f.Int64Var(&o.request.BytesPerSecond, "bytes-per-second", 4<<20, "rate limit before compression; 0 is none, and lets the member work at full speed")
+	f.Int64Var(&o.request.BytesPerSecond, "bytes-per-second", 2<<20, "rate limit before compression; 0 is none, and lets the member work at full speed")
 	f.BoolVar(&o.verify, "verify", false, "restore the backup into the temporary directory (TMPDIR) and compare it; it counts only if that succeeds")
 	f.StringVar(&o.request.Schedule, "schedule", "", "name of the series to which the backup belongs; backups without one are never deleted")
 	f.IntVar(&o.keep.Count, "keep", 0, "greatest number of backups of --schedule to keep")

@@ -80,7 +80,7 @@ func TestBackup(t *testing.T) {
 	clone.waitReason(t, api.ReasonRestoreFailed, "RaftBackup first is not complete")
 	c.setSpec(t, "replicas: 1")
 	p := c.waitJob(t, "first-backup")
-	checkArguments(t, p, "--name=first", "--to=s3://one/", "--bytes-per-second=4194304", "--cert=/mnt/client-secret/tls.crt")
+	checkArguments(t, p, "--name=first", "--to=s3://one/", "--bytes-per-second=2097152", "--cert=/mnt/client-secret/tls.crt")
 	id, began := c.get(t).Status.ClusterID, time.Now()
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db", Revision: 7, ClusterID: id, Bytes: 9, SHA256: "ab", Started: began, Finished: began.Add(time.Minute)})
 	s := c.waitBackup(t, "first", api.BackupReasonSucceeded, "revision 7 is stored in s3://one/a.db").Status

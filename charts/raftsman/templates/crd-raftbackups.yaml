@@ -90,7 +90,7 @@ spec:
                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                 type: string
               mibPerSecond:
-                default: 4
+                default: 2
                 description: MiBPerSecond limits the rate before compression, so that
                   clients are not slowed down. 0 is no limit.
                 format: int32
