@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -178,7 +179,7 @@ func (s *suite) backupToVolume(t *testing.T) {
 // backupLatency measures puts before and during backups at the default rate. Members and Job have tight memory limits.
 // It checks the ratio only against RAFTSMAN_E2E_BACKUP_P99, because that needs an idle machine.
 func (s *suite) backupLatency(t *testing.T) {
-	const pairs, parts, keys, valueBytes = 8, 4, 4000, 8 << 10
+	const pairs, parts, keys, valueBytes = 5, 4, 4000, 8 << 10
 	s.objectStore(t)
 	c := s.fresh(t, "backup-latency", name, "{storage: {size: 4Gi}, resources: {requests: {cpu: 500m}, limits: {memory: 256Mi}}}")
 	c.ready(t, 3)
@@ -192,11 +193,12 @@ func (s *suite) backupLatency(t *testing.T) {
 	}
 	boots, r := c.boots(t, 3), c.load(t)
 	r.more(2000) // until the compactions after the fill have ended
+	stolen := r.watchSteal()
 	var done []api.RaftBackupStatus
 	var idle []history.Gap
 	for i := range pairs {
 		from := r.now()
-		r.more(5000)
+		r.more(16000) // about as long as a backup
 		idle = append(idle, history.Gap{From: from, To: r.now()})
 		c.beginBackup(t, fmt.Sprint("b", i), "target: "+s3Target+", resources: {limits: {memory: 96Mi}}")
 		done = append(done, c.finishedBackup(t, fmt.Sprint("b", i)))
@@ -210,22 +212,69 @@ func (s *suite) backupLatency(t *testing.T) {
 		busy = append(busy, history.Gap{From: from, To: from + took + time.Second})
 		c.say("  backup of %d MiB in %v: p99 of puts %v before, %v during", b.Bytes>>20, took, p99(result.History, idle[i]), p99(result.History, busy[i]))
 	}
-	// One stall of the machine decides the p99 of a single period, so the ratio is that of all periods together.
-	before, during := p99(result.History, idle...), p99(result.History, busy...)
-	ratio := float64(during) / float64(before)
-	c.say("  all periods: %v before, %v during: %.2f; %d MiB of data, no member exceeded 256 MiB of memory and no Job 96 MiB", before, during, ratio, parts*keys*valueBytes>>20)
-	if bar, err := strconv.ParseFloat(os.Getenv("RAFTSMAN_E2E_BACKUP_P99"), 64); err == nil && ratio > bar {
+	c.say("  %d MiB of data, no member exceeded 256 MiB of memory and no Job 96 MiB", parts*keys*valueBytes>>20)
+	c.compareLatency(t, result.History, idle, busy, stolen())
+}
+
+// watchSteal runs load.WatchSteal until the returned function is called.
+func (r running) watchSteal() (stop func() []history.Gap) {
+	ctx, cancel := context.WithCancel(r.t.Context())
+	var watcher errgroup.Group
+	var stolen []history.Gap
+	began := time.Now().Add(-r.now())
+	watcher.Go(func() (err error) { stolen, err = load.WatchSteal(ctx, began); return err })
+	return func() []history.Gap {
+		cancel()
+		if err := watcher.Wait(); err != nil {
+			r.t.Fatal(err)
+		}
+		return stolen
+	}
+}
+
+// compareLatency compares the p99 of all busy periods with that of all idle ones. It leaves out the stolen seconds of both:
+// a few of them decide the p99, and would let the comparison pass or fail by chance.
+func (c cluster) compareLatency(t *testing.T, all history.History, idle, busy, stolen []history.Gap) {
+	t.Helper()
+	compare := func(what string, h history.History, busy []history.Gap) float64 {
+		before, during := p99(h, idle...), p99(h, busy...)
+		ratio := float64(during) / float64(before)
+		c.say("  p99 of puts, %s: %v before, %v during: %.2f", what, before, during, ratio)
+		return ratio
+	}
+	undisturbed := slices.DeleteFunc(slices.Clone(all), func(o history.Operation) bool { return beganIn(o, stolen) })
+	var transfers []history.Gap
+	for _, b := range busy {
+		transfers = append(transfers, history.Gap{From: b.From + time.Second, To: b.To - time.Second})
+	}
+	compare("all seconds", all, busy)
+	ratio := compare(fmt.Sprintf("without %d stolen seconds", len(stolen)), undisturbed, busy)
+	compare("also without the seconds in which a Job's Pod starts and stops", undisturbed, transfers)
+	bar, err := strconv.ParseFloat(os.Getenv("RAFTSMAN_E2E_BACKUP_P99"), 64)
+	switch {
+	case err != nil:
+	case len(undisturbed) < len(all)/3:
+		t.Errorf("the host disturbed %d of %d operations: repeat the test when it is less busy", len(all)-len(undisturbed), len(all))
+	case ratio > bar:
 		t.Errorf("the p99 of puts during a backup is %.2f times that before, want at most %.2f", ratio, bar)
 	}
 }
 
-// p99 returns the 99th percentile of the latency of the puts that began in one of the periods.
+// beganIn reports whether an operation began in one of the periods.
+func beganIn(o history.Operation, periods []history.Gap) bool {
+	return slices.ContainsFunc(periods, func(p history.Gap) bool { return o.Start >= p.From && o.Start < p.To })
+}
+
+// p99 returns the 99th percentile of the latency of the puts that began in one of the periods, or 0 if there are none.
 func p99(h history.History, periods ...history.Gap) time.Duration {
 	var all []time.Duration
 	for _, o := range h {
-		if o.Kind == history.Put && slices.ContainsFunc(periods, func(p history.Gap) bool { return o.Start >= p.From && o.Start < p.To }) {
+		if o.Kind == history.Put && beganIn(o, periods) {
 			all = append(all, o.End-o.Start)
 		}
+	}
+	if len(all) == 0 {
+		return 0
 	}
 	slices.Sort(all)
 	return all[len(all)*99/100].Round(10 * time.Microsecond)
