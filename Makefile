@@ -112,7 +112,7 @@ devcluster-test: ## test the development cluster and the quickstart; root on Lin
 	cd hack/e2e && RAFTSMAN_E2E=1 go test -count=1 -v -timeout 20m -run TestQuickstart .
 
 .PHONY: e2e
-e2e: ## end-to-end tests on a development cluster; root on Linux; under ten minutes; ALL=yes for all tests (an hour), RUN=name for some, SHARD=1/3 for a part, RESUME=yes for those that have not passed yet; STORE=raftsman to run the API server on Raftsman, KILL=30s to kill its leader; RUN=rotation ROTATE=30m to rotate certificates for that long; RUN=recovery RECOVERIES=50; RUN=backup.latency P99=1.2
+e2e: ## end-to-end tests on a development cluster; root on Linux; under ten minutes; ALL=yes for all tests (75 minutes), RUN=name for some, SHARD=1/3 for a part, RESUME=yes for those that have not passed yet; STORE=raftsman to run the API server on Raftsman, KILL=30s to kill its leader; RUN=rotation ROTATE=30m to rotate certificates for that long; RUN=recovery RECOVERIES=50; RUN=backup.latency P99=1.2
 	cd hack/e2e && RAFTSMAN_E2E=1 RAFTSMAN_E2E_ALL=$(ALL) RAFTSMAN_E2E_SHARD=$(SHARD) RAFTSMAN_E2E_RESUME=$(RESUME) RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) RAFTSMAN_E2E_ROTATE=$(ROTATE) RAFTSMAN_E2E_RECOVERIES=$(RECOVERIES) RAFTSMAN_E2E_BACKUP_P99=$(P99) go test -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(RUN)))' .
 
 .PHONY: kubestore
