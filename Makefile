@@ -44,35 +44,35 @@ $(BIN)/devcluster:
 
 .PHONY: chart
 chart: ## lint the Helm chart and pack it into dist/
-	hack/chart.sh $(DIST)
+	hack/scripts/chart.sh $(DIST)
 
 .PHONY: install-manifest
 install-manifest: ## render the one-file install with the image IMG into dist/install.yaml
-	hack/manifest.sh $(IMG) $(DIST)/install.yaml
+	hack/scripts/manifest.sh $(IMG) $(DIST)/install.yaml
 
 .PHONY: release
 release: ## write binary, image IMG, chart, manifest, SBOM and checksums into dist/VERSION; SIGNING_KEY=file signs them with an SSH key
-	hack/release.sh $(VERSION) $(IMG) $(DIST)/$(VERSION)
+	hack/scripts/release.sh $(VERSION) $(IMG) $(DIST)/$(VERSION)
 
 .PHONY: generate
 generate: ## regenerate deepcopy code, CRDs, roles and the chart's copies of them
-	hack/generate.sh
+	hack/scripts/generate.sh
 
 ##@ try
 
 .PHONY: quickstart
 quickstart: ## start Kubernetes on this machine, install the operator, and write a key; or use another cluster: KUBECONFIG=... IMG=...
-	@CLUSTER=$(CLUSTER) IMG=$(IMG) IMG_GIVEN="$(if $(filter file,$(origin IMG)),,yes)" hack/quickstart.sh
+	@CLUSTER=$(CLUSTER) IMG=$(IMG) IMG_GIVEN="$(if $(filter file,$(origin IMG)),,yes)" hack/scripts/quickstart.sh
 
 .PHONY: quickstart-down
 quickstart-down: ## remove everything that quickstart has created
-	@CLUSTER=$(CLUSTER) IMG=$(IMG) hack/quickstart-down.sh
+	@CLUSTER=$(CLUSTER) IMG=$(IMG) hack/scripts/quickstart-down.sh
 
 ##@ check
 
 .PHONY: verify
 verify: ## check format, vet, lint, import rules, go.mod files and generated files
-	hack/verify.sh
+	hack/scripts/verify.sh
 
 .PHONY: test
 test: unit race clients torture devcluster-test e2e ## unit tests, race detector, real clients, faults, development cluster and end-to-end tests; root on Linux
@@ -137,7 +137,7 @@ mutants: ## check that the tests detect known bugs, planted one at a time (half 
 
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (default 10s)
-	hack/fuzz.sh $(FUZZTIME)
+	hack/scripts/fuzz.sh $(FUZZTIME)
 
 .PHONY: diff
 diff: build $(BIN)/devcluster ## send the same random requests to etcd and to three members, and compare all responses; SEED=n, OPS=n; see hack/e2e/diff/doc.go

@@ -27,7 +27,7 @@ func TestManifest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	render := exec.CommandContext(t.Context(), "../../hack/manifest.sh", "example.org:5000/raftsman:v9", file)
+	render := exec.CommandContext(t.Context(), "../../hack/scripts/manifest.sh", "example.org:5000/raftsman:v9", file)
 	render.Env = append(os.Environ(), "PATH="+filepath.Dir(path)+":"+os.Getenv("PATH"))
 	if out, err := render.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

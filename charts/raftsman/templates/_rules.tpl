@@ -1,4 +1,4 @@
-{{- /* Written by hack/generate.sh from config/: edit the Go types or markers and run make generate. */ -}}
+{{- /* Written by hack/scripts/generate.sh from config/: edit the Go types or markers and run make generate. */ -}}
 {{- define "raftsman.clusterRules" -}}
 - apiGroups:
   - ""

@@ -1,4 +1,4 @@
-{{- /* Written by hack/generate.sh from config/: edit the Go types or markers and run make generate. */ -}}
+{{- /* Written by hack/scripts/generate.sh from config/: edit the Go types or markers and run make generate. */ -}}
 {{- if .Values.crds.enabled }}
 ---
 apiVersion: apiextensions.k8s.io/v1

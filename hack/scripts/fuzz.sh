@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs every fuzz target of the main module for the given time, one after the other.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 time=${1:-10s}
 count=0
 while IFS=: read -r file target; do

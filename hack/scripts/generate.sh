@@ -2,13 +2,13 @@
 # Generates all files that depend on the Go types and their markers: deepcopy code, the CRD, the operator's roles, and the
 # chart's copies of CRD and roles. With --check it writes nothing, and fails if a file is not up to date.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 check=false
 case "${1:-}" in
   --check) check=true ;;
   '') ;;
-  *) echo "usage: hack/generate.sh [--check]" >&2; exit 2 ;;
+  *) echo "usage: hack/scripts/generate.sh [--check]" >&2; exit 2 ;;
 esac
 
 out=$(mktemp -d)
@@ -26,7 +26,7 @@ sed -i -e '/pattern:/s/(\[eE\](\\+|-)?(.*))?\$$/([eE](\\+|-)?[0-9]{1,2}))?$/' "$
 gen rbac:roleName=raftsman-operator paths=./controllers paths=./controllers/backups output:rbac:dir="$out/config/rbac"
 gen rbac:roleName=raftsman-operator-signer,fileName=signer_role.yaml paths=./controllers/signer output:rbac:dir="$out/config/rbac"
 
-notice='{{- /* Written by hack/generate.sh from config/: edit the Go types or markers and run make generate. */ -}}'
+notice='{{- /* Written by hack/scripts/generate.sh from config/: edit the Go types or markers and run make generate. */ -}}'
 
 # braces escapes {{ in Go comments for use in a template.
 braces() { sed -e 's/{{/{{ "{{" }}/g'; }

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Renders config/default with the given image into one file: hack/manifest.sh IMAGE FILE. It sets the image in a temporary
+# Renders config/default with the given image into one file: hack/scripts/manifest.sh IMAGE FILE. It sets the image in a temporary
 # copy of config.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-[ $# -eq 2 ] || { echo "usage: hack/manifest.sh REPOSITORY:TAG FILE" >&2; exit 2; }
+cd "$(dirname "$0")/../.."
+[ $# -eq 2 ] || { echo "usage: hack/scripts/manifest.sh REPOSITORY:TAG FILE" >&2; exit 2; }
 image=$1 file=$2
 case ${image##*/} in
   *:*) ;;
-  *) echo "hack/manifest.sh: invalid image $image: use the form REPOSITORY:TAG" >&2; exit 2 ;;
+  *) echo "hack/scripts/manifest.sh: invalid image $image: use the form REPOSITORY:TAG" >&2; exit 2 ;;
 esac
 kubectl=$(command -v kubectl) || kubectl=$(go run -C hack/devcluster . tool kubectl)
 top=$(mktemp -d)

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Writes the files of a release for this machine's architecture: hack/release.sh VERSION IMAGE DIRECTORY.
+# Writes the files of a release for this machine's architecture: hack/scripts/release.sh VERSION IMAGE DIRECTORY.
 # SIGNING_KEY is the file of an SSH key that signs the checksums. BUILD_FLAGS replaces the compiler's flag -trimpath.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-fail() { echo "hack/release.sh: $*" >&2; exit 2; }
-[ $# -eq 3 ] || fail "usage: hack/release.sh VERSION REPOSITORY:TAG DIRECTORY"
+cd "$(dirname "$0")/../.."
+fail() { echo "hack/scripts/release.sh: $*" >&2; exit 2; }
+[ $# -eq 3 ] || fail "usage: hack/scripts/release.sh VERSION REPOSITORY:TAG DIRECTORY"
 version=$1 image=$2 final=$(realpath -m "$3") key=${SIGNING_KEY:-}
 
 grep -qxF "version: $version" charts/raftsman/Chart.yaml || fail "charts/raftsman/Chart.yaml does not have the version $version: change it there"
@@ -22,8 +22,8 @@ binary=$out/raftsman-$version-linux-$(go env GOARCH)
 read -ra flags <<< "${BUILD_FLAGS--trimpath}"
 go build "${flags[@]}" -ldflags "-s -w -X main.version=$version" -o "$binary" ./cmd/raftsman
 go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" --binary "$binary" --tag "$image" --out "$binary.image.tar"
-hack/chart.sh "$out"
-hack/manifest.sh "$image" "$out/install.yaml"
+hack/scripts/chart.sh "$out"
+hack/scripts/manifest.sh "$image" "$out/install.yaml"
 # The image contains only the binary, so this SBOM describes both. The tool is not in hack/tools, because only a release needs it.
 go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -version "v$version" -output "$binary.cdx.json" "$binary"
 

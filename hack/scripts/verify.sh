@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs all checks that do not execute the product. A failed check reports how to fix it.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 step() { echo "== verify: $*"; }
 
@@ -10,7 +10,7 @@ unformatted=$(git ls-files -z '*.go' | xargs -0 gofmt -l)
 [ -z "$unformatted" ] || { echo "not formatted, run gofmt -w: $unformatted"; exit 1; }
 
 step scripts
-for script in hack/*.sh .ci/run; do bash -n "$script" || { echo "$script is not valid bash"; exit 1; }; done
+for script in hack/scripts/*.sh .ci/run; do bash -n "$script" || { echo "$script is not valid bash"; exit 1; }; done
 
 for module in . hack/devcluster hack/e2e; do
   [ -f "$module/go.mod" ] || continue
@@ -25,4 +25,4 @@ step "import rules and file sizes"
 go test -count=1 ./hack/house
 
 step "generated files"
-hack/generate.sh --check
+hack/scripts/generate.sh --check

@@ -2,8 +2,8 @@
 # Removes what make quickstart has created, for make quickstart-down. It removes the development cluster completely. From
 # another cluster it removes the sample with its volumes and, if there is no other RaftCluster, the operator and the CRDs.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-. hack/quickstart-names.sh
+cd "$(dirname "$0")/../.."
+. hack/scripts/quickstart-names.sh
 
 IMG_GIVEN=yes # this script pulls no image
 go build -C hack/devcluster -o "$program" .

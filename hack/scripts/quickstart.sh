@@ -4,8 +4,8 @@
 # until the RaftCluster is Ready, and writes and reads a key with etcdctl through the client Service. It can be run again
 # and keeps what exists.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-. hack/quickstart-names.sh
+cd "$(dirname "$0")/../.."
+. hack/scripts/quickstart-names.sh
 
 say "building the tools"
 go build -C hack/devcluster -o "$program" .
