@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 )
 
 // setAccess sends the operator's request. If it succeeds, the status must report the same access.

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // authority is a root for tests. Its leaves are valid for an hour from issueTime.

@@ -9,7 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/datadir"
 	"raftsman.dev/node/membership"
 	"raftsman.dev/node/storage/ondisk"

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"net/http"
 
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/server"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/clientport"
 	"raftsman.dev/node/health"
 	"raftsman.dev/node/migrate"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/adminport"
 	"raftsman.dev/node/storage/ondisk"
 )
 
@@ -37,10 +37,10 @@ func runMigration(ctx context.Context, stopped *Member, order migrationOrder) er
 	}
 	target := ondisk.Target{DataDir: m.cfg.DataDir, Name: m.cfg.Name, PeerAddress: m.cfg.AdvertisePeer, Cluster: order.cluster, Closed: true}
 	service := migrate.NewService(target, order.request, m.cfg.Log)
-	pages, probes := http.NewServeMux(), health.MigratingMember(server.ErrMigrating, clientport.Versions())
+	pages, probes := http.NewServeMux(), health.MigratingMember(adminport.ErrMigrating, clientport.Versions())
 	health.Register(pages, probes)
-	unusable := server.UnusableMember{Identity: m.adminIdentity(), Problem: server.ErrMigrating.Error()}
-	m.serveAdminAndMetrics(server.MigratingMember{UnusableMember: unusable, Cluster: order.cluster, Migration: service}, pages, probes)
+	unusable := adminport.UnusableMember{Identity: m.adminIdentity(), Problem: adminport.ErrMigrating.Error()}
+	m.serveAdminAndMetrics(adminport.MigratingMember{UnusableMember: unusable, Cluster: order.cluster, Migration: service}, pages, probes)
 	// Clients that are already pointed at this member must fail at once, not wait for an answer.
 	err := m.ports.Client.Close()
 	service.Run(ctx)

@@ -20,7 +20,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 func put(t *testing.T, kv pb.KVClient, key, value string) {

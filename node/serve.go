@@ -4,8 +4,7 @@ import (
 	"errors"
 	"net/http"
 
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/server"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/auth/login"
 	"raftsman.dev/node/certs"
 	"raftsman.dev/node/clientport"
@@ -14,6 +13,7 @@ import (
 	"raftsman.dev/node/health"
 	"raftsman.dev/node/listen"
 	"raftsman.dev/node/quota"
+	"raftsman.dev/node/server/adminport"
 )
 
 // servers holds the servers of the client, admin and metrics ports, and the limits that they share.
@@ -50,7 +50,7 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 	if m.servers.clients, err = clientport.Serve(port); err != nil {
 		return err
 	}
-	node := server.Member{Identity: m.adminIdentity(), Disk: m.disk, Runner: m.runner, Membership: m.membership, Readiness: m.readiness, Archive: m.archiver.Status}
+	node := adminport.Member{Identity: m.adminIdentity(), Disk: m.disk, Runner: m.runner, Membership: m.membership, Readiness: m.readiness, Archive: m.archiver.Status}
 	if m.cfg.Managed {
 		node.BeginMigration = m.beginMigration
 	}
@@ -61,20 +61,20 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 // serveAdminAndMetrics starts the two ports that a member serves in every state, and the reloading of certificates.
 func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probes health.Member) {
 	m.every(certs.ReloadInterval, m.servers.certs.Reload)
-	m.servers.http.Serve(m.ports.Admin, server.Protect(admin.NewHandler(node), m.cfg.AdminHosts(), m.cfg.Log))
+	m.servers.http.Serve(m.ports.Admin, adminport.Protect(admin.NewHandler(node), m.cfg.AdminHosts(), m.cfg.Log))
 	if m.cfg.Pprof {
 		pages = health.WithProfiles(pages) // only here, not on the client port
 	}
 	m.servers.http.Serve(m.ports.Metrics, health.Restrict(pages, probes, m.servers.certs.MayMonitor))
 }
 
-func (m *Member) adminIdentity() server.Identity {
-	return server.Identity{Identity: m.identity, Version: m.cfg.Version, TLS: m.servers.certs.Status}
+func (m *Member) adminIdentity() adminport.Identity {
+	return adminport.Identity{Identity: m.identity, Version: m.cfg.Version, TLS: m.servers.certs.Status}
 }
 
 // serveUnusable starts the admin and metrics ports of a member that cannot use its data directory. Both report the problem.
 func (m *Member) serveUnusable(problem error) {
 	pages, probes := http.NewServeMux(), health.UnusableMember(problem, clientport.Versions())
 	health.Register(pages, probes)
-	m.serveAdminAndMetrics(server.UnusableMember{Identity: m.adminIdentity(), Copied: errors.Is(problem, datadir.ErrCopy), Problem: problem.Error()}, pages, probes)
+	m.serveAdminAndMetrics(adminport.UnusableMember{Identity: m.adminIdentity(), Copied: errors.Is(problem, datadir.ErrCopy), Problem: problem.Error()}, pages, probes)
 }

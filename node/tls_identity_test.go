@@ -19,8 +19,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 )
 
 func peerChecksum(parts ...[]byte) []byte {

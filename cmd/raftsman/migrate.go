@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/datadir"
 	"raftsman.dev/node/migrate"
 )

@@ -21,11 +21,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/observe"
 	"raftsman.dev/controllers/plan"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/node/admin"
 )
 
 // requestTimeout is the timeout of a request to a member.

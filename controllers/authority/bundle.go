@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // bundle is a list of trusted roots.

@@ -10,9 +10,9 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/plan"
-	"raftsman.dev/node/admin/pki"
 )
 
 // maxPlainTextClients bounds the list in status.

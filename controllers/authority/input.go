@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/plan"
-	"raftsman.dev/node/admin/pki"
 )
 
 // Data is the contents of a Secret.

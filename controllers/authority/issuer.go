@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // certificate is a certificate, followed by its intermediate certificates, and its key.

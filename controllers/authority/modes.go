@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/plan"
-	"raftsman.dev/node/admin/pki"
 )
 
 // modes are the mode of the peer and admin ports, and that of the client port.

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin/pki"
 )
 
 // Next returns the state that follows the stored one, which is nil if there is none. It does not change its arguments. The

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin/pki"
 )
 
 // TestClusterOutlivesItsCertificatesAndRoots runs a cluster with the defaults for eleven years, in which no person acts.

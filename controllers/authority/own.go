@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // State is the roots, certificates and modes of one cluster. Its JSON form is stored: do not rename fields.

@@ -10,10 +10,10 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/plan"
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
 )
 
 const (

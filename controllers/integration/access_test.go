@@ -11,9 +11,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
 )
 
 // SetAccess sets the group's users. Like a real member, it accepts the request whenever the group has a leader.

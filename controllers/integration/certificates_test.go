@@ -14,10 +14,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers"
 	"raftsman.dev/controllers/secrets"
-	"raftsman.dev/node/admin/pki"
 )
 
 // readSecret returns a Secret; an empty one if it does not exist.

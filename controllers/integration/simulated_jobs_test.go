@@ -13,9 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/node/admin"
 )
 
 // argument returns the value of a flag of a Pod's program; empty if it has none.

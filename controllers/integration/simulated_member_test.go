@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // disk is the data of a member on a claim.

@@ -11,9 +11,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
 )
 
 // tlsVolume is the Secret volume of a Pod. The zero value stands for a Pod without one.

@@ -14,10 +14,10 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/plan"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/node/admin"
 )
 
 // dataSources reads what spec.restore and spec.migrateFrom refer to, and the Job of a restore or a recovery in progress.

@@ -13,10 +13,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/plan"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/node/admin"
 )
 
 // maxJobProblem is the maximum length of a Job's error in a condition, in bytes.

@@ -24,11 +24,11 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/plan"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/controllers/secrets"
-	"raftsman.dev/node/admin"
 )
 
 // requestTimeout is the timeout of a status request to a member.

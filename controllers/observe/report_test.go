@@ -13,9 +13,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/secrets"
-	"raftsman.dev/node/admin"
 )
 
 // answer is a member that returns the same status to every request.

@@ -6,9 +6,9 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
 )
 
 // Users returns the users for the entries of spec.access: one for each ServiceAccount, with one permission for each prefix.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 func TestEntriesAddUp(t *testing.T) {

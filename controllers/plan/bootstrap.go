@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // awaitGarbageCollection waits until Kubernetes has deleted the objects of a deleted RaftCluster of the same name.

@@ -8,7 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // TestCopiedVolumesStay checks that the operator keeps volumes that are copies of another cluster's members, because they are

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // addLearners adds all desired members that have an empty volume and are not in the membership yet, in one change, as learners.

@@ -3,7 +3,7 @@ package plan
 import (
 	"fmt"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // Job is the Job of a restore, a recovery or a backup.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // awaitMembershipChange waits for a membership change in progress. The leader, even a new one, completes a joint

@@ -1,8 +1,8 @@
 package plan
 
 import (
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // Migration is spec.migrateFrom of a cluster that is not initialized.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // DefaultDeadline is how long an operation may go without progress before the cluster is reported as stalled, if the spec

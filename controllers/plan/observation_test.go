@@ -3,7 +3,7 @@ package plan
 import (
 	"testing"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // TestMembershipIsTheLeaders checks that the leader's membership is used. A leader of an earlier term that is partitioned may

@@ -3,7 +3,7 @@ package plan
 import (
 	"slices"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // quorum returns the majority of n voters.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // recoveryCase is the input of the planner for a cluster of five that has lost its quorum.

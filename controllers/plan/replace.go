@@ -3,8 +3,8 @@ package plan
 import (
 	"fmt"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // replaceMember removes the member that a person wants to replace, while all others are healthy. If it is the leader,

@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // Describe computes the status from an observation and the step that was planned on it. Of the given status it keeps only the

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // Step is the next action of the operator, with its reason.

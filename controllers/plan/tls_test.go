@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // TestTemplateTLS checks that --tls-dir is passed to every image that supports it, and to no other.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // TestUnsupportedUpgrade checks which version the members may be updated to, given the versions that they run.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // fault is one event in a simulated world that the planner must handle. A majority keeps its data. do reports whether the

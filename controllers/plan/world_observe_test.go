@@ -1,6 +1,6 @@
 package plan
 
-import "raftsman.dev/node/admin"
+import "raftsman.dev/api/admin"
 
 // snapshot is an observation of the world at one moment. It is a copy, because a suspended operator may use it after the world
 // has changed.

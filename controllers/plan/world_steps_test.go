@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strconv"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // operate runs one reconcile of the operator. With half it crashes after it has announced the operation.

@@ -8,9 +8,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/node/admin/pki"
 )
 
 // addAccessClients adds the Secrets for the entries of spec.access. A signer creates none, but keeps those that it has found:

@@ -13,9 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/authority"
-	"raftsman.dev/node/admin/pki"
 )
 
 // operatorLifetime is the lifetime of the operator's certificates. Their keys never leave the process.

@@ -17,11 +17,11 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/authority"
 	"raftsman.dev/controllers/plan"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/node/admin/pki"
 )
 
 // timeout bounds Load and Sync, so that a slow admission webhook or key management service does not block the reconcile.

@@ -9,10 +9,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/authority"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/node/admin/pki"
 )
 
 // These labels and api.LabelCluster name the RaftCluster of a Secret with roots: an owner reference cannot cross namespaces.

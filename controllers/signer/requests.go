@@ -19,10 +19,10 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/authority"
 	"raftsman.dev/controllers/secrets"
-	"raftsman.dev/node/admin/pki"
 )
 
 // eventPending is the reason of the event that says why a Pod has no certificate yet.

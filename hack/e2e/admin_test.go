@@ -10,8 +10,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin/pki"
 )
 
 // adminTLS returns the configuration for a member's admin port; nil for a member without a TLS directory, as in the previous

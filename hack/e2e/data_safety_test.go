@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 // storeService is the address of the load, whatever serves it. Its parameters are the namespace and the selector.

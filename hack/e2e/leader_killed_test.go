@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/hack/e2e/kube"
-	"raftsman.dev/node/admin"
 )
 
 // mostUnseated limits how often the leader is killed in one scenario. The kubelet increases its delay before each restart,

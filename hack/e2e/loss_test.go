@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/node/admin"
 )
 
 func splitWords(text string) []string { return strings.Fields(text) }

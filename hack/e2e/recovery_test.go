@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/hack/e2e/history"
-	"raftsman.dev/node/admin"
 )
 
 // recovered destroys two of three disks at a random moment under load, and follows docs/recovery.md. It does so three times, or

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/node/admin"
 )
 
 // roll changes the Pod template under load. Every Pod is replaced, one after the other and the leader last, with little

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/node/admin/pki"
 )
 
 // rotation takes a cluster with certificates of one minute from plain-text clients to TLS, rotates its roots, and goes back to

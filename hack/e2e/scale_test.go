@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/hack/e2e/kube"
-	"raftsman.dev/node/admin"
 )
 
 // scale grows the cluster to five members and shrinks it back to three under load.

@@ -16,12 +16,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/hack/e2e/kube"
 	"raftsman.dev/hack/e2e/load"
 	"raftsman.dev/hack/e2e/scan"
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
 )
 
 // The ports of members and operator besides clientPort.

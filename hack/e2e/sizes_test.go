@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 const fresh = `apiVersion: v1

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/hack/e2e/kube"
 	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/node/admin"
 )
 
 // unmanagedNamespace holds three members without an operator. They use their Pods' IPs as addresses in the membership. When all Pods are

@@ -10,9 +10,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/hack/e2e/kube"
 	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/node/admin"
 )
 
 // directClient is a connection to a member through its own node. It still works when the Pod is isolated from all other Pods.

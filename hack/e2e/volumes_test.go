@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/node/admin"
 )
 
 // reportedWithin is the maximum time until the status reports a lost quorum.

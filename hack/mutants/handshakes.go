@@ -3,7 +3,7 @@ package main
 // handshakes returns bugs in the checks of certificates.
 func handshakes() []bug {
 	return []bug{
-		one("a certificate of another role or cluster accepted", "node/admin/pki/verify.go",
+		one("a certificate of another role or cluster accepted", "api/pki/verify.go",
 			"!ok || !slices.Contains(accepted, id) {", "!ok && !slices.Contains(accepted, id) {"),
 		one("a connection kept after the root of its certificate was removed", "node/certs/policy.go",
 			"		return p.verifyRole(c.chain, c.since)", "		return nil"),

@@ -15,7 +15,7 @@ import (
 
 	"github.com/go-logr/logr"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/auth"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/kv"

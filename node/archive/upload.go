@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/auth"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/etcdfile"

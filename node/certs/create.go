@@ -10,7 +10,7 @@ import (
 	"regexp"
 	"time"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // The directories that Create makes.

@@ -10,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // Port names one of a member's ports, as in its flags.

@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // tlsHandshakeRecord is the first byte of a TLS connection. HTTP and the peer protocol begin with a letter.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-logr/logr"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // ReloadInterval is how often a member calls Keeper.Reload.

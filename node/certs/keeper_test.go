@@ -14,7 +14,7 @@ import (
 
 	"github.com/go-logr/logr/funcr"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 func check(err error) {

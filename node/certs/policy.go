@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // policy says who may use one port, according to one version of the files. It is immutable.

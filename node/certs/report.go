@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 	"raftsman.dev/node/auth"
 	"raftsman.dev/node/auth/login"
 )

@@ -25,7 +25,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 const testTimeout = 10 * time.Second

@@ -3,7 +3,7 @@ package health
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // archiveMetrics returns the metrics of the archive. Only a leader that archives has them.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // Config describes a group of members on this machine.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/certs"
 )
 

@@ -25,7 +25,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/auth"
 	"raftsman.dev/node/datadir"
 	"raftsman.dev/node/etcdclient"

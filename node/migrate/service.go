@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-logr/logr"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/datadir"
 	"raftsman.dev/node/etcdclient"
 	"raftsman.dev/node/outcome"

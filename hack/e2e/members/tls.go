@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 	"raftsman.dev/node/certs"
 )
 

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/pki"
 )
 
 // Job describes the scan of one port by one caller.

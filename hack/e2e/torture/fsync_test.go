@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // resumeWithin is the maximum time without writes when the leader's disk hangs.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/hack/e2e/members"
-	"raftsman.dev/node/admin"
 	"raftsman.dev/node/local"
 )
 

@@ -16,7 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // The parameters of the scenario: the number of leases, half of which are renewed, and the number of disturbances. After a

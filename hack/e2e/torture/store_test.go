@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/node/admin"
 )
 
 // storeDamaged damages the store of one stopped member after the other, in every possible way, and then of two at once.

@@ -16,9 +16,9 @@ import (
 	"syscall"
 	"time"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/hack/devcluster/internal/netns"
 	"raftsman.dev/hack/devcluster/internal/process"
-	"raftsman.dev/node/admin"
 	"raftsman.dev/node/local"
 )
 

@@ -1,4 +1,4 @@
-package server
+package adminport
 
 import (
 	"crypto/x509"
@@ -9,8 +9,8 @@ import (
 
 	"github.com/go-logr/logr/funcr"
 
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 )
 
 // TestProtect: calls of web pages are rejected, and every call has one audit line of bounded length.

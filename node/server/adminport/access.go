@@ -1,4 +1,4 @@
-package server
+package adminport
 
 import (
 	"context"
@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 	"raftsman.dev/node/auth"
 	"raftsman.dev/node/kv"
 )

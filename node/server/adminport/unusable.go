@@ -1,9 +1,9 @@
-package server
+package adminport
 
 import (
 	"context"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 )
 
 // UnusableMember implements admin.Node for a member that cannot use its data directory: it reports the problem and rejects all

@@ -1,11 +1,11 @@
-package server
+package adminport
 
 import (
 	"context"
 	"errors"
 	"fmt"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/raft"
 )
 

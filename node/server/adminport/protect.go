@@ -1,4 +1,4 @@
-package server
+package adminport
 
 import (
 	"encoding/json"
@@ -12,8 +12,8 @@ import (
 
 	"github.com/go-logr/logr"
 
-	"raftsman.dev/node/admin"
-	"raftsman.dev/node/admin/pki"
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 )
 
 // maxAuditBytes bounds each value of an audit line that the caller controls.

@@ -1,5 +1,5 @@
-// Package server implements the admin endpoint of a member: its status, and the operator's requests.
-package server
+// Package adminport implements the admin endpoint of a member: its status, and the operator's requests.
+package adminport
 
 import (
 	"cmp"
@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"raftsman.dev/node/admin"
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/datadir"
 	"raftsman.dev/node/health"
 	"raftsman.dev/node/membership"
