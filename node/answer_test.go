@@ -6,9 +6,9 @@ import (
 	"runtime"
 	"testing"
 
-	"raftsman.dev/node/clientport"
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/clientport"
+	"raftsman.dev/node/store/kv"
 )
 
 // largeResponseTxn returns a transaction of a few hundred bytes that puts one key and reads all keys as often as reads says.

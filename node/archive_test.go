@@ -11,8 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/archive"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/archive"
 )
 
 // archiveTo makes a member archive to the repository.

@@ -17,10 +17,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/node/backup"
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/objectstore"
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/replication/storage/ondisk"
+	"raftsman.dev/node/store/kv"
 )
 
 // testRepository is a repository in a directory.

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"raftsman.dev/node/clientport"
-	"raftsman.dev/node/membership"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/server/clientport"
 )
 
 // clients are the services of one member.

@@ -10,9 +10,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/membership"
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // copies stops the members, copies their data directories and starts the members again. The copies look as if they

@@ -12,7 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // TestRemedy: if a member stops because it has no file descriptors left, the error does not recommend to check the disk.

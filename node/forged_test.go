@@ -21,11 +21,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replica"
-	"raftsman.dev/node/snapshot"
-	"raftsman.dev/node/transport"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/snapshot"
+	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/store/kv"
 )
 
 // forger writes the peer protocol, as the documentation of package transport specifies it, in the name of a member.

@@ -10,9 +10,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"raftsman.dev/node/etcdfile"
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/replication/storage/ondisk"
+	"raftsman.dev/node/store/kv"
 )
 
 // saveSnapshot saves a member's snapshot and opens the file.

@@ -8,12 +8,12 @@ import (
 	"sync"
 	"time"
 
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/runner"
-	"raftsman.dev/node/storage"
-	"raftsman.dev/node/storage/ondisk"
-	"raftsman.dev/node/transport"
+	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/replication/storage/ondisk"
+	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/store/kv"
 )
 
 // lifecycle stops a member, and reports why it failed.

@@ -6,12 +6,12 @@ import (
 	"net/http"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/clientport"
-	"raftsman.dev/node/health"
-	"raftsman.dev/node/migrate"
+	"raftsman.dev/node/backup/migrate"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/server/adminport"
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/server/clientport"
+	"raftsman.dev/node/server/health"
 )
 
 // migrationOrder is the operator's request that a member without a cluster copy an etcd cluster.

@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"raftsman.dev/node/membership"
+	"raftsman.dev/node/replication/membership"
 )
 
 // TestMemberMoves: while a member is stopped, its address is changed through a follower. It starts at the new address, and the

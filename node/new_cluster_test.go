@@ -12,12 +12,12 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/kv"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/storage/ondisk"
-	"raftsman.dev/node/vfs"
-	"raftsman.dev/node/wal"
+	"raftsman.dev/node/replication/storage/ondisk"
+	"raftsman.dev/node/store/kv"
 )
 
 // appendUncommitted appends a put of each key to the log of a stopped member. It returns the position of the first one.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/kv"
 )
 
 // TestFailureIsOneLine: the error of a failed member has a single line, and still matches the errors that were joined in it.

@@ -6,13 +6,13 @@ import (
 	"io"
 	"strings"
 
-	"raftsman.dev/node/membership"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replica"
-	"raftsman.dev/node/runner"
-	"raftsman.dev/node/snapshot"
-	"raftsman.dev/node/storage"
-	"raftsman.dev/node/transport"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/replication/snapshot"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/replication/transport"
 )
 
 // peerIdentity is this member's identity in a handshake.

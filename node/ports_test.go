@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"raftsman.dev/node/limits"
+	"raftsman.dev/node/config/limits"
 )
 
 // dialFrom connects to a port from the given address of the loopback device.

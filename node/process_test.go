@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"raftsman.dev/node/etcdapi"
+	"raftsman.dev/node/server/etcdapi"
 )
 
 // envMember is the environment variable with the data directory for TestMemberProcess, which runs in a process of its own.

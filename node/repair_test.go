@@ -13,7 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"raftsman.dev/node/kv"
+	"raftsman.dev/node/store/kv"
 )
 
 // hasQuarantinedStore reports whether a member's data directory holds a quarantined store.

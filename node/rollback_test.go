@@ -15,10 +15,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/datadir"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/transport"
-	"raftsman.dev/node/vfs"
+	"raftsman.dev/node/replication/transport"
 )
 
 // replaceDir replaces a directory by a copy of another one. It returns the new path of the replaced directory.

@@ -5,15 +5,15 @@ import (
 	"net/http"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/auth/login"
-	"raftsman.dev/node/certs"
-	"raftsman.dev/node/clientport"
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/etcdapi"
-	"raftsman.dev/node/health"
-	"raftsman.dev/node/listen"
-	"raftsman.dev/node/quota"
+	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/server/adminport"
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/server/clientport"
+	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/health"
+	"raftsman.dev/node/server/listen"
+	"raftsman.dev/node/server/login"
 )
 
 // servers holds the servers of the client, admin and metrics ports, and the limits that they share.

@@ -18,7 +18,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"raftsman.dev/node/vfs"
+	"raftsman.dev/node/disk/vfs"
 )
 
 // volumes mounts a separate volume of limited size for each member.

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"raftsman.dev/node/kv"
+	"raftsman.dev/node/store/kv"
 )
 
 // load puts n values to 50 keys, concurrently. Members compare the hashes of their states every kv.StateHashInterval entries.

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"raftsman.dev/node/certs"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/server/certs"
 )
 
 func (b *testCluster) write(path string, content []byte) {

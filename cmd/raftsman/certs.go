@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"raftsman.dev/node/certs"
+	"raftsman.dev/node/server/certs"
 )
 
 // newCertsCommand is `raftsman certs`: it creates the certificates of a cluster outside Kubernetes.

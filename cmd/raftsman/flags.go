@@ -16,12 +16,12 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
-	"raftsman.dev/node/etcdclient"
-	"raftsman.dev/node/limits"
-	"raftsman.dev/node/objectstore"
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/config/limits"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // idFlag is a flag with the ID of a member or a cluster.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/vfs"
-	"raftsman.dev/node/wal"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/store/kv"
 )
 
 // newInspectCommand is `raftsman inspect`: it reads the data directory of a stopped member and changes nothing.

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node/kv"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/vfs"
-	"raftsman.dev/node/wal"
+	"raftsman.dev/node/store/kv"
 )
 
 // TestInspect checks the output for a data directory and for its log and store. Any other directory is an error and is not

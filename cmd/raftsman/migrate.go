@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/migrate"
+	"raftsman.dev/node/backup/migrate"
+	"raftsman.dev/node/disk/datadir"
 )
 
 // cutOverWord is the line of input that requests the cut-over.

@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // newNewClusterCommand is `raftsman new-cluster`: it separates a copy of a member from the original cluster.

@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"raftsman.dev/node"
-	"raftsman.dev/node/compactor"
 	"raftsman.dev/node/config"
-	"raftsman.dev/node/limits"
+	"raftsman.dev/node/config/limits"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/compactor"
 )
 
 // managedRetention is the history that members under the operator keep if their RaftCluster does not set it. Without a limit

@@ -10,9 +10,9 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
-	"raftsman.dev/node/datadir"
+	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // restoreOptions are the flags of `raftsman restore`.

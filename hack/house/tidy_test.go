@@ -19,7 +19,7 @@ const (
 )
 
 // core lists the packages that get clocks, random sources, files and sockets only as arguments.
-var core = []string{"node/raft", "node/raft/quorum", "node/replica", "node/wal", "node/snapshot", "node/kv", "node/kv/engine", "node/kv/lsm", "node/kv/memory", "node/kv/rangecount", "node/lease", "node/watch"}
+var core = []string{"node/raft", "node/raft/quorum", "node/replication/replica", "node/disk/wal", "node/replication/snapshot", "node/store/kv", "node/store/kv/engine", "node/store/kv/lsm", "node/store/kv/memory", "node/store/kv/rangecount", "node/store/lease", "node/store/watch"}
 
 // constant lists functions whose results may be stored in package-level variables, which are never assigned again.
 var constant = []string{"errors.New", "crc32.MakeTable", "regexp.MustCompile", "schema.GroupVersion"}

@@ -83,11 +83,11 @@ func suites(o options, b bug) []suite {
 
 // importers lists for a package the core packages that depend on it.
 var importers = map[string][]string{
-	"node/raft/quorum": {"node/raft", "node/replica"},
-	"node/raft":        {"node/replica", "node/wal"},
-	"node/wal":         {"node/replica"},
-	"node/kv":          {"node/replica"},
-	"node/kv/lsm":      {"node/kv", "node/replica"},
+	"node/raft/quorum":  {"node/raft", "node/replication/replica"},
+	"node/raft":         {"node/replication/replica", "node/disk/wal"},
+	"node/disk/wal":     {"node/replication/replica"},
+	"node/store/kv":     {"node/replication/replica"},
+	"node/store/kv/lsm": {"node/store/kv", "node/replication/replica"},
 }
 
 func run(o options) error {

@@ -59,19 +59,19 @@ func elections() []bug {
 // simulator alone catches each of them (-sim-only).
 func aroundReplica() []bug {
 	return []bug{
-		one("a store that was found damaged opened again", "node/storage/storage.go",
+		one("a store that was found damaged opened again", "node/replication/storage/storage.go",
 			"	if reason != \"\" {\n		return fmt.Errorf(\"store of", "	if reason == \"-\" {\n		return fmt.Errorf(\"store of"),
-		one("an intact store replaced because the log begins behind it", "node/storage/storage.go",
+		one("an intact store replaced because the log begins behind it", "node/replication/storage/storage.go",
 			"applied.Index < uint64(restored.LogStart.Position.Index)", "applied.Index <= uint64(restored.LogStart.Position.Index)"),
-		one("a write that found no space never retried", "node/storage/space.go",
+		one("a write that found no space never retried", "node/replication/storage/space.go",
 			"return s.unwritten.Load() || s.logFull.Load()", "return false"),
-		one("received chunks of a snapshot forgotten", "node/snapshot/receiver.go",
+		one("received chunks of a snapshot forgotten", "node/replication/snapshot/receiver.go",
 			"	in.held = in.reader.HeldChunks()\n	in.transfer", "	in.transfer"),
-		one("snapshots sent without a bound on the rate", "node/snapshot/throttle.go", "	return wait\n", "	return 0 * wait\n"),
+		one("snapshots sent without a bound on the rate", "node/replication/snapshot/throttle.go", "	return wait\n", "	return 0 * wait\n"),
 		one("a differing state not noticed by its member", "node/raft/state_hash.go",
 			"if b.Diverged && own.Index != 0 && own.Sum != b.StateHash.Sum {", "if b.Diverged && own.Index == 0 && own.Sum != b.StateHash.Sum {"),
-		one("a proposal held back while nothing is in flight", "node/replica/batcher.go", "r.written < r.queued ||", "r.written <= r.queued ||"),
-		one("a renewal that does not extend the lease", "node/lease/renew.go",
+		one("a proposal held back while nothing is in flight", "node/replication/replica/batcher.go", "r.written < r.queued ||", "r.written <= r.queued ||"),
+		one("a renewal that does not extend the lease", "node/store/lease/renew.go",
 			"	l.begin(t, seconds(l.TTL), k.opt.CheckpointInterval)\n	if l.Rem", "	l.begin(t, l.expiry-t, k.opt.CheckpointInterval)\n	if l.Rem"),
 	}
 }
@@ -79,7 +79,7 @@ func aroundReplica() []bug {
 // reads returns bugs in linearizable reads.
 func reads() []bug {
 	return []bug{
-		one("a read context reused after a leader change", "node/replica/reads.go",
+		one("a read context reused after a leader change", "node/replication/replica/reads.go",
 			"	r.refused = append(r.refused, r.rounds[ref].barriers...)\n	delete(r.rounds, ref)\n",
 			"	r.refused = append(r.refused, r.rounds[ref].barriers...)\n	delete(r.rounds, ref)\n	if len(r.rounds) == 0 {\n		r.next = ref\n	}\n"),
 		one("ReadIndex before the term's no-op", "node/raft/read.go",
@@ -90,16 +90,16 @@ func reads() []bug {
 // storage returns bugs in the log, and in the order of writes to log and store.
 func storage() []bug {
 	return []bug{
-		one("a directory entry not synced", "node/wal/write.go",
+		one("a directory entry not synced", "node/disk/wal/write.go",
 			"	if err := l.fs.SyncDir(l.dir); err != nil {\n		return fmt.Errorf(\"sync the directory after",
 			"	if err := error(nil); err != nil {\n		return fmt.Errorf(\"sync the directory after"),
-		one("a torn record accepted", "node/wal/segment.go",
+		one("a torn record accepted", "node/disk/wal/segment.go",
 			"			return h, nil, from, false", "			return h, records, 0, true"),
-		one("a damaged record treated as the end of the log", "node/wal/replay.go",
+		one("a damaged record treated as the end of the log", "node/disk/wal/replay.go",
 			"	case !proven:\n		return true, r.findEnd(bad)", "	case !proven || err == nil:\n		return true, r.findEnd(bad)"),
 		{"the log truncated beyond what is durable in the store", []piece{
-			{"node/kv/store.go", "	_, m, err := readMeta(p.gen.db.NewDurableIter)", "	_, m, err := readMeta(p.gen.db.NewIter)"},
-			{"node/kv/store.go", "	return p.gen.db.Flush()\n}\n\n// Size", "	return nil\n}\n\n// Size"},
+			{"node/store/kv/store.go", "	_, m, err := readMeta(p.gen.db.NewDurableIter)", "	_, m, err := readMeta(p.gen.db.NewIter)"},
+			{"node/store/kv/store.go", "	return p.gen.db.Flush()\n}\n\n// Size", "	return nil\n}\n\n// Size"},
 		}},
 		one("an entry applied before it is durable in the local log", "node/raft/repair.go",
 			"	upTo := min(c.commit, c.writer.durable)\n	for", "	upTo := c.commit\n	for"),
@@ -109,7 +109,7 @@ func storage() []bug {
 // membership returns bugs in which members count.
 func membership() []bug {
 	return []bug{
-		one("a claim confirmed by one peer", "node/transport/poll.go", "if isQuorum(voters, yes) {", "if len(yes) > 0 {"),
+		one("a claim confirmed by one peer", "node/replication/transport/poll.go", "if isQuorum(voters, yes) {", "if len(yes) > 0 {"),
 		one("a removal confirmed from an older membership", "node/raft/claim.go", "c.log.configUpTo(c.commit).index >= q.Index", "c.commit > 0"),
 		one("a joint commit with a majority in one half only", "node/raft/quorum/quorum.go",
 			"	return min(in, reached(j.Outgoing, value))", "	return in"),
@@ -125,13 +125,13 @@ func membership() []bug {
 // duplicates returns bugs in handling duplicate, late or incomplete data.
 func duplicates() []bug {
 	return []bug{
-		one("a duplicate forwarded command applied", "node/kv/dedup.go",
+		one("a duplicate forwarded command applied", "node/store/kv/dedup.go",
 			"	if w.bits[word]&bit != 0 {\n		return false\n	}", "	if w.bits[word]&bit != 0 {\n		return true\n	}"),
-		one("requests forwarded from outside the membership", "node/transport/requests.go",
+		one("requests forwarded from outside the membership", "node/replication/transport/requests.go",
 			"	return p != nil && p.isMember", "	return p != nil"),
 		one("a message of an earlier boot accepted", "node/raft/step.go",
 			"	if m.ToBoot != 0 && m.ToBoot != c.cfg.Boot {", "	if m.ToBoot > c.cfg.Boot {"),
-		one("a snapshot installed without an atomic switch", "node/kv/generation.go",
+		one("a snapshot installed without an atomic switch", "node/store/kv/generation.go",
 			"	if err := s.opts.Engine.SetCurrent(i.gen.number); err != nil {", "	if err := error(nil); err != nil {"),
 	}
 }
@@ -146,7 +146,7 @@ func more() []bug {
 			"	reached := quorum.Reached(c.voters, func(id MemberID) Index {\n		if !c.voters.Has(c.cfg.ID) || id == c.cfg.ID {\n			return c.writer.durable\n		}"),
 		one("two leaders elected because a member votes twice", "node/raft/election.go",
 			"	granted := upToDate && (c.hard.Vote == m.From || c.hard.Vote == 0 && c.leader == 0)", "	granted := upToDate"),
-		one("a stream that the client has reset stays charged", "node/grpcmeter/conn.go",
+		one("a stream that the client has reset stays charged", "node/server/admission/grpcmeter/conn.go",
 			"		defer c.mu.Unlock()\n		c.endLocked(f.stream)", "		defer c.mu.Unlock()"),
 		one("a vote for a candidate with an outdated log", "node/raft/election.go",
 			"	upToDate := req.Last.AtLeast(c.log.last)", "	upToDate := true"),
@@ -154,11 +154,11 @@ func more() []bug {
 			"	changed := hard.Term != w.submittedHard.Term || hard.Vote != w.submittedHard.Vote", "	changed := hard.Term != w.submittedHard.Term"),
 		one("a ReadIndex number reused within one term", "node/raft/read.go",
 			"	c.readSeq++\n", "	c.readSeq = 1\n"),
-		one("a read served before its index is applied", "node/replica/reads.go",
+		one("a read served before its index is applied", "node/replication/replica/reads.go",
 			"return b.index <= applied }", "return b.index <= applied+2 }"),
-		one("a follower's acknowledgement before its sync", "node/replica/pump.go",
+		one("a follower's acknowledgement before its sync", "node/replication/replica/pump.go",
 			"		r.write(out.Persist, out.MessagesAfterPersist)\n", "		r.send(out.MessagesAfterPersist)\n		r.write(out.Persist, nil)\n"),
-		one("the log restarted before the store has switched to a snapshot", "node/replica/pump.go",
+		one("the log restarted before the store has switched to a snapshot", "node/replication/replica/pump.go",
 			"	if r.switching() {\n		r.received.held = append(r.received.held, heldBatch{b, delayed})\n		return\n	}", "	if r.switching() && len(r.received.held) > 1<<30 {\n		return\n	}"),
 	}
 }
@@ -166,17 +166,17 @@ func more() []bug {
 // interactions returns bugs where log, store and core interact: each package by itself is right.
 func interactions() []bug {
 	return []bug{
-		one("the vote lost when the log restarts at the store's position", "node/replica/replica.go",
+		one("the vote lost when the log restarts at the store's position", "node/replication/replica/replica.go",
 			"		if found.Hard.Term < at.Term {", "		if found.Hard.Term <= at.Term {"),
-		one("the log restarted before the store receives the snapshot", "node/replica/pump.go",
+		one("the log restarted before the store receives the snapshot", "node/replication/replica/pump.go",
 			"		r.install(out.Install)\n		r.write(out.Persist, out.MessagesAfterPersist)\n", "		r.write(out.Persist, out.MessagesAfterPersist)\n		r.install(out.Install)\n"),
-		one("entries queued for the log treated as written", "node/replica/replica.go",
+		one("entries queued for the log treated as written", "node/replication/replica/replica.go",
 			"		r.core.Persisted(w.Seq)", "		r.core.Persisted(max(w.Seq, r.queued))"),
-		one("the log truncated before its queued entries are written", "node/replica/repair.go",
+		one("the log truncated before its queued entries are written", "node/replication/replica/repair.go",
 			"!r.compacting && r.written >= k.after {", "!r.compacting {"),
-		one("answers dropped that waited for the switch to a snapshot", "node/replica/pump.go",
+		one("answers dropped that waited for the switch to a snapshot", "node/replication/replica/pump.go",
 			"		r.queue(h.batch, h.delayed)\n	}\n	if snapshot.keepLog", "		r.queue(h.batch, nil)\n	}\n	if snapshot.keepLog"),
-		one("writes that waited for the switch to a snapshot reordered", "node/replica/pump.go",
+		one("writes that waited for the switch to a snapshot reordered", "node/replication/replica/pump.go",
 			"	for _, h := range snapshot.held {\n		r.queue(h.batch, h.delayed)\n	}", "	for i := range snapshot.held {\n		h := snapshot.held[len(snapshot.held)-1-i]\n		r.queue(h.batch, h.delayed)\n	}"),
 	}
 }

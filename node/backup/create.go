@@ -16,9 +16,9 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"raftsman.dev/node/etcdclient"
-	"raftsman.dev/node/etcdfile"
-	"raftsman.dev/node/objectstore"
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/objectstore"
 )
 
 // Request describes a new backup.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/objectstore"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/store/kv"
 )
 
 // Point selects the state to restore. The zero value is the newest state of the repository's only cluster.

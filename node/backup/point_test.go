@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/node/auth"
+	"raftsman.dev/node/store/auth"
 )
 
 // TestRoute uses an archive with an overlap, seconds without a mark, and a gap.

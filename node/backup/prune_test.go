@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/node/objectstore"
+	"raftsman.dev/node/backup/objectstore"
 )
 
 const (

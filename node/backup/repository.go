@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"raftsman.dev/node/objectstore"
+	"raftsman.dev/node/backup/objectstore"
 )
 
 // The directories of a cluster.

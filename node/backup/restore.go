@@ -14,11 +14,11 @@ import (
 	"strings"
 	"time"
 
-	"raftsman.dev/node/auth"
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/objectstore"
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/replication/storage/ondisk"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
 )
 
 // A restore raises the revision by DefaultBump above the greatest one in the repository, for the writes that were never stored.

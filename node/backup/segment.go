@@ -17,10 +17,10 @@ import (
 	"strings"
 	"time"
 
-	"raftsman.dev/node/auth"
-	"raftsman.dev/node/etcdfile"
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/objectstore"
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
 )
 
 const (

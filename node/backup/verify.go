@@ -11,10 +11,10 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"raftsman.dev/node/etcdfile"
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/objectstore"
-	"raftsman.dev/node/storage/ondisk"
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/replication/storage/ondisk"
+	"raftsman.dev/node/store/kv"
 )
 
 // Verify restores a backup into a temporary directory below scratch, and compares the checksum of all keys in the restored store

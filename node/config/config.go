@@ -11,13 +11,13 @@ import (
 
 	"github.com/go-logr/logr"
 
-	"raftsman.dev/node/archive"
-	"raftsman.dev/node/auth/login"
-	"raftsman.dev/node/certs"
-	"raftsman.dev/node/compactor"
-	"raftsman.dev/node/etcdapi"
-	"raftsman.dev/node/limits"
+	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/config/limits"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/login"
+	"raftsman.dev/node/store/compactor"
 )
 
 // Config holds the settings of a member. Name and DataDir identify the member: they must be the same at every start. The others

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/node/etcdapi"
+	"raftsman.dev/node/server/etcdapi"
 )
 
 // TestValidate: each invalid setting is rejected with an error that names its flag.

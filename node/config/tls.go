@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net"
 
-	"raftsman.dev/node/certs"
+	"raftsman.dev/node/server/certs"
 )
 
 // TLS returns where the certificates of the ports are.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/certs"
+	"raftsman.dev/node/server/certs"
 )
 
 // certificateLifetime is long, because the certificates of a group are not renewed.

@@ -4,9 +4,9 @@ import (
 	"math"
 	"slices"
 
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/storage"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/kv"
 )
 
 // stateHashInterval is the number of entries between two points at which members compare state checksums. It is small, so

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/replica"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/kv"
 )
 
 // Operation is one request of a client, as the client observed it. Times are on the virtual clock.

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"path"
 
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/vfs"
-	"raftsman.dev/node/wal"
 )
 
 const (

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"syscall"
 
-	"raftsman.dev/node/kv/memory"
-	"raftsman.dev/node/transport"
-	"raftsman.dev/node/vfs"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/store/kv/memory"
 )
 
 // diskFault is the current fault of a host's disk. It survives the process.

@@ -6,8 +6,8 @@ import (
 
 	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/kv/memory"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/kv/memory"
 )
 
 // backend is the storage backend of one store: what survives the process. The store uses the simulated disk of the

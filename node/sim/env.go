@@ -3,9 +3,9 @@ package sim
 import (
 	"errors"
 
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replica"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/kv"
 )
 
 // stopsHere reports whether the process has stopped in the middle of its work. With CrashAnywhere in the fault plan it may

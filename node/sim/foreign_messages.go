@@ -2,7 +2,7 @@ package sim
 
 import (
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/transport"
+	"raftsman.dev/node/replication/transport"
 )
 
 // ourCluster is the simulated cluster. Its members must reject messages of otherCluster.

@@ -5,16 +5,16 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/lease"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replica"
-	"raftsman.dev/node/snapshot"
-	"raftsman.dev/node/storage"
-	"raftsman.dev/node/transport"
-	"raftsman.dev/node/vfs"
-	"raftsman.dev/node/wal"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/snapshot"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/lease"
 )
 
 // host is the machine of one member: the disk, which survives a power loss, and the process, which does not.

@@ -3,9 +3,9 @@ package sim
 import (
 	"fmt"
 
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/replica"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/kv"
 )
 
 // doHousekeeping proposes commands that clients do not send: it compacts the history, grants, revokes and checkpoints

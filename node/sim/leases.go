@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"raftsman.dev/node/kv"
-	"raftsman.dev/node/lease"
 	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/replica"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/lease"
 )
 
 // firstLease is the first lease ID of the lease holders. Lower IDs belong to housekeeping (see housekeeping.go).

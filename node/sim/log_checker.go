@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/wal"
 )
 
 // durableLog is the log checker's copy of what one member has made durable in its log. It is read back after every write.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replica"
+	"raftsman.dev/node/replication/replica"
 )
 
 // maxMembers bounds the members of the group, and maxHostsOfChanges all hosts that were ever created for membership changes.

@@ -4,7 +4,7 @@ import (
 	"iter"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/transport"
+	"raftsman.dev/node/replication/transport"
 )
 
 // link is one direction between two members.

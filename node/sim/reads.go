@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"raftsman.dev/node/kv"
+	"raftsman.dev/node/store/kv"
 )
 
 // readKey reads a key from the host's own store, at a revision or, with 0, at the newest one.

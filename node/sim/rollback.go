@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/transport"
+	"raftsman.dev/node/replication/transport"
 )
 
 // errRollbackUnknown is the error of a start on a rolled-back volume if no peer can detect the rollback.

@@ -3,9 +3,9 @@ package sim
 import (
 	"fmt"
 
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replica"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/kv"
 )
 
 // Report is the result of a run.

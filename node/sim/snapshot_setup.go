@@ -6,10 +6,10 @@ import (
 
 	"github.com/go-logr/logr"
 
-	"raftsman.dev/node/kv"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replica"
-	"raftsman.dev/node/snapshot"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/snapshot"
+	"raftsman.dev/node/store/kv"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/snapshot"
+	"raftsman.dev/node/replication/snapshot"
 )
 
 // snapshotTransfer is one connection over which a snapshot, or its remaining part, is transferred. The production code decides

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replica"
+	"raftsman.dev/node/replication/replica"
 )
 
 // receive passes a message to the core. A message addressed to an earlier boot of this member must change nothing,

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/kv"
+	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/storage"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/kv"
 )
 
 // openStorage opens log and store with the production code, which replaces a damaged store.

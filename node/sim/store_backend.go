@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"maps"
 
-	"raftsman.dev/node/vfs"
+	"raftsman.dev/node/disk/vfs"
 )
 
 // volume is the disk of a host. Each store directory contains a file with the name of the store's backend, so that

@@ -3,8 +3,8 @@ package sim
 import (
 	"errors"
 
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/vfs"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
 )
 
 // emptyVolume restarts a member with the same name on an empty volume. It must get a new ID; the old member is lost.

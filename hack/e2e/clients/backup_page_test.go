@@ -21,8 +21,8 @@ import (
 
 	"raftsman.dev/hack/e2e/members"
 	"raftsman.dev/node/backup"
-	"raftsman.dev/node/certs"
 	"raftsman.dev/node/local"
+	"raftsman.dev/node/server/certs"
 )
 
 // backupPage runs the command blocks of docs/backup.md in a shell, with the paths and addresses of the test. Its only member is

@@ -18,7 +18,7 @@
 //	+ command       run another command at the same time, which must succeed
 //	= NAME regexp   set $NAME to the first group of regexp in the output
 //	~ sorted        ignore the order of the output's lines
-//	~ differs NAME  the outputs differ, as the section NAME of node/etcdapi/differences.md describes
+//	~ differs NAME  the outputs differ, as the section NAME of node/server/etcdapi/differences.md describes
 //	| text          a line of Raftsman's output if the outputs differ
 //
 // Commands go to the leader unless they have --endpoints. $ALL, $EP0, $EP1 and $EP2 are the client addresses, and $ID0,

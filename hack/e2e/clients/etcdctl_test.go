@@ -53,7 +53,7 @@ func TestScript(t *testing.T) {
 	for _, s := range steps {
 		if s.differs != "" {
 			if differing++; !allowed[s.differs] {
-				t.Errorf("line %d: node/etcdapi/differences.md has no section %q", s.line, s.differs)
+				t.Errorf("line %d: node/server/etcdapi/differences.md has no section %q", s.line, s.differs)
 			}
 		}
 		compare(t, s, theirs, ours)

@@ -15,8 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"raftsman.dev/hack/e2e/members"
-	"raftsman.dev/node/etcdapi"
 	"raftsman.dev/node/local"
+	"raftsman.dev/node/server/etcdapi"
 )
 
 // The size of the group and the time limits.

@@ -20,7 +20,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"raftsman.dev/hack/e2e/members"
-	"raftsman.dev/node/certs"
+	"raftsman.dev/node/server/certs"
 )
 
 // The credentials of an s3Server.

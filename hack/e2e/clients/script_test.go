@@ -146,7 +146,7 @@ func quoted(text string) (piece, rest string, err error) {
 
 // permitted returns the names of the permitted differences, which are the sections of differences.md.
 func permitted() (map[string]bool, error) {
-	text, err := os.ReadFile("../../../node/etcdapi/differences.md")
+	text, err := os.ReadFile("../../../node/server/etcdapi/differences.md")
 	if err != nil {
 		return nil, err
 	}

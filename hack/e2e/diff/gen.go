@@ -200,7 +200,7 @@ func (g *generator) rangeStreamOp() op {
 		g.sorted(r)
 	}
 	if r.GetSortOrder() == pb.RangeRequest_NONE && r.GetSortTarget() <= pb.RangeRequest_VALUE {
-		r.SortTarget = pb.RangeRequest_KEY // see node/etcdapi/differences.md
+		r.SortTarget = pb.RangeRequest_KEY // see node/server/etcdapi/differences.md
 	}
 	return op{Kind: "RangeStream", Req: r}
 }
@@ -266,7 +266,7 @@ func (g *generator) compactOp() op {
 	return op{Kind: "Compact", Req: &pb.CompactionRequest{Revision: at, Physical: g.rarely(3)}}
 }
 
-// hashKVOp omits revisions at which etcd computed a checksum during a compaction: see node/etcdapi/differences.md.
+// hashKVOp omits revisions at which etcd computed a checksum during a compaction: see node/server/etcdapi/differences.md.
 func (g *generator) hashKVOp() op {
 	for {
 		if at := g.revision(2); !g.oracle.compactions[at] {

@@ -215,7 +215,7 @@ func plain(q, m proto.Message) {
 }
 
 // plainKeys removes the lease IDs from keys that were read without their values. etcd 3.7 omits them unless it sorts by
-// value. See node/etcdapi/differences.md.
+// value. See node/server/etcdapi/differences.md.
 func plainKeys(q *pb.RangeRequest, r *pb.RangeResponse) {
 	if !q.GetKeysOnly() || q.GetSortTarget() == pb.RangeRequest_VALUE {
 		return

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"raftsman.dev/api/pki"
-	"raftsman.dev/node/certs"
+	"raftsman.dev/node/server/certs"
 )
 
 // tlsDir returns the directory of a group's certificates. `raftsman local` looks for them there.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/transport"
+	"raftsman.dev/node/replication/transport"
 )
 
 // receiver collects the messages of a transport.

@@ -9,8 +9,8 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
-	"raftsman.dev/node/auth"
-	"raftsman.dev/node/kv"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
 )
 
 // SetAccess implements admin.Node: it returns once this member has applied the change.

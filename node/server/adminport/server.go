@@ -9,14 +9,14 @@ import (
 	"strconv"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/datadir"
-	"raftsman.dev/node/health"
-	"raftsman.dev/node/membership"
+	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replica"
-	"raftsman.dev/node/runner"
-	"raftsman.dev/node/storage"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/server/health"
 )
 
 // Identity is the part of the status that a member reports in every state.

@@ -1,0 +1,72 @@
+package etcdfile
+
+import (
+	"bufio"
+	"bytes"
+	"iter"
+	"reflect"
+	"testing"
+
+	"go.etcd.io/bbolt"
+
+	"raftsman.dev/node/store/kv"
+)
+
+func collect(versions iter.Seq2[kv.KeyValue, error]) (all []kv.KeyValue, err error) {
+	for v, err := range versions {
+		if err != nil {
+			return all, err
+		}
+		all = append(all, v)
+	}
+	return all, nil
+}
+
+// history follows sample(t, 1, 1), which is compacted at revision 6.
+var history = []kv.KeyValue{
+	{Key: []byte("new"), Value: []byte("v"), CreateRevision: 7, ModRevision: 7, Version: 1},
+	{Key: []byte("new"), ModRevision: 7},
+	{Key: []byte("leased"), ModRevision: 8},
+}
+
+// TestOpenWithHistory: the versions are those at the compacted revision, also with a lease that has ended since.
+func TestOpenWithHistory(t *testing.T) {
+	base := sample(t, 1, 1)
+	file := edit(t, export(t, base), func(tx *bbolt.Tx) error {
+		for i, event := range history {
+			r, err := encodeVersion(nil, event, uint64(i))
+			must(t, err)
+			must(t, tx.Bucket([]byte(bucketKeys)).Put(r.key, r.value))
+		}
+		return tx.DeleteBucket([]byte(bucketLeases))
+	})
+	f, err := OpenWithHistory(save(t, file))
+	must(t, err)
+	defer f.Close()
+	versions, err := collect(f.Contents.Versions)
+	must(t, err)
+	events, err := collect(f.Events())
+	must(t, err)
+	if f.Contents.Revision != 6 || f.Head != 8 || !reflect.DeepEqual(versions, base.versions) || !reflect.DeepEqual(events, history) {
+		t.Errorf("revisions %d to %d, versions %+v, events %+v", f.Contents.Revision, f.Head, versions, events)
+	}
+	if f, _ := read(t, file); f.Contents.Revision != 8 || f.Keys != 1 {
+		t.Errorf("without history: revision %d, %d keys", f.Contents.Revision, f.Keys)
+	}
+}
+
+// TestEventsAreCutOnlyBetweenTwo: input that ends within an event is an error.
+func TestEventsAreCutOnlyBetweenTwo(t *testing.T) {
+	var encoded bytes.Buffer
+	complete := map[int]int{} // number of events by length
+	for i, event := range history {
+		must(t, WriteEvent(&encoded, event))
+		complete[encoded.Len()] = i + 1
+	}
+	for length := 1; length <= encoded.Len(); length++ {
+		events, err := collect(ReadEvents(bufio.NewReader(bytes.NewReader(encoded.Bytes()[:length]))))
+		if n, ok := complete[length]; ok != (err == nil) || ok && !reflect.DeepEqual(events, history[:n]) {
+			t.Errorf("%d bytes: %+v, %v", length, events, err)
+		}
+	}
+}

@@ -1,0 +1,312 @@
+package etcdfile
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"os"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"time"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/authpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+// ErrInvalid matches the errors for a file that is damaged, incomplete or not a snapshot.
+var ErrInvalid = errors.New("not a valid snapshot: use another one, or save a new one with `etcdctl snapshot save`")
+
+// readableVersions are the storage versions that are known to have this format. Files of etcd 3.5 and older name none.
+var readableVersions = []string{"", "3.6", "3.7"}
+
+// File is an open snapshot file that has been checked. It holds all keys in memory, without their values.
+type File struct {
+	// Contents is the state in the file. If authentication is enabled, it has a new random key for tokens. Its versions can be
+	// read until Close.
+	Contents kv.Contents
+	// Keys is the number of keys. Detached is the number of those whose lease is not in the file. etcd keeps such keys
+	// forever, so Contents has them without a lease.
+	Keys, Detached int
+
+	// Bytes is the size of the file.
+	Bytes int64
+	// Head is the revision of the file. It is that of Contents, unless the file was opened with its history.
+	Head kv.Revision
+
+	history bool
+	db      *bbolt.DB
+	newest  map[string]int // by key: the number of its last record, counted from 1
+	leases  map[int64]bool
+}
+
+// Open verifies the checksum of a snapshot file and reads it. It does not change the file.
+func Open(path string) (*File, error) { return open(path, false) }
+
+// OpenWithHistory is Open for a caller that replays Events. The versions of Contents are those at the file's compacted revision, and
+// keep their leases. Its leases, users and roles are those at Head.
+func OpenWithHistory(path string) (*File, error) { return open(path, true) }
+
+func open(path string, history bool) (*File, error) {
+	f := &File{history: history, newest: map[string]int{}, leases: map[int64]bool{}}
+	err := verifySum(path)
+	if err == nil {
+		err = catchDamage(func() error { return f.read(path) })
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("snapshot %s: %w", path, err), f.Close())
+	}
+	return f, nil
+}
+
+// Close closes the file.
+func (f *File) Close() error {
+	if f.db == nil {
+		return nil
+	}
+	return f.db.Close()
+}
+
+func verifySum(path string) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	const sectorBytes = 512 // every page size is a multiple
+	if info.Size() < sectorBytes || info.Size()%sectorBytes != sha256.Size {
+		return fmt.Errorf("the file has %d bytes and does not end with a checksum: %w", info.Size(), ErrInvalid)
+	}
+	hash := sha256.New()
+	if _, err := io.CopyN(hash, file, info.Size()-sha256.Size); err != nil {
+		return err
+	}
+	sum, err := io.ReadAll(file)
+	if err == nil && !bytes.Equal(sum, hash.Sum(nil)) {
+		err = fmt.Errorf("the checksum is wrong: %w", ErrInvalid)
+	}
+	return err
+}
+
+// catchDamage turns bbolt's panics on damaged pages into errors. The checksum does not exclude such pages: etcd computes it
+// from whatever its disk returns. bbolt's own check is not used, because it panics on another goroutine.
+func catchDamage(read func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("the database is damaged (%v): %w", r, ErrInvalid)
+		}
+	}()
+	return read()
+}
+
+func (f *File) read(path string) (err error) {
+	if f.db, err = bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second}); err != nil {
+		return fmt.Errorf("%w: %w", err, ErrInvalid)
+	}
+	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(func(tx *bbolt.Tx, visit func(kv.KeyValue) error) error {
+		return f.eachCurrent(tx, func(v kv.KeyValue, _ bool) error { return visit(v) })
+	})}
+	return f.db.View(func(tx *bbolt.Tx) error {
+		f.Bytes = tx.Size()
+		if tx.Bucket([]byte(bucketKeys)) == nil || tx.Bucket([]byte(bucketMeta)) == nil {
+			return fmt.Errorf("the database is not one of etcd: %w", ErrInvalid)
+		}
+		for _, read := range []func(*bbolt.Tx) error{f.readMeta, f.readLeases, f.readAuth, f.findNewest, f.countKeys} {
+			if err := read(tx); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// eachRecord calls visit for the records of a bucket, which may be missing. It checks their order.
+func eachRecord(tx *bbolt.Tx, name string, visit func(record) error) error {
+	b := tx.Bucket([]byte(name))
+	if b == nil {
+		return nil
+	}
+	var last []byte
+	return b.ForEach(func(key, value []byte) error {
+		if bytes.Compare(key, last) <= 0 {
+			return invalidRecord(name, key)
+		}
+		last = key
+		return visit(record{key, value})
+	})
+}
+
+func invalidRecord(bucket string, key []byte) error {
+	return fmt.Errorf("record %.64x of bucket %s is damaged: %w", key, bucket, ErrInvalid)
+}
+
+func (f *File) readMeta(tx *bbolt.Tx) error {
+	return eachRecord(tx, bucketMeta, func(r record) error {
+		switch string(r.key) {
+		case keyCompacted, keyCompactScheduled:
+			revision, _, ok := decodeRevision(r.value)
+			if !ok {
+				return invalidRecord(bucketMeta, r.key)
+			}
+			f.Contents.Revision = max(f.Contents.Revision, revision)
+		case keyStorageVersion:
+			if !slices.Contains(readableVersions, strings.TrimSuffix(string(r.value), ".0")) {
+				return fmt.Errorf("storage version %.20q is not supported: use a snapshot of etcd 3.7 or older, or a newer version of Raftsman", r.value)
+			}
+		}
+		return nil
+	})
+}
+
+func (f *File) readLeases(tx *bbolt.Tx) error {
+	return eachRecord(tx, bucketLeases, func(r record) error {
+		l, ok := decodeLease(r.value)
+		if !ok || f.leases[l.ID] {
+			return invalidRecord(bucketLeases, r.key)
+		}
+		f.Contents.Leases, f.leases[l.ID] = append(f.Contents.Leases, l), true
+		return nil
+	})
+}
+
+func (f *File) readAuth(tx *bbolt.Tx) error {
+	revision, tokenKey := uint64(1), ""
+	err := eachRecord(tx, bucketAuth, func(r record) error {
+		switch name := string(r.key); {
+		case name == keyAuthRevision && len(r.value) == 8:
+			revision = binary.BigEndian.Uint64(r.value)
+		case name == keyAuthEnabled && string(r.value) == "\x01":
+			tokenKey = rand.Text()
+		case name == keyAuthEnabled && string(r.value) == "\x00":
+		default: // if it were ignored, the data might be served without its permissions
+			return invalidRecord(bucketAuth, r.key)
+		}
+		return nil
+	})
+	users, usersErr := decodeAll(tx, bucketUsers, &authpb.User{}, fromUser)
+	roles, rolesErr := decodeAll(tx, bucketRoles, &authpb.Role{}, fromRole)
+	if err := errors.Join(err, usersErr, rolesErr); err != nil {
+		return err
+	}
+	if f.Contents.Auth, err = auth.Restore(revision, tokenKey, users, roles); err != nil {
+		return fmt.Errorf("%w: correct the users and roles at the source, and save a new snapshot", err)
+	}
+	return nil
+}
+
+// decodeAll decodes each record of a bucket into message, and converts it.
+func decodeAll[M proto.Message, T any](tx *bbolt.Tx, bucket string, message M, convert func(M) T) (all []T, err error) {
+	err = eachRecord(tx, bucket, func(r record) error {
+		if proto.Unmarshal(r.value, message) != nil {
+			return invalidRecord(bucket, r.key)
+		}
+		all = append(all, convert(message))
+		return nil
+	})
+	return all, err
+}
+
+// eachVersion calls visit for every record of the keys, with its number from 1. A deletion has version 0, and a record that only
+// marks a revision has no key. visit owns the version.
+func eachVersion(tx *bbolt.Tx, visit func(number int, v kv.KeyValue) error) error {
+	number, m := 0, &mvccpb.KeyValue{}
+	return eachRecord(tx, bucketKeys, func(r record) error {
+		revision, deletion, ok := decodeRevision(r.key)
+		if !ok || proto.Unmarshal(r.value, m) != nil {
+			return invalidRecord(bucketKeys, r.key)
+		}
+		v := kv.KeyValue{Key: m.GetKey(), ModRevision: revision}
+		if !deletion && len(r.value) > 0 {
+			if v = FromMessage(m); len(v.Key) == 0 || v.Version < 1 || v.ModRevision != revision {
+				return invalidRecord(bucketKeys, r.key)
+			}
+		}
+		number++
+		return visit(number, v)
+	})
+}
+
+// findNewest finds the revision of the file, and for each key its record in Contents.
+func (f *File) findNewest(tx *bbolt.Tx) error {
+	f.Head = f.Contents.Revision
+	return eachVersion(tx, func(number int, v kv.KeyValue) error {
+		if f.Head = max(f.Head, v.ModRevision); !f.history {
+			f.Contents.Revision = f.Head
+		}
+		if len(v.Key) > 0 && v.ModRevision <= f.Contents.Revision {
+			f.newest[string(v.Key)] = number
+		}
+		return nil
+	})
+}
+
+// eachCurrent calls visit for the versions of Contents. detached says that the version has lost its lease.
+func (f *File) eachCurrent(tx *bbolt.Tx, visit func(v kv.KeyValue, detached bool) error) error {
+	return eachVersion(tx, func(number int, v kv.KeyValue) error {
+		if f.newest[string(v.Key)] != number || v.Version == 0 && v.ModRevision < f.Contents.Revision {
+			return nil
+		}
+		detached := !f.history && v.Lease != 0 && !f.leases[v.Lease]
+		if detached {
+			v.Lease = 0
+		}
+		return visit(v, detached)
+	})
+}
+
+func (f *File) countKeys(tx *bbolt.Tx) error {
+	return f.eachCurrent(tx, func(v kv.KeyValue, detached bool) error {
+		if v.Version > 0 {
+			f.Keys++
+		}
+		if detached {
+			f.Detached++
+		}
+		return nil
+	})
+}
+
+// Events yields the events after the revision of Contents, up to Head. The caller owns them.
+func (f *File) Events() iter.Seq2[kv.KeyValue, error] {
+	return f.sequence(func(tx *bbolt.Tx, visit func(kv.KeyValue) error) error {
+		return eachVersion(tx, func(_ int, v kv.KeyValue) error {
+			if v.ModRevision <= f.Contents.Revision {
+				return nil
+			}
+			return visit(v)
+		})
+	})
+}
+
+// sequence yields what each visits. It needs no catchDamage, because Open has read the same pages.
+func (f *File) sequence(each func(*bbolt.Tx, func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
+	return func(yield func(kv.KeyValue, error) bool) {
+		stopped := errors.New("stopped")
+		err := f.db.View(func(tx *bbolt.Tx) error {
+			return each(tx, func(v kv.KeyValue) error {
+				if !yield(v, nil) {
+					return stopped
+				}
+				return nil
+			})
+		})
+		if err != nil && err != stopped {
+			yield(kv.KeyValue{}, err)
+		}
+	}
+}

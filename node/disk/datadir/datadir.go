@@ -1,0 +1,337 @@
+// Package datadir manages the data directory of one member: its lock, its identity, and the paths of its parts.
+//
+// The file "identity" holds the identity (version 1, frozen; integers are little-endian). It is replaced atomically: a
+// new file is written and synced, then renamed, then the directory is synced.
+//
+//	offset size
+//	0      8    magic "RAFTIDN\x01": the last byte is the version
+//	8      8    member ID
+//	16     8    cluster ID, 0 until the member joins a cluster
+//	24     8    boot: a number that grows with every start, and is at least the time of the start in milliseconds since 1970.
+//	            A directory that was restored from an older copy therefore does not reuse a boot that peers may remember
+//	32     1    1 if the cluster has removed this member, else 0
+//	33     2    n, the length of the name
+//	35     n    name
+//	35+n   4    CRC-32C of all bytes before
+//
+// The other files and directories:
+//
+//   - "log" and "store" hold the Raft log and the key-value store. "lock" is locked while a process uses the directory.
+//   - "home" records where the member runs, so that a copy of the directory is detected when it is started elsewhere. It is
+//     text of four lines: "raftsman-home 1", the peer address, the identity of the directory in its file system (vfs.DirID),
+//     and the CRC-32C of these three lines in hex.
+//   - "store-damaged" exists if the store was found damaged while the member ran, and holds the reason as text. The next start
+//     moves the store to "aside-store", where it stays until a new store has replaced it.
+//   - "rolled-back" exists if a quorum found that the volume is an older copy of itself, and holds the reason as text. The
+//     directory is never opened again.
+//   - "boot-gaps" exists if one peer has reported that. Each line holds two consecutive boots of this directory, in decimal.
+//   - "new-cluster-unfinished" exists while `raftsman new-cluster` changes the directory, and prevents a start.
+//   - "import-unfinished" exists while an import fills the directory. It prevents a start until the identity has a cluster.
+//     "import" holds the temporary files of an import.
+//   - "aside-" and a member ID is a directory with the data of a member that was removed, or whose cluster was abandoned.
+package datadir
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+const (
+	magic        = "RAFTIDN\x01"
+	identityFile = "identity"
+	lockFile     = "lock"
+	fixedSize    = 35
+	maxNameBytes = 253
+)
+
+// Errors that callers match.
+var (
+	// ErrCorrupt: the identity is damaged, or missing although the directory holds data of a member.
+	ErrCorrupt = errors.New("data directory is damaged")
+	// ErrForeign: the directory belongs to another member or cluster, or was not made by Raftsman. The error for a
+	// directory of another member matches ErrCorrupt too, because the data of this member is missing.
+	ErrForeign = errors.New("foreign data directory")
+)
+
+// Identity identifies a member and its current start.
+type Identity struct {
+	Member  raft.MemberID
+	Cluster raft.ClusterID // 0 until the member joins a cluster
+	Boot    raft.Boot
+	Name    string
+	Removed bool
+}
+
+// Dir is an open, locked data directory.
+type Dir struct {
+	fs       vfs.FS
+	path     string
+	id       Identity
+	lastBoot raft.Boot // boot of the previous start, 0 for none
+	lock     io.Closer
+}
+
+// Open locks the directory and reads its identity. For an empty directory it creates a new identity, with a member ID
+// from draw. The boot is larger than the previous one and at least minBoot; PersistBoot makes it durable. If Open
+// rejects the directory, the disk is unchanged.
+//
+// If the cluster has removed this member, Open first moves all its data aside and then creates a new identity.
+func Open(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() uint64) (*Dir, error) {
+	d, err := lockAndLoad(fsys, path, name, minBoot, draw)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.checkImportFinished(); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+func lockAndLoad(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() uint64) (*Dir, error) {
+	if err := checkName(name); err != nil {
+		return nil, err
+	}
+	if _, err := hasIdentity(fsys, path); err != nil {
+		return nil, err
+	}
+	if err := fsys.MkdirAll(path); err != nil {
+		return nil, fmt.Errorf("create data directory %s: %w", path, explainAccess(err))
+	}
+	d, err := lock(fsys, path)
+	if err != nil {
+		return nil, err
+	}
+	exists, err := hasIdentity(fsys, path) // again: another process may have used it before this one had the lock
+	if err == nil {
+		err = d.loadOrCreate(name, exists, minBoot, draw)
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+func checkName(name string) error {
+	if name == "" || len(name) > maxNameBytes {
+		return fmt.Errorf("invalid member name %q: it must have 1 to %d bytes", name, maxNameBytes)
+	}
+	return nil
+}
+
+func lock(fsys vfs.FS, path string) (*Dir, error) {
+	l, err := fsys.Lock(filepath.Join(path, lockFile))
+	if errors.Is(err, vfs.ErrLocked) {
+		return nil, fmt.Errorf("data directory %s is in use by another process: stop that process first: %w", path, err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("lock data directory %s: %w", path, explainAccess(err))
+	}
+	return &Dir{fs: fsys, path: path, lock: l}, nil
+}
+
+// explainAccess adds to a permission error which user needs access, and how to grant it.
+func explainAccess(err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return fmt.Errorf("this process runs as user ID %d, which has no access: make the directory and all files in it readable and writable for this user (in Kubernetes, set fsGroup in the securityContext of the Pod): %w", syscall.Geteuid(), err)
+}
+
+// sentinelError is an error with its own text that matches sentinels.
+type sentinelError struct {
+	text      string
+	sentinels []error
+}
+
+func (r *sentinelError) Error() string   { return r.text }
+func (r *sentinelError) Unwrap() []error { return r.sentinels }
+
+// hasIdentity reports whether the directory holds an identity. A directory with other content but no identity is an error.
+func hasIdentity(fsys vfs.FS, path string) (exists bool, err error) {
+	names, err := fsys.List(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, fmt.Errorf("data directory %s: %w", path, explainAccess(err))
+	}
+	if slices.Contains(names, identityFile) {
+		return true, nil
+	}
+	for _, n := range names {
+		switch {
+		case n == lockFile || n == identityFile+".tmp" || n == homeFile || n == "lost+found" || strings.HasPrefix(n, "aside-"):
+		case n == "log" || n == "store" || n == damagedFile || n == rolledBackFile || n == bootGapsFile || n == unfinishedFile:
+			return false, fmt.Errorf("data directory %s holds %q but no identity: do not restart this member: remove it from the cluster and add a new one: %w", path, n, ErrCorrupt)
+		default:
+			return false, &sentinelError{fmt.Sprintf("%s is not a Raftsman data directory, because it contains %q: use an empty directory", path, n), []error{ErrForeign}}
+		}
+	}
+	return false, nil
+}
+
+func (d *Dir) loadOrCreate(name string, exists bool, minBoot raft.Boot, draw func() uint64) error {
+	if !exists {
+		return d.createIdentity(name, minBoot, draw)
+	}
+	if err := d.readIdentity(); err != nil {
+		return err
+	}
+	if d.id.Name != name {
+		return &sentinelError{fmt.Sprintf("data directory %s belongs to member %q, not %q: use the directory of this member, or set --name=%s", d.path, d.id.Name, name, d.id.Name), []error{ErrForeign, ErrCorrupt}}
+	}
+	if d.id.Removed {
+		return d.quarantineRemoved(name, minBoot, draw)
+	}
+	if err := errors.Join(d.checkFinished(), d.checkNotRolledBack()); err != nil {
+		return err
+	}
+	d.lastBoot = d.id.Boot
+	d.id.Boot = max(d.lastBoot+1, minBoot)
+	return nil
+}
+
+// readIdentity reads the identity from disk.
+func (d *Dir) readIdentity() error {
+	file := filepath.Join(d.path, identityFile)
+	b, err := vfs.ReadFile(d.fs, file, 1<<10)
+	if err != nil {
+		return fmt.Errorf("identity %s: %w", file, explainAccess(readError(err)))
+	}
+	if d.id, err = decode(b); err != nil {
+		return fmt.Errorf("identity %s: %w; do not restart this member: remove it from the cluster and add a new one", file, err)
+	}
+	return nil
+}
+
+// readError marks a read error of the identity as damage. Errors that say nothing about the content, such as a missing
+// permission or no free file descriptors, are returned as they are.
+func readError(err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && errno != syscall.EIO {
+		return err
+	}
+	return errors.Join(err, ErrCorrupt)
+}
+
+// PersistBoot makes the boot of this start durable. Call it after everything else in the directory has been checked, so
+// that a failed start changes nothing, and before the member sends any message.
+func (d *Dir) PersistBoot() error { return d.saveIdentity() }
+
+// createIdentity creates an identity for an empty directory.
+func (d *Dir) createIdentity(name string, minBoot raft.Boot, draw func() uint64) error {
+	d.id = Identity{Name: name, Boot: max(1, minBoot)}
+	for d.id.Member == 0 {
+		d.id.Member = raft.MemberID(draw())
+	}
+	if err := d.saveIdentity(); err != nil {
+		return err
+	}
+	return d.fs.SyncDir(filepath.Dir(d.path))
+}
+
+// quarantineRemoved moves the data of a removed member to a directory of its own, and creates a new identity. The identity is
+// replaced last, so that the next start repeats an interrupted move.
+func (d *Dir) quarantineRemoved(name string, minBoot raft.Boot, draw func() uint64) error {
+	aside := "aside-" + d.id.Member.String()
+	quarantined := filepath.Join(d.path, aside)
+	if err := errors.Join(d.fs.MkdirAll(quarantined), d.fs.SyncDir(d.path)); err != nil {
+		return fmt.Errorf("move the data of removed member %v aside: %w", d.id.Member, err)
+	}
+	for _, part := range []string{"log", "store", damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile, unfinishedFile} {
+		if err := d.rename(part, filepath.Join(aside, part)); err != nil {
+			return fmt.Errorf("move %s of removed member %v aside: %w", part, d.id.Member, err)
+		}
+	}
+	if err := errors.Join(d.fs.SyncDir(quarantined), d.fs.SyncDir(d.path)); err != nil {
+		return fmt.Errorf("move the data of removed member %v aside: %w", d.id.Member, err)
+	}
+	return d.createIdentity(name, minBoot, draw)
+}
+
+// Identity returns the identity of this member, with the boot of this start.
+func (d *Dir) Identity() Identity { return d.id }
+
+// LastBoot returns the boot of the previous start, 0 for none.
+func (d *Dir) LastBoot() raft.Boot { return d.lastBoot }
+
+// Join records durably that the member belongs to a cluster. A member never changes its cluster: the error for another
+// one matches ErrForeign.
+func (d *Dir) Join(cluster raft.ClusterID) error {
+	if d.id.Cluster == cluster {
+		return nil
+	}
+	if d.id.Cluster != 0 {
+		return fmt.Errorf("member %v belongs to cluster %v and cannot join %v: %w", d.id.Member, d.id.Cluster, cluster, ErrForeign)
+	}
+	d.id.Cluster = cluster
+	if err := d.saveIdentity(); err != nil {
+		d.id.Cluster = 0
+		return err
+	}
+	return nil
+}
+
+// MarkRemoved records durably that the cluster has removed this member. The next Open moves its data aside.
+func (d *Dir) MarkRemoved() error {
+	d.id.Removed = true
+	return d.saveIdentity()
+}
+
+// Log and Store return the paths of the Raft log and of the key-value store.
+func (d *Dir) Log() string   { return filepath.Join(d.path, "log") }
+func (d *Dir) Store() string { return filepath.Join(d.path, "store") }
+
+// Close releases the lock.
+func (d *Dir) Close() error { return d.lock.Close() }
+
+func (d *Dir) saveIdentity() error {
+	if err := vfs.WriteFile(d.fs, d.path, identityFile, encode(d.id)); err != nil {
+		return fmt.Errorf("write the identity of data directory %s: %w", d.path, err)
+	}
+	return nil
+}
+
+func encode(id Identity) []byte {
+	b := []byte(magic)
+	for _, v := range []uint64{uint64(id.Member), uint64(id.Cluster), uint64(id.Boot)} {
+		b = binary.LittleEndian.AppendUint64(b, v)
+	}
+	removed := byte(0)
+	if id.Removed {
+		removed = 1
+	}
+	b = binary.LittleEndian.AppendUint16(append(b, removed), uint16(len(id.Name)))
+	b = append(b, id.Name...)
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
+}
+
+func decode(b []byte) (Identity, error) {
+	if len(b) >= 8 && string(b[:7]) == magic[:7] && b[7] != magic[7] && !isValid(append([]byte(magic), b[8:]...)) {
+		return Identity{}, fmt.Errorf("format version %d is not supported, this program supports %d: %w", b[7], magic[7], ErrForeign)
+	}
+	if !isValid(b) {
+		return Identity{}, fmt.Errorf("checksum or length is wrong (%d bytes): %w", len(b), ErrCorrupt)
+	}
+	u := func(at int) uint64 { return binary.LittleEndian.Uint64(b[at:]) }
+	if u(8) == 0 || b[32] > 1 {
+		return Identity{}, fmt.Errorf("the checksum is correct, but the content is invalid: %w", ErrCorrupt)
+	}
+	return Identity{
+		Member: raft.MemberID(u(8)), Cluster: raft.ClusterID(u(16)), Boot: raft.Boot(u(24)),
+		Removed: b[32] == 1, Name: string(b[fixedSize : len(b)-4]),
+	}, nil
+}
+
+// isValid reports whether b is a complete identity of this version with a correct checksum.
+func isValid(b []byte) bool {
+	return len(b) >= fixedSize+4 && string(b[:8]) == magic && len(b) == fixedSize+4+int(binary.LittleEndian.Uint16(b[33:])) &&
+		binary.LittleEndian.Uint32(b[len(b)-4:]) == crc32.Checksum(b[:len(b)-4], crc32.MakeTable(crc32.Castagnoli))
+}

@@ -1,0 +1,114 @@
+package datadir
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+func TestGoldenHome(t *testing.T) {
+	const want = "raftsman-home 1\na.peers:2380\n2-5f-0\n"
+	h := Home{Address: "a.peers:2380", DirID: "2-5f-0"}
+	if got := encodeHome(h); !strings.HasPrefix(got, want) || decodeHome(got) != h {
+		t.Fatalf("the format has changed (version 1 is frozen): %q", got)
+	}
+}
+
+// TestHome: the home is there after a restart. A record with any damage is ignored and does not prevent a start.
+func TestHome(t *testing.T) {
+	disk := vfs.NewMem()
+	d := open(t, disk, "a")
+	h := Home{Address: "a:1", DirID: "7"}
+	if none, err := d.Home(); err != nil || none != (Home{}) {
+		t.Errorf("a new directory has the home %+v: %v", none, err)
+	}
+	if err := errors.Join(d.SetHome(h), d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	d = open(t, disk, "a")
+	if got, err := d.Home(); err != nil || got != h {
+		t.Errorf("%+v, %v", got, err)
+	}
+	whole := encodeHome(h)
+	for i := range whole {
+		for _, bad := range []string{whole[:i], whole[:i] + string(whole[i]^1) + whole[i+1:]} {
+			if err := vfs.WriteFile(disk, "data", homeFile, []byte(bad)); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := d.Home(); err != nil || got != (Home{}) {
+				t.Fatalf("%q is read as %+v, %v", bad, got, err)
+			}
+		}
+	}
+}
+
+// TestNewClusterIsFinishedFirst: between BeginNewCluster and FinishNewCluster only OpenStopped opens the directory.
+// Afterwards no mark of the old member prevents a start.
+func TestNewClusterIsFinishedFirst(t *testing.T) {
+	disk := vfs.NewMem()
+	d := open(t, disk, "a")
+	if err := errors.Join(d.Join(7), d.SetHome(Home{Address: "a:1"}), d.MarkRolledBack("older"), d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for member := range raft.MemberID(2) { // the first time is interrupted
+		stopped, err := OpenStopped(disk, "data")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(stopped.BeginNewCluster(50+member, 9), stopped.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Open(disk, "data", "a", 0, seededRandom(1)); err == nil || !strings.Contains(err.Error(), "run it again") {
+			t.Fatalf("an unfinished directory: %v", err)
+		}
+	}
+	stopped, err := OpenStopped(disk, "data")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(stopped.FinishNewCluster(), stopped.Close()); err != nil {
+		t.Fatal(err)
+	}
+	d = open(t, disk, "a")
+	if id, home := d.Identity(), must(d.Home()); id.Member != 51 || id.Cluster != 9 || home != (Home{}) {
+		t.Errorf("%+v at %+v", id, home)
+	}
+}
+
+func must(h Home, err error) Home {
+	if err != nil {
+		panic(err)
+	}
+	return h
+}
+
+// TestOpenStoppedErrors: OpenStopped rejects a directory without a member of a cluster, and that of a running
+// member.
+func TestOpenStoppedErrors(t *testing.T) {
+	disk := vfs.NewMem()
+	if _, err := OpenStopped(disk, "data"); !errors.Is(err, ErrForeign) {
+		t.Errorf("nothing there: %v", err)
+	}
+	d := open(t, disk, "a")
+	if _, err := OpenStopped(disk, "data"); !errors.Is(err, vfs.ErrLocked) {
+		t.Errorf("a running member: %v", err)
+	}
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := OpenStopped(disk, "data"); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "never joined") {
+		t.Errorf("an unjoined member: %v", err)
+	}
+}
+
+func FuzzDecodeHome(f *testing.F) {
+	f.Add(encodeHome(Home{Address: "a:1", DirID: "7"}))
+	f.Fuzz(func(t *testing.T, s string) {
+		if h := decodeHome(s); h != (Home{}) && encodeHome(h) != s {
+			t.Fatalf("%q was read as %+v", s, h)
+		}
+	})
+}

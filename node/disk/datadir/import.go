@@ -1,0 +1,105 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+const (
+	importFile = "import-unfinished"
+	scratchDir = "import"
+)
+
+// ErrImported says that the directory already holds a member of the cluster that an import should create.
+var ErrImported = errors.New("the import has already finished")
+
+// BeginImport locks a data directory that is missing, empty, or that of a member without a cluster. The caller then creates a
+// log and a store in it. The member keeps its ID. Until FinishImport no member starts on the directory, and the next BeginImport
+// deletes log and store. The error matches ErrImported if the member belongs to the given cluster, and ErrForeign for another one.
+func BeginImport(fsys vfs.FS, path, name string, cluster raft.ClusterID) (*Dir, error) {
+	d, err := lockAndLoad(fsys, path, name, 1, Random64)
+	if err != nil {
+		return nil, err
+	}
+	switch d.id.Cluster {
+	case 0:
+		if err = d.writeMark(importFile, "an import has not finished"); err == nil {
+			err = d.AbortImport()
+		}
+		if err == nil {
+			err = fsys.MkdirAll(d.Scratch())
+		}
+	case cluster:
+		err = ErrImported
+	default:
+		err = &sentinelError{fmt.Sprintf("%s holds member %v of cluster %v, and an import replaces no data: use an empty directory", path, d.id.Member, d.id.Cluster), []error{ErrForeign}}
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+// UndoImport makes an imported member one without a cluster again, so that the next BeginImport deletes its data.
+func (d *Dir) UndoImport() error {
+	if err := d.writeMark(importFile, "an import is being replaced"); err != nil {
+		return err
+	}
+	d.id.Cluster = 0
+	return d.saveIdentity()
+}
+
+// Scratch returns the directory for the temporary files of an import.
+func (d *Dir) Scratch() string { return filepath.Join(d.path, scratchDir) }
+
+// FinishImport makes the member one of a cluster. Log and store must be durable.
+func (d *Dir) FinishImport(cluster raft.ClusterID) error {
+	if err := errors.Join(d.remove(scratchDir), d.fs.SyncDir(filepath.Dir(d.path))); err != nil {
+		return fmt.Errorf("sync data directory %s: %w", d.path, err)
+	}
+	if err := d.Join(cluster); err != nil {
+		return err
+	}
+	return d.remove(importFile)
+}
+
+// AbortImport deletes what an import has written. The mark stays, so that no member starts empty by mistake.
+func (d *Dir) AbortImport() error {
+	return errors.Join(d.remove("log"), d.remove("store"), d.remove(scratchDir))
+}
+
+// DiscardImport deletes an unfinished import, if there is one, so that the member starts without a cluster.
+func DiscardImport(fsys vfs.FS, path, name string) error {
+	names, err := fsys.List(path)
+	if err != nil || !slices.Contains(names, importFile) { // Open reports the error
+		return nil
+	}
+	d, err := lockAndLoad(fsys, path, name, 1, Random64)
+	if err != nil {
+		return err
+	}
+	if d.id.Cluster == 0 {
+		err = d.AbortImport()
+	}
+	if err == nil {
+		err = d.remove(importFile)
+	}
+	return errors.Join(err, d.Close())
+}
+
+// checkImportFinished returns an error between BeginImport and FinishImport.
+func (d *Dir) checkImportFinished() error {
+	marked, err := d.has(importFile)
+	switch {
+	case err != nil || !marked:
+		return err
+	case d.id.Cluster != 0: // FinishImport was interrupted before its last step
+		return d.remove(importFile)
+	}
+	return &sentinelError{fmt.Sprintf("the import into data directory %s has not finished: run the import, restore or migration again", d.path), []error{ErrForeign}}
+}

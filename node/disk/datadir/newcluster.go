@@ -1,0 +1,85 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+const unfinishedFile = "new-cluster-unfinished"
+
+// OpenStopped locks the data directory of a stopped member and reads its identity without changing it. It ignores the
+// name and any mark that prevents a start. It is for tools. The error matches ErrForeign if the directory holds no
+// member of a cluster.
+func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
+	exists, err := hasIdentity(fsys, path)
+	if err == nil && !exists {
+		err = &sentinelError{path + " is missing or empty, so it holds no member: use the data directory of a stopped member", []error{ErrForeign}}
+	}
+	if err != nil {
+		return nil, err
+	}
+	d, err := lock(fsys, path)
+	if err != nil {
+		return nil, err
+	}
+	if err = d.readIdentity(); err == nil && d.id.Cluster == 0 {
+		err = &sentinelError{fmt.Sprintf("member %v in %s has never joined a cluster and holds no data: remove the directory and start the member", d.id.Member, path), []error{ErrForeign}}
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+// Retire marks a stopped member as removed if it belongs to one of the clusters, so that Open moves its data aside. It leaves a
+// directory that it cannot open to Open, which reports why.
+func Retire(fsys vfs.FS, path string, clusters []raft.ClusterID) (retired bool, err error) {
+	d, err := OpenStopped(fsys, path)
+	if errors.Is(err, ErrForeign) || errors.Is(err, ErrCorrupt) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if retired = slices.Contains(clusters, d.id.Cluster); retired {
+		err = d.MarkRemoved()
+	}
+	return retired, errors.Join(err, d.Close())
+}
+
+// NewClusterUnfinished reports whether BeginNewCluster was called without FinishNewCluster.
+func (d *Dir) NewClusterUnfinished() (bool, error) { return d.has(unfinishedFile) }
+
+// BeginNewCluster replaces the identity by that of a new member in a new cluster. Until FinishNewCluster only
+// OpenStopped opens the directory, because its log still belongs to the old cluster.
+func (d *Dir) BeginNewCluster(member raft.MemberID, cluster raft.ClusterID) error {
+	if err := d.writeMark(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again"); err != nil {
+		return fmt.Errorf("mark data directory %s as unfinished: %w", d.path, err)
+	}
+	d.id = Identity{Member: member, Cluster: cluster, Name: d.id.Name}
+	return d.saveIdentity()
+}
+
+// FinishNewCluster makes the directory usable for a member again. It also removes the record of the old member's home,
+// and the mark that its volume was rolled back: the new member has not voted or acknowledged anything yet.
+func (d *Dir) FinishNewCluster() error {
+	for _, name := range []string{homeFile, rolledBackFile, bootGapsFile, unfinishedFile} {
+		if err := d.remove(name); err != nil {
+			return fmt.Errorf("finish the new cluster in data directory %s: %w", d.path, err)
+		}
+	}
+	return nil
+}
+
+// checkFinished returns an error between BeginNewCluster and FinishNewCluster.
+func (d *Dir) checkFinished() error {
+	reason, err := d.readMark(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again")
+	if err != nil || reason == "" {
+		return err
+	}
+	return fmt.Errorf("data directory %s: %s", d.path, reason)
+}

@@ -1,0 +1,85 @@
+package datadir
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+)
+
+// TestRolledBackDirectoryIsRejected: after any power loss, a directory that was marked as rolled back is rejected with the
+// recorded reason.
+func TestRolledBackDirectoryIsRejected(t *testing.T) {
+	disk := vfs.NewMem()
+	d := open(t, disk, "a")
+	reason := "member b has seen boot 9, and this is boot 4"
+	if err := errors.Join(d.Join(7), d.MarkRolledBack(reason+strings.Repeat(".", maxReasonBytes)), d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for coin := range uint64(20) {
+		after := disk.Crash(rand.New(rand.NewPCG(coin, 1)))
+		for range 2 {
+			if _, err := Open(after, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), reason) {
+				t.Fatalf("coin %d: %v", coin, err)
+			}
+		}
+	}
+	if err := disk.Remove("data/identity"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {
+		t.Fatalf("a mark without an identity: %v", err)
+	}
+}
+
+// TestMarkWithoutReason: an empty mark prevents a start too.
+func TestMarkWithoutReason(t *testing.T) {
+	disk := vfs.NewMem()
+	d := open(t, disk, "a")
+	if err := errors.Join(d.MarkRolledBack(""), d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "older copy") {
+		t.Fatal(err)
+	}
+}
+
+// TestRolledBackAndRemoved: once the cluster has removed the member, the mark is moved aside with the data, and the
+// member starts with a new identity.
+func TestRolledBackAndRemoved(t *testing.T) {
+	disk := vfs.NewMem()
+	d := open(t, disk, "a")
+	first := d.Identity()
+	if err := errors.Join(d.Join(7), d.MarkRolledBack("older"), d.MarkRemoved(), d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		again, err := Open(disk, "data", "a", 0, seededRandom(5))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := again.Identity(); got.Member == first.Member || got.Cluster != 0 {
+			t.Fatalf("after removal: %+v", got)
+		}
+		if err := again.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestAnotherMembersVolume: the volume of another member is rejected and not changed, and the error also matches
+// ErrCorrupt.
+func TestAnotherMembersVolume(t *testing.T) {
+	disk := vfs.NewMem()
+	if err := open(t, disk, "b").Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrForeign) || !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"b"`) {
+		t.Fatal(err)
+	}
+	if got := open(t, disk, "b").Identity(); got.Boot != 2 || got.Name != "b" {
+		t.Fatalf("then: %+v", got)
+	}
+}

@@ -1,0 +1,214 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// corruptions returns functions that damage one range of a log, each in another way.
+func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
+	block := func(x *corruptedLog, s byteRange, size int64) []byte {
+		b := x.files[segmentName(s.segment)]
+		from := s.from / size * size
+		return b[from:min(from+size, int64(len(b)))]
+	}
+	return map[string]func(*corruptedLog, byteRange, *rand.Rand){
+		"flip": func(x *corruptedLog, s byteRange, rng *rand.Rand) {
+			x.files[segmentName(s.segment)][s.from+rng.Int64N(s.to-s.from)] ^= 1 << rng.IntN(8)
+		},
+		"zero 512":  func(x *corruptedLog, s byteRange, _ *rand.Rand) { clear(block(x, s, 512)) },
+		"zero 4096": func(x *corruptedLog, s byteRange, _ *rand.Rand) { clear(block(x, s, 4096)) },
+		"zero part": func(x *corruptedLog, s byteRange, _ *rand.Rand) { clear(x.files[segmentName(s.segment)][s.from:s.to]) },
+		"misdirect": func(x *corruptedLog, s byteRange, rng *rand.Rand) {
+			parts := x.recording.parts()
+			other := parts[rng.IntN(len(parts))]
+			copy(x.files[segmentName(s.segment)][s.from:], x.recording.files[segmentName(other.segment)][other.from:other.to])
+		},
+		"truncate": func(x *corruptedLog, s byteRange, rng *rand.Rand) {
+			name := segmentName(s.segment)
+			x.files[name] = x.files[name][:s.from+rng.Int64N(s.to-s.from)]
+		},
+		"remove": func(x *corruptedLog, s byteRange, _ *rand.Rand) { delete(x.files, segmentName(s.segment)) },
+		"unreadable": func(x *corruptedLog, s byteRange, _ *rand.Rand) {
+			x.holes = append(x.holes, byteRange{s.segment, s.from / pageBytes * pageBytes, (s.to-1)/pageBytes*pageBytes + pageBytes})
+		},
+		"unreadable file": func(x *corruptedLog, s byteRange, _ *rand.Rand) {
+			x.holes = append(x.holes, byteRange{s.segment, 0, math.MaxInt64})
+		},
+	}
+}
+
+// TestCorruption damages every record of several logs in every way, and compares the result of Open with expected: the whole
+// log, the log with lost entries, or damage with an unchanged disk.
+func TestCorruption(t *testing.T) {
+	seen := map[string]int{}
+	for seed := range uint64(3) {
+		r := recordLog(t, seed, 50)
+		for at, part := range r.parts() {
+			for name, corrupt := range corruptions() {
+				if complete := name == "remove" || name == "unreadable file"; complete && part.from != 0 {
+					continue
+				}
+				rng := rand.New(rand.NewPCG(seed, uint64(at)))
+				x := &corruptedLog{recording: r, files: r.files.clone()}
+				corrupt(x, part, rng)
+				seen[name+": "+x.check(t, raft.LogStart{}, fmt.Sprintf("seed %d, %s at %v", seed, name, part))]++
+				covered := r.randomCovered(rng)
+				seen[name+", covered: "+x.check(t, covered, fmt.Sprintf("seed %d, %s at %v, covered %v", seed, name, part, covered.Position))]++
+			}
+		}
+	}
+	for _, must := range []string{"flip: whole", "flip: lost", "zero 512: damage", "truncate: damage", "remove: damage", "zero 512, covered: cut", "remove, covered: cut", "unreadable: lost"} {
+		if seen[must] == 0 {
+			t.Errorf("no case had the outcome %q", must)
+		}
+	}
+}
+
+// randomCovered returns the position of a random entry of the final log, for Options.Covered.
+func (r *recording) randomCovered(rng *rand.Rand) raft.LogStart {
+	w := r.states[r.writes[len(r.writes)-1].head.number]
+	if len(w.entries) == 0 {
+		return w.start
+	}
+	return startAt(w.entries[rng.IntN(len(w.entries))].Position())
+}
+
+// disk returns a disk with the damaged files. Reads of the holes fail.
+func (x *corruptedLog) disk(t *testing.T) *vfs.Faulty {
+	t.Helper()
+	var rules []vfs.Rule
+	for _, h := range x.holes {
+		r := vfs.Rule{Ops: vfs.OpRead, Path: segmentName(h.segment), From: h.from, To: h.to, Err: syscall.EIO}
+		if h.to == math.MaxInt64 {
+			r.Ops |= vfs.OpOpen
+		}
+		rules = append(rules, r)
+	}
+	return vfs.NewFaulty(x.files.disk(t), rules...)
+}
+
+// check opens the damaged log and compares it with the result of expected. Then it reopens the log, fills lost entries
+// and appends.
+func (x *corruptedLog) check(t *testing.T, covered raft.LogStart, what string) string {
+	t.Helper()
+	want := x.expected(covered)
+	disk := x.disk(t)
+	opts := Options{SegmentBytes: 4096, Covered: covered}
+	l, got, err := Open(disk, "log", opts)
+	if want.damaged || err != nil {
+		if !want.damaged || !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrMissing) {
+			t.Fatalf("%s: error %v, want damage %v", what, err, want.damaged)
+		}
+		disk.Set()
+		if !imageOf(t, disk).equal(x.files) {
+			t.Fatalf("%s: Open returned damage and changed the disk", what)
+		}
+		return "damage"
+	}
+	want.model.check(t, got, "%s", what)
+	outcome := "whole"
+	switch {
+	case slices.ContainsFunc(want.model.entries, func(e raft.Entry) bool { return e.Lost() }):
+		outcome = "lost"
+	case want.model.start.Position != x.recording.states[x.recording.writes[len(x.recording.writes)-1].head.number].start.Position && want.model.start.Position == covered.Position:
+		outcome = "cut"
+	}
+	x.repairAndAppend(t, disk, l, want.model, opts, what)
+	return outcome
+}
+
+// repairAndAppend reopens the log, fills its lost entries in two steps, and appends an entry. Each change must be there after a
+// restart.
+func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfs.Faulty, l *Log, w model, opts Options, what string) {
+	t.Helper()
+	var fills []raft.Entry
+	content := x.allEntries()
+	for _, e := range w.entries {
+		if e.Lost() {
+			fills = append(fills, content[e.Position()])
+		}
+	}
+	if got := l.Stats().Lost; got != uint64(len(fills)) {
+		t.Fatalf("%s: Stats.Lost is %d, want %d", what, got, len(fills))
+	}
+	half := len(fills) / 2
+	last := w.last()
+	for step, b := range []raft.Batch{
+		{}, {Repairs: fills[half:]}, {Repairs: fills[:half]}, {Entries: []raft.Entry{entry(int(last.Index)+1, int(last.Term)+1, "after")}},
+	} {
+		if !b.Empty() {
+			w.apply(b)
+			must(t, l.Append([]raft.Batch{b}))
+		}
+		must(t, l.Close())
+		var got raft.Restored
+		var err error
+		if l, got, err = Open(disk, "log", opts); err != nil {
+			t.Fatalf("%s: then, step %d: %v", what, step, err)
+		}
+		w.check(t, got, "%s: then, step %d", what, step)
+	}
+	must(t, l.Close())
+}
+
+// allEntries returns every entry that the log ever held.
+func (x *corruptedLog) allEntries() map[raft.Position]raft.Entry {
+	all := map[raft.Position]raft.Entry{}
+	for _, state := range x.recording.states {
+		for _, e := range state.entries {
+			all[e.Position()] = e
+		}
+	}
+	return all
+}
+
+// TestPowerLossInRepair interrupts Open at each operation with which it changes a damaged disk. The next Open must
+// return the same as an uninterrupted one.
+func TestPowerLossInRepair(t *testing.T) {
+	r := recordLog(t, 7, 40)
+	repaired := 0
+	for at, part := range r.parts() {
+		for name, corrupt := range corruptions() {
+			rng := rand.New(rand.NewPCG(7, uint64(at)))
+			if at%3 != 0 {
+				continue
+			}
+			x := &corruptedLog{recording: r, files: r.files.clone()}
+			corrupt(x, part, rng)
+			opts := Options{SegmentBytes: 4096, Covered: r.randomCovered(rng)}
+			want := x.expected(opts.Covered)
+			if len(x.holes) > 0 || want.damaged {
+				continue
+			}
+			for after := 0; ; after++ {
+				disk := x.files.disk(t)
+				l, got, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: after, Err: errPower, Torn: true}), "log", opts)
+				if err == nil {
+					want.model.check(t, got, "%s at %v", name, part)
+					must(t, l.Close())
+					repaired += after
+					break
+				}
+				again := disk.Crash(rng)
+				l, got, err = Open(again, "log", opts)
+				if err != nil {
+					t.Fatalf("%s at %v, covered %v, power lost after %d operations: %v", name, part, opts.Covered.Position, after, err)
+				}
+				want.model.check(t, got, "%s at %v, covered %v, power lost after %d operations", name, part, opts.Covered.Position, after)
+				must(t, l.Close())
+			}
+		}
+	}
+	if repaired < 100 {
+		t.Errorf("power was lost at %d operations only", repaired)
+	}
+}

@@ -1,0 +1,160 @@
+package wal
+
+import (
+	"bytes"
+	"errors"
+	"runtime/metrics"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// allocated returns the number of bytes that do allocates. It may miss small allocations.
+func allocated(do func()) uint64 {
+	count := func() uint64 {
+		samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+		metrics.Read(samples)
+		return samples[0].Value.Uint64()
+	}
+	before := count()
+	do()
+	return count() - before
+}
+
+// checkAllocation fails the test if the prepared function allocates more than a few times the size of its input. The count
+// includes the rest of the process, so only a result that repeats four times counts.
+func checkAllocation(t *testing.T, size int, prepare func() func()) {
+	t.Helper()
+	var n uint64
+	for range 4 {
+		if n = allocated(prepare()); n <= 64<<10+uint64(60*size) {
+			return
+		}
+	}
+	t.Fatalf("%d bytes allocated for an input of %d", n, size)
+}
+
+// seeds returns the segments of logs that contain every kind of record: restarts, fills, cuts, several segments.
+func seeds(f *testing.F) [][]byte {
+	f.Helper()
+	var all [][]byte
+	for seed := range uint64(3) {
+		t := &testing.T{}
+		o, disk := newWorkload(t, seed)
+		if err := o.session(t, disk, Options{SegmentBytes: 2048, Create: true}, 30); err != nil {
+			f.Fatal(err)
+		}
+		for _, b := range imageOf(t, disk) {
+			all = append(all, b)
+		}
+	}
+	return all
+}
+
+// FuzzOpen opens arbitrary bytes as the segments of a log, as they are or with correct checksums. Open must return a
+// log or an error, and must not allocate more than a few times the size of the input.
+func FuzzOpen(f *testing.F) {
+	for _, b := range seeds(f) {
+		f.Add(b, byte(1), false)
+		f.Add(b, byte(2), true)
+	}
+	f.Fuzz(func(t *testing.T, b []byte, number byte, fixSums bool) {
+		first := uint64(number%3) + 1
+		before := image{}
+		for i, part := range [][]byte{bytes.Clone(b[:len(b)/2]), bytes.Clone(b[len(b)/2:])} {
+			if fixSums {
+				fixChecksums(part, first+uint64(i))
+			}
+			before[segmentName(first+uint64(i))] = part
+		}
+		var disk *vfs.Mem
+		var l *Log
+		var err error
+		opts := Options{SegmentBytes: 1024, Create: number%2 == 0}
+		checkAllocation(t, len(b), func() func() {
+			disk = before.disk(t)
+			return func() { l, _, err = Open(disk, "log", opts) }
+		})
+		if err != nil {
+			if errors.Is(err, ErrCorrupt) && !imageOf(t, disk).equal(before) {
+				t.Fatalf("Open returned damage and changed the disk: %v", err)
+			}
+			return
+		}
+		must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 9}}}), l.Close())
+		if _, got, err := Open(disk, "log", opts); err != nil || got.Hard.Term != 9 {
+			t.Fatalf("after an append and a restart: %+v, %v", got.Hard, err)
+		}
+	})
+}
+
+// fixChecksums corrects the checksums of a segment header and of the records after it, so that their content is decoded.
+func fixChecksums(b []byte, number uint64) {
+	if len(b) < segmentHeaderSize {
+		return
+	}
+	copy(b, appendSegmentHeader(nil, header{number: number, firstWrite: uint64(b[16]), size: uint64(len(b))}))
+	for at := segmentHeaderSize; at+recordHeaderSize <= len(b); {
+		n := int(b[at]) | int(b[at+1])<<8
+		if at+recordHeaderSize+n > len(b) {
+			return
+		}
+		b[at+2], b[at+3] = 0, 0
+		closeRecord(b[:at+recordHeaderSize+n:at+recordHeaderSize+n], at, location{number, int64(at)})
+		at += (recordHeaderSize + n + align - 1) / align * align
+	}
+}
+
+// FuzzDecoders passes arbitrary bytes to every decoder of the package. What a decoder accepts must encode to the same
+// bytes.
+func FuzzDecoders(f *testing.F) {
+	f.Add(appendHead(nil, head{number: 3, size: 80, durable: 2, lastIndex: 7}))
+	f.Add(appendItem(appendHead(nil, head{number: 3}), itemFill, raft.Position{Index: 9, Term: 2}, 5))
+	f.Add(appendHard(nil, raft.HardState{Term: 1, Vote: 2, Commit: 3}))
+	f.Add(appendLogStart(nil, startAt(raft.Position{Index: 9, Term: 2})))
+	f.Add(appendSegmentHeader(nil, header{number: 1, firstWrite: 1, size: 4096}))
+	e := entry(1, 1, "put")
+	f.Add(e.AppendTo(nil))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		checkAllocation(t, len(b), func() func() { return func() { decodeAll(t, b) } })
+	})
+}
+
+func decodeAll(t *testing.T, b []byte) {
+	t.Helper()
+	same := func(what string, again []byte) {
+		if string(again) != string(b) {
+			t.Fatalf("%s %x is encoded as %x", what, b, again)
+		}
+	}
+	if h, ok := readHead(b); ok {
+		var again []byte
+		for rest := h.summary; len(rest) > 0; rest = rest[itemSize:] {
+			x := readItem(rest)
+			again = appendItem(again, x.kind, x.at, x.sum)
+		}
+		h.summary = again
+		same("head", appendHead(nil, h))
+	}
+	if h, err := readHard(b); err == nil {
+		same("hard state", appendHard(nil, h))
+	}
+	if start, err := readLogStart(b); err == nil && len(appendLogStart(nil, start)) > len(b) {
+		t.Fatalf("log start %x has a longer encoding", b)
+	}
+	if h, ok, _ := readSegmentHeader(b, 1); ok && string(appendSegmentHeader(nil, h)[:36]) != string(b[:36]) {
+		t.Fatalf("segment header %x has a different encoding", b)
+	}
+	if entries, _, err := decodeEntries(b); err == nil {
+		var again []byte
+		for i := range entries {
+			again = entries[i].AppendTo(again)
+		}
+		same("entries", again)
+	}
+	if kind, body, size, ok := readRecord(b, location{1, segmentHeaderSize}); ok && (len(body) > len(b) || size > len(b) || kind > kindNext) {
+		t.Fatalf("a record of kind %d and %d bytes in %d", kind, size, len(b))
+	}
+	_, _ = parseSegmentName(string(b))
+}

@@ -1,0 +1,307 @@
+package wal
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// Options configure a log. Covered is the durable state of the store.
+type Options struct {
+	// SegmentBytes is the size of a segment. A write that does not fit gets a larger one. Default 64 MiB.
+	SegmentBytes int64
+	// Create makes a new log where none exists, or where its creation was interrupted. Without it, Open returns ErrMissing
+	// or damage.
+	Create bool
+	// Covered is the position that the store holds durably, the zero value if it is empty. Entries at or before it are not
+	// needed: if some of them are damaged, Open cuts the log there.
+	Covered raft.LogStart
+	// KeepBytes bounds the payload of committed entries that Open returns, so that its memory use does not grow with the
+	// log. Older entries are returned without payload (raft.Restored.OnDisk). Default 32 MiB.
+	KeepBytes int
+}
+
+// Stats are counters since Open.
+type Stats struct {
+	Syncs    uint64 // fdatasyncs of appended batches
+	Entries  uint64 // entries appended
+	Bytes    uint64 // bytes written
+	Lost     uint64 // lost entries that Open found
+	Repaired uint64 // lost entries that were filled since
+	Segments int    // segments on disk
+}
+
+// Log is the log of one member. Append, Compact, Seal, Reserve, Release and Close must be called from one goroutine. Read
+// and Stats may be called concurrently.
+type Log struct {
+	opts Options
+
+	// Owned by the writing goroutine, except for the constant fields of directory.
+	directory
+	state
+	file   vfs.File // the last segment
+	number uint64   // its number
+	offset int64    // of the next write
+	size   int64    // of the file
+	// durable is the number of the newest durable write. Only a seal can be newer. It must be durable before another
+	// segment is written: otherwise a reader takes it for the end of the log.
+	durable uint64
+	buf     []byte
+	failed  error
+
+	mu struct {
+		sync.RWMutex
+		index
+		segments map[uint64]vfs.File // nil if the file exists but cannot be opened
+		stats    Stats
+	}
+}
+
+// directory is the directory of a log, with the files in it that hold no part of the log.
+type directory struct {
+	fs         vfs.FS
+	dir        string
+	spare      vfs.File   // the preallocated next segment, nil if there is none
+	unreleased []vfs.File // removed segments that still occupy disk space
+}
+
+// state is the state of a log after its last write, as the head of the next write describes it.
+type state struct {
+	write     uint64 // number of the next write
+	hard      raft.HardState
+	start     raft.LogStart
+	lastIndex raft.Index // index of the last entry, or of start if there is none
+	summary   []byte     // summary of the last write, if no head contains it yet
+	unproven  bool       // no head proves the last write
+}
+
+// Append makes batches durable with one write and one fdatasync. Batches that do not fit the log are rejected before
+// anything is written, for example after a gap, or if a fill does not match a lost entry. ErrNoSpace leaves the log
+// usable. After any other error every later call returns the same error.
+func (l *Log) Append(batches []raft.Batch) error {
+	if l.failed != nil {
+		return l.failed
+	}
+	if err := l.checkBatches(batches); err != nil {
+		return l.fail(err)
+	}
+	w, err := l.beginWrite(sizeOf(batches))
+	if err != nil {
+		return l.fail(err)
+	}
+	for i := range batches {
+		l.encode(w, &batches[i])
+	}
+	if err := l.finishWrite(w, true); err != nil {
+		return l.fail(err)
+	}
+	l.updateIndex(w, batches)
+	return nil
+}
+
+// Seal writes a head record that proves the last write durable. It does not sync. Call it when the log is idle.
+func (l *Log) Seal() error {
+	if l.failed != nil || !l.unproven || l.offset+l.headSize()+nextRecordSize > l.size {
+		return l.failed
+	}
+	return l.fail(l.writeHead(false))
+}
+
+// writeHead writes a head without other records. It holds the summary of the last write.
+func (l *Log) writeHead(sync bool) error {
+	w, err := l.beginWrite(0)
+	if err != nil {
+		return err
+	}
+	return l.finishWrite(w, sync)
+}
+
+// fail returns the error of a write, nil for none. ErrNoSpace leaves the log usable, because nothing has changed. Any other
+// error stops the log: every later call returns it. After a failed fsync it is unknown which data is on disk, so it is never
+// retried.
+func (l *Log) fail(err error) error {
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("log %s: %w", l.dir, err)
+	if !errors.Is(err, ErrNoSpace) {
+		l.failed = err
+	}
+	return err
+}
+
+// checkBatches rejects batches that do not fit the log.
+func (l *Log) checkBatches(batches []raft.Batch) error {
+	start, end := l.start.Position.Index, l.lastIndex
+	kept := raft.Index(maxIndex) // lost entries from here on are replaced by these batches
+	for i := range batches {
+		b := &batches[i]
+		if b.LogStart != nil {
+			start, end, kept = b.LogStart.Position.Index, b.LogStart.Position.Index, 0
+		}
+		if start > maxIndex {
+			return fmt.Errorf("log start %d is out of range: %w", start, raft.ErrMalformed)
+		}
+		if n := len(b.Entries); n > 0 {
+			if err := checkContiguous(b.Entries); err != nil {
+				return err
+			}
+			first, last := b.Entries[0].Position(), b.Entries[n-1].Index
+			if first.Index > end+1 || first.Index <= start || last > maxIndex {
+				return fmt.Errorf("entry %v does not fit a log that starts after %d and ends at %d: %w", first, start, end, raft.ErrMalformed)
+			}
+			end, kept = last, min(kept, first.Index)
+		}
+		if err := l.mu.checkFills(b.Repairs, kept); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkContiguous rejects entries with a gap.
+func checkContiguous(entries []raft.Entry) error {
+	for i := 1; i < len(entries); i++ {
+		if entries[i].Index != entries[i-1].Index+1 {
+			return fmt.Errorf("entry %v does not follow %v: %w", entries[i].Position(), entries[i-1].Position(), raft.ErrMalformed)
+		}
+	}
+	return nil
+}
+
+// checkFills rejects fills that do not match a lost entry by term and checksum. Entries from gone on are being
+// replaced, so none of them can be filled.
+func (x *index) checkFills(fills []raft.Entry, gone raft.Index) error {
+	for i := range fills {
+		e := &fills[i]
+		lost := x.lostEntry(e.Index)
+		switch {
+		case lost == nil || e.Index >= gone:
+			return fmt.Errorf("fill of entry %v, which is not damaged: %w", e.Position(), raft.ErrMalformed)
+		case lost.Term != e.Term || lost.Sum != e.Sum:
+			return fmt.Errorf("fill of entry %v with checksum %08x does not match damaged entry %v with %08x: %w", e.Position(), e.Sum, lost.Position(), lost.Sum, raft.ErrMalformed)
+		case i > 0 && e.Index <= fills[i-1].Index:
+			return fmt.Errorf("fills are not in order: entry %v follows %v: %w", e.Position(), fills[i-1].Position(), raft.ErrMalformed)
+		}
+		if err := e.Check(); err != nil {
+			return fmt.Errorf("fill: %w", err)
+		}
+	}
+	return nil
+}
+
+// updateIndex adds a durable write to the index and to the counters.
+func (l *Log) updateIndex(w *pendingWrite, batches []raft.Batch) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if w.restarts {
+		l.mu.index = index{start: l.start.Position}
+	}
+	for _, r := range w.runs {
+		l.mu.add(r)
+	}
+	for i := range batches {
+		l.mu.stats.Entries += uint64(len(batches[i].Entries))
+		l.mu.stats.Repaired += uint64(len(batches[i].Repairs))
+	}
+	l.mu.stats.Syncs++
+	l.mu.stats.Bytes += uint64(len(w.b))
+}
+
+// Compact moves the log start, durably, and removes the segments that are no longer needed. The store must hold
+// everything up to start durably. Release frees the disk space. A start at or before the current log start changes
+// nothing.
+func (l *Log) Compact(start raft.LogStart) error {
+	if l.failed != nil || start.Position.Index <= l.start.Position.Index {
+		return l.failed
+	}
+	if start.Position.Index > l.lastIndex {
+		return l.fail(fmt.Errorf("cannot cut at %v: the log ends at %d: %w", start.Position, l.lastIndex, raft.ErrMalformed))
+	}
+	return l.compact(start)
+}
+
+func (l *Log) compact(start raft.LogStart) error {
+	before := l.start
+	l.start = start
+	w, err := l.beginWrite(recordHeaderSize + align + logStartSize(start))
+	if err != nil {
+		l.start = before
+		return l.fail(err)
+	}
+	w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, start) })
+	if err = l.finishWrite(w, true); err == nil {
+		err = l.dropCompacted()
+	}
+	return l.fail(err)
+}
+
+// dropCompacted removes the entries up to the log start from the index, and the segments before the first one that is still
+// needed.
+func (l *Log) dropCompacted() error {
+	l.mu.Lock()
+	l.mu.compact(l.start.Position)
+	needed := l.number
+	if len(l.mu.runs) > 0 {
+		needed = l.mu.runs[0].origin
+	}
+	numbers := slices.Sorted(maps.Keys(l.mu.segments))
+	l.mu.Unlock()
+	gone, _ := slices.BinarySearch(numbers, needed)
+	if gone == 0 {
+		return nil
+	}
+	return l.removeSegments(numbers[:gone])
+}
+
+// removeSegments removes segments, oldest first, so that a crash leaves no gap. Release frees their disk space.
+func (l *Log) removeSegments(numbers []uint64) error {
+	l.mu.Lock()
+	for _, number := range numbers {
+		if f := l.mu.segments[number]; f != nil {
+			l.unreleased = append(l.unreleased, f)
+		}
+		delete(l.mu.segments, number)
+	}
+	l.mu.Unlock()
+	for _, number := range numbers {
+		if err := l.fs.Remove(l.path(number)); err != nil {
+			return err
+		}
+	}
+	return l.fs.SyncDir(l.dir)
+}
+
+// path returns the file name of a segment. Errors contain it.
+func (d *directory) path(number uint64) string { return filepath.Join(d.dir, segmentName(number)) }
+
+// Stats returns the counters.
+func (l *Log) Stats() Stats {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	s := l.mu.stats
+	s.Segments = len(l.mu.segments)
+	return s
+}
+
+// Close closes all files. Everything that Append has returned for is durable already.
+func (l *Log) Close() error {
+	l.failed = cmp.Or(l.failed, ErrClosed)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	errs := []error{l.releaseAll()}
+	for _, f := range append(slices.Collect(maps.Values(l.mu.segments)), l.spare) {
+		if f != nil {
+			errs = append(errs, f.Close())
+		}
+	}
+	l.mu.segments = nil
+	return errors.Join(errs...)
+}

@@ -1,0 +1,177 @@
+package wal
+
+import (
+	"errors"
+	"math/rand/v2"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+var errPower = errors.New("simulated power loss")
+
+// session runs random steps and restarts on a disk that may fail at any of them.
+func (o *workload) session(t *testing.T, fsys vfs.FS, opts Options, steps int) error {
+	t.Helper()
+	var l *Log
+	defer func() {
+		if l != nil {
+			_ = l.Close() // may fail after an injected error
+		}
+	}()
+	for i := range steps {
+		if l == nil {
+			o.tried = o.model
+			again, got, err := Open(fsys, "log", opts)
+			if err != nil {
+				return err
+			}
+			l = again
+			o.model.check(t, got, "step %d: after a restart", i)
+		}
+		if o.rng.IntN(15) == 0 {
+			must(t, l.Close())
+			l = nil
+			continue
+		}
+		o.tried = o.model
+		if err := o.step(l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// newWorkload returns a workload and its disk. For every third seed the disk has a log with lost entries, so that there is
+// something to fill; for the others it is empty.
+func newWorkload(t *testing.T, seed uint64) (*workload, *vfs.Mem) {
+	o := &workload{rng: rand.New(rand.NewPCG(seed, 2)), lostContent: map[raft.Index]raft.Entry{}}
+	if seed%3 != 0 {
+		return o, vfs.NewMem()
+	}
+	im := o.loseWrite(t)
+	return o, im.disk(t)
+}
+
+// loseWrite returns the files of a log in which the entries of one write are lost. The damaged write is the last one,
+// described by the head of a seal, or another write follows it.
+func (o *workload) loseWrite(t *testing.T) image {
+	t.Helper()
+	disk := vfs.NewMem()
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
+	must(t, err)
+	write := func(batch raft.Batch) int64 {
+		o.model.apply(batch)
+		must(t, l.Append([]raft.Batch{batch}))
+		return l.offset
+	}
+	from := write(raft.Batch{Hard: &raft.HardState{Term: 3, Vote: 9}, Entries: []raft.Entry{entry(1, 1, "one"), entry(2, 1, "two")}})
+	to := write(raft.Batch{Entries: []raft.Entry{entry(3, 1, "three"), entry(4, 2, "four"), entry(5, 2, "five"), entry(6, 2, "six")}})
+	if o.rng.IntN(2) == 0 {
+		write(raft.Batch{Entries: []raft.Entry{entry(6, 3, "another six"), entry(7, 3, "seven")}})
+	}
+	must(t, l.Seal(), l.Close())
+	im := imageOf(t, disk)
+	im[segmentName(1)][from+(to-from)*2/3] ^= 4
+	o.markLostRange(3, 6)
+	return im
+}
+
+// markLostRange marks entries from first to last of term 2 or less as lost in the model.
+func (o *workload) markLostRange(first, last raft.Index) {
+	for i, e := range o.model.entries {
+		if first <= e.Index && e.Index <= last && e.Term <= 2 {
+			o.lostContent[e.Index] = e
+			o.model.entries[i] = lostOf(e)
+		}
+	}
+}
+
+func lostOf(e raft.Entry) raft.Entry {
+	return raft.Entry{Index: e.Index, Term: e.Term, Sum: e.Sum, Kind: raft.EntryLost}
+}
+
+// TestPowerLoss cuts the power at every operation of seeded workloads that changes the disk, some of them with half of
+// a write done, and with several outcomes for data that was not synced. Power may fail again while the log is opened.
+// All acknowledged data must be there, nothing else, no additional entry may be lost, and Open must not return damage.
+func TestPowerLoss(t *testing.T) {
+	const steps = 45
+	for seed := range uint64(9) {
+		for after := 0; ; after++ {
+			o, disk := newWorkload(t, seed)
+			faulty := vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: after, Err: errPower, Torn: after%2 == 0})
+			opts := Options{SegmentBytes: 4096, Create: true}
+			err := o.session(t, faulty, opts, steps)
+			if err != nil && !errors.Is(err, errPower) {
+				t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
+			}
+			for coin := range uint64(3) {
+				o.recover(t, disk.Crash(rand.New(rand.NewPCG(seed, coin))), seed, after)
+			}
+			if err == nil {
+				if after < steps {
+					t.Fatalf("seed %d: only %d operations", seed, after)
+				}
+				break
+			}
+		}
+	}
+}
+
+// recover opens the log after a power loss, which may repeat during Open, and appends an entry.
+func (o *workload) recover(t *testing.T, disk *vfs.Mem, seed uint64, after int) {
+	t.Helper()
+	rng := rand.New(rand.NewPCG(seed, uint64(after)))
+	opts := Options{SegmentBytes: 4096, Create: o.model.last().Index == 0 && o.model.hard == raft.HardState{}}
+	if n := rng.IntN(8); n < 6 {
+		l, got, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: n, Err: errPower, Torn: true}), "log", opts)
+		if err == nil {
+			o.checkEither(t, got, seed, after)
+			must(t, l.Close())
+		} else if !errors.Is(err, errPower) {
+			t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
+		}
+		disk = disk.Crash(rng)
+	}
+	l, got, err := Open(disk, "log", opts)
+	if err != nil {
+		t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
+	}
+	o.checkEither(t, got, seed, after)
+	w := model{start: got.LogStart, hard: got.Hard, entries: got.Entries}
+	b := raft.Batch{Entries: []raft.Entry{entry(int(w.last().Index)+1, int(w.last().Term)+1, "after")}}
+	w.apply(b)
+	must(t, l.Append([]raft.Batch{b}))
+	_, again, err := Open(disk.Crash(rng), "log", Options{SegmentBytes: 4096})
+	must(t, err)
+	w.check(t, again, "seed %d, power lost after %d operations: after recovery and one append", seed, after)
+}
+
+// checkEither checks that the log has the acknowledged state or that of the interrupted step.
+func (o *workload) checkEither(t *testing.T, got raft.Restored, seed uint64, after int) {
+	t.Helper()
+	if !o.tried.equal(got) {
+		o.model.check(t, got, "seed %d, power lost after %d operations", seed, after)
+	}
+}
+
+// TestFailedSyncNamesTheFile: the error of a failed sync or write contains the file name and the error of the operating
+// system.
+func TestFailedSyncNamesTheFile(t *testing.T) {
+	for _, op := range []vfs.Op{vfs.OpSync, vfs.OpWrite} {
+		faulty := vfs.NewFaulty(vfs.NewMem())
+		l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true})
+		must(t, err)
+		faulty.Set(vfs.Rule{Ops: op, Err: syscall.EIO})
+		err = l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "x")}}})
+		if !errors.Is(err, syscall.EIO) || !contains(err, "log/"+segmentName(1)) {
+			t.Errorf("the error is %v", err)
+		}
+		faulty.Set()
+		if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "x")}}}); !errors.Is(err, syscall.EIO) {
+			t.Errorf("after that: %v", err)
+		}
+	}
+}

@@ -1,0 +1,328 @@
+package wal
+
+import (
+	"bytes"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// recordedWrite is one write as it is stored on an undamaged disk.
+type recordedWrite struct {
+	segment  uint64
+	at       int64
+	headSize int64 // size of the head record without padding
+	head     head
+	records  []record
+}
+
+// recording is a log with all its writes, and the state of the log after each of them.
+type recording struct {
+	files  image
+	writes []recordedWrite // in order of number, without a gap
+	states map[uint64]model
+	segs   map[uint64]header
+}
+
+// recordLog runs a workload to its end and seals the log.
+func recordLog(t *testing.T, seed uint64, steps int) *recording {
+	t.Helper()
+	o := &workload{rng: rand.New(rand.NewPCG(seed, 3))}
+	disk := vfs.NewMem()
+	r := &recording{states: map[uint64]model{}, segs: map[uint64]header{}}
+	opts := Options{SegmentBytes: 4096, Create: true}
+	var l *Log
+	note := func() {
+		for n := l.write - 1; n > 0; n-- {
+			if _, ok := r.states[n]; ok {
+				return
+			}
+			r.states[n] = o.model.clone()
+		}
+	}
+	for i := range steps {
+		if i%12 == 0 {
+			if l != nil {
+				must(t, l.Close())
+			}
+			var err error
+			l, _, err = Open(disk, "log", opts)
+			must(t, err)
+			note()
+		}
+		must(t, o.step(l))
+		note()
+	}
+	must(t, l.Seal())
+	note()
+	must(t, l.Close())
+	r.files = imageOf(t, disk)
+	r.parse(t)
+	return r
+}
+
+func (r *recording) parse(t *testing.T) {
+	t.Helper()
+	for _, name := range slices.Sorted(maps.Keys(r.files)) {
+		number, _ := parseSegmentName(name)
+		s := inMemory(number, r.files[name])
+		h, ok, _ := readSegmentHeader(s.window.data, number)
+		if !ok {
+			t.Fatalf("segment %d does not verify", number)
+		}
+		r.segs[number] = h
+		for at := int64(segmentHeaderSize); ; {
+			h, records, _, ok := s.verifyWrite(at)
+			if !ok {
+				break
+			}
+			if n := len(r.writes); n > 0 && r.writes[n-1].head.number+1 != h.number {
+				t.Fatalf("write %d follows write %d", h.number, r.writes[n-1].head.number)
+			}
+			r.writes = append(r.writes, recordedWrite{segment: number, at: at, headSize: int64(recordHeaderSize + headBodySize + len(h.summary)), head: h, records: records})
+			at += int64(h.size)
+		}
+	}
+}
+
+// byteRange is a range of bytes in a segment.
+type byteRange struct {
+	segment  uint64
+	from, to int64
+}
+
+// parts returns the ranges of all segment headers and of all records.
+func (r *recording) parts() []byteRange {
+	var all []byteRange
+	for number := range r.segs {
+		all = append(all, byteRange{number, 0, 36})
+	}
+	for _, w := range r.writes {
+		all = append(all, byteRange{w.segment, w.at, w.at + w.headSize})
+		for _, rec := range w.records {
+			all = append(all, byteRange{w.segment, rec.offset - recordHeaderSize, rec.offset + int64(len(rec.body))})
+		}
+	}
+	slices.SortFunc(all, func(a, b byteRange) int {
+		if a.segment != b.segment {
+			return int(a.segment) - int(b.segment)
+		}
+		return int(a.from - b.from)
+	})
+	return all
+}
+
+// corruptedLog is a damaged copy of a recording. holes are the ranges that cannot be read.
+type corruptedLog struct {
+	recording *recording
+	files     image
+	holes     []byteRange
+}
+
+// isIntact reports whether a range is unchanged and readable.
+func (x *corruptedLog) isIntact(s byteRange) bool {
+	now, was := x.files[segmentName(s.segment)], x.recording.files[segmentName(s.segment)]
+	if int64(len(now)) < s.to || !bytes.Equal(now[s.from:s.to], was[s.from:s.to]) {
+		return false
+	}
+	return !x.hidden(s)
+}
+
+func (x *corruptedLog) hidden(s byteRange) bool {
+	return slices.ContainsFunc(x.holes, func(h byteRange) bool { return h.segment == s.segment && h.from < s.to && s.from < h.to })
+}
+
+func (x *corruptedLog) headIsIntact(w *recordedWrite) bool {
+	return x.isIntact(byteRange{w.segment, w.at, w.at + w.headSize})
+}
+
+func (x *corruptedLog) writeIsIntact(w *recordedWrite) bool {
+	ok := x.headIsIntact(w)
+	for _, rec := range w.records {
+		ok = ok && x.isIntact(byteRange{w.segment, rec.offset - recordHeaderSize, rec.offset + int64(len(rec.body))})
+	}
+	return ok
+}
+
+// proven returns the newest write that undamaged data still proves durable.
+func (x *corruptedLog) proven() uint64 {
+	proven := uint64(0)
+	for i := range x.recording.writes {
+		if w := &x.recording.writes[i]; x.headIsIntact(w) {
+			proven = max(proven, w.head.durable)
+		}
+	}
+	for number, h := range x.recording.segs {
+		if x.isIntact(byteRange{number, 0, 36}) {
+			proven = max(proven, h.firstWrite-1)
+		}
+	}
+	for i := range x.recording.writes {
+		w := &x.recording.writes[i]
+		end := w.at + int64(w.head.size)
+		if i+1 < len(x.recording.writes) && x.recording.writes[i+1].segment != w.segment && x.isIntact(byteRange{w.segment, end, end + nextRecordSize}) {
+			proven = max(proven, w.head.number)
+		}
+	}
+	return proven
+}
+
+// expectation is the expected result of Open: a log, or damage.
+type expectation struct {
+	damaged bool
+	model   model
+}
+
+// knownEntries holds the known entries by index. They may be lost. An index without an entry is unknown.
+type knownEntries map[raft.Index]raft.Entry
+
+func (m knownEntries) cutFrom(first raft.Index) {
+	for i := range m {
+		if i >= first {
+			delete(m, i)
+		}
+	}
+}
+
+// expected returns the expected result of Open. It implements the rules of the package documentation in the simplest way.
+func (x *corruptedLog) expected(covered raft.LogStart) expectation {
+	proven, last := x.proven(), uint64(0)
+	known, start := knownEntries{}, raft.LogStart{}
+	membershipUnknown := false
+	for i := range x.recording.writes {
+		w := &x.recording.writes[i]
+		described := i+1 < len(x.recording.writes) && x.headIsIntact(&x.recording.writes[i+1])
+		state := x.recording.states[w.head.number]
+		if i == 0 && w.head.number > 1 && x.headIsIntact(w) {
+			known.applySummary(w.head.summary)
+		}
+		switch {
+		case x.writeIsIntact(w):
+			start, membershipUnknown = known.applyWrite(w.records, start, membershipUnknown)
+		case w.head.number > proven:
+			return x.expectedAtEnd(known, start, membershipUnknown, last, covered)
+		case described:
+			if at, restarted := known.applySummary(x.recording.writes[i+1].head.summary); restarted {
+				start, membershipUnknown = raft.LogStart{Position: at}, true
+			}
+		default:
+			clear(known)
+		}
+		known.cutFrom(state.last().Index + 1)
+		last = w.head.number
+	}
+	return x.expectedAtEnd(known, start, membershipUnknown, last, covered)
+}
+
+func (m knownEntries) applyWrite(records []record, start raft.LogStart, membershipUnknown bool) (raft.LogStart, bool) {
+	for _, rec := range records {
+		switch rec.kind {
+		case kindCut, kindRestart:
+			start, _ = readLogStart(rec.body)
+			membershipUnknown = false
+			if rec.kind == kindRestart {
+				clear(m)
+			}
+		case kindEntries, kindFill:
+			entries, _, _ := decodeEntries(rec.body)
+			if rec.kind == kindEntries {
+				m.cutFrom(entries[0].Index)
+			}
+			for _, e := range entries {
+				m[e.Index] = e
+			}
+		}
+	}
+	return start, membershipUnknown
+}
+
+func (m knownEntries) applySummary(summary []byte) (at raft.Position, restarted bool) {
+	for ; len(summary) > 0; summary = summary[itemSize:] {
+		switch x := readItem(summary); x.kind {
+		case itemRestart:
+			clear(m)
+			at, restarted = x.at, true
+		case itemEntry:
+			m.cutFrom(x.at.Index)
+			m[x.at.Index] = raft.Entry{Index: x.at.Index, Term: x.at.Term, Sum: x.sum}
+		}
+	}
+	return at, restarted
+}
+
+// expectedAtEnd returns the verdict on a log whose last write is last.
+func (x *corruptedLog) expectedAtEnd(known knownEntries, start raft.LogStart, membershipUnknown bool, last uint64, covered raft.LogStart) expectation {
+	if last == 0 || last < x.proven() || x.endIsUnknown(last) {
+		return expectation{damaged: true}
+	}
+	state := x.recording.states[last].clone()
+	gaps, lost := membershipUnknown, false
+	for i := start.Position.Index + 1; i <= state.last().Index; i++ {
+		e, ok := known[i]
+		behind := i <= covered.Position.Index
+		gaps, lost = gaps || !ok, lost || ok && e.Lost() && behind
+		if !ok && !behind {
+			return expectation{damaged: true}
+		}
+	}
+	if gaps || lost {
+		at := covered.Position
+		next, more := known[at.Index+1]
+		_, there := known[at.Index]
+		if at.Index < start.Position.Index || more && !there && at != start.Position && next.Term > at.Term && state.hard.Commit < at.Index {
+			return expectation{damaged: true}
+		}
+		start = covered
+		if at.Index > state.last().Index && state.hard.Term < at.Term {
+			state.hard = raft.HardState{Term: at.Term} // the log restarts at the position of the store
+		}
+	}
+	w := model{start: start, hard: state.hard}
+	for i := start.Position.Index + 1; i <= state.last().Index; i++ {
+		w.entries = append(w.entries, known[i])
+	}
+	return expectation{model: w}
+}
+
+// endIsUnknown reports whether unreadable data follows the last write, or whether no head remains that describes the last write
+// if it is damaged.
+func (x *corruptedLog) endIsUnknown(last uint64) bool {
+	w := &x.recording.writes[last-x.recording.writes[0].head.number]
+	end := w.at + int64(w.head.size)
+	number, from := w.segment, end
+	if _, was := x.recording.segs[number+1]; was && x.recording.segs[number+1].firstWrite == last+1 && !x.headerKnown(number+1) && x.isIntact(byteRange{number, end, end + nextRecordSize}) {
+		return true // a next record names the missing segment
+	}
+	if _, ok := x.files[segmentName(number+1)]; ok && x.recording.segs[number+1].firstWrite == last+1 && x.headerKnown(number+1) {
+		number, from = number+1, segmentHeaderSize
+	}
+	if x.hidden(byteRange{number, from, math.MaxInt64}) || int64(len(x.files[segmentName(number)])) < int64(len(x.recording.files[segmentName(number)])) {
+		return true
+	}
+	if x.writeIsIntact(w) {
+		return false
+	}
+	for i := range x.recording.writes {
+		if n := &x.recording.writes[i]; n.head.number > last && x.headIsIntact(n) {
+			return false
+		}
+	}
+	return true
+}
+
+func (x *corruptedLog) headerKnown(number uint64) bool {
+	if x.isIntact(byteRange{number, 0, 36}) {
+		return true
+	}
+	for i := range x.recording.writes {
+		if w := &x.recording.writes[i]; w.segment == number && w.at == segmentHeaderSize {
+			return x.headIsIntact(w)
+		}
+	}
+	return false
+}

@@ -1,0 +1,90 @@
+package wal
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// TestRelease: the disk space of removed segments is freed in parts after their names are durably gone. Close frees the
+// rest.
+func TestRelease(t *testing.T) {
+	const segments, size = 3, 2*releaseBytes + 1
+	for _, atOnce := range []bool{false, true} {
+		disk := vfs.NewMem()
+		truncated := &truncateRecorder{FS: disk, least: map[string]int64{}}
+		l, _, err := Open(truncated, "log", Options{SegmentBytes: size, Create: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		payload := string(make([]byte, releaseBytes/2))
+		last := raft.Entry{}
+		for l.Stats().Segments <= segments {
+			last = entry(int(last.Index)+1, 1, payload)
+			if err := l.Append([]raft.Batch{{Entries: []raft.Entry{last}}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := l.Compact(raft.LogStart{Position: last.Position()}); err != nil {
+			t.Fatal(err)
+		}
+		if len(truncated.least) > 0 {
+			t.Fatalf("Cut has truncated %v", truncated.least)
+		}
+		again, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 2))), "log", Options{SegmentBytes: size})
+		if err != nil || got.LogStart.Position != last.Position() {
+			t.Fatalf("after a power loss the log starts after %v, want %v: %v", got.LogStart.Position, last.Position(), err)
+		}
+		if err := again.Close(); err != nil {
+			t.Fatal(err)
+		}
+		steps := 0
+		for more := !atOnce; more; steps++ {
+			if more, err = l.Release(); err != nil || steps > 100 {
+				t.Fatalf("release part %d: %v", steps, err)
+			}
+		}
+		if want := 3 * segments; !atOnce && steps != want {
+			t.Errorf("freed in %d parts, want %d", steps, want)
+		}
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if truncated.open != 0 {
+			t.Errorf("at once %v: %d files are open after Close", atOnce, truncated.open)
+		}
+	}
+}
+
+// truncateRecorder records to what size files were truncated, and how many are open.
+type truncateRecorder struct {
+	vfs.FS
+	least map[string]int64
+	open  int
+}
+
+type truncateRecorderFile struct {
+	vfs.File
+	fs   *truncateRecorder
+	name string
+}
+
+func (s *truncateRecorder) Create(name string) (vfs.File, error) {
+	f, err := s.FS.Create(name)
+	if err == nil {
+		s.open++
+	}
+	return truncateRecorderFile{f, s, name}, err
+}
+
+func (f truncateRecorderFile) Truncate(size int64) error {
+	f.fs.least[f.name] = size
+	return f.File.Truncate(size)
+}
+
+func (f truncateRecorderFile) Close() error {
+	f.fs.open--
+	return f.File.Close()
+}

@@ -1,0 +1,73 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"syscall"
+
+	"raftsman.dev/node/disk/vfs"
+)
+
+// ErrNoSpace: the disk has no space for another segment. Nothing was written, and the log stays usable: the same call
+// can be repeated once there is space.
+var ErrNoSpace = errors.New("no space for another segment")
+
+// spareName is the file of the preallocated next segment. It is renamed when the segment is used. Open ignores a file
+// that an earlier process has left, and Reserve replaces it.
+const spareName = "spare"
+
+// Reserve preallocates the next segment. A full disk is therefore detected here, while the current segment still has
+// room for writes. Before that it frees some disk space, as Release does. Call it from the writing goroutine, after a
+// write. The log stays usable after ErrNoSpace.
+func (l *Log) Reserve() error {
+	if _, err := l.Release(); err != nil || l.spare != nil {
+		return err
+	}
+	name := filepath.Join(l.dir, spareName)
+	err := l.fs.RemoveAll(name)
+	if err == nil {
+		l.spare, err = l.createFile(name, l.opts.SegmentBytes)
+	}
+	return l.fail(err)
+}
+
+// createFile creates a file of zeros with its space reserved. If the disk is full, it removes the file again. If that fails
+// too, the error does not match ErrNoSpace, because a retry would fail on the existing file.
+func (d *directory) createFile(name string, size int64) (vfs.File, error) {
+	file, err := d.fs.Create(name)
+	if err != nil {
+		return nil, noSpace(err)
+	}
+	err = file.Preallocate(size)
+	if err != nil && len(d.unreleased) > 0 {
+		err = errors.Join(d.releaseAll(), file.Preallocate(size))
+	}
+	if err == nil {
+		return file, nil
+	}
+	if left := errors.Join(file.Close(), d.fs.Remove(name)); left != nil {
+		return nil, errors.Join(left, err)
+	}
+	return nil, noSpace(err)
+}
+
+func noSpace(err error) error {
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return fmt.Errorf("%w: %w", ErrNoSpace, err)
+	}
+	return err
+}
+
+// createSegmentFile creates the file of a segment. It uses the spare one if that is large enough.
+func (l *Log) createSegmentFile(name string, size int64) (vfs.File, error) {
+	if l.spare == nil || size > l.opts.SegmentBytes {
+		return l.createFile(name, size)
+	}
+	if err := l.fs.Rename(filepath.Join(l.dir, spareName), name); err != nil {
+		return nil, err
+	}
+	file := l.spare
+	l.spare = nil
+	return file, nil
+}

@@ -1,0 +1,147 @@
+package wal
+
+import (
+	"errors"
+	"math/rand/v2"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// TestSpareAndPowerLoss: with preallocated segments, all acknowledged data and nothing else is found after a power loss
+// at any step. A spare segment is never read as a part of the log, and Reserve works after the restart.
+func TestSpareAndPowerLoss(t *testing.T) {
+	for seed := range uint64(8) {
+		disk := vfs.NewMem()
+		o := &workload{rng: rand.New(rand.NewPCG(seed, 9)), lostContent: map[raft.Index]raft.Entry{}}
+		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for step := range 60 {
+			if step%3 > 0 {
+				if err := l.Reserve(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := o.step(l); err != nil {
+				t.Fatal(err)
+			}
+			for coin := range uint64(4) {
+				after := disk.Crash(rand.New(rand.NewPCG(seed, coin)))
+				again, got, err := Open(after, "log", Options{SegmentBytes: 4096})
+				if err != nil {
+					t.Fatalf("seed %d, step %d, coin %d: %v", seed, step, coin, err)
+				}
+				if !o.model.equal(got) {
+					t.Fatalf("seed %d, step %d, coin %d: found %d entries, want %d", seed, step, coin, len(got.Entries), len(o.model.entries))
+				}
+				if err := again.Reserve(); err != nil {
+					t.Fatal(err)
+				}
+				appendAndCrash(t, after, again, got)
+			}
+		}
+	}
+}
+
+// TestNoSpace: Reserve reports a full disk while the current segment still has room. When this room is used up too, an
+// append is rejected without writing anything, and succeeds once there is space. Cuts free space.
+func TestNoSpace(t *testing.T) {
+	disk := vfs.NewMem()
+	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	disk.SetSize(2*4096 + 1000)
+	if err := l.Reserve(); err != nil {
+		t.Fatal(err)
+	}
+	taken, early := 0, 0
+	for {
+		b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
+		err := l.Append([]raft.Batch{b})
+		if errors.Is(err, ErrNoSpace) {
+			break
+		}
+		if err != nil || taken > 1000 {
+			t.Fatalf("after %d appends: %v", taken, err)
+		}
+		o.model.apply(b)
+		taken++
+		if errors.Is(l.Reserve(), ErrNoSpace) {
+			early++
+		}
+	}
+	if early < 10 {
+		t.Errorf("Reserve reported the full disk only %d appends before the log was full, of %d", early, taken)
+	}
+	checkRead(t, l, o)
+	if _, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096}); err != nil || !o.model.equal(got) {
+		t.Fatalf("a restart on the full disk finds %d entries, want %d: %v", len(got.Entries), len(o.model.entries), err)
+	}
+	disk.SetSize(1 << 20)
+	b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
+	if err := errors.Join(l.Append([]raft.Batch{b}), l.Reserve()); err != nil {
+		t.Fatalf("append once there is space: %v", err)
+	}
+	o.model.apply(b)
+	checkRead(t, l, o)
+	before, _, _ := disk.Free(".")
+	if err := l.Compact(raft.LogStart{Position: o.model.last()}); err != nil {
+		t.Fatal(err)
+	}
+	if after, _, _ := disk.Free("."); after < before+2*4096 {
+		t.Errorf("a cut freed only %d bytes", after-before)
+	}
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestNoSpaceAndNoRemoval: if the file of a segment that found no space cannot be removed, the error does not match
+// ErrNoSpace. A restart finds all acknowledged data.
+func TestNoSpaceAndNoRemoval(t *testing.T) {
+	disk := vfs.NewMem()
+	faulty := vfs.NewFaulty(disk)
+	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
+	disk.SetSize(4096 + 1000)
+	faulty.Set(vfs.Rule{Ops: vfs.OpRemove, Err: syscall.EIO})
+	for err == nil && len(o.model.entries) < 1000 {
+		b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
+		if err = l.Append([]raft.Batch{b}); err == nil {
+			o.model.apply(b)
+		}
+	}
+	if !errors.Is(err, syscall.EIO) || errors.Is(err, ErrNoSpace) || len(o.model.entries) == 0 {
+		t.Fatalf("after %d appends: %v, want EIO and not ErrNoSpace", len(o.model.entries), err)
+	}
+	disk.SetSize(0)
+	again, got, err := Open(disk, "log", Options{SegmentBytes: 4096})
+	if err != nil || !o.model.equal(got) {
+		t.Fatalf("a restart finds %d entries, want %d: %v", len(got.Entries), len(o.model.entries), err)
+	}
+	appendAndCrash(t, disk, again, got)
+}
+
+// appendAndCrash appends to an opened log, and checks that the entry is there after another power loss.
+func appendAndCrash(t *testing.T, disk *vfs.Mem, l *Log, got raft.Restored) {
+	t.Helper()
+	w := model{start: got.LogStart, hard: got.Hard, entries: got.Entries}
+	b := raft.Batch{Entries: []raft.Entry{entry(int(w.last().Index)+1, int(w.last().Term)+1, "after")}}
+	w.apply(b)
+	if err := l.Append([]raft.Batch{b}); err != nil {
+		t.Fatal(err)
+	}
+	_, again, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096})
+	if err != nil || !w.equal(again) {
+		t.Fatalf("after recovery and one append: found %d entries, want %d: %v", len(again.Entries), len(w.entries), err)
+	}
+}

@@ -1,0 +1,64 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/runner"
+)
+
+// PublishClientURLs keeps the client URLs in the membership up to date while this member leads, until ctx ends. They
+// may change with every start of a member. The membership holds them because every member lists all URLs to clients.
+// Each member reports its own URLs in the handshake between peers. Peer addresses are not published: as in etcd, only
+// `member update` changes them.
+func (s *Service) PublishClientURLs(ctx context.Context, interval time.Duration) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		now := s.Runner.Status()
+		if !now.Leads() {
+			continue
+		}
+		if moves := outdated(now.Membership, s.reported(now)); len(moves) > 0 {
+			// If another change is in progress, this one is rejected and retried at a later tick.
+			_, _ = s.Change(ctx, raft.Change{ExpectedConfig: now.Config, UpdateAddresses: moves})
+		}
+	}
+}
+
+// reported returns the client URLs of this member and of the connected peers.
+func (s *Service) reported(now *runner.Status) map[raft.MemberID][]string {
+	all := map[raft.MemberID][]string{now.Self: s.Self.ClientURLs}
+	for _, p := range s.Transport.Peers() {
+		if p.Connected {
+			all[p.ID] = transportURLs(p.ClientURLs)
+		}
+	}
+	return all
+}
+
+// transportURLs splits the client URLs of a handshake, which joins them with commas.
+func transportURLs(joined string) []string {
+	if joined == "" {
+		return nil
+	}
+	return strings.Split(joined, ",")
+}
+
+// outdated returns the updates for members whose client URLs in the membership differ from those that they report.
+func outdated(now raft.Membership, reported map[raft.MemberID][]string) (all []raft.AddressUpdate) {
+	for _, x := range now.Members {
+		if urls := reported[x.ID]; len(urls) > 0 && !slices.Equal(urls, x.ClientURLs) {
+			all = append(all, raft.AddressUpdate{ID: x.ID, ClientURLs: urls})
+		}
+	}
+	return all
+}

@@ -1,0 +1,71 @@
+package replica
+
+import (
+	"fmt"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/kv"
+)
+
+// CheckMessage returns an error if no member sends such a message. Every message must pass it before Replica.Receive: a
+// command in the log that does not decode would stop every member at every start. It needs no state, so that it can run on the
+// goroutine that reads the connection.
+func CheckMessage(m *raft.Message) error {
+	if err := m.Check(); err != nil {
+		return err
+	}
+	switch b := m.Body.(type) {
+	case raft.Append:
+		return checkCommands(b.Entries)
+	case raft.RepairReply:
+		return checkCommands(b.Entries)
+	case raft.Forward:
+		for i := range b.Proposals {
+			c, err := kv.DecodeCommand(b.Proposals[i].Payload)
+			if err != nil {
+				return fmt.Errorf("forwarded proposal: %w", err)
+			}
+			// After a command with a later boot, the store would drop the commands of that origin as duplicates.
+			if c.ID.Origin != uint64(m.From) || c.ID.Boot != uint64(m.FromBoot) {
+				return fmt.Errorf("forwarded proposal is of another member or boot than its sender: %w", raft.ErrMalformed)
+			}
+		}
+	case raft.ForwardRefused:
+		for _, ref := range b.Refs {
+			if ref >= firstReadRef {
+				return fmt.Errorf("refusal of %d, which is not a proposal: %w", ref, raft.ErrMalformed)
+			}
+		}
+	}
+	return nil
+}
+
+func checkCommands(entries []raft.Entry) error {
+	for i := range entries {
+		if e := &entries[i]; e.Kind == raft.EntryCommand {
+			if _, err := kv.DecodeCommand(e.Payload); err != nil {
+				return fmt.Errorf("entry %v: %w", e.Position(), err)
+			}
+		}
+	}
+	return nil
+}
+
+// MessageRejected is the event for a message that is impossible in the core's state. Its connection must be closed.
+type MessageRejected struct {
+	From   raft.MemberID
+	Reason error
+}
+
+// String implements raft.Event.
+func (e MessageRejected) String() string {
+	return fmt.Sprintf("rejects a message of %v: %v", e.From, e.Reason)
+}
+
+// Answer answers the question of another member: see raft.Core.Answer.
+func (r *Replica) Answer(from raft.MemberID, q raft.Question) raft.Answer {
+	return r.core.Answer(from, q)
+}
+
+// ClearDivergence reports that a quorum has the same state as this member.
+func (r *Replica) ClearDivergence() { r.core.ClearDivergence() }

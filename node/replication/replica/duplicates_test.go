@@ -1,0 +1,114 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/kv"
+)
+
+// deliverLate delivers a copy of a forwarded command to the leader, as a network may do after a long delay. The copy must be
+// appended to the log, or the test shows nothing, and must have no effect there.
+func (w *world) deliverLate(m raft.Message, to *host) {
+	w.t.Helper()
+	w.checkEqual()
+	last, revision := to.replica.BasicStatus().Last, to.store.Revision()
+	// The core drops messages of earlier boots and of the member itself. The window of command IDs does not rely on
+	// that, so the copy gets another sender.
+	from := w.hosts[to.id%3+1]
+	m.From, m.FromBoot, m.To, m.ToBoot = from.id, from.boot, to.id, to.boot
+	to.replica.Receive([]raft.Message{m})
+	to.replica.Pump()
+	if got := to.replica.BasicStatus().Last; got != last+1 {
+		w.t.Fatalf("member %d did not take the copy: its log ends at %d after %d", to.id, got, last)
+	}
+	w.checkEqual()
+	for _, id := range w.ids {
+		h := w.hosts[id]
+		if value, version := h.value("once"); value != "v" || version != 1 || h.store.Revision() != revision {
+			w.t.Fatalf("member %d has %q in version %d at revision %d, which was %d", id, value, version, h.store.Revision(), revision)
+		}
+	}
+}
+
+// waitForLeader waits until a member other than the given one leads.
+func (w *world) waitForLeader(not raft.MemberID) *host {
+	w.t.Helper()
+	w.until("another leader", func() bool { l := w.leader(); return l != nil && l.id != not })
+	return w.leader()
+}
+
+// writeMany writes enough at a member to make it compact a short log.
+func (w *world) writeMany(h *host) {
+	w.t.Helper()
+	for i := range 60 {
+		p, err := h.put(fmt.Sprint("fill", i), "x")
+		h.must(err)
+		if o := w.outcome(p); o.Err != nil {
+			w.t.Fatal(o.Err)
+		}
+	}
+}
+
+// TestForwardedCommandIsAppliedOnce: copies of a forwarded command have no effect, at the leader that has applied it,
+// at the next leader, at a leader that knows of it only from a snapshot, and after a restart of all members.
+func TestForwardedCommandIsAppliedOnce(t *testing.T) {
+	for seed := range uint64(4) {
+		w := newCluster(t, seed, 3, Tuning{KeepEntries: 8})
+		first := w.leader()
+		origin := w.hosts[first.id%3+1]
+		p, err := origin.put("once", "v")
+		origin.must(err)
+		at := slices.IndexFunc(w.inflight, func(m raft.Message) bool { _, ok := m.Body.(raft.Forward); return ok && m.From == origin.id })
+		if at < 0 {
+			t.Fatalf("seed %d: nothing was forwarded", seed)
+		}
+		copied := w.inflight[at]
+		if o := w.outcome(p); o.Err != nil || o.Result.Duplicate {
+			t.Fatalf("seed %d: %+v", seed, o)
+		}
+		w.deliverLate(copied, first)
+
+		w.partitioned[first.id] = true // it misses entries that the others compact
+		second := w.waitForLeader(first.id)
+		w.writeMany(second)
+		clear(w.partitioned)
+		w.checkEqual()
+		second = w.waitForLeader(0)
+		if second.id == first.id || first.installed == 0 {
+			t.Fatalf("seed %d: member %d leads; %d had %d snapshots", seed, second.id, first.id, first.installed)
+		}
+		w.deliverLate(copied, second)
+
+		done := make(chan ChangeOutcome, 1)
+		second.replica.Transfer(first.id, done)
+		second.replica.Pump()
+		w.until("the one with the snapshot leads", func() bool { l := w.leader(); return l == first && w.settled() })
+		w.deliverLate(copied, first)
+
+		for _, id := range w.ids {
+			w.hosts[id].crash()
+		}
+		for _, id := range w.ids {
+			w.hosts[id].start()
+		}
+		w.checkEqual()
+		w.deliverLate(copied, w.waitForLeader(0))
+	}
+}
+
+// TestWindowLimitsProposals: New fails if MaxProposals is larger than the store's window for detecting duplicates.
+func TestWindowLimitsProposals(t *testing.T) {
+	w := newWorld(t, 1, Tuning{})
+	h := w.add(1)
+	cfg := Config{Core: h.replica.coreCfg, Log: h.wal, Store: h.store, Env: h, Tuning: Tuning{MaxProposals: kv.MaxInFlight + 1}}
+	if _, err := New(cfg); err == nil {
+		t.Fatal("it starts")
+	}
+	cfg.Tuning.MaxProposals--
+	if _, err := New(cfg); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,55 @@
+package replica
+
+import (
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/kv"
+)
+
+// Env is the environment of a Replica. Every method starts an effect and returns at once.
+type Env interface {
+	// Send passes messages to the transport, which may lose them.
+	Send(msgs []raft.Message)
+	// WriterReady and ApplierReady report that Writer.Run and Applier.Run have something to do.
+	WriterReady()
+	ApplierReady()
+	// Fetch reads old entries from the log. The result is passed to Replica.Fetched.
+	Fetch(f raft.Fetch)
+	// SendSnapshot streams this member's state to a peer. The result is passed to Replica.SnapshotSent.
+	SendSnapshot(to raft.MemberID)
+	// CompactLog compacts the log up to start, once the store has made everything up to there durable. It may flush the
+	// store for that. The result is passed to Replica.LogCompacted.
+	CompactLog(start raft.LogStart)
+	// MembershipChanged reports the membership in force, for the transport.
+	MembershipChanged(m raft.Membership)
+	// Removed reports the claim that this member was removed from the cluster.
+	Removed()
+	// Events reports changes of the core's state.
+	Events(events []raft.Event)
+}
+
+// RefusedError reports that the core has refused a membership change or a transfer, which has no effect.
+type RefusedError struct{ Reason raft.Refusal }
+
+// Error returns the reason.
+func (e *RefusedError) Error() string { return "refused: " + reasons[e.Reason] }
+
+var reasons = [...]string{
+	raft.NotRefused:           "no reason",
+	raft.RefusedNoLeader:      "this member is not the leader",
+	raft.RefusedBusy:          "too many uncommitted bytes",
+	raft.RefusedTransferring:  "leadership is being transferred",
+	raft.RefusedStaleConfig:   "the change was planned on another configuration index",
+	raft.RefusedInFlight:      "another membership change is in progress, or the leader is new",
+	raft.RefusedUnknownMember: "the named member does not exist, or has the wrong role for this",
+	raft.RefusedExists:        "the member to be added exists already",
+	raft.RefusedLagging:       "the learner to be promoted has not caught up",
+	raft.RefusedInvalid:       "the change is empty, contradicts itself, or would leave no voter",
+	raft.RefusedNoSpace:       "too little disk space is left",
+}
+
+// Outcome is the answer to a proposal. If Err is nil, Result is the result of the command; otherwise Err is an
+// error of package outcome.
+type Outcome struct {
+	Result kv.Result
+	Err    error
+}

@@ -1,0 +1,344 @@
+package replica
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/kv"
+)
+
+// outcome waits for the outcome of a proposal.
+func (w *world) outcome(p *Proposal) Outcome {
+	w.t.Helper()
+	var got *Outcome
+	w.until("an outcome", func() bool {
+		select {
+		case o := <-p.Done():
+			got = &o
+		default:
+		}
+		return got != nil
+	})
+	return *got
+}
+
+// A write that is proposed at any member is answered there, and a later barrier on another member makes it visible
+// there.
+func TestWriteAndReadEverywhere(t *testing.T) {
+	w := newCluster(t, 1, 3, Tuning{})
+	for i, id := range w.ids {
+		h := w.hosts[id]
+		p, err := h.put("k", fmt.Sprint(id))
+		h.must(err)
+		if o := w.outcome(p); o.Err != nil || o.Result.Revision != kv.Revision(i+2) {
+			t.Fatalf("member %d: %+v", id, o)
+		}
+		reader := w.hosts[w.ids[(i+1)%len(w.ids)]]
+		b := NewBarrier()
+		reader.replica.Barrier([]*Barrier{b})
+		reader.replica.Pump()
+		var answer error
+		w.until("a barrier", func() bool {
+			select {
+			case answer = <-b.Done():
+				return true
+			default:
+				return false
+			}
+		})
+		if got, _ := reader.value("k"); answer != nil || got != fmt.Sprint(id) {
+			t.Fatalf("member %d reads %q after a barrier (%v), %d was written", reader.id, got, answer, id)
+		}
+	}
+	w.checkEqual()
+}
+
+// Without a quorum nothing is acknowledged, and every request gets an answer: the outcome of a proposal that is in the
+// log is unknown, one that no leader has accepted is refused, and a barrier fails.
+func TestWithoutQuorum(t *testing.T) {
+	w := newCluster(t, 2, 3, Tuning{})
+	l := w.leader()
+	for _, id := range w.ids {
+		if id != l.id {
+			w.partitioned[id] = true
+		}
+	}
+	early, err := l.put("k", "early")
+	l.must(err)
+	b := NewBarrier()
+	l.replica.Barrier([]*Barrier{b})
+	l.replica.Pump()
+	if o := w.outcome(early); !errors.Is(o.Err, outcome.ErrUnknown) {
+		t.Errorf("a write in the log of a leader without a quorum: %+v", o)
+	}
+	var answer error
+	w.until("the barrier", func() bool {
+		select {
+		case answer = <-b.Done():
+			return true
+		default:
+			return false
+		}
+	})
+	if !errors.Is(answer, outcome.ErrNoLeader) {
+		t.Errorf("a barrier without a quorum: %v", answer)
+	}
+	delayed, err := l.put("k", "late")
+	l.must(err)
+	if o := w.outcome(delayed); !errors.Is(o.Err, outcome.ErrNoLeader) {
+		t.Errorf("a write while no leader is known: %+v", o)
+	}
+	if got, _ := l.value("k"); got != "" {
+		t.Errorf("%q was applied without a quorum", got)
+	}
+}
+
+// A proposal that times out between its registration and Propose has no effect, as its error ErrNoLeader says, and is not
+// proposed later.
+func TestProposedTooLate(t *testing.T) {
+	w := newCluster(t, 4, 3, Tuning{})
+	l := w.leader()
+	p, err := l.replica.Register(put(), l.replica.Now())
+	l.must(err)
+	if o := w.outcome(p); !errors.Is(o.Err, outcome.ErrNoLeader) {
+		t.Fatalf("out of time: %+v", o)
+	}
+	l.replica.Propose([]*Proposal{p})
+	l.replica.Pump()
+	in, err := l.put("after", "v")
+	l.must(err)
+	if o := w.outcome(in); o.Err != nil {
+		t.Fatal(o.Err)
+	}
+	w.checkEqual()
+	if got, _ := l.value("k"); got != "" {
+		t.Errorf("%q was written, although its client got outcome.ErrNoLeader", got)
+	}
+}
+
+// Proposals beyond MaxProposals are refused and have no effect. All accepted ones are answered.
+func TestBusy(t *testing.T) {
+	w := newCluster(t, 3, 3, Tuning{MaxProposals: 4})
+	l := w.leader()
+	var accepted []*Proposal
+	refused := 0
+	for i := range 10 {
+		p, err := l.put("k", fmt.Sprint(i))
+		switch {
+		case err == nil:
+			accepted = append(accepted, p)
+		case errors.Is(err, outcome.ErrBusy):
+			refused++
+		default:
+			t.Fatal(err)
+		}
+	}
+	if len(accepted) != 4 || refused != 6 {
+		t.Fatalf("%d accepted, %d refused of 10 at a bound of 4", len(accepted), refused)
+	}
+	for _, p := range accepted {
+		if o := w.outcome(p); o.Err != nil {
+			t.Error(o.Err)
+		}
+	}
+}
+
+// A member that stops answers all waiting requests.
+func TestStopAnswers(t *testing.T) {
+	w := newCluster(t, 4, 3, Tuning{})
+	l := w.leader()
+	p, err := l.put("k", "v")
+	l.must(err)
+	b, done := NewBarrier(), make(chan ChangeOutcome, 1)
+	l.replica.Barrier([]*Barrier{b})
+	l.replica.Stop()
+	if o := <-p.Done(); !errors.Is(o.Err, outcome.ErrStopped) {
+		t.Errorf("proposal: %+v", o)
+	}
+	if err := <-b.Done(); !errors.Is(err, outcome.ErrStopped) {
+		t.Errorf("barrier: %v", err)
+	}
+	if _, err := l.put("k", "v"); !errors.Is(err, outcome.ErrStopped) {
+		t.Errorf("a proposal after the stop: %v", err)
+	}
+	l.replica.Change(raft.Change{}, done)
+	l.replica.Pump()
+	if o := <-done; o.Err == nil {
+		t.Errorf("an empty change: %+v", o)
+	}
+}
+
+// The process stopped between the store's switch to a snapshot and the restart of the log, when even the snapshot's
+// term was not durable: the log is restarted at the store's position.
+func TestStoreAheadOfLog(t *testing.T) {
+	w := newCluster(t, 5, 3, Tuning{})
+	l := w.leader()
+	for i := range 30 {
+		p, err := l.put(fmt.Sprint("k", i), "v")
+		l.must(err)
+		w.outcome(p)
+	}
+	w.checkEqual()
+	empty := w.add(9)
+	view := l.store.View()
+	image, err := empty.store.BeginImport()
+	empty.must(err)
+	empty.must(view.Export(image.Add))
+	_, err = image.Finish()
+	empty.must(err)
+	empty.must(view.Close())
+	empty.must(empty.store.Switch(image))
+	at := empty.store.Applied()
+	empty.crash()
+	empty.start()
+	s := empty.replica.Status()
+	if s.First != raft.Index(at.Index)+1 || s.Last != raft.Index(at.Index) || uint64(s.Term) < at.Term || s.Vote != 0 {
+		t.Fatalf("log from %d to %d of term %d after a store at %d@%d", s.First, s.Last, s.Term, at.Index, at.Term)
+	}
+	w.change(raft.Change{AddLearners: []raft.Member{{ID: 9, Name: "m9"}}})
+	p, err := l.put("more", "v")
+	l.must(err)
+	w.outcome(p)
+	w.checkEqual()
+}
+
+// If a log begins after the end of a store that is not empty, the store is damaged, and New fails.
+func TestStoreBehindLog(t *testing.T) {
+	disk := vfs.NewMem()
+	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, SegmentBytes: 16 << 10})
+	if err != nil {
+		t.Fatal(err)
+	}
+	start := raft.LogStart{Position: raft.Position{Index: 10, Term: 2}, Config: 1, Membership: raft.Membership{Members: []raft.Member{{ID: 1, Suffrage: raft.SuffrageVoter}}}}
+	if err := log.Append([]raft.Batch{{Seq: 1, LogStart: &start, Hard: &raft.HardState{Term: 2}}}); err != nil {
+		t.Fatal(err)
+	}
+	w := newWorld(t, 6, Tuning{})
+	h := w.add(1)
+	h.must(h.replica.Bootstrap(raft.Member{ID: 1, Name: "m1"}))
+	w.until("a first member that has applied something", func() bool { return h.store.Applied().Index > 0 })
+	_, err = New(Config{
+		Core: raft.Config{ID: 1, Boot: 2, Rand: rand.New(rand.NewPCG(1, 1))}, Log: log, Store: h.store, Env: h,
+		Restored: raft.Restored{LogStart: start, Hard: raft.HardState{Term: 2}},
+	})
+	if !errors.Is(err, kv.ErrCorrupt) {
+		t.Fatalf("accepted: %v", err)
+	}
+}
+
+// seeds registers the flag for the number of seeds of TestChaos.
+func seeds() *int { return flag.CommandLine.Int("replica.seeds", 40, "seeds of TestChaos") }
+
+var chaosSeeds = seeds()
+
+// write is one client's operation and its outcome.
+type write struct {
+	key, value string
+	p          *Proposal
+	outcome    *Outcome
+}
+
+// Message loss, duplication, reordering, partitions and power failures. At the end all acknowledged writes are there,
+// each command was applied at most once, and all members have the same state. The logs are short, so that snapshots are
+// needed.
+func TestChaos(t *testing.T) {
+	snapshots := 0
+	var total damageCount
+	for seed := range uint64(*chaosSeeds) {
+		snapshots += chaos(t, seed, &total)
+	}
+	if snapshots == 0 && *chaosSeeds >= 40 {
+		t.Error("no seed installed a snapshot: too few faults")
+	}
+	t.Logf("%+v", total)
+	if *chaosSeeds >= 40 && (total.repaired < 40 || total.rebuilt < 10) {
+		t.Errorf("%+v: too little damage", total)
+	}
+}
+
+func chaos(t *testing.T, seed uint64, total *damageCount) (snapshots int) {
+	w := newCluster(t, seed, 3, Tuning{KeepEntries: 8})
+	defer func() { total.add(w.damages) }()
+	var writes []*write
+	for i := range 1500 {
+		w.turn(10)
+		w.injectFault()
+		if i%4 == 0 {
+			if h := w.hosts[w.ids[w.rng.IntN(3)]]; h.up() {
+				x := &write{key: fmt.Sprint("k", len(writes)), value: fmt.Sprint("v", len(writes))}
+				if p, err := h.put(x.key, x.value); err == nil {
+					x.p = p
+					writes = append(writes, x)
+				}
+			}
+		}
+		for _, x := range writes {
+			x.poll()
+		}
+	}
+	clear(w.partitioned)
+	for _, id := range w.ids {
+		if h := w.hosts[id]; !h.up() {
+			h.start()
+		}
+	}
+	w.checkEqual()
+	acked := 0
+	for _, x := range writes {
+		x.poll()
+		for _, id := range w.ids {
+			value, version := w.hosts[id].value(x.key)
+			if x.outcome != nil && x.outcome.Err == nil && value != x.value {
+				t.Fatalf("seed %d: member %d has %q at %s, %q was acknowledged", seed, id, value, x.key, x.value)
+			}
+			if version > 1 {
+				t.Fatalf("seed %d: the one write to %s was applied %d times", seed, x.key, version)
+			}
+			if version > 0 && x.outcome != nil && (errors.Is(x.outcome.Err, outcome.ErrNoLeader) || errors.Is(x.outcome.Err, outcome.ErrBusy)) {
+				t.Fatalf("seed %d: %s was refused (%v) and applied all the same", seed, x.key, x.outcome.Err)
+			}
+		}
+		if x.outcome != nil && x.outcome.Err == nil {
+			acked++
+		}
+	}
+	if acked == 0 {
+		t.Fatalf("seed %d: not one of %d writes was acknowledged", seed, len(writes))
+	}
+	for _, id := range w.ids {
+		snapshots += w.hosts[id].installed
+		w.damages.repaired += int(w.hosts[id].replica.BasicStatus().Repaired)
+	}
+	return snapshots
+}
+
+func (x *write) poll() {
+	select {
+	case o := <-x.p.Done():
+		x.outcome = &o
+	default:
+	}
+}
+
+// injectFault stops, damages, partitions and restores members, never all of them for long.
+func (w *world) injectFault() {
+	h := w.hosts[w.ids[w.rng.IntN(len(w.ids))]]
+	switch n := w.rng.IntN(1000); {
+	case n < 8 && h.up():
+		h.crash()
+		w.damage(h)
+	case n < 60 && !h.up():
+		h.start()
+	case n < 70:
+		w.partitioned[h.id] = true
+	case n < 110:
+		delete(w.partitioned, h.id)
+	}
+}

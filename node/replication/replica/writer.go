@@ -1,0 +1,87 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/raft"
+)
+
+// Writer makes batches durable: everything that was queued since its last turn with one write and one fdatasync. The
+// owner of the Replica queues batches, and the writer's own goroutine calls Run. They share only the queue.
+type Writer struct {
+	log *wal.Log
+	mu  struct {
+		sync.Mutex
+		batches []raft.Batch
+		delayed []raft.Message
+	}
+	// Slices of the last turn, reused so that a steady load allocates nothing.
+	batches []raft.Batch
+	delayed []raft.Message
+}
+
+// WriteResult reports what a turn of the Writer has made durable: every batch up to Seq. The messages in MessagesAfterPersist may be sent
+// now.
+type WriteResult struct {
+	Seq                  uint64
+	MessagesAfterPersist []raft.Message
+}
+
+func (w *Writer) queue(b raft.Batch, delayed []raft.Message) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !b.Empty() {
+		w.mu.batches = append(w.mu.batches, b)
+	}
+	for i := range delayed {
+		if n := len(w.mu.delayed); n > 0 && supersedes(&delayed[i], &w.mu.delayed[n-1]) {
+			w.mu.delayed[n-1] = delayed[i]
+			continue
+		}
+		w.mu.delayed = append(w.mu.delayed, delayed[i])
+	}
+}
+
+// supersedes reports whether an ack replaces the one before it: both are sent after the same sync, and an ack covers
+// everything up to its match.
+func supersedes(m, before *raft.Message) bool {
+	if m.To != before.To || m.Term != before.Term || m.ToBoot != before.ToBoot {
+		return false
+	}
+	a, ok := m.Body.(raft.AppendReply)
+	b, was := before.Body.(raft.AppendReply)
+	return ok && was && !a.Rejected && !b.Rejected && a.Match >= b.Match
+}
+
+// Run takes one turn. It returns the zero WriteResult if there was nothing to do. After wal.ErrNoSpace nothing was written:
+// the writer has kept everything, and the next turn tries it again. After any other error the log is unusable and the
+// process must stop. Nothing that was acknowledged is lost. The messages of a turn are valid until the next one.
+func (w *Writer) Run() (WriteResult, error) {
+	clear(w.batches[:cap(w.batches)]) // while the writer owns them: after the exchange below the owner fills them again
+	w.mu.Lock()
+	batches, delayed := w.mu.batches, w.mu.delayed
+	w.mu.batches, w.mu.delayed = w.batches[:0], w.delayed[:0]
+	w.mu.Unlock()
+	w.batches, w.delayed = batches, delayed
+	if len(batches) == 0 {
+		return WriteResult{MessagesAfterPersist: delayed}, nil
+	}
+	if err := w.log.Append(batches); err != nil {
+		if errors.Is(err, wal.ErrNoSpace) {
+			w.putBack()
+		}
+		return WriteResult{}, fmt.Errorf("append %d batches to the log: %w", len(batches), err)
+	}
+	return WriteResult{Seq: batches[len(batches)-1].Seq, MessagesAfterPersist: delayed}, nil
+}
+
+// putBack puts the batches and messages of a failed turn back at the front of the queue.
+func (w *Writer) putBack() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.batches, w.mu.delayed = append(w.batches, w.mu.batches...), append(w.delayed, w.mu.delayed...)
+	w.batches, w.delayed = nil, nil
+}

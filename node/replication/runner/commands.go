@@ -1,0 +1,21 @@
+package runner
+
+import (
+	"context"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// Commands offers the replicated log to packages that propose commands without a client's request: lease and compactor.
+type Commands struct{ *Runner }
+
+// Propose replicates a command and returns its result once this member has applied it. Errors as for Runner.Propose.
+func (c Commands) Propose(ctx context.Context, command kv.Command) (kv.Result, error) {
+	return c.Runner.Propose(ctx, command, 0)
+}
+
+// Leads reports whether this member leads.
+func (c Commands) Leads() bool { return c.Status().Leads() }
+
+// LeaderTerm returns the term in which this member leads, or 0 if it does not lead.
+func (c Commands) LeaderTerm() uint64 { return uint64(c.Status().LeaderTerm()) }

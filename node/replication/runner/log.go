@@ -1,0 +1,98 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/kv"
+)
+
+// Propose replicates a command and returns its result once this member has applied it. answerBytes bounds the memory of the
+// response, see kv.Result.AnswerTooLarge; 0 means no bound. Errors: those of package replica, one that matches kv.ErrMalformed,
+// or the context's. After outcome.ErrUnknown, outcome.ErrStopped or the context's error, the command may still be applied.
+func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
+	p, err := r.replica.Register(c, r.Status().Ticks)
+	if err != nil {
+		return kv.Result{}, err
+	}
+	p.LimitAnswer(answerBytes)
+	defer p.Abandon()
+	r.inbox.put(func(a *arrivals) { a.proposals = append(a.proposals, p) })
+	select {
+	case o := <-p.Done():
+		return o.Result, o.Err
+	case <-ctx.Done():
+		return kv.Result{}, ctx.Err()
+	}
+}
+
+// Barrier returns once this member has applied everything that was committed when it was called, so that a read of its store is
+// linearizable (ReadIndex, thesis §6.4). Errors: those of package replica, or the context's.
+// Clients' reads use it through ClientBarrier; the start of a member, probes, leases and the admin endpoint use it as well.
+func (r *Runner) Barrier(ctx context.Context) error {
+	b := replica.NewBarrier()
+	r.inbox.put(func(a *arrivals) { a.barriers = append(a.barriers, b) })
+	result, err := wait(ctx, r, b.Done())
+	return cmp.Or(err, result)
+}
+
+// ClientBarrier is Barrier for a linearizable read of a client, and counts it in Stats.Reads. Probes, leases and the operator's
+// status requests use Barrier: they are not counted.
+func (r *Runner) ClientBarrier(ctx context.Context) error {
+	err := r.Barrier(ctx)
+	if err == nil {
+		r.counters.reads.Add(1)
+	}
+	return err
+}
+
+// ChangeMembership starts a membership change on the leader and returns the log position of its first entry. Errors:
+// *replica.RefusedError, outcome.ErrStopped, or the context's.
+func (r *Runner) ChangeMembership(ctx context.Context, c raft.Change) (raft.Position, error) {
+	return r.request(ctx, func(x *replica.Replica, done chan<- replica.ChangeOutcome) { x.Change(c, done) })
+}
+
+// TransferLeadership starts a transfer of leadership to a voter, or to any voter if to is 0. It does not wait until that voter
+// leads. Errors as for ChangeMembership.
+func (r *Runner) TransferLeadership(ctx context.Context, to raft.MemberID) error {
+	_, err := r.request(ctx, func(x *replica.Replica, done chan<- replica.ChangeOutcome) { x.Transfer(to, done) })
+	return err
+}
+
+func (r *Runner) request(ctx context.Context, start func(*replica.Replica, chan<- replica.ChangeOutcome)) (raft.Position, error) {
+	done := make(chan replica.ChangeOutcome, 1)
+	r.inbox.call(func(x *replica.Replica) { start(x, done) })
+	o, err := wait(ctx, r, done)
+	return o.At, cmp.Or(err, o.Err)
+}
+
+// WaitWhile polls every 10 ms until holds returns false, for at most timeout.
+func WaitWhile(ctx context.Context, timeout time.Duration, holds func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for holds() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+// sleep waits for d. It returns the context's error if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return ctx.Err()
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}

@@ -1,0 +1,230 @@
+package runner
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"time"
+
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/replica"
+)
+
+// runReplica is the main loop.
+func (r *Runner) runReplica() {
+	ticker := time.NewTicker(r.cfg.TickInterval)
+	defer ticker.Stop()
+	var in arrivals
+	for {
+		select {
+		case <-r.running.Done():
+			r.replica.Stop()
+			return
+		case <-ticker.C:
+			r.replica.Tick()
+			r.state.LastTick = time.Now()
+		case <-r.inbox.wake:
+			runtime.Gosched() // lets other goroutines add their input to this turn
+		}
+		in = r.inbox.take(in)
+		in.deliver(r.replica)
+		r.replica.Pump()
+		r.counters.turns.Add(1)
+		r.publish()
+		if s := r.Status(); r.disk.Recovered(s.Applied, s.Rebuilding) {
+			r.loops.Go(r.deleteQuarantined)
+		}
+	}
+}
+
+// sealAfter is how long the log writer must be idle before it seals the log.
+const sealAfter = 20 * time.Millisecond
+
+// runWriter is the log writer's loop. A failed write or fsync is never retried: the member stops.
+func (r *Runner) runWriter() {
+	seal := time.NewTimer(sealAfter)
+	defer seal.Stop()
+	for {
+		select {
+		case <-r.running.Done():
+			return
+		case job := <-r.logJobs:
+			job()
+			seal.Reset(sealAfter) // a compaction leaves segments to release, and no write may follow it
+		case <-seal.C:
+			more, err := r.sealLog()
+			if err != nil {
+				r.env.StorageFailed(err)
+				return
+			}
+			if more {
+				seal.Reset(sealAfter)
+			}
+		case <-r.wakeWriter:
+			if err := errors.Join(r.writeAll(), r.disk.Reserve()); err != nil {
+				r.env.StorageFailed(err)
+				return
+			}
+			seal.Reset(sealAfter)
+		}
+	}
+}
+
+// sealLog does the work on the log that can wait until the log writer is idle. more reports whether some of it is left.
+func (r *Runner) sealLog() (more bool, err error) {
+	if err = r.disk.Log.Seal(); err == nil {
+		more, err = r.disk.Log.Release()
+	}
+	if err != nil {
+		return false, fmt.Errorf("seal the log: %w", err)
+	}
+	return more, nil
+}
+
+// writeAll runs the replica's writer until nothing is left to write.
+func (r *Runner) writeAll() error {
+	r.disk.Space.SetUnwritten(false)
+	for {
+		w, err := r.replica.Writer().Run()
+		if errors.Is(err, wal.ErrNoSpace) {
+			r.disk.Space.SetUnwritten(true) // the replica's writer keeps the batch. It is retried after the next measurement
+			r.disk.Space.NoteLogFull(err)
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if w.Seq == 0 && len(w.MessagesAfterPersist) == 0 {
+			return nil
+		}
+		if len(w.MessagesAfterPersist) > 0 {
+			r.env.Send(w.MessagesAfterPersist)
+		}
+		if w.Seq != 0 {
+			r.inbox.put(func(a *arrivals) { a.written = append(a.written, replica.WriteResult{Seq: w.Seq}) })
+		}
+	}
+}
+
+// runApplier is the applier's loop. While there is nothing to apply, it purges compacted history from the store.
+func (r *Runner) runApplier() {
+	for {
+		select {
+		case <-r.running.Done():
+			return
+		case <-r.wakeApplier:
+		}
+		more := false
+		err := r.applyAll()
+		if err == nil {
+			more, err = r.replica.Applier().GC()
+		}
+		if err != nil {
+			r.env.StorageFailed(err)
+			return
+		}
+		if more {
+			signal(r.wakeApplier)
+		}
+	}
+}
+
+// applyAll runs the replica's applier until nothing is left to apply.
+func (r *Runner) applyAll() error {
+	for {
+		turn, err := r.replica.Applier().Run()
+		if err != nil || turn.Index == 0 {
+			return err
+		}
+		if turn.Installed {
+			r.counters.installed.Add(1)
+		}
+		r.inbox.put(func(a *arrivals) { a.applied = append(a.applied, turn) })
+	}
+}
+
+// runDiskWatch measures free space and reports it to the replica.
+func (r *Runner) runDiskWatch() {
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-r.running.Done():
+			return
+		case <-ticker.C:
+		case <-r.disk.Space.MeasureRequested():
+		}
+		space, err := r.disk.Space.Measure()
+		if err != nil {
+			r.cfg.Logger.Error(err, "cannot measure free disk space: using the last measurement")
+			continue
+		}
+		r.inbox.call(func(x *replica.Replica) { x.ReportSpace(space) })
+		if r.disk.Space.NeedsRetry() {
+			signal(r.wakeWriter)
+		}
+	}
+}
+
+// replicaEnv implements replica.Env: it starts the effects that the replica requests.
+type replicaEnv struct{ *Runner }
+
+func (e replicaEnv) Send(msgs []raft.Message) {
+	for i := range msgs {
+		if f, ok := msgs[i].Body.(raft.Forward); ok {
+			e.counters.forwarded.Add(uint64(len(f.Proposals)))
+		}
+	}
+	e.env.Send(msgs)
+}
+
+func (e replicaEnv) WriterReady()               { signal(e.wakeWriter) }
+func (e replicaEnv) ApplierReady()              { signal(e.wakeApplier) }
+func (e replicaEnv) Events(events []raft.Event) { e.env.Events(events) }
+
+// Fetch reads old entries of the log on a goroutine of its own. Learners get them at a bounded rate.
+func (e replicaEnv) Fetch(f raft.Fetch) {
+	learner := !f.Repair && f.To != e.state.Self && e.state.Suffrage(f.To) == raft.SuffrageLearner
+	e.loops.Go(func() {
+		if learner {
+			f.MaxBytes = min(f.MaxBytes, catchUpBytes)
+		}
+		span, err := e.disk.Log.Read(f.From, f.MaxBytes)
+		if err != nil {
+			e.cfg.Logger.Info("cannot read old entries from the log", "peer", f.To.String(), "index", f.From, "error", err.Error())
+			span = raft.Span{}
+		}
+		if learner && sleep(e.running, e.catchUp.delay(f.To, span, e.Status().Commit)) != nil {
+			return
+		}
+		e.inbox.call(func(x *replica.Replica) { x.Fetched(f, span) })
+	})
+}
+
+// CompactLog compacts the log once the store holds the removed entries durably.
+func (e replicaEnv) CompactLog(start raft.LogStart) {
+	e.storeWork.Go(func() {
+		err := e.disk.PrepareCompaction(start, e.cfg.Tuning.KeepEntries)
+		if err == nil {
+			err = e.runOnLogWriter(func() error { return e.disk.CompactLog(start) })
+		}
+		if errors.Is(err, outcome.ErrStopped) {
+			return
+		}
+		e.inbox.call(func(x *replica.Replica) {
+			if err := x.LogCompacted(start, err); err != nil {
+				e.env.StorageFailed(err)
+			}
+		})
+	})
+}
+
+func (e replicaEnv) MembershipChanged(m raft.Membership) {
+	e.state.Membership = m
+	e.catchUp.retain(m)
+	e.env.MembershipChanged(m)
+}
+
+func (e replicaEnv) Removed() { e.env.Removed() }

@@ -1,0 +1,118 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/testr"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/replication/storage/ondisk"
+	"raftsman.dev/node/store/kv"
+)
+
+// alone is the environment of a member without peers.
+type alone struct{ t *testing.T }
+
+func (alone) Send([]raft.Message)               {}
+func (alone) MembershipChanged(raft.Membership) {}
+func (alone) Removed()                          {}
+func (alone) Events([]raft.Event)               {}
+func (a alone) StorageFailed(err error)         { a.t.Errorf("storage failed: %v", err) }
+
+func (alone) SendSnapshot(context.Context, raft.MemberID, func(io.ReadWriter) error) error {
+	return errors.New("there is no peer")
+}
+
+// newRunner starts a runner on a real disk. Its disk is closed at the end of the test.
+func newRunner(t *testing.T) *Runner {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "data")
+	dir, err := datadir.Open(vfs.OS(), path, "a", 1, datadir.Random64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := testr.New(t)
+	store := ondisk.Pebble{Options: kv.Options{MemTableBytes: 4 << 20}, Running: t.Context(), Failed: alone{t}.StorageFailed, Logger: log}
+	disk, restored, err := storage.Open(storage.Config{Dir: dir, FS: vfs.OS(), Path: path, Home: datadir.Home{Address: "a:1"}, OpenStore: store.Open, Logger: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := New(Config{
+		Core:         raft.Config{ID: dir.Identity().Member, Boot: dir.Identity().Boot, ElectionTicks: 5, HeartbeatTicks: 1, Rand: rand.New(rand.NewPCG(1, 2))},
+		Tuning:       replica.Tuning{KeepEntries: 100},
+		TickInterval: 10 * time.Millisecond, Cluster: func() raft.ClusterID { return 1 }, SnapshotBytesPerSecond: 1 << 20, Logger: log,
+	}, disk, restored, alone{t})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Start()
+	t.Cleanup(func() {
+		r.Stop()
+		if !r.WaitForStore(time.Minute) {
+			t.Error("the store is still in use")
+		}
+		if err := errors.Join(disk.Close(), dir.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	return r
+}
+
+func put(key string) kv.Command {
+	return kv.Command{Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte("v")}}}}}
+}
+
+// A member that is bootstrapped leads, applies commands and confirms reads. After Stop every request fails.
+func TestRunner(t *testing.T) {
+	r := newRunner(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	self := raft.Member{ID: r.Status().Self, Name: "a", PeerAddress: "a:1"}
+	for range 2 { // repeated, it does nothing
+		if err := r.Bootstrap(ctx, self); err != nil {
+			t.Fatal(err)
+		}
+	}
+	WaitWhile(ctx, time.Minute, func() bool { return !r.Status().Leads() })
+	res, err := r.Propose(ctx, put("k"), 0)
+	if err != nil || res.Revision != 2 {
+		t.Fatalf("a put: revision %d, %v", res.Revision, err)
+	}
+	if err := r.Barrier(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if s := r.Status(); s.Name(s.Self) != "a" || s.LeaderTerm() == 0 || s.OtherLeader() != 0 || s.Applied < s.Commit {
+		t.Errorf("status %+v", s)
+	}
+	r.Stop()
+	WaitWhile(ctx, time.Minute, func() bool {
+		_, err = r.Propose(ctx, put("late"), 0)
+		return err == nil
+	})
+	if !errors.Is(err, outcome.ErrStopped) {
+		t.Errorf("a put after Stop: %v", err)
+	}
+}
+
+// A goroutine that the store blocks does not delay the end of a member without a bound.
+func TestWaitIsBounded(t *testing.T) {
+	r := newRunner(t)
+	release := make(chan struct{})
+	r.storeWork.Go(func() { <-release })
+	r.Stop()
+	if r.WaitForStore(time.Millisecond) {
+		t.Error("WaitForStore reports that nothing uses the store, and a goroutine still does")
+	}
+	close(release)
+}

@@ -1,0 +1,92 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/snapshot"
+	"raftsman.dev/node/store/kv"
+)
+
+const (
+	// ResumeTimeout is how long sender and receiver keep an interrupted snapshot so that it can be resumed.
+	ResumeTimeout = 5 * time.Minute
+	// maxKeptSnapshots is how many interrupted snapshots a sender keeps.
+	maxKeptSnapshots = 4
+)
+
+// snapshots sends snapshots of this member's state to peers, and receives theirs.
+type snapshots struct {
+	transfers  *snapshot.Transfers
+	sender     *snapshot.Sender
+	dispatcher *snapshot.Dispatcher
+	receiver   *snapshot.Receiver
+}
+
+func newSnapshots(r *Runner) snapshots {
+	store, name := r.disk.Store, func(id raft.MemberID) string { return r.Status().Name(id) }
+	policy := snapshot.ResumePolicy{Timeout: ResumeTimeout, MaxKept: maxKeptSnapshots, After: func(d time.Duration, f func()) { time.AfterFunc(d, f) }}
+	s := snapshots{transfers: snapshot.NewTransfers(time.Now, r.cfg.Logger)}
+	s.sender = snapshot.NewSender(snapshot.SenderConfig{
+		Cluster: r.cfg.Cluster, Name: name, ResumePolicy: policy, NewID: func() snapshot.ID { return snapshot.ID(datadir.RandomID()) },
+		Pin: func() (*kv.View, raft.LogStart, error) {
+			view := store.View()
+			start, err := replica.LogStartOf(view.Applied())
+			if err != nil {
+				return nil, raft.LogStart{}, errors.Join(err, view.Close())
+			}
+			return view, start, nil
+		},
+	}, s.transfers)
+	s.receiver = snapshot.NewReceiver(snapshot.ReceiverConfig{
+		Cluster: r.cfg.Cluster, Name: name, ResumePolicy: policy, BeginImport: store.BeginImport, Install: r.installSnapshot,
+	}, s.transfers)
+	s.dispatcher = snapshot.NewDispatcher(s.sender, snapshot.NewThrottle(int64(r.cfg.SnapshotBytesPerSecond), time.Now), r.env.SendSnapshot, sleep)
+	return s
+}
+
+// Transfers returns the snapshots that this member is sending or receiving.
+func (r *Runner) Transfers() *snapshot.Transfers { return r.snapshots.transfers }
+
+// DropInterrupted discards the interrupted snapshots. They can no longer be resumed.
+func (r *Runner) DropInterrupted() error { return errors.Join(r.sender.Close(), r.receiver.Close()) }
+
+// ReceiveSnapshot receives a peer's snapshot over a connection, and returns once log and store have switched to it.
+func (r *Runner) ReceiveSnapshot(from raft.MemberID, c io.ReadWriter) error {
+	return r.snapshots.receiver.Receive(from, c)
+}
+
+// installSnapshot passes a received snapshot to the replica. It returns nil once log and store have switched to it.
+func (r *Runner) installSnapshot(from raft.MemberID, start raft.LogStart, state *kv.Import) error {
+	done := make(chan error, 1)
+	r.inbox.call(func(x *replica.Replica) { x.InstallSnapshot(from, start, state, done) })
+	result, err := wait(context.Background(), r, done)
+	return cmp.Or(err, result)
+}
+
+// SendSnapshot sends a snapshot of this member's newest state over a separate connection.
+func (e replicaEnv) SendSnapshot(to raft.MemberID) {
+	term := e.Status().Term
+	e.loops.Go(func() {
+		at, err := e.sendSnapshot(to, term)
+		e.inbox.call(func(x *replica.Replica) { x.SnapshotSent(to, at, err == nil) })
+	})
+}
+
+func (r *Runner) sendSnapshot(to raft.MemberID, term raft.Term) (raft.Position, error) {
+	if r.Status().IsDiverged() {
+		return raft.Position{}, outcome.ErrDiverged
+	}
+	at, first, err := r.snapshots.dispatcher.Send(r.running, to, term, func() raft.Index { return r.Status().First })
+	if first && err != nil {
+		r.cfg.Logger.Info("cannot send a snapshot", "peer", r.Status().Name(to), "error", err.Error())
+	}
+	return at, err
+}

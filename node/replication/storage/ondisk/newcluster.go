@@ -1,0 +1,146 @@
+package ondisk
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/kv"
+)
+
+// Survivor describes the stopped member from which NewCluster makes a cluster.
+type Survivor struct {
+	DataDir string
+	// PeerAddress is the host:port at which new members reach it.
+	PeerAddress string
+	// Member is the ID that the member must have; 0 accepts any.
+	Member raft.MemberID
+	// Cluster is the ID of the new cluster; 0 draws a random one.
+	Cluster raft.ClusterID
+	// Bump is how far the revision is raised. The store is then compacted there, so that no watcher or cache keeps a write
+	// that only other members had.
+	Bump kv.Revision
+}
+
+// NewCluster makes the stopped member of a data directory the only voter of a new cluster. It applies the member's whole log,
+// whose last entries may be acknowledged writes even if they are not known to be committed. The member gets a new member ID and a
+// new cluster ID, so that it and the members of the old cluster always reject each other.
+//
+// An interrupted call can be repeated. So can a successful one for the same Cluster, which then changes nothing. If the checks
+// before the first change fail, the directory is unchanged.
+func NewCluster(s Survivor) (datadir.Identity, error) {
+	if err := checkPeerAddress(s.PeerAddress); err != nil {
+		return datadir.Identity{}, err
+	}
+	dir, err := datadir.OpenStopped(vfs.OS(), s.DataDir)
+	if err != nil {
+		return datadir.Identity{}, err
+	}
+	unfinished, err := dir.NewClusterUnfinished()
+	switch id := dir.Identity(); {
+	case err != nil:
+	case id.Cluster == s.Cluster && !unfinished:
+		if id.Member == s.Member {
+			err = fmt.Errorf("%v is the ID of the old cluster: choose another one for the new cluster", s.Cluster)
+		}
+	case s.Member != 0 && id.Member != s.Member && !(unfinished && (s.Cluster == 0 || s.Cluster == id.Cluster)): // an interrupted call has replaced the IDs
+		err = fmt.Errorf("it holds member %v, not %v: check that it is the right volume", id.Member, s.Member)
+	default:
+		err = leaveCluster(dir, s)
+	}
+	if err := errors.Join(err, dir.Close()); err != nil {
+		return datadir.Identity{}, fmt.Errorf("create a new cluster from data directory %s: %w", s.DataDir, err)
+	}
+	return dir.Identity(), nil
+}
+
+func checkPeerAddress(address string) error {
+	if host, _, err := net.SplitHostPort(address); err != nil || host == "" {
+		return fmt.Errorf("--advertise-peer is %q: set it to the host:port at which other members will reach this one", address)
+	}
+	return nil
+}
+
+// leaveCluster opens and checks store and log, and rewrites them.
+func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
+	if reason, err := dir.StoreDamage(); err != nil || reason != "" {
+		return errors.Join(err, fmt.Errorf("the store is damaged, and can be rebuilt only from another member: %s: %w", reason, kv.ErrCorrupt))
+	}
+	store, err := kv.Open(dir.Store(), smallStore())
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	covered, err := storage.CoveredBy(store)
+	if err != nil {
+		return err
+	}
+	log, restored, err := wal.Open(vfs.OS(), dir.Log(), wal.Options{Covered: covered})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+	if covered.Position.Index < restored.LogStart.Position.Index {
+		return fmt.Errorf("the store ends at entry %d and the log begins after entry %d: only another member has the entries between them: %w", covered.Position.Index, restored.LogStart.Position.Index, kv.ErrCorrupt)
+	}
+	continues := logContinues(restored, covered.Position)
+	if !continues { // the new log begins after both
+		end := restored.LogStart.Position.Index + raft.Index(len(restored.Entries))
+		restored.Entries, restored.LogStart.Position = nil, raft.Position{Index: max(end, covered.Position.Index), Term: covered.Position.Term}
+	}
+	self := raft.Member{ID: raft.MemberID(datadir.RandomID()), Name: dir.Identity().Name, PeerAddress: s.PeerAddress}
+	start, err := raft.NewCluster(restored, self)
+	if err != nil {
+		return err
+	}
+	if err := dir.BeginNewCluster(self.ID, cmp.Or(s.Cluster, raft.ClusterID(datadir.RandomID()))); err != nil {
+		return err
+	}
+	if continues {
+		if err := applyLog(store, log); err != nil {
+			return err
+		}
+	}
+	// New members receive the state as a snapshot, because no entry raises the revision.
+	if err := store.Detach(appliedAt(start), s.Bump); err != nil {
+		return err
+	}
+	if err := restartLog(log, start); err != nil {
+		return err
+	}
+	return dir.FinishNewCluster()
+}
+
+// logContinues reports whether the log contains the position of the store. It does not if the member has stopped between the switch
+// to a snapshot and the restart of its log, or if NewCluster was interrupted after Detach. No entry of such a log may be applied.
+func logContinues(log raft.Restored, store raft.Position) bool {
+	return store == log.LogStart.Position || slices.ContainsFunc(log.Entries, func(e raft.Entry) bool { return e.Position() == store })
+}
+
+// applyLog applies all entries that the store lacks. It ignores their changes of the membership.
+func applyLog(store *kv.Store, log *wal.Log) error {
+	const spanBytes = 4 << 20
+	for {
+		span, err := log.Read(raft.Index(store.Applied().Index+1), spanBytes)
+		if err != nil || len(span.Entries) == 0 {
+			return err
+		}
+		entries := make([]kv.Entry, len(span.Entries))
+		for i, e := range span.Entries {
+			entries[i] = kv.Entry{Index: uint64(e.Index), Term: uint64(e.Term), NoAnswer: true}
+			if e.Kind == raft.EntryCommand {
+				entries[i].Command = e.Payload
+			}
+		}
+		if _, err := store.Apply(entries, 0, nil); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package ondisk
+
+import (
+	"context"
+	"errors"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/testr"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/replication/storage"
+)
+
+// A store without disk space waits until the member stops. Then it learns so at once, and its retries are slowed down.
+func TestWaitForSpace(t *testing.T) {
+	running, stop := context.WithCancel(t.Context())
+	p, space := Pebble{Running: running, Logger: testr.New(t)}, storage.NewSpace(storage.Config{})
+	ended := make(chan error, 1)
+	go func() {
+		for {
+			if err := p.waitForSpace(space, syscall.ENOSPC); err != nil {
+				ended <- err
+				return
+			}
+		}
+	}()
+	<-space.MeasureRequested() // it waits, and has asked for a measurement
+	stop()
+	if err := <-ended; !errors.Is(err, outcome.ErrStopped) || !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("the wait ended with %v", err)
+	}
+	if start := time.Now(); p.waitForSpace(space, syscall.ENOSPC) == nil || time.Since(start) < stoppingPause {
+		t.Error("the retries of a stopping member are not slowed down")
+	}
+}
+
+// Errors that pass do not stop the member; others do.
+func TestTransientErrors(t *testing.T) {
+	for err, want := range map[error]bool{syscall.ENOSPC: true, syscall.EDQUOT: true, syscall.EMFILE: true, syscall.EIO: false} {
+		if got := transient([]any{"flush", err}); got != want {
+			t.Errorf("%v: transient %v, want %v", err, got, want)
+		}
+	}
+}

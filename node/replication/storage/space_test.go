@@ -1,0 +1,53 @@
+package storage
+
+import (
+	"fmt"
+	"testing"
+
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/raft"
+)
+
+// TestDiskBounds: the bounds leave most of a small volume usable, and enough free space on a large one for the store's
+// compactions. The state does not change back and forth at a bound.
+func TestDiskBounds(t *testing.T) {
+	const mib, gib = 1 << 20, 1 << 30
+	c := Bounds{}
+	for _, v := range []struct{ size, low, out, segment int64 }{
+		{256 * mib, 32 * mib, 8 * mib, 4 * mib}, {gib, 128 * mib, 32 * mib, 16 * mib},
+		{4 * gib, 512 * mib, 128 * mib, 64 * mib}, {100 * gib, gib, 128 * mib, 64 * mib}, {32 * mib, 4 * mib, mib, mib},
+	} {
+		if low, out, segment := c.low(v.size), c.out(v.size), SegmentBytes(v.size); low != v.low || out != v.out || segment != v.segment {
+			t.Errorf("a volume of %d MiB: low at %d MiB, out at %d, segments of %d", v.size/mib, low/mib, out/mib, segment/mib)
+		}
+	}
+	s, seen := raft.Space{}, ""
+	for _, free := range []int64{200, 129, 127, 130, 159, 31, 39, 41, 161, 129} {
+		s = c.evaluate(s, free*mib, gib)
+		seen += fmt.Sprintf("%d %v, ", free, s)
+	}
+	const want = "200 has space, 129 has space, 127 low on space, 130 low on space, 159 low on space, 31 out of space, 39 out of space, 41 low on space, 161 has space, 129 has space, "
+	if seen != want {
+		t.Errorf("states: %s", seen)
+	}
+	own := Bounds{Low: 5, Out: 3}
+	if own.low(gib) != 5 || own.out(gib) != 3 {
+		t.Error("explicit bounds are ignored")
+	}
+}
+
+// TestRetryOnlyWhatWaits: a measurement wakes the log writer only if it has failed for lack of space before.
+func TestRetryOnlyWhatWaits(t *testing.T) {
+	s := NewSpace(Config{})
+	if s.NeedsRetry() {
+		t.Error("a retry is requested although nothing has failed")
+	}
+	s.SetUnwritten(true)
+	if !s.NeedsRetry() {
+		t.Error("no retry for a batch for which there was no space")
+	}
+	s.SetUnwritten(false)
+	if !s.NoteLogFull(wal.ErrNoSpace) || !s.NeedsRetry() {
+		t.Error("no retry for a segment for which there was no space")
+	}
+}

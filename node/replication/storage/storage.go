@@ -1,0 +1,221 @@
+// Package storage opens, checks and repairs a member's log and store, and watches the free space of their volume. Both the
+// member and the simulator use it.
+//
+// # Opening
+//
+// The store opens first, then the log. The log may lack entries that the store holds durably. If the store is damaged and the
+// log is intact, the store is quarantined and an empty one replaces it. The new store gets its state from the log, or from a
+// peer's snapshot if the log was compacted. The quarantined store is deleted when the new one has caught up. Any other damage
+// is an error: the member must be replaced.
+//
+// # Copies
+//
+// A data directory, a volume or a snapshot of one can be copied, and the copy can be started while the original runs.
+// A copy must not take part in the original's cluster, whether the original runs or not: both would vote with one
+// identity. So the directory records where its member runs (datadir.Home): the peer address, and the place of the
+// directory in its file system. A start at another address is rejected, unless one of these shows that the directory
+// was moved:
+//
+//   - The directory is at the same place. Under an operator this does not count: addresses are names there, which do not
+//     change, and the snapshot of a volume keeps the place.
+//   - The membership on disk has the new address already (etcdctl member update).
+//   - The user confirms it (--moved).
+//
+// A copy of a whole machine passes this check, and so does a directory that is started with the address of the
+// original. While the original runs, its peers reject such a copy (see package transport). Package ondisk makes a
+// copy the only member of a cluster of its own (NewCluster).
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/kv"
+)
+
+// Config configures a Disk.
+type Config struct {
+	// Dir is the data directory. The caller has opened it, and closes it after the Disk.
+	Dir *datadir.Dir
+	FS  vfs.FS
+	// Path is the data directory's path.
+	Path string
+	// Home is where the member runs now.
+	Home datadir.Home
+	// Managed says that an operator manages the member. Moved says that the user has confirmed a move to another address.
+	Managed, Moved bool
+	// Program is the name of this program in commands that errors recommend.
+	Program string
+	// Bounds are the free space at which the volume counts as low on space and as out of space.
+	Bounds Bounds
+	// SegmentBytes is the size of the log's segments; 0 derives it from the size of the volume.
+	SegmentBytes int64
+	// KeepBytes is how many bytes of the newest entries the log keeps in memory when it opens.
+	KeepBytes int
+	// OpenStore opens the store in a directory. In an empty directory it creates a new one.
+	OpenStore func(dir string, s *Space) (*kv.Store, error)
+	// Quarantined is called after a damaged store was quarantined, before a new one opens in its place.
+	Quarantined func(reason error)
+	Logger      logr.Logger
+}
+
+// Disk is a member's open log and store.
+type Disk struct {
+	Log   *wal.Log
+	Store *kv.Store
+	Space *Space
+
+	cfg Config
+	// quarantined says that the data directory still holds a quarantined store. It is deleted once the new store has applied
+	// catchUpIndex. Only the goroutine that calls Recovered uses both fields.
+	quarantined  bool
+	catchUpIndex raft.Index
+}
+
+// IsUnusable reports whether an error of a start means that the data directory is damaged or a copy.
+func IsUnusable(err error) bool {
+	causes := []error{datadir.ErrCopy, datadir.ErrCorrupt, wal.ErrCorrupt, wal.ErrMissing, kv.ErrCorrupt, raft.ErrMalformed}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}
+
+// Open opens log and store. The error matches datadir.ErrCopy if the directory is a copy, and wal.ErrCorrupt, wal.ErrMissing or
+// kv.ErrCorrupt if data is damaged that the member cannot rebuild. After an error only cfg.Dir is open.
+func Open(cfg Config) (*Disk, raft.Restored, error) {
+	d := &Disk{cfg: cfg, Space: NewSpace(cfg)}
+	if _, err := d.Space.Measure(); err != nil {
+		return nil, raft.Restored{}, err
+	}
+	restored, err := d.openUnlessCopy()
+	if err == nil {
+		err = cfg.Dir.PersistBoot()
+	}
+	if err != nil {
+		return nil, raft.Restored{}, errors.Join(err, d.Close())
+	}
+	return d, restored, nil
+}
+
+// Close closes store and log. It does not flush the store, because the log holds the entries that are not flushed.
+func (d *Disk) Close() error {
+	var errs []error
+	if d.Store != nil {
+		errs = append(errs, d.Store.Close())
+	}
+	if d.Log != nil {
+		errs = append(errs, d.Log.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// openStoreAndLog opens the store and then the log, and replaces a damaged store.
+func (d *Disk) openStoreAndLog() (raft.Restored, error) {
+	damage := d.openStore()
+	if damage != nil && !errors.Is(damage, kv.ErrCorrupt) {
+		return raft.Restored{}, damage
+	}
+	covered, err := CoveredBy(d.Store)
+	if err != nil {
+		return raft.Restored{}, err
+	}
+	log, restored, err := wal.Open(d.cfg.FS, d.cfg.Dir.Log(), wal.Options{
+		Create: d.cfg.Dir.Identity().Cluster == 0, Covered: covered,
+		SegmentBytes: cmp.Or(d.cfg.SegmentBytes, SegmentBytes(d.Space.Size())), KeepBytes: d.cfg.KeepBytes,
+	})
+	if err != nil {
+		return raft.Restored{}, errors.Join(fmt.Errorf("log of data directory %s: %w", d.cfg.Path, err), damage)
+	}
+	d.Log = log
+	if damage == nil {
+		if applied := d.Store.Applied(); applied.Index > 0 && applied.Index < uint64(restored.LogStart.Position.Index) {
+			damage = replica.StoreBehindLog(restored.LogStart, applied)
+		}
+	}
+	if damage != nil {
+		if err := d.replaceStore(damage); err != nil {
+			return raft.Restored{}, err
+		}
+	}
+	d.quarantined, err = d.cfg.Dir.HasQuarantinedStore()
+	return restored, err
+}
+
+// CoveredBy returns the position up to which the log need not hold entries, because a newly opened store holds them. Everything
+// in such a store is durable. It returns the zero LogStart if the store is empty or nil.
+func CoveredBy(store *kv.Store) (raft.LogStart, error) {
+	if store == nil || store.Applied().Index == 0 {
+		return raft.LogStart{}, nil
+	}
+	return replica.LogStartOf(store.Applied())
+}
+
+// openStore opens the store. It returns an error that matches kv.ErrCorrupt if the store is marked as damaged.
+func (d *Disk) openStore() error {
+	reason, err := d.cfg.Dir.StoreDamage()
+	if err != nil {
+		return err
+	}
+	if reason != "" {
+		return fmt.Errorf("store of data directory %s: %s: %w", d.cfg.Path, reason, kv.ErrCorrupt)
+	}
+	d.Store, err = d.cfg.OpenStore(d.cfg.Dir.Store(), d.Space)
+	return err
+}
+
+// replaceStore quarantines the damaged store and opens an empty one.
+func (d *Disk) replaceStore(damage error) error {
+	if d.Store != nil {
+		// The store is no longer needed, and closing a damaged store may fail.
+		_ = d.Store.Close()
+		d.Store = nil
+	}
+	if err := d.cfg.Dir.QuarantineStore(); err != nil {
+		return err
+	}
+	if d.cfg.Quarantined != nil {
+		d.cfg.Quarantined(damage)
+	}
+	return d.openStore()
+}
+
+// SetCatchUpIndex sets the index up to which a new store must have applied the log before the quarantined one is deleted:
+// the commit index that the member knew when it started.
+func (d *Disk) SetCatchUpIndex(index raft.Index) { d.catchUpIndex = index }
+
+// Recovered reports, once, that the new store has caught up. The caller must then call DeleteQuarantined.
+func (d *Disk) Recovered(applied raft.Index, rebuilding bool) bool {
+	if !d.quarantined || rebuilding || applied < d.catchUpIndex {
+		return false
+	}
+	d.quarantined = false
+	return true
+}
+
+// DeleteQuarantined deletes the quarantined store. After an error the next start deletes it.
+func (d *Disk) DeleteQuarantined() error { return d.cfg.Dir.DeleteQuarantinedStore() }
+
+// RecordDamage returns the error with which the member must stop after a failure of its storage. If err reports a
+// damaged store, RecordDamage first records that in the data directory, so that the next start replaces the store. It
+// is safe for concurrent use.
+func RecordDamage(dir *datadir.Dir, err error) error {
+	if !errors.Is(err, kv.ErrCorrupt) {
+		return err
+	}
+	err = fmt.Errorf("the store is damaged; the next start replaces it from the log or a peer's snapshot: %w", err)
+	return errors.Join(err, dir.MarkStoreDamaged(err.Error()))
+}
+
+// RecordDivergence records that the store's state differs from the majority's, so that the next start replaces the store. It
+// returns the recorded reason, and an error if it cannot record it.
+func RecordDivergence(dir *datadir.Dir, d raft.Divergence) (reason, err error) {
+	reason = fmt.Errorf("the state at index %d has the checksum %08x, but %08x on the majority of members", d.Index, d.Own, d.Majority)
+	return reason, dir.MarkStoreDamaged(reason.Error())
+}

@@ -1,0 +1,276 @@
+package grpcmeter
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+
+	"raftsman.dev/node/server/admission"
+)
+
+const testLimit = 2 << 20
+
+// server is a metered server on a network in memory.
+type server struct {
+	pb.UnimplementedKVServer
+	pb.UnimplementedWatchServer
+	pb.UnimplementedLeaseServer
+	quota    *quota.Quota
+	listener *bufconn.Listener
+	puts     atomic.Int64
+}
+
+func (s *server) Put(ctx context.Context, _ *pb.PutRequest) (*pb.PutResponse, error) {
+	ReleaseRequest(ctx)
+	s.puts.Add(1)
+	return &pb.PutResponse{}, nil
+}
+
+// Range never responds.
+func (s *server) Range(ctx context.Context, _ *pb.RangeRequest) (*pb.RangeResponse, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// Watch sends one response and reads nothing.
+func (s *server) Watch(w pb.Watch_WatchServer) error {
+	err := w.Send(&pb.WatchResponse{})
+	<-w.Context().Done()
+	return err
+}
+
+// LeaseKeepAlive reads everything.
+func (s *server) LeaseKeepAlive(l pb.Lease_LeaseKeepAliveServer) (err error) {
+	for err == nil {
+		_, err = l.Recv()
+	}
+	return err
+}
+
+// withServer runs a test with a simulated clock, and checks that nothing stays charged after it.
+func withServer(t *testing.T, test func(*testing.T, *server)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &server{quota: quota.New(testLimit), listener: bufconn.Listen(1 << 16)}
+		g := grpc.NewServer(append(Options(s.quota, insecure.NewCredentials()),
+			grpc.ForceServerCodecV2(Codec{encoding.GetCodecV2("proto")}), grpc.InitialWindowSize(testLimit))...)
+		pb.RegisterKVServer(g, s)
+		pb.RegisterWatchServer(g, s)
+		pb.RegisterLeaseServer(g, s)
+		go g.Serve(s.listener)
+		defer s.checkUsed(t, 0, 0)
+		defer g.Stop()
+		test(t, s)
+	})
+}
+
+func (s *server) checkUsed(t *testing.T, least, most int64) {
+	t.Helper()
+	synctest.Wait()
+	if used := s.quota.Used(); used < least || used > most {
+		t.Errorf("%d bytes are charged, want %d to %d", used, least, most)
+	}
+}
+
+// rawClient writes frames, and grants no window for responses. It ignores write errors: closed reports a disconnection.
+type rawClient struct {
+	*http2.Framer
+	conn   net.Conn
+	opened uint32
+	ended  atomic.Uint32 // streams whose status has arrived
+	closed atomic.Bool
+}
+
+func (s *server) dialRaw(t *testing.T) *rawClient {
+	conn, err := s.listener.Dial()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &rawClient{Framer: http2.NewFramer(conn, conn), conn: conn}
+	_, _ = conn.Write([]byte(http2.ClientPreface))
+	_ = c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
+	go func() {
+		defer c.closed.Store(true)
+		for f, err := c.ReadFrame(); err == nil; f, err = c.ReadFrame() {
+			if h, ok := f.(*http2.HeadersFrame); ok && h.StreamEnded() {
+				c.ended.Add(1)
+			}
+		}
+	}()
+	return c
+}
+
+// open opens a stream with further header fields as names and values.
+func (c *rawClient) open(method string, more ...string) uint32 {
+	var block bytes.Buffer
+	encoder := hpack.NewEncoder(&block)
+	for field := range slices.Chunk(append([]string{":method", "POST", ":scheme", "http", ":authority", "a", ":path", method, "content-type", "application/grpc"}, more...), 2) {
+		_ = encoder.WriteField(hpack.HeaderField{Name: field[0], Value: field[1]})
+	}
+	c.opened++
+	id := 2*c.opened - 1
+	_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block.Bytes(), EndHeaders: true})
+	return id
+}
+
+// sendPart sends all but the last byte of a message, in frames of the given size.
+func (c *rawClient) sendPart(id uint32, size, frameSize int) {
+	for part := range slices.Chunk(append(prefix(size), make([]byte, size-1)...), frameSize) {
+		_ = c.WriteData(id, false, part)
+	}
+}
+
+func prefix(size int) []byte { return binary.BigEndian.AppendUint32([]byte{0}, uint32(size)) }
+
+// TestShareOfConnection checks that the server ends the streams that exceed a connection's share, and keeps the connection.
+func TestShareOfConnection(t *testing.T) {
+	const put = pb.KV_Put_FullMethodName
+	for name, x := range map[string]struct {
+		memory uint32 // at least, of one stream
+		send   func(*rawClient)
+	}{
+		"no message":     {4 << 10, func(c *rawClient) { c.open(put) }},
+		"large headers":  {16 << 10, func(c *rawClient) { c.open(put, "a", strings.Repeat("a", 16<<10)) }},
+		"large messages": {100 << 10, func(c *rawClient) { c.sendPart(c.open(put), 100<<10, maxFrameBytes) }},
+		"tiny frames":    {40 << 10, func(c *rawClient) { c.sendPart(c.open(put), 1<<10, 1) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withServer(t, func(t *testing.T, s *server) {
+				c, room := s.dialRaw(t), testLimit/2/x.memory
+				for range 2 * room {
+					x.send(c)
+				}
+				s.checkUsed(t, testLimit/3, testLimit/2)
+				if open := c.opened - c.ended.Load(); open > room || c.closed.Load() {
+					t.Errorf("%d streams are open, there is room for %d; disconnected: %v", open, room, c.closed.Load())
+				}
+				for i := range c.opened {
+					_ = c.WriteRSTStream(2*i+1, http2.ErrCodeCancel)
+				}
+				s.checkUsed(t, 0, 0)
+			})
+		})
+	}
+}
+
+// TestDeadlines checks which clients are disconnected.
+func TestDeadlines(t *testing.T) {
+	for name, x := range map[string]struct {
+		closed bool
+		send   func(*rawClient)
+	}{
+		"unfinished request": {true, func(c *rawClient) { c.open(pb.KV_Put_FullMethodName) }},
+		"unread response":    {true, func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Put_FullMethodName), true, prefix(0)) }},
+		"full stream that is not read": {true, func(c *rawClient) {
+			id := c.open(pb.Watch_Watch_FullMethodName)
+			synctest.Wait()
+			c.sendPart(id, testLimit/2, maxFrameBytes)
+		}},
+		"slow handler": {false, func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Range_FullMethodName), true, prefix(0)) }},
+		"idle stream":  {false, func(c *rawClient) { c.open(pb.Lease_LeaseKeepAlive_FullMethodName) }},
+		"slow client": {false, func(c *rawClient) {
+			id := c.open(pb.KV_Put_FullMethodName)
+			for i := range 5 {
+				<-time.After(19 * time.Second)
+				_ = c.WriteData(id, i == 4, []byte{0})
+			}
+			for range 5 {
+				<-time.After(19 * time.Second)
+				_ = c.WriteWindowUpdate(id, 1)
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withServer(t, func(t *testing.T, s *server) {
+				c := s.dialRaw(t)
+				x.send(c)
+				if <-time.After(31 * time.Second); c.closed.Load() != x.closed {
+					t.Errorf("disconnected: %v, want %v", c.closed.Load(), x.closed)
+				}
+			})
+		})
+	}
+}
+
+// TestLongStream checks that no charge accumulates, even with padding and with fields that have their default value.
+func TestLongStream(t *testing.T) {
+	withServer(t, func(t *testing.T, s *server) {
+		c := s.dialRaw(t)
+		id := c.open(pb.Lease_LeaseKeepAlive_FullMethodName)
+		for range 2000 {
+			_ = c.WriteDataPadded(id, false, append(prefix(2), 1<<3, 0), make([]byte, 10))
+		}
+		s.checkUsed(t, streamOverhead, streamOverhead+1<<10)
+	})
+}
+
+// TestConcurrentLargeRequests checks that some of too many requests succeed, and that the others are not executed.
+func TestConcurrentLargeRequests(t *testing.T) {
+	withServer(t, func(t *testing.T, s *server) {
+		dial := func(ctx context.Context, _ string) (net.Conn, error) { return s.listener.DialContext(ctx) }
+		c, err := grpc.NewClient("passthrough:a", grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		var all sync.WaitGroup
+		var succeeded atomic.Int64
+		for range 40 {
+			all.Go(func() {
+				switch _, err := pb.NewKVClient(c).Put(t.Context(), &pb.PutRequest{Value: make([]byte, testLimit/8)}); status.Code(err) {
+				case codes.OK:
+					succeeded.Add(1)
+				case codes.Canceled, codes.ResourceExhausted:
+				default:
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		s.checkUsed(t, 0, 0)
+		if n := succeeded.Load(); n == 0 || n != s.puts.Load() {
+			t.Errorf("%d requests succeeded, %d were executed", n, s.puts.Load())
+		}
+	})
+}
+
+// FuzzFrames sends arbitrary frames on open streams. It also checks that a scanner finds the same frames however they are split.
+func FuzzFrames(f *testing.F) {
+	f.Add([]byte{0, 0, 5, frameData, flagEndStream, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4, frameReset, 0, 0, 0, 0, 3, 0, 0, 0, 8})
+	f.Add([]byte{0, 0, 0, frameData, 0, 0, 0, 0, 3, 0, 0, 1, frameData, flagPadded, 0, 0, 0, 3, 255})
+	f.Fuzz(func(t *testing.T, input []byte) {
+		var whole, split []frame
+		new(scanner).scan(input, func(f frame) { whole = append(whole, f) })
+		bytewise := &scanner{}
+		for b := range slices.Chunk(input, 1) {
+			bytewise.scan(b, func(f frame) { split = append(split, f) })
+		}
+		if !slices.Equal(whole, split) {
+			t.Errorf("found %v at once, and %v byte by byte", whole, split)
+		}
+		withServer(t, func(t *testing.T, s *server) {
+			c := s.dialRaw(t)
+			c.open(pb.KV_Put_FullMethodName)
+			c.open(pb.Lease_LeaseKeepAlive_FullMethodName)
+			_, _ = c.conn.Write(input)
+			s.checkUsed(t, 0, testLimit/2)
+		})
+	})
+}

@@ -1,0 +1,176 @@
+// Package clientport serves the client port: gRPC, and on the same port HTTP with etcd's JSON gateway, probes and metrics. It
+// also serves the client requests that other members forward over the peer port, with the same checks and limits.
+package clientport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/go-logr/logr"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
+
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpcmeter"
+	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/gateway"
+)
+
+// The settings of the gRPC server. Stream workers are reused, so that requests need not grow a new stack. If no
+// worker is free, a request gets its own goroutine. Fixed flow-control windows disable gRPC's bandwidth estimation,
+// which sends a ping for every few requests. They are large enough for any request.
+const (
+	streamWorkers = 128
+	streamWindow  = 1 << 20
+	connWindow    = 4 << 20
+	// maxHeaderBytes bounds the headers of a request; gRPC's default is 16 MiB.
+	maxHeaderBytes = 64 << 10
+	// handshakeTimeout is how long a client may take for the handshake of HTTP/2 before it is disconnected,
+	// as in etcd.
+	handshakeTimeout = 10 * time.Second
+)
+
+// The limits for HTTP requests on the client port.
+const (
+	// unreadTimeout is how long a client may leave a response unread.
+	unreadTimeout = 20 * time.Second
+	// bodyTimeout is how long a client may take to send a request.
+	bodyTimeout = 20 * time.Second
+	// httpDrainTimeout is how long HTTP requests may continue when the member stops, before the gRPC server interrupts them.
+	httpDrainTimeout = time.Second
+	// jsonGrowth is how many times larger a request may be in JSON than in protobuf: base64 takes 4 bytes for 3.
+	jsonGrowth = 2
+	// The limits of an HTTP/2 connection. Its frame and its window are not charged, and default to 1 MiB each.
+	httpStreams    = 250
+	httpFrameBytes = 16 << 10
+	httpWindow     = 64 << 10
+)
+
+// Config configures a Port.
+type Config struct {
+	Listener net.Listener
+	Backend  Backend
+	Guard    *etcdapi.Guard
+	// HTTPHandler serves HTTP requests that are not for the JSON gateway.
+	HTTPHandler http.Handler
+	Limits      etcdapi.Limits
+	Quota       *quota.Quota
+	// AdvertisedURLs are the URLs at which clients reach the port.
+	AdvertisedURLs []string
+	// AuditLog receives a line for every administrative call.
+	AuditLog logr.Logger
+	// DrainTimeout is how long running requests may continue after Backend.Readiness was disabled.
+	DrainTimeout time.Duration
+	// OnFailure is called when a server ends with an error although the port was not stopped.
+	OnFailure func(error)
+}
+
+// Port is the running client port.
+type Port struct {
+	cfg         Config
+	grpc        *grpc.Server
+	members     *grpc.Server // serves forwarded requests
+	http        *http.Server
+	closeLeader func()             // closes the connection for requests that are forwarded to the leader
+	cancel      context.CancelFunc // ends drainWhenDisabled
+	serving     sync.WaitGroup
+}
+
+// Serve starts the servers of the client port.
+func Serve(cfg Config) (*Port, error) {
+	options := []grpc.ServerOption{
+		grpc.ChainUnaryInterceptor(cfg.Guard.Unary),
+		grpc.ChainStreamInterceptor(cfg.Guard.Stream),
+		grpc.MaxRecvMsgSize(cfg.Limits.MaxMessageBytes()),
+		grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.NumStreamWorkers(streamWorkers),
+		grpc.InitialWindowSize(streamWindow),
+		grpc.InitialConnWindowSize(connWindow),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
+	}
+	limiter := etcdapi.NewMemoryLimiter(cfg.Quota)
+	options = append(options, limiter.Options()...)
+	authorizer := &etcdapi.Authorizer{Services: cfg.Backend.services(), Log: cfg.AuditLog}
+	options = append(options, authorizer.Options()...)
+	meter := grpcmeter.Options(quota.New(cfg.Quota.Limit()), acceptedTLS{insecure.NewCredentials()})
+	p := &Port{cfg: cfg, grpc: grpc.NewServer(append(meter, options...)...)}
+	// Idle workers take memory, and renewals arrive on streams that stay open.
+	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
+	p.closeLeader = etcdapi.Register(etcdapi.Servers{Clients: p.grpc, Members: p.members}, cfg.Backend.services(), cfg.Limits, limiter)
+	healthpb.RegisterHealthServer(p.grpc, cfg.Backend.Readiness.GRPC())
+	handler, err := gateway.Handler(gateway.Options{
+		GRPC: p.grpc, HTTPHandler: cfg.HTTPHandler, MaxRequestBytes: int64(jsonGrowth * cfg.Limits.MaxMessageBytes()), WriteTimeout: unreadTimeout, ReadTimeout: bodyTimeout,
+		AdvertisedURLs: cfg.AdvertisedURLs,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("serve the JSON gateway: %w", err)
+	}
+	// No ReadTimeout: a watch reads from its client until it ends. The gateway has a timeout for other requests.
+	p.http = &http.Server{
+		Handler: quota.Handler(handler), ConnContext: quota.ConnContext, ReadHeaderTimeout: handshakeTimeout, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
+		HTTP2:    &http.HTTP2Config{MaxConcurrentStreams: httpStreams, MaxReadFrameSize: httpFrameBytes, MaxReceiveBufferPerConnection: httpWindow},
+		ErrorLog: log.New(io.Discard, "", 0), // it would log only errors that clients cause
+	}
+	port := gateway.Split(cfg.Listener, handshakeTimeout)
+	p.serving.Go(port.Serve)
+	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(port.GRPC())) })
+	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
+	forwarded := cfg.Quota.Listener(cfg.Backend.Membership.Transport.Requests())
+	p.serving.Go(func() { p.reportFailure(p.members.Serve(forwarded)) })
+	var open context.Context
+	open, p.cancel = context.WithCancel(context.Background())
+	p.serving.Go(func() { p.drainWhenDisabled(open) })
+	return p, nil
+}
+
+// drainWhenDisabled drains the port once the member rejects clients permanently. Errors alone do not move a client to another
+// member: it retries on the same connection as long as that is open.
+func (p *Port) drainWhenDisabled(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-p.cfg.Backend.Readiness.Disabled():
+		ctx, cancel := context.WithTimeout(ctx, p.cfg.DrainTimeout)
+		defer cancel()
+		p.Drain(ctx)
+	}
+}
+
+// reportFailure calls OnFailure if a server has ended although the port was not stopped.
+func (p *Port) reportFailure(err error) {
+	if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
+		p.cfg.OnFailure(fmt.Errorf("serve clients: %w", err))
+	}
+}
+
+// Drain rejects new requests and waits for the running ones. It interrupts them when ctx ends. Calls may overlap.
+func (p *Port) Drain(ctx context.Context) {
+	defer context.AfterFunc(ctx, p.grpc.Stop)() // ends GracefulStop, too
+	// The gRPC server also serves requests of the JSON gateway, but cannot end these gracefully.
+	httpCtx, cancel := context.WithTimeout(ctx, httpDrainTimeout)
+	defer cancel()
+	_ = p.http.Shutdown(httpCtx) // the rest ends with the gRPC server
+	p.grpc.GracefulStop()
+	defer context.AfterFunc(ctx, p.members.Stop)()
+	p.members.GracefulStop()
+}
+
+// Close interrupts the requests that still run, and waits until the servers have ended.
+func (p *Port) Close() {
+	p.cancel()
+	_ = p.http.Close()
+	p.grpc.Stop()
+	p.members.Stop()
+	p.closeLeader()
+	p.serving.Wait()
+}

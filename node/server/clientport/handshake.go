@@ -1,0 +1,40 @@
+package clientport
+
+import (
+	"crypto/tls"
+	"net"
+
+	"google.golang.org/grpc/credentials"
+
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/server/listen"
+)
+
+// Handshake returns the handshake of the client port. It opens the connection's account below TLS, because the HTTP server
+// needs the *tls.Conn itself.
+func Handshake(k *certs.Keeper, q *quota.Quota) listen.Handshake {
+	handshake := k.Handshake(certs.Client)
+	return func(raw net.Conn) (net.Conn, bool, error) {
+		charged := q.Conn(raw)
+		c, trusted, err := handshake(charged)
+		if err != nil {
+			_ = charged.Close() // closes the account
+		}
+		return c, trusted, err
+	}
+}
+
+// acceptedTLS are the credentials of connections whose handshake is complete. The embedded ones are for plain text.
+type acceptedTLS struct {
+	credentials.TransportCredentials
+}
+
+// ServerHandshake returns the state of the TLS handshake, if there was one.
+func (a acceptedTLS) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	secure, ok := c.(*tls.Conn)
+	if !ok {
+		return a.TransportCredentials.ServerHandshake(c)
+	}
+	return c, credentials.TLSInfo{State: secure.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
+}

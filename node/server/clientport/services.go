@@ -1,0 +1,122 @@
+package clientport
+
+import (
+	"context"
+	"time"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/health"
+	"raftsman.dev/node/server/login"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/lease"
+	"raftsman.dev/node/store/watch"
+)
+
+// requestTimeout is how long a physical compaction waits for the compacted versions to be deleted, as in etcd.
+const requestTimeout = 5 * time.Second
+
+// Versions returns the versions that a member reports.
+func Versions() health.Versions {
+	return health.Versions{Server: etcdapi.Version, Cluster: etcdapi.StorageVersion, Storage: etcdapi.StorageVersion}
+}
+
+// Backend holds the components of the member that serve the client port. It implements etcdapi.Member, KV, Auth and Maintenance.
+type Backend struct {
+	Disk       *storage.Disk
+	Runner     *runner.Runner
+	Membership *membership.Service
+	Leases     *lease.Manager
+	Watch      *watch.Hub
+	Logins     *login.Service
+	Readiness  *health.Readiness
+	Certs      *certs.Keeper
+}
+
+// services returns the component that implements each of etcd's services.
+func (b Backend) services() etcdapi.Services {
+	return etcdapi.Services{Member: b, KV: b, Watch: b.Watch, Leases: b.Leases, Cluster: b.Membership, Maintenance: b, Auth: b, Logins: b.Logins, ClientScheme: b.Certs.ClientScheme}
+}
+
+// Propose implements etcdapi.KV.
+func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
+	if c.Auth != nil {
+		if err := b.Membership.CheckAuthSupported(b.AuthState()); err != nil {
+			return kv.Result{}, err
+		}
+	}
+	if err := b.Disk.Store.CheckCost(ctx, &c.Txn); err != nil {
+		return kv.Result{}, err
+	}
+	maxBytes, err := b.Disk.Store.ReserveAnswer(ctx, &c.Txn, reserve)
+	if err != nil {
+		return kv.Result{}, err
+	}
+	res, err := b.Runner.Propose(ctx, c, maxBytes)
+	if err == nil && res.AnswerTooLarge {
+		err = &etcdapi.AppliedError{Revision: res.Revision}
+	}
+	return res, err
+}
+
+// Barrier implements etcdapi.KV.
+func (b Backend) Barrier(ctx context.Context) error { return b.Runner.ClientBarrier(ctx) }
+
+// Read implements etcdapi.KV.
+func (b Backend) Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error) {
+	return b.Disk.Store.ReadWithQuota(ctx, txn, reserve)
+}
+
+// View implements etcdapi.KV.
+func (b Backend) View() *kv.View { return b.Disk.Store.View() }
+
+// AwaitPurged implements etcdapi.KV.
+func (b Backend) AwaitPurged(ctx context.Context) error {
+	runner.WaitWhile(ctx, requestTimeout, func() bool { return !b.Disk.Store.Purged() })
+	return ctx.Err()
+}
+
+// AuthState implements etcdapi.Auth.
+func (b Backend) AuthState() *auth.State { return b.Disk.Store.Auth() }
+
+// CatchUp implements etcdapi.Auth.
+func (b Backend) CatchUp(ctx context.Context) error { return b.Runner.Barrier(ctx) }
+
+// Authorize implements etcdapi.Auth.
+func (b Backend) Authorize(r auth.Rights, c kv.Command) error { return b.Disk.Store.Authorize(r, c) }
+
+// AuthorizeLease implements etcdapi.Auth.
+func (b Backend) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
+	return b.Disk.Store.AuthorizeLease(r, access, id)
+}
+
+// HashKeys implements etcdapi.Maintenance.
+func (b Backend) HashKeys(at kv.Revision) (kv.KeysHash, error) { return b.Disk.Store.HashKeys(at) }
+
+// Status implements etcdapi.Maintenance.
+func (b Backend) Status() etcdapi.Status {
+	status, size, space := b.Runner.Status(), b.Disk.Store.Size(), b.Disk.Space
+	return etcdapi.Status{
+		DBSize: size, DBSizeQuota: size + max(space.Free()-space.LowBound(), 0), NoSpace: status.Space.Low,
+		Leader: uint64(status.Leader), Index: uint64(status.Commit), Applied: uint64(status.Applied), Learner: status.Suffrage(status.Self) == raft.SuffrageLearner,
+	}
+}
+
+// Header implements etcdapi.Member.
+func (b Backend) Header() etcdapi.Header {
+	status := b.Runner.Status()
+	return etcdapi.Header{
+		ClusterID: uint64(b.Membership.Local.Cluster()), MemberID: uint64(status.Self), Term: uint64(status.Term), Revision: b.Disk.Store.Revision(),
+	}
+}
+
+// Serving implements etcdapi.Member.
+func (b Backend) Serving() error { return b.Readiness.Serving() }
+
+// Stopping implements etcdapi.Member.
+func (b Backend) Stopping() <-chan struct{} { return b.Readiness.Stopping() }

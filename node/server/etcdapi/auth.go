@@ -1,0 +1,226 @@
+package etcdapi
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+type authServer struct {
+	pb.UnimplementedAuthServer
+	b Services
+}
+
+// permissionTypes are etcd's types in the order of auth.Access, which begins at 1.
+var permissionTypes = []authpb.Permission_Type{authpb.Permission_READ, authpb.Permission_WRITE, authpb.Permission_READWRITE}
+
+// header returns the header of a response about authentication. As in etcd, it has the store's newest revision.
+func (s *authServer) header() *pb.ResponseHeader { return header(s.b, s.b.Header().Revision) }
+
+// read returns the users and roles, linearizably, if they permit the request.
+func (s *authServer) read(ctx context.Context, permits func(auth.Rights) error) (*auth.State, error) {
+	if err := s.b.awaitReadable(ctx, false); err != nil {
+		return nil, err
+	}
+	state := s.b.AuthState()
+	return state, check(ctx, state, permits)
+}
+
+func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHeader, error) {
+	if err := s.b.Serving(); err != nil {
+		return nil, err
+	}
+	res, err := s.b.propose(ctx, kv.Command{Auth: &c}, nil)
+	return header(s.b, res.Revision), err
+}
+
+// hashIf hashes a password before it enters the log. The field hashedPassword of requests is internal to etcd and ignored.
+func (s *authServer) hashIf(ctx context.Context, needed bool, password string) (string, error) {
+	if !needed {
+		return "", nil
+	}
+	return s.b.Logins.Hash(ctx, password)
+}
+
+// Authenticate returns a token. Clients with a configured user call it first, and continue without a token if authentication is
+// disabled. Learners serve it, so that such clients can ask for their status.
+func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	if err := s.b.Serving(); err != nil && !errors.Is(err, outcome.ErrLearner) {
+		return nil, err
+	}
+	if err := s.b.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	token, err := s.b.Logins.Login(ctx, s.b.AuthState(), r.GetName(), r.GetPassword())
+	return &pb.AuthenticateResponse{Header: s.header(), Token: token}, err
+}
+
+// AuthStatus reports whether authentication is enabled. As in etcd, it refuses only an invalid token.
+func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
+	if err := s.b.awaitReadable(ctx, false); err != nil {
+		return nil, err
+	}
+	state := s.b.AuthState()
+	if _, err := state.RightsOf(callerOf(ctx)); errors.Is(err, auth.ErrInvalidToken) {
+		return nil, err
+	}
+	return &pb.AuthStatusResponse{Header: s.header(), Enabled: state.Enabled(), AuthRevision: state.Revision()}, nil
+}
+
+// AuthEnable enables authentication.
+func (s *authServer) AuthEnable(ctx context.Context, _ *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
+	h, err := s.change(ctx, auth.Change{Op: auth.Enable, TokenKey: rand.Text()})
+	return &pb.AuthEnableResponse{Header: h}, err
+}
+
+// AuthDisable disables authentication.
+func (s *authServer) AuthDisable(ctx context.Context, _ *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
+	h, err := s.change(ctx, auth.Change{Op: auth.Disable})
+	return &pb.AuthDisableResponse{Header: h}, err
+}
+
+// UserAdd adds a user without roles.
+func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error) {
+	hash, err := s.hashIf(ctx, !r.GetOptions().GetNoPassword(), r.GetPassword())
+	if err != nil {
+		return nil, err
+	}
+	h, err := s.change(ctx, auth.Change{Op: auth.AddUser, User: r.GetName(), Hash: hash, NoPassword: r.GetOptions().GetNoPassword()})
+	return &pb.AuthUserAddResponse{Header: h}, err
+}
+
+// UserChangePassword sets a password. As in etcd, the user cannot log in if it is empty.
+func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
+	hash, err := s.hashIf(ctx, r.GetPassword() != "", r.GetPassword())
+	if err != nil {
+		return nil, err
+	}
+	h, err := s.change(ctx, auth.Change{Op: auth.ChangePassword, User: r.GetName(), Hash: hash})
+	return &pb.AuthUserChangePasswordResponse{Header: h}, err
+}
+
+// UserDelete deletes a user.
+func (s *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error) {
+	h, err := s.change(ctx, auth.Change{Op: auth.DeleteUser, User: r.GetName()})
+	return &pb.AuthUserDeleteResponse{Header: h}, err
+}
+
+// UserGrantRole grants a role to a user.
+func (s *authServer) UserGrantRole(ctx context.Context, r *pb.AuthUserGrantRoleRequest) (*pb.AuthUserGrantRoleResponse, error) {
+	h, err := s.change(ctx, auth.Change{Op: auth.GrantRole, User: r.GetUser(), Role: r.GetRole()})
+	return &pb.AuthUserGrantRoleResponse{Header: h}, err
+}
+
+// UserRevokeRole revokes a role from a user.
+func (s *authServer) UserRevokeRole(ctx context.Context, r *pb.AuthUserRevokeRoleRequest) (*pb.AuthUserRevokeRoleResponse, error) {
+	h, err := s.change(ctx, auth.Change{Op: auth.RevokeRole, User: r.GetName(), Role: r.GetRole()})
+	return &pb.AuthUserRevokeRoleResponse{Header: h}, err
+}
+
+// RoleAdd adds a role without permissions.
+func (s *authServer) RoleAdd(ctx context.Context, r *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error) {
+	h, err := s.change(ctx, auth.Change{Op: auth.AddRole, Role: r.GetName()})
+	return &pb.AuthRoleAddResponse{Header: h}, err
+}
+
+// RoleDelete deletes a role and revokes it from all users.
+func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error) {
+	h, err := s.change(ctx, auth.Change{Op: auth.DeleteRole, Role: r.GetRole()})
+	return &pb.AuthRoleDeleteResponse{Header: h}, err
+}
+
+// RoleGrantPermission adds a permission to a role, or replaces the one with the same key and range end.
+func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
+	if r.GetPerm() == nil {
+		return nil, rpctypes.ErrGRPCPermissionNotGiven
+	}
+	p := auth.Permission{Access: auth.Access(slices.Index(permissionTypes, r.Perm.GetPermType()) + 1), Key: string(r.Perm.GetKey()), End: string(r.Perm.GetRangeEnd())}
+	h, err := s.change(ctx, auth.Change{Op: auth.GrantPermission, Role: r.GetName(), Permission: p})
+	return &pb.AuthRoleGrantPermissionResponse{Header: h}, err
+}
+
+// RoleRevokePermission removes the permission with exactly this key and range end.
+func (s *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (*pb.AuthRoleRevokePermissionResponse, error) {
+	p := auth.Permission{Key: string(r.GetKey()), End: string(r.GetRangeEnd())}
+	h, err := s.change(ctx, auth.Change{Op: auth.RevokePermission, Role: r.GetRole(), Permission: p})
+	return &pb.AuthRoleRevokePermissionResponse{Header: h}, err
+}
+
+// UserGet returns the roles of a user, to root and to that user.
+func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
+	state, err := s.read(ctx, func(rights auth.Rights) error {
+		if rights.User.Name == r.GetName() {
+			return nil
+		}
+		return rights.CheckRoot()
+	})
+	if err != nil {
+		return nil, err
+	}
+	u := state.User(r.GetName())
+	if u == nil {
+		return nil, auth.ErrUserNotFound
+	}
+	return &pb.AuthUserGetResponse{Header: s.header(), Roles: u.Roles}, nil
+}
+
+// RoleGet returns the permissions of a role, to root and to the users with that role.
+func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error) {
+	state, err := s.read(ctx, func(rights auth.Rights) error {
+		if rights.User.HasRole(r.GetRole()) {
+			return nil
+		}
+		return rights.CheckRoot()
+	})
+	if err != nil {
+		return nil, err
+	}
+	role := state.Role(r.GetRole())
+	if role == nil {
+		return nil, auth.ErrRoleNotFound
+	}
+	all := role.Permissions
+	if role.Name == auth.Root {
+		all = []auth.Permission{{Access: auth.Read | auth.Write, End: "\x00"}} // as in etcd
+	}
+	out := &pb.AuthRoleGetResponse{Header: s.header()}
+	for _, p := range all {
+		out.Perm = append(out.Perm, &authpb.Permission{PermType: permissionTypes[p.Access-1], Key: []byte(p.Key), RangeEnd: []byte(p.End)})
+	}
+	return out, nil
+}
+
+// UserList returns the names of all users.
+func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {
+	state, err := s.read(ctx, auth.Rights.CheckRoot)
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.AuthUserListResponse{Header: s.header()}
+	for _, user := range state.Users() {
+		out.Users = append(out.Users, user.Name)
+	}
+	return out, nil
+}
+
+// RoleList returns the names of all roles.
+func (s *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error) {
+	state, err := s.read(ctx, auth.Rights.CheckRoot)
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.AuthRoleListResponse{Header: s.header()}
+	for _, role := range state.Roles() {
+		out.Roles = append(out.Roles, role.Name)
+	}
+	return out, nil
+}

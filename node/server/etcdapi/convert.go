@@ -1,0 +1,204 @@
+package etcdapi
+
+import (
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// The functions below validate requests and convert them to those of the store. Their errors are etcd's.
+
+func fromRange(r *pb.RangeRequest) (*kv.RangeRequest, error) {
+	_, orderExists := pb.RangeRequest_SortOrder_name[int32(r.GetSortOrder())]
+	_, targetExists := pb.RangeRequest_SortTarget_name[int32(r.GetSortTarget())]
+	switch {
+	case len(r.GetKey()) == 0:
+		return nil, rpctypes.ErrGRPCEmptyKey
+	case !orderExists || !targetExists:
+		return nil, rpctypes.ErrGRPCInvalidSortOption
+	}
+	q := &kv.RangeRequest{ // the store numbers sort orders and targets like etcd
+		Key: r.GetKey(), End: r.GetRangeEnd(), Limit: r.GetLimit(), Revision: kv.Revision(r.GetRevision()),
+		Order: kv.SortOrder(r.GetSortOrder()), Target: kv.SortTarget(r.GetSortTarget()),
+		KeysOnly: r.GetKeysOnly(), CountOnly: r.GetCountOnly(),
+		MinMod: kv.Revision(r.GetMinModRevision()), MaxMod: kv.Revision(r.GetMaxModRevision()),
+		MinCreate: kv.Revision(r.GetMinCreateRevision()), MaxCreate: kv.Revision(r.GetMaxCreateRevision()),
+	}
+	if q.Target == kv.SortByKey && q.Order == kv.SortAscend {
+		q.Order = kv.SortNone // keys are read in this order anyway, and without a sort the read can stop at the limit
+	}
+	return q, nil
+}
+
+func fromPut(r *pb.PutRequest) (*kv.PutRequest, error) {
+	switch {
+	case len(r.GetKey()) == 0:
+		return nil, rpctypes.ErrGRPCEmptyKey
+	case r.GetIgnoreValue() && len(r.GetValue()) != 0:
+		return nil, rpctypes.ErrGRPCValueProvided
+	case r.GetIgnoreLease() && r.GetLease() != 0:
+		return nil, rpctypes.ErrGRPCLeaseProvided
+	}
+	return &kv.PutRequest{
+		Key: r.GetKey(), Value: r.GetValue(), Lease: r.GetLease(), PrevKV: r.GetPrevKv(),
+		IgnoreValue: r.GetIgnoreValue(), IgnoreLease: r.GetIgnoreLease(),
+	}, nil
+}
+
+func fromDelete(r *pb.DeleteRangeRequest) (*kv.DeleteRequest, error) {
+	if len(r.GetKey()) == 0 {
+		return nil, rpctypes.ErrGRPCEmptyKey
+	}
+	return &kv.DeleteRequest{Key: r.GetKey(), End: r.GetRangeEnd(), PrevKV: r.GetPrevKv()}, nil
+}
+
+// fromTxn converts a transaction and the transactions nested in it. remaining is how many operations it may have. As in
+// etcd, a nested transaction may have as many as its parent leaves.
+func fromTxn(r *pb.TxnRequest, remaining int) (t kv.Txn, err error) {
+	ops := max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure()))
+	if ops > remaining {
+		return t, rpctypes.ErrGRPCTooManyOps
+	}
+	for _, c := range r.GetCompare() {
+		if len(c.GetKey()) == 0 {
+			return t, rpctypes.ErrGRPCEmptyKey
+		}
+		if q, ok := fromCompare(c); ok {
+			t.Compares = append(t.Compares, q)
+		}
+	}
+	if t.Success, err = fromOps(r.GetSuccess(), remaining-ops); err != nil {
+		return t, err
+	}
+	t.Failure, err = fromOps(r.GetFailure(), remaining-ops)
+	return t, err
+}
+
+func fromOps(ops []*pb.RequestOp, remaining int) (all []kv.Op, err error) {
+	for _, op := range ops {
+		var to kv.Op
+		switch x := op.GetRequest().(type) {
+		case *pb.RequestOp_RequestRange:
+			to.Range, err = fromRange(x.RequestRange)
+		case *pb.RequestOp_RequestPut:
+			to.Put, err = fromPut(x.RequestPut)
+		case *pb.RequestOp_RequestDeleteRange:
+			to.Delete, err = fromDelete(x.RequestDeleteRange)
+		case *pb.RequestOp_RequestTxn:
+			to.Txn = new(kv.Txn)
+			*to.Txn, err = fromTxn(x.RequestTxn, remaining)
+		default:
+			err = rpctypes.ErrGRPCKeyNotFound // an empty operation: the same error as in etcd
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, to)
+	}
+	return all, nil
+}
+
+// fromCompare converts a compare. ok is false if the compare always succeeds. As in etcd, an unknown target equals the
+// value that it is compared with. A compare with an unknown result succeeds, except for the value of a key that does not
+// exist.
+func fromCompare(c *pb.Compare) (q kv.Compare, ok bool) {
+	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known { // no key has version 0
+		return kv.Compare{Key: c.GetKey(), End: c.GetRangeEnd(), Target: kv.CompareVersion, Result: kv.CompareNotEqual}, c.GetTarget() == pb.Compare_VALUE
+	}
+	// The store numbers targets and results like etcd.
+	q = kv.Compare{Key: c.GetKey(), End: c.GetRangeEnd(), Target: kv.CompareTarget(c.GetTarget()), Result: kv.CompareResult(c.GetResult())}
+	switch c.GetTarget() {
+	case pb.Compare_VERSION:
+		q.Number = c.GetVersion()
+	case pb.Compare_CREATE:
+		q.Number = c.GetCreateRevision()
+	case pb.Compare_MOD:
+		q.Number = c.GetModRevision()
+	case pb.Compare_VALUE:
+		q.Value = c.GetValue()
+	case pb.Compare_LEASE:
+		q.Number = c.GetLease()
+	default: // no key has version -1
+		return kv.Compare{Key: q.Key, End: q.End, Target: kv.CompareVersion, Number: -1}, q.Result != kv.CompareEqual
+	}
+	return q, true
+}
+
+func toKeyValue(x *kv.KeyValue) *mvccpb.KeyValue {
+	if x == nil {
+		return nil
+	}
+	return &mvccpb.KeyValue{
+		Key: x.Key, Value: x.Value, CreateRevision: int64(x.CreateRevision),
+		ModRevision: int64(x.ModRevision), Version: x.Version, Lease: x.Lease,
+	}
+}
+
+func toKeyValues(all []kv.KeyValue) []*mvccpb.KeyValue {
+	out := make([]*mvccpb.KeyValue, len(all))
+	for i := range all {
+		out[i] = toKeyValue(&all[i])
+	}
+	return out
+}
+
+func toRange(r *kv.RangeResult, h *pb.ResponseHeader) *pb.RangeResponse {
+	return &pb.RangeResponse{Header: h, Kvs: toKeyValues(r.KVs), More: r.More, Count: r.Count}
+}
+
+func toPut(r *kv.PutResult, h *pb.ResponseHeader) *pb.PutResponse {
+	return &pb.PutResponse{Header: h, PrevKv: toKeyValue(r.Prev)}
+}
+
+func toDelete(r *kv.DeleteResult, h *pb.ResponseHeader) *pb.DeleteRangeResponse {
+	return &pb.DeleteRangeResponse{Header: h, Deleted: r.Deleted, PrevKvs: toKeyValues(r.Prev)}
+}
+
+func toTxn(r *kv.Result, h *pb.ResponseHeader) *pb.TxnResponse {
+	t := txnConverter{now: r.Revision, end: r.Revision}
+	if slices.ContainsFunc(r.Responses, wrote) {
+		t.now--
+	}
+	return t.txn(r, h)
+}
+
+// wrote reports whether an operation, or one that is nested in it, changed the store.
+func wrote(r kv.OpResult) bool {
+	return r.Put != nil || r.Delete != nil && r.Delete.Deleted > 0 || r.Txn != nil && slices.ContainsFunc(r.Txn.Responses, wrote)
+}
+
+// txnConverter converts the results of a transaction's operations, in order. As in etcd, the header of an operation has only a
+// revision: the store's revision after this operation. The header of a nested transaction is empty.
+type txnConverter struct {
+	now, end kv.Revision // the store's revision after the operations so far, and after the transaction
+}
+
+func (t *txnConverter) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: int64(t.now)} }
+
+func (t *txnConverter) txn(r *kv.Result, h *pb.ResponseHeader) *pb.TxnResponse {
+	out := &pb.TxnResponse{Header: h, Succeeded: r.Succeeded}
+	for i := range r.Responses {
+		out.Responses = append(out.Responses, t.op(&r.Responses[i]))
+	}
+	return out
+}
+
+func (t *txnConverter) op(r *kv.OpResult) *pb.ResponseOp {
+	if r.Txn == nil && wrote(*r) {
+		t.now = t.end
+	}
+	switch {
+	case r.Range != nil:
+		h := &pb.ResponseHeader{Revision: int64(r.Range.Revision)}
+		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: toRange(r.Range, h)}}
+	case r.Put != nil:
+		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: toPut(r.Put, t.header())}}
+	case r.Delete != nil:
+		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: toDelete(r.Delete, t.header())}}
+	}
+	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: t.txn(r.Txn, &pb.ResponseHeader{})}}
+}

@@ -1,0 +1,51 @@
+package etcdapi
+
+import (
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// TestUnknownCompares: compares with an unknown target or result have the same outcome as in etcd.
+func TestUnknownCompares(t *testing.T) {
+	key := []byte("k")
+	never := kv.Compare{Key: key, Target: kv.CompareVersion, Result: kv.CompareEqual, Number: -1}
+	for _, c := range []struct {
+		target pb.Compare_CompareTarget
+		result pb.Compare_CompareResult
+		want   *kv.Compare // nil: the compare always succeeds
+	}{
+		{5, pb.Compare_EQUAL, nil},
+		{5, pb.Compare_NOT_EQUAL, &never},
+		{5, pb.Compare_LESS, &never},
+		{5, pb.Compare_GREATER, &never},
+		{5, 4, nil},
+		{pb.Compare_MOD, -1, nil},
+		{pb.Compare_VALUE, 4, &kv.Compare{Key: key, Target: kv.CompareVersion, Result: kv.CompareNotEqual}},
+		{-1, pb.Compare_NOT_EQUAL, &never},
+	} {
+		got, ok := fromCompare(&pb.Compare{Key: key, Target: c.target, Result: c.result})
+		if ok != (c.want != nil) {
+			t.Errorf("target %d, result %d: compared is %v", c.target, c.result, ok)
+		}
+		if c.want == nil || !ok {
+			continue
+		}
+		if got.Target != c.want.Target || got.Result != c.want.Result || got.Number != c.want.Number || string(got.Key) != "k" {
+			t.Errorf("target %d, result %d: %+v, want %+v", c.target, c.result, got, *c.want)
+		}
+	}
+}
+
+// TestKeysOnlyReturnsMetadata: a range with keys_only returns all metadata of the keys, as etcd documents it.
+func TestKeysOnlyReturnsMetadata(t *testing.T) {
+	found := &kv.RangeResult{KVs: []kv.KeyValue{{Key: []byte("k"), Lease: 7, Version: 2, ModRevision: 5, CreateRevision: 4}}}
+	nested := &kv.Result{Succeeded: true, Responses: []kv.OpResult{{Range: found}}}
+	got := toTxn(&kv.Result{Responses: []kv.OpResult{{Txn: nested}}}, &pb.ResponseHeader{})
+	x := got.GetResponses()[0].GetResponseTxn().GetResponses()[0].GetResponseRange().GetKvs()[0]
+	if x.GetLease() != 7 || x.GetVersion() != 2 || x.GetModRevision() != 5 || x.GetCreateRevision() != 4 {
+		t.Errorf("%v", x)
+	}
+}

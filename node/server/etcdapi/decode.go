@@ -1,0 +1,115 @@
+package etcdapi
+
+import (
+	"bytes"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"raftsman.dev/node/server/admission"
+)
+
+const (
+	// smallRequestBytes is the encoded size up to which a decoded request takes little more than requestOverhead.
+	smallRequestBytes = 128
+	// levelBytes is the decoder's stack for one level of nesting.
+	levelBytes = 1 << 10
+)
+
+// deferringCodec does not decode requests that would grow by more than requestOverhead: two bytes can encode a message that takes
+// 150. A codec does not know the connection, so it cannot reserve memory. It stores such a request as the unknown fields of an
+// empty message, and the interceptors of MemoryLimiter decode it. Interceptors that read requests must follow those.
+type deferringCodec struct{ encoding.CodecV2 }
+
+// Unmarshal implements encoding.CodecV2.
+func (c deferringCodec) Unmarshal(data mem.BufferSlice, v any) error {
+	if data.Len() <= smallRequestBytes {
+		return c.CodecV2.Unmarshal(data, v)
+	}
+	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer buffer.Free()
+	encoded, m := buffer.ReadOnlyData(), v.(proto.Message)
+	if decodedGrowth(encoded, m.ProtoReflect().Descriptor()) <= requestOverhead {
+		return proto.Unmarshal(encoded, m)
+	}
+	proto.Reset(m)
+	m.ProtoReflect().SetUnknown(bytes.Clone(encoded))
+	return nil
+}
+
+// deferredBytes returns the memory that decodeDeferred needs for m, in addition to its encoded size.
+func deferredBytes(m proto.Message) int64 {
+	r := m.ProtoReflect()
+	if len(r.GetUnknown()) == 0 {
+		return 0
+	}
+	return decodedGrowth(r.GetUnknown(), r.Descriptor())
+}
+
+// decodeDeferred decodes what deferringCodec has stored in m. Fields that are really unknown stay so.
+func decodeDeferred(m proto.Message) error {
+	encoded := m.ProtoReflect().GetUnknown()
+	if len(encoded) == 0 {
+		return nil
+	}
+	m.ProtoReflect().SetUnknown(nil)
+	if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(encoded, m); err != nil {
+		return status.Errorf(codes.Internal, "decode the request: %v", err) // gRPC uses this code, too
+	}
+	return nil
+}
+
+// decodedGrowth estimates by how many bytes a message grows when it is decoded. It does not recurse, because the stack for a
+// deeply nested message is part of the memory that is not reserved yet.
+func decodedGrowth(encoded []byte, of protoreflect.MessageDescriptor) int64 {
+	levels := append(make([]encodedFields, 0, 8), encodedFields{encoded, of.Fields()})
+	growth, depth := int64(0), 0
+	for len(levels) > 0 {
+		top := &levels[len(levels)-1]
+		if len(top.rest) == 0 || len(levels) > protowire.DefaultRecursionLimit {
+			levels = levels[:len(levels)-1]
+			continue
+		}
+		switch field, kind, content := top.next(); {
+		case kind == protowire.StartGroupType: // the API has no groups, but the decoder recurses to skip them
+			growth += levelBytes
+		case field == nil:
+		case field.Message() != nil:
+			growth, depth = growth+quota.MessageBytes, max(depth, len(levels))
+			levels = append(levels, encodedFields{content, field.Message().Fields()})
+		case field.IsList():
+			growth += quota.ElementBytes + 8*int64(len(content)) // each byte of a packed list may be a number
+		}
+	}
+	return growth + int64(depth)*levelBytes
+}
+
+// encodedFields are the fields of a message that have not been examined yet.
+type encodedFields struct {
+	rest  []byte
+	known protoreflect.FieldDescriptors
+}
+
+// next consumes one field, or all if that is malformed. The field is nil if it is unknown or malformed.
+func (e *encodedFields) next() (field protoreflect.FieldDescriptor, kind protowire.Type, content []byte) {
+	number, kind, tagBytes := protowire.ConsumeTag(e.rest)
+	valueBytes := 0
+	switch {
+	case tagBytes < 0, kind == protowire.StartGroupType, kind == protowire.EndGroupType:
+	case kind == protowire.BytesType:
+		content, valueBytes = protowire.ConsumeBytes(e.rest[tagBytes:])
+	default:
+		valueBytes = protowire.ConsumeFieldValue(number, kind, e.rest[tagBytes:])
+	}
+	if tagBytes < 0 || valueBytes < 0 {
+		e.rest = nil
+		return nil, kind, nil
+	}
+	e.rest = e.rest[tagBytes+valueBytes:]
+	return e.known.ByNumber(number), kind, content
+}

@@ -1,0 +1,103 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/login"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/watch"
+)
+
+// translations is the only place where our errors are mapped to etcd's codes and messages, which clients match word for
+// word. The first match wins. A request that may have been executed gets Unavailable, unless its context has ended.
+var translations = []struct{ internal, etcd error }{
+	{auth.ErrNoUser, rpctypes.ErrGRPCUserEmpty},
+	{auth.ErrInvalidToken, rpctypes.ErrGRPCInvalidAuthToken},
+	{auth.ErrDenied, rpctypes.ErrGRPCPermissionDenied},
+	{auth.ErrUserExists, rpctypes.ErrGRPCUserAlreadyExist},
+	{auth.ErrUserNotFound, rpctypes.ErrGRPCUserNotFound},
+	{auth.ErrRoleExists, rpctypes.ErrGRPCRoleAlreadyExist},
+	{auth.ErrRoleNotFound, rpctypes.ErrGRPCRoleNotFound},
+	{auth.ErrEmptyUser, rpctypes.ErrGRPCUserEmpty},
+	{auth.ErrEmptyRole, rpctypes.ErrGRPCRoleEmpty},
+	{auth.ErrRoleNotGranted, rpctypes.ErrGRPCRoleNotGranted},
+	{auth.ErrPermissionNotGranted, rpctypes.ErrGRPCPermissionNotGranted},
+	{auth.ErrNoRootUser, rpctypes.ErrGRPCRootUserNotExist},
+	{auth.ErrNoRootRole, rpctypes.ErrGRPCRootRoleNotExist},
+	{auth.ErrInvalidChange, rpctypes.ErrGRPCInvalidAuthMgmt},
+	{auth.ErrTooLarge, status.Error(codes.FailedPrecondition, "raftsman: "+auth.ErrTooLarge.Error())},
+	{login.ErrNotEnabled, rpctypes.ErrGRPCAuthNotEnabled},
+	{login.ErrFailed, rpctypes.ErrGRPCAuthFailed},
+	{login.ErrVerifyOnly, status.Error(codes.FailedPrecondition, "raftsman: "+login.ErrVerifyOnly.Error())},
+	{login.ErrPasswordTooLong, status.Error(codes.Unknown, login.ErrPasswordTooLong.Error())},
+	{kv.ErrKeyNotFound, rpctypes.ErrGRPCKeyNotFound},
+	{kv.ErrLeaseNotFound, rpctypes.ErrGRPCLeaseNotFound},
+	{kv.ErrLeaseExists, rpctypes.ErrGRPCLeaseExist},
+	{kv.ErrDuplicateKey, rpctypes.ErrGRPCDuplicateKey},
+	{kv.ErrCompacted, rpctypes.ErrGRPCCompacted},
+	{kv.ErrFutureRevision, rpctypes.ErrGRPCFutureRev},
+	{kv.ErrMalformed, rpctypes.ErrGRPCTooManyOps},
+	{kv.ErrKeepsTooMuch, status.Error(codes.InvalidArgument, "raftsman: "+kv.ErrKeepsTooMuch.Error())},
+	{kv.ErrScansTooMuch, status.Error(codes.InvalidArgument, "raftsman: "+kv.ErrScansTooMuch.Error())},
+	{kv.ErrClosed, rpctypes.ErrGRPCStopped},
+	{watch.ErrClosed, rpctypes.ErrGRPCStopped},
+	{watch.ErrDuplicate, status.Error(codes.InvalidArgument, "mvcc: duplicate watch ID provided on the WatchStream")},
+	{watch.ErrEmptyRange, status.Error(codes.InvalidArgument, "mvcc: watcher range is empty")},
+	{watch.ErrTooLarge, status.Error(codes.ResourceExhausted, watch.ErrTooLarge.Error())},
+	{outcome.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
+	{outcome.ErrLeaderChanged, rpctypes.ErrGRPCLeaderChanged},
+	{outcome.ErrNoSpace, rpctypes.ErrGRPCNoSpace}, // first: it may match ErrUnknown, too
+	{outcome.ErrUnknown, rpctypes.ErrGRPCTimeout},
+	{outcome.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
+	{quota.ErrFull, rpctypes.ErrGRPCRequestTooManyRequests},
+	{errResponseDropped, status.Error(codes.Unavailable, "raftsman: the request was executed, but its response was dropped for lack of memory: send fewer requests at once, and read their responses")},
+	{ErrSlowClient, status.Error(codes.Unavailable, "raftsman: stream closed because the client does not read it")},
+	{outcome.ErrStopped, rpctypes.ErrGRPCStopped},
+	{outcome.ErrNotOpen, status.Error(codes.Unavailable, "raftsman: not serving clients: this member is not a voter of a bootstrapped cluster")},
+	{outcome.ErrDiverged, status.Error(codes.Unavailable, "raftsman: this member's state differs from the majority's: use another member")},
+	{outcome.ErrNotCaughtUp, status.Error(codes.Unavailable, "raftsman: this member is still catching up after its start: retry later or use another member")},
+	{outcome.ErrNotLeader, rpctypes.ErrGRPCNotLeader},
+	{outcome.ErrLearner, rpctypes.ErrGRPCNotSupportedForLearner},
+	{outcome.ErrMemberNotFound, rpctypes.ErrGRPCMemberNotFound},
+	{outcome.ErrMemberExists, rpctypes.ErrGRPCMemberExist},
+	{outcome.ErrPeerURLExists, rpctypes.ErrGRPCPeerURLExist},
+	{outcome.ErrBadPeerURL, rpctypes.ErrGRPCMemberBadURLs},
+	{outcome.ErrNotLearner, rpctypes.ErrGRPCMemberNotLearner},
+	{outcome.ErrLearnerNotReady, rpctypes.ErrGRPCLearnerNotReady},
+	{outcome.ErrUnhealthy, rpctypes.ErrGRPCUnhealthy},
+	{outcome.ErrLastVoter, rpctypes.ErrGRPCMemberNotEnoughStarted},
+	{outcome.ErrBadTransferTarget, rpctypes.ErrGRPCBadLeaderTransferee},
+	{outcome.ErrTransferFailed, rpctypes.ErrGRPCTimeoutDueToLeaderFail},
+	{context.Canceled, rpctypes.ErrGRPCCanceled},
+	{context.DeadlineExceeded, rpctypes.ErrGRPCDeadlineExceeded},
+}
+
+// toStatus converts an error to a gRPC status. A gRPC status and nil are returned unchanged.
+func toStatus(err error) error {
+	if _, ok := status.FromError(err); ok {
+		return err
+	}
+	for _, t := range translations {
+		if errors.Is(err, t.internal) {
+			return t.etcd
+		}
+	}
+	// An error of the store or the disk, or *AppliedError: a write may have been applied. With another code than
+	// Unavailable, clients may conclude that nothing was done.
+	code := codes.Unavailable
+	switch {
+	case errors.As(err, new(*outcome.ManagedError)):
+		code = codes.FailedPrecondition
+	case errors.As(err, new(*kv.RemovalError)), errors.As(err, new(*outcome.JoinError)): // etcd's code for unusable peer URLs
+		code = codes.InvalidArgument
+	}
+	return status.Error(code, "raftsman: "+err.Error())
+}

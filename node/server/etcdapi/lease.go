@@ -1,0 +1,260 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+// maxTTL is etcd's maximum TTL of a lease, in seconds.
+const maxTTL = 9_000_000_000
+
+type leaseServer struct {
+	pb.UnimplementedLeaseServer
+	b      Services
+	leader *leaderConn
+	ids    leaseIDs
+}
+
+// leaseIDs generates the IDs of leases for which the client chooses none. The IDs ascend, so that leases that are granted
+// one after the other, and often expire so, are adjacent in the store. They have etcd's format, from the highest bits on:
+// 15 bits of the member's ID, 40 bits of the process's start time in ms, and a counter that overflows into the time. A
+// process would have to grant 256 leases per ms on average for the next one to reuse its IDs.
+type leaseIDs struct{ last atomic.Int64 }
+
+func (i *leaseIDs) begin(member uint64, now time.Time) {
+	i.last.Store(int64(member&(1<<15-1)<<48 | uint64(now.UnixMilli())<<8&(1<<48-1)))
+}
+
+func (i *leaseIDs) next() int64 {
+	for {
+		if id := i.last.Add(1) & math.MaxInt64; id != 0 {
+			return id
+		}
+	}
+}
+
+// LeaseGrant creates a lease. If the ID is 0, this member chooses one.
+func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+	if err := s.b.Serving(); err != nil {
+		return nil, err
+	}
+	if r.GetTTL() > maxTTL {
+		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
+	}
+	l := kv.Lease{ID: r.GetID(), TTL: max(r.GetTTL(), s.b.MinTTL())}
+	res, err := s.grant(ctx, &l)
+	return &pb.LeaseGrantResponse{Header: header(s.b, res.Revision), ID: l.ID, TTL: l.TTL}, err
+}
+
+// grant tries further IDs while the one that it has chosen is already used, by a client or another member.
+func (s *leaseServer) grant(ctx context.Context, l *kv.Lease) (kv.Result, error) {
+	for choose := l.ID == 0; ; {
+		if choose {
+			l.ID = s.ids.next()
+		}
+		res, err := s.b.propose(ctx, kv.Command{Grant: l}, nil)
+		if !choose || !errors.Is(err, kv.ErrLeaseExists) {
+			return res, err
+		}
+	}
+}
+
+// LeaseRevoke deletes a lease and its keys.
+func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
+	if err := s.b.Serving(); err != nil {
+		return nil, err
+	}
+	res, err := s.b.propose(ctx, kv.Command{Revoke: &kv.Revocation{Leases: []int64{r.GetID()}}}, nil)
+	return &pb.LeaseRevokeResponse{Header: header(s.b, res.Revision)}, err
+}
+
+// LeaseLeases lists the leases in this member's state.
+func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	if err := s.b.awaitReadable(ctx, true); err != nil {
+		return nil, err
+	}
+	v := s.b.View()
+	defer v.Close()
+	var ids []int64
+	err := v.Leases(func(l kv.Lease) bool {
+		ids = append(ids, l.ID)
+		return true
+	})
+	if err == nil {
+		err = s.authorize(ctx, auth.Read, ids...)
+	}
+	s.b.SortByExpiry(ids)
+	out := &pb.LeaseLeasesResponse{Header: header(s.b, v.Revision())}
+	for _, id := range ids {
+		out.Leases = append(out.Leases, &pb.LeaseStatus{ID: id})
+	}
+	return out, err
+}
+
+// authorize checks the caller's access to all keys that are attached to the leases.
+func (s *leaseServer) authorize(ctx context.Context, access auth.Access, ids ...int64) error {
+	return s.b.authorize(ctx, func(r auth.Rights) (err error) {
+		for i := 0; i < len(ids) && err == nil; i++ {
+			err = s.b.AuthorizeLease(r, access, ids[i])
+		}
+		return err
+	})
+}
+
+// LeaseTimeToLive returns the remaining TTL of a lease, -1 if it does not exist. Only the leader knows the TTL.
+func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+	if err := s.b.awaitReadable(ctx, true); err != nil {
+		return nil, err
+	}
+	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, r) }
+	return serveOrForward(ctx, s.leader, repeatable, local, remoteCall(r, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive))
+}
+
+func (s *leaseServer) timeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+	granted, remaining, err := s.b.TimeLeft(ctx, r.GetID())
+	out := &pb.LeaseTimeToLiveResponse{Header: header(s.b, s.b.Header().Revision), ID: r.GetID()}
+	if errors.Is(err, kv.ErrLeaseNotFound) {
+		out.TTL = -1
+		return out, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	out.TTL, out.GrantedTTL = remaining, granted
+	if r.GetKeys() {
+		v := s.b.View()
+		defer v.Close()
+		err = v.LeaseKeys(r.GetID(), func(key []byte) bool {
+			out.Keys = append(out.Keys, append([]byte(nil), key...))
+			return true
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	// The keys that were read are checked, because the lease may have other keys by now.
+	return out, check(ctx, s.b.AuthState(), func(r auth.Rights) (err error) {
+		for i := 0; i < len(out.Keys) && err == nil; i++ {
+			err = r.Check(auth.Read, auth.RangeOf(out.Keys[i], nil))
+		}
+		return err
+	})
+}
+
+// LeaseKeepAlive renews leases one after the other. The header is created before the renewal: a lease that is gone at
+// some revision never appears as renewed at a later one.
+func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
+	if err := s.b.Serving(); err != nil {
+		return err
+	}
+	ctx := stream.Context()
+	toLeader := &leaderStream{}
+	defer toLeader.close()
+	requests, failed := make(chan *pb.LeaseKeepAliveRequest), make(chan error, 1)
+	go func() {
+		for {
+			r, err := stream.Recv()
+			if err != nil {
+				failed <- err
+				return
+			}
+			select {
+			case requests <- r:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	for {
+		select {
+		case r := <-requests:
+			out, err := s.keepAlive(ctx, toLeader, r)
+			if err == nil {
+				err = stream.Send(out)
+			}
+			if err != nil {
+				return err
+			}
+		case err := <-failed:
+			if errors.Is(err, io.EOF) {
+				return nil
+			}
+			return err
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-s.b.Stopping():
+			return outcome.ErrStopped
+		}
+	}
+}
+
+func (s *leaseServer) keepAlive(ctx context.Context, toLeader *leaderStream, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
+	out := &pb.LeaseKeepAliveResponse{Header: header(s.b, s.b.Header().Revision), ID: r.GetID()}
+	local := func() (int64, error) {
+		if err := s.authorize(ctx, auth.Write, r.GetID()); err != nil {
+			return 0, err
+		}
+		ttl, err := s.b.Renew(ctx, r.GetID())
+		if errors.Is(err, kv.ErrLeaseNotFound) {
+			return 0, nil
+		}
+		return ttl, err
+	}
+	remote := func(ctx context.Context, conn *grpc.ClientConn) (int64, error) { return toLeader.renew(ctx, conn, r) }
+	var err error
+	out.TTL, err = serveOrForward(ctx, s.leader, repeatable, local, remote)
+	return out, err
+}
+
+// leaderStream is a stream of keep-alives to the leader, opened for a client of a member that does not lead.
+type leaderStream struct {
+	conn   *grpc.ClientConn // nil before the first renewal, and after an error
+	ctx    context.Context  // of the stream, which outlives the individual requests
+	cancel context.CancelFunc
+	stream pb.Lease_LeaseKeepAliveClient
+}
+
+// renew returns the lease's TTL in seconds, 0 if the lease does not exist. If ctx ends first, the stream is canceled.
+func (l *leaderStream) renew(ctx context.Context, conn *grpc.ClientConn, r *pb.LeaseKeepAliveRequest) (ttl int64, err error) {
+	if l.conn != conn {
+		l.close()
+		l.conn = conn
+		l.ctx, l.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	}
+	defer context.AfterFunc(ctx, l.cancel)()
+	defer func() {
+		if err != nil {
+			l.close()
+		}
+	}()
+	if l.stream == nil {
+		if l.stream, err = pb.NewLeaseClient(conn).LeaseKeepAlive(l.ctx); err != nil {
+			return 0, err
+		}
+	}
+	// When the stream has ended, Send returns only io.EOF, and Recv returns the reason.
+	if err = l.stream.Send(r); err != nil && !errors.Is(err, io.EOF) {
+		return 0, err
+	}
+	response, err := l.stream.Recv()
+	return response.GetTTL(), err
+}
+
+func (l *leaderStream) close() {
+	if l.conn != nil {
+		l.cancel()
+	}
+	*l = leaderStream{}
+}

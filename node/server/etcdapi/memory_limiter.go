@@ -1,0 +1,275 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
+	encodingproto "google.golang.org/grpc/encoding/proto"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpcmeter"
+)
+
+// Memory that is charged in addition to the bytes of messages.
+const (
+	requestOverhead = 8 << 10  // a waiting request: its stream and the stack of its goroutine
+	streamOverhead  = 16 << 10 // a stream with its two goroutines
+	messageOverhead = 256      // a message that is being sent
+	relayCopies     = 2        // of a response that the JSON gateway translates: the response itself and its JSON
+)
+
+// maxUnreserved is by how many bytes a response may exceed the reservation of its request even if the quota has no room. A larger
+// one is dropped then. That happens to responses that reserve nothing, such as the keys of a lease, and to those of writes if the
+// values have grown since they were measured.
+const maxUnreserved = requestOverhead
+
+var errResponseDropped = errors.New("no memory for the response")
+
+// MemoryLimiter reserves the memory of requests and responses in a quota. Each is charged to the account of its connection: a
+// request while it is handled, a response until gRPC or the JSON gateway has written it. Requests without such a
+// connection share one account.
+type MemoryLimiter struct {
+	quota  *quota.Quota
+	shared *quota.Account
+}
+
+// streamReadTimeout is how long a message of a stream waits for room: the longest time for which a client may read nothing.
+const streamReadTimeout = 2 * quota.SweepInterval
+
+// NewMemoryLimiter returns MemoryLimiter for a quota.
+func NewMemoryLimiter(q *quota.Quota) *MemoryLimiter {
+	return &MemoryLimiter{quota: q, shared: q.Open(nil)}
+}
+
+// maxStreams bounds the open streams of a connection. gRPC's protection against HTTP/2 rapid resets uses the same limit.
+const maxStreams = 10_000
+
+// Options returns the options with which a gRPC server charges its requests and responses.
+func (c *MemoryLimiter) Options() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		// Clients that reach this limit wait. With a limit beyond the quota they would get errors.
+		grpc.MaxConcurrentStreams(uint32(min(maxStreams, c.quota.MaxAccountBytes()/requestOverhead))),
+		grpc.ForceServerCodecV2(codec{grpcmeter.Codec{CodecV2: deferringCodec{encoding.GetCodecV2(encodingproto.Name)}}}),
+		grpc.ChainUnaryInterceptor(c.unary), grpc.ChainStreamInterceptor(c.stream),
+	}
+}
+
+// accountAndRelay returns the account that is charged for a request and, if the request comes from the JSON gateway, the
+// gateway's HTTP request, otherwise nil.
+func (c *MemoryLimiter) accountAndRelay(ctx context.Context) (*quota.Account, *quota.Relay) {
+	if p, ok := peer.FromContext(ctx); ok {
+		if a := quota.AccountOf(p.Addr); a != nil {
+			return a, nil
+		}
+	}
+	if relay := quota.RelayOf(ctx); relay != nil {
+		return relay.Account, relay
+	}
+	return c.shared, nil
+}
+
+func (c *MemoryLimiter) account(ctx context.Context) *quota.Account {
+	a, _ := c.accountAndRelay(ctx)
+	return a
+}
+
+// copies is how many times the bytes of a response are charged.
+func copies(relay *quota.Relay) int {
+	if relay != nil {
+		return relayCopies
+	}
+	return 1
+}
+
+func (c *MemoryLimiter) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	account, relay := c.accountAndRelay(ctx)
+	message := request.(proto.Message)
+	cost := int64(requestOverhead+proto.Size(message)) + deferredBytes(message)
+	grpcmeter.ReleaseRequest(ctx)
+	if err := account.Admit(ctx, cost); err != nil {
+		return nil, err
+	}
+	if err := decodeDeferred(message); err != nil {
+		account.Release(cost)
+		return nil, err
+	}
+	x := &requestContext{Context: ctx, reservation: account.NewReservation(copies(relay))}
+	r, err := handle(x, request)
+	cost += x.reservation.Detach()
+	if err != nil {
+		account.Release(cost)
+		return nil, err
+	}
+	m := r.(proto.Message)
+	size := proto.Size(m)
+	sent := int64(requestOverhead + copies(relay)*max(size, minBufferBytes))
+	// This must be one step: memory that is released in between admits another request, and many responses may become
+	// ready at the same time.
+	if sent-cost <= maxUnreserved {
+		account.Exchange(cost, sent)
+	} else if account.Reserve(sent-cost) != nil {
+		account.Release(cost)
+		return nil, errResponseDropped
+	}
+	charged := quota.OutgoingResponse{Account: account, Bytes: sent, Relay: relay, IsLast: true}
+	return &outgoingMessage{OutgoingResponse: charged, message: m, size: size}, nil
+}
+
+// requestContext is the context of a unary request, with the memory that is reserved for its response while the response is built.
+type requestContext struct {
+	context.Context
+	reservation quota.Reservation
+}
+
+type requestContextKey struct{}
+
+// Value implements context.Context.
+func (c *requestContext) Value(key any) any {
+	if key == (requestContextKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+func (c *MemoryLimiter) stream(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+	account, relay := c.accountAndRelay(s.Context())
+	if err := account.Admit(s.Context(), streamOverhead); err != nil {
+		return err
+	}
+	defer account.Release(streamOverhead)
+	messages := &chargedStream{ServerStream: s, account: account, relay: relay}
+	defer func() {
+		if messages.last != nil {
+			messages.last.MarkLast()
+		}
+	}()
+	return handle(server, messages)
+}
+
+// chargedStream is a stream whose messages are charged to an account.
+type chargedStream struct {
+	grpc.ServerStream
+	account *quota.Account
+	relay   *quota.Relay
+	last    *outgoingMessage // the message sent last
+}
+
+// awaitRoom reserves memory for a message of a stream. It returns ErrSlowClient if there is no room within
+// streamReadTimeout, because the client does not read, or the context's error.
+func awaitRoom(ctx context.Context, account *quota.Account, cost int64) error {
+	err := account.Await(ctx, cost, streamReadTimeout)
+	if errors.Is(err, quota.ErrFull) {
+		return ErrSlowClient
+	}
+	return err
+}
+
+// RecvMsg reserves memory while it decodes a message that grows much. The handler charges what it keeps.
+func (s *chargedStream) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	message := m.(proto.Message)
+	growth := deferredBytes(message)
+	if growth == 0 {
+		return nil
+	}
+	cost := int64(proto.Size(message)) + growth
+	if err := s.account.Admit(s.Context(), cost); err != nil {
+		return err
+	}
+	defer s.account.Release(cost)
+	return decodeDeferred(message)
+}
+
+// SendMsg reserves memory before it encodes a message. If there is none within streamReadTimeout, because the client does
+// not read, the stream ends.
+func (s *chargedStream) SendMsg(m any) error {
+	a, ready := m.(*outgoingMessage) // from sendLarge, which has charged it
+	if !ready {
+		message := m.(proto.Message)
+		size := proto.Size(message)
+		cost := int64(copies(s.relay)*max(size, minBufferBytes) + messageOverhead)
+		if err := awaitRoom(s.Context(), s.account, cost); err != nil {
+			return err
+		}
+		a = &outgoingMessage{OutgoingResponse: quota.OutgoingResponse{Account: s.account, Bytes: cost}, message: message, size: size}
+	}
+	a.Relay = s.relay
+	if err := s.ServerStream.SendMsg(a); err != nil {
+		return err
+	}
+	s.last = a
+	return nil
+}
+
+// sendLarge creates and sends a message of about the given number of bytes. It creates the message only when there is
+// room for it and for its encoded form, because many clients may request large messages at the same time. It waits like
+// SendMsg, and holds no memory while it waits.
+func (c *MemoryLimiter) sendLarge(s grpc.ServerStream, bytes int, build func() (proto.Message, error)) error {
+	account := c.account(s.Context())
+	// Two copies of a very large message might never fit. The second copy is charged only up to half of what a connection
+	// may reserve.
+	cost := max(int64(bytes), min(2*int64(bytes), c.quota.MaxAccountBytes()/2)) + messageOverhead
+	if err := awaitRoom(s.Context(), account, cost); err != nil {
+		return err
+	}
+	message, err := build()
+	if err != nil {
+		account.Release(cost)
+		return err
+	}
+	charged := quota.OutgoingResponse{Account: account, Bytes: cost}
+	return s.SendMsg(&outgoingMessage{OutgoingResponse: charged, message: message, size: proto.Size(message)})
+}
+
+// outgoingMessage is a response that is being sent. It is the pool of its own buffers: gRPC returns each buffer to it after
+// writing.
+type outgoingMessage struct {
+	mem.NopBufferPool // gRPC gets no buffers from it
+	quota.OutgoingResponse
+	message proto.Message
+	size    int // of the encoded message
+}
+
+// Put implements mem.BufferPool. gRPC calls it when a buffer has been written.
+func (a *outgoingMessage) Put(*[]byte) { a.Written() }
+
+const (
+	// minBufferBytes is the size of the smallest buffer that gRPC returns to its pool, in bytes.
+	minBufferBytes = 1<<10 + 1
+	// pieceBytes is how much of a response a client has to read within a quota.SweepInterval to stay connected.
+	pieceBytes = 256 << 10
+)
+
+// codec is gRPC's codec for protocol buffers. It also encodes outgoing messages.
+type codec struct{ encoding.CodecV2 }
+
+// Marshal implements encoding.CodecV2.
+func (c codec) Marshal(v any) (mem.BufferSlice, error) {
+	a, ok := v.(*outgoingMessage)
+	if !ok {
+		return c.CodecV2.Marshal(v)
+	}
+	data, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, max(a.size, minBufferBytes)), a.message)
+	if err != nil {
+		a.Account.Release(a.Bytes)
+		return nil, fmt.Errorf("encode %T: %w", a.message, err)
+	}
+	a.message = nil // it can be freed
+	pieces := max(1, len(data)/pieceBytes)
+	a.Send(pieces)
+	all := make(mem.BufferSlice, pieces)
+	for i := range pieces - 1 {
+		piece := data[:pieceBytes:pieceBytes]
+		data, all[i] = data[pieceBytes:], mem.NewBuffer(&piece, a)
+	}
+	all[pieces-1] = mem.NewBuffer(&data, a)
+	return all, nil
+}

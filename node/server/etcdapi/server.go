@@ -1,0 +1,187 @@
+package etcdapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/store/kv"
+)
+
+// Limits bound the size of requests and responses.
+type Limits struct {
+	// RequestBytes is the maximum size of an encoded write; a larger one is rejected with "request is too large". Default
+	// 1.5 MiB, as in etcd.
+	RequestBytes int
+	// TxnOps is the maximum number of operations in a transaction. Default 128, as in etcd.
+	TxnOps int
+	// QuotaBytes bounds the total memory of requests that are being handled and of responses that are not sent yet (see
+	// node/server/admission). Beyond it, requests fail with "too many requests". One response may take half of it; RangeStream or a
+	// limit reduce the size.
+	QuotaBytes int64
+}
+
+// MaxRequestBytes is the largest valid Limits.RequestBytes. A write becomes one log entry, and the remaining 1 MiB of its payload
+// is for what the command adds to the request.
+const MaxRequestBytes = raft.MaxPayload - 1<<20
+
+// Default sets RequestBytes and TxnOps to their defaults if they are 0.
+func (l *Limits) Default() {
+	l.RequestBytes = cmp.Or(l.RequestBytes, 3<<19)
+	l.TxnOps = cmp.Or(l.TxnOps, 128)
+}
+
+// frameOverhead is how many bytes a message may be larger than RequestBytes before gRPC itself rejects it, as in etcd.
+const frameOverhead = 512 << 10
+
+// MaxMessageBytes is the maximum message size to configure in gRPC.
+func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
+
+// Register adds the services to a gRPC server, which must have the options of c. Services that this version does not
+// implement return Unimplemented. The returned function closes the connection to the leader; call it when the server has
+// stopped.
+func Register(s grpc.ServiceRegistrar, b Services, l Limits, c *MemoryLimiter) (closeLeader func()) {
+	leader := &leaderConn{member: b}
+	pb.RegisterKVServer(s, &kvServer{b: b, limits: l, memory: c})
+	pb.RegisterClusterServer(s, &clusterServer{b: b, leader: leader})
+	pb.RegisterMaintenanceServer(s, &maintenanceServer{b: b, memory: c})
+	pb.RegisterWatchServer(s, &watchServer{b: b, limits: l, memory: c})
+	leases := &leaseServer{b: b, leader: leader}
+	leases.ids.begin(b.Header().MemberID, time.Now())
+	pb.RegisterLeaseServer(s, leases)
+	pb.RegisterAuthServer(s, &authServer{b: b})
+	return leader.close
+}
+
+type kvServer struct {
+	pb.UnimplementedKVServer
+	b      Services
+	limits Limits
+	memory *MemoryLimiter
+}
+
+// header returns this member's response header with the given revision.
+func header(b Services, revision kv.Revision) *pb.ResponseHeader {
+	h := b.Header()
+	return &pb.ResponseHeader{ClusterId: h.ClusterID, MemberId: h.MemberID, RaftTerm: h.Term, Revision: int64(revision)}
+}
+
+// Range reads at the newest revision. A serializable range reads this member's current state.
+func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	q, err := fromRange(r)
+	if err != nil {
+		return nil, err
+	}
+	res, err := s.read(ctx, kv.Txn{Success: []kv.Op{{Range: q}}}, r.GetSerializable())
+	if err != nil {
+		return nil, err
+	}
+	return toRange(res.Responses[0].Range, header(s.b, res.Revision)), nil
+}
+
+// Put writes one key.
+func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
+	q, err := fromPut(r)
+	if err != nil {
+		return nil, err
+	}
+	res, err := s.write(ctx, r, kv.Txn{Success: []kv.Op{{Put: q}}})
+	if err != nil {
+		return nil, err
+	}
+	return toPut(res.Responses[0].Put, header(s.b, res.Revision)), nil
+}
+
+// DeleteRange deletes a key or a range.
+func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
+	q, err := fromDelete(r)
+	if err != nil {
+		return nil, err
+	}
+	res, err := s.write(ctx, r, kv.Txn{Success: []kv.Op{{Delete: q}}})
+	if err != nil {
+		return nil, err
+	}
+	return toDelete(res.Responses[0].Delete, header(s.b, res.Revision)), nil
+}
+
+// Txn executes a transaction. A transaction that cannot write does not go through the log.
+func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	t, err := fromTxn(r, s.limits.TxnOps)
+	if err != nil {
+		return nil, err
+	}
+	if err := t.CheckWrites(ctx); err != nil {
+		return nil, err
+	}
+	var res kv.Result
+	if t.ReadOnly() {
+		res, err = s.read(ctx, t, serializable(r))
+	} else {
+		res, err = s.write(ctx, r, t)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return toTxn(&res, header(s.b, res.Revision)), nil
+}
+
+// serializable reports whether all reads of a read-only transaction are serializable.
+func serializable(r *pb.TxnRequest) bool {
+	linearizable := func(op *pb.RequestOp) bool { return !op.GetRequestRange().GetSerializable() }
+	return !slices.ContainsFunc(r.GetSuccess(), linearizable) && !slices.ContainsFunc(r.GetFailure(), linearizable)
+}
+
+func (s *kvServer) read(ctx context.Context, t kv.Txn, serializable bool) (kv.Result, error) {
+	if err := s.b.awaitReadable(ctx, serializable); err != nil {
+		return kv.Result{}, err
+	}
+	return s.withReservedMemory(ctx, t, s.b.read)
+}
+
+// reserveAttempts is how often a request is tried if there is no room for its response.
+const reserveAttempts = 3
+
+// withReservedMemory executes a transaction and reserves memory for its response while the response is built. If there is no room,
+// the transaction ends without having written anything. The request then holds no memory while it waits for the next
+// attempt.
+func (s *kvServer) withReservedMemory(ctx context.Context, t kv.Txn, run func(context.Context, kv.Command, func(bytes int) error) (kv.Result, error)) (kv.Result, error) {
+	reservation := &ctx.Value(requestContextKey{}).(*requestContext).reservation // released with the response
+	for range reserveAttempts {
+		res, err := run(ctx, kv.Command{Txn: t}, reservation.Add)
+		if !errors.Is(err, quota.ErrFull) {
+			return res, err
+		}
+		if err := reservation.Await(ctx); err != nil {
+			return kv.Result{}, err
+		}
+	}
+	return kv.Result{}, quota.ErrFull
+}
+
+func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Result, error) {
+	if err := s.b.Serving(); err != nil {
+		return kv.Result{}, err
+	}
+	if etcdLogBytes(r) > s.limits.RequestBytes {
+		return kv.Result{}, rpctypes.ErrGRPCRequestTooLarge
+	}
+	return s.withReservedMemory(ctx, t, s.b.propose)
+}
+
+// etcdLogBytes returns the size in bytes that etcd compares with its limit: the request as it would be encoded in etcd's log,
+// with a tag, a length and the longest ID.
+func etcdLogBytes(r proto.Message) int {
+	const id = 2 + 1 + 1 + 10 // a header's tag and length, the ID's tag and bytes
+	return id + 1 + protowire.SizeBytes(proto.Size(r))
+}

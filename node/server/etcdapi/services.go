@@ -1,0 +1,156 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/login"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/watch"
+)
+
+// ErrSlowClient: the client does not read the messages of a stream.
+var ErrSlowClient = errors.New("client does not read")
+
+// AppliedError says that a transaction was committed and applied, but that its response cannot be returned: the keys that
+// it reads have become too large since the transaction was checked.
+type AppliedError struct {
+	Revision kv.Revision // the store's revision after the transaction
+}
+
+// Error says that the transaction was applied, and what to do next.
+func (e *AppliedError) Error() string {
+	return fmt.Sprintf("the transaction was applied at revision %d, but its response is too large: do not retry it; read the keys in smaller ranges", e.Revision)
+}
+
+// Header is the part of a response that describes the member that sent it.
+type Header struct {
+	ClusterID, MemberID, Term uint64
+	Revision                  kv.Revision
+}
+
+const (
+	// Version is the implemented version of the etcd API. Clients such as kube-apiserver choose features by it.
+	Version = "3.7.3"
+	// StorageVersion is the cluster version and storage version that etcd reports in that version.
+	StorageVersion = "3.7.0"
+)
+
+// Status is the state of the member that Maintenance.Status reports.
+type Status struct {
+	DBSize, DBSizeQuota    int64 // in bytes; the quota is the size at which writes are rejected, as currently estimated
+	Leader, Index, Applied uint64
+	Learner                bool
+	NoSpace                bool // writes that grow the data are rejected for lack of disk space
+}
+
+// Services are the parts of a member that answer clients. All methods are safe for concurrent use. Errors are those
+// of package outcome and package kv, and the context's.
+type Services struct {
+	Member
+	KV
+	Leases
+	Cluster
+	Maintenance
+	Auth
+	Watch  *watch.Hub
+	Logins *login.Service
+	// ClientScheme returns the scheme of the members' client URLs for a caller with or without TLS. If it is nil or returns "",
+	// the URLs are listed as advertised.
+	ClientScheme func(secure bool) string
+}
+
+// awaitReadable returns once this member's state may be read: at once for serializable reads, which learners serve, too,
+// otherwise after a barrier.
+func (b Services) awaitReadable(ctx context.Context, serializable bool) error {
+	if err := b.Serving(); err != nil && (!serializable || err != outcome.ErrLearner) {
+		return err
+	}
+	if serializable {
+		return nil
+	}
+	return b.Barrier(ctx)
+}
+
+// Member is the member that answers.
+type Member interface {
+	// Header returns the current identity, term and revision.
+	Header() Header
+	// Serving returns nil if this member may serve client requests, otherwise ErrNotOpen, ErrLearner or ErrDiverged.
+	Serving() error
+	// Stopping is closed when clients' streams have to end.
+	Stopping() <-chan struct{}
+	// Leader returns the member to which requests are forwarded; 0 if no leader is known, or if this member leads.
+	// The context ends when this changes: another member leads, the leader is lost, or a leader becomes known.
+	Leader() (leaderCtx context.Context, leader raft.MemberID)
+	// DialMember connects to another member's server for forwarded requests (NewMemberServer).
+	DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error)
+}
+
+// KV reads and writes keys.
+type KV interface {
+	// Propose replicates a command and returns its result once this member has applied it. Errors of the command
+	// itself are in Result.Err. If the response may hold keys, Propose first calls reserve with the response's
+	// maximum size in bytes; an error of reserve ends the request and is returned. *AppliedError: the transaction was
+	// applied, but it has no response.
+	Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error)
+	// Barrier returns once this member has applied everything that was committed when it was called. A read of its store
+	// is then linearizable (ReadIndex, thesis §6.4).
+	Barrier(ctx context.Context) error
+	// Read executes a read-only transaction on this member's current state. It calls reserve with the bytes that are added
+	// to the response; an error of reserve ends the read and is returned.
+	Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error)
+	// View opens a snapshot of this member's current state. The caller closes it.
+	View() *kv.View
+	// AwaitPurged waits, for a limited time, until this member has deleted the compacted versions.
+	AwaitPurged(ctx context.Context) error
+}
+
+// Auth provides the users and roles.
+type Auth interface {
+	// AuthState returns this member's current users and roles: see kv.Store.Auth.
+	AuthState() *auth.State
+	// CatchUp is KV.Barrier, but is not counted as a read.
+	CatchUp(ctx context.Context) error
+	// Authorize and AuthorizeLease are the methods of kv.Store.
+	Authorize(r auth.Rights, c kv.Command) error
+	AuthorizeLease(r auth.Rights, access auth.Access, id int64) error
+}
+
+// Leases serves leases. TTLs are in seconds.
+type Leases interface {
+	// Renew restarts a lease's time to live and returns the granted TTL. TimeLeft returns the granted and the remaining
+	// TTL. Only the leader can serve both (ErrNotLeader). They return kv.ErrLeaseNotFound if the lease does not exist.
+	Renew(ctx context.Context, id int64) (ttl int64, err error)
+	TimeLeft(ctx context.Context, id int64) (granted, remaining int64, err error)
+	// SortByExpiry sorts leases by their expiry, to the second. Only the leader knows the expiry; on other members the
+	// order stays as it is.
+	SortByExpiry(ids []int64)
+	// MinTTL is the shortest TTL of a lease.
+	MinTTL() int64
+}
+
+// Cluster serves the membership. Every change returns once it is committed.
+type Cluster interface {
+	Members() raft.Membership
+	// Add adds the unjoined member that responds at one of the URLs, as a learner.
+	Add(ctx context.Context, peerURLs []string) (raft.Member, raft.Membership, error)
+	// Move changes a member's peer URL, before or after the member moves to it. peerURLs must have exactly one element.
+	Move(ctx context.Context, id raft.MemberID, peerURLs []string) (raft.Membership, error)
+	Promote(ctx context.Context, id raft.MemberID) (raft.Membership, error)
+	Remove(ctx context.Context, id raft.MemberID) (raft.Membership, error)
+	// MoveLeader transfers leadership to a voter. Only the leader can serve it (ErrNotLeader).
+	MoveLeader(ctx context.Context, to raft.MemberID) error
+}
+
+// Maintenance reports the member's state.
+type Maintenance interface {
+	// HashKeys returns a checksum of all readable versions up to a revision; 0 is the newest one.
+	HashKeys(at kv.Revision) (kv.KeysHash, error)
+	Status() Status
+}

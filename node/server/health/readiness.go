@@ -1,0 +1,304 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/store/kv"
+)
+
+const (
+	// readyElections is the number of election timeouts for which a member stays ready after the loss of its leader. So an
+	// election does not remove all members from the Service.
+	readyElections = 5
+	// readyLag is the number of committed entries that a ready member may not have applied yet.
+	readyLag = 10_000
+	// stuckAfter is how long the main loop may make no progress before the member counts as stuck.
+	stuckAfter = 15 * time.Second
+	// requestTimeout is how long a request waits for this member to catch up, as in etcd.
+	requestTimeout = 5 * time.Second
+)
+
+// Readiness decides whether a member serves clients. It is safe for concurrent use.
+//
+// After a start the store may lack acknowledged writes: some are only in the log, and only a leader knows which entries of the
+// log are committed. So the member first requests a read index, as a linearizable read does, and applies everything up to it
+// (CatchUp). Until then requests wait, and fail after 5 s. Without a quorum a restarted member does not serve clients, as in
+// etcd.
+type Readiness struct {
+	runner          *runner.Runner
+	store           *kv.Store
+	electionTimeout time.Duration
+	grpc            *health.Server
+
+	caughtUp chan struct{}   // closed once the member has applied what was committed before it started
+	stopping context.Context // ends when clients' streams must end
+	stop     context.CancelFunc
+	draining atomic.Bool
+	disabled context.Context // ends when the member rejects clients permanently
+	disable  context.CancelFunc
+	mu       struct {
+		sync.Mutex
+		readyUntil time.Time
+	}
+}
+
+// NewReadiness creates the readiness of a member that has just started.
+func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Duration) *Readiness {
+	stopping, stop := context.WithCancel(context.Background())
+	disabled, disable := context.WithCancel(context.Background())
+	return &Readiness{
+		runner: r, store: store, electionTimeout: electionTimeout, grpc: health.NewServer(), caughtUp: make(chan struct{}),
+		stopping: stopping, stop: stop, disabled: disabled, disable: disable,
+	}
+}
+
+// CatchUp waits until this member has applied everything that was committed before it started. Without a quorum it
+// waits until ctx ends.
+func (r *Readiness) CatchUp(ctx context.Context) {
+	for ctx.Err() == nil {
+		err := r.runner.Barrier(ctx)
+		if err == nil {
+			close(r.caughtUp)
+			r.UnreadyReason()
+			return
+		}
+		if errors.Is(err, outcome.ErrStopped) {
+			return
+		}
+	}
+}
+
+func (r *Readiness) hasCaughtUp() bool {
+	select {
+	case <-r.caughtUp:
+		return true
+	default:
+		return false
+	}
+}
+
+// CaughtUp returns nil once this member has caught up since its start. It waits for 5 s at most. Errors:
+// outcome.ErrNotOpen if the member cannot catch up, outcome.ErrNoLeader, ErrNotCaughtUp, ErrStopped, or the
+// context's.
+func (r *Readiness) CaughtUp(ctx context.Context) error {
+	status := r.runner.Status()
+	switch {
+	case r.hasCaughtUp():
+		return nil
+	case len(status.Membership.Members) == 0 || status.Removed || r.disabled.Err() != nil:
+		return outcome.ErrNotOpen
+	}
+	select {
+	case <-r.caughtUp:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-r.stopping.Done():
+		return outcome.ErrStopped
+	case <-time.After(requestTimeout):
+	}
+	if r.runner.Status().Leader == 0 {
+		return outcome.ErrNoLeader
+	}
+	return outcome.ErrNotCaughtUp
+}
+
+// Disable makes the member reject all requests permanently.
+func (r *Readiness) Disable() { r.disable() }
+
+// Disabled returns a channel that Disable closes.
+func (r *Readiness) Disabled() <-chan struct{} { return r.disabled.Done() }
+
+// Drain makes the member permanently not ready. It still serves requests.
+func (r *Readiness) Drain() { r.draining.Store(true) }
+
+// Stopping returns a channel that is closed when clients' streams must end.
+func (r *Readiness) Stopping() <-chan struct{} { return r.stopping.Done() }
+
+// Stop ends clients' streams and the watchers of gRPC's health service.
+func (r *Readiness) Stop() {
+	r.stop()
+	r.grpc.Shutdown()
+}
+
+// Serving returns nil for a voter of a cluster that was opened to clients. Errors: outcome.ErrLearner, ErrNotOpen or
+// ErrDiverged.
+func (r *Readiness) Serving() error {
+	if r.disabled.Err() != nil { // before ErrLearner, which permits serializable reads
+		return outcome.ErrNotOpen
+	}
+	status := r.runner.Status()
+	switch status.Suffrage(status.Self) {
+	case raft.SuffrageVoter, raft.SuffrageOutgoing:
+	case raft.SuffrageLearner, raft.SuffrageIncoming:
+		return outcome.ErrLearner
+	default:
+		return outcome.ErrNotOpen
+	}
+	if status.Removed || !r.store.OpenToClients() {
+		return outcome.ErrNotOpen
+	}
+	if status.IsDiverged() {
+		return outcome.ErrDiverged
+	}
+	return nil
+}
+
+// UnreadyReason returns why the member is not ready, or "" if it is ready. It also updates gRPC's health service,
+// which notifies its watchers.
+func (r *Readiness) UnreadyReason() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	reason, status := r.reasonLocked(), healthpb.HealthCheckResponse_SERVING
+	if reason != "" {
+		status = healthpb.HealthCheckResponse_NOT_SERVING
+	}
+	r.grpc.SetServingStatus("", status)
+	return reason
+}
+
+func (r *Readiness) reasonLocked() string {
+	status := r.runner.Status()
+	if r.draining.Load() {
+		return "stopping"
+	}
+	if status.Rebuilding {
+		return "the store is being rebuilt from a peer's snapshot"
+	}
+	if err := r.Serving(); err != nil {
+		return err.Error()
+	}
+	reason := ""
+	switch lag := int64(status.Commit) - int64(status.Applied); {
+	case status.Leader == 0:
+		reason = "no leader is known"
+	case !r.hasCaughtUp():
+		reason = "the store has not applied all entries that were committed before this member started"
+	case status.DiskHangs:
+		reason = "the disk does not respond"
+	case lag > 0 && status.Lost > 0:
+		reason = fmt.Sprintf("the store waits for %d lost entries of the log", status.Lost)
+	case lag > readyLag:
+		reason = fmt.Sprintf("the store is %d entries behind", lag)
+	}
+	at := time.Now()
+	if reason == "" {
+		r.mu.readyUntil = at.Add(readyElections * r.electionTimeout)
+	} else if at.Before(r.mu.readyUntil) {
+		return ""
+	}
+	return reason
+}
+
+// GRPC returns gRPC's health service. It reports the same state as /readyz.
+func (r *Readiness) GRPC() healthpb.HealthServer { return grpcHealth{r.grpc, r} }
+
+type grpcHealth struct {
+	*health.Server
+	readiness *Readiness
+}
+
+// Check returns the current state.
+func (h grpcHealth) Check(ctx context.Context, request *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+	h.readiness.UnreadyReason()
+	return h.Server.Check(ctx, request)
+}
+
+// Member returns the state that the probes report. The checks have etcd's names.
+func (r *Readiness) Member(v Versions) Member {
+	return Member{
+		Live:      []Check{{Name: "serializable_read", Run: r.checkProgress}},
+		Ready:     r.checks(),
+		Alarms:    r.alarms,
+		CheckRead: r.checkRead,
+		Versions:  v,
+	}
+}
+
+// checkProgress fails if the main loop makes no progress.
+func (r *Readiness) checkProgress(context.Context) error {
+	if stalled := time.Since(r.runner.Status().LastTick); stalled > stuckAfter {
+		return fmt.Errorf("the main loop has made no progress for %v", stalled)
+	}
+	return nil
+}
+
+// checks returns etcd's checks of /readyz. linearizable_read fails whenever the member should receive no requests. The others
+// fail only for one reason each.
+func (r *Readiness) checks() []Check {
+	return []Check{
+		{Name: "data_corruption", Run: func(context.Context) error {
+			if r.runner.Status().IsDiverged() {
+				return outcome.ErrDiverged
+			}
+			return nil
+		}},
+		{Name: "serializable_read", Run: func(context.Context) error { return r.checkLocalRead() }},
+		{Name: "linearizable_read", Run: func(context.Context) error {
+			if reason := r.UnreadyReason(); reason != "" {
+				return errors.New(reason)
+			}
+			return nil
+		}},
+		{Name: "non_learner", Run: func(context.Context) error {
+			if err := r.Serving(); errors.Is(err, outcome.ErrLearner) {
+				return err
+			}
+			return nil
+		}},
+	}
+}
+
+// checkLocalRead returns why clients cannot read this member's own state. A learner's state can be read.
+func (r *Readiness) checkLocalRead() error {
+	if r.runner.Status().Rebuilding {
+		return errors.New("the store is being rebuilt from a peer's snapshot")
+	}
+	if !r.hasCaughtUp() {
+		return outcome.ErrNotCaughtUp
+	}
+	if err := r.Serving(); !errors.Is(err, outcome.ErrLearner) {
+		return err
+	}
+	return nil
+}
+
+// checkRead returns why a client's read would fail, or nil. The errors have the wording of etcd's /health.
+func (r *Readiness) checkRead(ctx context.Context, serializable bool) error {
+	if !serializable && r.runner.Status().Leader == 0 {
+		return errors.New("RAFT NO LEADER")
+	}
+	err := r.checkLocalRead()
+	if err == nil && !serializable {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		err = r.runner.Barrier(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("RANGE ERROR:%w", err)
+	}
+	return nil
+}
+
+// alarms returns the active alarms, with etcd's names.
+func (r *Readiness) alarms() (all []string) {
+	status := r.runner.Status()
+	if status.Space.Low {
+		all = append(all, "NOSPACE")
+	}
+	if status.IsDiverged() {
+		all = append(all, "CORRUPT")
+	}
+	return all
+}

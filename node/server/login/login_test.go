@@ -1,0 +1,235 @@
+package login
+
+import (
+	"context"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"golang.org/x/crypto/bcrypt"
+
+	"raftsman.dev/node/store/auth"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// fixture has the user root without a password, and the user u with the password p.
+type fixture struct {
+	*Service
+	state *auth.State
+	clock time.Time
+}
+
+func newFixture(token string) *fixture {
+	f := &fixture{state: auth.New(), clock: time.Unix(1e9, 0)}
+	f.start(token)
+	f.change(auth.Change{Op: auth.SetManaged, TokenKey: "k", Managed: auth.Managed{Prefix: "s:", Enabled: true}},
+		auth.Change{Op: auth.AddUser, User: "u", Hash: must(f.Hash(context.Background(), "p"))})
+	return f
+}
+
+// start replaces the service by one without caches, like that of another member.
+func (f *fixture) start(token string) {
+	f.Service = must(New(Config{Token: token, BcryptCost: 4, Now: func() time.Time { return f.clock }}))
+}
+
+func (f *fixture) change(all ...auth.Change) {
+	for _, c := range all {
+		f.state = must(f.state.Apply(&c))
+	}
+}
+
+func (f *fixture) login() string { return must(f.Login(context.Background(), f.state, "u", "p")) }
+
+func (f *fixture) accepts(token string) bool {
+	caller, _ := f.Verify(f.state, token)
+	_, err := f.state.RightsOf(caller)
+	return err == nil
+}
+
+// keyOptions writes a key pair and returns the options that name its files.
+func keyOptions(t *testing.T, key crypto.Signer) (private, public string) {
+	write := func(kind string, der []byte) string {
+		path := filepath.Join(t.TempDir(), "key")
+		return must(path, os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
+	}
+	return ",priv-key=" + write("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key))), ",pub-key=" + write("PUBLIC KEY", must(x509.MarshalPKIXPublicKey(key.Public())))
+}
+
+func ecKey() crypto.Signer { return must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
+
+func TestJWTSurvivesOtherAuthChanges(t *testing.T) {
+	rsaKey := must(rsa.GenerateKey(rand.Reader, 2048))
+	for method, key := range map[string]crypto.Signer{"RS256": rsaKey, "PS384": rsaKey, "ES256": ecKey(), "HS512": ecKey(), "EdDSA": ed25519.NewKeyFromSeed(make([]byte, 32))} {
+		private, public := keyOptions(t, key)
+		f := newFixture("jwt,sign-method=" + method + private)
+		token := f.login()
+		f.change(auth.Change{Op: auth.AddUser, User: "v"}, auth.Change{Op: auth.AddRole, Role: "r"}, auth.Change{Op: auth.GrantRole, User: "u", Role: "r"})
+		if method != "HS512" {
+			f.start("jwt,sign-method=" + method + public)
+		}
+		if f.clock = f.clock.Add(defaultTTL - time.Second); !f.accepts(token) {
+			t.Errorf("%s: the token is refused", method)
+		}
+		if f.clock = f.clock.Add(time.Second); f.accepts(token) {
+			t.Errorf("%s: the token has not expired", method)
+		}
+	}
+}
+
+func TestTokenEndsWithItsUser(t *testing.T) {
+	private, _ := keyOptions(t, ecKey())
+	for _, kind := range []string{"simple", "jwt,sign-method=ES256" + private} {
+		for _, ops := range [][]auth.Op{{auth.ChangePassword}, {auth.DeleteUser}, {auth.DeleteUser, auth.AddUser}, {auth.Disable, auth.Enable}} {
+			f := newFixture(kind)
+			token, hash := f.login(), f.state.User("u").Hash
+			before := f.accepts(token)
+			for _, op := range ops {
+				f.change(auth.Change{Op: op, User: "u", Hash: hash, TokenKey: "k"})
+			}
+			cached := f.accepts(token)
+			if f.start(kind); !before || cached || f.accepts(token) {
+				t.Errorf("%s, %v: accepted before %t, from the cache %t, elsewhere %t", kind, ops, before, cached, f.accepts(token))
+			}
+		}
+	}
+}
+
+func TestSimpleTokenExpiresWithoutUse(t *testing.T) {
+	f := newFixture("simple")
+	token := f.login()
+	for i, idle := range []time.Duration{defaultTTL - 1, defaultTTL - 1, defaultTTL} {
+		if f.clock = f.clock.Add(idle); f.accepts(token) != (idle < defaultTTL) {
+			t.Fatalf("use %d, after %v: accepted %t", i, idle, f.accepts(token))
+		}
+	}
+}
+
+func TestSimpleTokenNeedsTheTokenKey(t *testing.T) {
+	f := newFixture("simple")
+	f.change(auth.Change{Op: auth.Disable})
+	disabled := f.state
+	enabled := func(key string) *auth.State {
+		return must(disabled.Apply(&auth.Change{Op: auth.Enable, TokenKey: key}))
+	}
+	managed := auth.Change{Op: auth.SetManaged, TokenKey: "b", Managed: auth.Managed{Prefix: "s:", Enabled: true, Roles: []auth.Role{{Name: "s:a"}}}}
+	for name, c := range map[string]struct {
+		issuer, verifier *auth.State
+		err              error
+	}{
+		"same key":               {enabled("a"), enabled("a"), nil},
+		"other key":              {enabled("a"), enabled("b"), auth.ErrInvalidToken},
+		"no key":                 {enabled(""), enabled(""), auth.ErrInvalidToken},
+		"Enable not applied yet": {enabled("a"), disabled, ErrNewer},
+		"managed users changed":  {enabled("a"), must(enabled("a").Apply(&managed)), nil},
+	} {
+		f.start("simple")
+		f.state = c.issuer
+		if _, err := f.Verify(c.verifier, f.login()); !errors.Is(err, c.err) {
+			t.Errorf("%s: %v, want %v", name, err, c.err)
+		}
+	}
+}
+
+func TestForgedTokens(t *testing.T) {
+	f := newFixture("simple")
+	key, later := simpleKey(f.state, f.state.User("u")), f.clock.Unix()+9
+	sign := func(method jwt.SigningMethod, key any, user string, expires any) string {
+		return must(jwt.NewWithClaims(method, jwt.MapClaims{"username": user, "revision": f.state.Revision(), "exp": expires}).SignedString(key))
+	}
+	for name, token := range map[string]string{
+		"valid":         sign(jwt.SigningMethodHS256, key, "u", later),
+		"no expiry":     sign(jwt.SigningMethodHS256, key, "u", nil),
+		"other key":     sign(jwt.SigningMethodHS256, []byte("p"), "u", later),
+		"only the hash": sign(jwt.SigningMethodHS256, []byte(f.state.User("u").Hash), "u", later),
+		"no password":   sign(jwt.SigningMethodHS256, []byte(f.state.TokenKey()), "root", later),
+		"other user":    sign(jwt.SigningMethodHS256, key, "root", later),
+		"empty key":     sign(jwt.SigningMethodHS256, []byte{}, "root", later),
+		"other method":  sign(jwt.SigningMethodHS512, key, "u", later),
+		"no signature":  sign(jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "u", later),
+		"empty":         "",
+	} {
+		if f.accepts(token) != (name == "valid") {
+			t.Errorf("%s: accepted %t", name, f.accepts(token))
+		}
+	}
+}
+
+// TestLoginStormIsBounded: logins wait for a turn, a password is hashed once, and every failure costs one hash.
+func TestLoginStormIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, release := newFixture("simple"), make(chan struct{})
+		var hashes atomic.Int64
+		f.compare = func(hash, password []byte) error {
+			hashes.Add(1)
+			<-release
+			return bcrypt.CompareHashAndPassword(hash, password)
+		}
+		var logins sync.WaitGroup
+		for range 1000 {
+			logins.Go(func() { f.login() })
+		}
+		synctest.Wait()
+		close(release)
+		logins.Wait()
+		if n := hashes.Swap(0); n != int64(cap(f.hashing)) {
+			t.Errorf("1000 logins took %d hashes, want %d", n, cap(f.hashing))
+		}
+		for _, name := range []string{"u", "root", "unknown"} {
+			if _, err := f.Login(t.Context(), f.state, name, ""); !errors.Is(err, ErrFailed) || hashes.Swap(0) != 1 {
+				t.Errorf("wrong password of %s: %v, want a failure after one hash", name, err)
+			}
+		}
+		if err := bcrypt.CompareHashAndPassword(f.placeholderHash(), nil); !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
+			t.Errorf("bcrypt rejects the placeholder before it hashes: %v", err)
+		}
+	})
+}
+
+func TestCacheIsBounded(t *testing.T) {
+	var c cache[int]
+	for i := range 3 * maxCached {
+		c.put(digest{byte(i), byte(i >> 8)}, i)
+	}
+	if n := len(c.newer) + len(c.older); n > maxCached {
+		t.Fatalf("%d entries", n)
+	}
+}
+
+func TestInvalidSettings(t *testing.T) {
+	private, _ := keyOptions(t, ecKey())
+	_, otherPublic := keyOptions(t, ecKey())
+	for want, cfg := range map[string]Config{
+		"--bcrypt-cost":     {BcryptCost: 3},
+		"write simple":      {Token: "other"},
+		"set sign-method":   {Token: "jwt,sign-method=none" + private},
+		"key is missing":    {Token: "jwt,sign-method=HS256" + otherPublic},
+		"positive duration": {Token: "jwt,ttl=5"},
+		"not a PEM private": {Token: "jwt,sign-method=RS256" + private},
+		"one key pair":      {Token: "jwt,sign-method=ES256" + private + otherPublic},
+	} {
+		if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v, want %q", cfg, err, want)
+		}
+	}
+}

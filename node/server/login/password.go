@@ -1,0 +1,67 @@
+package login
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"raftsman.dev/node/store/auth"
+)
+
+// ErrPasswordTooLong means that a new password has more than 72 bytes.
+var ErrPasswordTooLong = bcrypt.ErrPasswordTooLong
+
+// Hash returns the hash of a new password. It waits while too many hashes are in progress.
+func (s *Service) Hash(ctx context.Context, password string) (string, error) {
+	var hash []byte
+	err := s.inTurn(ctx, func() (err error) {
+		hash, err = bcrypt.GenerateFromPassword([]byte(password), s.cost)
+		return err
+	})
+	return string(hash), err
+}
+
+// Login checks a password and returns a token. It waits like Hash.
+func (s *Service) Login(ctx context.Context, state *auth.State, name, password string) (token string, err error) {
+	if !state.Enabled() {
+		return "", ErrNotEnabled
+	}
+	u := state.User(name)
+	if err := s.inTurn(ctx, func() error { return s.checkPassword(u, password) }); err != nil {
+		return "", err
+	}
+	return s.issue(state, u)
+}
+
+// checkPassword computes one hash for every failure, so that the time does not reveal which users exist. A correct password is
+// hashed only once: etcd's clients log in for every stream, and all at once after an outage. The cache must be read within
+// inTurn. Otherwise a client could try passwords at any rate by canceling the logins that have to wait.
+func (s *Service) checkPassword(u *auth.User, password string) error {
+	if u == nil || u.Hash == "" {
+		_ = s.compare(s.placeholderHash(), []byte(password)) // only its duration matters
+		return ErrFailed
+	}
+	key := sha256.Sum256([]byte(s.salt + u.Hash + password))
+	if _, ok := s.passwords.get(key); !ok && s.compare([]byte(u.Hash), []byte(password)) != nil {
+		return ErrFailed
+	}
+	s.passwords.put(key, struct{}{})
+	return nil
+}
+
+// placeholderHash returns a well-formed bcrypt hash with the configured cost.
+func (s *Service) placeholderHash() []byte { return fmt.Appendf(nil, "$2a$%02d$%053d", s.cost, 0) }
+
+// inTurn calls f when fewer than the maximum number of hashes are in progress. The client port's memory quota bounds the number
+// of waiting requests.
+func (s *Service) inTurn(ctx context.Context, f func() error) error {
+	select {
+	case s.hashing <- struct{}{}:
+		defer func() { <-s.hashing }()
+		return f()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

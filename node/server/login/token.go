@@ -1,0 +1,93 @@
+package login
+
+import (
+	"crypto/sha256"
+	"errors"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"raftsman.dev/node/store/auth"
+)
+
+// ErrNewer means that a token may belong to a later state than the given one. It may be valid once this member has caught up.
+var ErrNewer = errors.New("the token is newer than this member's state")
+
+// payload is the content of a token.
+type payload struct {
+	User     string `json:"username"`
+	Revision uint64 `json:"revision"`
+	jwt.RegisteredClaims
+}
+
+// claims are what a verified token proves.
+type claims struct {
+	caller  auth.Caller
+	expires time.Time
+}
+
+// simpleKey returns the key of a user's simple tokens. The password hash alone is not enough: etcd's snapshots contain it.
+func simpleKey(state *auth.State, u *auth.User) []byte { return []byte(state.TokenKey() + u.Hash) }
+
+func (s *Service) issue(state *auth.State, u *auth.User) (string, error) {
+	key := s.signer.private
+	if s.signer.simple {
+		key = simpleKey(state, u)
+	}
+	if key == nil {
+		return "", ErrVerifyOnly
+	}
+	p := payload{User: u.Name, Revision: u.Number}
+	p.ExpiresAt = jwt.NewNumericDate(s.now().Add(s.signer.ttl + time.Second - 1)) // rounded up to whole seconds
+	return jwt.NewWithClaims(s.signer.method, p).SignedString(key)
+}
+
+// Verify returns the caller that a token proves. auth.State.RightsOf decides whether that user still exists. With an error,
+// ErrNewer or auth.ErrInvalidToken, the caller is auth.InvalidCaller.
+func (s *Service) Verify(state *auth.State, token string) (auth.Caller, error) {
+	key, now := sha256.Sum256([]byte(token)), s.now()
+	c, ok := s.tokens.get(key)
+	if !ok || !now.Before(c.expires) {
+		var err error
+		if c, err = s.parse(state, token); err != nil {
+			return auth.InvalidCaller(), err
+		}
+	}
+	if s.signer.simple {
+		c.expires = now.Add(s.signer.ttl)
+	}
+	s.tokens.put(key, c)
+	return c.caller, nil
+}
+
+func (s *Service) parse(state *auth.State, token string) (claims, error) {
+	var p payload
+	key := func(*jwt.Token) (any, error) { return s.keyFor(state, &p) }
+	_, err := jwt.ParseWithClaims(token, &p, key, jwt.WithValidMethods([]string{s.signer.method.Alg()}), jwt.WithExpirationRequired(), jwt.WithTimeFunc(s.now))
+	switch {
+	case errors.Is(err, ErrNewer):
+		return claims{}, ErrNewer
+	case err != nil:
+		return claims{}, auth.ErrInvalidToken
+	}
+	u := state.User(p.User)
+	return claims{auth.Caller{Name: u.Name, Number: u.Number}, p.ExpiresAt.Time}, nil
+}
+
+// keyFor returns the key that verifies a token. The payload is not verified yet.
+func (s *Service) keyFor(state *auth.State, p *payload) (any, error) {
+	switch u := state.User(p.User); {
+	case p.Revision > state.Revision():
+		return nil, ErrNewer
+	case u == nil || p.Revision < u.Number:
+		return nil, auth.ErrInvalidToken
+	case !s.signer.simple:
+		return s.signer.public, nil
+	case !state.Enabled(): // auth.Enable sets the token key without a new revision
+		return nil, ErrNewer
+	case state.TokenKey() == "" || u.Hash == "":
+		return nil, auth.ErrInvalidToken
+	default:
+		return simpleKey(state, u), nil
+	}
+}

@@ -1,0 +1,140 @@
+package compactor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+// Retention defines how much history is kept. The zero value keeps all of it.
+type Retention struct {
+	// Period keeps every revision for at least this long, and at most a tenth longer. At least 1 s.
+	Period time.Duration
+	// Revisions keeps this number of the newest revisions. It is enforced every five minutes, as in etcd.
+	Revisions int64
+}
+
+// ParseRetention parses the values of etcd's flags --auto-compaction-mode and --auto-compaction-retention: periodic with a
+// duration, or a number of hours, or revision with a number of revisions. A retention of "" or "0" keeps all history.
+func ParseRetention(mode, retention string) (Retention, error) {
+	if mode != "periodic" && mode != "revision" {
+		return Retention{}, fmt.Errorf("--auto-compaction-mode is %q: it must be periodic or revision", mode)
+	}
+	if retention == "" || retention == "0" {
+		return Retention{}, nil
+	}
+	number, err := strconv.ParseInt(retention, 10, 64)
+	if mode == "periodic" {
+		period := time.Duration(number) * time.Hour
+		if err != nil {
+			period, err = time.ParseDuration(retention)
+		}
+		if err != nil || period < time.Second || number > 1<<20 {
+			return Retention{}, fmt.Errorf("--auto-compaction-retention is %q: in mode periodic it must be a duration of at least a second such as 5m, or a number of hours", retention)
+		}
+		return Retention{Period: period}, nil
+	}
+	if err != nil || number < 1 {
+		return Retention{}, fmt.Errorf("--auto-compaction-retention is %q: in mode revision it must be a number of revisions", retention)
+	}
+	return Retention{Revisions: number}, nil
+}
+
+// interval returns the time between two compactions; 0 means never.
+func (r Retention) interval() time.Duration {
+	switch {
+	case r.Period > 0:
+		return r.Period / 10
+	case r.Revisions > 0:
+		return 5 * time.Minute
+	}
+	return 0
+}
+
+// revisionHistory contains the revisions that a member has recorded, whether it leads or not.
+type revisionHistory struct {
+	retention Retention
+	samples   []sample // oldest first, for one period and one interval
+}
+
+// sample is the revision at a time of a monotonic clock.
+type sample struct {
+	at       time.Duration
+	revision kv.Revision
+}
+
+// next records the revision and returns the one to compact at, or 0 for none.
+func (h *revisionHistory) next(now time.Duration, revision kv.Revision) kv.Revision {
+	if h.retention.Period == 0 {
+		return max(0, revision-kv.Revision(h.retention.Revisions))
+	}
+	h.samples = append(h.samples, sample{now, revision})
+	at := kv.Revision(0)
+	for len(h.samples) > 0 && now-h.samples[0].at >= h.retention.Period {
+		at = h.samples[0].revision
+		h.samples = h.samples[1:]
+	}
+	return at
+}
+
+// Store is the part of the store that the compactor reads.
+type Store interface {
+	// Revision is the newest revision.
+	Revision() kv.Revision
+	// Compacted is the revision of the last compaction.
+	Compacted() kv.Revision
+	// Auth returns the users and roles.
+	Auth() *auth.State
+}
+
+// Log is the part of the replicated log that the compactor uses.
+type Log interface {
+	// Leads reports whether this member is the leader.
+	Leads() bool
+	// Propose returns once this member has applied the command.
+	Propose(ctx context.Context, c kv.Command) (kv.Result, error)
+}
+
+// caller returns the caller of an automatic compaction. While authentication is enabled, the user root exists and may compact.
+// Otherwise there is no caller, because members of version 0.1.0 could not decode it. If authentication is enabled before such
+// a command is applied, the store refuses it, and the next interval compacts.
+func caller(state *auth.State) auth.Caller {
+	if state.Enabled() {
+		return auth.Caller{Name: auth.Root}
+	}
+	return auth.Caller{}
+}
+
+// Run compacts the history at the interval given by keep while this member leads, until ctx ends.
+func Run(ctx context.Context, retention Retention, store Store, replicated Log, log logr.Logger) {
+	interval := retention.interval()
+	if interval == 0 {
+		return
+	}
+	ticks := time.Tick(interval)
+	h, began := revisionHistory{retention: retention}, time.Now()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticks:
+		}
+		at := h.next(time.Since(began), store.Revision())
+		if at <= store.Compacted() || !replicated.Leads() {
+			continue
+		}
+		res, err := replicated.Propose(ctx, kv.Command{Caller: caller(store.Auth()), Compact: &kv.Compaction{Revision: at}})
+		if err = cmp.Or(err, res.Err); err != nil {
+			log.Info("compaction failed; retrying at the next interval", "revision", int64(at), "error", err.Error())
+		} else {
+			log.V(1).Info("history compacted", "revision", int64(at))
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package compactor
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+func TestParseRetention(t *testing.T) {
+	for _, c := range []struct {
+		mode, retention string
+		want            Retention
+		bad             bool
+	}{
+		{"periodic", "", Retention{}, false},
+		{"nonsense", "0", Retention{}, true},
+		{"periodic", "5m", Retention{Period: 5 * time.Minute}, false},
+		{"periodic", "2", Retention{Period: 2 * time.Hour}, false},
+		{"revision", "1000", Retention{Revisions: 1000}, false},
+		{"periodic", "10ms", Retention{}, true},
+		{"periodic", "-1", Retention{}, true},
+		{"periodic", "9999999999", Retention{}, true},
+		{"revision", "5m", Retention{}, true},
+		{"revision", "-5", Retention{}, true},
+		{"nonsense", "5m", Retention{}, true},
+	} {
+		got, err := ParseRetention(c.mode, c.retention)
+		if got != c.want || (err != nil) != c.bad {
+			t.Errorf("%s %q: %+v, %v", c.mode, c.retention, got, err)
+		}
+	}
+}
+
+// Every revision stays readable for its period, and not for much longer.
+func TestHistoryByTime(t *testing.T) {
+	retention := Retention{Period: 100 * time.Second}
+	h := revisionHistory{retention: retention}
+	compacted := kv.Revision(0)
+	for now := time.Duration(0); now < 1000*time.Second; now += retention.interval() {
+		revision := kv.Revision(now/time.Second) + 1 // one revision per second
+		if at := h.next(now, revision); at != 0 {
+			compacted = at
+		}
+		if age := revision - compacted; compacted > 0 && age < 100 || now > 110*time.Second && age > 110 {
+			t.Fatalf("after %v the oldest revision is %d of %d", now, compacted, revision)
+		}
+		if len(h.samples) > 11 {
+			t.Fatalf("%d notes are kept", len(h.samples))
+		}
+	}
+}
+
+// enablingLeader enables authentication just before it applies the first proposal.
+type enablingLeader struct {
+	state     *auth.State
+	compacted kv.Revision
+	callers   []auth.Caller
+}
+
+func (l *enablingLeader) Revision() kv.Revision  { return 10 }
+func (l *enablingLeader) Compacted() kv.Revision { return l.compacted }
+func (l *enablingLeader) Auth() *auth.State      { return l.state }
+func (l *enablingLeader) Leads() bool            { return true }
+
+func (l *enablingLeader) Propose(_ context.Context, c kv.Command) (res kv.Result, err error) {
+	l.callers = append(l.callers, c.Caller)
+	if l.state, err = l.state.Apply(&auth.Change{Op: auth.SetManaged, Managed: auth.Managed{Prefix: "s:", Enabled: true}}); err != nil {
+		return res, err
+	}
+	if _, res.Err = l.state.RightsOf(c.Caller); res.Err == nil {
+		l.compacted = c.Compact.Revision
+	}
+	return res, nil
+}
+
+func TestCallerOnlyWhileAuthIsEnabled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		l := &enablingLeader{state: auth.New()}
+		Run(ctx, Retention{Revisions: 1}, l, l, logr.Discard())
+		if l.compacted != 9 || !slices.Equal(l.callers, []auth.Caller{{}, {Name: auth.Root}}) {
+			t.Fatalf("compacted at %d by %+v", l.compacted, l.callers)
+		}
+	})
+}
+
+func TestHistoryByNumber(t *testing.T) {
+	h := revisionHistory{retention: Retention{Revisions: 100}}
+	for revision, want := range map[kv.Revision]kv.Revision{1: 0, 100: 0, 101: 1, 1000: 900} {
+		if at := h.next(0, revision); at != want {
+			t.Errorf("at revision %d: compacted at %d, want %d", revision, at, want)
+		}
+	}
+}

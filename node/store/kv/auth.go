@@ -1,0 +1,166 @@
+package kv
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// Auth returns the users and roles. They are published before the batch that changes them, so they are at least as new as all
+// data that was read before the call. A reader that checks its permission after the read therefore returns nothing that was
+// written after the permission was revoked.
+func (s *Store) Auth() *auth.State { return s.published.auth.Load() }
+
+func readAuth(r engine.Reader) (*auth.State, error) {
+	state := auth.New()
+	err := eachRow(r.NewIter, "the users and roles", rowAuth(), []byte{prefixAuth + 1}, func(key, value []byte) (err error) {
+		state, err = decodeAuth(key, value)
+		return err
+	})
+	return state, err
+}
+
+func decodeAuth(key, value []byte) (*auth.State, error) {
+	state, ok := auth.DecodeState(value)
+	if !ok || len(key) != 1 {
+		return nil, fmt.Errorf("row %x of the users and roles: %w", key, ErrCorrupt)
+	}
+	return state, nil
+}
+
+// changeAuth applies a change of users or roles. All its errors are those of the command.
+func (b *batch) changeAuth(c *auth.Change) error {
+	next, err := b.auth.Apply(c)
+	if err == nil && next != b.auth {
+		b.auth = next
+		b.meta.hashRow(&b.buf, rowAuth(), next.AppendTo(nil))
+	}
+	return err
+}
+
+// isInternal reports whether the cluster itself or its operator has issued the command, so that it needs no user.
+func (c *Command) isInternal() bool {
+	switch c.kind() {
+	case kindOpen, kindCheckpoint:
+		return true
+	case kindRevoke:
+		return c.Revoke.Term != 0
+	case kindAuth:
+		return c.Auth.Op == auth.SetManaged
+	}
+	return false
+}
+
+// authorize checks a command against the permissions at its position in the log.
+func (b *batch) authorize(c *Command) error {
+	if !b.auth.Enabled() || c.isInternal() {
+		return nil
+	}
+	rights, err := b.auth.RightsOf(c.Caller)
+	if err != nil {
+		return err
+	}
+	return c.authorize(rights, b.authorizeLease)
+}
+
+// Authorize returns auth.ErrDenied unless the rights permit a command, or a read-only transaction, on the current state.
+func (s *Store) Authorize(r auth.Rights, c Command) error { return c.authorize(r, s.AuthorizeLease) }
+
+func (c *Command) authorize(r auth.Rights, authorizeLease func(auth.Rights, auth.Access, int64) error) (err error) {
+	var leases []int64
+	switch kind := c.kind(); {
+	case r.Unrestricted(), kind == kindGrant:
+		return nil
+	case kind == kindTxn:
+		err = c.Txn.authorize(r, &leases)
+		slices.Sort(leases)
+		leases = slices.Compact(leases)
+	case kind == kindRevoke:
+		leases = c.Revoke.Leases
+	default:
+		return auth.ErrDenied
+	}
+	for i := 0; i < len(leases) && err == nil; i++ {
+		err = authorizeLease(r, auth.Write, leases[i])
+	}
+	return err
+}
+
+// authorize checks the compares and both branches, at every depth. It collects the leases to which keys would be attached.
+func (t *Txn) authorize(r auth.Rights, leases *[]int64) error {
+	for i := range t.Compares {
+		if err := r.Check(auth.Read, auth.RangeOf(t.Compares[i].Key, t.Compares[i].End)); err != nil {
+			return err
+		}
+	}
+	for _, ops := range [][]Op{t.Success, t.Failure} {
+		for i := range ops {
+			if err := ops[i].authorize(r, leases); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (o *Op) authorize(r auth.Rights, leases *[]int64) error {
+	switch {
+	case o.Range != nil:
+		return r.Check(auth.Read, auth.RangeOf(o.Range.Key, o.Range.End))
+	case o.Put != nil:
+		if o.Put.Lease != 0 {
+			*leases = append(*leases, o.Put.Lease)
+		}
+		return r.Check(writeAccess(o.Put.PrevKV), auth.RangeOf(o.Put.Key, nil))
+	case o.Delete != nil:
+		return r.Check(writeAccess(o.Delete.PrevKV), auth.RangeOf(o.Delete.Key, o.Delete.End))
+	case o.Txn != nil:
+		return o.Txn.authorize(r, leases)
+	}
+	return auth.ErrDenied
+}
+
+func writeAccess(prevKV bool) auth.Access {
+	if prevKV {
+		return auth.Read | auth.Write
+	}
+	return auth.Write
+}
+
+// AuthorizeLease returns auth.ErrDenied unless the rights permit an access to every key that is attached to a lease.
+func (s *Store) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
+	if r.Unrestricted() {
+		return nil
+	}
+	s.leasesMu.RLock()
+	defer s.leasesMu.RUnlock()
+	l := s.leases[id]
+	var buf []byte
+	for key := range l.keys.all() {
+		buf = append(buf[:0], key...)
+		if err := r.Check(access, auth.RangeOf(buf, nil)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// authorizeLease is Store.AuthorizeLease with the batch's own writes. Its result does not depend on where the batch began.
+func (b *batch) authorizeLease(r auth.Rights, access auth.Access, id int64) error {
+	keys := b.leases.attachedTo(id)
+	if b.s.AuthorizeLease(r, access, id) != nil {
+		keys = b.leaseKeys(id) // the batch may have detached the denied keys
+	}
+	for _, key := range keys {
+		if r.Check(access, auth.RangeOf(key, nil)) == nil {
+			continue
+		}
+		if now, err := b.newestMeta(key, b.hash(key)); err != nil || now.lease == id {
+			return cmp.Or(err, auth.ErrDenied)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,132 @@
+package kv
+
+import (
+	"encoding/hex"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/auth"
+)
+
+// authStep is a command with its expected error.
+type authStep struct {
+	name, caller string
+	Command
+	err error
+}
+
+// authSteps returns a log in which the user u may read the prefix r, write the prefix w, and do both with the prefix b.
+func authSteps() []authStep {
+	txn := func(ops ...Op) Command { return Command{Txn: Txn{Success: ops}} }
+	put := func(key string, lease int64) Op { return Op{Put: &PutRequest{Key: []byte(key), Lease: lease}} }
+	nested := func(t Txn) Command { return txn(put("w", 0), Op{Txn: &Txn{Failure: []Op{{Txn: &t}}}}) }
+	inner := func(op Op) Command { return nested(txn(op).Txn) }
+	revoke := func(term uint64, id int64) Command {
+		return Command{Revoke: &Revocation{Term: term, AppliedIndex: 99, Leases: []int64{id}}}
+	}
+	access := func(all ...auth.Permission) Command {
+		return Command{Auth: &auth.Change{Op: auth.SetManaged, Managed: auth.Managed{Prefix: "u", Enabled: true, Roles: []auth.Role{{Name: "u", Permissions: all}}}}}
+	}
+	denied := auth.ErrDenied
+	return []authStep{
+		{"disabled", "", txn(put("x", 0)), nil},
+		{"enable", "", access(auth.OnPrefix(auth.Read, "r"), auth.OnPrefix(auth.Write, "w"), auth.OnPrefix(auth.Read|auth.Write, "b")), nil},
+		{"put without a caller", "", txn(put("w", 0)), auth.ErrNoUser},
+		{"grant without a caller", "", Command{Grant: &Lease{ID: 1}}, auth.ErrNoUser},
+		{"revoke without a caller", "", revoke(0, 1), auth.ErrNoUser},
+		{"disable without a caller", "", Command{Auth: &auth.Change{Op: auth.Disable}}, auth.ErrNoUser},
+		{"disable", "u", Command{Auth: &auth.Change{Op: auth.Disable}}, denied},
+		{"failed change", "root", Command{Auth: &auth.Change{Op: auth.AddUser, User: "u"}}, auth.ErrUserExists},
+		{"unknown user", "v", txn(), denied},
+		{"permitted", "u", inner(Op{Put: &PutRequest{Key: []byte("b"), PrevKV: true}}), nil},
+		{"put, then delete", "u", txn(Op{Txn: &Txn{Success: []Op{put("b", 0)}}}, Op{Txn: &Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("b")}}}}}), nil},
+		{"CVE-2026-33343: put", "u", inner(put("r", 0)), denied},
+		{"CVE-2026-33343: range", "u", nested(get("w")), denied},
+		{"CVE-2026-33343: compare", "u", nested(Txn{Compares: []Compare{{Key: []byte("r"), End: []byte{0}}}}), denied},
+		{"CVE-2026-33343: delete", "u", inner(Op{Delete: &DeleteRequest{Key: []byte("w1"), End: []byte{0}}}), denied},
+		{"CVE-2026-44283: prev_kv of a put", "u", inner(Op{Put: &PutRequest{Key: []byte("w1"), PrevKV: true}}), denied},
+		{"CVE-2026-44283: prev_kv of a delete", "u", inner(Op{Delete: &DeleteRequest{Key: []byte("w1"), PrevKV: true}}), denied},
+		{"grant", "u", Command{Grant: &Lease{ID: 1}}, nil},
+		{"attach a foreign key", "root", txn(put("r", 1)), nil},
+		{"CVE-2026-44283: lease", "u", inner(put("w1", 1)), denied},
+		{"revoke with a foreign key", "u", revoke(0, 1), denied},
+		{"detach the foreign key", "root", txn(put("r", 0)), nil},
+		{"attach", "u", txn(put("w", 1)), nil},
+		{"checkpoint", "", Command{Checkpoint: &Checkpoint{Term: 1}}, nil},
+		{"expiry", "", revoke(1, 1), nil},
+		{"compact", "u", Command{Compact: &Compaction{Revision: 2}}, denied},
+		{"compact without a caller", "", Command{Compact: &Compaction{Revision: 2}}, auth.ErrNoUser},
+		{"compact as root", "root", Command{Compact: &Compaction{Revision: 2}}, nil},
+		{"remove the permissions", "", access(), nil},
+		{"no longer permitted", "u", txn(put("w", 0)), denied},
+	}
+}
+
+func authEntries() (entries []Entry) {
+	for i, step := range authSteps() {
+		step.ID, step.Caller.Name = CommandID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}, step.caller
+		entries = append(entries, Entry{Index: uint64(i + 1), Term: 1, Command: step.AppendTo(nil)})
+	}
+	return entries
+}
+
+// TestPermissionsAtApply restarts the store at every position of the log. Results and state depend neither on that nor on the
+// batches.
+func TestPermissionsAtApply(t *testing.T) {
+	entries := authEntries()
+	var hashes []string
+	for split := range entries {
+		options := small(vfs.NewMem())
+		var results []Result
+		for i, part := range [][]Entry{entries[:split], entries[split:]} {
+			s := mustOpen(t, "s", options)
+			results = append(results, mustApply(t, s, part)...)
+			if (s.layout == authLayout) == s.Auth().IsNew() {
+				t.Fatalf("layout %d at auth revision %d", s.layout, s.Auth().Revision())
+			}
+			if i == 1 {
+				hashes = append(hashes, hashOf(t, s))
+			}
+			if err := errors.Join(s.Flush(), s.Close()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i, step := range authSteps() {
+			if r := results[i]; !errors.Is(r.Err, step.err) || r.Err != nil && r.Revision != results[i-1].Revision {
+				t.Fatalf("restart after %d entries, %s: %+v, want %v", split, step.name, r, step.err)
+			}
+		}
+	}
+	if hashes = slices.Compact(hashes); len(hashes) != 1 {
+		t.Fatalf("different states: %v", hashes)
+	}
+}
+
+func TestStateHashCoversUsers(t *testing.T) {
+	s := mustOpen(t, "s", small(vfs.NewMem()))
+	defer mustClose(t, s)
+	mustApply(t, s, authEntries()[:1])
+	before := s.Applied().StateHash
+	if mustApply(t, s, authEntries()[1:2]); s.Applied().StateHash == before {
+		t.Fatal("a change of users has not changed the state hash")
+	}
+}
+
+func TestCommandVersion4IsFrozen(t *testing.T) {
+	for want, c := range map[string]Command{
+		"04 01 02 03 00 0175 07 03 0a 0c":                             {Caller: auth.Caller{Name: "u", Number: 7}, Grant: &Lease{ID: 5, TTL: 6}},
+		"04 01 02 03 00 00 00 06 08 00 0172 00 00 000000 00 00 00 00": {Auth: &auth.Change{Op: auth.AddRole, Role: "r"}},
+	} {
+		c.ID = CommandID{Origin: 1, Boot: 2, Seq: 3}
+		got := c.AppendTo(nil)
+		again, err := DecodeCommand(got)
+		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") || err != nil || !reflect.DeepEqual(c, again) {
+			t.Errorf("%x, want %s; decoded as %+v, %v", got, want, again, err)
+		}
+	}
+}

@@ -1,0 +1,464 @@
+package kv
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/kv/rangecount"
+)
+
+// batch collects the writes of an apply batch, on top of the database. The store reuses one batch.
+type batch struct {
+	s           *Store
+	meta        meta
+	writes      writeSet
+	rows        []byte            // the rows of the written keys, one after the other
+	values      []KeyValue        // the versions whose values will be stored in rows of their own
+	kept        []KeyValue        // the versions that the batch keeps for reads of the past (row b)
+	history     history           // the events
+	windows     map[uint64]window // the deduplication windows that it has changed, by origin
+	leases      leaseChanges
+	auth        *auth.State
+	stateHashes []StateHash
+	answerBytes int // bytes of the responses to its entries
+	lookup      *lookup
+	row         []byte // scratch, like buf
+	buf         []byte
+}
+
+// begin resets the batch to the store's current state.
+func (b *batch) begin() {
+	b.meta, b.auth = b.s.meta, b.s.Auth()
+	b.end()
+	b.history.events = 0
+	b.lookup.db, b.lookup.hasTombstones = b.s.gen.db, b.s.hasTombstones
+}
+
+// maxScratchBytes is the largest scratch buffer, in bytes, that a batch keeps for the next one.
+const maxScratchBytes = 8 << 20
+
+// end drops all references to the entries' data, so that it can be garbage collected.
+func (b *batch) end() {
+	b.lookup.close()
+	b.writes.clear()
+	b.leases.clear()
+	b.history.clear()
+	clear(b.windows)
+	clear(b.values)
+	clear(b.kept)
+	b.values, b.kept, b.rows, b.stateHashes, b.answerBytes = b.values[:0], b.kept[:0], b.rows[:0], b.stateHashes[:0], 0
+	if cap(b.rows) > maxScratchBytes {
+		b.rows = nil
+	}
+}
+
+func (b *batch) position() *meta { return &b.meta }
+
+func (b *batch) hash(key []byte) uint64 { return b.s.opts.Hash(key) }
+
+// maxBatchBytes is about how many bytes the writes and responses of a batch may take before it ends after the current
+// entry. A command can write and return far more than the size of its entry: it may keep a value, delete a range, and read.
+const maxBatchBytes = 16 << 20
+
+// full reports whether the batch must end.
+func (b *batch) full() bool { return b.bytes() >= maxBatchBytes }
+
+// bytes returns about how many bytes the writes and responses of the batch take.
+func (b *batch) bytes() int { return len(b.rows) + writeOverhead*len(b.writes.list) + b.answerBytes }
+
+// writeOverhead is about how many bytes a write takes in a batch besides its key and value.
+const writeOverhead = 128
+
+// beginCount returns nil: counts are only kept for published states.
+func (b *batch) beginCount() *rangeCount { return nil }
+
+// write adds a key's new version, which replaces previous; version 0 is a deletion. A value of threshold bytes or more is
+// stored in a row of its own.
+func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int) error {
+	if previous.version > 0 && previous.mod <= b.meta.purged {
+		if err := b.keep(kv.Key); err != nil {
+			return err
+		}
+	}
+	from := len(b.rows)
+	if kv.Version > 0 {
+		b.rows = appendVersion(b.rows, &kv)
+	}
+	row := b.rows[from:]
+	b.meta.hashKey(&b.buf, &kv, row)
+	if kv.separated = len(kv.Value) >= threshold; kv.separated {
+		b.values = append(b.values, kv)
+		from = len(b.rows)
+		b.rows = appendStored(b.rows, &kv)
+	}
+	b.history.add(&kv, previous, row, b.rows[from:])
+	if kv.Lease != 0 && kv.Lease != previous.lease {
+		b.leases.attach(kv.Lease, kv.Key)
+	}
+	b.writes.put(pending{kv: kv, hash: hash, from: from, to: len(b.rows), before: previous})
+	return nil
+}
+
+// keep keeps a key's version in the database before the first write since the version's event was purged. No other row holds
+// that version any more, and reads at the compacted revision may need it. So a put reads the database only if its key was not
+// written for as long as the history reaches back.
+func (b *batch) keep(key []byte) error {
+	kv, ok, err := getStored(b.s.gen.db, prefixKey, key)
+	if ok {
+		b.kept = append(b.kept, kv)
+	}
+	return err
+}
+
+// newestMeta returns a key's newest version from the batch, the cache or the database.
+func (b *batch) newestMeta(key []byte, hash uint64) (keyMeta, error) {
+	if p := b.writes.find(key, hash); p != nil {
+		return p.kv.keyMeta(), nil
+	}
+	if p, ok := b.s.cache.get(key, hash); ok {
+		return p, nil
+	}
+	p, err := b.lookup.newestMeta(key)
+	if err == nil {
+		b.s.cache.put(key, hash, p)
+	}
+	return p, err
+}
+
+// atRevision returns the state at an earlier revision, which must not be compacted: a past state of the database, or one of the
+// batch's own revisions.
+func (b *batch) atRevision(at Revision) (state, error) {
+	if at < b.s.meta.revision {
+		return pastState{r: b.s.gen.db, at: at}, nil
+	}
+	s := &batch{s: b.s}
+	for _, block := range b.history.plain.list {
+		err := EachEvent(block.events, func(e Event) bool {
+			if e.KV.ModRevision <= at {
+				s.writes.put(pending{kv: e.KV, hash: b.hash(e.KV.Key)})
+			}
+			return e.KV.ModRevision <= at
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+func (b *batch) stat(key []byte) (KeyValue, bool, error) {
+	p, err := b.newestMeta(key, b.hash(key))
+	if err != nil || p.version == 0 {
+		return KeyValue{}, false, err
+	}
+	return KeyValue{Key: key, CreateRevision: p.create, ModRevision: p.mod, Version: p.version, Lease: p.lease}, true, nil
+}
+
+func (b *batch) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
+	p := b.writes.find(key, b.hash(key))
+	switch {
+	case p == nil:
+		return getKey(b.s.gen.db, key, charge)
+	case p.kv.Version == 0:
+		return KeyValue{}, false, nil
+	case charge != nil:
+		if err := charge(answerBytes(&p.kv)); err != nil {
+			return KeyValue{}, false, err
+		}
+	}
+	return p.kv.copy(), true, nil
+}
+
+// scan merges the batch's writes with the database.
+func (b *batch) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
+	own := b.writes.within(lo, hi)
+	visitOwn := func(before []byte) error { // the batch's own keys before a key, or all remaining ones if it is nil
+		for len(own) > 0 && (before == nil || bytes.Compare(b.writes.key(own[0]), before) < 0) {
+			kv := b.writes.list[own[0]].kv
+			own = own[1:]
+			if kv.Version == 0 {
+				continue
+			}
+			if err := f(kv); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	err := scanKeys(b.s.gen.db, lo, hi, values, func(kv KeyValue) error {
+		err := visitOwn(kv.Key)
+		if err != nil || len(own) > 0 && bytes.Equal(b.writes.key(own[0]), kv.Key) { // the batch has replaced it
+			return err
+		}
+		return f(kv)
+	})
+	if err != nil {
+		return err
+	}
+	return visitOwn(nil)
+}
+
+// rowWriter adds rows to a batch of the engine. It keeps the first error, which commit returns.
+type rowWriter struct {
+	engine.Batch
+	err error
+}
+
+func (w *rowWriter) set(key, value []byte) { w.setOrDelete(key, value, true) }
+
+func (w *rowWriter) delete(key []byte) { w.setOrDelete(key, nil, false) }
+
+// setOrDelete writes a row if present is true, and deletes it otherwise.
+func (w *rowWriter) setOrDelete(key, value []byte, present bool) {
+	switch {
+	case w.err != nil:
+	case present:
+		w.err = w.Set(key, value)
+	default:
+		w.err = w.Delete(key)
+	}
+}
+
+// fill converts the batch to rows, by kind and in key order: the database inserts them fastest in that order. stored is the
+// history.
+func (b *batch) fill(rows *rowWriter, stored []block) {
+	order := b.writes.inOrder()
+	for _, i := range order {
+		p := &b.writes.list[i]
+		b.buf = rowKey(b.buf[:0], p.kv.Key)
+		rows.setOrDelete(b.buf, b.rows[p.from:p.to], p.kv.Version > 0)
+	}
+	for i := range b.values { // including those that the batch itself has replaced, because events refer to them
+		v := &b.values[i]
+		b.buf = rowValue(b.buf[:0], v.ModRevision, v.Key)
+		rows.set(b.buf, v.Value)
+	}
+	for _, i := range order {
+		p := &b.writes.list[i]
+		if deleted := p.kv.Version == 0; deleted || p.before.deleted() {
+			b.buf = rowTombstone(b.buf[:0], p.kv.Key)
+			n := len(b.buf)
+			b.buf = binary.AppendUvarint(b.buf, uint64(p.kv.ModRevision))
+			rows.setOrDelete(b.buf[:n], b.buf[n:], deleted)
+		}
+	}
+	for i := range stored {
+		b.buf = stored[i].last.append(b.buf[:0])
+		rows.set(b.buf, stored[i].events)
+	}
+	for i := range b.kept {
+		rows.set(rowKept(nil, b.kept[i].Key), appendStored(nil, &b.kept[i]))
+	}
+	b.fillLeases(rows, order)
+	for _, origin := range sortedKeys(make([]uint64, 0, 8), b.windows) {
+		key, w := rowWindow(origin), b.windows[origin]
+		b.buf = w.appendTo(append(b.buf[:0], key...))
+		rows.set(b.buf[:len(key)], b.buf[len(key):])
+	}
+	key := rowApplied()
+	b.buf = b.meta.append(append(b.buf[:0], key...))
+	rows.set(b.buf[:len(key)], b.buf[len(key):])
+}
+
+// sortedKeys returns the keys of a map in order, in the empty slice buf if they fit.
+func sortedKeys[K int64 | uint64, V any](buf []K, m map[K]V) []K {
+	for key := range m {
+		buf = append(buf, key)
+	}
+	slices.Sort(buf)
+	return buf
+}
+
+// history collects a batch's events in two forms. plain contains all events with their values, for Options.OnChange. Its
+// blocks are also stored as they are, up to the first event that refers to a separated value. That event and all later ones
+// are stored as bare blocks.
+type history struct {
+	plain, bare blocks
+	storedPlain int           // number of plain blocks that are stored, if there are bare ones
+	last        eventPosition // of the newest event
+	events      int           // number of events
+}
+
+// add appends an event with the key's row and the row as it is stored in history. The events of a batch must come in order.
+func (h *history) add(kv *KeyValue, previous keyMeta, row, stored []byte) {
+	if h.last.revision == kv.ModRevision {
+		h.last.sub++
+	} else {
+		h.last = eventPosition{revision: kv.ModRevision}
+	}
+	h.events++
+	bare := len(h.bare.list) > 0
+	firstBare := !bare && (kv.separated || previous.separated)
+	if firstBare {
+		h.storedPlain = len(h.plain.list)
+	}
+	to := h.plain.next(len(kv.Key)+len(row), firstBare)
+	to.events = appendEvent(to.events, to.last.revision, kv.ModRevision, kv.Key, previous.mod, row)
+	to.last = h.last
+	if bare || firstBare {
+		to = h.bare.next(len(kv.Key)+len(stored), false)
+		to.events = appendBare(to.events, to.last.revision, kv.ModRevision, kv.Key, previous, stored)
+		to.last = h.last
+	}
+}
+
+// stored returns the blocks to be stored.
+func (h *history) stored() []block {
+	if len(h.bare.list) == 0 {
+		return h.plain.list
+	}
+	return slices.Concat(h.plain.list[:h.storedPlain], h.bare.list)
+}
+
+// all returns all blocks with their values. They have little spare capacity, because the watch hub keeps them and counts only
+// their length.
+func (h *history) all() [][]byte {
+	var all [][]byte
+	for _, b := range h.plain.list {
+		if cap(b.events) > len(b.events)+len(b.events)/4 {
+			b.events = slices.Clone(b.events)
+		}
+		all = append(all, b.events)
+	}
+	return all
+}
+
+// clear empties the history, except for the number of events. The plain blocks belong to Options.OnChange now.
+func (h *history) clear() {
+	h.plain.clear(true)
+	h.bare.clear(false)
+	h.last = eventPosition{}
+}
+
+// block is a block of the history.
+type block struct {
+	events []byte
+	last   eventPosition // of the last event
+}
+
+// blocks collects events in one of the two forms.
+type blocks struct {
+	list  []block // the last one is open
+	spare []byte  // buffer for the first block
+	hint  int     // expected size of a block: the largest of the previous batch
+}
+
+// next returns the block for the next event, which takes about size bytes: a new one if the open one is full or if fresh is set.
+func (b *blocks) next(size int, fresh bool) *block {
+	if n := len(b.list); n == 0 || fresh || len(b.list[n-1].events)+size > blockBytes {
+		if b.spare == nil {
+			b.spare = make([]byte, 0, max(b.hint, size+32))
+		}
+		b.list = append(b.list, block{events: b.spare})
+		b.spare = nil
+	}
+	return &b.list[len(b.list)-1]
+}
+
+// clear removes all blocks. If handedOver is set, they belong to a receiver now and must not be reused.
+func (b *blocks) clear(handedOver bool) {
+	if n := len(b.list); n > 0 {
+		last := b.list[n-1].events
+		if !handedOver && cap(last) <= maxScratchBytes {
+			b.spare = last[:0]
+		}
+	}
+	b.hint = 0
+	for i := range b.list {
+		b.hint = min(max(b.hint, len(b.list[i].events)), blockBytes)
+	}
+	clear(b.list)
+	b.list = b.list[:0]
+}
+
+// pending is a key's newest version in a batch, and the position of its stored row in batch.rows.
+type pending struct {
+	kv       KeyValue
+	hash     uint64
+	from, to int
+	before   keyMeta // the key's version in the database
+	next     int32   // index in writeSet.list of another key with this hash, plus 1; 0 is none
+}
+
+// writeSet contains the keys that a batch has written, in order of their first write.
+type writeSet struct {
+	list    []pending
+	newest  map[uint64]int32    // by hash: index in list of the newest key, plus 1
+	sorted  []int32             // indexes into list, in key order; those from len(sorted) on are not sorted in yet
+	changes []rangecount.Change // scratch
+}
+
+// maxReused is the largest number of keys for which a set's memory is used again.
+const maxReused = 1 << 13
+
+// find returns a key's entry, or nil if the key has not been written. It is valid until the next put.
+func (w *writeSet) find(key []byte, hash uint64) *pending {
+	for i := w.newest[hash]; i > 0; i = w.list[i-1].next {
+		if p := &w.list[i-1]; bytes.Equal(p.kv.Key, key) {
+			return p
+		}
+	}
+	return nil
+}
+
+func (w *writeSet) put(p pending) {
+	if old := w.find(p.kv.Key, p.hash); old != nil {
+		p.before, p.next = old.before, old.next // the database does not change within the batch
+		*old = p
+		return
+	}
+	if w.newest == nil {
+		w.newest = map[uint64]int32{}
+	}
+	p.next = w.newest[p.hash]
+	w.list = append(w.list, p)
+	w.newest[p.hash] = int32(len(w.list))
+}
+
+func (w *writeSet) clear() {
+	if len(w.list) > maxReused { // maps do not shrink, and clearing a large one for each batch is slow
+		*w = writeSet{}
+	}
+	clear(w.list)
+	clear(w.newest)
+	clear(w.changes)
+	w.list, w.sorted, w.changes = w.list[:0], w.sorted[:0], w.changes[:0]
+}
+
+func (w *writeSet) key(index int32) []byte { return w.list[index].kv.Key }
+
+// inOrder returns the indexes of all keys in key order. A few new keys are inserted one by one, so that a batch that
+// alternates between writes and small scans does not sort all keys each time.
+func (w *writeSet) inOrder() []int32 {
+	first := len(w.sorted)
+	few := first > 0 && len(w.list)-first <= 32
+	for i := int32(first); int(i) < len(w.list); i++ {
+		at := len(w.sorted)
+		if few {
+			at, _ = w.search(w.key(i))
+		}
+		w.sorted = slices.Insert(w.sorted, at, i)
+	}
+	if !few {
+		slices.SortFunc(w.sorted, func(x, y int32) int { return bytes.Compare(w.key(x), w.key(y)) })
+	}
+	return w.sorted
+}
+
+func (w *writeSet) search(key []byte) (at int, found bool) {
+	return slices.BinarySearchFunc(w.sorted, key, func(index int32, key []byte) int { return bytes.Compare(w.key(index), key) })
+}
+
+// within returns the indexes of the written keys in [lo, hi), in key order. The result is valid until the next put.
+func (w *writeSet) within(lo, hi []byte) []int32 {
+	own := w.inOrder()
+	if hi != nil {
+		to, _ := w.search(hi)
+		own = own[:to]
+	}
+	from, _ := w.search(lo)
+	return own[min(from, len(own)):]
+}

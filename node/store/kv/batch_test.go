@@ -1,0 +1,76 @@
+package kv
+
+import (
+	"slices"
+	"testing"
+
+	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/kv/memory"
+)
+
+// TestBlocksHaveLittleSpareCapacity: the receiver of the blocks bounds its memory by their length.
+func TestBlocksHaveLittleSpareCapacity(t *testing.T) {
+	length, capacity := 0, 0
+	s := mustOpen(t, "s", Options{Engine: memory.New(), OnChange: func(c Changes) {
+		for _, b := range c.Blocks {
+			length, capacity = length+len(b), capacity+cap(b)
+		}
+	}})
+	defer mustClose(t, s)
+	w := &entryBuilder{}
+	separated := Op{Put: &PutRequest{Key: []byte("large"), Value: make([]byte, 600)}} // begins a second block
+	for i := range 100 {
+		mustApply(t, s, []Entry{w.entry(putOf(numbered(i)), separated)})
+	}
+	if capacity > 2*length {
+		t.Fatalf("blocks of %d bytes occupy %d bytes", length, capacity)
+	}
+}
+
+// BenchmarkShortLeases applies a backlog in one batch, in which each lease is granted, gets a key and is revoked.
+func BenchmarkShortLeases(b *testing.B) {
+	w := &entryBuilder{}
+	var entries []Entry
+	for id := int64(1); id <= 30_000; id++ {
+		entries = append(entries,
+			w.command(Command{Grant: &Lease{ID: id, TTL: 5}}),
+			w.entry(Op{Put: &PutRequest{Key: numbered(int(id)), Lease: id}}),
+			w.command(Command{Revoke: &Revocation{Leases: []int64{id}}}))
+	}
+	for b.Loop() {
+		s := mustOpen(b, b.TempDir(), Options{})
+		mustApply(b, s, entries)
+		mustClose(b, s)
+	}
+}
+
+// rowRecorder records the keys of the rows that are set, by kind.
+type rowRecorder struct {
+	engine.Batch
+	keys map[byte][]string
+}
+
+func (r rowRecorder) Set(key, _ []byte) error {
+	r.keys[key[0]] = append(r.keys[key[0]], string(key))
+	return nil
+}
+
+// TestRowOrder: the order of a map does not reach the database.
+func TestRowOrder(t *testing.T) {
+	s := mustOpen(t, "s", Options{Engine: memory.New()})
+	defer mustClose(t, s)
+	b := &s.batch
+	b.begin()
+	defer b.end()
+	for i := range 50 {
+		b.admit(&Command{ID: CommandID{Origin: uint64(i + 1), Boot: 1, Seq: 1}})
+		must(t, b.grant(&Lease{ID: int64(i + 1), TTL: 5}))
+	}
+	rows := rowRecorder{keys: map[byte][]string{}}
+	b.fill(&rowWriter{Batch: rows}, nil)
+	for _, kind := range []byte{prefixLease, prefixWindow} {
+		if keys := rows.keys[kind]; len(keys) != 50 || !slices.IsSorted(keys) {
+			t.Errorf("rows of kind %c are %q, want 50 in order", kind, keys)
+		}
+	}
+}

@@ -1,0 +1,305 @@
+package kv
+
+import (
+	"bytes"
+	"sync"
+	"sync/atomic"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/kv/rangecount"
+)
+
+const (
+	// maxCountScans is the maximum number of scans that record stretches at the same time. Further counts are executed without
+	// recording.
+	maxCountScans = 16
+	// maxScanChanges is the maximum number of keys created and deleted during a scan. With more, its recorded stretches are
+	// dropped.
+	maxScanChanges = 64 << 10
+	// maxLearnedStretches is the maximum number of stretches published under one lock, for which the applying goroutine may have to
+	// wait.
+	maxLearnedStretches = 128
+)
+
+// published is a consistent state for readers; gen is nil once the store is closed.
+type published struct {
+	gen    *generation
+	meta   meta
+	counts rangecount.Index // number of keys, as far as known
+}
+
+// publisher publishes the state that readers see, with the counts known for it.
+type publisher struct {
+	atomic.Pointer[published]
+	// seq is odd while a batch is being committed. The published state matches the database whenever seq is even.
+	seq         atomic.Uint64
+	stretchKeys int
+	auth        atomic.Pointer[auth.State] // see Store.Auth
+
+	mu sync.Mutex // taken to publish a state. No disk access happens under it
+	// scans are the scans that record stretches and have received all changes since they began.
+	scans map[*countScan]bool
+}
+
+// countScan records the stretches that a scan of a viewed state has counted. It also collects the keys that are created and
+// deleted in the meantime.
+type countScan struct {
+	observed []rangecount.Stretch
+	changes  []rangecount.Change // under publisher.mu
+}
+
+// rangeCount is a count of a view's keys in a range. It begins before the range is read, so that the scan receives all
+// changes from then on.
+type rangeCount struct {
+	view  *View
+	known rangecount.Index
+	scan  *countScan // nil if nothing is recorded
+	past  *pastState // the earlier state to count, nil for the view itself
+	it    engine.Iterator
+}
+
+// beginCount begins a count, which must be ended.
+func (v *View) beginCount() *rangeCount {
+	scan, known := v.s.published.beginScan(&v.published)
+	return &rangeCount{view: v, known: known, scan: scan}
+}
+
+// end ends the count. Recorded stretches that are not published yet are dropped.
+func (c *rangeCount) end() {
+	if c != nil && c.scan != nil {
+		c.view.s.published.endScan(c.scan)
+		c.scan = nil
+	}
+}
+
+// count returns the number of keys in [lo, hi); a nil hi is no upper bound. It ends the count.
+func (c *rangeCount) count(lo, hi []byte) (int64, error) {
+	n, err := c.countView(lo, hi)
+	if err == nil && c.past != nil {
+		n, err = c.past.count(lo, hi, n)
+	}
+	return n, err
+}
+
+// countView returns the number of the view's keys in [lo, hi).
+func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
+	defer c.end()
+	for p := range c.known.Pieces(lo, hi) {
+		if p.Kind != rangecount.Known {
+			if p.N, err = c.countPiece(p, hi); err != nil {
+				break
+			}
+		}
+		n += p.N
+	}
+	if c.it != nil {
+		c.it.Close()
+	}
+	if err != nil {
+		return 0, err
+	}
+	if c.scan != nil {
+		c.view.s.published.learn(c.scan)
+	}
+	return n, nil
+}
+
+// countPiece counts the keys of one piece of a range that ends at hi, by a scan.
+func (c *rangeCount) countPiece(p rangecount.Piece, hi []byte) (n int64, err error) {
+	if c.it == nil {
+		if c.it, err = c.view.snap.NewIter(rowKey(nil, p.Lo), upperRow(prefixKey, hi)); err != nil {
+			return 0, readError("a range", err)
+		}
+	}
+	piece := observedCounts{scan: c.scan, size: c.known.Size(), from: bytes.Clone(p.Lo)} // the memory may belong to the client
+	if p.Kind == rangecount.Partial {
+		piece.scan = nil
+	}
+	for ok := c.it.Seek(rowKey(nil, p.Lo)); ok; ok = c.it.Next() {
+		key := c.it.Key()[1:]
+		if p.Hi != nil && bytes.Compare(key, p.Hi) >= 0 {
+			break
+		}
+		if piece.scan != nil {
+			piece.add(key)
+		}
+		n++
+	}
+	if err := c.it.Error(); err != nil {
+		return 0, readError("a range", err)
+	}
+	if piece.scan != nil && p.StretchFollows {
+		piece.closeGap(p.Hi)
+	}
+	return n, nil
+}
+
+// observedCounts divides a gap between known stretches into new ones.
+type observedCounts struct {
+	scan *countScan
+	size int64
+	from []byte
+	n    int64 // number of keys from there on
+	cut  bool  // a stretch of this gap ends at from
+}
+
+// add counts the next key.
+func (l *observedCounts) add(key []byte) {
+	if l.n == l.size {
+		l.endStretch(bytes.Clone(key))
+	}
+	l.n++
+}
+
+func (l *observedCounts) endStretch(hi []byte) {
+	l.scan.observed = append(l.scan.observed, rangecount.Stretch{Lo: l.from, Hi: hi, N: l.n})
+	l.from, l.n, l.cut = hi, 0, true
+}
+
+// closeGap ends a gap at the beginning of a known stretch. The rest of the gap is recorded even if it is small, because that
+// closes the gap. A gap that ends with the client's range is not closed: otherwise every range would create a small
+// stretch.
+func (l *observedCounts) closeGap(hi []byte) {
+	if l.cut && l.n < l.size/2 { // too few keys for a stretch of their own
+		last := &l.scan.observed[len(l.scan.observed)-1]
+		last.Hi, last.N = hi, last.N+l.n
+		return
+	}
+	l.endStretch(hi)
+}
+
+// countsAt returns the known counts of the state at that applied index if it is still the published one, and an empty index
+// otherwise.
+func (p *publisher) countsAt(gen *generation, index uint64) rangecount.Index {
+	if now := p.Load(); now.gen == gen && now.meta.Index == index {
+		return now.counts
+	}
+	return rangecount.New(p.stretchKeys)
+}
+
+// pin returns the published state, whose generation the caller must release. The only error is ErrClosed.
+func (p *publisher) pin() (*published, error) {
+	for {
+		now := p.Load()
+		if now.gen == nil {
+			return now, ErrClosed
+		}
+		if n := now.gen.refs.Load(); n > 0 && now.gen.refs.CompareAndSwap(n, n+1) {
+			return now, nil
+		}
+	}
+}
+
+// beginScan registers a scan of a viewed state and returns the counts known for that state. The scan is nil if there are too
+// many, or if the state is not the published one. A view may already see a commit that is about to be published. Stretches
+// recorded from it would count the changes of that commit twice.
+func (p *publisher) beginScan(viewed *published) (*countScan, rangecount.Index) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := p.Load()
+	if now.gen != viewed.gen || now.meta.Index != viewed.meta.Index {
+		return nil, viewed.counts
+	}
+	if len(p.scans) == maxCountScans {
+		return nil, now.counts
+	}
+	w := &countScan{}
+	p.scans[w] = true
+	return w, now.counts // may contain more than when the view was created
+}
+
+// endScan removes a scan.
+func (p *publisher) endScan(w *countScan) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.scans, w)
+}
+
+// learn updates a scan's stretches to the newest state and publishes them.
+func (p *publisher) learn(w *countScan) {
+	p.mu.Lock()
+	changes := w.changes
+	w.changes = nil
+	p.mu.Unlock()
+	rangecount.Adjust(w.observed, changes) // most changes are processed without the lock
+	for len(w.observed) > 0 && p.learnSome(w) {
+	}
+}
+
+// learnSome publishes some of a scan's stretches. ok is false if the scan has missed changes.
+func (p *publisher) learnSome(w *countScan) (ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.scans[w] {
+		return false
+	}
+	rangecount.Adjust(w.observed, w.changes)
+	w.changes = nil
+	next := *p.Load()
+	n := min(maxLearnedStretches, len(w.observed))
+	for _, stretch := range w.observed[:n] {
+		next.counts = next.counts.Learn(stretch)
+	}
+	w.observed = w.observed[n:]
+	p.Store(&next)
+	return true
+}
+
+// replace publishes a state that does not follow from the previous one, without any known counts. gen is nil once the store
+// is closed.
+func (p *publisher) replace(gen *generation, m meta) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.scans = map[*countScan]bool{}
+	p.Store(&published{gen: gen, meta: m, counts: rangecount.New(p.stretchKeys)})
+}
+
+// update publishes the state after a commit. w contains the commit's writes; nil is none.
+func (p *publisher) update(m meta, w *writeSet) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	next := *p.Load()
+	next.meta = m
+	if w != nil && (len(p.scans) > 0 || !next.counts.Empty()) {
+		if changes := w.countChanges(); len(changes) > 0 {
+			next.counts = next.counts.Add(changes)
+			p.recordChanges(changes)
+		}
+	}
+	p.Store(&next)
+}
+
+// recordChanges passes the created and deleted keys to all scans. A scan that would have to keep too many is removed.
+func (p *publisher) recordChanges(changes []rangecount.Change) {
+	for w := range p.scans {
+		if len(w.changes)+len(changes) > maxScanChanges {
+			w.changes = nil
+			delete(p.scans, w)
+		}
+	}
+	if len(p.scans) > 0 { // the keys belong to the batch
+		for i := range changes {
+			changes[i].Key = bytes.Clone(changes[i].Key)
+		}
+	}
+	for w := range p.scans {
+		w.changes = append(w.changes, changes...)
+	}
+}
+
+// countChanges returns the keys that the batch creates in or deletes from the database, in order. The result is valid until the
+// next call.
+func (w *writeSet) countChanges() []rangecount.Change {
+	w.changes = w.changes[:0]
+	for _, index := range w.inOrder() {
+		p := &w.list[index]
+		switch existed, exists := p.before.version > 0, p.kv.Version > 0; {
+		case exists && !existed:
+			w.changes = append(w.changes, rangecount.Change{Key: p.kv.Key, Delta: 1})
+		case existed && !exists:
+			w.changes = append(w.changes, rangecount.Change{Key: p.kv.Key, Delta: -1})
+		}
+	}
+	return w.changes
+}

@@ -1,0 +1,283 @@
+package kv
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"raftsman.dev/node/store/kv/seeds"
+)
+
+// power simulates a loss of power just before the n-th change of a disk. It keeps a copy of the disk as found afterwards,
+// and which entries the store had reported as durable and had received by then.
+type power struct {
+	options func() Options // options for the store on this disk
+	mu      struct {
+		sync.Mutex
+		disk            *vfs.MemFS
+		changes         int
+		cutAt           int // 0: never
+		rng             *rand.Rand
+		keep            int // percentage of the unsynced data that survives
+		reportedDurable uint64
+		received        uint64
+		found           *vfs.MemFS
+		at              [2]uint64 // reportedDurable and received at the loss of power
+	}
+}
+
+func newPower(seed uint64, cutAt int) *power {
+	p := &power{}
+	p.options = func() Options { return small(p.fs()) }
+	p.mu.disk, p.mu.cutAt = vfs.NewCrashableMem(), cutAt
+	p.mu.rng = rand.New(rand.NewPCG(seed, uint64(cutAt)))
+	p.mu.keep = []int{0, 50, 100}[p.mu.rng.IntN(3)]
+	return p
+}
+
+// fs returns the disk for the store.
+func (p *power) fs() vfs.FS {
+	return errorfs.Wrap(p.mu.disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpFileClose {
+			p.change()
+		}
+		return nil
+	}))
+}
+
+func (p *power) change() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.changes++
+	if p.mu.changes == p.mu.cutAt {
+		p.mu.at = [2]uint64{p.mu.reportedDurable, p.mu.received}
+		p.mu.found = p.mu.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: p.mu.keep, RNG: p.mu.rng})
+	}
+}
+
+func (p *power) reportDurable(at uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.reportedDurable = max(p.mu.reportedDurable, at)
+}
+
+func (p *power) reportReceived(at uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.received = max(p.mu.received, at)
+}
+
+func (p *power) lost() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.found != nil
+}
+
+// scenario is a scenario of one store: it applies, flushes, receives a snapshot, closes and opens again. It ends early at the
+// loss of power.
+type scenario struct {
+	*modelTest
+	chunks [][]byte // the exported state at entry jump
+	hash   string   // hash of the final state
+	jump   uint64
+	stop   uint64 // the last entry before the snapshot
+}
+
+func newScenario(t *testing.T, seed uint64) *scenario {
+	st := &scenario{modelTest: &modelTest{t: t, seed: seed, gen: newGenerator(seed), model: newModel()}, stop: 200, jump: 300}
+	st.extend(300)
+	s := mustOpen(t, "model", small(vfs.NewMem()))
+	defer func() {
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}()
+	st.catchUp(s)
+	v := s.View()
+	defer v.Close()
+	if err := v.Export(func(chunk []byte) error {
+		st.chunks = append(st.chunks, append([]byte(nil), chunk...))
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	st.extend(150)
+	st.catchUp(s)
+	st.compare(s)
+	st.hash = hashOf(t, s)
+	return st
+}
+
+var errPowerLoss = errors.New("the power is gone")
+
+// run runs the scenario on a disk.
+func (st *scenario) run(p *power) error {
+	s, err := Open("top/store", p.options())
+	if err != nil {
+		return err
+	}
+	err = st.apply(s, p, st.stop)
+	if err == nil {
+		err = st.install(s, p)
+	}
+	if err == nil {
+		err = st.apply(s, p, uint64(len(st.log)))
+	}
+	if err := errors.Join(err, s.Close()); err != nil {
+		return err
+	}
+	if s, err = Open("top/store", p.options()); err != nil {
+		return err
+	}
+	return errors.Join(st.apply(s, p, uint64(len(st.log))), s.Close())
+}
+
+// apply applies the entries up to last in batches, and flushes every fifth one.
+func (st *scenario) apply(s *Store, p *power, last uint64) error {
+	for turn := 0; s.Applied().Index < last; turn++ {
+		if p.lost() {
+			return errPowerLoss
+		}
+		at := s.Applied().Index
+		n := min(12, last-at)
+		p.reportReceived(at + n)
+		if _, err := s.Apply(st.log[at:at+n], 0, nil); err != nil {
+			return err
+		}
+		if turn%5 == 4 {
+			if err := s.Flush(); err != nil {
+				return err
+			}
+			p.reportDurable(at + n)
+		}
+		durable, err := s.DurableIndex()
+		if err != nil {
+			return err
+		}
+		p.reportDurable(durable)
+	}
+	return nil
+}
+
+// install imports the exported state and switches to it.
+func (st *scenario) install(s *Store, p *power) error {
+	if p.lost() {
+		return errPowerLoss
+	}
+	in, err := s.BeginImport()
+	if err != nil {
+		return err
+	}
+	for _, chunk := range st.chunks {
+		if err := in.Add(chunk); err != nil {
+			return err
+		}
+	}
+	if _, err := in.Finish(); err != nil {
+		return err
+	}
+	p.reportReceived(st.jump)
+	if err := s.Switch(in); err != nil {
+		return err
+	}
+	p.reportDurable(st.jump)
+	return nil
+}
+
+// checkRecovery opens the store after the loss of power. It must contain at least the entries reported as durable, and at most
+// those it had received.
+func (st *scenario) checkRecovery(found Options, promised, handedOver uint64, cutAt int) {
+	t := st.t
+	s, err := Open("top/store", found)
+	if err != nil {
+		t.Fatalf("seed %d, cut at %d: open: %v", st.seed, cutAt, err)
+	}
+	at := s.Applied().Index
+	if at < promised || at > handedOver {
+		t.Fatalf("seed %d, cut at %d: found entry %d; durable was %d, applied was %d", st.seed, cutAt, at, promised, handedOver)
+	}
+	if durable, err := s.DurableIndex(); err != nil || durable != at {
+		t.Fatalf("seed %d, cut at %d: found entry %d, of which %d is durable (%v)", st.seed, cutAt, at, durable, err)
+	}
+	st.catchUp(s)
+	if got := hashOf(t, s); got != st.hash {
+		t.Fatalf("seed %d, cut at %d: replayed from entry %d to state %s, want %s", st.seed, cutAt, at, got, st.hash)
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestPowerLoss cuts the power at every change of the disk, also during the switch to a snapshot. The store must open with
+// all entries that it had reported as durable and none that it had not received. After a replay of the rest of the log, the
+// state must be the same as without the loss of power.
+func TestPowerLoss(t *testing.T) {
+	for _, seed := range seeds.Of(t, 1) {
+		st := newScenario(t, seed)
+		complete := newPower(seed, 0)
+		if err := st.run(complete); err != nil {
+			t.Fatal(err)
+		}
+		cuts := complete.mu.changes
+		t.Logf("seed %d: %d places to cut", seed, cuts)
+		for cutAt := 1 + int(seed)%cutEvery; cutAt <= cuts; cutAt += cutEvery {
+			p := newPower(seed, cutAt)
+			if err := st.run(p); err != nil && !errors.Is(err, errPowerLoss) {
+				t.Fatalf("seed %d, cut at %d: %v", seed, cutAt, err)
+			}
+			if p.lost() { // the number of changes depends on Pebble's goroutines
+				st.checkRecovery(small(p.mu.found), p.mu.at[0], p.mu.at[1], cutAt)
+				names, err := p.mu.found.List("top/store")
+				if err != nil || len(names) != 2 || strings.HasSuffix(strings.Join(names, " "), ".tmp") {
+					t.Fatalf("seed %d, cut at %d: the store's directory holds %q (%v)", seed, cutAt, names, err)
+				}
+			}
+		}
+	}
+}
+
+// TestPowerLossWhileOpening cuts the power while an existing store is opened, which changes only Pebble's own files.
+// Whatever survives of these changes, the store must open again with all its data.
+func TestPowerLossWhileOpening(t *testing.T) {
+	const dir = "top/store"
+	disk := vfs.NewCrashableMem()
+	s := mustOpen(t, dir, small(disk))
+	mustApply(t, s, puts(1, 30, letter, "v"))
+	if err := s.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	want := hashOf(t, s)
+	mustClose(t, s)
+	rng := rand.New(rand.NewPCG(1, 8))
+	var mu sync.Mutex
+	var found []*vfs.MemFS
+	watched := errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
+			mu.Lock()
+			defer mu.Unlock()
+			for range 12 {
+				found = append(found, disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rng}))
+			}
+		}
+		return nil
+	}))
+	mustClose(t, mustOpen(t, dir, small(watched)))
+	if len(found) < 100 {
+		t.Fatalf("only %d places to cut", len(found)/12)
+	}
+	for i, after := range found {
+		s, err := Open(dir, small(after))
+		if err != nil {
+			t.Fatalf("cut before change %d: %v", i/12, err)
+		}
+		if got := hashOf(t, s); got != want {
+			t.Fatalf("cut before change %d: state %s, want %s", i/12, got, want)
+		}
+		mustClose(t, s)
+	}
+}

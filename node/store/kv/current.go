@@ -1,0 +1,129 @@
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/store/auth"
+)
+
+// Auth returns the users and roles of the view's state.
+func (v *View) Auth() (*auth.State, error) { return readAuth(v.snap) }
+
+// Current calls f for what a store keeps after a compaction at the view's revision: the newest version of every key, and the
+// deletions of that revision, which have version 0. The order is not defined. f must not keep its argument and must not wait
+// for a client, because an open iterator keeps tables in memory. Current stops at the first error of f, and returns it.
+func (v *View) Current(f func(KeyValue) error) error { return v.current(true, f) }
+
+// CurrentFrom calls f for the newest versions of the keys from a key on, in order, until f returns false. f must not keep its argument.
+func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
+	return withoutStop(v.scan(key, nil, true, func(kv KeyValue) error {
+		if !f(kv) {
+			return errStop
+		}
+		return nil
+	}))
+}
+
+func (v *View) current(values bool, f func(KeyValue) error) error {
+	if err := v.scan(nil, nil, values, f); err != nil {
+		return err
+	}
+	return eachEvent(v.snap, v.meta.revision, func(e Event) error {
+		if !e.Deletion() {
+			return nil
+		}
+		return f(e.KV)
+	})
+}
+
+// CurrentByRevision is Current in the order of modification revisions, and of keys within a revision. f owns its argument and
+// may wait.
+//
+// The store is sorted by key, so the order takes memory: at most about sortBytes, besides the version that f receives. If
+// that is too little for all keys, they are scanned repeatedly, and each scan selects the next ones. The scans call pace
+// for every key. It may pause them briefly, or end them with an error.
+func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyValue) error) error {
+	var after versionRef
+	for {
+		s := selection{after: after, maxBytes: sortBytes}
+		if err := v.current(false, func(kv KeyValue) error { s.offer(kv); return pace() }); err != nil {
+			return err
+		}
+		slices.SortFunc(s.refs, versionRef.compare)
+		for _, ref := range s.refs {
+			kv, err := v.resolve(ref)
+			if err == nil {
+				err = f(kv)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if !s.cut {
+			return nil
+		}
+		after = s.last
+	}
+}
+
+// versionRef names the newest version or the deletion of a key.
+type versionRef struct {
+	key      []byte
+	revision Revision
+	deletion bool
+}
+
+func (r versionRef) compare(other versionRef) int {
+	if r.revision != other.revision {
+		return cmp.Compare(r.revision, other.revision)
+	}
+	return bytes.Compare(r.key, other.key)
+}
+
+// bytes returns about how much memory the reference takes in a growing slice.
+func (r versionRef) bytes() int { return 64 + len(r.key) }
+
+// resolve reads the version that a reference names.
+func (v *View) resolve(r versionRef) (KeyValue, error) {
+	if r.deletion {
+		return KeyValue{Key: bytes.Clone(r.key), ModRevision: r.revision}, nil
+	}
+	kv, ok, err := v.get(bytes.Clone(r.key), nil)
+	if err == nil && !ok {
+		err = fmt.Errorf("a scan finds key %q, but a lookup does not: %w", r.key, ErrCorrupt)
+	}
+	return kv, err
+}
+
+// selection collects the smallest references that follow a given one, within a limit of memory.
+type selection struct {
+	after    versionRef
+	maxBytes int
+
+	refs  []versionRef
+	bytes int
+	cut   bool       // references after last were left out
+	last  versionRef // the greatest reference that is kept, if cut
+}
+
+// offer adds a version if it belongs to the selection. At the limit it drops the greater half.
+func (s *selection) offer(kv KeyValue) {
+	ref := versionRef{kv.Key, kv.ModRevision, kv.Version == 0}
+	if ref.compare(s.after) <= 0 || s.cut && ref.compare(s.last) > 0 {
+		return
+	}
+	ref.key = bytes.Clone(ref.key)
+	s.refs, s.bytes = append(s.refs, ref), s.bytes+ref.bytes()
+	for s.bytes > s.maxBytes && len(s.refs) > 1 {
+		slices.SortFunc(s.refs, versionRef.compare)
+		keep := len(s.refs) / 2
+		for _, dropped := range s.refs[keep:] {
+			s.bytes -= dropped.bytes()
+		}
+		s.refs = slices.Delete(s.refs, keep, len(s.refs))
+		s.cut, s.last = true, s.refs[keep-1]
+	}
+}

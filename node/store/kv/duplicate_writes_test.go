@@ -1,0 +1,121 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/store/kv/seeds"
+)
+
+func inner(then, otherwise []Op) Op { return Op{Txn: &Txn{Success: then, Failure: otherwise}} }
+
+// TestDuplicateWriteRules checks etcd's rules one by one.
+func TestDuplicateWriteRules(t *testing.T) {
+	p, q := putOf([]byte("k")), putOf([]byte("q"))
+	d := deleteOf([]byte("k"))
+	all := Op{Delete: &DeleteRequest{Key: []byte("a"), End: []byte("z")}}
+	for name, x := range map[string]struct {
+		ops      []Op
+		ok, both bool // both: the key is put and then deleted
+	}{
+		"two puts":                     {ops: []Op{p, p}},
+		"a put, its delete":            {ops: []Op{p, d}},
+		"other keys":                   {ops: []Op{p, q, deleteOf([]byte("x"))}, ok: true},
+		"a put, a nested delete":       {ops: []Op{p, inner([]Op{d}, nil)}},
+		"a nested put, a delete":       {ops: []Op{inner([]Op{p}, nil), d}},
+		"nested put, nested delete":    {ops: []Op{inner([]Op{p}, nil), inner([]Op{d}, nil)}, ok: true, both: true},
+		"nested put, nested range":     {ops: []Op{inner(nil, []Op{p}), inner(nil, []Op{all})}, ok: true, both: true},
+		"nested delete, nested put":    {ops: []Op{inner([]Op{d}, nil), inner([]Op{p}, nil)}},
+		"either branch":                {ops: []Op{inner([]Op{p}, []Op{d}), inner([]Op{q}, []Op{q})}, ok: true},
+		"either branch, then again":    {ops: []Op{inner([]Op{q}, []Op{p}), inner([]Op{p}, nil)}},
+		"put, delete, put":             {ops: []Op{inner([]Op{p}, nil), inner([]Op{d}, nil), inner([]Op{p}, nil)}},
+		"deeper put, nested delete":    {ops: []Op{inner([]Op{inner([]Op{p}, nil)}, nil), inner([]Op{d}, nil)}, ok: true, both: true},
+		"an empty range before itself": {ops: []Op{p, {Delete: &DeleteRequest{Key: []byte("k"), End: []byte("a")}}}, ok: true},
+	} {
+		both, err := (&Txn{Success: x.ops}).checkDuplicateWrites(t.Context())
+		if (err == nil) != x.ok || err != nil && !errors.Is(err, ErrDuplicateKey) || err == nil && both != x.both {
+			t.Errorf("%s: %v, %v", name, both, err)
+		}
+	}
+}
+
+// TestCheckWritesAgainstModel compares CheckWrites with a naive implementation, on random transactions.
+func TestCheckWritesAgainstModel(t *testing.T) {
+	for _, seed := range seeds.Of(t, 4) {
+		g := newGenerator(seed)
+		refused, both := 0, 0
+		for range 20_000 {
+			x := g.txn(0, false)
+			rewrites, err := x.checkDuplicateWrites(t.Context())
+			if want := modelWrites(x); sentinel(err) != sentinel(want) {
+				t.Fatalf("seed %d: %v, want %v, of %+v", seed, err, want, x)
+			}
+			if err != nil {
+				refused++
+			} else if rewrites {
+				both++
+			}
+		}
+		if refused < 1000 || both < 20 {
+			t.Errorf("seed %d: %d refused, %d put and delete a key", seed, refused, both)
+		}
+	}
+}
+
+// wide returns a transaction of n writes in nested transactions: first puts, then deletes of ranges that cover all of them.
+func wide(n int) Txn {
+	const each = 64
+	var t Txn
+	for i := 0; i < n; i += 2 * each {
+		puts, deletes := &Txn{}, &Txn{}
+		for j := range each {
+			key := fmt.Appendf(nil, "%08d", (i+j)*7919%n*each+j)
+			puts.Success = append(puts.Success, Op{Put: &PutRequest{Key: key}})
+			deletes.Failure = append(deletes.Failure, Op{Delete: &DeleteRequest{Key: []byte("0"), End: key}})
+		}
+		t.Success = append(t.Success, Op{Txn: puts})
+		t.Failure = append(t.Failure, Op{Txn: deletes})
+	}
+	return Txn{Success: []Op{{Txn: &Txn{Success: t.Success}}, {Txn: &Txn{Success: t.Failure}}}}
+}
+
+// TestCheckWritesCanceled: the check stops when the client's request is canceled.
+func TestCheckWritesCanceled(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	x := wide(1000)
+	if err := x.CheckWrites(ctx); !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
+}
+
+// TestCheckWritesIsNotQuadratic: ten times as many writes take far less than a hundred times as long.
+func TestCheckWritesIsNotQuadratic(t *testing.T) {
+	took := func(n int) time.Duration {
+		x, best := wide(n), time.Hour
+		for range 5 {
+			begin := cpuTime(t)
+			if err := x.CheckWrites(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			best = min(best, time.Duration(cpuTime(t)-begin))
+		}
+		return best
+	}
+	if small, large := took(8000), took(80_000); large > 40*max(small, time.Millisecond) {
+		t.Errorf("%v for 8,000 writes, %v for 80,000", small, large)
+	}
+}
+
+// BenchmarkCheckWrites checks 55,000 writes, which a request of 1.5 MiB can hold.
+func BenchmarkCheckWrites(b *testing.B) {
+	x := wide(55_000)
+	for b.Loop() {
+		if err := x.CheckWrites(b.Context()); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package kv
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/kv/lsm"
+	"raftsman.dev/node/store/kv/memory"
+)
+
+// testEngine creates stores on one storage engine. The tests of the engine interface run on every engine.
+type testEngine interface {
+	// options returns the options for the store in dir, with its earlier data. They are small enough that little data
+	// rotates memtables and overflows the cache.
+	options(dir string) Options
+	// generations returns the number of generations of the store in dir.
+	generations(dir string) int
+}
+
+// onEachEngine runs a test on every engine.
+func onEachEngine(t *testing.T, f func(t *testing.T, g testEngine)) {
+	t.Helper()
+	t.Run("pebble", func(t *testing.T) { f(t, pebbleEngine{vfs.NewMem()}) })
+	t.Run("memory", func(t *testing.T) { f(t, memoryEngine{}) })
+}
+
+type pebbleEngine struct{ fs vfs.FS }
+
+func (p pebbleEngine) options(string) Options {
+	o := small(p.fs)
+	o.Clock = lsm.Clock{Now: time.Now, After: time.After}
+	return o
+}
+
+func (p pebbleEngine) generations(dir string) int {
+	names, err := p.fs.List(dir)
+	if err != nil {
+		return 0
+	}
+	n := 0
+	for _, name := range names {
+		if strings.HasPrefix(name, "gen-") {
+			n++
+		}
+	}
+	return n
+}
+
+type memoryEngine map[string]*memory.Disk
+
+func (m memoryEngine) disk(dir string) *memory.Disk {
+	if m[dir] == nil {
+		m[dir] = memory.New()
+	}
+	return m[dir]
+}
+
+func (m memoryEngine) options(dir string) Options {
+	o := small(nil)
+	o.Engine = m.disk(dir)
+	return o
+}
+
+func (m memoryEngine) generations(dir string) int { return len(m.disk(dir).Generations()) }
+
+// TestOpenOnce: a store can be open only once at a time, and the second attempt does not report corruption.
+func TestOpenOnce(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, g testEngine) {
+		s := mustOpen(t, "s", g.options("s"))
+		mustApply(t, s, puts(1, 3, letter, "v"))
+		if err := s.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		if again, err := Open("s", g.options("s")); err == nil || isDamage(err) {
+			t.Fatalf("opened twice: %v %v", again, err)
+		}
+		mustClose(t, s)
+		s = mustOpen(t, "s", g.options("s"))
+		if s.Applied().Index != 3 {
+			t.Fatalf("opened again at entry %d", s.Applied().Index)
+		}
+		mustClose(t, s)
+	})
+}
+
+func isDamage(err error) bool { return errors.Is(err, ErrCorrupt) }

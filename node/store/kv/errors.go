@@ -1,0 +1,37 @@
+package kv
+
+import (
+	"errors"
+	"fmt"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// Errors of commands and reads. The operation has changed nothing.
+var (
+	ErrKeyNotFound    = errors.New("key not found")
+	ErrLeaseNotFound  = errors.New("lease not found")
+	ErrCompacted      = errors.New("revision has been compacted")
+	ErrFutureRevision = errors.New("revision is in the future")
+	ErrLeaseExists    = errors.New("lease exists")
+	ErrDuplicateKey   = errors.New("key is written twice in one transaction")
+	// ErrFenced means that the command was decided by the leader of another term.
+	ErrFenced = errors.New("the command was decided by the leader of another term")
+)
+
+var (
+	// ErrCorrupt matches all errors about damaged stored data.
+	ErrCorrupt = engine.ErrCorrupt
+	// ErrMalformed matches errors about a command or snapshot chunk that cannot be decoded.
+	ErrMalformed = errors.New("malformed")
+	// ErrClosed means that the store was closed.
+	ErrClosed = errors.New("store is closed")
+)
+
+// readError wraps an error of the engine with the data that was read. A nil err stays nil.
+func readError(what string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("read %s: %w", what, err)
+}

@@ -1,0 +1,71 @@
+package kv
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// Import is a snapshot that is being received, in a generation of its own. Its rows arrive in key order and are bulk
+// loaded: on Pebble they become tables that the database ingests, without memtables, flushes or compactions that would take
+// processor time and disk bandwidth from the running store.
+type Import struct {
+	s       *Store
+	gen     *generation
+	load    engine.Loader
+	last    []byte // key of the newest row
+	applied uint64 // set by Finish
+}
+
+// BeginImport starts an import. It is safe to call at any time, also during other imports. Every import must end with
+// Switch or Discard.
+func (s *Store) BeginImport() (*Import, error) {
+	gen, err := s.openGeneration(s.lastGeneration.Add(1), false)
+	if err != nil {
+		return nil, err
+	}
+	return &Import{s: s, gen: gen, load: gen.db.NewLoader()}, nil
+}
+
+// Add imports one exported chunk. Chunks must be added in the order of the export. After an error the import can only be
+// discarded.
+func (i *Import) Add(chunk []byte) error {
+	for d := (decoder{b: chunk}); len(d.b) > 0; {
+		key, value := d.bytes(), d.bytes()
+		if d.bad || len(key) == 0 {
+			return fmt.Errorf("snapshot chunk of %d bytes: %w", len(chunk), ErrMalformed)
+		}
+		if err := checkRow(key, value); err != nil {
+			return fmt.Errorf("snapshot chunk of %d bytes: %w", len(chunk), err)
+		}
+		if bytes.Compare(i.last, key) >= 0 {
+			return fmt.Errorf("snapshot chunk of %d bytes: row %x does not follow row %x: %w", len(chunk), key, i.last, ErrMalformed)
+		}
+		if err := i.load.Set(key, value); err != nil {
+			return fmt.Errorf("write the received state: %w", err)
+		}
+		i.last = append(i.last[:0], key...)
+	}
+	return nil
+}
+
+// Finish makes the received state durable and returns its position in the log. It does not switch to it.
+func (i *Import) Finish() (Applied, error) {
+	if err := i.load.Finish(); err != nil {
+		return Applied{}, fmt.Errorf("load the received state: %w", err)
+	}
+	_, m, err := readMeta(i.gen.db.NewDurableIter)
+	if err == nil && m.Index == 0 {
+		err = fmt.Errorf("received state has no applied index: %w", ErrMalformed)
+	}
+	i.applied = m.Index
+	return m.Applied, err
+}
+
+// Discard removes the received state.
+func (i *Import) Discard() error {
+	i.gen.removeFiles = func() error { return i.s.opts.Engine.Remove(i.gen.number) }
+	return errors.Join(i.load.Close(), i.gen.release())
+}

@@ -1,0 +1,201 @@
+package kv
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// readLeases reads all leases of the state, with their keys.
+func readLeases(r engine.Reader) (map[int64]leaseWithKeys, error) {
+	leases := map[int64]leaseWithKeys{}
+	err := eachLease(r, func(l Lease) bool { leases[l.ID] = leaseWithKeys{Lease: l}; return true })
+	if err != nil {
+		return nil, err
+	}
+	return leases, eachRow(r.NewIter, "the keys of the leases", []byte{prefixAttached}, []byte{prefixAttached + 1}, func(key, _ []byte) error {
+		id, attached, err := decodeAttached(key)
+		attach(leases, id, attached, true)
+		return err
+	})
+}
+
+func eachLease(r engine.Reader, f func(Lease) bool) error {
+	return withoutStop(eachRow(r.NewIter, "the leases", []byte{prefixLease}, []byte{prefixLease + 1}, func(key, value []byte) error {
+		l, err := decodeLease(key, value)
+		if err == nil && !f(l) {
+			err = errStop
+		}
+		return err
+	}))
+}
+
+// leaseChanges collects the changes of leases in a batch. It allocates little, because leases are granted and revoked by the
+// thousand.
+type leaseChanges struct {
+	changes      []LeaseChange   // in order
+	latest       map[int64]int32 // by lease: index of its newest change in changes, plus 1
+	attached     []attachedKey   // keys that the batch has attached to leases, also those that it has detached again
+	lastAttached map[int64]int32 // by lease: index of its newest key in attached, plus 1
+}
+
+type attachedKey struct {
+	key    []byte
+	before int32 // index of the lease's previous key, plus 1; 0 is none
+}
+
+func (c *leaseChanges) attach(id int64, key []byte) {
+	c.attached = append(c.attached, attachedKey{key, c.lastAttached[id]})
+	c.lastAttached[id] = int32(len(c.attached))
+}
+
+// attachedTo returns the keys that the batch has attached to a lease.
+func (c *leaseChanges) attachedTo(id int64) (keys [][]byte) {
+	for i := c.lastAttached[id]; i > 0; i = c.attached[i-1].before {
+		keys = append(keys, c.attached[i-1].key)
+	}
+	return keys
+}
+
+func (c *leaseChanges) clear() {
+	if c.latest == nil || len(c.changes)+len(c.attached) > 1<<12 { // maps do not shrink, and clearing a large one for each batch is slow
+		*c = leaseChanges{latest: map[int64]int32{}, lastAttached: map[int64]int32{}}
+	}
+	clear(c.latest)
+	clear(c.lastAttached)
+	clear(c.attached)
+	c.changes, c.attached = nil, c.attached[:0] // the receiver of the changes owns them
+}
+
+func (b *batch) lease(id int64) (Lease, bool) {
+	if at := b.leases.latest[id]; at > 0 {
+		c := &b.leases.changes[at-1]
+		return c.Lease, !c.Revoked
+	}
+	l, ok := b.s.leases[id]
+	return l.Lease, ok
+}
+
+func (b *batch) setLease(l Lease, deleted bool) {
+	b.leases.changes = append(b.leases.changes, LeaseChange{Lease: l, Revoked: deleted})
+	b.leases.latest[l.ID] = int32(len(b.leases.changes))
+	b.row = rowLease(b.row[:0], l.ID)
+	n := len(b.row)
+	if !deleted {
+		b.row = l.append(b.row)
+	}
+	b.meta.hashRow(&b.buf, b.row[:n], b.row[n:])
+}
+
+// grant creates a lease.
+func (b *batch) grant(l *Lease) error {
+	if _, exists := b.lease(l.ID); exists {
+		return fmt.Errorf("lease %016x: %w", uint64(l.ID), ErrLeaseExists)
+	}
+	b.setLease(Lease{ID: l.ID, TTL: l.TTL, Granted: b.meta.Index}, false)
+	return nil
+}
+
+func (b *batch) revoke(r *Revocation) error {
+	if r.Term != 0 && r.Term != b.meta.Term {
+		return fmt.Errorf("revoke leases that expired in term %d: %w", r.Term, ErrFenced)
+	}
+	b.leases.changes = slices.Grow(b.leases.changes, len(r.Leases))
+	for _, id := range r.Leases {
+		l, exists := b.lease(id)
+		switch {
+		case !exists && len(r.Leases) == 1:
+			return fmt.Errorf("lease %016x: %w", uint64(id), ErrLeaseNotFound)
+		case !exists, r.Term != 0 && l.Granted > r.AppliedIndex:
+			continue
+		}
+		if err := b.revokeOne(id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// revokeOne deletes a lease and all its keys at one revision.
+func (b *batch) revokeOne(id int64) error {
+	w := &txnExecution{batch: b, nextRevision: b.meta.revision + 1}
+	for _, key := range b.leaseKeys(id) {
+		hash := b.hash(key)
+		previous, err := b.newestMeta(key, hash)
+		if err == nil && previous.lease == id {
+			err = w.write(KeyValue{Key: key, ModRevision: w.nextRevision}, hash, previous)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	b.setLease(Lease{ID: id}, true)
+	return nil
+}
+
+// leaseKeys returns the keys attached to a lease, in order. Some may be repeated, or be detached by now.
+func (b *batch) leaseKeys(id int64) [][]byte {
+	keys := b.leases.attachedTo(id)
+	l := b.s.leases[id]
+	for key := range l.keys.all() {
+		keys = append(keys, []byte(key))
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	return keys
+}
+
+func (b *batch) checkpoint(c *Checkpoint) error {
+	if c.Term != 0 && c.Term != b.meta.Term {
+		return fmt.Errorf("checkpoint leases of term %d: %w", c.Term, ErrFenced)
+	}
+	for _, left := range c.Leases {
+		if l, exists := b.lease(left.ID); exists && (c.Term == 0 || l.Granted <= c.AppliedIndex) {
+			l.RemainingTTL = left.RemainingTTL
+			b.setLease(l, false)
+		}
+	}
+	return nil
+}
+
+// fillLeases converts the changes of leases and of their keys to rows. order contains the written keys in order.
+func (b *batch) fillLeases(rows *rowWriter, order []int32) {
+	for _, i := range order {
+		p := &b.writes.list[i]
+		if from := p.before.lease; from != 0 && from != p.kv.Lease {
+			b.buf = rowAttached(b.buf[:0], from, p.kv.Key)
+			rows.delete(b.buf)
+		}
+		if to := p.kv.Lease; to != 0 && to != p.before.lease {
+			b.buf = rowAttached(b.buf[:0], to, p.kv.Key)
+			rows.set(b.buf, nil)
+		}
+	}
+	for _, id := range sortedKeys(nil, b.leases.latest) {
+		l, present := b.lease(id)
+		b.buf = rowLease(b.buf[:0], id)
+		n := len(b.buf)
+		b.buf = l.append(b.buf)
+		rows.setOrDelete(b.buf[:n], b.buf[n:], present)
+	}
+}
+
+// applyLeases applies the changes of a committed batch to the leases in memory.
+func (s *Store) applyLeases(b *batch) {
+	s.leasesMu.Lock()
+	defer s.leasesMu.Unlock()
+	for id := range b.leases.latest {
+		if l, exists := b.lease(id); exists {
+			s.leases[id] = leaseWithKeys{l, s.leases[id].keys}
+		} else {
+			delete(s.leases, id)
+		}
+	}
+	for i := range b.writes.list {
+		if p := &b.writes.list[i]; p.before.lease != p.kv.Lease {
+			attach(s.leases, p.before.lease, p.kv.Key, false)
+			attach(s.leases, p.kv.Lease, p.kv.Key, true)
+		}
+	}
+}

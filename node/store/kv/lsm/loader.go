@@ -1,0 +1,106 @@
+package lsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+const (
+	// memTables is the size of a loaded table, in memtables.
+	memTables = 2
+	// syncBytes is how many bytes of a table may be in the page cache before they are synced. A whole table in one burst
+	// would delay the next sync of the Raft log on the same disk.
+	syncBytes = 512 << 10
+	// lowestLevel is the level into which an empty database ingests tables.
+	lowestLevel = 6
+)
+
+// loader fills an empty database with rows in key order: it writes tables in a directory beside the database, which then
+// ingests them. After an interruption, the next start removes that directory like a generation that is not current.
+type loader struct {
+	db      *pebble.DB
+	fs      vfs.FS
+	dir     string
+	options sstable.WriterOptions
+	limit   int             // maximum size of a table's rows, in bytes
+	writer  *sstable.Writer // of the unfinished table; nil if there is none
+	bytes   int             // size of its rows
+	paths   []string
+}
+
+var _ engine.Loader = (*loader)(nil)
+
+func newLoader(db *pebble.DB, e *Engine, number uint64) *loader {
+	options := e.options(func(error) {}) // only used for writing
+	options.EnsureDefaults()
+	return &loader{
+		db: db, fs: e.opts.FS, dir: e.path(generationName(number) + "-tables"), limit: memTables * int(e.opts.MemTableBytes),
+		options: options.MakeWriterOptions(lowestLevel, Format.MaxTableFormat()),
+	}
+}
+
+// Set writes the next row.
+func (l *loader) Set(key, value []byte) error {
+	if l.writer == nil {
+		if err := l.begin(); err != nil {
+			return err
+		}
+	}
+	if err := l.writer.Set(key, value); err != nil {
+		return err
+	}
+	if l.bytes += len(key) + len(value); l.bytes < l.limit {
+		return nil
+	}
+	return l.seal()
+}
+
+func (l *loader) begin() error {
+	if len(l.paths) == 0 {
+		if err := l.fs.MkdirAll(l.dir, 0o755); err != nil {
+			return err
+		}
+	}
+	path := l.fs.PathJoin(l.dir, fmt.Sprintf("%06d.sst", len(l.paths)))
+	f, err := l.fs.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: syncBytes})
+	l.writer, l.bytes = sstable.NewWriter(objstorageprovider.NewFileWritable(f), l.options), 0
+	l.paths = append(l.paths, path)
+	return nil
+}
+
+// seal finishes the current table and makes it durable.
+func (l *loader) seal() error {
+	if l.writer == nil {
+		return nil
+	}
+	w := l.writer
+	l.writer = nil
+	return w.Close()
+}
+
+// Finish ingests the tables into the database.
+func (l *loader) Finish() error {
+	err := l.seal()
+	if err == nil && len(l.paths) > 0 {
+		err = l.db.Ingest(context.Background(), l.paths)
+	}
+	return errors.Join(err, l.fs.RemoveAll(l.dir))
+}
+
+// Close removes the tables that were not ingested.
+func (l *loader) Close() error {
+	_ = l.seal() // its rows are discarded
+	return l.fs.RemoveAll(l.dir)
+}

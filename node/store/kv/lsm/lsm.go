@@ -1,0 +1,230 @@
+// Package lsm is the storage engine for production: each generation is a Pebble database without a write-ahead log, in a
+// directory of its own beside the file that names the current one. The package doc of kv specifies the files.
+//
+// # Throttled compactions
+//
+// During writes, flushes and compactions that are not urgent pause regularly, which leaves the processors to requests
+// (compaction_throttle.go). On two cores, the p99 of puts fell to 0.7 with 64 and 1000 clients, and from 215 ms to between 27
+// and 72 ms while 100,000 leases expire. These figures include a change of the tables' boundaries, see
+// hack/e2e/bench/findings.md.
+//
+// A zero Options.Clock turns throttling off. To remove it, delete that field and the throttler; Pebble then uses its own
+// scheduler. Nothing on disk changes.
+package lsm
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// Format is the version of Pebble's own files. It is pinned, not the newest one: as long as the layout version is the same,
+// the previous release must be able to read what a newer Pebble writes.
+const Format = pebble.FormatValueSeparation
+
+// Options configure the engine. All fields up to BlockCacheBytes, and Logger, are required.
+type Options struct {
+	FS vfs.FS
+	// MemTableBytes is the size of a memtable, which is what one flush makes durable.
+	MemTableBytes uint64
+	// BlockCacheBytes is the size of the block cache, without the memtables.
+	BlockCacheBytes int64
+	// OpenFiles is about how many files a database keeps open; 0 is Pebble's default.
+	OpenFiles int
+	Logger    pebble.Logger
+	// DiskFull configures waiting while the disk is full or no file descriptor is left; the zero value does not wait.
+	DiskFull DiskFullPolicy
+	// Clock throttles flushes and compactions during writes; the zero value does not throttle.
+	Clock Clock
+	// ReadOnly opens databases for reading only and changes nothing on disk. It is for tools.
+	ReadOnly bool
+}
+
+// Engine stores generations in one directory.
+type Engine struct {
+	dir  string
+	opts Options
+}
+
+var _ engine.Engine = (*Engine)(nil)
+
+// New returns the engine for a directory. It does not access the disk.
+func New(dir string, opts Options) *Engine { return &Engine{dir: dir, opts: opts} }
+
+func (e *Engine) path(name string) string { return e.opts.FS.PathJoin(e.dir, name) }
+
+// Open opens the Pebble database of a generation.
+func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (engine.DB, error) {
+	dir := e.path(generationName(number))
+	// Pebble deducts the memtables (the active one and the one being flushed) from the size of the cache.
+	cache := pebble.NewCache(e.opts.BlockCacheBytes + 2*int64(e.opts.MemTableBytes))
+	defer cache.Unref()
+	options, throttler := e.options(onCorruption), newThrottler(e.opts.Clock)
+	options.Cache, options.ErrorIfNotExists, options.ReadOnly = cache, exists, e.opts.ReadOnly
+	throttler.install(options)
+	p, err := pebble.Open(dir, options)
+	if err != nil {
+		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
+	}
+	return db{p, number, e, throttler}, nil
+}
+
+// options returns the Pebble options that all databases share.
+func (e *Engine) options(onCorruption func(error)) *pebble.Options {
+	options := &pebble.Options{
+		FS:                          newRetryFS(bufferedFS{orderedFS{e.opts.FS}}, e.opts.DiskFull),
+		DisableWAL:                  true,
+		MemTableSize:                e.opts.MemTableBytes,
+		MaxOpenFiles:                e.opts.OpenFiles,
+		MemTableStopWritesThreshold: 4,
+		L0CompactionThreshold:       4,
+		L0StopWritesThreshold:       24,
+		FormatMajorVersion:          Format,
+		Logger:                      e.opts.Logger,
+		// Reads of damaged data return an error. By default Pebble would end the process.
+		EventListener: &pebble.EventListener{DataCorruption: func(info pebble.DataCorruptionInfo) {
+			onCorruption(fmt.Errorf("%s: %w", info.Path, errors.Join(info.Details, engine.ErrCorrupt)))
+		}},
+	}
+	// A bloom filter avoids most reads of tables that do not contain the key. A single-level index saves one block per
+	// read.
+	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), IndexBlockSize: 256 << 10}
+	// Compression of data that is rewritten repeatedly costs more processor time than the saved disk space is worth.
+	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+	options.Experimental.SpanPolicyFunc = splitByKind
+	return options
+}
+
+// splitByKind ends a table whenever the first byte of the keys changes. Rows of different kinds are never in one table, so a
+// compaction can process one kind alone. From level 0 Pebble still adds adjacent tables that overlap nothing below, as long
+// as the compaction does not become too large.
+func splitByKind(start []byte) (pebble.SpanPolicy, []byte, error) {
+	if len(start) == 0 || start[0] == 0xff {
+		return pebble.SpanPolicy{}, nil, nil
+	}
+	return pebble.SpanPolicy{}, []byte{start[0] + 1}, nil
+}
+
+// openError adds ErrCorrupt to a failure to open the database, unless the operating system reports another cause (a held
+// lock, missing permission, a full disk, ...): then the data may be intact.
+func openError(err error) error {
+	var errno syscall.Errno
+	if errors.As(err, &errno) && errno != syscall.ENOENT {
+		return err
+	}
+	return errors.Join(err, engine.ErrCorrupt)
+}
+
+// markCorruption adds ErrCorrupt to Pebble's corruption errors; the message names the file. A nil err stays nil.
+func markCorruption(err error) error {
+	if err == nil {
+		return nil
+	}
+	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
+		return fmt.Errorf("%s: %w", info.Path, errors.Join(err, engine.ErrCorrupt))
+	}
+	if pebble.IsCorruptionError(err) {
+		return errors.Join(err, engine.ErrCorrupt)
+	}
+	return err
+}
+
+// db is an open generation.
+type db struct {
+	*pebble.DB
+	number    uint64
+	e         *Engine
+	throttler *throttler
+}
+
+// The types below consist of one pointer each, so converting them to an interface does not allocate.
+type (
+	snapshot struct{ *pebble.Snapshot }
+	batch    struct{ *pebble.Batch }
+	iterator struct{ *pebble.Iterator }
+	finder   struct{ *pebble.Iterator }
+)
+
+func get(r pebble.Reader, key []byte) ([]byte, io.Closer, error) {
+	v, closer, err := r.Get(key)
+	if err == nil {
+		return v, closer, nil
+	}
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil, nil
+	}
+	return nil, nil, markCorruption(err)
+}
+
+func newIter(r pebble.Reader, o *pebble.IterOptions) (engine.Iterator, error) {
+	it, err := r.NewIter(o)
+	if err != nil {
+		return nil, markCorruption(err)
+	}
+	return iterator{it}, nil
+}
+
+func (d db) Get(key []byte) ([]byte, io.Closer, error) { return get(d.DB, key) }
+
+func (d db) NewIter(lo, hi []byte) (engine.Iterator, error) {
+	return newIter(d.DB, &pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+}
+
+func (d db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
+	return newIter(d.DB, &pebble.IterOptions{LowerBound: lo, UpperBound: hi, OnlyReadGuaranteedDurable: true})
+}
+
+func (d db) NewSnapshot() engine.Snapshot { return snapshot{d.DB.NewSnapshot()} }
+
+// NewFinder uses an iterator that also checks the bloom filters of the lowest level. Get does not: it reads a block of that
+// level to find that a key is missing.
+func (d db) NewFinder(lo, hi []byte) (engine.Finder, error) {
+	it, err := d.DB.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, UseL6Filters: true})
+	if err != nil {
+		return nil, markCorruption(err)
+	}
+	return finder{it}, nil
+}
+
+func (d db) NewBatch(size int) engine.Batch {
+	d.throttler.written.Add(1)
+	return batch{d.NewBatchWithSize(size)}
+}
+
+func (d db) NewLoader() engine.Loader { return newLoader(d.DB, d.e, d.number) }
+
+func (d db) Size() int64 { return int64(d.Metrics().DiskSpaceUsage()) }
+
+func (s snapshot) Get(key []byte) ([]byte, io.Closer, error) { return get(s.Snapshot, key) }
+
+func (s snapshot) NewIter(lo, hi []byte) (engine.Iterator, error) {
+	return newIter(s.Snapshot, &pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+}
+
+func (b batch) Set(key, value []byte) error { return b.Batch.Set(key, value, nil) }
+
+func (b batch) Delete(key []byte) error { return b.Batch.Delete(key, nil) }
+
+func (b batch) Commit() error { return b.Batch.Commit(pebble.NoSync) }
+
+func (i iterator) Seek(key []byte) bool { return i.SeekGE(key) }
+
+func (f finder) Find(key []byte) ([]byte, bool, error) {
+	if !f.SeekPrefixGE(key) {
+		return nil, false, markCorruption(f.Error())
+	}
+	value, err := f.ValueAndErr()
+	return value, err == nil, markCorruption(err)
+}
+
+func (i iterator) Error() error { return markCorruption(i.Iterator.Error()) }
+
+func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

@@ -1,0 +1,225 @@
+package memory
+
+import (
+	"fmt"
+	"io"
+	"slices"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// db is an open generation.
+type db struct {
+	d            *Disk
+	g            *generation
+	onCorruption func(error)
+}
+
+// state is one state of an open generation.
+type state struct {
+	db   *db
+	rows rows
+}
+
+// newest returns the newest state.
+func (b *db) newest() state {
+	b.d.mu.Lock()
+	defer b.d.mu.Unlock()
+	return state{b, b.g.newest()}
+}
+
+// durable returns the state that would survive a loss of power now.
+func (b *db) durable() state {
+	b.d.mu.Lock()
+	defer b.d.mu.Unlock()
+	return state{b, b.g.durable}
+}
+
+func (b *db) Get(key []byte) ([]byte, io.Closer, error) { return b.newest().Get(key) }
+
+func (b *db) NewIter(lo, hi []byte) (engine.Iterator, error) { return b.newest().NewIter(lo, hi) }
+
+func (b *db) NewSnapshot() engine.Snapshot { return b.newest() }
+
+func (b *db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
+	return b.durable().NewIter(lo, hi)
+}
+
+func (b *db) NewFinder(_, _ []byte) (engine.Finder, error) { return finder{b.newest()}, nil }
+
+func (b *db) NewBatch(int) engine.Batch { return &batch{db: b} }
+
+func (b *db) NewLoader() engine.Loader { return loader{&batch{db: b}} }
+
+func (b *db) Flush() error {
+	b.d.mu.Lock()
+	defer b.d.mu.Unlock()
+	return b.d.doLocked(OpFlush, fmt.Sprintf("flush generation %d", b.g.number), func() { b.g.flush(len(b.g.unflushed)) })
+}
+
+func (b *db) Size() int64 {
+	size := int64(0)
+	for _, r := range b.durable().rows {
+		size += int64(len(r.key) + len(r.value))
+	}
+	return size
+}
+
+// Close drops everything that is not durable, so that the next opener cannot depend on it.
+func (b *db) Close() error {
+	b.d.mu.Lock()
+	defer b.d.mu.Unlock()
+	if !b.g.open {
+		return errClosed
+	}
+	b.g.open, b.g.unflushed = false, nil
+	return nil
+}
+
+// noopCloser is a closer without effect.
+type noopCloser struct{}
+
+func (noopCloser) Close() error { return nil }
+
+// injectedError returns the injected error of a read, or nil.
+func (s state) injectedError() error {
+	s.db.d.mu.Lock()
+	defer s.db.d.mu.Unlock()
+	return s.db.d.injectedErrorLocked(OpRead, fmt.Sprintf("read generation %d", s.db.g.number))
+}
+
+// check returns an error if the row is damaged.
+func (s state) check(r *row) error {
+	bad := s.db.d.corruptRows.Load()
+	if bad == nil || !(*bad)[r] {
+		return nil
+	}
+	err := fmt.Errorf("generation %d: row %x is damaged: %w", s.db.g.number, r.key, engine.ErrCorrupt)
+	s.db.onCorruption(err)
+	return err
+}
+
+func (s state) Get(key []byte) ([]byte, io.Closer, error) {
+	if err := s.injectedError(); err != nil {
+		return nil, nil, err
+	}
+	r := s.rows.get(key)
+	if r == nil {
+		return nil, nil, nil
+	}
+	if err := s.check(r); err != nil {
+		return nil, nil, err
+	}
+	return r.value, noopCloser{}, nil
+}
+
+func (s state) NewIter(lo, hi []byte) (engine.Iterator, error) {
+	if err := s.injectedError(); err != nil {
+		return nil, err
+	}
+	from, _ := s.rows.find(lo)
+	to := len(s.rows)
+	if hi != nil {
+		to, _ = s.rows.find(hi)
+	}
+	return &iterator{state: s, from: from, to: max(from, to)}, nil
+}
+
+func (s state) Close() error { return nil }
+
+type finder struct{ state }
+
+func (f finder) Find(key []byte) ([]byte, bool, error) {
+	value, closer, err := f.Get(key)
+	return value, closer != nil, err
+}
+
+// iterator iterates over the rows between two positions. It stops at the first damaged row.
+type iterator struct {
+	state
+	from, to, next int
+	row            *row
+	err            error
+}
+
+func (i *iterator) First() bool {
+	i.next = i.from
+	return i.Next()
+}
+
+func (i *iterator) Seek(key []byte) bool {
+	i.next, _ = i.rows.find(key)
+	return i.Next()
+}
+
+func (i *iterator) Next() bool {
+	if i.err != nil || i.next >= i.to {
+		return false
+	}
+	i.row = i.rows[i.next]
+	i.next++
+	i.err = i.check(i.row)
+	return i.err == nil
+}
+
+func (i *iterator) Key() []byte   { return i.row.key }
+func (i *iterator) Value() []byte { return i.row.value }
+func (i *iterator) Error() error  { return i.err }
+
+// batch is a list of rows to write; a nil value deletes the row.
+type batch struct {
+	db   *db
+	rows []*row
+}
+
+func (b *batch) Set(key, value []byte) error {
+	own := make([]byte, len(key)+len(value))
+	copy(own[copy(own, key):], value)
+	b.rows = append(b.rows, &row{own[:len(key):len(key)], own[len(key):]})
+	return nil
+}
+
+func (b *batch) Delete(key []byte) error {
+	b.rows = append(b.rows, &row{key: slices.Clone(key)})
+	return nil
+}
+
+func (b *batch) Commit() error {
+	d, g := b.db.d, b.db.g
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !g.open {
+		return errClosed
+	}
+	return d.doLocked(OpCommit, fmt.Sprintf("commit to generation %d", g.number), func() {
+		g.add(g.newest().apply(b.rows))
+	})
+}
+
+func (b *batch) Close() error { return nil }
+
+// loader is a batch that is flushed by its commit.
+type loader struct{ *batch }
+
+func (l loader) Finish() error {
+	if err := l.Commit(); err != nil {
+		return err
+	}
+	return l.db.Flush()
+}
+
+// add records the state after a batch.
+func (g *generation) add(s rows) {
+	g.unflushed = append(g.unflushed, s)
+	if len(g.unflushed) <= maxStates {
+		return
+	}
+	kept := g.unflushed[:0]
+	for i, s := range g.unflushed {
+		if i%2 == 0 { // the newest state has an even index
+			kept = append(kept, s)
+		}
+	}
+	clear(g.unflushed[len(kept):])
+	g.unflushed = kept
+}

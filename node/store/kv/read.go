@@ -1,0 +1,172 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// errStop ends an iteration early. The function that iterates returns it.
+var errStop = errors.New("stop")
+
+// withoutStop returns nil for errStop, and any other error as it is.
+func withoutStop(err error) error {
+	if errors.Is(err, errStop) {
+		return nil
+	}
+	return err
+}
+
+// eachRow calls f for the rows in [lo, hi) in order, until f returns an error, which it returns. newIter is a method of an
+// engine's reader, and what names the rows in its errors. f must not keep its arguments.
+func eachRow(newIter func(lo, hi []byte) (engine.Iterator, error), what string, lo, hi []byte, f func(key, value []byte) error) error {
+	it, err := newIter(lo, hi)
+	if err != nil {
+		return readError(what, err)
+	}
+	defer it.Close()
+	for ok := it.First(); ok; ok = it.Next() {
+		if err := f(it.Key(), it.Value()); err != nil {
+			return err
+		}
+	}
+	return readError(what, it.Error())
+}
+
+// getKey reads one key. The caller owns the result. charge receives the size that the key takes in a response, before a
+// large value is copied, and its error is returned; nil accepts any size.
+func getKey(r engine.Reader, key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
+	kv, ok, err := getStored(r, prefixKey, key)
+	if ok {
+		err = kv.fetch(r, charge)
+	}
+	return kv, ok && err == nil, err
+}
+
+// getStored reads a version of a key from its row of a kind, prefixKey or prefixKept, without a separated value. The caller
+// owns the result.
+func getStored(r engine.Reader, kind byte, key []byte) (KeyValue, bool, error) {
+	var room [128]byte
+	v, closer, err := r.Get(append(append(room[:0], kind), key...))
+	if err != nil {
+		return KeyValue{}, false, readError(fmt.Sprintf("key %q", key), err)
+	}
+	if closer == nil {
+		return KeyValue{}, false, nil
+	}
+	own := make([]byte, len(key)+len(v))
+	copy(own[copy(own, key):], v)
+	kv, err := decodeStored(own[:len(key):len(key)], own[len(key):])
+	err = errors.Join(err, closer.Close())
+	return kv, err == nil, err
+}
+
+// getMeta reads the applied row of a database whose layout is known. ok is false if there is none.
+func getMeta(r engine.Reader) (m meta, ok bool, err error) {
+	v, closer, err := r.Get(rowApplied())
+	if err != nil || closer == nil {
+		return meta{}, false, readError("the applied row", err)
+	}
+	m, err = decodeMeta(v)
+	return m, err == nil, errors.Join(err, closer.Close())
+}
+
+// scanKeys calls f for the keys in [lo, hi) in order, until it returns an error. Unless values is set, separated values are
+// missing. f must not keep its argument.
+func scanKeys(r engine.Reader, lo, hi []byte, values bool, f func(KeyValue) error) error {
+	return eachRow(r.NewIter, "a range", rowKey(nil, lo), upperRow(prefixKey, hi), func(key, value []byte) error {
+		kv, err := decodeStored(key[1:], value)
+		if err != nil {
+			return err
+		}
+		return kv.withValue(r, values, f)
+	})
+}
+
+// upperRow returns the upper bound of the rows of a kind that belong to the keys before hi; a nil hi is no upper bound.
+func upperRow(kind byte, hi []byte) []byte {
+	if hi == nil {
+		return []byte{kind + 1}
+	}
+	return append([]byte{kind}, hi...)
+}
+
+// Read executes a read-only transaction on a consistent state.
+func (s *Store) Read(ctx context.Context, t Txn) (Result, error) { return s.ReadWithQuota(ctx, t, nil) }
+
+// ReadWithQuota is Read with a limit on memory: reserve receives the size in bytes of each part of the response before it is
+// copied. An error of reserve stops the read and is returned. The read also stops when ctx ends.
+func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int) error) (Result, error) {
+	if err := ctx.Err(); err != nil {
+		return Result{}, err
+	}
+	if len(t.Compares) == 0 && len(t.Success) == 1 && t.Success[0].Range.isPointRead() {
+		if res, ok, err := s.readOne(t.Success[0].Range, reserve); ok || err != nil {
+			return res, err
+		}
+	}
+	v := s.View()
+	v.ctx = ctx
+	defer v.Close()
+	b, err := choose(v, &t)
+	if err == nil {
+		err = check(v, &b)
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	return readTxn(v, &b, func(bytes int) error {
+		if err := ctx.Err(); err != nil || reserve == nil {
+			return err
+		}
+		return reserve(bytes)
+	})
+}
+
+// isPointRead reports whether a range reads one key at the newest revision. A range that names the newest revision does not
+// count, because the revision may be an older one by the time it is read.
+func (r *RangeRequest) isPointRead() bool { return r != nil && len(r.End) == 0 && r.Revision <= 0 }
+
+// readOne reads a single key without a snapshot: it reads the key and then checks whether a batch was committed in the
+// meantime. ok is false if that happened at every attempt.
+func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result, bool, error) {
+	reserved, refused := 0, error(nil)
+	charge := func(bytes int) error { // charges once for all attempts
+		if reserve != nil && bytes > reserved {
+			refused = reserve(bytes - reserved)
+			reserved = bytes
+		}
+		return refused
+	}
+	for range 4 {
+		before := s.published.seq.Load()
+		if before%2 == 1 {
+			runtime.Gosched()
+			continue
+		}
+		p, err := s.published.pin()
+		if err != nil {
+			return Result{}, false, err
+		}
+		kv, ok, err := getKey(p.gen.db, r.Key, charge)
+		if err := p.gen.release(); err != nil {
+			return Result{}, false, err
+		}
+		if refused == nil && s.published.seq.Load() != before {
+			continue
+		}
+		if err != nil {
+			return Result{}, false, err
+		}
+		res := &RangeResult{Revision: p.meta.revision}
+		if ok {
+			res.visit(r, kv)
+		}
+		res.finish(r)
+		return Result{Revision: res.Revision, Succeeded: true, Responses: []OpResult{{Range: res}}}, true, nil
+	}
+	return Result{}, false, nil
+}

@@ -1,0 +1,191 @@
+package kv
+
+import (
+	"bytes"
+	"errors"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// pastState is the state at an earlier revision, which must not be older than the compacted one. It is derived from the newest
+// state: a key's row or tombstone leads to the key's newest event, and each event to the one before it.
+type pastState struct {
+	r    engine.Reader
+	at   Revision
+	view *View // view of the newest state; nil within a batch
+}
+
+// beginCount begins a count of the newest state, from which the past one is derived.
+func (p pastState) beginCount() *rangeCount {
+	if p.view == nil {
+		return nil
+	}
+	c := p.view.beginCount()
+	c.past = &p
+	return c
+}
+
+// count returns the number of keys in [lo, hi) at the past revision; a nil hi is no upper bound. now is their present
+// number. It subtracts the keys that were created since and adds those that were deleted. If that takes more events than
+// there are keys, it scans the keys instead.
+func (p pastState) count(lo, hi []byte, now int64) (int64, error) {
+	n, events := now, int64(0)
+	err := eachEvent(p.r, p.at+1, func(e Event) error {
+		if events++; events > now {
+			return errStop
+		}
+		if bytes.Compare(e.KV.Key, lo) >= 0 && (hi == nil || bytes.Compare(e.KV.Key, hi) < 0) {
+			switch e.KV.Version {
+			case 0:
+				n++
+			case 1:
+				n--
+			}
+		}
+		return nil
+	})
+	if !errors.Is(err, errStop) {
+		return n, err
+	}
+	n = 0
+	err = p.scan(lo, hi, false, func(KeyValue) error { n++; return nil })
+	return n, err
+}
+
+func (p pastState) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
+	kv, ok, err := getStored(p.r, prefixKey, key)
+	if err != nil {
+		return KeyValue{}, false, err
+	}
+	newest := kv.ModRevision
+	if !ok {
+		if newest, err = getTombstone(p.r, key); err != nil {
+			return KeyValue{}, false, err
+		}
+	}
+	if ok && newest <= p.at {
+		err = kv.fetch(p.r, charge)
+		return kv, err == nil, err
+	}
+	return p.findVersion(key, newest, charge)
+}
+
+// findVersion searches for the version at the past revision, starting with the key's event at revision newest.
+func (p pastState) findVersion(key []byte, newest Revision, charge func(bytes int) error) (KeyValue, bool, error) {
+	kv, ok, err := p.findBareVersion(key, newest)
+	if ok {
+		err = kv.fetch(p.r, charge)
+	}
+	return kv, ok && err == nil, err
+}
+
+// findBareVersion is findVersion without a separated value.
+func (p pastState) findBareVersion(key []byte, newest Revision) (KeyValue, bool, error) {
+	for at := newest; at != 0; {
+		e, ok, err := findEvent(p.r, at, key)
+		switch {
+		case err != nil:
+			return KeyValue{}, false, err
+		case !ok: // the event was purged; the version was kept if the past revision has it
+			kv, ok, err := getStored(p.r, prefixKept, key)
+			return kv, ok && kv.ModRevision <= min(at, p.at), err
+		case at <= p.at:
+			return e.KV, !e.Deletion(), nil
+		}
+		at = e.PrevRevision
+	}
+	return KeyValue{}, false, nil
+}
+
+// scan merges the existing keys with the deleted ones, in order.
+func (p pastState) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
+	tombstones, err := newTombstoneIter(p.r, lo, hi)
+	if err != nil {
+		return err
+	}
+	defer tombstones.Close()
+	visit := func(key []byte, newest Revision) error {
+		kv, ok, err := p.findBareVersion(key, newest)
+		if !ok {
+			return err
+		}
+		return kv.withValue(p.r, values, f)
+	}
+	visitDeleted := func(before []byte) error { // the deleted keys before a key, or all remaining ones if it is nil
+		for tombstones.ok && (before == nil || bytes.Compare(tombstones.key, before) < 0) {
+			if tombstones.at > p.at {
+				if err := visit(tombstones.key, tombstones.at); err != nil {
+					return err
+				}
+			}
+			if err := tombstones.next(); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	err = scanKeys(p.r, lo, hi, false, func(kv KeyValue) error {
+		if err := visitDeleted(kv.Key); err != nil {
+			return err
+		}
+		if kv.ModRevision <= p.at {
+			return kv.withValue(p.r, values, f)
+		}
+		return visit(kv.Key, kv.ModRevision)
+	})
+	if err != nil {
+		return err
+	}
+	return visitDeleted(nil)
+}
+
+// getTombstone reads the tombstone of a key that does not exist: the revision of its deletion, or 0 if there is none.
+func getTombstone(r engine.Reader, key []byte) (Revision, error) {
+	var room [128]byte
+	v, closer, err := r.Get(rowTombstone(room[:0], key))
+	if err != nil || closer == nil {
+		return 0, readError("a tombstone", err)
+	}
+	at, err := decodeTombstone(key, v)
+	return at, errors.Join(err, closer.Close())
+}
+
+// anyTombstone reports whether there is any tombstone.
+func anyTombstone(r engine.Reader) (bool, error) {
+	g, err := newTombstoneIter(r, nil, nil)
+	if err != nil {
+		return false, err
+	}
+	return g.ok, g.Close()
+}
+
+// tombstoneIter iterates over the tombstones of a range, in order.
+type tombstoneIter struct {
+	engine.Iterator
+	ok  bool
+	key []byte
+	at  Revision
+}
+
+func newTombstoneIter(r engine.Reader, lo, hi []byte) (*tombstoneIter, error) {
+	it, err := r.NewIter(rowTombstone(nil, lo), upperRow(prefixTombstone, hi))
+	if err != nil {
+		return nil, readError("the tombstones", err)
+	}
+	g := &tombstoneIter{Iterator: it}
+	if err := g.take(it.First()); err != nil {
+		return nil, errors.Join(err, it.Close())
+	}
+	return g, nil
+}
+
+func (g *tombstoneIter) next() error { return g.take(g.Next()) }
+
+func (g *tombstoneIter) take(ok bool) (err error) {
+	if g.ok = ok; !ok {
+		return readError("the tombstones", g.Error())
+	}
+	g.key = append(g.key[:0], g.Key()[1:]...)
+	g.at, err = decodeTombstone(g.key, g.Value())
+	return err
+}

@@ -1,0 +1,171 @@
+package kv
+
+import (
+	"errors"
+	"io"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/kv/memory"
+)
+
+// TestRejectedReadsDoNotAllocate: a read that exceeds the memory limit allocates no memory for the value, regardless of the
+// kind of read.
+func TestRejectedReadsDoNotAllocate(t *testing.T) {
+	const size, reads = 1 << 20, 50
+	full := errors.New("full")
+	o := small(nil)
+	o.Engine = memory.New()
+	s := mustOpen(t, "s", o)
+	defer mustClose(t, s)
+	mustApply(t, s, puts(1, 1, func(uint64) string { return "key" }, strings.Repeat("v", size)))
+	mustApply(t, s, puts(2, 2, func(uint64) string { return "key" }, strings.Repeat("w", size)))
+	for name, r := range map[string]*RangeRequest{
+		"get":               {Key: []byte("key")},
+		"range":             {Key: []byte("k"), End: []byte("l")},
+		"get of the past":   {Key: []byte("key"), Revision: 2},
+		"range of the past": {Key: []byte("k"), End: []byte("l"), Revision: 2},
+	} {
+		for _, ops := range [][]Op{{{Range: r}}, {{Range: r}, {Range: r}}} {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			for range reads {
+				charged := 0
+				_, err := s.ReadWithQuota(t.Context(), Txn{Success: ops}, func(bytes int) error { charged += bytes; return full })
+				if !errors.Is(err, full) || charged < size {
+					t.Fatalf("%s: %d bytes were charged: %v", name, charged, err)
+				}
+			}
+			runtime.ReadMemStats(&after)
+			if each := (after.TotalAlloc - before.TotalAlloc) / reads; each > size/4 {
+				t.Errorf("%s, %d at a time: each refused read allocates %d bytes", name, len(ops), each)
+			}
+		}
+	}
+}
+
+// TestReadRejectedDuringWrites: a read that exceeds the memory limit is also rejected during concurrent writes.
+func TestReadRejectedDuringWrites(t *testing.T) {
+	full := errors.New("full")
+	o := small(nil)
+	o.Engine = memory.New()
+	s := mustOpen(t, "s", o)
+	defer mustClose(t, s)
+	key := func(uint64) string { return "key" }
+	index := uint64(1)
+	mustApply(t, s, puts(index, index, key, "v"))
+	_, err := s.ReadWithQuota(t.Context(), Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("key")}}}}, func(int) error {
+		index++
+		mustApply(t, s, puts(index, index, key, "v"))
+		return full
+	})
+	if !errors.Is(err, full) {
+		t.Errorf("the read returned %v, want %v", err, full)
+	}
+}
+
+// TestWaitingStreamHoldsNoIterators: while a stream waits for its client, it holds no rows or iterators, and memory is
+// reserved before each larger chunk.
+func TestWaitingStreamHoldsNoIterators(t *testing.T) {
+	o, open := small(nil), &atomic.Int64{}
+	o.Engine = openCounter{memory.New(), open}
+	s := mustOpen(t, "s", o)
+	defer mustClose(t, s)
+	mustApply(t, s, puts(1, 20, letter, "small"))
+	mustApply(t, s, puts(21, 22, letter, strings.Repeat("v", 1000)))
+	for _, r := range []*RangeRequest{{Key: []byte("a"), End: []byte("z")}, {Key: []byte("a"), End: []byte("z"), Limit: 21}, {Key: []byte("a"), End: []byte("z"), Revision: 22}, {Key: []byte("v")}} {
+		v := s.View()
+		room, largest, keys := 0, 0, 0
+		idle := func() {
+			if n := open.Load(); n > 0 {
+				t.Errorf("%+v: %d rows or iterators are in use while a client is waited for", r, n)
+			}
+		}
+		must(t, v.Stream(r, 100, func(bytes int) error {
+			idle()
+			room = bytes
+			return nil
+		}, func(c Chunk) error {
+			idle()
+			size := 0
+			for _, kv := range c.KVs {
+				size += len(kv.Key) + len(kv.Value)
+			}
+			if size > room {
+				t.Errorf("%+v: a chunk has %d bytes, there was room for %d", r, size, room)
+			}
+			largest, keys = max(largest, size), keys+len(c.KVs)
+			return nil
+		}))
+		mustClose(t, v)
+		if largest < 1000 || room > 1001 || keys == 0 {
+			t.Errorf("%+v: %d keys, the largest chunk has %d bytes, and there was room for %d", r, keys, largest, room)
+		}
+	}
+}
+
+// openCounter counts the open iterators and rows of snapshots.
+type openCounter struct {
+	engine.Engine
+	open *atomic.Int64
+}
+
+func (c openCounter) Open(number uint64, exists bool, damaged func(error)) (engine.DB, error) {
+	db, err := c.Engine.Open(number, exists, damaged)
+	return openCounterDB{db, c.open}, err
+}
+
+type openCounterDB struct {
+	engine.DB
+	open *atomic.Int64
+}
+
+func (d openCounterDB) NewSnapshot() engine.Snapshot {
+	return openCounterSnapshot{d.DB.NewSnapshot(), d.open}
+}
+
+type openCounterSnapshot struct {
+	engine.Snapshot
+	open *atomic.Int64
+}
+
+func (s openCounterSnapshot) Get(key []byte) ([]byte, io.Closer, error) {
+	value, closer, err := s.Snapshot.Get(key)
+	if closer != nil {
+		s.open.Add(1)
+		closer = openRow{closer, s.open}
+	}
+	return value, closer, err
+}
+
+func (s openCounterSnapshot) NewIter(lo, hi []byte) (engine.Iterator, error) {
+	it, err := s.Snapshot.NewIter(lo, hi)
+	if err != nil {
+		return nil, err
+	}
+	s.open.Add(1)
+	return openIterator{it, s.open}, nil
+}
+
+type openRow struct {
+	io.Closer
+	open *atomic.Int64
+}
+
+func (c openRow) Close() error {
+	c.open.Add(-1)
+	return c.Closer.Close()
+}
+
+type openIterator struct {
+	engine.Iterator
+	open *atomic.Int64
+}
+
+func (i openIterator) Close() error {
+	i.open.Add(-1)
+	return i.Iterator.Close()
+}

@@ -1,0 +1,200 @@
+package kv
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+
+	"raftsman.dev/node/store/auth"
+)
+
+const (
+	// layoutVersion is the version that is written. Stores from oldestLayout on can be read. Version 3 added separated
+	// values.
+	layoutVersion = 3
+	oldestLayout  = 2
+	// authLayout is written from the first user or role on, so that a program that would ignore them rejects the store.
+	authLayout = 4
+
+	prefixMeta      = 'm'
+	prefixKey       = 'k'
+	prefixWindow    = 'w'
+	prefixHistory   = 'h'
+	prefixTombstone = 'd'
+	prefixKept      = 'b'
+	prefixLease     = 'l'
+	prefixAttached  = 'a'
+	prefixValue     = 'v'
+	prefixAuth      = 'u'
+)
+
+func rowVersion() []byte { return []byte("mv") }
+func rowApplied() []byte { return []byte("ma") }
+func rowAuth() []byte    { return []byte{prefixAuth} }
+
+func rowKey(dst, key []byte) []byte { return append(append(dst, prefixKey), key...) }
+
+func rowTombstone(dst, key []byte) []byte { return append(append(dst, prefixTombstone), key...) }
+
+func rowKept(dst, key []byte) []byte { return append(append(dst, prefixKept), key...) }
+
+func rowLease(dst []byte, id int64) []byte {
+	return binary.BigEndian.AppendUint64(append(dst, prefixLease), uint64(id))
+}
+
+func rowAttached(dst []byte, id int64, key []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(append(dst, prefixAttached), uint64(id)), key...)
+}
+
+func decodeAttached(key []byte) (lease int64, attached []byte, err error) {
+	if len(key) <= 9 {
+		return 0, nil, fmt.Errorf("row %x of a lease's attached key: %w", key, ErrCorrupt)
+	}
+	return int64(binary.BigEndian.Uint64(key[1:])), key[9:], nil
+}
+
+// decodeTombstone decodes a tombstone: the revision at which the key was deleted.
+func decodeTombstone(key, b []byte) (Revision, error) {
+	d := decoder{b: b}
+	r := Revision(d.uvarint())
+	if d.bad || len(d.b) != 0 || r < 1 {
+		return 0, fmt.Errorf("tombstone of key %q: %w", key, ErrCorrupt)
+	}
+	return r, nil
+}
+
+func (l *Lease) append(b []byte) []byte {
+	return binary.AppendUvarint(binary.AppendVarint(binary.AppendVarint(b, l.TTL), l.RemainingTTL), l.Granted)
+}
+
+func decodeLease(key, b []byte) (Lease, error) {
+	d := decoder{b: b}
+	l := Lease{TTL: d.varint(), RemainingTTL: d.varint(), Granted: d.uvarint()}
+	if len(key) != 9 || d.bad || len(d.b) != 0 {
+		return Lease{}, fmt.Errorf("lease row %x: %w", key, ErrCorrupt)
+	}
+	l.ID = int64(binary.BigEndian.Uint64(key[1:]))
+	return l, nil
+}
+
+func rowWindow(origin uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{prefixWindow}, origin)
+}
+
+func decodeWindowRow(key, value []byte) (uint64, window, error) {
+	if len(key) != 9 || key[0] != prefixWindow {
+		return 0, window{}, fmt.Errorf("window row %x: %w", key, ErrCorrupt)
+	}
+	w, err := decodeWindow(value)
+	return binary.BigEndian.Uint64(key[1:]), w, err
+}
+
+// checkRow rejects a received row that this store would not have written.
+func checkRow(key, value []byte) error {
+	var err error
+	switch {
+	case string(key) == string(rowVersion()):
+		_, err = checkLayout(value)
+	case string(key) == string(rowApplied()):
+		_, err = decodeMeta(value)
+	case key[0] == prefixKey, key[0] == prefixKept:
+		_, err = decodeStored(key[1:], value)
+	case key[0] == prefixValue && len(key) > 9:
+	case key[0] == prefixWindow:
+		_, _, err = decodeWindowRow(key, value)
+	case key[0] == prefixHistory:
+		err = checkBlock(key, value)
+	case key[0] == prefixTombstone:
+		_, err = decodeTombstone(key[1:], value)
+	case key[0] == prefixAuth:
+		_, err = decodeAuth(key, value)
+	case key[0] == prefixLease:
+		_, err = decodeLease(key, value)
+	case key[0] == prefixAttached && len(key) > 9 && len(value) == 0:
+	default:
+		err = fmt.Errorf("row %x is not part of this layout version: %w", key, ErrMalformed)
+	}
+	return err
+}
+
+// meta is the applied row (m a): the store's position in the log and in time.
+type meta struct {
+	Applied
+	revision      Revision
+	openToClients bool
+	// compacted is the oldest revision that can be read, or never before the first compaction. History blocks whose
+	// events are all older than purged are removed; purged differs between members.
+	compacted, purged Revision
+}
+
+// never is the compacted revision before the first compaction: as in etcd, revision 0 can still be compacted.
+const never Revision = -1
+
+func newMeta() meta { return meta{revision: 1, compacted: never, purged: never} }
+
+// hashKey adds the result of one operation on a key to the effects checksum: the key and its row, or zeros if the key was
+// deleted. room is scratch space.
+func (m *meta) hashKey(room *[]byte, kv *KeyValue, row []byte) {
+	table := crc32.MakeTable(crc32.Castagnoli)
+	*room = appendBytes((*room)[:0], kv.Key)
+	if kv.Version == 0 {
+		*room = appendVersion(*room, &KeyValue{})
+	}
+	m.StateHash = crc32.Update(crc32.Update(m.StateHash, table, *room), table, row)
+}
+
+// hashRow adds a change of any other row to the effects checksum: the row's key and value; the value is empty if the row
+// was deleted. room is scratch space.
+func (m *meta) hashRow(room *[]byte, key, value []byte) {
+	*room = appendBytes(appendBytes((*room)[:0], key), value)
+	m.StateHash = crc32.Update(m.StateHash, crc32.MakeTable(crc32.Castagnoli), *room)
+}
+
+func (m *meta) append(b []byte) []byte {
+	for _, v := range []uint64{m.Index, m.Term, m.ConfigIndex, uint64(m.revision), uint64(m.compacted + 1), uint64(m.purged + 1)} {
+		b = binary.AppendUvarint(b, v)
+	}
+	b = binary.LittleEndian.AppendUint32(append(b, flags(m.openToClients)), m.StateHash)
+	return append(b, m.Membership...)
+}
+
+func decodeMeta(b []byte) (meta, error) {
+	d := decoder{b: b}
+	m := meta{Applied: Applied{Index: d.uvarint(), Term: d.uvarint(), ConfigIndex: d.uvarint()}, revision: Revision(d.uvarint())}
+	m.compacted, m.purged = Revision(d.uvarint())-1, Revision(d.uvarint())-1
+	m.openToClients = d.flags(1) != 0
+	if d.bad || m.revision < 1 || m.compacted > m.revision || m.purged > m.compacted || min(m.compacted, m.purged) < never || len(d.b) < 4 {
+		return meta{}, fmt.Errorf("applied row of %d bytes: %w", len(b), ErrCorrupt)
+	}
+	m.StateHash = binary.LittleEndian.Uint32(d.b)
+	m.Membership = bytes.Clone(d.b[4:])
+	return m, nil
+}
+
+// appendVersion appends a version of a key: its metadata, then its value.
+func appendVersion(b []byte, kv *KeyValue) []byte {
+	b = binary.AppendUvarint(b, uint64(kv.CreateRevision))
+	b = binary.AppendUvarint(b, uint64(kv.ModRevision))
+	b = binary.AppendUvarint(b, uint64(kv.Version))
+	b = binary.AppendVarint(b, kv.Lease)
+	return append(b, kv.Value...)
+}
+
+// decodeVersion decodes the output of appendVersion. The value aliases b.
+func decodeVersion(key, b []byte) (KeyValue, error) {
+	d := decoder{b: b}
+	kv := KeyValue{Key: key, CreateRevision: Revision(d.uvarint()), ModRevision: Revision(d.uvarint()), Version: int64(d.uvarint()), Lease: d.varint()}
+	kv.Value = d.b
+	if d.bad || kv.Version < 1 || kv.CreateRevision < 1 || kv.ModRevision < kv.CreateRevision {
+		return KeyValue{}, fmt.Errorf("row of key %q: %w", key, ErrCorrupt)
+	}
+	return kv, nil
+}
+
+// bounds converts etcd's key and range_end to the keys [lo, hi). A nil hi is no upper bound. If one is set, the range is
+// the key lo alone.
+func bounds(key, end []byte) (lo, hi []byte, one bool) {
+	r := auth.RangeOf(key, end)
+	return r.Lo, r.Hi, r.Single
+}

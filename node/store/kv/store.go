@@ -1,0 +1,353 @@
+package kv
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/kv/lsm"
+)
+
+// Options configure a store.
+type Options struct {
+	// Engine stores the rows. The Pebble options below are then unused. nil is Pebble in the store's directory.
+	Engine engine.Engine
+	// FS is Pebble's file system; nil is the operating system's.
+	FS vfs.FS
+	// MemTableBytes is the size of a memtable, which is what one flush makes durable. Default 16 MiB.
+	MemTableBytes uint64
+	// BlockCacheBytes is the size of the block cache, without the memtables. Default 64 MiB.
+	BlockCacheBytes int64
+	// OpenFiles is about how many files Pebble keeps open, at least 74; 0 is Pebble's default of 1000.
+	OpenFiles int
+	// CacheSlots is the maximum number of keys whose newest version is cached for puts, without the value, at about 96
+	// bytes each. The cache grows with the number of keys. Default 1048576.
+	CacheSlots int
+	// ExportChunkBytes is the approximate size of a chunk of an exported state. The receiver's may differ. Default 256 KiB.
+	ExportChunkBytes int
+	// StateHashInterval is the number of entries between two state checksums (see StateHash). It must be the same on all members.
+	// Default 1024.
+	StateHashInterval uint64
+	// StretchKeys is the approximate number of keys in a stretch, a part of the key space whose keys are counted together (see
+	// the package doc). A count scans at most four times as many keys at each end of its range. A stretch takes about 80
+	// bytes and one key of memory. No result depends on it. Default 512.
+	StretchKeys int
+	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may differ in it.
+	// Default 512.
+	ValueSeparationThreshold int
+	// RemovalBytes is how much memory one command may take to delete keys, and to keep values; see CheckCost. 0 is no limit.
+	RemovalBytes int
+	// Logger receives Pebble's log messages; nil drops them, except for fatal ones.
+	Logger pebble.Logger
+	// Hash is the hash function of tables in memory. It influences which keys the cache evicts, and nothing that is stored
+	// or returned. nil is a hash with a random seed, so that clients cannot choose colliding keys.
+	Hash func(key []byte) uint64
+	// OnCorruption is called, on any goroutine, for every damaged file that a read, a flush or a compaction finds. The error
+	// matches ErrCorrupt and names the file. The failed read returns an error as well. nil logs the error to Logger.
+	OnCorruption func(error)
+	// OnChange is called on the applying goroutine after each batch, and after a switch to another state, as soon as readers
+	// can see the change. It must not block. nil is no notification.
+	OnChange func(Changes)
+	// DiskFull configures how Pebble waits while the disk is full or no file descriptor is left.
+	DiskFull lsm.DiskFullPolicy
+	// Clock throttles Pebble's flushes and compactions during writes, so that reads and writes get the processors. CheckCost times
+	// scans with it. The zero value does neither. It influences nothing that is stored.
+	Clock lsm.Clock
+}
+
+func (o *Options) setDefaults() {
+	o.FS = cmp.Or(o.FS, vfs.Default)
+	o.MemTableBytes = cmp.Or(o.MemTableBytes, 16<<20)
+	o.BlockCacheBytes = cmp.Or(o.BlockCacheBytes, 64<<20)
+	o.CacheSlots = cmp.Or(o.CacheSlots, 1<<20)
+	o.ExportChunkBytes = cmp.Or(o.ExportChunkBytes, 256<<10)
+	o.StateHashInterval = cmp.Or(o.StateHashInterval, StateHashInterval)
+	o.StretchKeys = cmp.Or(o.StretchKeys, 512)
+	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, 512)
+	o.Logger = cmp.Or[pebble.Logger](o.Logger, discardLogger{})
+	if o.Hash == nil {
+		seed := maphash.MakeSeed()
+		o.Hash = func(key []byte) uint64 { return maphash.Bytes(seed, key) }
+	}
+	if o.OnCorruption == nil {
+		o.OnCorruption = func(err error) { o.Logger.Errorf("%v", err) }
+	}
+	if o.OnChange == nil {
+		o.OnChange = func(Changes) {}
+	}
+}
+
+// Store is the state machine of one member. Apply, Switch and Close must be called from one goroutine. All other methods
+// are safe to call at the same time, unless they say otherwise.
+type Store struct {
+	dir       string // the store's name in messages
+	opts      Options
+	published publisher // the state that readers see
+
+	// Owned by the applying goroutine.
+	gen           *generation // nil once the store is closed
+	layout        byte        // version of the rows; 0 for an empty store
+	meta          meta
+	windows       map[uint64]window
+	leases        map[int64]leaseWithKeys // changed under leasesMu
+	cache         metaCache
+	batch         batch
+	stateHashes   []StateHash // not returned by TakeStateHashes yet
+	hasTombstones bool        // there may be tombstones; if not, lookups skip them
+
+	leasesMu       sync.RWMutex  // guards reads of leases on other goroutines
+	lastGeneration atomic.Uint64 // highest generation number in use
+}
+
+// Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that the
+// store is damaged. No error removes any data.
+func Open(dir string, opts Options) (*Store, error) {
+	opts.setDefaults()
+	if opts.Engine == nil {
+		opts.Engine = lsm.New(dir, lsm.Options{FS: opts.FS, MemTableBytes: opts.MemTableBytes, BlockCacheBytes: opts.BlockCacheBytes, OpenFiles: opts.OpenFiles, Logger: opts.Logger, DiskFull: opts.DiskFull, Clock: opts.Clock})
+	}
+	s := &Store{dir: dir, opts: opts, cache: newMetaCache(opts.CacheSlots), published: publisher{stretchKeys: opts.StretchKeys}}
+	s.batch = batch{s: s, lookup: newLookup(), windows: map[uint64]window{}}
+	number, exists, err := opts.Engine.Current()
+	if err != nil {
+		return nil, err
+	}
+	gen, err := s.openGeneration(max(number, 1), exists)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.begin(gen, exists); err != nil {
+		return nil, errors.Join(err, gen.release())
+	}
+	return s, nil
+}
+
+// begin adopts an opened generation, and only after that removes all others.
+func (s *Store) begin(gen *generation, named bool) error {
+	if err := s.adopt(gen); err != nil {
+		return err
+	}
+	if !named {
+		if err := s.opts.Engine.SetCurrent(gen.number); err != nil {
+			return fmt.Errorf("store %s: %w", s.dir, err)
+		}
+	}
+	s.lastGeneration.Store(gen.number)
+	return s.opts.Engine.RemoveOthers(gen.number)
+}
+
+// adopt reads the state of a generation and makes it the store's current one.
+func (s *Store) adopt(gen *generation) error {
+	layout, m, err := readMeta(gen.db.NewIter)
+	if err != nil {
+		return err
+	}
+	windows, err := readWindows(gen.db)
+	if err != nil {
+		return err
+	}
+	leases, err := readLeases(gen.db)
+	if err != nil {
+		return err
+	}
+	buried, err := anyTombstone(gen.db)
+	if err != nil {
+		return err
+	}
+	users, err := readAuth(gen.db)
+	if err != nil {
+		return err
+	}
+	s.published.auth.Store(users)
+	s.gen, s.layout, s.meta, s.windows, s.hasTombstones = gen, layout, m, windows, buried
+	s.leasesMu.Lock()
+	s.leases = leases
+	s.leasesMu.Unlock()
+	s.cache.clear()
+	s.stateHashes = nil
+	if m.Index > 0 && m.Index%s.opts.StateHashInterval == 0 {
+		s.stateHashes = []StateHash{{m.Index, m.StateHash}}
+	}
+	s.published.replace(gen, m)
+	return nil
+}
+
+// readMeta reads the applied row and the layout version. A database without an applied row is new and empty, at revision 1.
+func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error)) (layout byte, m meta, err error) {
+	rows := map[string][]byte{}
+	err = eachRow(newIter, "the applied row", []byte{prefixMeta}, []byte{prefixMeta + 1}, func(key, value []byte) error {
+		rows[string(key)] = append([]byte{}, value...)
+		return nil
+	})
+	if err != nil {
+		return 0, meta{}, err
+	}
+	version, applied := rows[string(rowVersion())], rows[string(rowApplied())]
+	if version != nil { // checked first: rows of another version may have any format
+		if layout, err = checkLayout(version); err != nil {
+			return 0, meta{}, err
+		}
+	}
+	switch {
+	case applied == nil:
+		return 0, newMeta(), nil
+	case version == nil:
+		return 0, meta{}, fmt.Errorf("the store has an applied row but no layout version: %w", ErrCorrupt)
+	}
+	m, err = decodeMeta(applied)
+	return layout, m, err
+}
+
+// checkLayout rejects a store or snapshot whose layout version this program does not support.
+func checkLayout(v []byte) (layout byte, err error) {
+	if len(v) != 1 || v[0] < oldestLayout || v[0] > authLayout {
+		return 0, fmt.Errorf("store has layout version 0x%x, this program supports %d to %d: run the version of raftsman that wrote the store", v, oldestLayout, authLayout)
+	}
+	return v[0], nil
+}
+
+func readWindows(r engine.Reader) (map[uint64]window, error) {
+	windows := map[uint64]window{}
+	return windows, eachRow(r.NewIter, "the deduplication windows", []byte{prefixWindow}, []byte{prefixWindow + 1}, func(key, value []byte) error {
+		origin, w, err := decodeWindowRow(key, value)
+		windows[origin] = w
+		return err
+	})
+}
+
+// commitBatch writes the rows of the batch and updates what the store keeps in memory.
+func (s *Store) commitBatch(b *batch) error {
+	stored := b.history.stored()
+	size := len(b.rows) + 64*len(b.writes.list) + 1024
+	for i := range stored {
+		size += len(stored[i].events)
+	}
+	rows := rowWriter{Batch: s.gen.db.NewBatch(size)}
+	defer rows.Close()
+	layout, authChanged := max(s.layout, layoutVersion), b.auth != s.Auth()
+	if authChanged {
+		layout = authLayout
+		rows.set(rowAuth(), b.auth.AppendTo(nil))
+		s.published.auth.Store(b.auth) // before the commit: see Auth
+	}
+	if s.layout != layout {
+		rows.set(rowVersion(), []byte{layout})
+	}
+	b.fill(&rows, stored)
+	if err := s.commit(&rows, b.meta, &b.writes); err != nil {
+		return fmt.Errorf("commit to the store: %w", err)
+	}
+	s.layout = layout
+	maps.Copy(s.windows, b.windows)
+	for i := range b.writes.list {
+		p := &b.writes.list[i]
+		s.cache.put(p.kv.Key, p.hash, p.kv.keyMeta())
+		s.hasTombstones = s.hasTombstones || p.kv.Version == 0
+	}
+	s.applyLeases(b)
+	s.opts.OnChange(Changes{Index: s.meta.Index, Term: s.meta.Term, Revision: s.meta.revision, Compacted: s.meta.compacted, Blocks: b.history.all(), Leases: b.leases.changes, AuthChanged: authChanged})
+	return nil
+}
+
+// commit writes rows atomically and publishes the new state to readers. writes contains the written keys; nil is none.
+func (s *Store) commit(rows *rowWriter, m meta, writes *writeSet) error {
+	if rows.err != nil {
+		return rows.err
+	}
+	s.published.seq.Add(1)
+	defer s.published.seq.Add(1)
+	if err := rows.Commit(); err != nil {
+		return err
+	}
+	s.meta = m
+	s.published.update(m, writes)
+	return nil
+}
+
+// Applied returns the store's position in the log.
+func (s *Store) Applied() Applied { return s.published.Load().meta.Applied }
+
+// Revision returns the store's revision.
+func (s *Store) Revision() Revision { return s.published.Load().meta.revision }
+
+// Compacted returns the oldest revision that can be read, or -1 before the first compaction, as in etcd.
+func (s *Store) Compacted() Revision { return s.published.Load().meta.compacted }
+
+// Purged reports whether all history that compactions made unreadable has been purged.
+func (s *Store) Purged() bool {
+	m := s.published.Load().meta
+	return m.compacted <= m.purged+1
+}
+
+// OpenToClients reports whether the cluster is open to clients.
+func (s *Store) OpenToClients() bool { return s.published.Load().meta.openToClients }
+
+// DurableIndex returns the applied index that would survive a loss of power now. It reads it from the flushed data.
+func (s *Store) DurableIndex() (uint64, error) {
+	p, err := s.published.pin()
+	if err != nil {
+		return 0, err
+	}
+	defer p.gen.release()
+	_, m, err := readMeta(p.gen.db.NewDurableIter)
+	return m.Index, err
+}
+
+// Flush makes everything applied so far durable.
+func (s *Store) Flush() error {
+	p, err := s.published.pin()
+	if err != nil {
+		return err
+	}
+	defer p.gen.release()
+	return p.gen.db.Flush()
+}
+
+// Size returns the database's size on disk in bytes, or 0 once the store is closed.
+func (s *Store) Size() int64 {
+	p, err := s.published.pin()
+	if err != nil {
+		return 0
+	}
+	defer p.gen.release()
+	return p.gen.db.Size()
+}
+
+// Close closes the store; later calls return ErrClosed. Entries that were not flushed are applied again from the log at the
+// next start. The files stay in use until the last view is closed.
+func (s *Store) Close() error {
+	gen := s.gen
+	if gen == nil {
+		return nil
+	}
+	s.gen = nil
+	s.published.seq.Add(1)
+	s.published.replace(nil, s.meta)
+	s.published.seq.Add(1)
+	return gen.release()
+}
+
+// isCommandError reports whether an error is that of a command, which has changed nothing, and not of the store.
+func isCommandError(err error) bool {
+	all := []error{ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrCompacted, ErrFutureRevision, ErrFenced}
+	return auth.IsRefusal(err) || slices.ContainsFunc(all, func(of error) bool { return errors.Is(err, of) })
+}
+
+// discardLogger drops Pebble's log messages, except for fatal ones.
+type discardLogger struct{}
+
+func (discardLogger) Infof(string, ...any)  {}
+func (discardLogger) Errorf(string, ...any) {}
+func (discardLogger) Fatalf(format string, args ...any) {
+	panic(fmt.Sprintf("store: "+format, args...))
+}

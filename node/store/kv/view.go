@@ -1,0 +1,171 @@
+package kv
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// View is a consistent, pinned state of the store. It must be closed.
+type View struct {
+	published // gen is nil if the store was closed
+
+	s    *Store
+	snap engine.Snapshot
+	ctx  context.Context // of the reading request; long scans stop when it ends
+}
+
+// View pins the newest state. It takes no lock that Apply holds, and reads the state's position in the log from the state
+// itself.
+func (s *Store) View() *View {
+	p, err := s.published.pin()
+	v := &View{published: *p, s: s, ctx: context.Background()}
+	if err != nil {
+		v.snap = unreadable{err}
+		return v
+	}
+	v.snap = v.gen.db.NewSnapshot()
+	m, ok, err := getMeta(v.snap)
+	if err != nil {
+		v.snap = unreadable{errors.Join(err, v.snap.Close())}
+	}
+	if ok {
+		if m.Index != v.meta.Index { // a batch was committed meanwhile
+			v.counts = s.published.countsAt(v.gen, m.Index)
+		}
+		v.meta = m
+	}
+	return v
+}
+
+// unreadable is a state whose reads fail.
+type unreadable struct{ err error }
+
+func (u unreadable) Get([]byte) ([]byte, io.Closer, error) { return nil, nil, u.err }
+
+func (u unreadable) NewIter(_, _ []byte) (engine.Iterator, error) { return nil, u.err }
+
+func (u unreadable) Close() error { return nil }
+
+// Close releases the state.
+func (v *View) Close() error {
+	err := v.snap.Close()
+	if v.gen == nil {
+		return err
+	}
+	return errors.Join(err, v.gen.release())
+}
+
+// Applied returns the view's position in the log.
+func (v *View) Applied() Applied { return v.meta.Applied }
+
+// Revision returns the view's revision.
+func (v *View) Revision() Revision { return v.meta.revision }
+
+// Compacted returns the oldest revision that can be read, or -1 before the first compaction, as in etcd.
+func (v *View) Compacted() Revision { return v.meta.compacted }
+
+func (v *View) position() *meta { return &v.meta }
+
+// lease is never called: only writes check leases.
+func (v *View) lease(int64) (Lease, bool) { return Lease{}, false }
+
+func (v *View) atRevision(at Revision) (state, error) {
+	return pastState{r: v.snap, at: at, view: v}, nil
+}
+
+// Events calls f for all events from revision from to the view's revision, in order, until f returns false. f must not keep
+// the event. It returns ErrCompacted if some of these events may have been purged.
+func (v *View) Events(from Revision, f func(Event) bool) error {
+	if from < v.meta.compacted {
+		return fmt.Errorf("events from revision %d on, compacted at %d: %w", from, v.meta.compacted, ErrCompacted)
+	}
+	return withoutStop(eachEvent(v.snap, from, func(e Event) error {
+		return e.KV.withValue(v.snap, true, func(kv KeyValue) error {
+			e.KV, e.KV.separated, e.prevSeparated = kv, false, false
+			if !f(e) {
+				return errStop
+			}
+			return nil
+		})
+	}))
+}
+
+// PrevKV returns the version that an event replaced. ok is false if the key did not exist or if the previous revision is
+// compacted. The caller owns the result.
+func (v *View) PrevKV(e Event) (kv KeyValue, ok bool, err error) {
+	if e.PrevRevision == 0 || e.KV.ModRevision-1 < v.meta.compacted {
+		return KeyValue{}, false, nil
+	}
+	return pastState{r: v.snap, at: e.KV.ModRevision - 1}.findVersion(e.KV.Key, e.PrevRevision, nil)
+}
+
+// Leases calls f for every lease, ordered by ID as an unsigned number, until f returns false.
+func (v *View) Leases(f func(Lease) bool) error { return eachLease(v.snap, f) }
+
+// LeaseKeys calls f for the keys attached to a lease, in order, until f returns false. f must not keep the key.
+func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
+	lease := rowAttached(nil, id, nil)
+	return withoutStop(eachRow(v.snap.NewIter, "the keys of a lease", lease, []byte{prefixAttached + 1}, func(key, _ []byte) error {
+		if !bytes.HasPrefix(key, lease) || !f(key[len(lease):]) {
+			return errStop
+		}
+		return nil
+	}))
+}
+
+func (v *View) stat(key []byte) (KeyValue, bool, error) { return getStored(v.snap, prefixKey, key) }
+
+func (v *View) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
+	return getKey(v.snap, key, charge)
+}
+
+func (v *View) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
+	const every = 256 // keys between two checks of the context
+	seen := 0
+	return scanKeys(v.snap, lo, hi, values, func(kv KeyValue) error {
+		if seen%every == 0 && v.ctx.Err() != nil {
+			return v.ctx.Err()
+		}
+		seen++
+		return f(kv)
+	})
+}
+
+// Export passes the whole state to f in chunks, in order. A chunk is a sequence of rows, each as length-prefixed key and
+// value. f must not keep it.
+func (v *View) Export(f func(chunk []byte) error) error {
+	return v.ExportFrom(nil, func(_, chunk []byte) error { return f(chunk) })
+}
+
+// ExportFrom is Export starting with the chunk whose first row has the key from; nil is the first chunk. f also receives
+// the key of each chunk's first row, and must keep neither argument. The end of a chunk depends only on its beginning and
+// on the state, so an export of the same view that starts later produces the same chunks.
+func (v *View) ExportFrom(from []byte, f func(first, chunk []byte) error) error {
+	var first, chunk []byte
+	err := v.rows(from, func(key, value []byte) error {
+		if len(chunk) == 0 {
+			first = append(first[:0], key...)
+		}
+		chunk = appendBytes(appendBytes(chunk, key), value)
+		if len(chunk) < v.s.opts.ExportChunkBytes {
+			return nil
+		}
+		err := f(first, chunk)
+		chunk = chunk[:0]
+		return err
+	})
+	if err == nil && len(chunk) > 0 {
+		err = f(first, chunk)
+	}
+	return err
+}
+
+// rows calls f for all rows from the key from on.
+func (v *View) rows(from []byte, f func(key, value []byte) error) error {
+	return eachRow(v.snap.NewIter, "the whole state", from, nil, f)
+}

@@ -1,0 +1,290 @@
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/kv"
+)
+
+// Log is the replicated log as leases use it.
+type Log interface {
+	// Propose replicates a command and returns its result once this member has applied it.
+	Propose(ctx context.Context, c kv.Command) (kv.Result, error)
+	// Barrier confirms that this member led after it was called, or that it knows the leader that did.
+	Barrier(ctx context.Context) error
+	// LeaderTerm is the term in which this member leads, 0 while it does not.
+	LeaderTerm() uint64
+}
+
+// Clock is the time that a Manager uses.
+type Clock struct {
+	// Now is the time since any fixed moment. It never goes back.
+	Now func() time.Duration
+	// After delivers once after that time. A timer that is not needed any more is collected as garbage.
+	After func(time.Duration) <-chan time.Time
+}
+
+// The rate at which the leader revokes expired leases. One log entry can revoke expiryBatch of them without delaying
+// what follows it by more than some milliseconds, and with expiryInFlight of them in flight client writes get
+// between. At the even rate that follows, at most 11,400 a second, 100,000 leases that expire together are revoked in
+// 9 s, where the log keeps up. Leases that expire within one expiryGrain are revoked in order of their IDs:
+// neighbours cost the store less. etcd looks for expired leases every 500 ms.
+const (
+	expiryBatch    = 64
+	expiryInFlight = 8 * expiryBatch
+	expiryEvery    = 5600 * time.Microsecond
+	expiryGrain    = 100 * time.Millisecond
+)
+
+// checkpointInterval is how often the remaining TTL of a lease is saved, as in etcd.
+const checkpointInterval = 5 * time.Minute
+
+// requestTimeout is how long a renewal waits for its answer, as in etcd.
+const requestTimeout = 5 * time.Second
+
+// Manager keeps a member's leases: what its store has applied of them and, while the member leads, the time that is
+// left of each. It is safe for concurrent use.
+type Manager struct {
+	election time.Duration
+	clock    Clock
+	log      Log
+	store    *kv.Store
+	wake     chan struct{} // Run has something to do
+
+	mu struct {
+		sync.Mutex
+		lessor *Lessor
+		// appliedIndex and appliedTerm are of the newest entry that the lessor knows of.
+		appliedIndex, appliedTerm uint64
+		changed                   chan struct{} // closed when another answer may be had
+	}
+}
+
+// NewManager makes a manager with the leases of a store. From then on Applied must receive what the store applies. election is the
+// election timeout.
+func NewManager(log Log, store *kv.Store, election time.Duration, clock Clock) (*Manager, error) {
+	m := &Manager{election: election, clock: clock, log: log, store: store, wake: make(chan struct{}, 1)}
+	m.mu.changed = make(chan struct{})
+	m.mu.lessor = New(Options{
+		Pause: election, CheckpointInterval: checkpointInterval,
+		Batch: expiryBatch, InFlight: expiryInFlight, BatchInterval: expiryEvery, Granularity: min(expiryGrain, election),
+	})
+	at := store.Applied()
+	return m, m.Applied(kv.Changes{Index: at.Index, Term: at.Term, Switched: true})
+}
+
+// Applied receives what the store has applied, in order. An error means that the store cannot be read.
+func (m *Manager) Applied(c kv.Changes) error {
+	var all []kv.Lease
+	if c.Switched {
+		v := m.store.View()
+		err := v.Leases(func(l kv.Lease) bool { all = append(all, l); return true })
+		if err = errors.Join(err, v.Close()); err != nil {
+			return fmt.Errorf("read the leases: %w", err)
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	newTerm := m.mu.appliedTerm != c.Term
+	m.mu.appliedIndex, m.mu.appliedTerm = c.Index, c.Term
+	switch {
+	case c.Switched:
+		m.mu.lessor.Reset(all)
+	case len(c.Leases) > 0:
+		m.mu.lessor.ApplyChanges(c.Leases, m.clock.Now())
+	case !newTerm:
+		return nil
+	}
+	m.notifyLocked()
+	return nil
+}
+
+// notifyLocked wakes the requests that wait for a change, and Run.
+func (m *Manager) notifyLocked() {
+	close(m.mu.changed)
+	m.mu.changed = make(chan struct{})
+	m.signal()
+}
+
+func (m *Manager) signal() {
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run revokes expired leases, and replicates the time that is left of others, while this member leads. It returns
+// when ctx ends and its last proposals have been answered.
+func (m *Manager) Run(ctx context.Context) {
+	var proposals sync.WaitGroup
+	defer proposals.Wait()
+	next := m.clock.After(0)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-next:
+		case <-m.wake:
+		}
+		all, wait := m.Decisions()
+		for _, d := range all {
+			proposals.Go(func() { // the lessor bounds how many of these are in flight
+				_, err := m.log.Propose(ctx, d.Command)
+				m.Proposed(d, err)
+			})
+		}
+		next = m.clock.After(wait)
+	}
+}
+
+// Decision is a command that the leader proposes about leases, and the work that it does.
+type Decision struct {
+	Work    Work
+	Command kv.Command
+}
+
+// Decisions returns what this member must propose now, as the leader, and after which time it must be called again at the
+// latest. The member itself must propose each decision, once. The leader begins to count time once an entry of its term has
+// been applied: nothing of an earlier term can follow then.
+func (m *Manager) Decisions() (all []Decision, next time.Duration) {
+	leaderTerm := m.log.LeaderTerm()
+	m.mu.Lock()
+	now, lessor := m.clock.Now(), m.mu.lessor
+	if lessor.term != 0 && lessor.term != leaderTerm {
+		lessor.EndTerm()
+		m.notifyLocked()
+	}
+	if lessor.term != leaderTerm && m.mu.appliedTerm == leaderTerm {
+		lessor.BeginTerm(leaderTerm, now)
+		m.notifyLocked()
+	}
+	work, at := lessor.Work(now)
+	applied := m.mu.appliedIndex
+	m.mu.Unlock()
+	return decisions(work, applied, m.store), min(max(at-now, 0), m.election/2)
+}
+
+// Proposed reports the outcome of a decision. If it was certainly not carried out, the leader decides again.
+func (m *Manager) Proposed(d Decision, err error) {
+	if !errors.Is(err, outcome.ErrNoLeader) && !errors.Is(err, outcome.ErrBusy) && !errors.Is(err, outcome.ErrNoSpace) {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.lessor.Failed(d.Work)
+	m.notifyLocked()
+}
+
+// decisions splits work into commands. seen is the newest entry that the work is based on.
+func decisions(w Work, seen uint64, store *kv.Store) (all []Decision) {
+	for rest := w.Expired; len(rest) > 0; {
+		n := store.RevocableCount(rest)
+		all = append(all, Decision{
+			Work:    Work{Term: w.Term, Expired: rest[:n]},
+			Command: kv.Command{Revoke: &kv.Revocation{Term: w.Term, AppliedIndex: seen, Leases: rest[:n]}},
+		})
+		rest = rest[n:]
+	}
+	if len(w.Checkpoints) > 0 {
+		all = append(all, Decision{
+			Work:    Work{Term: w.Term, Checkpoints: w.Checkpoints},
+			Command: kv.Command{Checkpoint: &kv.Checkpoint{Term: w.Term, AppliedIndex: seen, Leases: w.Checkpoints}},
+		})
+	}
+	return all
+}
+
+// MinTTL is the shortest time that a lease is granted for, in seconds: one and a half election timeouts, as in etcd.
+func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.election.Seconds())) }
+
+// Renew restarts the time of a lease and returns for how many seconds it was granted. Errors: outcome.ErrNotLeader,
+// kv.ErrLeaseNotFound, those of Barrier, or the context's.
+func (m *Manager) Renew(ctx context.Context, id int64) (ttl int64, err error) {
+	err = m.asLeader(ctx, func() (changed <-chan struct{}, err error) {
+		ttl, changed, err = m.RenewConfirmed(id)
+		return changed, err
+	})
+	return ttl, err
+}
+
+// RenewConfirmed renews a lease for a request that arrived before a read round confirmed this member's leadership. Errors are
+// those of Lessor.Renew; changed is closed when a retry may have another result.
+func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, err error) {
+	changed, err = m.query(func(k *Lessor, now time.Duration) (err error) {
+		ttl, err = k.Renew(id, now)
+		return err
+	})
+	return ttl, changed, err
+}
+
+// TimeLeft returns for how many seconds a lease was granted and how many are left. Errors as for Renew.
+func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, err error) {
+	err = m.asLeader(ctx, func() (<-chan struct{}, error) {
+		return m.query(func(k *Lessor, now time.Duration) (err error) {
+			granted, left, err = k.TimeLeft(id, now)
+			return err
+		})
+	})
+	return granted, left, err
+}
+
+// SortByExpiry sorts leases by the second in which they expire. Only the leader knows that: elsewhere the order stays as it is.
+func (m *Manager) SortByExpiry(ids []int64) {
+	left := make(map[int64]int64, len(ids))
+	_, err := m.query(func(k *Lessor, now time.Duration) error {
+		for _, id := range ids {
+			_, left[id], _ = k.TimeLeft(id, now) // 0 for a lease that was deleted meanwhile
+		}
+		return nil
+	})
+	if err == nil {
+		slices.SortStableFunc(ids, func(a, b int64) int { return cmp.Compare(left[a], left[b]) })
+	}
+}
+
+// asLeader queries the lessor once a read round has confirmed this member's leadership, and again while its answer is to wait.
+func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
+	if m.log.LeaderTerm() == 0 {
+		return outcome.ErrNotLeader
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, outcome.ErrUnknown)
+	defer cancel()
+	if err := m.log.Barrier(ctx); err != nil {
+		return err
+	}
+	for {
+		changed, err := query()
+		switch {
+		case errors.Is(err, ErrExpiring), errors.Is(err, ErrPending):
+		case errors.Is(err, outcome.ErrNotLeader) && m.log.LeaderTerm() != 0: // it will soon count the time of leases
+		default:
+			return err
+		}
+		m.signal()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// query queries the lessor, if it counts time in the term in which this member leads. changed is closed when another
+// answer may be had.
+func (m *Manager) query(query func(*Lessor, time.Duration) error) (changed <-chan struct{}, err error) {
+	term := m.log.LeaderTerm()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if term == 0 || term != m.mu.lessor.term {
+		return m.mu.changed, outcome.ErrNotLeader
+	}
+	return m.mu.changed, query(m.mu.lessor, m.clock.Now())
+}

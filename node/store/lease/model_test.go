@@ -1,0 +1,360 @@
+package lease
+
+import (
+	"cmp"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/kv"
+)
+
+// model is the reference model of the keeper, without optimizations: it scans all leases and advances time in steps of one
+// millisecond.
+type model struct {
+	opt       Options
+	leases    map[int64]*modelLease
+	term      uint64
+	now       time.Duration
+	graceEnd  time.Duration
+	leaseTime time.Duration
+	nextBatch time.Duration // no lease is handed out for expiry before this time
+}
+
+type modelLease struct {
+	kv.Lease
+	expiry, counted           time.Duration
+	expiring                  bool
+	checkpointing, needsReset bool
+	checkpointDue             bool // a checkpoint was due or rejected; it may be handed out even after a renewal
+}
+
+func (w *model) read(now time.Duration) {
+	if w.term == 0 || now <= w.now {
+		return
+	}
+	if now-w.now > w.opt.Pause {
+		w.graceEnd = now + w.opt.Pause
+		w.now = now
+	}
+	for ; w.now < now; w.now += time.Millisecond {
+		if w.now >= w.graceEnd {
+			w.leaseTime += time.Millisecond
+		}
+	}
+}
+
+func (w *model) count(l *modelLease, secs int64) {
+	l.expiry, l.counted = w.leaseTime+time.Duration(secs)*time.Second, w.leaseTime
+}
+
+func (w *model) beginTerm(term uint64, now time.Duration) {
+	w.term, w.now, w.leaseTime, w.graceEnd, w.nextBatch = term, now, now, now+w.opt.Pause, 0
+	for _, l := range w.leases {
+		*l = modelLease{Lease: l.Lease}
+		w.count(l, cmp.Or(l.RemainingTTL, l.TTL))
+	}
+}
+
+func (w *model) changed(c kv.LeaseChange) {
+	l := w.leases[c.ID]
+	switch {
+	case c.Revoked:
+		delete(w.leases, c.ID)
+	case l == nil:
+		w.leases[c.ID] = &modelLease{Lease: c.Lease}
+		w.count(w.leases[c.ID], c.TTL)
+	default:
+		l.Lease, l.checkpointing = c.Lease, false
+		l.needsReset = l.needsReset && l.RemainingTTL > 0
+	}
+}
+
+func (w *model) renew(id int64) error {
+	l := w.leases[id]
+	switch {
+	case w.term == 0:
+		return outcome.ErrNotLeader
+	case l == nil:
+		return kv.ErrLeaseNotFound
+	case l.expiring:
+		return ErrExpiring
+	}
+	w.count(l, l.TTL)
+	if l.RemainingTTL > 0 || l.checkpointing {
+		l.needsReset = true
+		return ErrPending
+	}
+	return nil
+}
+
+// overdue returns all expired leases that may be handed out, without a limit.
+func (w *model) overdue() []int64 {
+	var ids []int64
+	for id, l := range w.leases {
+		if w.term != 0 && w.now >= max(w.graceEnd, w.nextBatch) && !l.expiring && w.roundUp(l.expiry) <= w.leaseTime {
+			ids = append(ids, id)
+		}
+	}
+	slices.SortFunc(ids, func(a, b int64) int {
+		return cmp.Or(cmp.Compare(w.roundUp(w.leases[a].expiry), w.roundUp(w.leases[b].expiry)), cmp.Compare(a, b))
+	})
+	return ids
+}
+
+func (w *model) roundUp(t time.Duration) time.Duration {
+	for w.opt.Granularity > 0 && t%w.opt.Granularity != 0 {
+		t += time.Millisecond
+	}
+	return t
+}
+
+func (w *model) inFlight() (expiring, flying int) {
+	for _, l := range w.leases {
+		if l.expiring {
+			expiring++
+		}
+		if l.checkpointing {
+			flying++
+		}
+	}
+	return expiring, flying
+}
+
+// modelTest runs a keeper and its reference model with the same calls.
+type modelTest struct {
+	*testing.T
+	rng       *rand.Rand
+	k         *Lessor
+	model     *model
+	now       time.Duration
+	term      uint64
+	handedOut []Work // handed out, result unknown
+	next      time.Duration
+}
+
+func newModelTest(t *testing.T, seed uint64) *modelTest {
+	opt := Options{Pause: 300 * time.Millisecond, CheckpointInterval: 2 * time.Second, Batch: 5, InFlight: 7}
+	if seed%2 == 1 {
+		opt.BatchInterval = 120 * time.Millisecond
+	}
+	if seed%4 >= 2 {
+		opt.Granularity = 70 * time.Millisecond
+	}
+	return &modelTest{T: t, rng: rand.New(rand.NewPCG(seed, 1)), k: New(opt), model: &model{opt: opt, leases: map[int64]*modelLease{}}}
+}
+
+// TestLessorAgainstModel: the keeper and its reference model return the same results for random calls.
+func TestLessorAgainstModel(t *testing.T) {
+	for seed := range uint64(150) {
+		p := newModelTest(t, seed)
+		for step := range 1500 {
+			p.step()
+			p.check()
+			if t.Failed() {
+				t.Fatalf("seed %d, step %d", seed, step)
+			}
+		}
+	}
+}
+
+func (p *modelTest) step() {
+	switch r := p.rng.IntN(40); {
+	case r == 0:
+		p.now += time.Duration(p.rng.IntN(4000)) * time.Millisecond // a pause of the process
+	case r < 25:
+		p.now += time.Duration(p.rng.IntN(200)) * time.Millisecond
+	}
+	id := int64(p.rng.IntN(12))
+	switch r := p.rng.IntN(100); {
+	case r < 12:
+		p.grant(id)
+	case r < 16:
+		p.apply(kv.LeaseChange{Lease: kv.Lease{ID: id}, Revoked: true})
+	case r < 36:
+		p.renew(id)
+	case r < 42:
+		p.left(id)
+	case r < 70:
+		p.work()
+	case r < 94:
+		p.resolve()
+	case r < 97:
+		p.term++
+		p.handedOut = nil
+		p.k.BeginTerm(p.term, p.now)
+		p.model.beginTerm(p.term, p.now)
+	case r == 97:
+		p.handedOut, p.model.term = nil, 0
+		p.k.EndTerm()
+	case r == 98:
+		p.reset()
+	}
+}
+
+func (p *modelTest) apply(c kv.LeaseChange) {
+	p.model.read(p.now)
+	p.k.ApplyChanges([]kv.LeaseChange{c}, p.now)
+	p.model.changed(c)
+	p.next = 0
+}
+
+func (p *modelTest) grant(id int64) {
+	if p.model.leases[id] == nil {
+		p.apply(kv.LeaseChange{Lease: kv.Lease{ID: id, TTL: int64(1 + p.rng.IntN(8))}})
+	}
+}
+
+func (p *modelTest) renew(id int64) {
+	p.model.read(p.now)
+	ttl, err := p.k.Renew(id, p.now)
+	if want := p.model.renew(id); !errors.Is(err, want) || (err == nil && ttl != p.model.leases[id].TTL) {
+		p.Errorf("lease %d: renewed for %d: %v, want %v", id, ttl, err, want)
+	}
+	p.next = 0
+}
+
+func (p *modelTest) left(id int64) {
+	p.model.read(p.now)
+	granted, left, err := p.k.TimeLeft(id, p.now)
+	l := p.model.leases[id]
+	switch {
+	case p.model.term == 0:
+		if !errors.Is(err, outcome.ErrNotLeader) {
+			p.Errorf("lease %d, not leading: %v", id, err)
+		}
+	case l == nil:
+		if !errors.Is(err, kv.ErrLeaseNotFound) {
+			p.Errorf("lease %d, missing: %v", id, err)
+		}
+	case err != nil || granted != l.TTL || left != max(0, int64((l.expiry-p.model.leaseTime).Seconds())):
+		p.Errorf("lease %d: %d of %d left: %v, want %v of %d", id, left, granted, err, l.expiry-p.model.leaseTime, l.TTL)
+	}
+}
+
+func (p *modelTest) work() {
+	p.model.read(p.now)
+	overdue := p.model.overdue()
+	for _, l := range p.model.leases {
+		l.checkpointDue = l.checkpointDue || p.model.leaseTime-l.counted >= p.model.opt.CheckpointInterval
+	}
+	expiring, checkpoints := p.model.inFlight()
+	w, next := p.k.Work(p.now)
+	quiet := p.now < p.next
+	p.next = next
+	if p.model.term == 0 {
+		if !w.Empty() || next != never {
+			p.Errorf("not leading, but %+v, next %v", w, next)
+		}
+		return
+	}
+	if want := overdue[:min(len(overdue), 5, 7-expiring)]; !slices.Equal(w.Expired, want) {
+		p.Errorf("expired %v, want %v", w.Expired, want)
+	}
+	if quiet && !w.Empty() {
+		p.Errorf("%+v is handed out before it was announced", w)
+	}
+	if next < p.now || next > p.now+p.model.opt.Pause/2 {
+		p.Errorf("next is %v at %v", next, p.now)
+	}
+	for _, id := range w.Expired {
+		p.model.leases[id].expiring = true
+	}
+	if len(w.Expired) > 0 {
+		p.model.nextBatch = max(p.model.nextBatch, p.model.now-8*p.model.opt.BatchInterval) + p.model.opt.BatchInterval
+	}
+	for _, c := range w.Checkpoints {
+		p.checkpoint(c)
+	}
+	for id, l := range p.model.leases {
+		if l.needsReset && !l.checkpointing && !l.expiring && len(w.Checkpoints) < min(5, 7-checkpoints) {
+			p.Errorf("lease %d waits for its checkpoint to be undone", id)
+		}
+	}
+	if !w.Empty() {
+		p.handedOut = append(p.handedOut, w)
+	}
+}
+
+func (p *modelTest) checkpoint(c kv.Lease) {
+	l := p.model.leases[c.ID]
+	if l == nil || l.checkpointing || l.expiring {
+		p.Fatalf("checkpoint %+v of %+v", c, l)
+	}
+	left := int64((l.expiry - p.model.leaseTime + time.Second - 1) / time.Second)
+	switch {
+	case l.needsReset && c.RemainingTTL == 0 && l.RemainingTTL > 0:
+	case !l.needsReset && c.RemainingTTL == left && left > 0 && left < cmp.Or(l.RemainingTTL, l.TTL) && l.checkpointDue:
+	default:
+		p.Errorf("checkpoint %+v of %+v with %d left", c, l, left)
+	}
+	l.checkpointing, l.checkpointDue = true, false
+}
+
+// resolve applies or rejects the oldest work that was handed out.
+func (p *modelTest) resolve() {
+	if len(p.handedOut) == 0 {
+		return
+	}
+	w := p.handedOut[0]
+	p.handedOut = p.handedOut[1:]
+	if p.rng.IntN(3) == 0 {
+		p.k.Failed(w)
+		p.model.failed(w)
+		p.next = 0
+		return
+	}
+	for _, id := range w.Expired {
+		if l := p.model.leases[id]; l != nil && l.expiring {
+			p.apply(kv.LeaseChange{Lease: kv.Lease{ID: id}, Revoked: true})
+		}
+	}
+	for _, c := range w.Checkpoints {
+		if l := p.model.leases[c.ID]; l != nil && l.checkpointing {
+			p.apply(kv.LeaseChange{Lease: kv.Lease{ID: c.ID, TTL: l.TTL, RemainingTTL: c.RemainingTTL}})
+		}
+	}
+}
+
+func (w *model) failed(work Work) {
+	for _, id := range work.Expired {
+		if l := w.leases[id]; l != nil {
+			l.expiring = false
+		}
+	}
+	for _, c := range work.Checkpoints {
+		if l := w.leases[c.ID]; l != nil && l.checkpointing {
+			l.checkpointing, l.checkpointDue = false, true
+			l.needsReset = l.needsReset && l.RemainingTTL > 0
+		}
+	}
+}
+
+func (p *modelTest) reset() {
+	p.handedOut, p.model.term, p.model.leases = nil, 0, map[int64]*modelLease{}
+	var ls []kv.Lease
+	for id := range int64(p.rng.IntN(12)) {
+		l := kv.Lease{ID: id, TTL: 5, RemainingTTL: int64(p.rng.IntN(5))}
+		ls, p.model.leases[id] = append(ls, l), &modelLease{Lease: l}
+	}
+	p.k.Reset(ls)
+}
+
+// check verifies the invariants that hold between any two calls.
+func (p *modelTest) check() {
+	expiring, checkpoints := p.model.inFlight()
+	if p.model.term != 0 && (p.k.expiriesInFlight != expiring || p.k.checkpointsInFlight != checkpoints || expiring > 7 || checkpoints > 7) {
+		p.Errorf("in flight: %d expiries and %d checkpoints, want %d and %d", p.k.expiriesInFlight, p.k.checkpointsInFlight, expiring, checkpoints)
+	}
+	if p.model.term != 0 && len(p.k.queue) != len(p.k.leases)-expiring {
+		p.Errorf("%d of %d leases are in the queue, %d are expiring", len(p.k.queue), len(p.k.leases), expiring)
+	}
+	for i, e := range p.k.queue {
+		if e.l.queueIndex != int32(i) || p.k.leases[e.l.ID] != e.l || e.wake > p.k.wake(e.l) || i > 0 && p.k.queue.Less(i, (i-1)/2) {
+			p.Errorf("place %d of the queue: %v, %+v", i, e.wake, e.l)
+		}
+	}
+}

@@ -1,0 +1,293 @@
+package lease
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// entry is one command in the simulated log.
+type entry struct {
+	term        uint64
+	deciderTerm uint64         // term of the leader that decided it; 0 for a client's command
+	asOf        int            // number of entries that this leader had applied
+	decided     time.Duration  // real time of the decision
+	change      kv.LeaseChange // a grant if by is 0 and Revoked is not set
+	noop        bool
+}
+
+// granted is a lease of the simulated store. It must not expire before promise, in real time.
+type granted struct {
+	kv.Lease
+	at      int // index of the entry that granted it
+	promise time.Duration
+}
+
+// member is a simulated member with a keeper, and a clock that is never faster than real time.
+type member struct {
+	k           *Lessor
+	now         time.Duration
+	rate        time.Duration // speed of the clock, in percent of real time
+	pausedUntil time.Duration // end of a pause of the process, in real time; the clock continues
+	applied     int
+	term        uint64 // term in which it considers itself the leader
+	noop        int    // index of the no-op of that term
+	leads       bool
+	waiting     []request
+	decided     []entry // decided but not proposed yet
+}
+
+// request is a keep-alive for which a ReadIndex round has confirmed leadership at real time at. The renewal may happen much
+// later.
+type request struct {
+	id    int64
+	grant int // index of the entry that granted the lease
+	at    time.Duration
+}
+
+// simulation simulates members with one replicated log. Only the current leader commits entries; entries of a deposed leader are
+// lost. A new leader takes over a random part of its predecessor's uncommitted entries.
+type simulation struct {
+	t       *testing.T
+	rng     *rand.Rand
+	real    time.Duration
+	members []*member
+	leader  int
+	term    uint64
+	log     []entry
+	commit  int
+	store   map[int64]*granted // as committed
+	changes [][]kv.LeaseChange // lease changes of each committed entry
+	stats   map[string]int
+}
+
+func newSimulation(t *testing.T, seed uint64) *simulation {
+	w := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 2)), store: map[int64]*granted{}, stats: map[string]int{}}
+	for range 3 {
+		k := New(Options{Pause: 500 * time.Millisecond, CheckpointInterval: 2 * time.Second, Batch: 3, InFlight: 6})
+		w.members = append(w.members, &member{k: k, now: time.Duration(w.rng.IntN(1e9)), rate: time.Duration(80 + w.rng.IntN(21))})
+	}
+	w.elect(0)
+	return w
+}
+
+// elect makes m the leader of a new term, with a random part of the uncommitted entries.
+func (w *simulation) elect(m int) {
+	w.term++
+	w.leader = m
+	w.log = slices.Clone(w.log[:w.commit+w.rng.IntN(len(w.log)-w.commit+1)])
+	w.log = append(w.log, entry{term: w.term, noop: true}) // first entry of the term
+	c := w.members[m]
+	c.term, c.noop = w.term, len(w.log)
+	if c.leads {
+		c.k.EndTerm()
+		c.leads = false
+	}
+}
+
+func (w *simulation) commitSome(n int) {
+	for ; n > 0 && w.commit < len(w.log); n-- {
+		e := w.log[w.commit]
+		w.commit++
+		w.changes = append(w.changes, w.applyToStore(e))
+	}
+}
+
+// applyToStore applies one committed entry to the store and returns the lease changes.
+func (w *simulation) applyToStore(e entry) []kv.LeaseChange {
+	l := w.store[e.change.ID]
+	switch {
+	case e.noop:
+		return nil
+	case e.deciderTerm == 0 && !e.change.Revoked:
+		if l != nil {
+			return nil
+		}
+		w.store[e.change.ID] = &granted{Lease: e.change.Lease, at: w.commit, promise: w.real + seconds(e.change.TTL)}
+		return []kv.LeaseChange{e.change}
+	case l == nil || e.deciderTerm != 0 && (e.deciderTerm != e.term || l.at > e.asOf):
+		w.stats["fenced"]++
+		return nil
+	case e.change.Revoked:
+		if e.deciderTerm != 0 {
+			w.stats["expired"]++
+			if e.decided < l.promise {
+				w.t.Errorf("lease %d, promised until %v, was expired at %v by the leader of term %d", l.ID, l.promise, e.decided, e.deciderTerm)
+			}
+		}
+		delete(w.store, e.change.ID)
+		return []kv.LeaseChange{{Lease: l.Lease, Revoked: true}}
+	}
+	w.stats["checkpoints"]++
+	l.RemainingTTL = e.change.RemainingTTL
+	return []kv.LeaseChange{{Lease: l.Lease}}
+}
+
+// propose appends a command at m. Entries of a deposed leader are lost.
+func (w *simulation) propose(m int, e entry) {
+	if e.term = w.members[m].term; e.term == w.term {
+		w.log = append(w.log, e)
+	}
+}
+
+// apply applies up to n committed entries at m, and starts its leadership term if its no-op is applied.
+func (w *simulation) apply(m, n int) {
+	c := w.members[m]
+	for ; n > 0 && c.applied < w.commit; n-- {
+		c.k.ApplyChanges(w.changes[c.applied], c.now)
+		c.applied++
+	}
+	if c.term == w.term && !c.leads && c.applied >= c.noop {
+		c.k.BeginTerm(c.term, c.now)
+		c.leads = true
+	}
+}
+
+// request delivers a keep-alive to the leader, which confirms its leadership immediately. The renewal may be delayed.
+func (w *simulation) request() {
+	c := w.members[w.leader]
+	id := int64(w.rng.IntN(8))
+	if l := w.store[id]; l != nil && c.leads && c.applied >= l.at && len(c.waiting) < 20 {
+		c.waiting = append(c.waiting, request{id, l.at, w.real})
+	}
+}
+
+// renew retries the waiting requests of m, even if it is no longer the leader.
+func (w *simulation) renew(m int) {
+	c := w.members[m]
+	keep := c.waiting[:0]
+	for _, r := range c.waiting {
+		_, err := c.k.Renew(r.id, c.now)
+		switch l := w.store[r.id]; {
+		case errors.Is(err, ErrExpiring) || errors.Is(err, ErrPending):
+			w.stats[err.Error()]++
+			keep = append(keep, r)
+		case err == nil && l != nil && l.at == r.grant:
+			w.stats["renewed"]++
+			l.promise = max(l.promise, r.at+seconds(l.TTL))
+		}
+	}
+	c.waiting = keep
+}
+
+// work collects the work that m hands out, or rejects it.
+func (w *simulation) work(m int) {
+	c := w.members[m]
+	work, _ := c.k.Work(c.now)
+	if w.rng.IntN(8) == 0 {
+		w.stats["refused"]++
+		c.k.Failed(work)
+		return
+	}
+	e := entry{deciderTerm: work.Term, asOf: c.applied, decided: w.real}
+	for _, id := range work.Expired {
+		e.change = kv.LeaseChange{Lease: kv.Lease{ID: id}, Revoked: true}
+		c.decided = append(c.decided, e)
+	}
+	for _, k := range work.Checkpoints {
+		e.change = kv.LeaseChange{Lease: kv.Lease{ID: k.ID, RemainingTTL: k.RemainingTTL}}
+		c.decided = append(c.decided, e)
+	}
+}
+
+// proposeDecided proposes the work that m has decided, possibly in an earlier term.
+func (w *simulation) proposeDecided(m int) {
+	for _, e := range w.members[m].decided {
+		w.propose(m, e)
+	}
+	w.members[m].decided = nil
+}
+
+// advance advances real time, and each member's clock at its own speed.
+func (w *simulation) advance(d time.Duration) {
+	w.real += d
+	for _, c := range w.members {
+		c.now += d * c.rate / 100
+	}
+}
+
+func (w *simulation) step() {
+	w.advance(time.Duration(w.rng.IntN(120)) * time.Millisecond)
+	m := w.rng.IntN(len(w.members))
+	c := w.members[m]
+	switch r := w.rng.IntN(200); {
+	case r == 0:
+		w.elect(m)
+	case r == 1:
+		c.pausedUntil = w.real + time.Duration(w.rng.IntN(3000))*time.Millisecond
+	case r == 2 && c.term < w.term && c.leads:
+		c.k.EndTerm() // it has learned that it was deposed
+		c.leads = false
+	case r == 3:
+		c.rate = time.Duration(80 + w.rng.IntN(21))
+	case r < 12:
+		w.propose(w.leader, entry{change: kv.LeaseChange{Lease: kv.Lease{ID: int64(w.rng.IntN(8)), TTL: int64(1 + w.rng.IntN(9))}}})
+	case r < 15:
+		w.propose(w.leader, entry{change: kv.LeaseChange{Lease: kv.Lease{ID: int64(w.rng.IntN(8))}, Revoked: true}})
+	case r < 50:
+		w.request()
+	case r < 80:
+		w.commitSome(w.rng.IntN(4))
+	}
+	if c = w.members[m]; c.pausedUntil <= w.real {
+		w.apply(m, w.rng.IntN(5))
+		if w.rng.IntN(2) == 0 {
+			w.renew(m)
+		}
+		w.work(m)
+		if w.rng.IntN(3) > 0 {
+			w.proposeDecided(m)
+		}
+	}
+}
+
+// expireAll is the second phase: one permanent leader with a correct clock, and no keep-alives. It returns the number of leases
+// that did not expire in time.
+func (w *simulation) expireAll() int {
+	w.elect(w.leader)
+	c := w.members[w.leader]
+	c.rate, c.pausedUntil = 100, 0
+	w.commitSome(len(w.log))
+	w.apply(w.leader, len(w.log))
+	for range 120 { // 9 s of TTL, half a second of grace period, and the time to commit
+		w.advance(100 * time.Millisecond)
+		w.work(w.leader)
+		w.proposeDecided(w.leader)
+		w.commitSome(len(w.log))
+		w.apply(w.leader, len(w.log))
+	}
+	return len(w.store)
+}
+
+// TestNoLeaseExpiresEarly simulates slow and suspended members, leaders that do not know that they were deposed, lost and
+// delayed work, and reused IDs. No lease may expire by a decision taken before its last confirmed renewal plus TTL, in real
+// time. Under one permanent leader all leases must expire.
+func TestNoLeaseExpiresEarly(t *testing.T) {
+	total := map[string]int{}
+	for seed := range uint64(300) {
+		w := newSimulation(t, seed)
+		for step := range 2000 {
+			w.step()
+			if t.Failed() {
+				t.Fatalf("seed %d, step %d", seed, step)
+			}
+		}
+		if n := w.expireAll(); n > 0 || t.Failed() {
+			t.Fatalf("seed %d, calm: %d leases never expired", seed, n)
+		}
+		for what, n := range w.stats {
+			total[what] += n
+		}
+	}
+	t.Log(fmt.Sprint(total))
+	for _, what := range []string{"fenced", "expired", "checkpoints", "renewed", "refused", ErrExpiring.Error(), ErrPending.Error()} {
+		if total[what] < 100 {
+			t.Errorf("%s: only %d times", what, total[what])
+		}
+	}
+}

@@ -1,0 +1,161 @@
+package lease
+
+import (
+	"container/heap"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// Work contains the changes that the leader of Term must propose. They are valid only in entries of that term.
+type Work struct {
+	Term uint64
+	// Expired contains the leases to revoke, ordered by expiry, and by ID within one Granularity.
+	Expired []int64
+	// Checkpoints contains the IDs of leases and the remaining TTLs to save, rounded up; 0 is the whole TTL. They differ from
+	// the values in the store at the time of Work.
+	Checkpoints []kv.Lease
+}
+
+// examinedPerBatch limits the leases that one call of Work examines, as a multiple of Batch. It examines more than it hands
+// out because it also corrects the queue positions of renewed leases.
+const examinedPerBatch = 8
+
+// maxCatchUpBatches is the maximum number of delayed batches that are handed out without a pause.
+const maxCatchUpBatches = 8
+
+// Work returns the changes to propose now, at most one batch of each kind. A change is handed out once, until Failed
+// returns it or another leadership term begins.
+//
+// The caller must call Work again at next (in the caller's time) at the latest, which may be now, or never. It must call it earlier
+// after ApplyChanges if there was a backlog, and after a Renew that returned ErrPending. While leading, next is at most half a
+// Pause away, because a longer gap between calls counts as a pause of the process.
+func (k *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
+	if k.term == 0 {
+		return Work{}, never
+	}
+	t := k.read(now)
+	w.Term = k.term
+	again := k.expire(&w, t)
+	if len(w.Expired) > 0 {
+		k.nextBatch = addSaturating(max(k.nextBatch, k.clock.now-maxCatchUpBatches*k.opt.BatchInterval), k.opt.BatchInterval)
+	}
+	again = k.checkpoint(&w, t) || again
+	if again {
+		return w, k.clock.now
+	}
+	return w, min(k.nextDue(), addSaturating(k.clock.now, k.opt.Pause/2))
+}
+
+// nextDue returns the time at which the next change becomes due.
+func (k *Lessor) nextDue() time.Duration {
+	if len(k.queue) == 0 || k.expiriesInFlight >= k.opt.InFlight {
+		return never
+	}
+	head := k.queue[0]
+	at := k.clock.callerTime(head.wake)
+	if l := head.l; k.wake(l) == head.wake && l.nextCheckpoint >= l.expiry { // not for checkpoints, whose rate is not limited
+		at = max(at, k.nextBatch, k.clock.now)
+	}
+	return at
+}
+
+// expire hands out expired leases and queues due checkpoints. again is set if there is more to do now.
+func (k *Lessor) expire(w *Work, t time.Duration) (again bool) {
+	if k.clock.inGracePeriod() {
+		return false // also for leases that had expired before the pause: their keep-alives may be unread
+	}
+	for range examinedPerBatch * k.opt.Batch {
+		if len(k.queue) == 0 || k.queue[0].wake > t {
+			return false
+		}
+		l := k.queue[0].l
+		switch {
+		case k.wake(l) > k.queue[0].wake: // renewed in the meantime
+			k.queue.postpone(k.wake(l))
+		case l.nextCheckpoint < l.expiry:
+			if !l.is(checkpointing | queued) {
+				l.state |= queued
+				k.dueCheckpoints = append(k.dueCheckpoints, l)
+			}
+			l.scheduleCheckpoint(t, k.opt.CheckpointInterval)
+			k.queue.postpone(k.wake(l))
+		case k.expiriesInFlight >= k.opt.InFlight || k.clock.now < k.nextBatch:
+			return false
+		case len(w.Expired) == k.opt.Batch:
+			return k.opt.BatchInterval == 0
+		default:
+			heap.Remove(&k.queue, 0)
+			l.state |= expiring
+			k.expiriesInFlight++
+			w.Expired = append(w.Expired, l.ID)
+		}
+	}
+	return true
+}
+
+// checkpoint hands out queued checkpoints, those that block a renewal first.
+func (k *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
+	for _, from := range []*[]*lease{&k.resets, &k.dueCheckpoints} {
+		taken := 0
+		for _, l := range *from {
+			if len(w.Checkpoints) == k.opt.Batch || k.checkpointsInFlight >= k.opt.InFlight {
+				break
+			}
+			taken++
+			l.state &^= queued
+			if left, ok := l.checkpointTTL(t); ok {
+				l.state |= checkpointing
+				k.checkpointsInFlight++
+				w.Checkpoints = append(w.Checkpoints, kv.Lease{ID: l.ID, RemainingTTL: left})
+			}
+		}
+		clear((*from)[:taken])
+		*from = (*from)[taken:]
+	}
+	return len(k.resets)+len(k.dueCheckpoints) > 0 && k.checkpointsInFlight < k.opt.InFlight
+}
+
+// checkpointTTL returns the value that a checkpoint at t would save. ok is false if it would change nothing or is too late. A
+// queued lease has no checkpoint in flight: there is at most one per lease, because the order of two in the log would be
+// unknown.
+func (l *lease) checkpointTTL(t time.Duration) (left int64, ok bool) {
+	switch {
+	case l.is(removed | expiring):
+		return 0, false
+	case l.is(renewed):
+		return 0, l.RemainingTTL > 0
+	}
+	left = int64((l.expiry-t-1)/time.Second) + 1
+	return left, l.expiry > t && left < l.storedTTL()
+}
+
+// Failed returns work that is certainly not in the log, because it was rejected before it was appended. Work that may be in
+// the log must not be returned: either ApplyChanges reports its effect, or the leadership term ends. Work of any other term is
+// ignored.
+func (k *Lessor) Failed(w Work) {
+	if w.Term != k.term || k.term == 0 {
+		return
+	}
+	for _, id := range w.Expired {
+		if l := k.leases[id]; l != nil && l.is(expiring) {
+			l.state &^= expiring
+			k.expiriesInFlight--
+			k.queue.push(l, k.wake(l))
+			if l.is(renewed) {
+				k.queueReset(l)
+			}
+		}
+	}
+	for _, c := range w.Checkpoints {
+		l := k.leases[c.ID]
+		if l == nil || !l.is(checkpointing) {
+			continue
+		}
+		k.checkpointDone(l)
+		if !l.is(queued) {
+			l.state |= queued
+			k.dueCheckpoints = append(k.dueCheckpoints, l)
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package watch
+
+import (
+	"slices"
+	"testing"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+// TestLostPermission: a watcher is canceled at a change of users, at a snapshot, and before a later event even if the hub has not
+// received that change yet.
+func TestLostPermission(t *testing.T) {
+	event := kv.KeyValue{Key: []byte("k"), Version: 1}
+	for name, then := range map[string]func(*fixture){
+		"change":   func(b *fixture) { b.hub.Publish(kv.Changes{Revision: 2, AuthChanged: true}) },
+		"snapshot": func(b *fixture) { b.hub.Publish(kv.Changes{Revision: 2, Switched: true}) },
+		"event":    func(b *fixture) { b.write(event) },
+	} {
+		b := newFixture(t, Options{})
+		var refusal error
+		b.watch(Request{Key: event.Key, Authorize: func(auth.Range) error { return refusal }})
+		b.watch(Request{Key: []byte("other")})
+		b.write(event)
+		if got := b.responses(); len(got) != 3 {
+			t.Fatalf("with the permission: %q", got)
+		}
+		refusal = auth.ErrDenied
+		then(b)
+		want := []string{describe(Response{Revision: b.hub.revision(), Canceled: true, Err: refusal})}
+		if got := b.responses(); !slices.Equal(got, want) || b.hub.Stats().Watchers != 1 {
+			t.Errorf("%s: %q with %d watchers, want %q with 1", name, got, b.hub.Stats().Watchers, want)
+		}
+	}
+}

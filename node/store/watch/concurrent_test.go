@@ -1,0 +1,168 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// stressTest is a running hub and its store. The store is written to while clients connect, read, cancel and disconnect.
+type stressTest struct {
+	t       *testing.T
+	hub     *Hub
+	store   *store
+	written chan struct{} // closed when the writer is done
+}
+
+func (c *stressTest) write(rng *rand.Rand, revisions int) {
+	defer close(c.written)
+	for i := range revisions {
+		k := rng.IntN(20)
+		changes := []kv.KeyValue{put(k, fmt.Sprint(i)), put(20+rng.IntN(20), "x")}
+		if rng.IntN(5) == 0 {
+			changes[0].Value = nil
+		}
+		published := c.store.write(func() bool { return rng.IntN(2) == 0 }, changes)
+		switch revision, _ := c.store.revisions(); {
+		case i%500 == 250:
+			c.hub.Publish(kv.Changes{Revision: published.Revision, Compacted: published.Compacted, Switched: true})
+		case i%300 == 299:
+			c.hub.Publish(published)
+			c.hub.Publish(c.store.compact(revision - 200))
+		default:
+			c.hub.Publish(published)
+		}
+		c.hub.Tick(time.Unix(int64(i), 0))
+	}
+}
+
+// runClient creates watchers of all kinds and reads until a progress response confirms that it has received everything.
+func (c *stressTest) runClient(ctx context.Context, seed uint64) error {
+	rng := rand.New(rand.NewPCG(seed, 2))
+	cl := newClient(c.hub, c.store)
+	defer cl.stream.Close()
+	for range 20 {
+		r := anyRequest(rng, 40, 10)
+		r.Start = kv.Revision(rng.IntN(3))
+		id, err := cl.stream.Watch(ctx, r)
+		if err != nil {
+			return err
+		}
+		cl.live[id] = &expectation{id: id, request: r, next: r.Start}
+	}
+	cl.requestProgress(1)
+	for len(cl.live) > 0 {
+		r, err := cl.stream.Next(ctx)
+		if err != nil {
+			return err
+		}
+		if err := cl.check(r); err != nil {
+			return err
+		}
+		if r.ID != -1 {
+			continue
+		}
+		select {
+		case <-c.written:
+			if revision, _ := c.store.revisions(); r.Revision >= revision {
+				return nil
+			}
+		default:
+		}
+		cl.stream.Progress()
+	}
+	return nil
+}
+
+// churn opens streams, cancels watchers and closes the streams without reading everything, until the writer is done.
+func (c *stressTest) churn(ctx context.Context, seed uint64) error {
+	rng := rand.New(rand.NewPCG(seed, 3))
+	for {
+		s := c.hub.Stream()
+		for range 10 {
+			id, err := s.Watch(ctx, anyRequest(rng, 40, 10))
+			if err != nil {
+				return err
+			}
+			if _, err := s.Cancel(ctx, id-int64(rng.IntN(2))); err != nil {
+				return err
+			}
+			if _, err := s.Next(ctx); err != nil {
+				return err
+			}
+		}
+		s.Progress()
+		s.Close()
+		if _, err := s.Next(ctx); !errors.Is(err, ErrClosed) {
+			return fmt.Errorf("next on a closed stream: %w", err)
+		}
+		c.hub.Stats()
+		select {
+		case <-c.written:
+			return nil
+		default:
+		}
+	}
+}
+
+// With many goroutines at the same time, each client still receives exactly its events.
+func TestConcurrentWatchers(t *testing.T) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	c := &stressTest{t: t, store: newStore(), written: make(chan struct{})}
+	c.hub = newHub(Options{History: c.store.view, Revision: 1, RingBytes: 10_000, StreamBytes: 5_000, QueueBytes: 10_000, ProgressInterval: time.Second, Rand: rand.New(rand.NewPCG(1, 1))})
+	c.hub.limits.reservedBytes = 100 // less than any event: all wait for room in all queues
+	go c.hub.pump.run()
+	var all sync.WaitGroup
+	for seed := range uint64(8) {
+		all.Go(func() {
+			if err := c.runClient(ctx, seed); err != nil {
+				t.Errorf("client %d: %v", seed, err)
+			}
+		})
+	}
+	for seed := range uint64(2) {
+		all.Go(func() {
+			if err := c.churn(ctx, seed); err != nil {
+				t.Errorf("churning client %d: %v", seed, err)
+			}
+		})
+	}
+	c.write(rand.New(rand.NewPCG(0, 0)), 1500)
+	all.Wait()
+	c.hub.Close()
+	c.hub.Close()
+	if _, err := c.hub.Stream().Watch(ctx, Request{}); !errors.Is(err, ErrClosed) {
+		t.Errorf("a watcher of a closed hub: %v", err)
+	}
+	if s := c.hub.Stats(); s.QueuedBytes != 0 || s.Streams != 0 || c.store.opened() != 0 {
+		t.Errorf("after the end: %+v, %d views are open", s, c.store.opened())
+	}
+}
+
+// Close wakes all callers that wait for a response.
+func TestCloseWakesReaders(t *testing.T) {
+	s := newStore()
+	h := New(Options{History: s.view, Revision: 1})
+	const readers = 3
+	errs := make(chan error, readers)
+	stream := h.Stream()
+	for range readers {
+		go func() {
+			_, err := stream.Next(context.Background())
+			errs <- err
+		}()
+	}
+	h.Close()
+	for range readers {
+		if err := <-errs; !errors.Is(err, ErrClosed) {
+			t.Error(err)
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package watch
+
+import (
+	"sync/atomic"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+// Event is one change of one key. All watchers that receive it share it, so it must not be modified.
+type Event struct {
+	kv.Event
+	// Prev is the version before the event. It is nil if there was none, if it is compacted, or if no watcher had
+	// requested it when the event was read. It may be set because another watcher has requested it: send it only to
+	// watchers with Request.PrevKV.
+	Prev *kv.KeyValue
+	// DeferredBytes, if not 0, is the size of the previous version, key and value. Prev is nil in this case, because the
+	// previous versions of the whole revision take too much memory. Stream.Previous reads it from the store.
+	DeferredBytes int
+
+	prevLoaded bool         // the previous version has been looked up
+	refs       atomic.Int32 // queued responses that hold the event, and 1 while the pump works on it
+}
+
+// eventOverhead is the approximate size of an event in memory without its keys and values.
+const eventOverhead = 200
+
+// copyEvent copies an event out of the block that it was read from.
+func copyEvent(e *kv.Event) *Event {
+	k, v := len(e.KV.Key), len(e.KV.Value)
+	b := append(append(make([]byte, 0, k+v), e.KV.Key...), e.KV.Value...)
+	c := &Event{Event: *e}
+	c.KV.Key, c.KV.Value = b[:k:k], b[k:]
+	return c
+}
+
+func (e *Event) bytes() int {
+	return eventOverhead + len(e.KV.Key) + len(e.KV.Value) + e.prevBytes()
+}
+
+// loadPrev looks up the previous version once for all watchers. It keeps a version of at most the given number of bytes.
+func (e *Event) loadPrev(open func() History, maxBytes int) error {
+	created := !e.Deletion() && e.KV.CreateRevision == e.KV.ModRevision
+	if e.prevLoaded || created {
+		return nil
+	}
+	prev, ok, err := open().PrevKV(e.Event)
+	size := len(prev.Key) + len(prev.Value)
+	switch {
+	case err != nil || !ok:
+	case size > maxBytes:
+		e.DeferredBytes = size
+	default:
+		e.Prev = &prev
+	}
+	e.prevLoaded = true
+	return err
+}
+
+// prevBytes is the size of the previous version if it is kept.
+func (e *Event) prevBytes() int {
+	if e.Prev == nil {
+		return 0
+	}
+	return len(e.Prev.Key) + len(e.Prev.Value)
+}
+
+// Request describes a watcher.
+type Request struct {
+	// ID is chosen by the client; 0 lets the stream choose.
+	ID int64
+	// Key and End are the range [Key, End). An empty End selects only Key; End "\0" selects all keys from Key on. An
+	// empty Key is "\0".
+	Key, End []byte
+	// Start is the first revision to deliver; 0 is the next one. With a future revision the watcher receives nothing
+	// before it.
+	Start kv.Revision
+	// PrevKV requests Event.Prev.
+	PrevKV bool
+	// NoPut and NoDelete exclude events of that type.
+	NoPut, NoDelete bool
+	// Progress requests a progress notification when the watcher has received no events for Options.ProgressInterval.
+	Progress bool
+	// Fragment accepts a response in several messages. Without it, a revision whose events take more than
+	// Options.QueueBytes cancels the watcher with ErrTooLarge.
+	Fragment bool
+	// Authorize returns an error if the client may not read the keys now; the watcher is then rejected or canceled. It is called
+	// at creation, after each change of users or roles, and before events are queued. It must not block. nil permits everything.
+	Authorize func(keys auth.Range) error
+	// OnEnd is called once when a watcher that was created ends, for whatever reason. It must not wait or use the stream. It
+	// may be nil.
+	OnEnd func()
+}
+
+// passesFilters reports whether the event passes the filters.
+func (r *Request) passesFilters(e *kv.Event) bool {
+	if e.Deletion() {
+		return !r.NoDelete
+	}
+	return !r.NoPut
+}
+
+// messageBytes is how many bytes of keys and values the events take in a message to the watcher.
+func (r *Request) messageBytes(events []*Event) (n int64) {
+	for _, e := range events {
+		n += int64(len(e.KV.Key) + len(e.KV.Value))
+		if r.PrevKV {
+			n += int64(e.prevBytes() + e.DeferredBytes)
+		}
+	}
+	return n
+}
+
+// Response is one message on a stream. It reports exactly one of these: a new watcher (Created), a canceled watcher
+// (Canceled), a rejected request (both), events, or progress (none of them).
+type Response struct {
+	// ID is the watcher's ID. It is -1 for the progress of the whole stream and for a rejected request.
+	ID int64
+	// Revision is, for events, the newest revision among them; for progress, the revision up to which all events have
+	// been sent; otherwise the store's current revision.
+	Revision kv.Revision
+	Created  bool
+	Canceled bool
+	// CompactRevision, if not 0, is the compact revision, and the watcher was canceled because its next revision is
+	// older.
+	CompactRevision kv.Revision
+	// Err is why a request was rejected, or ErrTooLarge.
+	Err error
+	// Events are ordered by revision. They include all events of each revision that this watcher has to receive.
+	Events []*Event
+	// Request is the watcher's request; nil if ID is -1.
+	Request *Request
+}

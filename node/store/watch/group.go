@@ -1,0 +1,271 @@
+package watch
+
+import (
+	"errors"
+	"slices"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// limits bound one turn of a group (which always ends at the end of a revision), the number of catch-up groups, and the
+// reserve of a stream.
+type limits struct {
+	events  int // read from history
+	bytes   int
+	lookups int // lookups of previous versions
+	// catchUpGroups is how many groups may read from history at the same time, and separately how many may read from the
+	// ring: those must not wait for the ones that read from history.
+	catchUpGroups int
+	// joinDistance is how many revisions a watcher may be ahead of a catch-up group that reads from history to join it
+	// instead of starting its own.
+	joinDistance kv.Revision
+	// reservedBytes is how many bytes of events a stream may queue even if all queues together are full.
+	reservedBytes int
+}
+
+// With these limits a turn takes a few milliseconds, and new events wait that long. Other values only change the timing.
+func defaultLimits() limits {
+	return limits{events: 4096, bytes: 1 << 20, lookups: 256, catchUpGroups: 4, joinDistance: 4096, reservedBytes: 16 << 10}
+}
+
+// watcherGroup is a group of watchers that have received everything up to the same revision.
+type watcherGroup struct {
+	revision kv.Revision // all members have received everything up to this revision
+	members  set[*watcher]
+	index    index
+}
+
+func (c *watcherGroup) add(w *watcher) {
+	w.group = c
+	c.members.add(w)
+	c.index.add(w)
+}
+
+func (c *watcherGroup) remove(w *watcher) {
+	w.group = nil
+	c.members.remove(w)
+	c.index.remove(w)
+}
+
+func (c *watcherGroup) empty() bool { return len(c.members.items) == 0 }
+
+// next is the first revision that a member may still need.
+func (c *watcherGroup) next(w *watcher) kv.Revision { return max(w.next, c.revision+1) }
+
+// hasCaughtUp reports whether a watcher is in this group, has received everything up to the group's revision, and has
+// reached its start revision.
+func (c *watcherGroup) hasCaughtUp(w *watcher) bool {
+	return w.group == c && w.next <= c.revision+1 && w.Start <= c.revision
+}
+
+// advance delivers the next revisions to a group, from the ring if it reaches back far enough, otherwise from history.
+// It reports whether the group has moved.
+func (p *pump) advance(c *watcherGroup) bool {
+	p.hub.mu.Lock()
+	published := p.hub.mu.revision
+	spans := p.hub.mu.ring.after(c.revision, p.hub.limits.bytes)
+	p.hub.mu.Unlock()
+	if c.revision >= published {
+		return false
+	}
+	if c.empty() {
+		c.revision = published
+		return true
+	}
+	r := groupRead{hub: p.hub, pump: p, group: c}
+	var err error
+	if len(spans) > 0 {
+		err = r.spans(spans)
+	} else {
+		err = r.history(published)
+	}
+	if err = errors.Join(err, r.close()); err != nil {
+		p.fail(c, err)
+		c.revision = published
+		return true
+	}
+	return r.moved
+}
+
+// fail ends the streams of all members: the next events cannot be read, and no event may be skipped.
+func (p *pump) fail(c *watcherGroup, err error) {
+	for _, w := range slices.Clone(c.members.items) {
+		w.stream.fail(err)
+		p.remove(w)
+	}
+}
+
+// groupRead is one turn of a group.
+type groupRead struct {
+	hub   *Hub
+	pump  *pump
+	group *watcherGroup
+	view  History // opened when needed
+	moved bool
+
+	revision  kv.Revision // being read
+	touched   []*watcher  // watchers with events in this revision
+	copied    []*Event    // events of this revision that a watcher needs
+	prevBytes int         // bytes of previous versions kept for this revision
+	events    int         // read in this turn, like the next two
+	bytes     int
+	lookups   int
+	err       error
+}
+
+func (r *groupRead) open() History {
+	if r.view == nil {
+		r.view = r.hub.opts.History()
+	}
+	return r.view
+}
+
+func (r *groupRead) close() error {
+	if r.view == nil {
+		return nil
+	}
+	return r.view.Close()
+}
+
+// full reports whether the turn has reached one of its limits.
+func (r *groupRead) full() bool {
+	l := &r.hub.limits
+	return r.events >= l.events || r.bytes >= l.bytes || r.lookups >= l.lookups
+}
+
+// spans reads from the ring. The caller has limited their bytes to one turn, so only lookups of previous versions can end
+// it early.
+func (r *groupRead) spans(spans []span) error {
+	for i, s := range spans {
+		if i > 0 && r.lookups >= r.hub.limits.lookups {
+			return nil
+		}
+		for _, b := range s.blocks {
+			err := kv.EachEvent(b, func(e kv.Event) bool {
+				return r.process(&e)
+			})
+			if err = errors.Join(err, r.err); err != nil {
+				r.discard()
+				return err
+			}
+		}
+		r.advanceTo(s.last)
+	}
+	return nil
+}
+
+// history reads from the store up to the newest published revision. Later revisions arrive through the ring.
+func (r *groupRead) history(published kv.Revision) error {
+	view, c := r.open(), r.group
+	end := min(published, view.Revision())
+	if compacted := view.Compacted(); c.revision+1 < compacted {
+		r.pump.cancelCompacted(c, compacted)
+		r.advanceTo(compacted - 1)
+	}
+	if end <= c.revision || c.empty() {
+		return nil
+	}
+	err := view.Events(c.revision+1, func(e kv.Event) bool {
+		revision := e.KV.ModRevision
+		switch {
+		case revision > end:
+			return false
+		case revision > r.revision && r.full():
+			end = r.revision
+			return false
+		}
+		return r.process(&e)
+	})
+	if err = errors.Join(err, r.err); err != nil {
+		r.discard()
+		return err
+	}
+	r.advanceTo(end)
+	return nil
+}
+
+// cancelCompacted cancels the members whose next revision is compacted.
+func (p *pump) cancelCompacted(c *watcherGroup, compacted kv.Revision) {
+	for _, w := range slices.Clone(c.members.items) {
+		if c.next(w) < compacted {
+			p.cancel(w, Response{CompactRevision: compacted})
+		}
+	}
+}
+
+// process processes one event and reports whether to continue: it stops after an error, and when the group has no members
+// left. The members receive the events of a revision together, when the next revision begins or the reading ends.
+func (r *groupRead) process(e *kv.Event) bool {
+	revision := e.KV.ModRevision
+	if revision <= r.group.revision {
+		return true
+	}
+	if revision != r.revision {
+		r.flush()
+		r.revision = revision
+	}
+	r.events++
+	r.bytes += len(e.KV.Key) + len(e.KV.Value)
+	var shared *Event
+	r.group.index.match(e.KV.Key, func(w *watcher) {
+		if revision < w.next || !w.passesFilters(e) || r.err != nil {
+			return
+		}
+		if shared == nil {
+			shared = copyEvent(e)
+		}
+		if w.PrevKV && !shared.prevLoaded {
+			r.err = shared.loadPrev(r.open, r.hub.opts.StreamBytes-r.prevBytes)
+			r.prevBytes += shared.prevBytes()
+			if shared.prevLoaded {
+				r.lookups++
+			}
+		}
+		if len(w.batch) == 0 {
+			r.touched = append(r.touched, w)
+		}
+		w.batch = append(w.batch, shared)
+	})
+	if shared != nil {
+		r.copied = append(r.copied, shared)
+	}
+	return r.err == nil && !r.group.empty()
+}
+
+// flush queues the events of the revision for each watcher. A watcher without room leaves the group and resumes later at
+// this revision. A watcher that cannot receive the revision in a single message is canceled.
+func (r *groupRead) flush() {
+	room := r.hub.hasRoom() // checked without this revision: a revision of any size passes when nothing else is queued
+	r.hub.retain(r.copied)
+	for _, w := range r.touched {
+		switch {
+		case !w.Fragment && len(w.batch) > 1 && w.messageBytes(w.batch) > r.hub.opts.QueueBytes:
+			r.pump.cancel(w, Response{Err: ErrTooLarge})
+		case w.stream.offer(w, w.batch, room):
+			w.progressDue = 0
+		default:
+			r.group.remove(w)
+			w.next = r.revision
+			r.pump.markBehind(w)
+		}
+		w.batch = nil
+	}
+	r.hub.release(r.copied)
+	clear(r.copied) // so that they can be freed before the turn ends
+	r.touched, r.copied, r.prevBytes = r.touched[:0], r.copied[:0], 0
+}
+
+// advanceTo moves the group to a revision up to which everything has been read.
+func (r *groupRead) advanceTo(revision kv.Revision) {
+	r.flush()
+	if revision > r.group.revision {
+		r.group.revision, r.moved = revision, true
+	}
+}
+
+// discard discards the events of a revision that could not be read completely.
+func (r *groupRead) discard() {
+	for _, w := range r.touched {
+		w.batch = nil
+	}
+}

@@ -1,0 +1,232 @@
+package watch
+
+import (
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+var (
+	// ErrClosed: the hub or the stream was closed.
+	ErrClosed = errors.New("watch stream is closed")
+	// ErrDuplicate: the stream already has a watcher with this ID.
+	ErrDuplicate = errors.New("watch ID is already in use on this stream")
+	// ErrEmptyRange: no key can be in the range.
+	ErrEmptyRange = errors.New("watcher range is empty")
+	// ErrTooLarge: the next revision does not fit in one message, and the watcher does not accept fragments.
+	ErrTooLarge = errors.New("the events of the next revision are too large for one message: watch with fragment enabled")
+)
+
+// History is a snapshot of the store. It is used by one goroutine, which closes it.
+type History interface {
+	Revision() kv.Revision
+	Compacted() kv.Revision
+	// Events calls f with the events from a revision on, in order, until f returns false or the snapshot has no more
+	// events. An event is valid only during the call. Events returns kv.ErrCompacted if from < Compacted().
+	Events(from kv.Revision, f func(kv.Event) bool) error
+	// PrevKV returns the version before an event; false if there was none or if it is compacted. The caller owns the
+	// result. PrevKV may be called from within Events.
+	PrevKV(e kv.Event) (kv.KeyValue, bool, error)
+	Close() error
+}
+
+// Options configure a hub and connect it to the store.
+type Options struct {
+	// History opens a snapshot of the store's newest state. It must include everything that has been published with
+	// Hub.Publish.
+	History func() History
+	// Revision and Compacted are the store's current and compact revisions at the start.
+	Revision, Compacted kv.Revision
+	// RingBytes bounds the encoded recent events that are kept in memory while there are watchers; default 64 MiB. Older
+	// events are read from History.
+	RingBytes int
+	// StreamBytes bounds the events queued on one stream; default 4 MiB. A watcher whose events do not fit waits until
+	// half of it is free. StreamBytes also bounds the previous versions that are kept for one revision.
+	StreamBytes int
+	// QueueBytes bounds the events that are queued or being sent on all streams together; an event in several queues
+	// counts once. The default is 256 MiB. The package documentation lists what may exceed it.
+	QueueBytes int64
+	// ProgressInterval is the idle time after which a watcher with Request.Progress receives a progress notification;
+	// default 10 minutes. Rand, if not nil, lengthens each interval by up to a tenth. Only the pump uses Rand.
+	ProgressInterval time.Duration
+	Rand             *rand.Rand
+}
+
+func (o *Options) setDefaults() {
+	if o.RingBytes == 0 {
+		o.RingBytes = 64 << 20
+	}
+	if o.StreamBytes == 0 {
+		o.StreamBytes = 4 << 20
+	}
+	if o.QueueBytes == 0 {
+		o.QueueBytes = 256 << 20
+	}
+	if o.ProgressInterval == 0 {
+		o.ProgressInterval = 10 * time.Minute
+	}
+}
+
+// Hub serves all watchers of one member.
+type Hub struct {
+	opts Options
+	// mu guards what the hub shares with the applier. No I/O or other slow operation runs under it. It is the last lock
+	// to be taken.
+	mu struct {
+		sync.Mutex
+		ring      ring
+		revision  kv.Revision
+		compacted kv.Revision
+		commands  []func(*pump) // run by the pump, in this order
+		streams   set[*Stream]
+		tick      time.Time // the newest one that the pump has not processed
+		closed    bool
+	}
+	notify  chan struct{} // wakes the pump
+	done    chan struct{} // closed to stop the pump
+	stopped chan struct{} // closed when the pump has stopped
+
+	watchers atomic.Int64
+	behind   atomic.Int64
+	queued   atomic.Int64
+	events   atomic.Uint64
+
+	limits limits
+	pump   pump
+}
+
+// New starts a hub. It must be closed.
+func New(o Options) *Hub {
+	h := newHub(o)
+	go h.pump.run()
+	return h
+}
+
+func newHub(o Options) *Hub {
+	o.setDefaults()
+	h := &Hub{opts: o, limits: defaultLimits(), notify: make(chan struct{}, 1), done: make(chan struct{}), stopped: make(chan struct{})}
+	h.mu.ring.max = o.RingBytes
+	h.mu.revision, h.mu.compacted = o.Revision, o.Compacted
+	h.pump.hub, h.pump.synced = h, &watcherGroup{revision: o.Revision}
+	return h
+}
+
+// Publish publishes the changes of a batch. The applier calls it after each batch, in order, once the store shows the batch
+// and before the batch's proposers receive their results. Publish never waits for a watcher or a read.
+func (h *Hub) Publish(c kv.Changes) {
+	h.mu.Lock()
+	h.mu.compacted = c.Compacted
+	switch {
+	case h.watchers.Load() == 0:
+		h.mu.ring.clear() // later watchers that need these events read them from history
+	case c.Switched || c.Revision < h.mu.revision || len(c.Blocks) == 0 && c.Revision > h.mu.revision:
+		h.mu.ring.clear()
+	case c.Revision > h.mu.revision:
+		h.mu.ring.add(newSpan(h.mu.revision, c.Revision, c.Blocks))
+	}
+	h.mu.revision = c.Revision
+	if (c.AuthChanged || c.Switched) && h.watchers.Load() > 0 {
+		h.mu.commands = append(h.mu.commands, (*pump).cancelDenied)
+	}
+	h.mu.Unlock()
+	if h.watchers.Load() > 0 {
+		wake(h.notify)
+	}
+}
+
+// Tick sets the time for progress intervals. The owner calls it about once a second.
+func (h *Hub) Tick(now time.Time) {
+	h.mu.Lock()
+	h.mu.tick = now
+	h.mu.Unlock()
+	if h.watchers.Load() > 0 {
+		wake(h.notify)
+	}
+}
+
+// Close ends all streams with ErrClosed and stops the pump. It waits for the pump's last turn, so no History is open
+// afterwards.
+func (h *Hub) Close() {
+	h.mu.Lock()
+	closed := h.mu.closed
+	h.mu.closed = true
+	streams := h.mu.streams.take()
+	h.mu.Unlock()
+	for _, s := range streams {
+		s.fail(ErrClosed)
+	}
+	if !closed {
+		close(h.done)
+	}
+	<-h.stopped
+}
+
+// Stats are the hub's counters. Each value is exact, but the values are not taken at the same instant.
+type Stats struct {
+	Streams   int
+	Watchers  int
+	Behind    int    // watchers that have not caught up with the newest events
+	Events    uint64 // events taken from streams since the start
+	RingBytes int
+	// QueuedBytes is the size of all queued events; an event in several queues counts once.
+	QueuedBytes int64
+}
+
+// Stats returns the current counters. It may be called by several goroutines.
+func (h *Hub) Stats() Stats {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return Stats{
+		Streams: len(h.mu.streams.items), Watchers: int(h.watchers.Load()), Behind: int(h.behind.Load()),
+		Events: h.events.Load(), RingBytes: h.mu.ring.bytes, QueuedBytes: h.queued.Load(),
+	}
+}
+
+func (h *Hub) revision() kv.Revision {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.revision
+}
+
+// admit sets the first revision of a new watcher and passes the watcher to the pump. It returns false if the hub is
+// closed.
+func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.mu.closed {
+		return 0, false
+	}
+	w.next = w.Start
+	if w.Start == 0 {
+		w.next = h.mu.revision + 1
+	}
+	h.watchers.Add(1)
+	h.mu.commands = append(h.mu.commands, func(p *pump) { p.startWatcher(w) })
+	wake(h.notify)
+	return h.mu.revision, true
+}
+
+// removeStream removes a stream that has ended, and its watchers.
+func (h *Hub) removeStream(s *Stream) {
+	h.mu.Lock()
+	h.mu.streams.remove(s)
+	h.mu.Unlock()
+	h.enqueue(func(p *pump) {
+		for _, w := range s.takeWatchers() {
+			p.remove(w)
+		}
+		p.progressRequests.remove(s)
+	})
+}
+
+// enqueue makes the pump run a command, after those that were queued before.
+func (h *Hub) enqueue(command func(*pump)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.commands = append(h.mu.commands, command)
+	wake(h.notify)
+}

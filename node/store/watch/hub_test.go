@@ -1,0 +1,604 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+func never() bool { return false }
+
+// fixture is a hub with one stream. The test calls the pump's turns itself.
+type fixture struct {
+	*testing.T
+	hub    *Hub
+	store  *store
+	stream *Stream
+}
+
+func newFixture(t *testing.T, o Options) *fixture {
+	b := &fixture{T: t, store: newStore()}
+	o.History, o.Revision = b.store.view, 1
+	b.hub = newHub(o)
+	b.stream = b.hub.Stream()
+	return b
+}
+
+func (b *fixture) runUntilIdle() {
+	b.Helper()
+	for range 10_000 {
+		if !b.hub.pump.turn() {
+			return
+		}
+	}
+	b.Fatal("the pump still has work after 10,000 turns")
+}
+
+func (b *fixture) write(changes ...kv.KeyValue) { b.hub.Publish(b.store.write(never, changes)) }
+
+func (b *fixture) watch(r Request) int64 {
+	b.Helper()
+	id, err := b.stream.Watch(context.Background(), r)
+	if err != nil {
+		b.Fatal(err)
+	}
+	return id
+}
+
+// responses returns the responses on the stream as text, one line each, until nothing is queued.
+func (b *fixture) responses() []string {
+	b.Helper()
+	b.runUntilIdle()
+	var lines []string
+	for range 10_000 {
+		r, ok, err := b.stream.take()
+		if err != nil {
+			return append(lines, "ended: "+err.Error())
+		}
+		if !ok {
+			return lines
+		}
+		lines = append(lines, describe(r))
+		b.runUntilIdle()
+	}
+	b.Fatal("the stream does not end")
+	return nil
+}
+
+func describe(r Response) string {
+	line := fmt.Sprintf("%d@%d", r.ID, r.Revision)
+	if r.Created {
+		line += " created"
+	}
+	if r.Canceled {
+		line += " canceled"
+	}
+	if r.CompactRevision != 0 {
+		line += fmt.Sprintf(" compacted %d", r.CompactRevision)
+	}
+	if r.Err != nil {
+		line += " " + r.Err.Error()
+	}
+	for _, e := range r.Events {
+		line += fmt.Sprintf(" %s=%s/%d", e.KV.Key, e.KV.Value, e.KV.ModRevision)
+		if r.Request.PrevKV && e.Prev != nil {
+			line += fmt.Sprintf("(%s/%d)", e.Prev.Value, e.Prev.ModRevision)
+		}
+	}
+	return line
+}
+
+func (b *fixture) wantResponses(want ...string) {
+	b.Helper()
+	if got := b.responses(); !slices.Equal(got, want) {
+		b.Errorf("got   %q\nwant  %q", got, want)
+	}
+}
+
+// wantUnordered is like wantResponses, but ignores the order: the order among watchers of the same event is not defined.
+func (b *fixture) wantUnordered(want ...string) {
+	b.Helper()
+	got := b.responses()
+	slices.Sort(got)
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
+		b.Errorf("got   %q\nwant  %q", got, want)
+	}
+}
+
+func TestWatchIDsMatchEtcd(t *testing.T) {
+	b := newFixture(t, Options{})
+	for _, want := range []int64{0, 1} {
+		if id := b.watch(Request{Key: key(1)}); id != want {
+			t.Errorf("given %d, want %d", id, want)
+		}
+	}
+	if id := b.watch(Request{Key: key(1), ID: 2}); id != 2 {
+		t.Errorf("asked for 2, given %d", id)
+	}
+	if id := b.watch(Request{Key: key(1)}); id != 3 {
+		t.Errorf("given %d beside 0, 1 and 2, want 3", id)
+	}
+	if _, err := b.stream.Watch(context.Background(), Request{Key: key(1), ID: 2}); !errors.Is(err, ErrDuplicate) {
+		t.Errorf("2 again: %v", err)
+	}
+	for _, r := range []Request{{Key: key(2), End: key(1)}, {Key: key(2), End: key(2)}} {
+		if _, err := b.stream.Watch(context.Background(), r); !errors.Is(err, ErrEmptyRange) {
+			t.Errorf("range %q: %v", r.Key, err)
+		}
+	}
+	if _, err := b.stream.Watch(context.Background(), Request{Key: key(2), Start: -1}); !errors.Is(err, kv.ErrCompacted) {
+		t.Errorf("negative start: %v", err)
+	}
+	if ok, err := b.stream.Cancel(context.Background(), 2); !ok || err != nil {
+		t.Errorf("cancel: %v, %v", ok, err)
+	}
+	if ok, err := b.stream.Cancel(context.Background(), 2); ok || err != nil {
+		t.Errorf("cancel again: %v, %v", ok, err)
+	}
+	if err := b.stream.Reject(context.Background(), ErrEmptyRange); err != nil {
+		t.Error(err)
+	}
+	b.wantResponses("0@1 created", "1@1 created", "2@1 created", "3@1 created", "2@1 canceled", "-1@1 created canceled watcher range is empty")
+}
+
+func TestOneResponsePerRevision(t *testing.T) {
+	b := newFixture(t, Options{})
+	all := Request{Key: []byte{0}, End: []byte{0}, PrevKV: true}
+	b.watch(all)
+	noPut, noDelete := all, Request{Key: key(0), End: key(9), NoDelete: true}
+	noPut.NoPut = true
+	b.watch(noPut)
+	b.watch(noDelete)
+	b.wantUnordered("0@1 created", "1@1 created", "2@1 created")
+	b.write(put(1, "a"), put(2, "b"))
+	b.wantUnordered("0@2 k001=a/2 k002=b/2", "2@2 k001=a/2 k002=b/2")
+	b.write(del(1))
+	b.wantUnordered("0@3 k001=/3(a/2)", "1@3 k001=/3(a/2)")
+	b.write(put(1, "c"), del(2))
+	b.wantUnordered("0@4 k001=c/4 k002=/4(b/2)", "1@4 k002=/4(b/2)", "2@4 k001=c/4")
+}
+
+func TestRevisionsAreNotMergedAcrossProgress(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.watch(Request{Key: key(1)})
+	b.write(put(1, "a"))
+	b.write(put(1, "b"))
+	b.runUntilIdle()
+	b.stream.Progress()
+	b.runUntilIdle()
+	b.write(put(1, "c"))
+	b.wantResponses("0@1 created", "0@3 k001=a/2 k001=b/3", "-1@3", "0@4 k001=c/4")
+}
+
+func TestStartRevisions(t *testing.T) {
+	b := newFixture(t, Options{})
+	for _, v := range []string{"a", "b", "c"} {
+		b.write(put(1, v))
+	}
+	b.hub.Publish(b.store.compact(3))
+	for _, start := range []kv.Revision{2, 3, 4, 5, 6, 0} {
+		b.watch(Request{Key: key(1), ID: 10 + int64(start), Start: start, PrevKV: true})
+	}
+	b.stream.Progress()
+	b.wantUnordered("10@4 created", "12@4 canceled compacted 3", "12@4 created", "13@4 created", "13@4 k001=b/3 k001=c/4(b/3)",
+		"14@4 created", "14@4 k001=c/4(b/3)", "15@4 created", "16@4 created")
+	b.write(put(1, "d"))
+	b.wantUnordered("10@5 k001=d/5(c/4)", "13@5 k001=d/5(c/4)", "14@5 k001=d/5(c/4)", "15@5 k001=d/5(c/4)")
+	b.write(put(1, "e"))
+	if received := b.responses(); len(received) != 6 || received[5] != "-1@6" {
+		t.Errorf("got %q, want five events and then the progress that waited for the last watcher", received)
+	}
+}
+
+// After the store has switched to another state, a watcher continues from history. A watcher with a future start revision
+// receives nothing early.
+func TestStoreSwitch(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.watch(Request{Key: key(1)})
+	b.watch(Request{Key: key(1), Start: 6, Progress: true})
+	b.write(put(1, "a"))
+	b.wantResponses("0@1 created", "1@1 created", "0@2 k001=a/2")
+	for _, v := range []string{"b", "c"} {
+		b.store.write(never, []kv.KeyValue{put(1, v)})
+	}
+	b.hub.Publish(kv.Changes{Revision: 4, Switched: true})
+	b.stream.Progress()
+	b.hub.Tick(time.Unix(1, 0))
+	b.runUntilIdle()
+	b.hub.Tick(time.Unix(1e6, 0))
+	b.wantResponses("0@4 k001=b/3 k001=c/4")
+	b.store.write(never, []kv.KeyValue{put(1, "d")}, []kv.KeyValue{put(1, "e")}, []kv.KeyValue{put(2, "x")})
+	b.store.compact(6)
+	b.hub.Publish(kv.Changes{Revision: 7, Compacted: 6, Switched: true})
+	b.wantResponses("0@7 canceled compacted 6", "1@6 k001=e/6", "-1@7")
+}
+
+func TestProgressOnlyWhenIdle(t *testing.T) {
+	b := newFixture(t, Options{ProgressInterval: time.Minute})
+	b.watch(Request{Key: key(1), Progress: true})
+	b.watch(Request{Key: key(2)})
+	at := time.Unix(1e9, 0)
+	tick := func(d time.Duration) {
+		at = at.Add(d)
+		b.hub.Tick(at)
+		b.runUntilIdle()
+	}
+	tick(0)
+	b.wantResponses("0@1 created", "1@1 created")
+	tick(59 * time.Second)
+	b.wantResponses()
+	b.write(put(2, "a"))
+	tick(time.Second)
+	b.wantResponses("1@2 k002=a/2")
+	tick(time.Second)
+	b.wantResponses("0@2")
+	tick(59 * time.Second)
+	b.write(put(1, "b"))
+	b.wantResponses("0@3 k001=b/3")
+	tick(time.Second)
+	b.wantResponses()
+	tick(59 * time.Second)
+	b.wantResponses()
+	tick(time.Second)
+	tick(time.Hour)
+	tick(time.Hour) // the client has not read the last notification: no second one is queued
+	b.wantResponses("0@3")
+}
+
+// A client may request progress again and again, as a Kubernetes API server does ten times a second while it waits. It
+// receives responses although the store is always ahead of the watchers: each response answers the oldest open request.
+func TestRepeatedProgressRequests(t *testing.T) {
+	const ahead, rounds = 5, 40
+	b := newFixture(t, Options{})
+	b.hub.limits.bytes = 1 // one revision a turn
+	b.watch(Request{Key: key(1)})
+	b.wantResponses("0@1 created")
+	for range ahead {
+		b.write(put(2, "a"))
+	}
+	received := kv.Revision(0)
+	for i := range rounds {
+		b.write(put(2, "a"))
+		b.stream.Progress()
+		b.hub.pump.turn()
+		for {
+			r, ok, err := b.stream.take()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !ok {
+				break
+			}
+			received = r.Revision
+		}
+		if synced := b.hub.pump.synced.revision; i >= 2*ahead && received < synced-2*ahead {
+			t.Fatalf("round %d: received progress up to %d, the watchers are at %d", i, received, synced)
+		}
+	}
+	b.runUntilIdle()
+	if r, ok, _ := b.stream.take(); !ok || r.ID != -1 || r.Revision != 1+ahead+rounds {
+		t.Errorf("at rest: %+v (%v), want progress of all", r, ok)
+	}
+}
+
+func TestNoProgressWithoutWatchers(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.stream.Progress()
+	b.wantResponses()
+	b.watch(Request{Key: key(1)})
+	b.stream.Progress()
+	b.stream.Progress()
+	b.wantResponses("0@1 created", "-1@1")
+}
+
+// A slow stream queues at most its budget. The events that it takes are at most that far behind.
+func TestSlowStreamReadsHistory(t *testing.T) {
+	const value = 1000
+	b := newFixture(t, Options{StreamBytes: 10 * value, RingBytes: 5 * value})
+	b.watch(Request{Key: key(1)})
+	for range 300 {
+		b.write(put(1, string(make([]byte, value))))
+		b.runUntilIdle()
+		if b.stream.mu.bytes > 10*value {
+			t.Fatalf("%d bytes are queued", b.stream.mu.bytes)
+		}
+	}
+	if s := b.hub.Stats(); s.Behind != 1 || s.RingBytes > 5*value || s.RingBytes == 0 {
+		t.Errorf("%+v", s)
+	}
+	next := kv.Revision(2)
+	for range 1000 {
+		r, ok, err := b.stream.take()
+		if err != nil || !ok {
+			break
+		}
+		for _, e := range r.Events {
+			if e.KV.ModRevision != next {
+				t.Fatalf("revision %d, want %d", e.KV.ModRevision, next)
+			}
+			next++
+		}
+		b.runUntilIdle()
+	}
+	if s := b.hub.Stats(); next != 302 || s.Behind != 0 || s.QueuedBytes != 0 || s.Events != 300 {
+		t.Errorf("at the end: next %d, %+v", next, s)
+	}
+}
+
+// A response larger than every budget is still delivered.
+func TestResponseLargerThanLimits(t *testing.T) {
+	b := newFixture(t, Options{StreamBytes: 10, QueueBytes: 10, RingBytes: 10})
+	b.watch(Request{Key: key(1)})
+	b.watch(Request{Key: key(1)})
+	b.write(put(1, "much more than fits"))
+	b.write(put(1, "and again"))
+	b.wantUnordered("0@1 created", "1@1 created", "0@2 k001=much more than fits/2", "1@2 k001=much more than fits/2",
+		"0@3 k001=and again/3", "1@3 k001=and again/3")
+}
+
+func TestNoDecodingWithoutWatchers(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.hub.Publish(kv.Changes{Revision: 2, Blocks: [][]byte{{0xff, 0xff}}}) // not a valid block: reading it fails
+	b.runUntilIdle()
+	b.watch(Request{Key: key(1)})
+	b.wantResponses("0@2 created")
+}
+
+// A read error ends only the streams that need the unreadable events.
+func TestReadErrorEndsStream(t *testing.T) {
+	broken := errors.New("broken disk")
+	b := newFixture(t, Options{})
+	b.write(put(1, "a"))
+	other := b.hub.Stream()
+	if _, err := other.Watch(context.Background(), Request{Key: key(1)}); err != nil {
+		t.Fatal(err)
+	}
+	b.runUntilIdle()
+	b.hub.mu.ring.clear()
+	b.store.fail(broken)
+	b.watch(Request{Key: key(1), Start: 2})
+	b.wantResponses("ended: broken disk")
+	if _, err := b.stream.Watch(context.Background(), Request{Key: key(1)}); !errors.Is(err, broken) {
+		t.Errorf("watch on an ended stream: %v", err)
+	}
+	b.store.fail(nil)
+	b.write(put(1, "b"))
+	b.runUntilIdle()
+	for _, want := range []string{"0@2 created", "0@3 k001=b/3"} {
+		if r, ok, err := other.take(); !ok || err != nil || describe(r) != want {
+			t.Errorf("the other stream: %v, %v, %v; want %s", r, ok, err, want)
+		}
+	}
+	if s := b.hub.Stats(); s.Watchers != 1 || s.Streams != 1 || b.store.opened() != 0 {
+		t.Errorf("%+v, %d views are open", s, b.store.opened())
+	}
+	// A corrupt block in the ring has the same effect.
+	b.hub.Publish(kv.Changes{Revision: 4, Blocks: [][]byte{{0xff, 0xff}}})
+	b.runUntilIdle()
+	if _, _, err := other.take(); !errors.Is(err, kv.ErrCorrupt) {
+		t.Errorf("a damaged block: %v", err)
+	}
+}
+
+// A client that sends requests without reading has to wait. The queue of responses stays bounded.
+func TestRequestsWaitForUnreadResponses(t *testing.T) {
+	b := newFixture(t, Options{})
+	for range maxControls {
+		b.watch(Request{Key: key(1)})
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	if _, err := b.stream.Watch(ctx, Request{Key: key(1)}); !errors.Is(err, context.Canceled) {
+		t.Errorf("one more: %v", err)
+	}
+	const callers = 3
+	errs := make(chan error, callers)
+	for range callers {
+		go func() {
+			_, err := b.stream.Watch(context.Background(), Request{Key: key(1)})
+			errs <- err
+		}()
+	}
+	for range maxControls + callers {
+		if _, err := b.stream.Next(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range callers {
+		if err := <-errs; err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// A watcher whose events are all in the ring does not wait for watchers that read the whole history.
+func TestRingReadersDoNotWaitForHistory(t *testing.T) {
+	b := newFixture(t, Options{RingBytes: 3000})
+	b.watch(Request{Key: key(2)}) // without a watcher the ring is empty
+	for range 1000 {
+		b.write(put(1, "a"))
+	}
+	b.runUntilIdle()
+	b.hub.limits = limits{events: 1, bytes: 1, lookups: 1, catchUpGroups: 1}
+	b.watch(Request{Key: key(1), Start: 2})
+	b.hub.pump.turn()
+	near := b.hub.Stream()
+	if _, err := near.Watch(context.Background(), Request{Key: key(1), Start: 1000}); err != nil {
+		t.Fatal(err)
+	}
+	for range 20 {
+		b.hub.pump.turn()
+	}
+	if n := len(near.mu.items); n != 2 {
+		t.Errorf("%d answers are queued for a watcher of the newest events, want 2", n)
+	}
+	if s := b.hub.Stats(); s.Behind != 1 {
+		t.Errorf("%+v, want one behind", s)
+	}
+}
+
+// The ring is empty while there are no watchers. A watcher that needs events from that time reads them from history.
+func TestRingIsEmptyWithoutWatchers(t *testing.T) {
+	b := newFixture(t, Options{})
+	holds := func(want bool) {
+		t.Helper()
+		b.write(put(1, "a"))
+		b.hub.pump.turn()
+		if s := b.hub.Stats(); s.RingBytes > 0 != want {
+			t.Errorf("%d watchers, and the ring has %d bytes", s.Watchers, s.RingBytes)
+		}
+	}
+	holds(false)
+	b.watch(Request{Key: key(1), Start: 2})
+	holds(true)
+	b.runUntilIdle()
+	if received := strings.Count(strings.Join(b.responses(), " "), "=a/"); received != 2 {
+		t.Errorf("received %d revisions, want 2", received)
+	}
+	b.stream.Close()
+	b.hub.pump.turn()
+	holds(false)
+}
+
+// A catch-up group picks up the waiting watchers that it reaches. They do not each read the whole history.
+func TestCatchUpGroupCollectsWatchers(t *testing.T) {
+	const revisions, watchers = 400, 39
+	b := newFixture(t, Options{RingBytes: 1})
+	b.hub.limits = limits{events: 4, bytes: 1 << 20, lookups: 100, catchUpGroups: 1, joinDistance: 4}
+	for range revisions {
+		b.write(put(1, "a"))
+	}
+	for i := range watchers {
+		b.watch(Request{Key: key(1), Start: kv.Revision(2 + 10*i)})
+	}
+	turns := 0
+	for b.hub.pump.turn() {
+		if turns++; turns > 2*revisions/4 {
+			t.Fatalf("%d turns of 4 revisions for %d revisions, and %d watchers are still behind", turns, revisions, b.hub.Stats().Behind)
+		}
+	}
+	received := b.responses()
+	for i := range watchers {
+		if received[i] != fmt.Sprintf("%d@%d created", i, revisions+1) {
+			t.Errorf("got %s", received[i])
+		}
+	}
+	got := 0
+	for _, line := range received[watchers:] {
+		got += strings.Count(line, "=a/")
+	}
+	if want := watchers*revisions - 10*watchers*(watchers-1)/2; got != want {
+		t.Errorf("%d events, want %d", got, want)
+	}
+}
+
+// Looking up a previous version takes far longer than reading an event, so the number of lookups in a turn is limited.
+func TestPreviousVersionLookupsPerTurn(t *testing.T) {
+	const revisions, seeks = 100, 8
+	for _, ring := range []int{1, 1 << 20} {
+		b := newFixture(t, Options{RingBytes: ring})
+		b.hub.limits.lookups = seeks
+		b.watch(Request{Key: key(2)}) // without a watcher the ring is empty
+		for range revisions {
+			b.write(put(1, "a"))
+		}
+		b.watch(Request{Key: key(1), Start: 2, PrevKV: true})
+		before, turns := 0, 0
+		for b.hub.pump.turn() {
+			turns++
+			after := b.store.lookups()
+			if after-before > seeks {
+				t.Errorf("ring of %d bytes: turn %d looked up %d versions, want at most %d", ring, turns, after-before, seeks)
+			}
+			before = after
+		}
+		if before != revisions-1 {
+			t.Errorf("ring of %d bytes: %d versions were looked up, want %d", ring, before, revisions-1)
+		}
+		if received := strings.Count(strings.Join(b.responses(), " "), "=a/"); received != revisions {
+			t.Errorf("ring of %d bytes: received %d revisions, want %d", ring, received, revisions)
+		}
+	}
+}
+
+// A catch-up group may overtake the synced group if the synced group has read less of the ring in the meantime.
+// Watchers then join a synced group that is behind them, either when the group is merged or when one of them had no
+// room in its stream.
+func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
+	for _, budget := range []int{1 << 20, 2500} {
+		b := newFixture(t, Options{RingBytes: 1500, StreamBytes: budget})
+		b.hub.limits = limits{events: 100, bytes: 95, lookups: 100, catchUpGroups: 1} // one span of the ring, or 20 events of history
+		other := b.hub.Stream()
+		if _, err := other.Watch(context.Background(), Request{Key: key(2)}); err != nil {
+			t.Fatal(err)
+		}
+		for range 10 {
+			b.write(put(1, "a"))
+		}
+		b.runUntilIdle()
+		b.watch(Request{Key: key(1), Start: 2})
+		if r, ok, _ := b.stream.take(); !ok || !r.Created {
+			t.Fatalf("%+v instead of created", r)
+		}
+		for range 8 {
+			b.write(put(1, "b"))
+		}
+		b.hub.pump.turn()
+		next, answers := kv.Revision(2), 0
+		for range 100 {
+			r, ok, err := b.stream.take()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, e := range r.Events {
+				if e.KV.ModRevision != next {
+					t.Fatalf("budget %d: revision %d, want %d", budget, e.KV.ModRevision, next)
+				}
+				next++
+			}
+			if ok {
+				answers++
+			}
+			if synced := b.hub.pump.synced.revision; answers == 1 && synced >= next {
+				t.Fatalf("budget %d: the synced group is at %d and was not overtaken at %d", budget, synced, next)
+			}
+			if !b.hub.pump.turn() && !ok {
+				break
+			}
+		}
+		if s := b.hub.Stats(); next != 20 || s.Behind != 0 {
+			t.Errorf("budget %d: received up to %d, want 20; %+v", budget, next, s)
+		}
+	}
+}
+
+// Events that are being sent to a client count as queued until the next response is taken.
+func TestEventsCountUntilSent(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.watch(Request{Key: key(1)})
+	b.wantResponses("0@1 created")
+	b.write(put(1, "value"))
+	b.runUntilIdle()
+	if _, ok, err := b.stream.take(); !ok || err != nil || b.hub.queued.Load() == 0 {
+		t.Fatalf("%d bytes are queued while an event is sent: %v, %v", b.hub.queued.Load(), ok, err)
+	}
+	if _, ok, err := b.stream.take(); ok || err != nil || b.hub.queued.Load() != 0 {
+		t.Fatalf("%d bytes are queued after everything was sent: %v, %v", b.hub.queued.Load(), ok, err)
+	}
+	b.write(put(1, "value"))
+	b.runUntilIdle()
+	if _, ok, err := b.stream.take(); !ok || err != nil {
+		t.Fatal(ok, err)
+	}
+	b.stream.Close()
+	if n := b.hub.queued.Load(); n != 0 {
+		t.Errorf("%d bytes are queued after the stream's end", n)
+	}
+}

@@ -1,0 +1,116 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/store/kv"
+)
+
+const (
+	largeKeys    = 100
+	previousSize = 10_000
+	// keptBytes is the limit for the previous versions kept for one revision, messageBytes the limit for one message.
+	keptBytes    = 5 * previousSize
+	messageBytes = 20 * previousSize
+)
+
+// deleteLarge writes large values, calls watch to add watchers, and deletes all values in one revision.
+func deleteLarge(t *testing.T, watch func(*fixture)) *fixture {
+	b := newFixture(t, Options{StreamBytes: keptBytes, QueueBytes: messageBytes})
+	var puts, deletions []kv.KeyValue
+	for i := range largeKeys {
+		puts = append(puts, put(i, strings.Repeat("x", previousSize)))
+		deletions = append(deletions, del(i))
+	}
+	b.write(puts...)
+	watch(b)
+	b.write(deletions...)
+	b.runUntilIdle()
+	return b
+}
+
+// readPrevious takes the next response, which must have events, and reads the previous version of each.
+func (b *fixture) readPrevious(s *Stream) (events int) {
+	b.Helper()
+	r, ok, err := s.take()
+	if !ok || err != nil {
+		b.Fatalf("%v, %v instead of events", ok, err)
+	}
+	for _, e := range r.Events {
+		prev, err := s.Previous(e)
+		if err != nil || prev == nil || len(prev.Value) != previousSize || string(prev.Key) != string(e.KV.Key) {
+			b.Fatalf("previous version of %s: %+v, %v", e.KV.Key, prev, err)
+		}
+	}
+	return len(r.Events)
+}
+
+// Whatever a revision deletes, its previous versions take a bounded amount of memory while it waits to be sent, and every
+// watcher receives all of them.
+func TestPreviousVersionsAreBounded(t *testing.T) {
+	var streams []*Stream
+	b := deleteLarge(t, func(b *fixture) {
+		for range 3 {
+			s := b.hub.Stream()
+			if _, err := s.Watch(context.Background(), Request{Key: key(0), End: []byte{0}, PrevKV: true, Fragment: true}); err != nil {
+				t.Fatal(err)
+			}
+			if r, ok, err := s.take(); !ok || err != nil || !r.Created {
+				t.Fatalf("%+v, %v, %v instead of created", r, ok, err)
+			}
+			streams = append(streams, s)
+		}
+	})
+	maxBytes := int64(keptBytes + largeKeys*(eventOverhead+len(key(0))))
+	if queued := b.hub.Stats().QueuedBytes; queued > maxBytes {
+		t.Errorf("%d bytes are queued, want at most %d", queued, maxBytes)
+	}
+	for _, s := range streams {
+		if n := b.readPrevious(s); n != largeKeys {
+			t.Errorf("%d events, want %d", n, largeKeys)
+		}
+	}
+	if b.store.opened() != 0 {
+		t.Errorf("%d views are open", b.store.opened())
+	}
+}
+
+// A watcher that does not accept fragments is canceled at a revision that does not fit in one message, and receives
+// nothing later. A watcher that needs little of the same revision receives it.
+func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
+	var few *Stream
+	b := deleteLarge(t, func(b *fixture) {
+		b.watch(Request{Key: key(0), End: []byte{0}, PrevKV: true})
+		b.watch(Request{Key: key(0), End: []byte{0}})
+		few = b.hub.Stream()
+		if _, err := few.Watch(context.Background(), Request{Key: key(largeKeys - 10), End: []byte{0}, PrevKV: true}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	b.write(put(1, "later"))
+	canceled := false
+	for range 5 {
+		b.runUntilIdle()
+		r, ok, err := b.stream.take()
+		switch {
+		case err != nil:
+			t.Fatal(err)
+		case ok && r.Canceled:
+			canceled = r.ID == 0 && errors.Is(r.Err, ErrTooLarge)
+		case len(r.Events) > 0 && r.ID == 0:
+			t.Errorf("the watcher of previous versions got %d events", len(r.Events))
+		}
+	}
+	if !canceled || b.hub.Stats().Watchers != 2 {
+		t.Errorf("canceled: %v; %d watchers are left, want 2", canceled, b.hub.Stats().Watchers)
+	}
+	if r, ok, err := few.take(); !ok || err != nil || !r.Created {
+		t.Fatalf("%+v, %v, %v instead of created", r, ok, err)
+	}
+	if n := b.readPrevious(few); n != 10 {
+		t.Errorf("%d events, want 10", n)
+	}
+}

@@ -1,0 +1,463 @@
+package watch
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// store simulates the store: all events ever written, and which of them can still be read.
+type store struct {
+	mu struct {
+		sync.Mutex
+		all       []kv.Event
+		revision  kv.Revision
+		compacted kv.Revision
+		open      int
+		lookups   int
+		err       error // returned by reads
+	}
+}
+
+func newStore() *store {
+	s := &store{}
+	s.mu.revision = 1
+	return s
+}
+
+// write appends revisions, one for each list of changes, and returns what the applier publishes. A change sets a key, or
+// deletes it if the value is nil. cut decides whether a block ends before an event.
+func (s *store) write(cut func() bool, revisions ...[]kv.KeyValue) kv.Changes {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var blocks [][]byte
+	var block []byte
+	last := kv.Revision(0)
+	for _, changes := range revisions {
+		s.mu.revision++
+		for _, c := range changes {
+			e := s.eventLocked(c)
+			s.mu.all = append(s.mu.all, e)
+			if len(block) > 0 && cut() {
+				blocks, block, last = append(blocks, block), nil, 0
+			}
+			block = kv.AppendEvent(block, last, &e)
+			last = e.KV.ModRevision
+		}
+	}
+	return kv.Changes{Revision: s.mu.revision, Compacted: s.mu.compacted, Blocks: append(blocks, block)}
+}
+
+func (s *store) eventLocked(c kv.KeyValue) kv.Event {
+	e := kv.Event{KV: kv.KeyValue{Key: c.Key, ModRevision: s.mu.revision}}
+	prev := newestBefore(s.mu.all, c.Key, s.mu.revision)
+	if prev != nil {
+		e.PrevRevision = prev.KV.ModRevision
+	}
+	if c.Value == nil {
+		return e
+	}
+	e.KV.Value, e.KV.CreateRevision, e.KV.Version = c.Value, s.mu.revision, 1
+	if prev != nil && !prev.Deletion() {
+		e.KV.CreateRevision, e.KV.Version = prev.KV.CreateRevision, prev.KV.Version+1
+	}
+	return e
+}
+
+func newestBefore(all []kv.Event, key []byte, revision kv.Revision) *kv.Event {
+	for i := len(all) - 1; i >= 0; i-- {
+		if all[i].KV.ModRevision < revision && bytes.Equal(all[i].KV.Key, key) {
+			return &all[i]
+		}
+	}
+	return nil
+}
+
+func (s *store) compact(at kv.Revision) kv.Changes {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.compacted = at
+	return kv.Changes{Revision: s.mu.revision, Compacted: at}
+}
+
+func (s *store) revisions() (revision, compacted kv.Revision) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.revision, s.mu.compacted
+}
+
+func (s *store) allEvents() []kv.Event {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.all
+}
+
+func (s *store) fail(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.err = err
+}
+
+// lookups is the number of previous versions that were looked up.
+func (s *store) lookups() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.lookups
+}
+
+func (s *store) opened() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.open
+}
+
+// view is a snapshot of the store.
+type view struct {
+	store               *store
+	all                 []kv.Event
+	revision, compacted kv.Revision
+	err                 error
+}
+
+func (s *store) view() History {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.open++
+	return &view{store: s, all: s.mu.all, revision: s.mu.revision, compacted: s.mu.compacted, err: s.mu.err}
+}
+
+func (v *view) Revision() kv.Revision  { return v.revision }
+func (v *view) Compacted() kv.Revision { return v.compacted }
+
+func (v *view) Close() error {
+	v.store.mu.Lock()
+	defer v.store.mu.Unlock()
+	v.store.mu.open--
+	return nil
+}
+
+// Events overwrites each key and value after the call, to detect callers that keep them.
+func (v *view) Events(from kv.Revision, f func(kv.Event) bool) error {
+	if v.err != nil {
+		return v.err
+	}
+	if from < v.compacted {
+		return kv.ErrCompacted
+	}
+	i, _ := slices.BinarySearchFunc(v.all, from, func(e kv.Event, r kv.Revision) int { return cmp.Compare(e.KV.ModRevision, r) })
+	for _, e := range v.all[i:] {
+		e.KV.Key, e.KV.Value = slices.Clone(e.KV.Key), slices.Clone(e.KV.Value)
+		more := f(e)
+		for _, b := range [][]byte{e.KV.Key, e.KV.Value} {
+			for i := range b {
+				b[i] = '!'
+			}
+		}
+		if !more {
+			return nil
+		}
+	}
+	return nil
+}
+
+func (v *view) PrevKV(e kv.Event) (kv.KeyValue, bool, error) {
+	v.store.mu.Lock()
+	v.store.mu.lookups++
+	v.store.mu.Unlock()
+	if v.err != nil {
+		return kv.KeyValue{}, false, v.err
+	}
+	if e.KV.ModRevision-1 < v.compacted {
+		return kv.KeyValue{}, false, nil
+	}
+	prev := newestBefore(v.all, e.KV.Key, e.KV.ModRevision)
+	if prev == nil || prev.Deletion() {
+		return kv.KeyValue{}, false, nil
+	}
+	return prev.KV, true, nil
+}
+
+// matchesRequest matches an event against a request in the simplest way.
+func matchesRequest(r *Request, e *kv.Event) bool {
+	key := r.Key
+	if len(key) == 0 {
+		key = []byte{0}
+	}
+	in := bytes.Equal(e.KV.Key, key)
+	switch {
+	case string(r.End) == "\x00":
+		in = bytes.Compare(e.KV.Key, key) >= 0
+	case len(r.End) > 0:
+		in = bytes.Compare(e.KV.Key, key) >= 0 && bytes.Compare(e.KV.Key, r.End) < 0
+	}
+	return in && (e.Deletion() && !r.NoDelete || !e.Deletion() && !r.NoPut)
+}
+
+// expectation is what one watcher has to receive.
+type expectation struct {
+	id          int64
+	request     Request
+	next        kv.Revision // lower revisions have certainly been delivered or are not requested
+	created     kv.Revision // the revision of its created response; 0 is unknown
+	createdSeen bool        // the created response has arrived
+	canceled    bool        // by the client
+	stale       bool        // its start revision was compacted
+}
+
+// expected returns the events that the watcher has to receive from its next revision up to r.
+func (x *expectation) expected(all []kv.Event, r kv.Revision) []kv.Event {
+	var out []kv.Event
+	i, _ := slices.BinarySearchFunc(all, x.next, func(e kv.Event, r kv.Revision) int { return cmp.Compare(e.KV.ModRevision, r) })
+	for ; i < len(all) && all[i].KV.ModRevision <= r; i++ {
+		if matchesRequest(&x.request, &all[i]) {
+			out = append(out, all[i])
+		}
+	}
+	return out
+}
+
+// client reads one stream and checks every response.
+type client struct {
+	stream       *Stream
+	store        *store
+	live         map[int64]*expectation
+	requestedAt  kv.Revision // the published revision at its last progress request
+	lastProgress kv.Revision // the revision of the last progress response
+	got          int         // events received
+	compacted    int         // watchers canceled because of a compaction
+	large        int         // watchers canceled with ErrTooLarge
+	// deferred counts the events whose previous version was deferred.
+	deferred int
+	reason   error
+}
+
+// check checks one response against the store.
+func (c *client) check(r Response) error {
+	x := c.live[r.ID]
+	if published := c.stream.hub.revision(); r.Revision > published {
+		return fmt.Errorf("%s, but only %d was published", describe(r), published)
+	}
+	switch {
+	case r.ID == -1:
+		return c.checkProgress(r)
+	case x == nil:
+		return fmt.Errorf("answer for watcher %d, which does not exist: %+v", r.ID, r)
+	case r.Created:
+		if x.created == 0 && x.request.Start == 0 {
+			x.next = r.Revision + 1
+		}
+		if x.createdSeen || x.created > 0 && r.Revision != x.created {
+			return fmt.Errorf("watcher %d created at %d, want once and at %d", r.ID, r.Revision, x.created)
+		}
+		x.createdSeen = true
+		return nil
+	case !x.createdSeen:
+		return fmt.Errorf("watcher %d: %+v before it was created", r.ID, r)
+	case r.Canceled:
+		return c.canceled(x, r)
+	case len(r.Events) > 0:
+		return c.events(x, r)
+	case !x.request.Progress:
+		return fmt.Errorf("watcher %d has not asked for progress", r.ID)
+	}
+	return c.checkDelivered(x, r.Revision)
+}
+
+func (c *client) canceled(x *expectation, r Response) error {
+	delete(c.live, x.id)
+	_, compacted := c.store.revisions()
+	switch {
+	case r.Err != nil:
+		c.large++
+		return c.tooLarge(x, r)
+	case r.CompactRevision == 0 && !x.canceled:
+		return fmt.Errorf("watcher %d was canceled without a reason", x.id)
+	case r.CompactRevision > compacted || r.CompactRevision > 0 && x.next >= r.CompactRevision:
+		return fmt.Errorf("watcher %d canceled at compaction %d, it needs %d", x.id, r.CompactRevision, x.next)
+	case r.CompactRevision > 0:
+		c.compacted++
+	}
+	return nil
+}
+
+// tooLarge checks that a watcher was canceled because its next revision is too large for it.
+func (c *client) tooLarge(x *expectation, r Response) error {
+	all := c.store.allEvents()
+	expected := x.expected(all, r.Revision)
+	bytes := 0
+	for _, e := range expected {
+		if e.KV.ModRevision != expected[0].KV.ModRevision {
+			break
+		}
+		bytes += len(e.KV.Key) + len(e.KV.Value)
+		if prev := newestBefore(all, e.KV.Key, e.KV.ModRevision); x.request.PrevKV && prev != nil {
+			bytes += len(prev.KV.Key) + len(prev.KV.Value)
+		}
+	}
+	if !errors.Is(r.Err, ErrTooLarge) || x.request.Fragment || int64(bytes) <= c.stream.hub.opts.QueueBytes {
+		return fmt.Errorf("watcher %d %+v: canceled with %v where the next revision takes %d bytes", x.id, x.request, r.Err, bytes)
+	}
+	return nil
+}
+
+func (c *client) events(x *expectation, r Response) error {
+	if x.stale {
+		return fmt.Errorf("watcher %d began below the compaction and got events", x.id)
+	}
+	all := c.store.allEvents()
+	expected := x.expected(all, r.Revision)
+	if len(expected) != len(r.Events) || expected[len(expected)-1].KV.ModRevision != r.Revision {
+		return fmt.Errorf("watcher %d %+v: %d events up to %d, want %d events from %d", x.id, x.request, len(r.Events), r.Revision, len(expected), x.next)
+	}
+	for i, e := range r.Events {
+		if !sameKV(&e.KV, &expected[i].KV) {
+			return fmt.Errorf("watcher %d: event %+v, want %+v", x.id, e.KV, expected[i].KV)
+		}
+		if err := c.prev(x, e, all); err != nil {
+			return err
+		}
+	}
+	x.next = r.Revision + 1
+	c.got += len(expected)
+	return nil
+}
+
+func (c *client) prev(x *expectation, e *Event, all []kv.Event) error {
+	_, compacted := c.store.revisions()
+	prev := newestBefore(all, e.KV.Key, e.KV.ModRevision)
+	none := prev == nil || prev.Deletion()
+	got, err := c.stream.Previous(e)
+	if e.DeferredBytes > 0 {
+		c.deferred++
+	}
+	switch {
+	case err != nil:
+		return err
+	case got == nil && x.request.PrevKV && !none && e.KV.ModRevision > compacted:
+		return fmt.Errorf("watcher %d: no previous version with %+v", x.id, e.KV)
+	case got != nil && (none || !sameKV(got, &prev.KV)):
+		return fmt.Errorf("watcher %d: previous version %+v of %+v", x.id, got, e.KV)
+	}
+	return nil
+}
+
+func sameKV(a, b *kv.KeyValue) bool {
+	return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value) && a.CreateRevision == b.CreateRevision &&
+		a.ModRevision == b.ModRevision && a.Version == b.Version && a.Lease == b.Lease
+}
+
+// checkDelivered checks that all events up to a revision have been delivered. Later events must be newer.
+func (c *client) checkDelivered(x *expectation, r kv.Revision) error {
+	if expected := x.expected(c.store.allEvents(), r); len(expected) > 0 {
+		return fmt.Errorf("watcher %d: progress %d, but it has not received %+v", x.id, r, expected[0])
+	}
+	if r < x.request.Start || r < x.next-1 {
+		return fmt.Errorf("watcher %d: progress %d, it was at %d and starts at %d", x.id, r, x.next, x.request.Start)
+	}
+	x.next = r + 1
+	return nil
+}
+
+func (c *client) checkProgress(r Response) error {
+	if r.Created || r.Canceled || len(r.Events) > 0 || c.requestedAt == 0 || r.Revision < c.lastProgress {
+		return fmt.Errorf("progress %+v, asked at %d, received %d before", r, c.requestedAt, c.lastProgress)
+	}
+	c.lastProgress = r.Revision
+	for _, x := range c.live {
+		if !x.createdSeen || x.canceled {
+			continue
+		}
+		if err := c.checkDelivered(x, r.Revision); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *client) requestProgress(published kv.Revision) {
+	c.requestedAt = published
+	c.stream.Progress()
+}
+
+// read takes up to n responses without waiting.
+func (c *client) read(t *testing.T, n int) int {
+	t.Helper()
+	for i := range n {
+		r, ok, err := c.stream.take()
+		if err != nil && c.reason != nil {
+			return i
+		}
+		if err != nil {
+			t.Fatalf("stream ended: %v", err)
+		}
+		if !ok {
+			return i
+		}
+		if err := c.check(r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return n
+}
+
+func newClient(h *Hub, s *store) *client {
+	return &client{stream: h.Stream(), store: s, live: map[int64]*expectation{}}
+}
+
+// watch creates a watcher. The caller must not publish changes during the call.
+func (c *client) watch(t *testing.T, published kv.Revision, compacted kv.Revision, r Request) int64 {
+	t.Helper()
+	id, err := c.stream.Watch(context.Background(), r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	x := &expectation{id: id, request: r, next: r.Start, created: published, stale: r.Start > 0 && r.Start < compacted}
+	if r.Start == 0 {
+		x.next = published + 1
+	}
+	if c.live[id] != nil && !c.live[id].canceled {
+		t.Fatalf("watcher %d given twice", id)
+	}
+	c.live[id] = x
+	return id
+}
+
+func key(i int) []byte { return fmt.Appendf(nil, "k%03d", i) }
+
+func put(i int, value string) kv.KeyValue { return kv.KeyValue{Key: key(i), Value: []byte(value)} }
+
+func del(i int) kv.KeyValue { return kv.KeyValue{Key: key(i)} }
+
+// anyRequest returns a random request.
+func anyRequest(rng *rand.Rand, keys int, revision kv.Revision) Request {
+	r := Request{
+		Key: key(rng.IntN(keys)), PrevKV: rng.IntN(3) == 0, Progress: rng.IntN(3) == 0, Fragment: rng.IntN(2) == 0,
+		NoPut: rng.IntN(8) == 0, NoDelete: rng.IntN(8) == 0,
+	}
+	switch rng.IntN(6) {
+	case 0:
+		r.End = []byte{0}
+	case 1, 2:
+		r.End = append(key(rng.IntN(keys)), 'x')
+		if bytes.Compare(r.Key, r.End) >= 0 {
+			r.Key = nil
+		}
+	}
+	switch rng.IntN(4) {
+	case 0:
+		r.Start = 1 + kv.Revision(rng.IntN(int(revision)))
+	case 1:
+		r.Start = max(1, revision-5+kv.Revision(rng.IntN(12)))
+	case 2:
+		r.Start = revision + kv.Revision(rng.IntN(30))
+	}
+	return r
+}

@@ -1,0 +1,142 @@
+package watch
+
+import "raftsman.dev/node/store/kv"
+
+// This file has the pump's operations on a stream's queue. None of them blocks.
+
+// offer queues a revision's events for a watcher. It appends them to the watcher's last response if that is still queued
+// and small. room is whether all queues together have room for the revision. If the events do not fit, offer returns
+// false, and the watcher has to resume at this revision: the stream resumes it (Stream.requestResumeLocked) or the hub does
+// (pump.resumeRejected). Events of a canceled watcher are dropped.
+func (s *Stream) offer(w *watcher, events []*Event, room bool) bool {
+	bytes := 0
+	for _, e := range events {
+		bytes += e.bytes()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if w.ended || s.mu.err != nil || s.cancelIfDeniedLocked(w) {
+		return true
+	}
+	reserve := s.hub.limits.reservedBytes
+	switch {
+	case s.mu.bytes > 0 && s.mu.bytes+bytes > s.hub.opts.StreamBytes, !room && bytes <= reserve && s.mu.bytes+bytes > reserve:
+		s.mu.blocked.add(w) // the queue is not empty: when it drains, the stream resumes the watcher
+		return false
+	case !room && bytes > reserve:
+		w.rejected = s.hub.pump.rejected.PushBack(w)
+		return false
+	}
+	s.hub.retain(events)
+	revision := events[0].KV.ModRevision
+	if w.lastResponse >= s.mu.first {
+		last := &s.mu.items[w.lastResponse-s.mu.first]
+		if last.bytes+bytes <= joinBytes {
+			last.Events = append(last.Events, events...)
+			last.Revision = revision
+			last.bytes += bytes
+			s.mu.bytes += bytes
+			return true
+		}
+	}
+	s.pushLocked(item{Response: Response{ID: w.ID, Revision: revision, Events: events, Request: &w.Request}, bytes: bytes})
+	w.lastResponse = s.mu.first + uint64(len(s.mu.items)) - 1
+	return true
+}
+
+// queueProgress queues a progress notification for one watcher if the client has taken all events and the watcher's last
+// notification. Only then is the watcher idle, and the queue stays bounded.
+func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if w.ended || s.mu.err != nil || s.mu.bytes > 0 || w.lastProgress >= s.mu.first {
+		return false
+	}
+	s.pushLocked(item{Response: Response{ID: w.ID, Revision: revision, Request: &w.Request}})
+	w.lastProgress = s.mu.first + uint64(len(s.mu.items)) - 1
+	return true
+}
+
+// answerProgress queues the requested progress if the synced group serves every watcher of the stream. It reports
+// whether all requests are answered. The oldest request is answered as soon as possible, even if newer ones need a
+// later revision.
+func (s *Stream) answerProgress(synced *watcherGroup) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.oldestRequested > synced.revision {
+		return false
+	}
+	for _, w := range s.mu.watchers {
+		if !synced.hasCaughtUp(w) {
+			s.minProgress = max(w.next-1, w.Start)
+			return false
+		}
+	}
+	if s.mu.err != nil || len(s.mu.watchers) == 0 {
+		s.mu.progressRequested = false
+		return true
+	}
+	s.mu.progressRequested, s.mu.oldestRequested = s.mu.newestRequested > synced.revision, s.mu.newestRequested
+	for _, w := range s.mu.watchers {
+		w.lastResponse = 0 // later events must not be appended to responses before this one
+	}
+	if n := len(s.mu.items); n > 0 && s.mu.items[n-1].ID == -1 && !s.mu.items[n-1].Created {
+		s.mu.items[n-1].Revision = synced.revision
+	} else {
+		s.pushLocked(item{Response: Response{ID: -1, Revision: synced.revision}})
+	}
+	return !s.mu.progressRequested
+}
+
+// cancel ends a watcher that the hub can no longer serve. The response follows those already queued for the watcher.
+func (s *Stream) cancel(w *watcher, response Response) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !w.ended {
+		s.endLocked(w, response, false)
+	}
+}
+
+// takeBlocked returns the watchers that had no room in the queue, and clears their list.
+func (s *Stream) takeBlocked() []*watcher {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.resumeRequested = false
+	return s.mu.blocked.take()
+}
+
+// takeWatchers returns the watchers of a stream that has ended.
+func (s *Stream) takeWatchers() []*watcher {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ws := make([]*watcher, 0, len(s.mu.watchers))
+	for _, w := range s.mu.watchers {
+		ws = append(ws, w)
+	}
+	s.mu.watchers = nil
+	return ws
+}
+
+// retain and release count the bytes of queued events. An event in several queues counts once.
+func (h *Hub) retain(events []*Event) {
+	for _, e := range events {
+		if e.refs.Add(1) == 1 {
+			h.queued.Add(int64(e.bytes()))
+		}
+	}
+}
+
+func (h *Hub) release(events []*Event) {
+	for _, e := range events {
+		if e.refs.Add(-1) != 0 {
+			continue
+		}
+		bytes := int64(e.bytes())
+		if now := h.queued.Add(-bytes); now <= h.opts.QueueBytes && now+bytes > h.opts.QueueBytes {
+			wake(h.notify) // there is room again: rejected watchers can resume
+		}
+	}
+}
+
+// hasRoom reports whether all queues together have room for another revision.
+func (h *Hub) hasRoom() bool { return h.queued.Load() <= h.opts.QueueBytes }

@@ -1,0 +1,283 @@
+package watch
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// world is a hub, its store and its clients. Pump turns, publications and reads happen only when the test calls them.
+type world struct {
+	t           *testing.T
+	rng         *rand.Rand
+	hub         *Hub
+	store       *store
+	unpublished []kv.Changes // changes in the store that are not published yet
+	published   kv.Revision
+	compacted   kv.Revision // published
+	clients     []*client
+	keys        int
+	now         time.Time
+	turns       int // in settle
+	total       map[string]int
+}
+
+func newWorld(t *testing.T, seed uint64) *world {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	w := &world{t: t, rng: rng, store: newStore(), published: 1, keys: 2 + rng.IntN(30), now: time.Unix(1e9, 0), total: map[string]int{}}
+	w.hub = newHub(Options{
+		History: w.store.view, Revision: 1,
+		RingBytes: 1 + rng.IntN(4000), StreamBytes: 1 + rng.IntN(4000), QueueBytes: 1 + rng.Int64N(4000),
+		ProgressInterval: time.Minute, Rand: rand.New(rand.NewPCG(seed, 1)),
+	})
+	if rng.IntN(2) == 0 { // smaller than one revision
+		w.hub.opts.StreamBytes, w.hub.opts.QueueBytes = 1+rng.IntN(20), 1+rng.Int64N(60)
+	}
+	w.hub.limits = limits{events: 1 + rng.IntN(20), bytes: 1 + rng.IntN(1000), lookups: 1 + rng.IntN(5), catchUpGroups: 1 + rng.IntN(3), joinDistance: kv.Revision(rng.IntN(20)), reservedBytes: rng.IntN(600)}
+	for range 1 + rng.IntN(5) {
+		w.clients = append(w.clients, newClient(w.hub, w.store))
+	}
+	return w
+}
+
+func (w *world) write() {
+	var revisions [][]kv.KeyValue
+	for range 1 + w.rng.IntN(4) {
+		var changes []kv.KeyValue
+		for _, i := range w.rng.Perm(w.keys)[:1+w.rng.IntN(min(5, w.keys))] {
+			c := put(i, "value"[:w.rng.IntN(6)])
+			if w.rng.IntN(4) == 0 {
+				c = del(i)
+			}
+			changes = append(changes, c)
+		}
+		revisions = append(revisions, changes)
+	}
+	w.unpublished = append(w.unpublished, w.store.write(func() bool { return w.rng.IntN(3) == 0 }, revisions...))
+}
+
+func (w *world) publish() {
+	if len(w.unpublished) == 0 {
+		return
+	}
+	c := w.unpublished[0]
+	w.unpublished = w.unpublished[1:]
+	w.hub.Publish(c)
+	w.published, w.compacted = c.Revision, c.Compacted
+}
+
+func (w *world) publishAll() {
+	for len(w.unpublished) > 0 {
+		w.publish()
+	}
+}
+
+// compactSome compacts at a random revision, at most the newest.
+func (w *world) compactSome() {
+	revision, compacted := w.store.revisions()
+	if revision > compacted {
+		w.unpublished = append(w.unpublished, w.store.compact(compacted+1+kv.Revision(w.rng.Int64N(int64(revision-compacted)))))
+	}
+}
+
+// switchOver switches the store to a later state. The batches in between are not published.
+func (w *world) switchOver() {
+	w.publishAll()
+	for range w.rng.IntN(4) {
+		w.write()
+	}
+	if w.rng.IntN(2) == 0 {
+		w.compactSome()
+	}
+	w.unpublished = nil
+	revision, compacted := w.store.revisions()
+	w.unpublished = append(w.unpublished, kv.Changes{Revision: revision, Compacted: compacted, Switched: true})
+	w.publish()
+	w.total["switches"]++
+}
+
+func (w *world) client() *client { return w.clients[w.rng.IntN(len(w.clients))] }
+
+func (w *world) watch() {
+	c := w.client()
+	if c.stream.mu.controls >= maxControls-1 {
+		c.read(w.t, 1000)
+	}
+	r := anyRequest(w.rng, w.keys, w.published)
+	if id := 1000 + w.rng.Int64N(1e9); w.rng.IntN(4) == 0 && c.live[id] == nil {
+		r.ID = id
+	}
+	c.watch(w.t, w.published, w.compacted, r)
+	w.total["watches"]++
+}
+
+func (w *world) cancel() {
+	c := w.client()
+	if len(c.live) == 0 || c.stream.mu.controls >= maxControls-1 {
+		return
+	}
+	ids := slices.Sorted(maps.Keys(c.live)) // sorted, so that a seed always picks the same one
+	id := ids[w.rng.IntN(len(ids))]
+	x := c.live[id]
+	if x.canceled {
+		return
+	}
+	ok, err := c.stream.Cancel(context.Background(), id)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	x.canceled = ok // otherwise it was compacted, and its cancellation is queued
+}
+
+func (w *world) reopen() {
+	i := w.rng.IntN(len(w.clients))
+	w.clients[i].stream.Close()
+	w.clients[i] = newClient(w.hub, w.store)
+}
+
+// step performs one random action.
+func (w *world) step() {
+	switch n := w.rng.IntN(100); {
+	case n < 19:
+		w.write()
+	case n < 20: // more than the pump handles in one turn, so that a catch-up group may overtake the synced group
+		for range w.rng.IntN(20) {
+			w.write()
+		}
+		w.publishAll()
+	case n < 40:
+		w.publish()
+	case n < 65:
+		w.hub.pump.turn()
+	case n < 80:
+		w.client().read(w.t, 1+w.rng.IntN(8))
+	case n < 88:
+		w.watch()
+	case n < 91:
+		w.cancel()
+	case n < 94:
+		w.client().requestProgress(w.published)
+	case n < 97:
+		w.now = w.now.Add(time.Duration(w.rng.IntN(60)) * time.Second)
+		w.hub.Tick(w.now)
+	case n < 98:
+		w.compactSome()
+	case n < 99 && w.rng.IntN(4) == 0:
+		w.switchOver()
+	case w.rng.IntN(8) == 0:
+		w.reopen()
+	}
+}
+
+// checkQueuedBytes checks the size of all queues together, and counts how often watchers wait because of it.
+func (w *world) checkQueuedBytes() {
+	const revision = int64(5 * (eventOverhead + 2*len("k000value"))) // the largest revision of write, with previous versions
+	maxBytes := w.hub.opts.QueueBytes + revision + int64(2*w.hub.limits.reservedBytes*len(w.clients))
+	if queued := w.hub.Stats().QueuedBytes; queued > maxBytes {
+		w.t.Fatalf("%d bytes are queued, want at most %d", queued, maxBytes)
+	}
+	if w.hub.pump.rejected.Len() > 0 {
+		w.total["steps with full queues"]++
+	}
+}
+
+// runUntilIdle runs the hub and the clients until nothing is left to do. It fails after a bounded number of turns. Like Hub.run
+// it stops calling the pump until the pump is woken, so that a missing wake-up is detected.
+func (w *world) runUntilIdle() {
+	w.publishAll()
+	for more, read := true, true; more || read; {
+		if w.turns++; w.turns > 1_000_000 {
+			w.t.Fatal("the hub still has work after 1,000,000 turns")
+		}
+		if more {
+			more = w.hub.pump.turn()
+		}
+		read = false
+		for _, c := range w.clients {
+			read = c.read(w.t, 1+w.rng.IntN(20)) > 0 || read
+		}
+		select {
+		case <-w.hub.notify:
+			more = true
+		default:
+		}
+	}
+}
+
+// checkEnd checks that every watcher has received all its events, that progress requests are answered, and that closed streams
+// leave nothing behind.
+func (w *world) checkEnd() {
+	w.runUntilIdle()
+	for _, c := range w.clients {
+		c.requestProgress(w.published)
+	}
+	w.runUntilIdle()
+	for i, c := range w.clients {
+		future := false
+		for id, x := range c.live {
+			future = future || x.request.Start > w.published
+			if expected := x.expected(w.store.allEvents(), w.published); len(expected) > 0 || !x.createdSeen {
+				w.t.Errorf("watcher %d of stream %d %+v, at %d, misses %d events up to %d", id, i, x.request, x.next, len(expected), w.published)
+			}
+		}
+		if waits := c.stream.mu.progressRequested; waits != future {
+			w.t.Errorf("stream %d: open progress request: %v; watcher with a future start: %v", i, waits, future)
+		}
+		if len(c.live) > 0 && !future && c.lastProgress < c.requestedAt {
+			w.t.Errorf("stream %d: asked for progress at %d, received %d", i, c.requestedAt, c.lastProgress)
+		}
+		w.total["events"] += c.got
+		w.total["compacted"] += c.compacted
+		w.total["canceled at a large revision"] += c.large
+		w.total["deferred previous versions"] += c.deferred
+	}
+	if s := w.hub.Stats(); s.Behind != 0 || s.QueuedBytes != 0 || s.RingBytes > w.hub.opts.RingBytes || w.store.opened() != 0 {
+		w.t.Errorf("at rest: %+v, %d views are open", s, w.store.opened())
+	}
+	for _, c := range w.clients {
+		c.reason = ErrClosed
+		c.stream.Close()
+	}
+	w.runUntilIdle()
+	p := &w.hub.pump
+	if n := w.hub.Stats(); n.Watchers != 0 || n.Streams != 0 || len(p.synced.members.items)+len(p.catchUpGroups)+len(p.progressWatchers.items)+len(p.progressRequests.items)+p.rejected.Len() != 0 ||
+		len(p.synced.index.keys) != 0 || p.synced.index.ranges != nil {
+		w.t.Errorf("closed streams left something behind: %+v, %+v", n, p)
+	}
+}
+
+// Each watcher receives exactly the events that match its request, in order and without repetition. Or it is canceled
+// because its next revision was compacted or is too large for it. Progress never covers events that have not been
+// delivered.
+func TestWatchersAgainstModel(t *testing.T) {
+	worlds := 120
+	if testing.Short() {
+		worlds = 30
+	}
+	total := map[string]int{}
+	for seed := range uint64(worlds) {
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+			w := newWorld(t, seed)
+			for range 600 {
+				w.step()
+				w.checkQueuedBytes()
+			}
+			w.checkEnd()
+			for what, n := range w.total {
+				total[what] += n
+			}
+		})
+	}
+	t.Logf("in %d worlds: %v", worlds, total)
+	for _, what := range []string{"events", "compacted", "switches", "watches", "steps with full queues", "canceled at a large revision", "deferred previous versions"} {
+		if total[what] < worlds/4 {
+			t.Errorf("only %d %s: the test exercises too little", total[what], what)
+		}
+	}
+}
