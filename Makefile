@@ -129,7 +129,7 @@ scale-test: ## measure one operator process with CLUSTERS=100 RaftClusters and s
 
 .PHONY: fuzz-planner
 fuzz-planner: ## test the operator's planner with a million random clusters and faults (minutes); N=10000 for fewer, SEED=n to start with a seed
-	go test ./controllers/plan -count=1 -run TestRandomWorlds -v -timeout 60m -plan.worlds $(or $(N),1000000) $(if $(SEED),-plan.seed $(SEED))
+	go test ./controllers/cluster/plan -count=1 -run TestRandomWorlds -v -timeout 60m -plan.worlds $(or $(N),1000000) $(if $(SEED),-plan.seed $(SEED))
 
 .PHONY: mutants
 mutants: ## check that the tests detect known bugs, planted one at a time (half an hour)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/act"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 // maxDelay is the maximum delay between two attempts at the same write.

@@ -11,10 +11,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/authority"
-	"raftsman.dev/controllers/observe"
+	"raftsman.dev/controllers/cluster/authority"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/controllers/secrets"
 )
 
 const (

@@ -34,13 +34,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/act"
-	"raftsman.dev/controllers/backups"
-	"raftsman.dev/controllers/observe"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/backup"
+	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/ports"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/controllers/secrets"
 	"raftsman.dev/controllers/signer"
 )
 

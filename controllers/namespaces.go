@@ -21,9 +21,9 @@ import (
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/backups"
-	"raftsman.dev/controllers/observe"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/backup"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 // namespaceInterval is the interval between checks of a namespace, and between retries if the operator cannot manage it.

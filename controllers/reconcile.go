@@ -11,9 +11,9 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/act"
-	"raftsman.dev/controllers/observe"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 // operationInterval is the delay until the next reconcile while an operation is in progress. retryInterval is the delay after a

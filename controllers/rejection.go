@@ -16,9 +16,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/act"
-	"raftsman.dev/controllers/observe"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 // rejectionTolerance is how long a rejection that is usually temporary may last before the status reports it, for

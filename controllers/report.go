@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/observe"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 

@@ -17,7 +17,7 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers"
-	"raftsman.dev/controllers/secrets"
+	"raftsman.dev/controllers/cluster/secrets"
 )
 
 // readSecret returns a Secret; an empty one if it does not exist.

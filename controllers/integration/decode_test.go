@@ -6,7 +6,7 @@ import (
 
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"raftsman.dev/controllers/observe"
+	"raftsman.dev/controllers/cluster/observe"
 
 	api "raftsman.dev/api/v1alpha1"
 )

@@ -10,11 +10,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"raftsman.dev/controllers/act"
-	"raftsman.dev/controllers/observe"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/controllers/secrets"
 )
 
 // TestStaleStepsAreRejected performs steps that are based on outdated observations: each of them must be rejected before it

@@ -29,8 +29,8 @@ import (
 	logf "sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/yaml"
 
-	"raftsman.dev/controllers/backups"
-	"raftsman.dev/controllers/observe"
+	"raftsman.dev/controllers/backup"
+	"raftsman.dev/controllers/cluster/observe"
 
 	api "raftsman.dev/api/v1alpha1"
 )

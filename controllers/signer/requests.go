@@ -21,8 +21,8 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/authority"
-	"raftsman.dev/controllers/secrets"
+	"raftsman.dev/controllers/cluster/authority"
+	"raftsman.dev/controllers/cluster/secrets"
 )
 
 // eventPending is the reason of the event that says why a Pod has no certificate yet.

@@ -66,8 +66,8 @@ func suites(o options, b bug) []suite {
 		return []suite{
 			unit("controllers/resource", "./controllers/resource"),
 			unit("controllers/ports", "./controllers/ports"),
-			unit("controllers/authority", "./controllers/authority"),
-			unit("controllers/plan", "./controllers/plan"),
+			unit("controllers/cluster/authority", "./controllers/cluster/authority"),
+			unit("controllers/cluster/plan", "./controllers/cluster/plan"),
 			unit("controllers/signer", "./controllers/signer"),
 			// These catch the known bugs in a small part of the time of the whole package.
 			unit("controllers/integration", "./controllers/integration", "-run", "^Test(StaleStepsAreRejected|Signer)$"),

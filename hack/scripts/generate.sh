@@ -23,7 +23,7 @@ gen crd paths=./api/... output:crd:dir="$out/config/crd/bases"
 # (1e-2000000000).
 sed -i -e '/pattern:/s/(\[eE\](\\+|-)?(.*))?\$$/([eE](\\+|-)?[0-9]{1,2}))?$/' "$out"/config/crd/bases/*.yaml
 # The markers contain the operator's namespace in config/. The chart's copy contains only the rules.
-gen rbac:roleName=raftsman-operator paths=./controllers paths=./controllers/backups output:rbac:dir="$out/config/rbac"
+gen rbac:roleName=raftsman-operator paths=./controllers paths=./controllers/backup output:rbac:dir="$out/config/rbac"
 gen rbac:roleName=raftsman-operator-signer,fileName=signer_role.yaml paths=./controllers/signer output:rbac:dir="$out/config/rbac"
 
 notice='{{- /* Written by hack/scripts/generate.sh from config/: edit the Go types or markers and run make generate. */ -}}'

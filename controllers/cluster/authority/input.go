@@ -6,7 +6,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 // Data is the contents of a Secret.

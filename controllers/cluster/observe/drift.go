@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/ownership"
+	"raftsman.dev/controllers/cluster/ownership"
 	"raftsman.dev/controllers/resource"
 )
 

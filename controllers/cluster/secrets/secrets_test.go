@@ -15,7 +15,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 const rootsName = "raftsman-roots.shop.demo"

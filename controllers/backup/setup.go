@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/observe"
+	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/resource"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 // maxPlainTextClients bounds the list in status.

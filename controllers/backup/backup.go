@@ -14,9 +14,9 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/act"
-	"raftsman.dev/controllers/observe"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 

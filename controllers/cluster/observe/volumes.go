@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 // VolumeSize returns the volume size in a StatefulSet's template; zero if it has no volume claim template.

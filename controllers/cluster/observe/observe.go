@@ -26,9 +26,9 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/controllers/secrets"
 )
 
 // requestTimeout is the timeout of a status request to a member.

@@ -18,8 +18,8 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/authority"
-	"raftsman.dev/controllers/plan"
+	"raftsman.dev/controllers/cluster/authority"
+	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/secrets"
+	"raftsman.dev/controllers/cluster/secrets"
 )
 
 // answer is a member that returns the same status to every request.

@@ -17,7 +17,7 @@ import (
 )
 
 // TestScripts runs the scenarios in testdata against a simulated world and compares the steps of the planner. To update the
-// expected output: go test ./controllers/plan -args -rewrite.
+// expected output: go test ./controllers/cluster/plan -args -rewrite.
 //
 //	world replicas=N seed=N [keep]   a new, empty world
 //	settle [turns=N]                 run until the planner returns None, at most N turns; prints each new step

@@ -11,7 +11,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/authority"
+	"raftsman.dev/controllers/cluster/authority"
 	"raftsman.dev/controllers/resource"
 )
 

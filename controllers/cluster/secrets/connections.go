@@ -15,7 +15,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/authority"
+	"raftsman.dev/controllers/cluster/authority"
 )
 
 // operatorLifetime is the lifetime of the operator's certificates. Their keys never leave the process.
