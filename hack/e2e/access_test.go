@@ -11,8 +11,8 @@ import (
 	"time"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/kube"
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/kube"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 const (

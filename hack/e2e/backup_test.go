@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/history"
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/history"
+	"raftsman.dev/hack/e2e/internal/load"
 	"raftsman.dev/node/backup"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/e2e/kube"
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/kube"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 // clientPod returns the Pod in which the clients of most scenarios run.

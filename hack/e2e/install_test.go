@@ -10,8 +10,8 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/kube"
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/kube"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 // install installs the operator with the Helm chart, creates the sample cluster and waits until it is Ready.

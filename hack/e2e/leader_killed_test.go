@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/hack/e2e/kube"
+	"raftsman.dev/hack/e2e/internal/kube"
 )
 
 // mostUnseated limits how often the leader is killed in one scenario. The kubelet increases its delay before each restart,

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 // badImage sets an image that does not exist. This stops one member and no more, and the cluster recovers once the image is

@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/kube"
+	"raftsman.dev/hack/e2e/internal/kube"
 )
 
 // nodes is the number of nodes in the development cluster. Node 0 runs the control plane and the clients, and is never

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/e2e/kube"
+	"raftsman.dev/hack/e2e/internal/kube"
 )
 
 // TestQuickstartLeavesNothing runs `make quickstart` and `make quickstart-down`, and compares the machine before and after:

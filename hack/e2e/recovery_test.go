@@ -16,7 +16,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/internal/history"
 )
 
 // recovered destroys two of three disks at a random moment under load, and follows docs/recovery.md. It does so three times, or

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/kube"
+	"raftsman.dev/hack/e2e/internal/kube"
 )
 
 // previous is the commit of the previous release, 0.1.0, from which users upgrade. Update it with every release.

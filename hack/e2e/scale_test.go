@@ -9,7 +9,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/kube"
+	"raftsman.dev/hack/e2e/internal/kube"
 )
 
 // scale grows the cluster to five members and shrinks it back to three under load.

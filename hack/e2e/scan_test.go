@@ -19,9 +19,9 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/kube"
-	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/hack/e2e/scan"
+	"raftsman.dev/hack/e2e/internal/kube"
+	"raftsman.dev/hack/e2e/internal/load"
+	"raftsman.dev/hack/e2e/internal/scan"
 )
 
 // The ports of members and operator besides clientPort.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"raftsman.dev/hack/e2e/kube"
+	"raftsman.dev/hack/e2e/internal/kube"
 )
 
 const (

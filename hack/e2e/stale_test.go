@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/hack/e2e/kube"
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/kube"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 // unmanagedNamespace holds three members without an operator. They use their Pods' IPs as addresses in the membership. When all Pods are

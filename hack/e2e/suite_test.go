@@ -20,7 +20,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/hack/e2e/kube"
+	"raftsman.dev/hack/e2e/internal/kube"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/hack/e2e/kube"
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/kube"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 // directClient is a connection to a member through its own node. It still works when the Pod is isolated from all other Pods.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/hack/e2e/kube"
+	"raftsman.dev/hack/e2e/internal/kube"
 )
 
 // constants returns the conditions, reasons and events that api/v1alpha1 declares, and the columns of RaftCluster, by name.

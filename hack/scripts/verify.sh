@@ -22,7 +22,7 @@ for module in . hack/devcluster hack/e2e; do
 done
 
 step "import rules and file sizes"
-go test -count=1 ./hack/house
+go test -count=1 ./hack/lint
 
 step "generated files"
 hack/scripts/generate.sh --check

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/procfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/load"
+	"raftsman.dev/hack/e2e/internal/members"
 	"raftsman.dev/node/local"
 )
 

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
-	"raftsman.dev/hack/e2e/load"
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/load"
+	"raftsman.dev/hack/e2e/internal/members"
 	"raftsman.dev/node/local"
 )
 

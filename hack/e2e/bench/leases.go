@@ -10,7 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 // leaseOptions are the flags of `bench leases`.

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/members"
 )
 
 // figure identifies a measured quantity.

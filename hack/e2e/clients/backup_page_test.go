@@ -19,7 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/members"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/local"
 	"raftsman.dev/node/server/certs"

@@ -29,7 +29,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"raftsman.dev/hack/e2e/docpage"
+	"raftsman.dev/hack/e2e/internal/docpage"
 )
 
 // The sections of docs/migration.md whose commands these tests run, and a line that `raftsman migrate` prints.

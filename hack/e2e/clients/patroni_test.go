@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/members"
 )
 
 const (

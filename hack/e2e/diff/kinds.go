@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/members"
 )
 
 // kind is a type of request.

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"raftsman.dev/hack/e2e/kube"
+	"raftsman.dev/hack/e2e/internal/kube"
 )
 
 const (

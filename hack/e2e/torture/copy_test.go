@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/members"
 )
 
 // copied copies the data directories of running members and starts the copies as a second group, twice, while clients write

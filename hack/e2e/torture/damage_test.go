@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/members"
 )
 
 // repairedMetric counts the log entries that a member has repaired from its peers since it started.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/members"
 	"raftsman.dev/node/local"
 )
 

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"raftsman.dev/hack/e2e/history"
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/history"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 // judgment is the time limit for checking a history.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/members"
 )
 
 // The memory limit of a small member and its load. The values are larger than any memtable or cache of such a member, and

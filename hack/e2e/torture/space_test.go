@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 // The size of a disk that fills up, and the free space that counts as low: less than an eighth, but more than a 32nd of the

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/hack/e2e/load"
+	"raftsman.dev/hack/e2e/internal/load"
 )
 
 // storeDamaged damages the store of one stopped member after the other, in every possible way, and then of two at once.

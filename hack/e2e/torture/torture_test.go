@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/internal/members"
 )
 
 // flags are the command-line flags for the extent of the test.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/internal/history"
 )
 
 // TestStealDetector: only the growth between two samples counts, not the time that was stolen before the first.

@@ -1,4 +1,4 @@
-package house
+package lint
 
 import (
 	"bytes"
@@ -80,7 +80,7 @@ func documentedDirs(m map[string]bool) []string {
 
 func checkWords(t *testing.T, file string, source []byte) {
 	t.Helper()
-	if strings.HasPrefix(file, "hack/house/") {
+	if strings.HasPrefix(file, "hack/lint/") {
 		return
 	}
 	for _, word := range []string{"TODO", "FIXME", "XXX"} {

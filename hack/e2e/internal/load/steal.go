@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/internal/history"
 )
 
 // maxSteal is the share of the CPU time that the host of a virtual machine may take in a second that counts as undisturbed.

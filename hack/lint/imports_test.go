@@ -1,6 +1,6 @@
-// Package house holds tests of the code's structure: which package may import which, and limits on the size and form
+// Package lint holds tests of the code's structure: which package may import which, and limits on the size and form
 // of files. It contains only tests.
-package house
+package lint
 
 import (
 	"go/parser"
@@ -104,7 +104,7 @@ func TestImportsRunOneWay(t *testing.T) {
 		found++
 		line, ok := table[pkg]
 		if !ok {
-			t.Errorf("%s: package %s has no entry in the import table (hack/house/imports_test.go): add one with its reason", file, pkg)
+			t.Errorf("%s: package %s has no entry in the import table (hack/lint/imports_test.go): add one with its reason", file, pkg)
 			continue
 		}
 		for _, dep := range imports(t, file) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/internal/history"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/internal/history"
 )
 
 // DiskStall is the shortest fsync that counts as a stall: half of the shortest gap that a test judges. A quorum needs

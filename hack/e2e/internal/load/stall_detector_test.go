@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/internal/history"
 )
 
 func TestStallDetector(t *testing.T) {

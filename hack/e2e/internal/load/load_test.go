@@ -13,7 +13,7 @@ import (
 
 	"github.com/go-logr/logr"
 
-	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/internal/history"
 	"raftsman.dev/node"
 )
 
