@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"raftsman.dev/node/local"
+	"raftsman.dev/cmd/internal/local"
 )
 
 // newLocalCommand is `raftsman local`: it runs a whole cluster on loopback.

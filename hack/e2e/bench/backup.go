@@ -19,8 +19,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/members"
-	"raftsman.dev/node/local"
 )
 
 // backupValueBytes is the size of the values that `bench backup` stores.
@@ -32,8 +32,8 @@ type backupBench struct {
 	raftsman, etcd, etcdctl, etcdutl, versitygw string
 	keys                                        keys
 
-	member local.Member // the only member of the running system
-	s3     string       // host:port of the S3 server
+	member launch.Member // the only member of the running system
+	s3     string        // host:port of the S3 server
 	steps  []backupStep
 }
 
@@ -101,8 +101,8 @@ func (b *backupBench) measureRaftsman(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, local.Stop(time.Minute, server), os.RemoveAll(objects)) }()
-	node := slices.Concat([]string{b.raftsman}, m.Args([]local.Member{m}), []string{"--log-keep-entries=100"})
+	defer func() { err = errors.Join(err, launch.Stop(time.Minute, server), os.RemoveAll(objects)) }()
+	node := slices.Concat([]string{b.raftsman}, m.Args([]launch.Member{m}), []string{"--log-keep-entries=100"})
 	err = b.withFilled(ctx, "Raftsman", append(slices.Clone(node), "--form"), func(pid int) error {
 		err := b.measure(ctx, backupStep{system: "Raftsman", name: "raftsman backup create"}, pid, objects,
 			b.raftsman, "backup", "create", "--bytes-per-second=0", "--endpoints=http://"+m.Client, "--to="+location)
@@ -125,7 +125,7 @@ func (b *backupBench) measureRaftsman(ctx context.Context) (err error) {
 func (b *backupBench) measureEtcd(ctx context.Context) error {
 	m, file := b.member, filepath.Join(b.root, "etcd.db")
 	// The short log keeps gigabytes of entries out of etcd's memory. Without fsyncs it is filled faster; they do not affect snapshots.
-	node := slices.Concat([]string{b.etcd}, members.EtcdArgs(m, []local.Member{m}),
+	node := slices.Concat([]string{b.etcd}, members.EtcdArgs(m, []launch.Member{m}),
 		[]string{"--quota-backend-bytes=68719476736", "--snapshot-count=1000", "--snapshot-catchup-entries=100", "--unsafe-no-fsync"})
 	err := b.withFilled(ctx, "etcd", node, func(pid int) error { return b.save(ctx, "etcd", pid, file) })
 	if err != nil {
@@ -227,10 +227,10 @@ func (b *backupBench) checkRestored(ctx context.Context, system string, node []s
 // that sends the snapshot, or 0.
 func (b *backupBench) measure(ctx context.Context, s backupStep, sender int, output string, command ...string) (err error) {
 	syscall.Sync() // the command must not wait for the writes of earlier steps
-	log := local.Member{Log: filepath.Join(b.root, s.system+" "+s.name+".log")}
+	log := launch.Member{Log: filepath.Join(b.root, s.system+" "+s.name+".log")}
 	s.memberBefore = anonymousMemory(sender)
 	began := time.Now()
-	p, err := local.Start(log.Log, command...)
+	p, err := launch.Start(log.Log, command...)
 	if err != nil {
 		return err
 	}
@@ -243,7 +243,7 @@ func (b *backupBench) measure(ctx context.Context, s backupStep, sender int, out
 		case <-p.Ended():
 			s.took = time.Since(began)
 		case <-ctx.Done():
-			return errors.Join(ctx.Err(), local.Stop(time.Minute, p))
+			return errors.Join(ctx.Err(), launch.Stop(time.Minute, p))
 		}
 	}
 	if state, _ := p.State(); state != "exit status 0" {

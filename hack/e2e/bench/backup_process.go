@@ -13,13 +13,13 @@ import (
 	"github.com/prometheus/procfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/load"
 	"raftsman.dev/hack/e2e/internal/members"
-	"raftsman.dev/node/local"
 )
 
 // startS3 starts versitygw with one bucket below dir, and returns the location of that bucket. The caller must stop the server.
-func (b *backupBench) startS3(ctx context.Context, dir string) (server *local.Process, location string, err error) {
+func (b *backupBench) startS3(ctx context.Context, dir string) (server *launch.Process, location string, err error) {
 	const key = "benchmark" // both the ID and the secret
 	credentials := filepath.Join(b.root, "credentials")
 	err = errors.Join(os.MkdirAll(filepath.Join(dir, "backups"), 0o700), os.Mkdir(credentials, 0o700),
@@ -48,12 +48,12 @@ func (b *backupBench) withMember(ctx context.Context, node []string, use func(c 
 	if err != nil && ctx.Err() == nil {
 		err = fmt.Errorf("%w\nthe log of the member ends with:\n%s", err, m.Tail(1000))
 	}
-	return errors.Join(err, local.Stop(10*time.Second, p), os.RemoveAll(m.Dir))
+	return errors.Join(err, launch.Stop(10*time.Second, p), os.RemoveAll(m.Dir))
 }
 
 // startReady starts a server, and waits until a request for the URL ready succeeds.
-func startReady(ctx context.Context, log, ready string, command ...string) (*local.Process, error) {
-	p, err := local.Start(log, command...)
+func startReady(ctx context.Context, log, ready string, command ...string) (*launch.Process, error) {
+	p, err := launch.Start(log, command...)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func startReady(ctx context.Context, log, ready string, command ...string) (*loc
 		return err
 	})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%s is not ready: %w\n%s", command[0], err, local.Member{Log: log}.Tail(1000)), local.Stop(time.Second, p))
+		return nil, errors.Join(fmt.Errorf("%s is not ready: %w\n%s", command[0], err, launch.Member{Log: log}.Tail(1000)), launch.Stop(time.Second, p))
 	}
 	return p, nil
 }

@@ -17,16 +17,16 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/load"
 	"raftsman.dev/hack/e2e/internal/members"
-	"raftsman.dev/node/local"
 )
 
 // system is one of the two programs to compare.
 type system struct {
 	members.System
 	// pages returns the address (host:port) of a member's profiles. profiled is the flag that enables profiles.
-	pages    func(local.Member) string
+	pages    func(launch.Member) string
 	profiled string
 	// syncs and entries are the metrics that count fsyncs of the log and the entries in it.
 	syncs, entries string
@@ -34,7 +34,7 @@ type system struct {
 
 func raftsman(program []string) system {
 	return system{
-		System: members.Raftsman(program), pages: func(m local.Member) string { return m.Metrics }, profiled: "--pprof",
+		System: members.Raftsman(program), pages: func(m launch.Member) string { return m.Metrics }, profiled: "--pprof",
 		syncs: "raftsman_wal_fsyncs_total", entries: "raftsman_wal_entries_total",
 	}
 }
@@ -42,7 +42,7 @@ func raftsman(program []string) system {
 func etcd(program []string) system {
 	return system{
 		System: members.Etcd(members.Size, program, "--quota-backend-bytes=8589934592"),
-		pages:  func(m local.Member) string { return m.Client }, profiled: "--enable-pprof",
+		pages:  func(m launch.Member) string { return m.Client }, profiled: "--enable-pprof",
 		syncs: "etcd_disk_wal_fsync_duration_seconds_count", entries: "etcd_server_proposals_committed_total",
 	}
 }

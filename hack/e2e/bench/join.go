@@ -11,8 +11,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/members"
-	"raftsman.dev/node/local"
 )
 
 // joinOptions are the flags of `bench join`.
@@ -153,18 +153,18 @@ func (o *joinOptions) compact(ctx context.Context, client *clientv3.Client) erro
 func (o *joinOptions) joinOne(ctx context.Context, program []string, g *group, f *joinFigures) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, o.patience)
 	defer cancel()
-	m := local.Layout(g.Dir, o.base, members.Size+1)[members.Size]
+	m := launch.Layout(g.Dir, o.base, members.Size+1)[members.Size]
 	proxy := fmt.Sprintf("127.0.0.1:%d", o.base+39) // the last of the 40 ports
 	wire, err := newCutter(proxy, m.Peer, int64(f.state/2))
 	if err != nil {
 		return err
 	}
 	defer wire.Close()
-	newcomer, err := local.Start(m.Log, slices.Concat(program, m.Args(nil), []string{"--advertise-peer=" + proxy}, o.memberFlags())...)
+	newcomer, err := launch.Start(m.Log, slices.Concat(program, m.Args(nil), []string{"--advertise-peer=" + proxy}, o.memberFlags())...)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, local.Stop(time.Minute, newcomer)) }()
+	defer func() { err = errors.Join(err, launch.Stop(time.Minute, newcomer)) }()
 	if err := o.admit(ctx, g.clients[0], "http://"+proxy, m.Metrics, wire); err != nil {
 		return err
 	}

@@ -19,9 +19,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/members"
 	"raftsman.dev/node/backup"
-	"raftsman.dev/node/local"
 	"raftsman.dev/node/server/certs"
 )
 
@@ -213,13 +213,13 @@ func (p *backupPage) checkLocal() {
 	p.kill(p.members...)
 	m := p.members[0]
 	_, port, _ := strings.Cut(m.Client, ":")
-	process, err := local.Start(m.Log, p.shell(p.block("raftsman local")+" --base-port="+port)...)
+	process, err := launch.Start(m.Log, p.shell(p.block("raftsman local")+" --base-port="+port)...)
 	must(p.t, err)
-	defer func() { must(p.t, local.Stop(patience, process)) }()
+	defer func() { must(p.t, launch.Stop(patience, process)) }()
 	base, err := strconv.Atoi(port)
 	must(p.t, err)
 	p.until("the last member has the keys", func(ctx context.Context) error {
-		c := p.dial(&member{Member: local.Layout(p.dir, base, size)[size-1]})
+		c := p.dial(&member{Member: launch.Layout(p.dir, base, size)[size-1]})
 		defer c.Close()
 		r, err := c.Get(ctx, "key/snapshot")
 		if err == nil && r.Count != 1 {

@@ -14,8 +14,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/members"
-	"raftsman.dev/node/local"
 	"raftsman.dev/node/server/etcdapi"
 )
 
@@ -38,10 +38,10 @@ type group struct {
 
 // member is one member of the group.
 type member struct {
-	local.Member
+	launch.Member
 	id      uint64
 	command []string
-	process *local.Process // nil if it is not running
+	process *launch.Process // nil if it is not running
 }
 
 // newGroup starts three members, with the first one as the leader. They are killed when the test ends.
@@ -170,7 +170,7 @@ func (g *group) start(members ...*member) {
 	g.t.Helper()
 	for _, m := range members {
 		var err error
-		if m.process, err = local.Start(m.Log, m.command...); err != nil {
+		if m.process, err = launch.Start(m.Log, m.command...); err != nil {
 			g.t.Fatal(err)
 		}
 	}

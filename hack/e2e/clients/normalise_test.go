@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node/local"
+	"raftsman.dev/cmd/raftsman/launch"
 )
 
 // normaliser replaces values that always differ between two systems. Known values (IDs, addresses and names of members,
@@ -131,8 +131,8 @@ func nearly(left, granted string) string {
 // TestNormalise: known values get different names, others get their kind, and all other text remains.
 func TestNormalise(t *testing.T) {
 	n := newNormaliser(&group{cluster: 0xabc, members: []*member{
-		{id: 0x8e9e05c52164694d, Member: local.Member{Name: "m1", Client: "127.0.0.1:2379", Peer: "127.0.0.1:2380"}},
-		{id: 17, Member: local.Member{Name: "m0", Client: "127.0.0.1:2389", Peer: "127.0.0.1:2390"}},
+		{id: 0x8e9e05c52164694d, Member: launch.Member{Name: "m1", Client: "127.0.0.1:2379", Peer: "127.0.0.1:2380"}},
+		{id: 17, Member: launch.Member{Name: "m0", Client: "127.0.0.1:2389", Peer: "127.0.0.1:2390"}},
 	}})
 	n.number(0x694d9ef1a0c5cc07, "$L")
 	for in, want := range map[string]string{

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/members"
-	"raftsman.dev/node/local"
 )
 
 // The size of the group and the time limits.
@@ -31,7 +31,7 @@ type group struct {
 	dir     string
 	ports   *members.Ports
 	members []*member
-	layout  []local.Member
+	layout  []launch.Member
 	flags   []string // for every member
 	admin   admin.Client
 	loads   int // number of loads started so far
@@ -42,14 +42,14 @@ type group struct {
 
 // member is one member of the group.
 type member struct {
-	local.Member
+	launch.Member
 	g      *group
 	memory *members.Cgroup // control group of its process; nil for that of the test
 	files  int             // its limit of open files; 0 for that of the test
 
 	mu struct {
 		sync.Mutex
-		process *local.Process
+		process *launch.Process
 		killed  bool // by the test
 	}
 }
@@ -121,7 +121,7 @@ func (g *group) start(members ...*member) {
 		if m.files > 0 {
 			command = append([]string{"/bin/sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, m.files)}, command...)
 		}
-		started, err := local.Start(m.Log, m.memory.Command(command)...)
+		started, err := launch.Start(m.Log, m.memory.Command(command)...)
 		if err != nil {
 			g.t.Fatal(err)
 		}

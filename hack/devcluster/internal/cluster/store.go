@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/devcluster/internal/netns"
 	"raftsman.dev/hack/devcluster/internal/process"
-	"raftsman.dev/node/local"
 )
 
 // The stores of an API server.
@@ -50,8 +50,8 @@ func CheckStore(store string) error {
 func memberName(member int) string { return fmt.Sprintf("raftsman-%d", member) }
 
 // storeMembers returns the names, directories and addresses that `raftsman local` gives to the members.
-func (c *Cluster) storeMembers() []local.Member {
-	return local.Layout(c.Path("raftsman"), firstClientPort, members)
+func (c *Cluster) storeMembers() []launch.Member {
+	return launch.Layout(c.Path("raftsman"), firstClientPort, members)
 }
 
 // storeProcesses returns the names of the processes of a running store.

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"raftsman.dev/node/local"
+	"raftsman.dev/cmd/raftsman/launch"
 )
 
 // Size is the number of members in a group, unless it is an etcd with a single one.
@@ -80,9 +80,9 @@ func Etcd(size int, program []string, flags ...string) System {
 }
 
 // EtcdArgs returns the arguments of etcd for a member of a group.
-func EtcdArgs(m local.Member, group []local.Member) []string { return etcdArgs("http://", m, group) }
+func EtcdArgs(m launch.Member, group []launch.Member) []string { return etcdArgs("http://", m, group) }
 
-func etcdArgs(scheme string, m local.Member, group []local.Member) []string {
+func etcdArgs(scheme string, m launch.Member, group []launch.Member) []string {
 	var all []string
 	for _, p := range group {
 		all = append(all, p.Name+"="+scheme+p.Peer)
@@ -98,12 +98,12 @@ func etcdArgs(scheme string, m local.Member, group []local.Member) []string {
 // Group is a running group.
 type Group struct {
 	System
-	Members []local.Member
+	Members []launch.Member
 	Dir     string
 	// Credentials are those with which clients connect.
 	Credentials credentials.TransportCredentials
 	ports       *Ports
-	processes   []*local.Process
+	processes   []*launch.Process
 	pids        []int // of the members
 }
 
@@ -134,7 +134,7 @@ func (g *Group) Close() error {
 	return errors.Join(g.stop(), os.RemoveAll(g.Dir), g.ports.Release())
 }
 
-func (g *Group) stop() error { return local.Stop(stopPatience, g.processes...) }
+func (g *Group) stop() error { return launch.Stop(stopPatience, g.processes...) }
 
 // Bootstrap forms a cluster of Raftsman with its data in dir, and stops it again. Its members can then be started one by one.
 func (p *Ports) Bootstrap(ctx context.Context, binary, dir string, flags ...string) error {
@@ -156,7 +156,7 @@ func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup)
 		}
 	}
 	for i, command := range s.commands(g) {
-		process, err := local.Start(filepath.Join(dir, fmt.Sprintf("%s-%d.log", s.Name, i)), memory.Command(command)...)
+		process, err := launch.Start(filepath.Join(dir, fmt.Sprintf("%s-%d.log", s.Name, i)), memory.Command(command)...)
 		if err != nil {
 			return g, err
 		}
@@ -182,7 +182,7 @@ func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup)
 }
 
 // ready checks that a member reports the complete membership and serves a linearizable read.
-func (g *Group) ready(ctx context.Context, m local.Member) error {
+func (g *Group) ready(ctx context.Context, m launch.Member) error {
 	conn, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(g.Credentials), grpc.WithNoProxy())
 	if err != nil {
 		return err
@@ -224,7 +224,7 @@ func (g *Group) Tails() error {
 	var errs []error
 	logs, _ := filepath.Glob(filepath.Join(g.Dir, "*.log"))
 	for _, log := range logs {
-		if text := (local.Member{Log: log}).Tail(1000); text != "" {
+		if text := (launch.Member{Log: log}).Tail(1000); text != "" {
 			errs = append(errs, fmt.Errorf("%s ends with:\n%s", filepath.Base(log), text))
 		}
 	}

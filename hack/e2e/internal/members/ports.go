@@ -6,14 +6,14 @@ import (
 	"math/rand/v2"
 	"net"
 
-	"raftsman.dev/node/local"
+	"raftsman.dev/cmd/raftsman/launch"
 )
 
 // The port ranges of groups are below the ephemeral ports and do not overlap.
 const (
 	firstPort = 20_000
 	groups    = 300
-	portsEach = 10 * Size // as many as local.Layout uses
+	portsEach = 10 * Size // as many as launch.Layout uses
 )
 
 // Ports is a range of ports that is reserved until Release, among all processes that use this package.
@@ -67,4 +67,4 @@ func reserve(base int) (*Ports, error) {
 func (p *Ports) Release() error { return p.guard.Close() }
 
 // Members returns the members that use the ports, with their data below dir.
-func (p *Ports) Members(dir string) []local.Member { return local.Layout(dir, p.base, Size) }
+func (p *Ports) Members(dir string) []launch.Member { return launch.Layout(dir, p.base, Size) }

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package local
+package launch
 
 import "syscall"
 

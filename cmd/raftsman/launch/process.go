@@ -1,4 +1,4 @@
-package local
+package launch
 
 import (
 	"errors"
@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// portsEach is the distance between the ports of two members.
-const portsEach = 10
+// PortsPerMember is the distance between the ports of two members.
+const PortsPerMember = 10
 
 // Member is the name, the files and the addresses (host:port) of one member.
 type Member struct {
@@ -23,7 +23,7 @@ type Member struct {
 func Layout(dir string, base, n int) []Member {
 	all := make([]Member, n)
 	for i := range all {
-		at := func(offset int) string { return fmt.Sprintf("127.0.0.1:%d", base+portsEach*i+offset) }
+		at := func(offset int) string { return fmt.Sprintf("127.0.0.1:%d", base+PortsPerMember*i+offset) }
 		name := fmt.Sprintf("m%d", i)
 		all[i] = Member{
 			Name: name, Dir: filepath.Join(dir, name), Log: filepath.Join(dir, name+".log"),

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/node/server/certs"
 )
 
@@ -39,7 +40,7 @@ func (c *Config) prepareTLS() (admin.Client, error) {
 	return admin.Client{HTTP: &http.Client{Timeout: adminTimeout, Transport: &http.Transport{TLSClientConfig: config}}}, err
 }
 
-func (c *Config) adminURL(m Member) string {
+func (c *Config) adminURL(m launch.Member) string {
 	if c.Plain {
 		return "http://" + m.Admin
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/raftsman/launch"
 )
 
 // Config describes a group of members on this machine.
@@ -48,8 +49,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("--data-dir is missing: name a directory for the members' data")
 	case c.Members < 1 || c.Members > maxMembers:
 		return fmt.Errorf("--members is %d: it must be 1 to %d", c.Members, maxMembers)
-	case c.BasePort < 1024 || c.BasePort+portsEach*c.Members > 65536:
-		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports from there on", c.BasePort, portsEach*c.Members)
+	case c.BasePort < 1024 || c.BasePort+launch.PortsPerMember*c.Members > 65536:
+		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports from there on", c.BasePort, launch.PortsPerMember*c.Members)
 	}
 	for _, name := range []string{"--tls-dir", "--peer-cert-file", "--peer-ca-file", "--admin-cert-file", "--admin-ca-file"} {
 		if c.flag(name) != "" {
@@ -85,7 +86,7 @@ func (c *Config) flag(name string) string {
 // client authentication.
 func (c *Config) etcdctl() string {
 	var urls []string
-	for _, m := range Layout(c.DataDir, c.BasePort, c.Members) {
+	for _, m := range launch.Layout(c.DataDir, c.BasePort, c.Members) {
 		urls = append(urls, c.clientScheme()+"://"+m.Client)
 	}
 	cmd := "etcdctl --endpoints=" + strings.Join(urls, ",")
@@ -102,7 +103,7 @@ func (c *Config) etcdctl() string {
 // portsAreFree returns an error if another process listens on one of the ports: its responses would be taken for a new
 // member's.
 func (c *Config) portsAreFree() error {
-	for _, m := range Layout(c.DataDir, c.BasePort, c.Members) {
+	for _, m := range launch.Layout(c.DataDir, c.BasePort, c.Members) {
 		for _, address := range []string{m.Client, m.Peer, m.Metrics, m.Admin} {
 			l, err := net.Listen("tcp", address)
 			if err != nil {
@@ -119,8 +120,8 @@ func (c *Config) portsAreFree() error {
 // group is the set of running members.
 type group struct {
 	cfg       Config
-	members   []Member
-	processes []*Process
+	members   []launch.Member
+	processes []*launch.Process
 	client    admin.Client
 	ended     chan int // the numbers of the members that have ended
 }
@@ -141,7 +142,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	g := &group{cfg: cfg, members: Layout(cfg.DataDir, cfg.BasePort, cfg.Members), ended: make(chan int, cfg.Members), client: client}
+	g := &group{cfg: cfg, members: launch.Layout(cfg.DataDir, cfg.BasePort, cfg.Members), ended: make(chan int, cfg.Members), client: client}
 	// The children end with the thread that started them, however this process ends.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -162,7 +163,7 @@ func Run(ctx context.Context, cfg Config) error {
 // start starts every member. The first member of a new group bootstraps the cluster, after the others have reported that
 // they are new as well.
 func (g *group) start() error {
-	fresh := !slices.ContainsFunc(g.members, func(m Member) bool {
+	fresh := !slices.ContainsFunc(g.members, func(m launch.Member) bool {
 		_, err := os.Stat(m.Dir)
 		return err == nil
 	})
@@ -174,7 +175,7 @@ func (g *group) start() error {
 		if i == 0 && fresh {
 			command = append(command, "--form")
 		}
-		process, err := Start(m.Log, append(command, g.cfg.Args...)...)
+		process, err := launch.Start(m.Log, append(command, g.cfg.Args...)...)
 		if err != nil {
 			return fmt.Errorf("member %s: %w", m.Name, err)
 		}
@@ -278,12 +279,12 @@ func (g *group) watch(ctx context.Context) error {
 
 // stop interrupts the members that still run, and kills them after stopPatience.
 func (g *group) stop() {
-	running := slices.DeleteFunc(g.processes, func(p *Process) bool { _, done := p.State(); return done })
+	running := slices.DeleteFunc(g.processes, func(p *launch.Process) bool { _, done := p.State(); return done })
 	if len(running) == 0 {
 		return
 	}
 	fmt.Fprintf(g.cfg.Out, "stopping %d members\n", len(running))
-	if err := Stop(stopPatience, running...); err != nil {
+	if err := launch.Stop(stopPatience, running...); err != nil {
 		fmt.Fprintln(g.cfg.Out, err)
 	}
 }

@@ -1,4 +1,0 @@
-// Package local runs a cluster of members as child processes on loopback. The cluster is bootstrapped and grown like any
-// other. It is for a first try without Kubernetes, for tests and for measurements. Tests that kill and restart single members
-// use Layout, Member.Args and Start.
-package local
