@@ -204,7 +204,7 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 	if !withBackups {
 		return nil
 	}
-	return (&backups.Controller{Objects: m.GetClient(), Live: m.GetAPIReader(), Events: r.Events, Defaults: defaults}).AddTo(m)
+	return (&backup.Controller{Objects: m.GetClient(), Live: m.GetAPIReader(), Events: r.Events, Defaults: defaults}).AddTo(m)
 }
 
 // assignsIDs reports whether this Kubernetes assigns user IDs to Pods by namespace and rejects others, as OpenShift does.

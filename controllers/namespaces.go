@@ -97,7 +97,7 @@ func (s *namespaces) manage(ctx context.Context, ns string) {
 //
 // Without the CRDs or permissions for backups it still manages RaftClusters, and ends when they appear.
 func (s *namespaces) run(ctx context.Context, ns string) error {
-	noBackups := backups.Readable(ctx, s.outer.GetAPIReader(), ns)
+	noBackups := backup.Readable(ctx, s.outer.GetAPIReader(), ns)
 	if noBackups != nil {
 		s.options.Log.Error(noBackups, "cannot take backups in this namespace: install the CRDs and the role of this version", "namespace", ns)
 	}
@@ -121,7 +121,7 @@ func (s *namespaces) run(ctx context.Context, ns string) error {
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
 			// If the API server is unreachable, the state of this namespace is unknown.
 			switch err := s.readable(ctx, ns); {
-			case err == nil && noBackups != nil && backups.Readable(ctx, s.outer.GetAPIReader(), ns) == nil:
+			case err == nil && noBackups != nil && backup.Readable(ctx, s.outer.GetAPIReader(), ns) == nil:
 				cancel(errors.New("restarting, because backups have become available"))
 			case err == nil:
 				s.record(ns, m.GetClient(), nil)

@@ -17,9 +17,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/disk/datadir"
-	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -76,8 +76,8 @@ func (r testRepository) files(dir string) []string {
 	return files
 }
 
-func restoreTarget(cfg Config) ondisk.Target {
-	return ondisk.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer}
+func restoreTarget(cfg Config) newcluster.Target {
+	return newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer}
 }
 
 // describeStore returns the keys with their metadata, the leases, the users and the roles.
@@ -113,7 +113,7 @@ func (b *testCluster) leaderState() string {
 // wantState restores a member, and compares its store without starting it.
 func (r testRepository) wantState(req backup.Restore, want string) backup.Restored {
 	r.t.Helper()
-	req.Target = ondisk.Target{DataDir: r.t.TempDir(), Name: "a", PeerAddress: "localhost:1"}
+	req.Target = newcluster.Target{DataDir: r.t.TempDir(), Name: "a", PeerAddress: "localhost:1"}
 	done, err := r.Restore(testContext(r.t), req)
 	r.check(err)
 	store, err := kv.Open(filepath.Join(req.Target.DataDir, "store"), kv.Options{CacheSlots: 16})

@@ -10,9 +10,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/replication/membership"
-	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // copies stops the members, copies their data directories and starts the members again. The copies look as if they
@@ -134,7 +134,7 @@ func TestNewClusterOfACopy(t *testing.T) {
 	b.bootstrap(nil, names...)
 	put(t, pb.NewKVClient(b.dial("a")), "before", "v")
 	cfg := b.copies(names...)["b"]
-	id, err := ondisk.NewCluster(ondisk.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
+	id, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,11 +157,11 @@ func TestNewClusterOfACopy(t *testing.T) {
 	if got := get(t, pb.NewKVClient(other.dial("x")), "original/a"); got != "" {
 		t.Error("the new cluster has a write of the old one")
 	}
-	if _, err := ondisk.NewCluster(ondisk.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000}); err == nil || !strings.Contains(err.Error(), "in use") {
+	if _, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000}); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("a running member: %v", err)
 	}
 	for address, want := range map[string]string{"": "--advertise-peer", ":2380": "--advertise-peer", "h:1": "holds no member"} {
-		if _, err := ondisk.NewCluster(ondisk.Survivor{DataDir: t.TempDir(), PeerAddress: address, Bump: 1000}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: t.TempDir(), PeerAddress: address, Bump: 1000}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("address %q: %v, want %q", address, err, want)
 		}
 	}
@@ -174,7 +174,7 @@ func TestNewClusterOfANewMember(t *testing.T) {
 	put(t, pb.NewKVClient(b.dial("a")), "k", "v")
 	cfg := b.config("a")
 	cfg.DataDir, cfg.ListenPeer = copyDir(t, b.configs["a"].DataDir), "127.0.0.1:"+freePort(t)
-	if _, err := ondisk.NewCluster(ondisk.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000}); err != nil {
+	if _, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000}); err != nil {
 		t.Fatal(err)
 	}
 	other := newTestCluster(t)
@@ -205,7 +205,7 @@ func TestCopyUnderAnOperator(t *testing.T) {
 	b.stop("a")
 	b.start(cfg)
 	// As with `kubectl exec`, while the member runs and reports the problem.
-	id, err := ondisk.NewCluster(ondisk.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.AdvertisePeer, Bump: 1000})
+	id, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.AdvertisePeer, Bump: 1000})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/node/backup/etcdfile"
-	"raftsman.dev/node/replication/storage/ondisk"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -107,7 +107,7 @@ func TestFailedImport(t *testing.T) {
 }
 
 func importContents(cfg Config, c kv.Contents) error {
-	_, err := ondisk.Import(ondisk.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer}, func(in *ondisk.Importer) error {
+	_, err := newcluster.Import(newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer}, func(in *newcluster.Importer) error {
 		if err := in.Load(c); err != nil {
 			return err
 		}

@@ -104,7 +104,7 @@ func (m *Member) prepare() error {
 	if err != nil {
 		return err
 	}
-	m.servers.descriptors, m.servers.quota = descriptors, quota.New(m.cfg.Limits.QuotaBytes)
+	m.servers.descriptors, m.servers.quota = descriptors, admission.New(m.cfg.Limits.QuotaBytes)
 	m.ports, err = listen.OpenPorts(listen.Addresses{Client: m.cfg.ListenClient, Peer: m.cfg.ListenPeer, Metrics: m.cfg.ListenMetrics, Admin: m.cfg.ListenAdmin}, m.servers.handshakes(), descriptors, m.cfg.Sizes.Connections)
 	if err != nil {
 		return err
@@ -258,7 +258,7 @@ func (m *Member) run() error {
 		m.readiness.UnreadyReason() // updates gRPC's health service
 	})
 	m.every(m.cfg.ElectionTimeout, guard.CheckLeader)
-	m.every(quota.SweepInterval, m.servers.quota.Sweep)
+	m.every(admission.SweepInterval, m.servers.quota.Sweep)
 	if err := m.serve(guard); err != nil {
 		return err
 	}

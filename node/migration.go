@@ -7,8 +7,8 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/migrate"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/server/adminport"
 	"raftsman.dev/node/server/clientport"
 	"raftsman.dev/node/server/health"
@@ -35,7 +35,7 @@ func runMigration(ctx context.Context, stopped *Member, order migrationOrder) er
 	if err := m.prepare(); err != nil {
 		return err
 	}
-	target := ondisk.Target{DataDir: m.cfg.DataDir, Name: m.cfg.Name, PeerAddress: m.cfg.AdvertisePeer, Cluster: order.cluster, Closed: true}
+	target := newcluster.Target{DataDir: m.cfg.DataDir, Name: m.cfg.Name, PeerAddress: m.cfg.AdvertisePeer, Cluster: order.cluster, Closed: true}
 	service := migrate.NewService(target, order.request, m.cfg.Log)
 	pages, probes := http.NewServeMux(), health.MigratingMember(adminport.ErrMigrating, clientport.Versions())
 	health.Register(pages, probes)

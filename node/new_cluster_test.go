@@ -12,11 +12,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -47,15 +47,15 @@ func TestLostQuorum(t *testing.T) {
 	b.stopTogether("a", "b", "c")
 	cfg := b.configs["a"]
 	b.appendUncommitted(cfg.DataDir, "tail")
-	s := ondisk.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Member: old, Cluster: 9, Bump: 1000}
-	for want, wrong := range map[string]ondisk.Survivor{"the right volume": {Member: old + 1}, "the old cluster": {Member: old, Cluster: oldCluster}} {
+	s := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Member: old, Cluster: 9, Bump: 1000}
+	for want, wrong := range map[string]newcluster.Survivor{"the right volume": {Member: old + 1}, "the old cluster": {Member: old, Cluster: oldCluster}} {
 		wrong.DataDir, wrong.PeerAddress = s.DataDir, s.PeerAddress
-		if _, err := ondisk.NewCluster(wrong); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := newcluster.FromSurvivor(wrong); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
-	b.expect(nil)(ondisk.NewCluster(s))
-	b.expect(nil)(ondisk.NewCluster(s))
+	b.expect(nil)(newcluster.FromSurvivor(s))
+	b.expect(nil)(newcluster.FromSurvivor(s))
 	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
 	b.start(cfg)
 	b.awaitCount("a", 2)
@@ -97,7 +97,7 @@ func TestInterruptedNewCluster(t *testing.T) {
 	before := old.configs["a"].DataDir
 	old.appendUncommitted(before, "tail")
 	after := copyDir(t, before)
-	old.expect(nil)(ondisk.NewCluster(ondisk.Survivor{DataDir: after, PeerAddress: "localhost:1", Cluster: 9, Bump: 1000}))
+	old.expect(nil)(newcluster.FromSurvivor(newcluster.Survivor{DataDir: after, PeerAddress: "localhost:1", Cluster: 9, Bump: 1000}))
 	parts := []string{"identity", "store", "log"}
 	for step := range 2 * (len(parts) + 1) {
 		b, changed := newTestCluster(t), parts[:step/2]
@@ -111,7 +111,7 @@ func TestInterruptedNewCluster(t *testing.T) {
 		if _, err := Start(cfg); err == nil || !strings.Contains(err.Error(), "run it again") {
 			t.Fatalf("start after %v: %v", changed, err)
 		}
-		ok(ondisk.NewCluster(ondisk.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Member: member, Cluster: raft.ClusterID(step % 2 * 9), Bump: 1000}))
+		ok(newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Member: member, Cluster: raft.ClusterID(step % 2 * 9), Bump: 1000}))
 		store := b.start(cfg).disk.Store
 		if b.awaitCount("a", 1); store.Revision() < 1002 || store.Compacted() != store.Revision() {
 			t.Errorf("after %v: revision %d, compacted at %d", changed, store.Revision(), store.Compacted())
@@ -134,7 +134,7 @@ func TestNewClusterAfterASnapshot(t *testing.T) {
 		at := store.Applied()
 		at.Index, at.Term = uint64(first.Index)+ahead, uint64(first.Term)+1
 		ok(nil, errors.Join(store.Detach(at, 0), store.Close()))
-		ok(ondisk.NewCluster(ondisk.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}))
+		ok(newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}))
 		if now := b.start(cfg).disk.Store.Applied(); now.Index <= at.Index || now.Term <= at.Term {
 			t.Errorf("the store has moved from %+v to %+v", at, now)
 		}
@@ -146,7 +146,7 @@ func TestNewClusterAfterASnapshot(t *testing.T) {
 func TestImportUnderAnOperator(t *testing.T) {
 	b := newTestCluster(t)
 	cfg, crashed := b.config("a"), ""
-	b.expect(nil)(ondisk.Import(restoreTarget(cfg), func(in *ondisk.Importer) error {
+	b.expect(nil)(newcluster.Import(restoreTarget(cfg), func(in *newcluster.Importer) error {
 		err := in.Load(kv.Contents{Revision: 5, Versions: func(func(kv.KeyValue, error) bool) {}})
 		err = errors.Join(err, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
 		crashed = copyDir(t, cfg.DataDir)
@@ -164,10 +164,10 @@ func TestImportUnderAnOperator(t *testing.T) {
 func TestUndoUnusedImport(t *testing.T) {
 	b := newTestCluster(t)
 	cfg := b.config("a")
-	target := ondisk.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer, Cluster: 7}
+	target := newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer, Cluster: 7}
 	restore := func(revision kv.Revision) (datadir.Identity, error) {
-		b.expect(nil)(nil, ondisk.UndoUnused(target))
-		return ondisk.Import(target, func(in *ondisk.Importer) error {
+		b.expect(nil)(nil, newcluster.UndoUnused(target))
+		return newcluster.Import(target, func(in *newcluster.Importer) error {
 			err := in.Load(kv.Contents{Revision: revision, Versions: func(func(kv.KeyValue, error) bool) {}})
 			return errors.Join(err, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
 		})

@@ -19,7 +19,7 @@ import (
 // servers holds the servers of the client, admin and metrics ports, and the limits that they share.
 type servers struct {
 	descriptors listen.Descriptors
-	quota       *quota.Quota // memory of clients' requests and responses
+	quota       *admission.Quota // memory of clients' requests and responses
 	certs       *certs.Keeper
 	logins      *login.Service
 	clients     *clientport.Port

@@ -17,11 +17,11 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/config/limits"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // idFlag is a flag with the ID of a member or a cluster.
@@ -45,7 +45,7 @@ func (f *idFlag[ID]) String() string {
 func (*idFlag[ID]) Type() string { return "ID" }
 
 // targetFlags describe the first member of a new cluster.
-type targetFlags struct{ ondisk.Target }
+type targetFlags struct{ newcluster.Target }
 
 func (t *targetFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()

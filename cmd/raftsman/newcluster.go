@@ -8,13 +8,13 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // newNewClusterCommand is `raftsman new-cluster`: it separates a copy of a member from the original cluster.
 func newNewClusterCommand() *cobra.Command {
-	var s ondisk.Survivor
+	var s newcluster.Survivor
 	var member idFlag[raft.MemberID]
 	var cluster idFlag[raft.ClusterID]
 	cmd := &cobra.Command{
@@ -43,7 +43,7 @@ that only the other members had.`,
 			return admin.JobResult{}, fmt.Errorf("--bump-revision is %d: it must be between 0 and %d", s.Bump, backup.MaxRevision/2)
 		}
 		s.Member, s.Cluster = member.id, cluster.id
-		id, err := ondisk.NewCluster(s)
+		id, err := newcluster.FromSurvivor(s)
 		if err == nil {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s is member %v, the only one of the new cluster %v\n", id.Name, id.Member, id.Cluster)
 		}

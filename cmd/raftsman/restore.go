@@ -10,9 +10,9 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // restoreOptions are the flags of `raftsman restore`.
@@ -65,7 +65,7 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 	}
 	o.request.Target, o.request.Target.Cluster = o.target.Target, o.cluster.id
 	if o.target.Closed { // the operator runs the command again if spec.restore has changed
-		if err := ondisk.UndoUnused(o.request.Target); err != nil {
+		if err := newcluster.UndoUnused(o.request.Target); err != nil {
 			return result, err
 		}
 	}

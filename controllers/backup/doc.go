@@ -1,4 +1,4 @@
-// Package backups reconciles RaftBackups and RaftBackupSchedules, and takes the backups that an archive needs.
+// Package backup reconciles RaftBackups and RaftBackupSchedules, and takes the backups that an archive needs.
 //
 // A RaftBackup is a Job that runs `raftsman backup create` as a client of the cluster. The operator itself never connects to a
 // backup's target, and never deletes anything there: the Job prunes after a successful backup of a schedule.
@@ -6,4 +6,4 @@
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftbackups,verbs=get;list;watch;create;delete
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftbackupschedules,verbs=list;watch
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftbackups/status;raftbackupschedules/status,verbs=update
-package backups
+package backup

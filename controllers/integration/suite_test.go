@@ -143,7 +143,7 @@ func (s *suite) install(ctx context.Context) error {
 		}
 	}
 	return wait(ctx, waitLimit, "the API server serves the CRDs", func() error {
-		return errors.Join(s.api.List(ctx, &api.RaftClusterList{}), backups.Readable(ctx, s.api, ""))
+		return errors.Join(s.api.List(ctx, &api.RaftClusterList{}), backup.Readable(ctx, s.api, ""))
 	})
 }
 

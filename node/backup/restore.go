@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/disk/datadir"
-	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -36,7 +36,7 @@ const unknownTTL = 60
 
 // Restore describes a restore into the first member of a new cluster.
 type Restore struct {
-	Target ondisk.Target
+	Target newcluster.Target
 	Point  Point
 	// File is an object with a snapshot of etcd or Raftsman, to restore instead of a Point. It may be compressed and encrypted
 	// like a backup.
@@ -59,7 +59,7 @@ type Restored struct {
 
 // Restore creates the only member of a new cluster. After an error no member starts on its data directory.
 func (r Repository) Restore(ctx context.Context, req Restore) (done Restored, err error) {
-	identity, err := ondisk.Import(req.Target, func(in *ondisk.Importer) error {
+	identity, err := newcluster.Import(req.Target, func(in *newcluster.Importer) error {
 		w, object, taken, err := r.source(ctx, req) // not earlier: repeating a finished restore must not need the repository
 		if err != nil {
 			return err
@@ -117,7 +117,7 @@ func (r Repository) source(ctx context.Context, req Restore) (w route, object st
 
 // ImportFile creates the only member of a new cluster from a snapshot file, and raises its revision by bump.
 // If the file is invalid, the data directory is not changed.
-func ImportFile(ctx context.Context, path string, target ondisk.Target, bump int64, progress io.Writer) (done Restored, err error) {
+func ImportFile(ctx context.Context, path string, target newcluster.Target, bump int64, progress io.Writer) (done Restored, err error) {
 	r := Repository{Progress: progress}
 	file, err := r.openFile(path)
 	if err != nil {
@@ -129,7 +129,7 @@ func ImportFile(ctx context.Context, path string, target ondisk.Target, bump int
 		return done, fmt.Errorf("--bump-revision is %d: for this snapshot it must be between 0 and %d", bump, most)
 	}
 	done = Restored{Source: path, Revision: int64(c.Revision), NewRevision: int64(c.Revision) + bump}
-	done.Identity, err = ondisk.Import(target, func(in *ondisk.Importer) error {
+	done.Identity, err = newcluster.Import(target, func(in *newcluster.Importer) error {
 		if err := r.loadFile(ctx, in, file); err != nil {
 			return err
 		}
@@ -139,7 +139,7 @@ func ImportFile(ctx context.Context, path string, target ondisk.Target, bump int
 }
 
 // replay replays the segments of a route on its loaded backup, and returns the users and leases of the resulting state.
-func (r Repository) replay(ctx context.Context, in *ondisk.Importer, w route, base kv.Contents) (c kv.Completion, err error) {
+func (r Repository) replay(ctx context.Context, in *newcluster.Importer, w route, base kv.Contents) (c kv.Completion, err error) {
 	c = kv.Completion{Auth: base.Auth, Leases: base.Leases}
 	ttls, users, printed := map[int64]int64{}, w.auth, time.Time{}
 	for _, l := range base.Leases {
@@ -193,7 +193,7 @@ func decodeAuth(encoded []byte) (*auth.State, error) {
 	return withTokenKey(s, s.Revision(), rand.Text())
 }
 
-func replayUpTo(in *ondisk.Importer, events iter.Seq2[kv.KeyValue, error], last kv.Revision) error {
+func replayUpTo(in *newcluster.Importer, events iter.Seq2[kv.KeyValue, error], last kv.Revision) error {
 	for e, err := range events {
 		if err == nil && e.ModRevision > last {
 			break
@@ -213,7 +213,7 @@ func replayUpTo(in *ondisk.Importer, events iter.Seq2[kv.KeyValue, error], last 
 }
 
 // attachedLeases returns the leases that have keys. The archive does not record when the others have ended.
-func attachedLeases(in *ondisk.Importer, ttls map[int64]int64) (leases []kv.Lease, err error) {
+func attachedLeases(in *newcluster.Importer, ttls map[int64]int64) (leases []kv.Lease, err error) {
 	ids, err := in.AttachedLeases()
 	for _, id := range ids {
 		leases = append(leases, kv.Lease{ID: id, TTL: cmp.Or(ttls[id], unknownTTL)})

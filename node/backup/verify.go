@@ -12,8 +12,8 @@ import (
 	"syscall"
 
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -26,8 +26,8 @@ func (r Repository) Verify(ctx context.Context, m Manifest, scratch string) erro
 	}
 	defer os.RemoveAll(dir)
 	r.printf("verifying backup %s", m.Name)
-	target := ondisk.Target{DataDir: dir, Name: "verify", PeerAddress: "localhost:0"}
-	_, err = ondisk.Import(target, func(in *ondisk.Importer) error {
+	target := newcluster.Target{DataDir: dir, Name: "verify", PeerAddress: "localhost:0"}
+	_, err = newcluster.Import(target, func(in *newcluster.Importer) error {
 		contents, err := r.load(ctx, in, m.dataPath(), m, in.Scratch)
 		if err == nil {
 			err = in.Finish(kv.Completion{Auth: contents.Auth, Leases: contents.Leases})
@@ -51,7 +51,7 @@ func (r Repository) Verify(ctx context.Context, m Manifest, scratch string) erro
 
 // load downloads a snapshot to a temporary file below scratch, and loads its keys. m is zero for a file without a manifest. The
 // versions of the result cannot be read again.
-func (r Repository) load(ctx context.Context, in *ondisk.Importer, object string, m Manifest, scratch string) (kv.Contents, error) {
+func (r Repository) load(ctx context.Context, in *newcluster.Importer, object string, m Manifest, scratch string) (kv.Contents, error) {
 	dir, err := os.MkdirTemp(scratch, "raftsman-download-")
 	if err != nil {
 		return kv.Contents{}, err
@@ -86,7 +86,7 @@ func (r Repository) openFile(path string) (*etcdfile.File, error) {
 	return file, nil
 }
 
-func (r Repository) loadFile(ctx context.Context, in *ondisk.Importer, file *etcdfile.File) error {
+func (r Repository) loadFile(ctx context.Context, in *newcluster.Importer, file *etcdfile.File) error {
 	c, progress := file.Contents, r.meter("imported", file.Bytes)
 	c.Versions = func(yield func(kv.KeyValue, error) bool) {
 		for v, err := range file.Contents.Versions {

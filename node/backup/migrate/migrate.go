@@ -28,9 +28,9 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -38,7 +38,7 @@ import (
 // Config describes a migration.
 type Config struct {
 	Source etcdclient.Config
-	Target ondisk.Target
+	Target newcluster.Target
 	// CutOver reports whether the user has requested the cut-over. It takes place once all keys have been compared.
 	CutOver func() bool
 	// Report receives the state whenever it may have changed.
@@ -57,7 +57,7 @@ type migration struct {
 	Config
 	client    *clientv3.Client // for all endpoints
 	reachable []string         // the endpoints that have passed the pre-flight checks
-	in        *ondisk.Importer
+	in        *newcluster.Importer
 	watch     *watch
 	status    admin.Migration
 	frozen    bool // the source may have the alarm of this migration
@@ -72,7 +72,7 @@ func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	cfg.Target.Cluster = cmp.Or(cfg.Target.Cluster, raft.ClusterID(datadir.RandomID()))
 	m := &migration{Config: cfg}
 	m.enter(admin.MigrationChecking)
-	_, err = ondisk.Import(cfg.Target, func(in *ondisk.Importer) error {
+	_, err = newcluster.Import(cfg.Target, func(in *newcluster.Importer) error {
 		m.in = in
 		return m.fill(ctx)
 	})
@@ -103,7 +103,7 @@ func (m *migration) fill(ctx context.Context) error {
 // abort unfreezes the source after a failure, unless the member can start: two clusters would accept writes then. Only the data
 // directory shows that, because a write that has failed may have taken effect.
 func (m *migration) abort(ctx context.Context, cause error) error {
-	_, err := ondisk.Import(m.Target, func(*ondisk.Importer) error { return cause })
+	_, err := newcluster.Import(m.Target, func(*newcluster.Importer) error { return cause })
 	if errors.Is(err, datadir.ErrImported) {
 		return fmt.Errorf("%w; the copy is nevertheless complete, and the source is frozen: check the disk, and start the member", cause)
 	}

@@ -10,9 +10,9 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/replication/storage/ondisk"
 )
 
 // A failed attempt is repeated after firstRetry. The pause doubles up to lastRetry, because each attempt loads the source.
@@ -23,7 +23,7 @@ const (
 
 // Service runs the migration that the operator requests, until it has finished or is canceled. It is safe for concurrent use.
 type Service struct {
-	target ondisk.Target
+	target newcluster.Target
 	log    logr.Logger
 
 	mu struct {
@@ -35,7 +35,7 @@ type Service struct {
 }
 
 // NewService returns the service for a request with a source.
-func NewService(target ondisk.Target, request admin.MigrateRequest, log logr.Logger) *Service {
+func NewService(target newcluster.Target, request admin.MigrateRequest, log logr.Logger) *Service {
 	s := &Service{target: target, log: log}
 	s.mu.request, s.mu.restart, s.mu.status.Phase = request, func() {}, admin.MigrationChecking
 	return s

@@ -23,7 +23,7 @@
 // watchers, table indexes), and for garbage that Go has not collected yet.
 //
 // Two limits are not part of the 80 %, because they are normally used only for a moment: requests that are still arriving may take
-// another RequestBytes (package grpcmeter), and requests that wait for room a quarter of it (package quota). Together that is up
+// another RequestBytes (package grpcmeter), and requests that wait for room a quarter of it (package admission). Together that is up
 // to 21 % of the memory. A member can therefore run out of memory if clients fill these and all other limits at the same time.
 //
 // # Startup

@@ -1,4 +1,4 @@
-// Package quota bounds the total memory of clients' requests and their responses. A request is charged while it is
+// Package admission bounds the total memory of clients' requests and their responses. A request is charged while it is
 // handled, a response until its bytes are written to the connection. Clients that send requests and do not read the
 // responses therefore use up the quota, but not the process's memory.
 //
@@ -48,4 +48,4 @@
 //
 // A gRPC request is charged once it has arrived completely. Until then package grpcmeter charges it to a second quota of the same
 // size. That package also disconnects clients that do not read the response to a unary request.
-package quota
+package admission

@@ -1,4 +1,4 @@
-package quota
+package admission
 
 // OutgoingResponse is a response to a client for which memory is reserved.
 type OutgoingResponse struct {

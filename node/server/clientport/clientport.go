@@ -63,7 +63,7 @@ type Config struct {
 	// HTTPHandler serves HTTP requests that are not for the JSON gateway.
 	HTTPHandler http.Handler
 	Limits      etcdapi.Limits
-	Quota       *quota.Quota
+	Quota       *admission.Quota
 	// AdvertisedURLs are the URLs at which clients reach the port.
 	AdvertisedURLs []string
 	// AuditLog receives a line for every administrative call.
@@ -103,7 +103,7 @@ func Serve(cfg Config) (*Port, error) {
 	options = append(options, limiter.Options()...)
 	authorizer := &etcdapi.Authorizer{Services: cfg.Backend.services(), Log: cfg.AuditLog}
 	options = append(options, authorizer.Options()...)
-	meter := grpcmeter.Options(quota.New(cfg.Quota.Limit()), acceptedTLS{insecure.NewCredentials()})
+	meter := grpcmeter.Options(admission.New(cfg.Quota.Limit()), acceptedTLS{insecure.NewCredentials()})
 	p := &Port{cfg: cfg, grpc: grpc.NewServer(append(meter, options...)...)}
 	// Idle workers take memory, and renewals arrive on streams that stay open.
 	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
@@ -118,7 +118,7 @@ func Serve(cfg Config) (*Port, error) {
 	}
 	// No ReadTimeout: a watch reads from its client until it ends. The gateway has a timeout for other requests.
 	p.http = &http.Server{
-		Handler: quota.Handler(handler), ConnContext: quota.ConnContext, ReadHeaderTimeout: handshakeTimeout, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
+		Handler: admission.Handler(handler), ConnContext: admission.ConnContext, ReadHeaderTimeout: handshakeTimeout, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
 		HTTP2:    &http.HTTP2Config{MaxConcurrentStreams: httpStreams, MaxReadFrameSize: httpFrameBytes, MaxReceiveBufferPerConnection: httpWindow},
 		ErrorLog: log.New(io.Discard, "", 0), // it would log only errors that clients cause
 	}

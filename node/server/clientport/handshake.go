@@ -13,7 +13,7 @@ import (
 
 // Handshake returns the handshake of the client port. It opens the connection's account below TLS, because the HTTP server
 // needs the *tls.Conn itself.
-func Handshake(k *certs.Keeper, q *quota.Quota) listen.Handshake {
+func Handshake(k *certs.Keeper, q *admission.Quota) listen.Handshake {
 	handshake := k.Handshake(certs.Client)
 	return func(raw net.Conn) (net.Conn, bool, error) {
 		charged := q.Conn(raw)

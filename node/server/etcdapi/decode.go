@@ -80,10 +80,10 @@ func decodedGrowth(encoded []byte, of protoreflect.MessageDescriptor) int64 {
 			growth += levelBytes
 		case field == nil:
 		case field.Message() != nil:
-			growth, depth = growth+quota.MessageBytes, max(depth, len(levels))
+			growth, depth = growth+admission.MessageBytes, max(depth, len(levels))
 			levels = append(levels, encodedFields{content, field.Message().Fields()})
 		case field.IsList():
-			growth += quota.ElementBytes + 8*int64(len(content)) // each byte of a packed list may be a number
+			growth += admission.ElementBytes + 8*int64(len(content)) // each byte of a packed list may be a number
 		}
 	}
 	return growth + int64(depth)*levelBytes

@@ -41,7 +41,7 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 		_, err := compare(s.Context(), got)
 		return errors.Join(err, s.SendMsg(&emptypb.Empty{}))
 	}
-	s := grpc.NewServer(NewMemoryLimiter(quota.New(limit)).Options()...)
+	s := grpc.NewServer(NewMemoryLimiter(admission.New(limit)).Options()...)
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: "test", Methods: []grpc.MethodDesc{{MethodName: "unary", Handler: unary}},
 		Streams: []grpc.StreamDesc{{StreamName: "stream", Handler: stream, ClientStreams: true, ServerStreams: true}},
@@ -84,8 +84,8 @@ func TestDecodedSizeIsCharged(t *testing.T) {
 			"strings":     &pb.MemberAddRequest{PeerURLs: make([]string, 100_000)},
 			"numbers":     &pb.WatchCreateRequest{Filters: make([]pb.WatchCreateRequest_FilterType, 500_000)},
 		} {
-			if err := sendThroughLimiter(t, small, method, request); status.Convert(err).Message() != quota.ErrFull.Error() {
-				t.Errorf("%s, %s, small quota: %v, want %v", method, name, err, quota.ErrFull)
+			if err := sendThroughLimiter(t, small, method, request); status.Convert(err).Message() != admission.ErrFull.Error() {
+				t.Errorf("%s, %s, small quota: %v, want %v", method, name, err, admission.ErrFull)
 			}
 			if err := sendThroughLimiter(t, large, method, request); err != nil {
 				t.Errorf("%s, %s, large quota: %v", method, name, err)

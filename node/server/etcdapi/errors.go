@@ -57,7 +57,7 @@ var translations = []struct{ internal, etcd error }{
 	{outcome.ErrNoSpace, rpctypes.ErrGRPCNoSpace}, // first: it may match ErrUnknown, too
 	{outcome.ErrUnknown, rpctypes.ErrGRPCTimeout},
 	{outcome.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
-	{quota.ErrFull, rpctypes.ErrGRPCRequestTooManyRequests},
+	{admission.ErrFull, rpctypes.ErrGRPCRequestTooManyRequests},
 	{errResponseDropped, status.Error(codes.Unavailable, "raftsman: the request was executed, but its response was dropped for lack of memory: send fewer requests at once, and read their responses")},
 	{ErrSlowClient, status.Error(codes.Unavailable, "raftsman: stream closed because the client does not read it")},
 	{outcome.ErrStopped, rpctypes.ErrGRPCStopped},

@@ -35,15 +35,15 @@ var errResponseDropped = errors.New("no memory for the response")
 // request while it is handled, a response until gRPC or the JSON gateway has written it. Requests without such a
 // connection share one account.
 type MemoryLimiter struct {
-	quota  *quota.Quota
-	shared *quota.Account
+	quota  *admission.Quota
+	shared *admission.Account
 }
 
 // streamReadTimeout is how long a message of a stream waits for room: the longest time for which a client may read nothing.
-const streamReadTimeout = 2 * quota.SweepInterval
+const streamReadTimeout = 2 * admission.SweepInterval
 
 // NewMemoryLimiter returns MemoryLimiter for a quota.
-func NewMemoryLimiter(q *quota.Quota) *MemoryLimiter {
+func NewMemoryLimiter(q *admission.Quota) *MemoryLimiter {
 	return &MemoryLimiter{quota: q, shared: q.Open(nil)}
 }
 
@@ -62,25 +62,25 @@ func (c *MemoryLimiter) Options() []grpc.ServerOption {
 
 // accountAndRelay returns the account that is charged for a request and, if the request comes from the JSON gateway, the
 // gateway's HTTP request, otherwise nil.
-func (c *MemoryLimiter) accountAndRelay(ctx context.Context) (*quota.Account, *quota.Relay) {
+func (c *MemoryLimiter) accountAndRelay(ctx context.Context) (*admission.Account, *admission.Relay) {
 	if p, ok := peer.FromContext(ctx); ok {
-		if a := quota.AccountOf(p.Addr); a != nil {
+		if a := admission.AccountOf(p.Addr); a != nil {
 			return a, nil
 		}
 	}
-	if relay := quota.RelayOf(ctx); relay != nil {
+	if relay := admission.RelayOf(ctx); relay != nil {
 		return relay.Account, relay
 	}
 	return c.shared, nil
 }
 
-func (c *MemoryLimiter) account(ctx context.Context) *quota.Account {
+func (c *MemoryLimiter) account(ctx context.Context) *admission.Account {
 	a, _ := c.accountAndRelay(ctx)
 	return a
 }
 
 // copies is how many times the bytes of a response are charged.
-func copies(relay *quota.Relay) int {
+func copies(relay *admission.Relay) int {
 	if relay != nil {
 		return relayCopies
 	}
@@ -117,14 +117,14 @@ func (c *MemoryLimiter) unary(ctx context.Context, request any, _ *grpc.UnarySer
 		account.Release(cost)
 		return nil, errResponseDropped
 	}
-	charged := quota.OutgoingResponse{Account: account, Bytes: sent, Relay: relay, IsLast: true}
+	charged := admission.OutgoingResponse{Account: account, Bytes: sent, Relay: relay, IsLast: true}
 	return &outgoingMessage{OutgoingResponse: charged, message: m, size: size}, nil
 }
 
 // requestContext is the context of a unary request, with the memory that is reserved for its response while the response is built.
 type requestContext struct {
 	context.Context
-	reservation quota.Reservation
+	reservation admission.Reservation
 }
 
 type requestContextKey struct{}
@@ -155,16 +155,16 @@ func (c *MemoryLimiter) stream(server any, s grpc.ServerStream, _ *grpc.StreamSe
 // chargedStream is a stream whose messages are charged to an account.
 type chargedStream struct {
 	grpc.ServerStream
-	account *quota.Account
-	relay   *quota.Relay
+	account *admission.Account
+	relay   *admission.Relay
 	last    *outgoingMessage // the message sent last
 }
 
 // awaitRoom reserves memory for a message of a stream. It returns ErrSlowClient if there is no room within
 // streamReadTimeout, because the client does not read, or the context's error.
-func awaitRoom(ctx context.Context, account *quota.Account, cost int64) error {
+func awaitRoom(ctx context.Context, account *admission.Account, cost int64) error {
 	err := account.Await(ctx, cost, streamReadTimeout)
-	if errors.Is(err, quota.ErrFull) {
+	if errors.Is(err, admission.ErrFull) {
 		return ErrSlowClient
 	}
 	return err
@@ -199,7 +199,7 @@ func (s *chargedStream) SendMsg(m any) error {
 		if err := awaitRoom(s.Context(), s.account, cost); err != nil {
 			return err
 		}
-		a = &outgoingMessage{OutgoingResponse: quota.OutgoingResponse{Account: s.account, Bytes: cost}, message: message, size: size}
+		a = &outgoingMessage{OutgoingResponse: admission.OutgoingResponse{Account: s.account, Bytes: cost}, message: message, size: size}
 	}
 	a.Relay = s.relay
 	if err := s.ServerStream.SendMsg(a); err != nil {
@@ -225,7 +225,7 @@ func (c *MemoryLimiter) sendLarge(s grpc.ServerStream, bytes int, build func() (
 		account.Release(cost)
 		return err
 	}
-	charged := quota.OutgoingResponse{Account: account, Bytes: cost}
+	charged := admission.OutgoingResponse{Account: account, Bytes: cost}
 	return s.SendMsg(&outgoingMessage{OutgoingResponse: charged, message: message, size: proto.Size(message)})
 }
 
@@ -233,7 +233,7 @@ func (c *MemoryLimiter) sendLarge(s grpc.ServerStream, bytes int, build func() (
 // writing.
 type outgoingMessage struct {
 	mem.NopBufferPool // gRPC gets no buffers from it
-	quota.OutgoingResponse
+	admission.OutgoingResponse
 	message proto.Message
 	size    int // of the encoded message
 }
@@ -244,7 +244,7 @@ func (a *outgoingMessage) Put(*[]byte) { a.Written() }
 const (
 	// minBufferBytes is the size of the smallest buffer that gRPC returns to its pool, in bytes.
 	minBufferBytes = 1<<10 + 1
-	// pieceBytes is how much of a response a client has to read within a quota.SweepInterval to stay connected.
+	// pieceBytes is how much of a response a client has to read within a admission.SweepInterval to stay connected.
 	pieceBytes = 256 << 10
 )
 

@@ -23,7 +23,7 @@ import (
 func TestUnreadResponsesStayCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit, value, requests = 4 << 20, 64 << 10, 100
-		q := quota.New(limit)
+		q := admission.New(limit)
 		c := NewMemoryLimiter(q)
 		s := &kvServer{memory: c}
 		read := func(_ context.Context, _ kv.Command, reserve func(bytes int) error) (kv.Result, error) {
@@ -33,7 +33,7 @@ func TestUnreadResponsesStayCharged(t *testing.T) {
 			if _, err := s.withReservedMemory(ctx, kv.Txn{}, read); err != nil {
 				return nil, err
 			}
-			<-time.After(quota.WaitTimeout / 10) // other requests wait for room in the meantime
+			<-time.After(admission.WaitTimeout / 10) // other requests wait for room in the meantime
 			return &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{{Value: make([]byte, value)}}}, nil
 		}
 		var all sync.WaitGroup
@@ -74,7 +74,7 @@ func (s resetStream) SendMsg(m any) error {
 // TestDroppedResponses: when a client cancels requests, gRPC silently drops the responses. The client stays connected
 // nevertheless. A client that does not read a stream is disconnected.
 func TestDroppedResponses(t *testing.T) {
-	q := quota.New(4 << 20)
+	q := admission.New(4 << 20)
 	c := NewMemoryLimiter(q)
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -38,7 +38,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	}
 	account, reserved := s.memory.account(out.Context()), int64(0)
 	defer func() { account.Release(reserved) }()
-	timeout := quota.WaitTimeout
+	timeout := admission.WaitTimeout
 	room := func(bytes int) error { // releases the previous chunk's memory before it waits for more
 		account.Release(reserved)
 		reserved = 0

@@ -159,14 +159,14 @@ func (s *kvServer) withReservedMemory(ctx context.Context, t kv.Txn, run func(co
 	reservation := &ctx.Value(requestContextKey{}).(*requestContext).reservation // released with the response
 	for range reserveAttempts {
 		res, err := run(ctx, kv.Command{Txn: t}, reservation.Add)
-		if !errors.Is(err, quota.ErrFull) {
+		if !errors.Is(err, admission.ErrFull) {
 			return res, err
 		}
 		if err := reservation.Await(ctx); err != nil {
 			return kv.Result{}, err
 		}
 	}
-	return kv.Result{}, quota.ErrFull
+	return kv.Result{}, admission.ErrFull
 }
 
 func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Result, error) {

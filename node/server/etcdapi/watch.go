@@ -36,7 +36,7 @@ type watchers struct {
 	*watch.Stream
 	b         *Services
 	authorize func(keys auth.Range) error // for all watchers of the stream
-	account   *quota.Account
+	account   *admission.Account
 	headroom  int64 // bytes of the account that a new watcher must leave free, for the responses of the stream
 }
 
@@ -118,7 +118,7 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 		q.NoDelete = q.NoDelete || f == pb.WatchCreateRequest_NODELETE
 	}
 	account, cost := w.account, int64(watcherOverhead+keyCopies*(len(q.Key)+len(q.End)))
-	if err := account.Admit(ctx, cost+w.headroom); errors.Is(err, quota.ErrFull) {
+	if err := account.Admit(ctx, cost+w.headroom); errors.Is(err, admission.ErrFull) {
 		return w.Reject(ctx, err)
 	} else if err != nil {
 		return err

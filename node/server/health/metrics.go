@@ -21,7 +21,7 @@ type Sources struct {
 	Disk      *storage.Disk
 	Runner    *runner.Runner
 	Transport *transport.Transport
-	Quota     *quota.Quota
+	Quota     *admission.Quota
 	Watch     *watch.Hub
 	Certs     *certs.Keeper
 	// Archive returns the state of the archive; nil if the member does not upload one.

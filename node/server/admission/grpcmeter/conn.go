@@ -24,7 +24,7 @@ var errNotReading = errors.New("the client exceeds its share of memory and does 
 // conn is a client's HTTP/2 connection. gRPC reads it on one goroutine and writes it on another.
 type conn struct {
 	net.Conn
-	account *quota.Account
+	account *admission.Account
 
 	in      *bufio.Reader
 	unread  int    // bytes before the next frame from the client
@@ -38,7 +38,7 @@ type conn struct {
 	}
 }
 
-func newConn(inner net.Conn, account *quota.Account) *conn {
+func newConn(inner net.Conn, account *admission.Account) *conn {
 	c := &conn{Conn: inner, account: account, in: bufio.NewReaderSize(inner, readBufferBytes), unread: prefaceBytes}
 	c.mu.streams = map[uint32]*stream{}
 	return c

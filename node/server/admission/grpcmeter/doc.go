@@ -8,7 +8,7 @@
 //
 // # Memory
 //
-// Each connection has an account in a quota, with the shares that package quota describes. The quota is separate from that of
+// Each connection has an account in a quota, with the shares that package admission describes. The quota is separate from that of
 // running requests, because those may wait for room, and the reader of a connection must not.
 //
 // A stream is charged from its HEADERS frame until the server sends its status or either side resets it. If there is no room,
@@ -19,5 +19,5 @@
 // # Time
 //
 // A unary request that has not arrived completely, and its response, must make progress. Otherwise the connection is closed after
-// 20 to 30 s: gRPC has no other way to discard a response. Package quota has the deadline for the responses of streams.
+// 20 to 30 s: gRPC has no other way to discard a response. Package admission has the deadline for the responses of streams.
 package grpcmeter

@@ -33,7 +33,7 @@ type server struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
 	pb.UnimplementedLeaseServer
-	quota    *quota.Quota
+	quota    *admission.Quota
 	listener *bufconn.Listener
 	puts     atomic.Int64
 }
@@ -68,7 +68,7 @@ func (s *server) LeaseKeepAlive(l pb.Lease_LeaseKeepAliveServer) (err error) {
 // withServer runs a test with a simulated clock, and checks that nothing stays charged after it.
 func withServer(t *testing.T, test func(*testing.T, *server)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &server{quota: quota.New(testLimit), listener: bufconn.Listen(1 << 16)}
+		s := &server{quota: admission.New(testLimit), listener: bufconn.Listen(1 << 16)}
 		g := grpc.NewServer(append(Options(s.quota, insecure.NewCredentials()),
 			grpc.ForceServerCodecV2(Codec{encoding.GetCodecV2("proto")}), grpc.InitialWindowSize(testLimit))...)
 		pb.RegisterKVServer(g, s)

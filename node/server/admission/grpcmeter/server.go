@@ -16,7 +16,7 @@ import (
 
 // Options returns the options of a server that has the given credentials and charges its streams to q. The server must use Codec,
 // and add its other interceptors as chains, which run after those of this package.
-func Options(q *quota.Quota, creds credentials.TransportCredentials) []grpc.ServerOption {
+func Options(q *admission.Quota, creds credentials.TransportCredentials) []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(meteredCredentials{creds, q}), grpc.ReadBufferSize(0), // conn has the buffer
 		grpc.InTapHandle(openStream), grpc.UnaryInterceptor(interceptUnary), grpc.StreamInterceptor(interceptStream),
@@ -26,7 +26,7 @@ func Options(q *quota.Quota, creds credentials.TransportCredentials) []grpc.Serv
 // meteredCredentials put a conn between gRPC and the decrypted connection.
 type meteredCredentials struct {
 	credentials.TransportCredentials
-	quota *quota.Quota
+	quota *admission.Quota
 }
 
 // ServerHandshake implements credentials.TransportCredentials.

@@ -1,4 +1,4 @@
-package ondisk
+package newcluster
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package ondisk
+package newcluster
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Survivor describes the stopped member from which NewCluster makes a cluster.
+// Survivor describes the stopped member from which FromSurvivor makes a cluster.
 type Survivor struct {
 	DataDir string
 	// PeerAddress is the host:port at which new members reach it.
@@ -29,13 +29,13 @@ type Survivor struct {
 	Bump kv.Revision
 }
 
-// NewCluster makes the stopped member of a data directory the only voter of a new cluster. It applies the member's whole log,
+// FromSurvivor makes the stopped member of a data directory the only voter of a new cluster. It applies the member's whole log,
 // whose last entries may be acknowledged writes even if they are not known to be committed. The member gets a new member ID and a
 // new cluster ID, so that it and the members of the old cluster always reject each other.
 //
 // An interrupted call can be repeated. So can a successful one for the same Cluster, which then changes nothing. If the checks
 // before the first change fail, the directory is unchanged.
-func NewCluster(s Survivor) (datadir.Identity, error) {
+func FromSurvivor(s Survivor) (datadir.Identity, error) {
 	if err := checkPeerAddress(s.PeerAddress); err != nil {
 		return datadir.Identity{}, err
 	}
@@ -119,7 +119,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 }
 
 // logContinues reports whether the log contains the position of the store. It does not if the member has stopped between the switch
-// to a snapshot and the restart of its log, or if NewCluster was interrupted after Detach. No entry of such a log may be applied.
+// to a snapshot and the restart of its log, or if FromSurvivor was interrupted after Detach. No entry of such a log may be applied.
 func logContinues(log raft.Restored, store raft.Position) bool {
 	return store == log.LogStart.Position || slices.ContainsFunc(log.Entries, func(e raft.Entry) bool { return e.Position() == store })
 }
