@@ -1,0 +1,28 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// TestVersionWithoutLinkerFlags: a plain build, as this test is, prints the version that the chart installs.
+// TestOneVersion in package charts compares the chart with the other manifests.
+func TestVersionWithoutLinkerFlags(t *testing.T) {
+	var out strings.Builder
+	cmd := newVersionCommand()
+	cmd.SetOut(&out)
+	cmd.SetArgs([]string{})
+	if err := cmd.Execute(); err != nil {
+		t.Fatal(err)
+	}
+	printed := strings.TrimSpace(out.String())
+
+	chart, err := os.ReadFile("../../charts/raftsman/Chart.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(string(chart), "\nappVersion: \""+printed+"\"\n") {
+		t.Errorf("raftsman version prints %q: set the same appVersion in charts/raftsman/Chart.yaml", printed)
+	}
+}
