@@ -193,8 +193,8 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestSigner: the operator is a signer exactly if it gets the signer's ClusterRole. With watchNamespaces that must be asked for.
-func TestSigner(t *testing.T) {
+// TestSignerRole: the operator is a signer exactly if it gets the signer's ClusterRole. With watchNamespaces that must be asked for.
+func TestSignerRole(t *testing.T) {
 	for set, want := range map[string]bool{
 		"replicas=1": true, "signer=null": true, "signer.enabled=false": false, "watchNamespaces={blue}": false, "watchNamespaces={blue},signer.enabled=true": true,
 	} {

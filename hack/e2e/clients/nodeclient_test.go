@@ -20,8 +20,7 @@ func TestNode(t *testing.T) {
 	p := need(t, etcd)
 	modules, err := nodeModules(t)
 	if err != nil {
-		say("clients: Node: NOT RUN: %v", err)
-		t.Skipf("NOT RUN: %v", err)
+		t.Fatal(err)
 	}
 	t.Parallel()
 	systems := []string{etcd, raftsman}

@@ -78,7 +78,7 @@ func TestPatroni(t *testing.T) {
 	say("clients: Patroni: ready in %v, same primary after Raftsman's leader was killed, failover %v after the primary was killed", up.Round(time.Second), took.Round(time.Second))
 }
 
-// needPatroni installs Patroni and PostgreSQL if they are missing, as root on Debian. Elsewhere it skips the test.
+// needPatroni installs Patroni and PostgreSQL if they are missing, as root on Debian. Elsewhere the test fails.
 func needPatroni(t *testing.T) {
 	t.Helper()
 	missing := func() error {
@@ -91,8 +91,7 @@ func needPatroni(t *testing.T) {
 		return
 	}
 	if _, debian := exec.LookPath("apt-get"); debian != nil || os.Getuid() != 0 {
-		say("clients: Patroni: NOT RUN: %v", err)
-		t.Skipf("NOT RUN: this test needs Patroni and PostgreSQL 15 (on Debian 12, as root: testdata/patroni/install.sh): %v", err)
+		t.Fatalf("install Patroni and PostgreSQL 15 (on Debian 12, as root: testdata/patroni/install.sh): %v", err)
 	}
 	out, err := exec.CommandContext(t.Context(), "testdata/patroni/install.sh").CombinedOutput()
 	if err = errors.Join(err, missing()); err != nil {
