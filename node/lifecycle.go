@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -125,7 +125,7 @@ const serviceDelay = time.Second
 // drain rejects new requests and waits for the running ones.
 func (m *Member) drain(ctx context.Context) {
 	if m.cfg.Managed {
-		runner.WaitWhile(ctx, serviceDelay, func() bool { return true })
+		_ = wait.Sleep(ctx, serviceDelay)
 	}
 	m.endStreams()
 	if m.servers.clients != nil {

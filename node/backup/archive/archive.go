@@ -17,6 +17,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -82,7 +83,7 @@ func (a *Archiver) Run(ctx context.Context) {
 	var marking sync.WaitGroup
 	defer marking.Wait()
 	marking.Go(func() { a.recordMarks(ctx) })
-	for wait(ctx, 200*time.Millisecond) {
+	for wait.Sleep(ctx, 200*time.Millisecond) == nil {
 		if term := a.member.LeaderTerm(); term != 0 && a.member.Store.OpenToClients() {
 			a.lead(ctx, term)
 		}
@@ -92,7 +93,7 @@ func (a *Archiver) Run(ctx context.Context) {
 // lead uploads until the member's leadership in a term or ctx has ended.
 func (a *Archiver) lead(ctx context.Context, term uint64) {
 	u := &uploader{Archiver: a, term: term}
-	for pause := time.Duration(0); wait(ctx, pause) && a.member.LeaderTerm() == term; {
+	for pause := time.Duration(0); wait.Sleep(ctx, pause) == nil && a.member.LeaderTerm() == term; {
 		began := time.Now()
 		a.report(term, u.turn(ctx))
 		pause = a.cfg.Interval - time.Since(began)
@@ -102,19 +103,10 @@ func (a *Archiver) lead(ctx context.Context, term uint64) {
 	}
 }
 
-// wait reports whether the time has passed before ctx ended.
-func wait(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
-}
-
 func (a *Archiver) recordMarks(ctx context.Context) {
 	for {
 		second := time.Now().Truncate(time.Second).Add(time.Second)
-		if !wait(ctx, time.Until(second)) {
+		if wait.Sleep(ctx, time.Until(second)) != nil {
 			return
 		}
 		if a.member.Store.OpenToClients() {

@@ -14,6 +14,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -39,7 +40,7 @@ func (m *migration) cutOver(ctx context.Context) error {
 			return err // Run tries once more, and reports a source that stays frozen
 		}
 		m.status.Problem = "the cut-over has failed and is tried again: " + err.Error()
-		for until := time.Now().Add(maxFreeze); time.Now().Before(until) || !m.CutOver(); pause(ctx, followInterval) {
+		for until := time.Now().Add(maxFreeze); time.Now().Before(until) || !m.CutOver(); _ = wait.Sleep(ctx, followInterval) {
 			if err := m.catchUp(ctx); ctx.Err() != nil || err != nil && !errors.Is(err, errUnavailable) {
 				return cmp.Or(err, ctx.Err())
 			}
@@ -150,7 +151,7 @@ func (m *migration) setAlarm(ctx context.Context, action pb.AlarmRequest_AlarmAc
 func (m *migration) unfreeze(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unfreezeTimeout)
 	defer cancel()
-	for ; ctx.Err() == nil; pause(ctx, followInterval) {
+	for ; ctx.Err() == nil; _ = wait.Sleep(ctx, followInterval) {
 		if err = m.setAlarm(ctx, pb.AlarmRequest_DEACTIVATE); err == nil {
 			m.frozen = false
 			return nil

@@ -31,6 +31,7 @@ import (
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -260,15 +261,8 @@ func (m *migration) follow(ctx context.Context) error {
 			m.status.Phase = admin.MigrationFollowing
 		}
 		if m.Report(m.status); c.done || err != nil {
-			pause(ctx, followInterval)
+			_ = wait.Sleep(ctx, followInterval)
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 

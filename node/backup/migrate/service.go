@@ -13,6 +13,7 @@ import (
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/replication/wait"
 )
 
 // A failed attempt is repeated after firstRetry. The pause doubles up to lastRetry, because each attempt loads the source.
@@ -100,7 +101,7 @@ func (s *Service) attempt(ctx context.Context, source etcdclient.Config) (done b
 		failure = outcome.OneLine(err).Error()
 		s.log.Error(outcome.OneLine(err), "migration has stopped")
 		cfg.Report(admin.Migration{Phase: admin.MigrationChecking})
-		pause(ctx, retry)
+		_ = wait.Sleep(ctx, retry)
 	}
 	return false
 }

@@ -14,6 +14,7 @@ import (
 
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -162,7 +163,7 @@ func (w *watch) spool(ctx context.Context, file io.Writer) error {
 	for ctx.Err() == nil {
 		events, err := w.next(ctx)
 		if errors.Is(err, errUnavailable) {
-			pause(ctx, followInterval)
+			_ = wait.Sleep(ctx, followInterval)
 			continue
 		}
 		if err != nil {

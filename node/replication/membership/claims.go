@@ -5,11 +5,11 @@ import (
 	"maps"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/replication/wait"
 )
 
 // Claim is a peer's statement about this member that would stop the member or change its data directory.
@@ -88,10 +88,7 @@ func (s *Service) CheckClaims(ctx context.Context) {
 			}
 			return result.Confirmed || result.Refuted
 		})
-		select {
-		case <-ctx.Done():
-		case <-time.After(s.ElectionTimeout / 2):
-		}
+		_ = wait.Sleep(ctx, s.ElectionTimeout/2)
 	}
 }
 

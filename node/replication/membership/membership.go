@@ -24,6 +24,7 @@ import (
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -36,6 +37,7 @@ type Local struct {
 	logger  logr.Logger
 	joining sync.Mutex // held while the identity on disk changes
 	cluster atomic.Uint64
+	joined  wait.Signal
 }
 
 // NewLocal reads the cluster from the data directory's identity.
@@ -58,8 +60,14 @@ func (l *Local) Join(cluster raft.ClusterID) error {
 	}
 	if l.cluster.Swap(uint64(cluster)) == 0 {
 		l.logger.Info("joined a cluster", "cluster", cluster.String())
+		l.joined.Notify()
 	}
 	return nil
+}
+
+// awaitCluster returns once the member belongs to a cluster. Errors: the context's.
+func (l *Local) awaitCluster(ctx context.Context) error {
+	return l.joined.Until(ctx, func() bool { return l.Cluster() != 0 })
 }
 
 // MarkRemoved records that the cluster has removed this member, so that the next start creates a new identity.
@@ -103,26 +111,57 @@ func (s *Service) Change(ctx context.Context, c raft.Change) (raft.Position, err
 	return s.Runner.ChangeMembership(ctx, c)
 }
 
-// changeAndWait makes a change. It returns once the change is committed and no joint configuration is in force. While another
-// change is in progress, it retries: the leader itself makes changes when members have started with new client URLs, see
-// PublishClientURLs.
+// changeAndWait makes a change. It returns once the change is committed and no joint configuration is in force.
 func (s *Service) changeAndWait(ctx context.Context, c raft.Change) (raft.Membership, error) {
-	var at raft.Position
-	var err error
-	runner.WaitWhile(ctx, requestTimeout, func() bool {
-		at, err = s.Change(ctx, c)
-		var refused *replica.RefusedError
-		return errors.As(err, &refused) && refused.Reason == raft.RefusedInFlight
-	})
-	for err == nil {
-		var now raft.Status
-		now, err = s.Runner.CoreStatus(ctx)
-		if err == nil && now.Config >= at.Index && now.ConfigCommitted && !now.Membership.Joint() {
-			return now.Membership, nil
-		}
-		runner.WaitWhile(ctx, 20*time.Millisecond, func() bool { return true })
+	at, err := s.changeWhenSettled(ctx, c)
+	if err != nil {
+		return raft.Membership{}, clientError(err)
 	}
-	return raft.Membership{}, clientError(err)
+
+	now, err := s.Runner.AwaitStatus(ctx, func(now *runner.Status) bool {
+		return now.Config >= at.Index && now.ConfigSettled()
+	})
+	if err != nil {
+		return raft.Membership{}, err
+	}
+	return now.Membership, nil
+}
+
+// changeWhenSettled starts a change. While another change is in progress, it retries for at most requestTimeout: the
+// leader itself makes changes when members have started with new client URLs, see PublishClientURLs.
+func (s *Service) changeWhenSettled(ctx context.Context, c raft.Change) (raft.Position, error) {
+	retrying, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	for {
+		before := s.Runner.Status()
+		at, err := s.Change(ctx, c)
+		var refused *replica.RefusedError
+		if !errors.As(err, &refused) || refused.Reason != raft.RefusedInFlight {
+			return at, err
+		}
+
+		// The leader's answer changes only with a commit, or with the end of its leadership.
+		_, err = s.Runner.AwaitStatus(retrying, func(now *runner.Status) bool {
+			settled := now.Commit > before.Commit && now.ConfigSettled()
+			return settled || now.LeaderTerm() != before.LeaderTerm()
+		})
+		if errors.Is(err, outcome.ErrStopped) {
+			return raft.Position{}, err
+		}
+		if err != nil {
+			return raft.Position{}, refused
+		}
+	}
+}
+
+// awaitStatus reports whether the status has met a condition before the timeout, the end of ctx and the runner's stop.
+func (s *Service) awaitStatus(ctx context.Context, timeout time.Duration, condition func(*runner.Status) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	_, err := s.Runner.AwaitStatus(ctx, condition)
+	return err == nil
 }
 
 // clientError translates a refusal of the core to an error of package outcome.
@@ -148,12 +187,12 @@ func (s *Service) Transfer(ctx context.Context, to raft.MemberID) error {
 	if err := s.Runner.TransferLeadership(ctx, to); err != nil {
 		return err
 	}
-	moved := func() bool {
-		leader := s.Runner.Status().OtherLeader()
+
+	moved := func(now *runner.Status) bool {
+		leader := now.OtherLeader()
 		return leader != 0 && (to == 0 || leader == to)
 	}
-	runner.WaitWhile(ctx, 2*s.ElectionTimeout, func() bool { return !moved() })
-	if !moved() {
+	if !s.awaitStatus(ctx, 2*s.ElectionTimeout, moved) {
 		return outcome.ErrTransferFailed
 	}
 	return nil
@@ -175,10 +214,10 @@ func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 		if err := s.Runner.TransferLeadership(ctx, 0); errors.Is(err, outcome.ErrStopped) {
 			return
 		}
-		runner.WaitWhile(ctx, s.ElectionTimeout, func() bool { return status().Leads() })
-		runner.WaitWhile(ctx, timeout, func() bool {
-			now := status()
-			return now.Term > term && !now.Leads() && now.OtherLeader() == 0
+		s.awaitStatus(ctx, s.ElectionTimeout, func(now *runner.Status) bool { return !now.Leads() })
+		s.awaitStatus(ctx, timeout, func(now *runner.Status) bool {
+			electing := now.Term > term && !now.Leads() && now.OtherLeader() == 0
+			return !electing
 		})
 	}
 }
@@ -219,7 +258,7 @@ func (s *Service) BootstrapAndOpen(ctx context.Context) error {
 	if err := s.Bootstrap(ctx, raft.ClusterID(datadir.RandomID())); err != nil {
 		return fmt.Errorf("bootstrap a cluster: %w", err)
 	}
-	runner.WaitWhile(ctx, 4*s.ElectionTimeout, func() bool { return !s.Runner.Status().Leads() })
+	s.awaitStatus(ctx, 4*s.ElectionTimeout, (*runner.Status).Leads)
 	if err := s.OpenToClients(ctx); err != nil {
 		return fmt.Errorf("open the cluster to clients: %w", err)
 	}
@@ -253,8 +292,9 @@ func (s *Service) checkPeerIsNew(ctx context.Context, address string) error {
 
 // ExplainWaiting logs how a member gets into a cluster, if it still has none after five election timeouts.
 func (s *Service) ExplainWaiting(ctx context.Context) {
-	runner.WaitWhile(ctx, 5*s.ElectionTimeout, func() bool { return s.Local.Cluster() == 0 })
-	if s.Local.Cluster() != 0 || ctx.Err() != nil {
+	waiting, cancel := context.WithTimeout(ctx, 5*s.ElectionTimeout)
+	defer cancel()
+	if s.Local.awaitCluster(waiting) == nil || ctx.Err() != nil {
 		return
 	}
 	if s.Managed {

@@ -3,7 +3,6 @@ package runner
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
@@ -35,7 +34,7 @@ func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv
 func (r *Runner) Barrier(ctx context.Context) error {
 	b := replica.NewBarrier()
 	r.inbox.put(func(a *arrivals) { a.barriers = append(a.barriers, b) })
-	result, err := wait(ctx, r, b.Done())
+	result, err := awaitResult(ctx, r, b.Done())
 	return cmp.Or(err, result)
 }
 
@@ -65,34 +64,12 @@ func (r *Runner) TransferLeadership(ctx context.Context, to raft.MemberID) error
 func (r *Runner) request(ctx context.Context, start func(*replica.Replica, chan<- replica.ChangeOutcome)) (raft.Position, error) {
 	done := make(chan replica.ChangeOutcome, 1)
 	r.inbox.call(func(x *replica.Replica) { start(x, done) })
-	o, err := wait(ctx, r, done)
+	o, err := awaitResult(ctx, r, done)
 	return o.At, cmp.Or(err, o.Err)
 }
 
-// WaitWhile polls every 10 ms until holds returns false, for at most timeout.
-func WaitWhile(ctx context.Context, timeout time.Duration, holds func() bool) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for holds() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
-}
-
-// sleep waits for d. It returns the context's error if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
+// AwaitPurged returns once the store has purged all history that compactions have made unreadable. Errors:
+// outcome.ErrStopped, or the context's.
+func (r *Runner) AwaitPurged(ctx context.Context) error {
+	return r.await(ctx, &r.storeChanged, r.disk.Store.Purged)
 }

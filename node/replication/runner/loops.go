@@ -10,6 +10,7 @@ import (
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/wait"
 )
 
 // runReplica is the main loop.
@@ -125,6 +126,7 @@ func (r *Runner) runApplier() {
 			r.env.StorageFailed(err)
 			return
 		}
+		r.storeChanged.Notify()
 		if more {
 			signal(r.wakeApplier)
 		}
@@ -138,6 +140,7 @@ func (r *Runner) applyAll() error {
 		if err != nil || turn.Index == 0 {
 			return err
 		}
+		r.storeChanged.Notify() // each turn purges, too, and the applier may never become idle
 		if turn.Installed {
 			r.counters.installed.Add(1)
 		}
@@ -196,7 +199,7 @@ func (e replicaEnv) Fetch(f raft.Fetch) {
 			e.cfg.Logger.Info("cannot read old entries from the log", "peer", f.To.String(), "index", f.From, "error", err.Error())
 			span = raft.Span{}
 		}
-		if learner && sleep(e.running, e.catchUp.delay(f.To, span, e.Status().Commit)) != nil {
+		if learner && wait.Sleep(e.running, e.catchUp.delay(f.To, span, e.Status().Commit)) != nil {
 			return
 		}
 		e.inbox.call(func(x *replica.Replica) { x.Fetched(f, span) })

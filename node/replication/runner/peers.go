@@ -40,7 +40,7 @@ func (p Peers) Unreachable(peer raft.MemberID) {
 func (p Peers) Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error) {
 	done := make(chan raft.Answer, 1)
 	p.inbox.call(func(x *replica.Replica) { done <- x.Answer(from, q) })
-	return wait(ctx, p.Runner, done)
+	return awaitResult(ctx, p.Runner, done)
 }
 
 // ConfirmRemoval sets Status.Removed.

@@ -14,6 +14,7 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/replication/wait"
 )
 
 // Config configures a Runner.
@@ -61,6 +62,9 @@ type Runner struct {
 	state            Status // the fields that publish does not read from the replica; only the main loop uses it
 	endLeaderContext context.CancelFunc
 	counters         counters
+
+	statusChanged wait.Signal // notified by the main loop, and by Stop
+	storeChanged  wait.Signal // notified by the applier, and by Stop
 
 	wakeWriter, wakeApplier chan struct{} // wake the log writer and the applier
 	logJobs                 chan func()   // for the log writer
@@ -111,7 +115,11 @@ func (r *Runner) Start() {
 }
 
 // Stop makes the goroutines end and returns at once. Waiting requests fail with outcome.ErrStopped.
-func (r *Runner) Stop() { r.stop() }
+func (r *Runner) Stop() {
+	r.stop()
+	r.statusChanged.Notify()
+	r.storeChanged.Notify()
+}
 
 // Wait waits after Stop until the main loop has ended and the log is no longer in use.
 func (r *Runner) Wait() { r.loops.Wait() }
@@ -152,12 +160,12 @@ func (r *Runner) runOnMainLoop(ctx context.Context, f func(*replica.Replica)) er
 		f(x)
 		close(done)
 	})
-	_, err := wait(ctx, r, done)
+	_, err := awaitResult(ctx, r, done)
 	return err
 }
 
-// wait returns what done delivers. Errors: outcome.ErrStopped, or the context's.
-func wait[T any](ctx context.Context, r *Runner, done <-chan T) (result T, err error) {
+// awaitResult returns what done delivers. Errors: outcome.ErrStopped, or the context's.
+func awaitResult[T any](ctx context.Context, r *Runner, done <-chan T) (result T, err error) {
 	select {
 	case result = <-done:
 	case <-ctx.Done():
@@ -166,6 +174,20 @@ func wait[T any](ctx context.Context, r *Runner, done <-chan T) (result T, err e
 		err = outcome.ErrStopped
 	}
 	return result, err
+}
+
+// await waits until done returns true. changed is the signal of the state that done reads. Errors: outcome.ErrStopped,
+// or the context's.
+func (r *Runner) await(ctx context.Context, changed *wait.Signal, done func() bool) error {
+	reached := false
+	err := changed.Until(ctx, func() bool {
+		reached = done()
+		return reached || r.running.Err() != nil
+	})
+	if err == nil && !reached {
+		return outcome.ErrStopped
+	}
+	return err
 }
 
 // CoreStatus returns the full status of the core. It must wait for the main loop, so Status is cheaper.
@@ -202,7 +224,7 @@ func (r *Runner) runOnLogWriter(f func() error) error {
 	case <-r.running.Done():
 		return outcome.ErrStopped
 	}
-	result, err := wait(context.Background(), r, done)
+	result, err := awaitResult(context.Background(), r, done)
 	return cmp.Or(err, result)
 }
 

@@ -84,7 +84,9 @@ func TestRunner(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	WaitWhile(ctx, time.Minute, func() bool { return !r.Status().Leads() })
+	if _, err := r.AwaitStatus(ctx, (*Status).Leads); err != nil {
+		t.Fatal(err)
+	}
 	res, err := r.Propose(ctx, put("k"), 0)
 	if err != nil || res.Revision != 2 {
 		t.Fatalf("a put: revision %d, %v", res.Revision, err)
@@ -96,10 +98,8 @@ func TestRunner(t *testing.T) {
 		t.Errorf("status %+v", s)
 	}
 	r.Stop()
-	WaitWhile(ctx, time.Minute, func() bool {
-		_, err = r.Propose(ctx, put("late"), 0)
-		return err == nil
-	})
+	r.Wait()
+	_, err = r.Propose(ctx, put("late"), 0)
 	if !errors.Is(err, outcome.ErrStopped) {
 		t.Errorf("a put after Stop: %v", err)
 	}

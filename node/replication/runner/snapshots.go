@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/snapshot"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -48,7 +49,7 @@ func newSnapshots(r *Runner) snapshots {
 	s.receiver = snapshot.NewReceiver(snapshot.ReceiverConfig{
 		Cluster: r.cfg.Cluster, Name: name, ResumePolicy: policy, BeginImport: store.BeginImport, Install: r.installSnapshot,
 	}, s.transfers)
-	s.dispatcher = snapshot.NewDispatcher(s.sender, snapshot.NewThrottle(int64(r.cfg.SnapshotBytesPerSecond), time.Now), r.env.SendSnapshot, sleep)
+	s.dispatcher = snapshot.NewDispatcher(s.sender, snapshot.NewThrottle(int64(r.cfg.SnapshotBytesPerSecond), time.Now), r.env.SendSnapshot, wait.Sleep)
 	return s
 }
 
@@ -67,7 +68,7 @@ func (r *Runner) ReceiveSnapshot(from raft.MemberID, c io.ReadWriter) error {
 func (r *Runner) installSnapshot(from raft.MemberID, start raft.LogStart, state *kv.Import) error {
 	done := make(chan error, 1)
 	r.inbox.call(func(x *replica.Replica) { x.InstallSnapshot(from, start, state, done) })
-	result, err := wait(context.Background(), r, done)
+	result, err := awaitResult(context.Background(), r, done)
 	return cmp.Or(err, result)
 }
 

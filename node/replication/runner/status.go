@@ -44,6 +44,9 @@ func (s *Status) OtherLeader() raft.MemberID {
 // IsDiverged reports whether this member's state differs from the majority's: it must not serve clients.
 func (s *Status) IsDiverged() bool { return s.Diverged != raft.Divergence{} }
 
+// ConfigSettled reports whether no membership change is in progress: the membership is committed, and is not joint.
+func (s *Status) ConfigSettled() bool { return s.Config <= s.Commit && !s.Membership.Joint() }
+
 // Suffrage returns the suffrage of a member in the current membership, or 0 if it is not a member.
 func (s *Status) Suffrage(id raft.MemberID) raft.Suffrage {
 	x, _ := s.Membership.Find(id)
@@ -63,6 +66,17 @@ func (s *Status) Name(id raft.MemberID) string {
 
 // Status returns the newest status.
 func (r *Runner) Status() *Status { return r.status.Load() }
+
+// AwaitStatus waits until the status meets a condition, and returns that status. A status that is replaced soon may be
+// skipped. Errors: outcome.ErrStopped, or the context's; the status is then the last one that was checked.
+func (r *Runner) AwaitStatus(ctx context.Context, condition func(*Status) bool) (*Status, error) {
+	var now *Status
+	err := r.await(ctx, &r.statusChanged, func() bool {
+		now = r.Status()
+		return condition(now)
+	})
+	return now, err
+}
 
 // Committed returns the commit index, and a term that is not older than the one in which the index became known.
 func (r *Runner) Committed() (raft.Index, raft.Term) {
@@ -88,4 +102,5 @@ func (r *Runner) publish() {
 	}
 	r.status.Store(new(next))
 	endLast() // requests that this wakes read the new status
+	r.statusChanged.Notify()
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/wait"
 )
 
 // accept accepts connections until the listener is closed.
@@ -21,7 +22,7 @@ func (t *Transport) accept() {
 				return
 			}
 			t.cfg.Log("cannot accept a peer connection", "error", err.Error())
-			if !pause(t.ctx, minBackoff) {
+			if wait.Sleep(t.ctx, minBackoff) != nil {
 				return
 			}
 			continue

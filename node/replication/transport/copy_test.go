@@ -42,7 +42,7 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if c.refused {
-			if reason := wait(t, "the call of Copied", dialer.copied); !strings.Contains(reason.Error(), "(a)") {
+			if reason := await(t, "the call of Copied", dialer.copied); !strings.Contains(reason.Error(), "(a)") {
 				t.Errorf("%s: %v", name, reason)
 			}
 		} else if conn != nil {
@@ -61,7 +61,7 @@ func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
 	original := start(t, Identity{Member: 2, Cluster: 9, Boot: 5, RunID: 50, Name: "b"}, nil)
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{original.address}}})
-	if boot := wait(t, "the original", a.connected); boot != 5 {
+	if boot := await(t, "the original", a.connected); boot != 5 {
 		t.Fatalf("connected to boot %d", boot)
 	}
 	// The search for member 3 reaches the copy of member 2.

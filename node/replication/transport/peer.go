@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/wait"
 )
 
 // peer is the sending side of the connection to one member: a bounded queue and a goroutine that sends from it.
@@ -127,7 +128,7 @@ func (p *peer) run() {
 		c, answer, err := p.t.dialPeer(p.ctx, kindMessages, p.id)
 		if err != nil {
 			p.t.cfg.Log("cannot connect to peer", "peer", p.id.String(), "error", err.Error(), "retryIn", backoff.String())
-			if !pause(p.ctx, backoff) {
+			if wait.Sleep(p.ctx, backoff) != nil {
 				return
 			}
 			backoff = min(2*backoff, maxBackoff)
@@ -146,7 +147,7 @@ func (p *peer) run() {
 		p.t.cfg.Handler.Unreachable(p.id)
 		if p.ctx.Err() == nil {
 			p.t.cfg.Log("connection to peer lost", "peer", p.id.String(), "error", err.Error())
-			pause(p.ctx, minBackoff)
+			_ = wait.Sleep(p.ctx, minBackoff)
 		}
 	}
 }
@@ -228,16 +229,4 @@ func writeFrames(c net.Conn, frames []byte) error {
 	}
 	_, err := c.Write(frames)
 	return err
-}
-
-// pause waits for d. It returns false if ctx has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }

@@ -92,11 +92,11 @@ func connectedPair(t *testing.T) (a, b *testMember) {
 	a = start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
 	b = start(t, Identity{Member: 2, Cluster: 9, Boot: 5, RunID: 50, Name: "b"}, nil)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
-	wait(t, "a to connect", a.connected)
+	await(t, "a to connect", a.connected)
 	b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
-	wait(t, "b to connect", b.connected)
+	await(t, "b to connect", b.connected)
 	b.Send([]raft.Message{{From: 2, To: 1, FromBoot: 5, Term: 3, Body: raft.AppendReply{Match: 40}}})
-	wait(t, "the ack", a.received)
+	await(t, "the ack", a.received)
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +135,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 				t.Errorf("%s, dials %v: %v", c.name, dials, err)
 			}
 			if c.older {
-				if reason := wait(t, "the call of RolledBack", again.rolledBack); !errors.Is(reason, ErrRolledBack) || !strings.Contains(reason.Error(), "(a)") {
+				if reason := await(t, "the call of RolledBack", again.rolledBack); !errors.Is(reason, ErrRolledBack) || !strings.Contains(reason.Error(), "(a)") {
 					t.Errorf("%s: %v", c.name, reason)
 				}
 				right := startWithDisk(t, Identity{Member: 2, Cluster: 9, Boot: 6, RunID: 61, Name: "b"}, DiskState{Boot: 5, Term: 3, Last: 40})
@@ -157,11 +157,11 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 	old := startWithDisk(t, Identity{Member: 2, Cluster: 9, Boot: 4, RunID: 40, Name: "b"}, DiskState{})
 	third := start(t, Identity{Member: 3, Cluster: 9, Boot: 1, RunID: 30, Name: "c"}, nil)
 	old.SetPeers([]Peer{{ID: 3, Addresses: []string{third.address}}})
-	wait(t, "the connection to a member without a record", old.connected)
-	wait(t, "the connection back", third.connected)
+	await(t, "the connection to a member without a record", old.connected)
+	await(t, "the connection back", third.connected)
 	old.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}, {ID: 3, Addresses: []string{third.address}}})
-	wait(t, "the call of RolledBack", old.rolledBack)
-	wait(t, "the call of Unreachable", third.unreachable)
+	await(t, "the call of RolledBack", old.rolledBack)
+	await(t, "the call of Unreachable", third.unreachable)
 	old.Send([]raft.Message{{From: 2, To: 3, FromBoot: 4, Term: 3, Body: raft.VoteReply{Granted: true}}})
 	if conn, _, err := third.connect(t.Context(), kindMessages, old.address, 2); err == nil {
 		conn.Close()
@@ -181,7 +181,7 @@ func TestUnjoinedCopyIsDetected(t *testing.T) {
 		conn.Close()
 		t.Error("connected")
 	}
-	wait(t, "the call of RolledBack", old.rolledBack)
+	await(t, "the call of RolledBack", old.rolledBack)
 }
 
 // TestMemoryIsBounded: the number of records is limited. Those of members that are not peers are removed first.

@@ -68,13 +68,13 @@ func TestTermJump(t *testing.T) {
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	send := func(verdict raft.Verdict, term raft.Term) {
 		a.answer.Store(&raft.Answer{Verdict: verdict})
-		wait(t, "a connection", a.connected)
+		await(t, "a connection", a.connected)
 		a.Send([]raft.Message{{To: 2, Term: term, Body: raft.Heartbeat{}}})
 	}
 	send(raft.VerdictNo, 2*raft.MaxTermJump)
-	wait(t, "the end of the connection", a.unreachable)
+	await(t, "the end of the connection", a.unreachable)
 	send(raft.VerdictYes, 1<<50)
-	if m := wait(t, "the confirmed term", b.received); m.Term != 1<<50 {
+	if m := await(t, "the confirmed term", b.received); m.Term != 1<<50 {
 		t.Errorf("received term %d", m.Term)
 	}
 }
@@ -98,7 +98,7 @@ func TestBootJump(t *testing.T) {
 			a.know(2, dialer.address)
 		case c.discovered:
 			a.SetPeers([]Peer{{ID: 2}})
-			wait(t, "a connection", a.connected)
+			await(t, "a connection", a.connected)
 		default:
 			a.know(2)
 		}

@@ -61,7 +61,7 @@ func TestLargeFramesShareABudget(t *testing.T) {
 	large := raft.Forward{Proposals: []raft.Proposal{{Payload: make([]byte, readBufferBytes)}}}
 	expect := func(term raft.Term) {
 		t.Helper()
-		if m := wait(t, "a message", a.received); m.Term != term {
+		if m := await(t, "a message", a.received); m.Term != term {
 			t.Errorf("received message %d, want %d", m.Term, term)
 		}
 	}
@@ -82,7 +82,7 @@ func TestDisconnect(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
 	c := dialHello(t, a, versions{1, 1})
 	send(t, c, raft.Message{FromBoot: 4, Body: raft.Heartbeat{}})
-	wait(t, "a message", a.received)
+	await(t, "a message", a.received)
 	a.Disconnect(2)
 	awaitClosed(t, "Disconnect", c)
 	c = dialHello(t, a, versions{1, 1})
@@ -94,9 +94,9 @@ func TestDisconnect(t *testing.T) {
 func TestIgnoredTermIsNotRecorded(t *testing.T) {
 	a, b := startTwo(t, versions{}, versions{}, 4, DiskState{})
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
-	wait(t, "a connection", a.connected)
+	await(t, "a connection", a.connected)
 	send(t, dialHello(t, a, versions{1, 1}), raft.Message{FromBoot: 4, Term: 50, Body: raft.VoteRequest{}})
-	wait(t, "a message", a.received)
+	await(t, "a message", a.received)
 	if got := a.handshaker.records.of(2).Reported.Term; got != 3 {
 		t.Errorf("recorded term %d, want the member's own, 3", got)
 	}

@@ -98,14 +98,14 @@ func TestMixedVersions(t *testing.T) {
 			a, b := startTwo(t, protocol[0], protocol[1], 5, DiskState{})
 			a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 			b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
-			if boot := wait(t, "a connection", a.connected); boot != 5 {
+			if boot := await(t, "a connection", a.connected); boot != 5 {
 				t.Errorf("connected to boot %d", boot)
 			}
 			a.Send([]raft.Message{{From: 1, To: 2, FromBoot: 1, Term: 3, Body: raft.TimeoutNow{}}})
-			wait(t, "a message", b.received)
-			wait(t, "the way back", b.connected)
+			await(t, "a message", b.received)
+			await(t, "the way back", b.connected)
 			b.Send([]raft.Message{{From: 2, To: 1, FromBoot: 5, Term: 3, Body: raft.VoteReply{Granted: true}}})
-			wait(t, "an answer", a.received)
+			await(t, "an answer", a.received)
 			for from, to := range map[*testMember]*testMember{a: b, b: a} {
 				to.snapshot = func(c io.ReadWriter) error { _, err := io.ReadFull(c, make([]byte, 4)); return err }
 				if err := from.SendSnapshot(t.Context(), to.self().Member, func(c io.ReadWriter) error { _, err := c.Write([]byte("data")); return err }); err != nil {
@@ -145,7 +145,7 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 				if detected := name == "2 and 2"; (err != nil) != detected || !detected && len(old.rolledBack) > 0 {
 					t.Fatalf("connect returned %v, RolledBack was called %d times", err, len(old.rolledBack))
 				} else if detected {
-					wait(t, "the call of RolledBack", old.rolledBack)
+					await(t, "the call of RolledBack", old.rolledBack)
 				}
 			})
 		}
@@ -258,7 +258,7 @@ func TestVersion1OnTheWire(t *testing.T) {
 	if _, err := c.Write(frames(t, nil)); err != nil {
 		t.Fatal(err)
 	}
-	if m := wait(t, "a message", a.received); m.From != 2 || m.Term != 3 {
+	if m := await(t, "a message", a.received); m.From != 2 || m.Term != 3 {
 		t.Errorf("received %+v", m)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -283,7 +283,7 @@ func TestVersion1OnTheWire(t *testing.T) {
 	if _, err := in.Write(answer.encode()); err != nil {
 		t.Fatal(err)
 	}
-	wait(t, "the connection", a.connected)
+	await(t, "the connection", a.connected)
 	a.Send([]raft.Message{{From: 1, To: 2, FromBoot: 1, Term: 7, Body: raft.TimeoutNow{}}})
 	kind, body, err := readFrame(in)
 	if err != nil {

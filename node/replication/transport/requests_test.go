@@ -47,7 +47,7 @@ func TestRequestConnections(t *testing.T) {
 	a, b := startTwo(t, supportedVersions(), supportedVersions(), 1, DiskState{})
 	ended := echoRequests(b)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
-	wait(t, "the way back", b.connected) // a is now a peer of b, but not in its membership
+	await(t, "the way back", b.connected) // a is now a peer of b, but not in its membership
 	dial := func() net.Conn {
 		c, err := a.DialRequests(t.Context(), 2)
 		if err != nil {
@@ -65,7 +65,7 @@ func TestRequestConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Close()
-	if err := wait(t, "the end of Accept", ended); !errors.Is(err, net.ErrClosed) {
+	if err := await(t, "the end of Accept", ended); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Accept ends with %v", err)
 	}
 	if echo(c) == nil {
@@ -78,10 +78,10 @@ func TestOldMembers(t *testing.T) {
 	a, old := startTwo(t, supportedVersions(), versions{1, 2}, 1, DiskState{})
 	current := start(t, Identity{Member: 3, Cluster: 9, Boot: 1}, nil)
 	a.SetPeers([]Peer{{ID: 1}, {ID: 2, Addresses: []string{old.address}}, {ID: 3, Addresses: []string{current.address}}, {ID: 4}})
-	wait(t, "the first connection", a.connected)
-	wait(t, "the second connection", a.connected)
+	await(t, "the first connection", a.connected)
+	await(t, "the second connection", a.connected)
 	current.Close()
-	wait(t, "the loss of a connection", a.unreachable)
+	await(t, "the loss of a connection", a.unreachable)
 	if got := a.OldMembers(); !slices.Equal(got, []raft.MemberID{2, 4}) {
 		t.Errorf("old members: %v, want 2 and 4", got)
 	}

@@ -108,7 +108,7 @@ func startWith(t *testing.T, id Identity, cfg Config) *testMember {
 	return e
 }
 
-func wait[T any](t *testing.T, what string, c <-chan T) T {
+func await[T any](t *testing.T, what string, c <-chan T) T {
 	t.Helper()
 	select {
 	case v := <-c:
@@ -187,31 +187,31 @@ func TestMessagesAndRestart(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, nil)
 	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 5, Name: "b"}, nil)
 	a.SetPeers([]Peer{{ID: 1}, {ID: 2, Addresses: []string{b.address}}})
-	if boot := wait(t, "a connection", a.connected); boot != 5 {
+	if boot := await(t, "a connection", a.connected); boot != 5 {
 		t.Fatalf("connected to boot %d, want 5", boot)
 	}
 	for _, body := range bodies() {
 		a.Send([]raft.Message{{From: 1, To: 2, Term: 3, Body: body}})
-		if m := wait(t, "a message", b.received); m.From != 1 || m.To != 2 || !reflect.DeepEqual(m.Body, body) {
+		if m := await(t, "a message", b.received); m.From != 1 || m.To != 2 || !reflect.DeepEqual(m.Body, body) {
 			t.Fatalf("received %+v, want %+v from 1", m, body)
 		}
 	}
 	// b has not set a as a peer, but must be able to answer.
-	wait(t, "the way back", b.connected)
+	await(t, "the way back", b.connected)
 	b.Send([]raft.Message{{From: 2, To: 1, Body: raft.HeartbeatReply{Read: 4}}})
-	wait(t, "an answer", a.received)
+	await(t, "an answer", a.received)
 
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	wait(t, "the call of Unreachable", a.unreachable)
+	await(t, "the call of Unreachable", a.unreachable)
 	again, err := net.Listen("tcp", b.address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	restarted := New(Config{Self: func() Identity { return Identity{Member: 2, Cluster: 9, Boot: 6} }, DiskState: DiskState{Boot: 5}, Listener: again, Handler: newRecordingHandler()})
 	defer restarted.Close()
-	if boot := wait(t, "the next connection", a.connected); boot != 6 {
+	if boot := await(t, "the next connection", a.connected); boot != 6 {
 		t.Fatalf("connected to boot %d, want 6", boot)
 	}
 }
@@ -222,7 +222,7 @@ func TestStaleAddresses(t *testing.T) {
 	c := start(t, Identity{Member: 3, Cluster: 9, Boot: 1}, nil)
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, func(context.Context) ([]string, error) { return []string{c.address, b.address}, nil })
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1", c.address}}})
-	wait(t, "the right peer", a.connected)
+	await(t, "the right peer", a.connected)
 	if s := a.Peers(); len(s) != 1 || !s[0].Connected || s[0].Address != b.address {
 		t.Fatalf("peers %+v, want 2 at %s", s, b.address)
 	}
@@ -254,7 +254,7 @@ func TestUnjoinedMemberJoinsByID(t *testing.T) {
 		t.Fatalf("joined a cluster although another ID was dialed: %v", err)
 	}
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
-	wait(t, "a connection", a.connected)
+	await(t, "a connection", a.connected)
 	if b.self().Cluster != 9 {
 		t.Fatal("the member has not joined the cluster")
 	}
@@ -297,7 +297,7 @@ func TestSnapshotStream(t *testing.T) {
 	if !errors.Is(err, broken) {
 		t.Fatalf("broken source: %v", err)
 	}
-	if err := wait(t, "the receiver to return", result); err == nil {
+	if err := await(t, "the receiver to return", result); err == nil {
 		t.Fatal("the receiver accepted an incomplete snapshot")
 	}
 }
@@ -334,18 +334,18 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 	}
 	hang, first := make(chan struct{}), make(chan error, 1)
 	go func() { first <- a.SendSnapshot(t.Context(), 2, protocol("lost", hang)) }()
-	wait(t, "the first stream", began)
+	await(t, "the first stream", began)
 	if err := a.SendSnapshot(t.Context(), 2, protocol("good", nil)); err != nil {
 		t.Fatal(err)
 	}
-	if err := wait(t, "the first stream's end", ended); err == nil {
+	if err := await(t, "the first stream's end", ended); err == nil {
 		t.Error("the first stream was read to its end")
 	}
-	if err := wait(t, "the second stream's end", ended); err != nil {
+	if err := await(t, "the second stream's end", ended); err != nil {
 		t.Error(err)
 	}
 	close(hang)
-	if err := wait(t, "the first sender's end", first); err == nil {
+	if err := await(t, "the first sender's end", first); err == nil {
 		t.Error("the first sender received a confirmation")
 	}
 }

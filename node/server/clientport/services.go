@@ -77,7 +77,10 @@ func (b Backend) View() *kv.View { return b.Disk.Store.View() }
 
 // AwaitPurged implements etcdapi.KV.
 func (b Backend) AwaitPurged(ctx context.Context) error {
-	runner.WaitWhile(ctx, requestTimeout, func() bool { return !b.Disk.Store.Purged() })
+	waiting, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	_ = b.Runner.AwaitPurged(waiting) // the compaction has succeeded, even if the purge takes longer
 	return ctx.Err()
 }
 

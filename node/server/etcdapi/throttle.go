@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/replication/wait"
 )
 
 const (
@@ -36,10 +37,7 @@ func throttle(ctx context.Context) func(bytes int) error {
 		case ahead < -maxBurst:
 			due = time.Now().Add(-maxBurst)
 		case ahead >= minPause:
-			select {
-			case <-ctx.Done():
-			case <-time.After(ahead):
-			}
+			return wait.Sleep(ctx, ahead)
 		}
 		return ctx.Err()
 	}

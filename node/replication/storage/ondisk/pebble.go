@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/kv/lsm"
 )
@@ -68,12 +69,10 @@ func (p Pebble) waitForSpace(s *storage.Space, err error) error {
 	}
 	p.Logger.V(1).Info("the store waits for disk space or file descriptors", "error", err.Error())
 	s.MeasureSoon()
-	select {
-	case <-p.Running.Done():
+	if wait.Sleep(p.Running, MeasureInterval) != nil {
 		return fmt.Errorf("%w: %w", outcome.ErrStopped, err)
-	case <-time.After(MeasureInterval):
-		return nil
 	}
+	return nil
 }
 
 // pebbleLogger receives Pebble's log messages. If Pebble reports an error, such as a failed flush or compaction, the member

@@ -1,0 +1,96 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/kv"
+)
+
+// awaitInBackground starts AwaitStatus, and returns once the condition was checked for the first time.
+func awaitInBackground(ctx context.Context, r *Runner, condition func(*Status) bool) <-chan error {
+	checked := make(chan struct{})
+	reportCheck := sync.OnceFunc(func() { close(checked) })
+	result := make(chan error, 1)
+	go func() {
+		_, err := r.AwaitStatus(ctx, func(now *Status) bool {
+			defer reportCheck()
+			return condition(now)
+		})
+		result <- err
+	}()
+	<-checked
+	return result
+}
+
+func bootstrap(ctx context.Context, t *testing.T, r *Runner) {
+	t.Helper()
+	if err := r.Bootstrap(ctx, raft.Member{ID: r.Status().Self, Name: "a", PeerAddress: "a:1"}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAwaitStatusWakesAtAChange(t *testing.T) {
+	r := newRunner(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	leads := awaitInBackground(ctx, r, (*Status).Leads)
+	bootstrap(ctx, t, r)
+	if err := <-leads; err != nil || !r.Status().Leads() {
+		t.Errorf("returned %v in role %v", err, r.Status().Role)
+	}
+}
+
+func TestAwaitStatusEndsWithTheContextAndAtStop(t *testing.T) {
+	r := newRunner(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	early, cancelEarly := context.WithCancel(ctx)
+
+	canceled := awaitInBackground(early, r, (*Status).Leads)
+	stopped := awaitInBackground(ctx, r, (*Status).Leads)
+	cancelEarly()
+	if err := <-canceled; !errors.Is(err, context.Canceled) {
+		t.Errorf("after the end of the context: %v", err)
+	}
+	r.Stop()
+	if err := <-stopped; !errors.Is(err, outcome.ErrStopped) {
+		t.Errorf("after Stop: %v", err)
+	}
+}
+
+// The purge of a long history takes many turns of an idle applier, which do not change the status.
+func TestAwaitPurged(t *testing.T) {
+	r := newRunner(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	bootstrap(ctx, t, r)
+	if _, err := r.AwaitStatus(ctx, (*Status).Leads); err != nil {
+		t.Fatal(err)
+	}
+
+	var puts kv.Command
+	for key := range byte(100) {
+		puts.Txn.Success = append(puts.Txn.Success, put(string('0'+rune(key))).Txn.Success...)
+	}
+	for range 100 {
+		if _, err := r.Propose(ctx, puts, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	newest := r.disk.Store.Revision()
+	compact := kv.Command{Compact: &kv.Compaction{Revision: newest}}
+	if _, err := r.Propose(ctx, compact, 0); err != nil || r.disk.Store.Compacted() != newest {
+		t.Fatalf("compacted up to revision %d, want %d: %v", r.disk.Store.Compacted(), newest, err)
+	}
+
+	if err := r.AwaitPurged(ctx); err != nil || !r.disk.Store.Purged() {
+		t.Errorf("returned %v, and Purged is %t", err, r.disk.Store.Purged())
+	}
+}

@@ -1,0 +1,140 @@
+package wait
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestSleep(t *testing.T) {
+	tests := []struct {
+		name     string
+		duration time.Duration
+		timeout  time.Duration
+		takes    time.Duration
+		want     error
+	}{
+		{name: "the time passes", duration: time.Second, timeout: time.Hour, takes: time.Second},
+		{name: "negative duration", duration: -time.Second, timeout: time.Hour},
+		{name: "the context has ended", want: context.DeadlineExceeded},
+		{
+			name:     "the context ends first",
+			duration: time.Hour,
+			timeout:  time.Second,
+			takes:    time.Second,
+			want:     context.DeadlineExceeded,
+		},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
+				defer cancel()
+
+				began := time.Now()
+				err := Sleep(ctx, test.duration)
+				if took := time.Since(began); !errors.Is(err, test.want) || took != test.takes {
+					t.Errorf("returned %v after %v, want %v after %v", err, took, test.want, test.takes)
+				}
+			})
+		})
+	}
+}
+
+// Notify wakes every waiter. Only those return whose condition holds.
+func TestNotifyWakesAllWaiters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var signal Signal
+		var level, returned atomic.Int64
+		for _, wanted := range []int64{1, 1, 2} {
+			go func() {
+				if signal.Until(t.Context(), func() bool { return level.Load() >= wanted }) == nil {
+					returned.Add(1)
+				}
+			}()
+		}
+		synctest.Wait()
+
+		for i, want := range []int64{0, 2, 3} {
+			level.Store(int64(i))
+			signal.Notify()
+			synctest.Wait()
+			if got := returned.Load(); got != want {
+				t.Errorf("at level %d, %d waiters have returned, want %d", i, got, want)
+			}
+		}
+	})
+}
+
+// Without Notify the condition is checked only once, however long the wait lasts.
+func TestUntilDoesNotPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+
+		var signal Signal
+		checks := 0
+		err := signal.Until(ctx, func() bool {
+			checks++
+			return false
+		})
+		if !errors.Is(err, context.DeadlineExceeded) || checks != 1 {
+			t.Errorf("returned %v after %d checks, want the context's error after one", err, checks)
+		}
+	})
+}
+
+// A change between the check of the condition and the wait wakes the waiter.
+func TestChangeAfterTheCheckIsNotLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+
+		var signal Signal
+		changed := false
+		err := signal.Until(ctx, func() bool {
+			seen := changed
+			changed = true
+			signal.Notify()
+			return seen
+		})
+		if err != nil {
+			t.Errorf("the waiter was not woken: %v", err)
+		}
+	})
+}
+
+// Goroutines take turns. Each turn needs a wake-up, so that one that is lost stops them all.
+func TestConcurrentWaitersTakeTurns(t *testing.T) {
+	const players, turns = 4, 20_000
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	var signal Signal
+	var turn atomic.Int64
+	var group sync.WaitGroup
+	for first := range int64(players) {
+		group.Go(func() {
+			for own := first; own < turns; own += players {
+				if err := signal.Until(ctx, func() bool { return turn.Load() == own }); err != nil {
+					t.Errorf("waiting for turn %d in turn %d: %v", own, turn.Load(), err)
+					return
+				}
+				turn.Add(1)
+				signal.Notify()
+			}
+		})
+	}
+	group.Wait()
+}
+
+func TestNotifyWithoutWaitersDoesNotAllocate(t *testing.T) {
+	var signal Signal
+	if allocations := testing.AllocsPerRun(100, signal.Notify); allocations != 0 {
+		t.Errorf("%v allocations for each call", allocations)
+	}
+}
