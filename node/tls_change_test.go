@@ -93,19 +93,23 @@ func (c *tlsCluster) wantScheme(conn *grpc.ClientConn, scheme string) {
 	}
 }
 
-// TestMoveToTLSUnderLoad: a plain-text cluster restarts with TLS directories, and then passes through all modes without a failed
-// request (gardener/etcd-druid#886).
+// TestMoveToTLSUnderLoad: a plain-text cluster restarts with TLS directories, and then passes through all client modes
+// without a failed request (gardener/etcd-druid#886).
 func TestMoveToTLSUnderLoad(t *testing.T) {
 	c, names := newTLSCluster(t), []string{"a", "b", "c"}
 	secure := c.clientTLS
 	c.clientTLS = nil
 	c.bootstrap(nil, names...)
-	c.files[pki.FileMemberMode], c.files[pki.FileClientMode] = []byte("Allow"), []byte("Disable")
+	c.files[pki.FileClientMode] = []byte("Disable")
 	for _, name := range names {
 		c.stop(name)
+	}
+	for _, name := range names {
 		cfg := c.configs[name]
 		cfg.TLSDir, cfg.AdvertiseClient = c.publish(name), []string{"http://" + cfg.ListenClient}
 		c.start(cfg)
+	}
+	for _, name := range names {
 		c.awaitCount(name, 0)
 	}
 	plain := c.dial("a")
@@ -117,9 +121,7 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 	encrypted, progress := c.dial("a"), c.startLoad()
 	c.wantScheme(encrypted, "https")
 
-	c.rollOut(map[string][]byte{pki.FileMemberMode: []byte("Prefer")}, progress)
-	c.wantPorts("plain text", nil, "client", "peer", "metrics", "admin")
-	c.rollOut(map[string][]byte{pki.FileMemberMode: []byte("Require")}, progress)
+	c.wantPorts("plain text under Allow", nil, "client", "metrics")
 	c.rollOut(map[string][]byte{pki.FileClientMode: []byte("Require")}, progress)
 	c.wantPorts("plain text under Require", nil)
 	c.wantScheme(encrypted, "https")

@@ -29,7 +29,7 @@ func TestValidate(t *testing.T) {
 		"plain metrics everywhere":      {func(c *Config) { c.ListenMetrics = ":1" }, "--listen-metrics is not"},
 		"plain admin everywhere":        {func(c *Config) { c.ListenAdmin = "[::]:1" }, "--insecure"},
 		"insecure":                      {func(c *Config) { c.ListenAdmin, c.Insecure = ":1", true }, ""},
-		"operator of 0.1.0":             {func(c *Config) { c.ListenAdmin, c.Managed = ":1", true }, ""},
+		"plain admin under an operator": {func(c *Config) { c.ListenAdmin, c.Managed = ":1", true }, "--listen-admin is not"},
 		"TLS directory":                 {func(c *Config) { c.ListenAdmin, c.TLSDir, c.AdvertiseClient = ":1", "tls", []string{"http://a:1"} }, ""},
 		"directory and files":           {func(c *Config) { c.TLSDir, c.AdminTLS.CA = "tls", "ca" }, "--tls-dir"},
 		"peers without roots":           {func(c *Config) { c.PeerTLS.Cert, c.PeerTLS.Key = "crt", "key" }, "--peer-ca-file"},

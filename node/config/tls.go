@@ -10,13 +10,9 @@ import (
 // TLS returns where the certificates of the ports are.
 func (c *Config) TLS() certs.Options {
 	return certs.Options{
-		Dir: c.TLSDir, Peer: c.PeerTLS, Admin: c.AdminTLS, Client: c.ClientTLS, PlainMetrics: c.allowsPlainText() || isLoopback(hostOf(c.ListenMetrics)),
+		Dir: c.TLSDir, Peer: c.PeerTLS, Admin: c.AdminTLS, Client: c.ClientTLS, PlainMetrics: c.Insecure || isLoopback(hostOf(c.ListenMetrics)),
 	}
 }
-
-// allowsPlainText reports whether ports without a certificate may listen beyond loopback. The operator of version 0.1.0 passes
-// neither certificates nor --insecure.
-func (c *Config) allowsPlainText() bool { return c.Insecure || c.Managed }
 
 // ExposedPorts returns the ports that have no certificate and listen beyond loopback.
 func (c *Config) ExposedPorts() (exposed []certs.Port) {
@@ -30,7 +26,7 @@ func (c *Config) ExposedPorts() (exposed []certs.Port) {
 }
 
 func (c *Config) validatePlainText() error {
-	if exposed := c.ExposedPorts(); len(exposed) > 0 && !c.allowsPlainText() {
+	if exposed := c.ExposedPorts(); len(exposed) > 0 && !c.Insecure {
 		return fmt.Errorf("--listen-%s is not a loopback address, and the port has no certificate: create certificates with `%s certs` and pass --tls-dir, or allow plain text with --insecure", exposed[0], c.Program)
 	}
 	return nil

@@ -1,5 +1,5 @@
 // Package certs secures the four ports of a member. Keeper is the only constructor of TLS settings: it performs the handshakes
-// of accepted connections, dials peers, and reloads certificates, roots and modes. Package pki defines identities and modes.
+// of accepted connections, dials peers, and reloads certificates, roots and the client mode. Package pki defines identities and modes.
 //
 // # Who may connect in mode Require
 //
@@ -8,8 +8,10 @@
 //	client   the holder of a certificate of a client root, unless it names a member or an operator
 //	metrics  the same; also TLS clients without a certificate, because the kubelet's probes have none (see Keeper.MayMonitor)
 //
-// The name of the cluster is that in the member's own certificate. The modes Allow and Prefer also accept plain text on the same
-// port: the first byte shows which of the two a client uses. TLS sessions are not resumed, so every handshake is checked against
+// The peer and admin ports have no mode: they require TLS if they have a certificate.
+//
+// The name of the cluster is that in the member's own certificate. In mode Allow, the client and metrics ports also accept
+// plain text: the first byte shows which of the two a client uses. TLS sessions are not resumed, so every handshake is checked against
 // the current roots.
 //
 // # Reloading

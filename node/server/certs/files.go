@@ -137,7 +137,8 @@ func (o Options) read() (contents, error) {
 	if o.Dir == "" {
 		return all, nil
 	}
-	for _, path := range []string{o.path(pki.FileMemberMode), o.path(pki.FileClientMode)} {
+	for _, name := range pki.Files() {
+		path := o.path(name)
 		if err := all.add(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("--tls-dir: %s: %w: use a file that this process can read", path, err)
 		}

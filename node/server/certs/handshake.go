@@ -61,14 +61,14 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	return k.completeTLS(context.Background(), c, server, p)
 }
 
-// DialPeer connects to the peer port of another member, with TLS if the mode says so. It never falls back to plain text.
+// DialPeer connects to the peer port of another member, with TLS if the port has a certificate. It never falls back to plain text.
 func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error) {
 	raw, err := (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	p := k.policy(Peer)
-	c := &conn{Conn: raw, keeper: k, port: Peer, dialed: true, secure: p.dialsTLS()}
+	c := &conn{Conn: raw, keeper: k, port: Peer, dialed: true, secure: p.mode == pki.ModeRequire}
 	dialed := net.Conn(c)
 	if c.secure {
 		dialed, err = k.completeTLS(ctx, c, tls.Client(c, pki.DialConfig(p.cluster, p.pair, p.roots, k.now)), p)

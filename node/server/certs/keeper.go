@@ -84,7 +84,7 @@ func (k *Keeper) use(files contents) (err error) {
 	}
 	closed := k.enforce(next)
 	if len(files) > 0 {
-		k.log.Info("loaded the certificates", "digest", next.digest, "memberMode", string(next.policies[Peer].mode), "clientMode", string(next.policies[Client].mode), "closedConnections", closed)
+		k.log.Info("loaded the certificates", "digest", next.digest, "clientMode", string(next.policies[Client].mode), "closedConnections", closed)
 	}
 	for _, port := range []Port{Client, Peer, Admin} {
 		if warning := next.policies[port].warning(k.now()); warning != "" {

@@ -99,6 +99,7 @@ func (f *fixture) connectFrom(host byte, port Port, config *tls.Config) (net.Con
 
 func isOpen(c net.Conn) bool { return c.SetDeadline(time.Time{}) == nil }
 
+// TestModes: the client mode applies to the client and metrics ports, and never opens the peer and admin ports.
 func TestModes(t *testing.T) {
 	f := newFixture(t)
 	for _, c := range []struct {
@@ -108,14 +109,14 @@ func TestModes(t *testing.T) {
 	}{
 		{Client, "Disable", true, false, false}, {Client, "Allow\n", true, true, true}, {Client, "Require", false, false, true},
 		{Metrics, "Disable", true, true, true}, {Metrics, "Allow", true, true, true}, {Metrics, "Require", false, true, true},
-		{Peer, "Allow", true, false, true}, {Peer, "Prefer", true, false, true}, {Peer, "Require", false, false, true},
-		{Admin, "Allow", true, false, true}, {Admin, "Prefer", true, false, true}, {Admin, "Require", false, false, true},
+		{Peer, "Disable", false, false, true}, {Peer, "Allow", false, false, true}, {Peer, "Require", false, false, true},
+		{Admin, "Disable", false, false, true}, {Admin, "Allow", false, false, true}, {Admin, "Require", false, false, true},
 	} {
-		file, holder := pki.FileClientMode, DirClient
+		holder := DirClient
 		if role := c.port.role(); role != "" {
-			file, holder = pki.FileMemberMode, string(role)
+			holder = string(role)
 		}
-		f.update(file, c.mode)
+		f.update(pki.FileClientMode, c.mode)
 		var got []bool
 		for _, config := range []*tls.Config{nil, anonymous(), f.as(holder)} {
 			_, err := f.connect(c.port, config)
@@ -148,10 +149,8 @@ func TestSingleFiles(t *testing.T) {
 
 func TestReloadClosesForbiddenConnections(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
-	f.update(pki.FileMemberMode, "Allow")
 	f.update(pki.FileClientMode, "Allow")
 	open := map[string]net.Conn{
-		"plain peer": must(f.connect(Peer, nil)), "plain admin": must(f.connect(Admin, nil)),
 		"plain client": must(f.connect(Client, nil)), "anonymous client": must(f.connect(Client, anonymous())),
 		"member": must(f.connect(Peer, f.as(DirMember))), "operator": must(f.connect(Admin, f.as(DirOperator))),
 		"client": must(f.connect(Client, f.as(DirClient))),
@@ -161,8 +160,6 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 		file, text string
 		closes     []string
 	}{
-		{pki.FileMemberMode, "Prefer", nil},
-		{pki.FileMemberMode, "Require", []string{"plain peer", "plain admin"}},
 		{pki.FileClientMode, "Require", []string{"plain client", "anonymous client"}},
 		{pki.FileMemberCA, other.read(pki.FileMemberCA) + f.read(pki.FileMemberCA), nil},
 		{pki.FileMemberCA, other.read(pki.FileMemberCA), []string{"member", "operator"}},
@@ -197,7 +194,6 @@ func TestReloadDuringHandshake(t *testing.T) {
 // TestDialPeerVerifies: a member does not talk to a server that is not a member of its cluster.
 func TestDialPeerVerifies(t *testing.T) {
 	f := newFixture(t)
-	f.update(pki.FileMemberMode, "Prefer")
 	for name, config := range map[string]*tls.Config{"member": f.as(DirMember), "operator": f.as(DirOperator), "another root": newFixture(t).as(DirMember)} {
 		l := must(tls.Listen("tcp", "127.0.0.1:0", config))
 		defer l.Close()
@@ -220,7 +216,6 @@ func TestDialPeerVerifies(t *testing.T) {
 // TestUnusableFiles: they prevent a start. Later they are reported once, and change nothing.
 func TestUnusableFiles(t *testing.T) {
 	f := newFixture(t)
-	f.update(pki.FileMemberMode, "Require")
 	f.update(pki.FileClientMode, "Require")
 	digest := f.Status().Digest
 	for i, c := range []struct{ file, text, says string }{
@@ -229,7 +224,6 @@ func TestUnusableFiles(t *testing.T) {
 		{pki.FileClientCA, "", "no certificate found"},
 		{pki.FileMemberCA, f.read(pki.FileMemberCA) + "-----BEGIN", "truncated"},
 		{pki.FileServerCert, strings.Repeat("x", maxFileBytes+1), "larger than"},
-		{pki.FileMemberMode, "Disable", "[Allow Prefer Require]"},
 		{pki.FileClientMode, "", "[Disable Allow Require]"},
 	} {
 		good := f.read(c.file)

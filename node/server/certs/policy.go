@@ -62,24 +62,28 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 
 // mode returns the mode of a port that has a certificate.
 func (o Options) mode(port Port, c contents) (pki.Mode, error) {
+	if port.role() != "" {
+		return pki.ModeRequire, nil
+	}
 	if o.Dir == "" && port == Metrics && o.PlainMetrics {
 		return pki.ModeAllow, nil
 	}
-	path, valid := o.path(pki.FileClientMode), []pki.Mode{pki.ModeDisable, pki.ModeAllow, pki.ModeRequire}
-	if port.role() != "" {
-		path, valid = o.path(pki.FileMemberMode), []pki.Mode{pki.ModeAllow, pki.ModePrefer, pki.ModeRequire}
-	}
+
+	path := o.path(pki.FileClientMode)
 	text, exists := c[path]
-	switch mode := pki.Mode(bytes.TrimSpace(text)); {
-	case !exists:
+	if !exists {
 		return pki.ModeRequire, nil
-	case !slices.Contains(valid, mode):
-		return "", fmt.Errorf("--tls-dir: %s holds %.20q: write one of %v", path, mode, valid)
-	case port == Metrics && mode == pki.ModeDisable:
-		return pki.ModeAllow, nil // probes use HTTPS in every mode
-	default:
-		return mode, nil
 	}
+
+	mode := pki.Mode(bytes.TrimSpace(text))
+	valid := []pki.Mode{pki.ModeDisable, pki.ModeAllow, pki.ModeRequire}
+	if !slices.Contains(valid, mode) {
+		return "", fmt.Errorf("--tls-dir: %s holds %.20q: write one of %v", path, mode, valid)
+	}
+	if port == Metrics && mode == pki.ModeDisable {
+		return pki.ModeAllow, nil // probes use HTTPS in every mode
+	}
+	return mode, nil
 }
 
 func (p *policy) serverConfig(now func() time.Time) *tls.Config {
@@ -101,8 +105,6 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 }
 
 func (p *policy) needsCertificate() bool { return p.mode == pki.ModeRequire && p.roots != nil }
-
-func (p *policy) dialsTLS() bool { return p.mode == pki.ModePrefer || p.mode == pki.ModeRequire }
 
 // verifyRole verifies the other side of a peer or admin connection.
 func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
