@@ -91,7 +91,7 @@ func TestWhoMayCallWhat(t *testing.T) {
 	b := newAuthCluster(t, nil, "a")
 	conn, ok, denied := b.dial("a"), b.expect(nil), b.expect(rpctypes.ErrGRPCPermissionDenied)
 	// Only members may name a caller.
-	anonymous := metadata.AppendToOutgoingContext(testContext(t), "raftsman-passed-on", "1", "raftsman-caller-bin", strings.Repeat("\x00", 8)+"root")
+	anonymous := metadata.AppendToOutgoingContext(testContext(t), "raftsman-caller-bin", strings.Repeat("\x00", 8)+"root")
 	invalid := metadata.AppendToOutgoingContext(anonymous, "token", "x")
 	forUsers := strings.Fields("Range RangeStream Put DeleteRange Txn LeaseGrant LeaseRevoke LeaseKeepAlive LeaseTimeToLive LeaseLeases MemberList Status Alarm")
 	services := new(pb.PutRequest).ProtoReflect().Descriptor().ParentFile().Services()

@@ -13,7 +13,7 @@ import (
 )
 
 // TestDataIsPrivate checks that only the member's own user can read the files in a data directory that others can read. This
-// includes files that an earlier version left readable.
+// includes a store directory whose mode was changed, for example by a copy.
 func TestDataIsPrivate(t *testing.T) {
 	dir := t.TempDir()
 	store := filepath.Join(dir, "data", "store")

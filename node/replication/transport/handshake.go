@@ -15,12 +15,11 @@ const (
 	handshakeFixed = 47
 	maxString      = 255
 
-	// The versions of the protocol that this program supports, and the first ones with recollections, with request
-	// connections and with questions.
+	// The versions of the protocol that this program supports, and the first ones with recollections and
+	// with questions.
 	lowestVersion       = 1
 	highestVersion      = 3
 	recollectionVersion = 2
-	requestsVersion     = 3
 	questionVersion     = 3
 
 	kindMessages = 1

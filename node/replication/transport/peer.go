@@ -22,8 +22,7 @@ type peer struct {
 	cancel context.CancelFunc
 	wake   chan struct{}
 
-	highestVersion atomic.Uint32 // of the protocol, from its last answer
-	boot           atomic.Uint64 // see verifiedBoot
+	boot atomic.Uint64 // see verifiedBoot
 
 	// Guarded by the transport's lock.
 	isMember bool     // in the membership
@@ -135,7 +134,6 @@ func (p *peer) run() {
 			continue
 		}
 		backoff = minBackoff
-		p.highestVersion.Store(uint32(answer.highest))
 		if answer.unknownAddress == "" {
 			p.boot.Store(uint64(answer.Boot))
 		}

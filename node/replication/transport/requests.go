@@ -2,43 +2,17 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
-	"slices"
 
 	"raftsman.dev/node/raft"
 )
 
-// ErrOldMember: the member does not support version 3 of the protocol.
-var ErrOldMember = errors.New("the member runs an older version of Raftsman")
-
-// DialRequests opens a request connection to a member, which accepts it from its Requests listener. The caller closes the
-// connection. The error matches ErrOldMember if the member does not support request connections.
+// DialRequests opens a request connection to a member, which accepts it from its Requests listener. The caller closes
+// the connection. The error matches ErrHandshake if another member answers or the member refuses the connection.
 func (t *Transport) DialRequests(ctx context.Context, to raft.MemberID) (net.Conn, error) {
-	c, answer, err := t.dialPeer(ctx, kindRequests, to)
-	if err != nil {
-		return nil, err
-	}
-	if t.cfg.supported.common(answer.versions) < requestsVersion {
-		_ = c.Close() // an old member accepts a hello of any kind, and then closes the connection
-		return nil, fmt.Errorf("member %v (%s): %w", to, answer.Name, ErrOldMember)
-	}
-	return c, nil
-}
-
-// OldMembers returns the other members that are not known to support version 3 of the protocol, in order of ID: those that
-// did not when this member last connected to them, and those to which it has not connected since its start.
-func (t *Transport) OldMembers() (old []raft.MemberID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for id, p := range t.mu.peers {
-		if p.isMember && p.highestVersion.Load() < requestsVersion {
-			old = append(old, id)
-		}
-	}
-	slices.Sort(old)
-	return old
+	c, _, err := t.dialPeer(ctx, kindRequests, to)
+	return c, err
 }
 
 // Requests returns the listener for the request connections of other members. Closing it does not close the transport. Closing

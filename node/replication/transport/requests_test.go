@@ -4,11 +4,8 @@ import (
 	"errors"
 	"io"
 	"net"
-	"slices"
 	"testing"
 	"time"
-
-	"raftsman.dev/node/raft"
 )
 
 // echoRequests sends back what arrives on the member's request connections. The channel receives the error that ends Accept.
@@ -70,22 +67,5 @@ func TestRequestConnections(t *testing.T) {
 	}
 	if echo(c) == nil {
 		t.Error("the connection outlives the transport")
-	}
-}
-
-// TestOldMembers: a member counts as old until it has answered with version 3, and does not become old by stopping.
-func TestOldMembers(t *testing.T) {
-	a, old := startTwo(t, supportedVersions(), versions{1, 2}, 1, DiskState{})
-	current := start(t, Identity{Member: 3, Cluster: 9, Boot: 1}, nil)
-	a.SetPeers([]Peer{{ID: 1}, {ID: 2, Addresses: []string{old.address}}, {ID: 3, Addresses: []string{current.address}}, {ID: 4}})
-	await(t, "the first connection", a.connected)
-	await(t, "the second connection", a.connected)
-	current.Close()
-	await(t, "the loss of a connection", a.unreachable)
-	if got := a.OldMembers(); !slices.Equal(got, []raft.MemberID{2, 4}) {
-		t.Errorf("old members: %v, want 2 and 4", got)
-	}
-	if _, err := a.DialRequests(t.Context(), 2); !errors.Is(err, ErrOldMember) {
-		t.Errorf("a request connection to an old member: %v", err)
 	}
 }

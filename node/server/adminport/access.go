@@ -29,9 +29,6 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 	if *accessStatus(now) == (admin.AccessStatus{Enabled: request.Enabled, UsersDigest: admin.UsersDigest(request.Users)}) {
 		return nil
 	}
-	if err := m.Membership.CheckAuthSupported(now); err != nil {
-		return err
-	}
 	res, err := m.Runner.Propose(ctx, kv.Command{Auth: &auth.Change{Op: auth.SetManaged, Managed: managed, TokenKey: rand.Text()}}, 0)
 	if res.Err != nil {
 		return &admin.Error{Reason: admin.ReasonInvalid, Message: res.Err.Error()}

@@ -45,11 +45,6 @@ func (b Backend) services() etcdapi.Services {
 
 // Propose implements etcdapi.KV.
 func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
-	if c.Auth != nil {
-		if err := b.Membership.CheckAuthSupported(b.AuthState()); err != nil {
-			return kv.Result{}, err
-		}
-	}
 	if err := b.Disk.Store.CheckCost(ctx, &c.Txn); err != nil {
 		return kv.Result{}, err
 	}

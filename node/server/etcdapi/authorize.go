@@ -98,8 +98,8 @@ func (b *Services) confirmRefusal(ctx context.Context, try func() error) error {
 // propose replicates a client's command and returns its result or its error. The store checks the permissions when it applies
 // the command. The check here keeps refused commands out of the log, and precedes the size checks, which read the keys.
 //
-// While authentication is disabled, a command has no caller, because members of version 0.1.0 could not decode it. If
-// authentication is enabled before it is applied, it does nothing, and is proposed again with its caller.
+// While authentication is disabled, the caller of a request is not identified, and its command has none. If
+// authentication is enabled before the command is applied, it does nothing, and is proposed again with its caller.
 func (b *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
 	for {
 		err := b.authorize(ctx, func(r auth.Rights) error {

@@ -14,16 +14,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 )
-
-// forwardedKey is the metadata key that keeps a member of version 0.1.0 from forwarding a request again. This version does not
-// read it, because any client can send it.
-const forwardedKey = "raftsman-passed-on"
 
 // leaderRetryTimeout bounds the time for retries of a request. As in etcd, it is 5 s and two election timeouts.
 // leaderRetryInterval is the time between two attempts while the leader stays the same.
@@ -71,7 +66,7 @@ func serveOrForward[R any](ctx context.Context, l *leaderConn, mayRepeat bool, l
 
 // forward sends a request to the leader, and cancels it when the leader changes.
 func forward[R any](ctx, leaderCtx context.Context, conn *grpc.ClientConn, remote func(context.Context, *grpc.ClientConn) (R, error)) (R, error) {
-	forwardCtx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(withForwardedCaller(ctx), forwardedKey, "1"))
+	forwardCtx, cancel := context.WithCancel(withForwardedCaller(ctx))
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, cancel)()
 	r, err := remote(forwardCtx, conn)

@@ -15,7 +15,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -75,11 +74,11 @@ func (f *fakeFollower) TimeLeft(context.Context, int64) (int64, int64, error) {
 // fakeLeader is a leader that responds to a promotion with its name. Each response waits for let.
 type fakeLeader struct {
 	pb.UnimplementedClusterServer
-	name      string
-	arrived   chan struct{}
-	release   chan struct{}
-	accepts   atomic.Int64 // connections
-	forwarded atomic.Int64 // requests marked as forwarded
+	name     string
+	arrived  chan struct{}
+	release  chan struct{}
+	accepts  atomic.Int64 // connections
+	requests atomic.Int64
 }
 
 // countingListener is a listener that counts the accepted connections.
@@ -97,9 +96,7 @@ func (c countingListener) Accept() (net.Conn, error) {
 }
 
 func (l *fakeLeader) MemberPromote(ctx context.Context, _ *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
-	if in, _ := metadata.FromIncomingContext(ctx); len(in.Get(forwardedKey)) > 0 {
-		l.forwarded.Add(1)
-	}
+	l.requests.Add(1)
 	l.arrived <- struct{}{}
 	select {
 	case <-l.release:
@@ -164,8 +161,8 @@ func TestLeaderConn(t *testing.T) {
 			t.Fatal(got)
 		}
 	}
-	if n, m := a.accepts.Load(), a.forwarded.Load(); n != 1 || m != 10 {
-		t.Fatalf("%d connections, %d marked requests", n, m)
+	if n, m := a.accepts.Load(), a.requests.Load(); n != 1 || m != 10 {
+		t.Fatalf("%d connections, %d requests", n, m)
 	}
 	f.setLeader(addressB)
 	if got := <-responses; !errors.Is(got.err, rpctypes.ErrGRPCLeaderChanged) {
