@@ -2,6 +2,12 @@
 // handled, a response until its bytes are written to the connection. Clients that send requests and do not read the
 // responses therefore use up the quota, but not the process's memory.
 //
+// # Packages
+//
+//	admission  the quota and its accounts, and the charges of HTTP requests
+//	grpcmeter  gRPC requests until a handler receives them
+//	grpclimit  gRPC requests while they are handled, and their responses
+//
 // # Shares
 //
 // Each connection has an account. An account may hold at most as much as is still free: a single account half of the

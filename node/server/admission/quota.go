@@ -8,8 +8,14 @@ import (
 	"time"
 )
 
-// ErrFull: the quota has no room for a request or its response; the request was not executed.
-var ErrFull = errors.New("the memory for requests is used up")
+var (
+	// ErrFull: the quota has no room for a request or its response; the request was not executed.
+	ErrFull = errors.New("the memory for requests is used up")
+	// ErrResponseDropped: the request was executed, but the quota has no room for its response.
+	ErrResponseDropped = errors.New("no memory for the response")
+	// ErrSlowClient: the client does not read the messages of a stream.
+	ErrSlowClient = errors.New("client does not read")
+)
 
 const (
 	// WaitTimeout is how long a request waits for room.

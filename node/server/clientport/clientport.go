@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/admission/grpcmeter"
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/gateway"
@@ -99,7 +100,7 @@ func Serve(cfg Config) (*Port, error) {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
 	}
-	limiter := etcdapi.NewMemoryLimiter(cfg.Quota)
+	limiter := grpclimit.New(cfg.Quota)
 	options = append(options, limiter.Options()...)
 	authorizer := &etcdapi.Authorizer{Services: cfg.Backend.services(), Log: cfg.AuditLog}
 	options = append(options, authorizer.Options()...)

@@ -17,7 +17,7 @@ type Authorizer struct {
 	Log      logr.Logger
 }
 
-// Options returns the interceptors. They must follow those of the MemoryLimiter, because a request may wait in them.
+// Options returns the interceptors. They must follow those of grpclimit.Limiter, because a request may wait in them.
 func (a *Authorizer) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(a.unary), grpc.ChainStreamInterceptor(a.stream)}
 }

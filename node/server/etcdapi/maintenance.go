@@ -8,13 +8,14 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
 )
 
 type maintenanceServer struct {
 	pb.UnimplementedMaintenanceServer
 	b      Services
-	memory *MemoryLimiter
+	memory *grpclimit.Limiter
 }
 
 // Status reports the state of this member.

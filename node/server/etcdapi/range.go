@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -36,7 +37,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	if err := s.b.authorize(out.Context(), permits); err != nil {
 		return err
 	}
-	account, reserved := s.memory.account(out.Context()), int64(0)
+	account, reserved := s.memory.Account(out.Context()), int64(0)
 	defer func() { account.Release(reserved) }()
 	timeout := admission.WaitTimeout
 	room := func(bytes int) error { // releases the previous chunk's memory before it waits for more
@@ -54,7 +55,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		if err := check(out.Context(), s.b.AuthState(), permits); err != nil { // the view may be newer than the first check
 			return err
 		}
-		timeout = streamReadTimeout // the client has read a part of the response
+		timeout = grpclimit.StreamReadTimeout // the client has read a part of the response
 		part := &pb.RangeResponse{Kvs: toKeyValues(c.KVs)}
 		if c.Last {
 			part.Header, part.Count, part.More = header(s.b, v.Revision()), c.Count, c.More

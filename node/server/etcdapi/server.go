@@ -3,7 +3,6 @@ package etcdapi
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -50,7 +49,7 @@ func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 // Register adds the services to a gRPC server, which must have the options of c. Services that this version does not
 // implement return Unimplemented. The returned function closes the connection to the leader; call it when the server has
 // stopped.
-func Register(s grpc.ServiceRegistrar, b Services, l Limits, c *MemoryLimiter) (closeLeader func()) {
+func Register(s grpc.ServiceRegistrar, b Services, l Limits, c *grpclimit.Limiter) (closeLeader func()) {
 	leader := &leaderConn{member: b}
 	pb.RegisterKVServer(s, &kvServer{b: b, limits: l, memory: c})
 	pb.RegisterClusterServer(s, &clusterServer{b: b, leader: leader})
@@ -67,7 +66,7 @@ type kvServer struct {
 	pb.UnimplementedKVServer
 	b      Services
 	limits Limits
-	memory *MemoryLimiter
+	memory *grpclimit.Limiter
 }
 
 // header returns this member's response header with the given revision.
@@ -146,27 +145,19 @@ func (s *kvServer) read(ctx context.Context, t kv.Txn, serializable bool) (kv.Re
 	if err := s.b.awaitReadable(ctx, serializable); err != nil {
 		return kv.Result{}, err
 	}
-	return s.withReservedMemory(ctx, t, s.b.read)
+	return withReservedMemory(ctx, t, s.b.read)
 }
 
-// reserveAttempts is how often a request is tried if there is no room for its response.
-const reserveAttempts = 3
+// execution reads or proposes a command. It calls reserve with the bytes that it adds to the response.
+type execution func(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error)
 
-// withReservedMemory executes a transaction and reserves memory for its response while the response is built. If there is no room,
-// the transaction ends without having written anything. The request then holds no memory while it waits for the next
-// attempt.
-func (s *kvServer) withReservedMemory(ctx context.Context, t kv.Txn, run func(context.Context, kv.Command, func(bytes int) error) (kv.Result, error)) (kv.Result, error) {
-	reservation := &ctx.Value(requestContextKey{}).(*requestContext).reservation // released with the response
-	for range reserveAttempts {
-		res, err := run(ctx, kv.Command{Txn: t}, reservation.Add)
-		if !errors.Is(err, admission.ErrFull) {
-			return res, err
-		}
-		if err := reservation.Await(ctx); err != nil {
-			return kv.Result{}, err
-		}
-	}
-	return kv.Result{}, admission.ErrFull
+// withReservedMemory executes a transaction and reserves memory for its response while the response is built.
+func withReservedMemory(ctx context.Context, t kv.Txn, execute execution) (res kv.Result, err error) {
+	err = grpclimit.WithReservation(ctx, func(reserve func(bytes int) error) (err error) {
+		res, err = execute(ctx, kv.Command{Txn: t}, reserve)
+		return err
+	})
+	return res, err
 }
 
 func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Result, error) {
@@ -176,7 +167,7 @@ func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Res
 	if etcdLogBytes(r) > s.limits.RequestBytes {
 		return kv.Result{}, rpctypes.ErrGRPCRequestTooLarge
 	}
-	return s.withReservedMemory(ctx, t, s.b.propose)
+	return withReservedMemory(ctx, t, s.b.propose)
 }
 
 // etcdLogBytes returns the size in bytes that etcd compares with its limit: the request as it would be encoded in etcd's log,

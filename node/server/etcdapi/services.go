@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 
@@ -13,9 +12,6 @@ import (
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/watch"
 )
-
-// ErrSlowClient: the client does not read the messages of a stream.
-var ErrSlowClient = errors.New("client does not read")
 
 // AppliedError says that a transaction was committed and applied, but that its response cannot be returned: the keys that
 // it reads have become too large since the transaction was checked.

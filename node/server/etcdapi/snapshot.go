@@ -19,7 +19,7 @@ const maxSortBytes = 64 << 20
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
 	ctx := out.Context()
 	// Half of the reservation is for sorting. The other half is for the copies of the value that is being written.
-	account, reserved := s.memory.account(ctx), min(2*maxSortBytes, s.memory.quota.MaxAccountBytes()/2)
+	account, reserved := s.memory.Account(ctx), min(2*maxSortBytes, s.memory.MaxAccountBytes()/2)
 	if err := account.Await(ctx, reserved, admission.WaitTimeout); err != nil {
 		return err
 	}

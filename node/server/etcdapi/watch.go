@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/watch"
@@ -22,7 +23,7 @@ type watchServer struct {
 	pb.UnimplementedWatchServer
 	b      Services
 	limits Limits
-	memory *MemoryLimiter
+	memory *grpclimit.Limiter
 }
 
 // Memory that is charged for a watcher.
@@ -50,7 +51,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	defer cancel(nil)
 	w := s.b.Watch.Stream()
 	defer w.Close()
-	all := watchers{w, &s.b, s.authorizer(callerOf(ctx)), s.memory.account(ctx), s.memory.quota.MaxAccountBytes() / 8}
+	all := watchers{w, &s.b, s.authorizer(callerOf(ctx)), s.memory.Account(ctx), s.memory.MaxAccountBytes() / 8}
 	go func() {
 		if err := s.receive(ctx, all, stream); err != nil {
 			cancel(err)
@@ -156,7 +157,7 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 		if deferred == 0 {
 			err = stream.Send(out)
 		} else {
-			err = s.memory.sendLarge(stream, proto.Size(out)+deferred, func() (proto.Message, error) {
+			err = s.memory.SendLarge(stream, proto.Size(out)+deferred, func() (proto.Message, error) {
 				return out, addDeferred(out, w, sent)
 			})
 		}

@@ -1,4 +1,4 @@
-package etcdapi
+package grpclimit
 
 import (
 	"context"
@@ -29,40 +29,38 @@ const (
 // values have grown since they were measured.
 const maxUnreserved = requestOverhead
 
-var errResponseDropped = errors.New("no memory for the response")
-
-// MemoryLimiter reserves the memory of requests and responses in a quota. Each is charged to the account of its connection: a
+// Limiter reserves the memory of requests and responses in a quota. Each is charged to the account of its connection: a
 // request while it is handled, a response until gRPC or the JSON gateway has written it. Requests without such a
 // connection share one account.
-type MemoryLimiter struct {
+type Limiter struct {
 	quota  *admission.Quota
 	shared *admission.Account
 }
 
-// streamReadTimeout is how long a message of a stream waits for room: the longest time for which a client may read nothing.
-const streamReadTimeout = 2 * admission.SweepInterval
+// StreamReadTimeout is how long a message of a stream waits for room: the longest time for which a client may read nothing.
+const StreamReadTimeout = 2 * admission.SweepInterval
 
-// NewMemoryLimiter returns MemoryLimiter for a quota.
-func NewMemoryLimiter(q *admission.Quota) *MemoryLimiter {
-	return &MemoryLimiter{quota: q, shared: q.Open(nil)}
+// New returns a Limiter for a quota.
+func New(q *admission.Quota) *Limiter {
+	return &Limiter{quota: q, shared: q.Open(nil)}
 }
 
 // maxStreams bounds the open streams of a connection. gRPC's protection against HTTP/2 rapid resets uses the same limit.
 const maxStreams = 10_000
 
 // Options returns the options with which a gRPC server charges its requests and responses.
-func (c *MemoryLimiter) Options() []grpc.ServerOption {
+func (l *Limiter) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		// Clients that reach this limit wait. With a limit beyond the quota they would get errors.
-		grpc.MaxConcurrentStreams(uint32(min(maxStreams, c.quota.MaxAccountBytes()/requestOverhead))),
+		grpc.MaxConcurrentStreams(uint32(min(maxStreams, l.quota.MaxAccountBytes()/requestOverhead))),
 		grpc.ForceServerCodecV2(codec{grpcmeter.Codec{CodecV2: deferringCodec{encoding.GetCodecV2(encodingproto.Name)}}}),
-		grpc.ChainUnaryInterceptor(c.unary), grpc.ChainStreamInterceptor(c.stream),
+		grpc.ChainUnaryInterceptor(l.unary), grpc.ChainStreamInterceptor(l.stream),
 	}
 }
 
 // accountAndRelay returns the account that is charged for a request and, if the request comes from the JSON gateway, the
 // gateway's HTTP request, otherwise nil.
-func (c *MemoryLimiter) accountAndRelay(ctx context.Context) (*admission.Account, *admission.Relay) {
+func (l *Limiter) accountAndRelay(ctx context.Context) (*admission.Account, *admission.Relay) {
 	if p, ok := peer.FromContext(ctx); ok {
 		if a := admission.AccountOf(p.Addr); a != nil {
 			return a, nil
@@ -71,11 +69,15 @@ func (c *MemoryLimiter) accountAndRelay(ctx context.Context) (*admission.Account
 	if relay := admission.RelayOf(ctx); relay != nil {
 		return relay.Account, relay
 	}
-	return c.shared, nil
+	return l.shared, nil
 }
 
-func (c *MemoryLimiter) account(ctx context.Context) *admission.Account {
-	a, _ := c.accountAndRelay(ctx)
+// MaxAccountBytes returns how many bytes one connection may reserve if there is no other.
+func (l *Limiter) MaxAccountBytes() int64 { return l.quota.MaxAccountBytes() }
+
+// Account returns the account that is charged for the request of ctx.
+func (l *Limiter) Account(ctx context.Context) *admission.Account {
+	a, _ := l.accountAndRelay(ctx)
 	return a
 }
 
@@ -87,8 +89,8 @@ func copies(relay *admission.Relay) int {
 	return 1
 }
 
-func (c *MemoryLimiter) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	account, relay := c.accountAndRelay(ctx)
+func (l *Limiter) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	account, relay := l.accountAndRelay(ctx)
 	message := request.(proto.Message)
 	cost := int64(requestOverhead+proto.Size(message)) + deferredBytes(message)
 	grpcmeter.ReleaseRequest(ctx)
@@ -115,7 +117,7 @@ func (c *MemoryLimiter) unary(ctx context.Context, request any, _ *grpc.UnarySer
 		account.Exchange(cost, sent)
 	} else if account.Reserve(sent-cost) != nil {
 		account.Release(cost)
-		return nil, errResponseDropped
+		return nil, admission.ErrResponseDropped
 	}
 	charged := admission.OutgoingResponse{Account: account, Bytes: sent, Relay: relay, IsLast: true}
 	return &outgoingMessage{OutgoingResponse: charged, message: m, size: size}, nil
@@ -137,8 +139,28 @@ func (c *requestContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-func (c *MemoryLimiter) stream(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-	account, relay := c.accountAndRelay(s.Context())
+// reserveAttempts is how often a request is tried if there is no room for its response.
+const reserveAttempts = 3
+
+// WithReservation runs a unary request that reserves memory for its response while it builds the response. If there is
+// no room, run must return the error of reserve without having written anything. The request then holds no memory
+// while it waits for the next attempt. The error is that of run, admission.ErrFull or the context's.
+func WithReservation(ctx context.Context, run func(reserve func(bytes int) error) error) error {
+	reservation := &ctx.Value(requestContextKey{}).(*requestContext).reservation // released with the response
+	for range reserveAttempts {
+		err := run(reservation.Add)
+		if !errors.Is(err, admission.ErrFull) {
+			return err
+		}
+		if err := reservation.Await(ctx); err != nil {
+			return err
+		}
+	}
+	return admission.ErrFull
+}
+
+func (l *Limiter) stream(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+	account, relay := l.accountAndRelay(s.Context())
 	if err := account.Admit(s.Context(), streamOverhead); err != nil {
 		return err
 	}
@@ -161,11 +183,11 @@ type chargedStream struct {
 }
 
 // awaitRoom reserves memory for a message of a stream. It returns ErrSlowClient if there is no room within
-// streamReadTimeout, because the client does not read, or the context's error.
+// StreamReadTimeout, because the client does not read, or the context's error.
 func awaitRoom(ctx context.Context, account *admission.Account, cost int64) error {
-	err := account.Await(ctx, cost, streamReadTimeout)
+	err := account.Await(ctx, cost, StreamReadTimeout)
 	if errors.Is(err, admission.ErrFull) {
-		return ErrSlowClient
+		return admission.ErrSlowClient
 	}
 	return err
 }
@@ -188,10 +210,10 @@ func (s *chargedStream) RecvMsg(m any) error {
 	return decodeDeferred(message)
 }
 
-// SendMsg reserves memory before it encodes a message. If there is none within streamReadTimeout, because the client does
+// SendMsg reserves memory before it encodes a message. If there is none within StreamReadTimeout, because the client does
 // not read, the stream ends.
 func (s *chargedStream) SendMsg(m any) error {
-	a, ready := m.(*outgoingMessage) // from sendLarge, which has charged it
+	a, ready := m.(*outgoingMessage) // from SendLarge, which has charged it
 	if !ready {
 		message := m.(proto.Message)
 		size := proto.Size(message)
@@ -209,14 +231,14 @@ func (s *chargedStream) SendMsg(m any) error {
 	return nil
 }
 
-// sendLarge creates and sends a message of about the given number of bytes. It creates the message only when there is
+// SendLarge creates and sends a message of about the given number of bytes. It creates the message only when there is
 // room for it and for its encoded form, because many clients may request large messages at the same time. It waits like
-// SendMsg, and holds no memory while it waits.
-func (c *MemoryLimiter) sendLarge(s grpc.ServerStream, bytes int, build func() (proto.Message, error)) error {
-	account := c.account(s.Context())
+// SendMsg, and holds no memory while it waits. The error is admission.ErrSlowClient, or that of build, the stream or its context.
+func (l *Limiter) SendLarge(s grpc.ServerStream, bytes int, build func() (proto.Message, error)) error {
+	account := l.Account(s.Context())
 	// Two copies of a very large message might never fit. The second copy is charged only up to half of what a connection
 	// may reserve.
-	cost := max(int64(bytes), min(2*int64(bytes), c.quota.MaxAccountBytes()/2)) + messageOverhead
+	cost := max(int64(bytes), min(2*int64(bytes), l.quota.MaxAccountBytes()/2)) + messageOverhead
 	if err := awaitRoom(s.Context(), account, cost); err != nil {
 		return err
 	}
@@ -244,7 +266,7 @@ func (a *outgoingMessage) Put(*[]byte) { a.Written() }
 const (
 	// minBufferBytes is the size of the smallest buffer that gRPC returns to its pool, in bytes.
 	minBufferBytes = 1<<10 + 1
-	// pieceBytes is how much of a response a client has to read within a admission.SweepInterval to stay connected.
+	// pieceBytes is how much of a response a client has to read within an admission.SweepInterval to stay connected.
 	pieceBytes = 256 << 10
 )
 

@@ -1,4 +1,4 @@
-package etcdapi
+package grpclimit
 
 import (
 	"bytes"
@@ -23,7 +23,7 @@ const (
 
 // deferringCodec does not decode requests that would grow by more than requestOverhead: two bytes can encode a message that takes
 // 150. A codec does not know the connection, so it cannot reserve memory. It stores such a request as the unknown fields of an
-// empty message, and the interceptors of MemoryLimiter decode it. Interceptors that read requests must follow those.
+// empty message, and the interceptors of Limiter decode it. Interceptors that read requests must follow those.
 type deferringCodec struct{ encoding.CodecV2 }
 
 // Unmarshal implements encoding.CodecV2.

@@ -1,4 +1,4 @@
-package etcdapi
+package grpclimit
 
 import (
 	"bytes"
@@ -41,7 +41,7 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 		_, err := compare(s.Context(), got)
 		return errors.Join(err, s.SendMsg(&emptypb.Empty{}))
 	}
-	s := grpc.NewServer(NewMemoryLimiter(admission.New(limit)).Options()...)
+	s := grpc.NewServer(New(admission.New(limit)).Options()...)
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: "test", Methods: []grpc.MethodDesc{{MethodName: "unary", Handler: unary}},
 		Streams: []grpc.StreamDesc{{StreamName: "stream", Handler: stream, ClientStreams: true, ServerStreams: true}},

@@ -1,4 +1,4 @@
-package etcdapi
+package grpclimit
 
 import (
 	"context"
@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"raftsman.dev/node/server/admission"
-	"raftsman.dev/node/store/kv"
 )
 
 // TestUnreadResponsesStayCharged: many requests run at the same time, take a while to build their responses, and the
@@ -24,13 +23,10 @@ func TestUnreadResponsesStayCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit, value, requests = 4 << 20, 64 << 10, 100
 		q := admission.New(limit)
-		c := NewMemoryLimiter(q)
-		s := &kvServer{memory: c}
-		read := func(_ context.Context, _ kv.Command, reserve func(bytes int) error) (kv.Result, error) {
-			return kv.Result{}, reserve(value)
-		}
+		c := New(q)
+		read := func(reserve func(bytes int) error) error { return reserve(value) }
 		handle := func(ctx context.Context, _ any) (any, error) {
-			if _, err := s.withReservedMemory(ctx, kv.Txn{}, read); err != nil {
+			if err := WithReservation(ctx, read); err != nil {
 				return nil, err
 			}
 			<-time.After(admission.WaitTimeout / 10) // other requests wait for room in the meantime
@@ -75,7 +71,7 @@ func (s resetStream) SendMsg(m any) error {
 // nevertheless. A client that does not read a stream is disconnected.
 func TestDroppedResponses(t *testing.T) {
 	q := admission.New(4 << 20)
-	c := NewMemoryLimiter(q)
+	c := New(q)
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
