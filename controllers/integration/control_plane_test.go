@@ -253,7 +253,7 @@ func (p *controlPlane) launch(name string, cmd *exec.Cmd) (*child, error) {
 	}
 	c.cmd.Stdout, c.cmd.Stderr = log, log
 	// The kernel kills the child when the thread that created it ends. So that thread must live until the child has ended.
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	c.cmd.SysProcAttr = endWithParent()
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread()

@@ -87,12 +87,7 @@ func MakePrivate(dir string) error {
 // the whole file system has the same one. It consists of the inode number and, where the file system records it, the
 // creation time: inode numbers are reused, and new file systems give the same numbers to the same files.
 func DirID(dir string) (string, error) {
-	var s unix.Statx_t
-	err := call("statx", dir, func() error { return unix.Statx(unix.AT_FDCWD, dir, 0, unix.STATX_INO|unix.STATX_BTIME, &s) })
-	if err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("%x-%x-%x", s.Ino, s.Btime.Sec, s.Btime.Nsec), nil
+	return fileID(dir)
 }
 
 func (osFS) Lock(name string) (io.Closer, error) {
@@ -110,23 +105,18 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	return f, nil
 }
 
-func (f osFile) Sync() error {
-	return call("fdatasync", f.Name(), func() error { return unix.Fdatasync(int(f.Fd())) })
-}
-
 func (f osFile) Preallocate(size int64) error {
 	now, err := f.Size()
 	if err != nil || now >= size {
 		return err
 	}
-	err = call("fallocate", f.Name(), func() error { return unix.Fallocate(int(f.Fd()), 0, 0, size) })
-	if errors.Is(err, unix.EOPNOTSUPP) {
+
+	err = f.allocate(now, size)
+	if errors.Is(err, errors.ErrUnsupported) {
 		return f.Truncate(size)
 	}
 	return err
 }
-
-func (f osFile) DropCache() { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
 
 func (f osFile) Size() (int64, error) {
 	info, err := f.Stat()

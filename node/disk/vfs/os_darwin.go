@@ -1,0 +1,46 @@
+package vfs
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
+// fileID returns the inode number and the creation time of a file.
+func fileID(path string) (string, error) {
+	var s unix.Stat_t
+	if err := call("stat", path, func() error { return unix.Stat(path, &s) }); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%x-%x-%x", s.Ino, s.Btim.Sec, s.Btim.Nsec), nil
+}
+
+// Sync uses F_FULLFSYNC, because fsync on macOS leaves the data in the cache of the drive. Unlike os.File.Sync, it
+// fails on a file system without F_FULLFSYNC, which cannot make the log durable.
+func (f osFile) Sync() error {
+	return call("fcntl F_FULLFSYNC", f.Name(), func() error {
+		_, err := unix.FcntlInt(f.Fd(), unix.F_FULLFSYNC, 0)
+		return err
+	})
+}
+
+// allocate extends the file from its current size to size, with reserved space.
+func (f osFile) allocate(current, size int64) error {
+	store := unix.Fstore_t{
+		Flags:   unix.F_ALLOCATEALL,
+		Posmode: unix.F_PEOFPOSMODE,
+		Length:  size - current,
+	}
+	err := call("fcntl F_PREALLOCATE", f.Name(), func() error {
+		return unix.FcntlFstore(f.Fd(), unix.F_PREALLOCATE, &store)
+	})
+	if err != nil {
+		return err
+	}
+
+	// F_PREALLOCATE reserves the space, but does not change the size.
+	return f.Truncate(size)
+}
+
+// DropCache ignores the hint, because macOS has no posix_fadvise.
+func (osFile) DropCache() {}

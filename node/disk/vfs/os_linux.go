@@ -1,0 +1,30 @@
+package vfs
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
+// fileID returns the inode number and the creation time of a file.
+func fileID(path string) (string, error) {
+	var s unix.Statx_t
+	err := call("statx", path, func() error {
+		return unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &s)
+	})
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%x-%x-%x", s.Ino, s.Btime.Sec, s.Btime.Nsec), nil
+}
+
+func (f osFile) Sync() error {
+	return call("fdatasync", f.Name(), func() error { return unix.Fdatasync(int(f.Fd())) })
+}
+
+// allocate extends the file to size, with reserved space.
+func (f osFile) allocate(_, size int64) error {
+	return call("fallocate", f.Name(), func() error { return unix.Fallocate(int(f.Fd()), 0, 0, size) })
+}
+
+func (f osFile) DropCache() { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
