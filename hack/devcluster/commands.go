@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/hack/devcluster/internal/cluster"
-	"raftsman.dev/hack/devcluster/internal/image"
 	"raftsman.dev/hack/devcluster/internal/layout"
 	"raftsman.dev/hack/devcluster/internal/machine"
 	"raftsman.dev/hack/devcluster/internal/programs"
@@ -157,43 +155,4 @@ PATH, that one is used.`,
 			return nil
 		},
 	}
-}
-
-func newImage() *cobra.Command {
-	var dockerfile, tag, out string
-	var binaries []string
-	cmd := &cobra.Command{
-		Use:   "image",
-		Short: "Make an image archive from a Dockerfile's final stage, without a container engine",
-		Long: `Image reads the final stage of a Dockerfile and makes the image that it describes. Files that the stage copies from
-an earlier stage are built outside and given with --binary. Files that it copies from the build context are taken from
-the directory of the Dockerfile. The final stage must be FROM scratch. An unsupported instruction is an error.`,
-		Args: cobra.NoArgs,
-		RunE: func(_ *cobra.Command, _ []string) error {
-			stage, err := image.ReadDockerfile(dockerfile)
-			if err != nil {
-				return err
-			}
-			spec, err := stage.Spec(filepath.Dir(dockerfile), binaries)
-			if err != nil {
-				return err
-			}
-			img, err := spec.Build()
-			if err != nil {
-				return err
-			}
-			return image.Write(out, tag, img)
-		},
-	}
-	f := cmd.Flags()
-	f.StringVar(&dockerfile, "dockerfile", "", "`path` of the Dockerfile")
-	f.StringArrayVar(&binaries, "binary", nil, "a `[SOURCE=]FILE` that an earlier stage would have built; SOURCE is its path in that stage, needed only if there are several")
-	f.StringVar(&tag, "tag", "", "`name` and tag of the image")
-	f.StringVar(&out, "out", "", "the archive `file` to write")
-	for _, name := range []string{"dockerfile", "tag", "out"} {
-		if err := cmd.MarkFlagRequired(name); err != nil {
-			panic(err) // only if the flag does not exist
-		}
-	}
-	return cmd
 }

@@ -1,5 +1,6 @@
 // Package image makes container images without a container engine: from a list of files, or from the final stage of a
-// Dockerfile. Files of earlier stages must already be built.
+// Dockerfile. Files of earlier stages must already be built. Write writes the image for this machine, WriteIndex those
+// for several architectures.
 //
 // BuildKit's packages parse the Dockerfile. The few instructions of a final stage FROM scratch are applied here, because
 // BuildKit applies them only in its daemon.
@@ -8,6 +9,7 @@ package image
 import (
 	"archive/tar"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -39,7 +41,8 @@ type File struct {
 	Source string
 }
 
-// Build makes the image with all files in one layer. The same input gives the same bytes.
+// Build makes the image for this machine, with all files in one layer. The same input gives the same bytes. It fails if
+// a file cannot be read, or two files have the same path.
 func (s Spec) Build() (v1.Image, error) {
 	layer, err := s.layer()
 	if err != nil {
@@ -47,7 +50,12 @@ func (s Spec) Build() (v1.Image, error) {
 	}
 	// The layer is not compressed, because the archive is unpacked on this machine right away.
 	made := static.NewLayer(layer, types.DockerUncompressedLayer)
-	img, err := mutate.AppendLayers(empty.Image, made)
+	return s.assemble(empty.Image, made, runtime.GOARCH)
+}
+
+// assemble adds the layer and the configuration to an empty image.
+func (s Spec) assemble(base v1.Image, layer v1.Layer, arch string) (v1.Image, error) {
+	img, err := mutate.AppendLayers(base, layer)
 	if err != nil {
 		return nil, err
 	}
@@ -55,8 +63,11 @@ func (s Spec) Build() (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	file = file.DeepCopy()
-	file.OS, file.Architecture, file.Config = "linux", runtime.GOARCH, s.Config
+	file.OS = "linux"
+	file.Architecture = arch
+	file.Config = s.Config
 	return mutate.ConfigFile(img, file)
 }
 
@@ -109,19 +120,28 @@ func add(w *tar.Writer, f File) error {
 	return err
 }
 
-// Write writes an image under the name ref to a tar archive that container runtimes can import. It writes a temporary file
-// and renames it, so that the archive is never incomplete.
+// Write writes an image under the name ref to a tar archive that container runtimes can import. It fails if ref is not
+// a valid name with a tag, or the file cannot be written.
 func Write(file, ref string, img v1.Image) error {
 	tag, err := name.NewTag(ref)
 	if err != nil {
 		return fmt.Errorf("image name: %w", err)
 	}
+	return writeFile(file, func(w io.Writer) error { return tarball.Write(tag, img, w) })
+}
+
+// writeFile writes a temporary file and renames it, so that an archive is never incomplete.
+func writeFile(file string, write func(io.Writer) error) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
-	part := file + ".part"
-	if err := tarball.WriteToFile(part, tag, img); err != nil {
-		return fmt.Errorf("write image %s: %w", ref, err)
+	part, err := os.Create(file + ".part")
+	if err != nil {
+		return err
 	}
-	return os.Rename(part, file)
+
+	if err := errors.Join(write(part), part.Close()); err != nil {
+		return fmt.Errorf("write %s: %w", file, errors.Join(err, os.Remove(part.Name())))
+	}
+	return os.Rename(part.Name(), file)
 }
