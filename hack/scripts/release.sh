@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
-# Writes the files of a release for this machine's architecture: hack/scripts/release.sh VERSION IMAGE DIRECTORY.
-# SIGNING_KEY is the file of an SSH key that signs the checksums. BUILD_FLAGS replaces the compiler's flag -trimpath.
+# Writes the files of a release for linux/amd64 and linux/arm64: hack/scripts/release.sh VERSION IMAGE DIRECTORY.
+# SIGNING_KEY is the file of an SSH key that signs the checksums.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 fail() { echo "hack/scripts/release.sh: $*" >&2; exit 2; }
 [ $# -eq 3 ] || fail "usage: hack/scripts/release.sh VERSION REPOSITORY:TAG DIRECTORY"
 version=$1 image=$2 final=$(realpath -m "$3") key=${SIGNING_KEY:-}
 
-grep -qxF "version: $version" charts/raftsman/Chart.yaml || fail "charts/raftsman/Chart.yaml does not have the version $version: change it there"
+for place in "cmd/raftsman/version.go:var version = \"$version\"" "charts/raftsman/Chart.yaml:version: $version"; do
+  grep -qxF "${place#*:}" "${place%%:*}" || fail "${place%%:*} does not have the version $version: change it there"
+done
 [ -z "$(git status --porcelain)" ] || fail "the working tree has changes: commit or remove them"
 [ -z "$key" ] || [ -r "$key" ] || fail "cannot read SIGNING_KEY $key: give the file of an SSH key"
 [ ! -e "$final" ] || fail "$final exists: remove it"
@@ -17,15 +19,21 @@ mkdir -p "$(dirname "$final")"
 out=$(mktemp -d "$final.XXXXXX")
 trap 'rm -rf "$out"' EXIT
 export CGO_ENABLED=0
-binary=$out/raftsman-$version-linux-$(go env GOARCH)
+prefix=$out/raftsman-$version
 
-read -ra flags <<< "${BUILD_FLAGS--trimpath}"
-go build "${flags[@]}" -ldflags "-s -w -X main.version=$version" -o "$binary" ./cmd/raftsman
-go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" --binary "$binary" --tag "$image" --out "$binary.image.tar"
-hack/scripts/chart.sh "$out"
+for arch in amd64 arm64; do
+  binary=$prefix-linux-$arch
+  hack/scripts/binary.sh "$arch" "$binary"
+  # An image contains only the binary, so this SBOM describes both. The tool is not in hack/tools, because only a
+  # release needs it.
+  go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 \
+    bin -json -std -version "v$version" -output "$binary.cdx.json" "$binary"
+done
+
+go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" \
+  --arch amd64,arm64 --binary "$prefix-linux-{arch}" --tag "$image" --out "$prefix.oci.tar"
+hack/scripts/chart.sh "$out" "$image"
 hack/scripts/manifest.sh "$image" "$out/install.yaml"
-# The image contains only the binary, so this SBOM describes both. The tool is not in hack/tools, because only a release needs it.
-go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -version "v$version" -output "$binary.cdx.json" "$binary"
 
 sums=$(cd "$out" && sha256sum -- *)
 echo "$sums" > "$out/SHA256SUMS"
