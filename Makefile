@@ -87,6 +87,18 @@ quickstart-down: ## remove everything that quickstart has created
 verify: ## run all static checks: lint, import rules, go.mod files, generated files
 	hack/scripts/verify.sh
 
+.PHONY: lint
+lint: ## run only the linters: golangci-lint and actionlint
+	hack/scripts/lint.sh
+
+.PHONY: vulncheck
+vulncheck: ## look for known vulnerabilities in the code that the binary calls
+	go tool -modfile=hack/tools/govulncheck/go.mod govulncheck ./...
+
+.PHONY: cross
+cross: ## run the arm64 binary under qemu-user, and compile for macOS
+	hack/scripts/cross.sh
+
 ##@ Test
 
 .PHONY: test

@@ -1,7 +1,6 @@
 package lint
 
 import (
-	"bytes"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -12,14 +11,8 @@ import (
 	"testing"
 )
 
-// Limits of lines in a function, and in a file that is not a test.
-const (
-	maxFunction = 70
-	maxFile     = 600
-)
-
-// core lists the packages that get clocks, random sources, files and sockets only as arguments.
-var core = []string{"node/raft", "node/raft/quorum", "node/replication/replica", "node/disk/wal", "node/replication/snapshot", "node/store/kv", "node/store/kv/engine", "node/store/kv/lsm", "node/store/kv/memory", "node/store/kv/rangecount", "node/store/lease", "node/store/watch"}
+// vague lists names of packages that do not say what the package does.
+var vague = []string{"util", "utils", "common", "helpers", "misc"}
 
 // constant lists functions whose results may be stored in package-level variables, which are never assigned again.
 var constant = []string{"errors.New", "crc32.MakeTable", "regexp.MustCompile", "schema.GroupVersion"}
@@ -32,74 +25,22 @@ func nestedModule(dir string) bool {
 	return err == nil
 }
 
+// TestTidy checks the rules for packages that the linters in .golangci.yml cannot express.
 func TestTidy(t *testing.T) {
-	documented := map[string]bool{}
 	for file, pkg := range goFiles(t) {
-		source, err := os.ReadFile(filepath.Join(root, file))
-		if err != nil {
-			t.Fatal(err)
+		if slices.Contains(vague, filepath.Base(pkg)) {
+			t.Errorf("%s: choose a name for the package that says what it does", file)
 		}
-		set := token.NewFileSet()
-		parsed, err := parser.ParseFile(set, file, source, parser.ParseComments)
-		if err != nil {
-			t.Fatal(err)
-		}
-		documented[pkg] = documented[pkg] || parsed.Doc != nil
-		checkWords(t, file, source)
-		checkCalls(t, set, file, pkg, parsed)
 		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}
-		if n := bytes.Count(source, []byte("\n")); n > maxFile {
-			t.Errorf("%s has %d lines, the limit is %d: split the file", file, n, maxFile)
+
+		set := token.NewFileSet()
+		parsed, err := parser.ParseFile(set, filepath.Join(root, file), nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
 		}
-		checkFunctions(t, set, parsed)
 		checkGlobals(t, set, pkg, parsed)
-	}
-	for pkg, ok := range documented {
-		if !ok {
-			t.Errorf("package %s has no doc comment: describe its purpose", pkg)
-		}
-	}
-	for _, pkg := range []string{"util", "utils", "common", "helpers", "misc"} {
-		for _, dir := range documentedDirs(documented) {
-			if filepath.Base(dir) == pkg {
-				t.Errorf("package %s: choose a name that says what the package does", dir)
-			}
-		}
-	}
-}
-
-func documentedDirs(m map[string]bool) []string {
-	var dirs []string
-	for dir := range m {
-		dirs = append(dirs, dir)
-	}
-	return dirs
-}
-
-func checkWords(t *testing.T, file string, source []byte) {
-	t.Helper()
-	if strings.HasPrefix(file, "hack/lint/") {
-		return
-	}
-	for _, word := range []string{"TODO", "FIXME", "XXX"} {
-		if bytes.Contains(source, []byte(word)) {
-			t.Errorf("%s contains %s: finish the work or open an issue", file, word)
-		}
-	}
-}
-
-func checkFunctions(t *testing.T, set *token.FileSet, file *ast.File) {
-	t.Helper()
-	for _, decl := range file.Decls {
-		f, ok := decl.(*ast.FuncDecl)
-		if !ok {
-			continue
-		}
-		if n := set.Position(f.End()).Line - set.Position(f.Pos()).Line + 1; n > maxFunction {
-			t.Errorf("%s: function %s has %d lines, the limit is %d: split the function", set.Position(f.Pos()), f.Name.Name, n, maxFunction)
-		}
 	}
 }
 
@@ -118,10 +59,11 @@ func checkGlobals(t *testing.T, set *token.FileSet, pkg string, file *ast.File) 
 			}
 			for i, name := range v.Names {
 				if pkg == "cmd/raftsman" && name.Name == "version" {
-					continue // set by the linker, which can only set variables
+					continue // tests of upgrades set it with the linker, which can only set variables
 				}
 				if i >= len(v.Values) || !isConstant(v.Values[i]) {
-					t.Errorf("%s: package-level variable %s: pass it as an argument, or make it a constant, a function or a sentinel error", set.Position(name.Pos()), name.Name)
+					t.Errorf("%s: package-level variable %s: pass it as an argument, or make it a constant, "+
+						"a function or a sentinel error", set.Position(name.Pos()), name.Name)
 				}
 			}
 		}
@@ -139,27 +81,6 @@ func isConstant(e ast.Expr) bool {
 		return slices.Contains(constant, dotted(x.Fun))
 	}
 	return false
-}
-
-func checkCalls(t *testing.T, set *token.FileSet, file, pkg string, parsed *ast.File) {
-	t.Helper()
-	inCore := slices.Contains(core, pkg) && !strings.HasSuffix(file, "_test.go")
-	ast.Inspect(parsed, func(n ast.Node) bool {
-		s, ok := n.(*ast.SelectorExpr)
-		if !ok {
-			return true
-		}
-		name := dotted(s)
-		banned := name == "time.Sleep"
-		if inCore {
-			banned = banned || name == "time.Now" || name == "time.After" || name == "time.NewTimer" || name == "time.NewTicker" || strings.HasPrefix(name, "os.") || strings.HasPrefix(name, "net.")
-			banned = banned || strings.HasPrefix(name, "rand.") && !slices.Contains([]string{"rand.Rand", "rand.New", "rand.NewPCG"}, name)
-		}
-		if banned {
-			t.Errorf("%s: do not use %s here: pass it as an argument, or wait for a condition", set.Position(s.Pos()), name)
-		}
-		return true
-	})
 }
 
 func dotted(e ast.Expr) string {

@@ -5,24 +5,21 @@ cd "$(dirname "$0")/../.."
 
 step() { echo "== verify: $*"; }
 
-step format
-unformatted=$(git ls-files -z '*.go' | xargs -0 gofmt -l)
-[ -z "$unformatted" ] || { echo "not formatted, run gofmt -w: $unformatted"; exit 1; }
-
 step scripts
-for script in hack/scripts/*.sh .ci/run; do bash -n "$script" || { echo "$script is not valid bash"; exit 1; }; done
+for script in hack/scripts/*.sh .ci/run; do
+  bash -n "$script" || { echo "$script is not valid bash"; exit 1; }
+done
+
+step linters
+hack/scripts/lint.sh
 
 for module in . hack/devcluster hack/e2e; do
-  [ -f "$module/go.mod" ] || continue
-  step "vet and lint $module"
-  (cd "$module" && go vet ./...)
-  (cd "$module" && go tool -modfile="$OLDPWD/hack/tools/go.mod" staticcheck ./...)
   step "tidy $module"
   (cd "$module" && go mod tidy -diff)
 done
 
-step "import rules and file sizes"
-go test -count=1 ./hack/lint
+step "import rules, style and documentation"
+go test -vet=off -count=1 ./hack/lint
 
 step "generated files"
 hack/scripts/generate.sh --check

@@ -1,0 +1,86 @@
+# Few linters, and no finding is tolerated. `make lint` runs them on all modules. hack/lint has the rules that no
+# linter covers.
+version: "2"
+
+run:
+  relative-path-mode: cfg
+  allow-serial-runners: true
+
+formatters:
+  enable:
+    - gofmt
+
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
+  uniq-by-line: false
+
+linters:
+  default: none
+  enable:
+    - errorlint
+    - forbidigo
+    - godox
+    - govet
+    - lll
+    - nolintlint
+    - revive
+    - staticcheck
+    - unused
+
+  settings:
+    forbidigo:
+      analyze-types: true
+      forbid:
+        - pattern: ^time\.Sleep$
+          msg: wait for a condition, or for a timer and a context
+        # The exclusions below limit the messages that begin with "core package" to those packages.
+        - pattern: ^time\.(Now|Since|Until|After|AfterFunc|Tick|NewTimer|NewTicker)$
+          msg: "core package: take the time as an argument"
+        - pattern: ^(os|net)\.
+          msg: "core package: take files and connections as arguments"
+        - pattern: ^rand\.(Int|Uint|Float|Norm|Exp|Perm|Shuffle|Read|Seed|Text|Prime|N$)
+          msg: "core package: take a seeded random source as an argument"
+
+    godox:
+      keywords: [TODO, FIXME, XXX]
+
+    lll:
+      line-length: 120
+      tab-width: 4
+
+    nolintlint:
+      require-explanation: true
+      require-specific: true
+
+    revive:
+      rules:
+        - name: context-as-argument
+          arguments:
+            - allow-types-before: "*testing.T,*testing.B,testing.TB"
+        - name: error-naming
+        - name: package-comments
+        - name: receiver-naming
+
+    staticcheck:
+      checks:
+        - all
+        - -QF* # suggestions for editors
+        - -ST1000 # revive checks package comments
+        - -ST1003 # names of etcd's API do not follow Go's rules for initialisms
+        - -ST1016 # revive checks the names of receivers
+
+  exclusions:
+    generated: strict
+    rules:
+      # The core packages are deterministic, so that the simulator can run them: they get clocks, random sources,
+      # files and sockets only as arguments.
+      - linters: [forbidigo]
+        text: core package
+        path-except: ^node/(raft|disk/wal|replication/(replica|snapshot)|store/(kv|lease|watch))/
+      - linters: [forbidigo]
+        text: core package
+        path: _test\.go$
+      # A marker cannot be continued on the next line.
+      - linters: [lll]
+        source: ^\s*//(go:generate | ?\+kubebuilder:)
