@@ -1,0 +1,75 @@
+# A tag vVERSION publishes the image index and drafts a release. CONTRIBUTING.md, "Release", has the steps.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
+  kind:
+    uses: ./.github/workflows/kind.yml
+
+  # This job runs the compiler and the tools, so it has no right to publish and no secret.
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false # a release does not use what other workflows have compiled
+      # The build fails if the tag is not the version in the source.
+      - run: make release VERSION="${GITHUB_REF_NAME#v}" IMG="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+      - name: Take the notes from the first section of the changelog
+        run: awk '/^## / { section++; next } section == 1' CHANGELOG.md > dist/notes.md
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: dist
+          if-no-files-found: error
+
+  publish:
+    needs: [test, kind, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: write # the release
+      packages: write # the image
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: release
+      - name: Sign the checksums
+        env:
+          SIGNING_KEY: ${{ secrets.RELEASE_SIGNING_KEY }}
+        run: |
+          if [ -z "$SIGNING_KEY" ]; then
+            echo "::warning::The release is not signed: set the secret RELEASE_SIGNING_KEY to a private SSH key."
+            exit 0
+          fi
+          (umask 077 && printf '%s\n' "$SIGNING_KEY" > "$RUNNER_TEMP/key")
+          ssh-keygen -Y sign -n file -f "$RUNNER_TEMP/key" "${GITHUB_REF_NAME#v}/SHA256SUMS"
+          rm "$RUNNER_TEMP/key"
+      - name: Push the image index
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          echo "$TOKEN" | skopeo login --username "$GITHUB_ACTOR" --password-stdin ghcr.io
+          skopeo copy --all --preserve-digests \
+            "oci-archive:$version/raftsman-$version.oci.tar" "docker://ghcr.io/${GITHUB_REPOSITORY,,}:$version"
+      - name: Draft the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --draft \
+            --title "$GITHUB_REF_NAME" --notes-file notes.md "${GITHUB_REF_NAME#v}"/*
