@@ -1,0 +1,12 @@
+// Package server holds everything with which a member listens. It has no code of its own.
+//
+//	listen      the four ports, and how many connections each may have
+//	certs       TLS on all ports, and the reloading of certificates
+//	admission   the memory that each client may use for requests and responses
+//	clientport  the servers of the client port, which connect etcdapi to the member's components
+//	etcdapi     etcd's gRPC services, their permissions and their errors
+//	gateway     the same services in JSON over HTTP
+//	login       passwords and tokens
+//	adminport   the operator's endpoint
+//	health      readiness, probes and metrics
+package server
