@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"raftsman.dev/node/config/limits"
+	"raftsman.dev/node/config"
 )
 
 // dialFrom connects to a port from the given address of the loopback device.
@@ -60,7 +60,7 @@ func TestProbesOnBusyPort(t *testing.T) {
 // TestConnectionsFollowFromMemory: the member's memory bounds the number of client connections, even if more files may be open.
 func TestConnectionsFollowFromMemory(t *testing.T) {
 	b := newTestCluster(t)
-	b.bootstrap(func(c *Config) { c.Sizes = limits.For(1 << 30); c.Sizes.Connections = 10 }, "a")
+	b.bootstrap(func(c *Config) { c.Sizes = config.SizesFor(1 << 30); c.Sizes.Connections = 10 }, "a")
 	served := 0
 	for range 20 {
 		c := dialFrom(t, "127.0.0.1", b.members["a"].ClientAddress())

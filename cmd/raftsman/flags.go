@@ -19,7 +19,7 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/config/limits"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 )
@@ -125,7 +125,7 @@ const maxResultError = 2000
 
 // limitGarbage makes the garbage collector respect the memory limit of a container. A command also works if the limit is unknown.
 func limitGarbage() {
-	if p, err := limits.Measure(); err == nil {
+	if p, err := config.MeasureMemory(); err == nil {
 		debug.SetMemoryLimit(p.GoLimit)
 	}
 }

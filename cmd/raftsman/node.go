@@ -16,7 +16,6 @@ import (
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
-	"raftsman.dev/node/config/limits"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/compactor"
 )
@@ -142,10 +141,10 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if memory < limits.MinMemory {
-		cfg.Log.Info("this member has less memory than it needs: raise its memory limit", "usable", memory, "needed", limits.MinMemory)
+	if memory < config.MinMemory {
+		cfg.Log.Info("this member has less memory than it needs: raise its memory limit", "usable", memory, "needed", config.MinMemory)
 	}
-	cfg.Sizes = limits.For(memory)
+	cfg.Sizes = config.SizesFor(memory)
 	// gRPC and its JSON gateway log errors of clients as errors of the server, in their own format.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, debugLines{cfg.Log}))
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
@@ -156,7 +155,7 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 // limitMemory sets Go's memory limit for this process. It returns the memory, in bytes, from which the sizes of buffers and
 // caches are derived.
 func limitMemory(log logr.Logger) (int64, error) {
-	p, err := limits.Measure()
+	p, err := config.MeasureMemory()
 	if err != nil {
 		return 0, err
 	}

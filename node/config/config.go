@@ -1,4 +1,3 @@
-// Package config defines the settings of a member, their defaults and their validation.
 package config
 
 import (
@@ -12,7 +11,6 @@ import (
 	"github.com/go-logr/logr"
 
 	"raftsman.dev/node/backup/archive"
-	"raftsman.dev/node/config/limits"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/etcdapi"
@@ -90,7 +88,7 @@ type Config struct {
 	// Limits bound client requests.
 	Limits etcdapi.Limits
 	// Sizes bound the memory of this member's components. Default: the sizes for 1 GiB of memory.
-	Sizes limits.Sizes
+	Sizes Sizes
 	// DrainTimeout bounds how long a stopping member waits for running requests and for a new leader. Default 5 s.
 	DrainTimeout time.Duration
 	// Pprof serves Go's profiler under /debug/pprof/ on the metrics port. Off by default: a profile costs CPU time and may
@@ -121,7 +119,7 @@ func (c *Config) Default() {
 	if c.LookupHost == nil {
 		c.LookupHost = net.DefaultResolver.LookupHost
 	}
-	c.Sizes = cmp.Or(c.Sizes, limits.For(1<<30))
+	c.Sizes = cmp.Or(c.Sizes, SizesFor(1<<30))
 	c.Limits.QuotaBytes = cmp.Or(c.Limits.QuotaBytes, c.Sizes.RequestBytes)
 	c.Limits.Default()
 }

@@ -1,5 +1,12 @@
-// Package limits determines how much memory each part of a member may use. It is the only place that does: the member
-// passes the sizes to its parts, and no part derives a size from the machine itself.
+// Package config defines the settings of a member.
+//
+//	config.go     Config, its defaults and its validation
+//	addresses.go  the addresses at which a member listens, that it advertises, and at which it finds its peers
+//	tls.go        which ports have certificates, and which may use plain text
+//	memory.go     the memory of the process, and the sizes that follow from it
+//
+// This is the only place that determines how much memory each part of a member may use: the member passes the sizes to
+// its parts, and no part derives a size from the machine itself.
 //
 // # Memory of the process
 //
@@ -31,4 +38,4 @@
 // A start needs no more memory than normal operation. The log is read through a window of 256 KiB, and at most TailBytes
 // of its committed entries are kept in memory (package wal, KeepBytes). The other entries are applied in batches of 4
 // MiB, two at a time (package raft, Restored.OnDisk). Snapshots are sent and received in chunks.
-package limits
+package config

@@ -1,4 +1,4 @@
-package limits
+package config
 
 import (
 	"errors"
@@ -14,8 +14,8 @@ import (
 // the sizes for MinMemory, and logs this.
 const MinMemory = 96 << 20
 
-// Process is the memory that the operating system grants this process.
-type Process struct {
+// ProcessMemory is the memory that the operating system grants this process.
+type ProcessMemory struct {
 	// Memory is the memory from which the sizes are derived, in bytes.
 	Memory int64
 	// GoLimit is Go's memory limit in bytes, see debug.SetMemoryLimit.
@@ -24,20 +24,20 @@ type Process struct {
 	Source string
 }
 
-// Measure reads the limits of the runtime, the control group and the machine. It changes nothing. A later change of the
+// MeasureMemory reads the limits of the runtime, the control group and the machine. It changes nothing. A later change of the
 // control group's limit takes effect at the next start.
-func Measure() (Process, error) {
+func MeasureMemory() (ProcessMemory, error) {
 	goLimit := debug.SetMemoryLimit(-1)
 	if goLimit < math.MaxInt64 {
-		return Process{Memory: goLimit, GoLimit: goLimit, Source: "GOMEMLIMIT"}, nil
+		return ProcessMemory{Memory: goLimit, GoLimit: goLimit, Source: "GOMEMLIMIT"}, nil
 	}
 	cgroup, err := memlimit.FromCgroup()
 	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) && !errors.Is(err, memlimit.ErrCgroupsNotSupported) {
-		return Process{}, fmt.Errorf("read the memory limit of the control group: %w; set GOMEMLIMIT to go without it", err)
+		return ProcessMemory{}, fmt.Errorf("read the memory limit of the control group: %w; set GOMEMLIMIT to go without it", err)
 	}
 	machine, err := memlimit.FromSystem()
 	if err != nil {
-		return Process{}, fmt.Errorf("read how much memory the machine has: %w; set GOMEMLIMIT to go without it", err)
+		return ProcessMemory{}, fmt.Errorf("read how much memory the machine has: %w; set GOMEMLIMIT to go without it", err)
 	}
 	return selectLimit(cgroup, machine), nil
 }
@@ -48,7 +48,7 @@ func Measure() (Process, error) {
 const gcPercent = 35
 
 // Apply sets Go's memory limit, and the GC percentage unless GOGC sets it.
-func (p Process) Apply() {
+func (p ProcessMemory) Apply() {
 	debug.SetMemoryLimit(p.GoLimit)
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
@@ -56,11 +56,11 @@ func (p Process) Apply() {
 }
 
 // selectLimit selects the limit from which the sizes are derived: the control group's, 0 for none, or the machine's memory.
-func selectLimit(cgroup, machine uint64) Process {
+func selectLimit(cgroup, machine uint64) ProcessMemory {
 	if cgroup > 0 && cgroup < machine {
-		return Process{Memory: int64(cgroup), GoLimit: int64(cgroup / 10 * 9), Source: "control group"}
+		return ProcessMemory{Memory: int64(cgroup), GoLimit: int64(cgroup / 10 * 9), Source: "control group"}
 	}
-	return Process{Memory: int64(machine / 4), GoLimit: int64(machine / 10 * 9), Source: "a quarter of the machine"}
+	return ProcessMemory{Memory: int64(machine / 4), GoLimit: int64(machine / 10 * 9), Source: "a quarter of the machine"}
 }
 
 // Sizes are the limits of a member's parts, in bytes unless stated otherwise.
@@ -103,8 +103,8 @@ func (s *Sizes) bytes() int64 {
 		int64(s.TailBytes+s.RingBytes+3*s.PendingBytes+2*s.InflightBytes)
 }
 
-// For derives the sizes from the memory that the process may use.
-func For(memory int64) Sizes {
+// SizesFor derives the sizes from the memory that the process may use.
+func SizesFor(memory int64) Sizes {
 	memory = max(memory, MinMemory)
 	share := func(part, maximum int64) int64 { return min(memory/part, maximum) }
 	s := Sizes{
