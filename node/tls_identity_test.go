@@ -27,13 +27,20 @@ func peerChecksum(parts ...[]byte) []byte {
 	return binary.LittleEndian.AppendUint32(nil, crc32.Checksum(slices.Concat(parts...), crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// helloOf returns a hello in the name of a member, in version 1 of the peer protocol (see package transport).
+// helloOf returns a hello in the name of a member (see package transport).
 func helloOf(m, to *Member, kind byte) []byte {
-	b := append([]byte("RAFTPEER"), kind, 1, 1)
+	b := append([]byte("RAFTPEER"), kind, 3, 3)
 	for _, v := range []uint64{uint64(m.membership.Local.Cluster()), uint64(m.identity.Member), uint64(to.identity.Member), uint64(m.identity.Boot)} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	b = append(b, 0, 0, 0, 0)
+	return append(b, peerChecksum(b)...)
+}
+
+// recollectionOf returns the recollection of a member that has seen nothing of the receiver.
+func recollectionOf(m *Member) []byte {
+	b := make([]byte, 49)
+	binary.LittleEndian.PutUint64(b, m.runID)
 	return append(b, peerChecksum(b)...)
 }
 
@@ -110,7 +117,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	body := binary.BigEndian.AppendUint64([]byte{0x9a, forgedTerm, 0xcf}, uint64(sender.identity.Boot)) // msgpack
 	body = append(body, 0, 0, 0, 0, 0, 0xc0, 0xc0, 0xc0)
 	header := []byte{byte(len(body)), 0, 0, 0, 5, 0, 0, 0}
-	forged := slices.Concat(helloOf(sender, target, 1), header, peerChecksum(header, body), body)
+	forged := slices.Concat(helloOf(sender, target, 1), recollectionOf(sender), header, peerChecksum(header, body), body)
 	for who, config := range map[string]*tls.Config{
 		"plain text": nil, "no certificate": {InsecureSkipVerify: true}, "client": c.clientRoot.holder(clientLeaf), "operator": c.operatorTLS,
 	} {

@@ -29,7 +29,6 @@ func coveredFaults() []coveredFault {
 		{"crash of all members", []string{"power lost everywhere"}}, {"kill", []string{"process killed"}},
 		{"pause", []string{"process paused"}}, {"pause in a ReadIndex", []string{"paused in a ReadIndex"}}, {"pause in an fsync", []string{"paused in an fsync"}},
 		{"slow member", []string{"member slow"}}, {"unsynced data lost", []string{"unsynced sector lost"}},
-		{"restart with the previous protocol version", []string{"restarted with protocol version 1"}},
 		{"unsynced directory entry lost", []string{"directory entry lost"}}, {"torn write", []string{"power lost in a write"}},
 		{"log: bit flip in the tail", damage("bit flip in the tail")}, {"log: bit flip in the middle", damage("bit flip in the middle")},
 		{"log: bit flip in metadata", damage("bit flip in metadata")}, {"log: zeroed block", damage("block zeroed")},

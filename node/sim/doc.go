@@ -55,8 +55,7 @@
 //	local           none: it starts processes
 //	kv/seeds        none: it is a part of the tests of kv
 //
-// The network and the operator are simulated. A host that speaks the previous version of the peer protocol does not
-// exchange reports about past boots.
+// The network and the operator are simulated.
 //
 // # Faults
 //

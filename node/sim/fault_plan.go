@@ -16,8 +16,6 @@ type FaultPlan struct {
 	// TargetedFault is the rate, per million, at which an election, a joint membership or a transfer is hit by a fault as it
 	// begins.
 	TargetedFault int
-	// PreviousProtocol is the rate, per million, at which a host restarts with the previous version of the peer protocol.
-	PreviousProtocol int
 	// CorruptChunk is the rate, per million, at which a chunk of a snapshot is corrupted on the wire.
 	CorruptChunk int
 
@@ -117,11 +115,11 @@ func RandomFaultPlan(rng *rand.Rand) FaultPlan {
 		Loss:      rate(60, 1000, 150_000), Duplication: rate(50, 1000, 100_000), Delay: rate(50, 1000, 60_000), PauseInRead: rate(30, 100, 5000),
 		CrashInWrite: rate(60, 100, 5000), PauseInWrite: rate(30, 100, 3000), DiskStutter: rate(50, 1000, 100_000),
 		CrashAnywhere: rate(40, 20, 1000), TargetedFault: rate(60, 20_000, 300_000),
-		PreviousProtocol: rate(40, 50_000, 600_000), CorruptChunk: rate(40, 5000, 100_000),
-		Members:     []int{1, 3, 3, 3, 5}[rng.IntN(5)],
-		KeepEntries: []uint64{8, 30, 10_000}[rng.IntN(3)],
-		TailBytes:   []int{256, 4 << 10, 32 << 20}[rng.IntN(3)],
-		Clients:     1 + rng.IntN(6),
+		CorruptChunk: rate(40, 5000, 100_000),
+		Members:      []int{1, 3, 3, 3, 5}[rng.IntN(5)],
+		KeepEntries:  []uint64{8, 30, 10_000}[rng.IntN(3)],
+		TailBytes:    []int{256, 4 << 10, 32 << 20}[rng.IntN(3)],
+		Clients:      1 + rng.IntN(6),
 	}
 	for _, f := range recurringFaults() {
 		if mean := some(f.chance, f.shortest, f.longest); mean > 0 {

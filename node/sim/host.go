@@ -75,7 +75,6 @@ type process struct {
 	diverged       bool // its state differs from the majority's
 	damageDetected bool // it has detected damage in its store
 	peers          map[raft.MemberID]peerRecord
-	protocol       protocol
 	readRevisions  map[string]int64 // the newest revision of each key that a read has returned
 }
 
@@ -163,7 +162,6 @@ const keepBytes = 256
 func (h *host) identify() bool {
 	h.runID++
 	h.process = process{readRevisions: map[string]int64{}, peers: map[raft.MemberID]peerRecord{}, transfers: map[raft.MemberID]*snapshotTransfer{}}
-	h.drawProtocol()
 	h.faulty = vfs.NewFaulty(h.disk, h.diskFault.rule)
 	dir, err := datadir.Open(h.faulty, "data", h.name, raft.Boot(h.runID), func() uint64 { return uint64(h.id) })
 	if err != nil {
@@ -179,11 +177,8 @@ func (h *host) identify() bool {
 
 // identity returns the identity that the member sends when it connects.
 func (h *host) identity() transport.Identity {
-	id, runID := h.dir.Identity(), uint64(h.runID)
-	if h.protocol.previous {
-		runID = 0
-	}
-	return transport.Identity{Member: id.Member, Cluster: id.Cluster, Boot: id.Boot, RunID: runID, Name: id.Name}
+	id := h.dir.Identity()
+	return transport.Identity{Member: id.Member, Cluster: id.Cluster, Boot: id.Boot, RunID: uint64(h.runID), Name: id.Name}
 }
 
 // join makes the host a member of the cluster.

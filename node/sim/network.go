@@ -168,10 +168,6 @@ func (n *network) deliver(p packet) {
 	}
 	newBoot := p.from.Boot > h.peers[p.m.From].boot
 	h.recordPeer(p.from, p.m)
-	n.recordVersions(h, p)
-	if h.protocol.previous || p.from.RunID == 0 {
-		p.m = asPreviousVersion(p.m)
-	}
 	p.m.To = h.id // only the handshake checks the intended receiver
 	h.receive(p.m, newBoot)
 }
@@ -266,14 +262,4 @@ func (n *network) waitingMessages() int {
 		count += len(x.waiting)
 	}
 	return count
-}
-
-// asPreviousVersion converts a message for a link on which one host speaks the previous version of the protocol: it has no
-// quiet heartbeats, and every one is answered.
-func asPreviousVersion(m raft.Message) raft.Message {
-	if b, ok := m.Body.(raft.Heartbeat); ok {
-		b.NoReply = false
-		m.Body = b
-	}
-	return m
 }

@@ -31,11 +31,11 @@ func (h *host) recordPeer(from transport.Identity, m raft.Message) {
 	h.peers[from.Member], h.peerHistory[from.Member] = s, history
 }
 
-// checkWithPeers collects what the reachable peers have seen of this member. Only hosts that speak the newest protocol
-// version exchange this. reason is the error of the handshake; promised reports that a rollback must be detected.
+// checkWithPeers collects what the reachable peers have seen of this member.
+// reason is the error of the handshake; promised reports that a rollback must be detected.
 func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason error) {
 	for _, p := range h.w.runningHosts() {
-		if p == h || h.w.now < p.pausedUntil || !h.w.net.connects(h, p) || h.protocol.previous || p.protocol.previous {
+		if p == h || h.w.now < p.pausedUntil || !h.w.net.connects(h, p) {
 			continue
 		}
 		s := p.peers[h.id]

@@ -101,7 +101,7 @@ func (e *encoder) add(m raft.Message) error {
 	return nil
 }
 
-// keepAliveFrame returns an empty frame of kind 0, which every version skips.
+// keepAliveFrame returns an empty frame of kind 0, which a reader skips.
 func keepAliveFrame() []byte { return appendSum(make([]byte, frameHeader-4)) }
 
 func frameSum(head, body []byte) uint32 {

@@ -21,14 +21,14 @@
 // answers with one zero byte, or with an error: its length (1 byte, not 0) and its text. A new snapshot connection from a
 // member ends its previous one, which may hang.
 //
-// A request connection (since version 3) carries the client requests that a follower forwards to the leader. After the
+// A request connection carries the client requests that a follower forwards to the leader. After the
 // handshake the transport does not read it: both sides use gRPC (see package etcdapi). It is closed after the handshake if the
 // dialer is not in the membership.
 //
-// # Handshake (versions 1 to 3; integers are little-endian)
+// # Handshake (integers are little-endian)
 //
 // The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the protocol.
-// After a refusal neither side sends anything more.
+// The other formats are those of version 3, the only one that this program supports. After a refusal neither side sends anything more.
 //
 //	offset size
 //	0      8    magic "RAFTPEER"
@@ -50,17 +50,17 @@
 //	       u    client URLs, separated by commas
 //	       4    CRC-32C of all bytes before
 //
-// # Detection of restored volumes (since version 2; integers are little-endian)
+// # Detection of restored volumes (integers are little-endian)
 //
 // A member whose volume was restored from an older copy may vote twice in a term, or lack entries that it has acknowledged.
-// Peers detect this, because they remember what they have received from each member. If both sides support version 2, an
+// Peers detect this, because they remember what they have received from each member. An
 // accepted hello of any kind but 3 is followed by one recollection from the dialer, and then one from the other side. Nothing
-// else is sent before them. Version 1 has no recollections, and detects nothing.
+// else is sent before them.
 //
 //	offset size
 //	0      8    run ID of the sender
 //	8      8    newest boot of the receiver that the sender has seen, 0 for none
-//	16     8    run ID of the receiver in that boot, 0 if it used version 1
+//	16     8    run ID of the receiver in that boot
 //	24     8    newest boot in which the receiver reported durable state to the sender, 0 for none
 //	32     8    highest term of these reports
 //	40     8    highest committed index that the receiver acknowledged as durable
@@ -107,17 +107,16 @@
 //	committed entry differs   isolated if one known address agrees         stops
 //	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
 //
-// For the first two, the quorum is that of the membership in the answers. There are three exceptions. A member without a cluster
+// For the first two, the quorum is that of the membership in the answers. There are two exceptions. A member without a cluster
 // that reaches no other member at a known address believes its dialer. An only voter that reaches none is isolated if a dialer
-// reports a rollback: its volume may be from before the cluster grew. A member with a version below 3 cannot be asked and
-// counts as agreeing, except about rollbacks and copies; its word suffices for the first two claims.
+// reports a rollback: its volume may be from before the cluster grew.
 //
 // A term may exceed that of this member by raft.MaxTermJump. A higher one needs the agreement of one known address or, if no
 // member can be asked, must be below 2^48. A boot that does not answer at a known address is not recorded, may be at most an hour
 // ahead of this member's clock, and is replaced by the boot that does answer there. So a member that was away for any time can
 // return. A member that has moved to an address which is not known is not protected against rollbacks and copies.
 //
-// # Questions (since version 3; integers are little-endian)
+// # Questions (integers are little-endian)
 //
 // After the handshake of kind 5, which a dialer without a cluster may use too, the dialer sends a raft.Question: claim (1 byte),
 // index (8), term (8), checksum (4), and the CRC-32C of these (4). The other side sends a raft.Answer and closes the connection:
@@ -126,15 +125,14 @@
 // # Limits
 //
 // A handshake may take 3 s, a write 5 s, and a frame 10 s from its header on. A snapshot ends after 30 s without progress. A
-// connection for messages is closed after a minute without a frame. Dialers of version 3 send a keep-alive frame every 20 s, and
-// older ones dial again.
+// connection for messages is closed after a minute without a frame. Dialers send a keep-alive frame every 20 s.
 //
 // Frames above 64 KiB share the budget Config.ReceiveBytes until the handler has handled them. Of smaller frames, a connection
 // holds at most 128 KiB. These are encoded sizes, see maxGrowth. Buffers grow as data arrives. The send queue of a member accepts
 // messages up to 64 MiB, mostly entries that the core holds anyway, and that of another peer up to 1 MiB. One snapshot chunk is
 // received at a time. The listener limits the number of connections.
 //
-// # Frames (versions 1 to 3; integers are little-endian)
+// # Frames (integers are little-endian)
 //
 //	offset size
 //	0      4    n, the length of the body, at most 64 MiB

@@ -15,12 +15,9 @@ const (
 	handshakeFixed = 47
 	maxString      = 255
 
-	// The versions of the protocol that this program supports, and the first ones with recollections and
-	// with questions.
-	lowestVersion       = 1
-	highestVersion      = 3
-	recollectionVersion = 2
-	questionVersion     = 3
+	// The versions of the protocol that this program supports.
+	lowestVersion  = 3
+	highestVersion = 3
 
 	kindMessages = 1
 	kindSnapshot = 2
@@ -40,7 +37,7 @@ const (
 	refusedCluster
 	refusedVersion
 	refusedBusy      // for later versions: this one does not send it
-	refusedRollback  // only in a recollection, because version 1 does not support it
+	refusedRollback  // only in a recollection
 	refusedDuplicate // another process with the member ID of the dialer answers at its address
 )
 
@@ -52,7 +49,7 @@ type Identity struct {
 	Member  raft.MemberID
 	Cluster raft.ClusterID
 	Boot    raft.Boot
-	RunID   uint64 // run ID, drawn at the start of the process; 0 with version 1, which does not send it
+	RunID   uint64 // run ID, drawn at the start of the process; sent in the recollection
 	Name    string
 	// Address is the address at which peers reach the member. It is a hint.
 	Address string
@@ -83,12 +80,6 @@ type hello struct {
 	refusal  refusal
 
 	unknownAddress string // not sent: the address of an answer, if only the peer itself has named it
-}
-
-// usesRecollections reports whether a connection that begins with this hello continues with recollections, if the other side
-// supports these versions.
-func (h *hello) usesRecollections(other versions) bool {
-	return h.kind != kindIdentity && h.common(other) >= recollectionVersion
 }
 
 func (h *hello) encode() []byte {

@@ -39,7 +39,7 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 	if err := checkAnswer(answer, self, h.cfg.supported, intended); err != nil {
 		return answer, err
 	}
-	if mine.usesRecollections(answer.versions) {
+	if kind != kindIdentity {
 		if err := h.exchangeRecollections(c, &answer); err != nil {
 			return answer, err
 		}
@@ -47,14 +47,10 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 	return answer, c.SetDeadline(time.Time{})
 }
 
-// answer answers the hello of a dialer, with the result of checkHello. With version 2 it also sets the run ID of the dialer.
+// answer answers the hello of a dialer, with the result of checkHello. It also sets the run ID of the dialer.
 // After an error nothing may be read from the connection. It matches ErrRolledBack if the dialer has seen a newer state of this
 // member.
 func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error {
-	recollect := r == notRefused && in.usesRecollections(h.cfg.supported)
-	if adopt && !recollect {
-		r = h.joinCluster(in.Cluster)
-	}
 	answer := hello{kind: kindAccepted, versions: h.cfg.supported, Identity: h.cfg.Self(), intended: in.Member, refusal: r}
 	if r != notRefused {
 		answer.kind = kindRefused
@@ -62,7 +58,8 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error 
 	if _, err := c.Write(answer.encode()); err != nil {
 		return err
 	}
-	if recollect {
+
+	if r == notRefused && in.kind != kindIdentity {
 		var err error
 		if r, err = h.answerRecollection(c, in, adopt); err != nil {
 			return err

@@ -35,8 +35,7 @@ type ReportedState struct {
 
 // PeerRecord is what one member has recorded about the starts of another. It is kept in memory only. A start is identified by its
 // boot and a run ID, a random number drawn by the process: two starts with the same boot run on two copies of
-// one volume. RunID 0 stands for a start with version 1 of the protocol, which does not send it. Two of these cannot be
-// distinguished, but a start with a run ID differs from them.
+// one volume.
 type PeerRecord struct {
 	Boot     raft.Boot // the newest that has accepted a connection at a known address, 0 for none
 	RunID    uint64

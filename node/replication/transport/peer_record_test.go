@@ -23,7 +23,6 @@ func TestCheckRollback(t *testing.T) {
 		{"this very life", PeerRecord{Boot: 7, RunID: 70, Reported: ReportedState{Boot: 7, Term: 9, DurableIndex: 900}}, ""},
 		{"a later boot", PeerRecord{Boot: 8, RunID: 1}, "boot 8 has been seen, and its disk knows of boot 6 only"},
 		{"another life in this boot", PeerRecord{Boot: 7, RunID: 71}, "another process with the same boot 7"},
-		{"this boot under version 1", PeerRecord{Boot: 7}, "another process with the same boot 7"},
 		{"what an earlier boot claimed is there", PeerRecord{Boot: 6, Reported: ReportedState{Boot: 6, Term: 4, DurableIndex: 100}}, ""},
 		{"a term is forgotten", PeerRecord{Boot: 6, Reported: ReportedState{Boot: 6, Term: 5}}, "in boot 6 it was in term 5, but at the start of boot 7 its disk held only term 4"},
 		{"an entry is forgotten", PeerRecord{Boot: 6, Reported: ReportedState{Boot: 5, Term: 3, DurableIndex: 101}}, "in boot 5 it acknowledged committed entry 101, but at the start of boot 7 its log ended at 100"},

@@ -141,22 +141,18 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 		return reply{}
 	}
 	c.Close()
-	claim, r := p.question.Claim, reply{from: peer.Member}
-	inHandshake := claim == raft.ClaimRolledBack || claim == raft.ClaimCopy
-	switch {
-	case peer.Member == p.t.cfg.Self().Member:
+
+	if peer.Member == p.t.cfg.Self().Member {
 		return reply{}
-	case peer.Cluster != p.cluster:
-		return r
-	case !inHandshake && p.t.cfg.supported.common(peer.versions) < questionVersion:
-		if claim != raft.ClaimTerm { // an old member cannot be asked, and must not block a change during an upgrade
-			r.Verdict, r.Membership.Members = raft.VerdictYes, []raft.Member{{ID: peer.Member, Suffrage: raft.SuffrageVoter}}
-		}
+	}
+	r := reply{from: peer.Member}
+	if peer.Cluster != p.cluster {
 		return r
 	}
+
 	c, peer, err = p.t.open(ctx, kindQuestion, address, peer.Member)
 	if err != nil {
-		if p.t.handleRefusal(peer, err) == claim {
+		if p.t.handleRefusal(peer, err) == p.question.Claim {
 			r.Verdict = raft.VerdictYes
 		}
 		return r

@@ -27,7 +27,7 @@ func (e *testMember) know(id raft.MemberID, addresses ...string) {
 
 // TestPoll: member 1 of three asks the other two.
 func TestPoll(t *testing.T) {
-	const yes, no, unknown, old = raft.VerdictYes, raft.VerdictNo, raft.VerdictUnknown, raft.Verdict(99)
+	const yes, no, unknown = raft.VerdictYes, raft.VerdictNo, raft.VerdictUnknown
 	for name, c := range map[string]struct {
 		claim              raft.Claim
 		verdicts           [2]raft.Verdict
@@ -41,17 +41,10 @@ func TestPoll(t *testing.T) {
 		"none knows":                   {raft.ClaimDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
 		"one of two remaining members": {raft.ClaimRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2, 3), false, false},
 		"the only remaining member":    {raft.ClaimRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2), true, false},
-		"a removal during an upgrade":  {raft.ClaimRemoved, [2]raft.Verdict{old, unknown}, votersOf(2, 3), true, false},
-		"old members see no rollback":  {raft.ClaimRolledBack, [2]raft.Verdict{old, old}, votersOf(1, 2, 3), false, false},
-		"old members confirm no term":  {raft.ClaimTerm, [2]raft.Verdict{old, old}, votersOf(1, 2, 3), false, false},
 	} {
 		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
 		for i, verdict := range c.verdicts {
-			var cfg Config
-			if verdict == old {
-				cfg.supported = versions{1, 2}
-			}
-			x := startWith(t, Identity{Member: raft.MemberID(2 + i), Cluster: 9, Boot: 1}, cfg)
+			x := start(t, Identity{Member: raft.MemberID(2 + i), Cluster: 9, Boot: 1}, nil)
 			x.answer.Store(&raft.Answer{Verdict: verdict, Membership: c.theirs})
 			a.know(x.self().Member, x.address)
 		}

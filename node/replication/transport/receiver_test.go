@@ -15,6 +15,20 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// dialMessages opens a connection for messages as member 2 with boot 4 and run ID 20.
+func dialMessages(t *testing.T, to *testMember) net.Conn {
+	t.Helper()
+	c := dialHello(t, to)
+	mine := recollection{RunID: 20}
+	if _, err := c.Write(mine.encode()); err != nil {
+		t.Fatal(err)
+	}
+	if theirs, err := readRecollection(c); err != nil || theirs.Refusal != notRefused {
+		t.Fatalf("recollection %+v, %v", theirs, err)
+	}
+	return c
+}
+
 func send(t *testing.T, c net.Conn, m raft.Message) {
 	t.Helper()
 	enc := newEncoder()
@@ -33,9 +47,9 @@ func awaitClosed(t *testing.T, what string, c net.Conn) {
 // TestStalledConnectionsAreClosed: the member closes an idle connection, and one that stops within a frame, whose memory it frees.
 func TestStalledConnectionsAreClosed(t *testing.T) {
 	id := Identity{Member: 1, Cluster: 9, Boot: 1}
-	awaitClosed(t, "idle", dialHello(t, startWith(t, id, Config{idleTimeout: 30 * time.Millisecond}), versions{1, 1}))
+	awaitClosed(t, "idle", dialMessages(t, startWith(t, id, Config{idleTimeout: 30 * time.Millisecond})))
 	a := startWith(t, id, Config{frameTimeout: 30 * time.Millisecond})
-	c := dialHello(t, a, versions{1, 1})
+	c := dialMessages(t, a)
 	if err := writeFrames(c, append(binary.LittleEndian.AppendUint32(nil, maxFrame), make([]byte, 20)...)); err != nil {
 		t.Fatal(err)
 	}
@@ -68,10 +82,10 @@ func TestLargeFramesShareABudget(t *testing.T) {
 	func() {
 		a.busy.Lock()
 		defer a.busy.Unlock()
-		send(t, dialHello(t, a, versions{1, 1}), raft.Message{Term: 1, Body: large})
+		send(t, dialMessages(t, a), raft.Message{Term: 1, Body: large})
 		expect(1)
-		send(t, dialHello(t, a, versions{1, 1}), raft.Message{Term: 2, Body: large})
-		send(t, dialHello(t, a, versions{1, 1}), raft.Message{Term: 3, Body: raft.Heartbeat{}})
+		send(t, dialMessages(t, a), raft.Message{Term: 2, Body: large})
+		send(t, dialMessages(t, a), raft.Message{Term: 3, Body: raft.Heartbeat{}})
 		expect(3)
 	}()
 	expect(2)
@@ -80,12 +94,12 @@ func TestLargeFramesShareABudget(t *testing.T) {
 // TestDisconnect: it closes the connection of a sender, as a message of a later boot than its connection does.
 func TestDisconnect(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
-	c := dialHello(t, a, versions{1, 1})
+	c := dialMessages(t, a)
 	send(t, c, raft.Message{FromBoot: 4, Body: raft.Heartbeat{}})
 	await(t, "a message", a.received)
 	a.Disconnect(2)
 	awaitClosed(t, "Disconnect", c)
-	c = dialHello(t, a, versions{1, 1})
+	c = dialMessages(t, a)
 	send(t, c, raft.Message{FromBoot: 5, Body: raft.Heartbeat{}})
 	awaitClosed(t, "a later boot", c)
 }
@@ -95,7 +109,7 @@ func TestIgnoredTermIsNotRecorded(t *testing.T) {
 	a, b := startTwo(t, versions{}, versions{}, 4, DiskState{})
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)
-	send(t, dialHello(t, a, versions{1, 1}), raft.Message{FromBoot: 4, Term: 50, Body: raft.VoteRequest{}})
+	send(t, dialMessages(t, a), raft.Message{FromBoot: 4, Term: 50, Body: raft.VoteRequest{}})
 	await(t, "a message", a.received)
 	if got := a.handshaker.records.of(2).Reported.Term; got != 3 {
 		t.Errorf("recorded term %d, want the member's own, 3", got)

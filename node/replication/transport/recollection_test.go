@@ -34,7 +34,7 @@ func TestGoldenRecollection(t *testing.T) {
 	const want = "0600000000000000070000000000000008000000000000000a000000000000000b000000000000000c0000000000000005b97b3894"
 	b := r.encode()
 	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("the recollection has changed (version 2 is frozen): %s", got)
+		t.Errorf("the recollection has changed (version 3 is frozen): %s", got)
 	}
 	if got, err := readRecollection(bytes.NewReader(b)); err != nil || got != r {
 		t.Errorf("decoded as %+v, %v; want %+v", got, err, r)
@@ -84,14 +84,19 @@ func startTwo(t *testing.T, a, b versions, boot raft.Boot, held DiskState) (x, y
 	return x, y
 }
 
-// versionPairs returns the combinations of versions that meet in a rolling upgrade.
+// versionPairs returns the combinations of versions that will meet in a rolling upgrade to the next one.
 func versionPairs() map[string][2]versions {
-	older, newer := versions{1, 1}, versions{1, 2}
-	return map[string][2]versions{"1 and 1": {older, older}, "1 and 2": {older, newer}, "2 and 1": {newer, older}, "2 and 2": {newer, newer}}
+	this := supportedVersions()
+	next := versions{this.highest, this.highest + 1}
+	return map[string][2]versions{
+		"this and this": {this, this},
+		"this and next": {this, next},
+		"next and this": {next, this},
+	}
 }
 
 // TestMixedVersions: messages and snapshots are sent in both directions for all combinations of versions. Run
-// IDs are exchanged if both sides support version 2.
+// IDs are exchanged.
 func TestMixedVersions(t *testing.T) {
 	for name, protocol := range versionPairs() {
 		t.Run(name, func(t *testing.T) {
@@ -113,9 +118,6 @@ func TestMixedVersions(t *testing.T) {
 				}
 			}
 			runIDs := [2]uint64{20, 10}
-			if name != "2 and 2" {
-				runIDs = [2]uint64{}
-			}
 			if got := [2]uint64{a.handshaker.records.of(2).RunID, b.handshaker.records.of(1).RunID}; got != runIDs {
 				t.Errorf("known run IDs are %v, want %v", got, runIDs)
 			}
@@ -126,7 +128,7 @@ func TestMixedVersions(t *testing.T) {
 	}
 }
 
-// TestOlderCopyWithMixedVersions: an older copy is detected if both sides support version 2. Otherwise it is accepted.
+// TestOlderCopyWithMixedVersions: an older copy is detected, whichever side dials.
 func TestOlderCopyWithMixedVersions(t *testing.T) {
 	for name, protocol := range versionPairs() {
 		for _, dials := range []bool{true, false} {
@@ -142,11 +144,10 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 				if c != nil {
 					c.Close()
 				}
-				if detected := name == "2 and 2"; (err != nil) != detected || !detected && len(old.rolledBack) > 0 {
-					t.Fatalf("connect returned %v, RolledBack was called %d times", err, len(old.rolledBack))
-				} else if detected {
-					await(t, "the call of RolledBack", old.rolledBack)
+				if err == nil {
+					t.Fatal("the older copy is connected")
 				}
+				await(t, "the call of RolledBack", old.rolledBack)
 			})
 		}
 	}
@@ -183,26 +184,26 @@ func TestJoinWithMixedVersions(t *testing.T) {
 
 // TestNoCommonVersion: the error contains the versions that both sides support.
 func TestNoCommonVersion(t *testing.T) {
-	a, b := startTwo(t, versions{1, 2}, versions{3, 4}, 1, DiskState{})
+	a, b := startTwo(t, versions{1, 2}, supportedVersions(), 1, DiskState{})
 	_, _, err := a.connect(t.Context(), kindMessages, b.address, 2)
-	if !errors.Is(err, ErrHandshake) || !strings.Contains(err.Error(), "versions 3 to 4, but this member supports 1 to 2") {
+	if !errors.Is(err, ErrHandshake) || !strings.Contains(err.Error(), "versions 3 to 3, but this member supports 1 to 2") {
 		t.Errorf("connected: %v", err)
 	}
 }
 
-// TestRecollectionComesFirst: with version 2 no message is accepted before the recollection of the dialer. A
+// TestRecollectionComesFirst: no message is accepted before the recollection of the dialer. A
 // dialer is refused if a later boot of it has been seen.
 func TestRecollectionComesFirst(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
 	a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, ReportedState{})
-	c := dialHello(t, a, versions{1, 2})
+	c := dialHello(t, a)
 	if _, err := c.Write(frames(t, bytes.Repeat([]byte{1}, recollectionSize))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Read(make([]byte, 1)); err == nil {
 		t.Error("received an answer without a recollection")
 	}
-	c = dialHello(t, a, versions{1, 2})
+	c = dialHello(t, a)
 	stale := recollection{RunID: 40}
 	if _, err := c.Write(stale.encode()); err != nil {
 		t.Fatal(err)
@@ -221,14 +222,14 @@ func TestRecollectionComesFirst(t *testing.T) {
 }
 
 // dialHello opens a connection as member 2 with boot 4, and reads the answer.
-func dialHello(t *testing.T, to *testMember, supported versions) net.Conn {
+func dialHello(t *testing.T, to *testMember) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", to.address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	h := hello{kind: kindMessages, versions: supported, Identity: Identity{Member: 2, Cluster: 9, Boot: 4, Name: "b"}, intended: 1}
+	h := hello{kind: kindMessages, versions: supportedVersions(), Identity: Identity{Member: 2, Cluster: 9, Boot: 4, Name: "b"}, intended: 1}
 	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -249,47 +250,4 @@ func frames(t testing.TB, before []byte) []byte {
 		t.Fatal(err)
 	}
 	return append(before, enc.buf.Bytes()...)
-}
-
-// TestVersion1OnTheWire: a peer that supports only version 1 receives nothing but hellos and frames.
-func TestVersion1OnTheWire(t *testing.T) {
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
-	c := dialHello(t, a, versions{1, 1})
-	if _, err := c.Write(frames(t, nil)); err != nil {
-		t.Fatal(err)
-	}
-	if m := await(t, "a message", a.received); m.From != 2 || m.Term != 3 {
-		t.Errorf("received %+v", m)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	a.SetPeers([]Peer{{ID: 2, Addresses: []string{l.Addr().String()}}})
-	in, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer in.Close()
-	if err := in.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	h, err := readHello(in)
-	if err != nil || h.versions != supportedVersions() {
-		t.Fatalf("hello %+v, %v", h, err)
-	}
-	answer := hello{kind: kindAccepted, versions: versions{1, 1}, Identity: Identity{Member: 2, Cluster: 9, Boot: 4}, intended: 1}
-	if _, err := in.Write(answer.encode()); err != nil {
-		t.Fatal(err)
-	}
-	await(t, "the connection", a.connected)
-	a.Send([]raft.Message{{From: 1, To: 2, FromBoot: 1, Term: 7, Body: raft.TimeoutNow{}}})
-	kind, body, err := readFrame(in)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if m, known, err := newDecoder().message(kind, body); err != nil || !known || m.Term != 7 {
-		t.Errorf("received %+v, %v", m, err)
-	}
 }

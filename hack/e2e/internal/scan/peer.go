@@ -12,7 +12,7 @@ import (
 )
 
 // Forgery is what a caller claims in the peer protocol, which package transport documents. With true values, only the missing
-// certificate distinguishes the caller from the member From.
+// certificate distinguishes its hello from that of the member From.
 type Forgery struct {
 	Cluster, From, To uint64 // IDs
 	Boot, Term        uint64 // of From
@@ -28,7 +28,7 @@ func (j Job) peerProbes(config *tls.Config) (all []probe) {
 	add("identity", f.hello(3))
 	add("snapshot", f.hello(2))
 	add("requests", f.hello(4))
-	add("messages", slices.Concat(f.hello(1), f.frames()))
+	add("messages", slices.Concat(f.hello(1), recollection(), f.frames()))
 	return all
 }
 
@@ -54,16 +54,28 @@ func (j Job) speak(ctx context.Context, config *tls.Config, data []byte) (Outcom
 	case string(answer[:len(magic)]) != magic:
 		return Absent, fmt.Sprintf("%q", answer[:n])
 	}
+
+	// The member reads the frames only after it has sent the rest of its handshake, so let it close the connection.
+	if open, ok := conn.(interface{ CloseWrite() error }); ok && open.CloseWrite() == nil {
+		_, _ = io.Copy(io.Discard, conn)
+	}
 	return Served, fmt.Sprintf("%q", answer[:n])
 }
 
-// hello returns a hello of version 1, after which frames follow at once.
+// hello returns a hello of version 3.
 func (f Forgery) hello(kind byte) []byte {
-	b := append([]byte(magic), kind, 1, 1)
+	b := append([]byte(magic), kind, 3, 3)
 	for _, n := range []uint64{f.Cluster, f.From, f.To, f.Boot} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
 	b = append(b, 0, 0, 0, 0) // no refusal, name, address or URLs
+	return binary.LittleEndian.AppendUint32(b, checksum(b))
+}
+
+// recollection returns what must follow a hello before any frame. Its run ID is 0, because no status shows the real one.
+// A member that knows the run ID of From rejects the frames, but has answered the hello by then.
+func recollection() []byte {
+	b := make([]byte, 49)
 	return binary.LittleEndian.AppendUint32(b, checksum(b))
 }
 
