@@ -77,6 +77,7 @@ var table = map[string]importRule{
 	"node/config":                     {ours: []string{"node/backup/archive", "node/raft", "node/server/login", "node/server/certs", "node/store/compactor", "node/server/etcdapi", "node/config/limits"}, others: []string{"github.com/go-logr/logr"}, why: "a member's settings and their checks"},
 	"node/server/adminport":           {ours: []string{"api/admin", "api/pki", "node/store/auth", "node/disk/datadir", "node/server/health", "node/store/kv", "node/replication/membership", "node/outcome", "node/raft", "node/replication/replica", "node/replication/runner", "node/replication/snapshot", "node/replication/storage"}, others: []string{"github.com/go-logr/logr"}, why: "answers the operator"},
 	"node":                            {ours: []string{"node/*"}, why: "assembles a member"},
+	"node/nodetest":                   {ours: []string{"node", "node/*", "api/admin", "api/pki"}, others: []string{"filippo.io/age", "github.com/go-logr/logr", "go.etcd.io/etcd/api", "google.golang.org/grpc"}, why: "members in one process, for tests"},
 	"cmd/raftsman/launch":             {ours: []string{"api/admin", "node/server/certs"}, why: "a cluster of child processes, used only through its ports"},
 
 	"controllers/ports":             {ours: []string{"api/pki"}, others: kubernetes, why: "the operator's own ports; independent of RaftClusters"},

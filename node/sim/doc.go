@@ -54,6 +54,7 @@
 //	limits          none, for the same reason
 //	local           none: it starts processes
 //	kv/seeds        none: it is a part of the tests of kv
+//	nodetest        none: it runs real members for tests
 //
 // The network and the operator are simulated.
 //

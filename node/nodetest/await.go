@@ -1,0 +1,138 @@
+package nodetest
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/api/admin"
+)
+
+// AwaitReady waits until the named members are ready.
+func (c *Cluster) AwaitReady(names ...string) {
+	c.t.Helper()
+	Eventually(c.t, strings.Join(names, ", ")+" ready", func() error {
+		for _, name := range names {
+			if reason := c.Member(name).Readiness.UnreadyReason(); reason != "" {
+				return fmt.Errorf("%s: %s", name, reason)
+			}
+		}
+		return nil
+	})
+}
+
+// AwaitConnected waits until a member and all others are connected in both directions. Then the others have recorded
+// its boot.
+func (c *Cluster) AwaitConnected(name string) {
+	c.t.Helper()
+	m := c.Member(name)
+	Eventually(c.t, name+" connected", func() error {
+		for _, peer := range m.Transport.Peers() {
+			if !peer.Connected {
+				return fmt.Errorf("no connection to %v", peer.ID)
+			}
+		}
+
+		for otherName, other := range c.members {
+			for _, peer := range other.Transport.Peers() {
+				if peer.ID == m.Identity.Member && !peer.Connected {
+					return errors.New("no connection from " + otherName)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// AwaitEqual waits until the stores of all members that run have the same state at the same index.
+func (c *Cluster) AwaitEqual() {
+	c.t.Helper()
+	Eventually(c.t, "equal states", func() error {
+		var first *admin.Status
+		for name := range c.members {
+			s := c.Status(name)
+			if first == nil {
+				first = &s
+			}
+			if s.StateHash != first.StateHash || s.HashIndex != first.HashIndex {
+				return fmt.Errorf("%s has %s at %d, %s has %s at %d",
+					first.Name, first.StateHash, first.HashIndex, s.Name, s.StateHash, s.HashIndex)
+			}
+		}
+		return nil
+	})
+}
+
+// AwaitKeyCount waits until a linearizable read at a member succeeds. It must find that many keys.
+func (c *Cluster) AwaitKeyCount(name string, want int64) {
+	c.t.Helper()
+	client := c.KV(name)
+	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true}
+
+	Eventually(c.t, "a linearizable read", func() error {
+		r, err := client.Range(Context(c.t), all)
+		if err == nil && r.Count != want {
+			c.t.Fatalf("%d keys, want %d", r.Count, want)
+		}
+		return err
+	})
+}
+
+// AwaitSnapshots checks how many snapshots a member has installed. It waits, because the counter is updated after the
+// state.
+func (c *Cluster) AwaitSnapshots(name string, want uint64) {
+	c.t.Helper()
+	Eventually(c.t, "the count of snapshots", func() error {
+		got := c.Status(name).Snapshots
+		if got > want {
+			c.t.Fatalf("%s has installed %d snapshots, want %d", name, got, want)
+		}
+		if got < want {
+			return fmt.Errorf("%s has installed %d, want %d", name, got, want)
+		}
+		return nil
+	})
+}
+
+// AwaitFailure waits until a member fails, and returns the reason. The member still has to be stopped.
+func AwaitFailure(t testing.TB, m *Member) error {
+	t.Helper()
+	select {
+	case err := <-m.Failed():
+		return err
+	case <-time.After(Timeout):
+		t.Fatalf("member %s has not failed within %v", m.Config.Name, Timeout)
+		return nil
+	}
+}
+
+// CheckWrites puts the key prefix/NAME through every member that runs, and waits until all have the same state.
+func (c *Cluster) CheckWrites(prefix string) {
+	c.t.Helper()
+	for name := range c.members {
+		Put(c.t, c.KV(name), prefix+"/"+name, "v")
+	}
+	c.AwaitEqual()
+}
+
+// CheckReportsCorrupt starts a stopped member as under an operator. Its status must be corrupt, with a problem that
+// contains the text. The member is stopped again, and keeps its Config.
+func (c *Cluster) CheckReportsCorrupt(name, text string) {
+	c.t.Helper()
+	original := c.Config(name)
+	managed := original
+	managed.Managed = true
+	c.Start(managed)
+
+	s := c.Status(name)
+	if s.Name != name || s.State != admin.StateCorrupt || !strings.Contains(s.Problem, text) {
+		c.t.Errorf("name %q, state %s, problem %q", s.Name, s.State, s.Problem)
+	}
+
+	c.Stop(name)
+	c.configs[name] = original
+}

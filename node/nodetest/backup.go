@@ -1,0 +1,175 @@
+package nodetest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/store/kv"
+)
+
+// Repository is a backup repository in a temporary directory.
+type Repository struct {
+	backup.Repository
+	Dir string
+	t   testing.TB
+}
+
+// NewRepository returns an empty repository without encryption.
+func NewRepository(t testing.TB) Repository {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "repository")
+	store, err := objectstore.Open(dir)
+	NoError(t, err)
+	return Repository{Repository: backup.Repository{Store: store}, Dir: dir, t: t}
+}
+
+// NewBackupKeys returns a new pair of keys for Repository.Keys.
+func NewBackupKeys(t testing.TB) backup.Keys {
+	t.Helper()
+	identity, err := age.GenerateX25519Identity()
+	NoError(t, err)
+
+	file := filepath.Join(t.TempDir(), "identity")
+	WriteFile(t, file, []byte(identity.String()))
+	return backup.Keys{Recipients: []string{identity.Recipient().String()}, IdentityFile: file}
+}
+
+// BackupRequest returns a request for a backup with that name from the members that run, in plain text.
+func (c *Cluster) BackupRequest(name string) backup.Request {
+	req := backup.Request{Name: name, BytesPerSecond: 64 << 20}
+	for _, m := range c.members {
+		req.Cluster.Endpoints = append(req.Cluster.Endpoints, "http://"+m.ClientAddress())
+	}
+	return req
+}
+
+// MustCreate creates a backup.
+func (r Repository) MustCreate(req backup.Request) backup.Manifest {
+	r.t.Helper()
+	manifest, err := r.Create(Context(r.t), req)
+	NoError(r.t, err)
+	return manifest
+}
+
+// Files returns the paths of the objects in a directory of the repository's only cluster, such as "backups".
+func (r Repository) Files(dir string) []string {
+	r.t.Helper()
+	files, err := filepath.Glob(filepath.Join(r.Dir, "*", dir, "*"))
+	NoError(r.t, err)
+	return files
+}
+
+// CheckRestore restores into a new directory. The store there must have the state want, as DescribeStore returns it.
+func (r Repository) CheckRestore(req backup.Restore, want string) backup.Restored {
+	r.t.Helper()
+	req.Target = newcluster.Target{DataDir: r.t.TempDir(), Name: "a", PeerAddress: "localhost:1"}
+	done, err := r.Restore(Context(r.t), req)
+	NoError(r.t, err)
+
+	store, err := kv.Open(filepath.Join(req.Target.DataDir, "store"), kv.Options{CacheSlots: 16})
+	NoError(r.t, err)
+	defer store.Close()
+
+	if got := DescribeStore(r.t, store); got != want || int64(store.Revision()) != done.NewRevision {
+		r.t.Errorf("%+v: revision %d of %+v\n have %s\n want %s", req.Point, store.Revision(), done, got, want)
+	}
+	return done
+}
+
+// CheckRestoreFails checks that a restore fails with an error that contains the text, and that no member starts on what
+// it leaves.
+func (r Repository) CheckRestoreFails(req backup.Restore, text string) {
+	r.t.Helper()
+	cluster := NewCluster(r.t)
+	cfg := cluster.NewConfig("a")
+	cfg.Bootstrap = true
+	req.Target = RestoreTarget(cfg)
+
+	done, err := r.Restore(Context(r.t), req)
+	if err == nil || !strings.Contains(err.Error(), text) || done.NewRevision != 0 {
+		r.t.Errorf("%+v, %v; want %q", done, err, text)
+	}
+	if _, err := cluster.TryStart(cfg); err == nil {
+		r.t.Errorf("a member starts after the error %q", text)
+	}
+}
+
+// WhileDamaged calls f three times: while a file has a flipped bit, is truncated, and is missing. Then it repairs it.
+func WhileDamaged(t testing.TB, path string, f func(missing bool)) {
+	t.Helper()
+	good, err := os.ReadFile(path)
+	NoError(t, err)
+
+	flipped := slices.Clone(good)
+	flipped[0] ^= 1
+	for _, content := range [][]byte{flipped, good[:len(good)/2]} {
+		WriteFile(t, path, content)
+		f(false)
+	}
+
+	NoError(t, os.Remove(path))
+	f(true)
+	WriteFile(t, path, good)
+}
+
+// RestoreTarget returns the target of a restore or an import after which a member starts with cfg.
+func RestoreTarget(cfg node.Config) newcluster.Target {
+	return newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer}
+}
+
+// DescribeStore returns the keys of a store with their metadata, its leases, its users and its roles.
+func DescribeStore(t testing.TB, store *kv.Store) string {
+	t.Helper()
+	var text strings.Builder
+	view := store.View()
+	defer view.Close()
+
+	NoError(t, view.CurrentFrom(nil, func(k kv.KeyValue) bool {
+		fmt.Fprintf(&text, "%s=%s(c%d m%d v%d l%d) ",
+			k.Key, k.Value, k.CreateRevision, k.ModRevision, k.Version, k.Lease)
+		return true
+	}))
+	NoError(t, view.Leases(func(l kv.Lease) bool {
+		fmt.Fprintf(&text, "lease %d for %d s ", l.ID, l.TTL)
+		return true
+	}))
+	for _, u := range store.Auth().Users() {
+		fmt.Fprintf(&text, "user %s %s %v ", u.Name, u.Hash, u.Roles)
+	}
+	return fmt.Sprint(text.String(), store.Auth().Roles(), store.Auth().Enabled())
+}
+
+// LeaderState describes the store of the leader, with all acknowledged writes.
+func (c *Cluster) LeaderState() string {
+	c.t.Helper()
+	leader := c.Member(c.Leader())
+	NoError(c.t, leader.Runner.Barrier(Context(c.t)))
+	return DescribeStore(c.t, leader.Disk.Store)
+}
+
+// CheckCompactedAt checks that a member is at a revision and serves no earlier one, as after a restore.
+func (c *Cluster) CheckCompactedAt(name string, revision int64) {
+	c.t.Helper()
+	client := c.KV(name)
+	ctx := Context(c.t)
+
+	r, err := client.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+	if err != nil || r.Header.Revision != revision {
+		c.t.Errorf("%v, %v; want revision %d", r, err, revision)
+	}
+
+	earlier := &pb.RangeRequest{Key: []byte("k"), Revision: revision - 1}
+	Expect(c.t, rpctypes.ErrGRPCCompacted)(client.Range(ctx, earlier))
+}

@@ -1,0 +1,73 @@
+package nodetest
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+)
+
+// Timeout bounds every wait. Tests that pass do not use it up.
+const Timeout = 30 * time.Second
+
+// pollInterval is how often Eventually checks its condition.
+const pollInterval = 20 * time.Millisecond
+
+// Context returns a context that ends after Timeout, or with the test.
+func Context(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// Eventually calls condition until it returns nil, and fails the test after Timeout. what names the awaited state, and
+// the error of condition says why it has not been reached yet.
+func Eventually(t testing.TB, what string, condition func() error) {
+	t.Helper()
+	deadline := time.After(Timeout)
+	poll := time.Tick(pollInterval)
+
+	for {
+		err := condition()
+		if err == nil {
+			return
+		}
+
+		select {
+		case <-deadline:
+			t.Fatalf("%s: not within %v: %v", what, Timeout, err)
+		case <-poll:
+		}
+	}
+}
+
+// NoError fails the test if err is not nil.
+func NoError(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Expect returns a function that takes both results of a call, and fails the test unless the error matches want. With
+// want nil the call must succeed:
+//
+//	ok := nodetest.Expect(t, nil)
+//	ok(client.Put(ctx, request))
+func Expect(t testing.TB, want error) func(response any, err error) {
+	return func(response any, err error) {
+		t.Helper()
+		if !errors.Is(err, want) {
+			t.Fatalf("%v, %v; want the error %v", response, err, want)
+		}
+	}
+}
+
+// SkipUnderRace leaves a test out under the race detector. It is for tests of disks, processes, memory use and
+// start-up time, not of goroutines: there they would take minutes, or measure the detector. `make test` runs them.
+func SkipUnderRace(t testing.TB) {
+	t.Helper()
+	if RaceDetector {
+		t.Skip("NOT TESTED under the race detector, which distorts time and memory; it runs without -race")
+	}
+}

@@ -1,0 +1,288 @@
+package nodetest
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/testr"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node"
+)
+
+// Cluster is a set of members, which its methods address by name. It is not safe for concurrent use.
+type Cluster struct {
+	// OperatorTLS is what Status connects with, and ClientTLS what Dial connects with. nil stands for plain text.
+	OperatorTLS *tls.Config
+	ClientTLS   *tls.Config
+
+	t       testing.TB
+	dir     string
+	members map[string]*Member     // those that run
+	configs map[string]node.Config // for the next start
+	conns   []*grpc.ClientConn
+}
+
+// Member is one run of a member: a restart returns a new one. Prefer its ports to its components.
+type Member struct {
+	*node.Member
+	node.Components
+}
+
+// NewCluster returns a cluster without members.
+func NewCluster(t testing.TB) *Cluster {
+	// TempDir comes first: cleanups run in reverse order, and the members must stop before the directory is deleted.
+	c := &Cluster{
+		t:       t,
+		dir:     t.TempDir(),
+		members: map[string]*Member{},
+		configs: map[string]node.Config{},
+	}
+
+	t.Cleanup(func() {
+		for _, conn := range c.conns {
+			conn.Close()
+		}
+		for name := range c.members {
+			c.Stop(name)
+		}
+	})
+	return c
+}
+
+// StartCluster is NewCluster followed by Bootstrap.
+func StartCluster(t testing.TB, change func(*node.Config), names ...string) *Cluster {
+	t.Helper()
+	c := NewCluster(t)
+	c.Bootstrap(change, names...)
+	return c
+}
+
+// Bootstrap starts the named members, and waits until all are voters and ready. The first one bootstraps the cluster,
+// and the others join it. change, if not nil, adapts the settings of each.
+func (c *Cluster) Bootstrap(change func(*node.Config), names ...string) {
+	c.t.Helper()
+	for i, name := range names {
+		cfg := c.NewConfig(name)
+		cfg.Bootstrap = i == 0
+		if change != nil {
+			change(&cfg)
+		}
+		c.Start(cfg)
+	}
+
+	first := pb.NewClusterClient(c.Dial(names[0]))
+	for _, name := range names[1:] {
+		c.Join(first, name)
+	}
+	c.AwaitReady(names...)
+}
+
+// Join adds a running member that has no cluster yet through the client API, and promotes it.
+func (c *Cluster) Join(through pb.ClusterClient, name string) {
+	c.t.Helper()
+	ctx := Context(c.t)
+
+	url := "http://" + c.Member(name).Config.AdvertisePeer
+	added, err := through.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}, IsLearner: true})
+	if err != nil {
+		c.t.Fatalf("add %s: %v", name, err)
+	}
+
+	Eventually(c.t, "promotion of "+name, func() error {
+		_, err := through.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: added.Member.ID})
+		return err
+	})
+}
+
+// Dir returns the temporary directory that holds the data directories.
+func (c *Cluster) Dir() string { return c.dir }
+
+// NewConfig returns the settings of a new member, with new ports and short timeouts.
+func (c *Cluster) NewConfig(name string) node.Config {
+	return node.Config{
+		Name:              name,
+		DataDir:           filepath.Join(c.dir, name),
+		ListenClient:      FreeAddress(c.t),
+		ListenPeer:        FreeAddress(c.t),
+		ListenMetrics:     FreeAddress(c.t),
+		ListenAdmin:       FreeAddress(c.t),
+		ElectionTimeout:   400 * time.Millisecond,
+		HeartbeatInterval: 40 * time.Millisecond,
+		Program:           "/raftsman",
+		Log:               testr.NewWithInterface(c.t, testr.Options{}),
+	}
+}
+
+// Config returns the settings for the next start of a member: those of its last start, without Bootstrap.
+func (c *Cluster) Config(name string) node.Config {
+	c.t.Helper()
+	cfg, ok := c.configs[name]
+	if !ok {
+		c.t.Fatalf("member %s has never run", name)
+	}
+	return cfg
+}
+
+// Start starts a member. It does not wait until the member is ready.
+func (c *Cluster) Start(cfg node.Config) *Member {
+	c.t.Helper()
+	m, err := c.TryStart(cfg)
+	if err != nil {
+		c.t.Fatalf("start %s: %v", cfg.Name, err)
+	}
+	return m
+}
+
+// TryStart is Start for a start that may fail. It returns the errors of node.Start.
+func (c *Cluster) TryStart(cfg node.Config) (*Member, error) {
+	c.t.Helper()
+	if c.members[cfg.Name] != nil {
+		c.t.Fatalf("member %s runs already", cfg.Name)
+	}
+
+	started, err := node.Start(cfg)
+	if err != nil {
+		return nil, err
+	}
+	m := &Member{Member: started, Components: started.Components()}
+	c.members[cfg.Name] = m
+
+	cfg.Bootstrap = false
+	cfg.ListenClient = m.ClientAddress()
+	cfg.ListenPeer = m.PeerAddress()
+	cfg.ListenMetrics = m.MetricsAddress()
+	cfg.ListenAdmin = m.AdminAddress()
+	c.configs[cfg.Name] = cfg
+	return m, nil
+}
+
+// Restart stops a member if it runs, and starts it with its Config.
+func (c *Cluster) Restart(name string) *Member {
+	c.t.Helper()
+	c.Stop(name)
+	return c.Start(c.Config(name))
+}
+
+// Stop gracefully stops those of the named members that run, one after the other.
+func (c *Cluster) Stop(names ...string) {
+	c.t.Helper()
+	for _, name := range names {
+		m := c.members[name]
+		if m == nil {
+			continue
+		}
+
+		delete(c.members, name)
+		if err := m.Stop(context.Background()); err != nil {
+			c.t.Errorf("stop %s: %v", name, err)
+		}
+	}
+}
+
+// StopLeaderLast stops all members without an election in between, so that their logs end at the same entry.
+func (c *Cluster) StopLeaderLast() {
+	c.t.Helper()
+	leader := c.Leader()
+	for name := range c.members {
+		if name != leader {
+			c.Stop(name)
+		}
+	}
+	c.Stop(leader)
+}
+
+// Crash stops a member with the effects of SIGKILL: it neither transfers leadership nor flushes its store.
+func (c *Cluster) Crash(name string) {
+	c.t.Helper()
+	m := c.Member(name)
+	delete(c.members, name)
+	if err := m.Abort(); err != nil {
+		c.t.Errorf("crash %s: %v", name, err)
+	}
+}
+
+// Member returns a member that runs.
+func (c *Cluster) Member(name string) *Member {
+	c.t.Helper()
+	m := c.members[name]
+	if m == nil {
+		c.t.Fatalf("member %s does not run", name)
+	}
+	return m
+}
+
+// Members returns the members that run now, by name.
+func (c *Cluster) Members() map[string]*Member { return maps.Clone(c.members) }
+
+// Leader waits for a leader and returns its name.
+func (c *Cluster) Leader() string {
+	c.t.Helper()
+	var leader string
+	Eventually(c.t, "a leader", func() error {
+		for name, m := range c.members {
+			if m.Runner.Status().Leads() {
+				leader = name
+				return nil
+			}
+		}
+		return fmt.Errorf("none of %d leads", len(c.members))
+	})
+	return leader
+}
+
+// Follower waits for a leader and returns the name of any other member that runs.
+func (c *Cluster) Follower() string {
+	c.t.Helper()
+	leader := c.Leader()
+	for name := range c.members {
+		if name != leader {
+			return name
+		}
+	}
+
+	c.t.Fatalf("only the leader %s runs", leader)
+	return ""
+}
+
+// Status returns what a member reports on its admin port, with the hash of its state.
+func (c *Cluster) Status(name string) admin.Status {
+	c.t.Helper()
+	client := admin.Client{HTTP: HTTPClient(c.OperatorTLS)}
+	url := BaseURL(c.OperatorTLS, c.Member(name).AdminAddress())
+
+	status, err := client.Status(context.Background(), url, admin.StatusOptions{Hash: true})
+	if err != nil {
+		c.t.Fatalf("status of %s: %v", name, err)
+	}
+	return status
+}
+
+// Dial returns a new connection to the client port of a member.
+func (c *Cluster) Dial(name string) *grpc.ClientConn {
+	c.t.Helper()
+	return c.DialTLS(name, c.ClientTLS)
+}
+
+// DialTLS is Dial with other TLS settings than ClientTLS.
+func (c *Cluster) DialTLS(name string, config *tls.Config) *grpc.ClientConn {
+	c.t.Helper()
+	conn, err := grpc.NewClient(c.Member(name).ClientAddress(), withTLS(config))
+	NoError(c.t, err)
+
+	c.conns = append(c.conns, conn)
+	return conn
+}
+
+// KV returns a client of a member's key-value service, on a new connection.
+func (c *Cluster) KV(name string) pb.KVClient {
+	c.t.Helper()
+	return pb.NewKVClient(c.Dial(name))
+}

@@ -1,0 +1,136 @@
+package nodetest
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// WriteFile creates or replaces a file.
+func WriteFile(t testing.TB, path string, content []byte) {
+	t.Helper()
+	NoError(t, os.WriteFile(path, content, 0o600))
+}
+
+// CopyDir copies a directory to a temporary one, and returns the path of the copy.
+func CopyDir(t testing.TB, dir string) string {
+	t.Helper()
+	copied := filepath.Join(t.TempDir(), "copy")
+	NoError(t, os.CopyFS(copied, os.DirFS(dir)))
+	return copied
+}
+
+// ReplaceDir replaces dir by a copy of other. It returns the path to which it has moved the old directory.
+func ReplaceDir(t testing.TB, dir, other string) string {
+	t.Helper()
+	moved := filepath.Join(t.TempDir(), "volume")
+	NoError(t, os.Rename(dir, moved))
+	NoError(t, os.CopyFS(dir, os.DirFS(other)))
+	return moved
+}
+
+// DescribeDir lists the files below a path with the hashes of their contents. It returns "" if there is no such path.
+func DescribeDir(t testing.TB, dir string) string {
+	t.Helper()
+	var all strings.Builder
+	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+
+		content, err := os.ReadFile(path)
+		fmt.Fprintf(&all, "%s %d %x\n", path, len(content), sha256.Sum256(content))
+		return err
+	})
+	if !errors.Is(err, fs.ErrNotExist) {
+		NoError(t, err)
+	}
+	return all.String()
+}
+
+// AddBoots records n more starts in the data directory of the named member, which must not run.
+func AddBoots(t testing.TB, name, dir string, n int) {
+	t.Helper()
+	for range n {
+		d, err := datadir.Open(vfs.OS(), dir, name, raft.Boot(time.Now().UnixMilli()), datadir.Random64)
+		NoError(t, err)
+		NoError(t, errors.Join(d.PersistBoot(), d.Close()))
+	}
+}
+
+// CopyMembers stops the members, copies their data directories and starts the members again. The copies look as if they
+// had been made while the members ran. It returns settings with which the copies start at other addresses, as peers of
+// each other.
+func (c *Cluster) CopyMembers(names ...string) map[string]node.Config {
+	c.t.Helper()
+	c.Stop(names...)
+
+	var peers []string
+	for range names {
+		peers = append(peers, FreeAddress(c.t))
+	}
+
+	copies := map[string]node.Config{}
+	for i, name := range names {
+		cfg := c.NewConfig(name)
+		cfg.DataDir = CopyDir(c.t, c.Config(name).DataDir)
+		cfg.ListenPeer = peers[i]
+		cfg.Peers = peers
+		AddBoots(c.t, name, cfg.DataDir, 2) // the copy's next boot is higher than the original's
+		copies[name] = cfg
+	}
+
+	for _, name := range names {
+		c.Restart(name)
+	}
+	for _, name := range names {
+		c.AwaitReady(name)
+		c.AwaitConnected(name)
+	}
+	return copies
+}
+
+// Volume is a file system of limited size.
+type Volume struct {
+	Dir string
+	t   testing.TB
+}
+
+// MountVolume mounts a volume of that many MiB. Call it before NewCluster, so that the members stop before it is
+// unmounted. It skips the test unless it runs as root.
+func MountVolume(t testing.TB, mib int) Volume {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("NOT TESTED: only root can mount the small volumes for this test")
+	}
+
+	v := Volume{Dir: t.TempDir(), t: t}
+	v.run("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%dm", mib), "raftsman-test", v.Dir)
+	t.Cleanup(func() { v.run("umount", "-l", v.Dir) })
+	return v
+}
+
+// Resize changes the size of the volume while it is in use.
+func (v Volume) Resize(mib int) {
+	v.t.Helper()
+	v.run("mount", "-o", fmt.Sprintf("remount,size=%dm", mib), v.Dir)
+}
+
+func (v Volume) run(command string, args ...string) {
+	v.t.Helper()
+	if out, err := exec.Command(command, args...).CombinedOutput(); err != nil {
+		v.t.Fatalf("%s %v: %v: %s", command, args, err, out)
+	}
+}

@@ -1,0 +1,33 @@
+// Package nodetest runs real members inside a test's process, with real disks and with sockets on the loopback device.
+// The tests of any package can use it from their external test package (package x_test):
+//
+//	func TestWriteSurvivesItsLeader(t *testing.T) {
+//		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+//		leader := cluster.Leader()
+//		nodetest.Put(t, cluster.KV(leader), "k", "v")
+//
+//		cluster.Crash(leader)
+//		cluster.Restart(leader)
+//		cluster.AwaitKeyCount(leader, 1)
+//	}
+//
+// A function that does not return an error fails the test instead, so call it on the test's goroutine. Members,
+// connections, ports and directories are released when the test ends. Tests may run in parallel, also in several
+// processes.
+//
+// # Where to look
+//
+//	Cluster       starts, joins, stops and crashes members, and connects to them
+//	Member        a running member: its addresses, and its components for what the ports do not show
+//	Eventually    waits for a condition, as the Await methods of Cluster do; tests do not sleep
+//	Put, Get      requests that must succeed; Expect checks any other call, Fetch sends HTTP, Watch reads events
+//	AuthCluster   a cluster with users and tokens
+//	TLSCluster    a cluster with TLS on all ports; Authority issues certificates
+//	Repository    a backup location, with checks of what a restore returns
+//	CopyDir       copies a data directory; MountVolume makes a small disk
+//	Process       a member in a child process, for tests of its memory or its limits
+//
+// # The race detector
+//
+// `make race` runs every test that does not call SkipUnderRace.
+package nodetest

@@ -1,0 +1,6 @@
+//go:build race
+
+package nodetest
+
+// RaceDetector reports whether the tests run under the race detector.
+const RaceDetector = true

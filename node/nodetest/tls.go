@@ -1,0 +1,207 @@
+package nodetest
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"raftsman.dev/api/pki"
+	"raftsman.dev/node"
+	"raftsman.dev/node/server/certs"
+)
+
+// Authority is a certificate authority. Its leaves are valid for an hour from IssueTime.
+type Authority struct {
+	*pki.Root
+	IssueTime time.Time
+	t         testing.TB
+}
+
+// NewAuthority creates a root with the given common name.
+func NewAuthority(t testing.TB, name string) *Authority {
+	t.Helper()
+	root, err := pki.NewRoot(name, time.Now().Add(-24*time.Hour), 48*time.Hour)
+	NoError(t, err)
+	return &Authority{Root: root, IssueTime: time.Now(), t: t}
+}
+
+// Expired returns the same authority, but the leaves that it signs have expired.
+func (a *Authority) Expired() *Authority {
+	return &Authority{Root: a.Root, IssueTime: time.Now().Add(-2 * time.Hour), t: a.t}
+}
+
+// Sign returns a certificate and its key as PEM.
+func (a *Authority) Sign(leaf pki.Leaf) (cert, key []byte) {
+	a.t.Helper()
+	pair, err := a.Issue(leaf, a.IssueTime, time.Hour)
+	NoError(a.t, err)
+	return pair.Cert, pair.Key
+}
+
+// SignLoopback is Sign for a certificate of 127.0.0.1 that servers and clients can use.
+func (a *Authority) SignLoopback(commonName string) (cert, key []byte) {
+	a.t.Helper()
+	return a.Sign(pki.Leaf{CommonName: commonName, Hosts: []string{"127.0.0.1"}, Server: true, Client: true})
+}
+
+// Presenting returns the settings of a client that trusts any server. It presents the leaf, whatever roots the server
+// names.
+func (a *Authority) Presenting(leaf pki.Leaf) *tls.Config {
+	a.t.Helper()
+	pair, err := tls.X509KeyPair(a.Sign(leaf))
+	NoError(a.t, err)
+
+	return &tls.Config{
+		InsecureSkipVerify:   true,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil },
+	}
+}
+
+// Client returns the settings of a client that trusts this authority. It presents a ClientLeaf of issuer, or no
+// certificate if issuer is nil.
+func (a *Authority) Client(issuer *Authority) *tls.Config {
+	config := &tls.Config{RootCAs: pki.NewPool([]*x509.Certificate{a.Certificate})}
+	if issuer != nil {
+		config.GetClientCertificate = issuer.Presenting(ClientLeaf()).GetClientCertificate
+	}
+	return config
+}
+
+// RoleLeaf describes the certificate of a member or of the operator of the named cluster.
+func RoleLeaf(cluster string, role pki.Role) pki.Leaf {
+	uri := pki.Identity{Cluster: cluster, Role: role}.URI()
+	return pki.Leaf{CommonName: string(role), URI: uri, Server: true, Client: true}
+}
+
+// MemberLeaf describes the certificate of the members of a TLSCluster.
+func MemberLeaf() pki.Leaf { return RoleLeaf("demo", pki.RoleMember) }
+
+// OperatorLeaf describes the certificate of the operator of a TLSCluster.
+func OperatorLeaf() pki.Leaf { return RoleLeaf("demo", pki.RoleOperator) }
+
+// ServerLeaf describes the certificate of a client port.
+func ServerLeaf() pki.Leaf {
+	return pki.Leaf{CommonName: "server", Hosts: []string{"127.0.0.1"}, Server: true}
+}
+
+// ClientLeaf describes the certificate of a client.
+func ClientLeaf() pki.Leaf { return pki.Leaf{CommonName: "client", Client: true} }
+
+// WriteTLSFiles writes the files for Config.ClientTLS of a member, which secures only its client port. Clients need a
+// certificate of clientCA, unless that is nil.
+func (c *Cluster) WriteTLSFiles(name string, cert, key []byte, clientCA *Authority) certs.Files {
+	c.t.Helper()
+	base := filepath.Join(c.dir, name)
+	files := certs.Files{Cert: base + ".crt", Key: base + ".key"}
+	WriteFile(c.t, files.Cert, cert)
+	WriteFile(c.t, files.Key, key)
+
+	if clientCA != nil {
+		files.CA = base + ".ca"
+		WriteFile(c.t, files.CA, clientCA.Cert)
+	}
+	return files
+}
+
+// BootstrapWithTLS starts a cluster of one member with TLS on its client port, and waits until it serves the client.
+func (c *Cluster) BootstrapWithTLS(name string, files certs.Files, client *tls.Config) {
+	c.t.Helper()
+	cfg := c.NewConfig(name)
+	cfg.Bootstrap = true
+	cfg.ClientTLS = files
+	c.Start(cfg)
+
+	Eventually(c.t, "the member to serve clients", func() error { return c.TryRead(name, client) })
+}
+
+// RequireCertificates restarts the members that run with mutual TLS on their client ports. The result returns the
+// settings of a client whose certificate names a user.
+func (c *Cluster) RequireCertificates() func(user string) *tls.Config {
+	c.t.Helper()
+	ca := NewAuthority(c.t, "clients")
+	for name := range c.Members() {
+		cert, key := ca.SignLoopback(name)
+		cfg := c.Config(name)
+		cfg.ClientTLS = c.WriteTLSFiles(name, cert, key, ca)
+
+		c.Stop(name)
+		c.Start(cfg)
+		c.AwaitReady(name)
+	}
+
+	return func(user string) *tls.Config {
+		pair, err := tls.X509KeyPair(ca.SignLoopback(user))
+		NoError(c.t, err)
+
+		config := ca.Client(nil)
+		config.Certificates = []tls.Certificate{pair}
+		return config
+	}
+}
+
+// TLSCluster is a cluster whose members each have a TLS directory, which secures all ports as under an operator:
+//
+//	cluster := nodetest.NewTLSCluster(t)
+//	cluster.Bootstrap(cluster.WithTLS, "a", "b", "c")
+type TLSCluster struct {
+	*Cluster
+	MemberRoot *Authority
+	ClientRoot *Authority
+	Files      map[string][]byte // what Publish writes, by file name
+}
+
+// NewTLSCluster returns a cluster with new roots and without members.
+func NewTLSCluster(t testing.TB) *TLSCluster {
+	t.Helper()
+	c := &TLSCluster{
+		Cluster:    NewCluster(t),
+		MemberRoot: NewAuthority(t, "members"),
+		ClientRoot: NewAuthority(t, "clients"),
+	}
+	c.Files = map[string][]byte{pki.FileMemberCA: c.MemberRoot.Cert, pki.FileClientCA: c.ClientRoot.Cert}
+	c.Renew(c.MemberRoot, c.ClientRoot)
+	return c
+}
+
+// WithTLS gives a member its TLS directory.
+func (c *TLSCluster) WithTLS(cfg *node.Config) { cfg.TLSDir = c.Publish(cfg.Name) }
+
+// Renew replaces all leaves in Files, OperatorTLS and ClientTLS.
+func (c *TLSCluster) Renew(memberRoot, clientRoot *Authority) {
+	c.Files[pki.FileMemberCert], c.Files[pki.FileMemberKey] = memberRoot.Sign(MemberLeaf())
+	c.Files[pki.FileServerCert], c.Files[pki.FileServerKey] = clientRoot.Sign(ServerLeaf())
+	c.OperatorTLS = memberRoot.Presenting(OperatorLeaf())
+	c.ClientTLS = clientRoot.Client(clientRoot)
+}
+
+// Publish writes Files to the TLS directory of a member, and returns its path.
+func (c *TLSCluster) Publish(name string) string {
+	c.t.Helper()
+	dir := filepath.Join(c.dir, name+"-tls")
+	NoError(c.t, os.MkdirAll(dir, 0o700))
+
+	for file, content := range c.Files {
+		WriteFile(c.t, filepath.Join(dir, file), content)
+	}
+	return dir
+}
+
+// RollOut changes Files, makes one member after the other load them at once, and calls afterEach in between.
+func (c *TLSCluster) RollOut(changes map[string][]byte, afterEach func()) {
+	c.t.Helper()
+	maps.Copy(c.Files, changes)
+	digest := pki.Digest(c.Files)
+
+	for name, m := range c.members {
+		c.Publish(name)
+		m.Certs.Reload()
+		if s := c.Status(name).TLS; s.Digest != digest {
+			c.t.Fatalf("%s reports %+v, want the digest %s", name, s, digest)
+		}
+		afterEach()
+	}
+}
