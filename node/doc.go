@@ -16,13 +16,13 @@
 //
 // # Start and stop
 //
-// Start checks flags, certificates, the limit of open files, ports and names before it touches the data directory. Then the store
-// opens, and then the log. A damaged store is replaced while the member votes and keeps the log. Any other damage
-// means that the member must be replaced: under an operator it keeps running with only its admin and metrics ports, and
-// reports the damage there.
+// Start checks flags, certificates, the limit of open files, ports and names before it touches the data directory. Then
+// the store opens, and then the log. A damaged store is replaced while the member votes and keeps the log. Any other
+// damage means that the member must be replaced: under an operator it keeps running with only its admin and metrics
+// ports, and reports the damage there.
 //
-// Stop works in the opposite order: the member reports not ready, transfers leadership and drains clients. Then it stops
-// the goroutines and closes connections and disk.
+// Stop works in the opposite order: the member reports not ready, transfers leadership and drains clients. Then it
+// stops the goroutines and closes connections and disk.
 //
 // # File descriptors
 //
@@ -34,7 +34,7 @@
 //
 // Followers forward lease renewals, requests for the remaining time of leases, and membership changes to the
 // leader's peer port (etcdapi/leader.go), where only members can connect and clients cannot use up the connections. The
-// follower cancels a forwarded request when the leader changes, since a leader that hangs does not respond. It then sends
-// lease requests to the next leader. It does the same with a membership change, but only if the change certainly has not
-// started.
+// follower cancels a forwarded request when the leader changes, since a leader that hangs does not respond. It then
+// sends lease requests to the next leader. It does the same with a membership change, but only if the change certainly
+// has not started.
 package node

@@ -57,18 +57,19 @@ func (l *lifecycle) fail(reason error) {
 	l.failOnce.Do(func() { l.failure <- outcome.OneLine(reason) })
 }
 
-// storageFailed makes the member stop after a failure of its disk: it must not acknowledge data that it may not be able to
-// sync or read back.
+// storageFailed makes the member stop after a failure of its disk: it must not acknowledge data that it may not be able
+// to sync or read back.
 func (m *Member) storageFailed(err error) {
 	m.diskOnce.Do(func() { close(m.diskFailed) })
 	if errors.Is(err, kv.ErrCorrupt) {
 		m.damageOnce.Do(func() { err = storage.RecordDamage(m.dir, err) })
 	}
-	m.fail(fmt.Errorf("member %s (%v) is stopping: %w. No acknowledged write is lost. %s", m.cfg.Name, m.identity.Member, err, ondisk.Remedy(err)))
+	m.fail(fmt.Errorf("member %s (%v) is stopping: %w. No acknowledged write is lost. %s",
+		m.cfg.Name, m.identity.Member, err, ondisk.Remedy(err)))
 }
 
-// Run starts a member and runs it until ctx ends or it fails. Under an operator, a member whose volume was rolled back to an
-// older state restarts at once with only its admin and metrics ports, and reports there why it must be replaced.
+// Run starts a member and runs it until ctx ends or it fails. Under an operator, a member whose volume was rolled back
+// to an older state restarts at once with only its admin and metrics ports, and reports there why it must be replaced.
 // It also restarts after a migration.
 func Run(ctx context.Context, cfg Config) error {
 	for rolledBack := false; ; {
@@ -100,8 +101,8 @@ func run(ctx context.Context, cfg Config) (restart bool, err error) {
 	}
 }
 
-// Stop stops the member gracefully: it transfers leadership, finishes the accepted requests, and closes the connections. ctx
-// and DrainTimeout bound how long that takes. Acknowledged writes are durable without it.
+// Stop stops the member gracefully: it transfers leadership, finishes the accepted requests, and closes the
+// connections. ctx and DrainTimeout bound how long that takes. Acknowledged writes are durable without it.
 func (m *Member) Stop(ctx context.Context) error {
 	var err error
 	m.stopOnce.Do(func() {
@@ -118,8 +119,8 @@ func (m *Member) Stop(ctx context.Context) error {
 	return err
 }
 
-// serviceDelay is how long a stopping member under an operator still accepts requests. It covers the time until the nodes no
-// longer route requests of the Service to this Pod.
+// serviceDelay is how long a stopping member under an operator still accepts requests. It covers the time until the
+// nodes no longer route requests of the Service to this Pod.
 const serviceDelay = time.Second
 
 // drain rejects new requests and waits for the running ones.
@@ -133,7 +134,8 @@ func (m *Member) drain(ctx context.Context) {
 	}
 }
 
-// endStreams ends the streams of clients, which have no end of their own. The clients then reopen them at another member.
+// endStreams ends the streams of clients, which have no end of their own. The clients then reopen them at another
+// member.
 func (m *Member) endStreams() {
 	m.readiness.Stop()
 	m.watch.Close()
@@ -155,9 +157,11 @@ func (m *Member) halt(ctx context.Context, closeStore func() error) error {
 			errs = append(errs, err)
 		}
 	}
+
 	if m.runner != nil {
 		m.runner.Wait() // the main loop starts goroutines in the background
 	}
+
 	m.background.Wait()
 	return outcome.OneLine(errors.Join(append(errs, m.closeDisk(closeStore), m.ports.Close())...))
 }
@@ -173,14 +177,18 @@ func (m *Member) closeDisk(closeStore func() error) error {
 	if m.watch != nil {
 		m.watch.Close()
 	}
+
 	if m.disk != nil {
 		if m.runner == nil || m.runner.WaitForStore(m.cfg.DrainTimeout) {
 			errs = append(errs, closeStore())
 		} else {
-			m.cfg.Log.Info("store not closed before the drain timeout: the next start replays the missing entries from the log", "after", m.cfg.DrainTimeout.String(), "space", m.disk.Space.State().String())
+			m.cfg.Log.Info(
+				"store not closed before the drain timeout: the next start replays the missing entries from the log",
+				"after", m.cfg.DrainTimeout.String(), "space", m.disk.Space.State().String())
 		}
 		errs = append(errs, m.disk.Log.Close())
 	}
+
 	if m.dir != nil {
 		errs = append(errs, m.dir.Close())
 	}

@@ -61,18 +61,23 @@ func Start(cfg Config) (*Member, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+
 	m := newMember(cfg)
 	if err := m.prepare(); err != nil {
 		return nil, outcome.OneLine(err)
 	}
+
 	err := m.open()
 	if storage.IsUnusable(err) && cfg.Managed {
 		err = outcome.OneLine(errors.Join(err, m.closeDisk(m.closeStore)))
-		m.disk, m.runner, m.dir = nil, nil, nil
+		m.disk = nil
+		m.runner = nil
+		m.dir = nil
 		cfg.Log.Error(err, "cannot use the data directory: serving only the admin and metrics ports")
 		m.serveUnusable(err)
 		return m, nil
 	}
+
 	if err != nil {
 		return nil, outcome.OneLine(errors.Join(err, m.closeDisk(m.closeStore), m.ports.Close()))
 	}
@@ -83,7 +88,13 @@ func Start(cfg Config) (*Member, error) {
 }
 
 func newMember(cfg Config) *Member {
-	m := &Member{cfg: cfg, identity: datadir.Identity{Name: cfg.Name}, lifecycle: newLifecycle(), runID: datadir.RandomID(), migration: make(chan migrationOrder, 1)}
+	m := &Member{
+		cfg:       cfg,
+		identity:  datadir.Identity{Name: cfg.Name},
+		lifecycle: newLifecycle(),
+		runID:     datadir.RandomID(),
+		migration: make(chan migrationOrder, 1),
+	}
 	m.servers.http.Failed = m.storageFailed
 	return m
 }
@@ -95,20 +106,29 @@ func (m *Member) prepare() error {
 		return err
 	}
 	if exposed := m.cfg.ExposedPorts(); len(exposed) > 0 {
-		m.cfg.Log.Info("serving plain text beyond loopback: restrict access to these ports, or use --tls-dir", "ports", exposed)
+		m.cfg.Log.Info("serving plain text beyond loopback: restrict access to these ports, or use --tls-dir",
+			"ports", exposed)
 	}
 	if m.servers.logins, err = login.New(m.cfg.Login); err != nil {
 		return err
 	}
+
 	descriptors, err := listen.ProcessDescriptors()
 	if err != nil {
 		return err
 	}
+
 	m.servers.descriptors, m.servers.quota = descriptors, admission.New(m.cfg.Limits.QuotaBytes)
-	m.ports, err = listen.OpenPorts(listen.Addresses{Client: m.cfg.ListenClient, Peer: m.cfg.ListenPeer, Metrics: m.cfg.ListenMetrics, Admin: m.cfg.ListenAdmin}, m.servers.handshakes(), descriptors, m.cfg.Sizes.Connections)
+	m.ports, err = listen.OpenPorts(listen.Addresses{
+		Client:  m.cfg.ListenClient,
+		Peer:    m.cfg.ListenPeer,
+		Metrics: m.cfg.ListenMetrics,
+		Admin:   m.cfg.ListenAdmin,
+	}, m.servers.handshakes(), descriptors, m.cfg.Sizes.Connections)
 	if err != nil {
 		return err
 	}
+
 	m.cfg.Advertise(m.ports.Peer.Addr(), m.ports.Client.Addr())
 	if err := m.cfg.Resolve(m.running); err != nil {
 		return errors.Join(err, m.ports.Close())
@@ -121,50 +141,84 @@ func (m *Member) open() (err error) {
 	if m.dir, err = m.openDataDir(); err != nil {
 		return err
 	}
+
 	m.identity = m.dir.Identity()
 	restored, err := m.openDisk()
 	if err != nil {
 		return err
 	}
+
 	held := transport.DiskStateOf(m.dir.LastBoot(), restored)
 	if held.Gaps, err = m.dir.BootGaps(); err != nil {
 		return err
 	}
+
 	local := membership.NewLocal(m.dir, m.cfg.Log)
 	if m.runner, err = runner.New(m.runnerConfig(local.Cluster), m.disk, restored, environment{m}); err != nil {
 		return fmt.Errorf("data directory %s: %w", m.cfg.DataDir, err)
 	}
+
 	store, start := m.disk.Store, time.Now()
 	clock := lease.Clock{Now: func() time.Duration { return time.Since(start) }, After: time.After}
-	if m.leases, err = lease.NewManager(runner.Commands{Runner: m.runner}, store, m.cfg.ElectionTimeout, clock); err != nil {
+	m.leases, err = lease.NewManager(runner.Commands{Runner: m.runner}, store, m.cfg.ElectionTimeout, clock)
+	if err != nil {
 		return fmt.Errorf("data directory %s: %w", m.cfg.DataDir, err)
 	}
+
 	m.watch = watch.New(watch.Options{
-		History: func() watch.History { return store.View() }, Revision: store.Revision(), Compacted: store.Compacted(),
-		RingBytes: m.cfg.Sizes.RingBytes, QueueBytes: m.cfg.Sizes.EventBytes,
-		ProgressInterval: m.cfg.WatchProgressInterval, Rand: rand.New(rand.NewPCG(datadir.Random64(), datadir.Random64())),
+		History:          func() watch.History { return store.View() },
+		Revision:         store.Revision(),
+		Compacted:        store.Compacted(),
+		RingBytes:        m.cfg.Sizes.RingBytes,
+		QueueBytes:       m.cfg.Sizes.EventBytes,
+		ProgressInterval: m.cfg.WatchProgressInterval,
+		Rand:             rand.New(rand.NewPCG(datadir.Random64(), datadir.Random64())),
 	})
+
 	m.readiness = health.NewReadiness(m.runner, m.disk.Store, m.cfg.ElectionTimeout)
 	m.membership = membership.New(membership.Config{
-		Local: local, Runner: m.runner, Peers: m.cfg.Peers, Managed: m.cfg.Managed, ElectionTimeout: m.cfg.ElectionTimeout, Logger: m.cfg.Log,
-		Self: raft.Member{ID: m.identity.Member, Name: m.identity.Name, PeerAddress: m.cfg.AdvertisePeer, ClientURLs: m.cfg.AdvertiseClient},
+		Local:           local,
+		Runner:          m.runner,
+		Peers:           m.cfg.Peers,
+		Managed:         m.cfg.Managed,
+		ElectionTimeout: m.cfg.ElectionTimeout,
+		Logger:          m.cfg.Log,
+		Self: raft.Member{
+			ID:          m.identity.Member,
+			Name:        m.identity.Name,
+			PeerAddress: m.cfg.AdvertisePeer,
+			ClientURLs:  m.cfg.AdvertiseClient,
+		},
 	})
+
 	m.transport = transport.New(transport.Config{
-		Self: m.peerIdentity, Listener: m.ports.Peer, Dial: m.servers.certs.DialPeer, Handler: handler{runner.Peers{Runner: m.runner}, local, m.reports()}, Discover: m.cfg.FindPeers,
-		DiskState: held, Committed: m.runner.Committed, Log: m.cfg.Log.V(1).Info,
-		Warn: m.cfg.Log.Info, ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
+		Self:         m.peerIdentity,
+		Listener:     m.ports.Peer,
+		Dial:         m.servers.certs.DialPeer,
+		Handler:      handler{runner.Peers{Runner: m.runner}, local, m.reports()},
+		Discover:     m.cfg.FindPeers,
+		DiskState:    held,
+		Committed:    m.runner.Committed,
+		Log:          m.cfg.Log.V(1).Info,
+		Warn:         m.cfg.Log.Info,
+		ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
 	})
+
 	m.archiver = archive.New(m.cfg.Archive, archive.Member{
-		Store: store, Barrier: m.runner.Barrier, Log: m.cfg.Log,
-		LeaderTerm: func() uint64 { return uint64(m.runner.Status().LeaderTerm()) }, Cluster: func() string { return local.Cluster().String() },
+		Store:      store,
+		Barrier:    m.runner.Barrier,
+		Log:        m.cfg.Log,
+		LeaderTerm: func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
+		Cluster:    func() string { return local.Cluster().String() },
 	})
+
 	m.membership.Transport = m.transport
 	environment{m}.MembershipChanged(m.runner.Status().Membership)
 	return nil
 }
 
-// openDataDir first removes what the member must not start with: the data of an abandoned cluster, and under an operator, which
-// repeats it, an unfinished import.
+// openDataDir first removes what the member must not start with: the data of an abandoned cluster, and under an
+// operator, which repeats it, an unfinished import.
 func (m *Member) openDataDir() (*datadir.Dir, error) {
 	fs, cfg := vfs.OS(), m.cfg
 	if len(cfg.AbandonedClusters) > 0 {
@@ -176,60 +230,93 @@ func (m *Member) openDataDir() (*datadir.Dir, error) {
 			cfg.Log.Info("the data belongs to an abandoned cluster: it is moved aside, and the member starts empty")
 		}
 	}
+
 	if cfg.Managed {
 		if err := datadir.DiscardImport(fs, cfg.DataDir, cfg.Name); err != nil {
 			return nil, err
 		}
 	}
+
 	return datadir.Open(fs, cfg.DataDir, cfg.Name, raft.Boot(time.Now().UnixMilli()), datadir.Random64)
 }
 
 func (m *Member) openDisk() (restored raft.Restored, err error) {
 	place, err := vfs.DirID(m.cfg.DataDir)
 	if err != nil {
-		m.cfg.Log.Info("cannot identify the data directory: if this member moves to another address, start it once with --moved", "error", err.Error())
+		m.cfg.Log.Info(
+			"cannot identify the data directory: if this member moves to another address, start it once with --moved",
+			"error", err.Error())
 	}
+
 	sizes := m.cfg.Sizes
 	store := ondisk.Pebble{
 		Options: kv.Options{
-			OpenFiles: m.servers.descriptors.Store, OnChange: m.applied, MemTableBytes: sizes.MemTableBytes, BlockCacheBytes: sizes.BlockCacheBytes,
-			CacheSlots: sizes.CachedKeys, RemovalBytes: sizes.RemovalBytes,
+			OpenFiles:       m.servers.descriptors.Store,
+			OnChange:        m.applied,
+			MemTableBytes:   sizes.MemTableBytes,
+			BlockCacheBytes: sizes.BlockCacheBytes,
+			CacheSlots:      sizes.CachedKeys,
+			RemovalBytes:    sizes.RemovalBytes,
 		},
-		Running: m.running, Failed: m.storageFailed, Logger: m.cfg.Log,
+		Running: m.running,
+		Failed:  m.storageFailed,
+		Logger:  m.cfg.Log,
 	}
+
 	m.disk, restored, err = storage.Open(storage.Config{
-		Dir: m.dir, FS: vfs.OS(), Path: m.cfg.DataDir, Home: datadir.Home{Address: m.cfg.AdvertisePeer, DirID: place},
-		Managed: m.cfg.Managed, Moved: m.cfg.Moved, Program: m.cfg.Program,
-		Bounds: storage.Bounds{Low: m.cfg.LowSpaceBytes, Out: m.cfg.OutOfSpaceBytes}, KeepBytes: sizes.TailBytes,
-		OpenStore: store.Open, Logger: m.cfg.Log,
+		Dir:       m.dir,
+		FS:        vfs.OS(),
+		Path:      m.cfg.DataDir,
+		Home:      datadir.Home{Address: m.cfg.AdvertisePeer, DirID: place},
+		Managed:   m.cfg.Managed,
+		Moved:     m.cfg.Moved,
+		Program:   m.cfg.Program,
+		Bounds:    storage.Bounds{Low: m.cfg.LowSpaceBytes, Out: m.cfg.OutOfSpaceBytes},
+		KeepBytes: sizes.TailBytes,
+		OpenStore: store.Open,
+		Logger:    m.cfg.Log,
 		Quarantined: func(reason error) {
-			m.cfg.Log.Error(outcome.OneLine(reason), "store is damaged: it is quarantined and rebuilt from the log or a peer's snapshot")
+			m.cfg.Log.Error(outcome.OneLine(reason),
+				"store is damaged: it is quarantined and rebuilt from the log or a peer's snapshot")
 		},
 	})
+
 	return restored, err
 }
 
 // requestTimeout is how long a request waits for its outcome, in addition to two election timeouts. 5 s as in etcd.
 const requestTimeout = 5 * time.Second
 
-// diskPatience is how many election timeouts a leader waits for its disk before it transfers leadership. With the default
-// election timeout of 1 s, another member leads within 3 s.
+// diskPatience is how many election timeouts a leader waits for its disk before it transfers leadership. With the
+// default election timeout of 1 s, another member leads within 3 s.
 const diskPatience = 2
 
 func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 	election, sizes := m.cfg.Ticks(m.cfg.ElectionTimeout), m.cfg.Sizes
 	return runner.Config{
 		Core: raft.Config{
-			ID: m.identity.Member, Boot: m.identity.Boot, ElectionTicks: election, HeartbeatTicks: 1, DiskTimeoutTicks: diskPatience * election,
-			TailBytes: sizes.TailBytes, MaxUncommittedBytes: sizes.PendingBytes, MaxInflightBytes: sizes.InflightBytes,
-			Rand: rand.New(rand.NewPCG(datadir.Random64(), datadir.Random64())),
+			ID:                  m.identity.Member,
+			Boot:                m.identity.Boot,
+			ElectionTicks:       election,
+			HeartbeatTicks:      1,
+			DiskTimeoutTicks:    diskPatience * election,
+			TailBytes:           sizes.TailBytes,
+			MaxUncommittedBytes: sizes.PendingBytes,
+			MaxInflightBytes:    sizes.InflightBytes,
+			Rand:                rand.New(rand.NewPCG(datadir.Random64(), datadir.Random64())),
 		},
 		Tuning: replica.Tuning{
-			RequestTicks: uint64(m.cfg.Ticks(requestTimeout) + 2*election), RetryTicks: uint64(2 * election),
-			MaxProposalBytes: sizes.PendingBytes, MaxApplyBacklogBytes: sizes.PendingBytes,
-			KeepEntries: m.cfg.KeepEntries, SnapshotTicks: uint64(m.cfg.Ticks(runner.ResumeTimeout)),
+			RequestTicks:         uint64(m.cfg.Ticks(requestTimeout) + 2*election),
+			RetryTicks:           uint64(2 * election),
+			MaxProposalBytes:     sizes.PendingBytes,
+			MaxApplyBacklogBytes: sizes.PendingBytes,
+			KeepEntries:          m.cfg.KeepEntries,
+			SnapshotTicks:        uint64(m.cfg.Ticks(runner.ResumeTimeout)),
 		},
-		TickInterval: m.cfg.HeartbeatInterval, Cluster: cluster, SnapshotBytesPerSecond: m.cfg.SnapshotBytesPerSecond, Logger: m.cfg.Log,
+		TickInterval:           m.cfg.HeartbeatInterval,
+		Cluster:                cluster,
+		SnapshotBytesPerSecond: m.cfg.SnapshotBytesPerSecond,
+		Logger:                 m.cfg.Log,
 	}
 }
 
@@ -262,15 +349,19 @@ func (m *Member) run() error {
 	if err := m.serve(guard); err != nil {
 		return err
 	}
+
 	m.background.Go(func() { m.readiness.CatchUp(m.running) })
-	m.cfg.Log.Info("member is up", "member", m.identity.Member.String(), "cluster", m.membership.Local.Cluster().String(), "boot", uint64(m.identity.Boot),
-		"client", m.ports.Client.Addr().String(), "peer", m.ports.Peer.Addr().String(), "metrics", m.ports.Metrics.Addr().String(), "admin", m.ports.Admin.Addr().String())
+	m.cfg.Log.Info("member is up", "member", m.identity.Member.String(),
+		"cluster", m.membership.Local.Cluster().String(), "boot", uint64(m.identity.Boot),
+		"client", m.ports.Client.Addr().String(), "peer", m.ports.Peer.Addr().String(),
+		"metrics", m.ports.Metrics.Addr().String(), "admin", m.ports.Admin.Addr().String())
 	if m.membership.Local.Cluster() != 0 {
 		return nil
 	}
 	if m.cfg.Bootstrap {
 		return m.membership.BootstrapAndOpen(m.running)
 	}
+
 	m.background.Go(func() { m.membership.ExplainWaiting(m.running) })
 	return nil
 }

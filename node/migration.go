@@ -35,12 +35,26 @@ func runMigration(ctx context.Context, stopped *Member, order migrationOrder) er
 	if err := m.prepare(); err != nil {
 		return err
 	}
-	target := newcluster.Target{DataDir: m.cfg.DataDir, Name: m.cfg.Name, PeerAddress: m.cfg.AdvertisePeer, Cluster: order.cluster, Closed: true}
+
+	target := newcluster.Target{
+		DataDir:     m.cfg.DataDir,
+		Name:        m.cfg.Name,
+		PeerAddress: m.cfg.AdvertisePeer,
+		Cluster:     order.cluster,
+		Closed:      true,
+	}
+
 	service := migrate.NewService(target, order.request, m.cfg.Log)
 	pages, probes := http.NewServeMux(), health.MigratingMember(adminport.ErrMigrating, clientport.Versions())
 	health.Register(pages, probes)
 	unusable := adminport.UnusableMember{Identity: m.adminIdentity(), Problem: adminport.ErrMigrating.Error()}
-	m.serveAdminAndMetrics(adminport.MigratingMember{UnusableMember: unusable, Cluster: order.cluster, Migration: service}, pages, probes)
+
+	m.serveAdminAndMetrics(adminport.MigratingMember{
+		UnusableMember: unusable,
+		Cluster:        order.cluster,
+		Migration:      service,
+	}, pages, probes)
+
 	// Clients that are already pointed at this member must fail at once, not wait for an answer.
 	err := m.ports.Client.Close()
 	service.Run(ctx)

@@ -18,8 +18,13 @@ import (
 // peerIdentity is this member's identity in a handshake.
 func (m *Member) peerIdentity() transport.Identity {
 	return transport.Identity{
-		Member: m.identity.Member, Cluster: m.membership.Local.Cluster(), Boot: m.identity.Boot, RunID: m.runID, Name: m.identity.Name,
-		Address: m.cfg.AdvertisePeer, ClientURLs: strings.Join(m.cfg.AdvertiseClient, ","),
+		Member:     m.identity.Member,
+		Cluster:    m.membership.Local.Cluster(),
+		Boot:       m.identity.Boot,
+		RunID:      m.runID,
+		Name:       m.identity.Name,
+		Address:    m.cfg.AdvertisePeer,
+		ClientURLs: strings.Join(m.cfg.AdvertiseClient, ","),
 	}
 }
 
@@ -33,7 +38,11 @@ type handler struct {
 // reports returns the handler for the reports of peers about this member.
 func (m *Member) reports() membership.Reports {
 	return membership.Reports{
-		Service: m.membership, Boot: m.identity.Boot, Program: m.cfg.Program, DataDir: m.cfg.DataDir, StorageFailed: m.storageFailed,
+		Service:       m.membership,
+		Boot:          m.identity.Boot,
+		Program:       m.cfg.Program,
+		DataDir:       m.cfg.DataDir,
+		StorageFailed: m.storageFailed,
 		RejectClients: func() {
 			m.readiness.Disable()
 			m.endStreams()
@@ -63,7 +72,8 @@ func (m environment) SendSnapshot(ctx context.Context, to raft.MemberID, protoco
 	return err
 }
 
-// MembershipChanged connects the transport to the members. A member without a cluster has no peers: the leader connects to it.
+// MembershipChanged connects the transport to the members. A member without a cluster has no peers: the leader connects
+// to it.
 func (m environment) MembershipChanged(now raft.Membership) {
 	if m.transport == nil {
 		return // open calls this method again once the transport exists
@@ -85,7 +95,10 @@ func (m environment) Events(events []raft.Event) {
 		switch e := e.(type) {
 		case raft.Diverged:
 			if e.Affected == m.identity.Member {
-				m.membership.Claims.Add(membership.Claim{Question: raft.Question{Claim: raft.ClaimDiverged}, Confirmed: func() { m.diverged(e.Divergence) }})
+				m.membership.Claims.Add(membership.Claim{
+					Question:  raft.Question{Claim: raft.ClaimDiverged},
+					Confirmed: func() { m.diverged(e.Divergence) },
+				})
 			}
 		case raft.CommittedConflict:
 			m.reports().Conflict(e)
@@ -95,9 +108,9 @@ func (m environment) Events(events []raft.Event) {
 	}
 }
 
-// diverged marks the store as damaged, because its state differs from the majority's, so that the next start replaces it. The
-// member no longer serves clients, but continues to replicate the log, which does not depend on the store. Under an operator it
-// restarts at once.
+// diverged marks the store as damaged, because its state differs from the majority's, so that the next start replaces
+// it. The member no longer serves clients, but continues to replicate the log, which does not depend on the store.
+// Under an operator it restarts at once.
 func (m environment) diverged(d raft.Divergence) {
 	reason, err := storage.RecordDivergence(m.dir, d)
 	if err != nil || m.cfg.Managed {

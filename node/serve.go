@@ -28,7 +28,10 @@ type servers struct {
 
 func (s *servers) handshakes() listen.Handshakes {
 	return listen.Handshakes{
-		Client: clientport.Handshake(s.certs, s.quota), Peer: s.certs.Handshake(certs.Peer), Metrics: s.certs.Handshake(certs.Metrics), Admin: s.certs.Handshake(certs.Admin),
+		Client:  clientport.Handshake(s.certs, s.quota),
+		Peer:    s.certs.Handshake(certs.Peer),
+		Metrics: s.certs.Handshake(certs.Metrics),
+		Admin:   s.certs.Handshake(certs.Admin),
 	}
 }
 
@@ -36,24 +39,55 @@ func (s *servers) handshakes() listen.Handshakes {
 func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 	pages, probes := http.NewServeMux(), m.readiness.Member(clientport.Versions())
 	health.Register(pages, probes)
+
 	pages.Handle("GET /metrics", health.Metrics(health.Sources{
-		Disk: m.disk, Runner: m.runner, Transport: m.transport, Quota: m.servers.quota, Watch: m.watch, Certs: m.servers.certs, Archive: m.archiver.Status,
+		Disk:      m.disk,
+		Runner:    m.runner,
+		Transport: m.transport,
+		Quota:     m.servers.quota,
+		Watch:     m.watch,
+		Certs:     m.servers.certs,
+		Archive:   m.archiver.Status,
 	}))
+
 	port := clientport.Config{
-		Listener: m.ports.Client, Guard: guard, HTTPHandler: pages, DrainTimeout: m.cfg.DrainTimeout,
+		Listener:     m.ports.Client,
+		Guard:        guard,
+		HTTPHandler:  pages,
+		DrainTimeout: m.cfg.DrainTimeout,
 		Backend: clientport.Backend{
-			Disk: m.disk, Runner: m.runner, Membership: m.membership, Leases: m.leases, Watch: m.watch, Readiness: m.readiness, Certs: m.servers.certs,
-			Logins: m.servers.logins,
+			Disk:       m.disk,
+			Runner:     m.runner,
+			Membership: m.membership,
+			Leases:     m.leases,
+			Watch:      m.watch,
+			Readiness:  m.readiness,
+			Certs:      m.servers.certs,
+			Logins:     m.servers.logins,
 		},
-		Limits: m.cfg.Limits, Quota: m.servers.quota, AdvertisedURLs: m.cfg.AdvertiseClient, OnFailure: m.storageFailed, AuditLog: m.cfg.Log,
+		Limits:         m.cfg.Limits,
+		Quota:          m.servers.quota,
+		AdvertisedURLs: m.cfg.AdvertiseClient,
+		OnFailure:      m.storageFailed,
+		AuditLog:       m.cfg.Log,
 	}
+
 	if m.servers.clients, err = clientport.Serve(port); err != nil {
 		return err
 	}
-	node := adminport.Member{Identity: m.adminIdentity(), Disk: m.disk, Runner: m.runner, Membership: m.membership, Readiness: m.readiness, Archive: m.archiver.Status}
+
+	node := adminport.Member{
+		Identity:   m.adminIdentity(),
+		Disk:       m.disk,
+		Runner:     m.runner,
+		Membership: m.membership,
+		Readiness:  m.readiness,
+		Archive:    m.archiver.Status,
+	}
 	if m.cfg.Managed {
 		node.BeginMigration = m.beginMigration
 	}
+
 	m.serveAdminAndMetrics(node, pages, probes)
 	return nil
 }
@@ -72,9 +106,14 @@ func (m *Member) adminIdentity() adminport.Identity {
 	return adminport.Identity{Identity: m.identity, Version: m.cfg.Version, TLS: m.servers.certs.Status}
 }
 
-// serveUnusable starts the admin and metrics ports of a member that cannot use its data directory. Both report the problem.
+// serveUnusable starts the admin and metrics ports of a member that cannot use its data directory. Both report the
+// problem.
 func (m *Member) serveUnusable(problem error) {
 	pages, probes := http.NewServeMux(), health.UnusableMember(problem, clientport.Versions())
 	health.Register(pages, probes)
-	m.serveAdminAndMetrics(adminport.UnusableMember{Identity: m.adminIdentity(), Copied: errors.Is(problem, datadir.ErrCopy), Problem: problem.Error()}, pages, probes)
+	m.serveAdminAndMetrics(adminport.UnusableMember{
+		Identity: m.adminIdentity(),
+		Copied:   errors.Is(problem, datadir.ErrCopy),
+		Problem:  problem.Error(),
+	}, pages, probes)
 }

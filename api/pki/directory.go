@@ -7,8 +7,8 @@ import (
 
 // The files of a member's TLS directory (--tls-dir). Under the operator they are the keys of one Secret.
 const (
-	// FileMemberCert and FileMemberKey identify the member on the peer and admin ports. FileMemberCA holds the roots of members
-	// and of the operator.
+	// FileMemberCert and FileMemberKey identify the member on the peer and admin ports. FileMemberCA holds the roots of
+	// members and of the operator.
 	FileMemberCert, FileMemberKey, FileMemberCA = "member.crt", "member.key", "member-ca.crt"
 	// FileServerCert and FileServerKey identify the client and metrics ports. FileClientCA holds the roots of clients.
 	FileServerCert, FileServerKey, FileClientCA = "server.crt", "server.key", "client-ca.crt"
@@ -18,11 +18,14 @@ const (
 
 // Files returns the names of all files of a TLS directory.
 func Files() []string {
-	return []string{FileMemberCert, FileMemberKey, FileMemberCA, FileServerCert, FileServerKey, FileClientCA, FileMemberMode, FileClientMode}
+	return []string{
+		FileMemberCert, FileMemberKey, FileMemberCA, FileServerCert, FileServerKey, FileClientCA, FileMemberMode,
+		FileClientMode,
+	}
 }
 
-// Digest identifies the contents of a TLS directory, given by file name. Members report it, so that the operator knows when all
-// of them use an update.
+// Digest identifies the contents of a TLS directory, given by file name. Members report it, so that the operator knows
+// when all of them use an update.
 func Digest(files map[string][]byte) string {
 	sum := sha256.New()
 	for _, name := range Files() {
@@ -31,8 +34,8 @@ func Digest(files map[string][]byte) string {
 	return fmt.Sprintf("%.8x", sum.Sum(nil))
 }
 
-// Mode says whether ports use TLS. Members in neighbouring modes work together, so a running cluster can pass through them in
-// order.
+// Mode says whether ports use TLS. Members in neighbouring modes work together, so a running cluster can pass through
+// them in order.
 type Mode string
 
 const (

@@ -1,8 +1,9 @@
 // Package pki is what the operator and the members agree on about certificates: how a certificate names its holder, how
 // it is issued, and the files in which a member receives it. It reads no files and no clock.
 //
-// Each cluster has two roots. The member root signs the certificates of members and of the operator, for the peer and admin
-// ports. The client root signs the certificates of clients and the server certificate of the client and metrics ports.
+// Each cluster has two roots. The member root signs the certificates of members and of the operator, for the peer and
+// admin ports. The client root signs the certificates of clients and the server certificate of the client and metrics
+// ports.
 //
 // A certificate names its holder in a URI, because a Common Name is limited to 64 bytes (RFC 5280):
 //
@@ -69,10 +70,11 @@ func (a ServiceAccount) Leaf() Leaf {
 	return Leaf{CommonName: "raftsman-serviceaccount", URI: a.URI(), Client: true}
 }
 
-// UserOf returns the user that a client certificate names; "" for none. Members and the operator are never users. It does not
-// verify the certificate.
+// UserOf returns the user that a client certificate names; "" for none. Members and the operator are never users. It
+// does not verify the certificate.
 func UserOf(c *x509.Certificate) string {
-	switch p := uriPath(c); {
+	p := uriPath(c)
+	switch {
 	case p == nil:
 		return c.Subject.CommonName
 	case len(p) == 4 && p[0] == "ns" && p[2] == "sa":

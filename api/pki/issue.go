@@ -34,10 +34,17 @@ func NewRoot(name string, now time.Time, lifetime time.Duration) (*Root, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-Backdate), NotAfter: now.Add(lifetime),
-		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
+		Subject:               pkix.Name{CommonName: name},
+		NotBefore:             now.Add(-Backdate),
+		NotAfter:              now.Add(lifetime),
+		KeyUsage:              x509.KeyUsageCertSign,
+		BasicConstraintsValid: true,
+		IsCA:                  true,
+		MaxPathLenZero:        true,
 	}
+
 	cert, err := create(template, template, key.Public(), key)
 	if err != nil {
 		return nil, err
@@ -84,12 +91,16 @@ func (r *Root) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair,
 // Sign creates a certificate for a public key. It expires at now + lifetime, or with the root if that is earlier.
 func (r *Root) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: leaf.CommonName}, KeyUsage: x509.KeyUsageDigitalSignature, BasicConstraintsValid: true,
-		NotBefore: now.Add(-Backdate), NotAfter: now.Add(min(lifetime, r.Certificate.NotAfter.Sub(now))),
+		Subject:               pkix.Name{CommonName: leaf.CommonName},
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		BasicConstraintsValid: true,
+		NotBefore:             now.Add(-Backdate),
+		NotAfter:              now.Add(min(lifetime, r.Certificate.NotAfter.Sub(now))),
 	}
 	if leaf.URI != nil {
 		template.URIs = []*url.URL{leaf.URI}
 	}
+
 	for _, host := range leaf.Hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
@@ -97,6 +108,7 @@ func (r *Root) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime tim
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
+
 	if leaf.Server {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
@@ -111,7 +123,11 @@ func RenewalTime(c *x509.Certificate) time.Time {
 	return c.NotAfter.Add(-(c.NotAfter.Sub(c.NotBefore) - Backdate) / 3)
 }
 
-func create(template, parent *x509.Certificate, key crypto.PublicKey, signer crypto.PrivateKey) (*x509.Certificate, error) {
+func create(
+	template, parent *x509.Certificate,
+	key crypto.PublicKey,
+	signer crypto.PrivateKey,
+) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key, signer)
 	if err != nil {
 		return nil, fmt.Errorf("create the certificate %q: %w", template.Subject, err)

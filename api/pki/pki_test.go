@@ -25,8 +25,12 @@ func chainOf(r *Root, leaf Leaf, lifetime time.Duration) []*x509.Certificate {
 }
 
 func TestVerify(t *testing.T) {
-	one, two, untrusted, member := testRoot(), testRoot(), testRoot(), Identity{"ns.a", RoleMember}
+	one := testRoot()
+	two := testRoot()
+	untrusted := testRoot()
+	member := Identity{"ns.a", RoleMember}
 	of := func(r *Root, id Identity) []*x509.Certificate { return chainOf(r, Leaf{URI: id.URI()}, time.Hour) }
+
 	for name, c := range map[string]struct {
 		chain []*x509.Certificate
 		after time.Duration
@@ -40,10 +44,15 @@ func TestVerify(t *testing.T) {
 		"another role":          {of(one, Identity{"ns.a", RoleOperator}), 0, false},
 		"another cluster":       {of(one, Identity{"ns.b", RoleMember}), 0, false},
 		"brings its own root":   {append(of(untrusted, member), untrusted.Certificate), 0, false},
-		"followed by a member":  {append(chainOf(one, Leaf{CommonName: member.String()}, time.Hour), of(one, member)...), 0, false},
-		"no certificate":        {nil, 0, false},
+		"followed by a member": {
+			append(chainOf(one, Leaf{CommonName: member.String()}, time.Hour), of(one, member)...),
+			0,
+			false,
+		},
+		"no certificate": {nil, 0, false},
 	} {
-		if err := Verify(c.chain, []*x509.Certificate{one.Certificate, two.Certificate}, issuedAt.Add(c.after), member); (err == nil) != c.valid {
+		err := Verify(c.chain, []*x509.Certificate{one.Certificate, two.Certificate}, issuedAt.Add(c.after), member)
+		if (err == nil) != c.valid {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -57,7 +66,8 @@ func TestUserOf(t *testing.T) {
 		"spiffe://raftsman.dev/cluster/a/operator":  "",
 		"spiffe://other.example/ns/shop/sa/web":     "alice",
 	} {
-		if got := UserOf(chainOf(testRoot(), Leaf{CommonName: "alice", URI: must(url.Parse(uri))}, time.Hour)[0]); got != want {
+		got := UserOf(chainOf(testRoot(), Leaf{CommonName: "alice", URI: must(url.Parse(uri))}, time.Hour)[0])
+		if got != want {
 			t.Errorf("%s is the user %q, want %q", uri, got, want)
 		}
 	}
@@ -78,12 +88,21 @@ func TestParse(t *testing.T) {
 	if all, err := ParseCertificates(slices.Concat(one.Key, one.Cert, two.Cert)); len(all) != 2 {
 		t.Errorf("a key and two certificates: %d, %v", len(all), err)
 	}
-	for name, text := range map[string][]byte{"empty": nil, "only a key": one.Key, "truncated": slices.Concat(one.Cert, two.Cert[:100])} {
+
+	for name, text := range map[string][]byte{
+		"empty":      nil,
+		"only a key": one.Key,
+		"truncated":  slices.Concat(one.Cert, two.Cert[:100]),
+	} {
 		if _, err := ParseCertificates(text); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
 	}
-	for name, pair := range map[string]KeyPair{"another key": {one.Cert, two.Key}, "a leaf": must(one.Issue(Leaf{}, issuedAt, time.Hour))} {
+
+	for name, pair := range map[string]KeyPair{
+		"another key": {one.Cert, two.Key},
+		"a leaf":      must(one.Issue(Leaf{}, issuedAt, time.Hour)),
+	} {
 		if _, err := ParseRoot(pair); err == nil {
 			t.Errorf("%s: accepted as a root", name)
 		}

@@ -19,8 +19,8 @@ func EncodeCertificates(all ...*x509.Certificate) (text []byte) {
 	return text
 }
 
-// ParseCertificates parses all certificates of a PEM file, at least one. A truncated certificate at the end is an error: the
-// file may still be written.
+// ParseCertificates parses all certificates of a PEM file, at least one. A truncated certificate at the end is an
+// error: the file may still be written.
 func ParseCertificates(data []byte) (all []*x509.Certificate, err error) {
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(data) {
 		data = rest
@@ -33,6 +33,7 @@ func ParseCertificates(data []byte) (all []*x509.Certificate, err error) {
 		}
 		all = append(all, c)
 	}
+
 	if bytes.Contains(data, []byte("-----BEGIN")) {
 		return nil, errors.New("truncated or corrupt PEM data")
 	}
@@ -51,24 +52,30 @@ func NewPool(all []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// VerifyChain checks that a certificate, which is followed by its intermediate certificates, is valid at that time and for that
-// usage, and is signed by one of the roots.
+// VerifyChain checks that a certificate, which is followed by its intermediate certificates, is valid at that time and
+// for that usage, and is signed by one of the roots.
 func VerifyChain(chain, roots []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
 	if len(chain) == 0 {
 		return errors.New("no certificate was presented")
 	}
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: NewPool(roots), Intermediates: NewPool(chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
+	_, err := chain[0].Verify(x509.VerifyOptions{
+		Roots:         NewPool(roots),
+		Intermediates: NewPool(chain[1:]),
+		CurrentTime:   now,
+		KeyUsages:     []x509.ExtKeyUsage{usage},
+	})
 	return err
 }
 
-// Verify checks that a certificate passes VerifyChain for any usage, and names one of the accepted identities. Host names are not
-// checked: they depend on DNS, and prove less than the identity does.
+// Verify checks that a certificate passes VerifyChain for any usage, and names one of the accepted identities. Host
+// names are not checked: they depend on DNS, and prove less than the identity does.
 func Verify(chain, roots []*x509.Certificate, now time.Time, accepted ...Identity) error {
 	if err := VerifyChain(chain, roots, now, x509.ExtKeyUsageAny); err != nil {
 		return err
 	}
 	if id, ok := IdentityOf(chain[0]); !ok || !slices.Contains(accepted, id) {
-		return fmt.Errorf("the certificate %q has the URIs %v, but needs one of %v", chain[0].Subject, chain[0].URIs, accepted)
+		return fmt.Errorf("the certificate %q has the URIs %v, but needs one of %v",
+			chain[0].Subject, chain[0].URIs, accepted)
 	}
 	return nil
 }

@@ -22,20 +22,27 @@ func newCertsCommand() *cobra.Command {
   roots/     both roots with their keys; do not copy them to the members`,
 		Args: noArguments,
 	}
+
 	f := cmd.Flags()
 	dir := f.String("dir", "", "directory to create; it must not exist")
 	cluster := f.String("cluster", "default", "name of the cluster in the certificates")
-	hosts := f.StringSlice("hosts", []string{"localhost", "127.0.0.1"}, "DNS names and IP addresses at which clients reach the members")
+	hosts := f.StringSlice("hosts", []string{"localhost", "127.0.0.1"},
+		"DNS names and IP addresses at which clients reach the members")
 	lifetime := f.Duration("lifetime", 365*24*time.Hour, "how long the roots and certificates are valid")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		now := time.Now()
 		if err := certs.Create(*dir, *cluster, *hosts, now, *lifetime); err != nil {
 			return err
 		}
 		client := certs.CredentialFiles(filepath.Join(*dir, certs.DirClient))
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "members: raftsman node --tls-dir=%s\nclients: etcdctl --cacert=%s --cert=%s --key=%s\nreplace the certificates before %s\n",
-			filepath.Join(*dir, certs.DirMember), client.CA, client.Cert, client.Key, now.Add(*lifetime).UTC().Format(time.RFC3339))
+		_, err := fmt.Fprintf(
+			cmd.OutOrStdout(), "members: raftsman node --tls-dir=%s\nclients: "+
+				"etcdctl --cacert=%s --cert=%s --key=%s\nreplace the certificates before %s\n",
+			filepath.Join(*dir, certs.DirMember), client.CA, client.Cert, client.Key,
+			now.Add(*lifetime).UTC().Format(time.RFC3339))
 		return err
 	}
+
 	return cmd
 }

@@ -29,7 +29,8 @@ type idFlag[ID raft.MemberID | raft.ClusterID] struct{ id ID }
 
 func (f *idFlag[ID]) Set(text string) error {
 	id, err := strconv.ParseUint(text, 16, 64)
-	if f.id = ID(id); err != nil || len(text) != 16 || id == 0 {
+	f.id = ID(id)
+	if err != nil || len(text) != 16 || id == 0 {
 		return errors.New("write the ID as 16 hex digits")
 	}
 	return nil
@@ -56,12 +57,14 @@ func (t *targetFlags) register(cmd *cobra.Command) {
 
 func (t *targetFlags) check() error {
 	if t.DataDir == "" || t.Name == "" || t.PeerAddress == "" {
-		return errors.New("--data-dir, --name and --advertise-peer are required: set them to the values with which the member will start")
+		return errors.New("--data-dir, --name and --advertise-peer are required: " +
+			"set them to the values with which the member will start")
 	}
 	return nil
 }
 
-// passwordVariable is the environment variable with the password of --user. A flag would show it to other users of the machine.
+// passwordVariable is the environment variable with the password of --user. A flag would show it to other users of the
+// machine.
 const passwordVariable = "RAFTSMAN_PASSWORD"
 
 // clientFlags describe the connection to a cluster, as those of etcdctl do.
@@ -72,7 +75,8 @@ type clientFlags struct {
 
 func (c *clientFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSliceVar(&c.endpoints, "endpoints", []string{"http://127.0.0.1:2379"}, "comma-separated client URLs of the members")
+	f.StringSliceVar(&c.endpoints, "endpoints", []string{"http://127.0.0.1:2379"},
+		"comma-separated client URLs of the members")
 	f.StringVar(&c.ca, "cacert", "", "PEM roots of the members' certificates")
 	f.StringVar(&c.cert, "cert", "", "PEM client certificate")
 	f.StringVar(&c.key, "key", "", "PEM private key of --cert")
@@ -81,9 +85,12 @@ func (c *clientFlags) register(cmd *cobra.Command) {
 
 func (c *clientFlags) config() (etcdclient.Config, error) {
 	config := etcdclient.Config{Endpoints: c.endpoints, User: c.user, Password: os.Getenv(passwordVariable)}
-	if len(c.endpoints) == 0 || c.user != "" && (config.Password == "" || strings.Contains(c.user, ":")) {
-		return config, fmt.Errorf("--endpoints must not be empty, and --user needs its password in the environment variable %s", passwordVariable)
+	if len(c.endpoints) == 0 || (c.user != "" && (config.Password == "" || strings.Contains(c.user, ":"))) {
+		return config, fmt.Errorf(
+			"--endpoints must not be empty, and --user needs its password in the environment variable %s",
+			passwordVariable)
 	}
+
 	var errs []error
 	read := func(path string) []byte {
 		if path != "" {
@@ -93,7 +100,10 @@ func (c *clientFlags) config() (etcdclient.Config, error) {
 		}
 		return nil
 	}
-	config.CA, config.Cert, config.Key = read(c.ca), read(c.cert), read(c.key)
+
+	config.CA = read(c.ca)
+	config.Cert = read(c.cert)
+	config.Key = read(c.key)
 	return config, errors.Join(errs...)
 }
 
@@ -104,7 +114,8 @@ type repositoryFlags struct {
 }
 
 func (r *repositoryFlags) register(cmd *cobra.Command, name string) {
-	cmd.Flags().StringVar(&r.location, name, "", "location of the backups: a directory or s3://BUCKET/PREFIX; see raftsman backup --help")
+	cmd.Flags().StringVar(&r.location, name, "",
+		"location of the backups: a directory or s3://BUCKET/PREFIX; see raftsman backup --help")
 	_ = cmd.MarkFlagRequired(name) // fails only for an unknown flag
 }
 
@@ -123,7 +134,8 @@ func (r *repositoryFlags) open(cmd *cobra.Command) (backup.Repository, error) {
 // maxResultError is the length of an error in a result, in bytes. A termination message has at most 4 KiB.
 const maxResultError = 2000
 
-// limitGarbage makes the garbage collector respect the memory limit of a container. A command also works if the limit is unknown.
+// limitGarbage makes the garbage collector respect the memory limit of a container. A command also works if the limit
+// is unknown.
 func limitGarbage() {
 	if p, err := config.MeasureMemory(); err == nil {
 		debug.SetMemoryLimit(p.GoLimit)
@@ -135,14 +147,17 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 	var file string
 	cmd.Flags().StringVar(&file, "result-file", "", "file to which the result is written as JSON")
 	cmd.Args = noArguments
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		keepPrivate()
 		limitGarbage()
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
+
 		result, err := run(ctx)
 		if err != nil && ctx.Err() != nil {
-			err = fmt.Errorf("%s was stopped by a signal before it had finished: run it again (%w)", cmd.CommandPath(), err)
+			err = fmt.Errorf("%s was stopped by a signal before it had finished: run it again (%w)",
+				cmd.CommandPath(), err)
 		}
 		if err = outcome.OneLine(err); err != nil {
 			result = admin.JobResult{Error: fmt.Sprintf("%.*s", maxResultError, err)}
@@ -150,8 +165,10 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 		if file == "" {
 			return err
 		}
+
 		text, encodeErr := json.Marshal(result)
 		return errors.Join(err, encodeErr, os.WriteFile(file, text, 0o600))
 	}
+
 	return cmd
 }

@@ -22,12 +22,14 @@ func newInspectCommand() *cobra.Command {
 		Short: "Show what a stopped member has on disk, as one JSON object per line",
 	}
 	cmd.AddCommand(&cobra.Command{
-		Use:   "log DIR",
-		Short: "Show every record of the log in DIR (a data directory or its log): segment, offset, kind, indexes; and sections without a valid record",
-		Args:  oneDirectory,
+		Use: "log DIR",
+		Short: "Show every record of the log in DIR (a data directory or its log): " +
+			"segment, offset, kind, indexes; and sections without a valid record",
+		Args: oneDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			out, records := json.NewEncoder(cmd.OutOrStdout()), 0
-			err := wal.Inspect(vfs.OS(), partOf(args[0], "log"), func(s wal.RecordInfo) error { records++; return out.Encode(s) })
+			err := wal.Inspect(vfs.OS(), partOf(args[0], "log"),
+				func(s wal.RecordInfo) error { records++; return out.Encode(s) })
 			if err == nil && records == 0 {
 				err = fmt.Errorf("%s contains no log: pass a member's data directory or its subdirectory log", args[0])
 			}
@@ -40,7 +42,8 @@ func newInspectCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			durable, revision, err := kv.Inspect(partOf(args[0], "store"))
 			if errors.Is(err, kv.ErrNoStore) {
-				err = fmt.Errorf("%s contains no store: pass a member's data directory or its subdirectory store", args[0])
+				err = fmt.Errorf("%s contains no store: pass a member's data directory or its subdirectory store",
+					args[0])
 			}
 			if errors.Is(err, syscall.EAGAIN) {
 				err = fmt.Errorf("%s is in use by another process: stop the member first: %w", args[0], err)
@@ -48,8 +51,12 @@ func newInspectCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			// The entries after the durable applied index are still needed from the log.
-			return json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]uint64{"durable": durable, "revision": uint64(revision)})
+			return json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]uint64{
+				"durable":  durable,
+				"revision": uint64(revision),
+			})
 		},
 	})
 	return cmd
@@ -66,7 +73,8 @@ func partOf(dir, part string) string {
 
 func oneDirectory(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return fmt.Errorf("%s needs one directory, got %d: pass the data directory of a stopped member", cmd.CommandPath(), len(args))
+		return fmt.Errorf("%s needs one directory, got %d: pass the data directory of a stopped member",
+			cmd.CommandPath(), len(args))
 	}
 	return nil
 }

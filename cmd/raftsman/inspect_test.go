@@ -13,14 +13,15 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestInspect checks the output for a data directory and for its log and store. Any other directory is an error and is not
-// changed.
+// TestInspect checks the output for a data directory and for its log and store. Any other directory is an error and is
+// not changed.
 func TestInspect(t *testing.T) {
 	dir := t.TempDir()
 	log, _, err := wal.Open(vfs.OS(), filepath.Join(dir, "log"), wal.Options{Create: true, SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	e := raft.Entry{Index: 1, Term: 1, Kind: raft.EntryCommand, Payload: []byte("x")}
 	e.Seal()
 	if err := log.Append([]raft.Batch{{Entries: []raft.Entry{e}}}); err != nil {
@@ -29,6 +30,7 @@ func TestInspect(t *testing.T) {
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	store, err := kv.Open(filepath.Join(dir, "store"), kv.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -36,6 +38,7 @@ func TestInspect(t *testing.T) {
 	if err := store.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	for args, says := range map[string]string{
 		"log " + filepath.Join(dir, "log"):     `"kind":"entries","write":2,"first":1,"last":1}`,
 		"store " + filepath.Join(dir, "store"): `{"durable":0,"revision":1}`,
@@ -46,6 +49,7 @@ func TestInspect(t *testing.T) {
 			t.Errorf("inspect %s: %v: %s, want %s", args, err, out, says)
 		}
 	}
+
 	empty := t.TempDir()
 	for _, part := range []string{"log", "store"} {
 		for _, bad := range []string{filepath.Join(empty, "none"), empty} {
@@ -57,6 +61,7 @@ func TestInspect(t *testing.T) {
 			t.Errorf("inspect %s without a directory: %v", part, err)
 		}
 	}
+
 	if left, err := os.ReadDir(empty); err != nil || len(left) > 0 {
 		t.Errorf("inspect has written %v: %v", left, err)
 	}

@@ -26,12 +26,15 @@ The peer and admin ports use TLS, with certificates in DIR/tls. The client and m
 			if err != nil {
 				return fmt.Errorf("find the path of this program to start the members: %w", err)
 			}
-			cfg.Binary, cfg.Args, cfg.Out = binary, args, cmd.OutOrStdout()
+			cfg.Binary = binary
+			cfg.Args = args
+			cfg.Out = cmd.OutOrStdout()
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			return local.Run(ctx, cfg)
 		},
 	}
+
 	f := cmd.Flags()
 	f.IntVar(&cfg.Members, "members", 3, "number of members")
 	f.StringVar(&cfg.DataDir, "data-dir", "", "directory of the members' data and logs")

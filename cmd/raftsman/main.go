@@ -17,10 +17,12 @@ func main() {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
+
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	})
-	root.AddCommand(newNodeCommand(), newLocalCommand(), newCertsCommand(), newInspectCommand(), newNewClusterCommand(), newSnapshotCommand(),
+	root.AddCommand(newNodeCommand(), newLocalCommand(), newCertsCommand(), newInspectCommand(), newNewClusterCommand(),
+		newSnapshotCommand(),
 		newBackupCommand(), newRestoreCommand(), newMigrateCommand(), newOperatorCommand(), newVersionCommand())
 	if err := root.Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "raftsman:", err)
@@ -31,13 +33,14 @@ func main() {
 // noArguments rejects arguments of commands that accept only flags.
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return fmt.Errorf("%s accepts only flags, but got the argument %q: see %s --help", cmd.CommandPath(), args[0], cmd.CommandPath())
+		return fmt.Errorf("%s accepts only flags, but got the argument %q: see %s --help",
+			cmd.CommandPath(), args[0], cmd.CommandPath())
 	}
 	return nil
 }
 
-// keepPrivate sets the umask so that no other user of this machine can read files that this process creates, including those
-// that libraries create.
+// keepPrivate sets the umask so that no other user of this machine can read files that this process creates, including
+// those that libraries create.
 func keepPrivate() { syscall.Umask(0o077) }
 
 func newVersionCommand() *cobra.Command {

@@ -25,29 +25,38 @@ func newMigrateCommand() *cobra.Command {
 	var source clientFlags
 	var target targetFlags
 	var atOnce bool
+
 	cmd := &cobra.Command{
 		Use:   "migrate --endpoints URLS --data-dir DIR --name NAME --advertise-peer HOST:PORT",
 		Short: "Copy a running etcd into the first member of a new cluster, and cut over",
 		Long: `Copy a running etcd into the first member of a new cluster, with its revisions, history, leases, users and roles.
 
-The command follows etcd until you type "` + cutOverWord + `". It then freezes etcd with the alarm CORRUPT, so that it rejects all
-writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" + ` at once, without --form, and point the
+The command follows etcd until you type "` + cutOverWord +
+			`". It then freezes etcd with the alarm CORRUPT, so that it rejects all
+writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" +
+			` at once, without --form, and point the
 clients to it. etcd keeps its data; ` + "`etcdctl alarm disarm`" + ` makes it accept writes again.
 
 If the command fails or is interrupted, etcd continues as before, and the command can be run again.`,
 	}
+
 	source.register(cmd)
 	target.register(cmd)
-	cmd.Flags().BoolVar(&atOnce, "cut-over", false, "cut over as soon as the copy is complete, without waiting for input")
+	cmd.Flags().BoolVar(&atOnce, "cut-over", false,
+		"cut over as soon as the copy is complete, without waiting for input")
+
 	return asJob(cmd, func(ctx context.Context) (result admin.JobResult, err error) {
 		config, err := source.config()
 		if err := errors.Join(err, target.check()); err != nil {
 			return result, err
 		}
+
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
+
 		var requested atomic.Bool
-		if requested.Store(atOnce); !atOnce {
+		requested.Store(atOnce)
+		if !atOnce {
 			go func() {
 				if !awaitCutOver(cmd.InOrStdin(), cmd.ErrOrStderr()) {
 					cancel(errors.New("the input has ended: use a terminal, or --cut-over"))
@@ -56,14 +65,25 @@ If the command fails or is interrupted, etcd continues as before, and the comman
 				requested.Store(true)
 			}()
 		}
+
 		printer := migrationPrinter{out: cmd.ErrOrStderr(), requested: requested.Load}
-		result.Revision, err = migrate.Run(ctx, migrate.Config{Source: config, Target: target.Target, CutOver: requested.Load, Report: printer.print})
+		result.Revision, err = migrate.Run(ctx, migrate.Config{
+			Source:  config,
+			Target:  target.Target,
+			CutOver: requested.Load,
+			Report:  printer.print,
+		})
+
 		switch {
 		case err == nil:
-			fmt.Fprintf(cmd.OutOrStdout(), "etcd is frozen at revision %d, and %s has all its data: start %[2]s now\n", result.Revision, target.Name)
+			fmt.Fprintf(cmd.OutOrStdout(), "etcd is frozen at revision %d, and %s has all its data: start %[2]s now\n",
+				result.Revision, target.Name)
 		case errors.Is(err, datadir.ErrForeign):
-			err = fmt.Errorf("%w; if an earlier migration has filled this one and etcd is still frozen, start the member instead", err)
+			err = fmt.Errorf(
+				"%w; if an earlier migration has filled this one and etcd is still frozen, start the member instead",
+				err)
 		}
+
 		return result, err
 	})
 }

@@ -17,6 +17,7 @@ func newNewClusterCommand() *cobra.Command {
 	var s newcluster.Survivor
 	var member idFlag[raft.MemberID]
 	var cluster idFlag[raft.ClusterID]
+
 	cmd := &cobra.Command{
 		Use:   "new-cluster --data-dir DIR --advertise-peer HOST:PORT",
 		Short: "Make a stopped member, with all its data, the only member of a new cluster",
@@ -32,20 +33,26 @@ Otherwise they would continue without this member, and both clusters would accep
 The new cluster begins at a much higher revision and is compacted there, so that no watcher or cache keeps a write
 that only the other members had.`,
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&s.DataDir, "data-dir", "", "data directory of the stopped member")
 	f.StringVar(&s.PeerAddress, "advertise-peer", "", "address at which further members will reach this one")
-	f.Int64Var((*int64)(&s.Bump), "bump-revision", backup.DefaultBump, "how far to raise the revision; 0 only if this member has every write")
+	f.Int64Var((*int64)(&s.Bump), "bump-revision", backup.DefaultBump,
+		"how far to raise the revision; 0 only if this member has every write")
 	f.Var(&member, "member-id", "ID that the member must have (default: any)")
-	f.Var(&cluster, "cluster-id", "ID of the new cluster (default: a random one); with it a finished command can be repeated without effect")
+	f.Var(&cluster, "cluster-id",
+		"ID of the new cluster (default: a random one); with it a finished command can be repeated without effect")
+
 	return asJob(cmd, func(context.Context) (admin.JobResult, error) {
 		if s.Bump < 0 || s.Bump > backup.MaxRevision/2 {
-			return admin.JobResult{}, fmt.Errorf("--bump-revision is %d: it must be between 0 and %d", s.Bump, backup.MaxRevision/2)
+			return admin.JobResult{}, fmt.Errorf("--bump-revision is %d: it must be between 0 and %d",
+				s.Bump, backup.MaxRevision/2)
 		}
 		s.Member, s.Cluster = member.id, cluster.id
 		id, err := newcluster.FromSurvivor(s)
 		if err == nil {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s is member %v, the only one of the new cluster %v\n", id.Name, id.Member, id.Cluster)
+			fmt.Fprintf(cmd.OutOrStdout(), "%s is member %v, the only one of the new cluster %v\n",
+				id.Name, id.Member, id.Cluster)
 		}
 		return admin.JobResult{ClusterID: id.Cluster.String()}, err
 	})

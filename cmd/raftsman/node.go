@@ -20,9 +20,9 @@ import (
 	"raftsman.dev/node/store/compactor"
 )
 
-// managedRetention is the history that members under the operator keep if their RaftCluster does not set it. Without a limit
-// the history fills the volume, and writes are rejected. The members apply this default, not the operator: a default in the
-// Pod template would replace all Pods.
+// managedRetention is the history that members under the operator keep if their RaftCluster does not set it. Without a
+// limit the history fills the volume, and writes are rejected. The members apply this default, not the operator: a
+// default in the Pod template would replace all Pods.
 const managedRetention = "1h"
 
 // nodeOptions holds the flags of `raftsman node`: the member's configuration, and flags that must be parsed first.
@@ -48,6 +48,7 @@ Under the operator (--managed) the operator does all of this.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
+
 	o.register(cmd)
 	o.registerTLS(cmd)
 	o.registerDataSafety(cmd)
@@ -58,30 +59,61 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.Name, "name", "", "name of the member, unique in its cluster and the same at every start")
 	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store")
-	f.StringVar(&o.cfg.ListenClient, "listen-client", "127.0.0.1:2379", "address for clients: the etcd v3 API over gRPC and, in JSON, over HTTP; /health, /version and /metrics")
+	f.StringVar(&o.cfg.ListenClient, "listen-client", "127.0.0.1:2379",
+		"address for clients: the etcd v3 API over gRPC and, in JSON, over HTTP; /health, /version and /metrics")
 	f.StringVar(&o.cfg.ListenPeer, "listen-peer", "127.0.0.1:2380", "address for connections from other members")
-	f.StringVar(&o.cfg.ListenMetrics, "listen-metrics", "127.0.0.1:2381", "address of /metrics, /livez, /readyz, /health and /version")
-	f.StringVar(&o.cfg.ListenAdmin, "listen-admin", "127.0.0.1:2382", "address of the admin endpoint, which reports the status and changes the membership")
-	f.StringVar(&o.cfg.AdvertisePeer, "advertise-peer", "", "address at which other members reach this one (default: --listen-peer)")
-	f.StringVar(&o.advertise, "advertise-client", "", "comma-separated URLs at which clients reach the client port (default: http://, or https:// with TLS, and --listen-client, which must then be a single address)")
-	f.StringVar(&o.peers, "peers", "", "comma-separated addresses of other members, used only to find them; they do not define the membership")
-	f.StringVar(&o.cfg.Discover, "discover", "", "name:port that resolves to the addresses of all members, such as a headless service")
+	f.StringVar(&o.cfg.ListenMetrics, "listen-metrics", "127.0.0.1:2381",
+		"address of /metrics, /livez, /readyz, /health and /version")
+	f.StringVar(&o.cfg.ListenAdmin, "listen-admin", "127.0.0.1:2382",
+		"address of the admin endpoint, which reports the status and changes the membership")
+	f.StringVar(&o.cfg.AdvertisePeer, "advertise-peer", "",
+		"address at which other members reach this one (default: --listen-peer)")
+	f.StringVar(
+		&o.advertise, "advertise-client", "", "comma-separated URLs at which clients reach the client port (default: "+
+			"http://, or https:// with TLS, and --listen-client, which must then be a single address)")
+	f.StringVar(&o.peers, "peers", "",
+		"comma-separated addresses of other members, used only to find them; they do not define the membership")
+	f.StringVar(&o.cfg.Discover, "discover", "",
+		"name:port that resolves to the addresses of all members, such as a headless service")
 	f.BoolVar(&o.cfg.Managed, "managed", false, "leave bootstrap and membership changes to the operator")
-	f.BoolVar(&o.cfg.Bootstrap, "form", false, "bootstrap a new cluster on this member if its data directory is empty; use it for exactly one member")
-	f.BoolVar(&o.cfg.Moved, "moved", false, "confirm that the data directory was moved here from another address and that no copy of it runs there; use it for one start")
-	f.DurationVar(&o.cfg.ElectionTimeout, "election-timeout", 0, "time without contact to the leader after which a follower starts an election (default 1s)")
-	f.DurationVar(&o.cfg.HeartbeatInterval, "heartbeat-interval", 0, "interval between leader heartbeats (default 100ms)")
-	f.Uint64Var(&o.cfg.KeepEntries, "log-keep-entries", 0, "number of applied entries to keep in the log for members that lag behind (default 10000)")
-	f.IntVar(&o.cfg.SnapshotBytesPerSecond, "snapshot-bytes-per-second", 0, "rate limit for all snapshots together that this member sends to others (default 16777216)")
-	f.Int64Var(&o.cfg.LowSpaceBytes, "low-space-bytes", 0, "free space on the volume below which writes that add data are rejected (default 1/8 of the volume, at most 1 GiB)")
-	f.Int64Var(&o.cfg.OutOfSpaceBytes, "out-of-space-bytes", 0, "free space on the volume below which this member accepts no more log entries (default 1/32 of the volume, at most 128 MiB)")
-	f.StringVar(&o.mode, "auto-compaction-mode", "periodic", "unit of --auto-compaction-retention: periodic or revision, as in etcd")
-	f.StringVar(&o.retention, "auto-compaction-retention", "0", "history that automatic compaction keeps: 5m, 1 (hour), or a number of revisions; 0 disables it (default with --managed, if neither flag is set: "+managedRetention+")")
-	f.DurationVar(&o.cfg.WatchProgressInterval, "watch-progress-notify-interval", 0, "interval between progress notifications on idle watches that request them, at least 1s (default 10m, as in etcd)")
-	f.IntVar(&o.cfg.Limits.RequestBytes, "max-request-bytes", 0, "maximum size of a write request in bytes (default 1572864, as in etcd)")
-	f.IntVar(&o.cfg.Limits.TxnOps, "max-txn-ops", 0, "maximum number of operations in a transaction (default 128, as in etcd)")
-	f.StringVar(&o.cfg.Login.Token, "auth-token", "simple", "kind of tokens, the same on all members: simple, or jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m]")
-	f.Uint32Var(&o.cfg.Login.TTLSeconds, "auth-token-ttl", 0, "seconds without use after which a simple token expires (default 300, as in etcd)")
+	f.BoolVar(&o.cfg.Bootstrap, "form", false,
+		"bootstrap a new cluster on this member if its data directory is empty; use it for exactly one member")
+	f.BoolVar(
+		&o.cfg.Moved, "moved", false, "confirm that the data directory was moved here from another address and that "+
+			"no copy of it runs there; use it for one start")
+	f.DurationVar(&o.cfg.ElectionTimeout, "election-timeout", 0,
+		"time without contact to the leader after which a follower starts an election (default 1s)")
+	f.DurationVar(&o.cfg.HeartbeatInterval, "heartbeat-interval", 0,
+		"interval between leader heartbeats (default 100ms)")
+	f.Uint64Var(&o.cfg.KeepEntries, "log-keep-entries", 0,
+		"number of applied entries to keep in the log for members that lag behind (default 10000)")
+	f.IntVar(&o.cfg.SnapshotBytesPerSecond, "snapshot-bytes-per-second", 0,
+		"rate limit for all snapshots together that this member sends to others (default 16777216)")
+	f.Int64Var(
+		&o.cfg.LowSpaceBytes, "low-space-bytes", 0, "free space on the volume below which writes that add data are "+
+			"rejected (default 1/8 of the volume, at most 1 GiB)")
+	f.Int64Var(
+		&o.cfg.OutOfSpaceBytes, "out-of-space-bytes", 0, "free space on the volume below which this member accepts "+
+			"no more log entries (default 1/32 of the volume, at most 128 MiB)")
+	f.StringVar(&o.mode, "auto-compaction-mode", "periodic",
+		"unit of --auto-compaction-retention: periodic or revision, as in etcd")
+	f.StringVar(
+		&o.retention, "auto-compaction-retention", "0", "history that automatic compaction keeps: 5m, 1 (hour), "+
+			"or a number of revisions; 0 disables it (default with --managed, if neither flag is set: "+
+			managedRetention+")")
+	f.DurationVar(
+		&o.cfg.WatchProgressInterval, "watch-progress-notify-interval", 0,
+		"interval between progress notifications on idle watches that request them, at least 1s (default 10m, "+
+			"as in etcd)")
+	f.IntVar(&o.cfg.Limits.RequestBytes, "max-request-bytes", 0,
+		"maximum size of a write request in bytes (default 1572864, as in etcd)")
+	f.IntVar(&o.cfg.Limits.TxnOps, "max-txn-ops", 0,
+		"maximum number of operations in a transaction (default 128, as in etcd)")
+	f.StringVar(
+		&o.cfg.Login.Token, "auth-token", "simple", "kind of tokens, the same on all members: "+
+			"simple, or jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m]")
+	f.Uint32Var(&o.cfg.Login.TTLSeconds, "auth-token-ttl", 0,
+		"seconds without use after which a simple token expires (default 300, as in etcd)")
 	f.IntVar(&o.cfg.Login.BcryptCost, "bcrypt-cost", 0, "cost of new password hashes, 4 to 31 (default 10, as in etcd)")
 	f.BoolVar(&o.cfg.Pprof, "pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
 	f.StringVar(&o.level, "log-level", "info", "lowest level to log: debug, info or error")
@@ -89,25 +121,41 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 
 func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.cfg.TLSDir, "tls-dir", "", "directory with the certificates and TLS modes of all ports, as the certs command creates it; reloaded when it changes")
-	f.StringVar(&o.cfg.PeerTLS.Cert, "peer-cert-file", "", "PEM certificate with a member's identity that enables mutual TLS between members; reloaded when the file changes")
+	f.StringVar(
+		&o.cfg.TLSDir, "tls-dir", "", "directory with the certificates and TLS modes of all ports, "+
+			"as the certs command creates it; reloaded when it changes")
+	f.StringVar(
+		&o.cfg.PeerTLS.Cert, "peer-cert-file", "", "PEM certificate with a member's identity that enables mutual TLS "+
+			"between members; reloaded when the file changes")
 	f.StringVar(&o.cfg.PeerTLS.Key, "peer-key-file", "", "PEM private key of --peer-cert-file")
 	f.StringVar(&o.cfg.PeerTLS.CA, "peer-ca-file", "", "PEM roots that sign the certificates of members")
-	f.StringVar(&o.cfg.AdminTLS.Cert, "admin-cert-file", "", "PEM certificate with a member's identity that enables mutual TLS on the admin port (default: --peer-cert-file)")
-	f.StringVar(&o.cfg.AdminTLS.Key, "admin-key-file", "", "PEM private key of --admin-cert-file (default: --peer-key-file)")
-	f.StringVar(&o.cfg.AdminTLS.CA, "admin-ca-file", "", "PEM roots that sign the certificates of operators (default: --peer-ca-file)")
-	f.StringVar(&o.cfg.ClientTLS.Cert, "client-cert-file", "", "PEM certificate that enables TLS on the client and metrics ports; reloaded when the file changes")
+	f.StringVar(
+		&o.cfg.AdminTLS.Cert, "admin-cert-file", "", "PEM certificate with a member's identity that enables mutual "+
+			"TLS on the admin port (default: --peer-cert-file)")
+	f.StringVar(&o.cfg.AdminTLS.Key, "admin-key-file", "",
+		"PEM private key of --admin-cert-file (default: --peer-key-file)")
+	f.StringVar(&o.cfg.AdminTLS.CA, "admin-ca-file", "",
+		"PEM roots that sign the certificates of operators (default: --peer-ca-file)")
+	f.StringVar(&o.cfg.ClientTLS.Cert, "client-cert-file", "",
+		"PEM certificate that enables TLS on the client and metrics ports; reloaded when the file changes")
 	f.StringVar(&o.cfg.ClientTLS.Key, "client-key-file", "", "PEM private key of --client-cert-file")
-	f.StringVar(&o.cfg.ClientTLS.CA, "client-ca-file", "", "PEM roots of clients: clients must present a certificate signed by one of them")
-	f.BoolVar(&o.cfg.Insecure, "insecure", false, "let ports without a certificate listen beyond loopback; every program that reaches them controls the cluster")
+	f.StringVar(&o.cfg.ClientTLS.CA, "client-ca-file", "",
+		"PEM roots of clients: clients must present a certificate signed by one of them")
+	f.BoolVar(&o.cfg.Insecure, "insecure", false,
+		"let ports without a certificate listen beyond loopback; every program that reaches them controls the cluster")
 }
 
 func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.cfg.Archive.Location, "archive", "", "location to which the leader copies all changes, the same on all members; see raftsman backup --help")
-	f.StringArrayVar(&o.cfg.Archive.Recipients, "archive-recipient", nil, "public key of age to which the archive is encrypted; repeat it for several")
-	f.DurationVar(&o.cfg.Archive.Interval, "archive-interval", 0, "time between two uploads to the archive (default 5s)")
-	f.StringSliceVar(&o.abandoned, "abandoned-clusters", nil, "comma-separated IDs of clusters that a recovery has replaced; a member of one moves its data aside and starts empty")
+	f.StringVar(&o.cfg.Archive.Location, "archive", "",
+		"location to which the leader copies all changes, the same on all members; see raftsman backup --help")
+	f.StringArrayVar(&o.cfg.Archive.Recipients, "archive-recipient", nil,
+		"public key of age to which the archive is encrypted; repeat it for several")
+	f.DurationVar(&o.cfg.Archive.Interval, "archive-interval", 0,
+		"time between two uploads to the archive (default 5s)")
+	f.StringSliceVar(
+		&o.abandoned, "abandoned-clusters", nil, "comma-separated IDs of clusters that a recovery has replaced; "+
+			"a member of one moves its data aside and starts empty")
 }
 
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.
@@ -118,18 +166,22 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	cfg := o.cfg
 	cfg.Log = log.WithValues("name", cfg.Name)
 	cfg.Peers, cfg.AdvertiseClient = config.SplitList(o.peers), config.SplitList(o.advertise)
-	if flags := cmd.Flags(); cfg.Managed && !flags.Changed("auto-compaction-mode") && !flags.Changed("auto-compaction-retention") {
+	flags := cmd.Flags()
+	if cfg.Managed && !flags.Changed("auto-compaction-mode") && !flags.Changed("auto-compaction-retention") {
 		o.retention = managedRetention
 	}
 	if flags := cmd.Flags(); flags.Changed("watch-progress-notify-interval") && cfg.WatchProgressInterval == 0 {
 		return errors.New("--watch-progress-notify-interval is 0: it must be at least 1s")
 	}
+
 	if cfg.AutoCompaction, err = compactor.ParseRetention(o.mode, o.retention); err != nil {
 		return err
 	}
+
 	for _, text := range o.abandoned {
 		var id idFlag[raft.ClusterID]
 		if err := id.Set(text); err != nil {
@@ -137,23 +189,27 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 		}
 		cfg.AbandonedClusters = append(cfg.AbandonedClusters, id.id)
 	}
+
 	memory, err := limitMemory(cfg.Log)
 	if err != nil {
 		return err
 	}
 	if memory < config.MinMemory {
-		cfg.Log.Info("this member has less memory than it needs: raise its memory limit", "usable", memory, "needed", config.MinMemory)
+		cfg.Log.Info("this member has less memory than it needs: raise its memory limit",
+			"usable", memory, "needed", config.MinMemory)
 	}
+
 	cfg.Sizes = config.SizesFor(memory)
 	// gRPC and its JSON gateway log errors of clients as errors of the server, in their own format.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, debugLines{cfg.Log}))
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	return node.Run(ctx, cfg)
 }
 
-// limitMemory sets Go's memory limit for this process. It returns the memory, in bytes, from which the sizes of buffers and
-// caches are derived.
+// limitMemory sets Go's memory limit for this process. It returns the memory, in bytes, from which the sizes of buffers
+// and caches are derived.
 func limitMemory(log logr.Logger) (int64, error) {
 	p, err := config.MeasureMemory()
 	if err != nil {

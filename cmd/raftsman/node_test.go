@@ -12,20 +12,23 @@ import (
 	"time"
 )
 
-// TestDataIsPrivate checks that only the member's own user can read the files in a data directory that others can read. This
-// includes a store directory whose mode was changed, for example by a copy.
+// TestDataIsPrivate checks that only the member's own user can read the files in a data directory that others can read.
+// This includes a store directory whose mode was changed, for example by a copy.
 func TestDataIsPrivate(t *testing.T) {
 	dir := t.TempDir()
 	store := filepath.Join(dir, "data", "store")
 	if err := errors.Join(os.Mkdir(filepath.Dir(store), 0o755), os.Chmod(filepath.Dir(store), 0o755)); err != nil {
 		t.Fatal(err)
 	}
+
 	runNode(t, filepath.Dir(store), "--form")
 	if err := os.Chmod(store, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	runNode(t, filepath.Dir(store))
 	files := 0
+
 	err := filepath.WalkDir(filepath.Dir(store), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || path == filepath.Dir(store) {
 			return err
@@ -42,7 +45,8 @@ func TestDataIsPrivate(t *testing.T) {
 	}
 }
 
-// counted reports whether a start has progressed until its boot counter is durable. The log and the store are open then.
+// counted reports whether a start has progressed until its boot counter is durable. The log and the store are open
+// then.
 func counted(dir string, before []byte) bool {
 	_, err := os.Stat(filepath.Join(dir, "home"))
 	now, _ := os.ReadFile(filepath.Join(dir, "identity"))
@@ -55,17 +59,22 @@ func runNode(t *testing.T, dir string, flags ...string) {
 	before, _ := os.ReadFile(filepath.Join(dir, "identity"))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	cmd := newNodeCommand()
 	cmd.SilenceUsage, cmd.SilenceErrors = true, true
 	cmd.SetOut(&bytes.Buffer{})
+
 	cmd.SetArgs(append([]string{
 		"--name=a", "--data-dir=" + dir, "--election-timeout=150ms", "--heartbeat-interval=50ms", "--log-level=error",
-		"--listen-client=127.0.0.1:0", "--listen-peer=127.0.0.1:0", "--listen-metrics=127.0.0.1:0", "--listen-admin=127.0.0.1:0",
+		"--listen-client=127.0.0.1:0", "--listen-peer=127.0.0.1:0", "--listen-metrics=127.0.0.1:0",
+		"--listen-admin=127.0.0.1:0",
 	}, flags...))
+
 	done := make(chan error, 1)
 	go func() { done <- cmd.ExecuteContext(ctx) }()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+
 	for !counted(dir, before) {
 		select {
 		case err := <-done:
@@ -73,6 +82,7 @@ func runNode(t *testing.T, dir string, flags ...string) {
 		case <-tick.C:
 		}
 	}
+
 	cancel()
 	if err := <-done; err != nil {
 		t.Fatal(err)

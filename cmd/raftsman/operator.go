@@ -21,6 +21,7 @@ import (
 func newOperatorCommand() *cobra.Command {
 	o := controllers.Options{}
 	level := "info"
+
 	cmd := &cobra.Command{
 		Use:   "operator",
 		Short: "Manage the RaftClusters of a Kubernetes cluster",
@@ -39,21 +40,35 @@ func newOperatorCommand() *cobra.Command {
 			return runOperator(ctx, o)
 		},
 	}
+
 	f := cmd.Flags()
-	f.StringVar(&o.MemberImage, "member-image", os.Getenv("RAFTSMAN_MEMBER_IMAGE"), "image of the members if their RaftCluster sets none (RAFTSMAN_MEMBER_IMAGE)")
-	f.StringSliceVar(&o.PullSecrets, "member-image-pull-secrets", nil, "comma-separated names of the Secrets for pulling the members' image if their RaftCluster sets none; they must exist in its namespace")
+	f.StringVar(&o.MemberImage, "member-image", os.Getenv("RAFTSMAN_MEMBER_IMAGE"),
+		"image of the members if their RaftCluster sets none (RAFTSMAN_MEMBER_IMAGE)")
+	f.StringSliceVar(
+		&o.PullSecrets, "member-image-pull-secrets", nil, "comma-separated names of the Secrets for pulling the "+
+			"members' image if their RaftCluster sets none; they must exist in its namespace")
 	f.BoolVar(&o.LeaderElect, "leader-elect", false, "elect a leader, so that only one of several operators is active")
 	f.StringVar(&o.LeaseName, "lease-name", "raftsman-operator", "name of the Lease for leader election")
-	f.StringVar(&o.Namespace, "namespace", os.Getenv("POD_NAMESPACE"), "the operator's own namespace, for the Lease and the roots of all RaftClusters (POD_NAMESPACE)")
+	f.StringVar(&o.Namespace, "namespace", os.Getenv("POD_NAMESPACE"),
+		"the operator's own namespace, for the Lease and the roots of all RaftClusters (POD_NAMESPACE)")
 	f.StringVar(&o.HealthAddress, "health-address", ":8081", "address of /healthz and /readyz; 0 disables them")
 	f.StringVar(&o.MetricsAddress, "metrics-address", ":8080", "address of /metrics; 0 disables it")
-	f.BoolVar(&o.MetricsSecurity.Insecure, "metrics-insecure", false, "serve /metrics in plain text to every client, instead of over TLS to users who may get /metrics")
-	f.StringVar(&o.MetricsSecurity.CertDir, "metrics-cert-dir", "", "directory with tls.crt and tls.key for /metrics; empty for a self-signed certificate")
+	f.BoolVar(&o.MetricsSecurity.Insecure, "metrics-insecure", false,
+		"serve /metrics in plain text to every client, instead of over TLS to users who may get /metrics")
+	f.StringVar(&o.MetricsSecurity.CertDir, "metrics-cert-dir", "",
+		"directory with tls.crt and tls.key for /metrics; empty for a self-signed certificate")
 	f.StringSliceVar(&o.WatchNamespaces, "watch-namespaces", nil, "comma-separated namespaces to watch; empty for all")
-	f.BoolVar(&o.Signer, "signer", true, "sign the certificates of Pods if Kubernetes and the operator's permissions allow it; otherwise write Secrets for spec.access")
-	f.IntVar(&o.Concurrency, "concurrency", 4, "number of RaftClusters that are reconciled at the same time: in all namespaces together, or in each of --watch-namespaces")
-	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second, "interval between status requests to the members while no operation is in progress")
-	f.BoolVar(&o.NetworkPolicies, "network-policies", false, "create a NetworkPolicy for each RaftCluster; it locks out an operator that runs outside Kubernetes or on the host network")
+	f.BoolVar(
+		&o.Signer, "signer", true, "sign the certificates of Pods if Kubernetes and the operator's permissions allow "+
+			"it; otherwise write Secrets for spec.access")
+	f.IntVar(
+		&o.Concurrency, "concurrency", 4, "number of RaftClusters that are reconciled at the same time: "+
+			"in all namespaces together, or in each of --watch-namespaces")
+	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second,
+		"interval between status requests to the members while no operation is in progress")
+	f.BoolVar(
+		&o.NetworkPolicies, "network-policies", false, "create a NetworkPolicy for each RaftCluster; "+
+			"it locks out an operator that runs outside Kubernetes or on the host network")
 	f.StringVar(&level, "log-level", level, "lowest level to log: debug, info or error")
 	cmd.AddCommand(newProbeCommand())
 	return cmd
@@ -63,16 +78,20 @@ func runOperator(ctx context.Context, o controllers.Options) error {
 	if err := o.Validate(); err != nil {
 		return err
 	}
+
 	rest, err := config.GetConfig()
 	if err != nil {
-		return fmt.Errorf("cannot find the API server: not running in a Pod and no kubeconfig found: set KUBECONFIG (%w)", err)
+		return fmt.Errorf(
+			"cannot find the API server: not running in a Pod and no kubeconfig found: set KUBECONFIG (%w)", err)
 	}
+
 	logf.SetLogger(o.Log)
 	klog.SetLogger(o.Log)
 	m, err := controllers.NewManager(rest, o)
 	if err != nil {
 		return err
 	}
+
 	o.Log.Info("starting the operator", "version", version, "namespaces", o.WatchNamespaces, "image", o.MemberImage)
 	if err := m.Start(ctx); err != nil {
 		return fmt.Errorf("run the operator: %w", err)
@@ -93,6 +112,7 @@ func newProbeCommand() *cobra.Command {
 			return probe(ctx, args[0])
 		},
 	}
+
 	cmd.Flags().DurationVar(&timeout, "timeout", timeout, "how long to retry")
 	return cmd
 }

@@ -45,12 +45,15 @@ func TestProbe(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	if err := probe(t.Context(), server.URL); err != nil || asked.Load() < 2 {
 		t.Errorf("after %d requests: %v", asked.Load(), err)
 	}
+
 	server.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
+
 	if err := probe(ctx, server.URL); err == nil {
 		t.Error("the probe of a stopped server succeeds")
 	}

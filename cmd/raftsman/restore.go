@@ -37,38 +37,50 @@ used twice, and watchers and caches would keep writes that were made after the r
 
 Start the member with ` + "`raftsman node`" + `, without --form, and add further members with empty data directories.`,
 	}
+
 	o.repository.register(cmd, "from")
 	o.repository.registerIdentity(cmd)
 	o.target.register(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.request.Point.Cluster, "from-cluster", "", "ID of the old cluster, if the location has backups of several")
+	f.StringVar(&o.request.Point.Cluster, "from-cluster", "",
+		"ID of the old cluster, if the location has backups of several")
 	f.StringVar(&o.request.Point.Backup, "backup", "", "name of the backup")
 	f.StringVar(&o.time, "time", "", "restore the state at the beginning of this second, such as 2026-12-24T14:05:00Z")
 	f.Int64Var(&o.request.Point.Revision, "revision", 0, "restore the state at this revision")
-	f.StringVar(&o.request.File, "file", "", "restore this snapshot file at the location, of etcd or Raftsman, instead of a backup")
-	f.BoolVar(&o.request.KeepRevision, "keep-revision", false, "do not raise the revision; only if no write has followed the restored state")
+	f.StringVar(&o.request.File, "file", "",
+		"restore this snapshot file at the location, of etcd or Raftsman, instead of a backup")
+	f.BoolVar(&o.request.KeepRevision, "keep-revision", false,
+		"do not raise the revision; only if no write has followed the restored state")
 	f.StringVar(&o.request.Scratch, "download-dir", "", "directory for the downloaded snapshot (default: --data-dir)")
-	f.Var(&o.cluster, "cluster-id", "ID of the new cluster (default: a random one); with it a finished restore can be repeated without effect")
-	f.BoolVar(&o.target.Closed, "managed", false, "leave it to the operator to open the cluster to clients, and replace an earlier restore of --cluster-id that never ran")
+	f.Var(&o.cluster, "cluster-id",
+		"ID of the new cluster (default: a random one); with it a finished restore can be repeated without effect")
+	f.BoolVar(
+		&o.target.Closed, "managed", false, "leave it to the operator to open the cluster to clients, "+
+			"and replace an earlier restore of --cluster-id that never ran")
 	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
 }
 
 func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result admin.JobResult, err error) {
 	if o.time != "" {
 		if o.request.Point.Time, err = time.Parse(time.RFC3339, o.time); err != nil {
-			return result, fmt.Errorf("--time is %q: write it with its time zone, as 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00", o.time)
+			return result, fmt.Errorf(
+				"--time is %q: write it with its time zone, as 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00",
+				o.time)
 		}
 	}
+
 	r, err := o.repository.open(cmd)
 	if err := errors.Join(err, o.target.check()); err != nil {
 		return result, err
 	}
+
 	o.request.Target, o.request.Target.Cluster = o.target.Target, o.cluster.id
 	if o.target.Closed { // the operator runs the command again if spec.restore has changed
 		if err := newcluster.UndoUnused(o.request.Target); err != nil {
 			return result, err
 		}
 	}
+
 	done, err := r.Restore(ctx, o.request)
 	if errors.Is(err, datadir.ErrImported) {
 		fmt.Fprintf(cmd.OutOrStdout(), "%s is already restored\n", o.target.Name)
@@ -77,10 +89,13 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 	if err == nil {
 		printRestored(cmd, done)
 	}
+
 	return admin.JobResult{Location: done.Source, Revision: done.Revision, NewRevision: done.NewRevision}, err
 }
 
 func printRestored(cmd *cobra.Command, done backup.Restored) {
 	id := done.Identity
-	fmt.Fprintf(cmd.OutOrStdout(), "restored the state of revision %d\n%s is member %v, the only one of the new cluster %v, at revision %d\n", done.Revision, id.Name, id.Member, id.Cluster, done.NewRevision)
+	fmt.Fprintf(
+		cmd.OutOrStdout(), "restored the state of revision %d\n%s is member %v, the only one of the new cluster %v, "+
+			"at revision %d\n", done.Revision, id.Name, id.Member, id.Cluster, done.NewRevision)
 }

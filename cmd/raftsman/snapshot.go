@@ -21,6 +21,7 @@ func newSnapshotCommand() *cobra.Command {
 func newImportCommand() *cobra.Command {
 	var target targetFlags
 	var bump int64
+
 	cmd := &cobra.Command{
 		Use:   "import FILE --data-dir DIR --name NAME --advertise-peer HOST:PORT",
 		Short: "Create the first member of a new cluster from a snapshot",
@@ -35,7 +36,8 @@ keep writes that were made after the snapshot. Use --bump-revision=0 only if no 
 Start the member with ` + "`raftsman node`" + `, without --form, and add further members with empty data directories.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return fmt.Errorf("%s needs one snapshot file, got %d: see %s --help", cmd.CommandPath(), len(args), cmd.CommandPath())
+				return fmt.Errorf("%s needs one snapshot file, got %d: see %s --help",
+					cmd.CommandPath(), len(args), cmd.CommandPath())
 			}
 			return nil
 		},
@@ -52,7 +54,9 @@ Start the member with ` + "`raftsman node`" + `, without --form, and add further
 			return err
 		},
 	}
+
 	target.register(cmd)
-	cmd.Flags().Int64Var(&bump, "bump-revision", backup.DefaultBump, "how far to raise the revision; more than the writes that followed the snapshot")
+	cmd.Flags().Int64Var(&bump, "bump-revision", backup.DefaultBump,
+		"how far to raise the revision; more than the writes that followed the snapshot")
 	return cmd
 }

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Clients connect to the URLs of --advertise-client. So URLs are rejected if no client, or no client on another machine,
-// could connect to them.
+// Clients connect to the URLs of --advertise-client. So URLs are rejected if no client, or no client on another
+// machine, could connect to them.
 
 // maxClientURLs bounds the length of all client URLs together, in bytes: the handshake between peers carries them.
 const maxClientURLs = 255
@@ -21,30 +21,40 @@ const maxClientURLs = 255
 // validateClientURLs checks the client URLs without resolving names.
 func (c *Config) validateClientURLs() error {
 	if host, _, _ := net.SplitHostPort(c.ListenClient); len(c.AdvertiseClient) == 0 && isUnspecified(host) {
-		return fmt.Errorf("--advertise-client is missing, and --listen-client is %q, which is every address of this machine: add --advertise-client=%s://HOST:PORT with a host that clients can reach", c.ListenClient, c.clientScheme())
+		return fmt.Errorf("--advertise-client is missing, and --listen-client is %q, which is every address of this "+
+			"machine: add --advertise-client=%s://HOST:PORT with a host that clients can reach",
+			c.ListenClient, c.clientScheme())
 	}
+
 	for _, raw := range c.AdvertiseClient {
 		if err := c.validateClientURL(raw); err != nil {
 			return err
 		}
 	}
+
 	if n := len(strings.Join(c.AdvertiseClient, ",")); n > maxClientURLs {
-		return fmt.Errorf("--advertise-client is %d bytes long, the limit is %d: use fewer or shorter URLs", n, maxClientURLs)
+		return fmt.Errorf("--advertise-client is %d bytes long, the limit is %d: use fewer or shorter URLs",
+			n, maxClientURLs)
 	}
+
 	return nil
 }
 
 func (c *Config) validateClientURL(raw string) error {
 	u, err := url.Parse(raw)
 	switch {
-	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" || u.Port() == "0":
+	case err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Port() == "" || u.Port() == "0":
 		return fmt.Errorf("--advertise-client is %q: write it as http://host:port, or https://host:port with TLS", raw)
 	case u.Scheme != c.clientScheme() && c.TLSDir == "": // with a TLS directory, MemberList sets the scheme
-		return fmt.Errorf("--advertise-client is %q, but clients are served over %s: write it as %s://host:port, or correct --client-cert-file", raw, c.clientScheme(), c.clientScheme())
+		return fmt.Errorf("--advertise-client is %q, but clients are served over %s: "+
+			"write it as %s://host:port, or correct --client-cert-file", raw, c.clientScheme(), c.clientScheme())
 	case isUnspecified(u.Hostname()):
-		return fmt.Errorf("--advertise-client is %q, to which clients cannot connect: write %s://HOST:%s with a host that clients can reach", raw, c.clientScheme(), u.Port())
+		return fmt.Errorf("--advertise-client is %q, to which clients cannot connect: "+
+			"write %s://HOST:%s with a host that clients can reach", raw, c.clientScheme(), u.Port())
 	case isLoopback(u.Hostname()) && !isLoopback(c.peerHost()):
-		return fmt.Errorf("--advertise-client is %q, which only this machine can reach, but other members reach this one at %q: write %s://HOST:%s with a host that clients on other machines can reach", raw, c.peerHost(), c.clientScheme(), u.Port())
+		return fmt.Errorf("--advertise-client is %q, which only this machine can reach, but other members reach this "+
+			"one at %q: write %s://HOST:%s with a host that clients on other machines can reach",
+			raw, c.peerHost(), c.clientScheme(), u.Port())
 	}
 	return nil
 }
@@ -54,17 +64,17 @@ func (c *Config) peerHost() string {
 	return hostOf(cmp.Or(c.AdvertisePeer, c.ListenPeer))
 }
 
-// isUnspecified reports whether a host stands for all addresses of a machine. A server can listen there, but no client can
-// connect to it.
+// isUnspecified reports whether a host stands for all addresses of a machine. A server can listen there, but no client
+// can connect to it.
 func isUnspecified(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return host == "" || err == nil && ip.IsUnspecified()
+	return host == "" || (err == nil && ip.IsUnspecified())
 }
 
 // isLoopback reports whether a host is the loopback device.
 func isLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
+	return host == "localhost" || (err == nil && ip.IsLoopback())
 }
 
 // clientScheme returns the scheme of the client port's URLs.
@@ -75,21 +85,24 @@ func (c *Config) clientScheme() string {
 	return "http"
 }
 
-// Resolve returns an error if the name of a peer does not resolve, or if the host of a client URL does not exist. A client URL
-// is accepted while DNS does not respond. Under an operator client URLs are not checked, because the DNS name of a Pod may
-// appear after the Pod has started.
+// Resolve returns an error if the name of a peer does not resolve, or if the host of a client URL does not exist. A
+// client URL is accepted while DNS does not respond. Under an operator client URLs are not checked, because the DNS
+// name of a Pod may appear after the Pod has started.
 func (c *Config) Resolve(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	for _, p := range c.Peers {
 		host, _, _ := net.SplitHostPort(p)
 		if _, err := c.LookupHost(ctx, host); err != nil {
 			return fmt.Errorf("cannot resolve the name of peer %s: correct --peers or DNS: %w", p, err)
 		}
 	}
+
 	if c.Managed {
 		return nil
 	}
+
 	for _, raw := range c.AdvertiseClient {
 		u, _ := url.Parse(raw) // valid, see validateClientURL
 		if _, err := netip.ParseAddr(u.Hostname()); err == nil {
@@ -97,14 +110,17 @@ func (c *Config) Resolve(ctx context.Context) error {
 		}
 		var dns *net.DNSError
 		if _, err := c.LookupHost(ctx, u.Hostname()); errors.As(err, &dns) && dns.IsNotFound {
-			return fmt.Errorf("--advertise-client is %q, and its host does not resolve: use a host that clients can reach: %w", raw, err)
+			return fmt.Errorf(
+				"--advertise-client is %q, and its host does not resolve: use a host that clients can reach: %w",
+				raw, err)
 		}
 	}
+
 	return nil
 }
 
-// Advertise sets advertised addresses that are missing to those at which the member listens. If the port was given as 0, these
-// have the port that the system has chosen.
+// Advertise sets advertised addresses that are missing to those at which the member listens. If the port was given as
+// 0, these have the port that the system has chosen.
 func (c *Config) Advertise(peer, client net.Addr) {
 	c.AdvertisePeer = cmp.Or(c.AdvertisePeer, peer.String())
 	if len(c.AdvertiseClient) == 0 {
@@ -112,19 +128,23 @@ func (c *Config) Advertise(peer, client net.Addr) {
 	}
 }
 
-// FindPeers returns the addresses at which other members may listen: those in Peers, and those to which Discover resolves now.
+// FindPeers returns the addresses at which other members may listen: those in Peers, and those to which Discover
+// resolves now.
 func (c *Config) FindPeers(ctx context.Context) ([]string, error) {
 	all := append([]string(nil), c.Peers...)
 	if c.Discover == "" {
 		return all, nil
 	}
+
 	host, port, _ := net.SplitHostPort(c.Discover) // valid, see validateAddresses
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+
 	found, err := c.LookupHost(ctx, host)
 	if err != nil {
 		return all, fmt.Errorf("resolve %s: %w", host, err)
 	}
+
 	for _, ip := range found {
 		all = append(all, net.JoinHostPort(ip, port))
 	}

@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/node/store/compactor"
 )
 
-// Config holds the settings of a member. Name and DataDir identify the member: they must be the same at every start. The others
-// may change between starts.
+// Config holds the settings of a member. Name and DataDir identify the member: they must be the same at every start.
+// The others may change between starts.
 type Config struct {
 	// Name is the member's name, unique in its cluster. In Kubernetes it is the name of the Pod.
 	Name    string
@@ -32,40 +32,40 @@ type Config struct {
 	AdvertisePeer   string
 	AdvertiseClient []string
 
-	// TLSDir holds the certificates and modes of all ports. Without it, PeerTLS, AdminTLS and ClientTLS name single files; see
-	// certs.Options. The member reloads the files when they change.
+	// TLSDir holds the certificates and modes of all ports. Without it, PeerTLS, AdminTLS and ClientTLS name single
+	// files; see certs.Options. The member reloads the files when they change.
 	TLSDir                       string
 	PeerTLS, AdminTLS, ClientTLS certs.Files
 	// Insecure lets ports without a certificate listen beyond loopback.
 	Insecure bool
 
-	// Peers are the host:port of other members, as hints to find them. Discover is a host:port whose name resolves to the
-	// addresses of all members (a headless Service). It is resolved again for every search for a peer.
+	// Peers are the host:port of other members, as hints to find them. Discover is a host:port whose name resolves to
+	// the addresses of all members (a headless Service). It is resolved again for every search for a peer.
 	Peers    []string
 	Discover string
 
 	// LookupHost resolves the host names of peers, of Discover and of client URLs. Default: the system's resolver.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
 
-	// Managed says that an operator bootstraps the cluster and changes its membership. Bootstrap bootstraps a cluster of one if this
-	// member is empty. They exclude each other.
+	// Managed says that an operator bootstraps the cluster and changes its membership. Bootstrap bootstraps a cluster
+	// of one if this member is empty. They exclude each other.
 	Managed   bool
 	Bootstrap bool
 
-	// Moved confirms that the data directory was moved here from another address and that no copy of it runs there. Without it,
-	// a data directory that may be a copy is rejected.
+	// Moved confirms that the data directory was moved here from another address and that no copy of it runs there.
+	// Without it, a data directory that may be a copy is rejected.
 	Moved bool
 
-	// ElectionTimeout is how long a follower waits for its leader before it campaigns. Each wait is randomized to 1 to 2 times
-	// this value. HeartbeatInterval is the interval between the leader's heartbeats, and the length of a tick. Defaults 1 s and
-	// 100 ms.
+	// ElectionTimeout is how long a follower waits for its leader before it campaigns. Each wait is randomized to 1 to
+	// 2 times this value. HeartbeatInterval is the interval between the leader's heartbeats, and the length of a tick.
+	// Defaults 1 s and 100 ms.
 	ElectionTimeout, HeartbeatInterval time.Duration
 	// KeepEntries is the number of applied entries that the log keeps for followers that lag. Default 10,000.
 	KeepEntries uint64
-	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots. A higher rate shortens the transfer, a
-	// lower one leaves more of disk and network to clients. A learner that catches up from old entries of the leader's log gets
-	// them at an eighth of this rate, or three times as fast as clients write if that is more. Default 16 MiB, at least 1 MiB
-	// and at most 4 GiB.
+	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots. A higher rate shortens the
+	// transfer, a lower one leaves more of disk and network to clients. A learner that catches up from old entries of
+	// the leader's log gets them at an eighth of this rate, or three times as fast as clients write if that is more.
+	// Default 16 MiB, at least 1 MiB and at most 4 GiB.
 	SnapshotBytesPerSecond int
 	// LowSpaceBytes and OutOfSpaceBytes are bounds for the free space on the data directory's volume. If the leader
 	// or too many members are below LowSpaceBytes, commands of clients that add data fail with etcd's NOSPACE error.
@@ -81,7 +81,8 @@ type Config struct {
 	WatchProgressInterval time.Duration
 	// Archive copies all changes to a backup repository. Its default interval is 5 s, at least 1 s.
 	Archive archive.Config
-	// AbandonedClusters are clusters that a recovery has replaced. A member of one of them moves its data aside when it starts.
+	// AbandonedClusters are clusters that a recovery has replaced. A member of one of them moves its data aside when it
+	// starts.
 	AbandonedClusters []raft.ClusterID
 	// Login configures tokens and password hashes. All members need the same kind of tokens and the same keys.
 	Login login.Config
@@ -91,8 +92,8 @@ type Config struct {
 	Sizes Sizes
 	// DrainTimeout bounds how long a stopping member waits for running requests and for a new leader. Default 5 s.
 	DrainTimeout time.Duration
-	// Pprof serves Go's profiler under /debug/pprof/ on the metrics port. Off by default: a profile costs CPU time and may
-	// reveal data to all clients that can connect to that port.
+	// Pprof serves Go's profiler under /debug/pprof/ on the metrics port. Off by default: a profile costs CPU time and
+	// may reveal data to all clients that can connect to that port.
 	Pprof bool
 
 	// Program is the name of this program in the commands that messages recommend. Default raftsman.
@@ -119,6 +120,7 @@ func (c *Config) Default() {
 	if c.LookupHost == nil {
 		c.LookupHost = net.DefaultResolver.LookupHost
 	}
+
 	c.Sizes = cmp.Or(c.Sizes, SizesFor(1<<30))
 	c.Limits.QuotaBytes = cmp.Or(c.Limits.QuotaBytes, c.Sizes.RequestBytes)
 	c.Limits.Default()
@@ -132,17 +134,22 @@ func (c *Config) Validate() error {
 	case c.DataDir == "":
 		return fmt.Errorf("--data-dir is missing: name a directory for the member's log and store")
 	case c.Managed && c.Bootstrap:
-		return fmt.Errorf("--form and --managed contradict each other: with --managed, only the operator bootstraps the cluster")
+		return fmt.Errorf(
+			"--form and --managed contradict each other: with --managed, only the operator bootstraps the cluster")
 	case c.HeartbeatInterval < 5*time.Millisecond:
 		return fmt.Errorf("--heartbeat-interval is %v: it must be at least 5ms", c.HeartbeatInterval)
-	case c.LowSpaceBytes < 0 || c.OutOfSpaceBytes < 0 || c.LowSpaceBytes > 0 && c.LowSpaceBytes < c.OutOfSpaceBytes:
-		return fmt.Errorf("--low-space-bytes is %d and --out-of-space-bytes is %d: they must be positive, and the second no larger than the first", c.LowSpaceBytes, c.OutOfSpaceBytes)
+	case c.LowSpaceBytes < 0 || c.OutOfSpaceBytes < 0 || (c.LowSpaceBytes > 0 && c.LowSpaceBytes < c.OutOfSpaceBytes):
+		return fmt.Errorf("--low-space-bytes is %d and --out-of-space-bytes is %d: "+
+			"they must be positive, and the second no larger than the first", c.LowSpaceBytes, c.OutOfSpaceBytes)
 	case c.ElectionTimeout < 3*c.HeartbeatInterval || c.ElectionTimeout > time.Minute:
-		return fmt.Errorf("--election-timeout is %v: it must be at least three heartbeat intervals (%v) and at most 1m", c.ElectionTimeout, 3*c.HeartbeatInterval)
+		return fmt.Errorf("--election-timeout is %v: it must be at least three heartbeat intervals (%v) and at most 1m",
+			c.ElectionTimeout, 3*c.HeartbeatInterval)
 	case c.SnapshotBytesPerSecond < 1<<20 || c.SnapshotBytesPerSecond > 4<<30:
-		return fmt.Errorf("--snapshot-bytes-per-second is %d: it must be %d to %d", c.SnapshotBytesPerSecond, 1<<20, 4<<30)
+		return fmt.Errorf("--snapshot-bytes-per-second is %d: it must be %d to %d",
+			c.SnapshotBytesPerSecond, 1<<20, 4<<30)
 	case c.Limits.RequestBytes < 0 || c.Limits.RequestBytes > etcdapi.MaxRequestBytes:
-		return fmt.Errorf("--max-request-bytes is %d: it must be at most %d, or 0 for the default", c.Limits.RequestBytes, etcdapi.MaxRequestBytes)
+		return fmt.Errorf("--max-request-bytes is %d: it must be at most %d, or 0 for the default",
+			c.Limits.RequestBytes, etcdapi.MaxRequestBytes)
 	case c.Limits.TxnOps < 0:
 		return fmt.Errorf("--max-txn-ops is %d: it must be positive, or 0 for the default", c.Limits.TxnOps)
 	case c.WatchProgressInterval < time.Second:
@@ -164,17 +171,21 @@ func (c *Config) validateAddresses() error {
 	for _, p := range c.Peers {
 		all = append(all, setting{"--peers", p})
 	}
+
 	for _, x := range all {
 		if _, _, err := net.SplitHostPort(x.address); err != nil && x.address != "" {
 			return fmt.Errorf("%s is %q: write it as host:port", x.flag, x.address)
 		}
 	}
+
 	if err := c.validateClientURLs(); err != nil {
 		return err
 	}
 	if isUnspecified(c.peerHost()) {
-		return fmt.Errorf("--advertise-peer is %q: set it to a host at which other members reach this one", c.AdvertisePeer)
+		return fmt.Errorf("--advertise-peer is %q: set it to a host at which other members reach this one",
+			c.AdvertisePeer)
 	}
+
 	return nil
 }
 

@@ -14,32 +14,59 @@ func TestValidate(t *testing.T) {
 		change func(*Config)
 		flag   string // empty if the setting is valid
 	}{
-		"defaults":                      {func(*Config) {}, ""},
-		"no name":                       {func(c *Config) { c.Name = "" }, "--name"},
-		"two ways to bootstrap":         {func(c *Config) { c.Managed, c.Bootstrap = true, true }, "--form"},
-		"progress every 1 ms":           {func(c *Config) { c.WatchProgressInterval = time.Millisecond }, "--watch-progress-notify-interval"},
-		"election before contact":       {func(c *Config) { c.ElectionTimeout = c.HeartbeatInterval }, "--election-timeout"},
-		"largest requests":              {func(c *Config) { c.Limits.RequestBytes = etcdapi.MaxRequestBytes }, ""},
-		"requests above an entry":       {func(c *Config) { c.Limits.RequestBytes = etcdapi.MaxRequestBytes + 1 }, "--max-request-bytes"},
-		"negative request size":         {func(c *Config) { c.Limits.RequestBytes = -5 }, "--max-request-bytes"},
-		"negative operation count":      {func(c *Config) { c.Limits.TxnOps = -1 }, "--max-txn-ops"},
-		"out of space before low":       {func(c *Config) { c.LowSpaceBytes, c.OutOfSpaceBytes = 1, 2 }, "--low-space-bytes"},
+		"defaults":              {func(*Config) {}, ""},
+		"no name":               {func(c *Config) { c.Name = "" }, "--name"},
+		"two ways to bootstrap": {func(c *Config) { c.Managed, c.Bootstrap = true, true }, "--form"},
+		"progress every 1 ms": {
+			func(c *Config) { c.WatchProgressInterval = time.Millisecond },
+			"--watch-progress-notify-interval",
+		},
+		"election before contact": {func(c *Config) { c.ElectionTimeout = c.HeartbeatInterval }, "--election-timeout"},
+		"largest requests":        {func(c *Config) { c.Limits.RequestBytes = etcdapi.MaxRequestBytes }, ""},
+		"requests above an entry": {
+			func(c *Config) { c.Limits.RequestBytes = etcdapi.MaxRequestBytes + 1 },
+			"--max-request-bytes",
+		},
+		"negative request size":    {func(c *Config) { c.Limits.RequestBytes = -5 }, "--max-request-bytes"},
+		"negative operation count": {func(c *Config) { c.Limits.TxnOps = -1 }, "--max-txn-ops"},
+		"out of space before low": {func(c *Config) {
+			c.LowSpaceBytes = 1
+			c.OutOfSpaceBytes = 2
+		}, "--low-space-bytes"},
 		"plain clients beyond loopback": {func(c *Config) { c.ListenClient = "10.0.0.1:1" }, "--listen-client is not"},
 		"plain peers beyond loopback":   {func(c *Config) { c.ListenPeer = "host:1" }, "--listen-peer is not"},
 		"plain metrics everywhere":      {func(c *Config) { c.ListenMetrics = ":1" }, "--listen-metrics is not"},
 		"plain admin everywhere":        {func(c *Config) { c.ListenAdmin = "[::]:1" }, "--insecure"},
 		"insecure":                      {func(c *Config) { c.ListenAdmin, c.Insecure = ":1", true }, ""},
-		"plain admin under an operator": {func(c *Config) { c.ListenAdmin, c.Managed = ":1", true }, "--listen-admin is not"},
-		"TLS directory":                 {func(c *Config) { c.ListenAdmin, c.TLSDir, c.AdvertiseClient = ":1", "tls", []string{"http://a:1"} }, ""},
-		"directory and files":           {func(c *Config) { c.TLSDir, c.AdminTLS.CA = "tls", "ca" }, "--tls-dir"},
-		"peers without roots":           {func(c *Config) { c.PeerTLS.Cert, c.PeerTLS.Key = "crt", "key" }, "--peer-ca-file"},
-		"address without a port":        {func(c *Config) { c.Peers = []string{"b"} }, "--peers"},
+		"plain admin under an operator": {func(c *Config) {
+			c.ListenAdmin = ":1"
+			c.Managed = true
+		}, "--listen-admin is not"},
+		"TLS directory": {func(c *Config) {
+			c.ListenAdmin = ":1"
+			c.TLSDir = "tls"
+			c.AdvertiseClient = []string{"http://a:1"}
+		}, ""},
+		"directory and files": {func(c *Config) { c.TLSDir, c.AdminTLS.CA = "tls", "ca" }, "--tls-dir"},
+		"peers without roots": {func(c *Config) {
+			c.PeerTLS.Cert = "crt"
+			c.PeerTLS.Key = "key"
+		}, "--peer-ca-file"},
+		"address without a port": {func(c *Config) { c.Peers = []string{"b"} }, "--peers"},
 	} {
-		cfg := Config{Name: "a", DataDir: "data", ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0", ListenMetrics: "127.0.0.1:0", ListenAdmin: "127.0.0.1:0"}
+		cfg := Config{
+			Name:          "a",
+			DataDir:       "data",
+			ListenClient:  "127.0.0.1:0",
+			ListenPeer:    "127.0.0.1:0",
+			ListenMetrics: "127.0.0.1:0",
+			ListenAdmin:   "127.0.0.1:0",
+		}
+
 		cfg.Default()
 		c.change(&cfg)
 		err := cfg.Validate()
-		if c.flag == "" && err != nil || c.flag != "" && (err == nil || !strings.Contains(err.Error(), c.flag)) {
+		if (c.flag == "" && err != nil) || (c.flag != "" && (err == nil || !strings.Contains(err.Error(), c.flag))) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

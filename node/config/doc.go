@@ -13,11 +13,11 @@
 // The first of these that is set:
 //
 //  1. GOMEMLIMIT. Go's runtime already enforces it, and the sizes are derived from it.
-//  2. The memory limit of the process's control group (v1 or v2), which Kubernetes sets from resources.limits.memory. Go's
-//     memory limit becomes 90 % of it. The rest is for memory that Go does not count: the kernel's socket buffers and page
-//     tables, and the pages of the executable.
-//  3. The machine's memory. Other programs, and other members, run there as well, so the sizes are derived from a quarter
-//     of it. Go's memory limit becomes 90 % of the whole.
+//  2. The memory limit of the process's control group (v1 or v2), which Kubernetes sets from resources.limits.memory.
+//     Go's memory limit becomes 90 % of it. The rest is for memory that Go does not count: the kernel's socket buffers
+//     and page tables, and the pages of the executable.
+//  3. The machine's memory. Other programs, and other members, run there as well, so the sizes are derived from a
+//     quarter of it. Go's memory limit becomes 90 % of the whole.
 //
 // # Sizes
 //
@@ -25,17 +25,18 @@
 // MinMemory the sizes are those for MinMemory. Nothing is allocated in advance: a size is how much a part may grow.
 //
 // From MinMemory on, all sizes together are at most 80 % of the memory (TestSizesFitTogether). A tenth of the memory is
-// for the deletion of keys. Client connections get what the other parts leave of 70 %: 130 connections with 96 MiB, 3,700
-// with 1 GiB. The remaining 20 % are for the program (about 20 MiB), for memory that depends on the data (leases,
+// for the deletion of keys. Client connections get what the other parts leave of 70 %: 130 connections with 96 MiB,
+// 3,700 with 1 GiB. The remaining 20 % are for the program (about 20 MiB), for memory that depends on the data (leases,
 // watchers, table indexes), and for garbage that Go has not collected yet.
 //
-// Two limits are not part of the 80 %, because they are normally used only for a moment: requests that are still arriving may take
-// another RequestBytes (package grpcmeter), and requests that wait for room a quarter of it (package admission). Together that is up
-// to 21 % of the memory. A member can therefore run out of memory if clients fill these and all other limits at the same time.
+// Two limits are not part of the 80 %, because they are normally used only for a moment: requests that are still
+// arriving may take another RequestBytes (package grpcmeter), and requests that wait for room a quarter of it (package
+// admission). Together that is up to 21 % of the memory. A member can therefore run out of memory if clients fill these
+// and all other limits at the same time.
 //
 // # Startup
 //
-// A start needs no more memory than normal operation. The log is read through a window of 256 KiB, and at most TailBytes
-// of its committed entries are kept in memory (package wal, KeepBytes). The other entries are applied in batches of 4
-// MiB, two at a time (package raft, Restored.OnDisk). Snapshots are sent and received in chunks.
+// A start needs no more memory than normal operation. The log is read through a window of 256 KiB, and at most
+// TailBytes of its committed entries are kept in memory (package wal, KeepBytes). The other entries are applied in
+// batches of 4 MiB, two at a time (package raft, Restored.OnDisk). Snapshots are sent and received in chunks.
 package config

@@ -24,27 +24,33 @@ type ProcessMemory struct {
 	Source string
 }
 
-// MeasureMemory reads the limits of the runtime, the control group and the machine. It changes nothing. A later change of the
-// control group's limit takes effect at the next start.
+// MeasureMemory reads the limits of the runtime, the control group and the machine. It changes nothing. A later change
+// of the control group's limit takes effect at the next start.
 func MeasureMemory() (ProcessMemory, error) {
 	goLimit := debug.SetMemoryLimit(-1)
 	if goLimit < math.MaxInt64 {
 		return ProcessMemory{Memory: goLimit, GoLimit: goLimit, Source: "GOMEMLIMIT"}, nil
 	}
+
 	cgroup, err := memlimit.FromCgroup()
-	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) && !errors.Is(err, memlimit.ErrCgroupsNotSupported) {
-		return ProcessMemory{}, fmt.Errorf("read the memory limit of the control group: %w; set GOMEMLIMIT to go without it", err)
+	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) &&
+		!errors.Is(err, memlimit.ErrCgroupsNotSupported) {
+		return ProcessMemory{}, fmt.Errorf(
+			"read the memory limit of the control group: %w; set GOMEMLIMIT to go without it", err)
 	}
+
 	machine, err := memlimit.FromSystem()
 	if err != nil {
-		return ProcessMemory{}, fmt.Errorf("read how much memory the machine has: %w; set GOMEMLIMIT to go without it", err)
+		return ProcessMemory{}, fmt.Errorf("read how much memory the machine has: %w; set GOMEMLIMIT to go without it",
+			err)
 	}
+
 	return selectLimit(cgroup, machine), nil
 }
 
-// gcPercent is how much garbage may accumulate, in percent of the memory in use (Go's default is 100). Most of a member's
-// memory is tables and buffers without pointers, which the garbage collector does not scan. More frequent collections
-// therefore have no measurable cost, and save a quarter of the memory (hack/e2e/bench/findings.md).
+// gcPercent is how much garbage may accumulate, in percent of the memory in use (Go's default is 100). Most of a
+// member's memory is tables and buffers without pointers, which the garbage collector does not scan. More frequent
+// collections therefore have no measurable cost, and save a quarter of the memory (hack/e2e/bench/findings.md).
 const gcPercent = 35
 
 // Apply sets Go's memory limit, and the GC percentage unless GOGC sets it.
@@ -55,12 +61,17 @@ func (p ProcessMemory) Apply() {
 	}
 }
 
-// selectLimit selects the limit from which the sizes are derived: the control group's, 0 for none, or the machine's memory.
+// selectLimit selects the limit from which the sizes are derived: the control group's, 0 for none, or the machine's
+// memory.
 func selectLimit(cgroup, machine uint64) ProcessMemory {
 	if cgroup > 0 && cgroup < machine {
 		return ProcessMemory{Memory: int64(cgroup), GoLimit: int64(cgroup / 10 * 9), Source: "control group"}
 	}
-	return ProcessMemory{Memory: int64(machine / 4), GoLimit: int64(machine / 10 * 9), Source: "a quarter of the machine"}
+	return ProcessMemory{
+		Memory:  int64(machine / 4),
+		GoLimit: int64(machine / 10 * 9),
+		Source:  "a quarter of the machine",
+	}
 }
 
 // Sizes are the limits of a member's parts, in bytes unless stated otherwise.
@@ -70,15 +81,18 @@ type Sizes struct {
 	RequestBytes int64
 	// EventBytes bounds the events that are queued for watchers or being sent, before they are encoded.
 	EventBytes int64
-	// MemTableBytes is the size of one memtable of the store. Up to four exist while the disk is slower than the clients.
+	// MemTableBytes is the size of one memtable of the store. Up to four exist while the disk is slower than the
+	// clients.
 	MemTableBytes uint64
 	// BlockCacheBytes is the size of the store's block cache.
 	BlockCacheBytes int64
 	// CachedKeys is how many keys' newest versions the store caches, at about 96 bytes each.
 	CachedKeys int
-	// RemovalBytes is how much memory one request, or the expiry of one lease, may use to delete keys or to keep values.
+	// RemovalBytes is how much memory one request, or the expiry of one lease, may use to delete keys or to keep
+	// values.
 	RemovalBytes int
-	// TailBytes is how much of the end of the log is kept in memory for slow followers; older entries are read from disk.
+	// TailBytes is how much of the end of the log is kept in memory for slow followers; older entries are read from
+	// disk.
 	TailBytes int
 	// RingBytes is how much of the newest events is kept in memory for watchers; older ones are read from the store.
 	RingBytes int
@@ -93,7 +107,8 @@ type Sizes struct {
 	Connections int
 }
 
-// ConnectionBytes is the memory of an idle client connection: 44 KiB were measured with TLS and gRPC, 22 KiB without TLS.
+// ConnectionBytes is the memory of an idle client connection: 44 KiB were measured with TLS and gRPC, 22 KiB without
+// TLS.
 const ConnectionBytes = 44 << 10
 
 // bytes returns the memory of all parts at their limits, without connections: with entries in three stages and two
@@ -107,6 +122,7 @@ func (s *Sizes) bytes() int64 {
 func SizesFor(memory int64) Sizes {
 	memory = max(memory, MinMemory)
 	share := func(part, maximum int64) int64 { return min(memory/part, maximum) }
+
 	s := Sizes{
 		RequestBytes:    share(6, 1<<30),
 		EventBytes:      share(24, 256<<20),
@@ -119,6 +135,7 @@ func SizesFor(memory int64) Sizes {
 		PendingBytes:    int(share(18, 64<<20)),
 		InflightBytes:   int(share(32, 16<<20)),
 	}
+
 	s.Connections = int((memory/10*7 - s.bytes()) / ConnectionBytes)
 	return s
 }

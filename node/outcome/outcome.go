@@ -16,8 +16,8 @@ var (
 	// ErrBusy: too much is in flight; nothing was done.
 	ErrBusy = errors.New("too much in flight")
 	// ErrNoSpace: the disk of the leader, or of too many voters, has too little space left for the command. Nothing
-	// was done, unless the error also matches ErrUnknown. In that case a leader has rejected the command, which was sent to it
-	// once. The command can be applied only if the network has duplicated that message.
+	// was done, unless the error also matches ErrUnknown. In that case a leader has rejected the command, which was
+	// sent to it once. The command can be applied only if the network has duplicated that message.
 	ErrNoSpace = errors.New("too little disk space")
 	// ErrStopped: the member is stopping; the outcome of a proposed write is unknown.
 	ErrStopped = errors.New("member is stopping")

@@ -50,11 +50,15 @@ func (c *Config) Validate() error {
 	case c.Members < 1 || c.Members > maxMembers:
 		return fmt.Errorf("--members is %d: it must be 1 to %d", c.Members, maxMembers)
 	case c.BasePort < 1024 || c.BasePort+launch.PortsPerMember*c.Members > 65536:
-		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports from there on", c.BasePort, launch.PortsPerMember*c.Members)
+		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports from there on",
+			c.BasePort, launch.PortsPerMember*c.Members)
 	}
-	for _, name := range []string{"--tls-dir", "--peer-cert-file", "--peer-ca-file", "--admin-cert-file", "--admin-ca-file"} {
+	for _, name := range []string{
+		"--tls-dir", "--peer-cert-file", "--peer-ca-file", "--admin-cert-file", "--admin-ca-file",
+	} {
 		if c.flag(name) != "" {
-			return fmt.Errorf("%s cannot be passed to the members: remove it, because `raftsman local` manages their peer and admin certificates", name)
+			return fmt.Errorf("%s cannot be passed to the members: remove it, "+
+				"because `raftsman local` manages their peer and admin certificates", name)
 		}
 	}
 	return nil
@@ -81,14 +85,15 @@ func (c *Config) flag(name string) string {
 	return ""
 }
 
-// etcdctl returns the beginning of an etcdctl command that connects to the members. Without --client-ca-file the command
-// trusts the members' certificate itself. With it, the user must name a client's files: a server certificate may not allow
-// client authentication.
+// etcdctl returns the beginning of an etcdctl command that connects to the members. Without --client-ca-file the
+// command trusts the members' certificate itself. With it, the user must name a client's files: a server certificate
+// may not allow client authentication.
 func (c *Config) etcdctl() string {
 	var urls []string
 	for _, m := range launch.Layout(c.DataDir, c.BasePort, c.Members) {
 		urls = append(urls, c.clientScheme()+"://"+m.Client)
 	}
+
 	cmd := "etcdctl --endpoints=" + strings.Join(urls, ",")
 	cert, ca := c.flag("--client-cert-file"), c.flag("--client-ca-file")
 	switch {
@@ -97,6 +102,7 @@ func (c *Config) etcdctl() string {
 	case ca == "":
 		return cmd + " --cacert=" + cert
 	}
+
 	return cmd + " --cacert=" + ca + " --cert=CLIENT.crt --key=CLIENT.key"
 }
 
@@ -107,7 +113,8 @@ func (c *Config) portsAreFree() error {
 		for _, address := range []string{m.Client, m.Peer, m.Metrics, m.Admin} {
 			l, err := net.Listen("tcp", address)
 			if err != nil {
-				return fmt.Errorf("member %s cannot use its port: stop the other process, which may be another `raftsman local`, or choose another --base-port: %w", m.Name, err)
+				return fmt.Errorf("member %s cannot use its port: stop the other process, "+
+					"which may be another `raftsman local`, or choose another --base-port: %w", m.Name, err)
 			}
 			if err := l.Close(); err != nil {
 				return fmt.Errorf("close %s: %w", address, err)
@@ -138,30 +145,41 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return fmt.Errorf("create directory %s: %w", cfg.DataDir, err)
 	}
+
 	client, err := cfg.prepareTLS()
 	if err != nil {
 		return err
 	}
-	g := &group{cfg: cfg, members: launch.Layout(cfg.DataDir, cfg.BasePort, cfg.Members), ended: make(chan int, cfg.Members), client: client}
+
+	g := &group{
+		cfg:     cfg,
+		members: launch.Layout(cfg.DataDir, cfg.BasePort, cfg.Members),
+		ended:   make(chan int, cfg.Members),
+		client:  client,
+	}
+
 	// The children end with the thread that started them, however this process ends.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer g.stop()
+
 	if err := g.start(); err != nil {
 		return err
 	}
+
 	if err := g.grow(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
 		return err
 	}
+
 	g.describe()
 	return g.watch(ctx)
 }
 
-// start starts every member. The first member of a new group bootstraps the cluster, after the others have reported that
-// they are new as well.
+// start starts every member. The first member of a new group bootstraps the cluster, after the others have reported
+// that they are new as well.
 func (g *group) start() error {
 	fresh := !slices.ContainsFunc(g.members, func(m launch.Member) bool {
 		_, err := os.Stat(m.Dir)
@@ -175,10 +193,12 @@ func (g *group) start() error {
 		if i == 0 && fresh {
 			command = append(command, "--form")
 		}
+
 		process, err := launch.Start(m.Log, append(command, g.cfg.Args...)...)
 		if err != nil {
 			return fmt.Errorf("member %s: %w", m.Name, err)
 		}
+
 		g.processes = append(g.processes, process)
 		go func() {
 			<-process.Ended()
@@ -191,7 +211,8 @@ func (g *group) start() error {
 // exit describes how a member ended, with the end of its log.
 func (g *group) exit(i int, what string) string {
 	state, _ := g.processes[i].State()
-	return fmt.Sprintf("member %s ended (%s)%s; the end of its log:\n%s", g.members[i].Name, state, what, g.members[i].Tail(tailBytes))
+	return fmt.Sprintf("member %s ended (%s)%s; the end of its log:\n%s",
+		g.members[i].Name, state, what, g.members[i].Tail(tailBytes))
 }
 
 // grow adds the missing members to the cluster: all at once as learners, then it promotes them in one joint change.
@@ -208,7 +229,8 @@ func (g *group) grow(ctx context.Context) error {
 		case i := <-g.ended:
 			return errors.New(g.exit(i, " before the group was complete"))
 		case <-ctx.Done():
-			return fmt.Errorf("the group was not complete after %v: %w; see the logs in %s", formPatience, errors.Join(err, ctx.Err()), g.cfg.DataDir)
+			return fmt.Errorf("the group was not complete after %v: %w; see the logs in %s",
+				formPatience, errors.Join(err, ctx.Err()), g.cfg.DataDir)
 		}
 	}
 }
@@ -216,7 +238,9 @@ func (g *group) grow(ctx context.Context) error {
 // advance reads every member's status and requests the next change from the leader, which rejects a promotion until the
 // learners have caught up. done is true when all members are voters of one cluster and serve clients.
 func (g *group) advance(ctx context.Context) (done bool, err error) {
-	statuses, leader, ready := make([]admin.Status, len(g.members)), -1, true
+	statuses := make([]admin.Status, len(g.members))
+	leader := -1
+	ready := true
 	for i, m := range g.members {
 		if statuses[i], err = g.client.Status(ctx, g.cfg.adminURL(m), admin.StatusOptions{}); err != nil {
 			return false, fmt.Errorf("member %s: %w", m.Name, err)
@@ -226,24 +250,33 @@ func (g *group) advance(ctx context.Context) (done bool, err error) {
 		}
 		ready = ready && statuses[i].Ready
 	}
+
 	if leader < 0 || statuses[leader].Membership == nil {
 		return false, errors.New("no leader yet")
 	}
+
 	now := statuses[leader].Membership
 	suffrages := map[string]admin.Suffrage{}
 	for _, x := range now.Members {
 		suffrages[x.ID] = x.Suffrage
 	}
+
 	change := admin.ChangeRequest{ClusterID: statuses[leader].ClusterID, Index: now.Index}
 	for i, m := range g.members {
 		id := statuses[i].MemberID
 		switch suffrages[id] {
 		case "":
-			change.AddLearners = append(change.AddLearners, admin.Member{ID: id, Name: m.Name, PeerAddress: m.Peer, ClientURLs: []string{g.cfg.clientScheme() + "://" + m.Client}})
+			change.AddLearners = append(change.AddLearners, admin.Member{
+				ID:          id,
+				Name:        m.Name,
+				PeerAddress: m.Peer,
+				ClientURLs:  []string{g.cfg.clientScheme() + "://" + m.Client},
+			})
 		case admin.SuffrageLearner:
 			change.Promote = append(change.Promote, id)
 		}
 	}
+
 	if len(change.AddLearners)+len(change.Promote) == 0 {
 		return now.Committed && !now.Joint && ready, nil
 	}
@@ -256,10 +289,13 @@ func (g *group) advance(ctx context.Context) (done bool, err error) {
 // describe prints the addresses and the log file of every member.
 func (g *group) describe() {
 	for i, m := range g.members {
-		fmt.Fprintf(g.cfg.Out, "%s  pid %-8d client %s://%s  admin %s/v1/status  metrics http://%s/metrics  log %s\n", m.Name, g.processes[i].Pid, g.cfg.clientScheme(), m.Client, g.cfg.adminURL(m), m.Metrics, m.Log)
+		fmt.Fprintf(g.cfg.Out, "%s  pid %-8d client %s://%s  admin %s/v1/status  metrics http://%s/metrics  log %s\n",
+			m.Name, g.processes[i].Pid, g.cfg.clientScheme(), m.Client, g.cfg.adminURL(m), m.Metrics, m.Log)
 	}
-	if f := operatorFiles(g.cfg.DataDir); !g.cfg.Plain {
-		fmt.Fprintf(g.cfg.Out, "status: curl --cacert %s --cert %s --key %s %s/v1/status\n", f.CA, f.Cert, f.Key, g.cfg.adminURL(g.members[0]))
+	f := operatorFiles(g.cfg.DataDir)
+	if !g.cfg.Plain {
+		fmt.Fprintf(g.cfg.Out, "status: curl --cacert %s --cert %s --key %s %s/v1/status\n",
+			f.CA, f.Cert, f.Key, g.cfg.adminURL(g.members[0]))
 	}
 	fmt.Fprintf(g.cfg.Out, "ready: %s put hello world\n", g.cfg.etcdctl())
 }

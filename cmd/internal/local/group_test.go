@@ -17,6 +17,7 @@ func adminPortInUse(t *testing.T) net.Listener {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		free := 0
 		for port := l.Addr().(*net.TCPAddr).Port - 3; port < l.Addr().(*net.TCPAddr).Port; port++ {
 			if x, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port))); err == nil {
@@ -24,11 +25,14 @@ func adminPortInUse(t *testing.T) net.Listener {
 				free++
 			}
 		}
+
 		if free == 3 {
 			return l
 		}
+
 		l.Close()
 	}
+
 	t.Fatal("no four consecutive ports are free")
 	return nil
 }
@@ -37,9 +41,19 @@ func adminPortInUse(t *testing.T) net.Listener {
 func TestPortsInUse(t *testing.T) {
 	l := adminPortInUse(t)
 	defer l.Close()
+
 	dir := t.TempDir()
-	cfg := Config{Binary: "/bin/false", Members: 1, DataDir: dir, BasePort: l.Addr().(*net.TCPAddr).Port - 3, Out: io.Discard} // the admin port
-	if err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "--base-port") || !strings.Contains(err.Error(), l.Addr().String()) {
+	cfg := Config{
+		Binary:   "/bin/false",
+		Members:  1,
+		DataDir:  dir,
+		BasePort: l.Addr().(*net.TCPAddr).Port - 3,
+		Out:      io.Discard,
+	} // the admin port
+
+	err := Run(t.Context(), cfg)
+	if err == nil || !strings.Contains(err.Error(), "--base-port") ||
+		!strings.Contains(err.Error(), l.Addr().String()) {
 		t.Errorf("beside another process: %v", err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {

@@ -17,7 +17,8 @@ const certificateLifetime = 10 * 365 * 24 * time.Hour
 
 func tlsDir(dataDir string) string { return filepath.Join(dataDir, "tls") }
 
-// TLSArgs returns the flags that secure the peer and admin ports of a member with the certificates that Run has created.
+// TLSArgs returns the flags that secure the peer and admin ports of a member with the certificates that Run has
+// created.
 func TLSArgs(dataDir string) []string {
 	f := certs.Options{Dir: filepath.Join(tlsDir(dataDir), certs.DirMember)}.Files(certs.Peer)
 	return []string{"--peer-cert-file=" + f.Cert, "--peer-key-file=" + f.Key, "--peer-ca-file=" + f.CA}
@@ -37,7 +38,9 @@ func (c *Config) prepareTLS() (admin.Client, error) {
 		return admin.Client{}, err
 	}
 	config, err := certs.OperatorConfig(operatorFiles(c.DataDir))
-	return admin.Client{HTTP: &http.Client{Timeout: adminTimeout, Transport: &http.Transport{TLSClientConfig: config}}}, err
+	return admin.Client{
+		HTTP: &http.Client{Timeout: adminTimeout, Transport: &http.Transport{TLSClientConfig: config}},
+	}, err
 }
 
 func (c *Config) adminURL(m launch.Member) string {

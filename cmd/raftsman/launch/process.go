@@ -26,8 +26,13 @@ func Layout(dir string, base, n int) []Member {
 		at := func(offset int) string { return fmt.Sprintf("127.0.0.1:%d", base+PortsPerMember*i+offset) }
 		name := fmt.Sprintf("m%d", i)
 		all[i] = Member{
-			Name: name, Dir: filepath.Join(dir, name), Log: filepath.Join(dir, name+".log"),
-			Client: at(0), Peer: at(1), Metrics: at(2), Admin: at(3),
+			Name:    name,
+			Dir:     filepath.Join(dir, name),
+			Log:     filepath.Join(dir, name+".log"),
+			Client:  at(0),
+			Peer:    at(1),
+			Metrics: at(2),
+			Admin:   at(3),
 		}
 	}
 	return all
@@ -62,25 +67,30 @@ type Process struct {
 	state string // how it ended; valid once ended is closed
 }
 
-// Start starts a program with its arguments, and appends its output to the file log. The program ends with the thread that
-// started it, so that it does not remain if this process is killed.
+// Start starts a program with its arguments, and appends its output to the file log. The program ends with the thread
+// that started it, so that it does not remain if this process is killed.
 func Start(log string, command ...string) (*Process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer out.Close()
+
 	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = out, out, attributes()
+	cmd.Stdout = out
+	cmd.Stderr = out
+	cmd.SysProcAttr = attributes()
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", command[0], err)
 	}
+
 	p := &Process{Pid: cmd.Process.Pid, os: cmd.Process, ended: make(chan struct{})}
 	go func() {
 		_ = cmd.Wait() // the state contains its result
 		p.state = cmd.ProcessState.String()
 		close(p.ended)
 	}()
+
 	return p, nil
 }
 
@@ -111,6 +121,7 @@ func Stop(patience time.Duration, all ...*Process) error {
 	for _, p := range all {
 		errs = append(errs, p.Signal(os.Interrupt))
 	}
+
 	timeout := time.After(patience)
 	for _, p := range all {
 		select {
@@ -123,5 +134,6 @@ func Stop(patience time.Duration, all ...*Process) error {
 			timeout = nil
 		}
 	}
+
 	return errors.Join(errs...)
 }

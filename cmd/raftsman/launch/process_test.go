@@ -38,8 +38,10 @@ func run(t *testing.T, command string) (*Process, Member) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
+
 	for m.Tail(100) != "begun\n" {
 		select {
 		case <-tick.C:
@@ -47,6 +49,7 @@ func run(t *testing.T, command string) (*Process, Member) {
 			t.Fatalf("it ended and printed %q", m.Tail(100))
 		}
 	}
+
 	return p, m
 }
 
@@ -56,12 +59,14 @@ func TestProcess(t *testing.T) {
 	if state, done := p.State(); done {
 		t.Errorf("it has ended: %s", state)
 	}
+
 	for range 2 {
 		if err := p.Signal(syscall.SIGKILL); err != nil {
 			t.Error(err)
 		}
 		<-p.Ended()
 	}
+
 	if state, done := p.State(); !done || !strings.Contains(state, "killed") {
 		t.Errorf("it ended with %q, done=%v", state, done)
 	}

@@ -18,6 +18,7 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 	if err := m.checkJoined(request.ClusterID); err != nil {
 		return err
 	}
+
 	managed, err := toManaged(request.Access)
 	if err != nil {
 		return &admin.Error{Reason: admin.ReasonInvalid, Message: err.Error()}
@@ -25,11 +26,18 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 	if err := m.Runner.Barrier(ctx); err != nil {
 		return err
 	}
+
 	now := m.Disk.Store.Auth()
-	if *accessStatus(now) == (admin.AccessStatus{Enabled: request.Enabled, UsersDigest: admin.UsersDigest(request.Users)}) {
+	if *accessStatus(now) == (admin.AccessStatus{
+		Enabled:     request.Enabled,
+		UsersDigest: admin.UsersDigest(request.Users),
+	}) {
 		return nil
 	}
-	res, err := m.Runner.Propose(ctx, kv.Command{Auth: &auth.Change{Op: auth.SetManaged, Managed: managed, TokenKey: rand.Text()}}, 0)
+
+	res, err := m.Runner.Propose(ctx, kv.Command{
+		Auth: &auth.Change{Op: auth.SetManaged, Managed: managed, TokenKey: rand.Text()},
+	}, 0)
 	if res.Err != nil {
 		return &admin.Error{Reason: admin.ReasonInvalid, Message: res.Err.Error()}
 	}
@@ -38,9 +46,12 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 
 func toManaged(access admin.Access) (auth.Managed, error) {
 	m := auth.Managed{Prefix: pki.ServiceAccountPrefix, Enabled: access.Enabled}
-	users := slices.SortedFunc(slices.Values(access.Users), func(a, b admin.User) int { return strings.Compare(a.Name, b.Name) })
+	users := slices.SortedFunc(slices.Values(access.Users), func(a, b admin.User) int {
+		return strings.Compare(a.Name, b.Name)
+	})
+
 	for i, u := range users {
-		if !strings.HasPrefix(u.Name, m.Prefix) || i > 0 && u.Name == users[i-1].Name {
+		if !strings.HasPrefix(u.Name, m.Prefix) || (i > 0 && u.Name == users[i-1].Name) {
 			return m, fmt.Errorf("user %q: the name must begin with %s and occur once", u.Name, m.Prefix)
 		}
 		role, err := toRole(u)
@@ -49,12 +60,16 @@ func toManaged(access admin.Access) (auth.Managed, error) {
 		}
 		m.Roles = append(m.Roles, role)
 	}
+
 	return m, nil
 }
 
 func toRole(u admin.User) (auth.Role, error) {
 	role := auth.Role{Name: u.Name}
-	all := slices.SortedFunc(slices.Values(u.Permissions), func(a, b admin.Permission) int { return strings.Compare(a.Prefix, b.Prefix) })
+	all := slices.SortedFunc(slices.Values(u.Permissions), func(a, b admin.Permission) int {
+		return strings.Compare(a.Prefix, b.Prefix)
+	})
+
 	for i, p := range all {
 		var access auth.Access
 		if p.Read {
@@ -63,11 +78,12 @@ func toRole(u admin.User) (auth.Role, error) {
 		if p.Write {
 			access |= auth.Write
 		}
-		if access == 0 || i > 0 && p.Prefix == all[i-1].Prefix {
+		if access == 0 || (i > 0 && p.Prefix == all[i-1].Prefix) {
 			return role, fmt.Errorf("user %q: prefix %q must occur once, with read, write or both", u.Name, p.Prefix)
 		}
 		role.Permissions = append(role.Permissions, auth.OnPrefix(access, p.Prefix))
 	}
+
 	return role, nil
 }
 
@@ -85,10 +101,15 @@ func accessStatus(state *auth.State) *admin.AccessStatus {
 				prefix = ""
 			}
 			intact = intact && p == auth.OnPrefix(p.Access, prefix)
-			u.Permissions = append(u.Permissions, admin.Permission{Prefix: prefix, Read: p.Access&auth.Read != 0, Write: p.Access&auth.Write != 0})
+			u.Permissions = append(u.Permissions, admin.Permission{
+				Prefix: prefix,
+				Read:   p.Access&auth.Read != 0,
+				Write:  p.Access&auth.Write != 0,
+			})
 		}
 		users = append(users, u)
 	}
+
 	status := &admin.AccessStatus{Enabled: managed.Enabled, UsersDigest: modifiedDigest}
 	if intact {
 		status.UsersDigest = admin.UsersDigest(users)

@@ -18,8 +18,12 @@ func (m Member) Migrate(_ context.Context, request admin.MigrateRequest) error {
 	case m.state() != admin.StateUnjoined:
 		return m.otherCluster(request.ClusterID)
 	case m.BeginMigration == nil:
-		return &admin.Error{Reason: admin.ReasonInvalid, Message: "only a member under the operator accepts this request: use raftsman migrate"}
+		return &admin.Error{
+			Reason:  admin.ReasonInvalid,
+			Message: "only a member under the operator accepts this request: use raftsman migrate",
+		}
 	}
+
 	m.BeginMigration(cluster, request)
 	return nil
 }
@@ -30,10 +34,15 @@ func (i Identity) checkFirstMember(clusterID, memberID string) (raft.ClusterID, 
 	if err != nil {
 		return 0, err
 	}
+
 	member, err := parseID[raft.MemberID]("the member's ID", memberID)
 	if err == nil && member != i.Member {
-		err = &admin.Error{Reason: admin.ReasonOtherMember, Message: fmt.Sprintf("the request is for member %v, but this is member %v", member, i.Member)}
+		err = &admin.Error{
+			Reason:  admin.ReasonOtherMember,
+			Message: fmt.Sprintf("the request is for member %v, but this is member %v", member, i.Member),
+		}
 	}
+
 	return cluster, err
 }
 

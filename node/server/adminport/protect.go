@@ -19,9 +19,9 @@ import (
 // maxAuditBytes bounds each value of an audit line that the caller controls.
 const maxAuditBytes = 1024
 
-// Protect writes an audit line for every call of the admin port, and rejects calls that a web page may have caused. hosts are the
-// names, besides IP addresses, under which the port accepts plain-text requests. The handshake has checked the caller's
-// certificate.
+// Protect writes an audit line for every call of the admin port, and rejects calls that a web page may have caused.
+// hosts are the names, besides IP addresses, under which the port accepts plain-text requests. The handshake has
+// checked the caller's certificate.
 func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var request excerpt
@@ -29,12 +29,14 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 		if err := checkBrowser(r, hosts); err != nil {
 			response.Header().Set("Content-Type", "application/json")
 			response.WriteHeader(http.StatusForbidden)
-			_ = json.NewEncoder(response).Encode(admin.Error{Reason: admin.ReasonInvalid, Message: err.Error()}) // fails if the client has disconnected
+			// Fails if the client has disconnected.
+			_ = json.NewEncoder(response).Encode(admin.Error{Reason: admin.ReasonInvalid, Message: err.Error()})
 		} else {
 			recorded := *r
 			recorded.Body = io.NopCloser(io.TeeReader(r.Body, &request))
 			h.ServeHTTP(response, &recorded)
 		}
+
 		audit := log
 		if r.Method == http.MethodGet && response.failure == 0 {
 			audit = log.V(1) // the operator polls the status
@@ -42,23 +44,27 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 		if strings.Contains(r.URL.Path, "migrate") {
 			request = excerpt("(omitted: it contains credentials)")
 		}
+
 		call := fmt.Sprintf("%.*s", maxAuditBytes, r.Method+" "+r.URL.Path)
-		audit.Info("audit", "caller", callerOf(r), "remote", r.RemoteAddr, "call", call, "result", response.result(), "request", string(request))
+		audit.Info("audit", "caller", callerOf(r), "remote", r.RemoteAddr, "call", call, "result", response.result(),
+			"request", string(request))
 	})
 }
 
-// checkBrowser rejects cross-origin requests. In plain text it also rejects unknown host names: a page can make its own name
-// resolve to this member (DNS rebinding), and its GET requests then look like those of any other client.
+// checkBrowser rejects cross-origin requests. In plain text it also rejects unknown host names: a page can make its own
+// name resolve to this member (DNS rebinding), and its GET requests then look like those of any other client.
 func checkBrowser(r *http.Request, hosts []string) error {
 	if err := new(http.CrossOriginProtection).Check(r); err != nil {
 		return fmt.Errorf("web pages must not call the admin port: %w", err)
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()
 	_, err := netip.ParseAddr(host)
-	if r.TLS != nil || err == nil || slices.ContainsFunc(hosts, func(h string) bool { return strings.EqualFold(h, host) }) {
+	if r.TLS != nil || err == nil ||
+		slices.ContainsFunc(hosts, func(h string) bool { return strings.EqualFold(h, host) }) {
 		return nil
 	}
-	return fmt.Errorf("the host %q is unknown: without TLS use this member's IP address, or the host of --advertise-peer", host)
+	return fmt.Errorf(
+		"the host %q is unknown: without TLS use this member's IP address, or the host of --advertise-peer", host)
 }
 
 func callerOf(r *http.Request) string {

@@ -22,7 +22,14 @@ func TestProtect(t *testing.T) {
 		code                int
 		audit               string
 	}{
-		{"GET", "http://10.0.0.1:2382/v1/status", "", 200, `"level"=1 "msg"="audit" "caller"="anonymous" "remote"="192.0.2.1:1234" "call"="GET /v1/status" "result"="ok"`},
+		{
+			"GET",
+			"http://10.0.0.1:2382/v1/status",
+			"",
+			200,
+			`"level"=1 "msg"="audit" "caller"="anonymous" "remote"="192.0.2.1:1234" "call"="GET /v1/status" ` +
+				`"result"="ok"`,
+		},
 		{"GET", "http://[::1]:2382/v1/status", "", 200, `"ok"`},
 		{"GET", "http://Member.example/v1/status", "", 200, `"ok"`},
 		{"GET", "http://rebound.example/v1/status", "", 403, `"level"=0`},
@@ -34,13 +41,16 @@ func TestProtect(t *testing.T) {
 	} {
 		var lines []string
 		log := funcr.New(func(_, line string) { lines = append(lines, line) }, funcr.Options{Verbosity: 1})
-		r, w := httptest.NewRequest(c.method, c.url, strings.NewReader(`{"index":7}`+strings.Repeat(" ", 9000))), httptest.NewRecorder()
+		r := httptest.NewRequest(c.method, c.url, strings.NewReader(`{"index":7}`+strings.Repeat(" ", 9000)))
+		w := httptest.NewRecorder()
 		r.Header.Set("Origin", c.origin)
 		if r.TLS != nil {
 			r.TLS.PeerCertificates = []*x509.Certificate{{URIs: []*url.URL{operator.URI()}}}
 		}
+
 		Protect(admin.NewHandler(member), []string{"member.example"}, log).ServeHTTP(w, r)
-		if w.Code != c.code || len(lines) != 1 || !strings.Contains(lines[0], c.audit) || len(lines[0]) > 2*maxAuditBytes {
+		if w.Code != c.code || len(lines) != 1 || !strings.Contains(lines[0], c.audit) ||
+			len(lines[0]) > 2*maxAuditBytes {
 			t.Errorf("%s %.40s: status %d, log %q", c.method, c.url, w.Code, lines)
 		}
 	}

@@ -27,7 +27,14 @@ type Identity struct {
 }
 
 func (i Identity) status(state admin.State) admin.Status {
-	return admin.Status{MemberID: formatID(i.Member), Name: i.Name, Version: i.Version, Boot: uint64(i.Boot), State: state, TLS: i.TLS()}
+	return admin.Status{
+		MemberID: formatID(i.Member),
+		Name:     i.Name,
+		Version:  i.Version,
+		Boot:     uint64(i.Boot),
+		State:    state,
+		TLS:      i.TLS(),
+	}
 }
 
 // Member implements admin.Node for a running member.
@@ -56,23 +63,42 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	if st.State == admin.StateCorrupt || st.State == admin.StateCopied {
 		return st, nil
 	}
+
 	raftStatus, err := m.Runner.CoreStatus(ctx)
 	if err != nil {
 		return admin.Status{}, err
 	}
+
 	fillRaftStatus(&st, raftStatus)
-	store, space, stats := m.Disk.Store, m.Disk.Space, m.Runner.Stats()
+	store := m.Disk.Store
+	space := m.Disk.Space
+	stats := m.Runner.Stats()
 	st.Revision, st.Open = int64(store.Revision()), store.OpenToClients()
 	st.Access, st.Archive = accessStatus(store.Auth()), m.Archive()
 	st.Applied = uint64(m.Runner.Status().Applied)
 	st.Forwarded, st.Snapshots = stats.Forwarded, stats.Installed
+
 	for _, t := range m.Runner.Transfers().List() {
 		st.SnapshotStreams = append(st.SnapshotStreams, admin.SnapshotStream{
-			Peer: formatID(t.Peer), Direction: admin.Direction(t.Direction), Index: uint64(t.Index), Bytes: t.Bytes, Chunks: t.Chunks, Resumed: t.Resumed, Cut: t.IsInterrupted,
+			Peer:      formatID(t.Peer),
+			Direction: admin.Direction(t.Direction),
+			Index:     uint64(t.Index),
+			Bytes:     t.Bytes,
+			Chunks:    t.Chunks,
+			Resumed:   t.Resumed,
+			Cut:       t.IsInterrupted,
 		})
 	}
+
 	disk := space.State()
-	st.Disk = &admin.Disk{FreeBytes: space.Free(), SizeBytes: space.Size(), LowBytes: space.LowBound(), Low: disk.Low, Out: disk.Out}
+	st.Disk = &admin.Disk{
+		FreeBytes: space.Free(),
+		SizeBytes: space.Size(),
+		LowBytes:  space.LowBound(),
+		Low:       disk.Low,
+		Out:       disk.Out,
+	}
+
 	st.NoSpace, st.Diverged = raftStatus.Space.Low, divergence(raftStatus.Diverged)
 	st.Attested, st.Suspected = uint64(raftStatus.Agreed), uint64(raftStatus.DivergenceSuspected)
 	st.Ready = m.Readiness.UnreadyReason() == ""
@@ -83,6 +109,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 		}
 		st.StateHash, st.HashIndex = fmt.Sprintf("%016x", hash), index
 	}
+
 	if options.Quorum && st.State == admin.StateJoined {
 		st.Quorate = m.Runner.Barrier(ctx) == nil
 	}
@@ -90,7 +117,8 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 }
 
 func (m Member) state() admin.State {
-	switch isolation := m.Membership.Claims.Isolation.Load(); {
+	isolation := m.Membership.Claims.Isolation.Load()
+	switch {
 	case m.Runner.Status().Removed:
 		return admin.StateRemoved
 	case isolation != nil && isolation.Claim == raft.ClaimRolledBack:
@@ -117,7 +145,11 @@ func (m Member) Bootstrap(ctx context.Context, request admin.BootstrapRequest) e
 }
 
 func (m Member) otherCluster(requested string) error {
-	return &admin.Error{Reason: admin.ReasonOtherCluster, Message: fmt.Sprintf("this member belongs to cluster %s, not to %s", formatID(m.Membership.Local.Cluster()), requested)}
+	return &admin.Error{
+		Reason: admin.ReasonOtherCluster,
+		Message: fmt.Sprintf("this member belongs to cluster %s, not to %s",
+			formatID(m.Membership.Local.Cluster()), requested),
+	}
 }
 
 // checkJoined returns an error if this member does not belong to the cluster.
@@ -139,17 +171,28 @@ func (m Member) Change(ctx context.Context, request admin.ChangeRequest) error {
 	if err := m.checkJoined(request.ClusterID); err != nil {
 		return err
 	}
+
 	if request.Index == 0 {
-		return &admin.Error{Reason: admin.ReasonInvalid, Message: "index is missing: set it to the configuration index on which the change was planned"}
+		return &admin.Error{
+			Reason:  admin.ReasonInvalid,
+			Message: "index is missing: set it to the configuration index on which the change was planned",
+		}
 	}
+
 	c := raft.Change{ExpectedConfig: raft.Index(request.Index)}
 	for _, x := range request.AddLearners {
 		id, err := parseID[raft.MemberID]("a learner's id", x.ID)
 		if err != nil {
 			return err
 		}
-		c.AddLearners = append(c.AddLearners, raft.Member{ID: id, Name: x.Name, PeerAddress: x.PeerAddress, ClientURLs: x.ClientURLs})
+		c.AddLearners = append(c.AddLearners, raft.Member{
+			ID:          id,
+			Name:        x.Name,
+			PeerAddress: x.PeerAddress,
+			ClientURLs:  x.ClientURLs,
+		})
 	}
+
 	for _, list := range []struct {
 		ids  []string
 		into *[]raft.MemberID
@@ -162,6 +205,7 @@ func (m Member) Change(ctx context.Context, request admin.ChangeRequest) error {
 			*list.into = append(*list.into, id)
 		}
 	}
+
 	_, err := m.Membership.Change(ctx, c)
 	return m.toAdminError(err)
 }
@@ -171,6 +215,7 @@ func (m Member) Transfer(ctx context.Context, request admin.TransferRequest) err
 	if err := m.checkJoined(request.ClusterID); err != nil {
 		return err
 	}
+
 	var to raft.MemberID // 0: the leader chooses
 	if request.To != "" {
 		var err error
@@ -178,6 +223,7 @@ func (m Member) Transfer(ctx context.Context, request admin.TransferRequest) err
 			return err
 		}
 	}
+
 	if !m.Runner.Status().Leads() {
 		return m.notLeader()
 	}
@@ -200,7 +246,11 @@ func (m Member) Open(ctx context.Context, request admin.OpenRequest) error {
 }
 
 func (m Member) notLeader() error {
-	return &admin.Error{Reason: admin.ReasonNotLeader, Message: "this member does not lead", Leader: formatID(m.Runner.Status().Leader)}
+	return &admin.Error{
+		Reason:  admin.ReasonNotLeader,
+		Message: "this member does not lead",
+		Leader:  formatID(m.Runner.Status().Leader),
+	}
 }
 
 // toAdminError translates a refusal of the core to an admin.Error.
@@ -229,16 +279,30 @@ var reasons = map[raft.Refusal]admin.Reason{
 
 // fillRaftStatus copies the status of the core.
 func fillRaftStatus(st *admin.Status, s raft.Status) {
-	st.Term, st.LastTerm, st.Leader = uint64(s.Term), uint64(s.LastTerm), formatID(s.Leader)
-	st.Commit, st.First, st.Last = uint64(s.Commit), uint64(s.First), uint64(s.Last)
+	st.Term = uint64(s.Term)
+	st.LastTerm = uint64(s.LastTerm)
+	st.Leader = formatID(s.Leader)
+	st.Commit = uint64(s.Commit)
+	st.First = uint64(s.First)
+	st.Last = uint64(s.Last)
 	st.StepDowns, st.LastStepDown = s.StepDowns, s.LastStepDownReason
-	st.Lost, st.Repaired, st.Rebuilding = uint64(s.Lost), s.Repaired, s.Rebuilding
+	st.Lost = uint64(s.Lost)
+	st.Repaired = s.Repaired
+	st.Rebuilding = s.Rebuilding
 	st.Role = roleOf(s)
 	if len(s.Membership.Members) > 0 {
 		st.Membership = membershipOf(s)
 	}
+
 	for _, p := range s.Progress {
-		st.Progress = append(st.Progress, admin.Progress{ID: formatID(p.ID), Match: uint64(p.Match), Active: p.Active, Caught: p.CaughtUp, Mode: p.Mode.String(), Diverged: divergence(p.Diverged)})
+		st.Progress = append(st.Progress, admin.Progress{
+			ID:       formatID(p.ID),
+			Match:    uint64(p.Match),
+			Active:   p.Active,
+			Caught:   p.CaughtUp,
+			Mode:     p.Mode.String(),
+			Diverged: divergence(p.Diverged),
+		})
 	}
 }
 
@@ -258,7 +322,13 @@ func roleOf(s raft.Status) admin.Role {
 func membershipOf(s raft.Status) *admin.Membership {
 	out := &admin.Membership{Index: uint64(s.Config), Committed: s.ConfigCommitted, Joint: s.Membership.Joint()}
 	for _, x := range s.Membership.Members {
-		out.Members = append(out.Members, admin.Member{ID: formatID(x.ID), Name: x.Name, PeerAddress: x.PeerAddress, ClientURLs: x.ClientURLs, Suffrage: admin.Suffrage(x.Suffrage.String())})
+		out.Members = append(out.Members, admin.Member{
+			ID:          formatID(x.ID),
+			Name:        x.Name,
+			PeerAddress: x.PeerAddress,
+			ClientURLs:  x.ClientURLs,
+			Suffrage:    admin.Suffrage(x.Suffrage.String()),
+		})
 	}
 	return out
 }
@@ -268,7 +338,11 @@ func divergence(d raft.Divergence) *admin.Divergence {
 	if d == (raft.Divergence{}) {
 		return nil
 	}
-	return &admin.Divergence{Index: uint64(d.Index), Sum: fmt.Sprintf("%08x", d.Own), Majority: fmt.Sprintf("%08x", d.Majority)}
+	return &admin.Divergence{
+		Index:    uint64(d.Index),
+		Sum:      fmt.Sprintf("%08x", d.Own),
+		Majority: fmt.Sprintf("%08x", d.Majority),
+	}
 }
 
 // formatID returns the text of an ID, "" for none.
@@ -285,7 +359,10 @@ func formatID[ID interface {
 func parseID[ID raft.MemberID | raft.ClusterID](what, s string) (ID, error) {
 	id, err := strconv.ParseUint(s, 16, 64)
 	if err != nil || len(s) != 16 || id == 0 {
-		return 0, &admin.Error{Reason: admin.ReasonInvalid, Message: fmt.Sprintf("%s is %q: write it as 16 hex digits", what, s)}
+		return 0, &admin.Error{
+			Reason:  admin.ReasonInvalid,
+			Message: fmt.Sprintf("%s is %q: write it as 16 hex digits", what, s),
+		}
 	}
 	return ID(id), nil
 }

@@ -6,8 +6,8 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// UnusableMember implements admin.Node for a member that cannot use its data directory: it reports the problem and rejects all
-// other requests.
+// UnusableMember implements admin.Node for a member that cannot use its data directory: it reports the problem and
+// rejects all other requests.
 type UnusableMember struct {
 	Identity Identity
 	// Copied says that the directory is a copy of another member's.

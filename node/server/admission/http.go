@@ -22,7 +22,8 @@ const (
 	jsonListBytes = 4 << 10
 )
 
-// httpOverhead is the memory of an HTTP request without its headers and body: its goroutines and buffers, and a page of metrics.
+// httpOverhead is the memory of an HTTP request without its headers and body: its goroutines and buffers, and a page of
+// metrics.
 const httpOverhead = 32 << 10
 
 // accountKey and relayKey are the context's keys for an *Account and a *Relay.
@@ -46,8 +47,8 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, accountKey{}, AccountOf(c.RemoteAddr()))
 }
 
-// Handler charges each request and the part of its body that h reads, and makes it a Relay. The server needs ConnContext and
-// a listener of Quota.Listener.
+// Handler charges each request and the part of its body that h reads, and makes it a Relay. The server needs
+// ConnContext and a listener of Quota.Listener.
 func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		relay := &Relay{Account: r.Context().Value(accountKey{}).(*Account)}
@@ -75,9 +76,11 @@ func requestCost(r *http.Request) int64 {
 	return int64(cost)
 }
 
-// rejectRequest responds as the JSON gateway does when the quota is used up. The response is not charged, so its deadline is short.
+// rejectRequest responds as the JSON gateway does when the quota is used up. The response is not charged, so its
+// deadline is short.
 func rejectRequest(w http.ResponseWriter) {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(WaitTimeout)) // it fails only on a closed connection
+	// It fails only on a closed connection.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(WaitTimeout))
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Connection", "close") // otherwise the server waits for the rest of the body
 	w.WriteHeader(http.StatusTooManyRequests)
@@ -130,8 +133,9 @@ type body struct {
 	hasList bool // in the bytes read so far
 }
 
-// decodedGrowth estimates by how much the next bytes grow when they are decoded as JSON. Counting characters is enough, because
-// keys and values are in base64. A request without a list has only a few messages, so streams of lease renewals add nothing.
+// decodedGrowth estimates by how much the next bytes grow when they are decoded as JSON. Counting characters is enough,
+// because keys and values are in base64. A request without a list has only a few messages, so streams of lease renewals
+// add nothing.
 func (b *body) decodedGrowth(p []byte) int64 {
 	count := func(c byte) int64 { return int64(bytes.Count(p, []byte{c})) }
 	lists := count('[')

@@ -11,22 +11,28 @@ import (
 	"testing/synctest"
 )
 
-// TestHTTPRequestsAreCharged checks that requests without a body take room, too, as HTTP/2 carries many on one connection.
+// TestHTTPRequestsAreCharged checks that requests without a body take room, too, as HTTP/2 carries many on one
+// connection.
 func TestHTTPRequestsAreCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, served := New(10*httpOverhead), 0
-		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, q.Open(nil)), http.MethodGet, "/", nil)
+		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, q.Open(nil)),
+			http.MethodGet, "/", nil)
 		r.Header.Set("Large", strings.Repeat("a", httpOverhead))
 		w := httptest.NewRecorder()
 		var h http.Handler
+
 		h = Handler(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-			if served++; served < 10 {
+			served++
+			if served < 10 {
 				h.ServeHTTP(w, r) // while this request still runs
 			}
 		}))
+
 		h.ServeHTTP(w, r)
 		if served != 2 || w.Code != http.StatusTooManyRequests || q.Used() != 0 {
-			t.Errorf("%d requests were served, want 2; the next got status %d; %d bytes stay charged", served, w.Code, q.Used())
+			t.Errorf("%d requests were served, want 2; the next got status %d; %d bytes stay charged",
+				served, w.Code, q.Used())
 		}
 	})
 }
@@ -42,9 +48,13 @@ func TestDecodedJSONIsCharged(t *testing.T) {
 			strings.Repeat(`{"ID":1}`, 20_000):                    nil,
 		} {
 			q := New(4 << 20)
-			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, q.Open(nil)), http.MethodPost, "/", strings.NewReader(body))
+			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, q.Open(nil)),
+				http.MethodPost, "/", strings.NewReader(body))
 			var err error
-			Handler(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })).ServeHTTP(httptest.NewRecorder(), r)
+			Handler(
+				http.HandlerFunc(
+					func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })).ServeHTTP(
+				httptest.NewRecorder(), r)
 			if !errors.Is(err, want) || q.Used() != 0 {
 				t.Errorf("%.30s: %v, want %v; %d bytes stay charged", body, err, want, q.Used())
 			}

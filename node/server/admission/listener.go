@@ -22,7 +22,8 @@ func (l listener) Accept() (net.Conn, error) {
 // Conn opens an account for one connection. Closing the result closes the account.
 func (q *Quota) Conn(inner net.Conn) net.Conn {
 	c := &conn{Conn: inner}
-	c.remote = &remote{Addr: inner.RemoteAddr(), account: q.Open(func() { _ = inner.Close() })} // its server gets the error
+	// Its server gets the error.
+	c.remote = &remote{Addr: inner.RemoteAddr(), account: q.Open(func() { _ = inner.Close() })}
 	return c
 }
 

@@ -119,7 +119,8 @@ func (a *Account) releaseLocked(bytes int64) {
 	}
 }
 
-// Close releases everything, because gRPC does not free all that it held for a connection. Later releases have no effect.
+// Close releases everything, because gRPC does not free all that it held for a connection. Later releases have no
+// effect.
 func (a *Account) Close() {
 	a.q.mu.Lock()
 	delete(a.q.mu.accounts, a)
@@ -137,6 +138,7 @@ func (a *Account) Await(ctx context.Context, bytes int64, timeout time.Duration)
 	if err == nil || bytes > a.q.MaxAccountBytes() {
 		return err
 	}
+
 	end := time.After(timeout)
 	for pause := minRetryInterval; ; pause = min(2*pause, maxRetryInterval) {
 		select {
@@ -152,7 +154,8 @@ func (a *Account) Await(ctx context.Context, bytes int64, timeout time.Duration)
 	}
 }
 
-// Admit reserves the memory of a request that has arrived. It waits for room, unless too many bytes are waiting already.
+// Admit reserves the memory of a request that has arrived. It waits for room, unless too many bytes are waiting
+// already.
 func (a *Account) Admit(ctx context.Context, bytes int64) error {
 	if err := a.Reserve(bytes); err == nil {
 		return nil
@@ -164,8 +167,8 @@ func (a *Account) Admit(ctx context.Context, bytes int64) error {
 	return a.Await(ctx, bytes, WaitTimeout)
 }
 
-// Reservation is the memory that one request has reserved for its response while the response is built. It is used by one
-// goroutine.
+// Reservation is the memory that one request has reserved for its response while the response is built. It is used by
+// one goroutine.
 type Reservation struct {
 	account  *Account
 	copies   int64 // charged for each byte
@@ -201,8 +204,8 @@ func (h *Reservation) Detach() (reserved int64) {
 	return reserved
 }
 
-// Await releases everything and then waits until it can reserve what the response needed when Add failed. The request can
-// then be retried without failing at the same point.
+// Await releases everything and then waits until it can reserve what the response needed when Add failed. The request
+// can then be retried without failing at the same point.
 func (h *Reservation) Await(ctx context.Context) error {
 	wanted := h.needed
 	h.Release()

@@ -13,8 +13,8 @@ type OutgoingResponse struct {
 	pieces int    // not written yet
 }
 
-// unsentBytes counts the bytes of an account's responses that are being sent: those that have made progress in this period,
-// and the others.
+// unsentBytes counts the bytes of an account's responses that are being sent: those that have made progress in this
+// period, and the others.
 type unsentBytes struct{ progressing, stalled int64 }
 
 // Send begins to send the response, which will be written in the given number of pieces.
@@ -42,8 +42,10 @@ func (x *OutgoingResponse) Written() {
 	a := x.Account
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	*x.counterLocked() -= x.Bytes
-	if x.pieces--; x.pieces > 0 {
+	x.pieces--
+	if x.pieces > 0 {
 		x.period = a.mu.period
 		*x.counterLocked() += x.Bytes
 		return
@@ -52,6 +54,7 @@ func (x *OutgoingResponse) Written() {
 		x.Relay.chargeResponseLocked(x.Bytes)
 		return
 	}
+
 	a.releaseLocked(x.Bytes)
 }
 

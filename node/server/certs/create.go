@@ -25,11 +25,15 @@ const (
 
 // CredentialFiles returns the files of a directory that has the form of a Kubernetes TLS Secret.
 func CredentialFiles(dir string) Files {
-	return Files{Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key"), CA: filepath.Join(dir, "ca.crt")}
+	return Files{
+		Cert: filepath.Join(dir, "tls.crt"),
+		Key:  filepath.Join(dir, "tls.key"),
+		CA:   filepath.Join(dir, "ca.crt"),
+	}
 }
 
-// Create makes a new directory with two roots and all certificates of a cluster whose members run at the hosts. It never
-// overwrites: if the directory exists, the error matches os.ErrExist.
+// Create makes a new directory with two roots and all certificates of a cluster whose members run at the hosts. It
+// never overwrites: if the directory exists, the error matches os.ErrExist.
 func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Duration) error {
 	switch {
 	case dir == "":
@@ -41,14 +45,17 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 	case lifetime <= 0:
 		return fmt.Errorf("--lifetime is %v: it must be positive", lifetime)
 	}
+
 	for _, host := range hosts {
 		if net.ParseIP(host) == nil && !regexp.MustCompile(`^(\*\.)?[\w.-]+$`).MatchString(host) {
 			return fmt.Errorf("--hosts contains %q: list DNS names and IP addresses, without scheme and port", host)
 		}
 	}
+
 	if _, err := os.Lstat(dir); err == nil {
 		return fmt.Errorf("%s: %w: name a new directory, because certificates are never overwritten", dir, os.ErrExist)
 	}
+
 	files, err := issueAll(cluster, hosts, now, lifetime)
 	if err != nil {
 		return err
@@ -56,6 +63,7 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 	if err := files.write(filepath.Clean(dir)); err != nil {
 		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
+
 	return nil
 }
 
@@ -69,16 +77,32 @@ func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Durat
 		roots[name] = root
 		all[filepath.Join(DirRoots, name+".crt")], all[filepath.Join(DirRoots, name+".key")] = root.Cert, root.Key
 	}
-	member, operator := pki.Identity{Cluster: cluster, Role: pki.RoleMember}, pki.Identity{Cluster: cluster, Role: pki.RoleOperator}
+
+	member := pki.Identity{Cluster: cluster, Role: pki.RoleMember}
+	operator := pki.Identity{Cluster: cluster, Role: pki.RoleOperator}
 	for _, x := range []struct {
 		files Files
 		root  *pki.Root
 		leaf  pki.Leaf
 	}{
 		// Members check no host names, but curl does on the admin port.
-		{Options{Dir: DirMember}.Files(Peer), roots["member"], pki.Leaf{CommonName: "member", URI: member.URI(), Hosts: hosts, Server: true, Client: true}},
-		{Options{Dir: DirMember}.Files(Client), roots["client"], pki.Leaf{CommonName: "server", Hosts: hosts, Server: true}},
-		{CredentialFiles(DirOperator), roots["member"], pki.Leaf{CommonName: "operator", URI: operator.URI(), Client: true}},
+		{Options{Dir: DirMember}.Files(Peer), roots["member"], pki.Leaf{
+			CommonName: "member",
+			URI:        member.URI(),
+			Hosts:      hosts,
+			Server:     true,
+			Client:     true,
+		}},
+		{
+			Options{Dir: DirMember}.Files(Client),
+			roots["client"],
+			pki.Leaf{CommonName: "server", Hosts: hosts, Server: true},
+		},
+		{
+			CredentialFiles(DirOperator),
+			roots["member"],
+			pki.Leaf{CommonName: "operator", URI: operator.URI(), Client: true},
+		},
 		{CredentialFiles(DirClient), roots["client"], pki.Leaf{CommonName: "root", Client: true}},
 	} {
 		pair, err := x.root.Issue(x.leaf, now, lifetime)
@@ -87,6 +111,7 @@ func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Durat
 		}
 		all[x.files.Cert], all[x.files.Key], all[x.files.CA] = pair.Cert, pair.Key, x.root.Cert
 	}
+
 	return all, nil
 }
 
@@ -97,29 +122,35 @@ func (c contents) write(dir string) error {
 		return err
 	}
 	defer os.RemoveAll(temporary)
+
 	for name, data := range c {
 		path := filepath.Join(temporary, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, data, 0o600)); err != nil {
 			return err
 		}
 	}
+
 	return os.Rename(temporary, dir)
 }
 
-// OperatorConfig returns the settings for connections to the admin ports of the cluster that an operator's certificate names.
+// OperatorConfig returns the settings for connections to the admin ports of the cluster that an operator's certificate
+// names.
 func OperatorConfig(f Files) (*tls.Config, error) {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
 		return nil, fmt.Errorf("load the operator's certificate %s: %w", f.Cert, err)
 	}
+
 	text, err := os.ReadFile(f.CA)
 	if err != nil {
 		return nil, err
 	}
+
 	roots, err := pki.ParseCertificates(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.CA, err)
 	}
+
 	id, _ := pki.IdentityOf(pair.Leaf) // without one, no member is accepted
 	return pki.DialConfig(id.Cluster, pair, roots, time.Now), nil
 }

@@ -9,8 +9,14 @@ import (
 // TestCreateChecksHosts: a host that no client could match is rejected.
 func TestCreateChecksHosts(t *testing.T) {
 	for host, valid := range map[string]bool{
-		"a.example": true, "*.a.example": true, "127.0.0.1": true, "::1": true,
-		"": false, " a": false, "a:2379": false, "https://a": false,
+		"a.example":   true,
+		"*.a.example": true,
+		"127.0.0.1":   true,
+		"::1":         true,
+		"":            false,
+		" a":          false,
+		"a:2379":      false,
+		"https://a":   false,
 	} {
 		err := Create(filepath.Join(t.TempDir(), "certs"), "test", []string{host}, time.Now(), time.Hour)
 		if (err == nil) != valid {

@@ -1,5 +1,6 @@
-// Package certs secures the four ports of a member. Keeper is the only constructor of TLS settings: it performs the handshakes
-// of accepted connections, dials peers, and reloads certificates, roots and the client mode. Package pki defines identities and modes.
+// Package certs secures the four ports of a member. Keeper is the only constructor of TLS settings: it performs the
+// handshakes of accepted connections, dials peers, and reloads certificates, roots and the client mode. Package pki
+// defines identities and modes.
 //
 // # Who may connect in mode Require
 //
@@ -10,18 +11,18 @@
 //
 // The peer and admin ports have no mode: they require TLS if they have a certificate.
 //
-// The name of the cluster is that in the member's own certificate. In mode Allow, the client and metrics ports also accept
-// plain text: the first byte shows which of the two a client uses. TLS sessions are not resumed, so every handshake is checked against
-// the current roots.
+// The name of the cluster is that in the member's own certificate. In mode Allow, the client and metrics ports also
+// accept plain text: the first byte shows which of the two a client uses. TLS sessions are not resumed, so every
+// handshake is checked against the current roots.
 //
 // # Reloading
 //
-// All files are taken over together, or not at all. Keeper.Reload compares their contents, because a Kubernetes Secret volume is
-// updated by replacing a symbolic link: neither names nor times show the change. It uses them only if two reads agree. Unusable
-// files are reported, and the previous ones stay in use. An expired certificate is usable: the member must keep running to load
-// its replacement.
+// All files are taken over together, or not at all. Keeper.Reload compares their contents, because a Kubernetes Secret
+// volume is updated by replacing a symbolic link: neither names nor times show the change. It uses them only if two
+// reads agree. Unusable files are reported, and the previous ones stay in use. An expired certificate is usable: the
+// member must keep running to load its replacement.
 //
-// A reload closes the connections that the new mode forbids, and peer and admin connections whose root is no longer trusted.
-// Clients with a certificate stay connected, so that a new root interrupts no request; their permissions are checked for every
-// request. The expiry of a certificate closes no connection.
+// A reload closes the connections that the new mode forbids, and peer and admin connections whose root is no longer
+// trusted. Clients with a certificate stay connected, so that a new root interrupts no request; their permissions are
+// checked for every request. The expiry of a certificate closes no connection.
 package certs

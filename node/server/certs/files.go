@@ -42,7 +42,8 @@ func (p Port) role() pki.Role {
 type Files struct {
 	// Cert holds the certificate, followed by its intermediate certificates; Key holds its private key.
 	Cert, Key string
-	// CA holds the roots for the other side's certificate. The client port may omit it: its clients then need no certificate.
+	// CA holds the roots for the other side's certificate. The client port may omit it: its clients then need no
+	// certificate.
 	CA string
 }
 
@@ -79,18 +80,24 @@ func (o Options) path(name string) string { return filepath.Join(o.Dir, name) }
 // Validate rejects incomplete and contradictory flags. It reads no file.
 func (o Options) Validate() error {
 	if o.Dir != "" && cmp.Or(o.Peer, o.Admin, o.Client) != (Files{}) {
-		return errors.New("--tls-dir holds the certificates of all ports: remove it, or the --peer-*-file, --admin-*-file and --client-*-file flags")
+		return errors.New("--tls-dir holds the certificates of all ports: " +
+			"remove it, or the --peer-*-file, --admin-*-file and --client-*-file flags")
 	}
 	for _, port := range []Port{Client, Peer, Admin} {
-		switch f := o.Files(port); {
+		f := o.Files(port)
+		switch {
 		case f.Cert != "" && f.Key == "":
-			return fmt.Errorf("--%s-cert-file is given without --%[1]s-key-file: name the file of its private key as well", port)
+			return fmt.Errorf(
+				"--%s-cert-file is given without --%[1]s-key-file: name the file of its private key as well", port)
 		case f.Cert == "" && f.Key != "":
-			return fmt.Errorf("--%s-key-file is given without --%[1]s-cert-file: name the file of the certificate as well", port)
+			return fmt.Errorf(
+				"--%s-key-file is given without --%[1]s-cert-file: name the file of the certificate as well", port)
 		case f.Cert == "" && f.CA != "":
-			return fmt.Errorf("--%s-ca-file is given without --%[1]s-cert-file and --%[1]s-key-file: a port that requires client certificates needs its own", port)
+			return fmt.Errorf("--%s-ca-file is given without --%[1]s-cert-file and --%[1]s-key-file: "+
+				"a port that requires client certificates needs its own", port)
 		case f.Cert != "" && f.CA == "" && port.role() != "":
-			return fmt.Errorf("--%s-cert-file is given without --%[1]s-ca-file: name the file with the roots that sign certificates of the role %s", port, port.role())
+			return fmt.Errorf("--%s-cert-file is given without --%[1]s-ca-file: "+
+				"name the file with the roots that sign certificates of the role %s", port, port.role())
 		}
 	}
 	return nil
@@ -109,7 +116,8 @@ type contents map[string][]byte
 
 func (c contents) equal(other contents) bool { return maps.EqualFunc(c, other, bytes.Equal) }
 
-// readStable reads all files until two reads agree, so that the result does not mix two versions. last is an earlier result.
+// readStable reads all files until two reads agree, so that the result does not mix two versions. last is an earlier
+// result.
 func (o Options) readStable(last contents) (contents, error) {
 	var lastErr error
 	for range 5 {
@@ -128,32 +136,39 @@ func (o Options) read() (contents, error) {
 		f := o.Files(port)
 		for _, file := range []struct{ kind, path string }{{"cert", f.Cert}, {"key", f.Key}, {"ca", f.CA}} {
 			if err := all.add(file.path); o.Dir != "" && errors.Is(err, fs.ErrNotExist) {
-				return nil, fmt.Errorf("--tls-dir: %w: name a directory with a member's files, such as the subdirectory %s that `raftsman certs` creates", err, DirMember)
+				return nil, fmt.Errorf("--tls-dir: %w: name a directory with a member's files, "+
+					"such as the subdirectory %s that `raftsman certs` creates", err, DirMember)
 			} else if err != nil {
-				return nil, fmt.Errorf("%s: %w: use a PEM file that this process can read", o.describe(port, file.kind, file.path), err)
+				return nil, fmt.Errorf("%s: %w: use a PEM file that this process can read",
+					o.describe(port, file.kind, file.path), err)
 			}
 		}
 	}
+
 	if o.Dir == "" {
 		return all, nil
 	}
+
 	for _, name := range pki.Files() {
 		path := o.path(name)
 		if err := all.add(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("--tls-dir: %s: %w: use a file that this process can read", path, err)
 		}
 	}
+
 	return all, nil
 }
 
 // maxFileBytes is the maximum size of a file in bytes: several times the largest bundle of authorities that is in use.
 const maxFileBytes = 1 << 20
 
-// add reads a file, unless it has been read or the path is empty. It opens only regular files, because others could block.
+// add reads a file, unless it has been read or the path is empty. It opens only regular files, because others could
+// block.
 func (c contents) add(path string) error {
 	if _, done := c[path]; done || path == "" {
 		return nil
 	}
+
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
@@ -163,6 +178,7 @@ func (c contents) add(path string) error {
 	case info.Size() > maxFileBytes:
 		return fmt.Errorf("larger than %d bytes", maxFileBytes)
 	}
+
 	data, err := os.ReadFile(path)
 	if err == nil {
 		c[path] = data

@@ -15,15 +15,15 @@ import (
 // tlsHandshakeRecord is the first byte of a TLS connection. HTTP and the peer protocol begin with a letter.
 const tlsHandshakeRecord = 0x16
 
-// firstReadBytes is enough for a short HTTP request. Closing a connection with unread data resets it, and the client might lose
-// the response that explains the refusal.
+// firstReadBytes is enough for a short HTTP request. Closing a connection with unread data resets it, and the client
+// might lose the response that explains the refusal.
 const firstReadBytes = 1024
 
-// Handshake returns the handshake of a port, a listen.Handshake. Its caller sets the deadline, and closes the connection after an
-// error. On the HTTP ports a connection with TLS is a *tls.Conn.
+// Handshake returns the handshake of a port, a listen.Handshake. Its caller sets the deadline, and closes the
+// connection after an error. On the HTTP ports a connection with TLS is a *tls.Conn.
 //
-// Clients of the metrics and admin ports are trusted only with a certificate. Their requests are short, so they need no lasting
-// place, and must not be able to keep probes out.
+// Clients of the metrics and admin ports are trusted only with a certificate. Their requests are short, so they need no
+// lasting place, and must not be able to keep probes out.
 func (k *Keeper) Handshake(port Port) func(net.Conn) (_ net.Conn, trusted bool, _ error) {
 	return func(raw net.Conn) (net.Conn, bool, error) {
 		first := make([]byte, firstReadBytes)
@@ -31,12 +31,21 @@ func (k *Keeper) Handshake(port Port) func(net.Conn) (_ net.Conn, trusted bool, 
 		if err != nil {
 			return nil, false, err // not logged: TCP health checks send no data
 		}
-		c := &conn{Conn: raw, keeper: k, port: port, unread: first[:n], secure: first[0] == tlsHandshakeRecord}
+
+		c := &conn{
+			Conn:   raw,
+			keeper: k,
+			port:   port,
+			unread: first[:n],
+			secure: first[0] == tlsHandshakeRecord,
+		}
+
 		accepted, err := k.accept(c)
 		if err != nil {
 			k.reportFailure(c, err)
 			return nil, false, err
 		}
+
 		return accepted, len(c.chain) > 0 || port == Client || port == Peer, nil
 	}
 }
@@ -46,7 +55,9 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	switch {
 	case !c.secure && p.mode == pki.ModeRequire:
 		if c.port != Peer {
-			_, _ = io.WriteString(c, "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n") // only a hint
+			// Only a hint.
+			_, _ = io.WriteString(c,
+				"HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n")
 		}
 		return nil, errPlainText
 	case !c.secure:
@@ -54,6 +65,7 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	case p.mode == pki.ModeDisable:
 		return nil, errNoTLS
 	}
+
 	server := tls.Server(c, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		c.protocols = hello.SupportedProtos
 		return p.server, nil
@@ -61,14 +73,23 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	return k.completeTLS(context.Background(), c, server, p)
 }
 
-// DialPeer connects to the peer port of another member, with TLS if the port has a certificate. It never falls back to plain text.
+// DialPeer connects to the peer port of another member, with TLS if the port has a certificate. It never falls back to
+// plain text.
 func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error) {
 	raw, err := (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
+
 	p := k.policy(Peer)
-	c := &conn{Conn: raw, keeper: k, port: Peer, dialed: true, secure: p.mode == pki.ModeRequire}
+	c := &conn{
+		Conn:   raw,
+		keeper: k,
+		port:   Peer,
+		dialed: true,
+		secure: p.mode == pki.ModeRequire,
+	}
+
 	dialed := net.Conn(c)
 	if c.secure {
 		dialed, err = k.completeTLS(ctx, c, tls.Client(c, pki.DialConfig(p.cluster, p.pair, p.roots, k.now)), p)
@@ -80,6 +101,7 @@ func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error)
 		_ = raw.Close() // it was never used
 		return nil, fmt.Errorf("TLS handshake with the peer at %s: %w", address, err)
 	}
+
 	return dialed, nil
 }
 
@@ -146,5 +168,6 @@ func (c *conn) OfferedProtocols() []string { return c.protocols }
 // peerConn is a TLS connection between members.
 type peerConn struct{ *tls.Conn }
 
-// Close sends no closing alert, which could block for seconds on a peer that hangs. The peer protocol detects truncation itself.
+// Close sends no closing alert, which could block for seconds on a peer that hangs. The peer protocol detects
+// truncation itself.
 func (c peerConn) Close() error { return c.NetConn().Close() }

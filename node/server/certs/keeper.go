@@ -14,8 +14,8 @@ import (
 // ReloadInterval is how often a member calls Keeper.Reload.
 const ReloadInterval = time.Second
 
-// Keeper holds the newest usable certificates and modes of all ports, and applies them to connections. It is safe for concurrent
-// use.
+// Keeper holds the newest usable certificates and modes of all ports, and applies them to connections. It is safe for
+// concurrent use.
 type Keeper struct {
 	options Options
 	now     func() time.Time
@@ -39,10 +39,13 @@ type version struct {
 	policies map[Port]*policy
 }
 
-// Load reads the files for the first time. The options must be valid. The error names the flag, the file and the remedy.
+// Load reads the files for the first time. The options must be valid. The error names the flag, the file and the
+// remedy.
 func Load(o Options, now func() time.Time, log logr.Logger) (*Keeper, error) {
 	k := &Keeper{options: o, now: now, log: log}
-	k.mu.conns, k.mu.plainClosed, k.mu.failures = map[*conn]struct{}{}, map[string]time.Time{}, map[Port]failures{}
+	k.mu.conns = map[*conn]struct{}{}
+	k.mu.plainClosed = map[string]time.Time{}
+	k.mu.failures = map[Port]failures{}
 	files, err := o.readStable(nil)
 	if err == nil {
 		err = k.use(files)
@@ -50,22 +53,27 @@ func Load(o Options, now func() time.Time, log logr.Logger) (*Keeper, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return k, nil
 }
 
-// Reload takes over changed files, and closes the connections that they forbid. If they cannot be used, it logs the reason once.
+// Reload takes over changed files, and closes the connections that they forbid. If they cannot be used, it logs the
+// reason once.
 func (k *Keeper) Reload() {
 	k.reloading.Lock()
 	defer k.reloading.Unlock()
+
 	inUse := k.current.Load().files
 	files, err := k.options.readStable(inUse)
 	if err == nil && !files.equal(inUse) {
 		err = k.use(files)
 	}
+
 	problem := ""
 	if err != nil {
 		problem = err.Error()
 	}
+
 	k.mu.Lock()
 	changed := problem != k.mu.problem
 	k.mu.problem = problem
@@ -82,15 +90,20 @@ func (k *Keeper) use(files contents) (err error) {
 			return err
 		}
 	}
+
 	closed := k.enforce(next)
 	if len(files) > 0 {
-		k.log.Info("loaded the certificates", "digest", next.digest, "clientMode", string(next.policies[Client].mode), "closedConnections", closed)
+		k.log.Info("loaded the certificates",
+			"digest", next.digest, "clientMode", string(next.policies[Client].mode), "closedConnections", closed)
 	}
+
 	for _, port := range []Port{Client, Peer, Admin} {
 		if warning := next.policies[port].warning(k.now()); warning != "" {
-			k.log.Info("check the certificate", "port", string(port), "file", k.options.Files(port).Cert, "warning", warning)
+			k.log.Info("check the certificate",
+				"port", string(port), "file", k.options.Files(port).Cert, "warning", warning)
 		}
 	}
+
 	return nil
 }
 
@@ -111,16 +124,18 @@ func (k *Keeper) enforce(next *version) (closed int) {
 
 func (k *Keeper) policy(port Port) *policy { return k.current.Load().policies[port] }
 
-// MayMonitor reports whether a client of the metrics port may read more than the verdict of the probes. state is nil for plain
-// text.
+// MayMonitor reports whether a client of the metrics port may read more than the verdict of the probes. state is nil
+// for plain text.
 func (k *Keeper) MayMonitor(state *tls.ConnectionState) bool {
-	return !k.policy(Metrics).needsCertificate() || state != nil && len(state.VerifiedChains) > 0
+	return !k.policy(Metrics).needsCertificate() || (state != nil && len(state.VerifiedChains) > 0)
 }
 
-// ClientScheme returns the scheme of the client URLs for a client that is connected with or without TLS. If both work, the client
-// keeps its own. Without a TLS directory the result is "": the mode cannot change, and the advertised URLs are correct.
+// ClientScheme returns the scheme of the client URLs for a client that is connected with or without TLS. If both work,
+// the client keeps its own. Without a TLS directory the result is "": the mode cannot change, and the advertised URLs
+// are correct.
 func (k *Keeper) ClientScheme(secure bool) string {
-	switch mode := k.policy(Client).mode; {
+	mode := k.policy(Client).mode
+	switch {
 	case k.options.Dir == "":
 		return ""
 	case mode == pki.ModeRequire, mode == pki.ModeAllow && secure:

@@ -73,7 +73,10 @@ func (f *fixture) as(dir string) *tls.Config {
 	if dir == DirMember {
 		files = Options{Dir: f.path("")}.Files(Peer)
 	}
-	return &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(files.Cert, files.Key))}}
+	return &tls.Config{
+		InsecureSkipVerify: true,
+		Certificates:       []tls.Certificate{must(tls.LoadX509KeyPair(files.Cert, files.Key))},
+	}
 }
 
 func anonymous() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
@@ -107,21 +110,27 @@ func TestModes(t *testing.T) {
 		mode                        string
 		plain, anonymous, certified bool
 	}{
-		{Client, "Disable", true, false, false}, {Client, "Allow\n", true, true, true}, {Client, "Require", false, false, true},
-		{Metrics, "Disable", true, true, true}, {Metrics, "Allow", true, true, true}, {Metrics, "Require", false, true, true},
-		{Peer, "Disable", false, false, true}, {Peer, "Allow", false, false, true}, {Peer, "Require", false, false, true},
-		{Admin, "Disable", false, false, true}, {Admin, "Allow", false, false, true}, {Admin, "Require", false, false, true},
+		{Client, "Disable", true, false, false}, {Client, "Allow\n", true, true, true},
+		{Client, "Require", false, false, true},
+		{Metrics, "Disable", true, true, true}, {Metrics, "Allow", true, true, true},
+		{Metrics, "Require", false, true, true},
+		{Peer, "Disable", false, false, true}, {Peer, "Allow", false, false, true},
+		{Peer, "Require", false, false, true},
+		{Admin, "Disable", false, false, true}, {Admin, "Allow", false, false, true},
+		{Admin, "Require", false, false, true},
 	} {
 		holder := DirClient
 		if role := c.port.role(); role != "" {
 			holder = string(role)
 		}
+
 		f.update(pki.FileClientMode, c.mode)
 		var got []bool
 		for _, config := range []*tls.Config{nil, anonymous(), f.as(holder)} {
 			_, err := f.connect(c.port, config)
 			got = append(got, err == nil)
 		}
+
 		if !slices.Equal(got, []bool{c.plain, c.anonymous, c.certified}) {
 			t.Errorf("%+v: accepted %v", c, got)
 		}
@@ -131,17 +140,25 @@ func TestModes(t *testing.T) {
 // TestSingleFiles: the admin port takes what it lacks from the peer port, and the metrics port follows the client port.
 func TestSingleFiles(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
-	o := Options{Peer: f.options.Files(Peer), Admin: Files{CA: other.path(pki.FileMemberCA)}, Client: f.options.Files(Client)}
+	o := Options{
+		Peer:   f.options.Files(Peer),
+		Admin:  Files{CA: other.path(pki.FileMemberCA)},
+		Client: f.options.Files(Client),
+	}
+
 	for _, o.PlainMetrics = range []bool{false, true} {
 		check(f.load(o))
-		if _, err := f.connect(Metrics, nil); (err == nil) != o.PlainMetrics || f.MayMonitor(&tls.ConnectionState{}) != o.PlainMetrics {
+		_, err := f.connect(Metrics, nil)
+		if (err == nil) != o.PlainMetrics || f.MayMonitor(&tls.ConnectionState{}) != o.PlainMetrics {
 			t.Errorf("PlainMetrics is %v: %v", o.PlainMetrics, err)
 		}
 	}
+
 	must(f.connect(Admin, other.as(DirOperator)))
 	if _, err := f.connect(Admin, f.as(DirOperator)); err == nil {
 		t.Error("the admin port trusts the peer's roots beside its own")
 	}
+
 	old := f.as(DirClient)
 	old.MaxVersion = tls.VersionTLS12
 	must(f.connect(Client, old))
@@ -150,11 +167,15 @@ func TestSingleFiles(t *testing.T) {
 func TestReloadClosesForbiddenConnections(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
 	f.update(pki.FileClientMode, "Allow")
+
 	open := map[string]net.Conn{
-		"plain client": must(f.connect(Client, nil)), "anonymous client": must(f.connect(Client, anonymous())),
-		"member": must(f.connect(Peer, f.as(DirMember))), "operator": must(f.connect(Admin, f.as(DirOperator))),
-		"client": must(f.connect(Client, f.as(DirClient))),
+		"plain client":     must(f.connect(Client, nil)),
+		"anonymous client": must(f.connect(Client, anonymous())),
+		"member":           must(f.connect(Peer, f.as(DirMember))),
+		"operator":         must(f.connect(Admin, f.as(DirOperator))),
+		"client":           must(f.connect(Client, f.as(DirClient))),
 	}
+
 	f.clock = f.clock.Add(2 * time.Hour) // expiry closes nothing
 	for i, step := range []struct {
 		file, text string
@@ -194,15 +215,21 @@ func TestReloadDuringHandshake(t *testing.T) {
 // TestDialPeerVerifies: a member does not talk to a server that is not a member of its cluster.
 func TestDialPeerVerifies(t *testing.T) {
 	f := newFixture(t)
-	for name, config := range map[string]*tls.Config{"member": f.as(DirMember), "operator": f.as(DirOperator), "another root": newFixture(t).as(DirMember)} {
+	for name, config := range map[string]*tls.Config{
+		"member":       f.as(DirMember),
+		"operator":     f.as(DirOperator),
+		"another root": newFixture(t).as(DirMember),
+	} {
 		l := must(tls.Listen("tcp", "127.0.0.1:0", config))
 		defer l.Close()
+
 		go func() {
 			if c, err := l.Accept(); err == nil {
 				_, _ = c.Read(make([]byte, 1)) // performs the handshake
 				c.Close()
 			}
 		}()
+
 		c, err := f.DialPeer(t.Context(), l.Addr().String())
 		if (err == nil) != (name == "member") {
 			t.Errorf("%s: %v", name, err)
@@ -230,17 +257,26 @@ func TestUnusableFiles(t *testing.T) {
 		f.update(c.file, c.text)
 		f.Reload()
 		_, err := Load(f.options, time.Now, f.log)
-		if s := f.Status(); s.Digest != digest || s.Problem != fmt.Sprint(err) || !strings.Contains(s.Problem, c.says) || !strings.Contains(s.Problem, f.path(c.file)) {
+		s := f.Status()
+		if s.Digest != digest || s.Problem != fmt.Sprint(err) || !strings.Contains(s.Problem, c.says) ||
+			!strings.Contains(s.Problem, f.path(c.file)) {
 			t.Errorf("%s: %+v; at a start: %v", c.file, s, err)
 		}
+
 		f.wantLogged("cannot reload", i+1)
 		must(f.connect(Client, f.as(DirClient)))
-		if f.update(c.file, good); f.Status().Problem != "" {
+		f.update(c.file, good)
+		if f.Status().Problem != "" {
 			t.Errorf("%s is restored: %+v", c.file, f.Status())
 		}
 	}
-	for says, files := range map[string]Files{"does not name a member": f.options.Files(Client), "not a regular file": {Cert: f.dir}} {
-		if err := f.load(Options{Peer: files}); !strings.Contains(fmt.Sprint(err), "--peer-cert-file") || !strings.Contains(err.Error(), says) {
+
+	for says, files := range map[string]Files{
+		"does not name a member": f.options.Files(Client),
+		"not a regular file":     {Cert: f.dir},
+	} {
+		err := f.load(Options{Peer: files})
+		if !strings.Contains(fmt.Sprint(err), "--peer-cert-file") || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v, want %q", err, says)
 		}
 	}
@@ -254,6 +290,7 @@ func TestPlainClients(t *testing.T) {
 	must(f.connectFrom(2, Client, nil)).Close()
 	must(f.connectFrom(3, Client, anonymous()))
 	must(f.connectFrom(4, Metrics, nil))
+
 	for _, want := range []string{"127.0.0.1=2 127.0.0.2=0 ", "127.0.0.1=2 "} {
 		got := ""
 		for _, c := range f.Status().PlainClients {
@@ -264,10 +301,13 @@ func TestPlainClients(t *testing.T) {
 		}
 		f.clock = f.clock.Add(plainRetention + time.Second)
 	}
+
 	for i := range byte(2 * maxPlainClients) {
 		must(f.connectFrom(10+i, Client, nil)).Close()
 	}
-	if listed, kept := len(f.Status().PlainClients), len(f.mu.plainClosed); listed != maxPlainClients || kept != maxPlainClients {
+
+	listed, kept := len(f.Status().PlainClients), len(f.mu.plainClosed)
+	if listed != maxPlainClients || kept != maxPlainClients {
 		t.Errorf("%d addresses are listed and %d kept", listed, kept)
 	}
 }
@@ -280,6 +320,7 @@ func TestFailedHandshakesAreLogged(t *testing.T) {
 		}
 		f.clock = f.clock.Add(failureLogInterval)
 	}
+
 	f.wantLogged("needs one of [spiffe://raftsman.dev/cluster/demo/member]", 2)
 	f.wantLogged(`"subject"="CN=operator"`, 2)
 	if n := f.Stats(Peer).FailedHandshakes; n != 6 {
@@ -291,13 +332,16 @@ func TestCreate(t *testing.T) {
 	f := newFixture(t)
 	must(f.connect(Admin, must(OperatorConfig(CredentialFiles(filepath.Join(f.dir, DirOperator))))))
 	key := f.read(pki.FileMemberKey)
-	if err := Create(f.dir, "demo", []string{"a"}, f.clock, time.Hour); !errors.Is(err, os.ErrExist) || f.read(pki.FileMemberKey) != key {
+	err := Create(f.dir, "demo", []string{"a"}, f.clock, time.Hour)
+	if !errors.Is(err, os.ErrExist) || f.read(pki.FileMemberKey) != key {
 		t.Errorf("over an existing set: %v", err)
 	}
 	if mode := must(os.Stat(f.path(pki.FileMemberKey))).Mode(); mode != 0o600 {
 		t.Errorf("a key has the mode %v", mode)
 	}
-	if err := Create(f.dir+"2", "a/b", []string{"a"}, f.clock, time.Hour); !strings.Contains(fmt.Sprint(err), "--cluster") {
+
+	err = Create(f.dir+"2", "a/b", []string{"a"}, f.clock, time.Hour)
+	if !strings.Contains(fmt.Sprint(err), "--cluster") {
 		t.Errorf("a name with a slash: %v", err)
 	}
 }

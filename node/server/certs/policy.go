@@ -34,25 +34,32 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	if p.mode, err = o.mode(port, c); err != nil {
 		return nil, err
 	}
+
 	cert := o.describe(port, "cert", f.Cert)
 	if p.chain, err = pki.ParseCertificates(c[f.Cert]); err != nil {
-		return nil, fmt.Errorf("%s: %w: use a PEM file with the certificate, followed by its intermediate certificates", cert, err)
+		return nil, fmt.Errorf("%s: %w: use a PEM file with the certificate, followed by its intermediate certificates",
+			cert, err)
 	}
 	if p.pair, err = tls.X509KeyPair(c[f.Cert], c[f.Key]); err != nil {
 		return nil, fmt.Errorf("%s: %w: use the PEM private key of %s", o.describe(port, "key", f.Key), err, f.Cert)
 	}
+
 	if f.CA != "" {
 		if p.roots, err = pki.ParseCertificates(c[f.CA]); err != nil {
-			return nil, fmt.Errorf("%s: %w: use the PEM certificates of the trusted roots", o.describe(port, "ca", f.CA), err)
+			return nil, fmt.Errorf("%s: %w: use the PEM certificates of the trusted roots",
+				o.describe(port, "ca", f.CA), err)
 		}
 	}
+
 	if port.role() != "" {
 		id, _ := pki.IdentityOf(p.chain[0])
 		if id.Role != pki.RoleMember {
-			return nil, fmt.Errorf("%s: the certificate does not name a member: issue it with the URI %v", cert, pki.Identity{Cluster: "NAME", Role: pki.RoleMember})
+			return nil, fmt.Errorf("%s: the certificate does not name a member: issue it with the URI %v",
+				cert, pki.Identity{Cluster: "NAME", Role: pki.RoleMember})
 		}
 		p.cluster = id.Cluster
 	}
+
 	p.server = p.serverConfig(now)
 	if o.Dir == "" && port.role() == "" {
 		p.server.MinVersion = tls.VersionTLS12 // as in etcd, for existing users of --client-cert-file
@@ -87,20 +94,29 @@ func (o Options) mode(port Port, c contents) (pki.Mode, error) {
 }
 
 func (p *policy) serverConfig(now func() time.Time) *tls.Config {
-	c := &tls.Config{MinVersion: tls.VersionTLS13, Time: now, SessionTicketsDisabled: true, Certificates: []tls.Certificate{p.pair}}
+	c := &tls.Config{
+		MinVersion:             tls.VersionTLS13,
+		Time:                   now,
+		SessionTicketsDisabled: true,
+		Certificates:           []tls.Certificate{p.pair},
+	}
 	if p.port == Client {
 		c.NextProtos = []string{"h2", "http/1.1"}
 	}
+
 	switch {
 	case p.port.role() != "":
 		c.ClientAuth = tls.RequireAnyClientCert // VerifyConnection verifies it
 		c.VerifyConnection = func(s tls.ConnectionState) error { return p.verifyRole(s.PeerCertificates, now()) }
 	case p.roots != nil:
-		c.ClientCAs, c.ClientAuth, c.VerifyConnection = pki.NewPool(p.roots), tls.VerifyClientCertIfGiven, rejectMembers
+		c.ClientCAs = pki.NewPool(p.roots)
+		c.ClientAuth = tls.VerifyClientCertIfGiven
+		c.VerifyConnection = rejectMembers
 		if p.port == Client && p.needsCertificate() {
 			c.ClientAuth = tls.RequireAndVerifyClientCert
 		}
 	}
+
 	return c
 }
 
@@ -123,7 +139,8 @@ func rejectMembers(s tls.ConnectionState) error {
 
 var (
 	errPlainText = errors.New("the port requires TLS, but the connection uses plain text")
-	errNoTLS     = errors.New("the port does not use TLS: connect in plain text, or check its certificate flags and mode")
+	errNoTLS     = errors.New(
+		"the port does not use TLS: connect in plain text, or check its certificate flags and mode")
 )
 
 // recheck returns why a connection that an earlier policy has admitted must be closed; nil if it may stay open.
@@ -144,9 +161,11 @@ func (p *policy) warning(now time.Time) string {
 	switch {
 	case p.chain == nil:
 	case now.After(p.chain[0].NotAfter):
-		return fmt.Sprintf("the certificate has expired at %s: new connections fail until it is renewed", p.chain[0].NotAfter.Format(time.RFC3339))
+		return fmt.Sprintf("the certificate has expired at %s: new connections fail until it is renewed",
+			p.chain[0].NotAfter.Format(time.RFC3339))
 	case now.Before(p.chain[0].NotBefore):
-		return fmt.Sprintf("the certificate is not valid before %s: check this machine's clock", p.chain[0].NotBefore.Format(time.RFC3339))
+		return fmt.Sprintf("the certificate is not valid before %s: check this machine's clock",
+			p.chain[0].NotBefore.Format(time.RFC3339))
 	case p.port == Peer && p.verifyRole(p.chain, now) != nil:
 		return "no valid member root has signed the certificate: members with the same roots reject it"
 	}

@@ -17,7 +17,8 @@ const (
 	// maxPlainClients bounds the list of plain-text clients. They stay in it for plainRetention after they disconnect.
 	maxPlainClients = 32
 	plainRetention  = time.Minute
-	// failureLogInterval is the minimum time between two lines about failed handshakes on one port, except at level debug.
+	// failureLogInterval is the minimum time between two lines about failed handshakes on one port, except at level
+	// debug.
 	failureLogInterval = 10 * time.Second
 )
 
@@ -25,8 +26,12 @@ const (
 func (k *Keeper) Status() *admin.TLS {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	k.expirePlainLocked()
-	now, lastSeen, open := k.now(), maps.Clone(k.mu.plainClosed), map[string]int{}
+	now := k.now()
+	lastSeen := maps.Clone(k.mu.plainClosed)
+	open := map[string]int{}
+
 	for c := range k.mu.conns {
 		if c.isPlainClient() {
 			ip := c.remoteIP()
@@ -34,10 +39,16 @@ func (k *Keeper) Status() *admin.TLS {
 			open[ip]++
 		}
 	}
+
 	status := &admin.TLS{Digest: k.current.Load().digest, Problem: k.mu.problem}
 	for _, ip := range slices.Sorted(maps.Keys(lastSeen))[:min(len(lastSeen), maxPlainClients)] {
-		status.PlainClients = append(status.PlainClients, admin.PlainClient{Address: ip, Connections: open[ip], LastSeen: lastSeen[ip]})
+		status.PlainClients = append(status.PlainClients, admin.PlainClient{
+			Address:     ip,
+			Connections: open[ip],
+			LastSeen:    lastSeen[ip],
+		})
 	}
+
 	return status
 }
 
@@ -70,8 +81,8 @@ type Stats struct {
 	// Plain and Anonymous count the open connections without TLS, and those with TLS but without a client certificate.
 	Plain, Anonymous int
 	FailedHandshakes uint64
-	// CertificateExpiry is that of the port's own certificate, RootExpiry that of the trusted root that expires last. They are
-	// zero if there is none.
+	// CertificateExpiry is that of the port's own certificate, RootExpiry that of the trusted root that expires last.
+	// They are zero if there is none.
 	CertificateExpiry, RootExpiry time.Time
 }
 
@@ -81,13 +92,16 @@ func (k *Keeper) Stats(port Port) (s Stats) {
 	if p.chain != nil {
 		s.CertificateExpiry = p.chain[0].NotAfter
 	}
+
 	for _, root := range p.roots {
 		if root.NotAfter.After(s.RootExpiry) {
 			s.RootExpiry = root.NotAfter
 		}
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	s.FailedHandshakes = k.mu.failures[port].total
 	for c := range k.mu.conns {
 		switch {
@@ -98,6 +112,7 @@ func (k *Keeper) Stats(port Port) (s Stats) {
 			s.Anonymous++
 		}
 	}
+
 	return s
 }
 
@@ -107,7 +122,8 @@ type failures struct {
 	logged time.Time
 }
 
-// reportFailure counts and logs a failed handshake. Strangers can cause it, so the rate and the length of the lines are limited.
+// reportFailure counts and logs a failed handshake. Strangers can cause it, so the rate and the length of the lines are
+// limited.
 func (k *Keeper) reportFailure(c *conn, err error) {
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, context.Canceled) {
 		return // this member has ended the handshake
@@ -122,13 +138,17 @@ func (k *Keeper) reportFailure(c *conn, err error) {
 	k.mu.failures[c.port] = f
 	k.mu.Unlock()
 
-	values := []any{"port", string(c.port), "remote", c.RemoteAddr().String(), "outgoing", c.dialed, "error", clip(err), "failures", f.total}
+	values := []any{
+		"port", string(c.port), "remote", c.RemoteAddr().String(), "outgoing", c.dialed, "error", clip(err), "failures",
+		f.total,
+	}
 	chain := c.chain
 	if invalid, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		chain = invalid.UnverifiedCertificates
 	}
 	if len(chain) > 0 {
-		values = append(values, "subject", clip(chain[0].Subject), "issuer", clip(chain[0].Issuer), "expires", chain[0].NotAfter)
+		values = append(values, "subject", clip(chain[0].Subject), "issuer", clip(chain[0].Issuer), "expires",
+			chain[0].NotAfter)
 	}
 	log.Info("handshake failed", values...)
 }

@@ -1,5 +1,6 @@
-// Package clientport serves the client port: gRPC, and on the same port HTTP with etcd's JSON gateway, probes and metrics. It
-// also serves the client requests that other members forward over the peer port, with the same checks and limits.
+// Package clientport serves the client port: gRPC, and on the same port HTTP with etcd's JSON gateway, probes and
+// metrics. It also serves the client requests that other members forward over the peer port, with the same checks and
+// limits.
 package clientport
 
 import (
@@ -46,7 +47,8 @@ const (
 	unreadTimeout = 20 * time.Second
 	// bodyTimeout is how long a client may take to send a request.
 	bodyTimeout = 20 * time.Second
-	// httpDrainTimeout is how long HTTP requests may continue when the member stops, before the gRPC server interrupts them.
+	// httpDrainTimeout is how long HTTP requests may continue when the member stops, before the gRPC server interrupts
+	// them.
 	httpDrainTimeout = time.Second
 	// jsonGrowth is how many times larger a request may be in JSON than in protobuf: base64 takes 4 bytes for 3.
 	jsonGrowth = 2
@@ -100,29 +102,47 @@ func Serve(cfg Config) (*Port, error) {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
 	}
+
 	limiter := grpclimit.New(cfg.Quota)
 	options = append(options, limiter.Options()...)
 	authorizer := &etcdapi.Authorizer{Services: cfg.Backend.services(), Log: cfg.AuditLog}
 	options = append(options, authorizer.Options()...)
 	meter := grpcmeter.Options(admission.New(cfg.Quota.Limit()), acceptedTLS{insecure.NewCredentials()})
 	p := &Port{cfg: cfg, grpc: grpc.NewServer(append(meter, options...)...)}
+
 	// Idle workers take memory, and renewals arrive on streams that stay open.
 	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
-	p.closeLeader = etcdapi.Register(etcdapi.Servers{Clients: p.grpc, Members: p.members}, cfg.Backend.services(), cfg.Limits, limiter)
+	p.closeLeader = etcdapi.Register(etcdapi.Servers{Clients: p.grpc, Members: p.members}, cfg.Backend.services(),
+		cfg.Limits, limiter)
 	healthpb.RegisterHealthServer(p.grpc, cfg.Backend.Readiness.GRPC())
+
 	handler, err := gateway.Handler(gateway.Options{
-		GRPC: p.grpc, HTTPHandler: cfg.HTTPHandler, MaxRequestBytes: int64(jsonGrowth * cfg.Limits.MaxMessageBytes()), WriteTimeout: unreadTimeout, ReadTimeout: bodyTimeout,
-		AdvertisedURLs: cfg.AdvertisedURLs,
+		GRPC:            p.grpc,
+		HTTPHandler:     cfg.HTTPHandler,
+		MaxRequestBytes: int64(jsonGrowth * cfg.Limits.MaxMessageBytes()),
+		WriteTimeout:    unreadTimeout,
+		ReadTimeout:     bodyTimeout,
+		AdvertisedURLs:  cfg.AdvertisedURLs,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("serve the JSON gateway: %w", err)
 	}
+
 	// No ReadTimeout: a watch reads from its client until it ends. The gateway has a timeout for other requests.
 	p.http = &http.Server{
-		Handler: admission.Handler(handler), ConnContext: admission.ConnContext, ReadHeaderTimeout: handshakeTimeout, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
-		HTTP2:    &http.HTTP2Config{MaxConcurrentStreams: httpStreams, MaxReadFrameSize: httpFrameBytes, MaxReceiveBufferPerConnection: httpWindow},
+		Handler:           admission.Handler(handler),
+		ConnContext:       admission.ConnContext,
+		ReadHeaderTimeout: handshakeTimeout,
+		IdleTimeout:       2 * time.Minute,
+		MaxHeaderBytes:    maxHeaderBytes,
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams:          httpStreams,
+			MaxReadFrameSize:              httpFrameBytes,
+			MaxReceiveBufferPerConnection: httpWindow,
+		},
 		ErrorLog: log.New(io.Discard, "", 0), // it would log only errors that clients cause
 	}
+
 	port := gateway.Split(cfg.Listener, handshakeTimeout)
 	p.serving.Go(port.Serve)
 	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(port.GRPC())) })
@@ -135,8 +155,8 @@ func Serve(cfg Config) (*Port, error) {
 	return p, nil
 }
 
-// drainWhenDisabled drains the port once the member rejects clients permanently. Errors alone do not move a client to another
-// member: it retries on the same connection as long as that is open.
+// drainWhenDisabled drains the port once the member rejects clients permanently. Errors alone do not move a client to
+// another member: it retries on the same connection as long as that is open.
 func (p *Port) drainWhenDisabled(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -149,7 +169,8 @@ func (p *Port) drainWhenDisabled(ctx context.Context) {
 
 // reportFailure calls OnFailure if a server has ended although the port was not stopped.
 func (p *Port) reportFailure(err error) {
-	if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
+	if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, http.ErrServerClosed) &&
+		!errors.Is(err, net.ErrClosed) {
 		p.cfg.OnFailure(fmt.Errorf("serve clients: %w", err))
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// Handshake returns the handshake of the client port. It opens the connection's account below TLS, because the HTTP server
-// needs the *tls.Conn itself.
+// Handshake returns the handshake of the client port. It opens the connection's account below TLS, because the HTTP
+// server needs the *tls.Conn itself.
 func Handshake(k *certs.Keeper, q *admission.Quota) listen.Handshake {
 	handshake := k.Handshake(certs.Client)
 	return func(raw net.Conn) (net.Conn, bool, error) {
@@ -36,5 +36,8 @@ func (a acceptedTLS) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo
 	if !ok {
 		return a.TransportCredentials.ServerHandshake(c)
 	}
-	return c, credentials.TLSInfo{State: secure.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
+	return c, credentials.TLSInfo{
+		State:          secure.ConnectionState(),
+		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
+	}, nil
 }

@@ -26,7 +26,8 @@ func Versions() health.Versions {
 	return health.Versions{Server: etcdapi.Version, Cluster: etcdapi.StorageVersion, Storage: etcdapi.StorageVersion}
 }
 
-// Backend holds the components of the member that serve the client port. It implements etcdapi.Member, KV, Auth and Maintenance.
+// Backend holds the components of the member that serve the client port. It implements etcdapi.Member, KV, Auth and
+// Maintenance.
 type Backend struct {
 	Disk       *storage.Disk
 	Runner     *runner.Runner
@@ -40,7 +41,17 @@ type Backend struct {
 
 // services returns the component that implements each of etcd's services.
 func (b Backend) services() etcdapi.Services {
-	return etcdapi.Services{Member: b, KV: b, Watch: b.Watch, Leases: b.Leases, Cluster: b.Membership, Maintenance: b, Auth: b, Logins: b.Logins, ClientScheme: b.Certs.ClientScheme}
+	return etcdapi.Services{
+		Member:       b,
+		KV:           b,
+		Watch:        b.Watch,
+		Leases:       b.Leases,
+		Cluster:      b.Membership,
+		Maintenance:  b,
+		Auth:         b,
+		Logins:       b.Logins,
+		ClientScheme: b.Certs.ClientScheme,
+	}
 }
 
 // Propose implements etcdapi.KV.
@@ -48,10 +59,12 @@ func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes i
 	if err := b.Disk.Store.CheckCost(ctx, &c.Txn); err != nil {
 		return kv.Result{}, err
 	}
+
 	maxBytes, err := b.Disk.Store.ReserveAnswer(ctx, &c.Txn, reserve)
 	if err != nil {
 		return kv.Result{}, err
 	}
+
 	res, err := b.Runner.Propose(ctx, c, maxBytes)
 	if err == nil && res.AnswerTooLarge {
 		err = &etcdapi.AppliedError{Revision: res.Revision}
@@ -98,10 +111,18 @@ func (b Backend) HashKeys(at kv.Revision) (kv.KeysHash, error) { return b.Disk.S
 
 // Status implements etcdapi.Maintenance.
 func (b Backend) Status() etcdapi.Status {
-	status, size, space := b.Runner.Status(), b.Disk.Store.Size(), b.Disk.Space
+	status := b.Runner.Status()
+	size := b.Disk.Store.Size()
+	space := b.Disk.Space
+
 	return etcdapi.Status{
-		DBSize: size, DBSizeQuota: size + max(space.Free()-space.LowBound(), 0), NoSpace: status.Space.Low,
-		Leader: uint64(status.Leader), Index: uint64(status.Commit), Applied: uint64(status.Applied), Learner: status.Suffrage(status.Self) == raft.SuffrageLearner,
+		DBSize:      size,
+		DBSizeQuota: size + max(space.Free()-space.LowBound(), 0),
+		NoSpace:     status.Space.Low,
+		Leader:      uint64(status.Leader),
+		Index:       uint64(status.Commit),
+		Applied:     uint64(status.Applied),
+		Learner:     status.Suffrage(status.Self) == raft.SuffrageLearner,
 	}
 }
 
@@ -109,7 +130,10 @@ func (b Backend) Status() etcdapi.Status {
 func (b Backend) Header() etcdapi.Header {
 	status := b.Runner.Status()
 	return etcdapi.Header{
-		ClusterID: uint64(b.Membership.Local.Cluster()), MemberID: uint64(status.Self), Term: uint64(status.Term), Revision: b.Disk.Store.Revision(),
+		ClusterID: uint64(b.Membership.Local.Cluster()),
+		MemberID:  uint64(status.Self),
+		Term:      uint64(status.Term),
+		Revision:  b.Disk.Store.Revision(),
 	}
 }
 

@@ -21,18 +21,30 @@ func (a *Authorizer) audit(ctx context.Context, method string, request any, err 
 	if err != nil {
 		result = status.Convert(toStatus(err)).Message()
 	}
-	line := []any{"caller", cmp.Or(callerOf(ctx).Name, certificateUser(ctx), "anonymous"), "remote", remote, "call", method, "result", result}
+
+	line := []any{
+		"caller",
+		cmp.Or(callerOf(ctx).Name, certificateUser(ctx), "anonymous"),
+		"remote",
+		remote,
+		"call",
+		method,
+		"result",
+		result,
+	}
+
 	if target := auditTarget(request); target != "" {
 		line = append(line, "target", target)
 	}
 	if FromMember(ctx) {
 		line = append(line, "forwarded", true)
 	}
+
 	a.Log.Info("audit", line...)
 }
 
-// auditTarget describes the object of a request. It selects single fields, so that no password is logged, and shortens them,
-// because refused callers choose them, too.
+// auditTarget describes the object of a request. It selects single fields, so that no password is logged, and shortens
+// them, because refused callers choose them, too.
 func auditTarget(request any) string {
 	switch r := request.(type) {
 	case *pb.AuthUserGrantRoleRequest:
@@ -40,7 +52,8 @@ func auditTarget(request any) string {
 	case *pb.AuthUserRevokeRoleRequest:
 		return fmt.Sprintf("%.400s %.400s", r.GetName(), r.GetRole())
 	case *pb.AuthRoleGrantPermissionRequest:
-		return fmt.Sprintf("%.400s %v %.400q %.400q", r.GetName(), r.GetPerm().GetPermType(), r.GetPerm().GetKey(), r.GetPerm().GetRangeEnd())
+		return fmt.Sprintf("%.400s %v %.400q %.400q",
+			r.GetName(), r.GetPerm().GetPermType(), r.GetPerm().GetKey(), r.GetPerm().GetRangeEnd())
 	case *pb.AuthRoleRevokePermissionRequest:
 		return fmt.Sprintf("%.400s %.400q %.400q", r.GetRole(), r.GetKey(), r.GetRangeEnd())
 	case *pb.MemberAddRequest:

@@ -21,7 +21,9 @@ type authServer struct {
 }
 
 // permissionTypes are etcd's types in the order of auth.Access, which begins at 1.
-var permissionTypes = []authpb.Permission_Type{authpb.Permission_READ, authpb.Permission_WRITE, authpb.Permission_READWRITE}
+var permissionTypes = []authpb.Permission_Type{
+	authpb.Permission_READ, authpb.Permission_WRITE, authpb.Permission_READWRITE,
+}
 
 // header returns the header of a response about authentication. As in etcd, it has the store's newest revision.
 func (s *authServer) header() *pb.ResponseHeader { return header(s.b, s.b.Header().Revision) }
@@ -43,7 +45,8 @@ func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHea
 	return header(s.b, res.Revision), err
 }
 
-// hashIf hashes a password before it enters the log. The field hashedPassword of requests is internal to etcd and ignored.
+// hashIf hashes a password before it enters the log. The field hashedPassword of requests is internal to etcd and
+// ignored.
 func (s *authServer) hashIf(ctx context.Context, needed bool, password string) (string, error) {
 	if !needed {
 		return "", nil
@@ -51,8 +54,8 @@ func (s *authServer) hashIf(ctx context.Context, needed bool, password string) (
 	return s.b.Logins.Hash(ctx, password)
 }
 
-// Authenticate returns a token. Clients with a configured user call it first, and continue without a token if authentication is
-// disabled. Learners serve it, so that such clients can ask for their status.
+// Authenticate returns a token. Clients with a configured user call it first, and continue without a token if
+// authentication is disabled. Learners serve it, so that such clients can ask for their status.
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	if err := s.b.Serving(); err != nil && !errors.Is(err, outcome.ErrLearner) {
 		return nil, err
@@ -94,12 +97,20 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	if err != nil {
 		return nil, err
 	}
-	h, err := s.change(ctx, auth.Change{Op: auth.AddUser, User: r.GetName(), Hash: hash, NoPassword: r.GetOptions().GetNoPassword()})
+	h, err := s.change(ctx, auth.Change{
+		Op:         auth.AddUser,
+		User:       r.GetName(),
+		Hash:       hash,
+		NoPassword: r.GetOptions().GetNoPassword(),
+	})
 	return &pb.AuthUserAddResponse{Header: h}, err
 }
 
 // UserChangePassword sets a password. As in etcd, the user cannot log in if it is empty.
-func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
+func (s *authServer) UserChangePassword(
+	ctx context.Context,
+	r *pb.AuthUserChangePasswordRequest,
+) (*pb.AuthUserChangePasswordResponse, error) {
 	hash, err := s.hashIf(ctx, r.GetPassword() != "", r.GetPassword())
 	if err != nil {
 		return nil, err
@@ -115,13 +126,19 @@ func (s *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest
 }
 
 // UserGrantRole grants a role to a user.
-func (s *authServer) UserGrantRole(ctx context.Context, r *pb.AuthUserGrantRoleRequest) (*pb.AuthUserGrantRoleResponse, error) {
+func (s *authServer) UserGrantRole(
+	ctx context.Context,
+	r *pb.AuthUserGrantRoleRequest,
+) (*pb.AuthUserGrantRoleResponse, error) {
 	h, err := s.change(ctx, auth.Change{Op: auth.GrantRole, User: r.GetUser(), Role: r.GetRole()})
 	return &pb.AuthUserGrantRoleResponse{Header: h}, err
 }
 
 // UserRevokeRole revokes a role from a user.
-func (s *authServer) UserRevokeRole(ctx context.Context, r *pb.AuthUserRevokeRoleRequest) (*pb.AuthUserRevokeRoleResponse, error) {
+func (s *authServer) UserRevokeRole(
+	ctx context.Context,
+	r *pb.AuthUserRevokeRoleRequest,
+) (*pb.AuthUserRevokeRoleResponse, error) {
 	h, err := s.change(ctx, auth.Change{Op: auth.RevokeRole, User: r.GetName(), Role: r.GetRole()})
 	return &pb.AuthUserRevokeRoleResponse{Header: h}, err
 }
@@ -139,17 +156,27 @@ func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 }
 
 // RoleGrantPermission adds a permission to a role, or replaces the one with the same key and range end.
-func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
+func (s *authServer) RoleGrantPermission(
+	ctx context.Context,
+	r *pb.AuthRoleGrantPermissionRequest,
+) (*pb.AuthRoleGrantPermissionResponse, error) {
 	if r.GetPerm() == nil {
 		return nil, rpctypes.ErrGRPCPermissionNotGiven
 	}
-	p := auth.Permission{Access: auth.Access(slices.Index(permissionTypes, r.Perm.GetPermType()) + 1), Key: string(r.Perm.GetKey()), End: string(r.Perm.GetRangeEnd())}
+	p := auth.Permission{
+		Access: auth.Access(slices.Index(permissionTypes, r.Perm.GetPermType()) + 1),
+		Key:    string(r.Perm.GetKey()),
+		End:    string(r.Perm.GetRangeEnd()),
+	}
 	h, err := s.change(ctx, auth.Change{Op: auth.GrantPermission, Role: r.GetName(), Permission: p})
 	return &pb.AuthRoleGrantPermissionResponse{Header: h}, err
 }
 
 // RoleRevokePermission removes the permission with exactly this key and range end.
-func (s *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (*pb.AuthRoleRevokePermissionResponse, error) {
+func (s *authServer) RoleRevokePermission(
+	ctx context.Context,
+	r *pb.AuthRoleRevokePermissionRequest,
+) (*pb.AuthRoleRevokePermissionResponse, error) {
 	p := auth.Permission{Key: string(r.GetKey()), End: string(r.GetRangeEnd())}
 	h, err := s.change(ctx, auth.Change{Op: auth.RevokePermission, Role: r.GetRole(), Permission: p})
 	return &pb.AuthRoleRevokePermissionResponse{Header: h}, err
@@ -166,6 +193,7 @@ func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb
 	if err != nil {
 		return nil, err
 	}
+
 	u := state.User(r.GetName())
 	if u == nil {
 		return nil, auth.ErrUserNotFound
@@ -184,18 +212,26 @@ func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb
 	if err != nil {
 		return nil, err
 	}
+
 	role := state.Role(r.GetRole())
 	if role == nil {
 		return nil, auth.ErrRoleNotFound
 	}
+
 	all := role.Permissions
 	if role.Name == auth.Root {
 		all = []auth.Permission{{Access: auth.Read | auth.Write, End: "\x00"}} // as in etcd
 	}
+
 	out := &pb.AuthRoleGetResponse{Header: s.header()}
 	for _, p := range all {
-		out.Perm = append(out.Perm, &authpb.Permission{PermType: permissionTypes[p.Access-1], Key: []byte(p.Key), RangeEnd: []byte(p.End)})
+		out.Perm = append(out.Perm, &authpb.Permission{
+			PermType: permissionTypes[p.Access-1],
+			Key:      []byte(p.Key),
+			RangeEnd: []byte(p.End),
+		})
 	}
+
 	return out, nil
 }
 

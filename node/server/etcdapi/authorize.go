@@ -22,7 +22,12 @@ func (a *Authorizer) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(a.unary), grpc.ChainStreamInterceptor(a.stream)}
 }
 
-func (a *Authorizer) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (response any, err error) {
+func (a *Authorizer) unary(
+	ctx context.Context,
+	request any,
+	info *grpc.UnaryServerInfo,
+	handle grpc.UnaryHandler,
+) (response any, err error) {
 	rule := ruleFor(info.FullMethod, request)
 	if ctx, err = a.admit(ctx, rule.callers); err == nil {
 		response, err = handle(ctx, request)
@@ -33,7 +38,12 @@ func (a *Authorizer) unary(ctx context.Context, request any, info *grpc.UnarySer
 	return response, err
 }
 
-func (a *Authorizer) stream(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+func (a *Authorizer) stream(
+	server any,
+	s grpc.ServerStream,
+	info *grpc.StreamServerInfo,
+	handle grpc.StreamHandler,
+) error {
 	rule := ruleFor(info.FullMethod, nil)
 	ctx, err := a.admit(s.Context(), rule.callers)
 	if err == nil {
@@ -53,16 +63,19 @@ func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Contex
 	case probes:
 		return ctx, nil
 	}
+
 	caller, err := a.Services.identify(ctx)
 	if caller != (auth.Caller{}) {
 		ctx = context.WithValue(ctx, callerKey{}, caller)
 	}
+
 	switch {
 	case err != nil, allowed == anyCaller:
 		return ctx, err
 	case allowed == anyUser:
 		return ctx, a.Services.authorize(ctx, func(auth.Rights) error { return nil })
 	}
+
 	return ctx, a.Services.authorize(ctx, auth.Rights.CheckRoot)
 }
 
@@ -83,8 +96,8 @@ func (b *Services) authorize(ctx context.Context, permits func(auth.Rights) erro
 	return b.confirmRefusal(ctx, func() error { return check(ctx, b.AuthState(), permits) })
 }
 
-// confirmRefusal calls try. If that refuses the caller, it catches up and calls it once more: this member may not have applied
-// a grant that another member has already acknowledged.
+// confirmRefusal calls try. If that refuses the caller, it catches up and calls it once more: this member may not have
+// applied a grant that another member has already acknowledged.
 func (b *Services) confirmRefusal(ctx context.Context, try func() error) error {
 	if err := try(); err == nil || !auth.IsRefusal(err) {
 		return err
@@ -95,8 +108,9 @@ func (b *Services) confirmRefusal(ctx context.Context, try func() error) error {
 	return try()
 }
 
-// propose replicates a client's command and returns its result or its error. The store checks the permissions when it applies
-// the command. The check here keeps refused commands out of the log, and precedes the size checks, which read the keys.
+// propose replicates a client's command and returns its result or its error. The store checks the permissions when it
+// applies the command. The check here keeps refused commands out of the log, and precedes the size checks, which read
+// the keys.
 //
 // While authentication is disabled, the caller of a request is not identified, and its command has none. If
 // authentication is enabled before the command is applied, it does nothing, and is proposed again with its caller.
@@ -109,6 +123,7 @@ func (b *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes
 		if err != nil {
 			return kv.Result{}, err
 		}
+
 		res, err := b.Propose(ctx, c, reserve)
 		if err != nil {
 			return res, err

@@ -15,7 +15,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// laggingMember has applied state, and applies committed at its next barrier, read or write. Its users may do everything.
+// laggingMember has applied state, and applies committed at its next barrier, read or write. Its users may do
+// everything.
 type laggingMember struct {
 	Services
 	state, committed *auth.State
@@ -46,13 +47,19 @@ func authDisabled() Auth { return &laggingMember{state: auth.New(), committed: a
 // TestRequestsDuringAuthChanges also covers etcd issue 22065: the store is not accessed for a refused caller.
 func TestRequestsDuringAuthChanges(t *testing.T) {
 	enabled := func(roles ...auth.Role) *auth.State {
-		s, err := auth.New().Apply(&auth.Change{Op: auth.SetManaged, Managed: auth.Managed{Prefix: "u", Enabled: true, Roles: roles}})
+		s, err := auth.New().Apply(&auth.Change{
+			Op:      auth.SetManaged,
+			Managed: auth.Managed{Prefix: "u", Enabled: true, Roles: roles},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return s
 	}
-	off, without, with := auth.New(), enabled(), enabled(auth.Role{Name: "u"})
+
+	off := auth.New()
+	without := enabled()
+	with := enabled(auth.Role{Name: "u"})
 	read, write := (*Services).read, (*Services).propose
 	compact := func(b *Services, ctx context.Context, _ kv.Command, _ func(int) error) (kv.Result, error) {
 		_, err := (&kvServer{b: *b}).Compact(ctx, &pb.CompactionRequest{})
@@ -62,6 +69,7 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 		_, err := (&clusterServer{b: *b}).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 		return kv.Result{}, err
 	}
+
 	for name, c := range map[string]struct {
 		request          func(*Services, context.Context, kv.Command, func(int) error) (kv.Result, error)
 		state, committed *auth.State
@@ -82,7 +90,8 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 		"refused read":              {read, without, without, nil, auth.ErrDenied},
 	} {
 		m := &laggingMember{state: c.state, committed: c.committed}
-		_, err := c.request(m.services(), context.WithValue(t.Context(), callerKey{}, auth.Caller{Name: "u"}), kv.Command{}, nil)
+		_, err := c.request(m.services(), context.WithValue(t.Context(), callerKey{}, auth.Caller{Name: "u"}),
+			kv.Command{}, nil)
 		if !errors.Is(err, c.err) || !slices.Equal(m.accesses, c.accesses) {
 			t.Errorf("%s: %v after %q, want %v after %q", name, err, m.accesses, c.err, c.accesses)
 		}
@@ -94,6 +103,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 	server := grpc.NewServer()
 	defer server.Stop()
 	defer Register(server, *new(laggingMember).services(), Limits{}, nil)()
+
 	healthpb.RegisterHealthServer(server, healthpb.UnimplementedHealthServer{})
 	unused := maps.Clone(rules)
 	for service, info := range server.GetServiceInfo() {
@@ -105,6 +115,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 			delete(unused, method)
 		}
 	}
+
 	if len(unused) > 0 {
 		t.Errorf("rules for methods that are not registered: %v", unused)
 	}
@@ -115,7 +126,8 @@ func TestMethodWithoutRuleIsRefused(t *testing.T) {
 	a := &Authorizer{Services: Services{Auth: authDisabled()}}
 	handle := func(context.Context, any) (any, error) { return nil, nil }
 	for method, want := range map[string]error{"/etcdserverpb.KV/Put": nil, "etcdserverpb.KV/Put": auth.ErrDenied} {
-		if _, err := a.unary(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method}, handle); !errors.Is(err, want) {
+		_, err := a.unary(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method}, handle)
+		if !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", method, err, want)
 		}
 	}

@@ -25,13 +25,14 @@ func callerOf(ctx context.Context) auth.Caller {
 	return caller
 }
 
-// identify returns the caller of a request: the user of its token, or without a token the user of its certificate. It also runs
-// while authentication is disabled, which may change before the request ends. An invalid token is no error here: its caller
-// matches no user.
+// identify returns the caller of a request: the user of its token, or without a token the user of its certificate. It
+// also runs while authentication is disabled, which may change before the request ends. An invalid token is no error
+// here: its caller matches no user.
 func (b *Services) identify(ctx context.Context) (auth.Caller, error) {
 	if FromMember(ctx) {
 		return forwardedCaller(ctx), nil
 	}
+
 	tokens := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
 	if len(tokens) == 0 {
 		tokens = metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameSwagger)
@@ -39,6 +40,7 @@ func (b *Services) identify(ctx context.Context) (auth.Caller, error) {
 	if len(tokens) == 0 {
 		return auth.Caller{Name: certificateUser(ctx)}, nil
 	}
+
 	token := strings.TrimPrefix(tokens[0], "Bearer ")
 	caller, err := b.Logins.Verify(b.AuthState(), token)
 	if errors.Is(err, login.ErrNewer) {
@@ -47,11 +49,12 @@ func (b *Services) identify(ctx context.Context) (auth.Caller, error) {
 		}
 		caller, _ = b.Logins.Verify(b.AuthState(), token)
 	}
+
 	return caller, nil
 }
 
-// certificateUser returns the user that the connection's verified certificate names, or "". For a call of the JSON gateway,
-// that is the connection of the HTTP client.
+// certificateUser returns the user that the connection's verified certificate names, or "". For a call of the JSON
+// gateway, that is the connection of the HTTP client.
 func certificateUser(ctx context.Context) string {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
@@ -61,14 +64,15 @@ func certificateUser(ctx context.Context) string {
 	return ""
 }
 
-// forwardedCallerKey is the metadata key for the caller of a forwarded request: its number (8 bytes, big-endian), then its name.
-// It is ignored on the client port.
+// forwardedCallerKey is the metadata key for the caller of a forwarded request: its number (8 bytes, big-endian), then
+// its name. It is ignored on the client port.
 const forwardedCallerKey = "raftsman-caller-bin"
 
 // withForwardedCaller returns the context in which a request is forwarded to the leader.
 func withForwardedCaller(ctx context.Context) context.Context {
 	caller := callerOf(ctx)
-	return metadata.AppendToOutgoingContext(ctx, forwardedCallerKey, string(binary.BigEndian.AppendUint64(nil, caller.Number))+caller.Name)
+	return metadata.AppendToOutgoingContext(ctx, forwardedCallerKey,
+		string(binary.BigEndian.AppendUint64(nil, caller.Number))+caller.Name)
 }
 
 func forwardedCaller(ctx context.Context) auth.Caller {

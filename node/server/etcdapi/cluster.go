@@ -21,26 +21,33 @@ type clusterServer struct {
 	leader *leaderConn
 }
 
-// MemberAdd adds the unjoined member that responds at one of the peer URLs. It always adds a learner: a new voter without
-// data would reduce the cluster's fault tolerance.
+// MemberAdd adds the unjoined member that responds at one of the peer URLs. It always adds a learner: a new voter
+// without data would reduce the cluster's fault tolerance.
 func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	if !r.GetIsLearner() {
-		return nil, status.Error(codes.FailedPrecondition, "raftsman: a member is added as a learner and promoted once it has caught up: use member add --learner, then member promote")
+		return nil, status.Error(
+			codes.FailedPrecondition, "raftsman: a member is added as a learner and promoted once it has caught up: "+
+				"use member add --learner, then member promote")
 	}
 	add := func() (*pb.MemberAddResponse, error) {
 		m, all, err := s.b.Cluster.Add(ctx, r.GetPeerURLs())
 		return &pb.MemberAddResponse{Header: s.header(), Member: toMember(m), Members: toMembers(all)}, err
 	}
-	return serveOrForward(ctx, s.leader, notRepeatable, add, remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberAdd))
+	return serveOrForward(ctx, s.leader, notRepeatable,
+		add, remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberAdd))
 }
 
 // MemberPromote turns a learner that has caught up into a voter.
-func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
+func (s *clusterServer) MemberPromote(
+	ctx context.Context,
+	r *pb.MemberPromoteRequest,
+) (*pb.MemberPromoteResponse, error) {
 	promote := func() (*pb.MemberPromoteResponse, error) {
 		all, err := s.b.Promote(ctx, raft.MemberID(r.GetID()))
 		return &pb.MemberPromoteResponse{Header: s.header(), Members: toMembers(all)}, err
 	}
-	return serveOrForward(ctx, s.leader, notRepeatable, promote, remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberPromote))
+	return serveOrForward(ctx, s.leader, notRepeatable, promote,
+		remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberPromote))
 }
 
 // MemberUpdate changes a member's peer URL.
@@ -49,11 +56,12 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 		all, err := s.b.Move(ctx, raft.MemberID(r.GetID()), r.GetPeerURLs())
 		return &pb.MemberUpdateResponse{Header: s.header(), Members: toMembers(all)}, err
 	}
-	return serveOrForward(ctx, s.leader, notRepeatable, update, remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberUpdate))
+	return serveOrForward(ctx, s.leader, notRepeatable, update,
+		remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberUpdate))
 }
 
-// MemberRemove removes a member. If that is the leader, it steps down before its response reaches a follower that has forwarded
-// the request. The follower then finds the result in the next leader's membership.
+// MemberRemove removes a member. If that is the leader, it steps down before its response reaches a follower that has
+// forwarded the request. The follower then finds the result in the next leader's membership.
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
 	id := raft.MemberID(r.GetID())
 	remove := func() (*pb.MemberRemoveResponse, error) {
@@ -61,10 +69,12 @@ func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequ
 		return &pb.MemberRemoveResponse{Header: s.header(), Members: toMembers(all)}, err
 	}
 	_, wasMember := s.b.Members().Find(id)
-	out, err := serveOrForward(ctx, s.leader, notRepeatable, remove, remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberRemove))
+	out, err := serveOrForward(ctx, s.leader, notRepeatable, remove,
+		remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberRemove))
 	if !wasMember || !errors.Is(err, rpctypes.ErrGRPCLeaderChanged) || s.b.CatchUp(ctx) != nil {
 		return out, err
 	}
+
 	all := s.b.Members()
 	if _, isMember := all.Find(id); isMember {
 		return out, err
@@ -82,6 +92,7 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 			return nil, err
 		}
 	}
+
 	members := toMembers(s.b.Members())
 	if caller, ok := peer.FromContext(ctx); ok && s.b.ClientScheme != nil {
 		_, secure := caller.AuthInfo.(credentials.TLSInfo)
@@ -89,6 +100,7 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 			m.ClientURLs = withScheme(m.ClientURLs, s.b.ClientScheme(secure))
 		}
 	}
+
 	return &pb.MemberListResponse{Header: s.header(), Members: members}, nil
 }
 
@@ -108,8 +120,11 @@ func (s *clusterServer) header() *pb.ResponseHeader { return header(s.b, 0) }
 
 func toMember(m raft.Member) *pb.Member {
 	return &pb.Member{
-		ID: uint64(m.ID), Name: m.Name, PeerURLs: []string{"http://" + m.PeerAddress}, ClientURLs: m.ClientURLs,
-		IsLearner: m.Suffrage == raft.SuffrageLearner || m.Suffrage == raft.SuffrageIncoming,
+		ID:         uint64(m.ID),
+		Name:       m.Name,
+		PeerURLs:   []string{"http://" + m.PeerAddress},
+		ClientURLs: m.ClientURLs,
+		IsLearner:  m.Suffrage == raft.SuffrageLearner || m.Suffrage == raft.SuffrageIncoming,
 	}
 }
 

@@ -21,16 +21,25 @@ func fromRange(r *pb.RangeRequest) (*kv.RangeRequest, error) {
 	case !orderExists || !targetExists:
 		return nil, rpctypes.ErrGRPCInvalidSortOption
 	}
+
 	q := &kv.RangeRequest{ // the store numbers sort orders and targets like etcd
-		Key: r.GetKey(), End: r.GetRangeEnd(), Limit: r.GetLimit(), Revision: kv.Revision(r.GetRevision()),
-		Order: kv.SortOrder(r.GetSortOrder()), Target: kv.SortTarget(r.GetSortTarget()),
-		KeysOnly: r.GetKeysOnly(), CountOnly: r.GetCountOnly(),
-		MinMod: kv.Revision(r.GetMinModRevision()), MaxMod: kv.Revision(r.GetMaxModRevision()),
-		MinCreate: kv.Revision(r.GetMinCreateRevision()), MaxCreate: kv.Revision(r.GetMaxCreateRevision()),
+		Key:       r.GetKey(),
+		End:       r.GetRangeEnd(),
+		Limit:     r.GetLimit(),
+		Revision:  kv.Revision(r.GetRevision()),
+		Order:     kv.SortOrder(r.GetSortOrder()),
+		Target:    kv.SortTarget(r.GetSortTarget()),
+		KeysOnly:  r.GetKeysOnly(),
+		CountOnly: r.GetCountOnly(),
+		MinMod:    kv.Revision(r.GetMinModRevision()),
+		MaxMod:    kv.Revision(r.GetMaxModRevision()),
+		MinCreate: kv.Revision(r.GetMinCreateRevision()),
+		MaxCreate: kv.Revision(r.GetMaxCreateRevision()),
 	}
 	if q.Target == kv.SortByKey && q.Order == kv.SortAscend {
 		q.Order = kv.SortNone // keys are read in this order anyway, and without a sort the read can stop at the limit
 	}
+
 	return q, nil
 }
 
@@ -44,8 +53,12 @@ func fromPut(r *pb.PutRequest) (*kv.PutRequest, error) {
 		return nil, rpctypes.ErrGRPCLeaseProvided
 	}
 	return &kv.PutRequest{
-		Key: r.GetKey(), Value: r.GetValue(), Lease: r.GetLease(), PrevKV: r.GetPrevKv(),
-		IgnoreValue: r.GetIgnoreValue(), IgnoreLease: r.GetIgnoreLease(),
+		Key:         r.GetKey(),
+		Value:       r.GetValue(),
+		Lease:       r.GetLease(),
+		PrevKV:      r.GetPrevKv(),
+		IgnoreValue: r.GetIgnoreValue(),
+		IgnoreLease: r.GetIgnoreLease(),
 	}, nil
 }
 
@@ -63,6 +76,7 @@ func fromTxn(r *pb.TxnRequest, remaining int) (t kv.Txn, err error) {
 	if ops > remaining {
 		return t, rpctypes.ErrGRPCTooManyOps
 	}
+
 	for _, c := range r.GetCompare() {
 		if len(c.GetKey()) == 0 {
 			return t, rpctypes.ErrGRPCEmptyKey
@@ -71,9 +85,11 @@ func fromTxn(r *pb.TxnRequest, remaining int) (t kv.Txn, err error) {
 			t.Compares = append(t.Compares, q)
 		}
 	}
+
 	if t.Success, err = fromOps(r.GetSuccess(), remaining-ops); err != nil {
 		return t, err
 	}
+
 	t.Failure, err = fromOps(r.GetFailure(), remaining-ops)
 	return t, err
 }
@@ -94,23 +110,37 @@ func fromOps(ops []*pb.RequestOp, remaining int) (all []kv.Op, err error) {
 		default:
 			err = rpctypes.ErrGRPCKeyNotFound // an empty operation: the same error as in etcd
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		all = append(all, to)
 	}
 	return all, nil
 }
 
 // fromCompare converts a compare. ok is false if the compare always succeeds. As in etcd, an unknown target equals the
-// value that it is compared with. A compare with an unknown result succeeds, except for the value of a key that does not
-// exist.
+// value that it is compared with. A compare with an unknown result succeeds, except for the value of a key that does
+// not exist.
 func fromCompare(c *pb.Compare) (q kv.Compare, ok bool) {
 	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known { // no key has version 0
-		return kv.Compare{Key: c.GetKey(), End: c.GetRangeEnd(), Target: kv.CompareVersion, Result: kv.CompareNotEqual}, c.GetTarget() == pb.Compare_VALUE
+		return kv.Compare{
+			Key:    c.GetKey(),
+			End:    c.GetRangeEnd(),
+			Target: kv.CompareVersion,
+			Result: kv.CompareNotEqual,
+		}, c.GetTarget() == pb.Compare_VALUE
 	}
+
 	// The store numbers targets and results like etcd.
-	q = kv.Compare{Key: c.GetKey(), End: c.GetRangeEnd(), Target: kv.CompareTarget(c.GetTarget()), Result: kv.CompareResult(c.GetResult())}
+	q = kv.Compare{
+		Key:    c.GetKey(),
+		End:    c.GetRangeEnd(),
+		Target: kv.CompareTarget(c.GetTarget()),
+		Result: kv.CompareResult(c.GetResult()),
+	}
+
 	switch c.GetTarget() {
 	case pb.Compare_VERSION:
 		q.Number = c.GetVersion()
@@ -125,6 +155,7 @@ func fromCompare(c *pb.Compare) (q kv.Compare, ok bool) {
 	default: // no key has version -1
 		return kv.Compare{Key: q.Key, End: q.End, Target: kv.CompareVersion, Number: -1}, q.Result != kv.CompareEqual
 	}
+
 	return q, true
 }
 
@@ -133,8 +164,12 @@ func toKeyValue(x *kv.KeyValue) *mvccpb.KeyValue {
 		return nil
 	}
 	return &mvccpb.KeyValue{
-		Key: x.Key, Value: x.Value, CreateRevision: int64(x.CreateRevision),
-		ModRevision: int64(x.ModRevision), Version: x.Version, Lease: x.Lease,
+		Key:            x.Key,
+		Value:          x.Value,
+		CreateRevision: int64(x.CreateRevision),
+		ModRevision:    int64(x.ModRevision),
+		Version:        x.Version,
+		Lease:          x.Lease,
 	}
 }
 
@@ -168,11 +203,12 @@ func toTxn(r *kv.Result, h *pb.ResponseHeader) *pb.TxnResponse {
 
 // wrote reports whether an operation, or one that is nested in it, changed the store.
 func wrote(r kv.OpResult) bool {
-	return r.Put != nil || r.Delete != nil && r.Delete.Deleted > 0 || r.Txn != nil && slices.ContainsFunc(r.Txn.Responses, wrote)
+	return r.Put != nil || (r.Delete != nil && r.Delete.Deleted > 0) ||
+		(r.Txn != nil && slices.ContainsFunc(r.Txn.Responses, wrote))
 }
 
-// txnConverter converts the results of a transaction's operations, in order. As in etcd, the header of an operation has only a
-// revision: the store's revision after this operation. The header of a nested transaction is empty.
+// txnConverter converts the results of a transaction's operations, in order. As in etcd, the header of an operation has
+// only a revision: the store's revision after this operation. The header of a nested transaction is empty.
 type txnConverter struct {
 	now, end kv.Revision // the store's revision after the operations so far, and after the transaction
 }
@@ -198,7 +234,9 @@ func (t *txnConverter) op(r *kv.OpResult) *pb.ResponseOp {
 	case r.Put != nil:
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: toPut(r.Put, t.header())}}
 	case r.Delete != nil:
-		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: toDelete(r.Delete, t.header())}}
+		return &pb.ResponseOp{
+			Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: toDelete(r.Delete, t.header())},
+		}
 	}
 	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: t.txn(r.Txn, &pb.ResponseHeader{})}}
 }

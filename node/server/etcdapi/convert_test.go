@@ -33,7 +33,8 @@ func TestUnknownCompares(t *testing.T) {
 		if c.want == nil || !ok {
 			continue
 		}
-		if got.Target != c.want.Target || got.Result != c.want.Result || got.Number != c.want.Number || string(got.Key) != "k" {
+		if got.Target != c.want.Target || got.Result != c.want.Result || got.Number != c.want.Number ||
+			string(got.Key) != "k" {
 			t.Errorf("target %d, result %d: %+v, want %+v", c.target, c.result, got, *c.want)
 		}
 	}
@@ -41,7 +42,14 @@ func TestUnknownCompares(t *testing.T) {
 
 // TestKeysOnlyReturnsMetadata: a range with keys_only returns all metadata of the keys, as etcd documents it.
 func TestKeysOnlyReturnsMetadata(t *testing.T) {
-	found := &kv.RangeResult{KVs: []kv.KeyValue{{Key: []byte("k"), Lease: 7, Version: 2, ModRevision: 5, CreateRevision: 4}}}
+	found := &kv.RangeResult{KVs: []kv.KeyValue{{
+		Key:            []byte("k"),
+		Lease:          7,
+		Version:        2,
+		ModRevision:    5,
+		CreateRevision: 4,
+	}}}
+
 	nested := &kv.Result{Succeeded: true, Responses: []kv.OpResult{{Range: found}}}
 	got := toTxn(&kv.Result{Responses: []kv.OpResult{{Txn: nested}}}, &pb.ResponseHeader{})
 	x := got.GetResponses()[0].GetResponseTxn().GetResponses()[0].GetResponseRange().GetKvs()[0]

@@ -58,12 +58,32 @@ var translations = []struct{ internal, etcd error }{
 	{outcome.ErrUnknown, rpctypes.ErrGRPCTimeout},
 	{outcome.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
 	{admission.ErrFull, rpctypes.ErrGRPCRequestTooManyRequests},
-	{admission.ErrResponseDropped, status.Error(codes.Unavailable, "raftsman: the request was executed, but its response was dropped for lack of memory: send fewer requests at once, and read their responses")},
-	{admission.ErrSlowClient, status.Error(codes.Unavailable, "raftsman: stream closed because the client does not read it")},
+	{
+		admission.ErrResponseDropped,
+		status.Error(
+			codes.Unavailable, "raftsman: the request was executed, but its response was dropped for lack of memory: "+
+				"send fewer requests at once, and read their responses"),
+	},
+	{
+		admission.ErrSlowClient,
+		status.Error(codes.Unavailable, "raftsman: stream closed because the client does not read it"),
+	},
 	{outcome.ErrStopped, rpctypes.ErrGRPCStopped},
-	{outcome.ErrNotOpen, status.Error(codes.Unavailable, "raftsman: not serving clients: this member is not a voter of a bootstrapped cluster")},
-	{outcome.ErrDiverged, status.Error(codes.Unavailable, "raftsman: this member's state differs from the majority's: use another member")},
-	{outcome.ErrNotCaughtUp, status.Error(codes.Unavailable, "raftsman: this member is still catching up after its start: retry later or use another member")},
+	{
+		outcome.ErrNotOpen,
+		status.Error(codes.Unavailable,
+			"raftsman: not serving clients: this member is not a voter of a bootstrapped cluster"),
+	},
+	{
+		outcome.ErrDiverged,
+		status.Error(codes.Unavailable,
+			"raftsman: this member's state differs from the majority's: use another member"),
+	},
+	{
+		outcome.ErrNotCaughtUp,
+		status.Error(codes.Unavailable,
+			"raftsman: this member is still catching up after its start: retry later or use another member"),
+	},
 	{outcome.ErrNotLeader, rpctypes.ErrGRPCNotLeader},
 	{outcome.ErrLearner, rpctypes.ErrGRPCNotSupportedForLearner},
 	{outcome.ErrMemberNotFound, rpctypes.ErrGRPCMemberNotFound},
@@ -85,19 +105,23 @@ func toStatus(err error) error {
 	if _, ok := status.FromError(err); ok {
 		return err
 	}
+
 	for _, t := range translations {
 		if errors.Is(err, t.internal) {
 			return t.etcd
 		}
 	}
+
 	// An error of the store or the disk, or *AppliedError: a write may have been applied. With another code than
 	// Unavailable, clients may conclude that nothing was done.
 	code := codes.Unavailable
 	switch {
 	case errors.As(err, new(*outcome.ManagedError)):
 		code = codes.FailedPrecondition
-	case errors.As(err, new(*kv.RemovalError)), errors.As(err, new(*outcome.JoinError)): // etcd's code for unusable peer URLs
+	case errors.As(err, new(*kv.RemovalError)), errors.As(err, new(*outcome.JoinError)):
+		// etcd's code for unusable peer URLs
 		code = codes.InvalidArgument
 	}
+
 	return status.Error(code, "raftsman: "+err.Error())
 }

@@ -48,7 +48,8 @@ func (g *Guard) CheckLeader() {
 		g.missed = 0
 		return
 	}
-	if g.missed++; g.missed >= missedLimit {
+	g.missed++
+	if g.missed >= missedLimit {
 		g.endStreams()
 		g.leaderLost, g.endStreams = context.WithCancel(context.Background())
 	}
@@ -84,19 +85,27 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 
 // Stream is the interceptor for streams. A stream that requires a leader ends when the leader is lost: the cause of its
 // context is then etcd's error.
-func (g *Guard) Stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+func (g *Guard) Stream(
+	srv any,
+	stream grpc.ServerStream,
+	info *grpc.StreamServerInfo,
+	handle grpc.StreamHandler,
+) error {
 	if err := g.admit(stream.Context(), info.FullMethod); err != nil {
 		return toStatus(err)
 	}
 	if !requiresLeader(stream.Context()) {
 		return toStatus(handle(srv, stream))
 	}
+
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
+
 	g.mu.Lock()
 	lost := g.leaderLost
 	g.mu.Unlock()
 	defer context.AfterFunc(lost, func() { cancel(rpctypes.ErrGRPCNoLeader) })()
+
 	return toStatus(handle(srv, contextStream{stream, ctx}))
 }
 

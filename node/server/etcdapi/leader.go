@@ -33,26 +33,35 @@ const (
 	notRepeatable = false
 )
 
-// serveOrForward serves a request that only the leader can serve. local serves it on this member, and returns ErrNotLeader
-// if this member does not lead. remote then sends it to the leader's peer port. A forwarded request is canceled when
-// this member learns of a leader change, because a hung process would never respond. serveOrForward retries the request
-// at the next leader if it was certainly not executed or is repeatable. A request is forwarded only once. Errors are
-// gRPC statuses.
-func serveOrForward[R any](ctx context.Context, l *leaderConn, mayRepeat bool, local func() (R, error), remote func(context.Context, *grpc.ClientConn) (R, error)) (R, error) {
+// serveOrForward serves a request that only the leader can serve. local serves it on this member, and returns
+// ErrNotLeader if this member does not lead. remote then sends it to the leader's peer port. A forwarded request is
+// canceled when this member learns of a leader change, because a hung process would never respond. serveOrForward
+// retries the request at the next leader if it was certainly not executed or is repeatable. A request is forwarded only
+// once. Errors are gRPC statuses.
+func serveOrForward[R any](
+	ctx context.Context,
+	l *leaderConn,
+	mayRepeat bool,
+	local func() (R, error),
+	remote func(context.Context, *grpc.ClientConn) (R, error),
+) (R, error) {
 	for timeout := time.After(leaderRetryTimeout); ; {
 		r, err := local()
 		if !errors.Is(err, outcome.ErrNotLeader) || FromMember(ctx) {
 			return r, toStatus(err)
 		}
+
 		conn, leaderCtx, err := l.get()
 		if err == nil {
 			r, err = forward(ctx, leaderCtx, conn, remote)
 		}
+
 		err = toStatus(err)
 		notServed := errors.Is(err, rpctypes.ErrGRPCNotLeader) || errors.Is(err, rpctypes.ErrGRPCNoLeader)
 		if !notServed && !(mayRepeat && status.Code(err) == codes.Unavailable) {
 			return r, err
 		}
+
 		select {
 		case <-leaderCtx.Done():
 		case <-time.After(leaderRetryInterval):
@@ -65,7 +74,11 @@ func serveOrForward[R any](ctx context.Context, l *leaderConn, mayRepeat bool, l
 }
 
 // forward sends a request to the leader, and cancels it when the leader changes.
-func forward[R any](ctx, leaderCtx context.Context, conn *grpc.ClientConn, remote func(context.Context, *grpc.ClientConn) (R, error)) (R, error) {
+func forward[R any](
+	ctx, leaderCtx context.Context,
+	conn *grpc.ClientConn,
+	remote func(context.Context, *grpc.ClientConn) (R, error),
+) (R, error) {
 	forwardCtx, cancel := context.WithCancel(withForwardedCaller(ctx))
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, cancel)()
@@ -78,7 +91,11 @@ func forward[R any](ctx, leaderCtx context.Context, conn *grpc.ClientConn, remot
 }
 
 // remoteCall returns a function for serveOrForward that sends q with the given client method.
-func remoteCall[Q, R, C any](q Q, client func(grpc.ClientConnInterface) C, call func(C, context.Context, Q, ...grpc.CallOption) (R, error)) func(context.Context, *grpc.ClientConn) (R, error) {
+func remoteCall[Q, R, C any](
+	q Q,
+	client func(grpc.ClientConnInterface) C,
+	call func(C, context.Context, Q, ...grpc.CallOption) (R, error),
+) func(context.Context, *grpc.ClientConn) (R, error) {
 	return func(ctx context.Context, conn *grpc.ClientConn) (R, error) { return call(client(conn), ctx, q) }
 }
 
@@ -93,8 +110,8 @@ type leaderConn struct {
 }
 
 // get returns the connection to the leader, and a context that ends when the leader changes, even if there is an error.
-// gRPC connects when the connection is used. The connection is shared: the caller must not close it. When another member
-// leads, and at close, the connection is closed and its requests are canceled. Errors: ErrNoLeader, ErrStopped.
+// gRPC connects when the connection is used. The connection is shared: the caller must not close it. When another
+// member leads, and at close, the connection is closed and its requests are canceled. Errors: ErrNoLeader, ErrStopped.
 func (l *leaderConn) get() (*grpc.ClientConn, context.Context, error) {
 	var replaced *grpc.ClientConn
 	defer func() {
@@ -102,8 +119,10 @@ func (l *leaderConn) get() (*grpc.ClientConn, context.Context, error) {
 			_ = replaced.Close()
 		}
 	}()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	// Called under the lock: a goroutine with an outdated result would restore the connection to the previous leader.
 	leaderCtx, leader := l.member.Leader()
 	switch {
@@ -114,10 +133,14 @@ func (l *leaderConn) get() (*grpc.ClientConn, context.Context, error) {
 	case l.conn != nil && l.leaderCtx == leaderCtx:
 		return l.conn, leaderCtx, nil
 	}
+
 	conn, err := dialMember(l.member, leader)
 	if err == nil {
-		replaced, l.conn, l.leaderCtx = l.conn, conn, leaderCtx
+		replaced = l.conn
+		l.conn = conn
+		l.leaderCtx = leaderCtx
 	}
+
 	return conn, leaderCtx, err
 }
 
@@ -148,8 +171,10 @@ func dialMember(self Member, id raft.MemberID) (*grpc.ClientConn, error) {
 	backoffConfig := backoff.DefaultConfig
 	backoffConfig.BaseDelay, backoffConfig.MaxDelay = minRetryDelay, maxRetryDelay
 	return grpc.NewClient("passthrough:///"+id.String(),
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // TLS belongs to the connection that DialMember returns
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return self.DialMember(ctx, id) }),
+		// TLS belongs to the connection that DialMember returns
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(
+			func(ctx context.Context, _ string) (net.Conn, error) { return self.DialMember(ctx, id) }),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoffConfig, MinConnectTimeout: connectTimeout}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), // no limit, as in etcd's client

@@ -67,6 +67,7 @@ func (f *fakeFollower) DialMember(ctx context.Context, id raft.MemberID) (net.Co
 func (f *fakeFollower) Serving() error                              { return nil }
 func (f *fakeFollower) Header() Header                              { return Header{} }
 func (f *fakeFollower) Renew(context.Context, int64) (int64, error) { return 0, outcome.ErrNotLeader }
+
 func (f *fakeFollower) TimeLeft(context.Context, int64) (int64, int64, error) {
 	return 0, 0, outcome.ErrNotLeader
 }
@@ -112,7 +113,9 @@ func newFakeLeader(t *testing.T, name string) (*fakeLeader, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, lead := grpc.NewServer(), &fakeLeader{name: name, arrived: make(chan struct{}, 100), release: make(chan struct{})}
+
+	s := grpc.NewServer()
+	lead := &fakeLeader{name: name, arrived: make(chan struct{}, 100), release: make(chan struct{})}
 	pb.RegisterClusterServer(s, lead)
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = s.Serve(countingListener{l, &lead.accepts}) })
@@ -122,7 +125,8 @@ func newFakeLeader(t *testing.T, name string) (*fakeLeader, string) {
 
 func promote(ctx context.Context, l *leaderConn) (string, error) {
 	local := func() (*pb.MemberPromoteResponse, error) { return nil, outcome.ErrNotLeader }
-	r, err := serveOrForward(ctx, l, notRepeatable, local, remoteCall(&pb.MemberPromoteRequest{}, pb.NewClusterClient, pb.ClusterClient.MemberPromote))
+	r, err := serveOrForward(ctx, l, notRepeatable, local,
+		remoteCall(&pb.MemberPromoteRequest{}, pb.NewClusterClient, pb.ClusterClient.MemberPromote))
 	if err != nil {
 		return "", err
 	}
@@ -192,6 +196,7 @@ func TestLeaderConn(t *testing.T) {
 func TestLeaderConnRejects(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
+
 	a, address := newFakeLeader(t, "a")
 	f := newFakeFollower(address)
 	l := &leaderConn{member: f}
@@ -199,6 +204,7 @@ func TestLeaderConnRejects(t *testing.T) {
 	if _, err := promote(marked, l); !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
 		t.Fatal(err)
 	}
+
 	canceled, cancelRequest := context.WithCancel(ctx)
 	response := make(chan error, 1)
 	go func() {
@@ -210,6 +216,7 @@ func TestLeaderConnRejects(t *testing.T) {
 	if err := <-response; status.Code(err) != codes.Canceled {
 		t.Fatal(err)
 	}
+
 	go func() {
 		_, err := promote(ctx, l)
 		response <- err
@@ -220,6 +227,7 @@ func TestLeaderConnRejects(t *testing.T) {
 	if err := <-response; status.Code(err) != codes.Unavailable {
 		t.Fatal(err)
 	}
+
 	if _, err := promote(ctx, l); !errors.Is(err, rpctypes.ErrGRPCStopped) {
 		t.Fatal(err)
 	}
@@ -229,27 +237,34 @@ func TestLeaderConnRejects(t *testing.T) {
 func TestLeaderConnReconnects(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address := listener.Addr().String()
 	listener.Close()
 	l := &leaderConn{member: newFakeFollower(address)}
 	defer l.close()
+
 	if _, err := promote(ctx, l); status.Code(err) != codes.Unavailable {
 		t.Fatal(err)
 	}
 	if listener, err = net.Listen("tcp", address); err != nil {
 		t.Skip("another process has taken the port: ", err)
 	}
-	s, lead := grpc.NewServer(), &fakeLeader{name: "back", arrived: make(chan struct{}, 1000), release: make(chan struct{})}
+
+	s := grpc.NewServer()
+	lead := &fakeLeader{name: "back", arrived: make(chan struct{}, 1000), release: make(chan struct{})}
 	close(lead.release)
 	pb.RegisterClusterServer(s, lead)
 	go func() { _ = s.Serve(listener) }()
 	defer s.Stop()
+
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+
 	for {
 		name, err := promote(ctx, l)
 		if name == "back" {
@@ -278,7 +293,10 @@ func (fakeLeaseLeader) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) erro
 	}
 }
 
-func (fakeLeaseLeader) LeaseTimeToLive(_ context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+func (fakeLeaseLeader) LeaseTimeToLive(
+	_ context.Context,
+	r *pb.LeaseTimeToLiveRequest,
+) (*pb.LeaseTimeToLiveResponse, error) {
 	response := &pb.LeaseTimeToLiveResponse{ID: r.ID, TTL: 7}
 	if r.Keys {
 		response.Keys = [][]byte{make([]byte, 5<<20)}
@@ -292,14 +310,18 @@ func TestLargeResponseOfLeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	server := grpc.NewServer()
 	pb.RegisterLeaseServer(server, fakeLeaseLeader{})
 	go func() { _ = server.Serve(listener) }()
 	defer server.Stop()
+
 	f := newFakeFollower(listener.Addr().String())
 	l := &leaderConn{member: f}
 	defer l.close()
-	r, err := (&leaseServer{b: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}).LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
+
+	r, err := (&leaseServer{b: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}).LeaseTimeToLive(
+		t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
 	if err != nil || len(r.GetKeys()) != 1 {
 		t.Errorf("%d keys, %v", len(r.GetKeys()), err)
 	}
@@ -342,15 +364,20 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 			return r.GetTTL(), err
 		},
 	} {
-		for what, before := range map[string]string{"it hangs": hung.Addr().String(), "nothing listens there": "127.0.0.1:1"} {
+		for what, before := range map[string]string{
+			"it hangs":              hung.Addr().String(),
+			"nothing listens there": "127.0.0.1:1",
+		} {
 			f.setLeader(address)
 			if ttl, err := request(); ttl != 7 || err != nil {
 				t.Fatalf("%s: %d, %v", name, ttl, err)
 			}
+
 			(*f.dialed.Load()).Close()
 			if ttl, err := request(); ttl != 7 || err != nil {
 				t.Fatalf("%s after the connection was closed: %d, %v", name, ttl, err)
 			}
+
 			f.setLeader(before)
 			time.AfterFunc(3*leaderRetryInterval, func() { f.setLeader(address) })
 			began := time.Now()

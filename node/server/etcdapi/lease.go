@@ -27,10 +27,10 @@ type leaseServer struct {
 	ids    leaseIDs
 }
 
-// leaseIDs generates the IDs of leases for which the client chooses none. The IDs ascend, so that leases that are granted
-// one after the other, and often expire so, are adjacent in the store. They have etcd's format, from the highest bits on:
-// 15 bits of the member's ID, 40 bits of the process's start time in ms, and a counter that overflows into the time. A
-// process would have to grant 256 leases per ms on average for the next one to reuse its IDs.
+// leaseIDs generates the IDs of leases for which the client chooses none. The IDs ascend, so that leases that are
+// granted one after the other, and often expire so, are adjacent in the store. They have etcd's format, from the
+// highest bits on: 15 bits of the member's ID, 40 bits of the process's start time in ms, and a counter that overflows
+// into the time. A process would have to grant 256 leases per ms on average for the next one to reuse its IDs.
 type leaseIDs struct{ last atomic.Int64 }
 
 func (i *leaseIDs) begin(member uint64, now time.Time) {
@@ -85,8 +85,10 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	if err := s.b.awaitReadable(ctx, true); err != nil {
 		return nil, err
 	}
+
 	v := s.b.View()
 	defer v.Close()
+
 	var ids []int64
 	err := v.Leases(func(l kv.Lease) bool {
 		ids = append(ids, l.ID)
@@ -95,6 +97,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	if err == nil {
 		err = s.authorize(ctx, auth.Read, ids...)
 	}
+
 	s.b.SortByExpiry(ids)
 	out := &pb.LeaseLeasesResponse{Header: header(s.b, v.Revision())}
 	for _, id := range ids {
@@ -114,15 +117,22 @@ func (s *leaseServer) authorize(ctx context.Context, access auth.Access, ids ...
 }
 
 // LeaseTimeToLive returns the remaining TTL of a lease, -1 if it does not exist. Only the leader knows the TTL.
-func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+func (s *leaseServer) LeaseTimeToLive(
+	ctx context.Context,
+	r *pb.LeaseTimeToLiveRequest,
+) (*pb.LeaseTimeToLiveResponse, error) {
 	if err := s.b.awaitReadable(ctx, true); err != nil {
 		return nil, err
 	}
 	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, r) }
-	return serveOrForward(ctx, s.leader, repeatable, local, remoteCall(r, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive))
+	return serveOrForward(ctx, s.leader, repeatable, local,
+		remoteCall(r, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive))
 }
 
-func (s *leaseServer) timeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+func (s *leaseServer) timeToLive(
+	ctx context.Context,
+	r *pb.LeaseTimeToLiveRequest,
+) (*pb.LeaseTimeToLiveResponse, error) {
 	granted, remaining, err := s.b.TimeLeft(ctx, r.GetID())
 	out := &pb.LeaseTimeToLiveResponse{Header: header(s.b, s.b.Header().Revision), ID: r.GetID()}
 	if errors.Is(err, kv.ErrLeaseNotFound) {
@@ -132,6 +142,7 @@ func (s *leaseServer) timeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReque
 	if err != nil {
 		return nil, err
 	}
+
 	out.TTL, out.GrantedTTL = remaining, granted
 	if r.GetKeys() {
 		v := s.b.View()
@@ -141,9 +152,11 @@ func (s *leaseServer) timeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReque
 			return true
 		})
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	// The keys that were read are checked, because the lease may have other keys by now.
 	return out, check(ctx, s.b.AuthState(), func(r auth.Rights) (err error) {
 		for i := 0; i < len(out.Keys) && err == nil; i++ {
@@ -159,9 +172,11 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	if err := s.b.Serving(); err != nil {
 		return err
 	}
+
 	ctx := stream.Context()
 	toLeader := &leaderStream{}
 	defer toLeader.close()
+
 	requests, failed := make(chan *pb.LeaseKeepAliveRequest), make(chan error, 1)
 	go func() {
 		for {
@@ -177,6 +192,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 			}
 		}
 	}()
+
 	for {
 		select {
 		case r := <-requests:
@@ -200,7 +216,11 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	}
 }
 
-func (s *leaseServer) keepAlive(ctx context.Context, toLeader *leaderStream, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
+func (s *leaseServer) keepAlive(
+	ctx context.Context,
+	toLeader *leaderStream,
+	r *pb.LeaseKeepAliveRequest,
+) (*pb.LeaseKeepAliveResponse, error) {
 	out := &pb.LeaseKeepAliveResponse{Header: header(s.b, s.b.Header().Revision), ID: r.GetID()}
 	local := func() (int64, error) {
 		if err := s.authorize(ctx, auth.Write, r.GetID()); err != nil {
@@ -212,6 +232,7 @@ func (s *leaseServer) keepAlive(ctx context.Context, toLeader *leaderStream, r *
 		}
 		return ttl, err
 	}
+
 	remote := func(ctx context.Context, conn *grpc.ClientConn) (int64, error) { return toLeader.renew(ctx, conn, r) }
 	var err error
 	out.TTL, err = serveOrForward(ctx, s.leader, repeatable, local, remote)
@@ -227,7 +248,11 @@ type leaderStream struct {
 }
 
 // renew returns the lease's TTL in seconds, 0 if the lease does not exist. If ctx ends first, the stream is canceled.
-func (l *leaderStream) renew(ctx context.Context, conn *grpc.ClientConn, r *pb.LeaseKeepAliveRequest) (ttl int64, err error) {
+func (l *leaderStream) renew(
+	ctx context.Context,
+	conn *grpc.ClientConn,
+	r *pb.LeaseKeepAliveRequest,
+) (ttl int64, err error) {
 	if l.conn != conn {
 		l.close()
 		l.conn = conn
@@ -239,15 +264,18 @@ func (l *leaderStream) renew(ctx context.Context, conn *grpc.ClientConn, r *pb.L
 			l.close()
 		}
 	}()
+
 	if l.stream == nil {
 		if l.stream, err = pb.NewLeaseClient(conn).LeaseKeepAlive(l.ctx); err != nil {
 			return 0, err
 		}
 	}
+
 	// When the stream has ended, Send returns only io.EOF, and Recv returns the reason.
 	if err = l.stream.Send(r); err != nil && !errors.Is(err, io.EOF) {
 		return 0, err
 	}
+
 	response, err := l.stream.Recv()
 	return response.GetTTL(), err
 }

@@ -23,7 +23,8 @@ func (g *fakeLeases) Header() Header { return Header{} }
 
 func (g *fakeLeases) Propose(_ context.Context, c kv.Command, _ func(int) error) (kv.Result, error) {
 	l := c.Grant
-	if g.calls++; g.taken[l.ID] {
+	g.calls++
+	if g.taken[l.ID] {
 		return kv.Result{Err: kv.ErrLeaseExists}, nil
 	}
 	g.taken[l.ID] = true
@@ -49,6 +50,7 @@ func TestChosenLeaseIDs(t *testing.T) {
 			last, seen[id] = id, true
 		}
 	}
+
 	g := &fakeLeases{taken: map[int64]bool{}}
 	s := &leaseServer{b: Services{Member: g, Leases: g, KV: g, Auth: authDisabled()}}
 	s.ids.begin(7, now)

@@ -22,13 +22,23 @@ type maintenanceServer struct {
 func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
 	h, st := s.b.Header(), s.b.Status()
 	out := &pb.StatusResponse{
-		Header: header(s.b, h.Revision), Version: Version, StorageVersion: StorageVersion,
-		DbSize: st.DBSize, DbSizeInUse: st.DBSize, DbSizeQuota: st.DBSizeQuota, Leader: st.Leader,
-		RaftIndex: st.Index, RaftTerm: h.Term, RaftAppliedIndex: st.Applied, IsLearner: st.Learner, DowngradeInfo: &pb.DowngradeInfo{},
+		Header:           header(s.b, h.Revision),
+		Version:          Version,
+		StorageVersion:   StorageVersion,
+		DbSize:           st.DBSize,
+		DbSizeInUse:      st.DBSize,
+		DbSizeQuota:      st.DBSizeQuota,
+		Leader:           st.Leader,
+		RaftIndex:        st.Index,
+		RaftTerm:         h.Term,
+		RaftAppliedIndex: st.Applied,
+		IsLearner:        st.Learner,
+		DowngradeInfo:    &pb.DowngradeInfo{},
 	}
 	if st.NoSpace {
 		out.Errors = append(out.Errors, "alarm:NOSPACE")
 	}
+
 	if st.Leader == 0 {
 		out.Errors = append(out.Errors, "etcdserver: no leader")
 	}
@@ -54,7 +64,13 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	if at < 0 {
 		h.Sum, h.At = 0, at
 	}
-	return &pb.HashKVResponse{Header: header(s.b, h.Revision), Hash: h.Sum, CompactRevision: int64(h.Compacted), HashRevision: int64(h.At)}, nil
+
+	return &pb.HashKVResponse{
+		Header:          header(s.b, h.Revision),
+		Hash:            h.Sum,
+		CompactRevision: int64(h.Compacted),
+		HashRevision:    int64(h.At),
+	}, nil
 }
 
 // Hash returns the checksum of HashKV at the newest revision. etcd's is of its whole database file, which has no
@@ -72,15 +88,17 @@ func (s *maintenanceServer) Defragment(context.Context, *pb.DefragmentRequest) (
 	return &pb.DefragmentResponse{}, nil
 }
 
-// Alarm lists the active alarms. They follow measurements, so a client can neither activate nor disarm them. A request to
-// disarm gets the same response as from etcd when no such alarm is active.
+// Alarm lists the active alarms. They follow measurements, so a client can neither activate nor disarm them. A request
+// to disarm gets the same response as from etcd when no such alarm is active.
 func (s *maintenanceServer) Alarm(_ context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	out := &pb.AlarmResponse{Header: header(s.b, s.b.Header().Revision)}
 	action, alarm := r.GetAction(), r.GetAlarm()
 	if action == pb.AlarmRequest_ACTIVATE && alarm != pb.AlarmType_NONE {
-		return nil, status.Error(codes.Unimplemented, "raftsman: alarms follow measurements and cannot be activated by clients")
+		return nil, status.Error(codes.Unimplemented,
+			"raftsman: alarms follow measurements and cannot be activated by clients")
 	}
-	if action == pb.AlarmRequest_GET && (alarm == pb.AlarmType_NONE || alarm == pb.AlarmType_NOSPACE) && s.b.Status().NoSpace {
+	if action == pb.AlarmRequest_GET && (alarm == pb.AlarmType_NONE || alarm == pb.AlarmType_NOSPACE) &&
+		s.b.Status().NoSpace {
 		out.Alarms = []*pb.AlarmMember{{MemberID: out.Header.MemberId, Alarm: pb.AlarmType_NOSPACE}}
 	}
 	return out, nil

@@ -19,14 +19,14 @@ var forwardedMethods = []string{
 	pb.Cluster_MemberUpdate_FullMethodName, pb.Cluster_MemberRemove_FullMethodName,
 }
 
-// NewMemberServer returns the server for requests that other members forward. It must serve only connections of members:
-// FromMember is true for all its requests. Credentials among the options are ignored.
+// NewMemberServer returns the server for requests that other members forward. It must serve only connections of
+// members: FromMember is true for all its requests. Credentials among the options are ignored.
 func NewMemberServer(options ...grpc.ServerOption) *grpc.Server {
 	return grpc.NewServer(append(slices.Clip(options), grpc.Creds(memberCredentials{insecure.NewCredentials()}))...)
 }
 
-// FromMember reports whether another member has forwarded the request over the peer port. This follows from the connection;
-// nothing that a client sends can change it.
+// FromMember reports whether another member has forwarded the request over the peer port. This follows from the
+// connection; nothing that a client sends can change it.
 func FromMember(ctx context.Context) bool {
 	p, ok := peer.FromContext(ctx)
 	return ok && p.AuthInfo == memberInfo{}
@@ -56,9 +56,13 @@ type Servers struct {
 // RegisterService implements grpc.ServiceRegistrar.
 func (s Servers) RegisterService(service *grpc.ServiceDesc, implementation any) {
 	s.Clients.RegisterService(service, implementation)
-	forwarded := func(method string) bool { return slices.Contains(forwardedMethods, "/"+service.ServiceName+"/"+method) }
+	forwarded := func(method string) bool {
+		return slices.Contains(forwardedMethods, "/"+service.ServiceName+"/"+method)
+	}
 	part := *service
-	part.Methods = slices.DeleteFunc(slices.Clone(part.Methods), func(m grpc.MethodDesc) bool { return !forwarded(m.MethodName) })
-	part.Streams = slices.DeleteFunc(slices.Clone(part.Streams), func(m grpc.StreamDesc) bool { return !forwarded(m.StreamName) })
+	part.Methods = slices.DeleteFunc(slices.Clone(part.Methods),
+		func(m grpc.MethodDesc) bool { return !forwarded(m.MethodName) })
+	part.Streams = slices.DeleteFunc(slices.Clone(part.Streams),
+		func(m grpc.StreamDesc) bool { return !forwarded(m.StreamName) })
 	s.Members.RegisterService(&part, implementation)
 }

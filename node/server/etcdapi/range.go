@@ -13,8 +13,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// streamChunk is the size of RangeStream's chunks, in bytes; only a larger value exceeds it. Each stream holds one chunk
-// in memory.
+// streamChunk is the size of RangeStream's chunks, in bytes; only a larger value exceeds it. Each stream holds one
+// chunk in memory.
 const streamChunk = 256 << 10
 
 // RangeStream returns a range in chunks, all from the same snapshot: a compaction cannot interrupt it.
@@ -28,17 +28,21 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	case q.MinMod != 0 || q.MaxMod != 0 || q.MinCreate != 0 || q.MaxCreate != 0:
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
 	}
+
 	if err := s.b.awaitReadable(out.Context(), r.GetSerializable()); err != nil {
 		return err
 	}
+
 	permits := func(r auth.Rights) error {
 		return s.b.Authorize(r, kv.Command{Txn: kv.Txn{Success: []kv.Op{{Range: q}}}})
 	}
 	if err := s.b.authorize(out.Context(), permits); err != nil {
 		return err
 	}
+
 	account, reserved := s.memory.Account(out.Context()), int64(0)
 	defer func() { account.Release(reserved) }()
+
 	timeout := admission.WaitTimeout
 	room := func(bytes int) error { // releases the previous chunk's memory before it waits for more
 		account.Release(reserved)
@@ -49,17 +53,24 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		}
 		return err
 	}
+
 	v := s.b.View()
 	defer v.Close()
+
 	return v.Stream(q, min(s.limits.RequestBytes, streamChunk), room, func(c kv.Chunk) error {
-		if err := check(out.Context(), s.b.AuthState(), permits); err != nil { // the view may be newer than the first check
+		// The view may be newer than the first check.
+		if err := check(out.Context(), s.b.AuthState(), permits); err != nil {
 			return err
 		}
+
 		timeout = grpclimit.StreamReadTimeout // the client has read a part of the response
 		part := &pb.RangeResponse{Kvs: toKeyValues(c.KVs)}
 		if c.Last {
-			part.Header, part.Count, part.More = header(s.b, v.Revision()), c.Count, c.More
+			part.Header = header(s.b, v.Revision())
+			part.Count = c.Count
+			part.More = c.More
 		}
+
 		return out.Send(&pb.RangeStreamResponse{RangeResponse: part})
 	})
 }

@@ -82,7 +82,8 @@ var rules = map[string]rule{
 
 // ruleFor returns the rule of a call. request is nil for a stream.
 func ruleFor(method string, request any) rule {
-	if r, ok := request.(*pb.AlarmRequest); ok && method == pb.Maintenance_Alarm_FullMethodName && r.GetAction() == pb.AlarmRequest_GET {
+	r, ok := request.(*pb.AlarmRequest)
+	if ok && method == pb.Maintenance_Alarm_FullMethodName && r.GetAction() == pb.AlarmRequest_GET {
 		return rule{anyUser, notAudited}
 	}
 	return rules[method]

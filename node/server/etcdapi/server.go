@@ -19,19 +19,19 @@ import (
 
 // Limits bound the size of requests and responses.
 type Limits struct {
-	// RequestBytes is the maximum size of an encoded write; a larger one is rejected with "request is too large". Default
-	// 1.5 MiB, as in etcd.
+	// RequestBytes is the maximum size of an encoded write; a larger one is rejected with "request is too large".
+	// Default 1.5 MiB, as in etcd.
 	RequestBytes int
 	// TxnOps is the maximum number of operations in a transaction. Default 128, as in etcd.
 	TxnOps int
 	// QuotaBytes bounds the total memory of requests that are being handled and of responses that are not sent yet (see
-	// node/server/admission). Beyond it, requests fail with "too many requests". One response may take half of it; RangeStream or a
-	// limit reduce the size.
+	// node/server/admission). Beyond it, requests fail with "too many requests". One response may take half of it;
+	// RangeStream or a limit reduce the size.
 	QuotaBytes int64
 }
 
-// MaxRequestBytes is the largest valid Limits.RequestBytes. A write becomes one log entry, and the remaining 1 MiB of its payload
-// is for what the command adds to the request.
+// MaxRequestBytes is the largest valid Limits.RequestBytes. A write becomes one log entry, and the remaining 1 MiB of
+// its payload is for what the command adds to the request.
 const MaxRequestBytes = raft.MaxPayload - 1<<20
 
 // Default sets RequestBytes and TxnOps to their defaults if they are 0.
@@ -47,8 +47,8 @@ const frameOverhead = 512 << 10
 func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 
 // Register adds the services to a gRPC server, which must have the options of c. Services that this version does not
-// implement return Unimplemented. The returned function closes the connection to the leader; call it when the server has
-// stopped.
+// implement return Unimplemented. The returned function closes the connection to the leader; call it when the server
+// has stopped.
 func Register(s grpc.ServiceRegistrar, b Services, l Limits, c *grpclimit.Limiter) (closeLeader func()) {
 	leader := &leaderConn{member: b}
 	pb.RegisterKVServer(s, &kvServer{b: b, limits: l, memory: c})
@@ -123,6 +123,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	if err := t.CheckWrites(ctx); err != nil {
 		return nil, err
 	}
+
 	var res kv.Result
 	if t.ReadOnly() {
 		res, err = s.read(ctx, t, serializable(r))
@@ -132,6 +133,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	if err != nil {
 		return nil, err
 	}
+
 	return toTxn(&res, header(s.b, res.Revision)), nil
 }
 
@@ -170,8 +172,8 @@ func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Res
 	return withReservedMemory(ctx, t, s.b.propose)
 }
 
-// etcdLogBytes returns the size in bytes that etcd compares with its limit: the request as it would be encoded in etcd's log,
-// with a tag, a length and the longest ID.
+// etcdLogBytes returns the size in bytes that etcd compares with its limit: the request as it would be encoded in
+// etcd's log, with a tag, a length and the longest ID.
 func etcdLogBytes(r proto.Message) int {
 	const id = 2 + 1 + 1 + 10 // a header's tag and length, the ID's tag and bytes
 	return id + 1 + protowire.SizeBytes(proto.Size(r))

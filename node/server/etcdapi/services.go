@@ -13,15 +13,16 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// AppliedError says that a transaction was committed and applied, but that its response cannot be returned: the keys that
-// it reads have become too large since the transaction was checked.
+// AppliedError says that a transaction was committed and applied, but that its response cannot be returned: the keys
+// that it reads have become too large since the transaction was checked.
 type AppliedError struct {
 	Revision kv.Revision // the store's revision after the transaction
 }
 
 // Error says that the transaction was applied, and what to do next.
 func (e *AppliedError) Error() string {
-	return fmt.Sprintf("the transaction was applied at revision %d, but its response is too large: do not retry it; read the keys in smaller ranges", e.Revision)
+	return fmt.Sprintf("the transaction was applied at revision %d, but its response is too large: "+
+		"do not retry it; read the keys in smaller ranges", e.Revision)
 }
 
 // Header is the part of a response that describes the member that sent it.
@@ -56,13 +57,13 @@ type Services struct {
 	Auth
 	Watch  *watch.Hub
 	Logins *login.Service
-	// ClientScheme returns the scheme of the members' client URLs for a caller with or without TLS. If it is nil or returns "",
-	// the URLs are listed as advertised.
+	// ClientScheme returns the scheme of the members' client URLs for a caller with or without TLS. If it is nil or
+	// returns "", the URLs are listed as advertised.
 	ClientScheme func(secure bool) string
 }
 
-// awaitReadable returns once this member's state may be read: at once for serializable reads, which learners serve, too,
-// otherwise after a barrier.
+// awaitReadable returns once this member's state may be read: at once for serializable reads, which learners serve,
+// too, otherwise after a barrier.
 func (b Services) awaitReadable(ctx context.Context, serializable bool) error {
 	if err := b.Serving(); err != nil && (!serializable || err != outcome.ErrLearner) {
 		return err
@@ -95,11 +96,11 @@ type KV interface {
 	// maximum size in bytes; an error of reserve ends the request and is returned. *AppliedError: the transaction was
 	// applied, but it has no response.
 	Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error)
-	// Barrier returns once this member has applied everything that was committed when it was called. A read of its store
-	// is then linearizable (ReadIndex, thesis §6.4).
+	// Barrier returns once this member has applied everything that was committed when it was called. A read of its
+	// store is then linearizable (ReadIndex, thesis §6.4).
 	Barrier(ctx context.Context) error
-	// Read executes a read-only transaction on this member's current state. It calls reserve with the bytes that are added
-	// to the response; an error of reserve ends the read and is returned.
+	// Read executes a read-only transaction on this member's current state. It calls reserve with the bytes that are
+	// added to the response; an error of reserve ends the read and is returned.
 	Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error)
 	// View opens a snapshot of this member's current state. The caller closes it.
 	View() *kv.View

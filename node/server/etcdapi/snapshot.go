@@ -11,11 +11,13 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
-// maxSortBytes is the most memory that one snapshot uses to sort keys: enough for a few hundred thousand keys in each scan.
+// maxSortBytes is the most memory that one snapshot uses to sort keys: enough for a few hundred thousand keys in each
+// scan.
 const maxSortBytes = 64 << 20
 
-// Snapshot streams the state in etcd's file format (package etcdfile). Unlike in etcd, the state is linearizable, and every
-// message has a header with its revision. The last message is the checksum; a stream without it ends with an error.
+// Snapshot streams the state in etcd's file format (package etcdfile). Unlike in etcd, the state is linearizable, and
+// every message has a header with its revision. The last message is the checksum; a stream without it ends with an
+// error.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
 	ctx := out.Context()
 	// Half of the reservation is for sorting. The other half is for the copies of the value that is being written.
@@ -24,15 +26,19 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 		return err
 	}
 	defer account.Release(reserved)
+
 	if err := s.b.awaitReadable(ctx, false); err != nil {
 		return err
 	}
+
 	v := s.b.View()
 	defer v.Close()
+
 	export, err := etcdfile.NewExport(v, int(reserved/2), throttle(ctx))
 	if err != nil {
 		return err
 	}
+
 	out.SetTrailer(metadata.Pairs(etcdfile.MetadataKeysSum, export.KeysSum().String()))
 	stream := &snapshotStream{out: out, header: header(s.b, v.Revision()), remaining: export.Bytes()}
 	buffered := bufio.NewWriterSize(stream, streamChunk)
@@ -43,6 +49,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	if err != nil {
 		return err
 	}
+
 	return stream.send(sum)
 }
 
@@ -65,5 +72,10 @@ func (s *snapshotStream) Write(p []byte) (int, error) {
 }
 
 func (s *snapshotStream) send(blob []byte) error {
-	return s.out.Send(&pb.SnapshotResponse{Header: s.header, RemainingBytes: uint64(s.remaining), Blob: blob, Version: etcdfile.StorageVersion})
+	return s.out.Send(&pb.SnapshotResponse{
+		Header:         s.header,
+		RemainingBytes: uint64(s.remaining),
+		Blob:           blob,
+		Version:        etcdfile.StorageVersion,
+	})
 }

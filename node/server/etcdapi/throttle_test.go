@@ -12,15 +12,23 @@ import (
 
 // TestThrottle: the time follows from the bytes alone, also if each read waits for the disk.
 func TestThrottle(t *testing.T) {
-	for rate, want := range map[string]time.Duration{"1048576": 8 * time.Second, "1": 32 * time.Second, "0": time.Second, "x": time.Second} {
+	for rate, want := range map[string]time.Duration{
+		"1048576": 8 * time.Second,
+		"1":       32 * time.Second,
+		"0":       time.Second,
+		"x":       time.Second,
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			pace, began := throttle(metadata.NewIncomingContext(t.Context(), metadata.Pairs(etcdfile.MetadataBytesPerSecond, rate))), time.Now()
+			pace := throttle(
+				metadata.NewIncomingContext(t.Context(), metadata.Pairs(etcdfile.MetadataBytesPerSecond, rate)))
+			began := time.Now()
 			for range 1024 {
 				<-time.After(time.Second / 1024)
 				if err := pace(8 << 10); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			if took := time.Since(began); (took - want).Abs() > minPause {
 				t.Errorf("8 MiB at the rate %s take %v, want %v", rate, took, want)
 			}

@@ -47,16 +47,20 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	if err := s.b.awaitReadable(stream.Context(), true); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
+
 	w := s.b.Watch.Stream()
 	defer w.Close()
+
 	all := watchers{w, &s.b, s.authorizer(callerOf(ctx)), s.memory.Account(ctx), s.memory.MaxAccountBytes() / 8}
 	go func() {
 		if err := s.receive(ctx, all, stream); err != nil {
 			cancel(err)
 		}
 	}()
+
 	for {
 		r, err := w.Next(ctx)
 		if err == nil {
@@ -68,6 +72,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 		if errors.Is(err, context.Canceled) {
 			return rpctypes.ErrGRPCWatchCanceled
 		}
+
 		if err != nil {
 			return err
 		}
@@ -85,8 +90,8 @@ func (s *watchServer) authorizer(caller auth.Caller) func(keys auth.Range) error
 	}
 }
 
-// receive processes the client's requests until the stream ends. It returns nil if the client has only closed its sending
-// side: as in etcd, its watchers continue.
+// receive processes the client's requests until the stream ends. It returns nil if the client has only closed its
+// sending side: as in etcd, its watchers continue.
 func (s *watchServer) receive(ctx context.Context, w watchers, stream pb.Watch_WatchServer) error {
 	for {
 		r, err := stream.Recv()
@@ -111,19 +116,28 @@ func (s *watchServer) receive(ctx context.Context, w watchers, stream pb.Watch_W
 // create adds a watcher, or sends the client the reason why it cannot.
 func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	q := watch.Request{
-		ID: r.GetWatchId(), Key: r.GetKey(), End: r.GetRangeEnd(), Start: kv.Revision(r.GetStartRevision()),
-		PrevKV: r.GetPrevKv(), Progress: r.GetProgressNotify(), Fragment: r.GetFragment(), Authorize: w.authorize,
+		ID:        r.GetWatchId(),
+		Key:       r.GetKey(),
+		End:       r.GetRangeEnd(),
+		Start:     kv.Revision(r.GetStartRevision()),
+		PrevKV:    r.GetPrevKv(),
+		Progress:  r.GetProgressNotify(),
+		Fragment:  r.GetFragment(),
+		Authorize: w.authorize,
 	}
+
 	for _, f := range r.GetFilters() {
 		q.NoPut = q.NoPut || f == pb.WatchCreateRequest_NOPUT
 		q.NoDelete = q.NoDelete || f == pb.WatchCreateRequest_NODELETE
 	}
+
 	account, cost := w.account, int64(watcherOverhead+keyCopies*(len(q.Key)+len(q.End)))
 	if err := account.Admit(ctx, cost+w.headroom); errors.Is(err, admission.ErrFull) {
 		return w.Reject(ctx, err)
 	} else if err != nil {
 		return err
 	}
+
 	account.Release(w.headroom)
 	q.OnEnd = func() { account.Release(cost) }
 	err := w.b.confirmRefusal(ctx, func() error {
@@ -133,10 +147,13 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	if err == nil {
 		return nil
 	}
+
 	account.Release(cost)
-	if auth.IsRefusal(err) || errors.Is(err, kv.ErrCompacted) || errors.Is(err, watch.ErrDuplicate) || errors.Is(err, watch.ErrEmptyRange) {
+	if auth.IsRefusal(err) || errors.Is(err, kv.ErrCompacted) || errors.Is(err, watch.ErrDuplicate) ||
+		errors.Is(err, watch.ErrEmptyRange) {
 		return w.Reject(ctx, err)
 	}
+
 	return err
 }
 
@@ -161,6 +178,7 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 				return out, addDeferred(out, w, sent)
 			})
 		}
+
 		if err != nil || len(events) == 0 {
 			return err
 		}
@@ -170,22 +188,27 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 // response converts a response without its events.
 func (s *watchServer) response(r *watch.Response) *pb.WatchResponse {
 	out := &pb.WatchResponse{
-		Header: header(s.b, r.Revision), WatchId: r.ID, Created: r.Created, Canceled: r.Canceled,
+		Header:          header(s.b, r.Revision),
+		WatchId:         r.ID,
+		Created:         r.Created,
+		Canceled:        r.Canceled,
 		CompactRevision: int64(r.CompactRevision),
 	}
 	if r.CompactRevision != 0 {
 		out.Header.Revision = 0 // as in etcd, a watcher that is canceled because of a compaction gets no revision
 	}
+
 	if auth.IsRefusal(r.Err) {
 		out.CancelReason = toStatus(r.Err).Error() // with the code, as in etcd: its clients compare the text
 	} else if r.Err != nil {
 		out.CancelReason = status.Convert(toStatus(r.Err)).Message()
 	}
+
 	return out
 }
 
-// addEvents adds events of about the given number of bytes in total, at least one. It returns the size of their previous
-// versions that have to be read later.
+// addEvents adds events of about the given number of bytes in total, at least one. It returns the size of their
+// previous versions that have to be read later.
 func addEvents(out *pb.WatchResponse, events []*watch.Event, r *watch.Request, maximum int) (deferred int) {
 	size := 0
 	for i, e := range events {
@@ -193,6 +216,7 @@ func addEvents(out *pb.WatchResponse, events []*watch.Event, r *watch.Request, m
 		if e.Deletion() {
 			next.Type = mvccpb.Event_DELETE
 		}
+
 		later := 0
 		if r.PrevKV {
 			next.PrevKv = toKeyValue(e.Prev)
@@ -200,9 +224,12 @@ func addEvents(out *pb.WatchResponse, events []*watch.Event, r *watch.Request, m
 				later = e.DeferredBytes + versionOverhead
 			}
 		}
-		if size += proto.Size(next) + later; i > 0 && size >= maximum {
+
+		size += proto.Size(next) + later
+		if i > 0 && size >= maximum {
 			break
 		}
+
 		deferred += later
 		out.Events = append(out.Events, next)
 	}

@@ -22,43 +22,73 @@ import (
 // callerKey is the context key of the HTTP request for which a call is made.
 type callerKey struct{}
 
-// inProcessConn is a client connection to a gRPC server in this process. Each call is one request to the server's ServeHTTP, in
-// gRPC's HTTP/2 format, with the address and the TLS state of the caller's connection.
+// inProcessConn is a client connection to a gRPC server in this process. Each call is one request to the server's
+// ServeHTTP, in gRPC's HTTP/2 format, with the address and the TLS state of the caller's connection.
 type inProcessConn struct{ server http.Handler }
 
 // Invoke implements grpc.ClientConnInterface. It supports only the option grpc.Header.
-func (c inProcessConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+func (c inProcessConn) Invoke(
+	ctx context.Context,
+	method string,
+	request, response any,
+	options ...grpc.CallOption,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	call := c.start(ctx, method)
 	// If the request cannot be sent, the call has ended, and RecvMsg returns its status.
 	if call.SendMsg(request) == nil {
 		_ = call.CloseSend()
 	}
+
 	err := call.RecvMsg(response)
 	for _, o := range options {
 		if h, ok := o.(grpc.HeaderCallOption); ok {
 			*h.HeaderAddr, _ = call.Header()
 		}
 	}
+
 	return err
 }
 
 // NewStream implements grpc.ClientConnInterface. The stream ends with its context at the latest.
-func (c inProcessConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c inProcessConn) NewStream(
+	ctx context.Context,
+	_ *grpc.StreamDesc,
+	method string,
+	_ ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	return c.start(ctx, method), nil
 }
 
 func (c inProcessConn) start(ctx context.Context, method string) *call {
 	requestReader, requestWriter := io.Pipe()
 	responseReader, response := io.Pipe()
-	s := &call{ctx: ctx, requests: requestWriter, responses: responseReader, writer: &responseWriter{header: http.Header{}, body: response, headersSent: make(chan struct{})}}
-	request := (&http.Request{
-		Method: http.MethodPost, URL: &url.URL{Path: method}, Proto: "HTTP/2.0", ProtoMajor: 2, Header: header(ctx), Body: requestReader,
-	}).WithContext(metadata.NewOutgoingContext(ctx, nil)) // the service's own calls must not carry the caller's metadata
-	if caller, ok := ctx.Value(callerKey{}).(*http.Request); ok {
-		request.Host, request.RemoteAddr, request.TLS = caller.Host, caller.RemoteAddr, caller.TLS
+
+	s := &call{
+		ctx:       ctx,
+		requests:  requestWriter,
+		responses: responseReader,
+		writer:    &responseWriter{header: http.Header{}, body: response, headersSent: make(chan struct{})},
 	}
+
+	request := (&http.Request{
+		Method:     http.MethodPost,
+		URL:        &url.URL{Path: method},
+		Proto:      "HTTP/2.0",
+		ProtoMajor: 2,
+		Header:     header(ctx),
+		Body:       requestReader,
+		// The service's own calls must not carry the caller's metadata.
+	}).WithContext(metadata.NewOutgoingContext(ctx, nil))
+
+	if caller, ok := ctx.Value(callerKey{}).(*http.Request); ok {
+		request.Host = caller.Host
+		request.RemoteAddr = caller.RemoteAddr
+		request.TLS = caller.TLS
+	}
+
 	release := context.AfterFunc(ctx, func() { _ = response.CloseWithError(status.FromContextError(ctx.Err()).Err()) })
 	go func() {
 		defer release()
@@ -66,6 +96,7 @@ func (c inProcessConn) start(ctx context.Context, method string) *call {
 		_ = requestReader.Close() // what the client still sends is discarded
 		s.writer.finish(ctx)
 	}()
+
 	return s
 }
 
@@ -84,6 +115,7 @@ func header(ctx context.Context) http.Header {
 			h.Add(key, v)
 		}
 	}
+
 	h.Set("Content-Type", "application/grpc")
 	return h
 }
@@ -103,7 +135,8 @@ const prefixBytes = 5
 // SendMsg implements grpc.ClientStream. io.EOF means that the call has ended; RecvMsg returns its status.
 func (c *call) SendMsg(m any) error {
 	message := m.(proto.Message)
-	frame, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, prefixBytes, prefixBytes+proto.Size(message)), message)
+	frame, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, prefixBytes, prefixBytes+proto.Size(message)),
+		message)
 	if err != nil {
 		return status.Errorf(codes.Internal, "encode the request: %v", err)
 	}
@@ -121,6 +154,7 @@ func (c *call) RecvMsg(m any) error {
 	if _, err := io.ReadFull(c.responses, prefix[:]); err != nil {
 		return err
 	}
+
 	data := make([]byte, binary.BigEndian.Uint32(prefix[1:]))
 	if _, err := io.ReadFull(c.responses, data); err != nil {
 		return err
@@ -128,6 +162,7 @@ func (c *call) RecvMsg(m any) error {
 	if err := proto.Unmarshal(data, m.(proto.Message)); err != nil {
 		return status.Errorf(codes.Internal, "decode the answer: %v", err)
 	}
+
 	return nil
 }
 
@@ -195,6 +230,7 @@ func (r *responseWriter) status(ctx context.Context) error {
 	if r.code != http.StatusOK {
 		return status.Error(codes.InvalidArgument, fmt.Sprintf("not a gRPC request: HTTP %d", r.code))
 	}
+
 	code, err := strconv.ParseUint(r.header.Get("Grpc-Status"), 10, 32)
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -204,6 +240,7 @@ func (r *responseWriter) status(ctx context.Context) error {
 	case codes.Code(code) == codes.OK:
 		return io.EOF
 	}
+
 	text, _ := url.PathUnescape(r.header.Get("Grpc-Message")) // gRPC has encoded it
 	return status.Error(codes.Code(code), text)
 }

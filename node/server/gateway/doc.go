@@ -5,15 +5,16 @@
 //
 // Split examines the client's first bytes. Without TLS, gRPC clients begin with the HTTP/2 preface, "PRI"; all
 // other clients use HTTP/1.1. With TLS, gRPC clients offer only the protocol "h2" (ALPN). Clients that also
-// offer "http/1.1", such as browsers, curl and proxies, and clients that offer no protocol are passed to the HTTP server.
-// The HTTP server forwards gRPC requests over HTTP/2 to the gRPC server; this is slower than the gRPC server's own
-// transport.
+// offer "http/1.1", such as browsers, curl and proxies, and clients that offer no protocol are passed to the HTTP
+// server. The HTTP server forwards gRPC requests over HTTP/2 to the gRPC server; this is slower than the gRPC server's
+// own transport.
 //
 // # Identity of the caller
 //
-// The JSON gateway turns a request into a gRPC request to the server in the same process. This request passes through the
-// same interceptors and limits as any other, and carries the address and the TLS state of the caller's own connection. A
-// service therefore sees the same caller for both kinds of requests, and nothing in the request can change that.
+// The JSON gateway turns a request into a gRPC request to the server in the same process. This request passes through
+// the same interceptors and limits as any other, and carries the address and the TLS state of the caller's own
+// connection. A service therefore sees the same caller for both kinds of requests, and nothing in the request can
+// change that.
 //
 // # Web pages
 //

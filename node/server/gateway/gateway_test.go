@@ -40,16 +40,19 @@ func (callerEcho) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, e
 	if len(r.Key) == 0 {
 		return nil, rpctypes.ErrGRPCEmptyKey
 	}
+
 	p, _ := peer.FromContext(ctx)
 	name := "anonymous"
 	if secure, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(secure.State.PeerCertificates) > 0 {
 		name = secure.State.PeerCertificates[0].Subject.CommonName
 	}
+
 	md, _ := metadata.FromIncomingContext(ctx)
 	out, _ := metadata.FromOutgoingContext(ctx)
 	if len(out) != 0 {
 		return nil, errors.New("the caller's metadata would go on to other members")
 	}
+
 	caller := fmt.Sprintf("%s %q %v", name, md.Get("authorization"), p.Addr)
 	return &pb.PutResponse{PrevKv: &mvccpb.KeyValue{Key: []byte(caller)}}, nil
 }
@@ -77,10 +80,13 @@ func issue(t *testing.T, name string) (tls.Certificate, *x509.CertPool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pair, err := root.Issue(pki.Leaf{CommonName: name, Hosts: []string{"127.0.0.1"}, Server: true, Client: true}, time.Now(), time.Hour)
+
+	pair, err := root.Issue(pki.Leaf{CommonName: name, Hosts: []string{"127.0.0.1"}, Server: true, Client: true},
+		time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	certificate, err := tls.X509KeyPair(pair.Cert, pair.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -94,20 +100,38 @@ func TestCallerIdentity(t *testing.T) {
 	client, clientPool := issue(t, "alice")
 	grpcServer := newServer()
 	defer grpcServer.Stop()
-	h, err := Handler(Options{GRPC: grpcServer, HTTPHandler: http.NotFoundHandler(), MaxRequestBytes: 1000, WriteTimeout: testTimeout, ReadTimeout: testTimeout})
+
+	h, err := Handler(Options{
+		GRPC:            grpcServer,
+		HTTPHandler:     http.NotFoundHandler(),
+		MaxRequestBytes: 1000,
+		WriteTimeout:    testTimeout,
+		ReadTimeout:     testTimeout,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := httptest.NewUnstartedServer(h)
-	s.TLS = &tls.Config{Certificates: []tls.Certificate{server}, ClientCAs: clientPool, ClientAuth: tls.VerifyClientCertIfGiven}
+	s.TLS = &tls.Config{
+		Certificates: []tls.Certificate{server},
+		ClientCAs:    clientPool,
+		ClientAuth:   tls.VerifyClientCertIfGiven,
+	}
+
 	s.StartTLS()
 	defer s.Close()
+
 	for name, certificates := range map[string][]tls.Certificate{"alice": {client}, "anonymous": nil} {
-		c := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: serverPool, Certificates: certificates}}}
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.URL+"/v3/kv/put", strings.NewReader(`{"key":"YQ=="}`))
+		c := &http.Client{
+			Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: serverPool, Certificates: certificates}},
+		}
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.URL+"/v3/kv/put",
+			strings.NewReader(`{"key":"YQ=="}`))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r.Header.Set("Authorization", "token")
 		r.Header.Set("Grpc-Metadata-Content-Type", "text/plain")
 		r.Header.Set("X-Forwarded-For", "192.0.2.1")
@@ -115,6 +139,7 @@ func TestCallerIdentity(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var response struct {
 			PrevKV struct{ Key []byte } `json:"prev_kv"`
 		}
@@ -142,8 +167,14 @@ func TestSlowBody(t *testing.T) {
 		}
 		fmt.Fprint(w, err)
 	})
-	s := httptest.NewServer(withLimits(Options{MaxRequestBytes: 1000, WriteTimeout: testTimeout, ReadTimeout: timeout}, slow))
+
+	s := httptest.NewServer(withLimits(Options{
+		MaxRequestBytes: 1000,
+		WriteTimeout:    testTimeout,
+		ReadTimeout:     timeout,
+	}, slow))
 	defer s.Close()
+
 	for _, x := range []struct {
 		what, path string
 		rest       time.Duration // time until the body is complete
@@ -157,15 +188,19 @@ func TestSlowBody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{", x.path)
+
+		_, err = fmt.Fprintf(c,
+			"POST %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{", x.path)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		end := time.AfterFunc(x.rest, func() { _, _ = io.WriteString(c, "}") })
 		response, err := io.ReadAll(c)
 		if !strings.HasSuffix(strings.TrimSpace(string(response)), x.want) {
 			t.Errorf("%s: %q, %v", x.what, response, err)
 		}
+
 		end.Stop()
 		c.Close()
 	}
@@ -175,15 +210,18 @@ func TestSlowBody(t *testing.T) {
 func TestCalls(t *testing.T) {
 	server := newServer()
 	defer server.Stop()
+
 	c := inProcessConn{server}
 	_, err := pb.NewKVClient(c).Put(t.Context(), &pb.PutRequest{})
 	if status.Code(err) != codes.InvalidArgument || status.Convert(err).Message() != "etcdserver: key is not provided" {
 		t.Errorf("an error of the service: %v", err)
 	}
+
 	_, err = pb.NewLeaseClient(c).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{})
 	if status.Code(err) != codes.Unimplemented {
 		t.Errorf("an unknown service: %v", err)
 	}
+
 	watch := func(ctx context.Context) pb.Watch_WatchClient {
 		t.Helper()
 		w, err := pb.NewWatchClient(c).Watch(ctx)
@@ -195,18 +233,22 @@ func TestCalls(t *testing.T) {
 		}
 		return w
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	canceled := watch(ctx)
 	cancel()
 	if _, err := canceled.Recv(); status.Code(err) != codes.Canceled {
 		t.Errorf("after its client has gone: %v", err)
 	}
+
 	ended := watch(t.Context())
 	server.Stop()
 	if _, err := ended.Recv(); status.Code(err) != codes.Unavailable {
 		t.Errorf("after the server has stopped: %v", err)
 	}
-	if _, err = pb.NewKVClient(c).Put(t.Context(), &pb.PutRequest{Key: []byte("k")}); status.Code(err) != codes.Unavailable {
+
+	_, err = pb.NewKVClient(c).Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
+	if status.Code(err) != codes.Unavailable {
 		t.Errorf("on a server that has stopped: %v", err)
 	}
 }
@@ -218,6 +260,7 @@ func newSplitter(t *testing.T, timeout time.Duration) (*Splitter, net.Addr) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := Split(l, timeout)
 	served := make(chan struct{})
 	go func() {
@@ -245,14 +288,17 @@ func TestSplit(t *testing.T) {
 		if _, err := io.WriteString(client, x.begins); err != nil {
 			t.Fatal(err)
 		}
+
 		server, err := x.to.Accept()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got := make([]byte, len(x.begins))
 		if _, err := io.ReadFull(server, got); err != nil || string(got) != x.begins {
 			t.Errorf("%q arrives as %q, %v", x.begins, got, err)
 		}
+
 		_, _ = client.Close(), server.Close()
 	}
 }
@@ -265,15 +311,18 @@ func TestSplitClosesConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
+
 	if _, err := silent.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("a client that sends nothing: %v", err)
 	}
+
 	s, address := newSplitter(t, testTimeout)
 	waiting, err := net.Dial("tcp", address.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer waiting.Close()
+
 	if _, err := io.WriteString(waiting, "GET"); err != nil {
 		t.Fatal(err)
 	}

@@ -42,6 +42,7 @@ func Handler(o Options) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	jsonHandler = withLimits(o, jsonHandler)
 	hosts := []string{"localhost"}
 	for _, raw := range o.AdvertisedURLs {
@@ -49,35 +50,47 @@ func Handler(o Options) (http.Handler, error) {
 			hosts = append(hosts, u.Hostname())
 		}
 	}
+
 	mux := http.NewServeMux()
 	mux.Handle("/v3/", jsonHandler)
+
 	mux.Handle("/v3beta/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // the path before etcd 3.4
 		r2 := r.Clone(r.Context())
 		r2.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, "/v3beta/")
 		jsonHandler.ServeHTTP(w, r2)
 	}))
+
 	mux.Handle("/", withLimits(o, o.HTTPHandler))
-	return http.NewCrossOriginProtection().Handler(rejectDNSRebinding(hosts, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-			o.GRPC.ServeHTTP(w, r)
-			return
-		}
-		mux.ServeHTTP(w, r)
-	}))), nil
+	return http.NewCrossOriginProtection().Handler(rejectDNSRebinding(hosts,
+		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
+				o.GRPC.ServeHTTP(w, r)
+				return
+			}
+			mux.ServeHTTP(w, r)
+		}))), nil
 }
 
-// newJSONHandler returns a handler that translates JSON requests to calls over c. The JSON has etcd's format: fields are named
-// as in the API's definition, fields without a value are omitted, and unknown ones are ignored.
+// newJSONHandler returns a handler that translates JSON requests to calls over c. The JSON has etcd's format: fields
+// are named as in the API's definition, fields without a value are omitted, and unknown ones are ignored.
 func newJSONHandler(c inProcessConn) (http.Handler, error) {
 	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{
-		Marshaler: &runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{UseProtoNames: true}, UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true}},
+		Marshaler: &runtime.JSONPb{
+			MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
+			UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
+		},
 	}))
+
 	ctx := context.Background() // not used: the connection exists already
 	err := errors.Join(
-		gw.RegisterKVHandlerClient(ctx, mux, pb.NewKVClient(c)), gw.RegisterWatchHandlerClient(ctx, mux, pb.NewWatchClient(c)),
-		gw.RegisterLeaseHandlerClient(ctx, mux, pb.NewLeaseClient(c)), gw.RegisterClusterHandlerClient(ctx, mux, pb.NewClusterClient(c)),
-		gw.RegisterMaintenanceHandlerClient(ctx, mux, pb.NewMaintenanceClient(c)), gw.RegisterAuthHandlerClient(ctx, mux, pb.NewAuthClient(c)),
+		gw.RegisterKVHandlerClient(ctx, mux, pb.NewKVClient(c)), gw.RegisterWatchHandlerClient(ctx, mux,
+			pb.NewWatchClient(c)),
+		gw.RegisterLeaseHandlerClient(ctx, mux, pb.NewLeaseClient(c)), gw.RegisterClusterHandlerClient(ctx, mux,
+			pb.NewClusterClient(c)),
+		gw.RegisterMaintenanceHandlerClient(ctx, mux, pb.NewMaintenanceClient(c)), gw.RegisterAuthHandlerClient(ctx,
+			mux, pb.NewAuthClient(c)),
 	)
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mux.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, r)))
 	}), err
@@ -102,8 +115,8 @@ func withLimits(o Options, h http.Handler) http.Handler {
 	})
 }
 
-// deadlineBody is a request body with a read deadline. At the end of the body it removes the deadline, because the server
-// continues to read to detect that the client has disconnected.
+// deadlineBody is a request body with a read deadline. At the end of the body it removes the deadline, because the
+// server continues to read to detect that the client has disconnected.
 type deadlineBody struct {
 	io.ReadCloser
 	control *http.ResponseController
@@ -133,12 +146,14 @@ func (w *deadlineWriter) Write(b []byte) (int, error) {
 // Unwrap lets http.ResponseController flush.
 func (w *deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// rejectDNSRebinding rejects requests from browsers, without TLS, for a name that a web page may have made resolve to this
-// address. Browsers send the page's origin with all requests except GET and HEAD, which read no keys here.
+// rejectDNSRebinding rejects requests from browsers, without TLS, for a name that a web page may have made resolve to
+// this address. Browsers send the page's origin with all requests except GET and HEAD, which read no keys here.
 func rejectDNSRebinding(hosts []string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil && r.Header.Get("Origin") != "" && !isTrustedHost(hosts, r.Host) {
-			http.Error(w, "requests from web pages must use this member's IP address or a host of --advertise-client, not "+r.Host, http.StatusMisdirectedRequest)
+			http.Error(
+				w, "requests from web pages must use this member's IP address or a host of --advertise-client, not "+
+					r.Host, http.StatusMisdirectedRequest)
 			return
 		}
 		h.ServeHTTP(w, r)

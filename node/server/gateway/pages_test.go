@@ -21,22 +21,27 @@ func TestUnreadPage(t *testing.T) {
 		}
 		failed <- err
 	})
+
 	h, err := Handler(Options{HTTPHandler: endless, WriteTimeout: 50 * time.Millisecond, ReadTimeout: testTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := httptest.NewServer(h)
 	defer s.Close()
+
 	c, err := net.Dial("tcp", s.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	fmt.Fprint(c, "GET /metrics HTTP/1.0\r\n\r\n")
 	select {
 	case err = <-failed:
 	case <-time.After(testTimeout):
 	}
+
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("got %v, want a write that exceeds its deadline", err)
 	}

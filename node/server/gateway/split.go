@@ -22,8 +22,8 @@ type Splitter struct {
 	grpc, http       *subListener
 }
 
-// Split creates a Splitter; Serve runs it. l returns plain-text connections, or *tls.Conn after the handshake. timeout limits
-// the time for the first bytes in plain text.
+// Split creates a Splitter; Serve runs it. l returns plain-text connections, or *tls.Conn after the handshake. timeout
+// limits the time for the first bytes in plain text.
 func Split(l net.Listener, timeout time.Duration) *Splitter {
 	s := &Splitter{inner: l, handshakeTimeout: timeout}
 	s.stopped, s.stop = context.WithCancel(context.Background())
@@ -35,8 +35,8 @@ func Split(l net.Listener, timeout time.Duration) *Splitter {
 func (s *Splitter) GRPC() net.Listener { return s.grpc }
 func (s *Splitter) HTTP() net.Listener { return s.http }
 
-// Serve accepts connections until the listener is closed. It returns once every accepted connection has been delivered or
-// closed.
+// Serve accepts connections until the listener is closed. It returns once every accepted connection has been delivered
+// or closed.
 func (s *Splitter) Serve() {
 	var pending sync.WaitGroup
 	defer pending.Wait()
@@ -92,10 +92,11 @@ func (s *Splitter) byPreface(raw net.Conn) (*subListener, net.Conn, error) {
 	return s.http, conn, nil
 }
 
-// byALPN needs all protocols that the client has offered. crypto/tls keeps only the chosen one, so the connection below it
-// provides them.
+// byALPN needs all protocols that the client has offered. crypto/tls keeps only the chosen one, so the connection below
+// it provides them.
 func (s *Splitter) byALPN(c *tls.Conn) *subListener {
-	if hello, ok := c.NetConn().(interface{ OfferedProtocols() []string }); ok && slices.Equal(hello.OfferedProtocols(), []string{"h2"}) {
+	hello, ok := c.NetConn().(interface{ OfferedProtocols() []string })
+	if ok && slices.Equal(hello.OfferedProtocols(), []string{"h2"}) {
 		return s.grpc
 	}
 	return s.http

@@ -25,8 +25,8 @@ type Member struct {
 	Live, Ready []Check
 	// Alarms returns the active alarms, with etcd's names.
 	Alarms func() []string
-	// CheckRead returns why a client cannot read now, as the reason in /health, or nil. serializable checks only reads of
-	// this member's own state.
+	// CheckRead returns why a client cannot read now, as the reason in /health, or nil. serializable checks only reads
+	// of this member's own state.
 	CheckRead func(ctx context.Context, serializable bool) error
 	// Versions is the response to /version.
 	Versions Versions
@@ -68,19 +68,23 @@ func Register(mux *http.ServeMux, m Member) {
 	})
 }
 
-// registerProbe serves all checks together, without those named in the parameter "exclude", and each check under its own path.
+// registerProbe serves all checks together, without those named in the parameter "exclude", and each check under its
+// own path.
 func registerProbe(mux *http.ServeMux, path string, checks []Check) {
 	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
 		excluded := r.URL.Query()["exclude"]
-		serveChecks(w, r, slices.DeleteFunc(slices.Clone(checks), func(c Check) bool { return slices.Contains(excluded, c.Name) }))
+		serveChecks(w, r, slices.DeleteFunc(slices.Clone(checks), func(c Check) bool {
+			return slices.Contains(excluded, c.Name)
+		}))
 	})
 	for _, c := range checks {
-		mux.HandleFunc("GET "+path+"/"+c.Name, func(w http.ResponseWriter, r *http.Request) { serveChecks(w, r, []Check{c}) })
+		mux.HandleFunc("GET "+path+"/"+c.Name,
+			func(w http.ResponseWriter, r *http.Request) { serveChecks(w, r, []Check{c}) })
 	}
 }
 
-// serveChecks responds with 200 "ok", preceded by one line per check if the client requests "verbose", or with 503 and these
-// lines.
+// serveChecks responds with 200 "ok", preceded by one line per check if the client requests "verbose", or with 503 and
+// these lines.
 func serveChecks(w http.ResponseWriter, r *http.Request, checks []Check) {
 	var lines strings.Builder
 	failed := false
@@ -92,15 +96,18 @@ func serveChecks(w http.ResponseWriter, r *http.Request, checks []Check) {
 			fmt.Fprintf(&lines, "[+]%s ok\n", c.Name)
 		}
 	}
+
 	if failed {
 		http.Error(w, lines.String(), http.StatusServiceUnavailable)
 		return
 	}
+
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if !r.URL.Query().Has("verbose") {
 		lines.Reset()
 	}
+
 	_, _ = fmt.Fprint(w, lines.String(), "ok\n") // an error means that the client has disconnected
 }
 
@@ -121,10 +128,12 @@ func (m Member) health(w http.ResponseWriter, r *http.Request) {
 	} else if err := m.CheckRead(r.Context(), query.Get("serializable") == "true"); err != nil {
 		a = healthResponse{"false", err.Error()}
 	}
+
 	text, _ := json.Marshal(a) // strings can always be encoded
 	if a.Health != "true" {
 		http.Error(w, string(text), http.StatusServiceUnavailable)
 		return
 	}
+
 	_, _ = w.Write(text) // an error means that the client has disconnected
 }

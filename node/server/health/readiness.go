@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// readyElections is the number of election timeouts for which a member stays ready after the loss of its leader. So an
-	// election does not remove all members from the Service.
+	// readyElections is the number of election timeouts for which a member stays ready after the loss of its leader. So
+	// an election does not remove all members from the Service.
 	readyElections = 5
 	// readyLag is the number of committed entries that a ready member may not have applied yet.
 	readyLag = 10_000
@@ -31,10 +31,10 @@ const (
 
 // Readiness decides whether a member serves clients. It is safe for concurrent use.
 //
-// After a start the store may lack acknowledged writes: some are only in the log, and only a leader knows which entries of the
-// log are committed. So the member first requests a read index, as a linearizable read does, and applies everything up to it
-// (CatchUp). Until then requests wait, and fail after 5 s. Without a quorum a restarted member does not serve clients, as in
-// etcd.
+// After a start the store may lack acknowledged writes: some are only in the log, and only a leader knows which entries
+// of the log are committed. So the member first requests a read index, as a linearizable read does, and applies
+// everything up to it (CatchUp). Until then requests wait, and fail after 5 s. Without a quorum a restarted member does
+// not serve clients, as in etcd.
 type Readiness struct {
 	runner          *runner.Runner
 	store           *kv.Store
@@ -58,8 +58,15 @@ func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Durati
 	stopping, stop := context.WithCancel(context.Background())
 	disabled, disable := context.WithCancel(context.Background())
 	return &Readiness{
-		runner: r, store: store, electionTimeout: electionTimeout, grpc: health.NewServer(), caughtUp: make(chan struct{}),
-		stopping: stopping, stop: stop, disabled: disabled, disable: disable,
+		runner:          r,
+		store:           store,
+		electionTimeout: electionTimeout,
+		grpc:            health.NewServer(),
+		caughtUp:        make(chan struct{}),
+		stopping:        stopping,
+		stop:            stop,
+		disabled:        disabled,
+		disable:         disable,
 	}
 }
 
@@ -99,6 +106,7 @@ func (r *Readiness) CaughtUp(ctx context.Context) error {
 	case len(status.Membership.Members) == 0 || status.Removed || r.disabled.Err() != nil:
 		return outcome.ErrNotOpen
 	}
+
 	select {
 	case <-r.caughtUp:
 		return nil
@@ -108,6 +116,7 @@ func (r *Readiness) CaughtUp(ctx context.Context) error {
 		return outcome.ErrStopped
 	case <-time.After(requestTimeout):
 	}
+
 	if r.runner.Status().Leader == 0 {
 		return outcome.ErrNoLeader
 	}
@@ -138,6 +147,7 @@ func (r *Readiness) Serving() error {
 	if r.disabled.Err() != nil { // before ErrLearner, which permits serializable reads
 		return outcome.ErrNotOpen
 	}
+
 	status := r.runner.Status()
 	switch status.Suffrage(status.Self) {
 	case raft.SuffrageVoter, raft.SuffrageOutgoing:
@@ -146,6 +156,7 @@ func (r *Readiness) Serving() error {
 	default:
 		return outcome.ErrNotOpen
 	}
+
 	if status.Removed || !r.store.OpenToClients() {
 		return outcome.ErrNotOpen
 	}
@@ -179,8 +190,10 @@ func (r *Readiness) reasonLocked() string {
 	if err := r.Serving(); err != nil {
 		return err.Error()
 	}
+
 	reason := ""
-	switch lag := int64(status.Commit) - int64(status.Applied); {
+	lag := int64(status.Commit) - int64(status.Applied)
+	switch {
 	case status.Leader == 0:
 		reason = "no leader is known"
 	case !r.hasCaughtUp():
@@ -192,12 +205,14 @@ func (r *Readiness) reasonLocked() string {
 	case lag > readyLag:
 		reason = fmt.Sprintf("the store is %d entries behind", lag)
 	}
+
 	at := time.Now()
 	if reason == "" {
 		r.mu.readyUntil = at.Add(readyElections * r.electionTimeout)
 	} else if at.Before(r.mu.readyUntil) {
 		return ""
 	}
+
 	return reason
 }
 
@@ -210,7 +225,10 @@ type grpcHealth struct {
 }
 
 // Check returns the current state.
-func (h grpcHealth) Check(ctx context.Context, request *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+func (h grpcHealth) Check(
+	ctx context.Context,
+	request *healthpb.HealthCheckRequest,
+) (*healthpb.HealthCheckResponse, error) {
 	h.readiness.UnreadyReason()
 	return h.Server.Check(ctx, request)
 }
@@ -234,29 +252,38 @@ func (r *Readiness) checkProgress(context.Context) error {
 	return nil
 }
 
-// checks returns etcd's checks of /readyz. linearizable_read fails whenever the member should receive no requests. The others
-// fail only for one reason each.
+// checks returns etcd's checks of /readyz. linearizable_read fails whenever the member should receive no requests. The
+// others fail only for one reason each.
 func (r *Readiness) checks() []Check {
 	return []Check{
-		{Name: "data_corruption", Run: func(context.Context) error {
-			if r.runner.Status().IsDiverged() {
-				return outcome.ErrDiverged
-			}
-			return nil
-		}},
+		{
+			Name: "data_corruption",
+			Run: func(context.Context) error {
+				if r.runner.Status().IsDiverged() {
+					return outcome.ErrDiverged
+				}
+				return nil
+			},
+		},
 		{Name: "serializable_read", Run: func(context.Context) error { return r.checkLocalRead() }},
-		{Name: "linearizable_read", Run: func(context.Context) error {
-			if reason := r.UnreadyReason(); reason != "" {
-				return errors.New(reason)
-			}
-			return nil
-		}},
-		{Name: "non_learner", Run: func(context.Context) error {
-			if err := r.Serving(); errors.Is(err, outcome.ErrLearner) {
-				return err
-			}
-			return nil
-		}},
+		{
+			Name: "linearizable_read",
+			Run: func(context.Context) error {
+				if reason := r.UnreadyReason(); reason != "" {
+					return errors.New(reason)
+				}
+				return nil
+			},
+		},
+		{
+			Name: "non_learner",
+			Run: func(context.Context) error {
+				if err := r.Serving(); errors.Is(err, outcome.ErrLearner) {
+					return err
+				}
+				return nil
+			},
+		},
 	}
 }
 
@@ -279,6 +306,7 @@ func (r *Readiness) checkRead(ctx context.Context, serializable bool) error {
 	if !serializable && r.runner.Status().Leader == 0 {
 		return errors.New("RAFT NO LEADER")
 	}
+
 	err := r.checkLocalRead()
 	if err == nil && !serializable {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -288,6 +316,7 @@ func (r *Readiness) checkRead(ctx context.Context, serializable bool) error {
 	if err != nil {
 		return fmt.Errorf("RANGE ERROR:%w", err)
 	}
+
 	return nil
 }
 

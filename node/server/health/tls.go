@@ -11,12 +11,13 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
-// Restrict serves the pages only to allowed clients. All others, such as the kubelet, get the verdict of /livez and /readyz
-// without the reasons, which name members and files.
+// Restrict serves the pages only to allowed clients. All others, such as the kubelet, get the verdict of /livez and
+// /readyz without the reasons, which name members and files.
 func Restrict(pages http.Handler, m Member, allowed func(*tls.ConnectionState) bool) http.Handler {
 	probes := map[string][]Check{"/livez": m.Live, "/readyz": m.Ready}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch checks, isProbe := probes[r.URL.Path]; {
+		checks, isProbe := probes[r.URL.Path]
+		switch {
 		case allowed(r.TLS):
 			pages.ServeHTTP(w, r)
 		case !isProbe || r.Method != http.MethodGet:
@@ -32,21 +33,30 @@ func Restrict(pages http.Handler, m Member, allowed func(*tls.ConnectionState) b
 // tlsMetrics collects the metrics about certificates and handshakes.
 func tlsMetrics(k *certs.Keeper) prometheus.CollectorFunc {
 	return func(out chan<- prometheus.Metric) {
-		failed := prometheus.NewDesc("raftsman_tls_reload_failed", "1 while the certificate files cannot be used, and previous ones stay in use.", nil, nil)
+		failed := prometheus.NewDesc("raftsman_tls_reload_failed",
+			"1 while the certificate files cannot be used, and previous ones stay in use.", nil, nil)
 		out <- prometheus.MustNewConstMetric(failed, prometheus.GaugeValue, boolToFloat(k.Status().Problem != ""))
 		for _, port := range certs.Ports() {
 			emit := func(kind prometheus.ValueType, name, help string, value int64) {
-				out <- prometheus.MustNewConstMetric(prometheus.NewDesc("raftsman_tls_"+name, help, []string{"port"}, nil), kind, float64(value), string(port))
+				out <- prometheus.MustNewConstMetric(
+					prometheus.NewDesc("raftsman_tls_"+name, help, []string{"port"}, nil), kind, float64(value),
+					string(port))
 			}
+
 			s := k.Stats(port)
 			emit(prometheus.GaugeValue, "plain_connections", "Open connections without TLS.", int64(s.Plain))
-			emit(prometheus.GaugeValue, "anonymous_connections", "Open TLS connections without a client certificate.", int64(s.Anonymous))
-			emit(prometheus.CounterValue, "handshake_failures_total", "Connections that were refused, or whose TLS handshake failed.", int64(s.FailedHandshakes))
+			emit(prometheus.GaugeValue, "anonymous_connections", "Open TLS connections without a client certificate.",
+				int64(s.Anonymous))
+			emit(prometheus.CounterValue, "handshake_failures_total",
+				"Connections that were refused, or whose TLS handshake failed.", int64(s.FailedHandshakes))
 			if !s.CertificateExpiry.IsZero() {
-				emit(prometheus.GaugeValue, "certificate_expiry_timestamp_seconds", "When the port's certificate expires, in Unix time.", s.CertificateExpiry.Unix())
+				emit(prometheus.GaugeValue, "certificate_expiry_timestamp_seconds",
+					"When the port's certificate expires, in Unix time.", s.CertificateExpiry.Unix())
 			}
+
 			if !s.RootExpiry.IsZero() {
-				emit(prometheus.GaugeValue, "root_expiry_timestamp_seconds", "When the last of the roots that the port trusts expires, in Unix time.", s.RootExpiry.Unix())
+				emit(prometheus.GaugeValue, "root_expiry_timestamp_seconds",
+					"When the last of the roots that the port trusts expires, in Unix time.", s.RootExpiry.Unix())
 			}
 		}
 	}

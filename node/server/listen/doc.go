@@ -3,23 +3,24 @@
 //
 // # Strangers
 //
-// A connection is a stranger until its Handshake has found it trusted. Handshakes run concurrently, for at most 10 s. On a full
-// port a new connection replaces a stranger at once: any wait would let a flood fill the kernel's queue in front of members and
-// probes. It replaces the oldest stranger from the IP address that has the most, so a flood displaces only its own connections.
-// A flood from as many addresses as the port has places, or from the client's own address, displaces a client if it renews all
-// places during that client's handshake.
+// A connection is a stranger until its Handshake has found it trusted. Handshakes run concurrently, for at most 10 s.
+// On a full port a new connection replaces a stranger at once: any wait would let a flood fill the kernel's queue in
+// front of members and probes. It replaces the oldest stranger from the IP address that has the most, so a flood
+// displaces only its own connections. A flood from as many addresses as the port has places, or from the client's own
+// address, displaces a client if it renews all places during that client's handshake.
 //
-// Parsed handshakes and HTTP headers can take many times their size in memory, certificates about 75 times. So the first 32 KiB
-// that each stranger sends count against Options.StrangerBytes. Beyond it, the IP address that has sent the most loses its oldest
-// strangers.
+// Parsed handshakes and HTTP headers can take many times their size in memory, certificates about 75 times. So the
+// first 32 KiB that each stranger sends count against Options.StrangerBytes. Beyond it, the IP address that has sent
+// the most loses its oldest strangers.
 //
 // # Trusted connections
 //
-// If a full port has no strangers, a new connection waits. It is served as soon as another connection ends, or has been idle for
-// Options.Idle: then the connection that has been idle for the longest time is closed. Active connections are never closed.
+// If a full port has no strangers, a new connection waits. It is served as soon as another connection ends, or has been
+// idle for Options.Idle: then the connection that has been idle for the longest time is closed. Active connections are
+// never closed.
 //
-// On the client port a connection is closed if it finds no place within 20 ms. Clients of a full member thus get an error
-// quickly and can use another member.
+// On the client port a connection is closed if it finds no place within 20 ms. Clients of a full member thus get an
+// error quickly and can use another member.
 //
 // A connection ends if its peer neither acknowledges nor reads sent data for userTimeout (Linux's TCP_USER_TIMEOUT; see
 // tcp(7)). The layers above limit the time for the first request.

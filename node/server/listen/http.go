@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// HTTPServers are the servers of ports that accept few connections. They close each connection after one request, so that idle
-// ones do not delay a probe.
+// HTTPServers are the servers of ports that accept few connections. They close each connection after one request, so
+// that idle ones do not delay a probe.
 type HTTPServers struct {
 	// Failed receives the error if a port can no longer accept connections.
 	Failed func(error)
@@ -23,9 +23,17 @@ type HTTPServers struct {
 // Serve starts a server.
 func (s *HTTPServers) Serve(l net.Listener, h http.Handler) {
 	// The write timeout includes the handler, which may hash the whole store. A profile extends it by its own duration.
-	server := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 5 * time.Minute, MaxHeaderBytes: 16 << 10}
+	server := &http.Server{
+		Handler:           h,
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       30 * time.Second,
+		WriteTimeout:      5 * time.Minute,
+		MaxHeaderBytes:    16 << 10,
+	}
+
 	server.SetKeepAlivesEnabled(false)
 	s.servers = append(s.servers, server)
+
 	s.running.Go(func() {
 		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			s.Failed(fmt.Errorf("serve %s: %w", l.Addr(), err))

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// userTimeout is how long sent data may stay unacknowledged, or unread by the peer. grpc-go uses the same value, but sets
-// it only on connections that are not wrapped.
+// userTimeout is how long sent data may stay unacknowledged, or unread by the peer. grpc-go uses the same value, but
+// sets it only on connections that are not wrapped.
 const userTimeout = 20 * time.Second
 
 // maxHandshakeBytes bounds what a client may send in its handshake: crypto/tls would buffer 256 KiB. A
@@ -34,8 +34,8 @@ type Options struct {
 	Idle time.Duration
 	// MaxWait is how long a connection waits for a place before it is closed. 0 means without a limit.
 	MaxWait time.Duration
-	// Handshake runs for each connection, in a goroutine of its own. The connection is closed if it fails or takes longer than
-	// HandshakeTimeout.
+	// Handshake runs for each connection, in a goroutine of its own. The connection is closed if it fails or takes
+	// longer than HandshakeTimeout.
 	Handshake        Handshake
 	HandshakeTimeout time.Duration
 }
@@ -60,7 +60,15 @@ func Listen(address string, o Options) (*Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Listener{Listener: inner, options: o, places: newPlaces(o), ready: make(chan net.Conn), failed: make(chan error)}
+
+	l := &Listener{
+		Listener: inner,
+		options:  o,
+		places:   newPlaces(o),
+		ready:    make(chan net.Conn),
+		failed:   make(chan error),
+	}
+
 	l.closed, l.stop = context.WithCancel(context.Background())
 	return l, nil
 }
@@ -89,12 +97,20 @@ func (l *Listener) run() {
 			}
 			continue
 		}
-		c := &conn{Conn: inner, places: l.places, ip: inner.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(), accepted: time.Now()}
+
+		c := &conn{
+			Conn:     inner,
+			places:   l.places,
+			ip:       inner.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(),
+			accepted: time.Now(),
+		}
+
 		c.lastUsed.Store(c.accepted.UnixNano())
 		if !l.places.await(l.closed, c) {
 			_ = inner.Close() // it was never served
 			continue
 		}
+
 		l.running.Go(func() { l.handshake(c) })
 	}
 }
@@ -102,18 +118,21 @@ func (l *Listener) run() {
 // handshake passes a connection to Accept, or closes it.
 func (l *Listener) handshake(c *conn) {
 	release := context.AfterFunc(l.closed, func() { _ = c.Close() })
-	_ = c.SetDeadline(time.Now().Add(l.options.HandshakeTimeout)) // fails only on a closed connection, like all further calls
+	// Fails only on a closed connection, like all further calls.
+	_ = c.SetDeadline(time.Now().Add(l.options.HandshakeTimeout))
 	prepared, trusted, err := l.options.Handshake(c)
 	release()
 	if err != nil {
 		_ = c.Close()
 		return
 	}
+
 	_ = c.SetDeadline(time.Time{})
 	c.established, c.trusted = true, trusted
 	if trusted {
 		l.places.trust(c)
 	}
+
 	select {
 	case l.ready <- prepared:
 	case <-l.closed.Done():
@@ -148,6 +167,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	if !c.established && c.handshakeBytes >= maxHandshakeBytes {
 		return 0, errLargeHandshake
 	}
+
 	n, err := c.Conn.Read(b)
 	if n > 0 {
 		c.lastUsed.Store(time.Now().UnixNano())
@@ -158,6 +178,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	if !c.trusted {
 		c.places.charge(c, n)
 	}
+
 	return n, err
 }
 

@@ -60,7 +60,8 @@ func sendByte(t *testing.T, from, to net.Conn) {
 	}
 }
 
-// TestLongestIdleConnectionIsClosed: a connection beyond the limit replaces the one that has been idle for the longest time, and no other.
+// TestLongestIdleConnectionIsClosed: a connection beyond the limit replaces the one that has been idle for the longest
+// time, and no other.
 func TestLongestIdleConnectionIsClosed(t *testing.T) {
 	l := open(t, Options{MaxConnections: 3, Idle: time.Millisecond})
 	first, firstServer := connect(t, l)
@@ -93,6 +94,7 @@ func TestActiveConnectionsStayOpen(t *testing.T) {
 	sendByte(t, client, server)
 	accepted := make(chan net.Conn)
 	late := dial(t, l)
+
 	go func() {
 		c, err := l.Accept()
 		if err != nil {
@@ -100,15 +102,18 @@ func TestActiveConnectionsStayOpen(t *testing.T) {
 		}
 		accepted <- c
 	}()
+
 	sendByte(t, client, server)
 	select {
 	case <-accepted:
 		t.Fatal("a connection beyond the bound is served")
 	case <-time.After(20 * time.Millisecond):
 	}
+
 	if err := server.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case c := <-accepted:
 		defer c.Close()
@@ -132,6 +137,7 @@ func TestCloseEndsWait(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case err := <-failed:
 		if !errors.Is(err, net.ErrClosed) {
@@ -140,6 +146,7 @@ func TestCloseEndsWait(t *testing.T) {
 	case <-time.After(testTimeout):
 		t.Fatal("accept waits for a place on a closed listener")
 	}
+
 	if err := late.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
@@ -161,5 +168,6 @@ func TestMaxWait(t *testing.T) {
 	if _, err := late.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("the connection that waited is still open: %v", err)
 	}
+
 	sendByte(t, client, server)
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// minStrangers is how many strangers may displace idle connections, so that a few clients can connect to a full port at the
-// same time. Further strangers displace each other.
+// minStrangers is how many strangers may displace idle connections, so that a few clients can connect to a full port at
+// the same time. Further strangers displace each other.
 const minStrangers = 4
 
 // minStrangerBytes is the lowest Options.StrangerBytes: enough for about 50 handshakes at the same time.
@@ -99,11 +99,13 @@ func (p *places) nextToCloseLocked() (next *conn, wait time.Duration) {
 	if len(p.mu.strangers) >= minStrangers || len(p.mu.trusted) == 0 {
 		return p.nextStrangerLocked(byConnections), 0
 	}
+
 	for c := range p.mu.trusted {
 		if next == nil || c.lastUsed.Load() < next.lastUsed.Load() {
 			next = c
 		}
 	}
+
 	wait = p.options.Idle - time.Since(time.Unix(0, next.lastUsed.Load()))
 	if wait > 0 && len(p.mu.strangers) > 0 {
 		return p.nextStrangerLocked(byConnections), 0
@@ -121,7 +123,8 @@ func (p *places) nextStrangerLocked(weight func(bytes int) int) (next *conn) {
 		count[c.ip] += weight(bytes)
 	}
 	for c := range p.mu.strangers {
-		if next == nil || count[c.ip] > count[next.ip] || count[c.ip] == count[next.ip] && c.accepted.Before(next.accepted) {
+		if next == nil || count[c.ip] > count[next.ip] ||
+			(count[c.ip] == count[next.ip] && c.accepted.Before(next.accepted)) {
 			next = c
 		}
 	}

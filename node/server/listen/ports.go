@@ -18,7 +18,8 @@ const clientWaitTimeout = 20 * time.Millisecond
 // handshakeTimeout is how long a client may take for its first bytes and the TLS handshake, as in etcd.
 const handshakeTimeout = 10 * time.Second
 
-// clientHandshakeBytes is what a client sends in a typical handshake, rounded up. All clients may connect at the same time.
+// clientHandshakeBytes is what a client sends in a typical handshake, rounded up. All clients may connect at the same
+// time.
 const clientHandshakeBytes = 4 << 10
 
 // Ports are a member's four listeners.
@@ -39,7 +40,17 @@ func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, e
 		options       Options
 		into          *net.Listener
 	}{
-		{"--listen-client", a.Client, Options{Handshake: h.Client, MaxConnections: min(d.Client, clients), StrangerBytes: clients * clientHandshakeBytes, MaxWait: clientWaitTimeout}, &p.Client},
+		{
+			"--listen-client",
+			a.Client,
+			Options{
+				Handshake:      h.Client,
+				MaxConnections: min(d.Client, clients),
+				StrangerBytes:  clients * clientHandshakeBytes,
+				MaxWait:        clientWaitTimeout,
+			},
+			&p.Client,
+		},
 		{"--listen-peer", a.Peer, Options{Handshake: h.Peer, MaxConnections: d.Peer}, &p.Peer},
 		{"--listen-metrics", a.Metrics, Options{Handshake: h.Metrics, MaxConnections: d.Metrics}, &p.Metrics},
 		{"--listen-admin", a.Admin, Options{Handshake: h.Admin, MaxConnections: d.Admin}, &p.Admin},
@@ -47,7 +58,8 @@ func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, e
 		l.options.Idle, l.options.HandshakeTimeout = idleConnection, handshakeTimeout
 		listener, err := Listen(l.address, l.options)
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("%s %s: %w: stop what listens there, or give another address", l.flag, l.address, err), p.Close())
+			return nil, errors.Join(fmt.Errorf("%s %s: %w: stop what listens there, or give another address",
+				l.flag, l.address, err), p.Close())
 		}
 		*l.into = listener
 	}
@@ -94,12 +106,18 @@ func ProcessDescriptors() (Descriptors, error) {
 // bound by the files that it writes and those of long reads: a quarter is left for them.
 func divide(limit uint64) (Descriptors, error) {
 	if limit < minDescriptors {
-		return Descriptors{}, fmt.Errorf("the process may open %d files, and a member needs %d at least: raise the hard limit of open files (ulimit -n, LimitNOFILE= in systemd)", limit, minDescriptors)
+		return Descriptors{}, fmt.Errorf("the process may open %d files, and a member needs %d at least: "+
+			"raise the hard limit of open files (ulimit -n, LimitNOFILE= in systemd)", limit, minDescriptors)
 	}
+
 	n := int(min(limit, 1<<20))
 	d := Descriptors{
-		Peer: clamp(n/16, 24, 256), Metrics: clamp(n/32, 8, 64), Admin: clamp(n/32, 8, 64), Store: clamp(n/4, 74, 1000),
+		Peer:    clamp(n/16, 24, 256),
+		Metrics: clamp(n/32, 8, 64),
+		Admin:   clamp(n/32, 8, 64),
+		Store:   clamp(n/4, 74, 1000),
 	}
+
 	left := n - internalDescriptors - d.Peer - d.Metrics - d.Admin - d.Store - d.Store/4
 	d.Client = left / 5 * 4 // a quarter more may wait, see the package documentation
 	return d, nil

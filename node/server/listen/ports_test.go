@@ -14,7 +14,8 @@ func TestDivideDescriptors(t *testing.T) {
 			t.Fatal(err)
 		}
 		client := d.Client + d.Client/4
-		if sum := client + d.Peer + d.Metrics + d.Admin + d.Store + internalDescriptors; sum > int(limit) || min(d.Client, d.Peer, d.Metrics, d.Admin, d.Store) < 8 {
+		sum := client + d.Peer + d.Metrics + d.Admin + d.Store + internalDescriptors
+		if sum > int(limit) || min(d.Client, d.Peer, d.Metrics, d.Admin, d.Store) < 8 {
 			t.Errorf("%d descriptors are divided into %+v", limit, d)
 		}
 	}

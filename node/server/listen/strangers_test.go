@@ -18,6 +18,7 @@ func echoPort(t *testing.T, o Options) *Listener {
 		return c, line == "trusted\n", err
 	}
 	l := open(t, o)
+
 	go func() {
 		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
 			go func() {
@@ -26,6 +27,7 @@ func echoPort(t *testing.T, o Options) *Listener {
 			}()
 		}
 	}()
+
 	return l
 }
 
@@ -59,7 +61,8 @@ func wantClosed(t *testing.T, c net.Conn) {
 	}
 }
 
-// TestFloodDisplacesOnlyItself: strangers displace neither a trusted connection nor a slow handshake from another address.
+// TestFloodDisplacesOnlyItself: strangers displace neither a trusted connection nor a slow handshake from another
+// address.
 func TestFloodDisplacesOnlyItself(t *testing.T) {
 	for name, text := range map[string]string{"silent": "", "slow": "x", "served without trust": "x\n"} {
 		t.Run(name, func(t *testing.T) {
@@ -80,7 +83,8 @@ func TestFloodDisplacesOnlyItself(t *testing.T) {
 
 // TestHandshakeLimits: a handshake ends after its time, after too many bytes, and with the listener.
 func TestHandshakeLimits(t *testing.T) {
-	wantClosed(t, begin(t, echoPort(t, Options{MaxConnections: 8, HandshakeTimeout: time.Millisecond}), "127.0.0.1", "x"))
+	wantClosed(t,
+		begin(t, echoPort(t, Options{MaxConnections: 8, HandshakeTimeout: time.Millisecond}), "127.0.0.1", "x"))
 
 	l := echoPort(t, Options{MaxConnections: 8})
 	slow := begin(t, l, "127.0.0.1", "x")
@@ -91,8 +95,8 @@ func TestHandshakeLimits(t *testing.T) {
 	wantClosed(t, slow)
 }
 
-// TestBytesOfStrangers: on a port with free places, strangers that send much displace each other, but not an address with more
-// connections. Trusted connections do not count.
+// TestBytesOfStrangers: on a port with free places, strangers that send much displace each other, but not an address
+// with more connections. Trusted connections do not count.
 func TestBytesOfStrangers(t *testing.T) {
 	large := strings.Repeat("x", maxHandshakeBytes-1)
 	for name, text := range map[string]string{"in the handshake": large, "served without trust": "\n" + large} {
@@ -102,10 +106,12 @@ func TestBytesOfStrangers(t *testing.T) {
 			for range 8 {
 				slow = append(slow, begin(t, l, "127.0.0.1", "trusted"))
 			}
+
 			first := begin(t, l, "127.0.0.2", text)
 			for range minStrangerBytes / maxHandshakeBytes {
 				begin(t, l, "127.0.0.2", text)
 			}
+
 			wantClosed(t, first)
 			for _, c := range slow {
 				_, _ = io.WriteString(finish(t, c), large) // the read reports a failure
@@ -113,6 +119,7 @@ func TestBytesOfStrangers(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			sendByte(t, slow[0], slow[0])
 		})
 	}

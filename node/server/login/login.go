@@ -1,11 +1,11 @@
 // Package login checks passwords, and issues and verifies tokens. A login writes nothing to the log.
 //
-// Both kinds of tokens are JWTs with etcd's claims: username, revision and exp. A token is valid if its revision lies between
-// the user's number (see package auth) and the current auth revision.
+// Both kinds of tokens are JWTs with etcd's claims: username, revision and exp. A token is valid if its revision lies
+// between the user's number (see package auth) and the current auth revision.
 //
-//   - A "simple" token is signed with HMAC-SHA256. The key is auth.State.TokenKey followed by the user's password hash. Both are
-//     replicated, so every member can verify the token, also after a restart or a snapshot, without configuration. As in
-//     etcd, each use extends its life on the member that receives it.
+//   - A "simple" token is signed with HMAC-SHA256. The key is auth.State.TokenKey followed by the user's password hash.
+//     Both are replicated, so every member can verify the token, also after a restart or a snapshot, without
+//     configuration. As in etcd, each use extends its life on the member that receives it.
 //   - A "jwt" token is signed with a configured key and has a fixed life.
 package login
 
@@ -57,15 +57,20 @@ type Service struct {
 // New checks the settings and reads the key files.
 func New(cfg Config) (*Service, error) {
 	s := &Service{
-		now: cfg.Now, cost: cmp.Or(cfg.BcryptCost, bcrypt.DefaultCost), salt: rand.Text(), compare: bcrypt.CompareHashAndPassword,
+		now:     cfg.Now,
+		cost:    cmp.Or(cfg.BcryptCost, bcrypt.DefaultCost),
+		salt:    rand.Text(),
+		compare: bcrypt.CompareHashAndPassword,
 		hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), // the other processors serve requests
 	}
 	if s.now == nil {
 		s.now = time.Now
 	}
+
 	if s.cost < bcrypt.MinCost || s.cost > bcrypt.MaxCost {
 		return nil, fmt.Errorf("--bcrypt-cost is %d: it must be %d to %d", s.cost, bcrypt.MinCost, bcrypt.MaxCost)
 	}
+
 	var err error
 	if s.signer, err = newSigner(cfg); err != nil {
 		return nil, fmt.Errorf("--auth-token: %w", err)

@@ -73,25 +73,41 @@ func keyOptions(t *testing.T, key crypto.Signer) (private, public string) {
 		path := filepath.Join(t.TempDir(), "key")
 		return must(path, os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
 	}
-	return ",priv-key=" + write("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key))), ",pub-key=" + write("PUBLIC KEY", must(x509.MarshalPKIXPublicKey(key.Public())))
+	return ",priv-key=" + write("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key))), ",pub-key=" + write(
+		"PUBLIC KEY", must(x509.MarshalPKIXPublicKey(key.Public())))
 }
 
 func ecKey() crypto.Signer { return must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
 
 func TestJWTSurvivesOtherAuthChanges(t *testing.T) {
 	rsaKey := must(rsa.GenerateKey(rand.Reader, 2048))
-	for method, key := range map[string]crypto.Signer{"RS256": rsaKey, "PS384": rsaKey, "ES256": ecKey(), "HS512": ecKey(), "EdDSA": ed25519.NewKeyFromSeed(make([]byte, 32))} {
+	for method, key := range map[string]crypto.Signer{
+		"RS256": rsaKey,
+		"PS384": rsaKey,
+		"ES256": ecKey(),
+		"HS512": ecKey(),
+		"EdDSA": ed25519.NewKeyFromSeed(make([]byte, 32)),
+	} {
 		private, public := keyOptions(t, key)
 		f := newFixture("jwt,sign-method=" + method + private)
 		token := f.login()
-		f.change(auth.Change{Op: auth.AddUser, User: "v"}, auth.Change{Op: auth.AddRole, Role: "r"}, auth.Change{Op: auth.GrantRole, User: "u", Role: "r"})
+
+		f.change(auth.Change{Op: auth.AddUser, User: "v"}, auth.Change{Op: auth.AddRole, Role: "r"}, auth.Change{
+			Op:   auth.GrantRole,
+			User: "u",
+			Role: "r",
+		})
 		if method != "HS512" {
 			f.start("jwt,sign-method=" + method + public)
 		}
-		if f.clock = f.clock.Add(defaultTTL - time.Second); !f.accepts(token) {
+
+		f.clock = f.clock.Add(defaultTTL - time.Second)
+		if !f.accepts(token) {
 			t.Errorf("%s: the token is refused", method)
 		}
-		if f.clock = f.clock.Add(time.Second); f.accepts(token) {
+
+		f.clock = f.clock.Add(time.Second)
+		if f.accepts(token) {
 			t.Errorf("%s: the token has not expired", method)
 		}
 	}
@@ -100,16 +116,24 @@ func TestJWTSurvivesOtherAuthChanges(t *testing.T) {
 func TestTokenEndsWithItsUser(t *testing.T) {
 	private, _ := keyOptions(t, ecKey())
 	for _, kind := range []string{"simple", "jwt,sign-method=ES256" + private} {
-		for _, ops := range [][]auth.Op{{auth.ChangePassword}, {auth.DeleteUser}, {auth.DeleteUser, auth.AddUser}, {auth.Disable, auth.Enable}} {
+		for _, ops := range [][]auth.Op{
+			{auth.ChangePassword},
+			{auth.DeleteUser},
+			{auth.DeleteUser, auth.AddUser},
+			{auth.Disable, auth.Enable},
+		} {
 			f := newFixture(kind)
 			token, hash := f.login(), f.state.User("u").Hash
 			before := f.accepts(token)
 			for _, op := range ops {
 				f.change(auth.Change{Op: op, User: "u", Hash: hash, TokenKey: "k"})
 			}
+
 			cached := f.accepts(token)
-			if f.start(kind); !before || cached || f.accepts(token) {
-				t.Errorf("%s, %v: accepted before %t, from the cache %t, elsewhere %t", kind, ops, before, cached, f.accepts(token))
+			f.start(kind)
+			if !before || cached || f.accepts(token) {
+				t.Errorf("%s, %v: accepted before %t, from the cache %t, elsewhere %t",
+					kind, ops, before, cached, f.accepts(token))
 			}
 		}
 	}
@@ -119,7 +143,8 @@ func TestSimpleTokenExpiresWithoutUse(t *testing.T) {
 	f := newFixture("simple")
 	token := f.login()
 	for i, idle := range []time.Duration{defaultTTL - 1, defaultTTL - 1, defaultTTL} {
-		if f.clock = f.clock.Add(idle); f.accepts(token) != (idle < defaultTTL) {
+		f.clock = f.clock.Add(idle)
+		if f.accepts(token) != (idle < defaultTTL) {
 			t.Fatalf("use %d, after %v: accepted %t", i, idle, f.accepts(token))
 		}
 	}
@@ -132,7 +157,13 @@ func TestSimpleTokenNeedsTheTokenKey(t *testing.T) {
 	enabled := func(key string) *auth.State {
 		return must(disabled.Apply(&auth.Change{Op: auth.Enable, TokenKey: key}))
 	}
-	managed := auth.Change{Op: auth.SetManaged, TokenKey: "b", Managed: auth.Managed{Prefix: "s:", Enabled: true, Roles: []auth.Role{{Name: "s:a"}}}}
+
+	managed := auth.Change{
+		Op:       auth.SetManaged,
+		TokenKey: "b",
+		Managed:  auth.Managed{Prefix: "s:", Enabled: true, Roles: []auth.Role{{Name: "s:a"}}},
+	}
+
 	for name, c := range map[string]struct {
 		issuer, verifier *auth.State
 		err              error
@@ -154,9 +185,15 @@ func TestSimpleTokenNeedsTheTokenKey(t *testing.T) {
 func TestForgedTokens(t *testing.T) {
 	f := newFixture("simple")
 	key, later := simpleKey(f.state, f.state.User("u")), f.clock.Unix()+9
+
 	sign := func(method jwt.SigningMethod, key any, user string, expires any) string {
-		return must(jwt.NewWithClaims(method, jwt.MapClaims{"username": user, "revision": f.state.Revision(), "exp": expires}).SignedString(key))
+		return must(jwt.NewWithClaims(method, jwt.MapClaims{
+			"username": user,
+			"revision": f.state.Revision(),
+			"exp":      expires,
+		}).SignedString(key))
 	}
+
 	for name, token := range map[string]string{
 		"valid":         sign(jwt.SigningMethodHS256, key, "u", later),
 		"no expiry":     sign(jwt.SigningMethodHS256, key, "u", nil),
@@ -180,27 +217,33 @@ func TestLoginStormIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, release := newFixture("simple"), make(chan struct{})
 		var hashes atomic.Int64
+
 		f.compare = func(hash, password []byte) error {
 			hashes.Add(1)
 			<-release
 			return bcrypt.CompareHashAndPassword(hash, password)
 		}
+
 		var logins sync.WaitGroup
 		for range 1000 {
 			logins.Go(func() { f.login() })
 		}
+
 		synctest.Wait()
 		close(release)
 		logins.Wait()
 		if n := hashes.Swap(0); n != int64(cap(f.hashing)) {
 			t.Errorf("1000 logins took %d hashes, want %d", n, cap(f.hashing))
 		}
+
 		for _, name := range []string{"u", "root", "unknown"} {
 			if _, err := f.Login(t.Context(), f.state, name, ""); !errors.Is(err, ErrFailed) || hashes.Swap(0) != 1 {
 				t.Errorf("wrong password of %s: %v, want a failure after one hash", name, err)
 			}
 		}
-		if err := bcrypt.CompareHashAndPassword(f.placeholderHash(), nil); !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
+
+		err := bcrypt.CompareHashAndPassword(f.placeholderHash(), nil)
+		if !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
 			t.Errorf("bcrypt rejects the placeholder before it hashes: %v", err)
 		}
 	})

@@ -35,9 +35,9 @@ func (s *Service) Login(ctx context.Context, state *auth.State, name, password s
 	return s.issue(state, u)
 }
 
-// checkPassword computes one hash for every failure, so that the time does not reveal which users exist. A correct password is
-// hashed only once: etcd's clients log in for every stream, and all at once after an outage. The cache must be read within
-// inTurn. Otherwise a client could try passwords at any rate by canceling the logins that have to wait.
+// checkPassword computes one hash for every failure, so that the time does not reveal which users exist. A correct
+// password is hashed only once: etcd's clients log in for every stream, and all at once after an outage. The cache must
+// be read within inTurn. Otherwise a client could try passwords at any rate by canceling the logins that have to wait.
 func (s *Service) checkPassword(u *auth.User, password string) error {
 	if u == nil || u.Hash == "" {
 		_ = s.compare(s.placeholderHash(), []byte(password)) // only its duration matters
@@ -54,8 +54,8 @@ func (s *Service) checkPassword(u *auth.User, password string) error {
 // placeholderHash returns a well-formed bcrypt hash with the configured cost.
 func (s *Service) placeholderHash() []byte { return fmt.Appendf(nil, "$2a$%02d$%053d", s.cost, 0) }
 
-// inTurn calls f when fewer than the maximum number of hashes are in progress. The client port's memory quota bounds the number
-// of waiting requests.
+// inTurn calls f when fewer than the maximum number of hashes are in progress. The client port's memory quota bounds
+// the number of waiting requests.
 func (s *Service) inTurn(ctx context.Context, f func() error) error {
 	select {
 	case s.hashing <- struct{}{}:

@@ -25,12 +25,18 @@ type signer struct {
 
 func newSigner(cfg Config) (s signer, err error) {
 	if cfg.Token == "" || cfg.Token == "simple" {
-		return signer{simple: true, method: jwt.SigningMethodHS256, ttl: cmp.Or(time.Duration(cfg.TTLSeconds)*time.Second, defaultTTL)}, nil
+		return signer{
+			simple: true,
+			method: jwt.SigningMethodHS256,
+			ttl:    cmp.Or(time.Duration(cfg.TTLSeconds)*time.Second, defaultTTL),
+		}, nil
 	}
+
 	options, ok := strings.CutPrefix(cfg.Token, "jwt,")
 	if !ok {
 		return s, errors.New("write simple, or jwt,sign-method=METHOD,priv-key=FILE")
 	}
+
 	s.ttl = defaultTTL
 	var private, public []byte
 	for option := range strings.SplitSeq(options, ",") {
@@ -52,6 +58,7 @@ func newSigner(cfg Config) (s signer, err error) {
 			return s, fmt.Errorf("option %q: %w", option, err)
 		}
 	}
+
 	if err := s.setKeys(private, public); err != nil {
 		return s, err
 	}
@@ -75,7 +82,12 @@ func (s *signer) setKeys(private, public []byte) error {
 	return errors.New("set sign-method to EdDSA, or to RS, PS, ES or HS followed by 256, 384 or 512")
 }
 
-func parseKeys[A, B any](s *signer, private, public []byte, parsePrivate func([]byte) (A, error), parsePublic func([]byte) (B, error)) (err error) {
+func parseKeys[A, B any](
+	s *signer,
+	private, public []byte,
+	parsePrivate func([]byte) (A, error),
+	parsePublic func([]byte) (B, error),
+) (err error) {
 	if private != nil {
 		if s.private, err = parsePrivate(private); err != nil {
 			return fmt.Errorf("priv-key is not a PEM private key for %s: %w", s.method.Alg(), err)

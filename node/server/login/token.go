@@ -10,7 +10,8 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// ErrNewer means that a token may belong to a later state than the given one. It may be valid once this member has caught up.
+// ErrNewer means that a token may belong to a later state than the given one. It may be valid once this member has
+// caught up.
 var ErrNewer = errors.New("the token is newer than this member's state")
 
 // payload is the content of a token.
@@ -26,7 +27,8 @@ type claims struct {
 	expires time.Time
 }
 
-// simpleKey returns the key of a user's simple tokens. The password hash alone is not enough: etcd's snapshots contain it.
+// simpleKey returns the key of a user's simple tokens. The password hash alone is not enough: etcd's snapshots contain
+// it.
 func simpleKey(state *auth.State, u *auth.User) []byte { return []byte(state.TokenKey() + u.Hash) }
 
 func (s *Service) issue(state *auth.State, u *auth.User) (string, error) {
@@ -42,8 +44,8 @@ func (s *Service) issue(state *auth.State, u *auth.User) (string, error) {
 	return jwt.NewWithClaims(s.signer.method, p).SignedString(key)
 }
 
-// Verify returns the caller that a token proves. auth.State.RightsOf decides whether that user still exists. With an error,
-// ErrNewer or auth.ErrInvalidToken, the caller is auth.InvalidCaller.
+// Verify returns the caller that a token proves. auth.State.RightsOf decides whether that user still exists. With an
+// error, ErrNewer or auth.ErrInvalidToken, the caller is auth.InvalidCaller.
 func (s *Service) Verify(state *auth.State, token string) (auth.Caller, error) {
 	key, now := sha256.Sum256([]byte(token)), s.now()
 	c, ok := s.tokens.get(key)
@@ -53,9 +55,11 @@ func (s *Service) Verify(state *auth.State, token string) (auth.Caller, error) {
 			return auth.InvalidCaller(), err
 		}
 	}
+
 	if s.signer.simple {
 		c.expires = now.Add(s.signer.ttl)
 	}
+
 	s.tokens.put(key, c)
 	return c.caller, nil
 }
@@ -63,20 +67,24 @@ func (s *Service) Verify(state *auth.State, token string) (auth.Caller, error) {
 func (s *Service) parse(state *auth.State, token string) (claims, error) {
 	var p payload
 	key := func(*jwt.Token) (any, error) { return s.keyFor(state, &p) }
-	_, err := jwt.ParseWithClaims(token, &p, key, jwt.WithValidMethods([]string{s.signer.method.Alg()}), jwt.WithExpirationRequired(), jwt.WithTimeFunc(s.now))
+	_, err := jwt.ParseWithClaims(token, &p, key, jwt.WithValidMethods([]string{s.signer.method.Alg()}),
+		jwt.WithExpirationRequired(), jwt.WithTimeFunc(s.now))
+
 	switch {
 	case errors.Is(err, ErrNewer):
 		return claims{}, ErrNewer
 	case err != nil:
 		return claims{}, auth.ErrInvalidToken
 	}
+
 	u := state.User(p.User)
 	return claims{auth.Caller{Name: u.Name, Number: u.Number}, p.ExpiresAt.Time}, nil
 }
 
 // keyFor returns the key that verifies a token. The payload is not verified yet.
 func (s *Service) keyFor(state *auth.State, p *payload) (any, error) {
-	switch u := state.User(p.User); {
+	u := state.User(p.User)
+	switch {
 	case p.Revision > state.Revision():
 		return nil, ErrNewer
 	case u == nil || p.Revision < u.Number:

@@ -21,8 +21,11 @@ const (
 	levelBytes = 1 << 10
 )
 
-// deferringCodec does not decode requests that would grow by more than requestOverhead: two bytes can encode a message that takes
-// 150. A codec does not know the connection, so it cannot reserve memory. It stores such a request as the unknown fields of an
+// deferringCodec does not decode requests that would grow by more than requestOverhead: two bytes can encode a message
+// that takes
+//  150. A codec does not know the connection, so it cannot reserve memory. It stores such a request as the unknown
+//     fields of an
+//
 // empty message, and the interceptors of Limiter decode it. Interceptors that read requests must follow those.
 type deferringCodec struct{ encoding.CodecV2 }
 
@@ -31,12 +34,15 @@ func (c deferringCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	if data.Len() <= smallRequestBytes {
 		return c.CodecV2.Unmarshal(data, v)
 	}
+
 	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer buffer.Free()
+
 	encoded, m := buffer.ReadOnlyData(), v.(proto.Message)
 	if decodedGrowth(encoded, m.ProtoReflect().Descriptor()) <= requestOverhead {
 		return proto.Unmarshal(encoded, m)
 	}
+
 	proto.Reset(m)
 	m.ProtoReflect().SetUnknown(bytes.Clone(encoded))
 	return nil
@@ -64,8 +70,8 @@ func decodeDeferred(m proto.Message) error {
 	return nil
 }
 
-// decodedGrowth estimates by how many bytes a message grows when it is decoded. It does not recurse, because the stack for a
-// deeply nested message is part of the memory that is not reserved yet.
+// decodedGrowth estimates by how many bytes a message grows when it is decoded. It does not recurse, because the stack
+// for a deeply nested message is part of the memory that is not reserved yet.
 func decodedGrowth(encoded []byte, of protoreflect.MessageDescriptor) int64 {
 	levels := append(make([]encodedFields, 0, 8), encodedFields{encoded, of.Fields()})
 	growth, depth := int64(0), 0
@@ -75,7 +81,9 @@ func decodedGrowth(encoded []byte, of protoreflect.MessageDescriptor) int64 {
 			levels = levels[:len(levels)-1]
 			continue
 		}
-		switch field, kind, content := top.next(); {
+
+		field, kind, content := top.next()
+		switch {
 		case kind == protowire.StartGroupType: // the API has no groups, but the decoder recurses to skip them
 			growth += levelBytes
 		case field == nil:
@@ -86,6 +94,7 @@ func decodedGrowth(encoded []byte, of protoreflect.MessageDescriptor) int64 {
 			growth += admission.ElementBytes + 8*int64(len(content)) // each byte of a packed list may be a number
 		}
 	}
+
 	return growth + int64(depth)*levelBytes
 }
 
@@ -106,10 +115,12 @@ func (e *encodedFields) next() (field protoreflect.FieldDescriptor, kind protowi
 	default:
 		valueBytes = protowire.ConsumeFieldValue(number, kind, e.rest[tagBytes:])
 	}
+
 	if tagBytes < 0 || valueBytes < 0 {
 		e.rest = nil
 		return nil, kind, nil
 	}
+
 	e.rest = e.rest[tagBytes+valueBytes:]
 	return e.known.ByNumber(number), kind, content
 }

@@ -19,7 +19,8 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
-// sendThroughLimiter sends a request to a gRPC server with the given quota. It fails unless the handler receives it unchanged.
+// sendThroughLimiter sends a request to a gRPC server with the given quota. It fails unless the handler receives it
+// unchanged.
 func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.Message) error {
 	compare := func(_ context.Context, got any) (any, error) {
 		if !proto.Equal(got.(proto.Message), request) {
@@ -27,13 +28,17 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 		}
 		return &emptypb.Empty{}, nil
 	}
+
 	got := request.ProtoReflect().New().Interface()
-	unary := func(_ any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+	unary := func(_ any, ctx context.Context, decode func(
+		any,
+	) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 		if err := decode(got); err != nil {
 			return nil, err
 		}
 		return intercept(ctx, got, nil, compare)
 	}
+
 	stream := func(_ any, s grpc.ServerStream) error {
 		if err := s.RecvMsg(got); err != nil {
 			return err
@@ -41,26 +46,35 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 		_, err := compare(s.Context(), got)
 		return errors.Join(err, s.SendMsg(&emptypb.Empty{}))
 	}
+
 	s := grpc.NewServer(New(admission.New(limit)).Options()...)
 	s.RegisterService(&grpc.ServiceDesc{
-		ServiceName: "test", Methods: []grpc.MethodDesc{{MethodName: "unary", Handler: unary}},
-		Streams: []grpc.StreamDesc{{StreamName: "stream", Handler: stream, ClientStreams: true, ServerStreams: true}},
+		ServiceName: "test",
+		Methods:     []grpc.MethodDesc{{MethodName: "unary", Handler: unary}},
+		Streams: []grpc.StreamDesc{
+			{StreamName: "stream", Handler: stream, ClientStreams: true, ServerStreams: true},
+		},
 	}, nil)
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	go func() { _ = s.Serve(l) }()
 	defer s.Stop()
+
 	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	return conn.Invoke(t.Context(), "/test/"+method, request, &emptypb.Empty{})
 }
 
-// TestDecodedSizeIsCharged sends requests whose encoded size fits into the small quota, and whose decoded size does not.
+// TestDecodedSizeIsCharged sends requests whose encoded size fits into the small quota, and whose decoded size does
+// not.
 func TestDecodedSizeIsCharged(t *testing.T) {
 	const small, large = 4 << 20, 64 << 20
 	nest := func(r *pb.TxnRequest, depth int) *pb.TxnRequest {
@@ -69,11 +83,13 @@ func TestDecodedSizeIsCharged(t *testing.T) {
 		}
 		return r
 	}
+
 	raw := func(encoded []byte) proto.Message {
 		r := &pb.TxnRequest{}
 		r.ProtoReflect().SetUnknown(encoded)
 		return r
 	}
+
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("key")}}}
 	for _, method := range []string{"unary", "stream"} {
 		for name, request := range map[string]proto.Message{
@@ -84,13 +100,15 @@ func TestDecodedSizeIsCharged(t *testing.T) {
 			"strings":     &pb.MemberAddRequest{PeerURLs: make([]string, 100_000)},
 			"numbers":     &pb.WatchCreateRequest{Filters: make([]pb.WatchCreateRequest_FilterType, 500_000)},
 		} {
-			if err := sendThroughLimiter(t, small, method, request); status.Convert(err).Message() != admission.ErrFull.Error() {
+			err := sendThroughLimiter(t, small, method, request)
+			if status.Convert(err).Message() != admission.ErrFull.Error() {
 				t.Errorf("%s, %s, small quota: %v, want %v", method, name, err, admission.ErrFull)
 			}
 			if err := sendThroughLimiter(t, large, method, request); err != nil {
 				t.Errorf("%s, %s, large quota: %v", method, name, err)
 			}
 		}
+
 		compares := bytes.Repeat([]byte{1<<3 | 2, 0}, 20_000)
 		if err := sendThroughLimiter(t, small, method, &pb.PutRequest{Value: compares}); err != nil {
 			t.Errorf("%s, a value that looks like messages: %v", method, err)

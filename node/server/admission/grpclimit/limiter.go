@@ -24,9 +24,9 @@ const (
 	relayCopies     = 2        // of a response that the JSON gateway translates: the response itself and its JSON
 )
 
-// maxUnreserved is by how many bytes a response may exceed the reservation of its request even if the quota has no room. A larger
-// one is dropped then. That happens to responses that reserve nothing, such as the keys of a lease, and to those of writes if the
-// values have grown since they were measured.
+// maxUnreserved is by how many bytes a response may exceed the reservation of its request even if the quota has no
+// room. A larger one is dropped then. That happens to responses that reserve nothing, such as the keys of a lease, and
+// to those of writes if the values have grown since they were measured.
 const maxUnreserved = requestOverhead
 
 // Limiter reserves the memory of requests and responses in a quota. Each is charged to the account of its connection: a
@@ -37,7 +37,8 @@ type Limiter struct {
 	shared *admission.Account
 }
 
-// StreamReadTimeout is how long a message of a stream waits for room: the longest time for which a client may read nothing.
+// StreamReadTimeout is how long a message of a stream waits for room: the longest time for which a client may read
+// nothing.
 const StreamReadTimeout = 2 * admission.SweepInterval
 
 // New returns a Limiter for a quota.
@@ -45,7 +46,8 @@ func New(q *admission.Quota) *Limiter {
 	return &Limiter{quota: q, shared: q.Open(nil)}
 }
 
-// maxStreams bounds the open streams of a connection. gRPC's protection against HTTP/2 rapid resets uses the same limit.
+// maxStreams bounds the open streams of a connection. gRPC's protection against HTTP/2 rapid resets uses the same
+// limit.
 const maxStreams = 10_000
 
 // Options returns the options with which a gRPC server charges its requests and responses.
@@ -53,13 +55,15 @@ func (l *Limiter) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		// Clients that reach this limit wait. With a limit beyond the quota they would get errors.
 		grpc.MaxConcurrentStreams(uint32(min(maxStreams, l.quota.MaxAccountBytes()/requestOverhead))),
-		grpc.ForceServerCodecV2(codec{grpcmeter.Codec{CodecV2: deferringCodec{encoding.GetCodecV2(encodingproto.Name)}}}),
+		grpc.ForceServerCodecV2(codec{
+			grpcmeter.Codec{CodecV2: deferringCodec{encoding.GetCodecV2(encodingproto.Name)}},
+		}),
 		grpc.ChainUnaryInterceptor(l.unary), grpc.ChainStreamInterceptor(l.stream),
 	}
 }
 
-// accountAndRelay returns the account that is charged for a request and, if the request comes from the JSON gateway, the
-// gateway's HTTP request, otherwise nil.
+// accountAndRelay returns the account that is charged for a request and, if the request comes from the JSON gateway,
+// the gateway's HTTP request, otherwise nil.
 func (l *Limiter) accountAndRelay(ctx context.Context) (*admission.Account, *admission.Relay) {
 	if p, ok := peer.FromContext(ctx); ok {
 		if a := admission.AccountOf(p.Addr); a != nil {
@@ -89,7 +93,12 @@ func copies(relay *admission.Relay) int {
 	return 1
 }
 
-func (l *Limiter) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func (l *Limiter) unary(
+	ctx context.Context,
+	request any,
+	_ *grpc.UnaryServerInfo,
+	handle grpc.UnaryHandler,
+) (any, error) {
 	account, relay := l.accountAndRelay(ctx)
 	message := request.(proto.Message)
 	cost := int64(requestOverhead+proto.Size(message)) + deferredBytes(message)
@@ -101,6 +110,7 @@ func (l *Limiter) unary(ctx context.Context, request any, _ *grpc.UnaryServerInf
 		account.Release(cost)
 		return nil, err
 	}
+
 	x := &requestContext{Context: ctx, reservation: account.NewReservation(copies(relay))}
 	r, err := handle(x, request)
 	cost += x.reservation.Detach()
@@ -108,9 +118,11 @@ func (l *Limiter) unary(ctx context.Context, request any, _ *grpc.UnaryServerInf
 		account.Release(cost)
 		return nil, err
 	}
+
 	m := r.(proto.Message)
 	size := proto.Size(m)
 	sent := int64(requestOverhead + copies(relay)*max(size, minBufferBytes))
+
 	// This must be one step: memory that is released in between admits another request, and many responses may become
 	// ready at the same time.
 	if sent-cost <= maxUnreserved {
@@ -119,11 +131,13 @@ func (l *Limiter) unary(ctx context.Context, request any, _ *grpc.UnaryServerInf
 		account.Release(cost)
 		return nil, admission.ErrResponseDropped
 	}
+
 	charged := admission.OutgoingResponse{Account: account, Bytes: sent, Relay: relay, IsLast: true}
 	return &outgoingMessage{OutgoingResponse: charged, message: m, size: size}, nil
 }
 
-// requestContext is the context of a unary request, with the memory that is reserved for its response while the response is built.
+// requestContext is the context of a unary request, with the memory that is reserved for its response while the
+// response is built.
 type requestContext struct {
 	context.Context
 	reservation admission.Reservation
@@ -165,12 +179,14 @@ func (l *Limiter) stream(server any, s grpc.ServerStream, _ *grpc.StreamServerIn
 		return err
 	}
 	defer account.Release(streamOverhead)
+
 	messages := &chargedStream{ServerStream: s, account: account, relay: relay}
 	defer func() {
 		if messages.last != nil {
 			messages.last.MarkLast()
 		}
 	}()
+
 	return handle(server, messages)
 }
 
@@ -197,21 +213,24 @@ func (s *chargedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
+
 	message := m.(proto.Message)
 	growth := deferredBytes(message)
 	if growth == 0 {
 		return nil
 	}
+
 	cost := int64(proto.Size(message)) + growth
 	if err := s.account.Admit(s.Context(), cost); err != nil {
 		return err
 	}
 	defer s.account.Release(cost)
+
 	return decodeDeferred(message)
 }
 
-// SendMsg reserves memory before it encodes a message. If there is none within StreamReadTimeout, because the client does
-// not read, the stream ends.
+// SendMsg reserves memory before it encodes a message. If there is none within StreamReadTimeout, because the client
+// does not read, the stream ends.
 func (s *chargedStream) SendMsg(m any) error {
 	a, ready := m.(*outgoingMessage) // from SendLarge, which has charged it
 	if !ready {
@@ -221,38 +240,47 @@ func (s *chargedStream) SendMsg(m any) error {
 		if err := awaitRoom(s.Context(), s.account, cost); err != nil {
 			return err
 		}
-		a = &outgoingMessage{OutgoingResponse: admission.OutgoingResponse{Account: s.account, Bytes: cost}, message: message, size: size}
+		a = &outgoingMessage{
+			OutgoingResponse: admission.OutgoingResponse{Account: s.account, Bytes: cost},
+			message:          message,
+			size:             size,
+		}
 	}
+
 	a.Relay = s.relay
 	if err := s.ServerStream.SendMsg(a); err != nil {
 		return err
 	}
+
 	s.last = a
 	return nil
 }
 
 // SendLarge creates and sends a message of about the given number of bytes. It creates the message only when there is
 // room for it and for its encoded form, because many clients may request large messages at the same time. It waits like
-// SendMsg, and holds no memory while it waits. The error is admission.ErrSlowClient, or that of build, the stream or its context.
+// SendMsg, and holds no memory while it waits. The error is admission.ErrSlowClient, or that of build, the stream or
+// its context.
 func (l *Limiter) SendLarge(s grpc.ServerStream, bytes int, build func() (proto.Message, error)) error {
 	account := l.Account(s.Context())
-	// Two copies of a very large message might never fit. The second copy is charged only up to half of what a connection
-	// may reserve.
+	// Two copies of a very large message might never fit. The second copy is charged only up to half of what a
+	// connection may reserve.
 	cost := max(int64(bytes), min(2*int64(bytes), l.quota.MaxAccountBytes()/2)) + messageOverhead
 	if err := awaitRoom(s.Context(), account, cost); err != nil {
 		return err
 	}
+
 	message, err := build()
 	if err != nil {
 		account.Release(cost)
 		return err
 	}
+
 	charged := admission.OutgoingResponse{Account: account, Bytes: cost}
 	return s.SendMsg(&outgoingMessage{OutgoingResponse: charged, message: message, size: proto.Size(message)})
 }
 
-// outgoingMessage is a response that is being sent. It is the pool of its own buffers: gRPC returns each buffer to it after
-// writing.
+// outgoingMessage is a response that is being sent. It is the pool of its own buffers: gRPC returns each buffer to it
+// after writing.
 type outgoingMessage struct {
 	mem.NopBufferPool // gRPC gets no buffers from it
 	admission.OutgoingResponse
@@ -279,11 +307,14 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if !ok {
 		return c.CodecV2.Marshal(v)
 	}
-	data, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, max(a.size, minBufferBytes)), a.message)
+
+	data, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, max(a.size, minBufferBytes)),
+		a.message)
 	if err != nil {
 		a.Account.Release(a.Bytes)
 		return nil, fmt.Errorf("encode %T: %w", a.message, err)
 	}
+
 	a.message = nil // it can be freed
 	pieces := max(1, len(data)/pieceBytes)
 	a.Send(pieces)
@@ -292,6 +323,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		piece := data[:pieceBytes:pieceBytes]
 		data, all[i] = data[pieceBytes:], mem.NewBuffer(&piece, a)
 	}
+
 	all[pieces-1] = mem.NewBuffer(&data, a)
 	return all, nil
 }

@@ -25,6 +25,7 @@ func TestUnreadResponsesStayCharged(t *testing.T) {
 		q := admission.New(limit)
 		c := New(q)
 		read := func(reserve func(bytes int) error) error { return reserve(value) }
+
 		handle := func(ctx context.Context, _ any) (any, error) {
 			if err := WithReservation(ctx, read); err != nil {
 				return nil, err
@@ -32,6 +33,7 @@ func TestUnreadResponsesStayCharged(t *testing.T) {
 			<-time.After(admission.WaitTimeout / 10) // other requests wait for room in the meantime
 			return &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{{Value: make([]byte, value)}}}, nil
 		}
+
 		var all sync.WaitGroup
 		var mu sync.Mutex
 		responses := 0
@@ -44,6 +46,7 @@ func TestUnreadResponsesStayCharged(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		if maximum := limit / 2 / value; responses == 0 || responses > maximum {
 			t.Errorf("%d requests were answered, there is room for %d", responses, maximum)
@@ -54,7 +57,8 @@ func TestUnreadResponsesStayCharged(t *testing.T) {
 	})
 }
 
-// resetStream is a stream that drops its messages without an error, as gRPC does when a client has just reset the stream.
+// resetStream is a stream that drops its messages without an error, as gRPC does when a client has just reset the
+// stream.
 type resetStream struct {
 	grpc.ServerStream
 	ctx context.Context
@@ -77,30 +81,37 @@ func TestDroppedResponses(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer inner.Close()
+
 	client, err := net.Dial("tcp", inner.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	server, err := q.Listener(inner).Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	stream := resetStream{ctx: peer.NewContext(t.Context(), &peer.Peer{Addr: server.RemoteAddr()})}
 	send := func(_ any, s grpc.ServerStream) error { return s.SendMsg(&pb.WatchResponse{}) }
 	for range 10 {
-		r, err := c.unary(stream.ctx, &pb.RangeRequest{}, nil, func(context.Context, any) (any, error) { return &pb.RangeResponse{}, nil })
+		r, err := c.unary(stream.ctx, &pb.RangeRequest{}, nil,
+			func(context.Context, any) (any, error) { return &pb.RangeResponse{}, nil })
 		if err := errors.Join(err, stream.SendMsg(r), c.stream(nil, stream, nil, send)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for range 3 {
 		q.Sweep()
 	}
+
 	if q.Disconnected() != 0 {
 		t.Error("a client was disconnected for answers that were dropped")
 	}
+
 	err = c.stream(nil, stream, nil, func(_ any, s grpc.ServerStream) error {
 		err := send(nil, s)
 		q.Sweep()

@@ -13,8 +13,8 @@ import (
 const (
 	// readBufferBytes is the size of gRPC's own buffer, which that of conn replaces.
 	readBufferBytes = 32 << 10
-	// A connection is closed if maxIdleChecks checks in a row find that a stream has made no progress. Counting them instead of
-	// measuring time keeps clients connected when the member itself was paused.
+	// A connection is closed if maxIdleChecks checks in a row find that a stream has made no progress. Counting them
+	// instead of measuring time keeps clients connected when the member itself was paused.
 	checkInterval = 10 * time.Second
 	maxIdleChecks = 3
 )
@@ -70,6 +70,7 @@ func (c *conn) nextFrame() error {
 	if err != nil {
 		return err
 	}
+
 	f := parseFrame(header)
 	c.unread = headerBytes + f.length
 	switch {
@@ -82,6 +83,7 @@ func (c *conn) nextFrame() error {
 	case f.kind == frameData && f.length > 0:
 		return c.receiveData(f)
 	}
+
 	return nil
 }
 
@@ -95,10 +97,12 @@ func (c *conn) receiveData(f frame) error {
 		}
 		bytes -= 1 + int(start[headerBytes])
 	}
+
 	ended := c.chargeOrCancel(f, bytes)
 	if ended == nil {
 		return nil
 	}
+
 	select {
 	case <-ended:
 		return nil
@@ -131,16 +135,19 @@ func (c *conn) checkProgress() {
 	stalled := false
 	c.mu.Lock()
 	for _, s := range c.mu.streams {
-		if s.idleChecks++; s.exempt.Load() {
+		s.idleChecks++
+		if s.exempt.Load() {
 			s.idleChecks = 0
 		}
 		stalled = stalled || s.idleChecks >= maxIdleChecks
 	}
+
 	if len(c.mu.streams) > 0 {
 		c.mu.check.Reset(checkInterval)
 	} else {
 		c.mu.check = nil
 	}
+
 	c.mu.Unlock()
 	if stalled {
 		_ = c.Close() // gRPC receives the error

@@ -25,7 +25,9 @@ type frame struct {
 
 func parseFrame(header []byte) frame {
 	return frame{
-		length: int(binary.BigEndian.Uint32(header) >> 8), kind: header[3], flags: header[4],
+		length: int(binary.BigEndian.Uint32(header) >> 8),
+		kind:   header[3],
+		flags:  header[4],
 		stream: binary.BigEndian.Uint32(header[5:]) &^ (1 << 31),
 	}
 }

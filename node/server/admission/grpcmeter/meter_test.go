@@ -103,9 +103,11 @@ func (s *server) dialRaw(t *testing.T) *rawClient {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := &rawClient{Framer: http2.NewFramer(conn, conn), conn: conn}
 	_, _ = conn.Write([]byte(http2.ClientPreface))
 	_ = c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
+
 	go func() {
 		defer c.closed.Store(true)
 		for f, err := c.ReadFrame(); err == nil; f, err = c.ReadFrame() {
@@ -114,6 +116,7 @@ func (s *server) dialRaw(t *testing.T) *rawClient {
 			}
 		}
 	}()
+
 	return c
 }
 
@@ -121,7 +124,9 @@ func (s *server) dialRaw(t *testing.T) *rawClient {
 func (c *rawClient) open(method string, more ...string) uint32 {
 	var block bytes.Buffer
 	encoder := hpack.NewEncoder(&block)
-	for field := range slices.Chunk(append([]string{":method", "POST", ":scheme", "http", ":authority", "a", ":path", method, "content-type", "application/grpc"}, more...), 2) {
+	for field := range slices.Chunk(append([]string{
+		":method", "POST", ":scheme", "http", ":authority", "a", ":path", method, "content-type", "application/grpc",
+	}, more...), 2) {
 		_ = encoder.WriteField(hpack.HeaderField{Name: field[0], Value: field[1]})
 	}
 	c.opened++
@@ -139,7 +144,8 @@ func (c *rawClient) sendPart(id uint32, size, frameSize int) {
 
 func prefix(size int) []byte { return binary.BigEndian.AppendUint32([]byte{0}, uint32(size)) }
 
-// TestShareOfConnection checks that the server ends the streams that exceed a connection's share, and keeps the connection.
+// TestShareOfConnection checks that the server ends the streams that exceed a connection's share, and keeps the
+// connection.
 func TestShareOfConnection(t *testing.T) {
 	const put = pb.KV_Put_FullMethodName
 	for name, x := range map[string]struct {
@@ -157,13 +163,16 @@ func TestShareOfConnection(t *testing.T) {
 				for range 2 * room {
 					x.send(c)
 				}
+
 				s.checkUsed(t, testLimit/3, testLimit/2)
 				if open := c.opened - c.ended.Load(); open > room || c.closed.Load() {
 					t.Errorf("%d streams are open, there is room for %d; disconnected: %v", open, room, c.closed.Load())
 				}
+
 				for i := range c.opened {
 					_ = c.WriteRSTStream(2*i+1, http2.ErrCodeCancel)
 				}
+
 				s.checkUsed(t, 0, 0)
 			})
 		})
@@ -177,14 +186,20 @@ func TestDeadlines(t *testing.T) {
 		send   func(*rawClient)
 	}{
 		"unfinished request": {true, func(c *rawClient) { c.open(pb.KV_Put_FullMethodName) }},
-		"unread response":    {true, func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Put_FullMethodName), true, prefix(0)) }},
+		"unread response": {
+			true,
+			func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Put_FullMethodName), true, prefix(0)) },
+		},
 		"full stream that is not read": {true, func(c *rawClient) {
 			id := c.open(pb.Watch_Watch_FullMethodName)
 			synctest.Wait()
 			c.sendPart(id, testLimit/2, maxFrameBytes)
 		}},
-		"slow handler": {false, func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Range_FullMethodName), true, prefix(0)) }},
-		"idle stream":  {false, func(c *rawClient) { c.open(pb.Lease_LeaseKeepAlive_FullMethodName) }},
+		"slow handler": {
+			false,
+			func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Range_FullMethodName), true, prefix(0)) },
+		},
+		"idle stream": {false, func(c *rawClient) { c.open(pb.Lease_LeaseKeepAlive_FullMethodName) }},
 		"slow client": {false, func(c *rawClient) {
 			id := c.open(pb.KV_Put_FullMethodName)
 			for i := range 5 {
@@ -201,7 +216,8 @@ func TestDeadlines(t *testing.T) {
 			withServer(t, func(t *testing.T, s *server) {
 				c := s.dialRaw(t)
 				x.send(c)
-				if <-time.After(31 * time.Second); c.closed.Load() != x.closed {
+				<-time.After(31 * time.Second)
+				if c.closed.Load() != x.closed {
 					t.Errorf("disconnected: %v, want %v", c.closed.Load(), x.closed)
 				}
 			})
@@ -225,16 +241,19 @@ func TestLongStream(t *testing.T) {
 func TestConcurrentLargeRequests(t *testing.T) {
 	withServer(t, func(t *testing.T, s *server) {
 		dial := func(ctx context.Context, _ string) (net.Conn, error) { return s.listener.DialContext(ctx) }
-		c, err := grpc.NewClient("passthrough:a", grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		c, err := grpc.NewClient("passthrough:a", grpc.WithContextDialer(dial),
+			grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
+
 		var all sync.WaitGroup
 		var succeeded atomic.Int64
 		for range 40 {
 			all.Go(func() {
-				switch _, err := pb.NewKVClient(c).Put(t.Context(), &pb.PutRequest{Value: make([]byte, testLimit/8)}); status.Code(err) {
+				switch _, err := pb.NewKVClient(c).Put(t.Context(),
+					&pb.PutRequest{Value: make([]byte, testLimit/8)}); status.Code(err) {
 				case codes.OK:
 					succeeded.Add(1)
 				case codes.Canceled, codes.ResourceExhausted:
@@ -243,6 +262,7 @@ func TestConcurrentLargeRequests(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		s.checkUsed(t, 0, 0)
 		if n := succeeded.Load(); n == 0 || n != s.puts.Load() {
@@ -251,9 +271,12 @@ func TestConcurrentLargeRequests(t *testing.T) {
 	})
 }
 
-// FuzzFrames sends arbitrary frames on open streams. It also checks that a scanner finds the same frames however they are split.
+// FuzzFrames sends arbitrary frames on open streams. It also checks that a scanner finds the same frames however they
+// are split.
 func FuzzFrames(f *testing.F) {
-	f.Add([]byte{0, 0, 5, frameData, flagEndStream, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4, frameReset, 0, 0, 0, 0, 3, 0, 0, 0, 8})
+	f.Add([]byte{
+		0, 0, 5, frameData, flagEndStream, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4, frameReset, 0, 0, 0, 0, 3, 0, 0, 0, 8,
+	})
 	f.Add([]byte{0, 0, 0, frameData, 0, 0, 0, 0, 3, 0, 0, 1, frameData, flagPadded, 0, 0, 0, 3, 255})
 	f.Fuzz(func(t *testing.T, input []byte) {
 		var whole, split []frame
@@ -262,9 +285,11 @@ func FuzzFrames(f *testing.F) {
 		for b := range slices.Chunk(input, 1) {
 			bytewise.scan(b, func(f frame) { split = append(split, f) })
 		}
+
 		if !slices.Equal(whole, split) {
 			t.Errorf("found %v at once, and %v byte by byte", whole, split)
 		}
+
 		withServer(t, func(t *testing.T, s *server) {
 			c := s.dialRaw(t)
 			c.open(pb.KV_Put_FullMethodName)

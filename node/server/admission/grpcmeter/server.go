@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
-// Options returns the options of a server that has the given credentials and charges its streams to q. The server must use Codec,
-// and add its other interceptors as chains, which run after those of this package.
+// Options returns the options of a server that has the given credentials and charges its streams to q. The server must
+// use Codec, and add its other interceptors as chains, which run after those of this package.
 func Options(q *admission.Quota, creds credentials.TransportCredentials) []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(meteredCredentials{creds, q}), grpc.ReadBufferSize(0), // conn has the buffer
@@ -50,7 +50,8 @@ func openStream(ctx context.Context, info *tap.Info) (context.Context, error) {
 	return p.LocalAddr.(localAddr).conn.open(ctx, int64(cost))
 }
 
-// streamOf returns the stream of a request; nil if the request came through the server's ServeHTTP, or to another server.
+// streamOf returns the stream of a request; nil if the request came through the server's ServeHTTP, or to another
+// server.
 func streamOf(ctx context.Context) *stream {
 	s, _ := ctx.Value(streamKey{}).(*stream)
 	return s
@@ -96,8 +97,8 @@ type incomingMessage struct {
 	stream  *stream
 }
 
-// Codec extends a codec for the servers that use Options. Only the codec knows the size in which a message arrived: some clients
-// send fields that have their default value, so the decoded message may be smaller.
+// Codec extends a codec for the servers that use Options. Only the codec knows the size in which a message arrived:
+// some clients send fields that have their default value, so the decoded message may be smaller.
 type Codec struct{ encoding.CodecV2 }
 
 // Unmarshal implements encoding.CodecV2.

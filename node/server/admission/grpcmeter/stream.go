@@ -13,8 +13,8 @@ import (
 const (
 	// streamOverhead is the memory of a stream and of the goroutine that waits for its request.
 	streamOverhead = 6 << 10
-	// includedBytes of data are part of streamOverhead. Large requests therefore cannot cause the cancellation of the watches and
-	// lease renewals on their connection.
+	// includedBytes of data are part of streamOverhead. Large requests therefore cannot cause the cancellation of the
+	// watches and lease renewals on their connection.
 	includedBytes = 1 << 10
 	// itemOverhead is the memory that keeps track of one frame or one header field.
 	itemOverhead = 64
@@ -52,9 +52,11 @@ func (s *stream) Value(key any) any {
 func (c *conn) open(ctx context.Context, overhead int64) (context.Context, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.account.Reserve(overhead) != nil {
 		return ctx, rpctypes.ErrGRPCRequestTooManyRequests
 	}
+
 	s := &stream{conn: c, overhead: overhead}
 	s.Context, s.cancel = context.WithCancel(ctx) // gRPC cancels ctx when the stream ends
 	c.mu.streams[c.opening] = s
@@ -64,26 +66,32 @@ func (c *conn) open(ctx context.Context, overhead int64) (context.Context, error
 	return s, nil
 }
 
-// chargeOrCancel charges a DATA frame with the given bytes of messages. If there is no room, it cancels the stream and returns a
-// channel that is closed when the stream has ended.
+// chargeOrCancel charges a DATA frame with the given bytes of messages. If there is no room, it cancels the stream and
+// returns a channel that is closed when the stream has ended.
 func (c *conn) chargeOrCancel(f frame, bytes int) (ended <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	s := c.mu.streams[f.stream]
 	if s == nil || bytes <= 0 {
 		return nil
 	}
+
 	memory := s.memory + frameMemory(f.length)
 	if more := charge(memory) - charge(s.memory); more > 0 && c.account.Reserve(more) != nil {
 		s.ended = make(chan struct{})
 		s.cancel()
 		return s.ended
 	}
-	s.bytes, s.memory, s.idleChecks = s.bytes+int64(bytes), memory, 0
+
+	s.bytes = s.bytes + int64(bytes)
+	s.memory = memory
+	s.idleChecks = 0
 	return nil
 }
 
-// frameMemory returns the memory that gRPC holds for a DATA frame. The sizes of its pooled buffers differ by a factor of four.
+// frameMemory returns the memory that gRPC holds for a DATA frame. The sizes of its pooled buffers differ by a factor
+// of four.
 func frameMemory(length int) int64 {
 	if !mem.IsBelowBufferPoolingThreshold(length) {
 		length = min(4*length, maxFrameBytes)
