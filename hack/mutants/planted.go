@@ -175,7 +175,7 @@ func interactions() []bug {
 		one("the log truncated before its queued entries are written", "node/replication/replica/repair.go",
 			"!r.compacting && r.written >= k.after {", "!r.compacting {"),
 		one("answers dropped that waited for the switch to a snapshot", "node/replication/replica/pump.go",
-			"		r.queue(h.batch, h.delayed)\n	}\n	if snapshot.keepLog", "		r.queue(h.batch, nil)\n	}\n	if snapshot.keepLog"),
+			"		r.queue(h.batch, h.delayed)\n	}\n\n	if snapshot.keepLog", "		r.queue(h.batch, nil)\n	}\n\n	if snapshot.keepLog"),
 		one("writes that waited for the switch to a snapshot reordered", "node/replication/replica/pump.go",
 			"	for _, h := range snapshot.held {\n		r.queue(h.batch, h.delayed)\n	}", "	for i := range snapshot.held {\n		h := snapshot.held[len(snapshot.held)-1-i]\n		r.queue(h.batch, h.delayed)\n	}"),
 	}

@@ -9,8 +9,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// stateHashInterval is the number of entries between two points at which members compare state checksums. It is small, so
-// that a run passes many points.
+// stateHashInterval is the number of entries between two points at which members compare state checksums. It is small,
+// so that a run passes many points.
 const stateHashInterval = 16
 
 // alteration records that the simulator has altered a row of a host's store. The member does not know of it. The
@@ -35,18 +35,22 @@ func (h *host) alterStore() {
 	if slices.ContainsFunc(w.hosts, func(x *host) bool { return x.alteration.pending() }) {
 		return
 	}
-	if !h.joined || h.diskFault.kind != "" || h.isStoreDamaged() || h.diverged || !slices.Contains(v.all(), h) || !w.canDamageStore(h, false) || !v.logsOverlap() {
+	if !h.joined || h.diskFault.kind != "" || h.isStoreDamaged() || h.diverged || !slices.Contains(v.all(), h) ||
+		!w.canDamageStore(h, false) || !v.logsOverlap() {
 		return
 	}
+
 	key, ok := h.backend().alter(w)
 	if !ok {
 		return
 	}
+
 	h.alteration = alteration{active: true, occurred: true, recorded: h.alteration.recorded, key: string(key)}
 	value, _, err := h.readKey(h.alteration.key, 0)
 	if h.stoppedBy(err) {
 		return
 	}
+
 	h.alteration.value = value
 	w.countFault("state altered by the simulator")
 	w.trace(h.id, "the simulator alters key %s in its store", key)
@@ -63,12 +67,14 @@ func (w *World) probe(h *host) {
 	}
 	is := kv.Compare{Key: []byte(h.alteration.key), Target: kv.CompareValue, Value: []byte(h.alteration.value)}
 	// An error is ignored: probe runs several times.
-	_, _ = w.propose(kv.Command{Txn: kv.Txn{Compares: []kv.Compare{is}, Success: put("probe", "altered"), Failure: put("probe", "sound")}})
+	_, _ = w.propose(kv.Command{
+		Txn: kv.Txn{Compares: []kv.Compare{is}, Success: put("probe", "altered"), Failure: put("probe", "sound")},
+	})
 }
 
-// exposeAlterations makes sure that an altered row is detected in the second phase. It proposes enough commands to reach the
-// next comparison of checksums. Commands cannot depend on a version that was overwritten, so it also flushes the
-// store and compacts the history, which removes such a version from the disk.
+// exposeAlterations makes sure that an altered row is detected in the second phase. It proposes enough commands to
+// reach the next comparison of checksums. Commands cannot depend on a version that was overwritten, so it also flushes
+// the store and compacts the history, which removes such a version from the disk.
 func (w *World) exposeAlterations() {
 	for _, h := range w.members() {
 		for range stateHashInterval / 4 {
@@ -89,19 +95,21 @@ func (h *host) flush() {
 	h.flushed()
 }
 
-// handleDivergence models how a member reacts when state checksums differ (see package node). It stops serving clients and
-// marks its store as damaged; under an operator it restarts at once. Only a member whose store was altered may be
+// handleDivergence models how a member reacts when state checksums differ (see package node). It stops serving clients
+// and marks its store as damaged; under an operator it restarts at once. Only a member whose store was altered may be
 // reported.
 func (h *host) handleDivergence(e raft.Event) {
 	w := h.w
 	switch e := e.(type) {
 	case raft.DivergenceSuspected:
 		if !slices.ContainsFunc(w.hosts, func(x *host) bool { return x.alteration.occurred }) {
-			w.fail("member %d reports that the states of the members differ at index %d, but no store was altered", h.id, e.Index)
+			w.fail("member %d reports that the states of the members differ at index %d, but no store was altered",
+				h.id, e.Index)
 		}
 	case raft.Diverged:
 		if !w.host(e.Affected).alteration.occurred {
-			w.fail("member %d reports that the state of member %d differs, but that store was not altered: %v", h.id, e.Affected, e)
+			w.fail("member %d reports that the state of member %d differs, but that store was not altered: %v",
+				h.id, e.Affected, e)
 		}
 		if e.Affected == h.id {
 			h.recordDivergence(e)
@@ -112,10 +120,13 @@ func (h *host) handleDivergence(e raft.Event) {
 func (h *host) recordDivergence(e raft.Diverged) {
 	w := h.w
 	if !h.alteration.active {
-		w.fail("member %d reports that its own state differs from the majority's, but its store is not altered: %v", h.id, e)
+		w.fail("member %d reports that its own state differs from the majority's, but its store is not altered: %v",
+			h.id, e)
 	}
+
 	w.countFault("altered state detected")
 	h.diverged, h.alteration.recorded = true, true
+
 	h.later(0, func() {
 		if _, err := storage.RecordDivergence(h.dir, e.Divergence); h.stoppedBy(err) {
 			return
@@ -141,8 +152,8 @@ func (v voters) logsOverlap() bool {
 	return first <= last
 }
 
-// mustKeepLogs reports whether logs must not be truncated. While a voter's store is altered, the entries that a log drops
-// would be available only in a snapshot of that store, and it sends none.
+// mustKeepLogs reports whether logs must not be truncated. While a voter's store is altered, the entries that a log
+// drops would be available only in a snapshot of that store, and it sends none.
 func (w *World) mustKeepLogs() bool {
 	v, _ := w.voters()
 	return slices.ContainsFunc(v.all(), func(x *host) bool { return x.alteration.pending() })

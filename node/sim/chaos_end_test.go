@@ -7,16 +7,24 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestNoFaultsAfterChaosPhase: a fault that the chaos phase has scheduled does not occur in the second phase. Nothing would end it
-// there.
+// TestNoFaultsAfterChaosPhase: a fault that the chaos phase has scheduled does not occur in the second phase. Nothing
+// would end it there.
 func TestNoFaultsAfterChaosPhase(t *testing.T) {
 	const always = 1_000_000
-	plan := FaultPlan{TargetedFault: always, CrashInWrite: always, PauseInWrite: always, Members: 3, KeepEntries: 30, TailBytes: 4 << 10}
+	plan := FaultPlan{
+		TargetedFault: always,
+		CrashInWrite:  always,
+		PauseInWrite:  always,
+		Members:       3,
+		KeepEntries:   30,
+		TailBytes:     4 << 10,
+	}
 	for seed := uint64(1); seed <= 8; seed++ {
 		w := newWorld(seed, plan, nil)
 		if err := w.bootstrap(); err != nil {
 			t.Fatal(err)
 		}
+
 		l := w.leader()
 		w.noFaults = true
 		w.runUntil(w.now+second, func() bool { return !l.writing })
@@ -32,10 +40,12 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 		if got := len(w.queue) - before; got != 6 { // five faults and the next run of the log writer
 			t.Fatalf("seed %d: %d events are scheduled, want 6", seed, got)
 		}
+
 		w.heal()
 		w.runUntil(w.now+second, nil)
 		for _, name := range []string{
-			"crash", "process paused", "power lost at a vote", "member crashes or pauses in a transfer", "partition while joint",
+			"crash", "process paused", "power lost at a vote", "member crashes or pauses in a transfer",
+			"partition while joint",
 			"leader crashes while joint", "member crashes while joint", "transfer while joint",
 			"power lost before a write", "paused in an fsync",
 		} {
@@ -43,6 +53,7 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 				t.Errorf("seed %d: fault %q occurs %d times after the chaos phase", seed, name, n)
 			}
 		}
+
 		w.close()
 		if w.failed != nil {
 			t.Error(w.failed)

@@ -76,21 +76,25 @@ func (c *client) sendRequest() {
 	if c.w.noFaults {
 		return
 	}
+
 	up := c.w.runningHosts()
 	if len(up) == 0 {
 		c.w.after(500*millisecond, c.sendRequest)
 		return
 	}
+
 	c.member = pick(c.w, up)
 	if c.member.diverged {
 		c.w.countFault("request rejected: state differs")
 		c.scheduleNext()
 		return
 	}
+
 	op := c.chooseRequest()
 	c.pending = op
 	requested := c.requestID
 	c.w.after(c.w.between(5*second, 20*second), func() { c.timeOut(requested) })
+
 	switch op.Kind {
 	case Put:
 		c.propose(kv.Txn{Success: put(op.Key, op.Value)})
@@ -101,16 +105,24 @@ func (c *client) sendRequest() {
 	}
 }
 
-// chooseRequest chooses the next request. Now and then it repeats one of unknown outcome. A repetition does not change the
-// result, since no other request writes the same value.
+// chooseRequest chooses the next request. Now and then it repeats one of unknown outcome. A repetition does not change
+// the result, since no other request writes the same value.
 func (c *client) chooseRequest() *Operation {
 	w := c.w
 	if retry := c.retry; retry != nil {
 		c.retry = nil
 		w.countFault("request repeated")
 		w.checker.repeated[retry.Key] = true
-		return &Operation{Client: c.id, Key: retry.Key, Kind: retry.Kind, Value: retry.Value, Expected: retry.Expected, Call: w.now}
+		return &Operation{
+			Client:   c.id,
+			Key:      retry.Key,
+			Kind:     retry.Kind,
+			Value:    retry.Value,
+			Expected: retry.Expected,
+			Call:     w.now,
+		}
 	}
+
 	key := fmt.Sprintf("shared-%d-%d", w.now/keyLifetime, w.rng.IntN(sharedKeys))
 	op := &Operation{Client: c.id, Key: key, Value: fmt.Sprintf("%d.%d", c.id, c.requestID), Call: w.now}
 	switch w.rng.IntN(6) {
@@ -127,6 +139,7 @@ func (c *client) chooseRequest() *Operation {
 	default:
 		op.Kind, op.Value = Get, ""
 	}
+
 	return op
 }
 
@@ -183,11 +196,13 @@ func (c *client) read() {
 			c.scheduleNext()
 			return
 		}
+
 		value, ok := c.member.readLocal(c.pending.Key)
 		if !ok {
 			c.scheduleNext() // the member has stopped
 			return
 		}
+
 		c.w.countFault("linearizable read")
 		c.pending.Value = value
 		c.lastRead[c.pending.Key] = value
@@ -195,8 +210,8 @@ func (c *client) read() {
 	})
 }
 
-// awaitAnswer calls f with the answer to the pending request, unless the client has given up by then. The outcome is unknown
-// if the member's process has ended in the meantime.
+// awaitAnswer calls f with the answer to the pending request, unless the client has given up by then. The outcome is
+// unknown if the member's process has ended in the meantime.
 func awaitAnswer[T any](c *client, answer <-chan T, f func(T)) {
 	requested, runID := c.requestID, c.member.runID
 	await(c.w, answer, func(x T) {
@@ -217,12 +232,14 @@ func (c *client) answered() {
 		c.unknown() // reads from an altered store are not checked
 		return
 	}
+
 	op.Return = c.w.now
 	if op.Kind == Put && strings.HasPrefix(op.Key, "own-") {
 		c.w.checker.acked[op.Key] = op.Value
 		c.ownKeys = append(c.ownKeys, op.Key)
 		c.lastWrite = ackedWrite{member: c.member, runID: c.member.runID, key: op.Key, value: op.Value}
 	}
+
 	c.history = append(c.history, *op)
 	c.scheduleNext()
 	c.readSerializable(op.Key)

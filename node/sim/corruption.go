@@ -17,14 +17,20 @@ const (
 
 // openLog opens the log with the options of a member, on any disk.
 func openLog(fsys vfs.FS, create bool, covered raft.LogStart) (*wal.Log, raft.Restored, error) {
-	return wal.Open(fsys, logDir, wal.Options{Create: create, SegmentBytes: segmentBytes, Covered: covered, KeepBytes: keepBytes})
+	return wal.Open(fsys, logDir, wal.Options{
+		Create:       create,
+		SegmentBytes: segmentBytes,
+		Covered:      covered,
+		KeepBytes:    keepBytes,
+	})
 }
 
-// corruptLog corrupts the log or the identity of a host while its process is down. The damage is first tried on a copy of
-// the disk. Damage that cannot be detected, because no later write proves what was there, is skipped.
+// corruptLog corrupts the log or the identity of a host while its process is down. The damage is first tried on a copy
+// of the disk. Damage that cannot be detected, because no later write proves what was there, is skipped.
 func (h *host) corruptLog() {
 	w := h.w
-	if !h.joined || h.diskFault.kind != "" || h.storeCorrupt || h.alteration.pending() || !w.isMembershipCommitted() { // an unjoined member has no data to lose
+	// An unjoined member has no data to lose.
+	if !h.joined || h.diskFault.kind != "" || h.storeCorrupt || h.alteration.pending() || !w.isMembershipCommitted() {
 		return
 	}
 	h.killOrCrash()
@@ -45,6 +51,7 @@ func (h *host) tryCorruptLog() (done bool) {
 	if kind == "" {
 		return false
 	}
+
 	// Earlier damage may have left a second copy as the only proof of an entry.
 	intact := !h.harmlessDamage && h.checked.log.nextLost(0) == 0
 	v, lost := h.classifyDamage(disk, single && intact)
@@ -62,6 +69,7 @@ func (h *host) tryCorruptLog() (done bool) {
 	case v == repairable:
 		h.checked.log.markLost(lost)
 	}
+
 	h.harmlessDamage = h.harmlessDamage || v == harmless
 	w.countFault(kind + ": " + v.String())
 	w.trace(h.id, "damaged: %s: %v %v", kind, v, lost)
@@ -83,12 +91,13 @@ func (v verdict) String() string {
 	return [...]string{"harmless", "repairable", "fatal", "undetectable"}[v]
 }
 
-// classifyDamage returns the consequences of the damage on a disk, and the entries lost. single reports that at most one
-// record is affected: then the loss of anything that a later write proves must be detected.
+// classifyDamage returns the consequences of the damage on a disk, and the entries lost. single reports that at most
+// one record is affected: then the loss of anything that a later write proves must be detected.
 func (h *host) classifyDamage(disk *vfs.Mem, single bool) (verdict, []raft.Position) {
 	if compareFiles(disk, h.disk, "data/identity") != nil {
 		return fatal, nil // the identity has a checksum of its own
 	}
+
 	base, err := h.coveredByStore()
 	h.failOnError("open the store while the process is down", err)
 	log, found, err := openLog(disk.Clone(), false, base)
@@ -98,6 +107,7 @@ func (h *host) classifyDamage(disk *vfs.Mem, single bool) (verdict, []raft.Posit
 		}
 		return fatal, nil
 	}
+
 	h.failOnError("close a log", log.Close())
 	if err := h.w.checker.checkRestored(h, found); err != nil {
 		if single && h.w.checker.lacksProvenData(h, found) {
@@ -105,6 +115,7 @@ func (h *host) classifyDamage(disk *vfs.Mem, single bool) (verdict, []raft.Posit
 		}
 		return unprovable, nil
 	}
+
 	if h.differsFromIntact(base, found) {
 		return unprovable, nil
 	}
@@ -114,19 +125,21 @@ func (h *host) classifyDamage(disk *vfs.Mem, single bool) (verdict, []raft.Posit
 	return harmless, nil
 }
 
-// differsFromIntact reports whether a damaged log differs from the intact one in its end, its terms or its hard state. The
-// mirror does not cover a write in which the process ended: its entries may have been acknowledged, and be committed
-// only later.
+// differsFromIntact reports whether a damaged log differs from the intact one in its end, its terms or its hard state.
+// The mirror does not cover a write in which the process ended: its entries may have been acknowledged, and be
+// committed only later.
 func (h *host) differsFromIntact(base raft.LogStart, found raft.Restored) bool {
 	log, whole, err := openLog(h.disk.Clone(), false, base)
 	if err != nil {
 		return false // the log does not open without the damage either
 	}
+
 	h.failOnError("close a log", log.Close())
 	was, is := durableLogOf(whole), durableLogOf(found)
 	if found.Hard != whole.Hard || is.end() != was.end() {
 		return true
 	}
+
 	for i := max(was.start, is.start) + 1; i <= was.end(); i++ {
 		before, _ := was.at(i)
 		after, _ := is.at(i)
@@ -134,6 +147,7 @@ func (h *host) differsFromIntact(base raft.LogStart, found raft.Restored) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -155,10 +169,12 @@ func (h *host) damage(disk *vfs.Mem) (kind string, single bool) {
 	if err != nil || len(names) == 0 {
 		return "", false
 	}
+
 	name := path.Join(logDir, pick(w, names))
 	if w.rng.IntN(2) == 0 {
 		name = path.Join(logDir, names[len(names)-1])
 	}
+
 	switch w.rng.IntN(12) {
 	case 0:
 		kind, err = "segment missing", disk.Remove(name)
@@ -178,6 +194,7 @@ func (h *host) damage(disk *vfs.Mem) (kind string, single bool) {
 			return b
 		})
 	}
+
 	h.failOnError("damage the disk", err)
 	return kind, single
 }
@@ -208,6 +225,7 @@ func (w *World) damageSegment(b []byte, used int) (kind string, single bool, aft
 	default:
 		return "segment truncated", false, b[:at]
 	}
+
 	b[at] ^= 1 << w.rng.IntN(8)
 	return kind, true, b
 }

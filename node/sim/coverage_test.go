@@ -21,42 +21,90 @@ func coveredFaults() []coveredFault {
 		{"message lost", []string{"message lost"}}, {"message duplicated", []string{"message duplicated"}},
 		{"messages reordered, delayed", []string{"message delayed"}}, {"link clogged", []string{"message clogged"}},
 		{"link throttled", []string{"message throttled"}}, {"connection broken", []string{"connection broken"}},
-		{"partition, full", []string{"partition: halves"}}, {"partition, one-way", []string{"partition: one-way", "partition: mute", "partition: deaf"}},
-		{"partition, bridged", []string{"partition: bridge"}}, {"partition, ring of majorities", []string{"partition: ring"}},
-		{"leader isolated", []string{"partition: isolated leader"}}, {"peer at a stale address", []string{"rejected at a stale address"}},
+		{"partition, full", []string{"partition: halves"}}, {
+			"partition, one-way",
+			[]string{"partition: one-way", "partition: mute", "partition: deaf"},
+		},
+		{"partition, bridged", []string{"partition: bridge"}}, {
+			"partition, ring of majorities",
+			[]string{"partition: ring"},
+		},
+		{"leader isolated", []string{"partition: isolated leader"}}, {
+			"peer at a stale address",
+			[]string{"rejected at a stale address"},
+		},
 		{"peer of another cluster", []string{"rejected: of another cluster"}},
 		{"crash", []string{"crash"}}, {"crash between any two effects", []string{"process ended between two effects"}},
 		{"crash of all members", []string{"power lost everywhere"}}, {"kill", []string{"process killed"}},
-		{"pause", []string{"process paused"}}, {"pause in a ReadIndex", []string{"paused in a ReadIndex"}}, {"pause in an fsync", []string{"paused in an fsync"}},
+		{"pause", []string{"process paused"}}, {"pause in a ReadIndex", []string{"paused in a ReadIndex"}},
+		{"pause in an fsync", []string{"paused in an fsync"}},
 		{"slow member", []string{"member slow"}}, {"unsynced data lost", []string{"unsynced sector lost"}},
-		{"unsynced directory entry lost", []string{"directory entry lost"}}, {"torn write", []string{"power lost in a write"}},
-		{"log: bit flip in the tail", damage("bit flip in the tail")}, {"log: bit flip in the middle", damage("bit flip in the middle")},
+		{"unsynced directory entry lost", []string{"directory entry lost"}},
+		{"torn write", []string{"power lost in a write"}},
+		{"log: bit flip in the tail", damage("bit flip in the tail")},
+		{"log: bit flip in the middle", damage("bit flip in the middle")},
 		{"log: bit flip in metadata", damage("bit flip in metadata")}, {"log: zeroed block", damage("block zeroed")},
-		{"log: misdirected write", damage("write misdirected")}, {"log: truncated segment", damage("segment truncated")},
-		{"log: missing segment", damage("segment missing")}, {"log: missing", damage("log missing")}, {"identity: bit flip", damage("bit flip in the identity")},
-		{"store: damage met while running", []string{"store found damaged while running"}}, {"store: damage met at the start", []string{"damaged store quarantined"}},
+		{"log: misdirected write", damage("write misdirected")},
+		{"log: truncated segment", damage("segment truncated")},
+		{"log: missing segment", damage("segment missing")}, {"log: missing", damage("log missing")},
+		{"identity: bit flip", damage("bit flip in the identity")},
+		{"store: damage met while running", []string{"store found damaged while running"}},
+		{"store: damage met at the start", []string{"damaged store quarantined"}},
 		{"state altered without the member's knowledge", []string{"altered state detected"}},
-		{"snapshot: damaged chunk", []string{"snapshot rejected: a chunk was corrupted"}}, {"snapshot: cut off", []string{"snapshot cut off"}},
-		{"snapshot: resumed", []string{"snapshot resumed"}}, {"snapshot: receiver crashes between chunks", []string{"receiver of a snapshot crashes between"}},
+		{"snapshot: damaged chunk", []string{"snapshot rejected: a chunk was corrupted"}},
+		{"snapshot: cut off", []string{"snapshot cut off"}},
+		{"snapshot: resumed", []string{"snapshot resumed"}}, {
+			"snapshot: receiver crashes between chunks",
+			[]string{"receiver of a snapshot crashes between"},
+		},
 		{"snapshot: receiver crashes as it installs", []string{"receiver of a snapshot crashes as it is"}},
-		{"EIO once on write", []string{"stopped by its disk: EIO once on a write", "start refused: EIO once on a write"}},
-		{"EIO once on fsync", []string{"stopped by its disk: EIO once on an fsync", "start refused: EIO once on an fsync"}},
+		{
+			"EIO once on write",
+			[]string{"stopped by its disk: EIO once on a write", "start refused: EIO once on a write"},
+		},
+		{
+			"EIO once on fsync",
+			[]string{"stopped by its disk: EIO once on an fsync", "start refused: EIO once on an fsync"},
+		},
 		{"EIO once on read", []string{"start refused: EIO once on a read", "log read failed: EIO once"}},
-		{"EIO for ever on write", []string{"stopped by its disk: EIO for ever on writes", "start refused: EIO for ever on writes"}},
-		{"EIO for ever on fsync", []string{"stopped by its disk: EIO for ever on fsyncs", "start refused: EIO for ever on fsyncs"}},
+		{
+			"EIO for ever on write",
+			[]string{"stopped by its disk: EIO for ever on writes", "start refused: EIO for ever on writes"},
+		},
+		{
+			"EIO for ever on fsync",
+			[]string{"stopped by its disk: EIO for ever on fsyncs", "start refused: EIO for ever on fsyncs"},
+		},
 		{"EIO for ever on read", []string{"start refused: EIO for ever on reads", "log read failed: EIO for ever"}},
 		{"store: EIO", []string{"stopped by its disk: store", "start refused: store"}},
-		{"full disk", []string{"disk out of space"}}, {"full disk: no segment", []string{"log found no space and will retry"}}, {"full disk: the store's flush", []string{"store found no space for a flush"}},
+		{"full disk", []string{"disk out of space"}}, {
+			"full disk: no segment",
+			[]string{"log found no space and will retry"},
+		}, {"full disk: the store's flush", []string{"store found no space for a flush"}},
 		{"full disk: write rejected", []string{"write rejected: no space"}},
 		{"disk hangs for 1 to 30 s", []string{"disk hangs"}}, {"slow disk", []string{"disk slow"}},
-		{"volume rolled back", []string{"volume rolled back: rejected"}}, {"volume swapped", []string{"swapped volume rejected"}}, {"empty volume", []string{"empty volume"}},
-		{"clock jumps", []string{"clock jumps"}}, {"clock drifts", []string{"clock drifts"}}, {"clock frozen", []string{"clock frozen"}},
-		{"member added", []string{"membership change: add"}}, {"member removed", []string{"membership change: remove"}}, {"member moved", []string{"membership change: move"}},
-		{"member promoted", []string{"membership change: promote", "learner promoted"}}, {"member replaced", []string{"lost member replaced"}},
-		{"joint change interrupted", []string{"partition while joint", "leader crashes while joint", "member crashes while joint", "transfer while joint"}},
-		{"transfer storm", []string{"leadership transfer in a storm"}}, {"crash or pause in a transfer", []string{"member crashes or pauses in a transfer"}},
+		{"volume rolled back", []string{"volume rolled back: rejected"}},
+		{"volume swapped", []string{"swapped volume rejected"}}, {"empty volume", []string{"empty volume"}},
+		{"clock jumps", []string{"clock jumps"}}, {"clock drifts", []string{"clock drifts"}},
+		{"clock frozen", []string{"clock frozen"}},
+		{"member added", []string{"membership change: add"}}, {"member removed", []string{"membership change: remove"}},
+		{"member moved", []string{"membership change: move"}},
+		{"member promoted", []string{"membership change: promote", "learner promoted"}},
+		{"member replaced", []string{"lost member replaced"}},
+		{
+			"joint change interrupted",
+			[]string{
+				"partition while joint", "leader crashes while joint", "member crashes while joint",
+				"transfer while joint",
+			},
+		},
+		{"transfer storm", []string{"leadership transfer in a storm"}}, {
+			"crash or pause in a transfer",
+			[]string{"member crashes or pauses in a transfer"},
+		},
 		{"learner further behind than the log", []string{"learner further behind"}},
-		{"request repeated", []string{"request repeated"}}, {"serializable read", []string{"serializable read"}}, {"linearizable read", []string{"linearizable read"}},
+		{"request repeated", []string{"request repeated"}}, {"serializable read", []string{"serializable read"}},
+		{"linearizable read", []string{"linearizable read"}},
 		{"compare and swap", []string{"compare-and-swap"}},
 	}
 }
@@ -77,10 +125,12 @@ func (s *summary) checkCoverage(t *testing.T) {
 				}
 			}
 		}
+
 		note := ""
 		if n == 0 {
 			note = "  NEVER"
 		}
+
 		fmt.Fprintf(os.Stderr, "sim: fault  %-40s %9d %9.0f an hour%s\n", l.name, n, float64(n)/elapsed.Hours(), note)
 		if elapsed >= time.Hour && n < minPerHour && !*pebble {
 			t.Errorf("in %v fault %q occurred %d times, want at least %d", elapsed, l.name, n, minPerHour)

@@ -35,8 +35,9 @@ func (i *diskFault) explains(err error) bool {
 	if i.rolledBack {
 		return errors.Is(err, transport.ErrRolledBack) || errors.Is(err, errRollbackUnknown)
 	}
-	return i.damaged || i.full && errors.Is(err, syscall.ENOSPC) || i.rule.Err != nil && errors.Is(err, i.rule.Err) ||
-		i.store.Err != nil && errors.Is(err, i.store.Err)
+	return i.damaged || (i.full && errors.Is(err, syscall.ENOSPC)) ||
+		(i.rule.Err != nil && errors.Is(err, i.rule.Err)) ||
+		(i.store.Err != nil && errors.Is(err, i.store.Err))
 }
 
 // losesData reports whether the host's data is lost, or will be at the next start.
@@ -50,16 +51,34 @@ func (h *host) injectDiskFault() {
 	if h.diskFault.kind != "" {
 		return
 	}
+
 	kinds := []diskFault{
-		{kind: "EIO once on a write", once: true, rule: vfs.Rule{Ops: vfs.OpWrite, Times: 1, Err: syscall.EIO, Torn: w.rng.IntN(2) == 0}},
-		{kind: "EIO once on an fsync", once: true, rule: vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Times: 1, Err: syscall.EIO}},
+		{
+			kind: "EIO once on a write",
+			once: true,
+			rule: vfs.Rule{Ops: vfs.OpWrite, Times: 1, Err: syscall.EIO, Torn: w.rng.IntN(2) == 0},
+		},
+		{
+			kind: "EIO once on an fsync",
+			once: true,
+			rule: vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Times: 1, Err: syscall.EIO},
+		},
 		{kind: "EIO once on a read", once: true, rule: vfs.Rule{Ops: vfs.OpRead, Times: 1, Err: syscall.EIO}},
 		{kind: "disk full", full: true}, {kind: "disk full", full: true},
-		{kind: "no room for a segment", full: true, rule: vfs.Rule{Ops: vfs.OpCreate | vfs.OpTruncate, Err: syscall.ENOSPC}},
+		{
+			kind: "no room for a segment",
+			full: true,
+			rule: vfs.Rule{Ops: vfs.OpCreate | vfs.OpTruncate, Err: syscall.ENOSPC},
+		},
 		{kind: "EIO for ever on writes", forever: true, rule: vfs.Rule{Ops: vfs.OpWrite, Err: syscall.EIO}},
-		{kind: "EIO for ever on fsyncs", forever: true, rule: vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Err: syscall.EIO}},
+		{
+			kind:    "EIO for ever on fsyncs",
+			forever: true,
+			rule:    vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Err: syscall.EIO},
+		},
 		{kind: "EIO for ever on reads", forever: true, rule: vfs.Rule{Ops: vfs.OpRead, Err: syscall.EIO}},
 	}
+
 	i := pick(w, append(kinds, w.storeFaults()...))
 	i.rule.Path = "data"
 	if i.rule.Ops&(vfs.OpWrite|vfs.OpSync) != 0 {
@@ -68,12 +87,14 @@ func (h *host) injectDiskFault() {
 	if i.forever && !w.canDestroy(h) {
 		return
 	}
+
 	h.diskFault = i
 	w.trace(h.id, "disk fault: %s", i.kind)
 	h.faulty.Set(i.rule)
 	if i.full && i.rule.Err == nil {
 		h.fillDisk()
 	}
+
 	h.backend().Set(i.store)
 	if !i.forever {
 		w.after(w.between(second, 15*second), func() { h.endDiskFault(i.kind) })
@@ -92,7 +113,13 @@ func (h *host) endDiskFault(kind string) {
 
 // tearWrite schedules a power loss in the middle of one of the next writes.
 func (h *host) tearWrite() {
-	rule := vfs.Rule{Ops: vfs.OpChange, Path: "data", After: h.w.rng.IntN(6), Err: errPower, Torn: true}
+	rule := vfs.Rule{
+		Ops:   vfs.OpChange,
+		Path:  "data",
+		After: h.w.rng.IntN(6),
+		Err:   errPower,
+		Torn:  true,
+	}
 	if h.w.rng.IntN(3) == 0 { // in the sync of a directory
 		rule.Ops, rule.After = vfs.OpSyncDir, 0
 	}
@@ -102,10 +129,20 @@ func (h *host) tearWrite() {
 // storeFaults returns the disk faults of a store.
 func (w *World) storeFaults() []diskFault {
 	once := func(kind string, ops memory.Op) diskFault {
-		r := memory.Rule{Ops: ops, Times: 1, After: w.rng.IntN(3), Err: syscall.EIO, TakesEffect: w.rng.IntN(4) == 0}
+		r := memory.Rule{
+			Ops:         ops,
+			Times:       1,
+			After:       w.rng.IntN(3),
+			Err:         syscall.EIO,
+			TakesEffect: w.rng.IntN(4) == 0,
+		}
 		return diskFault{kind: "store: EIO once on " + kind, once: true, store: r}
 	}
-	noFlush := diskFault{kind: "store: no space for a flush", flushFails: true, store: memory.Rule{Ops: memory.OpFlush, Err: syscall.ENOSPC}}
+	noFlush := diskFault{
+		kind:       "store: no space for a flush",
+		flushFails: true,
+		store:      memory.Rule{Ops: memory.OpFlush, Err: syscall.ENOSPC},
+	}
 	return []diskFault{
 		once("a commit", memory.OpCommit), once("a flush", memory.OpFlush), once("a switch", memory.OpSwitch),
 		once("opening", memory.OpOpen), once("a read", memory.OpRead),
@@ -117,7 +154,11 @@ func (w *World) storeFaults() []diskFault {
 // tearStore schedules a power loss in one of the next operations of the store: on a received snapshot, the switch to
 // it, a commit or a flush.
 func (h *host) tearStore() {
-	ops := pick(h.w, []memory.Op{memory.OpSwitch, memory.OpFlush | memory.OpSwitch | memory.OpRemove | memory.OpOpen, memory.OpChange})
+	ops := pick(h.w, []memory.Op{
+		memory.OpSwitch,
+		memory.OpFlush | memory.OpSwitch | memory.OpRemove | memory.OpOpen,
+		memory.OpChange,
+	})
 	r := memory.Rule{Ops: ops, After: h.w.rng.IntN(3), Err: errPower, TakesEffect: h.w.rng.IntN(2) == 0}
 	h.backend().Set(r, h.diskFault.store)
 }
@@ -132,6 +173,7 @@ func (h *host) startFailed(err error) {
 		w.fail("member %d boot %d: %w", h.id, h.boot, err)
 		return
 	}
+
 	w.countFault("start refused: " + h.diskFault.kind)
 	w.trace(h.id, "start refused: %v", err)
 	h.disk = h.disk.Crash(w.rng) // drops what the failed start did not sync

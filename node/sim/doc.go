@@ -1,11 +1,11 @@
 // Package sim runs whole groups of members in a simulated world. Each member runs the production replica with its core,
-// log, store and data directory. A seed determines everything around them: time, network, disks, clients and an operator.
-// Everything runs on one goroutine, one event after the other.
+// log, store and data directory. A seed determines everything around them: time, network, disks, clients and an
+// operator. Everything runs on one goroutine, one event after the other.
 //
-// A run has two phases. In the chaos phase the fault plan (see FaultPlan) says which faults the run has and how often they
-// occur; safety is checked at every step. Then all faults end, and the group must converge within a bound of virtual time:
-// one leader, every entry applied on every member, equal states. After that no request, message or snapshot may remain
-// pending. Finally the histories of the clients are checked for linearizability.
+// A run has two phases. In the chaos phase the fault plan (see FaultPlan) says which faults the run has and how often
+// they occur; safety is checked at every step. Then all faults end, and the group must converge within a bound of
+// virtual time: one leader, every entry applied on every member, equal states. After that no request, message or
+// snapshot may remain pending. Finally the histories of the clients are checked for linearizability.
 //
 // # Production code
 //
@@ -61,15 +61,16 @@
 // # Faults
 //
 // A fault is counted when it has taken effect. The data of a member is destroyed only if each half of the current
-// membership keeps a majority of intact copies; the simulated operator then replaces the member by one with a new ID and
-// an empty disk. Damage to a log is first tried on a copy of the disk. The damaged log must refuse to open, report the
-// entries that it lost, or still hold everything that matters. Only the last write before a crash can disappear without a
-// trace, until a later write records it as durable. Nothing is promised for such a write, and damage to it is skipped.
+// membership keeps a majority of intact copies; the simulated operator then replaces the member by one with a new ID
+// and an empty disk. Damage to a log is first tried on a copy of the disk. The damaged log must refuse to open, report
+// the entries that it lost, or still hold everything that matters. Only the last write before a crash can disappear
+// without a trace, until a later write records it as durable. Nothing is promised for such a write, and damage to it is
+// skipped.
 //
-// Any number of members may lose an entry if another voter still holds it intact or has a store that includes it, or if a
-// quorum never received it (see tolerated_faults.go). By the end of the second phase each lost entry must be repaired, replaced or
-// truncated. A minority of the stores may be damaged at any time. More stores are damaged only if the damage is detected
-// at once and an intact store covers the start of their logs.
+// Any number of members may lose an entry if another voter still holds it intact or has a store that includes it, or if
+// a quorum never received it (see tolerated_faults.go). By the end of the second phase each lost entry must be
+// repaired, replaced or truncated. A minority of the stores may be damaged at any time. More stores are damaged only if
+// the damage is detected at once and an intact store covers the start of their logs.
 //
 // The simulator may alter a row of a store without the member's knowledge, in one store at a time. Until the change is
 // detected, that member sends no snapshot, so that the altered state does not spread. It must be detected by the end of
@@ -77,15 +78,15 @@
 //
 // # Checks
 //
-// The log checker reads back every write of every log (see log_checker.go), and the state checker examines every member after
-// each of its steps (see state_checker.go). They check: one leader per term and one vote per member and term; logs that match;
-// leaders that remove no entry and lack no committed one; commits that a majority of each half holds durably; one
-// membership change in flight; nothing acknowledged or applied before it is durable; equal states at equal index; and
-// after a restart everything that was promised.
+// The log checker reads back every write of every log (see log_checker.go), and the state checker examines every member
+// after each of its steps (see state_checker.go). They check: one leader per term and one vote per member and term;
+// logs that match; leaders that remove no entry and lack no committed one; commits that a majority of each half holds
+// durably; one membership change in flight; nothing acknowledged or applied before it is durable; equal states at equal
+// index; and after a restart everything that was promised.
 //
-// A failure names its seed, and the seed replays the run exactly, since the stores use the in-memory engine. In a second
-// mode (FaultPlan.Pebble) they use a real Pebble on an in-memory file system that simulates power loss. Pebble's own
-// goroutines decide when it flushes, so that a run with power losses does not always replay exactly.
+// A failure names its seed, and the seed replays the run exactly, since the stores use the in-memory engine. In a
+// second mode (FaultPlan.Pebble) they use a real Pebble on an in-memory file system that simulates power loss. Pebble's
+// own goroutines decide when it flushes, so that a run with power losses does not always replay exactly.
 //
 // Only the tests of this package import it.
 package sim

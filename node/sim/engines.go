@@ -11,8 +11,8 @@ import (
 )
 
 // backend is the storage backend of one store: what survives the process. The store uses the simulated disk of the
-// deterministic in-memory engine or, with FaultPlan.Pebble, the file system of a real Pebble. Faults of the disk have no
-// effect on Pebble.
+// deterministic in-memory engine or, with FaultPlan.Pebble, the file system of a real Pebble. Faults of the disk have
+// no effect on Pebble.
 type backend struct {
 	*memory.Disk
 	pebble *pebblefs.MemFS
@@ -23,16 +23,22 @@ func newBackend() backend { return backend{memory.New(), pebblefs.NewCrashableMe
 // exportChunkBytes is the size of a snapshot chunk. It is small, so that a snapshot has many chunks and can be resumed.
 const exportChunkBytes = 512
 
-// valueSeparationThreshold is the smallest value that is stored in a separate row. About half of the values are that large.
+// valueSeparationThreshold is the smallest value that is stored in a separate row. About half of the values are that
+// large.
 const valueSeparationThreshold = 5
 
 // options returns the options that open the store.
 func (b backend) options(pebble bool) kv.Options {
 	o := kv.Options{
-		CacheSlots: 64, ValueSeparationThreshold: valueSeparationThreshold, ExportChunkBytes: exportChunkBytes, StateHashInterval: stateHashInterval,
+		CacheSlots:               64,
+		ValueSeparationThreshold: valueSeparationThreshold,
+		ExportChunkBytes:         exportChunkBytes,
+		StateHashInterval:        stateHashInterval,
 	}
 	if pebble {
-		o.FS, o.MemTableBytes, o.BlockCacheBytes = b.pebble, 256<<10, 1<<20
+		o.FS = b.pebble
+		o.MemTableBytes = 256 << 10
+		o.BlockCacheBytes = 1 << 20
 	} else {
 		o.Engine, o.Hash = b.Disk, memory.Hash
 	}
@@ -51,8 +57,8 @@ func (b backend) crash(w *World) backend {
 	return backend{b.Disk.Crash(w.rng), b.pebble.CrashClone(pebblefs.CrashCloneCfg{})}
 }
 
-// alter changes the last byte of a key's newest value without the store's knowledge; ok is false if it cannot. The value is
-// the end of the key's row, or of a separate row.
+// alter changes the last byte of a key's newest value without the store's knowledge; ok is false if it cannot. The
+// value is the end of the key's row, or of a separate row.
 func (b backend) alter(w *World) (key []byte, ok bool) {
 	row, ok := b.Alter(w.rng, func(key, row []byte, newest func([]byte) []byte) []byte {
 		whole := key[0] == 'k' && len(row) >= 5 && row[0] != 0

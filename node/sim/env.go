@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// stopsHere reports whether the process has stopped in the middle of its work. With CrashAnywhere in the fault plan it may
-// stop before any effect. Effects that follow are dropped.
+// stopsHere reports whether the process has stopped in the middle of its work. With CrashAnywhere in the fault plan it
+// may stop before any effect. Effects that follow are dropped.
 func (h *host) stopsHere() bool {
 	if !h.stopped && !h.w.noFaults && h.w.chance(h.w.plan.CrashAnywhere) {
 		h.stopped = true
@@ -37,7 +37,8 @@ func (h *host) WriterReady() {
 	}
 	h.writing = true
 	delay := h.diskTime()
-	h.strike(h.w.plan.CrashInWrite, delay, "power lost before a write", h.crash) // reveals promises that are not durable yet
+	// Reveals promises that are not durable yet.
+	h.strike(h.w.plan.CrashInWrite, delay, "power lost before a write", h.crash)
 	h.strike(h.w.plan.PauseInWrite, delay, "paused in an fsync", h.pause)
 	h.later(delay, h.write)
 }
@@ -55,17 +56,19 @@ func (h *host) write() {
 	if h.stoppedBy(err) {
 		return
 	}
+
 	if w.Seq != 0 {
 		h.w.checker.checkWrite(h)
 	}
+
 	h.Send(w.MessagesAfterPersist)
 	h.deliverResult(func() { h.replica.HandleWritten(w) })
 	h.reserveLog()
 	h.sealSoon()
 }
 
-// deliverResult delivers a result of the log writer or the applier to the replica. Results arrive in order but with a delay,
-// so that both may have run again by then.
+// deliverResult delivers a result of the log writer or the applier to the replica. Results arrive in order but with a
+// delay, so that both may have run again by then.
 func (h *host) deliverResult(report func()) {
 	h.results = append(h.results, report)
 	h.stepLater(h.w.between(0, 200), func() {
@@ -117,6 +120,7 @@ func (h *host) apply() {
 		h.later(second, h.apply)
 		return
 	}
+
 	turn, err := h.replica.Applier().Run()
 	if h.stoppedBy(err) {
 		return
@@ -125,22 +129,28 @@ func (h *host) apply() {
 		h.applying = false
 		return
 	}
+
 	if turn.Installed {
 		h.w.countFault("snapshot installed")
 		h.storeCorrupt = false
 		h.endAlteration()
 		log := &h.checked.log
-		log.restarting, log.restartAt, log.covered = true, turn.Index, turn.Index
+		log.restarting = true
+		log.restartAt = turn.Index
+		log.covered = turn.Index
 	}
+
 	if !h.diskFault.flushFails {
 		h.backend().flushSometimes(h.w)
 	}
+
 	h.w.checker.check(h)
 	h.deliverResult(func() {
 		h.replica.HandleApplied(turn)
 		h.rebuilding = h.replica.BasicStatus().Rebuilding
 		h.deleteReplacedStore()
 	})
+
 	h.later(h.w.between(10, 500), h.apply)
 }
 
@@ -172,7 +182,7 @@ func (h *host) CompactLog(base raft.LogStart) {
 
 func (h *host) compactLog(base raft.LogStart) {
 	err := h.storage.PrepareCompaction(base, h.w.plan.KeepEntries)
-	if h.storeWaits(err) || err == nil && h.w.mustKeepLogs() {
+	if h.storeWaits(err) || (err == nil && h.w.mustKeepLogs()) {
 		h.later(second, func() { h.compactLog(base) })
 		return
 	}
@@ -181,6 +191,7 @@ func (h *host) compactLog(base raft.LogStart) {
 		err = h.storage.CompactLog(base)
 		h.checkSpace()
 	}
+
 	if !errors.Is(err, replica.ErrNotDurable) {
 		if h.stoppedBy(err) {
 			return
@@ -188,6 +199,7 @@ func (h *host) compactLog(base raft.LogStart) {
 		h.w.countFault("log cut")
 		h.checked.log.compact(base.Position.Index)
 	}
+
 	h.failOnError("compact the log", h.replica.LogCompacted(base, err))
 	h.pump()
 }
@@ -214,8 +226,8 @@ func (h *host) Events(events []raft.Event) {
 	}
 }
 
-// stoppedBy ends the process after an error that a simulated fault accounts for, and returns true. Any other error fails
-// the run.
+// stoppedBy ends the process after an error that a simulated fault accounts for, and returns true. Any other error
+// fails the run.
 func (h *host) stoppedBy(err error) bool {
 	switch {
 	case err == nil:
@@ -231,6 +243,7 @@ func (h *host) stoppedBy(err error) bool {
 		h.w.fail("member %d: %w", h.id, err)
 		return true
 	}
+
 	h.checked.log.uncertain = true
 	h.crash()
 	h.afterDiskFault()

@@ -2,19 +2,19 @@ package sim
 
 import "math/rand/v2"
 
-// FaultPlan is the fault plan of a run: how often each kind of fault occurs. Each run has its own plan, since a fault that
-// is always present hides what happens without it.
+// FaultPlan is the fault plan of a run: how often each kind of fault occurs. Each run has its own plan, since a fault
+// that is always present hides what happens without it.
 type FaultPlan struct {
-	// Intervals are the mean virtual milliseconds between two faults of each recurring kind, by name. The other kinds do not
-	// occur.
+	// Intervals are the mean virtual milliseconds between two faults of each recurring kind, by name. The other kinds
+	// do not occur.
 	Intervals map[string]int64
 
 	// Rates per million messages, writes and effects.
 	Loss, Duplication, Delay, PauseInRead   int
 	CrashInWrite, PauseInWrite, DiskStutter int
 	CrashAnywhere                           int
-	// TargetedFault is the rate, per million, at which an election, a joint membership or a transfer is hit by a fault as it
-	// begins.
+	// TargetedFault is the rate, per million, at which an election, a joint membership or a transfer is hit by a fault
+	// as it begins.
 	TargetedFault int
 	// CorruptChunk is the rate, per million, at which a chunk of a snapshot is corrupted on the wire.
 	CorruptChunk int
@@ -34,8 +34,8 @@ type FaultPlan struct {
 // recurringFault is a kind of fault, or of another disturbance, that occurs at random intervals.
 type recurringFault struct {
 	name string
-	// chance is the percentage of runs that have this fault. Their mean interval is between shortest and longest, in virtual
-	// milliseconds.
+	// chance is the percentage of runs that have this fault. Their mean interval is between shortest and longest, in
+	// virtual milliseconds.
 	chance            int
 	shortest, longest int64
 	inject            func(*World)
@@ -66,8 +66,8 @@ func recurringFaults() []recurringFault {
 		{"empty volume", 20, 10_000, 60_000, onAnyHost((*host).emptyVolume)},
 		{"swapped volumes", 20, 10_000, 60_000, (*World).swapVolumes},
 		{"rollback", 30, 4000, 30_000, onAnyHost((*host).rollBack)},
-		// While a store is altered, logs are not truncated and a leader with that store pauses. This makes other faults less
-		// severe, so most runs are without it.
+		// While a store is altered, logs are not truncated and a leader with that store pauses. This makes other faults
+		// less severe, so most runs are without it.
 		{"altered state", 8, 1500, 15_000, onRunningHost((*host).alterStore)},
 		{"membership change", 50, 2000, 15_000, (*World).changeMembership},
 		{"transfer", 40, 1000, 15_000, func(w *World) { w.transfer("leadership transfer") }},
@@ -109,23 +109,32 @@ func RandomFaultPlan(rng *rand.Rand) FaultPlan {
 		}
 		return lo + rng.Int64N(hi-lo+1)
 	}
+
 	rate := func(chance int, lo, hi int64) int { return int(some(chance, lo, hi)) }
 	p := FaultPlan{
-		Intervals: map[string]int64{},
-		Loss:      rate(60, 1000, 150_000), Duplication: rate(50, 1000, 100_000), Delay: rate(50, 1000, 60_000), PauseInRead: rate(30, 100, 5000),
-		CrashInWrite: rate(60, 100, 5000), PauseInWrite: rate(30, 100, 3000), DiskStutter: rate(50, 1000, 100_000),
-		CrashAnywhere: rate(40, 20, 1000), TargetedFault: rate(60, 20_000, 300_000),
-		CorruptChunk: rate(40, 5000, 100_000),
-		Members:      []int{1, 3, 3, 3, 5}[rng.IntN(5)],
-		KeepEntries:  []uint64{8, 30, 10_000}[rng.IntN(3)],
-		TailBytes:    []int{256, 4 << 10, 32 << 20}[rng.IntN(3)],
-		Clients:      1 + rng.IntN(6),
+		Intervals:     map[string]int64{},
+		Loss:          rate(60, 1000, 150_000),
+		Duplication:   rate(50, 1000, 100_000),
+		Delay:         rate(50, 1000, 60_000),
+		PauseInRead:   rate(30, 100, 5000),
+		CrashInWrite:  rate(60, 100, 5000),
+		PauseInWrite:  rate(30, 100, 3000),
+		DiskStutter:   rate(50, 1000, 100_000),
+		CrashAnywhere: rate(40, 20, 1000),
+		TargetedFault: rate(60, 20_000, 300_000),
+		CorruptChunk:  rate(40, 5000, 100_000),
+		Members:       []int{1, 3, 3, 3, 5}[rng.IntN(5)],
+		KeepEntries:   []uint64{8, 30, 10_000}[rng.IntN(3)],
+		TailBytes:     []int{256, 4 << 10, 32 << 20}[rng.IntN(3)],
+		Clients:       1 + rng.IntN(6),
 	}
+
 	for _, f := range recurringFaults() {
 		if mean := some(f.chance, f.shortest, f.longest); mean > 0 {
 			p.Intervals[f.name] = mean
 		}
 	}
+
 	return p
 }
 

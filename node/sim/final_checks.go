@@ -2,25 +2,29 @@ package sim
 
 import "fmt"
 
-// checkFinalStates checks the group after all faults have ended: every member has all acknowledged writes, and all states are
-// equal.
+// checkFinalStates checks the group after all faults have ended: every member has all acknowledged writes, and all
+// states are equal.
 func (t *stateChecker) checkFinalStates(members []*host) error {
 	var hash uint64
 	for i, h := range members {
 		for key, want := range t.acked {
 			got, _, err := h.readKey(key, 0)
 			if err != nil || got != want {
-				return fmt.Errorf("member %d has %q for %s (error: %v), but %q was acknowledged", h.id, got, key, err, want)
+				return fmt.Errorf("member %d has %q for %s (error: %v), but %q was acknowledged",
+					h.id, got, key, err, want)
 			}
 		}
+
 		sum, at, err := h.store.Hash()
 		if err != nil {
 			return err
 		}
+
 		if i == 0 {
 			hash = sum
 		} else if sum != hash {
-			return fmt.Errorf("at index %d member %d has state %x, member %d has %x", at, h.id, sum, members[0].id, hash)
+			return fmt.Errorf("at index %d member %d has state %x, member %d has %x",
+				at, h.id, sum, members[0].id, hash)
 		}
 	}
 	return nil
@@ -31,5 +35,6 @@ func (t *stateChecker) checkFinalStates(members []*host) error {
 func (t *stateChecker) hasRecovered(h *host) bool {
 	b, log := h.replica.BasicStatus(), &h.checked.log
 	quarantined, err := h.dir.HasQuarantinedStore()
-	return err == nil && !quarantined && !h.storeCorrupt && b.Lost == 0 && !b.Rebuilding && log.nextLost(log.covered) == 0
+	return err == nil && !quarantined && !h.storeCorrupt && b.Lost == 0 && !b.Rebuilding &&
+		log.nextLost(log.covered) == 0
 }

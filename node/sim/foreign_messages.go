@@ -11,27 +11,36 @@ const (
 	otherCluster raft.ClusterID = 0x0b
 )
 
-// receiveForeignMessage delivers a dangerous message from a member of another cluster. The sender may have the ID of one of our
-// members, as after a copy of a volume.
+// receiveForeignMessage delivers a dangerous message from a member of another cluster. The sender may have the ID of
+// one of our members, as after a copy of a volume.
 func (h *host) receiveForeignMessage() {
 	w := h.w
 	if h.dir.Identity().Cluster == 0 {
 		return // an unjoined member accepts any cluster
 	}
+
 	b := h.replica.BasicStatus()
 	from := transport.Identity{Member: pick(w, w.hosts).id, Cluster: otherCluster, Boot: 1 << 20}
 	intended := h.id
 	if w.rng.IntN(4) == 0 { // of our cluster, but addressed to another member
 		from.Cluster, intended = ourCluster, pick(w, w.hosts).id
 	}
-	if from.Member == h.id || from.Cluster == ourCluster && intended == h.id {
+	if from.Member == h.id || (from.Cluster == ourCluster && intended == h.id) {
 		return
 	}
-	m := raft.Message{From: from.Member, To: h.id, FromBoot: from.Boot, Term: b.Term + 100, Body: w.harmfulMessage(b)}
+
+	m := raft.Message{
+		From:     from.Member,
+		To:       h.id,
+		FromBoot: from.Boot,
+		Term:     b.Term + 100,
+		Body:     w.harmfulMessage(b),
+	}
 	if w.net.handshake(h, from, intended) {
 		h.receive(m, true)
 		return
 	}
+
 	if from.Cluster == otherCluster {
 		w.countFault("rejected: of another cluster")
 	} else {

@@ -24,14 +24,15 @@ type host struct {
 	name string
 	boot raft.Boot
 	volume
-	alteration     alteration
-	harmlessDamage bool      // its log has harmless damage: further damage could remove the only remaining proof of a write
+	alteration alteration
+	// Its log has harmless damage: further damage could remove the only remaining proof of a write.
+	harmlessDamage bool
 	diskFault      diskFault // the current fault of its disk
 	olderVolume    *volume   // an older copy of its disk
 	// peerHistory is what it has learned about the other members in all runs of its process.
 	peerHistory map[raft.MemberID]transport.PeerRecord
-	// storeCorrupt: the store is corrupted. corruptionKnown: the damage is detected at the next start. rebuilding: an empty
-	// store has replaced it and waits for a peer's state.
+	// storeCorrupt: the store is corrupted. corruptionKnown: the damage is detected at the next start. rebuilding: an
+	// empty store has replaced it and waits for a peer's state.
 	storeCorrupt, corruptionKnown, rebuilding bool
 	checked                                   memberState
 	// joined: the member certainly belongs to the cluster.
@@ -86,8 +87,11 @@ func (w *World) add() *host { return w.addNamed(fmt.Sprint("m", len(w.hosts)+1))
 // addNamed starts a host with an empty disk.
 func (w *World) addNamed(name string) *host {
 	h := &host{
-		w: w, id: raft.MemberID(len(w.hosts) + 1), name: name,
-		volume: volume{disk: vfs.NewMem(), backends: map[string]backend{}}, peerHistory: map[raft.MemberID]transport.PeerRecord{},
+		w:           w,
+		id:          raft.MemberID(len(w.hosts) + 1),
+		name:        name,
+		volume:      volume{disk: vfs.NewMem(), backends: map[string]backend{}},
+		peerHistory: map[raft.MemberID]transport.PeerRecord{},
 	}
 	w.hosts = append(w.hosts, h)
 	h.start()
@@ -104,6 +108,7 @@ func (h *host) start() {
 	if !h.identify() {
 		return
 	}
+
 	restored, err := h.openStorage()
 	if err == nil {
 		if err = h.newReplica(restored); err != nil {
@@ -114,13 +119,16 @@ func (h *host) start() {
 		h.startFailed(err)
 		return
 	}
+
 	if h.diskFault.damaged {
 		h.w.fail("member %d starts although its data is damaged: %s", h.id, h.diskFault.kind)
 	}
+
 	h.openTransfers()
 	if err := h.openLeases(); h.stoppedBy(err) {
 		return
 	}
+
 	h.rebuilding = h.replica.BasicStatus().Rebuilding
 	h.storage.SetCatchUpIndex(h.replica.BasicStatus().Commit)
 	h.w.checker.checkStart(h, restored)
@@ -134,20 +142,30 @@ func (h *host) start() {
 func (h *host) newReplica(restored raft.Restored) error {
 	r, err := replica.New(replica.Config{
 		Core: raft.Config{
-			ID: h.id, Boot: h.boot, ElectionTicks: 10, HeartbeatTicks: 1, CaughtUpLag: 8, TailBytes: h.w.plan.TailBytes,
-			Rand: rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<16|uint64(h.boot))),
+			ID:             h.id,
+			Boot:           h.boot,
+			ElectionTicks:  10,
+			HeartbeatTicks: 1,
+			CaughtUpLag:    8,
+			TailBytes:      h.w.plan.TailBytes,
+			Rand:           rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<16|uint64(h.boot))),
 		},
-		Log: h.log, Store: h.store, Restored: restored, Env: h,
-		Tuning: replica.Tuning{RequestTicks: 100, RetryTicks: 20, KeepEntries: h.w.plan.KeepEntries},
+		Log:      h.log,
+		Store:    h.store,
+		Restored: restored,
+		Env:      h,
+		Tuning:   replica.Tuning{RequestTicks: 100, RetryTicks: 20, KeepEntries: h.w.plan.KeepEntries},
 	})
 	if err != nil {
 		return fmt.Errorf("start: %w", err)
 	}
+
 	h.replica = r
 	if err := h.checkRollback(restored); err != nil {
 		h.replica = nil
 		return err
 	}
+
 	return nil
 }
 
@@ -161,24 +179,38 @@ const keepBytes = 256
 // identify opens the data directory and reads the member's identity and boot.
 func (h *host) identify() bool {
 	h.runID++
-	h.process = process{readRevisions: map[string]int64{}, peers: map[raft.MemberID]peerRecord{}, transfers: map[raft.MemberID]*snapshotTransfer{}}
+	h.process = process{
+		readRevisions: map[string]int64{},
+		peers:         map[raft.MemberID]peerRecord{},
+		transfers:     map[raft.MemberID]*snapshotTransfer{},
+	}
+
 	h.faulty = vfs.NewFaulty(h.disk, h.diskFault.rule)
 	dir, err := datadir.Open(h.faulty, "data", h.name, raft.Boot(h.runID), func() uint64 { return uint64(h.id) })
 	if err != nil {
 		h.startFailed(err)
 		return false
 	}
+
 	h.dir, h.boot = dir, dir.Identity().Boot
 	if dir.Identity().Member != h.id {
-		h.w.fail("the process of member %d opened the data directory of member %d without an error", h.id, dir.Identity().Member)
+		h.w.fail("the process of member %d opened the data directory of member %d without an error",
+			h.id, dir.Identity().Member)
 	}
+
 	return true
 }
 
 // identity returns the identity that the member sends when it connects.
 func (h *host) identity() transport.Identity {
 	id := h.dir.Identity()
-	return transport.Identity{Member: id.Member, Cluster: id.Cluster, Boot: id.Boot, RunID: uint64(h.runID), Name: id.Name}
+	return transport.Identity{
+		Member:  id.Member,
+		Cluster: id.Cluster,
+		Boot:    id.Boot,
+		RunID:   uint64(h.runID),
+		Name:    id.Name,
+	}
 }
 
 // join makes the host a member of the cluster.
@@ -248,6 +280,7 @@ func (h *host) crash() {
 	if !h.up() {
 		return
 	}
+
 	h.replica.Stop()
 	h.replica = nil
 	h.runID++
@@ -255,9 +288,11 @@ func (h *host) crash() {
 	stores := h.crashBackends(h.w)
 	_ = h.sender.Close() // of a process that has ended
 	h.backend().Set()
-	if err := h.store.Close(); !h.damageDetected {
+	err := h.store.Close()
+	if !h.damageDetected {
 		h.failOnError("close the store", err)
 	}
+
 	h.store, h.backends = nil, stores
 	h.saveVolume()
 	if h.w.noFaults || h.w.rng.IntN(3) == 0 { // a process that restarts before the others notice is the harder case
@@ -280,6 +315,7 @@ func (h *host) powerOff() {
 		h.w.trace(h.id, "killed")
 		return
 	}
+
 	h.w.countFault("crash")
 	h.w.trace(h.id, "power lost")
 	h.disk = h.disk.Crash(h.w.rng)

@@ -11,7 +11,8 @@ import (
 // doHousekeeping proposes commands that clients do not send: it compacts the history, grants, revokes and checkpoints
 // leases, and attaches keys to them. The outcome is not reported. The state checker verifies that all members agree.
 func (h *host) doHousekeeping() {
-	_, _ = h.propose(h.housekeepingCommand()) // an error is ignored: the command was not executed, and no client waits for it
+	// An error is ignored: the command was not executed, and no client waits for it.
+	_, _ = h.propose(h.housekeepingCommand())
 }
 
 // propose proposes a command at a host's replica. After an error the command is certainly not executed.
@@ -61,6 +62,7 @@ func (h *host) housekeepingCommand() kv.Command {
 	id := int64(1 + w.rng.IntN(maxLeases))
 	key := fmt.Appendf(nil, "leased-%d", w.rng.IntN(20))
 	at := h.store.Applied()
+
 	switch w.rng.IntN(8) {
 	case 0:
 		back := kv.Revision(w.rng.IntN(60))
@@ -72,9 +74,16 @@ func (h *host) housekeepingCommand() kv.Command {
 	case 3:
 		return kv.Command{Revoke: &kv.Revocation{Term: at.Term, AppliedIndex: at.Index, Leases: []int64{id, id + 1}}}
 	case 4:
-		return kv.Command{Checkpoint: &kv.Checkpoint{Term: at.Term, AppliedIndex: at.Index, Leases: []kv.Lease{{ID: id, RemainingTTL: w.rng.Int64N(50)}}}}
+		return kv.Command{
+			Checkpoint: &kv.Checkpoint{
+				Term:         at.Term,
+				AppliedIndex: at.Index,
+				Leases:       []kv.Lease{{ID: id, RemainingTTL: w.rng.Int64N(50)}},
+			},
+		}
 	case 5:
 		return kv.Command{Txn: kv.Txn{Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key, End: []byte("leased-3")}}}}}
 	}
+
 	return kv.Command{Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: key, Value: key, Lease: id}}}}}
 }

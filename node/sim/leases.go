@@ -63,7 +63,8 @@ func (h *host) applyLeaseChanges(c kv.Changes) error {
 			held.revoked = true
 			h.w.countFault("lease expired")
 			if held.expiryDecided < held.promisedUntil {
-				h.w.fail("lease %d was revoked by a decision at %d us, and was promised until %d us", x.ID, held.expiryDecided, held.promisedUntil)
+				h.w.fail("lease %d was revoked by a decision at %d us, and was promised until %d us",
+					x.ID, held.expiryDecided, held.promisedUntil)
 			}
 		}
 	}
@@ -79,12 +80,14 @@ func (h *host) proposeLeaseDecisions() {
 				held.expiryDecided = max(held.expiryDecided, h.w.now)
 			}
 		}
+
 		leases := h.leases
 		p, err := h.propose(d.Command)
 		if err != nil {
 			leases.Proposed(d, err)
 			continue
 		}
+
 		await(h.w, p.Done(), func(o replica.Outcome) { leases.Proposed(d, o.Err) })
 	}
 	h.later(max(next.Microseconds(), millisecond), h.proposeLeaseDecisions)
@@ -101,6 +104,7 @@ func (w *World) grantLease(held *heldLease) {
 	if w.noFaults {
 		return
 	}
+
 	requested := w.now
 	retry := func() { w.after(w.between(100*millisecond, second), func() { w.grantLease(held) }) }
 	p, err := w.propose(kv.Command{Grant: &kv.Lease{ID: held.id, TTL: held.ttl}})
@@ -108,6 +112,7 @@ func (w *World) grantLease(held *heldLease) {
 		retry()
 		return
 	}
+
 	await(w, p.Done(), func(o replica.Outcome) {
 		switch {
 		case o.Err != nil && !errors.Is(o.Err, outcome.ErrUnknown) && !errors.Is(o.Err, outcome.ErrStopped):
@@ -126,14 +131,17 @@ func (w *World) renewLease(held *heldLease) {
 	if w.noFaults || held.revoked || w.rng.IntN(8) == 0 { // the holder is gone
 		return
 	}
+
 	retry := func() { w.after(w.between(0, held.ttl*second), func() { w.renewLease(held) }) }
 	leaders := w.selectHosts(func(h *host) bool { return h.up() && h.leads() && w.now >= h.pausedUntil })
 	if len(leaders) == 0 {
 		retry()
 		return
 	}
+
 	h, requested := pick(w, leaders), w.now
 	confirm := h.inThisRun(func() { w.confirmRenewal(h, held, requested, 20) })
+
 	await(w, h.barrier(), func(err error) {
 		if err == nil {
 			confirm()
@@ -164,8 +172,8 @@ func (w *World) unexpiredLease() int64 {
 	return 0
 }
 
-// revokedUnreported reports whether a lease has expired as promised although no store has reported its revocation. That happens
-// if an only member loses power after its store has written the batch.
+// revokedUnreported reports whether a lease has expired as promised although no store has reported its revocation. That
+// happens if an only member loses power after its store has written the batch.
 func (w *World) revokedUnreported(held *heldLease) bool {
 	l := w.leader()
 	if l == nil || held.expiryDecided < held.promisedUntil {

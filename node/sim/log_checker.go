@@ -9,8 +9,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// durableLog is the log checker's copy of what one member has made durable in its log. It is read back after every write.
-// It survives the process: after a restart the log must hold what the mirror shows.
+// durableLog is the log checker's copy of what one member has made durable in its log. It is read back after every
+// write. It survives the process: after a restart the log must hold what the mirror shows.
 type durableLog struct {
 	start   raft.Index // the log begins after it
 	entries []logEntry
@@ -21,10 +21,11 @@ type durableLog struct {
 	restarting bool
 	restartAt  raft.Index
 	// uncertain: the process ended in the middle of a write, which may or may not be on the disk.
-	uncertain  bool
-	appended   uint64     // entries appended in this process run, as counted by the log
-	maxWritten raft.Index // highest index that the last run of the writer may have reached before it truncated entries again
-	repaired   uint64     // lost entries repaired, as counted by the log
+	uncertain bool
+	appended  uint64 // entries appended in this process run, as counted by the log
+	// Highest index that the last run of the writer may have reached before it truncated entries again.
+	maxWritten raft.Index
+	repaired   uint64 // lost entries repaired, as counted by the log
 	// covered: the store has installed a snapshot up to this index and needs no entry up to there.
 	covered raft.Index
 }
@@ -51,7 +52,7 @@ func (m *durableLog) at(i raft.Index) (logEntry, bool) {
 // holds reports whether the log holds this entry, or begins after it.
 func (m *durableLog) holds(i raft.Index, is logEntry) bool {
 	has, ok := m.at(i)
-	return i <= m.start || ok && has.term == is.term && has.sum == is.sum
+	return i <= m.start || (ok && has.term == is.term && has.sum == is.sum)
 }
 
 // nextLost returns the first lost entry after an index, 0 for none.
@@ -122,16 +123,24 @@ func (t *stateChecker) readBack(h *host) {
 	m.maxWritten = before + n
 	repaired := h.log.Stats().Repaired
 	if m.restarting && t.hasLogRestarted(h) {
-		*m = durableLog{start: m.restartAt, appended: total, repaired: repaired, maxWritten: max(before, m.restartAt) + n}
+		*m = durableLog{
+			start:      m.restartAt,
+			appended:   total,
+			repaired:   repaired,
+			maxWritten: max(before, m.restartAt) + n,
+		}
 		t.readEntries(h, m.start+1)
 		return
 	}
+
 	from := max(m.start+1, before-min(before, n)+1)
-	if repaired != m.repaired { // the repaired entry may be anywhere, and entries of the same run may have truncated the end
+	// The repaired entry may be anywhere, and entries of the same run may have truncated the end.
+	if repaired != m.repaired {
 		m.repaired, from = repaired, m.start+1
 	} else if n == 0 {
 		return
 	}
+
 	dropped := t.readEntries(h, from)
 	if m.end() < before { // truncated: new entries may begin anywhere
 		dropped = true
@@ -142,8 +151,8 @@ func (t *stateChecker) readBack(h *host) {
 	}
 }
 
-// hasLogRestarted reports whether the log restarts after the snapshot that the store has installed. It may also continue,
-// and be truncated there later.
+// hasLogRestarted reports whether the log restarts after the snapshot that the store has installed. It may also
+// continue, and be truncated there later.
 func (t *stateChecker) hasLogRestarted(h *host) bool {
 	m := &h.checked.log
 	_, err := h.log.Read(m.start+1, 1)
@@ -158,6 +167,7 @@ func (t *stateChecker) readEntries(h *host, from raft.Index) (replaced bool) {
 	keep := int(from - m.start - 1)
 	old := slices.Clone(m.entries[keep:])
 	m.entries = m.entries[:keep]
+
 	for {
 		span, err := h.log.Read(m.end()+1, 1<<20)
 		if at := int(m.end() + 1 - from); errors.Is(err, wal.ErrLost) && at < len(old) && old[at].lost {
@@ -171,6 +181,7 @@ func (t *stateChecker) readEntries(h *host, from raft.Index) (replaced bool) {
 		if len(span.Entries) == 0 {
 			return replaced
 		}
+
 		prev := span.Prev.Term
 		for i := range span.Entries {
 			e := &span.Entries[i]
@@ -193,7 +204,9 @@ func (t *stateChecker) checkLogMatching(h *host, e *raft.Entry, prev raft.Term) 
 		return
 	}
 	if was.sum != is.sum || was.prev != is.prev {
-		t.w.fail("entry %v has checksum %08x and previous term %d at member %d, but checksum %08x and previous term %d at member %d", e.Position(), is.sum, is.prev, h.id, was.sum, was.prev, was.member)
+		t.w.fail("entry %v has checksum %08x and previous term %d at member %d, "+
+			"but checksum %08x and previous term %d at member %d",
+			e.Position(), is.sum, is.prev, h.id, was.sum, was.prev, was.member)
 	}
 }
 
@@ -208,19 +221,26 @@ type observedEntry struct {
 // entries.
 func (t *stateChecker) checkRestored(h *host, found raft.Restored) error {
 	s := &h.checked
-	if found.Hard.Term < s.promised.term || found.Hard.Term == s.promised.term && s.promised.vote != 0 && found.Hard.Vote != s.promised.vote {
-		return fmt.Errorf("restarts in term %d with vote %d after it promised term %d with vote %d", found.Hard.Term, found.Hard.Vote, s.promised.term, s.promised.vote)
+	if found.Hard.Term < s.promised.term ||
+		(found.Hard.Term == s.promised.term && s.promised.vote != 0 && found.Hard.Vote != s.promised.vote) {
+		return fmt.Errorf("restarts in term %d with vote %d after it promised term %d with vote %d",
+			found.Hard.Term, found.Hard.Vote, s.promised.term, s.promised.vote)
 	}
+
 	now := durableLogOf(found)
 	if now.start < s.log.start && now.end() < s.log.start {
 		return fmt.Errorf("restarts with a log up to %d, but the log began after %d", now.end(), s.log.start)
 	}
+
 	for i := max(s.log.start, now.start) + 1; i <= s.log.end(); i++ {
 		was, _ := s.log.at(i)
 		committed := int(i) <= len(t.committed) && t.committed[i-1].term == was.term
 		if !now.holds(i, was) && (committed || !s.log.uncertain) {
-			return fmt.Errorf("restarts with a log up to %d without entry %d of term %d, which was durable (committed: %v)", now.end(), i, was.term, committed)
+			return fmt.Errorf(
+				"restarts with a log up to %d without entry %d of term %d, which was durable (committed: %v)",
+				now.end(), i, was.term, committed)
 		}
 	}
+
 	return nil
 }

@@ -8,7 +8,8 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// maxMembers bounds the members of the group, and maxHostsOfChanges all hosts that were ever created for membership changes.
+// maxMembers bounds the members of the group, and maxHostsOfChanges all hosts that were ever created for membership
+// changes.
 const (
 	maxMembers        = 7
 	maxHostsOfChanges = 16
@@ -20,24 +21,30 @@ func (w *World) changeMembership() {
 	if l == nil {
 		return
 	}
+
 	s := l.replica.Status()
 	change := raft.Change{Promote: w.caughtUpLearners(s)}
 	if w.rng.IntN(2) == 0 {
 		change.ExpectedConfig = s.Config
 	}
+
 	incoming, _ := s.Membership.Voters()
 	name := "membership change: promote"
 	switch {
-	case len(change.Promote) == 0 && len(s.Membership.Members) < maxMembers && len(w.hosts) < maxHostsOfChanges && w.rng.IntN(2) == 0:
+	case len(change.Promote) == 0 && len(s.Membership.Members) < maxMembers && len(w.hosts) < maxHostsOfChanges &&
+		w.rng.IntN(2) == 0:
 		change.AddLearners = []raft.Member{w.add().member()}
 		name = "membership change: add"
 	case len(incoming) > 3:
 		change.Remove = []raft.MemberID{pick(w, incoming)}
 		name = "membership change: remove"
 	case len(change.Promote) == 0:
-		change.UpdateAddresses = []raft.AddressUpdate{{ID: pick(w, incoming), PeerAddress: fmt.Sprint("moved:", w.rng.IntN(9))}}
+		change.UpdateAddresses = []raft.AddressUpdate{
+			{ID: pick(w, incoming), PeerAddress: fmt.Sprint("moved:", w.rng.IntN(9))},
+		}
 		name = "membership change: move"
 	}
+
 	w.change(l, incoming, change, name)
 }
 
@@ -58,7 +65,9 @@ func (w *World) isSafeChange(voters []raft.MemberID, c raft.Change) bool {
 	if slices.ContainsFunc(c.Promote, isDamaged) {
 		return false
 	}
-	remain := slices.DeleteFunc(slices.Clone(voters), func(id raft.MemberID) bool { return slices.Contains(c.Remove, id) })
+	remain := slices.DeleteFunc(slices.Clone(voters), func(id raft.MemberID) bool {
+		return slices.Contains(c.Remove, id)
+	})
 	healthy := slices.DeleteFunc(slices.Clone(remain), isDamaged)
 	return len(healthy) == len(remain) || len(healthy) > (len(remain)+len(c.Promote))/2
 }
@@ -96,10 +105,12 @@ func (w *World) members() []*host {
 	if l == nil {
 		return nil
 	}
+
 	s := l.replica.Status()
 	if s.Membership.Joint() || !s.ConfigCommitted {
 		return nil
 	}
+
 	var all []*host
 	for _, x := range s.Membership.Members {
 		all = append(all, w.host(x.ID))

@@ -73,6 +73,7 @@ func (n *network) send(from *host, msgs []raft.Message) {
 			w.countFault("message lost")
 			continue
 		}
+
 		p := packet{l: l, from: from.identity(), connection: x.connection, m: m}
 		delay, fits := n.delay(x, m)
 		if !fits {
@@ -80,6 +81,7 @@ func (n *network) send(from *host, msgs []raft.Message) {
 			from.stepLater(0, func() { from.replica.Unreachable(m.To) })
 			continue
 		}
+
 		n.schedule(x, delay, p)
 		if !w.noFaults && w.chance(w.plan.Duplication) {
 			w.countFault("message duplicated")
@@ -120,10 +122,12 @@ func (n *network) delay(x *linkState, m raft.Message) (delay int64, fits bool) {
 		x.busyUntil = busy + messageBytes(m)*second/x.rate
 		d += x.busyUntil - n.w.now
 	}
+
 	if !n.w.noFaults && n.w.chance(n.w.plan.Delay) {
 		n.w.countFault("message delayed")
 		d += n.w.between(millisecond, 3*second)
 	}
+
 	return d, true
 }
 
@@ -153,6 +157,7 @@ func (n *network) deliver(p packet) {
 	if x.misdirectedTo != 0 {
 		at = x.misdirectedTo
 	}
+
 	h := n.w.host(at)
 	if !h.up() || x.cut {
 		return
@@ -160,12 +165,14 @@ func (n *network) deliver(p packet) {
 	if h.deferIfPaused(func() { n.deliver(p) }) {
 		return
 	}
+
 	if !n.handshake(h, p.from, p.l.to) {
 		if at != p.l.to {
 			n.w.countFault("rejected at a stale address")
 		}
 		return
 	}
+
 	newBoot := p.from.Boot > h.peers[p.m.From].boot
 	h.recordPeer(p.from, p.m)
 	p.m.To = h.id // only the handshake checks the intended receiver
@@ -226,9 +233,11 @@ func (n *network) disconnect(l link) {
 	if !from.up() {
 		return
 	}
+
 	n.link(l).connection++
 	n.w.countFault("connection broken")
 	from.stepLater(0, func() { from.replica.Unreachable(l.to) })
+
 	from.stepLater(n.w.between(millisecond, second), func() {
 		if to := n.w.host(l.to); to.up() && n.canReach(l.from, l.to) {
 			from.replica.Connected(l.to, to.boot)

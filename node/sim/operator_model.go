@@ -6,18 +6,20 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// runOperator models the operator: it replaces members whose data is lost by new members with empty disks, one step at a
-// time. It adds the new member first or removes the lost one first.
+// runOperator models the operator: it replaces members whose data is lost by new members with empty disks, one step at
+// a time. It adds the new member first or removes the lost one first.
 func (w *World) runOperator() {
 	members := w.members()
 	if len(members) == 0 {
 		return
 	}
+
 	l := w.leader()
 	s := l.replica.Status()
 	voters, _ := s.Membership.Voters()
 	var lost []raft.MemberID
 	hasLearner := false
+
 	for _, h := range members {
 		if h.diskFault.dataLost {
 			lost = append(lost, h.id)
@@ -25,25 +27,29 @@ func (w *World) runOperator() {
 			hasLearner = true
 		}
 	}
+
 	caughtUp := w.caughtUpLearners(s)
 	if len(lost) == 0 && len(caughtUp) == 0 {
 		return
 	}
+
 	change, what := raft.Change{ExpectedConfig: s.Config}, "lost member replaced"
 	if len(lost) == 0 {
 		what = "learner promoted"
 	}
+
 	switch {
 	case len(caughtUp) > 0:
 		change.Promote = caughtUp
 		change.Remove = lost
-	case !slices.Contains(voters, lost[0]) || len(voters) > 2 && w.rng.IntN(2) == 0:
+	case !slices.Contains(voters, lost[0]) || (len(voters) > 2 && w.rng.IntN(2) == 0):
 		change.Remove = lost[:1]
 	case !hasLearner && len(w.hosts) < maxHosts:
 		change.AddLearners = []raft.Member{w.unjoinedHost().member()}
 	default:
 		return
 	}
+
 	w.change(l, voters, change, what)
 }
 
@@ -54,7 +60,8 @@ const maxHosts = 40
 func (w *World) caughtUpLearners(s raft.Status) []raft.MemberID {
 	var ids []raft.MemberID
 	for _, p := range s.Progress {
-		if x, _ := s.Membership.Find(p.ID); x.Suffrage == raft.SuffrageLearner && p.CaughtUp && !w.host(p.ID).losesData() {
+		x, _ := s.Membership.Find(p.ID)
+		if x.Suffrage == raft.SuffrageLearner && p.CaughtUp && !w.host(p.ID).losesData() {
 			ids = append(ids, p.ID)
 		}
 	}

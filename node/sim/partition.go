@@ -28,6 +28,7 @@ func (n *network) shapes() []shape {
 	for _, h := range n.w.hosts {
 		half[h.id] = n.w.rng.IntN(2) == 0
 	}
+
 	shapes := []shape{
 		{"isolated member", func(a, b raft.MemberID) bool { return a == one || b == one }},
 		{"deaf member", func(a, b raft.MemberID) bool { return b == one }},
@@ -37,10 +38,15 @@ func (n *network) shapes() []shape {
 		{"bridge", func(a, b raft.MemberID) bool { return a != one && b != one && half[a] != half[b] }},
 		{"ring", func(a, b raft.MemberID) bool { return !neighbours(len(n.w.hosts), a, b) }},
 	}
+
 	if l := n.w.leader(); l != nil {
-		shapes = append(shapes, shape{"isolated leader", func(a, b raft.MemberID) bool { return a == l.id || b == l.id }},
+		shapes = append(shapes, shape{
+			"isolated leader",
+			func(a, b raft.MemberID) bool { return a == l.id || b == l.id },
+		},
 			shape{"deaf leader", func(_, b raft.MemberID) bool { return b == l.id }})
 	}
+
 	return shapes
 }
 

@@ -10,16 +10,20 @@ import (
 
 // readKey reads a key from the host's own store, at a revision or, with 0, at the newest one.
 func (h *host) readKey(key string, at kv.Revision) (value string, revision int64, err error) {
-	res, err := h.store.Read(context.Background(), kv.Txn{Success: []kv.Op{{Range: &kv.RangeRequest{Key: []byte(key), Revision: at}}}})
+	res, err := h.store.Read(context.Background(), kv.Txn{
+		Success: []kv.Op{{Range: &kv.RangeRequest{Key: []byte(key), Revision: at}}},
+	})
 	if err != nil {
 		return "", 0, err
 	}
+
 	if kvs := res.Responses[0].Range.KVs; len(kvs) > 0 {
 		if v := kvs[0].Version; v > 1 && strings.HasPrefix(key, "own-") && !h.w.checker.repeated[key] {
 			return "", 0, fmt.Errorf("%s was written once but has version %d", key, v)
 		}
 		return string(kvs[0].Value), int64(kvs[0].ModRevision), nil
 	}
+
 	return "", 0, nil
 }
 
@@ -31,14 +35,15 @@ func (h *host) readLocal(key string) (value string, ok bool) {
 		return "", false
 	}
 	if revision < h.readRevisions[key] {
-		h.w.fail("member %d returns %s at revision %d after it returned revision %d", h.id, key, revision, h.readRevisions[key])
+		h.w.fail("member %d returns %s at revision %d after it returned revision %d",
+			h.id, key, revision, h.readRevisions[key])
 	}
 	h.readRevisions[key] = revision
 	return value, true
 }
 
-// readSerializable sends a serializable read to the member that answered the last request. It reads that request's key, and the
-// last write that this member acknowledged to this client.
+// readSerializable sends a serializable read to the member that answered the last request. It reads that request's key,
+// and the last write that this member acknowledged to this client.
 func (c *client) readSerializable(key string) {
 	h := c.member
 	if !h.up() || h.alteration.active || h.diverged || c.w.now < h.pausedUntil || c.w.rng.IntN(3) > 0 {
@@ -47,6 +52,7 @@ func (c *client) readSerializable(key string) {
 	if _, ok := h.readLocal(key); !ok {
 		return
 	}
+
 	if k := c.lastWrite; k.member == h && k.runID == h.runID {
 		if got, ok := h.readLocal(k.key); ok && got != k.value {
 			c.w.fail("member %d returns %q for %s after it acknowledged %q", h.id, got, k.key, k.value)

@@ -37,7 +37,9 @@ func recordRun(seed uint64) runResult {
 		fmt.Fprintln(h, line)
 		t.lines = append(t.lines, line)
 	})
-	t.sum, t.report, t.err = hex.EncodeToString(h.Sum(nil)), r, fmt.Sprint(err)
+	t.sum = hex.EncodeToString(h.Sum(nil))
+	t.report = r
+	t.err = fmt.Sprint(err)
 	return t
 }
 
@@ -82,7 +84,8 @@ func TestSimOnPebble(t *testing.T) {
 			err = linearizable(r)
 		}
 		if err != nil {
-			t.Errorf("%v\nfault plan %+v\nreplay: go test ./node/sim -run TestSim -sim.pebble -sim.seed %d", err, plan, seed)
+			t.Errorf("%v\nfault plan %+v\nreplay: go test ./node/sim -run TestSim -sim.pebble -sim.seed %d",
+				err, plan, seed)
 		}
 	}
 }

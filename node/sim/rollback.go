@@ -47,8 +47,8 @@ func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason e
 	return promised, reason
 }
 
-// checkRollback is the last step of a start. If a peer has seen a later state of this member, the volume is an older copy.
-// A volume that was not rolled back must never be rejected, whatever any member has ever seen.
+// checkRollback is the last step of a start. If a peer has seen a later state of this member, the volume is an older
+// copy. A volume that was not rolled back must never be rejected, whatever any member has ever seen.
 func (h *host) checkRollback(restored raft.Restored) error {
 	held := transport.DiskStateOf(h.dir.LastBoot(), restored)
 	promised, reason := h.checkWithPeers(held)
@@ -61,11 +61,14 @@ func (h *host) checkRollback(restored raft.Restored) error {
 	case h.diskFault.rolledBack:
 		return errRollbackUnknown
 	}
+
 	for _, p := range h.w.hosts {
 		if err := p.peerHistory[h.id].CheckRollback(h.identity(), held); err != nil {
-			h.w.fail("member %d boot %d is reported as rolled back by member %d, but its volume is the newest: %w", h.id, h.boot, p.id, err)
+			h.w.fail("member %d boot %d is reported as rolled back by member %d, but its volume is the newest: %w",
+				h.id, h.boot, p.id, err)
 		}
 	}
+
 	return nil
 }
 
@@ -83,6 +86,7 @@ func (h *host) rollBack() {
 	if h.olderVolume == nil || h.diskFault.kind != "" || h.isStoreDamaged() || !w.canDestroy(h) {
 		return
 	}
+
 	h.kill()
 	newer := h.volume
 	h.volume, h.olderVolume = *h.olderVolume, nil
@@ -93,5 +97,6 @@ func (h *host) rollBack() {
 		h.volume, h.diskFault = newer, diskFault{}
 		return
 	}
+
 	w.countFault("volume rolled back: rejected")
 }

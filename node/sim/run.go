@@ -38,13 +38,16 @@ const (
 func Run(seed uint64, plan FaultPlan, report func(string)) (Report, error) {
 	w := newWorld(seed, plan, report)
 	defer w.close()
+
 	if err := w.bootstrap(); err != nil {
 		return w.report(nil), err
 	}
+
 	var clients []*client
 	for i := range plan.Clients {
 		clients = append(clients, w.addClient(i))
 	}
+
 	w.scheduleFaults()
 	w.runUntil(w.now+chaosTime, nil)
 	if w.failed == nil {
@@ -63,19 +66,23 @@ func (w *World) bootstrap() error {
 	if err := first.join(ourCluster); err != nil {
 		return fmt.Errorf("seed %d: join: %w", w.seed, err)
 	}
+
 	w.checker.checkWrite(first) // no leader commits the first entry of a cluster
 	first.pump()
 	var learners []raft.Member
 	for range w.plan.Members - 1 {
 		learners = append(learners, w.add().member())
 	}
+
 	w.runUntil(w.now+bootstrapTime, func() bool { return w.leader() != nil })
 	requested := int64(-second)
+
 	ok := w.runUntil(w.now+bootstrapTime, func() bool {
 		l := w.leader()
 		if l == nil || len(w.members()) == 0 {
 			return false
 		}
+
 		s := l.replica.Status()
 		voters, _ := s.Membership.Voters()
 		if len(voters) < w.plan.Members && w.now-requested > second {
@@ -86,8 +93,10 @@ func (w *World) bootstrap() error {
 			}
 			w.after(0, func() { w.change(l, voters, change, "bootstrap") })
 		}
+
 		return len(voters) == w.plan.Members
 	})
+
 	w.noFaults = false
 	if !ok && w.failed == nil {
 		w.fail("the cluster did not reach its size within %d s", bootstrapTime/second)
@@ -102,6 +111,7 @@ func (w *World) converge() {
 	w.trace(0, "all faults end")
 	var last *replica.Proposal
 	written := false
+
 	ok := w.runUntil(w.now+healTime, func() bool {
 		if last == nil {
 			last, _ = w.propose(kv.Command{Txn: kv.Txn{Success: put("last", "word")}}) // repeated after an error
@@ -117,6 +127,7 @@ func (w *World) converge() {
 		}
 		return written && w.hasConverged()
 	})
+
 	switch {
 	case w.failed != nil:
 	case !ok:
@@ -142,21 +153,25 @@ func (w *World) checkNothingPending() {
 	w.checkImmediateAppend()
 }
 
-// checkImmediateAppend checks that the leader appends a proposal at once while nothing is in flight. It is skipped while the leader
-// still writes to its disk, or has not noticed yet that there is free space again.
+// checkImmediateAppend checks that the leader appends a proposal at once while nothing is in flight. It is skipped
+// while the leader still writes to its disk, or has not noticed yet that there is free space again.
 func (w *World) checkImmediateAppend() {
 	l := w.leader()
 	if w.failed != nil || l == nil {
 		return
 	}
+
 	before := l.replica.BasicStatus()
 	if l.writing || len(l.results) > 0 || before.Space != (raft.Space{}) {
 		return
 	}
+
 	p, err := l.replica.Register(kv.Command{Txn: kv.Txn{Success: put("at rest", "")}}, l.replica.Now())
-	if l.failOnError("propose at rest", err); err != nil {
+	l.failOnError("propose at rest", err)
+	if err != nil {
 		return
 	}
+
 	l.replica.Propose([]*replica.Proposal{p})
 	l.replica.Pump()
 	if now := l.replica.BasicStatus(); now.Last != before.Last+1 {
@@ -176,6 +191,7 @@ func (w *World) pendingWork() string {
 			return fmt.Sprintf("member %d has %d events pending after a pause", h.id, len(h.deferred))
 		}
 	}
+
 	if l := w.leader(); l != nil { // the operator's changes are not among the proposals
 		if s := l.replica.BasicStatus(); s.Last != s.Commit {
 			return fmt.Sprintf("entries %d to %d are not committed", s.Commit+1, s.Last)
@@ -187,6 +203,7 @@ func (w *World) pendingWork() string {
 	if n := w.net.waitingMessages(); n > 0 {
 		return fmt.Sprintf("%d messages wait in the network", n)
 	}
+
 	return ""
 }
 
@@ -202,14 +219,20 @@ func (w *World) heal() {
 		if !h.diskFault.dataLost {
 			h.diskFault = diskFault{}
 		}
+
 		if h.up() {
 			h.faulty.Set()
 			h.backend().Set()
-			h.diskDelay, h.lag, h.clock, h.pausedUntil = 0, 0, clock{}, 0
+			h.diskDelay = 0
+			h.lag = 0
+			h.clock = clock{}
+			h.pausedUntil = 0
 			h.resume()
 		}
+
 		h.restart()
 	}
+
 	w.after(0, w.runOperatorLoop)
 }
 
@@ -228,7 +251,8 @@ func (w *World) hasConverged() bool {
 	all := w.members()
 	l := w.leader()
 	for _, h := range all {
-		if !h.up() || h.store.Applied().Index < uint64(l.replica.BasicStatus().Last) || !w.checker.hasRecovered(h) || h.alteration.active || h.diverged {
+		if !h.up() || h.store.Applied().Index < uint64(l.replica.BasicStatus().Last) || !w.checker.hasRecovered(h) ||
+			h.alteration.active || h.diverged {
 			return false
 		}
 	}
@@ -239,13 +263,20 @@ func (w *World) describeHosts() string {
 	text := ""
 	for _, h := range w.runningHosts() {
 		b := h.replica.BasicStatus()
-		text += fmt.Sprintf("; m%d %v term %d leader %d commit %d log %d-%d applied %d lost %d rebuilding %v", h.id, b.Role, b.Term, b.Leader, b.Commit, b.First, b.Last, h.store.Applied().Index, b.Lost, b.Rebuilding)
+		text += fmt.Sprintf("; m%d %v term %d leader %d commit %d log %d-%d applied %d lost %d rebuilding %v",
+			h.id, b.Role, b.Term, b.Leader, b.Commit, b.First, b.Last, h.store.Applied().Index, b.Lost, b.Rebuilding)
 	}
 	return text
 }
 
 func (w *World) report(clients []*client) Report {
-	r := Report{Seed: w.seed, Seconds: w.now / second, Faults: w.Faults, Events: w.scheduled, NextDraw: w.rng.Uint64()}
+	r := Report{
+		Seed:     w.seed,
+		Seconds:  w.now / second,
+		Faults:   w.Faults,
+		Events:   w.scheduled,
+		NextDraw: w.rng.Uint64(),
+	}
 	for _, c := range clients {
 		if c.pending != nil {
 			c.recordUnknown()

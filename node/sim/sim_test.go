@@ -42,10 +42,12 @@ func TestSim(t *testing.T) {
 		run(t, *options.seed, func(line string) { fmt.Println(line) })
 		return
 	}
+
 	first := *options.firstSeed
 	if first == 0 {
 		first = rand.Uint64() >> 16
 	}
+
 	t.Logf("seeds from %d", first)
 	s := summary{first: first, began: time.Now(), faults: map[string]int{}}
 	var workers sync.WaitGroup
@@ -56,6 +58,7 @@ func TestSim(t *testing.T) {
 			}
 		})
 	}
+
 	workers.Wait()
 	s.print()
 	s.checkCoverage(t)
@@ -67,10 +70,12 @@ func TestPastBugs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rows := regexp.MustCompile(`(?m)^\| \d{4}-\d\d-\d\d \| (\d+) \|`).FindAllStringSubmatch(string(text), -1)
 	if len(rows) == 0 {
 		t.Fatal("BUGS.md names no seed")
 	}
+
 	for _, row := range rows {
 		seed, err := strconv.ParseUint(row[1], 10, 64)
 		if err != nil {
@@ -98,7 +103,7 @@ func (s *summary) next() (seed uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	lasts := max(*options.duration, time.Duration(*options.hours*float64(time.Hour)))
-	if lasts > 0 && time.Since(s.began) >= lasts || lasts == 0 && s.started >= *options.seeds {
+	if (lasts > 0 && time.Since(s.began) >= lasts) || (lasts == 0 && s.started >= *options.seeds) {
 		return 0, false
 	}
 	s.started++
@@ -118,7 +123,9 @@ func (s *summary) add(r Report) {
 
 func (s *summary) print() {
 	elapsed := time.Since(s.began).Seconds()
-	fmt.Fprintf(os.Stderr, "sim: %d seeds from %d in %.0f s, %.1f a second; %d s of virtual time, %d writes acknowledged\n", s.done, s.first, elapsed, float64(s.done)/elapsed, s.seconds, s.acked)
+	fmt.Fprintf(
+		os.Stderr, "sim: %d seeds from %d in %.0f s, %.1f a second; %d s of virtual time, %d writes acknowledged\n",
+		s.done, s.first, elapsed, float64(s.done)/elapsed, s.seconds, s.acked)
 	for _, name := range slices.Sorted(maps.Keys(s.faults)) {
 		fmt.Fprintf(os.Stderr, "sim:   %-40s %d\n", name, s.faults[name])
 	}
@@ -133,6 +140,7 @@ func run(t *testing.T, seed uint64, report func(string)) Report {
 			t.Errorf("panic: %v\n%s\nfault plan %+v\nreplay: make sim SEED=%d", p, debug.Stack(), plan, seed)
 		}
 	}()
+
 	r, err := Run(seed, plan, report)
 	if err == nil {
 		err = linearizable(r)
@@ -140,6 +148,7 @@ func run(t *testing.T, seed uint64, report func(string)) Report {
 	if err != nil {
 		t.Errorf("%v\nfault plan %+v\nreplay: make sim SEED=%d", err, plan, seed)
 	}
+
 	return r
 }
 
@@ -157,8 +166,15 @@ func linearizable(r Report) error {
 		if op.Unknown {
 			ret = end
 		}
-		byKey[op.Key] = append(byKey[op.Key], porcupine.Operation{ClientId: op.Client, Input: op, Output: op, Call: op.Call, Return: ret})
+		byKey[op.Key] = append(byKey[op.Key], porcupine.Operation{
+			ClientId: op.Client,
+			Input:    op,
+			Output:   op,
+			Call:     op.Call,
+			Return:   ret,
+		})
 	}
+
 	for key, ops := range byKey {
 		// An operation of unknown outcome ends after all others, so it needs a client of its own.
 		for i := range ops {
@@ -177,6 +193,7 @@ func linearizable(r Report) error {
 			return fmt.Errorf("seed %d: checking the history of %s took too long", r.Seed, key)
 		}
 	}
+
 	return nil
 }
 
@@ -185,7 +202,8 @@ func printHistory(ops []porcupine.Operation) {
 	slices.SortFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 	for _, o := range ops {
 		op := o.Input.(Operation)
-		fmt.Printf("%10d to %10d client %d %s %q expected %q swapped %v unknown %v\n", op.Call, op.Return, op.Client, op.Kind, op.Value, op.Expected, op.Swapped, op.Unknown)
+		fmt.Printf("%10d to %10d client %d %s %q expected %q swapped %v unknown %v\n",
+			op.Call, op.Return, op.Client, op.Kind, op.Value, op.Expected, op.Swapped, op.Unknown)
 	}
 }
 

@@ -28,10 +28,19 @@ func (h *host) openTransfers() {
 	all := snapshot.NewTransfers(now, logr.Discard())
 	cluster := func() raft.ClusterID { return ourCluster }
 	name := func(id raft.MemberID) string { return id.String() }
-	resumePolicy := snapshot.ResumePolicy{Timeout: resumeTimeout, MaxKept: maxKeptSnapshots, After: func(d time.Duration, f func()) { h.later(d.Microseconds(), f) }}
+
+	resumePolicy := snapshot.ResumePolicy{
+		Timeout: resumeTimeout,
+		MaxKept: maxKeptSnapshots,
+		After:   func(d time.Duration, f func()) { h.later(d.Microseconds(), f) },
+	}
+
 	h.throttle = snapshot.NewThrottle(snapshotRate, now)
 	h.sender = snapshot.NewSender(snapshot.SenderConfig{
-		Cluster: cluster, Name: name, ResumePolicy: resumePolicy, NewID: func() snapshot.ID { return snapshot.ID(w.rng.Uint64() | 1) },
+		Cluster:      cluster,
+		Name:         name,
+		ResumePolicy: resumePolicy,
+		NewID:        func() snapshot.ID { return snapshot.ID(w.rng.Uint64() | 1) },
 		Pin: func() (*kv.View, raft.LogStart, error) {
 			view := h.store.View()
 			base, err := replica.LogStartOf(view.Applied())
@@ -41,7 +50,13 @@ func (h *host) openTransfers() {
 			return view, base, nil
 		},
 	}, all)
-	h.receiver = snapshot.NewReceiver(snapshot.ReceiverConfig{Cluster: cluster, Name: name, ResumePolicy: resumePolicy, BeginImport: h.store.BeginImport}, all)
+
+	h.receiver = snapshot.NewReceiver(snapshot.ReceiverConfig{
+		Cluster:      cluster,
+		Name:         name,
+		ResumePolicy: resumePolicy,
+		BeginImport:  h.store.BeginImport,
+	}, all)
 }
 
 // sent counts the snapshot chunks that a process has sent.
@@ -55,7 +70,8 @@ func (h *host) checkRate(due int64, size int) {
 		h.sent.since = due
 	}
 	if earliest := h.sent.since + h.sent.bytes*second/snapshotRate - 50*millisecond; due < earliest-millisecond {
-		h.w.fail("member %d sends a snapshot faster than %d bytes a second: %d bytes in %d us", h.id, snapshotRate, h.sent.bytes, due-h.sent.since)
+		h.w.fail("member %d sends a snapshot faster than %d bytes a second: %d bytes in %d us",
+			h.id, snapshotRate, h.sent.bytes, due-h.sent.since)
 	}
 	h.sent.bytes += int64(size)
 }

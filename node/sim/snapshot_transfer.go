@@ -12,8 +12,9 @@ import (
 	"raftsman.dev/node/replication/snapshot"
 )
 
-// snapshotTransfer is one connection over which a snapshot, or its remaining part, is transferred. The production code decides
-// what is sent and received; the world delivers the chunks one by one until the connection breaks or a process ends.
+// snapshotTransfer is one connection over which a snapshot, or its remaining part, is transferred. The production code
+// decides what is sent and received; the world delivers the chunks one by one until the connection breaks or a process
+// ends.
 type snapshotTransfer struct {
 	from, to       *host
 	fromRun, toRun int
@@ -38,12 +39,21 @@ func (h *host) SendSnapshot(to raft.MemberID) {
 		s.requests++
 		return
 	}
-	s := &snapshotTransfer{from: h, to: h.w.host(to), fromRun: h.runID, sender: h.sender, requests: 1}
+
+	s := &snapshotTransfer{
+		from:     h,
+		to:       h.w.host(to),
+		fromRun:  h.runID,
+		sender:   h.sender,
+		requests: 1,
+	}
+
 	h.transfers[to] = s
 	h.w.countFault("snapshot begun")
 	if x, _ := h.replica.Status().Membership.Find(to); x.Suffrage == raft.SuffrageLearner {
 		h.w.countFault("learner further behind than the log reaches")
 	}
+
 	h.w.after(h.w.between(millisecond, 20*millisecond), s.open)
 }
 
@@ -89,14 +99,15 @@ func (s *snapshotTransfer) open() {
 	s.deliverChunk()
 }
 
-// connect lets the receiver report which chunks it holds, and the sender resume that snapshot or begin another one. It returns
-// false if the receiver is busy, or if one of the processes has stopped.
+// connect lets the receiver report which chunks it holds, and the sender resume that snapshot or begin another one. It
+// returns false if the receiver is busy, or if one of the processes has stopped.
 func (s *snapshotTransfer) connect() bool {
 	var hello bytes.Buffer
 	held, err := s.to.receiver.Acquire(&hello)
 	if errors.Is(err, snapshot.ErrBusy) {
 		return false
 	}
+
 	s.to.incoming = s
 	if err := errors.Join(err, s.writeChunks(&hello)); s.from.stoppedBy(err) {
 		return false
@@ -104,12 +115,14 @@ func (s *snapshotTransfer) connect() bool {
 	if s.in, err = s.to.receiver.Begin(s.from.id, &s.wire, held); s.to.stoppedBy(err) {
 		return false
 	}
+
 	if s.resumed = s.in.HeldChunks().Chunks > 0; s.resumed {
 		s.to.w.countFault("snapshot continued after an interruption")
 		s.to.w.trace(s.to.id, "resumes a snapshot after %d chunks", held.Chunks)
 	} else if held.Chunks > 0 {
 		s.to.w.countFault("interrupted snapshot discarded")
 	}
+
 	return true
 }
 
@@ -124,6 +137,7 @@ func (s *snapshotTransfer) writeChunks(hello io.Reader) error {
 	if err != nil {
 		return err
 	}
+
 	return s.out.Send(&s.wire, held, func(size int) error {
 		due := h.w.now + h.throttle.Take(size).Microseconds()
 		h.checkRate(due, size)
@@ -140,6 +154,7 @@ func (s *snapshotTransfer) deliverChunk() {
 		s.fail(errBroken())
 		return
 	}
+
 	s.corruptChunk()
 	held := s.in.HeldChunks().Chunks
 	more, err := s.in.Next()
@@ -148,11 +163,13 @@ func (s *snapshotTransfer) deliverChunk() {
 		w.countFault("snapshot rejected: a chunk was corrupted")
 		s.fail(err)
 	case err != nil || s.corrupted:
-		w.fail("member %d must reject a chunk of a snapshot if and only if it was corrupted (%v): %v", s.to.id, s.corrupted, err)
+		w.fail("member %d must reject a chunk of a snapshot if and only if it was corrupted (%v): %v",
+			s.to.id, s.corrupted, err)
 	case !more:
 		s.install()
 	case s.in.HeldChunks().Chunks != held+1:
-		w.fail("member %d has received %d chunks of a snapshot, but would resume it after %d", s.to.id, held+1, s.in.HeldChunks().Chunks)
+		w.fail("member %d has received %d chunks of a snapshot, but would resume it after %d",
+			s.to.id, held+1, s.in.HeldChunks().Chunks)
 	default:
 		delay := w.between(millisecond, 50*millisecond)
 		if len(s.departures) > 0 {
@@ -189,8 +206,8 @@ func (s *snapshotTransfer) fail(reason error) {
 	s.finish(reason)
 }
 
-// finish ends the sender's part, as Dispatcher.Send does. err is nil if the snapshot was installed. The outcome is reported
-// once per request of the sender's replica.
+// finish ends the sender's part, as Dispatcher.Send does. err is nil if the snapshot was installed. The outcome is
+// reported once per request of the sender's replica.
 func (s *snapshotTransfer) finish(err error) {
 	var at raft.Position
 	if s.out != nil {
@@ -199,13 +216,16 @@ func (s *snapshotTransfer) finish(err error) {
 		if errors.Is(err, snapshot.ErrInterrupted) && s.senderRuns() {
 			end = s.sender.Interrupt
 		}
-		if err := end(s.out, err); s.senderRuns() {
+		err := end(s.out, err)
+		if s.senderRuns() {
 			s.from.stoppedBy(err)
 		}
 	}
+
 	if !s.senderRuns() {
 		return
 	}
+
 	s.from.stepLater(0, func() {
 		delete(s.from.transfers, s.to.id)
 		for range s.requests {
@@ -227,14 +247,16 @@ func (s *snapshotTransfer) install() {
 		s.fail(errBroken())
 		return
 	}
-	// The receiver may crash in one of the steps that follow: before its core receives the snapshot, while the store switches to
-	// it, or before the log has restarted.
+
+	// The receiver may crash in one of the steps that follow: before its core receives the snapshot, while the store
+	// switches to it, or before the log has restarted.
 	s.from.w.strike(3*s.from.w.plan.TargetedFault, 5*millisecond, func() {
 		if s.installing && s.receiverRuns() {
 			s.from.w.countFault("receiver of a snapshot crashes as it is installed")
 			s.to.crash()
 		}
 	})
+
 	done := make(chan error, 1)
 	s.to.stepLater(s.from.w.between(0, millisecond), func() {
 		s.to.replica.InstallSnapshot(s.from.id, s.in.LogStart(), s.in.State(), done)

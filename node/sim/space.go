@@ -20,8 +20,8 @@ func (h *host) fillDisk() {
 	h.disk.SetSize(size - free + h.w.between(0, 8*segmentBytes))
 }
 
-// measureSpace measures the free disk space every second, reports it to the replica, and lets the log retry a write that
-// found no space.
+// measureSpace measures the free disk space every second, reports it to the replica, and lets the log retry a write
+// that found no space.
 func (h *host) measureSpace() {
 	space, err := h.storage.Space.Measure()
 	if h.stoppedBy(err) {
@@ -31,11 +31,13 @@ func (h *host) measureSpace() {
 		h.w.countFault("disk " + space.String())
 		h.w.trace(h.id, "disk %v", space)
 	}
+
 	h.space = space
 	h.replica.ReportSpace(space)
 	if h.storage.Space.NeedsRetry() {
 		h.WriterReady()
 	}
+
 	h.later(second, h.measureSpace)
 	h.pump()
 }
@@ -90,13 +92,16 @@ func (h *host) applierWaits() bool {
 	if !h.waitsForSpace {
 		return false
 	}
-	if h.unflushed++; h.unflushed <= maxUnflushed {
+
+	h.unflushed++
+	if h.unflushed <= maxUnflushed {
 		return false
 	}
 	if !h.diskFault.flushFails {
 		h.flushed()
 		return false
 	}
+
 	h.w.countFault("applier waits for space")
 	return true
 }

@@ -15,16 +15,20 @@ func (h *host) receive(m raft.Message, newBoot bool) {
 		h.w.fail("member %d rejects a message of member %d: %w", h.id, m.From, err)
 		return
 	}
+
 	stale := m.ToBoot != 0 && m.ToBoot != h.boot && !newBoot
 	var before raft.Status
 	if stale {
 		h.w.countFault("message for an earlier boot")
 		before = h.replica.Status()
 	}
+
 	h.replica.Receive([]raft.Message{m})
 	if stale && !isSameState(before, h.replica.Status()) {
-		h.w.fail("member %d boot %d accepts a %T of member %d that is addressed to boot %d: its state was %+v", h.id, h.boot, m.Body, m.From, m.ToBoot, before)
+		h.w.fail("member %d boot %d accepts a %T of member %d that is addressed to boot %d: its state was %+v",
+			h.id, h.boot, m.Body, m.From, m.ToBoot, before)
 	}
+
 	h.pump()
 }
 

@@ -59,8 +59,14 @@ type memberState struct {
 
 func newStateChecker(w *World) stateChecker {
 	return stateChecker{
-		w: w, leaders: map[raft.Term]raft.MemberID{}, votes: map[ballot]raft.MemberID{}, entries: map[raft.Position]observedEntry{},
-		commit: 1, stateHashes: map[uint64]observedHash{}, acked: map[string]string{}, repeated: map[string]bool{},
+		w:           w,
+		leaders:     map[raft.Term]raft.MemberID{},
+		votes:       map[ballot]raft.MemberID{},
+		entries:     map[raft.Position]observedEntry{},
+		commit:      1,
+		stateHashes: map[uint64]observedHash{},
+		acked:       map[string]string{},
+		repeated:    map[string]bool{},
 	}
 }
 
@@ -70,14 +76,19 @@ func (t *stateChecker) checkStart(h *host, found raft.Restored) {
 	if err := t.checkRestored(h, found); err != nil {
 		t.w.fail("member %d boot %d: %w", h.id, h.boot, err)
 	}
+
 	proven, provenTerm := s.log.proven, s.log.provenTerm // a start does not prove more
 	s.log = durableLogOf(found).mergeLost(s.log)
 	s.log.proven, s.log.provenTerm = min(proven, s.log.end()), provenTerm
 	if first := h.replica.BasicStatus().First; first != s.log.start+1 { // the log was reset to the store's position
 		s.log = durableLog{start: first - 1}
 	}
+
 	s.log.appended = h.log.Stats().Entries
-	s.commit, s.applied, s.term, s.leads = 0, h.store.Applied().Index, 0, false
+	s.commit = 0
+	s.applied = h.store.Applied().Index
+	s.term = 0
+	s.leads = false
 	s.recorded = max(s.recorded, s.log.start)
 	t.check(h)
 }
@@ -93,6 +104,7 @@ func (t *stateChecker) check(h *host) {
 	case b.Commit > b.Last:
 		t.w.fail("member %d has committed index %d, but its log ends at %d", h.id, b.Commit, b.Last)
 	}
+
 	// A leader that commits its own removal steps down in the same step.
 	led := s.leads
 	s.leads = b.Role == raft.RoleLeader
@@ -103,6 +115,7 @@ func (t *stateChecker) check(h *host) {
 	if b.Commit > t.commit {
 		t.w.fail("member %d has commit index %d, but no leader has committed more than %d", h.id, b.Commit, t.commit)
 	}
+
 	s.term, s.commit = b.Term, b.Commit
 	t.checkStore(h, s)
 	upTo := raft.Index(s.applied)
@@ -123,23 +136,29 @@ func (t *stateChecker) checkStore(h *host, s *memberState) {
 	case applied.Index < s.applied:
 		t.w.fail("member %d lowers its applied index from %d to %d", h.id, s.applied, applied.Index)
 	case raft.Index(applied.Index) > t.commit:
-		t.w.fail("member %d has applied index %d, but no leader has committed more than %d", h.id, applied.Index, t.commit)
+		t.w.fail("member %d has applied index %d, but no leader has committed more than %d",
+			h.id, applied.Index, t.commit)
 	case !s.log.restarting && raft.Index(applied.Index) > s.log.end():
 		t.w.fail("member %d has applied index %d, but its log is durable up to %d", h.id, applied.Index, s.log.end())
 	}
-	if lostIndex := s.log.nextLost(max(raft.Index(s.applied), s.log.covered)); !s.log.restarting && lostIndex != 0 && lostIndex <= raft.Index(applied.Index) {
+
+	lostIndex := s.log.nextLost(max(raft.Index(s.applied), s.log.covered))
+	if !s.log.restarting && lostIndex != 0 && lostIndex <= raft.Index(applied.Index) {
 		t.w.fail("member %d has applied index %d, but has lost entry %d", h.id, applied.Index, lostIndex)
 	}
+
 	s.applied = applied.Index
 	if h.alteration.active {
 		t.checkAlteredStore(h, applied)
 		return
 	}
+
 	first, known := t.stateHashes[applied.Index]
 	if !known {
 		t.stateHashes[applied.Index] = observedHash{applied.StateHash, h.id}
 	} else if first.sum != applied.StateHash {
-		t.w.fail("at index %d member %d has state %08x, member %d had %08x", applied.Index, h.id, applied.StateHash, first.member, first.sum)
+		t.w.fail("at index %d member %d has state %08x, member %d had %08x",
+			applied.Index, h.id, applied.StateHash, first.member, first.sum)
 	}
 }
 
@@ -152,12 +171,13 @@ func (t *stateChecker) checkCommitQuorum(h *host, b raft.BasicStatus) {
 	}
 	m := h.replica.Status().Membership
 	if !t.w.votersOf(m).majority(func(x *host) bool { return x.checked.log.holds(b.Commit, is) }) {
-		t.w.fail("member %d has committed index %d, but no majority of the voters holds it durably: %v", h.id, b.Commit, m)
+		t.w.fail("member %d has committed index %d, but no majority of the voters holds it durably: %v",
+			h.id, b.Commit, m)
 	}
 }
 
-// recordCommitted records the entries of a member's log up to an index as committed, and compares them with those recorded
-// before.
+// recordCommitted records the entries of a member's log up to an index as committed, and compares them with those
+// recorded before.
 func (t *stateChecker) recordCommitted(h *host, s *memberState, upTo raft.Index) {
 	for i := max(s.recorded, s.log.start) + 1; i <= upTo; i++ {
 		is, _ := s.log.at(i)
@@ -168,7 +188,8 @@ func (t *stateChecker) recordCommitted(h *host, s *memberState, upTo raft.Index)
 		if c.term == 0 {
 			*c = commitRecord{is, s.term}
 		} else if c.term != is.term || c.sum != is.sum {
-			t.w.fail("at index %d member %d has committed entry %08x of term %d, another member %08x of term %d", i, h.id, is.sum, is.term, c.sum, c.term)
+			t.w.fail("at index %d member %d has committed entry %08x of term %d, another member %08x of term %d",
+				i, h.id, is.sum, is.term, c.sum, c.term)
 		}
 	}
 	s.recorded = max(s.recorded, upTo)
@@ -186,14 +207,15 @@ func (t *stateChecker) checkEvent(h *host, e raft.Event) {
 	t.checkLeaderCompleteness(h, r.Term)
 }
 
-// checkLeaderCompleteness checks that a new leader holds every entry that was committed in an earlier term (thesis §3.6.3, leader
-// completeness). The newest such entry is enough, because of log matching.
+// checkLeaderCompleteness checks that a new leader holds every entry that was committed in an earlier term (thesis
+// §3.6.3, leader completeness). The newest such entry is enough, because of log matching.
 func (t *stateChecker) checkLeaderCompleteness(h *host, term raft.Term) {
 	log := &h.checked.log
 	for i := len(t.committed); i > 0; i-- {
 		if c := t.committed[i-1]; c.term != 0 && c.observedTerm < term {
 			if !log.restarting && !log.holds(raft.Index(i), c.logEntry) {
-				t.w.fail("member %d leads term %d without entry %d of term %d, which was committed in term %d; its log ends at %d", h.id, term, i, c.term, c.observedTerm, log.end())
+				t.w.fail("member %d leads term %d without entry %d of term %d, which was committed in term %d; "+
+					"its log ends at %d", h.id, term, i, c.term, c.observedTerm, log.end())
 			}
 			return
 		}
@@ -213,8 +235,8 @@ func (t *stateChecker) checkMembershipChanges(h *host) {
 	}
 }
 
-// wasOverwritten reports whether the last run of the log writer may have written an acknowledged entry and then removed it
-// for a leader of a later term. Such an acknowledgement is safe. An entry that the new leader does not have is not
+// wasOverwritten reports whether the last run of the log writer may have written an acknowledged entry and then removed
+// it for a leader of a later term. Such an acknowledgement is safe. An entry that the new leader does not have is not
 // committed and never will be: the members that elected the leader do not have it either, or they would have refused
 // their votes.
 func (s *memberState) wasOverwritten(h *host, term raft.Term, match raft.Index) bool {
@@ -244,7 +266,8 @@ func (t *stateChecker) recordSent(h *host, msgs []raft.Message) {
 			if b.Match > s.log.end() && !s.wasOverwritten(h, m.Term, b.Match) {
 				t.w.fail("member %d acknowledges entry %d, but its log is durable up to %d", h.id, b.Match, s.log.end())
 			}
-			if lostIndex := s.log.nextLost(h.replica.BasicStatus().Commit); lostIndex != 0 && lostIndex <= b.Match && !s.log.restarting {
+			lostIndex := s.log.nextLost(h.replica.BasicStatus().Commit)
+			if lostIndex != 0 && lostIndex <= b.Match && !s.log.restarting {
 				t.w.fail("member %d acknowledges entry %d, but has lost entry %d", h.id, b.Match, lostIndex)
 			}
 		}

@@ -13,12 +13,21 @@ import (
 // openStorage opens log and store with the production code, which replaces a damaged store.
 func (h *host) openStorage() (raft.Restored, error) {
 	disk, restored, err := storage.Open(storage.Config{
-		Dir: h.dir, FS: h.faulty, Path: "data", Home: datadir.Home{Address: h.name}, Program: "raftsman",
-		Bounds: storage.Bounds{Low: lowBytes, Out: outBytes}, SegmentBytes: segmentBytes, KeepBytes: keepBytes,
-		OpenStore: h.openStore, Quarantined: h.quarantined,
+		Dir:          h.dir,
+		FS:           h.faulty,
+		Path:         "data",
+		Home:         datadir.Home{Address: h.name},
+		Program:      "raftsman",
+		Bounds:       storage.Bounds{Low: lowBytes, Out: outBytes},
+		SegmentBytes: segmentBytes,
+		KeepBytes:    keepBytes,
+		OpenStore:    h.openStore,
+		Quarantined:  h.quarantined,
 	})
 	if err == nil {
-		h.storage, h.log, h.store = disk, disk.Log, disk.Store
+		h.storage = disk
+		h.log = disk.Log
+		h.store = disk.Store
 	}
 	return restored, err
 }
@@ -28,18 +37,22 @@ func (h *host) openStore(string, *storage.Space) (*kv.Store, error) {
 	if err := h.openBackend(); err != nil {
 		return nil, err
 	}
+
 	runID, opening := h.runID, true
 	opts := h.backend().options(h.w.plan.Pebble)
+
 	opts.OnCorruption = func(err error) {
 		if !opening && h.runID == runID {
 			h.storeFailed(err)
 		}
 	}
+
 	opts.OnChange = func(c kv.Changes) {
 		if h.runID == runID && h.leases != nil {
 			h.stopOnError(h.applyLeaseChanges(c))
 		}
 	}
+
 	h.backend().Set(h.diskFault.store)
 	store, err := kv.Open("store", opts)
 	opening = false
@@ -59,8 +72,11 @@ func (h *host) quarantined(reason error) {
 	default:
 		h.w.fail("member %d takes an intact store for damaged: %w", h.id, reason)
 	}
+
 	h.w.trace(h.id, "quarantines its store: %v", reason)
-	h.storeCorrupt, h.alteration.recorded, h.backendName = false, false, "" // also where no new store has been placed yet
+	h.storeCorrupt = false
+	h.alteration.recorded = false
+	h.backendName = "" // also where no new store has been placed yet
 	h.endAlteration()
 }
 
@@ -76,21 +92,26 @@ func (h *host) deleteReplacedStore() {
 	})
 }
 
-// storeFailed ends a running member that has detected damage in its store, after the production code has recorded the damage.
+// storeFailed ends a running member that has detected damage in its store, after the production code has recorded the
+// damage.
 func (h *host) storeFailed(err error) {
 	if h.damageDetected || !h.up() {
 		return
 	}
+
 	h.damageDetected = true
 	if !h.storeCorrupt {
 		h.w.fail("member %d reports damage in an intact store while running: %w", h.id, err)
 	}
+
 	h.w.countFault("store found damaged while running")
 	h.w.trace(h.id, "the store is damaged: %v", err)
 	recorded := storage.RecordDamage(h.dir, err)
-	if reason, _ := h.dir.StoreDamage(); reason == "" && !h.diskFault.explains(recorded) && !errors.Is(recorded, errPower) {
+	reason, _ := h.dir.StoreDamage()
+	if reason == "" && !h.diskFault.explains(recorded) && !errors.Is(recorded, errPower) {
 		h.w.fail("member %d does not record the damage of its store: %w", h.id, recorded)
 	}
+
 	h.killSoon()
 }
 
@@ -136,6 +157,7 @@ func (h *host) corruptStore() {
 	if !h.isLogComplete() {
 		return
 	}
+
 	kind := "store rows corrupted"
 	if name {
 		kind = "store generation record corrupted"
@@ -143,13 +165,14 @@ func (h *host) corruptStore() {
 	} else if !h.backend().Corrupt(w.rng) {
 		return
 	}
+
 	h.storeCorrupt, h.corruptionKnown = true, name
 	w.countFault(kind)
 	w.trace(h.id, "damaged: %s", kind)
 }
 
-// isLogComplete reports whether a host's log is complete without its store. If the store covers damage in the log, damage
-// to the store would make it matter.
+// isLogComplete reports whether a host's log is complete without its store. If the store covers damage in the log,
+// damage to the store would make it matter.
 func (h *host) isLogComplete() bool {
 	log, found, err := openLog(h.disk.Clone(), false, raft.LogStart{})
 	if err != nil {

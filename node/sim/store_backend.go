@@ -30,9 +30,11 @@ func (h *host) openBackend() error {
 			err = vfs.WriteFile(h.faulty, storeDir, backendFile, name)
 		}
 	}
+
 	if err != nil {
 		return fmt.Errorf("find the storage backend: %w", err)
 	}
+
 	h.backendName = string(name)
 	if _, ok := h.backends[h.backendName]; !ok {
 		h.backends[h.backendName] = newBackend()

@@ -2,8 +2,8 @@ package sim
 
 import "raftsman.dev/node/raft"
 
-// injectTargetedFault injects faults at the most critical moments, which random faults seldom hit: when a member has just voted or
-// started a campaign, when a membership has just become joint, and during a leadership transfer.
+// injectTargetedFault injects faults at the most critical moments, which random faults seldom hit: when a member has
+// just voted or started a campaign, when a membership has just become joint, and during a leadership transfer.
 func (h *host) injectTargetedFault(e raft.Event) {
 	rate := h.w.plan.TargetedFault
 	switch e := e.(type) {
@@ -18,8 +18,8 @@ func (h *host) injectTargetedFault(e raft.Event) {
 	}
 }
 
-// injectJointFault injects a fault during a joint change: before its entry is sent, before it is committed, or before the
-// joint membership ends.
+// injectJointFault injects a fault during a joint change: before its entry is sent, before it is committed, or before
+// the joint membership ends.
 func (w *World) injectJointFault(m raft.Membership) {
 	switch w.rng.IntN(4) {
 	case 0:
@@ -55,8 +55,8 @@ func (h *host) injectTransferFault(e raft.TransferStarted) {
 	}
 }
 
-// injectReadIndexFault may pause a leader in the middle of a ReadIndex: after it has sent the heartbeats that confirm its
-// leadership, or when it answers a follower.
+// injectReadIndexFault may pause a leader in the middle of a ReadIndex: after it has sent the heartbeats that confirm
+// its leadership, or when it answers a follower.
 func (h *host) injectReadIndexFault(msgs []raft.Message) {
 	if h.w.noFaults || !h.w.chance(h.w.plan.PauseInRead) {
 		return
@@ -64,7 +64,7 @@ func (h *host) injectReadIndexFault(msgs []raft.Message) {
 	for _, m := range msgs {
 		beat, asks := m.Body.(raft.Heartbeat)
 		_, grants := m.Body.(raft.ReadReply)
-		if asks && beat.Read > 0 || grants {
+		if (asks && beat.Read > 0) || grants {
 			h.w.countFault("paused in a ReadIndex")
 			h.pause()
 			return

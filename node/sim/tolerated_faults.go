@@ -57,11 +57,11 @@ func (v voters) majority(meets func(*host) bool) bool {
 	return true
 }
 
-// canDestroy reports whether the data of a host may be destroyed: each half of the current membership keeps a majority of
-// intact copies, and this copy is not the only source for something that other members lost.
+// canDestroy reports whether the data of a host may be destroyed: each half of the current membership keeps a majority
+// of intact copies, and this copy is not the only source for something that other members lost.
 func (w *World) canDestroy(h *host) bool {
 	v, certain := w.voters()
-	if !certain || h == w.leader() && w.rng.IntN(4) > 0 {
+	if !certain || (h == w.leader() && w.rng.IntN(4) > 0) {
 		return false
 	}
 	was := h.diskFault.dataLost
@@ -84,9 +84,9 @@ func (w *World) canLoseEntries(h *host, lost []raft.Position) bool {
 	return v.canRepairLogs() && v.canRepairLog(h) && v.canRebuildStores()
 }
 
-// canDamageStore reports whether a host's store may be damaged. If the damage is not detected at once, the log may later
-// drop entries that a rebuilt store needs. Such a store therefore counts as a destroyed copy. It must not be the only source
-// of an entry that another member has lost.
+// canDamageStore reports whether a host's store may be damaged. If the damage is not detected at once, the log may
+// later drop entries that a rebuilt store needs. Such a store therefore counts as a destroyed copy. It must not be the
+// only source of an entry that another member has lost.
 func (w *World) canDamageStore(h *host, atOnce bool) bool {
 	v, certain := w.voters()
 	if !certain {
@@ -119,14 +119,17 @@ func (v voters) holdIntact(i raft.Index, is logEntry) bool {
 	return slices.ContainsFunc(v.all(), func(x *host) bool {
 		log := &x.checked.log
 		has, ok := log.at(i)
-		return !x.losesData() && x.joined && (i <= log.start && !x.isStoreDamaged() || ok && has.term == is.term && !has.lost)
+		return !x.losesData() && x.joined &&
+			((i <= log.start && !x.isStoreDamaged()) || (ok && has.term == is.term && !has.lost))
 	})
 }
 
 // canDiscard reports whether a quorum does not have an entry: then it is not committed, and this quorum can elect a
 // leader without the members that have it.
 func (v voters) canDiscard(i raft.Index, is logEntry) bool {
-	return v.majority(func(x *host) bool { return !x.losesData() && !x.checked.log.restarting && !x.checked.log.holds(i, is) })
+	return v.majority(func(x *host) bool {
+		return !x.losesData() && !x.checked.log.restarting && !x.checked.log.holds(i, is)
+	})
 }
 
 // isStoreDamaged reports whether a host's store is damaged, or is being rebuilt from a peer's state.

@@ -27,13 +27,15 @@ func (w *World) swapVolumes() {
 	if a == b || a.name == b.name || a.diskFault.kind != "" || b.diskFault.kind != "" {
 		return
 	}
+
 	a.kill()
 	b.kill()
 	for _, try := range []struct{ process, volume *host }{{a, b}, {b, a}} {
 		before := try.volume.disk.Clone()
 		_, err := datadir.Open(vfs.NewFaulty(try.volume.disk), "data", try.process.name, 0, w.rng.Uint64)
 		if !errors.Is(err, datadir.ErrForeign) {
-			w.fail("member %d opens the volume of member %d without the error for a foreign one: %v", try.process.id, try.volume.id, err)
+			w.fail("member %d opens the volume of member %d without the error for a foreign one: %v",
+				try.process.id, try.volume.id, err)
 			return
 		}
 		if err := compareFiles(before, try.volume.disk, "data/identity"); err != nil {

@@ -46,16 +46,20 @@ type World struct {
 
 func newWorld(seed uint64, plan FaultPlan, report func(string)) *World {
 	w := &World{
-		seed: seed, rng: rand.New(rand.NewPCG(seed, 0x5eed)), plan: plan, emit: report,
-		Faults: map[string]int{}, leases: map[int64]*heldLease{},
+		seed:   seed,
+		rng:    rand.New(rand.NewPCG(seed, 0x5eed)),
+		plan:   plan,
+		emit:   report,
+		Faults: map[string]int{},
+		leases: map[int64]*heldLease{},
 	}
 	w.net = network{w: w, links: map[link]*linkState{}}
 	w.checker = newStateChecker(w)
 	return w
 }
 
-// after schedules a function after a delay in microseconds. Functions at the same time run in the order in which they were
-// scheduled.
+// after schedules a function after a delay in microseconds. Functions at the same time run in the order in which they
+// were scheduled.
 func (w *World) after(delay int64, do func()) {
 	w.scheduled++
 	e := event{at: w.now + max(delay, 0), do: do}
@@ -103,7 +107,8 @@ func (w *World) runUntil(end int64, holds func() bool) bool {
 // fail ends the run. Only the first failure is kept.
 func (w *World) fail(format string, args ...any) {
 	if w.failed == nil {
-		w.failed = fmt.Errorf("seed %d at %d.%06ds: %w", w.seed, w.now/second, w.now%second, fmt.Errorf(format, args...))
+		w.failed = fmt.Errorf("seed %d at %d.%06ds: %w",
+			w.seed, w.now/second, w.now%second, fmt.Errorf(format, args...))
 	}
 }
 

@@ -16,7 +16,8 @@ import (
 type Claim struct {
 	// Question is sent to the other members. For a removal and a divergence only its Claim must be set.
 	Question raft.Question
-	// Supported, if set, is called whenever at least one member at a known address agrees. Its effect must be reversible.
+	// Supported, if set, is called whenever at least one member at a known address agrees. Its effect must be
+	// reversible.
 	Supported func()
 	// Confirmed is called when a quorum agrees, at most once for each kind of claim.
 	Confirmed func()
@@ -64,7 +65,8 @@ func (c *Claims) moveTo(open map[raft.Claim]Claim) {
 	clear(c.mu.added)
 }
 
-// CheckClaims polls the other members about the open claims until ctx ends: at once, and then twice per election timeout.
+// CheckClaims polls the other members about the open claims until ctx ends: at once, and then twice per election
+// timeout.
 func (s *Service) CheckClaims(ctx context.Context) {
 	open, confirmed := map[raft.Claim]Claim{}, map[raft.Claim]bool{}
 	for ctx.Err() == nil {
@@ -74,20 +76,25 @@ func (s *Service) CheckClaims(ctx context.Context) {
 			case <-s.Claims.wake:
 			}
 		}
+
 		s.Claims.moveTo(open)
 		maps.DeleteFunc(open, func(kind raft.Claim, claim Claim) bool {
 			if confirmed[kind] {
 				return true
 			}
+
 			result := s.poll(ctx, claim.Question)
 			if result.Supported && claim.Supported != nil {
 				claim.Supported()
 			}
-			if confirmed[kind] = result.Confirmed; result.Confirmed {
+
+			confirmed[kind] = result.Confirmed
+			if result.Confirmed {
 				claim.Confirmed()
 			}
 			return result.Confirmed || result.Refuted
 		})
+
 		_ = wait.Sleep(ctx, s.ElectionTimeout/2)
 	}
 }
@@ -98,6 +105,7 @@ func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResul
 	if err != nil {
 		return transport.PollResult{}
 	}
+
 	switch q.Claim {
 	case raft.ClaimRemoved:
 		if _, listed := own.Membership.Find(own.ID); !listed && own.ConfigCommitted {
@@ -111,6 +119,7 @@ func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResul
 		// A checksum covers all earlier commands, and the others keep only their newest ones.
 		q.Index, q.Sum = own.StateHash.Index, own.StateHash.Sum
 	}
+
 	result := s.Transport.Poll(ctx, q, own.Membership)
 	if result.Refuted {
 		s.Logger.Info("a quorum refutes the claim of a peer about this member", "claim", q.Claim.String())
@@ -118,5 +127,6 @@ func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResul
 			runner.Peers{Runner: s.Runner}.ClearDivergence()
 		}
 	}
+
 	return result
 }

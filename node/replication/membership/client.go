@@ -17,6 +17,7 @@ func (s *Service) Add(ctx context.Context, peerURLs []string) (raft.Member, raft
 	if err := s.checkMayChange("edit spec.replicas of the RaftCluster"); err != nil {
 		return raft.Member{}, raft.Membership{}, err
 	}
+
 	x, err := s.findNewMember(ctx, peerURLs)
 	if err == nil {
 		err = s.checkAddressFree(x.PeerAddress, x.ID)
@@ -24,6 +25,7 @@ func (s *Service) Add(ctx context.Context, peerURLs []string) (raft.Member, raft
 	if err != nil {
 		return raft.Member{}, raft.Membership{}, err
 	}
+
 	x.Suffrage = raft.SuffrageLearner
 	now, err := s.changeAndWait(ctx, raft.Change{AddLearners: []raft.Member{x}})
 	return x, now, err
@@ -38,8 +40,10 @@ func (s *Service) Move(ctx context.Context, id raft.MemberID, peerURLs []string)
 		return raft.Membership{}, outcome.ErrMemberNotFound
 	}
 	if len(peerURLs) != 1 {
-		return raft.Membership{}, fmt.Errorf("%d peer URLs are given, but a member has exactly one: %w", len(peerURLs), outcome.ErrBadPeerURL)
+		return raft.Membership{}, fmt.Errorf("%d peer URLs are given, but a member has exactly one: %w",
+			len(peerURLs), outcome.ErrBadPeerURL)
 	}
+
 	address, err := peerAddress(peerURLs[0])
 	if err != nil {
 		return raft.Membership{}, errors.Join(outcome.ErrBadPeerURL, err)
@@ -47,6 +51,7 @@ func (s *Service) Move(ctx context.Context, id raft.MemberID, peerURLs []string)
 	if err := s.checkAddressFree(address, id); err != nil {
 		return raft.Membership{}, err
 	}
+
 	return s.changeAndWait(ctx, raft.Change{UpdateAddresses: []raft.AddressUpdate{{ID: id, PeerAddress: address}}})
 }
 
@@ -66,7 +71,9 @@ func (s *Service) Promote(ctx context.Context, id raft.MemberID) (raft.Membershi
 
 // Remove removes a member.
 func (s *Service) Remove(ctx context.Context, id raft.MemberID) (raft.Membership, error) {
-	if err := s.checkMayChange("edit spec.replicas of the RaftCluster, or delete the Pod's volume to have the member replaced"); err != nil {
+	err := s.checkMayChange(
+		"edit spec.replicas of the RaftCluster, or delete the Pod's volume to have the member replaced")
+	if err != nil {
 		return raft.Membership{}, err
 	}
 	return s.changeAndWait(ctx, raft.Change{Remove: []raft.MemberID{id}})
@@ -74,12 +81,14 @@ func (s *Service) Remove(ctx context.Context, id raft.MemberID) (raft.Membership
 
 // MoveLeader transfers leadership to a voter.
 func (s *Service) MoveLeader(ctx context.Context, to raft.MemberID) error {
-	switch now := s.Runner.Status(); {
+	now := s.Runner.Status()
+	switch {
 	case !now.Leads():
 		return outcome.ErrNotLeader
 	case to == now.Self:
 		return nil
 	}
+
 	err := clientError(s.Transfer(ctx, to))
 	if errors.Is(err, outcome.ErrMemberNotFound) {
 		return outcome.ErrBadTransferTarget
@@ -87,8 +96,8 @@ func (s *Service) MoveLeader(ctx context.Context, to raft.MemberID) error {
 	return err
 }
 
-// checkMayChange rejects a client's membership request if an operator manages the membership, or if this member does not lead.
-// instead says how to achieve the same through the operator.
+// checkMayChange rejects a client's membership request if an operator manages the membership, or if this member does
+// not lead. instead says how to achieve the same through the operator.
 func (s *Service) checkMayChange(instead string) error {
 	switch {
 	case s.Managed:
@@ -109,8 +118,8 @@ func (s *Service) checkAddressFree(address string, to raft.MemberID) error {
 	return nil
 }
 
-// findNewMember requests the identity of the member at one of the URLs. Only a member that has no cluster, or belongs to this
-// one, can be added.
+// findNewMember requests the identity of the member at one of the URLs. Only a member that has no cluster, or belongs
+// to this one, can be added.
 func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Member, error) {
 	var problems []string
 	for _, raw := range peerURLs {
@@ -118,19 +127,32 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 		if err != nil {
 			continue
 		}
+
 		peer, err := s.Transport.RequestIdentity(ctx, address)
 		switch {
 		case err != nil:
-			problems = append(problems, fmt.Sprintf("no member answers at %s: start the new member first, without --form, and then add it: %v", raw, err))
+			problems = append(problems, fmt.Sprintf(
+				"no member answers at %s: start the new member first, without --form, and then add it: %v", raw, err))
 		case peer.Cluster != 0 && peer.Cluster != s.Local.Cluster():
-			problems = append(problems, fmt.Sprintf("member %s at %s belongs to another cluster, %v: start it with an empty data directory and without --form, and then add it", peer.Name, raw, peer.Cluster))
+			problems = append(
+				problems, fmt.Sprintf("member %s at %s belongs to another cluster, %v: "+
+					"start it with an empty data directory and without --form, and then add it",
+					peer.Name, raw, peer.Cluster))
 		default:
-			return raft.Member{ID: peer.Member, Name: peer.Name, PeerAddress: address, ClientURLs: transportURLs(peer.ClientURLs)}, nil
+			return raft.Member{
+				ID:          peer.Member,
+				Name:        peer.Name,
+				PeerAddress: address,
+				ClientURLs:  transportURLs(peer.ClientURLs),
+			}, nil
 		}
 	}
+
 	if len(problems) == 0 {
-		return raft.Member{}, fmt.Errorf("%q: write a peer URL as http://host:port: %w", peerURLs, outcome.ErrBadPeerURL)
+		return raft.Member{}, fmt.Errorf("%q: write a peer URL as http://host:port: %w",
+			peerURLs, outcome.ErrBadPeerURL)
 	}
+
 	return raft.Member{}, &outcome.JoinError{Problem: strings.Join(problems, "; ")}
 }
 

@@ -1,8 +1,8 @@
 // Package membership bootstraps clusters and changes their membership: it adds, promotes, moves and removes members.
 //
-// The leader makes every change through the log. A change may name the configuration index on which it was planned. The leader
-// rejects it if another configuration is in force (raft.Change.ExpectedConfig). A change with a joint configuration is complete
-// once the final configuration is committed.
+// The leader makes every change through the log. A change may name the configuration index on which it was planned. The
+// leader rejects it if another configuration is in force (raft.Change.ExpectedConfig). A change with a joint
+// configuration is complete once the final configuration is committed.
 //
 // A member does not believe a single peer that it was removed, or that its data cannot be used: see Claims.
 package membership
@@ -170,6 +170,7 @@ func clientError(err error) error {
 	if !errors.As(err, &refused) {
 		return err
 	}
+
 	known := map[raft.Refusal]error{
 		raft.RefusedNoLeader:      outcome.ErrNotLeader,
 		raft.RefusedUnknownMember: outcome.ErrMemberNotFound,
@@ -178,11 +179,12 @@ func clientError(err error) error {
 		raft.RefusedInvalid:       outcome.ErrLastVoter,
 		raft.RefusedNoSpace:       outcome.ErrNoSpace,
 	}
+
 	return cmp.Or(known[refused.Reason], outcome.ErrUnhealthy)
 }
 
-// Transfer transfers leadership to a voter, or to any voter if to is 0. It waits for the new leader, at most two election
-// timeouts.
+// Transfer transfers leadership to a voter, or to any voter if to is 0. It waits for the new leader, at most two
+// election timeouts.
 func (s *Service) Transfer(ctx context.Context, to raft.MemberID) error {
 	if err := s.Runner.TransferLeadership(ctx, to); err != nil {
 		return err
@@ -198,17 +200,19 @@ func (s *Service) Transfer(ctx context.Context, to raft.MemberID) error {
 	return nil
 }
 
-// GiveUpLeadership transfers leadership before this member stops. It waits until another member leads, at most for the timeout.
-// This member must run until then, because the next leader may need its vote. If this member only steps down because it has lost
-// its quorum, GiveUpLeadership does not wait for another leader.
+// GiveUpLeadership transfers leadership before this member stops. It waits until another member leads, at most for the
+// timeout. This member must run until then, because the next leader may need its vote. If this member only steps down
+// because it has lost its quorum, GiveUpLeadership does not wait for another leader.
 func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	status := s.Runner.Status
 	hasPeers := func() bool {
 		voters, _ := status().Membership.Voters()
 		return len(voters) > 1
 	}
+
 	for status().Leads() && hasPeers() && ctx.Err() == nil {
 		term := status().Term
 		if err := s.Runner.TransferLeadership(ctx, 0); errors.Is(err, outcome.ErrStopped) {
@@ -242,8 +246,9 @@ func (s *Service) Bootstrap(ctx context.Context, cluster raft.ClusterID) error {
 	return nil
 }
 
-// BootstrapAndOpen bootstraps a new cluster without an operator (--form) and opens it to clients at once. Before that, every
-// known peer must report that it has no cluster: a member that has lost its disk must not bootstrap a second cluster.
+// BootstrapAndOpen bootstraps a new cluster without an operator (--form) and opens it to clients at once. Before that,
+// every known peer must report that it has no cluster: a member that has lost its disk must not bootstrap a second
+// cluster.
 func (s *Service) BootstrapAndOpen(ctx context.Context) error {
 	for _, address := range s.Peers {
 		if address == s.Self.PeerAddress {
@@ -253,11 +258,14 @@ func (s *Service) BootstrapAndOpen(ctx context.Context) error {
 			return err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	if err := s.Bootstrap(ctx, raft.ClusterID(datadir.RandomID())); err != nil {
 		return fmt.Errorf("bootstrap a cluster: %w", err)
 	}
+
 	s.awaitStatus(ctx, 4*s.ElectionTimeout, (*runner.Status).Leads)
 	if err := s.OpenToClients(ctx); err != nil {
 		return fmt.Errorf("open the cluster to clients: %w", err)
@@ -271,20 +279,28 @@ const peerWaitTimeout = 5 * time.Minute
 func (s *Service) checkPeerIsNew(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, peerWaitTimeout)
 	defer cancel()
+
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
+
 	for {
 		peer, err := s.Transport.RequestIdentity(ctx, address)
 		switch {
 		case err == nil && peer.Member != s.Self.ID && peer.Cluster != 0:
-			return fmt.Errorf("peer %s (%s, member %v) already belongs to cluster %v: start this member without --form, and add it to that cluster with `etcdctl member add --learner`", address, peer.Name, peer.Member, peer.Cluster)
+			return fmt.Errorf("peer %s (%s, member %v) already belongs to cluster %v: "+
+				"start this member without --form, and add it to that cluster with `etcdctl member add --learner`",
+				address, peer.Name, peer.Member, peer.Cluster)
 		case err == nil:
 			return nil
 		}
-		s.Logger.Info("waiting for a peer before the bootstrap, because the peer may already have a cluster", "peer", address, "error", err.Error())
+
+		s.Logger.Info("waiting for a peer before the bootstrap, because the peer may already have a cluster",
+			"peer", address, "error", err.Error())
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("peer %s does not respond and may already have a cluster: start it, or remove it from --peers: %w", address, err)
+			return fmt.Errorf(
+				"peer %s does not respond and may already have a cluster: start it, or remove it from --peers: %w",
+				address, err)
 		case <-tick.C:
 		}
 	}
@@ -294,13 +310,17 @@ func (s *Service) checkPeerIsNew(ctx context.Context, address string) error {
 func (s *Service) ExplainWaiting(ctx context.Context) {
 	waiting, cancel := context.WithTimeout(ctx, 5*s.ElectionTimeout)
 	defer cancel()
+
 	if s.Local.awaitCluster(waiting) == nil || ctx.Err() != nil {
 		return
 	}
 	if s.Managed {
-		s.Logger.Info("this member has no cluster yet: waiting for the operator to bootstrap one, or to add this member to one")
+		s.Logger.Info(
+			"this member has no cluster yet: waiting for the operator to bootstrap one, or to add this member to one")
 		return
 	}
-	s.Logger.Info("this member has no cluster yet: to create one, start this member once with --form; to join an existing one, add this member with etcdctl member add",
+
+	s.Logger.Info("this member has no cluster yet: to create one, start this member once with --form; "+
+		"to join an existing one, add this member with etcdctl member add",
 		"peerURL", PeerURL(s.Self.PeerAddress))
 }

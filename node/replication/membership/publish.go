@@ -23,6 +23,7 @@ func (s *Service) PublishClientURLs(ctx context.Context, interval time.Duration)
 			return
 		case <-tick.C:
 		}
+
 		now := s.Runner.Status()
 		if !now.Leads() {
 			continue

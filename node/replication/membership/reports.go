@@ -15,28 +15,37 @@ type Reports struct {
 	Boot    raft.Boot
 	// Program and DataDir appear in errors.
 	Program, DataDir string
-	// RejectClients ends the clients' streams and drains the client port, which stays closed until the next start. It does not
-	// wait for running requests.
+	// RejectClients ends the clients' streams and drains the client port, which stays closed until the next start. It
+	// does not wait for running requests.
 	RejectClients func()
 	// Fail stops an isolated member, and StorageFailed one whose disk has failed.
 	Fail, StorageFailed func(error)
 }
 
-// RolledBack handles a peer's report of a newer state of this member. Once a quorum confirms it, the member stops, and a mark on
-// disk makes later starts fail, too.
+// RolledBack handles a peer's report of a newer state of this member. Once a quorum confirms it, the member stops, and
+// a mark on disk makes later starts fail, too.
 func (r Reports) RolledBack(reason error) {
-	err := fmt.Errorf("member %s: the volume of data directory %s was rolled back to an older state and may lack votes and acknowledgements that the member has sent: %w; if the current volume still exists, attach it again; otherwise remove this member from the cluster and add a new one: %w", r.Service.Self.Name, r.DataDir, reason, datadir.ErrCorrupt)
+	err := fmt.Errorf("member %s: the volume of data directory %s was rolled back to an older state and may lack "+
+		"votes and acknowledgements that the member has sent: %w; if the current volume still exists, "+
+		"attach it again; otherwise remove this member from the cluster and add a new one: %w",
+		r.Service.Self.Name, r.DataDir, reason, datadir.ErrCorrupt)
 	r.isolated(raft.ClaimRolledBack, err)
-	r.Service.Claims.Add(Claim{Question: raft.Question{Claim: raft.ClaimRolledBack}, Confirmed: func() {
-		r.Fail(errors.Join(err, r.Service.Local.dir.MarkRolledBack(err.Error())))
-	}})
+	r.Service.Claims.Add(Claim{
+		Question: raft.Question{Claim: raft.ClaimRolledBack},
+		Confirmed: func() {
+			r.Fail(errors.Join(err, r.Service.Local.dir.MarkRolledBack(err.Error())))
+		},
+	})
 }
 
-// Copied handles a peer's report that another process runs with this member's identity. Once a quorum confirms it, the member
-// stops. Its volume is not marked: the other process may be the copy.
+// Copied handles a peer's report that another process runs with this member's identity. Once a quorum confirms it, the
+// member stops. Its volume is not marked: the other process may be the copy.
 func (r Reports) Copied(reason error) {
-	err := fmt.Errorf("member %s (%v) cannot join its cluster: %w; if this is the original, stop the other process and restart this one; if this is a copy, stop it and run `%s new-cluster --data-dir %s --advertise-peer %s` to make it a separate cluster: %w",
-		r.Service.Self.Name, r.Service.Self.ID, reason, r.Program, r.DataDir, r.Service.Self.PeerAddress, datadir.ErrCopy)
+	err := fmt.Errorf("member %s (%v) cannot join its cluster: %w; if this is the original, stop the other process "+
+		"and restart this one; if this is a copy, stop it and run `%s new-cluster --data-dir %s --advertise-peer %s` "+
+		"to make it a separate cluster: %w",
+		r.Service.Self.Name, r.Service.Self.ID, reason, r.Program, r.DataDir, r.Service.Self.PeerAddress,
+		datadir.ErrCopy)
 	r.isolated(raft.ClaimCopy, err)
 	r.Service.Claims.Add(Claim{Question: raft.Question{Claim: raft.ClaimCopy}, Confirmed: func() { r.Fail(err) }})
 }
@@ -45,29 +54,39 @@ func (r Reports) Copied(reason error) {
 func (r Reports) isolated(claim raft.Claim, problem error) {
 	if r.Service.Claims.Isolation.CompareAndSwap(nil, &Isolation{Claim: claim, Problem: problem.Error()}) {
 		r.RejectClients()
-		r.Service.Logger.Error(problem, "member is isolated: it serves neither peers nor clients until it is restarted", "claim", claim.String())
+		r.Service.Logger.Error(problem, "member is isolated: it serves neither peers nor clients until it is restarted",
+			"claim", claim.String())
 		if err := r.Service.Local.dir.RecordBootGap(r.Boot); err != nil {
-			r.Service.Logger.Error(err, "cannot record this start: the next one may not detect a rollback of the volume")
+			r.Service.Logger.Error(err,
+				"cannot record this start: the next one may not detect a rollback of the volume")
 		}
 	}
 }
 
-// Removed records that the cluster has removed this member, once a quorum confirms it, so that its ID is never used again. Its
-// clients must move to other members at once: the process may run much longer.
+// Removed records that the cluster has removed this member, once a quorum confirms it, so that its ID is never used
+// again. Its clients must move to other members at once: the process may run much longer.
 func (r Reports) Removed() {
-	r.Service.Claims.Add(Claim{Question: raft.Question{Claim: raft.ClaimRemoved}, Confirmed: func() {
-		r.Service.Logger.Info("this member was removed from the cluster", "member", r.Service.Self.ID.String(), "next", "restart the process: it archives its data and gets a new member ID")
-		r.RejectClients()
-		if err := r.Service.Local.MarkRemoved(); err != nil {
-			r.StorageFailed(err)
-		}
-		runner.Peers{Runner: r.Service.Runner}.ConfirmRemoval()
-	}})
+	r.Service.Claims.Add(Claim{
+		Question: raft.Question{Claim: raft.ClaimRemoved},
+		Confirmed: func() {
+			r.Service.Logger.Info("this member was removed from the cluster", "member", r.Service.Self.ID.String(),
+				"next", "restart the process: it archives its data and gets a new member ID")
+			r.RejectClients()
+			if err := r.Service.Local.MarkRemoved(); err != nil {
+				r.StorageFailed(err)
+			}
+			runner.Peers{Runner: r.Service.Runner}.ConfirmRemoval()
+		},
+	})
 }
 
 // Conflict isolates this member if another one has committed the leader's entry, and stops it if a quorum has.
 func (r Reports) Conflict(e raft.CommittedConflict) {
-	err := fmt.Errorf("member %s (%v): entry %d is committed here, but the leader %s has a different one: the volumes of some members were rolled back to an older state. If the other members still serve clients, remove this member from the cluster and add a new one. Otherwise decide which member's data to keep, stop all members, run `%s new-cluster` on that member's data directory, and start the others with empty data directories",
+	err := fmt.Errorf("member %s (%v): entry %d is committed here, but the leader %s has a different one: the "+
+		"volumes of some members were rolled back to an older state. If the other members still serve clients, "+
+		"remove this member from the cluster and add a new one. Otherwise decide which member's data to keep, stop "+
+		"all members, run `%s new-cluster` on that member's data directory, "+
+		"and start the others with empty data directories",
 		r.Service.Self.Name, r.Service.Self.ID, e.Index, r.Service.Runner.Status().Name(e.Leader), r.Program)
 	r.Service.Claims.Add(Claim{
 		Question: raft.Question{Claim: raft.ClaimConflict, Index: e.Index, Term: e.Term, Sum: e.Sum},

@@ -59,11 +59,17 @@ func (a *Applier) Run() (ApplyResult, error) {
 		if err := a.store.Switch(install); err != nil {
 			return ApplyResult{}, fmt.Errorf("switch the store to a received snapshot: %w", err)
 		}
-		return ApplyResult{Index: raft.Index(a.store.Applied().Index), Installed: true, StateHashes: stateHashes(a.store)}, nil
+		return ApplyResult{
+			Index:       raft.Index(a.store.Applied().Index),
+			Installed:   true,
+			StateHashes: stateHashes(a.store),
+		}, nil
 	}
+
 	if len(entries) == 0 {
 		return ApplyResult{}, nil
 	}
+
 	a.proposals.answers(entries)
 	for rest := entries; len(rest) > 0; {
 		n, err := a.apply(rest, config, membership)
@@ -72,6 +78,7 @@ func (a *Applier) Run() (ApplyResult, error) {
 		}
 		rest = rest[n:]
 	}
+
 	return ApplyResult{Index: raft.Index(entries[len(entries)-1].Index), StateHashes: stateHashes(a.store)}, nil
 }
 
@@ -79,13 +86,16 @@ func (a *Applier) Run() (ApplyResult, error) {
 func (a *Applier) apply(entries []kv.Entry, config uint64, membership []byte) (n int, err error) {
 	results, err := a.store.Apply(entries, config, membership)
 	if err != nil {
-		return 0, fmt.Errorf("apply entries %d to %d to the store: %w", entries[0].Index, entries[len(entries)-1].Index, err)
+		return 0, fmt.Errorf("apply entries %d to %d to the store: %w",
+			entries[0].Index, entries[len(entries)-1].Index, err)
 	}
+
 	for i := range results {
 		if entries[i].Command != nil {
 			a.proposals.applied(results[i].ID, results[i])
 		}
 	}
+
 	if _, err := a.store.GC(gcFactor * a.store.AddedEvents()); err != nil {
 		return 0, fmt.Errorf("remove compacted history after entry %d: %w", entries[len(results)-1].Index, err)
 	}
@@ -121,10 +131,14 @@ func stateHashes(store *kv.Store) []raft.StateHash {
 func (a *Applier) take() (install *kv.Import, entries []kv.Entry, config uint64, membership []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	work, used, bytes := a.mu.work, 0, 0
+
+	work := a.mu.work
+	used := 0
+	bytes := 0
 	if len(work) > 0 && work[0].install != nil {
 		install, used = work[0].install, 1
 	}
+
 	entries = a.entries[:0]
 	for install == nil && used < len(work) && work[used].install == nil && bytes <= maxApplyBytes {
 		for _, e := range work[used].entries {
@@ -140,6 +154,7 @@ func (a *Applier) take() (install *kv.Import, entries []kv.Entry, config uint64,
 		bytes += raft.PayloadBytes(work[used].entries)
 		used++
 	}
+
 	a.mu.work = slices.Delete(work, 0, used)
 	a.mu.bytes -= bytes
 	a.entries = entries

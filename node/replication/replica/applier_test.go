@@ -12,21 +12,30 @@ import (
 func payloads(behind raft.Index, sizes ...int) applyWork {
 	var w applyWork
 	for i, n := range sizes {
-		w.entries = append(w.entries, raft.Entry{Index: behind + 1 + raft.Index(i), Term: 3, Kind: raft.EntryCommand, Payload: make([]byte, n)})
+		w.entries = append(w.entries, raft.Entry{
+			Index:   behind + 1 + raft.Index(i),
+			Term:    3,
+			Kind:    raft.EntryCommand,
+			Payload: make([]byte, n),
+		})
 	}
 	return w
 }
 
-// TestApplyBatchIsBounded: a turn takes at least one whole run of entries, and as many as fit. They then no longer count as
-// backlog.
+// TestApplyBatchIsBounded: a turn takes at least one whole run of entries, and as many as fit. They then no longer
+// count as backlog.
 func TestApplyBatchIsBounded(t *testing.T) {
 	var a Applier
 	half := maxApplyBytes/2 + 1
-	for i, w := range []applyWork{payloads(0, half, 1), payloads(2, half), payloads(3, 5), payloads(4, 2*maxApplyBytes), payloads(5, 1)} {
-		if a.queue(w); a.backlog() == 0 {
+	for i, w := range []applyWork{
+		payloads(0, half, 1), payloads(2, half), payloads(3, 5), payloads(4, 2*maxApplyBytes), payloads(5, 1),
+	} {
+		a.queue(w)
+		if a.backlog() == 0 {
 			t.Fatalf("nothing waits after run %d", i)
 		}
 	}
+
 	for i, want := range []struct {
 		first, last uint64
 		left        int
@@ -42,6 +51,7 @@ func TestApplyBatchIsBounded(t *testing.T) {
 			t.Fatalf("after turn %d %d bytes wait, want %d", i, got, want.left)
 		}
 	}
+
 	if _, entries, _, _ := a.take(); len(entries) != 0 || len(a.mu.work) != 0 {
 		t.Fatalf("%d entries out of nothing, %d runs kept", len(entries), len(a.mu.work))
 	}
@@ -59,6 +69,7 @@ func TestSnapshotIsAppliedInOrder(t *testing.T) {
 	a.queue(applyWork{install: image})
 	a.queue(payloads(9, 1))
 	var got []any
+
 	for range 4 {
 		install, entries, _, _ := a.take()
 		if install != nil {
@@ -67,13 +78,14 @@ func TestSnapshotIsAppliedInOrder(t *testing.T) {
 			got = append(got, len(entries))
 		}
 	}
+
 	if got[0] != 2 || got[1] != image || got[2] != 1 || got[3] != 0 {
 		t.Fatalf("turns %v, want two entries, the switch, one entry, nothing", got)
 	}
 }
 
-// TestEntriesForTheStore: the store receives every entry with its index and term, commands with their payload, and beside
-// them the newest membership of the turn.
+// TestEntriesForTheStore: the store receives every entry with its index and term, commands with their payload, and
+// beside them the newest membership of the turn.
 func TestEntriesForTheStore(t *testing.T) {
 	var a Applier
 	a.queue(applyWork{entries: []raft.Entry{
@@ -82,15 +94,18 @@ func TestEntriesForTheStore(t *testing.T) {
 		{Index: 6, Term: 2, Kind: raft.EntryCommand, Payload: []byte("c")},
 		{Index: 7, Term: 3, Kind: raft.EntryMembership, Payload: []byte("new")},
 	}})
+
 	_, entries, config, membership := a.take()
 	if len(entries) != 4 || config != 7 || string(membership) != "new" {
 		t.Fatalf("%d entries, membership %q of %d; want 4 and \"new\" of 7", len(entries), membership, config)
 	}
+
 	for i, e := range entries {
 		if e.Index != uint64(4+i) || (e.Command != nil) != (i == 2) {
 			t.Errorf("entry %d reaches the store as %+v", i, e)
 		}
 	}
+
 	if entries[3].Term != 3 || string(entries[2].Command) != "c" {
 		t.Errorf("the entries reach the store as %+v", entries)
 	}
@@ -104,41 +119,51 @@ func TestGCKeepsUpWithWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
+
 	a := Applier{store: store, proposals: newProposalTracker(1, 1, 1, 1)}
 	index := raft.Index(0)
+
 	entry := func(c kv.Command) raft.Entry {
 		index++
 		c.ID, c.Floor = kv.CommandID{Origin: 1, Boot: 1, Seq: uint64(index)}, uint64(index)-1
 		return raft.Entry{Index: index, Term: 1, Kind: raft.EntryCommand, Payload: c.AppendTo(nil)}
 	}
+
 	turn := func() {
 		var run applyWork
 		for n := range 8 {
 			var puts kv.Txn
 			for key := range 64 {
-				puts.Success = append(puts.Success, kv.Op{Put: &kv.PutRequest{Key: []byte{byte(n), byte(key)}, Value: make([]byte, 256)}})
+				puts.Success = append(puts.Success, kv.Op{
+					Put: &kv.PutRequest{Key: []byte{byte(n), byte(key)}, Value: make([]byte, 256)},
+				})
 			}
 			run.entries = append(run.entries, entry(kv.Command{Txn: puts}))
 		}
+
 		run.entries = append(run.entries, entry(kv.Command{Compact: &kv.Compaction{Revision: store.Revision()}}))
 		a.queue(run)
 		if _, err := a.Run(); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	const turns, events = 50, 50 * 8 * 64
 	for range turns {
 		turn()
 	}
+
 	if at := store.Compacted(); at < 8*(turns-2) {
 		t.Fatalf("compacted at %d of %d", at, store.Revision())
 	}
+
 	steps := 1
 	for more := true; more; steps++ {
 		if more, err = a.GC(); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if left := steps * gcIdleEvents; left > events/8 {
 		t.Errorf("of %d events some %d that were compacted had not been removed", events, left)
 	}

@@ -5,10 +5,10 @@ import "raftsman.dev/node/raft"
 // maxDelayedProposals is how many proposals the batcher holds back at most.
 const maxDelayedProposals = 512
 
-// proposalBatcher batches proposals on the leader. While the Writer writes a batch, the next batch cannot begin anyway: new
-// proposals wait for it, and then share one append to each peer, one fsync and one turn of every member. A batch that
-// follows another one before that is committed must also be at least as large as the entries in flight. So with many
-// clients few batches are in flight, and with few clients no proposal waits. No timer is involved: with nothing in
+// proposalBatcher batches proposals on the leader. While the Writer writes a batch, the next batch cannot begin anyway:
+// new proposals wait for it, and then share one append to each peer, one fsync and one turn of every member. A batch
+// that follows another one before that is committed must also be at least as large as the entries in flight. So with
+// many clients few batches are in flight, and with few clients no proposal waits. No timer is involved: with nothing in
 // flight a proposal passes at once. Where a disk or a quorum hangs, proposals pass with the next tick, or when there
 // are maxDelayedProposals of them.
 type proposalBatcher struct {
@@ -48,18 +48,22 @@ func (r *Replica) releaseProposals() {
 	g := &r.batcher
 	ticked := g.ticked
 	g.ticked = false
-	if g.count == 0 || !ticked && g.count < maxDelayedProposals && r.delaysProposals(g.count) {
+	if g.count == 0 || (!ticked && g.count < maxDelayedProposals && r.delaysProposals(g.count)) {
 		return
 	}
+
 	for _, m := range g.forwards {
 		r.receive(m)
 	}
+
 	r.propose(g.proposals)
-	g.forwards, g.proposals, g.count = Reuse(g.forwards), Reuse(g.proposals), 0
+	g.forwards = Reuse(g.forwards)
+	g.proposals = Reuse(g.proposals)
+	g.count = 0
 }
 
-// delaysProposals reports whether this member leads and should hold back the given number of waiting proposals: while the Writer
-// is writing a batch, and while there are more uncommitted entries than waiting proposals.
+// delaysProposals reports whether this member leads and should hold back the given number of waiting proposals: while
+// the Writer is writing a batch, and while there are more uncommitted entries than waiting proposals.
 func (r *Replica) delaysProposals(waiting int) bool {
 	b := r.core.BasicStatus()
 	return b.Role == raft.RoleLeader && (r.written < r.queued || uint64(b.Last-b.Commit) > uint64(waiting))

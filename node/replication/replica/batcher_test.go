@@ -16,13 +16,21 @@ func TestForwardedProposalsAreBatched(t *testing.T) {
 		}
 		return raft.Message{From: 2, Body: f}
 	}
-	r.Receive([]raft.Message{{From: 1, Body: raft.Heartbeat{}}, forward(7, 8), {From: 1, Body: raft.AppendReply{Match: 3}}, forward(9)})
+
+	r.Receive([]raft.Message{
+		{From: 1, Body: raft.Heartbeat{}},
+		forward(7, 8),
+		{From: 1, Body: raft.AppendReply{Match: 3}},
+		forward(9),
+	})
+
 	var refs []uint64
 	for _, m := range r.batcher.forwards {
 		for _, p := range m.Body.(raft.Forward).Proposals {
 			refs = append(refs, p.Ref)
 		}
 	}
+
 	if len(refs) != 3 || refs[0] != 7 || refs[1] != 8 || refs[2] != 9 || r.batcher.count != 3 {
 		t.Errorf("waiting are %v, counted %d; want 7 8 9", refs, r.batcher.count)
 	}

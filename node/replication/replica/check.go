@@ -8,8 +8,8 @@ import (
 )
 
 // CheckMessage returns an error if no member sends such a message. Every message must pass it before Replica.Receive: a
-// command in the log that does not decode would stop every member at every start. It needs no state, so that it can run on the
-// goroutine that reads the connection.
+// command in the log that does not decode would stop every member at every start. It needs no state, so that it can run
+// on the goroutine that reads the connection.
 func CheckMessage(m *raft.Message) error {
 	if err := m.Check(); err != nil {
 		return err
@@ -27,7 +27,8 @@ func CheckMessage(m *raft.Message) error {
 			}
 			// After a command with a later boot, the store would drop the commands of that origin as duplicates.
 			if c.ID.Origin != uint64(m.From) || c.ID.Boot != uint64(m.FromBoot) {
-				return fmt.Errorf("forwarded proposal is of another member or boot than its sender: %w", raft.ErrMalformed)
+				return fmt.Errorf("forwarded proposal is of another member or boot than its sender: %w",
+					raft.ErrMalformed)
 			}
 		}
 	case raft.ForwardRefused:

@@ -2,8 +2,8 @@ package replica
 
 import "raftsman.dev/node/raft"
 
-// ReportSpace passes the free space of this member's disk to the core. While it is low, the log keeps only a few applied
-// entries.
+// ReportSpace passes the free space of this member's disk to the core. While it is low, the log keeps only a few
+// applied entries.
 func (r *Replica) ReportSpace(s raft.Space) {
 	r.low = s.Low || s.Out
 	r.core.ReportSpace(s)

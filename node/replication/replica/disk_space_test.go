@@ -13,7 +13,9 @@ import (
 
 // remove proposes one delete at a member.
 func (h *host) remove(key string) (*Proposal, error) {
-	p, err := h.replica.Register(kv.Command{Txn: kv.Txn{Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: []byte(key)}}}}}, h.replica.Now())
+	p, err := h.replica.Register(kv.Command{
+		Txn: kv.Txn{Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: []byte(key)}}}},
+	}, h.replica.Now())
 	if err == nil {
 		h.replica.Propose([]*Proposal{p})
 		h.replica.Pump()
@@ -30,6 +32,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 	if other == l {
 		other = w.hosts[w.ids[1]]
 	}
+
 	p, err := l.put("k", "v")
 	l.must(err)
 	w.outcome(p)
@@ -40,6 +43,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 	if o := w.outcome(p); !errors.Is(o.Err, outcome.ErrNoSpace) || !errors.Is(o.Err, outcome.ErrUnknown) {
 		t.Errorf("a put that was sent on: %+v", o)
 	}
+
 	for _, id := range w.ids {
 		h := w.hosts[id]
 		w.until(fmt.Sprint("member ", id, " knows it"), func() bool { return h.replica.BasicStatus().Space.Low })
@@ -52,6 +56,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 			t.Errorf("a delete at member %d: %v", id, o.Err)
 		}
 	}
+
 	l.replica.ReportSpace(raft.Space{})
 	l.replica.Pump()
 	w.until("space everywhere", func() bool { return !other.replica.BasicStatus().Space.Low })
@@ -60,6 +65,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 	if o := w.outcome(p); o.Err != nil {
 		t.Errorf("a put once there is space: %v", o.Err)
 	}
+
 	w.checkEqual()
 }
 
@@ -71,9 +77,11 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 		h.must(err)
 		w.outcome(p)
 	}
+
 	if first := h.replica.BasicStatus().First; first != 1 {
 		t.Fatalf("the log was cut to %d before it was to be", first)
 	}
+
 	h.replica.ReportSpace(raft.Space{Low: true})
 	h.replica.Pump()
 	w.until("a cut", func() bool { return h.replica.BasicStatus().First > 200 })
@@ -92,15 +100,18 @@ func TestWriterRetriesAfterNoSpace(t *testing.T) {
 		if errors.Is(err, wal.ErrNoSpace) {
 			break
 		}
-		if h.must(err); i > 2000 {
+		h.must(err)
+		if i > 2000 {
 			t.Fatal("no write fails on a full disk")
 		}
 	}
+
 	more, err := h.put("k", "last word")
 	h.must(err)
 	if _, err := h.replica.Writer().Run(); !errors.Is(err, wal.ErrNoSpace) {
 		t.Errorf("a second try: %v", err)
 	}
+
 	h.log.SetSize(0)
 	h.writing = true
 	for _, p := range []*Proposal{last, more} {
@@ -108,6 +119,7 @@ func TestWriterRetriesAfterNoSpace(t *testing.T) {
 			t.Errorf("once there is space: %v", o.Err)
 		}
 	}
+
 	if got, _ := h.value("k"); got != "last word" {
 		t.Errorf("the store holds %q", got)
 	}

@@ -9,26 +9,32 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// deliverLate delivers a copy of a forwarded command to the leader, as a network may do after a long delay. The copy must be
-// appended to the log, or the test shows nothing, and must have no effect there.
+// deliverLate delivers a copy of a forwarded command to the leader, as a network may do after a long delay. The copy
+// must be appended to the log, or the test shows nothing, and must have no effect there.
 func (w *world) deliverLate(m raft.Message, to *host) {
 	w.t.Helper()
 	w.checkEqual()
 	last, revision := to.replica.BasicStatus().Last, to.store.Revision()
+
 	// The core drops messages of earlier boots and of the member itself. The window of command IDs does not rely on
 	// that, so the copy gets another sender.
 	from := w.hosts[to.id%3+1]
-	m.From, m.FromBoot, m.To, m.ToBoot = from.id, from.boot, to.id, to.boot
+	m.From = from.id
+	m.FromBoot = from.boot
+	m.To = to.id
+	m.ToBoot = to.boot
 	to.replica.Receive([]raft.Message{m})
 	to.replica.Pump()
 	if got := to.replica.BasicStatus().Last; got != last+1 {
 		w.t.Fatalf("member %d did not take the copy: its log ends at %d after %d", to.id, got, last)
 	}
+
 	w.checkEqual()
 	for _, id := range w.ids {
 		h := w.hosts[id]
 		if value, version := h.value("once"); value != "v" || version != 1 || h.store.Revision() != revision {
-			w.t.Fatalf("member %d has %q in version %d at revision %d, which was %d", id, value, version, h.store.Revision(), revision)
+			w.t.Fatalf("member %d has %q in version %d at revision %d, which was %d",
+				id, value, version, h.store.Revision(), revision)
 		}
 	}
 }
@@ -61,7 +67,10 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 		origin := w.hosts[first.id%3+1]
 		p, err := origin.put("once", "v")
 		origin.must(err)
-		at := slices.IndexFunc(w.inflight, func(m raft.Message) bool { _, ok := m.Body.(raft.Forward); return ok && m.From == origin.id })
+		at := slices.IndexFunc(w.inflight, func(m raft.Message) bool {
+			_, ok := m.Body.(raft.Forward)
+			return ok && m.From == origin.id
+		})
 		if at < 0 {
 			t.Fatalf("seed %d: nothing was forwarded", seed)
 		}
@@ -103,10 +112,19 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 func TestWindowLimitsProposals(t *testing.T) {
 	w := newWorld(t, 1, Tuning{})
 	h := w.add(1)
-	cfg := Config{Core: h.replica.coreCfg, Log: h.wal, Store: h.store, Env: h, Tuning: Tuning{MaxProposals: kv.MaxInFlight + 1}}
+
+	cfg := Config{
+		Core:   h.replica.coreCfg,
+		Log:    h.wal,
+		Store:  h.store,
+		Env:    h,
+		Tuning: Tuning{MaxProposals: kv.MaxInFlight + 1},
+	}
+
 	if _, err := New(cfg); err == nil {
 		t.Fatal("it starts")
 	}
+
 	cfg.Tuning.MaxProposals--
 	if _, err := New(cfg); err != nil {
 		t.Fatal(err)

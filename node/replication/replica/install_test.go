@@ -7,34 +7,47 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestBatchesWaitForInstall: while the store switches to a snapshot, the log receives no batches, and replies that depend
-// on them are not sent. Afterwards both continue, complete and in order.
+// TestBatchesWaitForInstall: while the store switches to a snapshot, the log receives no batches, and replies that
+// depend on them are not sent. Afterwards both continue, complete and in order.
 func TestBatchesWaitForInstall(t *testing.T) {
 	w, h := singleMember(t, 22, Tuning{})
 	r := h.replica
 	w.until("the log has nothing to do", func() bool { return r.queued == r.written })
 	done := make(chan error, 1)
-	r.received = &receivedSnapshot{start: raft.LogStart{Position: raft.Position{Index: 100, Term: 5}}, done: done, switching: true}
+
+	r.received = &receivedSnapshot{
+		start:     raft.LogStart{Position: raft.Position{Index: 100, Term: 5}},
+		done:      done,
+		switching: true,
+	}
+
 	for i, to := range []raft.MemberID{2, 3, 4} {
 		seq := r.queued + uint64(i) + 1
-		r.write(raft.Batch{Seq: seq, Hard: &raft.HardState{Term: raft.Term(seq)}}, []raft.Message{{To: to, Body: raft.VoteReply{Granted: true}}})
+		r.write(raft.Batch{Seq: seq, Hard: &raft.HardState{Term: raft.Term(seq)}}, []raft.Message{
+			{To: to, Body: raft.VoteReply{Granted: true}},
+		})
 	}
+
 	if n := len(r.writer.mu.batches) + len(r.writer.mu.delayed); n != 0 {
 		t.Errorf("%d batches and answers do not wait for the switch", n)
 	}
+
 	first := r.queued + 1
 	r.installed()
 	var seqs []uint64
 	for _, b := range r.writer.mu.batches {
 		seqs = append(seqs, b.Seq)
 	}
+
 	if want := []uint64{first, first + 1, first + 2}; !slices.Equal(seqs, want) {
 		t.Errorf("the log is given batches %v, want %v", seqs, want)
 	}
+
 	var to []raft.MemberID
 	for _, m := range r.writer.mu.delayed {
 		to = append(to, m.To)
 	}
+
 	if want := []raft.MemberID{2, 3, 4}; !slices.Equal(to, want) {
 		t.Errorf("answers to %v wait for the log, want %v", to, want)
 	}
@@ -43,8 +56,8 @@ func TestBatchesWaitForInstall(t *testing.T) {
 	}
 }
 
-// TestRestartedLogKeepsVote: a log that restarts at the store's position keeps a vote in the term of that position. Otherwise
-// the member could vote twice in it.
+// TestRestartedLogKeepsVote: a log that restarts at the store's position keeps a vote in the term of that position.
+// Otherwise the member could vote twice in it.
 func TestRestartedLogKeepsVote(t *testing.T) {
 	w, h := singleMember(t, 23, Tuning{})
 	w.until("an entry is applied", func() bool { return h.store.Applied().Index > 0 })
@@ -52,20 +65,25 @@ func TestRestartedLogKeepsVote(t *testing.T) {
 	voted := raft.HardState{Term: raft.Term(at.Term), Vote: 7}
 	restored, err := reconcile(w.add(9).wal, raft.Restored{Hard: voted}, at)
 	if err != nil || restored.Hard != voted || uint64(restored.LogStart.Position.Index) != at.Index {
-		t.Fatalf("log from %v with %+v (%v), want index %d and %+v", restored.LogStart.Position, restored.Hard, err, at.Index, voted)
+		t.Fatalf("log from %v with %+v (%v), want index %d and %+v",
+			restored.LogStart.Position, restored.Hard, err, at.Index, voted)
 	}
 }
 
-// TestCompactionWaitsForQueuedBatches: after a snapshot, the log is compacted only when the entries before it are written.
+// TestCompactionWaitsForQueuedBatches: after a snapshot, the log is compacted only when the entries before it are
+// written.
 func TestCompactionWaitsForQueuedBatches(t *testing.T) {
 	_, h := singleMember(t, 24, Tuning{})
 	r := h.replica
 	r.pendingCompaction = &pendingCompaction{after: r.written + 1}
-	if r.startPendingCompaction(); len(h.compactions) != 0 {
+	r.startPendingCompaction()
+	if len(h.compactions) != 0 {
 		t.Fatal("the log is compacted while a batch is queued")
 	}
+
 	r.written++
-	if r.startPendingCompaction(); len(h.compactions) != 1 {
+	r.startPendingCompaction()
+	if len(h.compactions) != 1 {
 		t.Fatal("the log is not compacted after the batch is written")
 	}
 }

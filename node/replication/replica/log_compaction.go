@@ -15,10 +15,13 @@ func (r *Replica) maybeCompactLog() {
 	if r.low {
 		keep = min(keep, keepWhenSpaceLow)
 	}
+
 	first := r.core.BasicStatus().First
-	if r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired || r.applied < first+2*keep || r.applied < r.lastCompactionAttempt+keep/4 {
+	if r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired ||
+		r.applied < first+2*keep || r.applied < r.lastCompactionAttempt+keep/4 {
 		return
 	}
+
 	r.lastCompactionAttempt = r.applied
 	at := r.applied - keep
 	if floor := r.compactionLimit(); floor < at && r.log.Stats().Segments <= r.tuning.KeepSegments {
@@ -27,10 +30,12 @@ func (r *Replica) maybeCompactLog() {
 	if at < first {
 		return
 	}
+
 	start, ok := r.core.LogStartAt(at)
 	if !ok {
 		return
 	}
+
 	r.compacting = true
 	r.env.CompactLog(start)
 }
@@ -42,7 +47,8 @@ type snapshotPeer struct {
 	untilTick uint64     // tick at which the log is no longer kept for the peer, if no stream is in progress
 }
 
-// trackSnapshot records that a snapshot is about to be sent. A second stream may continue the first, with the same old state.
+// trackSnapshot records that a snapshot is about to be sent. A second stream may continue the first, with the same old
+// state.
 func (r *Replica) trackSnapshot(to raft.MemberID) {
 	a := r.snapshotPeers[to]
 	if a == nil {
@@ -64,9 +70,9 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 	r.core.SnapshotSent(to, at, ok)
 }
 
-// compactionLimit returns the highest index up to which no follower needs the log. A peer that receives a snapshot needs the
-// entries after it: while the stream is in progress, while it may be resumed after a break, and until the peer has
-// acknowledged the snapshot.
+// compactionLimit returns the highest index up to which no follower needs the log. A peer that receives a snapshot
+// needs the entries after it: while the stream is in progress, while it may be resumed after a break, and until the
+// peer has acknowledged the snapshot.
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
 	for _, p := range r.core.Status().Progress {
@@ -79,6 +85,7 @@ func (r *Replica) compactionLimit() raft.Index {
 			lowest = min(lowest, p.Match)
 		}
 	}
+
 	for to, a := range r.snapshotPeers {
 		if a.streams == 0 && r.now >= a.untilTick {
 			delete(r.snapshotPeers, to)
@@ -86,11 +93,12 @@ func (r *Replica) compactionLimit() raft.Index {
 		}
 		lowest = min(lowest, a.from)
 	}
+
 	return lowest
 }
 
-// LogCompacted reports the result of Env.CompactLog: the log now begins after start, or err says why it could not be compacted.
-// ErrNotDurable is not a failure: the log is compacted later, when more entries have been applied.
+// LogCompacted reports the result of Env.CompactLog: the log now begins after start, or err says why it could not be
+// compacted. ErrNotDurable is not a failure: the log is compacted later, when more entries have been applied.
 func (r *Replica) LogCompacted(start raft.LogStart, err error) error {
 	r.compacting = false
 	defer r.startPendingCompaction()

@@ -16,12 +16,14 @@ func singleMember(t *testing.T, seed uint64, tuning Tuning) (*world, *host) {
 	h := w.add(1)
 	h.must(h.replica.Bootstrap(raft.Member{ID: 1, Name: "m1"}))
 	h.replica.Pump()
-	w.until("a first member that leads and has applied its first entry", func() bool { return w.leader() != nil && h.replica.applier.backlog() == 0 })
+	w.until("a first member that leads and has applied its first entry", func() bool {
+		return w.leader() != nil && h.replica.applier.backlog() == 0
+	})
 	return w, h
 }
 
-// putWithoutTicks writes one value at a member and waits for the answer. Messages are delivered and disks work, but no tick
-// passes.
+// putWithoutTicks writes one value at a member and waits for the answer. Messages are delivered and disks work, but no
+// tick passes.
 func (w *world) putWithoutTicks(h *host, key string) {
 	w.t.Helper()
 	p, err := h.put(key, "v")
@@ -42,6 +44,7 @@ func (w *world) putWithoutTicks(h *host, key string) {
 			w.hosts[id].step()
 		}
 	}
+
 	w.t.Fatalf("%s is not answered", key)
 }
 
@@ -57,10 +60,11 @@ func TestLogIsCompacted(t *testing.T) {
 		if b.First != first {
 			cuts, first = cuts+1, b.First
 		}
-		if kept := int(l.replica.Applied()) - int(b.First) + 1; kept > 2*keep+keep/2 || cuts > 0 && kept < keep {
+		if kept := int(l.replica.Applied()) - int(b.First) + 1; kept > 2*keep+keep/2 || (cuts > 0 && kept < keep) {
 			t.Fatalf("%d applied entries are kept after write %d, want %d to %d and a little", kept, i, keep, 2*keep)
 		}
 	}
+
 	if cuts < 100/(keep+keep/2)-2 {
 		t.Errorf("%d cuts in 100 writes", cuts)
 	}
@@ -72,23 +76,28 @@ func TestLogIsKeptForLaggingFollower(t *testing.T) {
 	w := newCluster(t, 22, 3, Tuning{KeepEntries: keep})
 	l := w.leader()
 	var lagging *host
+
 	for _, id := range w.ids {
 		if id != l.id {
 			lagging = w.hosts[id]
 		}
 	}
+
 	w.partitioned[lagging.id] = true
 	last := lagging.replica.BasicStatus().Last
 	l.replica.tuning.KeepSegments = 3
 	for i := 0; l.wal.Stats().Segments <= 3; i++ {
 		if first := l.replica.BasicStatus().First; first > last+1 {
-			t.Fatalf("the log begins at %d after write %d, and the log of a reachable follower ends at %d", first, i, last)
+			t.Fatalf("the log begins at %d after write %d, and the log of a reachable follower ends at %d",
+				first, i, last)
 		}
 		w.putWithoutTicks(l, fmt.Sprint("k", i%50))
 	}
+
 	for i := range 3 * keep {
 		w.putWithoutTicks(l, fmt.Sprint("more", i))
 	}
+
 	if first := l.replica.BasicStatus().First; first <= last+1 {
 		t.Fatalf("the log still begins at %d, for a follower %d entries behind", first, l.replica.Applied()-last)
 	}
@@ -100,12 +109,14 @@ func TestFailedCompaction(t *testing.T) {
 	_, l := singleMember(t, 23, Tuning{KeepEntries: 8})
 	start := raft.LogStart{Position: raft.Position{Index: 1, Term: 1}}
 	l.replica.compacting = true
-	if err := l.replica.LogCompacted(start, fmt.Errorf("later: %w", ErrNotDurable)); err != nil || l.replica.compacting {
+	err := l.replica.LogCompacted(start, fmt.Errorf("later: %w", ErrNotDurable))
+	if err != nil || l.replica.compacting {
 		t.Fatalf("%v, cutting %v; want to go on", err, l.replica.compacting)
 	}
 	if first := l.replica.BasicStatus().First; first != 1 {
 		t.Fatalf("the core takes the log to begin at %d, and nothing was cut", first)
 	}
+
 	broken := errors.New("broken")
 	if err := l.replica.LogCompacted(start, broken); !errors.Is(err, broken) {
 		t.Fatalf("error %v, want %v", err, broken)
@@ -116,13 +127,35 @@ func TestFailedCompaction(t *testing.T) {
 func TestTuningDefaults(t *testing.T) {
 	var got Tuning
 	got.Default()
-	want := Tuning{RequestTicks: 70, RetryTicks: 20, MaxProposals: 8192, MaxProposalBytes: 64 << 20, MaxApplyBacklogBytes: 64 << 20, KeepEntries: 10_000, KeepSegments: 32, SnapshotTicks: 3000}
+
+	want := Tuning{
+		RequestTicks:         70,
+		RetryTicks:           20,
+		MaxProposals:         8192,
+		MaxProposalBytes:     64 << 20,
+		MaxApplyBacklogBytes: 64 << 20,
+		KeepEntries:          10_000,
+		KeepSegments:         32,
+		SnapshotTicks:        3000,
+	}
 	if got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
-	given := Tuning{RequestTicks: 1, RetryTicks: 2, MaxProposals: 3, MaxProposalBytes: 4, MaxApplyBacklogBytes: 5, KeepEntries: 6, KeepSegments: 7, SnapshotTicks: 8}
+
+	given := Tuning{
+		RequestTicks:         1,
+		RetryTicks:           2,
+		MaxProposals:         3,
+		MaxProposalBytes:     4,
+		MaxApplyBacklogBytes: 5,
+		KeepEntries:          6,
+		KeepSegments:         7,
+		SnapshotTicks:        8,
+	}
+
 	kept := given
-	if kept.Default(); kept != given {
+	kept.Default()
+	if kept != given {
 		t.Errorf("%+v became %+v", given, kept)
 	}
 }
@@ -136,6 +169,7 @@ func TestBusyLeader(t *testing.T) {
 	for l.writing {
 		l.write()
 	}
+
 	l.wantBusy(1, false, "with nothing to do")
 	for _, key := range []string{"b", "c"} {
 		l.replica.batcher.ticked = true // so that no proposal waits at the batcher
@@ -143,6 +177,7 @@ func TestBusyLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	l.wantBusy(9, true, "with a batch at its writer")
 	for _, id := range w.ids {
 		if h := w.hosts[id]; h != l {
@@ -150,6 +185,7 @@ func TestBusyLeader(t *testing.T) {
 			h.wantBusy(1, false, "as a follower")
 		}
 	}
+
 	l.write()
 	l.wantBusy(1, true, "for one while two are to be committed")
 	l.wantBusy(2, false, "for two while two are to be committed")
@@ -178,13 +214,14 @@ func TestBacklogRefuses(t *testing.T) {
 	if o := outcomeOf(over); o == nil || !errors.Is(o.Err, outcome.ErrBusy) || l.replica.BasicStatus().Last != last {
 		t.Fatalf("outcome %+v with 11 bytes to apply of 10, log up to %d", o, l.replica.BasicStatus().Last)
 	}
+
 	if o := outcomeOf(atBound); o != nil {
 		t.Fatalf("outcome %+v with 10 bytes to apply of 10", o)
 	}
 }
 
-// TestWhenCompactionStarts: no compaction starts during another one or during a switch to a snapshot. Not every applied entry leads
-// to a new attempt.
+// TestWhenCompactionStarts: no compaction starts during another one or during a switch to a snapshot. Not every applied
+// entry leads to a new attempt.
 func TestWhenCompactionStarts(t *testing.T) {
 	const keep = 8
 	for name, c := range map[string]struct {
@@ -204,6 +241,7 @@ func TestWhenCompactionStarts(t *testing.T) {
 		for i := range 3 * keep {
 			w.putWithoutTicks(l, fmt.Sprint("k", i))
 		}
+
 		r := l.replica
 		r.tuning.KeepEntries = keep
 		c.hold(r)
@@ -211,8 +249,10 @@ func TestWhenCompactionStarts(t *testing.T) {
 		if len(l.compactions) != c.cuts {
 			t.Errorf("%s: %d cuts, want %d", name, len(l.compactions), c.cuts)
 		}
-		if c.cuts == 1 && (l.compactions[0].Position.Index != r.applied-keep || !r.compacting || r.lastCompactionAttempt != r.applied) {
-			t.Errorf("%s: cut at %v of %d applied, cutting %v", name, l.compactions[0].Position, r.applied, r.compacting)
+		if c.cuts == 1 && (l.compactions[0].Position.Index != r.applied-keep || !r.compacting ||
+			r.lastCompactionAttempt != r.applied) {
+			t.Errorf("%s: cut at %v of %d applied, cutting %v",
+				name, l.compactions[0].Position, r.applied, r.compacting)
 		}
 	}
 }
@@ -232,20 +272,25 @@ func TestAnswersMatchRequests(t *testing.T) {
 	if ref != firstReadRef || change != firstChangeRef {
 		t.Fatalf("refs %d and %d", ref, change)
 	}
+
 	r.answer(nil, []raft.Refused{{Ref: ref, Reason: raft.RefusedBusy}})
 	if len(r.reads.refused) != 1 || r.reads.refused[0] != b {
 		t.Fatal("the first read is not refused")
 	}
+
 	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
 	var refused *RefusedError
 	if o := <-done; !errors.As(o.Err, &refused) || refused.Reason != raft.RefusedExists {
 		t.Fatalf("the outcome of the first change is %+v", o)
 	}
-	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}}) // a second time: the request is no longer there
+
+	// A second time: the request is no longer there.
+	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
 	r.answer(nil, []raft.Refused{{Ref: p.seq, Reason: raft.RefusedBusy}})
 	if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrBusy) {
 		t.Fatalf("the outcome of the proposal is %+v", o)
 	}
+
 	again := r.registerChange(done)
 	r.answer([]raft.Accepted{{Ref: again, At: raft.Position{Index: 9, Term: 2}}}, nil)
 	if o := <-done; o.Err != nil || o.At.Index != 9 {
@@ -262,8 +307,10 @@ func TestNewTermRepeatsRequests(t *testing.T) {
 		if h == w.leader() {
 			continue
 		}
+
 		_, err := h.put("k", "v")
 		h.must(err)
+
 		forwards := func() int {
 			n := 0
 			for _, m := range w.inflight {
@@ -273,19 +320,23 @@ func TestNewTermRepeatsRequests(t *testing.T) {
 			}
 			return n
 		}
+
 		pumpTwice := func() int {
 			h.replica.Pump() // detects the change
 			h.replica.Pump() // sends the request
 			return forwards()
 		}
+
 		before := forwards()
 		if pumpTwice() != before {
 			t.Fatal("proposed again without need")
 		}
+
 		h.replica.seen.Term--
 		if pumpTwice() != before+1 {
 			t.Fatal("not proposed again in another term of the leader")
 		}
+
 		h.replica.seen.Leader++
 		if pumpTwice() != before+2 {
 			t.Fatal("not proposed again to another leader")
@@ -303,12 +354,14 @@ func TestEventsMatchStatus(t *testing.T) {
 		if !h.up() {
 			continue
 		}
+
 		var last raft.RoleChanged
 		for _, e := range h.events {
 			if x, ok := e.(raft.RoleChanged); ok {
 				last = x
 			}
 		}
+
 		if b := h.replica.BasicStatus(); last.Role != b.Role || last.Term != b.Term {
 			t.Errorf("member %d is %v in term %d, the last event says %v", id, b.Role, b.Term, last)
 		}

@@ -13,6 +13,7 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10, KeepSegments: 1000, SnapshotTicks: 1 << 40})
 	l := w.leader()
 	writes := 0
+
 	write := func(n int) {
 		for range n {
 			writes++
@@ -21,6 +22,7 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 			w.outcome(p)
 		}
 	}
+
 	first := func() raft.Index { return l.replica.BasicStatus().First }
 	write(50)
 	from := l.replica.Applied()
@@ -29,6 +31,7 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	if first() > from+1 {
 		t.Fatalf("on its way: the log begins at %d, the snapshot goes to %d", first(), from)
 	}
+
 	l.replica.SnapshotSent(7, raft.Position{}, false)
 	l.replica.trackSnapshot(7) // the stream is resumed with the same state
 	l.replica.SnapshotSent(7, raft.Position{}, false)
@@ -36,11 +39,13 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	if first() > from+1 {
 		t.Fatalf("cut: the log begins at %d, the snapshot goes to %d", first(), from)
 	}
+
 	l.replica.snapshotPeers[7].untilTick = l.replica.Now()
 	write(50)
 	if first() <= from+1 || len(l.replica.snapshotPeers) != 0 {
 		t.Fatalf("given up: the log still begins at %d, %d peers are awaited", first(), len(l.replica.snapshotPeers))
 	}
+
 	from = l.replica.Applied()
 	l.replica.trackSnapshot(8)
 	l.replica.SnapshotSent(8, raft.Position{Index: from, Term: 1}, true)
@@ -48,6 +53,7 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	if first() > from+1 {
 		t.Fatalf("arrived: the log begins at %d, the snapshot goes to %d", first(), from)
 	}
+
 	l.replica.tuning.KeepSegments = 1
 	write(600)
 	if first() <= from+1 {

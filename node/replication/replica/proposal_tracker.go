@@ -35,8 +35,8 @@ func (p *Proposal) LimitAnswer(bytes int) { p.maxAnswerBytes = bytes }
 // Abandon reports that the client no longer waits for the answer, so that none is created.
 func (p *Proposal) Abandon() { p.abandoned.Store(true) }
 
-// proposalTracker holds the proposals that have no outcome yet. It is shared by the owner, the applier and the goroutines of
-// clients. There is no IO under its lock.
+// proposalTracker holds the proposals that have no outcome yet. It is shared by the owner, the applier and the
+// goroutines of clients. There is no IO under its lock.
 type proposalTracker struct {
 	mu struct {
 		sync.Mutex
@@ -65,14 +65,18 @@ func (w *proposalTracker) register(cmd kv.Command, deadline uint64) (*Proposal, 
 	if err := cmd.Check(); err != nil {
 		return nil, err
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	switch {
 	case w.mu.stopped:
 		return nil, outcome.ErrStopped
 	case w.mu.next-w.mu.low >= uint64(w.maxCount) || w.mu.bytes >= w.maxBytes:
-		return nil, fmt.Errorf("%d proposals of %d bytes are waiting on this member: %w", len(w.mu.pending), w.mu.bytes, outcome.ErrBusy)
+		return nil, fmt.Errorf("%d proposals of %d bytes are waiting on this member: %w",
+			len(w.mu.pending), w.mu.bytes, outcome.ErrBusy)
 	}
+
 	p := &Proposal{seq: w.mu.next, grows: cmd.Grows(), done: make(chan Outcome, 1), deadlineTick: deadline}
 	cmd.ID = kv.CommandID{Origin: uint64(w.origin), Boot: uint64(w.boot), Seq: p.seq}
 	cmd.Floor = w.mu.low
@@ -125,11 +129,12 @@ func (w *proposalTracker) finishLocked(p *Proposal, o Outcome) {
 	p.done <- o
 }
 
-// recordAttempt records one more attempt for each proposal, and returns the proposals that are to be sent. It skips those that
-// have an outcome, since their clients may have got an error which means that the command has no effect.
+// recordAttempt records one more attempt for each proposal, and returns the proposals that are to be sent. It skips
+// those that have an outcome, since their clients may have got an error which means that the command has no effect.
 func (w *proposalTracker) recordAttempt(ps []*Proposal, retryAt uint64) []*Proposal {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	waiting := make([]*Proposal, 0, len(ps))
 	for _, p := range ps {
 		if w.mu.pending[p.seq] == nil {
@@ -139,12 +144,13 @@ func (w *proposalTracker) recordAttempt(ps []*Proposal, retryAt uint64) []*Propo
 		p.retryTick = retryAt
 		waiting = append(waiting, p)
 	}
+
 	return waiting
 }
 
-// refusedByLeader makes a proposal that another member has refused wait for the next tick. The refusal is about one copy of
-// the proposal. Another copy may have been accepted, so the outcome stays unknown. If the reason is a lack of space and
-// no other copy was sent, the proposal fails at once, and the client decides about a retry.
+// refusedByLeader makes a proposal that another member has refused wait for the next tick. The refusal is about one
+// copy of the proposal. Another copy may have been accepted, so the outcome stays unknown. If the reason is a lack of
+// space and no other copy was sent, the proposal fails at once, and the client decides about a retry.
 func (w *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -162,10 +168,12 @@ func (w *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now u
 func (w *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	p := w.mu.pending[seq]
 	if p == nil || p.attempts == 0 {
 		return
 	}
+
 	p.attempts--
 	switch {
 	case p.attempts == 0 && reason == raft.RefusedBusy:
@@ -182,6 +190,7 @@ func (w *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 func (w *proposalTracker) due(now uint64, all bool) []*Proposal {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	var again []*Proposal
 	for seq := w.mu.low; seq < w.mu.next && len(w.mu.pending) > 0; seq++ {
 		p := w.mu.pending[seq]
@@ -195,6 +204,7 @@ func (w *proposalTracker) due(now uint64, all bool) []*Proposal {
 			again = append(again, p)
 		}
 	}
+
 	return again
 }
 

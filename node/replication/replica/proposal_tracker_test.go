@@ -48,6 +48,7 @@ func due(w *proposalTracker, now uint64, all bool) []uint64 {
 func TestSequencesAndFloors(t *testing.T) {
 	w := newProposalTracker(7, 3, 10, 1<<20)
 	var ps []*Proposal
+
 	floor := func(p *Proposal) uint64 {
 		t.Helper()
 		c, err := kv.DecodeCommand(p.payload)
@@ -56,12 +57,14 @@ func TestSequencesAndFloors(t *testing.T) {
 		}
 		return c.Floor
 	}
+
 	for i := range 3 {
 		ps = append(ps, mustRegister(t, w, 100))
 		if got := floor(ps[i]); ps[i].seq != uint64(i+1) || got != 1 {
 			t.Fatalf("command %d has sequence %d and floor %d", i, ps[i].seq, got)
 		}
 	}
+
 	answer := func(seq uint64) {
 		w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: seq}, kv.Result{Revision: kv.Revision(seq)})
 	}
@@ -69,16 +72,19 @@ func TestSequencesAndFloors(t *testing.T) {
 	if p := mustRegister(t, w, 100); floor(p) != 1 {
 		t.Fatalf("floor %d while 1 waits", floor(p))
 	}
+
 	answer(1)
 	if p := mustRegister(t, w, 100); floor(p) != 3 {
 		t.Fatalf("floor %d after 1 and 2, want 3", floor(p))
 	}
+
 	answer(2) // a second time
 	for _, p := range ps[:2] {
 		if o := outcomeOf(p); o == nil || o.Err != nil || o.Result.Revision != kv.Revision(p.seq) {
 			t.Fatalf("the outcome of sequence %d is %+v", p.seq, o)
 		}
 	}
+
 	if w.count() != 3 || outcomeOf(ps[2]) != nil {
 		t.Fatalf("%d wait, want 3", w.count())
 	}
@@ -139,6 +145,7 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	for range 6 {
 		ps = append(ps, mustRegister(t, w, 50))
 	}
+
 	w.recordAttempt(ps[1:], 20)
 	w.recordAttempt(ps[5:], 20) // a second attempt
 	if got := due(w, 19, false); len(got) != 0 {
@@ -150,6 +157,7 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	if got := due(w, 5, true); !slices.Equal(got, []uint64{2, 3, 4, 5, 6}) {
 		t.Fatalf("%v are tried again with a new leader; 1 was never tried", got)
 	}
+
 	w.refused(3, raft.RefusedNoLeader, 30) // refused by this member's own core: that attempt is over
 	w.refused(4, raft.RefusedBusy, 30)
 	w.refused(6, raft.RefusedBusy, 30) // one of two attempts
@@ -160,6 +168,7 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	if o := outcomeOf(ps[3]); o == nil || !errors.Is(o.Err, outcome.ErrBusy) {
 		t.Fatalf("busy and never taken: %+v", o)
 	}
+
 	if got := due(w, 31, false); !slices.Equal(got, []uint64{2, 3, 6}) {
 		t.Fatalf("%v are tried again at 31", got)
 	}
@@ -172,7 +181,10 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	if got := due(w, 50, false); len(got) != 0 || w.count() != 0 {
 		t.Fatalf("%v tried again, %d wait at the deadline", got, w.count())
 	}
-	for i, want := range []error{outcome.ErrNoLeader, outcome.ErrUnknown, outcome.ErrNoLeader, nil, outcome.ErrUnknown, outcome.ErrUnknown} {
+
+	for i, want := range []error{
+		outcome.ErrNoLeader, outcome.ErrUnknown, outcome.ErrNoLeader, nil, outcome.ErrUnknown, outcome.ErrUnknown,
+	} {
 		if o := outcomeOf(ps[i]); want != nil && (o == nil || !errors.Is(o.Err, want)) {
 			t.Errorf("the outcome of proposal %d is %+v, want %v", i+1, o, want)
 		}
@@ -182,14 +194,18 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 // TestStopAnswersAllProposals: stop answers each waiting proposal once, and no new ones are accepted.
 func TestStopAnswersAllProposals(t *testing.T) {
 	w := newProposalTracker(7, 3, 100, 1<<20)
-	a, b, c := mustRegister(t, w, 50), mustRegister(t, w, 50), mustRegister(t, w, 50)
+	a := mustRegister(t, w, 50)
+	b := mustRegister(t, w, 50)
+	c := mustRegister(t, w, 50)
 	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
 	w.stop()
+
 	for _, p := range []*Proposal{a, c} {
 		if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrStopped) {
 			t.Errorf("the outcome of proposal %d is %+v", p.seq, o)
 		}
 	}
+
 	if o := outcomeOf(b); o == nil || o.Err != nil {
 		t.Errorf("the outcome of the answered one is %+v", o)
 	}

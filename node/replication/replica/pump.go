@@ -22,6 +22,7 @@ func (r *Replica) Pump() {
 		if ref, ok := r.reads.begin(r.now); ok {
 			r.core.Read(ref)
 		}
+
 		out := r.core.Take()
 		r.send(out.Messages)
 		r.install(out.Install)
@@ -82,9 +83,10 @@ func (r *Replica) installed() {
 	for _, h := range snapshot.held {
 		r.queue(h.batch, h.delayed)
 	}
+
 	if snapshot.keepLog {
-		// The state at start is durable. If power fails before the log is compacted, the log has more entries than the store needs
-		// at the next start, which is valid.
+		// The state at start is durable. If power fails before the log is compacted, the log has more entries than the
+		// store needs at the next start, which is valid.
 		r.pendingCompaction = &pendingCompaction{start: snapshot.start, after: r.queued}
 		r.startPendingCompaction()
 	}
@@ -190,5 +192,6 @@ func (r *Replica) observe() {
 
 // hasMoreWork reports whether the core may have more work at once.
 func (r *Replica) hasMoreWork(out raft.Output) bool {
-	return !out.Persist.Empty() || len(out.Messages) > 0 || len(out.Commit) > 0 || len(out.Reads) > 0 || len(out.Refused) > 0
+	return !out.Persist.Empty() || len(out.Messages) > 0 || len(out.Commit) > 0 || len(out.Reads) > 0 ||
+		len(out.Refused) > 0
 }

@@ -40,11 +40,13 @@ func TestRoundsOfReads(t *testing.T) {
 	if _, ok := r.begin(1); ok {
 		t.Fatal("a round begins without barriers")
 	}
+
 	a, b := addBarrier(&r, 100), addBarrier(&r, 100)
 	first, ok := r.begin(1)
 	if !ok || first < firstReadRef || first >= firstChangeRef {
 		t.Fatalf("round %d, %v", first, ok)
 	}
+
 	seen := map[uint64]bool{first: true}
 	for range maxRounds - 1 {
 		addBarrier(&r, 100)
@@ -54,10 +56,12 @@ func TestRoundsOfReads(t *testing.T) {
 		}
 		seen[ref] = true
 	}
+
 	delayed := addBarrier(&r, 100)
 	if _, ok := r.begin(1); ok {
 		t.Fatalf("more than %d rounds are out", maxRounds)
 	}
+
 	r.grant(raft.ReadGrant{Ref: first, Index: 5}, 4)
 	wantAnswer(t, "the store is one short", a, false, nil)
 	r.serve(4)
@@ -70,6 +74,7 @@ func TestRoundsOfReads(t *testing.T) {
 	} else {
 		r.grant(raft.ReadGrant{Ref: ref, Index: 5}, 5)
 	}
+
 	wantAnswer(t, "granted at what the store holds", delayed, true, nil)
 	r.grant(raft.ReadGrant{Ref: first, Index: 1}, 5) // a second time: no barrier waits for it
 	if len(r.granted) != 0 || len(r.rounds) != maxRounds-1 {
@@ -89,19 +94,23 @@ func TestReadsAreRetried(t *testing.T) {
 	if _, ok := r.begin(10); ok || len(r.rounds) != 1 {
 		t.Fatal("a refused round is asked again at once")
 	}
+
 	r.tick(11, 20)
 	again, ok := r.begin(11)
 	if !ok || again == first || again == second {
 		t.Fatalf("asked again as %d (%v), the rounds before were %d and %d", again, ok, first, second)
 	}
+
 	r.tick(29, 20)
 	if len(r.rounds) != 2 {
 		t.Fatal("a round is given up before its time")
 	}
+
 	r.tick(30, 20)
 	if _, still := r.rounds[second]; still || len(r.waiting) != 1 {
 		t.Fatalf("round %d of 10 is still out at 30, %d barriers are fresh", second, len(r.waiting))
 	}
+
 	r.grant(raft.ReadGrant{Ref: second, Index: 1}, 1) // an answer that comes too late
 	wantAnswer(t, "an answer to a round that was given up", silent, false, nil)
 	r.grant(raft.ReadGrant{Ref: again, Index: 9}, 1)
@@ -134,7 +143,9 @@ func TestLateGrantServesNoNewerRead(t *testing.T) {
 // TestStoppedReads: all barriers are answered, in every state.
 func TestStoppedReads(t *testing.T) {
 	r := newReadRounds()
-	out, refused, granted := addBarrier(&r, 50), (*Barrier)(nil), (*Barrier)(nil)
+	out := addBarrier(&r, 50)
+	refused := (*Barrier)(nil)
+	granted := (*Barrier)(nil)
 	r.begin(1)
 	refused = addBarrier(&r, 50)
 	ref, _ := r.begin(1)
@@ -159,6 +170,7 @@ func TestAnsweredRoundStartsNext(t *testing.T) {
 	if f == lead {
 		f = w.hosts[w.ids[1]]
 	}
+
 	w.inflight = nil
 	requested := func() (refs []uint64) {
 		for _, m := range w.inflight {
@@ -168,16 +180,27 @@ func TestAnsweredRoundStartsNext(t *testing.T) {
 		}
 		return refs
 	}
+
 	for range maxRounds + 1 {
 		f.replica.Barrier([]*Barrier{NewBarrier()})
 		f.replica.Pump()
 	}
+
 	out := requested()
 	if len(out) != maxRounds {
 		t.Fatalf("rounds %v are out, want %d", out, maxRounds)
 	}
+
 	s := f.replica.BasicStatus()
-	reply := raft.Message{From: lead.id, To: f.id, FromBoot: lead.boot, ToBoot: f.boot, Term: s.Term, Body: raft.ReadReply{Ref: out[0], Index: s.Commit}}
+	reply := raft.Message{
+		From:     lead.id,
+		To:       f.id,
+		FromBoot: lead.boot,
+		ToBoot:   f.boot,
+		Term:     s.Term,
+		Body:     raft.ReadReply{Ref: out[0], Index: s.Commit},
+	}
+
 	f.replica.Receive([]raft.Message{reply})
 	f.replica.Pump()
 	if now := requested(); len(now) != maxRounds+1 {

@@ -7,9 +7,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// pendingCompaction is a compaction of the log that is due after the store has switched to a snapshot and the log has been kept.
-// It waits until everything is durable that the Writer had been given by then: this may include entries before the
-// snapshot, and restored ones.
+// pendingCompaction is a compaction of the log that is due after the store has switched to a snapshot and the log has
+// been kept. It waits until everything is durable that the Writer had been given by then: this may include entries
+// before the snapshot, and restored ones.
 type pendingCompaction struct {
 	start raft.LogStart
 	after uint64 // the batch that must be durable first
@@ -22,8 +22,10 @@ func (r *Replica) startPendingCompaction() {
 	}
 }
 
-// StoreBehindLog returns the error for a store that ends before its log begins: the entries in between are lost. It matches
-// kv.ErrCorrupt.
+// StoreBehindLog returns the error for a store that ends before its log begins: the entries in between are lost. It
+// matches kv.ErrCorrupt.
 func StoreBehindLog(start raft.LogStart, applied kv.Applied) error {
-	return fmt.Errorf("the log begins after %v, but the store ends at %d@%d: it is damaged or belongs to another member: %w", start.Position, applied.Index, applied.Term, kv.ErrCorrupt)
+	return fmt.Errorf(
+		"the log begins after %v, but the store ends at %d@%d: it is damaged or belongs to another member: %w",
+		start.Position, applied.Index, applied.Term, kv.ErrCorrupt)
 }

@@ -17,7 +17,10 @@ import (
 type damageCount struct{ lost, repaired, stores, rebuilt int }
 
 func (a *damageCount) add(b damageCount) {
-	a.lost, a.repaired, a.stores, a.rebuilt = a.lost+b.lost, a.repaired+b.repaired, a.stores+b.stores, a.rebuilt+b.rebuilt
+	a.lost = a.lost + b.lost
+	a.repaired = a.repaired + b.repaired
+	a.stores = a.stores + b.stores
+	a.rebuilt = a.rebuilt + b.rebuilt
 }
 
 // intact reports whether a member is up, has lost no entries and has a store.
@@ -36,24 +39,27 @@ func (h *host) walOptions() wal.Options {
 	return o
 }
 
-// corruptEntries flips a bit in some entries of the log that the store has not applied. If this would cost more than their
-// content, as in a write that is not known to be durable, the disk stays unchanged.
+// corruptEntries flips a bit in some entries of the log that the store has not applied. If this would cost more than
+// their content, as in a write that is not known to be durable, the disk stays unchanged.
 func (h *host) corruptEntries() {
 	h.loseEntries = false
 	sound := h.log.Crash(h.w.rng) // a copy of the disk, on which everything is durable
 	want, err := h.read(sound)
 	h.must(err)
 	last := want.LogStart.Position.Index + raft.Index(len(want.Entries))
+
 	for _, e := range want.Entries {
 		if uint64(e.Index) > h.store.Applied().Index && e.Index+8 <= last && h.w.rng.IntN(2) == 0 {
 			h.flip(e)
 		}
 	}
+
 	got, err := h.read(h.log.Crash(h.w.rng))
 	if err != nil || got.Hard != want.Hard || got.LogStart.Position.Index+raft.Index(len(got.Entries)) != last {
 		h.log = sound
 		return
 	}
+
 	for i := range got.Entries {
 		if got.Entries[i].Lost() {
 			h.w.damages.lost++
@@ -86,6 +92,7 @@ func (h *host) flip(e raft.Entry) {
 			_, err = f.WriteAt([]byte{b[at+24] ^ 0x40}, int64(at+24))
 			h.must(errors.Join(err, f.Sync()))
 		}
+
 		h.must(f.Close())
 	}
 }
@@ -134,8 +141,8 @@ func (w *world) followers() []*host {
 	return all
 }
 
-// TestLostEntriesAreRepaired: a member whose disk has lost entries gets them from its peers and applies them. It needs no
-// snapshot.
+// TestLostEntriesAreRepaired: a member whose disk has lost entries gets them from its peers and applies them. It needs
+// no snapshot.
 func TestLostEntriesAreRepaired(t *testing.T) {
 	w := newCluster(t, 11, 3, Tuning{})
 	w.load(40)
@@ -147,6 +154,7 @@ func TestLostEntriesAreRepaired(t *testing.T) {
 	if lost == 0 {
 		t.Fatal("no entry was lost: the test proves nothing")
 	}
+
 	w.until("repair", func() bool { return h.replica.BasicStatus().Repaired == uint64(lost) })
 	w.checkEqual()
 	if h.installed > 0 {
@@ -165,12 +173,14 @@ func TestStoresAreRebuilt(t *testing.T) {
 			h.crash()
 			h.loseStore()
 		}
+
 		for _, h := range damaged {
 			h.start()
 			if b := h.replica.BasicStatus(); !b.Rebuilding || b.First < 2 || h.replica.Applied() != 0 {
 				t.Fatalf("member %d: %+v, want it to wait for a snapshot", h.id, b)
 			}
 		}
+
 		w.until("stores", func() bool {
 			for _, h := range damaged {
 				if h.replica.BasicStatus().Rebuilding || h.replica.pendingCompaction != nil || len(h.compactions) > 0 {
@@ -179,6 +189,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 			}
 			return true
 		})
+
 		w.load(10)
 		for _, h := range damaged {
 			if h.installed == 0 {
@@ -191,6 +202,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 				t.Errorf("member %d after one more restart: %+v, its log began at %d before", h.id, b, first)
 			}
 		}
+
 		w.checkEqual()
 	}
 }

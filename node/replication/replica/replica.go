@@ -59,18 +59,19 @@ func (t *Tuning) Default() {
 // Replica connects one member's core with its log and its store. It has one owner, which calls its methods from one
 // goroutine. Register, Writer and Applier are exceptions: see there.
 type Replica struct {
-	core         *raft.Core
-	coreCfg      raft.Config
-	log          *wal.Log
-	env          Env
-	tuning       Tuning
-	proposals    *proposalTracker
-	writer       Writer
-	applier      Applier
-	reads        readRounds
-	batcher      proposalBatcher
-	clusterSpace atomic.Pointer[raft.Space] // the state of the cluster's free disk space, shared with the goroutines of clients
-	low          bool                       // this member's own disk is low on space
+	core      *raft.Core
+	coreCfg   raft.Config
+	log       *wal.Log
+	env       Env
+	tuning    Tuning
+	proposals *proposalTracker
+	writer    Writer
+	applier   Applier
+	reads     readRounds
+	batcher   proposalBatcher
+	// The state of the cluster's free disk space, shared with the goroutines of clients.
+	clusterSpace atomic.Pointer[raft.Space]
+	low          bool // this member's own disk is low on space
 
 	now      uint64 // ticks since the start
 	resendAt uint64 // tick at which all unanswered requests are sent again
@@ -118,25 +119,36 @@ type ChangeOutcome struct {
 func New(cfg Config) (*Replica, error) {
 	cfg.Tuning.Default()
 	if cfg.Tuning.MaxProposals > kv.MaxInFlight {
-		return nil, fmt.Errorf("MaxProposals can be %d at most, not %d: the store could not detect duplicates among more", kv.MaxInFlight, cfg.Tuning.MaxProposals)
+		return nil, fmt.Errorf(
+			"MaxProposals can be %d at most, not %d: the store could not detect duplicates among more",
+			kv.MaxInFlight, cfg.Tuning.MaxProposals)
 	}
+
 	restored, err := reconcile(cfg.Log, cfg.Restored, cfg.Store.Applied())
 	if err != nil {
 		return nil, err
 	}
+
 	core, err := raft.New(cfg.Core, restored)
 	if err != nil {
 		return nil, fmt.Errorf("start the core: %w", err)
 	}
+
 	r := &Replica{
-		core: core, coreCfg: cfg.Core, log: cfg.Log, env: cfg.Env, tuning: cfg.Tuning,
-		proposals:     newProposalTracker(cfg.Core.ID, cfg.Core.Boot, cfg.Tuning.MaxProposals, cfg.Tuning.MaxProposalBytes),
+		core:    core,
+		coreCfg: cfg.Core,
+		log:     cfg.Log,
+		env:     cfg.Env,
+		tuning:  cfg.Tuning,
+		proposals: newProposalTracker(cfg.Core.ID, cfg.Core.Boot, cfg.Tuning.MaxProposals,
+			cfg.Tuning.MaxProposalBytes),
 		reads:         newReadRounds(),
 		applied:       restored.Applied,
 		changes:       map[uint64]chan<- ChangeOutcome{},
 		snapshotPeers: map[raft.MemberID]*snapshotPeer{},
 		nextRef:       firstChangeRef,
 	}
+
 	r.writer.log = cfg.Log
 	r.applier.store, r.applier.proposals = cfg.Store, r.proposals
 	core.Applied(restored.Applied, stateHashes(cfg.Store), false)
@@ -154,7 +166,8 @@ func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Rest
 		// The store is empty: the core requests a snapshot from a peer.
 	case at.Index < found.LogStart.Position.Index:
 		return found, StoreBehindLog(found.LogStart, applied)
-	case at.Index > last || at.Index > found.LogStart.Position.Index && found.Entries[at.Index-found.LogStart.Position.Index-1].Term != at.Term:
+	case at.Index > last || (at.Index > found.LogStart.Position.Index &&
+		found.Entries[at.Index-found.LogStart.Position.Index-1].Term != at.Term):
 		start, err := LogStartOf(applied)
 		if err != nil {
 			return found, err
@@ -169,10 +182,12 @@ func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Rest
 		}
 		found.LogStart, found.Entries = start, nil
 	}
+
 	return found, nil
 }
 
-// LogStartOf returns the start of a log that begins where the store ends. It is also the start of a snapshot of that store.
+// LogStartOf returns the start of a log that begins where the store ends. It is also the start of a snapshot of that
+// store.
 func LogStartOf(applied kv.Applied) (raft.LogStart, error) {
 	at := raft.Position{Index: raft.Index(applied.Index), Term: raft.Term(applied.Term)}
 	membership, err := raft.DecodeMembership(applied.Membership)
@@ -190,7 +205,7 @@ func (r *Replica) Applier() *Applier { return &r.applier }
 // for concurrent use. Errors: ErrBusy, ErrNoSpace, ErrStopped, or one that matches kv.ErrMalformed; the command has no
 // effect then.
 func (r *Replica) Register(cmd kv.Command, now uint64) (*Proposal, error) {
-	if s := r.clusterSpace.Load(); s.Out || s.Low && cmd.Grows() {
+	if s := r.clusterSpace.Load(); s.Out || (s.Low && cmd.Grows()) {
 		return nil, outcome.ErrNoSpace // the leader would refuse it
 	}
 	return r.proposals.register(cmd, now+r.tuning.RequestTicks)
@@ -201,6 +216,7 @@ func (r *Replica) propose(ps []*Proposal) {
 	if len(ps) == 0 {
 		return
 	}
+
 	ps = r.proposals.recordAttempt(ps, r.now+r.tuning.RetryTicks)
 	if r.applier.backlog() > r.tuning.MaxApplyBacklogBytes {
 		for _, p := range ps {
@@ -208,13 +224,16 @@ func (r *Replica) propose(ps []*Proposal) {
 		}
 		return
 	}
+
 	if len(ps) == 0 {
 		return
 	}
+
 	proposals := make([]raft.Proposal, len(ps))
 	for i, p := range ps {
 		proposals[i] = raft.Proposal{Ref: p.seq, Grows: p.grows, Payload: p.payload}
 	}
+
 	r.core.Propose(proposals)
 }
 
@@ -245,8 +264,9 @@ func (r *Replica) Now() uint64 { return r.now }
 // Fetched reports the result of Env.Fetch: see raft.Core.Fetched.
 func (r *Replica) Fetched(f raft.Fetch, s raft.Span) { r.core.Fetched(f, s) }
 
-// Connected reports a new connection to a peer, and the boot that the peer runs. Requests to the leader may have been lost with
-// the previous connection. They are sent again after one full tick, in which the leader can reconnect for its answers, too.
+// Connected reports a new connection to a peer, and the boot that the peer runs. Requests to the leader may have been
+// lost with the previous connection. They are sent again after one full tick, in which the leader can reconnect for its
+// answers, too.
 func (r *Replica) Connected(peer raft.MemberID, boot raft.Boot) {
 	r.core.RecordBoot(peer, boot)
 	if peer == r.seen.Leader {
@@ -274,8 +294,8 @@ func (r *Replica) registerChange(done chan<- ChangeOutcome) uint64 {
 	return ref
 }
 
-// InstallSnapshot offers a received snapshot to the core. done receives nil once the store has switched to it, or an error if
-// it was not installed.
+// InstallSnapshot offers a received snapshot to the core. done receives nil once the store has switched to it, or an
+// error if it was not installed.
 func (r *Replica) InstallSnapshot(from raft.MemberID, start raft.LogStart, image *kv.Import, done chan<- error) {
 	if r.received != nil {
 		image.Discard()
@@ -312,14 +332,17 @@ func (r *Replica) Bootstrap(self raft.Member) error {
 	if s := r.core.Status(); s.Last != 0 || s.Term != 0 {
 		return fmt.Errorf("bootstrap a cluster: the log ends at %d and the term is %d: %w", s.Last, s.Term, ErrNotEmpty)
 	}
+
 	batch := raft.BootstrapBatch(self)
 	if err := r.log.Append([]raft.Batch{batch}); err != nil {
 		return fmt.Errorf("write the first entry of the cluster to the log: %w", err)
 	}
+
 	core, err := raft.New(r.coreCfg, raft.Restored{Hard: *batch.Hard, Entries: batch.Entries})
 	if err != nil {
 		return fmt.Errorf("start the core of the new cluster: %w", err)
 	}
+
 	r.core = core
 	r.observe()
 	return nil

@@ -40,11 +40,13 @@ func TestWriteAndReadEverywhere(t *testing.T) {
 		if o := w.outcome(p); o.Err != nil || o.Result.Revision != kv.Revision(i+2) {
 			t.Fatalf("member %d: %+v", id, o)
 		}
+
 		reader := w.hosts[w.ids[(i+1)%len(w.ids)]]
 		b := NewBarrier()
 		reader.replica.Barrier([]*Barrier{b})
 		reader.replica.Pump()
 		var answer error
+
 		w.until("a barrier", func() bool {
 			select {
 			case answer = <-b.Done():
@@ -53,6 +55,7 @@ func TestWriteAndReadEverywhere(t *testing.T) {
 				return false
 			}
 		})
+
 		if got, _ := reader.value("k"); answer != nil || got != fmt.Sprint(id) {
 			t.Fatalf("member %d reads %q after a barrier (%v), %d was written", reader.id, got, answer, id)
 		}
@@ -70,6 +73,7 @@ func TestWithoutQuorum(t *testing.T) {
 			w.partitioned[id] = true
 		}
 	}
+
 	early, err := l.put("k", "early")
 	l.must(err)
 	b := NewBarrier()
@@ -78,6 +82,7 @@ func TestWithoutQuorum(t *testing.T) {
 	if o := w.outcome(early); !errors.Is(o.Err, outcome.ErrUnknown) {
 		t.Errorf("a write in the log of a leader without a quorum: %+v", o)
 	}
+
 	var answer error
 	w.until("the barrier", func() bool {
 		select {
@@ -90,6 +95,7 @@ func TestWithoutQuorum(t *testing.T) {
 	if !errors.Is(answer, outcome.ErrNoLeader) {
 		t.Errorf("a barrier without a quorum: %v", answer)
 	}
+
 	delayed, err := l.put("k", "late")
 	l.must(err)
 	if o := w.outcome(delayed); !errors.Is(o.Err, outcome.ErrNoLeader) {
@@ -100,8 +106,8 @@ func TestWithoutQuorum(t *testing.T) {
 	}
 }
 
-// A proposal that times out between its registration and Propose has no effect, as its error ErrNoLeader says, and is not
-// proposed later.
+// A proposal that times out between its registration and Propose has no effect, as its error ErrNoLeader says, and is
+// not proposed later.
 func TestProposedTooLate(t *testing.T) {
 	w := newCluster(t, 4, 3, Tuning{})
 	l := w.leader()
@@ -110,6 +116,7 @@ func TestProposedTooLate(t *testing.T) {
 	if o := w.outcome(p); !errors.Is(o.Err, outcome.ErrNoLeader) {
 		t.Fatalf("out of time: %+v", o)
 	}
+
 	l.replica.Propose([]*Proposal{p})
 	l.replica.Pump()
 	in, err := l.put("after", "v")
@@ -117,6 +124,7 @@ func TestProposedTooLate(t *testing.T) {
 	if o := w.outcome(in); o.Err != nil {
 		t.Fatal(o.Err)
 	}
+
 	w.checkEqual()
 	if got, _ := l.value("k"); got != "" {
 		t.Errorf("%q was written, although its client got outcome.ErrNoLeader", got)
@@ -129,6 +137,7 @@ func TestBusy(t *testing.T) {
 	l := w.leader()
 	var accepted []*Proposal
 	refused := 0
+
 	for i := range 10 {
 		p, err := l.put("k", fmt.Sprint(i))
 		switch {
@@ -140,9 +149,11 @@ func TestBusy(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if len(accepted) != 4 || refused != 6 {
 		t.Fatalf("%d accepted, %d refused of 10 at a bound of 4", len(accepted), refused)
 	}
+
 	for _, p := range accepted {
 		if o := w.outcome(p); o.Err != nil {
 			t.Error(o.Err)
@@ -162,12 +173,14 @@ func TestStopAnswers(t *testing.T) {
 	if o := <-p.Done(); !errors.Is(o.Err, outcome.ErrStopped) {
 		t.Errorf("proposal: %+v", o)
 	}
+
 	if err := <-b.Done(); !errors.Is(err, outcome.ErrStopped) {
 		t.Errorf("barrier: %v", err)
 	}
 	if _, err := l.put("k", "v"); !errors.Is(err, outcome.ErrStopped) {
 		t.Errorf("a proposal after the stop: %v", err)
 	}
+
 	l.replica.Change(raft.Change{}, done)
 	l.replica.Pump()
 	if o := <-done; o.Err == nil {
@@ -185,6 +198,7 @@ func TestStoreAheadOfLog(t *testing.T) {
 		l.must(err)
 		w.outcome(p)
 	}
+
 	w.checkEqual()
 	empty := w.add(9)
 	view := l.store.View()
@@ -202,6 +216,7 @@ func TestStoreAheadOfLog(t *testing.T) {
 	if s.First != raft.Index(at.Index)+1 || s.Last != raft.Index(at.Index) || uint64(s.Term) < at.Term || s.Vote != 0 {
 		t.Fatalf("log from %d to %d of term %d after a store at %d@%d", s.First, s.Last, s.Term, at.Index, at.Term)
 	}
+
 	w.change(raft.Change{AddLearners: []raft.Member{{ID: 9, Name: "m9"}}})
 	p, err := l.put("more", "v")
 	l.must(err)
@@ -216,16 +231,27 @@ func TestStoreBehindLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	start := raft.LogStart{Position: raft.Position{Index: 10, Term: 2}, Config: 1, Membership: raft.Membership{Members: []raft.Member{{ID: 1, Suffrage: raft.SuffrageVoter}}}}
+
+	start := raft.LogStart{
+		Position:   raft.Position{Index: 10, Term: 2},
+		Config:     1,
+		Membership: raft.Membership{Members: []raft.Member{{ID: 1, Suffrage: raft.SuffrageVoter}}},
+	}
+
 	if err := log.Append([]raft.Batch{{Seq: 1, LogStart: &start, Hard: &raft.HardState{Term: 2}}}); err != nil {
 		t.Fatal(err)
 	}
+
 	w := newWorld(t, 6, Tuning{})
 	h := w.add(1)
 	h.must(h.replica.Bootstrap(raft.Member{ID: 1, Name: "m1"}))
 	w.until("a first member that has applied something", func() bool { return h.store.Applied().Index > 0 })
+
 	_, err = New(Config{
-		Core: raft.Config{ID: 1, Boot: 2, Rand: rand.New(rand.NewPCG(1, 1))}, Log: log, Store: h.store, Env: h,
+		Core:     raft.Config{ID: 1, Boot: 2, Rand: rand.New(rand.NewPCG(1, 1))},
+		Log:      log,
+		Store:    h.store,
+		Env:      h,
 		Restored: raft.Restored{LogStart: start, Hard: raft.HardState{Term: 2}},
 	})
 	if !errors.Is(err, kv.ErrCorrupt) {
@@ -254,9 +280,11 @@ func TestChaos(t *testing.T) {
 	for seed := range uint64(*chaosSeeds) {
 		snapshots += chaos(t, seed, &total)
 	}
+
 	if snapshots == 0 && *chaosSeeds >= 40 {
 		t.Error("no seed installed a snapshot: too few faults")
 	}
+
 	t.Logf("%+v", total)
 	if *chaosSeeds >= 40 && (total.repaired < 40 || total.rebuilt < 10) {
 		t.Errorf("%+v: too little damage", total)
@@ -266,6 +294,7 @@ func TestChaos(t *testing.T) {
 func chaos(t *testing.T, seed uint64, total *damageCount) (snapshots int) {
 	w := newCluster(t, seed, 3, Tuning{KeepEntries: 8})
 	defer func() { total.add(w.damages) }()
+
 	var writes []*write
 	for i := range 1500 {
 		w.turn(10)
@@ -279,16 +308,19 @@ func chaos(t *testing.T, seed uint64, total *damageCount) (snapshots int) {
 				}
 			}
 		}
+
 		for _, x := range writes {
 			x.poll()
 		}
 	}
+
 	clear(w.partitioned)
 	for _, id := range w.ids {
 		if h := w.hosts[id]; !h.up() {
 			h.start()
 		}
 	}
+
 	w.checkEqual()
 	acked := 0
 	for _, x := range writes {
@@ -301,7 +333,8 @@ func chaos(t *testing.T, seed uint64, total *damageCount) (snapshots int) {
 			if version > 1 {
 				t.Fatalf("seed %d: the one write to %s was applied %d times", seed, x.key, version)
 			}
-			if version > 0 && x.outcome != nil && (errors.Is(x.outcome.Err, outcome.ErrNoLeader) || errors.Is(x.outcome.Err, outcome.ErrBusy)) {
+			if version > 0 && x.outcome != nil &&
+				(errors.Is(x.outcome.Err, outcome.ErrNoLeader) || errors.Is(x.outcome.Err, outcome.ErrBusy)) {
 				t.Fatalf("seed %d: %s was refused (%v) and applied all the same", seed, x.key, x.outcome.Err)
 			}
 		}
@@ -309,13 +342,16 @@ func chaos(t *testing.T, seed uint64, total *damageCount) (snapshots int) {
 			acked++
 		}
 	}
+
 	if acked == 0 {
 		t.Fatalf("seed %d: not one of %d writes was acknowledged", seed, len(writes))
 	}
+
 	for _, id := range w.ids {
 		snapshots += w.hosts[id].installed
 		w.damages.repaired += int(w.hosts[id].replica.BasicStatus().Repaired)
 	}
+
 	return snapshots
 }
 
@@ -330,7 +366,8 @@ func (x *write) poll() {
 // injectFault stops, damages, partitions and restores members, never all of them for long.
 func (w *world) injectFault() {
 	h := w.hosts[w.ids[w.rng.IntN(len(w.ids))]]
-	switch n := w.rng.IntN(1000); {
+	n := w.rng.IntN(1000)
+	switch {
 	case n < 8 && h.up():
 		h.crash()
 		w.damage(h)

@@ -53,7 +53,14 @@ type host struct {
 
 func newWorld(t *testing.T, seed uint64, tuning Tuning) *world {
 	tuning.RequestTicks, tuning.RetryTicks = 60, 20
-	return &world{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 7)), hosts: map[raft.MemberID]*host{}, partitioned: map[raft.MemberID]bool{}, tuning: tuning}
+	return &world{
+		t:           t,
+		seed:        seed,
+		rng:         rand.New(rand.NewPCG(seed, 7)),
+		hosts:       map[raft.MemberID]*host{},
+		partitioned: map[raft.MemberID]bool{},
+		tuning:      tuning,
+	}
 }
 
 // add starts an empty member.
@@ -69,24 +76,49 @@ func (h *host) start() {
 	h.boot++
 	var restored raft.Restored
 	var err error
-	if h.store, err = kv.Open("store", kv.Options{FS: h.disk, MemTableBytes: 256 << 10, BlockCacheBytes: 1 << 20, CacheSlots: 64}); err != nil {
+
+	h.store, err = kv.Open("store", kv.Options{
+		FS:              h.disk,
+		MemTableBytes:   256 << 10,
+		BlockCacheBytes: 1 << 20,
+		CacheSlots:      64,
+	})
+	if err != nil {
 		h.w.t.Fatalf("seed %d: member %d: %v", h.w.seed, h.id, err)
 	}
 	if h.loseEntries {
 		h.corruptEntries()
 	}
+
 	if h.wal, restored, err = wal.Open(h.log, "log", h.walOptions()); err != nil {
 		h.w.t.Fatalf("seed %d: member %d: %v", h.w.seed, h.id, err)
 	}
-	h.fetches, h.snapshots, h.compactions, h.writing, h.applying = nil, nil, nil, false, false
+
+	h.fetches = nil
+	h.snapshots = nil
+	h.compactions = nil
+	h.writing = false
+	h.applying = false
+
 	h.replica, err = New(Config{
-		Core: raft.Config{ID: h.id, Boot: h.boot, ElectionTicks: 10, HeartbeatTicks: 2, CaughtUpLag: 8,
-			Rand: rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<8|uint64(h.boot)))},
-		Log: h.wal, Store: h.store, Restored: restored, Env: h, Tuning: h.w.tuning,
+		Core: raft.Config{
+			ID:             h.id,
+			Boot:           h.boot,
+			ElectionTicks:  10,
+			HeartbeatTicks: 2,
+			CaughtUpLag:    8,
+			Rand:           rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<8|uint64(h.boot))),
+		},
+		Log:      h.wal,
+		Store:    h.store,
+		Restored: restored,
+		Env:      h,
+		Tuning:   h.w.tuning,
 	})
 	if err != nil {
 		h.w.t.Fatalf("seed %d: member %d: %v", h.w.seed, h.id, err)
 	}
+
 	h.replica.Pump()
 }
 
@@ -109,6 +141,7 @@ func (h *host) up() bool { return h.replica != nil }
 func (h *host) Send(msgs []raft.Message) {
 	h.w.inflight = append(h.w.inflight, msgs...)
 }
+
 func (h *host) WriterReady()                        { h.writing = true }
 func (h *host) ApplierReady()                       { h.applying = true }
 func (h *host) Fetch(f raft.Fetch)                  { h.fetches = append(h.fetches, f) }
@@ -116,6 +149,7 @@ func (h *host) SendSnapshot(to raft.MemberID)       { h.snapshots = append(h.sna
 func (h *host) CompactLog(start raft.LogStart)      { h.compactions = append(h.compactions, start) }
 func (h *host) MembershipChanged(m raft.Membership) {}
 func (h *host) Removed()                            { h.removed = true }
+
 func (h *host) Events(events []raft.Event) {
 	if len(events) == 0 {
 		h.w.t.Fatalf("seed %d: member %d reports an empty list of events", h.w.seed, h.id)
@@ -168,6 +202,7 @@ func (h *host) apply() {
 	if turn.Installed && h.replica.BasicStatus().Rebuilding {
 		h.w.damages.rebuilt++
 	}
+
 	h.replica.HandleApplied(turn)
 	h.replica.Pump()
 }
@@ -190,7 +225,8 @@ func (h *host) runCompaction() {
 	durable, err := h.store.DurableIndex()
 	h.must(err)
 	if durable < uint64(start.Position.Index) {
-		h.w.t.Fatalf("seed %d: member %d holds %d durably after a flush, the cut is at %v", h.w.seed, h.id, durable, start.Position)
+		h.w.t.Fatalf("seed %d: member %d holds %d durably after a flush, the cut is at %v",
+			h.w.seed, h.id, durable, start.Position)
 	}
 	h.must(h.replica.LogCompacted(start, h.wal.Compact(start)))
 	h.replica.Pump()
@@ -208,12 +244,14 @@ func (h *host) snapshot() {
 func (h *host) transferSnapshot(to *host) (raft.Position, bool) {
 	view := h.store.View()
 	defer view.Close()
+
 	start, err := LogStartOf(view.Applied())
 	h.must(err)
 	at := start.Position
 	if !to.up() || h.w.partitioned[to.id] || h.w.partitioned[h.id] || h.w.rng.IntN(4) == 0 {
 		return at, false
 	}
+
 	image, err := to.store.BeginImport()
 	to.must(err)
 	h.must(view.Export(image.Add))
@@ -222,6 +260,7 @@ func (h *host) transferSnapshot(to *host) (raft.Position, bool) {
 	done := make(chan error, 1)
 	to.replica.InstallSnapshot(h.id, start, image, done)
 	to.replica.Pump()
+
 	for range 1000 { // the sender of a snapshot waits for the receiver
 		select {
 		case err := <-done:
@@ -231,6 +270,7 @@ func (h *host) transferSnapshot(to *host) (raft.Position, bool) {
 			to.apply()
 		}
 	}
+
 	h.w.t.Fatalf("seed %d: member %d never answers a snapshot from %d", h.w.seed, to.id, h.id)
 	return at, false
 }
@@ -240,16 +280,19 @@ func (w *world) deliver(loss int) {
 	if len(w.inflight) == 0 {
 		return
 	}
+
 	i := w.rng.IntN(min(len(w.inflight), 8))
 	m := w.inflight[i]
 	fate := w.rng.IntN(100)
 	if fate >= loss/2 {
 		w.inflight = slices.Delete(w.inflight, i, i+1) // otherwise it stays in flight and is delivered again
 	}
+
 	h := w.hosts[m.To]
 	if fate >= 100-loss/2 || h == nil || !h.up() || w.partitioned[m.To] || w.partitioned[m.From] {
 		return
 	}
+
 	h.replica.Receive([]raft.Message{m})
 	h.replica.Pump()
 }
@@ -278,11 +321,13 @@ func (w *world) until(what string, holds func() bool) {
 		}
 		w.turn(0)
 	}
+
 	for _, id := range w.ids {
 		if h := w.hosts[id]; h.up() {
 			w.t.Logf("member %d: %+v", id, h.replica.Status())
 		}
 	}
+
 	w.t.Fatalf("seed %d: not reached: %s", w.seed, what)
 }
 
@@ -306,11 +351,13 @@ func newCluster(t *testing.T, seed uint64, n int, tuning Tuning) *world {
 	first.must(first.replica.Bootstrap(raft.Member{ID: 1, Name: "m1"}))
 	first.replica.Pump()
 	change := raft.Change{}
+
 	for id := raft.MemberID(2); id <= raft.MemberID(n); id++ {
 		w.add(id)
 		change.AddLearners = append(change.AddLearners, raft.Member{ID: id, Name: fmt.Sprint("m", id)})
 		change.Promote = append(change.Promote, id)
 	}
+
 	w.until("a first member that leads", func() bool { return w.leader() != nil })
 	w.change(raft.Change{AddLearners: change.AddLearners})
 	w.change(raft.Change{Promote: change.Promote})
@@ -377,7 +424,9 @@ func (w *world) checkEqual() {
 
 // put proposes one write at a member.
 func (h *host) put(key, value string) (*Proposal, error) {
-	p, err := h.replica.Register(kv.Command{Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value)}}}}}, h.replica.Now())
+	p, err := h.replica.Register(kv.Command{
+		Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value)}}}},
+	}, h.replica.Now())
 	if err == nil {
 		h.replica.Propose([]*Proposal{p})
 		h.replica.Pump()
@@ -387,7 +436,9 @@ func (h *host) put(key, value string) (*Proposal, error) {
 
 // value reads from a member's own store.
 func (h *host) value(key string) (string, int64) {
-	res, err := h.store.Read(context.Background(), kv.Txn{Success: []kv.Op{{Range: &kv.RangeRequest{Key: []byte(key)}}}})
+	res, err := h.store.Read(context.Background(), kv.Txn{
+		Success: []kv.Op{{Range: &kv.RangeRequest{Key: []byte(key)}}},
+	})
 	h.must(err)
 	kvs := res.Responses[0].Range.KVs
 	if len(kvs) == 0 {

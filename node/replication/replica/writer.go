@@ -23,8 +23,8 @@ type Writer struct {
 	delayed []raft.Message
 }
 
-// WriteResult reports what a turn of the Writer has made durable: every batch up to Seq. The messages in MessagesAfterPersist may be sent
-// now.
+// WriteResult reports what a turn of the Writer has made durable: every batch up to Seq. The messages in
+// MessagesAfterPersist may be sent now.
 type WriteResult struct {
 	Seq                  uint64
 	MessagesAfterPersist []raft.Message
@@ -33,9 +33,11 @@ type WriteResult struct {
 func (w *Writer) queue(b raft.Batch, delayed []raft.Message) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if !b.Empty() {
 		w.mu.batches = append(w.mu.batches, b)
 	}
+
 	for i := range delayed {
 		if n := len(w.mu.delayed); n > 0 && supersedes(&delayed[i], &w.mu.delayed[n-1]) {
 			w.mu.delayed[n-1] = delayed[i]
@@ -56,9 +58,10 @@ func supersedes(m, before *raft.Message) bool {
 	return ok && was && !a.Rejected && !b.Rejected && a.Match >= b.Match
 }
 
-// Run takes one turn. It returns the zero WriteResult if there was nothing to do. After wal.ErrNoSpace nothing was written:
-// the writer has kept everything, and the next turn tries it again. After any other error the log is unusable and the
-// process must stop. Nothing that was acknowledged is lost. The messages of a turn are valid until the next one.
+// Run takes one turn. It returns the zero WriteResult if there was nothing to do. After wal.ErrNoSpace nothing was
+// written: the writer has kept everything, and the next turn tries it again. After any other error the log is unusable
+// and the process must stop. Nothing that was acknowledged is lost. The messages of a turn are valid until the next
+// one.
 func (w *Writer) Run() (WriteResult, error) {
 	clear(w.batches[:cap(w.batches)]) // while the writer owns them: after the exchange below the owner fills them again
 	w.mu.Lock()
@@ -69,12 +72,14 @@ func (w *Writer) Run() (WriteResult, error) {
 	if len(batches) == 0 {
 		return WriteResult{MessagesAfterPersist: delayed}, nil
 	}
+
 	if err := w.log.Append(batches); err != nil {
 		if errors.Is(err, wal.ErrNoSpace) {
 			w.putBack()
 		}
 		return WriteResult{}, fmt.Errorf("append %d batches to the log: %w", len(batches), err)
 	}
+
 	return WriteResult{Seq: batches[len(batches)-1].Seq, MessagesAfterPersist: delayed}, nil
 }
 

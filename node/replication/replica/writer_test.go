@@ -14,15 +14,34 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 	}
 	rejected := raft.Message{To: 1, Term: 3, Body: raft.AppendReply{Match: 9, Rejected: true}}
 	vote := raft.Message{To: 1, Term: 3, Body: raft.VoteReply{Granted: true}}
+
 	for name, c := range map[string]struct {
 		late, want []raft.Message
 	}{
-		"the newest says it all":       {[]raft.Message{ack(1, 3, 5), ack(1, 3, 6), ack(1, 3, 8)}, []raft.Message{ack(1, 3, 8)}},
-		"an older one does not":        {[]raft.Message{ack(1, 3, 8), ack(1, 3, 6)}, []raft.Message{ack(1, 3, 8), ack(1, 3, 6)}},
-		"nor does another receiver's":  {[]raft.Message{ack(1, 3, 5), ack(2, 3, 6)}, []raft.Message{ack(1, 3, 5), ack(2, 3, 6)}},
-		"nor one of another term":      {[]raft.Message{ack(1, 3, 5), ack(1, 4, 6)}, []raft.Message{ack(1, 3, 5), ack(1, 4, 6)}},
-		"a rejection is not an ack":    {[]raft.Message{ack(1, 3, 5), rejected, ack(1, 3, 6)}, []raft.Message{ack(1, 3, 5), rejected, ack(1, 3, 6)}},
-		"a vote in between stays":      {[]raft.Message{ack(1, 3, 5), vote, ack(1, 3, 6)}, []raft.Message{ack(1, 3, 5), vote, ack(1, 3, 6)}},
+		"the newest says it all": {
+			[]raft.Message{ack(1, 3, 5), ack(1, 3, 6), ack(1, 3, 8)},
+			[]raft.Message{ack(1, 3, 8)},
+		},
+		"an older one does not": {
+			[]raft.Message{ack(1, 3, 8), ack(1, 3, 6)},
+			[]raft.Message{ack(1, 3, 8), ack(1, 3, 6)},
+		},
+		"nor does another receiver's": {
+			[]raft.Message{ack(1, 3, 5), ack(2, 3, 6)},
+			[]raft.Message{ack(1, 3, 5), ack(2, 3, 6)},
+		},
+		"nor one of another term": {
+			[]raft.Message{ack(1, 3, 5), ack(1, 4, 6)},
+			[]raft.Message{ack(1, 3, 5), ack(1, 4, 6)},
+		},
+		"a rejection is not an ack": {
+			[]raft.Message{ack(1, 3, 5), rejected, ack(1, 3, 6)},
+			[]raft.Message{ack(1, 3, 5), rejected, ack(1, 3, 6)},
+		},
+		"a vote in between stays": {
+			[]raft.Message{ack(1, 3, 5), vote, ack(1, 3, 6)},
+			[]raft.Message{ack(1, 3, 5), vote, ack(1, 3, 6)},
+		},
 		"one that came first survives": {[]raft.Message{vote, ack(1, 3, 5)}, []raft.Message{vote, ack(1, 3, 5)}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -33,6 +52,7 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 			if err != nil || len(got.MessagesAfterPersist) != len(c.want) {
 				t.Fatalf("got %+v, %v; want %+v", got.MessagesAfterPersist, err, c.want)
 			}
+
 			for i := range c.want {
 				if got.MessagesAfterPersist[i] != c.want[i] {
 					t.Errorf("message %d is %+v, want %+v", i, got.MessagesAfterPersist[i], c.want[i])
@@ -49,13 +69,16 @@ func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 	if testing.Short() {
 		entries = 1000
 	}
+
 	disk := vfs.NewMem()
 	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, SegmentBytes: 256 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w := Writer{log: log}
 	done := make(chan struct{})
+
 	go func() {
 		defer close(done)
 		for i := range raft.Index(entries) {
@@ -64,6 +87,7 @@ func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 			w.queue(raft.Batch{Seq: uint64(i + 1), Entries: []raft.Entry{e}}, nil)
 		}
 	}()
+
 	for seq := uint64(0); seq < uint64(entries); {
 		turn, err := w.Run()
 		if err != nil {
@@ -71,10 +95,12 @@ func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 		}
 		seq = max(seq, turn.Seq)
 	}
+
 	<-done
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	_, restored, err := wal.Open(disk, "log", wal.Options{})
 	if err != nil {
 		t.Fatal(err)

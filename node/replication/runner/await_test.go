@@ -17,6 +17,7 @@ func awaitInBackground(ctx context.Context, r *Runner, condition func(*Status) b
 	checked := make(chan struct{})
 	reportCheck := sync.OnceFunc(func() { close(checked) })
 	result := make(chan error, 1)
+
 	go func() {
 		_, err := r.AwaitStatus(ctx, func(now *Status) bool {
 			defer reportCheck()
@@ -24,6 +25,7 @@ func awaitInBackground(ctx context.Context, r *Runner, condition func(*Status) b
 		})
 		result <- err
 	}()
+
 	<-checked
 	return result
 }

@@ -17,7 +17,8 @@ func span(from raft.Index, n int) raft.Span {
 	return s
 }
 
-// simulateCatchUp returns how long a learner takes to catch up, while perSecond entries of 1 KiB are committed per second.
+// simulateCatchUp returns how long a learner takes to catch up, while perSecond entries of 1 KiB are committed per
+// second.
 func simulateCatchUp(t *testing.T, behind raft.Index, perSecond float64) time.Duration {
 	t.Helper()
 	start := time.Unix(0, 0)
@@ -25,6 +26,7 @@ func simulateCatchUp(t *testing.T, behind raft.Index, perSecond float64) time.Du
 	p := newCatchUp(32<<20, func() time.Time { return now })
 	commit := func() raft.Index { return behind + raft.Index(now.Sub(start).Seconds()*perSecond) }
 	from := raft.Index(1)
+
 	for range 1_000_000 {
 		if from+64 > commit() { // close enough for a promotion
 			return now.Sub(start)
@@ -33,6 +35,7 @@ func simulateCatchUp(t *testing.T, behind raft.Index, perSecond float64) time.Du
 		now = now.Add(p.delay(7, span(from, int(n)), commit()) + time.Millisecond)
 		from += n
 	}
+
 	t.Fatalf("%d entries behind at %v/s: never caught up", behind, perSecond)
 	return 0
 }
@@ -43,13 +46,15 @@ func TestLearnerCatchesUpAtABoundedRate(t *testing.T) {
 		perSecond       float64
 		atLeast, atMost time.Duration
 	}{
-		{100_000, 0, 24 * time.Second, 26 * time.Second},       // no writes: the full rate, 4096 entries per second
-		{100_000, 1000, 30 * time.Second, 35 * time.Second},    // the rate minus the new writes
-		{100_000, 10_000, 3 * time.Second, 8 * time.Second},    // clients write faster than the rate: three times their rate
+		{100_000, 0, 24 * time.Second, 26 * time.Second},    // no writes: the full rate, 4096 entries per second
+		{100_000, 1000, 30 * time.Second, 35 * time.Second}, // the rate minus the new writes
+		// Clients write faster than the rate: three times their rate.
+		{100_000, 10_000, 3 * time.Second, 8 * time.Second},
 		{100_000, 60_000, 400 * time.Millisecond, time.Minute}, // no delay at all
 	} {
 		if took := simulateCatchUp(t, c.behind, c.perSecond); took < c.atLeast || took > c.atMost {
-			t.Errorf("%d behind at %v/s: caught up in %v, want %v to %v", c.behind, c.perSecond, took, c.atLeast, c.atMost)
+			t.Errorf("%d behind at %v/s: caught up in %v, want %v to %v",
+				c.behind, c.perSecond, took, c.atLeast, c.atMost)
 		}
 	}
 }
@@ -63,10 +68,12 @@ func TestFirstEntriesAreNotDelayed(t *testing.T) {
 	if d := p.delay(7, span(300, catchUpBytes>>10), 1000); d != 2*time.Second {
 		t.Errorf("256 KiB at 128 KiB per second are delayed by %v", d)
 	}
+
 	now = now.Add(5 * time.Second)
 	if d := p.delay(7, span(600, catchUpBytes>>10), 1000); d != 0 {
 		t.Errorf("entries to a learner are delayed by %v after a pause that was long enough", d)
 	}
+
 	p.retain(raft.Membership{})
 	if n := len(p.mu.learners); n != 0 {
 		t.Errorf("%d removed members are still tracked", n)

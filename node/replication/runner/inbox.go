@@ -29,8 +29,8 @@ type arrivals struct {
 
 func newInbox() *inbox { return &inbox{wake: make(chan struct{}, 1)} }
 
-// put adds to the arrivals and wakes the main loop. add runs under the lock. It does not escape, so that a function literal costs
-// no allocation.
+// put adds to the arrivals and wakes the main loop. add runs under the lock. It does not escape, so that a function
+// literal costs no allocation.
 func (i *inbox) put(add func(*arrivals)) {
 	i.mu.Lock()
 	add(&i.mu.arrivals)
@@ -46,11 +46,17 @@ func (i *inbox) call(f func(*replica.Replica)) {
 // take returns the arrivals and replaces them by an empty set that reuses the memory of spare.
 func (i *inbox) take(spare arrivals) arrivals {
 	empty := arrivals{
-		written: replica.Reuse(spare.written), applied: replica.Reuse(spare.applied), messages: replica.Reuse(spare.messages),
-		proposals: replica.Reuse(spare.proposals), barriers: replica.Reuse(spare.barriers), calls: replica.Reuse(spare.calls),
+		written:   replica.Reuse(spare.written),
+		applied:   replica.Reuse(spare.applied),
+		messages:  replica.Reuse(spare.messages),
+		proposals: replica.Reuse(spare.proposals),
+		barriers:  replica.Reuse(spare.barriers),
+		calls:     replica.Reuse(spare.calls),
 	}
+
 	i.mu.Lock()
 	defer i.mu.Unlock()
+
 	a := i.mu.arrivals
 	i.mu.arrivals = empty
 	return a
@@ -61,9 +67,11 @@ func (a *arrivals) deliver(r *replica.Replica) {
 	for _, w := range a.written {
 		r.HandleWritten(w)
 	}
+
 	for _, t := range a.applied {
 		r.HandleApplied(t)
 	}
+
 	r.Receive(a.messages)
 	r.Propose(a.proposals)
 	r.Barrier(a.barriers)

@@ -9,16 +9,19 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Propose replicates a command and returns its result once this member has applied it. answerBytes bounds the memory of the
-// response, see kv.Result.AnswerTooLarge; 0 means no bound. Errors: those of package replica, one that matches kv.ErrMalformed,
-// or the context's. After outcome.ErrUnknown, outcome.ErrStopped or the context's error, the command may still be applied.
+// Propose replicates a command and returns its result once this member has applied it. answerBytes bounds the memory of
+// the response, see kv.Result.AnswerTooLarge; 0 means no bound. Errors: those of package replica, one that matches
+// kv.ErrMalformed, or the context's. After outcome.ErrUnknown, outcome.ErrStopped or the context's error, the command
+// may still be applied.
 func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
 	p, err := r.replica.Register(c, r.Status().Ticks)
 	if err != nil {
 		return kv.Result{}, err
 	}
+
 	p.LimitAnswer(answerBytes)
 	defer p.Abandon()
+
 	r.inbox.put(func(a *arrivals) { a.proposals = append(a.proposals, p) })
 	select {
 	case o := <-p.Done():
@@ -28,9 +31,10 @@ func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv
 	}
 }
 
-// Barrier returns once this member has applied everything that was committed when it was called, so that a read of its store is
-// linearizable (ReadIndex, thesis §6.4). Errors: those of package replica, or the context's.
-// Clients' reads use it through ClientBarrier; the start of a member, probes, leases and the admin endpoint use it as well.
+// Barrier returns once this member has applied everything that was committed when it was called, so that a read of its
+// store is linearizable (ReadIndex, thesis §6.4). Errors: those of package replica, or the context's.
+// Clients' reads use it through ClientBarrier; the start of a member, probes, leases and the admin endpoint use it as
+// well.
 func (r *Runner) Barrier(ctx context.Context) error {
 	b := replica.NewBarrier()
 	r.inbox.put(func(a *arrivals) { a.barriers = append(a.barriers, b) })
@@ -38,8 +42,8 @@ func (r *Runner) Barrier(ctx context.Context) error {
 	return cmp.Or(err, result)
 }
 
-// ClientBarrier is Barrier for a linearizable read of a client, and counts it in Stats.Reads. Probes, leases and the operator's
-// status requests use Barrier: they are not counted.
+// ClientBarrier is Barrier for a linearizable read of a client, and counts it in Stats.Reads. Probes, leases and the
+// operator's status requests use Barrier: they are not counted.
 func (r *Runner) ClientBarrier(ctx context.Context) error {
 	err := r.Barrier(ctx)
 	if err == nil {
@@ -54,14 +58,17 @@ func (r *Runner) ChangeMembership(ctx context.Context, c raft.Change) (raft.Posi
 	return r.request(ctx, func(x *replica.Replica, done chan<- replica.ChangeOutcome) { x.Change(c, done) })
 }
 
-// TransferLeadership starts a transfer of leadership to a voter, or to any voter if to is 0. It does not wait until that voter
-// leads. Errors as for ChangeMembership.
+// TransferLeadership starts a transfer of leadership to a voter, or to any voter if to is 0. It does not wait until
+// that voter leads. Errors as for ChangeMembership.
 func (r *Runner) TransferLeadership(ctx context.Context, to raft.MemberID) error {
 	_, err := r.request(ctx, func(x *replica.Replica, done chan<- replica.ChangeOutcome) { x.Transfer(to, done) })
 	return err
 }
 
-func (r *Runner) request(ctx context.Context, start func(*replica.Replica, chan<- replica.ChangeOutcome)) (raft.Position, error) {
+func (r *Runner) request(
+	ctx context.Context,
+	start func(*replica.Replica, chan<- replica.ChangeOutcome),
+) (raft.Position, error) {
 	done := make(chan replica.ChangeOutcome, 1)
 	r.inbox.call(func(x *replica.Replica) { start(x, done) })
 	o, err := awaitResult(ctx, r, done)

@@ -17,6 +17,7 @@ import (
 func (r *Runner) runReplica() {
 	ticker := time.NewTicker(r.cfg.TickInterval)
 	defer ticker.Stop()
+
 	var in arrivals
 	for {
 		select {
@@ -29,6 +30,7 @@ func (r *Runner) runReplica() {
 		case <-r.inbox.wake:
 			runtime.Gosched() // lets other goroutines add their input to this turn
 		}
+
 		in = r.inbox.take(in)
 		in.deliver(r.replica)
 		r.replica.Pump()
@@ -90,10 +92,12 @@ func (r *Runner) writeAll() error {
 	for {
 		w, err := r.replica.Writer().Run()
 		if errors.Is(err, wal.ErrNoSpace) {
-			r.disk.Space.SetUnwritten(true) // the replica's writer keeps the batch. It is retried after the next measurement
+			// The replica's writer keeps the batch. It is retried after the next measurement.
+			r.disk.Space.SetUnwritten(true)
 			r.disk.Space.NoteLogFull(err)
 			return nil
 		}
+
 		if err != nil {
 			return err
 		}
@@ -117,6 +121,7 @@ func (r *Runner) runApplier() {
 			return
 		case <-r.wakeApplier:
 		}
+
 		more := false
 		err := r.applyAll()
 		if err == nil {
@@ -126,6 +131,7 @@ func (r *Runner) runApplier() {
 			r.env.StorageFailed(err)
 			return
 		}
+
 		r.storeChanged.Notify()
 		if more {
 			signal(r.wakeApplier)
@@ -159,11 +165,13 @@ func (r *Runner) runDiskWatch() {
 		case <-ticker.C:
 		case <-r.disk.Space.MeasureRequested():
 		}
+
 		space, err := r.disk.Space.Measure()
 		if err != nil {
 			r.cfg.Logger.Error(err, "cannot measure free disk space: using the last measurement")
 			continue
 		}
+
 		r.inbox.call(func(x *replica.Replica) { x.ReportSpace(space) })
 		if r.disk.Space.NeedsRetry() {
 			signal(r.wakeWriter)
@@ -194,14 +202,17 @@ func (e replicaEnv) Fetch(f raft.Fetch) {
 		if learner {
 			f.MaxBytes = min(f.MaxBytes, catchUpBytes)
 		}
+
 		span, err := e.disk.Log.Read(f.From, f.MaxBytes)
 		if err != nil {
-			e.cfg.Logger.Info("cannot read old entries from the log", "peer", f.To.String(), "index", f.From, "error", err.Error())
+			e.cfg.Logger.Info("cannot read old entries from the log",
+				"peer", f.To.String(), "index", f.From, "error", err.Error())
 			span = raft.Span{}
 		}
 		if learner && wait.Sleep(e.running, e.catchUp.delay(f.To, span, e.Status().Commit)) != nil {
 			return
 		}
+
 		e.inbox.call(func(x *replica.Replica) { x.Fetched(f, span) })
 	})
 }
@@ -216,6 +227,7 @@ func (e replicaEnv) CompactLog(start raft.LogStart) {
 		if errors.Is(err, outcome.ErrStopped) {
 			return
 		}
+
 		e.inbox.call(func(x *replica.Replica) {
 			if err := x.LogCompacted(start, err); err != nil {
 				e.env.StorageFailed(err)

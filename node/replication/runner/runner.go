@@ -36,7 +36,8 @@ type Config struct {
 type Env interface {
 	// Send passes messages to the transport, which may lose them. The log writer calls it, too.
 	Send(msgs []raft.Message)
-	// SendSnapshot opens a connection to a peer for a snapshot, see snapshot.Connect. It returns when the connection has ended.
+	// SendSnapshot opens a connection to a peer for a snapshot, see snapshot.Connect. It returns when the connection
+	// has ended.
 	SendSnapshot(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error
 	// MembershipChanged receives the new membership.
 	MembershipChanged(m raft.Membership)
@@ -89,16 +90,33 @@ type Stats struct {
 // New creates a runner for an open disk. Start starts its goroutines.
 func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runner, error) {
 	r := &Runner{
-		cfg: cfg, env: env, disk: disk, inbox: newInbox(), catchUp: newCatchUp(cfg.SnapshotBytesPerSecond, time.Now),
-		state: Status{Self: cfg.Core.ID, LastTick: time.Now()}, endLeaderContext: func() {},
-		wakeWriter: make(chan struct{}, 1), wakeApplier: make(chan struct{}, 1), logJobs: make(chan func()),
+		cfg:              cfg,
+		env:              env,
+		disk:             disk,
+		inbox:            newInbox(),
+		catchUp:          newCatchUp(cfg.SnapshotBytesPerSecond, time.Now),
+		state:            Status{Self: cfg.Core.ID, LastTick: time.Now()},
+		endLeaderContext: func() {},
+		wakeWriter:       make(chan struct{}, 1),
+		wakeApplier:      make(chan struct{}, 1),
+		logJobs:          make(chan func()),
 	}
+
 	r.running, r.stop = context.WithCancel(context.Background())
 	var err error
-	r.replica, err = replica.New(replica.Config{Core: cfg.Core, Log: disk.Log, Store: disk.Store, Restored: restored, Env: replicaEnv{r}, Tuning: cfg.Tuning})
+
+	r.replica, err = replica.New(replica.Config{
+		Core:     cfg.Core,
+		Log:      disk.Log,
+		Store:    disk.Store,
+		Restored: restored,
+		Env:      replicaEnv{r},
+		Tuning:   cfg.Tuning,
+	})
 	if err != nil {
 		return nil, err
 	}
+
 	r.snapshots = newSnapshots(r)
 	r.replica.ReportSpace(disk.Space.State())
 	r.publish()
@@ -124,19 +142,21 @@ func (r *Runner) Stop() {
 // Wait waits after Stop until the main loop has ended and the log is no longer in use.
 func (r *Runner) Wait() { r.loops.Wait() }
 
-// WaitForStore waits after Stop until the log is no longer in use, and then at most timeout until the store is no longer in
-// use. It returns false if the store still is: without free space Pebble may block a write without a time limit, and cannot be
-// closed meanwhile.
+// WaitForStore waits after Stop until the log is no longer in use, and then at most timeout until the store is no
+// longer in use. It returns false if the store still is: without free space Pebble may block a write without a time
+// limit, and cannot be closed meanwhile.
 func (r *Runner) WaitForStore(timeout time.Duration) bool {
 	r.Wait()
 	if err := r.DropInterrupted(); err != nil {
 		r.cfg.Logger.Error(err, "cannot delete interrupted snapshots: the next start deletes them")
 	}
+
 	idle := make(chan struct{})
 	go func() {
 		r.storeWork.Wait()
 		close(idle)
 	}()
+
 	select {
 	case <-idle:
 		return true
@@ -148,8 +168,11 @@ func (r *Runner) WaitForStore(timeout time.Duration) bool {
 // Stats returns the counters.
 func (r *Runner) Stats() Stats {
 	return Stats{
-		Turns: r.counters.turns.Load(), Forwarded: r.counters.forwarded.Load(), Installed: r.counters.installed.Load(), Reads: r.counters.reads.Load(),
-		Waiting: r.replica.PendingProposals(),
+		Turns:     r.counters.turns.Load(),
+		Forwarded: r.counters.forwarded.Load(),
+		Installed: r.counters.installed.Load(),
+		Reads:     r.counters.reads.Load(),
+		Waiting:   r.replica.PendingProposals(),
 	}
 }
 
@@ -213,6 +236,7 @@ func (r *Runner) Bootstrap(ctx context.Context, self raft.Member) error {
 	if done != nil {
 		return done
 	}
+
 	return err
 }
 
@@ -231,7 +255,8 @@ func (r *Runner) runOnLogWriter(f func() error) error {
 // deleteQuarantined deletes the quarantined store after a new one has replaced it.
 func (r *Runner) deleteQuarantined() {
 	if err := r.disk.DeleteQuarantined(); err != nil {
-		r.cfg.Logger.Error(err, "the store is rebuilt, but the quarantined store cannot be deleted: the next start deletes it")
+		r.cfg.Logger.Error(err,
+			"the store is rebuilt, but the quarantined store cannot be deleted: the next start deletes it")
 		return
 	}
 	r.cfg.Logger.Info("the store is rebuilt, and the quarantined store is deleted")

@@ -42,20 +42,45 @@ func newRunner(t *testing.T) *Runner {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	log := testr.New(t)
-	store := ondisk.Pebble{Options: kv.Options{MemTableBytes: 4 << 20}, Running: t.Context(), Failed: alone{t}.StorageFailed, Logger: log}
-	disk, restored, err := storage.Open(storage.Config{Dir: dir, FS: vfs.OS(), Path: path, Home: datadir.Home{Address: "a:1"}, OpenStore: store.Open, Logger: log})
+	store := ondisk.Pebble{
+		Options: kv.Options{MemTableBytes: 4 << 20},
+		Running: t.Context(),
+		Failed:  alone{t}.StorageFailed,
+		Logger:  log,
+	}
+
+	disk, restored, err := storage.Open(storage.Config{
+		Dir:       dir,
+		FS:        vfs.OS(),
+		Path:      path,
+		Home:      datadir.Home{Address: "a:1"},
+		OpenStore: store.Open,
+		Logger:    log,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := New(Config{
-		Core:         raft.Config{ID: dir.Identity().Member, Boot: dir.Identity().Boot, ElectionTicks: 5, HeartbeatTicks: 1, Rand: rand.New(rand.NewPCG(1, 2))},
-		Tuning:       replica.Tuning{KeepEntries: 100},
-		TickInterval: 10 * time.Millisecond, Cluster: func() raft.ClusterID { return 1 }, SnapshotBytesPerSecond: 1 << 20, Logger: log,
+		Core: raft.Config{
+			ID:             dir.Identity().Member,
+			Boot:           dir.Identity().Boot,
+			ElectionTicks:  5,
+			HeartbeatTicks: 1,
+			Rand:           rand.New(rand.NewPCG(1, 2)),
+		},
+		Tuning:                 replica.Tuning{KeepEntries: 100},
+		TickInterval:           10 * time.Millisecond,
+		Cluster:                func() raft.ClusterID { return 1 },
+		SnapshotBytesPerSecond: 1 << 20,
+		Logger:                 log,
 	}, disk, restored, alone{t})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.Start()
 	t.Cleanup(func() {
 		r.Stop()
@@ -66,6 +91,7 @@ func newRunner(t *testing.T) *Runner {
 			t.Error(err)
 		}
 	})
+
 	return r
 }
 
@@ -78,15 +104,18 @@ func TestRunner(t *testing.T) {
 	r := newRunner(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	self := raft.Member{ID: r.Status().Self, Name: "a", PeerAddress: "a:1"}
 	for range 2 { // repeated, it does nothing
 		if err := r.Bootstrap(ctx, self); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := r.AwaitStatus(ctx, (*Status).Leads); err != nil {
 		t.Fatal(err)
 	}
+
 	res, err := r.Propose(ctx, put("k"), 0)
 	if err != nil || res.Revision != 2 {
 		t.Fatalf("a put: revision %d, %v", res.Revision, err)
@@ -97,6 +126,7 @@ func TestRunner(t *testing.T) {
 	if s := r.Status(); s.Name(s.Self) != "a" || s.LeaderTerm() == 0 || s.OtherLeader() != 0 || s.Applied < s.Commit {
 		t.Errorf("status %+v", s)
 	}
+
 	r.Stop()
 	r.Wait()
 	_, err = r.Propose(ctx, put("late"), 0)

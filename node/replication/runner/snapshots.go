@@ -33,10 +33,18 @@ type snapshots struct {
 
 func newSnapshots(r *Runner) snapshots {
 	store, name := r.disk.Store, func(id raft.MemberID) string { return r.Status().Name(id) }
-	policy := snapshot.ResumePolicy{Timeout: ResumeTimeout, MaxKept: maxKeptSnapshots, After: func(d time.Duration, f func()) { time.AfterFunc(d, f) }}
+	policy := snapshot.ResumePolicy{
+		Timeout: ResumeTimeout,
+		MaxKept: maxKeptSnapshots,
+		After:   func(d time.Duration, f func()) { time.AfterFunc(d, f) },
+	}
+
 	s := snapshots{transfers: snapshot.NewTransfers(time.Now, r.cfg.Logger)}
 	s.sender = snapshot.NewSender(snapshot.SenderConfig{
-		Cluster: r.cfg.Cluster, Name: name, ResumePolicy: policy, NewID: func() snapshot.ID { return snapshot.ID(datadir.RandomID()) },
+		Cluster:      r.cfg.Cluster,
+		Name:         name,
+		ResumePolicy: policy,
+		NewID:        func() snapshot.ID { return snapshot.ID(datadir.RandomID()) },
 		Pin: func() (*kv.View, raft.LogStart, error) {
 			view := store.View()
 			start, err := replica.LogStartOf(view.Applied())
@@ -46,10 +54,17 @@ func newSnapshots(r *Runner) snapshots {
 			return view, start, nil
 		},
 	}, s.transfers)
+
 	s.receiver = snapshot.NewReceiver(snapshot.ReceiverConfig{
-		Cluster: r.cfg.Cluster, Name: name, ResumePolicy: policy, BeginImport: store.BeginImport, Install: r.installSnapshot,
+		Cluster:      r.cfg.Cluster,
+		Name:         name,
+		ResumePolicy: policy,
+		BeginImport:  store.BeginImport,
+		Install:      r.installSnapshot,
 	}, s.transfers)
-	s.dispatcher = snapshot.NewDispatcher(s.sender, snapshot.NewThrottle(int64(r.cfg.SnapshotBytesPerSecond), time.Now), r.env.SendSnapshot, wait.Sleep)
+
+	s.dispatcher = snapshot.NewDispatcher(s.sender, snapshot.NewThrottle(int64(r.cfg.SnapshotBytesPerSecond), time.Now),
+		r.env.SendSnapshot, wait.Sleep)
 	return s
 }
 

@@ -7,7 +7,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Status is the state of the replica after a turn of the main loop. It is immutable; Runner.Status returns the newest one.
+// Status is the state of the replica after a turn of the main loop. It is immutable; Runner.Status returns the newest
+// one.
 type Status struct {
 	raft.BasicStatus
 	Self       raft.MemberID
@@ -88,18 +89,23 @@ func (r *Runner) Committed() (raft.Index, raft.Term) {
 func (r *Runner) publish() {
 	last := r.status.Load()
 	next := r.state
-	next.BasicStatus, next.Applied, next.Ticks = r.replica.BasicStatus(), r.replica.Applied(), r.replica.Now()
+	next.BasicStatus = r.replica.BasicStatus()
+	next.Applied = r.replica.Applied()
+	next.Ticks = r.replica.Now()
 	if last != nil {
 		next.LeaderContext = last.LeaderContext
-		if next.BasicStatus == last.BasicStatus && next.Applied == last.Applied && next.LastTick.Equal(last.LastTick) && next.Removed == last.Removed {
+		if next.BasicStatus == last.BasicStatus && next.Applied == last.Applied && next.LastTick.Equal(last.LastTick) &&
+			next.Removed == last.Removed {
 			return // a new membership has another Config, which BasicStatus holds
 		}
 	}
+
 	endLast := func() {}
 	if last == nil || next.Leader != last.Leader {
 		endLast = r.endLeaderContext
 		next.LeaderContext, r.endLeaderContext = context.WithCancel(context.Background())
 	}
+
 	r.status.Store(new(next))
 	endLast() // requests that this wakes read the new status
 	r.statusChanged.Notify()

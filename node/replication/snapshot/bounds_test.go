@@ -14,6 +14,7 @@ func FuzzReaderAllocates(f *testing.F) {
 		f.Add(binary.LittleEndian.AppendUint32(whole[:at:at], 1<<32-1))
 		f.Add(binary.LittleEndian.AppendUint64(whole[:at:at], MaxChunk))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

@@ -18,7 +18,8 @@ const maxParallel = 2
 // ErrRejected: the receiver has received the whole stream and does not accept it.
 var ErrRejected = errors.New("snapshot rejected")
 
-// Connect opens a connection to a member, runs protocol on it, and waits for the receiver's answer. A rejection matches ErrRejected.
+// Connect opens a connection to a member, runs protocol on it, and waits for the receiver's answer. A rejection matches
+// ErrRejected.
 type Connect func(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error
 
 // Dispatcher sends the snapshots of a Sender: one at a time to each peer, a few at a time in all, at a bounded rate.
@@ -33,14 +34,30 @@ type Dispatcher struct {
 }
 
 // NewDispatcher makes a dispatcher. sleep waits, or returns the error of a context that has ended.
-func NewDispatcher(s *Sender, t *Throttle, connect Connect, sleep func(context.Context, time.Duration) error) *Dispatcher {
-	return &Dispatcher{sender: s, throttle: t, connect: connect, sleep: sleep, slots: make(chan struct{}, maxParallel)}
+func NewDispatcher(
+	s *Sender,
+	t *Throttle,
+	connect Connect,
+	sleep func(context.Context, time.Duration) error,
+) *Dispatcher {
+	return &Dispatcher{
+		sender:   s,
+		throttle: t,
+		connect:  connect,
+		sleep:    sleep,
+		slots:    make(chan struct{}, maxParallel),
+	}
 }
 
 // Send sends a snapshot, or the rest of an interrupted one, and returns the position that the peer holds then. Where
 // an attempt to the same peer is under way, it waits for that one; first says that this call has made the attempt.
 // logStart returns where this member's log begins now.
-func (d *Dispatcher) Send(ctx context.Context, to raft.MemberID, term raft.Term, logStart func() raft.Index) (at raft.Position, first bool, err error) {
+func (d *Dispatcher) Send(
+	ctx context.Context,
+	to raft.MemberID,
+	term raft.Term,
+	logStart func() raft.Index,
+) (at raft.Position, first bool, err error) {
 	held, err, _ := d.attempts.Do(to.String(), func() (any, error) {
 		first = true
 		return d.send(ctx, to, term, logStart)
@@ -48,13 +65,19 @@ func (d *Dispatcher) Send(ctx context.Context, to raft.MemberID, term raft.Term,
 	return held.(raft.Position), first, err
 }
 
-func (d *Dispatcher) send(ctx context.Context, to raft.MemberID, term raft.Term, logStart func() raft.Index) (raft.Position, error) {
+func (d *Dispatcher) send(
+	ctx context.Context,
+	to raft.MemberID,
+	term raft.Term,
+	logStart func() raft.Index,
+) (raft.Position, error) {
 	select {
 	case d.slots <- struct{}{}:
 		defer func() { <-d.slots }()
 	case <-ctx.Done():
 		return raft.Position{}, ctx.Err()
 	}
+
 	var out *Outgoing
 	err := d.connect(ctx, to, func(c io.ReadWriter) error {
 		held, err := ReadHeldChunks(c)
@@ -69,6 +92,7 @@ func (d *Dispatcher) send(ctx context.Context, to raft.MemberID, term raft.Term,
 	if out == nil {
 		return raft.Position{}, err
 	}
+
 	at := out.Meta().LogStart.Position
 	if err == nil || isFinal(err) {
 		return at, errors.Join(err, d.sender.End(out, err))

@@ -16,8 +16,8 @@ const (
 // ErrBusy: the receiver is busy with another snapshot.
 var ErrBusy = errors.New("another snapshot is being received")
 
-// HeldChunks is what a receiver holds of a snapshot: the number of chunks from the first one on, and the combined checksum
-// of them. Sender and receiver both keep count. The zero value means nothing.
+// HeldChunks is what a receiver holds of a snapshot: the number of chunks from the first one on, and the combined
+// checksum of them. Sender and receiver both keep count. The zero value means nothing.
 type HeldChunks struct {
 	ID     ID
 	Chunks uint64
@@ -52,6 +52,7 @@ func WriteHeldChunks(w io.Writer, h HeldChunks, busy bool) error {
 	if busy {
 		flag = 1
 	}
+
 	b = binary.LittleEndian.AppendUint32(b, flag)
 	if _, err := w.Write(binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli()))); err != nil {
 		return fmt.Errorf("write which snapshot chunks are held: %w", err)
@@ -63,18 +64,28 @@ func WriteHeldChunks(w io.Writer, h HeldChunks, busy bool) error {
 func ReadHeldChunks(r io.Reader) (HeldChunks, error) {
 	var b [heldSize]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
-		return HeldChunks{}, fmt.Errorf("read which snapshot chunks the receiver holds: %w", errors.Join(err, ErrInterrupted, ErrMalformed))
+		return HeldChunks{}, fmt.Errorf("read which snapshot chunks the receiver holds: %w",
+			errors.Join(err, ErrInterrupted, ErrMalformed))
 	}
+
 	sum, flag := binary.LittleEndian.Uint32(b[heldSize-4:]), binary.LittleEndian.Uint32(b[28:])
 	if string(b[:8]) != heldMagic || crc32.Checksum(b[:heldSize-4], castagnoli()) != sum || flag > 1 {
-		return HeldChunks{}, fmt.Errorf("invalid message about the snapshot chunks that the receiver holds: %x: %w", b, ErrMalformed)
+		return HeldChunks{}, fmt.Errorf("invalid message about the snapshot chunks that the receiver holds: %x: %w",
+			b, ErrMalformed)
 	}
 	if flag == 1 {
 		return HeldChunks{}, ErrBusy
 	}
-	h := HeldChunks{ID: ID(binary.LittleEndian.Uint64(b[8:])), Chunks: binary.LittleEndian.Uint64(b[16:]), Sum: binary.LittleEndian.Uint32(b[24:])}
-	if h.ID == 0 && h != (HeldChunks{}) {
-		return HeldChunks{}, fmt.Errorf("%d chunks are held, but the snapshot ID is missing: %w", h.Chunks, ErrMalformed)
+
+	h := HeldChunks{
+		ID:     ID(binary.LittleEndian.Uint64(b[8:])),
+		Chunks: binary.LittleEndian.Uint64(b[16:]),
+		Sum:    binary.LittleEndian.Uint32(b[24:]),
 	}
+	if h.ID == 0 && h != (HeldChunks{}) {
+		return HeldChunks{}, fmt.Errorf("%d chunks are held, but the snapshot ID is missing: %w",
+			h.Chunks, ErrMalformed)
+	}
+
 	return h, nil
 }

@@ -46,7 +46,12 @@ type Totals struct{ Sent, Received, Installed, Resumed uint64 }
 
 // Totals returns the counters.
 func (t *Transfers) Totals() Totals {
-	return Totals{Sent: t.sent.Load(), Received: t.received.Load(), Installed: t.installed.Load(), Resumed: t.resumed.Load()}
+	return Totals{
+		Sent:      t.sent.Load(),
+		Received:  t.received.Load(),
+		Installed: t.installed.Load(),
+		Resumed:   t.resumed.Load(),
+	}
 }
 
 // Transfer reports one snapshot.
@@ -63,13 +68,20 @@ type Transfer struct {
 func (t *Transfers) List() []Transfer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	var all []Transfer
 	for _, x := range t.mu.list {
 		all = append(all, Transfer{
-			Peer: x.peer, Direction: x.direction, Index: x.index, Bytes: x.bytes.Load(), Chunks: x.chunks.Load(),
-			Resumed: x.resumed.Load(), IsInterrupted: x.interrupted.Load(),
+			Peer:          x.peer,
+			Direction:     x.direction,
+			Index:         x.index,
+			Bytes:         x.bytes.Load(),
+			Chunks:        x.chunks.Load(),
+			Resumed:       x.resumed.Load(),
+			IsInterrupted: x.interrupted.Load(),
 		})
 	}
+
 	return all
 }
 
@@ -89,12 +101,20 @@ type transfer struct {
 func (t *Transfers) begin(direction Direction, peer raft.MemberID, name string, meta Meta) *transfer {
 	now, at := t.now(), meta.LogStart.Position.Index
 	x := &transfer{
-		all: t, peer: peer, direction: direction, index: at, began: now, logged: now,
-		logger: t.logger.WithValues("snapshot", meta.ID.String(), "direction", string(direction), "peer", name, "index", uint64(at)),
+		all:       t,
+		peer:      peer,
+		direction: direction,
+		index:     at,
+		began:     now,
+		logged:    now,
+		logger: t.logger.WithValues("snapshot", meta.ID.String(), "direction", string(direction), "peer", name,
+			"index", uint64(at)),
 	}
+
 	x.logger.Info("snapshot transfer started")
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.mu.list = append(t.mu.list, x)
 	return x
 }
@@ -123,7 +143,10 @@ func (x *transfer) countChunk(bytes int) {
 }
 
 func (x *transfer) logValues() []any {
-	return []any{"chunks", x.chunks.Load(), "bytes", x.bytes.Load(), "seconds", int(x.all.now().Sub(x.began).Seconds()), "resumed", x.resumed.Load()}
+	return []any{
+		"chunks", x.chunks.Load(), "bytes", x.bytes.Load(), "seconds", int(x.all.now().Sub(x.began).Seconds()),
+		"resumed", x.resumed.Load(),
+	}
 }
 
 func (x *transfer) interrupt(err error) {

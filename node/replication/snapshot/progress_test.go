@@ -18,13 +18,23 @@ func TestTransfersAreListed(t *testing.T) {
 	x.interrupt(io.ErrUnexpectedEOF)
 	x.resume()
 	x.countChunk(50)
-	want := Transfer{Peer: 7, Direction: FromPeer, Index: 9, Bytes: 150, Chunks: 2, Resumed: 1}
+
+	want := Transfer{
+		Peer:      7,
+		Direction: FromPeer,
+		Index:     9,
+		Bytes:     150,
+		Chunks:    2,
+		Resumed:   1,
+	}
+
 	if got := all.List(); len(got) != 1 || got[0] != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 	if got := all.Totals(); got != (Totals{Received: 150, Resumed: 1}) {
 		t.Errorf("totals %+v", got)
 	}
+
 	x.end(nil)
 	if got := all.List(); len(got) != 0 {
 		t.Errorf("ended, and still listed: %+v", got)

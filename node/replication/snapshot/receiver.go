@@ -58,18 +58,22 @@ func (r *Receiver) Receive(from raft.MemberID, c io.ReadWriter) error {
 		return err
 	}
 	defer r.Release()
+
 	in, err := r.Begin(from, c, held)
 	if err != nil {
 		return err
 	}
+
 	for more := true; more; {
 		if more, err = in.Next(); err != nil {
 			return errors.Join(err, r.Fail(in, err))
 		}
 	}
+
 	if err := in.Finish(); err != nil {
 		return errors.Join(err, r.discard(in, err))
 	}
+
 	err = r.cfg.Install(from, in.start, in.state)
 	r.End(in, err)
 	return err
@@ -83,6 +87,7 @@ func (r *Receiver) Acquire(w io.Writer) (HeldChunks, error) {
 	if !busy && r.mu.interrupted != nil {
 		held = r.mu.interrupted.held
 	}
+
 	r.mu.busy = true
 	r.mu.Unlock()
 	if busy {
@@ -92,6 +97,7 @@ func (r *Receiver) Acquire(w io.Writer) (HeldChunks, error) {
 		r.Release()
 		return HeldChunks{}, err
 	}
+
 	return held, nil
 }
 
@@ -102,7 +108,8 @@ func (r *Receiver) Release() {
 	r.mu.busy = false
 }
 
-// Begin reads the header and resumes the interrupted snapshot, or begins another one. held is what Acquire has returned.
+// Begin reads the header and resumes the interrupted snapshot, or begins another one. held is what Acquire has
+// returned.
 func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Incoming, error) {
 	reader, err := NewReader(c, held)
 	if err == nil && reader.Meta().Cluster != r.cfg.Cluster() {
@@ -111,11 +118,13 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 	if err != nil {
 		return nil, err // what is held stays
 	}
+
 	in := r.takeInterrupted()
 	var at raft.Position
 	if in != nil {
 		at = in.start.Position
 	}
+
 	resumes, err := reader.Resumes(at)
 	if resumes && in != nil {
 		in.reader = reader
@@ -125,13 +134,18 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 	if err = errors.Join(err, r.discard(in, cmp.Or(err, errExpired))); err != nil {
 		return nil, err
 	}
+
 	state, err := r.cfg.BeginImport()
 	if err != nil {
 		return nil, fmt.Errorf("begin to receive a snapshot: %w", err)
 	}
+
 	meta := reader.Meta()
 	return &Incoming{
-		start: meta.LogStart, state: state, held: reader.HeldChunks(), reader: reader,
+		start:    meta.LogStart,
+		state:    state,
+		held:     reader.HeldChunks(),
+		reader:   reader,
 		transfer: r.transfers.begin(FromPeer, from, r.cfg.Name(from), meta),
 	}, nil
 }
@@ -148,6 +162,7 @@ func (in *Incoming) Next() (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	in.held = in.reader.HeldChunks()
 	in.transfer.countChunk(len(chunk))
 	return true, nil
@@ -157,10 +172,12 @@ func (in *Incoming) Next() (more bool, err error) {
 func (in *Incoming) Finish() error {
 	applied, err := in.state.Finish()
 	if at := in.start.Position; err == nil && (applied.Index != uint64(at.Index) || applied.Term != uint64(at.Term)) {
-		err = fmt.Errorf("the snapshot is of %v, but its state of %d@%d: %w", at, applied.Index, applied.Term, ErrMalformed)
+		err = fmt.Errorf("the snapshot is of %v, but its state of %d@%d: %w",
+			at, applied.Index, applied.Term, ErrMalformed)
 	}
 	// The next start, and every snapshot that this member sends, take the membership from the state.
-	if err == nil && (applied.ConfigIndex != uint64(in.start.Config) || !bytes.Equal(applied.Membership, in.start.Membership.AppendTo(nil))) {
+	if err == nil && (applied.ConfigIndex != uint64(in.start.Config) ||
+		!bytes.Equal(applied.Membership, in.start.Membership.AppendTo(nil))) {
 		err = fmt.Errorf("the state of the snapshot has another membership than its header: %w", ErrMalformed)
 	}
 	return err
@@ -175,7 +192,8 @@ func (in *Incoming) State() *kv.Import { return in.state }
 // HeldChunks is what was received so far.
 func (in *Incoming) HeldChunks() HeldChunks { return in.held }
 
-// Fail ends a connection after an error of Next. Where the connection was lost, what has come is kept; else it is deleted.
+// Fail ends a connection after an error of Next. Where the connection was lost, what has come is kept; else it is
+// deleted.
 func (r *Receiver) Fail(in *Incoming, reason error) error {
 	if !errors.Is(reason, ErrInterrupted) {
 		return r.discard(in, reason)

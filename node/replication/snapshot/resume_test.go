@@ -65,6 +65,7 @@ func (r *receiver) read(stream io.Reader) error {
 	if in.HeldChunks().Chunks == 0 {
 		r.chunks = nil
 	}
+
 	for {
 		r.held = in.HeldChunks()
 		c, err := in.Next()
@@ -101,7 +102,7 @@ func (r *receiver) stream(t *testing.T, s *Source, bytesLeft int) error {
 	var wire bytes.Buffer
 	sendErr := s.Send(&truncatingWriter{&wire, bytesLeft}, r.held, unthrottled)
 	err := r.read(&wire)
-	if (sendErr == nil) != (err == nil) || sendErr == nil && wire.Len() != 0 {
+	if (sendErr == nil) != (err == nil) || (sendErr == nil && wire.Len() != 0) {
 		t.Fatalf("sender %v, receiver %v, %d bytes left over", sendErr, err, wire.Len())
 	}
 	if err != nil && !errors.Is(err, ErrInterrupted) {
@@ -110,27 +111,31 @@ func (r *receiver) stream(t *testing.T, s *Source, bytesLeft int) error {
 	return err
 }
 
-// TestInterruptedAtEveryByte: a stream that ends at any byte can be resumed. No complete chunk is sent again, and the whole
-// snapshot is verified.
+// TestInterruptedAtEveryByte: a stream that ends at any byte can be resumed. No complete chunk is sent again, and the
+// whole snapshot is verified.
 func TestInterruptedAtEveryByte(t *testing.T) {
 	src := newState(60, rand.New(rand.NewPCG(1, 1)))
 	var whole bytes.Buffer
 	if err := src.sending(7).Send(&whole, HeldChunks{}, unthrottled); err != nil {
 		t.Fatal(err)
 	}
+
 	for cut := range whole.Len() {
 		s, r := src.sending(7), &receiver{}
 		if err := r.stream(t, s, cut); err == nil {
 			t.Fatalf("cut at %d: the snapshot is complete", cut)
 		}
+
 		had := int(r.held.Chunks)
 		if want := chunksWithin(src, whole.Bytes(), cut); had != want {
 			t.Fatalf("cut at %d: %d chunks held, want %d", cut, had, want)
 		}
+
 		sent, missing := 0, 0
 		for _, c := range src.chunks[had:] {
 			missing += len(c)
 		}
+
 		var wire bytes.Buffer
 		if err := s.Send(&wire, r.held, func(n int) error { sent += n; return nil }); err != nil {
 			t.Fatal(err)
@@ -151,7 +156,8 @@ func chunksWithin(src *state, whole []byte, cut int) int {
 		end -= 8 + len(c)
 	}
 	for i, c := range src.chunks {
-		if end += 8 + len(c); end > cut {
+		end += 8 + len(c)
+		if end > cut {
 			return i
 		}
 	}
@@ -171,6 +177,7 @@ func TestManyInterruptions(t *testing.T) {
 			if rng.IntN(4) == 0 {
 				s.marks = append(s.marks[:1], s.marks[1+rng.IntN(len(s.marks)):]...) // the oldest marks are dropped
 			}
+
 			before := r.held.Chunks
 			err := r.stream(t, s, 500+rng.IntN(20_000))
 			if r.held.Chunks < before {
@@ -180,14 +187,15 @@ func TestManyInterruptions(t *testing.T) {
 				break
 			}
 		}
+
 		if !slices.Equal(r.chunks, src.chunks) {
 			t.Fatalf("seed %d: the receiver has different chunks", seed)
 		}
 	}
 }
 
-// TestMarksAreBounded: the number of marks and the size of their keys are limited. A resumed stream starts at its position if
-// that is one of the newest, else at the first chunk.
+// TestMarksAreBounded: the number of marks and the size of their keys are limited. A resumed stream starts at its
+// position if that is one of the newest, else at the first chunk.
 func TestMarksAreBounded(t *testing.T) {
 	s := NewSource(sampleMeta(), nil)
 	key := bytes.Repeat([]byte("k"), 3<<20)
@@ -197,16 +205,22 @@ func TestMarksAreBounded(t *testing.T) {
 			t.Fatalf("%d marks of %d bytes", len(s.marks), s.markBytes)
 		}
 	}
+
 	sum := 0
 	for _, m := range s.marks {
 		sum += len(m.key)
 	}
-	if sum != s.markBytes || s.markBefore(99_999).before.Chunks != 99_999 || s.markBefore(99_900).before.Chunks != 99_900 || s.markBefore(3).before.Chunks != 0 {
-		t.Fatalf("%d bytes of keys counted, want %d; of %d marks the last is at %d", s.markBytes, sum, len(s.marks), s.markBefore(99_999).before.Chunks)
+
+	if sum != s.markBytes || s.markBefore(99_999).before.Chunks != 99_999 ||
+		s.markBefore(99_900).before.Chunks != 99_900 || s.markBefore(3).before.Chunks != 0 {
+		t.Fatalf("%d bytes of keys counted, want %d; of %d marks the last is at %d",
+			s.markBytes, sum, len(s.marks), s.markBefore(99_999).before.Chunks)
 	}
+
 	for i := range uint64(4) {
 		s.addMark(mark{before: HeldChunks{Chunks: 100_000 + i}, key: key})
 	}
+
 	if s.markBytes > maxMarkBytes || s.markBefore(1<<40).before.Chunks != 100_003 {
 		t.Fatalf("%d bytes of keys, the last mark is at %d", s.markBytes, s.markBefore(1<<40).before.Chunks)
 	}
@@ -223,33 +237,44 @@ func TestLostState(t *testing.T) {
 	if held.Chunks == 0 {
 		t.Fatal("nothing held")
 	}
+
 	// The receiver has lost its chunks.
 	r = &receiver{}
 	if err := r.stream(t, s, 1<<20); err != nil || !slices.Equal(r.chunks, src.chunks) {
 		t.Fatalf("receiver without chunks: %v", err)
 	}
+
 	// The sender has lost the snapshot and sends one with another ID.
 	r = &receiver{held: held, chunks: src.chunks[:held.Chunks]}
 	if err := r.stream(t, other.sending(2), 1<<20); err != nil || !slices.Equal(r.chunks, other.chunks) {
 		t.Fatalf("sender with another snapshot: %v", err)
 	}
+
 	// The same ID, but different chunks, or a wrong number of them.
-	for _, h := range []HeldChunks{{1, held.Chunks, held.Sum + 1}, {1, held.Chunks - 1, held.Sum}, {1, 51, held.Sum}, {1, 1 << 60, 0}} {
+	for _, h := range []HeldChunks{
+		{1, held.Chunks, held.Sum + 1},
+		{1, held.Chunks - 1, held.Sum},
+		{1, 51, held.Sum},
+		{1, 1 << 60, 0},
+	} {
 		var wire bytes.Buffer
 		if err := s.Send(&wire, h, unthrottled); !errors.Is(err, ErrMismatch) || wire.Len() != 0 {
 			t.Errorf("held %+v: %v, %d bytes sent", h, err, wire.Len())
 		}
 	}
+
 	// A stream that resumes at a chunk that the receiver did not ask for.
 	var wire bytes.Buffer
 	if err := s.Send(&wire, held, unthrottled); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, h := range []HeldChunks{{}, {2, held.Chunks, held.Sum}, {1, held.Chunks + 1, held.Sum}} {
 		if _, err := NewReader(bytes.NewReader(wire.Bytes()), h); !errors.Is(err, ErrMalformed) {
 			t.Errorf("held %+v: %v", h, err)
 		}
 	}
+
 	// A receiver with a wrong combined checksum detects it at the footer.
 	r = &receiver{held: HeldChunks{1, held.Chunks, held.Sum + 1}}
 	if err := r.read(bytes.NewReader(wire.Bytes())); !errors.Is(err, ErrMalformed) || errors.Is(err, ErrInterrupted) {
@@ -278,9 +303,12 @@ func TestHeld(t *testing.T) {
 	if _, err := ReadHeldChunks(bytes.NewReader(encodeHeld(t, HeldChunks{}, true))); !errors.Is(err, ErrBusy) {
 		t.Errorf("busy: %v", err)
 	}
-	if _, err := ReadHeldChunks(bytes.NewReader(encodeHeld(t, HeldChunks{Chunks: 1}, false))); !errors.Is(err, ErrMalformed) {
+
+	_, err := ReadHeldChunks(bytes.NewReader(encodeHeld(t, HeldChunks{Chunks: 1}, false)))
+	if !errors.Is(err, ErrMalformed) {
 		t.Errorf("chunks without a snapshot ID: %v", err)
 	}
+
 	for i := range b {
 		if _, err := ReadHeldChunks(bytes.NewReader(b[:i])); !errors.Is(err, ErrMalformed) {
 			t.Errorf("cut at %d: %v", i, err)
@@ -318,6 +346,7 @@ func TestThrottle(t *testing.T) {
 	throttle := NewThrottle(rate, func() time.Time { return now })
 	rng := rand.New(rand.NewPCG(4, 4))
 	passed := 0
+
 	for range 2000 {
 		n := 1 + rng.IntN(200_000)
 		wait := throttle.Take(n)
@@ -328,9 +357,11 @@ func TestThrottle(t *testing.T) {
 			t.Fatalf("%d bytes have passed in %v", passed, now.Sub(start))
 		}
 	}
+
 	if least := rate * (now.Sub(start) - time.Second).Seconds(); float64(passed) < least {
 		t.Fatalf("only %d bytes have passed in %v", passed, now.Sub(start))
 	}
+
 	// A pause allows no more than one burst.
 	now = now.Add(time.Hour)
 	waited := time.Duration(0)
@@ -338,6 +369,7 @@ func TestThrottle(t *testing.T) {
 		wait := throttle.Take(rate / 10)
 		waited, now = waited+wait, now.Add(wait)
 	}
+
 	if want := 900*time.Millisecond - burst; waited < want-time.Millisecond || waited > want+time.Millisecond {
 		t.Fatalf("the bytes of one second took %v after a pause, want %v", waited, want)
 	}
@@ -357,11 +389,13 @@ func TestResume(t *testing.T) {
 			t.Errorf("held %v, log from %d: resumable %v", c.held, c.first, got)
 		}
 	}
+
 	var whole, rest bytes.Buffer
 	sent := func(int) error { return nil }
 	if err := s.Send(&whole, HeldChunks{}, sent); err != nil {
 		t.Fatal(err)
 	}
+
 	in, err := NewReader(&whole, HeldChunks{})
 	if err != nil {
 		t.Fatal(err)
@@ -372,6 +406,7 @@ func TestResume(t *testing.T) {
 	if _, err := in.Next(); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := s.Send(&rest, in.HeldChunks(), sent); err != nil {
 		t.Fatal(err)
 	}

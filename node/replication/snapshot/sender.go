@@ -26,7 +26,8 @@ type ResumePolicy struct {
 // SenderConfig is what a Sender is made of.
 type SenderConfig struct {
 	Cluster func() raft.ClusterID
-	// Pin pins the newest state of the store, and says which position of the log it has. After an error nothing is pinned.
+	// Pin pins the newest state of the store, and says which position of the log it has. After an error nothing is
+	// pinned.
 	Pin func() (*kv.View, raft.LogStart, error)
 	// NewID draws the identity of a snapshot.
 	NewID func() ID
@@ -73,12 +74,19 @@ func (s *Sender) Begin(to raft.MemberID, held ID, first raft.Index, term raft.Te
 			return nil, err
 		}
 	}
+
 	view, start, err := s.cfg.Pin()
 	if err != nil {
 		return nil, err
 	}
+
 	meta := Meta{ID: s.cfg.NewID(), Cluster: s.cfg.Cluster(), Term: term, LogStart: start}
-	return &Outgoing{Source: NewSource(meta, view.ExportFrom), to: to, view: view, transfer: s.transfers.begin(ToPeer, to, s.cfg.Name(to), meta)}, nil
+	return &Outgoing{
+		Source:   NewSource(meta, view.ExportFrom),
+		to:       to,
+		view:     view,
+		transfer: s.transfers.begin(ToPeer, to, s.cfg.Name(to), meta),
+	}, nil
 }
 
 // Send writes what the receiver lacks. pace is called before every chunk with its size: it may wait, and its error
@@ -110,16 +118,19 @@ func (s *Sender) Interrupt(o *Outgoing, reason error) error {
 	s.cfg.ResumePolicy.After(s.cfg.ResumePolicy.Timeout, func() { _ = s.expire(o, at) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.mu.interrupted[o.to] = o
 	if len(s.mu.interrupted) <= s.cfg.ResumePolicy.MaxKept {
 		return nil
 	}
+
 	oldest := o
 	for _, x := range s.mu.interrupted {
 		if x.interruptedAt.Before(oldest.interruptedAt) {
 			oldest = x
 		}
 	}
+
 	delete(s.mu.interrupted, oldest.to)
 	return s.End(oldest, errExpired)
 }

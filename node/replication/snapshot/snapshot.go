@@ -21,9 +21,9 @@
 //	0      8    magic "RAFTSNP\x02": the last byte is the version
 //	8      4    n, the length of the metadata, at most 1 MiB
 //	12     4    CRC-32C of the metadata
-//	16     n    metadata: cluster ID (8), term of the sender (8), index (8) and term (8) of the last entry in the state,
-//	            index of the entry that holds the membership (8), snapshot ID (8), number of the first chunk in this
-//	            stream (8), membership
+//	16     n    metadata: cluster ID (8), term of the sender (8), index (8) and term (8) of the last entry in the
+//	            state, index of the entry that holds the membership (8), snapshot ID (8), number of the first chunk
+//	            in this stream (8), membership
 //
 //	chunk
 //	0      4    n, the length of the content, from 1 byte to 32 MiB (MaxChunk)
@@ -32,8 +32,8 @@
 //
 //	footer
 //	0      4    zero
-//	4      4    CRC-32C of two values: the number of chunks (8 bytes), and the CRC-32C (4 bytes) of the checksums of all
-//	            chunks in order. Both include the chunks that the receiver held before
+//	4      4    CRC-32C of two values: the number of chunks (8 bytes), and the CRC-32C (4 bytes) of the checksums of
+//	            all chunks in order. Both include the chunks that the receiver held before
 //
 // The encoding of the membership is that of package raft (codec.go). A snapshot is complete only if the reader has
 // verified every part of it, including the footer.
@@ -60,8 +60,8 @@ const (
 var (
 	// ErrMalformed: the stream is not a complete and undamaged snapshot.
 	ErrMalformed = errors.New("snapshot is incomplete or damaged")
-	// ErrInterrupted: the stream ended too early. The chunks before are valid, and another stream can continue after them. The
-	// error matches ErrMalformed as well.
+	// ErrInterrupted: the stream ended too early. The chunks before are valid, and another stream can continue after
+	// them. The error matches ErrMalformed as well.
 	ErrInterrupted = errors.New("stream ended early")
 )
 
@@ -91,11 +91,13 @@ type Writer struct {
 func NewWriter(w io.Writer, m Meta, held HeldChunks) (*Writer, error) {
 	var meta []byte
 	for _, v := range []uint64{
-		uint64(m.Cluster), uint64(m.Term), uint64(m.LogStart.Position.Index), uint64(m.LogStart.Position.Term), uint64(m.LogStart.Config),
+		uint64(m.Cluster), uint64(m.Term), uint64(m.LogStart.Position.Index), uint64(m.LogStart.Position.Term),
+		uint64(m.LogStart.Config),
 		uint64(m.ID), held.Chunks,
 	} {
 		meta = binary.LittleEndian.AppendUint64(meta, v)
 	}
+
 	meta = m.LogStart.Membership.AppendTo(meta)
 	head := binary.LittleEndian.AppendUint32([]byte(magic), uint32(len(meta)))
 	head = binary.LittleEndian.AppendUint32(head, crc32.Checksum(meta, castagnoli()))
@@ -110,6 +112,7 @@ func (w *Writer) Chunk(b []byte) error {
 	if len(b) == 0 || len(b) > MaxChunk {
 		return fmt.Errorf("snapshot chunk of %d bytes, the size must be from 1 to %d", len(b), MaxChunk)
 	}
+
 	sum := w.sent.chunkSum(b)
 	head := binary.LittleEndian.AppendUint32(make([]byte, 0, 8), uint32(len(b)))
 	if _, err := w.w.Write(binary.LittleEndian.AppendUint32(head, sum)); err != nil {
@@ -118,6 +121,7 @@ func (w *Writer) Chunk(b []byte) error {
 	if _, err := w.w.Write(b); err != nil {
 		return fmt.Errorf("write snapshot chunk %d: %w", w.sent.Chunks, err)
 	}
+
 	w.sent.add(sum)
 	return nil
 }
@@ -146,34 +150,49 @@ func NewReader(r io.Reader, held HeldChunks) (*Reader, error) {
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return nil, fmt.Errorf("snapshot header: %w", errors.Join(err, ErrInterrupted, ErrMalformed))
 	}
+
 	n := binary.LittleEndian.Uint32(head[8:])
 	if string(head[:8]) != magic || n < metaSize || n > maxMeta {
 		return nil, fmt.Errorf("snapshot header %x: %w", head, ErrMalformed)
 	}
+
 	out := &Reader{r: r}
 	if err := out.fill(int(n)); err != nil {
 		return nil, fmt.Errorf("snapshot metadata: %w", errors.Join(err, ErrInterrupted, ErrMalformed))
 	}
+
 	meta := out.buf
 	if crc32.Checksum(meta, castagnoli()) != binary.LittleEndian.Uint32(head[12:]) {
 		return nil, fmt.Errorf("checksum of the snapshot metadata does not match: %w", ErrMalformed)
 	}
+
 	membership, err := raft.DecodeMembership(meta[metaSize:])
 	if err != nil {
 		return nil, fmt.Errorf("snapshot metadata: %w", errors.Join(err, ErrMalformed))
 	}
+
 	u := func(at int) uint64 { return binary.LittleEndian.Uint64(meta[at:]) }
 	out.meta = Meta{
-		ID: ID(u(40)), Cluster: raft.ClusterID(u(0)), Term: raft.Term(u(8)),
-		LogStart: raft.LogStart{Position: raft.Position{Index: raft.Index(u(16)), Term: raft.Term(u(24))}, Config: raft.Index(u(32)), Membership: membership},
+		ID:      ID(u(40)),
+		Cluster: raft.ClusterID(u(0)),
+		Term:    raft.Term(u(8)),
+		LogStart: raft.LogStart{
+			Position:   raft.Position{Index: raft.Index(u(16)), Term: raft.Term(u(24))},
+			Config:     raft.Index(u(32)),
+			Membership: membership,
+		},
 	}
+
 	out.held.ID = out.meta.ID
 	if first := u(48); first != 0 {
 		if out.meta.ID != held.ID || first != held.Chunks {
-			return nil, fmt.Errorf("snapshot %v resumes at chunk %d, but this member holds %d chunks of snapshot %v: %w", out.meta.ID, first, held.Chunks, held.ID, ErrMalformed)
+			return nil, fmt.Errorf(
+				"snapshot %v resumes at chunk %d, but this member holds %d chunks of snapshot %v: %w",
+				out.meta.ID, first, held.Chunks, held.ID, ErrMalformed)
 		}
 		out.held = held
 	}
+
 	return out, nil
 }
 
@@ -201,10 +220,13 @@ func (r *Reader) Next() ([]byte, error) {
 	if r.done {
 		return nil, io.EOF
 	}
+
 	var head [8]byte
 	if _, err := io.ReadFull(r.r, head[:]); err != nil {
-		return nil, fmt.Errorf("snapshot ends after %d chunks: %w", r.held.Chunks, errors.Join(err, ErrInterrupted, ErrMalformed))
+		return nil, fmt.Errorf("snapshot ends after %d chunks: %w",
+			r.held.Chunks, errors.Join(err, ErrInterrupted, ErrMalformed))
 	}
+
 	n, sum := binary.LittleEndian.Uint32(head[:]), binary.LittleEndian.Uint32(head[4:])
 	if n == 0 {
 		if sum != r.held.footerSum() {
@@ -213,15 +235,19 @@ func (r *Reader) Next() ([]byte, error) {
 		r.done = true
 		return nil, io.EOF
 	}
+
 	if n > MaxChunk {
-		return nil, fmt.Errorf("snapshot chunk %d has a length of %d bytes, the maximum is %d: %w", r.held.Chunks, n, MaxChunk, ErrMalformed)
+		return nil, fmt.Errorf("snapshot chunk %d has a length of %d bytes, the maximum is %d: %w",
+			r.held.Chunks, n, MaxChunk, ErrMalformed)
 	}
 	if err := r.fill(int(n)); err != nil {
-		return nil, fmt.Errorf("snapshot ends within chunk %d: %w", r.held.Chunks, errors.Join(err, ErrInterrupted, ErrMalformed))
+		return nil, fmt.Errorf("snapshot ends within chunk %d: %w",
+			r.held.Chunks, errors.Join(err, ErrInterrupted, ErrMalformed))
 	}
 	if r.held.chunkSum(r.buf) != sum {
 		return nil, fmt.Errorf("checksum of snapshot chunk %d does not match: %w", r.held.Chunks, ErrMalformed)
 	}
+
 	r.held.add(sum)
 	return r.buf, nil
 }

@@ -14,7 +14,16 @@ import (
 )
 
 func sampleMeta() Meta {
-	return Meta{ID: 0xabc, Cluster: 5, Term: 3, LogStart: raft.LogStart{Position: raft.Position{Index: 9, Term: 2}, Config: 4, Membership: raft.Membership{Members: []raft.Member{{ID: 1, Name: "a", Suffrage: raft.SuffrageVoter}}}}}
+	return Meta{
+		ID:      0xabc,
+		Cluster: 5,
+		Term:    3,
+		LogStart: raft.LogStart{
+			Position:   raft.Position{Index: 9, Term: 2},
+			Config:     4,
+			Membership: raft.Membership{Members: []raft.Member{{ID: 1, Name: "a", Suffrage: raft.SuffrageVoter}}},
+		},
+	}
 }
 
 func sample(t testing.TB) []byte {
@@ -23,11 +32,13 @@ func sample(t testing.TB) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []string{"one", "two"} {
 		if err := w.Chunk([]byte(c)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -39,6 +50,7 @@ func readAll(b []byte) (Meta, []string, error) {
 	if err != nil {
 		return Meta{}, nil, err
 	}
+
 	var chunks []string
 	for {
 		c, err := r.Next()
@@ -54,7 +66,8 @@ func readAll(b []byte) (Meta, []string, error) {
 
 func TestRoundTrip(t *testing.T) {
 	m, chunks, err := readAll(sample(t))
-	if err != nil || len(chunks) != 2 || chunks[1] != "two" || m.Cluster != 5 || m.LogStart.Position.Index != 9 || m.LogStart.Membership.Members[0].Name != "a" {
+	if err != nil || len(chunks) != 2 || chunks[1] != "two" || m.Cluster != 5 || m.LogStart.Position.Index != 9 ||
+		m.LogStart.Membership.Members[0].Name != "a" {
 		t.Fatalf("%+v %q %v", m, chunks, err)
 	}
 }
@@ -66,7 +79,8 @@ func TestEveryFault(t *testing.T) {
 		for bit := range 8 {
 			bad := bytes.Clone(whole)
 			bad[i] ^= 1 << bit
-			if _, chunks, err := readAll(bad); !errors.Is(err, ErrMalformed) || !strings.HasPrefix("one two", strings.Join(chunks, " ")) {
+			_, chunks, err := readAll(bad)
+			if !errors.Is(err, ErrMalformed) || !strings.HasPrefix("one two", strings.Join(chunks, " ")) {
 				t.Fatalf("bit %d of byte %d flipped: %q %v", bit, i, chunks, err)
 			}
 		}
@@ -82,7 +96,11 @@ func TestChunkOrder(t *testing.T) {
 	whole := sample(t)
 	const one, two = 8 + len("one"), 8 + len("two")
 	first := len(whole) - 8 - two - one
-	head, a, b, foot := whole[:first], whole[first:first+one], whole[first+one:first+one+two], whole[first+one+two:]
+	head := whole[:first]
+	a := whole[first : first+one]
+	b := whole[first+one : first+one+two]
+	foot := whole[first+one+two:]
+
 	for name, parts := range map[string][][]byte{
 		"swapped":    {head, b, a, foot},
 		"repeated":   {head, a, a, b, foot},
@@ -106,6 +124,7 @@ func TestChunkBounds(t *testing.T) {
 	if err := w.Chunk(make([]byte, MaxChunk)); err != nil {
 		t.Errorf("the largest chunk: %v", err)
 	}
+
 	for _, n := range []int{0, MaxChunk + 1} {
 		if err := w.Chunk(make([]byte, n)); err == nil {
 			t.Errorf("a chunk of %d bytes was written", n)
@@ -144,6 +163,7 @@ func TestLengthsAllocateNothing(t *testing.T) {
 	head := whole[:len(whole)-8-2*(8+3)]
 	claim := binary.LittleEndian.AppendUint64(bytes.Clone(head), MaxChunk)
 	meta := binary.LittleEndian.AppendUint64([]byte(magic), 1<<32-1)
+
 	for _, b := range [][]byte{claim, meta} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -156,7 +176,9 @@ func TestLengthsAllocateNothing(t *testing.T) {
 }
 
 func TestGolden(t *testing.T) {
-	const want = "52414654534e50024700000094dd119505000000000000000300000000000000090000000000000002000000000000000400000000000000bc0a0000000000000000000000000000010101000000000000000201610000030000006ba721e06f6e6503000000e0511c0f74776f000000002cf1f18d"
+	const want = "52414654534e50024700000094dd11950500000000000000030000000000000009000000000000000200000000000000" +
+		"0400000000000000bc0a0000000000000000000000000000010101000000000000000201610000030000006ba721e06f" +
+		"6e6503000000e0511c0f74776f000000002cf1f18d"
 	if got := hex.EncodeToString(sample(t)); got != want {
 		t.Fatalf("the format has changed (version 2 is frozen): %s, want %s", got, want)
 	}
@@ -172,11 +194,13 @@ func FuzzReader(f *testing.F) {
 			}
 			return
 		}
+
 		var again bytes.Buffer
 		w, err := NewWriter(&again, m, HeldChunks{})
 		for _, c := range chunks {
 			err = errors.Join(err, w.Chunk([]byte(c)))
 		}
+
 		if err := errors.Join(err, w.Close()); err != nil || !bytes.HasPrefix(b, again.Bytes()) {
 			t.Fatalf("%x was read as %+v and %q: %v", b, m, chunks, err)
 		}

@@ -58,9 +58,11 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 	if held.ID != s.meta.ID {
 		held = HeldChunks{ID: s.meta.ID}
 	}
+
 	from := s.markBefore(held.Chunks)
 	skipped := from.before
 	var out *Writer
+
 	begin := func() (err error) { // writes the header once, if the skipped chunks are those that the receiver holds
 		if out != nil {
 			return nil
@@ -71,6 +73,7 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 		out, err = NewWriter(w, s.meta, held)
 		return err
 	}
+
 	err := s.export(from.key, func(first, chunk []byte) error {
 		if skipped.Chunks < held.Chunks {
 			skipped.add(skipped.chunkSum(chunk))
@@ -79,6 +82,7 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 		if err := begin(); err != nil {
 			return err
 		}
+
 		s.addMark(mark{before: out.sent, key: first})
 		if err := sent(len(chunk)); err != nil {
 			return err
@@ -88,14 +92,15 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 	if err == nil {
 		err = begin()
 	}
+
 	if err != nil {
 		return err
 	}
 	return out.Close()
 }
 
-// addMark stores a mark, and drops the oldest ones if there are too many. A resumed stream begins near the newest marks: the
-// receiver lacks only what was on its way when the connection was lost.
+// addMark stores a mark, and drops the oldest ones if there are too many. A resumed stream begins near the newest
+// marks: the receiver lacks only what was on its way when the connection was lost.
 func (s *Source) addMark(m mark) {
 	if m.before.Chunks <= s.marks[len(s.marks)-1].before.Chunks {
 		return // an earlier stream has sent this chunk

@@ -7,13 +7,15 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// openUnlessCopy opens log and store, and records where the member runs. It rejects a copied directory before this member sends
-// any message. The error for a copy replaces other errors of log and store. See "Copies" in the package documentation.
+// openUnlessCopy opens log and store, and records where the member runs. It rejects a copied directory before this
+// member sends any message. The error for a copy replaces other errors of log and store. See "Copies" in the package
+// documentation.
 func (d *Disk) openUnlessCopy() (raft.Restored, error) {
 	recorded, err := d.cfg.Dir.Home()
 	if err != nil {
 		return raft.Restored{}, err
 	}
+
 	restored, err := d.openStoreAndLog()
 	if !d.moved(recorded) && (err != nil || !d.membershipHasAddress(restored)) {
 		return raft.Restored{}, d.copyError(recorded)
@@ -21,16 +23,17 @@ func (d *Disk) openUnlessCopy() (raft.Restored, error) {
 	if err == nil && recorded != d.cfg.Home {
 		err = d.cfg.Dir.SetHome(d.cfg.Home)
 	}
+
 	return restored, err
 }
 
-// moved reports whether the recorded home or the user's confirmation shows that the directory is not a copy. Under an operator
-// the place of the directory does not count: addresses are DNS names there, which do not change, and a snapshot of a volume has
-// the same place as the original.
+// moved reports whether the recorded home or the user's confirmation shows that the directory is not a copy. Under an
+// operator the place of the directory does not count: addresses are DNS names there, which do not change, and a
+// snapshot of a volume has the same place as the original.
 func (d *Disk) moved(recorded datadir.Home) bool {
 	here := d.cfg.Home
 	return recorded.Address == "" || recorded.Address == here.Address || d.cfg.Moved ||
-		!d.cfg.Managed && recorded.DirID != "" && recorded.DirID == here.DirID
+		(!d.cfg.Managed && recorded.DirID != "" && recorded.DirID == here.DirID)
 }
 
 // membershipHasAddress reports whether the membership on disk has this member at its present address.
@@ -41,13 +44,21 @@ func (d *Disk) membershipHasAddress(restored raft.Restored) bool {
 }
 
 func (d *Disk) copyError(recorded datadir.Home) error {
-	here, id, remedy := d.cfg.Home.Address, d.cfg.Dir.Identity(), ""
+	here := d.cfg.Home.Address
+	id := d.cfg.Dir.Identity()
+	remedy := ""
 	if !d.cfg.Managed {
 		remedy = "; if the member has moved here permanently, start it once with --moved"
 	}
 	if id.Cluster == 0 {
-		return fmt.Errorf("%s belongs to the member at %s, and this one is at %s: the directory holds no data yet, so remove it%s: %w", d.cfg.Path, recorded.Address, here, remedy, datadir.ErrCopy)
+		return fmt.Errorf("%s belongs to the member at %s, and this one is at %s: "+
+			"the directory holds no data yet, so remove it%s: %w",
+			d.cfg.Path, recorded.Address, here, remedy, datadir.ErrCopy)
 	}
-	return fmt.Errorf("%s belongs to member %v at %s, and this one is at %s: a copy cannot join cluster %v; to make the copy a separate cluster, run `%s new-cluster --data-dir %s --advertise-peer %s` and start the other members with empty data directories%s: %w",
-		d.cfg.Path, id.Member, recorded.Address, here, id.Cluster, d.cfg.Program, d.cfg.Path, here, remedy, datadir.ErrCopy)
+
+	return fmt.Errorf("%s belongs to member %v at %s, and this one is at %s: a copy cannot join cluster %v; to make "+
+		"the copy a separate cluster, run `%s new-cluster --data-dir %s --advertise-peer %s` and start the other "+
+		"members with empty data directories%s: %w",
+		d.cfg.Path, id.Member, recorded.Address, here, id.Cluster, d.cfg.Program, d.cfg.Path, here, remedy,
+		datadir.ErrCopy)
 }

@@ -8,9 +8,9 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// The store flushes by itself when a memory table is full. Flushes of full tables cause the least work, also for the store's
-// compactions. The store is flushed earlier only if it delays the compaction of too much log: flushEntries times the entries
-// that the log keeps anyway, or more than flushSegments segments.
+// The store flushes by itself when a memory table is full. Flushes of full tables cause the least work, also for the
+// store's compactions. The store is flushed earlier only if it delays the compaction of too much log: flushEntries
+// times the entries that the log keeps anyway, or more than flushSegments segments.
 const (
 	flushEntries  = 4
 	flushSegments = 3
@@ -29,12 +29,15 @@ func (d *Disk) PrepareCompaction(start raft.LogStart, keep uint64) error {
 			durable, err = d.Store.DurableIndex()
 		}
 	}
+
 	if err != nil {
 		return fmt.Errorf("flush the store: %w", err)
 	}
 	if durable < uint64(start.Position.Index) {
-		return fmt.Errorf("after a flush the store is durable up to entry %d, not up to %d: the log is not compacted", durable, start.Position.Index)
+		return fmt.Errorf("after a flush the store is durable up to entry %d, not up to %d: the log is not compacted",
+			durable, start.Position.Index)
 	}
+
 	return nil
 }
 

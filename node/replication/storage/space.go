@@ -17,10 +17,10 @@ type Bounds struct{ Low, Out int64 }
 func (b Bounds) low(size int64) int64 { return cmp.Or(b.Low, min(size/8, 1<<30)) }
 func (b Bounds) out(size int64) int64 { return cmp.Or(b.Out, min(size/32, 128<<20)) }
 
-// evaluate returns the new state of a volume; before is its previous state. Free space must exceed a bound by a quarter before
-// the volume counts as recovered, so that the state does not change back and forth at the bound.
+// evaluate returns the new state of a volume; before is its previous state. Free space must exceed a bound by a quarter
+// before the volume counts as recovered, so that the state does not change back and forth at the bound.
 func (b Bounds) evaluate(before raft.Space, free, size int64) raft.Space {
-	below := func(was bool, bound int64) bool { return free < bound || was && free < bound+bound/4 }
+	below := func(was bool, bound int64) bool { return free < bound || (was && free < bound+bound/4) }
 	s := raft.Space{Low: below(before.Low, b.low(size)), Out: below(before.Out, b.out(size))}
 	s.Low = s.Low || s.Out
 	return s
@@ -39,7 +39,8 @@ type Space struct {
 	logFull          atomic.Bool // the log could not allocate its next segment
 	unwritten        atomic.Bool // the log writer holds a batch for which there was no space
 	measureRequested chan struct{}
-	measuredAtBytes  uint64 // bytes appended to the log when the log writer last requested a measurement; only the log writer uses it
+	// Bytes appended to the log when the log writer last requested a measurement; only the log writer uses it.
+	measuredAtBytes uint64
 }
 
 // NewSpace returns the space of a volume that was not measured yet. Open does so for its Disk.
@@ -54,25 +55,29 @@ func (s *Space) Measure() (raft.Space, error) {
 	if err != nil {
 		return before, fmt.Errorf("read the free disk space of %s: %w", s.cfg.Path, err)
 	}
+
 	now := s.cfg.Bounds.evaluate(before, free, size)
 	if s.logFull.Load() {
 		now = raft.Space{Low: true, Out: true}
 	}
+
 	s.free.Store(free)
 	s.size.Store(size)
 	s.low.Store(now.Low)
 	s.out.Store(now.Out)
 	if now != before {
-		s.cfg.Logger.Info("disk space changed", "state", now.String(), "free", free, "size", size, "lowBelow", s.cfg.Bounds.low(size), "outBelow", s.cfg.Bounds.out(size))
+		s.cfg.Logger.Info("disk space changed", "state", now.String(), "free", free, "size", size,
+			"lowBelow", s.cfg.Bounds.low(size), "outBelow", s.cfg.Bounds.out(size))
 	}
+
 	return now, nil
 }
 
 // State returns the state at the last measurement.
 func (s *Space) State() raft.Space { return raft.Space{Low: s.low.Load(), Out: s.out.Load()} }
 
-// Free and Size return the free bytes and the size of the volume at the last measurement. LowBound returns the free space below
-// which the volume is low on space.
+// Free and Size return the free bytes and the size of the volume at the last measurement. LowBound returns the free
+// space below which the volume is low on space.
 func (s *Space) Free() int64     { return s.free.Load() }
 func (s *Space) Size() int64     { return s.size.Load() }
 func (s *Space) LowBound() int64 { return s.cfg.Bounds.low(s.size.Load()) }
@@ -94,8 +99,8 @@ func (s *Space) MeasureSoon() {
 // NeedsRetry reports whether the log writer must retry a write or the allocation of a segment after a measurement.
 func (s *Space) NeedsRetry() bool { return s.unwritten.Load() || s.logFull.Load() }
 
-// NoteLogFull reports whether err means that there was no space for the log. If so, the volume counts as out of space until
-// Reserve succeeds.
+// NoteLogFull reports whether err means that there was no space for the log. If so, the volume counts as out of space
+// until Reserve succeeds.
 func (s *Space) NoteLogFull(err error) bool {
 	if !errors.Is(err, wal.ErrNoSpace) {
 		return false
@@ -110,17 +115,18 @@ func (s *Space) NoteLogFull(err error) bool {
 // SetUnwritten records whether the log writer holds a batch for which there was no space.
 func (s *Space) SetUnwritten(kept bool) { s.unwritten.Store(kept) }
 
-// measurementsPerBound is the number of measurements while the log grows by the size of the lower bound. A small volume could
-// otherwise fill up between two periodic measurements.
+// measurementsPerBound is the number of measurements while the log grows by the size of the lower bound. A small volume
+// could otherwise fill up between two periodic measurements.
 const measurementsPerBound = 4
 
-// Reserve frees a part of the disk space of removed segments and allocates the next segment. The log writer calls it after each
-// write. If there is no space for a segment, Reserve returns nil and the volume counts as out of space.
+// Reserve frees a part of the disk space of removed segments and allocates the next segment. The log writer calls it
+// after each write. If there is no space for a segment, Reserve returns nil and the volume counts as out of space.
 func (d *Disk) Reserve() error {
 	if bytes := d.Log.Stats().Bytes; bytes-d.Space.measuredAtBytes >= uint64(d.Space.OutBound()/measurementsPerBound) {
 		d.Space.measuredAtBytes = bytes
 		d.Space.MeasureSoon()
 	}
+
 	err := d.Log.Reserve()
 	if d.Space.NoteLogFull(err) {
 		return nil
@@ -128,5 +134,6 @@ func (d *Disk) Reserve() error {
 	if err == nil {
 		d.Space.logFull.Store(false)
 	}
+
 	return err
 }

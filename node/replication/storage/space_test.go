@@ -17,19 +17,27 @@ func TestDiskBounds(t *testing.T) {
 		{256 * mib, 32 * mib, 8 * mib, 4 * mib}, {gib, 128 * mib, 32 * mib, 16 * mib},
 		{4 * gib, 512 * mib, 128 * mib, 64 * mib}, {100 * gib, gib, 128 * mib, 64 * mib}, {32 * mib, 4 * mib, mib, mib},
 	} {
-		if low, out, segment := c.low(v.size), c.out(v.size), SegmentBytes(v.size); low != v.low || out != v.out || segment != v.segment {
-			t.Errorf("a volume of %d MiB: low at %d MiB, out at %d, segments of %d", v.size/mib, low/mib, out/mib, segment/mib)
+		low := c.low(v.size)
+		out := c.out(v.size)
+		segment := SegmentBytes(v.size)
+		if low != v.low || out != v.out || segment != v.segment {
+			t.Errorf("a volume of %d MiB: low at %d MiB, out at %d, segments of %d",
+				v.size/mib, low/mib, out/mib, segment/mib)
 		}
 	}
+
 	s, seen := raft.Space{}, ""
 	for _, free := range []int64{200, 129, 127, 130, 159, 31, 39, 41, 161, 129} {
 		s = c.evaluate(s, free*mib, gib)
 		seen += fmt.Sprintf("%d %v, ", free, s)
 	}
-	const want = "200 has space, 129 has space, 127 low on space, 130 low on space, 159 low on space, 31 out of space, 39 out of space, 41 low on space, 161 has space, 129 has space, "
+
+	const want = "200 has space, 129 has space, 127 low on space, 130 low on space, 159 low on space, " +
+		"31 out of space, 39 out of space, 41 low on space, 161 has space, 129 has space, "
 	if seen != want {
 		t.Errorf("states: %s", seen)
 	}
+
 	own := Bounds{Low: 5, Out: 3}
 	if own.low(gib) != 5 || own.out(gib) != 3 {
 		t.Error("explicit bounds are ignored")
@@ -42,10 +50,12 @@ func TestRetryOnlyWhatWaits(t *testing.T) {
 	if s.NeedsRetry() {
 		t.Error("a retry is requested although nothing has failed")
 	}
+
 	s.SetUnwritten(true)
 	if !s.NeedsRetry() {
 		t.Error("no retry for a batch for which there was no space")
 	}
+
 	s.SetUnwritten(false)
 	if !s.NoteLogFull(wal.ErrNoSpace) || !s.NeedsRetry() {
 		t.Error("no retry for a segment for which there was no space")

@@ -1,12 +1,12 @@
-// Package storage opens, checks and repairs a member's log and store, and watches the free space of their volume. Both the
-// member and the simulator use it.
+// Package storage opens, checks and repairs a member's log and store, and watches the free space of their volume. Both
+// the member and the simulator use it.
 //
 // # Opening
 //
-// The store opens first, then the log. The log may lack entries that the store holds durably. If the store is damaged and the
-// log is intact, the store is quarantined and an empty one replaces it. The new store gets its state from the log, or from a
-// peer's snapshot if the log was compacted. The quarantined store is deleted when the new one has caught up. Any other damage
-// is an error: the member must be replaced.
+// The store opens first, then the log. The log may lack entries that the store holds durably. If the store is damaged
+// and the log is intact, the store is quarantined and an empty one replaces it. The new store gets its state from the
+// log, or from a peer's snapshot if the log was compacted. The quarantined store is deleted when the new one has caught
+// up. Any other damage is an error: the member must be replaced.
 //
 // # Copies
 //
@@ -16,8 +16,8 @@
 // directory in its file system. A start at another address is rejected, unless one of these shows that the directory
 // was moved:
 //
-//   - The directory is at the same place. Under an operator this does not count: addresses are names there, which do not
-//     change, and the snapshot of a volume keeps the place.
+//   - The directory is at the same place. Under an operator this does not count: addresses are names there, which do
+//     not change, and the snapshot of a volume keeps the place.
 //   - The membership on disk has the new address already (etcdctl member update).
 //   - The user confirms it (--moved).
 //
@@ -51,7 +51,8 @@ type Config struct {
 	Path string
 	// Home is where the member runs now.
 	Home datadir.Home
-	// Managed says that an operator manages the member. Moved says that the user has confirmed a move to another address.
+	// Managed says that an operator manages the member. Moved says that the user has confirmed a move to another
+	// address.
 	Managed, Moved bool
 	// Program is the name of this program in commands that errors recommend.
 	Program string
@@ -75,25 +76,29 @@ type Disk struct {
 	Space *Space
 
 	cfg Config
-	// quarantined says that the data directory still holds a quarantined store. It is deleted once the new store has applied
-	// catchUpIndex. Only the goroutine that calls Recovered uses both fields.
+	// quarantined says that the data directory still holds a quarantined store. It is deleted once the new store has
+	// applied catchUpIndex. Only the goroutine that calls Recovered uses both fields.
 	quarantined  bool
 	catchUpIndex raft.Index
 }
 
 // IsUnusable reports whether an error of a start means that the data directory is damaged or a copy.
 func IsUnusable(err error) bool {
-	causes := []error{datadir.ErrCopy, datadir.ErrCorrupt, wal.ErrCorrupt, wal.ErrMissing, kv.ErrCorrupt, raft.ErrMalformed}
+	causes := []error{
+		datadir.ErrCopy, datadir.ErrCorrupt, wal.ErrCorrupt, wal.ErrMissing, kv.ErrCorrupt, raft.ErrMalformed,
+	}
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
-// Open opens log and store. The error matches datadir.ErrCopy if the directory is a copy, and wal.ErrCorrupt, wal.ErrMissing or
-// kv.ErrCorrupt if data is damaged that the member cannot rebuild. After an error only cfg.Dir is open.
+// Open opens log and store. The error matches datadir.ErrCopy if the directory is a copy, and wal.ErrCorrupt,
+// wal.ErrMissing or kv.ErrCorrupt if data is damaged that the member cannot rebuild. After an error only cfg.Dir is
+// open.
 func Open(cfg Config) (*Disk, raft.Restored, error) {
 	d := &Disk{cfg: cfg, Space: NewSpace(cfg)}
 	if _, err := d.Space.Measure(); err != nil {
 		return nil, raft.Restored{}, err
 	}
+
 	restored, err := d.openUnlessCopy()
 	if err == nil {
 		err = cfg.Dir.PersistBoot()
@@ -101,6 +106,7 @@ func Open(cfg Config) (*Disk, raft.Restored, error) {
 	if err != nil {
 		return nil, raft.Restored{}, errors.Join(err, d.Close())
 	}
+
 	return d, restored, nil
 }
 
@@ -122,17 +128,22 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 	if damage != nil && !errors.Is(damage, kv.ErrCorrupt) {
 		return raft.Restored{}, damage
 	}
+
 	covered, err := CoveredBy(d.Store)
 	if err != nil {
 		return raft.Restored{}, err
 	}
+
 	log, restored, err := wal.Open(d.cfg.FS, d.cfg.Dir.Log(), wal.Options{
-		Create: d.cfg.Dir.Identity().Cluster == 0, Covered: covered,
-		SegmentBytes: cmp.Or(d.cfg.SegmentBytes, SegmentBytes(d.Space.Size())), KeepBytes: d.cfg.KeepBytes,
+		Create:       d.cfg.Dir.Identity().Cluster == 0,
+		Covered:      covered,
+		SegmentBytes: cmp.Or(d.cfg.SegmentBytes, SegmentBytes(d.Space.Size())),
+		KeepBytes:    d.cfg.KeepBytes,
 	})
 	if err != nil {
 		return raft.Restored{}, errors.Join(fmt.Errorf("log of data directory %s: %w", d.cfg.Path, err), damage)
 	}
+
 	d.Log = log
 	if damage == nil {
 		if applied := d.Store.Applied(); applied.Index > 0 && applied.Index < uint64(restored.LogStart.Position.Index) {
@@ -144,12 +155,13 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 			return raft.Restored{}, err
 		}
 	}
+
 	d.quarantined, err = d.cfg.Dir.HasQuarantinedStore()
 	return restored, err
 }
 
-// CoveredBy returns the position up to which the log need not hold entries, because a newly opened store holds them. Everything
-// in such a store is durable. It returns the zero LogStart if the store is empty or nil.
+// CoveredBy returns the position up to which the log need not hold entries, because a newly opened store holds them.
+// Everything in such a store is durable. It returns the zero LogStart if the store is empty or nil.
 func CoveredBy(store *kv.Store) (raft.LogStart, error) {
 	if store == nil || store.Applied().Index == 0 {
 		return raft.LogStart{}, nil
@@ -183,11 +195,12 @@ func (d *Disk) replaceStore(damage error) error {
 	if d.cfg.Quarantined != nil {
 		d.cfg.Quarantined(damage)
 	}
+
 	return d.openStore()
 }
 
-// SetCatchUpIndex sets the index up to which a new store must have applied the log before the quarantined one is deleted:
-// the commit index that the member knew when it started.
+// SetCatchUpIndex sets the index up to which a new store must have applied the log before the quarantined one is
+// deleted: the commit index that the member knew when it started.
 func (d *Disk) SetCatchUpIndex(index raft.Index) { d.catchUpIndex = index }
 
 // Recovered reports, once, that the new store has caught up. The caller must then call DeleteQuarantined.
@@ -213,9 +226,10 @@ func RecordDamage(dir *datadir.Dir, err error) error {
 	return errors.Join(err, dir.MarkStoreDamaged(err.Error()))
 }
 
-// RecordDivergence records that the store's state differs from the majority's, so that the next start replaces the store. It
-// returns the recorded reason, and an error if it cannot record it.
+// RecordDivergence records that the store's state differs from the majority's, so that the next start replaces the
+// store. It returns the recorded reason, and an error if it cannot record it.
 func RecordDivergence(dir *datadir.Dir, d raft.Divergence) (reason, err error) {
-	reason = fmt.Errorf("the state at index %d has the checksum %08x, but %08x on the majority of members", d.Index, d.Own, d.Majority)
+	reason = fmt.Errorf("the state at index %d has the checksum %08x, but %08x on the majority of members",
+		d.Index, d.Own, d.Majority)
 	return reason, dir.MarkStoreDamaged(reason.Error())
 }

@@ -42,15 +42,19 @@ func FuzzBody(f *testing.F) {
 		}
 		f.Add(enc.buf.Bytes()[4], bytes.Clone(enc.buf.Bytes()[frameHeader:]))
 	}
+
 	for _, claim := range hostileLengths() {
 		f.Add(uint8(frameForward), claim)
 		f.Add(uint8(frameAppend), claim)
 	}
+
 	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
 		dec := newDecoder()
-		if n := allocated(func() { _, _, _ = dec.message(kind, bytes.Clone(body)) }); n > uint64(maxGrowth*len(body)+freeGrowth+decoderBytes) {
+		n := allocated(func() { _, _, _ = dec.message(kind, bytes.Clone(body)) })
+		if n > uint64(maxGrowth*len(body)+freeGrowth+decoderBytes) {
 			t.Fatalf("a body of %d bytes made the decoder allocate %d bytes", len(body), n)
 		}
+
 		m, known, err := dec.message(kind, body)
 		switch {
 		case err != nil && !errors.Is(err, ErrFrame):
@@ -58,10 +62,12 @@ func FuzzBody(f *testing.F) {
 		case err != nil || !known:
 			return
 		}
+
 		enc := newEncoder()
 		if err := enc.add(m); err != nil {
 			t.Fatalf("%+v was decoded but cannot be encoded: %v", m, err)
 		}
+
 		again, _, err := newDecoder().message(kind, bytes.Clone(enc.buf.Bytes()[frameHeader:]))
 		if err != nil || !sameMessage(again, m) {
 			t.Fatalf("%+v is decoded as %+v, error %v", m, again, err)
@@ -78,9 +84,11 @@ func FuzzFrames(f *testing.F) {
 			f.Fatal(err)
 		}
 	}
+
 	f.Add(bytes.Clone(enc.buf.Bytes()))
 	f.Add(binary.LittleEndian.AppendUint32(nil, maxFrame))
 	f.Add(binary.LittleEndian.AppendUint64(nil, maxFrame+1))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n := allocated(func() {
 			for r := bytes.NewReader(b); ; {
@@ -121,14 +129,23 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 	entry := raft.Entry{Index: 1, Term: 1, Kind: raft.EntryNoop}
 	entry.Seal()
 	enc := newEncoder()
-	if err := enc.add(raft.Message{Body: raft.Append{Entries: slices.Repeat([]raft.Entry{entry}, 100_000)}}); err != nil {
+	err := enc.add(raft.Message{Body: raft.Append{Entries: slices.Repeat([]raft.Entry{entry}, 100_000)}})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	appended := bytes.Clone(enc.buf.Bytes()[frameHeader:])
 	enc.buf.Reset()
-	if err := enc.add(raft.Message{Body: raft.Forward{Proposals: slices.Repeat([]raft.Proposal{{Ref: 1 << 40, Payload: make([]byte, 40)}}, 100_000)}}); err != nil {
+
+	err = enc.add(raft.Message{
+		Body: raft.Forward{
+			Proposals: slices.Repeat([]raft.Proposal{{Ref: 1 << 40, Payload: make([]byte, 40)}}, 100_000),
+		},
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, c := range map[string]struct {
 		kind uint8
 		body []byte
@@ -164,7 +181,8 @@ func hostileLengths() [][]byte {
 			head = append(head, 0)
 		}
 		for _, length := range [][]byte{
-			{0xdd, 0xff, 0xff, 0xff, 0xff}, {0xdc, 0xff, 0xff}, {0xc6, 0xff, 0xff, 0xff, 0xff}, {0xdb, 0x7f, 0xff, 0xff, 0xff}, {0xdf, 0xff, 0xff, 0xff, 0xff},
+			{0xdd, 0xff, 0xff, 0xff, 0xff}, {0xdc, 0xff, 0xff}, {0xc6, 0xff, 0xff, 0xff, 0xff},
+			{0xdb, 0x7f, 0xff, 0xff, 0xff}, {0xdf, 0xff, 0xff, 0xff, 0xff},
 			{0xdd, 0, 0, 0, 1, 0xc6, 0xff, 0xff, 0xff, 0xff},
 		} {
 			claims = append(claims, append(bytes.Clone(head), length...))

@@ -85,16 +85,19 @@ func (e *encoder) add(m raft.Message) error {
 	if err != nil {
 		return err
 	}
+
 	e.buf.Write(make([]byte, frameHeader))
 	if err := e.enc.Encode(&e.env); err != nil {
 		e.buf.Truncate(start)
 		return fmt.Errorf("encode %T: %w", m.Body, err)
 	}
+
 	b := e.buf.Bytes()[start:]
 	if len(b)-frameHeader > maxFrame {
 		e.buf.Truncate(start)
 		return fmt.Errorf("%T of %d bytes exceeds the maximum of %d: %w", m.Body, len(b), maxFrame, ErrFrame)
 	}
+
 	binary.LittleEndian.PutUint32(b, uint32(len(b)-frameHeader))
 	b[4] = kind
 	binary.LittleEndian.PutUint32(b[8:], frameSum(b[:8], b[frameHeader:]))
@@ -123,20 +126,30 @@ func (e *encoder) fill(m raft.Message) (kind uint8, err error) {
 	*v = envelope{Term: uint64(m.Term), FromBoot: uint64(m.FromBoot), ToBoot: uint64(m.ToBoot)}
 	switch b := m.Body.(type) {
 	case raft.VoteRequest:
-		v.Flags, v.A, v.B, v.C = packFlags(b.Pre, b.Transfer), b.Campaign, uint64(b.Last.Index), uint64(b.Last.Term)
+		v.Flags = packFlags(b.Pre, b.Transfer)
+		v.A = b.Campaign
+		v.B = uint64(b.Last.Index)
+		v.C = uint64(b.Last.Term)
 		return frameVoteRequest, nil
 	case raft.VoteReply:
 		v.Flags, v.A = packFlags(b.Pre, b.Granted), b.Campaign
 		return frameVoteReply, nil
 	case raft.Append:
-		v.A, v.B, v.C = uint64(b.Prev.Index), uint64(b.Prev.Term), uint64(b.Commit)
+		v.A = uint64(b.Prev.Index)
+		v.B = uint64(b.Prev.Term)
+		v.C = uint64(b.Commit)
 		v.Raw = e.entries(b.Entries)
 		return frameAppend, nil
 	case raft.AppendReply:
-		v.Flags, v.A, v.B, v.C = packFlags(b.Rejected), uint64(b.Match), uint64(b.Hint.Index), uint64(b.Hint.Term)
+		v.Flags = packFlags(b.Rejected)
+		v.A = uint64(b.Match)
+		v.B = uint64(b.Hint.Index)
+		v.C = uint64(b.Hint.Term)
 		return frameAppendReply, nil
 	case raft.Heartbeat:
-		v.Flags, v.A, v.B = packFlags(b.Space.Low, b.Space.Out, b.Diverged, b.NoReply), uint64(b.Commit), b.Read
+		v.Flags = packFlags(b.Space.Low, b.Space.Out, b.Diverged, b.NoReply)
+		v.A = uint64(b.Commit)
+		v.B = b.Read
 		e.fillPoint(b.StateHash)
 		return frameHeartbeat, nil
 	case raft.HeartbeatReply:
@@ -146,6 +159,7 @@ func (e *encoder) fill(m raft.Message) (kind uint8, err error) {
 	case raft.TimeoutNow:
 		return frameTimeoutNow, nil
 	}
+
 	if kind := e.fillRepair(m.Body); kind != 0 {
 		return kind, nil
 	}
@@ -174,11 +188,17 @@ func (e *encoder) fillRequest(body raft.Body) (kind uint8, err error) {
 	v := &e.env
 	switch b := body.(type) {
 	case raft.Forward:
-		e.refs, e.payloads, e.raw = e.refs[:0], e.payloads[:0], e.raw[:0]
+		e.refs = e.refs[:0]
+		e.payloads = e.payloads[:0]
+		e.raw = e.raw[:0]
 		for _, p := range b.Proposals {
-			e.refs, e.payloads, e.raw = append(e.refs, p.Ref), append(e.payloads, p.Payload), append(e.raw, packFlags(p.Grows))
+			e.refs = append(e.refs, p.Ref)
+			e.payloads = append(e.payloads, p.Payload)
+			e.raw = append(e.raw, packFlags(p.Grows))
 		}
-		v.Refs, v.Payloads, v.Raw = e.refs, e.payloads, e.raw
+		v.Refs = e.refs
+		v.Payloads = e.payloads
+		v.Raw = e.raw
 		return frameForward, nil
 	case raft.ForwardRefused:
 		v.A, v.Refs = uint64(b.Reason), b.Refs
@@ -187,7 +207,9 @@ func (e *encoder) fillRequest(body raft.Body) (kind uint8, err error) {
 		v.A = b.Ref
 		return frameReadRequest, nil
 	case raft.ReadReply:
-		v.A, v.B, v.C = b.Ref, uint64(b.Index), uint64(b.Reason)
+		v.A = b.Ref
+		v.B = uint64(b.Index)
+		v.C = uint64(b.Reason)
 		return frameReadReply, nil
 	case raft.NotMember:
 		v.A = uint64(b.Config)
@@ -202,10 +224,12 @@ func readFrame(r io.Reader) (kind uint8, body []byte, err error) {
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, nil, err
 	}
+
 	n := binary.LittleEndian.Uint32(head[:])
 	if n > maxFrame {
 		return 0, nil, fmt.Errorf("frame has a length of %d bytes, the maximum is %d: %w", n, maxFrame, ErrFrame)
 	}
+
 	for len(body) < int(n) { // grows as data arrives: a wrong length alone does not allocate memory
 		at := len(body)
 		body = append(body, make([]byte, min(int(n)-at, max(16*at, readBufferBytes), 2<<20))...)
@@ -213,6 +237,7 @@ func readFrame(r io.Reader) (kind uint8, body []byte, err error) {
 			return 0, nil, err
 		}
 	}
+
 	if binary.LittleEndian.Uint32(head[8:]) != frameSum(head[:8], body) {
 		return 0, nil, fmt.Errorf("checksum of a frame of kind %d does not match: %w", head[4], ErrFrame)
 	}
@@ -245,6 +270,7 @@ func (d *decoder) message(kind uint8, body []byte) (m raft.Message, known bool, 
 	if err := measure(body); err != nil {
 		return raft.Message{}, false, fmt.Errorf("frame of kind %d: %w", kind, err)
 	}
+
 	d.env = envelope{}
 	// Limits what the codec allocates for a list before it has read the elements.
 	d.handle.MaxInitLen = max(1, len(body))
@@ -252,6 +278,7 @@ func (d *decoder) message(kind uint8, body []byte) (m raft.Message, known bool, 
 	if err := d.decode(); err != nil {
 		return raft.Message{}, false, fmt.Errorf("frame of kind %d: %w: %w", kind, ErrFrame, err)
 	}
+
 	v := &d.env
 	m = raft.Message{Term: raft.Term(v.Term), FromBoot: raft.Boot(v.FromBoot), ToBoot: raft.Boot(v.ToBoot)}
 	m.Body, err = d.body(kind)
@@ -273,16 +300,32 @@ func (d *decoder) body(kind uint8) (raft.Body, error) {
 	first, second := v.Flags&1 != 0, v.Flags&2 != 0
 	switch kind {
 	case frameVoteRequest:
-		return raft.VoteRequest{Pre: first, Transfer: second, Campaign: v.A, Last: raft.Position{Index: raft.Index(v.B), Term: raft.Term(v.C)}}, nil
+		return raft.VoteRequest{
+			Pre:      first,
+			Transfer: second,
+			Campaign: v.A,
+			Last:     raft.Position{Index: raft.Index(v.B), Term: raft.Term(v.C)},
+		}, nil
 	case frameVoteReply:
 		return raft.VoteReply{Pre: first, Granted: second, Campaign: v.A}, nil
 	case frameAppend:
 		return d.append()
 	case frameAppendReply:
-		return raft.AppendReply{Rejected: first, Match: raft.Index(v.A), Hint: raft.Position{Index: raft.Index(v.B), Term: raft.Term(v.C)}}, nil
+		return raft.AppendReply{
+			Rejected: first,
+			Match:    raft.Index(v.A),
+			Hint:     raft.Position{Index: raft.Index(v.B), Term: raft.Term(v.C)},
+		}, nil
 	case frameHeartbeat:
 		p, err := d.point()
-		return raft.Heartbeat{Commit: raft.Index(v.A), Read: v.B, Space: raft.Space{Low: first, Out: second}, StateHash: p, Diverged: v.Flags&4 != 0, NoReply: v.Flags&8 != 0}, err
+		return raft.Heartbeat{
+			Commit:    raft.Index(v.A),
+			Read:      v.B,
+			Space:     raft.Space{Low: first, Out: second},
+			StateHash: p,
+			Diverged:  v.Flags&4 != 0,
+			NoReply:   v.Flags&8 != 0,
+		}, err
 	case frameHeartbeatReply:
 		p, err := d.point()
 		return raft.HeartbeatReply{Read: v.A, Space: raft.Space{Low: first, Out: second}, StateHash: p}, err
@@ -299,11 +342,13 @@ func (d *decoder) body(kind uint8) (raft.Body, error) {
 	case frameNotMember:
 		return raft.NotMember{Config: raft.Index(v.A)}, nil
 	}
+
 	return d.repair(kind)
 }
 
 func (d *decoder) point() (raft.StateHash, error) {
-	switch refs := d.env.Refs; {
+	refs := d.env.Refs
+	switch {
 	case len(refs) == 0:
 		return raft.StateHash{}, nil
 	case len(refs) == 2 && refs[1] <= math.MaxUint32:
@@ -318,7 +363,11 @@ func (d *decoder) append() (raft.Body, error) {
 	if err != nil {
 		return nil, fmt.Errorf("append: %w: %w", ErrFrame, err)
 	}
-	return raft.Append{Prev: raft.Position{Index: raft.Index(v.A), Term: raft.Term(v.B)}, Commit: raft.Index(v.C), Entries: entries}, nil
+	return raft.Append{
+		Prev:    raft.Position{Index: raft.Index(v.A), Term: raft.Term(v.B)},
+		Commit:  raft.Index(v.C),
+		Entries: entries,
+	}, nil
 }
 
 // entries decodes the entries in Raw and verifies the checksum of each.
@@ -339,7 +388,8 @@ func (d *decoder) entries() (entries []raft.Entry, err error) {
 func (d *decoder) forward() (raft.Body, error) {
 	v := &d.env
 	if len(v.Refs) != len(v.Payloads) || len(v.Refs) != len(v.Raw) {
-		return nil, fmt.Errorf("forward with %d references, %d payloads and %d flags: %w", len(v.Refs), len(v.Payloads), len(v.Raw), ErrFrame)
+		return nil, fmt.Errorf("forward with %d references, %d payloads and %d flags: %w",
+			len(v.Refs), len(v.Payloads), len(v.Raw), ErrFrame)
 	}
 	f := raft.Forward{Proposals: make([]raft.Proposal, len(v.Refs))}
 	for i := range v.Refs {

@@ -17,7 +17,9 @@ func (e *encoder) fillRepair(body raft.Body) (kind uint8) {
 		v.A, v.Raw = uint64(b.First), e.entries(b.Entries)
 		return frameRepairReply
 	case raft.SnapshotRequest:
-		v.A, v.B, v.C = uint64(b.Min), uint64(b.Committed.Index), uint64(b.Committed.Term)
+		v.A = uint64(b.Min)
+		v.B = uint64(b.Committed.Index)
+		v.C = uint64(b.Committed.Term)
 		return frameSnapshotRequest
 	}
 	return 0
@@ -35,5 +37,8 @@ func (d *decoder) repair(kind uint8) (raft.Body, error) {
 		}
 		return raft.RepairReply{First: raft.Index(v.A), Entries: entries}, nil
 	}
-	return raft.SnapshotRequest{Min: raft.Index(v.A), Committed: raft.Position{Index: raft.Index(v.B), Term: raft.Term(v.C)}}, nil
+	return raft.SnapshotRequest{
+		Min:       raft.Index(v.A),
+		Committed: raft.Position{Index: raft.Index(v.B), Term: raft.Term(v.C)},
+	}, nil
 }

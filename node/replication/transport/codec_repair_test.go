@@ -18,8 +18,14 @@ func TestGoldenRepair(t *testing.T) {
 		want string
 	}{
 		{raft.RepairRequest{From: 8, To: 9}, "0b0000000d000000f5f803279a03010208090000c0c0c0"},
-		{raft.RepairReply{First: 3, Entries: []raft.Entry{e}}, "280000000e000000022b09c99a03010203000000c41c030000008f2a33ed0800000000000000030000000000000002707574c0c0"},
-		{raft.SnapshotRequest{Min: 8, Committed: raft.Position{Index: 7, Term: 3}}, "0b0000000f000000a83d52a99a03010208070300c0c0c0"},
+		{
+			raft.RepairReply{First: 3, Entries: []raft.Entry{e}},
+			"280000000e000000022b09c99a03010203000000c41c030000008f2a33ed0800000000000000030000000000000002707574c0c0",
+		},
+		{
+			raft.SnapshotRequest{Min: 8, Committed: raft.Position{Index: 7, Term: 3}},
+			"0b0000000f000000a83d52a99a03010208070300c0c0c0",
+		},
 	} {
 		enc := newEncoder()
 		if err := enc.add(raft.Message{Term: 3, FromBoot: 1, ToBoot: 2, Body: c.body}); err != nil {
@@ -37,6 +43,7 @@ func TestDamagedRepairIsRefused(t *testing.T) {
 	good.Seal()
 	other := good
 	other.Payload = []byte("pat")
+
 	for _, e := range []raft.Entry{other, {Index: 8, Term: 3, Sum: good.Sum}} {
 		enc := newEncoder()
 		if err := enc.add(raft.Message{Body: raft.RepairReply{First: 1, Entries: []raft.Entry{e}}}); err != nil {

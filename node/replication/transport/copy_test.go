@@ -16,9 +16,31 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	original := start(t, Identity{Member: 2, Cluster: 9, Boot: 5, RunID: 50, Name: "b"}, nil)
-	other := start(t, Identity{Member: 3, Cluster: 9, Boot: 5, RunID: 30, Name: "c"}, nil)
-	dialer := startWithDisk(t, Identity{Member: 2, Cluster: 9, Boot: 6, RunID: 60, Name: "b"}, DiskState{Boot: 5})
+
+	original := start(t, Identity{
+		Member:  2,
+		Cluster: 9,
+		Boot:    5,
+		RunID:   50,
+		Name:    "b",
+	}, nil)
+
+	other := start(t, Identity{
+		Member:  3,
+		Cluster: 9,
+		Boot:    5,
+		RunID:   30,
+		Name:    "c",
+	}, nil)
+
+	dialer := startWithDisk(t, Identity{
+		Member:  2,
+		Cluster: 9,
+		Boot:    6,
+		RunID:   60,
+		Name:    "b",
+	}, DiskState{Boot: 5})
+
 	for name, c := range map[string]struct {
 		expected []string
 		refused  bool
@@ -31,16 +53,25 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 		"it answers itself":                  {[]string{dialer.address, original.address}, false},
 		"nothing is known":                   {nil, false},
 	} {
-		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
+		a := start(t, Identity{
+			Member:  1,
+			Cluster: 9,
+			Boot:    1,
+			RunID:   10,
+			Name:    "a",
+		}, nil)
+
 		a.know(2, c.expected...)
 		dialer := dialer
 		if c.refused { // a refused member isolates itself
 			dialer = startWithDisk(t, dialer.self(), DiskState{Boot: 5})
 		}
+
 		conn, _, err := dialer.connect(t.Context(), kindMessages, a.address, 1)
-		if (err != nil) != c.refused || c.refused && !errors.Is(err, ErrHandshake) {
+		if (err != nil) != c.refused || (c.refused && !errors.Is(err, ErrHandshake)) {
 			t.Errorf("%s: %v", name, err)
 		}
+
 		if c.refused {
 			if reason := await(t, "the call of Copied", dialer.copied); !strings.Contains(reason.Error(), "(a)") {
 				t.Errorf("%s: %v", name, reason)
@@ -48,6 +79,7 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 		} else if conn != nil {
 			conn.Close()
 		}
+
 		if len(dialer.copied) > 0 {
 			t.Errorf("%s: %v", name, <-dialer.copied)
 		}
@@ -57,17 +89,40 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 // TestCopyDoesNotReplaceTheOriginal: a peer stays connected to the original. It also finds the original again after the
 // connection has failed, if a copy has answered at the address of another member.
 func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
-	copied := start(t, Identity{Member: 2, Cluster: 9, Boot: 6, RunID: 60, Name: "b"}, nil)
-	original := start(t, Identity{Member: 2, Cluster: 9, Boot: 5, RunID: 50, Name: "b"}, nil)
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
+	copied := start(t, Identity{
+		Member:  2,
+		Cluster: 9,
+		Boot:    6,
+		RunID:   60,
+		Name:    "b",
+	}, nil)
+
+	original := start(t, Identity{
+		Member:  2,
+		Cluster: 9,
+		Boot:    5,
+		RunID:   50,
+		Name:    "b",
+	}, nil)
+
+	a := start(t, Identity{
+		Member:  1,
+		Cluster: 9,
+		Boot:    1,
+		RunID:   10,
+		Name:    "a",
+	}, nil)
+
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{original.address}}})
 	if boot := await(t, "the original", a.connected); boot != 5 {
 		t.Fatalf("connected to boot %d", boot)
 	}
+
 	// The search for member 3 reaches the copy of member 2.
 	if _, _, err := a.connect(t.Context(), kindMessages, copied.address, 3); err == nil {
 		t.Fatal("member 2 answers as member 3")
 	}
+
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{original.address}}, {ID: 3, Addresses: []string{copied.address}}})
 	if _, _, err := a.dialPeer(t.Context(), kindMessages, 3); err == nil {
 		t.Fatal("member 3 is found")

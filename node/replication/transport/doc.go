@@ -5,10 +5,11 @@
 //
 //   - Dialer: the member that opens a connection.
 //   - Boot: the number of a start of a member. It is stored in the data directory and grows with every start.
-//   - Run ID (Identity.RunID): a random number that a process draws when it starts. Two processes with the same boot and
-//     different run IDs run on two copies of one volume.
+//   - Run ID (Identity.RunID): a random number that a process draws when it starts. Two processes with the same boot
+//     and different run IDs run on two copies of one volume.
 //   - Known address: an address from the membership or from discovery, as opposed to one that a dialer has named.
-//   - Isolated: the member has closed its peer connections and rejects clients until its next start. That start checks again.
+//   - Isolated: the member has closed its peer connections and rejects clients until its next start. That start checks
+//     again.
 //
 // # Connections
 //
@@ -18,17 +19,18 @@
 // itself. The handshake shows which member answers, so the addresses of members are learned, not configured.
 //
 // Every snapshot has a connection of its own, on which both sides send (see package snapshot). At the end the receiver
-// answers with one zero byte, or with an error: its length (1 byte, not 0) and its text. A new snapshot connection from a
-// member ends its previous one, which may hang.
+// answers with one zero byte, or with an error: its length (1 byte, not 0) and its text. A new snapshot connection from
+// a member ends its previous one, which may hang.
 //
 // A request connection carries the client requests that a follower forwards to the leader. After the
-// handshake the transport does not read it: both sides use gRPC (see package etcdapi). It is closed after the handshake if the
-// dialer is not in the membership.
+// handshake the transport does not read it: both sides use gRPC (see package etcdapi). It is closed after the handshake
+// if the dialer is not in the membership.
 //
 // # Handshake (integers are little-endian)
 //
-// The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the protocol.
-// The other formats are those of version 3, the only one that this program supports. After a refusal neither side sends anything more.
+// The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the
+// protocol. The other formats are those of version 3, the only one that this program supports. After a refusal neither
+// side sends anything more.
 //
 //	offset size
 //	0      8    magic "RAFTPEER"
@@ -52,10 +54,10 @@
 //
 // # Detection of restored volumes (integers are little-endian)
 //
-// A member whose volume was restored from an older copy may vote twice in a term, or lack entries that it has acknowledged.
-// Peers detect this, because they remember what they have received from each member. An
-// accepted hello of any kind but 3 is followed by one recollection from the dialer, and then one from the other side. Nothing
-// else is sent before them.
+// A member whose volume was restored from an older copy may vote twice in a term, or lack entries that it has
+// acknowledged. Peers detect this, because they remember what they have received from each member. An accepted hello of
+// any kind but 3 is followed by one recollection from the dialer, and then one from the other side. Nothing else is
+// sent before them.
 //
 //	offset size
 //	0      8    run ID of the sender
@@ -64,20 +66,20 @@
 //	24     8    newest boot in which the receiver reported durable state to the sender, 0 for none
 //	32     8    highest term of these reports
 //	40     8    highest committed index that the receiver acknowledged as durable
-//	48     1    reason of a refusal, 0 from a dialer: 0 none, 2 the member has not joined a cluster and does not join this
-//	            one, 5 a newer boot of the dialer has been seen, or another run ID in the same boot
+//	48     1    reason of a refusal, 0 from a dialer: 0 none, 2 the member has not joined a cluster and does not
+//	            join this one, 5 a newer boot of the dialer has been seen, or another run ID in the same boot
 //	49     4    CRC-32C of all bytes before
 //
-// A member compares the recollection of its peer with its own disk. Its volume is an older copy if the peer has seen a boot
-// that the disk does not contain, another run ID in the same boot, or durable state of an earlier boot that the disk did
-// not hold at the start. The member then isolates itself, see Trust. PeerRecord.RecordMessage documents which reports
-// count, and why a volume that is up to date is never rejected.
+// A member compares the recollection of its peer with its own disk. Its volume is an older copy if the peer has seen a
+// boot that the disk does not contain, another run ID in the same boot, or durable state of an earlier boot that the
+// disk did not hold at the start. The member then isolates itself, see Trust. PeerRecord.RecordMessage documents which
+// reports count, and why a volume that is up to date is never rejected.
 //
-// A boot counts as seen once it has accepted a connection at a known address. Before that the peer sends it nothing there.
-// An older copy that is detected by
-// its first peer therefore leaves no trace, and the original volume can be used again. But another peer may have accepted
-// the copy before. The copy may have voted then, and the original volume holds no record of it. The original is rejected
-// too, because it holds no record of the boot of the copy, and the member must be replaced.
+// A boot counts as seen once it has accepted a connection at a known address. Before that the peer sends it nothing
+// there. An older copy that is detected by its first peer therefore leaves no trace, and the original volume can be
+// used again. But another peer may have accepted the copy before. The copy may have voted then, and the original volume
+// holds no record of it. The original is rejected too, because it holds no record of the boot of the copy, and the
+// member must be replaced.
 //
 // Members remember this only while they run. Detection is therefore best effort.
 //
@@ -91,13 +93,13 @@
 //
 // # Trust
 //
-// Only mutual TLS, in the listener and the dial function, keeps other programs out. Raft does not tolerate members that lie.
-// Without TLS, or with the key of a member, a program can read all data, start elections, and send well-formed appends, commands
-// and snapshots in the name of a member. These are obeyed, and can destroy data. The rules below limit the harm of faulty,
-// outdated and misdirected peers, and of all other frames.
+// Only mutual TLS, in the listener and the dial function, keeps other programs out. Raft does not tolerate members that
+// lie. Without TLS, or with the key of a member, a program can read all data, start elections, and send well-formed
+// appends, commands and snapshots in the name of a member. These are obeyed, and can destroy data. The rules below
+// limit the harm of faulty, outdated and misdirected peers, and of all other frames.
 //
-// Impossible input closes its connection. A claim about this member starts a poll: the member dials all known addresses and
-// asks. A quorum must agree, without this member, before any irreversible step and before the process stops:
+// Impossible input closes its connection. A claim about this member starts a poll: the member dials all known addresses
+// and asks. A quorum must agree, without this member, before any irreversible step and before the process stops:
 //
 //	claim                     before that                                  with a quorum
 //	added to a cluster        the dialer is refused                        joins
@@ -107,30 +109,32 @@
 //	committed entry differs   isolated if one known address agrees         stops
 //	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
 //
-// For the first two, the quorum is that of the membership in the answers. There are two exceptions. A member without a cluster
-// that reaches no other member at a known address believes its dialer. An only voter that reaches none is isolated if a dialer
-// reports a rollback: its volume may be from before the cluster grew.
+// For the first two, the quorum is that of the membership in the answers. There are two exceptions. A member without a
+// cluster that reaches no other member at a known address believes its dialer. An only voter that reaches none is
+// isolated if a dialer reports a rollback: its volume may be from before the cluster grew.
 //
-// A term may exceed that of this member by raft.MaxTermJump. A higher one needs the agreement of one known address or, if no
-// member can be asked, must be below 2^48. A boot that does not answer at a known address is not recorded, may be at most an hour
-// ahead of this member's clock, and is replaced by the boot that does answer there. So a member that was away for any time can
-// return. A member that has moved to an address which is not known is not protected against rollbacks and copies.
+// A term may exceed that of this member by raft.MaxTermJump. A higher one needs the agreement of one known address or,
+// if no member can be asked, must be below 2^48. A boot that does not answer at a known address is not recorded, may be
+// at most an hour ahead of this member's clock, and is replaced by the boot that does answer there. So a member that
+// was away for any time can return. A member that has moved to an address which is not known is not protected against
+// rollbacks and copies.
 //
 // # Questions (integers are little-endian)
 //
-// After the handshake of kind 5, which a dialer without a cluster may use too, the dialer sends a raft.Question: claim (1 byte),
-// index (8), term (8), checksum (4), and the CRC-32C of these (4). The other side sends a raft.Answer and closes the connection:
-// verdict (1), membership in the encoding of package raft, and the CRC-32C of both (4).
+// After the handshake of kind 5, which a dialer without a cluster may use too, the dialer sends a raft.Question: claim
+// (1 byte), index (8), term (8), checksum (4), and the CRC-32C of these (4). The other side sends a raft.Answer and
+// closes the connection: verdict (1), membership in the encoding of package raft, and the CRC-32C of both (4).
 //
 // # Limits
 //
-// A handshake may take 3 s, a write 5 s, and a frame 10 s from its header on. A snapshot ends after 30 s without progress. A
-// connection for messages is closed after a minute without a frame. Dialers send a keep-alive frame every 20 s.
+// A handshake may take 3 s, a write 5 s, and a frame 10 s from its header on. A snapshot ends after 30 s without
+// progress. A connection for messages is closed after a minute without a frame. Dialers send a keep-alive frame every
+// 20 s.
 //
-// Frames above 64 KiB share the budget Config.ReceiveBytes until the handler has handled them. Of smaller frames, a connection
-// holds at most 128 KiB. These are encoded sizes, see maxGrowth. Buffers grow as data arrives. The send queue of a member accepts
-// messages up to 64 MiB, mostly entries that the core holds anyway, and that of another peer up to 1 MiB. One snapshot chunk is
-// received at a time. The listener limits the number of connections.
+// Frames above 64 KiB share the budget Config.ReceiveBytes until the handler has handled them. Of smaller frames, a
+// connection holds at most 128 KiB. These are encoded sizes, see maxGrowth. Buffers grow as data arrives. The send
+// queue of a member accepts messages up to 64 MiB, mostly entries that the core holds anyway, and that of another peer
+// up to 1 MiB. One snapshot chunk is received at a time. The listener limits the number of connections.
 //
 // # Frames (integers are little-endian)
 //
@@ -141,9 +145,9 @@
 //	8      4    CRC-32C of the first 8 bytes and the body
 //	12     n    body
 //
-// The body is a msgpack array of ten elements: the term, the boot of the sender, the boot of the intended receiver (0 for
-// any), three integers a, b and c, an integer with flags, a byte string raw, a list of integers refs, and a list of byte
-// strings payloads. Unused elements are 0 or nil. Package raft documents the meaning of the messages.
+// The body is a msgpack array of ten elements: the term, the boot of the sender, the boot of the intended receiver (0
+// for any), three integers a, b and c, an integer with flags, a byte string raw, a list of integers refs, and a list of
+// byte strings payloads. Unused elements are 0 or nil. Package raft documents the meaning of the messages.
 //
 //	kind  message           content
 //	0     keep-alive        no body
@@ -164,6 +168,6 @@
 //	14    RepairReply       a first index in the log of the sender; raw entries
 //	15    SnapshotRequest   a minimum index, b index and c term of a committed entry
 //
-// Entries are stored one after another in the encoding of package raft (codec.go), as in the log. A reader skips frames of
-// an unknown kind, so that a newer version can add some. It can also add elements to the array, but no lists.
+// Entries are stored one after another in the encoding of package raft (codec.go), as in the log. A reader skips frames
+// of an unknown kind, so that a newer version can add some. It can also add elements to the array, but no lists.
 package transport

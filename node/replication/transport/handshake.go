@@ -87,11 +87,13 @@ func (h *hello) encode() []byte {
 	for _, v := range []uint64{uint64(h.Cluster), uint64(h.Member), uint64(h.intended), uint64(h.Boot)} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
+
 	strings := []string{clip(h.Name), clip(h.Address), clip(h.ClientURLs)}
 	b = append(b, byte(h.refusal))
 	for _, s := range strings {
 		b = append(b, byte(len(s)))
 	}
+
 	for _, s := range strings {
 		b = append(b, s...)
 	}
@@ -121,12 +123,14 @@ func readHello(r io.Reader) (hello, error) {
 	if _, err := io.ReadFull(r, b); err != nil {
 		return hello{}, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
+
 	name := handshakeFixed + int(b[44])
 	address := name + int(b[45])
 	urls := address + int(b[46])
 	if string(b[:8]) != handshakeMagic {
 		return hello{}, fmt.Errorf("%w: the other side does not use the peer protocol of Raftsman", ErrHandshake)
 	}
+
 	b = b[:urls+4]
 	if _, err := io.ReadFull(r, b[handshakeFixed:]); err != nil {
 		return hello{}, fmt.Errorf("%w: %w", ErrHandshake, err)
@@ -134,19 +138,26 @@ func readHello(r io.Reader) (hello, error) {
 	if err := checkSum(b); err != nil {
 		return hello{}, err
 	}
+
 	u := func(at int) uint64 { return binary.LittleEndian.Uint64(b[at:]) }
 	return hello{
-		kind: b[8], versions: versions{b[9], b[10]},
+		kind:     b[8],
+		versions: versions{b[9], b[10]},
 		Identity: Identity{
-			Cluster: raft.ClusterID(u(11)), Member: raft.MemberID(u(19)), Boot: raft.Boot(u(35)),
-			Name: string(b[handshakeFixed:name]), Address: string(b[name:address]), ClientURLs: string(b[address:urls]),
+			Cluster:    raft.ClusterID(u(11)),
+			Member:     raft.MemberID(u(19)),
+			Boot:       raft.Boot(u(35)),
+			Name:       string(b[handshakeFixed:name]),
+			Address:    string(b[name:address]),
+			ClientURLs: string(b[address:urls]),
 		},
-		intended: raft.MemberID(u(27)), refusal: refusal(b[43]),
+		intended: raft.MemberID(u(27)),
+		refusal:  refusal(b[43]),
 	}, nil
 }
 
-// checkHello decides whether self accepts an incoming hello. adopt reports that self has no cluster yet and that the dialer
-// addresses it by its member ID, so that it may join the cluster of the dialer.
+// checkHello decides whether self accepts an incoming hello. adopt reports that self has no cluster yet and that the
+// dialer addresses it by its member ID, so that it may join the cluster of the dialer.
 func checkHello(self Identity, supported versions, in hello) (r refusal, adopt bool) {
 	switch {
 	case supported.common(in.versions) == 0:
@@ -171,15 +182,21 @@ func checkAnswer(answer hello, self Identity, supported versions, intended raft.
 	case answer.kind == kindAccepted && (intended == 0 || answer.Member == intended):
 		return nil
 	case answer.refusal == refusedCluster:
-		return fmt.Errorf("%w: member %v (%s) at this address belongs to cluster %v, not %v", ErrHandshake, answer.Member, answer.Name, answer.Cluster, self.Cluster)
+		return fmt.Errorf("%w: member %v (%s) at this address belongs to cluster %v, not %v",
+			ErrHandshake, answer.Member, answer.Name, answer.Cluster, self.Cluster)
 	case answer.refusal == refusedVersion:
-		return fmt.Errorf("%w: member %v (%s) supports protocol versions %d to %d, but this member supports %d to %d: upgrade one minor version at a time", ErrHandshake, answer.Member, answer.Name, answer.lowest, answer.highest, supported.lowest, supported.highest)
+		return fmt.Errorf("%w: member %v (%s) supports protocol versions %d to %d, "+
+			"but this member supports %d to %d: upgrade one minor version at a time", ErrHandshake, answer.Member,
+			answer.Name, answer.lowest, answer.highest, supported.lowest, supported.highest)
 	case answer.refusal == refusedRollback:
-		return fmt.Errorf("%w: member %v (%s) has seen a newer start of this member than boot %d, or another process with the same boot", ErrHandshake, answer.Member, answer.Name, self.Boot)
+		return fmt.Errorf("%w: member %v (%s) has seen a newer start of this member than boot %d, "+
+			"or another process with the same boot", ErrHandshake, answer.Member, answer.Name, self.Boot)
 	case answer.refusal == refusedDuplicate:
-		return fmt.Errorf("%w: member %v (%s) reports that another process with the same member ID runs at the address of this member", ErrHandshake, answer.Member, answer.Name)
+		return fmt.Errorf("%w: member %v (%s) reports that another process with the same member ID runs at the "+
+			"address of this member", ErrHandshake, answer.Member, answer.Name)
 	case answer.refusal == refusedBusy:
 		return fmt.Errorf("%w: member %v (%s) is busy", ErrHandshake, answer.Member, answer.Name)
 	}
-	return fmt.Errorf("%w: member %v (%s) answers at this address, not %v", ErrHandshake, answer.Member, answer.Name, intended)
+	return fmt.Errorf("%w: member %v (%s) answers at this address, not %v",
+		ErrHandshake, answer.Member, answer.Name, intended)
 }

@@ -16,9 +16,9 @@ type handshaker struct {
 	poll    func(raft.ClusterID, raft.Question) (result PollResult, ok bool)
 }
 
-// dial performs the handshake on a connection that this member has opened. intended is the member that must answer, 0 for any.
-// The result is the answer, also if the other side has refused the connection. The error matches ErrRolledBack if it has seen a
-// newer state of this member.
+// dial performs the handshake on a connection that this member has opened. intended is the member that must answer, 0
+// for any. The result is the answer, also if the other side has refused the connection. The error matches ErrRolledBack
+// if it has seen a newer state of this member.
 func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended raft.MemberID) (hello, error) {
 	deadline := time.Now().Add(helloTimeout)
 	if sooner, ok := ctx.Deadline(); ok && sooner.Before(deadline) {
@@ -27,11 +27,13 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 	if err := c.SetDeadline(deadline); err != nil {
 		return hello{}, err
 	}
+
 	self := h.cfg.Self()
 	mine := hello{kind: kind, versions: h.cfg.supported, Identity: self, intended: intended}
 	if _, err := c.Write(mine.encode()); err != nil {
 		return hello{}, err
 	}
+
 	answer, err := readHello(c)
 	if err != nil {
 		return answer, err
@@ -44,14 +46,21 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 			return answer, err
 		}
 	}
+
 	return answer, c.SetDeadline(time.Time{})
 }
 
 // answer answers the hello of a dialer, with the result of checkHello. It also sets the run ID of the dialer.
-// After an error nothing may be read from the connection. It matches ErrRolledBack if the dialer has seen a newer state of this
-// member.
+// After an error nothing may be read from the connection. It matches ErrRolledBack if the dialer has seen a newer state
+// of this member.
 func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error {
-	answer := hello{kind: kindAccepted, versions: h.cfg.supported, Identity: h.cfg.Self(), intended: in.Member, refusal: r}
+	answer := hello{
+		kind:     kindAccepted,
+		versions: h.cfg.supported,
+		Identity: h.cfg.Self(),
+		intended: in.Member,
+		refusal:  r,
+	}
 	if r != notRefused {
 		answer.kind = kindRefused
 	}
@@ -66,35 +75,40 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error 
 		}
 	}
 	if r != notRefused {
-		return fmt.Errorf("refused member %v (%s) of cluster %v, which tried to reach member %v: reason %d: %w", in.Member, in.Name, in.Cluster, in.intended, r, ErrHandshake)
+		return fmt.Errorf("refused member %v (%s) of cluster %v, which tried to reach member %v: reason %d: %w",
+			in.Member, in.Name, in.Cluster, in.intended, r, ErrHandshake)
 	}
 	return nil
 }
 
-// joinCluster adds this member, which has no cluster yet, to the cluster of a dialer, if a quorum of that cluster confirms it. A
-// member that knows no other member can ask only the dialer, and joins.
+// joinCluster adds this member, which has no cluster yet, to the cluster of a dialer, if a quorum of that cluster
+// confirms it. A member that knows no other member can ask only the dialer, and joins.
 func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
 	result, ok := h.poll(cluster, raft.Question{Claim: raft.ClaimAdded})
 	if !result.Confirmed && !result.alone {
 		if ok {
-			h.cfg.Warn("not joining a cluster yet: no quorum confirms that it has added this member", "cluster", cluster.String(), "next", "if this repeats, check that --peers or --discover leads to a member of that cluster")
+			h.cfg.Warn("not joining a cluster yet: no quorum confirms that it has added this member",
+				"cluster", cluster.String(), "next",
+				"if this repeats, check that --peers or --discover leads to a member of that cluster")
 		}
 		return refusedCluster
 	}
+
 	if err := h.cfg.Handler.Join(cluster); err != nil {
 		return refusedCluster
 	}
 	return notRefused
 }
 
-// exchangeRecollections exchanges recollections with a peer that has accepted the hello of this member, and sets the run ID of the
-// peer in answer. After an error nothing more may be sent on the connection.
+// exchangeRecollections exchanges recollections with a peer that has accepted the hello of this member, and sets the
+// run ID of the peer in answer. After an error nothing more may be sent on the connection.
 func (h *handshaker) exchangeRecollections(c net.Conn, answer *hello) error {
 	self, known := h.cfg.Self(), h.records.of(answer.Member)
 	mine := recollection{RunID: self.RunID, Record: known}
 	if _, err := c.Write(mine.encode()); err != nil {
 		return err
 	}
+
 	theirs, err := h.readRecollectionOf(c, &answer.Identity)
 	if err != nil {
 		return err
@@ -104,18 +118,22 @@ func (h *handshaker) exchangeRecollections(c net.Conn, answer *hello) error {
 		return checkAnswer(*answer, self, h.cfg.supported, answer.Member)
 	}
 	if known.Supersedes(answer.Identity) {
-		return fmt.Errorf("%w: member %v (%s) runs boot %d on an older copy of its volume, because boot %d has been seen before", ErrHandshake, answer.Member, answer.Name, answer.Boot, known.Boot)
+		return fmt.Errorf(
+			"%w: member %v (%s) runs boot %d on an older copy of its volume, because boot %d has been seen before",
+			ErrHandshake, answer.Member, answer.Name, answer.Boot, known.Boot)
 	}
+
 	return nil
 }
 
-// answerRecollection exchanges recollections with a dialer whose hello this member has accepted. This member answers last and
-// has both recollections. It therefore decides here whether to refuse the dialer, or whether to join its cluster if
-// adopt is set. After an error nothing more may be sent or read on the connection.
+// answerRecollection exchanges recollections with a dialer whose hello this member has accepted. This member answers
+// last and has both recollections. It therefore decides here whether to refuse the dialer, or whether to join its
+// cluster if adopt is set. After an error nothing more may be sent or read on the connection.
 func (h *handshaker) answerRecollection(c net.Conn, in *hello, adopt bool) (refusal, error) {
 	if _, err := h.readRecollectionOf(c, &in.Identity); err != nil {
 		return notRefused, err
 	}
+
 	mine := recollection{RunID: h.cfg.Self().RunID, Record: h.records.of(in.Member)}
 	switch {
 	case mine.Record.Supersedes(in.Identity):
@@ -123,12 +141,13 @@ func (h *handshaker) answerRecollection(c net.Conn, in *hello, adopt bool) (refu
 	case adopt:
 		mine.Refusal = h.joinCluster(in.Cluster)
 	}
+
 	_, err := c.Write(mine.encode())
 	return mine.Refusal, err
 }
 
-// readRecollectionOf reads the recollection of a peer and sets its run ID. The error matches ErrRolledBack if the peer has seen a
-// newer state of this member than its volume holds.
+// readRecollectionOf reads the recollection of a peer and sets its run ID. The error matches ErrRolledBack if the peer
+// has seen a newer state of this member than its volume holds.
 func (h *handshaker) readRecollectionOf(c net.Conn, peer *Identity) (recollection, error) {
 	theirs, err := readRecollection(c)
 	if err != nil {
@@ -136,7 +155,8 @@ func (h *handshaker) readRecollectionOf(c net.Conn, peer *Identity) (recollectio
 	}
 	peer.RunID = theirs.RunID
 	if err := theirs.Record.CheckRollback(h.cfg.Self(), h.cfg.DiskState); err != nil {
-		return theirs, fmt.Errorf("member %v (%s) reports a newer state of this member: %w", peer.Member, peer.Name, err)
+		return theirs, fmt.Errorf("member %v (%s) reports a newer state of this member: %w",
+			peer.Member, peer.Name, err)
 	}
 	return theirs, nil
 }

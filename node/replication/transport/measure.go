@@ -50,14 +50,16 @@ func measure(body []byte) error {
 
 // field reads one field of the envelope.
 func (m *meter) field(at int) error {
-	if at != fieldRefs && at != fieldPayloads || len(m.b) == 0 || m.b[0] == 0xc0 {
+	if (at != fieldRefs && at != fieldPayloads) || len(m.b) == 0 || m.b[0] == 0xc0 {
 		return m.scalar()
 	}
+
 	n, err := m.list()
 	m.cost += n * numberGrowth
 	if at == fieldPayloads {
 		m.cost += n * (payloadGrowth - numberGrowth)
 	}
+
 	for ; n > 0 && err == nil; n-- {
 		err = m.scalar()
 	}
@@ -70,7 +72,9 @@ func (m *meter) list() (n int, err error) {
 	if len(m.b) == 0 {
 		return 0, m.malformed()
 	}
-	switch c := m.b[0]; {
+
+	c := m.b[0]
+	switch {
 	case c&0xf0 == 0x90:
 		n, err = int(c&0x0f), m.skip(1)
 	case c == 0xdc:
@@ -80,6 +84,7 @@ func (m *meter) list() (n int, err error) {
 	default:
 		return 0, m.malformed()
 	}
+
 	if err == nil && n > len(m.b) {
 		err = m.malformed()
 	}
@@ -91,7 +96,9 @@ func (m *meter) scalar() error {
 	if len(m.b) == 0 {
 		return m.malformed()
 	}
-	switch c := m.b[0]; {
+
+	c := m.b[0]
+	switch {
 	case c < 0x80, c >= 0xe0, c == 0xc0, c == 0xc2, c == 0xc3:
 		return m.skip(1)
 	case c&0xe0 == 0xa0:
@@ -109,6 +116,7 @@ func (m *meter) scalar() error {
 	case c == 0xca, c == 0xcb:
 		return m.skip(5 + 4*int(c-0xca))
 	}
+
 	return m.malformed()
 }
 

@@ -55,12 +55,14 @@ func (p *peer) status() PeerStatus {
 // verifiedBoot returns the boot of the peer while this member is connected to it at a known address, else 0.
 func (p *peer) verifiedBoot() raft.Boot { return raft.Boot(p.boot.Load()) }
 
-// send queues messages. If the queue holds maxBytes, or the peer is not connected, it drops all of them and notifies the handler.
+// send queues messages. If the queue holds maxBytes, or the peer is not connected, it drops all of them and notifies
+// the handler.
 func (p *peer) send(msgs []raft.Message, maxBytes int) {
 	bytes := 0
 	for i := range msgs {
 		bytes += messageBytes(&msgs[i])
 	}
+
 	p.mu.Lock()
 	fits := p.mu.connected && len(p.mu.queue)+len(msgs) <= maxQueueMessages && p.mu.bytes < maxBytes
 	notify := !fits && !p.mu.reported
@@ -70,6 +72,7 @@ func (p *peer) send(msgs []raft.Message, maxBytes int) {
 	} else {
 		p.mu.reported = !p.mu.connected // a full queue is reported every time, because each time messages are missing
 	}
+
 	p.mu.Unlock()
 	if notify {
 		p.t.cfg.Handler.Unreachable(p.id)
@@ -87,8 +90,8 @@ func (p *peer) signal() {
 	}
 }
 
-// verifyAddress records the peer once the membership names the address at which it has answered. A new member connects to the
-// others before it has the membership.
+// verifyAddress records the peer once the membership names the address at which it has answered. A new member connects
+// to the others before it has the membership.
 func (p *peer) verifyAddress(answer *hello) {
 	if _, hints, _ := p.t.addresses(p.id); slices.Contains(hints, answer.unknownAddress) {
 		p.t.setLastAddress(p.id, answer.unknownAddress, true)
@@ -126,17 +129,20 @@ func (p *peer) run() {
 	for p.ctx.Err() == nil {
 		c, answer, err := p.t.dialPeer(p.ctx, kindMessages, p.id)
 		if err != nil {
-			p.t.cfg.Log("cannot connect to peer", "peer", p.id.String(), "error", err.Error(), "retryIn", backoff.String())
+			p.t.cfg.Log("cannot connect to peer",
+				"peer", p.id.String(), "error", err.Error(), "retryIn", backoff.String())
 			if wait.Sleep(p.ctx, backoff) != nil {
 				return
 			}
 			backoff = min(2*backoff, maxBackoff)
 			continue
 		}
+
 		backoff = minBackoff
 		if answer.unknownAddress == "" {
 			p.boot.Store(uint64(answer.Boot))
 		}
+
 		p.setConnected(true, answer.ClientURLs)
 		p.t.cfg.Handler.Connected(p.id, answer.Boot)
 		err = p.write(c, answer)
@@ -154,7 +160,9 @@ func (p *peer) run() {
 func (p *peer) setConnected(up bool, clientURLs string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.connected, p.mu.clientURLs, p.mu.reported = up, clientURLs, !up
+	p.mu.connected = up
+	p.mu.clientURLs = clientURLs
+	p.mu.reported = !up
 	p.mu.queue, p.mu.bytes = nil, 0
 }
 
@@ -166,10 +174,12 @@ func (p *peer) write(c net.Conn, answer hello) error {
 		broken <- cmp.Or(err, ErrFrame)
 	})
 	defer c.Close()
+
 	enc := newEncoder()
 	var spare []raft.Message
 	keepAlive := time.NewTicker(p.t.cfg.idleTimeout / 3)
 	defer keepAlive.Stop()
+
 	for {
 		select {
 		case <-p.ctx.Done():
@@ -183,12 +193,14 @@ func (p *peer) write(c net.Conn, answer hello) error {
 			}
 		case <-p.wake:
 		}
+
 		if p.ctx.Err() != nil {
 			return p.ctx.Err()
 		}
 		if answer.unknownAddress != "" {
 			p.verifyAddress(&answer)
 		}
+
 		p.mu.Lock()
 		msgs := p.mu.queue
 		p.mu.queue, p.mu.bytes = spare[:0], 0
@@ -196,6 +208,7 @@ func (p *peer) write(c net.Conn, answer hello) error {
 		if err := p.flush(c, enc, msgs); err != nil {
 			return err
 		}
+
 		clear(msgs)
 		spare = msgs
 	}
@@ -206,16 +219,19 @@ func (p *peer) flush(c net.Conn, enc *encoder, msgs []raft.Message) error {
 	p.t.messages.Add(uint64(len(msgs)))
 	for i := range msgs {
 		if err := enc.add(msgs[i]); err != nil {
-			p.t.cfg.Log("message to peer dropped, because it cannot be encoded", "peer", p.id.String(), "error", err.Error())
+			p.t.cfg.Log("message to peer dropped, because it cannot be encoded",
+				"peer", p.id.String(), "error", err.Error())
 		}
 		if enc.buf.Len() < maxWriteBytes && i < len(msgs)-1 {
 			continue
 		}
+
 		p.t.writes.Add(1)
 		p.t.bytes.Add(uint64(enc.buf.Len()))
 		if err := writeFrames(c, enc.buf.Bytes()); err != nil {
 			return err
 		}
+
 		enc.buf.Reset()
 	}
 	return nil

@@ -22,20 +22,24 @@ type DiskState struct {
 
 // DiskStateOf returns the DiskState of a disk. boot is the previous boot, found the content of the log at the start.
 func DiskStateOf(boot raft.Boot, found raft.Restored) DiskState {
-	return DiskState{Boot: boot, Term: found.Hard.Term, Last: found.LogStart.Position.Index + raft.Index(len(found.Entries))}
+	return DiskState{
+		Boot: boot,
+		Term: found.Hard.Term,
+		Last: found.LogStart.Position.Index + raft.Index(len(found.Entries)),
+	}
 }
 
-// ReportedState is the durable state that a member has reported: the highest value of each field. Boot is that of the newest
-// report.
+// ReportedState is the durable state that a member has reported: the highest value of each field. Boot is that of the
+// newest report.
 type ReportedState struct {
 	Boot         raft.Boot
 	Term         raft.Term
 	DurableIndex raft.Index // highest committed index that it acknowledged as durable
 }
 
-// PeerRecord is what one member has recorded about the starts of another. It is kept in memory only. A start is identified by its
-// boot and a run ID, a random number drawn by the process: two starts with the same boot run on two copies of
-// one volume.
+// PeerRecord is what one member has recorded about the starts of another. It is kept in memory only. A start is
+// identified by its boot and a run ID, a random number drawn by the process: two starts with the same boot run on two
+// copies of one volume.
 type PeerRecord struct {
 	Boot     raft.Boot // the newest that has accepted a connection at a known address, 0 for none
 	RunID    uint64
@@ -49,8 +53,8 @@ func (s *PeerRecord) RecordRun(boot raft.Boot, runID uint64) {
 	}
 }
 
-// RecordMessage records the durable state that a message of the member reports. committed is an index that this member knew to
-// be committed in term at, or before.
+// RecordMessage records the durable state that a message of the member reports. committed is an index that this member
+// knew to be committed in term at, or before.
 //
 // Only state that cannot be revoked counts. Vote requests, their replies and successful append replies are sent after
 // the term in them is durable. All other messages may be sent before that, and pre-votes carry terms that no member is
@@ -82,34 +86,41 @@ func (s *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raf
 }
 
 func (s *ReportedState) raise(to ReportedState) {
-	s.Boot, s.Term, s.DurableIndex = max(s.Boot, to.Boot), max(s.Term, to.Term), max(s.DurableIndex, to.DurableIndex)
+	s.Boot = max(s.Boot, to.Boot)
+	s.Term = max(s.Term, to.Term)
+	s.DurableIndex = max(s.DurableIndex, to.DurableIndex)
 }
 
 // Supersedes reports whether a later boot of the member has been seen, or another run ID in the same boot.
 func (s PeerRecord) Supersedes(id Identity) bool {
-	return s.Boot > id.Boot || s.Boot == id.Boot && s.Boot != 0 && s.RunID != id.RunID
+	return s.Boot > id.Boot || (s.Boot == id.Boot && s.Boot != 0 && s.RunID != id.RunID)
 }
 
-// CheckRollback returns an error that matches ErrRolledBack if a member runs on an older copy of its volume, else nil. id is
-// its identity, and held is what its disk held when its boot began. State that was reported in the same boot is not
-// compared, because it is newer than held.
+// CheckRollback returns an error that matches ErrRolledBack if a member runs on an older copy of its volume, else nil.
+// id is its identity, and held is what its disk held when its boot began. State that was reported in the same boot is
+// not compared, because it is newer than held.
 func (s PeerRecord) CheckRollback(id Identity, held DiskState) error {
 	for _, gap := range held.Gaps {
 		if gap[0] < s.Boot && s.Boot < gap[1] {
-			return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d and then of boot %d", ErrRolledBack, s.Boot, gap[0], gap[1])
+			return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d and then of boot %d",
+				ErrRolledBack, s.Boot, gap[0], gap[1])
 		}
 	}
 	switch {
 	case s.Boot > held.Boot && s.Boot != id.Boot:
-		return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d only", ErrRolledBack, s.Boot, held.Boot)
+		return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d only",
+			ErrRolledBack, s.Boot, held.Boot)
 	case s.Supersedes(id):
 		return fmt.Errorf("%w: another process with the same boot %d has been seen", ErrRolledBack, id.Boot)
 	case s.Reported.Boot >= id.Boot:
 		return nil
 	case s.Reported.Term > held.Term:
-		return fmt.Errorf("%w: in boot %d it was in term %d, but at the start of boot %d its disk held only term %d", ErrRolledBack, s.Reported.Boot, s.Reported.Term, id.Boot, held.Term)
+		return fmt.Errorf("%w: in boot %d it was in term %d, but at the start of boot %d its disk held only term %d",
+			ErrRolledBack, s.Reported.Boot, s.Reported.Term, id.Boot, held.Term)
 	case s.Reported.DurableIndex > held.Last:
-		return fmt.Errorf("%w: in boot %d it acknowledged committed entry %d, but at the start of boot %d its log ended at %d", ErrRolledBack, s.Reported.Boot, s.Reported.DurableIndex, id.Boot, held.Last)
+		return fmt.Errorf(
+			"%w: in boot %d it acknowledged committed entry %d, but at the start of boot %d its log ended at %d",
+			ErrRolledBack, s.Reported.Boot, s.Reported.DurableIndex, id.Boot, held.Last)
 	}
 	return nil
 }
@@ -132,12 +143,13 @@ func (r *records) of(id raft.MemberID) PeerRecord {
 	return r.byMember[id]
 }
 
-// update records that a member takes part in the cluster, and what its messages have reported. Its boot must have answered at a
-// known address. A peer that sends messages has not been rejected by the recollection of this member.
+// update records that a member takes part in the cluster, and what its messages have reported. Its boot must have
+// answered at a known address. A peer that sends messages has not been rejected by the recollection of this member.
 // Nothing is recorded of an older copy that was rejected, so that the original volume can still be used.
 func (r *records) update(from Identity, reported ReportedState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	record, known := r.byMember[from.Member]
 	if !known && len(r.byMember) >= maxRecords {
 		for other := range r.byMember {
@@ -147,6 +159,7 @@ func (r *records) update(from Identity, reported ReportedState) {
 			}
 		}
 	}
+
 	record.RecordRun(from.Boot, from.RunID)
 	record.Reported.raise(reported)
 	r.byMember[from.Member] = record

@@ -20,22 +20,39 @@ func TestCheckRollback(t *testing.T) {
 		{"an earlier boot", PeerRecord{Boot: 6, RunID: 1}, ""},
 		{"the boot before a gap", PeerRecord{Boot: 4}, ""},
 		{"a boot within a gap", PeerRecord{Boot: 5}, "knows of boot 4 and then of boot 6"},
-		{"this very life", PeerRecord{Boot: 7, RunID: 70, Reported: ReportedState{Boot: 7, Term: 9, DurableIndex: 900}}, ""},
+		{
+			"this very life",
+			PeerRecord{Boot: 7, RunID: 70, Reported: ReportedState{Boot: 7, Term: 9, DurableIndex: 900}},
+			"",
+		},
 		{"a later boot", PeerRecord{Boot: 8, RunID: 1}, "boot 8 has been seen, and its disk knows of boot 6 only"},
 		{"another life in this boot", PeerRecord{Boot: 7, RunID: 71}, "another process with the same boot 7"},
-		{"what an earlier boot claimed is there", PeerRecord{Boot: 6, Reported: ReportedState{Boot: 6, Term: 4, DurableIndex: 100}}, ""},
-		{"a term is forgotten", PeerRecord{Boot: 6, Reported: ReportedState{Boot: 6, Term: 5}}, "in boot 6 it was in term 5, but at the start of boot 7 its disk held only term 4"},
-		{"an entry is forgotten", PeerRecord{Boot: 6, Reported: ReportedState{Boot: 5, Term: 3, DurableIndex: 101}}, "in boot 5 it acknowledged committed entry 101, but at the start of boot 7 its log ended at 100"},
+		{
+			"what an earlier boot claimed is there",
+			PeerRecord{Boot: 6, Reported: ReportedState{Boot: 6, Term: 4, DurableIndex: 100}},
+			"",
+		},
+		{
+			"a term is forgotten",
+			PeerRecord{Boot: 6, Reported: ReportedState{Boot: 6, Term: 5}},
+			"in boot 6 it was in term 5, but at the start of boot 7 its disk held only term 4",
+		},
+		{
+			"an entry is forgotten",
+			PeerRecord{Boot: 6, Reported: ReportedState{Boot: 5, Term: 3, DurableIndex: 101}},
+			"in boot 5 it acknowledged committed entry 101, but at the start of boot 7 its log ended at 100",
+		},
 	} {
 		err := c.seen.CheckRollback(Identity{Member: 2, Boot: 7, RunID: 70}, held)
-		if c.says == "" && err != nil || c.says != "" && (!errors.Is(err, ErrRolledBack) || !strings.Contains(err.Error(), c.says)) {
+		if (c.says == "" && err != nil) ||
+			(c.says != "" && (!errors.Is(err, ErrRolledBack) || !strings.Contains(err.Error(), c.says))) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
 }
 
-// TestReportedState: only messages that are sent after their state is durable, and whose state cannot be revoked, count as
-// reports.
+// TestReportedState: only messages that are sent after their state is durable, and whose state cannot be revoked, count
+// as reports.
 func TestReportedState(t *testing.T) {
 	for _, c := range []struct {
 		body      raft.Body
@@ -50,7 +67,8 @@ func TestReportedState(t *testing.T) {
 		{raft.VoteReply{Pre: true, Granted: true}, 90, 3, ReportedState{}},
 		{raft.AppendReply{Match: 80}, 90, 3, ReportedState{2, 3, 80}},
 		{raft.AppendReply{Match: 99}, 90, 2, ReportedState{2, 3, 90}},
-		{raft.AppendReply{Match: 80}, 90, 4, ReportedState{2, 3, 0}}, // committed by a later leader, whose log may differ there
+		// Committed by a later leader, whose log may differ there.
+		{raft.AppendReply{Match: 80}, 90, 4, ReportedState{2, 3, 0}},
 		{raft.AppendReply{Match: 80, Rejected: true}, 90, 3, ReportedState{}},
 		{raft.Heartbeat{Commit: 80}, 90, 3, ReportedState{}},
 		{raft.HeartbeatReply{}, 90, 3, ReportedState{}},
@@ -65,7 +83,8 @@ func TestReportedState(t *testing.T) {
 	}
 }
 
-// TestReportedStateOnlyGrows: the highest value of each field is kept, in whatever order the messages of several boots arrive.
+// TestReportedStateOnlyGrows: the highest value of each field is kept, in whatever order the messages of several boots
+// arrive.
 func TestReportedStateOnlyGrows(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var s PeerRecord
@@ -75,26 +94,57 @@ func TestReportedStateOnlyGrows(t *testing.T) {
 		s.RecordRun(raft.Boot(rng.IntN(20)), rng.Uint64()|1)
 		match, committed := raft.Index(rng.IntN(99)), raft.Index(rng.IntN(99))
 		most = max(most, min(match, committed))
-		s.RecordMessage(&raft.Message{FromBoot: raft.Boot(rng.IntN(20)), Term: raft.Term(rng.IntN(50)), Body: raft.AppendReply{Match: match}}, committed, 0)
-		if s.Boot < before.Boot || s.Boot == before.Boot && s.RunID != before.RunID && before.Boot > 0 || s.Reported.Boot < before.Reported.Boot || s.Reported.Term < before.Reported.Term || s.Reported.DurableIndex < before.Reported.DurableIndex {
+
+		s.RecordMessage(&raft.Message{
+			FromBoot: raft.Boot(rng.IntN(20)),
+			Term:     raft.Term(rng.IntN(50)),
+			Body:     raft.AppendReply{Match: match},
+		}, committed, 0)
+		if s.Boot < before.Boot || (s.Boot == before.Boot && s.RunID != before.RunID && before.Boot > 0) ||
+			s.Reported.Boot < before.Reported.Boot || s.Reported.Term < before.Reported.Term ||
+			s.Reported.DurableIndex < before.Reported.DurableIndex {
 			t.Fatalf("from %+v to %+v", before, s)
 		}
 	}
+
 	if s.Boot != 19 || s.Reported != (ReportedState{19, 49, most}) {
 		t.Errorf("in the end %+v", s)
 	}
 }
 
-// connectedPair returns two connected members of one cluster. b has acknowledged a committed entry in boot 5 with run ID 50.
+// connectedPair returns two connected members of one cluster. b has acknowledged a committed entry in boot 5 with run
+// ID 50.
 func connectedPair(t *testing.T) (a, b *testMember) {
 	t.Helper()
-	a = start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
-	b = start(t, Identity{Member: 2, Cluster: 9, Boot: 5, RunID: 50, Name: "b"}, nil)
+	a = start(t, Identity{
+		Member:  1,
+		Cluster: 9,
+		Boot:    1,
+		RunID:   10,
+		Name:    "a",
+	}, nil)
+
+	b = start(t, Identity{
+		Member:  2,
+		Cluster: 9,
+		Boot:    5,
+		RunID:   50,
+		Name:    "b",
+	}, nil)
+
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a to connect", a.connected)
 	b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
 	await(t, "b to connect", b.connected)
-	b.Send([]raft.Message{{From: 2, To: 1, FromBoot: 5, Term: 3, Body: raft.AppendReply{Match: 40}}})
+
+	b.Send([]raft.Message{{
+		From:     2,
+		To:       1,
+		FromBoot: 5,
+		Term:     3,
+		Body:     raft.AppendReply{Match: 40},
+	}})
+
 	await(t, "the ack", a.received)
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
@@ -120,12 +170,20 @@ func TestOlderCopyIsDetected(t *testing.T) {
 	} {
 		for _, dials := range []bool{true, false} {
 			a, _ := connectedPair(t)
-			again := startWithDisk(t, Identity{Member: 2, Cluster: 9, Boot: c.boot, RunID: 60, Name: "b"}, c.held)
+			again := startWithDisk(t, Identity{
+				Member:  2,
+				Cluster: 9,
+				Boot:    c.boot,
+				RunID:   60,
+				Name:    "b",
+			}, c.held)
+
 			again.know(1, a.address)
 			from, to := again, a
 			if !dials {
 				from, to = a, again
 			}
+
 			conn, _, err := from.connect(t.Context(), kindMessages, to.address, to.self().Member)
 			if conn != nil {
 				conn.Close()
@@ -133,15 +191,26 @@ func TestOlderCopyIsDetected(t *testing.T) {
 			if (err != nil) != c.older {
 				t.Errorf("%s, dials %v: %v", c.name, dials, err)
 			}
+
 			if c.older {
-				if reason := await(t, "the call of RolledBack", again.rolledBack); !errors.Is(reason, ErrRolledBack) || !strings.Contains(reason.Error(), "(a)") {
+				reason := await(t, "the call of RolledBack", again.rolledBack)
+				if !errors.Is(reason, ErrRolledBack) || !strings.Contains(reason.Error(), "(a)") {
 					t.Errorf("%s: %v", c.name, reason)
 				}
-				right := startWithDisk(t, Identity{Member: 2, Cluster: 9, Boot: 6, RunID: 61, Name: "b"}, DiskState{Boot: 5, Term: 3, Last: 40})
+
+				right := startWithDisk(t, Identity{
+					Member:  2,
+					Cluster: 9,
+					Boot:    6,
+					RunID:   61,
+					Name:    "b",
+				}, DiskState{Boot: 5, Term: 3, Last: 40})
+
 				conn, _, err := right.connect(t.Context(), kindMessages, a.address, 1)
 				if err != nil {
 					t.Fatalf("%s, dials %v: the right volume after that: %v", c.name, dials, err)
 				}
+
 				conn.Close()
 			} else if len(again.rolledBack) > 0 {
 				t.Errorf("%s: refuted", c.name)
@@ -150,18 +219,41 @@ func TestOlderCopyIsDetected(t *testing.T) {
 	}
 }
 
-// TestRolledBackMemberDisconnects: a member that runs on an older copy closes all its connections and accepts no new ones.
+// TestRolledBackMemberDisconnects: a member that runs on an older copy closes all its connections and accepts no new
+// ones.
 func TestRolledBackMemberDisconnects(t *testing.T) {
 	a, _ := connectedPair(t)
-	old := startWithDisk(t, Identity{Member: 2, Cluster: 9, Boot: 4, RunID: 40, Name: "b"}, DiskState{})
-	third := start(t, Identity{Member: 3, Cluster: 9, Boot: 1, RunID: 30, Name: "c"}, nil)
+	old := startWithDisk(t, Identity{
+		Member:  2,
+		Cluster: 9,
+		Boot:    4,
+		RunID:   40,
+		Name:    "b",
+	}, DiskState{})
+
+	third := start(t, Identity{
+		Member:  3,
+		Cluster: 9,
+		Boot:    1,
+		RunID:   30,
+		Name:    "c",
+	}, nil)
+
 	old.SetPeers([]Peer{{ID: 3, Addresses: []string{third.address}}})
 	await(t, "the connection to a member without a record", old.connected)
 	await(t, "the connection back", third.connected)
 	old.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}, {ID: 3, Addresses: []string{third.address}}})
 	await(t, "the call of RolledBack", old.rolledBack)
 	await(t, "the call of Unreachable", third.unreachable)
-	old.Send([]raft.Message{{From: 2, To: 3, FromBoot: 4, Term: 3, Body: raft.VoteReply{Granted: true}}})
+
+	old.Send([]raft.Message{{
+		From:     2,
+		To:       3,
+		FromBoot: 4,
+		Term:     3,
+		Body:     raft.VoteReply{Granted: true},
+	}})
+
 	if conn, _, err := third.connect(t.Context(), kindMessages, old.address, 2); err == nil {
 		conn.Close()
 		t.Error("it accepts a connection")

@@ -35,14 +35,14 @@ type PollResult struct {
 	alone bool // discovery works, and no other member of any cluster answers at a known address
 }
 
-// Poll asks the members at all known addresses whether a claim is true. own is the membership in force on this member. Poll
-// also works after Isolate.
+// Poll asks the members at all known addresses whether a claim is true. own is the membership in force on this member.
+// Poll also works after Isolate.
 func (t *Transport) Poll(ctx context.Context, q raft.Question, own raft.Membership) PollResult {
 	return (&poll{t: t, cluster: t.cfg.Self().Cluster, question: q, own: own}).run(ctx)
 }
 
-// pollForDialer polls because of a claim on an accepted connection. Only one such poll runs at a time, so that dialers cannot
-// use up the file descriptors. ok is false if another one runs: a real member dials again.
+// pollForDialer polls because of a claim on an accepted connection. Only one such poll runs at a time, so that dialers
+// cannot use up the file descriptors. ok is false if another one runs: a real member dials again.
 func (t *Transport) pollForDialer(cluster raft.ClusterID, q raft.Question) (result PollResult, ok bool) {
 	if !t.polling.TryLock() {
 		return PollResult{}, false
@@ -71,6 +71,7 @@ type reply struct {
 func (p *poll) run(ctx context.Context) (result PollResult) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
+
 	p.asked, p.replies = map[string]bool{}, make(chan reply, maxPolled)
 	result.alone = p.askKnown(ctx) == nil
 	yes, no := map[raft.MemberID]bool{}, map[raft.MemberID]bool{p.t.cfg.Self().Member: true}
@@ -95,6 +96,7 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 			}
 		}
 	}
+
 	result.Refuted = !result.Supported && isQuorum(p.own, no)
 	return result
 }
@@ -170,10 +172,12 @@ func answerQuestion(ctx context.Context, c net.Conn, from raft.MemberID, h Handl
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
 	}
+
 	q, err := readQuestion(c)
 	if err != nil {
 		return err
 	}
+
 	a, err := h.Answer(ctx, from, q)
 	if err == nil {
 		_, err = c.Write(encodeAnswer(a))
@@ -193,7 +197,12 @@ func readQuestion(r io.Reader) (raft.Question, error) {
 		return raft.Question{}, err
 	}
 	le := binary.LittleEndian
-	return raft.Question{Claim: raft.Claim(b[0]), Index: raft.Index(le.Uint64(b[1:])), Term: raft.Term(le.Uint64(b[9:])), Sum: le.Uint32(b[17:])}, checkSum(b)
+	return raft.Question{
+		Claim: raft.Claim(b[0]),
+		Index: raft.Index(le.Uint64(b[1:])),
+		Term:  raft.Term(le.Uint64(b[9:])),
+		Sum:   le.Uint32(b[17:]),
+	}, checkSum(b)
 }
 
 func encodeAnswer(a raft.Answer) []byte {

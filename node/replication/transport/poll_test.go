@@ -22,25 +22,47 @@ func votersOf(ids ...raft.MemberID) (m raft.Membership) {
 func (e *testMember) know(id raft.MemberID, addresses ...string) {
 	e.Transport.mu.Lock()
 	defer e.Transport.mu.Unlock()
-	e.Transport.mu.peers[id] = &peer{t: e.Transport, id: id, hints: addresses, isMember: true, cancel: func() {}}
+	e.Transport.mu.peers[id] = &peer{
+		t:        e.Transport,
+		id:       id,
+		hints:    addresses,
+		isMember: true,
+		cancel:   func() {},
+	}
 }
 
 // TestPoll: member 1 of three asks the other two.
 func TestPoll(t *testing.T) {
-	const yes, no, unknown = raft.VerdictYes, raft.VerdictNo, raft.VerdictUnknown
+	const (
+		yes     = raft.VerdictYes
+		no      = raft.VerdictNo
+		unknown = raft.VerdictUnknown
+	)
 	for name, c := range map[string]struct {
 		claim              raft.Claim
 		verdicts           [2]raft.Verdict
 		theirs             raft.Membership
 		confirmed, refuted bool
 	}{
-		"both agree":                   {raft.ClaimDiverged, [2]raft.Verdict{yes, yes}, votersOf(1, 2, 3), true, false},
-		"one agrees":                   {raft.ClaimDiverged, [2]raft.Verdict{yes, unknown}, votersOf(2), false, false},
-		"they disagree":                {raft.ClaimDiverged, [2]raft.Verdict{yes, no}, votersOf(1, 2, 3), false, false},
-		"one denies":                   {raft.ClaimDiverged, [2]raft.Verdict{unknown, no}, votersOf(1, 2, 3), false, true},
-		"none knows":                   {raft.ClaimDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
-		"one of two remaining members": {raft.ClaimRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2, 3), false, false},
-		"the only remaining member":    {raft.ClaimRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2), true, false},
+		"both agree":    {raft.ClaimDiverged, [2]raft.Verdict{yes, yes}, votersOf(1, 2, 3), true, false},
+		"one agrees":    {raft.ClaimDiverged, [2]raft.Verdict{yes, unknown}, votersOf(2), false, false},
+		"they disagree": {raft.ClaimDiverged, [2]raft.Verdict{yes, no}, votersOf(1, 2, 3), false, false},
+		"one denies": {
+			raft.ClaimDiverged,
+			[2]raft.Verdict{unknown, no},
+			votersOf(1, 2, 3),
+			false,
+			true,
+		},
+		"none knows": {raft.ClaimDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
+		"one of two remaining members": {
+			raft.ClaimRemoved,
+			[2]raft.Verdict{yes, unknown},
+			votersOf(2, 3),
+			false,
+			false,
+		},
+		"the only remaining member": {raft.ClaimRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2), true, false},
 	} {
 		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
 		for i, verdict := range c.verdicts {
@@ -48,7 +70,8 @@ func TestPoll(t *testing.T) {
 			x.answer.Store(&raft.Answer{Verdict: verdict, Membership: c.theirs})
 			a.know(x.self().Member, x.address)
 		}
-		if got := a.Poll(t.Context(), raft.Question{Claim: c.claim}, votersOf(1, 2, 3)); got.Confirmed != c.confirmed || got.Refuted != c.refuted {
+		got := a.Poll(t.Context(), raft.Question{Claim: c.claim}, votersOf(1, 2, 3))
+		if got.Confirmed != c.confirmed || got.Refuted != c.refuted {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
@@ -59,11 +82,13 @@ func TestTermJump(t *testing.T) {
 	a, b := startTwo(t, versions{}, versions{}, 1, DiskState{})
 	b.know(1, a.address)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
+
 	send := func(verdict raft.Verdict, term raft.Term) {
 		a.answer.Store(&raft.Answer{Verdict: verdict})
 		await(t, "a connection", a.connected)
 		a.Send([]raft.Message{{To: 2, Term: term, Body: raft.Heartbeat{}}})
 	}
+
 	send(raft.VerdictNo, 2*raft.MaxTermJump)
 	await(t, "the end of the connection", a.unreachable)
 	send(raft.VerdictYes, 1<<50)
@@ -72,8 +97,8 @@ func TestTermJump(t *testing.T) {
 	}
 }
 
-// TestBootJump: a boot far ahead of the clock is accepted only if it answers at a known address, as it does after a start with a
-// wrong clock.
+// TestBootJump: a boot far ahead of the clock is accepted only if it answers at a known address, as it does after a
+// start with a wrong clock.
 func TestBootJump(t *testing.T) {
 	for name, c := range map[string]struct {
 		lead                        time.Duration
@@ -85,7 +110,10 @@ func TestBootJump(t *testing.T) {
 		"at an address from discovery":     {lead: 2 * maxBootLead, discovered: true, accepted: true},
 	} {
 		dialer := start(t, Identity{Member: 2, Cluster: 9, Boot: raft.Boot(time.Now().Add(c.lead).UnixMilli())}, nil)
-		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, func(context.Context) ([]string, error) { return []string{dialer.address}, nil })
+		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, func(context.Context) ([]string, error) {
+			return []string{dialer.address}, nil
+		})
+
 		switch {
 		case c.known:
 			a.know(2, dialer.address)
@@ -95,6 +123,7 @@ func TestBootJump(t *testing.T) {
 		default:
 			a.know(2)
 		}
+
 		conn, _, err := dialer.open(t.Context(), kindMessages, a.address, 1)
 		if (err == nil) != c.accepted {
 			t.Errorf("%s: %v", name, err)
@@ -126,7 +155,10 @@ func TestGoldenQuestion(t *testing.T) {
 }
 
 func FuzzQuestionAndAnswer(f *testing.F) {
-	for _, b := range [][]byte{encodeQuestion(raft.Question{Claim: 1, Index: 2, Term: 3, Sum: 4}), encodeAnswer(raft.Answer{Verdict: 1, Membership: votersOf(1, 2)})} {
+	for _, b := range [][]byte{
+		encodeQuestion(raft.Question{Claim: 1, Index: 2, Term: 3, Sum: 4}),
+		encodeAnswer(raft.Answer{Verdict: 1, Membership: votersOf(1, 2)}),
+	} {
 		f.Add(b[:len(b)-4])
 	}
 	f.Fuzz(func(t *testing.T, content []byte) {

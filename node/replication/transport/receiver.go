@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	// readBufferBytes is the read buffer of a connection. Frames that fit into it are not charged to Config.ReceiveBytes, so
-	// that heartbeats and votes wait for the budget only behind a large frame of their own connection.
+	// readBufferBytes is the read buffer of a connection. Frames that fit into it are not charged to
+	// Config.ReceiveBytes, so that heartbeats and votes wait for the budget only behind a large frame of their own
+	// connection.
 	readBufferBytes = 64 << 10
 	maxBatch        = 256
 	// maxUnconfirmedTerm bounds the term that a member accepts if it can ask no other member.
@@ -40,15 +41,25 @@ type receiver struct {
 func (t *Transport) readMessages(c net.Conn, from Identity) error {
 	p := t.addSender(c, from)
 	if p == nil {
-		return fmt.Errorf("member %v is not in the membership, and the limit of such connections is reached: %w", from.Member, ErrHandshake)
+		return fmt.Errorf("member %v is not in the membership, and the limit of such connections is reached: %w",
+			from.Member, ErrHandshake)
 	}
-	r := receiver{t: t, conn: c, in: bufio.NewReaderSize(c, readBufferBytes), dec: newDecoder(), from: from, self: t.cfg.Self().Member}
+
+	r := receiver{
+		t:    t,
+		conn: c,
+		in:   bufio.NewReaderSize(c, readBufferBytes),
+		dec:  newDecoder(),
+		from: from,
+		self: t.cfg.Self().Member,
+	}
 	defer func() {
 		t.budget.Release(r.reserved)
 		if boot := p.verifiedBoot(); !r.verified && boot != 0 && boot != from.Boot {
 			t.cfg.Handler.Connected(from.Member, boot) // a false boot must not lock out the real member
 		}
 	}()
+
 	for {
 		batch, err := r.readBatch()
 		if err != nil {
@@ -66,14 +77,17 @@ func (r *receiver) readBatch() (batch []raft.Message, err error) {
 	if err := r.conn.SetReadDeadline(time.Now().Add(r.t.cfg.idleTimeout)); err != nil {
 		return nil, err
 	}
-	for more := true; more; more = r.in.Buffered() >= frameHeader && len(batch) < maxBatch && r.unhandled <= readBufferBytes {
+	for more := true; more; more = r.in.Buffered() >= frameHeader && len(batch) < maxBatch &&
+		r.unhandled <= readBufferBytes {
 		if err := r.admitFrame(); err != nil {
 			return nil, err
 		}
+
 		kind, body, err := readFrame(r.in)
 		if err != nil {
 			return nil, err
 		}
+
 		m, known, err := r.dec.message(kind, body)
 		if err != nil {
 			return nil, err
@@ -86,18 +100,20 @@ func (r *receiver) readBatch() (batch []raft.Message, err error) {
 	return batch, r.t.ctx.Err()
 }
 
-// admitFrame waits for the header of the next frame, reserves memory for the frame, and sets its deadline. A frame that needs a
-// reservation ends its batch, so a receiver never waits for the budget while it holds a part of it.
+// admitFrame waits for the header of the next frame, reserves memory for the frame, and sets its deadline. A frame that
+// needs a reservation ends its batch, so a receiver never waits for the budget while it holds a part of it.
 func (r *receiver) admitFrame() error {
 	head, err := r.in.Peek(frameHeader)
 	if err != nil {
 		return err
 	}
+
 	size := frameHeader + int64(binary.LittleEndian.Uint32(head))
 	r.unhandled += size
 	if size <= int64(r.in.Buffered()) {
 		return nil
 	}
+
 	deadline := time.Now().Add(r.t.cfg.frameTimeout)
 	if size > readBufferBytes {
 		ctx, cancel := context.WithDeadline(r.t.ctx, deadline)
@@ -108,6 +124,7 @@ func (r *receiver) admitFrame() error {
 		}
 		r.reserved = need
 	}
+
 	return r.conn.SetReadDeadline(deadline)
 }
 
@@ -118,6 +135,7 @@ func (r *receiver) deliver(batch []raft.Message) error {
 	if r.t.cfg.Committed != nil {
 		committed, term = r.t.cfg.Committed()
 	}
+
 	for i := range batch {
 		m := &batch[i]
 		if err := r.checkJumps(m, term); err != nil {
@@ -127,10 +145,11 @@ func (r *receiver) deliver(batch []raft.Message) error {
 			r.seen.RecordMessage(m, committed, term)
 		}
 	}
+
 	if len(batch) > 0 {
 		if r.verified {
-			// A term counts once this member has reached it. The real member may never reach that of a message which the core
-			// ignores, and would be taken for a rollback after its next start.
+			// A term counts once this member has reached it. The real member may never reach that of a message which
+			// the core ignores, and would be taken for a rollback after its next start.
 			reported := r.seen.Reported
 			reported.Term = min(reported.Term, term)
 			r.t.handshaker.records.update(r.from, reported)
@@ -139,9 +158,11 @@ func (r *receiver) deliver(batch []raft.Message) error {
 			return fmt.Errorf("%w: %w", ErrFrame, err)
 		}
 	}
+
 	if r.unhandled <= readBufferBytes {
 		return nil
 	}
+
 	err := r.t.cfg.Handler.AwaitReceived(r.t.ctx)
 	r.dec.reset()
 	r.t.budget.Release(r.reserved)
@@ -152,15 +173,19 @@ func (r *receiver) deliver(batch []raft.Message) error {
 // checkJumps bounds the boot and the term of a message. own is the term of this member.
 func (r *receiver) checkJumps(m *raft.Message, own raft.Term) error {
 	if m.FromBoot > r.from.Boot {
-		return fmt.Errorf("member %v sends a message of boot %d on a connection of boot %d: %w", m.From, m.FromBoot, r.from.Boot, ErrFrame)
+		return fmt.Errorf("member %v sends a message of boot %d on a connection of boot %d: %w",
+			m.From, m.FromBoot, r.from.Boot, ErrFrame)
 	}
 	if m.Term <= max(own+raft.MaxTermJump, r.confirmedTerm) {
 		return nil
 	}
+
 	result, ok := r.t.pollForDialer(r.from.Cluster, raft.Question{Claim: raft.ClaimTerm, Term: m.Term})
-	if result.Supported || ok && !result.Denied && m.Term < maxUnconfirmedTerm {
+	if result.Supported || (ok && !result.Denied && m.Term < maxUnconfirmedTerm) {
 		r.confirmedTerm = m.Term
 		return nil
 	}
-	return fmt.Errorf("member %v sends term %d to a member in term %d, and no member confirms it: %w", m.From, m.Term, own, ErrFrame)
+
+	return fmt.Errorf("member %v sends term %d to a member in term %d, and no member confirms it: %w",
+		m.From, m.Term, own, ErrFrame)
 }

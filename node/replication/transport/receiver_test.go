@@ -44,7 +44,8 @@ func awaitClosed(t *testing.T, what string, c net.Conn) {
 	}
 }
 
-// TestStalledConnectionsAreClosed: the member closes an idle connection, and one that stops within a frame, whose memory it frees.
+// TestStalledConnectionsAreClosed: the member closes an idle connection, and one that stops within a frame, whose
+// memory it frees.
 func TestStalledConnectionsAreClosed(t *testing.T) {
 	id := Identity{Member: 1, Cluster: 9, Boot: 1}
 	awaitClosed(t, "idle", dialMessages(t, startWith(t, id, Config{idleTimeout: 30 * time.Millisecond})))
@@ -53,7 +54,8 @@ func TestStalledConnectionsAreClosed(t *testing.T) {
 	if err := writeFrames(c, append(binary.LittleEndian.AppendUint32(nil, maxFrame), make([]byte, 20)...)); err != nil {
 		t.Fatal(err)
 	}
-	if awaitClosed(t, "within a frame", c); !a.budget.TryAcquire(a.cfg.ReceiveBytes) {
+	awaitClosed(t, "within a frame", c)
+	if !a.budget.TryAcquire(a.cfg.ReceiveBytes) {
 		t.Error("the frame still holds memory")
 	}
 }
@@ -69,16 +71,19 @@ func TestIdleDialerSendsKeepAlives(t *testing.T) {
 	}
 }
 
-// TestLargeFramesShareABudget: a large frame holds its memory until it is handled. Other large frames wait, small ones do not.
+// TestLargeFramesShareABudget: a large frame holds its memory until it is handled. Other large frames wait, small ones
+// do not.
 func TestLargeFramesShareABudget(t *testing.T) {
 	a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1}, Config{ReceiveBytes: readBufferBytes})
 	large := raft.Forward{Proposals: []raft.Proposal{{Payload: make([]byte, readBufferBytes)}}}
+
 	expect := func(term raft.Term) {
 		t.Helper()
 		if m := await(t, "a message", a.received); m.Term != term {
 			t.Errorf("received message %d, want %d", m.Term, term)
 		}
 	}
+
 	func() {
 		a.busy.Lock()
 		defer a.busy.Unlock()
@@ -88,6 +93,7 @@ func TestLargeFramesShareABudget(t *testing.T) {
 		send(t, dialMessages(t, a), raft.Message{Term: 3, Body: raft.Heartbeat{}})
 		expect(3)
 	}()
+
 	expect(2)
 }
 
@@ -125,11 +131,18 @@ type scriptedConn struct {
 func (c scriptedConn) Read(b []byte) (int, error)  { return c.script.Read(b) }
 func (c scriptedConn) Write(b []byte) (int, error) { return len(b), nil }
 
-// FuzzHandshake runs both sides of the handshake of a running transport, and what follows it. The checksums are added, so that
-// the input gets past them. Nothing that comes from an unknown address isolates the member or is recorded.
+// FuzzHandshake runs both sides of the handshake of a running transport, and what follows it. The checksums are added,
+// so that the input gets past them. Nothing that comes from an unknown address isolates the member or is recorded.
 func FuzzHandshake(f *testing.F) {
-	for _, kind := range []uint8{kindMessages, kindSnapshot, kindIdentity, kindRequests, kindQuestion, kindAccepted, kindRefused} {
-		h := (&hello{kind: kind, versions: supportedVersions(), Identity: Identity{Member: 2, Cluster: 9, Boot: 4}, intended: 1}).encode()
+	for _, kind := range []uint8{
+		kindMessages, kindSnapshot, kindIdentity, kindRequests, kindQuestion, kindAccepted, kindRefused,
+	} {
+		h := (&hello{
+			kind:     kind,
+			versions: supportedVersions(),
+			Identity: Identity{Member: 2, Cluster: 9, Boot: 4},
+			intended: 1,
+		}).encode()
 		for _, seen := range []raft.Boot{0, 99} {
 			r := (&recollection{Record: PeerRecord{Boot: seen}}).encode()
 			f.Add(h[:len(h)-4], r[:len(r)-4], frames(f, keepAliveFrame()))
@@ -139,14 +152,23 @@ func FuzzHandshake(f *testing.F) {
 	f.Fuzz(func(t *testing.T, h, r, rest []byte) {
 		conn := func() net.Conn {
 			c, _ := net.Pipe()
-			return scriptedConn{c, bytes.NewReader(slices.Concat(appendSum(bytes.Clone(h)), appendSum(bytes.Clone(r)), rest[:min(len(rest), 4096)]))}
+			return scriptedConn{
+				c,
+				bytes.NewReader(
+					slices.Concat(appendSum(bytes.Clone(h)), appendSum(bytes.Clone(r)), rest[:min(len(rest), 4096)])),
+			}
 		}
-		a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1}, Config{Dial: func(context.Context, string) (net.Conn, error) { return conn(), nil }})
+
+		a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1}, Config{
+			Dial: func(context.Context, string) (net.Conn, error) { return conn(), nil },
+		})
 		a.snapshot = func(c io.ReadWriter) error { _, err := io.ReadAll(c); return err }
 		_ = a.serve(conn())
 		_, _, _ = a.open(t.Context(), kindMessages, "unknown", 2)
-		if a.ctx.Err() != nil || a.handshaker.records.of(2) != (PeerRecord{}) || !a.budget.TryAcquire(a.cfg.ReceiveBytes) {
-			t.Fatalf("the member is isolated (%v), has a record (%+v), or has lost memory", a.ctx.Err(), a.handshaker.records.of(2))
+		if a.ctx.Err() != nil || a.handshaker.records.of(2) != (PeerRecord{}) ||
+			!a.budget.TryAcquire(a.cfg.ReceiveBytes) {
+			t.Fatalf("the member is isolated (%v), has a record (%+v), or has lost memory",
+				a.ctx.Err(), a.handshaker.records.of(2))
 		}
 	})
 }

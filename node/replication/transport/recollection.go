@@ -6,8 +6,8 @@ import (
 	"io"
 )
 
-// recollection is the message after an accepted hello: the run ID of the sender, and what it has seen of the receiver. The
-// fields are sent in this order.
+// recollection is the message after an accepted hello: the run ID of the sender, and what it has seen of the receiver.
+// The fields are sent in this order.
 type recollection struct {
 	RunID   uint64
 	Record  PeerRecord

@@ -16,10 +16,22 @@ import (
 
 func TestGoldenHello(t *testing.T) {
 	h := hello{
-		kind: kindAccepted, versions: versions{1, 1}, intended: 3, refusal: refusedBusy,
-		Identity: Identity{Member: 2, Cluster: 9, Boot: 5, Name: "b", Address: "b:1", ClientURLs: "http://b"},
+		kind:     kindAccepted,
+		versions: versions{1, 1},
+		intended: 3,
+		refusal:  refusedBusy,
+		Identity: Identity{
+			Member:     2,
+			Cluster:    9,
+			Boot:       5,
+			Name:       "b",
+			Address:    "b:1",
+			ClientURLs: "http://b",
+		},
 	}
-	const want = "524146545045455280010109000000000000000200000000000000030000000000000005000000000000000401030862623a31687474703a2f2f62534a6a35"
+
+	const want = "524146545045455280010109000000000000000200000000000000030000000000000005000000000000000401030862" +
+		"623a31687474703a2f2f62534a6a35"
 	b := h.encode()
 	if got := hex.EncodeToString(b); got != want {
 		t.Errorf("the hello has changed (its format is the same in all versions): %s", got)
@@ -30,8 +42,14 @@ func TestGoldenHello(t *testing.T) {
 }
 
 func TestGoldenRecollection(t *testing.T) {
-	r := recollection{RunID: 6, Record: PeerRecord{Boot: 7, RunID: 8, Reported: ReportedState{Boot: 10, Term: 11, DurableIndex: 12}}, Refusal: refusedRollback}
-	const want = "0600000000000000070000000000000008000000000000000a000000000000000b000000000000000c0000000000000005b97b3894"
+	r := recollection{
+		RunID:   6,
+		Record:  PeerRecord{Boot: 7, RunID: 8, Reported: ReportedState{Boot: 10, Term: 11, DurableIndex: 12}},
+		Refusal: refusedRollback,
+	}
+
+	const want = "0600000000000000070000000000000008000000000000000a000000000000000b00000000000000" +
+		"0c0000000000000005b97b3894"
 	b := r.encode()
 	if got := hex.EncodeToString(b); got != want {
 		t.Errorf("the recollection has changed (version 3 is frozen): %s", got)
@@ -39,6 +57,7 @@ func TestGoldenRecollection(t *testing.T) {
 	if got, err := readRecollection(bytes.NewReader(b)); err != nil || got != r {
 		t.Errorf("decoded as %+v, %v; want %+v", got, err, r)
 	}
+
 	for i := range b {
 		flipped := bytes.Clone(b)
 		flipped[i] ^= 1
@@ -49,7 +68,10 @@ func TestGoldenRecollection(t *testing.T) {
 }
 
 func FuzzRecollection(f *testing.F) {
-	r := recollection{RunID: 1, Record: PeerRecord{Boot: 5, RunID: 6, Reported: ReportedState{Boot: 7, Term: 8, DurableIndex: 9}}}
+	r := recollection{
+		RunID:  1,
+		Record: PeerRecord{Boot: 5, RunID: 6, Reported: ReportedState{Boot: 7, Term: 8, DurableIndex: 9}},
+	}
 	f.Add(r.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := readRecollection(bytes.NewReader(b))
@@ -68,7 +90,8 @@ func TestCommonVersion(t *testing.T) {
 		want uint8
 	}{
 		{versions{1, 1}, versions{1, 1}, 1}, {versions{1, 1}, versions{1, 2}, 1}, {versions{1, 2}, versions{1, 2}, 2},
-		{versions{1, 2}, versions{2, 3}, 2}, {versions{1, 2}, versions{3, 4}, 0}, {versions{1, 2}, versions{}, 0}, {versions{1, 2}, versions{2, 1}, 0},
+		{versions{1, 2}, versions{2, 3}, 2}, {versions{1, 2}, versions{3, 4}, 0}, {versions{1, 2}, versions{}, 0},
+		{versions{1, 2}, versions{2, 1}, 0},
 	} {
 		if x, y := c.a.common(c.b), c.b.common(c.a); x != c.want || y != c.want {
 			t.Errorf("%v and %v: %d and %d, want %d", c.a, c.b, x, y, c.want)
@@ -76,11 +99,26 @@ func TestCommonVersion(t *testing.T) {
 	}
 }
 
-// startTwo starts two members of one cluster that support the given versions. boot and held are those of the second one.
+// startTwo starts two members of one cluster that support the given versions. boot and held are those of the second
+// one.
 func startTwo(t *testing.T, a, b versions, boot raft.Boot, held DiskState) (x, y *testMember) {
 	t.Helper()
-	x = startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, Config{supported: a})
-	y = startWith(t, Identity{Member: 2, Cluster: 9, Boot: boot, RunID: 20, Name: "b"}, Config{supported: b, DiskState: held})
+	x = startWith(t, Identity{
+		Member:  1,
+		Cluster: 9,
+		Boot:    1,
+		RunID:   10,
+		Name:    "a",
+	}, Config{supported: a})
+
+	y = startWith(t, Identity{
+		Member:  2,
+		Cluster: 9,
+		Boot:    boot,
+		RunID:   20,
+		Name:    "b",
+	}, Config{supported: b, DiskState: held})
+
 	return x, y
 }
 
@@ -106,17 +144,38 @@ func TestMixedVersions(t *testing.T) {
 			if boot := await(t, "a connection", a.connected); boot != 5 {
 				t.Errorf("connected to boot %d", boot)
 			}
-			a.Send([]raft.Message{{From: 1, To: 2, FromBoot: 1, Term: 3, Body: raft.TimeoutNow{}}})
+
+			a.Send([]raft.Message{{
+				From:     1,
+				To:       2,
+				FromBoot: 1,
+				Term:     3,
+				Body:     raft.TimeoutNow{},
+			}})
+
 			await(t, "a message", b.received)
 			await(t, "the way back", b.connected)
-			b.Send([]raft.Message{{From: 2, To: 1, FromBoot: 5, Term: 3, Body: raft.VoteReply{Granted: true}}})
+
+			b.Send([]raft.Message{{
+				From:     2,
+				To:       1,
+				FromBoot: 5,
+				Term:     3,
+				Body:     raft.VoteReply{Granted: true},
+			}})
+
 			await(t, "an answer", a.received)
 			for from, to := range map[*testMember]*testMember{a: b, b: a} {
 				to.snapshot = func(c io.ReadWriter) error { _, err := io.ReadFull(c, make([]byte, 4)); return err }
-				if err := from.SendSnapshot(t.Context(), to.self().Member, func(c io.ReadWriter) error { _, err := c.Write([]byte("data")); return err }); err != nil {
+				err := from.SendSnapshot(t.Context(), to.self().Member, func(c io.ReadWriter) error {
+					_, err := c.Write([]byte("data"))
+					return err
+				})
+				if err != nil {
 					t.Error(err)
 				}
 			}
+
 			runIDs := [2]uint64{20, 10}
 			if got := [2]uint64{a.handshaker.records.of(2).RunID, b.handshaker.records.of(1).RunID}; got != runIDs {
 				t.Errorf("known run IDs are %v, want %v", got, runIDs)
@@ -140,6 +199,7 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 				if !dials {
 					from, to = a, old
 				}
+
 				c, _, err := from.connect(t.Context(), kindMessages, to.address, to.self().Member)
 				if c != nil {
 					c.Close()
@@ -147,20 +207,29 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 				if err == nil {
 					t.Fatal("the older copy is connected")
 				}
+
 				await(t, "the call of RolledBack", old.rolledBack)
 			})
 		}
 	}
 }
 
-// TestJoinWithMixedVersions: a member without a cluster joins that of a dialer of either version. If it refuses, the dialer
-// receives the reason.
+// TestJoinWithMixedVersions: a member without a cluster joins that of a dialer of either version. If it refuses, the
+// dialer receives the reason.
 func TestJoinWithMixedVersions(t *testing.T) {
 	for name, protocol := range versionPairs() {
 		for _, willing := range []bool{true, false} {
-			a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, Config{supported: protocol[0]})
+			a := startWith(t, Identity{
+				Member:  1,
+				Cluster: 9,
+				Boot:    1,
+				RunID:   10,
+				Name:    "a",
+			}, Config{supported: protocol[0]})
+
 			b := startWith(t, Identity{Member: 2, Boot: 1, RunID: 20, Name: "b"}, Config{supported: protocol[1]})
 			adopted := make(chan raft.ClusterID, 10)
+
 			b.adopt = func(c raft.ClusterID) error {
 				adopted <- c
 				if !willing {
@@ -168,11 +237,12 @@ func TestJoinWithMixedVersions(t *testing.T) {
 				}
 				return nil
 			}
+
 			c, _, err := a.connect(t.Context(), kindMessages, b.address, 2)
 			if c != nil {
 				c.Close()
 			}
-			if (err == nil) != willing || !willing && !strings.Contains(err.Error(), "belongs to cluster") {
+			if (err == nil) != willing || (!willing && !strings.Contains(err.Error(), "belongs to cluster")) {
 				t.Errorf("%s, willing %v: %v", name, willing, err)
 			}
 			if len(adopted) != 1 {
@@ -186,7 +256,8 @@ func TestJoinWithMixedVersions(t *testing.T) {
 func TestNoCommonVersion(t *testing.T) {
 	a, b := startTwo(t, versions{1, 2}, supportedVersions(), 1, DiskState{})
 	_, _, err := a.connect(t.Context(), kindMessages, b.address, 2)
-	if !errors.Is(err, ErrHandshake) || !strings.Contains(err.Error(), "versions 3 to 3, but this member supports 1 to 2") {
+	if !errors.Is(err, ErrHandshake) ||
+		!strings.Contains(err.Error(), "versions 3 to 3, but this member supports 1 to 2") {
 		t.Errorf("connected: %v", err)
 	}
 }
@@ -194,7 +265,14 @@ func TestNoCommonVersion(t *testing.T) {
 // TestRecollectionComesFirst: no message is accepted before the recollection of the dialer. A
 // dialer is refused if a later boot of it has been seen.
 func TestRecollectionComesFirst(t *testing.T) {
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, RunID: 10, Name: "a"}, nil)
+	a := start(t, Identity{
+		Member:  1,
+		Cluster: 9,
+		Boot:    1,
+		RunID:   10,
+		Name:    "a",
+	}, nil)
+
 	a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, ReportedState{})
 	c := dialHello(t, a)
 	if _, err := c.Write(frames(t, bytes.Repeat([]byte{1}, recollectionSize))); err != nil {
@@ -203,15 +281,18 @@ func TestRecollectionComesFirst(t *testing.T) {
 	if _, err := c.Read(make([]byte, 1)); err == nil {
 		t.Error("received an answer without a recollection")
 	}
+
 	c = dialHello(t, a)
 	stale := recollection{RunID: 40}
 	if _, err := c.Write(stale.encode()); err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := readRecollection(c)
 	if err != nil || r.Refusal != refusedRollback || r.RunID != 10 || r.Record.Boot != 5 {
 		t.Errorf("recollection %+v, %v", r, err)
 	}
+
 	_, _ = c.Write(frames(t, nil)) // may fail, because the connection may be closed already
 	if _, err := c.Read(make([]byte, 1)); err == nil {
 		t.Error("the connection stays open after a refusal")
@@ -228,15 +309,24 @@ func dialHello(t *testing.T, to *testMember) net.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { c.Close() })
-	h := hello{kind: kindMessages, versions: supportedVersions(), Identity: Identity{Member: 2, Cluster: 9, Boot: 4, Name: "b"}, intended: 1}
+	h := hello{
+		kind:     kindMessages,
+		versions: supportedVersions(),
+		Identity: Identity{Member: 2, Cluster: 9, Boot: 4, Name: "b"},
+		intended: 1,
+	}
+
 	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Write(h.encode()); err != nil {
 		t.Fatal(err)
 	}
-	if answer, err := readHello(c); err != nil || answer.kind != kindAccepted || answer.versions != supportedVersions() {
+
+	answer, err := readHello(c)
+	if err != nil || answer.kind != kindAccepted || answer.versions != supportedVersions() {
 		t.Fatalf("answer %+v, %v", answer, err)
 	}
 	return c

@@ -15,22 +15,26 @@ func (t *Transport) DialRequests(ctx context.Context, to raft.MemberID) (net.Con
 	return c, err
 }
 
-// Requests returns the listener for the request connections of other members. Closing it does not close the transport. Closing
-// the transport closes the listener and its connections.
+// Requests returns the listener for the request connections of other members. Closing it does not close the transport.
+// Closing the transport closes the listener and its connections.
 func (t *Transport) Requests() net.Listener { return t.requests }
 
 // serveRequests passes a connection to the listener, and returns when its user has closed it.
 func (t *Transport) serveRequests(c net.Conn, in hello) error {
 	if !t.inMembership(in.Member) {
-		return fmt.Errorf("member %v (%s) forwards requests, but is not in the membership: %w", in.Member, in.Name, ErrHandshake)
+		return fmt.Errorf("member %v (%s) forwards requests, but is not in the membership: %w",
+			in.Member, in.Name, ErrHandshake)
 	}
+
 	open, release := context.WithCancel(t.ctx)
 	defer release()
+
 	select {
 	case t.requests.accepted <- &requestConn{Conn: c, release: release}:
 		<-open.Done()
 	case <-t.requests.open.Done():
 	}
+
 	return nil
 }
 

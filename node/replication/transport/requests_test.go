@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// echoRequests sends back what arrives on the member's request connections. The channel receives the error that ends Accept.
+// echoRequests sends back what arrives on the member's request connections. The channel receives the error that ends
+// Accept.
 func echoRequests(m *testMember) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
@@ -45,6 +46,7 @@ func TestRequestConnections(t *testing.T) {
 	ended := echoRequests(b)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "the way back", b.connected) // a is now a peer of b, but not in its membership
+
 	dial := func() net.Conn {
 		c, err := a.DialRequests(t.Context(), 2)
 		if err != nil {
@@ -56,11 +58,13 @@ func TestRequestConnections(t *testing.T) {
 	if echo(dial()) == nil {
 		t.Error("a dialer outside the membership is served")
 	}
+
 	b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
 	c := dial()
 	if err := echo(c); err != nil {
 		t.Fatal(err)
 	}
+
 	b.Close()
 	if err := await(t, "the end of Accept", ended); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Accept ends with %v", err)

@@ -22,14 +22,16 @@ type stream struct {
 	done chan struct{} // closed when the handler has returned
 }
 
-// receiveSnapshot passes the connection to the handler and then sends its result: a zero byte, or the length and text of
-// an error.
+// receiveSnapshot passes the connection to the handler and then sends its result: a zero byte, or the length and text
+// of an error.
 func (t *Transport) receiveSnapshot(c net.Conn, in hello) error {
 	s := &stream{conn: c, done: make(chan struct{})}
 	defer t.streams.remove(in.Member, s)
+
 	if err := t.streams.replace(t.ctx, in.Member, s); err != nil {
 		return err
 	}
+
 	err := t.cfg.Handler.ReceiveSnapshot(in.Member, deadlineConn{c})
 	result := []byte{0}
 	if err != nil {
@@ -39,6 +41,7 @@ func (t *Transport) receiveSnapshot(c net.Conn, in hello) error {
 	if err := c.SetWriteDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
 	}
+
 	_, werr := c.Write(result)
 	return errors.Join(err, werr)
 }
@@ -52,7 +55,8 @@ type streams struct {
 	byMember map[raft.MemberID]*stream
 }
 
-// replace ends the previous stream of the same member. The sender has abandoned it, but the connection may still look open.
+// replace ends the previous stream of the same member. The sender has abandoned it, but the connection may still look
+// open.
 func (t *streams) replace(ctx context.Context, from raft.MemberID, s *stream) error {
 	t.mu.Lock()
 	old := t.byMember[from]
@@ -61,8 +65,10 @@ func (t *streams) replace(ctx context.Context, from raft.MemberID, s *stream) er
 	if old == nil {
 		return nil
 	}
+
 	drain := time.AfterFunc(drainTimeout, func() { old.conn.Close() })
 	defer drain.Stop()
+
 	select {
 	case <-old.done:
 		return nil
@@ -89,6 +95,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, to raft.MemberID, protocol
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
+
 	bw := bufio.NewWriterSize(deadlineConn{c}, 256<<10)
 	// Reads are not buffered, because readResult reads from the connection directly.
 	if err := protocol(struct {
@@ -97,6 +104,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, to raft.MemberID, protocol
 	}{deadlineConn{c}, bw}); err != nil {
 		return err
 	}
+
 	if err := bw.Flush(); err != nil {
 		return err
 	}
@@ -115,6 +123,7 @@ func readResult(c net.Conn, to raft.MemberID) error {
 	if n[0] == 0 {
 		return nil
 	}
+
 	reason := make([]byte, n[0])
 	if _, err := io.ReadFull(c, reason); err != nil {
 		return err

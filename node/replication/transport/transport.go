@@ -32,14 +32,14 @@ type Handler interface {
 	// Join makes this member, which has no cluster yet, join a cluster durably. It returns an error if the member does
 	// not join.
 	Join(cluster raft.ClusterID) error
-	// ReceiveSnapshot receives a snapshot from a member. It may read and write on the connection. It returns nil when this member
-	// holds the snapshot durably. There is at most one call for each sender at a time.
+	// ReceiveSnapshot receives a snapshot from a member. It may read and write on the connection. It returns nil when
+	// this member holds the snapshot durably. There is at most one call for each sender at a time.
 	ReceiveSnapshot(from raft.MemberID, connection io.ReadWriter) error
-	// RolledBack is called, possibly more than once, when a peer at a known address has seen a newer state of this member
-	// than its volume holds. The transport is isolated.
+	// RolledBack is called, possibly more than once, when a peer at a known address has seen a newer state of this
+	// member than its volume holds. The transport is isolated.
 	RolledBack(reason error)
-	// Copied is called, possibly more than once, when a peer at a known address refuses this member because another process
-	// with its member ID answers at the expected address. The transport is isolated.
+	// Copied is called, possibly more than once, when a peer at a known address refuses this member because another
+	// process with its member ID answers at the expected address. The transport is isolated.
 	Copied(reason error)
 }
 
@@ -51,15 +51,15 @@ type Config struct {
 	Handler  Handler
 	// DiskState is what the disk of this member held when its boot began.
 	DiskState DiskState
-	// Committed returns a committed index, and the term in which this member learned that it is committed, or a later one.
-	// If nil, durable entries are not compared.
+	// Committed returns a committed index, and the term in which this member learned that it is committed, or a later
+	// one. If nil, durable entries are not compared.
 	Committed func() (raft.Index, raft.Term)
 	// Dial opens a connection and resolves names at every call. nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Discover returns additional addresses at which members may answer. nil means none.
 	Discover func(ctx context.Context) ([]string, error)
-	// ReceiveBytes bounds the large frames of all peers that are being read or wait for the handler. A frame above this size
-	// is read alone. Default 16 MiB.
+	// ReceiveBytes bounds the large frames of all peers that are being read or wait for the handler. A frame above this
+	// size is read alone. Default 16 MiB.
 	ReceiveBytes int64
 	// Log receives debug messages, and Warn those about rejected input.
 	Log, Warn func(message string, keysAndValues ...any)
@@ -136,8 +136,11 @@ type Transport struct {
 func New(cfg Config) *Transport {
 	if cfg.Dial == nil {
 		d := &net.Dialer{KeepAlive: 5 * time.Second}
-		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) { return d.DialContext(ctx, "tcp", address) }
+		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			return d.DialContext(ctx, "tcp", address)
+		}
 	}
+
 	if cfg.Log == nil {
 		cfg.Log = func(string, ...any) {}
 	}
@@ -147,14 +150,23 @@ func New(cfg Config) *Transport {
 	if cfg.Warn == nil {
 		cfg.Warn = cfg.Log
 	}
+
 	cfg.ReceiveBytes = cmp.Or(cfg.ReceiveBytes, 16<<20)
 	cfg.idleTimeout, cfg.frameTimeout = cmp.Or(cfg.idleTimeout, idleTimeout), cmp.Or(cfg.frameTimeout, frameTimeout)
 	t := &Transport{cfg: cfg, budget: semaphore.NewWeighted(cfg.ReceiveBytes)}
 	t.ctx, t.stop = context.WithCancel(context.Background())
-	t.handshaker = handshaker{cfg: &t.cfg, poll: t.pollForDialer, records: records{isPeer: t.isPeer, byMember: map[raft.MemberID]PeerRecord{}}}
+
+	t.handshaker = handshaker{
+		cfg:     &t.cfg,
+		poll:    t.pollForDialer,
+		records: records{isPeer: t.isPeer, byMember: map[raft.MemberID]PeerRecord{}},
+	}
+
 	t.requests = newRequestListener(t.ctx, cfg.Listener.Addr())
 	t.streams.byMember = map[raft.MemberID]*stream{}
-	t.mu.peers, t.mu.lastAddresses, t.mu.conns = map[raft.MemberID]*peer{}, map[raft.MemberID]string{}, map[net.Conn]raft.MemberID{}
+	t.mu.peers = map[raft.MemberID]*peer{}
+	t.mu.lastAddresses = map[raft.MemberID]string{}
+	t.mu.conns = map[net.Conn]raft.MemberID{}
 	t.wg.Go(t.accept)
 	return t
 }
@@ -169,10 +181,12 @@ func (t *Transport) isPeer(id raft.MemberID) bool {
 func (t *Transport) SetPeers(peers []Peer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	self := t.cfg.Self().Member
 	for _, p := range t.mu.peers {
 		p.isMember = false
 	}
+
 	for _, x := range peers {
 		if x.ID == self || t.mu.closed {
 			continue
@@ -181,6 +195,7 @@ func (t *Transport) SetPeers(peers []Peer) {
 		p.isMember, p.hints = true, slices.Clone(x.Addresses)
 		p.signal() // its address may be known now
 	}
+
 	t.sweepLocked()
 }
 
@@ -217,15 +232,18 @@ func (t *Transport) Send(msgs []raft.Message) {
 		for j < len(msgs) && msgs[j].To == msgs[i].To {
 			j++
 		}
+
 		t.mu.Lock()
 		p, limit := t.mu.peers[msgs[i].To], maxQueueBytes
 		if p != nil && !p.isMember {
 			limit /= maxNonMembers
 		}
+
 		t.mu.Unlock()
 		if p != nil {
 			p.send(msgs[i:j], limit)
 		}
+
 		i = j
 	}
 }
@@ -264,15 +282,23 @@ func (t *Transport) Isolate() {
 }
 
 // open dials an address and verifies that the intended member answers there. 0 means any member.
-func (t *Transport) open(ctx context.Context, kind uint8, address string, intended raft.MemberID) (net.Conn, hello, error) {
+func (t *Transport) open(
+	ctx context.Context,
+	kind uint8,
+	address string,
+	intended raft.MemberID,
+) (net.Conn, hello, error) {
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	c, err := t.cfg.Dial(dialCtx, address)
 	if err != nil {
 		return nil, hello{}, err
 	}
+
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()
+
 	answer, err := t.handshaker.dial(ctx, c, kind, intended)
 	if err != nil {
 		return nil, answer, errors.Join(fmt.Errorf("peer at %s: %w", address, err), c.Close())
@@ -281,7 +307,12 @@ func (t *Transport) open(ctx context.Context, kind uint8, address string, intend
 }
 
 // connect is open for a known address: what the member there says in the handshake is recorded and acted on.
-func (t *Transport) connect(ctx context.Context, kind uint8, address string, intended raft.MemberID) (net.Conn, hello, error) {
+func (t *Transport) connect(
+	ctx context.Context,
+	kind uint8,
+	address string,
+	intended raft.MemberID,
+) (net.Conn, hello, error) {
 	c, answer, err := t.open(ctx, kind, address, intended)
 	t.setLastAddress(answer.Member, address, err == nil)
 	if err != nil {
@@ -292,8 +323,8 @@ func (t *Transport) connect(ctx context.Context, kind uint8, address string, int
 	return c, answer, nil
 }
 
-// handleRefusal returns the claim about this member with which a handshake has failed, or 0. After a claim it isolates this
-// member, which may contradict votes and acknowledgements that its volume does not contain.
+// handleRefusal returns the claim about this member with which a handshake has failed, or 0. After a claim it isolates
+// this member, which may contradict votes and acknowledgements that its volume does not contain.
 func (t *Transport) handleRefusal(answer hello, err error) raft.Claim {
 	switch {
 	case errors.Is(err, ErrRolledBack):
@@ -308,8 +339,8 @@ func (t *Transport) handleRefusal(answer hello, err error) raft.Claim {
 	return 0
 }
 
-// setLastAddress records the address at which a member answered. Unless sure is set, because a connection to this member was
-// made, a known address is not replaced: the answer may come from a copy of the member.
+// setLastAddress records the address at which a member answered. Unless sure is set, because a connection to this
+// member was made, a known address is not replaced: the answer may come from a copy of the member.
 func (t *Transport) setLastAddress(id raft.MemberID, address string, sure bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -327,11 +358,12 @@ func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identi
 	return answer.Identity, c.Close()
 }
 
-// dialPeer connects to a peer. It tries the address that worked last, then the hints, then all addresses from discovery,
-// then the address that the peer sent itself. It also records the addresses of other members that answer.
+// dialPeer connects to a peer. It tries the address that worked last, then the hints, then all addresses from
+// discovery, then the address that the peer sent itself. It also records the addresses of other members that answer.
 func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
 	tried := map[string]bool{}
 	errs := []error{fmt.Errorf("member %v does not answer at any known address", id)}
+
 	try := func(addresses []string) (net.Conn, hello, bool) {
 		for _, address := range addresses {
 			if address == "" || tried[address] || ctx.Err() != nil {
@@ -346,10 +378,12 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		}
 		return nil, hello{}, false
 	}
+
 	last, hints, reported := t.addresses(id)
 	if c, answer, ok := try(slices.Concat([]string{last}, hints)); ok {
 		return c, answer, nil
 	}
+
 	if t.cfg.Discover != nil {
 		more, err := t.cfg.Discover(ctx)
 		if err != nil {
@@ -359,6 +393,7 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 			return c, answer, nil
 		}
 	}
+
 	if reported != "" && !tried[reported] {
 		c, answer, err := t.open(ctx, kind, reported, id)
 		if err == nil {
@@ -367,11 +402,12 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		}
 		errs = append(errs, err)
 	}
+
 	return nil, hello{}, errors.Join(errs...)
 }
 
-// addresses returns the known addresses of a member: the one at which it answered last, those in the membership, and the one that
-// it has sent itself.
+// addresses returns the known addresses of a member: the one at which it answered last, those in the membership, and
+// the one that it has sent itself.
 func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, reported string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -31,7 +31,13 @@ type recordingHandler struct {
 }
 
 func newRecordingHandler() *recordingHandler {
-	return &recordingHandler{received: make(chan raft.Message, 1000), connected: make(chan raft.Boot, 100), unreachable: make(chan raft.MemberID, 1000), rolledBack: make(chan error, 100), copied: make(chan error, 100)}
+	return &recordingHandler{
+		received:    make(chan raft.Message, 1000),
+		connected:   make(chan raft.Boot, 100),
+		unreachable: make(chan raft.MemberID, 1000),
+		rolledBack:  make(chan error, 100),
+		copied:      make(chan error, 100),
+	}
 }
 
 func (s *recordingHandler) Receive(msgs []raft.Message) error {
@@ -40,29 +46,36 @@ func (s *recordingHandler) Receive(msgs []raft.Message) error {
 	}
 	return nil
 }
+
 func (s *recordingHandler) AwaitReceived(context.Context) error {
 	s.busy.RLock()
 	defer s.busy.RUnlock()
 	return nil
 }
+
 func (s *recordingHandler) Answer(context.Context, raft.MemberID, raft.Question) (raft.Answer, error) {
 	return *cmp.Or(s.answer.Load(), &raft.Answer{}), nil
 }
+
 func (s *recordingHandler) Connected(_ raft.MemberID, boot raft.Boot) { s.connected <- boot }
+
 func (s *recordingHandler) Unreachable(id raft.MemberID) {
 	select {
 	case s.unreachable <- id:
 	default:
 	}
 }
+
 func (s *recordingHandler) Join(c raft.ClusterID) error {
 	if s.adopt == nil {
 		return errors.New("not unjoined")
 	}
 	return s.adopt(c)
 }
+
 func (s *recordingHandler) RolledBack(reason error) { s.rolledBack <- reason }
 func (s *recordingHandler) Copied(reason error)     { s.copied <- reason }
+
 func (s *recordingHandler) ReceiveSnapshot(_ raft.MemberID, c io.ReadWriter) error {
 	return s.snapshot(c)
 }
@@ -99,9 +112,12 @@ func startWith(t *testing.T, id Identity, cfg Config) *testMember {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	e := &testMember{recordingHandler: newRecordingHandler(), address: l.Addr().String(), id: id}
 	e.id.Address = e.address
-	cfg.Self, cfg.Listener, cfg.Handler = e.self, l, e.recordingHandler
+	cfg.Self = e.self
+	cfg.Listener = l
+	cfg.Handler = e.recordingHandler
 	cfg.Committed = func() (raft.Index, raft.Term) { return 1000, 3 }
 	e.Transport = New(cfg)
 	t.Cleanup(func() { e.Close() })
@@ -129,13 +145,20 @@ func bodies() []raft.Body {
 		raft.Append{Prev: raft.Position{Index: 7, Term: 2}, Commit: 6, Entries: []raft.Entry{e}},
 		raft.AppendReply{Rejected: true, Match: 7, Hint: raft.Position{Index: 3, Term: 1}},
 		raft.Heartbeat{Commit: 6, Read: 9},
-		raft.Heartbeat{Commit: 6, Space: raft.Space{Low: true}, StateHash: raft.StateHash{Index: 2048, Sum: 1<<32 - 1}, Diverged: true},
+		raft.Heartbeat{
+			Commit:    6,
+			Space:     raft.Space{Low: true},
+			StateHash: raft.StateHash{Index: 2048, Sum: 1<<32 - 1},
+			Diverged:  true,
+		},
 		raft.Heartbeat{Commit: 6, Space: raft.Space{Low: true}, NoReply: true},
 		raft.HeartbeatReply{Read: 9},
 		raft.HeartbeatReply{Space: raft.Space{Low: true}},
 		raft.HeartbeatReply{Space: raft.Space{Low: true, Out: true}, StateHash: raft.StateHash{Index: 1024, Sum: 7}},
 		raft.TimeoutNow{},
-		raft.Forward{Proposals: []raft.Proposal{{Ref: 1, Payload: []byte("x")}, {Ref: 2, Grows: true, Payload: []byte("y")}}},
+		raft.Forward{
+			Proposals: []raft.Proposal{{Ref: 1, Payload: []byte("x")}, {Ref: 2, Grows: true, Payload: []byte("y")}},
+		},
 		raft.ForwardRefused{Refs: []uint64{1, 2}, Reason: raft.RefusedBusy},
 		raft.ReadRequest{Ref: 11},
 		raft.ReadReply{Ref: 11, Index: 12, Reason: raft.RefusedNoLeader},
@@ -155,15 +178,18 @@ func TestEveryBodyRoundTrips(t *testing.T) {
 		if err := enc.add(m); err != nil {
 			t.Fatal(err)
 		}
+
 		kind, body, err := readFrame(bytes.NewReader(enc.buf.Bytes()))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got, known, err := dec.message(kind, body)
 		if err != nil || !known || !reflect.DeepEqual(got, m) {
 			t.Errorf("%T is decoded as %+v (known %v, %v), want %+v", b, got, known, err, m)
 		}
 	}
+
 	if err := enc.add(raft.Message{}); !errors.Is(err, ErrFrame) {
 		t.Errorf("a message without a body was encoded: %v", err)
 	}
@@ -174,7 +200,8 @@ func TestEveryBodyRoundTrips(t *testing.T) {
 
 func TestGolden(t *testing.T) {
 	enc := newEncoder()
-	if err := enc.add(raft.Message{Term: 3, FromBoot: 1, ToBoot: 2, Body: raft.Heartbeat{Commit: 6, Read: 9}}); err != nil {
+	err := enc.add(raft.Message{Term: 3, FromBoot: 1, ToBoot: 2, Body: raft.Heartbeat{Commit: 6, Read: 9}})
+	if err != nil {
 		t.Fatal(err)
 	}
 	const want = "0b00000005000000fcea8b2e9a03010206090000c0c0c0"
@@ -209,7 +236,12 @@ func TestMessagesAndRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	restarted := New(Config{Self: func() Identity { return Identity{Member: 2, Cluster: 9, Boot: 6} }, DiskState: DiskState{Boot: 5}, Listener: again, Handler: newRecordingHandler()})
+	restarted := New(Config{
+		Self:      func() Identity { return Identity{Member: 2, Cluster: 9, Boot: 6} },
+		DiskState: DiskState{Boot: 5},
+		Listener:  again,
+		Handler:   newRecordingHandler(),
+	})
 	defer restarted.Close()
 	if boot := await(t, "the next connection", a.connected); boot != 6 {
 		t.Fatalf("connected to boot %d, want 6", boot)
@@ -220,7 +252,9 @@ func TestMessagesAndRestart(t *testing.T) {
 func TestStaleAddresses(t *testing.T) {
 	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 1}, nil)
 	c := start(t, Identity{Member: 3, Cluster: 9, Boot: 1}, nil)
-	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, func(context.Context) ([]string, error) { return []string{c.address, b.address}, nil })
+	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, func(context.Context) ([]string, error) {
+		return []string{c.address, b.address}, nil
+	})
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1", c.address}}})
 	await(t, "the right peer", a.connected)
 	if s := a.Peers(); len(s) != 1 || !s[0].Connected || s[0].Address != b.address {
@@ -249,10 +283,12 @@ func TestUnjoinedMemberJoinsByID(t *testing.T) {
 		b.id.Cluster = c
 		return nil
 	}
+
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
 	if _, _, err := a.connect(t.Context(), kindMessages, b.address, 3); !errors.Is(err, ErrHandshake) {
 		t.Fatalf("joined a cluster although another ID was dialed: %v", err)
 	}
+
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)
 	if b.self().Cluster != 9 {
@@ -265,6 +301,7 @@ func TestSnapshotStream(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	data := bytes.Repeat([]byte("snapshot"), 1<<17)
+
 	b.snapshot = func(r io.ReadWriter) error {
 		got := make([]byte, len(data))
 		if _, err := io.ReadFull(r, got); err != nil {
@@ -275,10 +312,12 @@ func TestSnapshotStream(t *testing.T) {
 		}
 		return nil
 	}
+
 	write := func(w io.ReadWriter) error { _, err := w.Write(data); return err }
 	if err := a.SendSnapshot(t.Context(), 2, write); err != nil {
 		t.Fatal(err)
 	}
+
 	b.snapshot = func(r io.ReadWriter) error {
 		_, err := io.ReadFull(r, make([]byte, len(data)))
 		return errors.Join(err, errors.New("no room"))
@@ -286,13 +325,16 @@ func TestSnapshotStream(t *testing.T) {
 	if err := a.SendSnapshot(t.Context(), 2, write); !errors.Is(err, ErrRejected) {
 		t.Fatalf("refused: %v", err)
 	}
+
 	broken := errors.New("source is gone")
 	result := make(chan error, 1)
+
 	b.snapshot = func(r io.ReadWriter) error {
 		_, err := io.ReadFull(r, make([]byte, len(data)))
 		result <- err
 		return err
 	}
+
 	err := a.SendSnapshot(t.Context(), 2, func(w io.ReadWriter) error { _, _ = w.Write(data[:10]); return broken })
 	if !errors.Is(err, broken) {
 		t.Fatalf("broken source: %v", err)
@@ -310,6 +352,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	began, ended := make(chan int, 2), make(chan error, 2)
 	var turn atomic.Int32
+
 	b.snapshot = func(c io.ReadWriter) error {
 		n := int(turn.Add(1))
 		if _, err := c.Write([]byte{byte(n)}); err != nil {
@@ -320,6 +363,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 		ended <- err
 		return err
 	}
+
 	protocol := func(word string, hang <-chan struct{}) func(io.ReadWriter) error {
 		return func(c io.ReadWriter) error {
 			if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
@@ -332,6 +376,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 			return err
 		}
 	}
+
 	hang, first := make(chan struct{}), make(chan error, 1)
 	go func() { first <- a.SendSnapshot(t.Context(), 2, protocol("lost", hang)) }()
 	await(t, "the first stream", began)
@@ -344,6 +389,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 	if err := await(t, "the second stream's end", ended); err != nil {
 		t.Error(err)
 	}
+
 	close(hang)
 	if err := await(t, "the first sender's end", first); err == nil {
 		t.Error("the first sender received a confirmation")

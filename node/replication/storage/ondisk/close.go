@@ -7,11 +7,12 @@ import (
 	"raftsman.dev/node/replication/storage"
 )
 
-// maxCloseWaits is how many times the timeout of CloseStore the store may take to close while the volume has free space.
+// maxCloseWaits is how many times the timeout of CloseStore the store may take to close while the volume has free
+// space.
 const maxCloseWaits = 6
 
-// CloseStore flushes and closes the store, so that the next start has little to replay. It returns early when failed is closed,
-// if the volume is low on space after timeout, or after six times timeout. The next start then replays the log.
+// CloseStore flushes and closes the store, so that the next start has little to replay. It returns early when failed is
+// closed, if the volume is low on space after timeout, or after six times timeout. The next start then replays the log.
 func CloseStore(d *storage.Disk, timeout time.Duration, failed <-chan struct{}) error {
 	closed := make(chan error, 1)
 	go func() {
@@ -21,6 +22,7 @@ func CloseStore(d *storage.Disk, timeout time.Duration, failed <-chan struct{}) 
 		}
 		closed <- errors.Join(err, d.Store.Close())
 	}()
+
 	for range maxCloseWaits {
 		select {
 		case err := <-closed:
@@ -33,5 +35,6 @@ func CloseStore(d *storage.Disk, timeout time.Duration, failed <-chan struct{}) 
 			}
 		}
 	}
+
 	return nil
 }

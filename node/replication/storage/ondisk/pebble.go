@@ -27,7 +27,8 @@ const MeasureInterval = time.Second
 
 // Pebble opens stores on disk.
 type Pebble struct {
-	// Options are the store's options. Open sets Logger, DiskFull, Clock and OnCorruption. MemTableBytes is an upper bound.
+	// Options are the store's options. Open sets Logger, DiskFull, Clock and OnCorruption. MemTableBytes is an upper
+	// bound.
 	Options kv.Options
 	// Running ends when the member stops. Then the store no longer waits for space.
 	Running context.Context
@@ -41,27 +42,34 @@ func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 	if err := vfs.MakePrivate(dir); err != nil {
 		return nil, fmt.Errorf("restrict access to the store: %w", err)
 	}
+
 	var opening atomic.Bool // kv.Open returns the damage that it finds itself
 	opening.Store(true)
 	defer opening.Store(false)
+
 	options := p.Options
 	options.Logger = pebbleLogger{p, &opening}
-	options.DiskFull = lsm.DiskFullPolicy{ReserveBytes: uint64(s.OutBound() / 2), Wait: func(err error) error { return p.waitForSpace(s, err) }}
+	options.DiskFull = lsm.DiskFullPolicy{
+		ReserveBytes: uint64(s.OutBound() / 2),
+		Wait:         func(err error) error { return p.waitForSpace(s, err) },
+	}
 	options.Clock = lsm.Clock{Now: time.Now, After: time.After}
 	options.MemTableBytes = min(uint64(storage.SegmentBytes(s.Size())), options.MemTableBytes)
+
 	options.OnCorruption = func(err error) {
 		if !opening.Load() {
 			p.Failed(err)
 		}
 	}
+
 	return kv.Open(dir, options)
 }
 
 // stoppingPause is the pause between retries of the store while the member stops, until the store is closed.
 const stoppingPause = 50 * time.Millisecond
 
-// waitForSpace delays the retry of a write of the store that failed, most likely for lack of space. The store leaves the last
-// free bytes to the log. It retries after every MeasureInterval until the member stops.
+// waitForSpace delays the retry of a write of the store that failed, most likely for lack of space. The store leaves
+// the last free bytes to the log. It retries after every MeasureInterval until the member stops.
 func (p Pebble) waitForSpace(s *storage.Space, err error) error {
 	if p.Running.Err() != nil {
 		<-time.After(stoppingPause)
@@ -75,9 +83,9 @@ func (p Pebble) waitForSpace(s *storage.Space, err error) error {
 	return nil
 }
 
-// pebbleLogger receives Pebble's log messages. If Pebble reports an error, such as a failed flush or compaction, the member
-// stops: Pebble would retry forever, while the log grows and the store makes nothing durable. Errors while the store opens are
-// only logged, because kv.Open returns those that matter.
+// pebbleLogger receives Pebble's log messages. If Pebble reports an error, such as a failed flush or compaction, the
+// member stops: Pebble would retry forever, while the log grows and the store makes nothing durable. Errors while the
+// store opens are only logged, because kv.Open returns those that matter.
 type pebbleLogger struct {
 	Pebble
 	opening *atomic.Bool
@@ -103,8 +111,8 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 	panic(fmt.Sprintf("store: "+format, args...))
 }
 
-// transient reports whether a message has an argument that is the error of a full disk or of too many open files. After such an
-// error the store waits and retries.
+// transient reports whether a message has an argument that is the error of a full disk or of too many open files. After
+// such an error the store waits and retries.
 func transient(args []any) bool {
 	return slices.ContainsFunc(args, func(a any) bool {
 		err, ok := a.(error)

@@ -18,6 +18,7 @@ func TestWaitForSpace(t *testing.T) {
 	running, stop := context.WithCancel(t.Context())
 	p, space := Pebble{Running: running, Logger: testr.New(t)}, storage.NewSpace(storage.Config{})
 	ended := make(chan error, 1)
+
 	go func() {
 		for {
 			if err := p.waitForSpace(space, syscall.ENOSPC); err != nil {
@@ -26,6 +27,7 @@ func TestWaitForSpace(t *testing.T) {
 			}
 		}
 	}()
+
 	<-space.MeasureRequested() // it waits, and has asked for a measurement
 	stop()
 	if err := <-ended; !errors.Is(err, outcome.ErrStopped) || !errors.Is(err, syscall.ENOSPC) {
@@ -38,7 +40,12 @@ func TestWaitForSpace(t *testing.T) {
 
 // Errors that pass do not stop the member; others do.
 func TestTransientErrors(t *testing.T) {
-	for err, want := range map[error]bool{syscall.ENOSPC: true, syscall.EDQUOT: true, syscall.EMFILE: true, syscall.EIO: false} {
+	for err, want := range map[error]bool{
+		syscall.ENOSPC: true,
+		syscall.EDQUOT: true,
+		syscall.EMFILE: true,
+		syscall.EIO:    false,
+	} {
 		if got := transient([]any{"flush", err}); got != want {
 			t.Errorf("%v: transient %v, want %v", err, got, want)
 		}
