@@ -53,19 +53,30 @@ func parseBackup(args []string) (*backupBench, error) {
 		fmt.Printf(time.Now().UTC().Format(time.TimeOnly)+"  "+format+"\n", args...)
 	}
 	f := flag.NewFlagSet("bench backup", flag.ContinueOnError)
-	programs := map[string]*string{"raftsman": &b.raftsman, "etcd": &b.etcd, "etcdctl": &b.etcdctl, "etcdutl": &b.etcdutl, "versitygw": &b.versitygw}
+
+	programs := map[string]*string{
+		"raftsman":  &b.raftsman,
+		"etcd":      &b.etcd,
+		"etcdctl":   &b.etcdctl,
+		"etcdutl":   &b.etcdutl,
+		"versitygw": &b.versitygw,
+	}
+
 	for name, path := range programs {
 		f.StringVar(path, name, "", "path of the program "+name)
 	}
+
 	gigabytes := f.Float64("gigabytes", 5, "size of the store: keys and values; the disk needs five times as much")
 	if err := b.place.parse(f, args); err != nil {
 		return nil, err
 	}
+
 	for name, path := range programs {
 		if _, err := os.Stat(*path); err != nil {
 			return nil, fmt.Errorf("--%s: %w: set it to the program, or run make bench-backup", name, err)
 		}
 	}
+
 	if b.keys = keys(*gigabytes * 1e9 / float64(len(b.keys.key(0))+backupValueBytes)); b.keys < 1000 {
 		return nil, errors.New("--gigabytes must be enough for 1000 keys")
 	}
@@ -78,15 +89,18 @@ func backups(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	ports, err := members.Reserve(b.base)
 	if err != nil {
 		return fmt.Errorf("%w (--base-port selects other ports)", err)
 	}
 	defer func() { err = errors.Join(err, ports.Release()) }()
+
 	if err := b.enter(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(b.root)) }()
+
 	all := ports.Members(b.root)
 	b.member, b.s3 = all[0], all[1].Client
 	if err = b.measureRaftsman(ctx); err == nil {
@@ -96,12 +110,15 @@ func backups(ctx context.Context, args []string) (err error) {
 }
 
 func (b *backupBench) measureRaftsman(ctx context.Context) (err error) {
-	m, objects, file := b.member, filepath.Join(b.root, "s3"), filepath.Join(b.root, "raftsman.db")
+	m := b.member
+	objects := filepath.Join(b.root, "s3")
+	file := filepath.Join(b.root, "raftsman.db")
 	server, location, err := b.startS3(ctx, objects)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, launch.Stop(time.Minute, server), os.RemoveAll(objects)) }()
+
 	node := slices.Concat([]string{b.raftsman}, m.Args([]launch.Member{m}), []string{"--log-keep-entries=100"})
 	err = b.withFilled(ctx, "Raftsman", append(slices.Clone(node), "--form"), func(pid int) error {
 		err := b.measure(ctx, backupStep{system: "Raftsman", name: "raftsman backup create"}, pid, objects,
@@ -114,6 +131,7 @@ func (b *backupBench) measureRaftsman(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	err = b.measure(ctx, backupStep{system: "Raftsman", name: "raftsman restore"}, 0, m.Dir,
 		b.raftsman, "restore", "--from="+location, "--data-dir="+m.Dir, "--name="+m.Name, "--advertise-peer="+m.Peer)
 	if err != nil {
@@ -124,24 +142,33 @@ func (b *backupBench) measureRaftsman(ctx context.Context) (err error) {
 
 func (b *backupBench) measureEtcd(ctx context.Context) error {
 	m, file := b.member, filepath.Join(b.root, "etcd.db")
-	// The short log keeps gigabytes of entries out of etcd's memory. Without fsyncs it is filled faster; they do not affect snapshots.
+	// The short log keeps gigabytes of entries out of etcd's memory. Without fsyncs it is filled faster; they do not
+	// affect snapshots.
 	node := slices.Concat([]string{b.etcd}, members.EtcdArgs(m, []launch.Member{m}),
-		[]string{"--quota-backend-bytes=68719476736", "--snapshot-count=1000", "--snapshot-catchup-entries=100", "--unsafe-no-fsync"})
+		[]string{
+			"--quota-backend-bytes=68719476736", "--snapshot-count=1000", "--snapshot-catchup-entries=100",
+			"--unsafe-no-fsync",
+		})
+
 	err := b.withFilled(ctx, "etcd", node, func(pid int) error { return b.save(ctx, "etcd", pid, file) })
 	if err != nil {
 		return err
 	}
+
 	peer := "http://" + m.Peer
 	err = b.measure(ctx, backupStep{system: "etcd", name: "etcdutl snapshot restore"}, 0, m.Dir,
-		b.etcdutl, "snapshot", "restore", file, "--data-dir="+m.Dir, "--name="+m.Name, "--initial-cluster="+m.Name+"="+peer, "--initial-advertise-peer-urls="+peer)
+		b.etcdutl, "snapshot", "restore", file, "--data-dir="+m.Dir, "--name="+m.Name,
+		"--initial-cluster="+m.Name+"="+peer, "--initial-advertise-peer-urls="+peer)
 	if err := errors.Join(err, os.Remove(file)); err != nil {
 		return err
 	}
+
 	return b.checkRestored(ctx, "etcd", node)
 }
 
 func (b *backupBench) save(ctx context.Context, system string, pid int, file string) error {
-	return b.measure(ctx, backupStep{system: system, name: "etcdctl snapshot save"}, pid, file, b.etcdctl, "snapshot", "save", file, "--endpoints="+b.member.Client)
+	return b.measure(ctx, backupStep{system: system, name: "etcdctl snapshot save"}, pid, file, b.etcdctl, "snapshot",
+		"save", file, "--endpoints="+b.member.Client)
 }
 
 // withFilled starts an empty member, fills it, waits until it is idle, and calls use. Then it deletes the member.
@@ -161,7 +188,8 @@ func (b *backupBench) withFilled(ctx context.Context, system string, node []stri
 	})
 }
 
-// compressibleValue returns the value of key i. Random bytes alternate with constant ones, so that it compresses to about half.
+// compressibleValue returns the value of key i. Random bytes alternate with constant ones, so that it compresses to
+// about half.
 func compressibleValue(i int) []byte {
 	const constant = `","kind":"ConfigMap","data":{"a":"`
 	rng, value := rand.NewPCG(1, uint64(i)), make([]byte, 0, backupValueBytes+2*len(constant))
@@ -192,14 +220,21 @@ func (b *backupBench) fill(ctx context.Context, c *clientv3.Client) error {
 			})
 		})
 	}
+
 	return all.Wait()
 }
 
-// checkRestored starts the restored member, and checks the number of its keys and a thousand values. Then it deletes the member.
+// checkRestored starts the restored member, and checks the number of its keys and a thousand values. Then it deletes
+// the member.
 func (b *backupBench) checkRestored(ctx context.Context, system string, node []string) error {
 	began := time.Now()
 	return b.withMember(ctx, node, func(c *clientv3.Client, _ int) error {
-		b.steps = append(b.steps, backupStep{system: system, name: "start of the restored member", took: time.Since(began)})
+		b.steps = append(b.steps, backupStep{
+			system: system,
+			name:   "start of the restored member",
+			took:   time.Since(began),
+		})
+
 		all, err := c.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err != nil {
 			return err
@@ -207,6 +242,7 @@ func (b *backupBench) checkRestored(ctx context.Context, system string, node []s
 		if all.Count != int64(b.keys) {
 			return fmt.Errorf("the restored %s has %d keys, want %d", system, all.Count, b.keys)
 		}
+
 		const samples = 1000
 		for n := range samples {
 			i := n * int(b.keys-1) / (samples - 1)
@@ -218,14 +254,22 @@ func (b *backupBench) checkRestored(ctx context.Context, system string, node []s
 				return fmt.Errorf("the restored %s does not have the value of key %s", system, b.keys.key(i))
 			}
 		}
-		b.progress("%s: the restored member has all %d keys, and %d sampled values are equal", system, all.Count, samples)
+
+		b.progress("%s: the restored member has all %d keys, and %d sampled values are equal",
+			system, all.Count, samples)
 		return nil
 	})
 }
 
-// measure runs a command that writes the file or directory output, and records the step. sender is the process of the member
-// that sends the snapshot, or 0.
-func (b *backupBench) measure(ctx context.Context, s backupStep, sender int, output string, command ...string) (err error) {
+// measure runs a command that writes the file or directory output, and records the step. sender is the process of the
+// member that sends the snapshot, or 0.
+func (b *backupBench) measure(
+	ctx context.Context,
+	s backupStep,
+	sender int,
+	output string,
+	command ...string,
+) (err error) {
 	syscall.Sync() // the command must not wait for the writes of earlier steps
 	log := launch.Member{Log: filepath.Join(b.root, s.system+" "+s.name+".log")}
 	s.memberBefore = anonymousMemory(sender)
@@ -234,8 +278,10 @@ func (b *backupBench) measure(ctx context.Context, s backupStep, sender int, out
 	if err != nil {
 		return err
 	}
+
 	samples := time.NewTicker(20 * time.Millisecond)
 	defer samples.Stop()
+
 	for s.took == 0 {
 		select {
 		case <-samples.C:
@@ -246,9 +292,11 @@ func (b *backupBench) measure(ctx context.Context, s backupStep, sender int, out
 			return errors.Join(ctx.Err(), launch.Stop(time.Minute, p))
 		}
 	}
+
 	if state, _ := p.State(); state != "exit status 0" {
 		return fmt.Errorf("%s: %s:\n%s", strings.Join(command, " "), state, log.Tail(2000))
 	}
+
 	s.written, err = bytesBelow(output)
 	b.steps = append(b.steps, s)
 	b.progress("%s: %s took %v", s.system, s.name, s.took.Round(10*time.Millisecond))
@@ -258,8 +306,11 @@ func (b *backupBench) measure(ctx context.Context, s backupStep, sender int, out
 // print prints the steps, those of the same kind below each other.
 func (b *backupBench) print() error {
 	kind := func(s backupStep) int {
-		return slices.IndexFunc([]string{"create", "save", "restore", "member"}, func(word string) bool { return strings.HasSuffix(s.name, word) })
+		return slices.IndexFunc([]string{"create", "save", "restore", "member"}, func(word string) bool {
+			return strings.HasSuffix(s.name, word)
+		})
 	}
+
 	slices.SortStableFunc(b.steps, func(x, y backupStep) int { return kind(x) - kind(y) })
 	megabytes := func(bytes uint64) string {
 		if bytes == 0 {
@@ -267,11 +318,15 @@ func (b *backupBench) print() error {
 		}
 		return fmt.Sprintf("%.0f MB", float64(bytes)/1e6)
 	}
-	fmt.Printf("\n%d keys with %.2f GB of values; memory is the peak of the anonymous memory\n\n", b.keys, float64(b.keys)*backupValueBytes/1e9)
+
+	fmt.Printf("\n%d keys with %.2f GB of values; memory is the peak of the anonymous memory\n\n",
+		b.keys, float64(b.keys)*backupValueBytes/1e9)
 	out := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(out, "system\tstep\ttime\twritten\tmemory of the command\tof the member before\tduring")
 	for _, s := range b.steps {
-		fmt.Fprintf(out, "%s\t%s\t%.1f s\t%s\t%s\t%s\t%s\n", s.system, s.name, s.took.Seconds(), megabytes(uint64(s.written)), megabytes(s.memory), megabytes(s.memberBefore), megabytes(s.memberPeak))
+		fmt.Fprintf(out, "%s\t%s\t%.1f s\t%s\t%s\t%s\t%s\n", s.system, s.name, s.took.Seconds(),
+			megabytes(uint64(s.written)), megabytes(s.memory), megabytes(s.memberBefore), megabytes(s.memberPeak))
 	}
+
 	return out.Flush()
 }

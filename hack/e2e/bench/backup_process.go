@@ -18,7 +18,8 @@ import (
 	"raftsman.dev/hack/e2e/internal/members"
 )
 
-// startS3 starts versitygw with one bucket below dir, and returns the location of that bucket. The caller must stop the server.
+// startS3 starts versitygw with one bucket below dir, and returns the location of that bucket. The caller must stop the
+// server.
 func (b *backupBench) startS3(ctx context.Context, dir string) (server *launch.Process, location string, err error) {
 	const key = "benchmark" // both the ID and the secret
 	credentials := filepath.Join(b.root, "credentials")
@@ -28,18 +29,29 @@ func (b *backupBench) startS3(ctx context.Context, dir string) (server *launch.P
 	if err != nil {
 		return nil, "", err
 	}
+
 	server, err = startReady(ctx, filepath.Join(b.root, "s3.log"), "http://"+b.s3+"/health",
 		b.versitygw, "--port="+b.s3, "--access="+key, "--secret="+key, "--health=/health", "--quiet", "posix", dir)
-	return server, "s3://backups?" + url.Values{"endpoint": {"http://" + b.s3}, "pathStyle": {"true"}, "credentials": {credentials}}.Encode(), err
+
+	return server, "s3://backups?" + url.Values{
+		"endpoint":    {"http://" + b.s3},
+		"pathStyle":   {"true"},
+		"credentials": {credentials},
+	}.Encode(), err
 }
 
 // withMember starts the member, and calls use when it is ready. Then it stops the member and deletes its data.
-func (b *backupBench) withMember(ctx context.Context, node []string, use func(c *clientv3.Client, pid int) error) error {
+func (b *backupBench) withMember(
+	ctx context.Context,
+	node []string,
+	use func(c *clientv3.Client, pid int) error,
+) error {
 	m := b.member
 	p, err := startReady(ctx, m.Log, "http://"+m.Client+"/readyz", node...)
 	if err != nil {
 		return err
 	}
+
 	c, err := load.Dial([]string{m.Client})
 	if err == nil {
 		err = use(c, p.Pid)
@@ -48,6 +60,7 @@ func (b *backupBench) withMember(ctx context.Context, node []string, use func(c 
 	if err != nil && ctx.Err() == nil {
 		err = fmt.Errorf("%w\nthe log of the member ends with:\n%s", err, m.Tail(1000))
 	}
+
 	return errors.Join(err, launch.Stop(10*time.Second, p), os.RemoveAll(m.Dir))
 }
 
@@ -57,8 +70,10 @@ func startReady(ctx context.Context, log, ready string, command ...string) (*lau
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
+
 	err = members.Poll(ctx, 2*time.Second, func(ctx context.Context) error {
 		if state, ended := p.State(); ended {
 			cancel()
@@ -68,8 +83,10 @@ func startReady(ctx context.Context, log, ready string, command ...string) (*lau
 		return err
 	})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%s is not ready: %w\n%s", command[0], err, launch.Member{Log: log}.Tail(1000)), launch.Stop(time.Second, p))
+		return nil, errors.Join(fmt.Errorf("%s is not ready: %w\n%s",
+			command[0], err, launch.Member{Log: log}.Tail(1000)), launch.Stop(time.Second, p))
 	}
+
 	return p, nil
 }
 

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// bar is the limit for the ratio of a figure, Raftsman's divided by etcd's: a minimum or a maximum. Zero means no limit.
+// bar is the limit for the ratio of a figure, Raftsman's divided by etcd's: a minimum or a maximum. Zero means no
+// limit.
 type bar struct{ least, most float64 }
 
 func atLeast(ratio float64) bar { return bar{least: ratio} }
@@ -28,16 +29,19 @@ func (b bar) verdict(ratio float64) string {
 	if !b.asks() {
 		return ""
 	}
+
 	asked := fmt.Sprintf(">= %.2f", b.least)
 	if b.most > 0 {
 		asked = fmt.Sprintf("<= %.2f", b.most)
 	}
+
 	switch {
 	case math.IsNaN(ratio):
 		return asked + " ?"
 	case b.met(ratio):
 		return asked
 	}
+
 	return asked + " MISSED"
 }
 
@@ -47,20 +51,24 @@ func verdicts(table []line) string {
 	var missed, unknown []string
 	for _, l := range table {
 		name := l.Workload + ": " + l.Quantity
-		switch ratio := float64(l.Ratio); {
+		ratio := float64(l.Ratio)
+		switch {
 		case !l.bar.asks():
 		case math.IsNaN(ratio):
 			unknown = append(unknown, name)
 		case l.bar.met(ratio):
 			met++
 		default:
-			missed = append(missed, fmt.Sprintf("%s (%.2f, bar %s)", name, ratio, strings.TrimSuffix(l.bar.verdict(ratio), " MISSED")))
+			missed = append(missed,
+				fmt.Sprintf("%s (%.2f, bar %s)", name, ratio, strings.TrimSuffix(l.bar.verdict(ratio), " MISSED")))
 		}
 	}
+
 	text := fmt.Sprintf("bars met: %d; missed: %d", met, len(missed))
 	for _, m := range missed {
 		text += "\n  missed: " + m
 	}
+
 	if len(unknown) > 0 {
 		text += "\n  NOT MEASURED: " + strings.Join(unknown, ", ")
 	}

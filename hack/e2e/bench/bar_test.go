@@ -28,9 +28,12 @@ func TestVerdicts(t *testing.T) {
 		return line{figure: figure{"put", quantity, "", 0, b}, Ratio: number(ratio)}
 	}
 	text := verdicts([]line{
-		make("rate", atLeast(1), 1.5), make("p99", atMost(1), 1.1), make("p50", bar{}, 7), make("cgroup peak", atMost(1), math.NaN()),
+		make("rate", atLeast(1), 1.5), make("p99", atMost(1), 1.1), make("p50", bar{}, 7),
+		make("cgroup peak", atMost(1), math.NaN()),
 	})
-	for _, want := range []string{"met: 1; missed: 1", "missed: put: p99 (1.10, bar <= 1.00)", "NOT MEASURED: put: cgroup peak"} {
+	for _, want := range []string{
+		"met: 1; missed: 1", "missed: put: p99 (1.10, bar <= 1.00)", "NOT MEASURED: put: cgroup peak",
+	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in:\n%s", want, text)
 		}

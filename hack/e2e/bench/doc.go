@@ -1,14 +1,14 @@
 // Bench compares the performance of Raftsman and etcd on one machine.
 //
 // Both run as three members on loopback. Each member is a separate process with a fresh data directory on the same file
-// system. Durability is on: every acknowledged write is synced on a majority. This process generates the load with etcd's
-// Go client, in the same way for both. Runs alternate (A B, B A, A B ...), so that disturbances of the machine affect both.
-// Each figure is the median of the runs, and each ratio is the median of the ratios of the pairs.
+// system. Durability is on: every acknowledged write is synced on a majority. This process generates the load with
+// etcd's Go client, in the same way for both. Runs alternate (A B, B A, A B ...), so that disturbances of the machine
+// affect both. Each figure is the median of the runs, and each ratio is the median of the ratios of the pairs.
 //
 // # How to run
 //
 //	make bench                                  builds everything; five pairs of all rows, about half an hour
-//	make bench SMOKE=1                          one short pair with few keys, about a minute: checks only that it works
+//	make bench SMOKE=1                          one short pair with few keys, about a minute: checks that it works
 //	make bench BENCH_FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
 //	make bench BENCH_FLAGS='--json figures.json'
 //	make bench BENCH_FLAGS=--tls                mutual TLS on the peer and client ports of both systems
@@ -18,20 +18,20 @@
 //
 //	go run . --etcd $(go run -C ../../devcluster . tool etcd)
 //
-// --list prints the names of the rows. --rows selects rows by a regular expression, --only a single row by its name. --etcd
-// and --raftsman may be commands with arguments ("kube etcd"). --system raftsman runs only Raftsman. --profiles DIR writes
-// CPU profiles of the members. --before FILE also compares with another build of Raftsman; --etcd= leaves etcd out.
-// --data-dir selects the disk; a file system in memory is rejected. Ctrl-C stops the members and removes their data and
-// their control group. If a run fails, the results up to then are still reported.
+// --list prints the names of the rows. --rows selects rows by a regular expression, --only a single row by its name.
+// --etcd and --raftsman may be commands with arguments ("kube etcd"). --system raftsman runs only Raftsman. --profiles
+// DIR writes CPU profiles of the members. --before FILE also compares with another build of Raftsman; --etcd= leaves
+// etcd out. --data-dir selects the disk; a file system in memory is rejected. Ctrl-C stops the members and removes
+// their data and their control group. If a run fails, the results up to then are still reported.
 //
 // Without --tls all connections use plain text. With TLS, both systems get ECDSA P-256 certificates and use
 // TLS 1.3. Users and roles stay disabled.
 //
 // # What is measured
 //
-// Each run first loads a set of keys, 64 in a transaction, and waits until the members are idle (at most --settle). Then it
-// measures the rows of the table in workloads.go, each after a warm-up. Every client waits for a response before it sends
-// its next request.
+// Each run first loads a set of keys, 64 in a transaction, and waits until the members are idle (at most --settle).
+// Then it measures the rows of the table in workloads.go, each after a warm-up. Every client waits for a response
+// before it sends its next request.
 //
 //	load, N keys                    keys/s, latency of a transaction, and memory with that many keys; also the memory
 //	                                with 10,000 and 100,000 keys on the way
@@ -41,73 +41,74 @@
 //	get serializable, random keys   the same as serializable reads
 //	txn, compare and swap           a put if the key still has the known revision, as kube-apiserver writes
 //	mixed, 4 gets to 1 put          random keys
-//	watch, put to event             64 keys with one watcher each; from the start of the put until the watcher has the event
-//	watch, fan-out to 1000          four clients put below a prefix with 1000 watchers on 100 streams, and wait until all
-//	                                have the event; rate and latency are those of events
+//	watch, put to event             64 keys with one watcher each; from the start of the put until its event
+//	watch, fan-out to 1000          four clients put below a prefix with 1000 watchers on 100 streams, and wait
+//	                                until all have the event; rate and latency are those of events
 //	lease keep-alive                256 clients, each with its own lease and stream
 //	put 1 KiB, 1, 64, 1000 clients  a separate set of keys
 //
-// --clients sets the number that is 256 here. The clients share --conns clientv3 clients. They call the methods of clientv3
-// or, for watches and keep-alive, the generated gRPC stubs on the same connections. The balancer of each clientv3 client
-// distributes its requests over all three members, so that two thirds of them go to a follower. The load generator runs on
-// the same cores as the members.
+// --clients sets the number that is 256 here. The clients share --conns clientv3 clients. They call the methods of
+// clientv3 or, for watches and keep-alive, the generated gRPC stubs on the same connections. The balancer of each
+// clientv3 client distributes its requests over all three members, so that two thirds of them go to a follower. The
+// load generator runs on the same cores as the members.
 //
 //	rate             successful operations per second
 //	server CPU each  user and system time of the three members (/proc/PID/stat) per operation
-//	log fsyncs       fsyncs of the three members' logs per second, as the members count them; without those of the store
+//	log fsyncs       fsyncs of the three members' logs per second, as they count them; without those of the store
 //	entries a sync   log entries per fsync for Raftsman; for etcd, committed proposals per fsync of the log
 //	anonymous        memory (RssAnon) of the three members with that many keys; peak: the largest sum;
 //	                 at rest: after the members are idle
 //	resident         sum of the members' peaks (VmHWM)
-//	cgroup peak      peak memory of a control group that contains only the members, and for Raftsman the program that starts
-//	                 them. It includes the page cache of the files that they write. Needs the right to create a control
-//	                 group with memory accounting (root, or a delegated group); reported as not measured otherwise.
+//	cgroup peak      peak memory of a control group that contains only the members, and for Raftsman the program that
+//	                 starts them. It includes the page cache of the files that they write. Needs the right to create a
+//	                 control group with memory accounting (root, or a delegated group); not measured otherwise.
 //
 // # The table
 //
-// Figures are the medians of the pairs, with the minimum and maximum next to them. A ratio is Raftsman's figure divided by
-// that of etcd in the same pair. The last column shows the bar for the ratio, with MISSED if it is not met. The bars are:
-// at least etcd's rate and at most its p99 in every row; at most 60 % of its CPU per put (80 % with one client); at most
-// its memory with 10,000, 100,000 and a million keys. With fewer than a million keys there is no bar for peak memory. A
-// missed bar is not an error.
+// Figures are the medians of the pairs, with the minimum and maximum next to them. A ratio is Raftsman's figure divided
+// by that of etcd in the same pair. The last column shows the bar for the ratio, with MISSED if it is not met. The bars
+// are: at least etcd's rate and at most its p99 in every row; at most 60 % of its CPU per put (80 % with one client);
+// at most its memory with 10,000, 100,000 and a million keys. With fewer than a million keys there is no bar for peak
+// memory. A missed bar is not an error.
 //
 // # A member that joins
 //
 //	make join                                        a store of 5 GB; about twenty minutes and 40 GB of disk
 //	make join JOIN_FLAGS='--gigabytes 0.3 --quiet 10s --capacity 5s'
 //
-// This fills a store, compacts its history, and measures its capacity in puts per second. It continues with 30 % of that
-// while a fourth member joins. The connection that carries the snapshot is cut once in the middle. The report shows how
-// long the member took to become a voter, how many bytes were sent compared with the size of the snapshot, and the p99 of
-// the puts before and during the join, also for every ten seconds. The latency of a put is measured from the time at which
-// it was scheduled. The command fails if the join takes more than 10 minutes, if snapshot data is sent twice, or if the p99
-// more than doubles.
+// This fills a store, compacts its history, and measures its capacity in puts per second. It continues with 30 % of
+// that while a fourth member joins. The connection that carries the snapshot is cut once in the middle. The report
+// shows how long the member took to become a voter, how many bytes were sent compared with the size of the snapshot,
+// and the p99 of the puts before and during the join, also for every ten seconds. The latency of a put is measured from
+// the time at which it was scheduled. The command fails if the join takes more than 10 minutes, if snapshot data is
+// sent twice, or if the p99 more than doubles.
 //
 // # Leases that expire together
 //
 //	make bench-leases                                Raftsman five times, etcd once; about a quarter of an hour
 //	make bench-leases LEASES_FLAGS='--runs 1 --leases 2000 --quiet 3s --capacity 2s --etcd='
 //
-// This measures the capacity in puts per second and grants 100,000 leases with one key each. Their TTLs are chosen so that
-// all expire within the same second, apart from the delays of the grants, which are reported. It continues with 30 % of the
-// capacity and counts the remaining keys every half second. The report shows how long after the first expiry all keys and
-// leases were gone, and the p99 of the puts before and during that time. The latency of a put is measured from the time at
-// which it was scheduled. The command fails if a lease expires early. For Raftsman it also fails if the leases are not gone
-// within 10 s in every run, or if the median of the p99 ratios exceeds 2. A single run says little: if the disk hangs for
-// 100 ms within those ten seconds, that determines the p99. The longest fsync of a separate file is therefore reported too.
-// If the leader changes before the leases expire, the run is repeated, because a new leader restarts the leases with their
-// different TTLs. etcd's figures are only for comparison. --profiles DIR writes CPU profiles that start when the leases
-// expire.
+// This measures the capacity in puts per second and grants 100,000 leases with one key each. Their TTLs are chosen so
+// that all expire within the same second, apart from the delays of the grants, which are reported. It continues with
+// 30 % of the capacity and counts the remaining keys every half second. It reports how long after the first expiry
+// all keys and leases were gone, and the p99 of the puts before and during that time. The latency of a put is measured
+// from the time at which it was scheduled. The command fails if a lease expires early. For Raftsman it also fails if
+// the leases are not gone within 10 s in every run, or if the median of the p99 ratios exceeds 2. A single run says
+// little: if the disk hangs for 100 ms within those ten seconds, that determines the p99. The longest fsync of a
+// separate file is therefore reported too. If the leader changes before the leases expire, the run is repeated, because
+// a new leader restarts the leases with their different TTLs. etcd's figures are only for comparison. --profiles DIR
+// writes CPU profiles that start when the leases expire.
 //
 // # Backup and restore
 //
 //	make bench-backup                                a store of 5 GB; some minutes and 25 GB of disk
 //	make bench-backup BACKUP_FLAGS='--gigabytes 0.2'
 //
-// This fills one member of Raftsman, and later one of etcd, with the same values of 4000 bytes, which compress to about half.
-// For Raftsman it measures `raftsman backup create` without a rate limit to an S3 server on loopback (versitygw, in plain
-// text), `etcdctl snapshot save`, and `raftsman restore` from that server. For etcd it measures `etcdctl snapshot save` and
-// `etcdutl snapshot restore`. The report shows the times, the sizes, and the peak anonymous memory of each command and of the
-// member that sends the snapshot, sampled every 20 ms. The page cache is not dropped between the steps. The command fails
-// unless each restored member starts, has the right number of keys, and has the right values for 1000 of them.
+// This fills one member of Raftsman, and later one of etcd, with the same values of 4000 bytes, which compress to about
+// half. For Raftsman it measures `raftsman backup create` without a rate limit to an S3 server on loopback (versitygw,
+// in plain text), `etcdctl snapshot save`, and `raftsman restore` from that server. For etcd it measures `etcdctl
+// snapshot save` and `etcdutl snapshot restore`. The report shows the times, the sizes, and the peak anonymous memory
+// of each command and of the member that sends the snapshot, sampled every 20 ms. The page cache is not dropped between
+// the steps. The command fails unless each restored member starts, has the right number of keys, and has the right
+// values for 1000 of them.
 package main

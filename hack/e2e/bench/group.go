@@ -34,16 +34,21 @@ type system struct {
 
 func raftsman(program []string) system {
 	return system{
-		System: members.Raftsman(program), pages: func(m launch.Member) string { return m.Metrics }, profiled: "--pprof",
-		syncs: "raftsman_wal_fsyncs_total", entries: "raftsman_wal_entries_total",
+		System:   members.Raftsman(program),
+		pages:    func(m launch.Member) string { return m.Metrics },
+		profiled: "--pprof",
+		syncs:    "raftsman_wal_fsyncs_total",
+		entries:  "raftsman_wal_entries_total",
 	}
 }
 
 func etcd(program []string) system {
 	return system{
-		System: members.Etcd(members.Size, program, "--quota-backend-bytes=8589934592"),
-		pages:  func(m launch.Member) string { return m.Client }, profiled: "--enable-pprof",
-		syncs: "etcd_disk_wal_fsync_duration_seconds_count", entries: "etcd_server_proposals_committed_total",
+		System:   members.Etcd(members.Size, program, "--quota-backend-bytes=8589934592"),
+		pages:    func(m launch.Member) string { return m.Client },
+		profiled: "--enable-pprof",
+		syncs:    "etcd_disk_wal_fsync_duration_seconds_count",
+		entries:  "etcd_server_proposals_committed_total",
 	}
 }
 
@@ -58,7 +63,8 @@ type place struct {
 
 // parse parses the arguments of a measurement. f has the flags that only some measurements have.
 func (p *place) parse(f *flag.FlagSet, args []string) error {
-	f.StringVar(&p.root, "data-dir", "", "existing directory on the disk to measure (default: the system's temporary directory)")
+	f.StringVar(&p.root, "data-dir", "",
+		"existing directory on the disk to measure (default: the system's temporary directory)")
 	f.IntVar(&p.base, "base-port", 21000, "first of 40 free ports")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -69,15 +75,17 @@ func (p *place) parse(f *flag.FlagSet, args []string) error {
 	return nil
 }
 
-// enter replaces root by a fresh directory below it, or below the system's temporary directory. It rejects file systems in
-// memory. The caller must remove the directory.
+// enter replaces root by a fresh directory below it, or below the system's temporary directory. It rejects file systems
+// in memory. The caller must remove the directory.
 func (p *place) enter() error {
 	dir, err := os.MkdirTemp(p.root, "bench-")
 	if err != nil {
 		return err
 	}
 	if memory, err := onMemory(dir); err != nil || memory {
-		return errors.Join(err, fmt.Errorf("%s is on a file system in memory, where nothing is durable: choose another --data-dir", dir), os.RemoveAll(dir))
+		return errors.Join(err, fmt.Errorf(
+			"%s is on a file system in memory, where nothing is durable: choose another --data-dir",
+			dir), os.RemoveAll(dir))
 	}
 	p.root = dir
 	return nil
@@ -101,16 +109,18 @@ type group struct {
 	profiles string
 }
 
-// start starts the system without data and waits until it has three voters that serve requests. cgroup is the control group
-// of its processes; nil for that of this process. The caller must call stop.
+// start starts the system without data and waits until it has three voters that serve requests. cgroup is the control
+// group of its processes; nil for that of this process. The caller must call stop.
 func (p *place) start(ctx context.Context, s system, cgroup *members.Cgroup) (*group, error) {
 	if p.profiles != "" {
 		s.Flags = append(slices.Clone(s.Flags), s.profiled)
 	}
+
 	running, err := members.Start(ctx, s.System, p.root, p.base, cgroup)
 	if err != nil {
 		return nil, fmt.Errorf("%w (--base-port selects other ports)", err)
 	}
+
 	clients, err := load.Connect(running.URLs(), p.conns, grpc.WithTransportCredentials(running.Credentials))
 	if err != nil {
 		return nil, errors.Join(err, running.Close())
@@ -146,9 +156,14 @@ func (g *group) usage(ctx context.Context) (sum usage, err error) {
 	return sum, err
 }
 
-// metered calls do and adds what the members have used meanwhile to its result. If profiles are enabled, it writes those of
-// the first d.
-func (g *group) metered(ctx context.Context, workload string, d time.Duration, do func() (tally, error)) (tally, error) {
+// metered calls do and adds what the members have used meanwhile to its result. If profiles are enabled, it writes
+// those of the first d.
+func (g *group) metered(
+	ctx context.Context,
+	workload string,
+	d time.Duration,
+	do func() (tally, error),
+) (tally, error) {
 	before, err := g.usage(ctx)
 	if err != nil {
 		return tally{}, err
@@ -166,10 +181,12 @@ func (g *group) profile(ctx context.Context, workload string, d time.Duration) (
 	if g.profiles == "" {
 		return func() error { return nil }
 	}
+
 	var all errgroup.Group
 	for _, m := range g.Members {
 		url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", g.pages(m), max(1, int(d.Seconds())))
-		name := strings.NewReplacer(",", "", " ", "-").Replace(fmt.Sprintf("%s %s %s.pprof", g.system.Name, workload, m.Name))
+		name := strings.NewReplacer(",", "", " ",
+			"-").Replace(fmt.Sprintf("%s %s %s.pprof", g.system.Name, workload, m.Name))
 		all.Go(func() error {
 			text, err := members.Get(ctx, url)
 			if err != nil {
@@ -178,6 +195,7 @@ func (g *group) profile(ctx context.Context, workload string, d time.Duration) (
 			return os.WriteFile(filepath.Join(g.profiles, name), text, 0o644)
 		})
 	}
+
 	return all.Wait
 }
 
@@ -199,15 +217,19 @@ func (g *group) watchMemory(ctx context.Context) *atomic.Uint64 {
 	return &peak
 }
 
-// settle waits until the members have finished the compactions after a fill, for at most bound. Performance before that is
-// lower than what the store can sustain. The members count as idle when together they use less than a quarter of one core
-// during the interval look. The result says whether they are.
+// settle waits until the members have finished the compactions after a fill, for at most bound. Performance before that
+// is lower than what the store can sustain. The members count as idle when together they use less than a quarter of one
+// core during the interval look. The result says whether they are.
 func (g *group) settle(ctx context.Context, look, bound time.Duration) (result string, err error) {
 	return settle(ctx, g.CPU, look, bound)
 }
 
 // settle is group.settle for the members whose CPU time used returns.
-func settle(ctx context.Context, used func() (time.Duration, error), look, bound time.Duration) (result string, err error) {
+func settle(
+	ctx context.Context,
+	used func() (time.Duration, error),
+	look, bound time.Duration,
+) (result string, err error) {
 	atRest, began := look/4, time.Now()
 	for last := time.Duration(-1); time.Since(began) < bound; pause(ctx, look) {
 		cpu, err := used()

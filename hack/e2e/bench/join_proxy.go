@@ -41,11 +41,13 @@ func (c *cutter) accept() {
 // pass forwards a connection. Either end may close it at any time.
 func (c *cutter) pass(from net.Conn) {
 	defer from.Close()
+
 	to, err := net.Dial("tcp", c.target)
 	if err != nil {
 		return
 	}
 	defer to.Close()
+
 	go func() {
 		defer from.Close()
 		_, _ = io.Copy(from, to)
@@ -57,11 +59,13 @@ func (c *cutter) pass(from net.Conn) {
 	if _, err := to.Write(head); err != nil {
 		return
 	}
+
 	if head[8] == snapshotKind && !c.cut.Load() {
 		if _, err := io.CopyN(to, from, c.after); err == nil {
 			c.cut.Store(true)
 			return
 		}
 	}
+
 	_, _ = io.Copy(to, from)
 }

@@ -17,6 +17,7 @@ func TestCutter(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer target.Close()
+
 	got := make(chan int, 3)
 	go func() {
 		for {
@@ -29,11 +30,13 @@ func TestCutter(t *testing.T) {
 			c.Close()
 		}
 	}()
+
 	wire, err := newCutter("127.0.0.1:0", target.Addr().String(), 1000)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer wire.Close()
+
 	send := func(kind byte) int {
 		c, err := net.Dial("tcp", wire.Addr().String())
 		if err != nil {
@@ -46,6 +49,7 @@ func TestCutter(t *testing.T) {
 		c.Close()
 		return n
 	}
+
 	if n := send(1); n != 5009 || wire.cut.Load() {
 		t.Errorf("%d bytes of messages have passed", n)
 	}
@@ -65,8 +69,18 @@ func TestJoinVerdict(t *testing.T) {
 		}
 		return took
 	}
+
 	calm := impact{capacity: 10, rate: 3, before: ms(1, 2), during: ms(1, 4)}
-	good := joinFigures{impact: calm, took: time.Minute, sent: 102, received: 101, installed: 100, resumed: 1, state: 70}
+	good := joinFigures{
+		impact:    calm,
+		took:      time.Minute,
+		sent:      102,
+		received:  101,
+		installed: 100,
+		resumed:   1,
+		state:     70,
+	}
+
 	for what, spoil := range map[string]func(*joinFigures){
 		"":                       func(*joinFigures) {},
 		"longer than 10 minutes": func(f *joinFigures) { f.took = 11 * time.Minute },
@@ -81,7 +95,7 @@ func TestJoinVerdict(t *testing.T) {
 		var o joinOptions
 		o.progress = func(format string, _ ...any) { said.WriteString(format) }
 		err := f.print(o)
-		if (err == nil) != (what == "") || err != nil && !strings.Contains(err.Error(), what) {
+		if (err == nil) != (what == "") || (err != nil && !strings.Contains(err.Error(), what)) {
 			t.Errorf("%q: %v", what, err)
 		}
 		if met := strings.Contains(said.String(), "met:"); met != (what == "") {
@@ -101,7 +115,18 @@ func TestBetween(t *testing.T) {
 func TestInParts(t *testing.T) {
 	zero := time.Unix(100, 0)
 	at := func(ms int) time.Time { return zero.Add(time.Duration(ms) * time.Millisecond) }
-	all := []sample{{at(-1500), 1}, {at(-900), 2}, {at(-100), 3}, {at(0), 4}, {at(999), 5}, {at(2000), 6}, {at(2400), 7}, {at(2500), 8}}
+
+	all := []sample{
+		{at(-1500), 1},
+		{at(-900), 2},
+		{at(-100), 3},
+		{at(0), 4},
+		{at(999), 5},
+		{at(2000), 6},
+		{at(2400), 7},
+		{at(2500), 8},
+	}
+
 	want := []part{{-time.Second, 2, 3, 3}, {0, 4, 5, 5}, {2 * time.Second, 6, 7, 7}}
 	if got := inParts(all, at(-1400), zero, at(2500), time.Second); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)

@@ -13,12 +13,12 @@ import (
 // leasedPrefix is the prefix of the leases' keys.
 const leasedPrefix = "leased/"
 
-// term computes TTLs such that leases that are granted one after the other expire together, within the second that begins
-// at due. A TTL is a whole number of seconds.
+// term computes TTLs such that leases that are granted one after the other expire together, within the second that
+// begins at due. A TTL is a whole number of seconds.
 type term struct{ begun, due time.Time }
 
-// secondsFor returns the TTL of a lease that is granted now, and a time to wait first. Late in a second it waits for the
-// next one, because the response could otherwise arrive in the next second and the lease expire too late.
+// secondsFor returns the TTL of a lease that is granted now, and a time to wait first. Late in a second it waits for
+// the next one, because the response could otherwise arrive in the next second and the lease expire too late.
 func (t term) secondsFor(now time.Time) (ttl int64, wait time.Duration) {
 	const early = 850 * time.Millisecond
 	into := now.Sub(t.begun)
@@ -29,8 +29,8 @@ func (t term) secondsFor(now time.Time) (ttl int64, wait time.Duration) {
 	return int64(t.due.Sub(t.begun.Add(into.Truncate(time.Second))) / time.Second), wait
 }
 
-// grantAll grants n leases, in batches of which the given number run at the same time, and puts a key with each. last is the
-// latest time at which any of them can expire, if the members' clocks run at the same speed as ours.
+// grantAll grants n leases, in batches of which the given number run at the same time, and puts a key with each. last
+// is the latest time at which any of them can expire, if the members' clocks run at the same speed as ours.
 func (t term) grantAll(ctx context.Context, clients []*clientv3.Client, n, workers int) (last time.Time, err error) {
 	var mu sync.Mutex // guards last
 	all, ctx := errgroup.WithContext(ctx)
@@ -46,6 +46,7 @@ func (t term) grantAll(ctx context.Context, clients []*clientv3.Client, n, worke
 			return err
 		})
 	}
+
 	err = all.Wait()
 	return last, err
 }
@@ -59,6 +60,7 @@ func (t term) grantBatch(ctx context.Context, c *clientv3.Client, first, end int
 		if ttl < 5 {
 			return last, fmt.Errorf("the TTL of lease %d would be only %d s: granting takes too long", i, ttl)
 		}
+
 		granted, err := c.Grant(ctx, ttl)
 		if err != nil {
 			return last, fmt.Errorf("grant lease %d: %w", i, err)
@@ -66,8 +68,10 @@ func (t term) grantBatch(ctx context.Context, c *clientv3.Client, first, end int
 		if ends := time.Now().Add(time.Duration(granted.TTL) * time.Second); ends.After(last) {
 			last = ends
 		}
+
 		puts = append(puts, clientv3.OpPut(fmt.Sprintf("%s%08d", leasedPrefix, i), "x", clientv3.WithLease(granted.ID)))
 	}
+
 	if _, err := c.Txn(ctx).Then(puts...).Commit(); err != nil {
 		return last, fmt.Errorf("put the keys of leases: %w", err)
 	}

@@ -14,6 +14,7 @@ func TestTerm(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	begun := time.Unix(1000, 123456789)
 	due := term{begun: begun, due: begun.Add(90 * time.Second)}
+
 	for range 10_000 {
 		now := begun.Add(time.Duration(rng.Int64N(int64(80 * time.Second))))
 		ttl, wait := due.secondsFor(now)
@@ -32,9 +33,14 @@ func TestLeasesVerdict(t *testing.T) {
 		}
 		return took
 	}
-	good := leaseFigures{impact: impact{capacity: 10, rate: 3, before: ms(1, 2), during: ms(1, 4)}, gone: 3 * time.Second}
+
+	good := leaseFigures{
+		impact: impact{capacity: 10, rate: 3, before: ms(1, 2), during: ms(1, 4)},
+		gone:   3 * time.Second,
+	}
 	slow := good
 	slow.during = ms(50)
+
 	for what, spoil := range map[string]func(*leaseFigures){
 		"":             func(*leaseFigures) {},
 		"not gone":     func(f *leaseFigures) { f.gone = 0 },
@@ -49,11 +55,12 @@ func TestLeasesVerdict(t *testing.T) {
 		if f.gone > 0 { // neither one good nor one slow run out of three decides
 			runs = []leaseFigures{good, f, slow}
 		}
+
 		var said strings.Builder
 		var o leaseOptions
 		o.progress = func(format string, _ ...any) { said.WriteString(format) }
 		err := o.checkRuns(runs)
-		if (err == nil) != (what == "") || err != nil && !strings.Contains(err.Error(), what) {
+		if (err == nil) != (what == "") || (err != nil && !strings.Contains(err.Error(), what)) {
 			t.Errorf("%q: %v", what, err)
 		}
 		if met := strings.Contains(said.String(), "met:"); met != (what == "") {

@@ -16,14 +16,15 @@ import (
 // batch is the number of keys that are put in one transaction.
 const batch = 64
 
-// fill puts the keys first to k-1 once, in transactions, with values of the given size. change changes the value for each
-// key. In the result, an operation is a key, and a latency is that of a transaction.
+// fill puts the keys first to k-1 once, in transactions, with values of the given size. change changes the value for
+// each key. In the result, an operation is a key, and a latency is that of a transaction.
 func (g *group) fill(ctx context.Context, first, k keys, size int, seed uint64, change func(*worker)) (tally, error) {
 	const loaders = 16
 	t, start := tally{counted: int(k - first)}, time.Now()
 	var mu sync.Mutex // guards t
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(loaders)
+
 	for from := int(first); from < int(k); from += batch {
 		all.Go(func() error {
 			begun, w := time.Now(), newWorker(seed, from, size)
@@ -32,15 +33,19 @@ func (g *group) fill(ctx context.Context, first, k keys, size int, seed uint64, 
 				change(w)
 				ops = append(ops, clientv3.OpPut(k.key(at), string(w.value)))
 			}
+
 			if _, err := g.clients[from/batch%len(g.clients)].Txn(ctx).Then(ops...).Commit(); err != nil {
 				return fmt.Errorf("load keys from %d: %w", from, err)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			t.add(time.Since(begun), nil)
 			return nil
 		})
 	}
+
 	err := all.Wait()
 	t.elapsed = time.Since(start)
 	slices.Sort(t.latencies)
@@ -69,12 +74,13 @@ func (t *tally) cpu() float64 {
 	return ratio(float64(t.used.cpu.Microseconds()), float64(t.succeeded()+t.errors))
 }
 
-// run starts the clients of the workload, waits for the duration warm, measures, and stops the clients. Operations that end
-// within the measured time count. Some of them began before it, and about as many continue after it, so that slow
+// run starts the clients of the workload, waits for the duration warm, measures, and stops the clients. Operations that
+// end within the measured time count. Some of them began before it, and about as many continue after it, so that slow
 // operations have the right weight.
 func (g *group) run(ctx context.Context, wl workload, seed uint64, warm, measured time.Duration) (tally, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var measuring, stopped atomic.Bool
 	parts := make([]tally, wl.clients)
 	var wg sync.WaitGroup
@@ -84,12 +90,14 @@ func (g *group) run(ctx context.Context, wl workload, seed uint64, warm, measure
 			for !stopped.Load() && ctx.Err() == nil {
 				start := time.Now()
 				err := wl.do(ctx, c, w)
-				if took := time.Since(start); measuring.Load() {
+				took := time.Since(start)
+				if measuring.Load() {
 					parts[i].add(took, err, w.several...)
 				}
 			}
 		})
 	}
+
 	pause(ctx, warm)
 	t, err := g.metered(ctx, wl.name, measured, func() (tally, error) {
 		start := time.Now()
@@ -98,6 +106,7 @@ func (g *group) run(ctx context.Context, wl workload, seed uint64, warm, measure
 		measuring.Store(false)
 		return tally{elapsed: time.Since(start)}, ctx.Err()
 	})
+
 	stopped.Store(true)
 	wg.Wait()
 	t.merge(parts...)

@@ -19,6 +19,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	what, args := bench, os.Args[1:]
 	if len(args) > 0 {
 		switch args[0] {
@@ -30,6 +31,7 @@ func main() {
 			what, args = leases, args[1:]
 		}
 	}
+
 	if err := what(ctx, args); err != nil {
 		if !errors.Is(err, flag.ErrHelp) {
 			fmt.Fprintln(os.Stderr, "bench:", err)
@@ -52,8 +54,10 @@ func parse(args []string) (options, error) {
 	var o options
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&o.raftsman, "raftsman", "../../../bin/raftsman", "the raftsman program")
-	f.StringVar(&o.etcd, "etcd", "", "the etcd program; (cd hack/devcluster && go run . tool etcd) builds one and prints its path")
-	f.StringVar(&o.before, "before", "", "another raftsman program to compare with; with --etcd as well, there are two tables")
+	f.StringVar(&o.etcd, "etcd", "",
+		"the etcd program; (cd hack/devcluster && go run . tool etcd) builds one and prints its path")
+	f.StringVar(&o.before, "before", "",
+		"another raftsman program to compare with; with --etcd as well, there are two tables")
 	f.BoolVar(&o.tls, "tls", false, "use mutual TLS on the peer and client ports of all systems")
 	f.BoolVar(&o.plain, "plain", false, "with --tls: also compare with the same raftsman program in plain text")
 	f.StringVar(&o.system, "system", "both", "systems to run: both, raftsman or etcd")
@@ -62,23 +66,36 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.json, "json", "", "file for the figures of every run in the last table")
 	f.IntVar((*int)(&o.keys), "keys", million, "number of keys to load first")
 	f.IntVar(&o.clients, "clients", 256, "number of clients in the workloads with many clients")
-	f.IntVar(&o.conns, "conns", 16, "number of clientv3 clients that they share, each with a connection to every member")
+	f.IntVar(&o.conns, "conns", 16,
+		"number of clientv3 clients that they share, each with a connection to every member")
 	f.DurationVar(&o.warm, "warm", time.Second, "warm-up time of each workload")
 	f.DurationVar(&o.measured, "measure", 5*time.Second, "measured time of each workload")
-	f.DurationVar(&o.settling, "settle", 30*time.Second, "maximum time to wait until the members are idle after the keys are loaded")
-	f.Func("rows", "run only the rows that match this regular expression, such as \"put|watch\"; the keys are always loaded", func(text string) (err error) {
-		o.filter.rows, err = regexp.Compile(text)
-		return err
-	})
+	f.DurationVar(&o.settling, "settle", 30*time.Second,
+		"maximum time to wait until the members are idle after the keys are loaded")
+
+	f.Func(
+		"rows", "run only the rows that match this regular expression, such as \"put|watch\"; "+
+			"the keys are always loaded", func(text string) (err error) {
+			o.filter.rows, err = regexp.Compile(text)
+			return err
+		})
+
 	f.StringVar(&o.filter.only, "only", "", "run this one row, such as \"put, 1 client\"")
 	f.BoolVar(&o.list, "list", false, "print the names of the rows and exit")
-	f.StringVar(&o.profiles, "profiles", "", "existing directory for CPU profiles of every member during every workload; profiling slows the members down")
+	f.StringVar(&o.profiles, "profiles", "",
+		"existing directory for CPU profiles of every member during every workload; profiling slows the members down")
 	if err := o.place.parse(f, args); err != nil {
 		return o, err
 	}
+
 	if o.quick {
-		o.pairs, o.keys, o.warm, o.measured, o.settling = 1, min(o.keys, 2000), 200*time.Millisecond, time.Second, time.Second
+		o.pairs = 1
+		o.keys = min(o.keys, 2000)
+		o.warm = 200 * time.Millisecond
+		o.measured = time.Second
+		o.settling = time.Second
 	}
+
 	return o, o.validate()
 }
 
@@ -93,7 +110,8 @@ func (o *options) validate() error {
 	case o.tls && o.profiles != "" && o.system != "raftsman" && o.etcd != "":
 		return errors.New("--profiles cannot read etcd's profiles with --tls: add --system raftsman")
 	case o.system != "raftsman" && o.etcd == "" && o.before == "" && !o.plain:
-		return errors.New("--etcd is missing: set it to an etcd program; (cd hack/devcluster && go run . tool etcd) builds one and prints its path")
+		return errors.New("--etcd is missing: set it to an etcd program; (cd hack/devcluster && go run . " +
+			"tool etcd) builds one and prints its path")
 	case o.system != "etcd" && o.raftsman == "":
 		return errors.New("--raftsman is missing: set it to a raftsman program, built with make build")
 	case o.pairs < 1 || o.keys < 1 || o.clients < 1 || o.conns < 1 || o.measured <= 0:
@@ -110,6 +128,7 @@ func command(text string) ([]string, error) {
 	if len(parts) == 0 {
 		return nil, nil
 	}
+
 	path, err := filepath.Abs(parts[0])
 	if err != nil {
 		return nil, err
@@ -117,6 +136,7 @@ func command(text string) ([]string, error) {
 	if _, err := os.Stat(path); err != nil {
 		return nil, fmt.Errorf("program %s: %w: build it first", parts[0], err)
 	}
+
 	parts[0] = path
 	return parts, nil
 }
@@ -130,6 +150,7 @@ func bench(ctx context.Context, args []string) (err error) {
 		fmt.Println(strings.Join(names(o.keys, o.clients), "\n"))
 		return nil
 	}
+
 	systems, err := o.systems()
 	if err != nil {
 		return err
@@ -138,12 +159,14 @@ func bench(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(o.root)) }()
+
 	o.progress = func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
 	debug.SetGCPercent(400) // the load generator shares the cores with the members, and there is enough memory
 	c := observeConditions(o.plan, o.pairs)
 	c.TLS = o.tls
 	o.progress("%v", c)
 	results, err := o.runPairs(ctx, slices.Clone(systems))
+
 	// If a run fails, the results up to then are still reported.
 	for _, s := range systems {
 		if s.Name != "raftsman" || len(systems) == 1 {
@@ -151,6 +174,7 @@ func bench(ctx context.Context, args []string) (err error) {
 			err = errors.Join(err, o.report(results, c))
 		}
 	}
+
 	return err
 }
 
@@ -160,7 +184,8 @@ func (o *options) runPairs(ctx context.Context, systems []system) (map[string]ru
 	var failures []error
 	for pair := range o.pairs {
 		for _, s := range systems {
-			o.progress("%s pair %d of %d: %s, load average %s", time.Now().UTC().Format(time.TimeOnly), pair+1, o.pairs, s.Name, firstLine("/proc/loadavg"))
+			o.progress("%s pair %d of %d: %s, load average %s",
+				time.Now().UTC().Format(time.TimeOnly), pair+1, o.pairs, s.Name, firstLine("/proc/loadavg"))
 			m, err := o.measure(ctx, s, uint64(pair))
 			if err != nil {
 				return results, errors.Join(append(failures, err)...)
@@ -170,6 +195,7 @@ func (o *options) runPairs(ctx context.Context, systems []system) (map[string]ru
 		}
 		slices.Reverse(systems)
 	}
+
 	return results, errors.Join(failures...)
 }
 
@@ -179,6 +205,7 @@ func (o *options) report(results map[string]runs, c conditions) error {
 	if c.Other != "raftsman" {
 		other = results[c.Other]
 	}
+
 	beside := c.Other == "etcd" && o.system == "both"
 	table := compare(ours, other, beside)
 	if len(table) == 0 {
@@ -189,6 +216,7 @@ func (o *options) report(results map[string]runs, c conditions) error {
 			return err
 		}
 	}
+
 	o.progress("\n%v\n", c)
 	if err := printTable(os.Stdout, c.Other, table); err != nil {
 		return err
@@ -196,6 +224,7 @@ func (o *options) report(results map[string]runs, c conditions) error {
 	if beside {
 		o.progress("\n%s", verdicts(table))
 	}
+
 	return nil
 }
 
@@ -210,9 +239,10 @@ func (o *options) systems() ([]system, error) {
 	if o.plain {
 		sides[0] = side{"plain", o.raftsman, raftsman}
 	}
+
 	var all []system
 	for _, x := range sides {
-		if x.command == "" || o.system != "both" && o.system != x.name {
+		if x.command == "" || (o.system != "both" && o.system != x.name) {
 			continue
 		}
 		program, err := command(x.command)
@@ -223,5 +253,6 @@ func (o *options) systems() ([]system, error) {
 		s.Name, s.TLS = x.name, o.tls && x.name != "plain"
 		all = append(all, s)
 	}
+
 	return all, nil
 }

@@ -71,21 +71,32 @@ type trial struct {
 func (p *plan) measure(ctx context.Context, s system, seed uint64) (m measurement, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	cgroup, cerr := members.NewCgroup(fmt.Sprintf("raftsman-bench-%d", os.Getpid()))
 	if cerr != nil {
 		p.progress("    !!! the peak memory of the control group is NOT MEASURED: %v", cerr)
 	} else {
 		defer func() { err = errors.Join(err, cgroup.Remove()) }()
 	}
+
 	g, err := p.start(ctx, s, cgroup)
 	if err != nil {
 		return m, err
 	}
 	defer func() { err = g.stop(ctx, err) }()
-	t := trial{plan: p, group: g, cgroup: cgroup, memory: g.watchMemory(ctx), seed: seed}
+
+	t := trial{
+		plan:   p,
+		group:  g,
+		cgroup: cgroup,
+		memory: g.watchMemory(ctx),
+		seed:   seed,
+	}
+
 	if err := t.load(ctx); err != nil {
 		return t.measurement, fmt.Errorf("%s: %w", s.Name, err)
 	}
+
 	for _, wl := range distinct(workloads(p.keys, p.clients)) {
 		if !p.filter.takes(wl.name) {
 			continue
@@ -100,6 +111,7 @@ func (p *plan) measure(ctx context.Context, s system, seed uint64) (m measuremen
 			t.failures = append(t.failures, err)
 		}
 	}
+
 	resident, _, err := g.Memory()
 	t.add(figure{"all", "peak resident", "MiB", 0, bar{}}, mebibytes(resident))
 	t.add(figure{"all", "peak anonymous", "MiB", 0, bar{}}, mebibytes(t.memory.Load()))
@@ -113,20 +125,24 @@ func (t *trial) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	peak := t.memory.Load()
 	settled, err := t.group.settle(ctx, time.Second, t.settling)
 	if err != nil {
 		return err
 	}
+
 	t.progress("    %s", settled)
 	_, rest, err := t.group.Memory()
 	if err != nil || !t.filter.takes(loadName(t.keys)) {
 		return err
 	}
+
 	asked := bar{}
 	if t.keys >= million {
 		asked = atMost(1)
 	}
+
 	wl := workload{name: loadName(t.keys), writes: true}
 	t.record(wl, loaded)
 	t.add(figure{wl.name, "peak anonymous", "MiB", 0, asked}, mebibytes(peak))
@@ -148,6 +164,7 @@ func (t *trial) fill(ctx context.Context) (sum tally, err error) {
 		if err != nil {
 			return sum, err
 		}
+
 		sum.merge(part)
 		first = k
 		_, anonymous, err := t.group.Memory()
@@ -165,11 +182,13 @@ func (t *trial) fill(ctx context.Context) (sum tally, err error) {
 func (t *trial) row(ctx context.Context, wl workload) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.warm+t.measured+rowPatience)
 	defer cancel()
+
 	if wl.prepare != nil {
 		if wl.do, err = wl.prepare(ctx, t.group.clients); err != nil {
 			return err
 		}
 	}
+
 	got, err := t.group.run(ctx, wl, t.seed, t.warm, t.measured)
 	switch {
 	case err != nil:
@@ -179,6 +198,7 @@ func (t *trial) row(ctx context.Context, wl workload) (err error) {
 	case got.errors > 0:
 		t.progress("    %s: %s: %d errors, the last: %v", t.group.system.Name, wl.name, got.errors, got.lastError)
 	}
+
 	t.record(wl, got)
 	return nil
 }
@@ -195,9 +215,11 @@ func (t *trial) record(wl workload, got tally) {
 	if wl.writes {
 		t.add(figure{wl.name, "entries a sync", "", 1, bar{}}, ratio(got.used.entries, got.used.syncs))
 	}
+
 	if got.errors > 0 {
 		t.add(figure{wl.name, "errors", "", 0, bar{}}, float64(got.errors))
 	}
+
 	t.progress("    %-9s %-30s %9.0f/s  p50 %v  p99 %v  CPU %.0f us", t.group.system.Name, wl.name, got.perSecond(),
 		p50.Round(time.Microsecond), p99.Round(time.Microsecond), got.cpu())
 }

@@ -7,18 +7,27 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// puts returns the row in which clients overwrite random keys of the loaded set. Values of another size are put to separate
-// keys.
+// puts returns the row in which clients overwrite random keys of the loaded set. Values of another size are put to
+// separate keys.
 func puts(k keys, size, clients int) workload {
 	name, prefix := "put", ""
 	if size != valueBytes {
 		name, prefix = "put 1 KiB", "large/"
 	}
+
 	count, cpu := fmt.Sprintf("%d clients", clients), atMost(0.6)
 	if clients == 1 { // a single client cannot share batches; saving more is not worth the complexity
 		count, cpu = "1 client", atMost(0.8)
 	}
-	return workload{name: name + ", " + count, clients: clients, writes: true, size: size, cpu: cpu, do: put(k, prefix)}
+
+	return workload{
+		name:    name + ", " + count,
+		clients: clients,
+		writes:  true,
+		size:    size,
+		cpu:     cpu,
+		do:      put(k, prefix),
+	}
 }
 
 // put overwrites a random key.
@@ -56,14 +65,15 @@ func mixed(k keys) operation {
 // keysOfOne is the number of keys of each client of compareAndSwap.
 const keysOfOne = 8
 
-// compareAndSwap updates a key if its revision has not changed, as kube-apiserver does. Every client has its own keys and
-// remembers their revisions, so that only the first transaction for a key may fail its comparison.
+// compareAndSwap updates a key if its revision has not changed, as kube-apiserver does. Every client has its own keys
+// and remembers their revisions, so that only the first transaction for a key may fail its comparison.
 func compareAndSwap(ctx context.Context, c *clientv3.Client, w *worker) error {
 	key := fmt.Sprintf("swap/%06d/%d", w.i, w.rng.IntN(keysOfOne))
 	known, seen := w.owned[key]
 	w.refresh()
 	r, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", known)).
 		Then(clientv3.OpPut(key, string(w.value))).Else(clientv3.OpGet(key)).Commit()
+
 	switch {
 	case err != nil:
 		// The outcome is unknown: the next transaction reads the current revision.
@@ -76,5 +86,6 @@ func compareAndSwap(ctx context.Context, c *clientv3.Client, w *worker) error {
 	default:
 		w.owned[key] = r.Responses[0].GetResponseRange().Kvs[0].ModRevision
 	}
+
 	return nil
 }

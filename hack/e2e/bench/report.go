@@ -53,8 +53,8 @@ func (n number) MarshalJSON() ([]byte, error) {
 	return json.Marshal(float64(n))
 }
 
-// compare returns the table with the median of each system and the median of the ratios of the pairs. Without barred, the
-// lines have no bars, which apply only to a comparison with etcd.
+// compare returns the table with the median of each system and the median of the ratios of the pairs. Without barred,
+// the lines have no bars, which apply only to a comparison with etcd.
 func compare(ours, theirs runs, barred bool) []line {
 	var table []line
 	seen := map[figure]bool{}
@@ -63,17 +63,29 @@ func compare(ours, theirs runs, barred bool) []line {
 			if seen[f] {
 				continue
 			}
+
 			seen[f] = true
 			a, b := ours.column(f), theirs.column(f)
 			pairs := ratios(a, b)
-			l := line{figure: f, Raftsman: median(a), Other: median(b), Ratio: median(pairs), RaftsmanRuns: a, OtherRuns: b, RatioRuns: pairs}
+
+			l := line{
+				figure:       f,
+				Raftsman:     median(a),
+				Other:        median(b),
+				Ratio:        median(pairs),
+				RaftsmanRuns: a,
+				OtherRuns:    b,
+				RatioRuns:    pairs,
+			}
 			if !barred {
 				l.bar = bar{}
 			}
+
 			l.Verdict = l.bar.verdict(float64(l.Ratio))
 			table = append(table, l)
 		}
 	}
+
 	return table
 }
 
@@ -107,9 +119,11 @@ func printTable(out io.Writer, other string, table []line) error {
 		}
 		last = l.Workload
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", name, l.Quantity,
-			l.Raftsman.text(l.digits), spread(l.RaftsmanRuns, l.digits), l.Other.text(l.digits), spread(l.OtherRuns, l.digits), l.Unit,
+			l.Raftsman.text(l.digits), spread(l.RaftsmanRuns, l.digits), l.Other.text(l.digits), spread(l.OtherRuns,
+				l.digits), l.Unit,
 			l.Ratio.text(2), spread(l.RatioRuns, 2), l.Verdict)
 	}
+
 	return w.Flush()
 }
 
@@ -131,15 +145,25 @@ type conditions struct {
 }
 
 func (c conditions) String() string {
-	return fmt.Sprintf("%s, %s, %d cores, Linux %s, load average %s; %d pairs, %d keys, %d clients on %d connections, %s each workload; TLS: %v",
-		c.When.UTC().Format(time.DateTime), c.CPU, c.Cores, c.Kernel, c.Load, c.Pairs, c.Keys, c.Clients, c.Conns, c.Measured, c.TLS)
+	return fmt.Sprintf("%s, %s, %d cores, Linux %s, load average %s; %d pairs, %d keys, "+
+		"%d clients on %d connections, %s each workload; TLS: %v",
+		c.When.UTC().Format(time.DateTime), c.CPU, c.Cores, c.Kernel, c.Load, c.Pairs, c.Keys, c.Clients, c.Conns,
+		c.Measured, c.TLS)
 }
 
 func observeConditions(p plan, pairs int) conditions {
 	c := conditions{
-		When: time.Now(), Go: runtime.Version(), Cores: runtime.NumCPU(), Pairs: pairs, Keys: int(p.keys),
-		Clients: p.clients, Conns: p.conns, Measured: p.measured.String(),
-		Kernel: firstLine("/proc/sys/kernel/osrelease"), Load: firstLine("/proc/loadavg"), CPU: "unknown CPU",
+		When:     time.Now(),
+		Go:       runtime.Version(),
+		Cores:    runtime.NumCPU(),
+		Pairs:    pairs,
+		Keys:     int(p.keys),
+		Clients:  p.clients,
+		Conns:    p.conns,
+		Measured: p.measured.String(),
+		Kernel:   firstLine("/proc/sys/kernel/osrelease"),
+		Load:     firstLine("/proc/loadavg"),
+		CPU:      "unknown CPU",
 	}
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
 		for line := range strings.Lines(string(text)) {

@@ -22,8 +22,8 @@ const (
 	eventPatience = 20 * time.Second
 )
 
-// watcherGroup is a group of watchers, each on one key or all on the prefix. A client puts its own key and waits until all
-// watchers of the key have received the event.
+// watcherGroup is a group of watchers, each on one key or all on the prefix. A client puts its own key and waits until
+// all watchers of the key have received the event.
 type watcherGroup struct {
 	watchers, keys int
 	prefix         bool
@@ -65,14 +65,18 @@ func (a *watcherGroup) gather(ctx context.Context, conns []*clientv3.Client) err
 		if err != nil {
 			return fmt.Errorf("open a watch stream: %w", err)
 		}
+
 		for i := s; i < a.watchers; i += streams {
 			create := &pb.WatchCreateRequest{Key: []byte(a.key(i))}
 			if a.prefix {
 				create.Key, create.RangeEnd = []byte(watchPrefix), []byte(clientv3.GetPrefixRangeEnd(watchPrefix))
 			}
-			if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
+
+			err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+			if err != nil {
 				return fmt.Errorf("create a watcher: %w", err)
 			}
+
 			answer, err := stream.Recv()
 			if err == nil && (!answer.Created || answer.Canceled) {
 				err = errors.New("rejected: " + answer.CancelReason)
@@ -81,13 +85,14 @@ func (a *watcherGroup) gather(ctx context.Context, conns []*clientv3.Client) err
 				return fmt.Errorf("create a watcher: %w", err)
 			}
 		}
+
 		go a.listen(ctx, stream)
 	}
 	return nil
 }
 
-// listen records the latency of every event until the stream ends. A missing event is detected by the client that has put
-// the key.
+// listen records the latency of every event until the stream ends. A missing event is detected by the client that has
+// put the key.
 func (a *watcherGroup) listen(ctx context.Context, stream pb.Watch_WatchClient) {
 	for {
 		r, err := stream.Recv()
@@ -99,10 +104,12 @@ func (a *watcherGroup) listen(ctx context.Context, stream pb.Watch_WatchClient) 
 			if p == nil {
 				continue
 			}
+
 			began := binary.BigEndian.Uint64(event.Kv.Value)
 			if p.last.Load() != began {
 				continue // event of an earlier put, for which the client has stopped waiting
 			}
+
 			select {
 			case p.latencies <- time.Since(a.began) - time.Duration(began):
 			case <-ctx.Done():
@@ -125,10 +132,12 @@ func (a *watcherGroup) find(kv *mvccpb.KeyValue) *post {
 func (a *watcherGroup) putAndWait(ctx context.Context, c *clientv3.Client, w *worker) error {
 	ctx, cancel := context.WithTimeout(ctx, eventPatience)
 	defer cancel()
+
 	p := &a.posts[w.i]
 	for len(p.latencies) > 0 { // events of an earlier put that timed out
 		<-p.latencies
 	}
+
 	w.refresh()
 	began := uint64(time.Since(a.began))
 	binary.BigEndian.PutUint64(w.value, began)
@@ -136,6 +145,7 @@ func (a *watcherGroup) putAndWait(ctx context.Context, c *clientv3.Client, w *wo
 	if _, err := c.Put(ctx, a.key(w.i), string(w.value)); err != nil {
 		return err
 	}
+
 	w.several = w.several[:0]
 	for n := range a.receivers() {
 		select {
@@ -145,5 +155,6 @@ func (a *watcherGroup) putAndWait(ctx context.Context, c *clientv3.Client, w *wo
 			return fmt.Errorf("%d of %d watchers received a put of %s: %w", n, a.receivers(), a.key(w.i), ctx.Err())
 		}
 	}
+
 	return nil
 }

@@ -16,10 +16,12 @@ func TestAudience(t *testing.T) {
 	if each.key(1) != each.key(4) || each.key(1) == each.key(2) {
 		t.Errorf("watchers 1, 2, 4 watch %s, %s, %s", each.key(1), each.key(2), each.key(4))
 	}
+
 	value := []byte("12345678 and more")
 	if p := each.find(&mvccpb.KeyValue{Key: []byte(each.key(2)), Value: value}); p != &each.posts[2] {
 		t.Error("the event of key 2 is not found")
 	}
+
 	for _, kv := range []*mvccpb.KeyValue{
 		{Key: []byte("watched/x"), Value: value}, {Key: []byte("watched/000003"), Value: value},
 		{Key: []byte(each.key(2)), Value: value[:7]}, {Key: []byte("watched/-1"), Value: value},

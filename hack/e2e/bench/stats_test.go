@@ -28,11 +28,13 @@ func TestMedian(t *testing.T) {
 	}
 }
 
-// TestPercentile compares with the definition: the smallest value that at least the share p of the values does not exceed.
+// TestPercentile compares with the definition: the smallest value that at least the share p of the values does not
+// exceed.
 func TestPercentile(t *testing.T) {
 	if got := percentile(nil, 0.5); got != 0 {
 		t.Errorf("percentile without values is %v", got)
 	}
+
 	const seed = 7
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -41,6 +43,7 @@ func TestPercentile(t *testing.T) {
 		for i := range values {
 			values[i] = time.Duration(rng.IntN(20))
 		}
+
 		slices.Sort(values)
 		for _, p := range []float64{0, 0.01, 0.5, 0.9, 0.99, 1} {
 			want := values[len(values)-1]

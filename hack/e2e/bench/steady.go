@@ -37,6 +37,7 @@ func (o *steady) parse(f *flag.FlagSet, args []string, event string) error {
 	if err := o.place.parse(f, args); err != nil {
 		return err
 	}
+
 	if o.value < 16 || o.workers < 1 || o.share <= 0 || o.share > 1 {
 		return errors.New("--value-bytes must be at least 16, --workers positive, and --share above 0 and at most 1")
 	}
@@ -71,8 +72,8 @@ type sample struct {
 	took time.Duration
 }
 
-// findRate measures how many puts per second are possible at full speed, on keys of the filled store. The rate is a share of
-// that.
+// findRate measures how many puts per second are possible at full speed, on keys of the filled store. The rate is a
+// share of that.
 func (o *steady) findRate(ctx context.Context, g *group) (impact, error) {
 	wl := workload{name: "capacity", clients: 2 * o.workers, size: o.value, do: put(o.keys, "")}
 	t, err := g.run(ctx, wl, 3, 2*time.Second, o.capacity)
@@ -82,14 +83,15 @@ func (o *steady) findRate(ctx context.Context, g *group) (impact, error) {
 	return impact{capacity: t.perSecond(), rate: o.share * t.perSecond()}, err
 }
 
-// begin puts at the constant rate until end is called, regardless of how long responses take. A put that waits behind a slow
-// one is late, and its latency includes the delay.
+// begin puts at the constant rate until end is called, regardless of how long responses take. A put that waits behind a
+// slow one is late, and its latency includes the delay.
 func (o *steady) begin(ctx context.Context, g *group, i *impact) (end func()) {
 	ctx, stop := context.WithCancel(ctx)
 	interval := time.Duration(float64(o.workers) / i.rate * float64(time.Second))
 	start, do := time.Now(), put(o.keys, "")
 	var workers sync.WaitGroup
 	var mu sync.Mutex // guards i
+
 	for n := range o.workers {
 		w, c := newWorker(2, n, o.value), g.clients[n%len(g.clients)]
 		workers.Go(func() {
@@ -98,6 +100,7 @@ func (o *steady) begin(ctx context.Context, g *group, i *impact) (end func()) {
 				if ctx.Err() != nil {
 					return
 				}
+
 				// Requests that have started are completed and counted, even if ctx ends.
 				request, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
 				err := do(request, c, w)
@@ -109,10 +112,12 @@ func (o *steady) begin(ctx context.Context, g *group, i *impact) (end func()) {
 				} else {
 					i.failed, i.lastError = i.failed+1, err
 				}
+
 				mu.Unlock()
 			}
 		})
 	}
+
 	return func() {
 		stop()
 		workers.Wait()
@@ -146,7 +151,8 @@ func (i *impact) String() string {
 	p := func(took []time.Duration, q float64) time.Duration {
 		return percentile(took, q).Round(10 * time.Microsecond)
 	}
-	text := fmt.Sprintf("puts at %.0f/s, %.0f %% of %.0f/s; before: %d, p50 %v, p99 %v; during: %d, p50 %v, p99 %v (%.2f times); %d failed",
+	text := fmt.Sprintf("puts at %.0f/s, %.0f %% of %.0f/s; before: %d, p50 %v, p99 %v; during: "+
+		"%d, p50 %v, p99 %v (%.2f times); %d failed",
 		i.rate, 100*i.rate/i.capacity, i.capacity, len(i.before), p(i.before, 0.5), p(i.before, 0.99),
 		len(i.during), p(i.during, 0.5), p(i.during, 0.99), i.slower(), i.failed)
 	if i.lastError != nil {

@@ -27,8 +27,8 @@ type workload struct {
 	prepare func(ctx context.Context, clients []*clientv3.Client) (operation, error)
 }
 
-// workloads returns all rows except the first, loadName. many is the number of clients in most rows. Rows that write values
-// of another size come last, because reads check the size of the loaded values.
+// workloads returns all rows except the first, loadName. many is the number of clients in most rows. Rows that write
+// values of another size come last, because reads check the size of the loaded values.
 func workloads(k keys, many int) []workload {
 	return []workload{
 		puts(k, valueBytes, 1),
@@ -41,7 +41,12 @@ func workloads(k keys, many int) []workload {
 		{name: "txn, compare and swap", clients: many, writes: true, do: compareAndSwap},
 		{name: "mixed, 4 gets to 1 put", clients: many, writes: true, do: mixed(k)},
 		{name: "watch, put to event", clients: 64, writes: true, prepare: watcherGroup{watchers: 64, keys: 64}.prepare},
-		{name: "watch, fan-out to 1000", clients: 4, writes: true, prepare: watcherGroup{watchers: 1000, keys: 4, prefix: true}.prepare},
+		{
+			name:    "watch, fan-out to 1000",
+			clients: 4,
+			writes:  true,
+			prepare: watcherGroup{watchers: 1000, keys: 4, prefix: true}.prepare,
+		},
 		{name: "lease keep-alive", clients: many, prepare: keepAlive(many)},
 		puts(k, kibibyte, 1),
 		puts(k, kibibyte, 64),
@@ -116,7 +121,12 @@ func (w *worker) randomize() {
 }
 
 func newWorker(seed uint64, i, size int) *worker {
-	w := &worker{i: i, rng: rand.New(rand.NewPCG(seed, uint64(i))), value: make([]byte, size), owned: map[string]int64{}}
+	w := &worker{
+		i:     i,
+		rng:   rand.New(rand.NewPCG(seed, uint64(i))),
+		value: make([]byte, size),
+		owned: map[string]int64{},
+	}
 	for i := range w.value {
 		w.value[i] = byte(w.rng.Uint32())
 	}

@@ -26,12 +26,14 @@ func TestTable(t *testing.T) {
 			t.Errorf("row %q: %d clients, or not one of do and prepare", wl.name, wl.clients)
 		}
 	}
+
 	// Scripts use these names with --only.
 	for _, old := range []string{"put, 1 client", "put, 256 clients", "get, hot key", "get, random keys"} {
 		if !seen[old] {
 			t.Errorf("no row %q", old)
 		}
 	}
+
 	if n := names(10, 64); len(n) != len(seen) || !slices.Contains(n, "load, 10 keys") {
 		t.Errorf("with 64 clients twice, and the load, the rows are %q", n)
 	}
@@ -56,9 +58,11 @@ func TestTallySeveral(t *testing.T) {
 	x.add(9, nil)
 	x.add(9, nil, 2, 1)
 	sum := tally{elapsed: 3 * time.Second}
-	if sum.merge(x); !slices.Equal(sum.latencies, []time.Duration{1, 2, 9}) || sum.perSecond() != 1 {
+	sum.merge(x)
+	if !slices.Equal(sum.latencies, []time.Duration{1, 2, 9}) || sum.perSecond() != 1 {
 		t.Errorf("%+v", sum)
 	}
+
 	x.counted = 7
 	if x.succeeded() != 7 {
 		t.Errorf("%d operations, not the 7 that were counted", x.succeeded())
@@ -68,23 +72,31 @@ func TestTallySeveral(t *testing.T) {
 // TestRun: only operations that end while the clients are measured count.
 func TestRun(t *testing.T) {
 	var calls atomic.Int64
-	wl := workload{name: "x", clients: 3, size: 5, do: func(ctx context.Context, _ *clientv3.Client, w *worker) error {
-		if calls.Add(1)%10 == 0 {
-			return errors.New("tenth")
-		}
-		if len(w.value) != 5 {
-			t.Errorf("a value of %d bytes", len(w.value))
-		}
-		pause(ctx, 100*time.Microsecond)
-		w.several = []time.Duration{time.Duration(w.i), 7}
-		return nil
-	}}
+	wl := workload{
+		name:    "x",
+		clients: 3,
+		size:    5,
+		do: func(ctx context.Context, _ *clientv3.Client, w *worker) error {
+			if calls.Add(1)%10 == 0 {
+				return errors.New("tenth")
+			}
+			if len(w.value) != 5 {
+				t.Errorf("a value of %d bytes", len(w.value))
+			}
+			pause(ctx, 100*time.Microsecond)
+			w.several = []time.Duration{time.Duration(w.i), 7}
+			return nil
+		},
+	}
+
 	g := &group{Group: &members.Group{}, clients: []*clientv3.Client{nil}}
 	got, err := g.run(t.Context(), wl, 1, 5*time.Millisecond, 50*time.Millisecond)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := len(got.latencies); n == 0 || n%2 != 0 || n/2+got.errors >= int(calls.Load()) || got.latencies[n-1] != 7 || got.lastError == nil {
+
+	n := len(got.latencies)
+	if n == 0 || n%2 != 0 || n/2+got.errors >= int(calls.Load()) || got.latencies[n-1] != 7 || got.lastError == nil {
 		t.Errorf("%d latencies and %d errors of %d calls", n, got.errors, calls.Load())
 	}
 }

@@ -25,13 +25,14 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
-// backupPage runs the command blocks of docs/backup.md in a shell, with the paths and addresses of the test. Its only member is
-// the page's member a.
+// backupPage runs the command blocks of docs/backup.md in a shell, with the paths and addresses of the test. Its only
+// member is the page's member a.
 type backupPage struct {
 	*group
 	blocks []string
 	used   map[string]bool
-	// prelude sets the directory and the variables of a shell. replace has pairs of a text on the page and its replacement.
+	// prelude sets the directory and the variables of a shell. replace has pairs of a text on the page and its
+	// replacement.
 	prelude string
 	replace []string
 	client  *clientv3.Client
@@ -52,7 +53,8 @@ func TestBackupPage(t *testing.T) {
 	s3.kill(s3.members...)
 	page.put("outage")
 	page.until("the leader reports the outage", func(context.Context) error {
-		if !regexp.MustCompile(`cannot archive changes.*s3://backups/shop.*that the server runs`).MatchString(page.members[0].Tail(1 << 20)) {
+		if !regexp.MustCompile(`cannot archive changes.*s3://backups/shop.*that the server runs`).MatchString(
+			page.members[0].Tail(1 << 20)) {
 			return errors.New("it is not in the log")
 		}
 		return nil
@@ -96,20 +98,25 @@ func newBackupPage(t *testing.T, p programs, s3 *s3Server) *backupPage {
 	ports, err := members.Reserve(0)
 	must(t, err)
 	t.Cleanup(func() { page.close(ports) })
-	m, in := ports.Members(page.dir)[0], func(path ...string) string { return filepath.Join(page.dir, filepath.Join(path...)) }
+	m := ports.Members(page.dir)[0]
+	in := func(path ...string) string { return filepath.Join(page.dir, filepath.Join(path...)) }
 	page.members = []*member{{Member: m}}
 	page.replace = []string{
-		"HOST-A:2379", m.Client, "HOST-A:2380", m.Peer, "127.0.0.1:2380", m.Peer, "S3-HOST:9000", s3.address, "/etc/s3", s3.secrets,
-		"/etc/raftsman", in("certs", certs.DirMember), "/var/lib/raftsman", m.Dir, "/var/lib/etcd", in("etcd"), "/tmp/restored", in("restored"),
+		"HOST-A:2379", m.Client, "HOST-A:2380", m.Peer, "127.0.0.1:2380", m.Peer, "S3-HOST:9000", s3.address, "/etc/s3",
+		s3.secrets,
+		"/etc/raftsman", in("certs", certs.DirMember), "/var/lib/raftsman", m.Dir, "/var/lib/etcd", in("etcd"),
+		"/tmp/restored", in("restored"),
 		"raftsman node", "exec raftsman node", "raftsman local", "exec raftsman local", // so that signals reach them
 	}
-	must(t, certs.Create(in("certs"), "default", []string{"127.0.0.1"}, time.Now(), time.Hour), os.Mkdir(in("bin"), 0o700))
+	must(t, certs.Create(in("certs"), "default", []string{"127.0.0.1"}, time.Now(), time.Hour),
+		os.Mkdir(in("bin"), 0o700))
 	for name, path := range p {
 		must(t, os.Symlink(path, in("bin", name)))
 	}
 	key, _ := newAgeKey(t, page.dir)
 	files := certs.CredentialFiles(in("certs", certs.DirClient))
-	page.prelude = fmt.Sprintf("cd %q\nexport PATH=%q PUBLIC_KEY=%s ETCDCTL_CACERT=%q ETCDCTL_CERT=%q ETCDCTL_KEY=%q\n", page.dir, in("bin"), key.Recipient(), files.CA, files.Cert, files.Key)
+	page.prelude = fmt.Sprintf("cd %q\nexport PATH=%q PUBLIC_KEY=%s ETCDCTL_CACERT=%q ETCDCTL_CERT=%q ETCDCTL_KEY=%q\n",
+		page.dir, in("bin"), key.Recipient(), files.CA, files.Cert, files.Key)
 	page.prelude += page.block("export LOCATION") + "\n"
 
 	config, err := transport.TLSInfo{CertFile: files.Cert, KeyFile: files.Key, TrustedCAFile: files.CA}.ClientConfig()
@@ -123,7 +130,9 @@ func newBackupPage(t *testing.T, p programs, s3 *s3Server) *backupPage {
 // block returns the only block that contains a text, adapted to the test.
 func (p *backupPage) block(text string) string {
 	p.t.Helper()
-	found := slices.DeleteFunc(slices.Clone(p.blocks), func(block string) bool { return !strings.Contains(block, text) })
+	found := slices.DeleteFunc(slices.Clone(p.blocks), func(block string) bool {
+		return !strings.Contains(block, text)
+	})
 	if len(found) != 1 {
 		p.t.Fatalf("%d blocks of the page contain %q, want 1", len(found), text)
 	}
@@ -152,7 +161,8 @@ func (p *backupPage) run(text string) string {
 func (p *backupPage) startMember(flags string) {
 	p.t.Helper()
 	m := p.members[0]
-	m.command = p.shell(fmt.Sprintf("%s --archive-interval=1s --listen-metrics=%s --listen-admin=%s %s", p.block("raftsman node"), m.Metrics, m.Admin, flags))
+	m.command = p.shell(fmt.Sprintf("%s --archive-interval=1s --listen-metrics=%s --listen-admin=%s %s",
+		p.block("raftsman node"), m.Metrics, m.Admin, flags))
 	p.start(m)
 	p.until("the member is ready", func(ctx context.Context) error {
 		p.client.ActiveConnection().ResetConnectBackoff()
@@ -169,7 +179,8 @@ func (p *backupPage) put(name string) int64 {
 	return r.Header.Revision
 }
 
-// awaitArchive waits until the archive has a revision, and a second after a time. It returns the last second of the archive.
+// awaitArchive waits until the archive has a revision, and a second after a time. It returns the last second of the
+// archive.
 func (p *backupPage) awaitArchive(revision int64, after time.Time) (until time.Time) {
 	p.t.Helper()
 	p.until("the archive catches up", func(ctx context.Context) error {
@@ -188,8 +199,8 @@ func (p *backupPage) awaitArchive(revision int64, after time.Time) (until time.T
 	return until
 }
 
-// restore destroys the member, runs the block that contains a text, and starts the member. The keys with the prefix must have
-// exactly the values of want.
+// restore destroys the member, runs the block that contains a text, and starts the member. The keys with the prefix
+// must have exactly the values of want.
 func (p *backupPage) restore(text, prefix string, want ...string) {
 	p.t.Helper()
 	p.kill(p.members...)
@@ -202,6 +213,7 @@ func (p *backupPage) restore(text, prefix string, want ...string) {
 	for _, kv := range r.Kvs {
 		got = append(got, string(kv.Value))
 	}
+
 	if !slices.Equal(got, want) {
 		p.t.Errorf("after the block with %q the values are %q, want %q", text, got, want)
 	}
@@ -216,8 +228,10 @@ func (p *backupPage) checkLocal() {
 	process, err := launch.Start(m.Log, p.shell(p.block("raftsman local")+" --base-port="+port)...)
 	must(p.t, err)
 	defer func() { must(p.t, launch.Stop(patience, process)) }()
+
 	base, err := strconv.Atoi(port)
 	must(p.t, err)
+
 	p.until("the last member has the keys", func(ctx context.Context) error {
 		c := p.dial(&member{Member: launch.Layout(p.dir, base, size)[size-1]})
 		defer c.Close()

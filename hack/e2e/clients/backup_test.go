@@ -32,12 +32,15 @@ type backupTest struct {
 	env      []string // of the commands
 }
 
-// TestBackupToS3 runs the commands for backups against a real S3 server. The small store fits into one request, and the large one
-// needs three parts.
+// TestBackupToS3 runs the commands for backups against a real S3 server. The small store fits into one request, and the
+// large one needs three parts.
 func TestBackupToS3(t *testing.T) {
 	p := need(t, "versitygw", "etcdutl")
 	t.Parallel()
-	s3, small, large := newS3Server(t, p), filledStore(t, p, 0), filledStore(t, p, 18)
+	s3 := newS3Server(t, p)
+	small := filledStore(t, p, 0)
+	large := filledStore(t, p, 18)
+
 	for _, c := range []struct {
 		name   string
 		source *store
@@ -56,8 +59,16 @@ func TestBackupToS3(t *testing.T) {
 		{"killed-server", large, testKilledServer},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			must(t, s3.client.MakeBucket(t.Context(), c.name, minio.MakeBucketOptions{ObjectLocking: c.name == "object-lock"}))
-			c.run(&backupTest{T: t, programs: p, s3: s3, source: c.source, bucket: c.name})
+			must(t, s3.client.MakeBucket(t.Context(), c.name, minio.MakeBucketOptions{
+				ObjectLocking: c.name == "object-lock",
+			}))
+			c.run(&backupTest{
+				T:        t,
+				programs: p,
+				s3:       s3,
+				source:   c.source,
+				bucket:   c.name,
+			})
 		})
 	}
 }
@@ -80,13 +91,24 @@ func (b *backupTest) location(changes ...string) string { return b.s3.location(b
 
 // create returns the arguments that create a backup.
 func (b *backupTest) create(location, name string, flags ...string) []string {
-	return append([]string{"backup", "create", "--to", location, "--name", name, "--bytes-per-second=0", "--endpoints=http://" + b.source.members[0].Client}, flags...)
+	return append([]string{
+		"backup",
+		"create",
+		"--to",
+		location,
+		"--name",
+		name,
+		"--bytes-per-second=0",
+		"--endpoints=http://" + b.source.members[0].Client,
+	}, flags...)
 }
 
 // restore returns the arguments that restore into a store.
 func (b *backupTest) restore(target *store, flags ...string) []string {
 	m := target.members[0]
-	return append([]string{"restore", "--from", b.location(), "--data-dir", m.Dir, "--name", m.Name, "--advertise-peer", m.Peer}, flags...)
+	return append([]string{
+		"restore", "--from", b.location(), "--data-dir", m.Dir, "--name", m.Name, "--advertise-peer", m.Peer,
+	}, flags...)
 }
 
 // execute runs raftsman. It gets no credentials from the environment of the test.
@@ -95,7 +117,11 @@ func (b *backupTest) execute(args []string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, b.programs.path(raftsman), args...)
 	// A machine's identity is requested from this address, which refuses connections.
-	cmd.Env = append([]string{"HOME=" + b.s3.dir, "TMPDIR=" + b.s3.dir, "AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:1"}, b.env...)
+	cmd.Env = append([]string{
+		"HOME=" + b.s3.dir,
+		"TMPDIR=" + b.s3.dir,
+		"AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:1",
+	}, b.env...)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -142,15 +168,20 @@ func (b *backupTest) wantBackups(want ...string) {
 			got = append(got, name)
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		b.Errorf("the backups are %q, want %q", got, want)
 	}
+
 	data := 0
 	for o := range b.s3.client.ListObjectsIter(b.Context(), b.bucket, minio.ListObjectsOptions{Recursive: true}) {
-		if must(b.T, o.Err); strings.Contains(o.Key, "/data/") {
+		must(b.T, o.Err)
+		if strings.Contains(o.Key, "/data/") {
 			data++
 		}
 	}
+
 	if data != len(want) {
 		b.Errorf("the bucket has %d objects with data, want %d", data, len(want))
 	}
@@ -217,8 +248,9 @@ func testEncrypted(b *backupTest) {
 	target = newStore(b.T, b.programs, raftsman)
 	b.succeeds(b.restore(target, "--file=saved/backup.db"), "218 keys")
 	for _, args := range [][]string{{"restore", "--data-dir", file + ".etcd"}, {"status", "--write-out=json"}} {
-		out, err := exec.CommandContext(b.Context(), b.programs.path("etcdutl"), slices.Concat([]string{"snapshot"}, args, []string{file})...).CombinedOutput()
-		if err != nil || args[0] == "status" && !strings.Contains(string(out), `"totalKey":218`) {
+		out, err := exec.CommandContext(b.Context(), b.programs.path("etcdutl"),
+			slices.Concat([]string{"snapshot"}, args, []string{file})...).CombinedOutput()
+		if err != nil || (args[0] == "status" && !strings.Contains(string(out), `"totalKey":218`)) {
 			b.Errorf("etcdutl snapshot %s: %v\n%s", args[0], err, out)
 		}
 	}
@@ -238,21 +270,32 @@ func testEnvironment(b *backupTest) {
 func testObjectLock(b *backupTest) {
 	lock := []string{"lockMode", "compliance", "lockDays", "2"}
 	b.succeeds(b.create(b.location(lock...), "a", "--schedule=daily", "--keep=1"))
-	b.succeeds(b.create(b.location(lock...), "b", "--schedule=daily", "--keep=1"), "deleted 0 older backups", "1 backups are still protected by Object Lock")
+	b.succeeds(b.create(b.location(lock...), "b", "--schedule=daily", "--keep=1"), "deleted 0 older backups",
+		"1 backups are still protected by Object Lock")
 	b.wantBackups("a", "b")
-	for o := range b.s3.client.ListObjectsIter(b.Context(), b.bucket, minio.ListObjectsOptions{Recursive: true, WithVersions: true}) {
+
+	for o := range b.s3.client.ListObjectsIter(b.Context(), b.bucket, minio.ListObjectsOptions{
+		Recursive:    true,
+		WithVersions: true,
+	}) {
 		info, err := b.s3.client.StatObject(b.Context(), b.bucket, o.Key, minio.StatObjectOptions{})
 		must(b.T, o.Err, err)
 		until, err := time.Parse(time.RFC3339, info.Metadata.Get("X-Amz-Object-Lock-Retain-Until-Date"))
 		if err != nil || time.Until(until).Round(time.Hour) != 48*time.Hour {
 			b.Errorf("%s is locked until %v: %v", o.Key, until, err)
 		}
-		if b.s3.client.RemoveObject(b.Context(), b.bucket, o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID, GovernanceBypass: true}) == nil {
+
+		if b.s3.client.RemoveObject(b.Context(), b.bucket, o.Key, minio.RemoveObjectOptions{
+			VersionID:        o.VersionID,
+			GovernanceBypass: true,
+		}) == nil {
 			b.Errorf("%s can be deleted", o.Key)
 		}
 	}
+
 	must(b.T, b.s3.client.MakeBucket(b.Context(), "unlocked", minio.MakeBucketOptions{}))
-	b.fails(b.create(b.s3.location("unlocked", lock...), "a"), "s3://unlocked/shop/", "enable Object Lock for the bucket")
+	b.fails(b.create(b.s3.location("unlocked", lock...), "a"), "s3://unlocked/shop/",
+		"enable Object Lock for the bucket")
 }
 
 // testSameName lets a second backup of the same name finish while the first one is about to write its manifest.
@@ -267,7 +310,9 @@ func testSameName(b *backupTest) {
 			})
 		}
 	})
-	b.fails(b.create(location, "a", "--request-id=loser"), "s3://same-name/shop already has a backup a", "choose another name")
+
+	b.fails(b.create(location, "a", "--request-id=loser"), "s3://same-name/shop already has a backup a",
+		"choose another name")
 	b.fails(b.create(b.location(), "a"), "already has a backup a")
 	b.succeeds(b.create(b.location(), "a", "--request-id=winner"))
 	b.succeeds([]string{"backup", "verify", "--from", b.location()})
@@ -291,6 +336,7 @@ func testWrongLocation(b *backupTest) {
 		b.fails(b.create(c.location, "a"), c.object, c.remedy)
 		b.fails([]string{"backup", "list", "--from", c.location}, c.object, c.remedy)
 	}
+
 	b.fails([]string{"backup", "verify", "--from", b.location()}, object, "has no backup: check the location")
 	b.wantBackups()
 }
@@ -304,7 +350,8 @@ func testDamaged(b *backupTest) {
 	flipped[len(flipped)/2] ^= 1
 	target, verify := newStore(b.T, b.programs, raftsman), []string{"backup", "verify", "--from", b.location()}
 	for _, content := range [][]byte{flipped, intact[:len(intact)-1], {}, nil} {
-		if must(b.T, os.WriteFile(data, content, 0o600)); content == nil {
+		must(b.T, os.WriteFile(data, content, 0o600))
+		if content == nil {
 			must(b.T, os.Remove(data))
 		}
 		b.fails(verify, filepath.Base(data), "use another backup")
@@ -315,7 +362,8 @@ func testDamaged(b *backupTest) {
 	b.wantSource(target)
 
 	must(b.T, os.WriteFile(manifest, []byte("{"), 0o600))
-	b.succeeds([]string{"backup", "list", "--from", b.location()}, "/backups/a.json: the manifest is damaged", "use another backup")
+	b.succeeds([]string{"backup", "list", "--from", b.location()}, "/backups/a.json: the manifest is damaged",
+		"use another backup")
 }
 
 // atPart returns a location whose proxy calls do once, before it forwards the part of an upload with this number.
@@ -343,13 +391,25 @@ func (b *backupTest) useOwnServer(wrapper ...string) {
 	must(b.T, b.s3.client.MakeBucket(b.Context(), b.bucket, minio.MakeBucketOptions{}))
 }
 
-// testFullBucket uses a server whose file system has room for one part. It is a tmpfs in a namespace, which needs no root.
+// testFullBucket uses a server whose file system has room for one part. It is a tmpfs in a namespace, which needs no
+// root.
 func testFullBucket(b *backupTest) {
-	wrapper := []string{"unshare", "--map-root-user", "--mount", "sh", "-c", `mount -t tmpfs -o size=12m tmpfs "$OBJECTS" && exec "$@"`, "sh"}
-	probe := exec.CommandContext(b.Context(), "env", slices.Concat([]string{"OBJECTS=" + b.TempDir()}, wrapper, []string{"true"})...)
+	wrapper := []string{
+		"unshare",
+		"--map-root-user",
+		"--mount",
+		"sh",
+		"-c",
+		`mount -t tmpfs -o size=12m tmpfs "$OBJECTS" && exec "$@"`,
+		"sh",
+	}
+
+	probe := exec.CommandContext(b.Context(), "env",
+		slices.Concat([]string{"OBJECTS=" + b.TempDir()}, wrapper, []string{"true"})...)
 	if out, err := probe.CombinedOutput(); err != nil {
 		b.Skipf("NOT RUN: cannot mount a tmpfs in a user namespace: %v: %s", err, out)
 	}
+
 	b.useOwnServer(wrapper...)
 	b.fails(b.create(b.location(), "a"), "s3://full-bucket/shop/", "/data/a-", "free space in the bucket")
 	b.wantBackups()
@@ -360,6 +420,7 @@ func testFullBucket(b *backupTest) {
 func testStopped(b *backupTest) {
 	ctx, stop := context.WithCancel(b.Context())
 	defer stop()
+
 	location := b.s3.intercepted(b.T, b.bucket, func(r *http.Request) {
 		if r.URL.Query().Get("partNumber") == "2" {
 			stop()
@@ -367,6 +428,7 @@ func testStopped(b *backupTest) {
 			<-r.Context().Done()
 		}
 	})
+
 	cmd := exec.CommandContext(ctx, b.programs.path(raftsman), b.create(location, "a")...)
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, patience
 	out, _ := cmd.CombinedOutput() // the output shows the failure

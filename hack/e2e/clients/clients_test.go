@@ -16,8 +16,8 @@ const (
 	raftsman = "raftsman"
 )
 
-// Environment variables: the Raftsman binary under test, and a directory that contains etcd, etcdctl, etcdutl and versitygw.
-// Without the latter, hack/devcluster builds them.
+// Environment variables: the Raftsman binary under test, and a directory that contains etcd, etcdctl, etcdutl and
+// versitygw. Without the latter, hack/devcluster builds them.
 const (
 	envBinary   = "RAFTSMAN_CLIENTS"
 	envPrograms = "RAFTSMAN_PROGRAMS"
@@ -51,6 +51,7 @@ func need(t *testing.T, names ...string) programs {
 	if _, err := os.Stat(binary); err != nil {
 		t.Fatalf("set %s to the binary: %v", envBinary, err)
 	}
+
 	p := programs{raftsman: binary}
 	for _, name := range names {
 		path, err := program(t, name)
@@ -59,6 +60,7 @@ func need(t *testing.T, names ...string) programs {
 		}
 		p[name] = path
 	}
+
 	return p
 }
 
@@ -71,13 +73,16 @@ func program(t *testing.T, name string) (string, error) {
 		}
 		return path, nil
 	}
+
 	build := exec.CommandContext(t.Context(), "go", "run", ".", "tool", name)
 	build.Dir = filepath.Join("..", "..", "devcluster")
 	build.Stderr = os.Stderr
 	out, err := build.Output()
 	if err != nil {
-		return "", fmt.Errorf("build %s with hack/devcluster: %w (or set %s to a directory that has it)", name, err, envPrograms)
+		return "", fmt.Errorf("build %s with hack/devcluster: %w (or set %s to a directory that has it)",
+			name, err, envPrograms)
 	}
+
 	return strings.TrimSpace(string(out)), nil
 }
 

@@ -1,8 +1,8 @@
-// Package clients compares etcd and Raftsman from the perspective of real clients. It runs a script of etcdctl commands,
-// whose outputs must be equal, and sessions of the official Go client and of a client for Node, with restarts of members
-// and changes of the leader. The package has only tests. `make clients` runs those that need only Go.
-// `make clients-extra` runs the session for Node, whose client comes from npm as locked in testdata/node, and Patroni,
-// which it installs as root on Debian.
+// Package clients compares etcd and Raftsman from the perspective of real clients. It runs a script of etcdctl
+// commands, whose outputs must be equal, and sessions of the official Go client and of a client for Node, with restarts
+// of members and changes of the leader. The package has only tests. `make clients` runs those that need only Go. `make
+// clients-extra` runs the session for Node, whose client comes from npm as locked in testdata/node, and Patroni, which
+// it installs as root on Debian.
 //
 // Requests of programs that use HTTP instead of gRPC are in testdata/gateway.txt, which describes its own format.
 //
@@ -10,11 +10,12 @@
 //
 // # The script
 //
-// Each line in testdata/etcdctl.txt is a command that must succeed on both systems, or fail on both if the line begins with
-// "!". Lines after a command add to it:
+// Each line in testdata/etcdctl.txt is a command that must succeed on both systems, or fail on both if the line begins
+// with "!". Lines after a command add to it:
 //
 //	< text          send text to standard input, which is empty otherwise
-//	? text          wait until the output contains text, after the text of the previous "?"; finally interrupt the command
+//	? text          wait until the output contains text, after the text of the previous "?";
+//	                finally interrupt the command
 //	+ command       run another command at the same time, which must succeed
 //	= NAME regexp   set $NAME to the first group of regexp in the output
 //	~ sorted        ignore the order of the output's lines

@@ -38,21 +38,26 @@ func TestScript(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	steps, err := parseScript(string(text))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	allowed, err := permitted()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Parallel()
 	groups := both(t, p)
 	theirs, ours := newTerminal(groups[0], p), newTerminal(groups[1], p)
 	began, differing := time.Now(), 0
+
 	for _, s := range steps {
 		if s.differs != "" {
-			if differing++; !allowed[s.differs] {
+			differing++
+			if !allowed[s.differs] {
 				t.Errorf("line %d: node/server/etcdapi/differences.md has no section %q", s.line, s.differs)
 			}
 		}
@@ -61,7 +66,9 @@ func TestScript(t *testing.T) {
 			return
 		}
 	}
-	say("clients: etcdctl: %d commands on each system in %v, %d with an allowed difference", len(steps), time.Since(began).Round(time.Second), differing)
+
+	say("clients: etcdctl: %d commands on each system in %v, %d with an allowed difference",
+		len(steps), time.Since(began).Round(time.Second), differing)
 }
 
 // TestPerf runs `etcdctl check perf` on both systems. It checks that the report is complete and ignores the results.
@@ -72,14 +79,18 @@ func TestPerf(t *testing.T) {
 	p := need(t, etcd, "etcdctl")
 	for _, system := range []string{etcd, raftsman} {
 		g := newGroup(t, system, p)
-		out, err := exec.CommandContext(t.Context(), p.path("etcdctl"), "--endpoints="+strings.Join(addresses(g.members), ","), "check", "perf", "--load=s").CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), p.path("etcdctl"),
+			"--endpoints="+strings.Join(addresses(g.members), ","), "check", "perf", "--load=s").CombinedOutput()
 		parts := strings.Split(string(out), "p/s") // the last part is the report, the others are progress bars
 		say("clients: check perf on %s: %v\n%s", system, err, strings.TrimSpace(parts[len(parts)-1]))
+
 		for _, what := range []string{"Throughput", "Slowest request", "Stddev"} {
-			if !bytes.Contains(out, []byte("PASS: "+what)) && !bytes.Contains(out, []byte("FAIL: "+what)) && !bytes.Contains(out, []byte(what+" ")) {
+			if !bytes.Contains(out, []byte("PASS: "+what)) && !bytes.Contains(out, []byte("FAIL: "+what)) &&
+				!bytes.Contains(out, []byte(what+" ")) {
 				t.Errorf("%s: the report lacks %q", system, what)
 			}
 		}
+
 		g.kill(g.members...)
 	}
 }
@@ -104,16 +115,22 @@ func compare(t *testing.T, s *step, theirs, ours *terminal) {
 		t.Errorf("line %d: %s: %v", s.line, s.command, err)
 	}
 	if a.failed != s.fails {
-		t.Errorf("line %d: %s: unexpected result on etcd (failed=%v), correct the script:\n%s", s.line, s.command, a.failed, a.output)
+		t.Errorf("line %d: %s: unexpected result on etcd (failed=%v), correct the script:\n%s",
+			s.line, s.command, a.failed, a.output)
 	}
-	switch equal := a == b; {
+
+	equal := a == b
+	switch {
 	case s.differs == "" && !equal:
-		t.Errorf("line %d: %s\n  - etcd (failed=%v), + Raftsman (failed=%v)\n%s", s.line, s.command, a.failed, b.failed, diff(a.output, b.output))
+		t.Errorf("line %d: %s\n  - etcd (failed=%v), + Raftsman (failed=%v)\n%s",
+			s.line, s.command, a.failed, b.failed, diff(a.output, b.output))
 	case s.differs != "" && equal:
-		t.Errorf("line %d: %s: both outputs are equal: remove the difference %s:\n%s", s.line, s.command, s.differs, a.output)
+		t.Errorf("line %d: %s: both outputs are equal: remove the difference %s:\n%s",
+			s.line, s.command, s.differs, a.output)
 	case s.differs != "":
 		if want := strings.Join(s.ours, "\n"); strings.TrimSuffix(b.output, "\n") != want {
-			t.Errorf("line %d: %s\n  - expected output of Raftsman, + actual output\n%s", s.line, s.command, diff(want, b.output))
+			t.Errorf("line %d: %s\n  - expected output of Raftsman, + actual output\n%s",
+				s.line, s.command, diff(want, b.output))
 		}
 	}
 }
@@ -122,10 +139,12 @@ func compare(t *testing.T, s *step, theirs, ours *terminal) {
 func (c *terminal) run(ctx context.Context, s *step) outcome {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	cmd, err := c.command(ctx, s.command)
 	if err != nil {
 		return outcome{err: err}
 	}
+
 	out := &screen{grown: make(chan struct{}, 1)}
 	cmd.Stdout, cmd.Stderr = out, out
 	in, err := cmd.StdinPipe()
@@ -135,16 +154,19 @@ func (c *terminal) run(ctx context.Context, s *step) outcome {
 	if err != nil {
 		return outcome{err: err}
 	}
+
 	err = c.act(ctx, s, in, out)
 	if s.waits() { // interrupt it before its input closes, because that ends some commands
 		err = errors.Join(err, cmd.Process.Signal(os.Interrupt))
 	} else {
 		_ = in.Close()
 	}
+
 	failed := cmd.Wait() != nil && !s.waits()
 	if ctx.Err() != nil {
 		err = errors.Join(err, fmt.Errorf("%s: the command did not exit within %v", c.g.system, patience))
 	}
+
 	raw := out.text()
 	for _, take := range s.takes {
 		found := take.from.FindStringSubmatch(raw)
@@ -154,6 +176,7 @@ func (c *terminal) run(ctx context.Context, s *step) outcome {
 		}
 		c.keep(take.name, found[1])
 	}
+
 	text := c.normal.normal(raw)
 	if s.waits() { // the interrupt may come before or after the last, empty line
 		text = strings.TrimRight(text, "\n")
@@ -163,6 +186,7 @@ func (c *terminal) run(ctx context.Context, s *step) outcome {
 		slices.Sort(lines)
 		text = strings.Join(lines, "\n")
 	}
+
 	return outcome{output: text, failed: failed, err: err}
 }
 
@@ -179,8 +203,8 @@ func (c *terminal) keep(name, text string) {
 	}
 }
 
-// command returns the etcdctl command for a line of the script. It replaces variables, and uses the leader unless the line
-// has endpoints.
+// command returns the etcdctl command for a line of the script. It replaces variables, and uses the leader unless the
+// line has endpoints.
 func (c *terminal) command(ctx context.Context, text string) (*exec.Cmd, error) {
 	args, err := words(c.expand(text))
 	if err != nil {
@@ -277,6 +301,7 @@ func diff(a, b string) string {
 	for i := range longest {
 		longest[i] = make([]int, len(y)+1)
 	}
+
 	for i := len(x) - 1; i >= 0; i-- {
 		for j := len(y) - 1; j >= 0; j-- {
 			longest[i][j] = max(longest[i+1][j], longest[i][j+1])
@@ -285,13 +310,14 @@ func diff(a, b string) string {
 			}
 		}
 	}
+
 	var out strings.Builder
 	for i, j := 0, 0; i < len(x) || j < len(y); {
 		switch {
 		case i < len(x) && j < len(y) && x[i] == y[j]:
 			fmt.Fprintf(&out, "    %s\n", x[i])
 			i, j = i+1, j+1
-		case j == len(y) || i < len(x) && longest[i+1][j] >= longest[i][j+1]:
+		case j == len(y) || (i < len(x) && longest[i+1][j] >= longest[i][j+1]):
 			fmt.Fprintf(&out, "  - %s\n", x[i])
 			i++
 		default:
@@ -299,6 +325,7 @@ func diff(a, b string) string {
 			j++
 		}
 	}
+
 	return out.String()
 }
 

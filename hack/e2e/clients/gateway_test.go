@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// TestGateway sends the requests in testdata/gateway.txt, which HTTP clients use, to both systems. Codes, content types and
-// bodies must be equal, except for values that always differ and for whitespace, which the JSON encoder varies.
+// TestGateway sends the requests in testdata/gateway.txt, which HTTP clients use, to both systems. Codes, content types
+// and bodies must be equal, except for values that always differ and for whitespace, which the JSON encoder varies.
 func TestGateway(t *testing.T) {
 	p := need(t, etcd)
 	t.Parallel()
@@ -23,16 +23,19 @@ func TestGateway(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	groups := both(t, p)
 	var normal [2]*normaliser
 	for i, g := range groups {
 		normal[i] = newNormaliser(g)
 	}
+
 	asked, lines := 0, 0
 	for i, line := range strings.Split(string(text), "\n") {
 		if _, err := fmt.Sscanf(line, "stream %d", &lines); err == nil || line == "" || line[0] == '#' {
 			continue
 		}
+
 		var answers [2]string
 		for j, g := range groups {
 			answer, err := request(t.Context(), g.members[0].Client, line, lines)
@@ -41,16 +44,20 @@ func TestGateway(t *testing.T) {
 			}
 			answers[j] = normalJSON(normal[j].normal(answer))
 		}
+
 		if answers[0] != answers[1] {
 			t.Errorf("line %d: %s\n  - etcd, + Raftsman\n%s", i+1, line, diff(answers[0], answers[1]))
 		}
+
 		asked, lines = asked+1, 0
 	}
+
 	say("clients: HTTP: %d requests to each system", asked)
 }
 
 // numbers matches numeric fields that the normaliser replaces, in the form that JSON has for 64-bit numbers.
-var numbers = regexp.MustCompile(`"(raft_term|raftTerm|raftIndex|raftAppliedIndex|dbSize|dbSizeInUse|dbSizeQuota)":"[1-9]\d*"`)
+var numbers = regexp.MustCompile(
+	`"(raft_term|raftTerm|raftIndex|raftAppliedIndex|dbSize|dbSizeInUse|dbSizeQuota)":"[1-9]\d*"`)
 
 // left matches the remaining TTL of a lease that was recently granted for 600 s.
 var left = regexp.MustCompile(`"TTL":"(600|5\d\d)"`)
@@ -60,24 +67,29 @@ func normalJSON(s string) string {
 	return left.ReplaceAllString(numbers.ReplaceAllString(s, `"$1":"NUMBER"`), `"TTL":"ABOUT-600"`)
 }
 
-// request sends one line of the file and returns the response as text. For a stream, it returns the given number of lines.
+// request sends one line of the file and returns the response as text. For a stream, it returns the given number of
+// lines.
 func request(ctx context.Context, address, line string, lines int) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	path, body, post := strings.Cut(line, " ")
 	method := http.MethodGet
 	if post {
 		method = http.MethodPost
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}
+
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return "", err
 	}
 	defer resp.Body.Close()
+
 	out := bytes.NewBuffer(nil)
 	fmt.Fprintln(out, resp.StatusCode, resp.Header.Get("Content-Type"))
 	content := bufio.NewReader(resp.Body)
@@ -94,5 +106,6 @@ func request(ctx context.Context, address, line string, lines int) (string, erro
 			return out.String(), err
 		}
 	}
+
 	return out.String(), nil
 }

@@ -36,14 +36,17 @@ func TestGo(t *testing.T) {
 			began := time.Now()
 			g := newGroup(t, system, p)
 			up := time.Since(began)
+
 			for _, part := range []struct {
 				name string
 				run  func(*session)
 			}{
-				{"user", (*session).user}, {"kv", (*session).kv}, {"namespace", (*session).namespace}, {"kubernetes", (*session).kubernetes},
+				{"user", (*session).user}, {"kv", (*session).kv}, {"namespace", (*session).namespace},
+				{"kubernetes", (*session).kubernetes},
 				{"leasing", (*session).leasing}, {"mirror", (*session).mirror}, {"compaction", (*session).compaction},
 				{"watch across restarts", (*session).watch}, {"lease across a change of leader", (*session).lease},
-				{"mutex", (*session).mutex}, {"election", (*session).election}, {"stm", (*session).stm}, {"recipes", (*session).recipes},
+				{"mutex", (*session).mutex}, {"election", (*session).election}, {"stm", (*session).stm},
+				{"recipes", (*session).recipes},
 			} {
 				t.Run(part.name, func(t *testing.T) {
 					ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
@@ -53,6 +56,7 @@ func TestGo(t *testing.T) {
 					part.run(&session{T: t, g: g, c: c, ctx: ctx})
 				})
 			}
+
 			say("clients: Go: the session on %s: failed=%v in %v, %v of it for the start", system, t.Failed(),
 				time.Since(began).Round(100*time.Millisecond), up.Round(100*time.Millisecond))
 		})
@@ -95,12 +99,21 @@ func (s *session) get(key string) string {
 
 // user tests a client with a user name while authentication is disabled.
 func (s *session) user() {
-	c, err := clientv3.New(clientv3.Config{Endpoints: addresses(s.g.members), Username: "someone", Password: "secret", Context: s.ctx, Logger: zap.NewNop()})
+	c, err := clientv3.New(clientv3.Config{
+		Endpoints: addresses(s.g.members),
+		Username:  "someone",
+		Password:  "secret",
+		Context:   s.ctx,
+		Logger:    zap.NewNop(),
+	})
+
 	s.must(err)
 	defer c.Close()
+
 	_, err = c.Put(s.ctx, "user/a", "1")
 	s.must(err)
 	is(s, "the value", s.get("user/a"), "1")
+
 	// Each watch stream authenticates again.
 	is(s, "the first event", string((<-c.Watch(s.ctx, "user/a", clientv3.WithRev(1))).Events[0].Kv.Value), "1")
 }
@@ -117,7 +130,9 @@ func (s *session) kv() {
 	for i := range 5 {
 		s.put(fmt.Sprintf("kv/list/%d", i), strconv.Itoa(9-i))
 	}
-	page, err := s.c.Get(s.ctx, "kv/list/", clientv3.WithPrefix(), clientv3.WithLimit(2), clientv3.WithSort(clientv3.SortByValue, clientv3.SortAscend))
+
+	page, err := s.c.Get(s.ctx, "kv/list/", clientv3.WithPrefix(), clientv3.WithLimit(2),
+		clientv3.WithSort(clientv3.SortByValue, clientv3.SortAscend))
 	s.must(err)
 	is(s, "the first by value", string(page.Kvs[0].Key), "kv/list/4")
 	is(s, "more and count", fmt.Sprint(page.More, page.Count, len(page.Kvs)), "true 5 2")
@@ -126,16 +141,20 @@ func (s *session) kv() {
 	merged, err := clientv3.GetStreamToGetResponse(stream)
 	s.must(err)
 	is(s, "the stream's count", fmt.Sprint(merged.Count, len(merged.Kvs), merged.More), "5 5 false")
+
 	// All compares are evaluated before any operation is executed.
 	nested, err := s.c.Txn(s.ctx).If(clientv3.Compare(clientv3.Value("kv/a"), "=", "2")).Then(
 		clientv3.OpPut("kv/b", "1"),
-		clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.Version("kv/b"), "=", 0)}, []clientv3.Op{clientv3.OpGet("kv/b")}, nil),
+		clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.Version("kv/b"), "=", 0)},
+			[]clientv3.Op{clientv3.OpGet("kv/b")}, nil),
 		clientv3.OpDelete("kv/list/", clientv3.WithPrefix(), clientv3.WithPrevKV()),
 	).Commit()
+
 	s.must(err)
 	is(s, "the transaction", fmt.Sprint(nested.Succeeded, len(nested.Responses)), "true 3")
 	inner := nested.Responses[1].GetResponseTxn()
-	is(s, "what the inner transaction reads", fmt.Sprintf("%v %s", inner.GetSucceeded(), string(inner.GetResponses()[0].GetResponseRange().GetKvs()[0].GetValue())), "true 1")
+	is(s, "what the inner transaction reads", fmt.Sprintf("%v %s",
+		inner.GetSucceeded(), string(inner.GetResponses()[0].GetResponseRange().GetKvs()[0].GetValue())), "true 1")
 	is(s, "how many are deleted", nested.Responses[2].GetResponseDeleteRange().GetDeleted(), 5)
 	_, err = s.c.Put(s.ctx, "kv/none", "", clientv3.WithIgnoreValue())
 	is(s, "the error", errors.Is(err, rpctypes.ErrKeyNotFound), true)
@@ -158,6 +177,7 @@ func (s *session) kubernetes() {
 	k, err := kubernetes.New(clientv3.Config{Endpoints: addresses(s.g.members), DialTimeout: 2 * time.Second})
 	s.must(err)
 	defer k.Client.Close()
+
 	created, err := k.Kubernetes.OptimisticPut(s.ctx, "k8s/a", []byte("1"), 0, kubernetes.PutOptions{})
 	s.must(err)
 	is(s, "the creation", created.Succeeded, true)
@@ -182,15 +202,18 @@ func (s *session) leasing() {
 	cached, done, err := leasing.NewKV(s.c, "leasing/")
 	s.must(err)
 	defer done()
+
 	s.put("cached", "1")
 	for range 2 {
 		r, err := cached.Get(s.ctx, "cached")
 		s.must(err)
 		is(s, "the cached value", string(r.Kvs[0].Value), "1")
 	}
+
 	other, done, err := leasing.NewKV(s.c, "leasing/")
 	s.must(err)
 	defer done()
+
 	_, err = other.Put(s.ctx, "cached", "2")
 	s.must(err)
 	r, err := cached.Get(s.ctx, "cached")
@@ -204,14 +227,17 @@ func (s *session) mirror() {
 	for i := range n {
 		s.put(fmt.Sprintf("mirror/%03d", i), "x")
 	}
+
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
+
 	syncer := mirror.NewSyncer(s.c, "mirror/", 0)
 	base, failed := syncer.SyncBase(ctx)
 	keys := 0
 	for r := range base {
 		keys += len(r.Kvs)
 	}
+
 	s.must(<-failed)
 	is(s, "how many keys are copied", keys, n)
 	updates := syncer.SyncUpdates(ctx)
@@ -229,16 +255,19 @@ func (s *session) compaction() {
 	_, err = s.c.Get(s.ctx, "compact", clientv3.WithRev(first))
 	is(s, "the error", errors.Is(err, rpctypes.ErrCompacted), true)
 	w := <-s.c.Watch(s.ctx, "compact", clientv3.WithRev(first))
-	is(s, "the watch", fmt.Sprint(w.Canceled, w.CompactRevision == last, errors.Is(w.Err(), rpctypes.ErrCompacted)), "true true true")
+	is(s, "the watch",
+		fmt.Sprint(w.Canceled, w.CompactRevision == last, errors.Is(w.Err(), rpctypes.ErrCompacted)), "true true true")
 }
 
 // watch checks that a watcher receives every write once and in order while each member is killed and restarted.
 func (s *session) watch() {
 	const each = 40
-	watching := s.c.Watch(clientv3.WithRequireLeader(s.ctx), "watch/", clientv3.WithPrefix(), clientv3.WithCreatedNotify(), clientv3.WithPrevKV())
+	watching := s.c.Watch(clientv3.WithRequireLeader(s.ctx), "watch/", clientv3.WithPrefix(),
+		clientv3.WithCreatedNotify(), clientv3.WithPrevKV())
 	created := <-watching
 	s.must(created.Err())
 	next := 0
+
 	expect := func(upTo int) {
 		s.Helper()
 		for next < upTo {
@@ -247,7 +276,8 @@ func (s *session) watch() {
 				s.Fatalf("the watch ends at %d: %v", next, w.Err())
 			}
 			for _, e := range w.Events {
-				is(s, "the next event", fmt.Sprint(e.Type, " ", string(e.Kv.Key), "=", string(e.Kv.Value)), fmt.Sprintf("PUT watch/key=%d", next))
+				is(s, "the next event", fmt.Sprint(e.Type, " ", string(e.Kv.Key), "=", string(e.Kv.Value)),
+					fmt.Sprintf("PUT watch/key=%d", next))
 				is(s, "its version", e.Kv.Version, int64(next+1))
 				if next > 0 {
 					is(s, "the previous value", string(e.PrevKv.GetValue()), strconv.Itoa(next-1))
@@ -256,6 +286,7 @@ func (s *session) watch() {
 			}
 		}
 	}
+
 	written := 0
 	write := func() {
 		s.Helper()
@@ -269,6 +300,7 @@ func (s *session) watch() {
 			written++
 		}
 	}
+
 	write()
 	for _, m := range s.g.members {
 		expect(written)
@@ -277,6 +309,7 @@ func (s *session) watch() {
 		s.g.revive(m)
 		write()
 	}
+
 	expect(written)
 	s.must(s.c.RequestProgress(clientv3.WithRequireLeader(s.ctx)))
 	for w := range watching {
@@ -285,6 +318,7 @@ func (s *session) watch() {
 			return
 		}
 	}
+
 	s.Fatal("no progress notification")
 }
 
@@ -298,8 +332,10 @@ func (s *session) lease() {
 	s.put("lease/key", "held", clientv3.WithLease(granted.ID))
 	keeping, letGo := context.WithCancel(s.ctx)
 	defer letGo()
+
 	beats, err := s.c.KeepAlive(keeping, granted.ID)
 	s.must(err)
+
 	beat := func(d time.Duration) {
 		s.Helper()
 		for over := time.After(d); ; {
@@ -314,6 +350,7 @@ func (s *session) lease() {
 			}
 		}
 	}
+
 	beat(time.Second)
 	other := s.g.members[(indexOf(s.g, leaderOf(s.g))+1)%size]
 	s.g.lead(other)
@@ -321,6 +358,7 @@ func (s *session) lease() {
 	is(s, "the key after a change of leader", s.get("lease/key"), "held")
 	s.g.kill(other)
 	defer s.g.revive(other)
+
 	beat((seconds + 1) * time.Second)
 	is(s, "the key after the leader was killed", s.get("lease/key"), "held")
 	left, err := s.c.TimeToLive(s.ctx, granted.ID, clientv3.WithAttachedKeys())
@@ -328,6 +366,7 @@ func (s *session) lease() {
 	is(s, "the lease", fmt.Sprintf("%d %s", left.GrantedTTL, left.Keys), fmt.Sprintf("%d [lease/key]", seconds))
 	ends := s.c.Watch(s.ctx, "lease/key", clientv3.WithRev(granted.Revision))
 	letGo()
+
 	for w := range ends {
 		s.must(w.Err())
 		for _, e := range w.Events {
@@ -337,5 +376,6 @@ func (s *session) lease() {
 			}
 		}
 	}
+
 	s.Fatal("the lease does not expire")
 }

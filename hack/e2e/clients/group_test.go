@@ -26,8 +26,8 @@ const (
 	each     = 3 * time.Second // for one attempt
 )
 
-// group is a group of three members of etcd or Raftsman. The test starts and kills their processes. After newGroup, members
-// are sorted by ID.
+// group is a group of three members of etcd or Raftsman. The test starts and kills their processes. After newGroup,
+// members are sorted by ID.
 type group struct {
 	t       *testing.T
 	system  string
@@ -52,6 +52,7 @@ func newGroup(t *testing.T, system string, p programs) *group {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all := ports.Members(g.dir)
 	for _, m := range all {
 		args := m.Args(all)
@@ -60,12 +61,14 @@ func newGroup(t *testing.T, system string, p programs) *group {
 		}
 		g.members = append(g.members, &member{Member: m, command: append([]string{p.path(system)}, args...)})
 	}
+
 	t.Cleanup(func() { g.close(ports) })
 	if system == raftsman {
 		if err := ports.Bootstrap(t.Context(), p.path(system), g.dir); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	g.start(g.members...)
 	g.identify()
 	g.lead(g.members[0])
@@ -79,18 +82,23 @@ func (g *group) identify() {
 		g.until(m.Name+" is ready and knows all members", func(ctx context.Context) error {
 			c := g.dial(m)
 			defer c.Close()
+
 			status, err := c.Status(ctx, m.Client)
 			if err != nil {
 				return err
 			}
+
 			list, err := c.MemberList(ctx)
 			if err != nil {
 				return err
 			}
+
 			// A new etcd member reports no storage version, or 3.5.0, until its periodic upgrade has run.
-			if status.StorageVersion != etcdapi.StorageVersion || slices.ContainsFunc(list.Members, func(o *pb.Member) bool { return o.Name == "" || o.IsLearner }) {
+			if status.StorageVersion != etcdapi.StorageVersion ||
+				slices.ContainsFunc(list.Members, func(o *pb.Member) bool { return o.Name == "" || o.IsLearner }) {
 				return fmt.Errorf("storage version %q, members %v", status.StorageVersion, list.Members)
 			}
+
 			m.id, g.cluster = status.Header.GetMemberId(), status.Header.GetClusterId()
 			_, err = c.Get(ctx, "ready")
 			return err
@@ -128,6 +136,7 @@ func (g *group) leader(ctx context.Context) (*member, error) {
 		}
 		leader = status.Leader
 	}
+
 	i := slices.IndexFunc(g.members, func(m *member) bool { return m.id == leader })
 	if i < 0 {
 		return nil, fmt.Errorf("the leader %x is not a member", leader)
@@ -138,7 +147,11 @@ func (g *group) leader(ctx context.Context) (*member, error) {
 // dial returns a client for the given members. The caller must close it.
 func (g *group) dial(members ...*member) *clientv3.Client {
 	g.t.Helper()
-	c, err := clientv3.New(clientv3.Config{Endpoints: addresses(members), DialTimeout: 2 * time.Second, Logger: zap.NewNop()})
+	c, err := clientv3.New(clientv3.Config{
+		Endpoints:   addresses(members),
+		DialTimeout: 2 * time.Second,
+		Logger:      zap.NewNop(),
+	})
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -185,11 +198,13 @@ func (g *group) kill(members ...*member) {
 		if err := m.process.Signal(syscall.SIGKILL); err != nil {
 			g.t.Errorf("%s: %v", m.Name, err)
 		}
+
 		select {
 		case <-m.process.Ended():
 		case <-time.After(patience):
 			g.t.Errorf("%s does not exit", m.Name)
 		}
+
 		m.process = nil
 	}
 }

@@ -48,14 +48,15 @@ func migrationPage(t *testing.T) map[string][]string {
 	return page
 }
 
-// TestMigrationPage fails if docs/migration.md has a command that no test runs. Package kubestore runs those of the example and of
-// the way back, and the end-to-end tests cover the operator.
+// TestMigrationPage fails if docs/migration.md has a command that no test runs. Package kubestore runs those of the
+// example and of the way back, and the end-to-end tests cover the operator.
 func TestMigrationPage(t *testing.T) {
 	got := map[string]int{}
 	for section, commands := range migrationPage(t) {
 		got[section] = len(commands)
 	}
-	if want := map[string]int{sectionMigrate: 1, sectionUnfreeze: 1, "Example: a kube-apiserver": 2, "The way back": 3}; !maps.Equal(got, want) {
+	want := map[string]int{sectionMigrate: 1, sectionUnfreeze: 1, "Example: a kube-apiserver": 2, "The way back": 3}
+	if !maps.Equal(got, want) {
 		t.Errorf("the page has the commands %v, but the tests run %v", got, want)
 	}
 }
@@ -80,7 +81,9 @@ func TestMigration(t *testing.T) {
 func migrateRandomWrites(t *testing.T, p programs) {
 	seed := cmp.Or(*asked.seed, rand.Uint64())
 	t.Logf("replay: -clients.seed %d", seed)
-	ctx, source, target := t.Context(), newSource(t, p), newStore(t, p, raftsman)
+	ctx := t.Context()
+	source := newSource(t, p)
+	target := newStore(t, p, raftsman)
 	source.writeHistory(rand.New(rand.NewPCG(seed, 0)))
 	_, first := source.digest()
 	oldWatcher := source.client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(first+1), clientv3.WithPrevKV())
@@ -104,13 +107,16 @@ func migrateRandomWrites(t *testing.T, p programs) {
 	target.expect(want, last, rootPassword)
 	target.connect("shop", "changed")
 	ok(target.client.Put(ctx, "a/new", ""))
-	history := target.history(source.client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(first+1), clientv3.WithPrevKV()), last+1)
+	history := target.history(
+		source.client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(first+1), clientv3.WithPrevKV()), last+1)
 	if resumed := target.history(oldWatcher, last+1); !slices.Equal(resumed, history) {
-		t.Errorf("the watcher that began on etcd has %d events, and they differ from the %d in Raftsman's history", len(resumed), len(history))
+		t.Errorf("the watcher that began on etcd has %d events, and they differ from the %d in Raftsman's history",
+			len(resumed), len(history))
 	}
 }
 
-// migrateWithoutLeader kills the leader of three members, then the quorum, and cuts over while one member is still down.
+// migrateWithoutLeader kills the leader of three members, then the quorum, and cuts over while one member is still
+// down.
 func migrateWithoutLeader(t *testing.T, p programs) {
 	source, target := &store{group: newGroup(t, etcd, p), programs: p}, newStore(t, p, raftsman)
 	source.connect("", "")
@@ -130,7 +136,8 @@ func migrateWithoutLeader(t *testing.T, p programs) {
 	target.expect(want, last, "")
 }
 
-// migrateCompacted compacts the source before its snapshot, which is harmless, and while the watch is disconnected, which is not.
+// migrateCompacted compacts the source before its snapshot, which is harmless, and while the watch is disconnected,
+// which is not.
 func migrateCompacted(t *testing.T, p programs) {
 	source, target := newSource(t, p), newStore(t, p, raftsman)
 	compact := func() error {
@@ -166,7 +173,9 @@ func migrateCompacted(t *testing.T, p programs) {
 
 // migrateKilled kills the command during the copy, and while the source is frozen.
 func migrateKilled(t *testing.T, p programs) {
-	source, target, other := newSource(t, p), newStore(t, p, raftsman), newStore(t, p, raftsman)
+	source := newSource(t, p)
+	target := newStore(t, p, raftsman)
+	other := newStore(t, p, raftsman)
 	endpoint := source.members[0].Client
 	m, resume := startPaused(source, target, func(method string) bool { return method == "Snapshot" })
 	m.kill()
@@ -177,7 +186,8 @@ func migrateKilled(t *testing.T, p programs) {
 	m.kill()
 	resume(nil)
 	source.expectFrozen(true)
-	if out, err := exec.CommandContext(t.Context(), p.path(raftsman), target.members[0].command[1:]...).CombinedOutput(); err == nil || !strings.Contains(string(out), "has not finished") {
+	out, err := exec.CommandContext(t.Context(), p.path(raftsman), target.members[0].command[1:]...).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "has not finished") {
 		t.Errorf("a member on the unfinished copy: %v: %s", err, out)
 	}
 	startMigration(other, endpoint, "", "--cut-over").fails("another migration has frozen it", "etcdctl alarm disarm")
@@ -213,7 +223,11 @@ func migrateFailedCutOver(t *testing.T, p programs) {
 	source.expectFrozen(false)
 
 	m, resume = startPaused(source, target, source.frozenAt("LeaseLeases"))
-	_, err := pb.NewMaintenanceClient(source.client.ActiveConnection()).Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_CORRUPT})
+	_, err := pb.NewMaintenanceClient(source.client.ActiveConnection()).Alarm(t.Context(), &pb.AlarmRequest{
+		Action:   pb.AlarmRequest_ACTIVATE,
+		MemberID: 7,
+		Alarm:    pb.AlarmType_CORRUPT,
+	})
 	source.must(err)
 	resume(nil)
 	m.fails("another migration has frozen it")
@@ -243,9 +257,12 @@ func migrateRetriedCutOver(t *testing.T, p programs) {
 }
 
 func migrateBadInput(t *testing.T, p programs) {
-	source, other, target := newSource(t, p), newSource(t, p), newStore(t, p, raftsman)
+	source := newSource(t, p)
+	other := newSource(t, p)
+	target := newStore(t, p, raftsman)
 	endpoint := source.members[0].Client
-	startMigration(target, endpoint+","+other.members[0].Client, "").fails("different clusters", "correct the endpoints")
+	startMigration(target, endpoint+","+other.members[0].Client, "").fails("different clusters",
+		"correct the endpoints")
 	startMigration(target, target.members[0].Client, "").fails("connection refused", "check the endpoints")
 	startMigration(target, source.members[0].Peer, "").fails("check the endpoints")
 	m := startMigration(target, endpoint, "")
@@ -300,6 +317,7 @@ func (s *store) history(watch clientv3.WatchChan, last int64) (events []string) 
 			s.t.Fatalf("the watch is at revision %d of %d", revision, last)
 		}
 	}
+
 	return events
 }
 
@@ -320,7 +338,8 @@ func (s *store) frozenAt(method string) func(string) bool {
 // expectFrozen checks with a write whether the source is frozen.
 func (s *store) expectFrozen(frozen bool) {
 	s.t.Helper()
-	if _, err := s.client.Put(s.t.Context(), "probe", ""); frozen && !errors.Is(err, rpctypes.ErrCorrupt) || !frozen && err != nil {
+	_, err := s.client.Put(s.t.Context(), "probe", "")
+	if (frozen && !errors.Is(err, rpctypes.ErrCorrupt)) || (!frozen && err != nil) {
 		s.t.Fatalf("a put returns %v; want a frozen source: %v", err, frozen)
 	}
 }
@@ -328,7 +347,8 @@ func (s *store) expectFrozen(frozen bool) {
 // disarm unfreezes the source with the command of the page.
 func (s *store) disarm() {
 	s.t.Helper()
-	command := strings.Fields(strings.ReplaceAll(migrationPage(s.t)[sectionUnfreeze][0], "ETCD-A:2379", s.members[0].Client))
+	command := strings.Fields(
+		strings.ReplaceAll(migrationPage(s.t)[sectionUnfreeze][0], "ETCD-A:2379", s.members[0].Client))
 	s.command(command[0], command[1:]...)
 }
 
@@ -340,11 +360,15 @@ type writer struct {
 }
 
 func startWriter(source *store, seed uint64) *writer {
-	w, c, rng := &writer{source: source}, source.client, rand.New(rand.NewPCG(seed, 1))
+	w := &writer{source: source}
+	c := source.client
+	rng := rand.New(rand.NewPCG(seed, 1))
 	var leases [4]clientv3.LeaseID
+
 	write := func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
+
 		key, lease := fmt.Sprintf("%02d", rng.IntN(50)), &leases[rng.IntN(len(leases))]
 		var err error
 		switch rng.IntN(20) {
@@ -361,21 +385,28 @@ func startWriter(source *store, seed uint64) *writer {
 		default:
 			put := clientv3.OpPut("live/a/"+key, strings.Repeat(key, rng.IntN(400)), clientv3.WithLease(*lease))
 			exists := []clientv3.Cmp{clientv3.Compare(clientv3.Version("live/b/"+key), ">", 1)}
-			_, err = c.Txn(ctx).Then(put, clientv3.OpTxn(exists, []clientv3.Op{clientv3.OpDelete("live/b/" + key)}, []clientv3.Op{clientv3.OpPut("live/b/"+key, key)})).Commit()
+			_, err = c.Txn(ctx).Then(
+				put, clientv3.OpTxn(exists, []clientv3.Op{clientv3.OpDelete("live/b/" + key)},
+					[]clientv3.Op{clientv3.OpPut("live/b/"+key, key)})).Commit()
 		}
+
 		return err
 	}
+
 	var running sync.WaitGroup
 	source.t.Cleanup(running.Wait)
+
 	running.Go(func() {
 		pace := time.Tick(2 * time.Millisecond)
 		for ctx := source.t.Context(); ctx.Err() == nil && !w.rejected.Load(); <-pace {
 			err := write(ctx)
-			if w.rejected.Store(errors.Is(err, rpctypes.ErrCorrupt)); err == nil {
+			w.rejected.Store(errors.Is(err, rpctypes.ErrCorrupt))
+			if err == nil {
 				w.written.Add(1)
 			}
 		}
 	})
+
 	w.await(20)
 	return w
 }
@@ -414,15 +445,26 @@ type migration struct {
 func startMigration(target *store, endpoints, password string, flags ...string) *migration {
 	t, member := target.t, target.members[0]
 	t.Helper()
+
 	command := strings.Fields(strings.NewReplacer(
-		"http://ETCD-A:2379,http://ETCD-B:2379,http://ETCD-C:2379", "http://"+strings.ReplaceAll(endpoints, ",", ",http://"),
+		"http://ETCD-A:2379,http://ETCD-B:2379,http://ETCD-C:2379",
+		"http://"+strings.ReplaceAll(endpoints, ",", ",http://"),
 		"/var/lib/raftsman", member.Dir, "--name a", "--name "+member.Name, "HOST-A:2380", member.Peer,
 	).Replace(migrationPage(t)[sectionMigrate][0]))
+
 	log, err := os.CreateTemp(target.dir, "migrate")
 	target.must(err)
 	defer log.Close()
-	m := &migration{target: target, log: log.Name(), cmd: exec.CommandContext(t.Context(), target.programs.path(command[0]), append(command[1:], flags...)...)}
-	m.cmd.Stdout, m.cmd.Stderr, m.cmd.Env = log, log, []string{"RAFTSMAN_PASSWORD=" + password}
+
+	m := &migration{
+		target: target,
+		log:    log.Name(),
+		cmd:    exec.CommandContext(t.Context(), target.programs.path(command[0]), append(command[1:], flags...)...),
+	}
+
+	m.cmd.Stdout = log
+	m.cmd.Stderr = log
+	m.cmd.Env = []string{"RAFTSMAN_PASSWORD=" + password}
 	m.input, err = m.cmd.StdinPipe()
 	target.must(err)
 	target.must(m.cmd.Start())
@@ -471,17 +513,19 @@ func (m *migration) fails(texts ...string) {
 	err := m.wait()
 	lines := strings.Split(strings.TrimSpace(m.output()), "\n")
 	last := lines[len(lines)-1]
-	if m.cmd.ProcessState.ExitCode() <= 0 || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(last, text) }) {
+	if m.cmd.ProcessState.ExitCode() <= 0 ||
+		slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(last, text) }) {
 		m.target.t.Fatalf("the command ends with %v and %q, want an error with %q", err, last, texts)
 	}
 }
 
-// startPaused starts a migration with --cut-over, and returns when it sends the first request that meets a condition. That request
-// waits for resume, and fails with its argument unless that is nil.
+// startPaused starts a migration with --cut-over, and returns when it sends the first request that meets a condition.
+// That request waits for resume, and fails with its argument unless that is nil.
 func startPaused(source, target *store, condition func(method string) bool) (m *migration, resume func(error)) {
 	source.t.Helper()
 	var paused atomic.Bool
 	result := make(chan error, 1)
+
 	m = startMigration(target, newProxy(source, func(method string) error {
 		if paused.Load() || !condition(method) || paused.Swap(true) {
 			return nil
@@ -493,32 +537,39 @@ func startPaused(source, target *store, condition func(method string) bool) (m *
 			return context.Canceled
 		}
 	}), "", "--cut-over")
+
 	source.eventually("the command sends the request at which it is paused", paused.Load)
 	return m, func(err error) { result <- err }
 }
 
-// newProxy returns the address of a gRPC proxy for the source. It calls before with the method of each request, which fails if
-// before returns an error. An Empty message keeps all fields as unknown ones, so that it can carry any message.
+// newProxy returns the address of a gRPC proxy for the source. It calls before with the method of each request, which
+// fails if before returns an error. An Empty message keeps all fields as unknown ones, so that it can carry any
+// message.
 func newProxy(source *store, before func(method string) error) (address string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	source.must(err)
 	conn := source.client.ActiveConnection()
+
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
 		method, _ := grpc.MethodFromServerStream(in)
 		if err := before(path.Base(method)); err != nil {
 			return err
 		}
+
 		out, err := conn.NewStream(in.Context(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method)
 		if err != nil {
 			return err
 		}
+
 		go func() {
 			if relay(in.RecvMsg, out.SendMsg) == nil {
 				_ = out.CloseSend() // it always succeeds
 			}
 		}()
+
 		return relay(out.RecvMsg, in.SendMsg)
 	}))
+
 	go func() { _ = server.Serve(listener) }() // the command reports a proxy that does not serve
 	source.t.Cleanup(server.Stop)
 	return listener.Addr().String()

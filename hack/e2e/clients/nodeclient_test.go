@@ -22,16 +22,19 @@ func TestNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Parallel()
 	systems := []string{etcd, raftsman}
 	told := make([]string, len(systems))
+
 	t.Run("session", func(t *testing.T) {
 		for i, system := range systems {
 			t.Run(system, func(t *testing.T) {
 				t.Parallel()
 				began := time.Now()
 				told[i] = nodeSession(t, newGroup(t, system, p), modules)
-				say("clients: Node: the session on %s: failed=%v in %v", system, t.Failed(), time.Since(began).Round(100*time.Millisecond))
+				say("clients: Node: the session on %s: failed=%v in %v",
+					system, t.Failed(), time.Since(began).Round(100*time.Millisecond))
 			})
 		}
 	})
@@ -48,14 +51,17 @@ func nodeModules(t *testing.T) (string, error) {
 			return "", fmt.Errorf("%s is not installed (on Debian: apt-get install nodejs npm): %w", program, err)
 		}
 	}
+
 	lock, err := os.ReadFile("testdata/node/package-lock.json")
 	if err != nil {
 		return "", err
 	}
+
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
 	}
+
 	dir := filepath.Join(cache, "raftsman", fmt.Sprintf("clients-node-%x", sha256.Sum256(lock))[:24])
 	if _, err := os.Stat(filepath.Join(dir, "installed")); err == nil {
 		return dir, nil
@@ -63,14 +69,17 @@ func nodeModules(t *testing.T) (string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
+
 	for _, name := range []string{"package.json", "package-lock.json"} {
 		text, err := os.ReadFile(filepath.Join("testdata", "node", name))
 		if err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), text, 0o644)); err != nil {
 			return "", err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
+
 	install := exec.CommandContext(ctx, "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
 	install.Dir = dir
 	if out, err := install.CombinedOutput(); err != nil {
@@ -86,18 +95,22 @@ func nodeSession(t *testing.T, g *group, modules string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.CommandContext(t.Context(), "node", session)
-	cmd.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(modules, "node_modules"), "ENDPOINTS="+strings.Join(addresses(g.members), ","))
+	cmd.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(modules, "node_modules"),
+		"ENDPOINTS="+strings.Join(addresses(g.members), ","))
 	cmd.Stderr = os.Stderr
 	in, ierr := cmd.StdinPipe()
 	out, oerr := cmd.StdoutPipe()
 	if err := errors.Join(ierr, oerr, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
+
 	var told, story strings.Builder // story includes times and requests
 	var led *member
 	began := time.Now()
 	lines := bufio.NewScanner(out)
+
 	for lines.Scan() {
 		fmt.Fprintf(&story, "%6.1f s: %s\n", time.Since(began).Seconds(), lines.Text())
 		wish, asks := strings.CutPrefix(lines.Text(), "? ")
@@ -110,6 +123,7 @@ func nodeSession(t *testing.T, g *group, modules string) string {
 			t.Error(err)
 		}
 	}
+
 	if err := errors.Join(lines.Err(), cmd.Wait()); err != nil {
 		t.Errorf("the session fails on %s: %v\n%s", g.system, err, story.String())
 	}
@@ -141,6 +155,7 @@ func grant(g *group, wish string, led *member) *member {
 	default:
 		g.t.Fatalf("unknown request of the session: %q", wish)
 	}
+
 	return led
 }
 

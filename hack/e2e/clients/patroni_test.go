@@ -23,13 +23,13 @@ const (
 	postgresBin = "/usr/lib/postgresql/15/bin"
 	// patroniTTL is Patroni's default TTL: a primary that does not renew its lease is demoted after that time.
 	patroniTTL = 30 * time.Second
-	// failover is the time limit for every condition. A failover needs the expiry of the lease and then up to 10 s until
-	// the standby's next check.
+	// failover is the time limit for every condition. A failover needs the expiry of the lease and then up to 10 s
+	// until the standby's next check.
 	failover = 2 * time.Minute
 )
 
-// TestPatroni runs two PostgreSQL servers under Patroni with default settings and Raftsman as its store. When Raftsman's
-// leader is killed, the primary must stay the same. When the primary is killed, the standby must take over.
+// TestPatroni runs two PostgreSQL servers under Patroni with default settings and Raftsman as its store. When
+// Raftsman's leader is killed, the primary must stay the same. When the primary is killed, the standby must take over.
 func TestPatroni(t *testing.T) {
 	p := need(t)
 	needPatroni(t)
@@ -75,7 +75,8 @@ func TestPatroni(t *testing.T) {
 	if sum := standby.sql("insert into t values (3); select sum(n) from t"); !strings.Contains(sum, "6") {
 		t.Errorf("the new primary has lost writes: %s", sum)
 	}
-	say("clients: Patroni: ready in %v, same primary after Raftsman's leader was killed, failover %v after the primary was killed", up.Round(time.Second), took.Round(time.Second))
+	say("clients: Patroni: ready in %v, same primary after Raftsman's leader was killed, "+
+		"failover %v after the primary was killed", up.Round(time.Second), took.Round(time.Second))
 }
 
 // needPatroni installs Patroni and PostgreSQL if they are missing, as root on Debian. Elsewhere the test fails.
@@ -86,6 +87,7 @@ func needPatroni(t *testing.T) {
 		_, postgres := os.Stat(filepath.Join(postgresBin, "initdb"))
 		return errors.Join(err, postgres)
 	}
+
 	err := missing()
 	if err == nil {
 		return
@@ -93,6 +95,7 @@ func needPatroni(t *testing.T) {
 	if _, debian := exec.LookPath("apt-get"); debian != nil || os.Getuid() != 0 {
 		t.Fatalf("install Patroni and PostgreSQL 15 (on Debian 12, as root: testdata/patroni/install.sh): %v", err)
 	}
+
 	out, err := exec.CommandContext(t.Context(), "testdata/patroni/install.sh").CombinedOutput()
 	if err = errors.Join(err, missing()); err != nil {
 		t.Fatalf("install Patroni and PostgreSQL 15: %v\n%s", err, out)
@@ -108,8 +111,8 @@ type server struct {
 	running           *exec.Cmd
 }
 
-// newServers prepares two servers. If the test runs as root, they run as the user postgres, because PostgreSQL does not run
-// as root.
+// newServers prepares two servers. If the test runs as root, they run as the user postgres, because PostgreSQL does not
+// run as root.
 func newServers(t *testing.T, g *group, ports *members.Ports) [2]*server {
 	t.Helper()
 	var as *syscall.Credential
@@ -125,6 +128,7 @@ func newServers(t *testing.T, g *group, ports *members.Ports) [2]*server {
 		}
 		as = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 	}
+
 	places := ports.Members("")
 	var all [2]*server
 	for i := range all {
@@ -136,13 +140,24 @@ func newServers(t *testing.T, g *group, ports *members.Ports) [2]*server {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := &server{t: t, name: fmt.Sprintf("pg%d", i), dir: dir, postgres: places[i].Client, patroni: places[i].Peer, as: as}
+
+		s := &server{
+			t:        t,
+			name:     fmt.Sprintf("pg%d", i),
+			dir:      dir,
+			postgres: places[i].Client,
+			patroni:  places[i].Peer,
+			as:       as,
+		}
+
 		t.Cleanup(s.close)
 		if err := os.WriteFile(s.path("patroni.yaml"), []byte(s.config(addresses(g.members))), 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		all[i] = s
 	}
+
 	return all
 }
 
@@ -167,7 +182,8 @@ postgresql:
   authentication:
     superuser: {username: postgres, password: secret}
     replication: {username: replicator, password: secret}
-`, s.name, s.patroni, s.patroni, strings.Join(etcd, ", "), s.postgres, s.postgres, s.path("data"), postgresBin, s.path("pgpass"), s.dir)
+`, s.name, s.patroni, s.patroni, strings.Join(etcd, ", "), s.postgres, s.postgres, s.path("data"), postgresBin, s.path(
+		"pgpass"), s.dir)
 }
 
 func (s *server) command(name string, args ...string) *exec.Cmd {
@@ -197,6 +213,7 @@ func (s *server) kill() {
 	if s.running == nil {
 		return
 	}
+
 	_ = s.running.Process.Kill() // an error means that it has already exited
 	_ = s.running.Wait()         // reports the kill as an error
 	s.running = nil
@@ -204,16 +221,19 @@ func (s *server) kill() {
 	if err != nil {
 		return // not running
 	}
+
 	first, _, _ := strings.Cut(string(text), "\n")
 	pid, err := strconv.Atoi(first)
 	if err != nil {
 		s.t.Errorf("%s: postmaster.pid: %v", s.name, err)
 		return
 	}
+
 	// SIGQUIT is PostgreSQL's immediate shutdown. The next start runs crash recovery, and no shared memory remains.
 	_ = syscall.Kill(pid, syscall.SIGQUIT)
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
+
 	err = members.Poll(ctx, each, func(context.Context) error {
 		if syscall.Kill(pid, 0) == nil {
 			return fmt.Errorf("process %d still runs", pid)
@@ -263,6 +283,7 @@ func (s *server) until(what string, is func(state) bool) (st state) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), failover)
 	defer cancel()
+
 	err := members.Poll(ctx, each, func(ctx context.Context) (err error) {
 		if st, err = s.ask(ctx); err == nil && !is(st) {
 			err = fmt.Errorf("it is %+v", st)
@@ -272,6 +293,7 @@ func (s *server) until(what string, is func(state) bool) (st state) {
 	if err != nil {
 		s.t.Fatalf("%s: %s: timeout after %v: %v", s.name, what, failover, err)
 	}
+
 	return st
 }
 
@@ -284,7 +306,8 @@ func (s *server) now() state {
 func (s *server) sql(text string) string {
 	s.t.Helper()
 	host, port, _ := strings.Cut(s.postgres, ":")
-	out, err := s.command(postgresBin+"/psql", "-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-h", host, "-p", port, "-U", "postgres", "-c", text).CombinedOutput()
+	out, err := s.command(postgresBin+"/psql", "-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-h", host, "-p", port, "-U",
+		"postgres", "-c", text).CombinedOutput()
 	if err != nil {
 		s.t.Fatalf("%s: %s: %v\n%s", s.name, text, err, out)
 	}

@@ -66,21 +66,24 @@ func (s *session) owns(m *concurrency.Mutex) bool {
 }
 
 // increment adds 1 to a number under a mutex, the given number of times. It retries requests with unknown outcome, for
-// example if etcd drops a proposal because the leader changes. This is safe: a session locks and unlocks its own key, and
-// only the owner of the mutex changes the number.
+// example if etcd drops a proposal because the leader changes. This is safe: a session locks and unlocks its own key,
+// and only the owner of the mutex changes the number.
 func (s *session) increment(m *concurrency.Mutex, times int) error {
 	for range times {
 		if err := members.Poll(s.ctx, 0, m.Lock); err != nil {
 			return fmt.Errorf("lock: %w", err)
 		}
+
 		r, err := s.c.Get(s.ctx, "mutex/n")
 		if err != nil {
 			return err
 		}
+
 		n, err := strconv.Atoi(string(r.Kvs[0].Value))
 		if err != nil {
 			return err
 		}
+
 		err = members.Poll(s.ctx, each, func(ctx context.Context) error {
 			_, err := s.c.Put(ctx, "mutex/n", strconv.Itoa(n+1))
 			return err
@@ -104,8 +107,10 @@ func (s *session) election() {
 		defer o.Close()
 		sessions, elections = append(sessions, o), append(elections, concurrency.NewElection(o, "election/"))
 	}
+
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
+
 	seen := elections[0].Observe(ctx)
 	observe := func(want string) {
 		s.Helper()
@@ -116,12 +121,14 @@ func (s *session) election() {
 		}
 		s.Fatalf("the observer does not report %s as the leader", want)
 	}
+
 	s.must(elections[0].Campaign(s.ctx, "first"))
 	observe("first")
 	s.must(elections[0].Proclaim(s.ctx, "first still"))
 	observe("first still")
 	won := []chan error{nil, make(chan error, 1), make(chan error, 1)}
 	go func() { won[1] <- elections[1].Campaign(s.ctx, "second") }()
+
 	s.g.until("the second is a candidate", func(ctx context.Context) error {
 		r, err := s.c.Get(ctx, "election/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err == nil && r.Count != 2 {
@@ -129,6 +136,7 @@ func (s *session) election() {
 		}
 		return err
 	})
+
 	go func() { won[2] <- elections[2].Campaign(s.ctx, "third") }()
 	s.must(elections[0].Resign(s.ctx))
 	s.must(<-won[1])
@@ -143,10 +151,15 @@ func (s *session) election() {
 
 // stm: concurrent transfers do not change the sum.
 func (s *session) stm() {
-	const accounts, workers, each = 3, 4, 5
+	const (
+		accounts = 3
+		workers  = 4
+		each     = 5
+	)
 	for i := range accounts {
 		s.put(fmt.Sprintf("stm/%d", i), "100")
 	}
+
 	failed := make(chan error, workers)
 	for w := range workers {
 		go func() {
@@ -160,20 +173,23 @@ func (s *session) stm() {
 			failed <- nil
 		}()
 	}
+
 	for range workers {
 		s.must(<-failed)
 	}
+
 	sum := 0
 	for i := range accounts {
 		n, err := strconv.Atoi(s.get(fmt.Sprintf("stm/%d", i)))
 		s.must(err)
 		sum += n
 	}
+
 	is(s, "the sum", sum, 100*accounts)
 }
 
-// transfer moves an amount between two accounts. All reads of an attempt use the revision of its first read. A member that
-// has not applied this revision yet rejects them, on both systems, and the next attempt may use another member.
+// transfer moves an amount between two accounts. All reads of an attempt use the revision of its first read. A member
+// that has not applied this revision yet rejects them, on both systems, and the next attempt may use another member.
 func (s *session) transfer(from, to string, amount int) error {
 	if from == to {
 		return nil

@@ -39,7 +39,8 @@ type s3Server struct {
 	client           *minio.Client
 }
 
-// newS3Server starts a server without buckets. wrapper is a command that runs it, with its objects in the directory $OBJECTS.
+// newS3Server starts a server without buckets. wrapper is a command that runs it, with its objects in the directory
+// $OBJECTS.
 func newS3Server(t *testing.T, p programs, wrapper ...string) *s3Server {
 	t.Helper()
 	s := &s3Server{group: &group{t: t, system: "versitygw", dir: t.TempDir()}}
@@ -47,21 +48,31 @@ func newS3Server(t *testing.T, p programs, wrapper ...string) *s3Server {
 	must(t, err)
 	t.Cleanup(func() { s.close(ports) })
 	m := &member{Member: ports.Members(s.dir)[0]}
-	s.members, s.address, s.objects, s.secrets = []*member{m}, m.Client, filepath.Join(s.dir, "objects"), credentialsDir(t, accessKey, secretKey)
+	s.members = []*member{m}
+	s.address = m.Client
+	s.objects = filepath.Join(s.dir, "objects")
+	s.secrets = credentialsDir(t, accessKey, secretKey)
 
 	issued, versions := filepath.Join(s.dir, "certs"), filepath.Join(s.dir, "versions")
-	must(t, certs.Create(issued, "s3", []string{"127.0.0.1"}, time.Now(), time.Hour), os.Mkdir(s.objects, 0o700), os.Mkdir(versions, 0o700))
+	must(t, certs.Create(issued, "s3", []string{"127.0.0.1"}, time.Now(), time.Hour), os.Mkdir(s.objects, 0o700),
+		os.Mkdir(versions, 0o700))
 	options := certs.Options{Dir: filepath.Join(issued, certs.DirMember)}
 	own := options.Files(certs.Client)
 	ca, err := os.ReadFile(certs.CredentialFiles(filepath.Join(issued, certs.DirClient)).CA)
 	must(t, err, os.WriteFile(filepath.Join(s.secrets, "ca.crt"), ca, 0o600))
 	s.transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: x509.NewCertPool()}}
 	s.transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(ca)
-	s.client, err = minio.New(s.address, &minio.Options{Secure: true, Transport: s.transport, Creds: credentials.NewStaticV4(accessKey, secretKey, ""), MaxRetries: 1})
+	s.client, err = minio.New(s.address, &minio.Options{
+		Secure:     true,
+		Transport:  s.transport,
+		Creds:      credentials.NewStaticV4(accessKey, secretKey, ""),
+		MaxRetries: 1,
+	})
 	must(t, err)
 
 	m.command = slices.Concat([]string{"env", "OBJECTS=" + s.objects}, wrapper, []string{
-		p.path("versitygw"), "--port=" + s.address, "--access=" + accessKey, "--secret=" + secretKey, "--cert=" + own.Cert, "--key=" + own.Key,
+		p.path("versitygw"), "--port=" + s.address, "--access=" + accessKey, "--secret=" + secretKey,
+		"--cert=" + own.Cert, "--key=" + own.Key,
 		"posix", "--versioning-dir=" + versions, s.objects,
 	})
 	s.run()
@@ -81,23 +92,30 @@ func (s *s3Server) run() {
 // credentialsDir returns a new directory with credentials.
 func credentialsDir(t *testing.T, id, secret string) string {
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "AWS_ACCESS_KEY_ID"), []byte(id+"\n"), 0o600), os.WriteFile(filepath.Join(dir, "AWS_SECRET_ACCESS_KEY"), []byte(secret+"\n"), 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, "AWS_ACCESS_KEY_ID"), []byte(id+"\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, "AWS_SECRET_ACCESS_KEY"), []byte(secret+"\n"), 0o600))
 	return dir
 }
 
 // location returns the location of a bucket. changes are pairs of a parameter and its value; "" omits the parameter.
 func (s *s3Server) location(bucket string, changes ...string) string {
-	query := url.Values{"endpoint": {"https://" + s.address}, "pathStyle": {"true"}, "ca": {filepath.Join(s.secrets, "ca.crt")}, "credentials": {s.secrets}}
+	query := url.Values{
+		"endpoint":    {"https://" + s.address},
+		"pathStyle":   {"true"},
+		"ca":          {filepath.Join(s.secrets, "ca.crt")},
+		"credentials": {s.secrets},
+	}
 	for pair := range slices.Chunk(changes, 2) {
-		if query.Set(pair[0], pair[1]); pair[1] == "" {
+		query.Set(pair[0], pair[1])
+		if pair[1] == "" {
 			query.Del(pair[0])
 		}
 	}
 	return "s3://" + bucket + "/shop?" + query.Encode()
 }
 
-// intercepted returns the location of a bucket behind a proxy. The proxy calls before for each request, and then forwards it. If
-// the server is not reachable, it cuts the connection.
+// intercepted returns the location of a bucket behind a proxy. The proxy calls before for each request, and then
+// forwards it. If the server is not reachable, it cuts the connection.
 func (s *s3Server) intercepted(t *testing.T, bucket string, before func(*http.Request)) string {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: s.address})
 	proxy.Transport, proxy.ErrorLog = s.transport, log.New(io.Discard, "", 0)

@@ -54,6 +54,7 @@ func parseScript(text string) ([]*step, error) {
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
+
 		mark, rest, _ := strings.Cut(line, " ")
 		if len(mark) != 1 || !strings.Contains("<?+=~|", mark) {
 			s := &step{line: n, command: line}
@@ -63,6 +64,7 @@ func parseScript(text string) ([]*step, error) {
 			all = append(all, s)
 			continue
 		}
+
 		if len(all) == 0 {
 			return nil, fmt.Errorf("line %d has no command before it", n)
 		}
@@ -70,6 +72,7 @@ func parseScript(text string) ([]*step, error) {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
 	}
+
 	return all, lines.Err()
 }
 
@@ -161,14 +164,18 @@ func permitted() (map[string]bool, error) {
 
 // TestScriptReads checks quotes, variables and the additional lines of a command.
 func TestScriptReads(t *testing.T) {
-	steps, err := parseScript("# words\n! put 'a b' \"c\\td\"e ''\n< x\n? y z\n+ get k\n= L lease (.+) granted\n~ sorted\n\nget k\n~ differs some-name\n| ours\n")
+	steps, err := parseScript("# words\n! put 'a b' \"c\\td\"e ''\n< x\n? y z\n+ get k\n= L lease (.+) granted\n~ " +
+		"sorted\n\nget k\n~ differs some-name\n| ours\n")
 	if err != nil || len(steps) != 2 {
 		t.Fatalf("%v: %d steps", err, len(steps))
 	}
+
 	s := steps[0]
-	if !s.fails || !s.sorted || !s.waits() || len(s.acts) != 3 || s.acts[1] != (act{'?', "y z"}) || s.takes[0].name != "L" || s.line != 2 {
+	if !s.fails || !s.sorted || !s.waits() || len(s.acts) != 3 || s.acts[1] != (act{'?', "y z"}) ||
+		s.takes[0].name != "L" || s.line != 2 {
 		t.Errorf("%+v", s)
 	}
+
 	all, err := words(s.command)
 	if want := []string{"put", "a b", "c\tde", ""}; err != nil || strings.Join(all, "|") != strings.Join(want, "|") {
 		t.Errorf("%q: %v", all, err)
@@ -176,11 +183,13 @@ func TestScriptReads(t *testing.T) {
 	if o := steps[1]; o.differs != "some-name" || len(o.ours) != 1 || o.fails || o.waits() {
 		t.Errorf("%+v", o)
 	}
+
 	for _, bad := range []string{"< alone", "get k\n~ perhaps", "get k\n= L none", "get k\n= L ("} {
 		if _, err := parseScript(bad); err == nil {
 			t.Errorf("%q is accepted", bad)
 		}
 	}
+
 	for _, bad := range []string{"put 'a", `put "a`} {
 		if _, err := words(bad); err == nil {
 			t.Errorf("%q is accepted", bad)

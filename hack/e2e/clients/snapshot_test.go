@@ -26,8 +26,9 @@ import (
 // rootPassword is that of the user root in the stores of TestSnapshots.
 const rootPassword = "secret"
 
-// TestSnapshots moves a random history from each system to the other and back, with the commands of docs/backup.md. Keys with
-// their metadata, leases, users and roles must stay equal, and the restored store must continue at the right revision.
+// TestSnapshots moves a random history from each system to the other and back, with the commands of docs/backup.md.
+// Keys with their metadata, leases, users and roles must stay equal, and the restored store must continue at the right
+// revision.
 func TestSnapshots(t *testing.T) {
 	p := need(t, etcd, "etcdctl", "etcdutl")
 	seed := cmp.Or(*asked.seed, rand.Uint64())
@@ -40,6 +41,7 @@ func TestSnapshots(t *testing.T) {
 			s.writeHistory(rand.New(rand.NewPCG(seed, uint64(i))))
 			want, revision := s.digest()
 			last, events := revision, s.eventsAt(revision)
+
 			for _, step := range []struct {
 				system string
 				bump   int64
@@ -56,6 +58,7 @@ func TestSnapshots(t *testing.T) {
 					t.Errorf("%s has other events at revision %d than the source", step.system, revision)
 				}
 			}
+
 			s.checkContinues(revision)
 		})
 	}
@@ -77,8 +80,11 @@ func newStore(t *testing.T, p programs, system string) *store {
 	m := &member{Member: all[0]}
 	m.command = append([]string{p.path(system)}, m.Args(all[:1])...)
 	if system == etcd {
-		m.command = slices.Concat(m.command[:1], members.EtcdArgs(m.Member, all[:1]), []string{"--unsafe-no-fsync", "--quota-backend-bytes=17179869184"})
+		m.command = slices.Concat(m.command[:1], members.EtcdArgs(m.Member, all[:1]), []string{
+			"--unsafe-no-fsync", "--quota-backend-bytes=17179869184",
+		})
 	}
+
 	s.members = []*member{m}
 	return s
 }
@@ -90,10 +96,12 @@ func (s *store) must(err error) {
 	}
 }
 
-// run starts the member and connects to it, as root if there is a password. Without one, the member forms a new cluster.
+// run starts the member and connects to it, as root if there is a password. Without one, the member forms a new
+// cluster.
 func (s *store) run(password string) {
 	s.t.Helper()
-	if m := s.members[0]; s.system == raftsman && password == "" {
+	m := s.members[0]
+	if s.system == raftsman && password == "" {
 		m.command = append(m.command, "--form")
 	}
 	s.start(s.members...)
@@ -106,7 +114,13 @@ func (s *store) run(password string) {
 
 func (s *store) connect(user, password string) {
 	s.t.Helper()
-	c, err := clientv3.New(clientv3.Config{Endpoints: addresses(s.members), Username: user, Password: password, DialTimeout: patience, Logger: zap.NewNop()})
+	c, err := clientv3.New(clientv3.Config{
+		Endpoints:   addresses(s.members),
+		Username:    user,
+		Password:    password,
+		DialTimeout: patience,
+		Logger:      zap.NewNop(),
+	})
 	s.must(err)
 	s.client = c
 	s.t.Cleanup(func() { c.Close() })
@@ -136,12 +150,17 @@ func (s *store) restore(file string, bump int64) {
 	m := s.members[0]
 	args := []string{file, "--data-dir=" + m.Dir, "--name=" + m.Name, fmt.Sprint("--bump-revision=", bump)}
 	if s.system == raftsman {
-		s.command(raftsman, slices.Concat([]string{"snapshot", "import"}, args, []string{"--advertise-peer=" + m.Peer})...)
+		s.command(raftsman,
+			slices.Concat([]string{"snapshot", "import"}, args, []string{"--advertise-peer=" + m.Peer})...)
 	} else {
 		peer := "http://" + m.Peer
-		flags := []string{"--initial-cluster=" + m.Name + "=" + peer, "--initial-advertise-peer-urls=" + peer, fmt.Sprint("--mark-compacted=", bump > 0)}
+		flags := []string{
+			"--initial-cluster=" + m.Name + "=" + peer, "--initial-advertise-peer-urls=" + peer,
+			fmt.Sprint("--mark-compacted=", bump > 0),
+		}
 		s.command("etcdutl", slices.Concat([]string{"snapshot", "restore"}, args, flags)...)
 	}
+
 	s.must(os.Remove(file))
 	s.run(rootPassword)
 }
@@ -152,47 +171,58 @@ func (s *store) fill(keys int) {
 	const batch = 100
 	var all errgroup.Group
 	all.SetLimit(16)
+
 	for first := 0; first < keys; first += batch {
 		all.Go(func() error {
 			var puts []clientv3.Op
 			for i := first; i < min(first+batch, keys); i++ {
-				puts = append(puts, clientv3.OpPut(fmt.Sprintf("fill/%08x", uint32(i)*2654435761), fmt.Sprintf("%0100d", i)))
+				puts = append(puts,
+					clientv3.OpPut(fmt.Sprintf("fill/%08x", uint32(i)*2654435761), fmt.Sprintf("%0100d", i)))
 			}
 			_, err := s.client.Txn(s.t.Context()).Then(puts...).Commit()
 			return err
 		})
 	}
+
 	s.must(all.Wait())
 }
 
-// writeHistory writes random puts, deletions and nested transactions, with large values, leases and compactions. A lease expires
-// meanwhile. The last transaction only deletes. Then it enables authentication.
+// writeHistory writes random puts, deletions and nested transactions, with large values, leases and compactions. A
+// lease expires meanwhile. The last transaction only deletes. Then it enables authentication.
 func (s *store) writeHistory(rng *rand.Rand) {
 	s.t.Helper()
 	ctx, c := s.t.Context(), s.client
+
 	grant := func(ttl int64) clientv3.LeaseID {
 		l, err := c.Grant(ctx, ttl)
 		s.must(err)
 		return l.ID
 	}
+
 	do := func(ops ...clientv3.Op) int64 {
 		r, err := c.Txn(ctx).Then(ops...).Commit()
 		s.must(err)
 		return r.Header.Revision
 	}
-	do(clientv3.OpPut("expires", "", clientv3.WithLease(grant(3))), clientv3.OpPut("last/1", ""), clientv3.OpPut("last/2", ""))
+
+	do(clientv3.OpPut("expires", "", clientv3.WithLease(grant(3))), clientv3.OpPut("last/1", ""),
+		clientv3.OpPut("last/2", ""))
 	leases := []clientv3.LeaseID{0, 0, grant(3600), grant(7200), grant(3600)}
+
 	write := func(prefix string) clientv3.Op {
 		key := fmt.Sprintf("%s/\xff%02d", prefix, rng.IntN(40))
 		if rng.IntN(5) == 0 {
 			return clientv3.OpDelete(key[:len(key)-rng.IntN(2)], clientv3.WithPrefix())
 		}
 		size := []int{0, 10, 600, 5000, 400_000}[rng.IntN(1+rng.IntN(5))]
-		return clientv3.OpPut(key, strings.Repeat(fmt.Sprint(rng.IntN(10)), size), clientv3.WithLease(leases[rng.IntN(len(leases))]))
+		return clientv3.OpPut(key, strings.Repeat(fmt.Sprint(rng.IntN(10)), size),
+			clientv3.WithLease(leases[rng.IntN(len(leases))]))
 	}
+
 	for range 300 {
 		exists := clientv3.Compare(clientv3.Version(fmt.Sprintf("b/\xff%02d", rng.IntN(40))), ">", 0)
-		revision := do(write("a"), clientv3.OpTxn([]clientv3.Cmp{exists}, []clientv3.Op{write("b")}, []clientv3.Op{write("b"), write("c")}))
+		revision := do(write("a"),
+			clientv3.OpTxn([]clientv3.Cmp{exists}, []clientv3.Op{write("b")}, []clientv3.Op{write("b"), write("c")}))
 		switch rng.IntN(60) {
 		case 0:
 			_, err := c.Revoke(ctx, leases[4])
@@ -204,6 +234,7 @@ func (s *store) writeHistory(rng *rand.Rand) {
 			}
 		}
 	}
+
 	s.until("the lease expires", func(ctx context.Context) error {
 		r, err := c.Get(ctx, "expires")
 		if err == nil && r.Count > 0 {
@@ -211,6 +242,7 @@ func (s *store) writeHistory(rng *rand.Rand) {
 		}
 		return err
 	})
+
 	do(clientv3.OpDelete("last/", clientv3.WithPrefix()))
 	s.enableAuth()
 }
@@ -232,7 +264,8 @@ func (s *store) enableAuth() {
 	s.connect("root", rootPassword)
 }
 
-// digest returns the revision, and a text with a checksum of all keys and their metadata, and with all leases, users and roles.
+// digest returns the revision, and a text with a checksum of all keys and their metadata, and with all leases, users
+// and roles.
 func (s *store) digest() (text string, revision int64) {
 	s.t.Helper()
 	ctx, c := s.t.Context(), s.client
@@ -241,11 +274,15 @@ func (s *store) digest() (text string, revision int64) {
 		r, err := c.Get(ctx, from, clientv3.WithFromKey(), clientv3.WithLimit(50_000))
 		s.must(err)
 		for _, kv := range r.Kvs {
-			fmt.Fprintf(sum, "%q %d %d %d %d %d %s", kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease, len(kv.Value), kv.Value)
+			fmt.Fprintf(sum, "%q %d %d %d %d %d %s",
+				kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease, len(kv.Value), kv.Value)
 			from = string(kv.Key) + "\x00"
 		}
-		keys, more, revision = keys+len(r.Kvs), r.More, r.Header.Revision
+		keys = keys + len(r.Kvs)
+		more = r.More
+		revision = r.Header.Revision
 	}
+
 	lines := []string{fmt.Sprintf("%d keys with the sum %x", keys, sum.Sum(nil))}
 	leases, err := c.Leases(ctx)
 	s.must(err)
@@ -255,6 +292,7 @@ func (s *store) digest() (text string, revision int64) {
 		slices.SortFunc(r.Keys, slices.Compare)
 		lines = append(lines, fmt.Sprintf("lease %x of %d s: %q", l.ID, r.GrantedTTL, r.Keys))
 	}
+
 	users, err := c.UserList(ctx)
 	s.must(err)
 	for _, name := range users.Users {
@@ -262,6 +300,7 @@ func (s *store) digest() (text string, revision int64) {
 		s.must(err)
 		lines = append(lines, fmt.Sprintf("user %s: %q", name, r.Roles))
 	}
+
 	roles, err := c.RoleList(ctx)
 	s.must(err)
 	for _, name := range roles.Roles {
@@ -269,6 +308,7 @@ func (s *store) digest() (text string, revision int64) {
 		s.must(err)
 		lines = append(lines, fmt.Sprintf("role %s: %v", name, r.Perm))
 	}
+
 	slices.Sort(lines)
 	return strings.Join(lines, "\n"), revision
 }
@@ -286,7 +326,8 @@ func (s *store) eventsAt(revision int64) (text string) {
 	return text
 }
 
-// checkContinues checks that the past is compacted, that the next write has the next revision, and that permissions are in force.
+// checkContinues checks that the past is compacted, that the next write has the next revision, and that permissions are
+// in force.
 func (s *store) checkContinues(revision int64) {
 	s.t.Helper()
 	ctx := s.t.Context()

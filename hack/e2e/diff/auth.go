@@ -48,8 +48,8 @@ func authKinds() map[string]kind {
 	}
 }
 
-// authState is what the successful requests of a side say about its users and roles. It helps to choose requests; it does
-// not predict responses.
+// authState is what the successful requests of a side say about its users and roles. It helps to choose requests; it
+// does not predict responses.
 type authState struct {
 	enabled bool
 	users   map[string]*user
@@ -67,7 +67,11 @@ type user struct {
 }
 
 func newAuthState() *authState {
-	return &authState{users: map[string]*user{}, permissions: map[string][]*authpb.Permission{}, tokens: map[string]string{}}
+	return &authState{
+		users:       map[string]*user{},
+		permissions: map[string][]*authpb.Permission{},
+		tokens:      map[string]string{},
+	}
 }
 
 // user returns the user of that name, or an empty one.
@@ -102,7 +106,11 @@ func (a *authState) learn(request, response proto.Message) {
 	case *pb.AuthenticateRequest:
 		a.tokens[q.GetName()], a.user(q.GetName()).loggedIn = response.(*pb.AuthenticateResponse).GetToken(), true
 	case *pb.AuthUserAddRequest:
-		a.users[q.GetName()] = &user{password: q.GetPassword(), noPassword: q.GetOptions().GetNoPassword(), roles: map[string]bool{}}
+		a.users[q.GetName()] = &user{
+			password:   q.GetPassword(),
+			noPassword: q.GetOptions().GetNoPassword(),
+			roles:      map[string]bool{},
+		}
 	case *pb.AuthUserDeleteRequest:
 		delete(a.users, q.GetName())
 	case *pb.AuthUserChangePasswordRequest:
@@ -147,6 +155,7 @@ func (a *authState) mayCancelWatchers(request proto.Message, name string) bool {
 		_, enables := request.(*pb.AuthEnableRequest)
 		return enables
 	}
+
 	roles := a.user(name).roles
 	needs := func(role string) bool { return roles[role] && !roles[root] }
 	switch q := request.(type) {
@@ -163,6 +172,7 @@ func (a *authState) mayCancelWatchers(request proto.Message, name string) bool {
 	case *pb.AuthRoleGrantPermissionRequest:
 		return needs(q.GetName()) && q.GetPerm().GetPermType() == authpb.Permission_WRITE
 	}
+
 	return false
 }
 
@@ -182,23 +192,25 @@ func hideNoPassword(err error) error {
 	return err
 }
 
-// checkedInAnotherOrder reports whether two outcomes differ only because one side has refused the caller, and the other has
-// first rejected the form of the request. It also covers the requests for nothing that etcd serves without a token.
+// checkedInAnotherOrder reports whether two outcomes differ only because one side has refused the caller, and the other
+// has first rejected the form of the request. It also covers the requests for nothing that etcd serves without a token.
 func (a *authState) checkedInAnotherOrder(o op, etcd, raftsman outcome) bool {
 	refusal := a.refusal(o)
 	switch {
 	case refusal == nil:
 		return false
 	case raftsman == failure(refusal):
-		return malformed(etcd) || o.User == "" && namesNothing(o.Req)
+		return malformed(etcd) || (o.User == "" && namesNothing(o.Req))
 	}
 	// A member that has not yet applied the last change of the users checks the form first.
 	return etcd == failure(refusal) && malformed(raftsman)
 }
 
-// refusal returns the error for the caller of a request that may be malformed, if that caller is refused whatever the keys.
+// refusal returns the error for the caller of a request that may be malformed, if that caller is refused whatever the
+// keys.
 func (a *authState) refusal(o op) error {
-	switch u := a.user(o.User); {
+	u := a.user(o.User)
+	switch {
 	case !a.enabled || o.Kind == "Authenticate":
 		return nil
 	case o.User == "":
@@ -214,7 +226,8 @@ func (a *authState) refusal(o op) error {
 // malformed reports whether an outcome rejects the form of a request.
 func malformed(o outcome) bool {
 	return o.code == codes.Unimplemented || strings.HasPrefix(o.text, "bcrypt: ") || slices.ContainsFunc([]error{
-		rpctypes.ErrGRPCEmptyKey, rpctypes.ErrGRPCValueProvided, rpctypes.ErrGRPCLeaseProvided, rpctypes.ErrGRPCTooManyOps,
+		rpctypes.ErrGRPCEmptyKey, rpctypes.ErrGRPCValueProvided, rpctypes.ErrGRPCLeaseProvided,
+		rpctypes.ErrGRPCTooManyOps,
 		rpctypes.ErrGRPCDuplicateKey, rpctypes.ErrGRPCInvalidSortOption, rpctypes.ErrGRPCRequestTooLarge,
 		rpctypes.ErrGRPCLeaseTTLTooLarge, rpctypes.ErrGRPCPermissionNotGiven,
 		rpctypes.ErrGRPCKeyNotFound, // also the error for an empty operation in a transaction
@@ -227,15 +240,16 @@ func namesNothing(request proto.Message) bool {
 	case *pb.AuthUserGetRequest:
 		return q.GetName() == ""
 	case *pb.TxnRequest:
-		return len(q.GetCompare()) == 0 && !slices.ContainsFunc(slices.Concat(q.GetSuccess(), q.GetFailure()), func(o *pb.RequestOp) bool {
-			return o.GetRequestTxn() == nil || !namesNothing(o.GetRequestTxn())
-		})
+		return len(q.GetCompare()) == 0 &&
+			!slices.ContainsFunc(slices.Concat(q.GetSuccess(), q.GetFailure()), func(o *pb.RequestOp) bool {
+				return o.GetRequestTxn() == nil || !namesNothing(o.GetRequestTxn())
+			})
 	}
 	return false
 }
 
-// hasVacuousCompare reports whether a transaction has a compare that always succeeds, because its result or target is unknown.
-// Only etcd requires a permission for it.
+// hasVacuousCompare reports whether a transaction has a compare that always succeeds, because its result or target is
+// unknown. Only etcd requires a permission for it.
 func hasVacuousCompare(t *pb.TxnRequest) bool {
 	vacuous := func(c *pb.Compare) bool {
 		if pb.Compare_CompareResult_name[int32(c.GetResult())] == "" {
@@ -244,18 +258,20 @@ func hasVacuousCompare(t *pb.TxnRequest) bool {
 		return pb.Compare_CompareTarget_name[int32(c.GetTarget())] == "" && c.GetResult() == pb.Compare_EQUAL
 	}
 	nested := func(o *pb.RequestOp) bool { return hasVacuousCompare(o.GetRequestTxn()) }
-	return slices.ContainsFunc(t.GetCompare(), vacuous) || slices.ContainsFunc(slices.Concat(t.GetSuccess(), t.GetFailure()), nested)
+	return slices.ContainsFunc(t.GetCompare(), vacuous) ||
+		slices.ContainsFunc(slices.Concat(t.GetSuccess(), t.GetFailure()), nested)
 }
 
-// replaceEmptyRanges replaces each range of a request whose end is not after its key by that key. Whether etcd permits such a
-// range depends on the shape of its tree of permissions.
+// replaceEmptyRanges replaces each range of a request whose end is not after its key by that key. Whether etcd permits
+// such a range depends on the shape of its tree of permissions.
 func replaceEmptyRanges(request proto.Message) {
 	_ = protorange.Range(request.ProtoReflect(), func(p protopath.Values) error { // the function never fails
 		m, ok := p.Index(-1).Value.Interface().(protoreflect.Message)
 		if !ok {
 			return nil
 		}
-		if r, ok := m.Interface().(keyRange); ok && string(r.GetRangeEnd()) != "\x00" && bytes.Compare(r.GetRangeEnd(), r.GetKey()) <= 0 {
+		r, ok := m.Interface().(keyRange)
+		if ok && string(r.GetRangeEnd()) != "\x00" && bytes.Compare(r.GetRangeEnd(), r.GetKey()) <= 0 {
 			m.Clear(m.Descriptor().Fields().ByName("range_end"))
 		}
 		return nil

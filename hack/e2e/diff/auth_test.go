@@ -6,10 +6,15 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// TestCheckedInAnotherOrder: this exception hides neither a request that Raftsman serves wrongly nor one that it refuses wrongly.
+// TestCheckedInAnotherOrder: this exception hides neither a request that Raftsman serves wrongly nor one that it
+// refuses wrongly.
 func TestCheckedInAnotherOrder(t *testing.T) {
 	auth := &authState{enabled: true, users: map[string]*user{"alice": {loggedIn: true}}}
-	anonymous, invalid, denied, form := rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCEmptyKey
+	anonymous := rpctypes.ErrGRPCUserEmpty
+	invalid := rpctypes.ErrGRPCInvalidAuthToken
+	denied := rpctypes.ErrGRPCPermissionDenied
+	form := rpctypes.ErrGRPCEmptyKey
+
 	for _, c := range []struct {
 		line           string
 		etcd, raftsman error

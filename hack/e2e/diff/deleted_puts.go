@@ -6,15 +6,16 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// deletedOwnPut reports whether a transaction has put a key and then deleted it. A compaction at its revision removes the
-// event of the put in etcd, but not in Raftsman: see node/server/etcdapi/differences.md.
+// deletedOwnPut reports whether a transaction has put a key and then deleted it. A compaction at its revision removes
+// the event of the put in etcd, but not in Raftsman: see node/server/etcdapi/differences.md.
 func deletedOwnPut(q *pb.TxnRequest, r *pb.TxnResponse) bool {
 	var put []string
 	for _, o := range executed(q, r) {
 		if p := o.GetRequestPut(); p != nil {
 			put = append(put, string(p.GetKey()))
 		}
-		if d := o.GetRequestDeleteRange(); d != nil && slices.ContainsFunc(put, func(key string) bool { return deletesKey(d, key) }) {
+		d := o.GetRequestDeleteRange()
+		if d != nil && slices.ContainsFunc(put, func(key string) bool { return deletesKey(d, key) }) {
 			return true
 		}
 	}

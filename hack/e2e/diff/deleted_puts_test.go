@@ -8,7 +8,12 @@ import (
 
 func TestDeletedOwnPut(t *testing.T) {
 	nested := func(o *pb.RequestOp) *pb.RequestOp { return opTxn(&pb.TxnRequest{Success: []*pb.RequestOp{o}}) }
-	ran := &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: &pb.TxnResponse{Succeeded: true, Responses: []*pb.ResponseOp{{}}}}}
+	ran := &pb.ResponseOp{
+		Response: &pb.ResponseOp_ResponseTxn{
+			ResponseTxn: &pb.TxnResponse{Succeeded: true, Responses: []*pb.ResponseOp{{}}},
+		},
+	}
+
 	skipped := &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: &pb.TxnResponse{}}}
 	for _, c := range []struct {
 		key, end string
@@ -26,7 +31,8 @@ func TestDeletedOwnPut(t *testing.T) {
 			nested(opPut(&pb.PutRequest{Key: []byte("n")})),
 			nested(opDelete(&pb.DeleteRangeRequest{Key: []byte(c.key), RangeEnd: []byte(c.end)})),
 		}}
-		if got := deletedOwnPut(q, &pb.TxnResponse{Succeeded: true, Responses: []*pb.ResponseOp{ran, c.deletion}}); got != c.want {
+		got := deletedOwnPut(q, &pb.TxnResponse{Succeeded: true, Responses: []*pb.ResponseOp{ran, c.deletion}})
+		if got != c.want {
 			t.Errorf("deletion of [%q, %q), executed %v: got %v", c.key, c.end, c.deletion == ran, got)
 		}
 	}

@@ -2,25 +2,27 @@
 // compares every response, error, event and the final state, field by field.
 //
 // The oracle is etcd with one member and no data. The generator also uses its responses as the current state, so that a
-// sequence depends only on its seed. Each sequence runs on fresh stores, because revisions start at 1 there. Some things
-// may differ and are removed before the comparison: cluster and member IDs, terms, lease IDs chosen by the server, the
-// remaining TTL of a lease, checksums, tokens, the grouping of events into responses, and the chunks of a streamed range.
+// sequence depends only on its seed. Each sequence runs on fresh stores, because revisions start at 1 there. Some
+// things may differ and are removed before the comparison: cluster and member IDs, terms, lease IDs chosen by the
+// server, the remaining TTL of a lease, checksums, tokens, the grouping of events into responses, and the chunks of a
+// streamed range.
 //
-// Sequences also change users and roles, and enable and disable authentication. Each request is sent as root, as a user with
-// some permissions, with an invalid token, or with none. JWTs and certificates are not compared.
+// Sequences also change users and roles, and enable and disable authentication. Each request is sent as root, as a user
+// with some permissions, with an invalid token, or with none. JWTs and certificates are not compared.
 //
-// The first difference ends the run. Diff shrinks the sequence to a short script that can be replayed with --script. Add
-// the script to testdata once the difference is fixed: TestScripts runs it on the stores that the previous scripts have
-// used, or on fresh ones if the script requires it. A script has one request per line:
+// The first difference ends the run. Diff shrinks the sequence to a short script that can be replayed with --script.
+// Add the script to testdata once the difference is fixed: TestScripts runs it on the stores that the previous scripts
+// have used, or on fresh ones if the script requires it. A script has one request per line:
 //
 //	# Fresh stores.
-//	# member, request, its fields as protobuf text; /1 is the number of a watch stream, +9 pads the first value to 9 bytes
+//	# member, request, its fields as protobuf text
+//	# /1 is the number of a watch stream, +9 pads the first value to 9 bytes
 //	m0 Put key:"a" value:"1"
 //	m2 Watch/1 create_request:{key:"a" start_revision:1}
 //	m1 Put+1572864 key:"a"
 //	# @alice sends the token of this user's last Authenticate, or an invalid token if there was none
 //	m0@alice Range key:"a"
 //
-// A sequence waits for each response before its next request, so two sequences run in parallel. At the end, diff prints a
-// matrix of requests and outcomes. It fails if a reachable outcome occurred too rarely.
+// A sequence waits for each response before its next request, so two sequences run in parallel. At the end, diff prints
+// a matrix of requests and outcomes. It fails if a reachable outcome occurred too rarely.
 package main

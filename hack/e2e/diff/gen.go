@@ -47,23 +47,28 @@ func (g *generator) next() op {
 		{180, g.rangeOp}, {80, g.rangeStreamOp}, {220, g.putOp}, {70, g.deleteOp}, {190, g.txnOp}, {20, g.compactOp},
 		{45, g.createWatch}, {20, g.cancelWatch}, {15, g.progressWatch}, {6, g.closeWatch},
 		{40, g.grantOp}, {20, g.revokeOp}, {15, g.keepAliveOp}, {20, g.timeToLiveOp}, {10, g.leasesOp},
-		{16, g.hashKVOp}, {1, fixed("Defragment", &pb.DefragmentRequest{})}, {4, g.alarmOp}, {2, fixed("Hash", &pb.HashRequest{})},
+		{16, g.hashKVOp}, {1, fixed("Defragment", &pb.DefragmentRequest{})}, {4, g.alarmOp},
+		{2, fixed("Hash", &pb.HashRequest{})},
 		{2, fixed("Status", &pb.StatusRequest{})}, {2, fixed("MemberList", &pb.MemberListRequest{})},
 		{4, fixed("MemberPromote", &pb.MemberPromoteRequest{ID: 1})}, // no member has this ID
 	}
+
 	all = append(all, g.authChoices()...)
 	sum := 0
 	for _, c := range all {
 		sum += c.weight
 	}
+
 	n := g.IntN(sum)
 	for _, c := range all {
-		if n -= c.weight; n < 0 {
+		n -= c.weight
+		if n < 0 {
 			o := g.withCaller(c.draw())
 			o.Member = g.IntN(members.Size)
 			return o
 		}
 	}
+
 	panic("unreachable: n is below the sum of all weights")
 }
 
@@ -73,8 +78,8 @@ func (g *generator) rarely(n int) bool { return g.IntN(n) == 0 }
 // pick returns a random element of all.
 func pick[T any](g *generator, all ...T) T { return all[g.IntN(len(all))] }
 
-// key returns one of a few keys, so that requests affect the same keys. Rarely it is unusual: an empty key is usually an
-// error.
+// key returns one of a few keys, so that requests affect the same keys. Rarely it is unusual: an empty key is usually
+// an error.
 func (g *generator) key() []byte {
 	if g.rarely(40) {
 		return pick(g, nil, []byte{0}, []byte("\xff"), []byte("b\x00"), bytes.Repeat([]byte("k"), 300))
@@ -87,6 +92,7 @@ func (g *generator) end(key []byte, ranged int) []byte {
 	if !g.rarely(ranged) {
 		return nil
 	}
+
 	switch g.IntN(8) {
 	case 0:
 		return []byte{0}
@@ -99,6 +105,7 @@ func (g *generator) end(key []byte, ranged int) []byte {
 	case 4:
 		return append(slices.Clone(key), 0)
 	}
+
 	end := slices.Clone(key)
 	if len(end) > 0 && end[len(end)-1] < 0xff {
 		end[len(end)-1]++
@@ -123,6 +130,7 @@ func (g *generator) revision(often int) int64 {
 	if !g.rarely(often) {
 		return 0
 	}
+
 	head, compacted := g.oracle.head, g.oracle.compacted
 	switch g.IntN(16) {
 	case 0:
@@ -140,6 +148,7 @@ func (g *generator) revision(often int) int64 {
 	case 6:
 		return pick(g, 1, -1, math.MaxInt64, math.MinInt64, head+1000, math.MaxInt32)
 	}
+
 	return compacted + g.Int64N(max(head-compacted, 1))
 }
 
@@ -166,8 +175,12 @@ func (g *generator) limit() int64 {
 
 func (g *generator) rangeRequest() *pb.RangeRequest {
 	r := &pb.RangeRequest{
-		Key: g.key(), Limit: g.limit(), Revision: g.revision(4), Serializable: g.rarely(4),
-		KeysOnly: g.rarely(8), CountOnly: g.rarely(10),
+		Key:          g.key(),
+		Limit:        g.limit(),
+		Revision:     g.revision(4),
+		Serializable: g.rarely(4),
+		KeysOnly:     g.rarely(8),
+		CountOnly:    g.rarely(10),
 	}
 	r.RangeEnd = g.end(r.Key, 2)
 	return r
@@ -184,11 +197,13 @@ func (g *generator) sorted(r *pb.RangeRequest) *pb.RangeRequest {
 	if g.rarely(60) {
 		r.SortTarget = pick(g, pb.RangeRequest_SortTarget(5), -1)
 	}
+
 	for _, f := range []*int64{&r.MinModRevision, &r.MaxModRevision, &r.MinCreateRevision, &r.MaxCreateRevision} {
 		if g.rarely(20) {
 			*f = g.number()
 		}
 	}
+
 	return r
 }
 
@@ -210,23 +225,26 @@ func (g *generator) put() *pb.PutRequest {
 	if g.rarely(5) {
 		r.Lease = g.lease()
 	}
+
 	if g.rarely(12) {
 		r.IgnoreValue = true
 		if !g.rarely(4) {
 			r.Value = nil
 		}
 	}
+
 	if g.rarely(12) {
 		r.IgnoreLease = true
 		if !g.rarely(4) {
 			r.Lease = 0
 		}
 	}
+
 	return r
 }
 
-// large is the maximum size of a request in bytes, and frame that of a gRPC message. A put with a value of nearlyLarge bytes
-// just fits.
+// large is the maximum size of a request in bytes, and frame that of a gRPC message. A put with a value of nearlyLarge
+// bytes just fits.
 const (
 	large       = 3 << 19
 	nearlyLarge = large - 50
@@ -266,7 +284,8 @@ func (g *generator) compactOp() op {
 	return op{Kind: "Compact", Req: &pb.CompactionRequest{Revision: at, Physical: g.rarely(3)}}
 }
 
-// hashKVOp omits revisions at which etcd computed a checksum during a compaction: see node/server/etcdapi/differences.md.
+// hashKVOp omits revisions at which etcd computed a checksum during a compaction: see
+// node/server/etcdapi/differences.md.
 func (g *generator) hashKVOp() op {
 	for {
 		if at := g.revision(2); !g.oracle.compactions[at] {
@@ -276,7 +295,11 @@ func (g *generator) hashKVOp() op {
 }
 
 func (g *generator) alarmOp() op {
-	return op{Kind: "Alarm", Req: &pb.AlarmRequest{
-		Action: pick(g, pb.AlarmRequest_GET, pb.AlarmRequest_DEACTIVATE), Alarm: pb.AlarmType(g.IntN(3)),
-	}}
+	return op{
+		Kind: "Alarm",
+		Req: &pb.AlarmRequest{
+			Action: pick(g, pb.AlarmRequest_GET, pb.AlarmRequest_DEACTIVATE),
+			Alarm:  pb.AlarmType(g.IntN(3)),
+		},
+	}
 }

@@ -8,18 +8,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// authChoices returns the requests of the Auth service. Additions outweigh removals, so that users have permissions, and
-// authentication is enabled for most of a sequence.
+// authChoices returns the requests of the Auth service. Additions outweigh removals, so that users have permissions,
+// and authentication is enabled for most of a sequence.
 func (g *generator) authChoices() []choice {
 	return []choice{
-		{12, g.enableOp}, {2, fixed("AuthDisable", &pb.AuthDisableRequest{})}, {5, fixed("AuthStatus", &pb.AuthStatusRequest{})},
-		{10, g.loginOp}, {20, g.addUserOp}, {5, g.changePasswordOp}, {35, g.grantPermissionOp}, {6, g.revokePermissionOp},
+		{12, g.enableOp}, {2, fixed("AuthDisable", &pb.AuthDisableRequest{})},
+		{5, fixed("AuthStatus", &pb.AuthStatusRequest{})},
+		{10, g.loginOp}, {20, g.addUserOp}, {5, g.changePasswordOp}, {35, g.grantPermissionOp},
+		{6, g.revokePermissionOp},
 		{4, fixed("UserList", &pb.AuthUserListRequest{})}, {4, fixed("RoleList", &pb.AuthRoleListRequest{})},
 		{8, func() op { return op{Kind: "UserGet", Req: &pb.AuthUserGetRequest{Name: g.user()}} }},
 		{4, func() op { return op{Kind: "UserDelete", Req: &pb.AuthUserDeleteRequest{Name: g.user()}} }},
 		{25, func() op { return grantRole(g.user(), g.role()) }},
 		{9, func() op {
-			return op{Kind: "UserRevokeRole", Req: &pb.AuthUserRevokeRoleRequest{Name: g.user(), Role: pick(g, root, g.role())}}
+			return op{
+				Kind: "UserRevokeRole",
+				Req:  &pb.AuthUserRevokeRoleRequest{Name: g.user(), Role: pick(g, root, g.role())},
+			}
 		}},
 		{16, func() op { return op{Kind: "RoleAdd", Req: &pb.AuthRoleAddRequest{Name: g.role()}} }},
 		{10, func() op { return op{Kind: "RoleGet", Req: &pb.AuthRoleGetRequest{Role: g.role()}} }},
@@ -37,7 +42,8 @@ func fixed(kind string, request proto.Message) func() op {
 // withCaller chooses who sends a request. If that user has no valid token, it mostly returns a login instead.
 func (g *generator) withCaller(o op) op {
 	txn, _ := o.Req.(*pb.TxnRequest)
-	switch n := g.IntN(100); {
+	n := g.IntN(100)
+	switch {
 	case n < 6:
 		o.User = ""
 	case n < 10:
@@ -47,9 +53,11 @@ func (g *generator) withCaller(o op) op {
 	default:
 		o.User = root
 	}
+
 	if w := g.oracle.streams[o.Stream]; w != nil {
 		o.User = w.user
 	}
+
 	auth := g.oracle.auth
 	if u := auth.user(o.User); auth.enabled && !u.loggedIn && !u.noPassword && u.password != "" && !g.rarely(3) {
 		return auth.login(o.User)
@@ -60,6 +68,7 @@ func (g *generator) withCaller(o op) op {
 	if auth.enabled && o.Pad == nearlyLarge {
 		o.Pad -= callerBytes
 	}
+
 	return o
 }
 
@@ -80,8 +89,8 @@ func (g *generator) role() string {
 	return pick(g, "one", "two")
 }
 
-// password returns a password for a user, rarely one at bcrypt's limit of 72 bytes, or an empty one. That of root is never
-// empty, because the sequence needs root's login.
+// password returns a password for a user, rarely one at bcrypt's limit of 72 bytes, or an empty one. That of root is
+// never empty, because the sequence needs root's login.
 func (g *generator) password(name string) string {
 	switch {
 	case g.rarely(10):
@@ -94,7 +103,8 @@ func (g *generator) password(name string) string {
 
 // enableOp enables authentication. If root is not ready for that, it mostly returns the missing step instead.
 func (g *generator) enableOp() op {
-	switch u := g.oracle.auth.users[root]; {
+	u := g.oracle.auth.users[root]
+	switch {
 	case g.rarely(2):
 	case u == nil:
 		return op{Kind: "UserAdd", Req: &pb.AuthUserAddRequest{Name: root, Password: g.password(root)}}
@@ -129,10 +139,13 @@ func (g *generator) changePasswordOp() op {
 	return op{Kind: "UserChangePassword", Req: r}
 }
 
-// permission returns a permission for a random range, or for one of a few large ones. These overlap or adjoin, and allow
-// enough keys for whole transactions.
+// permission returns a permission for a random range, or for one of a few large ones. These overlap or adjoin, and
+// allow enough keys for whole transactions.
 func (g *generator) permission() *authpb.Permission {
-	p := &authpb.Permission{PermType: pick(g, authpb.Permission_READ, authpb.Permission_WRITE, authpb.Permission_READWRITE), Key: g.key()}
+	p := &authpb.Permission{
+		PermType: pick(g, authpb.Permission_READ, authpb.Permission_WRITE, authpb.Permission_READWRITE),
+		Key:      g.key(),
+	}
 	p.RangeEnd = g.end(p.Key, 2)
 	if g.rarely(2) {
 		key, end, _ := strings.Cut(pick(g, "a-b", "a-c", "b-b3", "b3-d", "c-e", "b-\x00", "\x00-\x00"), "-")
@@ -141,13 +154,14 @@ func (g *generator) permission() *authpb.Permission {
 	return p
 }
 
-// maxPermissions is the maximum number of permissions of a role. With more than 12, etcd's sort may reorder those that have
-// the same key, and grantedTwice depends on their order.
+// maxPermissions is the maximum number of permissions of a role. With more than 12, etcd's sort may reorder those that
+// have the same key, and grantedTwice depends on their order.
 const maxPermissions = 8
 
 func (g *generator) grantPermissionOp() op {
 	r := &pb.AuthRoleGrantPermissionRequest{Name: g.role(), Perm: g.permission()}
-	switch auth := g.oracle.auth; {
+	auth := g.oracle.auth
+	switch {
 	case g.rarely(30):
 		r.Perm = nil
 	case len(auth.permissions[r.Name]) >= maxPermissions || auth.grantedTwice(r.Name, r.Perm):
@@ -161,5 +175,8 @@ func (g *generator) revokePermissionOp() op {
 	if granted := g.oracle.auth.permissions[role]; len(granted) > 0 && !g.rarely(4) {
 		p = pick(g, granted...)
 	}
-	return op{Kind: "RoleRevokePermission", Req: &pb.AuthRoleRevokePermissionRequest{Role: role, Key: p.GetKey(), RangeEnd: p.GetRangeEnd()}}
+	return op{
+		Kind: "RoleRevokePermission",
+		Req:  &pb.AuthRoleRevokePermissionRequest{Role: role, Key: p.GetKey(), RangeEnd: p.GetRangeEnd()},
+	}
 }

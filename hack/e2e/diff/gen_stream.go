@@ -38,28 +38,42 @@ func (g *generator) createWatch() op {
 	if w != nil && len(w.live) >= maxWatchers {
 		return g.closing(n)
 	}
+
 	r := &pb.WatchCreateRequest{
-		Key: g.key(), PrevKv: g.rarely(2), Fragment: g.rarely(4), ProgressNotify: g.rarely(4), StartRevision: g.start(),
+		Key:            g.key(),
+		PrevKv:         g.rarely(2),
+		Fragment:       g.rarely(4),
+		ProgressNotify: g.rarely(4),
+		StartRevision:  g.start(),
 	}
 	if r.StartRevision == g.oracle.compacted && slices.Contains(g.oracle.deletedPuts, r.StartRevision) {
 		r.StartRevision++ // see deletedOwnPut
 	}
+
 	r.RangeEnd = g.end(r.Key, 2)
 	if g.rarely(3) {
 		r.WatchId = g.watcher(w)
 	}
+
 	for range g.IntN(3) {
 		if g.rarely(3) {
 			r.Filters = append(r.Filters, pick(g, pb.WatchCreateRequest_NOPUT, pb.WatchCreateRequest_NODELETE))
 		}
 	}
+
 	if g.rarely(100) {
 		r.Filters = append(r.Filters, 7)
 	}
-	return op{Kind: "Watch", Stream: n, Req: &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}}
+
+	return op{
+		Kind:   "Watch",
+		Stream: n,
+		Req:    &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}},
+	}
 }
 
-// start returns the start revision of a watcher: often none, otherwise mostly a readable one, and sometimes a future one.
+// start returns the start revision of a watcher: often none, otherwise mostly a readable one, and sometimes a future
+// one.
 func (g *generator) start() int64 {
 	switch {
 	case g.rarely(2):

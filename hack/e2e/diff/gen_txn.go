@@ -17,7 +17,11 @@ func (g *generator) txnOp() op {
 	case g.rarely(150):
 		return op{Kind: "Txn", Req: g.fullTxn()}
 	case g.rarely(150):
-		return op{Kind: "Txn", Pad: large + 1, Req: &pb.TxnRequest{Success: []*pb.RequestOp{opPut(&pb.PutRequest{Key: []byte("a")})}}}
+		return op{
+			Kind: "Txn",
+			Pad:  large + 1,
+			Req:  &pb.TxnRequest{Success: []*pb.RequestOp{opPut(&pb.PutRequest{Key: []byte("a")})}},
+		}
 	}
 	for {
 		t := g.txn(1, g.rarely(4))
@@ -30,23 +34,25 @@ func (g *generator) txnOp() op {
 	}
 }
 
-// putsAndDeletesOpenRange reports whether a transaction may put a key and also delete it with an open-ended range ("\0"). etcd accepts
-// that and Raftsman does not: see node/server/etcdapi/differences.md.
+// putsAndDeletesOpenRange reports whether a transaction may put a key and also delete it with an open-ended range
+// ("\0"). etcd accepts that and Raftsman does not: see node/server/etcdapi/differences.md.
 func putsAndDeletesOpenRange(t *pb.TxnRequest) bool {
 	for _, branch := range [][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
 		puts, deletes := writes(branch)
 		if len(puts) > 0 && len(deletes) > 0 && slices.Max(puts) >= slices.Min(deletes) {
 			return true
 		}
-		if slices.ContainsFunc(branch, func(o *pb.RequestOp) bool { return putsAndDeletesOpenRange(o.GetRequestTxn()) }) {
+		if slices.ContainsFunc(branch, func(o *pb.RequestOp) bool {
+			return putsAndDeletesOpenRange(o.GetRequestTxn())
+		}) {
 			return true
 		}
 	}
 	return false
 }
 
-// writes returns the keys that operations put, and the first keys of the open-ended ranges that they delete. It includes
-// both branches of nested transactions.
+// writes returns the keys that operations put, and the first keys of the open-ended ranges that they delete. It
+// includes both branches of nested transactions.
 func writes(ops []*pb.RequestOp) (puts, deletes []string) {
 	for _, o := range ops {
 		if p := o.GetRequestPut(); p != nil {
@@ -84,15 +90,22 @@ func (g *generator) fullTxn() *pb.TxnRequest {
 		}
 		return all
 	}
+
 	outer := pick(g, 1, maxTxnOps/2, maxTxnOps-1, maxTxnOps, maxTxnOps+1)
 	t := &pb.TxnRequest{}
 	if g.rarely(3) {
 		for range outer {
-			t.Compare = append(t.Compare, &pb.Compare{Key: []byte("a"), Result: pb.Compare_NOT_EQUAL, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{Version: -1}})
+			t.Compare = append(t.Compare, &pb.Compare{
+				Key:         []byte("a"),
+				Result:      pb.Compare_NOT_EQUAL,
+				Target:      pb.Compare_VERSION,
+				TargetUnion: &pb.Compare_Version{Version: -1},
+			})
 		}
 	} else {
 		t.Success = reads(outer - 1)
 	}
+
 	inner := &pb.TxnRequest{Success: reads(pick(g, 0, 1, maxTxnOps/2, maxTxnOps-1))}
 	t.Success = append(t.Success, opTxn(inner))
 	return t
@@ -129,7 +142,8 @@ func (g *generator) txn(depth int, reads bool) *pb.TxnRequest {
 func (g *generator) branch(depth int, reads bool) (all []*pb.RequestOp) {
 	careless := g.rarely(12)
 	for range g.IntN(4) {
-		switch n := g.IntN(10); {
+		n := g.IntN(10)
+		switch {
 		case reads || n < 3:
 			r := g.sorted(g.rangeRequest())
 			if g.rarely(2) {
@@ -147,6 +161,7 @@ func (g *generator) branch(depth int, reads bool) (all []*pb.RequestOp) {
 			all = append(all, &pb.RequestOp{})
 		}
 	}
+
 	if careless {
 		return all
 	}
@@ -175,9 +190,11 @@ func collides(ops []*pb.RequestOp) bool {
 		if seen[string(p.GetKey())] {
 			return true
 		}
+
 		seen[string(p.GetKey())] = true
 		for _, d := range ops {
-			if x := d.GetRequestDeleteRange(); x != nil && (string(x.GetKey()) == string(p.GetKey()) || len(x.GetRangeEnd()) > 0) {
+			x := d.GetRequestDeleteRange()
+			if x != nil && (string(x.GetKey()) == string(p.GetKey()) || len(x.GetRangeEnd()) > 0) {
 				return true
 			}
 		}
@@ -186,12 +203,18 @@ func collides(ops []*pb.RequestOp) bool {
 }
 
 func (g *generator) compare() *pb.Compare {
-	c := &pb.Compare{Key: g.key(), Result: pb.Compare_CompareResult(g.IntN(4)), Target: pb.Compare_CompareTarget(g.IntN(5))}
+	c := &pb.Compare{
+		Key:    g.key(),
+		Result: pb.Compare_CompareResult(g.IntN(4)),
+		Target: pb.Compare_CompareTarget(g.IntN(5)),
+	}
+
 	c.RangeEnd = g.end(c.Key, 4)
 	target := c.Target
 	if g.rarely(40) {
 		target = pb.Compare_CompareTarget(g.IntN(6)) // a value of another type than the target, or none
 	}
+
 	switch target {
 	case pb.Compare_VERSION:
 		c.TargetUnion = &pb.Compare_Version{Version: g.number()}
@@ -204,6 +227,7 @@ func (g *generator) compare() *pb.Compare {
 	case pb.Compare_LEASE:
 		c.TargetUnion = &pb.Compare_Lease{Lease: pick(g, 0, g.lease())}
 	}
+
 	if g.rarely(100) {
 		c.Result = pick(g, pb.Compare_CompareResult(4), -1)
 	}

@@ -23,21 +23,27 @@ type kind struct {
 	do func(ctx context.Context, s *side, o op) (proto.Message, error)
 	// reads is set if the request writes nothing.
 	reads bool
-	// own reports whether the member answers from its own state. It must first catch up with the leader in this case. Nil
-	// means never.
+	// own reports whether the member answers from its own state. It must first catch up with the leader in this case.
+	// Nil means never.
 	own func(proto.Message) bool
 }
 
 // call returns the kind for a unary RPC.
-func call[Q, R proto.Message, C any](client func(grpc.ClientConnInterface) C, method func(C, context.Context, Q, ...grpc.CallOption) (R, error)) kind {
+func call[Q, R proto.Message, C any](
+	client func(grpc.ClientConnInterface) C,
+	method func(C, context.Context, Q, ...grpc.CallOption) (R, error),
+) kind {
 	var request Q
-	return kind{request: request, do: func(ctx context.Context, s *side, o op) (proto.Message, error) {
-		r, err := method(client(s.conn(o.Member)), ctx, o.padded().(Q))
-		if err != nil {
-			return nil, err
-		}
-		return r, nil
-	}}
+	return kind{
+		request: request,
+		do: func(ctx context.Context, s *side, o op) (proto.Message, error) {
+			r, err := method(client(s.conn(o.Member)), ctx, o.padded().(Q))
+			if err != nil {
+				return nil, err
+			}
+			return r, nil
+		},
+	}
 }
 
 // local marks a kind that writes nothing, and that the member answers from its own state if own returns true.
@@ -52,6 +58,7 @@ func kinds() map[string]kind {
 	serializable := func(m proto.Message) bool { return m.(*pb.RangeRequest).GetSerializable() }
 	txn := call(pb.NewKVClient, pb.KVClient.Txn)
 	txn.own = func(m proto.Message) bool { return serializableTxn(m.(*pb.TxnRequest)) }
+
 	all := map[string]kind{
 		"Range":            call(pb.NewKVClient, pb.KVClient.Range).local(serializable),
 		"RangeStream":      {request: &pb.RangeRequest{}, do: rangeStream, reads: true, own: serializable},
@@ -75,6 +82,7 @@ func kinds() map[string]kind {
 		"Watch":            {request: &pb.WatchRequest{}, do: watchRequest, reads: true, own: always},
 		"CloseWatch":       {request: &pb.WatchRequest{}, do: closeWatch, reads: true},
 	}
+
 	maps.Copy(all, authKinds())
 	return all
 }
@@ -89,12 +97,14 @@ func serializableTxn(t *pb.TxnRequest) bool {
 // errForm is returned for an invalid sequence of chunks, regardless of what the other side returns.
 var errForm = errors.New("the stream's form is wrong")
 
-// rangeStream merges the chunks into one response. It checks that only the last has a header, a count and the field more.
+// rangeStream merges the chunks into one response. It checks that only the last has a header, a count and the field
+// more.
 func rangeStream(ctx context.Context, s *side, o op) (proto.Message, error) {
 	stream, err := pb.NewKVClient(s.conn(o.Member)).RangeStream(ctx, o.padded().(*pb.RangeRequest))
 	if err != nil {
 		return nil, err
 	}
+
 	whole, last := &pb.RangeResponse{}, false
 	for {
 		r, err := stream.Recv()
@@ -104,21 +114,24 @@ func rangeStream(ctx context.Context, s *side, o op) (proto.Message, error) {
 			}
 			return whole, nil
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		c := r.GetRangeResponse()
-		if last || c.GetHeader() == nil && (c.GetMore() || c.GetCount() != 0) {
+		if last || (c.GetHeader() == nil && (c.GetMore() || c.GetCount() != 0)) {
 			return nil, errForm
 		}
+
 		last = c.GetHeader() != nil
 		proto.Merge(whole, c)
 	}
 }
 
 // shortTTL is longer than a sequence takes, in seconds. Leases with a shorter TTL are revoked right after their grant.
-// Exceptions are leases with an ID from expiring to 2*expiring-1. Scripts use these to test expiry, and the generator never
-// does.
+// Exceptions are leases with an ID from expiring to 2*expiring-1. Scripts use these to test expiry, and the generator
+// never does.
 const (
 	shortTTL = 600
 	expiring = 1 << 50
@@ -127,27 +140,29 @@ const (
 // awaited reports whether a script waits for the expiry of the lease.
 func awaited(id int64) bool { return id >= expiring && id < 2*expiring }
 
-// leaseGrant grants a lease. It revokes the lease at once if the two sides would differ later: if the server has chosen the
-// ID, or if the TTL is short.
+// leaseGrant grants a lease. It revokes the lease at once if the two sides would differ later: if the server has chosen
+// the ID, or if the TTL is short.
 func leaseGrant(ctx context.Context, s *side, o op) (proto.Message, error) {
 	q := o.Req.(*pb.LeaseGrantRequest)
 	r, err := pb.NewLeaseClient(s.conn(o.Member)).LeaseGrant(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	if q.GetID() == 0 || q.GetTTL() < shortTTL && !awaited(q.GetID()) {
+	if q.GetID() == 0 || (q.GetTTL() < shortTTL && !awaited(q.GetID())) {
 		// The lease may have expired already, so the response does not matter.
 		_, _ = pb.NewLeaseClient(s.conn(o.Member)).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: r.GetID()})
 	}
 	if q.GetID() == 0 && r.GetID() > 0 {
 		r.ID = 1
 	}
+
 	return r, nil
 }
 
 func keepAlive(ctx context.Context, s *side, o op) (proto.Message, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	stream, err := pb.NewLeaseClient(s.conn(o.Member)).LeaseKeepAlive(ctx)
 	if err != nil {
 		return nil, err
@@ -155,6 +170,7 @@ func keepAlive(ctx context.Context, s *side, o op) (proto.Message, error) {
 	if err := stream.Send(o.Req.(*pb.LeaseKeepAliveRequest)); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
+
 	r, err := stream.Recv()
 	if err != nil {
 		return nil, err
@@ -165,6 +181,7 @@ func keepAlive(ctx context.Context, s *side, o op) (proto.Message, error) {
 	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
 		return nil, err
 	}
+
 	return r, nil
 }
 
@@ -181,6 +198,7 @@ func awaitExpiry(ctx context.Context, s *side, o op) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return r, nil
 }
 

@@ -35,11 +35,13 @@ func main() {
 	flag.StringVar(&c.dir, "dir", "", "directory for the stores' data (default: the system's temporary directory)")
 	flag.StringVar(&c.script, "script", "", "replay this script instead of random sequences")
 	flag.StringVar(&c.out, "out", "", "directory for the script that reproduces a difference (default: only print it)")
-	flag.BoolVar(&c.survey, "survey", false, "print the first difference of each sequence without shrinking it, and continue with the next sequence")
+	flag.BoolVar(&c.survey, "survey", false,
+		"print the first difference of each sequence without shrinking it, and continue with the next sequence")
 	flag.IntVar(&c.abreast, "abreast", 2, "number of sequences that run in parallel")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	if err := run(ctx, os.Stdout, c); err != nil {
 		fmt.Fprintln(os.Stderr, "diff:", err)
 		stop()
@@ -50,6 +52,7 @@ func main() {
 func run(ctx context.Context, out io.Writer, c config) (err error) {
 	p := &pairs{ctx: ctx, etcd: etcdProgram(c.etcd), raftsman: raftsmanProgram(c.raftsman), root: c.dir}
 	defer func() { err = errors.Join(err, p.close()) }()
+
 	if c.script != "" {
 		p.want = 1
 		return runScript(out, p, c.script)
@@ -57,16 +60,26 @@ func run(ctx context.Context, out io.Writer, c config) (err error) {
 	if c.seed == 0 {
 		c.seed = rand.Uint64() >> 32
 	}
+
 	fmt.Fprintf(out, "seed %d, %d operations in sequences of %d\n", c.seed, c.ops, c.each)
-	r := &runner{config: c, out: out, pairs: p, met: newMatrix(), begin: time.Now()}
+	r := &runner{
+		config: c,
+		out:    out,
+		pairs:  p,
+		met:    newMatrix(),
+		begin:  time.Now(),
+	}
+
 	err = r.run()
 	enough, took := r.met.print(out), time.Since(r.begin).Round(time.Second)
 	if err != nil {
 		return fmt.Errorf("seed %d, after %d operations in %v: %w", c.seed, r.met.ops, took, err)
 	}
 	if r.differing > 0 {
-		return fmt.Errorf("seed %d: %d operations, %d sequences with differences, in %v", c.seed, r.met.ops, r.differing, took)
+		return fmt.Errorf("seed %d: %d operations, %d sequences with differences, in %v",
+			c.seed, r.met.ops, r.differing, took)
 	}
+
 	fmt.Fprintf(out, "seed %d: %d operations, no difference, in %v\n", c.seed, r.met.ops, took)
 	if !enough && c.ops >= fullRun {
 		return fmt.Errorf("some outcomes occurred fewer than %d times: see \"too few\" above", atLeast)
@@ -81,10 +94,12 @@ func report(out io.Writer, p *pairs, c config, f finding) error {
 	if !again {
 		return fmt.Errorf("the difference in sequence %d is not reproducible: it probably depends on timing", f.seed)
 	}
+
 	story := fmt.Sprintf("# Found by seed %d.\n%s\n", f.seed, freshMark)
 	for _, o := range best {
 		story += o.String() + "\n"
 	}
+
 	fmt.Fprintf(out, "difference:\n%s\nscript:\n%s", diff, story)
 	if c.out != "" {
 		name := filepath.Join(c.out, fmt.Sprintf("seed-%d.script", f.seed))
@@ -93,6 +108,7 @@ func report(out io.Writer, p *pairs, c config, f finding) error {
 		}
 		fmt.Fprintf(out, "written to %s\n", name)
 	}
+
 	return errors.New("etcd and raftsman differ")
 }
 
@@ -101,6 +117,7 @@ func runScript(out io.Writer, p *pairs, name string) error {
 	if err != nil {
 		return err
 	}
+
 	done, diff, err := p.replay(script)
 	if err != nil {
 		return err
@@ -108,6 +125,7 @@ func runScript(out io.Writer, p *pairs, name string) error {
 	if diff != "" {
 		return fmt.Errorf("difference after %s:\n%s", done[len(done)-1], diff)
 	}
+
 	fmt.Fprintf(out, "%d operations, no difference\n", len(script))
 	return nil
 }

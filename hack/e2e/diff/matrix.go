@@ -62,6 +62,7 @@ func cellOf(o op, got outcome) cell {
 		c.column = fmt.Sprintf("%s: %s", got.code, numbers.ReplaceAllString(got.text, "N"))
 		return c
 	}
+
 	switch r := got.resp.(type) {
 	case *pb.LeaseKeepAliveResponse:
 		if r.GetTTL() == 0 {
@@ -76,6 +77,7 @@ func cellOf(o op, got outcome) cell {
 			c.column = "ok, compares failed"
 		}
 	}
+
 	if q, ok := o.Req.(*pb.WatchRequest); ok && o.Kind == "Watch" {
 		return watchCell(q, got)
 	}
@@ -101,6 +103,7 @@ func watchCell(q *pb.WatchRequest, got outcome) cell {
 	case r == nil:
 		c.column = "not possible now (no response)"
 	}
+
 	return c
 }
 
@@ -118,6 +121,7 @@ func (m *matrix) print(w io.Writer) bool {
 			m.cells[cell{row, column}] += 0
 		}
 	}
+
 	enough, row := true, ""
 	for _, c := range slices.SortedFunc(maps.Keys(m.cells), cell.compare) {
 		if c.row != row {
@@ -130,6 +134,7 @@ func (m *matrix) print(w io.Writer) bool {
 		}
 		fmt.Fprintf(w, "  %8d  %s%s\n", n, c.column, note)
 	}
+
 	for _, text := range slices.Sorted(maps.Keys(m.remarks)) {
 		fmt.Fprintf(w, "remark, %d times: %s\n", m.remarks[text], text)
 	}
@@ -162,7 +167,8 @@ func reachable() map[string][]string {
 		"Put":         {"ok", emptyKey, noKey, value, lease, large, frame, noLease},
 		"DeleteRange": {"ok", emptyKey, large},
 		"Txn": {
-			"ok", "ok, compares failed", emptyKey, noKey, value, lease, tooMany, duplicate, sort, compacted, future, large, noLease,
+			"ok", "ok, compares failed", emptyKey, noKey, value, lease, tooMany, duplicate, sort, compacted, future,
+			large, noLease,
 		},
 		"Compact": {"ok", compacted, future},
 		"Watch create": {
@@ -191,13 +197,28 @@ func reachable() map[string][]string {
 
 // withAuthOutcomes adds the outcomes of the Auth service, and the refusals of other requests.
 func withAuthOutcomes(all map[string][]string) map[string][]string {
-	denied, noUser, noRole := rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCUserNotFound, rpctypes.ErrGRPCRoleNotFound
-	anonymous, invalidToken, invalid := rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCInvalidAuthMgmt
+	denied := rpctypes.ErrGRPCPermissionDenied
+	noUser := rpctypes.ErrGRPCUserNotFound
+	noRole := rpctypes.ErrGRPCRoleNotFound
+	anonymous := rpctypes.ErrGRPCUserEmpty
+	invalidToken := rpctypes.ErrGRPCInvalidAuthToken
+	invalid := rpctypes.ErrGRPCInvalidAuthMgmt
 	refusals := []error{denied, anonymous, invalidToken}
+
 	for row, errs := range map[string][]error{
-		"Range": refusals, "RangeStream": refusals, "Put": refusals, "DeleteRange": refusals, "Txn": refusals, "Compact": refusals,
-		"LeaseGrant": {anonymous, invalidToken}, "LeaseRevoke": {anonymous, invalidToken}, "LeaseKeepAlive": {anonymous, invalidToken},
-		"LeaseTimeToLive": {anonymous, invalidToken}, "LeaseLeases": {denied}, "HashKV": {denied}, "MemberPromote": {denied},
+		"Range":           refusals,
+		"RangeStream":     refusals,
+		"Put":             refusals,
+		"DeleteRange":     refusals,
+		"Txn":             refusals,
+		"Compact":         refusals,
+		"LeaseGrant":      {anonymous, invalidToken},
+		"LeaseRevoke":     {anonymous, invalidToken},
+		"LeaseKeepAlive":  {anonymous, invalidToken},
+		"LeaseTimeToLive": {anonymous, invalidToken},
+		"LeaseLeases":     {denied},
+		"HashKV":          {denied},
+		"MemberPromote":   {denied},
 
 		"AuthEnable":           {denied, rpctypes.ErrGRPCRootUserNotExist, rpctypes.ErrGRPCRootRoleNotExist},
 		"AuthStatus":           {invalidToken},
@@ -220,9 +241,11 @@ func withAuthOutcomes(all map[string][]string) map[string][]string {
 			all[row] = append(all[row], failure(err).String())
 		}
 	}
+
 	for row := range authKinds() {
 		all[row] = append(all[row], "ok")
 	}
+
 	for _, err := range refusals {
 		all["Watch create"] = append(all["Watch create"], err.Error())
 	}

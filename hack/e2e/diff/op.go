@@ -16,8 +16,8 @@ import (
 type op struct {
 	// Member is the member that receives the request. A stream stays with the member on which it was opened.
 	Member int
-	// User is the caller. The request has the token of the user's last login, an invalid token if there was none, and no token
-	// if User is empty. A stream keeps the token with which it was opened.
+	// User is the caller. The request has the token of the user's last login, an invalid token if there was none, and
+	// no token if User is empty. A stream keeps the token with which it was opened.
 	User string
 	// Kind is the name of the request in kinds.
 	Kind string
@@ -37,6 +37,7 @@ func (o op) String() string {
 	if o.Pad != 0 {
 		name += fmt.Sprintf("+%d", o.Pad)
 	}
+
 	to := fmt.Sprintf("m%d", o.Member)
 	if o.User != "" {
 		to += "@" + o.User
@@ -66,10 +67,12 @@ func parseOp(text string) (op, error) {
 	if m == nil {
 		return op{}, fmt.Errorf("invalid request %q: see the format in doc.go", text)
 	}
+
 	k, ok := kinds()[m[3]]
 	if !ok {
 		return op{}, fmt.Errorf("unknown request %s", m[3])
 	}
+
 	o := op{User: m[2], Kind: m[3], Req: k.request.ProtoReflect().New().Interface()}
 	o.Member, _ = strconv.Atoi(m[1])
 	o.Stream, _ = strconv.Atoi(m[4])
@@ -86,6 +89,7 @@ func loadScript(name string) ([]op, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []op
 	for i, line := range strings.Split(string(text), "\n") {
 		line = strings.TrimSpace(line)
@@ -98,6 +102,7 @@ func loadScript(name string) ([]op, error) {
 		}
 		all = append(all, o)
 	}
+
 	return all, nil
 }
 
@@ -106,6 +111,7 @@ func (o op) padded() proto.Message {
 	if o.Pad == 0 {
 		return o.Req
 	}
+
 	m := proto.Clone(o.Req)
 	fill := []byte(strings.Repeat("x", o.Pad))
 	switch r := m.(type) {
@@ -123,5 +129,6 @@ func (o op) padded() proto.Message {
 			}
 		}
 	}
+
 	return m
 }

@@ -74,6 +74,7 @@ func (p *pairs) start() (*pair, error) {
 	if err := both.Wait(); err != nil {
 		return nil, errors.Join(err, started.stop())
 	}
+
 	return &started, nil
 }
 
@@ -87,8 +88,8 @@ func (p *pair) stop() error {
 	return errors.Join(errs...)
 }
 
-// run plays operations on fresh stores, up to the first difference. ops returns them; it may derive them from the state of
-// etcd. run returns the operations that were played and the difference that the last of them has shown, if any.
+// run plays operations on fresh stores, up to the first difference. ops returns them; it may derive them from the state
+// of etcd. run returns the operations that were played and the difference that the last of them has shown, if any.
 func (p *pairs) run(met *matrix, ops func(etcd *side) iter.Seq[op]) (done []op, diff string, err error) {
 	stores, err := p.take()
 	if err != nil {

@@ -31,7 +31,8 @@ type runner struct {
 	found     *finding
 }
 
-// finding is the result of a sequence: the operations that were played, and the difference after the last of them, if any.
+// finding is the result of a sequence: the operations that were played, and the difference after the last of them, if
+// any.
 type finding struct {
 	seed   uint64
 	script []op
@@ -62,7 +63,9 @@ func (r *runner) work() {
 		if ops == 0 {
 			return
 		}
-		script, diff, err := r.pairs.run(r.met, func(etcd *side) iter.Seq[op] { return newGenerator(seed, etcd).draw(ops) })
+		script, diff, err := r.pairs.run(r.met, func(etcd *side) iter.Seq[op] {
+			return newGenerator(seed, etcd).draw(ops)
+		})
 		r.done(finding{seed, script, diff}, ops, err)
 	}
 }
@@ -84,12 +87,14 @@ func (r *runner) take() (seed uint64, ops int) {
 func (r *runner) done(f finding, ops int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.given -= ops - len(f.script)
 	if errors.Is(err, errVoid) && r.void < maxVoid {
 		r.void++
 		fmt.Fprintf(r.out, "sequence %d: %v\n", f.seed, err)
 		return
 	}
+
 	r.void = 0
 	switch {
 	case err != nil:

@@ -24,7 +24,8 @@ func raftsman(t *testing.T) string {
 		return given
 	}
 	out := filepath.Join(t.TempDir(), "raftsman")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-C", "../../..", "-ldflags", "-s -w", "-o", out, "./cmd/raftsman")
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-C", "../../..", "-ldflags", "-s -w",
+		"-o", out, "./cmd/raftsman")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build raftsman: %v\n%s", err, text)
 	}
@@ -43,13 +44,14 @@ func etcd(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
-// TestScripts replays every sequence that once showed a difference. The scripts run one after the other on the same stores,
-// except for those that require fresh ones.
+// TestScripts replays every sequence that once showed a difference. The scripts run one after the other on the same
+// stores, except for those that require fresh ones.
 func TestScripts(t *testing.T) {
 	names, err := filepath.Glob("testdata/*.script")
 	if err != nil || len(names) == 0 {
 		t.Fatalf("scripts: %v, %v", names, err)
 	}
+
 	var fresh, shared []string
 	for _, name := range names {
 		text, err := os.ReadFile(name)
@@ -62,18 +64,25 @@ func TestScripts(t *testing.T) {
 			shared = append(shared, name)
 		}
 	}
+
 	p := &pairs{
-		ctx: context.WithoutCancel(t.Context()), root: t.TempDir(), want: len(fresh) + 1,
-		etcd: etcdProgram(etcd(t)), raftsman: raftsmanProgram(raftsman(t)),
+		ctx:      context.WithoutCancel(t.Context()),
+		root:     t.TempDir(),
+		want:     len(fresh) + 1,
+		etcd:     etcdProgram(etcd(t)),
+		raftsman: raftsmanProgram(raftsman(t)),
 	}
+
 	t.Cleanup(func() {
 		if err := p.close(); err != nil {
 			t.Error(err)
 		}
 	})
+
 	for _, name := range fresh {
 		testScripts(t, p, []string{name})
 	}
+
 	testScripts(t, p, shared)
 }
 
@@ -88,8 +97,10 @@ func testScripts(t *testing.T, p *pairs, names []string) {
 			t.Error(err)
 		}
 	}()
+
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
+
 	s := newSession(ctx, stores, newMatrix())
 	for _, name := range names {
 		t.Run(strings.TrimSuffix(filepath.Base(name), ".script"), func(t *testing.T) {
@@ -97,6 +108,7 @@ func testScripts(t *testing.T, p *pairs, names []string) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			diff, err := s.play(slices.Values(script))
 			if err == nil && diff == "" {
 				diff, err = s.clear()
@@ -117,13 +129,17 @@ func (s *session) clear() (diff string, err error) {
 	for n := range s.etcd.streams {
 		all = append(all, op{Kind: "CloseWatch", Stream: n, Req: &pb.WatchRequest{}})
 	}
-	leases, err := pb.NewLeaseClient(s.etcd.conn(0)).LeaseLeases(s.etcd.auth.as(s.etcd.ctx, root), &pb.LeaseLeasesRequest{})
+
+	leases, err := pb.NewLeaseClient(s.etcd.conn(0)).LeaseLeases(s.etcd.auth.as(s.etcd.ctx, root),
+		&pb.LeaseLeasesRequest{})
 	if err != nil {
 		return "", err
 	}
+
 	for _, l := range leases.GetLeases() {
 		all = append(all, op{Kind: "LeaseRevoke", Req: &pb.LeaseRevokeRequest{ID: l.GetID()}})
 	}
+
 	all = append(all, op{Kind: "DeleteRange", Req: &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}})
 	for _, o := range all {
 		o.User = root
@@ -131,6 +147,7 @@ func (s *session) clear() (diff string, err error) {
 			return diff, err
 		}
 	}
+
 	return "", nil
 }
 
@@ -155,7 +172,8 @@ func TestLinesReadBack(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: %s: %v", seed, o, err)
 		}
-		if back.Member != o.Member || back.User != o.User || back.Kind != o.Kind || back.Stream != o.Stream || back.Pad != o.Pad || !proto.Equal(back.Req, o.Req) {
+		if back.Member != o.Member || back.User != o.User || back.Kind != o.Kind || back.Stream != o.Stream ||
+			back.Pad != o.Pad || !proto.Equal(back.Req, o.Req) {
 			t.Fatalf("seed %d: %s\nreads back as %s", seed, o, back)
 		}
 	}
@@ -183,6 +201,7 @@ func TestClearNth(t *testing.T) {
 		}
 		left = append(left, oneLine(c))
 	}
+
 	want := []string{`success:{request_put:{lease:3}}`, `success:{request_put:{key:"a"}}`, `success:{}`, ``, ``}
 	if strings.Join(left, "|") != strings.Join(want, "|") {
 		t.Errorf("left %q, want %q", left, want)
@@ -196,11 +215,14 @@ func TestDifferShowsFields(t *testing.T) {
 	for _, o := range []outcome{a, b} {
 		plain(&pb.PutRequest{}, o.resp)
 	}
+
 	if text := differ(a, b); text != "" {
 		t.Errorf("different IDs are reported as a difference:\n%s", text)
 	}
+
 	b.resp.(*pb.PutResponse).Header.Revision = 3
-	if text := differ(a, b); !regexp.MustCompile(`(?m)^-.*"revision": *int64\(2\).*\n\+.*"revision": *int64\(3\)`).MatchString(text) {
+	text := differ(a, b)
+	if !regexp.MustCompile(`(?m)^-.*"revision": *int64\(2\).*\n\+.*"revision": *int64\(3\)`).MatchString(text) {
 		t.Errorf("another revision is shown as:\n%s", text)
 	}
 }
@@ -215,9 +237,11 @@ func TestMatrixWantsCells(t *testing.T) {
 			}
 		}
 	}
+
 	if !m.print(&bytes.Buffer{}) {
 		t.Error("a complete matrix is reported as incomplete")
 	}
+
 	m.cells[cell{"Put", "ok"}]--
 	if m.print(&bytes.Buffer{}) {
 		t.Error("an outcome that occurred too rarely is not reported")
@@ -268,10 +292,22 @@ func TestDisputed(t *testing.T) {
 		{`success:{request_put:{key:"b"}} success:{request_delete_range:{key:"c" range_end:"\x00"}}`, false},
 		{`success:{request_put:{key:"b"}} failure:{request_delete_range:{key:"a" range_end:"\x00"}}`, false},
 		{`success:{request_put:{key:"b"}} success:{request_delete_range:{key:"a" range_end:"c"}}`, false},
-		{`success:{request_txn:{success:{request_put:{key:"a"}}}} success:{request_txn:{failure:{request_delete_range:{key:"a"}}}}`, false},
-		{`success:{request_txn:{success:{request_delete_range:{key:"a"}}}} success:{request_txn:{failure:{request_put:{key:"a"}}}}`, false},
+		{
+			`success:{request_txn:{success:{request_put:{key:"a"}}}} ` +
+				`success:{request_txn:{failure:{request_delete_range:{key:"a"}}}}`,
+			false,
+		},
+		{
+			`success:{request_txn:{success:{request_delete_range:{key:"a"}}}} ` +
+				`success:{request_txn:{failure:{request_put:{key:"a"}}}}`,
+			false,
+		},
 		{`success:{request_put:{key:"a"}} success:{request_txn:{failure:{request_delete_range:{key:"a"}}}}`, false},
-		{`failure:{request_txn:{success:{request_put:{key:"b"}} success:{request_delete_range:{key:"a" range_end:"\x00"}}}}`, true},
+		{
+			`failure:{request_txn:{success:{request_put:{key:"b"}} success:{request_delete_range:{key:"a" ` +
+				`range_end:"\x00"}}}}`,
+			true,
+		},
 	} {
 		q := &pb.TxnRequest{}
 		if err := prototext.Unmarshal([]byte(c.text), q); err != nil {
@@ -283,8 +319,8 @@ func TestDisputed(t *testing.T) {
 	}
 }
 
-// TestNoDrawnLeaseIsAwaited: the generator uses no lease IDs with which short leases expire, because the two sides would
-// differ in the time of the expiry.
+// TestNoDrawnLeaseIsAwaited: the generator uses no lease IDs with which short leases expire, because the two sides
+// would differ in the time of the expiry.
 func TestNoDrawnLeaseIsAwaited(t *testing.T) {
 	for _, id := range leaseIDs() {
 		if awaited(id) {

@@ -29,8 +29,8 @@ func newSession(ctx context.Context, p *pair, met *matrix) *session {
 	return &session{etcd: newSide(ctx, p.etcd, true), raftsman: newSide(ctx, p.raftsman, false), met: met}
 }
 
-// play runs operations up to the first difference, and then compares the final state. It returns the difference that the
-// last of s.done has shown, or "" if there is none.
+// play runs operations up to the first difference, and then compares the final state. It returns the difference that
+// the last of s.done has shown, or "" if there is none.
 func (s *session) play(ops iter.Seq[op]) (string, error) {
 	for o := range ops {
 		if diff, err := s.step(o); diff != "" || err != nil {
@@ -61,10 +61,12 @@ func (s *session) step(o op) (diff string, err error) {
 	if diff, err := s.closeAffectedStreams(o); diff != "" || err != nil {
 		return diff, err
 	}
+
 	got, diff, err := s.compare(o)
 	if err != nil {
 		return "", err
 	}
+
 	s.met.count(o, got)
 	if diff == "" && o.Kind == "CloseWatch" {
 		diff = s.removeStream(o.Stream)
@@ -79,7 +81,8 @@ func (s *session) closeAffectedStreams(o op) (diff string, err error) {
 			continue
 		}
 		_, diff, err = s.compare(op{Kind: "CloseWatch", Stream: n, Req: &pb.WatchRequest{}})
-		if diff += s.removeStream(n); diff != "" || err != nil {
+		diff += s.removeStream(n)
+		if diff != "" || err != nil {
 			return diff, err
 		}
 	}
@@ -94,8 +97,8 @@ func (s *session) removeStream(n int) (diff string) {
 	return diff
 }
 
-// compare runs one request on both sides. It returns etcd's outcome and the difference. It returns an error if a program
-// has exited or a request failed for a temporary reason.
+// compare runs one request on both sides. It returns etcd's outcome and the difference. It returns an error if a
+// program has exited or a request failed for a temporary reason.
 func (s *session) compare(o op) (got outcome, diff string, err error) {
 	a, b := both(s, func(x *side) outcome { return x.run(o) })
 	for _, x := range []*side{s.etcd, s.raftsman} {
@@ -103,6 +106,7 @@ func (s *session) compare(o op) (got outcome, diff string, err error) {
 			return a, "", errors.Join(fmt.Errorf("during %s: %w", o, err), x.Tails())
 		}
 	}
+
 	if err := s.etcd.ctx.Err(); err != nil {
 		return a, "", err
 	}
@@ -113,6 +117,7 @@ func (s *session) compare(o op) (got outcome, diff string, err error) {
 		s.met.remark("only one side refuses the caller of a malformed or empty request")
 		return a, "", nil
 	}
+
 	return a, differ(a, b), nil
 }
 
@@ -131,10 +136,13 @@ func (s *session) compareStreams() (diff string, err error) {
 		if s.etcd.ctx.Err() != nil {
 			return "", s.etcd.ctx.Err()
 		}
+
 		if a != nil || b != nil {
 			diff = fmt.Sprintf("stream %d has pending events: etcd: %v; raftsman: %v\n", n, a, b)
 		}
-		if diff += s.compareStream(n); diff != "" {
+
+		diff += s.compareStream(n)
+		if diff != "" {
 			return diff, nil
 		}
 	}
@@ -147,15 +155,18 @@ func (s *session) compareStream(n int) (diff string) {
 	if x == nil || y == nil {
 		return ""
 	}
+
 	a, wrongA := x.received()
 	b, wrongB := y.received()
 	equal := func(x, y []proto.Message) bool { return slices.EqualFunc(x, y, proto.Equal) }
 	if !maps.EqualFunc(a, b, equal) {
 		diff = fmt.Sprintf("stream %d:\n%s", n, differMessages(a, b))
 	}
+
 	for _, w := range wrongA {
 		s.met.remark("etcd, stream: " + w)
 	}
+
 	for _, w := range wrongB {
 		diff += fmt.Sprintf("+ stream %d: %s\n", n, w)
 	}
@@ -199,6 +210,7 @@ func (s *session) finalAuthOps() []op {
 			add("RoleGet", &pb.AuthRoleGetRequest{Role: name})
 		}
 	}
+
 	return all
 }
 
@@ -210,14 +222,21 @@ func (s *session) finalOps() []op {
 	for m := range members.Size {
 		all = append(all, everything(m, 0), op{Member: m, Kind: "LeaseLeases", Req: &pb.LeaseLeasesRequest{}})
 	}
+
 	first := max(s.etcd.compacted, 1)
 	step := max((s.etcd.head-first)/maxPast, 1)
 	for at := first; at <= s.etcd.head; at += step {
 		all = append(all, everything(int(at)%members.Size, at))
 	}
+
 	for _, id := range leaseIDs() {
-		all = append(all, op{Member: int(id) & 1, Kind: "LeaseTimeToLive", Req: &pb.LeaseTimeToLiveRequest{ID: id, Keys: true}})
+		all = append(all, op{
+			Member: int(id) & 1,
+			Kind:   "LeaseTimeToLive",
+			Req:    &pb.LeaseTimeToLiveRequest{ID: id, Keys: true},
+		})
 	}
+
 	return all
 }
 
@@ -229,8 +248,10 @@ func (s *session) compareHashes() (diff string, err error) {
 		err := s.raftsman.catchUp(ctx, m)
 		var r *pb.HashKVResponse
 		if err == nil {
-			r, err = pb.NewMaintenanceClient(s.raftsman.conn(m)).HashKV(s.raftsman.auth.as(ctx, root), &pb.HashKVRequest{Revision: s.raftsman.head})
+			r, err = pb.NewMaintenanceClient(s.raftsman.conn(m)).HashKV(s.raftsman.auth.as(ctx, root),
+				&pb.HashKVRequest{Revision: s.raftsman.head})
 		}
+
 		cancel()
 		if err != nil {
 			return "", fmt.Errorf("%w: hash of member %d: %w", errVoid, m, err)

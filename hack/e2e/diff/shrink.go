@@ -33,6 +33,7 @@ func (s *shrinker) try(candidate []op) bool {
 	if s.trials >= maxTrials || time.Now().After(s.until) || s.pairs.ctx.Err() != nil {
 		return false
 	}
+
 	s.trials++
 	done, diff, err := s.pairs.replay(candidate)
 	if err != nil {
@@ -42,26 +43,38 @@ func (s *shrinker) try(candidate []op) bool {
 	if diff == "" {
 		return false
 	}
-	if kind := done[len(done)-1].Kind; kind != s.kind { // a permitted difference, which sequences are generated to avoid
+
+	// A permitted difference, which sequences are generated to avoid.
+	if kind := done[len(done)-1].Kind; kind != s.kind {
 		fmt.Fprintf(s.out, "trial %d shows another difference, after %s\n", s.trials, kind)
 		return false
 	}
+
 	s.best, s.diff = done, diff
 	fmt.Fprintf(s.out, "trial %d: reproduced with %d operations\n", s.trials, len(done))
 	return true
 }
 
-// shrink returns a short script that reproduces the difference after the last operation of a script, and the difference.
-// ok is false if the difference is not reproducible.
+// shrink returns a short script that reproduces the difference after the last operation of a script, and the
+// difference. ok is false if the difference is not reproducible.
 func shrink(p *pairs, out io.Writer, script []op) (best []op, diff string, ok bool) {
-	s := &shrinker{pairs: p, out: out, until: time.Now().Add(maxShrinking), best: script, kind: script[len(script)-1].Kind}
+	s := &shrinker{
+		pairs: p,
+		out:   out,
+		until: time.Now().Add(maxShrinking),
+		best:  script,
+		kind:  script[len(script)-1].Kind,
+	}
+
 	shown := false
 	for tries := 0; tries < 2 && !shown; tries++ { // it may depend on timing
 		shown = s.try(script)
 	}
+
 	if !shown {
 		return script, "", false
 	}
+
 	s.dropOps()
 	s.simplify()
 	return s.best, s.diff, true
@@ -81,6 +94,7 @@ func (s *shrinker) dropOps() {
 				break
 			}
 		}
+
 		if size == 1 && !dropped {
 			return
 		}
@@ -106,13 +120,16 @@ func (s *shrinker) simplify() {
 	}
 }
 
-// clearNth clears the nth field or list element of a message, where nested ones come first. It returns false if there are
-// fewer.
+// clearNth clears the nth field or list element of a message, where nested ones come first. It returns false if there
+// are fewer.
 func clearNth(m proto.Message, n int) (cleared bool) {
-	_ = protorange.Options{Stable: true}.Range(m.ProtoReflect(), nil, func(p protopath.Values) error { // the function never fails
-		if n--; n != -1 {
+	// The function never fails.
+	_ = protorange.Options{Stable: true}.Range(m.ProtoReflect(), nil, func(p protopath.Values) error {
+		n--
+		if n != -1 {
 			return nil
 		}
+
 		parent := p.Index(-2).Value
 		switch step := p.Index(-1).Step; step.Kind() {
 		case protopath.FieldAccessStep:
@@ -126,6 +143,7 @@ func clearNth(m proto.Message, n int) (cleared bool) {
 		default: // the message itself
 			return nil
 		}
+
 		cleared = true
 		return protorange.Terminate
 	})

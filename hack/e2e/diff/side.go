@@ -39,7 +39,17 @@ type side struct {
 }
 
 func newSide(ctx context.Context, s *store, oracle bool) *side {
-	return &side{store: s, oracle: oracle, ctx: ctx, kinds: kinds(), streams: map[int]*stream{}, auth: newAuthState(), head: 1, compactions: map[int64]bool{}, seen: map[int]int{}}
+	return &side{
+		store:       s,
+		oracle:      oracle,
+		ctx:         ctx,
+		kinds:       kinds(),
+		streams:     map[int]*stream{},
+		auth:        newAuthState(),
+		head:        1,
+		compactions: map[int64]bool{},
+		seen:        map[int]int{},
+	}
 }
 
 func (s *side) conn(member int) *grpc.ClientConn { return s.conns[member%len(s.conns)] }
@@ -63,6 +73,7 @@ func failure(err error) outcome {
 func (s *side) run(o op) outcome {
 	ctx, cancel := context.WithTimeout(s.ctx, opPatience)
 	defer cancel()
+
 	k := s.kinds[o.Kind]
 	if k.own != nil && k.own(o.Req) {
 		if err := s.catchUp(ctx, o.Member); err != nil {
@@ -72,6 +83,7 @@ func (s *side) run(o op) outcome {
 	if !k.reads {
 		s.written++
 	}
+
 	m, err := k.do(s.auth.as(ctx, o.User), s, o)
 	if s.oracle {
 		err = hideNoPassword(err)
@@ -82,6 +94,7 @@ func (s *side) run(o op) outcome {
 	if m == nil {
 		return outcome{}
 	}
+
 	s.learn(o, m)
 	s.auth.learn(o.Req, m)
 	plain(o.Req, m)
@@ -119,7 +132,9 @@ func forgetIdentity(m proto.Message) {
 	_ = protorange.Range(m.ProtoReflect(), func(p protopath.Values) error { // the function never fails
 		if inner, ok := p.Index(-1).Value.Interface().(protoreflect.Message); ok {
 			if h, ok := inner.Interface().(*pb.ResponseHeader); ok {
-				h.ClusterId, h.MemberId, h.RaftTerm = 0, 0, 0
+				h.ClusterId = 0
+				h.MemberId = 0
+				h.RaftTerm = 0
 			}
 		}
 		return nil

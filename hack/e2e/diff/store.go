@@ -18,12 +18,14 @@ const cheapPasswords, lastingTokens = "--bcrypt-cost=4", "--auth-token-ttl=3600"
 
 // etcdProgram returns a single etcd member. It runs without fsync, because durability is not compared.
 func etcdProgram(binary string) members.System {
-	return members.Etcd(1, []string{binary}, "--unsafe-no-fsync", "--quota-backend-bytes=8589934592", cheapPasswords, lastingTokens)
+	return members.Etcd(1, []string{binary}, "--unsafe-no-fsync", "--quota-backend-bytes=8589934592", cheapPasswords,
+		lastingTokens)
 }
 
 // raftsmanProgram returns a group of three members. Their data is small, so they may run with little free disk space.
 func raftsmanProgram(binary string) members.System {
-	return members.Raftsman([]string{binary}, "--log-level=error", "--low-space-bytes=1048576", "--out-of-space-bytes=1048576", cheapPasswords, lastingTokens)
+	return members.Raftsman([]string{binary}, "--log-level=error", "--low-space-bytes=1048576",
+		"--out-of-space-bytes=1048576", cheapPasswords, lastingTokens)
 }
 
 // store is a running group that started without data, with a connection to each member.
@@ -37,6 +39,7 @@ func startStore(ctx context.Context, system members.System, root string) (*store
 	if err != nil {
 		return nil, err
 	}
+
 	s := &store{Group: g}
 	for _, m := range g.Members {
 		conn, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -46,6 +49,7 @@ func startStore(ctx context.Context, system members.System, root string) (*store
 		}
 		s.conns = append(s.conns, conn)
 	}
+
 	return s, nil
 }
 

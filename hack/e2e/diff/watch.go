@@ -33,7 +33,8 @@ type stream struct {
 	got     []*pb.WatchResponse
 	end     error
 	changed chan struct{}
-	// last is the newest revision that each watcher has received. more is set if the next response continues that revision.
+	// last is the newest revision that each watcher has received. more is set if the next response continues that
+	// revision.
 	last map[int64]int64
 	more map[int64]bool
 	// wrong lists violations of the rules in judge.
@@ -44,16 +45,25 @@ func (s *side) open(n, member int, user string) (*stream, error) {
 	if w, ok := s.streams[n]; ok {
 		return w, nil
 	}
+
 	ctx, cancel := context.WithCancel(s.auth.as(s.ctx, user))
 	rpc, err := pb.NewWatchClient(s.conn(member)).Watch(ctx)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
+
 	w := &stream{
-		rpc: rpc, cancel: cancel, member: member, user: user, live: map[int64]int64{},
-		changed: make(chan struct{}, 1), last: map[int64]int64{}, more: map[int64]bool{},
+		rpc:     rpc,
+		cancel:  cancel,
+		member:  member,
+		user:    user,
+		live:    map[int64]int64{},
+		changed: make(chan struct{}, 1),
+		last:    map[int64]int64{},
+		more:    map[int64]bool{},
 	}
+
 	go w.recordReceived()
 	s.streams[n] = w
 	return w, nil
@@ -69,35 +79,41 @@ func (w *stream) recordReceived() {
 			w.checkOrder(r)
 			w.got = append(w.got, r)
 		}
+
 		w.mu.Unlock()
 		select {
 		case w.changed <- struct{}{}:
 		default:
 		}
+
 		if err != nil {
 			return
 		}
 	}
 }
 
-// checkOrder checks the rules that need no comparison: events are in order, and all events of a revision are in one response
-// unless that is marked as a fragment.
+// checkOrder checks the rules that need no comparison: events are in order, and all events of a revision are in one
+// response unless that is marked as a fragment.
 func (w *stream) checkOrder(r *pb.WatchResponse) {
 	id := r.GetWatchId()
 	if r.GetCreated() || r.GetCanceled() {
 		delete(w.last, id)
 		delete(w.more, id)
 	}
+
 	for i, e := range r.GetEvents() {
 		at := e.GetKv().GetModRevision()
-		if at < w.last[id] || i == 0 && at == w.last[id] && !w.more[id] {
-			w.wrong = append(w.wrong, fmt.Sprintf("watcher %d: revision %d in a new response after %d", id, at, w.last[id]))
+		if at < w.last[id] || (i == 0 && at == w.last[id] && !w.more[id]) {
+			w.wrong = append(w.wrong, fmt.Sprintf("watcher %d: revision %d in a new response after %d",
+				id, at, w.last[id]))
 		}
 		if at > r.GetHeader().GetRevision() {
-			w.wrong = append(w.wrong, fmt.Sprintf("watcher %d: event of revision %d, but the header has revision %d", id, at, r.GetHeader().GetRevision()))
+			w.wrong = append(w.wrong, fmt.Sprintf("watcher %d: event of revision %d, but the header has revision %d",
+				id, at, r.GetHeader().GetRevision()))
 		}
 		w.last[id] = at
 	}
+
 	w.more[id] = r.GetFragment()
 }
 
@@ -124,11 +140,13 @@ func (w *stream) await(ctx context.Context, from int, wanted func(*pb.WatchRespo
 				return r, nil
 			}
 		}
+
 		end := w.end
 		w.mu.Unlock()
 		if end != nil {
 			return nil, end
 		}
+
 		select {
 		case <-w.changed:
 		case <-ctx.Done():
@@ -143,10 +161,12 @@ func watchRequest(ctx context.Context, s *side, o op) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// The stream may belong to another member than the one in this request.
 	if err := s.catchUp(ctx, w.member); err != nil {
 		return nil, err
 	}
+
 	q := o.Req.(*pb.WatchRequest)
 	switch {
 	case q.GetCreateRequest() != nil:
@@ -156,6 +176,7 @@ func watchRequest(ctx context.Context, s *side, o op) (proto.Message, error) {
 	case q.GetProgressRequest() != nil:
 		return s.settle(ctx, w)
 	}
+
 	return nil, w.rpc.Send(q)
 }
 
@@ -165,19 +186,23 @@ func (s *side) createWatcher(ctx context.Context, w *stream, q *pb.WatchRequest)
 	if err := w.rpc.Send(q); err != nil {
 		return nil, err
 	}
+
 	r, err := w.await(ctx, from, (*pb.WatchResponse).GetCreated)
 	if err != nil {
 		return nil, err
 	}
+
 	out := proto.Clone(r).(*pb.WatchResponse)
 	start := q.GetCreateRequest().GetStartRevision()
 	if r.GetCanceled() {
 		return out, nil
 	}
+
 	w.live[r.GetWatchId()] = start
 	if start <= 0 || start > s.head {
 		return out, nil
 	}
+
 	if start < s.compacted {
 		late, err := w.await(ctx, from, func(x *pb.WatchResponse) bool {
 			return x.GetWatchId() == r.GetWatchId() && x.GetCompactRevision() != 0
@@ -189,12 +214,13 @@ func (s *side) createWatcher(ctx context.Context, w *stream, q *pb.WatchRequest)
 		delete(w.live, r.GetWatchId())
 		return out, s.cancelCompacted(ctx, w, r.GetWatchId())
 	}
+
 	_, err = s.settle(ctx, w)
 	return out, err
 }
 
-// cancelCompacted cancels a watcher that etcd has already canceled because of a compaction. Until the client does this, the watcher's
-// ID stays in use and etcd does not respond to progress requests on the stream.
+// cancelCompacted cancels a watcher that etcd has already canceled because of a compaction. Until the client does this,
+// the watcher's ID stays in use and etcd does not respond to progress requests on the stream.
 func (s *side) cancelCompacted(ctx context.Context, w *stream, id int64) error {
 	if !s.oracle {
 		return nil
@@ -223,14 +249,17 @@ func (w *stream) cancelExisting(ctx context.Context, id int64) (*pb.WatchRespons
 }
 
 func cancelRequest(id int64) *pb.WatchRequest {
-	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}}
+	return &pb.WatchRequest{
+		RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}},
+	}
 }
 
 func progressRequest() *pb.WatchRequest {
 	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
 }
 
-// cancelWatcher cancels a watcher. It waits for the response only if the watcher exists, because there is none otherwise.
+// cancelWatcher cancels a watcher. It waits for the response only if the watcher exists, because there is none
+// otherwise.
 func (s *side) cancelWatcher(ctx context.Context, w *stream, q *pb.WatchRequest) (proto.Message, error) {
 	id := q.GetCancelRequest().GetWatchId()
 	var err error
@@ -241,9 +270,11 @@ func (s *side) cancelWatcher(ctx context.Context, w *stream, q *pb.WatchRequest)
 	} else {
 		_, err = s.settle(ctx, w)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	if _, ok := w.live[id]; !ok {
 		if err := w.rpc.Send(q); err != nil {
 			return nil, err
@@ -251,6 +282,7 @@ func (s *side) cancelWatcher(ctx context.Context, w *stream, q *pb.WatchRequest)
 		_, err := s.settle(ctx, w)
 		return nil, err
 	}
+
 	r, err := w.cancelExisting(ctx, id)
 	if err != nil {
 		return nil, err
@@ -258,23 +290,26 @@ func (s *side) cancelWatcher(ctx context.Context, w *stream, q *pb.WatchRequest)
 	return proto.Clone(r), nil
 }
 
-// settle waits for a progress notification, which shows that all events up to the current revision have arrived. It does
-// nothing if there can be none: without watchers, or with a watcher whose start revision is in the future.
+// settle waits for a progress notification, which shows that all events up to the current revision have arrived. It
+// does nothing if there can be none: without watchers, or with a watcher whose start revision is in the future.
 func (s *side) settle(ctx context.Context, w *stream) (proto.Message, error) {
 	if len(w.live) == 0 {
 		return nil, nil
 	}
+
 	for _, start := range w.live {
 		if start > s.head {
 			return nil, nil
 		}
 	}
+
 	// The response to an earlier request may still arrive. It counts if it has the current revision.
 	from := w.mark()
 	for {
 		if err := w.rpc.Send(progressRequest()); err != nil {
 			return nil, err
 		}
+
 		wait, cancel := context.WithTimeout(ctx, askAgain)
 		r, err := w.await(wait, from, func(r *pb.WatchResponse) bool {
 			return progress(r) && r.GetHeader().GetRevision() >= s.head
@@ -299,10 +334,13 @@ func closeWatch(ctx context.Context, s *side, o op) (proto.Message, error) {
 	if err := s.quiesce(ctx, w); err != nil {
 		return nil, err
 	}
+
 	w.cancel()
-	if _, err := w.await(ctx, w.mark(), func(*pb.WatchResponse) bool { return false }); status.Code(err) != codes.Canceled {
+	_, err := w.await(ctx, w.mark(), func(*pb.WatchResponse) bool { return false })
+	if status.Code(err) != codes.Canceled {
 		return nil, err
 	}
+
 	w.closed = true
 	return nil, nil
 }
@@ -313,6 +351,7 @@ func (s *side) quiesce(ctx context.Context, w *stream) error {
 	if err := s.catchUp(ctx, w.member); err != nil {
 		return err
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(w.live)) {
 		if w.live[id] <= s.head {
 			continue
@@ -321,31 +360,35 @@ func (s *side) quiesce(ctx context.Context, w *stream) error {
 			return err
 		}
 	}
+
 	_, err := s.settle(ctx, w)
 	return err
 }
 
-// received returns what has arrived on a stream since the last call, as far as it is compared: the responses in order, and
-// the events of each watcher. wrong lists violations of the rules for a single stream.
+// received returns what has arrived on a stream since the last call, as far as it is compared: the responses in order,
+// and the events of each watcher. wrong lists violations of the rules for a single stream.
 func (w *stream) received() (got map[string][]proto.Message, wrong []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	got = map[string][]proto.Message{}
 	for _, r := range w.got {
 		for _, e := range r.GetEvents() {
 			watcher := fmt.Sprintf("events of watcher %d", r.GetWatchId())
 			got[watcher] = append(got[watcher], e)
 		}
-		if progress(r) || len(r.GetEvents()) > 0 && !r.GetCreated() && !r.GetCanceled() {
+		if progress(r) || (len(r.GetEvents()) > 0 && !r.GetCreated() && !r.GetCanceled()) {
 			continue
 		}
 		c := proto.Clone(r)
 		forgetIdentity(c)
 		got["responses"] = append(got["responses"], c)
 	}
+
 	if w.end != nil && !w.closed {
 		wrong = append(wrong, "the stream ended unexpectedly: "+w.end.Error())
 	}
+
 	wrong = append(wrong, w.wrong...)
 	w.got, w.wrong = nil, nil
 	return got, wrong

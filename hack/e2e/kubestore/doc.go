@@ -4,6 +4,6 @@
 // features of etcd 3.7 that older versions lack: streamed ranges and progress requests. The package has only tests. Run
 // them with `make kubestore`, as root on Linux.
 //
-// `make kubestore-migration` moves an API server from etcd to Raftsman under the same load, and back, with the commands of
-// docs/migration.md.
+// `make kubestore-migration` moves an API server from etcd to Raftsman under the same load, and back, with the commands
+// of docs/migration.md.
 package kubestore

@@ -36,8 +36,8 @@ const askedFor = "RAFTSMAN_KUBESTORE"
 const (
 	namespace = "kubestore"
 	patience  = time.Minute // for any condition
-	// compactEvery is the interval at which the API server compacts the store, short enough to happen during the test. As
-	// with any etcd, watches and paged lists cannot continue at a compacted revision.
+	// compactEvery is the interval at which the API server compacts the store, short enough to happen during the test.
+	// As with any etcd, watches and paged lists cannot continue at a compacted revision.
 	compactEvery = 20 * time.Second
 )
 
@@ -82,6 +82,7 @@ func TestKubeStore(t *testing.T) {
 	if os.Getenv(askedFor) == "" {
 		t.Skipf("NOT RUN: this test needs root and Linux, and takes several minutes: run `make kubestore`")
 	}
+
 	s := begin(t, *asked.cluster, "raftsman")
 	s.ready(t)
 	s.startInformers(t)
@@ -89,21 +90,25 @@ func TestKubeStore(t *testing.T) {
 	c := kube.KillStoreLeaders(s.dev, *asked.every)
 	t.Cleanup(func() { _ = c.Stop() }) // a test that completes has already checked the error
 	var totals figures
+
 	for round := 0; round == 0 || time.Since(began) < *asked.lasts; round++ {
 		s.round(t, round, c, &totals)
 		if t.Failed() {
 			break
 		}
 	}
+
 	if err := c.Stop(); err != nil {
 		t.Error(err)
 	}
+
 	s.leases(t)
 	s.compacted(t)
 	s.claims(t)
 	s.ready(t)
 	s.equal(t)
-	s.say("in %v the leader was killed %d times; longest time without an acknowledgement: %v", time.Since(began).Round(time.Second), len(c.Killed()), totals.gap.Round(time.Millisecond))
+	s.say("in %v the leader was killed %d times; longest time without an acknowledgement: %v",
+		time.Since(began).Round(time.Second), len(c.Killed()), totals.gap.Round(time.Millisecond))
 	if n := len(c.Killed()); n < 2 {
 		t.Errorf("the leader was killed only %d times: this test checks too little", n)
 	}
@@ -127,16 +132,19 @@ func begin(t *testing.T, cluster, store string) *stage {
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
 		t.Fatal("this test needs Linux and root: run `sudo make kubestore`")
 	}
+
 	ctx := t.Context()
 	repo, err := filepath.Abs("../../..")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &stage{out: os.Stderr}
 	s.cached, s.direct = kinds()
 	if s.dev, err = kube.BuildDev(ctx, repo, t.TempDir(), cluster, s.out); err != nil {
 		t.Fatal(err)
 	}
+
 	down := func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
@@ -144,6 +152,7 @@ func begin(t *testing.T, cluster, store string) *stage {
 			t.Error(err)
 		}
 	}
+
 	down()
 	t.Cleanup(down)
 	if _, err := s.dev.Run(ctx, "up", "--nodes", "1", "--store", store,
@@ -154,9 +163,11 @@ func begin(t *testing.T, cluster, store string) *stage {
 	if err := s.connect(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := s.api.Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, k := range []kind{s.cached, s.direct} {
 		s.informers = append(s.informers, &informer{api: s.api, kind: k, ledger: newLedger()})
 	}
@@ -169,16 +180,19 @@ func (s *stage) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
 		return err
 	}
+
 	config.QPS = -1
 	log.SetLogger(logr.Discard()) // otherwise the client library prints a warning
 	scheme := machinery.NewScheme()
 	if err := clientscheme.AddToScheme(scheme); err != nil {
 		return err
 	}
+
 	s.url = config.Host
 	if s.web, err = rest.HTTPClientFor(config); err != nil {
 		return err
@@ -186,6 +200,7 @@ func (s *stage) connect(ctx context.Context) error {
 	if s.api, err = client.NewWithWatch(config, client.Options{Scheme: scheme, HTTPClient: s.web}); err != nil {
 		return err
 	}
+
 	s.etcdctl, err = s.dev.Run(ctx, "tool", "etcdctl")
 	return err
 }
@@ -234,7 +249,9 @@ func (s *stage) compacted(t *testing.T) {
 		}
 		return err
 	})
-	if text, err := s.ctl(t.Context(), "get", "compact_rev_key", "--rev=2"); err == nil || !strings.Contains(err.Error(), "required revision has been compacted") {
+
+	text, err := s.ctl(t.Context(), "get", "compact_rev_key", "--rev=2")
+	if err == nil || !strings.Contains(err.Error(), "required revision has been compacted") {
 		t.Errorf("revision 2 can still be read: %v: %s", err, text)
 	}
 }
@@ -258,26 +275,32 @@ func (s *stage) claims(t *testing.T) {
 func (s *stage) equal(t *testing.T) {
 	t.Helper()
 	var last string
+
 	s.until(t, "all members have the same state", func(ctx context.Context) error {
 		head, err := s.ctl(ctx, "get", "compact_rev_key", "--write-out=fields")
 		if err != nil {
 			return err
 		}
+
 		_, after, _ := strings.Cut(head, `"Revision" : `)
 		revision, _, _ := strings.Cut(after, "\n")
-		if last, err = s.ctl(ctx, "endpoint", "hashkv", "--rev="+strings.TrimSpace(revision), "--write-out=simple"); err != nil {
+		last, err = s.ctl(ctx, "endpoint", "hashkv", "--rev="+strings.TrimSpace(revision), "--write-out=simple")
+		if err != nil {
 			return err
 		}
+
 		hashes := map[string]bool{}
 		for _, line := range strings.Split(last, "\n") {
 			if fields := strings.Split(line, ", "); len(fields) > 1 {
 				hashes[fields[1]] = true
 			}
 		}
+
 		if len(hashes) != 1 {
 			return errors.New(last)
 		}
 		return nil
 	})
+
 	s.say("the members' hashes: %s", strings.ReplaceAll(last, "\n", "; "))
 }

@@ -51,9 +51,12 @@ func (l *ledger) faultLocked(format string, args ...any) {
 func (l *ledger) event(kind watch.EventType, name string, uid types.UID, version uint64, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if version <= l.mu.version {
-		l.faultLocked("%s of %s at version %d came after %d: repeated or out of order", kind, name, version, l.mu.version)
+		l.faultLocked("%s of %s at version %d came after %d: repeated or out of order",
+			kind, name, version, l.mu.version)
 	}
+
 	l.mu.version = max(l.mu.version, version)
 	switch kind {
 	case watch.Added:
@@ -63,6 +66,7 @@ func (l *ledger) event(kind watch.EventType, name string, uid types.UID, version
 	default:
 		l.faultLocked("unexpected event %s of %s", kind, name)
 	}
+
 	close(l.mu.changed)
 	l.mu.changed = make(chan struct{})
 }
@@ -77,13 +81,16 @@ func (l *ledger) bookmark(version uint64) {
 	l.mu.version = max(l.mu.version, version)
 }
 
-// list records the objects that exist at a version. An informer lists when it starts and when its watch cannot continue.
+// list records the objects that exist at a version. An informer lists when it starts and when its watch cannot
+// continue.
 func (l *ledger) list(there map[string]types.UID, version uint64, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if version < l.mu.version {
 		l.faultLocked("a list at version %d came after %d", version, l.mu.version)
 	}
+
 	l.mu.version = max(l.mu.version, version)
 	for name, uid := range there {
 		if e := l.mu.objects[name]; e == nil {
@@ -92,11 +99,13 @@ func (l *ledger) list(there map[string]types.UID, version uint64, at time.Time) 
 			l.faultLocked("%s (%s) is listed although it was deleted as %s", name, uid, e.uid)
 		}
 	}
+
 	for name, e := range l.mu.objects {
 		if _, ok := there[name]; !ok && e.deleted.IsZero() {
 			e.deleted = at
 		}
 	}
+
 	close(l.mu.changed)
 	l.mu.changed = make(chan struct{})
 }
@@ -123,24 +132,25 @@ func (l *ledger) deleteLocked(name string, uid types.UID, at time.Time) {
 	}
 }
 
-// missing returns how many of the names have not been added yet, or not deleted, an example, and a channel that is closed
-// at the next change.
+// missing returns how many of the names have not been added yet, or not deleted, an example, and a channel that is
+// closed at the next change.
 func (l *ledger) missing(names []string, deleted bool) (n int, example string, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, name := range names {
-		if e := l.mu.objects[name]; e == nil || deleted && e.deleted.IsZero() {
+		if e := l.mu.objects[name]; e == nil || (deleted && e.deleted.IsZero()) {
 			n, example = n+1, name
 		}
 	}
 	return n, example, l.mu.changed
 }
 
-// delays returns the times between the acknowledgement of a change and its event. If the event arrived first, the delay is
-// 0.
+// delays returns the times between the acknowledgement of a change and its event. If the event arrived first, the delay
+// is 0.
 func (l *ledger) delays(acked map[string]time.Time, deleted bool) []time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	var all []time.Duration
 	for name, at := range acked {
 		e := l.mu.objects[name]
@@ -153,6 +163,7 @@ func (l *ledger) delays(acked map[string]time.Time, deleted bool) []time.Duratio
 		}
 		all = append(all, max(0, seen.Sub(at)))
 	}
+
 	slices.Sort(all)
 	return all
 }
@@ -225,7 +236,9 @@ func TestLedgerCounts(t *testing.T) {
 	if n, _, _ := l.missing([]string{"a", "b", "c"}, true); n != 2 {
 		t.Errorf("%d are not deleted, want 2", n)
 	}
-	if d := l.delays(map[string]time.Time{"a": at, "b": at.Add(time.Second)}, false); !slices.Equal(d, []time.Duration{0, 3 * time.Millisecond}) {
+
+	d := l.delays(map[string]time.Time{"a": at, "b": at.Add(time.Second)}, false)
+	if !slices.Equal(d, []time.Duration{0, 3 * time.Millisecond}) {
 		t.Errorf("delays %v", d)
 	}
 	if n := l.strangers(map[string]bool{"a": true}); n != 1 {

@@ -41,13 +41,14 @@ type work struct {
 // try makes one attempt. again is set if an earlier attempt failed, whose effect may nevertheless exist.
 type try func(ctx context.Context, t target, again bool) error
 
-// perform calls do for every target, several at the same time, and retries if the API server was unavailable. It continues
-// after failures, so that all of them are counted.
+// perform calls do for every target, several at the same time, and retries if the API server was unavailable. It
+// continues after failures, so that all of them are counted.
 func perform(ctx context.Context, targets []target, do try) *work {
 	w := &work{began: time.Now()}
 	w.mu.acked, w.mu.retries = map[string]time.Time{}, map[string]int{}
 	queue := make(chan target)
 	var all sync.WaitGroup
+
 	for range workers {
 		all.Go(func() {
 			for t := range queue {
@@ -55,9 +56,11 @@ func perform(ctx context.Context, targets []target, do try) *work {
 			}
 		})
 	}
+
 	for _, t := range targets {
 		queue <- t
 	}
+
 	close(queue)
 	all.Wait()
 	w.ended = time.Now()
@@ -68,8 +71,10 @@ func perform(ctx context.Context, targets []target, do try) *work {
 func (w *work) retryUntilDone(ctx context.Context, t target, do try) {
 	ctx, cancel := context.WithTimeout(ctx, allTries)
 	defer cancel()
+
 	pause := time.NewTicker(between)
 	defer pause.Stop()
+
 	for again := false; ; again = true {
 		err := do(ctx, t, again)
 		if err == nil {
@@ -78,12 +83,14 @@ func (w *work) retryUntilDone(ctx context.Context, t target, do try) {
 			w.mu.Unlock()
 			return
 		}
+
 		if final(err) || ctx.Err() != nil {
 			w.mu.Lock()
 			w.mu.failed = append(w.mu.failed, fmt.Errorf("%s %s: %w", t.kind.name, t.name, err))
 			w.mu.Unlock()
 			return
 		}
+
 		w.mu.Lock()
 		w.mu.retries[gist(err, t.name)]++
 		w.mu.Unlock()
@@ -181,6 +188,7 @@ func TestPerform(t *testing.T) {
 	for i := range 100 {
 		targets = append(targets, target{cached, fmt.Sprint(i)})
 	}
+
 	w := perform(t.Context(), targets, func(_ context.Context, x target, again bool) error {
 		switch {
 		case x.name == "7":
@@ -193,6 +201,7 @@ func TestPerform(t *testing.T) {
 	if len(w.mu.acked) != 99 || len(w.mu.failed) != 1 || !apierrors.IsNotFound(w.mu.failed[0]) {
 		t.Errorf("%d are done, failed: %v", len(w.mu.acked), w.mu.failed)
 	}
+
 	if !strings.Contains(w.tried(), "10× ") || !strings.Contains(w.tried(), "leader changed") {
 		t.Errorf("the report is %s", w.tried())
 	}

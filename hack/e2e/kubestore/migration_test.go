@@ -31,7 +31,8 @@ const (
 	loadBatch = 1000
 	// cacheStarts counts how often the API server has filled a watch cache with a list.
 	cacheStarts = "apiserver_watch_cache_initializations_total"
-	// slowWatchers counts the watches that the API server has ended because their buffer was full. That happens on a busy machine.
+	// slowWatchers counts the watches that the API server has ended because their buffer was full. That happens on a
+	// busy machine.
 	slowWatchers = "apiserver_terminated_watchers_total"
 )
 
@@ -43,8 +44,8 @@ type migration struct {
 	kept map[string][]string // by kind, the objects that the load has not deleted
 }
 
-// TestMigration moves the store of a running API server from etcd to Raftsman under load, and back by a snapshot. It runs the
-// commands of docs/migration.md.
+// TestMigration moves the store of a running API server from etcd to Raftsman under load, and back by a snapshot. It
+// runs the commands of docs/migration.md.
 func TestMigration(t *testing.T) {
 	binary := os.Getenv(envMigration)
 	if binary == "" {
@@ -55,7 +56,12 @@ func TestMigration(t *testing.T) {
 	if err != nil || len(there) != 2 || len(back) != 3 {
 		t.Fatalf("docs/migration.md has other commands than this test runs: %q, %q, %v", there, back, err)
 	}
-	m := &migration{stage: begin(t, *asked.cluster+"-move", "etcd"), t: t, path: filepath.Dir(binary), kept: map[string][]string{}}
+	m := &migration{
+		stage: begin(t, *asked.cluster+"-move", "etcd"),
+		t:     t,
+		path:  filepath.Dir(binary),
+		kept:  map[string][]string{},
+	}
 	for _, tool := range []string{"etcd", "etcdctl", "etcdutl"} {
 		m.path += ":" + filepath.Dir(m.devcluster("tool", tool))
 	}
@@ -88,12 +94,15 @@ func TestMigration(t *testing.T) {
 		t.Error("the API server lists other objects on the restored etcd than on Raftsman")
 	}
 	if version := m.nextVersion(); int64(version) <= saved.Header.Revision {
-		t.Errorf("a write to the restored etcd has version %d, but Raftsman had revision %d", version, saved.Header.Revision)
+		t.Errorf("a write to the restored etcd has version %d, but Raftsman had revision %d",
+			version, saved.Header.Revision)
 	}
-	m.say("back on etcd, the API server lists the same %d ConfigMaps and %d Secrets, and accepts writes", len(m.kept[m.cached.name]), len(m.kept[m.direct.name]))
+	m.say("back on etcd, the API server lists the same %d ConfigMaps and %d Secrets, and accepts writes",
+		len(m.kept[m.cached.name]), len(m.kept[m.direct.name]))
 }
 
-// moveUnderLoad migrates, and returns the running members, the revision of the cut-over, and Raftsman's keys at that revision.
+// moveUnderLoad migrates, and returns the running members, the revision of the cut-over, and Raftsman's keys at that
+// revision.
 func (m *migration) moveUnderLoad(migrate, local string) (raftsman *process, frozenAt int64, copied dump) {
 	stopLoad := m.startLoad()
 	m.compacted(m.t)
@@ -113,7 +122,8 @@ func (m *migration) moveUnderLoad(migrate, local string) (raftsman *process, fro
 	raftsman = m.start(local)
 	started := time.Since(began)
 	after := m.nextVersion()
-	m.say("after the request to cut over: the command exited at %v, Raftsman was started at %v, a write succeeded at %v",
+	m.say("after the request to cut over: the command exited at %v, Raftsman was started at %v, "+
+		"a write succeeded at %v",
 		exited.Round(time.Millisecond), started.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 
 	frozenAt, err = strconv.ParseInt(command.await(`frozen at revision (\d+)`)[1], 10, 64)
@@ -128,7 +138,8 @@ func (m *migration) moveUnderLoad(migrate, local string) (raftsman *process, fro
 	m.awaitCompaction()
 	m.checkLoad(stopLoad())
 	if again := m.metric(cacheStarts) - caches; caches == 0 || again != 0 {
-		m.t.Errorf("the API server has filled %v watch caches before the migration, and %v again during it", caches, again)
+		m.t.Errorf("the API server has filled %v watch caches before the migration, and %v again during it",
+			caches, again)
 	}
 	return raftsman, frozenAt, copied
 }
@@ -143,6 +154,7 @@ type loadResult struct {
 func (m *migration) startLoad() (stop func() *loadResult) {
 	r := &loadResult{all: work{began: time.Now()}, deleted: map[string][]string{}}
 	r.all.mu.acked, r.all.mu.retries = map[string]time.Time{}, map[string]int{}
+
 	run := func(verb string, targets []target, do try) {
 		w := perform(m.t.Context(), targets, do)
 		for name, at := range w.mu.acked {
@@ -153,8 +165,10 @@ func (m *migration) startLoad() (stop func() *loadResult) {
 		}
 		r.all.ended, r.all.mu.failed = w.ended, append(r.all.mu.failed, w.mu.failed...)
 	}
+
 	running, cancel := context.WithCancel(m.t.Context())
 	done := make(chan struct{})
+
 	go func() {
 		defer close(done)
 		for batch := 0; running.Err() == nil; batch++ {
@@ -164,25 +178,30 @@ func (m *migration) startLoad() (stop func() *loadResult) {
 				if i%11 == 0 { // both kinds are written all the time
 					x.kind = m.direct
 				}
-				if created = append(created, x); i%10 == 0 {
+				created = append(created, x)
+				if i%10 == 0 {
 					m.kept[x.kind.name] = append(m.kept[x.kind.name], x.name)
 				} else {
 					deleted, r.deleted[x.kind.name] = append(deleted, x), append(r.deleted[x.kind.name], x.name)
 				}
 			}
+
 			run("create ", created, create(m.api))
 			run("delete ", deleted, remove(m.api))
 		}
 	}()
+
 	return func() *loadResult { cancel(); <-done; return r }
 }
 
 // checkLoad checks the longest interruption of the writes, the informers' ledgers, and the objects that remain.
 func (m *migration) checkLoad(r *loadResult) {
 	var totals figures
-	if m.account(m.t, "created or deleted", &r.all, &totals); totals.gap > maxWriteGap {
+	m.account(m.t, "created or deleted", &r.all, &totals)
+	if totals.gap > maxWriteGap {
 		m.t.Errorf("no write succeeded for %v, want at most %v", totals.gap, maxWriteGap)
 	}
+
 	for _, i := range m.informers {
 		m.until(m.t, "the informer of "+i.kind.name+" has received all events", func(context.Context) error {
 			added, _, _ := i.ledger.missing(m.kept[i.kind.name], false)
@@ -192,18 +211,24 @@ func (m *migration) checkLoad(r *loadResult) {
 			}
 			return nil
 		})
+
 		_, _, err := m.insistList(m.t.Context(), i.kind, pageSize, m.kept[i.kind.name], m.nextVersion())
 		m.must(err)
 		slow := int(m.metric(slowWatchers, fmt.Sprintf("resource=%q", i.kind.name)))
 		i.ledger.mu.Lock()
-		m.say("the informer of %s: %d objects, %d watches (the API server ended %d as too slow), %d new lists, %d incorrect events",
-			i.kind.name, len(i.ledger.mu.objects), i.ledger.mu.streams, slow, i.ledger.mu.relists, len(i.ledger.mu.faults))
+		m.say("the informer of %s: %d objects, %d watches (the API server ended %d as too slow), %d new lists, "+
+			"%d incorrect events",
+			i.kind.name, len(i.ledger.mu.objects), i.ledger.mu.streams, slow, i.ledger.mu.relists,
+			len(i.ledger.mu.faults))
 		if i.ledger.mu.streams > 1+slow {
 			m.t.Errorf("the watch of %s has ended for another reason than a slow client", i.kind.name)
 		}
+
 		if i.ledger.mu.relists > 0 || len(i.ledger.mu.faults) > 0 {
-			m.t.Errorf("the informer of %s has listed again %d times, and has the incorrect events %q", i.kind.name, i.ledger.mu.relists, i.ledger.mu.faults)
+			m.t.Errorf("the informer of %s has listed again %d times, and has the incorrect events %q",
+				i.kind.name, i.ledger.mu.relists, i.ledger.mu.faults)
 		}
+
 		i.ledger.mu.Unlock()
 	}
 }
@@ -255,7 +280,9 @@ func (m *migration) objects() (lists []client.ObjectList) {
 	m.t.Helper()
 	for _, k := range []kind{m.cached, m.direct} {
 		list := k.list()
-		m.until(m.t, "the API server lists "+k.name, func(ctx context.Context) error { return m.api.List(ctx, list, client.InNamespace(namespace)) })
+		m.until(m.t, "the API server lists "+k.name, func(ctx context.Context) error {
+			return m.api.List(ctx, list, client.InNamespace(namespace))
+		})
 		list.SetResourceVersion("")
 		lists = append(lists, list)
 	}
@@ -304,18 +331,23 @@ func (m *migration) start(command string) *process {
 	log, err := os.Create(filepath.Join(m.t.TempDir(), "log"))
 	m.must(err)
 	defer log.Close()
+
 	p := &process{m: m, log: log.Name()}
-	p.cmd = m.dev.Command(m.t.Context(), append([]string{"exec", "--", "env", "PATH=" + m.path}, strings.Fields(command)...)...)
+	p.cmd = m.dev.Command(m.t.Context(),
+		append([]string{"exec", "--", "env", "PATH=" + m.path}, strings.Fields(command)...)...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	p.input, err = p.cmd.StdinPipe()
 	m.must(err)
 	m.must(p.cmd.Start())
+
 	m.t.Cleanup(func() {
 		_ = p.cmd.Wait() // the end of the test's context has stopped it
-		if out := p.output(); m.t.Failed() {
+		out := p.output()
+		if m.t.Failed() {
 			m.t.Logf("%s:\n%s", command, out[max(0, len(out)-2000):])
 		}
 	})
+
 	return p
 }
 

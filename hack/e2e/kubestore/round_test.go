@@ -80,19 +80,24 @@ func (s *stage) heard(t *testing.T, names map[string][]string, w *work, deleted 
 	for _, i := range s.informers {
 		limit := time.NewTimer(patience)
 		defer limit.Stop()
+
 		for {
 			n, example, changed := i.ledger.missing(names[i.kind.name], deleted)
 			if n == 0 {
 				break
 			}
+
 			select {
 			case <-changed:
 				continue
 			case <-limit.C:
-				t.Errorf("the watch of %s lacks events of %d objects after %v (deleted: %v), such as %s", i.kind.name, n, patience, deleted, example)
+				t.Errorf("the watch of %s lacks events of %d objects after %v (deleted: %v), such as %s",
+					i.kind.name, n, patience, deleted, example)
 			}
+
 			break
 		}
+
 		made, acked := map[string]bool{}, map[string]time.Time{}
 		for _, name := range names[i.kind.name] {
 			made[name] = true
@@ -100,55 +105,66 @@ func (s *stage) heard(t *testing.T, names map[string][]string, w *work, deleted 
 				acked[name] = at
 			}
 		}
+
 		d := i.ledger.delays(acked, deleted)
-		s.say("the watch of %s received %d events; delay after the acknowledgement: median %v, p99 %v, longest %v", i.kind.name, len(d),
+		s.say("the watch of %s received %d events; delay after the acknowledgement: median %v, p99 %v, longest %v",
+			i.kind.name, len(d),
 			at(d, 0.5).Round(time.Millisecond), at(d, 0.99).Round(time.Millisecond), at(d, 1).Round(time.Millisecond))
 	}
 }
 
-// lists lists all objects, at once and by pages, at least three times and until the leader has been killed once more. Every
-// result must be complete and contain all writes that were acknowledged before.
+// lists lists all objects, at once and by pages, at least three times and until the leader has been killed once more.
+// Every result must be complete and contain all writes that were acknowledged before.
 func (s *stage) lists(t *testing.T, names map[string][]string, c *kube.StoreKiller) {
 	t.Helper()
 	const atLeast = 3
 	began, before := time.Now(), len(c.Killed())
 	took := map[string][]time.Duration{}
 	again := 0
-	for n := 0; n < atLeast || len(c.Killed()) == before && time.Since(began) < 2**asked.every; n++ {
+
+	for n := 0; n < atLeast || (len(c.Killed()) == before && time.Since(began) < 2**asked.every); n++ {
 		for _, k := range []kind{s.cached, s.direct} {
 			for _, page := range []int64{0, pageSize} {
 				least, err := s.tick(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				d, tries, err := s.insistList(t.Context(), k, page, names[k.name], least)
 				if err != nil {
 					t.Fatalf("list %s by %d: %v", k.name, page, err)
 				}
+
 				again += tries
 				how := k.name + " whole"
 				if page > 0 {
 					how = fmt.Sprintf("%s by %d", k.name, page)
 				}
+
 				took[how] = append(took[how], d)
 			}
 		}
 	}
+
 	for _, how := range slices.Sorted(maps.Keys(took)) {
 		d := took[how]
 		slices.Sort(d)
-		s.say("listed %s %d times: median %v, longest %v", how, len(d), at(d, 0.5).Round(time.Millisecond), at(d, 1).Round(time.Millisecond))
+		s.say("listed %s %d times: median %v, longest %v",
+			how, len(d), at(d, 0.5).Round(time.Millisecond), at(d, 1).Round(time.Millisecond))
 	}
+
 	s.say("the leader was killed %d times during these lists; %d lists were retried", len(c.Killed())-before, again)
 }
 
-// tick modifies an object of a third kind and returns its version. Watches of the listed kinds do not receive this event,
-// so that the cache needs a progress request to confirm that it is up to date.
+// tick modifies an object of a third kind and returns its version. Watches of the listed kinds do not receive this
+// event, so that the cache needs a progress request to confirm that it is up to date.
 func (s *stage) tick(ctx context.Context) (version uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, allTries)
 	defer cancel()
+
 	retry := time.NewTicker(between)
 	defer retry.Stop()
+
 	for {
 		o := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}
 		patch := fmt.Sprintf(`{"metadata":{"annotations":{"tick":%q}}}`, strconv.FormatInt(time.Now().UnixNano(), 10))
@@ -168,11 +184,19 @@ func (s *stage) tick(ctx context.Context) (version uint64, err error) {
 type wrong struct{ error }
 
 // insistList retries a list until it succeeds, and returns the duration of the last attempt.
-func (s *stage) insistList(ctx context.Context, k kind, page int64, names []string, least uint64) (took time.Duration, again int, err error) {
+func (s *stage) insistList(
+	ctx context.Context,
+	k kind,
+	page int64,
+	names []string,
+	least uint64,
+) (took time.Duration, again int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, allTries)
 	defer cancel()
+
 	retry := time.NewTicker(between)
 	defer retry.Stop()
+
 	for ; ; again++ {
 		began := time.Now()
 		there, version, err := s.list(ctx, k, page)
@@ -182,6 +206,7 @@ func (s *stage) insistList(ctx context.Context, k kind, page int64, names []stri
 		if bad := (wrong{}); errors.As(err, &bad) {
 			return 0, again, err
 		}
+
 		select {
 		case <-retry.C:
 		case <-ctx.Done():
@@ -195,11 +220,13 @@ func complete(there map[string]types.UID, names []string, version, least uint64)
 	if version < least {
 		return fmt.Errorf("the list has version %d, but version %d was acknowledged before", version, least)
 	}
+
 	for _, name := range names {
 		if _, ok := there[name]; !ok {
 			return fmt.Errorf("%s is missing: of %d objects, %d are listed", name, len(names), len(there))
 		}
 	}
+
 	if len(there) != len(names) {
 		return fmt.Errorf("%d objects are listed, but %d exist", len(there), len(names))
 	}
@@ -223,17 +250,21 @@ func (s *stage) list(ctx context.Context, k kind, page int64) (there map[string]
 		} else if next == "" {
 			s.consistent++
 		}
+
 		if err := collect(list, there); err != nil {
 			return nil, 0, wrong{err}
 		}
+
 		at, err := strconv.ParseUint(list.GetResourceVersion(), 10, 64)
-		if err != nil || version != 0 && at != version {
+		if err != nil || (version != 0 && at != version) {
 			return nil, 0, wrong{fmt.Errorf("a page has version %d, the previous one %d: %w", at, version, err)}
 		}
+
 		version = at
 		if next = list.GetContinue(); next == "" {
 			return there, version, nil
 		}
 	}
+
 	return nil, 0, wrong{fmt.Errorf("the list does not end after %d pages", maxPages)}
 }

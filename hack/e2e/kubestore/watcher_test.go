@@ -30,6 +30,7 @@ func kinds() (cached, direct kind) {
 	const size = 1 << 10
 	value := strings.Repeat("raftsman", size/len("raftsman"))
 	named := func(name string) metav1.ObjectMeta { return metav1.ObjectMeta{Namespace: namespace, Name: name} }
+
 	cached = kind{
 		name: "configmaps",
 		one: func(name string) client.Object {
@@ -37,21 +38,26 @@ func kinds() (cached, direct kind) {
 		},
 		list: func() client.ObjectList { return &corev1.ConfigMapList{} },
 	}
+
 	direct = kind{
 		name: "secrets",
 		one: func(name string) client.Object {
-			return &corev1.Secret{ObjectMeta: named(name), StringData: map[string]string{"name": name, "filling": value}}
+			return &corev1.Secret{
+				ObjectMeta: named(name),
+				StringData: map[string]string{"name": name, "filling": value},
+			}
 		},
 		list: func() client.ObjectList { return &corev1.SecretList{} },
 	}
+
 	return cached, direct
 }
 
 // prefix is the prefix of the names of all objects in the load. The namespace also contains others of the same kinds.
 const prefix = "round-"
 
-// informer keeps a ledger of one kind as client libraries keep their caches: it lists, then watches from that version on,
-// and continues with new watches. It lists again only if the API server reports that the version has expired.
+// informer keeps a ledger of one kind as client libraries keep their caches: it lists, then watches from that version
+// on, and continues with new watches. It lists again only if the API server reports that the version has expired.
 type informer struct {
 	api    client.WithWatch
 	kind   kind
@@ -64,6 +70,7 @@ func (i *informer) run(ctx context.Context) {
 	const pause = 100 * time.Millisecond
 	again := time.NewTicker(pause)
 	defer again.Stop()
+
 	for ctx.Err() == nil {
 		if err := i.once(ctx); apierrors.IsResourceExpired(err) || apierrors.IsGone(err) {
 			i.from = ""
@@ -88,12 +95,17 @@ func (i *informer) once(ctx context.Context) error {
 		i.ledger.list(there, version, time.Now())
 		i.from = strconv.FormatUint(version, 10)
 	}
-	options := &client.ListOptions{Namespace: namespace, Raw: &metav1.ListOptions{ResourceVersion: i.from, AllowWatchBookmarks: true}}
+
+	options := &client.ListOptions{
+		Namespace: namespace,
+		Raw:       &metav1.ListOptions{ResourceVersion: i.from, AllowWatchBookmarks: true},
+	}
 	w, err := i.api.Watch(ctx, i.kind.list(), options)
 	if err != nil {
 		return err
 	}
 	defer w.Stop()
+
 	i.ledger.mu.Lock()
 	i.ledger.mu.streams++
 	i.ledger.mu.Unlock()
@@ -102,6 +114,7 @@ func (i *informer) once(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -110,20 +123,24 @@ func (i *informer) recordReceived(event watch.Event, at time.Time) error {
 	if event.Type == watch.Error {
 		return apierrors.FromObject(event.Object)
 	}
+
 	o, err := meta.Accessor(event.Object)
 	if err != nil {
 		return err
 	}
+
 	version, err := strconv.ParseUint(o.GetResourceVersion(), 10, 64)
 	if err != nil {
 		return fmt.Errorf("version %q of %s: %w", o.GetResourceVersion(), o.GetName(), err)
 	}
+
 	switch {
 	case event.Type == watch.Bookmark:
 		i.ledger.bookmark(version)
 	case strings.HasPrefix(o.GetName(), prefix):
 		i.ledger.event(event.Type, o.GetName(), o.GetUID(), version, at)
 	}
+
 	i.from = o.GetResourceVersion()
 	return nil
 }

@@ -22,13 +22,13 @@ import (
 // repairedMetric counts the log entries that a member has repaired from its peers since it started.
 const repairedMetric = "raftsman_repaired_entries_total"
 
-// serveWithin is the maximum time without an acknowledged write while one member is down: the election timeout plus up to
-// twice that.
+// serveWithin is the maximum time without an acknowledged write while one member is down: the election timeout plus up
+// to twice that.
 const serveWithin = 5 * time.Second
 
-// logDamaged flips a bit in the logs of stopped members, in entries that their stores do not contain durably. It does so on
-// one member after the other while the group serves requests, and then on two at once, in different entries. The members
-// must repair the entries from their peers, and all states must be equal in the end.
+// logDamaged flips a bit in the logs of stopped members, in entries that their stores do not contain durably. It does
+// so on one member after the other while the group serves requests, and then on two at once, in different entries. The
+// members must repair the entries from their peers, and all states must be equal in the end.
 func logDamaged(t *testing.T) {
 	rng := seeded(t)
 	g := newGroup(t)
@@ -63,7 +63,8 @@ func logDamaged(t *testing.T) {
 	}
 	both := r.stop()
 	g.equal()
-	say("torture: log damaged on each in turn and on two at once: %.0f entries repaired; %d writes acknowledged, largest gap %v in turn and %v at once",
+	say("torture: log damaged on each in turn and on two at once: "+
+		"%.0f entries repaired; %d writes acknowledged, largest gap %v in turn and %v at once",
 		repaired, one.Writes+both.Writes, one.Gap, both.Gap)
 }
 
@@ -77,6 +78,7 @@ func (g *group) shuffled(rng *rand.Rand) []*member {
 func (m *member) repaired() float64 {
 	m.g.t.Helper()
 	n := 0.0
+
 	m.g.until(m.Name+" has repaired entries", func(ctx context.Context) error {
 		values, err := members.Metrics(ctx, m.Metrics, repairedMetric)
 		if err != nil {
@@ -87,6 +89,7 @@ func (m *member) repaired() float64 {
 		}
 		return nil
 	})
+
 	return n
 }
 
@@ -109,6 +112,7 @@ func (m *member) inspect(part string, line func(*json.Decoder) error) {
 	if err != nil {
 		m.g.t.Fatalf("inspect the %s of %s: %v: %s", part, m.Name, err, complaint.String())
 	}
+
 	for in := json.NewDecoder(bytes.NewReader(out)); in.More(); {
 		if err := line(in); err != nil {
 			m.g.t.Fatalf("inspect the %s of %s: %v", part, m.Name, err)
@@ -124,14 +128,17 @@ func (m *member) flipInLog(rng *rand.Rand, avoid ...record) record {
 	m.inspect("store", func(in *json.Decoder) error { return in.Decode(&store) })
 	var found []record
 	proven := uint64(0)
+
 	m.inspect("log", func(in *json.Decoder) error {
 		var r record
 		err := in.Decode(&r)
-		if proven = max(proven, r.Durable); r.Kind == "entries" && r.First > store.Durable {
+		proven = max(proven, r.Durable)
+		if r.Kind == "entries" && r.First > store.Durable {
 			found = append(found, r)
 		}
 		return err
 	})
+
 	var open []record
 	for _, r := range found {
 		clear := r.Write <= proven
@@ -142,15 +149,20 @@ func (m *member) flipInLog(rng *rand.Rand, avoid ...record) record {
 			open = append(open, r)
 		}
 	}
+
 	if len(open) == 0 {
-		m.g.t.Fatalf("%s has no record of durable entries after index %d, among %d records", m.Name, store.Durable, len(found))
+		m.g.t.Fatalf("%s has no record of durable entries after index %d, among %d records",
+			m.Name, store.Durable, len(found))
 	}
+
 	r := open[rng.IntN(len(open))]
 	at := r.Offset + rng.Int64N(r.Bytes-8) // no checksum covers the padding of at most 7 bytes
 	if err := flip(filepath.Join(m.Dir, "log", r.Segment), at, byte(1)<<rng.IntN(8)); err != nil {
 		m.g.t.Fatal(err)
 	}
-	say("torture:   %s: flipped a bit at offset %d of segment %s, in entries %d to %d; its store is durable up to %d", m.Name, at, r.Segment, r.First, r.Last, store.Durable)
+
+	say("torture:   %s: flipped a bit at offset %d of segment %s, in entries %d to %d; its store is durable up to %d",
+		m.Name, at, r.Segment, r.First, r.Last, store.Durable)
 	return r
 }
 

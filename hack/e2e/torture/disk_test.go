@@ -66,10 +66,12 @@ func (g *group) mountDisk(m *member) *disk {
 	if err := errors.Join(os.Rename(m.Dir, under), os.Mkdir(m.Dir, 0o700)); err != nil {
 		g.t.Fatal(err)
 	}
+
 	root, err := fusefs.NewLoopbackRoot(under)
 	if err != nil {
 		g.t.Fatal(err)
 	}
+
 	d := &disk{}
 	d.state.Store(&fsyncState{})
 	d.server, err = fusefs.Mount(m.Dir, &diskNode{root.(*fusefs.LoopbackNode), d}, &fusefs.Options{
@@ -81,18 +83,20 @@ func (g *group) mountDisk(m *member) *disk {
 	if err := keepFuse(); err != nil {
 		g.t.Fatal(err)
 	}
+
 	g.heals, g.unmounts = append(g.heals, d.heal), append(g.unmounts, d.server.Unmount)
 	return d
 }
 
-// keepFuse closes the descriptors of /dev/fuse on exec. A member that inherits the descriptor of its own disk would keep
-// that file system alive after the end of this process, and wait for it forever.
+// keepFuse closes the descriptors of /dev/fuse on exec. A member that inherits the descriptor of its own disk would
+// keep that file system alive after the end of this process, and wait for it forever.
 func keepFuse() error {
 	const mine = "/proc/self/fd"
 	all, err := os.ReadDir(mine)
 	if err != nil {
 		return err
 	}
+
 	found := 0
 	for _, entry := range all {
 		target, err := os.Readlink(filepath.Join(mine, entry.Name()))
@@ -106,6 +110,7 @@ func keepFuse() error {
 		syscall.CloseOnExec(fd)
 		found++
 	}
+
 	if found == 0 {
 		return errors.New("this process has no descriptor of /dev/fuse")
 	}
@@ -138,6 +143,7 @@ func (g *group) mountSmall(m *member, bytes int64) {
 	if err := syscall.Mount("torture", m.Dir, "tmpfs", 0, fmt.Sprintf("size=%d,mode=0700", bytes)); err != nil {
 		g.t.Fatalf("mount a small file system at %s: %v", m.Dir, err)
 	}
+
 	g.unmounts = append(g.unmounts, func() error { return syscall.Unmount(m.Dir, 0) })
 	if err := os.CopyFS(m.Dir, os.DirFS(before)); err != nil {
 		g.t.Fatal(err)
@@ -162,14 +168,17 @@ func fill(t *testing.T, dir string, leave int64) (free func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for range 100 { // the member may take some of the space after it was measured
 		if err = syscall.Fallocate(int(f.Fd()), 0, 0, space(t, dir)-leave); !errors.Is(err, syscall.ENOSPC) {
 			break
 		}
 	}
+
 	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	return func() {
 		if err := os.Remove(ballast); err != nil {
 			t.Error(err)

@@ -1,5 +1,6 @@
 // Package torture tests real processes of the production binary under faults: it kills all of them repeatedly, damages
-// their files, and makes their disks hang, fail and fill up. Meanwhile, clients put a recorded load on the three members.
-// The history must be linearizable and contain every acknowledged write. The package has only tests. Run them with `make
-// torture`, as root on Linux. They run in their own mount and process namespaces, so that no process or mount remains.
+// their files, and makes their disks hang, fail and fill up. Meanwhile, clients put a recorded load on the three
+// members. The history must be linearizable and contain every acknowledged write. The package has only tests. Run them
+// with `make torture`, as root on Linux. They run in their own mount and process namespaces, so that no process or
+// mount remains.
 package torture

@@ -41,7 +41,11 @@ func leaderFrozen(t *testing.T) {
 	defer stop()
 	var clients []*clientv3.Client
 	for _, m := range g.others(leader) {
-		c, err := clientv3.New(clientv3.Config{Endpoints: []string{"http://" + m.Client}, DialTimeout: patience, DialOptions: []grpc.DialOption{grpc.WithNoProxy()}})
+		c, err := clientv3.New(clientv3.Config{
+			Endpoints:   []string{"http://" + m.Client},
+			DialTimeout: patience,
+			DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +78,9 @@ func leaderFrozen(t *testing.T) {
 		t.Errorf("another client got locks that are still held: %v", taken)
 	}
 	g.equal()
-	say("torture: %d locks with leases of %v held through followers while the leader was stopped for %v: at most %v between two renewals, %d taken by others", lockCount, lockTTL, frozenFor, gap.Round(10*time.Millisecond), len(taken))
+	say("torture: %d locks with leases of %v held through followers while the leader was stopped for %v: "+
+		"at most %v between two renewals, %d taken by others",
+		lockCount, lockTTL, frozenFor, gap.Round(10*time.Millisecond), len(taken))
 }
 
 // take puts a key with a new lease, which the client then keeps alive.
@@ -87,6 +93,7 @@ func take(ctx context.Context, t *testing.T, c *clientv3.Client, key string) <-c
 	if _, err := c.Put(ctx, key, "holder", clientv3.WithLease(l.ID)); err != nil {
 		t.Fatal(err)
 	}
+
 	renewals, err := c.KeepAlive(ctx, l.ID)
 	if err != nil {
 		t.Fatal(err)
@@ -112,11 +119,13 @@ func contend(ctx context.Context, c *clientv3.Client, locks []lock) (taken []str
 	for i := 0; ; i++ {
 		key := locks[i%len(locks)].key
 		once, cancel := context.WithTimeout(ctx, patience)
-		r, err := c.Txn(once).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).Then(clientv3.OpPut(key, "another")).Commit()
+		r, err := c.Txn(once).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).Then(
+			clientv3.OpPut(key, "another")).Commit()
 		cancel()
 		if err == nil && r.Succeeded {
 			taken = append(taken, key)
 		}
+
 		select {
 		case <-ctx.Done():
 			return taken

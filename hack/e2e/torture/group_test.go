@@ -54,8 +54,8 @@ type member struct {
 	}
 }
 
-// newGroup forms a cluster of three members with `raftsman local`, stops it, and returns it. The members are killed when
-// the test ends.
+// newGroup forms a cluster of three members with `raftsman local`, stops it, and returns it. The members are killed
+// when the test ends.
 func newGroup(t *testing.T, flags ...string) *group {
 	t.Helper()
 	g := &group{t: t, dir: t.TempDir(), flags: flags, admin: admin.Client{HTTP: &http.Client{Timeout: 5 * time.Second}}}
@@ -63,36 +63,43 @@ func newGroup(t *testing.T, flags ...string) *group {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g.ports = ports
 	g.layout = ports.Members(g.dir)
 	for _, m := range g.layout {
 		g.members = append(g.members, &member{g: g, Member: m})
 	}
+
 	if err := ports.Bootstrap(t.Context(), os.Getenv(envBinary), g.dir, flags...); err != nil {
 		g.tails()
 		t.Fatal(errors.Join(err, ports.Release()))
 	}
+
 	t.Cleanup(g.close)
 	return g
 }
 
-// close kills the members and unmounts their disks. It first ends the faults of the disks, because a process does not exit
-// while its fsync hangs.
+// close kills the members and unmounts their disks. It first ends the faults of the disks, because a process does not
+// exit while its fsync hangs.
 func (g *group) close() {
 	for _, m := range g.members {
 		m.signal(syscall.SIGKILL)
 	}
+
 	for _, heal := range g.heals {
 		heal()
 	}
+
 	for _, m := range g.members {
 		m.await()
 	}
+
 	for _, unmount := range g.unmounts {
 		if err := unmount(); err != nil {
 			g.t.Error(err)
 		}
 	}
+
 	if err := g.ports.Release(); err != nil {
 		g.t.Error(err)
 	}
@@ -119,12 +126,18 @@ func (g *group) start(members ...*member) {
 	for _, m := range members {
 		command := slices.Concat([]string{os.Getenv(envBinary)}, m.Args(g.layout), g.flags)
 		if m.files > 0 {
-			command = append([]string{"/bin/sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, m.files)}, command...)
+			command = append([]string{
+				"/bin/sh",
+				"-c",
+				fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, m.files),
+			}, command...)
 		}
+
 		started, err := launch.Start(m.Log, m.memory.Command(command)...)
 		if err != nil {
 			g.t.Fatal(err)
 		}
+
 		m.mu.Lock()
 		m.mu.process, m.mu.killed = started, false
 		m.mu.Unlock()
@@ -145,6 +158,7 @@ func (g *group) kill(members ...*member) {
 func (m *member) signal(s syscall.Signal) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.mu.process == nil || m.mu.killed {
 		return
 	}
@@ -153,6 +167,7 @@ func (m *member) signal(s syscall.Signal) {
 		m.mu.killed = true
 		return
 	}
+
 	m.mu.killed = true
 	if err := m.mu.process.Signal(s); err != nil {
 		m.g.t.Errorf("%s: %v", m.Name, err)
@@ -245,6 +260,7 @@ func (g *group) ready(members ...*member) {
 func (g *group) equal() {
 	g.t.Helper()
 	var all []admin.Status
+
 	g.until("all members have applied the same index", func(ctx context.Context) error {
 		all = nil
 		for _, m := range g.members {
@@ -254,14 +270,17 @@ func (g *group) equal() {
 			}
 			all = append(all, s)
 		}
+
 		if slices.ContainsFunc(all, func(s admin.Status) bool { return s.HashIndex != all[0].HashIndex }) {
 			return fmt.Errorf("the indexes are %d, %d and %d", all[0].HashIndex, all[1].HashIndex, all[2].HashIndex)
 		}
 		return nil
 	})
+
 	for _, s := range all {
 		if s.StateHash == "" || s.StateHash != all[0].StateHash || s.Revision != all[0].Revision {
-			g.t.Errorf("at index %d %s has state %s at revision %d, %s has %s at %d", s.HashIndex, s.Name, s.StateHash, s.Revision, all[0].Name, all[0].StateHash, all[0].Revision)
+			g.t.Errorf("at index %d %s has state %s at revision %d, %s has %s at %d",
+				s.HashIndex, s.Name, s.StateHash, s.Revision, all[0].Name, all[0].StateHash, all[0].Revision)
 		}
 	}
 }

@@ -18,6 +18,7 @@ func allKilled(t *testing.T) {
 	g.ready(g.members...)
 	r := g.load()
 	began, early := time.Now(), 0
+
 	for cycle := range *asked.cycles {
 		if cycle > 0 && rng.IntN(4) == 0 {
 			early++ // do not wait until they are ready
@@ -26,17 +27,20 @@ func allKilled(t *testing.T) {
 			r.more(1 + rng.IntN(20))
 			g.pause(upTo(rng, time.Second))
 		}
+
 		g.killAll(rng)
 		g.start(g.members...)
 		if t.Failed() {
 			t.Fatalf("in cycle %d", cycle)
 		}
 	}
+
 	each := time.Since(began) / time.Duration(max(*asked.cycles, 1))
 	r.more(50)
 	figures := r.stop()
 	g.equal()
-	say("torture: all members killed %d times, %d of them possibly before they were ready, %v per cycle: %d writes acknowledged, %d outcomes unknown, largest gap %v",
+	say("torture: all members killed %d times, %d of them possibly before they were ready, %v per cycle: "+
+		"%d writes acknowledged, %d outcomes unknown, largest gap %v",
 		*asked.cycles, early, each.Round(time.Millisecond), figures.Writes, figures.Unknown, figures.Gap)
 }
 

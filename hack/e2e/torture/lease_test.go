@@ -19,8 +19,9 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// The parameters of the scenario: the number of leases, half of which are renewed, and the number of disturbances. After a
-// disturbance, the group needs some time before leases expire again. goneWithin is the additional time after the last one.
+// The parameters of the scenario: the number of leases, half of which are renewed, and the number of disturbances.
+// After a disturbance, the group needs some time before leases expire again. goneWithin is the additional time after
+// the last one.
 const (
 	leaseCount = 60
 	leaseTTL   = 4 * time.Second
@@ -43,34 +44,42 @@ func (p *promise) confirmed(sent time.Time) {
 	p.until = sent.Add(p.ttl)
 }
 
-// leasesKept: leases that are renewed survive kills and pauses of the leader, no lease expires before the confirmed time,
-// and leases that are not renewed are deleted with their keys.
+// leasesKept: leases that are renewed survive kills and pauses of the leader, no lease expires before the confirmed
+// time, and leases that are not renewed are deleted with their keys.
 func leasesKept(t *testing.T) {
 	rng := seeded(t)
 	g := newGroup(t)
 	g.start(g.members...)
 	g.ready(g.members...)
+
 	c, err := clientv3.New(clientv3.Config{
-		Endpoints: g.endpoints(), DialTimeout: patience, DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
+		Endpoints:   g.endpoints(),
+		DialTimeout: patience,
+		DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	ctx, cancel := context.WithTimeout(context.Background(), 6*patience)
 	defer cancel()
+
 	promises := g.promise(ctx, c)
 	deletions := keyDeletions(ctx, c)
 	renewing, stop := context.WithCancel(ctx)
 	var owners sync.WaitGroup
+
 	for i, p := range promises {
 		if i%2 == 0 {
 			owners.Go(func() { p.renew(renewing, c) })
 		}
 	}
+
 	for range upsets {
 		g.disruptLeader(rng)
 	}
+
 	g.untilLeft(c, leaseCount/2)
 	early, gone := verdicts(promises, drain(deletions), t)
 	for i, p := range promises {
@@ -78,6 +87,7 @@ func leasesKept(t *testing.T) {
 			t.Errorf("lease %x was lost although it was renewed: %v", p.id, p.lost)
 		}
 	}
+
 	stop()
 	owners.Wait()
 	calm := time.Now()
@@ -85,9 +95,11 @@ func leasesKept(t *testing.T) {
 	if took := time.Since(calm); took > leaseTTL+goneWithin {
 		t.Errorf("the last lease expired %v after its last renewal", took)
 	}
+
 	late, rest := verdicts(promises, drain(deletions), t)
 	g.equal()
-	say("torture: %d leases, %d disturbances: %d expired early, %d expired while others were renewed, and the last of %d after %v",
+	say("torture: %d leases, %d disturbances: %d expired early, %d expired while others were renewed, "+
+		"and the last of %d after %v",
 		leaseCount, upsets, early+late, gone, rest, time.Since(calm).Round(10*time.Millisecond))
 }
 
@@ -113,11 +125,13 @@ func (g *group) promise(ctx context.Context, c *clientv3.Client) (all []*promise
 		if err != nil {
 			g.t.Fatal(err)
 		}
+
 		p := &promise{id: l.ID, ttl: ttl}
 		p.confirmed(sent)
 		if _, err := c.Put(ctx, fmt.Sprintf("lease/%x", l.ID), "", clientv3.WithLease(l.ID)); err != nil {
 			g.t.Fatal(err)
 		}
+
 		all = append(all, p)
 	}
 	return all
@@ -136,10 +150,12 @@ func (p *promise) renew(ctx context.Context, c *clientv3.Client) {
 		if errors.Is(err, rpctypes.ErrLeaseNotFound) && sent.Before(p.until) {
 			p.lost = fmt.Errorf("deleted %v before the confirmed time", time.Until(p.until))
 		}
+
 		p.mu.Unlock()
 		if err == nil {
 			p.confirmed(sent)
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -196,7 +212,8 @@ func verdicts(promises []*promise, dead []keyDeletion, t *testing.T) (early, gon
 	return early, gone
 }
 
-// disruptLeader kills and restarts the leader, or pauses it so that another member may depose it, or pauses all members.
+// disruptLeader kills and restarts the leader, or pauses it so that another member may depose it, or pauses all
+// members.
 func (g *group) disruptLeader(rng *rand.Rand) {
 	g.t.Helper()
 	l := g.leading()
@@ -210,6 +227,7 @@ func (g *group) disruptLeader(rng *rand.Rand) {
 	default:
 		g.freeze(upTo(rng, 4*time.Second), g.members...)
 	}
+
 	g.ready(g.members...)
 	g.pause(upTo(rng, time.Second))
 }
@@ -236,7 +254,8 @@ func (g *group) leading() (found *member) {
 	g.t.Helper()
 	g.until("a member leads", func(ctx context.Context) error {
 		for _, m := range g.members {
-			if s, err := m.status(ctx, admin.StatusOptions{Quorum: true}); err == nil && s.Role == admin.RoleLeader && s.Quorate {
+			s, err := m.status(ctx, admin.StatusOptions{Quorum: true})
+			if err == nil && s.Role == admin.RoleLeader && s.Quorate {
 				found = m
 				return nil
 			}

@@ -23,25 +23,36 @@ type running struct {
 	g *group
 }
 
-// load starts a recorded load on all members. It uses few clients, and new registers every few seconds, so that even the
-// history of a long run can be checked.
+// load starts a recorded load on all members. It uses few clients, and new registers every few seconds, so that even
+// the history of a long run can be checked.
 func (g *group) load() running {
 	g.t.Helper()
 	g.loads++
+
 	r, err := load.Start(load.Plan{
-		Endpoints: g.endpoints(), Prefix: fmt.Sprintf("torture/%d", g.loads), Writers: 5, Readers: 3, WritesPerSecond: 150, Timeout: time.Second,
-		Registers: 4, RegisterLife: 4 * time.Second, Redial: 200 * time.Millisecond, Seed: 1,
+		Endpoints:       g.endpoints(),
+		Prefix:          fmt.Sprintf("torture/%d", g.loads),
+		Writers:         5,
+		Readers:         3,
+		WritesPerSecond: 150,
+		Timeout:         time.Second,
+		Registers:       4,
+		RegisterLife:    4 * time.Second,
+		Redial:          200 * time.Millisecond,
+		Seed:            1,
 	})
 	if err != nil {
 		g.t.Fatal(err)
 	}
+
 	x := running{r, g}
 	g.t.Cleanup(x.abandon)
 	x.more(50)
 	return x
 }
 
-// abandon ends the load of a failed test. It does nothing if the test has passed, because then the load has been stopped.
+// abandon ends the load of a failed test. It does nothing if the test has passed, because then the load has been
+// stopped.
 func (r running) abandon() {
 	if !r.g.t.Failed() {
 		return
@@ -57,7 +68,8 @@ func (r running) more(n int) {
 	want := r.Stats().Acks + n
 	r.g.until(fmt.Sprintf("%d more writes are acknowledged", n), func(context.Context) error {
 		if s := r.Stats(); s.Acks < want {
-			return fmt.Errorf("%d of %d; the last at %v of %v", s.Acks, want, s.LastAck.Round(time.Millisecond), s.Now.Round(time.Millisecond))
+			return fmt.Errorf("%d of %d; the last at %v of %v",
+				s.Acks, want, s.LastAck.Round(time.Millisecond), s.Now.Round(time.Millisecond))
 		}
 		return nil
 	})
@@ -68,16 +80,21 @@ func (r running) stop() history.Figures {
 	r.g.t.Helper()
 	ctx, cancel := context.WithTimeout(r.g.t.Context(), patience)
 	defer cancel()
+
 	result, err := r.Stop(ctx)
 	if err != nil {
 		r.g.t.Fatal(err)
 	}
+
 	figures := result.History.Figures(result.Length)
 	began := time.Now()
-	if err := errors.Join(result.History.CheckLinearizable(judgment), result.History.CheckKept(result.Final)); err != nil {
+	err = errors.Join(result.History.CheckLinearizable(judgment), result.History.CheckKept(result.Final))
+	if err != nil {
 		r.g.t.Errorf("%v\nthe history is %s", err, keep(result))
 	}
-	say("torture:   %v in %v, checked in %v", figures, result.Length.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
+
+	say("torture:   %v in %v, checked in %v",
+		figures, result.Length.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 	return figures
 }
 
@@ -88,6 +105,7 @@ func keep(r load.Result) string {
 	if err != nil {
 		return err.Error()
 	}
+
 	f, err := os.Create(file)
 	if err != nil {
 		return err.Error()
@@ -95,6 +113,7 @@ func keep(r load.Result) string {
 	if err := errors.Join(r.Pack(f), f.Close()); err != nil {
 		return err.Error()
 	}
+
 	return "in " + file
 }
 

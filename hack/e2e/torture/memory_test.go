@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/hack/e2e/internal/members"
 )
 
-// The memory limit of a small member and its load. The values are larger than any memtable or cache of such a member, and
-// together exceed the limit several times.
+// The memory limit of a small member and its load. The values are larger than any memtable or cache of such a member,
+// and together exceed the limit several times.
 const (
 	smallMemory = 128 << 20
 	largeValue  = 1_000_000
@@ -30,10 +30,12 @@ func smallMembers(t *testing.T) {
 	for _, m := range g.members {
 		m.limitMemory(smallMemory)
 	}
+
 	g.start(g.members...)
 	g.ready(g.members...)
 	c := g.dial()
 	value := strings.Repeat("v", largeValue)
+
 	for i := range largePuts {
 		g.until("a large value is stored", func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, 5*opLimit)
@@ -42,12 +44,14 @@ func smallMembers(t *testing.T) {
 			return err
 		})
 	}
+
 	began := time.Now()
 	for range *asked.cycles {
 		g.kill(g.members...)
 		g.start(g.members...)
 		g.ready(g.members...)
 	}
+
 	each := time.Since(began) / time.Duration(max(*asked.cycles, 1))
 	g.until("a put is served", c.put("key"))
 	for _, m := range g.members {
@@ -55,16 +59,20 @@ func smallMembers(t *testing.T) {
 			t.Errorf("%s exited unexpectedly: %s", m.Name, state)
 		}
 	}
+
 	g.equal()
-	say("torture: members with %d MiB: %d values of %d bytes, killed %d times, %v per start", smallMemory>>20, largePuts, largeValue, *asked.cycles, each.Round(time.Millisecond))
+	say("torture: members with %d MiB: %d values of %d bytes, killed %d times, %v per start",
+		smallMemory>>20, largePuts, largeValue, *asked.cycles, each.Round(time.Millisecond))
 }
 
 // limitMemory makes the member's process run in a control group with the given memory limit from its next start on. The
 // outer process removes the group.
 func (m *member) limitMemory(bytes int64) {
 	m.g.t.Helper()
-	memory, err := members.NewCgroup(fmt.Sprintf("%s-%s-%d", filepath.Base(os.Getenv(envInner)), m.Name, time.Now().UnixNano()))
-	if m.memory = memory; err == nil {
+	memory, err := members.NewCgroup(fmt.Sprintf("%s-%s-%d",
+		filepath.Base(os.Getenv(envInner)), m.Name, time.Now().UnixNano()))
+	m.memory = memory
+	if err == nil {
 		err = memory.Limit(bytes)
 	}
 	if err != nil {

@@ -39,12 +39,12 @@ const (
 	soakPause   = 5 * time.Second  // before a greedy client that was disconnected or rejected tries again
 )
 
-// greedyClients gives every member little memory and few file descriptors. Greedy clients send requests without reading the
-// responses, open idle connections, run transactions with very large responses, and hold many leases. No member may exit,
-// other clients must keep at least half of their rate, and no lease may expire early.
+// greedyClients gives every member little memory and few file descriptors. Greedy clients send requests without reading
+// the responses, open idle connections, run transactions with very large responses, and hold many leases. No member may
+// exit, other clients must keep at least half of their rate, and no lease may expire early.
 //
-// Greedy clients take as many resources as they can get, but pause before they try again. Clients that reconnect in a tight
-// loop would use up the CPU that they share with the members, and the test would measure the machine.
+// Greedy clients take as many resources as they can get, but pause before they try again. Clients that reconnect in a
+// tight loop would use up the CPU that they share with the members, and the test would measure the machine.
 func greedyClients(t *testing.T) {
 	g := newGroup(t, "--pprof")
 	for _, m := range g.members {
@@ -87,7 +87,8 @@ func greedyClients(t *testing.T) {
 	}
 	r.stop()
 	g.equal()
-	say("torture: %v with greedy clients: %.0f writes per second, %.0f before; %d renewals of %d leases; %d unread connections, %d idle ones, %d large transactions",
+	say("torture: %v with greedy clients: %.0f writes per second, %.0f before; %d renewals of %d leases; "+
+		"%d unread connections, %d idle ones, %d large transactions",
 		*asked.soak, busy, calm, s.renewals.Load(), soakLeases, s.unread.Load(), s.idle.Load(), s.large.Load())
 }
 
@@ -124,32 +125,54 @@ func (s *soak) greedy(m *member) {
 	for method, request := range map[string]proto.Message{
 		pb.KV_Range_FullMethodName:       &pb.RangeRequest{Key: []byte("greedy/00")},
 		pb.KV_RangeStream_FullMethodName: all,
-		pb.Watch_Watch_FullMethodName:    &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: events}},
+		pb.Watch_Watch_FullMethodName: &pb.WatchRequest{
+			RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: events},
+		},
 	} {
 		s.repeat(func() { s.readNothing(m, method, request) })
 	}
-	for address, connections := range map[string]int{m.Client: soakIdle, m.Peer: soakOther, m.Metrics: soakOther, m.Admin: soakOther} {
+
+	for address, connections := range map[string]int{
+		m.Client:  soakIdle,
+		m.Peer:    soakOther,
+		m.Metrics: soakOther,
+		m.Admin:   soakOther,
+	} {
 		for range connections {
 			s.repeat(func() { s.stayIdle(address) })
 		}
 	}
-	txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("greedy/" + m.Name), Value: make([]byte, soakValue)}}}}}
+
+	txn := &pb.TxnRequest{
+		Success: []*pb.RequestOp{
+			{
+				Request: &pb.RequestOp_RequestPut{
+					RequestPut: &pb.PutRequest{Key: []byte("greedy/" + m.Name), Value: make([]byte, soakValue)},
+				},
+			},
+		},
+	}
+
 	for range 60 {
 		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: all}})
 	}
+
 	s.repeat(func() { s.sendLargeTxn(m, txn) })
 }
 
 // readNothing sends requests without reading the responses, until the member closes the connection.
 func (s *soak) readNothing(m *member, method string, request proto.Message) {
-	c, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(), grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
+	c, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(),
+		grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
 	if err != nil {
 		s.g.t.Error(err)
 		return
 	}
 	defer c.Close()
+
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
+
 	for range soakUnread {
 		stream, err := c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method)
 		if err != nil || stream.SendMsg(request) != nil {
@@ -159,6 +182,7 @@ func (s *soak) readNothing(m *member, method string, request proto.Message) {
 			_ = stream.CloseSend() // always returns nil
 		}
 	}
+
 	s.unread.Add(1)
 	c.WaitForStateChange(ctx, connectivity.Ready)
 }
@@ -204,6 +228,7 @@ func (s *soak) leases(c *clientv3.Client) {
 					own[l.ID] = sent.Add(soakTTL * time.Second)
 				}
 			}
+
 			granted.Done()
 			for s.ctx.Err() == nil {
 				s.renew(followers[i%len(followers)], own)
@@ -211,6 +236,7 @@ func (s *soak) leases(c *clientv3.Client) {
 			}
 		})
 	}
+
 	granted.Wait()
 }
 
@@ -228,6 +254,7 @@ func (s *soak) followers() (all []*member) {
 				all = append(all, m)
 			}
 		}
+
 		if len(all) != size-1 {
 			return fmt.Errorf("%d followers", len(all))
 		}
@@ -236,7 +263,8 @@ func (s *soak) followers() (all []*member) {
 	return all
 }
 
-// renew renews leases on one stream until that ends. own maps each lease to the time until which a member has confirmed it.
+// renew renews leases on one stream until that ends. own maps each lease to the time until which a member has confirmed
+// it.
 func (s *soak) renew(m *member, own map[clientv3.LeaseID]time.Time) {
 	c, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	if err != nil {
@@ -244,6 +272,7 @@ func (s *soak) renew(m *member, own map[clientv3.LeaseID]time.Time) {
 		return
 	}
 	defer c.Close()
+
 	stream, err := pb.NewLeaseClient(c).LeaseKeepAlive(s.ctx)
 	for err == nil {
 		next := time.Now().Add(soakTTL * time.Second / 3)
@@ -252,10 +281,12 @@ func (s *soak) renew(m *member, own map[clientv3.LeaseID]time.Time) {
 			if err = stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(id)}); err != nil {
 				break
 			}
+
 			var r *pb.LeaseKeepAliveResponse
 			if r, err = stream.Recv(); err != nil {
 				break
 			}
+
 			s.renewals.Add(1)
 			if r.TTL > 0 {
 				own[id] = sent.Add(time.Duration(r.TTL) * time.Second)
@@ -264,11 +295,14 @@ func (s *soak) renew(m *member, own map[clientv3.LeaseID]time.Time) {
 			if time.Now().Before(until) {
 				s.early.Add(1)
 			}
+
 			delete(own, id)
 		}
+
 		if len(own) == 0 {
 			err = errors.New("no lease is left")
 		}
+
 		pause(s.ctx, time.Until(next))
 	}
 }

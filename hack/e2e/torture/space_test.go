@@ -15,15 +15,16 @@ import (
 	"raftsman.dev/hack/e2e/internal/load"
 )
 
-// The size of a disk that fills up, and the free space that counts as low: less than an eighth, but more than a 32nd of the
-// size.
+// The size of a disk that fills up, and the free space that counts as low: less than an eighth, but more than a 32nd of
+// the size.
 const (
 	smallDisk = 256 << 20
 	lowSpace  = 20 << 20
 )
 
-// diskFull fills the leader's disk, first until space is low, then completely. Puts must be rejected with etcd's NOSPACE
-// error, reads and deletes must be served, and no process may exit. With free space, the group must recover by itself.
+// diskFull fills the leader's disk, first until space is low, then completely. Puts must be rejected with etcd's
+// NOSPACE error, reads and deletes must be served, and no process may exit. With free space, the group must recover by
+// itself.
 func diskFull(t *testing.T) {
 	g := newGroup(t)
 	m := g.members[0]
@@ -61,7 +62,8 @@ func diskFull(t *testing.T) {
 	if figures.Failed == 0 {
 		t.Error("no write of the load was rejected")
 	}
-	say("torture: disk full: puts rejected after %v, served %v after space was freed; %d writes acknowledged, %d rejected, largest gap %v",
+	say("torture: disk full: puts rejected after %v, served %v after space was freed; "+
+		"%d writes acknowledged, %d rejected, largest gap %v",
 		refused.Round(time.Millisecond), back.Round(time.Millisecond), figures.Writes, figures.Failed, figures.Gap)
 }
 

@@ -49,7 +49,8 @@ func storeDamaged(t *testing.T) {
 	g.rebuilt(two...)
 	both := r.stop()
 	g.equal()
-	say("torture: store damaged on one in %d ways, and on two at once: %d writes acknowledged, largest gap %v on one and %v on two",
+	say("torture: store damaged on one in %d ways, and on two at once: "+
+		"%d writes acknowledged, largest gap %v on one and %v on two",
 		len(storeDamages), one.Writes+both.Writes, one.Gap, both.Gap)
 }
 
@@ -81,21 +82,23 @@ func (g *group) cutLogs(round int) {
 // maxRestarts is how often a process may stop because of a damaged store before the store is rebuilt.
 const maxRestarts = 3
 
-// rebuilt waits until the given members have installed a snapshot and are ready. It restarts a process that exits because
-// of damage, as Kubernetes does. The status requests include the hash of the state, so that the member reads its whole
-// store.
+// rebuilt waits until the given members have installed a snapshot and are ready. It restarts a process that exits
+// because of damage, as Kubernetes does. The status requests include the hash of the state, so that the member reads
+// its whole store.
 func (g *group) rebuilt(members ...*member) {
 	g.t.Helper()
 	for _, m := range members {
 		restarts := 0
 		g.until("the store of "+m.Name+" is rebuilt", func(ctx context.Context) error {
 			if state, gone := m.gone(); gone {
-				if restarts++; restarts > maxRestarts {
+				restarts++
+				if restarts > maxRestarts {
 					g.t.Fatalf("%s has stopped %d times (%s): %s", m.Name, restarts, state, lastLine(m.Tail(4000)))
 				}
 				m.expectExit()
 				g.start(m)
 			}
+
 			s, err := m.status(ctx, admin.StatusOptions{Hash: true, Quorum: true})
 			if err == nil && (s.Snapshots == 0 || !s.Ready || !s.Quorate) {
 				err = fmt.Errorf("state=%s problem=%q snapshots=%d ready=%v", s.State, s.Problem, s.Snapshots, s.Ready)

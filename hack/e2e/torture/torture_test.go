@@ -49,14 +49,26 @@ var scenarios = []struct {
 }{
 	{"all killed: no acknowledged write is lost and the history is linearizable", allKilled, true},
 	{"fsync hangs: another member leads within 3 s and no read is stale", fsyncHangs, true},
-	{"stopped on slow disks: the leader exits only after another is elected, and writes continue within a second", handsOverSlowly, true},
+	{
+		"stopped on slow disks: the leader exits only after another is elected, and writes continue within a second",
+		handsOverSlowly,
+		true,
+	},
 	{"fsync fails: the process exits and reports file and error, the others continue", fsyncFails, true},
 	{"log damaged: repaired from peers, on one member and on two at once", logDamaged, true},
 	{"store damaged: rebuilt from a peer, on one member and on two at once", storeDamaged, true},
 	{"copied: a copy of the running members does not start, and the original continues", copied, true},
-	{"disk full: puts are rejected, reads and deletes are served, and the group recovers with free space", diskFull, true},
+	{
+		"disk full: puts are rejected, reads and deletes are served, and the group recovers with free space",
+		diskFull,
+		true,
+	},
 	{"small members: with 128 MiB each they accept large values and restart", smallMembers, true},
-	{"greedy clients: with 256 MiB and 512 descriptors no member exits, and other clients keep half their rate", greedyClients, true},
+	{
+		"greedy clients: with 256 MiB and 512 descriptors no member exits, and other clients keep half their rate",
+		greedyClients,
+		true,
+	},
 	{"leases: none expires early and none is lost while leaders are killed and paused", leasesKept, true},
 	{"leader frozen: clients of followers keep their leases, and no lock has two holders", leaderFrozen, true},
 }
@@ -75,34 +87,46 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// inNamespace runs this program again with the same arguments, as the first process of a new process namespace and in a new
-// mount namespace. Both need root. It removes the directory of the child process afterwards.
+// inNamespace runs this program again with the same arguments, as the first process of a new process namespace and in a
+// new mount namespace. Both need root. It removes the directory of the child process afterwards.
 func inNamespace() (code int, err error) {
 	if os.Geteuid() != 0 {
 		return 1, errors.New("mounts and namespaces need root: run the test as root on Linux")
 	}
+
 	dir, err := os.MkdirTemp("", "raftsman-torture-")
 	if err != nil {
 		return 1, err
 	}
 	defer func() { err = errors.Join(err, members.RemoveCgroups(filepath.Base(dir)), os.RemoveAll(dir)) }()
+
 	self, err := os.Executable()
 	if err != nil {
 		return 1, err
 	}
-	// The kernel kills the child process when the thread that started it ends, even if this process is killed. On SIGINT
-	// and SIGTERM, this process kills the child itself and then removes the directory.
+
+	// The kernel kills the child process when the thread that started it ends, even if this process is killed. On
+	// SIGINT and SIGTERM, this process kills the child itself and then removes the directory.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, os.Interrupt, syscall.SIGTERM)
 	inner := exec.Command(self, os.Args[1:]...)
 	inner.Stdout, inner.Stderr = os.Stdout, os.Stderr
 	inner.Env = append(os.Environ(), envInner+"="+dir, "TMPDIR="+dir)
-	inner.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID, Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL, Setpgid: true}
+
+	inner.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags:   syscall.CLONE_NEWPID,
+		Unshareflags: syscall.CLONE_NEWNS,
+		Pdeathsig:    syscall.SIGKILL,
+		Setpgid:      true,
+	}
+
 	if err := inner.Start(); err != nil {
 		return 1, err
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- inner.Wait() }()
 	select {
@@ -110,6 +134,7 @@ func inNamespace() (code int, err error) {
 	case s := <-stop:
 		err = errors.Join(fmt.Errorf("%v", s), inner.Process.Kill(), <-done)
 	}
+
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
 		return exit.ExitCode(), nil
@@ -125,6 +150,7 @@ func TestTorture(t *testing.T) {
 	if _, err := os.Stat(os.Getenv(envBinary)); err != nil {
 		t.Fatalf("set %s to the binary: %v", envBinary, err)
 	}
+
 	var left []string
 	for _, x := range scenarios {
 		if !x.short && !*asked.all {
@@ -137,6 +163,7 @@ func TestTorture(t *testing.T) {
 			say("torture: %s: failed=%v after %v", x.name, t.Failed(), time.Since(began).Round(100*time.Millisecond))
 		})
 	}
+
 	if len(left) > 0 {
 		say("torture: skipped because they are not short (set -torture.all):\n  %s", strings.Join(left, "\n  "))
 	}

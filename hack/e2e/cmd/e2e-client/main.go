@@ -1,5 +1,5 @@
-// Command e2e-client is the client Pod of the end-to-end tests. It accepts commands over HTTP, generates load with package
-// load, and returns the history. POST /scan runs package scan.
+// Command e2e-client is the client Pod of the end-to-end tests. It accepts commands over HTTP, generates load with
+// package load, and returns the history. POST /scan runs package scan.
 package main
 
 import (

@@ -9,7 +9,10 @@ import (
 // Scripts returns the text of the code blocks of a Markdown file, by the heading of their section.
 func Scripts(path string) (map[string]string, error) {
 	text, err := os.ReadFile(path)
-	scripts, heading, inBlock := map[string]string{}, "", false
+	scripts := map[string]string{}
+	heading := ""
+	inBlock := false
+
 	for line := range strings.Lines(string(text)) {
 		switch {
 		case strings.HasPrefix(strings.TrimSpace(line), "```"):
@@ -20,11 +23,12 @@ func Scripts(path string) (map[string]string, error) {
 			heading = strings.Trim(line, "# \n")
 		}
 	}
+
 	return scripts, err
 }
 
-// Commands is Scripts with single commands. A command is one line, or several that a backslash joins. Sections with kubectl are left
-// out: the end-to-end tests run them as scripts.
+// Commands is Scripts with single commands. A command is one line, or several that a backslash joins. Sections with
+// kubectl are left out: the end-to-end tests run them as scripts.
 func Commands(path string) (map[string][]string, error) {
 	scripts, err := Scripts(path)
 	commands := map[string][]string{}

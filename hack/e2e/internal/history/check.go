@@ -20,8 +20,8 @@ type input struct {
 	value string
 }
 
-// register is the model: a key holds the value that was written last, and is empty at first. Keys are independent, so each
-// is checked separately.
+// register is the model: a key holds the value that was written last, and is empty at first. Keys are independent, so
+// each is checked separately.
 func register() porcupine.Model {
 	return porcupine.Model{
 		Partition: func(all []porcupine.Operation) [][]porcupine.Operation {
@@ -43,26 +43,32 @@ func register() porcupine.Model {
 	}
 }
 
-// CheckLinearizable returns an error if the history is not linearizable: there must be an order of all operations, each at
-// one point between its start and its end, that explains every read. It also returns an error if it cannot decide within
-// limit.
+// CheckLinearizable returns an error if the history is not linearizable: there must be an order of all operations, each
+// at one point between its start and its end, that explains every read. It also returns an error if it cannot decide
+// within limit.
 func (h History) CheckLinearizable(limit time.Duration) error {
 	if err := h.checkValues(); err != nil {
 		return err
 	}
+
 	model := register()
 	operations := h.operations()
 	switch porcupine.CheckOperationsTimeout(model, operations, limit) {
 	case porcupine.Ok:
 		return nil
 	case porcupine.Unknown:
-		return fmt.Errorf("linearizability of the history with %d operations is undecided after %v: use more keys or a shorter run", len(operations), limit)
+		return fmt.Errorf(
+			"linearizability of the history with %d operations is undecided after %v: use more keys or a shorter run",
+			len(operations), limit)
 	}
+
 	for _, part := range model.Partition(operations) {
 		if !porcupine.CheckOperations(model, part) {
-			return fmt.Errorf("the history is not linearizable: no order explains the %d operations on key %s:\n%s", len(part), part[0].Input.(input).key, recentOperations(part))
+			return fmt.Errorf("the history is not linearizable: no order explains the %d operations on key %s:\n%s",
+				len(part), part[0].Input.(input).key, recentOperations(part))
 		}
 	}
+
 	return fmt.Errorf("the history of %d operations is not linearizable", len(operations))
 }
 
@@ -76,21 +82,26 @@ func (h History) checkValues() error {
 		}
 		at := place{o.Key, o.Value}
 		if o.Value == "" || written[at] {
-			return fmt.Errorf("value %q of key %s was written twice or is empty: such a history cannot be checked", o.Value, o.Key)
+			return fmt.Errorf("value %q of key %s was written twice or is empty: such a history cannot be checked",
+				o.Value, o.Key)
 		}
 		written[at] = o.Outcome != Failed
 	}
+
 	for _, o := range h {
 		if o.Kind == Get && o.Outcome == OK && o.Value != "" && !written[place{o.Key, o.Value}] {
-			return fmt.Errorf("client %d read %q from key %s at %v: that value was never written, or its write was rejected", o.Client, o.Value, o.Key, o.End)
+			return fmt.Errorf(
+				"client %d read %q from key %s at %v: that value was never written, or its write was rejected",
+				o.Client, o.Value, o.Key, o.End)
 		}
 	}
+
 	return nil
 }
 
 // operations converts a history for the checker. A write with unknown outcome is omitted if its value was never read,
-// because it may not have happened. If its value was read, it ends at the first such read at the latest. Neither changes
-// the result, and both avoid an exponential search.
+// because it may not have happened. If its value was read, it ends at the first such read at the latest. Neither
+// changes the result, and both avoid an exponential search.
 func (h History) operations() []porcupine.Operation {
 	seen := map[string]time.Duration{} // end of the first read that returned the value
 	for _, o := range h {
@@ -101,9 +112,16 @@ func (h History) operations() []porcupine.Operation {
 			}
 		}
 	}
+
 	var all []porcupine.Operation
 	for _, o := range h {
-		op := porcupine.Operation{ClientId: o.Client, Input: input{o.Kind == Put, o.Key, o.Value}, Call: int64(o.Start), Output: o.Value, Return: int64(o.End)}
+		op := porcupine.Operation{
+			ClientId: o.Client,
+			Input:    input{o.Kind == Put, o.Key, o.Value},
+			Call:     int64(o.Start),
+			Output:   o.Value,
+			Return:   int64(o.End),
+		}
 		switch {
 		case o.Outcome == Failed, o.Kind == Get && o.Outcome != OK:
 			continue
@@ -119,6 +137,7 @@ func (h History) operations() []porcupine.Operation {
 		}
 		all = append(all, op)
 	}
+
 	return all
 }
 
@@ -136,13 +155,15 @@ func recentOperations(part []porcupine.Operation) string {
 		if in.write {
 			word = "put"
 		}
-		text = fmt.Appendf(text, "  %v to %s: client %d %s %q\n", time.Duration(o.Call), end, o.ClientId, word, o.Output)
+		text = fmt.Appendf(text, "  %v to %s: client %d %s %q\n",
+			time.Duration(o.Call), end, o.ClientId, word, o.Output)
 	}
+
 	return string(text)
 }
 
-// CheckKept returns an error if an acknowledged write is lost. It checks keys that were written once. final contains their
-// values, read after all writers had stopped.
+// CheckKept returns an error if an acknowledged write is lost. It checks keys that were written once. final contains
+// their values, read after all writers had stopped.
 func (h History) CheckKept(final map[string]string) error {
 	writes := map[string]int{}
 	for _, o := range h {
@@ -150,6 +171,7 @@ func (h History) CheckKept(final map[string]string) error {
 			writes[o.Key]++
 		}
 	}
+
 	var lost []string
 	checked := 0
 	for _, o := range h {
@@ -158,14 +180,19 @@ func (h History) CheckKept(final map[string]string) error {
 		}
 		checked++
 		if got := final[o.Key]; got != o.Value {
-			lost = append(lost, fmt.Sprintf("%s: %q was acknowledged at %v, but the value is %q", o.Key, o.Value, o.End, got))
+			lost = append(lost, fmt.Sprintf("%s: %q was acknowledged at %v, but the value is %q",
+				o.Key, o.Value, o.End, got))
 		}
 	}
+
 	if len(lost) > 0 {
 		return fmt.Errorf("%d of %d acknowledged writes are lost; the first: %s", len(lost), checked, lost[0])
 	}
 	if checked == 0 {
-		return fmt.Errorf("none of %d operations is an acknowledged write to a key that was written once: nothing was checked", len(h))
+		return fmt.Errorf(
+			"none of %d operations is an acknowledged write to a key that was written once: nothing was checked",
+			len(h))
 	}
+
 	return nil
 }

@@ -1,5 +1,5 @@
-// Package history records the operations of clients in a run, with their times and outcomes. It checks that the history is
-// linearizable and that no acknowledged write is lost, and finds the longest time without an acknowledgement.
+// Package history records the operations of clients in a run, with their times and outcomes. It checks that the history
+// is linearizable and that no acknowledged write is lost, and finds the longest time without an acknowledgement.
 //
 // Every written value is unique, so that a read identifies the write that it returns.
 package history
@@ -30,8 +30,8 @@ const (
 	Unknown Outcome = "unknown"
 )
 
-// Operation is one request of one client. Start and End are relative to the start of the run, on a monotonic clock that all
-// clients share.
+// Operation is one request of one client. Start and End are relative to the start of the run, on a monotonic clock that
+// all clients share.
 type Operation struct {
 	Client  int           `json:"c"`
 	Kind    Kind          `json:"k"`
@@ -70,7 +70,8 @@ func (g Gap) Length() time.Duration { return g.To - g.From }
 
 // String returns the gap as text.
 func (g Gap) String() string {
-	return fmt.Sprintf("%v, from %v to %v of the run", g.Length().Round(time.Millisecond), g.From.Round(time.Millisecond), g.To.Round(time.Millisecond))
+	return fmt.Sprintf("%v, from %v to %v of the run",
+		g.Length().Round(time.Millisecond), g.From.Round(time.Millisecond), g.To.Round(time.Millisecond))
 }
 
 // Figures are the statistics of a run.
@@ -82,7 +83,8 @@ type Figures struct {
 
 // String returns the figures in one line.
 func (f Figures) String() string {
-	return fmt.Sprintf("%d writes acknowledged (%.0f/s), %d reads, %d outcomes unknown, %d rejected, largest gap between acks %v",
+	return fmt.Sprintf(
+		"%d writes acknowledged (%.0f/s), %d reads, %d outcomes unknown, %d rejected, largest gap between acks %v",
 		f.Writes, f.PerSecond, f.Reads, f.Unknown, f.Failed, f.Gap)
 }
 
@@ -101,6 +103,7 @@ func (h History) Figures(end time.Duration) Figures {
 			f.Reads++
 		}
 	}
+
 	if end > 0 {
 		f.PerSecond = float64(f.Writes) / end.Seconds()
 	}

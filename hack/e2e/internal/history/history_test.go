@@ -12,11 +12,26 @@ import (
 const limit = 20 * time.Second
 
 func put(value string, start, end int, outcome Outcome) Operation {
-	return Operation{Kind: Put, Key: "k", Value: value, Start: time.Duration(start), End: time.Duration(end), Outcome: outcome}
+	return Operation{
+		Kind:    Put,
+		Key:     "k",
+		Value:   value,
+		Start:   time.Duration(start),
+		End:     time.Duration(end),
+		Outcome: outcome,
+	}
 }
 
 func get(value string, start, end int) Operation {
-	return Operation{Client: 1, Kind: Get, Key: "k", Value: value, Start: time.Duration(start), End: time.Duration(end), Outcome: OK}
+	return Operation{
+		Client:  1,
+		Kind:    Get,
+		Key:     "k",
+		Value:   value,
+		Start:   time.Duration(start),
+		End:     time.Duration(end),
+		Outcome: OK,
+	}
 }
 
 func TestVerdicts(t *testing.T) {
@@ -27,22 +42,53 @@ func TestVerdicts(t *testing.T) {
 	}{
 		{"write then read", History{put("a", 0, 1, OK), get("a", 2, 3)}, ""},
 		{"nothing before the write", History{get("", 0, 1), put("a", 2, 3, OK)}, ""},
-		{"a concurrent read may see either", History{put("a", 0, 1, OK), put("b", 2, 5, OK), get("a", 3, 4), get("b", 6, 7)}, ""},
+		{
+			"a concurrent read may see either",
+			History{put("a", 0, 1, OK), put("b", 2, 5, OK), get("a", 3, 4), get("b", 6, 7)},
+			"",
+		},
 		{"an acknowledged write is lost", History{put("a", 0, 1, OK), get("", 2, 3)}, "not linearizable"},
 		{"a stale read", History{put("a", 0, 1, OK), put("b", 2, 3, OK), get("a", 4, 5)}, "not linearizable"},
-		{"time runs backwards", History{put("a", 0, 1, OK), put("b", 2, 9, OK), get("b", 3, 4), get("a", 5, 6)}, "not linearizable"},
-		{"an unknown write may happen late", History{put("a", 0, 1, OK), put("b", 2, 3, Unknown), get("a", 4, 5), get("b", 6, 7)}, ""},
-		{"an unknown write may never happen", History{put("a", 0, 1, OK), put("b", 2, 3, Unknown), get("a", 4, 5), get("a", 6, 7)}, ""},
-		{"an unknown write happens once", History{put("b", 0, 1, Unknown), get("b", 2, 3), put("a", 4, 5, OK), get("a", 6, 7), get("b", 8, 9)}, "not linearizable"},
-		{"an unknown write does not undo itself", History{put("a", 0, 1, OK), put("b", 2, 3, Unknown), get("b", 4, 5), get("a", 6, 7)}, "not linearizable"},
+		{
+			"time runs backwards",
+			History{put("a", 0, 1, OK), put("b", 2, 9, OK), get("b", 3, 4), get("a", 5, 6)},
+			"not linearizable",
+		},
+		{
+			"an unknown write may happen late",
+			History{put("a", 0, 1, OK), put("b", 2, 3, Unknown), get("a", 4, 5), get("b", 6, 7)},
+			"",
+		},
+		{
+			"an unknown write may never happen",
+			History{put("a", 0, 1, OK), put("b", 2, 3, Unknown), get("a", 4, 5), get("a", 6, 7)},
+			"",
+		},
+		{
+			"an unknown write happens once",
+			History{put("b", 0, 1, Unknown), get("b", 2, 3), put("a", 4, 5, OK), get("a", 6, 7), get("b", 8, 9)},
+			"not linearizable",
+		},
+		{
+			"an unknown write does not undo itself",
+			History{put("a", 0, 1, OK), put("b", 2, 3, Unknown), get("b", 4, 5), get("a", 6, 7)},
+			"not linearizable",
+		},
 		{"a rejected write is read", History{put("a", 0, 1, Failed), get("a", 2, 3)}, "rejected"},
 		{"a value from nowhere", History{get("z", 0, 1)}, "never written"},
 		{"a value written twice", History{put("a", 0, 1, OK), put("a", 2, 3, OK)}, "written twice"},
-		{"a read of unknown outcome says nothing", History{put("a", 0, 1, OK), {Kind: Get, Key: "k", Start: 2, End: 3, Outcome: Unknown}}, ""},
+		{"a read of unknown outcome says nothing", History{put("a", 0, 1, OK), {
+			Kind:    Get,
+			Key:     "k",
+			Start:   2,
+			End:     3,
+			Outcome: Unknown,
+		}}, ""},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			switch err := c.h.CheckLinearizable(limit); {
+			err := c.h.CheckLinearizable(limit)
+			switch {
 			case c.want == "" && err != nil:
 				t.Error(err)
 			case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
@@ -63,13 +109,22 @@ func TestRandomHistories(t *testing.T) {
 		if err := h.CheckLinearizable(limit); err != nil {
 			t.Fatalf("round %d: a linearizable history is rejected: %v", round, err)
 		}
+
 		last := h[len(h)-1].End + 1000
 		acked := slices.IndexFunc(h, func(o Operation) bool { return o.Kind == Put && o.Outcome == OK })
 		if acked < 0 {
 			continue
 		}
+
 		// An empty read at the end contradicts every acknowledged write.
-		lie := append(slices.Clone(h), Operation{Client: 99, Kind: Get, Key: h[acked].Key, Start: last, End: last + 1, Outcome: OK})
+		lie := append(slices.Clone(h), Operation{
+			Client:  99,
+			Kind:    Get,
+			Key:     h[acked].Key,
+			Start:   last,
+			End:     last + 1,
+			Outcome: OK,
+		})
 		if lie.CheckLinearizable(limit) == nil {
 			t.Fatalf("round %d: a lost write is not found", round)
 		}
@@ -83,10 +138,19 @@ func honest(rng *rand.Rand, n int) History {
 	type late struct{ key, value string }
 	var pending []late
 	free := make([]int, 4) // when each client is idle again
+
 	for i := range n {
 		moment := 10 * (i + 1) // time at which the operation takes effect
 		client := i % len(free)
-		o := Operation{Client: client, Key: fmt.Sprint("k", rng.IntN(3)), Outcome: OK, Start: time.Duration(max(free[client], moment-rng.IntN(40))), End: time.Duration(moment + rng.IntN(39))}
+
+		o := Operation{
+			Client:  client,
+			Key:     fmt.Sprint("k", rng.IntN(3)),
+			Outcome: OK,
+			Start:   time.Duration(max(free[client], moment-rng.IntN(40))),
+			End:     time.Duration(moment + rng.IntN(39)),
+		}
+
 		free[client] = int(o.End)
 		for j := 0; j < len(pending); j++ { // writes with unknown outcome may take effect now
 			if rng.IntN(10) == 0 {
@@ -94,6 +158,7 @@ func honest(rng *rand.Rand, n int) History {
 				pending = slices.Delete(pending, j, j+1)
 			}
 		}
+
 		if rng.IntN(2) == 0 {
 			o.Kind, o.Value = Put, fmt.Sprint("v", i)
 			if rng.IntN(5) == 0 {
@@ -105,6 +170,7 @@ func honest(rng *rand.Rand, n int) History {
 		} else {
 			o.Kind, o.Value = Get, state[o.Key]
 		}
+
 		if o.Start > time.Duration(moment) { // the client was busy: it skips this turn
 			if o.Kind == Put && o.Outcome == OK {
 				o.Outcome = Unknown // the register has the value, but the client received no response
@@ -113,8 +179,10 @@ func honest(rng *rand.Rand, n int) History {
 				continue
 			}
 		}
+
 		h = append(h, o)
 	}
+
 	return h
 }
 
@@ -125,6 +193,7 @@ func TestKept(t *testing.T) {
 		{Kind: Put, Key: "shared", Value: "3", Outcome: OK},
 		{Kind: Put, Key: "shared", Value: "4", Outcome: OK},
 	}
+
 	if err := h.CheckKept(map[string]string{"own/1": "1", "shared": "4"}); err != nil {
 		t.Error(err)
 	}
@@ -139,18 +208,55 @@ func TestKept(t *testing.T) {
 func TestGapAndFigures(t *testing.T) {
 	ms := time.Millisecond
 	h := History{
-		{Kind: Put, Key: "a", Value: "1", Start: 0, End: 100 * ms, Outcome: OK},
-		{Kind: Put, Key: "b", Value: "2", Start: 100 * ms, End: 1100 * ms, Outcome: Unknown},
-		{Kind: Get, Key: "a", Value: "1", Start: 100 * ms, End: 300 * ms, Outcome: OK},
-		{Kind: Put, Key: "c", Value: "3", Start: 0, End: 900 * ms, Outcome: OK},
-		{Kind: Put, Key: "d", Value: "4", Start: 0, End: 950 * ms, Outcome: Failed},
+		{
+			Kind:    Put,
+			Key:     "a",
+			Value:   "1",
+			Start:   0,
+			End:     100 * ms,
+			Outcome: OK,
+		},
+		{
+			Kind:    Put,
+			Key:     "b",
+			Value:   "2",
+			Start:   100 * ms,
+			End:     1100 * ms,
+			Outcome: Unknown,
+		},
+		{
+			Kind:    Get,
+			Key:     "a",
+			Value:   "1",
+			Start:   100 * ms,
+			End:     300 * ms,
+			Outcome: OK,
+		},
+		{
+			Kind:    Put,
+			Key:     "c",
+			Value:   "3",
+			Start:   0,
+			End:     900 * ms,
+			Outcome: OK,
+		},
+		{
+			Kind:    Put,
+			Key:     "d",
+			Value:   "4",
+			Start:   0,
+			End:     950 * ms,
+			Outcome: Failed,
+		},
 	}
+
 	if g := h.Window(0, time.Second, time.Second, nil).Gap; g.From != 100*ms || g.To != 900*ms {
 		t.Errorf("the largest gap is %v", g)
 	}
 	if g := h.Window(0, 3*time.Second, 3*time.Second, nil).Gap; g.Length() != 2100*ms {
 		t.Errorf("a run that ends without an acknowledgement has the gap %v", g)
 	}
+
 	f := h.Figures(2 * time.Second)
 	if f.Writes != 2 || f.Reads != 1 || f.Unknown != 1 || f.Failed != 1 || f.PerSecond != 1 {
 		t.Errorf("figures: %v", f)

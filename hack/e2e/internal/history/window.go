@@ -13,14 +13,14 @@ import (
 type Window struct {
 	Gap    Gap // longest time without an acknowledged write that overlaps the window
 	GaveUp int // client operations that failed despite retries
-	// Discarded is the number of longer gaps and failed operations that do not count, because the machine stalled at the
-	// same time.
+	// Discarded is the number of longer gaps and failed operations that do not count, because the machine stalled at
+	// the same time.
 	Discarded int
 }
 
-// Window evaluates the period from from to to in a run that lasted until end. stalls are the periods in which the machine
-// stalled. Gaps that overlap them do not count, because the store did not cause them. Start and end of the run count as
-// acknowledgements, so that a store that stops responding has a gap too.
+// Window evaluates the period from from to to in a run that lasted until end. stalls are the periods in which the
+// machine stalled. Gaps that overlap them do not count, because the store did not cause them. Start and end of the run
+// count as acknowledgements, so that a store that stops responding has a gap too.
 func (h History) Window(from, to, end time.Duration, stalls []Gap) Window {
 	var w Window
 	var spoilt []Gap
@@ -36,11 +36,13 @@ func (h History) Window(from, to, end time.Duration, stalls []Gap) Window {
 			w.Gap = gap
 		}
 	}
+
 	for _, gap := range spoilt {
 		if gap.Length() > w.Gap.Length() {
 			w.Discarded++
 		}
 	}
+
 	for _, o := range h {
 		life := Gap{o.Began(), o.End}
 		switch {
@@ -51,6 +53,7 @@ func (h History) Window(from, to, end time.Duration, stalls []Gap) Window {
 			w.GaveUp++
 		}
 	}
+
 	return w
 }
 
@@ -74,6 +77,7 @@ func (h History) ClientErrors(g Gap) string {
 			count[o.Error]++
 		}
 	}
+
 	often := slices.SortedFunc(maps.Keys(count), func(a, b string) int {
 		return cmp.Or(cmp.Compare(count[b], count[a]), cmp.Compare(a, b))
 	})

@@ -50,6 +50,7 @@ func Open(kubeconfig string, out io.Writer) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read kubeconfig %s: %w", kubeconfig, err)
 	}
+
 	config.QPS, config.Burst = 200, 400
 	log.SetLogger(logr.Discard())  // otherwise the client library prints a warning
 	klog.SetLogger(logr.Discard()) // and an error for every forwarded connection that ends
@@ -61,9 +62,11 @@ func Open(kubeconfig string, out io.Writer) (*Cluster, error) {
 	if c.http, err = rest.HTTPClientFor(config); err != nil {
 		return nil, err
 	}
+
 	if c.Core, err = kubernetes.NewForConfigAndClient(config, c.http); err != nil {
 		return nil, err
 	}
+
 	c.API, err = client.NewWithWatch(config, client.Options{Scheme: scheme, HTTPClient: c.http, Mapper: mapper()})
 	return c, err
 }
@@ -87,7 +90,8 @@ func (c *Cluster) RunWith(ctx context.Context, input, program string, args ...st
 
 // URL returns the URL of a Pod's port through the proxy of the API server, for HTTP.
 func (c *Cluster) URL(p Pod, port int) string {
-	return fmt.Sprintf("%s/api/v1/namespaces/%s/pods/http:%s:%d/proxy", strings.TrimSuffix(c.config.Host, "/"), p.Namespace, p.Name, port)
+	return fmt.Sprintf("%s/api/v1/namespaces/%s/pods/http:%s:%d/proxy",
+		strings.TrimSuffix(c.config.Host, "/"), p.Namespace, p.Name, port)
 }
 
 // HTTP returns the client for URLs that URL returns.
@@ -115,30 +119,38 @@ func (c *Cluster) Member(ctx context.Context, p Pod, options admin.StatusOptions
 
 // Transfer requests a leadership transfer from the leader.
 func (c *Cluster) Transfer(ctx context.Context, leader Pod, request admin.TransferRequest) error {
-	return c.withAdmin(ctx, leader, func(client admin.Client, url string) error { return client.Transfer(ctx, url, request) })
+	return c.withAdmin(ctx, leader, func(client admin.Client, url string) error {
+		return client.Transfer(ctx, url, request)
+	})
 }
 
-// withAdmin calls do with a client for a member's admin port. It forwards the port, because the proxy of the API server cannot
-// present a client certificate.
+// withAdmin calls do with a client for a member's admin port. It forwards the port, because the proxy of the API server
+// cannot present a client certificate.
 func (c *Cluster) withAdmin(ctx context.Context, p Pod, do func(client admin.Client, url string) error) error {
 	pod, err := c.Core.CoreV1().Pods(p.Namespace).Get(ctx, p.Name, metav1.GetOptions{})
 	if err != nil {
 		return err
 	}
+
 	config, err := c.AdminTLS(ctx, pod)
 	if err != nil {
 		return err
 	}
+
 	address, stop, err := c.Forward(p, adminPort)
 	if err != nil {
 		return err
 	}
 	defer stop()
+
 	scheme := "https://"
 	if config == nil {
 		scheme = "http://"
 	}
-	return do(admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}}, scheme+address)
+
+	return do(admin.Client{
+		HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}},
+	}, scheme+address)
 }
 
 // Secret returns the data of a Secret.
@@ -157,28 +169,37 @@ func (c *Cluster) Forward(p Pod, port int) (address string, stop func(), err err
 	if err != nil {
 		return "", nil, err
 	}
-	url := c.Core.CoreV1().RESTClient().Post().Resource("pods").Namespace(p.Namespace).Name(p.Name).SubResource("portforward").URL()
+
+	url := c.Core.CoreV1().RESTClient().Post().Resource("pods").Namespace(p.Namespace).Name(p.Name).SubResource(
+		"portforward").URL()
 	dialer := spdy.NewDialer(upgrader, &http.Client{Transport: carrier}, http.MethodPost, url)
-	end, ready, failed := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	forwarder, err := portforward.NewOnAddresses(dialer, []string{"127.0.0.1"}, []string{fmt.Sprintf("0:%d", port)}, end, ready, io.Discard, io.Discard)
+	end := make(chan struct{})
+	ready := make(chan struct{})
+	failed := make(chan error, 1)
+	forwarder, err := portforward.NewOnAddresses(dialer, []string{"127.0.0.1"}, []string{fmt.Sprintf("0:%d", port)},
+		end, ready, io.Discard, io.Discard)
 	if err != nil {
 		return "", nil, err
 	}
+
 	go func() { failed <- forwarder.ForwardPorts() }()
 	stop = func() {
 		close(end)
 		<-failed
 	}
+
 	select {
 	case <-ready:
 	case err := <-failed:
 		return "", nil, fmt.Errorf("forward port %d of %s: %w", port, p.Name, err)
 	}
+
 	ports, err := forwarder.GetPorts()
 	if err != nil {
 		stop()
 		return "", nil, err
 	}
+
 	return fmt.Sprintf("127.0.0.1:%d", ports[0].Local), stop, nil
 }
 
@@ -188,17 +209,20 @@ func (c *Cluster) Logs(ctx context.Context, p Pod) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []string
 	for _, previous := range []bool{true, false} {
 		if previous && (len(pod.Status.ContainerStatuses) == 0 || pod.Status.ContainerStatuses[0].RestartCount == 0) {
 			continue
 		}
-		text, err := c.Core.CoreV1().Pods(p.Namespace).GetLogs(p.Name, &corev1.PodLogOptions{Previous: previous}).DoRaw(ctx)
+		text, err := c.Core.CoreV1().Pods(p.Namespace).GetLogs(p.Name,
+			&corev1.PodLogOptions{Previous: previous}).DoRaw(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("log of %s: %w", p.Name, err)
 		}
 		all = append(all, strings.Split(string(text), "\n")...)
 	}
+
 	return all, nil
 }
 

@@ -1,5 +1,5 @@
-// Package kube gives the end-to-end tests access to a Kubernetes cluster: the command line of the development cluster, the
-// API server, and a record of everything that happened to RaftClusters.
+// Package kube gives the end-to-end tests access to a Kubernetes cluster: the command line of the development cluster,
+// the API server, and a record of everything that happened to RaftClusters.
 package kube
 
 import (
@@ -31,10 +31,11 @@ func BuildDev(ctx context.Context, repo, dir, name string, out io.Writer) (Dev, 
 	return d, Build(ctx, filepath.Join(repo, "hack/devcluster"), ".", d.Bin)
 }
 
-// Build compiles a static program of a module. It omits the commit from the binary: a change of only the tests then does
-// not change the product, and the results of earlier scenarios remain valid.
+// Build compiles a static program of a module. It omits the commit from the binary: a change of only the tests then
+// does not change the product, and the results of earlier scenarios remain valid.
 func Build(ctx context.Context, module, pkg, to string, ldflags ...string) error {
-	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-ldflags", strings.Join(append([]string{"-s", "-w"}, ldflags...), " "), "-o", to, pkg)
+	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-ldflags",
+		strings.Join(append([]string{"-s", "-w"}, ldflags...), " "), "-o", to, pkg)
 	cmd.Dir = module
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := cmd.CombinedOutput(); err != nil {
@@ -49,7 +50,8 @@ func (d Dev) Run(ctx context.Context, args ...string) (string, error) {
 	var out, progress bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, io.MultiWriter(d.Out, &progress)
 	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Errorf("devcluster %s: %w\n%s%s", strings.Join(args, " "), err, progress.String(), out.String())
+		return out.String(), fmt.Errorf("devcluster %s: %w\n%s%s",
+			strings.Join(args, " "), err, progress.String(), out.String())
 	}
 	return strings.TrimSpace(out.String()), nil
 }
@@ -60,7 +62,8 @@ func (d Dev) do(ctx context.Context, args ...string) error {
 	return err
 }
 
-// Command returns a devcluster command that is not started yet. When ctx ends, it receives SIGTERM, and SIGKILL 30 s later.
+// Command returns a devcluster command that is not started yet. When ctx ends, it receives SIGTERM, and SIGKILL 30 s
+// later.
 func (d Dev) Command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, d.Bin, append([]string{"--name", d.Name}, args...)...)
 	cmd.Dir = d.Repo
@@ -69,8 +72,8 @@ func (d Dev) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// Image makes an image from a Dockerfile and programs that are already built, and loads it on every node. A program has the
-// form SOURCE=FILE: its path in the earlier stage of the Dockerfile and on this machine.
+// Image makes an image from a Dockerfile and programs that are already built, and loads it on every node. A program has
+// the form SOURCE=FILE: its path in the earlier stage of the Dockerfile and on this machine.
 func (d Dev) Image(ctx context.Context, dockerfile, tag, archive string, programs ...string) error {
 	args := []string{"image", "--dockerfile", dockerfile, "--tag", tag, "--out", archive}
 	for _, p := range programs {
@@ -135,12 +138,20 @@ func (d Dev) Thaw(ctx context.Context, process string) error {
 }
 
 // Until polls check until it returns nil, for at most limit. It regularly prints what it is waiting for.
-func Until(ctx context.Context, limit time.Duration, out io.Writer, what string, check func(context.Context) error) error {
+func Until(
+	ctx context.Context,
+	limit time.Duration,
+	out io.Writer,
+	what string,
+	check func(context.Context) error,
+) error {
 	const pause, progress = 200 * time.Millisecond, 15 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	tick := time.NewTicker(pause)
 	defer tick.Stop()
+
 	began, said := time.Now(), time.Now()
 	var last error
 	for {
@@ -155,6 +166,7 @@ func Until(ctx context.Context, limit time.Duration, out io.Writer, what string,
 			said = time.Now()
 			fmt.Fprintf(out, "  waiting for %ds: %s (%v)\n", int(time.Since(began).Seconds()), what, last)
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("%s: still waiting after %v: %w", what, time.Since(began).Round(time.Second), last)

@@ -18,7 +18,8 @@ import (
 func TestUntil(t *testing.T) {
 	asked := 0
 	err := Until(t.Context(), time.Minute, io.Discard, "the third time", func(context.Context) error {
-		if asked++; asked < 3 {
+		asked++
+		if asked < 3 {
 			return errors.New("not yet")
 		}
 		return nil
@@ -26,6 +27,7 @@ func TestUntil(t *testing.T) {
 	if err != nil || asked != 3 {
 		t.Errorf("%d calls: %v", asked, err)
 	}
+
 	err = Until(t.Context(), 300*time.Millisecond, io.Discard, "never so", func(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -42,21 +44,29 @@ func TestSightings(t *testing.T) {
 	changed := s.Changed()
 	for _, status := range []metav1.ConditionStatus{metav1.ConditionFalse, metav1.ConditionTrue} {
 		c := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "c"}}
-		c.Status.Conditions = []metav1.Condition{{Type: api.ConditionReady, Status: status, Reason: "Because" + string(status)}}
+		c.Status.Conditions = []metav1.Condition{
+			{Type: api.ConditionReady, Status: status, Reason: "Because" + string(status)},
+		}
 		s.cluster(c)
 	}
+
 	select {
 	case <-changed:
 	default:
 		t.Error("Changed is not closed after a change")
 	}
+
 	s.event(&corev1.Event{InvolvedObject: corev1.ObjectReference{Kind: api.Kind}, Reason: "ScaleUp"})
 	s.event(&corev1.Event{InvolvedObject: corev1.ObjectReference{Kind: "Pod"}, Reason: "Killing"})
 	s.Note(WordColumn + "READY")
-	want := []string{WordColumn + "READY", WordCondition + "Ready", WordEvent + "ScaleUp", WordReason + "BecauseFalse", WordReason + "BecauseTrue"}
+	want := []string{
+		WordColumn + "READY", WordCondition + "Ready", WordEvent + "ScaleUp", WordReason + "BecauseFalse",
+		WordReason + "BecauseTrue",
+	}
 	if got := s.Words(); !slices.Equal(got, want) {
 		t.Errorf("recorded words: %q", got)
 	}
+
 	if all := s.Of("n", "c", 0); len(all) != 2 || all[0].Status.Conditions[0].Status != metav1.ConditionFalse {
 		t.Errorf("versions: %v", all)
 	}

@@ -18,8 +18,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// Recorder records what the API server reports about RaftClusters: every status in order, and every condition, reason and
-// event.
+// Recorder records what the API server reports about RaftClusters: every status in order, and every condition, reason
+// and event.
 type Recorder struct {
 	mu       sync.Mutex
 	words    map[string]int
@@ -83,8 +83,10 @@ func (s *Recorder) cluster(o runtime.Object) {
 	if !ok {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	key := c.Namespace + "/" + c.Name
 	s.statuses[key] = append(s.statuses[key], c.DeepCopy())
 	for _, cond := range c.Status.Conditions {
@@ -93,6 +95,7 @@ func (s *Recorder) cluster(o runtime.Object) {
 			s.words[WordCondition+cond.Type]++
 		}
 	}
+
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
@@ -105,7 +108,8 @@ func (s *Recorder) event(o runtime.Object) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.words[WordEvent+e.Reason]++
-	s.events = append(s.events, fmt.Sprintf("%s/%s %s: %s", e.InvolvedObject.Namespace, e.InvolvedObject.Name, e.Reason, e.Message))
+	s.events = append(s.events,
+		fmt.Sprintf("%s/%s %s: %s", e.InvolvedObject.Namespace, e.InvolvedObject.Name, e.Reason, e.Message))
 }
 
 // Note adds a word that occurred elsewhere.
@@ -146,16 +150,19 @@ func (s *Recorder) Changed() <-chan struct{} {
 
 // Brief returns a RaftCluster's status in one line.
 func Brief(c *api.RaftCluster) string {
-	line := fmt.Sprintf("generation %d/%d, %d Pods, %d ready, %d voters, %d learners, leader %q", c.Status.ObservedGeneration, c.Generation,
+	line := fmt.Sprintf("generation %d/%d, %d Pods, %d ready, %d voters, %d learners, leader %q",
+		c.Status.ObservedGeneration, c.Generation,
 		c.Status.Replicas, c.Status.ReadyReplicas, c.Status.VotingMembers, c.Status.Learners, c.Status.Leader)
 	if op := c.Status.Operation; op != nil {
 		line += fmt.Sprintf(", %s: %s %s", op.Type, op.Step, op.Member)
 	}
+
 	for _, cond := range c.Status.Conditions {
 		if cond.Status == metav1.ConditionTrue {
 			line += ", " + cond.Type
 		}
 	}
+
 	if r := meta.FindStatusCondition(c.Status.Conditions, api.ConditionReady); r != nil {
 		line += fmt.Sprintf(" (%s: %s)", r.Reason, r.Message)
 	}

@@ -60,7 +60,8 @@ func (k *StoreKiller) run(ctx context.Context, every time.Duration) error {
 	}
 }
 
-// once kills the leader with SIGKILL and starts it again after a while. Even if ctx ends, a killed member is started again.
+// once kills the leader with SIGKILL and starts it again after a while. Even if ctx ends, a killed member is started
+// again.
 func (k *StoreKiller) once(ctx context.Context) error {
 	leader, err := k.leader(ctx)
 	if err != nil {
@@ -69,19 +70,23 @@ func (k *StoreKiller) once(ctx context.Context) error {
 		}
 		return err
 	}
+
 	whole := context.WithoutCancel(ctx)
 	if err := k.dev.do(whole, "stop-member", leader); err != nil {
 		return err
 	}
+
 	k.mu.Lock()
 	k.mu.killed = append(k.mu.killed, time.Now())
 	k.mu.Unlock()
 	dead := time.NewTimer(deadFor)
 	defer dead.Stop()
+
 	select {
 	case <-dead.C:
 	case <-ctx.Done():
 	}
+
 	return k.dev.do(whole, "start-member", leader)
 }
 

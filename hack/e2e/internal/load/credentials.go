@@ -15,8 +15,8 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// Credentials are the paths of a client's roots, certificate and key. The files are read at every handshake, so they can be
-// replaced while the client runs. Nil means plain text.
+// Credentials are the paths of a client's roots, certificate and key. The files are read at every handshake, so they
+// can be replaced while the client runs. Nil means plain text.
 type Credentials struct{ CA, Cert, Key string }
 
 // DialOptions returns the options for Dial and Connect.
@@ -28,17 +28,20 @@ func (c *Credentials) DialOptions() []grpc.DialOption {
 }
 
 func (c Credentials) config() (*tls.Config, error) {
-	files := map[string][]byte{c.CA: nil, c.Cert: nil, c.Key: nil} // a file with certificate and key is read once, so they match
+	// A file with certificate and key is read once, so they match.
+	files := map[string][]byte{c.CA: nil, c.Cert: nil, c.Key: nil}
 	for path := range files {
 		var err error
 		if files[path], err = os.ReadFile(path); err != nil {
 			return nil, err
 		}
 	}
+
 	roots, err := pki.ParseCertificates(files[c.CA])
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.CA, err)
 	}
+
 	pair, err := tls.X509KeyPair(files[c.Cert], files[c.Key])
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.Cert, err)
@@ -54,7 +57,11 @@ type reloading struct {
 
 func (r reloading) Clone() credentials.TransportCredentials { return r }
 
-func (r reloading) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (r reloading) ClientHandshake(
+	ctx context.Context,
+	authority string,
+	conn net.Conn,
+) (net.Conn, credentials.AuthInfo, error) {
 	config, err := r.files.config()
 	if err != nil {
 		return nil, nil, err

@@ -22,8 +22,8 @@ type Disk struct {
 	syncs  []history.Gap
 }
 
-// WatchDisk measures the disk of dir until Stop or the end of ctx. It records the fsyncs that take at least the duration
-// least. Times are relative to began, such as the start of the load.
+// WatchDisk measures the disk of dir until Stop or the end of ctx. It records the fsyncs that take at least the
+// duration least. Times are relative to began, such as the start of the load.
 func WatchDisk(ctx context.Context, dir string, began time.Time, least time.Duration) (*Disk, error) {
 	file, err := os.CreateTemp(dir, "disk-")
 	if err != nil {
@@ -45,6 +45,7 @@ func (d *Disk) run(ctx context.Context, file *os.File, began time.Time) error {
 			return nil
 		case <-ticks.C:
 		}
+
 		from := time.Since(began)
 		if _, err := file.Write([]byte{'.'}); err != nil {
 			return err
@@ -52,6 +53,7 @@ func (d *Disk) run(ctx context.Context, file *os.File, began time.Time) error {
 		if err := file.Sync(); err != nil {
 			return err
 		}
+
 		d.took(history.Gap{From: from, To: time.Since(began)})
 	}
 }

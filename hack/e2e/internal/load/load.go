@@ -1,8 +1,8 @@
-// Package load generates a recorded load on a store with etcd's API. It uses the official Go client and returns the outcome
-// of every operation.
+// Package load generates a recorded load on a store with etcd's API. It uses the official Go client and returns the
+// outcome of every operation.
 //
-// The writers together write at a constant rate, alternately to a new key and to registers that all writers share. Readers
-// read both. Every attempt has the same short time limit. The plan determines how long an operation is retried.
+// The writers together write at a constant rate, alternately to a new key and to registers that all writers share.
+// Readers read both. Every attempt has the same short time limit. The plan determines how long an operation is retried.
 package load
 
 import (
@@ -49,8 +49,8 @@ type Plan struct {
 	// RegisterLife is how long a set of registers is used before all clients switch to new ones. The time for checking
 	// linearizability grows steeply with the number of operations with unknown outcome on one key. 0: the whole run.
 	RegisterLife time.Duration `json:"registerLife,omitempty"`
-	// Redial is the maximum backoff of a client before it connects to an unreachable member again. 0: gRPC's default, which
-	// grows to two minutes.
+	// Redial is the maximum backoff of a client before it connects to an unreachable member again. 0: gRPC's default,
+	// which grows to two minutes.
 	Redial time.Duration `json:"redial,omitempty"`
 	Seed   uint64        `json:"seed"`
 }
@@ -67,7 +67,8 @@ func (p Plan) Validate() error {
 	case p.WritesPerSecond < 1 || p.WritesPerSecond > 10_000:
 		return fmt.Errorf("%d writes a second: choose 1 to 10000", p.WritesPerSecond)
 	case p.Timeout < time.Millisecond || p.Registers < 1 || p.RegisterLife < 0 || p.Redial < 0 || p.Patience < 0:
-		return fmt.Errorf("timeout %v and %d registers: both must be positive, and no duration may be negative", p.Timeout, p.Registers)
+		return fmt.Errorf("timeout %v and %d registers: both must be positive, and no duration may be negative",
+			p.Timeout, p.Registers)
 	}
 	return nil
 }
@@ -95,8 +96,12 @@ const recentKeys = 64
 // Dial returns a client. It connects at the first request.
 func Dial(endpoints []string, options ...grpc.DialOption) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{
-		Endpoints: endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
-		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 2 * time.Second, DialOptions: options,
+		Endpoints:            endpoints,
+		DialTimeout:          5 * time.Second,
+		Logger:               zap.NewNop(),
+		DialKeepAliveTime:    10 * time.Second,
+		DialKeepAliveTimeout: 2 * time.Second,
+		DialOptions:          options,
 	})
 }
 
@@ -130,7 +135,8 @@ func (p Plan) redial() []grpc.DialOption {
 	}
 	first := p.Redial / 4
 	return []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
-		Backoff: backoff.Config{BaseDelay: first, Multiplier: 1.6, Jitter: 0.2, MaxDelay: p.Redial}, MinConnectTimeout: time.Second,
+		Backoff:           backoff.Config{BaseDelay: first, Multiplier: 1.6, Jitter: 0.2, MaxDelay: p.Redial},
+		MinConnectTimeout: time.Second,
 	})}
 }
 
@@ -139,10 +145,12 @@ func Start(p Plan) (*Run, error) {
 	if err := p.Validate(); err != nil {
 		return nil, err
 	}
+
 	clients, err := Connect(p.Endpoints, p.Writers+p.Readers, append(p.redial(), p.TLS.DialOptions()...)...)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &Run{plan: p, began: time.Now(), clients: clients, cancel: cancel}
 	r.wg.Go(func() { r.beat.run(ctx, r.began) })
@@ -154,13 +162,15 @@ func Start(p Plan) (*Run, error) {
 			r.wg.Go(func() { r.pace(ctx, p.Readers, func(int) { r.read(client, i, rng) }) })
 		}
 	}
+
 	return r, nil
 }
 
-// pace calls do at the client's share of the rate until ctx ends. An operation that has started is not canceled, so that
-// only its own time limit determines its outcome.
+// pace calls do at the client's share of the rate until ctx ends. An operation that has started is not canceled, so
+// that only its own time limit determines its outcome.
 func (r *Run) pace(ctx context.Context, sharers int, do func(n int)) {
-	tick := time.NewTicker(max(time.Duration(sharers)*time.Second/time.Duration(r.plan.WritesPerSecond), time.Microsecond))
+	tick := time.NewTicker(
+		max(time.Duration(sharers)*time.Second/time.Duration(r.plan.WritesPerSecond), time.Microsecond))
 	defer tick.Stop()
 	for n := 0; ; n++ {
 		select {
@@ -186,7 +196,12 @@ func (r *Run) register(rng *rand.Rand) string {
 }
 
 func (r *Run) write(c *clientv3.Client, client, n int, rng *rand.Rand) {
-	o := history.Operation{Client: client, Kind: history.Put, Key: fmt.Sprintf("%s/own/%03d/%08d", r.plan.Prefix, client, n), Value: fmt.Sprintf("%d.%d", client, n)}
+	o := history.Operation{
+		Client: client,
+		Kind:   history.Put,
+		Key:    fmt.Sprintf("%s/own/%03d/%08d", r.plan.Prefix, client, n),
+		Value:  fmt.Sprintf("%d.%d", client, n),
+	}
 	if n%2 == 1 {
 		o.Key = r.register(rng)
 	} else {
@@ -215,12 +230,13 @@ func (r *Run) read(c *clientv3.Client, client int, rng *rand.Rand) {
 // pause is the time between two attempts, the same as in the official client.
 const pause = 25 * time.Millisecond
 
-// retryUntilDone retries an operation until it is acknowledged or Patience is over. Every attempt to write uses its own value,
-// because an earlier one may still take effect.
+// retryUntilDone retries an operation until it is acknowledged or Patience is over. Every attempt to write uses its own
+// value, because an earlier one may still take effect.
 func (r *Run) retryUntilDone(o history.Operation, do func(context.Context, *history.Operation) error) {
 	o.First = time.Since(r.began)
 	again := time.NewTimer(0)
 	defer again.Stop()
+
 	for attempt := 0; ; attempt++ {
 		<-again.C
 		once := o
@@ -239,6 +255,7 @@ func (r *Run) retryUntilDone(o history.Operation, do func(context.Context, *hist
 func (r *Run) perform(o *history.Operation, do func(context.Context, *history.Operation) error) {
 	ctx, cancel := context.WithTimeout(context.Background(), r.plan.Timeout)
 	defer cancel()
+
 	o.Start = time.Since(r.began)
 	err := do(ctx, o)
 	o.End = time.Since(r.began)
@@ -250,8 +267,10 @@ func (r *Run) perform(o *history.Operation, do func(context.Context, *history.Op
 	if !o.GaveUp {
 		o.First = 0
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.mu.history = append(r.mu.history, *o)
 	switch {
 	case o.Kind == history.Put && o.Outcome == history.OK:
@@ -278,21 +297,24 @@ func (r *Run) recent(rng *rand.Rand) (string, bool) {
 	return r.mu.recent[rng.IntN(len(r.mu.recent))], true
 }
 
-// Classify returns the outcome of an operation that ended with err. Only codes that a server returns before it processes a
-// request mean that the operation had no effect.
+// Classify returns the outcome of an operation that ended with err. Only codes that a server returns before it
+// processes a request mean that the operation had no effect.
 func Classify(err error) history.Outcome {
 	if err == nil {
 		return history.OK
 	}
+
 	code := status.Code(err)
 	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
 		code = known.Code()
 	}
+
 	switch code {
 	case codes.InvalidArgument, codes.FailedPrecondition, codes.OutOfRange, codes.NotFound, codes.Unimplemented,
 		codes.PermissionDenied, codes.Unauthenticated, codes.ResourceExhausted:
 		return history.Failed
 	}
+
 	return history.Unknown
 }
 
@@ -322,28 +344,38 @@ type Result struct {
 	History history.History
 	// Final contains the values of all keys after the writers had stopped.
 	Final map[string]string
-	// Stalls are the periods in which the machine stalled, detected by late timer ticks. Callers of WatchDisk can add the
-	// stalls of the disk.
+	// Stalls are the periods in which the machine stalled, detected by late timer ticks. Callers of WatchDisk can add
+	// the stalls of the disk.
 	Stalls []history.Gap
 }
 
-// Stop ends the load, waits for running operations, and reads all keys of the run. These reads are part of the history, as
-// those of an additional client. ctx limits the reading.
+// Stop ends the load, waits for running operations, and reads all keys of the run. These reads are part of the history,
+// as those of an additional client. ctx limits the reading.
 func (r *Run) Stop(ctx context.Context) (Result, error) {
 	length := time.Since(r.began)
 	r.cancel()
 	r.wg.Wait()
-	result := Result{Began: r.began, Length: length, History: r.mu.history, Final: map[string]string{}, Stalls: r.beat.stalls}
+
+	result := Result{
+		Began:   r.began,
+		Length:  length,
+		History: r.mu.history,
+		Final:   map[string]string{},
+		Stalls:  r.beat.stalls,
+	}
+
 	for _, o := range result.History {
 		if o.Kind == history.Put {
 			result.Final[o.Key] = ""
 		}
 	}
+
 	o := history.Operation{Client: len(r.clients), Kind: history.Get, Outcome: history.OK, Start: time.Since(r.began)}
 	found, err := everything(ctx, r.clients, r.plan.Prefix+"/")
 	if err = errors.Join(err, Disconnect(r.clients)); err != nil {
 		return result, fmt.Errorf("read all keys: %w", err)
 	}
+
 	o.End = time.Since(r.began)
 	maps.Copy(result.Final, found)
 	for o.Key, o.Value = range result.Final {
@@ -368,10 +400,12 @@ func everything(ctx context.Context, clients []*clientv3.Client, prefix string) 
 			turn++
 			continue
 		}
+
 		for _, kv := range answer.Kvs {
 			found[string(kv.Key)] = string(kv.Value)
 			from = string(kv.Key) + "\x00"
 		}
+
 		if !answer.More {
 			return found, nil
 		}
@@ -386,6 +420,7 @@ func Fill(ctx context.Context, endpoints []string, prefix string, n, valueBytes 
 	if err != nil {
 		return err
 	}
+
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(writers)
 	for k := range n {
@@ -393,6 +428,7 @@ func Fill(ctx context.Context, endpoints []string, prefix string, n, valueBytes 
 			return retryUntilDone(ctx, clients[k%connections], fmt.Sprintf("%s/%08d", prefix, k), valueBytes)
 		})
 	}
+
 	if err := errors.Join(all.Wait(), Disconnect(clients)); err != nil {
 		return fmt.Errorf("write %d keys: %w", n, err)
 	}

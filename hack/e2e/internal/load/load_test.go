@@ -21,12 +21,19 @@ import (
 func member(t *testing.T) (endpoint string, stop func()) {
 	t.Helper()
 	m, err := node.Start(node.Config{
-		Name: "m", DataDir: t.TempDir(), Bootstrap: true, Log: logr.Discard(),
-		ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0", ListenMetrics: "127.0.0.1:0", ListenAdmin: "127.0.0.1:0",
+		Name:          "m",
+		DataDir:       t.TempDir(),
+		Bootstrap:     true,
+		Log:           logr.Discard(),
+		ListenClient:  "127.0.0.1:0",
+		ListenPeer:    "127.0.0.1:0",
+		ListenMetrics: "127.0.0.1:0",
+		ListenAdmin:   "127.0.0.1:0",
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stopped := false
 	stop = func() {
 		if !stopped {
@@ -36,12 +43,22 @@ func member(t *testing.T) (endpoint string, stop func()) {
 			}
 		}
 	}
+
 	t.Cleanup(stop)
 	return "http://" + m.ClientAddress(), stop
 }
 
 func plan(endpoint string) Plan {
-	return Plan{Endpoints: []string{endpoint}, Prefix: "run", Writers: 4, Readers: 2, WritesPerSecond: 400, Timeout: time.Second, Registers: 3, Seed: 1}
+	return Plan{
+		Endpoints:       []string{endpoint},
+		Prefix:          "run",
+		Writers:         4,
+		Readers:         2,
+		WritesPerSecond: 400,
+		Timeout:         time.Second,
+		Registers:       3,
+		Seed:            1,
+	}
 }
 
 // until waits for a condition, for at most 20 s.
@@ -65,6 +82,7 @@ func TestLoadOnARealMember(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	until(t, "200 writes are acknowledged", func() bool { return r.Stats().Acks >= 200 })
 	result, err := r.Stop(t.Context())
 	if err != nil {
@@ -76,11 +94,13 @@ func TestLoadOnARealMember(t *testing.T) {
 	if err := result.History.CheckKept(result.Final); err != nil {
 		t.Error(err)
 	}
+
 	f := result.History.Figures(result.Length)
 	t.Log(f)
 	if f.Writes < 200 || f.Reads == 0 || f.PerSecond > 500 {
 		t.Errorf("figures: %v", f)
 	}
+
 	// The check must detect the loss of an acknowledged write.
 	for key := range result.Final {
 		if strings.Contains(key, "/own/") {
@@ -88,6 +108,7 @@ func TestLoadOnARealMember(t *testing.T) {
 			break
 		}
 	}
+
 	if err := result.History.CheckKept(result.Final); err == nil {
 		t.Error("CheckKept does not detect a lost write")
 	}
@@ -101,15 +122,18 @@ func TestOutcomesWhenTheMemberStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	until(t, "50 writes are acknowledged", func() bool { return r.Stats().Acks >= 50 })
 	stop()
 	until(t, "the writers fail", func() bool { return r.Stats().Unknown >= 8 })
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
+
 	result, err := r.Stop(ctx)
 	if err == nil {
 		t.Error("Stop succeeds although the member has stopped")
 	}
+
 	for _, o := range result.History {
 		if o.Outcome == history.Failed {
 			t.Errorf("counted as rejected, but the outcome is unknown: %+v", o)
@@ -126,17 +150,20 @@ func TestRegistersMoveOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	until(t, "200 writes are acknowledged", func() bool { return r.Stats().Acks >= 200 })
 	result, err := r.Stop(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	registers := map[string]bool{}
 	for _, o := range result.History {
 		if strings.Contains(o.Key, "/register/") {
 			registers[o.Key] = true
 		}
 	}
+
 	if len(registers) <= p.Registers {
 		t.Errorf("%d registers were used in %v, with new ones every %v", len(registers), result.Length, p.RegisterLife)
 	}
@@ -149,30 +176,37 @@ func TestServer(t *testing.T) {
 	endpoint, _ := member(t)
 	s := httptest.NewServer((&Server{}).Handler())
 	defer s.Close()
+
 	post := func(path string, body any) (int, []byte) {
 		text, err := json.Marshal(body)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		answer, err := http.Post(s.URL+path, "application/json", bytes.NewReader(text))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer answer.Body.Close()
+
 		got, err := io.ReadAll(answer.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return answer.StatusCode, got
 	}
+
 	if code, text := post("/stop", nil); code != http.StatusConflict {
 		t.Errorf("stop without a load: %d %s", code, text)
 	}
-	if code, text := post("/fill", Job{Endpoints: []string{endpoint}, Prefix: "fill", Keys: 500}); code != http.StatusNoContent {
+	if code, text := post("/fill",
+		Job{Endpoints: []string{endpoint}, Prefix: "fill", Keys: 500}); code != http.StatusNoContent {
 		t.Errorf("fill: %d %s", code, text)
 	}
+
 	var answer Answer
-	if _, text := post("/one", One{Endpoints: []string{endpoint}, Key: "fill/00000499", Timeout: 5 * time.Second}); json.Unmarshal(text, &answer) != nil || answer.Value != "fill/00000499" {
+	_, text := post("/one", One{Endpoints: []string{endpoint}, Key: "fill/00000499", Timeout: 5 * time.Second})
+	if json.Unmarshal(text, &answer) != nil || answer.Value != "fill/00000499" {
 		t.Errorf("the last key of the fill: %s", text)
 	}
 	if code, text := post("/start", plan(endpoint)); code != http.StatusNoContent {
@@ -181,6 +215,7 @@ func TestServer(t *testing.T) {
 	if code, _ := post("/start", plan(endpoint)); code != http.StatusConflict {
 		t.Errorf("two loads at once: %d", code)
 	}
+
 	until(t, "the stats count", func() bool {
 		answer, err := http.Get(s.URL + "/stats")
 		if err != nil {
@@ -190,6 +225,7 @@ func TestServer(t *testing.T) {
 		var stats Stats
 		return json.NewDecoder(answer.Body).Decode(&stats) == nil && stats.Acks > 20
 	})
+
 	code, packed := post("/stop", nil)
 	result, err := Unpack(bytes.NewReader(packed))
 	if code != http.StatusOK || err != nil {

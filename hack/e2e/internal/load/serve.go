@@ -47,12 +47,14 @@ type Job struct {
 	ValueBytes int          `json:"valueBytes,omitempty"`
 }
 
-// Handler returns the HTTP handler. It serves POST /start (a Plan), GET /stats, POST /pause (true or false), POST /stop (returns a packed Result), POST
-// /one (a One, returns an Answer), POST /fill (a Job), POST /files (Files to write) and GET /ready.
+// Handler returns the HTTP handler. It serves POST /start (a Plan), GET /stats, POST /pause (true or false), POST /stop
+// (returns a packed Result), POST /one (a One, returns an Answer), POST /fill (a Job), POST /files (Files to write) and
+// GET /ready.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("POST /start", accept(func(_ context.Context, p Plan) (any, error) { return nil, s.start(p) }))
+
 	mux.HandleFunc("GET /stats", func(w http.ResponseWriter, _ *http.Request) {
 		run, err := s.current()
 		if err != nil {
@@ -61,6 +63,7 @@ func (s *Server) Handler() http.Handler {
 		}
 		reply(w, run.Stats(), nil)
 	})
+
 	mux.HandleFunc("POST /pause", accept(func(_ context.Context, paused bool) (any, error) {
 		run, err := s.current()
 		if err == nil {
@@ -68,6 +71,7 @@ func (s *Server) Handler() http.Handler {
 		}
 		return nil, err
 	}))
+
 	mux.HandleFunc("POST /stop", s.stop)
 	mux.HandleFunc("POST /one", accept(func(ctx context.Context, o One) (any, error) { return o.perform(ctx), nil }))
 	mux.HandleFunc("POST /fill", accept(func(ctx context.Context, j Job) (any, error) {
@@ -130,17 +134,20 @@ func (s *Server) stop(w http.ResponseWriter, r *http.Request) {
 		reply(w, nil, err)
 		return
 	}
+
 	s.mu.Lock()
 	s.run = nil
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(r.Context(), stopLimit)
 	defer cancel()
+
 	result, err := run.Stop(ctx)
 	var packed bytes.Buffer
 	if err = errors.Join(err, result.Pack(&packed)); err != nil {
 		reply(w, nil, err)
 		return
 	}
+
 	w.Header().Set("Content-Type", "application/octet-stream")
 	_, _ = w.Write(packed.Bytes()) // the caller may have disconnected
 }
@@ -168,17 +175,20 @@ func Unpack(r io.Reader) (Result, error) {
 func (o One) perform(ctx context.Context) Answer {
 	ctx, cancel := context.WithTimeout(ctx, max(o.Timeout, time.Millisecond))
 	defer cancel()
+
 	client, err := Dial(o.Endpoints, o.TLS.DialOptions()...)
 	if err != nil {
 		return Answer{Error: err.Error()}
 	}
 	defer client.Close()
+
 	if o.Value != "" {
 		if _, err = client.Put(ctx, o.Key, o.Value); err != nil {
 			return Answer{Error: err.Error()}
 		}
 		return Answer{Value: o.Value, Found: true}
 	}
+
 	got, err := client.Get(ctx, o.Key)
 	switch {
 	case err != nil:
@@ -186,5 +196,6 @@ func (o One) perform(ctx context.Context) Answer {
 	case len(got.Kvs) == 0:
 		return Answer{}
 	}
+
 	return Answer{Value: string(got.Kvs[0].Value), Found: true}
 }

@@ -10,25 +10,29 @@ import (
 	"raftsman.dev/hack/e2e/internal/history"
 )
 
-// maxSteal is the share of the CPU time that the host of a virtual machine may take in a second that counts as undisturbed.
+// maxSteal is the share of the CPU time that the host of a virtual machine may take in a second that counts as
+// undisturbed.
 const maxSteal = 0.05
 
-// WatchSteal records the seconds in which the host took more than maxSteal of this machine's CPU time. Latencies in those
-// seconds depend on other guests of the host. It returns them when ctx ends, relative to began.
+// WatchSteal records the seconds in which the host took more than maxSteal of this machine's CPU time. Latencies in
+// those seconds depend on other guests of the host. It returns them when ctx ends, relative to began.
 func WatchSteal(ctx context.Context, began time.Time) ([]history.Gap, error) {
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
 		return nil, err
 	}
+
 	var w stealDetector
 	ticks := time.NewTicker(time.Second)
 	defer ticks.Stop()
+
 	for {
 		stat, err := proc.Stat()
 		if err != nil {
 			return nil, err
 		}
-		w.sample(time.Since(began), time.Duration(stat.CPUTotal.Steal*float64(time.Second))/time.Duration(runtime.NumCPU()))
+		w.sample(time.Since(began),
+			time.Duration(stat.CPUTotal.Steal*float64(time.Second))/time.Duration(runtime.NumCPU()))
 		select {
 		case <-ctx.Done():
 			return w.disturbed, nil
@@ -49,5 +53,7 @@ func (w *stealDetector) sample(at, stolen time.Duration) {
 	if w.sampled && float64(stolen-w.stolen) > maxSteal*float64(at-w.at) {
 		w.disturbed = append(w.disturbed, history.Gap{From: w.at, To: at})
 	}
-	w.sampled, w.at, w.stolen = true, at, stolen
+	w.sampled = true
+	w.at = at
+	w.stolen = stolen
 }

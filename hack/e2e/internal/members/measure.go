@@ -89,19 +89,28 @@ func findCgroups(name string) ([]*Cgroup, error) {
 	return cgroups(name, string(own), v2 == nil)
 }
 
-// cgroups returns possible control groups for memory with the given name: below the group of this process, beside it, and at
-// the top. In version 2 a group with processes cannot have children, and in a container the top is the group of this process.
+// cgroups returns possible control groups for memory with the given name: below the group of this process, beside it,
+// and at the top. In version 2 a group with processes cannot have children, and in a container the top is the group of
+// this process.
 //
 // own is the content of /proc/self/cgroup, and v1 whether the memory controller is mounted in version 1.
 func cgroups(name, own string, v1 bool) (all []*Cgroup, err error) {
-	root, line, peak, limit := "/sys/fs/cgroup", `(?m)^0::(.*)$`, "memory.peak", "memory.max"
+	root := "/sys/fs/cgroup"
+	line := `(?m)^0::(.*)$`
+	peak := "memory.peak"
+	limit := "memory.max"
 	if v1 {
-		root, line, peak, limit = memoryV1, `(?m)^\d+:(?:.*,)?memory(?:,.*)?:(.*)$`, "memory.max_usage_in_bytes", "memory.limit_in_bytes"
+		root = memoryV1
+		line = `(?m)^\d+:(?:.*,)?memory(?:,.*)?:(.*)$`
+		peak = "memory.max_usage_in_bytes"
+		limit = "memory.limit_in_bytes"
 	}
+
 	group := regexp.MustCompile(line).FindStringSubmatch(own)
 	if group == nil {
 		return nil, errors.New("no control group for memory in /proc/self/cgroup")
 	}
+
 	for _, parent := range []string{group[1], path.Dir(group[1]), "/"} {
 		all = append(all, &Cgroup{filepath.Join(root, parent, name), peak, limit})
 	}
@@ -111,7 +120,8 @@ func cgroups(name, own string, v1 bool) (all []*Cgroup, err error) {
 // memoryV1 is where the memory controller is mounted in version 1.
 const memoryV1 = "/sys/fs/cgroup/memory"
 
-// NewCgroup creates a control group. It returns an error if none can be created that counts memory and accepts processes.
+// NewCgroup creates a control group. It returns an error if none can be created that counts memory and accepts
+// processes.
 func NewCgroup(name string) (*Cgroup, error) {
 	all, err := findCgroups(name)
 	for _, c := range all {
@@ -128,6 +138,7 @@ func (c *Cgroup) create() error {
 	if err := os.Mkdir(c.dir, 0o755); err != nil {
 		return fmt.Errorf("create a control group: %w", err)
 	}
+
 	_, err := c.Peak()
 	if err == nil {
 		probe := c.Command([]string{"true"})
@@ -136,15 +147,19 @@ func (c *Cgroup) create() error {
 	if err != nil {
 		return errors.Join(err, c.Remove())
 	}
+
 	return nil
 }
 
-// Command returns a command that runs the given one in the control group from the beginning. A nil group changes nothing.
+// Command returns a command that runs the given one in the control group from the beginning. A nil group changes
+// nothing.
 func (c *Cgroup) Command(command []string) []string {
 	if c == nil {
 		return command
 	}
-	return append([]string{"/bin/sh", "-c", `echo 0 > "$0" && exec "$@"`, filepath.Join(c.dir, "cgroup.procs")}, command...)
+	return append([]string{
+		"/bin/sh", "-c", `echo 0 > "$0" && exec "$@"`, filepath.Join(c.dir, "cgroup.procs"),
+	}, command...)
 }
 
 // Limit limits the memory of the group.

@@ -1,6 +1,6 @@
-// Package members runs groups of members of Raftsman or etcd as processes on this machine, for tests and measurements. It
-// reserves ports, starts and stops groups, measures their CPU time and memory, and limits memory. The processes themselves
-// are those of package local, with which a test can also kill and restart single members.
+// Package members runs groups of members of Raftsman or etcd as processes on this machine, for tests and measurements.
+// It reserves ports, starts and stops groups, measures their CPU time and memory, and limits memory. The processes
+// themselves are those of package local, with which a test can also kill and restart single members.
 package members
 
 import (
@@ -36,29 +36,39 @@ const (
 type System struct {
 	Name  string
 	Flags []string // for every member
-	// TLS selects mutual TLS on the peer and client ports; the metrics port stays in plain text. Without it all ports use plain text.
+	// TLS selects mutual TLS on the peer and client ports; the metrics port stays in plain text. Without it all ports
+	// use plain text.
 	TLS  bool
 	size int
 	// commands returns the commands that run the members of a group.
 	commands func(*Group) [][]string
 }
 
-// Raftsman runs a group with `raftsman local`: the members are child processes of one command. program is the executable,
-// possibly with arguments.
+// Raftsman runs a group with `raftsman local`: the members are child processes of one command. program is the
+// executable, possibly with arguments.
 func Raftsman(program []string, flags ...string) System {
-	return System{Name: "raftsman", Flags: flags, size: Size, commands: func(g *Group) [][]string {
-		_, port, _ := strings.Cut(g.Members[0].Client, ":")
-		command := slices.Concat(program, []string{"local", "--members", fmt.Sprint(Size), "--data-dir", g.Dir, "--base-port", port})
-		if g.TLS {
-			return [][]string{slices.Concat(command, []string{"--"}, raftsmanTLSArgs(g.Dir), g.Flags)}
-		}
-		return [][]string{slices.Concat(command, plainFlag(program), []string{"--"}, g.Flags)}
-	}}
+	return System{
+		Name:  "raftsman",
+		Flags: flags,
+		size:  Size,
+		commands: func(g *Group) [][]string {
+			_, port, _ := strings.Cut(g.Members[0].Client, ":")
+			command := slices.Concat(program, []string{
+				"local", "--members", fmt.Sprint(Size), "--data-dir", g.Dir, "--base-port", port,
+			})
+			if g.TLS {
+				return [][]string{slices.Concat(command, []string{"--"}, raftsmanTLSArgs(g.Dir), g.Flags)}
+			}
+			return [][]string{slices.Concat(command, plainFlag(program), []string{"--"}, g.Flags)}
+		},
+	}
 }
 
-// plainFlag returns the flag that makes `raftsman local` use plain text on all ports. Version 0.1.0 has none and needs none.
+// plainFlag returns the flag that makes `raftsman local` use plain text on all ports. Version 0.1.0 has none and needs
+// none.
 func plainFlag(program []string) []string {
-	help, _ := exec.Command(program[0], slices.Concat(program[1:], []string{"local", "--help"})...).Output() // the start reports a failure
+	// The start reports a failure.
+	help, _ := exec.Command(program[0], slices.Concat(program[1:], []string{"local", "--help"})...).Output()
 	if strings.Contains(string(help), "--plain") {
 		return []string{"--plain"}
 	}
@@ -67,16 +77,21 @@ func plainFlag(program []string) []string {
 
 // Etcd runs a group of etcd members.
 func Etcd(size int, program []string, flags ...string) System {
-	return System{Name: "etcd", Flags: flags, size: size, commands: func(g *Group) (commands [][]string) {
-		for _, m := range g.Members {
-			args := append(etcdArgs(g.scheme(), m, g.Members), "--listen-metrics-urls=http://"+m.Metrics)
-			if g.TLS {
-				args = append(args, etcdTLSArgs(g.Dir)...)
+	return System{
+		Name:  "etcd",
+		Flags: flags,
+		size:  size,
+		commands: func(g *Group) (commands [][]string) {
+			for _, m := range g.Members {
+				args := append(etcdArgs(g.scheme(), m, g.Members), "--listen-metrics-urls=http://"+m.Metrics)
+				if g.TLS {
+					args = append(args, etcdTLSArgs(g.Dir)...)
+				}
+				commands = append(commands, slices.Concat(program, args, g.Flags))
 			}
-			commands = append(commands, slices.Concat(program, args, g.Flags))
-		}
-		return commands
-	}}
+			return commands
+		},
+	}
 }
 
 // EtcdArgs returns the arguments of etcd for a member of a group.
@@ -107,18 +122,20 @@ type Group struct {
 	pids        []int // of the members
 }
 
-// Start starts a group without data, in a new directory below root, and returns when it is ready. Its ports begin at base;
-// 0 means any free ones. memory is the control group of its processes; nil for that of this process. The caller must call
-// Close.
+// Start starts a group without data, in a new directory below root, and returns when it is ready. Its ports begin at
+// base; 0 means any free ones. memory is the control group of its processes; nil for that of this process. The caller
+// must call Close.
 func Start(ctx context.Context, s System, root string, base int, memory *Cgroup) (*Group, error) {
 	ports, err := Reserve(base)
 	if err != nil {
 		return nil, err
 	}
+
 	dir, err := os.MkdirTemp(root, s.Name+"-")
 	if err != nil {
 		return nil, errors.Join(err, ports.Release())
 	}
+
 	g, err := ports.start(ctx, s, dir, memory)
 	if err == nil {
 		err = g.findMembers()
@@ -126,6 +143,7 @@ func Start(ctx context.Context, s System, root string, base int, memory *Cgroup)
 	if err != nil {
 		return nil, errors.Join(err, g.Tails(), g.Close())
 	}
+
 	return g, nil
 }
 
@@ -136,7 +154,8 @@ func (g *Group) Close() error {
 
 func (g *Group) stop() error { return launch.Stop(stopPatience, g.processes...) }
 
-// Bootstrap forms a cluster of Raftsman with its data in dir, and stops it again. Its members can then be started one by one.
+// Bootstrap forms a cluster of Raftsman with its data in dir, and stops it again. Its members can then be started one
+// by one.
 func (p *Ports) Bootstrap(ctx context.Context, binary, dir string, flags ...string) error {
 	g, err := p.start(ctx, Raftsman([]string{binary}, flags...), dir, nil)
 	if err != nil {
@@ -148,22 +167,32 @@ func (p *Ports) Bootstrap(ctx context.Context, binary, dir string, flags ...stri
 // start starts a group with its data in dir and waits until its members are voters that serve linearizable reads. If it
 // fails, some processes may run.
 func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup) (*Group, error) {
-	g := &Group{System: s, Members: p.Members(dir)[:s.size], Dir: dir, Credentials: insecure.NewCredentials(), ports: p}
+	g := &Group{
+		System:      s,
+		Members:     p.Members(dir)[:s.size],
+		Dir:         dir,
+		Credentials: insecure.NewCredentials(),
+		ports:       p,
+	}
 	if s.TLS {
 		var err error
 		if g.Credentials, err = createCertificates(dir); err != nil {
 			return g, err
 		}
 	}
+
 	for i, command := range s.commands(g) {
-		process, err := launch.Start(filepath.Join(dir, fmt.Sprintf("%s-%d.log", s.Name, i)), memory.Command(command)...)
+		process, err := launch.Start(filepath.Join(dir, fmt.Sprintf("%s-%d.log", s.Name, i)),
+			memory.Command(command)...)
 		if err != nil {
 			return g, err
 		}
 		g.processes = append(g.processes, process)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()
+
 	err := Poll(ctx, 2*time.Second, func(ctx context.Context) error {
 		if g.Ended() != nil {
 			return nil
@@ -175,6 +204,7 @@ func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup)
 		}
 		return nil
 	})
+
 	if err = errors.Join(err, g.Ended()); err != nil {
 		return g, fmt.Errorf("%s is not ready: %w", s.Name, err)
 	}
@@ -188,14 +218,17 @@ func (g *Group) ready(ctx context.Context, m launch.Member) error {
 		return err
 	}
 	defer conn.Close()
+
 	list, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 	if err != nil {
 		return err
 	}
+
 	voters := slices.DeleteFunc(list.GetMembers(), (*pb.Member).GetIsLearner)
 	if len(voters) != g.size {
 		return fmt.Errorf("%d voters, want %d", len(voters), g.size)
 	}
+
 	_, err = pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("ready")})
 	return err
 }
@@ -231,8 +264,8 @@ func (g *Group) Tails() error {
 	return errors.Join(errs...)
 }
 
-// Poll calls is until it returns nil. If ctx ends first, it returns the last error. each is the time limit of one call; 0
-// means no limit other than ctx.
+// Poll calls is until it returns nil. If ctx ends first, it returns the last error. each is the time limit of one call;
+// 0 means no limit other than ctx.
 func Poll(ctx context.Context, each time.Duration, is func(context.Context) error) error {
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()

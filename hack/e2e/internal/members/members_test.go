@@ -26,6 +26,7 @@ func TestReserve(t *testing.T) {
 	if err := p.Release(); err != nil {
 		t.Fatal(err)
 	}
+
 	again, err := reserve(p.base)
 	if err != nil {
 		t.Fatalf("released ports are not free: %v", err)
@@ -41,12 +42,14 @@ func TestPortsInUse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	last := p.Members("")[Size-1].Admin
 	l, err := net.Listen("tcp", last)
 	if err = errors.Join(err, p.Release()); err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	if _, err := Reserve(p.base); err == nil || !strings.Contains(err.Error(), last) {
 		t.Errorf("%s is in use: %v", last, err)
 	}
@@ -56,7 +59,8 @@ func TestPortsInUse(t *testing.T) {
 func TestPoll(t *testing.T) {
 	asked := 0
 	err := Poll(t.Context(), time.Minute, func(context.Context) error {
-		if asked++; asked < 3 {
+		asked++
+		if asked < 3 {
 			return errors.New("not yet")
 		}
 		return nil
@@ -64,11 +68,13 @@ func TestPoll(t *testing.T) {
 	if err != nil || asked != 3 {
 		t.Errorf("after %d calls: %v", asked, err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	never := errors.New("never")
 	if err := Poll(ctx, 0, func(context.Context) error { cancel(); return never }); !errors.Is(err, never) {
 		t.Errorf("%v is not the last error", err)
 	}
+
 	once := func(ctx context.Context) error { <-ctx.Done(); return nil }
 	if err := Poll(t.Context(), time.Millisecond, once); err != nil {
 		t.Errorf("a call has no time limit: %v", err)
@@ -79,7 +85,8 @@ func TestPoll(t *testing.T) {
 func TestGroup(t *testing.T) {
 	root := t.TempDir()
 	_, err := Start(t.Context(), Raftsman([]string{"/bin/sh", "-c", "echo no members"}), root, 0, nil)
-	if err == nil || !strings.Contains(err.Error(), "has exited: exit status 0") || !strings.Contains(err.Error(), "no members") {
+	if err == nil || !strings.Contains(err.Error(), "has exited: exit status 0") ||
+		!strings.Contains(err.Error(), "no members") {
 		t.Errorf("it was started: %v", err)
 	}
 	if left, err := os.ReadDir(root); err != nil || len(left) > 0 {
@@ -97,10 +104,12 @@ func TestMeasure(t *testing.T) {
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	pids, err := children(os.Getpid())
 	if err != nil || !slices.Contains(pids, child.Process.Pid) {
 		t.Errorf("children are %v (%v), want %d among them", pids, err, child.Process.Pid)
 	}
+
 	g := Group{pids: []int{os.Getpid()}}
 	var used syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
@@ -112,6 +121,7 @@ func TestMeasure(t *testing.T) {
 	if peak, anonymous, err := g.Memory(); err != nil || peak < anonymous || anonymous == 0 {
 		t.Errorf("memory is %d at its peak, %d anonymous, %v", peak, anonymous, err)
 	}
+
 	if err := errors.Join(in.Close(), child.Wait()); err != nil {
 		t.Error(err)
 	}
@@ -124,12 +134,15 @@ func TestCgroups(t *testing.T) {
 		"4:memory:/a\n": {"/a/x", "/x"},
 	} {
 		all, err := cgroups("x", text, true)
-		if err != nil || all[0].dir != "/sys/fs/cgroup/memory"+want[0] || all[1].dir != "/sys/fs/cgroup/memory"+want[1] {
+		if err != nil || all[0].dir != "/sys/fs/cgroup/memory"+want[0] ||
+			all[1].dir != "/sys/fs/cgroup/memory"+want[1] {
 			t.Errorf("%q: %v, %v", text, all, err)
 		}
 	}
+
 	all, err := cgroups("x", "0::/user.slice/y.scope\n", false)
-	if err != nil || all[0].dir != "/sys/fs/cgroup/user.slice/y.scope/x" || all[1].dir != "/sys/fs/cgroup/user.slice/x" || all[2].dir != "/sys/fs/cgroup/x" {
+	if err != nil || all[0].dir != "/sys/fs/cgroup/user.slice/y.scope/x" ||
+		all[1].dir != "/sys/fs/cgroup/user.slice/x" || all[2].dir != "/sys/fs/cgroup/x" {
 		t.Errorf("%v, %v", all, err)
 	}
 	if _, err := cgroups("x", "0::/\n", true); err == nil {
@@ -137,13 +150,15 @@ func TestCgroups(t *testing.T) {
 	}
 }
 
-// TestCommand: a shell enters the control group before it executes the program. A nil group does not change the command.
+// TestCommand: a shell enters the control group before it executes the program. A nil group does not change the
+// command.
 func TestCommand(t *testing.T) {
 	plain := []string{"echo", "a b"}
 	var none *Cgroup
 	if got := none.Command(plain); !slices.Equal(got, plain) {
 		t.Errorf("a nil group changed the command to %q", got)
 	}
+
 	dir := t.TempDir() // an ordinary directory, in which cgroup.procs is an ordinary file
 	held := (&Cgroup{dir: dir}).Command(plain)
 	if out, err := exec.Command(held[0], held[1:]...).Output(); err != nil || string(out) != "a b\n" {

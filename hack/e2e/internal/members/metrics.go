@@ -19,10 +19,12 @@ func Get(ctx context.Context, url string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxPage))
 	if err == nil && response.StatusCode != http.StatusOK {
 		err = errors.New(response.Status)
@@ -30,6 +32,7 @@ func Get(ctx context.Context, url string) ([]byte, error) {
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return nil, fmt.Errorf("%s: %w", url, err)
 	}
+
 	return text, nil
 }
 

@@ -27,6 +27,7 @@ func Reserve(base int) (*Ports, error) {
 	if base != 0 {
 		return reserve(base)
 	}
+
 	const tries = 50
 	var last error
 	for range tries {
@@ -36,6 +37,7 @@ func Reserve(base int) (*Ports, error) {
 		}
 		last = err
 	}
+
 	return nil, last
 }
 
@@ -47,10 +49,12 @@ func reserve(base int) (*Ports, error) {
 		}
 		return l, err
 	}
+
 	guard, err := listen(base + portsEach - 1)
 	if err != nil {
 		return nil, err
 	}
+
 	for port := range portsEach - 1 {
 		l, err := listen(base + port)
 		if err == nil {
@@ -60,6 +64,7 @@ func reserve(base int) (*Ports, error) {
 			return nil, errors.Join(err, guard.Close())
 		}
 	}
+
 	return &Ports{base: base, guard: guard}, nil
 }
 

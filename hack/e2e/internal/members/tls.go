@@ -20,20 +20,28 @@ func createCertificates(dir string) (credentials.TransportCredentials, error) {
 	if err := certs.Create(tlsDir(dir), "local", []string{"127.0.0.1"}, time.Now(), 24*time.Hour); err != nil {
 		return nil, err
 	}
+
 	files := certs.CredentialFiles(filepath.Join(tlsDir(dir), certs.DirClient))
 	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := os.ReadFile(files.CA)
 	if err != nil {
 		return nil, err
 	}
+
 	roots, err := pki.ParseCertificates(text)
 	if err != nil {
 		return nil, err
 	}
-	return credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS13, RootCAs: pki.NewPool(roots), Certificates: []tls.Certificate{pair}}), nil
+
+	return credentials.NewTLS(&tls.Config{
+		MinVersion:   tls.VersionTLS13,
+		RootCAs:      pki.NewPool(roots),
+		Certificates: []tls.Certificate{pair},
+	}), nil
 }
 
 func memberFiles(dir string) (peer, client certs.Files) {
@@ -44,16 +52,20 @@ func memberFiles(dir string) (peer, client certs.Files) {
 // raftsmanTLSArgs returns the flags for mutual TLS on the client port. `raftsman local` adds those for the peer port.
 func raftsmanTLSArgs(dir string) []string {
 	_, client := memberFiles(dir)
-	return []string{"--client-cert-file=" + client.Cert, "--client-key-file=" + client.Key, "--client-ca-file=" + client.CA}
+	return []string{
+		"--client-cert-file=" + client.Cert, "--client-key-file=" + client.Key, "--client-ca-file=" + client.CA,
+	}
 }
 
-// etcdTLSArgs returns the flags for mutual TLS on the peer and client ports. The JSON gateway is disabled, because it would
-// use the server's certificate as that of a client.
+// etcdTLSArgs returns the flags for mutual TLS on the peer and client ports. The JSON gateway is disabled, because it
+// would use the server's certificate as that of a client.
 func etcdTLSArgs(dir string) []string {
 	peer, client := memberFiles(dir)
 	return []string{
-		"--peer-cert-file=" + peer.Cert, "--peer-key-file=" + peer.Key, "--peer-trusted-ca-file=" + peer.CA, "--peer-client-cert-auth",
-		"--cert-file=" + client.Cert, "--key-file=" + client.Key, "--trusted-ca-file=" + client.CA, "--client-cert-auth",
+		"--peer-cert-file=" + peer.Cert, "--peer-key-file=" + peer.Key, "--peer-trusted-ca-file=" + peer.CA,
+		"--peer-client-cert-auth",
+		"--cert-file=" + client.Cert, "--key-file=" + client.Key, "--trusted-ca-file=" + client.CA,
+		"--client-cert-auth",
 		"--enable-grpc-gateway=false",
 	}
 }

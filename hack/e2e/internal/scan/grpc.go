@@ -23,14 +23,17 @@ import (
 // Key is the key that a scan tries to read, write, delete and watch.
 const Key = "scanned"
 
-// fields has the fields that make requests valid, so that they reach the check of permissions. Each request takes those that
-// it knows. The key is Key in base64.
+// fields has the fields that make requests valid, so that they reach the check of permissions. Each request takes those
+// that it knows. The key is Key in base64.
 const fields = `{"key": "c2Nhbm5lZA==", "name": "scan", "user": "scan", "role": "scan", "password": "scan", "TTL": 5,
-	"perm": {"key": "c2Nhbm5lZA=="}, "create_request": {"key": "c2Nhbm5lZA=="}, "success": [{"request_put": {"key": "c2Nhbm5lZA=="}}]}`
+	"perm": {"key": "c2Nhbm5lZA=="}, "create_request": {"key": "c2Nhbm5lZA=="},
+	"success": [{"request_put": {"key": "c2Nhbm5lZA=="}}]}`
 
 // methods returns all methods of etcd's API, of gRPC's health checks and of its reflection.
 func methods() (all []protoreflect.MethodDescriptor) {
-	for _, m := range []proto.Message{&pb.RangeRequest{}, &healthpb.HealthCheckRequest{}, &reflectionpb.ServerReflectionRequest{}} {
+	for _, m := range []proto.Message{
+		&pb.RangeRequest{}, &healthpb.HealthCheckRequest{}, &reflectionpb.ServerReflectionRequest{},
+	} {
 		services := m.ProtoReflect().Descriptor().ParentFile().Services()
 		for s := range services.Len() {
 			for i := range services.Get(s).Methods().Len() {
@@ -63,11 +66,15 @@ func grpcProbes(channel *grpc.ClientConn) (all []probe) {
 		path := fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
 		all = append(all, probe{"gRPC " + path, func(ctx context.Context) (Outcome, string) {
 			response := dynamicpb.NewMessage(m.Output())
-			stream, err := channel.NewStream(ctx, &grpc.StreamDesc{ClientStreams: m.IsStreamingClient(), ServerStreams: m.IsStreamingServer()}, path)
+			stream, err := channel.NewStream(ctx, &grpc.StreamDesc{
+				ClientStreams: m.IsStreamingClient(),
+				ServerStreams: m.IsStreamingServer(),
+			}, path)
 			if err == nil {
 				_ = stream.SendMsg(requestOf(m)) // RecvMsg returns the reason of a failure
 				err = stream.RecvMsg(response)
 			}
+
 			text := response.String()
 			if err != nil {
 				text = err.Error()

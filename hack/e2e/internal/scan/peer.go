@@ -11,8 +11,8 @@ import (
 	"slices"
 )
 
-// Forgery is what a caller claims in the peer protocol, which package transport documents. With true values, only the missing
-// certificate distinguishes its hello from that of the member From.
+// Forgery is what a caller claims in the peer protocol, which package transport documents. With true values, only the
+// missing certificate distinguishes its hello from that of the member From.
 type Forgery struct {
 	Cluster, From, To uint64 // IDs
 	Boot, Term        uint64 // of From
@@ -22,8 +22,12 @@ const magic = "RAFTPEER"
 
 func (j Job) peerProbes(config *tls.Config) (all []probe) {
 	add := func(name string, data []byte) {
-		all = append(all, probe{"peer " + name, func(ctx context.Context) (Outcome, string) { return j.speak(ctx, config, data) }})
+		all = append(all, probe{
+			"peer " + name,
+			func(ctx context.Context) (Outcome, string) { return j.speak(ctx, config, data) },
+		})
 	}
+
 	f := j.Forgery
 	add("identity", f.hello(3))
 	add("snapshot", f.hello(2))
@@ -32,7 +36,8 @@ func (j Job) peerProbes(config *tls.Config) (all []probe) {
 	return all
 }
 
-// speak sends data without waiting for a response. Any hello in return counts as served, because even a refusal can contain IDs.
+// speak sends data without waiting for a response. Any hello in return counts as served, because even a refusal can
+// contain IDs.
 func (j Job) speak(ctx context.Context, config *tls.Config, data []byte) (Outcome, string) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", j.Address)
 	if err != nil {
@@ -72,8 +77,8 @@ func (f Forgery) hello(kind byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, checksum(b))
 }
 
-// recollection returns what must follow a hello before any frame. Its run ID is 0, because no status shows the real one.
-// A member that knows the run ID of From rejects the frames, but has answered the hello by then.
+// recollection returns what must follow a hello before any frame. Its run ID is 0, because no status shows the real
+// one. A member that knows the run ID of From rejects the frames, but has answered the hello by then.
 func recollection() []byte {
 	b := make([]byte, 49)
 	return binary.LittleEndian.AppendUint32(b, checksum(b))
@@ -81,7 +86,12 @@ func recollection() []byte {
 
 // frames returns messages that start an election, raise the term, depose the leader and remove the receiver.
 func (f Forgery) frames() []byte {
-	const voteRequest, heartbeat, timeoutNow, notMember = 1, 5, 7, 12
+	const (
+		voteRequest = 1
+		heartbeat   = 5
+		timeoutNow  = 7
+		notMember   = 12
+	)
 	const farIndex, transfer = 1 << 30, 2
 	return slices.Concat(
 		frame(timeoutNow, [7]uint64{f.Term, f.Boot}),
@@ -92,11 +102,18 @@ func (f Forgery) frames() []byte {
 }
 
 func frame(kind byte, integers [7]uint64) []byte {
-	const arrayOfTen, unsigned, none = 0x9a, 0xcf, 0xc0 // msgpack
+	// msgpack
+	const (
+		arrayOfTen = 0x9a
+		unsigned   = 0xcf
+		none       = 0xc0
+	)
+
 	body := []byte{arrayOfTen}
 	for _, n := range integers {
 		body = binary.BigEndian.AppendUint64(append(body, unsigned), n)
 	}
+
 	body = append(body, none, none, none)
 	head := append(binary.LittleEndian.AppendUint32(nil, uint32(len(body))), kind, 0, 0, 0)
 	return append(binary.LittleEndian.AppendUint32(head, checksum(slices.Concat(head, body))), body...)

@@ -1,5 +1,6 @@
-// Package scan finds out what a caller can do on a port. It sends every request of every protocol of Raftsman, whatever the port
-// is meant to serve: etcd's gRPC methods, their paths in the JSON gateway, the other HTTP paths, and the peer protocol.
+// Package scan finds out what a caller can do on a port. It sends every request of every protocol of Raftsman, whatever
+// the port is meant to serve: etcd's gRPC methods, their paths in the JSON gateway, the other HTTP paths, and the peer
+// protocol.
 //
 // The requests are real. A caller with the right to do so changes data and disables authentication.
 package scan
@@ -79,25 +80,29 @@ func ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(results) // an error means that the caller has disconnected
 }
 
-// Run sends all requests, one after the other. It fails if the port accepts no TCP connection, because refusals would then prove
-// nothing.
+// Run sends all requests, one after the other. It fails if the port accepts no TCP connection, because refusals would
+// then prove nothing.
 func (j Job) Run(ctx context.Context) ([]Result, error) {
 	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", j.Address)
 	if err != nil {
 		return nil, err
 	}
+
 	_ = conn.Close() // nothing was sent
 	config, err := j.Caller.config()
 	if err != nil {
 		return nil, err
 	}
+
 	channel, err := dialGRPC(j.Address, config)
 	if err != nil {
 		return nil, err
 	}
 	defer channel.Close()
+
 	web := &http.Transport{TLSClientConfig: config}
 	defer web.CloseIdleConnections()
+
 	var results []Result
 	for _, p := range slices.Concat(grpcProbes(channel), j.httpProbes(web), j.peerProbes(config)) {
 		results = append(results, p.run(ctx))
@@ -120,7 +125,8 @@ func (c Caller) config() (*tls.Config, error) {
 	if !c.TLS {
 		return nil, nil
 	}
-	config := &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}} // the cheapest handshake
+	// The cheapest handshake.
+	config := &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}
 	if c.Certificate == nil {
 		return config, nil
 	}
@@ -129,10 +135,11 @@ func (c Caller) config() (*tls.Config, error) {
 	return config, err
 }
 
-// denies reports whether a response contains one of etcd's denials. The status code does not suffice: two of them have the code
-// of an invalid argument, and a watch is denied in a successful response.
+// denies reports whether a response contains one of etcd's denials. The status code does not suffice: two of them have
+// the code of an invalid argument, and a watch is denied in a successful response.
 func denies(response string) bool {
-	return slices.ContainsFunc([]string{"permission denied", "user name is empty", "authentication failed"}, func(text string) bool {
-		return strings.Contains(response, "etcdserver: "+text)
-	})
+	return slices.ContainsFunc([]string{"permission denied", "user name is empty", "authentication failed"},
+		func(text string) bool {
+			return strings.Contains(response, "etcdserver: "+text)
+		})
 }

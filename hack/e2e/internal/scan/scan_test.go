@@ -26,22 +26,35 @@ func (r receiver) Receive(all []raft.Message) error {
 	return nil
 }
 
-// TestForgedFramesAreValid sends the forged frames to a transport without TLS, which must deliver them. Malformed frames would
-// have no effect on a member either, and the scan would prove nothing.
+// TestForgedFramesAreValid sends the forged frames to a transport without TLS, which must deliver them. Malformed
+// frames would have no effect on a member either, and the scan would prove nothing.
 func TestForgedFramesAreValid(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := receiver{messages: make(chan raft.Message, 4)}
 	self := func() transport.Identity { return transport.Identity{Cluster: 7, Member: 1, Boot: 1} }
 	victim := transport.New(transport.Config{Self: self, Listener: listener, Handler: r})
 	defer victim.Close()
+
 	victim.SetPeers([]transport.Peer{{ID: 2}})
-	probes := Job{Address: listener.Addr().String(), Forgery: Forgery{Cluster: 7, From: 2, To: 1, Boot: 1, Term: 3}}.peerProbes(nil)
+	probes := Job{
+		Address: listener.Addr().String(),
+		Forgery: Forgery{
+			Cluster: 7,
+			From:    2,
+			To:      1,
+			Boot:    1,
+			Term:    3,
+		},
+	}.peerProbes(nil)
+
 	if result := probes[len(probes)-1].run(t.Context()); result.Outcome != Served {
 		t.Fatalf("%+v", result)
 	}
+
 	for _, want := range []string{"raft.TimeoutNow", "raft.VoteRequest", "raft.Heartbeat", "raft.NotMember"} {
 		select {
 		case m := <-r.messages:
