@@ -128,7 +128,7 @@ clients: build ## compare etcd and Raftsman with etcdctl, the Go client and HTTP
 
 .PHONY: programs
 programs: $(BIN)/devcluster ## put etcd, Kubernetes, Helm and an S3 server into the cache, for the tests
-	@for p in etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw; do $(BIN)/devcluster tool $$p > /dev/null; done
+	@$(BIN)/devcluster tool etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw > /dev/null
 
 .PHONY: race
 race: ## run the tests of node and controllers under the race detector

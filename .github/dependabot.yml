@@ -1,10 +1,12 @@
 version: 2
 updates:
-  # These modules change together: the two below hack import the main module.
+  # These modules change together: two below hack import the main module, and the programs use the versions of
+  # its dependencies, so that these are compiled only once.
   - package-ecosystem: gomod
     directories:
       - /
       - /hack/devcluster
+      - /hack/devcluster/programs
       - /hack/e2e
     schedule:
       interval: weekly
@@ -16,10 +18,9 @@ updates:
       others:
         update-types: [minor, patch]
 
-  # Tools, and the programs that the tests run.
+  # Tools. Kubernetes, in hack/devcluster/programs/kube, is updated by hand, together with the list of releases.
   - package-ecosystem: gomod
     directories:
-      - /hack/devcluster/programs
       - /hack/tools
       - /hack/tools/*
     schedule:

@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -109,6 +111,15 @@ func TestReal(t *testing.T) {
 	if out, err := a.run("up", "--nodes", "3"); err == nil {
 		t.Errorf("up with another number of nodes succeeds: %s", out)
 	}
+	other := exec.Command(bin, "--name", a.name, "up")
+	other.Env = append(os.Environ(), "KUBERNETES=1.31")
+	if strings.Contains(a.must("status"), "Kubernetes  1.31") {
+		other.Env = append(other.Env, "KUBERNETES=1.32")
+	}
+	if out, err := other.CombinedOutput(); err == nil || !strings.Contains(string(out), "runs Kubernetes") {
+		t.Errorf("up with another version of Kubernetes gives %v: %s", err, out)
+	}
+
 	image := loadProbe(t, a)
 	t.Run("image", func(t *testing.T) { testImage(t, a.in(t)) })
 	t.Run("workload", func(t *testing.T) { testWorkload(t, a.in(t)) })
@@ -156,7 +167,7 @@ func loadProbe(t *testing.T, d tool) string {
 // testImage exports the image from a node and compares it with the final stage of the Dockerfile, as plainFinalStage reads
 // it.
 func testImage(t *testing.T, d tool) {
-	ctr, err := exec.Command(d.bin, "tool", "ctr").Output()
+	ctr, err := exec.Command(d.bin, "--name", d.name, "tool", "ctr").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package cgroup creates, lists and removes control groups in all hierarchies of the machine, of version 1 and version 2.
 // All processes of a development cluster are below one group, so that the remains of a cluster that ended uncleanly can be
 // found.

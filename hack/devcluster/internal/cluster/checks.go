@@ -1,3 +1,5 @@
+//go:build linux
+
 package cluster
 
 // The functions of this file return nil once a part of the cluster is ready. With an error, they return the log file that

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package cluster starts, manages and removes a development cluster.
 //
 // A cluster consists only of processes. Each node has the holder of its namespaces, containerd, the kubelet and kube-proxy.
@@ -8,6 +10,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,6 +37,8 @@ type State struct {
 	Port    int   `json:"port"`    // of the API server on the machine's loopback address
 	Ready   bool  `json:"ready"`   // up has completed
 	Stopped []int `json:"stopped"` // nodes that were stopped with stop-node
+
+	Kubernetes string `json:"kubernetes"` // its version, such as 1.34.3
 
 	Store          string   `json:"store"`          // store of the API server: StoreEtcd or StoreRaftsman
 	MembersStopped []int    `json:"membersStopped"` // members of the store that were stopped with stop-member
@@ -65,7 +70,31 @@ func Open(name string, programCache programs.Cache, out io.Writer) (*Cluster, er
 	c := &Cluster{Cluster: layout.Cluster{Base: layout.Root, Name: name}, Out: out, Cache: programCache, tree: tree}
 	c.store = process.Store{Records: c.Path("processes"), Logs: c.Path("log")}
 	c.api = api.New(c.server, c.Path("pki", "ca.crt"), c.Path("pki", "admin.crt"), c.Path("pki", "admin.key"))
-	return c, c.restore()
+	if err := c.restore(); err != nil {
+		return nil, err
+	}
+
+	// A cluster of a version that is no longer supported can still be removed.
+	if cache, err := c.Cache.For(c.State.Kubernetes); err == nil {
+		c.Cache = cache
+	}
+	return c, nil
+}
+
+// ChooseKubernetes selects the version of Kubernetes for Up. With an empty version, an existing cluster keeps its own.
+// It returns an error if the version is not available, or if the cluster runs with another one.
+func (c *Cluster) ChooseKubernetes(version string) error {
+	cache, err := c.Cache.For(cmp.Or(version, c.State.Kubernetes))
+	if err != nil {
+		return err
+	}
+	if c.Running() && cache.Kubernetes.String() != c.State.Kubernetes {
+		return fmt.Errorf("cluster %s runs Kubernetes %s, not %s: remove it first with `down` or `make quickstart-down`",
+			c.Name, c.State.Kubernetes, cache.Kubernetes)
+	}
+
+	c.Cache = cache
+	return nil
 }
 
 // restore reads the stored state.

@@ -1,3 +1,5 @@
+//go:build linux
+
 package cluster
 
 import (
@@ -201,6 +203,23 @@ func TestOtherNodesOnly(t *testing.T) {
 	for node, ok := range map[int]bool{-1: false, 0: false, 1: true, 2: true, 3: false} {
 		if err := c.checkOther(node); (err == nil) != ok {
 			t.Errorf("node %d: %v", node, err)
+		}
+	}
+}
+
+// TestChooseKubernetes: the version of an existing cluster takes precedence over the default, but not over a choice.
+func TestChooseKubernetes(t *testing.T) {
+	for _, x := range []struct{ existing, chosen, want string }{
+		{"", "", "1.37.2"},
+		{"1.30.3", "", "1.30.3"},
+		{"1.30.3", "1.31", "1.31.4"},
+	} {
+		c, _ := on(t, t.TempDir(), "a")
+		c.State.Kubernetes = x.existing
+
+		err := c.ChooseKubernetes(x.chosen)
+		if err != nil || c.Cache.Kubernetes.String() != x.want {
+			t.Errorf("%+v: got %s, %v", x, c.Cache.Kubernetes, err)
 		}
 	}
 }

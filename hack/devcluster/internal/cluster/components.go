@@ -1,7 +1,8 @@
+//go:build linux
+
 package cluster
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -106,31 +107,32 @@ func (c *Cluster) startForwarder(listener *os.File) error {
 	return err
 }
 
-// containerdConfig returns the configuration of a node's containerd. It uses the default paths, which belong to the node in
-// its mount namespace.
+// containerdConfig returns the configuration of a node's containerd. It uses the default paths, which belong to the
+// node in its mount namespace. Version 2 of the format is the one that both containerd 1.x and 2.x read.
 func containerdConfig() string {
-	dirs, _ := json.Marshal(machine.PluginDirs()) // an array of strings looks the same in TOML
-	return fmt.Sprintf(`version = 3
+	return fmt.Sprintf(`version = 2
 root = "/var/lib/containerd"
 state = "/run/containerd"
-disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt", "io.containerd.tracing.processor.v1.otlp"]
+disabled_plugins = [
+  "io.containerd.nri.v1.nri",
+  "io.containerd.internal.v1.opt",
+  "io.containerd.tracing.processor.v1.otlp",
+]
 
-[plugins.'io.containerd.cri.v1.images']
-  snapshotter = "overlayfs"
-  [plugins.'io.containerd.cri.v1.images'.pinned_images]
-    sandbox = %q
-
-[plugins.'io.containerd.cri.v1.runtime']
+[plugins."io.containerd.grpc.v1.cri"]
+  sandbox_image = %q
   restrict_oom_score_adj = true # a machine may lack the right to lower a score
   disable_apparmor = true       # a profile would be loaded into the machine's kernel and stay there
-  [plugins.'io.containerd.cri.v1.runtime'.cni]
-    bin_dirs = %s
+  [plugins."io.containerd.grpc.v1.cri".cni]
+    bin_dir = %q
     conf_dir = "/var/lib/cni-config"
-  [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]
+  [plugins."io.containerd.grpc.v1.cri".containerd]
+    snapshotter = "overlayfs"
+  [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
     runtime_type = "io.containerd.runc.v2"
-    [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
+    [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
       SystemdCgroup = false
-`, pauseImage, dirs)
+`, pauseImage, machine.PluginDir())
 }
 
 // networkConfig connects each Pod to its node with a separate link, and the node routes between them. This way traffic
@@ -178,9 +180,15 @@ evictionHard: {memory.available: 50Mi, nodefs.available: 1%%, imagefs.available:
 }
 
 func (c *Cluster) proxyConfig(node int) string {
+	gates := ""
+	if c.Cache.Kubernetes.Minor < 31 {
+		gates = "NFTablesProxyMode: true" // on by default since 1.31
+	}
+
 	return fmt.Sprintf(`apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 mode: nftables
+featureGates: {%s}
 clusterCIDR: %s
 detectLocalMode: ClusterCIDR
 hostnameOverride: %s
@@ -189,7 +197,7 @@ metricsBindAddress: 127.0.0.1:10249
 clientConnection: {kubeconfig: %s}
 # The conntrack settings belong to the machine and are left unchanged.
 conntrack: {maxPerCore: 0, min: 0, tcpCloseWaitTimeout: 0s, tcpEstablishedTimeout: 0s}
-`, c.PodRange(), layout.NodeName(node), c.internalConfig("kube-proxy"))
+`, gates, c.PodRange(), layout.NodeName(node), c.internalConfig("kube-proxy"))
 }
 
 // writeNode writes the configuration files of a node.

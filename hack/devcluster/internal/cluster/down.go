@@ -1,3 +1,5 @@
+//go:build linux
+
 package cluster
 
 import (
@@ -14,7 +16,7 @@ import (
 	"raftsman.dev/hack/devcluster/internal/retry"
 )
 
-// Down stops the cluster and removes it completely. Only the cache of built programs stays.
+// Down stops the cluster and removes it completely. Only the cache of programs stays.
 func (c *Cluster) Down(ctx context.Context) error {
 	unlock, err := c.lock()
 	if err != nil {

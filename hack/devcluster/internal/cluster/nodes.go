@@ -1,6 +1,9 @@
+//go:build linux
+
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +47,18 @@ func (c *Cluster) importImage(ctx context.Context, node int, file string) error 
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, enter[0], append(enter[1:], ctr, "--namespace", "k8s.io", "images", "import", "--local", "-")...)
+
+	// With --local, ctr unpacks the archive itself. Before version 1.7 it always does, and lacks that flag.
+	argv := append(enter, ctr, "--namespace", "k8s.io", "images", "import")
+	help, err := exec.CommandContext(ctx, ctr, "images", "import", "--help").Output()
+	if err != nil {
+		return fmt.Errorf("run %s: %w", ctr, err)
+	}
+	if bytes.Contains(help, []byte("--local")) {
+		argv = append(argv, "--local")
+	}
+
+	cmd := exec.CommandContext(ctx, argv[0], append(argv[1:], "-")...)
 	cmd.Stdin = in
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("import %s on %s: %w: %s", file, layout.NodeName(node), err, out)

@@ -1,3 +1,5 @@
+//go:build linux
+
 package cluster
 
 import (
@@ -18,6 +20,7 @@ func (c *Cluster) Status(ctx context.Context) error {
 	defer cancel()
 	fmt.Fprintf(c.Out, "cluster     %s\nAPI         %s\nkubeconfig  %s\nstate       %s\n", c.Name, c.server(), c.Kubeconfig(), c.Dir())
 	fmt.Fprintf(c.Out, "nodes       %s\npods        %s\nservices    %s\nDNS         %s (%s)\n", c.NodeRange(), c.PodRange(), c.ServiceRange(), layout.Domain, c.DNS())
+	fmt.Fprintf(c.Out, "Kubernetes  %s\n", c.State.Kubernetes)
 	fmt.Fprintf(c.Out, "store       %s\n", c.State.Store)
 	if c.State.Store == StoreRaftsman {
 		if err := c.Members(ctx); err != nil {

@@ -1,3 +1,5 @@
+//go:build linux
+
 package cluster
 
 import (
@@ -43,7 +45,7 @@ func (p Plan) Check() error {
 	return errors.Join(layout.CheckNodes(p.Nodes), CheckStore(p.Store))
 }
 
-// Up starts the cluster as planned and returns when it is ready. The plan must be valid and the programs built. Up first
+// Up starts the cluster as planned and returns when it is ready. The plan must be valid and the programs in the cache. Up first
 // removes what an unclean end has left. If the cluster runs already, Up returns an error if it differs from the plan, and changes
 // nothing.
 func (c *Cluster) Up(ctx context.Context, plan Plan) error {
@@ -70,7 +72,8 @@ func (c *Cluster) Up(ctx context.Context, plan Plan) error {
 	if err := c.saveState(); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.Out, "cluster %s is ready after %s: %d nodes, API at %s\n", c.Name, time.Since(began).Round(100*time.Millisecond), plan.Nodes, c.server())
+	fmt.Fprintf(c.Out, "cluster %s is ready after %s: Kubernetes %s, %d nodes, API at %s\n",
+		c.Name, time.Since(began).Round(100*time.Millisecond), c.State.Kubernetes, plan.Nodes, c.server())
 	return nil
 }
 
@@ -90,7 +93,12 @@ func (c *Cluster) differs(plan Plan) error {
 
 // begin starts all parts of the cluster in the order of their dependencies.
 func (c *Cluster) begin(ctx context.Context, plan Plan) error {
-	c.State = State{Nodes: plan.Nodes, Store: plan.Store, APIServerFlags: plan.APIServerFlags}
+	c.State = State{
+		Nodes:          plan.Nodes,
+		Kubernetes:     c.Cache.Kubernetes.String(),
+		Store:          plan.Store,
+		APIServerFlags: plan.APIServerFlags,
+	}
 	if err := c.takeSlot(); err != nil {
 		return err
 	}

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package machine checks whether a machine can run a development cluster before anything is changed, and installs the
 // packages that a Debian machine lacks.
 package machine
@@ -18,11 +20,21 @@ import (
 	"raftsman.dev/hack/devcluster/internal/netns"
 )
 
-// PluginDirs returns the directories that are searched for container network plugins, Debian's first.
-func PluginDirs() []string { return []string{"/usr/lib/cni", "/opt/cni/bin"} }
+// pluginDirs returns the directories that are searched for container network plugins, Debian's first.
+func pluginDirs() []string { return []string{"/usr/lib/cni", "/opt/cni/bin"} }
+
+// PluginDir returns the directory with the container network plugins of this machine.
+func PluginDir() string {
+	for _, dir := range pluginDirs() {
+		if _, err := os.Stat(filepath.Join(dir, "ptp")); err == nil {
+			return dir
+		}
+	}
+	return pluginDirs()[0]
+}
 
 const (
-	// minMemory is enough for three nodes and a few Pods, minDisk for state and built programs.
+	// minMemory is enough for three nodes and a few Pods, minDisk for state and programs.
 	minMemory = 2 << 30
 	minDisk   = 5 << 30
 )
@@ -38,7 +50,7 @@ func needs() []need {
 	var plugins []need
 	for _, name := range []string{"ptp", "host-local", "loopback"} {
 		var paths []string
-		for _, dir := range PluginDirs() {
+		for _, dir := range pluginDirs() {
 			paths = append(paths, filepath.Join(dir, name))
 		}
 		plugins = append(plugins, need{"network plugin " + name, paths, "containernetworking-plugins"})
@@ -156,7 +168,7 @@ func Prepare(ctx context.Context, v View, out io.Writer) error {
 		}
 		lines = append(lines, line)
 	}
-	return errors.New("this machine cannot run a development cluster:\n  - " + strings.Join(lines, "\n  - "))
+	return errors.New("requirements are missing:\n  - " + strings.Join(lines, "\n  - "))
 }
 
 // packagesOf returns the packages that provide everything that is missing, or none if packages are not enough.

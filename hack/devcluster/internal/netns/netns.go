@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package netns creates the isolated environment of a node: a network namespace and a mount namespace. A process without
 // any other task, the holder, keeps them open. All other processes of the node enter them.
 //

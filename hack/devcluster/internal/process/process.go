@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package process starts the programs of a development cluster and finds them again later. Each program runs in its own
 // session and has its own log file. Its record holds the PID, the start time and the boot ID of the machine, because the
 // system may reuse a PID for another process.

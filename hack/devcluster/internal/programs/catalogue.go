@@ -1,63 +1,133 @@
 package programs
 
-import "slices"
-
-// KubernetesVersion is the release that the programs module requires.
-const KubernetesVersion = "1.37.2"
-
-const (
-	containerdPrograms = "github.com/containerd/containerd/v2/cmd/"
-	containerdVersion  = "v2.4.2"
-	helmVersion        = "v4.3.1"
-	versitygwVersion   = "v1.8.0"
+import (
+	"fmt"
+	"slices"
+	"strings"
 )
 
-// Program is one build. It creates a file with the name of the program.
-type Program struct {
-	Name    string
-	Package string // import path; empty for our own programs, each in the folder of its name in the programs module
-	Version string // if the programs module does not require its module
-	Ldflags string // in addition to those for all programs
-	Note    string // printed when the build starts
+const (
+	containerdVersion   = "v2.4.2"
+	helmVersion         = "v4.3.1"
+	prebuiltHelmVersion = "4.2.0"
+	versitygwVersion    = "v1.8.0"
+
+	kubernetesBuildTime = "10 minutes on two cores"
+
+	// lastMinorWithContainerd1 is the newest minor version whose kubelet is run with containerd 1.x, which Debian has.
+	lastMinorWithContainerd1 = 34
+)
+
+// bundle is one directory of the cache: the programs that one download or build provides.
+type bundle struct {
+	name     string
+	programs []string
+	source   source
 }
 
-// catalogue lists all programs, the one with the longest build first.
-func catalogue() []Program {
-	const version = " -X k8s.io/component-base/version."
-	return []Program{
-		{
-			Name: "kube", Note: "all of Kubernetes; the first build takes about 9 minutes on two cores",
-			Ldflags: version + "gitVersion=v" + KubernetesVersion + version + "gitMajor=1" + version + "gitMinor=37",
-		},
-		{Name: "etcd", Package: "go.etcd.io/etcd/server/v3"},
-		{Name: "etcdctl", Package: "go.etcd.io/etcd/etcdctl/v3"},
-		{Name: "etcdutl", Package: "go.etcd.io/etcd/etcdutl/v3"},
-		{Name: "coredns"},
-		{Name: "provisioner"},
-		{Name: "pause"},
-		{Name: "containerd", Package: containerdPrograms + "containerd", Version: containerdVersion},
-		{Name: "containerd-shim-runc-v2", Package: containerdPrograms + "containerd-shim-runc-v2", Version: containerdVersion},
-		{Name: "ctr", Package: containerdPrograms + "ctr", Version: containerdVersion},
-		{Name: "helm", Package: "helm.sh/helm/v4/cmd/helm", Version: helmVersion},
-		{Name: "versitygw", Package: "github.com/versity/versitygw/cmd/versitygw", Version: versitygwVersion},
+// single returns a bundle of one program.
+func single(name string, from source) bundle {
+	return bundle{name: name, programs: []string{name}, source: from}
+}
+
+// catalogue lists all bundles. Their sources depend on the release of Kubernetes and on the machine's installers.
+func (c Cache) catalogue() []bundle {
+	inModule := func(name, pkg string) bundle {
+		return single(name, goBuild{module: c.Source, pkg: pkg})
+	}
+
+	return []bundle{
+		c.kubernetes(),
+		c.containerd(),
+		c.helm(),
+		inModule("etcd", "go.etcd.io/etcd/server/v3"),
+		inModule("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
+		inModule("etcdutl", "go.etcd.io/etcd/etcdutl/v3"),
+		inModule("coredns", "./coredns"),
+		inModule("provisioner", "./provisioner"),
+		inModule("pause", "./pause"),
+		single("versitygw", goInstall{parent: "github.com/versity/versitygw/cmd", version: versitygwVersion}),
 	}
 }
 
-// links are the programs that kube contains; each is a symbolic link to it.
-func links() []string {
-	return []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "kubectl"}
+func (c Cache) kubernetes() bundle {
+	b := bundle{
+		name: "kubernetes-" + c.Kubernetes.String(),
+		programs: []string{
+			"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "kubectl",
+		},
+	}
+
+	if c.Kubernetes.Prebuilt {
+		b.source = condaForge{
+			packages:  []string{"kubernetes-server", "kubernetes-node", "kubernetes-client"},
+			version:   c.Kubernetes.String(),
+			otherwise: fmt.Sprintf("set %s to one of %s", VersionVariable, Choices()),
+		}
+		return b
+	}
+
+	const set = "-X k8s.io/component-base/version."
+	b.source = goBuild{
+		module: c.Source + "/kube",
+		pkg:    ".",
+		ldflags: []string{
+			set + "gitVersion=v" + c.Kubernetes.String(),
+			set + "gitMajor=1",
+			set + fmt.Sprintf("gitMinor=%d", c.Kubernetes.Minor),
+		},
+		takes: kubernetesBuildTime,
+	}
+	return b
 }
 
-// Node lists the programs that every cluster needs.
+func (c Cache) containerd() bundle {
+	b := bundle{
+		name:     "containerd",
+		programs: []string{"containerd", "containerd-shim-runc-v2", "ctr"},
+		source: goInstall{
+			parent:  "github.com/containerd/containerd/v2/cmd",
+			version: containerdVersion,
+			takes:   "2 minutes on two cores",
+		},
+	}
+	if c.Installers.Apt && c.Kubernetes.Minor <= lastMinorWithContainerd1 {
+		b.source = debian{pkg: "containerd"}
+	}
+	return b
+}
+
+func (c Cache) helm() bundle {
+	if c.Installers.Micromamba {
+		return single("helm", condaForge{
+			packages:  []string{"kubernetes-helm"},
+			version:   prebuiltHelmVersion,
+			otherwise: "put helm on PATH",
+		})
+	}
+	return single("helm", goInstall{parent: "helm.sh/helm/v4/cmd", version: helmVersion, takes: "3 minutes on two cores"})
+}
+
+// find returns the bundle that provides a program.
+func (c Cache) find(program string) (bundle, error) {
+	for _, b := range c.catalogue() {
+		if slices.Contains(b.programs, program) {
+			return b, nil
+		}
+	}
+	return bundle{}, fmt.Errorf("unknown program %q; choose one of %s", program, strings.Join(Tools(), ", "))
+}
+
+// Node lists one program of each bundle that every cluster needs.
 func Node() []string {
-	return []string{"kube", "etcd", "coredns", "provisioner", "pause", "containerd", "containerd-shim-runc-v2", "ctr"}
+	return []string{"kubelet", "containerd", "etcd", "coredns", "provisioner", "pause"}
 }
 
-// Tools lists the names that Tool accepts.
+// Tools lists the names of all programs.
 func Tools() []string {
-	names := links()
-	for _, p := range catalogue() {
-		names = append(names, p.Name)
+	var names []string
+	for _, b := range (Cache{}).catalogue() {
+		names = append(names, b.programs...)
 	}
 	slices.Sort(names)
 	return names

@@ -1,38 +1,39 @@
-// Package programs builds the programs of a development cluster from their Go modules and keeps them in the user's cache
-// directory. Each program has its own directory, named after a hash of everything that its build depends on, and is built
-// only if that directory is missing.
+// Package programs provides the programs of a development cluster and of the tests, in the user's cache directory.
+// Each program has a source: conda-forge, a Debian package, or a Go module. The programs of one download or build form
+// a bundle. Its directory is named after a hash of everything that it depends on, and is filled only if it is missing.
 package programs
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"raftsman.dev/hack/devcluster/internal/lock"
 )
 
-// Cache is the cache of built programs, together with their source.
+// Cache is the cache of programs, for one release of Kubernetes.
 type Cache struct {
-	Dir    string    // cache directory
-	Source string    // directory of the programs module
-	Out    io.Writer // receives progress, one line each
+	Dir        string // cache directory
+	Source     string // directory of the programs module
+	Installers Installers
+	Kubernetes Release
+	Out        io.Writer // receives progress, one line each
 }
 
-// Open returns the cache in the user's cache directory. It finds the source of the programs in the repository.
+// Open returns the cache in the user's cache directory, for the default release of Kubernetes. It returns an error if
+// the user has no cache directory, or if it cannot find the repository.
 func Open(out io.Writer) (Cache, error) {
-	cache, err := os.UserCacheDir()
+	dir, err := os.UserCacheDir()
 	if err != nil {
 		return Cache{}, fmt.Errorf("find the cache directory (set HOME or XDG_CACHE_HOME): %w", err)
 	}
@@ -40,7 +41,21 @@ func Open(out io.Writer) (Cache, error) {
 	if err != nil {
 		return Cache{}, err
 	}
-	return Cache{Dir: filepath.Join(cache, "raftsman", "devcluster"), Source: source, Out: out}, nil
+
+	c := Cache{
+		Dir:        filepath.Join(dir, "raftsman", "devcluster"),
+		Source:     source,
+		Installers: findInstallers(),
+		Out:        out,
+	}
+	return c.For("")
+}
+
+// For returns the same cache for a version of Kubernetes, or the error of Installers.Release.
+func (c Cache) For(version string) (Cache, error) {
+	var err error
+	c.Kubernetes, err = c.Installers.Release(version)
+	return c, err
 }
 
 // findSource searches the working directory and its parents, then the directory in which this tool was compiled.
@@ -54,43 +69,37 @@ func findSource() (string, error) {
 			}
 		}
 	}
+
 	if _, file, _, ok := runtime.Caller(0); ok {
 		tried = append(tried, filepath.Join(filepath.Dir(file), "..", "..", "programs"))
 	}
+
 	for _, dir := range tried {
 		data, err := os.ReadFile(filepath.Join(dir, "go.mod"))
-		if err == nil && strings.HasPrefix(string(data), "module raftsman.dev/hack/devcluster/programs\n") {
+		if err == nil && strings.Contains(string(data), "module raftsman.dev/hack/devcluster/programs\n") {
 			return filepath.Clean(dir), nil
 		}
 	}
 	return "", errors.New("hack/devcluster/programs not found: run this inside the repository")
 }
 
-// find returns a program by its name or by that of one of its links.
-func find(name string) (Program, error) {
-	all := catalogue()
-	i := slices.IndexFunc(all, func(p Program) bool { return p.Name == name || p.Name == "kube" && slices.Contains(links(), name) })
-	if i < 0 {
-		return Program{}, fmt.Errorf("unknown program %q; choose one of %s", name, strings.Join(Tools(), ", "))
-	}
-	return all[i], nil
-}
-
-// Path returns the path of a program, whether or not it is built.
-func (s Cache) Path(name string) (string, error) {
-	p, err := find(name)
+// Path returns the path of a program, whether or not it is in the cache. It returns an error if the name is unknown or
+// the program's source files cannot be read.
+func (c Cache) Path(name string) (string, error) {
+	b, err := c.find(name)
 	if err != nil {
 		return "", err
 	}
-	dir, err := s.dir(p)
+	dir, err := c.dir(b)
 	return filepath.Join(dir, name), err
 }
 
-// SearchPath returns a PATH with the programs of a node, followed by those of the system, even if the caller's PATH is short.
-func (s Cache) SearchPath() (string, error) {
+// SearchPath returns a PATH with the programs of a node, followed by those of the system, even if the caller's PATH is
+// short. Its errors are those of Path.
+func (c Cache) SearchPath() (string, error) {
 	var dirs []string
 	for _, name := range Node() {
-		path, err := s.Path(name)
+		path, err := c.Path(name)
 		if err != nil {
 			return "", err
 		}
@@ -99,168 +108,191 @@ func (s Cache) SearchPath() (string, error) {
 	return strings.Join(dirs, ":") + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", nil
 }
 
-// ldflags returns the flags for the linker.
-func (p Program) ldflags() string { return "-s -w" + p.Ldflags }
-
-// dir returns the directory of a program. Its name contains a hash of all that the build depends on.
-func (s Cache) dir(p Program) (string, error) {
+// dir returns the directory of a bundle.
+func (c Cache) dir(b bundle) (string, error) {
 	h := sha256.New()
-	fmt.Fprintln(h, runtime.Version(), runtime.GOOS, runtime.GOARCH, p.Package, p.Version, p.ldflags(), []string{p.Name})
-	var files []string
-	if p.Version == "" {
-		files = []string{"go.mod", "go.sum"}
+	fmt.Fprintln(h, runtime.GOOS, runtime.GOARCH, b.programs)
+	if err := b.source.identify(h); err != nil {
+		return "", err
 	}
-	if p.Package == "" {
-		own, err := fs.Glob(os.DirFS(s.Source), p.Name+"/*.go")
-		if err != nil {
-			return "", err
-		}
-		files = append(files, own...)
-	}
-	for _, f := range files {
-		data, err := os.ReadFile(filepath.Join(s.Source, f))
-		if err != nil {
-			return "", err
-		}
-		fmt.Fprintln(h, f, len(data))
-		h.Write(data)
-	}
-	const digits = 12
-	return filepath.Join(s.Dir, p.Name+"-"+hex.EncodeToString(h.Sum(nil))[:digits]), nil
+
+	const hashBytes = 6
+	return filepath.Join(c.Dir, fmt.Sprintf("%s-%x", b.name, h.Sum(nil)[:hashBytes])), nil
 }
 
-// Missing returns the programs among names that are not built yet.
-func (s Cache) Missing(names []string) ([]string, error) {
-	var missing []string
+// missing returns the bundles of the named programs that are not in the cache.
+func (c Cache) missing(names []string) ([]bundle, error) {
+	var missing []bundle
 	for _, name := range names {
-		path, err := s.Path(name)
+		b, err := c.find(name)
 		if err != nil {
 			return nil, err
 		}
-		if _, err := os.Stat(filepath.Dir(path)); err != nil {
-			missing = append(missing, name)
+		dir, err := c.dir(b)
+		if err != nil {
+			return nil, err
+		}
+
+		listed := slices.ContainsFunc(missing, func(other bundle) bool { return other.name == b.name })
+		if _, err := os.Stat(dir); err != nil && !listed {
+			missing = append(missing, b)
 		}
 	}
 	return missing, nil
 }
 
-// Need builds the missing programs among names one after the other, because one build already uses all cores. A lock keeps
-// two processes from building at the same time.
-func (s Cache) Need(ctx context.Context, names ...string) error {
-	missing, err := s.Missing(names)
+// Announce prints which of the named programs are not in the cache, and how Need would obtain them. It returns the
+// errors of Path, and an error with the choices if Kubernetes would need micromamba and the machine lacks it.
+func (c Cache) Announce(names ...string) error {
+	missing, err := c.missing(names)
 	if err != nil || len(missing) == 0 {
 		return err
 	}
-	if _, err := exec.LookPath("go"); err != nil {
-		return fmt.Errorf("cannot build %s: the command go is not on PATH: install Go", strings.Join(missing, ", "))
+
+	needsKubernetes := slices.ContainsFunc(missing, func(b bundle) bool { return b.name == c.kubernetes().name })
+	if needsKubernetes && c.Kubernetes.Prebuilt && !c.Installers.Micromamba {
+		return fmt.Errorf("cannot download Kubernetes %s, because micromamba is not on PATH: install it; %s can be %s",
+			c.Kubernetes, VersionVariable, Choices())
 	}
-	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
+
+	fmt.Fprintf(c.Out, "these programs are not in %s yet:\n", c.Dir)
+	for _, b := range missing {
+		fmt.Fprintf(c.Out, "  %-18s %s\n", b.name, b.source)
+	}
+	if needsKubernetes && !c.Installers.Micromamba {
+		fmt.Fprintln(c.Out, "on Linux with micromamba on PATH, Kubernetes and Helm are downloaded instead of built")
+	}
+	return nil
+}
+
+// Need obtains those of the named programs that are not in the cache. A lock keeps two processes from doing so at the
+// same time. It returns the errors of Announce, or that of the first download or build that fails.
+func (c Cache) Need(ctx context.Context, names ...string) error {
+	missing, err := c.missing(names)
+	if err != nil || len(missing) == 0 {
 		return err
 	}
-	unlock, err := lock.Directory(s.Dir)
+
+	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
+		return err
+	}
+	unlock, err := lock.Directory(c.Dir)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if missing, err = s.Missing(names); err != nil || len(missing) == 0 { // another process may have built them in the meantime
+
+	// Another process may have obtained some in the meantime.
+	if missing, err = c.missing(names); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.Out, "building %d programs into %s: %s\n", len(missing), s.Dir, strings.Join(missing, ", "))
-	for i, name := range missing {
-		p, err := find(name)
-		if err != nil {
-			return err
-		}
-		if err := s.build(ctx, p, fmt.Sprintf("%d of %d", i+1, len(missing))); err != nil {
-			return err
-		}
+	if err := c.Announce(names...); err != nil {
+		return err
 	}
-	return nil
+
+	// The name is fixed, so that this also removes what a killed process has left.
+	work := filepath.Join(c.Dir, "incomplete")
+	if err := os.RemoveAll(work); err != nil {
+		return err
+	}
+	return errors.Join(c.obtain(ctx, work, missing), os.RemoveAll(work))
 }
 
-// build builds one program in a temporary directory and renames that once it is complete.
-func (s Cache) build(ctx context.Context, p Program, which string) error {
-	final, err := s.dir(p)
-	if err != nil {
-		return err
+// obtain starts all downloads at once, and builds each bundle when its download is complete. It builds one at a time,
+// because one build uses all cores, and the next can reuse its compiled packages.
+func (c Cache) obtain(ctx context.Context, work string, bundles []bundle) error {
+	var downloads sync.WaitGroup
+	defer downloads.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	type result struct {
+		bundle
+		err error
 	}
-	work, err := os.MkdirTemp(s.Dir, "building-"+p.Name+"-")
-	if err != nil {
-		return err
+	downloaded := make(chan result, len(bundles))
+	for _, b := range bundles {
+		dir := filepath.Join(work, b.name)
+		if err := os.MkdirAll(filepath.Join(dir, "bin"), 0o755); err != nil {
+			return err
+		}
+		downloads.Go(func() { downloaded <- result{b, b.source.download(ctx, dir, b.programs)} })
 	}
-	defer os.RemoveAll(work)
+
 	began := time.Now()
-	note := ""
-	if p.Note != "" {
-		note = " (" + p.Note + ")"
-	}
-	fmt.Fprintf(s.Out, "building %s, program %s%s\n", p.Name, which, note)
-	out, err := s.watch(ctx, p, work, began)
-	if err != nil {
-		return fmt.Errorf("build %s: %w\n%s", p.Name, err, out)
-	}
-	if p.Name == "kube" {
-		for _, link := range links() {
-			if err := os.Symlink("kube", filepath.Join(work, link)); err != nil {
-				return err
-			}
+	for i := range bundles {
+		var next result
+		c.withProgress("downloading", began, func() { next = <-downloaded })
+		if next.err != nil {
+			return fmt.Errorf("download %s: %w", next.name, next.err)
 		}
+
+		var err error
+		c.withProgress("building "+next.name, began, func() { err = c.build(ctx, work, next.bundle) })
+		if err != nil {
+			return fmt.Errorf("build %s: %w", next.name, err)
+		}
+		fmt.Fprintf(c.Out, "%s is ready after %s (%d of %d)\n", next.name, since(began), i+1, len(bundles))
 	}
-	if err := os.Chmod(work, 0o755); err != nil {
-		return err
-	}
-	if err := os.Rename(work, final); err != nil {
-		return err
-	}
-	fmt.Fprintf(s.Out, "built %s in %s\n", p.Name, time.Since(began).Round(time.Second))
 	return nil
 }
 
-// watch runs the compiler and prints a line every 30 seconds while it runs.
-func (s Cache) watch(ctx context.Context, p Program, work string, began time.Time) ([]byte, error) {
-	const silence = 30 * time.Second
-	var out []byte
-	var err error
+// build builds a downloaded bundle, and moves it into the cache once it is complete.
+func (c Cache) build(ctx context.Context, work string, b bundle) error {
+	final, err := c.dir(b)
+	if err != nil {
+		return err
+	}
+
+	dir := filepath.Join(work, b.name)
+	if err := b.source.build(ctx, dir, b.programs); err != nil {
+		return err
+	}
+	return os.Rename(filepath.Join(dir, "bin"), final)
+}
+
+// withProgress calls do, and prints a line every 30 seconds while it runs.
+func (c Cache) withProgress(what string, began time.Time, do func()) {
 	done := make(chan struct{})
 	go func() {
-		out, err = s.command(ctx, p, work).CombinedOutput()
+		do()
 		close(done)
 	}()
-	tick := time.NewTicker(silence)
+
+	tick := time.NewTicker(30 * time.Second)
 	defer tick.Stop()
 	for {
 		select {
 		case <-done:
-			return out, err
+			return
 		case <-tick.C:
-			fmt.Fprintf(s.Out, "  still building %s: %s\n", p.Name, time.Since(began).Round(time.Second))
+			fmt.Fprintf(c.Out, "  still %s after %s\n", what, since(began))
 		}
 	}
 }
 
-// command returns the compiler's command line. Programs whose module is in the requirements of the programs module are
-// built there: they use the same versions of their dependencies, so that most packages are compiled only once.
-func (s Cache) command(ctx context.Context, p Program, work string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "go", "build", "-ldflags", p.ldflags(), "-o", filepath.Join(work, p.Name), cmp.Or(p.Package, "./"+p.Name))
-	cmd.Dir = s.Source
-	if p.Version != "" {
-		cmd = exec.CommandContext(ctx, "go", "install", "-ldflags", p.ldflags(), p.Package+"@"+p.Version)
-		cmd.Dir = work
-	}
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOBIN="+work, "GOFLAGS=-buildvcs=false", "GOWORK=off")
-	return cmd
-}
+func since(began time.Time) time.Duration { return time.Since(began).Round(time.Second) }
 
-// Tool returns the path of a program and builds it if necessary. It prefers a helm on PATH. The other programs always come
-// from the cache, so that their versions are known.
-func (s Cache) Tool(ctx context.Context, name string) (string, error) {
-	if name == "helm" {
-		if path, err := exec.LookPath("helm"); err == nil {
-			return path, nil
+// Provide returns the paths of programs, and obtains those that are missing. It prefers a helm on PATH. The other
+// programs always come from the cache, so that their versions are known. Its errors are those of Need.
+func (c Cache) Provide(ctx context.Context, names ...string) ([]string, error) {
+	var paths, cached []string
+	for _, name := range names {
+		if path, err := exec.LookPath(name); name == "helm" && err == nil {
+			paths = append(paths, path)
+			continue
 		}
+
+		path, err := c.Path(name)
+		if err != nil {
+			return nil, err
+		}
+		paths = append(paths, path)
+		cached = append(cached, name)
 	}
-	if err := s.Need(ctx, name); err != nil {
-		return "", err
+
+	if err := c.Need(ctx, cached...); err != nil {
+		return nil, err
 	}
-	return s.Path(name)
+	return paths, nil
 }
