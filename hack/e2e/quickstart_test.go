@@ -19,7 +19,7 @@ import (
 )
 
 // TestQuickstartLeavesNothing runs `make quickstart` and `make quickstart-down`, and compares the machine before and after:
-// processes, mounts, control groups, namespaces, network links, state directories and private keys.
+// processes, mounts, control groups, namespaces, network links, state directories and files.
 func TestQuickstartLeavesNothing(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
 		t.Skip("NOT RUN: this test starts a Kubernetes cluster on this machine, as root on Linux: run `make devcluster-test`")
@@ -29,6 +29,7 @@ func TestQuickstartLeavesNothing(t *testing.T) {
 	}
 	before := machineNow(t, nil)
 	down := func(ctx context.Context) (string, error) { return makeTarget(ctx, "quickstart-down") }
+
 	began := time.Now()
 	text, err := makeTarget(t.Context(), "quickstart")
 	if err != nil {
@@ -36,9 +37,15 @@ func TestQuickstartLeavesNothing(t *testing.T) {
 		t.Fatalf("make quickstart: %v (and down: %v)\n%s", err, again, text)
 	}
 	t.Logf("make quickstart took %v", time.Since(began).Round(time.Second))
-	if !strings.Contains(text, "read back: agreed on by three members") {
-		t.Errorf("make quickstart does not end with the value read back:\n%s", text)
+
+	shell := func(ctx context.Context, argv ...string) *exec.Cmd {
+		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+		cmd.Dir = "../.."
+		return cmd
 	}
+	checkLastLine(t, shell, text, "kubectl get raftcluster demo && helm status -n raftsman-system raftsman")
+	t.Run("with KUBECONFIG", func(t *testing.T) { quickstartWithKubeconfig(t, shell) })
+
 	during := machineNow(t, before.processes)
 	for kind, here := range during.things {
 		if kind != "network links" && len(addedSince(before.things[kind], here)) == 0 {
@@ -71,9 +78,69 @@ func TestQuickstartLeavesNothing(t *testing.T) {
 	}
 }
 
+// commander returns a command that runs at the top of a repository.
+type commander func(ctx context.Context, argv ...string) *exec.Cmd
+
+// mustRun runs a command and returns its output. The test fails if the command does.
+func mustRun(t *testing.T, in commander, argv ...string) string {
+	t.Helper()
+	text, err := in(t.Context(), argv...).CombinedOutput()
+	if err != nil {
+		t.Errorf("%s: %v\n%s", strings.Join(argv, " "), err, text)
+	}
+	return string(text)
+}
+
+// checkLastLine checks the output of make quickstart. In every installed shell, its last line must make etcdctl return
+// the value that was read back, and the further commands succeed, in any directory.
+func checkLastLine(t *testing.T, in commander, output, further string) {
+	t.Helper()
+	_, rest, found := strings.Cut(output, "read back: ")
+	value, _, _ := strings.Cut(rest, "\n")
+	if !found || !strings.HasPrefix(value, "agreed on by three members") {
+		t.Errorf("make quickstart does not end with the value read back:\n%s", output)
+		return
+	}
+
+	output = strings.TrimSpace(output)
+	line := output[strings.LastIndex(output, "\n")+1:]
+	if len(line) > 40 {
+		t.Errorf("the last line is not short: %s", line)
+	}
+
+	for _, shell := range []string{"sh", "bash", "zsh"} {
+		if _, err := exec.LookPath(shell); err != nil && shell == "zsh" {
+			t.Log("NOT TESTED: zsh, which is not installed")
+			continue
+		}
+		got := mustRun(t, in, shell, "-c", line+" && cd / && etcdctl get greeting && "+further)
+		if !strings.HasPrefix(got, "greeting\n"+value+"\n") {
+			t.Errorf("after %q, %s prints %q, want the value %q", line, shell, got, value)
+		}
+	}
+}
+
+// quickstartWithKubeconfig uses the development cluster of the first quickstart like any other cluster.
+func quickstartWithKubeconfig(t *testing.T, in commander) {
+	const first = ". dist/e2e-quickstart/env && "
+	image := imageOf(appVersion(t, "../.."))
+
+	mustRun(t, in, "sh", "-c", first+"kubectl create namespace second")
+	text := mustRun(t, in, "sh", "-c",
+		first+"make --no-print-directory quickstart CLUSTER=e2e-second NAMESPACE=second IMG="+image)
+	checkLastLine(t, in, text, "true")
+	mustRun(t, in, "sh", "-c", first+"make quickstart-down CLUSTER=e2e-second")
+
+	left := mustRun(t, in, "sh", "-c", first+"kubectl get -n second raftclusters,pods,pvc,secrets -o name")
+	if left != "" {
+		t.Errorf("make quickstart-down has left:\n%s", left)
+	}
+	mustRun(t, in, "sh", "-c", first+"kubectl get -n raftsman-system deployment/raftsman") // the first still needs it
+}
+
 // makeTarget runs make in the repository for a cluster with its own name. It ignores KUBECONFIG.
 func makeTarget(ctx context.Context, target string) (string, error) {
-	cmd := exec.CommandContext(ctx, "make", "-C", "../..", target, "CLUSTER=e2e-quickstart")
+	cmd := exec.CommandContext(ctx, "make", "--no-print-directory", "-C", "../..", target, "CLUSTER=e2e-quickstart")
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KUBECONFIG=") })
 	text, err := cmd.CombinedOutput()
 	return string(text), err
@@ -125,7 +192,7 @@ func machineNow(t *testing.T, known map[int]process) machine {
 	}
 	m.things["control groups"] = directories(t, "/sys/fs/cgroup")
 	m.things["state directories"] = directories(t, "/var/lib/raftsman-devcluster")
-	m.things["private keys"], _ = filepath.Glob("../../dist/*/tls.key") // the pattern is valid
+	m.things["files"], _ = filepath.Glob("../../dist/e2e-*") // the pattern is valid
 	m.things["network links"] = children(t, "/sys/class/net")
 	return m
 }

@@ -1,93 +1,98 @@
-# Shared by quickstart.sh and quickstart-down.sh, which source this file.
+# shellcheck shell=bash disable=SC2034
+# Shared by quickstart.sh and quickstart-down.sh, which source this file. These scripts also run with the bash 3.2 of
+# macOS.
 release=raftsman
 system=raftsman-system
 namespace=${NAMESPACE:-default}
-program=$PWD/bin/devcluster
 cluster=${CLUSTER:-raftsman}
-image=${IMG:?run make quickstart}
-given=${KUBECONFIG:-}
-certs=$PWD/dist/$cluster-demo-client
-tls=(--cacert="$certs/ca.crt" --cert="$certs/tls.crt" --key="$certs/tls.key")
 
-devcluster() { "$program" --name "$cluster" "$@"; }
 say() { echo "== $*"; }
+
 fail() {
   echo "quickstart: $*" >&2
   exit 1
 }
 
-# choose_cluster sets own to true for the development cluster, and to false for the cluster of KUBECONFIG.
-choose_cluster() {
-  case ${image##*/} in
-    *:*) ;;
-    *) fail "invalid IMG=$image: use the form REPOSITORY:TAG" ;;
-  esac
-  own=true
-  if [ -z "$given" ]; then
-    return
-  fi
-  if [ "$given" = "$(devcluster kubeconfig 2> /dev/null)" ]; then
-    given=
-    return
-  fi
-  own=false
-  [ -e "$given" ] || fail "KUBECONFIG=$given does not exist: set it to a kubeconfig, or unset it to use a cluster on this machine"
-  [ -n "${IMG_GIVEN:-}" ] || fail "KUBECONFIG is set, so IMG=REPOSITORY:TAG is required: a Raftsman image that this cluster can pull (build it with the Dockerfile)"
+[[ $cluster =~ ^[a-z][a-z0-9-]*$ ]] || fail "invalid CLUSTER=$cluster: use lower-case letters, digits and hyphens"
+
+# One directory has all files of a quickstart. Its file mode contains devcluster, kubeconfig or loopback.
+short_dir=dist/$cluster
+dir=$PWD/$short_dir
+previous_mode=$(cat "$dir/mode" 2> /dev/null || true)
+
+# This shell may have sourced the file env of an earlier run. Ignore what that has set.
+PATH=:$PATH:
+own_bin=:$dir/bin:
+PATH=${PATH//"$own_bin"/:}
+PATH=${PATH#:}
+PATH=${PATH%:}
+case ${KUBECONFIG:-} in
+  "" | "$dir/kubeconfig" | "/var/lib/raftsman-devcluster/$cluster/"*) unset KUBECONFIG ;;
+  /*) ;;
+  *) KUBECONFIG=$PWD/$KUBECONFIG ;;
+esac
+
+make_down="make quickstart-down"
+[ "$cluster" = raftsman ] || make_down="$make_down CLUSTER=$cluster"
+
+is_linux_root() { [ "$(uname -s)" = Linux ] && [ "$(id -u)" = 0 ]; }
+
+build_devcluster() { go build -C hack/devcluster -o "$PWD/bin/devcluster" .; }
+
+devcluster() { bin/devcluster --name "$cluster" "$@"; }
+
+# link_tools links programs from the cache of devcluster into the quickstart's own directory.
+link_tools() {
+  local paths path
+  paths=$(devcluster tool "$@")
+
+  mkdir -p "$dir/bin"
+  while read -r path; do
+    ln -sf "$path" "$dir/bin/"
+  done <<< "$paths"
 }
 
-# find_tools uses kubectl, helm and etcdctl from PATH, and builds those that are missing.
+# find_tools provides kubectl and helm for the cluster of KUBECONFIG. It prefers those on PATH.
 find_tools() {
   local tool
-  by_hand=kubectl
-  command -v kubectl > /dev/null || by_hand="$program --name $cluster kubectl"
-  for tool in kubectl helm etcdctl; do
-    command -v "$tool" > /dev/null || PATH=$(dirname "$(devcluster tool "$tool")"):$PATH
+  for tool in kubectl helm; do
+    if ! command -v "$tool" > /dev/null; then
+      build_devcluster
+      link_tools "$tool"
+    fi
   done
+  PATH=$dir/bin:$PATH
 }
 
-# fetch_certificates copies the Secret demo-client into a directory that only this user can read.
-fetch_certificates() {
-  local file
-  mkdir -p "$certs"
-  chmod 700 "$certs"
-  for file in ca.crt tls.crt tls.key; do
-    kubectl -n "$namespace" get secret demo-client -o go-template="{{index .data \"$file\" | base64decode}}" > "$certs/$file"
-  done
-}
+# loopback_processes prints the IDs of `raftsman local` and its members. It finds them by their data directory. A file
+# with process IDs could name other processes after a reboot, and would be lost with make clean.
+loopback_processes() {
+  local flag=--data-dir=$dir/data
 
-# through_service runs etcdctl with the client Service: by its DNS name on a node of the development cluster, and through a
-# forwarded port on other clusters.
-through_service() {
-  if $own; then
-    devcluster exec -- "$(command -v etcdctl)" --endpoints="https://demo.$namespace.svc:2379" "${tls[@]}" "$@"
-    return
-  fi
-  local log port= forward status=0
-  log=$(mktemp)
-  kubectl -n "$namespace" port-forward service/demo :2379 > "$log" 2>&1 &
-  forward=$!
-  for _ in $(seq 50); do
-    port=$(sed -n 's/^Forwarding from 127.0.0.1:\([0-9]*\) .*/\1/p' "$log")
-    [ -z "$port" ] || break
-    sleep 0.2
-  done
-  if [ -n "$port" ]; then
-    etcdctl --endpoints="https://127.0.0.1:$port" "${tls[@]}" "$@" || status=$?
+  # The flag is not an argument of grep or awk, because they would find themselves.
+  if [ -e /proc/self/cmdline ]; then
+    # shellcheck disable=SC2062 # these are files, not a pattern
+    { grep -lsF -f - /proc/[0-9]*/cmdline <<< "$flag" || true; } | cut -d / -f 3
   else
-    cat "$log" >&2
-    status=1
+    ps -A -ww -o pid= -o args= | flag=$flag awk 'index($0, ENVIRON["flag"]) { print $1 }'
   fi
-  kill "$forward"
-  wait "$forward" 2> /dev/null || true
-  rm -f "$log"
-  return $status
 }
 
-# service_hint prints the same command for users.
-service_hint() {
-  if $own; then
-    echo "  $program --name $cluster exec -- $(command -v etcdctl) --endpoints=https://demo.$namespace.svc:2379 ${tls[*]} get greeting"
-  else
-    echo "  kubectl -n $namespace port-forward service/demo 2379 &  etcdctl --endpoints=https://127.0.0.1:2379 ${tls[*]} get greeting"
-  fi
+# stop_loopback stops the members on loopback, and kills those that still run after 20 seconds.
+stop_loopback() {
+  local pids signal deadline
+  for signal in TERM KILL; do
+    pids=$(loopback_processes)
+    [ -n "$pids" ] || return 0
+
+    # shellcheck disable=SC2086 # one argument for each process
+    kill -s "$signal" $pids 2> /dev/null || true
+    deadline=$((SECONDS + 20))
+    while [ -n "$(loopback_processes)" ] && [ $SECONDS -lt $deadline ]; do
+      sleep 0.1
+    done
+  done
+
+  pids=$(loopback_processes)
+  [ -z "$pids" ] || fail "cannot stop the processes ${pids//$'\n'/ }: run $make_down as the user who started them"
 }

@@ -1,85 +1,286 @@
 #!/usr/bin/env bash
-# Starts a cluster from a fresh clone, for make quickstart. It builds the image, starts the development cluster (or uses the
-# one of KUBECONFIG, which must be able to pull IMG), installs the chart with Helm, applies config/samples/demo.yaml, waits
-# until the RaftCluster is Ready, and writes and reads a key with etcdctl through the client Service. It can be run again
-# and keeps what exists.
+# Starts three members from a fresh clone, and writes and reads a key, for make quickstart. It has three modes:
+#
+#   kubeconfig  with KUBECONFIG: installs the operator and config/samples/demo.yaml there; the cluster must pull IMG
+#   devcluster  as root on Linux: the same on a development cluster
+#   loopback    otherwise: runs `raftsman local` in the background
+#
+# It can be run again, and keeps the data.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . hack/scripts/quickstart-names.sh
 
-say "building the tools"
-go build -C hack/devcluster -o "$program" .
-choose_cluster
+image=${IMG:?run make quickstart}
+operator_log="kubectl -n $system logs deployment/$release"
+export CGO_ENABLED=0
 
-if $own; then
-  say "building the image $image"
-  make --no-print-directory image IMG="$image"
-  say "starting Kubernetes on this machine (the first start installs missing Debian packages and builds Kubernetes, which takes about ten minutes)"
-  devcluster up
-  KUBECONFIG=$(devcluster kubeconfig)
-  export KUBECONFIG
-  say "loading the image on all nodes"
-  devcluster load dist/image.tar
-else
-  say "using the cluster of KUBECONFIG=$KUBECONFIG with image $image"
-fi
-find_tools
-kubectl get --raw /readyz > /dev/null || fail "the API server of KUBECONFIG=$KUBECONFIG is not ready: see kubectl get --raw '/readyz?verbose'"
+main() {
+  if [ -n "${KUBECONFIG:-}" ]; then
+    start_on_kubeconfig
+  elif is_linux_root && [ "$previous_mode" != loopback ]; then
+    start_on_devcluster
+  else
+    start_on_loopback
+  fi
 
-say "installing the operator with Helm as $release in $system"
-helm upgrade --install "$release" charts/raftsman --namespace "$system" --create-namespace \
-  --set image.repository="${image%:*}" --set image.tag="${image##*:}" --wait --timeout 5m > /dev/null || {
-  kubectl -n "$system" get pods,events >&2 || true
-  fail "the installation of the chart failed: see the Pods and events of $system above, and kubectl -n $system logs deployment/$release"
+  write_and_read
+  write_env
+  print_next_steps
 }
 
-say "applying config/samples/demo.yaml in $namespace"
-kubectl -n "$namespace" apply -f config/samples/demo.yaml
-
-# Print the status whenever it changes.
-told=
-deadline=$((SECONDS + 300))
-while :; do
-  now=$(kubectl -n "$namespace" get raftcluster demo -o jsonpath='{.status.conditions[?(@.type=="Ready")].status} {.status.readyReplicas}/{.spec.replicas} ready, {.status.conditions[?(@.type=="Ready")].message}')
-  if [ "$now" != "$told" ]; then
-    [ -z "${now#* }" ] || echo "   ${now#* }"
-    told=$now
+# set_mode records the mode for make quickstart-down.
+set_mode() {
+  mode=$1
+  if [ -n "$previous_mode" ] && [ "$previous_mode" != "$mode" ]; then
+    fail "an earlier quickstart exists in mode $previous_mode, and this one would use $mode: run $make_down first"
   fi
-  case $now in
-    True\ *) break ;;
+
+  mkdir -p "$dir/bin"
+  echo "$mode" > "$dir/mode"
+}
+
+# quote prints its arguments as words that every shell reads back unchanged.
+quote() {
+  local word escape="s/'/'\\\\''/g"
+  for word in "$@"; do
+    printf " '%s'" "$(sed "$escape" <<< "$word")"
+  done
+}
+
+# download_modules downloads what the first build needs. By itself the go command downloads only one module for each
+# core at a time. Errors are left to the build, which reports them.
+download_modules() {
+  GOMAXPROCS=16 go list -deps ./cmd/raftsman > /dev/null 2>&1 || true
+  GOMAXPROCS=16 go list -C hack/devcluster/programs -deps go.etcd.io/etcd/etcdctl/v3 > /dev/null 2>&1 || true
+}
+
+# provide_etcdctl builds etcdctl, and writes a command of that name that runs the given command line.
+provide_etcdctl() {
+  say "building etcdctl"
+  go build -C hack/devcluster/programs -ldflags '-s -w' -o "$PWD/bin/etcdctl" go.etcd.io/etcd/etcdctl/v3
+
+  cat > "$dir/bin/etcdctl" << SCRIPT
+#!/bin/sh
+unset ETCDCTL_ENDPOINTS ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY # etcdctl rejects them together with its flags
+exec$(quote "$@") "\$@"
+SCRIPT
+  chmod +x "$dir/bin/etcdctl"
+}
+
+start_on_loopback() {
+  set_mode loopback
+  say "building Raftsman (the first build takes about 3 minutes on two cores)"
+  download_modules
+  make --no-print-directory --silent build
+
+  say "starting three members on loopback"
+  stop_loopback
+  local port
+  for port in $(cat "$dir/port" 2> /dev/null) 2379 $(seq 12379 1000 31379); do
+    if run_members "$port"; then
+      echo "$port" > "$dir/port"
+      endpoints=127.0.0.1:$port,127.0.0.1:$((port + 10)),127.0.0.1:$((port + 20))
+      echo "   they serve clients at $endpoints"
+      provide_etcdctl "$PWD/bin/etcdctl" --endpoints="$endpoints"
+      return
+    fi
+    echo "   one of the ports $port to $((port + 23)) is in use"
+  done
+  fail "found no free ports: see $short_dir/local.log"
+}
+
+# run_members starts the members from a port on, and waits until they are ready. It returns 1 if a port is in use.
+run_members() {
+  local log=$dir/local.log pid
+  : > "$log"
+
+  # With job control they get their own process group, so that a later Ctrl-C in this terminal does not stop them.
+  set -m
+  nohup bin/raftsman local --members=3 --base-port="$1" --data-dir="$dir/data" < /dev/null >> "$log" 2>&1 &
+  pid=$!
+  disown
+  set +m
+
+  # raftsman local exits if its members are not ready within a minute.
+  while kill -0 "$pid" 2> /dev/null; do
+    if grep -q '^ready' "$log"; then
+      return 0
+    fi
+    sleep 0.1
+  done
+
+  if grep -q 'address already in use' "$log"; then
+    return 1
+  fi
+  cat "$log" >&2
+  fail "the members did not start: see above. $make_down removes their data"
+}
+
+start_on_devcluster() {
+  check_image
+  say "building the tools (the first run takes about 6 minutes on two cores, if Kubernetes is prebuilt)"
+  download_modules &
+  build_devcluster
+  wait
+
+  local status=0
+  devcluster check || status=$?
+  if [ $status = 3 ]; then
+    say "continuing without Kubernetes"
+    start_on_loopback
+    return
+  fi
+  [ $status = 0 ] || exit $status
+  set_mode devcluster
+
+  say "building the image $image"
+  make --no-print-directory --silent image IMG="$image"
+
+  say "starting Kubernetes on this machine"
+  devcluster up
+  link_tools kubectl helm
+  ln -sf "$(devcluster kubeconfig)" "$dir/kubeconfig"
+  export KUBECONFIG=$dir/kubeconfig
+  PATH=$dir/bin:$PATH
+
+  say "loading the image on all nodes"
+  devcluster load dist/image.tar
+
+  install_demo
+  provide_etcdctl "$PWD/bin/devcluster" --name "$cluster" exec -- \
+    "$PWD/bin/etcdctl" --endpoints="https://demo.$namespace.svc:2379" "${tls[@]}"
+}
+
+start_on_kubeconfig() {
+  [ -e "${KUBECONFIG%%:*}" ] ||
+    fail "KUBECONFIG=$KUBECONFIG does not exist: set it to a kubeconfig, or unset it to run on this machine"
+  [ -n "${IMG_GIVEN:-}" ] ||
+    fail "KUBECONFIG is set, so IMG=REPOSITORY:TAG must name an image of Raftsman that this cluster can pull" \
+      "(see docs/install.md). To run on this machine instead: make quickstart KUBECONFIG="
+  check_image
+
+  say "using the cluster of KUBECONFIG=$KUBECONFIG with image $image"
+  find_tools
+  kubectl get --raw /readyz > /dev/null ||
+    fail "the API server of KUBECONFIG=$KUBECONFIG is not ready: see kubectl get --raw '/readyz?verbose'"
+
+  set_mode kubeconfig
+  printf '%s\n' "$KUBECONFIG" "$(kubectl config current-context)" "$namespace" > "$dir/target"
+
+  install_demo
+  provide_etcdctl "$PWD/hack/scripts/quickstart-forward.sh" "$namespace" "$PWD/bin/etcdctl" "${tls[@]}"
+}
+
+check_image() {
+  case ${image##*/} in
+    *:*) ;;
+    *) fail "invalid IMG=$image: use the form REPOSITORY:TAG" ;;
   esac
-  if [ $SECONDS -ge $deadline ]; then
-    kubectl -n "$namespace" describe raftcluster demo >&2 || true
-    kubectl -n "$namespace" get pods,pvc -l raftsman.dev/cluster=demo >&2 || true
-    fail "RaftCluster $namespace/demo is not Ready after 5 minutes: see its events and Pods above, and kubectl -n $system logs deployment/$release"
+}
+
+# install_demo installs the operator and a RaftCluster, and sets tls to the flags with which etcdctl can use it.
+install_demo() {
+  say "installing the operator with Helm as $release in $system"
+  if ! helm upgrade --install "$release" charts/raftsman --namespace "$system" --create-namespace \
+    --set image.repository="${image%:*}" --set image.tag="${image##*:}" --wait --timeout 5m > /dev/null; then
+    kubectl -n "$system" get pods,events >&2 || true
+    fail "the installation of the chart failed: see the Pods and events above, and $operator_log"
   fi
-  sleep 1
-done
-kubectl -n "$namespace" get raftcluster demo
 
-say "writing and reading a key through the Service demo, with etcdctl and the certificate in the Secret demo-client"
-fetch_certificates
-value="agreed on by three members at $(date -u +%H:%M:%S)"
-through_service put greeting "$value" || fail "the write through Service $namespace/demo failed: see kubectl -n $namespace describe raftcluster demo"
-read_back=$(through_service get greeting --print-value-only) || fail "the read through Service $namespace/demo failed: see kubectl -n $namespace describe raftcluster demo"
-[ "$read_back" = "$value" ] || fail "wrote '$value' but read '$read_back'"
-echo "   read back: $read_back"
+  say "applying config/samples/demo.yaml in $namespace"
+  kubectl -n "$namespace" apply -f config/samples/demo.yaml
+  await_ready
+  kubectl -n "$namespace" get raftcluster demo
 
-down_with=
-[ "$cluster" = raftsman ] || down_with=" CLUSTER=$cluster"
-$own || down_with=" KUBECONFIG=$KUBECONFIG"
-cat <<TEXT
+  local certs=$dir/demo-client file
+  mkdir -p "$certs"
+  chmod 700 "$certs"
+  for file in ca.crt tls.crt tls.key; do
+    kubectl -n "$namespace" get secret demo-client -o go-template="{{index .data \"$file\" | base64decode}}" \
+      > "$certs/$file"
+  done
+  tls=(--cacert="$certs/ca.crt" --cert="$certs/tls.crt" --key="$certs/tls.key")
+}
 
-The cluster works. Next steps:
+# await_ready waits until the RaftCluster is Ready, and prints its status whenever that changes.
+await_ready() {
+  local ready='.status.conditions[?(@.type=="Ready")]'
+  local format="{$ready.status} {.status.readyReplicas}/{.spec.replicas} ready, {$ready.message}"
+  local deadline=$((SECONDS + 300)) status printed=
 
-  export KUBECONFIG=$KUBECONFIG
-  $by_hand -n $namespace get raftcluster demo -o wide               # show its state
-  $by_hand -n $namespace scale raftcluster/demo --replicas=5        # add members
-  $by_hand -n $namespace delete pod demo-0                          # restart a member
-  $by_hand -n $namespace describe raftcluster demo                  # show its events
-$(service_hint)
+  while [ $SECONDS -lt $deadline ]; do
+    status=$(kubectl -n "$namespace" get raftcluster demo -o jsonpath="$format")
+    if [ "$status" != "$printed" ] && [ -n "${status%% *}" ]; then
+      echo "   ${status#* }"
+      printed=$status
+    fi
+    if [ "${status%% *}" = True ]; then
+      return
+    fi
+    sleep 1
+  done
 
-Programs mount the Secret demo-client. README.md, "Use it from a program", has the lines for etcdctl, Go and Python.
+  kubectl -n "$namespace" describe raftcluster demo >&2 || true
+  kubectl -n "$namespace" get pods,pvc -l raftsman.dev/cluster=demo >&2 || true
+  fail "RaftCluster $namespace/demo is not Ready after 5 minutes: see its events and Pods above, and $operator_log"
+}
 
-  make quickstart-down$down_with                                          # remove everything
-TEXT
+write_and_read() {
+  local value read_back see="kubectl -n $namespace describe raftcluster demo"
+  [ "$mode" != loopback ] || see="the logs in $short_dir/data"
+
+  say "writing and reading a key with etcdctl"
+  value="agreed on by three members at $(date -u +%H:%M:%S)"
+  "$dir/bin/etcdctl" put greeting "$value" || fail "the write failed: see $see"
+  read_back=$("$dir/bin/etcdctl" get greeting --print-value-only) || fail "the read failed: see $see"
+  [ "$read_back" = "$value" ] || fail "wrote '$value' but read '$read_back'"
+  echo "   read back: $read_back"
+}
+
+# write_env writes the file that users source, for sh, bash and zsh.
+write_env() {
+  local bin kubeconfig
+  bin=$(quote "$dir/bin")
+  kubeconfig=$(quote "${KUBECONFIG:-}")
+
+  {
+    echo "case :\$PATH in :${bin# }:*) ;; *) export PATH=${bin# }:\"\$PATH\" ;; esac"
+    [ "$mode" = loopback ] || echo "export KUBECONFIG=${kubeconfig# }"
+  } > "$dir/env"
+}
+
+print_next_steps() {
+  local kubectl=kubectl shell="this shell"
+  if [ "$mode" = kubeconfig ] || [ "$namespace" != default ]; then
+    kubectl="kubectl -n $namespace"
+  fi
+  if [ "$mode" = devcluster ] && [ -n "${SUDO_USER:-}" ]; then
+    shell="a root shell (sudo -s)"
+  fi
+
+  echo
+  if [ "$mode" = loopback ]; then
+    echo "Three members run in the background, without Kubernetes. To try the operator, run $make_down and then"
+    echo "make quickstart as root on Linux, or with KUBECONFIG=... IMG=... for your own cluster (docs/install.md)."
+    echo
+  fi
+
+  echo "Things to try:"
+  suggest "etcdctl get greeting" "read the key"
+  if [ "$mode" = loopback ]; then
+    suggest "etcdctl endpoint status -w table" "show the members and their leader"
+  else
+    suggest "$kubectl get raftcluster demo -o wide" "show the state of the cluster"
+    suggest "$kubectl scale raftcluster/demo --replicas=5" "add members"
+    suggest "$kubectl delete pod demo-0" "restart a member"
+  fi
+  suggest "$make_down" "remove everything"
+
+  echo
+  echo "First run this in $shell:"
+  echo "  . $short_dir/env"
+}
+
+suggest() { printf '  %-56s # %s\n' "$1" "$2"; }
+
+main
