@@ -153,7 +153,8 @@ devcluster-test: ## test the development cluster and the quickstart (root)
 .PHONY: signer-test
 signer-test: $(BIN)/devcluster ## test the signer of Pod certificates on the API server of Kubernetes 1.37
 	KUBERNETES=1.37 $(BIN)/devcluster tool kube-apiserver > /dev/null
-	KUBERNETES=1.37 $(GO_TEST) ./controllers/integration -count=1 -v -timeout 20m -run '^($(SIGNER_TESTS))$$'
+	KUBERNETES=1.37 $(GO_TEST) ./controllers/integration -count=1 -v -timeout 20m \
+		-run '^($(SIGNER_TESTS)|TestAccessWithSecrets)$$'
 
 .PHONY: e2e
 e2e: ## run the short end-to-end tests on a development cluster (root)

@@ -98,10 +98,16 @@ func TestAccessWithSecrets(t *testing.T) {
 	}
 	first.done <- nil
 	c.runOperator(t, asSigner)
-	c.applyAccess(t, "{replicas: 1, access: ["+shop+", {serviceAccount: new, prefixes: [new/]}]}", api.ReasonPodCertificates, "")
-	if kept, removed, added := hasSecret(c.namespace, "shop"), hasSecret("finance", "reports"), hasSecret(c.namespace, "new"); !kept || removed || added {
-		t.Errorf("a signer has Secrets for the kept entry: %v, the removed one: %v, the added one: %v; want only the first", kept, removed, added)
+	c.applyAccess(t, "{replicas: 1, access: ["+shop+", {serviceAccount: new, prefixes: [new/]}]}",
+		c.suite.reasonOfSigner(), c.suite.noSigner)
+	if !hasSecret(c.namespace, "shop") || hasSecret("finance", "reports") {
+		t.Error("the Secret of the kept entry is gone, or that of the removed entry remains")
 	}
+	isSigner := c.suite.noSigner == ""
+	if added := hasSecret(c.namespace, "new"); added == isSigner {
+		t.Errorf("the added entry has a Secret: %v; the operator is a signer: %v", added, isSigner)
+	}
+
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}}", api.ReasonNotEnforced, "")
 	if mode, got := c.waitReady(t).Status.TLS.Clients, c.groupAccess(); mode != api.TLSAllow || got.Enabled || len(got.Users) > 0 {
 		t.Errorf("the members have the mode %s and %v", mode, got)
@@ -140,5 +146,5 @@ func TestLargestAccess(t *testing.T) {
 	}
 	c.runOperator(t, asSigner)
 	c.waitReady(t)
-	c.applyAccess(t, spec(64, 16, 128), api.ReasonPodCertificates, "")
+	c.applyAccess(t, spec(64, 16, 128), c.suite.reasonOfSigner(), "")
 }

@@ -35,7 +35,7 @@ const programsDir = "RAFTSMAN_PROGRAMS"
 // found caches the paths of programs.
 var found sync.Map
 
-// program returns the path of a program of Kubernetes or etcd. hack/devcluster builds it into the user's cache the first
+// program returns the path of a program of Kubernetes or etcd. hack/devcluster puts it into the user's cache the first
 // time, which takes minutes.
 func program(ctx context.Context, name string) (string, error) {
 	if dir := os.Getenv(programsDir); dir != "" {

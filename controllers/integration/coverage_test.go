@@ -22,6 +22,10 @@ func (s *suite) checkCoverage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if s.noSigner != "" {
+		delete(constants, "ReasonPodCertificates")
+	}
+
 	var unseen []string
 	s.seen.mu.Lock()
 	for name, word := range constants {
@@ -85,6 +89,9 @@ func (s *suite) unusedPermissions(ctx context.Context) ([]string, error) {
 	defer s.used.mu.Unlock()
 	var unused []string
 	for _, rule := range rules {
+		if slices.Contains(rule.APIGroups, "certificates.k8s.io") && !s.signerTested.Load() {
+			continue // only the tests of the signer use these, and they need Kubernetes 1.37
+		}
 		for _, resource := range rule.Resources {
 			for _, verb := range rule.Verbs {
 				used := slices.ContainsFunc(rule.APIGroups, func(group string) bool { return s.used.calls[apiRequest{verb, group, resource}] > 0 })

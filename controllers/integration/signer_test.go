@@ -23,6 +23,24 @@ import (
 
 func asSigner(o *controllers.Options) { o.Signer = true }
 
+// needSigner skips a test if the API server is too old for the signer.
+func needSigner(t *testing.T) {
+	t.Helper()
+	if shared.noSigner != "" {
+		t.Skipf("NOT RUN: %s: run `make signer-test`", shared.noSigner)
+	}
+	shared.signerTested.Store(true)
+}
+
+// reasonOfSigner returns the reason of AccessControlled for an operator that is started as a signer. It falls back to
+// Secrets if the API server is too old.
+func (s *suite) reasonOfSigner() string {
+	if s.noSigner != "" {
+		return api.ReasonSecrets
+	}
+	return api.ReasonPodCertificates
+}
+
 func (c *cluster) bundleName() string { return "raftsman.dev:client:" + c.namespace + "." + c.name }
 
 // clientPod is the spec of a Pod with a projected certificate. The argument is the name of the trust bundle.
@@ -113,6 +131,7 @@ func (c *cluster) waitBundle(t *testing.T, roots int) {
 
 // TestSigner follows a Pod that is created before its RaftCluster and its entry, and the trust bundle until it is deleted.
 func TestSigner(t *testing.T) {
+	needSigner(t)
 	c := newCluster(t, "")
 	c.runOperator(t, asSigner)
 	c.requestCertificate(t, "shop", c.bundleName(), nil)
@@ -140,6 +159,7 @@ func TestSigner(t *testing.T) {
 // TestTwoSigners runs operators for two namespaces, one after the other. The first leaves the request of one of its own Pods to
 // the second, which watches the RaftCluster. Each deletes only its own trust bundles, even if it has missed the deletion.
 func TestTwoSigners(t *testing.T) {
+	needSigner(t)
 	c := newCluster(t, "{replicas: 0, access: [{serviceAccount: local, prefixes: [a]}]}")
 	other := *c
 	other.namespace += "-other"

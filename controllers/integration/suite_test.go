@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,6 +32,7 @@ import (
 
 	"raftsman.dev/controllers/backup"
 	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/signer"
 
 	api "raftsman.dev/api/v1alpha1"
 )
@@ -48,6 +50,9 @@ type suite struct {
 	used  usage
 	seen  history
 	seed  uint64
+
+	noSigner     string      // why the API server does not support the signer; empty if it does
+	signerTested atomic.Bool // a test of the signer has run
 }
 
 // shared is set by TestMain.
@@ -85,6 +90,9 @@ func withSuite(run func()) (err error) {
 		return err
 	}
 	if s.api, err = client.NewWithWatch(s.plane.admin, client.Options{Scheme: scheme}); err != nil {
+		return err
+	}
+	if s.noSigner, err = signer.Unavailable(s.plane.admin); err != nil {
 		return err
 	}
 	if err := s.install(ctx); err != nil {

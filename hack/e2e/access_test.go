@@ -50,6 +50,8 @@ spec:
 
 // access runs a Deployment that has only a projected certificate. It is created before its entry in spec.access.
 func (s *suite) access(t *testing.T) {
+	s.needKubernetes(t, "1.37", "Pod certificates")
+
 	c := s.fresh(t, "access", "store", "{replicas: 3}")
 	c.ready(t, 3)
 	bundle := api.TrustBundlePrefix + c.namespace + "." + c.name

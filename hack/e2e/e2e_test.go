@@ -131,7 +131,7 @@ func TestEndToEnd(t *testing.T) {
 			t.Fatalf("%s failed: the other scenarios depend on it", x.name)
 		}
 	}
-	t.Run("rights: the operator uses exactly the rights of its role", func(t *testing.T) { s.rights(t, ran == len(scenarios)) })
+	t.Run("rights: the operator uses exactly the rights of its role", func(t *testing.T) { s.rights(t, ran-s.skipped == len(scenarios)) })
 	t.Run("vocabulary: every condition, reason, event and column of the API occurred", func(t *testing.T) { s.vocabulary(t, len(scenarios)) })
 	s.say("all scenarios took %v", time.Since(began).Round(time.Second))
 }

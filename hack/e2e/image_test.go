@@ -119,15 +119,10 @@ func (s *suite) exported(t *testing.T) v1.Image {
 		t.Fatal(err)
 	}
 	archive := filepath.Join(t.TempDir(), "image.tar")
-	out, err := os.Create(archive)
+	_, err = s.dev.Run(t.Context(), "exec", "--node", "1", "--",
+		ctr, "--namespace", "k8s.io", "images", "export", archive, s.image)
 	if err != nil {
 		t.Fatal(err)
-	}
-	var complaints strings.Builder
-	cmd := s.dev.Command(t.Context(), "exec", "--node", "1", "--", ctr, "--namespace", "k8s.io", "images", "export", "--local", "-", s.image)
-	cmd.Stdout, cmd.Stderr = out, &complaints
-	if err := errors.Join(cmd.Run(), out.Close()); err != nil {
-		t.Fatalf("export %s: %v\n%s", s.image, err, complaints.String())
 	}
 	tag, err := reference.NewTag(s.image)
 	if err != nil {

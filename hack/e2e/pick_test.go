@@ -21,7 +21,8 @@ import (
 func brief() []string {
 	return []string{
 		"install", "clients", "scan", "scale", "leader killed", "Pod and volume deleted", "isolated leader", "roll", "transfer",
-		"node drained", "leader's Pod deleted", "bad image", "access", "backup to a volume", "columns",
+		"node drained", "leader's Pod deleted", "bad image", "access", "access by Secret", "backup to a volume",
+		"columns",
 	}
 }
 
@@ -81,7 +82,7 @@ func (s *suite) resume(t *testing.T) pick {
 	if _, err := io.Copy(sum, binary); err != nil {
 		t.Fatal(err)
 	}
-	s.build = fmt.Sprintf("%x%s", sum.Sum(nil)[:8], os.Getenv("RAFTSMAN_E2E_STORE"))
+	s.build = fmt.Sprintf("%x-%s%s", sum.Sum(nil)[:8], s.kubernetes, os.Getenv("RAFTSMAN_E2E_STORE"))
 	if os.Getenv("RAFTSMAN_E2E_RESUME") != "" {
 		s.records, err = readRecords(s.recordsFile(), s.build)
 	} else if err = os.Remove(s.recordsFile()); errors.Is(err, fs.ErrNotExist) {

@@ -17,6 +17,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	kubeversion "k8s.io/apimachinery/pkg/util/version"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
@@ -49,8 +50,10 @@ type suite struct {
 	rows           []row  // operations of the current scenario
 	records        []record
 	handovers      []handover
-	build          string // hash of the Raftsman binary
-	servicesLoaded bool   // the nodes have the image of the S3 server and etcd
+	build          string               // hash of the Raftsman binary
+	kubernetes     *kubeversion.Version // of the API server
+	skipped        int                  // scenarios that need a newer Kubernetes
+	servicesLoaded bool                 // the nodes have the image of the S3 server and etcd
 }
 
 // begin builds everything and starts the development cluster.
@@ -184,11 +187,30 @@ func (s *suite) connect(ctx context.Context) error {
 		return err
 	}
 	s.k.AdminTLS = s.adminTLS
+
+	server, err := s.k.Core.Discovery().ServerVersion()
+	if err != nil {
+		return fmt.Errorf("read the version of Kubernetes: %w", err)
+	}
+	if s.kubernetes, err = kubeversion.Parse(server.GitVersion); err != nil {
+		return err
+	}
+
 	if s.k.Kubectl, err = s.dev.Run(ctx, "tool", "kubectl"); err != nil {
 		return err
 	}
 	s.k.Helm, err = s.dev.Run(ctx, "tool", "helm")
 	return err
+}
+
+// needKubernetes skips a scenario that uses a feature of a newer Kubernetes than the cluster runs.
+func (s *suite) needKubernetes(t *testing.T, least, feature string) {
+	t.Helper()
+	if !s.kubernetes.AtLeast(kubeversion.MustParse(least)) {
+		s.skipped++
+		t.Skipf("NOT RUN: %[1]s need Kubernetes %[2]s, and this is %[3]s: run `make e2e KUBERNETES=%[2]s`",
+			feature, least, s.kubernetes)
+	}
 }
 
 // images builds Raftsman's image and that of the clients, and loads both on every node.

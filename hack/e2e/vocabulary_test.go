@@ -82,7 +82,7 @@ func (s *suite) vocabulary(t *testing.T, scenarios int) {
 	}
 	slices.Sort(seen)
 	seen = slices.Compact(seen)
-	whole := len(s.records) == scenarios
+	whole := len(s.records)-s.skipped == scenarios
 	var here, missing []string
 	for _, name := range slices.Sorted(maps.Keys(known)) {
 		switch {
