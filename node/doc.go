@@ -1,18 +1,15 @@
 // Package node assembles one member, starts it and stops it. The work is done by the packages below it:
 //
-//	config       settings and their checks
-//	certs        TLS on all ports
-//	storage      data directory, log and store: opening, repair, free space
-//	runner       the goroutines of the replica; offers the replicated log to the other packages
-//	transport    connections to the other members
-//	snapshot     transfer of a store's state between members
-//	membership   bootstrap and changes of the membership
-//	lease        expiry and renewal of leases
-//	compactor    automatic compaction
-//	watch        events for watchers
-//	health       readiness, probes and metrics
-//	clientport   gRPC and HTTP for clients, with the services of etcdapi
-//	admin/server the operator's endpoint
+//	config       settings, and the sizes that follow from the memory limit
+//	server       everything that listens: etcd's API, the operator's endpoint, probes and metrics
+//	backup       backups, the archive, restores and the migration from etcd
+//	replication  the replicated log: the replica, its goroutines, the connections to peers, snapshots and membership
+//	store        keys, users, watchers, leases and automatic compaction
+//	disk         the write-ahead log and the data directory
+//	raft         the consensus core
+//	outcome      the errors of a request
+//
+// Each of them imports only those that follow it. The packages sim and nodetest run members for tests.
 //
 // # Start and stop
 //
@@ -33,7 +30,7 @@
 // # Requests that only the leader can serve
 //
 // Followers forward lease renewals, requests for the remaining time of leases, and membership changes to the
-// leader's peer port (etcdapi/leader.go), where only members can connect and clients cannot use up the connections. The
+// leader's peer port (package etcdapi), where only members can connect and clients cannot use up the connections. The
 // follower cancels a forwarded request when the leader changes, since a leader that hangs does not respond. It then
 // sends lease requests to the next leader. It does the same with a membership change, but only if the change certainly
 // has not started.

@@ -24,8 +24,12 @@ type lifecycle struct {
 
 	failure    chan error
 	diskFailed chan struct{} // closed after a failure of the disk: closing the store may then hang
+
 	// Each of these happens once, whatever else has failed before.
-	failOnce, diskOnce, damageOnce, stopOnce sync.Once
+	failOnce   sync.Once
+	diskOnce   sync.Once
+	damageOnce sync.Once
+	stopOnce   sync.Once
 }
 
 func newLifecycle() *lifecycle {
@@ -70,12 +74,14 @@ func (m *Member) storageFailed(err error) {
 
 // Run starts a member and runs it until ctx ends or it fails. Under an operator, a member whose volume was rolled back
 // to an older state restarts at once with only its admin and metrics ports, and reports there why it must be replaced.
-// It also restarts after a migration.
+// It also restarts after a migration. The error is that of Start, of Stop, or the one that Failed has delivered.
 func Run(ctx context.Context, cfg Config) error {
-	for rolledBack := false; ; {
-		restart, err := run(ctx, cfg)
+	rolledBack := false
+	for {
+		restart, err := runOnce(ctx, cfg)
 		if cfg.Managed && errors.Is(err, transport.ErrRolledBack) && !rolledBack {
-			restart, rolledBack = true, true
+			rolledBack = true
+			restart = true
 		}
 		if !restart || ctx.Err() != nil {
 			return err
@@ -83,32 +89,38 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 }
 
-func run(ctx context.Context, cfg Config) (restart bool, err error) {
+// runOnce runs a member until it stops. restart is true if it has stopped for a migration.
+func runOnce(ctx context.Context, cfg Config) (restart bool, err error) {
 	m, err := Start(cfg)
 	if err != nil {
 		return false, err
 	}
+
 	select {
 	case <-ctx.Done():
 		return false, m.Stop(context.Background())
 	case err := <-m.Failed():
 		return false, outcome.OneLine(errors.Join(err, m.Stop(context.Background())))
 	case order := <-m.migration:
-		if err = m.Stop(context.Background()); err == nil {
-			err = runMigration(ctx, m, order)
+		if err := m.Stop(context.Background()); err != nil {
+			return false, err
 		}
+		err := runMigration(ctx, m, order)
 		return err == nil, err
 	}
 }
 
 // Stop stops the member gracefully: it transfers leadership, finishes the accepted requests, and closes the
-// connections. ctx and DrainTimeout bound how long that takes. Acknowledged writes are durable without it.
+// connections. ctx and DrainTimeout bound how long that takes. Acknowledged writes are durable without it. The error
+// says which port or file could not be closed. Further calls do nothing and return nil.
 func (m *Member) Stop(ctx context.Context) error {
 	var err error
 	m.stopOnce.Do(func() {
 		ctx, cancel := context.WithTimeout(ctx, m.cfg.DrainTimeout)
 		defer cancel()
-		if m.runner != nil && m.running.Err() == nil {
+
+		serving := m.runner != nil && m.running.Err() == nil
+		if serving {
 			m.cfg.Log.Info("stopping", "leads", m.runner.Status().Leads())
 			m.readiness.Drain()
 			m.membership.GiveUpLeadership(ctx, m.cfg.DrainTimeout)
@@ -149,6 +161,7 @@ func (m *Member) halt(ctx context.Context, closeStore func() error) error {
 		m.runner.Stop()
 		m.endStreams()
 	}
+
 	if m.servers.clients != nil {
 		m.servers.clients.Close()
 	}
@@ -161,9 +174,10 @@ func (m *Member) halt(ctx context.Context, closeStore func() error) error {
 	if m.runner != nil {
 		m.runner.Wait() // the main loop starts goroutines in the background
 	}
-
 	m.background.Wait()
-	return outcome.OneLine(errors.Join(append(errs, m.closeDisk(closeStore), m.ports.Close())...))
+
+	errs = append(errs, m.closeDisk(closeStore), m.ports.Close())
+	return outcome.OneLine(errors.Join(errs...))
 }
 
 // closeStore flushes and closes the store.

@@ -55,7 +55,9 @@ type Member struct {
 	migration  chan migrationOrder
 }
 
-// Start starts a member. If it returns an error, nothing is left running. The error names the cause and the remedy.
+// Start starts a member. If it returns an error, nothing is left running. The error names the cause and the remedy. It
+// may come from the settings, the certificates, a port or the data directory. If storage.IsUnusable matches it, the
+// member must be replaced; under an operator the member then starts nevertheless, and reports the problem.
 func Start(cfg Config) (*Member, error) {
 	cfg.Default()
 	if err := cfg.Validate(); err != nil {
@@ -69,18 +71,13 @@ func Start(cfg Config) (*Member, error) {
 
 	err := m.open()
 	if storage.IsUnusable(err) && cfg.Managed {
-		err = outcome.OneLine(errors.Join(err, m.closeDisk(m.closeStore)))
-		m.disk = nil
-		m.runner = nil
-		m.dir = nil
-		cfg.Log.Error(err, "cannot use the data directory: serving only the admin and metrics ports")
-		m.serveUnusable(err)
+		m.runWithoutDisk(err)
 		return m, nil
 	}
-
 	if err != nil {
 		return nil, outcome.OneLine(errors.Join(err, m.closeDisk(m.closeStore), m.ports.Close()))
 	}
+
 	if err := m.run(); err != nil {
 		return nil, outcome.OneLine(errors.Join(err, m.Stop(context.Background())))
 	}
@@ -100,32 +97,22 @@ func newMember(cfg Config) *Member {
 }
 
 // prepare performs the steps that must succeed before the data directory is opened.
-func (m *Member) prepare() error {
-	var err error
-	if m.servers.certs, err = certs.Load(m.cfg.TLS(), time.Now, m.cfg.Log); err != nil {
+func (m *Member) prepare() (err error) {
+	m.servers.certs, err = certs.Load(m.cfg.TLS(), time.Now, m.cfg.Log)
+	if err != nil {
 		return err
 	}
 	if exposed := m.cfg.ExposedPorts(); len(exposed) > 0 {
 		m.cfg.Log.Info("serving plain text beyond loopback: restrict access to these ports, or use --tls-dir",
 			"ports", exposed)
 	}
-	if m.servers.logins, err = login.New(m.cfg.Login); err != nil {
-		return err
-	}
 
-	descriptors, err := listen.ProcessDescriptors()
+	m.servers.logins, err = login.New(m.cfg.Login)
 	if err != nil {
 		return err
 	}
 
-	m.servers.descriptors, m.servers.quota = descriptors, admission.New(m.cfg.Limits.QuotaBytes)
-	m.ports, err = listen.OpenPorts(listen.Addresses{
-		Client:  m.cfg.ListenClient,
-		Peer:    m.cfg.ListenPeer,
-		Metrics: m.cfg.ListenMetrics,
-		Admin:   m.cfg.ListenAdmin,
-	}, m.servers.handshakes(), descriptors, m.cfg.Sizes.Connections)
-	if err != nil {
+	if err := m.openPorts(); err != nil {
 		return err
 	}
 
@@ -136,89 +123,68 @@ func (m *Member) prepare() error {
 	return nil
 }
 
-// open opens the data directory and creates the components of the member. Of these, only the transport runs afterwards.
-func (m *Member) open() (err error) {
-	if m.dir, err = m.openDataDir(); err != nil {
+// openPorts listens on the four ports, with the limits for their connections.
+func (m *Member) openPorts() (err error) {
+	m.servers.descriptors, err = listen.ProcessDescriptors()
+	if err != nil {
 		return err
 	}
+	m.servers.quota = admission.New(m.cfg.Limits.QuotaBytes)
 
+	addresses := listen.Addresses{
+		Client:  m.cfg.ListenClient,
+		Peer:    m.cfg.ListenPeer,
+		Metrics: m.cfg.ListenMetrics,
+		Admin:   m.cfg.ListenAdmin,
+	}
+	m.ports, err = listen.OpenPorts(addresses, m.servers.handshakes(), m.servers.descriptors, m.cfg.Sizes.Connections)
+	return err
+}
+
+// open opens the data directory and creates the components of the member. Of these, only the transport runs afterwards.
+func (m *Member) open() (err error) {
+	m.dir, err = m.openDataDir()
+	if err != nil {
+		return err
+	}
 	m.identity = m.dir.Identity()
+
 	restored, err := m.openDisk()
 	if err != nil {
 		return err
 	}
 
-	held := transport.DiskStateOf(m.dir.LastBoot(), restored)
-	if held.Gaps, err = m.dir.BootGaps(); err != nil {
+	diskState := transport.DiskStateOf(m.dir.LastBoot(), restored)
+	diskState.Gaps, err = m.dir.BootGaps()
+	if err != nil {
 		return err
 	}
 
 	local := membership.NewLocal(m.dir, m.cfg.Log)
-	if m.runner, err = runner.New(m.runnerConfig(local.Cluster), m.disk, restored, environment{m}); err != nil {
-		return fmt.Errorf("data directory %s: %w", m.cfg.DataDir, err)
-	}
-
-	store, start := m.disk.Store, time.Now()
-	clock := lease.Clock{Now: func() time.Duration { return time.Since(start) }, After: time.After}
-	m.leases, err = lease.NewManager(runner.Commands{Runner: m.runner}, store, m.cfg.ElectionTimeout, clock)
+	m.runner, err = runner.New(m.runnerConfig(local.Cluster), m.disk, restored, environment{m})
 	if err != nil {
 		return fmt.Errorf("data directory %s: %w", m.cfg.DataDir, err)
 	}
 
-	m.watch = watch.New(watch.Options{
-		History:          func() watch.History { return store.View() },
-		Revision:         store.Revision(),
-		Compacted:        store.Compacted(),
-		RingBytes:        m.cfg.Sizes.RingBytes,
-		QueueBytes:       m.cfg.Sizes.EventBytes,
-		ProgressInterval: m.cfg.WatchProgressInterval,
-		Rand:             rand.New(rand.NewPCG(datadir.Random64(), datadir.Random64())),
-	})
+	m.leases, err = m.newLeaseManager()
+	if err != nil {
+		return fmt.Errorf("data directory %s: %w", m.cfg.DataDir, err)
+	}
 
+	m.watch = m.newWatchHub()
 	m.readiness = health.NewReadiness(m.runner, m.disk.Store, m.cfg.ElectionTimeout)
-	m.membership = membership.New(membership.Config{
-		Local:           local,
-		Runner:          m.runner,
-		Peers:           m.cfg.Peers,
-		Managed:         m.cfg.Managed,
-		ElectionTimeout: m.cfg.ElectionTimeout,
-		Logger:          m.cfg.Log,
-		Self: raft.Member{
-			ID:          m.identity.Member,
-			Name:        m.identity.Name,
-			PeerAddress: m.cfg.AdvertisePeer,
-			ClientURLs:  m.cfg.AdvertiseClient,
-		},
-	})
+	m.membership = m.newMembershipService(local)
+	m.transport = m.newTransport(local, diskState)
+	m.archiver = m.newArchiver(local)
 
-	m.transport = transport.New(transport.Config{
-		Self:         m.peerIdentity,
-		Listener:     m.ports.Peer,
-		Dial:         m.servers.certs.DialPeer,
-		Handler:      handler{runner.Peers{Runner: m.runner}, local, m.reports()},
-		Discover:     m.cfg.FindPeers,
-		DiskState:    held,
-		Committed:    m.runner.Committed,
-		Log:          m.cfg.Log.V(1).Info,
-		Warn:         m.cfg.Log.Info,
-		ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
-	})
-
-	m.archiver = archive.New(m.cfg.Archive, archive.Member{
-		Store:      store,
-		Barrier:    m.runner.Barrier,
-		Log:        m.cfg.Log,
-		LeaderTerm: func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
-		Cluster:    func() string { return local.Cluster().String() },
-	})
-
+	// The transport needs the membership service and the runner, so they learn of it only now.
 	m.membership.Transport = m.transport
 	environment{m}.MembershipChanged(m.runner.Status().Membership)
 	return nil
 }
 
-// openDataDir first removes what the member must not start with: the data of an abandoned cluster, and under an
-// operator, which repeats it, an unfinished import.
+// openDataDir opens the data directory. It first moves the data of an abandoned cluster aside. Under an operator it
+// also discards an unfinished import, which the operator repeats.
 func (m *Member) openDataDir() (*datadir.Dir, error) {
 	fs, cfg := vfs.OS(), m.cfg
 	if len(cfg.AbandonedClusters) > 0 {
@@ -240,8 +206,9 @@ func (m *Member) openDataDir() (*datadir.Dir, error) {
 	return datadir.Open(fs, cfg.DataDir, cfg.Name, raft.Boot(time.Now().UnixMilli()), datadir.Random64)
 }
 
+// openDisk opens the store and the log, and returns the state with which the Raft core continues.
 func (m *Member) openDisk() (restored raft.Restored, err error) {
-	place, err := vfs.DirID(m.cfg.DataDir)
+	dirID, err := vfs.DirID(m.cfg.DataDir)
 	if err != nil {
 		m.cfg.Log.Info(
 			"cannot identify the data directory: if this member moves to another address, start it once with --moved",
@@ -267,7 +234,7 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 		Dir:       m.dir,
 		FS:        vfs.OS(),
 		Path:      m.cfg.DataDir,
-		Home:      datadir.Home{Address: m.cfg.AdvertisePeer, DirID: place},
+		Home:      datadir.Home{Address: m.cfg.AdvertisePeer, DirID: dirID},
 		Managed:   m.cfg.Managed,
 		Moved:     m.cfg.Moved,
 		Program:   m.cfg.Program,
@@ -292,7 +259,8 @@ const requestTimeout = 5 * time.Second
 const diskPatience = 2
 
 func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
-	election, sizes := m.cfg.Ticks(m.cfg.ElectionTimeout), m.cfg.Sizes
+	election := m.cfg.Ticks(m.cfg.ElectionTimeout)
+	sizes := m.cfg.Sizes
 	return runner.Config{
 		Core: raft.Config{
 			ID:                  m.identity.Member,
@@ -303,7 +271,7 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 			TailBytes:           sizes.TailBytes,
 			MaxUncommittedBytes: sizes.PendingBytes,
 			MaxInflightBytes:    sizes.InflightBytes,
-			Rand:                rand.New(rand.NewPCG(datadir.Random64(), datadir.Random64())),
+			Rand:                newRand(),
 		},
 		Tuning: replica.Tuning{
 			RequestTicks:         uint64(m.cfg.Ticks(requestTimeout) + 2*election),
@@ -320,6 +288,73 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 	}
 }
 
+func (m *Member) newLeaseManager() (*lease.Manager, error) {
+	start := time.Now()
+	clock := lease.Clock{
+		Now:   func() time.Duration { return time.Since(start) },
+		After: time.After,
+	}
+	return lease.NewManager(runner.Commands{Runner: m.runner}, m.disk.Store, m.cfg.ElectionTimeout, clock)
+}
+
+func (m *Member) newWatchHub() *watch.Hub {
+	store := m.disk.Store
+	return watch.New(watch.Options{
+		History:          func() watch.History { return store.View() },
+		Revision:         store.Revision(),
+		Compacted:        store.Compacted(),
+		RingBytes:        m.cfg.Sizes.RingBytes,
+		QueueBytes:       m.cfg.Sizes.EventBytes,
+		ProgressInterval: m.cfg.WatchProgressInterval,
+		Rand:             newRand(),
+	})
+}
+
+func (m *Member) newMembershipService(local *membership.Local) *membership.Service {
+	return membership.New(membership.Config{
+		Local:           local,
+		Runner:          m.runner,
+		Peers:           m.cfg.Peers,
+		Managed:         m.cfg.Managed,
+		ElectionTimeout: m.cfg.ElectionTimeout,
+		Logger:          m.cfg.Log,
+		Self: raft.Member{
+			ID:          m.identity.Member,
+			Name:        m.identity.Name,
+			PeerAddress: m.cfg.AdvertisePeer,
+			ClientURLs:  m.cfg.AdvertiseClient,
+		},
+	})
+}
+
+func (m *Member) newTransport(local *membership.Local, diskState transport.DiskState) *transport.Transport {
+	return transport.New(transport.Config{
+		Self:         m.peerIdentity,
+		Listener:     m.ports.Peer,
+		Dial:         m.servers.certs.DialPeer,
+		Handler:      handler{runner.Peers{Runner: m.runner}, local, m.reports()},
+		Discover:     m.cfg.FindPeers,
+		DiskState:    diskState,
+		Committed:    m.runner.Committed,
+		Log:          m.cfg.Log.V(1).Info,
+		Warn:         m.cfg.Log.Info,
+		ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
+	})
+}
+
+func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
+	return archive.New(m.cfg.Archive, archive.Member{
+		Store:      m.disk.Store,
+		Barrier:    m.runner.Barrier,
+		Log:        m.cfg.Log,
+		LeaderTerm: func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
+		Cluster:    func() string { return local.Cluster().String() },
+	})
+}
+
+// newRand returns a source of random numbers with a random seed.
+func newRand() *rand.Rand { return rand.New(rand.NewPCG(datadir.Random64(), datadir.Random64())) }
+
 // applied receives the changes of every batch that the store has applied. It runs on the applier's goroutine.
 func (m *Member) applied(c kv.Changes) {
 	if err := m.leases.Applied(c); err != nil {
@@ -331,7 +366,35 @@ func (m *Member) applied(c kv.Changes) {
 
 // run starts the goroutines and servers, and bootstraps a cluster if Config.Bootstrap is set.
 func (m *Member) run() error {
+	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() bool { return m.runner.Status().Leader != 0 })
 	m.runner.Start()
+	m.startBackgroundWork(guard)
+
+	if err := m.serve(guard); err != nil {
+		return err
+	}
+	m.background.Go(func() { m.readiness.CatchUp(m.running) })
+	m.cfg.Log.Info("member is up",
+		"member", m.identity.Member.String(),
+		"cluster", m.membership.Local.Cluster().String(),
+		"boot", uint64(m.identity.Boot),
+		"client", m.ports.Client.Addr().String(),
+		"peer", m.ports.Peer.Addr().String(),
+		"metrics", m.ports.Metrics.Addr().String(),
+		"admin", m.ports.Admin.Addr().String())
+
+	if m.membership.Local.Cluster() != 0 {
+		return nil
+	}
+	if m.cfg.Bootstrap {
+		return m.membership.BootstrapAndOpen(m.running)
+	}
+	m.background.Go(func() { m.membership.ExplainWaiting(m.running) })
+	return nil
+}
+
+// startBackgroundWork starts the goroutines of the components and the periodic tasks. They end when the member stops.
+func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 	m.background.Go(func() {
 		compactor.Run(m.running, m.cfg.AutoCompaction, m.disk.Store, runner.Commands{Runner: m.runner}, m.cfg.Log)
 	})
@@ -339,33 +402,28 @@ func (m *Member) run() error {
 	m.background.Go(func() { m.leases.Run(m.running) })
 	m.background.Go(func() { m.archiver.Run(m.running) })
 	m.background.Go(func() { m.membership.PublishClientURLs(m.running, m.cfg.HeartbeatInterval) })
-	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() bool { return m.runner.Status().Leader != 0 })
+
 	m.every(time.Second, func() {
 		m.watch.Tick(time.Now())
 		m.readiness.UnreadyReason() // updates gRPC's health service
 	})
 	m.every(m.cfg.ElectionTimeout, guard.CheckLeader)
 	m.every(admission.SweepInterval, m.servers.quota.Sweep)
-	if err := m.serve(guard); err != nil {
-		return err
-	}
-
-	m.background.Go(func() { m.readiness.CatchUp(m.running) })
-	m.cfg.Log.Info("member is up", "member", m.identity.Member.String(),
-		"cluster", m.membership.Local.Cluster().String(), "boot", uint64(m.identity.Boot),
-		"client", m.ports.Client.Addr().String(), "peer", m.ports.Peer.Addr().String(),
-		"metrics", m.ports.Metrics.Addr().String(), "admin", m.ports.Admin.Addr().String())
-	if m.membership.Local.Cluster() != 0 {
-		return nil
-	}
-	if m.cfg.Bootstrap {
-		return m.membership.BootstrapAndOpen(m.running)
-	}
-
-	m.background.Go(func() { m.membership.ExplainWaiting(m.running) })
-	return nil
 }
 
-// ClientAddress and AdminAddress return the addresses at which the member listens.
+// runWithoutDisk closes what open has opened before it found the problem, and reports the problem to the operator.
+func (m *Member) runWithoutDisk(problem error) {
+	problem = outcome.OneLine(errors.Join(problem, m.closeDisk(m.closeStore)))
+	m.disk = nil
+	m.runner = nil
+	m.dir = nil
+
+	m.cfg.Log.Error(problem, "cannot use the data directory: serving only the admin and metrics ports")
+	m.serveUnusable(problem)
+}
+
+// ClientAddress returns the address at which the member listens for clients.
 func (m *Member) ClientAddress() string { return m.ports.Client.Addr().String() }
-func (m *Member) AdminAddress() string  { return m.ports.Admin.Addr().String() }
+
+// AdminAddress returns the address of the admin port.
+func (m *Member) AdminAddress() string { return m.ports.Admin.Addr().String() }

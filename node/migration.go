@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"net/http"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/migrate"
@@ -43,17 +42,15 @@ func runMigration(ctx context.Context, stopped *Member, order migrationOrder) er
 		Cluster:     order.cluster,
 		Closed:      true,
 	}
-
 	service := migrate.NewService(target, order.request, m.cfg.Log)
-	pages, probes := http.NewServeMux(), health.MigratingMember(adminport.ErrMigrating, clientport.Versions())
-	health.Register(pages, probes)
-	unusable := adminport.UnusableMember{Identity: m.adminIdentity(), Problem: adminport.ErrMigrating.Error()}
 
-	m.serveAdminAndMetrics(adminport.MigratingMember{
-		UnusableMember: unusable,
+	node := adminport.MigratingMember{
+		UnusableMember: adminport.UnusableMember{Identity: m.adminIdentity(), Problem: adminport.ErrMigrating.Error()},
 		Cluster:        order.cluster,
 		Migration:      service,
-	}, pages, probes)
+	}
+	probes := health.MigratingMember(adminport.ErrMigrating, clientport.Versions())
+	m.serveAdminAndMetrics(node, newPages(probes), probes)
 
 	// Clients that are already pointed at this member must fail at once, not wait for an answer.
 	err := m.ports.Client.Close()

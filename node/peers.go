@@ -58,14 +58,14 @@ func (m *Member) reports() membership.Reports {
 type environment struct{ *Member }
 
 // StorageFailed stops the member.
-func (m environment) StorageFailed(err error) { m.storageFailed(err) }
+func (env environment) StorageFailed(err error) { env.storageFailed(err) }
 
 // Send sends messages to peers.
-func (m environment) Send(msgs []raft.Message) { m.transport.Send(msgs) }
+func (env environment) Send(msgs []raft.Message) { env.transport.Send(msgs) }
 
 // SendSnapshot opens a separate connection for a snapshot.
-func (m environment) SendSnapshot(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error {
-	err := m.transport.SendSnapshot(ctx, to, protocol)
+func (env environment) SendSnapshot(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error {
+	err := env.transport.SendSnapshot(ctx, to, protocol)
 	if errors.Is(err, transport.ErrRejected) {
 		err = errors.Join(err, snapshot.ErrRejected)
 	}
@@ -74,46 +74,52 @@ func (m environment) SendSnapshot(ctx context.Context, to raft.MemberID, protoco
 
 // MembershipChanged connects the transport to the members. A member without a cluster has no peers: the leader connects
 // to it.
-func (m environment) MembershipChanged(now raft.Membership) {
-	if m.transport == nil {
+func (env environment) MembershipChanged(now raft.Membership) {
+	if env.transport == nil {
 		return // open calls this method again once the transport exists
 	}
+
 	var all []transport.Peer
 	for _, x := range now.Members {
 		all = append(all, transport.Peer{ID: x.ID, Addresses: []string{x.PeerAddress}})
 	}
-	m.transport.SetPeers(all)
+	env.transport.SetPeers(all)
 }
 
-// Removed has the removal of this member confirmed.
-func (m environment) Removed() { m.reports().Removed() }
+// Removed asks the other members to confirm that this member was removed.
+func (env environment) Removed() { env.reports().Removed() }
 
 // Events logs events of the core, and acts on those that are about the input of a peer.
-func (m environment) Events(events []raft.Event) {
+func (env environment) Events(events []raft.Event) {
 	for _, e := range events {
-		m.runner.LogEvent(e)
+		env.runner.LogEvent(e)
 		switch e := e.(type) {
 		case raft.Diverged:
-			if e.Affected == m.identity.Member {
-				m.membership.Claims.Add(membership.Claim{
-					Question:  raft.Question{Claim: raft.ClaimDiverged},
-					Confirmed: func() { m.diverged(e.Divergence) },
-				})
+			if e.Affected == env.identity.Member {
+				env.confirmDivergence(e.Divergence)
 			}
 		case raft.CommittedConflict:
-			m.reports().Conflict(e)
+			env.reports().Conflict(e)
 		case replica.MessageRejected:
-			m.transport.Disconnect(e.From)
+			env.transport.Disconnect(e.From)
 		}
 	}
+}
+
+// confirmDivergence asks the other members whether this member has diverged, because one peer's word is not enough.
+func (env environment) confirmDivergence(d raft.Divergence) {
+	env.membership.Claims.Add(membership.Claim{
+		Question:  raft.Question{Claim: raft.ClaimDiverged},
+		Confirmed: func() { env.diverged(d) },
+	})
 }
 
 // diverged marks the store as damaged, because its state differs from the majority's, so that the next start replaces
 // it. The member no longer serves clients, but continues to replicate the log, which does not depend on the store.
 // Under an operator it restarts at once.
-func (m environment) diverged(d raft.Divergence) {
-	reason, err := storage.RecordDivergence(m.dir, d)
-	if err != nil || m.cfg.Managed {
-		m.storageFailed(errors.Join(reason, err))
+func (env environment) diverged(d raft.Divergence) {
+	reason, err := storage.RecordDivergence(env.dir, d)
+	if err != nil || env.cfg.Managed {
+		env.storageFailed(errors.Join(reason, err))
 	}
 }

@@ -37,9 +37,8 @@ func (s *servers) handshakes() listen.Handshakes {
 
 // serve starts the servers of the client, admin and metrics ports.
 func (m *Member) serve(guard *etcdapi.Guard) (err error) {
-	pages, probes := http.NewServeMux(), m.readiness.Member(clientport.Versions())
-	health.Register(pages, probes)
-
+	probes := m.readiness.Member(clientport.Versions())
+	pages := newPages(probes)
 	pages.Handle("GET /metrics", health.Metrics(health.Sources{
 		Disk:      m.disk,
 		Runner:    m.runner,
@@ -50,7 +49,24 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 		Archive:   m.archiver.Status,
 	}))
 
-	port := clientport.Config{
+	m.servers.clients, err = clientport.Serve(m.clientPortConfig(guard, pages))
+	if err != nil {
+		return err
+	}
+
+	m.serveAdminAndMetrics(m.adminNode(), pages, probes)
+	return nil
+}
+
+// newPages returns the HTTP pages that a member serves in every state: its probes and its version.
+func newPages(probes health.Member) *http.ServeMux {
+	pages := http.NewServeMux()
+	health.Register(pages, probes)
+	return pages
+}
+
+func (m *Member) clientPortConfig(guard *etcdapi.Guard, pages http.Handler) clientport.Config {
+	return clientport.Config{
 		Listener:     m.ports.Client,
 		Guard:        guard,
 		HTTPHandler:  pages,
@@ -71,11 +87,10 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 		OnFailure:      m.storageFailed,
 		AuditLog:       m.cfg.Log,
 	}
+}
 
-	if m.servers.clients, err = clientport.Serve(port); err != nil {
-		return err
-	}
-
+// adminNode returns what the admin port of a running member serves.
+func (m *Member) adminNode() adminport.Member {
 	node := adminport.Member{
 		Identity:   m.adminIdentity(),
 		Disk:       m.disk,
@@ -87,15 +102,15 @@ func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 	if m.cfg.Managed {
 		node.BeginMigration = m.beginMigration
 	}
-
-	m.serveAdminAndMetrics(node, pages, probes)
-	return nil
+	return node
 }
 
 // serveAdminAndMetrics starts the two ports that a member serves in every state, and the reloading of certificates.
 func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probes health.Member) {
 	m.every(certs.ReloadInterval, m.servers.certs.Reload)
+
 	m.servers.http.Serve(m.ports.Admin, adminport.Protect(admin.NewHandler(node), m.cfg.AdminHosts(), m.cfg.Log))
+
 	if m.cfg.Pprof {
 		pages = health.WithProfiles(pages) // only here, not on the client port
 	}
@@ -109,11 +124,11 @@ func (m *Member) adminIdentity() adminport.Identity {
 // serveUnusable starts the admin and metrics ports of a member that cannot use its data directory. Both report the
 // problem.
 func (m *Member) serveUnusable(problem error) {
-	pages, probes := http.NewServeMux(), health.UnusableMember(problem, clientport.Versions())
-	health.Register(pages, probes)
-	m.serveAdminAndMetrics(adminport.UnusableMember{
+	node := adminport.UnusableMember{
 		Identity: m.adminIdentity(),
 		Copied:   errors.Is(problem, datadir.ErrCopy),
 		Problem:  problem.Error(),
-	}, pages, probes)
+	}
+	probes := health.UnusableMember(problem, clientport.Versions())
+	m.serveAdminAndMetrics(node, newPages(probes), probes)
 }
