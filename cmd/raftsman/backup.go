@@ -21,7 +21,8 @@ func newBackupCommand() *cobra.Command {
 		Short: "Create, list and verify backups",
 		Long: `Create, list and verify backups. ` + "`raftsman restore`" + ` restores them.
 
-A location is the path of a directory, or a URL of the form s3://BUCKET/PREFIX?PARAMETER=VALUE&... with these parameters:
+A location is the path of a directory, or a URL of the form s3://BUCKET/PREFIX?PARAMETER=VALUE&... with these
+parameters:
 
   endpoint     URL of the server (default https://s3.amazonaws.com)
   region       region of the bucket (default: the server is asked)
@@ -75,15 +76,29 @@ With --schedule, --keep and --keep-for it then deletes older backups of the same
 	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
 }
 
+// minBytesPerSecond is the lowest rate limit that a member accepts for a snapshot.
+const minBytesPerSecond = 256 << 10
+
+func (o *createOptions) validate() error {
+	if rate := o.request.BytesPerSecond; rate != 0 && rate < minBytesPerSecond {
+		return fmt.Errorf("--bytes-per-second is %d: it must be at least %d, or 0", rate, minBytesPerSecond)
+	}
+
+	keepsWithoutSchedule := o.keep != backup.Keep{} && o.request.Schedule == ""
+	if o.keep.Count < 0 || o.keep.MaxAge < 0 || keepsWithoutSchedule {
+		return errors.New("--keep and --keep-for must be positive, and need --schedule")
+	}
+
+	encrypted := len(o.repository.keys.Recipients) > 0
+	if o.verify && encrypted && o.repository.keys.IdentityFile == "" {
+		return errors.New("--verify needs --identity to read an encrypted backup")
+	}
+	return nil
+}
+
 func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (result admin.JobResult, err error) {
-	switch {
-	case o.request.BytesPerSecond != 0 && o.request.BytesPerSecond < 256<<10:
-		return result, fmt.Errorf("--bytes-per-second is %d: it must be at least %d, or 0",
-			o.request.BytesPerSecond, 256<<10)
-	case o.keep.Count < 0 || o.keep.MaxAge < 0 || (o.keep != backup.Keep{} && o.request.Schedule == ""):
-		return result, errors.New("--keep and --keep-for must be positive, and need --schedule")
-	case o.verify && len(o.repository.keys.Recipients) > 0 && o.repository.keys.IdentityFile == "":
-		return result, errors.New("--verify needs --identity to read an encrypted backup")
+	if err := o.validate(); err != nil {
+		return result, err
 	}
 
 	r, err := o.repository.open(cmd)
@@ -120,6 +135,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (result adm
 		Finished:  m.Finished,
 		Verified:  m.Verified,
 	}
+
 	if o.keep != (backup.Keep{}) {
 		const mostNames = 20
 		pruned, err := r.Prune(ctx, m, o.keep)
@@ -185,15 +201,16 @@ func newBackupVerifyCommand() *cobra.Command {
 		}
 
 		m, err := r.Find(ctx, cluster, name)
-		if err == nil {
-			err = r.Verify(ctx, m, os.TempDir())
+		if err != nil {
+			return result, err
 		}
-		if err == nil {
-			fmt.Fprintf(
-				cmd.OutOrStdout(), "backup %s of cluster %s restores to revision %d, with the checksum of the member\n",
-				m.Name, m.ClusterID, m.Revision)
+		if err := r.Verify(ctx, m, os.TempDir()); err != nil {
+			return result, err
 		}
 
-		return admin.JobResult{Location: r.Location(m), Revision: m.Revision, Verified: true}, err
+		fmt.Fprintf(cmd.OutOrStdout(),
+			"backup %s of cluster %s restores to revision %d, with the checksum of the member\n",
+			m.Name, m.ClusterID, m.Revision)
+		return admin.JobResult{Location: r.Location(m), Revision: m.Revision, Verified: true}, nil
 	})
 }

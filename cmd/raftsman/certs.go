@@ -35,10 +35,12 @@ func newCertsCommand() *cobra.Command {
 		if err := certs.Create(*dir, *cluster, *hosts, now, *lifetime); err != nil {
 			return err
 		}
+
 		client := certs.CredentialFiles(filepath.Join(*dir, certs.DirClient))
-		_, err := fmt.Fprintf(
-			cmd.OutOrStdout(), "members: raftsman node --tls-dir=%s\nclients: "+
-				"etcdctl --cacert=%s --cert=%s --key=%s\nreplace the certificates before %s\n",
+		_, err := fmt.Fprintf(cmd.OutOrStdout(),
+			"members: raftsman node --tls-dir=%s\n"+
+				"clients: etcdctl --cacert=%s --cert=%s --key=%s\n"+
+				"replace the certificates before %s\n",
 			filepath.Join(*dir, certs.DirMember), client.CA, client.Cert, client.Key,
 			now.Add(*lifetime).UTC().Format(time.RFC3339))
 		return err

@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -69,8 +67,11 @@ const passwordVariable = "RAFTSMAN_PASSWORD"
 
 // clientFlags describe the connection to a cluster, as those of etcdctl do.
 type clientFlags struct {
-	endpoints           []string
-	ca, cert, key, user string
+	endpoints []string
+	ca        string
+	cert      string
+	key       string
+	user      string
 }
 
 func (c *clientFlags) register(cmd *cobra.Command) {
@@ -83,28 +84,31 @@ func (c *clientFlags) register(cmd *cobra.Command) {
 	f.StringVar(&c.user, "user", "", "user with the role root; its password is read from "+passwordVariable)
 }
 
+// config reads the password and the files that the flags name.
 func (c *clientFlags) config() (etcdclient.Config, error) {
-	config := etcdclient.Config{Endpoints: c.endpoints, User: c.user, Password: os.Getenv(passwordVariable)}
-	if len(c.endpoints) == 0 || (c.user != "" && (config.Password == "" || strings.Contains(c.user, ":"))) {
-		return config, fmt.Errorf(
+	cfg := etcdclient.Config{Endpoints: c.endpoints, User: c.user, Password: os.Getenv(passwordVariable)}
+
+	// etcdctl accepts --user NAME:PASSWORD, which would show the password.
+	passwordMisplaced := c.user != "" && (cfg.Password == "" || strings.Contains(c.user, ":"))
+	if len(c.endpoints) == 0 || passwordMisplaced {
+		return cfg, fmt.Errorf(
 			"--endpoints must not be empty, and --user needs its password in the environment variable %s",
 			passwordVariable)
 	}
 
 	var errs []error
 	read := func(path string) []byte {
-		if path != "" {
-			content, err := os.ReadFile(path)
-			errs = append(errs, err)
-			return content
+		if path == "" {
+			return nil
 		}
-		return nil
+		content, err := os.ReadFile(path)
+		errs = append(errs, err)
+		return content
 	}
-
-	config.CA = read(c.ca)
-	config.Cert = read(c.cert)
-	config.Key = read(c.key)
-	return config, errors.Join(errs...)
+	cfg.CA = read(c.ca)
+	cfg.Cert = read(c.cert)
+	cfg.Key = read(c.key)
+	return cfg, errors.Join(errs...)
 }
 
 // repositoryFlags describe a backup repository.
@@ -124,9 +128,12 @@ func (r *repositoryFlags) registerIdentity(cmd *cobra.Command) {
 }
 
 func (r *repositoryFlags) open(cmd *cobra.Command) (backup.Repository, error) {
-	if _, err := os.Stat(r.keys.IdentityFile); r.keys.IdentityFile != "" && err != nil {
-		return backup.Repository{}, fmt.Errorf("--identity must name a file with private keys of age: %w", err)
+	if r.keys.IdentityFile != "" {
+		if _, err := os.Stat(r.keys.IdentityFile); err != nil {
+			return backup.Repository{}, fmt.Errorf("--identity must name a file with private keys of age: %w", err)
+		}
 	}
+
 	store, err := objectstore.Open(r.location)
 	return backup.Repository{Store: store, Keys: r.keys, Progress: cmd.ErrOrStderr()}, err
 }
@@ -151,7 +158,7 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		keepPrivate()
 		limitGarbage()
-		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		ctx, stop := untilSignal(cmd)
 		defer stop()
 
 		result, err := run(ctx)
@@ -159,7 +166,8 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 			err = fmt.Errorf("%s was stopped by a signal before it had finished: run it again (%w)",
 				cmd.CommandPath(), err)
 		}
-		if err = outcome.OneLine(err); err != nil {
+		if err != nil {
+			err = outcome.OneLine(err)
 			result = admin.JobResult{Error: fmt.Sprintf("%.*s", maxResultError, err)}
 		}
 		if file == "" {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -26,40 +27,50 @@ func newInspectCommand() *cobra.Command {
 		Short: "Show every record of the log in DIR (a data directory or its log): " +
 			"segment, offset, kind, indexes; and sections without a valid record",
 		Args: oneDirectory,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			out, records := json.NewEncoder(cmd.OutOrStdout()), 0
-			err := wal.Inspect(vfs.OS(), partOf(args[0], "log"),
-				func(s wal.RecordInfo) error { records++; return out.Encode(s) })
-			if err == nil && records == 0 {
-				err = fmt.Errorf("%s contains no log: pass a member's data directory or its subdirectory log", args[0])
-			}
-			return err
-		},
-	}, &cobra.Command{
+		RunE: func(cmd *cobra.Command, args []string) error { return inspectLog(cmd.OutOrStdout(), args[0]) },
+	})
+	cmd.AddCommand(&cobra.Command{
 		Use:   "store DIR",
 		Short: "Show the applied index and the revision of the store in DIR (a data directory or its store)",
 		Args:  oneDirectory,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			durable, revision, err := kv.Inspect(partOf(args[0], "store"))
-			if errors.Is(err, kv.ErrNoStore) {
-				err = fmt.Errorf("%s contains no store: pass a member's data directory or its subdirectory store",
-					args[0])
-			}
-			if errors.Is(err, syscall.EAGAIN) {
-				err = fmt.Errorf("%s is in use by another process: stop the member first: %w", args[0], err)
-			}
-			if err != nil {
-				return err
-			}
-
-			// The entries after the durable applied index are still needed from the log.
-			return json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]uint64{
-				"durable":  durable,
-				"revision": uint64(revision),
-			})
-		},
+		RunE:  func(cmd *cobra.Command, args []string) error { return inspectStore(cmd.OutOrStdout(), args[0]) },
 	})
 	return cmd
+}
+
+func inspectLog(out io.Writer, dir string) error {
+	encoder := json.NewEncoder(out)
+	records := 0
+	err := wal.Inspect(vfs.OS(), partOf(dir, "log"), func(record wal.RecordInfo) error {
+		records++
+		return encoder.Encode(record)
+	})
+	if err != nil {
+		return err
+	}
+
+	if records == 0 {
+		return fmt.Errorf("%s contains no log: pass a member's data directory or its subdirectory log", dir)
+	}
+	return nil
+}
+
+func inspectStore(out io.Writer, dir string) error {
+	durable, revision, err := kv.Inspect(partOf(dir, "store"))
+	switch {
+	case errors.Is(err, kv.ErrNoStore):
+		return fmt.Errorf("%s contains no store: pass a member's data directory or its subdirectory store", dir)
+	case errors.Is(err, syscall.EAGAIN):
+		return fmt.Errorf("%s is in use by another process: stop the member first: %w", dir, err)
+	case err != nil:
+		return err
+	}
+
+	// The entries after the durable applied index are still needed from the log.
+	return json.NewEncoder(out).Encode(map[string]uint64{
+		"durable":  durable,
+		"revision": uint64(revision),
+	})
 }
 
 // partOf returns the directory of the log or the store. dir is a data directory, or that part itself.

@@ -3,8 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +27,8 @@ The peer and admin ports use TLS, with certificates in DIR/tls. The client and m
 			cfg.Binary = binary
 			cfg.Args = args
 			cfg.Out = cmd.OutOrStdout()
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+
+			ctx, stop := untilSignal(cmd)
 			defer stop()
 			return local.Run(ctx, cfg)
 		},

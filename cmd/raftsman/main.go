@@ -2,8 +2,10 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
+	"os/signal"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -21,9 +23,20 @@ func main() {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	})
-	root.AddCommand(newNodeCommand(), newLocalCommand(), newCertsCommand(), newInspectCommand(), newNewClusterCommand(),
+	root.AddCommand(
+		newNodeCommand(),
+		newLocalCommand(),
+		newCertsCommand(),
+		newInspectCommand(),
+		newNewClusterCommand(),
 		newSnapshotCommand(),
-		newBackupCommand(), newRestoreCommand(), newMigrateCommand(), newOperatorCommand(), newVersionCommand())
+		newBackupCommand(),
+		newRestoreCommand(),
+		newMigrateCommand(),
+		newOperatorCommand(),
+		newVersionCommand(),
+	)
+
 	if err := root.Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "raftsman:", err)
 		os.Exit(1)
@@ -37,6 +50,11 @@ func noArguments(cmd *cobra.Command, args []string) error {
 			cmd.CommandPath(), args[0], cmd.CommandPath())
 	}
 	return nil
+}
+
+// untilSignal returns the command's context, which also ends when the process receives a signal to stop.
+func untilSignal(cmd *cobra.Command) (context.Context, context.CancelFunc) {
+	return signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 }
 
 // keepPrivate sets the umask so that no other user of this machine can read files that this process creates, including

@@ -20,72 +20,75 @@ import (
 // cutOverWord is the line of input that requests the cut-over.
 const cutOverWord = "cut over"
 
+// migrateOptions are the flags of `raftsman migrate`.
+type migrateOptions struct {
+	source clientFlags
+	target targetFlags
+	atOnce bool
+}
+
 // newMigrateCommand is `raftsman migrate`.
 func newMigrateCommand() *cobra.Command {
-	var source clientFlags
-	var target targetFlags
-	var atOnce bool
-
+	var o migrateOptions
 	cmd := &cobra.Command{
 		Use:   "migrate --endpoints URLS --data-dir DIR --name NAME --advertise-peer HOST:PORT",
 		Short: "Copy a running etcd into the first member of a new cluster, and cut over",
-		Long: `Copy a running etcd into the first member of a new cluster, with its revisions, history, leases, users and roles.
+		Long: `Copy a running etcd into the first member of a new cluster, with its revisions, history, leases, users
+and roles.
 
-The command follows etcd until you type "` + cutOverWord +
-			`". It then freezes etcd with the alarm CORRUPT, so that it rejects all
-writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" +
-			` at once, without --form, and point the
-clients to it. etcd keeps its data; ` + "`etcdctl alarm disarm`" + ` makes it accept writes again.
+The command follows etcd until you type "` + cutOverWord + `". It then freezes etcd with the alarm CORRUPT, so that it
+rejects all writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" + ` at once, without
+--form, and point the clients to it. etcd keeps its data; ` + "`etcdctl alarm disarm`" + ` makes it accept writes again.
 
 If the command fails or is interrupted, etcd continues as before, and the command can be run again.`,
 	}
 
-	source.register(cmd)
-	target.register(cmd)
-	cmd.Flags().BoolVar(&atOnce, "cut-over", false,
+	o.source.register(cmd)
+	o.target.register(cmd)
+	cmd.Flags().BoolVar(&o.atOnce, "cut-over", false,
 		"cut over as soon as the copy is complete, without waiting for input")
+	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
+}
 
-	return asJob(cmd, func(ctx context.Context) (result admin.JobResult, err error) {
-		config, err := source.config()
-		if err := errors.Join(err, target.check()); err != nil {
-			return result, err
-		}
-
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-
-		var requested atomic.Bool
-		requested.Store(atOnce)
-		if !atOnce {
-			go func() {
-				if !awaitCutOver(cmd.InOrStdin(), cmd.ErrOrStderr()) {
-					cancel(errors.New("the input has ended: use a terminal, or --cut-over"))
-					return
-				}
-				requested.Store(true)
-			}()
-		}
-
-		printer := migrationPrinter{out: cmd.ErrOrStderr(), requested: requested.Load}
-		result.Revision, err = migrate.Run(ctx, migrate.Config{
-			Source:  config,
-			Target:  target.Target,
-			CutOver: requested.Load,
-			Report:  printer.print,
-		})
-
-		switch {
-		case err == nil:
-			fmt.Fprintf(cmd.OutOrStdout(), "etcd is frozen at revision %d, and %s has all its data: start %[2]s now\n",
-				result.Revision, target.Name)
-		case errors.Is(err, datadir.ErrForeign):
-			err = fmt.Errorf(
-				"%w; if an earlier migration has filled this one and etcd is still frozen, start the member instead",
-				err)
-		}
-
+func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result admin.JobResult, err error) {
+	source, err := o.source.config()
+	if err := errors.Join(err, o.target.check()); err != nil {
 		return result, err
+	}
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	var requested atomic.Bool
+	requested.Store(o.atOnce)
+	if !o.atOnce {
+		go func() {
+			if !awaitCutOver(cmd.InOrStdin(), cmd.ErrOrStderr()) {
+				cancel(errors.New("the input has ended: use a terminal, or --cut-over"))
+				return
+			}
+			requested.Store(true)
+		}()
+	}
+
+	printer := migrationPrinter{out: cmd.ErrOrStderr(), requested: requested.Load}
+	result.Revision, err = migrate.Run(ctx, migrate.Config{
+		Source:  source,
+		Target:  o.target.Target,
+		CutOver: requested.Load,
+		Report:  printer.print,
 	})
+	if errors.Is(err, datadir.ErrForeign) {
+		return result, fmt.Errorf(
+			"%w; if an earlier migration has filled this one and etcd is still frozen, start the member instead", err)
+	}
+	if err != nil {
+		return result, err
+	}
+
+	fmt.Fprintf(cmd.OutOrStdout(), "etcd is frozen at revision %d, and %s has all its data: start %[2]s now\n",
+		result.Revision, o.target.Name)
+	return result, nil
 }
 
 // awaitCutOver reports whether the user has requested the cut-over before the input has ended.

@@ -48,12 +48,16 @@ that only the other members had.`,
 			return admin.JobResult{}, fmt.Errorf("--bump-revision is %d: it must be between 0 and %d",
 				s.Bump, backup.MaxRevision/2)
 		}
-		s.Member, s.Cluster = member.id, cluster.id
+
+		s.Member = member.id
+		s.Cluster = cluster.id
 		id, err := newcluster.FromSurvivor(s)
-		if err == nil {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s is member %v, the only one of the new cluster %v\n",
-				id.Name, id.Member, id.Cluster)
+		if err != nil {
+			return admin.JobResult{}, err
 		}
-		return admin.JobResult{ClusterID: id.Cluster.String()}, err
+
+		fmt.Fprintf(cmd.OutOrStdout(), "%s is member %v, the only one of the new cluster %v\n",
+			id.Name, id.Member, id.Cluster)
+		return admin.JobResult{ClusterID: id.Cluster.String()}, nil
 	})
 }

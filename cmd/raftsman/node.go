@@ -6,9 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
@@ -27,9 +25,13 @@ const managedRetention = "1h"
 
 // nodeOptions holds the flags of `raftsman node`: the member's configuration, and flags that must be parsed first.
 type nodeOptions struct {
-	cfg                                      node.Config
-	peers, advertise, level, mode, retention string
-	abandoned                                []string
+	cfg       node.Config
+	peers     string
+	advertise string
+	level     string
+	mode      string // of the automatic compaction
+	retention string
+	abandoned []string
 }
 
 // newNodeCommand is `raftsman node`: it runs one member.
@@ -50,6 +52,10 @@ Under the operator (--managed) the operator does all of this.`,
 	}
 
 	o.register(cmd)
+	o.registerAddresses(cmd)
+	o.registerReplication(cmd)
+	o.registerSpace(cmd)
+	o.registerClients(cmd)
 	o.registerTLS(cmd)
 	o.registerDataSafety(cmd)
 	return cmd
@@ -59,6 +65,12 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.Name, "name", "", "name of the member, unique in its cluster and the same at every start")
 	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store")
+	f.BoolVar(&o.cfg.Pprof, "pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
+	f.StringVar(&o.level, "log-level", "info", "lowest level to log: debug, info or error")
+}
+
+func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
+	f := cmd.Flags()
 	f.StringVar(&o.cfg.ListenClient, "listen-client", "127.0.0.1:2379",
 		"address for clients: the etcd v3 API over gRPC and, in JSON, over HTTP; /health, /version and /metrics")
 	f.StringVar(&o.cfg.ListenPeer, "listen-peer", "127.0.0.1:2380", "address for connections from other members")
@@ -68,19 +80,23 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 		"address of the admin endpoint, which reports the status and changes the membership")
 	f.StringVar(&o.cfg.AdvertisePeer, "advertise-peer", "",
 		"address at which other members reach this one (default: --listen-peer)")
-	f.StringVar(
-		&o.advertise, "advertise-client", "", "comma-separated URLs at which clients reach the client port (default: "+
-			"http://, or https:// with TLS, and --listen-client, which must then be a single address)")
+	f.StringVar(&o.advertise, "advertise-client", "",
+		"comma-separated URLs at which clients reach the client port (default: http://, or https:// with TLS, and "+
+			"--listen-client, which must then be a single address)")
 	f.StringVar(&o.peers, "peers", "",
 		"comma-separated addresses of other members, used only to find them; they do not define the membership")
 	f.StringVar(&o.cfg.Discover, "discover", "",
 		"name:port that resolves to the addresses of all members, such as a headless service")
+}
+
+func (o *nodeOptions) registerReplication(cmd *cobra.Command) {
+	f := cmd.Flags()
 	f.BoolVar(&o.cfg.Managed, "managed", false, "leave bootstrap and membership changes to the operator")
 	f.BoolVar(&o.cfg.Bootstrap, "form", false,
 		"bootstrap a new cluster on this member if its data directory is empty; use it for exactly one member")
-	f.BoolVar(
-		&o.cfg.Moved, "moved", false, "confirm that the data directory was moved here from another address and that "+
-			"no copy of it runs there; use it for one start")
+	f.BoolVar(&o.cfg.Moved, "moved", false,
+		"confirm that the data directory was moved here from another address and that no copy of it runs there; use "+
+			"it for one start")
 	f.DurationVar(&o.cfg.ElectionTimeout, "election-timeout", 0,
 		"time without contact to the leader after which a follower starts an election (default 1s)")
 	f.DurationVar(&o.cfg.HeartbeatInterval, "heartbeat-interval", 0,
@@ -89,49 +105,54 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 		"number of applied entries to keep in the log for members that lag behind (default 10000)")
 	f.IntVar(&o.cfg.SnapshotBytesPerSecond, "snapshot-bytes-per-second", 0,
 		"rate limit for all snapshots together that this member sends to others (default 16777216)")
-	f.Int64Var(
-		&o.cfg.LowSpaceBytes, "low-space-bytes", 0, "free space on the volume below which writes that add data are "+
-			"rejected (default 1/8 of the volume, at most 1 GiB)")
-	f.Int64Var(
-		&o.cfg.OutOfSpaceBytes, "out-of-space-bytes", 0, "free space on the volume below which this member accepts "+
-			"no more log entries (default 1/32 of the volume, at most 128 MiB)")
+}
+
+func (o *nodeOptions) registerSpace(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.Int64Var(&o.cfg.LowSpaceBytes, "low-space-bytes", 0,
+		"free space on the volume below which writes that add data are rejected (default 1/8 of the volume, at most "+
+			"1 GiB)")
+	f.Int64Var(&o.cfg.OutOfSpaceBytes, "out-of-space-bytes", 0,
+		"free space on the volume below which this member accepts no more log entries (default 1/32 of the volume, "+
+			"at most 128 MiB)")
 	f.StringVar(&o.mode, "auto-compaction-mode", "periodic",
 		"unit of --auto-compaction-retention: periodic or revision, as in etcd")
-	f.StringVar(
-		&o.retention, "auto-compaction-retention", "0", "history that automatic compaction keeps: 5m, 1 (hour), "+
-			"or a number of revisions; 0 disables it (default with --managed, if neither flag is set: "+
-			managedRetention+")")
-	f.DurationVar(
-		&o.cfg.WatchProgressInterval, "watch-progress-notify-interval", 0,
-		"interval between progress notifications on idle watches that request them, at least 1s (default 10m, "+
-			"as in etcd)")
+	f.StringVar(&o.retention, "auto-compaction-retention", "0",
+		"history that automatic compaction keeps: 5m, 1 (hour), or a number of revisions; 0 disables it "+
+			"(default with --managed, if neither flag is set: "+managedRetention+")")
+}
+
+func (o *nodeOptions) registerClients(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.DurationVar(&o.cfg.WatchProgressInterval, "watch-progress-notify-interval", 0,
+		"interval between progress notifications on idle watches that request them, at least 1s (default 10m, as in "+
+			"etcd)")
 	f.IntVar(&o.cfg.Limits.RequestBytes, "max-request-bytes", 0,
 		"maximum size of a write request in bytes (default 1572864, as in etcd)")
 	f.IntVar(&o.cfg.Limits.TxnOps, "max-txn-ops", 0,
 		"maximum number of operations in a transaction (default 128, as in etcd)")
-	f.StringVar(
-		&o.cfg.Login.Token, "auth-token", "simple", "kind of tokens, the same on all members: "+
-			"simple, or jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m]")
+	f.StringVar(&o.cfg.Login.Token, "auth-token", "simple",
+		"kind of tokens, the same on all members: simple, or "+
+			"jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m]")
 	f.Uint32Var(&o.cfg.Login.TTLSeconds, "auth-token-ttl", 0,
 		"seconds without use after which a simple token expires (default 300, as in etcd)")
 	f.IntVar(&o.cfg.Login.BcryptCost, "bcrypt-cost", 0, "cost of new password hashes, 4 to 31 (default 10, as in etcd)")
-	f.BoolVar(&o.cfg.Pprof, "pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
-	f.StringVar(&o.level, "log-level", "info", "lowest level to log: debug, info or error")
 }
 
 func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(
-		&o.cfg.TLSDir, "tls-dir", "", "directory with the certificates and TLS modes of all ports, "+
-			"as the certs command creates it; reloaded when it changes")
-	f.StringVar(
-		&o.cfg.PeerTLS.Cert, "peer-cert-file", "", "PEM certificate with a member's identity that enables mutual TLS "+
-			"between members; reloaded when the file changes")
+	f.StringVar(&o.cfg.TLSDir, "tls-dir", "",
+		"directory with the certificates of all ports and the client mode, as the certs command creates it; "+
+			"reloaded when "+
+			"it changes")
+	f.StringVar(&o.cfg.PeerTLS.Cert, "peer-cert-file", "",
+		"PEM certificate with a member's identity that enables mutual TLS between members; reloaded when the file "+
+			"changes")
 	f.StringVar(&o.cfg.PeerTLS.Key, "peer-key-file", "", "PEM private key of --peer-cert-file")
 	f.StringVar(&o.cfg.PeerTLS.CA, "peer-ca-file", "", "PEM roots that sign the certificates of members")
-	f.StringVar(
-		&o.cfg.AdminTLS.Cert, "admin-cert-file", "", "PEM certificate with a member's identity that enables mutual "+
-			"TLS on the admin port (default: --peer-cert-file)")
+	f.StringVar(&o.cfg.AdminTLS.Cert, "admin-cert-file", "",
+		"PEM certificate with a member's identity that enables mutual TLS on the admin port (default: "+
+			"--peer-cert-file)")
 	f.StringVar(&o.cfg.AdminTLS.Key, "admin-key-file", "",
 		"PEM private key of --admin-cert-file (default: --peer-key-file)")
 	f.StringVar(&o.cfg.AdminTLS.CA, "admin-ca-file", "",
@@ -153,41 +174,19 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 		"public key of age to which the archive is encrypted; repeat it for several")
 	f.DurationVar(&o.cfg.Archive.Interval, "archive-interval", 0,
 		"time between two uploads to the archive (default 5s)")
-	f.StringSliceVar(
-		&o.abandoned, "abandoned-clusters", nil, "comma-separated IDs of clusters that a recovery has replaced; "+
-			"a member of one moves its data aside and starts empty")
+	f.StringSliceVar(&o.abandoned, "abandoned-clusters", nil,
+		"comma-separated IDs of clusters that a recovery has replaced; a member of one moves its data aside and "+
+			"starts empty")
 }
 
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.
 func (o *nodeOptions) run(cmd *cobra.Command) error {
 	keepPrivate()
 	raiseTimerSlack()
-	log, err := newLog(o.level)
+
+	cfg, err := o.parse(cmd)
 	if err != nil {
 		return err
-	}
-
-	cfg := o.cfg
-	cfg.Log = log.WithValues("name", cfg.Name)
-	cfg.Peers, cfg.AdvertiseClient = config.SplitList(o.peers), config.SplitList(o.advertise)
-	flags := cmd.Flags()
-	if cfg.Managed && !flags.Changed("auto-compaction-mode") && !flags.Changed("auto-compaction-retention") {
-		o.retention = managedRetention
-	}
-	if flags := cmd.Flags(); flags.Changed("watch-progress-notify-interval") && cfg.WatchProgressInterval == 0 {
-		return errors.New("--watch-progress-notify-interval is 0: it must be at least 1s")
-	}
-
-	if cfg.AutoCompaction, err = compactor.ParseRetention(o.mode, o.retention); err != nil {
-		return err
-	}
-
-	for _, text := range o.abandoned {
-		var id idFlag[raft.ClusterID]
-		if err := id.Set(text); err != nil {
-			return fmt.Errorf("--abandoned-clusters has %q: %w", text, err)
-		}
-		cfg.AbandonedClusters = append(cfg.AbandonedClusters, id.id)
 	}
 
 	memory, err := limitMemory(cfg.Log)
@@ -198,14 +197,50 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 		cfg.Log.Info("this member has less memory than it needs: raise its memory limit",
 			"usable", memory, "needed", config.MinMemory)
 	}
-
 	cfg.Sizes = config.SizesFor(memory)
+
 	// gRPC and its JSON gateway log errors of clients as errors of the server, in their own format.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, debugLines{cfg.Log}))
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
 
+	ctx, stop := untilSignal(cmd)
+	defer stop()
 	return node.Run(ctx, cfg)
+}
+
+// parse returns the member's configuration, completed by the flags that need parsing.
+func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
+	cfg := o.cfg
+	cfg.Peers = config.SplitList(o.peers)
+	cfg.AdvertiseClient = config.SplitList(o.advertise)
+
+	log, err := newLog(o.level)
+	if err != nil {
+		return cfg, err
+	}
+	cfg.Log = log.WithValues("name", cfg.Name)
+
+	flags := cmd.Flags()
+	if flags.Changed("watch-progress-notify-interval") && cfg.WatchProgressInterval == 0 {
+		return cfg, errors.New("--watch-progress-notify-interval is 0: it must be at least 1s")
+	}
+
+	compactionIsSet := flags.Changed("auto-compaction-mode") || flags.Changed("auto-compaction-retention")
+	if cfg.Managed && !compactionIsSet {
+		o.retention = managedRetention
+	}
+	cfg.AutoCompaction, err = compactor.ParseRetention(o.mode, o.retention)
+	if err != nil {
+		return cfg, err
+	}
+
+	for _, text := range o.abandoned {
+		var id idFlag[raft.ClusterID]
+		if err := id.Set(text); err != nil {
+			return cfg, fmt.Errorf("--abandoned-clusters has %q: %w", text, err)
+		}
+		cfg.AbandonedClusters = append(cfg.AbandonedClusters, id.id)
+	}
+	return cfg, nil
 }
 
 // limitMemory sets Go's memory limit for this process. It returns the memory, in bytes, from which the sizes of buffers

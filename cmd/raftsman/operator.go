@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +13,7 @@ import (
 	logf "sigs.k8s.io/controller-runtime/pkg/log"
 
 	"raftsman.dev/controllers"
+	"raftsman.dev/node/replication/wait"
 )
 
 // newOperatorCommand is `raftsman operator`: it manages RaftClusters until the process receives a signal to stop.
@@ -32,21 +31,30 @@ func newOperatorCommand() *cobra.Command {
 				return err
 			}
 			o.Log = log
+
 			if _, err := limitMemory(log); err != nil {
 				return err
 			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+
+			ctx, stop := untilSignal(cmd)
 			defer stop()
 			return runOperator(ctx, o)
 		},
 	}
 
+	registerOperatorFlags(cmd, &o)
+	cmd.Flags().StringVar(&level, "log-level", level, "lowest level to log: debug, info or error")
+	cmd.AddCommand(newProbeCommand())
+	return cmd
+}
+
+func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 	f := cmd.Flags()
 	f.StringVar(&o.MemberImage, "member-image", os.Getenv("RAFTSMAN_MEMBER_IMAGE"),
 		"image of the members if their RaftCluster sets none (RAFTSMAN_MEMBER_IMAGE)")
-	f.StringSliceVar(
-		&o.PullSecrets, "member-image-pull-secrets", nil, "comma-separated names of the Secrets for pulling the "+
-			"members' image if their RaftCluster sets none; they must exist in its namespace")
+	f.StringSliceVar(&o.PullSecrets, "member-image-pull-secrets", nil,
+		"comma-separated names of the Secrets for pulling the members' image if their RaftCluster sets none; they "+
+			"must exist in its namespace")
 	f.BoolVar(&o.LeaderElect, "leader-elect", false, "elect a leader, so that only one of several operators is active")
 	f.StringVar(&o.LeaseName, "lease-name", "raftsman-operator", "name of the Lease for leader election")
 	f.StringVar(&o.Namespace, "namespace", os.Getenv("POD_NAMESPACE"),
@@ -58,20 +66,17 @@ func newOperatorCommand() *cobra.Command {
 	f.StringVar(&o.MetricsSecurity.CertDir, "metrics-cert-dir", "",
 		"directory with tls.crt and tls.key for /metrics; empty for a self-signed certificate")
 	f.StringSliceVar(&o.WatchNamespaces, "watch-namespaces", nil, "comma-separated namespaces to watch; empty for all")
-	f.BoolVar(
-		&o.Signer, "signer", true, "sign the certificates of Pods if Kubernetes and the operator's permissions allow "+
-			"it; otherwise write Secrets for spec.access")
-	f.IntVar(
-		&o.Concurrency, "concurrency", 4, "number of RaftClusters that are reconciled at the same time: "+
-			"in all namespaces together, or in each of --watch-namespaces")
+	f.BoolVar(&o.Signer, "signer", true,
+		"sign the certificates of Pods if Kubernetes and the operator's permissions allow it; otherwise write "+
+			"Secrets for spec.access")
+	f.IntVar(&o.Concurrency, "concurrency", 4,
+		"number of RaftClusters that are reconciled at the same time: in all namespaces together, or in each of "+
+			"--watch-namespaces")
 	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second,
 		"interval between status requests to the members while no operation is in progress")
-	f.BoolVar(
-		&o.NetworkPolicies, "network-policies", false, "create a NetworkPolicy for each RaftCluster; "+
-			"it locks out an operator that runs outside Kubernetes or on the host network")
-	f.StringVar(&level, "log-level", level, "lowest level to log: debug, info or error")
-	cmd.AddCommand(newProbeCommand())
-	return cmd
+	f.BoolVar(&o.NetworkPolicies, "network-policies", false,
+		"create a NetworkPolicy for each RaftCluster; it locks out an operator that runs outside Kubernetes or on "+
+			"the host network")
 }
 
 func runOperator(ctx context.Context, o controllers.Options) error {
@@ -117,24 +122,30 @@ func newProbeCommand() *cobra.Command {
 	return cmd
 }
 
+// probe requests a URL until it returns 200. When ctx ends, it returns the error of the last attempt.
 func probe(ctx context.Context, url string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return fmt.Errorf("%s is not a URL: %w", url, err)
 	}
-	for {
+
+	attempt := func() error {
 		response, err := http.DefaultClient.Do(request)
-		if err == nil {
-			response.Body.Close()
-			if response.StatusCode == http.StatusOK {
-				return nil
-			}
-			err = fmt.Errorf("%s returned %s", url, response.Status)
-		}
-		select {
-		case <-ctx.Done():
+		if err != nil {
 			return err
-		case <-time.After(500 * time.Millisecond):
+		}
+		defer response.Body.Close()
+
+		if response.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s returned %s", url, response.Status)
+		}
+		return nil
+	}
+
+	for {
+		err := attempt()
+		if err == nil || wait.Sleep(ctx, 500*time.Millisecond) != nil {
+			return err
 		}
 	}
 }

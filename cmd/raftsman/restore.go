@@ -30,7 +30,8 @@ func newRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore --from LOCATION --data-dir DIR --name NAME --advertise-peer HOST:PORT",
 		Short: "Create the first member of a new cluster from a backup and the archive",
-		Long: `Create the first member of a new cluster from a backup and the archive. By default it gets the newest state.
+		Long: `Create the first member of a new cluster from a backup and the archive. By default it gets the
+newest state.
 
 The new cluster begins at a revision far above all of the old one, and is compacted there. Otherwise revisions would be
 used twice, and watchers and caches would keep writes that were made after the restored state.
@@ -54,9 +55,9 @@ Start the member with ` + "`raftsman node`" + `, without --form, and add further
 	f.StringVar(&o.request.Scratch, "download-dir", "", "directory for the downloaded snapshot (default: --data-dir)")
 	f.Var(&o.cluster, "cluster-id",
 		"ID of the new cluster (default: a random one); with it a finished restore can be repeated without effect")
-	f.BoolVar(
-		&o.target.Closed, "managed", false, "leave it to the operator to open the cluster to clients, "+
-			"and replace an earlier restore of --cluster-id that never ran")
+	f.BoolVar(&o.target.Closed, "managed", false,
+		"leave it to the operator to open the cluster to clients, and replace an earlier restore of --cluster-id "+
+			"that never ran")
 	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
 }
 
@@ -74,7 +75,8 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		return result, err
 	}
 
-	o.request.Target, o.request.Target.Cluster = o.target.Target, o.cluster.id
+	o.request.Target = o.target.Target
+	o.request.Target.Cluster = o.cluster.id
 	if o.target.Closed { // the operator runs the command again if spec.restore has changed
 		if err := newcluster.UndoUnused(o.request.Target); err != nil {
 			return result, err
@@ -86,16 +88,17 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		fmt.Fprintf(cmd.OutOrStdout(), "%s is already restored\n", o.target.Name)
 		return result, nil
 	}
-	if err == nil {
-		printRestored(cmd, done)
+	if err != nil {
+		return result, err
 	}
 
-	return admin.JobResult{Location: done.Source, Revision: done.Revision, NewRevision: done.NewRevision}, err
+	printRestored(cmd, done)
+	return admin.JobResult{Location: done.Source, Revision: done.Revision, NewRevision: done.NewRevision}, nil
 }
 
 func printRestored(cmd *cobra.Command, done backup.Restored) {
-	id := done.Identity
-	fmt.Fprintf(
-		cmd.OutOrStdout(), "restored the state of revision %d\n%s is member %v, the only one of the new cluster %v, "+
-			"at revision %d\n", done.Revision, id.Name, id.Member, id.Cluster, done.NewRevision)
+	out, id := cmd.OutOrStdout(), done.Identity
+	fmt.Fprintf(out, "restored the state of revision %d\n", done.Revision)
+	fmt.Fprintf(out, "%s is member %v, the only one of the new cluster %v, at revision %d\n",
+		id.Name, id.Member, id.Cluster, done.NewRevision)
 }

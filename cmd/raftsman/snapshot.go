@@ -45,13 +45,16 @@ Start the member with ` + "`raftsman node`" + `, without --form, and add further
 			if err := target.check(); err != nil {
 				return err
 			}
+
 			keepPrivate()
 			limitGarbage()
 			done, err := backup.ImportFile(cmd.Context(), args[0], target.Target, bump, cmd.OutOrStdout())
-			if err == nil {
-				printRestored(cmd, done)
+			if err != nil {
+				return err
 			}
-			return err
+
+			printRestored(cmd, done)
+			return nil
 		},
 	}
 

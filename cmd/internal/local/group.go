@@ -37,12 +37,12 @@ type Config struct {
 const (
 	maxMembers   = 9
 	tailBytes    = 2048 // of a log that is printed
-	formPatience = 60 * time.Second
+	growTimeout  = 60 * time.Second
 	adminTimeout = 5 * time.Second
-	stopPatience = 15 * time.Second
+	stopTimeout  = 15 * time.Second
 )
 
-// Validate rejects invalid settings.
+// Validate returns an error for invalid settings. It names the flag and says how to correct it.
 func (c *Config) Validate() error {
 	switch {
 	case c.DataDir == "":
@@ -53,9 +53,9 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports from there on",
 			c.BasePort, launch.PortsPerMember*c.Members)
 	}
-	for _, name := range []string{
-		"--tls-dir", "--peer-cert-file", "--peer-ca-file", "--admin-cert-file", "--admin-ca-file",
-	} {
+
+	reserved := []string{"--tls-dir", "--peer-cert-file", "--peer-ca-file", "--admin-cert-file", "--admin-ca-file"}
+	for _, name := range reserved {
 		if c.flag(name) != "" {
 			return fmt.Errorf("%s cannot be passed to the members: remove it, "+
 				"because `raftsman local` manages their peer and admin certificates", name)
@@ -134,7 +134,8 @@ type group struct {
 }
 
 // Run starts the members, bootstraps their cluster if there is none yet, adds all members, and keeps them running until
-// ctx ends. It reports a member that ends by itself; the others continue.
+// ctx ends. It reports a member that ends by itself; the others continue. It returns an error if the settings are
+// invalid, a port is in use, the cluster is not complete within a minute, or all members have ended.
 func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.Validate(); err != nil {
 		return err
@@ -217,7 +218,7 @@ func (g *group) exit(i int, what string) string {
 
 // grow adds the missing members to the cluster: all at once as learners, then it promotes them in one joint change.
 func (g *group) grow(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, formPatience)
+	ctx, cancel := context.WithTimeout(ctx, growTimeout)
 	defer cancel()
 	for {
 		done, err := g.advance(ctx)
@@ -230,7 +231,7 @@ func (g *group) grow(ctx context.Context) error {
 			return errors.New(g.exit(i, " before the group was complete"))
 		case <-ctx.Done():
 			return fmt.Errorf("the group was not complete after %v: %w; see the logs in %s",
-				formPatience, errors.Join(err, ctx.Err()), g.cfg.DataDir)
+				growTimeout, errors.Join(err, ctx.Err()), g.cfg.DataDir)
 		}
 	}
 }
@@ -255,13 +256,22 @@ func (g *group) advance(ctx context.Context) (done bool, err error) {
 		return false, errors.New("no leader yet")
 	}
 
-	now := statuses[leader].Membership
+	change := g.nextChange(statuses[leader], statuses)
+	if len(change.AddLearners)+len(change.Promote) == 0 {
+		now := statuses[leader].Membership
+		return now.Committed && !now.Joint && ready, nil
+	}
+	return false, g.client.Change(ctx, g.cfg.adminURL(g.members[leader]), change)
+}
+
+// nextChange adds the members that the leader does not know as learners. If there are none, it promotes the learners.
+func (g *group) nextChange(leader admin.Status, statuses []admin.Status) admin.ChangeRequest {
 	suffrages := map[string]admin.Suffrage{}
-	for _, x := range now.Members {
+	for _, x := range leader.Membership.Members {
 		suffrages[x.ID] = x.Suffrage
 	}
 
-	change := admin.ChangeRequest{ClusterID: statuses[leader].ClusterID, Index: now.Index}
+	change := admin.ChangeRequest{ClusterID: leader.ClusterID, Index: leader.Membership.Index}
 	for i, m := range g.members {
 		id := statuses[i].MemberID
 		switch suffrages[id] {
@@ -277,13 +287,10 @@ func (g *group) advance(ctx context.Context) (done bool, err error) {
 		}
 	}
 
-	if len(change.AddLearners)+len(change.Promote) == 0 {
-		return now.Committed && !now.Joint && ready, nil
-	}
 	if len(change.AddLearners) > 0 {
 		change.Promote = nil // in the next step
 	}
-	return false, g.client.Change(ctx, g.cfg.adminURL(g.members[leader]), change)
+	return change
 }
 
 // describe prints the addresses and the log file of every member.
@@ -292,8 +299,9 @@ func (g *group) describe() {
 		fmt.Fprintf(g.cfg.Out, "%s  pid %-8d client %s://%s  admin %s/v1/status  metrics http://%s/metrics  log %s\n",
 			m.Name, g.processes[i].Pid, g.cfg.clientScheme(), m.Client, g.cfg.adminURL(m), m.Metrics, m.Log)
 	}
-	f := operatorFiles(g.cfg.DataDir)
+
 	if !g.cfg.Plain {
+		f := operatorFiles(g.cfg.DataDir)
 		fmt.Fprintf(g.cfg.Out, "status: curl --cacert %s --cert %s --key %s %s/v1/status\n",
 			f.CA, f.Cert, f.Key, g.cfg.adminURL(g.members[0]))
 	}
@@ -313,14 +321,17 @@ func (g *group) watch(ctx context.Context) error {
 	return errors.New("every member has ended")
 }
 
-// stop interrupts the members that still run, and kills them after stopPatience.
+// stop interrupts the members that still run, and kills them after stopTimeout.
 func (g *group) stop() {
-	running := slices.DeleteFunc(g.processes, func(p *launch.Process) bool { _, done := p.State(); return done })
+	running := slices.DeleteFunc(g.processes, func(p *launch.Process) bool {
+		_, done := p.State()
+		return done
+	})
 	if len(running) == 0 {
 		return
 	}
 	fmt.Fprintf(g.cfg.Out, "stopping %d members\n", len(running))
-	if err := launch.Stop(stopPatience, running...); err != nil {
+	if err := launch.Stop(stopTimeout, running...); err != nil {
 		fmt.Fprintln(g.cfg.Out, err)
 	}
 }

@@ -63,10 +63,14 @@ func TestPortsInUse(t *testing.T) {
 
 // TestEtcdctl: the printed command also works for members with TLS.
 func TestEtcdctl(t *testing.T) {
+	const (
+		serverFlags = "--client-cert-file a.crt --client-key-file a.key"
+		withTLS     = "etcdctl --endpoints=https://127.0.0.1:2379,https://127.0.0.1:2389"
+	)
 	for args, want := range map[string]string{
 		"": "etcdctl --endpoints=http://127.0.0.1:2379,http://127.0.0.1:2389",
-		"--client-cert-file=a.crt --client-key-file=a.key":                    "etcdctl --endpoints=https://127.0.0.1:2379,https://127.0.0.1:2389 --cacert=a.crt",
-		"--client-cert-file a.crt --client-key-file a.key --client-ca-file c": "etcdctl --endpoints=https://127.0.0.1:2379,https://127.0.0.1:2389 --cacert=c --cert=CLIENT.crt --key=CLIENT.key",
+		"--client-cert-file=a.crt --client-key-file=a.key": withTLS + " --cacert=a.crt",
+		serverFlags + " --client-ca-file c":                withTLS + " --cacert=c --cert=CLIENT.crt --key=CLIENT.key",
 	} {
 		cfg := Config{Members: 2, BasePort: 2379, Args: strings.Fields(args)}
 		if got := cfg.etcdctl(); got != want {

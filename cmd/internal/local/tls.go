@@ -33,14 +33,18 @@ func (c *Config) prepareTLS() (admin.Client, error) {
 	if c.Plain {
 		return admin.Client{HTTP: &http.Client{Timeout: adminTimeout}}, nil
 	}
+
 	err := certs.Create(tlsDir(c.DataDir), "local", []string{"localhost", "127.0.0.1"}, time.Now(), certificateLifetime)
 	if err != nil && !errors.Is(err, os.ErrExist) {
 		return admin.Client{}, err
 	}
+
 	config, err := certs.OperatorConfig(operatorFiles(c.DataDir))
-	return admin.Client{
-		HTTP: &http.Client{Timeout: adminTimeout, Transport: &http.Transport{TLSClientConfig: config}},
-	}, err
+	if err != nil {
+		return admin.Client{}, err
+	}
+	transport := &http.Transport{TLSClientConfig: config}
+	return admin.Client{HTTP: &http.Client{Timeout: adminTimeout, Transport: transport}}, nil
 }
 
 func (c *Config) adminURL(m launch.Member) string {

@@ -15,8 +15,14 @@ const PortsPerMember = 10
 
 // Member is the name, the files and the addresses (host:port) of one member.
 type Member struct {
-	Name, Dir, Log               string
-	Client, Peer, Metrics, Admin string
+	Name string
+	Dir  string
+	Log  string
+
+	Client  string
+	Peer    string
+	Metrics string
+	Admin   string
 }
 
 // Layout returns n members with their data below dir and their ports from base on.
@@ -45,8 +51,14 @@ func (m Member) Args(group []Member) []string {
 		peers = append(peers, p.Peer)
 	}
 	return []string{
-		"node", "--name=" + m.Name, "--data-dir=" + m.Dir, "--listen-client=" + m.Client, "--listen-peer=" + m.Peer,
-		"--listen-metrics=" + m.Metrics, "--listen-admin=" + m.Admin, "--peers=" + strings.Join(peers, ","),
+		"node",
+		"--name=" + m.Name,
+		"--data-dir=" + m.Dir,
+		"--listen-client=" + m.Client,
+		"--listen-peer=" + m.Peer,
+		"--listen-metrics=" + m.Metrics,
+		"--listen-admin=" + m.Admin,
+		"--peers=" + strings.Join(peers, ","),
 	}
 }
 
@@ -68,7 +80,8 @@ type Process struct {
 }
 
 // Start starts a program with its arguments, and appends its output to the file log. The program ends with the thread
-// that started it, so that it does not remain if this process is killed.
+// that started it, so that it does not remain if this process is killed. It fails if it cannot open the log or
+// execute the program.
 func Start(log string, command ...string) (*Process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -115,23 +128,24 @@ func (p *Process) State() (state string, done bool) {
 	}
 }
 
-// Stop interrupts all processes, and kills those that have not exited when patience is over.
-func Stop(patience time.Duration, all ...*Process) error {
+// Stop interrupts all processes, and kills those that have not exited within the timeout. The error names the
+// signals that could not be sent.
+func Stop(timeout time.Duration, all ...*Process) error {
 	var errs []error
 	for _, p := range all {
 		errs = append(errs, p.Signal(os.Interrupt))
 	}
 
-	timeout := time.After(patience)
+	expired := time.After(timeout)
 	for _, p := range all {
 		select {
 		case <-p.ended:
-		case <-timeout:
+		case <-expired:
 			for _, late := range all {
 				errs = append(errs, late.Signal(os.Kill))
 			}
 			<-p.ended
-			timeout = nil
+			expired = nil
 		}
 	}
 
