@@ -11,9 +11,6 @@ BIN     := $(CURDIR)/bin
 DIST    := $(CURDIR)/dist
 CORE    := ./node/... ./controllers/...
 FUZZTIME ?= 10s
-# Tests of package node for disks, processes, memory use and start-up time, not for goroutines. Under the race detector they
-# would take ten minutes or exceed their time limits, so only `make unit` runs them.
-DISKS := FullDisks|OneFullDisk|CompactedLogFreesDiskSpace|RestartsAreNoRollback|RolledBack.*|Copy.*|NewerVolume.*|WritesThroughAnOlderVolume|UnreadAnswers.*|KeptValuesAreBounded|ScansAreBounded|IdleConnectionsLeaveFiles|ClientURLsArePublishedAtEveryStart|WatchALargeDeletion|ClientMemoryOverJSON|UnfinishedRequests|OnlyProposerBuildsResponse|ReplayBuildsNoResponses
 # The name of quickstart's development cluster. Several clusters with different names can exist at the same time.
 CLUSTER ?= raftsman
 
@@ -132,7 +129,7 @@ programs: $(BIN)/devcluster ## put etcd, Kubernetes, Helm and an S3 server into 
 
 .PHONY: race
 race: ## run the tests of node and controllers under the race detector
-	CGO_ENABLED=1 go test -race -timeout 30m -skip '^Test($(DISKS))$$' $(CORE)
+	CGO_ENABLED=1 go test -race -timeout 30m $(CORE)
 
 .PHONY: clients-extra
 clients-extra: build ## test with a client for Node (needs npm) and with Patroni (root)

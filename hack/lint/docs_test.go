@@ -147,36 +147,6 @@ func receiver(e ast.Expr) string {
 	return ""
 }
 
-// TestSkippedTestsExist: every test that the Makefile leaves out under the race detector exists, so that a renamed
-// test does not run there unnoticed.
-func TestSkippedTestsExist(t *testing.T) {
-	makefile, err := os.ReadFile(filepath.Join(root, "Makefile"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	list := regexp.MustCompile(`(?m)^DISKS := (.+)$`).FindSubmatch(makefile)
-	if list == nil {
-		t.Fatal("the Makefile has no DISKS")
-	}
-	files, err := filepath.Glob(filepath.Join(root, "node", "*_test.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var source []byte
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		source = append(source, text...)
-	}
-	for _, name := range strings.Split(string(list[1]), "|") {
-		if !regexp.MustCompile(`(?m)^func Test` + name + `\(`).Match(source) {
-			t.Errorf("DISKS in the Makefile names Test%s, which is not in package node", name)
-		}
-	}
-}
-
 // TestSimulatorListsEveryPackage: the simulator's package doc says for every package of a member whether it runs there.
 func TestSimulatorListsEveryPackage(t *testing.T) {
 	doc, err := os.ReadFile(filepath.Join(root, "node", "sim", "doc.go"))

@@ -11,41 +11,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/go-logr/logr"
-
 	"raftsman.dev/hack/e2e/internal/history"
-	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
 )
 
 // member starts a cluster with one real member on loopback.
 func member(t *testing.T) (endpoint string, stop func()) {
 	t.Helper()
-	m, err := node.Start(node.Config{
-		Name:          "m",
-		DataDir:       t.TempDir(),
-		Bootstrap:     true,
-		Log:           logr.Discard(),
-		ListenClient:  "127.0.0.1:0",
-		ListenPeer:    "127.0.0.1:0",
-		ListenMetrics: "127.0.0.1:0",
-		ListenAdmin:   "127.0.0.1:0",
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	stopped := false
-	stop = func() {
-		if !stopped {
-			stopped = true
-			if err := m.Stop(context.Background()); err != nil {
-				t.Error(err)
-			}
-		}
-	}
-
-	t.Cleanup(stop)
-	return "http://" + m.ClientAddress(), stop
+	cluster := nodetest.StartCluster(t, nil, "m")
+	return "http://" + cluster.Member("m").ClientAddress(), func() { cluster.Stop("m") }
 }
 
 func plan(endpoint string) Plan {

@@ -1,0 +1,143 @@
+package backup_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/nodetest"
+)
+
+func TestBackupAndRestore(t *testing.T) {
+	old := nodetest.NewCluster(t)
+	r := nodetest.NewRepository(t)
+	old.Bootstrap(nil, "a", "b")
+	nodetest.Put(t, old.KV("a"), "k", "v")
+	old.PutLeased("a", "leased", 7)
+	req, want := old.BackupRequest("first"), old.LeaderState()
+	req.VerifyIn = t.TempDir()
+	m := r.MustCreate(req)
+	if m.Member != "http://"+old.Member(old.Follower()).ClientAddress() || m.Revision != 3 || !m.Verified || !strings.HasPrefix(m.KeysSum, "2:") {
+		t.Errorf("manifest %+v", m)
+	}
+	nodetest.Put(t, old.KV("a"), "later", "v")
+
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	restore := backup.Restore{Target: nodetest.RestoreTarget(cfg)}
+	restore.Target.Cluster = 9
+	first, err := r.Restore(t.Context(), restore)
+	if err != nil || first.Revision != 3 || first.NewRevision < 3+backup.DefaultBump {
+		t.Fatalf("%+v, %v", first, err)
+	}
+	nodetest.Expect(t, datadir.ErrImported)(nodetest.NewRepository(t).Restore(t.Context(), restore)) // although that repository is empty
+	cluster.Start(cfg)
+	cluster.AwaitReady("a")
+	cluster.CheckCompactedAt("a", first.NewRevision)
+	if got := cluster.LeaderState(); got != want {
+		t.Errorf("\n have %s\n want %s", got, want)
+	}
+	nodetest.Expect(t, nil)(pb.NewLeaseClient(cluster.Dial("a")).LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7}))
+	cluster.AwaitKeyCount("a", 1)
+
+	if second := r.CheckRestore(backup.Restore{}, want); second.NewRevision <= int64(cluster.Member("a").Disk.Store.Revision()) {
+		t.Errorf("the second restore begins at revision %d, the first one at %d", second.NewRevision, first.NewRevision)
+	}
+	if done := r.CheckRestore(backup.Restore{KeepRevision: true}, want); done.NewRevision != 3 {
+		t.Errorf("with KeepRevision: %+v", done)
+	}
+	r.CheckRestore(backup.Restore{File: m.ClusterID + "/data/" + m.Data}, want)
+	r.CheckRestoreFails(backup.Restore{File: "none.db"}, "has no file")
+	r.MustCreate(cluster.BackupRequest("first"))
+	r.CheckRestoreFails(backup.Restore{}, "several clusters")
+	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: m.ClusterID}}, want)
+}
+
+func TestEncryptedBackup(t *testing.T) {
+	cluster, r := nodetest.StartAuthCluster(t, nil, "a"), nodetest.NewRepository(t)
+	r.Keys = nodetest.NewBackupKeys(t)
+	req := cluster.BackupRequest("first")
+	if _, err := r.Create(t.Context(), req); err == nil {
+		t.Error("a backup has succeeded without a user")
+	}
+	req.Cluster.User, req.Cluster.Password, req.VerifyIn = "root", nodetest.Password, t.TempDir()
+	r.MustCreate(req)
+	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	r.Keys = nodetest.NewBackupKeys(t)
+	r.CheckRestoreFails(backup.Restore{}, "encrypted to other keys")
+	r.Keys = backup.Keys{}
+	r.CheckRestoreFails(backup.Restore{}, "set the private key")
+}
+
+func TestDamagedBackup(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	client := cluster.KV("a")
+	r, older := nodetest.NewRepository(t), cluster.LeaderState()
+	r.MustCreate(cluster.BackupRequest("first"))
+	nodetest.Put(t, client, "k", "v")
+	m := r.MustCreate(cluster.BackupRequest("second"))
+	nodetest.WhileDamaged(t, r.Location(m), func(missing bool) {
+		want := map[bool]string{false: "the object is damaged", true: "the object is missing"}[missing]
+		r.CheckRestoreFails(backup.Restore{}, want)
+		if err := r.Verify(t.Context(), m, t.TempDir()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("verify: %v, want %q", err, want)
+		}
+	})
+	nodetest.WhileDamaged(t, r.Files("backups")[1], func(missing bool) {
+		if r.CheckRestoreFails(backup.Restore{Point: backup.Point{Backup: "second"}}, "does not have"); !missing {
+			r.CheckRestoreFails(backup.Restore{}, "second.json, is damaged")
+			r.CheckRestore(backup.Restore{Point: backup.Point{Backup: "first"}}, older)
+		}
+	})
+	m.KeysSum = "1:0000000000000000"
+	if err := r.Verify(t.Context(), m, t.TempDir()); err == nil || !strings.Contains(err.Error(), "do not use this backup") {
+		t.Errorf("verify with another checksum: %v", err)
+	}
+}
+
+// interceptedStore passes the content of every Put through a function.
+type interceptedStore struct {
+	objectstore.Store
+	intercept func(io.Reader) io.Reader
+}
+
+func (s interceptedStore) Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error {
+	return s.Store.Put(ctx, name, s.intercept(content), maxBytes)
+}
+
+// TestRepeatedBackup: failed attempts leave nothing, and a name belongs to one request.
+func TestRepeatedBackup(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	client := cluster.KV("a")
+	r, req := nodetest.NewRepository(t), cluster.BackupRequest("first")
+	req.RequestID, req.VerifyIn = "1", t.TempDir()
+	wantError := func(req backup.Request, want string, backups int, intercept func(io.Reader) io.Reader) {
+		t.Helper()
+		_, err := backup.Repository{Store: interceptedStore{r.Store, intercept}}.Create(nodetest.Context(t), req)
+		if err == nil || !strings.Contains(err.Error(), want) || len(r.Files("data")) != backups || len(r.Files("backups")) != backups {
+			t.Errorf("%v, want %q; files %v", err, want, r.Files("*"))
+		}
+	}
+	wantError(req, "disconnected", 0, func(in io.Reader) io.Reader {
+		return io.MultiReader(io.LimitReader(in, 10), iotest.ErrReader(errors.New("disconnected")))
+	})
+	wantError(req, "the object is damaged", 0, func(in io.Reader) io.Reader { return io.MultiReader(in, strings.NewReader("x")) })
+	r.CheckRestoreFails(backup.Restore{}, "has no backup")
+
+	var first backup.Manifest
+	other := cluster.BackupRequest("first")
+	wantError(other, "choose another name", 1, func(in io.Reader) io.Reader { first = r.MustCreate(req); return in }) // concurrently
+	wantError(other, "choose another name", 1, nil)
+	nodetest.Put(t, client, "k", "v")
+	if again := r.MustCreate(req); again.Data != first.Data || again.Revision != first.Revision {
+		t.Errorf("%+v, then %+v", first, again)
+	}
+}

@@ -1,0 +1,182 @@
+package newcluster_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/kv"
+)
+
+// saveSnapshot saves a member's snapshot and opens the file.
+func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
+	t.Helper()
+	var file []byte
+	var messages []*pb.SnapshotResponse
+	stream, err := c.Snapshot(nodetest.Context(t), &pb.SnapshotRequest{})
+	for err == nil {
+		var r *pb.SnapshotResponse
+		if r, err = stream.Recv(); err == nil {
+			file, messages = append(file, r.Blob...), append(messages, r)
+		}
+	}
+	path := filepath.Join(t.TempDir(), "snapshot")
+	if err != io.EOF || os.WriteFile(path, file, 0o600) != nil {
+		t.Fatalf("save a snapshot: %v", err)
+	}
+	f, err := etcdfile.Open(path)
+	nodetest.NoError(t, err)
+	t.Cleanup(func() { f.Close() })
+	const sumBytes = 32
+	remaining := len(file) - sumBytes
+	for i, r := range messages {
+		if remaining = max(remaining-len(r.Blob), 0); r.RemainingBytes != uint64(remaining) || r.Header.Revision != int64(f.Contents.Revision) {
+			t.Errorf("message %d: revision %d, %d bytes remain; want %d, %d", i, r.Header.Revision, r.RemainingBytes, f.Contents.Revision, remaining)
+		}
+	}
+	return f
+}
+
+// TestImport: a follower's snapshot has every acknowledged write. It becomes a cluster that grows and restarts like any other.
+func TestImport(t *testing.T) {
+	old := nodetest.StartCluster(t, nil, "a", "b")
+	large := strings.Repeat("x", 1<<20)
+	nodetest.Put(t, old.KV("a"), "large", large)
+	file := saveSnapshot(t, pb.NewMaintenanceClient(old.Dial("b")))
+
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	if err := importContents(cfg, file.Contents); err != nil {
+		t.Fatal(err)
+	}
+	cluster.Start(cfg)
+	nodetest.Put(t, cluster.KV("a"), "new", "1")
+	cluster.Start(cluster.NewConfig("b"))
+	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
+	cluster.Restart("a")
+	cluster.AwaitKeyCount("b", 2)
+	cluster.AwaitEqual()
+	if nodetest.Get(t, cluster.KV("b"), "large") != large {
+		t.Error("the new member lacks the imported value")
+	}
+	if cluster.Status("a").ClusterID == old.Status("a").ClusterID {
+		t.Error("the new cluster has the ID of the old one")
+	}
+}
+
+// TestFailedImport: no member starts on a failed import, which can be repeated. An import replaces no member.
+func TestFailedImport(t *testing.T) {
+	old := nodetest.StartCluster(t, nil, "a")
+	nodetest.Put(t, old.KV("a"), "k", "v")
+	contents := saveSnapshot(t, pb.NewMaintenanceClient(old.Dial("a"))).Contents
+	failing, failure := contents, errors.New("read error")
+	failing.Versions = func(yield func(kv.KeyValue, error) bool) { yield(kv.KeyValue{}, failure) }
+
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	if err := importContents(cfg, failing); !errors.Is(err, failure) {
+		t.Fatalf("import with an error: %v", err)
+	}
+	// A crash leaves more than an error.
+	if err := os.MkdirAll(filepath.Join(cfg.DataDir, "store", "gen-0000000000000002"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "run the import, restore or migration again") {
+		t.Fatalf("start after a failed import: %v", err)
+	}
+	if err := importContents(cfg, contents); err != nil {
+		t.Fatal(err)
+	}
+	before := nodetest.DescribeDir(t, cfg.DataDir)
+	if err := importContents(cfg, contents); err == nil || nodetest.DescribeDir(t, cfg.DataDir) != before {
+		t.Errorf("import into a member's directory: %v", err)
+	}
+	cluster.Start(cfg)
+	cluster.AwaitKeyCount("a", 1)
+}
+
+func importContents(cfg node.Config, c kv.Contents) error {
+	_, err := newcluster.Import(nodetest.RestoreTarget(cfg), func(in *newcluster.Importer) error {
+		if err := in.Load(c); err != nil {
+			return err
+		}
+		return in.Finish(kv.Completion{Auth: c.Auth, Leases: c.Leases})
+	})
+	return err
+}
+
+// TestImportUnderAnOperator: the member discards an interrupted import, and waits for a cluster.
+func TestImportUnderAnOperator(t *testing.T) {
+	cluster := nodetest.NewCluster(t)
+	cfg, crashed := cluster.NewConfig("a"), ""
+	nodetest.Expect(t, nil)(newcluster.Import(nodetest.RestoreTarget(cfg), func(in *newcluster.Importer) error {
+		err := in.Load(kv.Contents{Revision: 5, Versions: func(func(kv.KeyValue, error) bool) {}})
+		err = errors.Join(err, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
+		crashed = nodetest.CopyDir(t, cfg.DataDir)
+		return err
+	}))
+	cfg.DataDir = crashed
+	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
+	cfg.Managed = true
+	if m := cluster.Start(cfg); m.Identity.Cluster != 0 || m.Disk.Store.Revision() != 1 || m.Runner.Status().Term != 0 {
+		t.Errorf("member %+v has revision %d", m.Identity, m.Disk.Store.Revision())
+	}
+}
+
+// TestUndoUnusedImport: a changed spec.restore replaces a finished restore, but only until its member has run.
+func TestUndoUnusedImport(t *testing.T) {
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	target := newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer, Cluster: 7}
+	restore := func(revision kv.Revision) (datadir.Identity, error) {
+		nodetest.NoError(t, newcluster.UndoUnused(target))
+		return newcluster.Import(target, func(in *newcluster.Importer) error {
+			err := in.Load(kv.Contents{Revision: revision, Versions: func(func(kv.KeyValue, error) bool) {}})
+			return errors.Join(err, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
+		})
+	}
+	nodetest.Expect(t, nil)(restore(5))
+	nodetest.Expect(t, nil)(restore(3))
+	m := cluster.Start(cfg)
+	if cluster.AwaitReady("a"); m.Disk.Store.Revision() != 3 {
+		t.Errorf("the member has revision %d, not that of the second restore", m.Disk.Store.Revision())
+	}
+	cluster.Stop("a")
+	nodetest.Expect(t, datadir.ErrImported)(restore(9))
+}
+
+// TestImportIntoASmallVolume: the import stops before the volume is full, and frees its space.
+func TestImportIntoASmallVolume(t *testing.T) {
+	volume := nodetest.MountVolume(t, 128)
+	cfg := nodetest.NewCluster(t).NewConfig("a")
+	cfg.DataDir = filepath.Join(volume.Dir, "data")
+
+	random := rand.NewChaCha8([32]byte{})
+	err := importContents(cfg, kv.Contents{Revision: 1000, Versions: func(yield func(kv.KeyValue, error) bool) {
+		for i := kv.Revision(2); i < 1000; i++ {
+			value := make([]byte, 256<<10)
+			_, _ = random.Read(value) // cannot fail
+			if !yield(kv.KeyValue{Key: fmt.Append(nil, i), Value: value, CreateRevision: i, ModRevision: i, Version: 1}, nil) {
+				return
+			}
+		}
+	}})
+	if free, _, _ := vfs.OS().Free(cfg.DataDir); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "use a larger volume") || free < 127<<20 {
+		t.Errorf("%d bytes are free after %v", free, err)
+	}
+	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
+}

@@ -1,0 +1,166 @@
+package storage_test
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/kv"
+)
+
+// hasQuarantinedStore reports whether a member's data directory holds a quarantined store.
+func hasQuarantinedStore(t *testing.T, cluster *nodetest.Cluster, name string) bool {
+	_, err := os.Stat(filepath.Join(cluster.Config(name).DataDir, "aside-store"))
+	return err == nil
+}
+
+// awaitRebuilt waits until members have rebuilt their stores and deleted the quarantined ones.
+func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		nodetest.Eventually(t, "a new store of "+name, func() error {
+			if s := cluster.Status(name); s.Rebuilding || !s.Ready || hasQuarantinedStore(t, cluster, name) {
+				return fmt.Errorf("rebuilding %v, ready %v, applied %d of %d, quarantined store %v", s.Rebuilding, s.Ready, s.Applied, s.Commit, hasQuarantinedStore(t, cluster, name))
+			}
+			return nil
+		})
+	}
+	cluster.AwaitEqual()
+}
+
+// TestStoresAreRebuilt: the stores of two of three members are damaged. The members quarantine them and are not
+// ready. Once the third member starts, they get its state.
+func TestStoresAreRebuilt(t *testing.T) {
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 10 }, "a", "b", "c")
+	client := cluster.KV("a")
+	for i := range 120 {
+		nodetest.Put(t, client, fmt.Sprint("k", i), "v")
+	}
+	for _, name := range []string{"b", "c"} {
+		nodetest.Eventually(t, "a compaction of the log of "+name, func() error {
+			if s := cluster.Status(name); s.First == 1 {
+				return fmt.Errorf("the log still holds all entries from 1 to %d", s.Last)
+			}
+			return nil
+		})
+	}
+	cluster.Stop("a", "b", "c")
+	for _, name := range []string{"b", "c"} {
+		current := filepath.Join(cluster.Config(name).DataDir, "store", "current")
+		if err := os.WriteFile(current, []byte("gen-0000000000000001 00000000\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		cluster.Restart(name)
+	}
+	for _, name := range []string{"b", "c"} {
+		s := cluster.Status(name)
+		if !s.Rebuilding || s.Ready || s.Applied != 0 || !hasQuarantinedStore(t, cluster, name) {
+			t.Errorf("%s: rebuilding %v, ready %v, applied %d, quarantined store %v; want it to wait for a snapshot", name, s.Rebuilding, s.Ready, s.Applied, hasQuarantinedStore(t, cluster, name))
+		}
+		ready := cluster.MetricsPage(name, "/readyz")
+		if ready.Code != http.StatusServiceUnavailable || !strings.Contains(ready.Text, "rebuilt") {
+			t.Errorf("/readyz of %s: %d, %s", name, ready.Code, ready.Text)
+		}
+	}
+	cluster.Restart("a")
+	awaitRebuilt(t, cluster, "b", "c")
+	for _, name := range []string{"b", "c"} {
+		if s := cluster.Status(name); s.Snapshots == 0 {
+			t.Errorf("%s has rebuilt its store without a snapshot", name)
+		}
+	}
+	if got := nodetest.Get(t, cluster.KV("b"), "k7"); got != "v" {
+		t.Errorf("k7 is %q on a member whose store was rebuilt", got)
+	}
+}
+
+// TestDamageFoundWhileRunning: if a member finds damage in its store while it runs, it marks the store as damaged and
+// stops with an error. The next start rebuilds the store, here from the member's own log.
+func TestDamageFoundWhileRunning(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	m := cluster.Member("b")
+	m.Reports.StorageFailed(fmt.Errorf("table 7: %w", kv.ErrCorrupt))
+	err := nodetest.AwaitFailure(t, m)
+	if !strings.Contains(err.Error(), "table 7") || !strings.Contains(err.Error(), "next start") {
+		t.Errorf("the error does not say what is damaged and what the next start does: %v", err)
+	}
+	cluster.Restart("b")
+	awaitRebuilt(t, cluster, "b")
+	if got := nodetest.Get(t, cluster.KV("b"), "k"); got != "v" {
+		t.Errorf("k is %q on a member whose store was rebuilt", got)
+	}
+}
+
+// corruptEntries flips a bit in every entry of a stopped member's log that contains the text.
+func corruptEntries(t *testing.T, cluster *nodetest.Cluster, name, text string) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(cluster.Config(name).DataDir, "log", "*.log"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no segments: %v", err)
+	}
+	found := 0
+	for _, file := range files {
+		content, err := os.ReadFile(file)
+		nodetest.NoError(t, err)
+		for at := bytes.Index(content, []byte(text)); at >= 0; at = bytes.Index(content, []byte(text)) {
+			content[at] ^= 1
+			found++
+		}
+		if err := os.WriteFile(file, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if found == 0 {
+		t.Fatalf("the log of %s does not hold %q", name, text)
+	}
+}
+
+// TestLostEntriesAreRepaired: two of three members have lost different entries of their logs, and their stores do not hold them
+// either. They recover the entries from the logs of other members. A damaged entry that the store holds need not be recovered.
+func TestLostEntriesAreRepaired(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	client := cluster.KV("a")
+	for i := range 60 {
+		nodetest.Put(t, client, fmt.Sprintf("key-%03d", i), "v")
+	}
+	cluster.AwaitEqual()
+
+	// An election during the stop might be won by a member whose log begins after its damage, while others lack
+	// earlier entries.
+	cluster.StopLeaderLast()
+	for name, key := range map[string]string{"a": "key-010", "b": "key-020", "c": "key-030"} {
+		corruptEntries(t, cluster, name, key)
+		if name == "c" {
+			continue
+		}
+		if err := os.RemoveAll(filepath.Join(cluster.Config(name).DataDir, "store")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range []string{"a", "b", "c"} {
+		cluster.Restart(name)
+	}
+	awaitRebuilt(t, cluster, "a", "b", "c")
+	for name, wantRepaired := range map[string]bool{"a": true, "b": true, "c": false} {
+		s := cluster.Status(name)
+		if s.Repaired > 0 != wantRepaired || s.Lost != 0 || s.Snapshots != 0 { // all entries of a damaged write are lost, so the number varies
+			t.Errorf("%s: %d entries repaired, %d lost, %d snapshots; want some repaired: %v", name, s.Repaired, s.Lost, s.Snapshots, wantRepaired)
+		}
+		line := fmt.Sprintf("\nraftsman_repaired_entries_total %d\n", s.Repaired)
+		if !strings.Contains(cluster.MetricsPage(name, "/metrics").Text, line) {
+			t.Errorf("%s: the metrics do not contain %q", name, line)
+		}
+	}
+	for _, key := range []string{"key-010", "key-020", "key-030"} {
+		if got := nodetest.Get(t, cluster.KV("b"), key); got != "v" {
+			t.Errorf("%s is %q after the repair", key, got)
+		}
+	}
+}

@@ -1,0 +1,158 @@
+package admission_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/nodetest"
+)
+
+// slowClient is a client that sends requests and does not read the responses.
+type slowClient struct {
+	name   string
+	method string
+	// request is sent that many times, each time on a new stream.
+	request proto.Message
+	times   int
+}
+
+// TestUnreadAnswers: responses that clients do not read use no more memory than the quota allows, for every kind of
+// request. Other clients are served meanwhile.
+func TestUnreadAnswers(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+	everything := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), StartRevision: 1}}}
+	readOne := nodetest.OpGet("large/0")
+	for _, g := range []slowClient{
+		{"writes that read", pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), readOne}}, 1500},
+		{"keys of a lease", pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}, 1500},
+		{"gets", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("large/0")}, 1500},
+		{"ranges", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), Limit: 10}, 300},
+		{"streamed ranges", pb.KV_RangeStream_FullMethodName, &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")}, 1500},
+		{"watchers", pb.Watch_Watch_FullMethodName, everything, 1500},
+	} {
+		t.Run(g.name, func(t *testing.T) {
+			p := nodetest.StartProcess(t)
+			kv := pb.NewKVClient(p.Dial())
+			for i := range 20 {
+				nodetest.Put(t, kv, fmt.Sprintf("large/%d", i), strings.Repeat("x", 1<<20))
+			}
+			leaseWithLongKeys(t, p, 7)
+			g.send(t, p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
+			for i := range 1000 {
+				key := fmt.Sprintf("small/%d", i)
+				nodetest.Put(t, kv, key, "value")
+				if got := nodetest.Get(t, kv, key); got != "value" {
+					t.Fatalf("%s is %q", key, got)
+				}
+			}
+			p.CheckPeakMemory()
+		})
+	}
+}
+
+// leaseWithLongKeys grants a lease with 1 MiB of keys.
+func leaseWithLongKeys(t *testing.T, p *nodetest.Process, id int64) {
+	t.Helper()
+	conn := p.Dial()
+	_, err := pb.NewLeaseClient(conn).LeaseGrant(nodetest.Context(t), &pb.LeaseGrantRequest{ID: id, TTL: 600})
+	for i := 0; i < 16 && err == nil; i++ {
+		_, err = pb.NewKVClient(conn).Put(nodetest.Context(t), &pb.PutRequest{Key: fmt.Appendf(nil, "leased/%065536d", i), Lease: id})
+	}
+	nodetest.NoError(t, err)
+}
+
+// TestClientMemoryOverJSON: unread responses and unfinished requests over JSON use no more memory than the quota allows either.
+func TestClientMemoryOverJSON(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+	for name, send := range map[string]func(t *testing.T, p *nodetest.Process){
+		"unread JSON": func(t *testing.T, p *nodetest.Process) {
+			const body = `{"key":"bGFyZ2Uv","range_end":"bGFyZ2Uw","limit":5}` // large/ to large0
+			post(t, p, 80, 8, "/v3/kv/range", len(body), body)
+		},
+		"unfinished JSON": func(t *testing.T, p *nodetest.Process) {
+			const size = 3_900_000
+			post(t, p, 150, 150, "/v3/kv/put", size, `{"key":"YQ==","value":"`+strings.Repeat("A", size-100))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := nodetest.StartProcess(t)
+			kv := pb.NewKVClient(p.Dial())
+			for i := range 5 {
+				nodetest.Put(t, kv, fmt.Sprintf("large/%d", i), strings.Repeat("x", 1<<20))
+			}
+			send(t, p)
+			nodetest.Put(t, kv, "small", "value")
+			p.CheckPeakMemory()
+		})
+	}
+}
+
+// post sends a request on each connection, atATime of them concurrently. It returns when the member has begun to
+// respond to each request, or after 5 s.
+func post(t *testing.T, p *nodetest.Process, connections, atATime int, path string, length int, body string) {
+	t.Helper()
+	var all sync.WaitGroup
+	turns := make(chan struct{}, atATime)
+	for range connections {
+		turns <- struct{}{}
+		c, err := net.Dial("tcp", p.ClientAddress)
+		nodetest.NoError(t, err)
+		t.Cleanup(func() { c.Close() })
+		small := c.(*net.TCPConn).SetReadBuffer(4 << 10) // otherwise the kernel buffers much of the response
+		if err := errors.Join(small, c.SetDeadline(time.Now().Add(5*time.Second))); err != nil {
+			t.Fatal(err)
+		}
+		all.Go(func() {
+			defer func() { <-turns }()
+			_, _ = fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", path, length, body)
+			_, _ = c.Read(make([]byte, 1)) // the member may reject the request, or wait for the rest of it
+		})
+	}
+	all.Wait()
+}
+
+func (g slowClient) send(t *testing.T, c *grpc.ClientConn) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(cancel)
+	for i := range g.times {
+		s, err := c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, g.method)
+		if err == nil {
+			err = s.SendMsg(g.request)
+		}
+		if err != nil {
+			t.Fatalf("request %d: %v", i, err)
+		}
+		if g.method != pb.Watch_Watch_FullMethodName {
+			if err := s.CloseSend(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// TestUnreadAnswersThatGrew: responses stay within the quota even if they are larger than when their memory was reserved.
+func TestUnreadAnswersThatGrew(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+	p := nodetest.StartProcess(t)
+	kv := pb.NewKVClient(p.Dial())
+	read := nodetest.OpGet("k")
+	unread := p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
+	for range 8 {
+		nodetest.Put(t, kv, "k", "small")
+		slowClient{"grow", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}, 1}.send(t, unread)
+		slowClient{"read", pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("a", ""), read}}, 300}.send(t, unread)
+	}
+	nodetest.Put(t, kv, "k", "small")
+	p.CheckPeakMemory()
+}

@@ -1,0 +1,159 @@
+package certs_test
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/certs"
+)
+
+func checkRejected(t *testing.T, cluster *nodetest.Cluster, what, name string, client *tls.Config) {
+	t.Helper()
+	if err := cluster.TryRead(name, client); status.Code(err) != codes.Unavailable {
+		t.Fatalf("%s: not rejected: %v", what, err)
+	}
+}
+
+// TestTLS: with a certificate the client port accepts only TLS connections. Clients need no certificate.
+func TestTLS(t *testing.T) {
+	cluster := nodetest.NewCluster(t)
+	one, two := nodetest.NewAuthority(t, "one"), nodetest.NewAuthority(t, "two")
+	cert, key := one.SignLoopback("a")
+	cluster.BootstrapWithTLS("a", cluster.WriteTLSFiles("a", cert, key, nil), one.Client(nil))
+	checkRejected(t, cluster, "plain text", "a", nil)
+	checkRejected(t, cluster, "a client that trusts another authority", "a", two.Client(nil))
+	if urls := cluster.Member("a").Membership.Members().Members[0].ClientURLs; len(urls) != 1 || urls[0] != "https://"+cluster.Member("a").ClientAddress() {
+		t.Fatalf("the client URLs are %q", urls)
+	}
+}
+
+// TestTLSOfClients: with a CA file, clients need a certificate of that authority. The running member reloads the CA file, the
+// certificate and the key when they change. It does not load a certificate without its matching key.
+func TestTLSOfClients(t *testing.T) {
+	cluster := nodetest.NewCluster(t)
+	one, two := nodetest.NewAuthority(t, "one"), nodetest.NewAuthority(t, "two")
+	cert, key := one.SignLoopback("a")
+	files := cluster.WriteTLSFiles("a", cert, key, one)
+	ofOne, ofTwo := one.Client(one), one.Client(two)
+	cluster.BootstrapWithTLS("a", files, one.Client(one))
+	checkRejected(t, cluster, "plain text", "a", nil)
+	checkRejected(t, cluster, "no certificate", "a", one.Client(nil))
+	checkRejected(t, cluster, "a certificate of another authority", "a", ofTwo)
+
+	nodetest.WriteFile(t, files.CA, two.Cert)
+	nodetest.Eventually(t, "clients of the new authority", func() error { return cluster.TryRead("a", ofTwo) })
+	checkRejected(t, cluster, "a certificate of the previous authority", "a", ofOne)
+
+	cert, key = two.SignLoopback("a")
+	nodetest.WriteFile(t, files.Cert, cert)
+	nodetest.WriteFile(t, files.CA, one.Cert)
+	cluster.Member("a").Certs.Reload()
+	if err, problem := cluster.TryRead("a", ofTwo), cluster.Status("a").TLS.Problem; err != nil || !strings.Contains(problem, files.Key) {
+		t.Fatalf("with half a pair: %v; reported problem: %q", err, problem)
+	}
+	nodetest.WriteFile(t, files.Key, key)
+	nodetest.Eventually(t, "the new certificate", func() error { return cluster.TryRead("a", two.Client(one)) })
+	checkRejected(t, cluster, "a client that trusts only the authority of the previous server certificate", "a", ofOne)
+}
+
+// TestTLSBetweenMembers: with TLS, followers forward membership changes to the leader, also after a change of the
+// leader. This works with mutual TLS, and with one certificate that all members share.
+func TestTLSBetweenMembers(t *testing.T) {
+	for _, shared := range []bool{false, true} {
+		t.Run(fmt.Sprintf("shared=%v", shared), func(t *testing.T) {
+			cluster := nodetest.NewCluster(t)
+			one := nodetest.NewAuthority(t, "one")
+			cert, key := one.SignLoopback("all")
+			issue := func(name string) certs.Files {
+				if shared {
+					return cluster.WriteTLSFiles(name, cert, key, nil)
+				}
+				cert, key := one.SignLoopback(name)
+				return cluster.WriteTLSFiles(name, cert, key, one)
+			}
+			checkMembersOverTLS(t, cluster, issue, one.Client(one))
+		})
+	}
+}
+
+func checkMembersOverTLS(t *testing.T, cluster *nodetest.Cluster, issue func(name string) certs.Files, client *tls.Config) {
+	t.Helper()
+	clusters := map[string]pb.ClusterClient{}
+	for i, name := range []string{"a", "b", "c", "d", "e"} {
+		cfg := cluster.NewConfig(name)
+		cfg.Bootstrap, cfg.ClientTLS = i == 0, issue(name)
+		cluster.Start(cfg)
+		clusters[name] = pb.NewClusterClient(cluster.DialTLS(name, client))
+	}
+	cluster.Join(clusters["a"], "b")
+	cluster.Join(clusters["a"], "c")
+	follower := func() string {
+		leader := cluster.Leader()
+		for _, name := range []string{"a", "b", "c"} {
+			if name != leader && cluster.Members()[name] != nil {
+				return name
+			}
+		}
+		return ""
+	}
+	cluster.Join(clusters[follower()], "d")
+	cluster.Stop(cluster.Leader())
+	nodetest.Eventually(t, "a change through a follower of the new leader", func() error {
+		ctx := nodetest.Context(t)
+		_, err := clusters[follower()].MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://" + cluster.Member("e").Config.AdvertisePeer}, IsLearner: true})
+		if status.Code(err) == codes.FailedPrecondition && strings.Contains(err.Error(), "exists") {
+			return nil // an earlier try has added it
+		}
+		return err
+	})
+}
+
+// TestInvalidTLSFlags: invalid TLS settings are rejected before the data directory is created. The error names the
+// flag, the file and the remedy.
+func TestInvalidTLSFlags(t *testing.T) {
+	cluster := nodetest.NewCluster(t)
+	one := nodetest.NewAuthority(t, "one")
+	cert, key := one.SignLoopback("x")
+	good := cluster.WriteTLSFiles("good", cert, key, nil)
+	other, _ := one.SignLoopback("y")
+	mixed := cluster.WriteTLSFiles("mixed", other, key, nil)
+	for _, c := range []struct {
+		files     certs.Files
+		advertise string
+		want      []string
+	}{
+		{certs.Files{Cert: good.Cert}, "", []string{"--client-cert-file", "--client-key-file", "private key"}},
+		{certs.Files{Key: good.Key}, "", []string{"--client-key-file", "--client-cert-file"}},
+		{certs.Files{CA: good.Cert}, "", []string{"--client-ca-file", "--client-cert-file"}},
+		{mixed, "", []string{"--client-key-file " + mixed.Key, "does not match", mixed.Cert}},
+		{good, "http://x:1", []string{"--advertise-client", "https://host:port"}},
+		{certs.Files{}, "https://x:1", []string{"--advertise-client", "--client-cert-file"}},
+	} {
+		cfg := cluster.NewConfig("x")
+		cfg.ClientTLS, cfg.AdvertiseClient = c.files, config.SplitList(c.advertise)
+		m, err := node.Start(cfg)
+		if err == nil {
+			t.Error("started", m.Stop(context.Background()))
+		}
+		for _, word := range c.want {
+			if !strings.Contains(fmt.Sprint(err), word) {
+				t.Errorf("the error does not say %q: %v", word, err)
+			}
+		}
+		if _, err := os.Stat(cfg.DataDir); !errors.Is(err, os.ErrNotExist) {
+			t.Error("the data directory was touched:", err)
+		}
+	}
+}

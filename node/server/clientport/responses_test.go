@@ -1,0 +1,128 @@
+package clientport_test
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"testing"
+
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/clientport"
+	"raftsman.dev/node/store/kv"
+)
+
+// largeResponseTxn returns a transaction of a few hundred bytes that puts one key and reads all keys as often as reads says.
+func largeResponseTxn(reads int) kv.Txn {
+	t := kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("small"), Value: []byte("v")}}}}
+	for range reads {
+		t.Success = append(t.Success, kv.Op{Range: &kv.RangeRequest{Key: []byte{0}, End: []byte{0}}})
+	}
+	return t
+}
+
+// allocated returns how many bytes are allocated while f runs, on all goroutines.
+func allocated(f func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+// TestOnlyProposerBuildsResponse: a transaction with a response of 240 MiB allocates that memory on one of three
+// members, not on all of them.
+func TestOnlyProposerBuildsResponse(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+	const data, reads = 4 << 20, 60
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	follower := cluster.Member(cluster.Follower())
+	putBytes(t, cluster, follower, data)
+	took := allocated(func() {
+		res, err := (clientport.Backend{Disk: follower.Disk, Runner: follower.Runner}).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil)
+		if err != nil || len(res.Responses) != reads+1 {
+			t.Fatalf("%d responses, %v", len(res.Responses), err)
+		}
+		awaitRevision(t, cluster, res.Revision)
+	})
+	t.Logf("three members have allocated %d MiB for a response of %d MiB", took>>20, reads*data>>20)
+	if took > reads*data*3/2 {
+		t.Errorf("three members have allocated %d MiB for a response of %d MiB", took>>20, reads*data>>20)
+	}
+}
+
+// TestReplayBuildsNoResponses: after a crash a member applies the transactions again that its store had not flushed.
+// It does not build their responses again.
+func TestReplayBuildsNoResponses(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+	const data, reads = 4 << 20, 60
+	cluster := nodetest.StartCluster(t, nil, "a")
+	m := cluster.Member("a")
+	putBytes(t, cluster, m, data)
+	if _, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil); err != nil {
+		t.Fatal(err)
+	}
+	revision, last := m.Disk.Store.Revision(), m.Disk.Store.Applied().Index
+	if durable, err := m.Disk.Store.DurableIndex(); err != nil || durable >= last {
+		t.Fatalf("entry %d of %d is flushed, so nothing is replayed: %v", durable, last, err)
+	}
+	crashed := nodetest.CopyDir(t, cluster.Config("a").DataDir)
+	cluster.Stop("a")
+	nodetest.ReplaceDir(t, cluster.Config("a").DataDir, crashed)
+	took := allocated(func() {
+		cluster.Restart("a")
+		cluster.Leader()
+		awaitRevision(t, cluster, revision)
+	})
+	t.Logf("the member has allocated %d MiB for its restart", took>>20)
+	if took > reads*data/2 {
+		t.Errorf("the member has allocated %d MiB to replay a transaction with a response of %d MiB", took>>20, reads*data>>20)
+	}
+}
+
+// putBytes puts 64 keys, whose values have that many bytes together.
+func putBytes(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, bytes int) {
+	t.Helper()
+	for i := range 64 {
+		op := kv.Op{Put: &kv.PutRequest{Key: fmt.Appendf(nil, "%02d", i), Value: make([]byte, bytes/64)}}
+		if _, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(), kv.Command{Txn: kv.Txn{Success: []kv.Op{op}}}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// awaitRevision waits until the store of every member has reached a revision.
+func awaitRevision(t *testing.T, cluster *nodetest.Cluster, at kv.Revision) {
+	t.Helper()
+	nodetest.Eventually(t, fmt.Sprintf("revision %d on every member", at), func() error {
+		for name, m := range cluster.Members() {
+			if now := m.Disk.Store.Revision(); now < at {
+				return fmt.Errorf("%s is at revision %d", name, now)
+			}
+		}
+		return nil
+	})
+}
+
+// TestLargeResponsesAreRejectedFirst: a transaction is rejected before it changes anything if there is no memory for
+// its response. If the response grows beyond the reserved memory afterwards, the result says that the transaction was
+// applied.
+func TestLargeResponsesAreRejectedFirst(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	m := cluster.Member("a")
+	putBytes(t, cluster, m, 8<<20)
+	before, reserved := m.Disk.Store.Revision(), 0
+	_, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(60)}, func(n int) error {
+		if reserved += n; reserved > 16<<20 {
+			return outcome.ErrBusy
+		}
+		return nil
+	})
+	if !errors.Is(err, outcome.ErrBusy) || m.Disk.Store.Revision() != before {
+		t.Errorf("a transaction with a large response: %v, at revision %d after %d", err, m.Disk.Store.Revision(), before)
+	}
+	res, err := m.Runner.Propose(t.Context(), kv.Command{Txn: largeResponseTxn(60)}, 16<<20)
+	if err != nil || !res.AnswerTooLarge || res.Revision != before+1 || m.Disk.Store.Revision() != before+1 {
+		t.Errorf("a response that has grown: %v, %v, at revision %d", res.AnswerTooLarge, err, m.Disk.Store.Revision())
+	}
+}

@@ -1,0 +1,118 @@
+package lease_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/node/nodetest"
+)
+
+// keepAlive renews a lease once through a member and returns the TTL. The header of the response must name that
+// member, even if the leader has renewed the lease.
+func keepAlive(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, name string, id int64) int64 {
+	t.Helper()
+	s, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseKeepAlive(ctx)
+	nodetest.NoError(t, err)
+	if err := s.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil {
+		t.Fatal(err)
+	}
+	r, err := s.Recv()
+	nodetest.NoError(t, err)
+	status, err := pb.NewMaintenanceClient(cluster.Dial(name)).Status(ctx, &pb.StatusRequest{})
+	nodetest.NoError(t, err)
+	if of, own := r.Header.MemberId, status.Header.MemberId; of != own {
+		t.Errorf("%s is %x, but the response to a renewal through it names %x", name, own, of)
+	}
+	return r.TTL
+}
+
+// TestLeases: a lease does not expire while it is renewed, through any member, even if the leader changes. Without renewals it
+// expires, its keys are deleted, and watchers receive the deletion.
+func TestLeases(t *testing.T) {
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, nil, names...)
+	ctx := nodetest.Context(t)
+	kv, leases := cluster.KV("a"), pb.NewLeaseClient(cluster.Dial("b"))
+	granted, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 2})
+	if err != nil || granted.ID == 0 || granted.TTL != 2 {
+		t.Fatalf("%v, %v", granted, err)
+	}
+	if _, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: granted.ID, TTL: 5}); !errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
+		t.Errorf("granted twice: %v", err)
+	}
+	if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("leased"), Lease: granted.ID}); err != nil {
+		t.Fatal(err)
+	}
+	w := nodetest.OpenWatch(ctx, t, cluster.Dial("c"))
+	w.Create(&pb.WatchCreateRequest{Key: []byte("leased"), Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT}})
+	began := time.Now()
+	for i := 0; time.Since(began) < 5*time.Second; i++ {
+		if ttl := keepAlive(ctx, t, cluster, names[i%3], granted.ID); ttl != 2 {
+			t.Fatalf("after %v: renewed for %d", time.Since(began), ttl)
+		}
+		if i == 2 {
+			cluster.Member(cluster.Leader()).Membership.Transfer(ctx, 0)
+		}
+		nodetest.Eventually(t, "a pause between renewals", afterPolls())
+	}
+	for _, name := range names {
+		remaining, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: granted.ID, Keys: true})
+		if err != nil || remaining.GrantedTTL != 2 || remaining.TTL > 2 || remaining.TTL < 0 || len(remaining.Keys) != 1 || string(remaining.Keys[0]) != "leased" {
+			t.Errorf("%s: %v, %v", name, remaining, err)
+		}
+	}
+	renewed := time.Now()
+	keepAlive(ctx, t, cluster, "a", granted.ID)
+	r := w.Next()
+	if len(r.Events) != 1 || r.Events[0].Type != mvccpb.Event_DELETE || time.Since(renewed) < 2*time.Second {
+		t.Errorf("after %v: %v", time.Since(renewed), r)
+	}
+	if ttl := keepAlive(ctx, t, cluster, "b", granted.ID); ttl != 0 {
+		t.Errorf("an expired lease was renewed for %d", ttl)
+	}
+	if remaining, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: granted.ID}); err != nil || remaining.TTL != -1 {
+		t.Errorf("an expired lease: %v, %v", remaining, err)
+	}
+	if _, err := leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: granted.ID}); !errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
+		t.Errorf("an expired lease was revoked: %v", err)
+	}
+	cluster.AwaitEqual()
+}
+
+// afterPolls returns a condition for wait that holds at the tenth poll.
+func afterPolls() func() error {
+	polls := 0
+	return func() error {
+		if polls++; polls < 10 {
+			return errors.New("not yet")
+		}
+		return nil
+	}
+}
+
+// TestLeasesAreListedSoonestFirst: the leader lists leases in the order of their expiry, not of their IDs.
+func TestLeasesAreListedSoonestFirst(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx, leases := nodetest.Context(t), pb.NewLeaseClient(cluster.Dial("a"))
+	for id, ttl := range map[int64]int64{5: 3000, 6: 1000, 7: 2000} {
+		if _, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: ttl}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r, err := leases.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})
+	nodetest.NoError(t, err)
+	var ids []int64
+	for _, l := range r.Leases {
+		ids = append(ids, l.ID)
+	}
+	if !slices.Equal(ids, []int64{6, 7, 5}) {
+		t.Errorf("listed as %v", ids)
+	}
+}
