@@ -30,18 +30,21 @@ func TestGroup(t *testing.T) {
 			}
 		}
 	}
+
 	leader := cluster.Leader()
 	for _, name := range names {
 		s := cluster.Status(name)
-		if name == leader && s.Role != admin.RoleLeader || name != leader && s.Forwarded < 20 {
+		if (name == leader && s.Role != admin.RoleLeader) || (name != leader && s.Forwarded < 20) {
 			t.Errorf("%s: role %s, forwarded %d; the leader is %s", name, s.Role, s.Forwarded, leader)
 		}
 	}
+
 	cluster.AwaitEqual()
 	cluster.Stop(names...)
 	for _, name := range names {
 		cluster.Restart(name)
 	}
+
 	cluster.AwaitKeyCount("b", 60)
 	cluster.AwaitEqual()
 }
@@ -53,14 +56,17 @@ func TestInvalidStart(t *testing.T) {
 	usedPort, err := net.Listen("tcp", "127.0.0.1:0")
 	nodetest.NoError(t, err)
 	defer usedPort.Close()
+
 	foreign := t.TempDir()
 	if err := os.WriteFile(filepath.Join(foreign, "thesis.txt"), []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	other := cluster.NewConfig("other")
 	other.Bootstrap = true
 	cluster.Start(other)
 	cluster.Stop("other")
+
 	for _, c := range []struct {
 		name   string
 		change func(*node.Config)
@@ -68,22 +74,73 @@ func TestInvalidStart(t *testing.T) {
 	}{
 		{"no name", func(cfg *node.Config) { cfg.Name = "" }, []string{"--name"}},
 		{"no directory", func(cfg *node.Config) { cfg.DataDir = "" }, []string{"--data-dir"}},
-		{"form under an operator", func(cfg *node.Config) { cfg.Bootstrap, cfg.Managed = true, true }, []string{"--form", "--managed", "contradict"}},
-		{"heartbeat too long", func(cfg *node.Config) { cfg.HeartbeatInterval = cfg.ElectionTimeout }, []string{"--election-timeout", "three heartbeat"}},
-		{"address without port", func(cfg *node.Config) { cfg.ListenPeer = "127.0.0.1" }, []string{"--listen-peer", "host:port"}},
-		{"unspecified peer address", func(cfg *node.Config) { cfg.AdvertisePeer = "0.0.0.0:2380" }, []string{"--advertise-peer"}},
-		{"client URL", func(cfg *node.Config) { cfg.AdvertiseClient = []string{"ftp://x"} }, []string{"--advertise-client", "http://host:port"}},
-		{"client URL without port", func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://10.0.0.1"} }, []string{"--advertise-client", "http://host:port"}},
-		{"unspecified client URL", func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://0.0.0.0:2379"} }, []string{"--advertise-client", "http://HOST:2379"}},
-		{"listening on all addresses without a client URL", func(cfg *node.Config) { cfg.ListenClient = ":0" }, []string{"--listen-client", "--advertise-client=http://HOST:PORT"}},
+		{"form under an operator", func(cfg *node.Config) {
+			cfg.Bootstrap = true
+			cfg.Managed = true
+		}, []string{"--form", "--managed", "contradict"}},
+		{
+			"heartbeat too long",
+			func(cfg *node.Config) { cfg.HeartbeatInterval = cfg.ElectionTimeout },
+			[]string{"--election-timeout", "three heartbeat"},
+		},
+		{
+			"address without port",
+			func(cfg *node.Config) { cfg.ListenPeer = "127.0.0.1" },
+			[]string{"--listen-peer", "host:port"},
+		},
+		{
+			"unspecified peer address",
+			func(cfg *node.Config) { cfg.AdvertisePeer = "0.0.0.0:2380" },
+			[]string{"--advertise-peer"},
+		},
+		{
+			"client URL",
+			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"ftp://x"} },
+			[]string{"--advertise-client", "http://host:port"},
+		},
+		{
+			"client URL without port",
+			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://10.0.0.1"} },
+			[]string{"--advertise-client", "http://host:port"},
+		},
+		{
+			"unspecified client URL",
+			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://0.0.0.0:2379"} },
+			[]string{"--advertise-client", "http://HOST:2379"},
+		},
+		{
+			"listening on all addresses without a client URL",
+			func(cfg *node.Config) { cfg.ListenClient = ":0" },
+			[]string{"--listen-client", "--advertise-client=http://HOST:PORT"},
+		},
 		{"loopback client URL", func(cfg *node.Config) {
 			cfg.AdvertisePeer, cfg.AdvertiseClient = "10.0.0.1:2380", []string{"http://localhost:2379"}
 		}, []string{"--advertise-client", "only this machine", "10.0.0.1"}},
-		{"client URL with an unknown host", func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://nowhere.invalid:2379"} }, []string{"--advertise-client", "nowhere.invalid", "resolve"}},
-		{"port in use", func(cfg *node.Config) { cfg.ListenClient = usedPort.Addr().String() }, []string{"--listen-client", usedPort.Addr().String(), "another address"}},
-		{"unresolvable peer", func(cfg *node.Config) { cfg.Peers = []string{"nowhere.invalid:2380"} }, []string{"nowhere.invalid:2380", "--peers"}},
-		{"directory with other files", func(cfg *node.Config) { cfg.DataDir = foreign }, []string{foreign, "thesis.txt"}},
-		{"another member's directory", func(cfg *node.Config) { cfg.DataDir = cluster.Config("other").DataDir }, []string{`"other"`}},
+		{
+			"client URL with an unknown host",
+			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://nowhere.invalid:2379"} },
+			[]string{"--advertise-client", "nowhere.invalid", "resolve"},
+		},
+		{
+			"port in use",
+			func(cfg *node.Config) { cfg.ListenClient = usedPort.Addr().String() },
+			[]string{"--listen-client", usedPort.Addr().String(), "another address"},
+		},
+		{
+			"unresolvable peer",
+			func(cfg *node.Config) { cfg.Peers = []string{"nowhere.invalid:2380"} },
+			[]string{"nowhere.invalid:2380", "--peers"},
+		},
+		{
+			"directory with other files",
+			func(cfg *node.Config) { cfg.DataDir = foreign },
+			[]string{foreign, "thesis.txt"},
+		},
+		{
+			"another member's directory",
+			func(cfg *node.Config) { cfg.DataDir = cluster.Config("other").DataDir },
+			[]string{`"other"`},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cfg := cluster.NewConfig("x")
@@ -96,11 +153,13 @@ func TestInvalidStart(t *testing.T) {
 			if err == nil {
 				t.Error("started", m.Stop(context.Background()))
 			}
+
 			for _, word := range c.want {
 				if !strings.Contains(fmt.Sprint(err), word) {
 					t.Errorf("the error does not say %q: %v", word, err)
 				}
 			}
+
 			if after := nodetest.DescribeDir(t, cfg.DataDir); after != before {
 				t.Errorf("the disk has changed from\n%s\nto\n%s", before, after)
 			}
@@ -119,12 +178,16 @@ func TestDamagedLog(t *testing.T) {
 	cluster.Stop("a")
 	cfg = cluster.Config("a")
 	damageLog(t, cfg.DataDir)
-	if err := os.RemoveAll(filepath.Join(cfg.DataDir, "store")); err != nil { // the log may lack entries that the store holds
+
+	// The log may lack entries that the store holds.
+	if err := os.RemoveAll(filepath.Join(cfg.DataDir, "store")); err != nil {
 		t.Fatal(err)
 	}
+
 	// The store opens before the log, so the start may create a new store.
 	kept := func() string {
-		return nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "log")) + nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "identity"))
+		return nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "log")) +
+			nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "identity"))
 	}
 	before := kept()
 	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "log") {
@@ -133,11 +196,13 @@ func TestDamagedLog(t *testing.T) {
 	if after := kept(); after != before {
 		t.Errorf("the disk has changed from\n%s\nto\n%s", before, after)
 	}
+
 	cfg.Managed = true
 	cluster.Start(cfg)
 	if s := cluster.Status("a"); s.State != admin.StateCorrupt || !strings.Contains(s.Problem, "log") {
 		t.Errorf("state %s, problem %q", s.State, s.Problem)
 	}
+
 	ready := cluster.MetricsPage("a", "/readyz")
 	if ready.Code != http.StatusServiceUnavailable || !strings.Contains(ready.Text, "log") {
 		t.Errorf("/readyz: %d %s", ready.Code, ready.Text)
@@ -159,12 +224,13 @@ func damageLog(t *testing.T, dir string) {
 	}
 }
 
-// TestDamagedIdentity: a member that cannot read its identity still reports its name. The operator ignores a report without it,
-// and would never replace the member.
+// TestDamagedIdentity: a member that cannot read its identity still reports its name. The operator ignores a report
+// without it, and would never replace the member.
 func TestDamagedIdentity(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")
-	if err := os.WriteFile(filepath.Join(cluster.Config("a").DataDir, "identity"), []byte("damaged"), 0o600); err != nil {
+	err := os.WriteFile(filepath.Join(cluster.Config("a").DataDir, "identity"), []byte("damaged"), 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
 	cluster.CheckReportsCorrupt("a", "identity")

@@ -9,7 +9,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestStopTransfersLeadership: a leader that stops transfers its leadership first, and the cluster accepts writes afterwards.
+// TestStopTransfersLeadership: a leader that stops transfers its leadership first, and the cluster accepts writes
+// afterwards.
 func TestStopTransfersLeadership(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	old := cluster.Leader()
@@ -22,7 +23,8 @@ func TestStopTransfersLeadership(t *testing.T) {
 	nodetest.Put(t, cluster.KV(next), "k", "v")
 }
 
-// TestStoreFailureStopsMember: if the store's disk fails, the member stops and reports the reason. The stop does not hang.
+// TestStoreFailureStopsMember: if the store's disk fails, the member stops and reports the reason. The stop does not
+// hang.
 func TestStoreFailureStopsMember(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
@@ -31,6 +33,7 @@ func TestStoreFailureStopsMember(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(cfg.DataDir, "store")); err != nil {
 		t.Fatal(err)
 	}
+
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	go func() { _ = m.Disk.Store.Flush() }() // it may never return: Pebble retries forever
 	err := nodetest.AwaitFailure(t, m)

@@ -25,7 +25,8 @@ func TestBackupAndRestore(t *testing.T) {
 	req, want := old.BackupRequest("first"), old.LeaderState()
 	req.VerifyIn = t.TempDir()
 	m := r.MustCreate(req)
-	if m.Member != "http://"+old.Member(old.Follower()).ClientAddress() || m.Revision != 3 || !m.Verified || !strings.HasPrefix(m.KeysSum, "2:") {
+	if m.Member != "http://"+old.Member(old.Follower()).ClientAddress() || m.Revision != 3 || !m.Verified ||
+		!strings.HasPrefix(m.KeysSum, "2:") {
 		t.Errorf("manifest %+v", m)
 	}
 	nodetest.Put(t, old.KV("a"), "later", "v")
@@ -38,17 +39,20 @@ func TestBackupAndRestore(t *testing.T) {
 	if err != nil || first.Revision != 3 || first.NewRevision < 3+backup.DefaultBump {
 		t.Fatalf("%+v, %v", first, err)
 	}
-	nodetest.Expect(t, datadir.ErrImported)(nodetest.NewRepository(t).Restore(t.Context(), restore)) // although that repository is empty
+	// Although that repository is empty.
+	nodetest.Expect(t, datadir.ErrImported)(nodetest.NewRepository(t).Restore(t.Context(), restore))
 	cluster.Start(cfg)
 	cluster.AwaitReady("a")
 	cluster.CheckCompactedAt("a", first.NewRevision)
 	if got := cluster.LeaderState(); got != want {
 		t.Errorf("\n have %s\n want %s", got, want)
 	}
-	nodetest.Expect(t, nil)(pb.NewLeaseClient(cluster.Dial("a")).LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7}))
+	nodetest.Expect(t,
+		nil)(pb.NewLeaseClient(cluster.Dial("a")).LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7}))
 	cluster.AwaitKeyCount("a", 1)
 
-	if second := r.CheckRestore(backup.Restore{}, want); second.NewRevision <= int64(cluster.Member("a").Disk.Store.Revision()) {
+	second := r.CheckRestore(backup.Restore{}, want)
+	if second.NewRevision <= int64(cluster.Member("a").Disk.Store.Revision()) {
 		t.Errorf("the second restore begins at revision %d, the first one at %d", second.NewRevision, first.NewRevision)
 	}
 	if done := r.CheckRestore(backup.Restore{KeepRevision: true}, want); done.NewRevision != 3 {
@@ -68,7 +72,10 @@ func TestEncryptedBackup(t *testing.T) {
 	if _, err := r.Create(t.Context(), req); err == nil {
 		t.Error("a backup has succeeded without a user")
 	}
-	req.Cluster.User, req.Cluster.Password, req.VerifyIn = "root", nodetest.Password, t.TempDir()
+
+	req.Cluster.User = "root"
+	req.Cluster.Password = nodetest.Password
+	req.VerifyIn = t.TempDir()
 	r.MustCreate(req)
 	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
 	r.Keys = nodetest.NewBackupKeys(t)
@@ -84,6 +91,7 @@ func TestDamagedBackup(t *testing.T) {
 	r.MustCreate(cluster.BackupRequest("first"))
 	nodetest.Put(t, client, "k", "v")
 	m := r.MustCreate(cluster.BackupRequest("second"))
+
 	nodetest.WhileDamaged(t, r.Location(m), func(missing bool) {
 		want := map[bool]string{false: "the object is damaged", true: "the object is missing"}[missing]
 		r.CheckRestoreFails(backup.Restore{}, want)
@@ -91,14 +99,18 @@ func TestDamagedBackup(t *testing.T) {
 			t.Errorf("verify: %v, want %q", err, want)
 		}
 	})
+
 	nodetest.WhileDamaged(t, r.Files("backups")[1], func(missing bool) {
-		if r.CheckRestoreFails(backup.Restore{Point: backup.Point{Backup: "second"}}, "does not have"); !missing {
+		r.CheckRestoreFails(backup.Restore{Point: backup.Point{Backup: "second"}}, "does not have")
+		if !missing {
 			r.CheckRestoreFails(backup.Restore{}, "second.json, is damaged")
 			r.CheckRestore(backup.Restore{Point: backup.Point{Backup: "first"}}, older)
 		}
 	})
+
 	m.KeysSum = "1:0000000000000000"
-	if err := r.Verify(t.Context(), m, t.TempDir()); err == nil || !strings.Contains(err.Error(), "do not use this backup") {
+	err := r.Verify(t.Context(), m, t.TempDir())
+	if err == nil || !strings.Contains(err.Error(), "do not use this backup") {
 		t.Errorf("verify with another checksum: %v", err)
 	}
 }
@@ -122,19 +134,23 @@ func TestRepeatedBackup(t *testing.T) {
 	wantError := func(req backup.Request, want string, backups int, intercept func(io.Reader) io.Reader) {
 		t.Helper()
 		_, err := backup.Repository{Store: interceptedStore{r.Store, intercept}}.Create(nodetest.Context(t), req)
-		if err == nil || !strings.Contains(err.Error(), want) || len(r.Files("data")) != backups || len(r.Files("backups")) != backups {
+		if err == nil || !strings.Contains(err.Error(), want) || len(r.Files("data")) != backups ||
+			len(r.Files("backups")) != backups {
 			t.Errorf("%v, want %q; files %v", err, want, r.Files("*"))
 		}
 	}
 	wantError(req, "disconnected", 0, func(in io.Reader) io.Reader {
 		return io.MultiReader(io.LimitReader(in, 10), iotest.ErrReader(errors.New("disconnected")))
 	})
-	wantError(req, "the object is damaged", 0, func(in io.Reader) io.Reader { return io.MultiReader(in, strings.NewReader("x")) })
+	wantError(req, "the object is damaged", 0, func(in io.Reader) io.Reader {
+		return io.MultiReader(in, strings.NewReader("x"))
+	})
 	r.CheckRestoreFails(backup.Restore{}, "has no backup")
 
 	var first backup.Manifest
 	other := cluster.BackupRequest("first")
-	wantError(other, "choose another name", 1, func(in io.Reader) io.Reader { first = r.MustCreate(req); return in }) // concurrently
+	// Concurrently.
+	wantError(other, "choose another name", 1, func(in io.Reader) io.Reader { first = r.MustCreate(req); return in })
 	wantError(other, "choose another name", 1, nil)
 	nodetest.Put(t, client, "k", "v")
 	if again := r.MustCreate(req); again.Data != first.Data || again.Revision != first.Revision {

@@ -226,6 +226,7 @@ func (c *Cluster) Members() map[string]*Member { return maps.Clone(c.members) }
 func (c *Cluster) Leader() string {
 	c.t.Helper()
 	var leader string
+
 	Eventually(c.t, "a leader", func() error {
 		for name, m := range c.members {
 			if m.Runner.Status().Leads() {
@@ -235,6 +236,7 @@ func (c *Cluster) Leader() string {
 		}
 		return fmt.Errorf("none of %d leads", len(c.members))
 	})
+
 	return leader
 }
 

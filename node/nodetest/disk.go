@@ -45,6 +45,7 @@ func ReplaceDir(t testing.TB, dir, other string) string {
 func DescribeDir(t testing.TB, dir string) string {
 	t.Helper()
 	var all strings.Builder
+
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
@@ -57,6 +58,7 @@ func DescribeDir(t testing.TB, dir string) string {
 	if !errors.Is(err, fs.ErrNotExist) {
 		NoError(t, err)
 	}
+
 	return all.String()
 }
 

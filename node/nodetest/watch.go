@@ -54,5 +54,6 @@ func (w *Watch) Events(n int) []string {
 			all = append(all, line)
 		}
 	}
+
 	return all
 }

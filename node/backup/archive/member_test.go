@@ -39,9 +39,10 @@ func awaitArchive(t *testing.T, cluster *nodetest.Cluster, what string, holds fu
 func awaitArchived(t *testing.T, cluster *nodetest.Cluster, needsBackup bool) {
 	t.Helper()
 	revision := int64(cluster.Member(cluster.Leader()).Disk.Store.Revision())
-	awaitArchive(t, cluster, fmt.Sprint("a complete archive, needs a backup: ", needsBackup), func(s admin.Archive) bool {
-		return s.Revision == revision && s.Problem == "" && s.NeedsBackup == needsBackup
-	})
+	awaitArchive(t, cluster, fmt.Sprint("a complete archive, needs a backup: ", needsBackup),
+		func(s admin.Archive) bool {
+			return s.Revision == revision && s.Problem == "" && s.NeedsBackup == needsBackup
+		})
 }
 
 // awaitMark waits until the leader has marked a second after the call, and returns that second.
@@ -60,7 +61,9 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	r.Keys = nodetest.NewBackupKeys(t)
 	cluster.Bootstrap(archiveTo(r), "a", "b", "c")
 	at := cluster.Follower()
-	ctx, ok, conn := nodetest.Context(t), nodetest.Expect(t, nil), cluster.Dial(at)
+	ctx := nodetest.Context(t)
+	ok := nodetest.Expect(t, nil)
+	conn := cluster.Dial(at)
 	client, users := pb.NewKVClient(conn), pb.NewAuthClient(conn)
 	ok(users.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "former", Password: nodetest.Password}))
 	cluster.PutLeased(at, "old lease", 1)
@@ -70,13 +73,19 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	states := map[backup.Point]string{}
 	nodetest.Put(t, client, "k", "1")
 	cluster.PutLeased(at, "new lease", 2)
-	ok(client.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("brief", "v")}, nil), nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("brief", "")}, nil)}}))
+	ok(client.Txn(ctx, &pb.TxnRequest{
+		Success: []*pb.RequestOp{
+			nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("brief", "v")}, nil),
+			nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("brief", "")}, nil),
+		},
+	}))
 	states[backup.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
 	ok(users.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: "former"}))
 	ok(pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 1}))
 	nodetest.Put(t, client, "k", "2")
 	states[backup.Point{Revision: 7}] = cluster.LeaderState()
-	awaitArchived(t, cluster, false) // with this leader's mark: another member may have read its own after the next write
+	// With this leader's mark: another member may have read its own after the next write.
+	awaitArchived(t, cluster, false)
 	nodetest.Put(t, client, "k", "3")
 	cluster.Stop(cluster.Leader())
 	nodetest.Put(t, client, "k", "4")
@@ -89,18 +98,23 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	}
 
 	leader := cluster.Leader()
-	if s := cluster.Status(leader).Archive; s == nil || s.RPOSeconds <= 0 || s.RPOSeconds > time.Since(s.Until).Seconds() || cluster.Status(cluster.Follower()).Archive != nil {
+	s := cluster.Status(leader).Archive
+	if s == nil || s.RPOSeconds <= 0 || s.RPOSeconds > time.Since(s.Until).Seconds() ||
+		cluster.Status(cluster.Follower()).Archive != nil {
 		t.Errorf("the leader reports %+v, and a follower %+v", s, cluster.Status(cluster.Follower()).Archive)
 	}
 	metrics := cluster.MetricsPage(leader, "/metrics").Text
-	for _, want := range []string{"\nraftsman_archive_rpo_seconds ", "\nraftsman_archive_revision 10\n", "\nraftsman_archive_healthy 1\n"} {
+	for _, want := range []string{
+		"\nraftsman_archive_rpo_seconds ", "\nraftsman_archive_revision 10\n", "\nraftsman_archive_healthy 1\n",
+	} {
 		if !strings.Contains(metrics, want) {
 			t.Errorf("the metrics lack %q", want)
 		}
 	}
 }
 
-// TestArchiveOfUsers: users change without a revision. The newest state has the newest ones, from the archive or from a backup.
+// TestArchiveOfUsers: users change without a revision. The newest state has the newest ones, from the archive or from a
+// backup.
 func TestArchiveOfUsers(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
@@ -121,7 +135,8 @@ func TestArchiveOfUsers(t *testing.T) {
 	cluster.AwaitReady("a")
 	cluster.Auth = pb.NewAuthClient(cluster.Dial("a"))
 	nodetest.Expect(t, nil)(cluster.Auth.RoleDelete(cluster.Login("root"), &pb.AuthRoleDeleteRequest{Role: "r"}))
-	if req.Name = "second"; r.MustCreate(req).Revision != m.Revision {
+	req.Name = "second"
+	if r.MustCreate(req).Revision != m.Revision {
 		t.Fatal("the revision has changed")
 	}
 	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
@@ -145,6 +160,7 @@ func TestDamagedSegment(t *testing.T) {
 	nodetest.Put(t, client, "k", "later")
 	awaitArchived(t, cluster, false)
 	cluster.Stop("a")
+
 	for _, file := range r.Files("archive") {
 		if strings.Contains(file, fmt.Sprintf("/%020d-%020d-", 2, 2)) {
 			nodetest.WhileDamaged(t, file, func(bool) {
@@ -153,6 +169,7 @@ func TestDamagedSegment(t *testing.T) {
 			return
 		}
 	}
+
 	t.Errorf("revision 2 has no segment: %v", r.Files("archive"))
 }
 
@@ -167,6 +184,7 @@ func TestArchiveNeedsBackup(t *testing.T) {
 		cluster.AwaitReady("a")
 		return cluster.KV("a")
 	}
+
 	before := cluster.LeaderState()
 	client := restart(func(cfg *node.Config) { cfg.Archive = archive.Config{} })
 	nodetest.Put(t, client, "k", "lost")
@@ -176,6 +194,7 @@ func TestArchiveNeedsBackup(t *testing.T) {
 	awaitArchived(t, cluster, true)
 	r.CheckRestoreFails(backup.Restore{}, "gap after revision 2")
 	r.CheckRestore(backup.Restore{Point: backup.Point{Revision: 2}}, before)
+
 	for _, name := range []string{"first-key", "second-key"} {
 		r.Keys = nodetest.NewBackupKeys(t)
 		client = restart(archiveTo(r))
@@ -187,14 +206,17 @@ func TestArchiveNeedsBackup(t *testing.T) {
 	}
 }
 
-// TestArchiveLocationVanishes: the location cannot be written, then is empty, and then returns. No write is missing afterwards.
+// TestArchiveLocationVanishes: the location cannot be written, then is empty, and then returns. No write is missing
+// afterwards.
 func TestArchiveLocationVanishes(t *testing.T) {
 	cluster, client, r := archivedMember(t)
 	away := r.Dir + "-away"
 	nodetest.NoError(t, os.Rename(r.Dir, away))
 	nodetest.NoError(t, os.WriteFile(r.Dir, nil, 0o600))
 	nodetest.Put(t, client, "unwritable", "v")
-	awaitArchive(t, cluster, "a problem", func(s admin.Archive) bool { return strings.Contains(s.Problem, r.Dir) && s.Revision == 2 })
+	awaitArchive(t, cluster, "a problem", func(s admin.Archive) bool {
+		return strings.Contains(s.Problem, r.Dir) && s.Revision == 2
+	})
 	nodetest.NoError(t, os.Remove(r.Dir))
 	awaitArchived(t, cluster, true)
 	nodetest.NoError(t, os.RemoveAll(r.Dir))

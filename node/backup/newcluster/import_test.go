@@ -28,30 +28,38 @@ func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
 	var file []byte
 	var messages []*pb.SnapshotResponse
 	stream, err := c.Snapshot(nodetest.Context(t), &pb.SnapshotRequest{})
+
 	for err == nil {
 		var r *pb.SnapshotResponse
 		if r, err = stream.Recv(); err == nil {
 			file, messages = append(file, r.Blob...), append(messages, r)
 		}
 	}
+
 	path := filepath.Join(t.TempDir(), "snapshot")
 	if err != io.EOF || os.WriteFile(path, file, 0o600) != nil {
 		t.Fatalf("save a snapshot: %v", err)
 	}
+
 	f, err := etcdfile.Open(path)
 	nodetest.NoError(t, err)
 	t.Cleanup(func() { f.Close() })
 	const sumBytes = 32
 	remaining := len(file) - sumBytes
+
 	for i, r := range messages {
-		if remaining = max(remaining-len(r.Blob), 0); r.RemainingBytes != uint64(remaining) || r.Header.Revision != int64(f.Contents.Revision) {
-			t.Errorf("message %d: revision %d, %d bytes remain; want %d, %d", i, r.Header.Revision, r.RemainingBytes, f.Contents.Revision, remaining)
+		remaining = max(remaining-len(r.Blob), 0)
+		if r.RemainingBytes != uint64(remaining) || r.Header.Revision != int64(f.Contents.Revision) {
+			t.Errorf("message %d: revision %d, %d bytes remain; want %d, %d",
+				i, r.Header.Revision, r.RemainingBytes, f.Contents.Revision, remaining)
 		}
 	}
+
 	return f
 }
 
-// TestImport: a follower's snapshot has every acknowledged write. It becomes a cluster that grows and restarts like any other.
+// TestImport: a follower's snapshot has every acknowledged write. It becomes a cluster that grows and restarts like any
+// other.
 func TestImport(t *testing.T) {
 	old := nodetest.StartCluster(t, nil, "a", "b")
 	large := strings.Repeat("x", 1<<20)
@@ -95,7 +103,8 @@ func TestFailedImport(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(cfg.DataDir, "store", "gen-0000000000000002"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "run the import, restore or migration again") {
+	_, err := node.Start(cfg)
+	if err == nil || !strings.Contains(err.Error(), "run the import, restore or migration again") {
 		t.Fatalf("start after a failed import: %v", err)
 	}
 	if err := importContents(cfg, contents); err != nil {
@@ -123,12 +132,14 @@ func importContents(cfg node.Config, c kv.Contents) error {
 func TestImportUnderAnOperator(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cfg, crashed := cluster.NewConfig("a"), ""
+
 	nodetest.Expect(t, nil)(newcluster.Import(nodetest.RestoreTarget(cfg), func(in *newcluster.Importer) error {
 		err := in.Load(kv.Contents{Revision: 5, Versions: func(func(kv.KeyValue, error) bool) {}})
 		err = errors.Join(err, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
 		crashed = nodetest.CopyDir(t, cfg.DataDir)
 		return err
 	}))
+
 	cfg.DataDir = crashed
 	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
 	cfg.Managed = true
@@ -142,6 +153,7 @@ func TestUndoUnusedImport(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
 	target := newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer, Cluster: 7}
+
 	restore := func(revision kv.Revision) (datadir.Identity, error) {
 		nodetest.NoError(t, newcluster.UndoUnused(target))
 		return newcluster.Import(target, func(in *newcluster.Importer) error {
@@ -149,12 +161,15 @@ func TestUndoUnusedImport(t *testing.T) {
 			return errors.Join(err, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
 		})
 	}
+
 	nodetest.Expect(t, nil)(restore(5))
 	nodetest.Expect(t, nil)(restore(3))
 	m := cluster.Start(cfg)
-	if cluster.AwaitReady("a"); m.Disk.Store.Revision() != 3 {
+	cluster.AwaitReady("a")
+	if m.Disk.Store.Revision() != 3 {
 		t.Errorf("the member has revision %d, not that of the second restore", m.Disk.Store.Revision())
 	}
+
 	cluster.Stop("a")
 	nodetest.Expect(t, datadir.ErrImported)(restore(9))
 }
@@ -166,16 +181,26 @@ func TestImportIntoASmallVolume(t *testing.T) {
 	cfg.DataDir = filepath.Join(volume.Dir, "data")
 
 	random := rand.NewChaCha8([32]byte{})
-	err := importContents(cfg, kv.Contents{Revision: 1000, Versions: func(yield func(kv.KeyValue, error) bool) {
-		for i := kv.Revision(2); i < 1000; i++ {
-			value := make([]byte, 256<<10)
-			_, _ = random.Read(value) // cannot fail
-			if !yield(kv.KeyValue{Key: fmt.Append(nil, i), Value: value, CreateRevision: i, ModRevision: i, Version: 1}, nil) {
-				return
+	err := importContents(cfg, kv.Contents{
+		Revision: 1000,
+		Versions: func(yield func(kv.KeyValue, error) bool) {
+			for i := kv.Revision(2); i < 1000; i++ {
+				value := make([]byte, 256<<10)
+				_, _ = random.Read(value) // cannot fail
+				if !yield(kv.KeyValue{
+					Key:            fmt.Append(nil, i),
+					Value:          value,
+					CreateRevision: i,
+					ModRevision:    i,
+					Version:        1,
+				}, nil) {
+					return
+				}
 			}
-		}
-	}})
-	if free, _, _ := vfs.OS().Free(cfg.DataDir); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "use a larger volume") || free < 127<<20 {
+		},
+	})
+	free, _, _ := vfs.OS().Free(cfg.DataDir)
+	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "use a larger volume") || free < 127<<20 {
 		t.Errorf("%d bytes are free after %v", free, err)
 	}
 	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))

@@ -25,12 +25,24 @@ func appendUncommitted(t *testing.T, cluster *nodetest.Cluster, dataDir string, 
 	log, restored, err := wal.Open(vfs.OS(), filepath.Join(dataDir, "log"), wal.Options{})
 	nodetest.NoError(t, err)
 	var entries []raft.Entry
+
 	for i, key := range keys {
-		c := kv.Command{ID: kv.CommandID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}, Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key)}}}}}
-		e := raft.Entry{Index: restored.LogStart.Position.Index + raft.Index(len(restored.Entries)+i+1), Term: restored.Hard.Term, Kind: raft.EntryCommand, Payload: c.AppendTo(nil)}
+		c := kv.Command{
+			ID:  kv.CommandID{Origin: 1, Boot: 1, Seq: uint64(i + 1)},
+			Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key)}}}},
+		}
+
+		e := raft.Entry{
+			Index:   restored.LogStart.Position.Index + raft.Index(len(restored.Entries)+i+1),
+			Term:    restored.Hard.Term,
+			Kind:    raft.EntryCommand,
+			Payload: c.AppendTo(nil),
+		}
+
 		e.Seal()
 		entries = append(entries, e)
 	}
+
 	nodetest.NoError(t, errors.Join(log.Append([]raft.Batch{{Seq: 1, Entries: entries}}), log.Close()))
 	return entries[0].Position()
 }
@@ -45,8 +57,17 @@ func TestLostQuorum(t *testing.T) {
 	cluster.StopLeaderLast()
 	cfg := cluster.Config("a")
 	appendUncommitted(t, cluster, cfg.DataDir, "tail")
-	s := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Member: old, Cluster: 9, Bump: 1000}
-	for want, wrong := range map[string]newcluster.Survivor{"the right volume": {Member: old + 1}, "the old cluster": {Member: old, Cluster: oldCluster}} {
+	s := newcluster.Survivor{
+		DataDir:     cfg.DataDir,
+		PeerAddress: cfg.ListenPeer,
+		Member:      old,
+		Cluster:     9,
+		Bump:        1000,
+	}
+	for want, wrong := range map[string]newcluster.Survivor{
+		"the right volume": {Member: old + 1},
+		"the old cluster":  {Member: old, Cluster: oldCluster},
+	} {
 		wrong.DataDir, wrong.PeerAddress = s.DataDir, s.PeerAddress
 		if _, err := newcluster.FromSurvivor(wrong); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -68,7 +89,9 @@ func TestLostQuorum(t *testing.T) {
 		return nil
 	})
 	nodetest.Put(t, cluster.KV("a"), "new", "v")
-	if now := cluster.Member("a").Runner.Status(); now.Term != term || len(now.Membership.Members) != 1 || stale.Runner.Status().Leader != 0 || stale.Disk.Store.Revision() != 2 {
+	now := cluster.Member("a").Runner.Status()
+	if now.Term != term || len(now.Membership.Members) != 1 || stale.Runner.Status().Leader != 0 ||
+		stale.Disk.Store.Revision() != 2 {
 		t.Errorf("the survivor has %+v, and the old member %+v", now, stale.Runner.Status())
 	}
 	cluster.Stop("b")
@@ -87,7 +110,8 @@ func TestLostQuorum(t *testing.T) {
 	}
 }
 
-// TestInterruptedNewCluster builds the data directory as it is after each step, from the parts that the step has changed.
+// TestInterruptedNewCluster builds the data directory as it is after each step, from the parts that the step has
+// changed.
 func TestInterruptedNewCluster(t *testing.T) {
 	old := nodetest.StartCluster(t, nil, "a")
 	member := old.Member("a").Identity.Member
@@ -95,7 +119,14 @@ func TestInterruptedNewCluster(t *testing.T) {
 	before := old.Config("a").DataDir
 	appendUncommitted(t, old, before, "tail")
 	after := nodetest.CopyDir(t, before)
-	nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{DataDir: after, PeerAddress: "localhost:1", Cluster: 9, Bump: 1000}))
+
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{
+		DataDir:     after,
+		PeerAddress: "localhost:1",
+		Cluster:     9,
+		Bump:        1000,
+	}))
+
 	parts := []string{"identity", "store", "log"}
 	for step := range 2 * (len(parts) + 1) {
 		cluster := nodetest.NewCluster(t)
@@ -104,23 +135,37 @@ func TestInterruptedNewCluster(t *testing.T) {
 		cfg.DataDir = nodetest.CopyDir(t, before)
 		nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "new-cluster-unfinished"), nil)
 		newer := nodetest.CopyDir(t, after)
+
 		for _, part := range changed {
-			nodetest.NoError(t, errors.Join(os.RemoveAll(filepath.Join(cfg.DataDir, part)), os.Rename(filepath.Join(newer, part), filepath.Join(cfg.DataDir, part))))
+			nodetest.NoError(
+				t, errors.Join(os.RemoveAll(filepath.Join(cfg.DataDir, part)),
+					os.Rename(filepath.Join(newer, part), filepath.Join(cfg.DataDir, part))))
 		}
+
 		if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "run it again") {
 			t.Fatalf("start after %v: %v", changed, err)
 		}
-		ok(newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Member: member, Cluster: raft.ClusterID(step % 2 * 9), Bump: 1000}))
+
+		ok(newcluster.FromSurvivor(newcluster.Survivor{
+			DataDir:     cfg.DataDir,
+			PeerAddress: cfg.ListenPeer,
+			Member:      member,
+			Cluster:     raft.ClusterID(step % 2 * 9),
+			Bump:        1000,
+		}))
+
 		store := cluster.Start(cfg).Disk.Store
-		if cluster.AwaitKeyCount("a", 1); store.Revision() < 1002 || store.Compacted() != store.Revision() {
+		cluster.AwaitKeyCount("a", 1)
+		if store.Revision() < 1002 || store.Compacted() != store.Revision() {
 			t.Errorf("after %v: revision %d, compacted at %d", changed, store.Revision(), store.Compacted())
 		}
+
 		cluster.Stop("a")
 	}
 }
 
-// TestNewClusterAfterASnapshot: the member has stopped after its store switched to a snapshot, and before its log was restarted. The
-// log is shorter than the snapshot, or has entries that another leader has replaced.
+// TestNewClusterAfterASnapshot: the member has stopped after its store switched to a snapshot, and before its log was
+// restarted. The log is shorter than the snapshot, or has entries that another leader has replaced.
 func TestNewClusterAfterASnapshot(t *testing.T) {
 	for _, ahead := range []uint64{0, 10} {
 		cluster := nodetest.StartCluster(t, nil, "a")
@@ -138,56 +183,85 @@ func TestNewClusterAfterASnapshot(t *testing.T) {
 		if now := cluster.Start(cfg).Disk.Store.Applied(); now.Index <= at.Index || now.Term <= at.Term {
 			t.Errorf("the store has moved from %+v to %+v", at, now)
 		}
+
 		cluster.AwaitKeyCount("a", 1)
 	}
 }
 
-// TestNewClusterOfACopy: a copy becomes a separate cluster with all data, new IDs and new members, while the original runs.
+// TestNewClusterOfACopy: a copy becomes a separate cluster with all data, new IDs and new members, while the original
+// runs.
 func TestNewClusterOfACopy(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	nodetest.Put(t, cluster.KV("a"), "before", "v")
 	cfg := cluster.CopyMembers(names...)["b"]
-	id, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
+
+	id, err := newcluster.FromSurvivor(newcluster.Survivor{
+		DataDir:     cfg.DataDir,
+		PeerAddress: cfg.ListenPeer,
+		Bump:        1000,
+	})
+
 	nodetest.NoError(t, err)
-	if original := cluster.Member("b").Identity; id.Member == original.Member || id.Cluster == original.Cluster || id.Cluster == 0 {
-		t.Errorf("the copy is member %v of cluster %v, and the original %v of %v", id.Member, id.Cluster, original.Member, original.Cluster)
+	original := cluster.Member("b").Identity
+	if id.Member == original.Member || id.Cluster == original.Cluster || id.Cluster == 0 {
+		t.Errorf("the copy is member %v of cluster %v, and the original %v of %v",
+			id.Member, id.Cluster, original.Member, original.Cluster)
 	}
+
 	other := nodetest.NewCluster(t)
 	other.Start(cfg)
 	other.AwaitReady("b")
 	if got := nodetest.Get(t, other.KV("b"), "before"); got != "v" {
 		t.Errorf("the copy has %q", got)
 	}
+
 	members := pb.NewClusterClient(other.Dial("b"))
 	for _, name := range []string{"x", "y"} {
 		other.Start(other.NewConfig(name))
 		other.Join(members, name)
 	}
+
 	cluster.CheckWrites("original")
 	other.CheckWrites("copy")
 	if got := nodetest.Get(t, other.KV("x"), "original/a"); got != "" {
 		t.Error("the new cluster has a write of the old one")
 	}
-	if _, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000}); err == nil || !strings.Contains(err.Error(), "in use") {
+
+	_, err = newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
+	if err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("a running member: %v", err)
 	}
-	for address, want := range map[string]string{"": "--advertise-peer", ":2380": "--advertise-peer", "h:1": "holds no member"} {
-		if _, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: t.TempDir(), PeerAddress: address, Bump: 1000}); err == nil || !strings.Contains(err.Error(), want) {
+
+	for address, want := range map[string]string{
+		"":      "--advertise-peer",
+		":2380": "--advertise-peer",
+		"h:1":   "holds no member",
+	} {
+		_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: t.TempDir(), PeerAddress: address, Bump: 1000})
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("address %q: %v, want %q", address, err, want)
 		}
 	}
 }
 
-// TestNewClusterOfANewMember: in a copy of a new member all entries are in the log, and the store has not flushed any of them.
+// TestNewClusterOfANewMember: in a copy of a new member all entries are in the log, and the store has not flushed any
+// of them.
 func TestNewClusterOfANewMember(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cfg := cluster.NewConfig("a")
 	cfg.DataDir, cfg.ListenPeer = nodetest.CopyDir(t, cluster.Config("a").DataDir), nodetest.FreeAddress(t)
-	if _, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000}); err != nil {
+
+	_, err := newcluster.FromSurvivor(newcluster.Survivor{
+		DataDir:     cfg.DataDir,
+		PeerAddress: cfg.ListenPeer,
+		Bump:        1000,
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	other := nodetest.NewCluster(t)
 	other.Start(cfg)
 	other.AwaitReady("a")

@@ -15,13 +15,14 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// TestCopyIsRefused: a copy does not start at another address, whether all, some or none of the original members run. The error
-// says how to make the copy a separate cluster.
+// TestCopyIsRefused: a copy does not start at another address, whether all, some or none of the original members run.
+// The error says how to make the copy a separate cluster.
 func TestCopyIsRefused(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	copies := cluster.CopyMembers(names...)
+
 	checkRejected := func(when string) {
 		t.Helper()
 		for name, cfg := range copies {
@@ -30,13 +31,18 @@ func TestCopyIsRefused(t *testing.T) {
 				t.Errorf("%s: the copy of %s has started", when, name)
 				continue
 			}
-			for _, want := range []string{cluster.Config(name).ListenPeer, "/raftsman new-cluster --data-dir " + cfg.DataDir + " --advertise-peer " + cfg.ListenPeer, "--moved"} {
+			for _, want := range []string{
+				cluster.Config(name).ListenPeer,
+				"/raftsman new-cluster --data-dir " + cfg.DataDir + " --advertise-peer " + cfg.ListenPeer,
+				"--moved",
+			} {
 				if !errors.Is(err, datadir.ErrCopy) || !strings.Contains(err.Error(), want) {
 					t.Errorf("%s: %v does not say %q", when, err, want)
 				}
 			}
 		}
 	}
+
 	checkRejected("all running")
 	cluster.CheckWrites("all running")
 	cluster.Stop("a")
@@ -47,11 +53,12 @@ func TestCopyIsRefused(t *testing.T) {
 	for _, name := range names {
 		cluster.Restart(name)
 	}
+
 	cluster.CheckWrites("restarted")
 }
 
-// TestCopyOfAMachineIsRefusedByPeers: a copy of a whole machine looks like a member that has moved, so it starts. The original
-// members reject its connections, and are not disturbed otherwise.
+// TestCopyOfAMachineIsRefusedByPeers: a copy of a whole machine looks like a member that has moved, so it starts. The
+// original members reject its connections, and are not disturbed otherwise.
 func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	names := []string{"a", "b", "c"}
@@ -81,8 +88,8 @@ func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 	}
 }
 
-// TestCopyUnderAnOperator: under an operator a member on a volume that was copied from another namespace serves only its admin
-// and metrics ports. It does not report the volume as damaged, because the operator deletes damaged volumes.
+// TestCopyUnderAnOperator: under an operator a member on a volume that was copied from another namespace serves only
+// its admin and metrics ports. It does not report the volume as damaged, because the operator deletes damaged volumes.
 func TestCopyUnderAnOperator(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -90,9 +97,12 @@ func TestCopyUnderAnOperator(t *testing.T) {
 	cfg := cluster.Config("a")
 	cfg.Managed, cfg.AdvertisePeer = true, "a.peers.another-namespace.svc:2380"
 	cluster.Start(cfg)
-	if s := cluster.Status("a"); s.State != admin.StateCopied || !strings.Contains(s.Problem, "raftsman new-cluster") || strings.Contains(s.Problem, "--moved") {
+	s := cluster.Status("a")
+	if s.State != admin.StateCopied || !strings.Contains(s.Problem, "raftsman new-cluster") ||
+		strings.Contains(s.Problem, "--moved") {
 		t.Errorf("state %s, problem %q", s.State, s.Problem)
 	}
+
 	cluster.Stop("a")
 	original := cfg
 	original.AdvertisePeer = ""
@@ -100,8 +110,14 @@ func TestCopyUnderAnOperator(t *testing.T) {
 	cluster.AwaitReady("a")
 	cluster.Stop("a")
 	cluster.Start(cfg)
+
 	// As with `kubectl exec`, while the member runs and reports the problem.
-	id, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.AdvertisePeer, Bump: 1000})
+	id, err := newcluster.FromSurvivor(newcluster.Survivor{
+		DataDir:     cfg.DataDir,
+		PeerAddress: cfg.AdvertisePeer,
+		Bump:        1000,
+	})
+
 	nodetest.NoError(t, err)
 	cluster.Stop("a")
 	cluster.Start(cfg)
@@ -117,15 +133,22 @@ func TestMemberMovesWithItsData(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	moved := cluster.Follower()
 	newAddress := nodetest.FreeAddress(t)
-	if _, err := pb.NewClusterClient(cluster.Dial(moved)).MemberUpdate(t.Context(), &pb.MemberUpdateRequest{ID: uint64(cluster.Member(moved).Identity.Member), PeerURLs: []string{membership.PeerURL(newAddress)}}); err != nil {
+	_, err := pb.NewClusterClient(cluster.Dial(moved)).MemberUpdate(t.Context(), &pb.MemberUpdateRequest{
+		ID:       uint64(cluster.Member(moved).Identity.Member),
+		PeerURLs: []string{membership.PeerURL(newAddress)},
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	nodetest.Eventually(t, "the new address in the member's own membership", func() error {
-		if x, _ := cluster.Member(moved).Runner.Status().Membership.Find(cluster.Member(moved).Identity.Member); x.PeerAddress != newAddress {
+		x, _ := cluster.Member(moved).Runner.Status().Membership.Find(cluster.Member(moved).Identity.Member)
+		if x.PeerAddress != newAddress {
 			return fmt.Errorf("the address is %s", x.PeerAddress)
 		}
 		return nil
 	})
+
 	cluster.Stop(moved)
 	cfg := cluster.Config(moved)
 	cfg.DataDir, cfg.ListenPeer = nodetest.CopyDir(t, cfg.DataDir), newAddress

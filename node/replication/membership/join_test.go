@@ -17,16 +17,25 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// TestAddBeforeStart: with etcd a member is added before it starts. Here that fails with an error that says what to do instead.
+// TestAddBeforeStart: with etcd a member is added before it starts. Here that fails with an error that says what to do
+// instead.
 func TestAddBeforeStart(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	members := pb.NewClusterClient(cluster.Dial("a"))
 	other := cluster.NewConfig("b")
 	other.Bootstrap = true
 	cluster.Start(other)
-	for address, want := range map[string]string{"127.0.0.1:1": "start the new member first", cluster.Config("b").ListenPeer: "belongs to another cluster"} {
-		_, err := members.MemberAdd(nodetest.Context(t), &pb.MemberAddRequest{PeerURLs: []string{membership.PeerURL(address)}, IsLearner: true})
-		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "without --form") {
+
+	for address, want := range map[string]string{
+		"127.0.0.1:1":                  "start the new member first",
+		cluster.Config("b").ListenPeer: "belongs to another cluster",
+	} {
+		_, err := members.MemberAdd(nodetest.Context(t), &pb.MemberAddRequest{
+			PeerURLs:  []string{membership.PeerURL(address)},
+			IsLearner: true,
+		})
+		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) ||
+			!strings.Contains(err.Error(), "without --form") {
 			t.Errorf("add %s: %v; want %q", address, err, want)
 		}
 	}
@@ -39,11 +48,14 @@ func TestFormRefusesASecondCluster(t *testing.T) {
 	hints := []string{cluster.Config("b").ListenPeer, cluster.Config("c").ListenPeer}
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
-	cfg.DataDir, cfg.Bootstrap, cfg.Peers = filepath.Join(cluster.Dir(), "new"), true, hints
+	cfg.DataDir = filepath.Join(cluster.Dir(), "new")
+	cfg.Bootstrap = true
+	cfg.Peers = hints
 	m, err := node.Start(cfg)
 	if err == nil {
 		t.Fatal("a second cluster was bootstrapped", m.Stop(context.Background()))
 	}
+
 	if !strings.Contains(err.Error(), "belongs to cluster") || !strings.Contains(err.Error(), "--form") {
 		t.Errorf("the error does not say what to do: %v", err)
 	}
@@ -56,12 +68,14 @@ func TestWaitingIsExplained(t *testing.T) {
 		lines := make(chan string, 100)
 		cfg := cluster.NewConfig(name)
 		cfg.Managed = name == "b"
+
 		cfg.Log = funcr.New(func(_, line string) {
 			select {
 			case lines <- line:
 			default:
 			}
 		}, funcr.Options{})
+
 		cluster.Start(cfg)
 		late := time.After(nodetest.Timeout)
 		for found := false; !found; {

@@ -11,26 +11,32 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// TestMemberMoves: while a member is stopped, its address is changed through a follower. It starts at the new address, and the
-// others connect to it. Invalid addresses, and those of other members, are rejected.
+// TestMemberMoves: while a member is stopped, its address is changed through a follower. It starts at the new address,
+// and the others connect to it. Invalid addresses, and those of other members, are rejected.
 func TestMemberMoves(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	moved := cluster.Follower()
 	contacted := cluster.Leader()
+
 	for name := range cluster.Members() {
 		if name != moved && name != contacted {
 			contacted = name // a follower, which must forward the request
 		}
 	}
-	members, id, old := pb.NewClusterClient(cluster.Dial(contacted)), uint64(cluster.Member(moved).Identity.Member), cluster.Config(moved).ListenPeer
+
+	members := pb.NewClusterClient(cluster.Dial(contacted))
+	id := uint64(cluster.Member(moved).Identity.Member)
+	old := cluster.Config(moved).ListenPeer
 	cluster.Stop(moved)
 	newAddress := nodetest.FreeAddress(t)
+
 	move := func(id uint64, urls ...string) error {
 		ctx := nodetest.Context(t)
 		_, err := members.MemberUpdate(ctx, &pb.MemberUpdateRequest{ID: id, PeerURLs: urls})
 		return err
 	}
+
 	for _, x := range []struct {
 		what string
 		err  error
@@ -40,19 +46,25 @@ func TestMemberMoves(t *testing.T) {
 		{"no URL", move(id), rpctypes.ErrGRPCMemberBadURLs},
 		{"two URLs", move(id, membership.PeerURL(newAddress), membership.PeerURL(old)), rpctypes.ErrGRPCMemberBadURLs},
 		{"no port", move(id, "http://127.0.0.1"), rpctypes.ErrGRPCMemberBadURLs},
-		{"address of another member", move(id, membership.PeerURL(cluster.Config(contacted).ListenPeer)), rpctypes.ErrGRPCPeerURLExist},
+		{
+			"address of another member",
+			move(id, membership.PeerURL(cluster.Config(contacted).ListenPeer)),
+			rpctypes.ErrGRPCPeerURLExist,
+		},
 		{"current address", move(id, membership.PeerURL(old)), nil},
 		{"new address", move(id, membership.PeerURL(newAddress)), nil},
 	} {
-		if (x.err == nil) != (x.want == nil) || x.err != nil && x.err.Error() != x.want.Error() {
+		if (x.err == nil) != (x.want == nil) || (x.err != nil && x.err.Error() != x.want.Error()) {
 			t.Errorf("%s: %v, want %v", x.what, x.err, x.want)
 		}
 	}
+
 	cfg := cluster.Config(moved)
 	cfg.ListenPeer = newAddress
 	cluster.Start(cfg)
 	cluster.AwaitReady(moved)
 	cluster.AwaitKeyCount(moved, 1)
+
 	for name, m := range cluster.Members() {
 		nodetest.Eventually(t, "the new address in the membership of "+name, func() error {
 			for _, x := range m.Membership.Members().Members {
@@ -63,5 +75,6 @@ func TestMemberMoves(t *testing.T) {
 			return nil
 		})
 	}
+
 	cluster.AwaitEqual()
 }

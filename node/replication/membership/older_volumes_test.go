@@ -9,9 +9,13 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// olderVolumes starts a cluster and stops it twice. Between the stops clients write through every member. olderVolumes returns
-// copies of the volumes from the first stop, and the newest term at the second one.
-func olderVolumes(t *testing.T, cluster *nodetest.Cluster, names ...string) (copies map[string]string, newest raft.Term) {
+// olderVolumes starts a cluster and stops it twice. Between the stops clients write through every member. olderVolumes
+// returns copies of the volumes from the first stop, and the newest term at the second one.
+func olderVolumes(
+	t *testing.T,
+	cluster *nodetest.Cluster,
+	names ...string,
+) (copies map[string]string, newest raft.Term) {
 	t.Helper()
 	cluster.Bootstrap(nil, names...)
 	older := map[string]string{}
@@ -20,6 +24,7 @@ func olderVolumes(t *testing.T, cluster *nodetest.Cluster, names ...string) (cop
 		older[name] = nodetest.CopyDir(t, cluster.Config(name).DataDir)
 		cluster.Restart(name)
 	}
+
 	stopped := cluster.Members()
 	for _, name := range names {
 		cluster.AwaitReady(name)
@@ -27,6 +32,7 @@ func olderVolumes(t *testing.T, cluster *nodetest.Cluster, names ...string) (cop
 			nodetest.Put(t, cluster.KV(name), fmt.Sprintf("lost/%s/%d", name, i), "v")
 		}
 	}
+
 	cluster.Stop(names...)
 	for _, name := range names {
 		newest = max(newest, stopped[name].Runner.Status().Term)
@@ -66,19 +72,24 @@ func TestNewerVolumeAmongOlderOnes(t *testing.T) {
 		nodetest.ReplaceDir(t, cluster.Config(name).DataDir, older[name])
 		cluster.Restart(name)
 	}
+
 	cluster.AwaitReady("b", "c")
-	for cluster.Member(cluster.Leader()).Runner.Status().Term <= newest { // otherwise the newer member may still be elected
+	// Otherwise the newer member may still be elected.
+	for cluster.Member(cluster.Leader()).Runner.Status().Term <= newest {
 		if err := cluster.Member(cluster.Leader()).Membership.Transfer(t.Context(), 0); err != nil {
 			t.Log(err) // the loop tries again
 		}
 	}
+
 	cluster.CheckWrites("without the newer member")
 	for range 2 { // nothing is recorded on disk: each start ends with the same error
 		err := nodetest.AwaitFailure(t, cluster.Restart("a"))
-		if !strings.Contains(err.Error(), "is committed here") || !strings.Contains(err.Error(), "raftsman new-cluster") {
+		if !strings.Contains(err.Error(), "is committed here") ||
+			!strings.Contains(err.Error(), "raftsman new-cluster") {
 			t.Errorf("the newer member stops with: %v", err)
 		}
 		cluster.Stop("a")
 	}
+
 	cluster.CheckWrites("after the newer member has stopped")
 }

@@ -22,12 +22,14 @@ func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster.Bootstrap(nil, names...)
 	renewThroughAll(t, cluster, nil)
+
 	for _, name := range names {
 		cluster.Stop(name)
 		cfg := cluster.Config(name)
 		cfg.ListenClient = nodetest.FreeAddress(t)
 		cluster.Start(cfg)
 	}
+
 	renewThroughAll(t, cluster, nil)
 	for _, name := range names {
 		cluster.Stop(name)
@@ -36,10 +38,12 @@ func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
 		cfg.ClientTLS = cluster.WriteTLSFiles(name, cert, key, one)
 		cluster.Start(cfg)
 	}
+
 	renewThroughAll(t, cluster, one.Client(one))
 }
 
-// renewThroughAll transfers leadership to each member in turn. Under each leader it renews a lease through every member.
+// renewThroughAll transfers leadership to each member in turn. Under each leader it renews a lease through every
+// member.
 func renewThroughAll(t *testing.T, cluster *nodetest.Cluster, secure *tls.Config) {
 	t.Helper()
 	ctx := nodetest.Context(t)
@@ -51,9 +55,12 @@ func renewThroughAll(t *testing.T, cluster *nodetest.Cluster, secure *tls.Config
 
 	for leader, m := range cluster.Members() {
 		nodetest.Eventually(t, leader+" leads", func() error {
-			_, err := pb.NewMaintenanceClient(conns[cluster.Leader()]).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: uint64(m.Identity.Member)})
+			_, err := pb.NewMaintenanceClient(conns[cluster.Leader()]).MoveLeader(ctx, &pb.MoveLeaderRequest{
+				TargetID: uint64(m.Identity.Member),
+			})
 			return err
 		})
+
 		granted, err := pb.NewLeaseClient(conns[leader]).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 60})
 		nodetest.NoError(t, err)
 		for name, conn := range conns {
@@ -65,7 +72,9 @@ func renewThroughAll(t *testing.T, cluster *nodetest.Cluster, secure *tls.Config
 			if r, err := stream.Recv(); err != nil || r.TTL != 60 {
 				t.Errorf("renewed through %s, while %s leads: %v, %v", name, leader, r, err)
 			}
-			nodetest.Eventually(t, "all client URLs in the member list of "+name, func() error { return checkClientURLs(ctx, t, cluster, conn) })
+			nodetest.Eventually(t, "all client URLs in the member list of "+name, func() error {
+				return checkClientURLs(ctx, t, cluster, conn)
+			})
 		}
 	}
 }

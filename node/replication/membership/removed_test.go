@@ -15,8 +15,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// awaitClientPortClosed waits until a client has lost its connection to a member and cannot connect again. The member must still
-// pass its liveness probe.
+// awaitClientPortClosed waits until a client has lost its connection to a member and cannot connect again. The member
+// must still pass its liveness probe.
 func awaitClientPortClosed(t *testing.T, cluster *nodetest.Cluster, name string, conn *grpc.ClientConn) {
 	t.Helper()
 	nodetest.Eventually(t, "the client port of "+name+" closed", func() error {
@@ -26,30 +26,39 @@ func awaitClientPortClosed(t *testing.T, cluster *nodetest.Cluster, name string,
 		}
 		return nil
 	})
+
 	live, err := http.Get("http://" + cluster.Config(name).ListenMetrics + "/livez")
 	nodetest.NoError(t, err)
 	defer live.Body.Close()
+
 	if failed := len(cluster.Member(name).Failed()) > 0; failed || live.StatusCode != http.StatusOK {
 		t.Errorf("/livez returns %s; the member has failed: %v", live.Status, failed)
 	}
 }
 
-// TestRemovedMemberDisconnectsClients: a member answers the request for its own removal, ends its streams and closes its client
-// port. Its admin and metrics ports stay open.
+// TestRemovedMemberDisconnectsClients: a member answers the request for its own removal, ends its streams and closes
+// its client port. Its admin and metrics ports stay open.
 func TestRemovedMemberDisconnectsClients(t *testing.T) {
-	for role, choose := range map[string]func(*nodetest.Cluster) string{"follower": (*nodetest.Cluster).Follower, "leader": (*nodetest.Cluster).Leader} {
+	for role, choose := range map[string]func(*nodetest.Cluster) string{
+		"follower": (*nodetest.Cluster).Follower,
+		"leader":   (*nodetest.Cluster).Leader,
+	} {
 		t.Run(role, func(t *testing.T) {
 			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 			name, ctx := choose(cluster), nodetest.Context(t)
 			conn, w := cluster.Dial(name), nodetest.OpenWatch(ctx, t, cluster.Dial(name))
 			w.Create(&pb.WatchCreateRequest{Key: []byte("k")})
-			left, err := pb.NewClusterClient(conn).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: uint64(cluster.Member(name).Identity.Member)})
+			left, err := pb.NewClusterClient(conn).MemberRemove(ctx, &pb.MemberRemoveRequest{
+				ID: uint64(cluster.Member(name).Identity.Member),
+			})
 			if err != nil || len(left.Members) != 2 {
 				t.Fatalf("MemberRemove returns %v, %v", left, err)
 			}
+
 			if _, err := w.Stream.Recv(); status.Code(err) != codes.Unavailable {
 				t.Fatalf("the watch ends with %v", err)
 			}
+
 			awaitClientPortClosed(t, cluster, name, conn)
 			nodetest.Eventually(t, "the report of the removal", func() error {
 				if state := cluster.Status(name).State; state != admin.StateRemoved {

@@ -24,7 +24,8 @@ import (
 func awaitRollbackDetected(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, want string) {
 	t.Helper()
 	err := nodetest.AwaitFailure(t, m)
-	if !errors.Is(err, transport.ErrRolledBack) || !errors.Is(err, datadir.ErrCorrupt) || !strings.Contains(err.Error(), want) {
+	if !errors.Is(err, transport.ErrRolledBack) || !errors.Is(err, datadir.ErrCorrupt) ||
+		!strings.Contains(err.Error(), want) {
 		t.Errorf("the error does not contain %q: %v", want, err)
 	}
 }
@@ -33,15 +34,17 @@ func awaitRollbackDetected(t *testing.T, cluster *nodetest.Cluster, m *nodetest.
 func awaitIsolated(t *testing.T, cluster *nodetest.Cluster, name, want string) {
 	t.Helper()
 	nodetest.Eventually(t, name+" isolated", func() error {
-		if s := cluster.Status(name); s.State != admin.StateCorrupt || !strings.Contains(s.Problem, want) || cluster.Member(name).Readiness.Serving() == nil {
+		s := cluster.Status(name)
+		if s.State != admin.StateCorrupt || !strings.Contains(s.Problem, want) ||
+			cluster.Member(name).Readiness.Serving() == nil {
 			return fmt.Errorf("state %s, problem %q", s.State, s.Problem)
 		}
 		return nil
 	})
 }
 
-// TestRolledBackOnOnePeersWord: if only one peer reports a rollback, the member isolates itself, but neither stops nor marks its
-// volume.
+// TestRolledBackOnOnePeersWord: if only one peer reports a rollback, the member isolates itself, but neither stops nor
+// marks its volume.
 func TestRolledBackOnOnePeersWord(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -51,6 +54,7 @@ func TestRolledBackOnOnePeersWord(t *testing.T) {
 	cluster.AwaitConnected("c")
 	cluster.Stop("c", "b")
 	nodetest.ReplaceDir(t, cluster.Config("c").DataDir, old)
+
 	for range 2 { // the second start would fail after a mark, and must detect the rollback again
 		m := cluster.Restart("c")
 		awaitIsolated(t, cluster, "c", unknownBoot)
@@ -58,14 +62,15 @@ func TestRolledBackOnOnePeersWord(t *testing.T) {
 		if result.Confirmed {
 			t.Error("one peer of three confirms the rollback")
 		}
-		if cluster.Stop("c"); len(m.Failed()) > 0 {
+		cluster.Stop("c")
+		if len(m.Failed()) > 0 {
 			t.Fatalf("the member has stopped: %v", <-m.Failed())
 		}
 	}
 }
 
-// TestRolledBackToASingleMember: the restored volume is from before the cluster grew, so the member knows no peer that it could
-// ask. It must not continue as a second cluster.
+// TestRolledBackToASingleMember: the restored volume is from before the cluster grew, so the member knows no peer that
+// it could ask. It must not continue as a second cluster.
 func TestRolledBackToASingleMember(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -85,9 +90,11 @@ func TestRolledBackToASingleMember(t *testing.T) {
 func TestIsolatedLearnerServesNoReads(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Start(cluster.NewConfig("b"))
-	if _, _, err := cluster.Member("a").Membership.Add(t.Context(), []string{"http://" + m.Config.AdvertisePeer}); err != nil {
+	_, _, err := cluster.Member("a").Membership.Add(t.Context(), []string{"http://" + m.Config.AdvertisePeer})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	conn := cluster.Dial("b")
 	client := pb.NewKVClient(conn)
 	read := func() error {
@@ -99,6 +106,7 @@ func TestIsolatedLearnerServesNoReads(t *testing.T) {
 	if read() == nil {
 		t.Error("the isolated learner serves a read")
 	}
+
 	awaitClientPortClosed(t, cluster, "b", conn)
 }
 
@@ -109,10 +117,9 @@ const unknownBoot = "has been seen, and its disk knows of boot"
 // started elsewhere in the meantime. The cluster continues, and the member does not start again on the copy. It can
 // start on its current volume.
 //
-// If the copy was started elsewhere, maybe only the leader can detect that entries are missing, and the copy is only isolated.
-// Another peer may
-// accept the copy before the leader rejects it. Then the copy may have sent votes or acknowledgements, and the peers
-// reject the current volume too, because it does not hold that boot.
+// If the copy was started elsewhere, maybe only the leader can detect that entries are missing, and the copy is only
+// isolated. Another peer may accept the copy before the leader rejects it. Then the copy may have sent votes or
+// acknowledgements, and the peers reject the current volume too, because it does not hold that boot.
 func TestRolledBackVolume(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	for name, c := range map[string]struct {
@@ -129,6 +136,7 @@ func TestRolledBackVolume(t *testing.T) {
 			cluster.Stop(victim)
 			dir := cluster.Config(victim).DataDir
 			old := nodetest.CopyDir(t, dir)
+
 			for range 2 { // two boots that the copy does not hold
 				cluster.Restart(victim)
 				cluster.AwaitReady(victim)
@@ -136,6 +144,7 @@ func TestRolledBackVolume(t *testing.T) {
 				nodetest.Put(t, cluster.KV(victim), "later", "v")
 				cluster.Stop(victim)
 			}
+
 			nodetest.AddBoots(t, victim, old, c.boots)
 			current := nodetest.ReplaceDir(t, dir, old)
 			m := cluster.Restart(victim)
@@ -143,14 +152,17 @@ func TestRolledBackVolume(t *testing.T) {
 			if !c.maybeAccepted { // both peers know of the later boots
 				awaitRollbackDetected(t, cluster, m, c.want)
 			}
+
 			cluster.Stop(victim)
 			nodetest.Put(t, cluster.KV(cluster.Follower()), "on", "v")
 			if !c.maybeAccepted {
-				if _, err := node.Start(cluster.Config(victim)); !errors.Is(err, datadir.ErrCorrupt) || !strings.Contains(err.Error(), c.want) {
+				_, err := node.Start(cluster.Config(victim))
+				if !errors.Is(err, datadir.ErrCorrupt) || !strings.Contains(err.Error(), c.want) {
 					t.Fatalf("second start on the copy: %v", err)
 				}
 				cluster.CheckReportsCorrupt(victim, c.want)
 			}
+
 			nodetest.ReplaceDir(t, dir, current)
 			restartOnOwnVolume(t, cluster, victim, c.maybeAccepted)
 			cluster.AwaitEqual()
@@ -164,6 +176,7 @@ func restartOnOwnVolume(t *testing.T, cluster *nodetest.Cluster, name string, ma
 	t.Helper()
 	m := cluster.Restart(name)
 	refused := false
+
 	nodetest.Eventually(t, name+" ready or rejected", func() error {
 		reason := m.Readiness.UnreadyReason()
 		if refused = m.Membership.Claims.Isolation.Load() != nil; reason == "" || refused {
@@ -171,6 +184,7 @@ func restartOnOwnVolume(t *testing.T, cluster *nodetest.Cluster, name string, ma
 		}
 		return errors.New(reason)
 	})
+
 	switch {
 	case refused && maybeAccepted:
 		awaitIsolated(t, cluster, name, unknownBoot)
@@ -197,6 +211,7 @@ func TestRolledBackVolumeUnderAnOperator(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- node.Run(ctx, cfg) }()
+
 	nodetest.Eventually(t, "the problem in the status", func() error {
 		s, err := admin.Client{}.Status(ctx, "http://"+cfg.ListenAdmin, admin.StatusOptions{})
 		if err == nil && (s.State != admin.StateCorrupt || !strings.Contains(s.Problem, unknownBoot)) {
@@ -204,23 +219,27 @@ func TestRolledBackVolumeUnderAnOperator(t *testing.T) {
 		}
 		return err
 	})
+
 	cancel()
 	if err := <-done; err != nil {
 		t.Errorf("run: %v", err)
 	}
+
 	other := cluster.Follower()
 	cluster.Stop(other)
 	nodetest.ReplaceDir(t, cfg.DataDir, cluster.Config(other).DataDir)
 	cluster.CheckReportsCorrupt(victim, fmt.Sprintf("belongs to member %q", other))
 }
 
-// TestRestartsAreNoRollback: members restart in random order under load. None of them is mistaken for a rolled back copy.
+// TestRestartsAreNoRollback: members restart in random order under load. None of them is mistaken for a rolled back
+// copy.
 func TestRestartsAreNoRollback(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	ctx, cancel := context.WithCancel(context.Background())
 	var clients sync.WaitGroup
+
 	for _, name := range names {
 		kv := cluster.KV(name)
 		clients.Go(func() {
@@ -234,6 +253,7 @@ func TestRestartsAreNoRollback(t *testing.T) {
 			}
 		})
 	}
+
 	rng := rand.New(rand.NewPCG(5, 6))
 	checkRunning := func() {
 		t.Helper()
@@ -243,23 +263,28 @@ func TestRestartsAreNoRollback(t *testing.T) {
 			}
 		}
 	}
+
 	for restarts := 0; restarts < 20; {
 		var down []string
 		for _, name := range names {
-			if rng.IntN(3) == 0 || len(down) == 0 && name == "c" {
+			if rng.IntN(3) == 0 || (len(down) == 0 && name == "c") {
 				down = append(down, name)
 				cluster.Stop(name)
 			}
 		}
+
 		for _, name := range down {
 			cluster.Restart(name)
 			restarts++
 		}
+
 		if rng.IntN(2) == 0 {
 			cluster.Leader()
 		}
+
 		checkRunning()
 	}
+
 	cluster.AwaitReady(names...)
 	checkRunning()
 	cancel()

@@ -30,6 +30,7 @@ func TestCatchUp(t *testing.T) {
 			if cluster.Leader() == stopped {
 				stopped = "b"
 			}
+
 			last := cluster.Status(stopped).Last
 			cluster.Stop(stopped)
 			kv := cluster.KV(cluster.Leader())
@@ -37,6 +38,7 @@ func TestCatchUp(t *testing.T) {
 			for ; n < c.writes; n++ {
 				nodetest.Put(t, kv, fmt.Sprint("k", n%50), fmt.Sprint("v", n))
 			}
+
 			nodetest.Eventually(t, "a log start that fits the test case", func() error {
 				first := cluster.Status(cluster.Leader()).First
 				if (first > last+1) == (c.snapshots > 0) {
@@ -46,9 +48,11 @@ func TestCatchUp(t *testing.T) {
 				nodetest.Put(t, kv, fmt.Sprint("k", n%50), fmt.Sprint("v", n))
 				return fmt.Errorf("the leader's log begins at %d, %s ends at %d", first, stopped, last)
 			})
+
 			cluster.Restart(stopped)
 			cluster.AwaitEqual()
 			cluster.AwaitSnapshots(stopped, c.snapshots)
+
 			// The member accepts writes again.
 			nodetest.Put(t, cluster.KV(stopped), "after", "wards")
 			cluster.AwaitEqual()
@@ -63,9 +67,11 @@ type proxy struct {
 	wg       sync.WaitGroup
 	mu       struct {
 		sync.Mutex
-		target   string
-		cutAfter []int // the number of bytes after which each of the next snapshot connections is interrupted; -1 rejects all further ones
-		cutCount int   // interrupted connections
+		target string
+		// The number of bytes after which each of the next snapshot connections is interrupted; -1 rejects all further
+		// ones.
+		cutAfter []int
+		cutCount int // interrupted connections
 		conns    []net.Conn
 		closed   bool
 	}
@@ -149,6 +155,7 @@ func (p *proxy) limit(kind byte) (limit int, limited bool) {
 
 func (p *proxy) serve(c net.Conn) {
 	defer c.Close()
+
 	p.mu.Lock()
 	target := p.mu.target
 	p.mu.Unlock()
@@ -159,18 +166,22 @@ func (p *proxy) serve(c net.Conn) {
 	if _, err := io.ReadFull(c, head); err != nil {
 		return
 	}
+
 	limit, limited := p.limit(head[8])
 	if limited && limit == 0 {
 		return
 	}
+
 	to, err := net.Dial("tcp", target)
 	if err != nil {
 		return
 	}
 	defer to.Close()
+
 	if !p.track(to) {
 		return
 	}
+
 	p.wg.Go(func() {
 		_, _ = io.Copy(c, to)
 		c.Close()
@@ -182,6 +193,7 @@ func (p *proxy) serve(c net.Conn) {
 		_, _ = io.CopyN(to, c, int64(limit))
 		return
 	}
+
 	_, _ = io.Copy(to, c)
 }
 
@@ -191,12 +203,14 @@ func fill(t *testing.T, cluster *nodetest.Cluster, at string, mebibytes int) {
 	kv := cluster.KV(at)
 	rng := rand.New(rand.NewPCG(1, 1))
 	value := make([]byte, 64<<10)
+
 	for i := range mebibytes * 16 {
 		for k := range value {
 			value[k] = byte(rng.Uint32())
 		}
 		nodetest.Put(t, kv, fmt.Sprintf("fill/%06d", i), string(value))
 	}
+
 	n := 0
 	nodetest.Eventually(t, "a compacted log", func() error {
 		for range 20 {
@@ -271,15 +285,21 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 			cfg.AdvertisePeer = p.address()
 			p.setTarget(cluster.Start(cfg).PeerAddress())
 			ctx := nodetest.Context(t)
-			if _, err := pb.NewClusterClient(cluster.Dial("a")).MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://" + p.address()}, IsLearner: true}); err != nil {
+			_, err := pb.NewClusterClient(cluster.Dial("a")).MemberAdd(ctx, &pb.MemberAddRequest{
+				PeerURLs:  []string{"http://" + p.address()},
+				IsLearner: true,
+			})
+			if err != nil {
 				t.Fatal(err)
 			}
+
 			if c.between != nil {
 				awaitInterrupted(t, cluster, "a")
 				awaitInterrupted(t, cluster, "c")
 				c.between(cluster)
 				p.open()
 			}
+
 			cluster.AwaitEqual()
 			checkTransfer(t, cluster, p, c.resumed)
 		})
@@ -291,21 +311,28 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 func checkTransfer(t *testing.T, cluster *nodetest.Cluster, p *proxy, resumed uint64) {
 	t.Helper()
 	c, whole := cluster.Member("c"), uint64(stateBytes(t, cluster, "a"))
+
 	nodetest.Eventually(t, "the end of all snapshot streams", func() error {
 		if n := len(cluster.Status("a").SnapshotStreams) + len(cluster.Status("c").SnapshotStreams); n > 0 {
 			return fmt.Errorf("%d are left", n)
 		}
 		return nil
 	})
+
 	received := c.Runner.Transfers().Totals().Received
-	t.Logf("%d interruptions, %d bytes needed, %d received, %d sent", p.interruptions(), whole, received, cluster.Member("a").Runner.Transfers().Totals().Sent)
-	if got := c.Runner.Transfers().Totals().Resumed; got != resumed || cluster.Member("a").Runner.Transfers().Totals().Resumed < resumed {
-		t.Errorf("the receiver has resumed %d times, the sender %d times, want %d", got, cluster.Member("a").Runner.Transfers().Totals().Resumed, resumed)
+	t.Logf("%d interruptions, %d bytes needed, %d received, %d sent",
+		p.interruptions(), whole, received, cluster.Member("a").Runner.Transfers().Totals().Sent)
+	got := c.Runner.Transfers().Totals().Resumed
+	if got != resumed || cluster.Member("a").Runner.Transfers().Totals().Resumed < resumed {
+		t.Errorf("the receiver has resumed %d times, the sender %d times, want %d",
+			got, cluster.Member("a").Runner.Transfers().Totals().Resumed, resumed)
 	}
+
 	// Since then, only the membership has changed the size of the state.
 	if resumed > 0 && (received > whole || received+1024 < whole) {
 		t.Errorf("%d bytes were received, the state has %d", received, whole)
 	}
+
 	cluster.AwaitSnapshots("c", 1)
 	dirs, err := filepath.Glob(filepath.Join(cluster.Config("c").DataDir, "store", "gen-*"))
 	if err != nil || len(dirs) != 1 {

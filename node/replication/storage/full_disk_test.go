@@ -55,11 +55,15 @@ func isNoSpace(err error) bool { return errors.Is(rpctypes.Error(err), rpctypes.
 // more space.
 func fillUntilNoSpace(t *testing.T, cluster *nodetest.Cluster, kv pb.KVClient) int {
 	t.Helper()
-	acked, refused, left := 0, 0, ""
+	acked := 0
+	refused := 0
+	left := ""
 	pause := time.NewTicker(100 * time.Millisecond)
 	defer pause.Stop()
+
 	for range 10_000 {
-		switch err := tryPut(kv, fmt.Sprint("fill/", acked)); {
+		err := tryPut(kv, fmt.Sprint("fill/", acked))
+		switch {
 		case err == nil:
 			acked++
 			refused = 0
@@ -75,6 +79,7 @@ func fillUntilNoSpace(t *testing.T, cluster *nodetest.Cluster, kv pb.KVClient) i
 			<-pause.C
 		}
 	}
+
 	t.Fatalf("after %d puts the disks are not full", acked)
 	return acked
 }
@@ -90,9 +95,9 @@ func freeSpace(t *testing.T, cluster *nodetest.Cluster) (all string) {
 	return all
 }
 
-// TestFullDisks: puts fill the small volumes of three members until they fail with NOSPACE, and with no other error. Reads and
-// deletes still work at every member, and the status reports the disk space. When the volumes grow, puts work again without an
-// intervention. No acknowledged write is lost.
+// TestFullDisks: puts fill the small volumes of three members until they fail with NOSPACE, and with no other error.
+// Reads and deletes still work at every member, and the status reports the disk space. When the volumes grow, puts work
+// again without an intervention. No acknowledged write is lost.
 func TestFullDisks(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	cluster, volumes := startOnVolumes(t, 64)
@@ -101,12 +106,14 @@ func TestFullDisks(t *testing.T) {
 	for _, name := range names {
 		kvs[name] = cluster.KV(name)
 	}
+
 	nodetest.Put(t, kvs["a"], "small", "value")
 	acked := fillUntilNoSpace(t, cluster, kvs[cluster.Leader()])
 	t.Logf("%d puts of 64 KiB fit into 64 MiB", acked)
 	if acked < 300 {
 		t.Errorf("only %d puts of 64 KiB fit into 64 MiB", acked)
 	}
+
 	for _, name := range names {
 		if err := tryPut(kvs[name], "no"); !isNoSpace(err) {
 			t.Errorf("a put at %s: %v", name, err)
@@ -114,6 +121,7 @@ func TestFullDisks(t *testing.T) {
 		if got := nodetest.Get(t, kvs[name], "small"); got != "value" {
 			t.Errorf("%s reads %q", name, got)
 		}
+
 		key := "fill/" + map[string]string{"a": "1", "b": "2", "c": "3"}[name]
 		nodetest.Eventually(t, "a delete at "+name, func() error { // a compaction may need the free space for a moment
 			r, err := kvs[name].DeleteRange(context.Background(), &pb.DeleteRangeRequest{Key: []byte(key)})
@@ -122,19 +130,25 @@ func TestFullDisks(t *testing.T) {
 			}
 			return err
 		})
-		if s := cluster.Status(name); !s.NoSpace || !s.Ready || s.Disk == nil || s.Disk.FreeBytes > s.Disk.SizeBytes || s.Disk.LowBytes <= 0 || s.Disk.LowBytes >= s.Disk.SizeBytes {
+
+		s := cluster.Status(name)
+		if !s.NoSpace || !s.Ready || s.Disk == nil || s.Disk.FreeBytes > s.Disk.SizeBytes || s.Disk.LowBytes <= 0 ||
+			s.Disk.LowBytes >= s.Disk.SizeBytes {
 			t.Errorf("status of %s: no space %v, ready %v, disk %+v", name, s.NoSpace, s.Ready, s.Disk)
 		}
 	}
+
 	for _, name := range names {
 		volumes[name].Resize(256)
 	}
+
 	nodetest.Eventually(t, "a put on larger volumes", func() error { return tryPut(kvs["a"], "again") })
 	cluster.AwaitKeyCount("b", int64(acked)-3+2)
 	cluster.AwaitEqual()
 }
 
-// TestCompactedLogFreesDiskSpace: the disk space of compacted log segments is freed soon, even if there are no further writes.
+// TestCompactedLogFreesDiskSpace: the disk space of compacted log segments is freed soon, even if there are no further
+// writes.
 func TestCompactedLogFreesDiskSpace(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	cluster, volumes := startOnVolumes(t, 512)
@@ -144,6 +158,7 @@ func TestCompactedLogFreesDiskSpace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	cluster.AwaitEqual()
 	for _, name := range []string{"a", "b", "c"} {
 		nodetest.Eventually(t, "a compaction of the log of "+name, func() error {
@@ -184,36 +199,47 @@ func TestOneFullDisk(t *testing.T) {
 	cluster, volumes := startOnVolumes(t, 64)
 	leader := cluster.Leader()
 	follower := map[bool]string{true: "a", false: "b"}[leader != "a"]
+
 	for _, victim := range []string{follower, leader} {
 		filler := filepath.Join(volumes[victim].Dir, "filler")
 		fillDisk(t, filler)
+
 		nodetest.Eventually(t, victim+" is out of space", func() error {
 			if s := cluster.Status(victim); !s.Disk.Out {
 				return fmt.Errorf("disk %+v", s.Disk)
 			}
 			return nil
 		})
+
 		at := "c"
 		if victim == at {
 			at = follower
 		}
+
 		kv := cluster.KV(at)
 		for i := range 60 {
-			nodetest.Eventually(t, "a put while "+victim+" is full", func() error { return tryPut(kv, fmt.Sprint(victim, i)) })
+			nodetest.Eventually(t, "a put while "+victim+" is full", func() error {
+				return tryPut(kv, fmt.Sprint(victim, i))
+			})
 		}
+
 		if victim == leader && cluster.Leader() == leader {
 			t.Errorf("%s leads with a full disk", leader)
 		}
+
 		select {
 		case err := <-cluster.Member(victim).Failed():
 			t.Fatalf("%s: %v", victim, err)
 		default:
 		}
+
 		if err := os.Remove(filler); err != nil {
 			t.Fatal(err)
 		}
+
 		cluster.AwaitEqual()
 	}
+
 	cluster.AwaitKeyCount("c", 120)
 }
 

@@ -26,7 +26,8 @@ func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 	for _, name := range names {
 		nodetest.Eventually(t, "a new store of "+name, func() error {
 			if s := cluster.Status(name); s.Rebuilding || !s.Ready || hasQuarantinedStore(t, cluster, name) {
-				return fmt.Errorf("rebuilding %v, ready %v, applied %d of %d, quarantined store %v", s.Rebuilding, s.Ready, s.Applied, s.Commit, hasQuarantinedStore(t, cluster, name))
+				return fmt.Errorf("rebuilding %v, ready %v, applied %d of %d, quarantined store %v",
+					s.Rebuilding, s.Ready, s.Applied, s.Commit, hasQuarantinedStore(t, cluster, name))
 			}
 			return nil
 		})
@@ -42,6 +43,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 	for i := range 120 {
 		nodetest.Put(t, client, fmt.Sprint("k", i), "v")
 	}
+
 	for _, name := range []string{"b", "c"} {
 		nodetest.Eventually(t, "a compaction of the log of "+name, func() error {
 			if s := cluster.Status(name); s.First == 1 {
@@ -50,6 +52,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 			return nil
 		})
 	}
+
 	cluster.Stop("a", "b", "c")
 	for _, name := range []string{"b", "c"} {
 		current := filepath.Join(cluster.Config(name).DataDir, "store", "current")
@@ -58,16 +61,19 @@ func TestStoresAreRebuilt(t *testing.T) {
 		}
 		cluster.Restart(name)
 	}
+
 	for _, name := range []string{"b", "c"} {
 		s := cluster.Status(name)
 		if !s.Rebuilding || s.Ready || s.Applied != 0 || !hasQuarantinedStore(t, cluster, name) {
-			t.Errorf("%s: rebuilding %v, ready %v, applied %d, quarantined store %v; want it to wait for a snapshot", name, s.Rebuilding, s.Ready, s.Applied, hasQuarantinedStore(t, cluster, name))
+			t.Errorf("%s: rebuilding %v, ready %v, applied %d, quarantined store %v; want it to wait for a snapshot",
+				name, s.Rebuilding, s.Ready, s.Applied, hasQuarantinedStore(t, cluster, name))
 		}
 		ready := cluster.MetricsPage(name, "/readyz")
 		if ready.Code != http.StatusServiceUnavailable || !strings.Contains(ready.Text, "rebuilt") {
 			t.Errorf("/readyz of %s: %d, %s", name, ready.Code, ready.Text)
 		}
 	}
+
 	cluster.Restart("a")
 	awaitRebuilt(t, cluster, "b", "c")
 	for _, name := range []string{"b", "c"} {
@@ -75,6 +81,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 			t.Errorf("%s has rebuilt its store without a snapshot", name)
 		}
 	}
+
 	if got := nodetest.Get(t, cluster.KV("b"), "k7"); got != "v" {
 		t.Errorf("k7 is %q on a member whose store was rebuilt", got)
 	}
@@ -91,6 +98,7 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 	if !strings.Contains(err.Error(), "table 7") || !strings.Contains(err.Error(), "next start") {
 		t.Errorf("the error does not say what is damaged and what the next start does: %v", err)
 	}
+
 	cluster.Restart("b")
 	awaitRebuilt(t, cluster, "b")
 	if got := nodetest.Get(t, cluster.KV("b"), "k"); got != "v" {
@@ -105,6 +113,7 @@ func corruptEntries(t *testing.T, cluster *nodetest.Cluster, name, text string) 
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no segments: %v", err)
 	}
+
 	found := 0
 	for _, file := range files {
 		content, err := os.ReadFile(file)
@@ -117,13 +126,15 @@ func corruptEntries(t *testing.T, cluster *nodetest.Cluster, name, text string) 
 			t.Fatal(err)
 		}
 	}
+
 	if found == 0 {
 		t.Fatalf("the log of %s does not hold %q", name, text)
 	}
 }
 
-// TestLostEntriesAreRepaired: two of three members have lost different entries of their logs, and their stores do not hold them
-// either. They recover the entries from the logs of other members. A damaged entry that the store holds need not be recovered.
+// TestLostEntriesAreRepaired: two of three members have lost different entries of their logs, and their stores do not
+// hold them either. They recover the entries from the logs of other members. A damaged entry that the store holds need
+// not be recovered.
 func TestLostEntriesAreRepaired(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	client := cluster.KV("a")
@@ -150,8 +161,10 @@ func TestLostEntriesAreRepaired(t *testing.T) {
 	awaitRebuilt(t, cluster, "a", "b", "c")
 	for name, wantRepaired := range map[string]bool{"a": true, "b": true, "c": false} {
 		s := cluster.Status(name)
-		if s.Repaired > 0 != wantRepaired || s.Lost != 0 || s.Snapshots != 0 { // all entries of a damaged write are lost, so the number varies
-			t.Errorf("%s: %d entries repaired, %d lost, %d snapshots; want some repaired: %v", name, s.Repaired, s.Lost, s.Snapshots, wantRepaired)
+		// All entries of a damaged write are lost, so the number varies.
+		if s.Repaired > 0 != wantRepaired || s.Lost != 0 || s.Snapshots != 0 {
+			t.Errorf("%s: %d entries repaired, %d lost, %d snapshots; want some repaired: %v",
+				name, s.Repaired, s.Lost, s.Snapshots, wantRepaired)
 		}
 		line := fmt.Sprintf("\nraftsman_repaired_entries_total %d\n", s.Repaired)
 		if !strings.Contains(cluster.MetricsPage(name, "/metrics").Text, line) {

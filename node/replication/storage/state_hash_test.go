@@ -22,8 +22,15 @@ func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 	s, err := kv.Open(dir, kv.Options{})
 	nodetest.NoError(t, err)
 	at := s.Applied()
-	c := kv.Command{ID: kv.CommandID{Origin: 1, Boot: 1, Seq: 1}, Floor: 1, Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("key7"), Value: []byte("wrong")}}}}}
-	if _, err := s.Apply([]kv.Entry{{Index: at.Index + 1, Term: at.Term, Command: c.AppendTo(nil)}}, 0, nil); err != nil {
+
+	c := kv.Command{
+		ID:    kv.CommandID{Origin: 1, Boot: 1, Seq: 1},
+		Floor: 1,
+		Txn:   kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("key7"), Value: []byte("wrong")}}}},
+	}
+
+	_, err = s.Apply([]kv.Entry{{Index: at.Index + 1, Term: at.Term, Command: c.AppendTo(nil)}}, 0, nil)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Flush(); err != nil {
@@ -49,6 +56,7 @@ func TestDivergedStoreIsRebuilt(t *testing.T) {
 	corruptStore(t, cluster, victim)
 	cluster.Restart(victim)
 	nodetest.PutMany(t, client, kv.StateHashInterval+10)
+
 	checkReported := func(victim string) func() error {
 		return func() error {
 			s, l := cluster.Status(victim), cluster.Status(cluster.Leader())
@@ -63,6 +71,7 @@ func TestDivergedStoreIsRebuilt(t *testing.T) {
 			return fmt.Errorf("%s does not report %s: %+v", l.Name, victim, l.Progress)
 		}
 	}
+
 	nodetest.Eventually(t, "detection of the different state", checkReported(victim))
 	checkRejects := func() {
 		t.Helper()
@@ -74,12 +83,14 @@ func TestDivergedStoreIsRebuilt(t *testing.T) {
 			t.Errorf("a read at %s: %v; a write: %v", victim, read, write)
 		}
 	}
+
 	checkRejects()
 	nodetest.Eventually(t, "confirmation by a quorum", func() error {
 		_, err := os.Stat(filepath.Join(cluster.Config(victim).DataDir, "store-damaged"))
 		return err
 	})
 	nodetest.Put(t, client, "after", "all")
+
 	for _, name := range []string{"a", "b", "c"} {
 		if name != victim {
 			if s := cluster.Status(name); s.Diverged != nil || !s.Ready {
@@ -87,6 +98,7 @@ func TestDivergedStoreIsRebuilt(t *testing.T) {
 			}
 		}
 	}
+
 	cluster.Restart(victim)
 	nodetest.Eventually(t, "the rebuilt store", func() error {
 		if s := cluster.Status(victim); s.Diverged != nil || !s.Ready {
@@ -94,5 +106,6 @@ func TestDivergedStoreIsRebuilt(t *testing.T) {
 		}
 		return nil
 	})
+
 	cluster.AwaitEqual()
 }

@@ -21,6 +21,7 @@ func TestStaleAddresses(t *testing.T) {
 		sync.Mutex
 		ips []string
 	}{ips: []string{"127.0.0.11", "127.0.0.12", "127.0.0.13"}}
+
 	lookup := func(_ context.Context, host string) ([]string, error) {
 		now.Lock()
 		defer now.Unlock()
@@ -29,26 +30,35 @@ func TestStaleAddresses(t *testing.T) {
 		}
 		return slices.Clone(now.ips), nil
 	}
+
 	port := nodetest.FreePort(t)
 	at := map[string]string{"a": "127.0.0.11", "b": "127.0.0.12", "c": "127.0.0.13"}
+
 	cluster.Bootstrap(func(cfg *node.Config) {
-		cfg.ListenPeer, cfg.Discover, cfg.LookupHost = net.JoinHostPort(at[cfg.Name], port), net.JoinHostPort("peers.test", port), lookup
+		cfg.ListenPeer = net.JoinHostPort(at[cfg.Name], port)
+		cfg.Discover = net.JoinHostPort("peers.test", port)
+		cfg.LookupHost = lookup
 	}, "a", "b", "c")
+
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.Stop("a", "b", "c")
 	now.Lock()
 	now.ips = []string{"127.0.0.21", "127.0.0.22", "127.0.0.23"}
 	now.Unlock()
+
 	for i, name := range []string{"a", "b", "c"} {
 		cfg := cluster.Config(name)
 		cfg.ListenPeer = net.JoinHostPort(now.ips[i], port)
 		cluster.Start(cfg)
 	}
+
 	cluster.AwaitKeyCount("c", 1)
 	for _, s := range cluster.Status(cluster.Leader()).Membership.Members {
 		if !strings.HasPrefix(s.PeerAddress, "127.0.0.1") {
-			t.Fatalf("%s has the address %s in the membership, but the test needs an outdated one", s.Name, s.PeerAddress)
+			t.Fatalf("%s has the address %s in the membership, but the test needs an outdated one",
+				s.Name, s.PeerAddress)
 		}
 	}
+
 	cluster.AwaitEqual()
 }

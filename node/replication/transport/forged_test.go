@@ -50,8 +50,10 @@ func appendIntegers(b []byte, all ...uint64) []byte {
 
 // handshake returns a hello, and a recollection that has seen this boot of the receiver.
 func (f forger) handshake(kind byte, seenBoot uint64) []byte {
-	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 1, 3), uint64(f.as.Cluster), uint64(f.as.Member), uint64(f.to.Identity.Member), uint64(f.as.Boot))
-	return append(withChecksum(append(hello, 0, 0, 0, 0)), withChecksum(append(appendIntegers(nil, f.as.RunID, seenBoot, 0, 0, 0, 0), 0))...)
+	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 1, 3), uint64(f.as.Cluster), uint64(f.as.Member),
+		uint64(f.to.Identity.Member), uint64(f.as.Boot))
+	return append(withChecksum(append(hello, 0, 0, 0, 0)),
+		withChecksum(append(appendIntegers(nil, f.as.RunID, seenBoot, 0, 0, 0, 0), 0))...)
 }
 
 // forgedFrame has the fields of a frame.
@@ -70,6 +72,7 @@ func (f forger) frame(x forgedFrame) []byte {
 			body = binary.BigEndian.AppendUint64(append(body, 0xcf), v)
 		}
 	}
+
 	integers(x.term, uint64(f.as.Boot), 0, x.a, x.b, x.c, x.flags)
 	body = slices.Concat(body, []byte{0xc4, byte(len(x.raw))}, x.raw, []byte{0x90 | byte(len(x.refs))})
 	integers(x.refs...)
@@ -78,8 +81,8 @@ func (f forger) frame(x forgedFrame) []byte {
 	return slices.Concat(f.handshake(1, 0), head, withChecksum(slices.Concat(head, body))[len(head)+len(body):], body)
 }
 
-// send sends data on a new connection, and returns the answer once the member has closed the connection. Unless the data is
-// impossible, send ends its own side first.
+// send sends data on a new connection, and returns the answer once the member has closed the connection. Unless the
+// data is impossible, send ends its own side first.
 func (f forger) send(what string, data []byte, impossible bool) string {
 	f.t.Helper()
 	c, err := net.Dial("tcp", f.to.Config.AdvertisePeer)
@@ -87,13 +90,16 @@ func (f forger) send(what string, data []byte, impossible bool) string {
 		f.t.Fatal(err)
 	}
 	defer c.Close()
+
 	if err := c.SetDeadline(time.Now().Add(nodetest.Timeout)); err != nil {
 		f.t.Fatal(err)
 	}
+
 	_, _ = c.Write(data) // the member may close the connection at any time
 	if !impossible {
 		_ = c.(*net.TCPConn).CloseWrite()
 	}
+
 	answer, err := io.ReadAll(c)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		f.t.Fatalf("%s: the connection stays open", what)
@@ -110,23 +116,58 @@ func encodedEntry(index, term uint64, kind raft.EntryKind, payload []byte) []byt
 // sendImpossible sends input after which the member must close the connection.
 func (f forger) sendImpossible() {
 	s := f.to.Runner.Status()
-	term, last, garbage := uint64(s.Term), uint64(s.Last), []byte("garbage")
+	term := uint64(s.Term)
+	last := uint64(s.Last)
+	garbage := []byte("garbage")
 	future := kv.Command{ID: kv.CommandID{Origin: uint64(f.as.Member), Boot: math.MaxUint64, Seq: 1}, Open: true}
+
 	frames := map[string]forgedFrame{
-		"an appended command that does not decode": {kind: 3, term: term, a: last, b: term, c: last + 1, raw: encodedEntry(last+1, term, raft.EntryCommand, garbage)},
-		"a membership without voters":              {kind: 3, term: term, a: last, b: term, raw: encodedEntry(last+1, term, raft.EntryMembership, raft.Membership{}.AppendTo(nil))},
-		"a forwarded command that does not decode": {kind: 8, term: term, refs: []uint64{1}, raw: []byte{0}, payload: garbage},
-		"a forwarded command of a later boot":      {kind: 8, term: term, refs: []uint64{1}, raw: []byte{0}, payload: future.AppendTo(nil)},
-		"a refusal for an unknown reason":          {kind: 9, term: term, a: 200, refs: []uint64{1}},
-		"a refusal of a membership change":         {kind: 9, term: term, a: 1, refs: []uint64{1 << 63}},
-		"a repaired command that does not decode":  {kind: 14, term: term, raw: encodedEntry(last, term, raft.EntryCommand, garbage)},
+		"an appended command that does not decode": {
+			kind: 3,
+			term: term,
+			a:    last,
+			b:    term,
+			c:    last + 1,
+			raw:  encodedEntry(last+1, term, raft.EntryCommand, garbage),
+		},
+		"a membership without voters": {
+			kind: 3,
+			term: term,
+			a:    last,
+			b:    term,
+			raw:  encodedEntry(last+1, term, raft.EntryMembership, raft.Membership{}.AppendTo(nil)),
+		},
+		"a forwarded command that does not decode": {
+			kind:    8,
+			term:    term,
+			refs:    []uint64{1},
+			raw:     []byte{0},
+			payload: garbage,
+		},
+		"a forwarded command of a later boot": {
+			kind:    8,
+			term:    term,
+			refs:    []uint64{1},
+			raw:     []byte{0},
+			payload: future.AppendTo(nil),
+		},
+		"a refusal for an unknown reason":  {kind: 9, term: term, a: 200, refs: []uint64{1}},
+		"a refusal of a membership change": {kind: 9, term: term, a: 1, refs: []uint64{1 << 63}},
+		"a repaired command that does not decode": {
+			kind: 14,
+			term: term,
+			raw:  encodedEntry(last, term, raft.EntryCommand, garbage),
+		},
 	}
+
 	for kind := byte(1); kind <= 15; kind++ {
 		frames[fmt.Sprint("a far term in kind ", kind)] = forgedFrame{kind: kind, term: 1 << 50, a: 1, b: 1}
 	}
+
 	for what, x := range frames {
 		f.send(what, f.frame(x), true)
 	}
+
 	f.send("no frame", append(f.handshake(1, 0), bytes.Repeat(garbage, 9)...), true)
 	f.send("no snapshot", append(f.handshake(2, 0), bytes.Repeat(garbage, 9)...), true)
 	f.send("no question", append(f.handshake(5, 0), bytes.Repeat(garbage, 9)...), true)
@@ -139,13 +180,16 @@ func (f forger) sendImpossible() {
 func (f forger) sendSnapshotOfAnotherMembership() {
 	view := f.to.Disk.Store.View()
 	defer view.Close()
+
 	start, err := replica.LogStartOf(view.Applied())
 	if err != nil {
 		f.t.Fatal(err)
 	}
+
 	start.Membership.Members = start.Membership.Members[:1]
 	data := bytes.NewBuffer(f.handshake(2, 0))
-	w, err := snapshot.NewWriter(data, snapshot.Meta{ID: 1, Cluster: f.as.Cluster, LogStart: start}, snapshot.HeldChunks{})
+	w, err := snapshot.NewWriter(data, snapshot.Meta{ID: 1, Cluster: f.as.Cluster, LogStart: start},
+		snapshot.HeldChunks{})
 	if err := errors.Join(err, view.Export(w.Chunk), w.Close()); err != nil {
 		f.t.Fatal(err)
 	}
@@ -154,8 +198,8 @@ func (f forger) sendSnapshotOfAnotherMembership() {
 	}
 }
 
-// TestForgedFrames: a program without any secret sends frames of every kind to members without TLS, in the names of the other
-// members. No member stops or records anything that outlasts a restart, and the cluster serves afterwards.
+// TestForgedFrames: a program without any secret sends frames of every kind to members without TLS, in the names of the
+// other members. No member stops or records anything that outlasts a restart, and the cluster serves afterwards.
 func TestForgedFrames(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	names := []string{"a", "b", "c"}
@@ -168,13 +212,21 @@ func TestForgedFrames(t *testing.T) {
 	as := func(from, to string) forger {
 		return forger{t, cluster.Member(from).PeerIdentity(), cluster.Member(to)}
 	}
+
 	for i, name := range names {
 		f := as(names[(i+1)%3], name)
 		f.sendImpossible()
 		for kind := byte(1); kind <= 16; kind++ {
-			f.send("large values", f.frame(forgedFrame{kind: kind, term: uint64(f.to.Runner.Status().Term), a: 1 << 40, b: 1 << 40, c: 1 << 40}), false)
+			f.send("large values", f.frame(forgedFrame{
+				kind: kind,
+				term: uint64(f.to.Runner.Status().Term),
+				a:    1 << 40,
+				b:    1 << 40,
+				c:    1 << 40,
+			}), false)
 		}
 	}
+
 	for want, x := range map[string]forgedFrame{
 		`"claim"="removed"`:  {kind: 12, a: math.MaxUint64},
 		`"claim"="conflict"`: {kind: 3, raw: encodedEntry(1, 1, raft.EntryNoop, nil)},
@@ -192,28 +244,35 @@ func TestForgedFrames(t *testing.T) {
 			return errors.New("not logged")
 		})
 	}
+
 	cluster.AwaitReady(names...)
 	for _, name := range names {
 		m := cluster.Member(name)
-		if _, err := os.Stat(filepath.Join(m.Config.DataDir, "store-damaged")); err == nil || len(m.Failed()) > 0 || m.Runner.Status().Term > 1000 {
-			t.Fatalf("%s: store marked %v, %d failures, term %d", name, err == nil, len(m.Failed()), m.Runner.Status().Term)
+		_, err := os.Stat(filepath.Join(m.Config.DataDir, "store-damaged"))
+		if err == nil || len(m.Failed()) > 0 || m.Runner.Status().Term > 1000 {
+			t.Fatalf("%s: store marked %v, %d failures, term %d",
+				name, err == nil, len(m.Failed()), m.Runner.Status().Term)
 		}
+
 		cluster.Stop(name)
 		for _, other := range cluster.Members() { // while the member is down, it cannot contradict a later boot
 			f := forger{t, m.PeerIdentity(), other}
 			f.as.Boot += raft.Boot(30 * time.Minute.Milliseconds())
 			f.send("a later boot", f.frame(forgedFrame{kind: 4, term: 1}), false)
 		}
+
 		if again := cluster.Restart(name); again.Identity.Member != m.Identity.Member {
 			t.Fatalf("%s has a new ID", name)
 		}
+
 		cluster.AwaitReady(name)
 	}
+
 	cluster.CheckWrites("afterwards")
 }
 
-// TestJoinAndRemovalNeedAQuorum: a new member that knows the address of one member does not join on the word of a dialer. It
-// joins once it is added, and gives up its ID once it is removed.
+// TestJoinAndRemovalNeedAQuorum: a new member that knows the address of one member does not join on the word of a
+// dialer. It joins once it is added, and gives up its ID once it is removed.
 func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	cfg := cluster.NewConfig("c")
@@ -226,22 +285,27 @@ func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 	if s := cluster.Status("c"); s.State != admin.StateUnjoined {
 		t.Fatalf("the new member is %s", s.State)
 	}
+
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "c")
 	cluster.AwaitReady("c")
 	for _, choose := range []func() string{cluster.Follower, cluster.Leader} {
 		name := choose()
 		id := cluster.Member(name).Identity.Member
+
 		nodetest.Eventually(t, "the removal of "+name, func() error {
 			if cluster.Status(name).State == admin.StateRemoved {
 				return nil
 			}
-			_, err := cluster.Member(cluster.Leader()).Membership.Change(t.Context(), raft.Change{Remove: []raft.MemberID{id}})
+			_, err := cluster.Member(cluster.Leader()).Membership.Change(t.Context(),
+				raft.Change{Remove: []raft.MemberID{id}})
 			return errors.Join(errors.New("not reported"), err)
 		})
+
 		cluster.Stop(name)
 		if cluster.Restart(name).Identity.Member == id {
 			t.Errorf("%s keeps its ID", name)
 		}
+
 		cluster.Stop(name)
 	}
 }

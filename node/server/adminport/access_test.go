@@ -26,39 +26,67 @@ func serviceAccount(name string, prefixes ...string) admin.User {
 func TestSetAccess(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cluster.Start(cluster.NewConfig("a"))
-	ctx, ok, url, id := nodetest.Context(t), nodetest.Expect(t, nil), "http://"+cluster.Member("a").AdminAddress(), "00000000000000aa"
-	nodetest.NoError(t, admin.Client{}.Bootstrap(ctx, url, admin.BootstrapRequest{ClusterID: id, MemberID: cluster.Status("a").MemberID}))
+	ctx := nodetest.Context(t)
+	ok := nodetest.Expect(t, nil)
+	url := "http://" + cluster.Member("a").AdminAddress()
+	id := "00000000000000aa"
+	nodetest.NoError(t, admin.Client{}.Bootstrap(ctx, url, admin.BootstrapRequest{
+		ClusterID: id,
+		MemberID:  cluster.Status("a").MemberID,
+	}))
 	cluster.Leader()
 	shop, all := serviceAccount("shop", "z/", "a/"), serviceAccount("all", "")
 	ok("before the cluster is open", cluster.SetAccess("a", true, shop, all))
 	last := cluster.Status("a").Last
-	if ok("again", cluster.SetAccess("a", true, all, shop)); cluster.Status("a").Last != last {
+	ok("again", cluster.SetAccess("a", true, all, shop))
+	if cluster.Status("a").Last != last {
 		t.Error("a repeated request was written to the log")
 	}
-	for _, users := range [][]admin.User{{{Name: "root"}}, {shop, shop}, {serviceAccount("x", "a", "a")}, {{Name: shop.Name, Permissions: []admin.Permission{{}}}}} {
-		if err, is := errors.AsType[*admin.Error](cluster.SetAccess("a", true, users...)); !is || err.Reason != admin.ReasonInvalid {
+
+	for _, users := range [][]admin.User{
+		{{Name: "root"}},
+		{shop, shop},
+		{serviceAccount("x", "a", "a")},
+		{{Name: shop.Name, Permissions: []admin.Permission{{}}}},
+	} {
+		err, is := errors.AsType[*admin.Error](cluster.SetAccess("a", true, users...))
+		if !is || err.Reason != admin.ReasonInvalid {
 			t.Errorf("%+v: %v", users, err)
 		}
 	}
+
 	nodetest.NoError(t, admin.Client{}.Open(ctx, url, admin.OpenRequest{ClusterID: id}))
 	ok("disable", cluster.SetAccess("a", false, shop))
 	client := pb.NewAuthClient(cluster.Dial("a"))
+
 	checkRepair := func(response any, err error) {
 		t.Helper()
-		if ok(response, err); cluster.Status("a").Access.UsersDigest == admin.UsersDigest([]admin.User{shop}) {
+		ok(response, err)
+		if cluster.Status("a").Access.UsersDigest == admin.UsersDigest([]admin.User{shop}) {
 			t.Error("the digest does not show the client's change")
 		}
 		ok("repair", cluster.SetAccess("a", false, shop))
 	}
+
 	checkRepair(client.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: shop.Name, Role: "root"}))
 	checkRepair(client.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: shop.Name}))
-	ok(client.RoleRevokePermission(ctx, &pb.AuthRoleRevokePermissionRequest{Role: shop.Name, Key: []byte("a/"), RangeEnd: []byte("a0")}))
-	checkRepair(client.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{Name: shop.Name, Perm: &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: []byte("a/"), RangeEnd: []byte{0}}}))
+
+	ok(client.RoleRevokePermission(ctx, &pb.AuthRoleRevokePermissionRequest{
+		Role:     shop.Name,
+		Key:      []byte("a/"),
+		RangeEnd: []byte("a0"),
+	}))
+
+	checkRepair(client.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{
+		Name: shop.Name,
+		Perm: &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: []byte("a/"), RangeEnd: []byte{0}},
+	}))
 }
 
 func TestEnablingDrawsATokenKey(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	ok, seen := nodetest.Expect(t, nil), map[string]bool{"": true}
+
 	checkKey := func(response any, err error) {
 		t.Helper()
 		ok(response, err)
@@ -69,6 +97,7 @@ func TestEnablingDrawsATokenKey(t *testing.T) {
 		seen[key] = true
 		ok("disable", cluster.SetAccess("a", false))
 	}
+
 	checkKey("first AuthEnable", nil)
 	checkKey(cluster.Auth.AuthEnable(nodetest.Context(t), &pb.AuthEnableRequest{}))
 	checkKey("operator", cluster.SetAccess("a", true))
@@ -80,20 +109,25 @@ func TestEnablingDrawsATokenKey(t *testing.T) {
 func TestAccessChangesFailNoRequest(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	as, ctx := cluster.RequireCertificates(), nodetest.Context(t)
-	nodetest.Eventually(t, "connections to all members", func() error { return cluster.SetAccess("a", false, serviceAccount("shop", "k")) })
+	nodetest.Eventually(t, "connections to all members", func() error {
+		return cluster.SetAccess("a", false, serviceAccount("shop", "k"))
+	})
 	var clients sync.WaitGroup
 	var stop atomic.Bool
 	defer clients.Wait()
 	defer stop.Store(true)
+
 	for name := range cluster.Members() {
 		for _, user := range []string{"root", serviceAccount("shop").Name} {
 			conn := cluster.DialTLS(name, as(user))
 			kv, key := pb.NewKVClient(conn), []byte("k"+name+user)
 			nodetest.Expect(t, nil)(kv.Put(ctx, &pb.PutRequest{Key: key}))
+
 			clients.Go(func() {
 				for version := int64(2); !stop.Load(); version++ {
 					_, putErr := kv.Put(ctx, &pb.PutRequest{Key: key})
-					if r, err := kv.Range(ctx, &pb.RangeRequest{Key: key}); putErr != nil || err != nil || r.Kvs[0].Version != version {
+					r, err := kv.Range(ctx, &pb.RangeRequest{Key: key})
+					if putErr != nil || err != nil || r.Kvs[0].Version != version {
 						t.Errorf("write %d of %s at %s: %v, then %v, %v", version, user, name, putErr, r, err)
 						return
 					}
@@ -101,6 +135,7 @@ func TestAccessChangesFailNoRequest(t *testing.T) {
 			})
 		}
 	}
+
 	for i := range 45 {
 		nodetest.Expect(t, nil)(i, cluster.SetAccess("a", i%3 != 0, serviceAccount("shop", "k", fmt.Sprint(i))))
 	}

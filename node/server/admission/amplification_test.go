@@ -16,46 +16,69 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestKeptValuesAreBounded: a transaction that keeps many large values is rejected, because every member would copy them at once.
+// TestKeptValuesAreBounded: a transaction that keeps many large values is rejected, because every member would copy
+// them at once.
 func TestKeptValuesAreBounded(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	p := nodetest.StartProcess(t)
 	kv := pb.NewKVClient(p.Dial())
+
 	keep := nodetest.Ops(100, func(i int) *pb.RequestOp {
 		nodetest.Put(t, kv, fmt.Sprint(i), strings.Repeat("x", 1<<20))
-		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, i), IgnoreValue: true}}}
+		return &pb.RequestOp{
+			Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, i), IgnoreValue: true}},
+		}
 	})
-	if _, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: keep}); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "ignore_value") {
+
+	_, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: keep})
+	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "ignore_value") {
 		t.Errorf("keep 100 values: %v", err)
 	}
 	if _, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: keep[:4]}); err != nil {
 		t.Errorf("keep 4 values: %v", err)
 	}
+
 	p.CheckPeakMemory()
 }
 
-// TestScansAreBounded: a writing transaction that would scan the same keys again and again is rejected, because no other write is
-// applied meanwhile.
+// TestScansAreBounded: a writing transaction that would scan the same keys again and again is rejected, because no
+// other write is applied meanwhile.
 func TestScansAreBounded(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
 	for batch := range 400 {
-		puts := nodetest.Ops(128, func(i int) *pb.RequestOp { return nodetest.OpPut(fmt.Sprintf("k/%d/%d", batch, i), "v") })
+		puts := nodetest.Ops(128, func(i int) *pb.RequestOp {
+			return nodetest.OpPut(fmt.Sprintf("k/%d/%d", batch, i), "v")
+		})
 		if _, err := client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: puts}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	compares := &pb.TxnRequest{}
 	for range 60 {
-		compares.Compare = append(compares.Compare, &pb.Compare{Key: []byte("k/"), RangeEnd: []byte("k0"), Result: pb.Compare_GREATER})
+		compares.Compare = append(compares.Compare, &pb.Compare{
+			Key:      []byte("k/"),
+			RangeEnd: []byte("k0"),
+			Result:   pb.Compare_GREATER,
+		})
 	}
-	nested := nodetest.Ops(60, func(int) *pb.RequestOp { return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: compares}} })
+
+	nested := nodetest.Ops(60, func(int) *pb.RequestOp {
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: compares}}
+	})
 	write := nodetest.OpPut("a", "1")
-	if _, err := client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: append(nested, write)}); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "scan") {
+	_, err := client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: append(nested, write)})
+	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "scan") {
 		t.Errorf("3600 scans: %v", err)
 	}
-	if _, err := client.Txn(nodetest.Context(t), &pb.TxnRequest{Compare: compares.Compare[:2], Success: []*pb.RequestOp{write}}); err != nil {
+
+	_, err = client.Txn(nodetest.Context(t), &pb.TxnRequest{
+		Compare: compares.Compare[:2],
+		Success: []*pb.RequestOp{write},
+	})
+	if err != nil {
 		t.Errorf("2 scans: %v", err)
 	}
 }
@@ -68,15 +91,18 @@ func TestRangesAreBounded(t *testing.T) {
 	for i := range 100 {
 		nodetest.Put(t, kv, fmt.Sprintf("k%03d", i), fmt.Sprintf("%020000d", i))
 	}
+
 	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	for range 3 {
 		if _, err := kv.Range(ctx, all); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
 			t.Errorf("a range of 2 MB: %v", err)
 		}
-		if r, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 30}); err != nil || len(r.Kvs) != 30 || r.Count != 100 {
+		r, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 30})
+		if err != nil || len(r.Kvs) != 30 || r.Count != 100 {
 			t.Errorf("a range of 600 kB: %v", err)
 		}
 	}
+
 	stream, err := kv.RangeStream(ctx, all)
 	for keys := 0; err == nil; {
 		var part *pb.RangeStreamResponse
@@ -86,6 +112,7 @@ func TestRangesAreBounded(t *testing.T) {
 			t.Errorf("%d keys were streamed", keys)
 		}
 	}
+
 	if !errors.Is(err, io.EOF) {
 		t.Error(err)
 	}

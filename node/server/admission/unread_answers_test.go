@@ -30,14 +30,37 @@ type slowClient struct {
 // request. Other clients are served meanwhile.
 func TestUnreadAnswers(t *testing.T) {
 	nodetest.SkipUnderRace(t)
-	everything := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), StartRevision: 1}}}
+	everything := &pb.WatchRequest{
+		RequestUnion: &pb.WatchRequest_CreateRequest{
+			CreateRequest: &pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), StartRevision: 1},
+		},
+	}
+
 	readOne := nodetest.OpGet("large/0")
 	for _, g := range []slowClient{
-		{"writes that read", pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), readOne}}, 1500},
-		{"keys of a lease", pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}, 1500},
+		{
+			"writes that read",
+			pb.KV_Txn_FullMethodName,
+			&pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), readOne}},
+			1500,
+		},
+		{
+			"keys of a lease", pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true},
+			1500,
+		},
 		{"gets", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("large/0")}, 1500},
-		{"ranges", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), Limit: 10}, 300},
-		{"streamed ranges", pb.KV_RangeStream_FullMethodName, &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")}, 1500},
+		{
+			"ranges",
+			pb.KV_Range_FullMethodName,
+			&pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), Limit: 10},
+			300,
+		},
+		{
+			"streamed ranges",
+			pb.KV_RangeStream_FullMethodName,
+			&pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")},
+			1500,
+		},
 		{"watchers", pb.Watch_Watch_FullMethodName, everything, 1500},
 	} {
 		t.Run(g.name, func(t *testing.T) {
@@ -46,6 +69,7 @@ func TestUnreadAnswers(t *testing.T) {
 			for i := range 20 {
 				nodetest.Put(t, kv, fmt.Sprintf("large/%d", i), strings.Repeat("x", 1<<20))
 			}
+
 			leaseWithLongKeys(t, p, 7)
 			g.send(t, p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
 			for i := range 1000 {
@@ -55,6 +79,7 @@ func TestUnreadAnswers(t *testing.T) {
 					t.Fatalf("%s is %q", key, got)
 				}
 			}
+
 			p.CheckPeakMemory()
 		})
 	}
@@ -66,12 +91,16 @@ func leaseWithLongKeys(t *testing.T, p *nodetest.Process, id int64) {
 	conn := p.Dial()
 	_, err := pb.NewLeaseClient(conn).LeaseGrant(nodetest.Context(t), &pb.LeaseGrantRequest{ID: id, TTL: 600})
 	for i := 0; i < 16 && err == nil; i++ {
-		_, err = pb.NewKVClient(conn).Put(nodetest.Context(t), &pb.PutRequest{Key: fmt.Appendf(nil, "leased/%065536d", i), Lease: id})
+		_, err = pb.NewKVClient(conn).Put(nodetest.Context(t), &pb.PutRequest{
+			Key:   fmt.Appendf(nil, "leased/%065536d", i),
+			Lease: id,
+		})
 	}
 	nodetest.NoError(t, err)
 }
 
-// TestClientMemoryOverJSON: unread responses and unfinished requests over JSON use no more memory than the quota allows either.
+// TestClientMemoryOverJSON: unread responses and unfinished requests over JSON use no more memory than the quota allows
+// either.
 func TestClientMemoryOverJSON(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	for name, send := range map[string]func(t *testing.T, p *nodetest.Process){
@@ -112,12 +141,15 @@ func post(t *testing.T, p *nodetest.Process, connections, atATime int, path stri
 		if err := errors.Join(small, c.SetDeadline(time.Now().Add(5*time.Second))); err != nil {
 			t.Fatal(err)
 		}
+
 		all.Go(func() {
 			defer func() { <-turns }()
-			_, _ = fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", path, length, body)
+			_, _ = fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s",
+				path, length, body)
 			_, _ = c.Read(make([]byte, 1)) // the member may reject the request, or wait for the rest of it
 		})
 	}
+
 	all.Wait()
 }
 
@@ -141,18 +173,31 @@ func (g slowClient) send(t *testing.T, c *grpc.ClientConn) {
 	}
 }
 
-// TestUnreadAnswersThatGrew: responses stay within the quota even if they are larger than when their memory was reserved.
+// TestUnreadAnswersThatGrew: responses stay within the quota even if they are larger than when their memory was
+// reserved.
 func TestUnreadAnswersThatGrew(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	p := nodetest.StartProcess(t)
 	kv := pb.NewKVClient(p.Dial())
 	read := nodetest.OpGet("k")
 	unread := p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
+
 	for range 8 {
 		nodetest.Put(t, kv, "k", "small")
-		slowClient{"grow", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}, 1}.send(t, unread)
-		slowClient{"read", pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("a", ""), read}}, 300}.send(t, unread)
+		slowClient{
+			"grow",
+			pb.KV_Put_FullMethodName,
+			&pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)},
+			1,
+		}.send(t, unread)
+		slowClient{
+			"read",
+			pb.KV_Txn_FullMethodName,
+			&pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("a", ""), read}},
+			300,
+		}.send(t, unread)
 	}
+
 	nodetest.Put(t, kv, "k", "small")
 	p.CheckPeakMemory()
 }

@@ -20,10 +20,13 @@ func TestWatchersAreCharged(t *testing.T) {
 	if _, err := client.Compact(nodetest.Context(t), &pb.CompactionRequest{Revision: 2}); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(nodetest.Context(t))
 	defer cancel()
+
 	w, err := pb.NewWatchClient(cluster.Dial("a")).Watch(ctx)
 	nodetest.NoError(t, err)
+
 	// create creates a watcher and returns the last of its first responses.
 	create := func(r *pb.WatchCreateRequest, responses int) (last *pb.WatchResponse) {
 		t.Helper()
@@ -34,11 +37,13 @@ func TestWatchersAreCharged(t *testing.T) {
 		nodetest.NoError(t, err)
 		return last
 	}
+
 	for i := range 20 { // the member cancels these itself
 		if r := create(&pb.WatchCreateRequest{Key: make([]byte, 1<<20), StartRevision: 1}, 2); r.CompactRevision != 2 {
 			t.Fatalf("watcher %d at a compacted revision: %q", i, r.CancelReason)
 		}
 	}
+
 	const measuredBytes = 400 // of one watcher
 	for n := 0; !create(&pb.WatchCreateRequest{Key: []byte("k")}, 1).Canceled; n++ {
 		if n*measuredBytes > quotaBytes/2 {
@@ -55,8 +60,10 @@ func TestWatchedKeys(t *testing.T) {
 	used := func() int64 { return int64(cluster.Metric("a", "raftsman_request_memory_bytes")) }
 	ctx, cancel := context.WithCancel(nodetest.Context(t))
 	defer cancel()
+
 	w, err := pb.NewWatchClient(cluster.Dial("a")).Watch(ctx)
 	nodetest.NoError(t, err)
+
 	send := func(r *pb.WatchRequest) *pb.WatchResponse {
 		t.Helper()
 		if err := w.Send(r); err != nil {
@@ -66,21 +73,32 @@ func TestWatchedKeys(t *testing.T) {
 		nodetest.NoError(t, err)
 		return answer
 	}
-	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: make([]byte, 1<<20)}}}
+
+	create := &pb.WatchRequest{
+		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: make([]byte, 1<<20)}},
+	}
 	created := int64(0)
 	answer := send(create)
+
 	for ; !answer.Canceled; answer = send(create) {
-		if created++; created<<20 > quotaBytes {
+		created++
+		if created<<20 > quotaBytes {
 			t.Fatalf("%d watchers with keys of 1 MiB were created", created)
 		}
 	}
+
 	if full := used(); created == 0 || full < created<<20 || answer.CancelReason != "etcdserver: too many requests" {
-		t.Errorf("%d watchers were created, %d bytes are used, the next one is rejected with %q", created, full, answer.CancelReason)
+		t.Errorf("%d watchers were created, %d bytes are used, the next one is rejected with %q",
+			created, full, answer.CancelReason)
 	}
-	send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: 0}}})
+
+	send(&pb.WatchRequest{
+		RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: 0}},
+	})
 	if answer := send(create); answer.Canceled {
 		t.Errorf("after another watcher was canceled: %q", answer.CancelReason)
 	}
+
 	cancel()
 	nodetest.Eventually(t, "the release of the memory", func() error {
 		if left := used(); left > 1<<20 {

@@ -34,13 +34,14 @@ func TestTLS(t *testing.T) {
 	cluster.BootstrapWithTLS("a", cluster.WriteTLSFiles("a", cert, key, nil), one.Client(nil))
 	checkRejected(t, cluster, "plain text", "a", nil)
 	checkRejected(t, cluster, "a client that trusts another authority", "a", two.Client(nil))
-	if urls := cluster.Member("a").Membership.Members().Members[0].ClientURLs; len(urls) != 1 || urls[0] != "https://"+cluster.Member("a").ClientAddress() {
+	urls := cluster.Member("a").Membership.Members().Members[0].ClientURLs
+	if len(urls) != 1 || urls[0] != "https://"+cluster.Member("a").ClientAddress() {
 		t.Fatalf("the client URLs are %q", urls)
 	}
 }
 
-// TestTLSOfClients: with a CA file, clients need a certificate of that authority. The running member reloads the CA file, the
-// certificate and the key when they change. It does not load a certificate without its matching key.
+// TestTLSOfClients: with a CA file, clients need a certificate of that authority. The running member reloads the CA
+// file, the certificate and the key when they change. It does not load a certificate without its matching key.
 func TestTLSOfClients(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	one, two := nodetest.NewAuthority(t, "one"), nodetest.NewAuthority(t, "two")
@@ -60,7 +61,8 @@ func TestTLSOfClients(t *testing.T) {
 	nodetest.WriteFile(t, files.Cert, cert)
 	nodetest.WriteFile(t, files.CA, one.Cert)
 	cluster.Member("a").Certs.Reload()
-	if err, problem := cluster.TryRead("a", ofTwo), cluster.Status("a").TLS.Problem; err != nil || !strings.Contains(problem, files.Key) {
+	err, problem := cluster.TryRead("a", ofTwo), cluster.Status("a").TLS.Problem
+	if err != nil || !strings.Contains(problem, files.Key) {
 		t.Fatalf("with half a pair: %v; reported problem: %q", err, problem)
 	}
 	nodetest.WriteFile(t, files.Key, key)
@@ -88,7 +90,12 @@ func TestTLSBetweenMembers(t *testing.T) {
 	}
 }
 
-func checkMembersOverTLS(t *testing.T, cluster *nodetest.Cluster, issue func(name string) certs.Files, client *tls.Config) {
+func checkMembersOverTLS(
+	t *testing.T,
+	cluster *nodetest.Cluster,
+	issue func(name string) certs.Files,
+	client *tls.Config,
+) {
 	t.Helper()
 	clusters := map[string]pb.ClusterClient{}
 	for i, name := range []string{"a", "b", "c", "d", "e"} {
@@ -97,8 +104,10 @@ func checkMembersOverTLS(t *testing.T, cluster *nodetest.Cluster, issue func(nam
 		cluster.Start(cfg)
 		clusters[name] = pb.NewClusterClient(cluster.DialTLS(name, client))
 	}
+
 	cluster.Join(clusters["a"], "b")
 	cluster.Join(clusters["a"], "c")
+
 	follower := func() string {
 		leader := cluster.Leader()
 		for _, name := range []string{"a", "b", "c"} {
@@ -108,11 +117,16 @@ func checkMembersOverTLS(t *testing.T, cluster *nodetest.Cluster, issue func(nam
 		}
 		return ""
 	}
+
 	cluster.Join(clusters[follower()], "d")
 	cluster.Stop(cluster.Leader())
+
 	nodetest.Eventually(t, "a change through a follower of the new leader", func() error {
 		ctx := nodetest.Context(t)
-		_, err := clusters[follower()].MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://" + cluster.Member("e").Config.AdvertisePeer}, IsLearner: true})
+		_, err := clusters[follower()].MemberAdd(ctx, &pb.MemberAddRequest{
+			PeerURLs:  []string{"http://" + cluster.Member("e").Config.AdvertisePeer},
+			IsLearner: true,
+		})
 		if status.Code(err) == codes.FailedPrecondition && strings.Contains(err.Error(), "exists") {
 			return nil // an earlier try has added it
 		}
@@ -129,6 +143,7 @@ func TestInvalidTLSFlags(t *testing.T) {
 	good := cluster.WriteTLSFiles("good", cert, key, nil)
 	other, _ := one.SignLoopback("y")
 	mixed := cluster.WriteTLSFiles("mixed", other, key, nil)
+
 	for _, c := range []struct {
 		files     certs.Files
 		advertise string
@@ -147,11 +162,13 @@ func TestInvalidTLSFlags(t *testing.T) {
 		if err == nil {
 			t.Error("started", m.Stop(context.Background()))
 		}
+
 		for _, word := range c.want {
 			if !strings.Contains(fmt.Sprint(err), word) {
 				t.Errorf("the error does not say %q: %v", word, err)
 			}
 		}
+
 		if _, err := os.Stat(cfg.DataDir); !errors.Is(err, os.ErrNotExist) {
 			t.Error("the data directory was touched:", err)
 		}

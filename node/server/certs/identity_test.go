@@ -27,13 +27,17 @@ import (
 )
 
 func peerChecksum(parts ...[]byte) []byte {
-	return binary.LittleEndian.AppendUint32(nil, crc32.Checksum(slices.Concat(parts...), crc32.MakeTable(crc32.Castagnoli)))
+	return binary.LittleEndian.AppendUint32(nil,
+		crc32.Checksum(slices.Concat(parts...), crc32.MakeTable(crc32.Castagnoli)))
 }
 
 // helloOf returns a hello in the name of a member (see package transport).
 func helloOf(m, to *nodetest.Member, kind byte) []byte {
 	b := append([]byte("RAFTPEER"), kind, 3, 3)
-	for _, v := range []uint64{uint64(m.Membership.Local.Cluster()), uint64(m.Identity.Member), uint64(to.Identity.Member), uint64(m.Identity.Boot)} {
+	for _, v := range []uint64{
+		uint64(m.Membership.Local.Cluster()), uint64(m.Identity.Member), uint64(to.Identity.Member),
+		uint64(m.Identity.Boot),
+	} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	b = append(b, 0, 0, 0, 0)
@@ -55,6 +59,7 @@ func sendToPeerPort(t *testing.T, m *nodetest.Member, config *tls.Config, data [
 	if config != nil {
 		c = tls.Client(c, config)
 	}
+
 	_, _ = c.Write(data) // the read reports a failure
 	_, err := io.ReadFull(c, make([]byte, 1))
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -71,6 +76,7 @@ func wantPorts(t *testing.T, cluster *nodetest.TLSCluster, who string, config *t
 		r, err := nodetest.HTTPClient(config).Get(nodetest.BaseURL(config, address) + path)
 		return err == nil && r.Body.Close() == nil && r.StatusCode == http.StatusOK
 	}
+
 	for port, served := range map[string]bool{
 		"peer":    sendToPeerPort(t, m, config, helloOf(m, m, 3)),
 		"admin":   serves(m.AdminAddress(), "/v1/status"),
@@ -102,36 +108,50 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 		wantPorts(t, cluster, who+" with TLS 1.2", old)
 		wantPorts(t, cluster, "expired "+who, x.root.Expired().Presenting(x.leaf))
 		wantPorts(t, cluster, who+" of the cluster's other root", x.otherRoot.Presenting(x.leaf))
-		wantPorts(t, cluster, who+" of a foreign root with the same name", nodetest.NewAuthority(t, x.root.Certificate.Subject.CommonName).Presenting(x.leaf))
+		wantPorts(t, cluster, who+" of a foreign root with the same name",
+			nodetest.NewAuthority(t, x.root.Certificate.Subject.CommonName).Presenting(x.leaf))
 	}
-	wantPorts(t, cluster, "member of another cluster", cluster.MemberRoot.Presenting(nodetest.RoleLeaf("other", pki.RoleMember)))
-	wantPorts(t, cluster, "operator of another cluster", cluster.MemberRoot.Presenting(nodetest.RoleLeaf("other", pki.RoleOperator)))
+
+	wantPorts(t, cluster, "member of another cluster",
+		cluster.MemberRoot.Presenting(nodetest.RoleLeaf("other", pki.RoleMember)))
+	wantPorts(t, cluster, "operator of another cluster",
+		cluster.MemberRoot.Presenting(nodetest.RoleLeaf("other", pki.RoleOperator)))
 	wantPorts(t, cluster, "server", cluster.ClientRoot.Presenting(nodetest.ServerLeaf()))
 	wantPorts(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
 }
 
-// TestForgedFramesNeedAMemberCertificate: a heartbeat with a higher term, in the name of another member, has no effect. The same
-// bytes with a member's certificate show that they are well-formed.
+// TestForgedFramesNeedAMemberCertificate: a heartbeat with a higher term, in the name of another member, has no effect.
+// The same bytes with a member's certificate show that they are well-formed.
 func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a", "b")
-	target, sender, before := cluster.Member("a"), cluster.Member("b"), cluster.Status("a")
+	target := cluster.Member("a")
+	sender := cluster.Member("b")
+	before := cluster.Status("a")
 	const forgedTerm = 100
 	body := binary.BigEndian.AppendUint64([]byte{0x9a, forgedTerm, 0xcf}, uint64(sender.Identity.Boot)) // msgpack
 	body = append(body, 0, 0, 0, 0, 0, 0xc0, 0xc0, 0xc0)
 	header := []byte{byte(len(body)), 0, 0, 0, 5, 0, 0, 0}
-	forged := slices.Concat(helloOf(sender, target, 1), recollectionOf(sender), header, peerChecksum(header, body), body)
+	forged := slices.Concat(helloOf(sender, target, 1), recollectionOf(sender), header,
+		peerChecksum(header, body), body)
+
 	for who, config := range map[string]*tls.Config{
-		"plain text": nil, "no certificate": {InsecureSkipVerify: true}, "client": cluster.ClientRoot.Presenting(nodetest.ClientLeaf()), "operator": cluster.OperatorTLS,
+		"plain text":     nil,
+		"no certificate": {InsecureSkipVerify: true},
+		"client":         cluster.ClientRoot.Presenting(nodetest.ClientLeaf()),
+		"operator":       cluster.OperatorTLS,
 	} {
 		if sendToPeerPort(t, target, config, forged) {
 			t.Errorf("%s: the peer port answers", who)
 		}
 	}
+
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
-	if s := cluster.Status("a"); s.Term >= forgedTerm || s.State != before.State || len(s.Membership.Members) != 2 || len(target.Failed()) > 0 {
+	s := cluster.Status("a")
+	if s.Term >= forgedTerm || s.State != before.State || len(s.Membership.Members) != 2 || len(target.Failed()) > 0 {
 		t.Fatalf("the status was %+v and is %+v", before, s)
 	}
+
 	nodetest.Eventually(t, "the effect of the frame with a member's certificate", func() error {
 		sendToPeerPort(t, target, cluster.MemberRoot.Presenting(nodetest.MemberLeaf()), forged)
 		if term := cluster.Status("a").Term; term < forgedTerm {
@@ -153,16 +173,21 @@ func TestPeersNeedNoDNSNames(t *testing.T) {
 	nodetest.Put(t, cluster.KV("b"), "k", "v")
 }
 
-// TestServerCertificateNeedsNoClientUsage: the JSON gateway and forwarding work with a certificate that is only for servers
-// (etcd-io/etcd#9785).
+// TestServerCertificateNeedsNoClientUsage: the JSON gateway and forwarding work with a certificate that is only for
+// servers (etcd-io/etcd#9785).
 func TestServerCertificateNeedsNoClientUsage(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a", "b")
-	if _, err := pb.NewLeaseClient(cluster.Dial("a")).LeaseGrant(nodetest.Context(t), &pb.LeaseGrantRequest{ID: 7, TTL: 600}); err != nil {
+	_, err := pb.NewLeaseClient(cluster.Dial("a")).LeaseGrant(nodetest.Context(t),
+		&pb.LeaseGrantRequest{ID: 7, TTL: 600})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, m := range cluster.Members() {
-		if p := nodetest.Fetch(t, nodetest.HTTPClient(cluster.ClientTLS), "https://"+m.ClientAddress()+"/v3/lease/timetolive", `{"ID":7}`); !strings.Contains(p.Text, `"grantedTTL":"600"`) {
+		p := nodetest.Fetch(t, nodetest.HTTPClient(cluster.ClientTLS),
+			"https://"+m.ClientAddress()+"/v3/lease/timetolive", `{"ID":7}`)
+		if !strings.Contains(p.Text, `"grantedTTL":"600"`) {
 			t.Errorf("%s: %d %s", name, p.Code, p.Text)
 		}
 	}
@@ -171,22 +196,27 @@ func TestServerCertificateNeedsNoClientUsage(t *testing.T) {
 // wantProbe requests a page of member a's metrics port as the kubelet does.
 func wantProbe(t *testing.T, cluster *nodetest.TLSCluster, path string, code int, text string) {
 	t.Helper()
-	p := nodetest.Fetch(t, nodetest.HTTPClient(&tls.Config{InsecureSkipVerify: true}), "https://"+cluster.Member("a").MetricsAddress()+path, "")
+	p := nodetest.Fetch(t, nodetest.HTTPClient(&tls.Config{InsecureSkipVerify: true}),
+		"https://"+cluster.Member("a").MetricsAddress()+path, "")
 	if p.Code != code || p.Text != text+"\n" {
 		t.Errorf("%s: %d %q, want %d %q", path, p.Code, p.Text, code, text)
 	}
 }
 
-// TestProbesNeedNoCertificate: the kubelet gets the verdict and nothing else, also from a member that cannot use its data
-// directory (etcd-io/etcd#18477).
+// TestProbesNeedNoCertificate: the kubelet gets the verdict and nothing else, also from a member that cannot use its
+// data directory (etcd-io/etcd#18477).
 func TestProbesNeedNoCertificate(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(func(cfg *node.Config) { cluster.WithTLS(cfg); cfg.Pprof = true }, "a")
 	wantProbe(t, cluster, "/livez", 200, "ok")
 	wantProbe(t, cluster, "/readyz?verbose", 200, "ok")
-	for _, path := range []string{"/metrics", "/health", "/version", "/readyz/data_corruption", "/livez/../metrics", "/debug/pprof/"} {
+
+	for _, path := range []string{
+		"/metrics", "/health", "/version", "/readyz/data_corruption", "/livez/../metrics", "/debug/pprof/",
+	} {
 		wantProbe(t, cluster, path, 403, "this page requires a client certificate")
 	}
+
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	cfg.Managed = true
@@ -199,8 +229,8 @@ func TestProbesNeedNoCertificate(t *testing.T) {
 	}
 }
 
-// TestTLSNeverFallsBackToPlainText: without its files a member does not start. If they vanish later, it still requires TLS
-// (etcd-io/etcd-operator#372).
+// TestTLSNeverFallsBackToPlainText: without its files a member does not start. If they vanish later, it still requires
+// TLS (etcd-io/etcd-operator#372).
 func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a")
@@ -209,6 +239,7 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	if err := os.RemoveAll(cfg.TLSDir); err != nil {
 		t.Fatal(err)
 	}
+
 	cluster.Member("a").Certs.Reload()
 	wantPorts(t, cluster, "plain text, without files", nil)
 	wantMetric(t, cluster, "a", "raftsman_tls_reload_failed", 1)
@@ -219,7 +250,8 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	}
 }
 
-// TestPortsServeDuringFlood: all ports serve their users while strangers hold more connections than the ports have places.
+// TestPortsServeDuringFlood: all ports serve their users while strangers hold more connections than the ports have
+// places.
 func TestPortsServeDuringFlood(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(func(cfg *node.Config) { cluster.WithTLS(cfg); cfg.Default(); cfg.Sizes.Connections = 16 }, "a")

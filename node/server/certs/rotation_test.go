@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// startLoad writes, reads, and queries and renews a lease through every member until the test ends, without retries. The
-// result waits until each member has completed two more rounds.
+// startLoad writes, reads, and queries and renews a lease through every member until the test ends, without retries.
+// The result waits until each member has completed two more rounds.
 func startLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress func()) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
@@ -29,6 +29,7 @@ func startLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress func()
 		rounds[name] = done
 		renewals, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
 		nodetest.NoError(t, err)
+
 		running.Go(func() {
 			for ; ctx.Err() == nil; done.Add(1) {
 				if err := loadRound(ctx, conn, renewals, []byte(name), done.Load()+1); err != nil && ctx.Err() == nil {
@@ -38,6 +39,7 @@ func startLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress func()
 			}
 		})
 	}
+
 	awaitProgress = func() {
 		for name, done := range rounds {
 			want := done.Load() + 2
@@ -49,11 +51,18 @@ func startLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress func()
 			})
 		}
 	}
+
 	awaitProgress()
 	return awaitProgress
 }
 
-func loadRound(ctx context.Context, conn *grpc.ClientConn, renewals pb.Lease_LeaseKeepAliveClient, key []byte, version int64) error {
+func loadRound(
+	ctx context.Context,
+	conn *grpc.ClientConn,
+	renewals pb.Lease_LeaseKeepAliveClient,
+	key []byte,
+	version int64,
+) error {
 	kv := pb.NewKVClient(conn)
 	if _, err := kv.Put(ctx, &pb.PutRequest{Key: key}); err != nil {
 		return err
@@ -64,9 +73,11 @@ func loadRound(ctx context.Context, conn *grpc.ClientConn, renewals pb.Lease_Lea
 	if err := renewals.Send(&pb.LeaseKeepAliveRequest{ID: 1}); err != nil {
 		return err
 	}
+
 	if _, err := renewals.Recv(); err != nil {
 		return err
 	}
+
 	_, err := pb.NewLeaseClient(conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1})
 	return err
 }
@@ -83,7 +94,8 @@ func wantScheme(t *testing.T, cluster *nodetest.TLSCluster, conn *grpc.ClientCon
 	r, err := pb.NewClusterClient(conn).MemberList(nodetest.Context(t), &pb.MemberListRequest{})
 	nodetest.NoError(t, err)
 	for _, m := range r.Members {
-		if want := scheme + "://" + cluster.Member(m.Name).ClientAddress(); !slices.Equal(m.ClientURLs, []string{want}) {
+		want := scheme + "://" + cluster.Member(m.Name).ClientAddress()
+		if !slices.Equal(m.ClientURLs, []string{want}) {
 			t.Errorf("%s is listed with %q, want %s", m.Name, m.ClientURLs, want)
 		}
 	}
@@ -107,7 +119,9 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 		cluster.AwaitKeyCount(name, 0)
 	}
 	plain := cluster.Dial("a")
-	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Allow")}, func() { wantScheme(t, cluster, plain, "http") })
+	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Allow")}, func() {
+		wantScheme(t, cluster, plain, "http")
+	})
 	if listed := cluster.Status("a").TLS.PlainClients; len(listed) != 1 || listed[0].Address != "127.0.0.1" {
 		t.Errorf("the plain-text clients are %+v", listed)
 	}
@@ -132,10 +146,15 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 
 // TestNewRootsNeedNoRestart: both roots are replaced without a failed request (etcd-io/etcd#11555).
 func TestNewRootsNeedNoRestart(t *testing.T) {
-	cluster, members, clients := nodetest.NewTLSCluster(t), nodetest.NewAuthority(t, "members"), nodetest.NewAuthority(t, "clients")
+	cluster := nodetest.NewTLSCluster(t)
+	members := nodetest.NewAuthority(t, "members")
+	clients := nodetest.NewAuthority(t, "clients")
 	cluster.Bootstrap(cluster.WithTLS, "a", "b", "c")
 	progress := startLoad(t, cluster)
-	cluster.RollOut(map[string][]byte{pki.FileMemberCA: slices.Concat(cluster.MemberRoot.Cert, members.Cert), pki.FileClientCA: slices.Concat(cluster.ClientRoot.Cert, clients.Cert)}, progress)
+	cluster.RollOut(map[string][]byte{
+		pki.FileMemberCA: slices.Concat(cluster.MemberRoot.Cert, members.Cert),
+		pki.FileClientCA: slices.Concat(cluster.ClientRoot.Cert, clients.Cert),
+	}, progress)
 	cluster.Renew(members, clients)
 	cluster.RollOut(nil, progress)
 	cluster.RollOut(map[string][]byte{pki.FileMemberCA: members.Cert, pki.FileClientCA: clients.Cert}, progress)
@@ -144,8 +163,10 @@ func TestNewRootsNeedNoRestart(t *testing.T) {
 	wantPorts(t, cluster, "old operator", cluster.MemberRoot.Presenting(nodetest.OperatorLeaf()))
 	wantPorts(t, cluster, "old client", cluster.ClientRoot.Presenting(nodetest.ClientLeaf()))
 	wantPorts(t, cluster, "new client", cluster.ClientTLS, "client", "metrics")
-	wantMetric(t, cluster, "a", `raftsman_tls_root_expiry_timestamp_seconds{port="peer"}`, members.Certificate.NotAfter.Unix())
-	wantMetric(t, cluster, "a", `raftsman_tls_certificate_expiry_timestamp_seconds{port="client"}`, clients.IssueTime.Add(time.Hour).Unix())
+	wantMetric(t, cluster, "a", `raftsman_tls_root_expiry_timestamp_seconds{port="peer"}`,
+		members.Certificate.NotAfter.Unix())
+	wantMetric(t, cluster, "a", `raftsman_tls_certificate_expiry_timestamp_seconds{port="client"}`,
+		clients.IssueTime.Add(time.Hour).Unix())
 }
 
 // TestStartWithExpiredCertificates: the members stay alive, and recover by themselves once their files are renewed.
@@ -159,6 +180,7 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 		cluster.Publish(name)
 		cluster.Restart(name)
 	}
+
 	wantProbe(t, cluster, "/livez", 200, "ok")
 	wantProbe(t, cluster, "/readyz", 503, "failed")
 	cluster.Renew(cluster.MemberRoot, cluster.ClientRoot)
@@ -172,6 +194,7 @@ func TestSnapshotOverTLS(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(func(cfg *node.Config) { cluster.WithTLS(cfg); cfg.KeepEntries = 8 }, "a")
 	conn := cluster.Dial("a")
+
 	nodetest.Eventually(t, "a compacted log", func() error {
 		nodetest.Put(t, pb.NewKVClient(conn), "k", strings.Repeat("v", 32<<10))
 		if first := cluster.Status("a").First; first <= 1 {
@@ -179,6 +202,7 @@ func TestSnapshotOverTLS(t *testing.T) {
 		}
 		return nil
 	})
+
 	cfg := cluster.NewConfig("b")
 	cluster.WithTLS(&cfg)
 	cluster.Start(cfg)

@@ -12,7 +12,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// largeResponseTxn returns a transaction of a few hundred bytes that puts one key and reads all keys as often as reads says.
+// largeResponseTxn returns a transaction of a few hundred bytes that puts one key and reads all keys as often as reads
+// says.
 func largeResponseTxn(reads int) kv.Txn {
 	t := kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("small"), Value: []byte("v")}}}}
 	for range reads {
@@ -38,13 +39,16 @@ func TestOnlyProposerBuildsResponse(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	follower := cluster.Member(cluster.Follower())
 	putBytes(t, cluster, follower, data)
+
 	took := allocated(func() {
-		res, err := (clientport.Backend{Disk: follower.Disk, Runner: follower.Runner}).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil)
+		res, err := (clientport.Backend{Disk: follower.Disk, Runner: follower.Runner}).Propose(t.Context(),
+			kv.Command{Txn: largeResponseTxn(reads)}, nil)
 		if err != nil || len(res.Responses) != reads+1 {
 			t.Fatalf("%d responses, %v", len(res.Responses), err)
 		}
 		awaitRevision(t, cluster, res.Revision)
 	})
+
 	t.Logf("three members have allocated %d MiB for a response of %d MiB", took>>20, reads*data>>20)
 	if took > reads*data*3/2 {
 		t.Errorf("three members have allocated %d MiB for a response of %d MiB", took>>20, reads*data>>20)
@@ -59,24 +63,31 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
 	putBytes(t, cluster, m, data)
-	if _, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil); err != nil {
+	_, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(),
+		kv.Command{Txn: largeResponseTxn(reads)}, nil)
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	revision, last := m.Disk.Store.Revision(), m.Disk.Store.Applied().Index
 	if durable, err := m.Disk.Store.DurableIndex(); err != nil || durable >= last {
 		t.Fatalf("entry %d of %d is flushed, so nothing is replayed: %v", durable, last, err)
 	}
+
 	crashed := nodetest.CopyDir(t, cluster.Config("a").DataDir)
 	cluster.Stop("a")
 	nodetest.ReplaceDir(t, cluster.Config("a").DataDir, crashed)
+
 	took := allocated(func() {
 		cluster.Restart("a")
 		cluster.Leader()
 		awaitRevision(t, cluster, revision)
 	})
+
 	t.Logf("the member has allocated %d MiB for its restart", took>>20)
 	if took > reads*data/2 {
-		t.Errorf("the member has allocated %d MiB to replay a transaction with a response of %d MiB", took>>20, reads*data>>20)
+		t.Errorf("the member has allocated %d MiB to replay a transaction with a response of %d MiB",
+			took>>20, reads*data>>20)
 	}
 }
 
@@ -85,7 +96,9 @@ func putBytes(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, bytes
 	t.Helper()
 	for i := range 64 {
 		op := kv.Op{Put: &kv.PutRequest{Key: fmt.Appendf(nil, "%02d", i), Value: make([]byte, bytes/64)}}
-		if _, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(), kv.Command{Txn: kv.Txn{Success: []kv.Op{op}}}, nil); err != nil {
+		_, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(),
+			kv.Command{Txn: kv.Txn{Success: []kv.Op{op}}}, nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -112,15 +125,20 @@ func TestLargeResponsesAreRejectedFirst(t *testing.T) {
 	m := cluster.Member("a")
 	putBytes(t, cluster, m, 8<<20)
 	before, reserved := m.Disk.Store.Revision(), 0
-	_, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(60)}, func(n int) error {
-		if reserved += n; reserved > 16<<20 {
-			return outcome.ErrBusy
-		}
-		return nil
-	})
+
+	_, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(),
+		kv.Command{Txn: largeResponseTxn(60)}, func(n int) error {
+			reserved += n
+			if reserved > 16<<20 {
+				return outcome.ErrBusy
+			}
+			return nil
+		})
 	if !errors.Is(err, outcome.ErrBusy) || m.Disk.Store.Revision() != before {
-		t.Errorf("a transaction with a large response: %v, at revision %d after %d", err, m.Disk.Store.Revision(), before)
+		t.Errorf("a transaction with a large response: %v, at revision %d after %d",
+			err, m.Disk.Store.Revision(), before)
 	}
+
 	res, err := m.Runner.Propose(t.Context(), kv.Command{Txn: largeResponseTxn(60)}, 16<<20)
 	if err != nil || !res.AnswerTooLarge || res.Revision != before+1 || m.Disk.Store.Revision() != before+1 {
 		t.Errorf("a response that has grown: %v, %v, at revision %d", res.AnswerTooLarge, err, m.Disk.Store.Revision())

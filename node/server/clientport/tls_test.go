@@ -16,6 +16,7 @@ func TestPagesOverTLS(t *testing.T) {
 	cert, key := one.SignLoopback("a")
 	cluster.BootstrapWithTLS("a", cluster.WriteTLSFiles("a", cert, key, one), one.Client(one))
 	address := cluster.Member("a").ClientAddress()
+
 	for _, protocols := range [][]string{nil, {"http/1.1"}, {"h2", "http/1.1"}} {
 		secure := one.Client(one)
 		secure.NextProtos = protocols
@@ -26,15 +27,19 @@ func TestPagesOverTLS(t *testing.T) {
 		}
 		c.CloseIdleConnections()
 	}
+
 	plain := &http.Client{Transport: &http.Transport{}}
-	if p := nodetest.Fetch(t, plain, "http://"+address+"/health", ""); p.Code != 400 || !strings.Contains(p.Text, "https://") {
+	p := nodetest.Fetch(t, plain, "http://"+address+"/health", "")
+	if p.Code != 400 || !strings.Contains(p.Text, "https://") {
 		t.Errorf("plain text: %d %s", p.Code, p.Text)
 	}
+
 	withoutCert := &http.Client{Transport: &http.Transport{TLSClientConfig: one.Client(nil)}}
 	if resp, err := withoutCert.Get("https://" + address + "/health"); err == nil {
 		resp.Body.Close()
 		t.Errorf("a client without a certificate is accepted: %d", resp.StatusCode)
 	}
+
 	proxied := one.Client(one)
 	proxied.NextProtos = []string{"http/1.1"} // and h2, which gRPC adds
 	if err := cluster.TryRead("a", proxied); err != nil {

@@ -23,8 +23,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestAuthIsOff: the Auth service responds like that of an etcd with disabled authentication. Clients with a configured user
-// depend on it, because they authenticate first.
+// TestAuthIsOff: the Auth service responds like that of an etcd with disabled authentication. Clients with a configured
+// user depend on it, because they authenticate first.
 func TestAuthIsOff(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx, c := nodetest.Context(t), pb.NewAuthClient(cluster.Dial("a"))
@@ -33,22 +33,27 @@ func TestAuthIsOff(t *testing.T) {
 	_, get := c.UserGet(ctx, &pb.AuthUserGetRequest{Name: "u"})
 	_, grant := c.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: "u", Role: "r"})
 	_, role := c.RoleGet(ctx, &pb.AuthRoleGetRequest{Role: "r"})
+
 	for _, x := range []struct {
 		name      string
 		got, want error
 	}{
-		{"Authenticate", login, rpctypes.ErrGRPCAuthNotEnabled}, {"AuthEnable", enable, rpctypes.ErrGRPCRootUserNotExist},
+		{"Authenticate", login, rpctypes.ErrGRPCAuthNotEnabled},
+		{"AuthEnable", enable, rpctypes.ErrGRPCRootUserNotExist},
 		{"UserGet", get, rpctypes.ErrGRPCUserNotFound}, {"UserGrantRole", grant, rpctypes.ErrGRPCUserNotFound},
 		{"RoleGet", role, rpctypes.ErrGRPCRoleNotFound},
 	} {
-		if status.Code(x.got) != status.Code(x.want) || status.Convert(x.got).Message() != status.Convert(x.want).Message() {
+		if status.Code(x.got) != status.Code(x.want) ||
+			status.Convert(x.got).Message() != status.Convert(x.want).Message() {
 			t.Errorf("%s: %v, etcd says %v", x.name, x.got, x.want)
 		}
 	}
+
 	st, err := c.AuthStatus(ctx, &pb.AuthStatusRequest{})
 	if err != nil || st.Enabled || st.AuthRevision != 1 || st.Header.GetRevision() != 1 {
 		t.Errorf("AuthStatus: %v, %v", st, err)
 	}
+
 	users, err := c.UserList(ctx, &pb.AuthUserListRequest{})
 	if err != nil || len(users.Users) != 0 {
 		t.Errorf("UserList: %v, %v", users, err)
@@ -80,12 +85,18 @@ func checkCanceled(t *testing.T, r *pb.WatchResponse, id int64, reason error) {
 // TestWhoMayCallWhat calls every method of etcd's API without a user, with an invalid token and without the role root.
 func TestWhoMayCallWhat(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
-	conn, ok, denied := cluster.Dial("a"), nodetest.Expect(t, nil), nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
+	conn := cluster.Dial("a")
+	ok := nodetest.Expect(t, nil)
+	denied := nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
+
 	// Only members may name a caller.
-	anonymous := metadata.AppendToOutgoingContext(nodetest.Context(t), "raftsman-caller-bin", strings.Repeat("\x00", 8)+"root")
+	anonymous := metadata.AppendToOutgoingContext(nodetest.Context(t), "raftsman-caller-bin",
+		strings.Repeat("\x00", 8)+"root")
 	invalid := metadata.AppendToOutgoingContext(anonymous, "token", "x")
-	forUsers := strings.Fields("Range RangeStream Put DeleteRange Txn LeaseGrant LeaseRevoke LeaseKeepAlive LeaseTimeToLive LeaseLeases MemberList Status Alarm")
+	forUsers := strings.Fields("Range RangeStream Put DeleteRange Txn LeaseGrant LeaseRevoke LeaseKeepAlive " +
+		"LeaseTimeToLive LeaseLeases MemberList Status Alarm")
 	services := new(pb.PutRequest).ProtoReflect().Descriptor().ParentFile().Services()
+
 	for i := range services.Len() {
 		for k := range services.Get(i).Methods().Len() {
 			name := string(services.Get(i).Methods().Get(k).Name())
@@ -95,31 +106,44 @@ func TestWhoMayCallWhat(t *testing.T) {
 			method := fmt.Sprintf("/%s/%s", services.Get(i).FullName(), name)
 			nodetest.Expect(t, rpctypes.ErrGRPCUserEmpty)(firstResponse(anonymous, conn, method, &emptypb.Empty{}))
 			nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(firstResponse(invalid, conn, method, &emptypb.Empty{}))
-			if _, err := firstResponse(cluster.User, conn, method, &emptypb.Empty{}); errors.Is(err, rpctypes.ErrGRPCPermissionDenied) == slices.Contains(forUsers, name) {
+			_, err := firstResponse(cluster.User, conn, method, &emptypb.Empty{})
+			if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) == slices.Contains(forUsers, name) {
 				t.Errorf("%s without the role root: %v", method, err)
 			}
 		}
 	}
+
 	ok(cluster.Auth.AuthStatus(anonymous, &pb.AuthStatusRequest{}))
 	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(cluster.Auth.AuthStatus(invalid, &pb.AuthStatusRequest{}))
 	ok(cluster.Auth.Authenticate(invalid, &pb.AuthenticateRequest{Name: "u", Password: nodetest.Password}))
 	ok(cluster.Auth.UserGet(cluster.User, &pb.AuthUserGetRequest{Name: "u"}))
 	ok(cluster.Auth.RoleGet(cluster.User, &pb.AuthRoleGetRequest{Role: "r"}))
 	denied(pb.NewMaintenanceClient(conn).Alarm(cluster.User, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE}))
+
 	for _, method := range []string{pb.KV_Range_FullMethodName, pb.KV_RangeStream_FullMethodName} {
 		ok(firstResponse(cluster.User, conn, method, &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")}))
-		denied(firstResponse(cluster.User, conn, method, &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte{0}, Revision: 99}))
+		denied(firstResponse(cluster.User, conn, method, &pb.RangeRequest{
+			Key:      []byte("a"),
+			RangeEnd: []byte{0},
+			Revision: 99,
+		}))
 	}
+
 	w := nodetest.OpenWatch(anonymous, t, cluster.Dial("a"))
 	checkCanceled(t, w.Create(&pb.WatchCreateRequest{Key: []byte("a")}), -1, rpctypes.ErrGRPCUserEmpty)
 	w = nodetest.OpenWatch(cluster.User, t, cluster.Dial("a")) // GHSA-xg4h-6gfc-h4m8
-	checkCanceled(t, w.Create(&pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte{0}}), -1, rpctypes.ErrGRPCPermissionDenied)
+	checkCanceled(t, w.Create(&pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte{0}}), -1,
+		rpctypes.ErrGRPCPermissionDenied)
 }
 
 func TestWatchOutlivesItsToken(t *testing.T) {
 	var elapsed atomic.Int64
-	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.Login.Now = func() time.Time { return time.Unix(1e9+elapsed.Load(), 0) } }, "a")
-	kv, ok, w := cluster.KV("a"), nodetest.Expect(t, nil), nodetest.OpenWatch(cluster.User, t, cluster.Dial("a"))
+	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) {
+		cfg.Login.Now = func() time.Time { return time.Unix(1e9+elapsed.Load(), 0) }
+	}, "a")
+	kv := cluster.KV("a")
+	ok := nodetest.Expect(t, nil)
+	w := nodetest.OpenWatch(cluster.User, t, cluster.Dial("a"))
 	w.Create(&pb.WatchCreateRequest{Key: []byte("a")})
 	elapsed.Store(3600)
 	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(kv.Put(cluster.User, &pb.PutRequest{Key: []byte("a")}))
@@ -128,7 +152,10 @@ func TestWatchOutlivesItsToken(t *testing.T) {
 	if r := w.Create(&pb.WatchCreateRequest{Key: []byte("b")}); r.Canceled {
 		t.Fatalf("a watcher after the token has expired: %v", r)
 	}
-	ok(kv.Txn(cluster.Root, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("a", "1"), nodetest.OpPut("b", "1")}}))
+
+	ok(kv.Txn(cluster.Root, &pb.TxnRequest{
+		Success: []*pb.RequestOp{nodetest.OpPut("a", "1"), nodetest.OpPut("b", "1")},
+	}))
 	w.Events(2)
 }
 
@@ -145,8 +172,8 @@ func TestLeasesExpireWithAuthEnabled(t *testing.T) {
 	})
 }
 
-// TestAuthOnEveryMember: a token works everywhere at once, forwarded requests keep their caller, and a revocation cancels the
-// watchers of all members.
+// TestAuthOnEveryMember: a token works everywhere at once, forwarded requests keep their caller, and a revocation
+// cancels the watchers of all members.
 func TestAuthOnEveryMember(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a", "b", "c")
 	ok, denied := nodetest.Expect(t, nil), nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
@@ -154,25 +181,33 @@ func TestAuthOnEveryMember(t *testing.T) {
 	for i, name := range []string{"c", "b", "a"} {
 		conn, id := cluster.Dial(name), int64(i+1)
 		kv, leases := pb.NewKVClient(conn), pb.NewLeaseClient(conn)
-		ok(cluster.Auth.UserChangePassword(cluster.Root, &pb.AuthUserChangePasswordRequest{Name: "root", Password: nodetest.Password}))
+		ok(cluster.Auth.UserChangePassword(cluster.Root, &pb.AuthUserChangePasswordRequest{
+			Name:     "root",
+			Password: nodetest.Password,
+		}))
 		cluster.Root = cluster.Login("root")
 		ok(leases.LeaseGrant(cluster.Root, &pb.LeaseGrantRequest{ID: id, TTL: 600}))
+
 		useLease := func(check func(any, error)) {
 			check(kv.Put(cluster.User, &pb.PutRequest{Key: []byte("a"), Lease: id}))
-			check(firstResponse(cluster.User, conn, pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: id}))
+			check(firstResponse(cluster.User, conn, pb.Lease_LeaseKeepAlive_FullMethodName,
+				&pb.LeaseKeepAliveRequest{ID: id}))
 			check(leases.LeaseTimeToLive(cluster.User, &pb.LeaseTimeToLiveRequest{ID: id, Keys: true}))
 			check(leases.LeaseLeases(cluster.User, &pb.LeaseLeasesRequest{}))
 			ok(leases.LeaseTimeToLive(cluster.User, &pb.LeaseTimeToLiveRequest{ID: id}))
 		}
+
 		useLease(ok)
 		ok(kv.Put(cluster.Root, &pb.PutRequest{Key: []byte("foreign"), Lease: id}))
 		useLease(denied)
 		denied(leases.LeaseRevoke(cluster.User, &pb.LeaseRevokeRequest{ID: id}))
 		ok(leases.LeaseRevoke(cluster.Root, &pb.LeaseRevokeRequest{ID: id}))
-		nodetest.Expect(t, rpctypes.ErrGRPCMemberNotFound)(pb.NewClusterClient(conn).MemberRemove(cluster.Root, &pb.MemberRemoveRequest{ID: 1}))
+		nodetest.Expect(t, rpctypes.ErrGRPCMemberNotFound)(
+			pb.NewClusterClient(conn).MemberRemove(cluster.Root, &pb.MemberRemoveRequest{ID: 1}))
 		watches = append(watches, nodetest.OpenWatch(cluster.User, t, cluster.Dial(name)))
 		watches[i].Create(&pb.WatchCreateRequest{Key: []byte("b")})
 	}
+
 	ok(cluster.Auth.UserRevokeRole(cluster.Root, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"}))
 	for _, w := range watches {
 		checkCanceled(t, w.Next(), 0, rpctypes.ErrGRPCPermissionDenied)
@@ -187,6 +222,7 @@ func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 	cluster.Stop(stopped)
 	conn := cluster.Dial(cluster.Leader())
 	ok(pb.NewAuthClient(conn).UserRevokeRole(cluster.Root, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"}))
+
 	nodetest.Eventually(t, "the truncation of the log", func() error {
 		for range 50 {
 			ok(pb.NewKVClient(conn).Put(cluster.Root, &pb.PutRequest{Key: []byte("k")}))
@@ -196,6 +232,7 @@ func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 		}
 		return nil
 	})
+
 	for _, snapshots := range []uint64{1, 0} {
 		cluster.Restart(stopped)
 		cluster.AwaitEqual()
@@ -218,11 +255,13 @@ func TestFirstAuthChangeNeedsAllMembers(t *testing.T) {
 		_, err := client.RoleAdd(nodetest.Context(t), &pb.AuthRoleAddRequest{Name: "r"})
 		return err
 	}
+
 	for _, err := range []error{add(), cluster.SetAccess("a", true)} {
 		if err == nil || !strings.Contains(err.Error(), "member c is unreachable or runs a version without users") {
 			t.Fatalf("without member c: %v", err)
 		}
 	}
+
 	cluster.Restart("c")
 	nodetest.Eventually(t, "the first change", add)
 }
@@ -230,16 +269,21 @@ func TestFirstAuthChangeNeedsAllMembers(t *testing.T) {
 func TestAuditOfClientCalls(t *testing.T) {
 	var mu sync.Mutex
 	var log string
-	logger := funcr.New(func(_, line string) { mu.Lock(); log += line + "\n"; mu.Unlock() }, funcr.Options{Verbosity: 9})
+	logger := funcr.New(func(_, line string) { mu.Lock(); log += line + "\n"; mu.Unlock() },
+		funcr.Options{Verbosity: 9})
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.Log = logger }, "a")
-	nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(cluster.Auth.UserChangePassword(cluster.User, &pb.AuthUserChangePasswordRequest{Name: "root", Password: nodetest.Password}))
+	nodetest.Expect(
+		t, rpctypes.ErrGRPCPermissionDenied)(cluster.Auth.UserChangePassword(cluster.User,
+		&pb.AuthUserChangePasswordRequest{Name: "root", Password: nodetest.Password}))
 	cluster.Stop("a")
 	sent, _ := metadata.FromOutgoingContext(cluster.User)
+
 	for text, want := range map[string]bool{
 		`"msg"="audit" "caller"="u" "remote"="127.0.0.1:`:                                                         true,
 		`"call"="/etcdserverpb.Auth/UserChangePassword" "result"="etcdserver: permission denied" "target"="root"`: true,
 		`"call"="/etcdserverpb.Auth/Authenticate" "result"="ok" "target"="u"`:                                     true,
-		nodetest.Password: false, sent["token"][0]: false,
+		nodetest.Password: false,
+		sent["token"][0]:  false,
 	} {
 		if strings.Contains(log, text) != want {
 			t.Errorf("the log contains %s: %t\n%s", text, !want, log)

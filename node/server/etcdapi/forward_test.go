@@ -22,16 +22,20 @@ func dialAsMember(t *testing.T, cluster *nodetest.Cluster, from, to string) *grp
 	t.Helper()
 	dialer, id := cluster.Member(from).Transport, cluster.Member(to).Identity.Member
 	conn, err := grpc.NewClient("passthrough:///"+to, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dialer.DialRequests(ctx, id) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return dialer.DialRequests(ctx, id)
+		}))
 	nodetest.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }
 
-// TestForwardingOverPeerPort: followers forward requests without the leader's client port. The peer port serves only such
-// requests and does not forward them again.
+// TestForwardingOverPeerPort: followers forward requests without the leader's client port. The peer port serves only
+// such requests and does not forward them again.
 func TestForwardingOverPeerPort(t *testing.T) {
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://127.0.0.1:1"} }, "a", "b")
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.AdvertiseClient = []string{"http://127.0.0.1:1"}
+	}, "a", "b")
 	leader := cluster.Leader()
 	follower := map[string]string{"a": "b", "b": "a"}[leader]
 	ctx := nodetest.Context(t)
@@ -50,22 +54,28 @@ func TestForwardingOverPeerPort(t *testing.T) {
 	if r, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1}); r.GetGrantedTTL() != 60 {
 		t.Errorf("LeaseTimeToLive returns %v (%v)", r, err)
 	}
-	if _, err := pb.NewClusterClient(cluster.Dial(follower)).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1}); !errors.Is(err, rpctypes.ErrGRPCMemberNotFound) {
+	_, err = pb.NewClusterClient(cluster.Dial(follower)).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1})
+	if !errors.Is(err, rpctypes.ErrGRPCMemberNotFound) {
 		t.Errorf("MemberRemove returns %v", err)
 	}
 
 	peerPort := dialAsMember(t, cluster, leader, follower)
-	if _, err := pb.NewLeaseClient(peerPort).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1}); !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
+	_, err = pb.NewLeaseClient(peerPort).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1})
+	if !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
 		t.Errorf("a request that is forwarded to a follower returns %v", err)
 	}
-	for _, method := range []string{pb.KV_Range_FullMethodName, pb.Lease_LeaseRevoke_FullMethodName, pb.Watch_Watch_FullMethodName} {
-		if err := peerPort.Invoke(ctx, method, &pb.RangeRequest{}, &pb.RangeResponse{}); status.Code(err) != codes.Unimplemented {
+	for _, method := range []string{
+		pb.KV_Range_FullMethodName, pb.Lease_LeaseRevoke_FullMethodName, pb.Watch_Watch_FullMethodName,
+	} {
+		err := peerPort.Invoke(ctx, method, &pb.RangeRequest{}, &pb.RangeResponse{})
+		if status.Code(err) != codes.Unimplemented {
 			t.Errorf("%s on the peer port returns %v", method, err)
 		}
 	}
 }
 
-// TestRemoveLeaderThroughFollower: the removal succeeds, although it changes the leader while the follower waits for the response.
+// TestRemoveLeaderThroughFollower: the removal succeeds, although it changes the leader while the follower waits for
+// the response.
 func TestRemoveLeaderThroughFollower(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	leader, follower := cluster.Leader(), "b"

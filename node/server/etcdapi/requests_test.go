@@ -17,7 +17,8 @@ import (
 	"raftsman.dev/node/server/clientport"
 )
 
-// TestBadRequests: errors for invalid requests have etcd's codes and exactly etcd's texts, because clients compare them.
+// TestBadRequests: errors for invalid requests have etcd's codes and exactly etcd's texts, because clients compare
+// them.
 func TestBadRequests(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
@@ -35,6 +36,7 @@ func TestBadRequests(t *testing.T) {
 	_, removeUnknown := members.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 12345})
 	_, badURL := members.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1"}, IsLearner: true})
 	_, badTarget := maintenance.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: 12345})
+
 	for _, x := range []struct {
 		name      string
 		got, want error
@@ -50,27 +52,64 @@ func TestBadRequests(t *testing.T) {
 		{"no such lease", putKey(&pb.PutRequest{Key: k, Lease: 7}), rpctypes.ErrGRPCLeaseNotFound},
 		{"too large", putKey(&pb.PutRequest{Key: k, Value: make([]byte, 3<<19)}), rpctypes.ErrGRPCRequestTooLarge},
 		{"empty key, delete", emptyDelete, rpctypes.ErrGRPCEmptyKey},
-		{"too many operations", txn(&pb.TxnRequest{Success: nodetest.Ops(129, func(i int) *pb.RequestOp { return nodetest.OpPut(string(rune('a'+i)), "v") })}), rpctypes.ErrGRPCTooManyOps},
+		{
+			"too many operations",
+			txn(&pb.TxnRequest{
+				Success: nodetest.Ops(129, func(i int) *pb.RequestOp {
+					return nodetest.OpPut(string(rune('a'+i)), "v")
+				}),
+			}),
+			rpctypes.ErrGRPCTooManyOps,
+		},
 		{"empty operation", txn(&pb.TxnRequest{Success: []*pb.RequestOp{{}}}), rpctypes.ErrGRPCKeyNotFound},
 		{"empty key, compare", txn(&pb.TxnRequest{Compare: []*pb.Compare{{}}}), rpctypes.ErrGRPCEmptyKey},
 		{"put twice", txnOf(nodetest.OpPut("a", "1"), nodetest.OpPut("a", "2")), rpctypes.ErrGRPCDuplicateKey},
 		{"put and deleted", txnOf(nodetest.OpPut("b", "1"), nodetest.OpDelete("a", "c")), rpctypes.ErrGRPCDuplicateKey},
-		{"put and deleted to the end", txnOf(nodetest.OpPut("z", "1"), nodetest.OpDelete("a", "\x00")), rpctypes.ErrGRPCDuplicateKey},
-		{"put again in a nested transaction", txnOf(nodetest.OpPut("a", "1"), nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "2")}, nil)), rpctypes.ErrGRPCDuplicateKey},
-		{"put in two nested transactions", txnOf(nodetest.OpTxn(nil, []*pb.RequestOp{nodetest.OpPut("a", "1")}), nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "2")}, nil)), rpctypes.ErrGRPCDuplicateKey},
-		{"put in both branches", txnOf(nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "1")}, []*pb.RequestOp{nodetest.OpPut("a", "2")})), nil},
-		{"put, then deleted, both nested", txnOf(nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "1")}, nil), nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("a", "")}, nil)), nil},
-		{"deleted, then put, both nested", txnOf(nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("a", "")}, nil), nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "1")}, nil)), rpctypes.ErrGRPCDuplicateKey},
+		{
+			"put and deleted to the end",
+			txnOf(nodetest.OpPut("z", "1"), nodetest.OpDelete("a", "\x00")),
+			rpctypes.ErrGRPCDuplicateKey,
+		},
+		{
+			"put again in a nested transaction",
+			txnOf(nodetest.OpPut("a", "1"), nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "2")}, nil)),
+			rpctypes.ErrGRPCDuplicateKey,
+		},
+		{
+			"put in two nested transactions",
+			txnOf(nodetest.OpTxn(nil, []*pb.RequestOp{nodetest.OpPut("a", "1")}),
+				nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "2")}, nil)),
+			rpctypes.ErrGRPCDuplicateKey,
+		},
+		{
+			"put in both branches",
+			txnOf(nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "1")}, []*pb.RequestOp{nodetest.OpPut("a", "2")})),
+			nil,
+		},
+		{
+			"put, then deleted, both nested",
+			txnOf(nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "1")}, nil),
+				nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("a", "")}, nil)),
+			nil,
+		},
+		{
+			"deleted, then put, both nested",
+			txnOf(nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("a", "")}, nil),
+				nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "1")}, nil)),
+			rpctypes.ErrGRPCDuplicateKey,
+		},
 		{"deleted twice", txnOf(nodetest.OpDelete("a", "c"), nodetest.OpDelete("b", "d")), nil},
 		{"promote an unknown member", promoteUnknown, rpctypes.ErrGRPCMemberNotFound},
 		{"remove an unknown member", removeUnknown, rpctypes.ErrGRPCMemberNotFound},
 		{"add without a port", badURL, rpctypes.ErrGRPCMemberBadURLs},
 		{"transfer to an unknown member", badTarget, rpctypes.ErrGRPCBadLeaderTransferee},
 	} {
-		if status.Code(x.got) != status.Code(x.want) || status.Convert(x.got).Message() != status.Convert(x.want).Message() {
+		if status.Code(x.got) != status.Code(x.want) ||
+			status.Convert(x.got).Message() != status.Convert(x.want).Message() {
 			t.Errorf("%s: %v, etcd says %v", x.name, x.got, x.want)
 		}
 	}
+
 	if r, err := client.Range(ctx, &pb.RangeRequest{Key: k}); err != nil || r.Count != 0 {
 		t.Errorf("a rejected write has changed the store: %v, %v", r, err)
 	}
@@ -80,7 +119,8 @@ func TestBadRequests(t *testing.T) {
 func TestUnimplemented(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx, conn := nodetest.Context(t), cluster.Dial("a")
-	if _, err := pb.NewMaintenanceClient(conn).Downgrade(ctx, &pb.DowngradeRequest{}); status.Code(err) != codes.Unimplemented {
+	_, err := pb.NewMaintenanceClient(conn).Downgrade(ctx, &pb.DowngradeRequest{})
+	if status.Code(err) != codes.Unimplemented {
 		t.Errorf("Downgrade: %v", err)
 	}
 }
@@ -92,30 +132,39 @@ func TestRevisions(t *testing.T) {
 	maintenance := pb.NewMaintenanceClient(cluster.Dial("a"))
 	ctx := nodetest.Context(t)
 	empty, err := client.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
-	if err != nil || empty.Header.Revision != 1 || empty.Header.ClusterId == 0 || empty.Header.MemberId == 0 || empty.Header.RaftTerm < 2 {
+	if err != nil || empty.Header.Revision != 1 || empty.Header.ClusterId == 0 || empty.Header.MemberId == 0 ||
+		empty.Header.RaftTerm < 2 {
 		t.Fatalf("an empty store: %v, %v", empty, err)
 	}
+
 	for want := int64(2); want < 5; want++ {
 		r, err := client.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: []byte("v"), PrevKv: true})
 		if err != nil || r.Header.Revision != want || (r.PrevKv != nil) != (want > 2) {
 			t.Fatalf("put to revision %d: %v, %v", want, r, err)
 		}
 	}
+
 	missing, err := client.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("x")})
 	if err != nil || missing.Deleted != 0 || missing.Header.Revision != 4 {
 		t.Fatalf("a delete of a missing key: %v, %v", missing, err)
 	}
+
 	txn, err := client.Txn(ctx, &pb.TxnRequest{
-		Compare: []*pb.Compare{{Key: []byte("k"), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: 4}}},
+		Compare: []*pb.Compare{
+			{Key: []byte("k"), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: 4}},
+		},
 		Success: []*pb.RequestOp{nodetest.OpPut("k", "w"), nodetest.OpGet("k")},
 	})
 	if err != nil || !txn.Succeeded || txn.Header.Revision != 5 {
 		t.Fatalf("transaction: %v, %v", txn, err)
 	}
+
 	own := txn.Responses[1].GetResponseRange().GetKvs()
-	if len(own) != 1 || !bytes.Equal(own[0].Value, []byte("w")) || own[0].ModRevision != 5 || own[0].CreateRevision != 2 || own[0].Version != 4 {
+	if len(own) != 1 || !bytes.Equal(own[0].Value, []byte("w")) || own[0].ModRevision != 5 ||
+		own[0].CreateRevision != 2 || own[0].Version != 4 {
 		t.Errorf("a transaction reads %v after its own write", own)
 	}
+
 	st, err := maintenance.Status(ctx, &pb.StatusRequest{})
 	if err != nil || st.Leader != st.Header.MemberId || st.Version != clientport.Versions().Server || st.DbSize == 0 {
 		t.Errorf("status: %v, %v", st, err)
@@ -130,15 +179,19 @@ func TestRangeStream(t *testing.T) {
 	for i := range 100 {
 		nodetest.Put(t, kv, fmt.Sprintf("k%03d", i), fmt.Sprintf("%0100d", i))
 	}
+
 	for _, q := range []*pb.RangeRequest{
-		{Key: []byte("k"), RangeEnd: []byte("l")}, {Key: []byte("k"), RangeEnd: []byte("l"), Limit: 55}, {Key: []byte("k050"), RangeEnd: []byte{0}, Revision: 80},
-		{Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true}, {Key: []byte("k"), RangeEnd: []byte("l"), KeysOnly: true}, {Key: []byte("k007")}, {Key: []byte("none")},
+		{Key: []byte("k"), RangeEnd: []byte("l")}, {Key: []byte("k"), RangeEnd: []byte("l"), Limit: 55},
+		{Key: []byte("k050"), RangeEnd: []byte{0}, Revision: 80},
+		{Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true},
+		{Key: []byte("k"), RangeEnd: []byte("l"), KeysOnly: true}, {Key: []byte("k007")}, {Key: []byte("none")},
 	} {
 		want, err := kv.Range(ctx, q)
 		nodetest.NoError(t, err)
 		stream, err := kv.RangeStream(ctx, q)
 		nodetest.NoError(t, err)
 		got, chunks := &pb.RangeResponse{}, 0
+
 		for {
 			part, err := stream.Recv()
 			if errors.Is(err, io.EOF) {
@@ -146,9 +199,12 @@ func TestRangeStream(t *testing.T) {
 			}
 			nodetest.NoError(t, err)
 			got.Kvs = append(got.Kvs, part.RangeResponse.Kvs...)
-			got.Header, got.More, got.Count = part.RangeResponse.Header, part.RangeResponse.More, part.RangeResponse.Count
+			got.Header = part.RangeResponse.Header
+			got.More = part.RangeResponse.More
+			got.Count = part.RangeResponse.Count
 			chunks++
 		}
+
 		if got.String() != want.String() {
 			t.Errorf("%v:\n have %v\n want %v", q, got, want)
 		}

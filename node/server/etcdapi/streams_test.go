@@ -20,29 +20,37 @@ import (
 func TestStreamsEnd(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	ctx := nodetest.Context(t)
-	requireLeader := metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
+	requireLeader := metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey,
+		rpctypes.MetadataHasLeader)
 	w, other := nodetest.OpenWatch(requireLeader, t, cluster.Dial("a")), nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
 	w.Create(&pb.WatchCreateRequest{Key: []byte("k")})
 	other.Create(&pb.WatchCreateRequest{Key: []byte("k")})
 	health := healthpb.NewHealthClient(cluster.Dial("a"))
-	nodetest.Eventually(t, "healthy", func() error { return serving(ctx, health, healthpb.HealthCheckResponse_SERVING) })
+	nodetest.Eventually(t, "healthy", func() error {
+		return serving(ctx, health, healthpb.HealthCheckResponse_SERVING)
+	})
 	cluster.Stop("b", "c")
-	nodetest.Eventually(t, "not healthy", func() error { return serving(ctx, health, healthpb.HealthCheckResponse_NOT_SERVING) })
+	nodetest.Eventually(t, "not healthy", func() error {
+		return serving(ctx, health, healthpb.HealthCheckResponse_NOT_SERVING)
+	})
 	if _, err := w.Stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
 		t.Errorf("without a leader: %v", err)
 	}
+
 	if s, err := pb.NewWatchClient(cluster.Dial("a")).Watch(requireLeader); err != nil {
 		t.Fatal(err)
 	} else if _, err := s.Recv(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
 		t.Errorf("opened without a leader: %v", err)
 	}
+
 	cluster.Stop("a")
 	if _, err := other.Stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCStopped) {
 		t.Errorf("on a member that has stopped: %v", err)
 	}
 }
 
-// TestWatchersOutliveRequests: watchers still receive events after the client has closed its side of the stream, as with etcd.
+// TestWatchersOutliveRequests: watchers still receive events after the client has closed its side of the stream, as
+// with etcd.
 func TestWatchersOutliveRequests(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
@@ -50,9 +58,11 @@ func TestWatchersOutliveRequests(t *testing.T) {
 	if err := w.Stream.CloseSend(); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, value := range []string{"1", "2"} {
 		nodetest.Put(t, cluster.KV("a"), "k", value)
 	}
+
 	if got, want := w.Events(2), []string{"PUT k=1@2", "PUT k=2@3"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}

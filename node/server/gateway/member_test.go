@@ -15,16 +15,19 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestJSONStreams: watches and keep-alives work over JSON. A watch delivers each event at once, and ends when the member stops.
+// TestJSONStreams: watches and keep-alives work over JSON. A watch delivers each event at once, and ends when the
+// member stops.
 func TestJSONStreams(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
 	url := "http://" + cluster.Member("a").ClientAddress()
-	r, err := http.NewRequestWithContext(nodetest.Context(t), http.MethodPost, url+"/v3/watch", strings.NewReader(`{"create_request":{"key":"aw=="}}`))
+	r, err := http.NewRequestWithContext(nodetest.Context(t), http.MethodPost, url+"/v3/watch",
+		strings.NewReader(`{"create_request":{"key":"aw=="}}`))
 	nodetest.NoError(t, err)
 	resp, err := http.DefaultClient.Do(r)
 	nodetest.NoError(t, err)
 	defer resp.Body.Close()
+
 	lines := bufio.NewScanner(resp.Body)
 	next := func() (line struct {
 		Result struct {
@@ -44,24 +47,31 @@ func TestJSONStreams(t *testing.T) {
 	if !next().Result.Created {
 		t.Error("the first response does not say that the watch was created")
 	}
+
 	for _, value := range []string{"1", "2"} {
-		if _, err := client.Put(nodetest.Context(t), &pb.PutRequest{Key: []byte("k"), Value: []byte(value)}); err != nil {
+		_, err := client.Put(nodetest.Context(t), &pb.PutRequest{Key: []byte("k"), Value: []byte(value)})
+		if err != nil {
 			t.Fatal(err)
 		}
 		if e := next().Result.Events; len(e) != 1 || string(e[0].Kv.Value) != value {
 			t.Errorf("put %s: %v", value, e)
 		}
 	}
+
 	if p := nodetest.Fetch(t, http.DefaultClient, url+"/v3/lease/grant", `{"TTL":60,"ID":7}`); p.Code != 200 {
 		t.Errorf("grant: %d %s", p.Code, p.Text)
 	}
-	if p := nodetest.Fetch(t, http.DefaultClient, url+"/v3/lease/keepalive", `{"ID":7}`); p.Code != 200 || !strings.Contains(p.Text, `"TTL":"60"`) {
+
+	p := nodetest.Fetch(t, http.DefaultClient, url+"/v3/lease/keepalive", `{"ID":7}`)
+	if p.Code != 200 || !strings.Contains(p.Text, `"TTL":"60"`) {
 		t.Errorf("keep-alive: %d %s", p.Code, p.Text)
 	}
+
 	began := time.Now()
 	cluster.Stop("a")
 	for lines.Scan() {
 	}
+
 	if took := time.Since(began); took > nodetest.Timeout/2 {
 		t.Errorf("the member's stop took %v", took)
 	}
@@ -84,8 +94,16 @@ func TestWebPages(t *testing.T) {
 		{"a program that uses another host name", 200, []string{"Host", "etcd.internal"}},
 		{"a page of another site", 403, []string{"Origin", "http://evil.example"}},
 		{"a page of another site, with the header of newer browsers", 403, []string{"Sec-Fetch-Site", "cross-site"}},
-		{"a page whose name resolves to the member", 421, []string{"Host", "evil.example:2379", "Origin", "http://evil.example:2379"}},
-		{"a page under an advertised name", 200, []string{"Host", "store.example:2379", "Origin", "http://store.example:2379"}},
+		{
+			"a page whose name resolves to the member",
+			421,
+			[]string{"Host", "evil.example:2379", "Origin", "http://evil.example:2379"},
+		},
+		{
+			"a page under an advertised name",
+			200,
+			[]string{"Host", "store.example:2379", "Origin", "http://store.example:2379"},
+		},
 		{"a page under an address", 200, []string{"Host", "[::1]:2379", "Origin", "http://[::1]:2379"}},
 	} {
 		if p := nodetest.Fetch(t, http.DefaultClient, url, `{"key":"YQ=="}`, x.header...); p.Code != x.code {
@@ -97,10 +115,14 @@ func TestWebPages(t *testing.T) {
 // TestGatewayCaller: the caller is the user of the token or else of the certificate, whatever else the request says.
 func TestGatewayCaller(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
-	login, err := cluster.Auth.Authenticate(cluster.User, &pb.AuthenticateRequest{Name: "u", Password: nodetest.Password})
+	login, err := cluster.Auth.Authenticate(cluster.User, &pb.AuthenticateRequest{
+		Name:     "u",
+		Password: nodetest.Password,
+	})
 	nodetest.Expect(t, nil)(login, err)
 	as := cluster.RequireCertificates()
 	const own, foreign = `{"key":"YQ=="}`, `{"key":"eg=="}`
+
 	for _, c := range []struct {
 		certificate, body string
 		header            []string
@@ -115,7 +137,8 @@ func TestGatewayCaller(t *testing.T) {
 		{"root", own, []string{"Authorization", "invalid"}, http.StatusUnauthorized},
 	} {
 		client := &http.Client{Transport: &http.Transport{TLSClientConfig: as(c.certificate), DisableKeepAlives: true}}
-		if p := nodetest.Fetch(t, client, "https://"+cluster.Member("a").ClientAddress()+"/v3/kv/put", c.body, c.header...); p.Code != c.want {
+		p := nodetest.Fetch(t, client, "https://"+cluster.Member("a").ClientAddress()+"/v3/kv/put", c.body, c.header...)
+		if p.Code != c.want {
 			t.Errorf("%+v: %+v", c, p)
 		}
 	}

@@ -28,23 +28,32 @@ func TestPages(t *testing.T) {
 			{"/livez?verbose", 200, "[+]serializable_read ok\nok\n"},
 			{"/readyz", 200, "ok\n"},
 			{"/readyz/non_learner?verbose", 200, "[+]non_learner ok\nok\n"},
-			{"/readyz?verbose&exclude=linearizable_read&exclude=data_corruption", 200, "[+]serializable_read ok\n[+]non_learner ok\nok\n"},
+			{
+				"/readyz?verbose&exclude=linearizable_read&exclude=data_corruption",
+				200,
+				"[+]serializable_read ok\n[+]non_learner ok\nok\n",
+			},
 			{"/readyz/nothing", 404, "404 page not found\n"},
 		} {
-			if p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+x.path, ""); p.Code != x.code || p.Text != x.text {
+			p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+x.path, "")
+			if p.Code != x.code || p.Text != x.text {
 				t.Errorf("%s: %d %q, want %d %q", x.path, p.Code, p.Text, x.code, x.text)
 			}
 		}
-		if p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+"/metrics", ""); !strings.Contains(p.Text, "raftsman_has_leader 1") {
+		p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+"/metrics", "")
+		if !strings.Contains(p.Text, "raftsman_has_leader 1") {
 			t.Errorf("/metrics: %d", p.Code)
 		}
 	}
-	if p := nodetest.Fetch(t, http.DefaultClient, "http://"+m.MetricsAddress()+"/v3/kv/range", `{"key":"YQ=="}`); p.Code != http.StatusNotFound {
+
+	p := nodetest.Fetch(t, http.DefaultClient, "http://"+m.MetricsAddress()+"/v3/kv/range", `{"key":"YQ=="}`)
+	if p.Code != http.StatusNotFound {
 		t.Errorf("the metrics port serves keys: %d %s", p.Code, p.Text)
 	}
 }
 
-// TestReadMetric: the metric counts linearizable reads of clients, but neither serializable reads nor probes, which wait too.
+// TestReadMetric: the metric counts linearizable reads of clients, but neither serializable reads nor probes, which
+// wait too.
 func TestReadMetric(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
@@ -56,7 +65,9 @@ func TestReadMetric(t *testing.T) {
 	if p := nodetest.Fetch(t, http.DefaultClient, url+"/health", ""); p.Code != 200 {
 		t.Fatalf("/health: %d %s", p.Code, p.Text)
 	}
-	if p := nodetest.Fetch(t, http.DefaultClient, url+"/metrics", ""); !strings.Contains(p.Text, "\nraftsman_linearizable_reads_total 1\n") {
+
+	p := nodetest.Fetch(t, http.DefaultClient, url+"/metrics", "")
+	if !strings.Contains(p.Text, "\nraftsman_linearizable_reads_total 1\n") {
 		t.Errorf("/metrics: %d, or the number of reads is not 1", p.Code)
 	}
 }
@@ -66,15 +77,20 @@ func TestPagesWithoutQuorum(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	cluster.Stop("b")
 	url := "http://" + cluster.Member("a").ClientAddress()
+
 	nodetest.Eventually(t, "no leader", func() error {
-		if p := nodetest.Fetch(t, http.DefaultClient, url+"/health", ""); p.Code != 503 || p.Text != `{"health":"false","reason":"RAFT NO LEADER"}`+"\n" {
+		p := nodetest.Fetch(t, http.DefaultClient, url+"/health", "")
+		if p.Code != 503 || p.Text != `{"health":"false","reason":"RAFT NO LEADER"}`+"\n" {
 			return fmt.Errorf("%d %s", p.Code, p.Text)
 		}
-		if p := nodetest.Fetch(t, http.DefaultClient, url+"/readyz", ""); p.Code != 503 || !strings.Contains(p.Text, "[-]linearizable_read failed: no leader is known\n") || !strings.Contains(p.Text, "[+]serializable_read ok\n") {
+		if p := nodetest.Fetch(t, http.DefaultClient, url+"/readyz", ""); p.Code != 503 ||
+			!strings.Contains(p.Text, "[-]linearizable_read failed: no leader is known\n") ||
+			!strings.Contains(p.Text, "[+]serializable_read ok\n") {
 			return fmt.Errorf("%d %s", p.Code, p.Text)
 		}
 		return nil
 	})
+
 	if p := nodetest.Fetch(t, http.DefaultClient, url+"/health?serializable=true", ""); p.Code != 200 {
 		t.Errorf("/health?serializable=true: %d %s", p.Code, p.Text)
 	}

@@ -46,14 +46,17 @@ func localReads(c *grpc.ClientConn) map[string]func(context.Context) (int64, err
 		"Watch": func(ctx context.Context) (int64, error) {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
+
 			s, err := pb.NewWatchClient(c).Watch(ctx)
 			if err != nil {
 				return 0, err
 			}
+
 			create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}
 			if err := s.Send(&pb.WatchRequest{RequestUnion: create}); err != nil {
 				return 0, err
 			}
+
 			r, err := s.Recv()
 			return revision(r.GetHeader(), err)
 		},
@@ -70,11 +73,13 @@ func TestNothingIsOlderAfterRestart(t *testing.T) {
 	before := int64(cluster.Member("a").Disk.Store.Revision())
 	cluster.Crash("a")
 	cluster.Restart("a")
+
 	type answer struct {
 		what     string
 		revision int64
 		err      error
 	}
+
 	answers := make(chan answer)
 	ctx := nodetest.Context(t)
 	all := localReads(cluster.Dial("a"))
@@ -84,9 +89,11 @@ func TestNothingIsOlderAfterRestart(t *testing.T) {
 			answers <- answer{what, revision, err}
 		}()
 	}
+
 	for range all {
 		if got := <-answers; got.err != nil || got.revision < before {
-			t.Errorf("%s returns revision %d after a restart, but %d was acknowledged before: %v", got.what, got.revision, before, got.err)
+			t.Errorf("%s returns revision %d after a restart, but %d was acknowledged before: %v",
+				got.what, got.revision, before, got.err)
 		}
 	}
 }
@@ -100,10 +107,12 @@ func TestAloneAfterRestart(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		cluster.Crash(name)
 	}
+
 	m := cluster.Restart("a")
 	conn := cluster.Dial("a")
 	short, cancel := context.WithTimeout(context.Background(), 3*m.Config.ElectionTimeout)
 	defer cancel()
+
 	results := make(chan error)
 	all := localReads(conn)
 	for what, read := range all {
@@ -116,27 +125,32 @@ func TestAloneAfterRestart(t *testing.T) {
 			results <- nil
 		}()
 	}
+
 	for range all {
 		if err := <-results; err != nil {
 			t.Error(err)
 		}
 	}
+
 	health, err := healthpb.NewHealthClient(conn).Check(context.Background(), &healthpb.HealthCheckRequest{})
 	if err != nil || health.Status != healthpb.HealthCheckResponse_NOT_SERVING || m.Readiness.UnreadyReason() == "" {
-		t.Errorf("without a quorum the health service returns %v (%v), and the reason for not being ready is %q", health, err, m.Readiness.UnreadyReason())
+		t.Errorf("without a quorum the health service returns %v (%v), and the reason for not being ready is %q",
+			health, err, m.Readiness.UnreadyReason())
 	}
+
 	cluster.Restart("b")
 	ctx := nodetest.Context(t)
 	began := time.Now()
 	for what, read := range localReads(conn) {
 		if revision, err := read(ctx); err != nil || revision < before {
-			t.Errorf("%s with a quorum: revision %d after %v, %d before: %v", what, revision, time.Since(began), before, err)
+			t.Errorf("%s with a quorum: revision %d after %v, %d before: %v",
+				what, revision, time.Since(began), before, err)
 		}
 	}
 }
 
-// TestOnlyVoterStartsAtOnce: the only voter of a cluster becomes the leader and serves clients without waiting for an election
-// timeout. As soon as /readyz reports it as ready, gRPC's health service does so too.
+// TestOnlyVoterStartsAtOnce: the only voter of a cluster becomes the leader and serves clients without waiting for an
+// election timeout. As soon as /readyz reports it as ready, gRPC's health service does so too.
 func TestOnlyVoterStartsAtOnce(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
@@ -149,6 +163,7 @@ func TestOnlyVoterStartsAtOnce(t *testing.T) {
 	ctx := nodetest.Context(t)
 	healthWatch, err := health.Watch(ctx, &healthpb.HealthCheckRequest{})
 	nodetest.NoError(t, err)
+
 	nodetest.Eventually(t, "the member is ready", func() error {
 		r, err := http.Get("http://" + m.MetricsAddress() + "/readyz")
 		if err != nil {
@@ -160,15 +175,19 @@ func TestOnlyVoterStartsAtOnce(t *testing.T) {
 		}
 		return nil
 	})
-	if response, err := health.Check(ctx, &healthpb.HealthCheckRequest{}); err != nil || response.Status != healthpb.HealthCheckResponse_SERVING {
+
+	response, err := health.Check(ctx, &healthpb.HealthCheckRequest{})
+	if err != nil || response.Status != healthpb.HealthCheckResponse_SERVING {
 		t.Errorf("/readyz returns 200, but the health service %v, %v", response, err)
 	}
 	if got := nodetest.Get(t, cluster.KV("a"), "k"); got != "v" {
 		t.Errorf("k is %q after a restart", got)
 	}
 	if took := time.Since(began); took > cfg.ElectionTimeout/2 {
-		t.Errorf("the only voter serves clients %v after its start, with an election timeout of %v", took, cfg.ElectionTimeout)
+		t.Errorf("the only voter serves clients %v after its start, with an election timeout of %v",
+			took, cfg.ElectionTimeout)
 	}
+
 	for {
 		response, err := healthWatch.Recv()
 		if err != nil {

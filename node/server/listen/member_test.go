@@ -48,10 +48,15 @@ func TestProbesOnBusyPort(t *testing.T) {
 	}
 }
 
-// TestConnectionsFollowFromMemory: the member's memory bounds the number of client connections, even if more files may be open.
+// TestConnectionsFollowFromMemory: the member's memory bounds the number of client connections, even if more files may
+// be open.
 func TestConnectionsFollowFromMemory(t *testing.T) {
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Sizes = config.SizesFor(1 << 30); cfg.Sizes.Connections = 10 }, "a")
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.Sizes = config.SizesFor(1 << 30)
+		cfg.Sizes.Connections = 10
+	}, "a")
 	served := 0
+
 	for range 20 {
 		c := nodetest.DialFrom(t, "127.0.0.1", cluster.Member("a").ClientAddress())
 		if _, err := io.WriteString(c, http2.ClientPreface); err != nil {
@@ -64,6 +69,7 @@ func TestConnectionsFollowFromMemory(t *testing.T) {
 			served++
 		}
 	}
+
 	if served != 10 {
 		t.Errorf("%d idle clients are served, want 10", served)
 	}
@@ -76,6 +82,7 @@ func TestIdleConnectionsLeaveFiles(t *testing.T) {
 	p := nodetest.StartProcess(t, "ulimit -n 256")
 	kv := pb.NewKVClient(p.Dial())
 	nodetest.Put(t, kv, "first", "value")
+
 	for _, address := range []string{p.ClientAddress, p.PeerAddress, p.MetricsAddress, p.AdminAddress} {
 		for range 400 {
 			idle, err := net.DialTimeout("tcp", address, time.Second)
@@ -85,10 +92,12 @@ func TestIdleConnectionsLeaveFiles(t *testing.T) {
 			defer idle.Close()
 		}
 	}
+
 	value := strings.Repeat("x", 1<<20)
 	for i := range 100 {
 		nodetest.Put(t, kv, fmt.Sprintf("large/%d", i%50), value)
 	}
+
 	ctx := nodetest.Context(t)
 	if r, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("first")}); err != nil || len(r.Kvs) != 1 {
 		t.Errorf("a read returns %v (%v)", r, err)

@@ -23,6 +23,7 @@ func keepAlive(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, nam
 	if err := s.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := s.Recv()
 	nodetest.NoError(t, err)
 	status, err := pb.NewMaintenanceClient(cluster.Dial(name)).Status(ctx, &pb.StatusRequest{})
@@ -30,11 +31,12 @@ func keepAlive(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, nam
 	if of, own := r.Header.MemberId, status.Header.MemberId; of != own {
 		t.Errorf("%s is %x, but the response to a renewal through it names %x", name, own, of)
 	}
+
 	return r.TTL
 }
 
-// TestLeases: a lease does not expire while it is renewed, through any member, even if the leader changes. Without renewals it
-// expires, its keys are deleted, and watchers receive the deletion.
+// TestLeases: a lease does not expire while it is renewed, through any member, even if the leader changes. Without
+// renewals it expires, its keys are deleted, and watchers receive the deletion.
 func TestLeases(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
@@ -44,15 +46,22 @@ func TestLeases(t *testing.T) {
 	if err != nil || granted.ID == 0 || granted.TTL != 2 {
 		t.Fatalf("%v, %v", granted, err)
 	}
-	if _, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: granted.ID, TTL: 5}); !errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
+
+	_, err = leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: granted.ID, TTL: 5})
+	if !errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
 		t.Errorf("granted twice: %v", err)
 	}
 	if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("leased"), Lease: granted.ID}); err != nil {
 		t.Fatal(err)
 	}
+
 	w := nodetest.OpenWatch(ctx, t, cluster.Dial("c"))
-	w.Create(&pb.WatchCreateRequest{Key: []byte("leased"), Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT}})
+	w.Create(&pb.WatchCreateRequest{
+		Key:     []byte("leased"),
+		Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT},
+	})
 	began := time.Now()
+
 	for i := 0; time.Since(began) < 5*time.Second; i++ {
 		if ttl := keepAlive(ctx, t, cluster, names[i%3], granted.ID); ttl != 2 {
 			t.Fatalf("after %v: renewed for %d", time.Since(began), ttl)
@@ -62,12 +71,16 @@ func TestLeases(t *testing.T) {
 		}
 		nodetest.Eventually(t, "a pause between renewals", afterPolls())
 	}
+
 	for _, name := range names {
-		remaining, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: granted.ID, Keys: true})
-		if err != nil || remaining.GrantedTTL != 2 || remaining.TTL > 2 || remaining.TTL < 0 || len(remaining.Keys) != 1 || string(remaining.Keys[0]) != "leased" {
+		remaining, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseTimeToLive(ctx,
+			&pb.LeaseTimeToLiveRequest{ID: granted.ID, Keys: true})
+		if err != nil || remaining.GrantedTTL != 2 || remaining.TTL > 2 || remaining.TTL < 0 ||
+			len(remaining.Keys) != 1 || string(remaining.Keys[0]) != "leased" {
 			t.Errorf("%s: %v, %v", name, remaining, err)
 		}
 	}
+
 	renewed := time.Now()
 	keepAlive(ctx, t, cluster, "a", granted.ID)
 	r := w.Next()
@@ -77,12 +90,17 @@ func TestLeases(t *testing.T) {
 	if ttl := keepAlive(ctx, t, cluster, "b", granted.ID); ttl != 0 {
 		t.Errorf("an expired lease was renewed for %d", ttl)
 	}
-	if remaining, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: granted.ID}); err != nil || remaining.TTL != -1 {
+
+	remaining, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: granted.ID})
+	if err != nil || remaining.TTL != -1 {
 		t.Errorf("an expired lease: %v, %v", remaining, err)
 	}
-	if _, err := leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: granted.ID}); !errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
+
+	_, err = leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: granted.ID})
+	if !errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
 		t.Errorf("an expired lease was revoked: %v", err)
 	}
+
 	cluster.AwaitEqual()
 }
 
@@ -90,7 +108,8 @@ func TestLeases(t *testing.T) {
 func afterPolls() func() error {
 	polls := 0
 	return func() error {
-		if polls++; polls < 10 {
+		polls++
+		if polls < 10 {
 			return errors.New("not yet")
 		}
 		return nil
@@ -106,12 +125,14 @@ func TestLeasesAreListedSoonestFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	r, err := leases.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})
 	nodetest.NoError(t, err)
 	var ids []int64
 	for _, l := range r.Leases {
 		ids = append(ids, l.ID)
 	}
+
 	if !slices.Equal(ids, []int64{6, 7, 5}) {
 		t.Errorf("listed as %v", ids)
 	}

@@ -47,7 +47,8 @@ func (l *writeHistory) record(revision int64, what string) {
 	l.last = max(l.last, revision)
 }
 
-// watcherGroup is a group of watchers on one stream. When the stream fails, the group opens a new one at another member.
+// watcherGroup is a group of watchers on one stream. When the stream fails, the group opens a new one at another
+// member.
 type watcherGroup struct {
 	t           *testing.T
 	endpoints   *endpoints
@@ -63,7 +64,8 @@ type watcherGroup struct {
 	skippedTo   []int64       // the revision before which each watcher may have missed compacted events
 }
 
-// endpoints holds the client addresses of the members, which do not change at a restart, and a connection to each member.
+// endpoints holds the client addresses of the members, which do not change at a restart, and a connection to each
+// member.
 type endpoints struct {
 	names     []string
 	addresses map[string]string
@@ -87,7 +89,8 @@ func (c *watcherGroup) watchAll(ctx context.Context) error {
 	for !c.done() {
 		err := c.session(ctx, c.endpoints.names[(c.first+c.moved)%len(c.endpoints.names)])
 		if ctx.Err() != nil {
-			return fmt.Errorf("a group of %d watchers is at revisions %v of %d: %w", len(c.next), c.next[:3], c.lastWritten.Load(), ctx.Err())
+			return fmt.Errorf("a group of %d watchers is at revisions %v of %d: %w",
+				len(c.next), c.next[:3], c.lastWritten.Load(), ctx.Err())
 		}
 		if err != nil {
 			c.moved++
@@ -110,18 +113,26 @@ func (c *watcherGroup) done() bool {
 func (c *watcherGroup) session(ctx context.Context, member string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	conn, err := grpc.NewClient(c.endpoints.addresses[member], grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	s, err := pb.NewWatchClient(conn).Watch(ctx)
 	if err != nil {
 		return err
 	}
+
 	go func() { // requests must not wait for responses
 		for i := range c.keys {
-			r := &pb.WatchCreateRequest{Key: []byte(watchedKey(c.keys[i][0])), WatchId: int64(i + 1), StartRevision: c.next[i], ProgressNotify: true}
+			r := &pb.WatchCreateRequest{
+				Key:            []byte(watchedKey(c.keys[i][0])),
+				WatchId:        int64(i + 1),
+				StartRevision:  c.next[i],
+				ProgressNotify: true,
+			}
 			if c.keys[i][1] > c.keys[i][0]+1 {
 				r.RangeEnd = []byte(watchedKey(c.keys[i][1]))
 			}
@@ -129,19 +140,24 @@ func (c *watcherGroup) session(ctx context.Context, member string) error {
 				return
 			}
 		}
+
 		tick := time.NewTicker(300 * time.Millisecond)
 		defer tick.Stop()
+
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
 			}
-			if s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}) != nil {
+			if s.Send(&pb.WatchRequest{
+				RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}},
+			}) != nil {
 				return
 			}
 		}
 	}()
+
 	return c.receive(s)
 }
 
@@ -152,7 +168,9 @@ func (c *watcherGroup) receive(s pb.Watch_WatchClient) error {
 		if err != nil {
 			return err
 		}
-		switch i := int(r.WatchId) - 1; {
+
+		i := int(r.WatchId) - 1
+		switch {
 		case r.Canceled && r.CompactRevision > 0:
 			c.skipCompacted(r.CompactRevision)
 			return errors.New("compacted") // a new stream continues after the compaction
@@ -170,6 +188,7 @@ func (c *watcherGroup) receive(s pb.Watch_WatchClient) error {
 		default:
 			c.recordEvents(i, r)
 		}
+
 		if c.slow && c.rng.IntN(4) == 0 {
 			pause := time.NewTimer(20 * time.Millisecond) // a slow client
 			<-pause.C
@@ -178,8 +197,8 @@ func (c *watcherGroup) receive(s pb.Watch_WatchClient) error {
 	return nil
 }
 
-// skipCompacted moves all watchers to the compacted revision that were before it. Otherwise each of them would be canceled on a
-// stream of its own.
+// skipCompacted moves all watchers to the compacted revision that were before it. Otherwise each of them would be
+// canceled on a stream of its own.
 func (c *watcherGroup) skipCompacted(compacted int64) {
 	for i := range c.next {
 		if c.next[i] < compacted {
@@ -197,7 +216,8 @@ func (c *watcherGroup) recordEvents(i int, r *pb.WatchResponse) {
 			what = "-" + what
 		}
 		if at < c.next[i] {
-			c.t.Errorf("watcher %d of stream %d: event of revision %d after all events before %d", i, c.first, at, c.next[i])
+			c.t.Errorf("watcher %d of stream %d: event of revision %d after all events before %d",
+				i, c.first, at, c.next[i])
 		}
 		c.seen[i][at] = what
 		c.next[i] = at + 1
@@ -215,14 +235,18 @@ func (c *watcherGroup) check(l *writeHistory) {
 			}
 			return key >= lo && key < hi
 		}
+
 		for at, what := range l.writes {
 			if in(what) && c.seen[i][at] != what && at >= c.skippedTo[i] {
-				c.t.Fatalf("watcher %d of stream %d (moved %d times): received %q at revision %d, but %q was written", i, c.first, c.moved, c.seen[i][at], at, what)
+				c.t.Fatalf("watcher %d of stream %d (moved %d times): received %q at revision %d, but %q was written",
+					i, c.first, c.moved, c.seen[i][at], at, what)
 			}
 		}
+
 		for at, what := range c.seen[i] {
 			if l.writes[at] != what {
-				c.t.Fatalf("watcher %d of stream %d: received %q at revision %d, but %q was written", i, c.first, what, at, l.writes[at])
+				c.t.Fatalf("watcher %d of stream %d: received %q at revision %d, but %q was written",
+					i, c.first, what, at, l.writes[at])
 			}
 		}
 	}
@@ -233,13 +257,17 @@ func (c *watcherGroup) check(l *writeHistory) {
 func TestManyWatchers(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
-	ctx, cancel := context.WithTimeout(context.Background(), 6*nodetest.Timeout) // on an idle machine it takes half of nodetest.Timeout
+
+	// On an idle machine it takes half of nodetest.Timeout.
+	ctx, cancel := context.WithTimeout(context.Background(), 6*nodetest.Timeout)
 	defer cancel()
+
 	at := newEndpoints(t, cluster, names)
 	l, lastWritten := &writeHistory{writes: map[int64]string{}}, &atomic.Int64{}
 	streamCount := scaled(50)
 	var groups []*watcherGroup
 	var followers sync.WaitGroup
+
 	for n := range streamCount {
 		c := newWatcherGroup(t, at, n, lastWritten)
 		groups = append(groups, c)
@@ -249,6 +277,7 @@ func TestManyWatchers(t *testing.T) {
 			}
 		})
 	}
+
 	disruptions := writeAndDisrupt(ctx, t, cluster, l, at)
 	lastWritten.Store(l.last)
 	followers.Wait()
@@ -257,7 +286,10 @@ func TestManyWatchers(t *testing.T) {
 		moved, skipped = moved+c.moved, skipped+c.skipped
 		c.check(l)
 	}
-	t.Logf("%d watchers on %d streams received %d writes during %s; streams moved %d times, %d watchers missed compacted events", streamCount*watchersPerStream, streamCount, len(l.writes), disruptions, moved, skipped)
+
+	t.Logf("%d watchers on %d streams received %d writes during %s; "+
+		"streams moved %d times, %d watchers missed compacted events",
+		streamCount*watchersPerStream, streamCount, len(l.writes), disruptions, moved, skipped)
 	if moved < streamCount/2 {
 		t.Errorf("only %d streams moved: too few disruptions", moved)
 	}
@@ -265,22 +297,41 @@ func TestManyWatchers(t *testing.T) {
 
 func newWatcherGroup(t *testing.T, at *endpoints, n int, lastWritten *atomic.Int64) *watcherGroup {
 	rng := rand.New(rand.NewPCG(uint64(n), 1))
-	c := &watcherGroup{t: t, endpoints: at, first: n, slow: n%5 == 0, rng: rng, lastWritten: lastWritten, skippedTo: make([]int64, watchersPerStream)}
+	c := &watcherGroup{
+		t:           t,
+		endpoints:   at,
+		first:       n,
+		slow:        n%5 == 0,
+		rng:         rng,
+		lastWritten: lastWritten,
+		skippedTo:   make([]int64, watchersPerStream),
+	}
+
 	for range watchersPerStream {
 		from := rng.IntN(keyCount)
 		c.keys = append(c.keys, [2]int{from, from + 1 + rng.IntN(2)*rng.IntN(5)})
 		c.next = append(c.next, 2)
 		c.seen = append(c.seen, map[int64]string{})
 	}
+
 	return c
 }
 
 // writeAndDisrupt writes keys. Meanwhile it restarts members, transfers leadership and compacts. It records every
 // write with its revision. If the outcome of a write is unknown, it looks the revision up.
-func writeAndDisrupt(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, l *writeHistory, s *endpoints) (did string) {
+func writeAndDisrupt(
+	ctx context.Context,
+	t *testing.T,
+	cluster *nodetest.Cluster,
+	l *writeHistory,
+	s *endpoints,
+) (did string) {
 	rng := rand.New(rand.NewPCG(7, 7))
-	restarts, transfers, compactions := 0, 0, 0
+	restarts := 0
+	transfers := 0
+	compactions := 0
 	member := 0
+
 	for i := range scaled(3000) {
 		s.writeOne(ctx, t, l, rng, &member, i)
 		switch {
@@ -297,6 +348,7 @@ func writeAndDisrupt(ctx context.Context, t *testing.T, cluster *nodetest.Cluste
 			}
 		}
 	}
+
 	return fmt.Sprintf("%d restarts, %d transfers and %d compactions", restarts, transfers, compactions)
 }
 
@@ -308,19 +360,29 @@ func (s *endpoints) writeOne(ctx context.Context, t *testing.T, l *writeHistory,
 	for ctx.Err() == nil {
 		kv := s.kv(s.names[*member])
 		once := &pb.TxnRequest{ // only the first try that is applied writes the token and the key
-			Compare: []*pb.Compare{{Key: []byte("token"), Target: pb.Compare_VALUE, Result: pb.Compare_EQUAL, TargetUnion: &pb.Compare_Value{Value: []byte(value)}}},
+			Compare: []*pb.Compare{
+				{
+					Key:         []byte("token"),
+					Target:      pb.Compare_VALUE,
+					Result:      pb.Compare_EQUAL,
+					TargetUnion: &pb.Compare_Value{Value: []byte(value)},
+				},
+			},
 			Success: []*pb.RequestOp{nodetest.OpGet("token")},
 			Failure: []*pb.RequestOp{nodetest.OpPut("token", value), nodetest.OpPut(key, value)},
 		}
+
 		deletes := i%7 == 6
 		if deletes {
 			once.Failure[1] = nodetest.OpDelete(key, "")
 		}
+
 		r, err := kv.Txn(ctx, once)
 		if err != nil {
 			*member = (*member + 1) % len(s.names)
 			continue
 		}
+
 		at, deleted := r.Header.Revision, int64(0)
 		if r.Succeeded { // an earlier try was applied
 			at = r.Responses[0].GetResponseRange().Kvs[0].ModRevision
@@ -328,12 +390,14 @@ func (s *endpoints) writeOne(ctx context.Context, t *testing.T, l *writeHistory,
 		} else if deletes {
 			deleted = r.Responses[1].GetResponseDeleteRange().Deleted
 		}
+
 		switch {
 		case !deletes:
 			l.record(at, key)
 		case deleted > 0:
 			l.record(at, "-"+key)
 		}
+
 		return
 	}
 }

@@ -25,27 +25,34 @@ func TestHistory(t *testing.T) {
 	if _, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k")}); err != nil {
 		t.Fatal(err)
 	}
+
 	nodetest.Put(t, kv, "k", "3")
 	want := []string{"PUT k=1@2", "PUT k=2@3 was 1@2", "DELETE k=@4 was 2@3", "PUT k=3@5"}
 	for _, name := range names {
 		w := nodetest.OpenWatch(ctx, t, cluster.Dial(name))
-		if r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2, PrevKv: true}); !r.Created || r.Canceled {
+		if r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2, PrevKv: true}); !r.Created ||
+			r.Canceled {
 			t.Fatalf("%s: created %v", name, r)
 		}
 		if got := w.Events(4); !slices.Equal(got, want) {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
+
 		r, err := cluster.KV(name).Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: 3})
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "2" || r.Header.Revision != 5 {
 			t.Errorf("%s: at revision 3: %v, %v", name, r, err)
 		}
 	}
+
 	if _, err := cluster.KV("c").Compact(ctx, &pb.CompactionRequest{Revision: 4, Physical: true}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: 3}); !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+
+	_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: 3})
+	if !errors.Is(err, rpctypes.ErrGRPCCompacted) {
 		t.Errorf("read of a compacted revision: %v", err)
 	}
+
 	w := nodetest.OpenWatch(ctx, t, cluster.Dial("b"))
 	nodetest.Eventually(t, "the compaction at b", func() error {
 		r, err := pb.NewMaintenanceClient(cluster.Dial("b")).HashKV(ctx, &pb.HashKVRequest{})
@@ -54,22 +61,27 @@ func TestHistory(t *testing.T) {
 		}
 		return nil
 	})
+
 	w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 3})
 	if r := w.Next(); !r.Canceled || r.CompactRevision != 4 {
 		t.Errorf("a watch from a compacted revision: %v", r)
 	}
+
 	cluster.AwaitEqual()
 }
 
-// TestWatchProgressInterval: an idle watcher that has requested progress notifications gets one after each configured interval.
+// TestWatchProgressInterval: an idle watcher that has requested progress notifications gets one after each configured
+// interval.
 func TestWatchProgressInterval(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.WatchProgressInterval = time.Second }, "a")
 	stream, err := pb.NewWatchClient(cluster.Dial("a")).Watch(nodetest.Context(t))
 	nodetest.NoError(t, err)
 	create := &pb.WatchCreateRequest{Key: []byte("k"), ProgressNotify: true}
-	if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
+	err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range 3 {
 		r, err := stream.Recv()
 		nodetest.NoError(t, err)
@@ -90,20 +102,34 @@ func TestWatchALargeDeletion(t *testing.T) {
 	for i := range values {
 		nodetest.Put(t, kv, fmt.Sprintf("large/%03d", i), strings.Repeat("x", size))
 	}
+
 	watch := func(fragment bool) *nodetest.Watch {
 		w := nodetest.OpenWatch(nodetest.Context(t), t, p.Dial())
-		w.Create(&pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), PrevKv: true, Fragment: fragment})
+		w.Create(&pb.WatchCreateRequest{
+			Key:      []byte("large/"),
+			RangeEnd: []byte("large0"),
+			PrevKv:   true,
+			Fragment: fragment,
+		})
 		return w
 	}
+
 	fragmented, unfragmented := watch(true), watch(false)
-	if _, err := kv.DeleteRange(nodetest.Context(t), &pb.DeleteRangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")}); err != nil {
+	_, err := kv.DeleteRange(nodetest.Context(t), &pb.DeleteRangeRequest{
+		Key:      []byte("large/"),
+		RangeEnd: []byte("large0"),
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	for got, more := 0, true; more || got != values; {
 		r := fragmented.Next()
 		for _, e := range r.GetEvents() {
-			if key := fmt.Sprintf("large/%03d", got); string(e.GetKv().GetKey()) != key || len(e.GetPrevKv().GetValue()) != size {
-				t.Fatalf("event %d: %s with a previous value of %d bytes", got, e.GetKv().GetKey(), len(e.GetPrevKv().GetValue()))
+			key := fmt.Sprintf("large/%03d", got)
+			if string(e.GetKv().GetKey()) != key || len(e.GetPrevKv().GetValue()) != size {
+				t.Fatalf("event %d: %s with a previous value of %d bytes",
+					got, e.GetKv().GetKey(), len(e.GetPrevKv().GetValue()))
 			}
 			got++
 		}
@@ -111,8 +137,11 @@ func TestWatchALargeDeletion(t *testing.T) {
 			t.Fatalf("the last fragment ends at event %d", got)
 		}
 	}
-	if r := unfragmented.Next(); !r.GetCanceled() || !strings.Contains(r.GetCancelReason(), "fragment") || len(r.GetEvents()) > 0 {
-		t.Errorf("without fragments: canceled %v, reason %q, %d events", r.GetCanceled(), r.GetCancelReason(), len(r.GetEvents()))
+
+	r := unfragmented.Next()
+	if !r.GetCanceled() || !strings.Contains(r.GetCancelReason(), "fragment") || len(r.GetEvents()) > 0 {
+		t.Errorf("without fragments: canceled %v, reason %q, %d events",
+			r.GetCanceled(), r.GetCancelReason(), len(r.GetEvents()))
 	}
 	if peak := p.PeakMemory(); peak > nodetest.ProcessMemory+nodetest.ProcessMemory/8 {
 		t.Errorf("the member took %d MiB, its limit is %d", peak>>20, nodetest.ProcessMemory>>20)

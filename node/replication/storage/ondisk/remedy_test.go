@@ -10,9 +10,11 @@ import (
 	"raftsman.dev/node/replication/storage/ondisk"
 )
 
-// TestRemedy: if a member stops because it has no file descriptors left, the error does not recommend to check the disk.
+// TestRemedy: if a member stops because it has no file descriptors left, the error does not recommend to check the
+// disk.
 func TestRemedy(t *testing.T) {
-	if text := ondisk.Remedy(fmt.Errorf("make a segment: %w", os.NewSyscallError("open", syscall.EMFILE))); strings.Contains(text, "disk") {
+	text := ondisk.Remedy(fmt.Errorf("make a segment: %w", os.NewSyscallError("open", syscall.EMFILE)))
+	if strings.Contains(text, "disk") {
 		t.Error(text)
 	}
 	if text := ondisk.Remedy(syscall.EIO); !strings.Contains(text, "disk") {
