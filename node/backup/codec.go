@@ -37,13 +37,17 @@ func (k Keys) recipients() ([]age.Recipient, error) {
 	if len(k.Recipients) == 0 {
 		return nil, nil
 	}
+
 	all, err := age.ParseRecipients(strings.NewReader(strings.Join(k.Recipients, "\n")))
-	if err != nil { // without the cause, which would quote a private key that was given by mistake
-		return nil, errors.New("a recipient is not a public key of age: use one that begins with age1, as age-keygen prints it")
+	if err != nil {
+		// The cause is left out, because it would quote a private key that was given by mistake.
+		return nil, errors.New("a recipient is not a public key of age: " +
+			"use one that begins with age1, as age-keygen prints it")
 	}
 	return all, nil
 }
 
+// suffix returns the end of the name of an object that encode has written.
 func (k Keys) suffix() string {
 	if len(k.Recipients) == 0 {
 		return compressedSuffix
@@ -53,49 +57,64 @@ func (k Keys) suffix() string {
 
 // recipientsSum returns a checksum of a set of public keys.
 func recipientsSum(recipients []string) uint32 {
-	return crc32.ChecksumIEEE([]byte(strings.Join(slices.Sorted(slices.Values(recipients)), "\n")))
+	sorted := slices.Sorted(slices.Values(recipients))
+	return crc32.ChecksumIEEE([]byte(strings.Join(sorted, "\n")))
 }
 
-// encode compresses and encrypts what write writes. It uses one goroutine and a few MiB.
+// encode compresses and encrypts what write writes. It uses one goroutine and a few MiB. After an error it closes
+// neither stream, so that the output stays incomplete.
 func (k Keys) encode(out io.Writer, write func(io.Writer) error) error {
 	recipients, err := k.recipients()
 	if err != nil {
 		return err
 	}
-	var encrypted io.WriteCloser
-	if len(recipients) > 0 {
-		if encrypted, err = age.Encrypt(out, recipients...); err != nil {
-			return err
-		}
-		out = encrypted
+	if len(recipients) == 0 {
+		return compress(out, write)
 	}
-	compressed, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
-	if err == nil {
-		err = write(compressed)
+
+	encrypted, err := age.Encrypt(out, recipients...)
+	if err != nil {
+		return err
 	}
-	if err == nil { // after an error the output must stay incomplete
-		err = compressed.Close()
+	if err := compress(encrypted, write); err != nil {
+		return err
 	}
-	if err == nil && encrypted != nil {
-		err = encrypted.Close()
+	return encrypted.Close()
+}
+
+func compress(out io.Writer, write func(io.Writer) error) error {
+	compressed, err := zstd.NewWriter(out,
+		zstd.WithEncoderLevel(zstd.SpeedFastest),
+		zstd.WithEncoderConcurrency(1),
+		zstd.WithWindowSize(1<<20),
+	)
+	if err != nil {
+		return err
 	}
-	return err
+	if err := write(compressed); err != nil {
+		return err
+	}
+
+	return compressed.Close()
 }
 
 // errKey matches the errors for a private key that is missing or wrong.
 var errKey = errors.New("set the private key (identity) that belongs to one of its recipients")
 
 // decode decrypts and decompresses an object, as far as its name says so, and passes the result to read.
-func (k Keys) decode(name string, in io.Reader, read func(io.Reader) error) (err error) {
+func (k Keys) decode(name string, in io.Reader, read func(io.Reader) error) error {
 	name, encrypted := strings.CutSuffix(name, encryptedSuffix)
 	if encrypted {
-		if in, err = k.decrypt(in); err != nil {
+		decrypted, err := k.decrypt(in)
+		if err != nil {
 			return err
 		}
+		in = decrypted
 	}
 	if !strings.HasSuffix(name, compressedSuffix) {
 		return read(in)
 	}
+
 	decompressed, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(128<<20))
 	if err != nil {
 		return err
@@ -104,6 +123,7 @@ func (k Keys) decode(name string, in io.Reader, read func(io.Reader) error) (err
 	return read(decompressed)
 }
 
+// decrypt returns the plain text of an object. The error matches errKey if the private key is missing or wrong.
 func (k Keys) decrypt(in io.Reader) (io.Reader, error) {
 	if k.IdentityFile == "" {
 		return nil, fmt.Errorf("it is encrypted: %w", errKey)
@@ -116,9 +136,10 @@ func (k Keys) decrypt(in io.Reader) (io.Reader, error) {
 	if err != nil {
 		return nil, fmt.Errorf("it is encrypted, and %s holds no private keys of age: %w", k.IdentityFile, errKey)
 	}
-	in, err = age.Decrypt(in, identities...)
-	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
+
+	decrypted, err := age.Decrypt(in, identities...)
+	if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey {
 		return nil, fmt.Errorf("it is encrypted to other keys than those in %s: %w", k.IdentityFile, errKey)
 	}
-	return in, err
+	return decrypted, err
 }

@@ -16,6 +16,7 @@ func TestRoute(t *testing.T) {
 	f.add("new", "", 50, day)
 	users, err := EncodeAuth(auth.New())
 	must(t, err)
+
 	for _, s := range []struct {
 		first, last int64
 		marks       []Mark
@@ -24,12 +25,18 @@ func TestRoute(t *testing.T) {
 		{15, 30, []Mark{{Time: 102, Revision: 19}, {Time: 104, Revision: 25}, {Time: 106, Revision: 25}}},
 		{41, 60, []Mark{{Time: 110, Revision: 45}, {Time: 111, Revision: 55}}},
 	} {
-		_, err := f.PutSegment(t.Context(), testCluster, s.first, s.last, SegmentHeader{Marks: s.marks, Auth: [][]byte{users}}, nil)
+		_, err := f.PutSegment(t.Context(), testCluster, s.first, s.last, SegmentHeader{
+			Marks: s.marks,
+			Auth:  [][]byte{users},
+		}, nil)
 		must(t, err)
 	}
-	if all, err := f.Catalogs(t.Context()); err != nil || !strings.Contains(all[0].String(), "revisions 10 to 30 and 50 to 60,") {
+
+	all, err := f.Catalogs(t.Context())
+	if err != nil || !strings.Contains(all[0].String(), "revisions 10 to 30 and 50 to 60,") {
 		t.Errorf("the summary hides the gap: %v, %v", all, err)
 	}
+
 	for p, want := range map[Point]string{
 		{}:                                "new+1=60",
 		{Backup: "old"}:                   "old+0=10",
@@ -54,13 +61,14 @@ func TestRoute(t *testing.T) {
 		if err == nil {
 			got = fmt.Sprintf("%s+%d=%d", w.base.Name, len(w.segments), w.revision)
 		}
-		if !strings.Contains(got, want) || err == nil && !w.lastBackup.Equal(f.now.Add(-day)) {
+		if !strings.Contains(got, want) || (err == nil && !w.lastBackup.Equal(f.now.Add(-day))) {
 			t.Errorf("%+v: %s, want %s; last backup at %v", p, got, want, w.lastBackup)
 		}
 	}
 }
 
-// TestRouteBesideAnUnusableCluster: a recovered cluster has an archive, but no backup yet. Its predecessor is not the newest state.
+// TestRouteBesideAnUnusableCluster: a recovered cluster has an archive, but no backup yet. Its predecessor is not the
+// newest state.
 func TestRouteBesideAnUnusableCluster(t *testing.T) {
 	f := newFixture(t)
 	f.add("old", "", 10, day)

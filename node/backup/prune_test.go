@@ -52,7 +52,17 @@ func (f fixture) put(object string, content []byte, age time.Duration) {
 
 // add stores a manifest, and data that cannot be restored. The writer's clock is wrong.
 func (f fixture) add(name, schedule string, revision int64, age time.Duration) Manifest {
-	m := Manifest{Version: layoutVersion, ClusterID: testCluster, Name: name, Schedule: schedule, Revision: revision, Data: name + "-x.db.zst", SHA256: "0", Started: f.now.Add(9 * age)}
+	m := Manifest{
+		Version:   layoutVersion,
+		ClusterID: testCluster,
+		Name:      name,
+		Schedule:  schedule,
+		Revision:  revision,
+		Data:      name + "-x.db.zst",
+		SHA256:    "0",
+		Started:   f.now.Add(9 * age),
+	}
+
 	text, err := json.Marshal(m)
 	must(f.t, err)
 	f.put(manifestPath(testCluster, name), text, age)
@@ -84,17 +94,44 @@ func TestPrune(t *testing.T) {
 		locked    bool
 		want      string
 	}{
-		"no limit":             {ages: daily, want: "a b c d"},
-		"count":                {ages: daily, keep: Keep{Count: 2}, want: "c d"},
-		"age":                  {ages: daily, keep: Keep{Count: 9, MaxAge: 2 * day}, want: "b c d"},
-		"never the last":       {ages: [4]time.Duration{99 * day, 98 * day, 97 * day, 96 * day}, keep: Keep{MaxAge: time.Second}, want: "d"},
-		"age from the newest":  {ages: [4]time.Duration{99 * day, 98 * day, 97 * day, 96 * day}, keep: Keep{MaxAge: day}, want: "c d"},
-		"another schedule":     {schedules: [4]string{"other", "", "other"}, ages: daily, keep: Keep{Count: 1}, want: "a c d"},
-		"manual backups":       {schedules: [4]string{"manual", "", "manual"}, ages: daily, keep: Keep{Count: 2}, want: "a b c d"},
-		"any schedule":         {schedules: [4]string{AnySchedule, "", AnySchedule}, ages: daily, keep: Keep{Count: 2}, want: "b c d"},
-		"Object Lock":          {ages: daily, keep: Keep{Count: 1}, locked: true, want: "b c d"},
-		"clock set back":       {ages: [4]time.Duration{-3 * day, -4 * day, day, 0}, keep: Keep{Count: 2}, want: "c d"},
-		"copied in some order": {ages: [4]time.Duration{time.Second, time.Minute, time.Hour, 0}, keep: Keep{Count: 2}, want: "c d"},
+		"no limit": {ages: daily, want: "a b c d"},
+		"count":    {ages: daily, keep: Keep{Count: 2}, want: "c d"},
+		"age":      {ages: daily, keep: Keep{Count: 9, MaxAge: 2 * day}, want: "b c d"},
+		"never the last": {
+			ages: [4]time.Duration{99 * day, 98 * day, 97 * day, 96 * day},
+			keep: Keep{MaxAge: time.Second},
+			want: "d",
+		},
+		"age from the newest": {
+			ages: [4]time.Duration{99 * day, 98 * day, 97 * day, 96 * day},
+			keep: Keep{MaxAge: day},
+			want: "c d",
+		},
+		"another schedule": {
+			schedules: [4]string{"other", "", "other"},
+			ages:      daily,
+			keep:      Keep{Count: 1},
+			want:      "a c d",
+		},
+		"manual backups": {
+			schedules: [4]string{"manual", "", "manual"},
+			ages:      daily,
+			keep:      Keep{Count: 2},
+			want:      "a b c d",
+		},
+		"any schedule": {
+			schedules: [4]string{AnySchedule, "", AnySchedule},
+			ages:      daily,
+			keep:      Keep{Count: 2},
+			want:      "b c d",
+		},
+		"Object Lock":    {ages: daily, keep: Keep{Count: 1}, locked: true, want: "b c d"},
+		"clock set back": {ages: [4]time.Duration{-3 * day, -4 * day, day, 0}, keep: Keep{Count: 2}, want: "c d"},
+		"copied in some order": {
+			ages: [4]time.Duration{time.Second, time.Minute, time.Hour, 0},
+			keep: Keep{Count: 2},
+			want: "c d",
+		},
 	} {
 		f := newFixture(t)
 		var newest Manifest
@@ -102,12 +139,16 @@ func TestPrune(t *testing.T) {
 			schedule = map[string]string{"": "own", "other": "other", AnySchedule: AnySchedule}[schedule]
 			newest = f.add(string(rune('a'+i)), schedule, int64(10+i), test.ages[i])
 		}
+
 		if test.locked {
 			f.Store = lockedStore{f.Store}
 		}
+
 		p, err := f.Prune(t.Context(), newest, test.keep)
-		if err != nil || f.names(manifestDir) != test.want || f.names(dataDir) != test.want || len(p.Backups)+len(strings.Fields(test.want)) != 4 || p.Locked > 0 != test.locked {
-			t.Errorf("%s: manifests %q, data %q, want %q: %+v, %v", name, f.names(manifestDir), f.names(dataDir), test.want, p, err)
+		if err != nil || f.names(manifestDir) != test.want || f.names(dataDir) != test.want ||
+			len(p.Backups)+len(strings.Fields(test.want)) != 4 || p.Locked > 0 != test.locked {
+			t.Errorf("%s: manifests %q, data %q, want %q: %+v, %v",
+				name, f.names(manifestDir), f.names(dataDir), test.want, p, err)
 		}
 	}
 }
@@ -133,18 +174,22 @@ func TestPruneOrphansAndSegments(t *testing.T) {
 		_, err := f.PutSegment(t.Context(), testCluster, first, first+9, SegmentHeader{}, nil)
 		must(t, err)
 	}
+
 	prune := func(newest Manifest, wantFirst ...int64) {
 		t.Helper()
 		_, err := f.Prune(t.Context(), newest, Keep{Count: 1})
 		must(t, err)
 		segments, err := f.Segments(t.Context(), testCluster)
-		if err != nil || !slices.EqualFunc(segments, wantFirst, func(s Segment, first int64) bool { return s.First == first }) {
+		if err != nil ||
+			!slices.EqualFunc(segments, wantFirst, func(s Segment, first int64) bool { return s.First == first }) {
 			t.Errorf("after %s: %+v, %v", newest.Name, segments, err)
 		}
 	}
+
 	prune(f.add("own", "own", 50, 0), 21, 31)
 	if got := f.names(dataDir); got != "damaged other own running" {
 		t.Errorf("data %q", got)
 	}
+
 	prune(f.add("other2", "other", 60, 0), 31) // the archive continues after its last segment
 }

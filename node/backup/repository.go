@@ -66,7 +66,8 @@ type Manifest struct {
 	stored time.Time
 }
 
-// AnySchedule is the Manifest.Schedule of a backup that was made for the archive. Every schedule prunes it, but does not count it.
+// AnySchedule is the Manifest.Schedule of a backup that was made for the archive. Every schedule prunes it, but does
+// not count it.
 const AnySchedule = "*"
 
 func manifestPath(cluster, name string) string { return path.Join(cluster, manifestDir, name+".json") }
@@ -90,40 +91,51 @@ func (r Repository) printf(format string, args ...any) {
 	}
 }
 
-// Clusters returns the IDs of the clusters that have a directory.
-func (r Repository) Clusters(ctx context.Context) (ids []string, err error) {
+// Clusters returns the IDs of the clusters that have a directory. Errors are those of the store.
+func (r Repository) Clusters(ctx context.Context) ([]string, error) {
 	all, err := r.Store.List(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+
+	var ids []string
 	for _, o := range all {
 		if o.IsDir && clusterPattern.MatchString(o.Name) {
 			ids = append(ids, o.Name)
 		}
 	}
-	return ids, err
+	return ids, nil
 }
 
 // errDamagedManifest matches the error for a manifest that cannot be decoded.
 var errDamagedManifest = errors.New("the manifest is damaged, or of a newer version of Raftsman: use another backup")
 
-// Backups returns the backups of a cluster, sorted by revision and then by age. It skips damaged manifests, and reports them to
-// Progress: one of them must not prevent the use of all others.
+// Backups returns the backups of a cluster, sorted by revision and then by age. It skips damaged manifests, and reports
+// them to Progress: one of them must not prevent the use of all others. Errors are those of the store.
 func (r Repository) Backups(ctx context.Context, cluster string) ([]Manifest, error) {
 	all, _, err := r.manifests(ctx, cluster)
 	return all, err
 }
 
 // manifests is Backups. It also returns the damaged manifests.
-func (r Repository) manifests(ctx context.Context, cluster string) (all []Manifest, damaged []objectstore.Object, err error) {
+func (r Repository) manifests(
+	ctx context.Context, cluster string,
+) (all []Manifest, damaged []objectstore.Object, err error) {
 	objects, err := r.Store.List(ctx, path.Join(cluster, manifestDir))
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, o := range objects {
 		name, isManifest := strings.CutSuffix(o.Name, ".json")
 		if !isManifest {
 			continue
 		}
-		switch m, err := r.manifest(ctx, cluster, name); {
-		case errors.Is(err, objectstore.ErrNotFound): // pruned meanwhile
+
+		m, err := r.manifest(ctx, cluster, name)
+		switch {
+		case errors.Is(err, objectstore.ErrNotFound):
+			// It was pruned after the listing.
 		case errors.Is(err, errDamagedManifest):
 			r.printf("skipping %v", err)
 			damaged = append(damaged, o)
@@ -134,24 +146,45 @@ func (r Repository) manifests(ctx context.Context, cluster string) (all []Manife
 			all = append(all, m)
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b Manifest) int {
 		return cmp.Or(cmp.Compare(a.Revision, b.Revision), a.stored.Compare(b.stored))
 	})
 	return all, damaged, nil
 }
 
-func (r Repository) manifest(ctx context.Context, cluster, name string) (m Manifest, err error) {
-	in, err := r.Store.Get(ctx, manifestPath(cluster, name))
+// manifest reads one manifest. The error matches objectstore.ErrNotFound or errDamagedManifest, unless the store fails.
+func (r Repository) manifest(ctx context.Context, cluster, name string) (Manifest, error) {
+	object := manifestPath(cluster, name)
+	in, err := r.Store.Get(ctx, object)
 	if err != nil {
-		return m, err
+		return Manifest{}, err
 	}
 	defer in.Close()
-	text, err := io.ReadAll(io.LimitReader(in, maxManifestBytes))
-	if err == nil && (json.Unmarshal(text, &m) != nil || m.Version != layoutVersion || m.ClusterID != cluster || m.Name != name || m.Revision < 1 || m.SHA256 == "" || m.Data != path.Base(m.Data)) {
-		err = errDamagedManifest
-	}
+
+	m, err := decodeManifest(in, cluster, name)
 	if err != nil {
-		return Manifest{}, fmt.Errorf("%s/%s: %w", r.Store, manifestPath(cluster, name), err)
+		return Manifest{}, fmt.Errorf("%s/%s: %w", r.Store, object, err)
+	}
+	return m, nil
+}
+
+// decodeManifest decodes the manifest that is stored for a cluster under a name.
+func decodeManifest(in io.Reader, cluster, name string) (Manifest, error) {
+	text, err := io.ReadAll(io.LimitReader(in, maxManifestBytes))
+	if err != nil {
+		return Manifest{}, err
+	}
+	var m Manifest
+	if err := json.Unmarshal(text, &m); err != nil {
+		return Manifest{}, errDamagedManifest
+	}
+
+	inPlace := m.ClusterID == cluster && m.Name == name
+	complete := m.Revision >= 1 && m.SHA256 != ""
+	dataIsName := m.Data == path.Base(m.Data) // a path could lead to any object
+	if m.Version != layoutVersion || !inPlace || !complete || !dataIsName {
+		return Manifest{}, errDamagedManifest
 	}
 	return m, nil
 }
@@ -178,7 +211,8 @@ func (m *meter) Write(p []byte) (int, error) {
 }
 
 func (m *meter) add(bytes int) {
-	if m.done += int64(bytes); time.Since(m.printed) > progressInterval {
+	m.done += int64(bytes)
+	if time.Since(m.printed) > progressInterval {
 		m.printed = time.Now()
 		m.r.printf("%s %d of about %d MiB", m.verb, m.done>>20, max(m.total, m.done)>>20)
 	}

@@ -10,20 +10,18 @@ import (
 	"iter"
 	"maps"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
 	"raftsman.dev/node/backup/newcluster"
-	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
 
-// A restore raises the revision by DefaultBump above the greatest one in the repository, for the writes that were never stored.
-// It adds bumpPerSecond for the age of the cluster's newest backup, so that a later restore of any of its states begins above
-// every revision of the first restored cluster.
+// A restore raises the revision by DefaultBump above the greatest one in the repository, for the writes that were never
+// stored. It adds bumpPerSecond for the age of the cluster's newest backup, so that a later restore of any of its
+// states begins above every revision of the first restored cluster.
 const (
 	DefaultBump   = 1_000_000_000
 	bumpPerSecond = 1_000_000
@@ -38,8 +36,8 @@ const unknownTTL = 60
 type Restore struct {
 	Target newcluster.Target
 	Point  Point
-	// File is an object with a snapshot of etcd or Raftsman, to restore instead of a Point. It may be compressed and encrypted
-	// like a backup.
+	// File is an object with a snapshot of etcd or Raftsman, to restore instead of a Point. It may be compressed and
+	// encrypted like a backup.
 	File string
 	// KeepRevision does not raise the revision. That is safe only if no write has followed the restored state.
 	KeepRevision bool
@@ -53,39 +51,39 @@ type Restored struct {
 	Identity datadir.Identity
 	// Source describes what was restored.
 	Source string
-	// Revision is that of the restored state. NewRevision is the first one of the new cluster.
-	Revision, NewRevision int64
+	// Revision is that of the restored state.
+	Revision int64
+	// NewRevision is the first revision of the new cluster.
+	NewRevision int64
 }
 
 // Restore creates the only member of a new cluster. After an error no member starts on its data directory.
-func (r Repository) Restore(ctx context.Context, req Restore) (done Restored, err error) {
+//
+// The error matches datadir.ErrImported if an earlier restore of the same target has finished, etcdfile.ErrInvalid if
+// the object is not a snapshot, and syscall.ENOSPC if the volume is too small. Other errors say that the repository
+// does not have exactly the requested state, that an object is damaged or cannot be decrypted, or that the store fails.
+func (r Repository) Restore(ctx context.Context, req Restore) (Restored, error) {
+	var done Restored
 	identity, err := newcluster.Import(req.Target, func(in *newcluster.Importer) error {
-		w, object, taken, err := r.source(ctx, req) // not earlier: repeating a finished restore must not need the repository
+		// The repository is not read earlier, because repeating a finished restore must not need it.
+		from, err := r.source(ctx, req)
 		if err != nil {
 			return err
 		}
-		done.Source = r.Store.String() + "/" + object
+		done.Source = r.Store.String() + "/" + from.object
 		r.printf("restoring %s", done.Source)
-		if req.Scratch == "" {
-			if err := in.Require(w.base.SnapshotBytes); err != nil {
-				return err
-			}
-		}
-		base, err := r.load(ctx, in, object, w.base, cmp.Or(req.Scratch, in.Scratch))
+
+		completion, err := r.loadState(ctx, in, from, req.Scratch)
 		if err != nil {
 			return err
 		}
-		completion, err := r.replay(ctx, in, w, base)
-		if err != nil {
-			return err
-		}
-		done.Revision, done.NewRevision = int64(in.Revision()), int64(in.Revision())
+
+		done.Revision = int64(in.Revision())
+		done.NewRevision = done.Revision
 		if !req.KeepRevision {
-			const maxAge = 30 * 365 * 24 * time.Hour // a wrong clock must not exhaust the revisions
-			age := min(max(time.Since(taken), 0), maxAge)
-			done.NewRevision = max(done.Revision, w.newest) + DefaultBump + int64(age.Seconds()*bumpPerSecond)
-			if done.NewRevision > MaxRevision || done.NewRevision < 0 {
-				return fmt.Errorf("revision %d cannot be raised further: keep the revision, and restart all clients", done.Revision)
+			done.NewRevision, err = from.raise(done.Revision)
+			if err != nil {
+				return err
 			}
 		}
 		completion.RaiseTo = kv.Revision(done.NewRevision)
@@ -94,129 +92,225 @@ func (r Repository) Restore(ctx context.Context, req Restore) (done Restored, er
 	if err != nil {
 		return Restored{Source: done.Source}, err
 	}
+
 	done.Identity = identity
 	return done, nil
 }
 
-// source returns the snapshot with which a restore begins, and the time from which the bump grows. The route is zero for a file.
-func (r Repository) source(ctx context.Context, req Restore) (w route, object string, taken time.Time, err error) {
-	if req.File == "" {
-		w, err = r.route(ctx, req.Point)
-		return w, w.base.dataPath(), w.lastBackup, err
+// source is what a restore reads.
+type source struct {
+	// object is the snapshot with which the restore begins.
+	object string
+	// route is zero for a file without a manifest.
+	route route
+	// stored is the time from which the bump grows.
+	stored time.Time
+}
+
+// raise returns the first revision of a cluster that was restored to a revision. See DefaultBump.
+func (s source) raise(revision int64) (int64, error) {
+	const maxAge = 30 * 365 * 24 * time.Hour // a wrong clock must not exhaust the revisions
+	age := min(max(time.Since(s.stored), 0), maxAge)
+
+	raised := max(revision, s.route.newest) + DefaultBump + int64(age.Seconds()*bumpPerSecond)
+	if raised > MaxRevision || raised < 0 {
+		return 0, fmt.Errorf("revision %d cannot be raised further: keep the revision, and restart all clients",
+			revision)
 	}
+	return raised, nil
+}
+
+// source finds the objects that have the requested state.
+func (r Repository) source(ctx context.Context, req Restore) (source, error) {
+	if req.File == "" {
+		way, err := r.route(ctx, req.Point)
+		if err != nil {
+			return source{}, err
+		}
+		return source{object: way.base.dataPath(), route: way, stored: way.lastBackup}, nil
+	}
+
 	if req.Point != (Point{}) {
-		return w, "", taken, errors.New("a snapshot file has only one state: set no cluster ID, backup, time or revision with it")
+		return source{}, errors.New("a snapshot file has only one state: " +
+			"set no cluster ID, backup, time or revision with it")
 	}
 	dir, name := path.Split(req.File)
 	objects, err := r.Store.List(ctx, strings.TrimSuffix(dir, "/"))
-	if i := slices.IndexFunc(objects, func(o objectstore.Object) bool { return o.Name == name && !o.IsDir }); i >= 0 {
-		return w, req.File, objects[i].Modified, nil
+	if err != nil {
+		return source{}, err
 	}
-	return w, "", taken, cmp.Or(err, fmt.Errorf("%s has no file %s: check its name", r.Store, req.File))
+	for _, o := range objects {
+		if o.Name == name && !o.IsDir {
+			return source{object: req.File, stored: o.Modified}, nil
+		}
+	}
+	return source{}, fmt.Errorf("%s has no file %s: check its name", r.Store, req.File)
+}
+
+// loadState loads the snapshot and replays the archive on it. It returns the users and leases of the resulting state.
+func (r Repository) loadState(
+	ctx context.Context, in *newcluster.Importer, from source, scratch string,
+) (kv.Completion, error) {
+	if scratch == "" {
+		scratch = in.Scratch
+		if err := in.Require(from.route.base.SnapshotBytes); err != nil {
+			return kv.Completion{}, err
+		}
+	}
+
+	base, err := r.load(ctx, in, from.object, from.route.base, scratch)
+	if err != nil {
+		return kv.Completion{}, err
+	}
+	return r.replay(ctx, in, from.route, base)
 }
 
 // ImportFile creates the only member of a new cluster from a snapshot file, and raises its revision by bump.
-// If the file is invalid, the data directory is not changed.
-func ImportFile(ctx context.Context, path string, target newcluster.Target, bump int64, progress io.Writer) (done Restored, err error) {
+//
+// If the file is damaged (etcdfile.ErrInvalid) or bump is out of range, the data directory is not changed. Other errors
+// are those of newcluster.Import.
+func ImportFile(
+	ctx context.Context, path string, target newcluster.Target, bump int64, progress io.Writer,
+) (Restored, error) {
 	r := Repository{Progress: progress}
 	file, err := r.openFile(path)
 	if err != nil {
-		return done, err
+		return Restored{}, err
 	}
 	defer file.Close()
-	c := file.Contents
-	if most := max(MaxRevision-int64(c.Revision), 0); bump < 0 || bump > most {
-		return done, fmt.Errorf("--bump-revision is %d: for this snapshot it must be between 0 and %d", bump, most)
+
+	revision := int64(file.Contents.Revision)
+	maxBump := max(MaxRevision-revision, 0)
+	if bump < 0 || bump > maxBump {
+		return Restored{}, fmt.Errorf("--bump-revision is %d: for this snapshot it must be between 0 and %d",
+			bump, maxBump)
 	}
-	done = Restored{Source: path, Revision: int64(c.Revision), NewRevision: int64(c.Revision) + bump}
+
+	done := Restored{Source: path, Revision: revision, NewRevision: revision + bump}
 	done.Identity, err = newcluster.Import(target, func(in *newcluster.Importer) error {
 		if err := r.loadFile(ctx, in, file); err != nil {
 			return err
 		}
-		return in.Finish(kv.Completion{Auth: c.Auth, Leases: c.Leases, RaiseTo: kv.Revision(done.NewRevision)})
+		return in.Finish(kv.Completion{
+			Auth:    file.Contents.Auth,
+			Leases:  file.Contents.Leases,
+			RaiseTo: kv.Revision(done.NewRevision),
+		})
 	})
 	return done, err
 }
 
 // replay replays the segments of a route on its loaded backup, and returns the users and leases of the resulting state.
-func (r Repository) replay(ctx context.Context, in *newcluster.Importer, w route, base kv.Contents) (c kv.Completion, err error) {
-	c = kv.Completion{Auth: base.Auth, Leases: base.Leases}
-	ttls, users, printed := map[int64]int64{}, w.auth, time.Time{}
+func (r Repository) replay(
+	ctx context.Context, in *newcluster.Importer, way route, base kv.Contents,
+) (kv.Completion, error) {
+	ttls := map[int64]int64{}
 	for _, l := range base.Leases {
 		ttls[l.ID] = l.TTL
 	}
-	for _, s := range w.segments {
+	users := way.auth
+
+	var printed time.Time
+	for _, s := range way.segments {
 		if time.Since(printed) > progressInterval {
 			printed = time.Now()
-			r.printf("replaying the archive: revision %d of %d", in.Revision(), w.revision)
+			r.printf("replaying the archive: revision %d of %d", in.Revision(), way.revision)
 		}
 		err := r.readSegment(ctx, s, func(h SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error {
-			if maps.Copy(ttls, h.LeaseTTLs); w.auth == nil {
-				users = h.authAt(w.revision)
+			maps.Copy(ttls, h.LeaseTTLs)
+			if way.auth == nil {
+				users = h.authAt(way.revision)
 			}
-			return replayUpTo(in, events, kv.Revision(min(s.Last, w.revision)))
+			return replayUpTo(in, events, kv.Revision(min(s.Last, way.revision)))
 		})
 		if err != nil {
-			return c, err
+			return kv.Completion{}, err
 		}
 	}
-	if len(w.segments) > 0 {
-		c.Leases, err = attachedLeases(in, ttls)
+
+	c := kv.Completion{Auth: base.Auth, Leases: base.Leases}
+	if len(way.segments) > 0 {
+		leases, err := attachedLeases(in, ttls)
+		if err != nil {
+			return kv.Completion{}, err
+		}
+		c.Leases = leases
 	}
-	if err == nil && users != nil {
-		c.Auth, err = decodeAuth(users)
+	if users != nil {
+		archived, err := decodeAuth(users)
+		if err != nil {
+			return kv.Completion{}, err
+		}
+		c.Auth = archived
 	}
-	if err == nil && w.newestAuth && newerAuth(base.Auth, c.Auth) {
+	if way.newestAuth && newerAuth(base.Auth, c.Auth) {
 		c.Auth = base.Auth
 	}
-	return c, err
+	return c, nil
 }
 
-// newerAuth reports whether a is a later state than b. Enabling authentication is the only change without a new revision.
+// newerAuth reports whether a is a later state than b. Enabling authentication is the only change without a new
+// revision.
 func newerAuth(a, b *auth.State) bool {
-	return a.Revision() > b.Revision() || a.Revision() == b.Revision() && a.Enabled()
+	if a.Revision() == b.Revision() {
+		return a.Enabled()
+	}
+	return a.Revision() > b.Revision()
 }
 
 // authAt returns the first users and roles that were recorded at or after a revision.
 func (h SegmentHeader) authAt(revision int64) []byte {
-	if i := slices.IndexFunc(h.Marks, func(m Mark) bool { return m.Revision >= revision }); i >= 0 {
-		return h.Auth[h.Marks[i].Auth]
+	for _, m := range h.Marks {
+		if m.Revision >= revision {
+			return h.Auth[m.Auth]
+		}
 	}
-	return h.Auth[len(h.Auth)-1]
+	return h.lastAuth()
 }
 
+// decodeAuth is the reverse of EncodeAuth. The result has a new random key for tokens.
 func decodeAuth(encoded []byte) (*auth.State, error) {
 	s, ok := auth.DecodeState(encoded)
 	if !ok {
-		return nil, errors.New("the users and roles in the archive cannot be decoded: use the version of Raftsman that wrote it")
+		return nil, errors.New("the users and roles in the archive cannot be decoded: " +
+			"use the version of Raftsman that wrote it")
 	}
 	return withTokenKey(s, s.Revision(), rand.Text())
 }
 
+// replayUpTo applies the events of a segment up to a revision. The error matches kv.ErrMalformed if they end earlier.
 func replayUpTo(in *newcluster.Importer, events iter.Seq2[kv.KeyValue, error], last kv.Revision) error {
 	for e, err := range events {
-		if err == nil && e.ModRevision > last {
-			break
-		}
-		if err == nil {
-			err = in.Replay(e)
-		}
 		if err != nil {
 			return err
 		}
+		if e.ModRevision > last {
+			break
+		}
+		if err := in.Replay(e); err != nil {
+			return err
+		}
 	}
-	err := in.Commit()
-	if err == nil && in.Revision() != last {
-		err = fmt.Errorf("it ends at revision %d, not at %d: %w", in.Revision(), last, kv.ErrMalformed)
+	if err := in.Commit(); err != nil {
+		return err
 	}
-	return err
+
+	if in.Revision() != last {
+		return fmt.Errorf("it ends at revision %d, not at %d: %w", in.Revision(), last, kv.ErrMalformed)
+	}
+	return nil
 }
 
 // attachedLeases returns the leases that have keys. The archive does not record when the others have ended.
-func attachedLeases(in *newcluster.Importer, ttls map[int64]int64) (leases []kv.Lease, err error) {
+func attachedLeases(in *newcluster.Importer, ttls map[int64]int64) ([]kv.Lease, error) {
 	ids, err := in.AttachedLeases()
+	if err != nil {
+		return nil, err
+	}
+
+	var leases []kv.Lease
 	for _, id := range ids {
 		leases = append(leases, kv.Lease{ID: id, TTL: cmp.Or(ttls[id], unknownTTL)})
 	}
-	return leases, err
+	return leases, nil
 }

@@ -1,11 +1,11 @@
-// Package archive copies the changes of a cluster to a backup repository every few seconds, so that it can be restored to any
-// second or revision. Package backup defines the format.
+// Package archive copies the changes of a cluster to a backup repository every few seconds, so that it can be restored
+// to any second or revision. Package backup defines the format.
 //
-// Every member records a mark at the beginning of each second: the revision after a linearizable read. Only the leader uploads. It
-// reads the events from the store's history, so writes never wait for it, and it holds one segment in memory. A new leader continues
-// after the last segment in the repository, with its own marks. If the history has been compacted beyond that segment, the archive
-// begins again at the current revision, and needs a new backup. A leader that stops or steps down uploads once more, because it may
-// have no successor.
+// Every member records a mark at the beginning of each second: the revision after a linearizable read. Only the leader
+// uploads. It reads the events from the store's history, so writes never wait for it, and it holds one segment in
+// memory. A new leader continues after the last segment in the repository, with its own marks. If the history has been
+// compacted beyond that segment, the archive begins again at the current revision, and needs a new backup. A leader
+// that stops or steps down uploads once more, because it may have no successor.
 package archive
 
 import (
@@ -44,8 +44,12 @@ type Member struct {
 	Log     logr.Logger
 }
 
-// maxMarks is how many marks a member keeps: those of six hours.
-const maxMarks = 6 * 60 * 60
+const (
+	// maxMarks is how many marks a member keeps: those of six hours.
+	maxMarks = 6 * 60 * 60
+	// leadershipInterval is the time between two checks whether the member has become the leader.
+	leadershipInterval = 200 * time.Millisecond
+)
 
 // mark is a backup.Mark in memory.
 type mark struct {
@@ -80,29 +84,35 @@ func (a *Archiver) Run(ctx context.Context) {
 	if a == nil {
 		return
 	}
+
 	var marking sync.WaitGroup
 	defer marking.Wait()
 	marking.Go(func() { a.recordMarks(ctx) })
-	for wait.Sleep(ctx, 200*time.Millisecond) == nil {
-		if term := a.member.LeaderTerm(); term != 0 && a.member.Store.OpenToClients() {
+
+	for wait.Sleep(ctx, leadershipInterval) == nil {
+		term := a.member.LeaderTerm()
+		if term != 0 && a.member.Store.OpenToClients() {
 			a.lead(ctx, term)
 		}
 	}
 }
 
-// lead uploads until the member's leadership in a term or ctx has ended.
+// lead uploads until the member's leadership in a term or ctx has ended, and then once more.
 func (a *Archiver) lead(ctx context.Context, term uint64) {
 	u := &uploader{Archiver: a, term: term}
-	for pause := time.Duration(0); wait.Sleep(ctx, pause) == nil && a.member.LeaderTerm() == term; {
+	for ctx.Err() == nil && u.leads() {
 		began := time.Now()
 		a.report(term, u.turn(ctx))
-		pause = a.cfg.Interval - time.Since(began)
+		_ = wait.Sleep(ctx, a.cfg.Interval-time.Since(began)) // the loop checks ctx
 	}
+
 	if err := u.finish(ctx); err != nil {
-		a.member.Log.Info("cannot archive the last changes, the next leader will", "archived", u.run.Last, "problem", err.Error())
+		a.member.Log.Info("cannot archive the last changes, the next leader will",
+			"archived", u.run.Last, "problem", err.Error())
 	}
 }
 
+// recordMarks records a mark at the beginning of every second, until ctx ends.
 func (a *Archiver) recordMarks(ctx context.Context) {
 	for {
 		second := time.Now().Truncate(time.Second).Add(time.Second)
@@ -119,15 +129,29 @@ func (a *Archiver) recordMarks(ctx context.Context) {
 func (a *Archiver) recordMark(ctx context.Context, second time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, backup.MarkTolerance)
 	defer cancel()
-	err := a.member.Barrier(ctx)
-	m := mark{time: second.Unix(), revision: a.member.Store.Revision(), auth: a.member.Store.Auth()}
-	if delay := time.Since(second); err != nil || delay < 0 || delay > backup.MarkTolerance {
+	if err := a.member.Barrier(ctx); err != nil {
 		return
 	}
+
+	m := mark{time: second.Unix(), revision: a.member.Store.Revision(), auth: a.member.Store.Auth()}
+	delay := time.Since(second)
+	if delay < 0 || delay > backup.MarkTolerance {
+		return
+	}
+	a.addMark(m)
+}
+
+// addMark appends a mark, and drops the oldest one if there are too many.
+func (a *Archiver) addMark(m mark) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	marks := a.mu.marks[max(len(a.mu.marks)+1-maxMarks, 0):]
-	if n := len(marks); n > 0 && marks[n-1].time >= m.time { // the clock was set back
+
+	marks := a.mu.marks
+	if len(marks) >= maxMarks {
+		marks = marks[1:]
+	}
+	clockSetBack := len(marks) > 0 && marks[len(marks)-1].time >= m.time
+	if clockSetBack {
 		marks = nil
 	}
 	a.mu.marks = append(marks, m)
@@ -140,19 +164,23 @@ func (a *Archiver) marks() []mark {
 	return a.mu.marks
 }
 
+// report publishes the state of the archive for Status, and logs its changes.
 func (a *Archiver) report(term uint64, s admin.Archive) {
 	a.mu.Lock()
 	before := a.mu.status
-	a.mu.term, a.mu.status = term, s
+	a.mu.term = term
+	a.mu.status = s
 	a.mu.Unlock()
-	switch log := a.member.Log; {
+
+	log := a.member.Log
+	switch {
 	case s.Problem != "" && before.Problem == "":
 		log.Info("cannot archive changes, retrying", "problem", s.Problem)
 	case s.Problem == "" && before.Problem != "":
 		log.Info("archiving changes again", "revision", s.Revision)
 	}
 	if s.NeedsBackup && !before.NeedsBackup {
-		a.member.Log.Info("the archive cannot be restored until a new backup exists at its location", "revision", s.Revision)
+		log.Info("the archive cannot be restored until a new backup exists at its location", "revision", s.Revision)
 	}
 }
 
@@ -161,11 +189,13 @@ func (a *Archiver) Status() *admin.Archive {
 	if a == nil {
 		return nil
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.term == 0 || a.mu.term != a.member.LeaderTerm() {
 		return nil
 	}
+
 	s := a.mu.status
 	if !s.Until.IsZero() {
 		s.RPOSeconds = max(time.Since(s.Until).Seconds(), 0)

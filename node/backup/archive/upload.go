@@ -22,10 +22,10 @@ const (
 	segmentBytes = 4 << 20
 	// idleInterval is the time between two segments that have only marks.
 	idleInterval = time.Minute
-	// checkInterval is the time between two checks that a backup is still there, and listInterval that between two listings of the
-	// archive, which find segments that others have deleted.
+	// checkInterval is the time between two checks that a backup is still there.
 	checkInterval = 5 * time.Minute
-	listInterval  = 6 * time.Hour
+	// listInterval is the time between two listings of the archive, which find segments that others have deleted.
+	listInterval = 6 * time.Hour
 	// finishTimeout bounds the last upload of a term, which delays the stop of a member.
 	finishTimeout = 3 * time.Second
 )
@@ -35,8 +35,12 @@ type uploader struct {
 	*Archiver
 	term uint64
 
-	repository      backup.Repository
-	listed, checked time.Time // listed is zero if the repository must be opened and listed
+	repository backup.Repository
+	// listed is when the archive was listed; zero if the repository must be opened and listed again.
+	listed time.Time
+	// checked is when the backups were checked; zero if they must be checked again.
+	checked time.Time
+
 	// run is what the archive has without a gap. hasRun is false until it has a segment.
 	run    backup.Run
 	hasRun bool
@@ -49,18 +53,24 @@ type uploader struct {
 	auth     *auth.State
 
 	status admin.Archive
-	fatal  error
+	// fatal is an error that stops all uploads of this term.
+	fatal error
 }
+
+// leads reports whether the member still leads in the uploader's term.
+func (u *uploader) leads() bool { return u.member.LeaderTerm() == u.term }
 
 // turn uploads all changes so far, and returns the state of the archive.
 func (u *uploader) turn(ctx context.Context) admin.Archive {
 	u.status.Problem = ""
 	if err := u.catchUp(ctx); err != nil {
-		u.listed, u.status.Problem = time.Time{}, err.Error()
+		u.status.Problem = err.Error()
+		u.listed = time.Time{}
 	}
 	return u.status
 }
 
+// catchUp uploads segments until the archive has all changes, or the leadership has ended.
 func (u *uploader) catchUp(ctx context.Context) error {
 	if u.fatal != nil {
 		return u.fatal
@@ -70,33 +80,54 @@ func (u *uploader) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
-	for more := true; more && u.member.LeaderTerm() == u.term; {
-		var err error
-		if more, err = u.uploadNext(ctx); err != nil {
+
+	for u.leads() {
+		more, err := u.uploadNext(ctx)
+		if err != nil {
 			return err
 		}
 		u.status.Revision = u.run.Last
-		u.report(u.term, u.status) // the writes may never pause
+		u.report(u.term, u.status) // under constant writes this loop may never end
+		if !more {
+			break
+		}
 	}
+	return u.checkBackups(ctx)
+}
+
+// checkBackups finds out whether the run continues a backup. While it does, that is checked only every checkInterval.
+func (u *uploader) checkBackups(ctx context.Context) error {
 	if !u.status.NeedsBackup && time.Since(u.checked) < checkInterval {
 		return nil
 	}
+
 	backups, err := u.repository.Backups(ctx, u.member.Cluster())
-	if err == nil {
-		u.checked, u.status.NeedsBackup = time.Now(), !u.repository.Continues(backups, u.run)
+	if err != nil {
+		return err
 	}
-	return err
+	u.checked = time.Now()
+	u.status.NeedsBackup = !u.repository.Continues(backups, u.run)
+	return nil
 }
 
-// finish uploads the rest of the store's changes, even if ctx has ended. They are committed, so this needs no leadership. The next
-// leader may upload the same revisions.
-func (u *uploader) finish(ctx context.Context) (err error) {
+// finish uploads the rest of the store's changes, even if ctx has ended. They are committed, so this needs no
+// leadership. The next leader may upload the same revisions.
+func (u *uploader) finish(ctx context.Context) error {
+	if !u.hasRun || u.fatal != nil {
+		return nil
+	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
-	for more := u.hasRun && u.fatal == nil; more && err == nil; err = cmp.Or(err, ctx.Err()) {
-		more, err = u.uploadNext(ctx)
+	for {
+		more, err := u.uploadNext(ctx)
+		if err != nil {
+			return err
+		}
+		if !more || ctx.Err() != nil {
+			return ctx.Err()
+		}
 	}
-	return err
 }
 
 // list opens the repository, which also rereads its CA, and finds the end of the archive.
@@ -106,29 +137,49 @@ func (u *uploader) list(ctx context.Context) error {
 		return err
 	}
 	u.repository = backup.Repository{Store: store, Keys: backup.Keys{Recipients: u.cfg.Recipients}}
+
 	segments, err := u.repository.Segments(ctx, u.member.Cluster())
 	if err != nil {
 		return err
 	}
+	// After the barrier the store has every revision that an earlier leader can have uploaded.
 	if err := u.member.Barrier(ctx); err != nil {
 		return fmt.Errorf("confirm the leadership: %w", err)
 	}
+	return u.continueAfter(segments)
+}
+
+// continueAfter positions the uploader at the end of the listed segments.
+func (u *uploader) continueAfter(segments []backup.Segment) error {
 	u.run, u.hasRun = u.repository.NewestRun(segments)
-	u.listed, u.checked, u.uploaded, u.marked = time.Now(), time.Time{}, time.Time{}, 0
+	u.listed = time.Now()
+	u.checked = time.Time{}
+	u.uploaded = time.Time{}
+	u.marked = 0
+
+	revision := u.member.Store.Revision()
 	if len(segments) == 0 {
-		u.run, u.status.Until = emptyRun(u.member.Store.Revision()), time.Time{}
+		u.run = emptyRun(revision)
+		u.status.Until = time.Time{}
 		return nil
 	}
+
 	last := segments[len(segments)-1]
-	if revision := u.member.Store.Revision(); last.Last > int64(revision) {
-		u.fatal = fmt.Errorf("the archive in %s has revision %d, but the cluster has only %d: its volumes were rolled back, so revisions are used twice; archive to another prefix", store, last.Last, revision)
+	if last.Last > int64(revision) {
+		u.fatal = fmt.Errorf("the archive in %s has revision %d, but the cluster has only %d: "+
+			"its volumes were rolled back, so revisions are used twice; archive to another prefix",
+			u.repository.Store, last.Last, revision)
 		return u.fatal
 	}
-	if u.previous = last; !u.hasRun { // the recipients have changed
+
+	u.previous = last
+	if !u.hasRun { // the recipients have changed
 		u.run = emptyRun(kv.Revision(last.Last))
 	}
-	if last.Until != 0 && last.Until <= time.Now().Unix() { // otherwise the clock of an earlier leader was ahead
-		u.marked, u.status.Until = last.Until, time.Unix(last.Until, 0).UTC()
+	// A mark in the future is from a leader whose clock was ahead.
+	if last.Until != 0 && last.Until <= time.Now().Unix() {
+		u.marked = last.Until
+		u.status.Until = time.Unix(last.Until, 0).UTC()
 	}
 	return nil
 }
@@ -144,47 +195,84 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	// A segment without events waits for a mark, which orders it after the others that end at the same revision.
-	if s.last > u.run.Last || !u.hasRun || len(s.header.Marks) > 0 && (s.authChanged || time.Since(u.uploaded) >= idleInterval) {
-		if err := u.checkPrevious(ctx); err != nil {
+
+	if u.due(s) {
+		if err := u.upload(ctx, s); err != nil {
 			return false, err
-		}
-		stored, err := u.repository.PutSegment(ctx, u.member.Cluster(), u.run.Last+1, s.last, s.header, s.events.Bytes())
-		if err != nil {
-			return false, err
-		}
-		u.run.Last, u.hasRun, u.previous, u.uploaded, u.auth = s.last, true, stored, time.Now(), s.auth
-		if stored.Until != 0 {
-			u.marked = stored.Until
 		}
 	}
+
 	if n := len(s.header.Marks); n > 0 {
 		u.status.Until = time.Unix(s.header.Marks[n-1].Time, 0).UTC()
 	}
 	return s.more, nil
 }
 
-// checkPrevious returns an error if the end of the run has vanished, as when a volume is unmounted or a bucket is emptied. An
-// upload would then succeed, and leave a gap. The next turn lists the archive again.
+// due reports whether a segment must be uploaded now.
+func (u *uploader) due(s *segment) bool {
+	hasEvents := s.last > u.run.Last
+	if hasEvents || !u.hasRun {
+		return true
+	}
+
+	// A segment without events waits for a mark, which orders it after the others that end at the same revision.
+	if len(s.header.Marks) == 0 {
+		return false
+	}
+	return s.authChanged || time.Since(u.uploaded) >= idleInterval
+}
+
+// upload stores a segment at the end of the run.
+func (u *uploader) upload(ctx context.Context, s *segment) error {
+	if err := u.checkPrevious(ctx); err != nil {
+		return err
+	}
+	stored, err := u.repository.PutSegment(ctx, u.member.Cluster(), u.run.Last+1, s.last, s.header, s.events.Bytes())
+	if err != nil {
+		return err
+	}
+
+	u.run.Last = s.last
+	u.hasRun = true
+	u.previous = stored
+	u.uploaded = time.Now()
+	u.auth = s.auth
+	if stored.Until != 0 {
+		u.marked = stored.Until
+	}
+	return nil
+}
+
+// checkPrevious returns an error if the end of the run has vanished, as when a volume is unmounted or a bucket is
+// emptied. An upload would then succeed, and leave a gap. The next turn lists the archive again.
 func (u *uploader) checkPrevious(ctx context.Context) error {
 	if !u.hasRun {
 		return nil
 	}
+
 	found, err := u.repository.HasSegment(ctx, u.previous)
-	if err == nil && !found {
-		err = fmt.Errorf("the archive in %s has lost its segment up to revision %d: check that the location is intact, and that no other program deletes from it", u.repository.Store, u.previous.Last)
+	if err != nil {
+		return err
 	}
-	return err
+	if !found {
+		return fmt.Errorf("the archive in %s has lost its segment up to revision %d: "+
+			"check that the location is intact, and that no other program deletes from it",
+			u.repository.Store, u.previous.Last)
+	}
+	return nil
 }
 
 // segment is the content of the next segment.
 type segment struct {
 	header backup.SegmentHeader
 	events bytes.Buffer
-	last   int64
-	more   bool
-	// auth are the newest users and roles in the header. authChanged says that the header has others than the previous segment.
-	auth        *auth.State
+	// last is the revision at the end of the segment.
+	last int64
+	// more says that the store has events after last.
+	more bool
+	// auth are the newest users and roles in the header.
+	auth *auth.State
+	// authChanged says that the header has other users or roles than the previous segment.
 	authChanged bool
 }
 
@@ -193,10 +281,13 @@ func (u *uploader) cut() (*segment, error) {
 	marks := u.marks() // before the view, so that it has their revisions
 	view := u.member.Store.View()
 	defer view.Close()
+
 	if view.Compacted() > kv.Revision(u.run.Last+1) {
-		u.member.Log.Info("the archive has a gap, because the history was compacted before it was uploaded", "archived", u.run.Last, "compacted", int64(view.Compacted()))
+		u.member.Log.Info("the archive has a gap, because the history was compacted before it was uploaded",
+			"archived", u.run.Last, "compacted", int64(view.Compacted()))
 		u.beginRun(view.Revision())
 	}
+
 	s := &segment{last: u.run.Last}
 	if err := s.addEvents(view); err != nil {
 		return nil, err
@@ -204,30 +295,66 @@ func (u *uploader) cut() (*segment, error) {
 	if !s.more && s.last != int64(view.Revision()) {
 		return nil, fmt.Errorf("the history ends at revision %d, not at %d: %w", s.last, view.Revision(), kv.ErrCorrupt)
 	}
-	return s, s.addMarks(u, marks)
+
+	if err := s.addMarks(u.newMarks(marks), u.member.Store.Auth(), u.auth); err != nil {
+		return nil, err
+	}
+	return s, nil
 }
 
+// beginRun continues the archive after a gap. The new run needs a backup of its own.
 func (u *uploader) beginRun(after kv.Revision) {
-	u.run, u.hasRun, u.checked = emptyRun(after), false, time.Time{}
+	u.run = emptyRun(after)
+	u.hasRun = false
+	u.checked = time.Time{}
+}
+
+// newMarks returns the marks that are not uploaded yet. After the clock was set back, that is all of them.
+func (u *uploader) newMarks(marks []mark) []mark {
+	clockSetBack := len(marks) > 0 && marks[len(marks)-1].time < u.marked-int64(idleInterval.Seconds())
+	if clockSetBack {
+		u.marked = 0
+	}
+
+	first, _ := slices.BinarySearchFunc(marks, u.marked+1, func(m mark, second int64) int {
+		return cmp.Compare(m.time, second)
+	})
+	return marks[first:]
 }
 
 // addEvents adds the events after s.last, and the TTLs of their leases.
 func (s *segment) addEvents(view *kv.View) error {
 	leases := map[int64]bool{}
 	var writeErr error
+
 	err := view.Events(kv.Revision(s.last+1), func(e kv.Event) bool {
-		if s.more = s.events.Len() >= segmentBytes && int64(e.KV.ModRevision) > s.last; s.more {
+		// A segment ends only between two revisions, so that it never has a part of a transaction.
+		revision := int64(e.KV.ModRevision)
+		if s.events.Len() >= segmentBytes && revision > s.last {
+			s.more = true
 			return false
 		}
-		if s.last = int64(e.KV.ModRevision); e.KV.Lease != 0 {
+
+		s.last = revision
+		if e.KV.Lease != 0 {
 			leases[e.KV.Lease] = true
 		}
 		writeErr = etcdfile.WriteEvent(&s.events, e.KV)
 		return writeErr == nil
 	})
-	if err := errors.Join(err, writeErr); err != nil || len(leases) == 0 {
+
+	if err := errors.Join(err, writeErr); err != nil {
 		return err
 	}
+	return s.addLeases(view, leases)
+}
+
+// addLeases adds the TTLs of those leases that have not ended.
+func (s *segment) addLeases(view *kv.View, leases map[int64]bool) error {
+	if len(leases) == 0 {
+		return nil
+	}
+
 	s.header.LeaseTTLs = map[int64]int64{}
 	return view.Leases(func(l kv.Lease) bool {
 		if leases[l.ID] {
@@ -237,31 +364,39 @@ func (s *segment) addEvents(view *kv.View) error {
 	})
 }
 
-// addMarks adds the marks that are not uploaded yet and belong to the segment, and the users and roles at its end.
-func (s *segment) addMarks(u *uploader, marks []mark) error {
-	if n := len(marks); n > 0 && marks[n-1].time < u.marked-int64(idleInterval.Seconds()) { // the clock was set back
-		u.marked = 0
-	}
-	first, _ := slices.BinarySearchFunc(marks, u.marked+1, func(m mark, time int64) int { return int(m.time - time) })
-	end := u.member.Store.Auth()
-	for _, m := range marks[first:] {
+// addMarks adds the marks that belong to the segment, and the users and roles at its end. Those are the ones of the
+// first later mark, or else current. uploaded are the users and roles of the previous segment.
+func (s *segment) addMarks(marks []mark, current, uploaded *auth.State) error {
+	for _, m := range marks {
 		if int64(m.revision) > s.last {
-			end = m.auth
-			break
+			return s.addAuth(m.auth, uploaded)
 		}
-		if err := s.addAuth(u, m.auth); err != nil {
+		if err := s.addAuth(m.auth, uploaded); err != nil {
 			return err
 		}
-		s.header.Marks = append(s.header.Marks, backup.Mark{Time: m.time, Revision: int64(m.revision), Auth: len(s.header.Auth) - 1})
+		s.header.Marks = append(s.header.Marks, backup.Mark{
+			Time:     m.time,
+			Revision: int64(m.revision),
+			Auth:     len(s.header.Auth) - 1,
+		})
 	}
-	return s.addAuth(u, end)
+	return s.addAuth(current, uploaded)
 }
 
-func (s *segment) addAuth(u *uploader, state *auth.State) error {
+// addAuth makes state the last users and roles in the header. States are immutable, so pointers can be compared.
+func (s *segment) addAuth(state, uploaded *auth.State) error {
 	if state == s.auth {
 		return nil
 	}
 	encoded, err := backup.EncodeAuth(state)
-	s.auth, s.authChanged, s.header.Auth = state, s.authChanged || state != u.auth, append(s.header.Auth, encoded)
-	return err
+	if err != nil {
+		return err
+	}
+
+	s.header.Auth = append(s.header.Auth, encoded)
+	s.auth = state
+	if state != uploaded {
+		s.authChanged = true
+	}
+	return nil
 }

@@ -29,35 +29,48 @@ type Config struct {
 	User, Password string
 }
 
-// Dial returns a client for some of the endpoints. It connects when the client is used, or at once to log in.
+// Dial returns a client for some of the endpoints. It connects when the client is used, or at once to log in. It
+// returns an error if there is no endpoint, if a certificate or key is invalid, or if the login fails.
 func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 	if len(endpoints) == 0 {
 		return nil, errors.New("no endpoints: name the client URLs of the members")
 	}
+	tlsConfig, err := c.tls()
+	if err != nil {
+		return nil, err
+	}
+
 	config := clientv3.Config{
-		Endpoints: endpoints, Username: c.User, Password: c.Password, Logger: zap.NewNop(),
-		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 10 * time.Second,
+		Endpoints:            endpoints,
+		TLS:                  tlsConfig,
+		Username:             c.User,
+		Password:             c.Password,
+		DialKeepAliveTime:    10 * time.Second,
+		DialKeepAliveTimeout: 10 * time.Second,
+		Logger:               zap.NewNop(),
 	}
 	if c.User != "" {
 		config.DialTimeout = RequestTimeout
 	}
-	var err error
-	if len(c.CA)+len(c.Cert)+len(c.Key) > 0 {
-		if config.TLS, err = c.tls(); err != nil {
-			return nil, err
-		}
-	}
 	return clientv3.New(config)
 }
 
+// tls returns the settings for TLS; nil if there is neither a CA nor a client certificate.
 func (c Config) tls() (*tls.Config, error) {
+	hasCA := len(c.CA) > 0
+	hasCertificate := len(c.Cert) > 0 || len(c.Key) > 0
+	if !hasCA && !hasCertificate {
+		return nil, nil
+	}
+
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if len(c.CA) > 0 {
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(c.CA) {
+	if hasCA {
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(c.CA) {
 			return nil, errors.New("the CA contains no PEM certificate: correct it")
 		}
 	}
-	if len(c.Cert)+len(c.Key) > 0 {
+	if hasCertificate {
 		pair, err := tls.X509KeyPair(c.Cert, c.Key)
 		if err != nil {
 			return nil, fmt.Errorf("the client certificate and its key cannot be used: %w", err)
@@ -79,17 +92,19 @@ func (m Member) Leads() bool {
 	return m.Err == nil && m.Status.GetLeader() == m.Status.GetHeader().GetMemberId()
 }
 
-// Members requests the status of all endpoints. It returns an error if none answers.
+// Members requests the status of all endpoints, and returns the results in their order. It returns an error, with the
+// reason for each endpoint, if none answers.
 func (c Config) Members(ctx context.Context) ([]Member, error) {
 	members := make([]Member, len(c.Endpoints))
-	var asked sync.WaitGroup
+	var requests sync.WaitGroup
 	for i, endpoint := range c.Endpoints {
-		asked.Go(func() {
-			members[i].Endpoint = endpoint
-			members[i].Status, members[i].Err = c.status(ctx, endpoint)
+		requests.Go(func() {
+			status, err := c.status(ctx, endpoint)
+			members[i] = Member{Endpoint: endpoint, Status: status, Err: err}
 		})
 	}
-	asked.Wait()
+	requests.Wait()
+
 	var reasons []string
 	for _, m := range members {
 		if m.Err == nil {
@@ -97,7 +112,8 @@ func (c Config) Members(ctx context.Context) ([]Member, error) {
 		}
 		reasons = append(reasons, fmt.Sprintf("%s: %v", m.Endpoint, m.Err))
 	}
-	return nil, fmt.Errorf("no member reports its status: check the endpoints, the credentials, and that the cluster runs: %s", strings.Join(reasons, "; "))
+	return nil, fmt.Errorf("no member reports its status: "+
+		"check the endpoints, the credentials, and that the cluster runs: %s", strings.Join(reasons, "; "))
 }
 
 func (c Config) status(ctx context.Context, endpoint string) (*pb.StatusResponse, error) {
@@ -106,6 +122,7 @@ func (c Config) status(ctx context.Context, endpoint string) (*pb.StatusResponse
 		return nil, err
 	}
 	defer client.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	// Unlike the client's own method, this one fails at once, with the reason why there is no connection.
@@ -117,15 +134,18 @@ type Snapshot struct {
 	pb.Maintenance_SnapshotClient
 	// First is that message. From etcd it has no header.
 	First *pb.SnapshotResponse
-	rest  []byte
-	// remaining is how many bytes are missing, with the checksum.
+
+	// unread has been received, but not yet returned by Read.
+	unread []byte
+	// remaining is how many bytes are still to be received, including the checksum.
 	remaining int64
 }
 
 // checksumBytes is the size of the checksum at the end of a snapshot file.
 const checksumBytes = 32
 
-// OpenSnapshot requests a snapshot. The stream ends with ctx.
+// OpenSnapshot requests a snapshot, and waits for its first message. The stream ends with ctx. Errors are those of
+// gRPC, for example if the user lacks the role root.
 func OpenSnapshot(ctx context.Context, c *clientv3.Client) (*Snapshot, error) {
 	stream, err := pb.NewMaintenanceClient(c.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {
@@ -135,7 +155,13 @@ func OpenSnapshot(ctx context.Context, c *clientv3.Client) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Snapshot{Maintenance_SnapshotClient: stream, First: first, rest: first.GetBlob(), remaining: int64(first.GetRemainingBytes()) + checksumBytes}, nil
+
+	return &Snapshot{
+		Maintenance_SnapshotClient: stream,
+		First:                      first,
+		unread:                     first.GetBlob(),
+		remaining:                  int64(first.GetRemainingBytes()) + checksumBytes,
+	}, nil
 }
 
 // Bytes returns the size of the file.
@@ -143,21 +169,34 @@ func (s *Snapshot) Bytes() int64 {
 	return int64(len(s.First.GetBlob())) + int64(s.First.GetRemainingBytes()) + checksumBytes
 }
 
-// Read implements io.Reader. It returns io.EOF only after the whole file.
+// Read implements io.Reader. It returns io.EOF only after the whole file, and another error if the stream fails or
+// ends early.
 func (s *Snapshot) Read(p []byte) (int, error) {
-	for len(s.rest) == 0 {
-		m, err := s.Recv()
-		switch {
-		case err == io.EOF && s.remaining == 0:
-			return 0, io.EOF
-		case err == io.EOF:
-			return 0, fmt.Errorf("the snapshot has ended %d bytes early", s.remaining)
-		case err != nil:
-			return 0, fmt.Errorf("receive the snapshot: %w", err)
+	for len(s.unread) == 0 {
+		if err := s.receive(); err != nil {
+			return 0, err
 		}
-		s.rest, s.remaining = m.GetBlob(), s.remaining-int64(len(m.GetBlob()))
 	}
-	n := copy(p, s.rest)
-	s.rest = s.rest[n:]
+
+	n := copy(p, s.unread)
+	s.unread = s.unread[n:]
 	return n, nil
+}
+
+// receive waits for the next message.
+func (s *Snapshot) receive() error {
+	m, err := s.Recv()
+	ended := errors.Is(err, io.EOF)
+	switch {
+	case ended && s.remaining == 0:
+		return io.EOF
+	case ended:
+		return fmt.Errorf("the snapshot has ended %d bytes early", s.remaining)
+	case err != nil:
+		return fmt.Errorf("receive the snapshot: %w", err)
+	}
+
+	s.unread = m.GetBlob()
+	s.remaining -= int64(len(s.unread))
+	return nil
 }

@@ -36,19 +36,56 @@ type state struct {
 
 // sample returns a state with everything that a file can hold, and the given number of further keys.
 func sample(t *testing.T, keys, maxValue int) state {
-	users := []auth.User{{Name: "root", Hash: "$2a$04$hash", Roles: []string{"root"}}, {Name: "shop", NoPassword: true, Roles: []string{"shop"}}}
-	roles := []auth.Role{{Name: "shop", Permissions: []auth.Permission{{Access: auth.Read, Key: "a"}, auth.OnPrefix(auth.Write, "b"), auth.OnPrefix(auth.Read|auth.Write, "c")}}}
+	users := []auth.User{
+		{Name: "root", Hash: "$2a$04$hash", Roles: []string{"root"}},
+		{Name: "shop", NoPassword: true, Roles: []string{"shop"}},
+	}
+
+	roles := []auth.Role{
+		{
+			Name: "shop",
+			Permissions: []auth.Permission{
+				{Access: auth.Read, Key: "a"},
+				auth.OnPrefix(auth.Write, "b"),
+				auth.OnPrefix(auth.Read|auth.Write, "c"),
+			},
+		},
+	}
+
 	permissions, err := auth.Restore(7, "secret token key", users, roles)
 	must(t, err)
-	s := state{Contents: kv.Contents{Revision: kv.Revision(keys + 5), Auth: permissions, Leases: []kv.Lease{{ID: 7, TTL: 60, RemainingTTL: 30}, {ID: -3, TTL: 5}}}}
+
+	s := state{
+		Contents: kv.Contents{
+			Revision: kv.Revision(keys + 5),
+			Auth:     permissions,
+			Leases:   []kv.Lease{{ID: 7, TTL: 60, RemainingTTL: 30}, {ID: -3, TTL: 5}},
+		},
+	}
+
 	rng := rand.New(rand.NewPCG(1, uint64(keys)))
 	for i := range keys {
 		value := bytes.Repeat([]byte{byte(i)}, 1+rng.IntN(maxValue))
-		s.versions = append(s.versions, kv.KeyValue{Key: fmt.Appendf(nil, "%x", rng.Uint64()), Value: value, CreateRevision: 2, ModRevision: kv.Revision(2 + i), Version: 3})
+		s.versions = append(s.versions, kv.KeyValue{
+			Key:            fmt.Appendf(nil, "%x", rng.Uint64()),
+			Value:          value,
+			CreateRevision: 2,
+			ModRevision:    kv.Revision(2 + i),
+			Version:        3,
+		})
 	}
+
 	s.versions = append(s.versions,
 		kv.KeyValue{Key: []byte("deleted"), ModRevision: s.Revision},
-		kv.KeyValue{Key: []byte("leased"), Value: []byte("v"), CreateRevision: 3, ModRevision: s.Revision, Version: 2, Lease: -3})
+		kv.KeyValue{
+			Key:            []byte("leased"),
+			Value:          []byte("v"),
+			CreateRevision: 3,
+			ModRevision:    s.Revision,
+			Version:        2,
+			Lease:          -3,
+		})
+
 	return s
 }
 
@@ -58,6 +95,7 @@ func export(t *testing.T, s state) []byte {
 	store, err := kv.Open("s", kv.Options{Engine: memory.New()})
 	must(t, err)
 	defer store.Close()
+
 	s.Versions = func(yield func(kv.KeyValue, error) bool) {
 		for i := 0; i < len(s.versions) && yield(s.versions[i], nil); i++ {
 		}
@@ -65,9 +103,11 @@ func export(t *testing.T, s state) []byte {
 	loader, err := store.Load(s.Contents, kv.Applied{Index: 1, Term: 1})
 	must(t, err)
 	defer loader.Close()
+
 	must(t, loader.Finish(kv.Completion{Auth: s.Auth, Leases: s.Leases}))
 	v := store.View()
 	defer v.Close()
+
 	e, err := NewExport(v, 64<<10, func(int) error { return nil })
 	must(t, err)
 	var file bytes.Buffer
@@ -76,6 +116,7 @@ func export(t *testing.T, s state) []byte {
 	if int64(file.Len()) != e.Bytes() {
 		t.Fatalf("%d bytes were written, %d announced", file.Len(), e.Bytes())
 	}
+
 	return append(file.Bytes(), sum...)
 }
 
@@ -97,12 +138,14 @@ func edit(t *testing.T, file []byte, change func(*bbolt.Tx) error) []byte {
 	path := save(t, file[:len(file)-sha256.Size])
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
 	must(t, err)
+
 	check := func(tx *bbolt.Tx) (err error) {
 		for found := range tx.Check() {
 			err = errors.Join(err, found)
 		}
 		return err
 	}
+
 	must(t, errors.Join(db.View(check), db.Update(change), db.View(check), db.Close()))
 	database, err := os.ReadFile(path)
 	must(t, err)
@@ -122,27 +165,33 @@ func read(t *testing.T, file []byte) (*File, []kv.KeyValue) {
 	return f, all
 }
 
-// TestRoundTrip covers a single leaf, one branch, and two levels of branches. bbolt must accept the file, and must be able to
-// delete its keys, as a compaction in etcd does.
+// TestRoundTrip covers a single leaf, one branch, and two levels of branches. bbolt must accept the file, and must be
+// able to delete its keys, as a compaction in etcd does.
 func TestRoundTrip(t *testing.T) {
 	for _, size := range []struct{ keys, maxValue int }{{0, 1}, {5000, 100}, {(fanOut + 20) * 2, leafBytes + 50_000}} {
 		want := sample(t, size.keys, size.maxValue)
 		file := export(t, want)
 		f, versions := read(t, file)
 		got := f.Contents
-		if got.Revision != want.Revision || f.Keys != size.keys+1 || !reflect.DeepEqual(versions, want.versions) || !slices.Equal(got.Leases, want.Leases) {
-			t.Errorf("%v: revision %d, %d keys, %d versions, leases %v", size, got.Revision, f.Keys, len(versions), got.Leases)
+		if got.Revision != want.Revision || f.Keys != size.keys+1 || !reflect.DeepEqual(versions, want.versions) ||
+			!slices.Equal(got.Leases, want.Leases) {
+			t.Errorf("%v: revision %d, %d keys, %d versions, leases %v",
+				size, got.Revision, f.Keys, len(versions), got.Leases)
 		}
+
 		users := slices.Clone(got.Auth.Users())
 		for i := range users {
 			users[i].Number-- // tokens must not survive
 		}
-		if !got.Auth.Enabled() || !reflect.DeepEqual(users, want.Auth.Users()) || !reflect.DeepEqual(got.Auth.Roles(), want.Auth.Roles()) {
+
+		if !got.Auth.Enabled() || !reflect.DeepEqual(users, want.Auth.Users()) ||
+			!reflect.DeepEqual(got.Auth.Roles(), want.Auth.Roles()) {
 			t.Errorf("%v: users %v, roles %v", size, users, got.Auth.Roles())
 		}
 		if key := want.Auth.TokenKey(); bytes.Contains(file, []byte(key)) || got.Auth.TokenKey() == key {
 			t.Error("the key for tokens has left the store")
 		}
+
 		edit(t, file, func(tx *bbolt.Tx) error {
 			c := tx.Bucket([]byte(bucketKeys)).Cursor()
 			for key, _ := c.Seek(encodeRevision(4, 0)); key != nil; key, _ = c.Seek(encodeRevision(4, 0)) {
@@ -153,14 +202,19 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestPlannedPagesSuffice: records never take more pages than their extent promises, also if they waste most of a page in each leaf.
+// TestPlannedPagesSuffice: records never take more pages than their extent promises, also if they waste most of a page
+// in each leaf.
 func TestPlannedPagesSuffice(t *testing.T) {
-	for _, value := range []int{0, leafBytes - 2*headerBytes - revisionBytes + 1, leafBytes - elementBytes - revisionBytes, leafBytes + pageBytes} {
+	for _, value := range []int{
+		0, leafBytes - 2*headerBytes - revisionBytes + 1, leafBytes - elementBytes - revisionBytes,
+		leafBytes + pageBytes,
+	} {
 		for _, n := range []int{0, 1, 2, fanOut, fanOut + 1} {
 			b := bucketOf("b", slices.Repeat([]record{{encodeRevision(1, 0), make([]byte, value)}}, n)...)
 			w := &pageWriter{out: sha256.New()}
 			if _, err := w.writeTree(b.each); err != nil || w.next > b.size.maxPages() {
-				t.Errorf("%d values of %d bytes take %d pages, planned %d: %v", n, value, w.next, b.size.maxPages(), err)
+				t.Errorf("%d values of %d bytes take %d pages, planned %d: %v",
+					n, value, w.next, b.size.maxPages(), err)
 			}
 		}
 	}
@@ -170,7 +224,16 @@ func TestPlannedPagesSuffice(t *testing.T) {
 func TestGolden(t *testing.T) {
 	var out bytes.Buffer
 	w := &pageWriter{out: &out, next: 2}
-	r, err := encodeVersion(nil, kv.KeyValue{Key: []byte("k"), Value: []byte("v"), CreateRevision: 2, ModRevision: 5, Version: 3, Lease: 7}, 1)
+
+	r, err := encodeVersion(nil, kv.KeyValue{
+		Key:            []byte("k"),
+		Value:          []byte("v"),
+		CreateRevision: 2,
+		ModRevision:    5,
+		Version:        3,
+		Lease:          7,
+	}, 1)
+
 	must(t, err)
 	_, err = w.writeTree(bucketOf("b", r).each)
 	must(t, err)
@@ -198,7 +261,9 @@ func TestRevisionWithoutVersion(t *testing.T) {
 }
 
 func TestKeyOfMissingLease(t *testing.T) {
-	file := edit(t, export(t, sample(t, 0, 1)), func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketLeases)) })
+	file := edit(t, export(t, sample(t, 0, 1)), func(tx *bbolt.Tx) error {
+		return tx.DeleteBucket([]byte(bucketLeases))
+	})
 	if f, versions := read(t, file); f.Keys != 1 || f.Detached != 1 || versions[1].Lease != 0 {
 		t.Errorf("%d keys, %d detached: %+v", f.Keys, f.Detached, versions)
 	}
@@ -213,6 +278,7 @@ func TestInvalidFiles(t *testing.T) {
 	flipped, zeroed := slices.Clone(good), slices.Clone(database)
 	flipped[len(good)/2] ^= 1
 	clear(zeroed[5*pageBytes : 6*pageBytes]) // the first leaf of the keys
+
 	for name, test := range map[string]struct {
 		file []byte
 		want string
@@ -223,13 +289,19 @@ func TestInvalidFiles(t *testing.T) {
 		"no database":          {withSum(make([]byte, 4*pageBytes)), "invalid database"},
 		"cut at the source":    {withSum(database[:8*pageBytes]), "not a valid snapshot"},
 		"zeroed at the source": {withSum(zeroed), "database is damaged"},
-		"another database":     {edit(t, good, func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketKeys)) }), "not one of etcd"},
-		"newer version":        {with(bucketMeta, []byte(keyStorageVersion), "3.8.0"), `storage version "3.8.0"`},
-		"invalid revision":     {with(bucketKeys, []byte("x"), ""), "bucket key is damaged"},
-		"invalid version":      {with(bucketKeys, encodeRevision(2, 0), "\xff"), "bucket key is damaged"},
-		"invalid lease":        {with(bucketLeases, []byte("x"), "\xff"), "bucket lease is damaged"},
-		"invalid switch":       {with(bucketAuth, []byte(keyAuthEnabled), "\x02"), "bucket auth is damaged"},
-		"no root":              {edit(t, good, func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketUsers)).Delete([]byte("root")) }), "user root does not exist"},
+		"another database": {
+			edit(t, good, func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketKeys)) }),
+			"not one of etcd",
+		},
+		"newer version":    {with(bucketMeta, []byte(keyStorageVersion), "3.8.0"), `storage version "3.8.0"`},
+		"invalid revision": {with(bucketKeys, []byte("x"), ""), "bucket key is damaged"},
+		"invalid version":  {with(bucketKeys, encodeRevision(2, 0), "\xff"), "bucket key is damaged"},
+		"invalid lease":    {with(bucketLeases, []byte("x"), "\xff"), "bucket lease is damaged"},
+		"invalid switch":   {with(bucketAuth, []byte(keyAuthEnabled), "\x02"), "bucket auth is damaged"},
+		"no root": {
+			edit(t, good, func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketUsers)).Delete([]byte("root")) }),
+			"user root does not exist",
+		},
 	} {
 		if _, err := Open(save(t, test.file)); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)

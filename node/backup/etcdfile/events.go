@@ -17,30 +17,49 @@ const maxEventBytes = 128 << 20
 
 // ToMessage converts a version, or a deletion, to etcd's message. Both share key and value.
 func ToMessage(v kv.KeyValue) *mvccpb.KeyValue {
-	return &mvccpb.KeyValue{Key: v.Key, Value: v.Value, CreateRevision: int64(v.CreateRevision), ModRevision: int64(v.ModRevision), Version: v.Version, Lease: v.Lease}
+	return &mvccpb.KeyValue{
+		Key:            v.Key,
+		Value:          v.Value,
+		CreateRevision: int64(v.CreateRevision),
+		ModRevision:    int64(v.ModRevision),
+		Version:        v.Version,
+		Lease:          v.Lease,
+	}
 }
 
 // FromMessage is the reverse of ToMessage.
 func FromMessage(m *mvccpb.KeyValue) kv.KeyValue {
 	return kv.KeyValue{
-		Key: m.GetKey(), Value: m.GetValue(), Version: m.GetVersion(), Lease: m.GetLease(),
-		CreateRevision: kv.Revision(m.GetCreateRevision()), ModRevision: kv.Revision(m.GetModRevision()),
+		Key:            m.GetKey(),
+		Value:          m.GetValue(),
+		CreateRevision: kv.Revision(m.GetCreateRevision()),
+		ModRevision:    kv.Revision(m.GetModRevision()),
+		Version:        m.GetVersion(),
+		Lease:          m.GetLease(),
 	}
 }
 
 // WriteEvent writes an event as its length (an unsigned varint) and an mvccpb.KeyValue. A deletion has version 0.
+// Errors are those of out.
 func WriteEvent(out io.Writer, event kv.KeyValue) error {
 	_, err := protodelim.MarshalTo(out, ToMessage(event))
 	return err
 }
 
-// ReadEvents yields the events that WriteEvent has written, until the input ends. The caller owns them.
+// ReadEvents yields the events that WriteEvent has written, until the input ends. The caller owns them. It ends with an
+// error if the input fails, ends within an event, or cannot be decoded.
 func ReadEvents(in *bufio.Reader) iter.Seq2[kv.KeyValue, error] {
+	options := protodelim.UnmarshalOptions{MaxSize: maxEventBytes}
 	return func(yield func(kv.KeyValue, error) bool) {
 		for {
 			m := &mvccpb.KeyValue{}
-			err := protodelim.UnmarshalOptions{MaxSize: maxEventBytes}.UnmarshalFrom(in, m)
-			if errors.Is(err, io.EOF) || !yield(FromMessage(m), err) || err != nil {
+			err := options.UnmarshalFrom(in, m)
+			if errors.Is(err, io.EOF) {
+				return
+			}
+
+			more := yield(FromMessage(m), err)
+			if !more || err != nil {
 				return
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 
 	"go.etcd.io/etcd/api/v3/authpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -31,8 +30,8 @@ const (
 	keyStorageVersion   = "storageVersion"
 )
 
-// Metadata of the gRPC method Maintenance.Snapshot, which only Raftsman knows. MetadataBytesPerSecond in a request limits
-// the member's rate. The trailer MetadataKeysSum is the KeysSum of the file.
+// Metadata of the gRPC method Maintenance.Snapshot, which only Raftsman knows. MetadataBytesPerSecond in a request
+// limits the member's rate. The trailer MetadataKeysSum is the KeysSum of the file.
 const (
 	MetadataBytesPerSecond = "raftsman-bytes-per-second"
 	MetadataKeysSum        = "raftsman-keys-sum"
@@ -44,50 +43,61 @@ const (
 	deletionMark  = 't'
 )
 
+// encodeRevision returns the key of change number sub of a revision, with room for a deletionMark.
 func encodeRevision(main kv.Revision, sub uint64) []byte {
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, revisionBytes+1), uint64(main))
-	return binary.BigEndian.AppendUint64(append(b, '_'), sub)
+	b := make([]byte, 0, revisionBytes+1)
+	b = binary.BigEndian.AppendUint64(b, uint64(main))
+	b = append(b, '_')
+	return binary.BigEndian.AppendUint64(b, sub)
 }
 
 func decodeRevision(b []byte) (main kv.Revision, deletion, ok bool) {
 	deletion = len(b) == revisionBytes+1 && b[revisionBytes] == deletionMark
-	if len(b) != revisionBytes && !deletion || b[8] != '_' {
+	validLength := len(b) == revisionBytes || deletion
+	if !validLength || b[8] != '_' {
 		return 0, false, false
 	}
+
 	main = kv.Revision(binary.BigEndian.Uint64(b))
 	return main, deletion, main >= 0
 }
 
 // encodeVersion returns the record of a version, or of a deletion if its version is 0. It appends the value to buf.
 func encodeVersion(buf []byte, v kv.KeyValue, sub uint64) (record, error) {
-	key, message := encodeRevision(v.ModRevision, sub), &mvccpb.KeyValue{Key: v.Key}
+	key := encodeRevision(v.ModRevision, sub)
 	if v.Version == 0 {
 		key = append(key, deletionMark)
-	} else {
-		message = ToMessage(v)
+		v = kv.KeyValue{Key: v.Key}
 	}
-	value, err := proto.MarshalOptions{}.MarshalAppend(buf, message)
-	return record{key, value}, err
+
+	value, err := proto.MarshalOptions{}.MarshalAppend(buf, ToMessage(v))
+	return record{key: key, value: value}, err
 }
 
-// leaseFields returns the fields of etcd's lease message, in the order of their numbers. The message is not part of etcd's API module.
+// leaseFields returns the fields of etcd's lease message, in the order of their numbers. The message is not part of
+// etcd's API module.
 func leaseFields(l *kv.Lease) []*int64 { return []*int64{&l.ID, &l.TTL, &l.RemainingTTL} }
 
 func encodeLease(l kv.Lease) record {
-	r := record{key: binary.BigEndian.AppendUint64(nil, uint64(l.ID))}
+	var value []byte
 	for i, field := range leaseFields(&l) {
-		r.value = protowire.AppendVarint(protowire.AppendTag(r.value, protowire.Number(i+1), protowire.VarintType), uint64(*field))
+		value = protowire.AppendTag(value, protowire.Number(i+1), protowire.VarintType)
+		value = protowire.AppendVarint(value, uint64(*field))
 	}
-	return r
+	return record{key: binary.BigEndian.AppendUint64(nil, uint64(l.ID)), value: value}
 }
 
+// decodeLease decodes the value of a lease's record. It skips unknown fields.
 func decodeLease(b []byte) (l kv.Lease, ok bool) {
-	for fields := leaseFields(&l); len(b) > 0; {
+	fields := leaseFields(&l)
+	for len(b) > 0 {
 		number, kind, n := protowire.ConsumeField(b)
 		if n < 0 {
 			return l, false
 		}
-		if kind == protowire.VarintType && int(number) <= len(fields) {
+
+		known := kind == protowire.VarintType && int(number) <= len(fields)
+		if known {
 			value, _ := protowire.ConsumeVarint(b[protowire.SizeTag(number):])
 			*fields[number-1] = int64(value)
 		}
@@ -97,11 +107,21 @@ func decodeLease(b []byte) (l kv.Lease, ok bool) {
 }
 
 func toUser(u auth.User) *authpb.User {
-	return &authpb.User{Name: []byte(u.Name), Password: []byte(u.Hash), Roles: u.Roles, Options: &authpb.UserAddOptions{NoPassword: u.NoPassword}}
+	return &authpb.User{
+		Name:     []byte(u.Name),
+		Password: []byte(u.Hash),
+		Roles:    u.Roles,
+		Options:  &authpb.UserAddOptions{NoPassword: u.NoPassword},
+	}
 }
 
 func fromUser(u *authpb.User) auth.User {
-	return auth.User{Name: string(u.GetName()), Hash: string(u.GetPassword()), Roles: u.GetRoles(), NoPassword: u.GetOptions().GetNoPassword()}
+	return auth.User{
+		Name:       string(u.GetName()),
+		Hash:       string(u.GetPassword()),
+		Roles:      u.GetRoles(),
+		NoPassword: u.GetOptions().GetNoPassword(),
+	}
 }
 
 // etcd numbers READ, WRITE and READWRITE from 0, and auth.Access from 1.
@@ -109,7 +129,11 @@ func fromUser(u *authpb.User) auth.User {
 func toRole(r auth.Role) *authpb.Role {
 	out := &authpb.Role{Name: []byte(r.Name)}
 	for _, p := range r.Permissions {
-		out.KeyPermission = append(out.KeyPermission, &authpb.Permission{PermType: authpb.Permission_Type(p.Access - 1), Key: []byte(p.Key), RangeEnd: []byte(p.End)})
+		out.KeyPermission = append(out.KeyPermission, &authpb.Permission{
+			PermType: authpb.Permission_Type(p.Access - 1),
+			Key:      []byte(p.Key),
+			RangeEnd: []byte(p.End),
+		})
 	}
 	return out
 }
@@ -117,7 +141,11 @@ func toRole(r auth.Role) *authpb.Role {
 func fromRole(r *authpb.Role) auth.Role {
 	out := auth.Role{Name: string(r.GetName())}
 	for _, p := range r.GetKeyPermission() {
-		out.Permissions = append(out.Permissions, auth.Permission{Access: auth.Access(p.GetPermType() + 1), Key: string(p.GetKey()), End: string(p.GetRangeEnd())})
+		out.Permissions = append(out.Permissions, auth.Permission{
+			Access: auth.Access(p.GetPermType() + 1),
+			Key:    string(p.GetKey()),
+			End:    string(p.GetRangeEnd()),
+		})
 	}
 	return out
 }

@@ -24,7 +24,13 @@ func collect(versions iter.Seq2[kv.KeyValue, error]) (all []kv.KeyValue, err err
 
 // history follows sample(t, 1, 1), which is compacted at revision 6.
 var history = []kv.KeyValue{
-	{Key: []byte("new"), Value: []byte("v"), CreateRevision: 7, ModRevision: 7, Version: 1},
+	{
+		Key:            []byte("new"),
+		Value:          []byte("v"),
+		CreateRevision: 7,
+		ModRevision:    7,
+		Version:        1,
+	},
 	{Key: []byte("new"), ModRevision: 7},
 	{Key: []byte("leased"), ModRevision: 8},
 }
@@ -40,14 +46,17 @@ func TestOpenWithHistory(t *testing.T) {
 		}
 		return tx.DeleteBucket([]byte(bucketLeases))
 	})
+
 	f, err := OpenWithHistory(save(t, file))
 	must(t, err)
 	defer f.Close()
+
 	versions, err := collect(f.Contents.Versions)
 	must(t, err)
 	events, err := collect(f.Events())
 	must(t, err)
-	if f.Contents.Revision != 6 || f.Head != 8 || !reflect.DeepEqual(versions, base.versions) || !reflect.DeepEqual(events, history) {
+	if f.Contents.Revision != 6 || f.Head != 8 || !reflect.DeepEqual(versions, base.versions) ||
+		!reflect.DeepEqual(events, history) {
 		t.Errorf("revisions %d to %d, versions %+v, events %+v", f.Contents.Revision, f.Head, versions, events)
 	}
 	if f, _ := read(t, file); f.Contents.Revision != 8 || f.Keys != 1 {
@@ -63,9 +72,10 @@ func TestEventsAreCutOnlyBetweenTwo(t *testing.T) {
 		must(t, WriteEvent(&encoded, event))
 		complete[encoded.Len()] = i + 1
 	}
+
 	for length := 1; length <= encoded.Len(); length++ {
 		events, err := collect(ReadEvents(bufio.NewReader(bytes.NewReader(encoded.Bytes()[:length]))))
-		if n, ok := complete[length]; ok != (err == nil) || ok && !reflect.DeepEqual(events, history[:n]) {
+		if n, ok := complete[length]; ok != (err == nil) || (ok && !reflect.DeepEqual(events, history[:n])) {
 			t.Errorf("%d bytes: %+v, %v", length, events, err)
 		}
 	}

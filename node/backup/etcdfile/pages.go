@@ -23,7 +23,8 @@ const (
 )
 
 const (
-	// leafBytes is the size at which a leaf ends. Large leaves keep their unused rests small. etcd splits a leaf when it changes it.
+	// leafBytes is the size at which a leaf ends. Large leaves keep their unused rests small. etcd splits a leaf when
+	// it changes it.
 	leafBytes = 128 << 10
 	// fanOut is the largest number of children of a branch. So many revisions fit into one page.
 	fanOut = 100
@@ -45,11 +46,14 @@ func (e *extent) add(r record) {
 
 // maxPages returns how many pages a tree of these records takes at most, in any order.
 func (e extent) maxPages() int64 {
+	// Every leaf but the last has at least leafBytes. Each adds a header, and may leave most of a page unused.
 	nodes := e.bytes/leafBytes + 1
 	pages := (e.bytes + nodes*(headerBytes+pageBytes-1)) / pageBytes
+
+	branchPages := divideUp(headerBytes+fanOut*(elementBytes+e.longestKey), pageBytes)
 	for nodes > 1 {
 		nodes = divideUp(nodes, fanOut)
-		pages += nodes * divideUp(headerBytes+fanOut*(elementBytes+e.longestKey), pageBytes)
+		pages += nodes * branchPages
 	}
 	return pages
 }
@@ -68,20 +72,26 @@ type element struct {
 }
 
 func (n *node) add(r record, child int64) {
-	n.elements = append(n.elements, element{len(r.key), len(r.value), child})
-	n.data = append(append(n.data, r.key...), r.value...)
+	n.elements = append(n.elements, element{keyBytes: len(r.key), valueBytes: len(r.value), child: child})
+	n.data = append(n.data, r.key...)
+	n.data = append(n.data, r.value...)
 }
 
 func (n *node) bytes() int { return len(n.elements)*elementBytes + len(n.data) }
 
 // appendElements appends the elements in the form of a leaf with the given flags for each, or of a branch.
 func (n *node) appendElements(b []byte, branch bool, flags uint32) []byte {
-	le, offset := binary.LittleEndian, len(n.elements)*elementBytes
+	offset := len(n.elements) * elementBytes // from an element to its key
 	for _, e := range n.elements {
 		if branch {
-			b = le.AppendUint64(le.AppendUint32(le.AppendUint32(b, uint32(offset)), uint32(e.keyBytes)), uint64(e.child))
+			b = binary.LittleEndian.AppendUint32(b, uint32(offset))
+			b = binary.LittleEndian.AppendUint32(b, uint32(e.keyBytes))
+			b = binary.LittleEndian.AppendUint64(b, uint64(e.child))
 		} else {
-			b = le.AppendUint32(le.AppendUint32(le.AppendUint32(le.AppendUint32(b, flags), uint32(offset)), uint32(e.keyBytes)), uint32(e.valueBytes))
+			b = binary.LittleEndian.AppendUint32(b, flags)
+			b = binary.LittleEndian.AppendUint32(b, uint32(offset))
+			b = binary.LittleEndian.AppendUint32(b, uint32(e.keyBytes))
+			b = binary.LittleEndian.AppendUint32(b, uint32(e.valueBytes))
 		}
 		offset += e.keyBytes + e.valueBytes - elementBytes
 	}
@@ -97,12 +107,14 @@ type pageWriter struct {
 
 // write writes the parts one after the other, and fills their last page with zeros.
 func (w *pageWriter) write(parts ...[]byte) {
-	size := int64(0)
+	var size int64
 	for _, part := range parts {
 		size += int64(len(part))
 	}
 	pages := divideUp(size, pageBytes)
-	for _, part := range append(parts, make([]byte, pages*pageBytes-size)) {
+	padding := make([]byte, pages*pageBytes-size)
+
+	for _, part := range append(parts, padding) {
 		if w.err == nil {
 			_, w.err = w.out.Write(part)
 		}
@@ -112,25 +124,48 @@ func (w *pageWriter) write(parts ...[]byte) {
 
 // header returns the header of the next page, which begins a node with size bytes after the header.
 func (w *pageWriter) header(flags uint16, elements, size int) []byte {
-	le, further := binary.LittleEndian, divideUp(int64(headerBytes+size), pageBytes)-1
-	return le.AppendUint32(le.AppendUint16(le.AppendUint16(le.AppendUint64(nil, uint64(w.next)), flags), uint16(elements)), uint32(further))
+	furtherPages := divideUp(int64(headerBytes+size), pageBytes) - 1
+
+	b := binary.LittleEndian.AppendUint64(nil, uint64(w.next))
+	b = binary.LittleEndian.AppendUint16(b, flags)
+	b = binary.LittleEndian.AppendUint16(b, uint16(elements))
+	return binary.LittleEndian.AppendUint32(b, uint32(furtherPages))
 }
 
 // writeMeta writes both meta pages of a database whose root is its last page.
 func (w *pageWriter) writeMeta(pages int64) {
-	const magic, version, noFreeList = 0xED0CDAED, 2, math.MaxUint64
 	for _, transaction := range []uint64{2, 1} {
-		var b []byte
-		for _, field := range []uint32{magic, version, pageBytes, 0} {
-			b = binary.LittleEndian.AppendUint32(b, field)
-		}
-		for _, field := range []uint64{uint64(pages - 1), 0, noFreeList, uint64(pages), transaction} {
-			b = binary.LittleEndian.AppendUint64(b, field)
-		}
-		sum := fnv.New64a()
-		_, _ = sum.Write(b) // never fails
-		w.write(w.header(flagMeta, 0, len(b)), binary.LittleEndian.AppendUint64(b, sum.Sum64()))
+		meta := encodeMeta(pages, transaction)
+		w.write(w.header(flagMeta, 0, len(meta)), meta)
 	}
+}
+
+// encodeMeta returns what follows the header of a meta page.
+func encodeMeta(pages int64, transaction uint64) []byte {
+	const (
+		magic      = 0xED0CDAED
+		version    = 2
+		noFreeList = math.MaxUint64
+	)
+
+	b := binary.LittleEndian.AppendUint32(nil, magic)
+	b = binary.LittleEndian.AppendUint32(b, version)
+	b = binary.LittleEndian.AppendUint32(b, pageBytes)
+	b = binary.LittleEndian.AppendUint32(b, 0) // flags
+	b = appendBucket(b, pages-1)
+	b = binary.LittleEndian.AppendUint64(b, noFreeList)
+	b = binary.LittleEndian.AppendUint64(b, uint64(pages))
+	b = binary.LittleEndian.AppendUint64(b, transaction)
+
+	sum := fnv.New64a()
+	_, _ = sum.Write(b) // never fails
+	return binary.LittleEndian.AppendUint64(b, sum.Sum64())
+}
+
+// appendBucket appends the value of a bucket: the page of its root, and a sequence that etcd does not use.
+func appendBucket(b []byte, root int64) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(root))
+	return binary.LittleEndian.AppendUint64(b, 0)
 }
 
 // child is a written node: its first key and its first page.
@@ -145,59 +180,73 @@ func (w *pageWriter) writeNode(n *node, kind uint16, elementFlags uint32) child 
 	if len(n.elements) > 0 {
 		c.key = bytes.Clone(n.data[:n.elements[0].keyBytes])
 	}
-	w.write(n.appendElements(w.header(kind, len(n.elements), n.bytes()), kind == flagBranch, elementFlags), n.data)
-	n.elements, n.data = n.elements[:0], n.data[:0]
+
+	head := w.header(kind, len(n.elements), n.bytes())
+	head = n.appendElements(head, kind == flagBranch, elementFlags)
+	w.write(head, n.data)
+
+	n.elements = n.elements[:0]
+	n.data = n.data[:0]
 	return c
 }
 
-// writeTree writes the records that each passes to its argument, which must have ascending keys. It returns the page of the root.
+// writeTree writes the records that each passes to its argument, which must have ascending keys. It returns the page of
+// the root.
 func (w *pageWriter) writeTree(each func(add func(record) error) error) (root int64, err error) {
-	var n node
+	var leaf node
 	var level []child
 	err = each(func(r record) error {
-		if n.add(r, 0); n.bytes() >= leafBytes {
-			level = append(level, w.writeNode(&n, flagLeaf, 0))
+		leaf.add(r, 0)
+		if leaf.bytes() >= leafBytes {
+			level = append(level, w.writeNode(&leaf, flagLeaf, 0))
 		}
 		return w.err
 	})
 	if err != nil {
 		return 0, err
 	}
-	if len(n.elements) > 0 || len(level) == 0 {
-		level = append(level, w.writeNode(&n, flagLeaf, 0))
+	if len(leaf.elements) > 0 || len(level) == 0 { // an empty bucket has one empty leaf
+		level = append(level, w.writeNode(&leaf, flagLeaf, 0))
 	}
+
 	for len(level) > 1 {
 		level = w.writeBranches(level)
 	}
 	return level[0].page, w.err
 }
 
-// writeBranches writes the parents of at least two nodes. They get equal shares, because bbolt panics when it rebalances below
-// a branch with only one child.
+// writeBranches writes the parents of at least two nodes. They get equal shares, because bbolt panics when it
+// rebalances below a branch with only one child.
 func (w *pageWriter) writeBranches(children []child) (parents []child) {
-	var n node
+	var branch node
 	count := int(divideUp(int64(len(children)), fanOut))
 	for i := range count {
-		for _, c := range children[i*len(children)/count : (i+1)*len(children)/count] {
-			n.add(record{key: c.key}, c.page)
+		first := i * len(children) / count
+		end := (i + 1) * len(children) / count
+		for _, c := range children[first:end] {
+			branch.add(record{key: c.key}, c.page)
 		}
-		parents = append(parents, w.writeNode(&n, flagBranch, 0))
+		parents = append(parents, w.writeNode(&branch, flagBranch, 0))
 	}
 	return parents
 }
 
-// writeRoot writes free pages, and the list of buckets as the last of all pages. buckets must be sorted by name and fit into a page.
+// writeRoot writes free pages, and the list of buckets as the last of all pages. buckets must be sorted by name and fit
+// into a page.
 func (w *pageWriter) writeRoot(buckets []child, pages int64) error {
 	if w.next >= pages {
 		return fmt.Errorf("the buckets of the snapshot take %d pages, but only %d were planned", w.next+1, pages)
 	}
-	for free := make([]byte, pageBytes); w.next < pages-1 && w.err == nil; {
+
+	free := make([]byte, pageBytes)
+	for w.next < pages-1 && w.err == nil {
 		w.write(free)
 	}
-	var n node
+
+	var root node
 	for _, b := range buckets {
-		n.add(record{b.key, binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, uint64(b.page)), 0)}, 0)
+		root.add(record{key: b.key, value: appendBucket(nil, b.page)}, 0)
 	}
-	w.writeNode(&n, flagLeaf, flagBucket)
+	w.writeNode(&root, flagLeaf, flagBucket)
 	return w.err
 }

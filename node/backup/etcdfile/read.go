@@ -32,8 +32,8 @@ var readableVersions = []string{"", "3.6", "3.7"}
 
 // File is an open snapshot file that has been checked. It holds all keys in memory, without their values.
 type File struct {
-	// Contents is the state in the file. If authentication is enabled, it has a new random key for tokens. Its versions can be
-	// read until Close.
+	// Contents is the state in the file. If authentication is enabled, it has a new random key for tokens. Its versions
+	// can be read until Close.
 	Contents kv.Contents
 	// Keys is the number of keys. Detached is the number of those whose lease is not in the file. etcd keeps such keys
 	// forever, so Contents has them without a lease.
@@ -51,25 +51,28 @@ type File struct {
 }
 
 // Open verifies the checksum of a snapshot file and reads it. It does not change the file.
+//
+// The error matches ErrInvalid if the file is damaged, incomplete or not a snapshot. Other errors say that it cannot be
+// read, that its storage version is too new, or that its users and roles are inconsistent.
 func Open(path string) (*File, error) { return open(path, false) }
 
-// OpenWithHistory is Open for a caller that replays Events. The versions of Contents are those at the file's compacted revision, and
-// keep their leases. Its leases, users and roles are those at Head.
+// OpenWithHistory is Open for a caller that replays Events. The versions of Contents are those at the file's compacted
+// revision, and keep their leases. Its leases, users and roles are those at Head.
 func OpenWithHistory(path string) (*File, error) { return open(path, true) }
 
 func open(path string, history bool) (*File, error) {
-	f := &File{history: history, newest: map[string]int{}, leases: map[int64]bool{}}
-	err := verifySum(path)
-	if err == nil {
-		err = catchDamage(func() error { return f.read(path) })
+	if err := verifySum(path); err != nil {
+		return nil, fmt.Errorf("snapshot %s: %w", path, err)
 	}
-	if err != nil {
+
+	f := &File{history: history, newest: map[string]int{}, leases: map[int64]bool{}}
+	if err := catchDamage(func() error { return f.read(path) }); err != nil {
 		return nil, errors.Join(fmt.Errorf("snapshot %s: %w", path, err), f.Close())
 	}
 	return f, nil
 }
 
-// Close closes the file.
+// Close closes the file. Errors are those of the file system.
 func (f *File) Close() error {
 	if f.db == nil {
 		return nil
@@ -77,12 +80,14 @@ func (f *File) Close() error {
 	return f.db.Close()
 }
 
+// verifySum checks that a file ends with the SHA-256 of its other bytes.
 func verifySum(path string) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
+
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -91,21 +96,27 @@ func verifySum(path string) error {
 	if info.Size() < sectorBytes || info.Size()%sectorBytes != sha256.Size {
 		return fmt.Errorf("the file has %d bytes and does not end with a checksum: %w", info.Size(), ErrInvalid)
 	}
+
 	hash := sha256.New()
 	if _, err := io.CopyN(hash, file, info.Size()-sha256.Size); err != nil {
 		return err
 	}
 	sum, err := io.ReadAll(file)
-	if err == nil && !bytes.Equal(sum, hash.Sum(nil)) {
-		err = fmt.Errorf("the checksum is wrong: %w", ErrInvalid)
+	if err != nil {
+		return err
 	}
-	return err
+	if !bytes.Equal(sum, hash.Sum(nil)) {
+		return fmt.Errorf("the checksum is wrong: %w", ErrInvalid)
+	}
+	return nil
 }
 
-// catchDamage turns bbolt's panics on damaged pages into errors. The checksum does not exclude such pages: etcd computes it
-// from whatever its disk returns. bbolt's own check is not used, because it panics on another goroutine.
+// catchDamage turns bbolt's panics on damaged pages into errors. The checksum does not exclude such pages: etcd
+// computes it from whatever its disk returns. bbolt's own check is not used, because it panics on another goroutine.
 func catchDamage(read func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	before := debug.SetPanicOnFault(true) // the file is mapped into memory
+	defer debug.SetPanicOnFault(before)
+
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("the database is damaged (%v): %w", r, ErrInvalid)
@@ -114,25 +125,35 @@ func catchDamage(read func() error) (err error) {
 	return read()
 }
 
-func (f *File) read(path string) (err error) {
-	if f.db, err = bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second}); err != nil {
+// read opens the database, checks all its records, and keeps everything but the values.
+func (f *File) read(path string) error {
+	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+	if err != nil {
 		return fmt.Errorf("%w: %w", err, ErrInvalid)
 	}
-	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(func(tx *bbolt.Tx, visit func(kv.KeyValue) error) error {
+	f.db = db
+
+	versions := func(tx *bbolt.Tx, visit func(kv.KeyValue) error) error {
 		return f.eachCurrent(tx, func(v kv.KeyValue, _ bool) error { return visit(v) })
-	})}
-	return f.db.View(func(tx *bbolt.Tx) error {
-		f.Bytes = tx.Size()
-		if tx.Bucket([]byte(bucketKeys)) == nil || tx.Bucket([]byte(bucketMeta)) == nil {
-			return fmt.Errorf("the database is not one of etcd: %w", ErrInvalid)
+	}
+	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(versions)}
+	return db.View(f.readBuckets)
+}
+
+func (f *File) readBuckets(tx *bbolt.Tx) error {
+	f.Bytes = tx.Size()
+	if tx.Bucket([]byte(bucketKeys)) == nil || tx.Bucket([]byte(bucketMeta)) == nil {
+		return fmt.Errorf("the database is not one of etcd: %w", ErrInvalid)
+	}
+
+	// The keys come last, because they depend on the compacted revision and on the leases.
+	steps := []func(*bbolt.Tx) error{f.readMeta, f.readLeases, f.readAuth, f.findNewest, f.countKeys}
+	for _, step := range steps {
+		if err := step(tx); err != nil {
+			return err
 		}
-		for _, read := range []func(*bbolt.Tx) error{f.readMeta, f.readLeases, f.readAuth, f.findNewest, f.countKeys} {
-			if err := read(tx); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	}
+	return nil
 }
 
 // eachRecord calls visit for the records of a bucket, which may be missing. It checks their order.
@@ -141,6 +162,7 @@ func eachRecord(tx *bbolt.Tx, name string, visit func(record) error) error {
 	if b == nil {
 		return nil
 	}
+
 	var last []byte
 	return b.ForEach(func(key, value []byte) error {
 		if bytes.Compare(key, last) <= 0 {
@@ -164,9 +186,12 @@ func (f *File) readMeta(tx *bbolt.Tx) error {
 				return invalidRecord(bucketMeta, r.key)
 			}
 			f.Contents.Revision = max(f.Contents.Revision, revision)
+
 		case keyStorageVersion:
-			if !slices.Contains(readableVersions, strings.TrimSuffix(string(r.value), ".0")) {
-				return fmt.Errorf("storage version %.20q is not supported: use a snapshot of etcd 3.7 or older, or a newer version of Raftsman", r.value)
+			version := strings.TrimSuffix(string(r.value), ".0")
+			if !slices.Contains(readableVersions, version) {
+				return fmt.Errorf("storage version %.20q is not supported: "+
+					"use a snapshot of etcd 3.7 or older, or a newer version of Raftsman", r.value)
 			}
 		}
 		return nil
@@ -179,40 +204,56 @@ func (f *File) readLeases(tx *bbolt.Tx) error {
 		if !ok || f.leases[l.ID] {
 			return invalidRecord(bucketLeases, r.key)
 		}
-		f.Contents.Leases, f.leases[l.ID] = append(f.Contents.Leases, l), true
+
+		f.leases[l.ID] = true
+		f.Contents.Leases = append(f.Contents.Leases, l)
 		return nil
 	})
 }
 
 func (f *File) readAuth(tx *bbolt.Tx) error {
-	revision, tokenKey := uint64(1), ""
-	err := eachRecord(tx, bucketAuth, func(r record) error {
-		switch name := string(r.key); {
+	revision, enabled, statusErr := readAuthStatus(tx)
+	users, usersErr := decodeAll(tx, bucketUsers, &authpb.User{}, fromUser)
+	roles, rolesErr := decodeAll(tx, bucketRoles, &authpb.Role{}, fromRole)
+	if err := errors.Join(statusErr, usersErr, rolesErr); err != nil {
+		return err
+	}
+
+	tokenKey := ""
+	if enabled {
+		tokenKey = rand.Text()
+	}
+	state, err := auth.Restore(revision, tokenKey, users, roles)
+	if err != nil {
+		return fmt.Errorf("%w: correct the users and roles at the source, and save a new snapshot", err)
+	}
+	f.Contents.Auth = state
+	return nil
+}
+
+// readAuthStatus returns the revision of the users and roles, and whether authentication is enabled.
+func readAuthStatus(tx *bbolt.Tx) (revision uint64, enabled bool, err error) {
+	revision = 1
+	err = eachRecord(tx, bucketAuth, func(r record) error {
+		name := string(r.key)
+		switch {
 		case name == keyAuthRevision && len(r.value) == 8:
 			revision = binary.BigEndian.Uint64(r.value)
-		case name == keyAuthEnabled && string(r.value) == "\x01":
-			tokenKey = rand.Text()
-		case name == keyAuthEnabled && string(r.value) == "\x00":
+		case name == keyAuthEnabled && len(r.value) == 1 && r.value[0] <= 1:
+			enabled = r.value[0] == 1
 		default: // if it were ignored, the data might be served without its permissions
 			return invalidRecord(bucketAuth, r.key)
 		}
 		return nil
 	})
-	users, usersErr := decodeAll(tx, bucketUsers, &authpb.User{}, fromUser)
-	roles, rolesErr := decodeAll(tx, bucketRoles, &authpb.Role{}, fromRole)
-	if err := errors.Join(err, usersErr, rolesErr); err != nil {
-		return err
-	}
-	if f.Contents.Auth, err = auth.Restore(revision, tokenKey, users, roles); err != nil {
-		return fmt.Errorf("%w: correct the users and roles at the source, and save a new snapshot", err)
-	}
-	return nil
+	return revision, enabled, err
 }
 
 // decodeAll decodes each record of a bucket into message, and converts it.
-func decodeAll[M proto.Message, T any](tx *bbolt.Tx, bucket string, message M, convert func(M) T) (all []T, err error) {
-	err = eachRecord(tx, bucket, func(r record) error {
-		if proto.Unmarshal(r.value, message) != nil {
+func decodeAll[M proto.Message, T any](tx *bbolt.Tx, bucket string, message M, convert func(M) T) ([]T, error) {
+	var all []T
+	err := eachRecord(tx, bucket, func(r record) error {
+		if err := proto.Unmarshal(r.value, message); err != nil {
 			return invalidRecord(bucket, r.key)
 		}
 		all = append(all, convert(message))
@@ -221,33 +262,47 @@ func decodeAll[M proto.Message, T any](tx *bbolt.Tx, bucket string, message M, c
 	return all, err
 }
 
-// eachVersion calls visit for every record of the keys, with its number from 1. A deletion has version 0, and a record that only
-// marks a revision has no key. visit owns the version.
+// eachVersion calls visit for every record of the keys, with its number from 1. A deletion has version 0, and a record
+// that only marks a revision has no key. visit owns the version.
 func eachVersion(tx *bbolt.Tx, visit func(number int, v kv.KeyValue) error) error {
-	number, m := 0, &mvccpb.KeyValue{}
+	number := 0
+	message := &mvccpb.KeyValue{}
 	return eachRecord(tx, bucketKeys, func(r record) error {
-		revision, deletion, ok := decodeRevision(r.key)
-		if !ok || proto.Unmarshal(r.value, m) != nil {
+		v, ok := decodeVersion(r, message)
+		if !ok {
 			return invalidRecord(bucketKeys, r.key)
-		}
-		v := kv.KeyValue{Key: m.GetKey(), ModRevision: revision}
-		if !deletion && len(r.value) > 0 {
-			if v = FromMessage(m); len(v.Key) == 0 || v.Version < 1 || v.ModRevision != revision {
-				return invalidRecord(bucketKeys, r.key)
-			}
 		}
 		number++
 		return visit(number, v)
 	})
 }
 
+// decodeVersion is the reverse of encodeVersion and revisionMark. It overwrites message, which saves an allocation.
+func decodeVersion(r record, message *mvccpb.KeyValue) (v kv.KeyValue, ok bool) {
+	revision, deletion, ok := decodeRevision(r.key)
+	if !ok {
+		return kv.KeyValue{}, false
+	}
+	if err := proto.Unmarshal(r.value, message); err != nil {
+		return kv.KeyValue{}, false
+	}
+
+	if deletion || len(r.value) == 0 {
+		return kv.KeyValue{Key: message.GetKey(), ModRevision: revision}, true
+	}
+	v = FromMessage(message)
+	return v, len(v.Key) > 0 && v.Version >= 1 && v.ModRevision == revision
+}
+
 // findNewest finds the revision of the file, and for each key its record in Contents.
 func (f *File) findNewest(tx *bbolt.Tx) error {
 	f.Head = f.Contents.Revision
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
-		if f.Head = max(f.Head, v.ModRevision); !f.history {
+		f.Head = max(f.Head, v.ModRevision)
+		if !f.history {
 			f.Contents.Revision = f.Head
 		}
+
 		if len(v.Key) > 0 && v.ModRevision <= f.Contents.Revision {
 			f.newest[string(v.Key)] = number
 		}
@@ -258,9 +313,12 @@ func (f *File) findNewest(tx *bbolt.Tx) error {
 // eachCurrent calls visit for the versions of Contents. detached says that the version has lost its lease.
 func (f *File) eachCurrent(tx *bbolt.Tx, visit func(v kv.KeyValue, detached bool) error) error {
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
-		if f.newest[string(v.Key)] != number || v.Version == 0 && v.ModRevision < f.Contents.Revision {
+		superseded := f.newest[string(v.Key)] != number
+		deletedEarlier := v.Version == 0 && v.ModRevision < f.Contents.Revision
+		if superseded || deletedEarlier {
 			return nil
 		}
+
 		detached := !f.history && v.Lease != 0 && !f.leases[v.Lease]
 		if detached {
 			v.Lease = 0
@@ -297,15 +355,15 @@ func (f *File) Events() iter.Seq2[kv.KeyValue, error] {
 func (f *File) sequence(each func(*bbolt.Tx, func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		stopped := errors.New("stopped")
-		err := f.db.View(func(tx *bbolt.Tx) error {
-			return each(tx, func(v kv.KeyValue) error {
-				if !yield(v, nil) {
-					return stopped
-				}
-				return nil
-			})
-		})
-		if err != nil && err != stopped {
+		visit := func(v kv.KeyValue) error {
+			if !yield(v, nil) {
+				return stopped
+			}
+			return nil
+		}
+
+		err := f.db.View(func(tx *bbolt.Tx) error { return each(tx, visit) })
+		if err != nil && !errors.Is(err, stopped) {
 			yield(kv.KeyValue{}, err)
 		}
 	}

@@ -21,8 +21,8 @@ type Export struct {
 	sum     KeysSum
 }
 
-// KeysSum is a checksum of all keys with their values, revisions, versions and leases. It does not depend on their order, on
-// the history, or on the revision of the store.
+// KeysSum is a checksum of all keys with their values, revisions, versions and leases. It does not depend on their
+// order, on the history, or on the revision of the store.
 type KeysSum struct {
 	Keys int64
 	Hash uint64
@@ -38,9 +38,11 @@ type bucket struct {
 	each func(add func(record) error) error
 }
 
-// NewExport measures the file of a view, for which it reads all keys and values. The view must stay open until the file is
-// written. sortBytes bounds the memory for sorting the keys; less of it means more scans. Measuring and writing call pace
-// for every key, with its cost in bytes. pace may pause them briefly, or end them with an error.
+// NewExport measures the file of a view, for which it reads all keys and values. The view must stay open until the file
+// is written. sortBytes bounds the memory for sorting the keys; less of it means more scans. Measuring and writing call
+// pace for every key, with its cost in bytes. pace may pause them briefly, or end them with an error.
+//
+// Errors are those of pace and of the store.
 func NewExport(v *kv.View, sortBytes int, pace func(bytes int) error) (*Export, error) {
 	state, err := v.Auth()
 	if err != nil {
@@ -58,12 +60,17 @@ func NewExport(v *kv.View, sortBytes int, pace func(bytes int) error) (*Export, 
 	if err != nil {
 		return nil, err
 	}
-	meta := bucketOf(bucketMeta, record{[]byte(keyCompacted), encodeRevision(v.Revision(), 0)}, record{[]byte(keyStorageVersion), []byte(StorageVersion)})
-	e := &Export{buckets: append(buckets, keys, leases, meta), pages: metaPages + 1, sum: sum}
-	for _, b := range e.buckets {
-		e.pages += b.size.maxPages()
+	meta := bucketOf(bucketMeta,
+		record{key: []byte(keyCompacted), value: encodeRevision(v.Revision(), 0)},
+		record{key: []byte(keyStorageVersion), value: []byte(StorageVersion)},
+	)
+	buckets = append(buckets, keys, leases, meta)
+
+	pages := int64(metaPages + 1) // the root takes one
+	for _, b := range buckets {
+		pages += b.size.maxPages()
 	}
-	return e, nil
+	return &Export{buckets: buckets, pages: pages, sum: sum}, nil
 }
 
 // Bytes returns the size of the database, without the checksum that follows it.
@@ -72,19 +79,22 @@ func (e *Export) Bytes() int64 { return e.pages * pageBytes }
 // KeysSum returns the checksum of the view's keys.
 func (e *Export) KeysSum() KeysSum { return e.sum }
 
-// Write writes the database and returns its checksum, which must follow it in the file. out may wait.
+// Write writes the database and returns its checksum, which must follow it in the file. out may block. Errors are those
+// of out, of pace and of the store.
 func (e *Export) Write(out io.Writer) (sum []byte, err error) {
 	hash := sha256.New()
 	w := &pageWriter{out: io.MultiWriter(out, hash)}
 	w.writeMeta(e.pages)
+
 	var roots []child
 	for _, b := range e.buckets {
 		root, err := w.writeTree(b.each)
 		if err != nil {
 			return nil, err
 		}
-		roots = append(roots, child{[]byte(b.name), root})
+		roots = append(roots, child{key: []byte(b.name), page: root})
 	}
+
 	if err := w.writeRoot(roots, e.pages); err != nil {
 		return nil, err
 	}
@@ -98,80 +108,126 @@ func bucketOf(name string, records ...record) bucket {
 
 // bucketFrom returns a bucket with one record for each of the sorted items.
 func bucketFrom[T any](name string, items []T, encode func(T) record) bucket {
-	b := bucket{name: name, each: func(add func(record) error) error {
+	var size extent
+	for _, item := range items {
+		size.add(encode(item))
+	}
+
+	each := func(add func(record) error) error {
 		for _, item := range items {
 			if err := add(encode(item)); err != nil {
 				return err
 			}
 		}
 		return nil
-	}}
-	for _, item := range items {
-		b.size.add(encode(item))
 	}
-	return b
+	return bucket{name: name, size: size, each: each}
 }
 
 // leaseBucket reads all leases at once, so that no iterator stays open while the receiver of the file is slow.
 func leaseBucket(v *kv.View) (bucket, error) {
 	var all []kv.Lease
-	err := v.Leases(func(l kv.Lease) bool { all = append(all, l); return true })
-	return bucketFrom(bucketLeases, all, encodeLease), err
+	err := v.Leases(func(l kv.Lease) bool {
+		all = append(all, l)
+		return true
+	})
+	if err != nil {
+		return bucket{}, err
+	}
+	return bucketFrom(bucketLeases, all, encodeLease), nil
 }
 
 // authBuckets returns the buckets of users and roles. They do not contain the key for tokens.
 func authBuckets(s *auth.State) ([]bucket, error) {
-	var users, roles []record
+	var users []record
 	for _, u := range s.Users() {
 		value, err := proto.Marshal(toUser(u))
 		if err != nil {
 			return nil, err
 		}
-		users = append(users, record{[]byte(u.Name), value})
+		users = append(users, record{key: []byte(u.Name), value: value})
 	}
+
+	var roles []record
 	for _, r := range s.Roles() {
 		value, err := proto.Marshal(toRole(r))
 		if err != nil {
 			return nil, err
 		}
-		roles = append(roles, record{[]byte(r.Name), value})
+		roles = append(roles, record{key: []byte(r.Name), value: value})
 	}
-	enabled := record{[]byte(keyAuthEnabled), []byte{0}}
+
+	enabled := record{key: []byte(keyAuthEnabled), value: []byte{0}}
 	if s.Enabled() {
-		enabled.value[0] = 1
+		enabled.value = []byte{1}
 	}
-	revision := record{[]byte(keyAuthRevision), binary.BigEndian.AppendUint64(nil, s.Revision())}
-	return []bucket{bucketOf(bucketAuth, enabled, revision), bucketOf(bucketRoles, roles...), bucketOf(bucketUsers, users...)}, nil
+	revision := record{key: []byte(keyAuthRevision), value: binary.BigEndian.AppendUint64(nil, s.Revision())}
+
+	return []bucket{
+		bucketOf(bucketAuth, enabled, revision),
+		bucketOf(bucketRoles, roles...),
+		bucketOf(bucketUsers, users...),
+	}, nil
 }
 
-// Looking up a key costs about as much as sending keyCost bytes. A scan sends nothing, and may be scanSpeed times as fast.
-const keyCost, scanSpeed = 256, 4
+const (
+	// keyCost is the cost of looking up a key, as the number of bytes that could be sent instead.
+	keyCost = 256
+	// scanSpeed is how many times as fast a scan may be, because it sends nothing.
+	scanSpeed = 4
+)
 
-// keyBucket measures the current versions, and returns the bucket that reads them again in the order of their revisions.
-//
-// etcdutl raises the revision from that of the last record. If no version has the revision of the view, as after an import that
-// raised it, the bucket therefore ends with an empty record, like the one that etcdutl itself adds.
-func keyBucket(v *kv.View, sortBytes int, pace func(bytes int) error) (_ bucket, sum KeysSum, err error) {
-	b, mark := bucket{name: bucketKeys}, record{key: encodeRevision(v.Revision(), 0)}
-	b.size.add(mark)
-	b.each = func(add func(record) error) error {
-		e := versionEncoder{revision: 1} // that of an empty store
-		e.add = func(r record) error { return cmp.Or(add(r), pace(keyCost+len(r.value))) }
-		if err := v.CurrentByRevision(sortBytes, func() error { return pace(keyCost / scanSpeed) }, e.encode); err != nil || e.revision == v.Revision() {
-			return err
-		}
-		return add(mark)
+// keyBucket measures the current versions, and returns the bucket that reads them again in the order of their
+// revisions.
+func keyBucket(v *kv.View, sortBytes int, pace func(bytes int) error) (bucket, KeysSum, error) {
+	size, sum, err := measureKeys(v, pace)
+	if err != nil {
+		return bucket{}, KeysSum{}, err
 	}
+
+	each := func(add func(record) error) error { return eachKey(v, sortBytes, pace, add) }
+	return bucket{name: bucketKeys, size: size, each: each}, sum, nil
+}
+
+// measureKeys returns the size of the records that eachKey passes on, and the checksum of the keys.
+func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysSum, err error) {
+	size.add(revisionMark(v.Revision()))
+
 	table := crc64.MakeTable(crc64.ECMA)
-	measure := versionEncoder{add: func(r record) error {
-		if b.size.add(r); len(r.key) == revisionBytes { // not a deletion
-			sum.Keys, sum.Hash = sum.Keys+1, sum.Hash+crc64.Checksum(r.value, table)
+	encoder := versionEncoder{add: func(r record) error {
+		size.add(r)
+		if len(r.key) == revisionBytes { // not a deletion
+			sum.Keys++
+			sum.Hash += crc64.Checksum(r.value, table)
 		}
 		return pace((keyCost + len(r.value)) / scanSpeed)
 	}}
-	err = v.Current(measure.encode)
-	return b, sum, err
+	err = v.Current(encoder.encode)
+	return size, sum, err
 }
+
+// eachKey passes the records of the current versions to add, in the order of their revisions.
+//
+// etcdutl raises the revision from that of the last record. If no version has the revision of the view, as after an
+// import that raised it, the records therefore end with a revisionMark.
+func eachKey(v *kv.View, sortBytes int, pace func(bytes int) error, add func(record) error) error {
+	encoder := versionEncoder{
+		revision: 1, // that of an empty store
+		add:      func(r record) error { return cmp.Or(add(r), pace(keyCost+len(r.value))) },
+	}
+	paceScan := func() error { return pace(keyCost / scanSpeed) }
+	if err := v.CurrentByRevision(sortBytes, paceScan, encoder.encode); err != nil {
+		return err
+	}
+
+	if encoder.revision == v.Revision() {
+		return nil
+	}
+	return add(revisionMark(v.Revision()))
+}
+
+// revisionMark returns an empty record for a revision, like the one that etcdutl itself adds.
+func revisionMark(revision kv.Revision) record { return record{key: encodeRevision(revision, 0)} }
 
 // versionEncoder converts versions to records, and numbers those of one revision.
 type versionEncoder struct {
@@ -183,12 +239,15 @@ type versionEncoder struct {
 
 func (e *versionEncoder) encode(v kv.KeyValue) error {
 	if v.ModRevision != e.revision {
-		e.revision, e.sub = v.ModRevision, 0
+		e.revision = v.ModRevision
+		e.sub = 0
 	}
+
 	r, err := encodeVersion(e.buf[:0], v, e.sub)
 	if err != nil {
 		return err
 	}
-	e.sub, e.buf = e.sub+1, r.value
+	e.sub++
+	e.buf = r.value
 	return e.add(r)
 }

@@ -19,46 +19,75 @@ const (
 	pageBytes = 4 << 20
 )
 
-// comparison is the progress of the comparison. A page that was equal stays so, because both sides apply the same events.
+// comparison is the progress of the comparison. A page that was equal stays so, because both sides apply the same
+// events.
 type comparison struct {
 	next []byte // the first key of the next page; nil for the first page
 	done bool
 }
 
-// comparePage compares the next keys with their values and metadata. The copy decides where the page ends: without an end, etcd
-// would count all remaining keys for every page.
+// comparePage compares the next keys with their values and metadata. The copy decides where the page ends: without an
+// end, etcd would count all remaining keys for every page.
 func (m *migration) comparePage(ctx context.Context, c *comparison) error {
 	view := m.in.Store.View()
 	defer view.Close()
+
 	if c.next == nil {
 		c.next = []byte(everything)
 	}
-	var own []*mvccpb.KeyValue
-	end, size := []byte(everything), 0
-	err := view.CurrentFrom(c.next, func(v kv.KeyValue) bool {
-		if len(own) == pageKeys || size > pageBytes {
+	own, end, err := readPage(view, c.next)
+	if err != nil {
+		return err
+	}
+
+	r, err := request(ctx, "read keys of the source", func(ctx context.Context) (*clientv3.GetResponse, error) {
+		return m.client.Get(ctx, string(c.next),
+			clientv3.WithRange(string(end)),
+			clientv3.WithRev(int64(view.Revision())),
+			clientv3.WithLimit(int64(len(own)+1)), // one more shows a key that the copy lacks
+		)
+	})
+	if err != nil {
+		return err
+	}
+	if key, differs := firstDifference(own, r.Kvs); differs {
+		return fmt.Errorf("the copy differs from the source at revision %d, at or before key %.200q: "+
+			"check the source with etcdctl endpoint hashkv", view.Revision(), key)
+	}
+
+	c.next = end
+	c.done = string(end) == everything
+	m.status.ComparedKeys += int64(len(own))
+	return nil
+}
+
+// readPage returns the keys of the copy from a key on, and the end of their range; everything for the last page.
+func readPage(view *kv.View, from []byte) (page []*mvccpb.KeyValue, end []byte, err error) {
+	end = []byte(everything)
+	size := 0
+
+	err = view.CurrentFrom(from, func(v kv.KeyValue) bool {
+		if len(page) == pageKeys || size > pageBytes {
 			end = bytes.Clone(v.Key)
 			return false
 		}
-		own, size = append(own, proto.CloneOf(etcdfile.ToMessage(v))), size+len(v.Key)+len(v.Value)
+		page = append(page, proto.CloneOf(etcdfile.ToMessage(v)))
+		size += len(v.Key) + len(v.Value)
 		return true
 	})
-	if err != nil {
-		return err
-	}
-	r, err := request(ctx, "read keys of the source", func(ctx context.Context) (*clientv3.GetResponse, error) {
-		return m.client.Get(ctx, string(c.next), clientv3.WithRange(string(end)), clientv3.WithRev(int64(view.Revision())), clientv3.WithLimit(int64(len(own)+1)))
-	})
-	if err != nil {
-		return err
-	}
-	for i := range max(len(own), len(r.Kvs)) {
-		if i >= len(own) || i >= len(r.Kvs) || !proto.Equal(own[i], r.Kvs[i]) {
-			key := append(own[min(i, len(own)):], r.Kvs[min(i, len(r.Kvs)):]...)[0].GetKey()
-			return fmt.Errorf("the copy differs from the source at revision %d, at or before key %.200q: check the source with etcdctl endpoint hashkv", view.Revision(), key)
+
+	return page, end, err
+}
+
+// firstDifference returns the key at the first position at which two pages differ: that of the copy, if it has one.
+func firstDifference(own, source []*mvccpb.KeyValue) (key []byte, differs bool) {
+	for i, v := range own {
+		if i == len(source) || !proto.Equal(v, source[i]) {
+			return v.GetKey(), true
 		}
 	}
-	c.next, c.done = end, string(end) == everything
-	m.status.ComparedKeys += int64(len(own))
-	return nil
+	if len(source) > len(own) {
+		return source[len(own)].GetKey(), true
+	}
+	return nil, false
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -29,35 +28,49 @@ const (
 	foreverTTL = 9_000_000_000
 )
 
-// cutOver finishes the migration. If the source fails meanwhile, it is unfrozen, and the copy follows it until the next try.
+// cutOver finishes the migration. If the source fails meanwhile, it is unfrozen, and the copy follows it until the next
+// try.
 func (m *migration) cutOver(ctx context.Context) error {
 	for {
 		err := m.tryCutOver(ctx)
 		if !errors.Is(err, errUnavailable) || ctx.Err() != nil {
 			return err
 		}
-		if m.frozen && m.unfreeze(ctx) != nil {
-			return err // Run tries once more, and reports a source that stays frozen
-		}
-		m.status.Problem = "the cut-over has failed and is tried again: " + err.Error()
-		for until := time.Now().Add(maxFreeze); time.Now().Before(until) || !m.CutOver(); _ = wait.Sleep(ctx, followInterval) {
-			if err := m.catchUp(ctx); ctx.Err() != nil || err != nil && !errors.Is(err, errUnavailable) {
-				return cmp.Or(err, ctx.Err())
+		if m.frozen {
+			if unfreezeErr := m.unfreeze(ctx); unfreezeErr != nil {
+				return err // Run tries once more, and reports a source that stays frozen
 			}
-			m.enter(admin.MigrationFollowing)
+		}
+
+		m.status.Problem = "the cut-over has failed and is tried again: " + err.Error()
+		if err := m.awaitNextTry(ctx); err != nil {
+			return err
 		}
 		m.status.Problem = ""
 	}
 }
 
+// awaitNextTry follows the source until the cut-over is requested, but at least for maxFreeze. So repeated failures
+// leave the source writable for half of the time.
+func (m *migration) awaitNextTry(ctx context.Context) error {
+	earliest := time.Now().Add(maxFreeze)
+	for time.Now().Before(earliest) || !m.CutOver() {
+		err := m.catchUp(ctx)
+		fatal := err != nil && !errors.Is(err, errUnavailable)
+		if fatal || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
+		}
+
+		m.enter(admin.MigrationFollowing)
+		_ = wait.Sleep(ctx, followInterval) // the next round checks ctx
+	}
+	return nil
+}
+
 // tryCutOver does everything that takes long before it freezes the source. It does not unfreeze it after an error.
 func (m *migration) tryCutOver(ctx context.Context) error {
 	m.enter(admin.MigrationCuttingOver)
-	status, err := m.readAuthStatus(ctx)
-	if err == nil && status != m.authStatus { // only a snapshot has the hashes of passwords
-		err = m.withSnapshot(ctx, func(*etcdfile.File) error { return nil })
-	}
-	if err != nil {
+	if err := m.refreshAuth(ctx); err != nil {
 		return err
 	}
 	ttls, err := m.readLeases(ctx, nil)
@@ -67,6 +80,7 @@ func (m *migration) tryCutOver(ctx context.Context) error {
 	if err := m.checkAlarms(ctx); err != nil {
 		return err
 	}
+
 	if err := m.catchUp(ctx); err != nil {
 		return err
 	}
@@ -76,32 +90,62 @@ func (m *migration) tryCutOver(ctx context.Context) error {
 	if err := m.catchUp(ctx); err != nil { // the events that have arrived during the flush
 		return err
 	}
+
 	if !m.CutOver() {
 		return fmt.Errorf("the request was withdrawn: %w", errUnavailable)
 	}
 	return m.freezeAndFinish(ctx, ttls)
 }
 
-func (m *migration) freezeAndFinish(ctx context.Context, ttls map[int64]int64) error {
+// refreshAuth reads the users and roles again if they have changed. Only a snapshot has the hashes of passwords.
+func (m *migration) refreshAuth(ctx context.Context) error {
+	status, err := m.readAuthStatus(ctx)
+	if err != nil {
+		return err
+	}
+	if status == m.authStatus {
+		return nil
+	}
+	return m.withSnapshot(ctx, func(*etcdfile.File) error { return nil })
+}
+
+// freezeAndFinish freezes the source, takes its last changes, and finishes the member. known are the TTLs of the leases
+// that were read before.
+func (m *migration) freezeAndFinish(ctx context.Context, known map[int64]int64) error {
 	ctx, cancel := context.WithTimeout(ctx, maxFreeze)
 	defer cancel()
+
 	m.frozen = true // also if the request fails, because it may take effect
 	if err := m.setAlarm(ctx, pb.AlarmRequest_ACTIVATE); err != nil {
 		return err
 	}
+
 	if err := m.catchUp(ctx); err != nil {
 		return err
 	}
-	ttls, err := m.readLeases(ctx, ttls)
+	ttls, err := m.readLeases(ctx, known)
 	if err != nil {
 		return err
 	}
-	switch status, err := m.readAuthStatus(ctx); {
-	case err != nil:
+	status, err := m.readAuthStatus(ctx)
+	if err != nil {
 		return err
-	case status != m.authStatus:
+	}
+	if status != m.authStatus {
 		return fmt.Errorf("users or roles have changed during the cut-over: %w", errUnavailable)
 	}
+
+	if err := m.finish(ttls); err != nil {
+		return err
+	}
+	if err := m.checkStillFrozen(ctx); err != nil {
+		return errors.New(err.Error()) // not errUnavailable: a finished copy cannot follow again
+	}
+	return nil
+}
+
+// finish completes the copy with the users and roles, and with the leases that ttls names.
+func (m *migration) finish(ttls map[int64]int64) error {
 	attached, err := m.in.AttachedLeases()
 	if err != nil {
 		return err
@@ -111,53 +155,64 @@ func (m *migration) freezeAndFinish(ctx context.Context, ttls map[int64]int64) e
 			ttls[id] = foreverTTL
 		}
 	}
+
 	completion := kv.Completion{Auth: m.auth}
 	for id, ttl := range ttls {
 		completion.Leases = append(completion.Leases, kv.Lease{ID: id, TTL: ttl})
 	}
-	if err := m.in.Finish(completion); err != nil {
-		return err
-	}
-	if err := m.checkStillFrozen(ctx); err != nil {
-		return errors.New(err.Error()) // not errUnavailable: a finished copy cannot follow again
-	}
-	return nil
+	return m.in.Finish(completion)
 }
 
-// checkStillFrozen returns an error if a client has disarmed the alarm, or if another migration has frozen the source, too. Of two
-// migrations that cut over at the same time, at most one passes this check.
+// checkStillFrozen returns an error if a client has disarmed the alarm, or if another migration has frozen the source,
+// too. Of two migrations that cut over at the same time, at most one passes this check.
 func (m *migration) checkStillFrozen(ctx context.Context) error {
 	frozen, err := m.readAlarms(ctx)
 	if err != nil {
 		return err
 	}
 	head, err := m.head(ctx)
-	if err == nil && (!frozen || head != int64(m.in.Revision())) {
-		err = errors.New("another client has unfrozen the source during the cut-over: run the migration again, and do not disarm the alarm meanwhile")
+	if err != nil {
+		return err
 	}
-	return err
+
+	if !frozen || head != int64(m.in.Revision()) {
+		return errors.New("another client has unfrozen the source during the cut-over: " +
+			"run the migration again, and do not disarm the alarm meanwhile")
+	}
+	return nil
 }
 
-// setAlarm freezes or unfreezes the source. With the alarm CORRUPT, etcd rejects all writes and expires no lease, but serves reads
-// and watches. The alarm names the new member, so that another attempt on the same data directory recognizes it.
+// setAlarm freezes or unfreezes the source. With the alarm CORRUPT, etcd rejects all writes and expires no lease, but
+// serves reads and watches. The alarm names the new member, so that another attempt on the same data directory
+// recognizes it.
 func (m *migration) setAlarm(ctx context.Context, action pb.AlarmRequest_AlarmAction) error {
-	_, err := request(ctx, fmt.Sprintf("%s the alarm that freezes the source", action), func(ctx context.Context) (*pb.AlarmResponse, error) {
-		return pb.NewMaintenanceClient(m.client.ActiveConnection()).Alarm(ctx, &pb.AlarmRequest{Action: action, MemberID: uint64(m.in.Member), Alarm: pb.AlarmType_CORRUPT})
+	maintenance := pb.NewMaintenanceClient(m.client.ActiveConnection())
+	alarm := &pb.AlarmRequest{Action: action, MemberID: uint64(m.in.Member), Alarm: pb.AlarmType_CORRUPT}
+
+	what := fmt.Sprintf("%s the alarm that freezes the source", action)
+	_, err := request(ctx, what, func(ctx context.Context) (*pb.AlarmResponse, error) {
+		return maintenance.Alarm(ctx, alarm)
 	})
 	return err
 }
 
-// unfreeze lets the source accept writes again, even if ctx has ended.
-func (m *migration) unfreeze(ctx context.Context) (err error) {
+// unfreeze lets the source accept writes again, even if ctx has ended. It retries for unfreezeTimeout. Its error does
+// not match errUnavailable, because the migration must not go on with a frozen source.
+func (m *migration) unfreeze(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unfreezeTimeout)
 	defer cancel()
-	for ; ctx.Err() == nil; _ = wait.Sleep(ctx, followInterval) {
-		if err = m.setAlarm(ctx, pb.AlarmRequest_DEACTIVATE); err == nil {
+
+	for {
+		err := m.setAlarm(ctx, pb.AlarmRequest_DEACTIVATE)
+		if err == nil {
 			m.frozen = false
 			return nil
 		}
+		if wait.Sleep(ctx, followInterval) != nil {
+			return fmt.Errorf("the source may still reject writes: "+
+				"run etcdctl alarm disarm, or this migration again: %s", err.Error())
+		}
 	}
-	return fmt.Errorf("the source may still reject writes: run etcdctl alarm disarm, or this migration again: %v", err)
 }
 
 // readLeases returns the granted TTLs of the source's leases, in seconds. It requests only those that are not known.
@@ -167,31 +222,46 @@ func (m *migration) readLeases(ctx context.Context, known map[int64]int64) (map[
 		return nil, err
 	}
 	defer member.Close()
+
 	list, err := request(ctx, "list the leases of the source", member.Leases)
 	if err != nil {
 		return nil, err
 	}
-	var mu sync.Mutex
-	ttls := map[int64]int64{}
+
+	granted := make([]int64, len(list.Leases))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(leaseRequests)
-	for _, l := range list.Leases {
-		group.Go(func() error {
-			ttl := known[int64(l.ID)]
-			if ttl == 0 {
-				r, err := request(ctx, "read a lease of the source", func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
-					return member.TimeToLive(ctx, l.ID)
-				})
-				if err != nil || r.GrantedTTL <= 0 { // it has just ended
-					return err
-				}
-				ttl = r.GrantedTTL
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			ttls[int64(l.ID)] = ttl
-			return nil
+	for i, l := range list.Leases {
+		granted[i] = known[int64(l.ID)]
+		if granted[i] != 0 {
+			continue
+		}
+		group.Go(func() (err error) {
+			granted[i], err = grantedTTL(ctx, member, l.ID)
+			return err
 		})
 	}
-	return ttls, group.Wait()
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+
+	ttls := map[int64]int64{}
+	for i, l := range list.Leases {
+		if granted[i] > 0 {
+			ttls[int64(l.ID)] = granted[i]
+		}
+	}
+	return ttls, nil
+}
+
+// grantedTTL returns the TTL with which a lease was granted. It is not positive if the lease has just ended.
+func grantedTTL(ctx context.Context, member *clientv3.Client, id clientv3.LeaseID) (int64, error) {
+	timeToLive := func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+		return member.TimeToLive(ctx, id)
+	}
+	r, err := request(ctx, "read a lease of the source", timeToLive)
+	if err != nil {
+		return 0, err
+	}
+	return r.GrantedTTL, nil
 }

@@ -1,14 +1,15 @@
 // Package migrate copies a running etcd into the first member of a new cluster, at exactly the same revisions.
 //
 //  1. Check the source's members (preflight.go).
-//  2. Watch all keys from the current revision on, and write the events to a file. An open watch needs no history, so no
-//     compaction of the source can overtake a long copy.
+//  2. Watch all keys from the current revision on, and write the events to a file. An open watch needs no history, so
+//     no compaction of the source can overtake a long copy.
 //  3. Load a snapshot with its history, and then the events in the file.
 //  4. Follow the watch. Compare all keys with the source, a page at a time, each at the revision that is current then.
 //  5. On request, cut over: freeze the source, take its last events and its leases, and finish the member (cutover.go).
 //
-// The member does not run before that, so none of its leases expires: the source's expiry arrives as deletions. The only change
-// to the source is the alarm that freezes it. After a failure Run removes that alarm, and the next Run begins again.
+// The member does not run before that, so none of its leases expires: the source's expiry arrives as deletions. The
+// only change to the source is the alarm that freezes it. After a failure Run removes that alarm, and the next Run
+// begins again.
 package migrate
 
 import (
@@ -56,23 +57,33 @@ const (
 // migration is one attempt.
 type migration struct {
 	Config
-	client    *clientv3.Client // for all endpoints
-	reachable []string         // the endpoints that have passed the pre-flight checks
+	// client is connected to all endpoints of the source.
+	client *clientv3.Client
+	// reachable are the endpoints that have passed the pre-flight checks.
+	reachable []string
 	in        *newcluster.Importer
 	watch     *watch
 	status    admin.Migration
-	frozen    bool // the source may have the alarm of this migration
-	// auth are the users and roles of the newest snapshot. authStatus is what the source reported before that snapshot.
-	auth       *auth.State
+	// frozen says that the source may have the alarm of this migration.
+	frozen bool
+	// auth are the users and roles of the newest snapshot.
+	auth *auth.State
+	// authStatus is what the source reported before that snapshot.
 	authStatus authStatus
 }
 
-// Run makes one attempt, and returns the revision at which the source is frozen and the new cluster continues. It waits for a source
-// that is temporarily unavailable once the snapshot is loaded. The error matches datadir.ErrImported if an earlier Run has finished.
+// Run makes one attempt, and returns the revision at which the source is frozen and the new cluster continues. It waits
+// for a source that is temporarily unavailable once the snapshot is loaded.
+//
+// The error matches datadir.ErrImported if an earlier Run has finished, and syscall.ENOSPC if the volume is too small.
+// Other errors say that the source fails a pre-flight check, is unavailable before the snapshot is loaded, has
+// compacted events that were not yet copied or differs from the copy, or that ctx has ended. An error says so if the
+// source is still frozen.
 func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	cfg.Target.Cluster = cmp.Or(cfg.Target.Cluster, raft.ClusterID(datadir.RandomID()))
 	m := &migration{Config: cfg}
 	m.enter(admin.MigrationChecking)
+
 	_, err = newcluster.Import(cfg.Target, func(in *newcluster.Importer) error {
 		m.in = in
 		return m.fill(ctx)
@@ -80,6 +91,7 @@ func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	if m.client != nil {
 		defer m.client.Close()
 	}
+
 	if err != nil && m.frozen {
 		err = m.abort(ctx, err)
 	}
@@ -88,26 +100,31 @@ func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 
 // fill runs all steps. The source may be frozen when it returns an error.
 func (m *migration) fill(ctx context.Context) error {
-	steps, cancel := context.WithCancel(ctx) // ends the watch
-	defer cancel()
-	for _, step := range []func(context.Context) error{m.preflight, m.copy, m.follow, m.cutOver} {
-		switch err := step(steps); {
-		case err != nil && ctx.Err() != nil:
+	running, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the watch
+
+	steps := []func(context.Context) error{m.preflight, m.copy, m.follow, m.cutOver}
+	for _, step := range steps {
+		err := step(running)
+		if err != nil && ctx.Err() != nil {
 			return fmt.Errorf("the migration was interrupted (%w): run the migration again", context.Cause(ctx))
-		case err != nil:
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// abort unfreezes the source after a failure, unless the member can start: two clusters would accept writes then. Only the data
-// directory shows that, because a write that has failed may have taken effect.
+// abort unfreezes the source after a failure, unless the member can start: two clusters would accept writes then. Only
+// the data directory shows that, because a write that has failed may have taken effect.
 func (m *migration) abort(ctx context.Context, cause error) error {
 	_, err := newcluster.Import(m.Target, func(*newcluster.Importer) error { return cause })
 	if errors.Is(err, datadir.ErrImported) {
-		return fmt.Errorf("%w; the copy is nevertheless complete, and the source is frozen: check the disk, and start the member", cause)
+		return fmt.Errorf("%w; the copy is nevertheless complete, and the source is frozen: "+
+			"check the disk, and start the member", cause)
 	}
+
 	if err := m.unfreeze(ctx); err != nil {
 		return fmt.Errorf("%w; %w", cause, err)
 	}
@@ -126,30 +143,40 @@ func (m *migration) copy(ctx context.Context) error {
 	if err := m.watch.begin(ctx); err != nil {
 		return err
 	}
+
 	spool, err := os.Create(filepath.Join(m.in.Scratch, "events"))
 	if err != nil {
 		return err
 	}
 	defer os.Remove(spool.Name())
 	defer spool.Close()
-	loading, loaded := context.WithCancelCause(ctx)
-	spooled := make(chan error, 1)
-	go func() {
-		err := m.watch.spool(loading, spool)
-		loaded(err) // an error ends the snapshot, too
-		spooled <- err
-	}()
-	err = m.loadSnapshot(loading)
-	loaded(nil)
-	if err := cmp.Or(<-spooled, err); err != nil {
+	if err := m.loadWhileSpooling(ctx, spool); err != nil {
 		return err
 	}
+
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
 	return m.replay(ctx, etcdfile.ReadEvents(bufio.NewReader(spool)))
 }
 
+// loadWhileSpooling loads a snapshot, and meanwhile writes the events of the watch to spool.
+func (m *migration) loadWhileSpooling(ctx context.Context, spool io.Writer) error {
+	loading, stop := context.WithCancelCause(ctx)
+	spooled := make(chan error, 1)
+	go func() {
+		err := m.watch.spool(loading, spool)
+		stop(err) // an error ends the snapshot, too
+		spooled <- err
+	}()
+
+	loadErr := m.loadSnapshot(loading)
+	stop(nil)
+	spoolErr := <-spooled
+	return cmp.Or(spoolErr, loadErr)
+}
+
+// loadSnapshot loads the keys and the history in a new snapshot of the source.
 func (m *migration) loadSnapshot(ctx context.Context) error {
 	return m.withSnapshot(ctx, func(file *etcdfile.File) error {
 		if err := m.in.Load(file.Contents); err != nil {
@@ -158,8 +185,10 @@ func (m *migration) loadSnapshot(ctx context.Context) error {
 		if err := m.replay(ctx, file.Events()); err != nil {
 			return err
 		}
+
 		if m.in.Revision() != file.Head {
-			return fmt.Errorf("the history in the snapshot ends at revision %d, not at %d: compact the source", m.in.Revision(), file.Head)
+			return fmt.Errorf("the history in the snapshot ends at revision %d, not at %d: compact the source",
+				m.in.Revision(), file.Head)
 		}
 		return nil
 	})
@@ -171,26 +200,32 @@ func (m *migration) withSnapshot(ctx context.Context, use func(*etcdfile.File) e
 	if err != nil {
 		return err
 	}
+
 	path := filepath.Join(m.in.Scratch, "snapshot.db")
 	defer os.Remove(path)
 	if err := m.download(ctx, path); err != nil {
 		return fmt.Errorf("download a snapshot of the source: %w", err)
 	}
+
 	file, err := etcdfile.OpenWithHistory(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	m.auth, m.authStatus = file.Contents.Auth, status
+
+	m.auth = file.Contents.Auth
+	m.authStatus = status
 	return use(file)
 }
 
+// download saves a snapshot of the source in a file. The error matches errUnavailable unless the disk is its cause.
 func (m *migration) download(ctx context.Context, path string) error {
 	member, err := m.currentMember(ctx)
 	if err != nil {
 		return err
 	}
 	defer member.Close()
+
 	snapshot, err := etcdclient.OpenSnapshot(ctx, member)
 	if err != nil {
 		return fmt.Errorf("%w; %w", err, errUnavailable)
@@ -198,37 +233,48 @@ func (m *migration) download(ctx context.Context, path string) error {
 	if err := m.in.Require(snapshot.Bytes()); err != nil {
 		return err
 	}
+
 	file, err := os.Create(path)
 	if err != nil {
 		return err
 	}
-	m.status.SnapshotBytes, m.status.CopiedBytes = snapshot.Bytes(), 0
-	for err == nil {
-		var n int64
-		n, err = io.CopyN(file, snapshot, 4<<20)
+	return errors.Join(m.receive(snapshot, file), file.Close())
+}
+
+// receive copies a snapshot to a file, and reports the progress.
+func (m *migration) receive(snapshot *etcdclient.Snapshot, file *os.File) error {
+	const reportBytes = 4 << 20
+	m.status.SnapshotBytes = snapshot.Bytes()
+	m.status.CopiedBytes = 0
+
+	for {
+		n, err := io.CopyN(file, snapshot, reportBytes)
 		m.status.CopiedBytes += n
 		m.Report(m.status)
+
+		_, diskFailed := errors.AsType[*os.PathError](err)
+		switch {
+		case err == io.EOF: // a wrapped one would be a failure of the stream
+			return nil
+		case diskFailed:
+			return err
+		case err != nil:
+			return fmt.Errorf("%w; %w", err, errUnavailable)
+		}
 	}
-	var diskErr *os.PathError
-	switch {
-	case err == io.EOF:
-		err = nil
-	case !errors.As(err, &diskErr):
-		err = fmt.Errorf("%w; %w", err, errUnavailable)
-	}
-	return errors.Join(err, file.Close())
 }
 
 // replay applies events that end with a complete revision.
 func (m *migration) replay(ctx context.Context, events iter.Seq2[kv.KeyValue, error]) error {
 	for e, err := range events {
-		if err = errors.Join(err, ctx.Err()); err == nil {
-			err = m.in.Replay(e)
+		if err := errors.Join(err, ctx.Err()); err != nil {
+			return err
 		}
-		if err != nil {
+		if err := m.in.Replay(e); err != nil {
 			return err
 		}
 	}
+
 	err := m.in.Commit()
 	m.status.Revision = int64(m.in.Revision())
 	return err
@@ -238,17 +284,12 @@ func (m *migration) replay(ctx context.Context, events iter.Seq2[kv.KeyValue, er
 func (m *migration) follow(ctx context.Context) error {
 	m.enter(admin.MigrationComparing)
 	var c comparison
-	compactAt, since := m.in.Revision(), time.Now()
+	history := retention{revision: m.in.Revision(), since: time.Now()}
+
 	for {
-		err := m.catchUp(ctx)
-		if err == nil && !c.done {
-			err = m.comparePage(ctx, &c)
-		}
-		if err == nil && time.Since(since) > historyPeriod {
-			err = m.in.Compact(compactAt)
-			compactAt, since = m.in.Revision(), time.Now()
-		}
-		switch m.status.Problem = ""; {
+		err := m.followOnce(ctx, &c, &history)
+		m.status.Problem = ""
+		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case errors.Is(err, errUnavailable):
@@ -260,10 +301,39 @@ func (m *migration) follow(ctx context.Context) error {
 		case c.done:
 			m.status.Phase = admin.MigrationFollowing
 		}
-		if m.Report(m.status); c.done || err != nil {
-			_ = wait.Sleep(ctx, followInterval)
+		m.Report(m.status)
+
+		idle := c.done || err != nil
+		if idle {
+			_ = wait.Sleep(ctx, followInterval) // the next round checks ctx
 		}
 	}
+}
+
+// retention is the revision at which the copy is compacted next, and since when it has that revision.
+type retention struct {
+	revision kv.Revision
+	since    time.Time
+}
+
+// followOnce applies the new events, compares the next page of keys, and drops history that is older than
+// historyPeriod.
+func (m *migration) followOnce(ctx context.Context, c *comparison, history *retention) error {
+	if err := m.catchUp(ctx); err != nil {
+		return err
+	}
+	if !c.done {
+		if err := m.comparePage(ctx, c); err != nil {
+			return err
+		}
+	}
+
+	if time.Since(history.since) <= historyPeriod {
+		return nil
+	}
+	err := m.in.Compact(history.revision)
+	*history = retention{revision: m.in.Revision(), since: time.Now()}
+	return err
 }
 
 // catchUp applies all events up to the source's current revision.
@@ -273,17 +343,21 @@ func (m *migration) catchUp(ctx context.Context) error {
 		return err
 	}
 	if head < int64(m.in.Revision()) {
-		return fmt.Errorf("the source has gone back from revision %d to %d: it was restored or replaced", m.in.Revision(), head)
+		return fmt.Errorf("the source has gone back from revision %d to %d: it was restored or replaced",
+			m.in.Revision(), head)
 	}
+
 	m.status.SourceRevision = head
 	for int64(m.in.Revision()) < head {
 		waiting, cancel := context.WithTimeout(ctx, etcdclient.RequestTimeout)
 		events, err := m.watch.next(waiting)
 		cancel()
-		if err == nil { // the watch does not deliver these events again, so a time limit must not interrupt them
-			err = m.replay(context.WithoutCancel(ctx), events)
-		}
 		if err != nil {
+			return err
+		}
+
+		// The watch does not deliver these events again, so a time limit must not interrupt them.
+		if err := m.replay(context.WithoutCancel(ctx), events); err != nil {
 			return err
 		}
 	}

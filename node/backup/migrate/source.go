@@ -24,44 +24,60 @@ var errUnavailable = errors.New("check that the source has a leader, and that th
 // everything is the key and the range end that select all keys.
 const everything = "\x00"
 
-// request sends one request to the source, with a time limit.
+// request sends one request to the source, with a time limit. Every error matches errUnavailable.
 func request[T any](ctx context.Context, what string, send func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, etcdclient.RequestTimeout)
 	defer cancel()
+
 	response, err := send(ctx)
 	if err != nil {
-		err = fmt.Errorf("%s: %w; %w", what, err, errUnavailable)
+		return response, fmt.Errorf("%s: %w; %w", what, err, errUnavailable)
 	}
-	return response, err
+	return response, nil
 }
 
 // head returns the source's revision, by a linearizable read.
 func (m *migration) head(ctx context.Context) (int64, error) { return headOf(ctx, m.client) }
 
 func headOf(ctx context.Context, c *clientv3.Client) (int64, error) {
-	r, err := request(ctx, "read the revision of the source", func(ctx context.Context) (*clientv3.GetResponse, error) {
+	count := func(ctx context.Context) (*clientv3.GetResponse, error) {
 		return c.Get(ctx, everything, clientv3.WithCountOnly())
-	})
+	}
+	r, err := request(ctx, "read the revision of the source", count)
 	if err != nil {
 		return 0, err
 	}
 	return r.Header.GetRevision(), nil
 }
 
-// currentMember returns a client for one member that has applied everything so far. etcd answers requests for snapshots and leases
-// from the state of a member that may lag behind.
-func (m *migration) currentMember(ctx context.Context) (c *clientv3.Client, err error) {
+// currentMember returns a client for one member that has applied everything so far. etcd answers requests for snapshots
+// and leases from the state of a member that may lag behind.
+func (m *migration) currentMember(ctx context.Context) (*clientv3.Client, error) {
+	var lastErr error
 	for i, endpoint := range m.reachable {
-		if c, err = m.Source.Dial(endpoint); err != nil {
+		c, err := m.dialCurrent(ctx, endpoint)
+		if err != nil {
+			lastErr = err
 			continue
 		}
-		if _, err = headOf(ctx, c); err == nil {
-			m.reachable = slices.Concat(m.reachable[i:], m.reachable[:i]) // the next call must not wait for the failed ones
-			return c, nil
-		}
-		_ = c.Close() // it has no open requests
+		// The next call must not wait for the endpoints that have failed.
+		m.reachable = slices.Concat(m.reachable[i:], m.reachable[:i])
+		return c, nil
 	}
-	return nil, err
+	return nil, lastErr
+}
+
+// dialCurrent returns a client for one member, after a linearizable read has shown that it is up to date.
+func (m *migration) dialCurrent(ctx context.Context, endpoint string) (*clientv3.Client, error) {
+	c, err := m.Source.Dial(endpoint)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := headOf(ctx, c); err != nil {
+		_ = c.Close() // it has no open requests
+		return nil, err
+	}
+	return c, nil
 }
 
 // authStatus changes with every change of the source's users and roles.
@@ -75,10 +91,11 @@ func (m *migration) readAuthStatus(ctx context.Context) (authStatus, error) {
 	if err != nil {
 		return authStatus{}, err
 	}
-	return authStatus{r.Enabled, r.AuthRevision}, nil
+	return authStatus{enabled: r.Enabled, revision: r.AuthRevision}, nil
 }
 
-// watch receives all events of the source. etcd's client buffers what is not read yet, and joins the fragments of a response.
+// watch receives all events of the source. etcd's client buffers what is not read yet, and joins the fragments of a
+// response.
 type watch struct {
 	ctx       context.Context // of the whole migration
 	client    *clientv3.Client
@@ -86,8 +103,8 @@ type watch struct {
 	responses clientv3.WatchChan
 }
 
-// begin creates the watch at the source's current revision. Such a watch needs no history, whereas one that names a revision fails if
-// the source is compacted before the watch has caught up.
+// begin creates the watch at the source's current revision. Such a watch needs no history, whereas one that names a
+// revision fails if the source is compacted before the watch has caught up.
 func (w *watch) begin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, etcdclient.RequestTimeout)
 	defer cancel()
@@ -100,36 +117,47 @@ func (w *watch) next(ctx context.Context) (iter.Seq2[kv.KeyValue, error], error)
 	if w.responses == nil {
 		w.responses = w.open()
 	}
+
+	var r clientv3.WatchResponse
+	var open bool
 	select {
 	case <-ctx.Done():
 		return nil, fmt.Errorf("the watch has not responded after revision %d: %w", w.received, errUnavailable)
-	case r, open := <-w.responses:
-		if r.CompactRevision != 0 {
-			return nil, fmt.Errorf("the source has compacted revision %d before it was copied: run the migration again; if this repeats, compact the source less often", w.received+1)
-		}
-		if !open || r.Err() != nil {
-			w.responses = nil
-			return nil, fmt.Errorf("the watch has ended (%v): %w", r.Err(), errUnavailable)
-		}
-		if n := len(r.Events); n > 0 {
-			w.received = r.Events[n-1].Kv.GetModRevision()
-		} else if w.received == 0 {
-			w.received = r.Header.GetRevision()
-		}
-		return eventsOf(r.Events), nil
+	case r, open = <-w.responses:
 	}
+
+	if r.CompactRevision != 0 {
+		return nil, fmt.Errorf("the source has compacted revision %d before it was copied: "+
+			"run the migration again; if this repeats, compact the source less often", w.received+1)
+	}
+	if !open || r.Err() != nil {
+		w.responses = nil
+		reason := fmt.Sprint(r.Err()) // it may be nil, which cannot be wrapped
+		return nil, fmt.Errorf("the watch has ended (%s): %w", reason, errUnavailable)
+	}
+
+	switch {
+	case len(r.Events) > 0:
+		w.received = r.Events[len(r.Events)-1].Kv.GetModRevision()
+	case w.received == 0: // the watch was created
+		w.received = r.Header.GetRevision()
+	}
+	return eventsOf(r.Events), nil
 }
 
 // open opens the watch in the background, because etcd's client blocks until it has a connection.
 func (w *watch) open() clientv3.WatchChan {
-	responses, start := make(chan clientv3.WatchResponse), clientv3.WithCreatedNotify()
+	start := clientv3.WithCreatedNotify()
 	if w.received > 0 {
 		start = clientv3.WithRev(w.received + 1)
 	}
+
+	responses := make(chan clientv3.WatchResponse)
 	go func() {
 		defer close(responses)
 		ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(w.ctx))
 		defer cancel()
+
 		for r := range w.client.Watch(ctx, everything, clientv3.WithRange(everything), start, clientv3.WithFragment()) {
 			select {
 			case responses <- r:
@@ -143,6 +171,7 @@ func (w *watch) open() clientv3.WatchChan {
 	return responses
 }
 
+// eventsOf converts etcd's events. A deletion has only its key and its revision.
 func eventsOf(events []*mvccpb.Event) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		for _, e := range events {
@@ -163,12 +192,13 @@ func (w *watch) spool(ctx context.Context, file io.Writer) error {
 	for ctx.Err() == nil {
 		events, err := w.next(ctx)
 		if errors.Is(err, errUnavailable) {
-			_ = wait.Sleep(ctx, followInterval)
+			_ = wait.Sleep(ctx, followInterval) // the loop checks ctx
 			continue
 		}
 		if err != nil {
 			return err
 		}
+
 		for e := range events {
 			if err := etcdfile.WriteEvent(out, e); err != nil {
 				return err

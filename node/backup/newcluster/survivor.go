@@ -24,17 +24,20 @@ type Survivor struct {
 	Member raft.MemberID
 	// Cluster is the ID of the new cluster; 0 draws a random one.
 	Cluster raft.ClusterID
-	// Bump is how far the revision is raised. The store is then compacted there, so that no watcher or cache keeps a write
-	// that only other members had.
+	// Bump is how far the revision is raised. The store is then compacted there, so that no watcher or cache keeps a
+	// write that only other members had.
 	Bump kv.Revision
 }
 
-// FromSurvivor makes the stopped member of a data directory the only voter of a new cluster. It applies the member's whole log,
-// whose last entries may be acknowledged writes even if they are not known to be committed. The member gets a new member ID and a
-// new cluster ID, so that it and the members of the old cluster always reject each other.
+// FromSurvivor makes the stopped member of a data directory the only voter of a new cluster. It applies the member's
+// whole log, whose last entries may be acknowledged writes even if they are not known to be committed. The member gets
+// a new member ID and a new cluster ID, so that it and the members of the old cluster always reject each other.
 //
-// An interrupted call can be repeated. So can a successful one for the same Cluster, which then changes nothing. If the checks
-// before the first change fail, the directory is unchanged.
+// An interrupted call can be repeated. So can a successful one for the same Cluster, which then changes nothing. If the
+// checks before the first change fail, the directory is unchanged.
+//
+// The error matches kv.ErrCorrupt if the store is damaged, or lacks entries that the log no longer has. Other errors
+// say that the directory is in use or holds another member, that Cluster is the old ID, or that the disk fails.
 func FromSurvivor(s Survivor) (datadir.Identity, error) {
 	if err := checkPeerAddress(s.PeerAddress); err != nil {
 		return datadir.Identity{}, err
@@ -43,36 +46,56 @@ func FromSurvivor(s Survivor) (datadir.Identity, error) {
 	if err != nil {
 		return datadir.Identity{}, err
 	}
-	unfinished, err := dir.NewClusterUnfinished()
-	switch id := dir.Identity(); {
-	case err != nil:
-	case id.Cluster == s.Cluster && !unfinished:
-		if id.Member == s.Member {
-			err = fmt.Errorf("%v is the ID of the old cluster: choose another one for the new cluster", s.Cluster)
-		}
-	case s.Member != 0 && id.Member != s.Member && !(unfinished && (s.Cluster == 0 || s.Cluster == id.Cluster)): // an interrupted call has replaced the IDs
-		err = fmt.Errorf("it holds member %v, not %v: check that it is the right volume", id.Member, s.Member)
-	default:
-		err = leaveCluster(dir, s)
-	}
+
+	err = convertSurvivor(dir, s)
 	if err := errors.Join(err, dir.Close()); err != nil {
 		return datadir.Identity{}, fmt.Errorf("create a new cluster from data directory %s: %w", s.DataDir, err)
 	}
 	return dir.Identity(), nil
 }
 
+// convertSurvivor checks the identity of the directory, and rewrites it unless an earlier call has.
+func convertSurvivor(dir *datadir.Dir, s Survivor) error {
+	unfinished, err := dir.NewClusterUnfinished()
+	if err != nil {
+		return err
+	}
+	id := dir.Identity()
+
+	if id.Cluster == s.Cluster && !unfinished {
+		if id.Member == s.Member {
+			return fmt.Errorf("%v is the ID of the old cluster: choose another one for the new cluster", s.Cluster)
+		}
+		return nil // an earlier call has succeeded
+	}
+
+	// An interrupted call has already replaced the IDs.
+	resumed := unfinished && (s.Cluster == 0 || s.Cluster == id.Cluster)
+	wrongMember := s.Member != 0 && id.Member != s.Member
+	if wrongMember && !resumed {
+		return fmt.Errorf("it holds member %v, not %v: check that it is the right volume", id.Member, s.Member)
+	}
+	return leaveCluster(dir, s)
+}
+
 func checkPeerAddress(address string) error {
-	if host, _, err := net.SplitHostPort(address); err != nil || host == "" {
-		return fmt.Errorf("--advertise-peer is %q: set it to the host:port at which other members will reach this one", address)
+	host, _, err := net.SplitHostPort(address)
+	if err != nil || host == "" {
+		return fmt.Errorf("--advertise-peer is %q: set it to the host:port at which other members will reach this one",
+			address)
 	}
 	return nil
 }
 
 // leaveCluster opens and checks store and log, and rewrites them.
 func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
-	if reason, err := dir.StoreDamage(); err != nil || reason != "" {
-		return errors.Join(err, fmt.Errorf("the store is damaged, and can be rebuilt only from another member: %s: %w", reason, kv.ErrCorrupt))
+	reason, err := dir.StoreDamage()
+	if err != nil || reason != "" {
+		damaged := fmt.Errorf("the store is damaged, and can be rebuilt only from another member: %s: %w",
+			reason, kv.ErrCorrupt)
+		return errors.Join(err, damaged)
 	}
+
 	store, err := kv.Open(dir.Store(), smallStore())
 	if err != nil {
 		return err
@@ -82,25 +105,35 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 	if err != nil {
 		return err
 	}
+
 	log, restored, err := wal.Open(vfs.OS(), dir.Log(), wal.Options{Covered: covered})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
-	if covered.Position.Index < restored.LogStart.Position.Index {
-		return fmt.Errorf("the store ends at entry %d and the log begins after entry %d: only another member has the entries between them: %w", covered.Position.Index, restored.LogStart.Position.Index, kv.ErrCorrupt)
+
+	storeEnd := covered.Position
+	logStart := restored.LogStart.Position
+	if storeEnd.Index < logStart.Index {
+		return fmt.Errorf("the store ends at entry %d and the log begins after entry %d: "+
+			"only another member has the entries between them: %w", storeEnd.Index, logStart.Index, kv.ErrCorrupt)
 	}
-	continues := logContinues(restored, covered.Position)
+
+	continues := logContinues(restored, storeEnd)
 	if !continues { // the new log begins after both
-		end := restored.LogStart.Position.Index + raft.Index(len(restored.Entries))
-		restored.Entries, restored.LogStart.Position = nil, raft.Position{Index: max(end, covered.Position.Index), Term: covered.Position.Term}
+		logEnd := logStart.Index + raft.Index(len(restored.Entries))
+		restored.Entries = nil
+		restored.LogStart.Position = raft.Position{Index: max(logEnd, storeEnd.Index), Term: storeEnd.Term}
 	}
 	self := raft.Member{ID: raft.MemberID(datadir.RandomID()), Name: dir.Identity().Name, PeerAddress: s.PeerAddress}
 	start, err := raft.NewCluster(restored, self)
 	if err != nil {
 		return err
 	}
-	if err := dir.BeginNewCluster(self.ID, cmp.Or(s.Cluster, raft.ClusterID(datadir.RandomID()))); err != nil {
+
+	// All checks have passed. From here on, the directory belongs to the new cluster.
+	cluster := cmp.Or(s.Cluster, raft.ClusterID(datadir.RandomID()))
+	if err := dir.BeginNewCluster(self.ID, cluster); err != nil {
 		return err
 	}
 	if continues {
@@ -108,6 +141,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 			return err
 		}
 	}
+
 	// New members receive the state as a snapshot, because no entry raises the revision.
 	if err := store.Detach(appliedAt(start), s.Bump); err != nil {
 		return err
@@ -118,10 +152,14 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 	return dir.FinishNewCluster()
 }
 
-// logContinues reports whether the log contains the position of the store. It does not if the member has stopped between the switch
-// to a snapshot and the restart of its log, or if FromSurvivor was interrupted after Detach. No entry of such a log may be applied.
+// logContinues reports whether the log contains the position of the store. It does not if the member has stopped
+// between the switch to a snapshot and the restart of its log, or if FromSurvivor was interrupted after Detach. No
+// entry of such a log may be applied.
 func logContinues(log raft.Restored, store raft.Position) bool {
-	return store == log.LogStart.Position || slices.ContainsFunc(log.Entries, func(e raft.Entry) bool { return e.Position() == store })
+	if store == log.LogStart.Position {
+		return true
+	}
+	return slices.ContainsFunc(log.Entries, func(e raft.Entry) bool { return e.Position() == store })
 }
 
 // applyLog applies all entries that the store lacks. It ignores their changes of the membership.
@@ -129,9 +167,13 @@ func applyLog(store *kv.Store, log *wal.Log) error {
 	const spanBytes = 4 << 20
 	for {
 		span, err := log.Read(raft.Index(store.Applied().Index+1), spanBytes)
-		if err != nil || len(span.Entries) == 0 {
+		if err != nil {
 			return err
 		}
+		if len(span.Entries) == 0 {
+			return nil
+		}
+
 		entries := make([]kv.Entry, len(span.Entries))
 		for i, e := range span.Entries {
 			entries[i] = kv.Entry{Index: uint64(e.Index), Term: uint64(e.Term), NoAnswer: true}

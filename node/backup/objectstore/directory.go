@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// directory is a Store in a file system. It writes each object to a temporary file beside it, whose name ends with ".tmp" and
-// digits. A crash leaves that file, and List returns it.
+// directory is a Store in a file system. It writes each object to a temporary file beside it, whose name ends with
+// ".tmp" and digits. A crash leaves that file, and List returns it.
 type directory string
 
 func (d directory) String() string { return string(d) }
@@ -36,9 +36,11 @@ func (d directory) PutIfAbsent(_ context.Context, name string, content []byte) e
 // linkIfAbsent gives a file a second name unless that exists. Without hard links, as on SMB, the check is not atomic.
 func linkIfAbsent(from, to string) error {
 	err := os.Link(from, to)
-	if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, syscall.EPERM) {
+	noHardLinks := errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EPERM)
+	if !noHardLinks {
 		return err
 	}
+
 	if _, err := os.Lstat(to); err == nil {
 		return fmt.Errorf("%s: %w", to, fs.ErrExist)
 	}
@@ -55,17 +57,30 @@ func (d directory) write(path string, content io.Reader, publish func(from, to s
 		return err
 	}
 	defer os.Remove(file.Name())
-	_, err = io.Copy(file, content)
-	// The group can read it: Pods of another namespace may have another user ID.
-	if err = errors.Join(err, file.Chmod(0o640), file.Sync(), file.Close()); err == nil {
-		err = publish(file.Name(), path)
+
+	// The group can read the file, because Pods of another namespace may have another user ID.
+	_, copyErr := io.Copy(file, content)
+	if err := errors.Join(copyErr, file.Chmod(0o640), file.Sync(), file.Close()); err != nil {
+		return err
 	}
-	for dir := filepath.Dir(path); err == nil; dir = filepath.Dir(dir) {
-		if err = syncDir(dir); dir == filepath.Dir(d.path("")) {
-			break
+
+	if err := publish(file.Name(), path); err != nil {
+		return err
+	}
+	return d.syncParents(path)
+}
+
+// syncParents syncs the directories above a file, up to the parent of the location. Any of them may be new.
+func (d directory) syncParents(path string) error {
+	top := filepath.Dir(d.path(""))
+	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
+		if err := syncDir(dir); err != nil {
+			return err
+		}
+		if dir == top {
+			return nil
 		}
 	}
-	return err
 }
 
 func syncDir(path string) error {
@@ -90,14 +105,19 @@ func (d directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	return file, nil
 }
 
-func (d directory) List(_ context.Context, dir string) (all []Object, err error) {
+func (d directory) List(_ context.Context, dir string) ([]Object, error) {
 	entries, err := os.ReadDir(d.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
+	if err != nil {
+		return nil, d.explain(err)
+	}
+
+	var all []Object
 	for _, e := range entries {
 		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) {
+		if errors.Is(err, fs.ErrNotExist) { // deleted after ReadDir
 			continue
 		}
 		if err != nil {
@@ -105,14 +125,15 @@ func (d directory) List(_ context.Context, dir string) (all []Object, err error)
 		}
 		all = append(all, Object{Name: e.Name(), IsDir: e.IsDir(), Bytes: info.Size(), Modified: info.ModTime()})
 	}
-	return all, d.explain(err)
+	return all, nil
 }
 
 func (d directory) Delete(_ context.Context, name string) error {
-	if err := os.Remove(d.path(name)); !errors.Is(err, fs.ErrNotExist) {
-		return d.explain(err)
+	err := os.Remove(d.path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	return nil
+	return d.explain(err)
 }
 
 // explain adds the remedy to an error.

@@ -8,9 +8,9 @@
 //	region       default: the server is asked
 //	pathStyle    "true" puts the bucket into the path instead of the host name
 //	ca           file with the PEM roots of the server; default: those of the system, or Mozilla's if it has none
-//	credentials  directory with the files AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN, which
-//	             are read for every request; default: environment variables of these names, ~/.aws/credentials, or the identity
-//	             of the Pod or the machine
+//	credentials  directory with the files AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN,
+//	             which are read for every request; default: environment variables of these names,
+//	             ~/.aws/credentials, or the identity of the Pod or the machine
 //	lockMode     "governance" or "compliance" protects new objects with S3 Object Lock
 //	lockDays     for how many days
 package objectstore
@@ -30,8 +30,8 @@ var (
 	ErrExists   = errors.New("the object already exists")
 )
 
-// Store is a bucket or a directory. Names are relative to its location, and use slashes. An object becomes visible only when it is
-// complete and durable. Errors name the location and the remedy. A Store is safe for concurrent use.
+// Store is a bucket or a directory. Names are relative to its location, and use slashes. An object becomes visible only
+// when it is complete and durable. Errors name the location and the remedy. A Store is safe for concurrent use.
 type Store interface {
 	// Put stores a stream of about maxBytes or less, under a name that is never used twice.
 	Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error
@@ -59,13 +59,15 @@ type Object struct {
 	Modified time.Time
 }
 
-// Open returns the store at a location. It checks the form of the location, but sends no request.
+// Open returns the store at a location. It sends no request. It returns an error if the location or one of its
+// parameters is invalid, or if the file that ca names has no certificate.
 func Open(location string) (Store, error) {
 	switch {
 	case strings.HasPrefix(location, "s3://"):
 		return openS3(location)
 	case location == "" || strings.Contains(location, "://"):
-		return nil, fmt.Errorf("the location %q is not supported: use s3://BUCKET/PREFIX or the path of a directory", location)
+		return nil, fmt.Errorf("the location %q is not supported: use s3://BUCKET/PREFIX or the path of a directory",
+			location)
 	}
 	return directory(location), nil
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"net/url"
 	"path"
 	"slices"
@@ -26,10 +27,11 @@ var parameters = []string{"endpoint", "region", "pathStyle", "ca", "credentials"
 
 // bucket is a Store in S3.
 type bucket struct {
-	client       *minio.Client
-	name, prefix string
-	lockMode     minio.RetentionMode
-	lockPeriod   time.Duration
+	client     *minio.Client
+	name       string
+	prefix     string
+	lockMode   minio.RetentionMode
+	lockPeriod time.Duration // 0 without Object Lock
 }
 
 func openS3(location string) (*bucket, error) {
@@ -37,49 +39,98 @@ func openS3(location string) (*bucket, error) {
 	if err != nil || u.Host == "" || u.User != nil {
 		return nil, errors.New("the location is not a valid URL: write it as s3://BUCKET/PREFIX, without credentials")
 	}
+
 	b := &bucket{name: u.Host, prefix: strings.Trim(u.Path, "/")}
-	query, err := url.ParseQuery(u.RawQuery)
-	if err == nil {
-		err = b.configure(query)
-	}
-	if err != nil {
+	if err := b.configure(u.RawQuery); err != nil {
 		return nil, fmt.Errorf("location %s: %w", b, err)
 	}
 	return b, nil
 }
 
-func (b *bucket) configure(query url.Values) error {
+// configure applies the parameters of the location; see the package documentation.
+func (b *bucket) configure(rawQuery string) error {
+	query, err := url.ParseQuery(rawQuery)
+	if err != nil {
+		return err
+	}
 	for name := range query {
 		if !slices.Contains(parameters, name) {
 			return fmt.Errorf("the parameter %q is unknown: use %s", name, strings.Join(parameters, ", "))
 		}
 	}
+
 	if query.Has("lockMode") || query.Has("lockDays") {
+		b.lockMode = minio.RetentionMode(strings.ToUpper(query.Get("lockMode")))
 		days, err := strconv.ParseUint(query.Get("lockDays"), 10, 16)
-		b.lockMode, b.lockPeriod = minio.RetentionMode(strings.ToUpper(query.Get("lockMode"))), time.Duration(days)*24*time.Hour
 		if err != nil || days == 0 || !b.lockMode.IsValid() {
 			return errors.New("set lockMode to governance or compliance, and lockDays to a positive number")
 		}
+		b.lockPeriod = time.Duration(days) * 24 * time.Hour
 	}
+
+	b.client, err = newClient(query)
+	return err
+}
+
+// newClient returns a client for the server that the parameters of a location describe.
+func newClient(query url.Values) (*minio.Client, error) {
 	endpoint, err := url.Parse(cmp.Or(query.Get("endpoint"), "https://s3.amazonaws.com"))
-	if err != nil || endpoint.Scheme != "https" && endpoint.Scheme != "http" || endpoint.Host == "" || len(endpoint.Path) > 1 || endpoint.User != nil {
-		return errors.New("the endpoint is not valid: write it as https://HOST or https://HOST:PORT, without credentials") // unquoted, because it may have some
+	if err != nil || !validEndpoint(endpoint) {
+		// The endpoint is not quoted, because it may contain credentials.
+		return nil, errors.New("the endpoint is not valid: " +
+			"write it as https://HOST or https://HOST:PORT, without credentials")
 	}
-	options := &minio.Options{Secure: endpoint.Scheme == "https", Region: query.Get("region"), Creds: credentialsIn(query.Get("credentials")), MaxRetries: maxAttempts}
-	switch style := query.Get("pathStyle"); style {
-	case "true":
-		options.BucketLookup = minio.BucketLookupPath
-	case "false", "":
-	default:
-		return fmt.Errorf("pathStyle is %q: set it to true or false", style)
-	}
-	transport, err := minio.DefaultTransport(options.Secure)
-	if err == nil && options.Secure {
-		transport.TLSClientConfig.RootCAs, err = rootsIn(query.Get("ca"))
-	}
+	secure := endpoint.Scheme == "https"
+
+	lookup, err := parsePathStyle(query.Get("pathStyle"))
 	if err != nil {
-		return err
+		return nil, err
 	}
+	transport, err := newTransport(secure, query.Get("ca"))
+	if err != nil {
+		return nil, err
+	}
+
+	return minio.New(endpoint.Host, &minio.Options{
+		Secure:       secure,
+		Region:       query.Get("region"),
+		Creds:        credentialsIn(query.Get("credentials")),
+		BucketLookup: lookup,
+		Transport:    transport,
+		MaxRetries:   maxAttempts,
+	})
+}
+
+// validEndpoint reports whether a URL consists only of a scheme of HTTP, a host and perhaps a port.
+func validEndpoint(u *url.URL) bool {
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	hasPath := len(u.Path) > 1
+	return isHTTP && u.Host != "" && !hasPath && u.User == nil
+}
+
+func parsePathStyle(style string) (minio.BucketLookupType, error) {
+	switch style {
+	case "true":
+		return minio.BucketLookupPath, nil
+	case "false", "":
+		return minio.BucketLookupAuto, nil
+	}
+	return 0, fmt.Errorf("pathStyle is %q: set it to true or false", style)
+}
+
+// newTransport returns a transport that trusts the roots in caFile, and whose connections fail when they stall.
+func newTransport(secure bool, caFile string) (*http.Transport, error) {
+	transport, err := minio.DefaultTransport(secure)
+	if err != nil {
+		return nil, err
+	}
+	if secure {
+		transport.TLSClientConfig.RootCAs, err = rootsIn(caFile)
+		if err != nil {
+			return nil, err
+		}
+	}
+
 	dial := transport.DialContext
 	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := dial(ctx, network, address)
@@ -88,12 +139,11 @@ func (b *bucket) configure(query url.Values) error {
 		}
 		return deadlineConn{c}, nil
 	}
-	options.Transport = transport
-	b.client, err = minio.New(endpoint.Host, options)
-	return err
+	return transport, nil
 }
 
-// stallTimeout is how long a connection may be without progress. A server that hangs would otherwise block a transfer forever.
+// stallTimeout is how long a connection may be without progress. A server that hangs would otherwise block a transfer
+// forever.
 const stallTimeout = time.Minute
 
 // deadlineConn is a connection whose reads and writes fail after stallTimeout without progress of either.
@@ -115,44 +165,63 @@ func (b *bucket) LockPeriod() time.Duration { return b.lockPeriod }
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
 
-// putOptions sends an MD5, which Object Lock requires. Unlike newer checksums, all implementations of S3 accept it. It disables
-// the library's uploads in parts, which drop the condition of PutIfAbsent.
+// putOptions sends an MD5, which Object Lock requires. Unlike newer checksums, all implementations of S3 accept it. It
+// disables the library's uploads in parts, which drop the condition of PutIfAbsent.
 func (b *bucket) putOptions() minio.PutObjectOptions {
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true, DisableMultipart: true}
 	if b.lockPeriod > 0 {
-		o.Mode, o.RetainUntilDate = b.lockMode, time.Now().Add(b.lockPeriod).UTC()
+		o.Mode = b.lockMode
+		o.RetainUntilDate = time.Now().Add(b.lockPeriod).UTC()
 	}
 	return o
 }
 
 func (b *bucket) PutIfAbsent(ctx context.Context, name string, content []byte) error {
-	o := b.putOptions()
-	o.SetMatchETagExcept("*")
-	_, err := b.client.PutObject(ctx, b.name, b.key(name), bytes.NewReader(content), int64(len(content)), o)
+	options := b.putOptions()
+	options.SetMatchETagExcept("*")
+	return b.putWhole(ctx, name, content, options)
+}
+
+// putWhole stores an object with one request.
+func (b *bucket) putWhole(ctx context.Context, name string, content []byte, options minio.PutObjectOptions) error {
+	_, err := b.client.PutObject(ctx, b.name, b.key(name), bytes.NewReader(content), int64(len(content)), options)
 	return b.explain("write", name, err)
 }
 
+// core returns the library's interface to single requests.
+func (b *bucket) core() minio.Core { return minio.Core{Client: b.client} }
+
 func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	body, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.key(name), minio.GetObjectOptions{})
+	body, _, _, err := b.core().GetObject(ctx, b.name, b.key(name), minio.GetObjectOptions{})
 	return body, b.explain("read", name, err)
 }
 
-func (b *bucket) List(ctx context.Context, dir string) (all []Object, err error) {
+func (b *bucket) List(ctx context.Context, dir string) ([]Object, error) {
 	prefix := strings.TrimPrefix(b.key(dir)+"/", "/")
+
+	var all []Object
 	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
 		if o.Err != nil {
 			return nil, b.explain("list", dir, o.Err)
 		}
-		if name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/"); name != "" {
-			all = append(all, Object{Name: name, IsDir: isDir, Bytes: o.Size, Modified: o.LastModified})
+		name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/")
+		if name == "" { // an object that stands for the directory itself
+			continue
 		}
+		all = append(all, Object{Name: name, IsDir: isDir, Bytes: o.Size, Modified: o.LastModified})
 	}
+	// The library ends a canceled listing without an error.
+	if err := ctx.Err(); err != nil {
+		return nil, b.explain("list", dir, err)
+	}
+
 	slices.SortFunc(all, func(a, b Object) int { return strings.Compare(a.Name, b.Name) })
-	return all, b.explain("list", dir, ctx.Err()) // the library ends a canceled listing without an error
+	return all, nil
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	return b.explain("delete", name, b.client.RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{}))
+	err := b.client.RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{})
+	return b.explain("delete", name, err)
 }
 
 // remedies says what to do about the error codes of S3.
@@ -187,17 +256,20 @@ func (b *bucket) explain(verb, name string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	what := fmt.Sprintf("%s s3://%s", verb, path.Join(b.name, b.key(name)))
 	response, answered := errors.AsType[minio.ErrorResponse](err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, unreachable := errors.AsType[net.Error](err)
+
 	switch {
 	case response.Code == "NoSuchKey":
 		return fmt.Errorf("%s: %w", what, ErrNotFound)
 	case response.Code == "PreconditionFailed":
 		return fmt.Errorf("%s: %w", what, ErrExists)
 	case answered:
-		return fmt.Errorf("%s: %s (%s); %s", what, strings.TrimSuffix(response.Error(), "."), response.Code, remedy(response))
+		message := strings.TrimSuffix(response.Error(), ".")
+		return fmt.Errorf("%s: %s (%s); %s", what, message, response.Code, remedy(response))
 	case untrusted:
 		return fmt.Errorf("%s: %w; set the CA of the server", what, err)
 	case unreachable && !errors.Is(err, context.Canceled):

@@ -21,51 +21,79 @@ const (
 // abortTimeout bounds the cleanup after a failed upload. It is shorter than the time that a Pod has to stop.
 const abortTimeout = 10 * time.Second
 
-// Put reads the next part while it uploads the previous one, so it holds two parts in memory. It does not use the library's
-// upload of streams, which alternates between reading and sending, takes io.ErrUnexpectedEOF for the end of the stream, and
-// rejects an MD5 for Google Cloud Storage.
+// Put reads the next part while it uploads the previous one, so it holds two parts in memory. It does not use the
+// library's upload of streams, which alternates between reading and sending, takes io.ErrUnexpectedEOF for the end of
+// the stream, and rejects an MD5 for Google Cloud Storage.
 func (b *bucket) Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error {
-	source := partReader{content, max(minPartBytes, maxBytes/maxParts)}
+	source := partReader{stream: content, partBytes: max(minPartBytes, maxBytes/maxParts)}
 	first := newPart(min(maxBytes, source.partBytes))
 	if err := source.read(first); err != nil {
 		return err
 	}
 	if int64(first.Len()) < source.partBytes {
-		_, err := b.client.PutObject(ctx, b.name, b.key(name), bytes.NewReader(first.Bytes()), int64(first.Len()), b.putOptions())
-		return b.explain("write", name, err)
+		return b.putWhole(ctx, name, first.Bytes(), b.putOptions())
 	}
-	core := minio.Core{Client: b.client}
-	id, err := core.NewMultipartUpload(ctx, b.name, b.key(name), b.putOptions())
+
+	id, err := b.core().NewMultipartUpload(ctx, b.name, b.key(name), b.putOptions())
 	if err != nil {
 		return b.explain("write", name, err)
 	}
-	if err = b.putParts(ctx, name, id, first, source); err != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
-		defer cancel()
-		_ = core.AbortMultipartUpload(ctx, b.name, b.key(name), id) // otherwise a lifecycle rule must delete the parts
+	u := &upload{bucket: b, name: name, id: id}
+	if err := u.send(ctx, first, source); err != nil {
+		u.abort(ctx)
+		return err
 	}
-	return err
+	return nil
 }
 
-// putParts uploads current and the rest of source, and completes the upload.
-func (b *bucket) putParts(ctx context.Context, name, id string, current *part, source partReader) error {
-	core, next := minio.Core{Client: b.client}, newPart(source.partBytes)
-	var parts []minio.CompletePart
-	for ; current.Len() > 0; current, next = next, current {
+// upload is a multipart upload that has begun.
+type upload struct {
+	bucket *bucket
+	name   string
+	id     string
+	parts  []minio.CompletePart // those that are stored
+}
+
+// send uploads current and the rest of source, and completes the upload.
+func (u *upload) send(ctx context.Context, current *part, source partReader) error {
+	next := newPart(source.partBytes)
+	for current.Len() > 0 {
 		sent := make(chan error)
-		go func(p *part) {
-			options := minio.PutObjectPartOptions{Md5Base64: p.md5, DisableContentSha256: true}
-			stored, err := core.PutObjectPart(ctx, b.name, b.key(name), id, len(parts)+1, bytes.NewReader(p.Bytes()), int64(p.Len()), options)
-			parts = append(parts, minio.CompletePart{PartNumber: len(parts) + 1, ETag: stored.ETag})
-			sent <- b.explain("write", name, err)
-		}(current)
+		go func() { sent <- u.sendPart(ctx, current) }()
 		readErr := source.read(next)
-		if err := cmp.Or(<-sent, readErr); err != nil {
+		sendErr := <-sent
+		if err := cmp.Or(sendErr, readErr); err != nil {
 			return err
 		}
+		current, next = next, current
 	}
-	_, err := core.CompleteMultipartUpload(ctx, b.name, b.key(name), id, parts, minio.PutObjectOptions{})
-	return b.explain("write", name, err)
+
+	b := u.bucket
+	_, err := b.core().CompleteMultipartUpload(ctx, b.name, b.key(u.name), u.id, u.parts, minio.PutObjectOptions{})
+	return b.explain("write", u.name, err)
+}
+
+func (u *upload) sendPart(ctx context.Context, p *part) error {
+	b := u.bucket
+	number := len(u.parts) + 1
+	options := minio.PutObjectPartOptions{Md5Base64: p.md5, DisableContentSha256: true}
+	content := bytes.NewReader(p.Bytes())
+
+	stored, err := b.core().PutObjectPart(ctx, b.name, b.key(u.name), u.id, number, content, content.Size(), options)
+	if err != nil {
+		return b.explain("write", u.name, err)
+	}
+	u.parts = append(u.parts, minio.CompletePart{PartNumber: number, ETag: stored.ETag})
+	return nil
+}
+
+// abort deletes the stored parts, even if ctx has ended.
+func (u *upload) abort(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+	defer cancel()
+
+	b := u.bucket
+	_ = b.core().AbortMultipartUpload(ctx, b.name, b.key(u.name), u.id) // otherwise a lifecycle rule must delete them
 }
 
 // part is a part of an upload, with its MD5 in base64.
@@ -85,8 +113,9 @@ type partReader struct {
 	partBytes int64
 }
 
-// read replaces the content of p. It is shorter than partBytes only at the end of the stream. The sum is computed while the
-// content arrives, so that a throttled stream causes no bursts of CPU time, which would delay members on the same node.
+// read replaces the content of p. It is shorter than partBytes only at the end of the stream. The sum is computed while
+// the content arrives, so that a throttled stream causes no bursts of CPU time, which would delay members on the same
+// node.
 func (r partReader) read(p *part) error {
 	p.Reset()
 	sum := md5.New()
