@@ -165,22 +165,23 @@ func (c Cache) Announce(names ...string) error {
 	return nil
 }
 
-// Need obtains those of the named programs that are not in the cache. A lock keeps two processes from doing so at the
-// same time. It returns the errors of Announce, or that of the first download or build that fails.
+// Need obtains those of the named programs that are not in the cache. It waits for other processes that obtain one of
+// the same bundles. It returns the errors of Announce, or that of the first download or build that fails.
 func (c Cache) Need(ctx context.Context, names ...string) error {
 	missing, err := c.missing(names)
 	if err != nil || len(missing) == 0 {
 		return err
 	}
 
-	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
-		return err
+	// All processes lock in the same order, so that they cannot deadlock.
+	slices.SortFunc(missing, func(a, b bundle) int { return strings.Compare(a.name, b.name) })
+	for _, b := range missing {
+		unlock, err := c.lock(b)
+		if err != nil {
+			return err
+		}
+		defer unlock()
 	}
-	unlock, err := lock.Directory(c.Dir)
-	if err != nil {
-		return err
-	}
-	defer unlock()
 
 	// Another process may have obtained some in the meantime.
 	if missing, err = c.missing(names); err != nil {
@@ -190,17 +191,40 @@ func (c Cache) Need(ctx context.Context, names ...string) error {
 		return err
 	}
 
-	// The name is fixed, so that this also removes what a killed process has left.
-	work := filepath.Join(c.Dir, "incomplete")
-	if err := os.RemoveAll(work); err != nil {
-		return err
+	err = c.obtain(ctx, missing)
+	for _, b := range missing {
+		err = errors.Join(err, os.RemoveAll(c.workDir(b)))
 	}
-	return errors.Join(c.obtain(ctx, work, missing), os.RemoveAll(work))
+	return err
+}
+
+// workDir returns the directory in which a bundle is downloaded and built. Its parent is the bundle's lock.
+func (c Cache) workDir(b bundle) string { return filepath.Join(c.Dir, "locks", b.name, "work") }
+
+// lock keeps other processes from obtaining a bundle, and removes what a killed process has left of it.
+func (c Cache) lock(b bundle) (unlock func(), err error) {
+	dir := filepath.Dir(c.workDir(b))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, err
+	}
+
+	c.withProgress("waiting for another process to provide "+b.name, time.Now(), func() {
+		unlock, err = lock.Directory(dir)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	if err := os.RemoveAll(c.workDir(b)); err != nil {
+		unlock()
+		return nil, err
+	}
+	return unlock, nil
 }
 
 // obtain starts all downloads at once, and builds each bundle when its download is complete. It builds one at a time,
 // because one build uses all cores, and the next can reuse its compiled packages.
-func (c Cache) obtain(ctx context.Context, work string, bundles []bundle) error {
+func (c Cache) obtain(ctx context.Context, bundles []bundle) error {
 	var downloads sync.WaitGroup
 	defer downloads.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -212,7 +236,7 @@ func (c Cache) obtain(ctx context.Context, work string, bundles []bundle) error 
 	}
 	downloaded := make(chan result, len(bundles))
 	for _, b := range bundles {
-		dir := filepath.Join(work, b.name)
+		dir := c.workDir(b)
 		if err := os.MkdirAll(filepath.Join(dir, "bin"), 0o755); err != nil {
 			return err
 		}
@@ -228,7 +252,7 @@ func (c Cache) obtain(ctx context.Context, work string, bundles []bundle) error 
 		}
 
 		var err error
-		c.withProgress("building "+next.name, began, func() { err = c.build(ctx, work, next.bundle) })
+		c.withProgress("building "+next.name, began, func() { err = c.build(ctx, next.bundle) })
 		if err != nil {
 			return fmt.Errorf("build %s: %w", next.name, err)
 		}
@@ -238,13 +262,13 @@ func (c Cache) obtain(ctx context.Context, work string, bundles []bundle) error 
 }
 
 // build builds a downloaded bundle, and moves it into the cache once it is complete.
-func (c Cache) build(ctx context.Context, work string, b bundle) error {
+func (c Cache) build(ctx context.Context, b bundle) error {
 	final, err := c.dir(b)
 	if err != nil {
 		return err
 	}
 
-	dir := filepath.Join(work, b.name)
+	dir := c.workDir(b)
 	if err := b.source.build(ctx, dir, b.programs); err != nil {
 		return err
 	}

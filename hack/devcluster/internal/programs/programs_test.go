@@ -45,9 +45,9 @@ func TestNeed(t *testing.T) {
 	if tool, err := s.Provide(t.Context(), "pause"); err != nil || tool[0] != path || out.Len() > 0 {
 		t.Errorf("the second call returns %s, %v and prints %q", tool, err, out.String())
 	}
-	left, err := filepath.Glob(filepath.Join(s.Dir, "*"))
-	if err != nil || !slices.Equal(left, []string{filepath.Dir(path)}) {
-		t.Errorf("the cache contains %v, %v", left, err)
+	left, err := filepath.Glob(filepath.Join(s.Dir, "locks", "pause", "*"))
+	if err != nil || len(left) > 0 {
+		t.Errorf("left behind: %v, %v", left, err)
 	}
 }
 
@@ -214,7 +214,24 @@ func TestFailedDownload(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "no such package") || !strings.Contains(err.Error(), "1.37") {
 		t.Errorf("the error is %v", err)
 	}
-	if left, err := os.ReadDir(cache.Dir); err != nil || len(left) > 0 {
-		t.Errorf("the cache contains %v, %v", left, err)
+	if missing, err := cache.missing([]string{"kubectl"}); err != nil || len(missing) != 1 {
+		t.Errorf("missing %v, %v; want Kubernetes", missing, err)
+	}
+	if _, err := os.Stat(cache.workDir(cache.kubernetes())); err == nil {
+		t.Error("the work directory is left behind")
+	}
+}
+
+// TestLongBuildBlocksOnlyItself: while one process builds Kubernetes, another can obtain other programs.
+func TestLongBuildBlocksOnlyItself(t *testing.T) {
+	cache := Cache{Dir: t.TempDir(), Source: sourceDir(t), Out: &bytes.Buffer{}}
+	unlock, err := cache.lock(cache.kubernetes())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unlock()
+
+	if err := cache.Need(t.Context(), "pause"); err != nil {
+		t.Error(err)
 	}
 }
