@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/store/kv"
@@ -39,9 +40,14 @@ func newInspectCommand() *cobra.Command {
 }
 
 func inspectLog(out io.Writer, dir string) error {
+	log, err := partOf(dir, "log")
+	if err != nil {
+		return err
+	}
+
 	encoder := json.NewEncoder(out)
 	records := 0
-	err := wal.Inspect(vfs.OS(), partOf(dir, "log"), func(record wal.RecordInfo) error {
+	err = wal.Inspect(vfs.OS(), log, func(record wal.RecordInfo) error {
 		records++
 		return encoder.Encode(record)
 	})
@@ -56,7 +62,12 @@ func inspectLog(out io.Writer, dir string) error {
 }
 
 func inspectStore(out io.Writer, dir string) error {
-	durable, revision, err := kv.Inspect(partOf(dir, "store"))
+	store, err := partOf(dir, "store")
+	if err != nil {
+		return err
+	}
+
+	durable, revision, err := kv.Inspect(store)
 	switch {
 	case errors.Is(err, kv.ErrNoStore):
 		return fmt.Errorf("%s contains no store: pass a member's data directory or its subdirectory store", dir)
@@ -73,13 +84,14 @@ func inspectStore(out io.Writer, dir string) error {
 	})
 }
 
-// partOf returns the directory of the log or the store. dir is a data directory, or that part itself.
-func partOf(dir, part string) string {
+// partOf returns the directory of the log or the store. dir is a data directory, or that part itself. The error matches
+// datadir.ErrVersion: this program cannot read the data directory.
+func partOf(dir, part string) (string, error) {
 	inside := filepath.Join(dir, part)
 	if info, err := os.Stat(inside); err == nil && info.IsDir() {
-		return inside
+		dir = inside
 	}
-	return dir
+	return dir, datadir.CheckVersion(vfs.OS(), filepath.Join(dir, ".."))
 }
 
 func oneDirectory(cmd *cobra.Command, args []string) error {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/hex"
 	"os"
 	"path/filepath"
 	"strings"
@@ -64,6 +65,31 @@ func TestInspect(t *testing.T) {
 
 	if left, err := os.ReadDir(empty); err != nil || len(left) > 0 {
 		t.Errorf("inspect has written %v: %v", left, err)
+	}
+}
+
+// TestInspectOldDirectory: a data directory of version 1, and its parts, are refused with the way over.
+func TestInspectOldDirectory(t *testing.T) {
+	identity, err := hex.DecodeString("5241465449444e0107000000000000000900000000000000030000000000000000010061a4b08422")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "identity"), identity, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, part := range []string{"log", "store"} {
+		inside := filepath.Join(dir, part)
+		if err := os.Mkdir(inside, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		for _, arg := range []string{dir, inside} {
+			_, err := inspect(t, part+" "+arg)
+			if err == nil || !strings.Contains(err.Error(), "raftsman snapshot import") {
+				t.Errorf("inspect %s %s: %v", part, arg, err)
+			}
+		}
 	}
 }
 

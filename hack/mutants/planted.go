@@ -98,7 +98,7 @@ func storage() []bug {
 		one("a damaged record treated as the end of the log", "node/disk/wal/replay.go",
 			"	case !proven:\n		return true, r.findEnd(bad)", "	case !proven || err == nil:\n		return true, r.findEnd(bad)"),
 		{"the log truncated beyond what is durable in the store", []piece{
-			{"node/store/kv/store.go", "	_, m, err := readMeta(p.gen.db.NewDurableIter)", "	_, m, err := readMeta(p.gen.db.NewIter)"},
+			{"node/store/kv/store.go", "	m, err := readMeta(p.gen.db.NewDurableIter)", "	m, err := readMeta(p.gen.db.NewIter)"},
 			{"node/store/kv/store.go", "	return p.gen.db.Flush()\n}\n\n// Size", "	return nil\n}\n\n// Size"},
 		}},
 		one("an entry applied before it is durable in the local log", "node/raft/repair.go",

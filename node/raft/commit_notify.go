@@ -4,19 +4,14 @@ package raft
 // sends a heartbeat at once that needs no answer: a client of that follower may wait for the result of its write, and watchers
 // there for the event. etcd sends an empty append in this case, and each follower answers it.
 
-// notifyCommit sends the commit index to a peer that has every entry, unless it was sent before. A peer whose state
-// differs gets an ordinary heartbeat: an older version answers the other kind, too, and its answer would end the report
-// of the difference.
+// notifyCommit sends the commit index to a peer that has every entry, unless it was sent before.
 func (c *Core) notifyCommit(p *progress) {
 	commit := min(c.commit, p.match)
-	switch {
-	case p.sentCommit >= commit:
-	case p.differs():
-		c.heartbeat(p)
-	default:
-		p.sentCommit = commit
-		c.send(p.id, Heartbeat{Commit: commit, Space: c.clusterSpace, NoReply: true})
+	if p.sentCommit >= commit {
+		return
 	}
+	p.sentCommit = commit
+	c.send(p.id, Heartbeat{Commit: commit, Space: c.clusterSpace, NoReply: true})
 }
 
 // heartbeat sends a heartbeat that the peer answers. It always carries the commit index, in case an earlier one was

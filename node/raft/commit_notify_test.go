@@ -68,9 +68,8 @@ func (w *world) allApplied(seed uint64, reads map[uint64]*node) {
 	}
 }
 
-// TestCommitNotifyKeepsDivergence: a peer whose state differs gets an ordinary heartbeat in place of the one that needs
-// no answer. An older version answers both, and its answer to the latter would pass for that of a peer whose state
-// agrees.
+// TestCommitNotifyKeepsDivergence: a peer whose state differs receives the commit index like the others, in a heartbeat
+// that needs no answer. The next ordinary heartbeat still reports the difference.
 func TestCommitNotifyKeepsDivergence(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -79,10 +78,16 @@ func TestCommitNotifyKeepsDivergence(t *testing.T) {
 	l.peer(2).divergence = Divergence{Index: 1, Own: 2, Majority: 3}
 	l.propose("a")
 	l.ack(2, 3)
-	if got, want := onlySent[Heartbeat](l, 2), (Heartbeat{Commit: l.commit, StateHash: StateHash{1, 3}, Diverged: true}); got != want {
-		t.Errorf("the peer that differs receives %+v, want %+v", got, want)
+	for _, id := range []MemberID{2, 3} {
+		if got, want := onlySent[Heartbeat](l, id), (Heartbeat{Commit: l.commit, NoReply: true}); got != want {
+			t.Errorf("member %v receives %+v, want %+v", id, got, want)
+		}
 	}
-	if got, want := onlySent[Heartbeat](l, 3), (Heartbeat{Commit: l.commit, NoReply: true}); got != want {
-		t.Errorf("the other peer receives %+v, want %+v", got, want)
+
+	l.takeSent()
+	l.tick(l.cfg.HeartbeatTicks)
+	want := Heartbeat{Commit: l.commit, StateHash: StateHash{1, 3}, Diverged: true}
+	if got := onlySent[Heartbeat](l, 2); got != want {
+		t.Errorf("after a tick the peer that differs receives %+v, want %+v", got, want)
 	}
 }

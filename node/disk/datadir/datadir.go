@@ -1,10 +1,10 @@
 // Package datadir manages the data directory of one member: its lock, its identity, and the paths of its parts.
 //
-// The file "identity" holds the identity (version 1, frozen; integers are little-endian). It is replaced atomically: a
+// The file "identity" holds the identity (version 2, frozen; integers are little-endian). It is replaced atomically: a
 // new file is written and synced, then renamed, then the directory is synced.
 //
 //	offset size
-//	0      8    magic "RAFTIDN\x01": the last byte is the version
+//	0      8    magic "RAFTIDN\x02": the last byte is the version
 //	8      8    member ID
 //	16     8    cluster ID, 0 until the member joins a cluster
 //	24     8    boot: a number that grows with every start, and is at least the time of the start in milliseconds since 1970.
@@ -13,6 +13,9 @@
 //	33     2    n, the length of the name
 //	35     n    name
 //	35+n   4    CRC-32C of all bytes before
+//
+// The version of the identity is that of the whole directory, including the commands in its log and the rows of its
+// store. It is checked before anything else is read, and a directory of another version is rejected unchanged (ErrVersion).
 //
 // The other files and directories:
 //
@@ -48,11 +51,12 @@ import (
 )
 
 const (
-	magic        = "RAFTIDN\x01"
-	identityFile = "identity"
-	lockFile     = "lock"
-	fixedSize    = 35
-	maxNameBytes = 253
+	magic            = "RAFTIDN\x02"
+	identityFile     = "identity"
+	lockFile         = "lock"
+	fixedSize        = 35
+	maxNameBytes     = 253
+	maxIdentityBytes = 1 << 10
 )
 
 // Errors that callers match.
@@ -62,6 +66,9 @@ var (
 	// ErrForeign: the directory belongs to another member or cluster, or was not made by Raftsman. The error for a
 	// directory of another member matches ErrCorrupt too, because the data of this member is missing.
 	ErrForeign = errors.New("foreign data directory")
+	// ErrVersion: the directory has a format that this program does not read. It is not damaged, and must not be repaired
+	// or replaced. The error matches ErrForeign too.
+	ErrVersion = errors.New("data directory has another format version")
 )
 
 // Identity identifies a member and its current start.
@@ -202,11 +209,15 @@ func (d *Dir) loadOrCreate(name string, exists bool, minBoot raft.Boot, draw fun
 // readIdentity reads the identity from disk.
 func (d *Dir) readIdentity() error {
 	file := filepath.Join(d.path, identityFile)
-	b, err := vfs.ReadFile(d.fs, file, 1<<10)
+	b, err := vfs.ReadFile(d.fs, file, maxIdentityBytes)
 	if err != nil {
 		return fmt.Errorf("identity %s: %w", file, explainAccess(readError(err)))
 	}
-	if d.id, err = decode(b); err != nil {
+	d.id, err = decode(b)
+	if errors.Is(err, ErrVersion) {
+		return fmt.Errorf("data directory %s: %w", d.path, err)
+	}
+	if err != nil {
 		return fmt.Errorf("identity %s: %w; do not restart this member: remove it from the cluster and add a new one", file, err)
 	}
 	return nil
@@ -314,8 +325,8 @@ func encode(id Identity) []byte {
 }
 
 func decode(b []byte) (Identity, error) {
-	if len(b) >= 8 && string(b[:7]) == magic[:7] && b[7] != magic[7] && !isValid(append([]byte(magic), b[8:]...)) {
-		return Identity{}, fmt.Errorf("format version %d is not supported, this program supports %d: %w", b[7], magic[7], ErrForeign)
+	if err := checkVersion(b); err != nil {
+		return Identity{}, err
 	}
 	if !isValid(b) {
 		return Identity{}, fmt.Errorf("checksum or length is wrong (%d bytes): %w", len(b), ErrCorrupt)

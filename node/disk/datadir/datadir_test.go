@@ -133,9 +133,9 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 }
 
 func TestGolden(t *testing.T) {
-	const want = "5241465449444e0107000000000000000900000000000000030000000000000000010061a4b08422"
+	const want = "5241465449444e02070000000000000009000000000000000300000000000000000100613a9b043f"
 	if got := hex.EncodeToString(encode(Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"})); got != want {
-		t.Fatalf("the format has changed (version 1 is frozen): %s", got)
+		t.Fatalf("the format has changed (version 2 is frozen): %s", got)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestNewerVersionIsNotCorruption(t *testing.T) {
 	next := encode(id)
 	next[7]++
 	binary.LittleEndian.PutUint32(next[len(next)-4:], crc32.Checksum(next[:len(next)-4], crc32.MakeTable(crc32.Castagnoli)))
-	if _, err := decode(next); !errors.Is(err, ErrForeign) {
+	if _, err := decode(next); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "run the newer version") {
 		t.Fatalf("the next version: %v", err)
 	}
 }

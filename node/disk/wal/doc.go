@@ -116,6 +116,5 @@
 // # Versions
 //
 // Open rejects a segment of another version if its header verifies as one of that version. A new version has a new last byte in
-// the magic and keeps the checksum of the header at the same offset. Version 1 had no fills, and neither hard state nor last
-// index in the head.
+// the magic and keeps the checksum of the header at the same offset.
 package wal

@@ -244,28 +244,6 @@ func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 	}
 }
 
-// TestFirstAuthChangeNeedsAllMembers: a member whose version is unknown might stop at the command.
-func TestFirstAuthChangeNeedsAllMembers(t *testing.T) {
-	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-	cluster.Stop("c")
-	cluster.Restart("a")
-	cluster.AwaitReady("a")
-	client := pb.NewAuthClient(cluster.Dial("a"))
-	add := func() error {
-		_, err := client.RoleAdd(nodetest.Context(t), &pb.AuthRoleAddRequest{Name: "r"})
-		return err
-	}
-
-	for _, err := range []error{add(), cluster.SetAccess("a", true)} {
-		if err == nil || !strings.Contains(err.Error(), "member c is unreachable or runs a version without users") {
-			t.Fatalf("without member c: %v", err)
-		}
-	}
-
-	cluster.Restart("c")
-	nodetest.Eventually(t, "the first change", add)
-}
-
 func TestAuditOfClientCalls(t *testing.T) {
 	var mu sync.Mutex
 	var log string

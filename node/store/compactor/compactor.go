@@ -90,8 +90,6 @@ type Store interface {
 	Revision() kv.Revision
 	// Compacted is the revision of the last compaction.
 	Compacted() kv.Revision
-	// Auth returns the users and roles.
-	Auth() *auth.State
 }
 
 // Log is the part of the replicated log that the compactor uses.
@@ -100,16 +98,6 @@ type Log interface {
 	Leads() bool
 	// Propose returns once this member has applied the command.
 	Propose(ctx context.Context, c kv.Command) (kv.Result, error)
-}
-
-// caller returns the caller of an automatic compaction. While authentication is enabled, the user root exists and may compact.
-// Otherwise there is no caller, because members of version 0.1.0 could not decode it. If authentication is enabled before such
-// a command is applied, the store refuses it, and the next interval compacts.
-func caller(state *auth.State) auth.Caller {
-	if state.Enabled() {
-		return auth.Caller{Name: auth.Root}
-	}
-	return auth.Caller{}
 }
 
 // Run compacts the history at the interval given by keep while this member leads, until ctx ends.
@@ -130,7 +118,8 @@ func Run(ctx context.Context, retention Retention, store Store, replicated Log, 
 		if at <= store.Compacted() || !replicated.Leads() {
 			continue
 		}
-		res, err := replicated.Propose(ctx, kv.Command{Caller: caller(store.Auth()), Compact: &kv.Compaction{Revision: at}})
+		// While authentication is enabled, the user root exists and may compact. Otherwise the caller is ignored.
+		res, err := replicated.Propose(ctx, kv.Command{Caller: auth.Caller{Name: auth.Root}, Compact: &kv.Compaction{Revision: at}})
 		if err = cmp.Or(err, res.Err); err != nil {
 			log.Info("compaction failed; retrying at the next interval", "revision", int64(at), "error", err.Error())
 		} else {

@@ -66,7 +66,6 @@ type enablingLeader struct {
 
 func (l *enablingLeader) Revision() kv.Revision  { return 10 }
 func (l *enablingLeader) Compacted() kv.Revision { return l.compacted }
-func (l *enablingLeader) Auth() *auth.State      { return l.state }
 func (l *enablingLeader) Leads() bool            { return true }
 
 func (l *enablingLeader) Propose(_ context.Context, c kv.Command) (res kv.Result, err error) {
@@ -80,13 +79,14 @@ func (l *enablingLeader) Propose(_ context.Context, c kv.Command) (res kv.Result
 	return res, nil
 }
 
-func TestCallerOnlyWhileAuthIsEnabled(t *testing.T) {
+// TestCompactsAsRoot: the first compaction succeeds although authentication is enabled while it is in flight.
+func TestCompactsAsRoot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		l := &enablingLeader{state: auth.New()}
 		Run(ctx, Retention{Revisions: 1}, l, l, logr.Discard())
-		if l.compacted != 9 || !slices.Equal(l.callers, []auth.Caller{{}, {Name: auth.Root}}) {
+		if l.compacted != 9 || !slices.Equal(l.callers, []auth.Caller{{Name: auth.Root}}) {
 			t.Fatalf("compacted at %d by %+v", l.compacted, l.callers)
 		}
 	})

@@ -110,7 +110,8 @@ func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
 		err = check(b, &chosen)
 	}
 	if err == nil {
-		rewrites, err = checkWrites(t, len(e.Command) > 0 && e.Command[0] >= rewriteVersion)
+		// The client API has checked this too, but the history cannot represent a key that is written twice.
+		rewrites, err = t.checkDuplicateWrites(context.Background())
 	}
 	if err != nil {
 		return Result{}, err
@@ -124,15 +125,6 @@ func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
 		res.Responses, res.AnswerTooLarge = nil, !e.NoAnswer
 	}
 	return res, err
-}
-
-// checkWrites rejects transactions that write a key twice, as the client API does: the history cannot represent them.
-func checkWrites(t *Txn, mayRewrite bool) (deletesPuts bool, err error) {
-	deletesPuts, err = t.checkDuplicateWrites(context.Background())
-	if err == nil && deletesPuts && !mayRewrite {
-		err = fmt.Errorf("the transaction puts and deletes the same key: %w", ErrDuplicateKey)
-	}
-	return deletesPuts, err
 }
 
 // txnExecution is a transaction in execution. It reads its own writes, and its first write advances the revision.

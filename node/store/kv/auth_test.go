@@ -86,9 +86,6 @@ func TestPermissionsAtApply(t *testing.T) {
 		for i, part := range [][]Entry{entries[:split], entries[split:]} {
 			s := mustOpen(t, "s", options)
 			results = append(results, mustApply(t, s, part)...)
-			if (s.layout == authLayout) == s.Auth().IsNew() {
-				t.Fatalf("layout %d at auth revision %d", s.layout, s.Auth().Revision())
-			}
 			if i == 1 {
 				hashes = append(hashes, hashOf(t, s))
 			}

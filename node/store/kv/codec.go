@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"context"
 	"encoding/binary"
 	"fmt"
 	"math/bits"
@@ -11,10 +10,7 @@ import (
 
 // Limits and constants of the encoded command (see the package doc). Frozen.
 const (
-	commandVersion = 1 // transactions and open
-	leaseVersion   = 2 // compactions and leases
-	rewriteVersion = 3 // transactions that may delete a key that they have put
-	authVersion    = 4 // commands with a caller, and changes of users and roles
+	commandVersion = 4
 	maxNesting     = 256
 	maxListed      = 1 << 16
 
@@ -43,11 +39,7 @@ func (c *Command) Check() error {
 	case kinds == 1:
 		return nil
 	}
-	if err := c.Txn.check(0); err != nil {
-		return err
-	}
-	c.version = c.versionOf(kindTxn) // computed here because AppendTo may run under a lock
-	return nil
+	return c.Txn.check(0)
 }
 
 func (t *Txn) check(depth int) error {
@@ -95,17 +87,12 @@ func (c *Command) AppendTo(dst []byte) []byte {
 		dst = make([]byte, 0, 64+len(c.Caller.Name)+c.Txn.size())
 	}
 	kind := c.kind()
-	version := c.version
-	if version == 0 {
-		version = c.versionOf(kind)
-	}
-	dst = append(dst, version)
+	dst = append(dst, commandVersion)
 	for _, v := range []uint64{c.ID.Origin, c.ID.Boot, c.ID.Seq, c.Floor} {
 		dst = binary.AppendUvarint(dst, v)
 	}
-	if version == authVersion {
-		dst = binary.AppendUvarint(appendBytes(dst, []byte(c.Caller.Name)), c.Caller.Number)
-	}
+	dst = appendBytes(dst, []byte(c.Caller.Name))
+	dst = binary.AppendUvarint(dst, c.Caller.Number)
 	dst = append(dst, kind)
 	switch kind {
 	case kindAuth:
@@ -148,23 +135,6 @@ func (c *Command) kind() byte {
 		return kindAuth
 	}
 	return kindTxn
-}
-
-// versionOf returns the format version that introduced this kind of command. A program that does not know the version stops
-// at the entry, because it would apply it differently.
-func (c *Command) versionOf(kind byte) byte {
-	if kind == kindAuth || c.Caller != (auth.Caller{}) {
-		return authVersion
-	}
-	if kind > kindOpen {
-		return leaseVersion
-	}
-	if kind == kindTxn {
-		if deletesPuts, err := c.Txn.checkDuplicateWrites(context.Background()); deletesPuts && err == nil {
-			return rewriteVersion
-		}
-	}
-	return commandVersion
 }
 
 // size estimates the bytes of keys and values, so that most commands are encoded in one allocation.
@@ -247,33 +217,18 @@ func DecodeCommand(b []byte) (Command, error) {
 	d := decoder{b: b}
 	var c Command
 	version := d.byte()
-	if version > authVersion && !d.bad {
-		return c, fmt.Errorf("command has version %d, this program supports up to %d: %w", version, authVersion, ErrMalformed)
+	if version != commandVersion && !d.bad {
+		return c, fmt.Errorf("command has version %d, this program supports %d: %w", version, commandVersion, ErrMalformed)
 	}
 	c.ID = CommandID{Origin: d.uvarint(), Boot: d.uvarint(), Seq: d.uvarint()}
 	c.Floor = d.uvarint()
-	if version == authVersion {
-		c.Caller = auth.Caller{Name: string(d.bytes()), Number: d.uvarint()}
-	}
+	c.Caller = auth.Caller{Name: string(d.bytes()), Number: d.uvarint()}
 	kind := d.byte()
 	d.body(&c, kind)
-	if d.bad || len(d.b) != 0 || !c.knownVersion(kind, version) {
+	if d.bad || len(d.b) != 0 {
 		return Command{}, fmt.Errorf("command of %d bytes: %w", len(b), ErrMalformed)
 	}
 	return c, nil
-}
-
-func (c *Command) knownVersion(kind, version byte) bool {
-	if kind == kindAuth || c.Caller != (auth.Caller{}) {
-		return version == authVersion
-	}
-	switch kind {
-	case kindTxn:
-		return version == commandVersion || version == rewriteVersion
-	case kindOpen:
-		return version == commandVersion
-	}
-	return version == leaseVersion
 }
 
 // body decodes the part of a command that depends on its kind.

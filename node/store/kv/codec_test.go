@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -53,16 +54,16 @@ func TestGoldenForms(t *testing.T) {
 		bytes []byte
 		want  string
 	}{
-		"put command":      {put.AppendTo(nil), "01808080808080808080010101010000010200036b65790576616c75650000"},
-		"open command":     {open.AppendTo(nil), "010102030401"},
-		"full command":     {all.AppendTo(nil), "01ac02020907000202010163016409000303016300000178030201016b017680010206026b320000030101610100020103020401720173020406080a0c04000101000000016e0000000000000000"},
+		"put command":      {put.AppendTo(nil), "048080808080808080800101010100000000010200036b65790576616c75650000"},
+		"open command":     {open.AppendTo(nil), "0401020304000001"},
+		"full command":     {all.AppendTo(nil), "04ac020209070000000202010163016409000303016300000178030201016b017680010206026b320000030101610100020103020401720173020406080a0c04000101000000016e0000000000000000"},
 		"applied row":      {m.append(nil), "ac0202054d0a080104030201616263"},
 		"key row's key":    {rowKey(nil, []byte("a\x00")), "6b6100"},
 		"key row":          {appendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 300, Version: 4, Lease: -1, Value: []byte("v")}), "02ac02040176"},
-		"compact command":  {rest[0].AppendTo(nil), "020102030402d804"},
-		"grant command":    {rest[1].AppendTo(nil), "0201020304030378"},
-		"revoke command":   {rest[2].AppendTo(nil), "0201020304040708020a0b"},
-		"left command":     {rest[3].AppendTo(nil), "0201020304050708010a3c"},
+		"compact command":  {rest[0].AppendTo(nil), "0401020304000002d804"},
+		"grant command":    {rest[1].AppendTo(nil), "04010203040000030378"},
+		"revoke command":   {rest[2].AppendTo(nil), "04010203040000040708020a0b"},
+		"left command":     {rest[3].AppendTo(nil), "04010203040000050708010a3c"},
 		"history's key":    {rowHistory(eventPosition{300, 2}), "68000000000000012c00000002"},
 		"history block":    {appendEvent(block, 300, 301, []byte("k"), 300, nil), "ac02016b020602ac0204007601016bac0200"},
 		"bare key row":     {apart, "0002ac020401"},
@@ -75,7 +76,7 @@ func TestGoldenForms(t *testing.T) {
 		"attached key":     {rowAttached(nil, 258, []byte("k")), "6100000000000001026b"},
 		"window row's key": {rowWindow(258), "770000000000000102"},
 		"window row":       {w.appendTo(nil), "034102000000000000000000000000000080"},
-		"version row":      {append(rowVersion(), layoutVersion), "6d7603"},
+		"version row":      {append(rowVersion(), layoutVersion), "6d7604"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
 			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)
@@ -101,7 +102,7 @@ func testGoldenState(t *testing.T, g testEngine) {
 	if err := v.Export(func(chunk []byte) error { state = append(state, chunk...); return nil }); err != nil {
 		t.Fatal(err)
 	}
-	const want = "02646201050d68000000000000000500000000230201620005020201007601016300050303010076010164000504040100760101620200026b63050303010076026b64050404010076026d6112050205050000013b753d636d656d62657273026d760103097700000000000000010a01031800000000000000097700000000000000020a01000200000000000000"
+	const want = "02646201050d68000000000000000500000000230201620005020201007601016300050303010076010164000504040100760101620200026b63050303010076026b64050404010076026d6112050205050000013b753d636d656d62657273026d760104097700000000000000010a01031800000000000000097700000000000000020a01000200000000000000"
 	if got := hex.EncodeToString(state); got != want {
 		t.Errorf("the layout has changed (it is frozen): %s, want %s", got, want)
 	}
@@ -150,6 +151,19 @@ func TestTruncatedCommandIsMalformed(t *testing.T) {
 	}
 	if IDOf(b) != c.ID || IDOf(b[:2]) != (CommandID{}) || IDOf(nil) != (CommandID{}) {
 		t.Fatal("an ID is read where there is none")
+	}
+}
+
+// TestOtherCommandVersionIsRejected: a command of an older or a newer version is never applied as one of this version.
+func TestOtherCommandVersionIsRejected(t *testing.T) {
+	c := sample()
+	for _, version := range []byte{0, 1, commandVersion - 1, commandVersion + 1} {
+		b := c.AppendTo(nil)
+		b[0] = version
+		_, err := DecodeCommand(b)
+		if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), fmt.Sprint("has version ", version)) {
+			t.Errorf("version %d: %v", version, err)
+		}
 	}
 }
 
@@ -290,7 +304,6 @@ func FuzzDecodeCommand(f *testing.F) {
 		if err := c.Check(); err != nil {
 			t.Fatalf("decoded what may not be proposed: %v", err)
 		}
-		c.version = 0 // not set in a decoded command
 		again, err := DecodeCommand(c.AppendTo(nil))
 		if err != nil || !reflect.DeepEqual(again, c) {
 			t.Fatalf("%+v became %+v: %v", c, again, err)

@@ -5,7 +5,7 @@
 // All members apply the same commands in the same order and reach the same logical state. Nothing local (clock, random
 // numbers, map order) influences it.
 //
-// # Files (layout versions 3 and 4)
+// # Files (layout version 4)
 //
 // The state consists of rows, pairs of a key and a value, in an engine (package engine): Pebble in production (package
 // lsm), memory in simulations. On Pebble, the store's directory holds generations. A generation is one Pebble database,
@@ -57,9 +57,7 @@
 // doubled, plus 1 if the value of that version is separated. Blocks without the zero byte, and all blocks that
 // Options.OnChange receives, contain all values.
 //
-// Any change of a row's format needs a new layout version. Version 2 had no separated values. Its stores are read, and
-// become version 3 with their next batch. A store becomes version 4 with row u, so that older programs can read it and its
-// snapshots until then, but never serve it without its permissions. Other versions are rejected.
+// Any change of a row's format needs a new layout version. A store or snapshot of another version is rejected.
 //
 // # Separated values
 //
@@ -123,19 +121,19 @@
 // the writes and responses of its entries take about 16 MiB, because an entry can write far more than its own size. CheckCost
 // limits what a single entry deletes, keeps and scans (cost.go).
 //
-// # Commands (versions 1 to 4, frozen)
+// # Commands (version 4, frozen)
 //
 // The form of a command in the log. Numbers are unsigned varints, (s) signed ones, (1) one byte. Byte strings are
 // length-prefixed. A list is its length, at most 65536, and its elements. Transactions are nested at most 256 deep.
 //
-//	command       version (1), origin, boot, sequence, floor; only in version 4: the caller's name and number; kind (1), then
-//	0 txn         version 1: a transaction; version 3: one that may delete a key that it has put (see CheckWrites)
-//	1 open        version 1: nothing
-//	2 compact     version 2: revision (s)
-//	3 grant       version 2: lease (s), TTL in seconds (s)
-//	4 revoke      version 2: term, seen index, list of leases (s); see Revocation
-//	5 checkpoint  version 2: term, seen index, list of: lease (s), remaining TTL in seconds (s); see Checkpoint
-//	6 auth        version 4: a change of users or roles, in the format of package auth
+//	command       version (1), origin, boot, sequence, floor, the caller's name and number, kind (1), then
+//	0 txn         a transaction
+//	1 open        nothing
+//	2 compact     revision (s)
+//	3 grant       lease (s), TTL in seconds (s)
+//	4 revoke      term, seen index, list of leases (s); see Revocation
+//	5 checkpoint  term, seen index, list of: lease (s), remaining TTL in seconds (s); see Checkpoint
+//	6 auth        a change of users or roles, in the format of package auth
 //
 //	txn        list of compares, list of operations if all compares hold, list of operations otherwise
 //	compare    target (1): 0 version, 1 create revision, 2 modification revision, 3 value, 4 lease;
@@ -149,10 +147,12 @@
 //	3 delete   flags (1): 1 return the previous versions; key, end
 //	4 txn      a transaction
 //
-// Trailing bytes and unknown flags, kinds, targets or orders make a command malformed. The program may write a higher
-// version only when all members can read it.
+// Trailing bytes and unknown flags, kinds, targets or orders make a command malformed. So does another
+// version: a member stops at such an entry instead of applying it differently from its peers. A release that adds a version
+// must read the previous one, and may write the new one only when all members can read it. The handshake between members
+// carries their versions (package transport).
 //
-// A command of any kind has version 4 if it has a caller; its transaction is as in version 3. While authentication is enabled, a
+// A command without a caller has an empty name and the number 0. While authentication is enabled, a
 // command fails unless the caller's permissions at that position in the log allow it (auth.go). The commands of the cluster
 // itself need no caller: open, checkpoint, revoke with a term, and the operator's change of users. Automatic compaction names
 // the user root.

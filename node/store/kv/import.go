@@ -56,7 +56,7 @@ func (i *Import) Finish() (Applied, error) {
 	if err := i.load.Finish(); err != nil {
 		return Applied{}, fmt.Errorf("load the received state: %w", err)
 	}
-	_, m, err := readMeta(i.gen.db.NewDurableIter)
+	m, err := readMeta(i.gen.db.NewDurableIter)
 	if err == nil && m.Index == 0 {
 		err = fmt.Errorf("received state has no applied index: %w", ErrMalformed)
 	}

@@ -27,6 +27,6 @@ func Inspect(dir string) (durable uint64, revision Revision, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	_, m, err := readMeta(db.NewIter)
+	m, err := readMeta(db.NewIter)
 	return m.Index, m.revision, errors.Join(err, db.Close())
 }

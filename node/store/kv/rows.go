@@ -10,12 +10,8 @@ import (
 )
 
 const (
-	// layoutVersion is the version that is written. Stores from oldestLayout on can be read. Version 3 added separated
-	// values.
-	layoutVersion = 3
-	oldestLayout  = 2
-	// authLayout is written from the first user or role on, so that a program that would ignore them rejects the store.
-	authLayout = 4
+	// layoutVersion is the version of the rows, the only one that this program reads and writes.
+	layoutVersion = 4
 
 	prefixMeta      = 'm'
 	prefixKey       = 'k'
@@ -95,7 +91,7 @@ func checkRow(key, value []byte) error {
 	var err error
 	switch {
 	case string(key) == string(rowVersion()):
-		_, err = checkLayout(value)
+		err = checkLayout(value)
 	case string(key) == string(rowApplied()):
 		_, err = decodeMeta(value)
 	case key[0] == prefixKey, key[0] == prefixKept:

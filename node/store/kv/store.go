@@ -96,7 +96,6 @@ type Store struct {
 
 	// Owned by the applying goroutine.
 	gen           *generation // nil once the store is closed
-	layout        byte        // version of the rows; 0 for an empty store
 	meta          meta
 	windows       map[uint64]window
 	leases        map[int64]leaseWithKeys // changed under leasesMu
@@ -148,7 +147,7 @@ func (s *Store) begin(gen *generation, named bool) error {
 
 // adopt reads the state of a generation and makes it the store's current one.
 func (s *Store) adopt(gen *generation) error {
-	layout, m, err := readMeta(gen.db.NewIter)
+	m, err := readMeta(gen.db.NewIter)
 	if err != nil {
 		return err
 	}
@@ -169,7 +168,10 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 	s.published.auth.Store(users)
-	s.gen, s.layout, s.meta, s.windows, s.hasTombstones = gen, layout, m, windows, buried
+	s.gen = gen
+	s.meta = m
+	s.windows = windows
+	s.hasTombstones = buried
 	s.leasesMu.Lock()
 	s.leases = leases
 	s.leasesMu.Unlock()
@@ -182,38 +184,38 @@ func (s *Store) adopt(gen *generation) error {
 	return nil
 }
 
-// readMeta reads the applied row and the layout version. A database without an applied row is new and empty, at revision 1.
-func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error)) (layout byte, m meta, err error) {
+// readMeta checks the layout version and reads the applied row. A database without an applied row is new and empty, at revision 1.
+func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error)) (meta, error) {
 	rows := map[string][]byte{}
-	err = eachRow(newIter, "the applied row", []byte{prefixMeta}, []byte{prefixMeta + 1}, func(key, value []byte) error {
+	err := eachRow(newIter, "the applied row", []byte{prefixMeta}, []byte{prefixMeta + 1}, func(key, value []byte) error {
 		rows[string(key)] = append([]byte{}, value...)
 		return nil
 	})
 	if err != nil {
-		return 0, meta{}, err
+		return meta{}, err
 	}
 	version, applied := rows[string(rowVersion())], rows[string(rowApplied())]
 	if version != nil { // checked first: rows of another version may have any format
-		if layout, err = checkLayout(version); err != nil {
-			return 0, meta{}, err
+		if err := checkLayout(version); err != nil {
+			return meta{}, err
 		}
 	}
 	switch {
 	case applied == nil:
-		return 0, newMeta(), nil
+		return newMeta(), nil
 	case version == nil:
-		return 0, meta{}, fmt.Errorf("the store has an applied row but no layout version: %w", ErrCorrupt)
+		return meta{}, fmt.Errorf("the store has an applied row but no layout version: %w", ErrCorrupt)
 	}
-	m, err = decodeMeta(applied)
-	return layout, m, err
+	return decodeMeta(applied)
 }
 
 // checkLayout rejects a store or snapshot whose layout version this program does not support.
-func checkLayout(v []byte) (layout byte, err error) {
-	if len(v) != 1 || v[0] < oldestLayout || v[0] > authLayout {
-		return 0, fmt.Errorf("store has layout version 0x%x, this program supports %d to %d: run the version of raftsman that wrote the store", v, oldestLayout, authLayout)
+func checkLayout(v []byte) error {
+	if len(v) != 1 || v[0] != layoutVersion {
+		return fmt.Errorf("store has layout version 0x%x, this program supports %d: "+
+			"run the version of raftsman that wrote the store", v, layoutVersion)
 	}
-	return v[0], nil
+	return nil
 }
 
 func readWindows(r engine.Reader) (map[uint64]window, error) {
@@ -234,20 +236,18 @@ func (s *Store) commitBatch(b *batch) error {
 	}
 	rows := rowWriter{Batch: s.gen.db.NewBatch(size)}
 	defer rows.Close()
-	layout, authChanged := max(s.layout, layoutVersion), b.auth != s.Auth()
+	authChanged := b.auth != s.Auth()
 	if authChanged {
-		layout = authLayout
 		rows.set(rowAuth(), b.auth.AppendTo(nil))
 		s.published.auth.Store(b.auth) // before the commit: see Auth
 	}
-	if s.layout != layout {
-		rows.set(rowVersion(), []byte{layout})
+	if s.meta.Index == 0 { // the first batch
+		rows.set(rowVersion(), []byte{layoutVersion})
 	}
 	b.fill(&rows, stored)
 	if err := s.commit(&rows, b.meta, &b.writes); err != nil {
 		return fmt.Errorf("commit to the store: %w", err)
 	}
-	s.layout = layout
 	maps.Copy(s.windows, b.windows)
 	for i := range b.writes.list {
 		p := &b.writes.list[i]
@@ -299,7 +299,7 @@ func (s *Store) DurableIndex() (uint64, error) {
 		return 0, err
 	}
 	defer p.gen.release()
-	_, m, err := readMeta(p.gen.db.NewDurableIter)
+	m, err := readMeta(p.gen.db.NewDurableIter)
 	return m.Index, err
 }
 

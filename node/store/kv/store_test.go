@@ -223,7 +223,8 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 	for name, chunk := range map[string][]byte{
-		"another layout":              row("mv", "\x01"),
+		"an older layout":             row("mv", string(rune(layoutVersion-1))),
+		"a newer layout":              row("mv", string(rune(layoutVersion+1))),
 		"an unknown row":              row("zz", ""),
 		"a row of the future":         row("i\x00", ""),
 		"a broken block":              row(string(rowHistory(eventPosition{2, 0})), "\x02"),

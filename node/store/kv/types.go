@@ -43,8 +43,6 @@ type Command struct {
 	Auth       *auth.Change
 
 	Txn Txn
-
-	version byte // of the encoded form; set by Check
 }
 
 // Compaction discards all history that reads at Revision or later do not need. It fails with ErrCompacted if the store is

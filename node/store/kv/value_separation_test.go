@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -133,44 +132,6 @@ func TestMissingValueIsCorruption(t *testing.T) {
 		if res, err := s.Read(t.Context(), keys); err != nil || len(res.Responses[0].Range.KVs) != 2 {
 			t.Errorf("keys alone: %v %v", res, err)
 		}
-	})
-}
-
-// TestEarlierLayout imports a state of layout version 2, opens it, and continues to write it in the current version.
-func TestEarlierLayout(t *testing.T) {
-	onEachEngine(t, func(t *testing.T, g testEngine) {
-		w, o := &entryBuilder{}, g.options("old")
-		o.ValueSeparationThreshold = 1 << 20
-		old, s := mustOpen(t, "old", o), mustOpen(t, "s", g.options("s"))
-		defer mustClose(t, old)
-		mustApply(t, old, []Entry{w.put("a", value("1")), w.put("b", value("2"))})
-		in, err := s.BeginImport()
-		must(t, err)
-		v := old.View()
-		defer mustClose(t, v)
-		now, then := appendBytes(appendBytes(nil, rowVersion()), []byte{layoutVersion}), appendBytes(appendBytes(nil, rowVersion()), []byte{oldestLayout})
-		must(t, v.Export(func(chunk []byte) error { return in.Add(bytes.Replace(chunk, now, then, 1)) }))
-		_, err = in.Finish()
-		must(t, errors.Join(err, s.Switch(in)))
-		layout := func() byte {
-			version, _, err := readMeta(s.gen.db.NewIter)
-			must(t, err)
-			return version
-		}
-		must(t, s.Close())
-		if s = mustOpen(t, "s", g.options("s")); layout() != oldestLayout || s.layout != oldestLayout {
-			t.Fatalf("version %d", layout())
-		}
-		next := []Entry{w.put("a", value("3")), w.compact(3)}
-		mustApply(t, s, next)
-		mustApply(t, old, next)
-		if _, err := s.GC(100); err != nil || layout() != layoutVersion {
-			t.Fatalf("version %d, %v", layout(), err)
-		}
-		if a, b := hashOf(t, s), hashOf(t, old); a != b {
-			t.Fatalf("states differ: %s and %s", a, b)
-		}
-		mustClose(t, s)
 	})
 }
 
