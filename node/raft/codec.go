@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+
+	"raftsman.dev/node/raft/codec"
 )
 
 // The encoding of an entry (frozen; integers little-endian). The log stores entries in this form and the transport
@@ -110,11 +112,11 @@ func (m Membership) AppendTo(dst []byte) []byte {
 	for _, x := range m.Members {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(x.ID))
 		dst = append(dst, byte(x.Suffrage))
-		dst = appendString(dst, x.Name)
-		dst = appendString(dst, x.PeerAddress)
+		dst = codec.AppendText(dst, x.Name)
+		dst = codec.AppendText(dst, x.PeerAddress)
 		dst = binary.AppendUvarint(dst, uint64(len(x.ClientURLs)))
 		for _, u := range x.ClientURLs {
-			dst = appendString(dst, u)
+			dst = codec.AppendText(dst, u)
 		}
 	}
 	return dst
@@ -123,23 +125,42 @@ func (m Membership) AppendTo(dst []byte) []byte {
 // DecodeMembership decodes the form that AppendTo writes, and checks it: sorted IDs, known suffrages, bounded sizes, no
 // trailing bytes. Errors match ErrMalformed.
 func DecodeMembership(b []byte) (Membership, error) {
-	r := reader{b: b}
-	if v := r.byte(); v != membershipVersion && !r.bad {
+	d := codec.NewDecoder(b)
+	if v := d.Byte(); v != membershipVersion && !d.Failed() {
 		return Membership{}, fmt.Errorf("membership has format version %d, but this program supports only %d: %w", v, membershipVersion, ErrMalformed)
 	}
-	n := r.count(maxMembers)
+
 	var m Membership
-	for i := 0; i < n && !r.bad; i++ {
-		x := Member{ID: MemberID(r.uint64()), Suffrage: Suffrage(r.byte()), Name: r.string(), PeerAddress: r.string()}
-		for j := r.count(maxClientURLs); j > 0 && !r.bad; j-- {
-			x.ClientURLs = append(x.ClientURLs, r.string())
-		}
-		m.Members = append(m.Members, x)
+	for n := d.Count(maxMembers); n > 0 && !d.Failed(); n-- {
+		m.Members = append(m.Members, decodeMember(&d))
 	}
-	if r.bad || len(r.b) != 0 {
-		return Membership{}, fmt.Errorf("membership cut short or followed by %d bytes: %w", len(r.b), ErrMalformed)
+	if !d.Done() {
+		return Membership{}, fmt.Errorf("membership cut short or followed by %d bytes: %w", d.Len(), ErrMalformed)
 	}
 	return m, m.Check()
+}
+
+func decodeMember(d *codec.Decoder) Member {
+	m := Member{
+		ID:          MemberID(d.Uint64()),
+		Suffrage:    Suffrage(d.Byte()),
+		Name:        decodeString(d),
+		PeerAddress: decodeString(d),
+	}
+	for n := d.Count(maxClientURLs); n > 0 && !d.Failed(); n-- {
+		m.ClientURLs = append(m.ClientURLs, decodeString(d))
+	}
+	return m
+}
+
+// decodeString reads a name, an address or a URL. It checks the length before it copies the bytes.
+func decodeString(d *codec.Decoder) string {
+	b := d.Bytes()
+	if len(b) > maxString {
+		d.Fail()
+		return ""
+	}
+	return string(b)
 }
 
 // Check returns an error that matches ErrMalformed unless the membership is valid: sorted distinct IDs, known suffrages,
@@ -165,39 +186,3 @@ func (m Membership) Check() error {
 	}
 	return nil
 }
-
-func appendString(dst []byte, s string) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
-}
-
-// reader reads bounded values from the start of a slice. After the first value that does not fit, bad is set and the
-// values mean nothing.
-type reader struct {
-	b   []byte
-	bad bool
-}
-
-func (r *reader) take(n int) []byte {
-	if r.bad || n > len(r.b) {
-		r.bad = true
-		return make([]byte, min(n, 8))
-	}
-	v := r.b[:n]
-	r.b = r.b[n:]
-	return v
-}
-
-func (r *reader) byte() byte     { return r.take(1)[0] }
-func (r *reader) uint64() uint64 { return binary.LittleEndian.Uint64(r.take(8)) }
-
-func (r *reader) count(bound int) int {
-	v, n := binary.Uvarint(r.b)
-	if n <= 0 || v > uint64(bound) {
-		r.bad = true
-		return 0
-	}
-	r.b = r.b[n:]
-	return int(v)
-}
-
-func (r *reader) string() string { return string(r.take(r.count(maxString))) }

@@ -3,21 +3,33 @@ package auth
 import (
 	"encoding/binary"
 	"slices"
+
+	"raftsman.dev/node/raft/codec"
 )
 
 // AppendTo appends the encoded state to b.
 func (s *State) AppendTo(b []byte) []byte {
-	b = appendString(appendBool(binary.AppendUvarint(b, s.revision), s.enabled), s.tokenKey)
-	return appendList(appendList(b, s.users, appendUser), s.roles, appendRole)
+	b = binary.AppendUvarint(b, s.revision)
+	b = codec.AppendBool(b, s.enabled)
+	b = codec.AppendText(b, s.tokenKey)
+	b = appendList(b, s.users, appendUser)
+	return appendList(b, s.roles, appendRole)
 }
 
 // DecodeState decodes the output of State.AppendTo. ok is false if b is malformed.
 func DecodeState(b []byte) (s *State, ok bool) {
-	d := &decoder{b: b}
-	s = &State{revision: d.number(), enabled: d.bool(), tokenKey: d.string(), users: list(d, d.user), roles: list(d, d.role)}
-	if !d.done() || s.revision == 0 || !ascending(s.users, func(u User) string { return u.Name }) || !validRoles(s.roles) {
+	d := codec.NewDecoder(b)
+	s = &State{
+		revision: d.Uvarint(),
+		enabled:  d.Bool(),
+		tokenKey: d.Text(),
+		users:    decodeList(&d, decodeUser),
+		roles:    decodeList(&d, decodeRole),
+	}
+	if !d.Done() || s.revision == 0 || !validUsers(s.users) || !validRoles(s.roles) {
 		return nil, false
 	}
+
 	for i, r := range s.roles {
 		s.roles[i] = newRole(r.Name, r.Permissions)
 	}
@@ -26,10 +38,16 @@ func DecodeState(b []byte) (s *State, ok bool) {
 
 // AppendTo appends the encoded change to b.
 func (c *Change) AppendTo(b []byte) []byte {
-	b = appendString(appendString(binary.AppendUvarint(b, uint64(c.Op)), c.User), c.Role)
-	b = appendPermission(appendBool(appendString(b, c.Hash), c.NoPassword), c.Permission)
-	b = appendList(appendBool(appendString(b, c.Managed.Prefix), c.Managed.Enabled), c.Managed.Roles, appendRole)
-	return appendString(b, c.TokenKey)
+	b = binary.AppendUvarint(b, uint64(c.Op))
+	b = codec.AppendText(b, c.User)
+	b = codec.AppendText(b, c.Role)
+	b = codec.AppendText(b, c.Hash)
+	b = codec.AppendBool(b, c.NoPassword)
+	b = appendPermission(b, c.Permission)
+	b = codec.AppendText(b, c.Managed.Prefix)
+	b = codec.AppendBool(b, c.Managed.Enabled)
+	b = appendList(b, c.Managed.Roles, appendRole)
+	return codec.AppendText(b, c.TokenKey)
 }
 
 // DecodeChange decodes the output of Change.AppendTo. ok is false if b is malformed. State.Apply validates the fields.
@@ -37,17 +55,36 @@ func DecodeChange(b []byte) (c *Change, ok bool) {
 	if len(b) > maxBytes { // a decoded list takes far more memory than its bytes
 		return nil, false
 	}
-	d := &decoder{b: b}
+
+	d := codec.NewDecoder(b)
 	c = &Change{
-		Op: Op(d.number()), User: d.string(), Role: d.string(), Hash: d.string(), NoPassword: d.bool(), Permission: d.permission(),
-		Managed: Managed{Prefix: d.string(), Enabled: d.bool(), Roles: list(d, d.role)}, TokenKey: d.string(),
+		Op:         Op(d.Uvarint()),
+		User:       d.Text(),
+		Role:       d.Text(),
+		Hash:       d.Text(),
+		NoPassword: d.Bool(),
+		Permission: decodePermission(&d),
+		Managed: Managed{
+			Prefix:  d.Text(),
+			Enabled: d.Bool(),
+			Roles:   decodeList(&d, decodeRole),
+		},
+		TokenKey: d.Text(),
 	}
-	return c, d.done() && c.Op >= Enable && c.Op <= SetManaged
+	return c, d.Done() && c.Op >= Enable && c.Op <= SetManaged
+}
+
+func validUsers(all []User) bool {
+	return ascending(all, func(u User) string { return u.Name })
 }
 
 func validRoles(all []Role) bool {
-	return ascending(all, func(r Role) string { return r.Name }) &&
-		!slices.ContainsFunc(all, func(r Role) bool { return slices.ContainsFunc(r.Permissions, Permission.invalid) })
+	for _, r := range all {
+		if slices.ContainsFunc(r.Permissions, Permission.invalid) {
+			return false
+		}
+	}
+	return ascending(all, func(r Role) string { return r.Name })
 }
 
 // ascending reports whether the names are sorted, distinct and not empty.
@@ -63,16 +100,45 @@ func ascending[T any](all []T, name func(T) string) bool {
 }
 
 func appendUser(b []byte, u User) []byte {
-	b = appendBool(binary.AppendUvarint(appendString(b, u.Name), u.Number), u.NoPassword)
-	return appendList(appendString(b, u.Hash), u.Roles, appendString)
+	b = codec.AppendText(b, u.Name)
+	b = binary.AppendUvarint(b, u.Number)
+	b = codec.AppendBool(b, u.NoPassword)
+	b = codec.AppendText(b, u.Hash)
+	return appendList(b, u.Roles, codec.AppendText)
+}
+
+func decodeUser(d *codec.Decoder) User {
+	u := User{
+		Name:       d.Text(),
+		Number:     d.Uvarint(),
+		NoPassword: d.Bool(),
+		Hash:       d.Text(),
+		Roles:      decodeList(d, (*codec.Decoder).Text),
+	}
+	d.Require(u.Number != 0)
+	d.Require(ascending(u.Roles, func(name string) string { return name }))
+	return u
 }
 
 func appendRole(b []byte, r Role) []byte {
-	return appendList(appendString(b, r.Name), r.Permissions, appendPermission)
+	b = codec.AppendText(b, r.Name)
+	return appendList(b, r.Permissions, appendPermission)
+}
+
+func decodeRole(d *codec.Decoder) Role {
+	r := Role{Name: d.Text(), Permissions: decodeList(d, decodePermission)}
+	d.Require(r.Name != "")
+	return r
 }
 
 func appendPermission(b []byte, p Permission) []byte {
-	return appendString(appendString(binary.AppendUvarint(b, uint64(p.Access)), p.Key), p.End)
+	b = binary.AppendUvarint(b, uint64(p.Access))
+	b = codec.AppendText(b, p.Key)
+	return codec.AppendText(b, p.End)
+}
+
+func decodePermission(d *codec.Decoder) Permission {
+	return Permission{Access: Access(d.Uvarint()), Key: d.Text(), End: d.Text()}
 }
 
 func appendList[T any](b []byte, all []T, appendOne func([]byte, T) []byte) []byte {
@@ -83,69 +149,11 @@ func appendList[T any](b []byte, all []T, appendOne func([]byte, T) []byte) []by
 	return b
 }
 
-func appendString(b []byte, s string) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
-}
-
-func appendBool(b []byte, v bool) []byte {
-	if v {
-		return append(b, 1)
-	}
-	return append(b, 0)
-}
-
-// decoder reads values from the front of a slice. After the first invalid value bad is set, and it returns zeros.
-type decoder struct {
-	b   []byte
-	bad bool
-}
-
-func (d *decoder) done() bool { return !d.bad && len(d.b) == 0 }
-
-func (d *decoder) number() uint64 {
-	v, n := binary.Uvarint(d.b)
-	if d.bad = d.bad || n <= 0; d.bad {
-		return 0
-	}
-	d.b = d.b[n:]
-	return v
-}
-
-func (d *decoder) bool() bool {
-	v := d.number()
-	d.bad = d.bad || v > 1
-	return v == 1
-}
-
-func (d *decoder) string() string {
-	n := d.number()
-	if d.bad = d.bad || n > uint64(len(d.b)); d.bad {
-		return ""
-	}
-	s := string(d.b[:n])
-	d.b = d.b[n:]
-	return s
-}
-
-func (d *decoder) user() User {
-	u := User{Name: d.string(), Number: d.number(), NoPassword: d.bool(), Hash: d.string(), Roles: list(d, d.string)}
-	d.bad = d.bad || u.Number == 0 || !ascending(u.Roles, func(name string) string { return name })
-	return u
-}
-
-func (d *decoder) role() Role {
-	r := Role{Name: d.string(), Permissions: list(d, d.permission)}
-	d.bad = d.bad || r.Name == ""
-	return r
-}
-
-func (d *decoder) permission() Permission {
-	return Permission{Access: Access(d.number()), Key: d.string(), End: d.string()}
-}
-
-func list[T any](d *decoder, one func() T) (all []T) {
-	for n := d.number(); n > 0 && !d.bad; n-- {
-		all = append(all, one())
+// decodeList reads a list whose length only the input limits.
+func decodeList[T any](d *codec.Decoder, decodeOne func(*codec.Decoder) T) []T {
+	var all []T
+	for n := d.Count(d.Len()); n > 0 && !d.Failed(); n-- {
+		all = append(all, decodeOne(d))
 	}
 	return all
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/bits"
 
+	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
 )
 
@@ -13,34 +14,69 @@ const (
 	commandVersion = 4
 	maxNesting     = 256
 	maxListed      = 1 << 16
+)
 
-	kindTxn, kindOpen, kindCompact, kindGrant, kindRevoke, kindCheckpoint, kindAuth = 0, 1, 2, 3, 4, 5, 6
+// The kinds of commands. Frozen.
+const (
+	kindTxn        = 0
+	kindOpen       = 1
+	kindCompact    = 2
+	kindGrant      = 3
+	kindRevoke     = 4
+	kindCheckpoint = 5
+	kindAuth       = 6
+)
 
-	opRange, opPut, opDelete, opTxn = 1, 2, 3, 4
+// The kinds of operations in a transaction. Frozen.
+const (
+	opRange  = 1
+	opPut    = 2
+	opDelete = 3
+	opTxn    = 4
+)
 
-	flagPrevKV, flagIgnoreValue, flagIgnoreLease = 1, 2, 4
-	flagKeysOnly, flagCountOnly                  = 1, 2
+// The flags of a put and a delete, and those of a range. Frozen.
+const (
+	flagPrevKV      = 1
+	flagIgnoreValue = 2
+	flagIgnoreLease = 4
+
+	flagKeysOnly  = 1
+	flagCountOnly = 2
 )
 
 // Check returns an error that matches ErrMalformed if the command must not be proposed, because members could not decode
 // it.
 func (c *Command) Check() error {
-	kinds := bits.OnesCount8(flags(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil))
-	switch {
-	case kinds > 1:
+	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil)
+	if kinds > 1 {
 		return fmt.Errorf("command of %d kinds at once: %w", kinds, ErrMalformed)
-	case c.Revoke != nil && len(c.Revoke.Leases) > maxListed, c.Checkpoint != nil && len(c.Checkpoint.Leases) > maxListed:
-		return fmt.Errorf("command with more than %d leases: %w", maxListed, ErrMalformed)
-	case c.Auth != nil:
+	}
+
+	switch c.kind() {
+	case kindTxn:
+		return c.Txn.check(0)
+	case kindRevoke:
+		return checkLeaseCount(len(c.Revoke.Leases))
+	case kindCheckpoint:
+		return checkLeaseCount(len(c.Checkpoint.Leases))
+	case kindAuth:
 		if _, ok := auth.DecodeChange(c.Auth.AppendTo(nil)); !ok {
 			return fmt.Errorf("%w: %w", auth.ErrInvalidChange, ErrMalformed)
 		}
-		return nil
-	case kinds == 1:
-		return nil
 	}
-	return c.Txn.check(0)
+	return nil
 }
+
+func checkLeaseCount(n int) error {
+	if n > maxListed {
+		return fmt.Errorf("command with more than %d leases: %w", maxListed, ErrMalformed)
+	}
+	return nil
+}
+
+// countTrue returns how many of at most eight conditions hold.
+func countTrue(conditions ...bool) int { return bits.OnesCount8(flags(conditions...)) }
 
 func (t *Txn) check(depth int) error {
 	if depth > maxNesting {
@@ -65,7 +101,7 @@ func (t *Txn) check(depth int) error {
 }
 
 func (o *Op) check(depth int) error {
-	fields := bits.OnesCount8(flags(o.Range != nil, o.Put != nil, o.Delete != nil, o.Txn != nil))
+	fields := countTrue(o.Range != nil, o.Put != nil, o.Delete != nil, o.Txn != nil)
 	switch {
 	case fields != 1:
 		return fmt.Errorf("operation with %d fields set instead of one: %w", fields, ErrMalformed)
@@ -86,37 +122,54 @@ func (c *Command) AppendTo(dst []byte) []byte {
 	if dst == nil {
 		dst = make([]byte, 0, 64+len(c.Caller.Name)+c.Txn.size())
 	}
-	kind := c.kind()
+
 	dst = append(dst, commandVersion)
-	for _, v := range []uint64{c.ID.Origin, c.ID.Boot, c.ID.Seq, c.Floor} {
-		dst = binary.AppendUvarint(dst, v)
-	}
-	dst = appendBytes(dst, []byte(c.Caller.Name))
+	dst = binary.AppendUvarint(dst, c.ID.Origin)
+	dst = binary.AppendUvarint(dst, c.ID.Boot)
+	dst = binary.AppendUvarint(dst, c.ID.Seq)
+	dst = binary.AppendUvarint(dst, c.Floor)
+	dst = codec.AppendText(dst, c.Caller.Name)
 	dst = binary.AppendUvarint(dst, c.Caller.Number)
+
+	kind := c.kind()
 	dst = append(dst, kind)
 	switch kind {
-	case kindAuth:
-		dst = c.Auth.AppendTo(dst)
 	case kindTxn:
 		dst = appendTxn(dst, &c.Txn)
 	case kindCompact:
 		dst = binary.AppendVarint(dst, int64(c.Compact.Revision))
 	case kindGrant:
-		dst = binary.AppendVarint(binary.AppendVarint(dst, c.Grant.ID), c.Grant.TTL)
+		dst = binary.AppendVarint(dst, c.Grant.ID)
+		dst = binary.AppendVarint(dst, c.Grant.TTL)
 	case kindRevoke:
-		dst = binary.AppendUvarint(binary.AppendUvarint(dst, c.Revoke.Term), c.Revoke.AppliedIndex)
-		dst = binary.AppendUvarint(dst, uint64(len(c.Revoke.Leases)))
-		for _, id := range c.Revoke.Leases {
-			dst = binary.AppendVarint(dst, id)
-		}
+		dst = appendRevocation(dst, c.Revoke)
 	case kindCheckpoint:
-		dst = binary.AppendUvarint(binary.AppendUvarint(dst, c.Checkpoint.Term), c.Checkpoint.AppliedIndex)
-		dst = binary.AppendUvarint(dst, uint64(len(c.Checkpoint.Leases)))
-		for _, l := range c.Checkpoint.Leases {
-			dst = binary.AppendVarint(binary.AppendVarint(dst, l.ID), l.RemainingTTL)
-		}
+		dst = appendCheckpoint(dst, c.Checkpoint)
+	case kindAuth:
+		dst = c.Auth.AppendTo(dst)
 	}
 	return dst
+}
+
+func appendRevocation(b []byte, r *Revocation) []byte {
+	b = binary.AppendUvarint(b, r.Term)
+	b = binary.AppendUvarint(b, r.AppliedIndex)
+	b = binary.AppendUvarint(b, uint64(len(r.Leases)))
+	for _, id := range r.Leases {
+		b = binary.AppendVarint(b, id)
+	}
+	return b
+}
+
+func appendCheckpoint(b []byte, c *Checkpoint) []byte {
+	b = binary.AppendUvarint(b, c.Term)
+	b = binary.AppendUvarint(b, c.AppliedIndex)
+	b = binary.AppendUvarint(b, uint64(len(c.Leases)))
+	for _, l := range c.Leases {
+		b = binary.AppendVarint(b, l.ID)
+		b = binary.AppendVarint(b, l.RemainingTTL)
+	}
+	return b
 }
 
 func (c *Command) kind() byte {
@@ -153,8 +206,10 @@ func appendTxn(b []byte, t *Txn) []byte {
 	for i := range t.Compares {
 		c := &t.Compares[i]
 		b = append(b, byte(c.Target), byte(c.Result))
-		b = appendBytes(appendBytes(b, c.Key), c.End)
-		b = appendBytes(binary.AppendVarint(b, c.Number), c.Value)
+		b = codec.AppendBytes(b, c.Key)
+		b = codec.AppendBytes(b, c.End)
+		b = binary.AppendVarint(b, c.Number)
+		b = codec.AppendBytes(b, c.Value)
 	}
 	b = appendOps(b, t.Success)
 	return appendOps(b, t.Failure)
@@ -169,10 +224,13 @@ func appendOps(b []byte, ops []Op) []byte {
 		case op.Put != nil:
 			p := op.Put
 			b = append(b, opPut, flags(p.PrevKV, p.IgnoreValue, p.IgnoreLease))
-			b = binary.AppendVarint(appendBytes(appendBytes(b, p.Key), p.Value), p.Lease)
+			b = codec.AppendBytes(b, p.Key)
+			b = codec.AppendBytes(b, p.Value)
+			b = binary.AppendVarint(b, p.Lease)
 		case op.Delete != nil:
 			b = append(b, opDelete, flags(op.Delete.PrevKV))
-			b = appendBytes(appendBytes(b, op.Delete.Key), op.Delete.End)
+			b = codec.AppendBytes(b, op.Delete.Key)
+			b = codec.AppendBytes(b, op.Delete.End)
 		case op.Txn != nil:
 			b = appendTxn(append(b, opTxn), op.Txn)
 		}
@@ -182,13 +240,16 @@ func appendOps(b []byte, ops []Op) []byte {
 
 func appendRange(b []byte, r *RangeRequest) []byte {
 	b = append(b, flags(r.KeysOnly, r.CountOnly), byte(r.Order), byte(r.Target))
-	b = appendBytes(appendBytes(b, r.Key), r.End)
-	for _, v := range []int64{r.Limit, int64(r.Revision), int64(r.MinMod), int64(r.MaxMod), int64(r.MinCreate), int64(r.MaxCreate)} {
-		b = binary.AppendVarint(b, v)
+	b = codec.AppendBytes(b, r.Key)
+	b = codec.AppendBytes(b, r.End)
+	b = binary.AppendVarint(b, r.Limit)
+	for _, v := range []Revision{r.Revision, r.MinMod, r.MaxMod, r.MinCreate, r.MaxCreate} {
+		b = binary.AppendVarint(b, int64(v))
 	}
 	return b
 }
 
+// flags returns a byte whose bit i is set if argument i is true.
 func flags(bits ...bool) byte {
 	var f byte
 	for i, set := range bits {
@@ -199,182 +260,165 @@ func flags(bits ...bool) byte {
 	return f
 }
 
-func appendBytes(b, v []byte) []byte { return append(binary.AppendUvarint(b, uint64(len(v))), v...) }
-
 // IDOf returns the ID of an encoded command, or the zero ID if b is not a command.
 func IDOf(b []byte) CommandID {
-	d := decoder{b: b}
-	d.byte()
-	id := CommandID{Origin: d.uvarint(), Boot: d.uvarint(), Seq: d.uvarint()}
-	if d.bad {
+	d := codec.NewDecoder(b)
+	d.Byte() // the version
+	id := decodeID(&d)
+	if d.Failed() {
 		return CommandID{}
 	}
 	return id
 }
 
+func decodeID(d *codec.Decoder) CommandID {
+	return CommandID{Origin: d.Uvarint(), Boot: d.Uvarint(), Seq: d.Uvarint()}
+}
+
 // DecodeCommand decodes a command that AppendTo encoded. Keys and values alias b. Errors match ErrMalformed.
 func DecodeCommand(b []byte) (Command, error) {
-	d := decoder{b: b}
-	var c Command
-	version := d.byte()
-	if version != commandVersion && !d.bad {
-		return c, fmt.Errorf("command has version %d, this program supports %d: %w", version, commandVersion, ErrMalformed)
+	d := codec.NewDecoder(b)
+	if version := d.Byte(); version != commandVersion && !d.Failed() {
+		return Command{}, fmt.Errorf("command has version %d, this program supports %d: %w", version, commandVersion, ErrMalformed)
 	}
-	c.ID = CommandID{Origin: d.uvarint(), Boot: d.uvarint(), Seq: d.uvarint()}
-	c.Floor = d.uvarint()
-	c.Caller = auth.Caller{Name: string(d.bytes()), Number: d.uvarint()}
-	kind := d.byte()
-	d.body(&c, kind)
-	if d.bad || len(d.b) != 0 {
+
+	c := Command{
+		ID:     decodeID(&d),
+		Floor:  d.Uvarint(),
+		Caller: auth.Caller{Name: d.Text(), Number: d.Uvarint()},
+	}
+	c.decodeBody(&d)
+	if !d.Done() {
 		return Command{}, fmt.Errorf("command of %d bytes: %w", len(b), ErrMalformed)
 	}
 	return c, nil
 }
 
-// body decodes the part of a command that depends on its kind.
-func (d *decoder) body(c *Command, kind byte) {
-	switch kind {
+// decodeBody decodes the kind of a command and the part that depends on it.
+func (c *Command) decodeBody(d *codec.Decoder) {
+	switch d.Byte() {
 	case kindTxn:
-		c.Txn = d.txn(0)
+		c.Txn = decodeTxn(d, 0)
 	case kindOpen:
 		c.Open = true
 	case kindCompact:
-		c.Compact = &Compaction{Revision: Revision(d.varint())}
+		c.Compact = &Compaction{Revision: Revision(d.Varint())}
 	case kindGrant:
-		c.Grant = &Lease{ID: d.varint(), TTL: d.varint()}
+		c.Grant = &Lease{ID: d.Varint(), TTL: d.Varint()}
 	case kindRevoke:
-		c.Revoke = &Revocation{Term: d.uvarint(), AppliedIndex: d.uvarint()}
-		for n := d.count(); n > 0 && !d.bad; n-- {
-			c.Revoke.Leases = append(c.Revoke.Leases, d.varint())
-		}
+		c.Revoke = decodeRevocation(d)
 	case kindCheckpoint:
-		c.Checkpoint = &Checkpoint{Term: d.uvarint(), AppliedIndex: d.uvarint()}
-		for n := d.count(); n > 0 && !d.bad; n-- {
-			c.Checkpoint.Leases = append(c.Checkpoint.Leases, Lease{ID: d.varint(), RemainingTTL: d.varint()})
-		}
+		c.Checkpoint = decodeCheckpoint(d)
 	case kindAuth:
-		change, ok := auth.DecodeChange(d.b)
-		c.Auth, d.b, d.bad = change, nil, d.bad || !ok
+		change, ok := auth.DecodeChange(d.Rest())
+		d.Require(ok)
+		c.Auth = change
 	default:
-		d.bad = true
+		d.Fail()
 	}
 }
 
-// flags reads a byte in which only the known bits may be set.
-func (d *decoder) flags(known byte) byte {
-	v := d.byte()
-	d.bad = d.bad || v&^known != 0
-	return v
-}
-
-// decoder reads values from the front of a slice and checks their bounds. After the first invalid value bad is set, and it
-// returns zeros.
-type decoder struct {
-	b   []byte
-	bad bool
-}
-
-func (d *decoder) byte() byte {
-	if d.bad || len(d.b) == 0 {
-		d.bad = true
-		return 0
+func decodeRevocation(d *codec.Decoder) *Revocation {
+	r := &Revocation{Term: d.Uvarint(), AppliedIndex: d.Uvarint()}
+	for n := d.Count(maxListed); n > 0 && !d.Failed(); n-- {
+		r.Leases = append(r.Leases, d.Varint())
 	}
-	v := d.b[0]
-	d.b = d.b[1:]
-	return v
+	return r
 }
 
-func (d *decoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.b)
-	if d.bad || n <= 0 {
-		d.bad = true
-		return 0
+func decodeCheckpoint(d *codec.Decoder) *Checkpoint {
+	c := &Checkpoint{Term: d.Uvarint(), AppliedIndex: d.Uvarint()}
+	for n := d.Count(maxListed); n > 0 && !d.Failed(); n-- {
+		c.Leases = append(c.Leases, Lease{ID: d.Varint(), RemainingTTL: d.Varint()})
 	}
-	d.b = d.b[n:]
-	return v
+	return c
 }
 
-func (d *decoder) varint() int64 {
-	v := d.uvarint()
-	return int64(v>>1) ^ -int64(v&1) // zigzag
-}
-
-func (d *decoder) bytes() []byte {
-	n := d.uvarint()
-	if d.bad || n > uint64(len(d.b)) {
-		d.bad = true
-		return nil
-	}
-	v := d.b[:n:n]
-	d.b = d.b[n:]
-	if n == 0 {
-		return nil
-	}
-	return v
-}
-
-// count reads the length of a list. Each element takes at least one byte, so the length cannot exceed the remaining bytes.
-func (d *decoder) count() int {
-	n := d.uvarint()
-	if n > uint64(len(d.b)) || n > maxListed {
-		d.bad = true
-		return 0
-	}
-	return int(n)
-}
-
-func (d *decoder) txn(depth int) Txn {
+func decodeTxn(d *codec.Decoder, depth int) Txn {
 	var t Txn
 	if depth > maxNesting {
-		d.bad = true
+		d.Fail()
 		return t
 	}
-	for n := d.count(); n > 0 && !d.bad; n-- {
-		c := Compare{Target: CompareTarget(d.byte()), Result: CompareResult(d.byte()), Key: d.bytes(), End: d.bytes(), Number: d.varint(), Value: d.bytes()}
-		d.bad = d.bad || !c.known()
-		t.Compares = append(t.Compares, c)
+
+	for n := d.Count(maxListed); n > 0 && !d.Failed(); n-- {
+		t.Compares = append(t.Compares, decodeCompare(d))
 	}
-	t.Success = d.ops(depth)
-	t.Failure = d.ops(depth)
+	t.Success = decodeOps(d, depth)
+	t.Failure = decodeOps(d, depth)
 	return t
 }
 
-func (d *decoder) ops(depth int) []Op {
-	n := d.count()
+func decodeCompare(d *codec.Decoder) Compare {
+	c := Compare{
+		Target: CompareTarget(d.Byte()),
+		Result: CompareResult(d.Byte()),
+		Key:    d.Bytes(),
+		End:    d.Bytes(),
+		Number: d.Varint(),
+		Value:  d.Bytes(),
+	}
+	d.Require(c.known())
+	return c
+}
+
+func decodeOps(d *codec.Decoder, depth int) []Op {
+	n := d.Count(maxListed)
 	if n == 0 {
 		return nil
 	}
+
 	ops := make([]Op, 0, min(n, 128))
-	for ; n > 0 && !d.bad; n-- {
-		switch d.byte() {
+	for ; n > 0 && !d.Failed(); n-- {
+		switch d.Byte() {
 		case opRange:
-			ops = append(ops, Op{Range: d.rangeRequest()})
+			ops = append(ops, Op{Range: decodeRange(d)})
 		case opPut:
-			f := d.flags(flagPrevKV | flagIgnoreValue | flagIgnoreLease)
-			ops = append(ops, Op{Put: &PutRequest{
-				PrevKV: f&flagPrevKV != 0, IgnoreValue: f&flagIgnoreValue != 0, IgnoreLease: f&flagIgnoreLease != 0,
-				Key: d.bytes(), Value: d.bytes(), Lease: d.varint(),
-			}})
+			ops = append(ops, Op{Put: decodePut(d)})
 		case opDelete:
-			ops = append(ops, Op{Delete: &DeleteRequest{PrevKV: d.flags(flagPrevKV) != 0, Key: d.bytes(), End: d.bytes()}})
+			ops = append(ops, Op{Delete: decodeDelete(d)})
 		case opTxn:
-			t := d.txn(depth + 1)
+			t := decodeTxn(d, depth+1)
 			ops = append(ops, Op{Txn: &t})
 		default:
-			d.bad = true
+			d.Fail()
 		}
 	}
 	return ops
 }
 
-func (d *decoder) rangeRequest() *RangeRequest {
-	f := d.flags(flagKeysOnly | flagCountOnly)
-	r := &RangeRequest{
-		KeysOnly: f&flagKeysOnly != 0, CountOnly: f&flagCountOnly != 0,
-		Order: SortOrder(d.byte()), Target: SortTarget(d.byte()), Key: d.bytes(), End: d.bytes(), Limit: d.varint(),
-		Revision: Revision(d.varint()), MinMod: Revision(d.varint()), MaxMod: Revision(d.varint()),
-		MinCreate: Revision(d.varint()), MaxCreate: Revision(d.varint()),
+func decodePut(d *codec.Decoder) *PutRequest {
+	f := d.Flags(flagPrevKV | flagIgnoreValue | flagIgnoreLease)
+	return &PutRequest{
+		PrevKV:      f&flagPrevKV != 0,
+		IgnoreValue: f&flagIgnoreValue != 0,
+		IgnoreLease: f&flagIgnoreLease != 0,
+		Key:         d.Bytes(),
+		Value:       d.Bytes(),
+		Lease:       d.Varint(),
 	}
-	d.bad = d.bad || !r.known()
+}
+
+func decodeDelete(d *codec.Decoder) *DeleteRequest {
+	return &DeleteRequest{PrevKV: d.Flags(flagPrevKV) != 0, Key: d.Bytes(), End: d.Bytes()}
+}
+
+func decodeRange(d *codec.Decoder) *RangeRequest {
+	f := d.Flags(flagKeysOnly | flagCountOnly)
+	r := &RangeRequest{
+		KeysOnly:  f&flagKeysOnly != 0,
+		CountOnly: f&flagCountOnly != 0,
+		Order:     SortOrder(d.Byte()),
+		Target:    SortTarget(d.Byte()),
+		Key:       d.Bytes(),
+		End:       d.Bytes(),
+		Limit:     d.Varint(),
+		Revision:  Revision(d.Varint()),
+		MinMod:    Revision(d.Varint()),
+		MaxMod:    Revision(d.Varint()),
+		MinCreate: Revision(d.Varint()),
+		MaxCreate: Revision(d.Varint()),
+	}
+	d.Require(r.known())
 	return r
 }

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/raft/codec"
 )
 
 // sample returns a command in which every field of every kind of operation is set.
@@ -351,7 +353,7 @@ func FuzzImport(f *testing.F) {
 		{rowKey(nil, []byte("a")), appendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 2, Version: 1, Value: []byte("v")})},
 		{rowWindow(5), w.appendTo(nil)},
 	} {
-		chunk = appendBytes(appendBytes(chunk, row[0]), row[1])
+		chunk = codec.AppendBytes(codec.AppendBytes(chunk, row[0]), row[1])
 	}
 	f.Add(chunk)
 	s := mustOpen(f, "s", small(vfs.NewMem()))

@@ -3,6 +3,8 @@ package kv
 import (
 	"encoding/binary"
 	"fmt"
+
+	"raftsman.dev/node/raft/codec"
 )
 
 // MaxInFlight is the maximum number of commands that an origin may have in flight. A command that is further beyond the
@@ -65,13 +67,13 @@ func (w *window) appendTo(b []byte) []byte {
 }
 
 func decodeWindow(b []byte) (window, error) {
-	d := decoder{b: b}
-	w := window{boot: d.uvarint(), floor: d.uvarint()}
-	if d.bad || len(d.b)%8 != 0 || len(d.b) > MaxInFlight/8+8 {
+	d := codec.NewDecoder(b)
+	w := window{boot: d.Uvarint(), floor: d.Uvarint()}
+	if d.Failed() || d.Len()%8 != 0 || d.Len() > MaxInFlight/8+8 {
 		return window{}, fmt.Errorf("deduplication window of %d bytes: %w", len(b), ErrCorrupt)
 	}
-	for rest := d.b; len(rest) > 0; rest = rest[8:] {
-		w.bits = append(w.bits, binary.LittleEndian.Uint64(rest))
+	for d.Len() > 0 {
+		w.bits = append(w.bits, d.Uint64())
 	}
 	return w, nil
 }

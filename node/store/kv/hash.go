@@ -6,6 +6,8 @@ import (
 	"hash"
 	"hash/crc64"
 	"io"
+
+	"raftsman.dev/node/raft/codec"
 )
 
 // Hash returns a checksum of the logical state and the applied index it belongs to. It is equal on equal members: it does
@@ -94,5 +96,5 @@ func (v *View) hashVersions(h hash.Hash, at Revision) error {
 
 // writeRow adds a row to a hash, which never fails.
 func writeRow(h io.Writer, key, value []byte) {
-	_, _ = h.Write(appendBytes(appendBytes(nil, key), value))
+	_, _ = h.Write(codec.AppendBytes(codec.AppendBytes(nil, key), value))
 }

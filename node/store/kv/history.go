@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/kv/engine"
 )
 
@@ -43,9 +44,9 @@ func decodeHistoryKey(key []byte) (eventPosition, error) {
 // the key, the key's previous revision, and the key's row, which is empty for a deletion.
 func appendEvent(b []byte, last Revision, revision Revision, key []byte, before Revision, row []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(revision-last))
-	b = appendBytes(b, key)
+	b = codec.AppendBytes(b, key)
 	b = binary.AppendUvarint(b, uint64(before))
-	return appendBytes(b, row)
+	return codec.AppendBytes(b, row)
 }
 
 // appendBare appends an event to a bare block. It differs from appendEvent in two ways: the row has the stored form, and
@@ -57,17 +58,17 @@ func appendBare(b []byte, last Revision, revision Revision, key []byte, previous
 	return appendEvent(b, last, revision, key, previous.mod<<1|Revision(flags(previous.separated)), row)
 }
 
-// event decodes the next event of a block. Its key and value alias the block.
-func (d *decoder) event(last Revision, bare bool) (Event, error) {
-	revision := last + Revision(d.uvarint())
-	key, number, row := d.bytes(), d.uvarint(), d.bytes()
+// decodeEvent decodes the next event of a block. Its key and value alias the block.
+func decodeEvent(d *codec.Decoder, last Revision, bare bool) (Event, error) {
+	revision := last + Revision(d.Uvarint())
+	key, number, row := d.Bytes(), d.Uvarint(), d.Bytes()
 	e := Event{KV: KeyValue{Key: key, ModRevision: revision}}
 	read := decodeVersion
 	if bare {
 		e.prevSeparated, number, read = number&1 != 0, number>>1, decodeStored
 	}
 	e.PrevRevision = Revision(number)
-	if d.bad || revision < 1 || revision < last || e.PrevRevision < 0 || e.PrevRevision >= revision || e.prevSeparated && e.PrevRevision == 0 {
+	if d.Failed() || revision < 1 || revision < last || e.PrevRevision < 0 || e.PrevRevision >= revision || e.prevSeparated && e.PrevRevision == 0 {
 		return Event{}, fmt.Errorf("history block: event after revision %d: %w", last, ErrCorrupt)
 	}
 	if len(row) == 0 {
@@ -85,13 +86,13 @@ func (d *decoder) event(last Revision, bare bool) (Event, error) {
 // from Changes contain all values. Errors match ErrCorrupt.
 func EachEvent(block []byte, f func(Event) bool) error {
 	last := Revision(0)
-	d := decoder{b: block}
+	d := codec.NewDecoder(block)
 	bare := len(block) > 1 && block[0] == 0 // no event has revision 0
 	if bare {
-		d.b = block[1:]
+		d.Byte()
 	}
-	for len(d.b) > 0 {
-		e, err := d.event(last, bare)
+	for d.Len() > 0 {
+		e, err := decodeEvent(&d, last, bare)
 		if err != nil || !f(e) {
 			return err
 		}

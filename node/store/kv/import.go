@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/kv/engine"
 )
 
@@ -32,9 +33,10 @@ func (s *Store) BeginImport() (*Import, error) {
 // Add imports one exported chunk. Chunks must be added in the order of the export. After an error the import can only be
 // discarded.
 func (i *Import) Add(chunk []byte) error {
-	for d := (decoder{b: chunk}); len(d.b) > 0; {
-		key, value := d.bytes(), d.bytes()
-		if d.bad || len(key) == 0 {
+	d := codec.NewDecoder(chunk)
+	for d.Len() > 0 {
+		key, value := d.Bytes(), d.Bytes()
+		if d.Failed() || len(key) == 0 {
 			return fmt.Errorf("snapshot chunk of %d bytes: %w", len(chunk), ErrMalformed)
 		}
 		if err := checkRow(key, value); err != nil {

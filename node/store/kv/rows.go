@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
 )
 
@@ -52,9 +53,9 @@ func decodeAttached(key []byte) (lease int64, attached []byte, err error) {
 
 // decodeTombstone decodes a tombstone: the revision at which the key was deleted.
 func decodeTombstone(key, b []byte) (Revision, error) {
-	d := decoder{b: b}
-	r := Revision(d.uvarint())
-	if d.bad || len(d.b) != 0 || r < 1 {
+	d := codec.NewDecoder(b)
+	r := Revision(d.Uvarint())
+	if !d.Done() || r < 1 {
 		return 0, fmt.Errorf("tombstone of key %q: %w", key, ErrCorrupt)
 	}
 	return r, nil
@@ -65,9 +66,9 @@ func (l *Lease) append(b []byte) []byte {
 }
 
 func decodeLease(key, b []byte) (Lease, error) {
-	d := decoder{b: b}
-	l := Lease{TTL: d.varint(), RemainingTTL: d.varint(), Granted: d.uvarint()}
-	if len(key) != 9 || d.bad || len(d.b) != 0 {
+	d := codec.NewDecoder(b)
+	l := Lease{TTL: d.Varint(), RemainingTTL: d.Varint(), Granted: d.Uvarint()}
+	if len(key) != 9 || !d.Done() {
 		return Lease{}, fmt.Errorf("lease row %x: %w", key, ErrCorrupt)
 	}
 	l.ID = int64(binary.BigEndian.Uint64(key[1:]))
@@ -133,7 +134,7 @@ func newMeta() meta { return meta{revision: 1, compacted: never, purged: never} 
 // deleted. room is scratch space.
 func (m *meta) hashKey(room *[]byte, kv *KeyValue, row []byte) {
 	table := crc32.MakeTable(crc32.Castagnoli)
-	*room = appendBytes((*room)[:0], kv.Key)
+	*room = codec.AppendBytes((*room)[:0], kv.Key)
 	if kv.Version == 0 {
 		*room = appendVersion(*room, &KeyValue{})
 	}
@@ -143,7 +144,7 @@ func (m *meta) hashKey(room *[]byte, kv *KeyValue, row []byte) {
 // hashRow adds a change of any other row to the effects checksum: the row's key and value; the value is empty if the row
 // was deleted. room is scratch space.
 func (m *meta) hashRow(room *[]byte, key, value []byte) {
-	*room = appendBytes(appendBytes((*room)[:0], key), value)
+	*room = codec.AppendBytes(codec.AppendBytes((*room)[:0], key), value)
 	m.StateHash = crc32.Update(m.StateHash, crc32.MakeTable(crc32.Castagnoli), *room)
 }
 
@@ -156,15 +157,22 @@ func (m *meta) append(b []byte) []byte {
 }
 
 func decodeMeta(b []byte) (meta, error) {
-	d := decoder{b: b}
-	m := meta{Applied: Applied{Index: d.uvarint(), Term: d.uvarint(), ConfigIndex: d.uvarint()}, revision: Revision(d.uvarint())}
-	m.compacted, m.purged = Revision(d.uvarint())-1, Revision(d.uvarint())-1
-	m.openToClients = d.flags(1) != 0
-	if d.bad || m.revision < 1 || m.compacted > m.revision || m.purged > m.compacted || min(m.compacted, m.purged) < never || len(d.b) < 4 {
+	d := codec.NewDecoder(b)
+	var m meta
+	m.Index = d.Uvarint()
+	m.Term = d.Uvarint()
+	m.ConfigIndex = d.Uvarint()
+	m.revision = Revision(d.Uvarint())
+	m.compacted = Revision(d.Uvarint()) - 1
+	m.purged = Revision(d.Uvarint()) - 1
+	m.openToClients = d.Flags(1) != 0
+	m.StateHash = d.Uint32()
+	m.Membership = bytes.Clone(d.Rest())
+
+	ordered := never <= m.purged && m.purged <= m.compacted && m.compacted <= m.revision
+	if d.Failed() || m.revision < 1 || !ordered {
 		return meta{}, fmt.Errorf("applied row of %d bytes: %w", len(b), ErrCorrupt)
 	}
-	m.StateHash = binary.LittleEndian.Uint32(d.b)
-	m.Membership = bytes.Clone(d.b[4:])
 	return m, nil
 }
 
@@ -179,10 +187,9 @@ func appendVersion(b []byte, kv *KeyValue) []byte {
 
 // decodeVersion decodes the output of appendVersion. The value aliases b.
 func decodeVersion(key, b []byte) (KeyValue, error) {
-	d := decoder{b: b}
-	kv := KeyValue{Key: key, CreateRevision: Revision(d.uvarint()), ModRevision: Revision(d.uvarint()), Version: int64(d.uvarint()), Lease: d.varint()}
-	kv.Value = d.b
-	if d.bad || kv.Version < 1 || kv.CreateRevision < 1 || kv.ModRevision < kv.CreateRevision {
+	d := codec.NewDecoder(b)
+	kv := KeyValue{Key: key, CreateRevision: Revision(d.Uvarint()), ModRevision: Revision(d.Uvarint()), Version: int64(d.Uvarint()), Lease: d.Varint(), Value: d.Rest()}
+	if d.Failed() || kv.Version < 1 || kv.CreateRevision < 1 || kv.ModRevision < kv.CreateRevision {
 		return KeyValue{}, fmt.Errorf("row of key %q: %w", key, ErrCorrupt)
 	}
 	return kv, nil

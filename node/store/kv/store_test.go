@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/kv/lsm"
 )
 
@@ -217,7 +218,9 @@ func TestImportRejectsInvalidRows(t *testing.T) { onEachEngine(t, testImportReje
 func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", g.options("s"))
 	defer mustClose(t, s)
-	row := func(key, value string) []byte { return appendBytes(appendBytes(nil, []byte(key)), []byte(value)) }
+	row := func(key, value string) []byte {
+		return codec.AppendBytes(codec.AppendBytes(nil, []byte(key)), []byte(value))
+	}
 	in, err := s.BeginImport()
 	if err != nil {
 		t.Fatal(err)

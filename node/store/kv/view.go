@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/kv/engine"
 )
 
@@ -151,7 +152,7 @@ func (v *View) ExportFrom(from []byte, f func(first, chunk []byte) error) error 
 		if len(chunk) == 0 {
 			first = append(first[:0], key...)
 		}
-		chunk = appendBytes(appendBytes(chunk, key), value)
+		chunk = codec.AppendBytes(codec.AppendBytes(chunk, key), value)
 		if len(chunk) < v.s.opts.ExportChunkBytes {
 			return nil
 		}

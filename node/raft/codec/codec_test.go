@@ -1,0 +1,160 @@
+package codec
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"math"
+	"reflect"
+	"testing"
+)
+
+// reads has one function for each kind of value, by name.
+func reads() map[string]func(*Decoder) any {
+	return map[string]func(*Decoder) any{
+		"byte":    func(d *Decoder) any { return d.Byte() },
+		"flags":   func(d *Decoder) any { return d.Flags(0b101) },
+		"uint32":  func(d *Decoder) any { return d.Uint32() },
+		"uint64":  func(d *Decoder) any { return d.Uint64() },
+		"uvarint": func(d *Decoder) any { return d.Uvarint() },
+		"varint":  func(d *Decoder) any { return d.Varint() },
+		"bool":    func(d *Decoder) any { return d.Bool() },
+		"count":   func(d *Decoder) any { return d.Count(2) },
+		"bytes":   func(d *Decoder) any { return d.Bytes() },
+		"text":    func(d *Decoder) any { return d.Text() },
+	}
+}
+
+func fromHex(t *testing.T, s string) []byte {
+	t.Helper()
+	b, err := hex.DecodeString(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// TestValues pins the form of each value. No prefix of it is valid.
+func TestValues(t *testing.T) {
+	for _, c := range []struct {
+		kind  string
+		input string
+		want  any
+	}{
+		{"byte", "ff", byte(0xff)},
+		{"flags", "05", byte(5)},
+		{"uint32", "01020304", uint32(0x04030201)},
+		{"uint64", "0102030405060708", uint64(0x0807060504030201)},
+		{"uvarint", "ac02", uint64(300)},
+		{"uvarint", "ffffffffffffffffff01", uint64(math.MaxUint64)},
+		{"varint", "03", int64(-2)},
+		{"varint", "ffffffffffffffffff01", int64(math.MinInt64)},
+		{"bool", "00", false},
+		{"bool", "01", true},
+		{"bytes", "00", []byte(nil)},
+		{"bytes", "026162", []byte("ab")},
+		{"text", "026162", "ab"},
+	} {
+		read, input := reads()[c.kind], fromHex(t, c.input)
+		d := NewDecoder(input)
+		if got := read(&d); !reflect.DeepEqual(got, c.want) || !d.Done() {
+			t.Errorf("%s %s: read %#v, want %#v; done: %t", c.kind, c.input, got, c.want, d.Done())
+		}
+
+		for n := range input {
+			d := NewDecoder(input[:n])
+			if got := read(&d); !d.Failed() {
+				t.Errorf("%s %x: read %#v from a prefix", c.kind, input[:n], got)
+			}
+		}
+	}
+}
+
+// TestFailureIsFinal: after an invalid value every read returns a zero value, although input is left.
+func TestFailureIsFinal(t *testing.T) {
+	for _, c := range []struct{ kind, input string }{
+		{"flags", "02"},
+		{"uvarint", "ffffffffffffffffff02"},
+		{"bool", "02"},
+		{"count", "03"},
+		{"bytes", "7f"},
+		{"bytes", "ffffffffffffffffff01"},
+		{"text", "7f"},
+	} {
+		for next, read := range reads() {
+			d := NewDecoder(append(fromHex(t, c.input), bytes.Repeat([]byte{1}, 16)...))
+			invalid := reads()[c.kind](&d)
+			later := read(&d)
+			zeros := reflect.ValueOf(invalid).IsZero() && reflect.ValueOf(later).IsZero()
+			if !zeros || !d.Failed() || d.Done() || len(d.Rest()) > 0 {
+				t.Errorf("%s %s, then %s: read %#v and %#v; failed: %t", c.kind, c.input, next, invalid, later, d.Failed())
+			}
+		}
+	}
+}
+
+func TestCountIsBoundedByInput(t *testing.T) {
+	fits := NewDecoder([]byte{2, 0, 0})
+	if n := fits.Count(2); n != 2 || fits.Failed() || fits.Done() {
+		t.Errorf("two elements in two bytes: %d, %+v", n, fits)
+	}
+	short := NewDecoder([]byte{2, 0})
+	if n := short.Count(2); n != 0 || !short.Failed() {
+		t.Errorf("two elements in one byte: %d, %+v", n, short)
+	}
+}
+
+func TestBytesAreNotCopied(t *testing.T) {
+	input := []byte("\x02abc")
+	var got []byte
+	allocations := testing.AllocsPerRun(10, func() {
+		d := NewDecoder(input)
+		got = d.Bytes()
+	})
+	if allocations != 0 || &got[0] != &input[1] {
+		t.Errorf("the bytes were copied: %v allocations", allocations)
+	}
+	if cap(got) != len(got) {
+		t.Errorf("an append to %q would overwrite the input", got)
+	}
+}
+
+// FuzzDecoder: reads in any order never panic, always advance, and return zero values after a failure.
+func FuzzDecoder(f *testing.F) {
+	kinds := []string{"byte", "flags", "uint32", "uint64", "uvarint", "varint", "bool", "count", "bytes", "text"}
+	all := reads()
+	f.Add([]byte{8, 4, 3, 9}, []byte("\x02ab\xac\x02abcdefgh\x01a"))
+	f.Add([]byte{7, 8, 0}, []byte("\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"))
+	f.Fuzz(func(t *testing.T, order, input []byte) {
+		d := NewDecoder(input)
+		for _, i := range order {
+			kind := kinds[int(i)%len(kinds)]
+			before := d
+			got := all[kind](&d)
+			if d.Failed() && !reflect.ValueOf(got).IsZero() {
+				t.Fatalf("%s: read %#v from %x and failed", kind, got, before.rest)
+			}
+			if !d.Failed() && (before.Failed() || d.Len() >= before.Len()) {
+				t.Fatalf("%s: %+v became %+v", kind, before, d)
+			}
+		}
+	})
+}
+
+// FuzzRoundTrip: what is appended is read again.
+func FuzzRoundTrip(f *testing.F) {
+	f.Add([]byte("key"), "name", true, int64(-300))
+	f.Add([]byte{}, "", false, int64(math.MaxInt64))
+	f.Fuzz(func(t *testing.T, value []byte, text string, flag bool, number int64) {
+		b := AppendBytes(nil, value)
+		b = AppendText(b, text)
+		b = AppendBool(b, flag)
+		b = binary.AppendVarint(b, number)
+
+		d := NewDecoder(b)
+		same := bytes.Equal(d.Bytes(), value) && d.Text() == text && d.Bool() == flag && d.Varint() == number
+		if !same || !d.Done() {
+			t.Fatalf("%x is not read as %q, %q, %t, %d", b, value, text, flag, number)
+		}
+	})
+}
