@@ -48,10 +48,6 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		return ctrl.Result{}, err
 	}
 	nextSync := r.syncSecrets(ctx, observed)
-	if observed.Seen.RunsWithoutTLS() && observed.Secrets.TLS().HasSecret && !observed.Seen.TLS.HasSecret {
-		// The template can mount the Secret now. Applying a new image without it would replace the Pods twice.
-		return ctrl.Result{RequeueAfter: retryInterval}, nil
-	}
 	result, err := r.takeStep(ctx, observed)
 	result.RequeueAfter = min(result.RequeueAfter, nextSync)
 	return result, err

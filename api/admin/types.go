@@ -105,9 +105,9 @@ type Status struct {
 	// SnapshotStreams are the snapshots that are being sent to or from this member.
 	SnapshotStreams []SnapshotStream `json:"snapshotStreams,omitempty"`
 
-	// TLS is nil only if the member's version does not support a TLS directory.
+	// TLS describes the member's certificates and its plain-text clients.
 	TLS *TLS `json:"tls,omitempty"`
-	// Access is nil if the member has no usable store, or its version does not support users.
+	// Access is nil if the member has no usable store.
 	Access *AccessStatus `json:"access,omitempty"`
 	// Archive is set on a leader that archives changes.
 	Archive *Archive `json:"archive,omitempty"`

@@ -22,8 +22,7 @@ const (
 type TLSSpec struct {
 	// Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain text;
 	// status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that can connect
-	// has full access. Empty means Require, or Allow for a cluster that was created without TLS. Members and the operator always
-	// use TLS.
+	// has full access. Empty means Require. Members and the operator always use TLS.
 	// +optional
 	Clients TLSMode `json:"clients,omitempty"`
 	// CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means 2160h (90
@@ -91,10 +90,6 @@ type TLSStatus struct {
 	// Clients is the mode of the client port that all members use.
 	// +optional
 	Clients TLSMode `json:"clients,omitempty"`
-	// Members is the mode of the peer and admin ports that all members use: Require, or Allow and Prefer while a cluster that was
-	// created without TLS moves to it.
-	// +optional
-	Members string `json:"members,omitempty"`
 	// PlainTextClients are the IP addresses of clients that connect without TLS, at most 32.
 	// +optional
 	// +listType=atomic

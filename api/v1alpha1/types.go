@@ -367,10 +367,9 @@ type RaftClusterStatus struct {
 	// ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery changes it.
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
-	// BootstrapMember is the ID of the member on which the cluster was bootstrapped. The operator relies on it while the
-	// cluster is bootstrapped, so its name is the same in all versions.
+	// BootstrapMember is the ID of the member on which the cluster was bootstrapped.
 	// +optional
-	BootstrapMember string `json:"founder,omitempty"`
+	BootstrapMember string `json:"bootstrapMember,omitempty"`
 	// HibernatedReplicas is the number of Pods that the cluster had before it was hibernated, 0 if it is not hibernated.
 	// +optional
 	HibernatedReplicas int32 `json:"hibernatedReplicas,omitempty"`

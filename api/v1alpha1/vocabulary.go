@@ -50,9 +50,9 @@ const (
 	ReasonVolumeExpansionRefused = "VolumeExpansionRefused"
 	// ReasonTLSRequired means that no port accepts plain text.
 	ReasonTLSRequired = "TLSRequired"
-	// ReasonPlainTextAllowed means that clients may connect in plain text, or that the members' image does not support TLS.
+	// ReasonPlainTextAllowed means that clients may connect in plain text.
 	ReasonPlainTextAllowed = "PlainTextAllowed"
-	// ReasonUpdatingTLS means that not all members use the desired TLS modes yet, or that a Secret cannot be read or written.
+	// ReasonUpdatingTLS means that not all members use the desired client mode yet, or that a Secret cannot be read or written.
 	ReasonUpdatingTLS = "UpdatingTLS"
 	// ReasonLowDiskSpace means that the disk of a member is filling up or full.
 	ReasonLowDiskSpace = "LowDiskSpace"
@@ -149,7 +149,7 @@ const (
 	// AnnotationAbandonedClusters on a PersistentVolumeClaim is a copy of status.abandonedClusterIDs, in case the status is lost.
 	AnnotationAbandonedClusters = "raftsman.dev/abandoned-clusters"
 	// AnnotationRemovedInstanceLabel on a PersistentVolumeClaim is the value of LabelInstance that the operator has
-	// removed from it.
+	// removed from it. If an admission policy adds that value again, the operator leaves it.
 	AnnotationRemovedInstanceLabel = "raftsman.dev/removed-instance-label"
 	// AnnotationReplaceMember on a RaftCluster is the ID of a member to replace. The replacement gets a new ID and a
 	// new volume, which may be on another node. Once the member is replaced, the annotation is ignored.

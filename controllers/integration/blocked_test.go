@@ -135,8 +135,8 @@ func TestRefusedUserID(t *testing.T) {
 	c.create(t, policy)
 	c.create(t, binding)
 	probe := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "probe"}}
-	probe.Spec = build.StatefulSet(&api.RaftCluster{}, build.Defaults{Image: image}, build.Sizes{}).Spec.Template.Spec
-	probe.Spec.ServiceAccountName, probe.Spec.Volumes = "", []corev1.Volume{{Name: "data"}}
+	probe.Spec = build.StatefulSet(&api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Name: c.name}}, build.Defaults{Image: image}, build.Sizes{}).Spec.Template.Spec
+	probe.Spec.ServiceAccountName, probe.Spec.Volumes = "", append(probe.Spec.Volumes, corev1.Volume{Name: "data"})
 	err := wait(t.Context(), waitLimit, "the policy is in force", func() error {
 		err := c.suite.api.Create(t.Context(), probe.DeepCopy(), client.DryRunAll)
 		if err == nil || !strings.Contains(err.Error(), "range of the namespace") {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -60,33 +59,28 @@ func (c *cluster) setSpec(t *testing.T, spec string) {
 	}
 }
 
-// TestUpgradeToTLS starts with an image without TLS. With a newer one the members move to TLS in one rolling update, and clients
-// stay in plain text. Later changes of their mode replace no Pod.
-func TestUpgradeToTLS(t *testing.T) {
-	c := newCluster(t, "{replicas: 3, image: 'raftsman.dev/raftsman:0.1.0'}")
+// TestClientModes moves a running cluster through all client modes. No Pod is replaced for that.
+func TestClientModes(t *testing.T) {
+	c := newCluster(t, "{replicas: 3, tls: {clients: Allow}}")
 	c.runOperator(t)
-	if r := c.waitReady(t); !strings.Contains(condition(r, api.ConditionEncrypted).Message, "unencrypted") || c.roots(t).Name != "" {
-		t.Errorf("with the old image: %s", describe(r))
-	}
-	generation := c.statefulSet(t).Generation
-	c.setSpec(t, "{replicas: 3, image: 'raftsman.dev/raftsman:0.1.0', tls: {clients: Require}}")
-	c.waitReason(t, api.ReasonInvalidSpec, "does not support TLS")
-
-	c.setSpec(t, "replicas: 3")
 	r := c.waitReady(t)
-	if s := r.Status.TLS; s.Members != "Require" || s.Clients != api.TLSAllow || !slices.Equal(s.PlainTextClients, []string{plainTextClient}) ||
-		condition(r, api.ConditionEncrypted).Reason != api.ReasonPlainTextAllowed {
-		t.Errorf("after the upgrade: %s", describe(r))
+	listsClient := slices.Equal(r.Status.TLS.PlainTextClients, []string{plainTextClient})
+	reason := condition(r, api.ConditionEncrypted).Reason
+	if r.Status.TLS.Clients != api.TLSAllow || !listsClient || reason != api.ReasonPlainTextAllowed {
+		t.Errorf("with Allow: %s", describe(r))
 	}
-	pods := c.podUIDs(t)
+
+	generation, pods := c.statefulSet(t).Generation, c.podUIDs(t)
 	for _, mode := range []api.TLSMode{api.TLSRequire, api.TLSDisable} {
 		c.setSpec(t, fmt.Sprintf("{replicas: 3, tls: {clients: %s}}", mode))
-		if r := c.waitReady(t); r.Status.TLS.Clients != mode || slices.Contains(conditions(r), api.ConditionEncrypted) != (mode == api.TLSRequire) {
+		r := c.waitReady(t)
+		encrypted := slices.Contains(conditions(r), api.ConditionEncrypted)
+		if r.Status.TLS.Clients != mode || encrypted != (mode == api.TLSRequire) {
 			t.Errorf("with %s: %s", mode, describe(r))
 		}
 	}
-	if changes := c.statefulSet(t).Generation - generation; changes != 1 || !maps.Equal(pods, c.podUIDs(t)) {
-		t.Errorf("the template has changed %d times, or Pods were replaced for a mode", changes)
+	if c.statefulSet(t).Generation != generation || !maps.Equal(pods, c.podUIDs(t)) {
+		t.Error("the template has changed, or Pods were replaced for a mode")
 	}
 }
 
@@ -154,9 +148,9 @@ func TestSecretsHeal(t *testing.T) {
 	c.waitReady(t)
 	key, root := readSecret(t, c.namespace, "demo-client").Data["tls.key"], c.memberFile(t, pki.FileMemberCA)
 	c.kubectl(t, "delete", "secret/demo-client", "--wait=false")
-	c.kubectl(t, "patch", "secret/demo-member", "-p", `{"stringData":{"member-mode":"Allow"}}`)
+	c.kubectl(t, "patch", "secret/demo-member", "-p", `{"stringData":{"client-mode":"Allow"}}`)
 	c.waitFor(t, "the Secrets are restored", func(*api.RaftCluster) bool {
-		return string(c.memberFile(t, pki.FileMemberMode)) == "Require" && bytes.Equal(key, readSecret(t, c.namespace, "demo-client").Data["tls.key"])
+		return string(c.memberFile(t, pki.FileClientMode)) == "Require" && bytes.Equal(key, readSecret(t, c.namespace, "demo-client").Data["tls.key"])
 	})
 	if err := c.suite.api.Delete(t.Context(), c.roots(t)); err != nil {
 		t.Fatal(err)

@@ -8,16 +8,13 @@ import (
 	"testing"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1alpha1"
-	"raftsman.dev/controllers/resource"
 )
 
 // checkClaimOwner returns an error if something could delete a claim by mistake: Argo CD, which prunes objects with
@@ -136,64 +133,4 @@ func TestPolicyLabelsClaims(t *testing.T) {
 		t.Errorf("Ready does not name the label: %s", message)
 	}
 	c.checkUnchanged(t, 4*time.Second, c.waitUnchanged(t).ResourceVersion)
-}
-
-// TestClaimsOfEarlierVersionsAreRepaired starts with the StatefulSet and the claims of version 0.1.0. All claims become safe,
-// including those of new members, and no Pod is replaced.
-func TestClaimsOfEarlierVersionsAreRepaired(t *testing.T) {
-	c := newCluster(t, "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}")
-	first := c.runOperator(t)
-	c.waitReady(t)
-	pods := c.podUIDs(t)
-	if err := first.stop(); err != nil {
-		t.Fatal(err)
-	}
-	first.done <- nil
-	c.restoreOldObjects(t)
-	c.runOperator(t)
-	c.protectedClaims(t, 3, true)
-	c.waitReady(t)
-	if now := c.podUIDs(t); !maps.Equal(now, pods) {
-		t.Errorf("the Pods are %v, they were %v", now, pods)
-	}
-	c.scale(t, 5)
-	c.waitReady(t)
-	c.protectedClaims(t, 5, true)
-	c.checkMembers(t, 5)
-}
-
-// restoreOldObjects recreates the StatefulSet and the labels of the claims as version 0.1.0 created them, without
-// restarting the Pods.
-func (c *cluster) restoreOldObjects(t *testing.T) {
-	t.Helper()
-	set, labels := c.statefulSet(t), resource.MemberLabels(c.get(t))
-	old := &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: c.name, Labels: set.Labels, Annotations: set.Annotations, OwnerReferences: set.OwnerReferences},
-		Spec:       *set.Spec.DeepCopy(),
-	}
-	old.Spec.Selector, old.Spec.VolumeClaimTemplates[0].Labels = &metav1.LabelSelector{MatchLabels: labels}, labels
-	old.Spec.PersistentVolumeClaimRetentionPolicy.WhenDeleted = appsv1.DeletePersistentVolumeClaimRetentionPolicyType
-	c.kubectl(t, "delete", "statefulset/demo", "--cascade=orphan")
-	err := wait(t.Context(), waitLimit, "the old StatefulSet", func() error { return c.suite.api.Create(t.Context(), old.DeepCopy()) })
-	if err != nil && !apierrors.IsAlreadyExists(err) {
-		t.Fatal(err)
-	}
-	for _, claim := range c.claims(t) {
-		patch := client.MergeFrom(claim.DeepCopy())
-		claim.Labels = labels
-		if err := c.suite.api.Patch(t.Context(), &claim, patch); err != nil {
-			t.Fatal(err)
-		}
-	}
-	err = wait(t.Context(), waitLimit, "claims that belong to the StatefulSet", func() error {
-		for _, claim := range c.claims(t) {
-			if len(claim.OwnerReferences) != 2 {
-				return fmt.Errorf("%s is owned by %v", claim.Name, claim.OwnerReferences)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -174,9 +174,7 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 	s.First, s.Last, s.NoSpace = 1, g.commit+1, s.Disk != nil && s.Disk.Low
 	s.LastTerm = g.term
 	s.Term, s.Commit, s.Open, s.Ready, s.Leader = g.term, g.commit, g.open, m.servesClients(), g.leader
-	if s.TLS != nil { // both came with the same version
-		s.Access = &admin.AccessStatus{Enabled: g.access.Enabled, UsersDigest: admin.UsersDigest(g.access.Users)}
-	}
+	s.Access = &admin.AccessStatus{Enabled: g.access.Enabled, UsersDigest: admin.UsersDigest(g.access.Users)}
 	s.Quorate = options.Quorum && g.leader != ""
 	s.Membership = &admin.Membership{Index: g.index, Committed: g.committed, Joint: g.joint, Members: slices.Clone(g.members)}
 	// Members may list the membership in different orders.

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,7 +15,7 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// tlsVolume is the Secret volume of a Pod. The zero value stands for a Pod without one.
+// tlsVolume is the Secret volume of a Pod.
 type tlsVolume struct {
 	files map[string][]byte
 	// annotation is that of the Pod when the files were read.
@@ -27,7 +26,7 @@ type tlsVolume struct {
 func (w *simulation) mount(ctx context.Context, p *corev1.Pod) (_ tlsVolume, ok bool) {
 	i := slices.IndexFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.Secret != nil })
 	if i < 0 {
-		return tlsVolume{}, true
+		return tlsVolume{}, false
 	}
 	secret := &corev1.Secret{}
 	err := w.api.Get(ctx, client.ObjectKey{Namespace: p.Namespace, Name: p.Spec.Volumes[i].Secret.SecretName}, secret)
@@ -46,11 +45,8 @@ func (w *simulation) remount(ctx context.Context, p *corev1.Pod, m *member) {
 	}
 }
 
-// secure makes the admin port of a member with a TLS directory accept only the operator of its cluster.
+// secure makes the admin port of a member accept only the operator of its cluster.
 func (m *member) secure(l net.Listener, cluster string) net.Listener {
-	if m.tls.files == nil {
-		return l
-	}
 	return tls.NewListener(l, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		m.w.mu.Lock()
 		files := m.tls.files
@@ -74,13 +70,7 @@ const plainTextClient = "192.0.2.9"
 
 // tlsReport returns the member's report about its TLS directory. The caller holds mu.
 func (m *member) tlsReport() *admin.TLS {
-	if strings.HasPrefix(m.version, "0.1.") {
-		return nil
-	}
-	report := &admin.TLS{}
-	if m.tls.files != nil {
-		report.Digest = pki.Digest(m.tls.files)
-	}
+	report := &admin.TLS{Digest: pki.Digest(m.tls.files)}
 	if pki.Mode(m.tls.files[pki.FileClientMode]) != pki.ModeRequire {
 		report.PlainClients = []admin.PlainClient{{Address: plainTextClient, Connections: 1, LastSeen: time.Now()}}
 	}

@@ -21,8 +21,8 @@ import (
 //
 // No claim has the label app.kubernetes.io/instance. Argo CD treats an object with its application's name in this
 // label and without an owner as one of its own that was removed from Git, and prunes it. Flux and Helm delete only
-// what they have applied. If a policy adds the label to every claim, the operator removes it once and then leaves it,
-// see InstanceLabelRestored.
+// what they have applied. The operator never sets the label, but an admission policy may. The operator removes it
+// once. If the policy adds it again, it stays and the status reports it, see InstanceLabelRestored.
 //
 // A claim that was created in advance, for example from a snapshot, gets the label by which the operator finds it.
 func WithRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolumeClaim {

@@ -33,8 +33,7 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 		PodSelector:       &metav1.LabelSelector{MatchLabels: map[string]string{api.LabelName: "raftsman", api.LabelComponent: "operator"}},
 	}
 	rules := []networkingv1.NetworkPolicyIngressRule{
-		// Members of version 0.1.0 forward requests to the leader's client port.
-		{From: []networkingv1.NetworkPolicyPeer{{PodSelector: &members}}, Ports: tcpPorts(PeerPort, ClientPort)},
+		{From: []networkingv1.NetworkPolicyPeer{{PodSelector: &members}}, Ports: tcpPorts(PeerPort)},
 		{From: []networkingv1.NetworkPolicyPeer{operator}, Ports: tcpPorts(AdminPort)},
 		{From: spec.Clients, Ports: tcpPorts(ClientPort)},
 	}

@@ -25,7 +25,7 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 		"disabled":                  {inUse: api.TLSRequire, spec: api.NetworkPolicySpec{Clients: some, Disabled: true}},
 		"disabled in the operator":  {inUse: api.TLSRequire, operatorOff: true},
 		"unknown mode":              {},
-		"upgraded from plain text":  {inUse: api.TLSAllow},
+		"plain text":                {inUse: api.TLSAllow},
 		"moving to Require":         {wanted: api.TLSRequire, inUse: api.TLSAllow},
 		"leaving Require":           {wanted: api.TLSAllow, inUse: api.TLSRequire},
 		"plain text, named clients": {inUse: api.TLSAllow, spec: api.NetworkPolicySpec{Clients: some}, exists: true},

@@ -37,8 +37,6 @@ type Sizes struct {
 	MinAvailable int32
 	// Storage is the size of new volumes; zero means the size in the spec. It must not change for an existing StatefulSet.
 	Storage quantity.Quantity
-	// TLS gives the members their TLS directory. Images before version 0.2 do not support it.
-	TLS bool
 }
 
 // Defaults are the settings of the operator for what a RaftCluster does not set.

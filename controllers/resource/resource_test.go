@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	api "raftsman.dev/api/v1alpha1"
@@ -26,7 +27,7 @@ func TestGolden(t *testing.T) {
 	}
 	for _, sample := range samples {
 		t.Run(filepath.Base(sample), func(t *testing.T) {
-			objects, err := All(load(t, sample), Defaults{Image: "raftsman.dev/raftsman:0.1.0", NetworkPolicies: true, OperatorNamespace: "raftsman-system"}, Sizes{Replicas: 2, MinAvailable: 1, TLS: true})
+			objects, err := All(load(t, sample), Defaults{Image: "raftsman.dev/raftsman:0.2.0", NetworkPolicies: true, OperatorNamespace: "raftsman-system"}, Sizes{Replicas: 2, MinAvailable: 1})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -118,6 +119,22 @@ func TestFate(t *testing.T) {
 	claim.Labels[api.LabelInstance] = "other"
 	if HasRetention(c, claim) {
 		t.Error("another instance label is not removed")
+	}
+}
+
+// TestStatefulSetOwnsNoClaim checks that a claim loses the owner that Kubernetes adds when somebody edits the
+// StatefulSet's retention policy, and keeps other owners.
+func TestStatefulSetOwnsNoClaim(t *testing.T) {
+	c := load(t, "testdata/demo.cr.yaml")
+	other := metav1.OwnerReference{Kind: "ConfigMap", Name: c.Name}
+	claim := WithRetention(c, &corev1.PersistentVolumeClaim{})
+	claim.OwnerReferences = []metav1.OwnerReference{{Kind: "StatefulSet", Name: c.Name}, other}
+
+	if HasRetention(c, claim) {
+		t.Error("a claim may belong to the StatefulSet")
+	}
+	if got := WithRetention(c, claim).OwnerReferences; len(got) != 1 || got[0] != other {
+		t.Errorf("the owners are %v, want only %v", got, other)
 	}
 }
 

@@ -1,8 +1,6 @@
 package resource
 
 import (
-	"slices"
-
 	corev1 "k8s.io/api/core/v1"
 
 	api "raftsman.dev/api/v1alpha1"
@@ -34,7 +32,7 @@ func Hosts(c *api.RaftCluster) []string {
 	return append(hosts, c.Spec.TLS.ExtraHosts...)
 }
 
-// addTLS gives the member its TLS directory. Certificates and modes are files in it, so their changes replace no Pod.
+// addTLS gives the member its TLS directory. Certificates and the client mode are files in it, so their changes replace no Pod.
 func addTLS(c *api.RaftCluster, pod *corev1.PodSpec) {
 	// Without an fsGroup the files belong to root, so they must be readable for all users of the container.
 	secret := &corev1.SecretVolumeSource{SecretName: MemberSecretName(c.Name), DefaultMode: new(int32(0o444))}
@@ -42,12 +40,4 @@ func addTLS(c *api.RaftCluster, pod *corev1.PodSpec) {
 	member := &pod.Containers[0]
 	member.VolumeMounts = append(member.VolumeMounts, corev1.VolumeMount{Name: tlsVolume, MountPath: tlsDir, ReadOnly: true})
 	member.Args = append(member.Args, "--tls-dir="+tlsDir)
-	for _, p := range []*corev1.Probe{member.StartupProbe, member.LivenessProbe, member.ReadinessProbe} {
-		p.HTTPGet.Scheme = corev1.URISchemeHTTPS
-	}
-}
-
-// HasTLS reports whether a Pod has the members' TLS directory.
-func HasTLS(pod *corev1.PodSpec) bool {
-	return slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == tlsVolume })
 }

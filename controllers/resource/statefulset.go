@@ -28,9 +28,7 @@ const dataDir = "/var/lib/raftsman"
 // see WithRetention.
 func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	spec := pod(c, d)
-	if s.TLS {
-		addTLS(c, &spec)
-	}
+	addTLS(c, &spec)
 	if c.Spec.Archive != nil {
 		addArchive(&spec, c.Spec.Archive)
 	}
@@ -58,8 +56,7 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	}
 }
 
-// KeepImmutable copies the immutable fields of an existing StatefulSet. They can differ because an earlier version of
-// the operator set them or admission changed them.
+// KeepImmutable copies the immutable fields of an existing StatefulSet. They differ if admission has changed them.
 func KeepImmutable(set, live *appsv1.StatefulSet) {
 	set.Spec.Selector, set.Spec.VolumeClaimTemplates = live.Spec.Selector, live.Spec.VolumeClaimTemplates
 	set.Spec.ServiceName, set.Spec.PodManagementPolicy = live.Spec.ServiceName, live.Spec.PodManagementPolicy
@@ -190,8 +187,7 @@ func args(c *api.RaftCluster) []string {
 		"--election-timeout=" + string(c.Spec.ElectionTimeout),
 		"--heartbeat-interval=" + string(c.Spec.HeartbeatInterval),
 	}
-	// Flags that were added in later versions are set only if the spec has the field. So members with an older image keep
-	// working, and a default replaces no Pod.
+	// Optional flags are set only if the spec has the field, so that a new field or default replaces no Pod.
 	if a := c.Spec.AutoCompaction; a != nil {
 		mode := strings.ToLower(string(cmp.Or(a.Mode, api.CompactPeriodic)))
 		all = append(all, "--auto-compaction-mode="+mode, "--auto-compaction-retention="+a.Retention)
@@ -208,7 +204,7 @@ func downward(name, path string) corev1.EnvVar {
 
 func probe(path string, period, failures int32) *corev1.Probe {
 	return &corev1.Probe{
-		ProbeHandler:     corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: intstr.FromString("metrics"), Scheme: corev1.URISchemeHTTP}},
+		ProbeHandler:     corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: intstr.FromString("metrics"), Scheme: corev1.URISchemeHTTPS}},
 		PeriodSeconds:    period,
 		TimeoutSeconds:   2,
 		SuccessThreshold: 1,

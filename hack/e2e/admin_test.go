@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -14,12 +12,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// adminTLS returns the configuration for a member's admin port; nil for a member without a TLS directory, as in the previous
-// release.
+// adminTLS returns the configuration for a member's admin port.
 func (s *suite) adminTLS(ctx context.Context, pod *corev1.Pod) (*tls.Config, error) {
-	if !slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool { return strings.Contains(strings.Join(c.Args, " "), "--tls-dir") }) {
-		return nil, nil
-	}
 	c := s.unmanaged()
 	if pod.Namespace != c.namespace {
 		c = cluster{suite: s, namespace: pod.Namespace, name: pod.Labels[api.LabelCluster]}

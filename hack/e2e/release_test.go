@@ -3,73 +3,53 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"k8s.io/apimachinery/pkg/util/version"
 
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/hack/e2e/internal/kube"
 )
 
-// previous is the commit of the previous release, 0.1.0, from which users upgrade. Update it with every release.
-const previous = "391cbd6cc72bca8c92fe760e2ef40ea4961926ef"
+// builtRelease is a version and its image.
+type builtRelease struct{ version, image string }
 
-// unpack writes the source of a commit into a directory, which it empties first.
-func unpack(ctx context.Context, repo, commit, dir string) error {
-	git := func(args ...string) ([]byte, error) {
-		cmd := exec.CommandContext(ctx, "git", append([]string{"-C", repo}, args...)...)
-		return cmd.CombinedOutput()
+// previousMinor returns a version from which the operator allows an upgrade to the given one.
+func previousMinor(current string) (string, error) {
+	v, err := version.ParseGeneric(current)
+	switch {
+	case err != nil:
+		return "", err
+	case v.Minor() > 0:
+		return fmt.Sprintf("%d.%d.0", v.Major(), v.Minor()-1), nil
+	case v.Major() > 0:
+		return fmt.Sprintf("%d.0.0", v.Major()-1), nil
 	}
-	if text, err := git("cat-file", "-e", commit+"^{commit}"); err != nil {
-		return fmt.Errorf("cannot build the previous release: this clone lacks commit %s (%w: %s): "+
-			"fetch the history first, with `git fetch --unshallow` or `git fetch origin %s`", commit, err, strings.TrimSpace(string(text)), commit)
-	}
-	if err := os.RemoveAll(dir); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	archive := dir + ".tar"
-	if text, err := git("archive", "--format=tar", "--output="+archive, commit); err != nil {
-		return fmt.Errorf("git archive of %s: %w: %s", commit, err, text)
-	}
-	if text, err := exec.CommandContext(ctx, "tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
-		return fmt.Errorf("unpack %s: %w: %s", archive, err, text)
-	}
-	return os.Remove(archive)
+	return "", fmt.Errorf("no minor version precedes %s", current)
 }
 
-// builtRelease is a release: its version, its image, and the path of its chart.
-type builtRelease struct{ version, image, chart string }
-
-// former builds the previous release from its own source, chart and Dockerfile, and loads its image.
-func (s *suite) former(t *testing.T) builtRelease {
+// buildPrevious builds this source with the previous minor version as its version, and loads its image.
+func (s *suite) buildPrevious(t *testing.T) builtRelease {
 	t.Helper()
-	dir := filepath.Join(s.dir, "previous")
-	if err := unpack(t.Context(), s.repo, previous, dir); err != nil {
+	previous, err := previousMinor(s.version)
+	if err != nil {
 		t.Fatal(err)
 	}
-	e := builtRelease{version: appVersion(t, dir), chart: filepath.Join(dir, "charts/raftsman")}
-	e.image = imageOf(e.version)
-	if e.version == s.version {
-		t.Fatalf("the previous release has the same version %s: increase the version in charts/raftsman/Chart.yaml", e.version)
-	}
-	s.say("  building %s", e.image)
-	if err := s.product(t.Context(), dir, "raftsman-previous", e.version); err != nil {
+
+	s.say("  building %s", imageOf(previous))
+	if err := s.product(t.Context(), s.repo, "raftsman-previous", previous); err != nil {
 		t.Fatal(err)
 	}
-	return e
+	return builtRelease{version: previous, image: imageOf(previous)}
 }
 
-// backdate replaces this release by the previous one until the scenario ends. The sample cluster is paused during that
-// time, so that it is not rolled to another version.
+// backdate runs the operator of the previous minor version until the scenario upgrades it, or ends. The sample cluster
+// is paused during the scenario, so that it is not rolled to another version.
 func (s *suite) backdate(t *testing.T) builtRelease {
 	t.Helper()
-	e, c := s.former(t), s.demo()
+	old, c := s.buildPrevious(t), s.demo()
 	c.ready(t, 3)
 	c.patch(t, `{"spec":{"paused":true}}`)
 	t.Cleanup(func() {
@@ -83,16 +63,14 @@ func (s *suite) backdate(t *testing.T) builtRelease {
 			t.Error(err)
 		}
 	})
-	s.uninstall(t)
-	s.say("  helm install %s", e.version)
-	if _, err := s.k.Run(t.Context(), s.k.Helm, s.release("install", e.chart)...); err != nil {
-		t.Fatal(err)
-	}
-	s.operators(t, 1, e.image)
-	return e
+
+	s.upgrade(t, "image.tag="+old.version)
+	s.operators(t, 1, old.image)
+	s.awaitOperatorLease(t)
+	return old
 }
 
-// chartUpgraded runs helm upgrade from the previous release under load. A cluster with spec.image set must not be affected.
+// chartUpgraded runs helm upgrade from the previous minor version under load. A cluster with spec.image set must not be affected.
 // Then its members are upgraded, so that two versions run at the same time. Finally a downgrade is requested, which must be
 // rejected.
 func (s *suite) chartUpgraded(t *testing.T) {
@@ -101,7 +79,7 @@ func (s *suite) chartUpgraded(t *testing.T) {
 	id := c.ready(t, 3).Status.ClusterID
 	c.checkVersion(t, 3, old.version)
 	before, pods, boots := c.ids(t, 3), c.uids(t), c.boots(t, 3)
-	r := c.inPlainText().load(t)
+	r := c.load(t)
 	r.during(planned, fmt.Sprintf("helm upgrade %s to %s, image named", old.version, s.version), func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
@@ -111,14 +89,10 @@ func (s *suite) chartUpgraded(t *testing.T) {
 	})
 	c.samePods(t, pods)
 	c.sameBoots(t, boots) // no container was restarted either
-	if is := condition(c.get(t), api.ConditionEncrypted); is.Status != "False" {
-		t.Errorf("with members of %s, Encrypted is %q: %s", old.version, is.Status, is.Message)
-	}
 	c.checkVersion(t, 3, old.version)
 	from := len(c.seen.Of(c.namespace, c.name, 0))
 	r.during(planned, fmt.Sprintf("members rolled from %s to %s", old.version, s.version), func() {
 		c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, s.image))
-		c.reportsPlainClient(t)
 		c.ready(t, 3)
 	})
 	c.checkVersion(t, 3, s.version)
@@ -137,15 +111,15 @@ func (s *suite) chartUpgraded(t *testing.T) {
 	c.same(t, before)
 }
 
-// followersUpgraded runs helm upgrade from the previous release with a cluster without spec.image: its members must be
-// upgraded too and move to TLS, while its clients continue in plain text. Then the clients move to TLS.
+// followersUpgraded runs helm upgrade from the previous minor version with a cluster without spec.image: its members must be
+// upgraded too, under load.
 func (s *suite) followersUpgraded(t *testing.T) {
 	old := s.backdate(t)
 	c := s.fresh(t, "following", "unnamed", "{replicas: 3}")
 	id := c.ready(t, 3).Status.ClusterID
 	c.checkVersion(t, 3, old.version)
 	before, from := c.ids(t, 3), len(c.seen.Of(c.namespace, c.name, 0))
-	r := c.inPlainText().load(t)
+	r := c.load(t)
 	r.during(planned, fmt.Sprintf("helm upgrade %s to %s, members upgraded too", old.version, s.version), func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
@@ -155,16 +129,9 @@ func (s *suite) followersUpgraded(t *testing.T) {
 			}
 			return nil
 		})
-		c.reportsPlainClient(t)
 		c.ready(t, 3)
 	})
 	r.steady(r.stop())
-	internal := slices.DeleteFunc(c.memberTargets(t, 3), func(x target) bool { return x.port != peerPort && x.port != adminPort })
-	s.attempt(t, attempt{who: "plain text", from: clientPod(), targets: internal}, newScanReport())
-	r = c.load(t)
-	r.during(planned, "then clients from Allow to Require", func() { c.setClientMode(t, api.TLSRequire) })
-	r.steady(r.stop())
-	c.inPlainText().refuses(t)
 	c.checkVersion(t, 3, s.version)
 	c.mixed(t, from, old.version, s.version)
 	c.oneCluster(t, 3, id)
@@ -172,15 +139,15 @@ func (s *suite) followersUpgraded(t *testing.T) {
 }
 
 // checkVersion checks that the status and all members report a version.
-func (c cluster) checkVersion(t *testing.T, n int, version string) {
+func (c cluster) checkVersion(t *testing.T, n int, want string) {
 	t.Helper()
 	status := c.get(t).Status
-	if status.Version != version || len(status.Members) != n {
-		t.Errorf("the status has version %q and %d members, want %s and %d", status.Version, len(status.Members), version, n)
+	if status.Version != want || len(status.Members) != n {
+		t.Errorf("the status has version %q and %d members, want %s and %d", status.Version, len(status.Members), want, n)
 	}
 	for _, m := range status.Members {
-		if m.Version != version {
-			t.Errorf("%s has version %s, want %s", m.Name, m.Version, version)
+		if m.Version != want {
+			t.Errorf("%s has version %s, want %s", m.Name, m.Version, want)
 		}
 	}
 }
@@ -189,6 +156,7 @@ func (c cluster) checkVersion(t *testing.T, n int, version string) {
 // member was not ready at any time.
 func (c cluster) mixed(t *testing.T, from int, versions ...string) {
 	t.Helper()
+	slices.Sort(versions)
 	both := false
 	for _, live := range c.seen.Of(c.namespace, c.name, from) {
 		var told []string
@@ -220,14 +188,12 @@ func (c cluster) stalled(t *testing.T, reason, says string) *api.RaftCluster {
 	})
 }
 
-// TestUnpackWithoutHistory needs no cluster. The error for a missing commit must say how to fetch it.
-func TestUnpackWithoutHistory(t *testing.T) {
-	dir := t.TempDir()
-	if text, err := exec.Command("git", "init", "-q", dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, text)
-	}
-	err := unpack(t.Context(), dir, previous, filepath.Join(dir, "out"))
-	if err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
-		t.Errorf("without the commit: %v", err)
+// TestPreviousMinor needs no cluster.
+func TestPreviousMinor(t *testing.T) {
+	for current, want := range map[string]string{"0.1.0": "0.0.0", "1.4.2-rc.1": "1.3.0", "2.0.0": "1.0.0", "0.0.3": ""} {
+		got, err := previousMinor(current)
+		if got != want || (err != nil) != (want == "") {
+			t.Errorf("before %s: %q, %v, want %q", current, got, err, want)
+		}
 	}
 }

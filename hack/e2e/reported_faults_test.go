@@ -73,7 +73,7 @@ func (s *suite) foreignVolume(t *testing.T) {
 			move(t, other.disk(t, at), dir)
 		}, at)
 		c.quotes(t, api.ReasonMemberUnhealthy, "copied or moved from other members")
-		// Volumes of the previous release do not record their address, so only the cluster ID reveals them.
+		// Without the record of its address, only the cluster ID reveals the volume.
 		c.altered(t, func(_ int, dir string) {
 			if err := os.Remove(filepath.Join(dir, "home")); err != nil {
 				t.Fatal(err)

@@ -75,14 +75,13 @@ func (c cluster) refuses(t *testing.T) {
 	}
 }
 
-// reportsPlainClient waits until the status says that the members require TLS from each other, and that the clients' Pod
-// connects in plain text.
+// reportsPlainClient waits until the status says that the clients' Pod connects in plain text.
 func (c cluster) reportsPlainClient(t *testing.T) {
 	t.Helper()
 	ip := c.kubectl(t, "get", "pod", "-n", elsewhere, clientPod().Name, "-o", "jsonpath={.status.podIP}")
 	c.reaches(t, "the status names the plain-text client "+ip, func(live *api.RaftCluster) error {
 		is, reason := live.Status.TLS, condition(live, api.ConditionEncrypted).Reason
-		if is.Members != string(pki.ModeRequire) || is.Clients != api.TLSAllow || !slices.Contains(is.PlainTextClients, ip) || reason != api.ReasonPlainTextAllowed {
+		if is.Clients != api.TLSAllow || !slices.Contains(is.PlainTextClients, ip) || reason != api.ReasonPlainTextAllowed {
 			return fmt.Errorf("status.tls is %+v, and Encrypted has the reason %q", is, reason)
 		}
 		return nil

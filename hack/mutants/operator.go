@@ -101,8 +101,6 @@ func accessBugs() []bug {
 	return []bug{
 		one("a new cluster opened to clients without authentication", "controllers/cluster/plan/members.go",
 			"	if lacksAuthentication(seen, leader) {", "	if false {"),
-		one("users sent while a member of version 0.1 may run", "controllers/cluster/plan/access.go",
-			"	if !seen.TLS.Mandatory || !seen.Persisted.Initialized {", "	if !seen.Persisted.Initialized {"),
 		one("a certificate for a ServiceAccount of the same name in another namespace", "controllers/signer/requests.go",
 			"e.Namespace == r.Namespace && ", ""),
 	}

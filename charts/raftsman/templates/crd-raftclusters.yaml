@@ -2432,8 +2432,7 @@ spec:
                     description: |-
                       Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain text;
                       status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that can connect
-                      has full access. Empty means Require, or Allow for a cluster that was created without TLS. Members and the operator always
-                      use TLS.
+                      has full access. Empty means Require. Members and the operator always use TLS.
                     enum:
                     - Require
                     - Allow
@@ -2770,6 +2769,10 @@ spec:
                     format: date-time
                     type: string
                 type: object
+              bootstrapMember:
+                description: BootstrapMember is the ID of the member on which the
+                  cluster was bootstrapped.
+                type: string
               clusterID:
                 description: ClusterID is the ID of the cluster, 16 hex digits. It
                   is set when the cluster is bootstrapped. Only a recovery changes
@@ -2836,11 +2839,6 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
-              founder:
-                description: |-
-                  BootstrapMember is the ID of the member on which the cluster was bootstrapped. The operator relies on it while the
-                  cluster is bootstrapped, so its name is the same in all versions.
-                type: string
               hibernatedReplicas:
                 description: HibernatedReplicas is the number of Pods that the cluster
                   had before it was hibernated, 0 if it is not hibernated.
@@ -3119,11 +3117,6 @@ spec:
                     - Require
                     - Allow
                     - Disable
-                    type: string
-                  members:
-                    description: |-
-                      Members is the mode of the peer and admin ports that all members use: Require, or Allow and Prefer while a cluster that was
-                      created without TLS moves to it.
                     type: string
                   message:
                     description: Message says what the rotation waits for.

@@ -1,6 +1,7 @@
 package authority
 
 import (
+	"cmp"
 	"crypto/x509"
 	"fmt"
 	"maps"
@@ -20,25 +21,26 @@ const maxPlainTextClients = 32
 
 // Describe returns what the planner and the status need to know about a stored state, which may be nil.
 func Describe(s *State, in Input) plan.TLS {
-	t, own := in.Seen.TLS, in.ownSecrets()
-	// The modes in status outlive a lost state, see firstModes.
-	t.Status = api.TLSStatus{Members: in.Cluster.Status.TLS.Members, Clients: in.Cluster.Status.TLS.Clients}
+	// The mode in status outlives a lost state, see firstMode.
+	t := plan.TLS{Status: api.TLSStatus{Clients: in.Cluster.Status.TLS.Clients}}
+	own := in.ownSecrets()
 	if err := own.err(); err != nil {
 		t.Refuse(err.Error())
 	}
 	if s == nil {
 		return t
 	}
-	want := s.wantedModes(in.Cluster)
-	t.WantedClients, t.PublishedClients, t.Clients = api.TLSMode(want.Clients), api.TLSMode(s.Modes.Clients), api.TLSMode(s.Confirmed.Clients)
-	if s.Confirmed.valid() {
-		t.Status.Members, t.Status.Clients = string(s.Confirmed.Members), t.Clients
-	}
+
+	want := wantedMode(in.Cluster)
+	t.WantedClients = api.TLSMode(want)
+	t.PublishedClients = api.TLSMode(s.Mode)
+	t.Clients = api.TLSMode(s.ConfirmedMode)
+	t.Status.Clients = cmp.Or(t.Clients, t.Status.Clients)
 	t.Status.PlainTextClients, t.Status.RotationRequest = plainTextClients(in.Seen), s.RotationRequest
 	t.Status.RootsExpireAt = new(metav1.NewTime(expiry(s.MemberIssuer.Root.Cert, s.ClientIssuer.Root.Cert)))
 	t.Status.Rotation, t.Status.Message = s.rotation(in)
-	if s.Confirmed != want || s.Modes != want {
-		t.Pending = fmt.Sprintf("changing the TLS mode to %s for members and %s for clients: %s", want.Members, want.Clients, s.waitingFor(in))
+	if s.ConfirmedMode != want || s.Mode != want {
+		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
 	}
 	s.describeExpiry(in, &t)
 	for _, o := range []ownSecret{own.member, own.server, own.clientCA} {
@@ -111,7 +113,7 @@ func (s *State) waitingFor(in Input) string {
 	if names := in.awaited(pki.Digest(s.Directory())); len(names) > 0 {
 		return fmt.Sprintf("waiting for %s to load the members' Secret", strings.Join(names, ", "))
 	}
-	if s.Modes.Clients == pki.ModeRequire && s.wantedModes(in.Cluster).Clients != pki.ModeRequire {
+	if s.Mode == pki.ModeRequire && wantedMode(in.Cluster) != pki.ModeRequire {
 		return "waiting for authentication to be disabled and the NetworkPolicy to be updated"
 	}
 	return "waiting for the Secrets and the StatefulSet to be updated"

@@ -1,4 +1,4 @@
-// Package authority decides about the roots, certificates and TLS modes of a RaftCluster. It uses no client, log or clock; only
+// Package authority decides about the roots, certificates and client mode of a RaftCluster. It uses no client, log or clock; only
 // its keys are random. Package secrets reads its input and writes its results.
 //
 // All decisions are part of one State, which is stored in one Secret in the operator's namespace. The Secrets in the cluster's

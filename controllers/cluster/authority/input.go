@@ -100,6 +100,5 @@ func (in Input) awaited(digest string) (names []string) {
 
 // loadedByAll reports whether all members use the directory with a digest, and so will every member that starts later.
 func (in Input) loadedByAll(digest string) bool {
-	set := in.Seen.StatefulSet
-	return set != nil && set.TLS && pki.Digest(in.Directory) == digest && len(in.awaited(digest)) == 0
+	return in.Seen.StatefulSet != nil && pki.Digest(in.Directory) == digest && len(in.awaited(digest)) == 0
 }

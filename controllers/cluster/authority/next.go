@@ -23,7 +23,7 @@ func Next(stored *State, in Input) (*State, error) {
 		s.confirm(in)
 	}
 	if !in.Cluster.Spec.Paused {
-		s.advanceModes(in)
+		s.advanceMode(in)
 	}
 	if err := s.rotate(in); err != nil {
 		return nil, err
@@ -42,9 +42,8 @@ func first(in Input, own ownSecrets) (*State, error) {
 	s := &State{
 		Member:  certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
 		Server:  certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
-		Clients: map[string]certificate{}, Modes: firstModes(in), RotationRequest: in.Cluster.Annotations[api.AnnotationRotateRoots],
+		Clients: map[string]certificate{}, Mode: firstMode(in), RotationRequest: in.Cluster.Annotations[api.AnnotationRotateRoots],
 	}
-	s.PlainByDefault = s.Modes.Clients == pki.ModeAllow && in.Cluster.Spec.TLS.Clients == ""
 	s.MemberCA.add(parse(in.Directory[pki.FileMemberCA]), false)
 	s.ClientCA.add(parse(in.Directory[pki.FileClientCA]), false)
 	for name, data := range in.Published {
@@ -103,7 +102,7 @@ func Contains(have, want Data) bool {
 
 // confirm takes the steps that wait for all members.
 func (s *State) confirm(in Input) {
-	s.Confirmed, s.ConfirmedExpiry = s.Modes, expiry(s.Member.Cert, s.Server.Cert)
+	s.ConfirmedMode, s.ConfirmedExpiry = s.Mode, expiry(s.Member.Cert, s.Server.Cert)
 	s.MemberCA.establish(in.Now, 0)
 	s.ClientCA.establish(in.Now, 0)
 	if !in.TrustBundleOutdated {

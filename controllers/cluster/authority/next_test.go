@@ -16,7 +16,7 @@ import (
 // TestClusterOutlivesItsCertificatesAndRoots runs a cluster with the defaults for eleven years, in which no person acts.
 func TestClusterOutlivesItsCertificatesAndRoots(t *testing.T) {
 	w := running(t)
-	w.wantModes(pki.ModeRequire, pki.ModeRequire)
+	w.wantMode(pki.ModeRequire)
 	first := w.Directory
 	for range 11 * 365 / 80 {
 		w.Now = w.Now.Add(80 * day)
@@ -172,19 +172,17 @@ func TestLostRootsAreReplacedWithoutFailure(t *testing.T) {
 
 func TestLossOpensNoPort(t *testing.T) {
 	for name, lose := range map[string]func(*world){
-		"Secrets and status":   func(w *world) { w.Directory, w.Cluster.Status = nil, api.RaftClusterStatus{} },
-		"Secrets and template": func(w *world) { w.Directory, w.Seen.StatefulSet.TLS = nil, false },
-		"status and template":  func(w *world) { w.Cluster.Status, w.Seen.StatefulSet.TLS = api.RaftClusterStatus{}, false },
-		"edited modes": func(w *world) {
-			w.Directory = Data{pki.FileMemberMode: []byte("Allow"), pki.FileClientMode: []byte("Allow")}
-		},
+		"Secrets and status": func(w *world) { w.Directory, w.Cluster.Status = nil, api.RaftClusterStatus{} },
+		"Secrets":            func(w *world) { w.Directory, w.Cluster.Spec.TLS.Clients = nil, api.TLSDisable },
+		"status":             func(w *world) { w.Cluster.Status, w.Cluster.Spec.TLS.Clients = api.RaftClusterStatus{}, api.TLSDisable },
+		"edited mode":        func(w *world) { w.Directory = Data{pki.FileClientMode: []byte("Allow")} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := running(t)
 			w.stored = nil
 			lose(w)
 			w.reconcile()
-			w.wantModes(pki.ModeRequire, pki.ModeRequire)
+			w.wantMode(pki.ModeRequire)
 			w.client = nil // clients cannot continue with their files
 			w.settle()
 		})
@@ -194,40 +192,35 @@ func TestLossOpensNoPort(t *testing.T) {
 func TestModes(t *testing.T) {
 	w := newWorld(t)
 	spec := &w.Cluster.Spec.TLS
-	w.Seen.StatefulSet.TLS = false
-	w.reconcile()
-	w.Seen.StatefulSet.TLS, w.down = true, 1
+	spec.Clients = api.TLSAllow
 	w.settle()
-	w.wantModes(pki.ModeAllow, pki.ModeAllow)
-	w.down = 0
-	w.settle()
-	w.wantModes(pki.ModeRequire, pki.ModeAllow)
+	w.wantMode(pki.ModeAllow)
 
 	w.stored = nil
 	w.settle()
-	w.wantModes(pki.ModeRequire, pki.ModeAllow)
+	w.wantMode(pki.ModeAllow)
 
 	spec.Clients, w.Cluster.Spec.Paused = api.TLSRequire, true
 	w.settle()
-	w.wantModes(pki.ModeRequire, pki.ModeAllow)
+	w.wantMode(pki.ModeAllow)
 	w.Cluster.Spec.Paused = false
 	w.settle()
 
 	spec.Clients, w.auth = api.TLSDisable, true
 	w.settle()
-	w.wantModes(pki.ModeRequire, pki.ModeRequire)
+	w.wantMode(pki.ModeRequire)
 	if !strings.Contains(w.tls.Pending, "authentication") {
 		t.Errorf("the status does not name the cause: %q", w.tls.Pending)
 	}
 	w.auth, w.down = false, 1
 	w.settle()
-	w.wantModes(pki.ModeRequire, pki.ModeAllow)
+	w.wantMode(pki.ModeAllow)
 	spec.Clients = ""
 	w.settle()
-	w.wantModes(pki.ModeRequire, pki.ModeRequire)
+	w.wantMode(pki.ModeRequire)
 	spec.Clients, w.down = api.TLSDisable, 0
 	w.settle()
-	w.wantModes(pki.ModeRequire, pki.ModeDisable)
+	w.wantMode(pki.ModeDisable)
 }
 
 func TestRequireIsRevertedWhileAMemberIsDown(t *testing.T) {
@@ -235,12 +228,12 @@ func TestRequireIsRevertedWhileAMemberIsDown(t *testing.T) {
 	for _, mode := range []api.TLSMode{api.TLSAllow, api.TLSRequire, api.TLSAllow} {
 		w.Cluster.Spec.TLS.Clients = mode
 		w.settle()
-		w.wantModes(pki.ModeRequire, pki.Mode(mode))
+		w.wantMode(pki.Mode(mode))
 		w.down = 1
 	}
 	w.Cluster.Spec.TLS.Clients = api.TLSDisable
 	w.settle()
-	w.wantModes(pki.ModeRequire, pki.ModeAllow) // the silent member may have loaded Require
+	w.wantMode(pki.ModeAllow) // the silent member may have loaded Require
 }
 
 func TestOwnSecrets(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// State is the roots, certificates and modes of one cluster. Its JSON form is stored: do not rename fields.
+// State is the roots, certificates and client mode of one cluster. Its JSON form is stored: do not rename fields.
 type State struct {
 	MemberIssuer issuer `json:"memberIssuer"`
 	ClientIssuer issuer `json:"clientIssuer"`
@@ -25,12 +25,11 @@ type State struct {
 	// Clients are the client certificates by the name of their Secret.
 	Clients map[string]certificate `json:"clients"`
 
-	Modes modes `json:"modes"`
-	// Confirmed and ConfirmedExpiry describe the newest directory that all members have reported.
-	Confirmed       modes     `json:"confirmed"`
+	// Mode is the mode of the client port.
+	Mode pki.Mode `json:"mode"`
+	// ConfirmedMode and ConfirmedExpiry describe the newest directory that all members have reported.
+	ConfirmedMode   pki.Mode  `json:"confirmedMode,omitempty"`
 	ConfirmedExpiry time.Time `json:"confirmedExpiry,omitzero"`
-	// PlainByDefault is true for a cluster that was created without TLS, until it requires TLS from clients for the first time.
-	PlainByDefault bool `json:"plainByDefault,omitempty"`
 	// RotationRequest is the last value of the annotation that has started a rotation.
 	RotationRequest string `json:"rotationRequest,omitempty"`
 }
@@ -52,7 +51,7 @@ func (s *State) Encode() (Data, error) {
 // Decode returns the state in a Secret; nil if it is missing or damaged.
 func Decode(data Data) *State {
 	s := &State{}
-	if json.Unmarshal(data[keyState], s) != nil || s.Clients == nil || !s.Modes.valid() {
+	if json.Unmarshal(data[keyState], s) != nil || s.Clients == nil || !slices.Contains(clientModes, s.Mode) {
 		return nil
 	}
 	var memberErr, clientErr error
@@ -76,7 +75,7 @@ func (s *State) Directory() Data {
 	return Data{
 		pki.FileMemberCert: s.Member.Cert, pki.FileMemberKey: s.Member.Key, pki.FileMemberCA: s.MemberCA.PEM(),
 		pki.FileServerCert: s.Server.Cert, pki.FileServerKey: s.Server.Key, pki.FileClientCA: s.ClientCA.PEM(),
-		pki.FileMemberMode: []byte(s.Modes.Members), pki.FileClientMode: []byte(s.Modes.Clients),
+		pki.FileClientMode: []byte(s.Mode),
 	}
 }
 

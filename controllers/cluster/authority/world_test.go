@@ -26,7 +26,7 @@ type world struct {
 	Input
 	t      *testing.T
 	stored Data
-	// members and client are the files that each has loaded. A member without files runs without TLS.
+	// members and client are the files that each has loaded.
 	members [3]Data
 	client  Data
 	// down is the number of members that neither answer nor load files.
@@ -38,7 +38,7 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	return &world{t: t, Input: Input{
 		Cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", Annotations: map[string]string{}}},
-		Seen:    plan.Observation{StatefulSet: &plan.StatefulSet{Replicas: 3, TLS: true}, Persisted: plan.PersistedState{ClusterID: "c"}},
+		Seen:    plan.Observation{StatefulSet: &plan.StatefulSet{Replicas: 3}, Persisted: plan.PersistedState{ClusterID: "c"}},
 		Hosts:   []string{"demo"}, Clients: map[string]pki.Leaf{clientName: {CommonName: "root", Client: true}},
 		Published: map[string]Data{}, Own: map[string]Data{}, Now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC),
 	}}
@@ -148,8 +148,8 @@ func (w *world) failure() error {
 			if err := pki.Verify(parse(b[pki.FileMemberCert]), parse(a[pki.FileMemberCA]), w.Now, pki.Identity{Cluster: "shop.demo", Role: pki.RoleMember}); err != nil {
 				return fmt.Errorf("a member rejects another: %w", err)
 			}
-			if modesOf(a).Members == pki.ModeAllow && modesOf(b).Members == pki.ModeRequire || modesOf(a).Clients == pki.ModeDisable && modesOf(b).Clients == pki.ModeRequire {
-				return fmt.Errorf("members have the modes %v and %v", modesOf(a), modesOf(b))
+			if modeOf(a) == pki.ModeDisable && modeOf(b) == pki.ModeRequire {
+				return fmt.Errorf("members have the modes %v and %v", modeOf(a), modeOf(b))
 			}
 		}
 	}
@@ -169,10 +169,10 @@ func (w *world) wantRotation(want api.RotationStep) {
 	}
 }
 
-func (w *world) wantModes(members, clients pki.Mode) {
+func (w *world) wantMode(want pki.Mode) {
 	w.t.Helper()
-	if got, want := modesOf(w.Directory), (modes{members, clients}); got != want {
-		w.t.Fatalf("the modes are %v, want %v", got, want)
+	if got := modeOf(w.Directory); got != want {
+		w.t.Fatalf("the client mode is %v, want %v", got, want)
 	}
 }
 
@@ -201,9 +201,7 @@ func (w *world) foreignSecret(leaf pki.Leaf, lifetime time.Duration) Data {
 	return Data{keyCA: root.Cert, keyCert: pair.Cert, keyKey: pair.Key}
 }
 
-func modesOf(d Data) modes {
-	return modes{pki.Mode(d[pki.FileMemberMode]), pki.Mode(d[pki.FileClientMode])}
-}
+func modeOf(d Data) pki.Mode { return pki.Mode(d[pki.FileClientMode]) }
 
 func equal(a, b Data) bool { return maps.EqualFunc(a, b, bytes.Equal) }
 

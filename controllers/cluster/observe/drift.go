@@ -30,7 +30,7 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 		return err
 	}
 	s.Seen.MinAvailable = resource.MinAvailable(budget)
-	sizes := resource.Sizes{MinAvailable: ptr.Deref(s.Seen.MinAvailable, 0), TLS: s.Seen.TemplateTLS(s.Want)}
+	sizes := resource.Sizes{MinAvailable: ptr.Deref(s.Seen.MinAvailable, 0)}
 	if set := s.Seen.StatefulSet; set != nil {
 		sizes.Replicas, sizes.Storage = set.Replicas, set.Storage
 	}

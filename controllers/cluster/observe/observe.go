@@ -78,11 +78,7 @@ type Observation struct {
 
 // AdminURL returns the base URL of the admin endpoint of the member in a Pod.
 func AdminURL(p plan.Pod) string {
-	scheme := "https://"
-	if p.PlainText {
-		scheme = "http://"
-	}
-	return scheme + net.JoinHostPort(p.IP, strconv.Itoa(resource.AdminPort))
+	return "https://" + net.JoinHostPort(p.IP, strconv.Itoa(resource.AdminPort))
 }
 
 // Observe observes one RaftCluster. It returns an error if the RaftCluster does not exist or cannot be decoded, or if the API
@@ -97,7 +93,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 		return nil, err
 	}
 	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults)), Secrets: o.Secrets.Load(ctx, c)}
-	s.Seen.Persisted, s.Seen.TLS = persisted(c), s.Secrets.TLS()
+	s.Seen.Persisted = persisted(c)
 	s.Want.Users, s.Want.NoSigner = plan.Users(c.AccessEntries()), o.NoSigner
 	for _, step := range []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects, o.dataSources} {
 		if err := step(ctx, s); err != nil {
@@ -165,7 +161,7 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	seen := &plan.StatefulSet{
 		Replicas: ptr.Deref(set.Spec.Replicas, 1), UID: string(set.UID), Generation: set.Generation, Storage: VolumeSize(set),
 		Terminating: set.DeletionTimestamp != nil, Image: image, Version: resource.Tag(image), CreationRetriedAt: set.Annotations[api.AnnotationCreationRetriedAt],
-		TLS: resource.HasTLS(&set.Spec.Template.Spec), AbandonedClusters: resource.AbandonedClusters(&set.Spec.Template.Spec),
+		AbandonedClusters: resource.AbandonedClusters(&set.Spec.Template.Spec),
 	}
 	// Until the StatefulSet controller has observed the newest template, the status shows the previous revision.
 	if set.Status.ObservedGeneration >= set.Generation {
@@ -202,7 +198,6 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 		ClientURL:     resource.ClientURL(c, p.Name),
 		Image:         memberImage(&p.Spec),
 		TLSAnnotation: p.Annotations[api.AnnotationTLSDigest],
-		PlainText:     !s.Seen.TLS.Mandatory && !resource.HasTLS(&p.Spec),
 	}
 	seen.Version = resource.Tag(seen.Image)
 	if seen.Terminating {

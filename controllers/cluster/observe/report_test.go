@@ -53,7 +53,6 @@ func TestFailedHandshakeIsNamed(t *testing.T) {
 		p := podWith("demo-1", func(s *corev1.PodStatus) { s.PodIP = "127.0.0.1" })
 		members := &http.Client{Transport: &http.Transport{DialContext: dial, TLSClientConfig: config}}
 		o := Observation{Cluster: &api.RaftCluster{}, Secrets: &secrets.Set{HTTP: members}}
-		o.Seen.TLS.Mandatory = true
 		if got := o.pod(t.Context(), &p).UnreachableReason; !strings.Contains(got, "TLS handshake") {
 			t.Errorf("if %s rejects the handshake: %q", rejects, got)
 		}

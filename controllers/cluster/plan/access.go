@@ -34,10 +34,9 @@ func findOrAdd[T any](list *[]T, added T, is func(T) bool) *T {
 }
 
 // updateAccess sets the members' users and enables or disables authentication. It comes before all rules that may wait, because
-// it revokes access. It is housekeeping, so its failure does not stop them. A member of version 0.1 could not apply the request;
-// none can take part once TLS is mandatory.
+// it revokes access. It is housekeeping, so its failure does not stop them.
 func updateAccess(want Spec, seen Observation) (Step, bool) {
-	if !seen.TLS.Mandatory || !seen.Persisted.Initialized {
+	if !seen.Persisted.Initialized {
 		return Step{}, false
 	}
 	action, known := wantedAccess(want, seen)
@@ -94,10 +93,10 @@ func (o Observation) deferredAccess() (DeferredStep, bool) {
 }
 
 // lacksAuthentication reports whether opening the cluster would give every holder of a certificate full access against the spec.
-// The modes are unknown while the Secrets cannot be read.
+// While the Secrets cannot be read, the client mode is unknown and counts as Require.
 func lacksAuthentication(seen Observation, leader Pod) bool {
-	needed := seen.TLS.Mandatory && !seen.TLS.wantsPlainText() || seen.StatefulSet.TLS && seen.TLS.WantedClients == ""
-	return needed && (leader.Report.Access == nil || !leader.Report.Access.Enabled)
+	enabled := leader.Report.Access != nil && leader.Report.Access.Enabled
+	return !enabled && !seen.TLS.wantsPlainText()
 }
 
 // accessControl returns the condition AccessControlled.
@@ -109,8 +108,6 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 		message = fmt.Sprintf("the certificates for spec.access are in the Secrets %s-client.NAMESPACE.SERVICEACCOUNT, because %s", want.Name, want.NoSigner)
 	}
 	switch action, known := wantedAccess(want, seen); {
-	case !seen.SupportsTLS(want):
-		return metav1.ConditionFalse, api.ReasonNotEnforced, "every client that can connect has full access: spec.access needs members of version 0.2 or later"
 	case !known:
 		return metav1.ConditionUnknown, api.ReasonUpdatingAccess, "no member with a quorum reports its users and permissions"
 	case !action.Access.Enabled && !action.Pod.Report.Access.Enabled:

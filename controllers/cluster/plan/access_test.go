@@ -24,7 +24,7 @@ func TestEntriesAddUp(t *testing.T) {
 // observeAccess observes a world as a cluster in the mode Require whose members report an access.
 func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 	seen := w.observe().seen
-	seen.TLS, seen.StatefulSet.TLS = TLS{Mandatory: true, WantedClients: api.TLSRequire, PublishedClients: api.TLSRequire}, true
+	seen.TLS = TLS{WantedClients: api.TLSRequire, PublishedClients: api.TLSRequire}
 	for _, p := range seen.Pods {
 		if p.joined() {
 			p.Report.Access = &admin.AccessStatus{Enabled: enabled, UsersDigest: admin.UsersDigest(users)}
@@ -84,7 +84,7 @@ func TestRevocationWaitsForNoOperation(t *testing.T) {
 			o.Pods[s.Ordinal(leader.Name)].Report = nil
 		}, true},
 		{"spec.paused", func(s *Spec, _ *Observation) { s.Paused = true }, false},
-		{"a member that may be of version 0.1", func(_ *Spec, o *Observation) { o.TLS.Mandatory = false }, false},
+		{"a cluster that is not initialized", func(_ *Spec, o *Observation) { o.Persisted.Initialized = false }, false},
 	} {
 		want, seen := w.want, w.observeAccess(true, admin.User{Name: "removed"})
 		c.change(&want, &seen)

@@ -217,7 +217,7 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 		minAvailable = budget(int(max(want.Replicas, seen.Persisted.HibernatedReplicas)))
 	}
 	s := Step{
-		Action: ApplyObjects{StatefulSet: seen.StatefulSet, Image: seen.Image(want), Replicas: size, MinAvailable: minAvailable, Outdated: seen.Outdated, TLS: seen.TemplateTLS(want)},
+		Action: ApplyObjects{StatefulSet: seen.StatefulSet, Image: seen.Image(want), Replicas: size, MinAvailable: minAvailable, Outdated: seen.Outdated},
 		Reason: api.ReasonApplyingObjects, Operation: bootstrapOr(seen, ""), Message: "updating objects: " + strings.Join(seen.Outdated, ", "),
 	}
 	return finishExpansion(want, seen, s), true

@@ -141,8 +141,6 @@ type StatefulSet struct {
 	CreationRetriedAt string
 	// Edited reports that another field manager has changed it. No Pod is updated to its template then.
 	Edited bool
-	// TLS reports that its template mounts the members' Secret.
-	TLS bool
 	// AbandonedClusters are those that its template names.
 	AbandonedClusters []string
 }
@@ -157,8 +155,6 @@ type Pod struct {
 	Revision string
 	// Image is the member's image. Version is its tag; empty if it has none.
 	Image, Version string
-	// PlainText reports that the member has no certificates, and that the operator may still connect to it without TLS.
-	PlainText bool
 	// TLSAnnotation is its annotation api.AnnotationTLSDigest.
 	TLSAnnotation string
 	Ready         bool

@@ -110,7 +110,7 @@ func unusable(r *admin.Status) string {
 	case r.Diverged != nil:
 		return "its state differs from that of the majority"
 	case r.LastTerm == 0:
-		return "its log is empty, or its version does not support a recovery"
+		return "its log is empty"
 	}
 	return ""
 }

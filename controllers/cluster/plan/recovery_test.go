@@ -97,7 +97,7 @@ func TestRecoveryRefusals(t *testing.T) {
 		{"lost entries", "has lost entries", func(c *recoveryCase) { c.report(1).Lost = 1 }},
 		{"no store", "its store is missing", func(c *recoveryCase) { c.report(1).Rebuilding = true }},
 		{"diverged", "its state differs", func(c *recoveryCase) { c.report(1).Diverged = &admin.Divergence{} }},
-		{"old version", "does not support a recovery", func(c *recoveryCase) { c.report(1).LastTerm = 0 }},
+		{"empty log", "its log is empty", func(c *recoveryCase) { c.report(1).LastTerm = 0 }},
 		{"terminating Pod", "is being deleted", func(c *recoveryCase) { c.seen.Pods[1].Terminating = true }},
 		{"terminating claim", "is being deleted", func(c *recoveryCase) { c.seen.Claims[1].Terminating = true }},
 		{"no claim", "is being deleted", func(c *recoveryCase) { c.seen.Claims = c.seen.Claims[:1] }},

@@ -194,7 +194,7 @@ func conditions(status *api.RaftClusterStatus, generation int64, want Spec, seen
 		degraded, reason, message = true, api.ReasonLowDiskSpace, short
 	}
 	set(api.ConditionDegraded, degraded, reason, message)
-	encrypted, reason, message := encryption(want, seen)
+	encrypted, reason, message := encryption(seen)
 	set(api.ConditionEncrypted, encrypted, reason, message)
 	if seen.Persisted.Initialized {
 		set(api.ConditionInitialized, true, api.ReasonQuorumHealthy, "the cluster has reached the desired number of voters")

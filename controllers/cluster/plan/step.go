@@ -44,8 +44,6 @@ type ApplyObjects struct {
 	Image                  string
 	Replicas, MinAvailable int32
 	Outdated               []string
-	// TLS mounts the members' Secret.
-	TLS bool
 }
 
 // ScaleStatefulSet sets only the replicas of the StatefulSet.

@@ -1,6 +1,9 @@
 package plan
 
-import "raftsman.dev/api/admin"
+import (
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
+)
 
 // snapshot is an observation of the world at one moment. It is a copy, because a suspended operator may use it after the world
 // has changed.
@@ -28,6 +31,7 @@ func (w *world) observe() *snapshot {
 	s := *at
 	s.want, s.version = w.want, w.resourceVersion
 	s.seen = Observation{Persisted: w.persisted, Pods: s.pods[:0], Claims: s.claims[:0]}
+	s.seen.TLS = TLS{WantedClients: api.TLSAllow, PublishedClients: api.TLSAllow} // see observeAccess for Require
 	if w.persisted.Operation != nil {
 		op := *w.persisted.Operation
 		s.seen.Persisted.Operation = &op

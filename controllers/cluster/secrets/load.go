@@ -94,11 +94,6 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	return set
 }
 
-// TLS returns what the observer needs to know before it connects to the members. Sync adds the rest.
-func (s *Set) TLS() plan.TLS {
-	return plan.TLS{Mandatory: !authority.PlainTextAllowed(s.state, s.cluster), HasSecret: s.memberSecret() != nil}
-}
-
 func (s *Set) read(ctx context.Context, names []string) (err error) {
 	for _, name := range names {
 		if s.found[name], err = get(ctx, s.store.Live, s.cluster.Namespace, name); err != nil {

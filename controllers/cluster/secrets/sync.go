@@ -58,9 +58,6 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	}
 	digest := pki.Digest(after.Directory)
 	r.InProgress = after.Directory != nil && slices.ContainsFunc(seen.Pods, func(p plan.Pod) bool { return p.Report != nil && isBehind(p, digest) })
-	if s.cluster.Spec.TLS.Clients == api.TLSRequire && !seen.SupportsTLS(want) {
-		r.TLS.Refuse(fmt.Sprintf("spec.tls.clients is Require, but image %s does not support TLS: use version 0.2 or later", seen.Image(want)))
-	}
 	for _, err := range errs {
 		switch {
 		case err == nil:
@@ -78,13 +75,11 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 
 // mayWrite reports whether the cluster should have certificates. Once it has some, only its deletion stops their renewal.
 func (s *Set) mayWrite(want plan.Spec, seen plan.Observation) bool {
-	switch {
-	case want.Deleting:
+	if want.Deleting {
 		return false
-	case s.state != nil || s.memberSecret() != nil || seen.TLS.Mandatory:
-		return true
 	}
-	return !want.Paused && len(seen.Garbage) == 0 && seen.SupportsTLS(want)
+	hadCertificates := s.state != nil || s.memberSecret() != nil || s.cluster.Status.TLS.Clients != ""
+	return hadCertificates || (!want.Paused && len(seen.Garbage) == 0)
 }
 
 // advance stores the next state.
@@ -196,7 +191,7 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 	return errs
 }
 
-// isBehind reports whether a running member has a TLS directory and does not report a digest.
+// isBehind reports whether a running member does not report a digest.
 func isBehind(p plan.Pod, digest string) bool {
-	return p.Running && !p.Terminating && !p.PlainText && !authority.Uses(p, digest)
+	return p.Running && !p.Terminating && !authority.Uses(p, digest)
 }

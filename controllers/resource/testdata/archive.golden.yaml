@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 6d07858061247d92
+    raftsman.dev/applied: e232177602abbc13
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -174,7 +174,7 @@ spec:
         app.kubernetes.io/managed-by: raftsman-operator
         app.kubernetes.io/name: raftsman
         app.kubernetes.io/part-of: raftsman
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.2.0
         raftsman.dev/cluster: archive
         team: blue
     spec:
@@ -221,7 +221,7 @@ spec:
             fieldRef:
               apiVersion: v1
               fieldPath: metadata.namespace
-        image: raftsman.dev/raftsman:0.1.0
+        image: raftsman.dev/raftsman:0.2.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 3
@@ -342,7 +342,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    raftsman.dev/applied: 9c8d96905bc2b26d
+    raftsman.dev/applied: ef730553354684c5
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -367,8 +367,6 @@ spec:
           raftsman.dev/cluster: archive
     ports:
     - port: 2380
-      protocol: TCP
-    - port: 2379
       protocol: TCP
   - from:
     - namespaceSelector:

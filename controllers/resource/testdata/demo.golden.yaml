@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: ea5d33ba8ef09aea
+    raftsman.dev/applied: 25d337a1f24f88eb
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -174,7 +174,7 @@ spec:
         app.kubernetes.io/managed-by: raftsman-operator
         app.kubernetes.io/name: raftsman
         app.kubernetes.io/part-of: raftsman
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.2.0
         raftsman.dev/cluster: demo
     spec:
       affinity:
@@ -215,7 +215,7 @@ spec:
             fieldRef:
               apiVersion: v1
               fieldPath: metadata.namespace
-        image: raftsman.dev/raftsman:0.1.0
+        image: raftsman.dev/raftsman:0.2.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 3

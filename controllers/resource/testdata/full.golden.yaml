@@ -326,7 +326,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    raftsman.dev/applied: 26cdbfeced1ab14b
+    raftsman.dev/applied: caf85d26abe25cbe
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -351,8 +351,6 @@ spec:
           raftsman.dev/cluster: full
     ports:
     - port: 2380
-      protocol: TCP
-    - port: 2379
       protocol: TCP
   - from:
     - namespaceSelector:

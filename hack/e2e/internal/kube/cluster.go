@@ -38,7 +38,7 @@ type Cluster struct {
 	Out        io.Writer
 	API        client.WithWatch
 	Core       kubernetes.Interface
-	// AdminTLS returns the configuration for the admin port of a member; nil for plain text.
+	// AdminTLS returns the configuration for the admin port of a member.
 	AdminTLS func(context.Context, *corev1.Pod) (*tls.Config, error)
 	config   *rest.Config
 	http     *http.Client
@@ -143,14 +143,9 @@ func (c *Cluster) withAdmin(ctx context.Context, p Pod, do func(client admin.Cli
 	}
 	defer stop()
 
-	scheme := "https://"
-	if config == nil {
-		scheme = "http://"
-	}
-
 	return do(admin.Client{
 		HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}},
-	}, scheme+address)
+	}, "https://"+address)
 }
 
 // Secret returns the data of a Secret.

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -59,20 +58,9 @@ func Raftsman(program []string, flags ...string) System {
 			if g.TLS {
 				return [][]string{slices.Concat(command, []string{"--"}, raftsmanTLSArgs(g.Dir), g.Flags)}
 			}
-			return [][]string{slices.Concat(command, plainFlag(program), []string{"--"}, g.Flags)}
+			return [][]string{slices.Concat(command, []string{"--plain", "--"}, g.Flags)}
 		},
 	}
-}
-
-// plainFlag returns the flag that makes `raftsman local` use plain text on all ports. Version 0.1.0 has none and needs
-// none.
-func plainFlag(program []string) []string {
-	// The start reports a failure.
-	help, _ := exec.Command(program[0], slices.Concat(program[1:], []string{"local", "--help"})...).Output()
-	if strings.Contains(string(help), "--plain") {
-		return []string{"--plain"}
-	}
-	return nil
 }
 
 // Etcd runs a group of etcd members.
