@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/wait"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/workqueue"
@@ -35,6 +36,7 @@ import (
 
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/backup"
+	"raftsman.dev/controllers/cluster"
 	"raftsman.dev/controllers/cluster/act"
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
@@ -42,6 +44,14 @@ import (
 	"raftsman.dev/controllers/ports"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/controllers/signer"
+)
+
+const (
+	// releaseInterval is the interval between two searches for the roots of deleted RaftClusters.
+	releaseInterval = 10 * time.Minute
+	// maxErrorDelay is the longest delay after a failed reconcile. Certificates with the shortest lifetime must be renewed within
+	// 20 s.
+	maxErrorDelay = 10 * time.Second
 )
 
 // Options are the operator's settings.
@@ -172,7 +182,7 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 	if err := m.Add(releaseRoots(store, namespace, o.Log)); err != nil {
 		return fmt.Errorf("add the deletion of unused roots: %w", err)
 	}
-	r := &Reconciler{
+	r := &cluster.Reconciler{
 		Observer: observe.Observer{
 			Objects: m.GetClient(), DryRun: client.NewDryRunClient(m.GetClient()), Live: m.GetAPIReader(), Secrets: store, Defaults: defaults,
 			NoSigner: o.noSigner, Reports: &observe.Reports{},
@@ -205,6 +215,18 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 		return nil
 	}
 	return (&backup.Controller{Objects: m.GetClient(), Live: m.GetAPIReader(), Events: r.Events, Defaults: defaults}).AddTo(m)
+}
+
+// releaseRoots returns a task that deletes the roots of a namespace's deleted RaftClusters.
+func releaseRoots(store *secrets.Store, namespace string, log logr.Logger) manager.RunnableFunc {
+	return func(ctx context.Context) error {
+		wait.UntilWithContext(ctx, func(ctx context.Context) {
+			if err := store.ReleaseAll(ctx, namespace); err != nil && ctx.Err() == nil {
+				log.Error(err, "cannot delete the roots of deleted RaftClusters, retrying later")
+			}
+		}, releaseInterval)
+		return nil
+	}
 }
 
 // assignsIDs reports whether this Kubernetes assigns user IDs to Pods by namespace and rejects others, as OpenShift does.

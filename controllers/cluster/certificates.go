@@ -1,4 +1,4 @@
-package controllers
+package cluster
 
 import (
 	"cmp"
@@ -7,25 +7,15 @@ import (
 
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
-	"sigs.k8s.io/controller-runtime/pkg/manager"
 
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/controllers/cluster/authority"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/resource"
 )
 
-const (
-	// releaseInterval is the interval between two searches for the roots of deleted RaftClusters.
-	releaseInterval = 10 * time.Minute
-	// maxErrorDelay is the longest delay after a failed reconcile. Certificates with the shortest lifetime must be renewed within
-	// 20 s.
-	maxErrorDelay = 10 * time.Second
-	// syncAction is the action of the events about certificates.
-	syncAction = "SyncSecrets"
-)
+// syncAction is the action of the events about certificates.
+const syncAction = "SyncSecrets"
 
 // syncSecrets renews certificates, advances rotations and modes, and adds the outcome to the observation. It returns the longest
 // delay until its next call.
@@ -56,17 +46,5 @@ func (r *Reconciler) recordTLSChanges(c *api.RaftCluster, before api.TLSStatus) 
 	}
 	if now.Problem != before.Problem && now.Problem != "" {
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventCertificateProblem, syncAction, "%s", observe.Truncate(now.Problem, maxNote))
-	}
-}
-
-// releaseRoots returns a task that deletes the roots of a namespace's deleted RaftClusters.
-func releaseRoots(store *secrets.Store, namespace string, log logr.Logger) manager.RunnableFunc {
-	return func(ctx context.Context) error {
-		wait.UntilWithContext(ctx, func(ctx context.Context) {
-			if err := store.ReleaseAll(ctx, namespace); err != nil && ctx.Err() == nil {
-				log.Error(err, "cannot delete the roots of deleted RaftClusters, retrying later")
-			}
-		}, releaseInterval)
-		return nil
 	}
 }
