@@ -1,9 +1,18 @@
-// Package controllers is the operator: the manager and the reconciler. A reconcile observes one RaftCluster, plans one step,
-// performs it and reports the result.
+// Package controllers is the operator. This package creates the manager, runs the controllers in each watched
+// namespace, and exports the operator's metrics. It talks to members only through api/admin, and imports nothing of
+// node.
 //
-// The markers here and in packages backups and signer list the operator's permissions; config/ and the chart are generated from them. The
-// operator never deletes Services, ServiceAccounts or disruption budgets. It still needs the permission: where Kubernetes
-// checks it, as on OpenShift, only a client that may delete an object may become its owner.
+//   - cluster reconciles RaftClusters: observe, plan, act, report.
+//   - backup reconciles RaftBackups and RaftBackupSchedules.
+//   - signer issues the client certificates of Pods.
+//   - resource builds the Kubernetes objects, as pure functions.
+//   - ports serves the operator's own probes and metrics.
+//   - integration tests all of them on a real API server.
+//
+// The markers here and in packages backup and signer list the operator's permissions; config/ and the chart are
+// generated from them. The operator never deletes Services, ServiceAccounts or disruption budgets. It still needs the
+// permission: where Kubernetes checks it, as on OpenShift, only a client that may delete an object may become its
+// owner.
 //
 // The permissions to check the tokens of requests for metrics are optional, and are in config/rbac/metrics_roles.yaml.
 //
