@@ -92,6 +92,7 @@ var table = map[string]importRule{
 	"controllers/signer":            {ours: []string{"api/v1alpha1", "controllers/cluster/authority", "controllers/cluster/secrets", "api/pki"}, others: kubernetes, why: "signs the certificates of Pods"},
 	"controllers/cluster/act":       {ours: []string{"api/v1alpha1", "controllers/cluster/observe", "controllers/cluster/ownership", "controllers/cluster/plan", "controllers/resource", "api/admin"}, others: kubernetes, why: "performs one step"},
 	"controllers/backup":            {ours: []string{"api/v1alpha1", "controllers/cluster/act", "controllers/cluster/observe", "controllers/cluster/plan", "controllers/resource", "api/admin"}, others: append(slices.Clone(kubernetes), "github.com/netresearch/go-cron"), why: "runs the Jobs of backups and their schedules"},
+	"controllers/cluster":           {ours: []string{"api/v1alpha1", "controllers/cluster/*", "controllers/resource"}, others: kubernetes, why: "the reconcile loop: observe, plan, act, report"},
 	"controllers":                   {ours: []string{"api/v1alpha1", "controllers/*", "api/admin"}, others: kubernetes, why: "the reconcile loop: observe, plan, act, report"},
 
 	"cmd/raftsman": {ours: []string{"node", "node/*", "controllers", "controllers/*", "api/v1alpha1"}, others: append(slices.Clone(kubernetes), "github.com/spf13/cobra", "google.golang.org/", "go.etcd.io/etcd/api/v3"), why: "wiring only"},
