@@ -167,7 +167,7 @@ func more() []bug {
 func interactions() []bug {
 	return []bug{
 		one("the vote lost when the log restarts at the store's position", "node/replication/replica/replica.go",
-			"		if found.Hard.Term < at.Term {", "		if found.Hard.Term <= at.Term {"),
+			"	if found.Hard.Term < at.Term {", "	if found.Hard.Term <= at.Term {"),
 		one("the log restarted before the store receives the snapshot", "node/replication/replica/pump.go",
 			"		r.install(out.Install)\n		r.write(out.Persist, out.MessagesAfterPersist)\n", "		r.write(out.Persist, out.MessagesAfterPersist)\n		r.install(out.Install)\n"),
 		one("entries queued for the log treated as written", "node/replication/replica/replica.go",

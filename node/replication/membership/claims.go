@@ -68,7 +68,8 @@ func (c *Claims) moveTo(open map[raft.Claim]Claim) {
 // CheckClaims polls the other members about the open claims until ctx ends: at once, and then twice per election
 // timeout.
 func (s *Service) CheckClaims(ctx context.Context) {
-	open, confirmed := map[raft.Claim]Claim{}, map[raft.Claim]bool{}
+	open := map[raft.Claim]Claim{}
+	confirmed := map[raft.Claim]bool{}
 	for ctx.Err() == nil {
 		if len(open) == 0 {
 			select {
@@ -76,27 +77,35 @@ func (s *Service) CheckClaims(ctx context.Context) {
 			case <-s.Claims.wake:
 			}
 		}
-
 		s.Claims.moveTo(open)
-		maps.DeleteFunc(open, func(kind raft.Claim, claim Claim) bool {
+
+		for kind, claim := range open {
 			if confirmed[kind] {
-				return true
+				delete(open, kind)
+				continue
 			}
 
-			result := s.poll(ctx, claim.Question)
-			if result.Supported && claim.Supported != nil {
-				claim.Supported()
-			}
-
+			result := s.checkClaim(ctx, claim)
 			confirmed[kind] = result.Confirmed
-			if result.Confirmed {
-				claim.Confirmed()
+			if result.Confirmed || result.Refuted {
+				delete(open, kind)
 			}
-			return result.Confirmed || result.Refuted
-		})
+		}
 
 		_ = wait.Sleep(ctx, s.ElectionTimeout/2)
 	}
+}
+
+// checkClaim polls the other members about a claim once, and starts the effects of the result.
+func (s *Service) checkClaim(ctx context.Context, claim Claim) transport.PollResult {
+	result := s.poll(ctx, claim.Question)
+	if result.Supported && claim.Supported != nil {
+		claim.Supported()
+	}
+	if result.Confirmed {
+		claim.Confirmed()
+	}
+	return result
 }
 
 // poll completes a question from this member's own state, and asks the other members.

@@ -11,18 +11,24 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// The methods in this file serve the membership requests of clients. Add, Move, Promote and Remove return the
+// membership once the change is complete. Each may fail with these errors of package outcome: *ManagedError under an
+// operator, ErrNotLeader, ErrNoSpace, ErrUnhealthy if the leader cannot make a change now, and ErrStopped; or with the
+// context's error.
+
 // Add adds a running member that has no cluster yet, as a learner. The member must be reachable at one of the peer
-// URLs. An etcd member is added before it starts. Here the member starts first, because it creates its own ID.
+// URLs. An etcd member is added before it starts. Here the member starts first, because it creates its own ID. Its own
+// errors: outcome.ErrBadPeerURL, *outcome.JoinError, outcome.ErrPeerURLExists, outcome.ErrMemberExists.
 func (s *Service) Add(ctx context.Context, peerURLs []string) (raft.Member, raft.Membership, error) {
 	if err := s.checkMayChange("edit spec.replicas of the RaftCluster"); err != nil {
 		return raft.Member{}, raft.Membership{}, err
 	}
 
 	x, err := s.findNewMember(ctx, peerURLs)
-	if err == nil {
-		err = s.checkAddressFree(x.PeerAddress, x.ID)
-	}
 	if err != nil {
+		return raft.Member{}, raft.Membership{}, err
+	}
+	if err := s.checkAddressFree(x.PeerAddress, x.ID); err != nil {
 		return raft.Member{}, raft.Membership{}, err
 	}
 
@@ -31,7 +37,8 @@ func (s *Service) Add(ctx context.Context, peerURLs []string) (raft.Member, raft
 	return x, now, err
 }
 
-// Move changes the peer address of a member, before or after the member moves to the new address.
+// Move changes the peer address of a member, before or after the member moves to the new address. Its own errors:
+// outcome.ErrMemberNotFound, outcome.ErrBadPeerURL, outcome.ErrPeerURLExists.
 func (s *Service) Move(ctx context.Context, id raft.MemberID, peerURLs []string) (raft.Membership, error) {
 	if err := s.checkMayChange("peer addresses are the DNS names of the Pods and do not change"); err != nil {
 		return raft.Membership{}, err
@@ -55,31 +62,35 @@ func (s *Service) Move(ctx context.Context, id raft.MemberID, peerURLs []string)
 	return s.changeAndWait(ctx, raft.Change{UpdateAddresses: []raft.AddressUpdate{{ID: id, PeerAddress: address}}})
 }
 
-// Promote makes a learner that has caught up a voter.
+// Promote makes a learner that has caught up a voter. Its own errors: outcome.ErrMemberNotFound, outcome.ErrNotLearner,
+// outcome.ErrLearnerNotReady.
 func (s *Service) Promote(ctx context.Context, id raft.MemberID) (raft.Membership, error) {
 	if err := s.checkMayChange("the operator promotes a learner automatically once it has caught up"); err != nil {
 		return raft.Membership{}, err
 	}
-	switch s.Runner.Status().Suffrage(id) {
-	case 0:
+
+	suffrage := s.Runner.Status().Suffrage(id)
+	if suffrage == 0 {
 		return raft.Membership{}, outcome.ErrMemberNotFound
-	case raft.SuffrageLearner:
-		return s.changeAndWait(ctx, raft.Change{Promote: []raft.MemberID{id}})
 	}
-	return raft.Membership{}, outcome.ErrNotLearner
+	if suffrage != raft.SuffrageLearner {
+		return raft.Membership{}, outcome.ErrNotLearner
+	}
+
+	return s.changeAndWait(ctx, raft.Change{Promote: []raft.MemberID{id}})
 }
 
-// Remove removes a member.
+// Remove removes a member. Its own errors: outcome.ErrMemberNotFound, outcome.ErrLastVoter.
 func (s *Service) Remove(ctx context.Context, id raft.MemberID) (raft.Membership, error) {
-	err := s.checkMayChange(
-		"edit spec.replicas of the RaftCluster, or delete the Pod's volume to have the member replaced")
-	if err != nil {
+	const instead = "edit spec.replicas of the RaftCluster, or delete the Pod's volume to have the member replaced"
+	if err := s.checkMayChange(instead); err != nil {
 		return raft.Membership{}, err
 	}
 	return s.changeAndWait(ctx, raft.Change{Remove: []raft.MemberID{id}})
 }
 
-// MoveLeader transfers leadership to a voter.
+// MoveLeader transfers leadership to a voter. Errors of package outcome: ErrNotLeader, ErrBadTransferTarget,
+// ErrTransferFailed, ErrUnhealthy, ErrStopped; or the context's.
 func (s *Service) MoveLeader(ctx context.Context, to raft.MemberID) error {
 	now := s.Runner.Status()
 	switch {
@@ -122,38 +133,45 @@ func (s *Service) checkAddressFree(address string, to raft.MemberID) error {
 // to this one, can be added.
 func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Member, error) {
 	var problems []string
-	for _, raw := range peerURLs {
-		address, err := peerAddress(raw)
+	for _, peerURL := range peerURLs {
+		address, err := peerAddress(peerURL)
 		if err != nil {
 			continue
 		}
 
-		peer, err := s.Transport.RequestIdentity(ctx, address)
-		switch {
-		case err != nil:
-			problems = append(problems, fmt.Sprintf(
-				"no member answers at %s: start the new member first, without --form, and then add it: %v", raw, err))
-		case peer.Cluster != 0 && peer.Cluster != s.Local.Cluster():
-			problems = append(
-				problems, fmt.Sprintf("member %s at %s belongs to another cluster, %v: "+
-					"start it with an empty data directory and without --form, and then add it",
-					peer.Name, raw, peer.Cluster))
-		default:
-			return raft.Member{
-				ID:          peer.Member,
-				Name:        peer.Name,
-				PeerAddress: address,
-				ClientURLs:  transportURLs(peer.ClientURLs),
-			}, nil
+		member, err := s.newMemberAt(ctx, peerURL, address)
+		if err == nil {
+			return member, nil
 		}
+		problems = append(problems, err.Error())
 	}
 
 	if len(problems) == 0 {
 		return raft.Member{}, fmt.Errorf("%q: write a peer URL as http://host:port: %w",
 			peerURLs, outcome.ErrBadPeerURL)
 	}
-
 	return raft.Member{}, &outcome.JoinError{Problem: strings.Join(problems, "; ")}
+}
+
+// newMemberAt returns the member at the address of a peer URL, or why it cannot be added.
+func (s *Service) newMemberAt(ctx context.Context, peerURL, address string) (raft.Member, error) {
+	peer, err := s.Transport.RequestIdentity(ctx, address)
+	if err != nil {
+		return raft.Member{}, fmt.Errorf("no member answers at %s: "+
+			"start the new member first, without --form, and then add it: %w", peerURL, err)
+	}
+	if peer.Cluster != 0 && peer.Cluster != s.Local.Cluster() {
+		return raft.Member{}, fmt.Errorf("member %s at %s belongs to another cluster, %v: "+
+			"start it with an empty data directory and without --form, and then add it",
+			peer.Name, peerURL, peer.Cluster)
+	}
+
+	return raft.Member{
+		ID:          peer.Member,
+		Name:        peer.Name,
+		PeerAddress: address,
+		ClientURLs:  transportURLs(peer.ClientURLs),
+	}, nil
 }
 
 // PeerURL returns a peer address in the format of etcd's client API.

@@ -28,7 +28,9 @@ func (s *Service) PublishClientURLs(ctx context.Context, interval time.Duration)
 		if !now.Leads() {
 			continue
 		}
-		if moves := outdated(now.Membership, s.reported(now)); len(moves) > 0 {
+
+		moves := outdated(now.Membership, s.reported(now))
+		if len(moves) > 0 {
 			// If another change is in progress, this one is rejected and retried at a later tick.
 			_, _ = s.Change(ctx, raft.Change{ExpectedConfig: now.Config, UpdateAddresses: moves})
 		}

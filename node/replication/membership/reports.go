@@ -25,15 +25,18 @@ type Reports struct {
 // RolledBack handles a peer's report of a newer state of this member. Once a quorum confirms it, the member stops, and
 // a mark on disk makes later starts fail, too.
 func (r Reports) RolledBack(reason error) {
-	err := fmt.Errorf("member %s: the volume of data directory %s was rolled back to an older state and may lack "+
-		"votes and acknowledgements that the member has sent: %w; if the current volume still exists, "+
-		"attach it again; otherwise remove this member from the cluster and add a new one: %w",
+	err := fmt.Errorf("member %s: the volume of data directory %s was rolled back to an older state "+
+		"and may lack votes and acknowledgements that the member has sent: %w; "+
+		"if the current volume still exists, attach it again; "+
+		"otherwise remove this member from the cluster and add a new one: %w",
 		r.Service.Self.Name, r.DataDir, reason, datadir.ErrCorrupt)
+
 	r.isolated(raft.ClaimRolledBack, err)
 	r.Service.Claims.Add(Claim{
 		Question: raft.Question{Claim: raft.ClaimRolledBack},
 		Confirmed: func() {
-			r.Fail(errors.Join(err, r.Service.Local.dir.MarkRolledBack(err.Error())))
+			markErr := r.Service.Local.dir.MarkRolledBack(err.Error())
+			r.Fail(errors.Join(err, markErr))
 		},
 	})
 }
@@ -41,25 +44,34 @@ func (r Reports) RolledBack(reason error) {
 // Copied handles a peer's report that another process runs with this member's identity. Once a quorum confirms it, the
 // member stops. Its volume is not marked: the other process may be the copy.
 func (r Reports) Copied(reason error) {
-	err := fmt.Errorf("member %s (%v) cannot join its cluster: %w; if this is the original, stop the other process "+
-		"and restart this one; if this is a copy, stop it and run `%s new-cluster --data-dir %s --advertise-peer %s` "+
+	self := r.Service.Self
+	err := fmt.Errorf("member %s (%v) cannot join its cluster: %w; "+
+		"if this is the original, stop the other process and restart this one; "+
+		"if this is a copy, stop it and run `%s new-cluster --data-dir %s --advertise-peer %s` "+
 		"to make it a separate cluster: %w",
-		r.Service.Self.Name, r.Service.Self.ID, reason, r.Program, r.DataDir, r.Service.Self.PeerAddress,
-		datadir.ErrCopy)
+		self.Name, self.ID, reason, r.Program, r.DataDir, self.PeerAddress, datadir.ErrCopy)
+
 	r.isolated(raft.ClaimCopy, err)
-	r.Service.Claims.Add(Claim{Question: raft.Question{Claim: raft.ClaimCopy}, Confirmed: func() { r.Fail(err) }})
+	r.Service.Claims.Add(Claim{
+		Question:  raft.Question{Claim: raft.ClaimCopy},
+		Confirmed: func() { r.Fail(err) },
+	})
 }
 
 // isolated makes a member whose transport is isolated reject clients, and report the problem on its admin port.
 func (r Reports) isolated(claim raft.Claim, problem error) {
-	if r.Service.Claims.Isolation.CompareAndSwap(nil, &Isolation{Claim: claim, Problem: problem.Error()}) {
-		r.RejectClients()
-		r.Service.Logger.Error(problem, "member is isolated: it serves neither peers nor clients until it is restarted",
-			"claim", claim.String())
-		if err := r.Service.Local.dir.RecordBootGap(r.Boot); err != nil {
-			r.Service.Logger.Error(err,
-				"cannot record this start: the next one may not detect a rollback of the volume")
-		}
+	first := r.Service.Claims.Isolation.CompareAndSwap(nil, &Isolation{Claim: claim, Problem: problem.Error()})
+	if !first {
+		return
+	}
+
+	r.RejectClients()
+	log := r.Service.Logger
+	log.Error(problem, "member is isolated: it serves neither peers nor clients until it is restarted",
+		"claim", claim.String())
+
+	if err := r.Service.Local.dir.RecordBootGap(r.Boot); err != nil {
+		log.Error(err, "cannot record this start: the next one may not detect a rollback of the volume")
 	}
 }
 

@@ -52,7 +52,8 @@ func (a *Applier) backlog() int {
 	return a.mu.bytes
 }
 
-// Run takes one turn. It returns a zero Index if there was nothing to do.
+// Run takes one turn. It returns a zero Index if there was nothing to do. It returns the errors of the store, after
+// which the member must stop.
 func (a *Applier) Run() (ApplyResult, error) {
 	install, entries, config, membership := a.take()
 	if install != nil {
@@ -110,12 +111,13 @@ const (
 )
 
 // GC removes some of the compacted history. The applier's goroutine calls it when there is nothing to apply. more is
-// set if some is left.
+// set if some is left. Errors as for Run.
 func (a *Applier) GC() (more bool, err error) {
-	if more, err = a.store.GC(gcIdleEvents); err != nil {
-		err = fmt.Errorf("remove compacted history: %w", err)
+	more, err = a.store.GC(gcIdleEvents)
+	if err != nil {
+		return more, fmt.Errorf("remove compacted history: %w", err)
 	}
-	return more, err
+	return more, nil
 }
 
 // stateHashes returns the state checksums that the store has computed since the last call.
@@ -133,23 +135,24 @@ func (a *Applier) take() (install *kv.Import, entries []kv.Entry, config uint64,
 	defer a.mu.Unlock()
 
 	work := a.mu.work
-	used := 0
-	bytes := 0
 	if len(work) > 0 && work[0].install != nil {
-		install, used = work[0].install, 1
+		install = work[0].install
+		a.mu.work = slices.Delete(work, 0, 1)
+		return install, nil, 0, nil
 	}
 
 	entries = a.entries[:0]
-	for install == nil && used < len(work) && work[used].install == nil && bytes <= maxApplyBytes {
+	used, bytes := 0, 0
+	for used < len(work) && work[used].install == nil && bytes <= maxApplyBytes {
 		for _, e := range work[used].entries {
-			ke := kv.Entry{Index: uint64(e.Index), Term: uint64(e.Term)}
+			entry := kv.Entry{Index: uint64(e.Index), Term: uint64(e.Term)}
 			switch e.Kind {
 			case raft.EntryCommand:
-				ke.Command = e.Payload
+				entry.Command = e.Payload
 			case raft.EntryMembership:
 				config, membership = uint64(e.Index), e.Payload
 			}
-			entries = append(entries, ke)
+			entries = append(entries, entry)
 		}
 		bytes += raft.PayloadBytes(work[used].entries)
 		used++
@@ -158,5 +161,5 @@ func (a *Applier) take() (install *kv.Import, entries []kv.Entry, config uint64,
 	a.mu.work = slices.Delete(work, 0, used)
 	a.mu.bytes -= bytes
 	a.entries = entries
-	return install, entries, config, membership
+	return nil, entries, config, membership
 }

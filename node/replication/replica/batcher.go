@@ -43,23 +43,26 @@ func (r *Replica) receive(m raft.Message) {
 	}
 }
 
-// releaseProposals passes the waiting proposals to the core, unless they had better wait.
+// releaseProposals passes the waiting proposals to the core, unless they are held back for a larger batch.
 func (r *Replica) releaseProposals() {
-	g := &r.batcher
-	ticked := g.ticked
-	g.ticked = false
-	if g.count == 0 || (!ticked && g.count < maxDelayedProposals && r.delaysProposals(g.count)) {
+	b := &r.batcher
+	overdue := b.ticked || b.count >= maxDelayedProposals
+	b.ticked = false
+	if b.count == 0 {
+		return
+	}
+	if !overdue && r.delaysProposals(b.count) {
 		return
 	}
 
-	for _, m := range g.forwards {
+	for _, m := range b.forwards {
 		r.receive(m)
 	}
+	r.propose(b.proposals)
 
-	r.propose(g.proposals)
-	g.forwards = Reuse(g.forwards)
-	g.proposals = Reuse(g.proposals)
-	g.count = 0
+	b.forwards = Reuse(b.forwards)
+	b.proposals = Reuse(b.proposals)
+	b.count = 0
 }
 
 // delaysProposals reports whether this member leads and should hold back the given number of waiting proposals: while

@@ -7,35 +7,42 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// CheckMessage returns an error if no member sends such a message. Every message must pass it before Replica.Receive: a
-// command in the log that does not decode would stop every member at every start. It needs no state, so that it can run
-// on the goroutine that reads the connection.
+// CheckMessage returns an error if no member sends such a message: one that matches raft.ErrMalformed or
+// kv.ErrMalformed. Every message must pass it before Replica.Receive: a command in the log that does not decode would
+// stop every member at every start. It needs no state, so that it can run on the goroutine that reads the connection.
 func CheckMessage(m *raft.Message) error {
 	if err := m.Check(); err != nil {
 		return err
 	}
+
 	switch b := m.Body.(type) {
 	case raft.Append:
 		return checkCommands(b.Entries)
 	case raft.RepairReply:
 		return checkCommands(b.Entries)
 	case raft.Forward:
-		for i := range b.Proposals {
-			c, err := kv.DecodeCommand(b.Proposals[i].Payload)
-			if err != nil {
-				return fmt.Errorf("forwarded proposal: %w", err)
-			}
-			// After a command with a later boot, the store would drop the commands of that origin as duplicates.
-			if c.ID.Origin != uint64(m.From) || c.ID.Boot != uint64(m.FromBoot) {
-				return fmt.Errorf("forwarded proposal is of another member or boot than its sender: %w",
-					raft.ErrMalformed)
-			}
-		}
+		return checkForwarded(m, b.Proposals)
 	case raft.ForwardRefused:
 		for _, ref := range b.Refs {
 			if ref >= firstReadRef {
 				return fmt.Errorf("refusal of %d, which is not a proposal: %w", ref, raft.ErrMalformed)
 			}
+		}
+	}
+	return nil
+}
+
+// checkForwarded verifies that the proposals of a message are commands of its sender.
+func checkForwarded(m *raft.Message, proposals []raft.Proposal) error {
+	for i := range proposals {
+		c, err := kv.DecodeCommand(proposals[i].Payload)
+		if err != nil {
+			return fmt.Errorf("forwarded proposal: %w", err)
+		}
+
+		// After a command with a later boot, the store would drop the commands of that origin as duplicates.
+		if c.ID.Origin != uint64(m.From) || c.ID.Boot != uint64(m.FromBoot) {
+			return fmt.Errorf("forwarded proposal is of another member or boot than its sender: %w", raft.ErrMalformed)
 		}
 	}
 	return nil

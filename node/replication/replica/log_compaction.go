@@ -17,8 +17,9 @@ func (r *Replica) maybeCompactLog() {
 	}
 
 	first := r.core.BasicStatus().First
-	if r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired ||
-		r.applied < first+2*keep || r.applied < r.lastCompactionAttempt+keep/4 {
+	busy := r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired
+	tooEarly := r.applied < first+2*keep || r.applied < r.lastCompactionAttempt+keep/4
+	if busy || tooEarly {
 		return
 	}
 
@@ -50,21 +51,22 @@ type snapshotPeer struct {
 // trackSnapshot records that a snapshot is about to be sent. A second stream may continue the first, with the same old
 // state.
 func (r *Replica) trackSnapshot(to raft.MemberID) {
-	a := r.snapshotPeers[to]
-	if a == nil {
-		a = &snapshotPeer{from: r.applied}
-		r.snapshotPeers[to] = a
+	peer := r.snapshotPeers[to]
+	if peer == nil {
+		peer = &snapshotPeer{from: r.applied}
+		r.snapshotPeers[to] = peer
 	}
-	a.streams++
+	peer.streams++
 }
 
 // SnapshotSent reports the result of Env.SendSnapshot: the peer now holds the state at that position, or the stream
 // failed.
 func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
-	if a := r.snapshotPeers[to]; a != nil {
-		a.streams, a.untilTick = a.streams-1, r.now+r.tuning.SnapshotTicks
+	if peer := r.snapshotPeers[to]; peer != nil {
+		peer.streams--
+		peer.untilTick = r.now + r.tuning.SnapshotTicks
 		if ok {
-			a.from = at.Index
+			peer.from = at.Index
 		}
 	}
 	r.core.SnapshotSent(to, at, ok)
@@ -76,29 +78,30 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
 	for _, p := range r.core.Status().Progress {
-		a := r.snapshotPeers[p.ID]
-		if a != nil && a.streams == 0 && p.Match >= a.from {
+		peer := r.snapshotPeers[p.ID]
+		if peer != nil && peer.streams == 0 && p.Match >= peer.from {
 			delete(r.snapshotPeers, p.ID)
-			a = nil
+			peer = nil
 		}
-		if a == nil && p.Active && p.Mode != raft.ModeSnapshot {
+		if peer == nil && p.Active && p.Mode != raft.ModeSnapshot {
 			lowest = min(lowest, p.Match)
 		}
 	}
 
-	for to, a := range r.snapshotPeers {
-		if a.streams == 0 && r.now >= a.untilTick {
+	for to, peer := range r.snapshotPeers {
+		if peer.streams == 0 && r.now >= peer.untilTick {
 			delete(r.snapshotPeers, to)
 			continue
 		}
-		lowest = min(lowest, a.from)
+		lowest = min(lowest, peer.from)
 	}
 
 	return lowest
 }
 
 // LogCompacted reports the result of Env.CompactLog: the log now begins after start, or err says why it could not be
-// compacted. ErrNotDurable is not a failure: the log is compacted later, when more entries have been applied.
+// compacted. ErrNotDurable is not a failure: the log is compacted later, when more entries have been applied. It
+// returns any other error, after which the member must stop.
 func (r *Replica) LogCompacted(start raft.LogStart, err error) error {
 	r.compacting = false
 	defer r.startPendingCompaction()

@@ -53,91 +53,93 @@ type proposalTracker struct {
 }
 
 func newProposalTracker(origin raft.MemberID, boot raft.Boot, maxCount, maxBytes int) *proposalTracker {
-	w := &proposalTracker{origin: origin, boot: boot, maxCount: maxCount, maxBytes: maxBytes}
-	w.mu.pending = map[uint64]*Proposal{}
-	w.mu.next, w.mu.low = 1, 1
-	return w
+	t := &proposalTracker{origin: origin, boot: boot, maxCount: maxCount, maxBytes: maxBytes}
+	t.mu.pending = map[uint64]*Proposal{}
+	t.mu.next, t.mu.low = 1, 1
+	return t
 }
 
 // register assigns an ID to the command and encodes it. A sequence number is always less than maxCount above the lowest
 // one without an outcome, so the replicated window of command IDs stays bounded.
-func (w *proposalTracker) register(cmd kv.Command, deadline uint64) (*Proposal, error) {
+func (t *proposalTracker) register(cmd kv.Command, deadline uint64) (*Proposal, error) {
 	if err := cmd.Check(); err != nil {
 		return nil, err
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 
 	switch {
-	case w.mu.stopped:
+	case t.mu.stopped:
 		return nil, outcome.ErrStopped
-	case w.mu.next-w.mu.low >= uint64(w.maxCount) || w.mu.bytes >= w.maxBytes:
+	case t.mu.next-t.mu.low >= uint64(t.maxCount) || t.mu.bytes >= t.maxBytes:
 		return nil, fmt.Errorf("%d proposals of %d bytes are waiting on this member: %w",
-			len(w.mu.pending), w.mu.bytes, outcome.ErrBusy)
+			len(t.mu.pending), t.mu.bytes, outcome.ErrBusy)
 	}
 
-	p := &Proposal{seq: w.mu.next, grows: cmd.Grows(), done: make(chan Outcome, 1), deadlineTick: deadline}
-	cmd.ID = kv.CommandID{Origin: uint64(w.origin), Boot: uint64(w.boot), Seq: p.seq}
-	cmd.Floor = w.mu.low
+	p := &Proposal{seq: t.mu.next, grows: cmd.Grows(), done: make(chan Outcome, 1), deadlineTick: deadline}
+	cmd.ID = kv.CommandID{Origin: uint64(t.origin), Boot: uint64(t.boot), Seq: p.seq}
+	cmd.Floor = t.mu.low
 	p.payload = cmd.AppendTo(nil)
-	w.mu.next++
-	w.mu.pending[p.seq] = p
-	w.mu.bytes += len(p.payload)
+	t.mu.next++
+	t.mu.pending[p.seq] = p
+	t.mu.bytes += len(p.payload)
 	return p, nil
 }
 
 // isOwn reports whether id belongs to a command of this member in this boot. Safe for concurrent use.
-func (w *proposalTracker) isOwn(id kv.CommandID) bool {
-	return id.Origin == uint64(w.origin) && id.Boot == uint64(w.boot)
+func (t *proposalTracker) isOwn(id kv.CommandID) bool {
+	return id.Origin == uint64(t.origin) && id.Boot == uint64(t.boot)
 }
 
 // answers sets, for every entry, whether a client waits for its answer here, and how large the answer may be.
-func (w *proposalTracker) answers(entries []kv.Entry) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (t *proposalTracker) answers(entries []kv.Entry) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for i := range entries {
 		e := &entries[i]
 		var p *Proposal
-		if id := kv.IDOf(e.Command); w.isOwn(id) {
-			p = w.mu.pending[id.Seq]
+		if id := kv.IDOf(e.Command); t.isOwn(id) {
+			p = t.mu.pending[id.Seq]
 		}
-		if e.NoAnswer = p == nil || p.abandoned.Load(); !e.NoAnswer {
+
+		e.NoAnswer = p == nil || p.abandoned.Load()
+		if !e.NoAnswer {
 			e.MaxAnswerBytes = p.maxAnswerBytes
 		}
 	}
 }
 
 // applied delivers results of this boot's commands to their proposals.
-func (w *proposalTracker) applied(id kv.CommandID, result kv.Result) {
-	if !w.isOwn(id) {
+func (t *proposalTracker) applied(id kv.CommandID, result kv.Result) {
+	if !t.isOwn(id) {
 		return
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if p := w.mu.pending[id.Seq]; p != nil && !result.Duplicate {
-		w.finishLocked(p, Outcome{Result: result})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.mu.pending[id.Seq]; p != nil && !result.Duplicate {
+		t.finishLocked(p, Outcome{Result: result})
 	}
 }
 
-func (w *proposalTracker) finishLocked(p *Proposal, o Outcome) {
-	delete(w.mu.pending, p.seq)
-	w.mu.bytes -= len(p.payload)
-	for w.mu.low < w.mu.next && w.mu.pending[w.mu.low] == nil {
-		w.mu.low++
+func (t *proposalTracker) finishLocked(p *Proposal, o Outcome) {
+	delete(t.mu.pending, p.seq)
+	t.mu.bytes -= len(p.payload)
+	for t.mu.low < t.mu.next && t.mu.pending[t.mu.low] == nil {
+		t.mu.low++
 	}
 	p.done <- o
 }
 
 // recordAttempt records one more attempt for each proposal, and returns the proposals that are to be sent. It skips
 // those that have an outcome, since their clients may have got an error which means that the command has no effect.
-func (w *proposalTracker) recordAttempt(ps []*Proposal, retryAt uint64) []*Proposal {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (t *proposalTracker) recordAttempt(ps []*Proposal, retryAt uint64) []*Proposal {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 
 	waiting := make([]*Proposal, 0, len(ps))
 	for _, p := range ps {
-		if w.mu.pending[p.seq] == nil {
+		if t.mu.pending[p.seq] == nil {
 			continue
 		}
 		p.attempts++
@@ -151,25 +153,25 @@ func (w *proposalTracker) recordAttempt(ps []*Proposal, retryAt uint64) []*Propo
 // refusedByLeader makes a proposal that another member has refused wait for the next tick. The refusal is about one
 // copy of the proposal. Another copy may have been accepted, so the outcome stays unknown. If the reason is a lack of
 // space and no other copy was sent, the proposal fails at once, and the client decides about a retry.
-func (w *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	p := w.mu.pending[seq]
+func (t *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.mu.pending[seq]
 	switch {
 	case p == nil:
 	case reason == raft.RefusedNoSpace && p.attempts == 1:
-		w.finishLocked(p, Outcome{Err: errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)})
+		t.finishLocked(p, Outcome{Err: errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)})
 	default:
 		p.retryTick = now + 1
 	}
 }
 
 // refused ends one attempt that this member's own core has refused, and which therefore cannot be applied.
-func (w *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (t *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 
-	p := w.mu.pending[seq]
+	p := t.mu.pending[seq]
 	if p == nil || p.attempts == 0 {
 		return
 	}
@@ -177,9 +179,9 @@ func (w *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 	p.attempts--
 	switch {
 	case p.attempts == 0 && reason == raft.RefusedBusy:
-		w.finishLocked(p, Outcome{Err: outcome.ErrBusy})
+		t.finishLocked(p, Outcome{Err: outcome.ErrBusy})
 	case p.attempts == 0 && reason == raft.RefusedNoSpace:
-		w.finishLocked(p, Outcome{Err: outcome.ErrNoSpace})
+		t.finishLocked(p, Outcome{Err: outcome.ErrNoSpace})
 	default:
 		p.retryTick = now + 1
 	}
@@ -187,19 +189,19 @@ func (w *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 
 // due fails the proposals that are past their deadline. It returns, in order, those that are to be proposed again now.
 // If all is set, because the leader or the connection to it has changed, these are all that were proposed before.
-func (w *proposalTracker) due(now uint64, all bool) []*Proposal {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (t *proposalTracker) due(now uint64, all bool) []*Proposal {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 
 	var again []*Proposal
-	for seq := w.mu.low; seq < w.mu.next && len(w.mu.pending) > 0; seq++ {
-		p := w.mu.pending[seq]
+	for seq := t.mu.low; seq < t.mu.next && len(t.mu.pending) > 0; seq++ {
+		p := t.mu.pending[seq]
 		switch {
 		case p == nil:
 		case now >= p.deadlineTick && p.attempts == 0:
-			w.finishLocked(p, Outcome{Err: outcome.ErrNoLeader})
+			t.finishLocked(p, Outcome{Err: outcome.ErrNoLeader})
 		case now >= p.deadlineTick:
-			w.finishLocked(p, Outcome{Err: outcome.ErrUnknown})
+			t.finishLocked(p, Outcome{Err: outcome.ErrUnknown})
 		case p.retryTick != 0 && (all || now >= p.retryTick):
 			again = append(again, p)
 		}
@@ -209,20 +211,20 @@ func (w *proposalTracker) due(now uint64, all bool) []*Proposal {
 }
 
 // count returns the number of proposals that have no outcome yet.
-func (w *proposalTracker) count() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.mu.pending)
+func (t *proposalTracker) count() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.mu.pending)
 }
 
 // stop answers everything that still waits with ErrStopped.
-func (w *proposalTracker) stop() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.mu.stopped = true
-	for seq := w.mu.low; seq < w.mu.next; seq++ {
-		if p := w.mu.pending[seq]; p != nil {
-			w.finishLocked(p, Outcome{Err: outcome.ErrStopped})
+func (t *proposalTracker) stop() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mu.stopped = true
+	for seq := t.mu.low; seq < t.mu.next; seq++ {
+		if p := t.mu.pending[seq]; p != nil {
+			t.finishLocked(p, Outcome{Err: outcome.ErrStopped})
 		}
 	}
 }

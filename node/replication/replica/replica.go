@@ -115,7 +115,8 @@ type ChangeOutcome struct {
 // New creates a replica from the state of the disk. It reconciles log and store first. If the process died between
 // switching to a snapshot and restarting the log, the store is ahead of the log, and the log is restarted at the
 // store's position. If the store is empty and the log was compacted, the store is rebuilt from a peer's snapshot. Any
-// other store that ends before its log begins is damaged, and New returns an error.
+// other store that ends before its log begins is damaged, and New returns an error that matches kv.ErrCorrupt. Other
+// errors are those of the log and of raft.New, and an invalid Tuning.
 func New(cfg Config) (*Replica, error) {
 	cfg.Tuning.Default()
 	if cfg.Tuning.MaxProposals > kv.MaxInFlight {
@@ -134,14 +135,16 @@ func New(cfg Config) (*Replica, error) {
 		return nil, fmt.Errorf("start the core: %w", err)
 	}
 
+	proposals := newProposalTracker(cfg.Core.ID, cfg.Core.Boot, cfg.Tuning.MaxProposals, cfg.Tuning.MaxProposalBytes)
 	r := &Replica{
-		core:    core,
-		coreCfg: cfg.Core,
-		log:     cfg.Log,
-		env:     cfg.Env,
-		tuning:  cfg.Tuning,
-		proposals: newProposalTracker(cfg.Core.ID, cfg.Core.Boot, cfg.Tuning.MaxProposals,
-			cfg.Tuning.MaxProposalBytes),
+		core:          core,
+		coreCfg:       cfg.Core,
+		log:           cfg.Log,
+		env:           cfg.Env,
+		tuning:        cfg.Tuning,
+		proposals:     proposals,
+		writer:        Writer{log: cfg.Log},
+		applier:       Applier{store: cfg.Store, proposals: proposals},
 		reads:         newReadRounds(),
 		applied:       restored.Applied,
 		changes:       map[uint64]chan<- ChangeOutcome{},
@@ -149,8 +152,6 @@ func New(cfg Config) (*Replica, error) {
 		nextRef:       firstChangeRef,
 	}
 
-	r.writer.log = cfg.Log
-	r.applier.store, r.applier.proposals = cfg.Store, r.proposals
 	core.Applied(restored.Applied, stateHashes(cfg.Store), false)
 	r.observe()
 	return r, nil
@@ -159,35 +160,47 @@ func New(cfg Config) (*Replica, error) {
 // reconcile makes log and store consistent at start, as described at New.
 func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Restored, error) {
 	at := raft.Position{Index: raft.Index(applied.Index), Term: raft.Term(applied.Term)}
-	last := found.LogStart.Position.Index + raft.Index(len(found.Entries))
 	found.Applied = at.Index
-	switch {
-	case at.Index == 0 && found.LogStart.Position.Index > 0:
-		// The store is empty: the core requests a snapshot from a peer.
-	case at.Index < found.LogStart.Position.Index:
+
+	if at.Index == 0 {
+		return found, nil // if the log was compacted, the core requests a snapshot from a peer
+	}
+	if at.Index < found.LogStart.Position.Index {
 		return found, StoreBehindLog(found.LogStart, applied)
-	case at.Index > last || (at.Index > found.LogStart.Position.Index &&
-		found.Entries[at.Index-found.LogStart.Position.Index-1].Term != at.Term):
-		start, err := LogStartOf(applied)
-		if err != nil {
-			return found, err
-		}
-		if found.Hard.Term < at.Term {
-			// The store switched to a snapshot of a later term, and the process died before that term was durable in
-			// the log. This member has not voted in that term: a vote is durable before it is sent.
-			found.Hard = raft.HardState{Term: at.Term}
-		}
-		if err := log.Append([]raft.Batch{{Seq: 1, LogStart: &start, Hard: &found.Hard}}); err != nil {
-			return found, fmt.Errorf("restart the log at the store's position %v: %w", at, err)
-		}
-		found.LogStart, found.Entries = start, nil
+	}
+	if continuesFrom(found, at) {
+		return found, nil
 	}
 
+	start, err := LogStartOf(applied)
+	if err != nil {
+		return found, err
+	}
+	if found.Hard.Term < at.Term {
+		// The store switched to a snapshot of a later term, and the process died before that term was durable in the
+		// log. This member has not voted in that term: a vote is durable before it is sent.
+		found.Hard = raft.HardState{Term: at.Term}
+	}
+
+	if err := log.Append([]raft.Batch{{Seq: 1, LogStart: &start, Hard: &found.Hard}}); err != nil {
+		return found, fmt.Errorf("restart the log at the store's position %v: %w", at, err)
+	}
+	found.LogStart, found.Entries = start, nil
 	return found, nil
 }
 
+// continuesFrom reports whether a log begins at a position or holds the entry there. The position is not before the
+// start of the log.
+func continuesFrom(log raft.Restored, at raft.Position) bool {
+	offset := at.Index - log.LogStart.Position.Index
+	if offset == 0 {
+		return true
+	}
+	return offset <= raft.Index(len(log.Entries)) && log.Entries[offset-1].Term == at.Term
+}
+
 // LogStartOf returns the start of a log that begins where the store ends. It is also the start of a snapshot of that
-// store.
+// store. The error matches raft.ErrMalformed if the store's membership does not decode.
 func LogStartOf(applied kv.Applied) (raft.LogStart, error) {
 	at := raft.Position{Index: raft.Index(applied.Index), Term: raft.Term(applied.Term)}
 	membership, err := raft.DecodeMembership(applied.Membership)
@@ -197,8 +210,10 @@ func LogStartOf(applied kv.Applied) (raft.LogStart, error) {
 	return raft.LogStart{Position: at, Config: raft.Index(applied.ConfigIndex), Membership: membership}, nil
 }
 
-// Writer and Applier return the parts that run in their own goroutines.
-func (r *Replica) Writer() *Writer   { return &r.writer }
+// Writer returns the part that writes the log. It runs on a goroutine of its own.
+func (r *Replica) Writer() *Writer { return &r.writer }
+
+// Applier returns the part that writes the store. It runs on a goroutine of its own.
 func (r *Replica) Applier() *Applier { return &r.applier }
 
 // Register assigns an ID to a command and adds it to the waiting proposals. The owner then passes it to Propose. Safe
@@ -249,12 +264,14 @@ func (r *Replica) Barrier(bs []*Barrier) {
 func (r *Replica) Tick() {
 	r.now++
 	r.core.Tick()
+
+	resendAll := r.now == r.resendAt
 	retryTicks := r.tuning.RetryTicks
-	if r.now == r.resendAt {
+	if resendAll {
 		retryTicks = 0
 	}
 	r.reads.tick(r.now, retryTicks)
-	r.propose(r.proposals.due(r.now, r.now == r.resendAt))
+	r.propose(r.proposals.due(r.now, resendAll))
 	r.batcher.ticked = true
 }
 
@@ -327,7 +344,8 @@ func (r *Replica) HandleApplied(t ApplyResult) {
 }
 
 // Bootstrap bootstraps a new cluster with this member as its only voter. It writes the first entry to the log before it
-// returns. Only here the owner waits for the disk: it has nothing else to do at that time.
+// returns. Only here the owner waits for the disk: it has nothing else to do at that time. Errors: one that matches
+// ErrNotEmpty, or that of the log.
 func (r *Replica) Bootstrap(self raft.Member) error {
 	if s := r.core.Status(); s.Last != 0 || s.Term != 0 {
 		return fmt.Errorf("bootstrap a cluster: the log ends at %d and the term is %d: %w", s.Last, s.Term, ErrNotEmpty)

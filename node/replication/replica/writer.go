@@ -69,6 +69,7 @@ func (w *Writer) Run() (WriteResult, error) {
 	w.mu.batches, w.mu.delayed = w.batches[:0], w.delayed[:0]
 	w.mu.Unlock()
 	w.batches, w.delayed = batches, delayed
+
 	if len(batches) == 0 {
 		return WriteResult{MessagesAfterPersist: delayed}, nil
 	}
@@ -87,6 +88,8 @@ func (w *Writer) Run() (WriteResult, error) {
 func (w *Writer) putBack() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.mu.batches, w.mu.delayed = append(w.batches, w.mu.batches...), append(w.delayed, w.mu.delayed...)
+
+	w.mu.batches = append(w.batches, w.mu.batches...)
+	w.mu.delayed = append(w.delayed, w.mu.delayed...)
 	w.batches, w.delayed = nil, nil
 }

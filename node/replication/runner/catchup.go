@@ -46,34 +46,32 @@ func newCatchUp(snapshotRate int, now func() time.Time) *catchUp {
 
 // delay returns how long to delay the next entries to a learner.
 func (c *catchUp) delay(to raft.MemberID, next raft.Span, commit raft.Index) time.Duration {
-	from := next.Prev.Index + 1
-	last := next.Prev.Index
-	bytes := 0
-	for i := range next.Entries {
-		last, bytes = next.Entries[i].Index, bytes+len(next.Entries[i].Payload)
-	}
-
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	before, now := c.mu.learners[to], c.now()
-	d := delivery{commit: commit, at: now, done: now, speed: before.speed}
+	now := c.now()
+	before := c.mu.learners[to]
 	if before.at.IsZero() {
-		c.mu.learners[to] = d
+		c.mu.learners[to] = delivery{commit: commit, at: now, done: now}
 		return 0
 	}
 
-	since := max(now.Sub(before.at).Seconds(), 1e-6)
-	d.speed += (float64(commit-before.commit)/since - before.speed) * min(1, since)
-	takes := float64(bytes) / c.rate
-	if d.speed > 0 {
-		takes = min(takes, float64(last-from+1)/(catchUpGain*d.speed))
+	speed := before.speedAt(now, commit)
+	seconds := float64(raft.PayloadBytes(next.Entries)) / c.rate
+	if speed > 0 {
+		seconds = min(seconds, float64(len(next.Entries))/(catchUpGain*speed))
 	}
 
-	delay := max(0, time.Duration(takes*float64(time.Second))-now.Sub(before.done))
-	d.done = now.Add(delay)
-	c.mu.learners[to] = d
+	delay := max(0, time.Duration(seconds*float64(time.Second))-now.Sub(before.done))
+	c.mu.learners[to] = delivery{commit: commit, at: now, done: now.Add(delay), speed: speed}
 	return delay
+}
+
+// speedAt returns the moving average of the commit index's speed at a later time.
+func (d delivery) speedAt(now time.Time, commit raft.Index) float64 {
+	seconds := max(now.Sub(d.at).Seconds(), 1e-6)
+	recent := float64(commit-d.commit) / seconds
+	return d.speed + (recent-d.speed)*min(1, seconds)
 }
 
 // retain drops all learners that are not in the membership.

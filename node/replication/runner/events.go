@@ -4,7 +4,9 @@ import "raftsman.dev/node/raft"
 
 // LogEvent logs an event of the core, except raft.CommittedConflict, which is logged once another member supports it.
 func (r *Runner) LogEvent(e raft.Event) {
-	log, name := r.cfg.Logger, r.Status().Name
+	log := r.cfg.Logger
+	name := r.Status().Name
+
 	switch e := e.(type) {
 	case raft.RoleChanged:
 		log.Info("role changed",

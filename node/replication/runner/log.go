@@ -10,9 +10,9 @@ import (
 )
 
 // Propose replicates a command and returns its result once this member has applied it. answerBytes bounds the memory of
-// the response, see kv.Result.AnswerTooLarge; 0 means no bound. Errors: those of package replica, one that matches
-// kv.ErrMalformed, or the context's. After outcome.ErrUnknown, outcome.ErrStopped or the context's error, the command
-// may still be applied.
+// the response, see kv.Result.AnswerTooLarge; 0 means no bound. Errors: ErrBusy, ErrNoSpace, ErrNoLeader, ErrUnknown or
+// ErrStopped of package outcome, one that matches kv.ErrMalformed, or the context's. After ErrUnknown, ErrStopped or
+// the context's error, the command may still be applied.
 func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
 	p, err := r.replica.Register(c, r.Status().Ticks)
 	if err != nil {
@@ -32,9 +32,9 @@ func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv
 }
 
 // Barrier returns once this member has applied everything that was committed when it was called, so that a read of its
-// store is linearizable (ReadIndex, thesis §6.4). Errors: those of package replica, or the context's.
-// Clients' reads use it through ClientBarrier; the start of a member, probes, leases and the admin endpoint use it as
-// well.
+// store is linearizable (ReadIndex, thesis §6.4). Clients' reads use it through ClientBarrier; the start of a member,
+// probes, leases and the admin endpoint use it as well. Errors: outcome.ErrNoLeader, outcome.ErrStopped, or the
+// context's.
 func (r *Runner) Barrier(ctx context.Context) error {
 	b := replica.NewBarrier()
 	r.inbox.put(func(a *arrivals) { a.barriers = append(a.barriers, b) })
@@ -43,13 +43,13 @@ func (r *Runner) Barrier(ctx context.Context) error {
 }
 
 // ClientBarrier is Barrier for a linearizable read of a client, and counts it in Stats.Reads. Probes, leases and the
-// operator's status requests use Barrier: they are not counted.
+// operator's status requests use Barrier: they are not counted. Errors as for Barrier.
 func (r *Runner) ClientBarrier(ctx context.Context) error {
-	err := r.Barrier(ctx)
-	if err == nil {
-		r.counters.reads.Add(1)
+	if err := r.Barrier(ctx); err != nil {
+		return err
 	}
-	return err
+	r.counters.reads.Add(1)
+	return nil
 }
 
 // ChangeMembership starts a membership change on the leader and returns the log position of its first entry. Errors:
@@ -65,6 +65,7 @@ func (r *Runner) TransferLeadership(ctx context.Context, to raft.MemberID) error
 	return err
 }
 
+// request runs start on the main loop, and waits until the core has accepted or refused the change.
 func (r *Runner) request(
 	ctx context.Context,
 	start func(*replica.Replica, chan<- replica.ChangeOutcome),

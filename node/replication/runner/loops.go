@@ -36,7 +36,9 @@ func (r *Runner) runReplica() {
 		r.replica.Pump()
 		r.counters.turns.Add(1)
 		r.publish()
-		if s := r.Status(); r.disk.Recovered(s.Applied, s.Rebuilding) {
+
+		s := r.Status()
+		if r.disk.Recovered(s.Applied, s.Rebuilding) {
 			r.loops.Go(r.deleteQuarantined)
 		}
 	}
@@ -77,9 +79,11 @@ func (r *Runner) runWriter() {
 
 // sealLog does the work on the log that can wait until the log writer is idle. more reports whether some of it is left.
 func (r *Runner) sealLog() (more bool, err error) {
-	if err = r.disk.Log.Seal(); err == nil {
-		more, err = r.disk.Log.Release()
+	if err := r.disk.Log.Seal(); err != nil {
+		return false, fmt.Errorf("seal the log: %w", err)
 	}
+
+	more, err = r.disk.Log.Release()
 	if err != nil {
 		return false, fmt.Errorf("seal the log: %w", err)
 	}
@@ -97,10 +101,10 @@ func (r *Runner) writeAll() error {
 			r.disk.Space.NoteLogFull(err)
 			return nil
 		}
-
 		if err != nil {
 			return err
 		}
+
 		if w.Seq == 0 && len(w.MessagesAfterPersist) == 0 {
 			return nil
 		}
@@ -122,16 +126,16 @@ func (r *Runner) runApplier() {
 		case <-r.wakeApplier:
 		}
 
-		more := false
-		err := r.applyAll()
-		if err == nil {
-			more, err = r.replica.Applier().GC()
-		}
-		if err != nil {
+		if err := r.applyAll(); err != nil {
 			r.env.StorageFailed(err)
 			return
 		}
 
+		more, err := r.replica.Applier().GC()
+		if err != nil {
+			r.env.StorageFailed(err)
+			return
+		}
 		r.storeChanged.Notify()
 		if more {
 			signal(r.wakeApplier)

@@ -10,7 +10,8 @@ import (
 // Peers passes input that comes from other members to a runner.
 type Peers struct{ *Runner }
 
-// Receive passes messages to the replica. If one of them is impossible, it passes none and returns an error.
+// Receive passes messages to the replica. If one of them is impossible, it passes none and returns the error of
+// replica.CheckMessage.
 func (p Peers) Receive(msgs []raft.Message) error {
 	for i := range msgs {
 		if err := replica.CheckMessage(&msgs[i]); err != nil {
@@ -21,7 +22,8 @@ func (p Peers) Receive(msgs []raft.Message) error {
 	return nil
 }
 
-// AwaitReceived returns once the replica has taken the messages of all earlier calls of Receive.
+// AwaitReceived returns once the replica has taken the messages of all earlier calls of Receive. Errors:
+// outcome.ErrStopped, or the context's.
 func (p Peers) AwaitReceived(ctx context.Context) error {
 	return p.runOnMainLoop(ctx, func(*replica.Replica) {})
 }
@@ -36,7 +38,7 @@ func (p Peers) Unreachable(peer raft.MemberID) {
 	p.inbox.call(func(x *replica.Replica) { x.Unreachable(peer) })
 }
 
-// Answer answers the question of a peer.
+// Answer answers the question of a peer. Errors: outcome.ErrStopped, or the context's.
 func (p Peers) Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error) {
 	done := make(chan raft.Answer, 1)
 	p.inbox.call(func(x *replica.Replica) { done <- x.Answer(from, q) })

@@ -67,8 +67,9 @@ type Runner struct {
 	statusChanged wait.Signal // notified by the main loop, and by Stop
 	storeChanged  wait.Signal // notified by the applier, and by Stop
 
-	wakeWriter, wakeApplier chan struct{} // wake the log writer and the applier
-	logJobs                 chan func()   // for the log writer
+	wakeWriter  chan struct{}
+	wakeApplier chan struct{}
+	logJobs     chan func() // for the log writer
 
 	running   context.Context // ends at Stop
 	stop      context.CancelFunc
@@ -76,7 +77,13 @@ type Runner struct {
 	storeWork sync.WaitGroup // goroutines that the store may block without a time limit
 }
 
-type counters struct{ turns, forwarded, installed, reads atomic.Uint64 }
+// counters are documented at Stats.
+type counters struct {
+	turns     atomic.Uint64
+	forwarded atomic.Uint64
+	installed atomic.Uint64
+	reads     atomic.Uint64
+}
 
 // Stats holds counters since the start, and the present number of proposals.
 type Stats struct {
@@ -87,7 +94,7 @@ type Stats struct {
 	Waiting   int    // proposals that have no outcome yet
 }
 
-// New creates a runner for an open disk. Start starts its goroutines.
+// New creates a runner for an open disk. Start starts its goroutines. Errors as for replica.New.
 func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runner, error) {
 	r := &Runner{
 		cfg:              cfg,
@@ -103,8 +110,8 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 	}
 
 	r.running, r.stop = context.WithCancel(context.Background())
-	var err error
 
+	var err error
 	r.replica, err = replica.New(replica.Config{
 		Core:     cfg.Core,
 		Log:      disk.Log,
@@ -213,7 +220,8 @@ func (r *Runner) await(ctx context.Context, changed *wait.Signal, done func() bo
 	return err
 }
 
-// CoreStatus returns the full status of the core. It must wait for the main loop, so Status is cheaper.
+// CoreStatus returns the full status of the core. It must wait for the main loop, so Status is cheaper. Errors:
+// outcome.ErrStopped, or the context's.
 func (r *Runner) CoreStatus(ctx context.Context) (raft.Status, error) {
 	var s raft.Status
 	if err := r.runOnMainLoop(ctx, func(x *replica.Replica) { s = x.Status() }); err != nil {
@@ -223,21 +231,22 @@ func (r *Runner) CoreStatus(ctx context.Context) (raft.Status, error) {
 }
 
 // Bootstrap makes this empty member the only member of a new cluster. It does nothing if the member has been
-// bootstrapped before.
+// bootstrapped before. Errors: one that matches replica.ErrNotEmpty, an error of the log, outcome.ErrStopped, or the
+// context's.
 func (r *Runner) Bootstrap(ctx context.Context, self raft.Member) error {
-	var err error
-	done := r.runOnMainLoop(ctx, func(x *replica.Replica) {
+	var result error
+	err := r.runOnMainLoop(ctx, func(x *replica.Replica) {
 		if s := x.Status(); s.Last > 0 && s.Membership.Members != nil {
 			return // a repeated request: the response to an earlier one was lost
 		}
 		// The main loop waits for the log writer here. An empty member has nothing else to do.
-		err = r.runOnLogWriter(func() error { return x.Bootstrap(self) })
+		result = r.runOnLogWriter(func() error { return x.Bootstrap(self) })
 	})
-	if done != nil {
-		return done
+	if err != nil {
+		return err // the main loop may be writing result
 	}
 
-	return err
+	return result
 }
 
 // runOnLogWriter runs f on the goroutine of the log writer, the only one that may change the log, and waits for it.

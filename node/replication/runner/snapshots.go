@@ -32,49 +32,58 @@ type snapshots struct {
 }
 
 func newSnapshots(r *Runner) snapshots {
-	store, name := r.disk.Store, func(id raft.MemberID) string { return r.Status().Name(id) }
+	name := func(id raft.MemberID) string { return r.Status().Name(id) }
 	policy := snapshot.ResumePolicy{
 		Timeout: ResumeTimeout,
 		MaxKept: maxKeptSnapshots,
 		After:   func(d time.Duration, f func()) { time.AfterFunc(d, f) },
 	}
+	transfers := snapshot.NewTransfers(time.Now, r.cfg.Logger)
+	throttle := snapshot.NewThrottle(int64(r.cfg.SnapshotBytesPerSecond), time.Now)
 
-	s := snapshots{transfers: snapshot.NewTransfers(time.Now, r.cfg.Logger)}
-	s.sender = snapshot.NewSender(snapshot.SenderConfig{
+	sender := snapshot.NewSender(snapshot.SenderConfig{
 		Cluster:      r.cfg.Cluster,
 		Name:         name,
 		ResumePolicy: policy,
 		NewID:        func() snapshot.ID { return snapshot.ID(datadir.RandomID()) },
-		Pin: func() (*kv.View, raft.LogStart, error) {
-			view := store.View()
-			start, err := replica.LogStartOf(view.Applied())
-			if err != nil {
-				return nil, raft.LogStart{}, errors.Join(err, view.Close())
-			}
-			return view, start, nil
-		},
-	}, s.transfers)
+		Pin:          r.pinState,
+	}, transfers)
 
-	s.receiver = snapshot.NewReceiver(snapshot.ReceiverConfig{
+	receiver := snapshot.NewReceiver(snapshot.ReceiverConfig{
 		Cluster:      r.cfg.Cluster,
 		Name:         name,
 		ResumePolicy: policy,
-		BeginImport:  store.BeginImport,
+		BeginImport:  r.disk.Store.BeginImport,
 		Install:      r.installSnapshot,
-	}, s.transfers)
+	}, transfers)
 
-	s.dispatcher = snapshot.NewDispatcher(s.sender, snapshot.NewThrottle(int64(r.cfg.SnapshotBytesPerSecond), time.Now),
-		r.env.SendSnapshot, wait.Sleep)
-	return s
+	return snapshots{
+		transfers:  transfers,
+		sender:     sender,
+		dispatcher: snapshot.NewDispatcher(sender, throttle, r.env.SendSnapshot, wait.Sleep),
+		receiver:   receiver,
+	}
+}
+
+// pinState returns a view of the store's newest state, and its position in the log.
+func (r *Runner) pinState() (*kv.View, raft.LogStart, error) {
+	view := r.disk.Store.View()
+	start, err := replica.LogStartOf(view.Applied())
+	if err != nil {
+		return nil, raft.LogStart{}, errors.Join(err, view.Close())
+	}
+	return view, start, nil
 }
 
 // Transfers returns the snapshots that this member is sending or receiving.
 func (r *Runner) Transfers() *snapshot.Transfers { return r.snapshots.transfers }
 
-// DropInterrupted discards the interrupted snapshots. They can no longer be resumed.
+// DropInterrupted discards the interrupted snapshots. They can no longer be resumed. It returns the errors of the
+// store.
 func (r *Runner) DropInterrupted() error { return errors.Join(r.sender.Close(), r.receiver.Close()) }
 
 // ReceiveSnapshot receives a peer's snapshot over a connection, and returns once log and store have switched to it.
+// Errors: those of snapshot.Receiver.Receive, replica.ErrSnapshotStale, outcome.ErrBusy, outcome.ErrStopped.
 func (r *Runner) ReceiveSnapshot(from raft.MemberID, c io.ReadWriter) error {
 	return r.snapshots.receiver.Receive(from, c)
 }
@@ -100,7 +109,9 @@ func (r *Runner) sendSnapshot(to raft.MemberID, term raft.Term) (raft.Position, 
 	if r.Status().IsDiverged() {
 		return raft.Position{}, outcome.ErrDiverged
 	}
-	at, first, err := r.snapshots.dispatcher.Send(r.running, to, term, func() raft.Index { return r.Status().First })
+
+	logStart := func() raft.Index { return r.Status().First }
+	at, first, err := r.snapshots.dispatcher.Send(r.running, to, term, logStart)
 	if first && err != nil {
 		r.cfg.Logger.Info("cannot send a snapshot", "peer", r.Status().Name(to), "error", err.Error())
 	}

@@ -92,16 +92,14 @@ func (r *Runner) publish() {
 	next.BasicStatus = r.replica.BasicStatus()
 	next.Applied = r.replica.Applied()
 	next.Ticks = r.replica.Now()
-	if last != nil {
-		next.LeaderContext = last.LeaderContext
-		if next.BasicStatus == last.BasicStatus && next.Applied == last.Applied && next.LastTick.Equal(last.LastTick) &&
-			next.Removed == last.Removed {
-			return // a new membership has another Config, which BasicStatus holds
-		}
+	if last != nil && next.sameAs(last) {
+		return
 	}
 
 	endLast := func() {}
-	if last == nil || next.Leader != last.Leader {
+	if last != nil && next.Leader == last.Leader {
+		next.LeaderContext = last.LeaderContext
+	} else {
 		endLast = r.endLeaderContext
 		next.LeaderContext, r.endLeaderContext = context.WithCancel(context.Background())
 	}
@@ -109,4 +107,13 @@ func (r *Runner) publish() {
 	r.status.Store(new(next))
 	endLast() // requests that this wakes read the new status
 	r.statusChanged.Notify()
+}
+
+// sameAs reports whether nothing has changed since an earlier status. It need not compare the membership: a new one has
+// another Config, which BasicStatus holds.
+func (s *Status) sameAs(earlier *Status) bool {
+	return s.BasicStatus == earlier.BasicStatus &&
+		s.Applied == earlier.Applied &&
+		s.LastTick.Equal(earlier.LastTick) &&
+		s.Removed == earlier.Removed
 }

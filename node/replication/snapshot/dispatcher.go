@@ -33,7 +33,7 @@ type Dispatcher struct {
 	attempts singleflight.Group // one for each peer
 }
 
-// NewDispatcher makes a dispatcher. sleep waits, or returns the error of a context that has ended.
+// NewDispatcher returns a dispatcher. sleep waits, or returns the error of a context that has ended.
 func NewDispatcher(
 	s *Sender,
 	t *Throttle,
@@ -49,9 +49,10 @@ func NewDispatcher(
 	}
 }
 
-// Send sends a snapshot, or the rest of an interrupted one, and returns the position that the peer holds then. Where
-// an attempt to the same peer is under way, it waits for that one; first says that this call has made the attempt.
-// logStart returns where this member's log begins now.
+// Send sends a snapshot, or the rest of an interrupted one, and returns the position that the peer holds then. If an
+// attempt to the same peer is in progress, it waits for that one; first reports that this call has made the attempt.
+// logStart returns where this member's log begins now. Errors: ErrBusy, ErrRejected, ErrMismatch, those of the
+// connection and of the store, or the context's.
 func (d *Dispatcher) Send(
 	ctx context.Context,
 	to raft.MemberID,
@@ -81,9 +82,11 @@ func (d *Dispatcher) send(
 	var out *Outgoing
 	err := d.connect(ctx, to, func(c io.ReadWriter) error {
 		held, err := ReadHeldChunks(c)
-		if err == nil {
-			out, err = d.sender.Begin(to, held.ID, logStart(), term)
+		if err != nil {
+			return err
 		}
+
+		out, err = d.sender.Begin(to, held.ID, logStart(), term)
 		if err != nil {
 			return err
 		}
@@ -100,7 +103,7 @@ func (d *Dispatcher) send(
 	return at, errors.Join(err, d.sender.Interrupt(out, err))
 }
 
-// isFinal reports whether the same snapshot would not get further after an error.
+// isFinal reports whether resuming the snapshot would end with the same error.
 func isFinal(err error) bool {
 	return errors.Is(err, ErrRejected) || errors.Is(err, ErrMismatch) || errors.Is(err, kv.ErrCorrupt)
 }

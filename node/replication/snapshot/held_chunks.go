@@ -42,7 +42,7 @@ func (h *HeldChunks) footerSum() uint32 {
 }
 
 // WriteHeldChunks sends the first message of a receiver. busy means that it is receiving another snapshot, and that the
-// sender must send nothing.
+// sender must send nothing. It returns the error of w.
 func WriteHeldChunks(w io.Writer, h HeldChunks, busy bool) error {
 	b := []byte(heldMagic)
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.ID))
@@ -64,8 +64,7 @@ func WriteHeldChunks(w io.Writer, h HeldChunks, busy bool) error {
 func ReadHeldChunks(r io.Reader) (HeldChunks, error) {
 	var b [heldSize]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
-		return HeldChunks{}, fmt.Errorf("read which snapshot chunks the receiver holds: %w",
-			errors.Join(err, ErrInterrupted, ErrMalformed))
+		return HeldChunks{}, fmt.Errorf("read which snapshot chunks the receiver holds: %w", interrupted(err))
 	}
 
 	sum, flag := binary.LittleEndian.Uint32(b[heldSize-4:]), binary.LittleEndian.Uint32(b[28:])

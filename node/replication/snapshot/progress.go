@@ -23,7 +23,7 @@ const (
 // logInterval is how often the progress of a transfer is logged.
 const logInterval = 10 * time.Second
 
-// Transfers are the snapshots on their way to and from one member, including interrupted ones that may be resumed. It
+// Transfers lists the snapshots that one member sends and receives, including interrupted ones that may be resumed. It
 // is safe for concurrent use.
 type Transfers struct {
 	now    func() time.Time
@@ -36,12 +36,12 @@ type Transfers struct {
 	}
 }
 
-// NewTransfers makes an empty list; now is the clock.
+// NewTransfers returns an empty list. now is the clock.
 func NewTransfers(now func() time.Time, logger logr.Logger) *Transfers {
 	return &Transfers{now: now, logger: logger}
 }
 
-// Totals counts since the start of the member, in bytes but for Resumed.
+// Totals holds counters since the start of the member. Resumed counts transfers, the others bytes.
 type Totals struct{ Sent, Received, Installed, Resumed uint64 }
 
 // Totals returns the counters.
@@ -60,11 +60,11 @@ type Transfer struct {
 	Direction     Direction
 	Index         raft.Index // of the state
 	Bytes, Chunks uint64     // transferred so far
-	Resumed       uint64     // how often it went on after an interruption
+	Resumed       uint64     // how often it was resumed after an interruption
 	IsInterrupted bool
 }
 
-// List reports the snapshots on their way.
+// List returns the transfers that have not ended.
 func (t *Transfers) List() []Transfer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -119,7 +119,7 @@ func (t *Transfers) begin(direction Direction, peer raft.MemberID, name string, 
 	return x
 }
 
-// resume notes that the transfer goes on after an interruption.
+// resume records that the transfer continues after an interruption.
 func (x *transfer) resume() {
 	x.interrupted.Store(false)
 	x.resumed.Add(1)

@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// ReceiverConfig is what a Receiver is made of.
+// ReceiverConfig configures a Receiver.
 type ReceiverConfig struct {
 	Cluster func() raft.ClusterID
 	// BeginImport prepares the store for another state.
@@ -24,8 +24,8 @@ type ReceiverConfig struct {
 	ResumePolicy ResumePolicy
 }
 
-// Receiver receives snapshots, one at a time. Where the connection is lost, it keeps what has come, to be resumed. It
-// is safe for concurrent use.
+// Receiver receives snapshots, one at a time. If the connection is lost, it keeps the received chunks, so that the
+// transfer can be resumed. It is safe for concurrent use.
 type Receiver struct {
 	cfg       ReceiverConfig
 	transfers *Transfers
@@ -36,7 +36,7 @@ type Receiver struct {
 	}
 }
 
-// NewReceiver makes a receiver that reports its snapshots in t.
+// NewReceiver returns a receiver that reports its snapshots in t.
 func NewReceiver(cfg ReceiverConfig, t *Transfers) *Receiver {
 	return &Receiver{cfg: cfg, transfers: t}
 }
@@ -51,7 +51,8 @@ type Incoming struct {
 	interruptedAt time.Time
 }
 
-// Receive receives a peer's state over a connection, and returns once log and store have switched to it.
+// Receive receives a peer's state over a connection, and returns once log and store have switched to it. Errors:
+// ErrBusy, one that matches ErrMalformed or ErrInterrupted, and those of the store and of ReceiverConfig.Install.
 func (r *Receiver) Receive(from raft.MemberID, c io.ReadWriter) error {
 	held, err := r.Acquire(c)
 	if err != nil {
@@ -64,12 +65,15 @@ func (r *Receiver) Receive(from raft.MemberID, c io.ReadWriter) error {
 		return err
 	}
 
-	for more := true; more; {
-		if more, err = in.Next(); err != nil {
+	for {
+		more, err := in.Next()
+		if err != nil {
 			return errors.Join(err, r.Fail(in, err))
 		}
+		if !more {
+			break
+		}
 	}
-
 	if err := in.Finish(); err != nil {
 		return errors.Join(err, r.discard(in, err))
 	}
@@ -79,26 +83,35 @@ func (r *Receiver) Receive(from raft.MemberID, c io.ReadWriter) error {
 	return err
 }
 
-// Acquire begins a connection: it tells the sender what this member holds of an interrupted snapshot. ErrBusy: another
-// one is being received. Every other result is followed by Release.
+// Acquire begins a connection: it sends which chunks of an interrupted snapshot this member holds. The caller must call
+// Release unless there is an error. Errors: ErrBusy if another snapshot is being received, or that of w.
 func (r *Receiver) Acquire(w io.Writer) (HeldChunks, error) {
-	r.mu.Lock()
-	busy, held := r.mu.busy, HeldChunks{}
-	if !busy && r.mu.interrupted != nil {
-		held = r.mu.interrupted.held
-	}
-
-	r.mu.busy = true
-	r.mu.Unlock()
-	if busy {
+	held, ok := r.markBusy()
+	if !ok {
 		return HeldChunks{}, errors.Join(ErrBusy, WriteHeldChunks(w, HeldChunks{}, true))
 	}
+
 	if err := WriteHeldChunks(w, held, false); err != nil {
 		r.Release()
 		return HeldChunks{}, err
 	}
-
 	return held, nil
+}
+
+// markBusy returns the chunks of the interrupted snapshot, if there is one. ok is false if the receiver is busy
+// already.
+func (r *Receiver) markBusy() (held HeldChunks, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.mu.busy {
+		return HeldChunks{}, false
+	}
+	r.mu.busy = true
+	if r.mu.interrupted != nil {
+		held = r.mu.interrupted.held
+	}
+	return held, true
 }
 
 // Release lets the next connection begin.
@@ -109,14 +122,15 @@ func (r *Receiver) Release() {
 }
 
 // Begin reads the header and resumes the interrupted snapshot, or begins another one. held is what Acquire has
-// returned.
+// returned. Errors: one that matches ErrMalformed, or that of the store.
 func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Incoming, error) {
 	reader, err := NewReader(c, held)
-	if err == nil && reader.Meta().Cluster != r.cfg.Cluster() {
-		err = fmt.Errorf("the snapshot is of cluster %v: %w", reader.Meta().Cluster, ErrMalformed)
-	}
 	if err != nil {
-		return nil, err // what is held stays
+		return nil, err // the interrupted snapshot is kept
+	}
+	meta := reader.Meta()
+	if meta.Cluster != r.cfg.Cluster() {
+		return nil, fmt.Errorf("the snapshot is of cluster %v: %w", meta.Cluster, ErrMalformed)
 	}
 
 	in := r.takeInterrupted()
@@ -131,7 +145,9 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 		in.transfer.resume()
 		return in, nil
 	}
-	if err = errors.Join(err, r.discard(in, cmp.Or(err, errExpired))); err != nil {
+
+	discardErr := r.discard(in, cmp.Or(err, errExpired))
+	if err := errors.Join(err, discardErr); err != nil {
 		return nil, err
 	}
 
@@ -140,7 +156,6 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 		return nil, fmt.Errorf("begin to receive a snapshot: %w", err)
 	}
 
-	meta := reader.Meta()
 	return &Incoming{
 		start:    meta.LogStart,
 		state:    state,
@@ -150,60 +165,72 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 	}, nil
 }
 
-// Next receives one chunk. more is false, and err nil, once the snapshot is complete.
+// Next receives one chunk. more is false, and err nil, once the snapshot is complete. Errors: those of Reader.Next and
+// of the store. The caller passes them to Receiver.Fail.
 func (in *Incoming) Next() (more bool, err error) {
 	chunk, err := in.reader.Next()
 	if errors.Is(err, io.EOF) && !errors.Is(err, ErrMalformed) {
 		return false, nil
 	}
-	if err == nil {
-		err = in.state.Add(chunk)
-	}
 	if err != nil {
 		return false, err
 	}
 
+	if err := in.state.Add(chunk); err != nil {
+		return false, err
+	}
 	in.held = in.reader.HeldChunks()
 	in.transfer.countChunk(len(chunk))
 	return true, nil
 }
 
-// Finish makes the complete state durable and checks that it is what the header announced.
+// Finish makes the complete state durable and checks that it is what the header announced. Errors: one that matches
+// ErrMalformed, or that of the store.
 func (in *Incoming) Finish() error {
 	applied, err := in.state.Finish()
-	if at := in.start.Position; err == nil && (applied.Index != uint64(at.Index) || applied.Term != uint64(at.Term)) {
-		err = fmt.Errorf("the snapshot is of %v, but its state of %d@%d: %w",
+	if err != nil {
+		return err
+	}
+
+	at := in.start.Position
+	if applied.Index != uint64(at.Index) || applied.Term != uint64(at.Term) {
+		return fmt.Errorf("the snapshot is of %v, but its state of %d@%d: %w",
 			at, applied.Index, applied.Term, ErrMalformed)
 	}
+
 	// The next start, and every snapshot that this member sends, take the membership from the state.
-	if err == nil && (applied.ConfigIndex != uint64(in.start.Config) ||
-		!bytes.Equal(applied.Membership, in.start.Membership.AppendTo(nil))) {
-		err = fmt.Errorf("the state of the snapshot has another membership than its header: %w", ErrMalformed)
+	sameMembers := bytes.Equal(applied.Membership, in.start.Membership.AppendTo(nil))
+	if applied.ConfigIndex != uint64(in.start.Config) || !sameMembers {
+		return fmt.Errorf("the state of the snapshot has another membership than its header: %w", ErrMalformed)
 	}
-	return err
+	return nil
 }
 
-// LogStart is the position of the state, State the state itself.
+// LogStart returns the position of the state, and the membership there.
 func (in *Incoming) LogStart() raft.LogStart { return in.start }
 
-// State is the state as far as it was received. After Install it belongs to the replica.
+// State returns the state as far as it was received. After Install it belongs to the replica.
 func (in *Incoming) State() *kv.Import { return in.state }
 
-// HeldChunks is what was received so far.
+// HeldChunks returns which chunks were received so far.
 func (in *Incoming) HeldChunks() HeldChunks { return in.held }
 
-// Fail ends a connection after an error of Next. Where the connection was lost, what has come is kept; else it is
-// deleted.
+// Fail ends a connection after an error of Next. If the connection was lost, the received chunks are kept. Otherwise
+// they are deleted, and Fail returns the error of that.
 func (r *Receiver) Fail(in *Incoming, reason error) error {
 	if !errors.Is(reason, ErrInterrupted) {
 		return r.discard(in, reason)
 	}
+
 	in.transfer.interrupt(reason)
 	in.reader = nil
 	at := r.transfers.now()
+
 	r.mu.Lock()
-	r.mu.interrupted, in.interruptedAt = in, at
+	r.mu.interrupted = in
+	in.interruptedAt = at
 	r.mu.Unlock()
+
 	r.expireLater(in, at)
 	return nil
 }
@@ -237,20 +264,23 @@ func (r *Receiver) expireLater(in *Incoming, interruptedAt time.Time) {
 	r.cfg.ResumePolicy.After(r.cfg.ResumePolicy.Timeout, func() { r.expire(in, interruptedAt) })
 }
 
-// expire deletes what has come of a snapshot, unless it has been resumed since it was interrupted at that time. While a
+// expire deletes the chunks of a snapshot, unless it has been resumed since it was interrupted at that time. While a
 // connection is open, which may be about to resume it, it is kept for longer.
 func (r *Receiver) expire(in *Incoming, interruptedAt time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case r.mu.interrupted != in || !in.interruptedAt.Equal(interruptedAt):
-	case r.mu.busy:
-		r.expireLater(in, interruptedAt)
-	default:
-		r.mu.interrupted = nil
-		_ = r.discard(in, errExpired) // what cannot be deleted is deleted at the next start
+
+	if r.mu.interrupted != in || !in.interruptedAt.Equal(interruptedAt) {
+		return
 	}
+	if r.mu.busy {
+		r.expireLater(in, interruptedAt)
+		return
+	}
+
+	r.mu.interrupted = nil
+	_ = r.discard(in, errExpired) // what cannot be deleted is deleted at the next start
 }
 
-// Close deletes what has come of an interrupted snapshot.
+// Close deletes the chunks of an interrupted snapshot. It returns the error of the store.
 func (r *Receiver) Close() error { return r.discard(r.takeInterrupted(), errExpired) }

@@ -23,7 +23,7 @@ type ResumePolicy struct {
 	After func(time.Duration, func())
 }
 
-// SenderConfig is what a Sender is made of.
+// SenderConfig configures a Sender.
 type SenderConfig struct {
 	Cluster func() raft.ClusterID
 	// Pin pins the newest state of the store, and says which position of the log it has. After an error nothing is
@@ -47,7 +47,7 @@ type Sender struct {
 	}
 }
 
-// NewSender makes a sender that reports its snapshots in t.
+// NewSender returns a sender that reports its snapshots in t.
 func NewSender(cfg SenderConfig, t *Transfers) *Sender {
 	s := &Sender{cfg: cfg, transfers: t}
 	s.mu.interrupted = map[raft.MemberID]*Outgoing{}
@@ -63,8 +63,9 @@ type Outgoing struct {
 	interruptedAt time.Time
 }
 
-// Begin returns what is to be sent to a peer that holds something of the snapshot held: the rest of that one, if it
-// is still there and the log, which begins at first, still goes on from its state; else the newest state.
+// Begin returns the snapshot to send to a peer that holds chunks of the snapshot held. That one is resumed if it is
+// still kept and the log, which begins at first, still follows its state. Otherwise Begin pins the newest state.
+// Errors: those of the store and of SenderConfig.Pin.
 func (s *Sender) Begin(to raft.MemberID, held ID, first raft.Index, term raft.Term) (*Outgoing, error) {
 	if o := s.takeInterrupted(to); o != nil {
 		if o.CanResume(held, first) {
@@ -90,7 +91,7 @@ func (s *Sender) Begin(to raft.MemberID, held ID, first raft.Index, term raft.Te
 }
 
 // Send writes what the receiver lacks. pace is called before every chunk with its size: it may wait, and its error
-// ends the connection.
+// ends the connection. Errors as for Source.Send.
 func (o *Outgoing) Send(w io.Writer, held HeldChunks, pace func(bytes int) error) error {
 	if held.ID == o.Meta().ID && held.Chunks > 0 {
 		o.transfer.resume()
@@ -104,13 +105,15 @@ func (o *Outgoing) Send(w io.Writer, held HeldChunks, pace func(bytes int) error
 	})
 }
 
-// End releases a snapshot; err says why the peer does not hold it, nil that it does.
+// End releases a snapshot. err says why the peer does not hold it, and is nil if it does. End returns the error of the
+// store.
 func (s *Sender) End(o *Outgoing, err error) error {
 	o.transfer.end(err)
 	return o.view.Close()
 }
 
-// Interrupt keeps a snapshot whose connection was lost. If too many are kept, the oldest is released.
+// Interrupt keeps a snapshot whose connection was lost. If too many are kept, the oldest is released. Errors as for
+// End.
 func (s *Sender) Interrupt(o *Outgoing, reason error) error {
 	o.transfer.interrupt(reason)
 	at := s.transfers.now()
@@ -154,7 +157,7 @@ func (s *Sender) expire(o *Outgoing, at time.Time) error {
 	return s.End(o, errExpired)
 }
 
-// Close releases the interrupted snapshots.
+// Close releases the interrupted snapshots. Errors as for End.
 func (s *Sender) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -65,6 +65,9 @@ var (
 	ErrInterrupted = errors.New("stream ended early")
 )
 
+// interrupted marks the error of a read as the early end of a stream.
+func interrupted(err error) error { return errors.Join(err, ErrInterrupted, ErrMalformed) }
+
 // ID identifies a snapshot. The sender draws 64 random bits. Zero means none.
 type ID uint64
 
@@ -87,18 +90,23 @@ type Writer struct {
 	sent HeldChunks // with those that the receiver held before
 }
 
-// NewWriter writes the header. The stream begins after the chunks that the receiver holds.
+// NewWriter writes the header. The stream begins after the chunks that the receiver holds. It returns the error of w.
 func NewWriter(w io.Writer, m Meta, held HeldChunks) (*Writer, error) {
-	var meta []byte
-	for _, v := range []uint64{
-		uint64(m.Cluster), uint64(m.Term), uint64(m.LogStart.Position.Index), uint64(m.LogStart.Position.Term),
+	fields := []uint64{
+		uint64(m.Cluster),
+		uint64(m.Term),
+		uint64(m.LogStart.Position.Index),
+		uint64(m.LogStart.Position.Term),
 		uint64(m.LogStart.Config),
-		uint64(m.ID), held.Chunks,
-	} {
+		uint64(m.ID),
+		held.Chunks,
+	}
+	var meta []byte
+	for _, v := range fields {
 		meta = binary.LittleEndian.AppendUint64(meta, v)
 	}
-
 	meta = m.LogStart.Membership.AppendTo(meta)
+
 	head := binary.LittleEndian.AppendUint32([]byte(magic), uint32(len(meta)))
 	head = binary.LittleEndian.AppendUint32(head, crc32.Checksum(meta, castagnoli()))
 	if _, err := w.Write(append(head, meta...)); err != nil {
@@ -126,7 +134,7 @@ func (w *Writer) Chunk(b []byte) error {
 	return nil
 }
 
-// Close writes the footer.
+// Close writes the footer. It returns the error of the underlying writer.
 func (w *Writer) Close() error {
 	b := binary.LittleEndian.AppendUint32(make([]byte, 4, 8), w.sent.footerSum())
 	if _, err := w.w.Write(b); err != nil {
@@ -144,11 +152,12 @@ type Reader struct {
 	done bool
 }
 
-// NewReader reads and verifies the header. held must be what this side has sent with WriteHeldChunks.
+// NewReader reads and verifies the header. held must be what this side has sent with WriteHeldChunks. Errors match
+// ErrMalformed, and also ErrInterrupted if the stream ends early.
 func NewReader(r io.Reader, held HeldChunks) (*Reader, error) {
 	var head [16]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, fmt.Errorf("snapshot header: %w", errors.Join(err, ErrInterrupted, ErrMalformed))
+		return nil, fmt.Errorf("snapshot header: %w", interrupted(err))
 	}
 
 	n := binary.LittleEndian.Uint32(head[8:])
@@ -158,7 +167,7 @@ func NewReader(r io.Reader, held HeldChunks) (*Reader, error) {
 
 	out := &Reader{r: r}
 	if err := out.fill(int(n)); err != nil {
-		return nil, fmt.Errorf("snapshot metadata: %w", errors.Join(err, ErrInterrupted, ErrMalformed))
+		return nil, fmt.Errorf("snapshot metadata: %w", interrupted(err))
 	}
 
 	meta := out.buf
@@ -216,6 +225,7 @@ func (r *Reader) Resumes(held raft.Position) (bool, error) {
 func (r *Reader) Meta() Meta { return r.meta }
 
 // Next returns the next chunk, which is valid until the following call. It returns io.EOF only after a verified footer.
+// Other errors as for NewReader.
 func (r *Reader) Next() ([]byte, error) {
 	if r.done {
 		return nil, io.EOF
@@ -223,8 +233,7 @@ func (r *Reader) Next() ([]byte, error) {
 
 	var head [8]byte
 	if _, err := io.ReadFull(r.r, head[:]); err != nil {
-		return nil, fmt.Errorf("snapshot ends after %d chunks: %w",
-			r.held.Chunks, errors.Join(err, ErrInterrupted, ErrMalformed))
+		return nil, fmt.Errorf("snapshot ends after %d chunks: %w", r.held.Chunks, interrupted(err))
 	}
 
 	n, sum := binary.LittleEndian.Uint32(head[:]), binary.LittleEndian.Uint32(head[4:])
@@ -241,8 +250,7 @@ func (r *Reader) Next() ([]byte, error) {
 			r.held.Chunks, n, MaxChunk, ErrMalformed)
 	}
 	if err := r.fill(int(n)); err != nil {
-		return nil, fmt.Errorf("snapshot ends within chunk %d: %w",
-			r.held.Chunks, errors.Join(err, ErrInterrupted, ErrMalformed))
+		return nil, fmt.Errorf("snapshot ends within chunk %d: %w", r.held.Chunks, interrupted(err))
 	}
 	if r.held.chunkSum(r.buf) != sum {
 		return nil, fmt.Errorf("checksum of snapshot chunk %d does not match: %w", r.held.Chunks, ErrMalformed)

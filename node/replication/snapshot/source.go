@@ -53,7 +53,8 @@ func (s *Source) CanResume(held ID, first raft.Index) bool {
 }
 
 // Send writes the chunks that the receiver does not hold. It calls sent with the size of each chunk before writing it.
-// sent may block to limit the rate; an error from it ends the stream.
+// sent may block to limit the rate; an error from it ends the stream. Errors: one that matches ErrMismatch, and those
+// of w, of sent and of the export.
 func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) error {
 	if held.ID != s.meta.ID {
 		held = HeldChunks{ID: s.meta.ID}
@@ -89,11 +90,11 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 		}
 		return out.Chunk(chunk)
 	})
-	if err == nil {
-		err = begin()
+	if err != nil {
+		return err
 	}
 
-	if err != nil {
+	if err := begin(); err != nil { // the receiver may hold every chunk
 		return err
 	}
 	return out.Close()
@@ -106,7 +107,9 @@ func (s *Source) addMark(m mark) {
 		return // an earlier stream has sent this chunk
 	}
 	m.key = bytes.Clone(m.key)
-	s.marks, s.markBytes = append(s.marks, m), s.markBytes+len(m.key)
+	s.marks = append(s.marks, m)
+	s.markBytes += len(m.key)
+
 	for len(s.marks) > maxMarks || s.markBytes > maxMarkBytes {
 		s.markBytes -= len(s.marks[1].key)
 		s.marks = slices.Delete(s.marks, 1, 2)

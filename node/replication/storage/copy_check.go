@@ -17,23 +17,28 @@ func (d *Disk) openUnlessCopy() (raft.Restored, error) {
 	}
 
 	restored, err := d.openStoreAndLog()
-	if !d.moved(recorded) && (err != nil || !d.membershipHasAddress(restored)) {
+	announced := err == nil && d.membershipHasAddress(restored)
+	if !announced && !d.isOriginal(recorded) {
 		return raft.Restored{}, d.copyError(recorded)
 	}
-	if err == nil && recorded != d.cfg.Home {
-		err = d.cfg.Dir.SetHome(d.cfg.Home)
+	if err != nil {
+		return restored, err
 	}
 
-	return restored, err
+	if recorded == d.cfg.Home {
+		return restored, nil
+	}
+	return restored, d.cfg.Dir.SetHome(d.cfg.Home)
 }
 
-// moved reports whether the recorded home or the user's confirmation shows that the directory is not a copy. Under an
-// operator the place of the directory does not count: addresses are DNS names there, which do not change, and a
+// isOriginal reports whether the recorded home or the user's confirmation shows that the directory is not a copy. Under
+// an operator the place of the directory does not count: addresses are DNS names there, which do not change, and a
 // snapshot of a volume has the same place as the original.
-func (d *Disk) moved(recorded datadir.Home) bool {
+func (d *Disk) isOriginal(recorded datadir.Home) bool {
 	here := d.cfg.Home
-	return recorded.Address == "" || recorded.Address == here.Address || d.cfg.Moved ||
-		(!d.cfg.Managed && recorded.DirID != "" && recorded.DirID == here.DirID)
+	sameAddress := recorded.Address == "" || recorded.Address == here.Address
+	samePlace := !d.cfg.Managed && recorded.DirID != "" && recorded.DirID == here.DirID
+	return sameAddress || samePlace || d.cfg.Moved
 }
 
 // membershipHasAddress reports whether the membership on disk has this member at its present address.

@@ -20,24 +20,37 @@ const (
 // keep is the number of applied entries that the log keeps. The error matches replica.ErrNotDurable if it is too
 // early for a flush.
 func (d *Disk) PrepareCompaction(start raft.LogStart, keep uint64) error {
+	needed := uint64(start.Position.Index)
 	durable, err := d.Store.DurableIndex()
-	if behind := int64(start.Position.Index) - int64(durable); err == nil && behind > 0 {
-		if behind < flushEntries*int64(keep) && d.Log.Stats().Segments <= flushSegments && !d.Space.State().Low {
-			return fmt.Errorf("%d entries are not durable in the store yet: %w", behind, replica.ErrNotDurable)
-		}
-		if err = d.Store.Flush(); err == nil {
-			durable, err = d.Store.DurableIndex()
-		}
-	}
-
 	if err != nil {
 		return fmt.Errorf("flush the store: %w", err)
 	}
-	if durable < uint64(start.Position.Index) {
-		return fmt.Errorf("after a flush the store is durable up to entry %d, not up to %d: the log is not compacted",
-			durable, start.Position.Index)
+	if durable >= needed {
+		return nil
 	}
 
+	behind := needed - durable
+	logIsSmall := behind < flushEntries*keep && d.Log.Stats().Segments <= flushSegments
+	if logIsSmall && !d.Space.State().Low {
+		return fmt.Errorf("%d entries are not durable in the store yet: %w", behind, replica.ErrNotDurable)
+	}
+	return d.flushUpTo(needed)
+}
+
+// flushUpTo flushes the store, and verifies that it is durable up to an index.
+func (d *Disk) flushUpTo(index uint64) error {
+	if err := d.Store.Flush(); err != nil {
+		return fmt.Errorf("flush the store: %w", err)
+	}
+
+	durable, err := d.Store.DurableIndex()
+	if err != nil {
+		return fmt.Errorf("flush the store: %w", err)
+	}
+	if durable < index {
+		return fmt.Errorf("after a flush the store is durable up to entry %d, not up to %d: the log is not compacted",
+			durable, index)
+	}
 	return nil
 }
 

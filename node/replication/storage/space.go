@@ -48,7 +48,8 @@ func NewSpace(cfg Config) *Space {
 	return &Space{cfg: cfg, measureRequested: make(chan struct{}, 1)}
 }
 
-// Measure reads the free space and returns the new state.
+// Measure reads the free space and returns the new state. If the file system returns an error, it returns that and the
+// last state.
 func (s *Space) Measure() (raft.Space, error) {
 	before := s.State()
 	free, size, err := s.cfg.FS.Free(s.cfg.Path)
@@ -76,10 +77,13 @@ func (s *Space) Measure() (raft.Space, error) {
 // State returns the state at the last measurement.
 func (s *Space) State() raft.Space { return raft.Space{Low: s.low.Load(), Out: s.out.Load()} }
 
-// Free and Size return the free bytes and the size of the volume at the last measurement. LowBound returns the free
-// space below which the volume is low on space.
-func (s *Space) Free() int64     { return s.free.Load() }
-func (s *Space) Size() int64     { return s.size.Load() }
+// Free returns the free bytes at the last measurement.
+func (s *Space) Free() int64 { return s.free.Load() }
+
+// Size returns the size of the volume at the last measurement.
+func (s *Space) Size() int64 { return s.size.Load() }
+
+// LowBound returns the free space below which the volume is low on space.
 func (s *Space) LowBound() int64 { return s.cfg.Bounds.low(s.size.Load()) }
 
 // OutBound returns the free space below which the volume is out of space.
@@ -120,10 +124,12 @@ func (s *Space) SetUnwritten(kept bool) { s.unwritten.Store(kept) }
 const measurementsPerBound = 4
 
 // Reserve frees a part of the disk space of removed segments and allocates the next segment. The log writer calls it
-// after each write. If there is no space for a segment, Reserve returns nil and the volume counts as out of space.
+// after each write. If there is no space for a segment, Reserve returns nil and the volume counts as out of space. It
+// returns any other error of the log, after which the member must stop.
 func (d *Disk) Reserve() error {
-	if bytes := d.Log.Stats().Bytes; bytes-d.Space.measuredAtBytes >= uint64(d.Space.OutBound()/measurementsPerBound) {
-		d.Space.measuredAtBytes = bytes
+	appended := d.Log.Stats().Bytes
+	if appended-d.Space.measuredAtBytes >= uint64(d.Space.OutBound()/measurementsPerBound) {
+		d.Space.measuredAtBytes = appended
 		d.Space.MeasureSoon()
 	}
 
@@ -131,9 +137,10 @@ func (d *Disk) Reserve() error {
 	if d.Space.NoteLogFull(err) {
 		return nil
 	}
-	if err == nil {
-		d.Space.logFull.Store(false)
+	if err != nil {
+		return err
 	}
 
-	return err
+	d.Space.logFull.Store(false)
+	return nil
 }

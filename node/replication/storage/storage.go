@@ -22,8 +22,8 @@
 //   - The user confirms it (--moved).
 //
 // A copy of a whole machine passes this check, and so does a directory that is started with the address of the
-// original. While the original runs, its peers reject such a copy (see package transport). Package ondisk makes a
-// copy the only member of a cluster of its own (NewCluster).
+// original. While the original runs, its peers reject such a copy (see package transport). Package newcluster makes a
+// copy the only member of a cluster of its own.
 package storage
 
 import (
@@ -51,9 +51,10 @@ type Config struct {
 	Path string
 	// Home is where the member runs now.
 	Home datadir.Home
-	// Managed says that an operator manages the member. Moved says that the user has confirmed a move to another
-	// address.
-	Managed, Moved bool
+	// Managed says that an operator manages the member.
+	Managed bool
+	// Moved says that the user has confirmed a move to another address.
+	Moved bool
 	// Program is the name of this program in commands that errors recommend.
 	Program string
 	// Bounds are the free space at which the volume counts as low on space and as out of space.
@@ -100,17 +101,18 @@ func Open(cfg Config) (*Disk, raft.Restored, error) {
 	}
 
 	restored, err := d.openUnlessCopy()
-	if err == nil {
-		err = cfg.Dir.PersistBoot()
-	}
 	if err != nil {
+		return nil, raft.Restored{}, errors.Join(err, d.Close())
+	}
+	if err := cfg.Dir.PersistBoot(); err != nil {
 		return nil, raft.Restored{}, errors.Join(err, d.Close())
 	}
 
 	return d, restored, nil
 }
 
-// Close closes store and log. It does not flush the store, because the log holds the entries that are not flushed.
+// Close closes store and log. It does not flush the store, because the log holds the entries that are not flushed. It
+// returns the errors of both.
 func (d *Disk) Close() error {
 	var errs []error
 	if d.Store != nil {
@@ -145,10 +147,9 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 	}
 
 	d.Log = log
+
 	if damage == nil {
-		if applied := d.Store.Applied(); applied.Index > 0 && applied.Index < uint64(restored.LogStart.Position.Index) {
-			damage = replica.StoreBehindLog(restored.LogStart, applied)
-		}
+		damage = d.checkStoreReachesLog(restored)
 	}
 	if damage != nil {
 		if err := d.replaceStore(damage); err != nil {
@@ -160,8 +161,19 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 	return restored, err
 }
 
+// checkStoreReachesLog returns an error that matches kv.ErrCorrupt if the store ends before the log begins. An empty
+// store may: it waits for a snapshot.
+func (d *Disk) checkStoreReachesLog(restored raft.Restored) error {
+	applied := d.Store.Applied()
+	if applied.Index > 0 && applied.Index < uint64(restored.LogStart.Position.Index) {
+		return replica.StoreBehindLog(restored.LogStart, applied)
+	}
+	return nil
+}
+
 // CoveredBy returns the position up to which the log need not hold entries, because a newly opened store holds them.
-// Everything in such a store is durable. It returns the zero LogStart if the store is empty or nil.
+// Everything in such a store is durable. It returns the zero LogStart if the store is empty or nil. Errors as for
+// replica.LogStartOf.
 func CoveredBy(store *kv.Store) (raft.LogStart, error) {
 	if store == nil || store.Applied().Index == 0 {
 		return raft.LogStart{}, nil

@@ -28,84 +28,60 @@ func (t *Transport) accept() {
 			continue
 		}
 
-		if !t.track(c, true) {
+		if !t.track(c) {
 			c.Close()
 			continue
 		}
-
-		t.wg.Go(func() {
-			defer t.track(c, false)
-			defer c.Close()
-			err := t.serve(c)
-			switch {
-			case err == nil || t.ctx.Err() != nil || errors.Is(err, io.EOF):
-			case errors.Is(err, ErrFrame):
-				t.cfg.Warn("peer connection closed after invalid input",
-					"from", c.RemoteAddr().String(), "error", err.Error())
-			default:
-				t.cfg.Log("peer connection failed", "from", c.RemoteAddr().String(), "error", err.Error())
-			}
-		})
+		t.wg.Go(func() { t.serveAndClose(c) })
 	}
 }
 
-// track adds an accepted connection, or removes it once it is closed. It returns false if the transport is closed.
-func (t *Transport) track(c net.Conn, open bool) bool {
+// serveAndClose serves an accepted connection, and logs why it has failed.
+func (t *Transport) serveAndClose(c net.Conn) {
+	defer t.untrack(c)
+	defer c.Close()
+
+	err := t.serve(c)
+	if err == nil || t.ctx.Err() != nil || errors.Is(err, io.EOF) {
+		return
+	}
+
+	from := c.RemoteAddr().String()
+	if errors.Is(err, ErrFrame) {
+		t.cfg.Warn("peer connection closed after invalid input", "from", from, "error", err.Error())
+		return
+	}
+	t.cfg.Log("peer connection failed", "from", from, "error", err.Error())
+}
+
+// track adds an accepted connection. It returns false if the transport is closed.
+func (t *Transport) track(c net.Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	if t.mu.closed {
 		return false
 	}
-
-	if open {
-		t.mu.conns[c] = 0
-	} else {
-		delete(t.mu.conns, c)
-		t.sweepLocked()
-	}
-
+	t.mu.conns[c] = 0
 	return true
+}
+
+// untrack removes an accepted connection that is closed.
+func (t *Transport) untrack(c net.Conn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if t.mu.closed {
+		return
+	}
+	delete(t.mu.conns, c)
+	t.sweepLocked()
 }
 
 // serve answers the handshake of an accepted connection and reads it to its end.
 func (t *Transport) serve(c net.Conn) error {
-	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
-		return err
-	}
-
-	in, err := readHello(c)
+	in, err := t.acceptHandshake(c)
 	if err != nil {
-		return err
-	}
-
-	r, adopt := checkHello(t.cfg.Self(), t.cfg.supported, in)
-	if r == notRefused && in.kind != kindIdentity && t.handshaker.records.of(in.Member).Boot != in.Boot {
-		boot := t.bootAtKnownAddress(in.Member)
-		switch {
-		case boot == in.Boot:
-		case boot != 0:
-			r, adopt = refusedDuplicate, false
-		case t.inMembership(in.Member) && in.Boot > raft.Boot(time.Now().Add(maxBootLead).UnixMilli()):
-			return fmt.Errorf("member %v (%s) does not answer at a known address, and its boot %d is in the future: "+
-				"check the clocks and its address in the membership: %w", in.Member, in.Name, in.Boot, ErrFrame)
-		}
-	}
-
-	if err := t.handshaker.answer(c, &in, r, adopt); err != nil {
-		if errors.Is(err, ErrRolledBack) {
-			// If the claim is true, a handshake of the poll isolates this member. If no other member answers, two kinds
-			// of member believe the dialer: one without a cluster has no data to lose, and an only voter would serve
-			// clients on its own.
-			result, _ := t.pollForDialer(in.Cluster, raft.Question{Claim: raft.ClaimRolledBack})
-			if result.alone && (adopt || isOnlyVoter(t.ctx, t.cfg.Self().Member, t.cfg.Handler)) {
-				t.handleRefusal(hello{}, err)
-			}
-		}
-		return err
-	}
-
-	if err := c.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
 
@@ -119,8 +95,75 @@ func (t *Transport) serve(c net.Conn) error {
 	case kindRequests:
 		return t.serveRequests(c, in)
 	}
-
 	return nil
+}
+
+// acceptHandshake answers the handshake of a dialer and returns its hello. After an error nothing may be read from the
+// connection.
+func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
+	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
+		return hello{}, err
+	}
+	in, err := readHello(c)
+	if err != nil {
+		return hello{}, err
+	}
+
+	r, adopt := checkHello(t.cfg.Self(), t.cfg.supported, in)
+	if r == notRefused && in.kind != kindIdentity {
+		r, err = t.checkBoot(in.Identity)
+		if err != nil {
+			return hello{}, err
+		}
+	}
+
+	err = t.handshaker.answer(c, &in, r, adopt)
+	if errors.Is(err, ErrRolledBack) {
+		t.checkRollbackClaim(in.Cluster, adopt, err)
+	}
+	if err != nil {
+		return hello{}, err
+	}
+	return in, c.SetDeadline(time.Time{})
+}
+
+// checkBoot verifies the boot of a dialer, unless it is the recorded one. It returns refusedDuplicate if another boot
+// of that member answers at a known address. The error matches ErrFrame if none answers and the boot is too far ahead.
+func (t *Transport) checkBoot(dialer Identity) (refusal, error) {
+	if t.handshaker.records.of(dialer.Member).Boot == dialer.Boot {
+		return notRefused, nil
+	}
+
+	answering := t.bootAtKnownAddress(dialer.Member)
+	if answering == dialer.Boot {
+		return notRefused, nil
+	}
+	if answering != 0 {
+		return refusedDuplicate, nil
+	}
+
+	latest := raft.Boot(time.Now().Add(maxBootLead).UnixMilli())
+	if t.inMembership(dialer.Member) && dialer.Boot > latest {
+		return notRefused, fmt.Errorf("member %v (%s) does not answer at a known address, "+
+			"and its boot %d is in the future: check the clocks and its address in the membership: %w",
+			dialer.Member, dialer.Name, dialer.Boot, ErrFrame)
+	}
+	return notRefused, nil
+}
+
+// checkRollbackClaim polls the other members because a dialer claims that this member's volume was rolled back. If the
+// claim is true, a handshake of the poll isolates this member.
+func (t *Transport) checkRollbackClaim(cluster raft.ClusterID, unjoined bool, claim error) {
+	result, _ := t.pollForDialer(cluster, raft.Question{Claim: raft.ClaimRolledBack})
+	if !result.alone {
+		return
+	}
+
+	// No other member answers. Two kinds of member then believe the dialer: one without a cluster has no data to lose,
+	// and an only voter would serve clients on its own.
+	if unjoined || isOnlyVoter(t.ctx, t.cfg.Self().Member, t.cfg.Handler) {
+		t.handleRefusal(hello{}, claim)
+	}
 }
 
 // bootAtKnownAddress returns the boot of a member that answers at its address in the membership, or at the last one
@@ -148,9 +191,12 @@ func (t *Transport) bootAtKnownAddress(id raft.MemberID) raft.Boot {
 func (t *Transport) addSender(c net.Conn, from Identity) *peer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.mu.closed || (t.mu.peers[from.Member] == nil && len(t.mu.peers) >= maxNonMembers) {
+
+	tooMany := t.mu.peers[from.Member] == nil && len(t.mu.peers) >= maxNonMembers
+	if t.mu.closed || tooMany {
 		return nil
 	}
+
 	t.mu.conns[c] = from.Member
 	p := t.ensureLocked(from.Member)
 	p.reported = from.Address
@@ -166,21 +212,4 @@ func (t *Transport) Disconnect(from raft.MemberID) {
 			c.Close()
 		}
 	}
-}
-
-// deadlineConn is a connection on which a read or write fails after streamTimeout without progress.
-type deadlineConn struct{ net.Conn }
-
-func (p deadlineConn) Read(b []byte) (int, error) {
-	if err := p.SetReadDeadline(time.Now().Add(streamTimeout)); err != nil {
-		return 0, err
-	}
-	return p.Conn.Read(b)
-}
-
-func (p deadlineConn) Write(b []byte) (int, error) {
-	if err := p.SetWriteDeadline(time.Now().Add(streamTimeout)); err != nil {
-		return 0, err
-	}
-	return p.Conn.Write(b)
 }

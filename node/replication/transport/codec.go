@@ -150,11 +150,11 @@ func (e *encoder) fill(m raft.Message) (kind uint8, err error) {
 		v.Flags = packFlags(b.Space.Low, b.Space.Out, b.Diverged, b.NoReply)
 		v.A = uint64(b.Commit)
 		v.B = b.Read
-		e.fillPoint(b.StateHash)
+		e.fillStateHash(b.StateHash)
 		return frameHeartbeat, nil
 	case raft.HeartbeatReply:
 		v.Flags, v.A = packFlags(b.Space.Low, b.Space.Out), b.Read
-		e.fillPoint(b.StateHash)
+		e.fillStateHash(b.StateHash)
 		return frameHeartbeatReply, nil
 	case raft.TimeoutNow:
 		return frameTimeoutNow, nil
@@ -175,8 +175,8 @@ func (e *encoder) entries(entries []raft.Entry) []byte {
 	return e.raw
 }
 
-// fillPoint sets the index and checksum of the state, if there is one.
-func (e *encoder) fillPoint(p raft.StateHash) {
+// fillStateHash sets the index and checksum of the state, if there is one.
+func (e *encoder) fillStateHash(p raft.StateHash) {
 	if p.Index != 0 {
 		e.refs = append(e.refs[:0], uint64(p.Index), uint64(p.Sum))
 		e.env.Refs = e.refs
@@ -317,7 +317,7 @@ func (d *decoder) body(kind uint8) (raft.Body, error) {
 			Hint:     raft.Position{Index: raft.Index(v.B), Term: raft.Term(v.C)},
 		}, nil
 	case frameHeartbeat:
-		p, err := d.point()
+		p, err := d.stateHash()
 		return raft.Heartbeat{
 			Commit:    raft.Index(v.A),
 			Read:      v.B,
@@ -327,7 +327,7 @@ func (d *decoder) body(kind uint8) (raft.Body, error) {
 			NoReply:   v.Flags&8 != 0,
 		}, err
 	case frameHeartbeatReply:
-		p, err := d.point()
+		p, err := d.stateHash()
 		return raft.HeartbeatReply{Read: v.A, Space: raft.Space{Low: first, Out: second}, StateHash: p}, err
 	case frameTimeoutNow:
 		return raft.TimeoutNow{}, nil
@@ -346,7 +346,7 @@ func (d *decoder) body(kind uint8) (raft.Body, error) {
 	return d.repair(kind)
 }
 
-func (d *decoder) point() (raft.StateHash, error) {
+func (d *decoder) stateHash() (raft.StateHash, error) {
 	refs := d.env.Refs
 	switch {
 	case len(refs) == 0:

@@ -159,16 +159,20 @@ func readHello(r io.Reader) (hello, error) {
 // checkHello decides whether self accepts an incoming hello. adopt reports that self has no cluster yet and that the
 // dialer addresses it by its member ID, so that it may join the cluster of the dialer.
 func checkHello(self Identity, supported versions, in hello) (r refusal, adopt bool) {
+	validDialer := in.Member != 0 && in.Member != self.Member && in.Boot != 0
+	asksWhetherAdded := in.kind == kindQuestion && in.Cluster == 0 && self.Cluster != 0
+	replicates := in.kind == kindMessages || in.kind == kindSnapshot
+
 	switch {
 	case supported.common(in.versions) == 0:
 		return refusedVersion, false
 	case in.kind == kindIdentity:
 		return notRefused, false
-	case in.intended != self.Member || in.Member == 0 || in.Member == self.Member || in.Boot == 0:
+	case in.intended != self.Member || !validDialer:
 		return refusedMember, false
-	case in.kind == kindQuestion && in.Cluster == 0 && self.Cluster != 0: // the dialer asks whether it was added
+	case asksWhetherAdded:
 		return notRefused, false
-	case self.Cluster == 0 && in.Cluster != 0 && (in.kind == kindMessages || in.kind == kindSnapshot):
+	case replicates && self.Cluster == 0 && in.Cluster != 0:
 		return notRefused, true
 	case in.Cluster != self.Cluster || in.Cluster == 0:
 		return refusedCluster, false
@@ -176,27 +180,30 @@ func checkHello(self Identity, supported versions, in hello) (r refusal, adopt b
 	return notRefused, false
 }
 
-// checkAnswer returns an error if the other side refuses the connection or is not the intended member.
+// checkAnswer returns an error that matches ErrHandshake if the other side refuses the connection or is not the
+// intended member.
 func checkAnswer(answer hello, self Identity, supported versions, intended raft.MemberID) error {
-	switch {
-	case answer.kind == kindAccepted && (intended == 0 || answer.Member == intended):
+	isIntended := intended == 0 || answer.Member == intended
+	if answer.kind == kindAccepted && isIntended {
 		return nil
-	case answer.refusal == refusedCluster:
-		return fmt.Errorf("%w: member %v (%s) at this address belongs to cluster %v, not %v",
-			ErrHandshake, answer.Member, answer.Name, answer.Cluster, self.Cluster)
-	case answer.refusal == refusedVersion:
-		return fmt.Errorf("%w: member %v (%s) supports protocol versions %d to %d, "+
-			"but this member supports %d to %d: upgrade one minor version at a time", ErrHandshake, answer.Member,
-			answer.Name, answer.lowest, answer.highest, supported.lowest, supported.highest)
-	case answer.refusal == refusedRollback:
-		return fmt.Errorf("%w: member %v (%s) has seen a newer start of this member than boot %d, "+
-			"or another process with the same boot", ErrHandshake, answer.Member, answer.Name, self.Boot)
-	case answer.refusal == refusedDuplicate:
-		return fmt.Errorf("%w: member %v (%s) reports that another process with the same member ID runs at the "+
-			"address of this member", ErrHandshake, answer.Member, answer.Name)
-	case answer.refusal == refusedBusy:
-		return fmt.Errorf("%w: member %v (%s) is busy", ErrHandshake, answer.Member, answer.Name)
 	}
-	return fmt.Errorf("%w: member %v (%s) answers at this address, not %v",
-		ErrHandshake, answer.Member, answer.Name, intended)
+
+	var problem string
+	switch answer.refusal {
+	case refusedCluster:
+		problem = fmt.Sprintf("at this address belongs to cluster %v, not %v", answer.Cluster, self.Cluster)
+	case refusedVersion:
+		problem = fmt.Sprintf("supports protocol versions %d to %d, but this member supports %d to %d: "+
+			"upgrade one minor version at a time", answer.lowest, answer.highest, supported.lowest, supported.highest)
+	case refusedRollback:
+		problem = fmt.Sprintf("has seen a newer start of this member than boot %d, "+
+			"or another process with the same boot", self.Boot)
+	case refusedDuplicate:
+		problem = "reports that another process with the same member ID runs at the address of this member"
+	case refusedBusy:
+		problem = "is busy"
+	default:
+		problem = fmt.Sprintf("answers at this address, not %v", intended)
+	}
+	return fmt.Errorf("%w: member %v (%s) %s", ErrHandshake, answer.Member, answer.Name, problem)
 }

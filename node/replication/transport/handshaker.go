@@ -88,8 +88,8 @@ func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
 	if !result.Confirmed && !result.alone {
 		if ok {
 			h.cfg.Warn("not joining a cluster yet: no quorum confirms that it has added this member",
-				"cluster", cluster.String(), "next",
-				"if this repeats, check that --peers or --discover leads to a member of that cluster")
+				"cluster", cluster.String(),
+				"next", "if this repeats, check that --peers or --discover leads to a member of that cluster")
 		}
 		return refusedCluster
 	}
@@ -103,7 +103,8 @@ func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
 // exchangeRecollections exchanges recollections with a peer that has accepted the hello of this member, and sets the
 // run ID of the peer in answer. After an error nothing more may be sent on the connection.
 func (h *handshaker) exchangeRecollections(c net.Conn, answer *hello) error {
-	self, known := h.cfg.Self(), h.records.of(answer.Member)
+	self := h.cfg.Self()
+	known := h.records.of(answer.Member)
 	mine := recollection{RunID: self.RunID, Record: known}
 	if _, err := c.Write(mine.encode()); err != nil {
 		return err

@@ -28,6 +28,9 @@ const (
 	fieldPayloads = 9
 )
 
+// msgpackNil is the encoding of nil. The other type bytes of msgpack are named where they are read.
+const msgpackNil = 0xc0
+
 // meter reads a body before it is decoded and computes how much memory it will take.
 type meter struct {
 	b    []byte
@@ -38,32 +41,45 @@ type meter struct {
 // of a newer version may have additional fields, but no additional lists.
 func measure(body []byte) error {
 	m := meter{b: body}
-	n, err := m.list()
-	for at := 0; at < n && err == nil; at++ {
-		err = m.field(at)
+	fields, err := m.list()
+	if err != nil {
+		return err
 	}
-	if err == nil && m.cost > maxGrowth*len(body)+freeGrowth {
-		err = fmt.Errorf("a body of %d bytes would take %d bytes of memory: %w", len(body), m.cost, ErrFrame)
+	for at := range fields {
+		if err := m.field(at); err != nil {
+			return err
+		}
 	}
-	return err
+
+	if m.cost > maxGrowth*len(body)+freeGrowth {
+		return fmt.Errorf("a body of %d bytes would take %d bytes of memory: %w", len(body), m.cost, ErrFrame)
+	}
+	return nil
 }
 
 // field reads one field of the envelope.
 func (m *meter) field(at int) error {
-	if (at != fieldRefs && at != fieldPayloads) || len(m.b) == 0 || m.b[0] == 0xc0 {
+	isList := at == fieldRefs || at == fieldPayloads
+	if !isList || len(m.b) == 0 || m.b[0] == msgpackNil {
 		return m.scalar()
 	}
 
 	n, err := m.list()
-	m.cost += n * numberGrowth
+	if err != nil {
+		return err
+	}
 	if at == fieldPayloads {
-		m.cost += n * (payloadGrowth - numberGrowth)
+		m.cost += n * payloadGrowth
+	} else {
+		m.cost += n * numberGrowth
 	}
 
-	for ; n > 0 && err == nil; n-- {
-		err = m.scalar()
+	for range n {
+		if err := m.scalar(); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // list reads the length of a list. Every element takes at least one byte, so the length cannot exceed the remaining
@@ -75,20 +91,23 @@ func (m *meter) list() (n int, err error) {
 
 	c := m.b[0]
 	switch {
-	case c&0xf0 == 0x90:
+	case c&0xf0 == 0x90: // fixarray
 		n, err = int(c&0x0f), m.skip(1)
-	case c == 0xdc:
+	case c == 0xdc: // array 16
 		n, err = m.length(2)
-	case c == 0xdd:
+	case c == 0xdd: // array 32
 		n, err = m.length(4)
 	default:
 		return 0, m.malformed()
 	}
 
-	if err == nil && n > len(m.b) {
-		err = m.malformed()
+	if err != nil {
+		return 0, err
 	}
-	return n, err
+	if n > len(m.b) {
+		return 0, m.malformed()
+	}
+	return n, nil
 }
 
 // scalar reads nil, a boolean, a number, a string or a byte string in any encoding.
@@ -99,21 +118,21 @@ func (m *meter) scalar() error {
 
 	c := m.b[0]
 	switch {
-	case c < 0x80, c >= 0xe0, c == 0xc0, c == 0xc2, c == 0xc3:
+	case c < 0x80, c >= 0xe0, c == msgpackNil, c == 0xc2, c == 0xc3: // fixint, nil, false, true
 		return m.skip(1)
-	case c&0xe0 == 0xa0:
+	case c&0xe0 == 0xa0: // fixstr
 		return m.bytes(int(c&0x1f), m.skip(1))
-	case c == 0xc4, c == 0xd9:
+	case c == 0xc4, c == 0xd9: // bin 8, str 8
 		return m.bytes(m.length(1))
-	case c == 0xc5, c == 0xda:
+	case c == 0xc5, c == 0xda: // bin 16, str 16
 		return m.bytes(m.length(2))
-	case c == 0xc6, c == 0xdb:
+	case c == 0xc6, c == 0xdb: // bin 32, str 32
 		return m.bytes(m.length(4))
-	case c >= 0xcc && c <= 0xcf:
+	case c >= 0xcc && c <= 0xcf: // uint 8 to 64
 		return m.skip(1 + 1<<(c-0xcc))
-	case c >= 0xd0 && c <= 0xd3:
+	case c >= 0xd0 && c <= 0xd3: // int 8 to 64
 		return m.skip(1 + 1<<(c-0xd0))
-	case c == 0xca, c == 0xcb:
+	case c == 0xca, c == 0xcb: // float 32, float 64
 		return m.skip(5 + 4*int(c-0xca))
 	}
 

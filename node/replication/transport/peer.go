@@ -63,23 +63,40 @@ func (p *peer) send(msgs []raft.Message, maxBytes int) {
 		bytes += messageBytes(&msgs[i])
 	}
 
-	p.mu.Lock()
-	fits := p.mu.connected && len(p.mu.queue)+len(msgs) <= maxQueueMessages && p.mu.bytes < maxBytes
-	notify := !fits && !p.mu.reported
-	if fits {
-		p.mu.queue = append(p.mu.queue, msgs...)
-		p.mu.bytes += bytes
-	} else {
-		p.mu.reported = !p.mu.connected // a full queue is reported every time, because each time messages are missing
-	}
-
-	p.mu.Unlock()
+	queued, notify := p.enqueue(msgs, bytes, maxBytes)
 	if notify {
 		p.t.cfg.Handler.Unreachable(p.id)
 	}
-	if fits {
+	if queued {
 		p.signal()
 	}
+}
+
+// enqueue adds messages to the queue if they fit. notify reports whether the handler must learn that they do not.
+func (p *peer) enqueue(msgs []raft.Message, bytes, maxBytes int) (queued, notify bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	full := len(p.mu.queue)+len(msgs) > maxQueueMessages || p.mu.bytes >= maxBytes
+	if full || !p.mu.connected {
+		notify = !p.mu.reported
+		p.mu.reported = !p.mu.connected // a full queue is reported every time, because each time messages are missing
+		return false, notify
+	}
+
+	p.mu.queue = append(p.mu.queue, msgs...)
+	p.mu.bytes += bytes
+	return true, false
+}
+
+// takeQueue returns the queued messages. The queue continues in the memory of spare.
+func (p *peer) takeQueue(spare []raft.Message) []raft.Message {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	msgs := p.mu.queue
+	p.mu.queue, p.mu.bytes = spare[:0], 0
+	return msgs
 }
 
 // signal wakes the goroutine that writes.
@@ -93,12 +110,15 @@ func (p *peer) signal() {
 // verifyAddress records the peer once the membership names the address at which it has answered. A new member connects
 // to the others before it has the membership.
 func (p *peer) verifyAddress(answer *hello) {
-	if _, hints, _ := p.t.addresses(p.id); slices.Contains(hints, answer.unknownAddress) {
-		p.t.setLastAddress(p.id, answer.unknownAddress, true)
-		p.t.handshaker.records.update(answer.Identity, ReportedState{})
-		p.boot.Store(uint64(answer.Boot))
-		answer.unknownAddress = ""
+	_, hints, _ := p.t.addresses(p.id)
+	if !slices.Contains(hints, answer.unknownAddress) {
+		return
 	}
+
+	p.t.setLastAddress(p.id, answer.unknownAddress, true)
+	p.t.handshaker.records.update(answer.Identity, ReportedState{})
+	p.boot.Store(uint64(answer.Boot))
+	answer.unknownAddress = ""
 }
 
 func messageBytes(m *raft.Message) int {
@@ -131,29 +151,34 @@ func (p *peer) run() {
 		if err != nil {
 			p.t.cfg.Log("cannot connect to peer",
 				"peer", p.id.String(), "error", err.Error(), "retryIn", backoff.String())
-			if wait.Sleep(p.ctx, backoff) != nil {
-				return
-			}
+			_ = wait.Sleep(p.ctx, backoff)
 			backoff = min(2*backoff, maxBackoff)
 			continue
 		}
-
 		backoff = minBackoff
-		if answer.unknownAddress == "" {
-			p.boot.Store(uint64(answer.Boot))
-		}
 
-		p.setConnected(true, answer.ClientURLs)
-		p.t.cfg.Handler.Connected(p.id, answer.Boot)
-		err = p.write(c, answer)
-		p.boot.Store(0)
-		p.setConnected(false, answer.ClientURLs)
-		p.t.cfg.Handler.Unreachable(p.id)
+		err = p.use(c, answer)
 		if p.ctx.Err() == nil {
 			p.t.cfg.Log("connection to peer lost", "peer", p.id.String(), "error", err.Error())
 			_ = wait.Sleep(p.ctx, minBackoff)
 		}
 	}
+}
+
+// use sends messages on a new connection, and reports its beginning and its end. It returns why it has ended.
+func (p *peer) use(c net.Conn, answer hello) error {
+	if answer.unknownAddress == "" {
+		p.boot.Store(uint64(answer.Boot))
+	}
+	p.setConnected(true, answer.ClientURLs)
+	p.t.cfg.Handler.Connected(p.id, answer.Boot)
+
+	err := p.write(c, answer)
+
+	p.boot.Store(0)
+	p.setConnected(false, answer.ClientURLs)
+	p.t.cfg.Handler.Unreachable(p.id)
+	return err
 }
 
 // setConnected begins with an empty queue after the connection was made or lost.
@@ -201,10 +226,7 @@ func (p *peer) write(c net.Conn, answer hello) error {
 			p.verifyAddress(&answer)
 		}
 
-		p.mu.Lock()
-		msgs := p.mu.queue
-		p.mu.queue, p.mu.bytes = spare[:0], 0
-		p.mu.Unlock()
+		msgs := p.takeQueue(spare)
 		if err := p.flush(c, enc, msgs); err != nil {
 			return err
 		}

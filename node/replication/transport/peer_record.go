@@ -47,9 +47,9 @@ type PeerRecord struct {
 }
 
 // RecordRun records that the member takes part in the cluster with this boot and run ID.
-func (s *PeerRecord) RecordRun(boot raft.Boot, runID uint64) {
-	if boot > s.Boot {
-		s.Boot, s.RunID = boot, runID
+func (r *PeerRecord) RecordRun(boot raft.Boot, runID uint64) {
+	if boot > r.Boot {
+		r.Boot, r.RunID = boot, runID
 	}
 }
 
@@ -61,7 +61,7 @@ func (s *PeerRecord) RecordRun(boot raft.Boot, runID uint64) {
 // in. An acknowledged entry may later be replaced by that of another leader, unless it was committed in a term up to
 // that of the reply: the leader of that term had the entry, and the reply says that both logs agree up to there. The
 // commit index of a leader says nothing about its own disk, which may be the slowest one.
-func (s *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raft.Term) {
+func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raft.Term) {
 	kept := raft.Index(0)
 	switch b := m.Body.(type) {
 	case raft.VoteRequest:
@@ -82,45 +82,46 @@ func (s *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raf
 	default:
 		return
 	}
-	s.Reported.raise(ReportedState{Boot: m.FromBoot, Term: m.Term, DurableIndex: kept})
+	r.Reported.raise(ReportedState{Boot: m.FromBoot, Term: m.Term, DurableIndex: kept})
 }
 
-func (s *ReportedState) raise(to ReportedState) {
-	s.Boot = max(s.Boot, to.Boot)
-	s.Term = max(s.Term, to.Term)
-	s.DurableIndex = max(s.DurableIndex, to.DurableIndex)
+func (r *ReportedState) raise(to ReportedState) {
+	r.Boot = max(r.Boot, to.Boot)
+	r.Term = max(r.Term, to.Term)
+	r.DurableIndex = max(r.DurableIndex, to.DurableIndex)
 }
 
 // Supersedes reports whether a later boot of the member has been seen, or another run ID in the same boot.
-func (s PeerRecord) Supersedes(id Identity) bool {
-	return s.Boot > id.Boot || (s.Boot == id.Boot && s.Boot != 0 && s.RunID != id.RunID)
+func (r PeerRecord) Supersedes(id Identity) bool {
+	otherRun := r.Boot != 0 && r.Boot == id.Boot && r.RunID != id.RunID
+	return r.Boot > id.Boot || otherRun
 }
 
 // CheckRollback returns an error that matches ErrRolledBack if a member runs on an older copy of its volume, else nil.
 // id is its identity, and held is what its disk held when its boot began. State that was reported in the same boot is
 // not compared, because it is newer than held.
-func (s PeerRecord) CheckRollback(id Identity, held DiskState) error {
+func (r PeerRecord) CheckRollback(id Identity, held DiskState) error {
 	for _, gap := range held.Gaps {
-		if gap[0] < s.Boot && s.Boot < gap[1] {
+		if gap[0] < r.Boot && r.Boot < gap[1] {
 			return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d and then of boot %d",
-				ErrRolledBack, s.Boot, gap[0], gap[1])
+				ErrRolledBack, r.Boot, gap[0], gap[1])
 		}
 	}
 	switch {
-	case s.Boot > held.Boot && s.Boot != id.Boot:
+	case r.Boot > held.Boot && r.Boot != id.Boot:
 		return fmt.Errorf("%w: boot %d has been seen, and its disk knows of boot %d only",
-			ErrRolledBack, s.Boot, held.Boot)
-	case s.Supersedes(id):
+			ErrRolledBack, r.Boot, held.Boot)
+	case r.Supersedes(id):
 		return fmt.Errorf("%w: another process with the same boot %d has been seen", ErrRolledBack, id.Boot)
-	case s.Reported.Boot >= id.Boot:
+	case r.Reported.Boot >= id.Boot:
 		return nil
-	case s.Reported.Term > held.Term:
+	case r.Reported.Term > held.Term:
 		return fmt.Errorf("%w: in boot %d it was in term %d, but at the start of boot %d its disk held only term %d",
-			ErrRolledBack, s.Reported.Boot, s.Reported.Term, id.Boot, held.Term)
-	case s.Reported.DurableIndex > held.Last:
+			ErrRolledBack, r.Reported.Boot, r.Reported.Term, id.Boot, held.Term)
+	case r.Reported.DurableIndex > held.Last:
 		return fmt.Errorf(
 			"%w: in boot %d it acknowledged committed entry %d, but at the start of boot %d its log ended at %d",
-			ErrRolledBack, s.Reported.Boot, s.Reported.DurableIndex, id.Boot, held.Last)
+			ErrRolledBack, r.Reported.Boot, r.Reported.DurableIndex, id.Boot, held.Last)
 	}
 	return nil
 }

@@ -38,7 +38,8 @@ type PollResult struct {
 // Poll asks the members at all known addresses whether a claim is true. own is the membership in force on this member.
 // Poll also works after Isolate.
 func (t *Transport) Poll(ctx context.Context, q raft.Question, own raft.Membership) PollResult {
-	return (&poll{t: t, cluster: t.cfg.Self().Cluster, question: q, own: own}).run(ctx)
+	p := poll{t: t, cluster: t.cfg.Self().Cluster, question: q, own: own}
+	return p.run(ctx)
 }
 
 // pollForDialer polls because of a claim on an accepted connection. Only one such poll runs at a time, so that dialers
@@ -68,28 +69,31 @@ type reply struct {
 	raft.Answer
 }
 
+// run asks all known addresses, and counts the replies until all have arrived. A quorum cancels the open requests.
 func (p *poll) run(ctx context.Context) (result PollResult) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 
-	p.asked, p.replies = map[string]bool{}, make(chan reply, maxPolled)
+	p.asked = map[string]bool{}
+	p.replies = make(chan reply, maxPolled)
 	result.alone = p.askKnown(ctx) == nil
-	yes, no := map[raft.MemberID]bool{}, map[raft.MemberID]bool{p.t.cfg.Self().Member: true}
-	for received := 0; received < len(p.asked); received++ {
+
+	yes := map[raft.MemberID]bool{}
+	no := map[raft.MemberID]bool{p.t.cfg.Self().Member: true}
+	for received := 0; received < len(p.asked); received++ { // a reply may add addresses
 		r := <-p.replies
-		result.alone = result.alone && r.from == 0
+		if r.from != 0 {
+			result.alone = false
+		}
+
 		switch r.Verdict {
 		case raft.VerdictNo:
-			result.Denied, no[r.from] = true, true
+			result.Denied = true
+			no[r.from] = true
 		case raft.VerdictYes:
-			result.Supported, yes[r.from] = true, true
-			voters := p.own
-			if claim := p.question.Claim; claim == raft.ClaimAdded || claim == raft.ClaimRemoved {
-				voters = r.Membership // this member does not have the current membership
-				for _, x := range voters.Members {
-					p.ask(ctx, x.PeerAddress)
-				}
-			}
+			result.Supported = true
+			yes[r.from] = true
+			voters := p.askVoters(ctx, r)
 			if isQuorum(voters, yes) {
 				result.Confirmed = true
 				cancel()
@@ -99,6 +103,19 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 
 	result.Refuted = !result.Supported && isQuorum(p.own, no)
 	return result
+}
+
+// askVoters returns the membership of which a quorum must agree with a reply. A member that was added or removed does
+// not have the current membership. It uses the one in the reply, and asks those members, too.
+func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
+	if p.question.Claim != raft.ClaimAdded && p.question.Claim != raft.ClaimRemoved {
+		return p.own
+	}
+
+	for _, x := range r.Membership.Members {
+		p.ask(ctx, x.PeerAddress)
+	}
+	return r.Membership
 }
 
 func isQuorum(m raft.Membership, members map[raft.MemberID]bool) bool {
@@ -137,6 +154,7 @@ func (p *poll) ask(ctx context.Context, addresses ...string) {
 	}
 }
 
+// askAt finds out which member answers at an address, and asks it if it is another member of the cluster.
 func (p *poll) askAt(ctx context.Context, address string) reply {
 	c, peer, err := p.t.open(ctx, kindIdentity, address, 0)
 	if err != nil {
@@ -161,9 +179,12 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	if _, err := c.Write(encodeQuestion(p.question)); err == nil {
-		r.Answer, _ = readAnswer(c) // without an answer the verdict is unknown
+
+	// Without an answer the verdict is unknown.
+	if _, err := c.Write(encodeQuestion(p.question)); err != nil {
+		return r
 	}
+	r.Answer, _ = readAnswer(c)
 	return r
 }
 
@@ -172,16 +193,16 @@ func answerQuestion(ctx context.Context, c net.Conn, from raft.MemberID, h Handl
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
 	}
-
 	q, err := readQuestion(c)
 	if err != nil {
 		return err
 	}
 
 	a, err := h.Answer(ctx, from, q)
-	if err == nil {
-		_, err = c.Write(encodeAnswer(a))
+	if err != nil {
+		return err
 	}
+	_, err = c.Write(encodeAnswer(a))
 	return err
 }
 

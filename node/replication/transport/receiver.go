@@ -77,12 +77,11 @@ func (r *receiver) readBatch() (batch []raft.Message, err error) {
 	if err := r.conn.SetReadDeadline(time.Now().Add(r.t.cfg.idleTimeout)); err != nil {
 		return nil, err
 	}
-	for more := true; more; more = r.in.Buffered() >= frameHeader && len(batch) < maxBatch &&
-		r.unhandled <= readBufferBytes {
+
+	for {
 		if err := r.admitFrame(); err != nil {
 			return nil, err
 		}
-
 		kind, body, err := readFrame(r.in)
 		if err != nil {
 			return nil, err
@@ -96,8 +95,13 @@ func (r *receiver) readBatch() (batch []raft.Message, err error) {
 			m.From, m.To = r.from.Member, r.self
 			batch = append(batch, m)
 		}
+
+		nextArrived := r.in.Buffered() >= frameHeader
+		full := len(batch) >= maxBatch || r.unhandled > readBufferBytes
+		if !nextArrived || full {
+			return batch, r.t.ctx.Err()
+		}
 	}
-	return batch, r.t.ctx.Err()
 }
 
 // admitFrame waits for the header of the next frame, reserves memory for the frame, and sets its deadline. A frame that
@@ -130,6 +134,27 @@ func (r *receiver) admitFrame() error {
 
 // deliver checks a batch and passes it to the handler. It waits for the handler once enough bytes have been passed.
 func (r *receiver) deliver(batch []raft.Message) error {
+	if len(batch) > 0 {
+		if err := r.checkAndRecord(batch); err != nil {
+			return err
+		}
+		if err := r.t.cfg.Handler.Receive(batch); err != nil {
+			return fmt.Errorf("%w: %w", ErrFrame, err)
+		}
+	}
+	if r.unhandled <= readBufferBytes {
+		return nil
+	}
+
+	err := r.t.cfg.Handler.AwaitReceived(r.t.ctx)
+	r.dec.reset()
+	r.t.budget.Release(r.reserved)
+	r.unhandled, r.reserved = 0, 0
+	return err
+}
+
+// checkAndRecord checks the boots and terms of messages, and records the durable state that they report.
+func (r *receiver) checkAndRecord(batch []raft.Message) error {
 	var committed raft.Index
 	var term raft.Term
 	if r.t.cfg.Committed != nil {
@@ -146,28 +171,14 @@ func (r *receiver) deliver(batch []raft.Message) error {
 		}
 	}
 
-	if len(batch) > 0 {
-		if r.verified {
-			// A term counts once this member has reached it. The real member may never reach that of a message which
-			// the core ignores, and would be taken for a rollback after its next start.
-			reported := r.seen.Reported
-			reported.Term = min(reported.Term, term)
-			r.t.handshaker.records.update(r.from, reported)
-		}
-		if err := r.t.cfg.Handler.Receive(batch); err != nil {
-			return fmt.Errorf("%w: %w", ErrFrame, err)
-		}
+	if r.verified {
+		// A term counts once this member has reached it. The real member may never reach that of a message which the
+		// core ignores, and would be taken for a rollback after its next start.
+		reported := r.seen.Reported
+		reported.Term = min(reported.Term, term)
+		r.t.handshaker.records.update(r.from, reported)
 	}
-
-	if r.unhandled <= readBufferBytes {
-		return nil
-	}
-
-	err := r.t.cfg.Handler.AwaitReceived(r.t.ctx)
-	r.dec.reset()
-	r.t.budget.Release(r.reserved)
-	r.unhandled, r.reserved = 0, 0
-	return err
+	return nil
 }
 
 // checkJumps bounds the boot and the term of a message. own is the term of this member.
@@ -181,7 +192,8 @@ func (r *receiver) checkJumps(m *raft.Message, own raft.Term) error {
 	}
 
 	result, ok := r.t.pollForDialer(r.from.Cluster, raft.Question{Claim: raft.ClaimTerm, Term: m.Term})
-	if result.Supported || (ok && !result.Denied && m.Term < maxUnconfirmedTerm) {
+	plausible := ok && !result.Denied && m.Term < maxUnconfirmedTerm
+	if result.Supported || plausible {
 		r.confirmedTerm = m.Term
 		return nil
 	}

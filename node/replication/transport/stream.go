@@ -42,8 +42,8 @@ func (t *Transport) receiveSnapshot(c net.Conn, in hello) error {
 		return err
 	}
 
-	_, werr := c.Write(result)
-	return errors.Join(err, werr)
+	_, writeErr := c.Write(result)
+	return errors.Join(err, writeErr)
 }
 
 // drainTimeout is how long the handler may continue to read an abandoned stream, from data that has already arrived.
@@ -57,11 +57,11 @@ type streams struct {
 
 // replace ends the previous stream of the same member. The sender has abandoned it, but the connection may still look
 // open.
-func (t *streams) replace(ctx context.Context, from raft.MemberID, s *stream) error {
-	t.mu.Lock()
-	old := t.byMember[from]
-	t.byMember[from] = s
-	t.mu.Unlock()
+func (s *streams) replace(ctx context.Context, from raft.MemberID, next *stream) error {
+	s.mu.Lock()
+	old := s.byMember[from]
+	s.byMember[from] = next
+	s.mu.Unlock()
 	if old == nil {
 		return nil
 	}
@@ -77,12 +77,12 @@ func (t *streams) replace(ctx context.Context, from raft.MemberID, s *stream) er
 	}
 }
 
-func (t *streams) remove(from raft.MemberID, s *stream) {
-	close(s.done)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.byMember[from] == s {
-		delete(t.byMember, from)
+func (s *streams) remove(from raft.MemberID, ended *stream) {
+	close(ended.done)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byMember[from] == ended {
+		delete(s.byMember, from)
 	}
 }
 
@@ -98,10 +98,11 @@ func (t *Transport) SendSnapshot(ctx context.Context, to raft.MemberID, protocol
 
 	bw := bufio.NewWriterSize(deadlineConn{c}, 256<<10)
 	// Reads are not buffered, because readResult reads from the connection directly.
-	if err := protocol(struct {
+	connection := struct {
 		io.Reader
 		io.Writer
-	}{deadlineConn{c}, bw}); err != nil {
+	}{deadlineConn{c}, bw}
+	if err := protocol(connection); err != nil {
 		return err
 	}
 
@@ -129,4 +130,21 @@ func readResult(c net.Conn, to raft.MemberID) error {
 		return err
 	}
 	return fmt.Errorf("member %v: %s: %w", to, reason, ErrRejected)
+}
+
+// deadlineConn is a connection on which a read or write fails after streamTimeout without progress.
+type deadlineConn struct{ net.Conn }
+
+func (c deadlineConn) Read(b []byte) (int, error) {
+	if err := c.SetReadDeadline(time.Now().Add(streamTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Read(b)
+}
+
+func (c deadlineConn) Write(b []byte) (int, error) {
+	if err := c.SetWriteDeadline(time.Now().Add(streamTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(b)
 }

@@ -3,8 +3,6 @@ package transport
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -134,25 +132,7 @@ type Transport struct {
 
 // New returns a transport that accepts connections.
 func New(cfg Config) *Transport {
-	if cfg.Dial == nil {
-		d := &net.Dialer{KeepAlive: 5 * time.Second}
-		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return d.DialContext(ctx, "tcp", address)
-		}
-	}
-
-	if cfg.Log == nil {
-		cfg.Log = func(string, ...any) {}
-	}
-	if cfg.supported == (versions{}) {
-		cfg.supported = supportedVersions()
-	}
-	if cfg.Warn == nil {
-		cfg.Warn = cfg.Log
-	}
-
-	cfg.ReceiveBytes = cmp.Or(cfg.ReceiveBytes, 16<<20)
-	cfg.idleTimeout, cfg.frameTimeout = cmp.Or(cfg.idleTimeout, idleTimeout), cmp.Or(cfg.frameTimeout, frameTimeout)
+	cfg.setDefaults()
 	t := &Transport{cfg: cfg, budget: semaphore.NewWeighted(cfg.ReceiveBytes)}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 
@@ -161,14 +141,34 @@ func New(cfg Config) *Transport {
 		poll:    t.pollForDialer,
 		records: records{isPeer: t.isPeer, byMember: map[raft.MemberID]PeerRecord{}},
 	}
-
 	t.requests = newRequestListener(t.ctx, cfg.Listener.Addr())
 	t.streams.byMember = map[raft.MemberID]*stream{}
 	t.mu.peers = map[raft.MemberID]*peer{}
 	t.mu.lastAddresses = map[raft.MemberID]string{}
 	t.mu.conns = map[net.Conn]raft.MemberID{}
+
 	t.wg.Go(t.accept)
 	return t
+}
+
+func (c *Config) setDefaults() {
+	if c.Dial == nil {
+		dialer := &net.Dialer{KeepAlive: 5 * time.Second}
+		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			return dialer.DialContext(ctx, "tcp", address)
+		}
+	}
+	if c.Log == nil {
+		c.Log = func(string, ...any) {}
+	}
+	if c.Warn == nil {
+		c.Warn = c.Log
+	}
+
+	c.ReceiveBytes = cmp.Or(c.ReceiveBytes, 16<<20)
+	c.supported = cmp.Or(c.supported, supportedVersions())
+	c.idleTimeout = cmp.Or(c.idleTimeout, idleTimeout)
+	c.frameTimeout = cmp.Or(c.frameTimeout, frameTimeout)
 }
 
 func (t *Transport) isPeer(id raft.MemberID) bool {
@@ -227,25 +227,30 @@ func (t *Transport) sweepLocked() {
 // Send queues messages to their receivers and never blocks. Messages that cannot be queued are dropped, and
 // Handler.Unreachable is called.
 func (t *Transport) Send(msgs []raft.Message) {
-	for i := 0; i < len(msgs); {
-		j := i + 1
-		for j < len(msgs) && msgs[j].To == msgs[i].To {
-			j++
+	for len(msgs) > 0 {
+		to := msgs[0].To
+		n := 1
+		for n < len(msgs) && msgs[n].To == to {
+			n++
 		}
 
-		t.mu.Lock()
-		p, limit := t.mu.peers[msgs[i].To], maxQueueBytes
-		if p != nil && !p.isMember {
-			limit /= maxNonMembers
+		if p, maxBytes := t.queueOf(to); p != nil {
+			p.send(msgs[:n], maxBytes)
 		}
-
-		t.mu.Unlock()
-		if p != nil {
-			p.send(msgs[i:j], limit)
-		}
-
-		i = j
+		msgs = msgs[n:]
 	}
+}
+
+// queueOf returns the peer with this ID, or nil, and how many bytes may wait in its queue.
+func (t *Transport) queueOf(id raft.MemberID) (p *peer, maxBytes int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	p = t.mu.peers[id]
+	if p != nil && !p.isMember {
+		return p, maxQueueBytes / maxNonMembers
+	}
+	return p, maxQueueBytes
 }
 
 // Peers returns the status of all peers in order of ID.
@@ -262,7 +267,7 @@ func (t *Transport) Peers() []PeerStatus {
 	return all
 }
 
-// Close closes all connections and waits for all goroutines.
+// Close closes all connections and waits for all goroutines. It returns the error of the listener's Close.
 func (t *Transport) Close() error {
 	t.Isolate()
 	err := t.cfg.Listener.Close()
@@ -279,140 +284,4 @@ func (t *Transport) Isolate() {
 	}
 	t.mu.Unlock()
 	t.stop()
-}
-
-// open dials an address and verifies that the intended member answers there. 0 means any member.
-func (t *Transport) open(
-	ctx context.Context,
-	kind uint8,
-	address string,
-	intended raft.MemberID,
-) (net.Conn, hello, error) {
-	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-
-	c, err := t.cfg.Dial(dialCtx, address)
-	if err != nil {
-		return nil, hello{}, err
-	}
-
-	stop := context.AfterFunc(ctx, func() { c.Close() })
-	defer stop()
-
-	answer, err := t.handshaker.dial(ctx, c, kind, intended)
-	if err != nil {
-		return nil, answer, errors.Join(fmt.Errorf("peer at %s: %w", address, err), c.Close())
-	}
-	return c, answer, nil
-}
-
-// connect is open for a known address: what the member there says in the handshake is recorded and acted on.
-func (t *Transport) connect(
-	ctx context.Context,
-	kind uint8,
-	address string,
-	intended raft.MemberID,
-) (net.Conn, hello, error) {
-	c, answer, err := t.open(ctx, kind, address, intended)
-	t.setLastAddress(answer.Member, address, err == nil)
-	if err != nil {
-		t.handleRefusal(answer, err)
-		return nil, answer, err
-	}
-	t.handshaker.records.update(answer.Identity, ReportedState{})
-	return c, answer, nil
-}
-
-// handleRefusal returns the claim about this member with which a handshake has failed, or 0. After a claim it isolates
-// this member, which may contradict votes and acknowledgements that its volume does not contain.
-func (t *Transport) handleRefusal(answer hello, err error) raft.Claim {
-	switch {
-	case errors.Is(err, ErrRolledBack):
-		t.Isolate()
-		t.cfg.Handler.RolledBack(err)
-		return raft.ClaimRolledBack
-	case answer.refusal == refusedDuplicate:
-		t.Isolate()
-		t.cfg.Handler.Copied(err)
-		return raft.ClaimCopy
-	}
-	return 0
-}
-
-// setLastAddress records the address at which a member answered. Unless sure is set, because a connection to this
-// member was made, a known address is not replaced: the answer may come from a copy of the member.
-func (t *Transport) setLastAddress(id raft.MemberID, address string, sure bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if id != 0 && (sure || t.mu.lastAddresses[id] == "") {
-		t.mu.lastAddresses[id] = address
-	}
-}
-
-// RequestIdentity returns the identity of the member that answers at an address.
-func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identity, error) {
-	c, answer, err := t.open(ctx, kindIdentity, address, 0)
-	if err != nil {
-		return Identity{}, err
-	}
-	return answer.Identity, c.Close()
-}
-
-// dialPeer connects to a peer. It tries the address that worked last, then the hints, then all addresses from
-// discovery, then the address that the peer sent itself. It also records the addresses of other members that answer.
-func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
-	tried := map[string]bool{}
-	errs := []error{fmt.Errorf("member %v does not answer at any known address", id)}
-
-	try := func(addresses []string) (net.Conn, hello, bool) {
-		for _, address := range addresses {
-			if address == "" || tried[address] || ctx.Err() != nil {
-				continue
-			}
-			tried[address] = true
-			c, answer, err := t.connect(ctx, kind, address, id)
-			if err == nil {
-				return c, answer, true
-			}
-			errs = append(errs, err)
-		}
-		return nil, hello{}, false
-	}
-
-	last, hints, reported := t.addresses(id)
-	if c, answer, ok := try(slices.Concat([]string{last}, hints)); ok {
-		return c, answer, nil
-	}
-
-	if t.cfg.Discover != nil {
-		more, err := t.cfg.Discover(ctx)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("discover peers: %w", err))
-		}
-		if c, answer, ok := try(more); ok {
-			return c, answer, nil
-		}
-	}
-
-	if reported != "" && !tried[reported] {
-		c, answer, err := t.open(ctx, kind, reported, id)
-		if err == nil {
-			answer.unknownAddress = reported
-			return c, answer, nil
-		}
-		errs = append(errs, err)
-	}
-
-	return nil, hello{}, errors.Join(errs...)
-}
-
-// addresses returns the known addresses of a member: the one at which it answered last, those in the membership, and
-// the one that it has sent itself.
-func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, reported string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if p := t.mu.peers[id]; p != nil {
-		hints, reported = p.hints, p.reported
-	}
-	return t.mu.lastAddresses[id], hints, reported
 }

@@ -13,6 +13,7 @@ const maxCloseWaits = 6
 
 // CloseStore flushes and closes the store, so that the next start has little to replay. It returns early when failed is
 // closed, if the volume is low on space after timeout, or after six times timeout. The next start then replays the log.
+// It returns the errors of flush and close, and nil if it returns early.
 func CloseStore(d *storage.Disk, timeout time.Duration, failed <-chan struct{}) error {
 	closed := make(chan error, 1)
 	go func() {

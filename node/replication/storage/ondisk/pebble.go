@@ -1,5 +1,5 @@
 // Package ondisk connects package storage to a real disk: it opens the store in Pebble, waits while the disk is full,
-// closes the store within a time limit, and creates a new cluster from the data of a stopped member or from a snapshot.
+// and closes the store within a time limit.
 package ondisk
 
 import (
@@ -37,7 +37,8 @@ type Pebble struct {
 	Logger logr.Logger
 }
 
-// Open opens the store in a directory. It restricts access to the directory to this process's user.
+// Open opens the store in a directory. It restricts access to the directory to this process's user. The error matches
+// kv.ErrCorrupt if the store is damaged.
 func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 	if err := vfs.MakePrivate(dir); err != nil {
 		return nil, fmt.Errorf("restrict access to the store: %w", err)

@@ -1,0 +1,62 @@
+package membership
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/wait"
+)
+
+// Local holds the cluster that this member belongs to, and records changes on disk. It is safe for concurrent use.
+type Local struct {
+	dir     *datadir.Dir
+	logger  logr.Logger
+	joining sync.Mutex // held while the identity on disk changes
+	cluster atomic.Uint64
+	joined  wait.Signal
+}
+
+// NewLocal reads the cluster from the data directory's identity.
+func NewLocal(dir *datadir.Dir, logger logr.Logger) *Local {
+	l := &Local{dir: dir, logger: logger}
+	l.cluster.Store(uint64(dir.Identity().Cluster))
+	return l
+}
+
+// Cluster returns the cluster that the member belongs to, or 0 for none.
+func (l *Local) Cluster() raft.ClusterID { return raft.ClusterID(l.cluster.Load()) }
+
+// Join makes this member join a cluster, and records that on disk. The error matches datadir.ErrForeign if the member
+// belongs to another cluster.
+func (l *Local) Join(cluster raft.ClusterID) error {
+	l.joining.Lock()
+	defer l.joining.Unlock()
+
+	if err := l.dir.Join(cluster); err != nil {
+		return err
+	}
+
+	if before := l.cluster.Swap(uint64(cluster)); before == 0 {
+		l.logger.Info("joined a cluster", "cluster", cluster.String())
+		l.joined.Notify()
+	}
+	return nil
+}
+
+// awaitCluster returns once the member belongs to a cluster. Errors: the context's.
+func (l *Local) awaitCluster(ctx context.Context) error {
+	return l.joined.Until(ctx, func() bool { return l.Cluster() != 0 })
+}
+
+// MarkRemoved records that the cluster has removed this member, so that the next start creates a new identity. It
+// returns the error of the disk.
+func (l *Local) MarkRemoved() error {
+	l.joining.Lock()
+	defer l.joining.Unlock()
+	return l.dir.MarkRemoved()
+}

@@ -1,0 +1,149 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"raftsman.dev/node/raft"
+)
+
+// open dials an address and verifies that the intended member answers there. 0 means any member.
+func (t *Transport) open(
+	ctx context.Context,
+	kind uint8,
+	address string,
+	intended raft.MemberID,
+) (net.Conn, hello, error) {
+	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+
+	c, err := t.cfg.Dial(dialCtx, address)
+	if err != nil {
+		return nil, hello{}, err
+	}
+
+	stop := context.AfterFunc(ctx, func() { c.Close() })
+	defer stop()
+
+	answer, err := t.handshaker.dial(ctx, c, kind, intended)
+	if err != nil {
+		return nil, answer, errors.Join(fmt.Errorf("peer at %s: %w", address, err), c.Close())
+	}
+	return c, answer, nil
+}
+
+// connect is open for a known address: what the member there says in the handshake is recorded and acted on.
+func (t *Transport) connect(
+	ctx context.Context,
+	kind uint8,
+	address string,
+	intended raft.MemberID,
+) (net.Conn, hello, error) {
+	c, answer, err := t.open(ctx, kind, address, intended)
+	t.setLastAddress(answer.Member, address, err == nil)
+	if err != nil {
+		t.handleRefusal(answer, err)
+		return nil, answer, err
+	}
+	t.handshaker.records.update(answer.Identity, ReportedState{})
+	return c, answer, nil
+}
+
+// handleRefusal returns the claim about this member with which a handshake has failed, or 0. After a claim it isolates
+// this member, which may contradict votes and acknowledgements that its volume does not contain.
+func (t *Transport) handleRefusal(answer hello, err error) raft.Claim {
+	switch {
+	case errors.Is(err, ErrRolledBack):
+		t.Isolate()
+		t.cfg.Handler.RolledBack(err)
+		return raft.ClaimRolledBack
+	case answer.refusal == refusedDuplicate:
+		t.Isolate()
+		t.cfg.Handler.Copied(err)
+		return raft.ClaimCopy
+	}
+	return 0
+}
+
+// setLastAddress records the address at which a member answered. Unless sure is set, because a connection to this
+// member was made, a known address is not replaced: the answer may come from a copy of the member.
+func (t *Transport) setLastAddress(id raft.MemberID, address string, sure bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if id != 0 && (sure || t.mu.lastAddresses[id] == "") {
+		t.mu.lastAddresses[id] = address
+	}
+}
+
+// RequestIdentity returns the identity of the member that answers at an address. Errors: that of the dial, or one that
+// matches ErrHandshake.
+func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identity, error) {
+	c, answer, err := t.open(ctx, kindIdentity, address, 0)
+	if err != nil {
+		return Identity{}, err
+	}
+	return answer.Identity, c.Close()
+}
+
+// dialPeer connects to a peer. It tries the address that worked last, then the hints, then all addresses from
+// discovery, then the address that the peer sent itself. It also records the addresses of other members that answer.
+func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
+	tried := map[string]bool{}
+	errs := []error{fmt.Errorf("member %v does not answer at any known address", id)}
+	try := func(addresses []string) (net.Conn, hello, bool) {
+		for _, address := range addresses {
+			if address == "" || tried[address] || ctx.Err() != nil {
+				continue
+			}
+			tried[address] = true
+
+			c, answer, err := t.connect(ctx, kind, address, id)
+			if err == nil {
+				return c, answer, true
+			}
+			errs = append(errs, err)
+		}
+		return nil, hello{}, false
+	}
+
+	last, hints, reported := t.addresses(id)
+	if c, answer, ok := try(slices.Concat([]string{last}, hints)); ok {
+		return c, answer, nil
+	}
+
+	if t.cfg.Discover != nil {
+		discovered, err := t.cfg.Discover(ctx)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("discover peers: %w", err))
+		}
+		if c, answer, ok := try(discovered); ok {
+			return c, answer, nil
+		}
+	}
+
+	if reported == "" || tried[reported] {
+		return nil, hello{}, errors.Join(errs...)
+	}
+
+	// This is not a known address, so what the peer says there is neither recorded nor acted on.
+	c, answer, err := t.open(ctx, kind, reported, id)
+	if err != nil {
+		return nil, hello{}, errors.Join(append(errs, err)...)
+	}
+	answer.unknownAddress = reported
+	return c, answer, nil
+}
+
+// addresses returns the known addresses of a member: the one at which it answered last, those in the membership, and
+// the one that it has sent itself.
+func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, reported string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.mu.peers[id]; p != nil {
+		hints, reported = p.hints, p.reported
+	}
+	return t.mu.lastAddresses[id], hints, reported
+}
