@@ -15,9 +15,10 @@ const (
 	handshakeFixed = 47
 	maxString      = 255
 
-	// The versions of the protocol that this program supports.
-	lowestVersion  = 3
-	highestVersion = 3
+	// The versions of the protocol that this program supports. They also stand for the commands and snapshots that
+	// members exchange, so a new version of those needs a new version here.
+	lowestVersion  = 4
+	highestVersion = 4
 
 	kindMessages = 1
 	kindSnapshot = 2
