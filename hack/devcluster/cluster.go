@@ -117,8 +117,9 @@ func newCheck(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check",
 		Short: "Check that this machine can run a cluster, and show what up would download and build",
-		Long: `Check does the first step of up: it checks the machine and installs the Debian packages that are missing. Then it
-lists the programs that are not in the cache. It exits with status 3 if this machine cannot run a cluster.`,
+		Long: `Check does the first step of up: it checks the machine and installs the Debian packages that are
+missing. Then it lists the programs that are not in the cache. It exits with status 3 if this machine cannot run a
+cluster.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := o.openForStart(cmd.Context())
@@ -135,22 +136,27 @@ func newUp(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Start the cluster and wait until it can be used",
-		Long: `Up checks the machine, downloads or builds the programs that are not in the cache, starts the cluster, and
-waits until all nodes are ready, DNS names resolve and a Pod that is not root has written to a volume. As root on a
-machine with apt-get, it first installs the Debian packages that are missing. With a filled cache, up takes seconds.
+		Long: `Up checks the machine, downloads or builds the programs that are not in the cache, starts the cluster,
+and waits until all nodes are ready, DNS names resolve and a Pod that is not root has written to a volume. As root on
+a machine with apt-get, it first installs the Debian packages that are missing. With a filled cache, up takes
+seconds.
 
 If the cluster runs already, up changes nothing. After an unclean end, up removes what is left of the processes and
 starts the cluster again, with the same version, store and API server flags unless others are given.
 
-With --store raftsman, the API server keeps its objects in three members of Raftsman. They are built from the repository,
-or taken from --raftsman. See the commands members, stop-member and start-member.`,
+With --store raftsman, the API server keeps its objects in three members of Raftsman. They are built from the
+repository, or taken from --raftsman. See the commands members, stop-member and start-member.`,
 		Args: cobra.NoArgs,
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&plan.Store, "store", plan.Store, "store of the API server: etcd or raftsman")
 	f.StringVar(&plan.Raftsman, "raftsman", "", "the Raftsman binary, a `file` (default: built from the repository)")
-	f.StringArrayVar(&plan.APIServerFlags, "api-server-flag", nil, "an additional `flag` for the API server, such as --v=4; can be repeated")
-	f.IntVar(&plan.Nodes, "nodes", plan.Nodes, fmt.Sprintf("number of `nodes`, 1 to %d; the first also runs the control plane", layout.MaxNodes))
+	f.StringArrayVar(&plan.APIServerFlags, "api-server-flag", nil,
+		"an additional `flag` for the API server, such as --v=4; can be repeated")
+	f.IntVar(&plan.Nodes, "nodes", plan.Nodes,
+		fmt.Sprintf("number of `nodes`, 1 to %d; the first also runs the control plane", layout.MaxNodes))
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := plan.Check(); err != nil {
 			return err
@@ -175,6 +181,7 @@ or taken from --raftsman. See the commands members, stop-member and start-member
 		}
 		return c.Up(cmd.Context(), plan)
 	}
+
 	return cmd
 }
 
@@ -184,8 +191,8 @@ func clusterCommands(o *options) []*cobra.Command {
 		{
 			Use:   "down",
 			Short: "Remove the cluster and all its data",
-			Long: `Down ends all processes of the cluster, whatever state it is in, and removes its control groups and files. Its
-namespaces and mounts disappear with its processes. Only the cache of programs stays.`,
+			Long: `Down ends all processes of the cluster, whatever state it is in, and removes its control groups
+and files. Its namespaces and mounts disappear with its processes. Only the cache of programs stays.`,
 			Args: cobra.NoArgs,
 			RunE: o.on(func(ctx context.Context, c *cluster.Cluster, _ []string) error { return c.Down(ctx) }),
 		},
@@ -234,8 +241,8 @@ imagePullPolicy Never or IfNotPresent.`,
 		{
 			Use:   "kubectl [ARGS…]",
 			Short: "Run kubectl on the cluster",
-			Long: `Kubectl runs kubectl, in the version of the cluster, with the cluster's kubeconfig. All arguments are passed to
-kubectl; --name goes before the word kubectl.`,
+			Long: `Kubectl runs kubectl, in the version of the cluster, with the cluster's kubeconfig. All arguments
+are passed to kubectl; --name goes before the word kubectl.`,
 			DisableFlagParsing: true,
 			RunE: o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error {
 				kubectl, err := c.Cache.Provide(ctx, "kubectl")

@@ -41,8 +41,9 @@ func stopCommands(o *options) []*cobra.Command {
 		{
 			Use:   "freeze PROCESS",
 			Short: "Suspend a process of the cluster, such as kube-apiserver",
-			Long: `Freeze suspends a process of the cluster itself (kube-apiserver, kube-controller-manager, kubelet-node-1, …) with
-SIGSTOP until thaw. While kube-apiserver is suspended, only thaw, freeze, partition, heal and down work.`,
+			Long: `Freeze suspends a process of the cluster itself (kube-apiserver, kube-controller-manager,
+kubelet-node-1, …) with SIGSTOP until thaw. While kube-apiserver is suspended, only thaw, freeze, partition, heal and
+down work.`,
 			Args: cobra.ExactArgs(1),
 			RunE: o.onRunning(func(_ context.Context, c *cluster.Cluster, args []string) error {
 				return c.Signal(args[0], syscall.SIGSTOP)
@@ -65,15 +66,20 @@ func processCommands(o *options) []*cobra.Command {
 		{
 			Use:   "stop-process PROCESS",
 			Short: "Kill etcd or kube-apiserver",
-			Long:  `Stop-process kills etcd or kube-apiserver. Its data stays, and a program that you start with exec can take its ports.`,
-			Args:  cobra.ExactArgs(1),
-			RunE:  o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error { return c.StopProcess(ctx, args[0]) }),
+			Long: `Stop-process kills etcd or kube-apiserver. Its data stays, and a program that you start with exec
+can take its ports.`,
+			Args: cobra.ExactArgs(1),
+			RunE: o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error {
+				return c.StopProcess(ctx, args[0])
+			}),
 		},
 		{
 			Use:   "start-process PROCESS",
 			Short: "Undo stop-process, without waiting until the process is ready",
 			Args:  cobra.ExactArgs(1),
-			RunE:  o.onRunning(func(_ context.Context, c *cluster.Cluster, args []string) error { return c.StartProcess(args[0]) }),
+			RunE: o.onRunning(func(_ context.Context, c *cluster.Cluster, args []string) error {
+				return c.StartProcess(args[0])
+			}),
 		},
 	}
 }
@@ -84,8 +90,9 @@ func networkCommands(o *options) []*cobra.Command {
 		{
 			Use:   "partition NODE OTHER…",
 			Short: "Drop all traffic between a node and other nodes, Pods included",
-			Long: `Partition drops all traffic between a node and other nodes, including that of their Pods and of open connections,
-until heal. To separate the node from the control plane too, name node 0 among the others. No process is stopped.`,
+			Long: `Partition drops all traffic between a node and other nodes, including that of their Pods and of
+open connections, until heal. To separate the node from the control plane too, name node 0 among the others. No
+process is stopped.`,
 			Args: cobra.MinimumNArgs(2),
 			RunE: o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error {
 				nodes, err := numbers("node", args)
@@ -104,16 +111,20 @@ until heal. To separate the node from the control plane too, name node 0 among t
 		onPod(o, (*cluster.Cluster).Isolate, &cobra.Command{
 			Use:   "isolate POD",
 			Short: "Drop all traffic of a Pod",
-			Long: `Isolate drops all traffic from and to a Pod, including that of open connections. Its own node still reaches it, so
-the kubelet's probes pass and kubectl exec and port-forward work. The isolation ends with rejoin or with the Pod;
-it survives restarts of the containers.`,
+			Long: `Isolate drops all traffic from and to a Pod, including that of open connections. Its own node
+still reaches it, so the kubelet's probes pass and kubectl exec and port-forward work. The isolation ends with rejoin
+or with the Pod; it survives restarts of the containers.`,
 		}),
 		onPod(o, (*cluster.Cluster).Rejoin, &cobra.Command{Use: "rejoin POD", Short: "Undo isolate"}),
 	}
 }
 
 // onPod completes a command whose argument is a Pod.
-func onPod(o *options, do func(c *cluster.Cluster, ctx context.Context, namespace, pod string) error, cmd *cobra.Command) *cobra.Command {
+func onPod(
+	o *options,
+	do func(c *cluster.Cluster, ctx context.Context, namespace, pod string) error,
+	cmd *cobra.Command,
+) *cobra.Command {
 	namespace := namespaceFlag(cmd)
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error {

@@ -1,6 +1,6 @@
 // Command devcluster runs a real Kubernetes on one Linux machine, for development and for end-to-end tests:
-// several nodes, each with its own containerd, kubelet and kube-proxy, in its own network and mount namespaces. It needs
-// root and Go, but no container engine and no image registry.
+// several nodes, each with its own containerd, kubelet and kube-proxy, in its own network and mount namespaces. It
+// needs root and Go, but no container engine and no image registry.
 //
 //	go run . up                     # download or build what is missing, start, wait until it is ready
 //	export KUBECONFIG=$(go run . kubeconfig)

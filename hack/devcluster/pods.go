@@ -17,11 +17,14 @@ func newSignal(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "signal POD SIGNAL",
 		Short: "Send a signal to the main process of a Pod's container",
-		Long:  `Signal sends a signal (KILL, STOP, CONT, …) directly to the main process of a container, without the kubelet.`,
-		Args:  cobra.ExactArgs(2),
+		Long: `Signal sends a signal (KILL, STOP, CONT, …) directly to the main process of a container, without the
+kubelet.`,
+		Args: cobra.ExactArgs(2),
 	}
+
 	namespace := namespaceFlag(cmd)
 	container := cmd.Flags().StringP("container", "c", "", "the `container` (default: the first)")
+
 	cmd.RunE = o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error {
 		sig, err := cluster.ParseSignal(args[1])
 		if err != nil {
@@ -29,6 +32,7 @@ func newSignal(o *options) *cobra.Command {
 		}
 		return c.SignalPod(ctx, *namespace, args[0], *container, sig)
 	})
+
 	return cmd
 }
 
@@ -37,9 +41,9 @@ func newExec(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "exec [--node N] -- COMMAND [ARGS…]",
 		Short: "Run a command of this machine in the namespaces of a node",
-		Long: `Exec runs a command of this machine in the namespaces of a node, where Pod and Service addresses are reachable and
-the DNS names of the cluster resolve. The command sees the files of the machine, except for /run, /var/lib and
-/var/log, which belong to the node.`,
+		Long: `Exec runs a command of this machine in the namespaces of a node, where Pod and Service addresses are
+reachable and the DNS names of the cluster resolve. The command sees the files of the machine, except for /run,
+/var/lib and /var/log, which belong to the node.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: o.onRunning(func(_ context.Context, c *cluster.Cluster, args []string) error {
 			enter, err := c.EnterNode(node)
@@ -49,6 +53,7 @@ the DNS names of the cluster resolve. The command sees the files of the machine,
 			return replace(append(enter, args...))
 		}),
 	}
+
 	cmd.Flags().IntVar(&node, "node", 0, "the node's `number`")
 	return cmd
 }
@@ -57,6 +62,7 @@ the DNS names of the cluster resolve. The command sees the files of the machine,
 func newHold() *cobra.Command {
 	var n netns.Node
 	var procs string
+
 	cmd := &cobra.Command{
 		Use:    "hold",
 		Short:  "Keep the namespaces of a node open (started by up)",
@@ -69,6 +75,7 @@ func newHold() *cobra.Command {
 			return netns.Hold(n)
 		},
 	}
+
 	cmd.Flags().StringArrayVar(&n.Keep, "keep", nil, "a directory that stays visible")
 	cmd.Flags().StringVar(&n.Dir, "dir", "", "the node's directory")
 	cmd.Flags().StringVar(&n.DNS, "dns", "", "the address of the DNS service")
@@ -86,6 +93,7 @@ func newEnter() *cobra.Command {
 		Args:   cobra.MinimumNArgs(1),
 		RunE:   func(_ *cobra.Command, args []string) error { return netns.Enter(e, args) },
 	}
+
 	cmd.Flags().IntVar(&e.PID, "pid", 0, "a process inside")
 	cmd.Flags().BoolVar(&e.Mount, "mount", false, "enter the mount namespace too")
 	cmd.Flags().StringVar(&e.Procs, "cgroup", "", "the cgroup.procs file to join")

@@ -28,8 +28,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// askedFor is the environment variable that enables the tests with real clusters. They need root and take a few minutes,
-// and longer on a machine that has to build Kubernetes first.
+// askedFor is the environment variable that enables the tests with real clusters. They need root and take a few
+// minutes, and longer on a machine that has to build Kubernetes first.
 const askedFor = "DEVCLUSTER_REAL"
 
 const (
@@ -70,8 +70,10 @@ func (d tool) await(what string, ok func(out string, err error) bool, args ...st
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), settle)
 	defer cancel()
+
 	again := time.NewTicker(200 * time.Millisecond)
 	defer again.Stop()
+
 	for {
 		out, err := d.run(args...)
 		if ok(out, err) {
@@ -85,11 +87,12 @@ func (d tool) await(what string, ok func(out string, err error) bool, args ...st
 	}
 }
 
-// TestReal takes a cluster through start, use, an unclean end and removal, next to another cluster. It compares the state
-// of the machine before and after.
+// TestReal takes a cluster through start, use, an unclean end and removal, next to another cluster. It compares the
+// state of the machine before and after.
 func TestReal(t *testing.T) {
 	if os.Getenv(askedFor) == "" {
-		t.Skipf("NOT TESTED: start, use, recovery and removal of a development cluster. Set %s=1 to test them, as root on Linux", askedFor)
+		t.Skipf("NOT TESTED: start, use, recovery and removal of a development cluster. "+
+			"Set %s=1 to test them, as root on Linux", askedFor)
 	}
 	if os.Geteuid() != 0 {
 		t.Fatalf("%s is set, but this is not root", askedFor)
@@ -164,27 +167,32 @@ func loadProbe(t *testing.T, d tool) string {
 	return file
 }
 
-// testImage exports the image from a node and compares it with the final stage of the Dockerfile, as plainFinalStage reads
-// it.
+// testImage exports the image from a node and compares it with the final stage of the Dockerfile, as plainFinalStage
+// reads it.
 func testImage(t *testing.T, d tool) {
 	ctr, err := exec.Command(d.bin, "--name", d.name, "tool", "ctr").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(t.TempDir(), "exported.tar")
-	d.must("exec", "--node", "1", "--", strings.TrimSpace(string(ctr)), "--namespace", "k8s.io", "images", "export", file, probeImage)
+	d.must("exec", "--node", "1", "--", strings.TrimSpace(string(ctr)), "--namespace", "k8s.io", "images", "export",
+		file, probeImage)
 	tag, err := name.NewTag(probeImage)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	img, err := tarball.ImageFromPath(file, &tag)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config, err := img.ConfigFile()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	user, entrypoint, ports, files := plainFinalStage(t)
 	if config.Config.User != user {
 		t.Errorf("user %q, want %q as in the Dockerfile", config.Config.User, user)
@@ -195,19 +203,21 @@ func testImage(t *testing.T, d tool) {
 	if got := slices.Sorted(maps.Keys(config.Config.ExposedPorts)); !slices.Equal(got, ports) {
 		t.Errorf("ports %q, want %q as in the Dockerfile", got, ports)
 	}
+
 	if got := filesOf(t, img); !slices.Equal(got, files) {
 		t.Errorf("files %q, want %q as in the Dockerfile", got, files)
 	}
 }
 
-// plainFinalStage reads the final stage of the Dockerfile line by line. It understands only what this Dockerfile uses and
-// shares no code with package image, which made the image.
+// plainFinalStage reads the final stage of the Dockerfile line by line. It understands only what this Dockerfile uses
+// and shares no code with package image, which made the image.
 func plainFinalStage(t *testing.T) (user string, entrypoint, ports, files []string) {
 	t.Helper()
 	data, err := os.ReadFile(dockerfile)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := string(data)
 	for _, line := range strings.Split(text[strings.LastIndex(text, "\nFROM "):], "\n") {
 		fields := strings.Fields(line)
@@ -229,9 +239,11 @@ func plainFinalStage(t *testing.T) (user string, entrypoint, ports, files []stri
 			files = append(files, fields[len(fields)-1])
 		}
 	}
+
 	if user == "" || len(entrypoint) == 0 || len(ports) == 0 || len(files) == 0 {
 		t.Fatalf("plainFinalStage finds too little in %s: %q %q %q %q", dockerfile, user, entrypoint, ports, files)
 	}
+
 	slices.Sort(ports)
 	slices.Sort(files)
 	return user, entrypoint, ports, files
@@ -241,6 +253,7 @@ func filesOf(t *testing.T, img v1.Image) []string {
 	t.Helper()
 	content := mutate.Extract(img)
 	defer content.Close()
+
 	var files []string
 	for r := tar.NewReader(content); ; {
 		h, err := r.Next()
@@ -286,7 +299,10 @@ spec:
     spec:
       terminationGracePeriodSeconds: 0
       topologySpreadConstraints:
-      - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: probe}}}
+      - maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: DoNotSchedule
+        labelSelector: {matchLabels: {app: probe}}
       securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: probe
@@ -322,11 +338,14 @@ func testWorkload(t *testing.T, d tool) {
 	if len(nodes) != 2 || nodes[0] == nodes[1] {
 		t.Fatalf("the Pods run on %v, want two nodes", nodes)
 	}
+
 	tokens := map[string]string{}
 	for _, from := range []string{"probe-0", "probe-1"} {
 		for _, to := range []string{"probe-0", "probe-1"} {
-			out := d.await("an answer of "+to+" to "+from, func(out string, err error) bool { return err == nil && strings.HasPrefix(out, to+" ") },
-				"kubectl", "-n", "probe", "exec", from, "--", "/raftsman", "get", "http://"+to+".each.probe.svc.dev.raftsman:8080/")
+			answered := func(out string, err error) bool { return err == nil && strings.HasPrefix(out, to+" ") }
+			out := d.await("an answer of "+to+" to "+from, answered,
+				"kubectl", "-n", "probe", "exec", from, "--", "/raftsman", "get",
+				"http://"+to+".each.probe.svc.dev.raftsman:8080/")
 			tokens[to] = strings.Fields(out)[1]
 			if uid := strings.Fields(out)[2]; uid != "65532" {
 				t.Errorf("%s runs as user %s", to, uid)
@@ -338,11 +357,14 @@ func testWorkload(t *testing.T, d tool) {
 			return seen["probe-0"] && seen["probe-1"]
 		}, "kubectl", "-n", "probe", "exec", from, "--", "/raftsman", "get", "http://any.probe/")
 	}
+
 	if out, err := d.get("probe-0", "http://example.com/"); err == nil {
 		t.Errorf("a Pod reaches a host outside the cluster: %s", out)
 	}
+
 	d.must("kubectl", "-n", "probe", "delete", "pod", "probe-0")
-	d.await("the same token after the Pod came back", func(out string, err error) bool { return err == nil && strings.Contains(out, tokens["probe-0"]) },
+	sameToken := func(out string, err error) bool { return err == nil && strings.Contains(out, tokens["probe-0"]) }
+	d.await("the same token after the Pod came back", sameToken,
 		"kubectl", "-n", "probe", "exec", "probe-1", "--", "/raftsman", "get", "http://probe-0.each:8080/")
 	if out := d.must("kubectl", "-n", "probe", "logs", "probe-1"); out != "" {
 		t.Errorf("the Pod logs %q", out)
@@ -376,7 +398,9 @@ func testFaults(t *testing.T, d tool) {
 
 	node := d.must("kubectl", "-n", "probe", "get", "pod", "probe-1", "-o", "jsonpath={.spec.nodeName}")
 	if node != "node-1" { // node-0 cannot be stopped: use the Pod on node-1
-		ask = []string{"kubectl", "-n", "probe", "exec", "probe-1", "--", "/raftsman", "get", "http://probe-0.each:8080/"}
+		ask = []string{
+			"kubectl", "-n", "probe", "exec", "probe-1", "--", "/raftsman", "get", "http://probe-0.each:8080/",
+		}
 		answers = func(out string, err error) bool { return err == nil && strings.HasPrefix(out, "probe-0 ") }
 	}
 	d.must("stop-node", "1")
@@ -398,6 +422,7 @@ func testTwo(t *testing.T, a, b tool) {
 	if out, err := b.run("kubectl", "get", "namespace", "probe"); err == nil {
 		t.Errorf("the second cluster shows what is in the first: %s", out)
 	}
+
 	b.must("down")
 	a.must("status")
 	if after := records(t, a.name); !maps.Equal(before, after) {
@@ -416,16 +441,23 @@ func testMembers(t *testing.T, d tool) {
 	if out := d.must("members"); strings.Count(out, "leader, ") != 1 || strings.Count(out, "follower, ") != 2 {
 		t.Errorf("the members are:\n%s", out)
 	}
+
 	d.must("stop-member", "0")
 	d.await("a leader beside the killed member", func(out string, err error) bool {
 		return err == nil && strings.Contains(out, "stopped") && strings.Count(out, "leader, ") == 1
 	}, "members")
-	d.await("the API server to write without it", func(_ string, err error) bool { return err == nil }, "kubectl", "create", "namespace", "without-a-member")
+	d.await("the API server to write without it",
+		func(_ string, err error) bool { return err == nil }, "kubectl", "create", "namespace", "without-a-member")
 	d.must("start-member", "0")
 	if out := d.must("status"); strings.Contains(out, "stopped") || fieldAfter(out, "store") != "raftsman" {
 		t.Errorf("status prints:\n%s", out)
 	}
-	for args, says := range map[string]string{"start-member 0": "is not stopped", "stop-member 3": "0 to 2", "stop-member x": "number"} {
+
+	for args, says := range map[string]string{
+		"start-member 0": "is not stopped",
+		"stop-member 3":  "0 to 2",
+		"stop-member x":  "number",
+	} {
 		if out, err := d.run(strings.Fields(args)...); err == nil || !strings.Contains(out, says) {
 			t.Errorf("%s: %v: %s, want %q", args, err, out, says)
 		}
@@ -448,6 +480,7 @@ func records(t *testing.T, cluster string) map[string]int {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no processes of %s are recorded: %v", cluster, err)
 	}
+
 	pids := map[string]int{}
 	for _, f := range files {
 		data, err := os.ReadFile(f)
@@ -460,6 +493,7 @@ func records(t *testing.T, cluster string) map[string]int {
 		}
 		pids[strings.TrimSuffix(filepath.Base(f), ".json")] = r.PID
 	}
+
 	return pids
 }
 
@@ -471,6 +505,7 @@ func testUnclean(t *testing.T, d tool, image string) {
 			t.Fatalf("kill %s: %v", name, err)
 		}
 	}
+
 	orphans := processesOf(t, d.name)
 	if len(orphans) == 0 {
 		t.Fatal("no process survived: this test checks nothing")
@@ -481,6 +516,7 @@ func testUnclean(t *testing.T, d tool, image string) {
 	if out := d.must("up", "--nodes", "2"); !strings.Contains(out, "removing what is left") {
 		t.Errorf("up prints %q after an unclean end", out)
 	}
+
 	now := processesOf(t, d.name)
 	for pid, what := range orphans {
 		// A process that was exiting had already lost its arguments. Without this check, a PID that is absent now would
@@ -489,6 +525,7 @@ func testUnclean(t *testing.T, d tool, image string) {
 			t.Errorf("process %d outlived the clearing: %s", pid, what)
 		}
 	}
+
 	d.must("load", image)
 	deploy(t, d)
 }
@@ -499,32 +536,40 @@ type machineState struct {
 	lists     map[string][]string
 }
 
-// look records the state of the machine. Processes count only if they belong to the named clusters. Namespaces and control
-// groups of other development clusters are ignored.
+// look records the state of the machine. Processes count only if they belong to the named clusters. Namespaces and
+// control groups of other development clusters are ignored.
 func look(t *testing.T, clusters ...string) machineState {
 	t.Helper()
 	s := machineState{processes: map[int]string{}, lists: map[string][]string{}}
 	for _, c := range clusters {
 		maps.Copy(s.processes, processesOf(t, c))
 	}
+
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.lists["mounts"] = strings.Split(strings.TrimSpace(string(mounts)), "\n")
 	s.lists["network namespaces"] = namespaces(t, clusters)
 	s.lists["links"] = interfaces(t)
+
 	s.lists["control groups"] = slices.DeleteFunc(under(t, "/sys/fs/cgroup"), func(dir string) bool {
 		_, name, ok := strings.Cut(dir, "raftsman-devcluster")
 		name, _, _ = strings.Cut(strings.TrimPrefix(name, "/"), "/")
 		return ok && !slices.Contains(clusters, name)
 	})
+
 	s.lists["state"] = stateOf(clusters)
-	for _, dir := range []string{"/run", "/etc/netns", "/etc/cni", "/var/lib/cni", "/var/lib/kubelet", "/var/lib/containerd", "/var/log/pods", "/var/log/containers", "/opt/containerd", "/opt/cni", "/usr/libexec/kubernetes"} {
+	for _, dir := range []string{
+		"/run", "/etc/netns", "/etc/cni", "/var/lib/cni", "/var/lib/kubelet", "/var/lib/containerd", "/var/log/pods",
+		"/var/log/containers", "/opt/containerd", "/opt/cni", "/usr/libexec/kubernetes",
+	} {
 		if _, err := os.Stat(dir); err == nil {
 			s.lists["files"] = append(s.lists["files"], under(t, dir)...)
 		}
 	}
+
 	for k := range s.lists {
 		slices.Sort(s.lists[k])
 	}
@@ -538,6 +583,7 @@ func namespaces(t *testing.T, clusters []string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var found []string
 	for _, line := range strings.Split(strings.TrimSpace(string(out)), "\n") {
 		ns, pid, _ := strings.Cut(line, " ")
@@ -548,6 +594,7 @@ func namespaces(t *testing.T, clusters []string) []string {
 			found = append(found, ns)
 		}
 	}
+
 	return found
 }
 
@@ -556,6 +603,7 @@ func under(t *testing.T, dir string) []string {
 	t.Helper()
 	const levels = 4
 	var found []string
+
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return nil
@@ -569,6 +617,7 @@ func under(t *testing.T, dir string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return found
 }
 
@@ -602,6 +651,7 @@ func processesOf(t *testing.T, cluster string) map[int]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	mark := []byte("raftsman-devcluster/" + cluster)
 	found := map[int]string{}
 	for _, e := range entries {
@@ -617,11 +667,12 @@ func processesOf(t *testing.T, cluster string) map[int]string {
 			found[pid] = string(bytes.ReplaceAll(args, []byte{0}, []byte{' '}))
 		}
 	}
+
 	return found
 }
 
-// ended reports whether all threads of a process have ended, so that it only waits to be reaped. For an orphan, that is up
-// to process 1 and can take a while.
+// ended reports whether all threads of a process have ended, so that it only waits to be reaped. For an orphan, that is
+// up to process 1 and can take a while.
 func ended(pid int) bool {
 	dir := filepath.Join("/proc", strconv.Itoa(pid))
 	status, err := os.ReadFile(filepath.Join(dir, "stat"))
@@ -631,7 +682,7 @@ func ended(pid int) bool {
 	threads, err := os.ReadDir(filepath.Join(dir, "task"))
 	const afterName = 2 // the state follows the closing parenthesis and a space
 	state := status[bytes.LastIndexByte(status, ')')+afterName]
-	return err != nil || len(threads) <= 1 && (state == 'Z' || state == 'X')
+	return err != nil || (len(threads) <= 1 && (state == 'Z' || state == 'X'))
 }
 
 func compare(t *testing.T, before, after machineState) {
@@ -641,6 +692,7 @@ func compare(t *testing.T, before, after machineState) {
 			t.Errorf("process left: %d %s", pid, what)
 		}
 	}
+
 	for kind, list := range after.lists {
 		for _, entry := range list {
 			if !slices.Contains(before.lists[kind], entry) {
@@ -653,6 +705,8 @@ func compare(t *testing.T, before, after machineState) {
 			}
 		}
 	}
+
 	fmt.Fprintf(os.Stderr, "compared before and after: %d mounts, %d network namespaces, %d control groups, %d files\n",
-		len(after.lists["mounts"]), len(after.lists["network namespaces"]), len(after.lists["control groups"]), len(after.lists["files"]))
+		len(after.lists["mounts"]), len(after.lists["network namespaces"]), len(after.lists["control groups"]),
+		len(after.lists["files"]))
 }

@@ -15,8 +15,9 @@ func newTool(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "tool NAME…",
 		Short: "Print the paths of programs, and download or build those that are missing",
-		Long: `Tool prints the path of each program in the cache, one on a line. It first downloads or builds those that are
-missing. If helm is on PATH, that one is used. With --name, the programs have the version of that cluster if it exists.`,
+		Long: `Tool prints the path of each program in the cache, one on a line. It first downloads or builds those
+that are missing. If helm is on PATH, that one is used. With --name, the programs have the version of that cluster if
+it exists.`,
 		ValidArgs: programs.Tools(),
 		Args:      cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

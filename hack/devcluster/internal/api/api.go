@@ -1,4 +1,5 @@
-// Package api is a minimal Kubernetes client for the setup of a development cluster: it reads, applies and deletes objects.
+// Package api is a minimal Kubernetes client for the setup of a development cluster: it reads, applies and deletes
+// objects.
 package api
 
 import (
@@ -32,10 +33,13 @@ type Client struct {
 	http   func() (*http.Client, error)
 }
 
-// New returns a client for the server at the https URL that server returns. ca, cert and key are files; the first request
-// reads them.
+// New returns a client for the server at the https URL that server returns. ca, cert and key are files; the first
+// request reads them.
 func New(server func() string, ca, cert, key string) *Client {
-	return &Client{server: server, http: sync.OnceValues(func() (*http.Client, error) { return connect(ca, cert, key) })}
+	return &Client{
+		server: server,
+		http:   sync.OnceValues(func() (*http.Client, error) { return connect(ca, cert, key) }),
+	}
 }
 
 func connect(ca, cert, key string) (*http.Client, error) {
@@ -43,18 +47,26 @@ func connect(ca, cert, key string) (*http.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	root, err := os.ReadFile(ca)
 	if err != nil {
 		return nil, err
 	}
+
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(root) {
 		return nil, fmt.Errorf("no certificate in %s", ca)
 	}
+
 	transport := &http.Transport{
-		TLSClientConfig:   &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: pool, MinVersion: tls.VersionTLS12},
+		TLSClientConfig: &tls.Config{
+			Certificates: []tls.Certificate{pair},
+			RootCAs:      pool,
+			MinVersion:   tls.VersionTLS12,
+		},
 		ForceAttemptHTTP2: true,
 	}
+
 	return &http.Client{Transport: transport, Timeout: requestTimeout}, nil
 }
 
@@ -65,7 +77,8 @@ func (c *Client) Get(ctx context.Context, path string, out any) error {
 
 // Apply applies the YAML document to the object at path with server-side apply.
 func (c *Client) Apply(ctx context.Context, path, yaml string) error {
-	return c.do(ctx, http.MethodPatch, path+"?fieldManager=devcluster&force=true", "application/apply-patch+yaml", []byte(yaml), nil)
+	return c.do(ctx, http.MethodPatch, path+"?fieldManager=devcluster&force=true", "application/apply-patch+yaml",
+		[]byte(yaml), nil)
 }
 
 // Delete deletes the object at path without a grace period. It is no error if the object does not exist.
@@ -85,19 +98,23 @@ func (c *Client) do(ctx context.Context, method, path, kind string, body []byte,
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
 	}
+
 	client, err := c.http()
 	if err != nil {
 		return err
 	}
+
 	res, err := client.Do(req)
 	if err != nil {
 		return err
 	}
 	defer res.Body.Close()
+
 	data, err := io.ReadAll(io.LimitReader(res.Body, maxAnswer))
 	if err != nil {
 		return err
 	}
+
 	if res.StatusCode >= http.StatusMultipleChoices {
 		err := fmt.Errorf("%s %s: %s: %s", method, path, res.Status, message(data))
 		if res.StatusCode == http.StatusNotFound {
@@ -105,6 +122,7 @@ func (c *Client) do(ctx context.Context, method, path, kind string, body []byte,
 		}
 		return err
 	}
+
 	if out == nil {
 		return nil
 	}

@@ -1,11 +1,12 @@
 //go:build linux
 
-// Package cgroup creates, lists and removes control groups in all hierarchies of the machine, of version 1 and version 2.
-// All processes of a development cluster are below one group, so that the remains of a cluster that ended uncleanly can be
-// found.
+// Package cgroup creates, lists and removes control groups in all hierarchies of the machine, of version 1 and version
+// 2. All processes of a development cluster are below one group, so that the remains of a cluster that ended uncleanly
+// can be found.
 //
-// The module opencontainers/cgroups, which runc and the kubelet use as well, finds the hierarchies, creates groups and reads
-// their processes. It manages the group of one container, so killing all processes of a tree of groups is done here.
+// The module opencontainers/cgroups, which runc and the kubelet use as well, finds the hierarchies, creates groups and
+// reads their processes. It manages the group of one container, so killing all processes of a tree of groups is done
+// here.
 package cgroup
 
 import (
@@ -30,7 +31,8 @@ import (
 // poll is the interval between two attempts to kill processes or to remove groups.
 const poll = 20 * time.Millisecond
 
-// Tree maps each controller of version 1 to the root directory of its hierarchy. The hierarchy of version 2 has the key "".
+// Tree maps each controller of version 1 to the root directory of its hierarchy. The hierarchy of version 2 has the key
+// "".
 type Tree map[string]string
 
 // Find returns the hierarchies of this machine.
@@ -62,8 +64,8 @@ func (t Tree) Missing(group string) []string {
 	})
 }
 
-// ProcsFile returns the cgroup.procs file of group in one hierarchy, which is enough to find processes again. Write a PID
-// to it to move the process into the group.
+// ProcsFile returns the cgroup.procs file of group in one hierarchy, which is enough to find processes again. Write a
+// PID to it to move the process into the group.
 func (t Tree) ProcsFile(group string) string {
 	dirs := t.dirs(group)
 	if dir, ok := dirs["pids"]; ok {
@@ -84,10 +86,12 @@ func (t Tree) Create(group string) error {
 		}
 		return nil
 	}
+
 	m, err := v1.NewManager(config, dirs)
 	if err != nil {
 		return err
 	}
+
 	const noProcess = -1
 	if err := m.Apply(noProcess); err != nil {
 		return fmt.Errorf("create control group: %w", err)
@@ -95,8 +99,8 @@ func (t Tree) Create(group string) error {
 	return nil
 }
 
-// Pids returns the processes in group and in all groups below it, in every hierarchy. It returns none if the group does not
-// exist.
+// Pids returns the processes in group and in all groups below it, in every hierarchy. It returns none if the group does
+// not exist.
 func (t Tree) Pids(group string) ([]int, error) {
 	var pids []int
 	for _, dir := range t.dirs(group) {
@@ -119,10 +123,12 @@ func (t Tree) Kill(ctx context.Context, group string, spare ...int) error {
 		if err != nil {
 			return err
 		}
+
 		pids = slices.DeleteFunc(pids, func(pid int) bool { return slices.Contains(spare, pid) })
 		if len(pids) == 0 {
 			return nil
 		}
+
 		t.thaw(group)
 		failed := fmt.Errorf("processes %v of control group %s have not ended", pids, group)
 		for _, pid := range pids {
@@ -130,6 +136,7 @@ func (t Tree) Kill(ctx context.Context, group string, spare ...int) error {
 				failed = fmt.Errorf("kill process %d of control group %s: %w", pid, group, err)
 			}
 		}
+
 		return failed
 	})
 }
@@ -149,8 +156,8 @@ func (t Tree) Exists(group string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(t.dirs(group))), cgroups.PathExists)
 }
 
-// Remove removes group and all groups below it in every hierarchy. They must not contain processes. The kernel releases a
-// group shortly after its last process has ended, so Remove retries until ctx ends.
+// Remove removes group and all groups below it in every hierarchy. They must not contain processes. The kernel releases
+// a group shortly after its last process has ended, so Remove retries until ctx ends.
 func (t Tree) Remove(ctx context.Context, group string) error {
 	return retry.Until(ctx, poll, func() error {
 		var failed error

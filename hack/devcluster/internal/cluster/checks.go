@@ -2,8 +2,8 @@
 
 package cluster
 
-// The functions of this file return nil once a part of the cluster is ready. With an error, they return the log file that
-// contains the reason.
+// The functions of this file return nil once a part of the cluster is ready. With an error, they return the log file
+// that contains the reason.
 
 import (
 	"context"
@@ -90,12 +90,14 @@ func (c *Cluster) dnsReady(ctx context.Context) (string, error) {
 			Conditions    []condition
 		}
 	}
+
 	if err := c.api.Get(ctx, "/apis/apps/v1/namespaces/kube-system/deployments/coredns", &d); err != nil {
 		return c.store.Log("kube-apiserver"), err
 	}
 	if d.Status.ReadyReplicas > 0 {
 		return "", nil
 	}
+
 	// The kubelet's log contains the reason why a Pod does not start.
 	return c.store.Log(onNode("kubelet", 0)), fmt.Errorf("no CoreDNS Pod is ready: %v", d.Status.Conditions)
 }
@@ -109,15 +111,19 @@ func (c *Cluster) storageReady(ctx context.Context) (string, error) {
 			Conditions []condition
 		}
 	}
+
 	if err := c.api.Get(ctx, checkPod, &p); err != nil {
 		return c.store.Log("kube-apiserver"), err
 	}
 	if p.Status.Phase == "Succeeded" {
 		return c.store.Log("kube-apiserver"), errors.Join(c.api.Delete(ctx, checkPod), c.api.Delete(ctx, checkClaim))
 	}
+
 	log := c.store.Log("provisioner")
 	if n, err := layout.NodeNumber(p.Spec.NodeName); err == nil {
 		log = c.store.Log(onNode("kubelet", n))
 	}
-	return log, fmt.Errorf("the Pod kube-system/devcluster-storage-check is %s: %v", p.Status.Phase, p.Status.Conditions)
+
+	return log, fmt.Errorf("the Pod kube-system/devcluster-storage-check is %s: %v",
+		p.Status.Phase, p.Status.Conditions)
 }

@@ -2,11 +2,11 @@
 
 // Package cluster starts, manages and removes a development cluster.
 //
-// A cluster consists only of processes. Each node has the holder of its namespaces, containerd, the kubelet and kube-proxy.
-// The first node also runs etcd (or members of Raftsman), the API server, the controller manager, the scheduler and the
-// volume provisioner. A forwarder makes the API server reachable on the machine's loopback address. All processes run below
-// one control group, write their logs to the cluster's directory and are recorded there. This identifies the remains of a
-// cluster that ended uncleanly, so that they can be removed.
+// A cluster consists only of processes. Each node has the holder of its namespaces, containerd, the kubelet and
+// kube-proxy. The first node also runs etcd (or members of Raftsman), the API server, the controller manager, the
+// scheduler and the volume provisioner. A forwarder makes the API server reachable on the machine's loopback address.
+// All processes run below one control group, write their logs to the cluster's directory and are recorded there. This
+// identifies the remains of a cluster that ended uncleanly, so that they can be removed.
 package cluster
 
 import (
@@ -89,7 +89,8 @@ func (c *Cluster) ChooseKubernetes(version string) error {
 		return err
 	}
 	if c.Running() && cache.Kubernetes.String() != c.State.Kubernetes {
-		return fmt.Errorf("cluster %s runs Kubernetes %s, not %s: remove it first with `down` or `make quickstart-down`",
+		return fmt.Errorf(
+			"cluster %s runs Kubernetes %s, not %s: remove it first with `down` or `make quickstart-down`",
 			c.Name, c.State.Kubernetes, cache.Kubernetes)
 	}
 
@@ -119,6 +120,7 @@ func readState(file string) (State, error) {
 	if json.Unmarshal(data, &s) != nil {
 		return State{}, nil
 	}
+
 	if s.Store == "" {
 		s.Store = StoreEtcd // the file is older than this field
 	}
@@ -138,8 +140,8 @@ func (c *Cluster) saveState() error {
 }
 
 // lock locks out other processes that change clusters until the returned function is called, and reads the state of the
-// cluster again, because another process may have changed it. It locks the parent of the directory of all clusters, which
-// remains when the last cluster is removed.
+// cluster again, because another process may have changed it. It locks the parent of the directory of all clusters,
+// which remains when the last cluster is removed.
 func (c *Cluster) lock() (unlock func(), err error) {
 	if unlock, err = lock.Directory(filepath.Dir(c.Base)); err != nil {
 		return nil, err
@@ -166,6 +168,7 @@ func (c *Cluster) takeSlot() error {
 	if err != nil {
 		return err
 	}
+
 	taken := map[int]bool{}
 	for _, file := range others {
 		s, err := readState(file)
@@ -174,6 +177,7 @@ func (c *Cluster) takeSlot() error {
 		}
 		taken[s.Slot] = true
 	}
+
 	c.Slot, err = layout.FreeSlot(taken)
 	c.State.Slot = c.Slot
 	return err
@@ -187,7 +191,8 @@ func (c *Cluster) Exists() bool {
 
 // expected returns the names of all processes of a running cluster.
 func (c *Cluster) expected() []string {
-	names := append(c.storeProcesses(), "kube-apiserver", "kube-controller-manager", "kube-scheduler", "provisioner", "forwarder")
+	names := append(c.storeProcesses(),
+		"kube-apiserver", "kube-controller-manager", "kube-scheduler", "provisioner", "forwarder")
 	for n := range c.State.Nodes {
 		names = append(names, onNode("holder", n))
 		if !slices.Contains(c.State.Stopped, n) {
@@ -228,7 +233,8 @@ func (c *Cluster) MustRun() error {
 		return fmt.Errorf("cluster %s has not started completely: run `up` again to restart it", c.Name)
 	}
 	if dead := c.dead(); len(dead) > 0 {
-		return fmt.Errorf("cluster %s does not run (%s ended): run `up` to restart it", c.Name, strings.Join(dead, ", "))
+		return fmt.Errorf("cluster %s does not run (%s ended): run `up` to restart it",
+			c.Name, strings.Join(dead, ", "))
 	}
 	return nil
 }
@@ -236,12 +242,14 @@ func (c *Cluster) MustRun() error {
 // server returns the URL of the API server on the machine's loopback address.
 func (c *Cluster) server() string { return fmt.Sprintf("https://127.0.0.1:%d", c.State.Port) }
 
-// self returns the path of the cluster's own copy of this program. The copy remains if the original is rebuilt or deleted.
+// self returns the path of the cluster's own copy of this program. The copy remains if the original is rebuilt or
+// deleted.
 func (c *Cluster) self() string { return c.Path("bin", "devcluster") }
 
-// EnterNode returns the start of a command line that runs a command in the namespaces of a node. flags are additional flags
-// of `devcluster enter`.
+// EnterNode returns the start of a command line that runs a command in the namespaces of a node. flags are additional
+// flags of `devcluster enter`.
 func (c *Cluster) EnterNode(node int, flags ...string) ([]string, error) {
 	holder, err := c.store.Get(onNode("holder", node))
-	return slices.Concat([]string{c.self(), "enter", "--pid", strconv.Itoa(holder.PID), "--mount"}, flags, []string{"--"}), err
+	enter := []string{c.self(), "enter", "--pid", strconv.Itoa(holder.PID), "--mount"}
+	return slices.Concat(enter, flags, []string{"--"}), err
 }

@@ -40,17 +40,21 @@ func TestClearAfterUncleanEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := c.tree.Create(c.SystemCgroup(0)); err != nil {
 		t.Fatal(err)
 	}
+
 	ours, err := c.store.Start("etcd", exec.Command("/bin/sleep", "600"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stranger := exec.Command("/bin/sleep", "600")
 	if err := stranger.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		_ = ours.Signal(syscall.SIGKILL)
 		_ = stranger.Process.Kill()
@@ -62,16 +66,28 @@ func TestClearAfterUncleanEnd(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = unix.Unmount(c.Path("node-0/run"), unix.MNT_DETACH) })
 	}
+
 	// The PID of this record now belongs to another process.
-	record, err := json.Marshal(process.Record{Name: "kubelet-node-0", PID: stranger.Process.Pid, Start: 1, Boot: ours.Boot})
+	record, err := json.Marshal(process.Record{
+		Name:  "kubelet-node-0",
+		PID:   stranger.Process.Pid,
+		Start: 1,
+		Boot:  ours.Boot,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for file, text := range map[string]string{"processes/kubelet-node-0.json": string(record), "processes/cut.json": `{"pid":`, "cluster.json": `{"slot": 3, "nod`} {
+
+	for file, text := range map[string]string{
+		"processes/kubelet-node-0.json": string(record),
+		"processes/cut.json":            `{"pid":`,
+		"cluster.json":                  `{"slot": 3, "nod`,
+	} {
 		if err := os.WriteFile(c.Path(file), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if !c.Exists() || c.Running() || c.MustRun() == nil {
 		t.Fatal("a cluster whose processes ended is reported as running or as missing")
 	}
@@ -84,6 +100,7 @@ func TestClearAfterUncleanEnd(t *testing.T) {
 	if r, err := process.Look("stranger", stranger.Process.Pid); err != nil || !r.Alive() {
 		t.Error("a process outside of the cluster was killed")
 	}
+
 	if c.Exists() || c.tree.Exists("/raftsman-devcluster") {
 		t.Error("files or groups are left")
 	}
@@ -109,13 +126,16 @@ func TestSlots(t *testing.T) {
 		if err := c.saveState(); err != nil {
 			t.Fatal(err)
 		}
+
 		if s, err := readState(c.stateFile()); err != nil || s.Slot != i {
 			t.Fatalf("the stored state of %s is %+v, %v", name, s, err)
 		}
 	}
+
 	if err := os.RemoveAll(filepath.Join(base, "b")); err != nil {
 		t.Fatal(err)
 	}
+
 	c, _ := on(t, base, "d")
 	if err := c.takeSlot(); err != nil || c.Slot != 1 {
 		t.Errorf("d gets slot %d, %v; want 1, which b had", c.Slot, err)
@@ -128,12 +148,14 @@ func TestLockExcludes(t *testing.T) {
 	if err := os.Mkdir(base, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	a, _ := on(t, base, "a")
 	b, _ := on(t, base, "b")
 	unlock, err := a.lock()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got := make(chan error, 1)
 	go func() {
 		second, err := b.lock()
@@ -142,14 +164,17 @@ func TestLockExcludes(t *testing.T) {
 		}
 		got <- err
 	}()
+
 	select {
 	case err := <-got:
 		t.Fatalf("two processes got the lock at the same time (%v)", err)
 	case <-time.After(100 * time.Millisecond):
 	}
+
 	if err := os.Remove(base); err != nil { // as the removal of the last cluster does
 		t.Fatal(err)
 	}
+
 	unlock()
 	if err := <-got; err != nil {
 		t.Error(err)
@@ -160,11 +185,14 @@ func TestNodeListReady(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 600, time.UTC)
 	var l nodeList
 	text := `{"items":[
-{"metadata":{"name":"node-0"},"status":{"conditions":[{"type":"MemoryPressure","status":"False"},{"type":"Ready","status":"True","lastHeartbeatTime":"2026-01-02T03:04:05Z"}]}},
+{"metadata":{"name":"node-0"},"status":{"conditions":[
+  {"type":"MemoryPressure","status":"False"},
+  {"type":"Ready","status":"True","lastHeartbeatTime":"2026-01-02T03:04:05Z"}]}},
 {"metadata":{"name":"node-1"},"status":{"conditions":[{"type":"Ready","status":"False","message":"no network"}]}}]}`
 	if err := json.Unmarshal([]byte(text), &l); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		name  string
 		since time.Time
@@ -177,14 +205,19 @@ func TestNodeListReady(t *testing.T) {
 		{"node-2", time.Time{}, "has not registered"},
 	} {
 		err := l.ready(c.name, c.since)
-		if (err == nil) != (c.why == "") || err != nil && !strings.Contains(err.Error(), c.why) {
+		if (err == nil) != (c.why == "") || (err != nil && !strings.Contains(err.Error(), c.why)) {
 			t.Errorf("%s since %s: %v, want %q", c.name, c.since, err, c.why)
 		}
 	}
 }
 
 func TestParseSignal(t *testing.T) {
-	for text, want := range map[string]syscall.Signal{"KILL": syscall.SIGKILL, "sigstop": syscall.SIGSTOP, "SIGCONT": syscall.SIGCONT, "15": syscall.SIGTERM} {
+	for text, want := range map[string]syscall.Signal{
+		"KILL":    syscall.SIGKILL,
+		"sigstop": syscall.SIGSTOP,
+		"SIGCONT": syscall.SIGCONT,
+		"15":      syscall.SIGTERM,
+	} {
 		if got, err := ParseSignal(text); err != nil || got != want {
 			t.Errorf("%s is %v, %v; want %v", text, got, err, want)
 		}
@@ -200,7 +233,13 @@ func TestParseSignal(t *testing.T) {
 func TestOtherNodesOnly(t *testing.T) {
 	c, _ := on(t, t.TempDir(), "a")
 	c.State.Nodes = 3
-	for node, ok := range map[int]bool{-1: false, 0: false, 1: true, 2: true, 3: false} {
+	for node, ok := range map[int]bool{
+		-1: false,
+		0:  false,
+		1:  true,
+		2:  true,
+		3:  false,
+	} {
 		if err := c.checkOther(node); (err == nil) != ok {
 			t.Errorf("node %d: %v", node, err)
 		}

@@ -62,10 +62,12 @@ func (c *Cluster) apiServer() []string {
 		"--client-ca-file=" + pki("ca.crt"),
 		"--tls-cert-file=" + pki("kube-apiserver.crt"), "--tls-private-key-file=" + pki("kube-apiserver.key"),
 		"--kubelet-certificate-authority=" + pki("ca.crt"),
-		"--kubelet-client-certificate=" + pki("kubelet-client.crt"), "--kubelet-client-key=" + pki("kubelet-client.key"),
+		"--kubelet-client-certificate=" + pki("kubelet-client.crt"),
+		"--kubelet-client-key=" + pki("kubelet-client.key"),
 		"--kubelet-preferred-address-types=InternalIP",
 		"--service-account-issuer=https://kubernetes.default.svc." + layout.Domain,
-		"--service-account-key-file=" + pki("service-account.key"), "--service-account-signing-key-file=" + pki("service-account.key"),
+		"--service-account-key-file=" + pki("service-account.key"),
+		"--service-account-signing-key-file=" + pki("service-account.key"),
 		"--service-cluster-ip-range=" + c.ServiceRange().String(),
 		"--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction",
 		"--allow-privileged=true", "--profiling=false",
@@ -76,7 +78,8 @@ func (c *Cluster) controllerManager() []string {
 	return []string{
 		"kube-controller-manager",
 		"--kubeconfig=" + c.internalConfig("controller-manager"), "--bind-address=127.0.0.1",
-		"--root-ca-file=" + c.Path("pki", "ca.crt"), "--service-account-private-key-file=" + c.Path("pki", "service-account.key"),
+		"--root-ca-file=" + c.Path("pki", "ca.crt"),
+		"--service-account-private-key-file=" + c.Path("pki", "service-account.key"),
 		"--use-service-account-credentials=true", "--leader-elect=false",
 		"--cluster-cidr=" + c.PodRange().String(), "--allocate-node-cidrs=false",
 		"--flex-volume-plugin-dir=" + c.Path("no-plugins"), "--profiling=false",
@@ -86,7 +89,8 @@ func (c *Cluster) controllerManager() []string {
 func (c *Cluster) scheduler() []string {
 	return []string{
 		"kube-scheduler",
-		"--kubeconfig=" + c.internalConfig("scheduler"), "--bind-address=127.0.0.1", "--leader-elect=false", "--profiling=false",
+		"--kubeconfig=" + c.internalConfig("scheduler"), "--bind-address=127.0.0.1", "--leader-elect=false",
+		"--profiling=false",
 	}
 }
 
@@ -174,7 +178,12 @@ volumePluginDir: %s
 # the machine does not evict Pods.
 imageGCHighThresholdPercent: 100
 imageGCLowThresholdPercent: 99
-evictionHard: {memory.available: 50Mi, nodefs.available: 1%%, imagefs.available: 1%%, nodefs.inodesFree: 1%%, imagefs.inodesFree: 1%%}
+evictionHard:
+  memory.available: 50Mi
+  nodefs.available: 1%%
+  imagefs.available: 1%%
+  nodefs.inodesFree: 1%%
+  imagefs.inodesFree: 1%%
 `, pki("ca.crt"), pki(layout.NodeName(node)+"-server.crt"), pki(layout.NodeName(node)+"-server.key"),
 		c.PodsCgroup(node), c.DNS(), layout.Domain, c.Path("no-resolv.conf"), c.Path("no-plugins"))
 }
@@ -221,7 +230,11 @@ func (c *Cluster) writeNode(node int) error {
 }
 
 func (c *Cluster) startContainerd(node int) error {
-	_, err := c.launch(node, onNode("containerd", node), []string{"containerd", "--config", filepath.Join(c.NodeDir(node), "containerd.toml")})
+	_, err := c.launch(node, onNode("containerd", node), []string{
+		"containerd",
+		"--config",
+		filepath.Join(c.NodeDir(node), "containerd.toml"),
+	})
 	return err
 }
 
@@ -235,6 +248,10 @@ func (c *Cluster) startNode(node int) error {
 	if err != nil {
 		return err
 	}
-	_, err = c.launch(node, onNode("kube-proxy", node), []string{"kube-proxy", "--config=" + filepath.Join(dir, "kube-proxy.yaml")})
+
+	_, err = c.launch(node, onNode("kube-proxy", node), []string{
+		"kube-proxy",
+		"--config=" + filepath.Join(dir, "kube-proxy.yaml"),
+	})
 	return err
 }

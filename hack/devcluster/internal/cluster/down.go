@@ -23,6 +23,7 @@ func (c *Cluster) Down(ctx context.Context) error {
 		return err
 	}
 	defer unlock()
+
 	if !c.Exists() {
 		c.removeParents()
 		fmt.Fprintf(c.Out, "cluster %s does not exist; nothing to do\n", c.Name)
@@ -31,19 +32,22 @@ func (c *Cluster) Down(ctx context.Context) error {
 	if err := c.clear(ctx); err != nil {
 		return err
 	}
+
 	c.removeParents()
 	fmt.Fprintf(c.Out, "cluster %s is removed\n", c.Name)
 	return nil
 }
 
-// clear removes everything of the cluster, whatever state it is in. Processes come first, because they keep namespaces and
-// mounts alive, then mounts and control groups, then files.
+// clear removes everything of the cluster, whatever state it is in. Processes come first, because they keep namespaces
+// and mounts alive, then mounts and control groups, then files.
 func (c *Cluster) clear(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, clearTimeout)
 	defer cancel()
+
 	if err := c.endProcesses(ctx); err != nil {
 		return err
 	}
+
 	// devcluster mounts nothing there in the machine's own mount namespace, but a user may have.
 	if err := mount.RecursiveUnmount(c.Dir()); err != nil {
 		return err
@@ -51,10 +55,12 @@ func (c *Cluster) clear(ctx context.Context) error {
 	if err := c.tree.Remove(ctx, c.Cgroup()); err != nil {
 		return err
 	}
+
 	// The mounts of a namespace disappear shortly after its last process has ended and keep files busy until then.
 	if err := retry.Until(ctx, poll, func() error { return os.RemoveAll(c.Dir()) }); err != nil {
 		return fmt.Errorf("remove %s: %w", c.Dir(), err)
 	}
+
 	c.State = State{}
 	return nil
 }
@@ -66,20 +72,25 @@ func (c *Cluster) endProcesses(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	members, err := c.tree.Pids(c.Cgroup())
 	if err != nil {
 		return err
 	}
+
 	for _, pid := range members {
 		if r, err := process.Look(fmt.Sprintf("process %d of %s", pid, c.Cgroup()), pid); err == nil {
 			records = append(records, r)
 		}
 	}
+
 	for _, r := range records {
-		if err := r.Signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
+		err := r.Signal(syscall.SIGKILL)
+		if err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
 			return fmt.Errorf("kill %s (process %d): %w", r.Name, r.PID, err)
 		}
 	}
+
 	if err := c.tree.Kill(ctx, c.Cgroup()); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ func TestPartitionRules(t *testing.T) {
 	if !strings.HasPrefix(rules, dropTable(partition)) {
 		t.Errorf("the rules do not remove an earlier partition:\n%s", rules)
 	}
+
 	for _, n := range []int{0, 2} {
 		for _, what := range []string{c.NodeIP(n).String(), c.NodePodRange(n).String()} {
 			if strings.Count(rules, what) != 6 {
@@ -22,6 +23,7 @@ func TestPartitionRules(t *testing.T) {
 			}
 		}
 	}
+
 	if strings.Contains(rules, c.NodeIP(1).String()) {
 		t.Errorf("the rules affect a node that is not in the list:\n%s", rules)
 	}

@@ -17,30 +17,42 @@ func (c *Cluster) issue() error {
 	if err != nil {
 		return err
 	}
+
 	for _, s := range append(c.servers(), c.clients()...) {
 		if err := ca.Issue(s); err != nil {
 			return err
 		}
 	}
+
 	inside := fmt.Sprintf("https://%s:%d", c.NodeIP(0), apiPort)
 	for _, s := range c.clients() {
 		if err := ca.Kubeconfig(c.internalConfig(s.File), c.Name, inside, s.File); err != nil {
 			return err
 		}
 	}
+
 	return ca.Kubeconfig(c.Kubeconfig(), "devcluster-"+c.Name, c.server(), "admin")
 }
 
 // servers returns the subjects of the server certificates.
 func (c *Cluster) servers() []pki.Subject {
 	subjects := []pki.Subject{{
-		File: "kube-apiserver", User: "kube-apiserver",
-		Names: []string{"localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc." + layout.Domain},
-		IPs:   []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), c.NodeIP(0), c.APIService()},
+		File: "kube-apiserver",
+		User: "kube-apiserver",
+		Names: []string{
+			"localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc",
+			"kubernetes.default.svc." + layout.Domain,
+		},
+		IPs: []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), c.NodeIP(0), c.APIService()},
 	}}
 	for n := range c.State.Nodes {
 		name := layout.NodeName(n)
-		subjects = append(subjects, pki.Subject{File: name + "-server", User: "system:node:" + name, Names: []string{name}, IPs: []netip.Addr{c.NodeIP(n)}})
+		subjects = append(subjects, pki.Subject{
+			File:  name + "-server",
+			User:  "system:node:" + name,
+			Names: []string{name},
+			IPs:   []netip.Addr{c.NodeIP(n)},
+		})
 	}
 	return subjects
 }
@@ -55,11 +67,18 @@ func (c *Cluster) clients() []pki.Subject {
 		{File: "scheduler", User: "system:kube-scheduler"},
 		{File: "kube-proxy", User: "system:kube-proxy"},
 		{File: "provisioner", User: "devcluster:provisioner"},
-		{File: "service-account", User: "devcluster:service-account"}, // its key signs the tokens of all service accounts
+		// Its key signs the tokens of all service accounts.
+		{File: "service-account", User: "devcluster:service-account"},
 	}
+
 	for n := range c.State.Nodes {
 		name := layout.NodeName(n)
-		subjects = append(subjects, pki.Subject{File: name, User: "system:node:" + name, Groups: []string{"system:nodes"}})
+		subjects = append(subjects, pki.Subject{
+			File:   name,
+			User:   "system:node:" + name,
+			Groups: []string{"system:nodes"},
+		})
 	}
+
 	return subjects
 }

@@ -136,8 +136,8 @@ subjects: [{kind: ServiceAccount, name: coredns, namespace: kube-system}]
 	}
 }
 
-// dnsManifests run CoreDNS as an ordinary Deployment. It listens on port 1053, which needs no privileges; the Service maps
-// port 53 to it.
+// dnsManifests run CoreDNS as an ordinary Deployment. It listens on port 1053, which needs no privileges; the Service
+// maps port 53 to it.
 func (c *Cluster) dnsManifests() []object {
 	return []object{
 		{system + "configmaps/coredns", fmt.Sprintf(`apiVersion: v1

@@ -31,8 +31,8 @@ func (c *Cluster) Load(ctx context.Context, file string) error {
 	return nil
 }
 
-// importImage imports an archive into the containerd of one node, in the namespace that the kubelet uses. The archive goes
-// through a pipe, because the file may not be visible on the node.
+// importImage imports an archive into the containerd of one node, in the namespace that the kubelet uses. The archive
+// goes through a pipe, because the file may not be visible on the node.
 func (c *Cluster) importImage(ctx context.Context, node int, file string) error {
 	in, err := os.Open(file)
 	if err != nil {
@@ -77,8 +77,8 @@ func (c *Cluster) checkOther(node int) error {
 	return nil
 }
 
-// StopNode stops a node as a power failure does: its link goes down, and all its processes and containers are killed. Its
-// disk stays.
+// StopNode stops a node as a power failure does: its link goes down, and all its processes and containers are killed.
+// Its disk stays.
 func (c *Cluster) StopNode(ctx context.Context, node int) error {
 	if err := c.checkOther(node); err != nil {
 		return err
@@ -86,6 +86,7 @@ func (c *Cluster) StopNode(ctx context.Context, node int) error {
 	if slices.Contains(c.State.Stopped, node) {
 		return fmt.Errorf("node %d is already stopped", node)
 	}
+
 	c.State.Stopped = append(c.State.Stopped, node)
 	if err := c.saveState(); err != nil {
 		return err
@@ -96,6 +97,7 @@ func (c *Cluster) StopNode(ctx context.Context, node int) error {
 	if err := c.endNode(ctx, node); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(c.Out, "%s is stopped; Kubernetes will notice within a minute\n", layout.NodeName(node))
 	return nil
 }
@@ -106,18 +108,22 @@ func (c *Cluster) endNode(ctx context.Context, node int) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, clearTimeout)
 	defer cancel()
+
 	for _, group := range []string{c.PodsCgroup(node), c.SystemCgroup(node)} {
 		if err := c.tree.Kill(ctx, group, holder.PID); err != nil {
 			return err
 		}
 	}
+
 	for _, name := range nodeProcesses(node) {
 		if err := c.store.Forget(name); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -137,6 +143,7 @@ func (c *Cluster) StartNode(ctx context.Context, node int) error {
 	if !slices.Contains(c.State.Stopped, node) {
 		return fmt.Errorf("node %d is not stopped", node)
 	}
+
 	began := time.Now()
 	if err := c.setLink(node, true); err != nil {
 		return err
@@ -147,13 +154,16 @@ func (c *Cluster) StartNode(ctx context.Context, node int) error {
 	if err := c.awaitContainerd(ctx, node); err != nil {
 		return err
 	}
+
 	if err := c.startNode(node); err != nil {
 		return err
 	}
+
 	c.State.Stopped = slices.DeleteFunc(c.State.Stopped, func(n int) bool { return n == node })
 	if err := c.saveState(); err != nil {
 		return err
 	}
+
 	return c.run(ctx, c.waitFor(layout.NodeName(node)+" ready", func(ctx context.Context) (string, error) {
 		return c.nodeReady(ctx, node, began)
 	}))

@@ -58,13 +58,14 @@ func ParseSignal(text string) (syscall.Signal, error) {
 	return 0, fmt.Errorf("unknown signal %q: use a name such as KILL, STOP or CONT", text)
 }
 
-// SignalPod sends a signal to the main process of a Pod's container, or of its first container if container is empty. The
-// signal bypasses the kubelet, so it can simulate a crash or a pause.
+// SignalPod sends a signal to the main process of a Pod's container, or of its first container if container is empty.
+// The signal bypasses the kubelet, so it can simulate a crash or a pause.
 func (c *Cluster) SignalPod(ctx context.Context, namespace, name, container string, sig syscall.Signal) error {
 	p, err := c.pod(ctx, namespace, name)
 	if err != nil {
 		return err
 	}
+
 	pid, err := c.mainPID(p, container)
 	if err != nil {
 		return fmt.Errorf("%s: %w", p, err)
@@ -72,12 +73,13 @@ func (c *Cluster) SignalPod(ctx context.Context, namespace, name, container stri
 	if err := syscall.Kill(pid, sig); err != nil {
 		return fmt.Errorf("send %s to process %d of %s: %w", unix.SignalName(sig), pid, p, err)
 	}
+
 	fmt.Fprintf(c.Out, "sent %s to process %d of %s\n", unix.SignalName(sig), pid, p)
 	return nil
 }
 
-// mainPID returns the PID of a container's main process. It reads the shim's PID file and checks that the process is still
-// in the container's control group, because the PID may have been reused.
+// mainPID returns the PID of a container's main process. It reads the shim's PID file and checks that the process is
+// still in the container's control group, because the PID may have been reused.
 func (c *Cluster) mainPID(p pod, container string) (int, error) {
 	var names []string
 	for _, s := range p.Status.ContainerStatuses {
@@ -85,15 +87,18 @@ func (c *Cluster) mainPID(p pod, container string) (int, error) {
 		if container != "" && s.Name != container {
 			continue
 		}
+
 		_, id, ok := strings.Cut(s.ContainerID, "://")
 		if !ok {
 			return 0, fmt.Errorf("container %s is not running", s.Name)
 		}
+
 		file := filepath.Join(c.NodeDir(p.node), "run/containerd/io.containerd.runtime.v2.task/k8s.io", id, "init.pid")
 		data, err := os.ReadFile(file)
 		if err != nil {
 			return 0, fmt.Errorf("container %s is not running: %w", s.Name, err)
 		}
+
 		pid, err := strconv.Atoi(strings.TrimSpace(string(data)))
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", file, err)
@@ -101,6 +106,7 @@ func (c *Cluster) mainPID(p pod, container string) (int, error) {
 		if !inGroup(pid, id) {
 			return 0, fmt.Errorf("container %s has ended", s.Name)
 		}
+
 		return pid, nil
 	}
 	return 0, fmt.Errorf("no container %q; the Pod has %s", container, strings.Join(names, ", "))
@@ -112,13 +118,15 @@ func inGroup(pid int, name string) bool {
 	return err == nil && strings.Contains(string(groups), name)
 }
 
-// Isolate drops all traffic of a Pod except that with its node's gateway address, so that the kubelet's probes still pass.
-// This includes open connections. The isolation ends with Rejoin or with the Pod; it survives restarts of the containers.
+// Isolate drops all traffic of a Pod except that with its node's gateway address, so that the kubelet's probes still
+// pass. This includes open connections. The isolation ends with Rejoin or with the Pod; it survives restarts of the
+// containers.
 func (c *Cluster) Isolate(ctx context.Context, namespace, name string) error {
 	p, err := c.pod(ctx, namespace, name)
 	if err != nil {
 		return err
 	}
+
 	rules := dropTable(isolation) + fmt.Sprintf(`table inet %[1]s {
 	chain in {
 		type filter hook input priority -300; policy drop;
@@ -132,9 +140,11 @@ func (c *Cluster) Isolate(ctx context.Context, namespace, name string) error {
 	}
 }
 `, isolation, c.Gateway(p.node))
+
 	if err := c.firewallPod(ctx, p, rules); err != nil {
 		return err
 	}
+
 	fmt.Fprintln(c.Out, p, "is isolated")
 	return nil
 }

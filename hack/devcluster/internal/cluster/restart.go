@@ -19,11 +19,12 @@ func (c *Cluster) commandOf(name string) ([]string, error) {
 	case name == "etcd" && c.State.Store == StoreEtcd:
 		return c.etcd(), nil
 	}
-	return nil, fmt.Errorf("process %q cannot be stopped and started alone: name kube-apiserver, or etcd if that is the store", name)
+	return nil, fmt.Errorf(
+		"process %q cannot be stopped and started alone: name kube-apiserver, or etcd if that is the store", name)
 }
 
-// StopProcess kills etcd or the API server, and waits until its ports are free. It does not take the lock of all clusters, because
-// the start of another cluster would delay it by many seconds.
+// StopProcess kills etcd or the API server, and waits until its ports are free. It does not take the lock of all
+// clusters, because the start of another cluster would delay it by many seconds.
 func (c *Cluster) StopProcess(ctx context.Context, name string) error {
 	if _, err := c.commandOf(name); err != nil {
 		return err
@@ -31,10 +32,12 @@ func (c *Cluster) StopProcess(ctx context.Context, name string) error {
 	if err := c.Signal(name, syscall.SIGKILL); err != nil {
 		return err
 	}
+
 	c.State.ProcessesStopped = append(c.State.ProcessesStopped, name)
 	if err := c.saveState(); err != nil {
 		return err
 	}
+
 	r, err := c.store.Get(name)
 	if err != nil {
 		return err
@@ -42,6 +45,7 @@ func (c *Cluster) StopProcess(ctx context.Context, name string) error {
 	if err := process.AwaitEnd(ctx, []process.Record{r}); err != nil {
 		return err
 	}
+
 	return c.store.Forget(name)
 }
 
@@ -50,6 +54,7 @@ func (c *Cluster) StartProcess(name string) error {
 	if !slices.Contains(c.State.ProcessesStopped, name) {
 		return fmt.Errorf("process %q is not stopped", name)
 	}
+
 	command, err := c.commandOf(name)
 	if err != nil {
 		return err
@@ -57,6 +62,8 @@ func (c *Cluster) StartProcess(name string) error {
 	if err := c.control(command); err != nil {
 		return err
 	}
-	c.State.ProcessesStopped = slices.DeleteFunc(c.State.ProcessesStopped, func(other string) bool { return other == name })
+
+	c.State.ProcessesStopped = slices.DeleteFunc(c.State.ProcessesStopped,
+		func(other string) bool { return other == name })
 	return c.saveState()
 }

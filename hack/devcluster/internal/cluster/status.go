@@ -18,8 +18,11 @@ const statusTimeout = 10 * time.Second
 func (c *Cluster) Status(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	fmt.Fprintf(c.Out, "cluster     %s\nAPI         %s\nkubeconfig  %s\nstate       %s\n", c.Name, c.server(), c.Kubeconfig(), c.Dir())
-	fmt.Fprintf(c.Out, "nodes       %s\npods        %s\nservices    %s\nDNS         %s (%s)\n", c.NodeRange(), c.PodRange(), c.ServiceRange(), layout.Domain, c.DNS())
+
+	fmt.Fprintf(c.Out, "cluster     %s\nAPI         %s\nkubeconfig  %s\nstate       %s\n",
+		c.Name, c.server(), c.Kubeconfig(), c.Dir())
+	fmt.Fprintf(c.Out, "nodes       %s\npods        %s\nservices    %s\nDNS         %s (%s)\n",
+		c.NodeRange(), c.PodRange(), c.ServiceRange(), layout.Domain, c.DNS())
 	fmt.Fprintf(c.Out, "Kubernetes  %s\n", c.State.Kubernetes)
 	fmt.Fprintf(c.Out, "store       %s\n", c.State.Store)
 	if c.State.Store == StoreRaftsman {
@@ -27,10 +30,12 @@ func (c *Cluster) Status(ctx context.Context) error {
 			return err
 		}
 	}
+
 	var nodes nodeList
 	if err := c.api.Get(ctx, "/api/v1/nodes", &nodes); err != nil {
 		return err
 	}
+
 	var bad []string
 	for n := range c.State.Nodes {
 		name := layout.NodeName(n)
@@ -43,6 +48,7 @@ func (c *Cluster) Status(ctx context.Context) error {
 		}
 		fmt.Fprintf(c.Out, "%-11s %s %s\n", name, c.NodeIP(n), word)
 	}
+
 	if len(bad) > 0 {
 		return fmt.Errorf("cluster %s runs, but %s are not ready", c.Name, strings.Join(bad, ", "))
 	}

@@ -30,8 +30,8 @@ const (
 	StoreRaftsman = "raftsman" // three members of Raftsman with default settings
 )
 
-// The members of a Raftsman store listen on the loopback address of the first node. The client port of the first is that of
-// etcd.
+// The members of a Raftsman store listen on the loopback address of the first node. The client port of the first is
+// that of etcd.
 const (
 	members         = 3
 	firstClientPort = 2379
@@ -90,10 +90,13 @@ func (c *Cluster) provideRaftsman(ctx context.Context, named string) error {
 	if named != "" {
 		return copyProgram(named, c.raftsman())
 	}
+
 	repo := filepath.Join(c.Cache.Source, "..", "..", "..")
-	if mod, err := os.ReadFile(filepath.Join(repo, "go.mod")); err != nil || !strings.HasPrefix(string(mod), "module raftsman.dev\n") {
+	mod, err := os.ReadFile(filepath.Join(repo, "go.mod"))
+	if err != nil || !strings.HasPrefix(string(mod), "module raftsman.dev\n") {
 		return fmt.Errorf("no source of Raftsman in %s: give a built binary with --raftsman", repo)
 	}
+
 	cmd := exec.CommandContext(ctx, "go", "build", "-o", c.raftsman(), "./cmd/raftsman")
 	cmd.Dir = repo
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
@@ -130,9 +133,11 @@ func (c *Cluster) form(ctx context.Context) error {
 	if err := c.awaitReadyLine(ctx, formWait, forming); err != nil {
 		return err
 	}
+
 	if err := p.Signal(syscall.SIGINT); err != nil {
 		return fmt.Errorf("stop the newly formed members: %w", err)
 	}
+
 	select {
 	case <-p.Done():
 		return c.store.Forget(forming)
@@ -163,7 +168,8 @@ func (c *Cluster) startMember(member int) error {
 // checkMember returns an error if the member does not exist.
 func (c *Cluster) checkMember(member int) error {
 	if c.State.Store != StoreRaftsman {
-		return fmt.Errorf("the store of cluster %s is %s, which has no members: start a cluster with `up --store %s`", c.Name, c.State.Store, StoreRaftsman)
+		return fmt.Errorf("the store of cluster %s is %s, which has no members: start a cluster with `up --store %s`",
+			c.Name, c.State.Store, StoreRaftsman)
 	}
 	if member < 0 || member >= members {
 		return fmt.Errorf("member %d does not exist: the members are 0 to %d", member, members-1)
@@ -179,10 +185,12 @@ func (c *Cluster) StopMember(ctx context.Context, member int) error {
 	if slices.Contains(c.State.MembersStopped, member) {
 		return fmt.Errorf("member %d is already stopped", member)
 	}
+
 	r, err := c.store.Get(memberName(member))
 	if err != nil {
 		return err
 	}
+
 	c.State.MembersStopped = append(c.State.MembersStopped, member)
 	if err := c.saveState(); err != nil {
 		return err
@@ -193,6 +201,7 @@ func (c *Cluster) StopMember(ctx context.Context, member int) error {
 	if err := process.AwaitEnd(ctx, []process.Record{r}); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(c.Out, "killed %s, process %d\n", r.Name, r.PID)
 	return c.store.Forget(r.Name)
 }
@@ -208,10 +217,12 @@ func (c *Cluster) StartMember(ctx context.Context, member int) error {
 	if err := c.startMember(member); err != nil {
 		return err
 	}
+
 	c.State.MembersStopped = slices.DeleteFunc(c.State.MembersStopped, func(m int) bool { return m == member })
 	if err := c.saveState(); err != nil {
 		return err
 	}
+
 	return c.run(ctx, c.waitFor(memberName(member)+" ready", func(ctx context.Context) (string, error) {
 		s, err := c.askMember(ctx, member)
 		if err == nil && !s.Ready {
@@ -227,15 +238,20 @@ func (c *Cluster) askMember(ctx context.Context, member int) (admin.Status, erro
 	if err != nil {
 		return admin.Status{}, err
 	}
-	inside := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-		return netns.Dial(ctx, holder.PID, address)
-	}}
+
+	inside := &http.Transport{
+		DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return netns.Dial(ctx, holder.PID, address)
+		},
+	}
+
 	client := admin.Client{HTTP: &http.Client{Transport: inside, Timeout: 2 * time.Second}}
 	return client.Status(ctx, "http://"+c.storeMembers()[member].Admin, admin.StatusOptions{})
 }
 
-// Members prints one line for each member of the store: its name, its role (or "stopped", or "unreachable" if it does not
-// respond), its process, its client URL and its log.
+// Members prints one line for each member of the store: its name, its role (or "stopped", or "unreachable" if it does
+// not respond), its process, its client URL and its log.
 func (c *Cluster) Members(ctx context.Context) error {
 	if err := c.checkMember(0); err != nil {
 		return err
@@ -250,6 +266,7 @@ func (c *Cluster) Members(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		s, err := c.askMember(ctx, m)
 		word := string(s.Role)
 		if err != nil {
@@ -257,6 +274,7 @@ func (c *Cluster) Members(ctx context.Context) error {
 		} else if !s.Ready {
 			word += ", not ready"
 		}
+
 		fmt.Fprintf(c.Out, "%-11s %s, process %d, http://%s, log %s\n", name, word, r.PID, at.Client, c.store.Log(name))
 	}
 	return nil

@@ -29,7 +29,7 @@ func TestPlanCheck(t *testing.T) {
 		{Plan{Nodes: 1, Store: "sqlite"}, "choose etcd or raftsman"},
 	} {
 		err := p.plan.Check()
-		if (err == nil) != (p.says == "") || err != nil && !strings.Contains(err.Error(), p.says) {
+		if (err == nil) != (p.says == "") || (err != nil && !strings.Contains(err.Error(), p.says)) {
 			t.Errorf("%+v: %v, want %q", p.plan, err, p.says)
 		}
 	}
@@ -39,10 +39,12 @@ func TestPlanCheck(t *testing.T) {
 // etcd.
 func TestStoreOfState(t *testing.T) {
 	for text, want := range map[string]string{
-		`{"nodes": 1}`:                                            "etcd at http://127.0.0.1:2379",
-		`{"nodes": 1, "store": "etcd"}`:                           "etcd at http://127.0.0.1:2379",
-		`{"nodes":1, "store": "raftsman"}`:                        "raftsman-0 raftsman-1 raftsman-2 at http://127.0.0.1:2379,http://127.0.0.1:2389,http://127.0.0.1:2399",
-		`{"nodes":1, "store": "raftsman", "membersStopped": [1]}`: "raftsman-0 raftsman-2 at http://127.0.0.1:2379,http://127.0.0.1:2389,http://127.0.0.1:2399",
+		`{"nodes": 1}`:                  "etcd at http://127.0.0.1:2379",
+		`{"nodes": 1, "store": "etcd"}`: "etcd at http://127.0.0.1:2379",
+		`{"nodes":1, "store": "raftsman"}`: "raftsman-0 raftsman-1 raftsman-2 at " +
+			"http://127.0.0.1:2379,http://127.0.0.1:2389,http://127.0.0.1:2399",
+		`{"nodes":1, "store": "raftsman", "membersStopped": [1]}`: "raftsman-0 raftsman-2 at " +
+			"http://127.0.0.1:2379,http://127.0.0.1:2389,http://127.0.0.1:2399",
 	} {
 		c, _ := on(t, t.TempDir(), "a")
 		if err := os.MkdirAll(c.Dir(), 0o755); err != nil {
@@ -51,10 +53,12 @@ func TestStoreOfState(t *testing.T) {
 		if err := os.WriteFile(c.stateFile(), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		var err error
 		if c.State, err = readState(c.stateFile()); err != nil {
 			t.Fatal(err)
 		}
+
 		got := strings.Join(c.storeProcesses(), " ") + " at " + c.storeURLs()
 		if got != want {
 			t.Errorf("%s gives %s, want %s", text, got, want)
@@ -92,7 +96,7 @@ func TestDiffers(t *testing.T) {
 		{Plan{Nodes: 2, Store: StoreRaftsman}, "flags"},
 	} {
 		err := c.differs(p.plan)
-		if (err == nil) != (p.says == "") || err != nil && !strings.Contains(err.Error(), p.says) {
+		if (err == nil) != (p.says == "") || (err != nil && !strings.Contains(err.Error(), p.says)) {
 			t.Errorf("%+v: %v, want %q", p.plan, err, p.says)
 		}
 	}
@@ -104,6 +108,7 @@ func TestProvideRaftsman(t *testing.T) {
 	if err := os.MkdirAll(c.Path("bin"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	named := filepath.Join(t.TempDir(), "built")
 	if err := os.WriteFile(named, []byte("binary"), 0o755); err != nil {
 		t.Fatal(err)
@@ -114,6 +119,7 @@ func TestProvideRaftsman(t *testing.T) {
 	if text, err := os.ReadFile(c.raftsman()); err != nil || string(text) != "binary" {
 		t.Errorf("the copy is %q, %v", text, err)
 	}
+
 	c.Cache = programs.Cache{Source: filepath.Join(t.TempDir(), "a", "b", "c")}
 	if err := c.provideRaftsman(t.Context(), ""); err == nil || !strings.Contains(err.Error(), "--raftsman") {
 		t.Errorf("without a source: %v", err)
@@ -125,20 +131,29 @@ func TestDialInside(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("NOT TESTED: entering a network namespace needs root")
 	}
+
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "here") })}
+
+	server := &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "here") }),
+	}
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { _ = server.Close() })
-	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-		return netns.Dial(ctx, os.Getpid(), address)
-	}}}
+
+	client := &http.Client{
+		Transport: &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return netns.Dial(ctx, os.Getpid(), address)
+		}},
+	}
+
 	response, err := client.Get("http://" + l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_ = response.Body.Close()
 	if _, err := netns.Dial(t.Context(), 1<<30, l.Addr().String()); err == nil {
 		t.Error("Dial succeeds for a process that does not exist")

@@ -45,33 +45,38 @@ func (p Plan) Check() error {
 	return errors.Join(layout.CheckNodes(p.Nodes), CheckStore(p.Store))
 }
 
-// Up starts the cluster as planned and returns when it is ready. The plan must be valid and the programs in the cache. Up first
-// removes what an unclean end has left. If the cluster runs already, Up returns an error if it differs from the plan, and changes
-// nothing.
+// Up starts the cluster as planned and returns when it is ready. The plan must be valid and the programs in the cache.
+// Up first removes what an unclean end has left. If the cluster runs already, Up returns an error if it differs from
+// the plan, and changes nothing.
 func (c *Cluster) Up(ctx context.Context, plan Plan) error {
 	unlock, err := c.lock()
 	if err != nil {
 		return err
 	}
 	defer unlock()
+
 	if c.Running() {
 		fmt.Fprintf(c.Out, "cluster %s already runs with %d nodes; nothing to do\n", c.Name, c.State.Nodes)
 		return c.differs(plan)
 	}
+
 	if c.Exists() {
 		fmt.Fprintf(c.Out, "cluster %s ended uncleanly; removing what is left of it\n", c.Name)
 		if err := c.clear(ctx); err != nil {
 			return err
 		}
 	}
+
 	began := time.Now()
 	if err := c.begin(ctx, plan); err != nil {
 		return fmt.Errorf("%w\n(the logs are in %s; run `down` to remove the incomplete cluster)", err, c.Path("log"))
 	}
+
 	c.State.Ready = true
 	if err := c.saveState(); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(c.Out, "cluster %s is ready after %s: Kubernetes %s, %d nodes, API at %s\n",
 		c.Name, time.Since(began).Round(100*time.Millisecond), c.State.Kubernetes, plan.Nodes, c.server())
 	return nil
@@ -80,14 +85,18 @@ func (c *Cluster) Up(ctx context.Context, plan Plan) error {
 // differs returns an error if the running cluster differs from the plan.
 func (c *Cluster) differs(plan Plan) error {
 	if plan.Nodes != c.State.Nodes {
-		return fmt.Errorf("cluster %s has %d nodes, not %d: run `down` first to change that", c.Name, c.State.Nodes, plan.Nodes)
+		return fmt.Errorf("cluster %s has %d nodes, not %d: run `down` first to change that",
+			c.Name, c.State.Nodes, plan.Nodes)
 	}
 	if plan.Store != c.State.Store {
-		return fmt.Errorf("the store of cluster %s is %s, not %s: run `down` first to change that", c.Name, c.State.Store, plan.Store)
+		return fmt.Errorf("the store of cluster %s is %s, not %s: run `down` first to change that",
+			c.Name, c.State.Store, plan.Store)
 	}
 	if !slices.Equal(plan.APIServerFlags, c.State.APIServerFlags) {
-		return fmt.Errorf("the API server of cluster %s has the flags %q, not %q: run `down` first to change that", c.Name, c.State.APIServerFlags, plan.APIServerFlags)
+		return fmt.Errorf("the API server of cluster %s has the flags %q, not %q: run `down` first to change that",
+			c.Name, c.State.APIServerFlags, plan.APIServerFlags)
 	}
+
 	return nil
 }
 
@@ -99,25 +108,33 @@ func (c *Cluster) begin(ctx context.Context, plan Plan) error {
 		Store:          plan.Store,
 		APIServerFlags: plan.APIServerFlags,
 	}
+
 	if err := c.takeSlot(); err != nil {
 		return err
 	}
+
 	listener, err := c.listen()
 	if err != nil {
 		return err
 	}
 	defer listener.Close()
+
 	if err := c.createFiles(); err != nil {
 		return err
 	}
+
 	steps := []step{{"namespaces and network", c.spaces}}
 	if plan.Store == StoreRaftsman {
 		steps = append(steps,
 			step{"Raftsman's binary", func(ctx context.Context) error { return c.provideRaftsman(ctx, plan.Raftsman) }},
 			step{"Raftsman's members", c.form})
 	}
+
 	return c.run(ctx, append(steps,
-		step{plan.Store + " and API server", func(ctx context.Context) error { return c.startControlPlane(ctx, listener) }},
+		step{
+			plan.Store + " and API server",
+			func(ctx context.Context) error { return c.startControlPlane(ctx, listener) },
+		},
 		step{"objects", func(ctx context.Context) error { return c.apply(ctx, c.manifests()) }},
 		step{"containerd and system images", c.startNodes},
 		c.waitFor("service accounts", c.accountsReady),
@@ -152,11 +169,18 @@ func (c *Cluster) waitFor(name string, ok func(context.Context) (log string, err
 
 // wait calls ok until it returns no error, for at most limit. With an error, ok returns the log file that contains the
 // reason. wait fails early if a process that was started ends.
-func (c *Cluster) wait(ctx context.Context, limit time.Duration, what string, ok func(context.Context) (log string, err error)) error {
+func (c *Cluster) wait(
+	ctx context.Context,
+	limit time.Duration,
+	what string,
+	ok func(context.Context) (log string, err error),
+) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	again := time.NewTicker(poll)
 	defer again.Stop()
+
 	for {
 		log, err := ok(ctx)
 		if err == nil {
@@ -165,6 +189,7 @@ func (c *Cluster) wait(ctx context.Context, limit time.Duration, what string, ok
 		if ended := c.store.Failure(); ended != nil {
 			return ended
 		}
+
 		select {
 		case <-again.C:
 		case <-ctx.Done():
@@ -194,6 +219,7 @@ func (c *Cluster) createFiles() error {
 			return err
 		}
 	}
+
 	err := errors.Join(
 		os.Chmod(c.Path(c.State.Store), 0o700), // required by etcd
 		os.WriteFile(c.Path("no-resolv.conf"), nil, 0o644),
@@ -201,6 +227,7 @@ func (c *Cluster) createFiles() error {
 		copyProgram("/proc/self/exe", c.self()), // the copy remains if this program is rebuilt or deleted
 		c.issue(),
 	)
+
 	for n := range c.State.Nodes {
 		err = errors.Join(err, c.writeNode(n))
 	}
@@ -234,11 +261,13 @@ func (c *Cluster) spaces(ctx context.Context) error {
 		address := netip.PrefixFrom(c.NodeIP(n), c.NodeRange().Bits())
 		ports = append(ports, netns.Port{Holder: p.PID, Address: address, Pods: c.NodePodRange(n)})
 	}
+
 	for n := range c.State.Nodes {
 		if err := c.awaitReadyLine(ctx, holderWait, onNode("holder", n)); err != nil {
 			return err
 		}
 	}
+
 	return netns.Wire(ports, c.ServiceRange())
 }
 
@@ -248,13 +277,14 @@ func (c *Cluster) startHolder(node int) (*process.Process, error) {
 		return nil, err
 	}
 	cmd := exec.Command(c.self(), "hold", "--cgroup", c.tree.ProcsFile(c.SystemCgroup(node)),
-		"--keep", c.Base, "--keep", c.Cache.Dir, "--dir", c.NodeDir(node), "--dns", c.DNS().String(), "--domain", layout.Domain)
+		"--keep", c.Base, "--keep", c.Cache.Dir, "--dir", c.NodeDir(node),
+		"--dns", c.DNS().String(), "--domain", layout.Domain)
 	cmd.SysProcAttr = netns.Attributes()
 	return c.store.Start(onNode("holder", node), cmd)
 }
 
-// startControlPlane starts the store, the API server with its forwarder, and the containerd of every node, and waits for the
-// API server.
+// startControlPlane starts the store, the API server with its forwarder, and the containerd of every node, and waits
+// for the API server.
 func (c *Cluster) startControlPlane(ctx context.Context, listener *os.File) error {
 	if err := c.startStore(); err != nil {
 		return err
@@ -265,11 +295,13 @@ func (c *Cluster) startControlPlane(ctx context.Context, listener *os.File) erro
 	if err := c.startForwarder(listener); err != nil {
 		return err
 	}
+
 	for n := range c.State.Nodes {
 		if err := c.startContainerd(n); err != nil {
 			return err
 		}
 	}
+
 	return c.wait(ctx, apiWait, "the API server to be ready", func(ctx context.Context) (string, error) {
 		return c.store.Log("kube-apiserver"), c.api.Get(ctx, "/readyz", nil)
 	})
@@ -290,29 +322,37 @@ func (c *Cluster) systemImage(program, ref string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	spec := image.Spec{Files: []image.File{{Path: "/" + program, Source: bin}}, Config: v1.Config{User: "65532:65532", Entrypoint: []string{"/" + program}}}
+
+	spec := image.Spec{
+		Files:  []image.File{{Path: "/" + program, Source: bin}},
+		Config: v1.Config{User: "65532:65532", Entrypoint: []string{"/" + program}},
+	}
 	img, err := spec.Build()
 	if err != nil {
 		return "", err
 	}
+
 	file := c.Path(program + ".tar")
 	return file, image.Write(file, ref, img)
 }
 
-// startNodes starts the other components of the control plane. Then it imports the system images into the containerd of each
-// node and starts its kubelet and kube-proxy. CoreDNS runs only on the first node.
+// startNodes starts the other components of the control plane. Then it imports the system images into the containerd of
+// each node and starts its kubelet and kube-proxy. CoreDNS runs only on the first node.
 func (c *Cluster) startNodes(ctx context.Context) error {
 	if err := c.control(c.controllerManager(), c.scheduler(), c.provisioner()); err != nil {
 		return err
 	}
+
 	pause, err := c.systemImage("pause", pauseImage)
 	if err != nil {
 		return err
 	}
+
 	coredns, err := c.systemImage("coredns", corednsImage)
 	if err != nil {
 		return err
 	}
+
 	for n := range c.State.Nodes {
 		images := []string{pause}
 		if n == 0 {
@@ -321,15 +361,18 @@ func (c *Cluster) startNodes(ctx context.Context) error {
 		if err := c.awaitContainerd(ctx, n); err != nil {
 			return err
 		}
+
 		for _, file := range images {
 			if err := c.importImage(ctx, n, file); err != nil {
 				return err
 			}
 		}
+
 		if err := c.startNode(n); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

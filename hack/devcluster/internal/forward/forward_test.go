@@ -70,27 +70,33 @@ func TestNobodyThere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	target := gone.Addr().String()
 	if err := gone.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	entry, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer entry.Close()
+
 	file, err := entry.(*net.TCPListener).File()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	go func() { _ = Serve(ctx, file, target) }()
 	conn, err := net.Dial("tcp4", entry.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
 	}

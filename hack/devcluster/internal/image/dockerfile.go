@@ -39,9 +39,9 @@ func ReadDockerfile(file string) (*Stage, error) {
 	return s, nil
 }
 
-// ParseDockerfile reads the final stage of a Dockerfile, which must be FROM scratch. Of the earlier stages it checks only
-// the syntax. An unsupported instruction in the final stage is an error, because the image would differ from the one that
-// the Dockerfile describes.
+// ParseDockerfile reads the final stage of a Dockerfile, which must be FROM scratch. Of the earlier stages it checks
+// only the syntax. An unsupported instruction in the final stage is an error, because the image would differ from the
+// one that the Dockerfile describes.
 func ParseDockerfile(r io.Reader) (*Stage, error) {
 	file, err := parser.Parse(r)
 	if at, ok := errors.AsType[*parser.LocationError](err); ok {
@@ -50,18 +50,22 @@ func ParseDockerfile(r io.Reader) (*Stage, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	stages, _, err := instructions.Parse(file.AST, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	last, err := instructions.CurrentStage(stages)
 	if err != nil {
 		return nil, err
 	}
 	if last.BaseName != "scratch" {
-		return nil, fmt.Errorf("line %d: the final stage is FROM %s: only FROM scratch is supported, because there is no registry",
+		return nil, fmt.Errorf(
+			"line %d: the final stage is FROM %s: only FROM scratch is supported, because there is no registry",
 			last.Location[0].Start.Line, last.BaseName)
 	}
+
 	s := &Stage{Config: v1.Config{ExposedPorts: map[string]struct{}{}, Labels: map[string]string{}}}
 	words := shell.NewLex(file.EscapeToken)
 	for _, c := range last.Commands {
@@ -69,6 +73,7 @@ func ParseDockerfile(r io.Reader) (*Stage, error) {
 			return nil, fmt.Errorf("line %d: %s: %w", c.Location()[0].Start.Line, strings.ToUpper(c.Name()), err)
 		}
 	}
+
 	return s, nil
 }
 
@@ -77,6 +82,7 @@ func (s *Stage) take(command instructions.Command, words *shell.Lex) error {
 	if strings.Contains(fmt.Sprint(command), "$") {
 		return errors.New("variables are not supported in the final stage")
 	}
+
 	if c, ok := command.(instructions.SupportsSingleWordExpansion); ok {
 		err := c.Expand(func(word string) (string, error) {
 			plain, _, err := words.ProcessWord(word, shell.EnvsFromSlice(nil))
@@ -86,6 +92,7 @@ func (s *Stage) take(command instructions.Command, words *shell.Lex) error {
 			return err
 		}
 	}
+
 	var err error
 	switch c := command.(type) {
 	case *instructions.CopyCommand:
@@ -114,6 +121,7 @@ func (s *Stage) take(command instructions.Command, words *shell.Lex) error {
 	default:
 		err = errors.New("unsupported instruction")
 	}
+
 	return err
 }
 
@@ -128,7 +136,8 @@ func (s *Stage) absolute(name string) string {
 // withoutShell returns a command in JSON form. The shell form cannot work, because a scratch image has no shell.
 func withoutShell(c instructions.ShellDependantCmdLine) ([]string, error) {
 	if c.PrependShell || len(c.CmdLine) == 0 {
-		return nil, fmt.Errorf(`%q needs a shell, which is not in the image: write it as ["program", "argument"]`, c.CmdLine)
+		return nil, fmt.Errorf(`%q needs a shell, which is not in the image: write it as ["program", "argument"]`,
+			c.CmdLine)
 	}
 	return c.CmdLine, nil
 }
@@ -140,10 +149,12 @@ func (s *Stage) takeCopy(c *instructions.CopyCommand) error {
 	if c.Chown != "" || c.Chmod != "" || c.Link || c.Parents || len(c.ExcludePatterns) > 0 {
 		return errors.New("of its flags only --from is supported")
 	}
+
 	directory := strings.HasSuffix(c.DestPath, "/") || c.DestPath == "."
 	if len(c.SourcePaths) > 1 && !directory {
 		return fmt.Errorf("several sources need a directory as destination: write %s/", c.DestPath)
 	}
+
 	for _, source := range c.SourcePaths {
 		f := File{Path: s.absolute(c.DestPath), Source: source}
 		if directory {
@@ -157,6 +168,7 @@ func (s *Stage) takeCopy(c *instructions.CopyCommand) error {
 			return fmt.Errorf("%s is outside of the build context", source)
 		}
 	}
+
 	return nil
 }
 
@@ -177,17 +189,19 @@ func (s *Stage) takePorts(ports []string) error {
 	return nil
 }
 
-// Spec returns the image that the stage describes. Files of the build context are read from dir. binaries are the files of
-// earlier stages: each is FILE, or SOURCE=FILE if the stage copies several.
+// Spec returns the image that the stage describes. Files of the build context are read from dir. binaries are the files
+// of earlier stages: each is FILE, or SOURCE=FILE if the stage copies several.
 func (s *Stage) Spec(dir string, binaries []string) (Spec, error) {
 	given, err := s.match(binaries)
 	if err != nil {
 		return Spec{}, err
 	}
+
 	spec := Spec{Config: s.Config}
 	for _, f := range s.context {
 		spec.Files = append(spec.Files, File{Path: f.Path, Source: filepath.Join(dir, f.Source)})
 	}
+
 	for _, f := range s.built {
 		spec.Files = append(spec.Files, File{Path: f.Path, Source: given[f.Source]})
 	}
@@ -200,26 +214,36 @@ func (s *Stage) match(binaries []string) (map[string]string, error) {
 	for _, f := range s.built {
 		wanted = append(wanted, f.Source)
 	}
+
 	slices.Sort(wanted)
 	wanted = slices.Compact(wanted)
 	given := map[string]string{}
 	for _, b := range binaries {
 		source, file, ok := strings.Cut(b, "=")
 		if !ok && len(wanted) == 1 {
-			source, file, ok = wanted[0], b, true
+			source = wanted[0]
+			file = b
+			ok = true
 		}
 		if !ok {
-			return nil, fmt.Errorf("--binary %s: the final stage copies %v from earlier stages: name one with SOURCE=FILE", b, wanted)
+			return nil, fmt.Errorf(
+				"--binary %s: the final stage copies %v from earlier stages: name one with SOURCE=FILE", b, wanted)
 		}
+
 		if !slices.Contains(wanted, source) || given[source] != "" {
-			return nil, fmt.Errorf("--binary %s: SOURCE must be one of the files that the final stage copies from earlier stages, and given once: %v", b, wanted)
+			return nil, fmt.Errorf("--binary %s: SOURCE must be one of the files that the final stage copies from "+
+				"earlier stages, and given once: %v", b, wanted)
 		}
+
 		given[source] = file
 	}
+
 	for _, w := range wanted {
 		if given[w] == "" {
-			return nil, fmt.Errorf("the final stage copies %s from an earlier stage: give the file with --binary %s=FILE", w, w)
+			return nil, fmt.Errorf(
+				"the final stage copies %s from an earlier stage: give the file with --binary %s=FILE", w, w)
 		}
 	}
+
 	return given, nil
 }

@@ -2,8 +2,8 @@
 // Dockerfile. Files of earlier stages must already be built. Write writes the image for this machine, WriteIndex those
 // for several architectures.
 //
-// BuildKit's packages parse the Dockerfile. The few instructions of a final stage FROM scratch are applied here, because
-// BuildKit applies them only in its daemon.
+// BuildKit's packages parse the Dockerfile. The few instructions of a final stage FROM scratch are applied here,
+// because BuildKit applies them only in its daemon.
 package image
 
 import (
@@ -81,11 +81,13 @@ func (s Spec) layer() ([]byte, error) {
 			dirs[dir] = true
 		}
 	}
+
 	for _, dir := range slices.Sorted(maps.Keys(dirs)) { // a parent sorts before its children
 		if err := w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dir + "/", Mode: 0o755}); err != nil {
 			return nil, err
 		}
 	}
+
 	seen := map[string]bool{}
 	for _, f := range s.Files {
 		if seen[f.Path] || dirs[strings.Trim(f.Path, "/")] {
@@ -96,6 +98,7 @@ func (s Spec) layer() ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	return buf.Bytes(), w.Close()
 }
 
@@ -105,6 +108,7 @@ func add(w *tar.Writer, f File) error {
 		return err
 	}
 	defer src.Close()
+
 	info, err := src.Stat()
 	if err != nil {
 		return err
@@ -112,10 +116,18 @@ func add(w *tar.Writer, f File) error {
 	if !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file", f.Source)
 	}
-	header := &tar.Header{Typeflag: tar.TypeReg, Name: strings.Trim(f.Path, "/"), Mode: int64(info.Mode().Perm()), Size: info.Size()}
+
+	header := &tar.Header{
+		Typeflag: tar.TypeReg,
+		Name:     strings.Trim(f.Path, "/"),
+		Mode:     int64(info.Mode().Perm()),
+		Size:     info.Size(),
+	}
+
 	if err := w.WriteHeader(header); err != nil {
 		return err
 	}
+
 	_, err = io.Copy(w, src)
 	return err
 }

@@ -25,14 +25,17 @@ func written(t *testing.T, spec Spec) v1.Image {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(t.TempDir(), "dir", "image.tar")
 	if err := Write(file, "example.org/a:1", img); err != nil {
 		t.Fatal(err)
 	}
+
 	tag, err := name.NewTag("example.org/a:1")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	back, err := tarball.ImageFromPath(file, &tag)
 	if err != nil {
 		t.Fatal(err)
@@ -45,6 +48,7 @@ func contents(t *testing.T, img v1.Image) map[string]tar.Header {
 	t.Helper()
 	r := mutate.Extract(img)
 	defer r.Close()
+
 	entries := map[string]tar.Header{}
 	for tr := tar.NewReader(r); ; {
 		h, err := tr.Next()
@@ -54,10 +58,12 @@ func contents(t *testing.T, img v1.Image) map[string]tar.Header {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		data, err := io.ReadAll(tr)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		h.Linkname = string(data) // there are no links, so the field is free for the data
 		entries["/"+strings.Trim(h.Name, "/")] = *h
 	}
@@ -83,39 +89,51 @@ func TestRepositoryImage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	binary := file(t, t.TempDir(), "raftsman", "a program", 0o755)
 	spec, err := stage.Spec(filepath.Dir(dockerfile), []string{binary})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	img := written(t, spec)
 	config, err := img.ConfigFile()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text, err := os.ReadFile(dockerfile)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	final := string(text[bytes.LastIndex(text, []byte("\nFROM ")):])
 	ports := "EXPOSE"
 	for _, p := range slices.Sorted(maps.Keys(config.Config.ExposedPorts)) {
 		ports += " " + strings.TrimSuffix(p, "/tcp")
 	}
-	for _, line := range []string{"USER " + config.Config.User, ports, `ENTRYPOINT ["` + strings.Join(config.Config.Entrypoint, `", "`) + `"]`} {
+
+	for _, line := range []string{
+		"USER " + config.Config.User,
+		ports,
+		`ENTRYPOINT ["` + strings.Join(config.Config.Entrypoint, `", "`) + `"]`,
+	} {
 		if !strings.Contains(final, "\n"+line+"\n") {
 			t.Errorf("the image has %q; the Dockerfile's final stage is %s", line, final)
 		}
 	}
+
 	entries := contents(t, img)
 	if len(entries) != 1 || strings.Count(final, "\nCOPY ") != 1 {
 		t.Fatalf("the image contains %v; the Dockerfile's final stage is %s", slices.Collect(maps.Keys(entries)), final)
 	}
+
 	for path, h := range entries {
 		if !strings.Contains(final, " "+path+"\n") || h.Linkname != "a program" || h.Mode != 0o755 || h.Uid != 0 {
 			t.Errorf("the image contains %s with %q, mode %o, owner %d", path, h.Linkname, h.Mode, h.Uid)
 		}
 	}
+
 	if user := config.Config.User; user == "" || strings.HasPrefix(user, "0") || strings.HasPrefix(user, "root") {
 		t.Errorf("the image runs as %q", user)
 	}
@@ -124,6 +142,7 @@ func TestRepositoryImage(t *testing.T) {
 func TestSeveralFiles(t *testing.T) {
 	dir := t.TempDir()
 	file(t, dir, "conf/a.yaml", "a", 0o600)
+
 	stage, err := ParseDockerfile(strings.NewReader(`# a comment
 FROM golang AS build
 RUN anything at all $WITH <<EOF
@@ -148,11 +167,13 @@ CMD ["y"]
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	one, two := file(t, dir, "x", "one", 0o755), file(t, dir, "y", "two", 0o700)
 	spec, err := stage.Spec(dir, []string{"/out/one=" + one, "/out/two=" + two})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	img := written(t, spec)
 	entries := contents(t, img)
 	want := map[string]string{"/srv/bin/one": "one", "/srv/bin/two": "two", "/etc/raftsman/a.yaml": "a", "/srv/b": "a"}
@@ -161,17 +182,21 @@ CMD ["y"]
 			t.Errorf("%s contains %q, want %q", path, h.Linkname, data)
 		}
 	}
+
 	for path, h := range entries {
 		if _, known := want[path]; !known && h.Typeflag != tar.TypeDir {
 			t.Errorf("the image also contains %s", path)
 		}
 	}
+
 	config, err := img.ConfigFile()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := config.Config
-	if !slices.Equal(c.Env, []string{"A=1", "B=x y"}) || c.Labels["org.example.title"] != "two words" || c.Labels["b"] != "c" {
+	if !slices.Equal(c.Env, []string{"A=1", "B=x y"}) || c.Labels["org.example.title"] != "two words" ||
+		c.Labels["b"] != "c" {
 		t.Errorf("environment %q, labels %q", c.Env, c.Labels)
 	}
 	if c.WorkingDir != "/srv/sub" || !slices.Equal(c.Cmd, []string{"y"}) || len(c.ExposedPorts) != 2 {
@@ -240,6 +265,7 @@ func TestWhatCannotBeBuilt(t *testing.T) {
 			t.Errorf("an image with %s is built", what)
 		}
 	}
+
 	img, err := Spec{Files: []File{{Path: "/a", Source: f}}}.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -247,10 +273,12 @@ func TestWhatCannotBeBuilt(t *testing.T) {
 	if err := Write(filepath.Join(dir, "out.tar"), "Not A Name", img); err == nil {
 		t.Error("Write accepts an invalid image name")
 	}
+
 	again, err := Spec{Files: []File{{Path: "/a", Source: f}}}.Build()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	one, err1 := img.Digest()
 	two, err2 := again.Digest()
 	if err1 != nil || err2 != nil || one != two {

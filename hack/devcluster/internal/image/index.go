@@ -140,6 +140,7 @@ func (l ociLayout) addIndex(index v1.ImageIndex) error {
 	if err != nil {
 		return err
 	}
+
 	for _, entry := range manifest.Manifests {
 		img, err := index.Image(entry.Digest)
 		if err != nil {
@@ -149,6 +150,7 @@ func (l ociLayout) addIndex(index v1.ImageIndex) error {
 			return err
 		}
 	}
+
 	return l.addBlob(index.RawManifest)
 }
 

@@ -1,9 +1,9 @@
-// Package layout determines the paths, control groups, addresses and port of a development cluster. It computes them from
-// the cluster's name and slot, without access to the machine.
+// Package layout determines the paths, control groups, addresses and port of a development cluster. It computes them
+// from the cluster's name and slot, without access to the machine.
 //
 // Every cluster has its own slot, and all address ranges are derived from the slot, so that clusters never share an
-// address. The ranges exist only inside the cluster's own network namespaces. The machine itself sees only one address, the
-// port of the API server on its loopback.
+// address. The ranges exist only inside the cluster's own network namespaces. The machine itself sees only one address,
+// the port of the API server on its loopback.
 package layout
 
 import (
@@ -17,8 +17,8 @@ import (
 const (
 	// Root holds the state of all development clusters of the machine, one directory for each.
 	Root = "/var/lib/raftsman-devcluster"
-	// Domain is the DNS domain of the clusters. It is deliberately not cluster.local: a program with that domain hard-coded
-	// fails here instead of on a user's cluster.
+	// Domain is the DNS domain of the clusters. It is deliberately not cluster.local: a program with that domain
+	// hard-coded fails here instead of on a user's cluster.
 	Domain = "dev.raftsman"
 	// Slots is the maximum number of clusters on a machine.
 	Slots = 32
@@ -40,7 +40,8 @@ type Cluster struct {
 // CheckName returns an error if the name cannot be part of file names, host names and control groups.
 func CheckName(name string) error {
 	if !regexp.MustCompile(`^[a-z]([-a-z0-9]{0,18}[a-z0-9])?$`).MatchString(name) {
-		return fmt.Errorf("cluster name %q: use 1 to 20 lower-case letters, digits and inner dashes, a letter first", name)
+		return fmt.Errorf("cluster name %q: use 1 to 20 lower-case letters, digits and inner dashes, a letter first",
+			name)
 	}
 	return nil
 }
@@ -79,8 +80,8 @@ func NodeNumber(name string) (int, error) {
 	return n, nil
 }
 
-// Cgroup returns the control group of the cluster, as a path below the root of a hierarchy. All its other groups are below
-// it.
+// Cgroup returns the control group of the cluster, as a path below the root of a hierarchy. All its other groups are
+// below it.
 func (c Cluster) Cgroup() string { return "/" + cgroupParent + "/" + c.Name }
 
 // SystemCgroup returns the control group of the processes that devcluster itself starts for a node, without containers.
@@ -142,5 +143,6 @@ func FreeSlot(taken map[int]bool) (int, error) {
 			return s, nil
 		}
 	}
-	return 0, fmt.Errorf("all %d slots are in use: run `down` for a cluster that is no longer needed (see %s)", Slots, Root)
+	return 0, fmt.Errorf("all %d slots are in use: run `down` for a cluster that is no longer needed (see %s)",
+		Slots, Root)
 }

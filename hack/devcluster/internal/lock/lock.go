@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// Directory locks an existing directory and returns the function that unlocks it. It waits while another process has the
-// lock. The end of a process unlocks too.
+// Directory locks an existing directory and returns the function that unlocks it. It waits while another process has
+// the lock. The end of a process unlocks too.
 func Directory(dir string) (unlock func(), err error) {
 	f, err := os.Open(dir)
 	if err != nil {

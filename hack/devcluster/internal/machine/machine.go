@@ -81,18 +81,23 @@ type Finding struct {
 // Check returns all missing requirements, not only the first.
 func Check(v View) []Finding {
 	if v.UID != 0 {
-		return []Finding{{What: "a development cluster needs root for namespaces, mounts and control groups: run it with sudo"}}
+		return []Finding{
+			{What: "a development cluster needs root for namespaces, mounts and control groups: run it with sudo"},
+		}
 	}
+
 	installed := func(program string) bool {
 		_, err := v.LookPath(program)
 		return err == nil
 	}
 	var found []Finding
+
 	for _, n := range needs() {
 		if !slices.ContainsFunc(n.anyOf, installed) {
 			found = append(found, Finding{What: n.what + " is not installed", Package: n.pkg})
 		}
 	}
+
 	if missing, err := v.Cgroups(); err != nil {
 		found = append(found, Finding{What: err.Error()})
 	} else if len(missing) > 0 {
@@ -104,22 +109,36 @@ func Check(v View) []Finding {
 	if list, err := v.Filesystem(); err != nil || !slices.Contains(strings.Fields(list), "overlay") {
 		found = append(found, Finding{What: "the kernel lacks the overlay file system: run modprobe overlay"})
 	}
+
 	if v.Memory < minMemory {
-		found = append(found, Finding{What: fmt.Sprintf("only %d MiB of memory; %d MiB are required", v.Memory>>20, minMemory>>20)})
+		found = append(found, Finding{
+			What: fmt.Sprintf("only %d MiB of memory; %d MiB are required", v.Memory>>20, minMemory>>20),
+		})
 	}
 	if v.Disk < minDisk {
-		found = append(found, Finding{What: fmt.Sprintf("only %d MiB free in /var/lib; %d MiB are required", v.Disk>>20, minDisk>>20)})
+		found = append(found, Finding{
+			What: fmt.Sprintf("only %d MiB free in /var/lib; %d MiB are required", v.Disk>>20, minDisk>>20),
+		})
 	}
+
 	return found
 }
 
 // Here returns the view of this machine.
 func Here() View {
-	v := View{UID: os.Geteuid(), LookPath: exec.LookPath, Cgroups: missingControllers, Kernel: netns.Probe, Filesystem: filesystems}
+	v := View{
+		UID:        os.Geteuid(),
+		LookPath:   exec.LookPath,
+		Cgroups:    missingControllers,
+		Kernel:     netns.Probe,
+		Filesystem: filesystems,
+	}
+
 	var info syscall.Sysinfo_t
 	if syscall.Sysinfo(&info) == nil {
 		v.Memory = uint64(info.Totalram) * uint64(info.Unit)
 	}
+
 	var disk syscall.Statfs_t
 	if syscall.Statfs("/var/lib", &disk) == nil {
 		v.Disk = disk.Bavail * uint64(disk.Bsize)
@@ -145,8 +164,8 @@ func filesystems() (string, error) {
 	return string(data), err
 }
 
-// Prepare checks the machine and, where apt-get exists, installs missing packages. One error lists all requirements that
-// are still missing.
+// Prepare checks the machine and, where apt-get exists, installs missing packages. One error lists all requirements
+// that are still missing.
 func Prepare(ctx context.Context, v View, out io.Writer) error {
 	found := Check(v)
 	if packages := packagesOf(found); len(packages) > 0 {
@@ -157,9 +176,11 @@ func Prepare(ctx context.Context, v View, out io.Writer) error {
 			found = Check(v)
 		}
 	}
+
 	if len(found) == 0 {
 		return nil
 	}
+
 	lines := make([]string, 0, len(found))
 	for _, f := range found {
 		line := f.What
@@ -168,6 +189,7 @@ func Prepare(ctx context.Context, v View, out io.Writer) error {
 		}
 		lines = append(lines, line)
 	}
+
 	return errors.New("requirements are missing:\n  - " + strings.Join(lines, "\n  - "))
 }
 
@@ -185,11 +207,13 @@ func packagesOf(found []Finding) []string {
 }
 
 func install(ctx context.Context, packages []string, out io.Writer) error {
-	fmt.Fprintf(out, "installing Debian packages with apt-get (they stay when the cluster is removed): %s\n", strings.Join(packages, " "))
+	fmt.Fprintf(out, "installing Debian packages with apt-get (they stay when the cluster is removed): %s\n",
+		strings.Join(packages, " "))
 	steps := [][]string{
 		{"apt-get", "update", "-qq"},
 		append([]string{"apt-get", "install", "-y", "-qq", "--no-install-recommends"}, packages...),
 	}
+
 	for _, argv := range steps {
 		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 		cmd.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
@@ -197,5 +221,6 @@ func install(ctx context.Context, packages []string, out io.Writer) error {
 			return fmt.Errorf("%s: %w\n%s", strings.Join(argv, " "), err, text)
 		}
 	}
+
 	return nil
 }

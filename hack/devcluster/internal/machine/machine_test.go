@@ -12,7 +12,9 @@ import (
 // able returns a machine that meets all requirements.
 func able() View {
 	return View{
-		UID: 0, Memory: minMemory, Disk: minDisk,
+		UID:        0,
+		Memory:     minMemory,
+		Disk:       minDisk,
 		LookPath:   func(name string) (string, error) { return "/usr/bin/" + name, nil },
 		Cgroups:    func() ([]string, error) { return nil, nil },
 		Kernel:     func() error { return nil },
@@ -25,16 +27,20 @@ func TestCheck(t *testing.T) {
 		t.Fatalf("an able machine lacks %v", found)
 	}
 	for want, spoil := range map[string]func(*View){
-		"needs root":           func(v *View) { v.UID = 1000 },
-		"runc":                 func(v *View) { v.LookPath = without("runc") },
-		"nft":                  func(v *View) { v.LookPath = without("nft") },
-		"plugin ptp":           func(v *View) { v.LookPath = without("/ptp") },
-		"missing: memory, cpu": func(v *View) { v.Cgroups = func() ([]string, error) { return []string{"memory", "cpu"}, nil } },
-		"no control groups":    func(v *View) { v.Cgroups = func() ([]string, error) { return nil, errors.New("no control groups") } },
-		"kernel module veth":   func(v *View) { v.Kernel = func() error { return errors.New("kernel module veth") } },
-		"overlay":              func(v *View) { v.Filesystem = func() (string, error) { return "\text4\n", nil } },
-		"of memory":            func(v *View) { v.Memory-- },
-		"free in /var/lib":     func(v *View) { v.Disk-- },
+		"needs root": func(v *View) { v.UID = 1000 },
+		"runc":       func(v *View) { v.LookPath = without("runc") },
+		"nft":        func(v *View) { v.LookPath = without("nft") },
+		"plugin ptp": func(v *View) { v.LookPath = without("/ptp") },
+		"missing: memory, cpu": func(v *View) {
+			v.Cgroups = func() ([]string, error) { return []string{"memory", "cpu"}, nil }
+		},
+		"no control groups": func(v *View) {
+			v.Cgroups = func() ([]string, error) { return nil, errors.New("no control groups") }
+		},
+		"kernel module veth": func(v *View) { v.Kernel = func() error { return errors.New("kernel module veth") } },
+		"overlay":            func(v *View) { v.Filesystem = func() (string, error) { return "\text4\n", nil } },
+		"of memory":          func(v *View) { v.Memory-- },
+		"free in /var/lib":   func(v *View) { v.Disk-- },
 	} {
 		v := able()
 		spoil(&v)
@@ -64,17 +70,20 @@ func TestPrepareListsEverything(t *testing.T) {
 		}
 		return "", errors.New("not found")
 	}
+
 	v.Memory = 0
 	var out bytes.Buffer
 	err := Prepare(t.Context(), v, &out)
 	if err == nil {
 		t.Fatal("a machine without runc is found able")
 	}
+
 	for _, want := range []string{"runc", "Debian package runc", "Debian package nftables", "memory"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("the error does not name %s: %v", want, err)
 		}
 	}
+
 	if out.Len() > 0 {
 		t.Errorf("the output is %q", out.String())
 	}

@@ -18,8 +18,10 @@ func Dial(ctx context.Context, pid int, address string) (net.Conn, error) {
 		err  error
 	}
 	done := make(chan result, 1)
+
 	go func() {
-		// The thread is never unlocked, so that it exits with this goroutine and no other goroutine runs in that namespace.
+		// The thread is never unlocked, so that it exits with this goroutine and no other goroutine runs in that
+		// namespace.
 		runtime.LockOSThread()
 		if err := join(pid, "net", unix.CLONE_NEWNET); err != nil {
 			done <- result{err: err}
@@ -29,6 +31,7 @@ func Dial(ctx context.Context, pid int, address string) (net.Conn, error) {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 		done <- result{conn, err}
 	}()
+
 	r := <-done
 	return r.conn, r.err
 }

@@ -1,13 +1,13 @@
 //go:build linux
 
-// Package netns creates the isolated environment of a node: a network namespace and a mount namespace. A process without
-// any other task, the holder, keeps them open. All other processes of the node enter them.
+// Package netns creates the isolated environment of a node: a network namespace and a mount namespace. A process
+// without any other task, the holder, keeps them open. All other processes of the node enter them.
 //
 // In its mount namespace a node has its own /run, /var/lib, /var/log and resolv.conf. Programs with fixed paths there
-// (containerd's shims, the kubelet, the CNI cache) therefore cannot conflict with those of another node or of the machine.
-// Mounts inside are invisible outside, and disappear with the last process of the node. The kubelet requires certain kernel
-// settings. The node has files with the required values mounted over them, so that the settings of the machine do not
-// change.
+// (containerd's shims, the kubelet, the CNI cache) therefore cannot conflict with those of another node or of the
+// machine. Mounts inside are invisible outside, and disappear with the last process of the node. The kubelet requires
+// certain kernel settings. The node has files with the required values mounted over them, so that the settings of the
+// machine do not change.
 package netns
 
 import (
@@ -61,8 +61,8 @@ func wanted() map[string]string {
 	}
 }
 
-// Hold sets up the node in the namespaces of this process, prints a line that starts with "ready", and waits for SIGTERM.
-// The caller must start the process with Attributes.
+// Hold sets up the node in the namespaces of this process, prints a line that starts with "ready", and waits for
+// SIGTERM. The caller must start the process with Attributes.
 func Hold(n Node) error {
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM)
@@ -82,34 +82,40 @@ func Attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
 }
 
-// mounts mounts the node's own directories over those of the machine. It first makes all mounts private, so that they do
-// not propagate to the machine, and finally shared within the node, because the kubelet requires this for volumes.
+// mounts mounts the node's own directories over those of the machine. It first makes all mounts private, so that they
+// do not propagate to the machine, and finally shared within the node, because the kubelet requires this for volumes.
 func (n Node) mounts() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
+
 	resolv, err := filepath.EvalSymlinks("/etc/resolv.conf")
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	for from, to := range n.kept() {
 		if err := bind(from, to, true); err != nil {
 			return err
 		}
 	}
+
 	for _, p := range n.private() {
 		if err := bind(p[0], p[1], true); err != nil {
 			return err
 		}
 	}
+
 	if err := n.resolver(resolv); err != nil {
 		return err
 	}
+
 	for name, value := range wanted() {
 		if err := n.overrideSysctl(name, value); err != nil {
 			return err
 		}
 	}
+
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""); err != nil {
 		return fmt.Errorf("share mounts within the node: %w", err)
 	}
@@ -143,17 +149,20 @@ func bind(from, to string, dir bool) error {
 	return nil
 }
 
-// resolver sets up resolv.conf, so that the names of the cluster's Services resolve on the node. target is the file that
-// /etc/resolv.conf links to. It may be in /run, which is empty at this point.
+// resolver sets up resolv.conf, so that the names of the cluster's Services resolve on the node. target is the file
+// that /etc/resolv.conf links to. It may be in /run, which is empty at this point.
 func (n Node) resolver(target string) error {
 	if target == "" {
 		return nil
 	}
-	text := fmt.Sprintf("nameserver %s\nsearch default.svc.%s svc.%s %s\noptions ndots:5\n", n.DNS, n.Domain, n.Domain, n.Domain)
+
+	text := fmt.Sprintf("nameserver %s\nsearch default.svc.%s svc.%s %s\noptions ndots:5\n",
+		n.DNS, n.Domain, n.Domain, n.Domain)
 	file := n.Path("resolv.conf")
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		return err
 	}
+
 	if _, err := os.Stat(target); errors.Is(err, fs.ErrNotExist) {
 		if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
 			return err
@@ -162,6 +171,7 @@ func (n Node) resolver(target string) error {
 			return err
 		}
 	}
+
 	return bind(file, target, false)
 }
 
@@ -171,6 +181,7 @@ func (n Node) overrideSysctl(name, value string) error {
 	if _, err := os.Stat(setting); err != nil {
 		return nil
 	}
+
 	file := n.Path("sysctl", strings.ReplaceAll(name, "/", "."))
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
@@ -178,6 +189,7 @@ func (n Node) overrideSysctl(name, value string) error {
 	if err := os.WriteFile(file, []byte(value+"\n"), 0o644); err != nil {
 		return err
 	}
+
 	return bind(file, setting, false)
 }
 
@@ -188,13 +200,15 @@ func sysctls() error {
 		"net/ipv4/conf/all/rp_filter":     "0",
 		"net/ipv4/conf/default/rp_filter": "0",
 	}
+
 	for name, value := range needed {
 		if err := os.WriteFile("/proc/sys/"+name, []byte(value), 0o644); err != nil {
 			return fmt.Errorf("set %s: %w", name, err)
 		}
 	}
-	// Frames between nodes pass the bridge of the first node. Its firewall must not filter them. The file is missing if the
-	// kernel has no bridge filter.
+
+	// Frames between nodes pass the bridge of the first node. Its firewall must not filter them. The file is missing if
+	// the kernel has no bridge filter.
 	filter := "/proc/sys/net/bridge/bridge-nf-call-iptables"
 	if err := os.WriteFile(filter, []byte("0"), 0o644); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("set %s: %w", filter, err)
@@ -214,14 +228,17 @@ func Enter(e Entry, argv []string) error {
 	if err := Join(e.Procs); err != nil {
 		return err
 	}
+
 	dir, err := os.Getwd()
 	if err != nil {
 		dir = "/"
 	}
+
 	runtime.LockOSThread() // execve keeps the namespaces of the calling thread
 	if err := join(e.PID, "net", unix.CLONE_NEWNET); err != nil {
 		return err
 	}
+
 	if e.Mount {
 		// A thread that shares its root and working directory with other threads cannot change its mount namespace.
 		if err := unix.Unshare(unix.CLONE_FS); err != nil {
@@ -234,6 +251,7 @@ func Enter(e Entry, argv []string) error {
 			_ = unix.Chdir("/")
 		}
 	}
+
 	path, err := exec.LookPath(argv[0])
 	if err != nil {
 		return err

@@ -17,7 +17,10 @@ import (
 
 // TestKept: only directories below a private directory need a bind mount.
 func TestKept(t *testing.T) {
-	n := Node{Dir: "/var/lib/clusters/a/node-1", Keep: []string{"/var/lib/clusters", "/root/.cache/programs", "/run/user/0/cache", "/var/library", "/var/lib"}}
+	n := Node{
+		Dir:  "/var/lib/clusters/a/node-1",
+		Keep: []string{"/var/lib/clusters", "/root/.cache/programs", "/run/user/0/cache", "/var/library", "/var/lib"},
+	}
 	want := map[string]string{
 		"/var/lib/clusters": "/var/lib/clusters/a/node-1/var-lib/clusters",
 		"/run/user/0/cache": "/var/lib/clusters/a/node-1/run/user/0/cache",
@@ -39,6 +42,7 @@ func TestJoin(t *testing.T) {
 	if data, err := os.ReadFile(file); err != nil || len(data) == 0 {
 		t.Errorf("cgroup.procs contains %q, %v", data, err)
 	}
+
 	if err := Join(filepath.Join(t.TempDir(), "none", "cgroup.procs")); err == nil {
 		t.Error("Join succeeds for a missing group")
 	}
@@ -49,6 +53,7 @@ func TestWire(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("NOT TESTED: creating network namespaces needs root")
 	}
+
 	var ports []Port
 	for _, address := range []string{"172.29.250.10/24", "172.29.250.11/24"} {
 		holder := exec.Command("/bin/sleep", "600")
@@ -56,21 +61,30 @@ func TestWire(t *testing.T) {
 		if err := holder.Start(); err != nil {
 			t.Fatal(err)
 		}
+
 		t.Cleanup(func() {
 			_ = holder.Process.Kill()
 			_ = holder.Wait()
 		})
-		ports = append(ports, Port{Holder: holder.Process.Pid, Address: netip.MustParsePrefix(address), Pods: netip.MustParsePrefix("10.250.0.0/24")})
+
+		ports = append(ports, Port{
+			Holder:  holder.Process.Pid,
+			Address: netip.MustParsePrefix(address),
+			Pods:    netip.MustParsePrefix("10.250.0.0/24"),
+		})
 	}
+
 	if err := Wire(ports, netip.MustParsePrefix("10.251.0.0/16")); err != nil {
 		t.Fatal(err)
 	}
+
 	reach := func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		_, err := Dial(ctx, ports[1].Holder, "172.29.250.10:1")
 		return err
 	}
+
 	if err := reach(); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("the first node does not respond: %v", err)
 	}

@@ -35,10 +35,12 @@ func Wire(ports []Port, services netip.Prefix) error {
 		defer h.Close()
 		handles = append(handles, h)
 	}
+
 	first := handles[0]
 	if err := first.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: link}}); err != nil {
 		return fmt.Errorf("create the bridge between the nodes (kernel module bridge): %w", err)
 	}
+
 	for i, p := range ports {
 		if i > 0 {
 			if err := plug(first, i, p.Holder); err != nil {
@@ -49,11 +51,13 @@ func Wire(ports []Port, services netip.Prefix) error {
 			return err
 		}
 	}
+
 	for i, h := range handles {
 		if err := routes(h, i, ports, services); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -78,11 +82,13 @@ func plug(first *netlink.Handle, node, holder int) error {
 	if err != nil {
 		return err
 	}
+
 	pair := &netlink.Veth{
 		LinkAttrs:     netlink.LinkAttrs{Name: portName(node), MasterIndex: master.Attrs().Index},
 		PeerName:      link,
 		PeerNamespace: netlink.NsPid(holder),
 	}
+
 	if err := first.LinkAdd(pair); err != nil {
 		return fmt.Errorf("create the link of node %d (kernel module veth): %w", node, err)
 	}
@@ -106,6 +112,7 @@ func address(h *netlink.Handle, a netip.Prefix) error {
 			return err
 		}
 	}
+
 	l, err := h.LinkByName(link)
 	if err != nil {
 		return err
@@ -113,6 +120,7 @@ func address(h *netlink.Handle, a netip.Prefix) error {
 	if err := h.AddrAdd(l, &netlink.Addr{IPNet: ipNet(a)}); err != nil {
 		return fmt.Errorf("address %s: %w", a, err)
 	}
+
 	return nil
 }
 
@@ -121,18 +129,26 @@ func routes(h *netlink.Handle, node int, ports []Port, services netip.Prefix) er
 	if err != nil {
 		return err
 	}
-	if err := h.RouteAdd(&netlink.Route{LinkIndex: l.Attrs().Index, Dst: ipNet(services), Scope: netlink.SCOPE_LINK}); err != nil {
+
+	err = h.RouteAdd(&netlink.Route{LinkIndex: l.Attrs().Index, Dst: ipNet(services), Scope: netlink.SCOPE_LINK})
+	if err != nil {
 		return fmt.Errorf("route to %s: %w", services, err)
 	}
+
 	for j, other := range ports {
 		if j == node {
 			continue
 		}
-		r := &netlink.Route{LinkIndex: l.Attrs().Index, Dst: ipNet(other.Pods), Gw: net.IP(other.Address.Addr().AsSlice())}
+		r := &netlink.Route{
+			LinkIndex: l.Attrs().Index,
+			Dst:       ipNet(other.Pods),
+			Gw:        net.IP(other.Address.Addr().AsSlice()),
+		}
 		if err := h.RouteAdd(r); err != nil {
 			return fmt.Errorf("route from node %d to %s: %w", node, other.Pods, err)
 		}
 	}
+
 	return nil
 }
 
@@ -166,14 +182,17 @@ func probe() error {
 		return fmt.Errorf("create a network namespace: %w", err)
 	}
 	defer ns.Close()
+
 	h, err := netlink.NewHandle()
 	if err != nil {
 		return err
 	}
 	defer h.Close()
+
 	if err := h.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: link}}); err != nil {
 		return fmt.Errorf("create a bridge (kernel module bridge): %w", err)
 	}
+
 	pair := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "probe-a"}, PeerName: "probe-b"}
 	if err := h.LinkAdd(pair); err != nil {
 		return fmt.Errorf("create a veth pair (kernel module veth): %w", err)

@@ -1,6 +1,6 @@
 // Package pki makes the keys and certificates of a development cluster: one certificate authority and a certificate for
-// each program. They are valid as long as any cluster runs and are stored with its state. It uses the standard library only:
-// k8s.io/client-go/util/cert cannot issue client certificates.
+// each program. They are valid as long as any cluster runs and are stored with its state. It uses the standard library
+// only: k8s.io/client-go/util/cert cannot issue client certificates.
 package pki
 
 import (
@@ -34,7 +34,8 @@ type Authority struct {
 	now  time.Time
 }
 
-// Subject describes the owner of a certificate. With Names or IPs it is a server certificate, else a client certificate.
+// Subject describes the owner of a certificate. With Names or IPs it is a server certificate, else a client
+// certificate.
 type Subject struct {
 	File   string // base name of the certificate and key files
 	User   string
@@ -50,29 +51,36 @@ func New(dir string, now time.Time) (*Authority, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
+
 	var err error
 	a.cert, a.key, err = a.sign("ca", &x509.Certificate{
-		Subject: pkix.Name{CommonName: "raftsman-devcluster"}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
+		Subject:               pkix.Name{CommonName: "raftsman-devcluster"},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
 	})
+
 	return a, err
 }
 
-// sign makes a key and the certificate for it, and writes the certificate. The first certificate, that of the authority,
-// signs itself.
+// sign makes a key and the certificate for it, and writes the certificate. The first certificate, that of the
+// authority, signs itself.
 func (a *Authority) sign(file string, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	template.NotBefore, template.NotAfter = a.now.Add(-backdate), a.now.Add(validity)
-	der, err := x509.CreateCertificate(rand.Reader, template, cmp.Or(a.cert, template), &key.PublicKey, cmp.Or(a.key, key))
+	der, err := x509.CreateCertificate(rand.Reader, template, cmp.Or(a.cert, template), &key.PublicKey,
+		cmp.Or(a.key, key))
 	if err != nil {
 		return nil, nil, fmt.Errorf("create the certificate of %s: %w", template.Subject.CommonName, err)
 	}
 	if err := writePEM(a.Cert(file), 0o644, "CERTIFICATE", der); err != nil {
 		return nil, nil, err
 	}
+
 	cert, err := x509.ParseCertificate(der)
 	return cert, key, err
 }
@@ -93,19 +101,24 @@ func (a *Authority) Key(file string) string { return filepath.Join(a.Dir, file+"
 // Issue makes a key and a certificate for the subject and writes both.
 func (a *Authority) Issue(s Subject) error {
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: s.User, Organization: s.Groups}, KeyUsage: x509.KeyUsageDigitalSignature,
-		DNSNames: s.Names, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		Subject:     pkix.Name{CommonName: s.User, Organization: s.Groups},
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		DNSNames:    s.Names,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
 	if len(s.Names)+len(s.IPs) > 0 {
 		template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	}
+
 	for _, ip := range s.IPs {
 		template.IPAddresses = append(template.IPAddresses, net.IP(ip.AsSlice()))
 	}
+
 	_, key, err := a.sign(s.File, template)
 	if err != nil {
 		return err
 	}
+
 	der, err := x509.MarshalECPrivateKey(key)
 	if err != nil {
 		return err
@@ -113,8 +126,8 @@ func (a *Authority) Issue(s Subject) error {
 	return writePEM(a.Key(s.File), 0o600, "EC PRIVATE KEY", der)
 }
 
-// Kubeconfig writes a kubeconfig for the subject with the given base name of files. It contains the keys, so that it can be
-// copied to other places.
+// Kubeconfig writes a kubeconfig for the subject with the given base name of files. It contains the keys, so that it
+// can be copied to other places.
 func (a *Authority) Kubeconfig(path, cluster, server, file string) error {
 	var encoded [3]string
 	for i, from := range [3]string{a.CA(), a.Cert(file), a.Key(file)} {
@@ -124,6 +137,7 @@ func (a *Authority) Kubeconfig(path, cluster, server, file string) error {
 		}
 		encoded[i] = base64.StdEncoding.EncodeToString(data)
 	}
+
 	text := fmt.Sprintf(`apiVersion: v1
 kind: Config
 current-context: %[1]s
@@ -141,5 +155,6 @@ users:
     client-certificate-data: %[4]s
     client-key-data: %[5]s
 `, cluster, server, encoded[0], encoded[1], encoded[2])
+
 	return os.WriteFile(path, []byte(text), 0o600)
 }

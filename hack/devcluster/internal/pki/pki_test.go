@@ -22,10 +22,12 @@ func TestCallers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stranger, err := New(filepath.Join(dir, "b"), time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, s := range []Subject{
 		{File: "server", User: "server", IPs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}},
 		{File: "client", User: "alice", Groups: []string{"writers"}},
@@ -34,9 +36,11 @@ func TestCallers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := stranger.Issue(Subject{File: "client", User: "alice"}); err != nil {
 		t.Fatal(err)
 	}
+
 	server := serve(t, ca)
 	call := func(a *Authority) error {
 		c := api.New(func() string { return server.URL }, ca.CA(), a.Cert("client"), a.Key("client"))
@@ -49,6 +53,7 @@ func TestCallers(t *testing.T) {
 		}
 		return nil
 	}
+
 	if err := call(ca); err != nil {
 		t.Error(err)
 	}
@@ -67,13 +72,22 @@ func serve(t *testing.T, ca *Authority) *httptest.Server {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pool := x509.NewCertPool()
 	pool.AddCert(ca.cert)
+
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		subject := r.TLS.PeerCertificates[0].Subject
-		_, _ = w.Write([]byte(`{"user":"` + subject.CommonName + `","group":"` + strings.Join(subject.Organization, ",") + `"}`))
+		groups := strings.Join(subject.Organization, ",")
+		_, _ = w.Write([]byte(`{"user":"` + subject.CommonName + `","group":"` + groups + `"}`))
 	}))
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}
+
+	server.TLS = &tls.Config{
+		Certificates: []tls.Certificate{pair},
+		ClientCAs:    pool,
+		ClientAuth:   tls.RequireAndVerifyClientCert,
+	}
+
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	return server
@@ -87,19 +101,25 @@ func TestKubeconfig(t *testing.T) {
 	if err := ca.Issue(Subject{File: "admin", User: "admin"}); err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := ca.Kubeconfig(file, "some-cluster", "https://127.0.0.1:1", "admin"); err != nil {
 		t.Fatal(err)
 	}
+
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"server: https://127.0.0.1:1\n", "current-context: some-cluster\n", "client-key-data: LS0tLS1CRUdJTi"} {
+
+	for _, want := range []string{
+		"server: https://127.0.0.1:1\n", "current-context: some-cluster\n", "client-key-data: LS0tLS1CRUdJTi",
+	} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the kubeconfig lacks %q:\n%s", want, text)
 		}
 	}
+
 	if err := ca.Kubeconfig(file, "c", "https://x", "none"); err == nil {
 		t.Error("Kubeconfig succeeds for an unknown subject")
 	}

@@ -1,8 +1,8 @@
 //go:build linux
 
 // Package process starts the programs of a development cluster and finds them again later. Each program runs in its own
-// session and has its own log file. Its record holds the PID, the start time and the boot ID of the machine, because the
-// system may reuse a PID for another process.
+// session and has its own log file. Its record holds the PID, the start time and the boot ID of the machine, because
+// the system may reuse a PID for another process.
 package process
 
 import (
@@ -58,6 +58,7 @@ func (s *Store) Start(name string, cmd *exec.Cmd) (*Process, error) {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
 	defer log.Close()
+
 	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=/root"}, cmd.Env...)
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = log, log
@@ -66,6 +67,7 @@ func (s *Store) Start(name string, cmd *exec.Cmd) (*Process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
+
 	p := &Process{Log: log.Name(), done: make(chan struct{})}
 	p.Record, err = Look(name, cmd.Process.Pid)
 	if err == nil {
@@ -76,6 +78,7 @@ func (s *Store) Start(name string, cmd *exec.Cmd) (*Process, error) {
 		_ = cmd.Wait()
 		return nil, fmt.Errorf("record %s: %w", name, err)
 	}
+
 	go func() {
 		p.err = cmd.Wait()
 		close(p.done)
@@ -87,8 +90,8 @@ func (s *Store) Start(name string, cmd *exec.Cmd) (*Process, error) {
 // Done is closed when the process has ended.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Failure returns an error if a process that this process has started has ended, with its exit status and the end of its
-// log.
+// Failure returns an error if a process that this process has started has ended, with its exit status and the end of
+// its log.
 func (s *Store) Failure() error {
 	for _, p := range s.started {
 		select {
@@ -129,16 +132,19 @@ func look(name string, pid int) (r Record, state string, err error) {
 	if err != nil {
 		return r, "", err
 	}
+
 	data, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return r, "", err
 	}
+
 	// The second field is the name of the program in parentheses. The name can contain spaces and parentheses.
 	fields := strings.Fields(string(data[bytes.LastIndexByte(data, ')')+1:]))
 	const stateField, startField = 0, 19 // the fields 3 and 22 of proc_pid_stat(5)
 	if len(fields) <= startField {
 		return r, "", fmt.Errorf("/proc/%d/stat has only %d fields", pid, len(fields))
 	}
+
 	start, err := strconv.ParseUint(fields[startField], 10, 64)
 	return Record{Name: name, PID: pid, Start: start, Boot: strings.TrimSpace(string(boot))}, fields[stateField], err
 }
@@ -156,8 +162,8 @@ func (r Record) Alive() bool {
 	return alive
 }
 
-// Signal sends a signal to the recorded process. If that has ended, it returns os.ErrProcessDone, even if its PID is in use
-// again.
+// Signal sends a signal to the recorded process. If that has ended, it returns os.ErrProcessDone, even if its PID is in
+// use again.
 func (r Record) Signal(sig syscall.Signal) error {
 	if !r.Alive() {
 		return os.ErrProcessDone
@@ -165,12 +171,13 @@ func (r Record) Signal(sig syscall.Signal) error {
 	return syscall.Kill(r.PID, sig)
 }
 
-// AwaitEnd waits up to 10 seconds until all recorded processes have ended and process 1 has reaped the orphans. It is no
-// error if some are still zombies then.
+// AwaitEnd waits up to 10 seconds until all recorded processes have ended and process 1 has reaped the orphans. It is
+// no error if some are still zombies then.
 func AwaitEnd(ctx context.Context, records []Record) error {
 	const poll, patience = 20 * time.Millisecond, 10 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	for _, r := range records {
 		err := retry.Until(ctx, poll, func() error {
 			if present, _ := r.present(); present {
@@ -182,6 +189,7 @@ func AwaitEnd(ctx context.Context, records []Record) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -203,6 +211,7 @@ func (s *Store) All() ([]Record, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []Record
 	for _, e := range entries {
 		data, err := os.ReadFile(filepath.Join(s.Records, e.Name()))
@@ -214,6 +223,7 @@ func (s *Store) All() ([]Record, error) {
 			all = append(all, r)
 		}
 	}
+
 	return all, nil
 }
 

@@ -33,14 +33,18 @@ func TestLifeOfAProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = p.Signal(syscall.SIGKILL) })
-	if session, _, errno := syscall.Syscall(syscall.SYS_GETSID, uintptr(p.PID), 0, 0); errno != 0 || int(session) != p.PID {
+	session, _, errno := syscall.Syscall(syscall.SYS_GETSID, uintptr(p.PID), 0, 0)
+	if errno != 0 || int(session) != p.PID {
 		t.Errorf("it is in session %d (%v), want its own, %d", session, errno, p.PID)
 	}
+
 	again, err := s.Get("sleeper")
 	if err != nil || again != p.Record || !again.Alive() {
 		t.Fatalf("the record is %+v, %v; want %+v, alive", again, err, p.Record)
 	}
+
 	for what, other := range map[string]Record{
 		"a process of another start": {Name: "x", PID: p.PID, Start: p.Start + 1, Boot: p.Boot},
 		"a process of another boot":  {Name: "x", PID: p.PID, Start: p.Start, Boot: "other"},
@@ -52,6 +56,7 @@ func TestLifeOfAProcess(t *testing.T) {
 			t.Fatalf("%s with the same PID was killed", what)
 		}
 	}
+
 	awaitLog(t, s.Log("sleeper"), "hello")
 	if err := s.Failure(); err != nil {
 		t.Errorf("while it runs: %v", err)
@@ -59,16 +64,19 @@ func TestLifeOfAProcess(t *testing.T) {
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
+
 	<-p.Done()
 	if err := AwaitEnd(t.Context(), []Record{p.Record}); err != nil || p.Alive() {
 		t.Errorf("after its end: %v, alive %v", err, p.Alive())
 	}
+
 	failure := s.Failure().Error()
 	for _, want := range []string{"sleeper", "signal: terminated", "hello from", "in /", s.Log("sleeper")} {
 		if !strings.Contains(failure, want) {
 			t.Errorf("the failure does not contain %q: %s", want, failure)
 		}
 	}
+
 	if err := s.Forget("sleeper"); err != nil {
 		t.Fatal(err)
 	}
@@ -85,8 +93,10 @@ func awaitLog(t *testing.T, file, word string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
+
 	again := time.NewTicker(10 * time.Millisecond)
 	defer again.Stop()
+
 	for {
 		data, err := os.ReadFile(file)
 		if err == nil && strings.Contains(string(data), word) {
@@ -102,7 +112,8 @@ func awaitLog(t *testing.T, file, word string) {
 
 func TestStartOfNothing(t *testing.T) {
 	s := store(t)
-	if _, err := s.Start("none", exec.Command("/no/such/program")); err == nil || !strings.Contains(err.Error(), "none") {
+	_, err := s.Start("none", exec.Command("/no/such/program"))
+	if err == nil || !strings.Contains(err.Error(), "none") {
 		t.Errorf("starting nothing gives %v", err)
 	}
 	if all, err := s.All(); err != nil || len(all) != 0 {
@@ -120,11 +131,13 @@ func TestDamagedRecord(t *testing.T) {
 	if err := s.save(self); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, text := range map[string]string{"cut.json": `{"name":"cut","pi`, "empty.json": "", "zero.json": "{}"} {
 		if err := os.WriteFile(filepath.Join(s.Records, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if all, err := s.All(); err != nil || len(all) != 1 || all[0] != self {
 		t.Errorf("the records are %v, %v; want only %v", all, err, self)
 	}
@@ -132,9 +145,11 @@ func TestDamagedRecord(t *testing.T) {
 
 func TestTail(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "log")
-	if err := os.WriteFile(file, []byte(strings.Repeat("x", 40<<10)+"\n"+strings.Repeat("line\n", 100)+"the end\n"), 0o644); err != nil {
+	err := os.WriteFile(file, []byte(strings.Repeat("x", 40<<10)+"\n"+strings.Repeat("line\n", 100)+"the end\n"), 0o644)
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	tail := Tail(file)
 	if n := strings.Count(tail, "\n"); n != 15 || !strings.HasSuffix(tail, "the end") || !strings.Contains(tail, file) {
 		t.Errorf("the tail has %d lines: %s", n, tail)

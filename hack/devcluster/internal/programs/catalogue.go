@@ -105,7 +105,11 @@ func (c Cache) helm() bundle {
 			otherwise: "put helm on PATH",
 		})
 	}
-	return single("helm", goInstall{parent: "helm.sh/helm/v4/cmd", version: helmVersion, takes: "3 minutes on two cores"})
+	return single("helm", goInstall{
+		parent:  "helm.sh/helm/v4/cmd",
+		version: helmVersion,
+		takes:   "3 minutes on two cores",
+	})
 }
 
 // find returns the bundle that provides a program.

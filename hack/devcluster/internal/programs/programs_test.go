@@ -30,10 +30,12 @@ func TestNeed(t *testing.T) {
 	if !strings.Contains(out.String(), "built from source") || !strings.Contains(out.String(), "pause is ready") {
 		t.Errorf("the output is %q", out.String())
 	}
+
 	path, err := s.Path("pause")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(t.TempDir(), "written")
 	if text, err := exec.Command(path, "write", file).CombinedOutput(); err != nil {
 		t.Errorf("the program does not run: %v: %s", err, text)
@@ -41,10 +43,12 @@ func TestNeed(t *testing.T) {
 	if data, err := os.ReadFile(file); err != nil || string(data) != "written\n" {
 		t.Errorf("it wrote %q, %v", data, err)
 	}
+
 	out.Reset()
 	if tool, err := s.Provide(t.Context(), "pause"); err != nil || tool[0] != path || out.Len() > 0 {
 		t.Errorf("the second call returns %s, %v and prints %q", tool, err, out.String())
 	}
+
 	left, err := filepath.Glob(filepath.Join(s.Dir, "locks", "pause", "*"))
 	if err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
@@ -54,7 +58,11 @@ func TestNeed(t *testing.T) {
 // TestFailedBuild: after a compile error the program still counts as missing.
 func TestFailedBuild(t *testing.T) {
 	s := Cache{Dir: t.TempDir(), Source: t.TempDir(), Out: &bytes.Buffer{}}
-	for name, text := range map[string]string{"go.mod": "module x\n\ngo 1.26.0\n", "go.sum": "", "pause/main.go": "package main\n\nfunc main() { nonsense }\n"} {
+	for name, text := range map[string]string{
+		"go.mod":        "module x\n\ngo 1.26.0\n",
+		"go.sum":        "",
+		"pause/main.go": "package main\n\nfunc main() { nonsense }\n",
+	} {
 		path := filepath.Join(s.Source, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
@@ -63,10 +71,12 @@ func TestFailedBuild(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	before, err := s.Path("pause")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	err = s.Need(t.Context(), "pause")
 	if err == nil || !strings.Contains(err.Error(), "build pause") || !strings.Contains(err.Error(), "nonsense") {
 		t.Errorf("the error is %v", err)
@@ -74,7 +84,9 @@ func TestFailedBuild(t *testing.T) {
 	if missing, err := s.missing([]string{"pause"}); err != nil || len(missing) != 1 {
 		t.Errorf("missing %v, %v; want pause", missing, err)
 	}
-	if err := os.WriteFile(filepath.Join(s.Source, "pause/main.go"), []byte("package main\n\nfunc main() {}\n"), 0o644); err != nil {
+
+	err = os.WriteFile(filepath.Join(s.Source, "pause/main.go"), []byte("package main\n\nfunc main() {}\n"), 0o644)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if after, err := s.Path("pause"); err != nil || after == before {

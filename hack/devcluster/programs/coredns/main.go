@@ -1,5 +1,5 @@
-// Command coredns is CoreDNS with only the plugins that an isolated cluster needs. It does not forward queries, so names
-// outside of the cluster's domain do not resolve.
+// Command coredns is CoreDNS with only the plugins that an isolated cluster needs. It does not forward queries, so
+// names outside of the cluster's domain do not resolve.
 package main
 
 import (

@@ -1,6 +1,7 @@
-// Command kube is Kubernetes in one program: the API server, the controller manager, the scheduler, the kubelet, kube-proxy
-// and kubectl. Which of them it runs depends on the name it is called by: a symbolic link of that name, or `kube NAME
-// ARGS…`. One program is linked once instead of six times, and a machine that runs four nodes maps its code once.
+// Command kube is Kubernetes in one program: the API server, the controller manager, the scheduler, the kubelet,
+// kube-proxy and kubectl. Which of them it runs depends on the name it is called by: a symbolic link of that name, or
+// `kube NAME ARGS…`. One program is linked once instead of six times, and a machine that runs four nodes maps its code
+// once.
 package main
 
 import (
@@ -29,8 +30,8 @@ import (
 	kubelet "k8s.io/kubernetes/cmd/kubelet/app"
 )
 
-// commands returns the constructor of each program's command. A constructor registers feature gates for the whole process,
-// so only the one that is needed may be called.
+// commands returns the constructor of each program's command. A constructor registers feature gates for the whole
+// process, so only the one that is needed may be called.
 func commands() map[string]func() *cobra.Command {
 	return map[string]func() *cobra.Command{
 		"kube-apiserver":          apiserver.NewAPIServerCommand,
@@ -52,16 +53,19 @@ func main() {
 		runKubectl()
 		return
 	}
+
 	if known[name] == nil {
-		fmt.Fprintf(os.Stderr, "kube: unknown program. Give one as the first argument, or call kube through a link of that name: %s, kubectl\n",
+		fmt.Fprintf(os.Stderr, "kube: unknown program. Give one as the first argument, "+
+			"or call kube through a link of that name: %s, kubectl\n",
 			strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 		os.Exit(2)
 	}
+
 	os.Exit(cli.Run(known[name]()))
 }
 
-// runKubectl does what kubectl's own main does: it sets the verbosity before it creates the command, and prints errors in
-// kubectl's format.
+// runKubectl does what kubectl's own main does: it sets the verbosity before it creates the command, and prints errors
+// in kubectl's format.
 func runKubectl() {
 	if _, err := logs.GlogSetter(kubectl.GetLogVerbosity(os.Args)); err != nil {
 		fmt.Fprintln(os.Stderr, "kubectl:", err)

@@ -1,5 +1,5 @@
-// Command pause keeps the namespaces of a Pod open until it receives SIGTERM or SIGINT, and reaps the orphans of a shared
-// process namespace. `pause write FILE` writes FILE and exits; it tests the storage of a new cluster.
+// Command pause keeps the namespaces of a Pod open until it receives SIGTERM or SIGINT, and reaps the orphans of a
+// shared process namespace. `pause write FILE` writes FILE and exits; it tests the storage of a new cluster.
 package main
 
 import (
@@ -17,6 +17,7 @@ func main() {
 		}
 		return
 	}
+
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGCHLD)
 	for s := range signals {

@@ -1,6 +1,6 @@
 // Command provisioner is the volume provisioner of a development cluster. A volume is the directory --root/NODE/VOLUME.
-// NODE is the node that the scheduler has chosen for the first Pod of the claim; the node affinity of the volume names it.
-// Every user can write the directory, so that Pods need not run as root. Kubernetes itself enforces the access mode
+// NODE is the node that the scheduler has chosen for the first Pod of the claim; the node affinity of the volume names
+// it. Every user can write the directory, so that Pods need not run as root. Kubernetes itself enforces the access mode
 // ReadWriteOncePod. Claims can be expanded: the volume gets its new size within a second.
 package main
 
@@ -30,26 +30,38 @@ type directories struct {
 }
 
 // Provision creates the directory of a volume on the node that the scheduler has chosen.
-func (d directories) Provision(_ context.Context, o controller.ProvisionOptions) (*core.PersistentVolume, controller.ProvisioningState, error) {
+func (d directories) Provision(
+	_ context.Context,
+	o controller.ProvisionOptions,
+) (*core.PersistentVolume, controller.ProvisioningState, error) {
 	if o.SelectedNodeName == "" {
-		return nil, controller.ProvisioningFinished, errors.New("no node was selected: the storage class must have volumeBindingMode WaitForFirstConsumer")
+		return nil, controller.ProvisioningFinished, errors.New(
+			"no node was selected: the storage class must have volumeBindingMode WaitForFirstConsumer")
 	}
 	if o.PVC.Spec.Selector != nil {
-		return nil, controller.ProvisioningFinished, errors.New("a claim with a selector cannot be provisioned: remove spec.selector")
+		return nil, controller.ProvisioningFinished, errors.New(
+			"a claim with a selector cannot be provisioned: remove spec.selector")
 	}
+
 	path := filepath.Join(d.root, o.SelectedNodeName, o.PVName)
 	if err := os.MkdirAll(path, 0o755); err != nil {
 		return nil, controller.ProvisioningFinished, fmt.Errorf("create volume %s: %w", o.PVName, err)
 	}
 	if err := os.Chmod(path, open); err != nil { // the umask restricts MkdirAll's mode
-		return nil, controller.ProvisioningFinished, fmt.Errorf("make volume %s writable for every user: %w", o.PVName, err)
+		return nil, controller.ProvisioningFinished, fmt.Errorf("make volume %s writable for every user: %w",
+			o.PVName, err)
 	}
+
 	return d.volume(o, path), controller.ProvisioningFinished, nil
 }
 
 // volume returns the local PersistentVolume for the directory.
 func (d directories) volume(o controller.ProvisionOptions, path string) *core.PersistentVolume {
-	here := core.NodeSelectorRequirement{Key: core.LabelHostname, Operator: core.NodeSelectorOpIn, Values: []string{o.SelectedNodeName}}
+	here := core.NodeSelectorRequirement{
+		Key:      core.LabelHostname,
+		Operator: core.NodeSelectorOpIn,
+		Values:   []string{o.SelectedNodeName},
+	}
 	return &core.PersistentVolume{
 		ObjectMeta: meta.ObjectMeta{Name: o.PVName},
 		Spec: core.PersistentVolumeSpec{
@@ -57,8 +69,10 @@ func (d directories) volume(o controller.ProvisionOptions, path string) *core.Pe
 			AccessModes:                   o.PVC.Spec.AccessModes,
 			VolumeMode:                    o.PVC.Spec.VolumeMode,
 			MountOptions:                  o.StorageClass.MountOptions,
-			Capacity:                      core.ResourceList{core.ResourceStorage: o.PVC.Spec.Resources.Requests[core.ResourceStorage]},
-			PersistentVolumeSource:        core.PersistentVolumeSource{Local: &core.LocalVolumeSource{Path: path}},
+			Capacity: core.ResourceList{
+				core.ResourceStorage: o.PVC.Spec.Resources.Requests[core.ResourceStorage],
+			},
+			PersistentVolumeSource: core.PersistentVolumeSource{Local: &core.LocalVolumeSource{Path: path}},
 			NodeAffinity: &core.VolumeNodeAffinity{Required: &core.NodeSelector{
 				NodeSelectorTerms: []core.NodeSelectorTerm{{MatchExpressions: []core.NodeSelectorRequirement{here}}},
 			}},
@@ -82,14 +96,17 @@ func run(ctx context.Context, kubeconfig, name, root string) error {
 	if kubeconfig == "" || name == "" || !filepath.IsAbs(root) {
 		return errors.New("--kubeconfig, --name and an absolute --root are needed")
 	}
+
 	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
 		return fmt.Errorf("read kubeconfig %s: %w", kubeconfig, err)
 	}
+
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return fmt.Errorf("create a client from %s: %w", kubeconfig, err)
 	}
+
 	go resize(ctx, client, name)
 	controller.NewProvisionController(ctx, client, name, directories{root: root},
 		controller.LeaderElection(false), // each cluster has only one provisioner

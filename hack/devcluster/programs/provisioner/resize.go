@@ -18,8 +18,8 @@ const resizePause = time.Second
 // provisionedBy is the annotation in which Kubernetes records the provisioner of a volume.
 const provisionedBy = "pv.kubernetes.io/provisioned-by"
 
-// resize expands volumes to the requested size of their claims, until ctx ends. Only the recorded size changes: a directory
-// has no limit.
+// resize expands volumes to the requested size of their claims, until ctx ends. Only the recorded size changes: a
+// directory has no limit.
 func resize(ctx context.Context, client kubernetes.Interface, name string) {
 	tick := time.NewTicker(resizePause)
 	defer tick.Stop()
@@ -40,27 +40,36 @@ func resizeAll(ctx context.Context, client kubernetes.Interface, name string) er
 	if err != nil {
 		return err
 	}
+
 	claims, err := client.CoreV1().PersistentVolumeClaims("").List(ctx, meta.ListOptions{ResourceVersion: "0"})
 	if err != nil {
 		return err
 	}
+
 	bound := map[string]*core.PersistentVolumeClaim{}
 	for i, c := range claims.Items {
 		if c.Status.Phase == core.ClaimBound {
 			bound[c.Spec.VolumeName] = &claims.Items[i]
 		}
 	}
+
 	var failed []error
 	for i := range volumes.Items {
 		if v := &volumes.Items[i]; v.Annotations[provisionedBy] == name && bound[v.Name] != nil {
 			failed = append(failed, resizeOne(ctx, client, v, bound[v.Name]))
 		}
 	}
+
 	return errors.Join(failed...)
 }
 
 // resizeOne updates the size first in the volume and then in its claim, as CSI drivers do.
-func resizeOne(ctx context.Context, client kubernetes.Interface, v *core.PersistentVolume, c *core.PersistentVolumeClaim) error {
+func resizeOne(
+	ctx context.Context,
+	client kubernetes.Interface,
+	v *core.PersistentVolume,
+	c *core.PersistentVolumeClaim,
+) error {
 	want := c.Spec.Resources.Requests[core.ResourceStorage]
 	if has := v.Spec.Capacity[core.ResourceStorage]; has.Cmp(want) < 0 {
 		v.Spec.Capacity[core.ResourceStorage] = want
@@ -68,12 +77,15 @@ func resizeOne(ctx context.Context, client kubernetes.Interface, v *core.Persist
 			return fmt.Errorf("volume %s: %w", v.Name, err)
 		}
 	}
+
 	if has := c.Status.Capacity[core.ResourceStorage]; has.Cmp(want) < 0 {
 		c.Status.Capacity[core.ResourceStorage] = want
 		c.Status.Conditions = nil
-		if _, err := client.CoreV1().PersistentVolumeClaims(c.Namespace).UpdateStatus(ctx, c, meta.UpdateOptions{}); err != nil {
+		_, err := client.CoreV1().PersistentVolumeClaims(c.Namespace).UpdateStatus(ctx, c, meta.UpdateOptions{})
+		if err != nil {
 			return fmt.Errorf("claim %s/%s: %w", c.Namespace, c.Name, err)
 		}
 	}
+
 	return nil
 }

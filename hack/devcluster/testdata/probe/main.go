@@ -31,6 +31,7 @@ func serve(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	file := filepath.Join(dir, "token")
 	token, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -40,6 +41,7 @@ func serve(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	return http.ListenAndServe(":8080", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, "%s %s %d", host, token, os.Getuid())
 	}))
