@@ -27,7 +27,7 @@ type alteration struct {
 func (a *alteration) pending() bool { return a.active || a.recorded }
 
 // alterStore changes a row of a voter's store without the member's knowledge. Only one store at a time is altered: with
-// two of five, the altered stores could be the only sources of a snapshot. alter also schedules commands that depend
+// two of five, the altered stores could be the only sources of a snapshot. It also schedules commands that depend
 // on the row, because the effects of other commands do not reveal the change.
 func (h *host) alterStore() {
 	w := h.w
@@ -35,8 +35,12 @@ func (h *host) alterStore() {
 	if slices.ContainsFunc(w.hosts, func(x *host) bool { return x.alteration.pending() }) {
 		return
 	}
-	if !h.joined || h.diskFault.kind != "" || h.isStoreDamaged() || h.diverged || !slices.Contains(v.all(), h) ||
-		!w.canDamageStore(h, false) || !v.logsOverlap() {
+
+	healthy := h.joined && h.diskFault.kind == "" && !h.isStoreDamaged() && !h.diverged
+	if !healthy || !slices.Contains(v.all(), h) {
+		return
+	}
+	if !w.canDamageStore(h, false) || !v.logsOverlap() {
 		return
 	}
 
@@ -164,8 +168,8 @@ func (h *host) endAlteration() { h.alteration.active = false }
 
 // checkAlteredStore checks an altered store after it has applied entries. If the altered row is overwritten in every
 // version, and no command had a different effect than on other members, the store is no longer altered.
-func (t *stateChecker) checkAlteredStore(h *host, applied kv.Applied) {
-	first, known := t.stateHashes[applied.Index]
+func (c *stateChecker) checkAlteredStore(h *host, applied kv.Applied) {
+	first, known := c.stateHashes[applied.Index]
 	if known && first.sum == applied.StateHash && !h.backend().Altered() && !h.isHistoryAltered() {
 		h.w.countFault("altered state overwritten before it was detected")
 		h.endAlteration()

@@ -128,7 +128,7 @@ func (c *client) chooseRequest() *Operation {
 	switch w.rng.IntN(6) {
 	case 0:
 		op.Key = "own-" + op.Value // written once: every member must hold it at the end
-	case 1:
+	case 1: // a put of the shared key
 	case 2:
 		op.Kind, op.Expected = Swap, c.lastRead[key]
 	case 3:

@@ -29,10 +29,12 @@ func openLog(fsys vfs.FS, create bool, covered raft.LogStart) (*wal.Log, raft.Re
 // of the disk. Damage that cannot be detected, because no later write proves what was there, is skipped.
 func (h *host) corruptLog() {
 	w := h.w
+	hasOtherFault := h.diskFault.kind != "" || h.storeCorrupt || h.alteration.pending()
 	// An unjoined member has no data to lose.
-	if !h.joined || h.diskFault.kind != "" || h.storeCorrupt || h.alteration.pending() || !w.isMembershipCommitted() {
+	if !h.joined || hasOtherFault || !w.isMembershipCommitted() {
 		return
 	}
+
 	h.killOrCrash()
 	for range corruptTries {
 		if h.tryCorruptLog() {
@@ -44,6 +46,8 @@ func (h *host) corruptLog() {
 // corruptTries is the number of attempts to find damage that has an effect.
 const corruptTries = 8
 
+// tryCorruptLog damages a copy of the disk, and keeps it if the group must survive that damage. done is false if
+// another attempt may follow.
 func (h *host) tryCorruptLog() (done bool) {
 	w := h.w
 	disk := h.disk.Clone()
@@ -55,22 +59,28 @@ func (h *host) tryCorruptLog() (done bool) {
 	// Earlier damage may have left a second copy as the only proof of an entry.
 	intact := !h.harmlessDamage && h.checked.log.nextLost(0) == 0
 	v, lost := h.classifyDamage(disk, single && intact)
-	switch {
-	case v == unprovable:
+	switch v {
+	case unprovable:
 		w.countFault(kind + ": undetectable, skipped")
 		return false
-	case v == harmless && w.rng.IntN(3) > 0, v == fatal && (w.rng.IntN(3) > 0 || !w.canDestroy(h)):
-		return false
-	case v == repairable && !w.canLoseEntries(h, lost):
-		w.countFault(kind + ": no intact copy elsewhere, skipped")
-		return false
-	case v == fatal:
+	case harmless:
+		if w.rng.IntN(3) > 0 {
+			return false
+		}
+		h.harmlessDamage = true
+	case fatal:
+		if w.rng.IntN(3) > 0 || !w.canDestroy(h) {
+			return false
+		}
 		h.diskFault = diskFault{kind: kind, damaged: true}
-	case v == repairable:
+	case repairable:
+		if !w.canLoseEntries(h, lost) {
+			w.countFault(kind + ": no intact copy elsewhere, skipped")
+			return false
+		}
 		h.checked.log.markLost(lost)
 	}
 
-	h.harmlessDamage = h.harmlessDamage || v == harmless
 	w.countFault(kind + ": " + v.String())
 	w.trace(h.id, "damaged: %s: %v %v", kind, v, lost)
 	h.disk = disk
@@ -98,9 +108,9 @@ func (h *host) classifyDamage(disk *vfs.Mem, single bool) (verdict, []raft.Posit
 		return fatal, nil // the identity has a checksum of its own
 	}
 
-	base, err := h.coveredByStore()
+	start, err := h.coveredByStore()
 	h.failOnError("open the store while the process is down", err)
-	log, found, err := openLog(disk.Clone(), false, base)
+	log, found, err := openLog(disk.Clone(), false, start)
 	if err != nil {
 		if !errors.Is(err, wal.ErrCorrupt) && !errors.Is(err, wal.ErrMissing) {
 			h.w.countFault("damage taken for another format version")
@@ -116,7 +126,7 @@ func (h *host) classifyDamage(disk *vfs.Mem, single bool) (verdict, []raft.Posit
 		return unprovable, nil
 	}
 
-	if h.differsFromIntact(base, found) {
+	if h.differsFromIntact(start, found) {
 		return unprovable, nil
 	}
 	if lost := lostEntries(found); len(lost) > 0 {
@@ -126,10 +136,10 @@ func (h *host) classifyDamage(disk *vfs.Mem, single bool) (verdict, []raft.Posit
 }
 
 // differsFromIntact reports whether a damaged log differs from the intact one in its end, its terms or its hard state.
-// The mirror does not cover a write in which the process ended: its entries may have been acknowledged, and be
+// The log checker does not see a write in which the process ended: its entries may have been acknowledged, and be
 // committed only later.
-func (h *host) differsFromIntact(base raft.LogStart, found raft.Restored) bool {
-	log, whole, err := openLog(h.disk.Clone(), false, base)
+func (h *host) differsFromIntact(start raft.LogStart, found raft.Restored) bool {
+	log, whole, err := openLog(h.disk.Clone(), false, start)
 	if err != nil {
 		return false // the log does not open without the damage either
 	}
@@ -153,12 +163,16 @@ func (h *host) differsFromIntact(base raft.LogStart, found raft.Restored) bool {
 
 // compareFiles returns an error if a file differs between two disks.
 func compareFiles(a, b *vfs.Mem, name string) error {
-	x, err := vfs.ReadFile(a, name, 1<<10)
-	y, err2 := vfs.ReadFile(b, name, 1<<10)
-	if err == nil && err2 == nil && !bytes.Equal(x, y) {
-		err = errors.New("differs")
+	x, errA := vfs.ReadFile(a, name, 1<<10)
+	y, errB := vfs.ReadFile(b, name, 1<<10)
+	if err := errors.Join(errA, errB); err != nil {
+		return err
 	}
-	return errors.Join(err, err2)
+
+	if !bytes.Equal(x, y) {
+		return errors.New("differs")
+	}
+	return nil
 }
 
 // damage changes something on the disk of a stopped process; kind is empty if there is nothing to change. single
@@ -231,7 +245,7 @@ func (w *World) damageSegment(b []byte, used int) (kind string, single bool, aft
 }
 
 // lacksProvenData reports whether a log lacks data that a later write records as durable.
-func (t *stateChecker) lacksProvenData(h *host, found raft.Restored) bool {
+func (c *stateChecker) lacksProvenData(h *host, found raft.Restored) bool {
 	s := &h.checked
 	if s.log.uncertain {
 		return false

@@ -31,13 +31,15 @@ type diskFault struct {
 }
 
 // explains reports whether the fault accounts for an error.
-func (i *diskFault) explains(err error) bool {
-	if i.rolledBack {
+func (f *diskFault) explains(err error) bool {
+	if f.rolledBack {
 		return errors.Is(err, transport.ErrRolledBack) || errors.Is(err, errRollbackUnknown)
 	}
-	return i.damaged || (i.full && errors.Is(err, syscall.ENOSPC)) ||
-		(i.rule.Err != nil && errors.Is(err, i.rule.Err)) ||
-		(i.store.Err != nil && errors.Is(err, i.store.Err))
+
+	noSpace := f.full && errors.Is(err, syscall.ENOSPC)
+	ofFiles := f.rule.Err != nil && errors.Is(err, f.rule.Err)
+	ofStore := f.store.Err != nil && errors.Is(err, f.store.Err)
+	return f.damaged || noSpace || ofFiles || ofStore
 }
 
 // losesData reports whether the host's data is lost, or will be at the next start.
@@ -52,7 +54,31 @@ func (h *host) injectDiskFault() {
 		return
 	}
 
-	kinds := []diskFault{
+	fault := pick(w, append(w.fileFaults(), w.storeFaults()...))
+	fault.rule.Path = "data"
+	if fault.rule.Ops&(vfs.OpWrite|vfs.OpSync) != 0 {
+		fault.rule.After = w.rng.IntN(6)
+	}
+	if fault.forever && !w.canDestroy(h) {
+		return
+	}
+
+	h.diskFault = fault
+	w.trace(h.id, "disk fault: %s", fault.kind)
+	h.faulty.Set(fault.rule)
+	if fault.full && fault.rule.Err == nil {
+		h.fillDisk()
+	}
+
+	h.backend().Set(fault.store)
+	if !fault.forever {
+		w.after(w.between(second, 15*second), func() { h.endDiskFault(fault.kind) })
+	}
+}
+
+// fileFaults returns the disk faults that operations on files meet. One that is listed twice is twice as likely.
+func (w *World) fileFaults() []diskFault {
+	return []diskFault{
 		{
 			kind: "EIO once on a write",
 			once: true,
@@ -64,7 +90,8 @@ func (h *host) injectDiskFault() {
 			rule: vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Times: 1, Err: syscall.EIO},
 		},
 		{kind: "EIO once on a read", once: true, rule: vfs.Rule{Ops: vfs.OpRead, Times: 1, Err: syscall.EIO}},
-		{kind: "disk full", full: true}, {kind: "disk full", full: true},
+		{kind: "disk full", full: true},
+		{kind: "disk full", full: true},
 		{
 			kind: "no room for a segment",
 			full: true,
@@ -77,27 +104,6 @@ func (h *host) injectDiskFault() {
 			rule:    vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Err: syscall.EIO},
 		},
 		{kind: "EIO for ever on reads", forever: true, rule: vfs.Rule{Ops: vfs.OpRead, Err: syscall.EIO}},
-	}
-
-	i := pick(w, append(kinds, w.storeFaults()...))
-	i.rule.Path = "data"
-	if i.rule.Ops&(vfs.OpWrite|vfs.OpSync) != 0 {
-		i.rule.After = w.rng.IntN(6)
-	}
-	if i.forever && !w.canDestroy(h) {
-		return
-	}
-
-	h.diskFault = i
-	w.trace(h.id, "disk fault: %s", i.kind)
-	h.faulty.Set(i.rule)
-	if i.full && i.rule.Err == nil {
-		h.fillDisk()
-	}
-
-	h.backend().Set(i.store)
-	if !i.forever {
-		w.after(w.between(second, 15*second), func() { h.endDiskFault(i.kind) })
 	}
 }
 

@@ -9,52 +9,62 @@
 //
 // # Production code
 //
-//	package         part in the simulator
-//	raft            runs
-//	raft/quorum     runs
-//	replica         runs, with the batching of proposals
-//	wal             runs, on a simulated disk
-//	kv              runs, with its state hashes
-//	kv/engine       runs
-//	kv/rangecount   runs
-//	kv/lsm          runs if FaultPlan.Pebble is set
-//	kv/memory       the engine otherwise; for tests only, because Pebble is not deterministic
-//	datadir         runs
-//	storage         runs: opening, damaged stores, recorded divergence, free space, log compaction
-//	snapshot        runs, with resume and rate limit; events call the steps of Dispatcher.Send and Receiver.Receive
-//	lease           runs; events call the steps of Manager.Run and Manager.Renew
-//	transport       the decisions of the handshake and the records of peers run; connections and encoding do not
-//	vfs             its disk in memory runs, which loses power and injects errors
-//	outcome         its errors are used
-//	runner          none: events call the replica, the log writer and the applier in place of its goroutines (env.go)
-//	storage/ondisk  none: it connects storage to a real disk and clock
-//	membership      none: the simulated operator requests changes from the replica
-//	admin           none, for the same reason
-//	admin/pki       none, for the same reason
-//	admin/server    none, for the same reason
-//	compactor       none: compactions are proposed at random (housekeeping.go)
-//	auth            none: authentication stays disabled; the tests of kv cover its commands
-//	auth/login      none, for the same reason
-//	watch           none: it has random tests of its own
-//	etcdapi         none: simulated clients call the replica
-//	etcdfile        none: it converts the state of one store
-//	backup          none: it works on stopped members and on files. Its tests use real members
-//	archive         none: it only reads the store
-//	migrate         none: it needs a running etcd; `make clients` has one
-//	objectstore     none: files and S3
-//	etcdclient      none: a client
-//	clientport      none: it serves ports
-//	gateway         none: it serves ports
-//	certs           none: it serves ports
-//	listen          none: it serves ports
-//	grpcmeter       none: it serves ports
-//	quota           none: it serves ports
-//	health          none: it serves ports
-//	config          none: the fault plan holds the settings
-//	limits          none, for the same reason
-//	local           none: it starts processes
-//	kv/seeds        none: it is a part of the tests of kv
-//	nodetest        none: it runs real members for tests
+//	package                     part in the simulator
+//	raft                        runs
+//	raft/quorum                 runs
+//	raft/codec                  runs
+//	outcome                     its errors are used
+//
+//	disk                        the layer of files
+//	disk/wal                    runs, on a simulated disk
+//	disk/datadir                runs
+//	disk/vfs                    its disk in memory runs, which loses power and injects errors
+//
+//	store                       the layer of the replicated state
+//	store/kv                    runs, with its state hashes
+//	store/kv/engine             runs
+//	store/kv/rangecount         runs
+//	store/kv/lsm                runs if FaultPlan.Pebble is set
+//	store/kv/memory             the engine otherwise; for tests only, because Pebble is not deterministic
+//	store/kv/seeds              none: it is a part of the tests of kv
+//	store/lease                 runs; events call the steps of Manager.Run and Manager.Renew
+//	store/compactor             none: compactions are proposed at random (housekeeping.go)
+//	store/auth                  none: authentication stays disabled; the tests of kv cover its commands
+//	store/watch                 none: it has random tests of its own
+//
+//	replication                 the layer of the replicated log
+//	replication/replica         runs, with the batching of proposals
+//	replication/storage         runs: opening, damaged stores, recorded divergence, free space, log compaction
+//	replication/storage/ondisk  none: it connects storage to a real disk and clock
+//	replication/snapshot        runs, with resume and rate limit; events call the steps of Send and Receive
+//	replication/transport       the decisions of the handshake and the records of peers run; connections do not
+//	replication/runner          none: events call the replica, the log writer and the applier (env.go)
+//	replication/membership      none: the simulated operator requests changes from the replica
+//	replication/wait            none: nothing blocks in virtual time
+//
+//	backup                      none: it works on stopped members and on files. Its tests use real members
+//	backup/archive              none: it only reads the store
+//	backup/migrate              none: it needs a running etcd
+//	backup/newcluster           none: it works on a stopped member
+//	backup/etcdfile             none: it converts the state of one store
+//	backup/etcdclient           none: a client
+//	backup/objectstore          none: files and S3
+//
+//	server                      the layer of the ports
+//	server/etcdapi              none: simulated clients call the replica
+//	server/adminport            none: the simulated operator calls the replica
+//	server/login                none: authentication stays disabled
+//	server/clientport           none: it serves ports
+//	server/gateway              none: it serves ports
+//	server/certs                none: it serves ports
+//	server/listen               none: it serves ports
+//	server/health               none: it serves ports
+//	server/admission            none: it serves ports
+//	server/admission/grpclimit  none: it serves ports
+//	server/admission/grpcmeter  none: it serves ports
+//
+//	config                      none: the fault plan holds the settings
+//	nodetest                    none: it starts real members for other tests
 //
 // The network and the operator are simulated.
 //

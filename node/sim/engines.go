@@ -61,8 +61,9 @@ func (b backend) crash(w *World) backend {
 // value is the end of the key's row, or of a separate row.
 func (b backend) alter(w *World) (key []byte, ok bool) {
 	row, ok := b.Alter(w.rng, func(key, row []byte, newest func([]byte) []byte) []byte {
-		whole := key[0] == 'k' && len(row) >= 5 && row[0] != 0
-		if !whole && !(key[0] == 'v' && isOf(newest(append([]byte("k"), key[9:]...)), key[1:9])) {
+		inKeyRow := key[0] == 'k' && len(row) >= 5 && row[0] != 0
+		inValueRow := key[0] == 'v' && isOf(newest(append([]byte("k"), key[9:]...)), key[1:9])
+		if !inKeyRow && !inValueRow {
 			return nil
 		}
 		row = bytes.Clone(row)

@@ -173,22 +173,23 @@ func (h *host) Fetch(f raft.Fetch) {
 }
 
 // CompactLog flushes the store and truncates the start of the log.
-func (h *host) CompactLog(base raft.LogStart) {
+func (h *host) CompactLog(start raft.LogStart) {
 	if h.stopsHere() {
 		return
 	}
-	h.later(h.w.between(millisecond, 10*millisecond)+h.diskDelay, func() { h.compactLog(base) })
+	h.later(h.w.between(millisecond, 10*millisecond)+h.diskDelay, func() { h.compactLog(start) })
 }
 
-func (h *host) compactLog(base raft.LogStart) {
-	err := h.storage.PrepareCompaction(base, h.w.plan.KeepEntries)
-	if h.storeWaits(err) || (err == nil && h.w.mustKeepLogs()) {
-		h.later(second, func() { h.compactLog(base) })
+func (h *host) compactLog(start raft.LogStart) {
+	err := h.storage.PrepareCompaction(start, h.w.plan.KeepEntries)
+	mustKeep := err == nil && h.w.mustKeepLogs()
+	if h.storeWaits(err) || mustKeep {
+		h.later(second, func() { h.compactLog(start) })
 		return
 	}
 	if err == nil {
 		h.flushed()
-		err = h.storage.CompactLog(base)
+		err = h.storage.CompactLog(start)
 		h.checkSpace()
 	}
 
@@ -197,10 +198,10 @@ func (h *host) compactLog(base raft.LogStart) {
 			return
 		}
 		h.w.countFault("log cut")
-		h.checked.log.compact(base.Position.Index)
+		h.checked.log.compact(start.Position.Index)
 	}
 
-	h.failOnError("compact the log", h.replica.LogCompacted(base, err))
+	h.failOnError("compact the log", h.replica.LogCompacted(start, err))
 	h.pump()
 }
 

@@ -4,10 +4,10 @@ import "fmt"
 
 // checkFinalStates checks the group after all faults have ended: every member has all acknowledged writes, and all
 // states are equal.
-func (t *stateChecker) checkFinalStates(members []*host) error {
+func (c *stateChecker) checkFinalStates(members []*host) error {
 	var hash uint64
 	for i, h := range members {
-		for key, want := range t.acked {
+		for key, want := range c.acked {
 			got, _, err := h.readKey(key, 0)
 			if err != nil || got != want {
 				return fmt.Errorf("member %d has %q for %s (error: %v), but %q was acknowledged",
@@ -32,9 +32,12 @@ func (t *stateChecker) checkFinalStates(members []*host) error {
 
 // hasRecovered reports whether a member has recovered everything that it lost: each lost entry was repaired, replaced,
 // truncated or covered by a snapshot.
-func (t *stateChecker) hasRecovered(h *host) bool {
-	b, log := h.replica.BasicStatus(), &h.checked.log
+func (c *stateChecker) hasRecovered(h *host) bool {
+	status := h.replica.BasicStatus()
+	log := &h.checked.log
 	quarantined, err := h.dir.HasQuarantinedStore()
-	return err == nil && !quarantined && !h.storeCorrupt && b.Lost == 0 && !b.Rebuilding &&
-		log.nextLost(log.covered) == 0
+
+	storeRecovered := err == nil && !quarantined && !h.storeCorrupt && !status.Rebuilding
+	logRecovered := status.Lost == 0 && log.nextLost(log.covered) == 0
+	return storeRecovered && logRecovered
 }

@@ -30,11 +30,11 @@ type host struct {
 	diskFault      diskFault // the current fault of its disk
 	olderVolume    *volume   // an older copy of its disk
 	// peerHistory is what it has learned about the other members in all runs of its process.
-	peerHistory map[raft.MemberID]transport.PeerRecord
-	// storeCorrupt: the store is corrupted. corruptionKnown: the damage is detected at the next start. rebuilding: an
-	// empty store has replaced it and waits for a peer's state.
-	storeCorrupt, corruptionKnown, rebuilding bool
-	checked                                   memberState
+	peerHistory     map[raft.MemberID]transport.PeerRecord
+	storeCorrupt    bool // its store is corrupted
+	corruptionKnown bool // that damage is detected at the next start
+	rebuilding      bool // an empty store has replaced the damaged one and waits for a peer's state
+	checked         memberState
 	// joined: the member certainly belongs to the cluster.
 	joined bool
 
@@ -110,13 +110,12 @@ func (h *host) start() {
 	}
 
 	restored, err := h.openStorage()
-	if err == nil {
-		if err = h.newReplica(restored); err != nil {
-			err = errors.Join(err, h.storage.Close())
-		}
-	}
 	if err != nil {
 		h.startFailed(err)
+		return
+	}
+	if err := h.newReplica(restored); err != nil {
+		h.startFailed(errors.Join(err, h.storage.Close()))
 		return
 	}
 

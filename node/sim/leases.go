@@ -37,7 +37,7 @@ func (h *host) openLeases() error {
 // leaseElectionTimeout is the election timeout of the lease managers.
 const leaseElectionTimeout = 500 * time.Millisecond
 
-// leaseLog tells the lease manager whether its member leads. The world itself proposes and confirms.
+// leaseLog reports to the lease manager whether its member leads. The world itself proposes and confirms.
 type leaseLog struct{ *host }
 
 func (l leaseLog) Propose(context.Context, kv.Command) (kv.Result, error) {
@@ -58,14 +58,18 @@ func (h *host) applyLeaseChanges(c kv.Changes) error {
 	if err := h.leases.Applied(c); err != nil {
 		return err
 	}
+
 	for _, x := range c.Leases {
-		if held := h.w.leases[x.ID]; held != nil && x.Revoked && !held.revoked {
-			held.revoked = true
-			h.w.countFault("lease expired")
-			if held.expiryDecided < held.promisedUntil {
-				h.w.fail("lease %d was revoked by a decision at %d us, and was promised until %d us",
-					x.ID, held.expiryDecided, held.promisedUntil)
-			}
+		held := h.w.leases[x.ID]
+		if held == nil || !x.Revoked || held.revoked {
+			continue
+		}
+
+		held.revoked = true
+		h.w.countFault("lease expired")
+		if held.expiryDecided < held.promisedUntil {
+			h.w.fail("lease %d was revoked by a decision at %d us, and was promised until %d us",
+				x.ID, held.expiryDecided, held.promisedUntil)
 		}
 	}
 	return nil
@@ -114,19 +118,24 @@ func (w *World) grantLease(held *heldLease) {
 	}
 
 	await(w, p.Done(), func(o replica.Outcome) {
-		switch {
-		case o.Err != nil && !errors.Is(o.Err, outcome.ErrUnknown) && !errors.Is(o.Err, outcome.ErrStopped):
-			retry()
-		case o.Err != nil || o.Result.Err != nil: // of unknown outcome: it may exist, and was not promised
-		default:
-			held.granted = true
-			held.promisedUntil = max(held.promisedUntil, requested+held.ttl*second)
-			w.after(w.between(0, held.ttl*second), func() { w.renewLease(held) })
+		if errors.Is(o.Err, outcome.ErrUnknown) || errors.Is(o.Err, outcome.ErrStopped) {
+			return // the lease may exist, but was not promised
 		}
+		if o.Err != nil {
+			retry()
+			return
+		}
+		if o.Result.Err != nil {
+			return
+		}
+
+		held.granted = true
+		held.promisedUntil = max(held.promisedUntil, requested+held.ttl*second)
+		w.after(w.between(0, held.ttl*second), func() { w.renewLease(held) })
 	})
 }
 
-// renewLease renews a lease at a member that believes to lead.
+// renewLease renews a lease at a member that considers itself the leader.
 func (w *World) renewLease(held *heldLease) {
 	if w.noFaults || held.revoked || w.rng.IntN(8) == 0 { // the holder is gone
 		return
@@ -179,8 +188,13 @@ func (w *World) revokedUnreported(held *heldLease) bool {
 	if l == nil || held.expiryDecided < held.promisedUntil {
 		return false
 	}
-	view, present := l.store.View(), false
-	err := view.Leases(func(x kv.Lease) bool { present = x.ID == held.id; return !present })
+
+	view := l.store.View()
+	present := false
+	err := view.Leases(func(x kv.Lease) bool {
+		present = x.ID == held.id
+		return !present
+	})
 	l.failOnError("read the leases", errors.Join(err, view.Close()))
 	return !present
 }

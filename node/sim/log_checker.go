@@ -10,7 +10,7 @@ import (
 )
 
 // durableLog is the log checker's copy of what one member has made durable in its log. It is read back after every
-// write. It survives the process: after a restart the log must hold what the mirror shows.
+// write. It survives the process: after a restart the log must hold what the copy shows.
 type durableLog struct {
 	start   raft.Index // the log begins after it
 	entries []logEntry
@@ -39,26 +39,26 @@ type logEntry struct {
 	lost bool
 }
 
-func (m *durableLog) end() raft.Index { return m.start + raft.Index(len(m.entries)) }
+func (l *durableLog) end() raft.Index { return l.start + raft.Index(len(l.entries)) }
 
 // at returns the entry at an index; false if the log does not have it, or no longer.
-func (m *durableLog) at(i raft.Index) (logEntry, bool) {
-	if i <= m.start || i > m.end() {
+func (l *durableLog) at(i raft.Index) (logEntry, bool) {
+	if i <= l.start || i > l.end() {
 		return logEntry{}, false
 	}
-	return m.entries[i-m.start-1], true
+	return l.entries[i-l.start-1], true
 }
 
 // holds reports whether the log holds this entry, or begins after it.
-func (m *durableLog) holds(i raft.Index, is logEntry) bool {
-	has, ok := m.at(i)
-	return i <= m.start || (ok && has.term == is.term && has.sum == is.sum)
+func (l *durableLog) holds(i raft.Index, entry logEntry) bool {
+	has, ok := l.at(i)
+	return i <= l.start || (ok && has.term == entry.term && has.sum == entry.sum)
 }
 
 // nextLost returns the first lost entry after an index, 0 for none.
-func (m *durableLog) nextLost(behind raft.Index) raft.Index {
-	for i := max(behind, m.start) + 1; i <= m.end(); i++ {
-		if m.entries[i-m.start-1].lost {
+func (l *durableLog) nextLost(after raft.Index) raft.Index {
+	for i := max(after, l.start) + 1; i <= l.end(); i++ {
+		if l.entries[i-l.start-1].lost {
 			return i
 		}
 	}
@@ -66,116 +66,119 @@ func (m *durableLog) nextLost(behind raft.Index) raft.Index {
 }
 
 // markLost marks entries as lost.
-func (m *durableLog) markLost(lost []raft.Position) {
+func (l *durableLog) markLost(lost []raft.Position) {
 	for _, p := range lost {
-		if is, ok := m.at(p.Index); ok && is.term == p.Term {
-			m.entries[p.Index-m.start-1].lost = true
+		if entry, ok := l.at(p.Index); ok && entry.term == p.Term {
+			l.entries[p.Index-l.start-1].lost = true
 		}
 	}
 }
 
-// mergeLost copies what an older mirror records about lost entries.
-func (m durableLog) mergeLost(old durableLog) durableLog {
-	for i := range m.entries {
-		x := &m.entries[i]
-		if was, ok := old.at(m.start + raft.Index(i) + 1); ok && x.lost && was.term == x.term {
+// mergeLost copies what an older copy records about lost entries.
+func (l durableLog) mergeLost(old durableLog) durableLog {
+	for i := range l.entries {
+		x := &l.entries[i]
+		if was, ok := old.at(l.start + raft.Index(i) + 1); ok && x.lost && was.term == x.term {
 			x.config = was.config
 		}
 	}
-	return m
+	return l
 }
 
-// compact removes the entries up to and including base.
-func (m *durableLog) compact(base raft.Index) {
-	if n := int(base) - int(m.start); n > 0 {
-		m.entries = m.entries[min(n, len(m.entries)):]
-		m.start = base
-		m.restarting = m.restarting && base < m.restartAt
+// compact removes the entries up to and including start.
+func (l *durableLog) compact(start raft.Index) {
+	if n := int(start) - int(l.start); n > 0 {
+		l.entries = l.entries[min(n, len(l.entries)):]
+		l.start = start
+		l.restarting = l.restarting && start < l.restartAt
 	}
 }
 
-// durableLogOf returns the mirror of a log as it was found on disk.
+// durableLogOf returns the copy of a log as it was found on disk.
 func durableLogOf(found raft.Restored) durableLog {
-	m := durableLog{start: found.LogStart.Position.Index}
+	log := durableLog{start: found.LogStart.Position.Index}
 	for _, e := range found.Entries {
-		m.entries = append(m.entries, logEntry{e.Term, e.Sum, e.Kind == raft.EntryMembership, e.Lost()})
+		log.entries = append(log.entries, logEntry{e.Term, e.Sum, e.Kind == raft.EntryMembership, e.Lost()})
 	}
-	return m
+	return log
 }
 
 // checkWrite checks what one run of the log writer has changed. It is called before any message that relies on the
 // durability of these writes is sent.
-func (t *stateChecker) checkWrite(h *host) {
-	h.faulty.WithoutFaults(func() { t.readBack(h) })
+func (c *stateChecker) checkWrite(h *host) {
+	h.faulty.WithoutFaults(func() { c.readBack(h) })
 	if h.replica.BasicStatus().Role == raft.RoleLeader {
-		t.checkMembershipChanges(h)
+		c.checkMembershipChanges(h)
 	}
 }
 
-func (t *stateChecker) readBack(h *host) {
-	m := &h.checked.log
-	m.provenTerm = h.checked.promised.term
-	total := h.log.Stats().Entries
-	n := raft.Index(total - m.appended)
-	m.appended = total
-	before := m.end()
-	m.proven = before
-	m.maxWritten = before + n
-	repaired := h.log.Stats().Repaired
-	if m.restarting && t.hasLogRestarted(h) {
-		*m = durableLog{
-			start:      m.restartAt,
-			appended:   total,
-			repaired:   repaired,
-			maxWritten: max(before, m.restartAt) + n,
+// readBack updates the copy of a log after a run of its writer.
+func (c *stateChecker) readBack(h *host) {
+	log := &h.checked.log
+	stats := h.log.Stats()
+	appended := raft.Index(stats.Entries - log.appended)
+	before := log.end()
+
+	log.appended = stats.Entries
+	log.proven = before
+	log.provenTerm = h.checked.promised.term
+	log.maxWritten = before + appended
+
+	if log.restarting && c.hasLogRestarted(h) {
+		*log = durableLog{
+			start:      log.restartAt,
+			appended:   stats.Entries,
+			repaired:   stats.Repaired,
+			maxWritten: max(before, log.restartAt) + appended,
 		}
-		t.readEntries(h, m.start+1)
+		c.readEntries(h, log.start+1)
 		return
 	}
 
-	from := max(m.start+1, before-min(before, n)+1)
-	// The repaired entry may be anywhere, and entries of the same run may have truncated the end.
-	if repaired != m.repaired {
-		m.repaired, from = repaired, m.start+1
-	} else if n == 0 {
+	from := max(log.start+1, before-min(before, appended)+1)
+	if stats.Repaired != log.repaired {
+		// The repaired entry may be anywhere, and entries of the same run may have truncated the end.
+		log.repaired = stats.Repaired
+		from = log.start + 1
+	} else if appended == 0 {
 		return
 	}
 
-	dropped := t.readEntries(h, from)
-	if m.end() < before { // truncated: new entries may begin anywhere
+	dropped := c.readEntries(h, from)
+	if log.end() < before { // truncated: new entries may begin anywhere
 		dropped = true
-		t.readEntries(h, m.start+1)
+		c.readEntries(h, log.start+1)
 	}
-	if dropped && h.replica.BasicStatus().Role == raft.RoleLeader {
-		t.w.fail("member %d is the leader of term %d and truncated its own log", h.id, h.replica.BasicStatus().Term)
+	if dropped && h.leads() {
+		c.w.fail("member %d is the leader of term %d and truncated its own log", h.id, h.replica.BasicStatus().Term)
 	}
 }
 
 // hasLogRestarted reports whether the log restarts after the snapshot that the store has installed. It may also
 // continue, and be truncated there later.
-func (t *stateChecker) hasLogRestarted(h *host) bool {
-	m := &h.checked.log
-	_, err := h.log.Read(m.start+1, 1)
-	return m.start < m.restartAt && errors.Is(err, wal.ErrCompacted)
+func (c *stateChecker) hasLogRestarted(h *host) bool {
+	log := &h.checked.log
+	_, err := h.log.Read(log.start+1, 1)
+	return log.start < log.restartAt && errors.Is(err, wal.ErrCompacted)
 }
 
-// readEntries updates the mirror from an index on. It compares every entry with those of the other members at the same
+// readEntries updates the copy from an index on. It compares every entry with those of the other members at the same
 // position (log matching, thesis §3.5: by induction over the previous entry). It reports whether an entry was
 // replaced.
-func (t *stateChecker) readEntries(h *host, from raft.Index) (replaced bool) {
-	m := &h.checked.log
-	keep := int(from - m.start - 1)
-	old := slices.Clone(m.entries[keep:])
-	m.entries = m.entries[:keep]
+func (c *stateChecker) readEntries(h *host, from raft.Index) (replaced bool) {
+	log := &h.checked.log
+	keep := int(from - log.start - 1)
+	old := slices.Clone(log.entries[keep:])
+	log.entries = log.entries[:keep]
 
 	for {
-		span, err := h.log.Read(m.end()+1, 1<<20)
-		if at := int(m.end() + 1 - from); errors.Is(err, wal.ErrLost) && at < len(old) && old[at].lost {
-			m.entries = append(m.entries, old[at])
+		span, err := h.log.Read(log.end()+1, 1<<20)
+		if at := int(log.end() + 1 - from); errors.Is(err, wal.ErrLost) && at < len(old) && old[at].lost {
+			log.entries = append(log.entries, old[at])
 			continue
 		}
 		if err != nil {
-			t.w.fail("member %d: reading its log back from entry %d: %w", h.id, m.end()+1, err)
+			c.w.fail("member %d: reading its log back from entry %d: %w", h.id, log.end()+1, err)
 			return replaced
 		}
 		if len(span.Entries) == 0 {
@@ -188,25 +191,25 @@ func (t *stateChecker) readEntries(h *host, from raft.Index) (replaced bool) {
 			if at := int(e.Index - from); at < len(old) && old[at].term != e.Term {
 				replaced = true
 			}
-			m.entries = append(m.entries, logEntry{e.Term, e.Sum, e.Kind == raft.EntryMembership, false})
-			t.checkLogMatching(h, e, prev)
+			log.entries = append(log.entries, logEntry{e.Term, e.Sum, e.Kind == raft.EntryMembership, false})
+			c.checkLogMatching(h, e, prev)
 			prev = e.Term
 		}
 	}
 }
 
 // checkLogMatching compares one entry with the same position in any other log.
-func (t *stateChecker) checkLogMatching(h *host, e *raft.Entry, prev raft.Term) {
-	is := observedEntry{sum: e.Sum, prev: prev, member: h.id}
-	was, known := t.entries[e.Position()]
+func (c *stateChecker) checkLogMatching(h *host, e *raft.Entry, prev raft.Term) {
+	entry := observedEntry{sum: e.Sum, prev: prev, member: h.id}
+	was, known := c.entries[e.Position()]
 	if !known {
-		t.entries[e.Position()] = is
+		c.entries[e.Position()] = entry
 		return
 	}
-	if was.sum != is.sum || was.prev != is.prev {
-		t.w.fail("entry %v has checksum %08x and previous term %d at member %d, "+
+	if was.sum != entry.sum || was.prev != entry.prev {
+		c.w.fail("entry %v has checksum %08x and previous term %d at member %d, "+
 			"but checksum %08x and previous term %d at member %d",
-			e.Position(), is.sum, is.prev, h.id, was.sum, was.prev, was.member)
+			e.Position(), entry.sum, entry.prev, h.id, was.sum, was.prev, was.member)
 	}
 }
 
@@ -217,12 +220,12 @@ type observedEntry struct {
 	member raft.MemberID
 }
 
-// checkRestored compares a log found at the start with its mirror. The member has sent answers that rely on those
+// checkRestored compares a log found at the start with its copy. The member has sent answers that rely on those
 // entries.
-func (t *stateChecker) checkRestored(h *host, found raft.Restored) error {
+func (c *stateChecker) checkRestored(h *host, found raft.Restored) error {
 	s := &h.checked
-	if found.Hard.Term < s.promised.term ||
-		(found.Hard.Term == s.promised.term && s.promised.vote != 0 && found.Hard.Vote != s.promised.vote) {
+	voteLost := found.Hard.Term == s.promised.term && s.promised.vote != 0 && found.Hard.Vote != s.promised.vote
+	if found.Hard.Term < s.promised.term || voteLost {
 		return fmt.Errorf("restarts in term %d with vote %d after it promised term %d with vote %d",
 			found.Hard.Term, found.Hard.Vote, s.promised.term, s.promised.vote)
 	}
@@ -234,7 +237,7 @@ func (t *stateChecker) checkRestored(h *host, found raft.Restored) error {
 
 	for i := max(s.log.start, now.start) + 1; i <= s.log.end(); i++ {
 		was, _ := s.log.at(i)
-		committed := int(i) <= len(t.committed) && t.committed[i-1].term == was.term
+		committed := int(i) <= len(c.committed) && c.committed[i-1].term == was.term
 		if !now.holds(i, was) && (committed || !s.log.uncertain) {
 			return fmt.Errorf(
 				"restarts with a log up to %d without entry %d of term %d, which was durable (committed: %v)",

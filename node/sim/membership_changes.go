@@ -30,9 +30,9 @@ func (w *World) changeMembership() {
 
 	incoming, _ := s.Membership.Voters()
 	name := "membership change: promote"
+	mayAdd := len(s.Membership.Members) < maxMembers && len(w.hosts) < maxHostsOfChanges
 	switch {
-	case len(change.Promote) == 0 && len(s.Membership.Members) < maxMembers && len(w.hosts) < maxHostsOfChanges &&
-		w.rng.IntN(2) == 0:
+	case len(change.Promote) == 0 && mayAdd && w.rng.IntN(2) == 0:
 		change.AddLearners = []raft.Member{w.add().member()}
 		name = "membership change: add"
 	case len(incoming) > 3:

@@ -40,11 +40,10 @@ func (n *network) shapes() []shape {
 	}
 
 	if l := n.w.leader(); l != nil {
-		shapes = append(shapes, shape{
-			"isolated leader",
-			func(a, b raft.MemberID) bool { return a == l.id || b == l.id },
-		},
-			shape{"deaf leader", func(_, b raft.MemberID) bool { return b == l.id }})
+		shapes = append(shapes,
+			shape{"isolated leader", func(a, b raft.MemberID) bool { return a == l.id || b == l.id }},
+			shape{"deaf leader", func(_, b raft.MemberID) bool { return b == l.id }},
+		)
 	}
 
 	return shapes

@@ -17,14 +17,16 @@ func (h *host) readKey(key string, at kv.Revision) (value string, revision int64
 		return "", 0, err
 	}
 
-	if kvs := res.Responses[0].Range.KVs; len(kvs) > 0 {
-		if v := kvs[0].Version; v > 1 && strings.HasPrefix(key, "own-") && !h.w.checker.repeated[key] {
-			return "", 0, fmt.Errorf("%s was written once but has version %d", key, v)
-		}
-		return string(kvs[0].Value), int64(kvs[0].ModRevision), nil
+	kvs := res.Responses[0].Range.KVs
+	if len(kvs) == 0 {
+		return "", 0, nil
 	}
 
-	return "", 0, nil
+	found := kvs[0]
+	if found.Version > 1 && strings.HasPrefix(key, "own-") && !h.w.checker.repeated[key] {
+		return "", 0, fmt.Errorf("%s was written once but has version %d", key, found.Version)
+	}
+	return string(found.Value), int64(found.ModRevision), nil
 }
 
 // readLocal reads from the host's own store. Within one process run a key never returns to an older revision. That the
@@ -46,7 +48,8 @@ func (h *host) readLocal(key string) (value string, ok bool) {
 // and the last write that this member acknowledged to this client.
 func (c *client) readSerializable(key string) {
 	h := c.member
-	if !h.up() || h.alteration.active || h.diverged || c.w.now < h.pausedUntil || c.w.rng.IntN(3) > 0 {
+	serves := h.up() && !h.diverged && c.w.now >= h.pausedUntil
+	if !serves || h.alteration.active || c.w.rng.IntN(3) > 0 {
 		return
 	}
 	if _, ok := h.readLocal(key); !ok {

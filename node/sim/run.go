@@ -66,18 +66,28 @@ func (w *World) bootstrap() error {
 	if err := first.join(ourCluster); err != nil {
 		return fmt.Errorf("seed %d: join: %w", w.seed, err)
 	}
-
 	w.checker.checkWrite(first) // no leader commits the first entry of a cluster
 	first.pump()
+
 	var learners []raft.Member
 	for range w.plan.Members - 1 {
 		learners = append(learners, w.add().member())
 	}
 
 	w.runUntil(w.now+bootstrapTime, func() bool { return w.leader() != nil })
-	requested := int64(-second)
+	if !w.grow(learners) {
+		w.fail("the cluster did not reach its size within %d s", bootstrapTime/second)
+	}
 
-	ok := w.runUntil(w.now+bootstrapTime, func() bool {
+	w.noFaults = false
+	return w.failed
+}
+
+// grow adds the learners and promotes them, with one request a second. It reports whether all have become voters in
+// time.
+func (w *World) grow(learners []raft.Member) bool {
+	requested := int64(-second)
+	return w.runUntil(w.now+bootstrapTime, func() bool {
 		l := w.leader()
 		if l == nil || len(w.members()) == 0 {
 			return false
@@ -96,12 +106,6 @@ func (w *World) bootstrap() error {
 
 		return len(voters) == w.plan.Members
 	})
-
-	w.noFaults = false
-	if !ok && w.failed == nil {
-		w.fail("the cluster did not reach its size within %d s", bootstrapTime/second)
-	}
-	return w.failed
 }
 
 // converge ends all faults and checks that the group recovers: one leader, a write that is acknowledged, every entry
@@ -109,14 +113,33 @@ func (w *World) bootstrap() error {
 func (w *World) converge() {
 	w.heal()
 	w.trace(0, "all faults end")
+
+	converged := w.runUntilConverged()
+	if w.failed != nil {
+		return
+	}
+	if !converged {
+		w.fail("not converged %d s after all faults ended: %s", healTime/second, w.describeHosts())
+		return
+	}
+
+	if err := w.checker.checkFinalStates(w.members()); err != nil {
+		w.fail("after all faults ended: %w", err)
+	}
+	w.checkNothingPending()
+}
+
+// runUntilConverged repeats a write until it is acknowledged, and then waits for hasConverged. It returns false after
+// healTime.
+func (w *World) runUntilConverged() bool {
 	var last *replica.Proposal
 	written := false
-
-	ok := w.runUntil(w.now+healTime, func() bool {
+	return w.runUntil(w.now+healTime, func() bool {
 		if last == nil {
 			last, _ = w.propose(kv.Command{Txn: kv.Txn{Success: put("last", "word")}}) // repeated after an error
 			return false
 		}
+
 		select {
 		case o := <-last.Done():
 			written = o.Err == nil
@@ -127,17 +150,6 @@ func (w *World) converge() {
 		}
 		return written && w.hasConverged()
 	})
-
-	switch {
-	case w.failed != nil:
-	case !ok:
-		w.fail("not converged %d s after all faults ended: %s", healTime/second, w.describeHosts())
-	default:
-		if err := w.checker.checkFinalStates(w.members()); err != nil {
-			w.fail("after all faults ended: %w", err)
-		}
-		w.checkNothingPending()
-	}
 }
 
 // checkNothingPending checks that no request, message or snapshot stays pending after the last request.
@@ -249,14 +261,19 @@ func (w *World) runOperatorLoop() {
 // hasConverged reports whether every member has applied the leader's whole log, and no data is lost or altered.
 func (w *World) hasConverged() bool {
 	all := w.members()
-	l := w.leader()
+	if len(all) == 0 {
+		return false
+	}
+
+	last := uint64(w.leader().replica.BasicStatus().Last)
 	for _, h := range all {
-		if !h.up() || h.store.Applied().Index < uint64(l.replica.BasicStatus().Last) || !w.checker.hasRecovered(h) ||
-			h.alteration.active || h.diverged {
+		caughtUp := h.up() && h.store.Applied().Index >= last
+		altered := h.alteration.active || h.diverged
+		if !caughtUp || !w.checker.hasRecovered(h) || altered {
 			return false
 		}
 	}
-	return len(all) > 0
+	return true
 }
 
 func (w *World) describeHosts() string {

@@ -43,11 +43,11 @@ func (h *host) openTransfers() {
 		NewID:        func() snapshot.ID { return snapshot.ID(w.rng.Uint64() | 1) },
 		Pin: func() (*kv.View, raft.LogStart, error) {
 			view := h.store.View()
-			base, err := replica.LogStartOf(view.Applied())
+			start, err := replica.LogStartOf(view.Applied())
 			if err != nil {
 				return nil, raft.LogStart{}, errors.Join(err, view.Close())
 			}
-			return view, base, nil
+			return view, start, nil
 		},
 	}, all)
 

@@ -62,11 +62,14 @@ func (s *snapshotTransfer) injectFault() {
 	w := s.from.w
 	w.strike(3*w.plan.TargetedFault, 80*millisecond, func() {
 		end := pick(w, []*host{s.from, s.to, nil, nil})
-		switch {
-		case !s.isConnected() || s.to.incoming == nil || s.installing:
-		case end == nil:
+		if !s.isConnected() || s.to.incoming == nil || s.installing {
+			return
+		}
+
+		switch end {
+		case nil:
 			s.broken = true
-		case end == s.to:
+		case s.to:
 			w.countFault("receiver of a snapshot crashes between chunks")
 			end.crash()
 		default:
@@ -112,11 +115,14 @@ func (s *snapshotTransfer) connect() bool {
 	if err := errors.Join(err, s.writeChunks(&hello)); s.from.stoppedBy(err) {
 		return false
 	}
-	if s.in, err = s.to.receiver.Begin(s.from.id, &s.wire, held); s.to.stoppedBy(err) {
+
+	s.in, err = s.to.receiver.Begin(s.from.id, &s.wire, held)
+	if s.to.stoppedBy(err) {
 		return false
 	}
 
-	if s.resumed = s.in.HeldChunks().Chunks > 0; s.resumed {
+	s.resumed = s.in.HeldChunks().Chunks > 0
+	if s.resumed {
 		s.to.w.countFault("snapshot continued after an interruption")
 		s.to.w.trace(s.to.id, "resumes a snapshot after %d chunks", held.Chunks)
 	} else if held.Chunks > 0 {
@@ -130,10 +136,12 @@ func (s *snapshotTransfer) connect() bool {
 func (s *snapshotTransfer) writeChunks(hello io.Reader) error {
 	h := s.from
 	held, err := snapshot.ReadHeldChunks(hello)
-	if err == nil {
-		b := h.replica.BasicStatus()
-		s.out, err = h.sender.Begin(s.to.id, held.ID, b.First, b.Term)
+	if err != nil {
+		return err
 	}
+
+	b := h.replica.BasicStatus()
+	s.out, err = h.sender.Begin(s.to.id, held.ID, b.First, b.Term)
 	if err != nil {
 		return err
 	}
@@ -216,9 +224,9 @@ func (s *snapshotTransfer) finish(err error) {
 		if errors.Is(err, snapshot.ErrInterrupted) && s.senderRuns() {
 			end = s.sender.Interrupt
 		}
-		err := end(s.out, err)
+		endErr := end(s.out, err)
 		if s.senderRuns() {
-			s.from.stoppedBy(err)
+			s.from.stoppedBy(endErr)
 		}
 	}
 

@@ -4,7 +4,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// stateChecker is the state checker. It sees the state of every member and checks it after every step.
+// stateChecker reads the state of every member and checks it after every step.
 type stateChecker struct {
 	w *World
 	// leaders is the leader of each term: there is at most one (thesis §3.4, election safety).
@@ -71,10 +71,10 @@ func newStateChecker(w *World) stateChecker {
 }
 
 // checkStart checks a member that has just started, with the content of its log.
-func (t *stateChecker) checkStart(h *host, found raft.Restored) {
+func (c *stateChecker) checkStart(h *host, found raft.Restored) {
 	s := &h.checked
-	if err := t.checkRestored(h, found); err != nil {
-		t.w.fail("member %d boot %d: %w", h.id, h.boot, err)
+	if err := c.checkRestored(h, found); err != nil {
+		c.w.fail("member %d boot %d: %w", h.id, h.boot, err)
 	}
 
 	proven, provenTerm := s.log.proven, s.log.provenTerm // a start does not prove more
@@ -90,148 +90,152 @@ func (t *stateChecker) checkStart(h *host, found raft.Restored) {
 	s.term = 0
 	s.leads = false
 	s.recorded = max(s.recorded, s.log.start)
-	t.check(h)
+	c.check(h)
 }
 
 // check checks a member after each of its steps.
-func (t *stateChecker) check(h *host) {
+func (c *stateChecker) check(h *host) {
 	b, s := h.replica.BasicStatus(), &h.checked
 	switch {
 	case b.Term < s.term:
-		t.w.fail("member %d goes back from term %d to %d", h.id, s.term, b.Term)
+		c.w.fail("member %d goes back from term %d to %d", h.id, s.term, b.Term)
 	case b.Commit < s.commit:
-		t.w.fail("member %d lowers its commit index from %d to %d", h.id, s.commit, b.Commit)
+		c.w.fail("member %d lowers its commit index from %d to %d", h.id, s.commit, b.Commit)
 	case b.Commit > b.Last:
-		t.w.fail("member %d has committed index %d, but its log ends at %d", h.id, b.Commit, b.Last)
+		c.w.fail("member %d has committed index %d, but its log ends at %d", h.id, b.Commit, b.Last)
 	}
 
 	// A leader that commits its own removal steps down in the same step.
 	led := s.leads
 	s.leads = b.Role == raft.RoleLeader
-	if (led || s.leads) && b.Commit > t.commit {
-		t.commit = b.Commit
-		t.checkCommitQuorum(h, b)
+	if (led || s.leads) && b.Commit > c.commit {
+		c.commit = b.Commit
+		c.checkCommitQuorum(h, b)
 	}
-	if b.Commit > t.commit {
-		t.w.fail("member %d has commit index %d, but no leader has committed more than %d", h.id, b.Commit, t.commit)
+	if b.Commit > c.commit {
+		c.w.fail("member %d has commit index %d, but no leader has committed more than %d", h.id, b.Commit, c.commit)
 	}
 
 	s.term, s.commit = b.Term, b.Commit
-	t.checkStore(h, s)
+	c.checkStore(h, s)
 	upTo := raft.Index(s.applied)
 	if s.leads {
 		upTo = max(upTo, b.Commit)
 	}
 	if !s.log.restarting {
-		t.recordCommitted(h, s, min(upTo, s.log.end()))
+		c.recordCommitted(h, s, min(upTo, s.log.end()))
 	}
 }
 
 // checkStore compares the state of the store with that of the others at the same index.
-func (t *stateChecker) checkStore(h *host, s *memberState) {
+func (c *stateChecker) checkStore(h *host, s *memberState) {
 	applied := h.store.Applied()
 	switch {
 	case applied.Index == s.applied:
 		return
 	case applied.Index < s.applied:
-		t.w.fail("member %d lowers its applied index from %d to %d", h.id, s.applied, applied.Index)
-	case raft.Index(applied.Index) > t.commit:
-		t.w.fail("member %d has applied index %d, but no leader has committed more than %d",
-			h.id, applied.Index, t.commit)
+		c.w.fail("member %d lowers its applied index from %d to %d", h.id, s.applied, applied.Index)
+	case raft.Index(applied.Index) > c.commit:
+		c.w.fail("member %d has applied index %d, but no leader has committed more than %d",
+			h.id, applied.Index, c.commit)
 	case !s.log.restarting && raft.Index(applied.Index) > s.log.end():
-		t.w.fail("member %d has applied index %d, but its log is durable up to %d", h.id, applied.Index, s.log.end())
+		c.w.fail("member %d has applied index %d, but its log is durable up to %d", h.id, applied.Index, s.log.end())
 	}
 
 	lostIndex := s.log.nextLost(max(raft.Index(s.applied), s.log.covered))
 	if !s.log.restarting && lostIndex != 0 && lostIndex <= raft.Index(applied.Index) {
-		t.w.fail("member %d has applied index %d, but has lost entry %d", h.id, applied.Index, lostIndex)
+		c.w.fail("member %d has applied index %d, but has lost entry %d", h.id, applied.Index, lostIndex)
 	}
 
 	s.applied = applied.Index
 	if h.alteration.active {
-		t.checkAlteredStore(h, applied)
+		c.checkAlteredStore(h, applied)
 		return
 	}
 
-	first, known := t.stateHashes[applied.Index]
+	first, known := c.stateHashes[applied.Index]
 	if !known {
-		t.stateHashes[applied.Index] = observedHash{applied.StateHash, h.id}
+		c.stateHashes[applied.Index] = observedHash{applied.StateHash, h.id}
 	} else if first.sum != applied.StateHash {
-		t.w.fail("at index %d member %d has state %08x, member %d had %08x",
+		c.w.fail("at index %d member %d has state %08x, member %d had %08x",
 			applied.Index, h.id, applied.StateHash, first.member, first.sum)
 	}
 }
 
 // checkCommitQuorum checks that an index that a leader has just committed is durable on a majority of each half of its
 // membership.
-func (t *stateChecker) checkCommitQuorum(h *host, b raft.BasicStatus) {
-	is, ok := h.checked.log.at(b.Commit)
+func (c *stateChecker) checkCommitQuorum(h *host, b raft.BasicStatus) {
+	entry, ok := h.checked.log.at(b.Commit)
 	if !ok {
 		return // the leader's own disk lags: the entry is checked later
 	}
 	m := h.replica.Status().Membership
-	if !t.w.votersOf(m).majority(func(x *host) bool { return x.checked.log.holds(b.Commit, is) }) {
-		t.w.fail("member %d has committed index %d, but no majority of the voters holds it durably: %v",
+	if !c.w.votersOf(m).majority(func(x *host) bool { return x.checked.log.holds(b.Commit, entry) }) {
+		c.w.fail("member %d has committed index %d, but no majority of the voters holds it durably: %v",
 			h.id, b.Commit, m)
 	}
 }
 
 // recordCommitted records the entries of a member's log up to an index as committed, and compares them with those
 // recorded before.
-func (t *stateChecker) recordCommitted(h *host, s *memberState, upTo raft.Index) {
+func (c *stateChecker) recordCommitted(h *host, s *memberState, upTo raft.Index) {
 	for i := max(s.recorded, s.log.start) + 1; i <= upTo; i++ {
-		is, _ := s.log.at(i)
-		for int(i) > len(t.committed) {
-			t.committed = append(t.committed, commitRecord{})
+		for int(i) > len(c.committed) {
+			c.committed = append(c.committed, commitRecord{})
 		}
-		c := &t.committed[i-1]
-		if c.term == 0 {
-			*c = commitRecord{is, s.term}
-		} else if c.term != is.term || c.sum != is.sum {
-			t.w.fail("at index %d member %d has committed entry %08x of term %d, another member %08x of term %d",
-				i, h.id, is.sum, is.term, c.sum, c.term)
+
+		entry, _ := s.log.at(i)
+		record := &c.committed[i-1]
+		if record.term == 0 {
+			*record = commitRecord{entry, s.term}
+		} else if record.term != entry.term || record.sum != entry.sum {
+			c.w.fail("at index %d member %d has committed entry %08x of term %d, another member %08x of term %d",
+				i, h.id, entry.sum, entry.term, record.sum, record.term)
 		}
 	}
 	s.recorded = max(s.recorded, upTo)
 }
 
-func (t *stateChecker) checkEvent(h *host, e raft.Event) {
+func (c *stateChecker) checkEvent(h *host, e raft.Event) {
 	r, ok := e.(raft.RoleChanged)
 	if !ok || r.Role != raft.RoleLeader {
 		return
 	}
-	if other, led := t.leaders[r.Term]; led && other != h.id {
-		t.w.fail("members %d and %d both lead term %d", other, h.id, r.Term)
+	if other, led := c.leaders[r.Term]; led && other != h.id {
+		c.w.fail("members %d and %d both lead term %d", other, h.id, r.Term)
 	}
-	t.leaders[r.Term] = h.id
-	t.checkLeaderCompleteness(h, r.Term)
+	c.leaders[r.Term] = h.id
+	c.checkLeaderCompleteness(h, r.Term)
 }
 
 // checkLeaderCompleteness checks that a new leader holds every entry that was committed in an earlier term (thesis
 // §3.6.3, leader completeness). The newest such entry is enough, because of log matching.
-func (t *stateChecker) checkLeaderCompleteness(h *host, term raft.Term) {
+func (c *stateChecker) checkLeaderCompleteness(h *host, term raft.Term) {
 	log := &h.checked.log
-	for i := len(t.committed); i > 0; i-- {
-		if c := t.committed[i-1]; c.term != 0 && c.observedTerm < term {
-			if !log.restarting && !log.holds(raft.Index(i), c.logEntry) {
-				t.w.fail("member %d leads term %d without entry %d of term %d, which was committed in term %d; "+
-					"its log ends at %d", h.id, term, i, c.term, c.observedTerm, log.end())
-			}
-			return
+	for i := len(c.committed); i > 0; i-- {
+		record := c.committed[i-1]
+		if record.term == 0 || record.observedTerm >= term {
+			continue
 		}
+
+		if !log.restarting && !log.holds(raft.Index(i), record.logEntry) {
+			c.w.fail("member %d leads term %d without entry %d of term %d, which was committed in term %d; "+
+				"its log ends at %d", h.id, term, i, record.term, record.observedTerm, log.end())
+		}
+		return
 	}
 }
 
 // checkMembershipChanges checks that a leader's log has at most one membership change that is not committed.
-func (t *stateChecker) checkMembershipChanges(h *host) {
+func (c *stateChecker) checkMembershipChanges(h *host) {
 	log, n := &h.checked.log, 0
-	for i := max(t.commit, log.start) + 1; i <= log.end(); i++ {
-		if is, _ := log.at(i); is.config {
+	for i := max(c.commit, log.start) + 1; i <= log.end(); i++ {
+		if entry, _ := log.at(i); entry.config {
 			n++
 		}
 	}
 	if n > 1 {
-		t.w.fail("%d membership changes are in flight in the log of leader %d", n, h.id)
+		c.w.fail("%d membership changes are in flight in the log of leader %d", n, h.id)
 	}
 }
 
@@ -244,47 +248,52 @@ func (s *memberState) wasOverwritten(h *host, term raft.Term, match raft.Index) 
 }
 
 // recordSent records what the sent messages promise: votes, and that the term and the acknowledged entries are durable.
-func (t *stateChecker) recordSent(h *host, msgs []raft.Message) {
-	s := &h.checked
+func (c *stateChecker) recordSent(h *host, msgs []raft.Message) {
 	for _, m := range msgs {
 		switch b := m.Body.(type) {
 		case raft.VoteRequest:
 			if !b.Pre {
-				t.recordVote(h, m.Term, h.id)
+				c.recordVote(h, m.Term, h.id)
 			}
 		case raft.Append: // a leader has voted for itself, even if it needed no other vote
-			t.recordVote(h, m.Term, h.id)
+			c.recordVote(h, m.Term, h.id)
 		case raft.VoteReply:
 			if b.Granted && !b.Pre {
-				t.recordVote(h, m.Term, m.To)
+				c.recordVote(h, m.Term, m.To)
 			}
 		case raft.AppendReply:
-			if b.Rejected {
-				continue
-			}
-			t.recordPromise(s, m.Term, 0)
-			if b.Match > s.log.end() && !s.wasOverwritten(h, m.Term, b.Match) {
-				t.w.fail("member %d acknowledges entry %d, but its log is durable up to %d", h.id, b.Match, s.log.end())
-			}
-			lostIndex := s.log.nextLost(h.replica.BasicStatus().Commit)
-			if lostIndex != 0 && lostIndex <= b.Match && !s.log.restarting {
-				t.w.fail("member %d acknowledges entry %d, but has lost entry %d", h.id, b.Match, lostIndex)
+			if !b.Rejected {
+				c.recordAck(h, m.Term, b.Match)
 			}
 		}
 	}
 }
 
-// recordVote records a vote. A member votes at most once in a term (thesis §3.4).
-func (t *stateChecker) recordVote(h *host, term raft.Term, candidate raft.MemberID) {
-	t.recordPromise(&h.checked, term, candidate)
-	b := ballot{h.id, term}
-	if other, before := t.votes[b]; before && other != candidate {
-		t.w.fail("member %d votes for %d in term %d after it voted for %d", h.id, candidate, term, other)
+// recordAck records an acknowledgement, and checks that the entries up to match are durable and not lost.
+func (c *stateChecker) recordAck(h *host, term raft.Term, match raft.Index) {
+	s := &h.checked
+	c.recordPromise(s, term, 0)
+	if match > s.log.end() && !s.wasOverwritten(h, term, match) {
+		c.w.fail("member %d acknowledges entry %d, but its log is durable up to %d", h.id, match, s.log.end())
 	}
-	t.votes[b] = candidate
+
+	lostIndex := s.log.nextLost(h.replica.BasicStatus().Commit)
+	if lostIndex != 0 && lostIndex <= match && !s.log.restarting {
+		c.w.fail("member %d acknowledges entry %d, but has lost entry %d", h.id, match, lostIndex)
+	}
 }
 
-func (t *stateChecker) recordPromise(s *memberState, term raft.Term, vote raft.MemberID) {
+// recordVote records a vote. A member votes at most once in a term (thesis §3.4).
+func (c *stateChecker) recordVote(h *host, term raft.Term, candidate raft.MemberID) {
+	c.recordPromise(&h.checked, term, candidate)
+	b := ballot{h.id, term}
+	if other, before := c.votes[b]; before && other != candidate {
+		c.w.fail("member %d votes for %d in term %d after it voted for %d", h.id, candidate, term, other)
+	}
+	c.votes[b] = candidate
+}
+
+func (c *stateChecker) recordPromise(s *memberState, term raft.Term, vote raft.MemberID) {
 	if term > s.promised.term {
 		s.promised.term, s.promised.vote = term, vote
 	} else if term == s.promised.term && vote != 0 {

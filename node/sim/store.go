@@ -24,12 +24,14 @@ func (h *host) openStorage() (raft.Restored, error) {
 		OpenStore:    h.openStore,
 		Quarantined:  h.quarantined,
 	})
-	if err == nil {
-		h.storage = disk
-		h.log = disk.Log
-		h.store = disk.Store
+	if err != nil {
+		return restored, err
 	}
-	return restored, err
+
+	h.storage = disk
+	h.log = disk.Log
+	h.store = disk.Store
+	return restored, nil
 }
 
 // openStore opens the store on its storage backend.
@@ -117,13 +119,15 @@ func (h *host) storeFailed(err error) {
 
 // stopOnError ends the process after an error in the middle of the applier's work.
 func (h *host) stopOnError(err error) {
-	switch {
-	case err == nil:
-	case h.damageDetected || h.diskFault.explains(err) || errors.Is(err, errPower):
-		h.killSoon()
-	default:
-		h.w.fail("member %d: %w", h.id, err)
+	if err == nil {
+		return
 	}
+
+	if h.damageDetected || h.diskFault.explains(err) || errors.Is(err, errPower) {
+		h.killSoon()
+		return
+	}
+	h.w.fail("member %d: %w", h.id, err)
 }
 
 // killSoon kills the process as soon as its present step is over. What it still does has no effect.
@@ -138,8 +142,8 @@ func (h *host) coveredByStore() (raft.LogStart, error) {
 	if err != nil {
 		return raft.LogStart{}, err
 	}
-	base, err := storage.CoveredBy(store)
-	return base, errors.Join(err, store.Close())
+	start, err := storage.CoveredBy(store)
+	return start, errors.Join(err, store.Close())
 }
 
 // corruptStore corrupts the store on a host's disk: rows, or the record of the current generation. Damaged rows are
@@ -147,11 +151,13 @@ func (h *host) coveredByStore() (raft.LogStart, error) {
 // once: then it is known which data must be rebuilt.
 func (h *host) corruptStore() {
 	w := h.w
-	name := w.rng.IntN(2) == 0
-	if w.plan.Pebble || !h.joined || h.diskFault.kind != "" || h.isStoreDamaged() || !w.canDamageStore(h, name) {
+	inRecord := w.rng.IntN(2) == 0
+	healthy := h.joined && h.diskFault.kind == "" && !h.isStoreDamaged()
+	if w.plan.Pebble || !healthy || !w.canDamageStore(h, inRecord) {
 		return
 	}
-	if name {
+
+	if inRecord {
 		h.killOrCrash()
 	}
 	if !h.isLogComplete() {
@@ -159,14 +165,15 @@ func (h *host) corruptStore() {
 	}
 
 	kind := "store rows corrupted"
-	if name {
+	if inRecord {
 		kind = "store generation record corrupted"
 		h.backend().CorruptName()
 	} else if !h.backend().Corrupt(w.rng) {
 		return
 	}
 
-	h.storeCorrupt, h.corruptionKnown = true, name
+	h.storeCorrupt = true
+	h.corruptionKnown = inRecord
 	w.countFault(kind)
 	w.trace(h.id, "damaged: %s", kind)
 }

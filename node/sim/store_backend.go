@@ -18,19 +18,18 @@ type volume struct {
 	backendName string
 }
 
-const storeDir, backendFile = "data/store", "ground"
+const (
+	storeDir    = "data/store"
+	backendFile = "backend"
+)
 
 // openBackend finds the storage backend of the store directory. If there is no store, it creates a new one.
 func (h *host) openBackend() error {
 	name, err := vfs.ReadFile(h.faulty, storeDir+"/"+backendFile, 32)
 	if errors.Is(err, fs.ErrNotExist) {
 		name = fmt.Appendf(nil, "%d", h.runID)
-		err = errors.Join(h.faulty.MkdirAll(storeDir), h.faulty.SyncDir("data"))
-		if err == nil {
-			err = vfs.WriteFile(h.faulty, storeDir, backendFile, name)
-		}
+		err = h.createStoreDir(name)
 	}
-
 	if err != nil {
 		return fmt.Errorf("find the storage backend: %w", err)
 	}
@@ -40,6 +39,14 @@ func (h *host) openBackend() error {
 		h.backends[h.backendName] = newBackend()
 	}
 	return nil
+}
+
+// createStoreDir creates the directory of a store, with the name of its backend.
+func (h *host) createStoreDir(backendName []byte) error {
+	if err := errors.Join(h.faulty.MkdirAll(storeDir), h.faulty.SyncDir("data")); err != nil {
+		return err
+	}
+	return vfs.WriteFile(h.faulty, storeDir, backendFile, backendName)
 }
 
 // backend returns the current storage backend, or the last one. If there is none, its faults and damage affect nothing.

@@ -107,7 +107,7 @@ func (v voters) canRepairLogs() bool {
 func (v voters) canRepairLog(h *host) bool {
 	log := &h.checked.log
 	for i := log.nextLost(0); i != 0; i = log.nextLost(i) {
-		if is, _ := log.at(i); !v.holdIntact(i, is) && !v.canDiscard(i, is) {
+		if entry, _ := log.at(i); !v.holdIntact(i, entry) && !v.canDiscard(i, entry) {
 			return false
 		}
 	}
@@ -115,20 +115,25 @@ func (v voters) canRepairLog(h *host) bool {
 }
 
 // holdIntact reports whether a voter holds an entry intact, or has a store that includes it.
-func (v voters) holdIntact(i raft.Index, is logEntry) bool {
+func (v voters) holdIntact(i raft.Index, entry logEntry) bool {
 	return slices.ContainsFunc(v.all(), func(x *host) bool {
+		if x.losesData() || !x.joined {
+			return false
+		}
+
 		log := &x.checked.log
-		has, ok := log.at(i)
-		return !x.losesData() && x.joined &&
-			((i <= log.start && !x.isStoreDamaged()) || (ok && has.term == is.term && !has.lost))
+		held, ok := log.at(i)
+		inLog := ok && held.term == entry.term && !held.lost
+		inStore := i <= log.start && !x.isStoreDamaged()
+		return inLog || inStore
 	})
 }
 
 // canDiscard reports whether a quorum does not have an entry: then it is not committed, and this quorum can elect a
 // leader without the members that have it.
-func (v voters) canDiscard(i raft.Index, is logEntry) bool {
+func (v voters) canDiscard(i raft.Index, entry logEntry) bool {
 	return v.majority(func(x *host) bool {
-		return !x.losesData() && !x.checked.log.restarting && !x.checked.log.holds(i, is)
+		return !x.losesData() && !x.checked.log.restarting && !x.checked.log.holds(i, entry)
 	})
 }
 
@@ -141,13 +146,15 @@ func (h *host) isIntact() bool { return !h.losesData() && !h.isStoreDamaged() }
 // canRebuildStores reports whether each voter with a damaged store can be rebuilt.
 func (v voters) canRebuildStores() bool {
 	for _, x := range v.all() {
-		switch {
-		case x.losesData() || !x.isStoreDamaged():
-		case x.storeCorrupt && !x.corruptionKnown, x.alteration.pending():
-			if !v.majority((*host).isIntact) {
-				return false
-			}
-		case !v.haveStateFor(x):
+		if x.losesData() || !x.isStoreDamaged() {
+			continue
+		}
+
+		undetected := (x.storeCorrupt && !x.corruptionKnown) || x.alteration.pending()
+		if undetected && !v.majority((*host).isIntact) {
+			return false
+		}
+		if !undetected && !v.haveStateFor(x) {
 			return false
 		}
 	}
@@ -157,20 +164,20 @@ func (v voters) canRebuildStores() bool {
 // haveStateFor reports whether a voter's intact store covers the start of this host's log, or can reach it by applying
 // entries.
 func (v voters) haveStateFor(h *host) bool {
-	base := h.checked.log.start
-	is := h.w.checker.committedEntry(base)
-	return base == 0 || slices.ContainsFunc(v.all(), func(x *host) bool {
+	start := h.checked.log.start
+	entry := h.w.checker.committedEntry(start)
+	return start == 0 || slices.ContainsFunc(v.all(), func(x *host) bool {
 		log := &x.checked.log
 		lost := log.nextLost(0)
-		reaches := is.term != 0 && !log.restarting && log.holds(base, is) && (lost == 0 || lost > base)
-		return x.isIntact() && x.joined && (log.start >= base || reaches)
+		reaches := entry.term != 0 && !log.restarting && log.holds(start, entry) && (lost == 0 || lost > start)
+		return x.isIntact() && x.joined && (log.start >= start || reaches)
 	})
 }
 
 // committedEntry returns the entry that was committed at an index, or a zero value if none was observed.
-func (t *stateChecker) committedEntry(i raft.Index) logEntry {
-	if i == 0 || int(i) > len(t.committed) {
+func (c *stateChecker) committedEntry(i raft.Index) logEntry {
+	if i == 0 || int(i) > len(c.committed) {
 		return logEntry{}
 	}
-	return t.committed[i-1].logEntry
+	return c.committed[i-1].logEntry
 }

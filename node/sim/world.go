@@ -94,12 +94,14 @@ func (w *World) runUntil(end int64, holds func() bool) bool {
 			break
 		}
 		w.queue = slices.Delete(w.queue, next, next+1)
+
 		w.now = e.at
 		e.do()
 		if holds != nil && holds() {
 			return true
 		}
 	}
+
 	w.now = max(w.now, end)
 	return holds == nil || holds()
 }
@@ -157,12 +159,15 @@ func (w *World) selectHosts(meets func(*host) bool) []*host {
 func (w *World) leader() *host {
 	var best *host
 	for _, h := range w.runningHosts() {
-		if h.leads() && (best == nil || h.replica.BasicStatus().Term > best.replica.BasicStatus().Term) {
+		if !h.leads() {
+			continue
+		}
+		if best == nil || h.replica.BasicStatus().Term > best.replica.BasicStatus().Term {
 			best = h
 		}
 	}
 	return best
 }
 
-// leads reports whether a host that is up believes to lead.
+// leads reports whether a running host considers itself the leader.
 func (h *host) leads() bool { return h.replica.BasicStatus().Role == raft.RoleLeader }
