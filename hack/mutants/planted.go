@@ -47,7 +47,7 @@ func elections() []bug {
 		one("an entry of an earlier term committed by counting replicas", "node/raft/replicate.go",
 			"	if t, ok := c.log.term(reached); !ok || t != c.hard.Term {", "	if _, ok := c.log.term(reached); !ok {"),
 		{"the hard state lost at restart", []piece{
-			{"node/raft/core.go", "cfg: cfg, hard: r.Hard, log: log,", "cfg: cfg, hard: HardState{Term: log.last.Term}, log: log,"},
+			{"node/raft/core.go", "hard:     r.Hard,", "hard:     HardState{Term: log.last.Term},"},
 			{"node/raft/core.go", "	c.becomeFollower(r.Hard.Term, 0, \"\")\n	return c, nil", "	c.becomeFollower(c.hard.Term, 0, \"\")\n	return c, nil"},
 		}},
 		one("an entry applied twice", "node/raft/core.go",
@@ -145,7 +145,7 @@ func more() []bug {
 			"	reached := quorum.Reached(c.voters, func(id MemberID) Index {\n		if id == c.cfg.ID {\n			return c.writer.durable\n		}",
 			"	reached := quorum.Reached(c.voters, func(id MemberID) Index {\n		if !c.voters.Has(c.cfg.ID) || id == c.cfg.ID {\n			return c.writer.durable\n		}"),
 		one("two leaders elected because a member votes twice", "node/raft/election.go",
-			"	granted := upToDate && (c.hard.Vote == m.From || c.hard.Vote == 0 && c.leader == 0)", "	granted := upToDate"),
+			"	granted := upToDate && (c.hard.Vote == m.From || (c.hard.Vote == 0 && c.leader == 0))", "	granted := upToDate"),
 		one("a stream that the client has reset stays charged", "node/server/admission/grpcmeter/conn.go",
 			"		defer c.mu.Unlock()\n		c.endLocked(f.stream)", "		defer c.mu.Unlock()"),
 		one("a vote for a candidate with an outdated log", "node/raft/election.go",

@@ -25,6 +25,7 @@ func TestAssertionsFire(t *testing.T) {
 	for _, role := range []Role{RoleFollower, RolePreCandidate, RoleLeader} {
 		mustPanic(t, "to leader in term 5", func() { inRole(t, role).becomeLeader() })
 	}
+
 	mustPanic(t, "would campaign", func() { inRole(t, RoleLeader).becomePreCandidate() })
 	mustPanic(t, "would campaign", func() { inRole(t, RoleLeader).becomeCandidate(true) })
 	mustPanic(t, "cannot read", func() { inRole(t, RoleLeader).append(EntryMembership, []byte("no membership")) })
@@ -40,9 +41,13 @@ func TestAssertionsFire(t *testing.T) {
 func TestCommittedConflict(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 1, 2, 3) // from entry 2 on
 	l.step(2, 3, Append{Prev: Position{4, 3}, Commit: 4})
+
 	compacted := harnessOf(t, Config{ID: 1}, Restored{
-		LogStart: LogStart{Position: Position{10, 3}, Config: 1, Membership: voters(3)}, Hard: HardState{Term: 3, Commit: 10}, Applied: 10,
+		LogStart: LogStart{Position: Position{10, 3}, Config: 1, Membership: voters(3)},
+		Hard:     HardState{Term: 3, Commit: 10},
+		Applied:  10,
 	})
+
 	for _, c := range []struct {
 		name string
 		l    *harness
@@ -50,7 +55,12 @@ func TestCommittedConflict(t *testing.T) {
 		at   Index
 	}{
 		{"the same entries", l, Append{Prev: Position{1, 1}, Entries: commands(1, 1, 2, 3)}, 0},
-		{"another entry of the same term", l, Append{Prev: Position{2, 1}, Entries: []Entry{sealed(3, 2, EntryCommand, []byte("another"))}}, 3},
+		{
+			"another entry of the same term",
+			l,
+			Append{Prev: Position{2, 1}, Entries: []Entry{sealed(3, 2, EntryCommand, []byte("another"))}},
+			3,
+		},
 		{"an entry of a later term", l, Append{Prev: Position{2, 1}, Entries: commands(2, 5)}, 3},
 		{"another entry before them", l, Append{Prev: Position{4, 2}, Entries: commands(4, 5)}, 4},
 		{"what may have been compacted", compacted, Append{Prev: Position{4, 2}, Entries: commands(4, 3, 3)}, 0},
@@ -60,6 +70,7 @@ func TestCommittedConflict(t *testing.T) {
 			t.Errorf("%s: entry %d contradicts, want %d", c.name, got, c.at)
 		}
 	}
+
 	l = inRole(t, RoleLeader)
 	before := l.Status()
 	l.handleAppendReply(2, AppendReply{Match: l.log.last.Index + 1})

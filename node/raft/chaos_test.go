@@ -21,6 +21,7 @@ func TestChaos(t *testing.T) {
 	if testing.Short() {
 		seeds = min(seeds, 50)
 	}
+
 	var damaged, repaired damageCount
 	for seed := *chaosFrom; seed < *chaosFrom+seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -29,6 +30,7 @@ func TestChaos(t *testing.T) {
 			repaired.add(w.repaired)
 		})
 	}
+
 	t.Logf("damaged: %+v; restored: %+v", damaged, repaired)
 	if seeds >= 200 && (repaired.entries < 100 || repaired.stores < 10) {
 		t.Errorf("too little damage: of %+v damaged, %+v were restored by peers", damaged, repaired)
@@ -40,15 +42,18 @@ func chaos(t *testing.T, seed uint64) *world {
 	if seed%2 == 0 {
 		w.keep = 8
 	}
+
 	for id := len(w.ids) + 1; id <= 7; id++ {
 		w.add(MemberID(id), Restored{})
 	}
+
 	for step := range 3000 {
 		w.chaosStep(step)
 		if step%100 == 0 {
 			w.checkLogMatching()
 		}
 	}
+
 	w.heal()
 	w.settle(200)
 	w.checkConverged()
@@ -64,12 +69,15 @@ func (w *world) chaosStep(step int) {
 			w.heal()
 		}
 	}
+
 	n := w.nodes[w.ids[w.rng.IntN(len(w.ids))]]
 	if w.rng.IntN(1000) < 6*w.faultRate {
 		w.fault(n)
 		return
 	}
-	switch dice := w.rng.IntN(100); {
+
+	dice := w.rng.IntN(100)
+	switch {
 	case !n.up:
 		if dice < 20 {
 			w.start(n.id)
@@ -146,7 +154,8 @@ func (w *world) request(n *node) {
 // fault injects a fault, or removes those of one member.
 func (w *world) fault(n *node) {
 	other := w.ids[w.rng.IntN(len(w.ids))]
-	switch dice := w.rng.IntN(100); {
+	dice := w.rng.IntN(100)
+	switch {
 	case dice < 25: // duplicate a message
 		if len(w.inflight) > 0 {
 			w.inflight = append(w.inflight, w.inflight[w.rng.IntN(len(w.inflight))])
@@ -180,19 +189,23 @@ func (w *world) powerFails(n *node) {
 	if !n.up {
 		return
 	}
+
 	for range w.rng.IntN(len(n.queue) + 1) {
 		n.write(n.queue[0].batch)
 		n.queue = n.queue[1:]
 	}
+
 	if len(n.queue) > 0 {
 		torn := n.queue[0].batch
 		torn.Entries = torn.Entries[:w.rng.IntN(len(torn.Entries)+1)]
 		torn.Repairs = nil
 		n.write(torn)
 	}
+
 	if n.applied > n.disk.LogStart.Position.Index {
 		n.applied -= Index(w.rng.IntN(int(n.applied-n.disk.LogStart.Position.Index) + 1))
 	}
+
 	w.crash(n.id)
 	if w.rng.IntN(3) == 0 {
 		w.damage(n)
@@ -217,11 +230,13 @@ func (w *world) randomChange() {
 	if n == nil {
 		return
 	}
+
 	in := n.core.Membership()
 	var c Change
 	for _, id := range w.ids {
 		m, ok := in.Find(id)
-		switch dice := w.rng.IntN(6); {
+		dice := w.rng.IntN(6)
+		switch {
 		case !ok && dice == 0 && w.nodes[id].core.BasicStatus().Last == 0:
 			c.AddLearners = append(c.AddLearners, Member{ID: id, Name: fmt.Sprint("m", id)})
 		case ok && m.Suffrage == SuffrageLearner && dice < 4:
@@ -230,6 +245,7 @@ func (w *world) randomChange() {
 			c.Remove = append(c.Remove, id)
 		}
 	}
+
 	w.change(n, c)
 }
 
@@ -239,10 +255,12 @@ func (w *world) checkConverged() {
 	if l == nil {
 		w.t.Fatalf("no leader after healing:\n%s", w.dump())
 	}
+
 	in := l.core.Membership()
 	if in.Joint() {
 		w.t.Fatalf("still joint after healing: %v", in)
 	}
+
 	before := len(w.committed)
 	w.propose(l, "after healing")
 	ref := w.read(w.nodes[in.Members[0].ID])
@@ -253,6 +271,7 @@ func (w *world) checkConverged() {
 	if _, ok := w.granted[ref]; !ok {
 		w.t.Fatalf("read %d is not granted after healing (refused: %v):\n%s", ref, w.refused[ref], w.dump())
 	}
+
 	for _, x := range in.Members {
 		if got := w.nodes[x.ID].applied; got != Index(len(w.committed)) {
 			w.t.Fatalf("member %v applied %d of %d:\n%s", x.ID, got, len(w.committed), w.dump())

@@ -28,9 +28,12 @@ func (m *Message) Check() error {
 	case RepairRequest:
 		valid = b.From != 0 && b.From <= b.To
 	}
+
 	if !valid || m.Term >= maxCounter {
-		return fmt.Errorf("%T of member %v in term %d has a value out of range: %w", m.Body, m.From, m.Term, ErrMalformed)
+		return fmt.Errorf("%T of member %v in term %d has a value out of range: %w",
+			m.Body, m.From, m.Term, ErrMalformed)
 	}
+
 	return nil
 }
 
@@ -45,6 +48,7 @@ func checkAppend(a Append, term Term) error {
 		if e.Lost() {
 			return fmt.Errorf("append: entry %v has no content: %w", e.Position(), ErrMalformed)
 		}
+
 		if e.Kind == EntryMembership {
 			m, err := DecodeMembership(e.Payload)
 			if err != nil {
@@ -54,8 +58,10 @@ func checkAppend(a Append, term Term) error {
 				return fmt.Errorf("append: entry %v is a membership without voters: %w", e.Position(), ErrMalformed)
 			}
 		}
+
 		at = e.Position()
 	}
+
 	if at.Term > term {
 		return fmt.Errorf("append: position %v is of a higher term than its leader's, %d: %w", at, term, ErrMalformed)
 	}
@@ -67,9 +73,10 @@ func (m Membership) hasVoters() bool {
 	return len(incoming) > 0
 }
 
-// isPossibleSnapshot reports whether a member of this cluster can have such a state. A member that is more than MaxTermJump
-// terms behind learns the term from a message first.
+// isPossibleSnapshot reports whether a member of this cluster can have such a state. A member that is more than
+// MaxTermJump terms behind learns the term from a message first.
 func (c *Core) isPossibleSnapshot(start LogStart) bool {
 	at := start.Position
-	return at.Index < maxCounter && at.Term != 0 && at.Term <= c.hard.Term+MaxTermJump && start.Config <= at.Index && start.Membership.hasVoters()
+	return at.Index < maxCounter && at.Term != 0 && at.Term <= c.hard.Term+MaxTermJump && start.Config <= at.Index &&
+		start.Membership.hasVoters()
 }

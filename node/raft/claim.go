@@ -1,7 +1,7 @@
 package raft
 
-// Claim is a statement of one peer about this member that needs confirmation by others. Its values are frozen: they are part
-// of the peer protocol.
+// Claim is a statement of one peer about this member that needs confirmation by others. Its values are frozen: they are
+// part of the peer protocol.
 type Claim uint8
 
 const (
@@ -65,7 +65,7 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 		known = !yes || c.log.configUpTo(c.commit).index >= q.Index
 	case ClaimConflict:
 		yes = q.Index <= c.commit && c.log.holds(Position{q.Index, q.Term}) &&
-			(q.Sum == 0 || q.Index >= c.log.firstInMemory() && c.log.at(q.Index).Sum == q.Sum)
+			(q.Sum == 0 || (q.Index >= c.log.firstInMemory() && c.log.at(q.Index).Sum == q.Sum))
 	case ClaimDiverged:
 		own := c.stateCheck.at(q.Index)
 		known, yes = own.Index != 0, own.Sum != q.Sum
@@ -74,12 +74,14 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 	default:
 		known = false
 	}
+
 	switch {
 	case !known:
 		return Answer{VerdictUnknown, c.Membership()}
 	case yes:
 		return Answer{VerdictYes, c.Membership()}
 	}
+
 	return Answer{VerdictNo, c.Membership()}
 }
 
@@ -88,7 +90,8 @@ func (c *Core) conflictAt(leader MemberID, a Append, at Index) CommittedConflict
 	conflict := CommittedConflict{Leader: leader, Index: at, Term: a.Prev.Term}
 	if at > a.Prev.Index {
 		e := &a.Entries[at-a.Prev.Index-1]
-		if conflict.Term = e.Term; c.log.holds(e.Position()) {
+		conflict.Term = e.Term
+		if c.log.holds(e.Position()) {
 			conflict.Sum = e.Sum
 		}
 	}

@@ -12,6 +12,7 @@ func TestAnswers(t *testing.T) {
 	l.step(2, 2, Heartbeat{Commit: 2})
 	l.Core.Applied(2, []StateHash{{2, 7}}, false)
 	sum := l.log.at(2).Sum
+
 	for _, c := range []struct {
 		from MemberID
 		q    Question
@@ -45,8 +46,17 @@ func TestSecondLeaderOfATerm(t *testing.T) {
 	for role, leader := range map[Role]MemberID{RoleFollower: 2, RoleLeader: 0} {
 		l := inRole(t, role)
 		last := l.log.last
-		err := l.Step(Message{From: 3, To: 1, FromBoot: 1, Term: 5, Body: body(l, "Append", 5)})
-		if l.wantRole(RoleFollower, 5); !errors.Is(err, ErrMalformed) || l.leader != leader || l.log.last != last {
+
+		err := l.Step(Message{
+			From:     3,
+			To:       1,
+			FromBoot: 1,
+			Term:     5,
+			Body:     body(l, "Append", 5),
+		})
+
+		l.wantRole(RoleFollower, 5)
+		if !errors.Is(err, ErrMalformed) || l.leader != leader || l.log.last != last {
 			t.Errorf("%v: error %v, leader %v, log up to %v", role, err, l.leader, l.log.last)
 		}
 	}
@@ -54,26 +64,37 @@ func TestSecondLeaderOfATerm(t *testing.T) {
 
 func TestFutureReadRoundIsRejected(t *testing.T) {
 	l := inRole(t, RoleLeader)
-	err := l.Step(Message{From: 2, To: 1, FromBoot: 1, Term: 5, Body: HeartbeatReply{Read: l.readSeq + 1}})
-	if l.run(); !errors.Is(err, ErrMalformed) || len(l.reads) > 0 {
+	err := l.Step(Message{
+		From:     2,
+		To:       1,
+		FromBoot: 1,
+		Term:     5,
+		Body:     HeartbeatReply{Read: l.readSeq + 1},
+	})
+
+	l.run()
+	if !errors.Is(err, ErrMalformed) || len(l.reads) > 0 {
 		t.Errorf("error %v, granted reads %v", err, l.reads)
 	}
 }
 
 func TestCommitBeyondTheLogIsIgnored(t *testing.T) {
 	l := inRole(t, RoleFollower)
-	if l.step(2, 5, Heartbeat{Commit: l.log.last.Index + 1}); l.commit != 1 {
+	l.step(2, 5, Heartbeat{Commit: l.log.last.Index + 1})
+	if l.commit != 1 {
 		t.Errorf("the commit index is %d, want 1", l.commit)
 	}
 }
 
 func TestImpossibleSnapshotsAreIgnored(t *testing.T) {
 	for _, start := range []LogStart{
-		{Position{math.MaxUint64, 5}, 1, voters(3)}, {Position{9, 6 + MaxTermJump}, 1, voters(3)}, {Position{9, 0}, 1, voters(3)},
+		{Position{math.MaxUint64, 5}, 1, voters(3)}, {Position{9, 6 + MaxTermJump}, 1, voters(3)},
+		{Position{9, 0}, 1, voters(3)},
 		{Position{9, 5}, 10, voters(3)}, {Position{9, 5}, 1, Membership{}},
 	} {
 		l := inRole(t, RoleFollower)
-		if l.SnapshotReceived(2, start); l.Take().Install != nil {
+		l.SnapshotReceived(2, start)
+		if l.Take().Install != nil {
 			t.Errorf("%+v is installed", start)
 		}
 	}
@@ -87,7 +108,8 @@ func (in *fuzzInput) number() uint64 {
 		return 0
 	}
 	b := (*in)[0]
-	if *in = (*in)[1:]; b >= 250 {
+	*in = (*in)[1:]
+	if b >= 250 {
 		return math.MaxUint64 - uint64(255-b)
 	}
 	return uint64(b % 10)
@@ -116,22 +138,31 @@ func (in *fuzzInput) entries(at Position) (all []Entry) {
 }
 
 func (in *fuzzInput) body(l *harness) Body {
-	kind, at, n, x, y := in.number()*10+in.number(), in.position(), in.number(), in.flag(), in.flag()
+	kind := in.number()*10 + in.number()
+	at := in.position()
+	n := in.number()
+	x := in.flag()
+	y := in.flag()
 	if term, ok := l.log.term(at.Index); ok && in.flag() {
 		at.Term = term
 	}
+
 	hash, entries := StateHash{at.Index, uint32(n)}, in.entries(at)
 	all := []Body{
-		VoteRequest{x, y, n, at}, VoteReply{x, y, l.Core.campaign}, Append{at, Index(n), entries}, AppendReply{Index(n), x, at},
+		VoteRequest{x, y, n, at}, VoteReply{x, y, l.Core.campaign}, Append{at, Index(n), entries},
+		AppendReply{Index(n), x, at},
 		Heartbeat{at.Index, n, Space{x, y}, hash, x, y}, HeartbeatReply{n, Space{x, y}, hash}, TimeoutNow{},
-		Forward{[]Proposal{{n, x, []byte("p")}}}, ForwardRefused{[]uint64{n}, Refusal(n)}, ReadRequest{n}, ReadReply{70, at.Index, Refusal(n)},
-		NotMember{at.Index}, RepairRequest{at.Index, Index(n)}, RepairReply{Index(n), entries}, SnapshotRequest{Index(n), at}, nil,
+		Forward{[]Proposal{{n, x, []byte("p")}}}, ForwardRefused{[]uint64{n}, Refusal(n)}, ReadRequest{n},
+		ReadReply{70, at.Index, Refusal(n)},
+		NotMember{at.Index}, RepairRequest{at.Index, Index(n)}, RepairReply{Index(n), entries},
+		SnapshotRequest{Index(n), at}, nil,
 	}
+
 	return all[kind%uint64(len(all))]
 }
 
-// FuzzStep: no sequence of messages, snapshots and questions makes a member panic, lowers its term or its commit index, or
-// leaves a disk from which it cannot start.
+// FuzzStep: no sequence of messages, snapshots and questions makes a member panic, lowers its term or its commit index,
+// or leaves a disk from which it cannot start.
 func FuzzStep(f *testing.F) {
 	for seed := range uint64(200) {
 		rng, data := rand.New(rand.NewPCG(seed, 0)), make([]byte, 1000)
@@ -144,7 +175,9 @@ func FuzzStep(f *testing.F) {
 		in := fuzzInput(data)
 		l := inRole(t, Role(in.number()%4))
 		for len(in) > 0 {
-			term, commit, from := l.hard.Term, l.commit, MemberID(in.number()%5)
+			term := l.hard.Term
+			commit := l.commit
+			from := MemberID(in.number() % 5)
 			switch in.number() {
 			case 0:
 				l.tick(2 * int(in.number()%10))
@@ -153,15 +186,26 @@ func FuzzStep(f *testing.F) {
 			case 2:
 				l.Answer(from, Question{Claim(in.number()), in.index(), Term(in.number()), uint32(in.number())})
 			default:
-				m := Message{From: from, To: 1, FromBoot: l.boots[from] + Boot(in.number()/9), Term: term + Term(in.number()/9), Body: in.body(l)}
-				if err := l.Step(m); err != nil && (!errors.Is(err, ErrMalformed) || l.hard.Term != term || l.commit != commit) {
-					t.Fatalf("%+v: %v; term from %d to %d, commit index from %d to %d", m, err, term, l.hard.Term, commit, l.commit)
+				m := Message{
+					From:     from,
+					To:       1,
+					FromBoot: l.boots[from] + Boot(in.number()/9),
+					Term:     term + Term(in.number()/9),
+					Body:     in.body(l),
+				}
+				err := l.Step(m)
+				if err != nil && (!errors.Is(err, ErrMalformed) || l.hard.Term != term || l.commit != commit) {
+					t.Fatalf("%+v: %v; term from %d to %d, commit index from %d to %d",
+						m, err, term, l.hard.Term, commit, l.commit)
 				}
 			}
-			if l.run(); l.hard.Term < term || l.commit < commit {
+
+			l.run()
+			if l.hard.Term < term || l.commit < commit {
 				t.Fatalf("term from %d to %d, commit index from %d to %d", term, l.hard.Term, commit, l.commit)
 			}
 		}
+
 		l.restart()
 	})
 }

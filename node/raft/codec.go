@@ -46,7 +46,8 @@ func (e *Entry) check(sum uint32) error {
 	case e.Kind < EntryNoop || e.Kind > EntryMembership:
 		return fmt.Errorf("entry %v: kind %d is unknown: %w", e.Position(), e.Kind, ErrMalformed)
 	case len(e.Payload) > MaxPayload:
-		return fmt.Errorf("entry %v: payload of %d bytes is over the bound of %d: %w", e.Position(), len(e.Payload), MaxPayload, ErrMalformed)
+		return fmt.Errorf("entry %v: payload of %d bytes is over the bound of %d: %w",
+			e.Position(), len(e.Payload), MaxPayload, ErrMalformed)
 	case e.Sum != sum:
 		return fmt.Errorf("entry %v: checksum does not match: %w", e.Position(), ErrMalformed)
 	}
@@ -84,10 +85,13 @@ func DecodeEntry(b []byte) (e Entry, rest []byte, err error) {
 	if len(b) < EntryHeaderSize {
 		return Entry{}, nil, fmt.Errorf("entry header cut short at %d bytes: %w", len(b), ErrMalformed)
 	}
+
 	n := binary.LittleEndian.Uint32(b)
 	if n > MaxPayload || int(n) > len(b)-EntryHeaderSize {
-		return Entry{}, nil, fmt.Errorf("entry claims a payload of %d bytes where %d are left: %w", n, len(b)-EntryHeaderSize, ErrMalformed)
+		return Entry{}, nil, fmt.Errorf("entry claims a payload of %d bytes where %d are left: %w",
+			n, len(b)-EntryHeaderSize, ErrMalformed)
 	}
+
 	e = Entry{
 		Sum:     binary.LittleEndian.Uint32(b[4:]),
 		Index:   Index(binary.LittleEndian.Uint64(b[8:])),
@@ -98,6 +102,7 @@ func DecodeEntry(b []byte) (e Entry, rest []byte, err error) {
 	if n == 0 {
 		e.Payload = nil
 	}
+
 	sum := crc32.Checksum(b[8:EntryHeaderSize+int(n)], crc32.MakeTable(crc32.Castagnoli))
 	if err := e.check(sum); err != nil {
 		return Entry{}, nil, err
@@ -127,7 +132,8 @@ func (m Membership) AppendTo(dst []byte) []byte {
 func DecodeMembership(b []byte) (Membership, error) {
 	d := codec.NewDecoder(b)
 	if v := d.Byte(); v != membershipVersion && !d.Failed() {
-		return Membership{}, fmt.Errorf("membership has format version %d, but this program supports only %d: %w", v, membershipVersion, ErrMalformed)
+		return Membership{}, fmt.Errorf("membership has format version %d, but this program supports only %d: %w",
+			v, membershipVersion, ErrMalformed)
 	}
 
 	var m Membership
@@ -163,24 +169,27 @@ func decodeString(d *codec.Decoder) string {
 	return string(b)
 }
 
-// Check returns an error that matches ErrMalformed unless the membership is valid: sorted distinct IDs, known suffrages,
-// bounded strings.
+// Check returns an error that matches ErrMalformed unless the membership is valid: sorted distinct IDs, known
+// suffrages, bounded strings.
 func (m Membership) Check() error {
 	if len(m.Members) > maxMembers {
-		return fmt.Errorf("membership of %d members is over the bound of %d: %w", len(m.Members), maxMembers, ErrMalformed)
+		return fmt.Errorf("membership of %d members is over the bound of %d: %w",
+			len(m.Members), maxMembers, ErrMalformed)
 	}
 	for i, x := range m.Members {
 		switch {
-		case x.ID == 0 || i > 0 && m.Members[i-1].ID >= x.ID:
+		case x.ID == 0 || (i > 0 && m.Members[i-1].ID >= x.ID):
 			return fmt.Errorf("membership: member %v is zero, repeated or out of order: %w", x.ID, ErrMalformed)
 		case x.Suffrage < SuffrageLearner || x.Suffrage > SuffrageOutgoing:
 			return fmt.Errorf("membership: member %v has unknown suffrage %d: %w", x.ID, x.Suffrage, ErrMalformed)
 		case len(x.Name) > maxString || len(x.PeerAddress) > maxString || len(x.ClientURLs) > maxClientURLs:
-			return fmt.Errorf("membership: member %v has a name, address or URL list over its bound: %w", x.ID, ErrMalformed)
+			return fmt.Errorf("membership: member %v has a name, address or URL list over its bound: %w",
+				x.ID, ErrMalformed)
 		}
 		for _, u := range x.ClientURLs {
 			if len(u) > maxString {
-				return fmt.Errorf("membership: member %v has a client URL of %d bytes, over the bound of %d: %w", x.ID, len(u), maxString, ErrMalformed)
+				return fmt.Errorf("membership: member %v has a client URL of %d bytes, over the bound of %d: %w",
+					x.ID, len(u), maxString, ErrMalformed)
 			}
 		}
 	}

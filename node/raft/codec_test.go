@@ -14,7 +14,13 @@ import (
 // sampleMembership has a member in every suffrage, with and without names and URLs.
 func sampleMembership() Membership {
 	return Membership{Members: []Member{
-		{ID: 1, Name: "db-0", PeerAddress: "db-0.db:2380", ClientURLs: []string{"http://db-0:2379"}, Suffrage: SuffrageVoter},
+		{
+			ID:          1,
+			Name:        "db-0",
+			PeerAddress: "db-0.db:2380",
+			ClientURLs:  []string{"http://db-0:2379"},
+			Suffrage:    SuffrageVoter,
+		},
 		{ID: 2, Name: "db-1", Suffrage: SuffrageOutgoing},
 		{ID: 0x0102030405060708, Suffrage: SuffrageIncoming},
 		{ID: 1<<64 - 1, ClientURLs: []string{"", "http://x"}, Suffrage: SuffrageLearner},
@@ -49,7 +55,8 @@ func TestEntryFormatIsFrozen(t *testing.T) {
 
 func TestMembershipFormatIsFrozen(t *testing.T) {
 	const golden = "01" + "04" + // version 1, four members
-		"0100000000000000" + "02" + "04" + "64622d30" + "0c" + "64622d302e64623a32333830" + "01" + "10" + "687474703a2f2f64622d303a32333739" +
+		"0100000000000000" + "02" + "04" + "64622d30" + "0c" + "64622d302e64623a32333830" + "01" + "10" +
+		"687474703a2f2f64622d303a32333739" +
 		"0200000000000000" + "04" + "04" + "64622d31" + "00" + "00" +
 		"0807060504030201" + "03" + "00" + "00" + "00" +
 		"ffffffffffffffff" + "01" + "00" + "00" + "02" + "00" + "08" + "687474703a2f2f78"
@@ -60,7 +67,10 @@ func TestMembershipFormatIsFrozen(t *testing.T) {
 
 // TestFrozenNumbers pins the constants that are part of the encoding.
 func TestFrozenNumbers(t *testing.T) {
-	got := []int{int(EntryNoop), int(EntryCommand), int(EntryMembership), int(SuffrageLearner), int(SuffrageVoter), int(SuffrageIncoming), int(SuffrageOutgoing), EntryHeaderSize, MaxPayload, membershipVersion}
+	got := []int{
+		int(EntryNoop), int(EntryCommand), int(EntryMembership), int(SuffrageLearner), int(SuffrageVoter),
+		int(SuffrageIncoming), int(SuffrageOutgoing), EntryHeaderSize, MaxPayload, membershipVersion,
+	}
 	want := []int{1, 2, 3, 1, 2, 3, 4, 25, 16 << 20, 1}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%v, want %v: these are frozen", got, want)
@@ -99,6 +109,7 @@ func TestEntriesFollowEachOther(t *testing.T) {
 	for _, e := range entries {
 		b = e.AppendTo(b)
 	}
+
 	for _, want := range entries {
 		got, rest, err := DecodeEntry(b)
 		if err != nil || !reflect.DeepEqual(got, want) {
@@ -106,6 +117,7 @@ func TestEntriesFollowEachOther(t *testing.T) {
 		}
 		b = rest
 	}
+
 	if len(b) != 0 {
 		t.Fatalf("%d bytes are left over", len(b))
 	}
@@ -122,17 +134,20 @@ func TestOverTheBounds(t *testing.T) {
 			t.Errorf("%s: error %v, want %v", name, err, ErrMalformed)
 		}
 	}
+
 	long := strings.Repeat("x", maxString+1)
 	for name, m := range map[string]Membership{
-		"ID 0":                {Members: []Member{{Suffrage: SuffrageVoter}}},
-		"suffrage 0":          {Members: []Member{{ID: 1}}},
-		"suffrage 5":          {Members: []Member{{ID: 1, Suffrage: 5}}},
-		"twice":               {Members: []Member{{ID: 1, Suffrage: SuffrageVoter}, {ID: 1, Suffrage: SuffrageVoter}}},
-		"out of order":        {Members: []Member{{ID: 2, Suffrage: SuffrageVoter}, {ID: 1, Suffrage: SuffrageVoter}}},
-		"name":                {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, Name: long}}},
-		"address":             {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, PeerAddress: long}}},
-		"client URL":          {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, ClientURLs: []string{long}}}},
-		"number of URLs":      {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, ClientURLs: make([]string, maxClientURLs+1)}}},
+		"ID 0":         {Members: []Member{{Suffrage: SuffrageVoter}}},
+		"suffrage 0":   {Members: []Member{{ID: 1}}},
+		"suffrage 5":   {Members: []Member{{ID: 1, Suffrage: 5}}},
+		"twice":        {Members: []Member{{ID: 1, Suffrage: SuffrageVoter}, {ID: 1, Suffrage: SuffrageVoter}}},
+		"out of order": {Members: []Member{{ID: 2, Suffrage: SuffrageVoter}, {ID: 1, Suffrage: SuffrageVoter}}},
+		"name":         {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, Name: long}}},
+		"address":      {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, PeerAddress: long}}},
+		"client URL":   {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, ClientURLs: []string{long}}}},
+		"number of URLs": {
+			Members: []Member{{ID: 1, Suffrage: SuffrageVoter, ClientURLs: make([]string, maxClientURLs+1)}},
+		},
 		"number of suffrages": {Members: make([]Member, maxMembers+1)},
 	} {
 		if err := m.Check(); !errors.Is(err, ErrMalformed) {
@@ -142,6 +157,7 @@ func TestOverTheBounds(t *testing.T) {
 			t.Errorf("%s: decoded with error %v, want %v", name, err, ErrMalformed)
 		}
 	}
+
 	newer := append([]byte{membershipVersion + 1}, sampleMembership().AppendTo(nil)[1:]...)
 	if _, err := DecodeMembership(newer); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "version 2") {
 		t.Errorf("newer version: error %v, want the version named", err)
@@ -157,12 +173,15 @@ func FuzzDecodeEntry(f *testing.F) {
 		f.Add(encoded[:len(encoded)-1])
 		f.Add(append(bytes.Clone(encoded), encoded...))
 	}
+
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff})
 	f.Add(append([]byte{0xff, 0xff, 0xff, 0x00}, make([]byte, 60)...))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if n := allocated(func() { _, _, _ = DecodeEntry(b) }); n > 16<<10 { // an error's text
 			t.Fatalf("decoding %d bytes allocates %d", len(b), n)
 		}
+
 		e, rest, err := DecodeEntry(b)
 		if err != nil {
 			if !errors.Is(err, ErrMalformed) {
@@ -170,7 +189,8 @@ func FuzzDecodeEntry(f *testing.F) {
 			}
 			return
 		}
-		if cap(e.Payload) != len(e.Payload) || len(e.Payload) > 0 && &e.Payload[0] != &b[EntryHeaderSize] {
+
+		if cap(e.Payload) != len(e.Payload) || (len(e.Payload) > 0 && &e.Payload[0] != &b[EntryHeaderSize]) {
 			t.Fatal("the payload is not its own part of the input")
 		}
 		if again := e.AppendTo(nil); !bytes.Equal(again, b[:len(b)-len(rest)]) {
@@ -188,20 +208,25 @@ func FuzzDecodeMembership(f *testing.F) {
 	f.Add(sampleMembership().AppendTo(nil)[:20])
 	f.Add([]byte{membershipVersion, 0xff, 0x07})
 	f.Add([]byte{membershipVersion, 1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0xff, 0x07, 'x'})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if n := allocated(func() { _, _ = DecodeMembership(b) }); n > uint64(64*len(b)+16<<10) { // lists grow by doubling
+		// Lists grow by doubling.
+		if n := allocated(func() { _, _ = DecodeMembership(b) }); n > uint64(64*len(b)+16<<10) {
 			t.Fatalf("decoding %d bytes allocates %d", len(b), n)
 		}
+
 		m, err := DecodeMembership(b)
 		if held := holds(m); held > 32*len(b)+1024 {
 			t.Fatalf("holds %d bytes for an input of %d", held, len(b))
 		}
+
 		if err != nil {
 			if !errors.Is(err, ErrMalformed) {
 				t.Fatalf("error %v does not match %v", err, ErrMalformed)
 			}
 			return
 		}
+
 		again, err := DecodeMembership(m.AppendTo(nil))
 		if err != nil || !reflect.DeepEqual(again, m) {
 			t.Fatalf("%+v comes back as %+v, error %v", m, again, err)

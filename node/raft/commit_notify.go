@@ -1,8 +1,8 @@
 package raft
 
-// Followers learn the commit index from appends and heartbeats. When it advances and a follower lacks no entry, the leader
-// sends a heartbeat at once that needs no answer: a client of that follower may wait for the result of its write, and watchers
-// there for the event. etcd sends an empty append in this case, and each follower answers it.
+// Followers learn the commit index from appends and heartbeats. When it advances and a follower lacks no entry, the
+// leader sends a heartbeat at once that needs no answer: a client of that follower may wait for the result of its
+// write, and watchers there for the event. etcd sends an empty append in this case, and each follower answers it.
 
 // notifyCommit sends the commit index to a peer that has every entry, unless it was sent before.
 func (c *Core) notifyCommit(p *progress) {
@@ -19,7 +19,13 @@ func (c *Core) notifyCommit(p *progress) {
 func (c *Core) heartbeat(p *progress) {
 	commit := min(c.commit, p.match)
 	at, diverged := c.hashToCompare(p)
-	c.send(p.id, Heartbeat{Commit: commit, Read: c.newestRound(), Space: c.clusterSpace, StateHash: at, Diverged: diverged})
+	c.send(p.id, Heartbeat{
+		Commit:    commit,
+		Read:      c.newestRound(),
+		Space:     c.clusterSpace,
+		StateHash: at,
+		Diverged:  diverged,
+	})
 	p.sentCommit = max(p.sentCommit, commit)
 }
 
@@ -39,12 +45,15 @@ func (c *Core) handleHeartbeatReply(from MemberID, r HeartbeatReply) {
 	if p == nil {
 		return
 	}
+
 	p.active = true
 	p.readAck = max(p.readAck, r.Read)
-	if p.spaceReported = true; r.Space != p.space {
+	p.spaceReported = true
+	if r.Space != p.space {
 		p.space = r.Space
 		c.decideSpace()
 	}
+
 	c.handleStateHash(p, r)
 	c.confirmRounds()
 }

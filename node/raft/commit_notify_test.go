@@ -17,11 +17,13 @@ func TestCommitIndexNeedsNoTick(t *testing.T) {
 		first.core.Tick()
 		w.drain(first)
 		w.runUntilIdle()
+
 		for round := range 20 {
 			reads := map[uint64]*node{}
 			for step := range 30 {
 				n := w.nodes[w.ids[w.rng.IntN(len(w.ids))]]
-				switch dice := w.rng.IntN(100); {
+				dice := w.rng.IntN(100)
+				switch {
 				case dice < 45:
 					w.nextInOrder()
 				case dice < 65:
@@ -35,6 +37,7 @@ func TestCommitIndexNeedsNoTick(t *testing.T) {
 					w.input(n, func(core *Core) { core.Transfer(w.nextRef, 0) })
 				}
 			}
+
 			w.runUntilIdle()
 			w.allApplied(seed, reads)
 			w.settle(first.core.cfg.ElectionTicks)
@@ -60,6 +63,7 @@ func (w *world) allApplied(seed uint64, reads map[uint64]*node) {
 			w.t.Fatalf("seed %d: member %v may read at %d, and has applied only %d", seed, n.id, at, n.applied)
 		}
 	}
+
 	leader := w.leader()
 	for _, id := range w.ids {
 		if n := w.nodes[id]; n.applied < leader.core.commit {

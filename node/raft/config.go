@@ -61,10 +61,12 @@ func (c *Config) Validate() error {
 	case c.Rand == nil:
 		return fmt.Errorf("raft: a random source is required to spread election timeouts")
 	case c.HeartbeatTicks < 1 || c.ElectionTicks <= c.HeartbeatTicks:
-		return fmt.Errorf("raft: the election timeout (%d ticks) must be longer than the heartbeat interval (%d ticks)", c.ElectionTicks, c.HeartbeatTicks)
+		return fmt.Errorf("raft: the election timeout (%d ticks) must be longer than the heartbeat interval (%d ticks)",
+			c.ElectionTicks, c.HeartbeatTicks)
 	case c.DiskTimeoutTicks < 1:
 		return fmt.Errorf("raft: the disk timeout (%d ticks) must be positive", c.DiskTimeoutTicks)
-	case c.MaxAppendBytes < 1 || c.MaxInflightMessages < 1 || c.MaxInflightBytes < 1 || c.MaxUncommittedBytes < 1 || c.TailBytes < 1:
+	case c.MaxAppendBytes < 1 || c.MaxInflightMessages < 1 || c.MaxInflightBytes < 1 || c.MaxUncommittedBytes < 1 ||
+		c.TailBytes < 1:
 		return fmt.Errorf("raft: bounds must be positive")
 	}
 	return nil

@@ -10,14 +10,34 @@ import (
 func TestDefaults(t *testing.T) {
 	var got Config
 	got.Default()
+
 	want := Config{
-		ElectionTicks: 10, HeartbeatTicks: 1, DiskTimeoutTicks: 30, MaxAppendBytes: 1 << 20, MaxInflightMessages: 256,
-		MaxInflightBytes: 16 << 20, MaxUncommittedBytes: 64 << 20, TailBytes: 32 << 20, CaughtUpLag: 64,
+		ElectionTicks:       10,
+		HeartbeatTicks:      1,
+		DiskTimeoutTicks:    30,
+		MaxAppendBytes:      1 << 20,
+		MaxInflightMessages: 256,
+		MaxInflightBytes:    16 << 20,
+		MaxUncommittedBytes: 64 << 20,
+		TailBytes:           32 << 20,
+		CaughtUpLag:         64,
 	}
 	if got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
-	given := Config{ElectionTicks: 7, HeartbeatTicks: 2, DiskTimeoutTicks: 3, MaxAppendBytes: 4, MaxInflightMessages: 5, MaxInflightBytes: 6, MaxUncommittedBytes: 8, TailBytes: 9, CaughtUpLag: 11}
+
+	given := Config{
+		ElectionTicks:       7,
+		HeartbeatTicks:      2,
+		DiskTimeoutTicks:    3,
+		MaxAppendBytes:      4,
+		MaxInflightMessages: 5,
+		MaxInflightBytes:    6,
+		MaxUncommittedBytes: 8,
+		TailBytes:           9,
+		CaughtUpLag:         11,
+	}
+
 	kept := given
 	kept.Default()
 	if kept != given {
@@ -62,12 +82,72 @@ func TestValidate(t *testing.T) {
 		}
 	}
 	for name, zero := range map[string]Config{
-		"patience": {ID: 1, Boot: 1, ElectionTicks: 10, HeartbeatTicks: 1, MaxAppendBytes: 1, MaxInflightMessages: 1, MaxInflightBytes: 1, MaxUncommittedBytes: 1, TailBytes: 1},
-		"append":   {ID: 1, Boot: 1, ElectionTicks: 10, HeartbeatTicks: 1, DiskTimeoutTicks: 1, MaxInflightMessages: 1, MaxInflightBytes: 1, MaxUncommittedBytes: 1, TailBytes: 1},
-		"messages": {ID: 1, Boot: 1, ElectionTicks: 10, HeartbeatTicks: 1, DiskTimeoutTicks: 1, MaxAppendBytes: 1, MaxInflightBytes: 1, MaxUncommittedBytes: 1, TailBytes: 1},
-		"bytes":    {ID: 1, Boot: 1, ElectionTicks: 10, HeartbeatTicks: 1, DiskTimeoutTicks: 1, MaxAppendBytes: 1, MaxInflightMessages: 1, MaxUncommittedBytes: 1, TailBytes: 1},
-		"pending":  {ID: 1, Boot: 1, ElectionTicks: 10, HeartbeatTicks: 1, DiskTimeoutTicks: 1, MaxAppendBytes: 1, MaxInflightMessages: 1, MaxInflightBytes: 1, TailBytes: 1},
-		"tail":     {ID: 1, Boot: 1, ElectionTicks: 10, HeartbeatTicks: 1, DiskTimeoutTicks: 1, MaxAppendBytes: 1, MaxInflightMessages: 1, MaxInflightBytes: 1, MaxUncommittedBytes: 1},
+		"patience": {
+			ID:                  1,
+			Boot:                1,
+			ElectionTicks:       10,
+			HeartbeatTicks:      1,
+			MaxAppendBytes:      1,
+			MaxInflightMessages: 1,
+			MaxInflightBytes:    1,
+			MaxUncommittedBytes: 1,
+			TailBytes:           1,
+		},
+		"append": {
+			ID:                  1,
+			Boot:                1,
+			ElectionTicks:       10,
+			HeartbeatTicks:      1,
+			DiskTimeoutTicks:    1,
+			MaxInflightMessages: 1,
+			MaxInflightBytes:    1,
+			MaxUncommittedBytes: 1,
+			TailBytes:           1,
+		},
+		"messages": {
+			ID:                  1,
+			Boot:                1,
+			ElectionTicks:       10,
+			HeartbeatTicks:      1,
+			DiskTimeoutTicks:    1,
+			MaxAppendBytes:      1,
+			MaxInflightBytes:    1,
+			MaxUncommittedBytes: 1,
+			TailBytes:           1,
+		},
+		"bytes": {
+			ID:                  1,
+			Boot:                1,
+			ElectionTicks:       10,
+			HeartbeatTicks:      1,
+			DiskTimeoutTicks:    1,
+			MaxAppendBytes:      1,
+			MaxInflightMessages: 1,
+			MaxUncommittedBytes: 1,
+			TailBytes:           1,
+		},
+		"pending": {
+			ID:                  1,
+			Boot:                1,
+			ElectionTicks:       10,
+			HeartbeatTicks:      1,
+			DiskTimeoutTicks:    1,
+			MaxAppendBytes:      1,
+			MaxInflightMessages: 1,
+			MaxInflightBytes:    1,
+			TailBytes:           1,
+		},
+		"tail": {
+			ID:                  1,
+			Boot:                1,
+			ElectionTicks:       10,
+			HeartbeatTicks:      1,
+			DiskTimeoutTicks:    1,
+			MaxAppendBytes:      1,
+			MaxInflightMessages: 1,
+			MaxInflightBytes:    1,
+			MaxUncommittedBytes: 1,
+		},
 	} {
 		zero.Rand = rand.New(rand.NewPCG(1, 1))
 		if zero.Validate() == nil {
@@ -84,19 +164,56 @@ func TestRestoredMustFitTogether(t *testing.T) {
 		r   Restored
 		bad bool
 	}{
-		"applied at the base":           {Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries, Applied: 10}, false},
-		"applied at the end":            {Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries, Applied: 12}, false},
-		"applied past the end":          {Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries, Applied: 13}, true},
-		"hard state of an earlier term": {Restored{LogStart: start, Hard: HardState{Term: 3}, Entries: entries, Applied: 10}, true},
-		"hard state behind the base":    {Restored{LogStart: start, Hard: HardState{Term: 2}, Applied: 10}, true},
-		"a gap behind the base":         {Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries[1:], Applied: 10}, true},
-		"an entry twice":                {Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: append(commands(10, 3), commands(10, 3)...), Applied: 10}, true},
-		"a term that goes back":         {Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: commands(10, 4, 3), Applied: 10}, true},
-		"a term before the base's":      {Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: commands(10, 2), Applied: 10}, true},
-		"a membership that is none":     {Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: []Entry{sealed(11, 3, EntryMembership, []byte("x"))}, Applied: 10}, true},
+		"applied at the base": {
+			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries, Applied: 10},
+			false,
+		},
+		"applied at the end": {
+			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries, Applied: 12},
+			false,
+		},
+		"applied past the end": {
+			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries, Applied: 13},
+			true,
+		},
+		"hard state of an earlier term": {
+			Restored{LogStart: start, Hard: HardState{Term: 3}, Entries: entries, Applied: 10},
+			true,
+		},
+		"hard state behind the base": {Restored{LogStart: start, Hard: HardState{Term: 2}, Applied: 10}, true},
+		"a gap behind the base": {
+			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: entries[1:], Applied: 10},
+			true,
+		},
+		"an entry twice": {
+			Restored{
+				LogStart: start,
+				Hard:     HardState{Term: 4},
+				Entries:  append(commands(10, 3), commands(10, 3)...),
+				Applied:  10,
+			},
+			true,
+		},
+		"a term that goes back": {
+			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: commands(10, 4, 3), Applied: 10},
+			true,
+		},
+		"a term before the base's": {
+			Restored{LogStart: start, Hard: HardState{Term: 4}, Entries: commands(10, 2), Applied: 10},
+			true,
+		},
+		"a membership that is none": {
+			Restored{
+				LogStart: start,
+				Hard:     HardState{Term: 4},
+				Entries:  []Entry{sealed(11, 3, EntryMembership, []byte("x"))},
+				Applied:  10,
+			},
+			true,
+		},
 	} {
 		core, err := New(Config{ID: 1, Boot: 1, Rand: rand.New(rand.NewPCG(1, 1))}, c.r)
-		if (err != nil) != c.bad || err != nil && (!errors.Is(err, ErrMalformed) || core != nil) {
+		if (err != nil) != c.bad || (err != nil && (!errors.Is(err, ErrMalformed) || core != nil)) {
 			t.Errorf("%s: error %v, want one: %v", name, err, c.bad)
 		}
 	}
@@ -107,12 +224,17 @@ func TestRestoredMustFitTogether(t *testing.T) {
 func TestRestoredCommit(t *testing.T) {
 	for _, c := range []struct{ commit, applied, want Index }{{0, 0, 0}, {2, 1, 2}, {9, 1, 3}, {1, 3, 3}, {3, 3, 3}} {
 		entries := append([]Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}, commands(1, 1, 1)...)
-		l := harnessOf(t, Config{ID: 1}, Restored{Hard: HardState{Term: 1, Commit: c.commit}, Entries: entries, Applied: c.applied})
+		l := harnessOf(t, Config{ID: 1}, Restored{
+			Hard:    HardState{Term: 1, Commit: c.commit},
+			Entries: entries,
+			Applied: c.applied,
+		})
 		if l.commit != c.want || l.BasicStatus().Commit != c.want {
 			t.Errorf("hard state's commit %d, applied %d: commit %d, want %d", c.commit, c.applied, l.commit, c.want)
 		}
 		if n := Index(len(l.applied)); n != c.want-c.applied {
-			t.Errorf("hard state's commit %d, applied %d: %d entries are applied at once, want %d", c.commit, c.applied, n, c.want-c.applied)
+			t.Errorf("hard state's commit %d, applied %d: %d entries are applied at once, want %d",
+				c.commit, c.applied, n, c.want-c.applied)
 		}
 	}
 }

@@ -82,21 +82,35 @@ func New(cfg Config, r Restored) (*Core, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+
 	log, err := newMemlog(r.LogStart, r.Entries)
 	if err != nil {
 		return nil, err
 	}
 	if r.Applied > log.last.Index {
-		return nil, fmt.Errorf("applied index %d is after the end of the log, %d: %w", r.Applied, log.last.Index, ErrMalformed)
+		return nil, fmt.Errorf("applied index %d is after the end of the log, %d: %w",
+			r.Applied, log.last.Index, ErrMalformed)
 	}
 	if r.Hard.Term < log.last.Term {
-		return nil, fmt.Errorf("hard state of term %d is older than the log's last entry %v: %w", r.Hard.Term, log.last, ErrMalformed)
+		return nil, fmt.Errorf("hard state of term %d is older than the log's last entry %v: %w",
+			r.Hard.Term, log.last, ErrMalformed)
 	}
+
 	c := &Core{
-		cfg: cfg, hard: r.Hard, log: log, applied: r.Applied, applying: r.Applied,
-		writer: logWriter{submitted: log.last.Index, durable: log.last.Index, submittedHard: r.Hard, durableHard: r.Hard},
-		boots:  map[MemberID]Boot{},
+		cfg:      cfg,
+		hard:     r.Hard,
+		log:      log,
+		applied:  r.Applied,
+		applying: r.Applied,
+		writer: logWriter{
+			submitted:     log.last.Index,
+			durable:       log.last.Index,
+			submittedHard: r.Hard,
+			durableHard:   r.Hard,
+		},
+		boots: map[MemberID]Boot{},
 	}
+
 	c.findLost()
 	c.log.dropUpTo(r.OnDisk)
 	c.commit = max(r.Applied, r.LogStart.Position.Index, min(r.Hard.Commit, log.last.Index))
@@ -116,6 +130,7 @@ func (c *Core) Tick() {
 		c.tickLeader()
 		return
 	}
+
 	onlyVoter := c.isOnlyVoter()
 	switch {
 	case c.elapsed < c.timeout && !onlyVoter:
@@ -132,6 +147,7 @@ func (c *Core) tickLeader() {
 		c.becomeFollower(c.hard.Term, 0, "its disk does not respond, and no other member took over")
 		return
 	}
+
 	c.tickTransfer()
 	if c.elapsed >= c.cfg.ElectionTicks {
 		c.elapsed = 0
@@ -140,6 +156,7 @@ func (c *Core) tickLeader() {
 			return
 		}
 	}
+
 	if c.sinceHeartbeat >= c.cfg.HeartbeatTicks {
 		c.sinceHeartbeat = 0
 		c.tickStateCheck()
@@ -172,12 +189,14 @@ func (c *Core) becomeFollower(term Term, leader MemberID, reason string) {
 	} else {
 		reason = ""
 	}
+
 	if term < c.hard.Term {
 		panic(fmt.Sprintf("raft: member %v would go back from term %d to %d", c.cfg.ID, c.hard.Term, term))
 	}
 	if term > c.hard.Term {
 		c.hard.Term, c.hard.Vote = term, 0
 	}
+
 	c.role, c.votes = RoleFollower, nil
 	c.setLeader(leader)
 	c.resetElectionTimer()
@@ -268,18 +287,20 @@ func (c *Core) takeBatch() {
 	if w.submitted < c.log.last.Index {
 		b.Entries = c.log.between(w.submitted+1, c.log.last.Index)
 	}
+
 	// The hard state must not call the entries of this batch committed: if the batch lost them, this would apply to the
 	// entries that they were to replace.
 	hard := c.hard
 	hard.Commit = min(c.commit, w.durable)
 	changed := hard.Term != w.submittedHard.Term || hard.Vote != w.submittedHard.Vote
-	if changed || !b.Empty() && hard.Commit != w.submittedHard.Commit || b.LogStart != nil {
+	if changed || (!b.Empty() && hard.Commit != w.submittedHard.Commit) || b.LogStart != nil {
 		b.Hard = &hard
 		w.submittedHard = hard
 	}
 	if b.Empty() {
 		return
 	}
+
 	w.submit(&b, c.log.last.Index, c.now)
 	c.out.Persist = b
 }
@@ -304,8 +325,8 @@ func (c *Core) takeCommitted() {
 	c.applying += Index(len(c.out.Commit))
 }
 
-// Applied reports that the store has applied everything up to an index, and the state checksums that it has computed on the way.
-// installed is set if the store has switched to a snapshot; the checksums are then those of the new state.
+// Applied reports that the store has applied everything up to an index, and the state checksums that it has computed on
+// the way. installed is set if the store has switched to a snapshot; the checksums are then those of the new state.
 func (c *Core) Applied(index Index, hashes []StateHash, installed bool) {
 	c.applied = max(c.applied, index)
 	if installed {
@@ -315,19 +336,21 @@ func (c *Core) Applied(index Index, hashes []StateHash, installed bool) {
 	c.trim()
 }
 
-// Persisted reports that every batch up to seq is durable in the log. It updates which entries are durable, and whether this
-// member's own vote is.
+// Persisted reports that every batch up to seq is durable in the log. It updates which entries are durable, and whether
+// this member's own vote is.
 func (c *Core) Persisted(seq uint64) {
 	wasPersisted := c.hardStatePersisted()
 	for _, repairs := range c.writer.acknowledge(seq) {
 		c.countRepaired(repairs)
 	}
+
 	if c.applying < c.log.start.Position.Index {
 		c.trim() // otherwise only Applied does this, and a store that is being rebuilt applies nothing
 	}
 	if !wasPersisted && c.hardStatePersisted() && c.leader == 0 {
 		c.elapsed = 0 // the candidate that it voted for can only win from now on
 	}
+
 	switch {
 	case c.role == RoleLeader:
 		c.maybeCommit()
@@ -337,9 +360,9 @@ func (c *Core) Persisted(seq uint64) {
 	}
 }
 
-// hardStatePersisted reports whether this member's term and vote are durable. Its vote replies and vote requests are not sent
-// before. Until then an election is in progress, however slow the disk is: another campaign of this member would follow
-// it and depose the leader that it elects.
+// hardStatePersisted reports whether this member's term and vote are durable. Its vote replies and vote requests are
+// not sent before. Until then an election is in progress, however slow the disk is: another campaign of this member
+// would follow it and depose the leader that it elects.
 func (c *Core) hardStatePersisted() bool {
 	return c.writer.durableHard.Term == c.hard.Term && c.writer.durableHard.Vote == c.hard.Vote
 }
@@ -369,15 +392,17 @@ func (c *Core) advanceCommit(to Index) bool {
 }
 
 func (c *Core) send(to MemberID, b Body) { c.out.Messages = append(c.out.Messages, c.message(to, b)) }
+
 func (c *Core) sendAfterPersist(to MemberID, b Body) {
 	c.out.MessagesAfterPersist = append(c.out.MessagesAfterPersist, c.message(to, b))
 }
 
-// RecordBoot records the boot of another member, as a new connection or a message shows it. The disk of a restarted member may have lost entries that it had
-// acknowledged, so a leader starts to probe its log again. The commit index does not change.
+// RecordBoot records the boot of another member, as a new connection or a message shows it. The disk of a restarted
+// member may have lost entries that it had acknowledged, so a leader starts to probe its log again. The commit index
+// does not change.
 //
-// Messages only raise the boot. A connection that this member has opened may also lower it. Otherwise one message with a false
-// boot would lock out the real member.
+// Messages only raise the boot. A connection that this member has opened may also lower it. Otherwise one message with
+// a false boot would lock out the real member.
 func (c *Core) RecordBoot(id MemberID, boot Boot) {
 	if boot == c.boots[id] {
 		return
@@ -393,5 +418,12 @@ func (c *Core) RecordBoot(id MemberID, boot Boot) {
 }
 
 func (c *Core) message(to MemberID, b Body) Message {
-	return Message{From: c.cfg.ID, To: to, FromBoot: c.cfg.Boot, ToBoot: c.boots[to], Term: c.hard.Term, Body: b}
+	return Message{
+		From:     c.cfg.ID,
+		To:       to,
+		FromBoot: c.cfg.Boot,
+		ToBoot:   c.boots[to],
+		Term:     c.hard.Term,
+		Body:     b,
+	}
 }

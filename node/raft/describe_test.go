@@ -6,7 +6,10 @@ import (
 )
 
 // refusals names every Refusal, in order, for scripts and tables.
-var refusals = [...]string{"not refused", "no leader", "busy", "transferring", "stale config", "in flight", "unknown member", "exists", "lagging", "invalid", "no space"}
+var refusals = [...]string{
+	"not refused", "no leader", "busy", "transferring", "stale config", "in flight", "unknown member", "exists",
+	"lagging", "invalid", "no space",
+}
 
 // kind returns the name of a message body, as scripts and tables use it.
 func kind(b Body) string { return strings.TrimPrefix(fmt.Sprintf("%T", b), "raft.") }
@@ -48,7 +51,9 @@ func describeBody(b Body) string {
 		}
 		return fmt.Sprintf(" match=%d", b.Match)
 	case Heartbeat:
-		return fmt.Sprintf(" commit=%d%s%s", b.Commit, numbered(" read=", b.Read), describeSpace(b.Space)+describePoint(b.StateHash)+flagged(" diverged", b.Diverged)+flagged(" quiet", b.NoReply))
+		return fmt.Sprintf(
+			" commit=%d%s%s", b.Commit, numbered(" read=", b.Read), describeSpace(b.Space)+describePoint(b.StateHash)+
+				flagged(" diverged", b.Diverged)+flagged(" quiet", b.NoReply))
 	case HeartbeatReply:
 		return numbered(" read=", b.Read) + describeSpace(b.Space) + describePoint(b.StateHash)
 	case Forward:
@@ -132,12 +137,14 @@ func describeMembership(m Membership) string {
 	if m.Joint() {
 		s = fmt.Sprintf("joint voters=%d+%d", in, out)
 	}
+
 	var learners []uint64
 	for _, x := range m.Members {
 		if x.Suffrage == SuffrageLearner {
 			learners = append(learners, uint64(x.ID))
 		}
 	}
+
 	if learners != nil {
 		s += fmt.Sprintf(" learners=%d", learners)
 	}
@@ -149,6 +156,7 @@ func (w *world) traceDurable(n *node, b Batch) {
 	if b.Empty() || w.trace == nil {
 		return
 	}
+
 	var parts []string
 	if b.LogStart != nil {
 		parts = append(parts, fmt.Sprintf("log restarts behind %v", b.LogStart.Position))
@@ -159,9 +167,11 @@ func (w *world) traceDurable(n *node, b Batch) {
 	if len(b.Entries) > 0 {
 		parts = append(parts, describeEntries(b.Entries))
 	}
+
 	if len(b.Repairs) > 0 {
 		parts = append(parts, "repaired "+describeEntries(b.Repairs))
 	}
+
 	w.tracef("%v: durable: %s", n.id, strings.Join(parts, "; "))
 }
 
@@ -170,6 +180,7 @@ func (w *world) traceOutput(n *node, out Output) {
 	if w.trace == nil {
 		return
 	}
+
 	for _, e := range out.Events {
 		if c, ok := e.(ConfigChanged); ok {
 			w.tracef("%v: config %d: %s", n.id, c.Index, describeMembership(c.Membership))
@@ -177,23 +188,31 @@ func (w *world) traceOutput(n *node, out Output) {
 		}
 		w.tracef("%v: %v", n.id, e)
 	}
+
 	for _, a := range out.Accepted {
-		w.tracef("%v: request %d accepted%s", n.id, a.Ref, map[bool]string{true: fmt.Sprintf(" at %v", a.At)}[a.At.Index != 0])
+		w.tracef("%v: request %d accepted%s",
+			n.id, a.Ref, map[bool]string{true: fmt.Sprintf(" at %v", a.At)}[a.At.Index != 0])
 	}
+
 	for _, r := range out.Refused {
 		w.tracef("%v: request %d refused: %s", n.id, r.Ref, refusals[r.Reason])
 	}
+
 	for _, g := range out.Reads {
 		w.tracef("%v: read %d granted at %d", n.id, g.Ref, g.Index)
 	}
+
 	for _, f := range out.Fetches {
 		w.tracef("%v: fetches entries from %d on for %v%s", n.id, f.From, f.To, flagged(" to repair its log", f.Repair))
 	}
+
 	for _, to := range out.Snapshots {
 		w.tracef("%v: starts a snapshot stream to %v", n.id, to)
 	}
+
 	if out.Install != nil {
-		w.tracef("%v: installs the snapshot of %v%s", n.id, out.Install.LogStart.Position, flagged(" and keeps its log", out.Install.KeepLog))
+		w.tracef("%v: installs the snapshot of %v%s",
+			n.id, out.Install.LogStart.Position, flagged(" and keeps its log", out.Install.KeepLog))
 	}
 	if out.Removed {
 		w.tracef("%v: learns that it was removed", n.id)

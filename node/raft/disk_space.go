@@ -34,13 +34,13 @@ type SpaceChanged struct{ Space Space }
 // String is stable: golden scripts print it.
 func (e SpaceChanged) String() string { return "cluster: " + e.Space.String() }
 
-// deferredCampaignFactor is the factor by which a member extends its election timeout if it is out of space or its state differs
-// from the majority's, so that others campaign first. Its log is intact: if no other member can be elected, the clients
-// of the others are served through it.
+// deferredCampaignFactor is the factor by which a member extends its election timeout if it is out of space or its
+// state differs from the majority's, so that others campaign first. Its log is intact: if no other member can be
+// elected, the clients of the others are served through it.
 const deferredCampaignFactor = 4
 
-// defersCampaign reports whether this member lets others campaign first: as leader it could accept no commands, or not serve
-// clients.
+// defersCampaign reports whether this member lets others campaign first: as leader it could accept no commands, or not
+// serve clients.
 func (c *Core) defersCampaign() bool {
 	return (c.space.Out || c.stateCheck.diverged.Index != 0) && c.elapsed < deferredCampaignFactor*c.timeout
 }
@@ -89,11 +89,12 @@ func (c *Core) peerLacksSpace(p *progress) bool {
 	return p.next < c.log.firstInMemory() || !internalOnly(c.log.slice(p.next, c.log.last.Index, c.cfg.MaxAppendBytes))
 }
 
-// internalOnly reports whether the entries contain no command of a client. Those few bytes are always accepted: without the
-// no-op of its term a leader could not serve reads, and without membership entries a member that is out of space could
-// not be replaced.
+// internalOnly reports whether the entries contain no command of a client. Those few bytes are always accepted: without
+// the no-op of its term a leader could not serve reads, and without membership entries a member that is out of space
+// could not be replaced.
 func internalOnly(entries []Entry) bool {
-	return len(entries) <= maxInternalEntries && !slices.ContainsFunc(entries, func(e Entry) bool { return e.Kind == EntryCommand })
+	return len(entries) <= maxInternalEntries &&
+		!slices.ContainsFunc(entries, func(e Entry) bool { return e.Kind == EntryCommand })
 }
 
 // maxInternalEntries bounds how many such entries are accepted at once.

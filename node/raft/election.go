@@ -21,8 +21,8 @@ func (c *Core) mayCampaign() bool {
 	return ok && m.Suffrage != SuffrageLearner
 }
 
-// isOnlyVoter reports whether this member is the only voter and follows no leader. Then it need not wait for its election
-// timeout.
+// isOnlyVoter reports whether this member is the only voter and follows no leader. Then it need not wait for its
+// election timeout.
 func (c *Core) isOnlyVoter() bool {
 	return c.leader == 0 && len(c.voters.Incoming) == 1 && len(c.voters.Outgoing) == 0 && c.voters.Has(c.cfg.ID)
 }
@@ -46,12 +46,14 @@ func (c *Core) startCampaign(role Role, req VoteRequest, term Term) {
 	if c.role == RoleLeader {
 		panic(fmt.Sprintf("raft: member %v leads and would campaign in term %d", c.cfg.ID, term))
 	}
+
 	c.setLeader(0)
 	c.role, c.votes = role, map[MemberID]bool{}
 	c.campaign++
 	c.resetElectionTimer()
 	c.emitRoleChanged("")
 	req.Campaign, req.Last = c.campaign, c.log.last
+
 	for _, x := range c.log.config().membership.Members {
 		if x.ID != c.cfg.ID && c.voters.Has(x.ID) {
 			c.sendVote(x.ID, req, term)
@@ -67,7 +69,8 @@ func (c *Core) sendVote(to MemberID, b Body, term Term) {
 }
 
 func (c *Core) countVotes() {
-	switch outcome := quorum.Vote(c.voters, c.votes); {
+	outcome := quorum.Vote(c.voters, c.votes)
+	switch {
 	case outcome == quorum.Lost:
 		c.becomeFollower(c.hard.Term, 0, "")
 	case outcome == quorum.Won && c.role == RolePreCandidate:
@@ -77,19 +80,21 @@ func (c *Core) countVotes() {
 	}
 }
 
-// handleVoteRequest answers a vote request with any suffrage: a learner may already be a voter and not have received the joint
-// entry yet.
+// handleVoteRequest answers a vote request with any suffrage: a learner may already be a voter and not have received
+// the joint entry yet.
 func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 	if m.Term < c.hard.Term {
 		c.answerVote(m, req, false, c.hard.Term)
 		return
 	}
+
 	// Leader stickiness (thesis §4.2.3): a member that has a leader ignores vote requests of a higher term, unless the
 	// leader itself has started the campaign.
 	hasLeader := c.leader != 0 && c.elapsed < c.cfg.ElectionTicks
 	if hasLeader && !req.Transfer && m.Term > c.hard.Term {
 		return
 	}
+
 	upToDate := req.Last.AtLeast(c.log.last)
 	if req.Pre {
 		granted := upToDate && m.Term > c.hard.Term
@@ -97,6 +102,7 @@ func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 		if granted {
 			term = m.Term
 		}
+
 		c.answerVote(m, req, granted, term)
 		switch {
 		case !upToDate && m.Term > c.hard.Term:
@@ -104,25 +110,29 @@ func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 		case granted && c.role == RolePreCandidate:
 			c.yieldPreVote(m.From, req.Last)
 		}
+
 		return
 	}
+
 	if m.Term > c.hard.Term {
 		c.becomeFollower(m.Term, 0, "member "+m.From.String()+" campaigns in a higher term")
 	}
-	granted := upToDate && (c.hard.Vote == m.From || c.hard.Vote == 0 && c.leader == 0)
+
+	granted := upToDate && (c.hard.Vote == m.From || (c.hard.Vote == 0 && c.leader == 0))
 	if granted {
 		c.hard.Vote = m.From
 		c.resetElectionTimer()
 	}
+
 	c.answerVote(m, req, granted, c.hard.Term)
 	if !upToDate && c.leader == 0 && c.hard.Vote == 0 {
 		c.shortenElectionTimeout()
 	}
 }
 
-// yieldPreVote ends this member's pre-vote in favour of a peer that campaigns at the same time, as members do that waited
-// for the same disk or lost the same leader. Two candidates would split the votes and cost an election timeout. The
-// longer log has priority, then the higher ID. Both pre-votes are still granted, so that no member waits for a peer
+// yieldPreVote ends this member's pre-vote in favour of a peer that campaigns at the same time, as members do that
+// waited for the same disk or lost the same leader. Two candidates would split the votes and cost an election timeout.
+// The longer log has priority, then the higher ID. Both pre-votes are still granted, so that no member waits for a peer
 // that makes no progress.
 func (c *Core) yieldPreVote(to MemberID, last Position) {
 	if last != c.log.last || to > c.cfg.ID {
@@ -130,11 +140,11 @@ func (c *Core) yieldPreVote(to MemberID, last Position) {
 	}
 }
 
-// shortenElectionTimeout shortens the election timeout after a vote request from a peer that lacks entries: there is no leader,
-// and that peer cannot win. This happens when a leader has left some followers behind, which would cost another
+// shortenElectionTimeout shortens the election timeout after a vote request from a peer that lacks entries: there is no
+// leader, and that peer cannot win. This happens when a leader has left some followers behind, which would cost another
 // election timeout half of the time. It also happens when a transfer target with a slow disk campaigns after the leader
-// has given up the transfer. With more than three voters the campaigns are spread over several ticks; yieldPreVote resolves
-// two at the same time.
+// has given up the transfer. With more than three voters the campaigns are spread over several ticks; yieldPreVote
+// resolves two at the same time.
 func (c *Core) shortenElectionTimeout() {
 	if c.role == RoleFollower {
 		turns := max(1, len(c.voters.Incoming)-2)
@@ -151,9 +161,10 @@ func (c *Core) handleVoteReply(m Message, reply VoteReply) {
 		c.becomeFollower(m.Term, 0, "member "+m.From.String()+" is in a higher term")
 		return
 	}
+
 	// A granted pre-vote has the term that was requested, a refused one the voter's own.
-	asked := c.role == RoleCandidate && !reply.Pre && m.Term == c.hard.Term ||
-		c.role == RolePreCandidate && reply.Pre && (!reply.Granted || m.Term == c.hard.Term+1)
+	asked := (c.role == RoleCandidate && !reply.Pre && m.Term == c.hard.Term) ||
+		(c.role == RolePreCandidate && reply.Pre && (!reply.Granted || m.Term == c.hard.Term+1))
 	if !asked || reply.Campaign != c.campaign {
 		return
 	}
@@ -163,12 +174,13 @@ func (c *Core) handleVoteReply(m Message, reply VoteReply) {
 	}
 }
 
-// becomeLeader starts the term with a no-op: the leader learns the commit index only from an entry of its own term (thesis
-// §3.6.2, §6.4).
+// becomeLeader starts the term with a no-op: the leader learns the commit index only from an entry of its own term
+// (thesis §3.6.2, §6.4).
 func (c *Core) becomeLeader() {
 	if c.role != RoleCandidate {
 		panic(fmt.Sprintf("raft: member %v would go from %v to leader in term %d", c.cfg.ID, c.role, c.hard.Term))
 	}
+
 	c.role, c.votes = RoleLeader, nil
 	c.leader = c.cfg.ID
 	c.elapsed = 0
@@ -181,6 +193,7 @@ func (c *Core) becomeLeader() {
 	for _, p := range c.peers {
 		p.becomeProbe(c.noop)
 	}
+
 	c.emitRoleChanged("")
 }
 

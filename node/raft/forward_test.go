@@ -11,6 +11,7 @@ func TestLargeForwardsAreSplit(t *testing.T) {
 	for i, size := range []int{maxForwardBytes - 1, 1, 1, maxForwardBytes + 1, 1, 1} {
 		ps = append(ps, Proposal{Ref: uint64(i + 1), Payload: make([]byte, size)})
 	}
+
 	l.Core.Propose(ps)
 	var got [][]uint64
 	for _, m := range l.Take().Messages {
@@ -22,6 +23,7 @@ func TestLargeForwardsAreSplit(t *testing.T) {
 			got = append(got, refs)
 		}
 	}
+
 	if want := [][]uint64{{1, 2}, {3}, {4}, {5, 6}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("the messages hold the proposals %v, want %v", got, want)
 	}

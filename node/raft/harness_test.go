@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// harness runs a single core: tests pass in the inputs one by one and read the recorded outputs. Its disk and its applier
-// answer at once unless slow is set.
+// harness runs a single core: tests pass in the inputs one by one and read the recorded outputs. Its disk and its
+// applier answer at once unless slow is set.
 type harness struct {
 	*Core
 	t            testing.TB
@@ -51,7 +51,8 @@ func sealed(index Index, term Term, kind EntryKind, payload []byte) Entry {
 func commands(behind Index, terms ...Term) []Entry {
 	var entries []Entry
 	for i, t := range terms {
-		entries = append(entries, sealed(behind+1+Index(i), t, EntryCommand, fmt.Appendf(nil, "c%d", behind+1+Index(i))))
+		entries = append(entries,
+			sealed(behind+1+Index(i), t, EntryCommand, fmt.Appendf(nil, "c%d", behind+1+Index(i))))
 	}
 	return entries
 }
@@ -61,7 +62,10 @@ func commands(behind Index, terms ...Term) []Entry {
 func newHarness(t testing.TB, id MemberID, m Membership, terms ...Term) *harness {
 	t.Helper()
 	entries := append([]Entry{sealed(1, 1, EntryMembership, m.AppendTo(nil))}, commands(1, terms...)...)
-	return harnessOf(t, Config{ID: id}, Restored{Hard: HardState{Term: entries[len(entries)-1].Term, Commit: 1}, Entries: entries})
+	return harnessOf(t, Config{ID: id}, Restored{
+		Hard:    HardState{Term: entries[len(entries)-1].Term, Commit: 1},
+		Entries: entries,
+	})
 }
 
 func harnessOf(t testing.TB, cfg Config, r Restored) *harness {
@@ -79,7 +83,13 @@ func harnessOf(t testing.TB, cfg Config, r Restored) *harness {
 // step passes in a message of a peer.
 func (l *harness) step(from MemberID, term Term, b Body) {
 	l.t.Helper()
-	if err := l.Step(Message{From: from, To: l.cfg.ID, FromBoot: 1, Term: term, Body: b}); err != nil {
+	if err := l.Step(Message{
+		From:     from,
+		To:       l.cfg.ID,
+		FromBoot: 1,
+		Term:     term,
+		Body:     b,
+	}); err != nil {
 		l.t.Fatalf("%T from %d: %v", b, uint64(from), err)
 	}
 	l.run()
@@ -119,6 +129,7 @@ func (l *harness) run() {
 		if len(out.Commit) > 0 {
 			l.Core.Applied(out.Commit[len(out.Commit)-1].Index, nil, false)
 		}
+
 		if !l.slow && (!out.Persist.Empty() || len(l.afterPersist) > 0) {
 			l.flush()
 			continue

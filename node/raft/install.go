@@ -1,13 +1,14 @@
 package raft
 
-// SnapshotReceived reports that a complete, verified snapshot of a peer's state is ready to be installed. It holds committed state
-// and gives its sender no authority: receiving it does not make the sender the leader. The core answers with Output.Install, or
-// ignores the snapshot if it does not need it or if it is impossible.
+// SnapshotReceived reports that a complete, verified snapshot of a peer's state is ready to be installed. It holds
+// committed state and gives its sender no authority: receiving it does not make the sender the leader. The core answers
+// with Output.Install, or ignores the snapshot if it does not need it or if it is impossible.
 // A leader ignores it: its log holds everything that is committed.
 func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 	if !c.isPossibleSnapshot(start) {
 		return
 	}
+
 	at := start.Position
 	switch {
 	case c.role == RoleLeader:
@@ -19,13 +20,14 @@ func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 	default:
 		c.restartLog(start)
 	}
+
 	if c.leader == from {
 		c.sendAfterPersist(from, AppendReply{Match: c.commit})
 	}
 }
 
-// snapshotRepairs reports whether a snapshot at an index that the log holds repairs damage: the store must be rebuilt, or an
-// entry up to that index is lost. Entries that have been handed out to be applied are never undone.
+// snapshotRepairs reports whether a snapshot at an index that the log holds repairs damage: the store must be rebuilt,
+// or an entry up to that index is lost. Entries that have been handed out to be applied are never undone.
 func (c *Core) snapshotRepairs(at Index) bool {
 	if c.applying < c.log.start.Position.Index {
 		return true

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// violatedInvariant returns the first invariant of the core that does not hold, or "". The world checks it after every Take.
+// violatedInvariant returns the first invariant of the core that does not hold, or "". The world checks it after every
+// Take.
 func (c *Core) violatedInvariant() string {
 	rules := []struct {
 		holds bool
@@ -15,23 +16,34 @@ func (c *Core) violatedInvariant() string {
 		{c.commit <= c.log.last.Index, "the commit index is within the log"},
 		{c.writer.submitted == c.log.last.Index, "the whole log was handed to the log writer"},
 		{c.writer.durable <= c.writer.submitted, "only entries that were handed to the log writer are durable"},
-		{c.applying <= c.commit && c.applying <= max(c.writer.durable, c.log.start.Position.Index), "entries handed out to apply are committed, and durable here or in a snapshot"},
+		{
+			c.applying <= c.commit && c.applying <= max(c.writer.durable, c.log.start.Position.Index),
+			"entries handed out to apply are committed, and durable here or in a snapshot",
+		},
 		{c.hard.Term >= c.log.last.Term, "no entry is of a higher term than the member"},
 		{c.hard.Commit == c.commit, "the hard state has the commit index"},
 		{(c.role == RoleLeader) == (c.leader == c.cfg.ID), "a member is its own leader if and only if it leads"},
-		{c.role == RoleLeader || reflect.ValueOf(c.leaderState).IsZero(), "only a leader has progress, read rounds and a transfer"},
-		{c.transferTarget == 0 || c.votesInNewHalf(c.transferTarget) && c.peer(c.transferTarget) != nil, "the transfer target stays in the membership"},
+		{
+			c.role == RoleLeader || reflect.ValueOf(c.leaderState).IsZero(),
+			"only a leader has progress, read rounds and a transfer",
+		},
+		{
+			c.transferTarget == 0 || (c.votesInNewHalf(c.transferTarget) && c.peer(c.transferTarget) != nil),
+			"the transfer target stays in the membership",
+		},
 		{c.role == RoleFollower || len(c.remoteReads) == 0, "only a follower waits for read indexes of a leader"},
 		{c.configIndex == c.log.config().index, "the membership in force is the newest in the log"},
 		{payload(c.log.entries) == c.log.bytes, "the count of payload bytes in memory is correct"},
 		{c.lostAreInMemory(), "every lost entry is listed and in memory"},
 		{c.intact() || c.role == RoleFollower, "only a member that can read its whole log campaigns or leads"},
 	}
+
 	for _, r := range rules {
 		if !r.holds {
 			return r.rule
 		}
 	}
+
 	if c.role == RoleLeader {
 		return c.violatedLeaderInvariant()
 	}
@@ -46,12 +58,14 @@ func (c *Core) violatedLeaderInvariant() string {
 	if uncommitted != c.uncommitted {
 		return fmt.Sprintf("the count of uncommitted bytes is correct: %d, not %d", uncommitted, c.uncommitted)
 	}
-	if t, ok := c.log.term(c.noop); ok && t != c.hard.Term || c.noop > c.log.last.Index {
+	if t, ok := c.log.term(c.noop); (ok && t != c.hard.Term) || c.noop > c.log.last.Index {
 		return "the no-op is of the leader's term"
 	}
+
 	if !slices.IsSortedFunc(c.rounds, func(a, b readRound) int { return int(a.number) - int(b.number) }) {
 		return "rounds are numbered upwards"
 	}
+
 	for _, p := range c.peers {
 		bytes := 0
 		for _, f := range p.inflight {
@@ -64,10 +78,12 @@ func (c *Core) violatedLeaderInvariant() string {
 			return "only a stream has appends in flight"
 		case bytes != p.inflightBytes:
 			return "the count of bytes in flight is correct"
-		case len(p.inflight) > c.cfg.MaxInflightMessages || p.inflightBytes > c.cfg.MaxInflightBytes+c.cfg.MaxAppendBytes:
+		case len(p.inflight) > c.cfg.MaxInflightMessages ||
+			p.inflightBytes > c.cfg.MaxInflightBytes+c.cfg.MaxAppendBytes:
 			return "appends in flight are within their limits"
 		}
 	}
+
 	return ""
 }
 

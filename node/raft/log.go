@@ -7,8 +7,8 @@ import (
 )
 
 // memlog is the core's view of its log: the newest entries, the first position of each run of one term (which gives the
-// term of any index without its entry), and the memberships since the start. Slices that it hands out share the array of
-// entries. Their elements are never overwritten: the array is only appended to, or replaced by a new one.
+// term of any index without its entry), and the memberships since the start. Slices that it hands out share the array
+// of entries. Their elements are never overwritten: the array is only appended to, or replaced by a new one.
 type memlog struct {
 	start      LogStart
 	entries    []Entry    // in memory, without gaps, ending at last
@@ -59,6 +59,7 @@ func (l *memlog) append(entries []Entry) error {
 		}
 		l.last = e.Position()
 	}
+
 	l.bytes += PayloadBytes(entries)
 	capacity := cap(l.entries)
 	if l.entries = append(l.entries, entries...); cap(l.entries) != capacity {
@@ -100,6 +101,7 @@ func (l *memlog) repair(e Entry) bool {
 	if !was.Lost() || was.Position() != e.Position() || was.Sum != e.Sum || e.Check() != nil {
 		return false
 	}
+
 	if e.Kind == EntryMembership {
 		m, err := DecodeMembership(e.Payload)
 		if err != nil {
@@ -108,6 +110,7 @@ func (l *memlog) repair(e Entry) bool {
 		n := sort.Search(len(l.configs), func(k int) bool { return l.configs[k].index > e.Index })
 		l.configs = slices.Insert(l.configs, n, configAt{e.Index, m})
 	}
+
 	l.bytes += len(e.Payload)
 	*was = e
 	return true
@@ -124,13 +127,13 @@ func (l *memlog) holds(p Position) bool {
 func (l *memlog) differs(e *Entry) bool {
 	if t, known := l.term(e.Index); !known || t != e.Term {
 		// Compacted entries have at most the term of the start.
-		return known || e.Index < l.start.Position.Index && e.Term > l.start.Position.Term
+		return known || (e.Index < l.start.Position.Index && e.Term > l.start.Position.Term)
 	}
 	return e.Index >= l.firstInMemory() && l.at(e.Index).Sum != e.Sum
 }
 
-// findConflictByTerm returns the last position at or before i whose term is at most t. A log with term t at index i can agree with
-// this one up to there at most. The search skips whole terms.
+// findConflictByTerm returns the last position at or before i whose term is at most t. A log with term t at index i can
+// agree with this one up to there at most. The search skips whole terms.
 func (l *memlog) findConflictByTerm(i Index, t Term) Position {
 	i = min(i, l.last.Index)
 	for n := len(l.termStarts) - 1; n >= 0; n-- {
@@ -157,7 +160,8 @@ func (l *memlog) slice(from, to Index, maxBytes int) []Entry {
 	s := l.between(from, to)
 	bytes := 0
 	for i := range s {
-		if bytes += len(s[i].Payload); bytes > maxBytes && i > 0 {
+		bytes += len(s[i].Payload)
+		if bytes > maxBytes && i > 0 {
 			return s[:i:i]
 		}
 	}

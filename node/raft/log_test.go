@@ -79,6 +79,7 @@ func TestMemlogAgainstModel(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p := &plainLog{start: start, memory: start.Position.Index + 1}
 		for step := range 40 {
 			what := change(rng, &l, p)
@@ -92,7 +93,8 @@ func TestMemlogAgainstModel(t *testing.T) {
 // change applies one random change to both logs.
 func change(rng *rand.Rand, l *memlog, p *plainLog) string {
 	low, high := p.start.Position.Index, p.last().Index
-	switch dice := rng.IntN(10); {
+	dice := rng.IntN(10)
+	switch {
 	case dice < 6:
 		term := p.last().Term + Term(rng.IntN(2))
 		var entries []Entry
@@ -122,11 +124,13 @@ func change(rng *rand.Rand, l *memlog, p *plainLog) string {
 		}
 		return fmt.Sprintf("trim up to %d beyond %d bytes", upTo, most)
 	}
+
 	at := low + Index(rng.IntN(int(high-low)+1))
 	cut, ok := l.startAt(at)
 	if !ok {
 		return fmt.Sprintf("no base at %d", at)
 	}
+
 	l.compact(cut)
 	c := p.configUpTo(at)
 	term, _ := p.term(at)
@@ -145,16 +149,19 @@ func compare(l *memlog, p *plainLog) string {
 	case !reflect.DeepEqual(l.start, p.start):
 		return fmt.Sprintf("begins after %+v, the model after %+v", l.start, p.start)
 	case len(l.entries) != len(kept) || l.bytes != payload(kept):
-		return fmt.Sprintf("%d entries of %d bytes in memory, the model has %d of %d", len(l.entries), l.bytes, len(kept), payload(kept))
+		return fmt.Sprintf("%d entries of %d bytes in memory, the model has %d of %d",
+			len(l.entries), l.bytes, len(kept), payload(kept))
 	case !reflect.DeepEqual(l.config(), p.configUpTo(p.last().Index)):
 		return fmt.Sprintf("configuration %+v, the model has %+v", l.config(), p.configUpTo(p.last().Index))
 	}
+
 	for i := range p.last().Index + 3 {
 		gotTerm, got := l.term(i)
 		wantTerm, want := p.term(i)
 		if gotTerm != wantTerm || got != want {
 			return fmt.Sprintf("term at %d is %d (%v), the model has %d (%v)", i, gotTerm, got, wantTerm, want)
 		}
+
 		for term := range p.last().Term + 2 {
 			if l.holds(Position{i, term}) != (want && wantTerm == term) {
 				return fmt.Sprintf("holds %d@%d: %v", i, term, l.holds(Position{i, term}))
@@ -163,10 +170,12 @@ func compare(l *memlog, p *plainLog) string {
 				return fmt.Sprintf("agrees with %d@%d up to %v, the model has %v", i, term, got, want)
 			}
 		}
+
 		if want && !reflect.DeepEqual(l.configUpTo(i), p.configUpTo(i)) {
 			return fmt.Sprintf("configuration up to %d is %+v, the model has %+v", i, l.configUpTo(i), p.configUpTo(i))
 		}
 	}
+
 	return compareSlices(l, kept)
 }
 
@@ -178,14 +187,17 @@ func compareSlices(l *memlog, kept []Entry) string {
 				var want []Entry
 				bytes := 0
 				for _, e := range kept[i : j+1] {
-					if bytes += len(e.Payload); bytes > most && len(want) > 0 {
+					bytes += len(e.Payload)
+					if bytes > most && len(want) > 0 {
 						break
 					}
 					want = append(want, e)
 				}
+
 				got := l.slice(kept[i].Index, kept[j].Index, most)
 				if !reflect.DeepEqual(got, want) || cap(got) != len(got) {
-					return fmt.Sprintf("entries %d to %d within %d bytes: %d, want %d", kept[i].Index, kept[j].Index, most, len(got), len(want))
+					return fmt.Sprintf("entries %d to %d within %d bytes: %d, want %d",
+						kept[i].Index, kept[j].Index, most, len(got), len(want))
 				}
 			}
 		}
@@ -193,17 +205,20 @@ func compareSlices(l *memlog, kept []Entry) string {
 	return ""
 }
 
-// TestReturnedSlicesDoNotChange: entries that were handed out to the disk or to a peer do not change when the log changes.
+// TestReturnedSlicesDoNotChange: entries that were handed out to the disk or to a peer do not change when the log
+// changes.
 func TestReturnedSlicesDoNotChange(t *testing.T) {
 	l, err := newMemlog(LogStart{}, commands(0, 1, 1, 1, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out := l.slice(2, 4, 1000)
 	l.truncate(3)
 	if err := l.append(commands(2, 2, 2)); err != nil {
 		t.Fatal(err)
 	}
+
 	for i, e := range out {
 		if e.Position() != (Position{Index(i + 2), 1}) || e.Check() != nil {
 			t.Errorf("entry %d was handed out as %d@1 and has become %v", i, i+2, e.Position())

@@ -1,7 +1,7 @@
 package raft
 
-// logWriter is the core's view of the log writer, which writes batches to this member's disk in order: what it was given,
-// and what it has acknowledged as durable.
+// logWriter is the core's view of the log writer, which writes batches to this member's disk in order: what it was
+// given, and what it has acknowledged as durable.
 type logWriter struct {
 	submitted     Index // entries up to this one were given to the writer
 	durable       Index // entries up to this one are durable in this member's own log
@@ -26,10 +26,17 @@ func (w *logWriter) submit(b *Batch, last Index, now uint64) {
 	w.seq++
 	b.Seq = w.seq
 	w.submitted = last
-	w.pending = append(w.pending, pendingBatch{seq: b.Seq, last: last, hard: b.Hard, repairs: b.Repairs, at: now})
+	w.pending = append(w.pending, pendingBatch{
+		seq:     b.Seq,
+		last:    last,
+		hard:    b.Hard,
+		repairs: b.Repairs,
+		at:      now,
+	})
 }
 
-// acknowledge records that all batches up to seq are durable. It returns the lost entries that each of them has restored.
+// acknowledge records that all batches up to seq are durable. It returns the lost entries that each of them has
+// restored.
 func (w *logWriter) acknowledge(seq uint64) (repaired [][]Entry) {
 	n := 0
 	for n < len(w.pending) && w.pending[n].seq <= seq {
@@ -43,12 +50,13 @@ func (w *logWriter) acknowledge(seq uint64) (repaired [][]Entry) {
 		}
 		n++
 	}
+
 	w.pending = append(w.pending[:0], w.pending[n:]...)
 	return repaired
 }
 
-// truncate records that the log was dropped from index from on. Batches that are still being written no longer count for the
-// dropped entries.
+// truncate records that the log was dropped from index from on. Batches that are still being written no longer count
+// for the dropped entries.
 func (w *logWriter) truncate(from Index) {
 	w.submitted = min(w.submitted, from-1)
 	w.durable = min(w.durable, from-1)
@@ -57,10 +65,12 @@ func (w *logWriter) truncate(from Index) {
 	}
 }
 
-// restartAt makes the next batch restart the log after a received snapshot. The snapshot is durable already, and the batches
-// before it no longer count.
+// restartAt makes the next batch restart the log after a received snapshot. The snapshot is durable already, and the
+// batches before it no longer count.
 func (w *logWriter) restartAt(start LogStart) {
-	w.submitted, w.durable, w.restart = start.Position.Index, start.Position.Index, &start
+	w.submitted = start.Position.Index
+	w.durable = start.Position.Index
+	w.restart = &start
 	for i := range w.pending {
 		w.pending[i].last = 0
 	}

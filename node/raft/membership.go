@@ -2,8 +2,9 @@ package raft
 
 import "slices"
 
-// ChangeMembership starts a membership change on the leader. New learners and changed addresses are in force at once. Promotions
-// and removals of voters go through one joint membership (thesis §4.3). The answer is an Accepted or a Refused with the same ref.
+// ChangeMembership starts a membership change on the leader. New learners and changed addresses are in force at once.
+// Promotions and removals of voters go through one joint membership (thesis §4.3). The answer is an Accepted or a
+// Refused with the same ref.
 func (c *Core) ChangeMembership(ref uint64, change Change) {
 	next, reason := c.planChange(change)
 	if reason != NotRefused {
@@ -31,12 +32,14 @@ func (c *Core) planChange(change Change) (Membership, Refusal) {
 	case len(change.AddLearners)+len(change.UpdateAddresses)+len(change.Promote)+len(change.Remove) == 0:
 		return Membership{}, RefusedInvalid
 	}
+
 	next := Membership{Members: slices.Clone(in.membership.Members)}
 	for _, step := range []func(*Membership, Change) Refusal{c.addLearners, c.updateAddresses, c.promote, c.remove} {
 		if reason := step(&next, change); reason != NotRefused {
 			return Membership{}, reason
 		}
 	}
+
 	if incoming, _ := next.Voters(); len(incoming) == 0 || next.Check() != nil {
 		return Membership{}, RefusedInvalid
 	}
@@ -118,6 +121,7 @@ func (c *Core) leaveJoint() {
 	if c.role != RoleLeader || !in.membership.Joint() || in.index > c.commit || c.commit < c.noop {
 		return
 	}
+
 	next := Membership{Members: slices.Clone(in.membership.Members)}
 	next.Members = slices.DeleteFunc(next.Members, func(x Member) bool { return x.Suffrage == SuffrageOutgoing })
 	for i := range next.Members {
@@ -125,23 +129,27 @@ func (c *Core) leaveJoint() {
 			next.Members[i].Suffrage = SuffrageVoter
 		}
 	}
+
 	c.append(EntryMembership, next.AppendTo(nil))
 }
 
-// stepDownIfRemoved makes this leader step down once a membership without it is committed (thesis §4.2.2). Before that it
-// sends the commit index to its peers and lets the one with the longest log campaign. It reports its own removal here:
-// it sends no requests any more, so no leader would answer that it was removed. Only a leader calls this.
+// stepDownIfRemoved makes this leader step down once a membership without it is committed (thesis §4.2.2). Before that
+// it sends the commit index to its peers and lets the one with the longest log campaign. It reports its own removal
+// here: it sends no requests any more, so no leader would answer that it was removed. Only a leader calls this.
 func (c *Core) stepDownIfRemoved() {
 	in := c.log.config()
 	if in.index > c.commit || c.voters.Has(c.cfg.ID) {
 		return
 	}
+
 	for _, p := range c.peers {
 		c.heartbeat(p)
 	}
+
 	if target := c.bestTransferTarget(); target != nil && target.match == c.log.last.Index {
 		c.send(target.id, TimeoutNow{})
 	}
+
 	c.out.Removed = true
 	c.becomeFollower(c.hard.Term, 0, "removed from the membership")
 }

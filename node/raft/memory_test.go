@@ -39,42 +39,60 @@ func TestMemoryAfterTheStart(t *testing.T) {
 	if c.log.bytes > tail || c.log.last.Index != 50_001 || len(c.log.entries) < tail/size {
 		t.Errorf("%d bytes in %d entries up to %v in memory", c.log.bytes, len(c.log.entries), c.log.last)
 	}
+
 	runtime.KeepAlive(c)
 }
 
 // TestMemoryOfALeaderWithASlowFollower: entries that a follower has not acknowledged do not stay in memory. The leader
 // reads them from the log when it sends them.
 func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
-	const tail, size, rounds, batch = 1 << 20, 1 << 10, 1000, 64
+	const (
+		tail   = 1 << 20
+		size   = 1 << 10
+		rounds = 1000
+		batch  = 64
+	)
 	l := newHarness(t, 1, voters(3), 1, 1)
 	l.cfg.TailBytes = tail
 	l.lead()
 	l.ack(2)
 	c := l.Core
 	before, most := heap(), 0
+
 	for round := range rounds {
 		var proposals []Proposal
 		for range batch {
 			proposals = append(proposals, Proposal{Ref: 1, Payload: make([]byte, size)})
 		}
+
 		c.Propose(proposals)
 		if seq := c.Take().Persist.Seq; seq != 0 {
 			c.Persisted(seq)
 		}
-		if err := c.Step(Message{From: 2, To: 1, FromBoot: 1, Term: c.hard.Term, Body: AppendReply{Match: c.log.last.Index}}); err != nil {
+
+		if err := c.Step(Message{
+			From:     2,
+			To:       1,
+			FromBoot: 1,
+			Term:     c.hard.Term,
+			Body:     AppendReply{Match: c.log.last.Index},
+		}); err != nil {
 			t.Fatal(err)
 		}
+
 		c.Take()
 		c.Applied(c.commit, nil, false)
 		if round%100 == 99 {
 			most = max(most, heap()-before)
 		}
 	}
+
 	if c.commit < rounds*batch {
 		t.Fatalf("only %d entries were committed", c.commit)
 	}
 	if most > 8*tail {
 		t.Errorf("a leader with a tail of %d bytes holds %d after %d bytes of log", tail, most, rounds*batch*size)
 	}
+
 	runtime.KeepAlive(c)
 }

@@ -46,10 +46,10 @@ type AppendReply struct {
 }
 
 // Heartbeat keeps followers from campaigning and carries the commit index. Read is the newest read round that an answer
-// confirms, or 0. Space says which commands of clients the leader accepts. StateHash is the state checksum that the leader
-// compares with those of its peers. If Diverged is set, the receiver's state differs at StateHash, which then has the
-// majority's checksum. A NoReply heartbeat carries only the commit index, without Read and StateHash, and a receiver in the
-// same term does not answer it.
+// confirms, or 0. Space says which commands of clients the leader accepts. StateHash is the state checksum that the
+// leader compares with those of its peers. If Diverged is set, the receiver's state differs at StateHash, which then
+// has the majority's checksum. A NoReply heartbeat carries only the commit index, without Read and StateHash, and a
+// receiver in the same term does not answer it.
 type Heartbeat struct {
 	Commit    Index
 	Read      uint64
@@ -205,8 +205,8 @@ type Fetch struct {
 }
 
 // Install makes the store switch to a received snapshot. After that the log restarts there (a Batch has the same
-// LogStart). If KeepLog is set, the log continues after the snapshot instead. It is then compacted there once every batch
-// handed out so far is durable.
+// LogStart). If KeepLog is set, the log continues after the snapshot instead. It is then compacted there once every
+// batch handed out so far is durable.
 type Install struct {
 	LogStart LogStart
 	KeepLog  bool
@@ -225,8 +225,9 @@ type Output struct {
 	Refused              []Refused
 	Fetches              []Fetch    // read from the log, answer with Fetched
 	Snapshots            []MemberID // start a snapshot stream to each, answer with SnapshotSent
-	Removed              bool       // a peer claims that this member was removed from the cluster, or it led its own removal
-	Events               []Event    // state changes, for logs, metrics and golden tests
+	// A peer claims that this member was removed from the cluster, or it led its own removal.
+	Removed bool
+	Events  []Event // state changes, for logs, metrics and golden tests
 }
 
 // Event is a change of the core's state. String returns one line of stable text.

@@ -21,8 +21,8 @@ type cell struct {
 }
 
 // TestEveryKindInEveryRole checks the core against the tables below. The member is 1 of three voters. Every message
-// comes from member 2, which is the follower's leader. "malformed" means that Step returns an error, because the protocol rules
-// this case out.
+// comes from member 2, which is the follower's leader. "malformed" means that Step returns an error, because the
+// protocol rules this case out.
 func TestEveryKindInEveryRole(t *testing.T) {
 	for _, c := range append(peerTable(), inputTable()...) {
 		for role, want := range c.does {
@@ -34,7 +34,8 @@ func TestEveryKindInEveryRole(t *testing.T) {
 	}
 }
 
-// TestEveryKindHasARow fails when a message body is added without a row for every term and role, or another input without a row.
+// TestEveryKindHasARow fails when a message body is added without a row for every term and role, or another input
+// without a row.
 func TestEveryKindHasARow(t *testing.T) {
 	peer, own := map[string]bool{}, map[string]bool{}
 	rows := map[string]bool{}
@@ -42,9 +43,11 @@ func TestEveryKindHasARow(t *testing.T) {
 		peer[base(c.kind)] = true
 		rows[c.kind+"/"+c.term] = true
 	}
+
 	for _, c := range inputTable() {
 		own[c.kind] = true
 	}
+
 	for name := range rows {
 		kind, _, _ := strings.Cut(name, "/")
 		for _, term := range []string{"lower", "same", "higher"} {
@@ -53,6 +56,7 @@ func TestEveryKindHasARow(t *testing.T) {
 			}
 		}
 	}
+
 	if declared := declaredKinds(t); !maps.Equal(peer, declared) {
 		t.Errorf("rows for the messages %v, but message.go declares %v", peer, declared)
 	}
@@ -69,8 +73,10 @@ func TestMessagesWithoutASenderAreMalformed(t *testing.T) {
 			b := body(l, c.kind, l.hard.Term)
 			before := fingerprint(l)
 			err := l.Step(Message{To: 1, FromBoot: 1, Term: l.hard.Term, Body: b})
-			if l.run(); !errors.Is(err, ErrMalformed) || fingerprint(l) != before {
-				t.Errorf("%s without a sender to a %v: error %v, want %v and no change", c.kind, role, err, ErrMalformed)
+			l.run()
+			if !errors.Is(err, ErrMalformed) || fingerprint(l) != before {
+				t.Errorf("%s without a sender to a %v: error %v, want %v and no change",
+					c.kind, role, err, ErrMalformed)
 			}
 		}
 	}
@@ -89,12 +95,14 @@ func declaredKinds(t *testing.T) map[string]bool {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	kinds := map[string]bool{}
 	for _, decl := range file.Decls {
 		if f, ok := decl.(*ast.FuncDecl); ok && f.Name.Name == "body" && f.Recv != nil {
 			kinds[f.Recv.List[0].Type.(*ast.Ident).Name] = true
 		}
 	}
+
 	if len(kinds) < 15 {
 		t.Fatalf("found only %v in message.go: this test is out of date", kinds)
 	}
@@ -105,7 +113,9 @@ func declaredKinds(t *testing.T) map[string]bool {
 func declaredInputs() map[string]bool {
 	inputs := map[string]bool{}
 	for method := range reflect.TypeFor[*Core]().Methods() {
-		inputs[method.Name] = !slices.Contains([]string{"Tick", "Step", "Take", "BasicStatus", "Status", "Membership", "LogStartAt", "Answer"}, method.Name)
+		inputs[method.Name] = !slices.Contains([]string{
+			"Tick", "Step", "Take", "BasicStatus", "Status", "Membership", "LogStartAt", "Answer",
+		}, method.Name)
 	}
 	maps.DeleteFunc(inputs, func(_ string, isInput bool) bool { return !isInput })
 	return inputs
@@ -129,9 +139,13 @@ func inRole(t *testing.T, role Role) *harness {
 		l.propose("not committed")
 		l.input(func(core *Core) { core.Read(70) })
 	}
+
 	l.wantRole(role, 5)
 	l.takeSent()
-	l.refused, l.accepted, l.events, l.reads = nil, nil, nil, nil
+	l.refused = nil
+	l.accepted = nil
+	l.events = nil
+	l.reads = nil
 	return l
 }
 
@@ -140,9 +154,18 @@ func body(l *harness, kind string, term Term) Body {
 	last := l.log.last
 	switch base(kind) {
 	case "VoteRequest":
-		return VoteRequest{Pre: strings.HasSuffix(kind, " pre"), Transfer: strings.HasSuffix(kind, " transfer"), Campaign: 9, Last: last}
+		return VoteRequest{
+			Pre:      strings.HasSuffix(kind, " pre"),
+			Transfer: strings.HasSuffix(kind, " transfer"),
+			Campaign: 9,
+			Last:     last,
+		}
 	case "VoteReply":
-		return VoteReply{Pre: strings.HasSuffix(kind, " pre"), Granted: !strings.HasSuffix(kind, " refused"), Campaign: l.Core.campaign}
+		return VoteReply{
+			Pre:      strings.HasSuffix(kind, " pre"),
+			Granted:  !strings.HasSuffix(kind, " refused"),
+			Campaign: l.Core.campaign,
+		}
 	case "Append":
 		last = l.log.findConflictByTerm(last.Index, term) // a leader has no entries of later terms
 		return Append{Prev: last, Commit: last.Index, Entries: commands(last.Index, last.Term)}
@@ -151,8 +174,10 @@ func body(l *harness, kind string, term Term) Body {
 	case "Heartbeat":
 		return Heartbeat{NoReply: strings.HasSuffix(kind, " quiet")}
 	}
+
 	for _, b := range []Body{
-		HeartbeatReply{Read: 1}, TimeoutNow{}, Forward{Proposals: []Proposal{{Ref: 71, Payload: []byte("f")}}}, ForwardRefused{Refs: []uint64{72}, Reason: RefusedBusy},
+		HeartbeatReply{Read: 1}, TimeoutNow{}, Forward{Proposals: []Proposal{{Ref: 71, Payload: []byte("f")}}},
+		ForwardRefused{Refs: []uint64{72}, Reason: RefusedBusy},
 		ReadRequest{Ref: 73}, ReadReply{Ref: 70, Index: last.Index}, NotMember{Config: last.Index},
 		RepairRequest{From: 1, To: 2}, RepairReply{First: 9, Entries: commands(1, 4)}, SnapshotRequest{Min: 1},
 	} {
@@ -160,6 +185,7 @@ func body(l *harness, kind string, term Term) Body {
 			return b
 		}
 	}
+
 	l.t.Fatalf("no sample of %s: add one", kind)
 	return nil
 }
@@ -203,7 +229,8 @@ func passInput(l *harness, kind string) {
 
 // fingerprint formats the state of a member that messages may change.
 func fingerprint(l *harness) string {
-	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v", l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.boots)
+	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v",
+		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.boots)
 }
 
 // observe passes one message to a member in a role and describes the effects.
@@ -217,24 +244,40 @@ func observe(t *testing.T, role Role, c cell) (does string) {
 	case "higher":
 		term++
 	}
+
 	if c.kind == "Persisted" && role == RoleLeader {
 		l.propose("not durable")
 		l.takeSent()
 	}
-	before, role0, leader, hard, last, commit := fingerprint(l), l.role, l.leader, l.hard, l.log.last, l.commit
+
+	before := fingerprint(l)
+	role0 := l.role
+	leader := l.leader
+	hard := l.hard
+	last := l.log.last
+	commit := l.commit
 	if c.term == "" {
 		passInput(l, c.kind)
-	} else if err := l.Step(Message{From: 2, To: 1, FromBoot: 1, Term: term, Body: body(l, c.kind, term)}); err != nil {
+	} else if err := l.Step(Message{
+		From:     2,
+		To:       1,
+		FromBoot: 1,
+		Term:     term,
+		Body:     body(l, c.kind, term),
+	}); err != nil {
 		return "malformed"
 	}
+
 	l.run()
 	l.flush()
 	var did []string
+
 	say := func(when bool, what string) {
 		if when {
 			did = append(did, what)
 		}
 	}
+
 	say(l.hard.Term != hard.Term, "enters the term")
 	say(l.role != role0, fmt.Sprintf("becomes %v", l.role))
 	say(l.leader == 2 && leader != 2, "follows")
@@ -252,6 +295,7 @@ func observe(t *testing.T, role Role, c cell) (does string) {
 		say(fingerprint(l) == before, "ignored")
 		say(fingerprint(l) != before, "updates its state")
 	}
+
 	return strings.Join(did, ", ")
 }
 
@@ -299,7 +343,11 @@ func peerTable() []cell {
 		{"VoteRequest pre", "same", all("answers no")},
 		{"VoteRequest pre", "higher", [4]string{"ignored", "becomes follower, answers yes", "answers yes", "ignored"}},
 		{"VoteRequest transfer", "lower", all("answers no")},
-		{"VoteRequest transfer", "same", [4]string{"answers no", "votes for it, answers yes", "answers no", "answers no"}},
+		{
+			"VoteRequest transfer",
+			"same",
+			[4]string{"answers no", "votes for it, answers yes", "answers no", "answers no"},
+		},
 		{"VoteRequest transfer", "higher", [4]string{
 			"enters the term, forgets the leader, votes for it, answers yes, refuses to clients",
 			"enters the term, becomes follower, votes for it, answers yes",
@@ -324,7 +372,11 @@ func peerTable() []cell {
 		}},
 		{"VoteReply pre", "lower", all("ignored")},
 		{"VoteReply pre", "same", all("ignored")},
-		{"VoteReply pre", "higher", [4]string{"ignored", "enters the term, becomes candidate, sends VoteRequest", "ignored", "ignored"}},
+		{
+			"VoteReply pre",
+			"higher",
+			[4]string{"ignored", "enters the term, becomes candidate, sends VoteRequest", "ignored", "ignored"},
+		},
 		{"Append", "lower", all("rejects")},
 		{"Append", "same", [4]string{
 			"log grows, commits, acks",
@@ -355,7 +407,13 @@ func peerTable() []cell {
 			"enters the term, becomes follower, refuses to clients",
 		}},
 		{"Heartbeat", "lower", all("answers")},
-		{"Heartbeat", "same", [4]string{"answers", "becomes follower, follows, answers", "becomes follower, follows, answers", "malformed"}},
+		{
+			"Heartbeat",
+			"same",
+			[4]string{
+				"answers", "becomes follower, follows, answers", "becomes follower, follows, answers", "malformed",
+			},
+		},
 		{"Heartbeat", "higher", [4]string{
 			"enters the term, answers",
 			"enters the term, becomes follower, follows, answers",
@@ -363,7 +421,11 @@ func peerTable() []cell {
 			"enters the term, becomes follower, follows, answers, refuses to clients",
 		}},
 		{"Heartbeat quiet", "lower", all("answers")},
-		{"Heartbeat quiet", "same", [4]string{"ignored", "becomes follower, follows", "becomes follower, follows", "malformed"}},
+		{
+			"Heartbeat quiet",
+			"same",
+			[4]string{"ignored", "becomes follower, follows", "becomes follower, follows", "malformed"},
+		},
 		{"Heartbeat quiet", "higher", [4]string{
 			"enters the term",
 			"enters the term, becomes follower, follows",
@@ -412,18 +474,46 @@ func peerTable() []cell {
 		{"SnapshotRequest", "lower", all("streams a snapshot")},
 		{"SnapshotRequest", "same", all("streams a snapshot")},
 		{"SnapshotRequest", "higher", all("streams a snapshot")},
-		{"NotMember", "lower", [4]string{"learns that it was removed", "learns that it was removed", "learns that it was removed", "ignored"}},
-		{"NotMember", "same", [4]string{"learns that it was removed", "learns that it was removed", "learns that it was removed", "ignored"}},
-		{"NotMember", "higher", [4]string{"learns that it was removed", "learns that it was removed", "learns that it was removed", "ignored"}},
+		{
+			"NotMember",
+			"lower",
+			[4]string{
+				"learns that it was removed", "learns that it was removed", "learns that it was removed", "ignored",
+			},
+		},
+		{
+			"NotMember",
+			"same",
+			[4]string{
+				"learns that it was removed", "learns that it was removed", "learns that it was removed", "ignored",
+			},
+		},
+		{
+			"NotMember",
+			"higher",
+			[4]string{
+				"learns that it was removed", "learns that it was removed", "learns that it was removed", "ignored",
+			},
+		},
 	}
 }
 
 // inputTable has the same columns.
 func inputTable() []cell {
 	return []cell{
-		{"Propose", "", [4]string{"sends Forward", "refuses to clients", "refuses to clients", "log grows, sends Append"}},
+		{
+			"Propose",
+			"",
+			[4]string{"sends Forward", "refuses to clients", "refuses to clients", "log grows, sends Append"},
+		},
 		{"Read", "", [4]string{"sends ReadRequest", "refuses to clients", "refuses to clients", "sends Heartbeat"}},
-		{"ChangeMembership", "", [4]string{"refuses to clients", "refuses to clients", "refuses to clients", "log grows, sends Append, accepts"}},
+		{
+			"ChangeMembership",
+			"",
+			[4]string{
+				"refuses to clients", "refuses to clients", "refuses to clients", "log grows, sends Append, accepts",
+			},
+		},
 		{"Transfer", "", [4]string{"refuses to clients", "refuses to clients", "refuses to clients", "accepts"}},
 		{"Persisted", "", [4]string{"ignored", "ignored", "ignored", "updates its state"}},
 		{"Applied", "", all("ignored")},

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestNewCluster: the new log begins after the whole old one, the new member is the only voter, and its term is above any in
-// the log.
+// TestNewCluster: the new log begins after the whole old one, the new member is the only voter, and its term is above
+// any in the log.
 func TestNewCluster(t *testing.T) {
 	found := Restored{
 		Hard:    HardState{Term: 8, Vote: 2, Commit: 1},
@@ -15,18 +15,27 @@ func TestNewCluster(t *testing.T) {
 	if m, err := found.Membership(); err != nil || len(m.Members) != 3 {
 		t.Errorf("membership %v, %v", m, err)
 	}
+
 	start, err := NewCluster(found, Member{ID: 77, Name: "a", PeerAddress: "a:1"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	found = Restored{LogStart: start, Hard: HardState{Term: start.Position.Term, Commit: start.Position.Index}, Applied: start.Position.Index}
+
+	found = Restored{
+		LogStart: start,
+		Hard:     HardState{Term: start.Position.Term, Commit: start.Position.Index},
+		Applied:  start.Position.Index,
+	}
+
 	if m, err := found.Membership(); err != nil || len(m.Members) != 1 || m.Members[0].PeerAddress != "a:1" {
 		t.Errorf("membership %v, %v", m, err)
 	}
+
 	l := harnessOf(t, Config{ID: 77}, found)
 	if l.commit != 4 || l.hard.Term != 9 {
 		t.Errorf("commit %d in term %d, want 4 in 9", l.commit, l.hard.Term)
 	}
+
 	l.campaign()
 	if l.role != RoleLeader || l.commit != 5 {
 		t.Errorf("%v, committed to %d", l.role, l.commit)
@@ -37,7 +46,10 @@ func TestNewCluster(t *testing.T) {
 func TestNewClusterNeedsTheWholeLog(t *testing.T) {
 	lost := commands(3, 2, 2)
 	lost[1].Kind, lost[1].Payload = EntryLost, nil
-	for name, found := range map[string]Restored{"empty": {}, "an entry is lost": {LogStart: LogStart{Position: Position{3, 2}}, Entries: lost}} {
+	for name, found := range map[string]Restored{
+		"empty":            {},
+		"an entry is lost": {LogStart: LogStart{Position: Position{3, 2}}, Entries: lost},
+	} {
 		if _, err := NewCluster(found, Member{ID: 77}); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -45,7 +45,8 @@ type inflightAppend struct {
 // differs reports whether the peer's state was found to differ from the majority's.
 func (p *progress) differs() bool { return p.divergence.Index != 0 }
 
-// ready reports whether the peer answers and has reported its free space, as a member does that can take over a cluster.
+// ready reports whether the peer answers and has reported its free space, as a member does that can take over a
+// cluster.
 func (p *progress) ready() bool { return p.spaceReported && p.alive() }
 
 // alive reports whether the peer has answered in the current or the last period of CheckQuorum.
@@ -60,7 +61,11 @@ func (p *progress) becomeProbe(next Index) {
 // reset resets what the peer has acknowledged and reported, because it runs another boot. The next probe begins
 // where the stream was.
 func (p *progress) reset() {
-	p.match, p.matchAtHeartbeat, p.sentCommit, p.transferFailed, p.divergence = 0, 0, 0, false, Divergence{}
+	p.match = 0
+	p.matchAtHeartbeat = 0
+	p.sentCommit = 0
+	p.transferFailed = false
+	p.divergence = Divergence{}
 	if p.mode != ModeSnapshot {
 		p.becomeProbe(p.next)
 	}
@@ -93,11 +98,13 @@ func (p *progress) acked(match Index) bool {
 		p.inflightBytes -= p.inflight[n].bytes
 		n++
 	}
+
 	p.inflight = append(p.inflight[:0], p.inflight[n:]...)
 	p.next = max(p.next, match+1)
 	if match <= p.match {
 		return false
 	}
+
 	p.match = match
 	return true
 }

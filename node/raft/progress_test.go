@@ -15,11 +15,13 @@ func TestProgressWindow(t *testing.T) {
 		}
 		return entries
 	}
+
 	p := &progress{id: 2}
 	p.becomeProbe(5)
 	if p.mode != ModeProbe || p.next != 5 || p.isPaused(&cfg) {
 		t.Fatalf("a probe at 5 begins as %+v", p)
 	}
+
 	p.sent(run(5, 1))
 	if !p.isPaused(&cfg) || p.next != 5 || len(p.inflight) != 0 {
 		t.Fatalf("after one probe %+v, want no second one before an answer", p)
@@ -27,47 +29,59 @@ func TestProgressWindow(t *testing.T) {
 	if !p.acked(4) || p.match != 4 || p.next != 5 || p.acked(4) || p.acked(3) || p.match != 4 {
 		t.Fatalf("acks of 4, 4 and 3 make %+v", p)
 	}
+
 	p.becomeStream()
 	if p.mode != ModeStream || p.next != 5 || p.probeSent || p.isPaused(&cfg) {
 		t.Fatalf("a stream behind 4 begins as %+v", p)
 	}
+
 	p.sent(nil)
 	if len(p.inflight) != 0 || p.next != 5 {
 		t.Fatalf("an empty append counts as in flight: %+v", p)
 	}
+
 	p.sent(run(5, 2, 3))
 	p.sent(run(7, 4))
-	if p.next != 8 || p.inflightBytes != 9 || !slices.Equal(p.inflight, []inflightAppend{{6, 5}, {7, 4}}) || p.isPaused(&cfg) {
+	if p.next != 8 || p.inflightBytes != 9 || !slices.Equal(p.inflight, []inflightAppend{{6, 5}, {7, 4}}) ||
+		p.isPaused(&cfg) {
 		t.Fatalf("two appends in flight: %+v", p)
 	}
+
 	p.sent(run(8, 1)) // reaches both limits
 	if !p.isPaused(&cfg) || p.inflightBytes != 10 {
 		t.Fatalf("three appends of 10 bytes: %+v", p)
 	}
+
 	p.acked(5) // in the middle of the first append
 	if len(p.inflight) != 3 || p.match != 5 || p.next != 9 {
 		t.Fatalf("an ack of 5: %+v", p)
 	}
+
 	p.acked(6)
 	if !slices.Equal(p.inflight, []inflightAppend{{7, 4}, {8, 1}}) || p.inflightBytes != 5 || p.isPaused(&cfg) {
 		t.Fatalf("an ack of 6: %+v", p)
 	}
+
 	p.sent(run(9, 5))
 	if len(p.inflight) != 3 || !p.isPaused(&cfg) {
 		t.Fatalf("full again: %+v", p)
 	}
+
 	p.acked(20) // the peer has more than was sent
 	if p.match != 20 || p.next != 21 || len(p.inflight) != 0 || p.inflightBytes != 0 {
 		t.Fatalf("an ack of 20: %+v", p)
 	}
+
 	p.sent(run(21, 10))
 	if !p.isPaused(&cfg) {
 		t.Fatalf("10 bytes in flight of 10: %+v", p)
 	}
+
 	p.becomeProbe(3) // never before the match
 	if p.next != 21 || p.probeSent || p.fetching || len(p.inflight) != 0 || p.inflightBytes != 0 {
 		t.Fatalf("a probe behind the match: %+v", p)
 	}
+
 	p.mode = ModeSnapshot
 	if !p.isPaused(&cfg) {
 		t.Fatal("more could be sent during a snapshot")
@@ -76,7 +90,12 @@ func TestProgressWindow(t *testing.T) {
 
 // TestAlive: a peer is alive in the period in which it answered and in the next one.
 func TestAlive(t *testing.T) {
-	for _, c := range []struct{ active, recent, want bool }{{false, false, false}, {true, false, true}, {false, true, true}, {true, true, true}} {
+	for _, c := range []struct{ active, recent, want bool }{
+		{false, false, false},
+		{true, false, true},
+		{false, true, true},
+		{true, true, true},
+	} {
 		if got := (&progress{active: c.active, activeBefore: c.recent}).alive(); got != c.want {
 			t.Errorf("active %v, recent %v: alive %v", c.active, c.recent, got)
 		}

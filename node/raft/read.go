@@ -21,8 +21,8 @@ type pendingRead struct {
 	ref  uint64
 }
 
-// Read requests a linearizable read index for this member's clients. A follower requests it from the leader. The answer is a
-// ReadGrant or a Refused with the same ref.
+// Read requests a linearizable read index for this member's clients. A follower requests it from the leader. The answer
+// is a ReadGrant or a Refused with the same ref.
 func (c *Core) Read(ref uint64) {
 	switch {
 	case c.role == RoleLeader:
@@ -49,6 +49,7 @@ func (c *Core) startReadRound() {
 	if len(c.newReads) == 0 || c.commit < c.noop {
 		return
 	}
+
 	c.readSeq++
 	c.rounds = append(c.rounds, readRound{number: c.readSeq, index: c.commit, reads: c.newReads})
 	c.newReads = nil
@@ -57,6 +58,7 @@ func (c *Core) startReadRound() {
 			c.heartbeat(p)
 		}
 	}
+
 	c.confirmRounds()
 }
 
@@ -76,6 +78,7 @@ func (c *Core) confirmRounds() {
 		}
 		return c.peer(id).readAck
 	})
+
 	n := 0
 	for n < len(c.rounds) && c.rounds[n].number <= confirmed {
 		for _, r := range c.rounds[n].reads {
@@ -83,6 +86,7 @@ func (c *Core) confirmRounds() {
 		}
 		n++
 	}
+
 	c.rounds = slices.Delete(c.rounds, 0, n)
 }
 

@@ -16,19 +16,24 @@ import (
 func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 	joint := membershipOf(SuffrageOutgoing, SuffrageVoter, SuffrageIncoming, SuffrageIncoming)
 	final := Membership{Members: voters(4).Members[1:]}
+
 	entries := []Entry{
-		sealed(1, 1, EntryMembership, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner).AppendTo(nil)),
+		sealed(1, 1, EntryMembership,
+			membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner).AppendTo(nil)),
 		sealed(2, 1, EntryMembership, joint.AppendTo(nil)),
 		sealed(3, 1, EntryMembership, final.AppendTo(nil)),
 	}
+
 	l := harnessOf(t, Config{ID: 1}, Restored{Hard: HardState{Term: 1, Commit: 2}, Entries: entries})
 	l.lead()
+
 	// Once its removal is committed it steps down and never campaigns again.
 	l.ack(2, 3)
 	l.wantRole(RoleFollower, 2)
 	if !l.removed {
 		t.Error("the member does not learn that it was removed")
 	}
+
 	l.tick(100)
 	l.wantRole(RoleFollower, 2)
 }
@@ -134,6 +139,7 @@ func TestStaleFetchStartsNoSnapshot(t *testing.T) {
 	if len(l.fetches) != 1 {
 		t.Fatalf("fetches %v, want one", l.fetches)
 	}
+
 	l.ack(3)
 	l.input(func(core *Core) { core.Fetched(Fetch{To: 3}, Span{}) })
 	if len(l.streams) != 0 {
@@ -164,25 +170,30 @@ func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 		l.tick(1)
 		l.ack(2)
 	}
+
 	// A new leader finds that 3 has no entries, and then 3 stops answering.
 	l.step(3, 2, AppendReply{Match: 10, Rejected: true})
 	if len(l.streams) != 1 {
 		t.Fatalf("streams to %v, want one to 3", l.streams)
 	}
+
 	for range 4 * l.cfg.ElectionTicks {
 		l.input(func(core *Core) { core.SnapshotSent(3, Position{}, false) })
 		l.tick(1)
 		l.ack(2)
 	}
+
 	begun := len(l.streams)
 	for range 4 * l.cfg.ElectionTicks {
 		l.input(func(core *Core) { core.SnapshotSent(3, Position{}, false) })
 		l.tick(1)
 		l.ack(2)
 	}
+
 	if len(l.streams) != begun {
 		t.Fatalf("%d streams were started to a peer that is down", len(l.streams)-begun)
 	}
+
 	l.step(3, 2, HeartbeatReply{})
 	l.tick(1)
 	if len(l.streams) != begun+1 {
@@ -194,10 +205,18 @@ func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 // not restart, because its log was ahead of its hard state.
 func TestAppendOfAHigherTermThanItsLeader(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
-	m := Message{From: 2, To: 1, FromBoot: 1, Term: 2, Body: Append{Prev: Position{1, 1}, Entries: commands(1, 2, 3)}}
+	m := Message{
+		From:     2,
+		To:       1,
+		FromBoot: 1,
+		Term:     2,
+		Body:     Append{Prev: Position{1, 1}, Entries: commands(1, 2, 3)},
+	}
+
 	if err := l.Step(m); !errors.Is(err, ErrMalformed) {
 		t.Fatalf("error %v, want %v", err, ErrMalformed)
 	}
+
 	l.wantRole(RoleFollower, 1)
 }
 
@@ -240,9 +259,11 @@ func TestTornBatchCommitsNothing(t *testing.T) {
 	if l.commit != 3 {
 		t.Fatalf("commit %d, want 3", l.commit)
 	}
+
 	for i := range l.batches {
 		l.batches[i].Entries = nil
 	}
+
 	l.flush()
 	if again := l.restart(); again.commit != 1 || len(again.Core.log.entries) != 3 {
 		t.Fatalf("starts with commit %d, want 1: 2@2 and 3@2 are in its log", again.commit)
@@ -255,24 +276,43 @@ func TestRestartedMembersReconnect(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	receive := func(boot, to Boot) []Message {
 		t.Helper()
-		if err := l.Step(Message{From: 2, To: 1, FromBoot: boot, ToBoot: to, Term: 2, Body: Heartbeat{}}); err != nil {
+		if err := l.Step(Message{
+			From:     2,
+			To:       1,
+			FromBoot: boot,
+			ToBoot:   to,
+			Term:     2,
+			Body:     Heartbeat{},
+		}); err != nil {
 			t.Fatal(err)
 		}
 		return l.Take().Messages
 	}
+
 	mine := l.cfg.Boot
 	receive(3, mine) // an earlier boot of member 2 is known
 	replies := receive(4, mine+1)
 	if len(replies) != 1 || replies[0].ToBoot != 4 {
 		t.Fatalf("a heartbeat of boot 4 to another boot is answered by %+v, want an answer to boot 4", replies)
 	}
+
 	// A candidate gets an answer, too: it might need this member's vote, and would send its requests to the earlier
 	// boot for ever (seed 6).
-	if err := l.Step(Message{From: 2, To: 1, FromBoot: 4, ToBoot: mine + 1, Term: 3, Body: VoteRequest{Pre: true, Last: Position{9, 2}}}); err != nil {
+	if err := l.Step(Message{
+		From:     2,
+		To:       1,
+		FromBoot: 4,
+		ToBoot:   mine + 1,
+		Term:     3,
+		Body:     VoteRequest{Pre: true, Last: Position{9, 2}},
+	}); err != nil {
 		t.Fatal(err)
 	}
-	if replies := l.Take(); len(replies.Messages) != 1 || replies.Messages[0].ToBoot != 4 || len(replies.MessagesAfterPersist) != 0 {
-		t.Fatalf("a vote request to another boot is answered by %+v and %+v, want one message with the new boot", replies.Messages, replies.MessagesAfterPersist)
+
+	if replies := l.Take(); len(replies.Messages) != 1 || replies.Messages[0].ToBoot != 4 ||
+		len(replies.MessagesAfterPersist) != 0 {
+		t.Fatalf("a vote request to another boot is answered by %+v and %+v, want one message with the new boot",
+			replies.Messages, replies.MessagesAfterPersist)
 	}
 	if late := receive(3, mine); len(late) != 0 {
 		t.Fatalf("a heartbeat of boot 3 after one of boot 4 is answered by %+v", late)
@@ -284,16 +324,23 @@ func TestRestartedMembersReconnect(t *testing.T) {
 // that it differs, compared the wrong points, and agreed.
 func TestHashesOfReplacedStateAreDropped(t *testing.T) {
 	for _, keep := range []bool{false, true} {
-		restored := Restored{Hard: HardState{Term: 1, Commit: 1}, Entries: BootstrapBatch(Member{ID: 1, Name: "1"}).Entries}
+		restored := Restored{
+			Hard:    HardState{Term: 1, Commit: 1},
+			Entries: BootstrapBatch(Member{ID: 1, Name: "1"}).Entries,
+		}
 		start := LogStart{Position: Position{8, 1}, Config: 1, Membership: voters(3)}
 		if keep { // the log continues after the snapshot, and the store is empty
-			restored = Restored{LogStart: LogStart{Position: Position{6, 1}, Config: 1, Membership: voters(3)}, Hard: HardState{Term: 1, Commit: 8}}
+			restored = Restored{
+				LogStart: LogStart{Position: Position{6, 1}, Config: 1, Membership: voters(3)},
+				Hard:     HardState{Term: 1, Commit: 8},
+			}
 			for i := Index(7); i <= 9; i++ {
 				e := Entry{Index: i, Term: 1, Kind: EntryNoop}
 				e.Seal()
 				restored.Entries = append(restored.Entries, e)
 			}
 		}
+
 		l := harnessOf(t, Config{ID: 1}, restored)
 		l.makeFollower(2, 2)
 		l.input(func(core *Core) { core.SnapshotReceived(2, start) })
@@ -302,9 +349,11 @@ func TestHashesOfReplacedStateAreDropped(t *testing.T) {
 		for _, p := range []StateHash{{4, 4}, {8, 8}} {
 			l.step(2, 2, Heartbeat{StateHash: p, Diverged: true})
 		}
+
 		if d := l.Core.stateCheck.diverged; d != (Divergence{}) {
 			t.Errorf("log kept %v: reports a divergence of its new state: %+v", keep, d)
 		}
+
 		l.step(2, 2, Heartbeat{StateHash: StateHash{8, 7}, Diverged: true})
 		if d := l.Core.stateCheck.diverged; d.Index != 8 {
 			t.Errorf("log kept %v: reports no divergence at the point of its new state: %+v", keep, d)

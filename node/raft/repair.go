@@ -8,8 +8,8 @@ import (
 // maxRepairRun bounds the number of entries that one RepairRequest requests.
 const maxRepairRun = 1024
 
-// snapshotTimeoutElections is how many election timeouts a member waits for a snapshot before it requests one from the next
-// peer. Once a stream has begun, the member refuses others.
+// snapshotTimeoutElections is how many election timeouts a member waits for a snapshot before it requests one from the
+// next peer. Once a stream has begun, the member refuses others.
 const snapshotTimeoutElections = 2
 
 // repair holds what this member's disk has lost, and the repair requests of its peers. Index, term and checksum of a
@@ -20,12 +20,13 @@ type repair struct {
 	repairs  []Entry // restored entries that the log writer has not been given yet
 	repaired uint64  // number of restored entries whose content is durable, since the start
 
-	requestWaitTicks  int  // ticks until entries are requested again
-	snapshotWaitTicks int  // ticks until a snapshot is requested again
-	turn              int  // selects the next peer for a request of entries
-	snapshotTurn      int  // selects the next peer for a request of a snapshot
-	failedRequests    int  // requests for entries since the last one that restored some, or since compactedOnPeer was set
-	compactedOnPeer   bool // a peer has answered that its log begins after the first lost entry
+	requestWaitTicks  int // ticks until entries are requested again
+	snapshotWaitTicks int // ticks until a snapshot is requested again
+	turn              int // selects the next peer for a request of entries
+	snapshotTurn      int // selects the next peer for a request of a snapshot
+	// Requests for entries since the last one that restored some, or since compactedOnPeer was set.
+	failedRequests  int
+	compactedOnPeer bool // a peer has answered that its log begins after the first lost entry
 
 	rereading       bool  // entries of this member's own log are being read, to be applied
 	reread          Index // the first entry of the last such read
@@ -93,10 +94,12 @@ func (c *Core) applyLimit() Index {
 func (c *Core) tickRepair() {
 	r := &c.repair
 	r.rereadWaitTicks--
-	if r.requestWaitTicks--; r.requestWaitTicks <= 0 && len(r.lost) > 0 {
+	r.requestWaitTicks--
+	if r.requestWaitTicks <= 0 && len(r.lost) > 0 {
 		c.requestEntries(0)
 	}
-	if r.snapshotWaitTicks--; r.snapshotWaitTicks <= 0 {
+	r.snapshotWaitTicks--
+	if r.snapshotWaitTicks <= 0 {
 		c.requestSnapshot()
 	}
 }
@@ -114,14 +117,17 @@ func (c *Core) requestEntries(peer MemberID) {
 	if peer == 0 {
 		return
 	}
+
 	to := from
 	for to < c.log.last.Index && to-from < maxRepairRun-1 && c.log.at(to+1).Lost() {
 		to++
 	}
+
 	r.requestWaitTicks = c.cfg.HeartbeatTicks
 	if r.failedRequests >= len(c.others()) {
 		r.requestWaitTicks = c.cfg.ElectionTicks // all peers have been asked without success
 	}
+
 	r.failedRequests++
 	c.send(peer, RepairRequest{From: from, To: to})
 }
@@ -170,16 +176,18 @@ func (c *Core) others() []MemberID {
 			ids = append(ids, x.ID)
 		}
 	}
+
 	for id := range c.boots {
 		ids = append(ids, id)
 	}
+
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	return slices.DeleteFunc(ids, func(id MemberID) bool { return id == c.cfg.ID })
 }
 
-// handleRepairRequest answers a peer with the entries of the range that this member holds undamaged, in any role and term.
-// They come from memory or are read from the log.
+// handleRepairRequest answers a peer with the entries of the range that this member holds undamaged, in any role and
+// term. They come from memory or are read from the log.
 func (c *Core) handleRepairRequest(m Message, req RepairRequest) {
 	_, reading := c.repair.pendingRequests[m.From]
 	from := max(req.From, c.log.start.Position.Index+1)
@@ -189,7 +197,12 @@ func (c *Core) handleRepairRequest(m Message, req RepairRequest) {
 		// The entries for its last request are still being read.
 	case from <= to && from < c.log.firstInMemory():
 		c.repair.pendingRequests[m.From] = req
-		c.out.Fetches = append(c.out.Fetches, Fetch{To: m.From, From: from, MaxBytes: c.cfg.MaxAppendBytes, Repair: true})
+		c.out.Fetches = append(c.out.Fetches, Fetch{
+			To:       m.From,
+			From:     from,
+			MaxBytes: c.cfg.MaxAppendBytes,
+			Repair:   true,
+		})
 	case from <= to:
 		c.replyRepair(m.From, req, c.log.slice(from, to, c.cfg.MaxAppendBytes))
 	default:
@@ -230,12 +243,13 @@ func (c *Core) handleRepairReply(from MemberID, reply RepairReply) {
 	}
 }
 
-// repairEntries restores the content of lost entries, from any sender: their indexes, terms and checksums are known, and entries
-// that do not match are ignored.
+// repairEntries restores the content of lost entries, from any sender: their indexes, terms and checksums are known,
+// and entries that do not match are ignored.
 func (c *Core) repairEntries(entries []Entry) bool {
 	if len(c.repair.lost) == 0 {
 		return false
 	}
+
 	repaired := false
 	for _, e := range entries {
 		if _, ok := slices.BinarySearch(c.repair.lost, e.Index); ok && c.log.repair(e) {
@@ -243,11 +257,13 @@ func (c *Core) repairEntries(entries []Entry) bool {
 			repaired = true
 		}
 	}
+
 	if repaired {
 		slices.SortFunc(c.repair.repairs, func(a, b Entry) int { return compareIndex(a, b.Index) })
 		c.repair.failedRequests, c.repair.compactedOnPeer = 0, false
 		c.updateConfig() // one of them may have been a membership
 	}
+
 	return repaired
 }
 
@@ -309,6 +325,7 @@ func (c *Core) handleReread(s Span) {
 	for n < len(s.Entries) && s.Entries[n].Index <= c.applyLimit() && c.log.holds(s.Entries[n].Position()) {
 		n++
 	}
+
 	switch {
 	case n == 0:
 		c.repair.rereadWaitTicks = c.cfg.ElectionTicks

@@ -8,12 +8,16 @@ import (
 	"testing"
 )
 
-// newDamagedHarness returns member 1 of three voters. Its log has the membership 1@1 and then one command for each given term, and
-// some of these entries are lost. Entries up to commit are known to be committed.
+// newDamagedHarness returns member 1 of three voters. Its log has the membership 1@1 and then one command for each
+// given term, and some of these entries are lost. Entries up to commit are known to be committed.
 func newDamagedHarness(t *testing.T, commit Index, terms []Term, lost ...Index) *harness {
 	t.Helper()
 	entries := append([]Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}, commands(1, terms...)...)
-	return harnessOf(t, Config{ID: 1}, Restored{Hard: HardState{Term: entries[len(entries)-1].Term, Commit: commit}, Entries: loseEntries(entries, lost...), Applied: 1})
+	return harnessOf(t, Config{ID: 1}, Restored{
+		Hard:    HardState{Term: entries[len(entries)-1].Term, Commit: commit},
+		Entries: loseEntries(entries, lost...),
+		Applied: 1,
+	})
 }
 
 // loseEntries replaces entries by lost ones: only index, term and checksum are left.
@@ -54,6 +58,7 @@ func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 			t.Errorf("a vote for a log up to %v: %v, want %v", last, got.Granted, want)
 		}
 	}
+
 	l := newDamagedHarness(t, 1, []Term{1, 1, 1}, 2)
 	l.tick(5 * l.cfg.ElectionTicks)
 	l.wantRole(RoleFollower, 1)
@@ -87,7 +92,8 @@ func TestAcksStopBeforeTheFirstLostEntryAboveCommit(t *testing.T) {
 		l := newDamagedHarness(t, c.commit, []Term{1, 1, 1, 1}, c.lost...)
 		l.step(2, 2, c.append)
 		if got := onlySent[AppendReply](l, 2); got.Rejected || got.Match != c.want {
-			t.Errorf("commit %d, lost %d: %+v is answered with %+v, want an ack of %d", c.commit, c.lost, c.append, got, c.want)
+			t.Errorf("commit %d, lost %d: %+v is answered with %+v, want an ack of %d",
+				c.commit, c.lost, c.append, got, c.want)
 		}
 	}
 }
@@ -102,10 +108,13 @@ func TestRepairCountsOnceDurable(t *testing.T) {
 	if acks := sentTo[AppendReply](l, 2); len(acks) > 0 {
 		t.Fatalf("%+v has left before the fill is durable", acks)
 	}
+
 	given := slices.DeleteFunc(slices.Clone(l.batches), Batch.Empty)
-	if len(given) != 1 || len(given[0].Repairs) != 1 || given[0].Repairs[0].Position() != (Position{3, 1}) || len(given[0].Entries) > 0 {
+	if len(given) != 1 || len(given[0].Repairs) != 1 || given[0].Repairs[0].Position() != (Position{3, 1}) ||
+		len(given[0].Entries) > 0 {
 		t.Fatalf("%+v is given to the disk, want a fill of 3@1 and no entries", given)
 	}
+
 	l.flush()
 	l.wantLost()
 	l.wantApplied(4)
@@ -121,9 +130,14 @@ func TestRepairCountsOnceDurable(t *testing.T) {
 func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 	good := commands(2, 1)[0]
 	other := sealed(3, 1, EntryCommand, []byte("another"))
-	torn, elsewhere, unsealed := good, commands(2, 2)[0], good
+	torn := good
+	elsewhere := commands(2, 2)[0]
+	unsealed := good
 	torn.Payload = []byte("c4")
-	unsealed.Payload, unsealed.Kind, unsealed.Sum = nil, EntryLost, good.Sum
+	unsealed.Payload = nil
+	unsealed.Kind = EntryLost
+	unsealed.Sum = good.Sum
+
 	for _, e := range []Entry{other, torn, elsewhere, unsealed, commands(3, 1)[0], commands(9, 1)[0]} {
 		l := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
 		l.step(3, 7, RepairReply{First: 1, Entries: []Entry{e}})
@@ -134,6 +148,7 @@ func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 			t.Errorf("%+v was taken for 3@1", e)
 		}
 	}
+
 	l := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
 	l.step(3, 7, RepairReply{First: 1, Entries: []Entry{good}})
 	l.wantLost()
@@ -145,9 +160,21 @@ func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 
 // A lost membership is in force as soon as its content is restored, in its order among the others.
 func TestLostMembershipIsAdopted(t *testing.T) {
-	first, second := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner), membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter)
-	entries := []Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil)), sealed(2, 1, EntryMembership, first.AppendTo(nil)), sealed(3, 1, EntryMembership, second.AppendTo(nil))}
-	l := harnessOf(t, Config{ID: 1}, Restored{Hard: HardState{Term: 1, Commit: 3}, Entries: loseEntries(entries, 2, 3), Applied: 1})
+	first := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner)
+	second := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter)
+
+	entries := []Entry{
+		sealed(1, 1, EntryMembership, voters(3).AppendTo(nil)),
+		sealed(2, 1, EntryMembership, first.AppendTo(nil)),
+		sealed(3, 1, EntryMembership, second.AppendTo(nil)),
+	}
+
+	l := harnessOf(t, Config{ID: 1}, Restored{
+		Hard:    HardState{Term: 1, Commit: 3},
+		Entries: loseEntries(entries, 2, 3),
+		Applied: 1,
+	})
+
 	for _, c := range []struct {
 		bring Entry
 		want  Index
@@ -157,6 +184,7 @@ func TestLostMembershipIsAdopted(t *testing.T) {
 			t.Fatalf("after %v: membership of %d in force, want %d", c.bring.Position(), l.configIndex, c.want)
 		}
 	}
+
 	l.wantLost()
 	if at := l.log.configUpTo(2); at.index != 2 || len(at.membership.Members) != 4 {
 		t.Errorf("the membership in force at 2 is that of %d: %v", at.index, at.membership)
@@ -176,8 +204,20 @@ func TestTruncatedIsNotLost(t *testing.T) {
 	l = newDamagedHarness(t, 1, []Term{1, 1, 1, 1}, 3)
 	c := l.Core
 	for _, m := range []Message{
-		{From: 3, To: 1, FromBoot: 1, Term: 1, Body: RepairReply{First: 1, Entries: commands(2, 1)}},
-		{From: 2, To: 1, FromBoot: 1, Term: 2, Body: Append{Prev: Position{2, 1}, Entries: commands(2, 2)}},
+		{
+			From:     3,
+			To:       1,
+			FromBoot: 1,
+			Term:     1,
+			Body:     RepairReply{First: 1, Entries: commands(2, 1)},
+		},
+		{
+			From:     2,
+			To:       1,
+			FromBoot: 1,
+			Term:     2,
+			Body:     Append{Prev: Position{2, 1}, Entries: commands(2, 2)},
+		},
 	} {
 		if err := c.Step(m); err != nil {
 			t.Fatal(err)
@@ -200,7 +240,12 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	l.wantRole(RoleFollower, 1)
 
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
-	l = harnessOf(t, Config{ID: 1, TailBytes: 1}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 14}, Entries: commands(10, 1, 1, 1, 1), Applied: 10})
+	l = harnessOf(t, Config{ID: 1, TailBytes: 1}, Restored{
+		LogStart: start,
+		Hard:     HardState{Term: 1, Commit: 14},
+		Entries:  commands(10, 1, 1, 1, 1),
+		Applied:  10,
+	})
 	l.takeSent()
 	l.step(2, 1, RepairRequest{From: 9, To: 12})
 	if len(l.fetches) != 1 || l.fetches[0].From != 11 || !l.fetches[0].Repair || l.fetches[0].To != 2 {
@@ -210,15 +255,28 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	l.input(func(core *Core) {
 		core.Fetched(Fetch{To: 2, Repair: true}, Span{Prev: Position{10, 1}, Entries: commands(10, 1, 1, 1)})
 	})
-	if got := onlySent[RepairReply](l, 2); len(got.Entries) != 2 || got.Entries[1].Index != 12 || got.First != 11 || len(l.fetches) != 1 {
+	if got := onlySent[RepairReply](l, 2); len(got.Entries) != 2 || got.Entries[1].Index != 12 || got.First != 11 ||
+		len(l.fetches) != 1 {
 		t.Fatalf("%+v with %d fetches, want 11 and 12 with 1", got, len(l.fetches))
 	}
 	for _, bad := range []RepairRequest{{From: 0, To: 1}, {From: 2, To: 1}} {
-		if err := l.Step(Message{From: 2, To: 1, FromBoot: 1, Term: 1, Body: bad}); !errors.Is(err, ErrMalformed) {
+		if err := l.Step(Message{
+			From:     2,
+			To:       1,
+			FromBoot: 1,
+			Term:     1,
+			Body:     bad,
+		}); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%+v: %v", bad, err)
 		}
 	}
-	if err := l.Step(Message{From: 2, To: 1, FromBoot: 1, Term: 1, Body: Append{Prev: l.log.last, Entries: []Entry{{Index: 15, Term: 1}}}}); !errors.Is(err, ErrMalformed) {
+	if err := l.Step(Message{
+		From:     2,
+		To:       1,
+		FromBoot: 1,
+		Term:     1,
+		Body:     Append{Prev: l.log.last, Entries: []Entry{{Index: 15, Term: 1}}},
+	}); !errors.Is(err, ErrMalformed) {
 		t.Errorf("an append of a lost entry: %v", err)
 	}
 }
@@ -235,29 +293,45 @@ func TestMatchStartsOverWithANewBoot(t *testing.T) {
 	if l.commit != 2 {
 		t.Fatalf("commit %d, want 2: one of three holds 3@2 durably", l.commit)
 	}
+
 	l.input(func(core *Core) { core.RecordBoot(2, 7) })
 	l.flush()
 	if l.commit != 2 || l.peer(2).match != 0 {
 		t.Fatalf("commit %d with match %d of the new boot, want 2 and 0", l.commit, l.peer(2).match)
 	}
-	if err := l.Step(Message{From: 2, To: 1, FromBoot: 7, Term: l.hard.Term, Body: AppendReply{Match: 2}}); err != nil {
+
+	if err := l.Step(Message{
+		From:     2,
+		To:       1,
+		FromBoot: 7,
+		Term:     l.hard.Term,
+		Body:     AppendReply{Match: 2},
+	}); err != nil {
 		t.Fatal(err)
 	}
-	if l.run(); l.commit != 2 || l.peer(2).match != 2 {
+
+	l.run()
+	if l.commit != 2 || l.peer(2).match != 2 {
 		t.Fatalf("commit %d, match %d after an ack up to the hole", l.commit, l.peer(2).match)
 	}
+
 	l.ack(3)
 	if l.commit != 3 {
 		t.Fatalf("commit %d, want 3 with the third member's ack", l.commit)
 	}
 }
 
-// newCompactedHarness returns member 1 of three voters. Its log begins after 10@1 and continues with entries of term 1. If applied
-// is 0, its store must be rebuilt.
+// newCompactedHarness returns member 1 of three voters. Its log begins after 10@1 and continues with entries of term 1.
+// If applied is 0, its store must be rebuilt.
 func newCompactedHarness(t *testing.T, applied Index, lost ...Index) *harness {
 	t.Helper()
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
-	return harnessOf(t, Config{ID: 1}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 11}, Entries: loseEntries(commands(10, 1, 1, 1, 1), lost...), Applied: applied})
+	return harnessOf(t, Config{ID: 1}, Restored{
+		LogStart: start,
+		Hard:     HardState{Term: 1, Commit: 11},
+		Entries:  loseEntries(commands(10, 1, 1, 1, 1), lost...),
+		Applied:  applied,
+	})
 }
 
 // While its store is lost a member votes, follows and acknowledges, but it does not apply entries, campaign or send a
@@ -267,6 +341,7 @@ func TestRebuilding(t *testing.T) {
 	l.tick(5 * l.cfg.ElectionTicks)
 	l.wantRole(RoleFollower, 1)
 	asked := map[MemberID]int{}
+
 	for _, m := range l.takeSent() {
 		if r, ok := m.Body.(SnapshotRequest); ok {
 			asked[m.To]++
@@ -275,22 +350,27 @@ func TestRebuilding(t *testing.T) {
 			}
 		}
 	}
+
 	if asked[2] == 0 || asked[3] == 0 || asked[2]+asked[3] > 4 {
 		t.Errorf("has asked %v in five election timeouts, want each peer in turn", asked)
 	}
+
 	l.step(2, 2, Append{Prev: Position{14, 1}, Commit: 14, Entries: commands(14, 2)})
 	if got := onlySent[AppendReply](l, 2); got.Match != 15 {
 		t.Errorf("%+v, want an ack of 15", got)
 	}
+
 	l.step(3, 2, SnapshotRequest{Min: 1})
 	if len(l.applied) > 0 || len(l.streams) > 0 || !l.BasicStatus().Rebuilding {
 		t.Fatalf("applied %d entries, streams to %v, without a store", len(l.applied), l.streams)
 	}
+
 	early := LogStart{Position: Position{9, 1}, Config: 1, Membership: voters(3)}
 	l.input(func(core *Core) { core.SnapshotReceived(3, early) })
 	if !l.BasicStatus().Rebuilding || l.log.start.Position.Index != 10 {
 		t.Fatal("took a snapshot that its log does not go on from")
 	}
+
 	at := LogStart{Position: Position{12, 1}, Config: 1, Membership: voters(3)}
 	l.input(func(core *Core) { core.SnapshotReceived(3, at) })
 	l.wantApplied(14)
@@ -298,6 +378,7 @@ func TestRebuilding(t *testing.T) {
 	if b := l.BasicStatus(); b.Rebuilding || b.First != 13 || b.Last != 15 || len(l.applied) != 2 {
 		t.Fatalf("%+v with %d entries applied, want a log from 13 to 15 and 13 and 14 applied", b, len(l.applied))
 	}
+
 	l.step(3, 2, SnapshotRequest{Min: 12})
 	if !slices.Equal(l.streams, []MemberID{3}) {
 		t.Errorf("streams to %v, want 3: its store is whole again", l.streams)
@@ -318,8 +399,10 @@ func TestSnapshotReplacesLostEntries(t *testing.T) {
 	l.wantLost(14)
 	l.wantApplied(13)
 	if l.log.last != (Position{14, 1}) || l.log.start.Position.Index != 13 || l.commit != 13 {
-		t.Fatalf("log behind %v up to %v, commit %d; want behind 13 up to 14@1", l.log.start.Position, l.log.last, l.commit)
+		t.Fatalf("log behind %v up to %v, commit %d; want behind 13 up to 14@1",
+			l.log.start.Position, l.log.last, l.commit)
 	}
+
 	if l.writer.restart != nil || len(l.disk.disk.Entries) != 4 {
 		t.Errorf("the log was restarted: %d entries left on disk", len(l.disk.disk.Entries))
 	}
@@ -336,6 +419,7 @@ func TestSnapshotHasNoAuthority(t *testing.T) {
 	if l.leader != 0 || l.log.last.Index != 30 || len(sentTo[AppendReply](l, 3)) > 0 {
 		t.Errorf("follows %v with a log up to %v; sent %v", l.leader, l.log.last, l.sent)
 	}
+
 	l = newCompactedHarness(t, 10)
 	l.lead()
 	l.input(func(core *Core) {
@@ -361,11 +445,13 @@ func TestSnapshotRequestCarriesCommittedPosition(t *testing.T) {
 	if !slices.Equal(l.streams, []MemberID{2}) {
 		t.Fatalf("streams to %v, want 2 once", l.streams)
 	}
+
 	l.input(func(core *Core) { core.SnapshotSent(2, Position{}, false) })
 	l.step(2, 1, SnapshotRequest{Min: 14})
 	if len(l.streams) != 1 {
 		t.Fatalf("streams to %v: it has not applied 14", l.streams)
 	}
+
 	l = newCompactedHarness(t, 10)
 	l.lead()
 	l.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
@@ -400,13 +486,22 @@ func TestStartReadsPieces(t *testing.T) {
 	for i := range 16 {
 		entries[i].Payload = nil
 	}
-	c, err := New(Config{ID: 1, Boot: 1, Rand: rand.New(rand.NewPCG(1, 1))}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 28}, Entries: entries, OnDisk: 26, Applied: 10})
+
+	c, err := New(Config{ID: 1, Boot: 1, Rand: rand.New(rand.NewPCG(1, 1))}, Restored{
+		LogStart: start,
+		Hard:     HardState{Term: 1, Commit: 28},
+		Entries:  entries,
+		OnDisk:   26,
+		Applied:  10,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if len(c.log.entries) != 4 {
 		t.Errorf("%d entries are in memory, want the 4 that came with their content", len(c.log.entries))
 	}
+
 	next := Index(11)
 	for pieces := 0; next <= 26; pieces++ {
 		out := c.Take()
@@ -417,16 +512,20 @@ func TestStartReadsPieces(t *testing.T) {
 			c.Applied(next-5, nil, false)
 			out = c.Take()
 		}
+
 		if len(out.Fetches) != 1 || out.Fetches[0].To != 1 || out.Fetches[0].From != next {
 			t.Fatalf("fetches %+v, want entries from %d on", out.Fetches, next)
 		}
+
 		c.Fetched(Fetch{To: 1}, Span{Prev: Position{next - 1, 1}, Entries: commands(next-1, 1, 1, 1, 1)})
 		out = c.Take()
 		if len(out.Commit) != 4 || out.Commit[0].Index != next {
 			t.Fatalf("gives out %d entries to apply, want 4 from %d on", len(out.Commit), next)
 		}
+
 		next += 4
 	}
+
 	if out := c.Take(); len(out.Commit) != 2 || out.Commit[0].Index != 27 {
 		t.Errorf("gives out %d entries from memory at the end, want 2", len(out.Commit))
 	}
@@ -440,9 +539,11 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 	for i := Index(10); i < 40; i++ {
 		l.step(2, 1, Append{Prev: Position{i, 1}, Commit: i, Entries: commands(i, 1)})
 	}
+
 	if len(l.log.entries) > 8 {
 		t.Fatalf("%d entries are in memory", len(l.log.entries))
 	}
+
 	at := LogStart{Position: Position{12, 1}, Config: 1, Membership: voters(3)}
 	l.input(func(core *Core) { core.SnapshotReceived(3, at) })
 	l.input(func(core *Core) { core.Applied(12, nil, false) })
@@ -450,25 +551,30 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 		if n := len(l.fetches); n != 1 || l.fetches[0].To != 1 || l.fetches[0].From != l.applying+1 {
 			t.Fatalf("%d entries applied, and it fetches %+v", len(l.applied), l.fetches)
 		}
+
 		l.fetches = nil
 		from := l.applying
 		if from == 20 {
-			l.input(func(core *Core) { core.Fetched(Fetch{To: 1}, Span{}) }) // the log could not be read: tried again later
+			// The log could not be read: tried again later.
+			l.input(func(core *Core) { core.Fetched(Fetch{To: 1}, Span{}) })
 			if len(l.fetches) > 0 {
 				t.Fatal("tries again at once")
 			}
 			l.tick(l.cfg.ElectionTicks)
 			l.fetches = nil
 		}
+
 		l.input(func(core *Core) {
 			core.Fetched(Fetch{To: 1}, Span{Prev: Position{from, 1}, Entries: commands(from, 1, 1, 1, 1)})
 		})
 	}
+
 	for i, e := range l.applied {
 		if e.Index != Index(13+i) {
 			t.Fatalf("applied %d at place %d", e.Index, i)
 		}
 	}
+
 	if len(l.applied) != 27 {
 		t.Errorf("%d entries applied, want 27", len(l.applied))
 	}

@@ -20,8 +20,8 @@ func (c *Core) append(kind EntryKind, payload []byte) Position {
 	return e.Position()
 }
 
-// Propose submits commands of this member's clients. A leader appends them to its log; any other member forwards them to the
-// leader. Each command that is refused is reported as a Refused with its ref.
+// Propose submits commands of this member's clients. A leader appends them to its log; any other member forwards them
+// to the leader. Each command that is refused is reported as a Refused with its ref.
 func (c *Core) Propose(ps []Proposal) {
 	if c.role != RoleLeader && c.leader != 0 {
 		c.forward(ps)
@@ -34,8 +34,8 @@ func (c *Core) Propose(ps []Proposal) {
 	}
 }
 
-// maxForwardBytes bounds the payloads of a Forward with several proposals. The leader reserves memory for a whole message while
-// it arrives. If a member fails within one, enough must be left for the messages of the others.
+// maxForwardBytes bounds the payloads of a Forward with several proposals. The leader reserves memory for a whole
+// message while it arrives. If a member fails within one, enough must be left for the messages of the others.
 const maxForwardBytes = 1 << 20
 
 // forward sends proposals to the leader.
@@ -57,7 +57,7 @@ func (c *Core) accept(p Proposal) Refusal {
 		return RefusedNoLeader
 	case c.transferTarget != 0:
 		return RefusedTransferring
-	case c.clusterSpace.Out || p.Grows && c.clusterSpace.Low:
+	case c.clusterSpace.Out || (p.Grows && c.clusterSpace.Low):
 		return RefusedNoSpace
 	case len(p.Payload) > MaxPayload:
 		return RefusedInvalid
@@ -108,6 +108,7 @@ func (c *Core) sendAppend(p *progress) bool {
 		c.startSnapshot(p)
 		return false
 	}
+
 	var entries []Entry
 	if p.next <= c.log.last.Index {
 		if p.next < c.log.firstInMemory() {
@@ -116,6 +117,7 @@ func (c *Core) sendAppend(p *progress) bool {
 		}
 		entries = c.log.slice(p.next, c.log.last.Index, c.appendBytes(p))
 	}
+
 	c.sendEntries(p, Span{Prev: Position{prev, term}, Entries: entries})
 	return true
 }
@@ -141,8 +143,8 @@ func (c *Core) fetch(p *progress) {
 	}
 }
 
-// Fetched answers a Fetch with entries that were read from the log. There may be fewer than requested; none means that the log
-// no longer has them.
+// Fetched answers a Fetch with entries that were read from the log. There may be fewer than requested; none means that
+// the log no longer has them.
 func (c *Core) Fetched(f Fetch, s Span) {
 	switch {
 	case f.To == c.cfg.ID:
@@ -160,13 +162,15 @@ func (c *Core) handleFetched(to MemberID, s Span) {
 	if c.role != RoleLeader || p == nil || !p.fetching {
 		return
 	}
+
 	p.fetching = false
 	switch {
 	case len(s.Entries) == 0 && p.next < c.log.firstInMemory():
 		c.startSnapshot(p)
 	case len(s.Entries) == 0:
 		// What the peer needs is in memory by now.
-	case p.next == s.Prev.Index+1 && c.log.holds(s.Prev) && c.log.holds(s.Entries[len(s.Entries)-1].Position()) && !p.isPaused(&c.cfg):
+	case p.next == s.Prev.Index+1 && c.log.holds(s.Prev) && c.log.holds(s.Entries[len(s.Entries)-1].Position()) &&
+		!p.isPaused(&c.cfg):
 		c.sendEntries(p, s)
 	}
 }
@@ -186,8 +190,8 @@ func (c *Core) startSnapshot(p *progress) {
 	}
 }
 
-// SnapshotSent reports how a snapshot stream to a peer ended. If ok is set, the peer now holds the state at that position. A
-// leader then probes the peer again. Only the peer's own ack raises its match.
+// SnapshotSent reports how a snapshot stream to a peer ended. If ok is set, the peer now holds the state at that
+// position. A leader then probes the peer again. Only the peer's own ack raises its match.
 func (c *Core) SnapshotSent(to MemberID, at Position, ok bool) {
 	delete(c.repair.streaming, to)
 	p := c.peer(to)
@@ -199,13 +203,14 @@ func (c *Core) SnapshotSent(to MemberID, at Position, ok bool) {
 		p.becomeProbe(at.Index + 1)
 		return
 	}
+
 	p.becomeProbe(p.match + 1)
 	p.probeSent = true // until the next heartbeat, so that a failing stream is not restarted at once
 }
 
-// Unreachable reports that messages to a peer were lost. Replication to it falls back from streaming to probing, and reads that
-// were sent to it are refused at once. Forwarded proposals are not, since they may have arrived: the proposing member retries
-// them.
+// Unreachable reports that messages to a peer were lost. Replication to it falls back from streaming to probing, and
+// reads that were sent to it are refused at once. Forwarded proposals are not, since they may have arrived: the
+// proposing member retries them.
 func (c *Core) Unreachable(peer MemberID) {
 	if p := c.peer(peer); p != nil && p.mode == ModeStream {
 		p.becomeProbe(p.match + 1)
@@ -216,8 +221,8 @@ func (c *Core) Unreachable(peer MemberID) {
 	}
 }
 
-// detectLostAppends sends an empty append to a streaming peer that has acknowledged nothing since the last heartbeat. If the
-// appends in flight were lost, the peer rejects it.
+// detectLostAppends sends an empty append to a streaming peer that has acknowledged nothing since the last heartbeat.
+// If the appends in flight were lost, the peer rejects it.
 func (c *Core) detectLostAppends(p *progress) {
 	if p.mode == ModeStream && p.match == p.matchAtHeartbeat && p.match+1 < p.next {
 		if term, ok := c.log.term(p.next - 1); ok {
@@ -234,25 +239,36 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 	if c.lacksSpaceFor(a) {
 		return // the leader sends it again once this member reports free space
 	}
+
 	if at := c.committedConflict(a); at != 0 {
 		c.out.Events = append(c.out.Events, c.conflictAt(from, a, at))
-		c.send(from, AppendReply{Match: a.Prev.Index, Rejected: true, Hint: c.log.findConflictByTerm(a.Prev.Index, a.Prev.Term)})
+		c.send(from, AppendReply{
+			Match:    a.Prev.Index,
+			Rejected: true,
+			Hint:     c.log.findConflictByTerm(a.Prev.Index, a.Prev.Term),
+		})
 		return
 	}
+
 	c.repairEntries(a.Entries)
 	if a.Prev.Index > c.commit && !c.log.holds(a.Prev) {
-		c.send(from, AppendReply{Match: a.Prev.Index, Rejected: true, Hint: c.log.findConflictByTerm(a.Prev.Index, a.Prev.Term)})
+		c.send(from, AppendReply{
+			Match:    a.Prev.Index,
+			Rejected: true,
+			Hint:     c.log.findConflictByTerm(a.Prev.Index, a.Prev.Term),
+		})
 		return
 	}
+
 	c.merge(a.Entries)
 	last := a.Prev.Index + Index(len(a.Entries))
 	c.advanceCommit(min(a.Commit, last))
 	c.sendAfterPersist(from, AppendReply{Match: c.ackLimit(max(last, c.commit))})
 }
 
-// committedConflict returns the index of a committed entry for which the leader has another one, or 0. A leader holds all
-// entries that were committed before its term (thesis §3.6.3), unless disks were restored to older states. Then it has
-// entries of its own term where this log has committed ones.
+// committedConflict returns the index of a committed entry for which the leader has another one, or 0. A leader holds
+// all entries that were committed before its term (thesis §3.6.3), unless disks were restored to older states. Then it
+// has entries of its own term where this log has committed ones.
 func (c *Core) committedConflict(a Append) Index {
 	if t, known := c.log.term(a.Prev.Index); a.Prev.Index <= c.commit && known && t != a.Prev.Term {
 		return a.Prev.Index
@@ -274,6 +290,7 @@ func (c *Core) merge(entries []Entry) {
 	for len(entries) > 0 && entries[0].Index <= c.log.last.Index && !c.log.differs(&entries[0]) {
 		entries = entries[1:]
 	}
+
 	if len(entries) == 0 {
 		return
 	}
@@ -283,6 +300,7 @@ func (c *Core) merge(entries []Entry) {
 	if err := c.log.append(entries); err != nil {
 		panic(fmt.Sprintf("raft: member %v accepted entries it cannot read: %v", c.cfg.ID, err))
 	}
+
 	c.updateConfig()
 }
 
@@ -291,18 +309,21 @@ func (c *Core) handleAppendReply(from MemberID, r AppendReply) {
 	if p == nil {
 		return
 	}
+
 	p.active = true
 	if r.Rejected {
 		c.handleAppendRejected(p, r)
 		return
 	}
+
 	if r.Match > c.log.last.Index {
-		// A disk was restored to an older state. The follower detects this (committedConflict) when it receives the entries
-		// of this term, at the next heartbeat.
+		// A disk was restored to an older state. The follower detects this (committedConflict) when it receives the
+		// entries of this term, at the next heartbeat.
 		p.becomeProbe(c.noop)
 		p.probeSent = true
 		return
 	}
+
 	advanced := p.acked(r.Match)
 	if p.mode != ModeStream && !(p.mode == ModeSnapshot && p.match < c.log.start.Position.Index) {
 		p.becomeStream()
@@ -315,7 +336,7 @@ func (c *Core) handleAppendReply(from MemberID, r AppendReply) {
 
 // handleAppendRejected moves p.next back to where the two logs may agree, by whole terms (thesis §3.5, p. 21).
 func (c *Core) handleAppendRejected(p *progress, r AppendReply) {
-	stale := p.mode == ModeSnapshot || r.Match <= p.match || p.mode == ModeProbe && r.Match != p.next-1
+	stale := p.mode == ModeSnapshot || r.Match <= p.match || (p.mode == ModeProbe && r.Match != p.next-1)
 	if stale {
 		return
 	}
@@ -332,13 +353,16 @@ func (c *Core) maybeCommit() {
 		}
 		return c.peer(id).match
 	})
+
 	if t, ok := c.log.term(reached); !ok || t != c.hard.Term {
 		return
 	}
+
 	before := c.commit
 	if !c.advanceCommit(reached) {
 		return
 	}
+
 	c.uncommitted -= PayloadBytes(c.log.between(before+1, c.commit))
 	c.leaveJoint()
 	c.stepDownIfRemoved()

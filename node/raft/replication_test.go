@@ -11,7 +11,8 @@ import (
 // TestTakeFillsInflightWindow: one Take sends as many appends as the limit on appends in flight allows.
 func TestTakeFillsInflightWindow(t *testing.T) {
 	l := harnessOf(t, Config{ID: 1, MaxAppendBytes: 1, MaxInflightMessages: 3}, Restored{
-		Hard: HardState{Term: 1, Commit: 1}, Entries: []Entry{sealed(1, 1, EntryMembership, voters(2).AppendTo(nil))},
+		Hard:    HardState{Term: 1, Commit: 1},
+		Entries: []Entry{sealed(1, 1, EntryMembership, voters(2).AppendTo(nil))},
 	})
 	l.lead()
 	l.ack(2)
@@ -19,6 +20,7 @@ func TestTakeFillsInflightWindow(t *testing.T) {
 	for i := range 5 {
 		ps = append(ps, Proposal{Ref: uint64(i), Payload: []byte("x")})
 	}
+
 	l.Propose(ps)
 	sent := 0
 	for _, m := range l.Take().Messages {
@@ -26,6 +28,7 @@ func TestTakeFillsInflightWindow(t *testing.T) {
 			sent++
 		}
 	}
+
 	if sent != 3 {
 		t.Errorf("%d appends are sent by one Take, want 3", sent)
 	}
@@ -46,6 +49,7 @@ func TestProposalsAtTheBounds(t *testing.T) {
 			t.Errorf("a payload of %d bytes: refused %v, want %s", c.size, l.refused, refusals[c.want])
 		}
 	}
+
 	l = newHarness(t, 1, voters(3))
 	l.lead()
 	l.ack(2, 3)
@@ -54,10 +58,12 @@ func TestProposalsAtTheBounds(t *testing.T) {
 	if len(l.refused) != 0 {
 		t.Fatalf("refused %v: a large command would never be taken", l.refused)
 	}
+
 	l.propose("a")
 	if len(l.refused) != 1 || l.refused[0].Reason != RefusedBusy {
 		t.Fatalf("refused %v, want the second as busy", l.refused)
 	}
+
 	l.ack(2)
 	l.propose("0123456789") // exactly the limit
 	l.propose("b")
@@ -88,12 +94,15 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 		span Span
 		sent int
 	}{
-		"one entry":                  {Span{Prev: Position{1, 1}, Entries: entries[:1]}, 1},
-		"all of them":                {Span{Prev: Position{1, 1}, Entries: entries}, 1},
-		"behind another place":       {Span{Prev: Position{2, 1}, Entries: entries[1:]}, 0},
-		"behind another term":        {Span{Prev: Position{1, 7}, Entries: entries}, 0},
-		"of another term":            {Span{Prev: Position{1, 1}, Entries: commands(1, 7)}, 0},
-		"past the end of the log":    {Span{Prev: Position{1, 1}, Entries: commands(1, slices.Repeat([]Term{1}, 9)...)}, 0},
+		"one entry":            {Span{Prev: Position{1, 1}, Entries: entries[:1]}, 1},
+		"all of them":          {Span{Prev: Position{1, 1}, Entries: entries}, 1},
+		"behind another place": {Span{Prev: Position{2, 1}, Entries: entries[1:]}, 0},
+		"behind another term":  {Span{Prev: Position{1, 7}, Entries: entries}, 0},
+		"of another term":      {Span{Prev: Position{1, 1}, Entries: commands(1, 7)}, 0},
+		"past the end of the log": {
+			Span{Prev: Position{1, 1}, Entries: commands(1, slices.Repeat([]Term{1}, 9)...)},
+			0,
+		},
 		"for an unknown member":      {Span{}, 0},
 		"while an answer is awaited": {Span{Prev: Position{1, 1}, Entries: entries}, 0},
 	} {
@@ -105,10 +114,12 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 		case "while an answer is awaited":
 			l.peer(3).probeSent = true
 		}
+
 		l.input(func(core *Core) { core.Fetched(f, c.span) })
 		if n := len(sentTo[Append](l, 3)); n != c.sent {
 			t.Errorf("%s: %d appends leave, want %d", name, n, c.sent)
 		}
+
 		l.takeSent()
 		l.input(func(core *Core) { core.Fetched(f, c.span) }) // the same answer a second time
 		if n := len(sentTo[Append](l, 3)); n != 0 {
@@ -155,6 +166,7 @@ func TestTransferOutlivesTheEndOfAJointMembership(t *testing.T) {
 	if l.Membership().Joint() || l.transferTarget != 2 {
 		t.Fatalf("membership %v, transferee %v; want the final one and 2", l.Membership(), l.transferTarget)
 	}
+
 	l.takeSent()
 	l.ack(2)
 	onlySent[TimeoutNow](l, 2)
@@ -162,32 +174,78 @@ func TestTransferOutlivesTheEndOfAJointMembership(t *testing.T) {
 
 // TestPlansOfMembership: the membership that a change leads to, or the reason why it is refused.
 func TestPlansOfMembership(t *testing.T) {
-	url := Member{ID: 7, Name: "m7", PeerAddress: "h:1", ClientURLs: []string{"u"}, Suffrage: SuffrageVoter}
+	url := Member{
+		ID:          7,
+		Name:        "m7",
+		PeerAddress: "h:1",
+		ClientURLs:  []string{"u"},
+		Suffrage:    SuffrageVoter,
+	}
 	for name, c := range map[string]struct {
 		change Change
 		want   Membership // no members: the change is refused
 		reason Refusal
 	}{
-		"a learner more": {change: Change{AddLearners: []Member{url}}, want: func() Membership {
-			m := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner)
-			url := url
-			url.Suffrage = SuffrageLearner
-			m.Members = append(m.Members, url)
-			return m
-		}()},
-		"two learners, out of order": {change: Change{AddLearners: []Member{{ID: 9}, {ID: 8}}}, want: Membership{Members: append(
-			membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner).Members, Member{ID: 8, Suffrage: SuffrageLearner}, Member{ID: 9, Suffrage: SuffrageLearner})}},
-		"a promotion":                {change: Change{Promote: []MemberID{4}}, want: membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageIncoming, SuffrageLearner)},
-		"a voter removed":            {change: Change{Remove: []MemberID{3}}, want: membershipOf(SuffrageVoter, SuffrageVoter, SuffrageOutgoing, SuffrageLearner, SuffrageLearner)},
-		"a learner removed":          {change: Change{Remove: []MemberID{5}}, want: membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner)},
-		"one for another":            {change: Change{Promote: []MemberID{4}, Remove: []MemberID{1}}, want: membershipOf(SuffrageOutgoing, SuffrageVoter, SuffrageVoter, SuffrageIncoming, SuffrageLearner)},
-		"a voter moved":              {change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, PeerAddress: "there:1"}}}, want: membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner)},
-		"moved and removed":          {change: Change{UpdateAddresses: []AddressUpdate{{ID: 3, PeerAddress: "there:1"}}, Remove: []MemberID{3}}, want: membershipOf(SuffrageVoter, SuffrageVoter, SuffrageOutgoing, SuffrageLearner, SuffrageLearner)},
-		"an unknown member moved":    {change: Change{UpdateAddresses: []AddressUpdate{{ID: 9, PeerAddress: "there:1"}}}, reason: RefusedUnknownMember},
-		"moved too far":              {change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, PeerAddress: string(make([]byte, maxString+1))}}}, reason: RefusedInvalid},
-		"other client URLs":          {change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, ClientURLs: []string{"u", "v"}}}}, want: membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner)},
-		"planned on this":            {change: Change{ExpectedConfig: 1, Remove: []MemberID{3}}, want: membershipOf(SuffrageVoter, SuffrageVoter, SuffrageOutgoing, SuffrageLearner, SuffrageLearner)},
-		"planned on another":         {change: Change{ExpectedConfig: 2, Remove: []MemberID{3}}, reason: RefusedStaleConfig},
+		"a learner more": {
+			change: Change{AddLearners: []Member{url}},
+			want: func() Membership {
+				m := membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner)
+				url := url
+				url.Suffrage = SuffrageLearner
+				m.Members = append(m.Members, url)
+				return m
+			}(),
+		},
+		"two learners, out of order": {
+			change: Change{AddLearners: []Member{{ID: 9}, {ID: 8}}},
+			want: Membership{Members: append(
+				membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner).Members,
+				Member{ID: 8, Suffrage: SuffrageLearner}, Member{ID: 9, Suffrage: SuffrageLearner})},
+		},
+		"a promotion": {
+			change: Change{Promote: []MemberID{4}},
+			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageIncoming, SuffrageLearner),
+		},
+		"a voter removed": {
+			change: Change{Remove: []MemberID{3}},
+			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageOutgoing, SuffrageLearner, SuffrageLearner),
+		},
+		"a learner removed": {
+			change: Change{Remove: []MemberID{5}},
+			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner),
+		},
+		"one for another": {
+			change: Change{Promote: []MemberID{4}, Remove: []MemberID{1}},
+			want:   membershipOf(SuffrageOutgoing, SuffrageVoter, SuffrageVoter, SuffrageIncoming, SuffrageLearner),
+		},
+		"a voter moved": {
+			change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, PeerAddress: "there:1"}}},
+			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner),
+		},
+		"moved and removed": {
+			change: Change{UpdateAddresses: []AddressUpdate{{ID: 3, PeerAddress: "there:1"}}, Remove: []MemberID{3}},
+			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageOutgoing, SuffrageLearner, SuffrageLearner),
+		},
+		"an unknown member moved": {
+			change: Change{UpdateAddresses: []AddressUpdate{{ID: 9, PeerAddress: "there:1"}}},
+			reason: RefusedUnknownMember,
+		},
+		"moved too far": {
+			change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, PeerAddress: string(make([]byte, maxString+1))}}},
+			reason: RefusedInvalid,
+		},
+		"other client URLs": {
+			change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, ClientURLs: []string{"u", "v"}}}},
+			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner),
+		},
+		"planned on this": {
+			change: Change{ExpectedConfig: 1, Remove: []MemberID{3}},
+			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageOutgoing, SuffrageLearner, SuffrageLearner),
+		},
+		"planned on another": {
+			change: Change{ExpectedConfig: 2, Remove: []MemberID{3}},
+			reason: RefusedStaleConfig,
+		},
 		"nothing":                    {reason: RefusedInvalid},
 		"a learner without ID":       {change: Change{AddLearners: []Member{{}}}, reason: RefusedInvalid},
 		"an existing member":         {change: Change{AddLearners: []Member{{ID: 2}}}, reason: RefusedExists},
@@ -196,17 +254,27 @@ func TestPlansOfMembership(t *testing.T) {
 		"an unknown member promoted": {change: Change{Promote: []MemberID{9}}, reason: RefusedUnknownMember},
 		"a voter promoted":           {change: Change{Promote: []MemberID{2}}, reason: RefusedUnknownMember},
 		"promoted twice":             {change: Change{Promote: []MemberID{4, 4}}, reason: RefusedUnknownMember},
-		"a newcomer promoted":        {change: Change{AddLearners: []Member{{ID: 9}}, Promote: []MemberID{9}}, reason: RefusedLagging},
-		"an unknown member removed":  {change: Change{Remove: []MemberID{9}}, reason: RefusedUnknownMember},
-		"a voter removed twice":      {change: Change{Remove: []MemberID{3, 3}}, reason: RefusedInvalid},
-		"promoted and removed":       {change: Change{Promote: []MemberID{4}, Remove: []MemberID{4}}, reason: RefusedInvalid},
-		"all voters removed":         {change: Change{Remove: []MemberID{1, 2, 3}}, reason: RefusedInvalid},
-		"a name over the bound":      {change: Change{AddLearners: []Member{{ID: 9, Name: string(make([]byte, maxString+1))}}}, reason: RefusedInvalid},
-		"a learner that lags":        {change: Change{Promote: []MemberID{5}}, reason: RefusedLagging},
-		"beside one that lags":       {change: Change{Promote: []MemberID{4, 5}}, reason: RefusedLagging},
-		"a learner removed, lagged":  {change: Change{Remove: []MemberID{5, 4}}, want: voters(3)},
+		"a newcomer promoted": {
+			change: Change{AddLearners: []Member{{ID: 9}}, Promote: []MemberID{9}},
+			reason: RefusedLagging,
+		},
+		"an unknown member removed": {change: Change{Remove: []MemberID{9}}, reason: RefusedUnknownMember},
+		"a voter removed twice":     {change: Change{Remove: []MemberID{3, 3}}, reason: RefusedInvalid},
+		"promoted and removed": {
+			change: Change{Promote: []MemberID{4}, Remove: []MemberID{4}},
+			reason: RefusedInvalid,
+		},
+		"all voters removed": {change: Change{Remove: []MemberID{1, 2, 3}}, reason: RefusedInvalid},
+		"a name over the bound": {
+			change: Change{AddLearners: []Member{{ID: 9, Name: string(make([]byte, maxString+1))}}},
+			reason: RefusedInvalid,
+		},
+		"a learner that lags":       {change: Change{Promote: []MemberID{5}}, reason: RefusedLagging},
+		"beside one that lags":      {change: Change{Promote: []MemberID{4, 5}}, reason: RefusedLagging},
+		"a learner removed, lagged": {change: Change{Remove: []MemberID{5, 4}}, want: voters(3)},
 	} {
-		l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
+		l := newHarness(t,
+			1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner))
 		l.lead()
 		l.ack(2, 3, 4) // 5 has not answered
 		got, reason := l.planChange(c.change)
@@ -216,8 +284,10 @@ func TestPlansOfMembership(t *testing.T) {
 		if x, ok := got.Find(7); ok && (x.Name != "m7" || x.PeerAddress != "h:1" || len(x.ClientURLs) != 1) {
 			t.Errorf("%s: the newcomer is recorded as %+v", name, x)
 		}
+
 		for _, move := range c.change.UpdateAddresses {
-			if x, ok := got.Find(move.ID); ok && (x.PeerAddress != move.PeerAddress || !slices.Equal(x.ClientURLs, move.ClientURLs)) {
+			x, ok := got.Find(move.ID)
+			if ok && (x.PeerAddress != move.PeerAddress || !slices.Equal(x.ClientURLs, move.ClientURLs)) {
 				t.Errorf("%s: moved to %q, %q", name, x.PeerAddress, x.ClientURLs)
 			}
 			if x, _ := l.log.config().membership.Find(move.ID); x.PeerAddress != "" || x.ClientURLs != nil {
@@ -236,28 +306,53 @@ func TestCaughtUpAtTheBound(t *testing.T) {
 		mode  Mode
 		match Index
 		want  bool
-	}{{ModeStream, 15, true}, {ModeStream, 14, false}, {ModeStream, 20, true}, {ModeStream, 30, true}, {ModeProbe, 20, false}, {ModeSnapshot, 20, false}} {
+	}{
+		{ModeStream, 15, true},
+		{ModeStream, 14, false},
+		{ModeStream, 20, true},
+		{ModeStream, 30, true},
+		{ModeProbe, 20, false},
+		{ModeSnapshot, 20, false},
+	} {
 		if got := l.caughtUp(&progress{mode: c.mode, match: c.match}); got != c.want {
 			t.Errorf("%v at %d of 20: caught up %v", c.mode, c.match, got)
 		}
 	}
 }
 
-// TestEncodingRoundTrip: entries and memberships are the same after encoding and decoding, up to the limits of the format.
+// TestEncodingRoundTrip: entries and memberships are the same after encoding and decoding, up to the limits of the
+// format.
 func TestEncodingRoundTrip(t *testing.T) {
 	wide := Membership{}
 	for i := range maxMembers {
 		wide.Members = append(wide.Members, Member{ID: MemberID(i + 1), Suffrage: SuffrageLearner})
 	}
+
 	long := strings.Repeat("x", maxString)
-	full := Membership{Members: []Member{{ID: 1, Name: long, PeerAddress: long, ClientURLs: slices.Repeat([]string{long}, maxClientURLs), Suffrage: SuffrageVoter}}}
-	for name, m := range map[string]Membership{"sample": sampleMembership(), "empty": {}, "as many members as may be": wide, "as long as may be": full} {
+	full := Membership{Members: []Member{{
+		ID:          1,
+		Name:        long,
+		PeerAddress: long,
+		ClientURLs:  slices.Repeat([]string{long}, maxClientURLs),
+		Suffrage:    SuffrageVoter,
+	}}}
+
+	for name, m := range map[string]Membership{
+		"sample":                    sampleMembership(),
+		"empty":                     {},
+		"as many members as may be": wide,
+		"as long as may be":         full,
+	} {
 		got, err := DecodeMembership(m.AppendTo(nil))
 		if err != nil || !reflect.DeepEqual(got, m) || m.Check() != nil {
 			t.Errorf("%s: error %v, check %v, or it has changed", name, err, m.Check())
 		}
 	}
-	for name, e := range map[string]Entry{"empty": sealed(1, 1, EntryNoop, nil), "largest": sealed(9, 2, EntryCommand, make([]byte, MaxPayload))} {
+
+	for name, e := range map[string]Entry{
+		"empty":   sealed(1, 1, EntryNoop, nil),
+		"largest": sealed(9, 2, EntryCommand, make([]byte, MaxPayload)),
+	} {
 		got, rest, err := DecodeEntry(e.AppendTo(nil))
 		if err != nil || len(rest) != 0 || !reflect.DeepEqual(got, e) || e.Check() != nil {
 			t.Errorf("%s: error %v, %d bytes left, check %v, or it has changed", name, err, len(rest), e.Check())
@@ -265,7 +360,8 @@ func TestEncodingRoundTrip(t *testing.T) {
 	}
 }
 
-// TestBatchesHaveNoSpareCapacity: a batch for the disk has no spare capacity that it would share with the log's next entries.
+// TestBatchesHaveNoSpareCapacity: a batch for the disk has no spare capacity that it would share with the log's next
+// entries.
 func TestBatchesHaveNoSpareCapacity(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -293,7 +389,8 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 		l.writer.pending[0].at = l.now + 1 - uint64(c.age)
 		l.tick(1)
 		if l.role != c.want {
-			t.Errorf("a disk that owes an answer for %d of %d ticks: %v, want %v", c.age, l.cfg.DiskTimeoutTicks, l.role, c.want)
+			t.Errorf("a disk that owes an answer for %d of %d ticks: %v, want %v",
+				c.age, l.cfg.DiskTimeoutTicks, l.role, c.want)
 		}
 	}
 	for _, c := range []struct {
@@ -308,7 +405,8 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 		l.writer.pending[0].at = l.now + 1 - uint64(c.age)
 		l.tick(1)
 		if hands := l.transferTarget != 0; hands != c.hands {
-			t.Errorf("a leader whose disk owes an answer for %d of %d ticks hands over: %v", c.age, l.cfg.DiskTimeoutTicks, hands)
+			t.Errorf("a leader whose disk owes an answer for %d of %d ticks hands over: %v",
+				c.age, l.cfg.DiskTimeoutTicks, hands)
 		}
 	}
 }

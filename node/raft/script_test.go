@@ -47,7 +47,8 @@ import (
 //	damage ID [lost=(INDEX,...)] [store]   a member that is down loses the content of entries, or its store
 //	compact ID at=INDEX      compact its log
 //	unreachable ID peer=ID   its transport reports lost messages to a peer
-//	send from=ID to=ID term=N kind=KIND [boot=N] [pre] [transfer] [prev=INDEX] [prevterm=N] [commit=N]   deliver this message
+//	send from=ID to=ID term=N kind=KIND [boot=N] [pre] [transfer] [prev=INDEX] [prevterm=N] [commit=N]
+//	    deliver this message
 //	state [ID...]            role, term and log of members
 //	log [ID...]              entries of members
 //	progress ID              the leader's view of its peers
@@ -57,7 +58,9 @@ func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/stories", func(t *testing.T, path string) {
 		s := &script{}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			s.t, s.d, s.lines = t, d, nil
+			s.t = t
+			s.d = d
+			s.lines = nil
 			if s.w != nil {
 				s.w.t = t
 			}
@@ -84,16 +87,20 @@ func (s *script) text() string {
 	if s.d.HasArg("quiet") {
 		return ""
 	}
+
 	lines := s.lines
 	if s.d.HasArg("terse") {
 		lines = slices.DeleteFunc(slices.Clone(lines), func(line string) bool {
-			return strings.Contains(line, "->") || strings.Contains(line, ": durable: ") || strings.Contains(line, ": applies ")
+			return strings.Contains(line, "->") || strings.Contains(line, ": durable: ") ||
+				strings.Contains(line, ": applies ")
 		})
 	}
+
 	id := regexp.MustCompile(`\b0*([0-9a-f]+)\b`)
-	return regexp.MustCompile(`\b[0-9a-f]{16}\b`).ReplaceAllStringFunc(strings.Join(lines, "\n"), func(hex string) string {
-		return id.ReplaceAllString(hex, "$1")
-	})
+	return regexp.MustCompile(`\b[0-9a-f]{16}\b`).ReplaceAllStringFunc(strings.Join(lines, "\n"),
+		func(hex string) string {
+			return id.ReplaceAllString(hex, "$1")
+		})
 }
 
 func (s *script) run() {
@@ -211,9 +218,14 @@ func (s *script) runRequest() {
 // cluster creates N voters and M learners that share their first, committed entry.
 func (s *script) cluster() {
 	tuning := Config{
-		MaxUncommittedBytes: s.number("uncommitted", 0), MaxInflightMessages: s.number("inflight", 0), MaxInflightBytes: s.number("inflightbytes", 0),
-		MaxAppendBytes: s.number("appendbytes", 0), TailBytes: s.number("tail", 0), CaughtUpLag: Index(s.number("lag", 0)),
+		MaxUncommittedBytes: s.number("uncommitted", 0),
+		MaxInflightMessages: s.number("inflight", 0),
+		MaxInflightBytes:    s.number("inflightbytes", 0),
+		MaxAppendBytes:      s.number("appendbytes", 0),
+		TailBytes:           s.number("tail", 0),
+		CaughtUpLag:         Index(s.number("lag", 0)),
 	}
+
 	w := emptyWorld(s.t, 1, tuning)
 	w.keep = Index(s.number("keep", 0))
 	of := slices.Repeat([]Suffrage{SuffrageVoter}, s.number("voters", 3))
@@ -221,10 +233,12 @@ func (s *script) cluster() {
 	for range s.number("empty", 0) {
 		w.add(MemberID(len(w.ids)+1), Restored{})
 	}
+
 	s.w = w
 	if s.d.Input != "" {
 		s.logs()
 	}
+
 	w.trace = s.printf
 }
 
@@ -242,6 +256,7 @@ func (s *script) logs() {
 			n.disk.Entries = append(n.disk.Entries, commands(last, Term(term))...)
 			n.disk.Hard.Term = max(n.disk.Hard.Term, Term(term))
 		}
+
 		s.w.start(n.id)
 	}
 }
@@ -269,7 +284,8 @@ func (s *script) damage(n *node) {
 			if err != nil {
 				s.d.Fatalf(s.t, "%q is not an index", v)
 			}
-			n.applied = min(n.applied, max(Index(i)-1, n.disk.LogStart.Position.Index)) // applied entries need no repair
+			// Applied entries need no repair.
+			n.applied = min(n.applied, max(Index(i)-1, n.disk.LogStart.Position.Index))
 			n.lose(Index(i))
 		}
 	}
@@ -289,12 +305,18 @@ func (s *script) power(n *node) {
 // messages delivers, drops, duplicates or lists messages in flight.
 func (s *script) messages() {
 	w := s.w
-	from, to, of := s.id("from"), s.id("to"), s.word("kind")
+	from := s.id("from")
+	to := s.id("to")
+	of := s.word("kind")
+
 	for _, m := range slices.Clone(w.inflight) {
-		if from != 0 && m.From != from || to != 0 && m.To != to || of != "" && kind(m.Body) != of {
+		if (from != 0 && m.From != from) || (to != 0 && m.To != to) || (of != "" && kind(m.Body) != of) {
 			continue
 		}
-		at := slices.IndexFunc(w.inflight, func(x Message) bool { return fmt.Sprintf("%+v", x) == fmt.Sprintf("%+v", m) })
+
+		at := slices.IndexFunc(w.inflight, func(x Message) bool {
+			return fmt.Sprintf("%+v", x) == fmt.Sprintf("%+v", m)
+		})
 		switch s.d.Cmd {
 		case "deliver":
 			w.deliver(at)
@@ -306,6 +328,7 @@ func (s *script) messages() {
 		case "hold":
 			s.printf("%s", describe(m))
 		}
+
 		if s.d.HasArg("first") {
 			return
 		}
@@ -321,12 +344,22 @@ func (s *script) send() {
 		Heartbeat{Commit: Index(s.number("commit", 0))},
 		TimeoutNow{},
 	}
+
 	i := slices.IndexFunc(bodies, func(b Body) bool { return kind(b) == s.word("kind") })
 	if i < 0 {
 		s.d.Fatalf(s.t, "cannot make a message of kind %q", s.word("kind"))
 	}
+
 	from, to := s.id("from"), s.id("to")
-	m := Message{From: from, To: to, FromBoot: s.w.nodes[from].boot, ToBoot: Boot(s.number("boot", 0)), Term: Term(s.number("term", 0)), Body: bodies[i]}
+	m := Message{
+		From:     from,
+		To:       to,
+		FromBoot: s.w.nodes[from].boot,
+		ToBoot:   Boot(s.number("boot", 0)),
+		Term:     Term(s.number("term", 0)),
+		Body:     bodies[i],
+	}
+
 	s.w.inflight = append(s.w.inflight, m)
 	s.w.deliver(len(s.w.inflight) - 1)
 }
@@ -334,19 +367,25 @@ func (s *script) send() {
 func (s *script) state(n *node) {
 	if !n.up {
 		last := n.disk.LogStart.Position.Index + Index(len(n.disk.Entries))
-		s.printf("%v: down; on disk: term %d, vote %d, log up to %d", n.id, n.disk.Hard.Term, uint64(n.disk.Hard.Vote), last)
+		s.printf("%v: down; on disk: term %d, vote %d, log up to %d",
+			n.id, n.disk.Hard.Term, uint64(n.disk.Hard.Vote), last)
 		return
 	}
+
 	c := n.core
 	leader := ""
 	if c.leader != 0 && c.leader != n.id {
 		leader = fmt.Sprintf(" of %v", c.leader)
 	}
+
 	damage := ""
-	if b := c.BasicStatus(); !c.intact() {
+	b := c.BasicStatus()
+	if !c.intact() {
 		damage = fmt.Sprintf("; applied %d, lost %d%s", c.applied, c.repair.lost, flagged(", rebuilding", b.Rebuilding))
 	}
-	s.printf("%v: %v%s in term %d; log %v, durable %d, commit %d%s; config %d: %s", n.id, c.role, leader, c.hard.Term, c.log.last, c.writer.durable, c.commit, damage, c.configIndex, describeMembership(c.Membership()))
+
+	s.printf("%v: %v%s in term %d; log %v, durable %d, commit %d%s; config %d: %s", n.id, c.role, leader, c.hard.Term,
+		c.log.last, c.writer.durable, c.commit, damage, c.configIndex, describeMembership(c.Membership()))
 }
 
 // describeLog formats the entries that a member holds in memory.
@@ -382,11 +421,13 @@ func (s *script) members() []*node {
 			found = append(found, s.member(arg.Key))
 		}
 	}
+
 	if len(found) == 0 {
 		for _, id := range s.w.ids {
 			found = append(found, s.w.nodes[id])
 		}
 	}
+
 	return found
 }
 

@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
-// StateHash is a checksum of the effects of all commands up to Index on one member's store. If two members have different
-// checksums at the same index, their states differ. The zero StateHash means none.
+// StateHash is a checksum of the effects of all commands up to Index on one member's store. If two members have
+// different checksums at the same index, their states differ. The zero StateHash means none.
 type StateHash struct {
 	Index Index
 	Sum   uint32
@@ -21,8 +21,8 @@ type Divergence struct {
 	Own, Majority uint32
 }
 
-// Diverged reports that the state of member Affected differs from that of the majority. It is emitted by that member, which
-// stops serving, and by the leader that has found the difference.
+// Diverged reports that the state of member Affected differs from that of the majority. It is emitted by that member,
+// which stops serving, and by the leader that has found the difference.
 type Diverged struct {
 	Affected   MemberID
 	Divergence Divergence
@@ -31,7 +31,8 @@ type Diverged struct {
 // String is stable: golden scripts print it.
 func (e Diverged) String() string {
 	d := e.Divergence
-	return fmt.Sprintf("the state of %v differs at index %d: its checksum is %08x, the majority has %08x", e.Affected, d.Index, d.Own, d.Majority)
+	return fmt.Sprintf("the state of %v differs at index %d: its checksum is %08x, the majority has %08x",
+		e.Affected, d.Index, d.Own, d.Majority)
 }
 
 // DivergenceSuspected reports that the members' states differ and that no majority agrees on one.
@@ -42,8 +43,8 @@ func (e DivergenceSuspected) String() string {
 	return fmt.Sprintf("the members' states differ at index %d, and no majority agrees on one", e.Index)
 }
 
-// maxStateHashes bounds the number of its own points that a member keeps, so that a member that lags a little can still be
-// compared.
+// maxStateHashes bounds the number of its own points that a member keeps, so that a member that lags a little can still
+// be compared.
 const maxStateHashes = 64
 
 // stateCheck holds the checksums of this member's own state and, on a leader, those of its peers.
@@ -81,10 +82,14 @@ func (a *stateCheck) at(i Index) StateHash {
 func (a *stateCheck) reset() { a.hashes, a.diverged = nil, Divergence{} }
 
 // beginTerm resets the leader's part at the start of its term.
-func (a *stateCheck) beginTerm() { a.requested, a.sums, a.differing = StateHash{}, nil, 0 }
+func (a *stateCheck) beginTerm() {
+	a.requested = StateHash{}
+	a.sums = nil
+	a.differing = 0
+}
 
-// tickStateCheck requests the next point. If this leader's own state differs, it transfers leadership: its log is intact,
-// but it must not serve clients.
+// tickStateCheck requests the next point. If this leader's own state differs, it transfers leadership: its log is
+// intact, but it must not serve clients.
 func (c *Core) tickStateCheck() {
 	a := &c.stateCheck
 	a.differing = 0
@@ -93,6 +98,7 @@ func (c *Core) tickStateCheck() {
 			a.differing++
 		}
 	}
+
 	missing := slices.ContainsFunc(c.peers, func(p *progress) bool {
 		_, ok := a.sums[p.id]
 		return !ok
@@ -103,6 +109,7 @@ func (c *Core) tickStateCheck() {
 		a.sums = map[MemberID]uint32{c.cfg.ID: a.requested.Sum}
 		c.findMajorityHash()
 	}
+
 	if a.diverged.Index == 0 || c.transferTarget != 0 {
 		return
 	}
@@ -111,8 +118,8 @@ func (c *Core) tickStateCheck() {
 	}
 }
 
-// hashToCompare returns the point that a heartbeat to a peer carries: the one being compared or, if the peer differs, the
-// majority's.
+// hashToCompare returns the point that a heartbeat to a peer carries: the one being compared or, if the peer differs,
+// the majority's.
 func (c *Core) hashToCompare(p *progress) (at StateHash, diverged bool) {
 	if p.differs() {
 		return StateHash{p.divergence.Index, p.divergence.Majority}, true
@@ -142,8 +149,8 @@ func (c *Core) markDiverged(d Divergence) {
 // ClearDivergence reports that a quorum has the same state as this member: the report of a divergence was false.
 func (c *Core) ClearDivergence() { c.stateCheck.diverged = Divergence{} }
 
-// handleStateHash handles a peer's answer. If the peer was found to differ and no longer has that point, its state may have
-// been replaced: it is compared like the others again.
+// handleStateHash handles a peer's answer. If the peer was found to differ and no longer has that point, its state may
+// have been replaced: it is compared like the others again.
 func (c *Core) handleStateHash(p *progress, r HeartbeatReply) {
 	a := &c.stateCheck
 	if p.differs() && r.StateHash.Index == 0 {
@@ -158,8 +165,8 @@ func (c *Core) handleStateHash(p *progress, r HeartbeatReply) {
 	}
 }
 
-// findMajorityHash looks for a checksum on which a majority of the voters agrees (of both halves while joint). A member with
-// another checksum differs, voter or not. If all members have answered and no majority agrees, it is unknown which
+// findMajorityHash looks for a checksum on which a majority of the voters agrees (of both halves while joint). A member
+// with another checksum differs, voter or not. If all members have answered and no majority agrees, it is unknown which
 // states are wrong.
 func (c *Core) findMajorityHash() {
 	a := &c.stateCheck

@@ -22,8 +22,9 @@ type BasicStatus struct {
 	Space Space
 	// Diverged is set if this member's own state differs from the majority's. It must not serve clients then.
 	Diverged Divergence
-	// Agreed is the newest index at which this leader has found the same state on a majority. DivergenceSuspected is the newest
-	// one at which states differ and no majority agrees. Differing counts the other members whose states differ.
+	// Agreed is the newest index at which this leader has found the same state on a majority. DivergenceSuspected is
+	// the newest one at which states differ and no majority agrees. Differing counts the other members whose states
+	// differ.
 	Agreed, DivergenceSuspected Index
 	Differing                   int
 }
@@ -59,33 +60,65 @@ type Progress struct {
 // BasicStatus returns what the caller needs after every Take.
 func (c *Core) BasicStatus() BasicStatus {
 	return BasicStatus{
-		Role: c.role, Term: c.hard.Term, Leader: c.leader, Commit: c.commit, Durable: c.writer.durable,
-		First: c.log.start.Position.Index + 1, Last: c.log.last.Index, Config: c.configIndex,
-		Lost: len(c.repair.lost), Repaired: c.repair.repaired, Rebuilding: c.rebuilding(),
-		Rereading: c.applying+1 < c.log.firstInMemory() && !c.rebuilding(),
-		DiskHangs: c.diskHangs(), Space: c.clusterSpace, Diverged: c.stateCheck.diverged,
-		Agreed: c.stateCheck.agreed.Index, DivergenceSuspected: c.stateCheck.suspected, Differing: c.stateCheck.differing,
+		Role:                c.role,
+		Term:                c.hard.Term,
+		Leader:              c.leader,
+		Commit:              c.commit,
+		Durable:             c.writer.durable,
+		First:               c.log.start.Position.Index + 1,
+		Last:                c.log.last.Index,
+		Config:              c.configIndex,
+		Lost:                len(c.repair.lost),
+		Repaired:            c.repair.repaired,
+		Rebuilding:          c.rebuilding(),
+		Rereading:           c.applying+1 < c.log.firstInMemory() && !c.rebuilding(),
+		DiskHangs:           c.diskHangs(),
+		Space:               c.clusterSpace,
+		Diverged:            c.stateCheck.diverged,
+		Agreed:              c.stateCheck.agreed.Index,
+		DivergenceSuspected: c.stateCheck.suspected,
+		Differing:           c.stateCheck.differing,
 	}
 }
 
 // Membership returns the membership in force.
 func (c *Core) Membership() Membership { return c.log.config().membership }
 
-// LogStartAt returns the start of a log that begins after i, to compact it there. It returns false if i is not in the log.
+// LogStartAt returns the start of a log that begins after i, to compact it there. It returns false if i is not in the
+// log.
 func (c *Core) LogStartAt(i Index) (LogStart, bool) { return c.log.startAt(i) }
 
 // Status returns the complete status.
 func (c *Core) Status() Status {
 	s := Status{
-		BasicStatus: c.BasicStatus(), ID: c.cfg.ID, Boot: c.cfg.Boot, Vote: c.hard.Vote, Applied: c.applied, LastTerm: c.log.last.Term,
-		Membership: c.Membership(), ConfigCommitted: c.configIndex <= c.commit,
-		StepDowns: c.stepDowns, LastStepDownReason: c.lastStepDownReason,
+		BasicStatus:        c.BasicStatus(),
+		ID:                 c.cfg.ID,
+		Boot:               c.cfg.Boot,
+		Vote:               c.hard.Vote,
+		Applied:            c.applied,
+		LastTerm:           c.log.last.Term,
+		Membership:         c.Membership(),
+		ConfigCommitted:    c.configIndex <= c.commit,
+		StepDowns:          c.stepDowns,
+		LastStepDownReason: c.lastStepDownReason,
 	}
+
 	if hashes := c.stateCheck.hashes; len(hashes) > 0 {
 		s.StateHash = hashes[len(hashes)-1]
 	}
+
 	for _, p := range c.peers {
-		s.Progress = append(s.Progress, Progress{ID: p.id, Match: p.match, Next: p.next, Mode: p.mode, Active: p.alive(), CaughtUp: c.caughtUp(p), Space: p.space, Diverged: p.divergence})
+		s.Progress = append(s.Progress, Progress{
+			ID:       p.id,
+			Match:    p.match,
+			Next:     p.next,
+			Mode:     p.mode,
+			Active:   p.alive(),
+			CaughtUp: c.caughtUp(p),
+			Space:    p.space,
+			Diverged: p.divergence,
+		})
 	}
+
 	return s
 }

@@ -2,12 +2,13 @@ package raft
 
 import "fmt"
 
-// Step handles one message of a peer. An error matches ErrMalformed: no member that follows the protocol sends this message to
-// this member. Such a message changes neither the log nor the term. No message makes Step panic.
+// Step handles one message of a peer. An error matches ErrMalformed: no member that follows the protocol sends this
+// message to this member. Such a message changes neither the log nor the term. No message makes Step panic.
 func (c *Core) Step(m Message) error {
 	if err := m.Check(); err != nil {
 		return err
 	}
+
 	switch {
 	case m.To != c.cfg.ID:
 		return fmt.Errorf("message for member %v reached member %v: %w", m.To, c.cfg.ID, ErrMalformed)
@@ -16,6 +17,7 @@ func (c *Core) Step(m Message) error {
 	case m.FromBoot < c.boots[m.From]:
 		return nil // from an earlier boot of the sender
 	}
+
 	// Record the boot also if the message is meant for an earlier boot of this member. Otherwise two members that each
 	// know only an earlier boot of the other would drop each other's messages for ever.
 	c.RecordBoot(m.From, m.FromBoot)
@@ -28,10 +30,12 @@ func (c *Core) Step(m Message) error {
 		}
 		return nil
 	}
+
 	if c.role == RoleLeader && c.peer(m.From) == nil && c.commit >= c.noop && !c.isMember(m.From) {
 		c.send(m.From, NotMember{Config: c.log.configUpTo(c.commit).index})
 		return nil
 	}
+
 	return c.stepPeer(m)
 }
 
@@ -73,8 +77,8 @@ func (c *Core) stepPeer(m Message) error {
 	return nil
 }
 
-// stepLeaderTerm dispatches the messages that belong to one leader's term (thesis §3.3). This member follows a higher term.
-// It answers the leader of a lower term, so that this leader learns of the higher one.
+// stepLeaderTerm dispatches the messages that belong to one leader's term (thesis §3.3). This member follows a higher
+// term. It answers the leader of a lower term, so that this leader learns of the higher one.
 func (c *Core) stepLeaderTerm(m Message) error {
 	if m.Term < c.hard.Term {
 		switch b := m.Body.(type) {
@@ -103,7 +107,8 @@ func (c *Core) stepLeaderTerm(m Message) error {
 	case HeartbeatReply:
 		if c.followHigherTerm(m) && c.role == RoleLeader {
 			if b.Read > c.readSeq { // it would confirm future rounds
-				return fmt.Errorf("member %v answers read round %d, which has not begun: %w", m.From, b.Read, ErrMalformed)
+				return fmt.Errorf("member %v answers read round %d, which has not begun: %w",
+					m.From, b.Read, ErrMalformed)
 			}
 			c.handleHeartbeatReply(m.From, b)
 		}
@@ -115,8 +120,8 @@ func (c *Core) stepLeaderTerm(m Message) error {
 	return nil
 }
 
-// handleTimeoutNow campaigns at once if this member stays a voter, can read its whole log, and is not already the leader or a
-// candidate of that term. The leader repeats the message until another member leads.
+// handleTimeoutNow campaigns at once if this member stays a voter, can read its whole log, and is not already the
+// leader or a candidate of that term. The leader repeats the message until another member leads.
 func (c *Core) handleTimeoutNow(m Message) {
 	c.followHigherTerm(m)
 	if (c.role == RoleFollower || c.role == RolePreCandidate) && c.votesInNewHalf(c.cfg.ID) && c.intact() {
@@ -133,8 +138,8 @@ func (c *Core) followHigherTerm(m Message) bool {
 	return false
 }
 
-// followLeader follows the sender, which leads m.Term. A second leader of one term is an error. If the first one is this member,
-// it steps down: after a rollback of disks the other one may be real.
+// followLeader follows the sender, which leads m.Term. A second leader of one term is an error. If the first one is
+// this member, it steps down: after a rollback of disks the other one may be real.
 func (c *Core) followLeader(m Message) error {
 	if first := c.leader; m.Term == c.hard.Term && first != 0 && first != m.From {
 		if c.role == RoleLeader {
@@ -142,10 +147,12 @@ func (c *Core) followLeader(m Message) error {
 		}
 		return fmt.Errorf("members %v and %v both lead term %d: %w", m.From, first, m.Term, ErrMalformed)
 	}
+
 	if m.Term > c.hard.Term || c.role != RoleFollower || c.leader != m.From {
 		c.becomeFollower(m.Term, m.From, fmt.Sprintf("member %v leads the higher term %d", m.From, m.Term))
 		return nil
 	}
+
 	c.resetElectionTimer()
 	return nil
 }

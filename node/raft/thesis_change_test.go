@@ -25,6 +25,7 @@ func TestSection310TransferSteps(t *testing.T) {
 	if n := len(sentTo[TimeoutNow](l, 2)); n != 0 {
 		t.Fatal("sends TimeoutNow to 2 before it has the log")
 	}
+
 	l.ack(2)
 	onlySent[TimeoutNow](l, 2)
 }
@@ -50,14 +51,17 @@ func TestSection310TransferIsGivenUp(t *testing.T) {
 	l.lead()
 	l.ack(3)
 	l.input(func(core *Core) { core.Transfer(5, 2) })
+
 	for range l.cfg.ElectionTicks {
 		l.propose("a")
 		l.tick(1)
 		l.ack(3)
 	}
+
 	if n := len(l.refused); n != l.cfg.ElectionTicks {
 		t.Fatalf("%d proposals refused in %d ticks, want all", n, l.cfg.ElectionTicks)
 	}
+
 	l.propose("b")
 	if len(l.refused) != l.cfg.ElectionTicks || string(l.log.entries[len(l.log.entries)-1].Payload) != "b" {
 		t.Fatal("proposals are still refused after an election timeout")
@@ -86,6 +90,7 @@ func TestSection41ConfigurationIsInForceAtOnce(t *testing.T) {
 func TestSection41OneChangeAtATime(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
+
 	request := func(want Refusal) {
 		t.Helper()
 		l.refused, l.accepted = nil, nil
@@ -93,10 +98,12 @@ func TestSection41OneChangeAtATime(t *testing.T) {
 			core.ChangeMembership(5, Change{AddLearners: []Member{{ID: MemberID(10 + l.log.last.Index)}}})
 		})
 		switch {
-		case want == NotRefused && len(l.accepted) != 1, want != NotRefused && (len(l.refused) != 1 || l.refused[0].Reason != want):
+		case want == NotRefused && len(l.accepted) != 1, want != NotRefused &&
+			(len(l.refused) != 1 || l.refused[0].Reason != want):
 			t.Fatalf("accepted %v, refused %v; want %s", l.accepted, l.refused, refusals[want])
 		}
 	}
+
 	request(RefusedInFlight) // the no-op is not committed
 	l.ack(2)
 	request(NotRefused)
@@ -113,15 +120,18 @@ func TestSection421LearnersCountForNothing(t *testing.T) {
 	if len(sentTo[VoteRequest](l, 4)) != 0 {
 		t.Error("asks a learner for its vote")
 	}
+
 	l.grantVotes(false)
 	l.ack(4, 5)
 	if l.commit != 1 {
 		t.Fatalf("commit %d: learners are counted", l.commit)
 	}
+
 	l.ack(2)
 	if l.commit != 2 {
 		t.Fatalf("commit %d, want 2", l.commit)
 	}
+
 	l.cfg.CaughtUpLag = 2
 	l.peer(4).match = 0
 	l.propose("a")
@@ -130,6 +140,7 @@ func TestSection421LearnersCountForNothing(t *testing.T) {
 	if len(l.refused) != 1 || l.refused[0].Reason != RefusedLagging {
 		t.Fatalf("refused %v, want 4 refused as lagging", l.refused)
 	}
+
 	learner := newHarness(t, 4, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner))
 	learner.tick(100)
 	learner.wantRole(RoleFollower, 1)
@@ -161,15 +172,18 @@ func TestSection422LeaderRemovesItself(t *testing.T) {
 	if l.commit != 2 {
 		t.Fatalf("commit %d: the joint membership is committed without a majority of the new half", l.commit)
 	}
+
 	l.ack(3) // commits the joint membership; the final one is appended
 	if l.log.last.Index != 4 || l.commit != 3 {
 		t.Fatalf("log up to %v, commit %d; want the final membership at 4 and commit 3", l.log.last, l.commit)
 	}
+
 	l.ack(2)
 	l.wantRole(RoleLeader, 2) // its own copy does not count: 2 alone is no majority of {2, 3}
 	if l.commit != 3 {
 		t.Fatalf("commit %d: the leader counts itself", l.commit)
 	}
+
 	l.ack(3)
 	l.wantRole(RoleFollower, 2)
 	if l.commit != 4 || !l.removed {
@@ -192,6 +206,7 @@ func TestSection423DisruptiveServers(t *testing.T) {
 			t.Errorf("%v: answers a disruptive server %d times", role, n)
 		}
 	}
+
 	l := inRole(t, RoleFollower)
 	l.elapsed = l.cfg.ElectionTicks // the minimum election timeout has passed
 	l.step(3, 99, VoteRequest{Last: Position{99, 98}})
@@ -202,7 +217,8 @@ func TestSection423DisruptiveServers(t *testing.T) {
 
 // §4.3: while joint, committing entries and winning elections and pre-votes needs majorities of both halves.
 func TestSection43BothHalvesDecide(t *testing.T) {
-	joint := membershipOf(SuffrageVoter, SuffrageOutgoing, SuffrageOutgoing, SuffrageIncoming, SuffrageIncoming) // {1 2 3} to {1 4 5}
+	// {1 2 3} to {1 4 5}
+	joint := membershipOf(SuffrageVoter, SuffrageOutgoing, SuffrageOutgoing, SuffrageIncoming, SuffrageIncoming)
 	for _, c := range []struct {
 		of   []MemberID
 		both bool
@@ -215,17 +231,21 @@ func TestSection43BothHalvesDecide(t *testing.T) {
 		for _, id := range c.of {
 			l.step(id, 2, VoteReply{Pre: true, Granted: true, Campaign: l.Core.campaign})
 		}
+
 		if won := l.role == RoleCandidate; won != c.both {
 			t.Errorf("pre-votes of %v: won %v, want %v", c.of, won, c.both)
 		}
+
 		l = newHarness(t, 1, joint)
 		l.campaign()
 		for _, id := range c.of {
 			l.step(id, 2, VoteReply{Granted: true, Campaign: l.Core.campaign})
 		}
+
 		if won := l.role == RoleLeader; won != c.both {
 			t.Errorf("votes of %v: won %v, want %v", c.of, won, c.both)
 		}
+
 		l = newHarness(t, 1, joint)
 		l.lead()
 		l.ack(c.of...)
@@ -243,6 +263,7 @@ func TestSection43AnyLeaderLeavesTheJointConfiguration(t *testing.T) {
 	if !l.Membership().Joint() {
 		t.Fatal("leaves the joint configuration before its no-op is committed")
 	}
+
 	l.ack(3)
 	l.ack(4) // {1 3 4} and {1 2 3}: 1 and 3 are a majority of both
 	if l.Membership().Joint() {
@@ -268,6 +289,7 @@ func TestSection43AcksAreJudgedByTheConfigurationInForce(t *testing.T) {
 	if l.commit != 2 {
 		t.Fatalf("commit %d: 3 was proposed under {1 2 3}, but a majority of {1 4 5} is needed by now", l.commit)
 	}
+
 	l.step(4, 2, AppendReply{Match: 3})
 	l.step(5, 2, AppendReply{Match: 3})
 	if l.commit != 3 {
@@ -293,9 +315,12 @@ func TestFigure53Snapshot(t *testing.T) {
 	} {
 		l := newHarness(t, 1, voters(3), 2, 2, 2)
 		l.makeFollower(2, 5)
-		l.input(func(core *Core) { core.SnapshotReceived(2, LogStart{Position: c.at, Config: 1, Membership: voters(3)}) })
+		l.input(func(core *Core) {
+			core.SnapshotReceived(2, LogStart{Position: c.at, Config: 1, Membership: voters(3)})
+		})
 		if l.log.last != c.last || l.log.start.Position.Index != c.base || l.commit < c.at.Index {
-			t.Errorf("%s: log behind %v up to %v, commit %d; want behind %d up to %v", c.name, l.log.start.Position, l.log.last, l.commit, c.base, c.last)
+			t.Errorf("%s: log behind %v up to %v, commit %d; want behind %d up to %v",
+				c.name, l.log.start.Position, l.log.last, l.commit, c.base, c.last)
 		}
 		if r := onlySent[AppendReply](l, 2); r.Rejected || r.Match < c.at.Index {
 			t.Errorf("%s: answers %+v, want an ack of %d at least", c.name, r, c.at.Index)
@@ -313,15 +338,19 @@ func TestSection54SnapshotIsSentOnce(t *testing.T) {
 		l.ack(2)
 		l.step(3, 2, AppendReply{Match: 10, Rejected: true})
 		l.takeSent()
+
 		for range l.cfg.ElectionTicks {
 			l.propose("a")
 			l.tick(1)
 			l.ack(2)
 			l.step(3, 2, HeartbeatReply{})
 		}
+
 		if len(l.streams) != 1 || len(sentTo[Append](l, 3)) > 0 {
-			t.Fatalf("%d streams, %d appends while the snapshot is on its way; want 1 and none", len(l.streams), len(sentTo[Append](l, 3)))
+			t.Fatalf("%d streams, %d appends while the snapshot is on its way; want 1 and none",
+				len(l.streams), len(sentTo[Append](l, 3)))
 		}
+
 		l.input(func(core *Core) { core.SnapshotSent(3, Position{10, 1}, ok) })
 		if !ok {
 			l.tick(1)
@@ -330,9 +359,11 @@ func TestSection54SnapshotIsSentOnce(t *testing.T) {
 			}
 			continue
 		}
+
 		if a := onlySent[Append](l, 3); a.Prev.Index != 10 {
 			t.Fatalf("goes on with %+v, want behind the snapshot", a)
 		}
+
 		l.ack(3)
 		if p := l.peer(3); p.mode != ModeStream || len(l.streams) != 1 {
 			t.Fatalf("%v after %d streams, want stream after 1", p.mode, len(l.streams))
@@ -351,11 +382,13 @@ func TestSection62LeaderWithoutQuorumStepsDown(t *testing.T) {
 		l.step(2, 2, HeartbeatReply{})
 		l.step(3, 2, AppendReply{Match: 1})
 	}
+
 	l.wantRole(RoleLeader, 2)
 	for range 2 * l.cfg.ElectionTicks {
 		l.tick(1)
 		l.step(2, 2, HeartbeatReply{}) // 3 no longer answers either
 	}
+
 	l.wantRole(RoleFollower, 2)
 	if l.leader != 0 || l.stepDowns != 1 {
 		t.Errorf("leader %v, %d step-downs; want none, 1", l.leader, l.stepDowns)
@@ -375,16 +408,19 @@ func TestSection64ReadIndex(t *testing.T) {
 	if len(l.rounds) != 0 {
 		t.Fatal("a round begins before the no-op is committed")
 	}
+
 	l.ack(2, 3)
 	if len(l.rounds) != 1 || l.rounds[0].index != 4 || len(l.rounds[0].reads) != 2 {
 		t.Fatalf("rounds %+v, want one at 4 for both reads", l.rounds)
 	}
+
 	l.step(2, 2, HeartbeatReply{}) // answers a heartbeat that was sent before the round
 	l.step(3, 2, HeartbeatReply{})
 	l.step(2, 2, HeartbeatReply{Read: 1})
 	if len(l.reads) != 0 {
 		t.Fatal("granted by less than a majority of answers to the round")
 	}
+
 	l.propose("later")
 	l.ack(2, 3)
 	l.step(3, 2, HeartbeatReply{Read: 1})
@@ -396,7 +432,8 @@ func TestSection64ReadIndex(t *testing.T) {
 
 // §6.4: while joint, a round needs a majority of both halves. Learners confirm nothing.
 func TestSection64JointRead(t *testing.T) {
-	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner, SuffrageLearner))
+	l := newHarness(t, 1,
+		membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner, SuffrageLearner))
 	l.lead()
 	l.ack(2, 3, 4, 5, 6)
 	l.input(func(core *Core) {
@@ -406,9 +443,11 @@ func TestSection64JointRead(t *testing.T) {
 	for _, id := range []MemberID{2, 3, 6} {
 		l.step(id, 2, HeartbeatReply{Read: 1})
 	}
+
 	if len(l.reads) != 0 {
 		t.Fatal("granted by the old half alone")
 	}
+
 	l.step(5, 2, HeartbeatReply{Read: 1})
 	if len(l.reads) != 1 {
 		t.Fatal("not granted by majorities of both halves")
@@ -431,6 +470,7 @@ func TestSection64RoundsAreNeverUsedTwice(t *testing.T) {
 			}
 			seen[round] = true
 		}
+
 		l.step(2, l.hard.Term+1, AppendReply{}) // a peer is in a higher term
 		l.wantRole(RoleFollower, l.hard.Term)
 	}
@@ -447,6 +487,7 @@ func TestSection64FollowerRead(t *testing.T) {
 	if !slices.Equal(f.reads, []ReadGrant{{Ref: 7, Index: 4}}) {
 		t.Fatalf("granted %v, want read 7 once", f.reads)
 	}
+
 	f.takeSent()
 	f.step(3, 5, ReadRequest{Ref: 9})
 	if r := onlySent[ReadReply](f, 3); r.Reason != RefusedNoLeader {
@@ -464,14 +505,17 @@ func TestSection96PreVoteChangesNothing(t *testing.T) {
 	if !onlySent[VoteReply](l, 2).Granted || l.hard.Term != 1 || l.hard.Vote != 0 || len(l.disk.disk.Entries) != 1 {
 		t.Fatalf("hard state %+v after a pre-vote, want no change", l.hard)
 	}
+
 	l.takeSent()
 	l.step(3, 5, VoteRequest{Pre: true, Last: l.log.last})
 	if !onlySent[VoteReply](l, 3).Granted {
 		t.Fatal("a pre-vote is no promise: it may be given twice")
 	}
+
 	for range 5 {
 		l.fireElectionTimer()
 	}
+
 	l.wantRole(RolePreCandidate, 1)
 }
 
@@ -484,18 +528,22 @@ func TestSection1022AppendsArePipelined(t *testing.T) {
 	for i := range 5 {
 		l.propose(fmt.Sprint(i))
 	}
+
 	sent := sentTo[Append](l, 2)
 	if len(sent) != 5 {
 		t.Fatalf("%d appends left before any ack, want 5", len(sent))
 	}
+
 	f := newHarness(t, 2, voters(3))
 	f.step(1, 2, Append{Prev: Position{1, 1}, Entries: []Entry{sealed(2, 2, EntryNoop, nil)}})
 	for _, i := range []int{1, 0, 1, 3, 2, 3, 4, 2, 0} { // reordered and duplicated
 		f.step(1, 2, sent[i])
 	}
+
 	if f.log.last != (Position{7, 2}) {
 		t.Fatalf("log ends at %v, want 7@2", f.log.last)
 	}
+
 	f.takeSent()
 	f.step(1, 2, Append{Prev: Position{9, 2}, Entries: commands(9, 2)}) // one is missing before it
 	if !onlySent[AppendReply](f, 1).Rejected {
@@ -515,18 +563,22 @@ func TestSection1021ParallelWrites(t *testing.T) {
 	if len(sentTo[Append](l, 2)) != 1 {
 		t.Fatal("the append waits for the leader's own disk")
 	}
+
 	l.ack(2, 3)
 	if l.commit != 2 {
 		t.Fatalf("commit %d: the leader's copy counts before it is durable", l.commit)
 	}
+
 	l.ack(4)
 	if l.commit != 3 || l.applied[len(l.applied)-1].Index != 2 {
 		t.Fatalf("commit %d, applied %v; want 3, and 3 not applied before it is durable here", l.commit, l.applied)
 	}
+
 	l.flush()
 	if l.applied[len(l.applied)-1].Index != 3 {
 		t.Fatal("not applied once it is durable")
 	}
+
 	l.propose("b")
 	l.ack(2)
 	l.ack(3)

@@ -28,6 +28,7 @@ func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 			if role == RoleCandidate {
 				l.grantVotes(true)
 			}
+
 			l.wantRole(role, l.hard.Term)
 			c.reply.Campaign ^= l.Core.campaign
 			before := len(l.votes)
@@ -64,16 +65,19 @@ func TestSection38AVoteInAKnownTermIsDurable(t *testing.T) {
 	if onlySent[VoteReply](l, 2).Granted || l.disk.disk.Hard != (HardState{Term: 5, Commit: 1}) {
 		t.Fatalf("durable %+v, want term 5 without a vote", l.disk.disk.Hard)
 	}
+
 	l.takeSent()
 	l.slow = true
 	l.step(3, 5, VoteRequest{Last: l.log.last})
 	if len(l.sent) > 0 {
 		t.Fatal("the vote is sent before it is durable")
 	}
+
 	l.flush()
 	if !onlySent[VoteReply](l, 3).Granted || l.disk.disk.Hard.Vote != 3 {
 		t.Fatalf("durable %+v after the vote for 3 was sent", l.disk.disk.Hard)
 	}
+
 	again := l.restart()
 	again.step(2, 5, VoteRequest{Last: Position{9, 4}})
 	if onlySent[VoteReply](again, 2).Granted {
@@ -109,6 +113,7 @@ func TestSection38CommitIndexMayBeForgotten(t *testing.T) {
 	if again.commit != 3 || len(again.applied) != 0 {
 		t.Fatalf("starts with commit %d and applies %v, want 3 and nothing", again.commit, again.applied)
 	}
+
 	again.step(2, 2, Append{Prev: Position{4, 2}, Commit: 4})
 	if len(again.applied) != 1 || again.applied[0].Index != 4 {
 		t.Fatalf("applies %v, want 4", again.applied)
@@ -130,16 +135,19 @@ func TestSection51SnapshotCarriesTheConfiguration(t *testing.T) {
 	l := newHarness(t, 1, voters(3), 2, 2)
 	l.received(2, 5, LogStart{Position: Position{9, 4}, Config: 7, Membership: voters(5)})
 	if l.configIndex != 7 || len(l.voters.Incoming) != 5 || l.writer.durable != 9 || l.hard.Term != 5 || l.leader != 2 {
-		t.Fatalf("configuration %d with voters %v, durable %d, term %d, leader %v", l.configIndex, l.voters.Incoming, l.writer.durable, l.hard.Term, l.leader)
+		t.Fatalf("configuration %d with voters %v, durable %d, term %d, leader %v",
+			l.configIndex, l.voters.Incoming, l.writer.durable, l.hard.Term, l.leader)
 	}
 	if at := l.disk.disk.LogStart; at.Position != (Position{9, 4}) || at.Config != 7 {
 		t.Fatalf("the log begins behind %+v", at)
 	}
+
 	l.takeSent()
 	l.step(2, 5, Append{Prev: Position{9, 3}, Entries: commands(9, 5)})
 	if !onlySent[AppendReply](l, 2).Rejected {
 		t.Fatal("takes an append that does not follow the snapshot")
 	}
+
 	l.takeSent()
 	l.step(2, 5, Append{Prev: Position{9, 4}, Entries: commands(9, 5)})
 	if r := onlySent[AppendReply](l, 2); r.Rejected || r.Match != 10 {
@@ -158,10 +166,12 @@ func TestSection52BatchesOfTheLogBefore(t *testing.T) {
 	if l.writer.durable != 5 {
 		t.Fatalf("durable up to %d behind the snapshot, want 5", l.writer.durable)
 	}
+
 	l.input(func(core *Core) { core.Persisted(before) })
 	if l.writer.durable != 5 {
 		t.Fatalf("a batch of the log before makes %d durable, want 5", l.writer.durable)
 	}
+
 	l.flush()
 	if l.writer.durable != 7 {
 		t.Fatalf("durable up to %d, want 7", l.writer.durable)
@@ -195,10 +205,12 @@ func TestSection64LaterReadsNeedALaterRound(t *testing.T) {
 	if !slices.Equal(l.reads, []ReadGrant{{Ref: 7, Index: 2}}) {
 		t.Fatalf("granted %v by an answer to round 1, want read 7", l.reads)
 	}
+
 	l.step(3, 2, HeartbeatReply{Read: 1}) // answers the same round
 	if len(l.reads) != 1 {
 		t.Fatalf("granted %v, want no more", l.reads)
 	}
+
 	l.input(func(core *Core) { core.Read(9) })
 	l.step(3, 2, HeartbeatReply{Read: 3}) // also confirms the earlier rounds
 	if len(l.reads) != 3 || len(l.rounds) != 0 {
@@ -212,7 +224,8 @@ func TestSection64LaterReadsNeedALaterRound(t *testing.T) {
 // gap.
 func TestSection1023ProposalsAreBatched(t *testing.T) {
 	l := harnessOf(t, Config{ID: 1, MaxAppendBytes: 10}, Restored{
-		Hard: HardState{Term: 1, Commit: 1}, Entries: []Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))},
+		Hard:    HardState{Term: 1, Commit: 1},
+		Entries: []Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))},
 	})
 	l.lead()
 	l.ack(2, 3)
@@ -221,10 +234,12 @@ func TestSection1023ProposalsAreBatched(t *testing.T) {
 	for i := range 7 {
 		ps = append(ps, Proposal{Ref: uint64(i), Payload: fmt.Appendf(nil, "abc%d", i)}) // 4 bytes each
 	}
+
 	l.input(func(core *Core) { core.Propose(ps) })
 	sent := sentTo[Append](l, 2)
 	at := Position{2, 2}
 	var sizes []int
+
 	for _, a := range sent {
 		if a.Prev != at {
 			t.Fatalf("an append behind %v, want behind %v", a.Prev, at)
@@ -232,6 +247,7 @@ func TestSection1023ProposalsAreBatched(t *testing.T) {
 		sizes = append(sizes, len(a.Entries))
 		at = a.Entries[len(a.Entries)-1].Position()
 	}
+
 	if !slices.Equal(sizes, []int{2, 2, 2, 1}) || at != (Position{9, 2}) {
 		t.Fatalf("appends of %v entries up to %v, want two each of 10 bytes, up to 9@2", sizes, at)
 	}
@@ -250,6 +266,7 @@ func TestSection64WaitingReadsAreRefused(t *testing.T) {
 	if !slices.Equal(l.refused, []Refused{{Ref: 7, Reason: RefusedNoLeader}}) {
 		t.Errorf("refused %v, want read 7", l.refused)
 	}
+
 	if r := onlySent[ReadReply](l, 2); r != (ReadReply{Ref: 9, Reason: RefusedNoLeader}) {
 		t.Errorf("member 2 receives %+v, want read 9 refused", r)
 	}

@@ -60,10 +60,12 @@ func TestFigure31ConflictsAreReplaced(t *testing.T) {
 		if r := onlySent[AppendReply](l, 2); r.Rejected || r.Match != c.prev.Index+Index(len(c.sent)) {
 			t.Errorf("%s: %+v, want an ack of what was sent", c.name, r)
 		}
+
 		var got []Term
 		for _, e := range l.log.entries[1:] {
 			got = append(got, e.Term)
 		}
+
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: terms %v, want %v", c.name, got, c.want)
 		}
@@ -86,9 +88,14 @@ func TestFigure31CommitFollowsTheLeader(t *testing.T) {
 		{Position{2, 2}, 1, 9, 3}, {Position{1, 1}, 0, 0, 1},
 	} {
 		l := newHarness(t, 1, voters(3), 2, 2)
-		l.step(2, 2, Append{Prev: c.prev, Commit: c.commit, Entries: commands(c.prev.Index, slices.Repeat([]Term{2}, c.n)...)})
+		l.step(2, 2, Append{
+			Prev:    c.prev,
+			Commit:  c.commit,
+			Entries: commands(c.prev.Index, slices.Repeat([]Term{2}, c.n)...),
+		})
 		if l.commit != c.want {
-			t.Errorf("prev %v, %d entries, leader's commit %d: commit %d, want %d", c.prev, c.n, c.commit, l.commit, c.want)
+			t.Errorf("prev %v, %d entries, leader's commit %d: commit %d, want %d",
+				c.prev, c.n, c.commit, l.commit, c.want)
 		}
 	}
 }
@@ -117,6 +124,7 @@ func TestFigure31OneVoteInATerm(t *testing.T) {
 			t.Errorf("asked by %d: granted %v, want %v", uint64(request.from), r.Granted, request.granted)
 		}
 	}
+
 	l.takeSent()
 	l.step(3, 6, VoteRequest{Last: l.log.last})
 	if r := onlySent[VoteReply](l, 3); !r.Granted {
@@ -133,24 +141,28 @@ func TestFigure31CommittedIsAppliedInOrder(t *testing.T) {
 	for _, commit := range []Index{2, 2, 4, 3} {
 		l.step(2, 2, Append{Prev: Position{4, 2}, Commit: commit})
 	}
+
 	var got []Index
 	for _, e := range l.applied {
 		got = append(got, e.Index)
 	}
+
 	if !slices.Equal(got, []Index{2, 3, 4}) {
 		t.Errorf("applied %v, want 2, 3, 4", got)
 	}
 }
 
-// All servers: a higher term in an RPC makes a server a follower of that term (§3.3). The table in message_table_test.go lists
-// for which messages this holds. Here: the term is durable before the server makes a promise in it.
+// All servers: a higher term in an RPC makes a server a follower of that term (§3.3). The table in
+// message_table_test.go lists for which messages this holds. Here: the term is durable before the server makes a
+// promise in it.
 func TestFigure31HigherTermMakesAFollower(t *testing.T) {
 	for _, role := range []Role{RoleFollower, RolePreCandidate, RoleCandidate, RoleLeader} {
 		l := inRole(t, role)
 		l.step(3, 8, Append{Prev: l.log.last})
 		l.wantRole(RoleFollower, 8)
 		if l.leader != 3 || l.disk.disk.Hard.Term != 8 || l.hard.Vote != 0 {
-			t.Errorf("%v: leader %v, vote %v, durable term %d; want 3, none, 8", role, l.leader, l.hard.Vote, l.disk.disk.Hard.Term)
+			t.Errorf("%v: leader %v, vote %v, durable term %d; want 3, none, 8",
+				role, l.leader, l.hard.Vote, l.disk.disk.Hard.Term)
 		}
 	}
 }
@@ -173,6 +185,7 @@ func TestFigure31FollowerTimesOut(t *testing.T) {
 		l.fireElectionTimer()
 		l.wantRole(RolePreCandidate, 1)
 	}
+
 	l := newHarness(t, 1, voters(3), 4)
 	l.tick(3)
 	l.step(2, 4, VoteRequest{Last: Position{1, 1}}) // refused: not up to date
@@ -193,12 +206,14 @@ func TestFigure31CandidateAsksForVotes(t *testing.T) {
 	if len(l.takeSent()) > 0 {
 		t.Error("asks for votes before its term and vote are durable")
 	}
+
 	l.flush()
 	for id := MemberID(2); id <= 5; id++ {
 		if req := onlySent[VoteRequest](l, id); req.Pre || req.Last != (Position{2, 2}) {
 			t.Errorf("the request to %d is %+v, want its last position 2@2", uint64(id), req)
 		}
 	}
+
 	if h := l.disk.disk.Hard; h.Term != 3 || h.Vote != 1 || l.elapsed != 0 {
 		t.Errorf("durable %+v, waited %d ticks; want term 3, its own vote, 0", h, l.elapsed)
 	}
@@ -258,11 +273,13 @@ func TestFigure31LeaderSendsHeartbeats(t *testing.T) {
 	l.campaign()
 	l.takeSent()
 	l.grantVotes(false)
+
 	for id := MemberID(2); id <= 3; id++ {
 		if a := onlySent[Append](l, id); len(a.Entries) != 1 || a.Entries[0].Kind != EntryNoop {
 			t.Errorf("%d first receives %+v, want the no-op", uint64(id), a)
 		}
 	}
+
 	l.ack(2, 3)
 	l.takeSent()
 	l.tick(l.cfg.ElectionTicks - 1)
@@ -279,7 +296,8 @@ func TestFigure31CommandsAreReplicated(t *testing.T) {
 	l.takeSent()
 	l.propose("a")
 	for id := MemberID(2); id <= 3; id++ {
-		if a := onlySent[Append](l, id); a.Prev != (Position{2, 2}) || len(a.Entries) != 1 || string(a.Entries[0].Payload) != "a" {
+		a := onlySent[Append](l, id)
+		if a.Prev != (Position{2, 2}) || len(a.Entries) != 1 || string(a.Entries[0].Payload) != "a" {
 			t.Errorf("%d gets %+v, want the command behind 2@2", uint64(id), a)
 		}
 	}
@@ -295,20 +313,24 @@ func TestFigure31NextIndexFindsTheLog(t *testing.T) {
 		if len(a) == 0 {
 			a = []Message{{To: 3, Body: Append{Prev: Position{l.peer(3).next - 1, 1}}}}
 		}
+
 		prev := Position{}
 		for _, m := range a {
 			if b, ok := m.Body.(Append); ok && m.To == 3 {
 				prev = b.Prev
 			}
 		}
+
 		if prev.Index <= 1 {
 			break
 		}
 		if rounds > 5 {
 			t.Fatalf("still probes at %v", prev)
 		}
+
 		l.step(3, 2, AppendReply{Match: prev.Index, Rejected: true, Hint: Position{1, 1}})
 	}
+
 	l.step(3, 2, AppendReply{Match: 6})
 	if p := l.peer(3); p.match != 6 || p.next != 7 {
 		t.Errorf("match %d, next %d; want 6, 7", p.match, p.next)
@@ -344,6 +366,7 @@ func TestSection34TimeoutsAreSpread(t *testing.T) {
 			t.Fatalf("timeout of %d ticks, want [%d, %d)", l.timeout, l.cfg.ElectionTicks, 2*l.cfg.ElectionTicks)
 		}
 	}
+
 	if len(seen) != l.cfg.ElectionTicks {
 		t.Errorf("%d different timeouts, want %d", len(seen), l.cfg.ElectionTicks)
 	}
@@ -371,20 +394,25 @@ func TestSection35HintsSkipTerms(t *testing.T) {
 		}
 		return all
 	}
+
 	leader := newHarness(t, 1, voters(3), terms(30, 0, 30, 0, 30)...)   // terms 2, 4, 6
 	follower := newHarness(t, 2, voters(3), terms(20, 40, 0, 40, 0)...) // terms 2, 3, 5
 	leader.campaign()
 	leader.grantVotes(false)
 	questions := 0
+
 	for follower.log.last.Term != leader.hard.Term {
-		if questions++; questions > 4 {
+		questions++
+		if questions > 4 {
 			t.Fatalf("the leader has sent %d probes", questions)
 		}
+
 		for _, m := range leader.takeSent() {
 			if _, ok := m.Body.(Append); ok && m.To == 2 {
 				follower.step(1, m.Term, m.Body)
 			}
 		}
+
 		for _, m := range follower.takeSent() {
 			leader.step(2, m.Term, m.Body)
 		}
@@ -422,17 +450,20 @@ func TestFigure37(t *testing.T) {
 	if s1.commit != 1 {
 		t.Fatalf("commit %d: 2@2 is counted as committed in term 4", s1.commit)
 	}
+
 	// (d) S5, whose last entry is 2@3, gets the votes of the members whose logs end at 2@2.
 	s2 := newHarness(t, 2, voters(5), 2)
 	s2.step(5, 5, VoteRequest{Last: Position{2, 3}})
 	if !onlySent[VoteReply](s2, 5).Granted {
 		t.Fatal("S2 does not vote for S5, whose log is more up to date")
 	}
+
 	// (e) A majority that holds the entry of term 4 refuses S5.
 	s1.ack(2, 3)
 	if s1.commit != 3 {
 		t.Fatalf("commit %d, want 3", s1.commit)
 	}
+
 	s2 = newHarness(t, 2, voters(5), 2, 4)
 	s2.step(5, 5, VoteRequest{Last: Position{2, 3}})
 	if onlySent[VoteReply](s2, 5).Granted {
@@ -452,14 +483,17 @@ func TestSection38PromisesAreDurable(t *testing.T) {
 	if lost := l.restart(); lost.hard.Term != 1 || lost.log.last != (Position{1, 1}) {
 		t.Fatalf("restarts with %+v and a log up to %v, want what it had before", lost.hard, lost.log.last)
 	}
+
 	l.flush()
 	if !onlySent[VoteReply](l, 2).Granted || onlySent[AppendReply](l, 2).Match != 2 {
 		t.Fatalf("sent %v, want the vote and the ack", l.sent)
 	}
+
 	again := l.restart()
 	if again.hard.Term != 5 || again.hard.Vote != 2 || again.log.last != (Position{2, 5}) {
 		t.Fatalf("restarts with %+v and a log up to %v", again.hard, again.log.last)
 	}
+
 	again.step(3, 5, VoteRequest{Last: Position{9, 5}})
 	if onlySent[VoteReply](again, 3).Granted {
 		t.Fatal("votes twice in term 5")
@@ -512,15 +546,18 @@ func TestFigure32LeaderAppendOnly(t *testing.T) {
 				if !w.nodes[id].up || c.role != RoleLeader {
 					continue
 				}
+
 				for _, e := range logs[c.hard.Term] {
 					if e.Index >= c.log.firstInMemory() && c.log.slice(e.Index, e.Index, 1)[0].Sum != e.Sum {
 						t.Fatalf("seed=%d: leader %v of term %d has replaced %v", seed, id, c.hard.Term, e.Position())
 					}
 					compared++
 				}
+
 				if c.log.last.Index < Index(len(logs[c.hard.Term])) {
 					t.Fatalf("seed=%d: leader %v of term %d has dropped entries", seed, id, c.hard.Term)
 				}
+
 				logs[c.hard.Term] = slices.Clone(c.log.entries)
 			}
 		}

@@ -2,9 +2,9 @@ package raft
 
 import "fmt"
 
-// Transfer starts a leadership transfer to a voter that stays in the membership (thesis §3.10). If to is 0, the core chooses it.
-// Proposals are refused until another member leads or an election timeout has passed. The answer is an Accepted once the
-// transfer has begun, or a Refused, with the same ref.
+// Transfer starts a leadership transfer to a voter that stays in the membership (thesis §3.10). If to is 0, the core
+// chooses it. Proposals are refused until another member leads or an election timeout has passed. The answer is an
+// Accepted once the transfer has begun, or a Refused, with the same ref.
 func (c *Core) Transfer(ref uint64, to MemberID) {
 	target := c.bestTransferTarget()
 	if to != 0 {
@@ -32,18 +32,21 @@ func (c *Core) startTransfer(target *progress, reason string) {
 	c.maybeFinishTransfer(target)
 }
 
-// tickTransfer gives up a transfer after an election timeout. It starts one if this leader's own disk hangs, since it could not
-// apply anything and its clients would wait, and if this leader is out of space and another member is not.
+// tickTransfer gives up a transfer after an election timeout. It starts one if this leader's own disk hangs, since it
+// could not apply anything and its clients would wait, and if this leader is out of space and another member is not.
 func (c *Core) tickTransfer() {
 	if c.transferTarget != 0 {
-		if c.transferTicks++; c.transferTicks < c.cfg.ElectionTicks {
+		c.transferTicks++
+		if c.transferTicks < c.cfg.ElectionTicks {
 			return
 		}
 		c.peer(c.transferTarget).transferFailed = true
 		c.transferTarget = 0
 	}
+
 	target := c.bestTransferTarget()
-	switch age := c.writer.waitTicks(c.now); {
+	age := c.writer.waitTicks(c.now)
+	switch {
 	case target == nil:
 	case age >= c.cfg.DiskTimeoutTicks:
 		c.startTransfer(target, fmt.Sprintf("its disk has not answered for %d ticks", age))
@@ -65,9 +68,10 @@ func (c *Core) votesInNewHalf(id MemberID) bool {
 	return ok && (x.Suffrage == SuffrageVoter || x.Suffrage == SuffrageIncoming)
 }
 
-// bestTransferTarget returns the best target for a leadership transfer, or nil if there is none. It must stay in the membership.
-// Members that answer come first, then those that have not failed to take over before (for instance because their store
-// is being rebuilt), those with disk space, those whose state does not differ, and those with the longest log.
+// bestTransferTarget returns the best target for a leadership transfer, or nil if there is none. It must stay in the
+// membership. Members that answer come first, then those that have not failed to take over before (for instance because
+// their store is being rebuilt), those with disk space, those whose state does not differ, and those with the longest
+// log.
 func (c *Core) bestTransferTarget() *progress {
 	var best *progress
 	better := func(p *progress) bool {
@@ -85,10 +89,12 @@ func (c *Core) bestTransferTarget() *progress {
 		}
 		return p.match > best.match
 	}
+
 	for _, p := range c.peers {
 		if c.votesInNewHalf(p.id) && better(p) {
 			best = p
 		}
 	}
+
 	return best
 }

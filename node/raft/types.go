@@ -41,7 +41,7 @@ func (p Position) String() string { return fmt.Sprintf("%d@%d", p.Index, p.Term)
 
 // AtLeast reports whether a log ending at p is at least as up to date as one ending at q (thesis §3.6.1).
 func (p Position) AtLeast(q Position) bool {
-	return p.Term > q.Term || p.Term == q.Term && p.Index >= q.Index
+	return p.Term > q.Term || (p.Term == q.Term && p.Index >= q.Index)
 }
 
 // HardState is the state that a member must persist: its term, its vote in that term, and the highest index that it
@@ -123,8 +123,8 @@ func (m Membership) Voters() (incoming, outgoing []MemberID) {
 // Change is a request for a new membership: add learners, change addresses, promote learners and remove members. All
 // promotions and removals are made in one joint change.
 type Change struct {
-	// ExpectedConfig is the configuration index that the change was planned on. The leader refuses the change if another one
-	// is in force. 0 skips this check.
+	// ExpectedConfig is the configuration index that the change was planned on. The leader refuses the change if
+	// another one is in force. 0 skips this check.
 	ExpectedConfig  Index
 	AddLearners     []Member
 	UpdateAddresses []AddressUpdate
@@ -185,8 +185,9 @@ type Span struct {
 	Entries []Entry
 }
 
-// LogStart is the start of a log: the last position that was compacted or is covered by a snapshot, and the membership in
-// force there. Config is the index of the entry that holds this membership. The zero LogStart belongs to an empty log.
+// LogStart is the start of a log: the last position that was compacted or is covered by a snapshot, and the membership
+// in force there. Config is the index of the entry that holds this membership. The zero LogStart belongs to an empty
+// log.
 type LogStart struct {
 	Position   Position
 	Config     Index

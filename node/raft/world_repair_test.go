@@ -69,7 +69,9 @@ func (w *world) checkAcks(n *node, late []Message) {
 		}
 		for i := max(n.core.commit, start) + 1; i <= a.Match; i++ {
 			if i > start+Index(len(n.disk.Entries)) || n.disk.Entries[i-start-1].Lost() {
-				w.t.Fatalf("member %v acknowledges up to %d, but cannot read %d and knows no more than %d to be committed", n.id, a.Match, i, n.core.commit)
+				w.t.Fatalf(
+					"member %v acknowledges up to %d, but cannot read %d and knows no more than %d to be committed",
+					n.id, a.Match, i, n.core.commit)
 			}
 		}
 	}
@@ -120,12 +122,14 @@ func (n *node) threeVoters() bool {
 			all = append(all, m)
 		}
 	}
+
 	for i, m := range all {
 		in, out := m.Voters()
-		if len(in) < 3 && !(i == 0 && len(in) == 0) || m.Joint() && len(out) < 3 {
+		if (len(in) < 3 && !(i == 0 && len(in) == 0)) || (m.Joint() && len(out) < 3) {
 			return false
 		}
 	}
+
 	return len(n.lost()) == 0
 }
 
@@ -139,11 +143,13 @@ func (w *world) loseStore(n *node) {
 		if x != n && len(x.lost()) > 0 && !x.committedLoss(w) {
 			return
 		}
-		replaced = replaced || x != n && !x.rebuilding() && x.applied >= start
+		replaced = replaced || (x != n && !x.rebuilding() && x.applied >= start)
 	}
+
 	if !replaced || !n.committedLoss(w) {
 		return
 	}
+
 	n.applied = 0
 	for _, id := range w.ids {
 		for _, e := range w.nodes[id].lost() {
@@ -153,6 +159,7 @@ func (w *world) loseStore(n *node) {
 			}
 		}
 	}
+
 	w.damaged.stores++
 }
 

@@ -60,15 +60,28 @@ type job struct {
 
 // newWorld returns a cluster of n voters with small limits. The seed selects the election timeout.
 func newWorld(t testing.TB, seed uint64, n int) *world {
-	w := emptyWorld(t, seed, Config{ElectionTicks: 3 + int(seed/3%3)*4, TailBytes: 256, MaxAppendBytes: 64, MaxInflightMessages: 4})
+	w := emptyWorld(t, seed, Config{
+		ElectionTicks:       3 + int(seed/3%3)*4,
+		TailBytes:           256,
+		MaxAppendBytes:      64,
+		MaxInflightMessages: 4,
+	})
 	w.populate(voters(n))
 	return w
 }
 
 func emptyWorld(t testing.TB, seed uint64, tuning Config) *world {
-	return &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), nodes: map[MemberID]*node{}, cut: map[[2]MemberID]bool{},
-		leaders: map[Term]MemberID{}, granted: map[uint64]Index{}, refused: map[uint64]Refusal{}, floor: map[uint64]Index{},
-		tuning: tuning}
+	return &world{
+		t:       t,
+		rng:     rand.New(rand.NewPCG(seed, 1)),
+		nodes:   map[MemberID]*node{},
+		cut:     map[[2]MemberID]bool{},
+		leaders: map[Term]MemberID{},
+		granted: map[uint64]Index{},
+		refused: map[uint64]Refusal{},
+		floor:   map[uint64]Index{},
+		tuning:  tuning,
+	}
 }
 
 // populate adds members that share the membership as their first, committed entry.
@@ -89,7 +102,9 @@ func (w *world) start(id MemberID) {
 	n := w.nodes[id]
 	n.boot++
 	cfg := w.tuning
-	cfg.ID, cfg.Boot, cfg.Rand = id, n.boot, rand.New(rand.NewPCG(w.rng.Uint64(), 2))
+	cfg.ID = id
+	cfg.Boot = n.boot
+	cfg.Rand = rand.New(rand.NewPCG(w.rng.Uint64(), 2))
 	r := n.disk
 	r.Applied = n.applied
 	r.Entries = slices.Clone(r.Entries)
@@ -97,7 +112,11 @@ func (w *world) start(id MemberID) {
 	if err != nil {
 		w.t.Fatalf("member %v: restart: %v", id, err)
 	}
-	n.core, n.up, n.queue, n.commit = c, true, nil, c.BasicStatus().Commit
+
+	n.core = c
+	n.up = true
+	n.queue = nil
+	n.commit = c.BasicStatus().Commit
 	w.connect()
 }
 
@@ -167,17 +186,21 @@ func (w *world) drain(n *node) {
 		if out.Install != nil && n.rebuilding() {
 			w.repaired.stores++
 		}
+
 		w.install(n, out.Install)
 		w.apply(n, out.Commit)
 		w.recordAnswers(n, out)
 		for _, f := range out.Fetches {
 			w.fetch(n, f)
 		}
+
 		for _, to := range out.Snapshots {
 			w.snapshot(n, to)
 		}
+
 		n.removed = n.removed || out.Removed
-		if out.Persist.Empty() && len(out.Messages)+len(out.MessagesAfterPersist)+len(out.Commit)+len(out.Fetches)+len(out.Snapshots) == 0 {
+		if out.Persist.Empty() &&
+			len(out.Messages)+len(out.MessagesAfterPersist)+len(out.Commit)+len(out.Fetches)+len(out.Snapshots) == 0 {
 			return
 		}
 	}
@@ -192,6 +215,7 @@ func (w *world) install(n *node, in *Install) {
 	if in.LogStart.Position.Index < n.applied {
 		w.t.Fatalf("member %v: goes back from %d to a snapshot of %v", n.id, n.applied, in.LogStart.Position)
 	}
+
 	n.applied, n.hashOffset = in.LogStart.Position.Index, 0
 	for len(n.queue) > 0 {
 		j := n.queue[0]
@@ -202,9 +226,11 @@ func (w *world) install(n *node, in *Install) {
 			n.core.Persisted(j.batch.Seq)
 		}
 	}
+
 	if in.KeepLog {
 		n.compact(in.LogStart)
 	}
+
 	n.core.Applied(n.applied, nil, true)
 }
 
@@ -213,7 +239,8 @@ func (w *world) recordAnswers(n *node, out Output) {
 	for _, g := range out.Reads {
 		w.granted[g.Ref] = g.Index
 		if g.Index < w.floor[g.Ref] {
-			w.t.Fatalf("member %v: read %d granted at %d, but %d was committed when it was asked for", n.id, g.Ref, g.Index, w.floor[g.Ref])
+			w.t.Fatalf("member %v: read %d granted at %d, but %d was committed when it was asked for",
+				n.id, g.Ref, g.Index, w.floor[g.Ref])
 		}
 	}
 	for _, r := range out.Refused {
@@ -236,6 +263,7 @@ func (w *world) fetch(n *node, f Fetch) {
 		}
 		span.Entries = n.disk.Entries[i:to]
 	}
+
 	n.core.Fetched(Fetch{To: f.To, Repair: f.Repair}, span)
 }
 
@@ -256,6 +284,7 @@ func (w *world) endStream(i int, ok bool) {
 	if !from.up || from.boot != s.boot {
 		return
 	}
+
 	var at Position
 	if ok = ok && to.up && !w.cut[[2]MemberID{s.from, s.to}]; ok {
 		w.tracef("%v->%v snapshot of %v", s.from, s.to, s.start.Position)
@@ -264,6 +293,7 @@ func (w *world) endStream(i int, ok bool) {
 	} else {
 		w.tracef("%v->%v snapshot of %v fails", s.from, s.to, s.start.Position)
 	}
+
 	w.input(from, func(core *Core) { core.SnapshotSent(s.to, at, ok) })
 }
 
@@ -273,6 +303,7 @@ func (w *world) apply(n *node, entries []Entry) {
 		if e.Index != n.applied+1 {
 			w.t.Fatalf("member %v: applies %d after %d", n.id, e.Index, n.applied)
 		}
+
 		last := n.disk.LogStart.Position.Index + Index(len(n.disk.Entries))
 		if e.Index > last {
 			w.t.Fatalf("member %v: applies %d, but its disk ends at %d", n.id, e.Index, last)
@@ -280,6 +311,7 @@ func (w *world) apply(n *node, entries []Entry) {
 		if n.disk.Entries[e.Index-n.disk.LogStart.Position.Index-1].Lost() {
 			w.t.Fatalf("member %v: applies %d, which its disk has lost", n.id, e.Index)
 		}
+
 		if int(e.Index) <= len(w.committed) {
 			if was := w.committed[e.Index-1]; was.Sum != e.Sum || was.Term != e.Term {
 				w.t.Fatalf("member %v: applies %v, another applied %v there", n.id, e.Position(), was.Position())
@@ -287,6 +319,7 @@ func (w *world) apply(n *node, entries []Entry) {
 		} else {
 			w.committed = append(w.committed, e)
 		}
+
 		n.applied = e.Index
 		w.tracef("%v: applies %v", n.id, traced{e})
 	}
@@ -298,8 +331,8 @@ func (w *world) apply(n *node, entries []Entry) {
 	}
 }
 
-// stateHashes returns the state checksums that a member's store computes for these entries: the checksum at an index is the
-// index.
+// stateHashes returns the state checksums that a member's store computes for these entries: the checksum at an index is
+// the index.
 func (w *world) stateHashes(n *node, entries []Entry) []StateHash {
 	var hashes []StateHash
 	for _, e := range entries {
@@ -329,6 +362,7 @@ func (w *world) check(n *node, out Output) {
 			w.t.Fatal(err)
 		}
 	}
+
 	for _, m := range out.Messages {
 		switch b := m.Body.(type) {
 		case VoteRequest, VoteReply:
@@ -339,9 +373,11 @@ func (w *world) check(n *node, out Output) {
 			}
 		}
 	}
+
 	if rule := n.core.violatedInvariant(); rule != "" {
 		w.t.Fatalf("member %v: this invariant does not hold: %s\n%+v", n.id, rule, n.core.Status())
 	}
+
 	if s := n.core.BasicStatus(); s.Role == RoleLeader {
 		if was, ok := w.leaders[s.Term]; ok && was != n.id {
 			w.t.Fatalf("members %v and %v both lead term %d", was, n.id, s.Term)
@@ -390,10 +426,12 @@ func (w *world) deliver(i int) {
 		w.tracef("%v is lost", traced{m})
 		return
 	}
+
 	w.tracef("%v", traced{m})
 	if err := n.core.Step(m); err != nil {
 		w.t.Fatalf("member %v: %T from %v: %v", n.id, m.Body, m.From, err)
 	}
+
 	w.drain(n)
 }
 
@@ -417,6 +455,7 @@ func (w *world) runUntilIdle() {
 		if rounds > 100_000 {
 			w.t.Fatal("the cluster does not become idle")
 		}
+
 		busy := false
 		for _, id := range w.ids {
 			if n := w.nodes[id]; n.up && !n.hung && len(n.queue) > 0 {
@@ -424,6 +463,7 @@ func (w *world) runUntilIdle() {
 				busy = true
 			}
 		}
+
 		if len(w.inflight) > 0 {
 			w.deliver(0)
 			busy = true
@@ -431,6 +471,7 @@ func (w *world) runUntilIdle() {
 			w.endStream(0, true)
 			busy = true
 		}
+
 		if !busy {
 			return
 		}
@@ -440,7 +481,9 @@ func (w *world) runUntilIdle() {
 func (w *world) leader() *node {
 	var best *node
 	for _, id := range w.ids {
-		if n := w.nodes[id]; n.up && n.core.BasicStatus().Role == RoleLeader && (best == nil || n.core.BasicStatus().Term > best.core.BasicStatus().Term) {
+		n := w.nodes[id]
+		if n.up && n.core.BasicStatus().Role == RoleLeader &&
+			(best == nil || n.core.BasicStatus().Term > best.core.BasicStatus().Term) {
 			best = n
 		}
 	}

@@ -7,31 +7,35 @@
 //	0      8    magic "RAFTIDN\x02": the last byte is the version
 //	8      8    member ID
 //	16     8    cluster ID, 0 until the member joins a cluster
-//	24     8    boot: a number that grows with every start, and is at least the time of the start in milliseconds since 1970.
-//	            A directory that was restored from an older copy therefore does not reuse a boot that peers may remember
+//	24     8    boot: a number that grows with every start, and is at least the time of the start in milliseconds
+//	            since 1970. A directory that was restored from an older copy therefore does not reuse a boot
+//	            that peers may remember
 //	32     1    1 if the cluster has removed this member, else 0
 //	33     2    n, the length of the name
 //	35     n    name
 //	35+n   4    CRC-32C of all bytes before
 //
 // The version of the identity is that of the whole directory, including the commands in its log and the rows of its
-// store. It is checked before anything else is read, and a directory of another version is rejected unchanged (ErrVersion).
+// store. It is checked before anything else is read, and a directory of another version is rejected unchanged
+// (ErrVersion).
 //
 // The other files and directories:
 //
 //   - "log" and "store" hold the Raft log and the key-value store. "lock" is locked while a process uses the directory.
-//   - "home" records where the member runs, so that a copy of the directory is detected when it is started elsewhere. It is
-//     text of four lines: "raftsman-home 1", the peer address, the identity of the directory in its file system (vfs.DirID),
-//     and the CRC-32C of these three lines in hex.
-//   - "store-damaged" exists if the store was found damaged while the member ran, and holds the reason as text. The next start
-//     moves the store to "aside-store", where it stays until a new store has replaced it.
-//   - "rolled-back" exists if a quorum found that the volume is an older copy of itself, and holds the reason as text. The
-//     directory is never opened again.
-//   - "boot-gaps" exists if one peer has reported that. Each line holds two consecutive boots of this directory, in decimal.
+//   - "home" records where the member runs, so that a copy of the directory is detected when it is started elsewhere.
+//     It is text of four lines: "raftsman-home 1", the peer address, the identity of the directory in its file system
+//     (vfs.DirID), and the CRC-32C of these three lines in hex.
+//   - "store-damaged" exists if the store was found damaged while the member ran, and holds the reason as text. The
+//     next start moves the store to "aside-store", where it stays until a new store has replaced it.
+//   - "rolled-back" exists if a quorum found that the volume is an older copy of itself, and holds the reason as text.
+//     The directory is never opened again.
+//   - "boot-gaps" exists if one peer has reported that. Each line holds two consecutive boots of this directory, in
+//     decimal.
 //   - "new-cluster-unfinished" exists while `raftsman new-cluster` changes the directory, and prevents a start.
-//   - "import-unfinished" exists while an import fills the directory. It prevents a start until the identity has a cluster.
-//     "import" holds the temporary files of an import.
-//   - "aside-" and a member ID is a directory with the data of a member that was removed, or whose cluster was abandoned.
+//   - "import-unfinished" exists while an import fills the directory. It prevents a start until the identity has a
+//     cluster. "import" holds the temporary files of an import.
+//   - "aside-" and a member ID is a directory with the data of a member that was removed, or whose cluster was
+//     abandoned.
 package datadir
 
 import (
@@ -66,8 +70,8 @@ var (
 	// ErrForeign: the directory belongs to another member or cluster, or was not made by Raftsman. The error for a
 	// directory of another member matches ErrCorrupt too, because the data of this member is missing.
 	ErrForeign = errors.New("foreign data directory")
-	// ErrVersion: the directory has a format that this program does not read. It is not damaged, and must not be repaired
-	// or replaced. The error matches ErrForeign too.
+	// ErrVersion: the directory has a format that this program does not read. It is not damaged, and must not be
+	// repaired or replaced. The error matches ErrForeign too.
 	ErrVersion = errors.New("data directory has another format version")
 )
 
@@ -115,10 +119,12 @@ func lockAndLoad(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() 
 	if err := fsys.MkdirAll(path); err != nil {
 		return nil, fmt.Errorf("create data directory %s: %w", path, explainAccess(err))
 	}
+
 	d, err := lock(fsys, path)
 	if err != nil {
 		return nil, err
 	}
+
 	exists, err := hasIdentity(fsys, path) // again: another process may have used it before this one had the lock
 	if err == nil {
 		err = d.loadOrCreate(name, exists, minBoot, draw)
@@ -126,6 +132,7 @@ func lockAndLoad(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() 
 	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
+
 	return d, nil
 }
 
@@ -152,7 +159,9 @@ func explainAccess(err error) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	return fmt.Errorf("this process runs as user ID %d, which has no access: make the directory and all files in it readable and writable for this user (in Kubernetes, set fsGroup in the securityContext of the Pod): %w", syscall.Geteuid(), err)
+	return fmt.Errorf("this process runs as user ID %d, which has no access: make the directory and all files in it "+
+		"readable and writable for this user (in Kubernetes, set fsGroup in the securityContext of the Pod): %w",
+		syscall.Geteuid(), err)
 }
 
 // sentinelError is an error with its own text that matches sentinels.
@@ -164,7 +173,8 @@ type sentinelError struct {
 func (r *sentinelError) Error() string   { return r.text }
 func (r *sentinelError) Unwrap() []error { return r.sentinels }
 
-// hasIdentity reports whether the directory holds an identity. A directory with other content but no identity is an error.
+// hasIdentity reports whether the directory holds an identity. A directory with other content but no identity is an
+// error.
 func hasIdentity(fsys vfs.FS, path string) (exists bool, err error) {
 	names, err := fsys.List(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -173,15 +183,24 @@ func hasIdentity(fsys vfs.FS, path string) (exists bool, err error) {
 	if slices.Contains(names, identityFile) {
 		return true, nil
 	}
+
 	for _, n := range names {
 		switch {
-		case n == lockFile || n == identityFile+".tmp" || n == homeFile || n == "lost+found" || strings.HasPrefix(n, "aside-"):
-		case n == "log" || n == "store" || n == damagedFile || n == rolledBackFile || n == bootGapsFile || n == unfinishedFile:
-			return false, fmt.Errorf("data directory %s holds %q but no identity: do not restart this member: remove it from the cluster and add a new one: %w", path, n, ErrCorrupt)
+		case n == lockFile || n == identityFile+".tmp" || n == homeFile || n == "lost+found" ||
+			strings.HasPrefix(n, "aside-"):
+		case n == "log" || n == "store" || n == damagedFile || n == rolledBackFile || n == bootGapsFile ||
+			n == unfinishedFile:
+			return false, fmt.Errorf("data directory %s holds %q but no identity: do not restart this member: "+
+				"remove it from the cluster and add a new one: %w", path, n, ErrCorrupt)
 		default:
-			return false, &sentinelError{fmt.Sprintf("%s is not a Raftsman data directory, because it contains %q: use an empty directory", path, n), []error{ErrForeign}}
+			return false, &sentinelError{
+				fmt.Sprintf("%s is not a Raftsman data directory, because it contains %q: use an empty directory",
+					path, n),
+				[]error{ErrForeign},
+			}
 		}
 	}
+
 	return false, nil
 }
 
@@ -192,15 +211,23 @@ func (d *Dir) loadOrCreate(name string, exists bool, minBoot raft.Boot, draw fun
 	if err := d.readIdentity(); err != nil {
 		return err
 	}
+
 	if d.id.Name != name {
-		return &sentinelError{fmt.Sprintf("data directory %s belongs to member %q, not %q: use the directory of this member, or set --name=%s", d.path, d.id.Name, name, d.id.Name), []error{ErrForeign, ErrCorrupt}}
+		return &sentinelError{
+			fmt.Sprintf(
+				"data directory %s belongs to member %q, not %q: use the directory of this member, or set --name=%s",
+				d.path, d.id.Name, name, d.id.Name),
+			[]error{ErrForeign, ErrCorrupt},
+		}
 	}
+
 	if d.id.Removed {
 		return d.quarantineRemoved(name, minBoot, draw)
 	}
 	if err := errors.Join(d.checkFinished(), d.checkNotRolledBack()); err != nil {
 		return err
 	}
+
 	d.lastBoot = d.id.Boot
 	d.id.Boot = max(d.lastBoot+1, minBoot)
 	return nil
@@ -213,13 +240,16 @@ func (d *Dir) readIdentity() error {
 	if err != nil {
 		return fmt.Errorf("identity %s: %w", file, explainAccess(readError(err)))
 	}
+
 	d.id, err = decode(b)
 	if errors.Is(err, ErrVersion) {
 		return fmt.Errorf("data directory %s: %w", d.path, err)
 	}
 	if err != nil {
-		return fmt.Errorf("identity %s: %w; do not restart this member: remove it from the cluster and add a new one", file, err)
+		return fmt.Errorf("identity %s: %w; do not restart this member: remove it from the cluster and add a new one",
+			file, err)
 	}
+
 	return nil
 }
 
@@ -248,19 +278,23 @@ func (d *Dir) createIdentity(name string, minBoot raft.Boot, draw func() uint64)
 	return d.fs.SyncDir(filepath.Dir(d.path))
 }
 
-// quarantineRemoved moves the data of a removed member to a directory of its own, and creates a new identity. The identity is
-// replaced last, so that the next start repeats an interrupted move.
+// quarantineRemoved moves the data of a removed member to a directory of its own, and creates a new identity. The
+// identity is replaced last, so that the next start repeats an interrupted move.
 func (d *Dir) quarantineRemoved(name string, minBoot raft.Boot, draw func() uint64) error {
 	aside := "aside-" + d.id.Member.String()
 	quarantined := filepath.Join(d.path, aside)
 	if err := errors.Join(d.fs.MkdirAll(quarantined), d.fs.SyncDir(d.path)); err != nil {
 		return fmt.Errorf("move the data of removed member %v aside: %w", d.id.Member, err)
 	}
-	for _, part := range []string{"log", "store", damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile, unfinishedFile} {
+
+	for _, part := range []string{
+		"log", "store", damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile, unfinishedFile,
+	} {
 		if err := d.rename(part, filepath.Join(aside, part)); err != nil {
 			return fmt.Errorf("move %s of removed member %v aside: %w", part, d.id.Member, err)
 		}
 	}
+
 	if err := errors.Join(d.fs.SyncDir(quarantined), d.fs.SyncDir(d.path)); err != nil {
 		return fmt.Errorf("move the data of removed member %v aside: %w", d.id.Member, err)
 	}
@@ -280,13 +314,16 @@ func (d *Dir) Join(cluster raft.ClusterID) error {
 		return nil
 	}
 	if d.id.Cluster != 0 {
-		return fmt.Errorf("member %v belongs to cluster %v and cannot join %v: %w", d.id.Member, d.id.Cluster, cluster, ErrForeign)
+		return fmt.Errorf("member %v belongs to cluster %v and cannot join %v: %w",
+			d.id.Member, d.id.Cluster, cluster, ErrForeign)
 	}
+
 	d.id.Cluster = cluster
 	if err := d.saveIdentity(); err != nil {
 		d.id.Cluster = 0
 		return err
 	}
+
 	return nil
 }
 
@@ -331,18 +368,24 @@ func decode(b []byte) (Identity, error) {
 	if !isValid(b) {
 		return Identity{}, fmt.Errorf("checksum or length is wrong (%d bytes): %w", len(b), ErrCorrupt)
 	}
+
 	u := func(at int) uint64 { return binary.LittleEndian.Uint64(b[at:]) }
 	if u(8) == 0 || b[32] > 1 {
 		return Identity{}, fmt.Errorf("the checksum is correct, but the content is invalid: %w", ErrCorrupt)
 	}
+
 	return Identity{
-		Member: raft.MemberID(u(8)), Cluster: raft.ClusterID(u(16)), Boot: raft.Boot(u(24)),
-		Removed: b[32] == 1, Name: string(b[fixedSize : len(b)-4]),
+		Member:  raft.MemberID(u(8)),
+		Cluster: raft.ClusterID(u(16)),
+		Boot:    raft.Boot(u(24)),
+		Removed: b[32] == 1,
+		Name:    string(b[fixedSize : len(b)-4]),
 	}, nil
 }
 
 // isValid reports whether b is a complete identity of this version with a correct checksum.
 func isValid(b []byte) bool {
-	return len(b) >= fixedSize+4 && string(b[:8]) == magic && len(b) == fixedSize+4+int(binary.LittleEndian.Uint16(b[33:])) &&
+	return len(b) >= fixedSize+4 && string(b[:8]) == magic &&
+		len(b) == fixedSize+4+int(binary.LittleEndian.Uint16(b[33:])) &&
 		binary.LittleEndian.Uint32(b[len(b)-4:]) == crc32.Checksum(b[:len(b)-4], crc32.MakeTable(crc32.Castagnoli))
 }

@@ -51,6 +51,7 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 	if err := errors.Join(d.Join(7), d.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	for coin := range uint64(20) { // an identity that Open has returned survives every power loss
 		after := disk.Crash(rand.New(rand.NewPCG(coin, 1)))
 		again, err := Open(after, "data", "a", 0, seededRandom(99))
@@ -63,6 +64,7 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 		if err := errors.Join(again.PersistBoot(), again.Close()); err != nil {
 			t.Fatal(err)
 		}
+
 		next, err := Open(after.Crash(rand.New(rand.NewPCG(coin, 2))), "data", "a", 0, seededRandom(99))
 		if err != nil {
 			t.Fatal(err)
@@ -85,9 +87,11 @@ func TestOpenErrors(t *testing.T) {
 	if err := d.Join(8); !errors.Is(err, ErrForeign) {
 		t.Fatalf("join another cluster: %v", err)
 	}
+
 	if _, err := Open(disk, "data", "b", 0, seededRandom(1)); !errors.Is(err, ErrForeign) {
 		t.Fatalf("another name: %v", err)
 	}
+
 	f, err := disk.Open("data/identity")
 	if err != nil {
 		t.Fatal(err)
@@ -98,13 +102,16 @@ func TestOpenErrors(t *testing.T) {
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("damaged identity: %v", err)
 	}
+
 	if err := disk.Remove("data/identity"); err != nil {
 		t.Fatal(err)
 	}
+
 	createFile(t, disk, "data/log/1")
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("log without identity: %v", err)
 	}
+
 	other := vfs.NewMem()
 	createFile(t, other, "data/holiday.jpg")
 	if _, err := Open(other, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrForeign) {
@@ -120,6 +127,7 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 	if err := errors.Join(d.Join(7), d.MarkRemoved(), d.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	again, err := Open(disk, "data", "a", 0, seededRandom(5))
 	if err != nil {
 		t.Fatal(err)
@@ -146,9 +154,11 @@ func TestNewerVersionIsNotCorruption(t *testing.T) {
 	if _, err := decode(flipped); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("a flipped bit in the version: %v", err)
 	}
+
 	next := encode(id)
 	next[7]++
-	binary.LittleEndian.PutUint32(next[len(next)-4:], crc32.Checksum(next[:len(next)-4], crc32.MakeTable(crc32.Castagnoli)))
+	binary.LittleEndian.PutUint32(next[len(next)-4:],
+		crc32.Checksum(next[:len(next)-4], crc32.MakeTable(crc32.Castagnoli)))
 	if _, err := decode(next); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "run the newer version") {
 		t.Fatalf("the next version: %v", err)
 	}
@@ -171,7 +181,14 @@ func FuzzDecode(f *testing.F) {
 // TestEveryFlippedBitIsFound: an identity with a flipped bit, a missing end or additional bytes is rejected and not
 // changed.
 func TestEveryFlippedBitIsFound(t *testing.T) {
-	whole := encode(Identity{Member: 7, Cluster: 9, Boot: 3, Name: "member-0", Removed: true})
+	whole := encode(Identity{
+		Member:  7,
+		Cluster: 9,
+		Boot:    3,
+		Name:    "member-0",
+		Removed: true,
+	})
+
 	damaged := [][]byte{append(bytes.Clone(whole), 0)}
 	for i := range whole {
 		damaged = append(damaged, whole[:i])
@@ -181,11 +198,13 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 			damaged = append(damaged, bad)
 		}
 	}
+
 	for _, bad := range damaged {
 		disk := vfs.NewMem()
 		if err := errors.Join(disk.MkdirAll("data"), vfs.WriteFile(disk, "data", identityFile, bad)); err != nil {
 			t.Fatal(err)
 		}
+
 		_, err := Open(disk, "data", "member-0", 0, seededRandom(1))
 		if !errors.Is(err, ErrCorrupt) && !(errors.Is(err, ErrForeign) && bad[7] != whole[7]) {
 			t.Fatalf("%x: %v", bad, err)
@@ -199,19 +218,21 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 	}
 }
 
-// TestAccessErrorsAreNotCorruption: a file that cannot be opened for lack of permission or file descriptors is not reported
-// as damaged.
+// TestAccessErrorsAreNotCorruption: a file that cannot be opened for lack of permission or file descriptors is not
+// reported as damaged.
 func TestAccessErrorsAreNotCorruption(t *testing.T) {
 	disk := vfs.NewMem()
 	if err := open(t, disk, "a").Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	for errno, damage := range map[syscall.Errno]bool{syscall.EACCES: false, syscall.EMFILE: false, syscall.EIO: true} {
 		_, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpOpen, Err: errno}), "data", "a", 0, seededRandom(1))
 		if !errors.Is(err, errno) || errors.Is(err, ErrCorrupt) != damage {
 			t.Errorf("%v: %v", errno, err)
 		}
 	}
+
 	if again := open(t, disk, "a"); again.Identity().Boot != 2 {
 		t.Errorf("found %+v after failed starts", again.Identity())
 	}
@@ -233,18 +254,22 @@ func (i *racingFS) List(dir string) ([]string, error) {
 	return names, err
 }
 
-// TestConcurrentStartsShareIdentity: a process finds the directory empty, but another one creates an identity before the
-// first has the lock. Both must have the same identity.
+// TestConcurrentStartsShareIdentity: a process finds the directory empty, but another one creates an identity before
+// the first has the lock. Both must have the same identity.
 func TestConcurrentStartsShareIdentity(t *testing.T) {
 	disk := vfs.NewMem()
 	var first Identity
-	second, err := Open(&racingFS{FS: disk, onList: func() {
-		d := open(t, disk, "a")
-		first = d.Identity()
-		if err := d.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}}, "data", "a", 0, seededRandom(42))
+
+	second, err := Open(&racingFS{
+		FS: disk,
+		onList: func() {
+			d := open(t, disk, "a")
+			first = d.Identity()
+			if err := d.Close(); err != nil {
+				t.Fatal(err)
+			}
+		},
+	}, "data", "a", 0, seededRandom(42))
 	if err != nil || second.Identity().Member != first.Member {
 		t.Fatalf("the first drew %v, the second %+v: %v", first.Member, second, err)
 	}
@@ -264,6 +289,7 @@ func (l *usage) run(disk vfs.FS) error {
 	if err != nil {
 		return err
 	}
+
 	l.member, l.boot = d.Identity().Member, 1
 	err = d.Join(7)
 	l.joined = err == nil
@@ -276,6 +302,7 @@ func (l *usage) run(disk vfs.FS) error {
 	if err != nil {
 		return err
 	}
+
 	l.boot = 2
 	l.removed = true
 	if err := errors.Join(d.MarkRemoved(), d.Close()); err != nil {
@@ -284,6 +311,7 @@ func (l *usage) run(disk vfs.FS) error {
 	if d, err = Open(disk, "data", "a", 0, seededRandom(5)); err != nil {
 		return err
 	}
+
 	l.newMember = d.Identity().Member
 	return d.Close()
 }
@@ -294,6 +322,7 @@ func (l *usage) check(disk vfs.FS) error {
 	if err != nil {
 		return err
 	}
+
 	id := d.Identity()
 	switch {
 	case l.member == 0: // Open never returned, so no identity was used
@@ -301,11 +330,12 @@ func (l *usage) check(disk vfs.FS) error {
 		return fmt.Errorf("found %+v, the new identity was %v", id, l.newMember)
 	case id.Member != l.member && !l.removed:
 		return fmt.Errorf("found %+v, the identity was %v", id, l.member)
-	case id.Member == l.member && (id.Boot <= l.boot || l.joined && id.Cluster != 7):
+	case id.Member == l.member && (id.Boot <= l.boot || (l.joined && id.Cluster != 7)):
 		return fmt.Errorf("found %+v after boot %d, joined %v", id, l.boot, l.joined)
 	case id.Member != l.member && id.Cluster != 0:
 		return fmt.Errorf("a new identity is in a cluster: %+v", id)
 	}
+
 	return d.Close()
 }
 
@@ -321,12 +351,14 @@ func TestPowerLossAtEveryStep(t *testing.T) {
 		if err != nil && !errors.Is(err, powerLoss) {
 			t.Fatalf("cut at %d: %v", cut, err)
 		}
+
 		for coin := range uint64(40) {
 			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
 			if err := l.check(after); err != nil {
 				t.Fatalf("cut at %d, coin %d: %v", cut, coin, err)
 			}
 		}
+
 		if err == nil {
 			if cut < 30 {
 				t.Fatalf("power was lost at %d operations only", cut)
@@ -336,8 +368,8 @@ func TestPowerLossAtEveryStep(t *testing.T) {
 	}
 }
 
-// TestQuarantineSurvivesPowerLoss: after a power loss at any operation, each file of a removed member is either at its old
-// place or in the directory for removed data.
+// TestQuarantineSurvivesPowerLoss: after a power loss at any operation, each file of a removed member is either at its
+// old place or in the directory for removed data.
 func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 	powerLoss := errors.New("simulated power loss")
 	for cut := 0; ; cut++ {
@@ -348,21 +380,27 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 		if err := errors.Join(d.MarkRemoved(), d.Close()); err != nil {
 			t.Fatal(err)
 		}
+
 		quarantined := "data/aside-" + d.Identity().Member.String()
-		_, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: cut, Err: powerLoss}), "data", "a", 0, seededRandom(5))
+		_, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: cut, Err: powerLoss}), "data", "a", 0,
+			seededRandom(5))
 		for coin := range uint64(40) {
 			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
 			for _, file := range []string{"/log/1", "/store/current"} {
 				_, here := after.Open("data" + file)
 				_, there := after.Open(quarantined + file)
 				if (here == nil) == (there == nil) {
-					t.Fatalf("cut at %d, coin %d: %s at the old place: %v, moved aside: %v", cut, coin, file, here, there)
+					t.Fatalf("cut at %d, coin %d: %s at the old place: %v, moved aside: %v",
+						cut, coin, file, here, there)
 				}
 			}
-			if again, err := Open(after, "data", "a", 0, seededRandom(6)); err != nil || again.Identity().Member == d.Identity().Member {
+
+			again, err := Open(after, "data", "a", 0, seededRandom(6))
+			if err != nil || again.Identity().Member == d.Identity().Member {
 				t.Fatalf("cut at %d, coin %d: %+v %v", cut, coin, again, err)
 			}
 		}
+
 		if err == nil {
 			return
 		}
@@ -376,12 +414,14 @@ func TestErrorsNameTheCause(t *testing.T) {
 	if err := open(t, disk, "a").Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	denied := func(ops vfs.Op) error {
 		_, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: ops, Err: syscall.EACCES}), "data", "a", 0, seededRandom(1))
 		return err
 	}
 	_, name := Open(disk, "data", "b", 0, seededRandom(1))
 	_, missing := OpenStopped(disk, "none")
+
 	for _, c := range []struct {
 		err       error
 		says, not string
@@ -396,6 +436,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 			t.Errorf("%v: want %q and not %q", c.err, c.says, c.not)
 		}
 	}
+
 	if !errors.Is(name, ErrForeign) || !errors.Is(name, ErrCorrupt) {
 		t.Errorf("%v does not match the sentinels that the status for the operator depends on", name)
 	}

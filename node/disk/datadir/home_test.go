@@ -28,10 +28,12 @@ func TestHome(t *testing.T) {
 	if err := errors.Join(d.SetHome(h), d.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	d = open(t, disk, "a")
 	if got, err := d.Home(); err != nil || got != h {
 		t.Errorf("%+v, %v", got, err)
 	}
+
 	whole := encodeHome(h)
 	for i := range whole {
 		for _, bad := range []string{whole[:i], whole[:i] + string(whole[i]^1) + whole[i+1:]} {
@@ -50,9 +52,11 @@ func TestHome(t *testing.T) {
 func TestNewClusterIsFinishedFirst(t *testing.T) {
 	disk := vfs.NewMem()
 	d := open(t, disk, "a")
-	if err := errors.Join(d.Join(7), d.SetHome(Home{Address: "a:1"}), d.MarkRolledBack("older"), d.Close()); err != nil {
+	err := errors.Join(d.Join(7), d.SetHome(Home{Address: "a:1"}), d.MarkRolledBack("older"), d.Close())
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	for member := range raft.MemberID(2) { // the first time is interrupted
 		stopped, err := OpenStopped(disk, "data")
 		if err != nil {
@@ -61,10 +65,12 @@ func TestNewClusterIsFinishedFirst(t *testing.T) {
 		if err := errors.Join(stopped.BeginNewCluster(50+member, 9), stopped.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Open(disk, "data", "a", 0, seededRandom(1)); err == nil || !strings.Contains(err.Error(), "run it again") {
+		_, err = Open(disk, "data", "a", 0, seededRandom(1))
+		if err == nil || !strings.Contains(err.Error(), "run it again") {
 			t.Fatalf("an unfinished directory: %v", err)
 		}
 	}
+
 	stopped, err := OpenStopped(disk, "data")
 	if err != nil {
 		t.Fatal(err)
@@ -72,6 +78,7 @@ func TestNewClusterIsFinishedFirst(t *testing.T) {
 	if err := errors.Join(stopped.FinishNewCluster(), stopped.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	d = open(t, disk, "a")
 	if id, home := d.Identity(), must(d.Home()); id.Member != 51 || id.Cluster != 9 || home != (Home{}) {
 		t.Errorf("%+v at %+v", id, home)
@@ -92,6 +99,7 @@ func TestOpenStoppedErrors(t *testing.T) {
 	if _, err := OpenStopped(disk, "data"); !errors.Is(err, ErrForeign) {
 		t.Errorf("nothing there: %v", err)
 	}
+
 	d := open(t, disk, "a")
 	if _, err := OpenStopped(disk, "data"); !errors.Is(err, vfs.ErrLocked) {
 		t.Errorf("a running member: %v", err)
@@ -99,7 +107,9 @@ func TestOpenStoppedErrors(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenStopped(disk, "data"); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "never joined") {
+
+	_, err := OpenStopped(disk, "data")
+	if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "never joined") {
 		t.Errorf("an unjoined member: %v", err)
 	}
 }

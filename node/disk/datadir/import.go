@@ -18,14 +18,16 @@ const (
 // ErrImported says that the directory already holds a member of the cluster that an import should create.
 var ErrImported = errors.New("the import has already finished")
 
-// BeginImport locks a data directory that is missing, empty, or that of a member without a cluster. The caller then creates a
-// log and a store in it. The member keeps its ID. Until FinishImport no member starts on the directory, and the next BeginImport
-// deletes log and store. The error matches ErrImported if the member belongs to the given cluster, and ErrForeign for another one.
+// BeginImport locks a data directory that is missing, empty, or that of a member without a cluster. The caller then
+// creates a log and a store in it. The member keeps its ID. Until FinishImport no member starts on the directory, and
+// the next BeginImport deletes log and store. The error matches ErrImported if the member belongs to the given cluster,
+// and ErrForeign for another one.
 func BeginImport(fsys vfs.FS, path, name string, cluster raft.ClusterID) (*Dir, error) {
 	d, err := lockAndLoad(fsys, path, name, 1, Random64)
 	if err != nil {
 		return nil, err
 	}
+
 	switch d.id.Cluster {
 	case 0:
 		if err = d.writeMark(importFile, "an import has not finished"); err == nil {
@@ -37,8 +39,13 @@ func BeginImport(fsys vfs.FS, path, name string, cluster raft.ClusterID) (*Dir, 
 	case cluster:
 		err = ErrImported
 	default:
-		err = &sentinelError{fmt.Sprintf("%s holds member %v of cluster %v, and an import replaces no data: use an empty directory", path, d.id.Member, d.id.Cluster), []error{ErrForeign}}
+		err = &sentinelError{
+			fmt.Sprintf("%s holds member %v of cluster %v, and an import replaces no data: use an empty directory",
+				path, d.id.Member, d.id.Cluster),
+			[]error{ErrForeign},
+		}
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -79,6 +86,7 @@ func DiscardImport(fsys vfs.FS, path, name string) error {
 	if err != nil || !slices.Contains(names, importFile) { // Open reports the error
 		return nil
 	}
+
 	d, err := lockAndLoad(fsys, path, name, 1, Random64)
 	if err != nil {
 		return err
@@ -89,6 +97,7 @@ func DiscardImport(fsys vfs.FS, path, name string) error {
 	if err == nil {
 		err = d.remove(importFile)
 	}
+
 	return errors.Join(err, d.Close())
 }
 
@@ -101,5 +110,9 @@ func (d *Dir) checkImportFinished() error {
 	case d.id.Cluster != 0: // FinishImport was interrupted before its last step
 		return d.remove(importFile)
 	}
-	return &sentinelError{fmt.Sprintf("the import into data directory %s has not finished: run the import, restore or migration again", d.path), []error{ErrForeign}}
+	return &sentinelError{
+		fmt.Sprintf("the import into data directory %s has not finished: run the import, restore or migration again",
+			d.path),
+		[]error{ErrForeign},
+	}
 }

@@ -17,26 +17,37 @@ const unfinishedFile = "new-cluster-unfinished"
 func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
 	exists, err := hasIdentity(fsys, path)
 	if err == nil && !exists {
-		err = &sentinelError{path + " is missing or empty, so it holds no member: use the data directory of a stopped member", []error{ErrForeign}}
+		err = &sentinelError{
+			path + " is missing or empty, so it holds no member: use the data directory of a stopped member",
+			[]error{ErrForeign},
+		}
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	d, err := lock(fsys, path)
 	if err != nil {
 		return nil, err
 	}
+
 	if err = d.readIdentity(); err == nil && d.id.Cluster == 0 {
-		err = &sentinelError{fmt.Sprintf("member %v in %s has never joined a cluster and holds no data: remove the directory and start the member", d.id.Member, path), []error{ErrForeign}}
+		err = &sentinelError{
+			fmt.Sprintf("member %v in %s has never joined a cluster and holds no data: "+
+				"remove the directory and start the member", d.id.Member, path),
+			[]error{ErrForeign},
+		}
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
-// Retire marks a stopped member as removed if it belongs to one of the clusters, so that Open moves its data aside. It leaves a
-// directory that it cannot open to Open, which reports why.
+// Retire marks a stopped member as removed if it belongs to one of the clusters, so that Open moves its data aside. It
+// leaves a directory that it cannot open to Open, which reports why.
 func Retire(fsys vfs.FS, path string, clusters []raft.ClusterID) (retired bool, err error) {
 	d, err := OpenStopped(fsys, path)
 	if errors.Is(err, ErrForeign) || errors.Is(err, ErrCorrupt) {

@@ -49,9 +49,9 @@ func (d *Dir) readMark(name, otherwise string) (string, error) {
 	return string(reason), nil
 }
 
-// QuarantineStore moves the store aside and then removes the mark that it is damaged. An interrupted call is repeated at
-// the next start. If a store was moved aside before, that one is kept, and the current one is removed: it contains only
-// data that peers have sent.
+// QuarantineStore moves the store aside and then removes the mark that it is damaged. An interrupted call is repeated
+// at the next start. If a store was moved aside before, that one is kept, and the current one is removed: it contains
+// only data that peers have sent.
 func (d *Dir) QuarantineStore() error {
 	quarantined, err := d.HasQuarantinedStore()
 	if err != nil {
@@ -65,6 +65,7 @@ func (d *Dir) QuarantineStore() error {
 	if err == nil {
 		err = d.remove(damagedFile)
 	}
+
 	if err != nil {
 		return fmt.Errorf("move the store of data directory %s aside: %w", d.path, err)
 	}

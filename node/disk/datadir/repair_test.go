@@ -22,7 +22,8 @@ func dirWithStore(t *testing.T, content string) (*vfs.Mem, *Dir) {
 
 func writeStore(t *testing.T, disk *vfs.Mem, d *Dir, content string) {
 	t.Helper()
-	err := errors.Join(disk.MkdirAll(d.Store()), disk.SyncDir("data"), vfs.WriteFile(disk, d.Store(), "file", []byte(content)))
+	err := errors.Join(disk.MkdirAll(d.Store()), disk.SyncDir("data"),
+		vfs.WriteFile(disk, d.Store(), "file", []byte(content)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,17 +38,20 @@ func quarantinedContent(t *testing.T, disk vfs.FS) string {
 	return string(b)
 }
 
-// TestDamagedStoreIsQuarantined: the mark survives a restart. The damaged store is kept aside until it is dropped, even if
-// the store that replaces it is damaged too.
+// TestDamagedStoreIsQuarantined: the mark survives a restart. The damaged store is kept aside until it is dropped, even
+// if the store that replaces it is damaged too.
 func TestDamagedStoreIsQuarantined(t *testing.T) {
 	disk, d := dirWithStore(t, "old")
 	if reason, err := d.StoreDamage(); reason != "" || err != nil {
 		t.Fatalf("a new store is marked as damaged: %q, %v", reason, err)
 	}
+
 	long := strings.Repeat("x", 2*maxReasonBytes)
-	if err := errors.Join(d.MarkStoreDamaged("block 3"), d.MarkStoreDamaged(long), d.MarkStoreDamaged("block 4"), d.Close()); err != nil {
+	if err := errors.Join(d.MarkStoreDamaged("block 3"), d.MarkStoreDamaged(long), d.MarkStoreDamaged("block 4"),
+		d.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	d, err := Open(disk, "data", "m0", 0, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -58,10 +62,13 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 	if err := d.QuarantineStore(); err != nil {
 		t.Fatal(err)
 	}
+
 	reason, err := d.StoreDamage()
-	if there, listed := d.HasQuarantinedStore(); reason != "" || !there || err != nil || listed != nil || quarantinedContent(t, disk) != "old" {
+	there, listed := d.HasQuarantinedStore()
+	if reason != "" || !there || err != nil || listed != nil || quarantinedContent(t, disk) != "old" {
 		t.Fatalf("after SetStoreAside: mark %q, aside %v, %v, %v", reason, there, err, listed)
 	}
+
 	writeStore(t, disk, d, "half rebuilt")
 	if err := d.QuarantineStore(); err != nil || quarantinedContent(t, disk) != "old" {
 		t.Fatalf("after the second SetStoreAside: %v, the store aside holds %q", err, quarantinedContent(t, disk))
@@ -72,6 +79,7 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 	if err := d.QuarantineStore(); err != nil {
 		t.Fatalf("without a store: %v", err)
 	}
+
 	if err := d.DeleteQuarantinedStore(); err != nil {
 		t.Fatal(err)
 	}
@@ -80,14 +88,15 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 	}
 }
 
-// TestStoreQuarantineSurvivesPowerLoss: after a power loss at any operation, the damaged store is still marked or was moved
-// aside.
+// TestStoreQuarantineSurvivesPowerLoss: after a power loss at any operation, the damaged store is still marked or was
+// moved aside.
 func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
 	for after := range 12 {
 		disk, d := dirWithStore(t, "old")
 		if err := d.MarkStoreDamaged("block 3"); err != nil {
 			t.Fatal(err)
 		}
+
 		faulty := vfs.NewFaulty(disk)
 		faulty.Set(vfs.Rule{Ops: vfs.OpChange, After: after, Err: errors.New("simulated power loss")})
 		d.fs = faulty
@@ -95,9 +104,10 @@ func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
 		d.fs = disk
 		reason, err := d.StoreDamage()
 		there, listed := d.HasQuarantinedStore()
-		if err != nil || listed != nil || reason == "" && !there {
+		if err != nil || listed != nil || (reason == "" && !there) {
 			t.Fatalf("after %d operations: mark %q, aside %v, %v, %v", after, reason, there, err, listed)
 		}
+
 		if err := d.QuarantineStore(); err != nil || quarantinedContent(t, disk) != "old" {
 			t.Fatalf("after %d operations, again: %v", after, err)
 		}

@@ -14,9 +14,9 @@ const (
 	maxBootGaps = 16
 )
 
-// RecordBootGap records durably that the directory had no boot between the previous start and this one. A peer that has seen such
-// a boot proves a rollback, and without the record the next start would take that boot for one of its own. The record is true
-// whether or not the volume was rolled back, and prevents no start.
+// RecordBootGap records durably that the directory had no boot between the previous start and this one. A peer that has
+// seen such a boot proves a rollback, and without the record the next start would take that boot for one of its own.
+// The record is true whether or not the volume was rolled back, and prevents no start.
 func (d *Dir) RecordBootGap(boot raft.Boot) error {
 	gaps, err := d.BootGaps()
 	if err != nil || len(gaps) >= maxBootGaps {
@@ -52,7 +52,8 @@ func (d *Dir) MarkRolledBack(reason string) error {
 
 // checkNotRolledBack returns an error if the directory was marked as rolled back.
 func (d *Dir) checkNotRolledBack() error {
-	reason, err := d.readMark(rolledBackFile, "it is an older copy of itself; remove the member from the cluster and add a new one")
+	reason, err := d.readMark(rolledBackFile,
+		"it is an older copy of itself; remove the member from the cluster and add a new one")
 	if err != nil || reason == "" {
 		return err
 	}

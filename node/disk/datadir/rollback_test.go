@@ -9,23 +9,27 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// TestRolledBackDirectoryIsRejected: after any power loss, a directory that was marked as rolled back is rejected with the
-// recorded reason.
+// TestRolledBackDirectoryIsRejected: after any power loss, a directory that was marked as rolled back is rejected with
+// the recorded reason.
 func TestRolledBackDirectoryIsRejected(t *testing.T) {
 	disk := vfs.NewMem()
 	d := open(t, disk, "a")
 	reason := "member b has seen boot 9, and this is boot 4"
-	if err := errors.Join(d.Join(7), d.MarkRolledBack(reason+strings.Repeat(".", maxReasonBytes)), d.Close()); err != nil {
+	err := errors.Join(d.Join(7), d.MarkRolledBack(reason+strings.Repeat(".", maxReasonBytes)), d.Close())
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	for coin := range uint64(20) {
 		after := disk.Crash(rand.New(rand.NewPCG(coin, 1)))
 		for range 2 {
-			if _, err := Open(after, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), reason) {
+			_, err := Open(after, "data", "a", 0, seededRandom(1))
+			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), reason) {
 				t.Fatalf("coin %d: %v", coin, err)
 			}
 		}
 	}
+
 	if err := disk.Remove("data/identity"); err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +45,8 @@ func TestMarkWithoutReason(t *testing.T) {
 	if err := errors.Join(d.MarkRolledBack(""), d.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "older copy") {
+	_, err := Open(disk, "data", "a", 0, seededRandom(1))
+	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "older copy") {
 		t.Fatal(err)
 	}
 }
@@ -55,6 +60,7 @@ func TestRolledBackAndRemoved(t *testing.T) {
 	if err := errors.Join(d.Join(7), d.MarkRolledBack("older"), d.MarkRemoved(), d.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	for range 2 {
 		again, err := Open(disk, "data", "a", 0, seededRandom(5))
 		if err != nil {
@@ -76,7 +82,8 @@ func TestAnotherMembersVolume(t *testing.T) {
 	if err := open(t, disk, "b").Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrForeign) || !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"b"`) {
+	_, err := Open(disk, "data", "a", 0, seededRandom(1))
+	if !errors.Is(err, ErrForeign) || !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"b"`) {
 		t.Fatal(err)
 	}
 	if got := open(t, disk, "b").Identity(); got.Boot != 2 || got.Name != "b" {

@@ -11,8 +11,8 @@ import (
 // versionOffset is the position of the format version in the identity: the last byte of the magic.
 const versionOffset = len(magic) - 1
 
-// CheckVersion returns an error that matches ErrVersion if path is a data directory of another format version, and nil in
-// all other cases. It is for tools that read the parts of a directory which may be damaged or incomplete.
+// CheckVersion returns an error that matches ErrVersion if path is a data directory of another format version, and nil
+// in all other cases. It is for tools that read the parts of a directory which may be damaged or incomplete.
 func CheckVersion(fsys vfs.FS, path string) error {
 	d := Dir{fs: fsys, path: path}
 	if err := d.readIdentity(); errors.Is(err, ErrVersion) {
@@ -39,6 +39,7 @@ func checkVersion(identity []byte) error {
 		remedy = "start the version of Raftsman that wrote it, save the data with `etcdctl snapshot save FILE`, " +
 			"and load it into an empty directory with `raftsman snapshot import FILE` of this version"
 	}
-	text := fmt.Sprintf("it has format version %d, but this program reads only version %d: %s", found, supported, remedy)
+	text := fmt.Sprintf("it has format version %d, but this program reads only version %d: %s",
+		found, supported, remedy)
 	return &sentinelError{text, []error{ErrVersion, ErrForeign}}
 }

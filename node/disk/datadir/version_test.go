@@ -73,11 +73,13 @@ func TestOldDirectoryIsRefused(t *testing.T) {
 		if !errors.Is(err, datadir.ErrVersion) || storage.IsUnusable(err) {
 			t.Fatalf("%s: %v", name, err)
 		}
+
 		for _, want := range []string{cfg.DataDir, "etcdctl snapshot save", "raftsman snapshot import"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: the error does not contain %q: %v", name, want, err)
 			}
 		}
+
 		if strings.Contains(err.Error(), "remove") {
 			t.Errorf("%s: the error advises a removal: %v", name, err)
 		}
@@ -120,6 +122,7 @@ func setVersion(t *testing.T, path string, version byte) {
 func checksums(t *testing.T, dir string) map[string][sha256.Size]byte {
 	t.Helper()
 	all := map[string][sha256.Size]byte{}
+
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		var content []byte
 		if err == nil && !entry.IsDir() {
@@ -131,5 +134,6 @@ func checksums(t *testing.T, dir string) map[string][sha256.Size]byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return all
 }

@@ -61,7 +61,11 @@ func content(t *testing.T, f FS, path string) string {
 func TestContract(t *testing.T) {
 	for name, system := range fileSystems(t) {
 		for part, test := range map[string]func(*testing.T, FS, string){
-			"names": contractNames, "files": contractFiles, "renames": contractRenames, "locks": contractLocks, "whole files": contractWholeFiles,
+			"names":       contractNames,
+			"files":       contractFiles,
+			"renames":     contractRenames,
+			"locks":       contractLocks,
+			"whole files": contractWholeFiles,
 		} {
 			t.Run(name+"/"+part, func(t *testing.T) {
 				f, top := system()
@@ -84,17 +88,21 @@ func contractNames(t *testing.T, f FS, top string) {
 	wantError(t, f.SyncDir(at("no")), fs.ErrNotExist)
 	_, err = f.List(at("no"))
 	wantError(t, err, fs.ErrNotExist)
-	must(t, f.MkdirAll(at("d/e")), f.MkdirAll(at("d/e")), create(t, f, at("d/e/f"), "3").Close(), f.SyncDir(top), f.SyncDir(at("d/e")))
+	must(t, f.MkdirAll(at("d/e")), f.MkdirAll(at("d/e")), create(t, f, at("d/e/f"), "3").Close(), f.SyncDir(top),
+		f.SyncDir(at("d/e")))
 	if names, err := f.List(top); err != nil || !reflect.DeepEqual(names, []string{"a", "b", "d"}) {
 		t.Fatalf("listed %q: %v", names, err)
 	}
+
 	if f.Remove(at("d")) == nil {
 		t.Fatal("Remove removed a directory that is not empty")
 	}
+
 	must(t, f.Remove(at("a")), f.RemoveAll(at("d")), f.RemoveAll(at("d")), f.MkdirAll(at("empty")))
 	if names, err := f.List(at("empty")); err != nil || len(names) != 0 {
 		t.Fatalf("listed %q: %v", names, err)
 	}
+
 	must(t, f.Remove(at("empty")))
 	if names, err := f.List(top); err != nil || !reflect.DeepEqual(names, []string{"b"}) {
 		t.Fatalf("listed %q: %v", names, err)
@@ -107,6 +115,7 @@ func contractFiles(t *testing.T, f FS, top string) {
 	if n, err := file.WriteAt([]byte("X"), 9); err != nil || n != 1 {
 		t.Fatalf("write past the end: %d %v", n, err)
 	}
+
 	same := func(when, want string) {
 		t.Helper()
 		if got := content(t, f, path); got != want {
@@ -116,6 +125,7 @@ func contractFiles(t *testing.T, f FS, top string) {
 			t.Fatalf("%s: size %d, want %d: %v", when, size, len(want), err)
 		}
 	}
+
 	same("a hole reads as zeros", "hello\x00\x00\x00\x00X")
 	b := make([]byte, 4)
 	if n, err := file.ReadAt(b, 1); n != 4 || err != nil || string(b) != "ello" {
@@ -127,9 +137,11 @@ func contractFiles(t *testing.T, f FS, top string) {
 	if n, err := file.ReadAt(b, 50); n != 0 || !errors.Is(err, io.EOF) {
 		t.Fatalf("a read after the end: %d %v", n, err)
 	}
+
 	if n, err := file.ReadAt(nil, 0); n != 0 || err != nil {
 		t.Fatalf("an empty read: %d %v", n, err)
 	}
+
 	must(t, file.Truncate(3))
 	same("truncated", "hel")
 	must(t, file.Truncate(5))
@@ -152,6 +164,7 @@ func contractFiles(t *testing.T, f FS, top string) {
 	if _, err := again.WriteAt([]byte("still"), 0); err != nil {
 		t.Fatalf("write to a removed file: %v", err)
 	}
+
 	must(t, again.Close())
 }
 
@@ -162,11 +175,13 @@ func contractRenames(t *testing.T, f FS, top string) {
 	if got := content(t, f, at("name")); got != "new content" {
 		t.Fatalf("after a rename: %q", got)
 	}
+
 	_, err := f.Open(at("old"))
 	wantError(t, err, fs.ErrNotExist)
 	if _, err := old.WriteAt([]byte("NEW"), 0); err != nil || content(t, f, at("name")) != "NEW content" {
 		t.Fatalf("a file that was open during its rename is not usable: %v", err)
 	}
+
 	must(t, old.Close(), replaced.Close())
 	wantError(t, f.Rename(at("old"), at("x")), fs.ErrNotExist)
 	wantError(t, f.Rename(at("name"), at("no/x")), fs.ErrNotExist)
@@ -175,6 +190,7 @@ func contractRenames(t *testing.T, f FS, top string) {
 	if got := content(t, f, at("other/moved/sub/f")); got != "deep" {
 		t.Fatalf("in a moved directory: %q", got)
 	}
+
 	must(t, f.MkdirAll(at("d/x")))
 	if f.Rename(at("d"), at("other/moved")) == nil {
 		t.Fatal("Rename replaced a directory that is not empty")
@@ -196,6 +212,7 @@ func contractLocks(t *testing.T, f FS, top string) {
 	if names, err := f.List(top); err != nil || strings.Join(names, " ") != "lock lock2" {
 		t.Fatalf("lock files are not kept: found %q: %v", names, err)
 	}
+
 	_, err = f.Lock(filepath.Join(top, "no/lock"))
 	wantError(t, err, fs.ErrNotExist)
 }
@@ -207,9 +224,11 @@ func contractWholeFiles(t *testing.T, f FS, top string) {
 			t.Fatalf("read %d bytes, wrote %d", len(got), len(text))
 		}
 	}
+
 	if _, err := ReadFile(f, filepath.Join(top, "file"), 100); err == nil {
 		t.Fatal("ReadFile read a file above the limit")
 	}
+
 	_, err := ReadFile(f, filepath.Join(top, "none"), 100)
 	wantError(t, err, fs.ErrNotExist)
 	left := create(t, f, filepath.Join(top, "file.tmp"), "left by a crash, and longer than the new content")
@@ -217,6 +236,7 @@ func contractWholeFiles(t *testing.T, f FS, top string) {
 	if names, err := f.List(top); err != nil || len(names) != 1 || content(t, f, filepath.Join(top, "file")) != "x" {
 		t.Fatalf("left %q: %v", names, err)
 	}
+
 	b, err := ReadFile(f, filepath.Join(top, "file"), 1)
 	if err != nil || !bytes.Equal(b, []byte("x")) {
 		t.Fatalf("read %q: %v", b, err)

@@ -27,7 +27,8 @@ const (
 
 // OpAny is every operation. OpChange are those that change the disk.
 const (
-	OpAny    = OpCreate | OpOpen | OpRemove | OpRename | OpMkdir | OpList | OpSyncDir | OpLock | OpRead | OpWrite | OpSync | OpTruncate
+	OpAny = OpCreate | OpOpen | OpRemove | OpRename | OpMkdir | OpList | OpSyncDir | OpLock | OpRead | OpWrite |
+		OpSync | OpTruncate
 	OpChange = OpCreate | OpRemove | OpRename | OpMkdir | OpSyncDir | OpWrite | OpSync | OpTruncate
 )
 
@@ -97,7 +98,8 @@ func (f *Faulty) swap(rules []*countedRule) (before []*countedRule) {
 	return before
 }
 
-// apply counts an operation and returns the rule that it meets, a zero one if there is none. It blocks if the rule says so.
+// apply counts an operation and returns the rule that it meets, a zero one if there is none. It blocks if the rule says
+// so.
 func (f *Faulty) apply(op Op, path string, at int64, size int) Rule {
 	met := Rule{}
 	f.mu.Lock()
@@ -109,6 +111,7 @@ func (f *Faulty) apply(op Op, path string, at int64, size int) Rule {
 			met = r.Rule
 		}
 	}
+
 	f.mu.Unlock()
 	if met.Hang != nil {
 		<-met.Hang
@@ -121,7 +124,7 @@ func (r *Rule) matches(op Op, path string, at int64, size int) bool {
 	if r.Ops&op == 0 || !strings.Contains(path, r.Path) {
 		return false
 	}
-	return r.To == 0 || op&(OpRead|OpWrite) == 0 || at < r.To && at+int64(size) > r.From
+	return r.To == 0 || op&(OpRead|OpWrite) == 0 || (at < r.To && at+int64(size) > r.From)
 }
 
 // hits counts an operation that the rule matches, and reports whether the rule applies to it.
@@ -149,6 +152,7 @@ func (f *Faulty) try(op Op, what, path string, do func() error) error {
 func (f *Faulty) Create(name string) (File, error) {
 	return f.file(OpCreate, "create", name, f.FS.Create)
 }
+
 func (f *Faulty) Open(name string) (File, error) { return f.file(OpOpen, "open", name, f.FS.Open) }
 
 func (f *Faulty) file(op Op, what, name string, open func(string) (File, error)) (File, error) {

@@ -53,16 +53,26 @@ func onFile(act func(File) error) func(FS) error {
 func TestRulesCount(t *testing.T) {
 	m := NewMem()
 	broken, late := errors.New("broken"), errors.New("late")
-	f := NewFaulty(m, Rule{Ops: OpSync, Path: "log", After: 2, Times: 2, Err: broken}, Rule{Ops: OpSync, After: 6, Err: late})
+
+	f := NewFaulty(m, Rule{
+		Ops:   OpSync,
+		Path:  "log",
+		After: 2,
+		Times: 2,
+		Err:   broken,
+	}, Rule{Ops: OpSync, After: 6, Err: late})
+
 	log, other := create(t, f, "log-1", ""), create(t, f, "other", "")
 	var seen []string
 	for range 4 {
 		seen = append(seen, fmt.Sprint(log.Sync()), fmt.Sprint(other.Sync()))
 	}
+
 	want := "<nil> <nil> <nil> <nil> sync log-1: broken <nil> sync log-1: broken sync other: late"
 	if got := strings.Join(seen, " "); got != want {
 		t.Fatalf("syncs returned %s, want %s", got, want)
 	}
+
 	must(t, log.Close(), other.Close())
 }
 
@@ -76,6 +86,7 @@ func TestTornWriteAndFlippedBit(t *testing.T) {
 	if n != 4 || content(t, m, "f") != "1234" {
 		t.Fatalf("%d bytes written, found %q", n, content(t, m, "f"))
 	}
+
 	_, err = file.WriteAt([]byte("12345678"), 0)
 	must(t, err)
 	f.Set(Rule{Ops: OpRead, After: 1, Times: 1, Flip: true})
@@ -87,6 +98,7 @@ func TestTornWriteAndFlippedBit(t *testing.T) {
 			t.Fatalf("read %d: %q has %d flipped bits, want %d", i, b, flipped, want)
 		}
 	}
+
 	must(t, file.Close())
 }
 
@@ -103,8 +115,16 @@ func differingBits(a, b string) int {
 // TestHang: a blocked operation does not delay others, and continues when it is released.
 func TestHang(t *testing.T) {
 	release := make(chan struct{})
-	f := NewFaulty(NewMem(), Rule{Ops: OpSync, Path: "slow", Hang: release}, Rule{Ops: OpSync, Path: "gone", Hang: release, Err: syscall.EIO})
-	slow, gone, quick := create(t, f, "slow", "1"), create(t, f, "gone", "2"), create(t, f, "quick", "3")
+	f := NewFaulty(NewMem(), Rule{Ops: OpSync, Path: "slow", Hang: release}, Rule{
+		Ops:  OpSync,
+		Path: "gone",
+		Hang: release,
+		Err:  syscall.EIO,
+	})
+
+	slow := create(t, f, "slow", "1")
+	gone := create(t, f, "gone", "2")
+	quick := create(t, f, "quick", "3")
 	var waiting sync.WaitGroup
 	var errs [2]error
 	waiting.Go(func() { errs[0] = slow.Sync() })

@@ -86,7 +86,9 @@ func (m *Mem) crash(survives func() bool) *Mem {
 	defer m.mu.Unlock()
 	p := powerLoss{survives: survives, renames: map[*memRename]bool{}}
 	after := &Mem{}
-	after.mu.root, after.mu.size, after.mu.lost = m.mu.root.crash(&p), m.mu.size, p.lost
+	after.mu.root = m.mu.root.crash(&p)
+	after.mu.size = m.mu.size
+	after.mu.lost = p.lost
 	return after
 }
 
@@ -132,6 +134,7 @@ func (n *memNode) crash(p *powerLoss) *memNode {
 	if !n.dir {
 		return n.crashFile(p)
 	}
+
 	found := maps.Clone(n.synced)
 	for _, c := range n.changes {
 		if p.keeps(c.rename) {
@@ -140,10 +143,12 @@ func (n *memNode) crash(p *powerLoss) *memNode {
 			p.lost.names++
 		}
 	}
+
 	after := newMemDir()
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		after.names[name] = found[name].crash(p)
 	}
+
 	after.synced = maps.Clone(after.names)
 	return after
 }
@@ -200,7 +205,9 @@ func (m *Mem) lookup(op, path string) (dir *memNode, name string, node *memNode,
 		if !node.dir {
 			return nil, "", nil, fmt.Errorf("%s %s: %s: %w", op, path, name, syscall.ENOTDIR)
 		}
-		dir, name, node = node, next, node.names[next]
+		dir = node
+		name = next
+		node = node.names[next]
 	}
 	return dir, name, node, nil
 }
@@ -229,6 +236,7 @@ func (n *memNode) change(c memChange) {
 func (m *Mem) Create(path string) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	dir, name, node, err := m.lookup("create", path)
 	if err != nil {
 		return nil, err
@@ -236,6 +244,7 @@ func (m *Mem) Create(path string) (File, error) {
 	if node != nil {
 		return nil, fmt.Errorf("create %s: %w", path, fs.ErrExist)
 	}
+
 	node = &memNode{}
 	dir.change(memChange{name: name, node: node})
 	return &memFile{disk: m, node: node, name: path}, nil
@@ -254,6 +263,7 @@ func (m *Mem) Open(path string) (File, error) {
 func (m *Mem) Remove(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	dir, name, node, err := m.lookup("remove", path)
 	switch {
 	case err != nil:
@@ -263,6 +273,7 @@ func (m *Mem) Remove(path string) error {
 	case dir == nil || len(node.names) > 0:
 		return fmt.Errorf("remove %s: %w", path, syscall.ENOTEMPTY)
 	}
+
 	dir.change(memChange{name: name})
 	return nil
 }
@@ -270,13 +281,15 @@ func (m *Mem) Remove(path string) error {
 func (m *Mem) RemoveAll(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	dir, name, node, err := m.lookup("remove", path)
 	switch {
-	case errors.Is(err, fs.ErrNotExist) || err == nil && node == nil:
+	case errors.Is(err, fs.ErrNotExist) || (err == nil && node == nil):
 		return nil
 	case err != nil:
 		return err
 	}
+
 	node.removeChildren()
 	if dir != nil {
 		dir.change(memChange{name: name})
@@ -295,10 +308,12 @@ func (n *memNode) removeChildren() {
 func (m *Mem) Rename(from, to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	fromDir, fromName, node, err := m.lookup("rename", from)
 	if err != nil {
 		return err
 	}
+
 	toDir, toName, target, err := m.lookup("rename", to)
 	switch {
 	case err != nil:
@@ -314,6 +329,7 @@ func (m *Mem) Rename(from, to string) error {
 	case target != nil && node.dir:
 		return fmt.Errorf("rename %s to %s: %w", from, to, syscall.ENOTDIR)
 	}
+
 	r := &memRename{}
 	fromDir.change(memChange{name: fromName, rename: r})
 	toDir.change(memChange{name: toName, node: node, rename: r})
@@ -323,6 +339,7 @@ func (m *Mem) Rename(from, to string) error {
 func (m *Mem) MkdirAll(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	dir := m.mu.root
 	for _, name := range elements(path) {
 		next := dir.names[name]
@@ -335,6 +352,7 @@ func (m *Mem) MkdirAll(path string) error {
 		}
 		dir = next
 	}
+
 	return nil
 }
 
@@ -351,15 +369,18 @@ func (m *Mem) List(path string) ([]string, error) {
 func (m *Mem) SyncDir(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	dir, err := m.existing("sync directory", path, true)
 	if err != nil {
 		return err
 	}
+
 	for _, c := range dir.changes {
 		if c.rename != nil {
 			c.rename.synced = true
 		}
 	}
+
 	dir.synced, dir.changes = maps.Clone(dir.names), nil
 	return nil
 }
@@ -368,6 +389,7 @@ func (m *Mem) SyncDir(path string) error {
 func (m *Mem) Lock(path string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	dir, name, node, err := m.lookup("lock", path)
 	if err != nil {
 		return nil, err
@@ -379,6 +401,7 @@ func (m *Mem) Lock(path string) (io.Closer, error) {
 	if node.locked {
 		return nil, fmt.Errorf("%s: %w", path, ErrLocked)
 	}
+
 	node.locked = true
 	return &memFile{disk: m, node: node, name: path, holdsLock: true}, nil
 }

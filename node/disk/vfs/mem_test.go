@@ -55,6 +55,7 @@ func TestCrashOutcomes(t *testing.T) {
 			t.Errorf("%s: found one of [%s], want [%s]", when, got, want)
 		}
 	}
+
 	must(t, m.MkdirAll("d"))
 	f, err := m.Create("d/f")
 	must(t, err)
@@ -92,26 +93,32 @@ func TestCrashTearsWritesBySector(t *testing.T) {
 	_, err := f.WriteAt(bytes.Repeat([]byte("b"), 2*sector), sector/2)
 	must(t, err)
 	kinds := map[string]bool{}
+
 	for _, after := range crashes(m, 200) {
 		got := contentAfterCrash(t, after, "f")
 		if len(got) != 3*sector {
 			t.Fatalf("found %d bytes", len(got))
 		}
+
 		shape := ""
 		for _, at := range []int{0, sector / 2, sector, 2 * sector, 2*sector + sector/2} {
 			shape += got[at : at+1]
 		}
+
 		if shape[0] != 'a' || shape[4] != 'a' {
 			t.Fatalf("found %s: bytes that were not written have changed", shape)
 		}
+
 		for at, n := sector/2, 0; at < 2*sector+sector/2; at += n { // no change within a sector
 			n = min(sector-at%sector, 2*sector+sector/2-at)
 			if part := got[at : at+n]; part != strings.Repeat(part[:1], n) {
 				t.Fatalf("a sector of %q was torn", part)
 			}
 		}
+
 		kinds[shape] = true
 	}
+
 	if len(kinds) != 8 {
 		t.Fatalf("three sectors have 8 possible results, found only %v", kinds)
 	}
@@ -132,6 +139,7 @@ func TestCrashCopiesTheDisk(t *testing.T) {
 	if a, b := contentAfterCrash(t, m, "f"), contentAfterCrash(t, after, "f"); a != "old" || b != "new" {
 		t.Fatalf("old disk %q, new disk %q", a, b)
 	}
+
 	again, err := after.Lock("lock") // a power loss releases locks
 	must(t, err)
 	must(t, again.Close(), lock.Close(), f.Close(), g.Close())
@@ -144,15 +152,17 @@ func TestWriteFileIsAtomic(t *testing.T) {
 		must(t, WriteFile(m, ".", "f", []byte("old")))
 		stop := errors.New("power")
 		err := WriteFile(NewFaulty(m, Rule{Ops: OpChange, After: cut, Err: stop}), ".", "f", []byte("new"))
-		if got := outcomes(t, m, "f"); err == nil && got != "new" || strings.Trim(got, "newold ") != "" {
+		if got := outcomes(t, m, "f"); (err == nil && got != "new") || strings.Trim(got, "newold ") != "" {
 			t.Fatalf("cut at %d (%v): found one of [%s]", cut, err, got)
 		}
+
 		if err == nil {
 			if cut < 5 {
 				t.Fatalf("power was lost at %d operations only", cut)
 			}
 			return
 		}
+
 		wantError(t, err, stop)
 	}
 }
@@ -166,19 +176,27 @@ func TestMemMatchesOS(t *testing.T) {
 		m := NewMem()
 		must(t, m.MkdirAll(top))
 		name := func() string {
-			return top + "/" + strings.Join([]string{"a", "b", "c"}[rng.IntN(3):][:1], "") + []string{"", "/x", "/y", "/x/z"}[rng.IntN(4)]
+			return top + "/" + strings.Join([]string{"a", "b", "c"}[rng.IntN(3):][:1], "") +
+				[]string{"", "/x", "/y", "/x/z"}[rng.IntN(4)]
 		}
+
 		for step := range 400 {
-			op, one, two, text := rng.IntN(7), name(), name(), fmt.Sprint(step)
+			op := rng.IntN(7)
+			one := name()
+			two := name()
+			text := fmt.Sprint(step)
 			if strings.HasPrefix(two+"/", one+"/") {
 				op = min(op, 5) // a directory cannot move into itself
 			}
+
 			var results [2]string
 			for i, f := range []FS{OS(), m} {
 				results[i] = perform(f, op, one, two, text)
 			}
+
 			if results[0] != results[1] {
-				t.Fatalf("seed %d, step %d, operation %d on %s and %s: OS returned %s, Mem returned %s", seed, step, op, one, two, results[0], results[1])
+				t.Fatalf("seed %d, step %d, operation %d on %s and %s: OS returned %s, Mem returned %s",
+					seed, step, op, one, two, results[0], results[1])
 			}
 		}
 	}
@@ -205,9 +223,12 @@ func perform(f FS, op int, one, two, text string) string {
 	case 6:
 		err = f.Rename(one, two)
 	}
+
 	if err != nil {
-		return fmt.Sprint("failed, missing: ", errors.Is(err, fs.ErrNotExist), ", exists: ", errors.Is(err, fs.ErrExist))
+		return fmt.Sprint("failed, missing: ", errors.Is(err, fs.ErrNotExist), ", exists: ",
+			errors.Is(err, fs.ErrExist))
 	}
+
 	return fmt.Sprintf("done %v", out)
 }
 
@@ -225,14 +246,17 @@ func TestLost(t *testing.T) {
 		if _, err := f.WriteAt(make([]byte, 3*sector), 0); err != nil {
 			t.Fatal(err)
 		}
+
 		if _, err := m.Create("b"); err != nil {
 			t.Fatal(err)
 		}
+
 		after := m.Crash(rand.New(rand.NewPCG(coin, 1)))
 		n, s := after.Lost()
 		if _, err := after.Open("b"); (err != nil) != (n == 1) {
 			t.Fatalf("coin %d: %d names are lost, but opening the new file returned %v", coin, n, err)
 		}
+
 		names, sectors = names+n, sectors+s
 	}
 	if names == 0 || names == 64 || sectors == 0 || sectors == 3*64 {
@@ -245,6 +269,7 @@ func TestDamageAndClone(t *testing.T) {
 	if err := m.MkdirAll("d"); err != nil {
 		t.Fatal(err)
 	}
+
 	f, err := m.Create("d/a")
 	if err != nil {
 		t.Fatal(err)
@@ -252,14 +277,17 @@ func TestDamageAndClone(t *testing.T) {
 	if _, err := f.WriteAt([]byte("sound"), 0); err != nil {
 		t.Fatal(err)
 	}
+
 	copied := m.Clone()
 	if err := m.Corrupt("d/a", func(b []byte) []byte { b[0] = 'b'; return b[:4] }); err != nil {
 		t.Fatal(err)
 	}
+
 	damaged, err := ReadFile(m, "d/a", 100)
 	if err != nil || string(damaged) != "boun" {
 		t.Fatalf("read %q (%v) after the damage", damaged, err)
 	}
+
 	kept, err := ReadFile(copied.Crash(rand.New(rand.NewPCG(1, 1))), "d/a", 100)
 	if err != nil || string(kept) != "sound" {
 		t.Fatalf("read %q (%v) from the clone, on which everything counts as synced", kept, err)

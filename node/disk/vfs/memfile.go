@@ -40,12 +40,14 @@ func (f *memFile) WriteAt(b []byte, at int64) (int, error) {
 		return 0, err
 	}
 	defer f.disk.mu.Unlock()
+
 	fits := int(min(int64(len(b)), max(0, f.limit()-at)))
 	for rest := slices.Clone(b[:fits]); len(rest) > 0; {
 		n := min(int64(len(rest)), sector-at%sector)
 		f.node.write(memWrite{at, rest[:n]})
 		at, rest = at+n, rest[n:]
 	}
+
 	if fits < len(b) {
 		return fits, fmt.Errorf("write %s: %w", f.name, syscall.ENOSPC)
 	}

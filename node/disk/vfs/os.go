@@ -55,8 +55,8 @@ func (osFS) SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// call makes a system call, and repeats it if a signal has interrupted it. Any other error is final: after a failed sync,
-// dirty pages may have been dropped.
+// call makes a system call, and repeats it if a signal has interrupted it. Any other error is final: after a failed
+// sync, dirty pages may have been dropped.
 func call(name, path string, do func() error) error {
 	for {
 		err := do()
@@ -95,6 +95,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		f.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
@@ -102,6 +103,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 		}
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
+
 	return f, nil
 }
 

@@ -32,11 +32,13 @@ func TestSetSize(t *testing.T) {
 	if left, size := free(t, m, "d"); left != math.MaxInt64 || size != math.MaxInt64 {
 		t.Errorf("an unlimited disk has %d bytes free of %d", left, size)
 	}
+
 	m.SetSize(100)
 	f := create(t, m, "d/f", "0123456789")
 	if left, size := free(t, m, "d"); left != 90 || size != 100 {
 		t.Errorf("%d free of %d", left, size)
 	}
+
 	must(t, f.Preallocate(100))
 	_, err := f.WriteAt([]byte("xy"), 99)
 	wantError(t, err, syscall.ENOSPC)
@@ -47,6 +49,7 @@ func TestSetSize(t *testing.T) {
 	if got := content(t, m, "d/f"); len(got) != 100 || got[:10] != "0123456789" || got[99] != 'z' {
 		t.Errorf("the file holds %q", got)
 	}
+
 	g := create(t, m, "d/g", "")
 	_, err = g.WriteAt([]byte("x"), 0)
 	wantError(t, err, syscall.ENOSPC)
@@ -54,10 +57,12 @@ func TestSetSize(t *testing.T) {
 	if left, _ := free(t, m, "d"); left != 60 {
 		t.Errorf("%d free after truncation to 40", left)
 	}
+
 	must(t, m.Remove("d/f"))
 	if left, _ := free(t, m.Crash(rand.New(rand.NewPCG(1, 1))), "."); left < 0 || left > 100 {
 		t.Errorf("%d free after a power loss", left)
 	}
+
 	m.SetSize(200)
 	must(t, g.Preallocate(200), f.Close(), g.Close())
 	if left, size := free(t, m, "d"); left != 0 || size != 200 {
@@ -76,12 +81,14 @@ func TestFullDisk(t *testing.T) {
 	if n != 4 || content(t, m, "b") != "abcd" {
 		t.Fatalf("%d bytes written, found %q", n, content(t, m, "b"))
 	}
+
 	n, err = a.WriteAt([]byte("x"), 6)
 	wantError(t, err, syscall.ENOSPC)
 	wantError(t, b.Preallocate(100), syscall.ENOSPC)
 	if n != 0 || content(t, m, "a") != "123456" {
 		t.Fatalf("%d bytes written to the full disk, found %q", n, content(t, m, "a"))
 	}
+
 	m.SetSize(0)
 	_, err = a.WriteAt([]byte("789"), 6)
 	must(t, err)

@@ -1,8 +1,8 @@
 // Package vfs abstracts the file operations that the log and the data directory need. OS is the file system of the
 // operating system, Mem a disk in memory that can simulate a power loss, and Faulty adds errors by rule.
 //
-// Pebble's crashable MemFS cannot take the place of Mem: its files cannot be truncated, its disk cannot fill up, and its
-// power losses follow the order of a Go map, so that no seed would replay a run.
+// Pebble's crashable MemFS cannot take the place of Mem: its files cannot be truncated, its disk cannot fill up, and
+// its power losses follow the order of a Go map, so that no seed would replay a run.
 package vfs
 
 import (
@@ -28,8 +28,8 @@ type File interface {
 	// Preallocate reserves space and extends the file with zeros to at least this size.
 	Preallocate(size int64) error
 	Size() (int64, error)
-	// DropCache is a hint that the file will hardly be read again. The operating system may drop the durable part of it from
-	// its cache. The content does not change.
+	// DropCache is a hint that the file will hardly be read again. The operating system may drop the durable part of it
+	// from its cache. The content does not change.
 	DropCache()
 }
 
@@ -49,8 +49,8 @@ type FS interface {
 	SyncDir(dir string) error
 	// Free returns the free space for this user and the total size, in bytes, of the file system that holds dir.
 	Free(dir string) (free, size int64, err error)
-	// Lock takes an exclusive lock, which is held until it is closed or the process ends. The error matches ErrLocked if
-	// another process holds it.
+	// Lock takes an exclusive lock, which is held until it is closed or the process ends. The error matches ErrLocked
+	// if another process holds it.
 	Lock(name string) (io.Closer, error)
 }
 
@@ -61,6 +61,7 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	size, err := f.Size()
 	if err != nil {
 		return nil, err
@@ -68,6 +69,7 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 	if size > limit {
 		return nil, errors.New(name + ": file is too large")
 	}
+
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, 0); err != nil && !(errors.Is(err, io.EOF) && n == len(b)) {
 		return nil, err
@@ -83,10 +85,12 @@ func WriteFile(fsys FS, dir, name string, data []byte) error {
 	if err := fsys.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	f, err := fsys.Create(temp)
 	if err != nil {
 		return err
 	}
+
 	_, err = f.WriteAt(data, 0)
 	if err == nil {
 		err = f.Sync()
@@ -97,5 +101,6 @@ func WriteFile(fsys FS, dir, name string, data []byte) error {
 	if err := fsys.Rename(temp, path); err != nil {
 		return err
 	}
+
 	return fsys.SyncDir(dir)
 }

@@ -16,7 +16,8 @@ type laterHead struct {
 	head   head
 }
 
-// candidates returns every aligned offset at or after from at which a record of a kind and size may begin: its kind byte matches.
+// candidates returns every aligned offset at or after from at which a record of a kind and size may begin: its kind
+// byte matches.
 func (s *segment) candidates(from int64, kind byte, size int64) iter.Seq[int64] {
 	const kindOffset = 8
 	return func(yield func(int64) bool) {
@@ -25,7 +26,10 @@ func (s *segment) candidates(from int64, kind byte, size int64) iter.Seq[int64] 
 			skip := bytes.IndexByte(window, kind)
 			if skip < 0 {
 				at += int64(len(window)) - 1
-			} else if at += int64(skip); at%align == 0 && at+size <= s.size && !yield(at) {
+				continue
+			}
+			at += int64(skip)
+			if at%align == 0 && at+size <= s.size && !yield(at) {
 				return
 			}
 		}
@@ -53,10 +57,10 @@ func (s *segment) hasNextRecord(from int64) bool {
 	return false
 }
 
-// findLaterHead looks for the first valid head after the current write, which fails verification. It also looks for proof that
-// this write was durable: a head that names it as durable, the header of a segment that begins after it, or a next
-// record. limit is the number of the first write of the next segment, 0 if unknown. A head with a higher number in this
-// segment belongs to an abandoned write: it may be the first head found, but it proves nothing.
+// findLaterHead looks for the first valid head after the current write, which fails verification. It also looks for
+// proof that this write was durable: a head that names it as durable, the header of a segment that begins after it, or
+// a next record. limit is the number of the first write of the next segment, 0 if unknown. A head with a higher number
+// in this segment belongs to an abandoned write: it may be the first head found, but it proves nothing.
 func (r *replay) findLaterHead(limit uint64) (first *laterHead, proven bool, err error) {
 	seg, from := r.seg, r.offset
 	for i := r.i; i < len(r.numbers); i++ {
@@ -65,10 +69,10 @@ func (r *replay) findLaterHead(limit uint64) (first *laterHead, proven bool, err
 				return nil, false, err
 			}
 			from = segmentHeaderSize
-			proven = proven || seg.headerOK && seg.firstWrite > r.write
+			proven = proven || (seg.headerOK && seg.firstWrite > r.write)
 		}
 		for at, h := range seg.heads(from) {
-			if h.number <= r.write || i == r.i && limit != 0 && h.number > limit {
+			if h.number <= r.write || (i == r.i && limit != 0 && h.number > limit) {
 				continue
 			}
 			if first == nil {
@@ -83,17 +87,19 @@ func (r *replay) findLaterHead(limit uint64) (first *laterHead, proven bool, err
 	return first, proven, nil
 }
 
-// continueAt continues at a later head and takes over its hard state, last index and summary. The summary covers the write
-// before that head. If more than this one write failed verification, all earlier entries are unknown.
+// continueAt continues at a later head and takes over its hard state, last index and summary. The summary covers the
+// write before that head. If more than this one write failed verification, all earlier entries are unknown.
 func (r *replay) continueAt(f *laterHead, bad int64) error {
 	h := &f.head
 	if r.write == 0 || h.number != r.write+1 {
 		if r.write != 0 {
-			r.unknownErr = r.seg.corruption(bad, "writes %d to %d fail verification, and no summary of write %d exists", r.write, h.number-1, r.write)
+			r.unknownErr = r.seg.corruption(bad, "writes %d to %d fail verification, and no summary of write %d exists",
+				r.write, h.number-1, r.write)
 		}
 		r.index, r.lastIndex = index{}, unknownEnd
 		r.replace(0, nil)
 	}
+
 	if err := r.applySummary(f); err != nil {
 		return f.seg.corruption(f.offset, "%v", err)
 	}
@@ -101,9 +107,14 @@ func (r *replay) continueAt(f *laterHead, bad int64) error {
 		r.lastIndex = h.lastIndex
 	}
 	if r.lastIndex != h.lastIndex {
-		return f.seg.corruption(f.offset, "the head of write %d gives %d as the last index, but the log ends at %d", h.number, h.lastIndex, r.lastIndex)
+		return f.seg.corruption(f.offset, "the head of write %d gives %d as the last index, but the log ends at %d",
+			h.number, h.lastIndex, r.lastIndex)
 	}
-	r.hard, r.write, r.summary, r.unproven = h.hard, h.number, bytes.Clone(h.summary), true
+
+	r.hard = h.hard
+	r.write = h.number
+	r.summary = bytes.Clone(h.summary)
+	r.unproven = true
 	r.described, r.announced = f, r.announced && f.i == r.i
 	return r.enter(f.i, f.seg, f.offset)
 }
@@ -120,12 +131,14 @@ func (r *replay) applySummary(f *laterHead) error {
 		case itemRestart:
 			r.restart(raft.LogStart{Position: x.at})
 			r.membershipUnknown = true
-			r.unknownErr = r.seg.corruption(r.offset, "write %d, which restarted the log at %v, fails verification", r.write, x.at)
+			r.unknownErr = r.seg.corruption(r.offset, "write %d, which restarted the log at %v, fails verification",
+				r.write, x.at)
 		case itemFill:
 			err = r.checkFill(x.at, x.sum)
 		default:
 			err = fmt.Errorf("a summary has an item of unknown kind %d", x.kind)
 		}
+
 		if err != nil {
 			return err
 		}
@@ -140,8 +153,11 @@ func (r *replay) findEnd(bad int64) error {
 		if err != nil {
 			return err
 		}
-		r.i, r.seg, r.offset = r.i-1, before, r.left
+		r.i = r.i - 1
+		r.seg = before
+		r.offset = r.left
 	}
+
 	switch {
 	case r.write == 0:
 		return r.unknownErr
@@ -150,24 +166,28 @@ func (r *replay) findEnd(bad int64) error {
 	case r.write == 1 && !r.l.opts.Create:
 		return r.seg.corruption(bad, "the first write of the log fails verification")
 	case r.seg.unreadableReason(r.offset) != "":
-		return r.seg.corruption(r.offset, "the end of the log is unreadable and may have held acknowledged writes: %s", r.seg.unreadableReason(r.offset))
+		return r.seg.corruption(r.offset, "the end of the log is unreadable and may have held acknowledged writes: %s",
+			r.seg.unreadableReason(r.offset))
 	case r.offset == segmentHeaderSize && !r.seg.headerOK:
 		return r.seg.corruption(0, "the segment header fails verification")
 	}
+
 	for i := r.i + 1; i < len(r.numbers); i++ {
 		s, err := r.readSegment(r.numbers[i])
 		if err != nil {
 			return err
 		}
 		if !s.creationInterrupted() || i < len(r.numbers)-1 {
-			return s.corruption(0, "the segment does not begin with write %d, which follows the segment before it", r.write)
+			return s.corruption(0, "the segment does not begin with write %d, which follows the segment before it",
+				r.write)
 		}
 	}
+
 	return nil
 }
 
-// creationInterrupted reports whether a segment may have been left by a crash during its creation. Its header was not durable then,
-// so no write followed it.
+// creationInterrupted reports whether a segment may have been left by a crash during its creation. Its header was not
+// durable then, so no write followed it.
 func (s *segment) creationInterrupted() bool {
 	if !s.truncated && (s.headerOK || s.unreadableReason(0) != "") {
 		return false

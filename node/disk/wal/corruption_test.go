@@ -26,11 +26,14 @@ func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
 		},
 		"zero 512":  func(x *corruptedLog, s byteRange, _ *rand.Rand) { clear(block(x, s, 512)) },
 		"zero 4096": func(x *corruptedLog, s byteRange, _ *rand.Rand) { clear(block(x, s, 4096)) },
-		"zero part": func(x *corruptedLog, s byteRange, _ *rand.Rand) { clear(x.files[segmentName(s.segment)][s.from:s.to]) },
+		"zero part": func(x *corruptedLog, s byteRange, _ *rand.Rand) {
+			clear(x.files[segmentName(s.segment)][s.from:s.to])
+		},
 		"misdirect": func(x *corruptedLog, s byteRange, rng *rand.Rand) {
 			parts := x.recording.parts()
 			other := parts[rng.IntN(len(parts))]
-			copy(x.files[segmentName(s.segment)][s.from:], x.recording.files[segmentName(other.segment)][other.from:other.to])
+			copy(x.files[segmentName(s.segment)][s.from:],
+				x.recording.files[segmentName(other.segment)][other.from:other.to])
 		},
 		"truncate": func(x *corruptedLog, s byteRange, rng *rand.Rand) {
 			name := segmentName(s.segment)
@@ -38,7 +41,9 @@ func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
 		},
 		"remove": func(x *corruptedLog, s byteRange, _ *rand.Rand) { delete(x.files, segmentName(s.segment)) },
 		"unreadable": func(x *corruptedLog, s byteRange, _ *rand.Rand) {
-			x.holes = append(x.holes, byteRange{s.segment, s.from / pageBytes * pageBytes, (s.to-1)/pageBytes*pageBytes + pageBytes})
+			x.holes = append(x.holes, byteRange{
+				s.segment, s.from / pageBytes * pageBytes, (s.to-1)/pageBytes*pageBytes + pageBytes,
+			})
 		},
 		"unreadable file": func(x *corruptedLog, s byteRange, _ *rand.Rand) {
 			x.holes = append(x.holes, byteRange{s.segment, 0, math.MaxInt64})
@@ -46,8 +51,8 @@ func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
 	}
 }
 
-// TestCorruption damages every record of several logs in every way, and compares the result of Open with expected: the whole
-// log, the log with lost entries, or damage with an unchanged disk.
+// TestCorruption damages every record of several logs in every way, and compares the result of Open with expected: the
+// whole log, the log with lost entries, or damage with an unchanged disk.
 func TestCorruption(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(3) {
@@ -62,11 +67,15 @@ func TestCorruption(t *testing.T) {
 				corrupt(x, part, rng)
 				seen[name+": "+x.check(t, raft.LogStart{}, fmt.Sprintf("seed %d, %s at %v", seed, name, part))]++
 				covered := r.randomCovered(rng)
-				seen[name+", covered: "+x.check(t, covered, fmt.Sprintf("seed %d, %s at %v, covered %v", seed, name, part, covered.Position))]++
+				seen[name+", covered: "+x.check(t, covered,
+					fmt.Sprintf("seed %d, %s at %v, covered %v", seed, name, part, covered.Position))]++
 			}
 		}
 	}
-	for _, must := range []string{"flip: whole", "flip: lost", "zero 512: damage", "truncate: damage", "remove: damage", "zero 512, covered: cut", "remove, covered: cut", "unreadable: lost"} {
+	for _, must := range []string{
+		"flip: whole", "flip: lost", "zero 512: damage", "truncate: damage", "remove: damage", "zero 512, covered: cut",
+		"remove, covered: cut", "unreadable: lost",
+	} {
 		if seen[must] == 0 {
 			t.Errorf("no case had the outcome %q", must)
 		}
@@ -87,12 +96,19 @@ func (x *corruptedLog) disk(t *testing.T) *vfs.Faulty {
 	t.Helper()
 	var rules []vfs.Rule
 	for _, h := range x.holes {
-		r := vfs.Rule{Ops: vfs.OpRead, Path: segmentName(h.segment), From: h.from, To: h.to, Err: syscall.EIO}
+		r := vfs.Rule{
+			Ops:  vfs.OpRead,
+			Path: segmentName(h.segment),
+			From: h.from,
+			To:   h.to,
+			Err:  syscall.EIO,
+		}
 		if h.to == math.MaxInt64 {
 			r.Ops |= vfs.OpOpen
 		}
 		rules = append(rules, r)
 	}
+
 	return vfs.NewFaulty(x.files.disk(t), rules...)
 }
 
@@ -105,7 +121,7 @@ func (x *corruptedLog) check(t *testing.T, covered raft.LogStart, what string) s
 	opts := Options{SegmentBytes: 4096, Covered: covered}
 	l, got, err := Open(disk, "log", opts)
 	if want.damaged || err != nil {
-		if !want.damaged || !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrMissing) {
+		if !want.damaged || (!errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrMissing)) {
 			t.Fatalf("%s: error %v, want damage %v", what, err, want.damaged)
 		}
 		disk.Set()
@@ -114,20 +130,23 @@ func (x *corruptedLog) check(t *testing.T, covered raft.LogStart, what string) s
 		}
 		return "damage"
 	}
+
 	want.model.check(t, got, "%s", what)
 	outcome := "whole"
 	switch {
 	case slices.ContainsFunc(want.model.entries, func(e raft.Entry) bool { return e.Lost() }):
 		outcome = "lost"
-	case want.model.start.Position != x.recording.states[x.recording.writes[len(x.recording.writes)-1].head.number].start.Position && want.model.start.Position == covered.Position:
+	case want.model.start.Position != x.recording.states[x.recording.writes[len(x.recording.writes)-
+		1].head.number].start.Position && want.model.start.Position == covered.Position:
 		outcome = "cut"
 	}
+
 	x.repairAndAppend(t, disk, l, want.model, opts, what)
 	return outcome
 }
 
-// repairAndAppend reopens the log, fills its lost entries in two steps, and appends an entry. Each change must be there after a
-// restart.
+// repairAndAppend reopens the log, fills its lost entries in two steps, and appends an entry. Each change must be there
+// after a restart.
 func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfs.Faulty, l *Log, w model, opts Options, what string) {
 	t.Helper()
 	var fills []raft.Entry
@@ -137,13 +156,17 @@ func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfs.Faulty, l *Log, w
 			fills = append(fills, content[e.Position()])
 		}
 	}
+
 	if got := l.Stats().Lost; got != uint64(len(fills)) {
 		t.Fatalf("%s: Stats.Lost is %d, want %d", what, got, len(fills))
 	}
+
 	half := len(fills) / 2
 	last := w.last()
 	for step, b := range []raft.Batch{
-		{}, {Repairs: fills[half:]}, {Repairs: fills[:half]}, {Entries: []raft.Entry{entry(int(last.Index)+1, int(last.Term)+1, "after")}},
+		{}, {Repairs: fills[half:]}, {Repairs: fills[:half]}, {
+			Entries: []raft.Entry{entry(int(last.Index)+1, int(last.Term)+1, "after")},
+		},
 	} {
 		if !b.Empty() {
 			w.apply(b)
@@ -157,6 +180,7 @@ func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfs.Faulty, l *Log, w
 		}
 		w.check(t, got, "%s: then, step %d", what, step)
 	}
+
 	must(t, l.Close())
 }
 
@@ -182,6 +206,7 @@ func TestPowerLossInRepair(t *testing.T) {
 			if at%3 != 0 {
 				continue
 			}
+
 			x := &corruptedLog{recording: r, files: r.files.clone()}
 			corrupt(x, part, rng)
 			opts := Options{SegmentBytes: 4096, Covered: r.randomCovered(rng)}
@@ -189,25 +214,36 @@ func TestPowerLossInRepair(t *testing.T) {
 			if len(x.holes) > 0 || want.damaged {
 				continue
 			}
+
 			for after := 0; ; after++ {
 				disk := x.files.disk(t)
-				l, got, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: after, Err: errPower, Torn: true}), "log", opts)
+				l, got, err := Open(vfs.NewFaulty(disk, vfs.Rule{
+					Ops:   vfs.OpChange,
+					After: after,
+					Err:   errPower,
+					Torn:  true,
+				}), "log", opts)
 				if err == nil {
 					want.model.check(t, got, "%s at %v", name, part)
 					must(t, l.Close())
 					repaired += after
 					break
 				}
+
 				again := disk.Crash(rng)
 				l, got, err = Open(again, "log", opts)
 				if err != nil {
-					t.Fatalf("%s at %v, covered %v, power lost after %d operations: %v", name, part, opts.Covered.Position, after, err)
+					t.Fatalf("%s at %v, covered %v, power lost after %d operations: %v",
+						name, part, opts.Covered.Position, after, err)
 				}
-				want.model.check(t, got, "%s at %v, covered %v, power lost after %d operations", name, part, opts.Covered.Position, after)
+
+				want.model.check(t, got, "%s at %v, covered %v, power lost after %d operations",
+					name, part, opts.Covered.Position, after)
 				must(t, l.Close())
 			}
 		}
 	}
+
 	if repaired < 100 {
 		t.Errorf("power was lost at %d operations only", repaired)
 	}

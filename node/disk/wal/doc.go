@@ -1,4 +1,5 @@
-// Package wal stores the Raft log of one member on disk: hard state and entries, in the order in which they were written.
+// Package wal stores the Raft log of one member on disk: hard state and entries, in the order in which they were
+// written.
 //
 // # Terms
 //
@@ -9,10 +10,10 @@
 //
 // # Format (version 2, frozen; integers are little-endian)
 //
-// A log is a directory of segments. The file name of a segment is its number in 16 hex digits and ".log". Numbers start at 1
-// and have no gap; the oldest segments are removed when they are no longer needed. The file "spare", if present, is the
-// preallocated next segment, and readers ignore it. A segment starts with a header. Writes follow, one after another. Every
-// record starts at a multiple of 8. The rest of a segment is zeros.
+// A log is a directory of segments. The file name of a segment is its number in 16 hex digits and ".log". Numbers start
+// at 1 and have no gap; the oldest segments are removed when they are no longer needed. The file "spare", if present,
+// is the preallocated next segment, and readers ignore it. A segment starts with a header. Writes follow, one after
+// another. Every record starts at a multiple of 8. The rest of a segment is zeros.
 //
 //	segment header (40 bytes)
 //	offset size
@@ -26,8 +27,8 @@
 //	record (a write is a head record and the records that belong to it)
 //	0      4    n, the length of the body
 //	4      4    CRC-32C of the segment number (8), the offset of this record in the segment (8), the first 4 bytes of
-//	            the record, and its bytes from offset 8 to the end of the body. A record that was moved, or that is left
-//	            over from earlier use, fails this checksum
+//	            the record, and its bytes from offset 8 to the end of the body. A record that was moved, or that is
+//	            left over from earlier use, fails this checksum
 //	8      1    kind: 1 head, 2 hard state, 3 entries, 4 restart, 5 cut, 6 fill, 7 next
 //	9      7    zero
 //	16     n    body, then zeros up to a multiple of 8
@@ -44,42 +45,45 @@
 //
 //	hard state term (8), vote (8), commit (8)
 //	entries    entries without a gap. They replace all entries of the log from the first of these on
-//	restart    a log start: the log is empty after this position. This record is written when a snapshot replaces the log
+//	restart    a log start: the log is empty after this position. This record is written when a snapshot
+//	           replaces the log
 //	cut        a log start: entries at or before it are no longer needed
-//	fill       the content of lost entries, in ascending order of index. Index, term and checksum are those of the lost entry
+//	fill       the content of lost entries, in ascending order of index. Index, term and checksum are those of
+//	           the lost entry
 //	next       the number of the next segment (8). This record is not part of a write. It follows the last write of a
 //	           segment. It is written when the next segment is durable, and is not synced by itself
 //	log start  index (8), term (8), index of the entry that holds the membership (8), membership
 //
 // The encodings of an entry and of a membership are those of package raft (codec.go). Indexes are below 2^62.
 //
-// Before the first write goes to a new segment, the name, size and header of this segment are durable, and so is everything in
-// the segments before it. Right after its head, this first write repeats the log start (as a cut) and the hard state in force.
-// All earlier segments can therefore be removed as soon as their entries are not needed.
+// Before the first write goes to a new segment, the name, size and header of this segment are durable, and so is
+// everything in the segments before it. Right after its head, this first write repeats the log start (as a cut) and the
+// hard state in force. All earlier segments can therefore be removed as soon as their entries are not needed.
 //
 // # Recovery
 //
-// A write begins only after the fdatasync of the one before it. A head that names write w as durable therefore proves all
-// writes up to w. The header of a segment proves all writes before its first one. A next record proves all writes of its
-// segment. When the log becomes idle, Seal writes a head without other records and without a sync. It proves the last write.
+// A write begins only after the fdatasync of the one before it. A head that names write w as durable therefore proves
+// all writes up to w. The header of a segment proves all writes before its first one. A next record proves all writes
+// of its segment. When the log becomes idle, Seal writes a head without other records and without a sync. It proves the
+// last write.
 //
-// Open reads the writes in order. If write u fails verification and nothing after it proves u, then u is a torn write that was
-// not acknowledged, or one that was never proven. The log is truncated there. The rest of the segment is overwritten with zeros
-// and synced before the next write, so that old records cannot reappear.
+// Open reads the writes in order. If write u fails verification and nothing after it proves u, then u is a torn write
+// that was not acknowledged, or one that was never proven. The log is truncated there. The rest of the segment is
+// overwritten with zeros and synced before the next write, so that old records cannot reappear.
 //
-// If u is proven, it is damaged. Open continues at the next head that verifies, the head of write v. This head holds the hard
-// state and the last index before v, so that term and vote never go back behind a proven write. It also holds the summary of
-// write v-1. Segments that are missing or unreadable count as writes that fail verification.
+// If u is proven, it is damaged. Open continues at the next head that verifies, the head of write v. This head holds
+// the hard state and the last index before v, so that term and vote never go back behind a proven write. It also holds
+// the summary of write v-1. Segments that are missing or unreadable count as writes that fail verification.
 //
-//   - If v = u+1, the summary covers all of u. The entries of u are lost. They stay lost until a later write replaces them, a
-//     fill holds their content, or a cut or restart removes them from the log.
-//   - If v > u+1, the entries before v are unknown, except for those in the summary, until a later write replaces them or
-//     restarts the log. Open accepts unknown entries only at or before the newest known log start, or at or before the position
-//     that the store holds durably (Options.Covered). In the second case it cuts the log at that position.
+//   - If v = u+1, the summary covers all of u. The entries of u are lost. They stay lost until a later write replaces
+//     them, a fill holds their content, or a cut or restart removes them from the log.
+//   - If v > u+1, the entries before v are unknown, except for those in the summary, until a later write replaces them
+//     or restarts the log. Open accepts unknown entries only at or before the newest known log start, or at or before
+//     the position that the store holds durably (Options.Covered). In the second case it cuts the log at that position.
 //
-// Damaged bytes stay in place as long as the entries after them are needed, and so does the head that describes them. If that
-// head belongs to a torn write at the end of the log, Open first starts a new segment, whose first write has the same number
-// and the same summary, and then clears the torn write.
+// Damaged bytes stay in place as long as the entries after them are needed, and so does the head that describes them.
+// If that head belongs to a torn write at the end of the log, Open first starts a new segment, whose first write has
+// the same number and the same summary, and then clears the torn write.
 //
 //	damaged                                                result of Open
 //	a write that is not proven, and everything after it    truncated
@@ -104,17 +108,17 @@
 //
 // CorruptionError is returned with file and offset, and Open leaves the disk unchanged.
 //
-// When Open has to cut a damaged log at the position of the store, the log may not contain that position: it ends before it, or
-// has another term there. This happens when the process stops after the store has switched to a snapshot and before the log has
-// restarted at it. Open then restarts the log at the position of the store. If the entry at that position is unknown, the next
-// entry has a higher term and the commit index is lower, Open cannot decide whether the remaining entries follow the state of
-// the store. This is damage as well.
+// When Open has to cut a damaged log at the position of the store, the log may not contain that position: it ends
+// before it, or has another term there. This happens when the process stops after the store has switched to a snapshot
+// and before the log has restarted at it. Open then restarts the log at the position of the store. If the entry at that
+// position is unknown, the next entry has a higher term and the commit index is lower, Open cannot decide whether the
+// remaining entries follow the state of the store. This is damage as well.
 //
-// Two kinds of damage are not detected, because they leave no trace: the loss of the last writes together with the head that
-// proves them, and the loss of a new last segment together with the next record that names it.
+// Two kinds of damage are not detected, because they leave no trace: the loss of the last writes together with the head
+// that proves them, and the loss of a new last segment together with the next record that names it.
 //
 // # Versions
 //
-// Open rejects a segment of another version if its header verifies as one of that version. A new version has a new last byte in
-// the magic and keeps the checksum of the header at the same offset.
+// Open rejects a segment of another version if its header verifies as one of that version. A new version has a new last
+// byte in the magic and keeps the checksum of the header at the same offset.
 package wal

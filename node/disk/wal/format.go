@@ -60,7 +60,8 @@ type CorruptionError struct {
 
 // Error says where the damage is and how to repair the cluster.
 func (d *CorruptionError) Error() string {
-	return fmt.Sprintf("log segment %s is damaged at offset %d: %s; do not restart this member: remove it from the cluster and add a new one", d.File, d.Offset, d.Reason)
+	return fmt.Sprintf("log segment %s is damaged at offset %d: %s; do not restart this member: "+
+		"remove it from the cluster and add a new one", d.File, d.Offset, d.Reason)
 }
 
 // Is makes errors.Is(err, ErrCorrupt) true.
@@ -109,10 +110,12 @@ func readRecord(b []byte, p location) (kind byte, body []byte, size int, ok bool
 	if len(b) < recordHeaderSize {
 		return 0, nil, 0, false
 	}
+
 	n := int(binary.LittleEndian.Uint32(b))
 	if b[8] < kindHead || b[8] > kindNext || n < 0 || n > len(b)-recordHeaderSize {
 		return 0, nil, 0, false
 	}
+
 	record := b[:recordHeaderSize+n]
 	if binary.LittleEndian.Uint32(b[4:]) != checksum(p, record) {
 		return 0, nil, 0, false
@@ -166,7 +169,8 @@ type item struct {
 }
 
 func appendItem(b []byte, kind byte, at raft.Position, sum uint32) []byte {
-	return binary.LittleEndian.AppendUint32(appendNumbers(b, uint64(kind)<<itemShift|uint64(at.Index), uint64(at.Term)), sum)
+	return binary.LittleEndian.AppendUint32(appendNumbers(b, uint64(kind)<<itemShift|uint64(at.Index), uint64(at.Term)),
+		sum)
 }
 
 // appendSummary appends the summary of a batch.
@@ -209,7 +213,8 @@ func readHard(body []byte) (raft.HardState, error) {
 }
 
 func appendLogStart(b []byte, start raft.LogStart) []byte {
-	return start.Membership.AppendTo(appendNumbers(b, uint64(start.Position.Index), uint64(start.Position.Term), uint64(start.Config)))
+	return start.Membership.AppendTo(
+		appendNumbers(b, uint64(start.Position.Index), uint64(start.Position.Term), uint64(start.Config)))
 }
 
 func readLogStart(body []byte) (raft.LogStart, error) {
@@ -218,7 +223,10 @@ func readLogStart(body []byte) (raft.LogStart, error) {
 	}
 	m, err := raft.DecodeMembership(body[24:])
 	return raft.LogStart{
-		Position:   raft.Position{Index: raft.Index(binary.LittleEndian.Uint64(body)), Term: raft.Term(binary.LittleEndian.Uint64(body[8:]))},
+		Position: raft.Position{
+			Index: raft.Index(binary.LittleEndian.Uint64(body)),
+			Term:  raft.Term(binary.LittleEndian.Uint64(body[8:])),
+		},
 		Config:     raft.Index(binary.LittleEndian.Uint64(body[16:])),
 		Membership: m,
 	}, err
@@ -242,6 +250,7 @@ func readSegmentHeader(b []byte, number uint64) (h header, ok bool, other byte) 
 	if len(b) < segmentHeaderSize || string(b[:7]) != magic[:7] {
 		return header{}, false, 0
 	}
+
 	sum := binary.LittleEndian.Uint32(b[32:]) == crc32.Checksum(b[:32], castagnoli())
 	if v := b[7]; v != magic[7] {
 		first := v == 1 && binary.LittleEndian.Uint32(b[24:]) == crc32.Checksum(b[:24], castagnoli())
@@ -250,11 +259,13 @@ func readSegmentHeader(b []byte, number uint64) (h header, ok bool, other byte) 
 		}
 		return header{}, false, 0
 	}
+
 	h = header{
 		number:     binary.LittleEndian.Uint64(b[8:]),
 		firstWrite: binary.LittleEndian.Uint64(b[16:]),
 		size:       binary.LittleEndian.Uint64(b[24:]),
 	}
+
 	return h, sum && h.number == number && h.firstWrite > 0, 0
 }
 

@@ -22,8 +22,8 @@ func allocated(do func()) uint64 {
 	return count() - before
 }
 
-// checkAllocation fails the test if the prepared function allocates more than a few times the size of its input. The count
-// includes the rest of the process, so only a result that repeats four times counts.
+// checkAllocation fails the test if the prepared function allocates more than a few times the size of its input. The
+// count includes the rest of the process, so only a result that repeats four times counts.
 func checkAllocation(t *testing.T, size int, prepare func() func()) {
 	t.Helper()
 	var n uint64
@@ -49,6 +49,7 @@ func seeds(f *testing.F) [][]byte {
 			all = append(all, b)
 		}
 	}
+
 	return all
 }
 
@@ -68,6 +69,7 @@ func FuzzOpen(f *testing.F) {
 			}
 			before[segmentName(first+uint64(i))] = part
 		}
+
 		var disk *vfs.Mem
 		var l *Log
 		var err error
@@ -82,6 +84,7 @@ func FuzzOpen(f *testing.F) {
 			}
 			return
 		}
+
 		must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 9}}}), l.Close())
 		if _, got, err := Open(disk, "log", opts); err != nil || got.Hard.Term != 9 {
 			t.Fatalf("after an append and a restart: %+v, %v", got.Hard, err)
@@ -89,7 +92,8 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// fixChecksums corrects the checksums of a segment header and of the records after it, so that their content is decoded.
+// fixChecksums corrects the checksums of a segment header and of the records after it, so that their content is
+// decoded.
 func fixChecksums(b []byte, number uint64) {
 	if len(b) < segmentHeaderSize {
 		return
@@ -128,6 +132,7 @@ func decodeAll(t *testing.T, b []byte) {
 			t.Fatalf("%s %x is encoded as %x", what, b, again)
 		}
 	}
+
 	if h, ok := readHead(b); ok {
 		var again []byte
 		for rest := h.summary; len(rest) > 0; rest = rest[itemSize:] {
@@ -137,6 +142,7 @@ func decodeAll(t *testing.T, b []byte) {
 		h.summary = again
 		same("head", appendHead(nil, h))
 	}
+
 	if h, err := readHard(b); err == nil {
 		same("hard state", appendHard(nil, h))
 	}
@@ -146,6 +152,7 @@ func decodeAll(t *testing.T, b []byte) {
 	if h, ok, _ := readSegmentHeader(b, 1); ok && string(appendSegmentHeader(nil, h)[:36]) != string(b[:36]) {
 		t.Fatalf("segment header %x has a different encoding", b)
 	}
+
 	if entries, _, err := decodeEntries(b); err == nil {
 		var again []byte
 		for i := range entries {
@@ -153,8 +160,11 @@ func decodeAll(t *testing.T, b []byte) {
 		}
 		same("entries", again)
 	}
-	if kind, body, size, ok := readRecord(b, location{1, segmentHeaderSize}); ok && (len(body) > len(b) || size > len(b) || kind > kindNext) {
+
+	kind, body, size, ok := readRecord(b, location{1, segmentHeaderSize})
+	if ok && (len(body) > len(b) || size > len(b) || kind > kindNext) {
 		t.Fatalf("a record of kind %d and %d bytes in %d", kind, size, len(b))
 	}
+
 	_, _ = parseSegmentName(string(b))
 }

@@ -16,11 +16,11 @@ type RecordInfo struct {
 	// Offset is the position in the segment. Bytes is the length with header and padding.
 	Offset int64 `json:"offset"`
 	Bytes  int64 `json:"bytes"`
-	// Kind is head, hard, entries, restart, cut, fill or next. It is damaged for a range that is not zero and holds no valid
-	// record.
+	// Kind is head, hard, entries, restart, cut, fill or next. It is damaged for a range that is not zero and holds no
+	// valid record.
 	Kind string `json:"kind"`
-	// Write is the number of the write that the record belongs to. Durable is set for a head only: the newest write that
-	// it proves durable.
+	// Write is the number of the write that the record belongs to. Durable is set for a head only: the newest write
+	// that it proves durable.
 	Write   uint64 `json:"write,omitempty"`
 	Durable uint64 `json:"durable,omitempty"`
 	// First and Last are the first and last index of a record of entries.
@@ -35,6 +35,7 @@ func Inspect(fsys vfs.FS, dir string, show func(RecordInfo) error) error {
 	if err != nil {
 		return fmt.Errorf("log %s: %w", dir, err)
 	}
+
 	for _, number := range numbers {
 		name := segmentName(number)
 		b, err := vfs.ReadFile(fsys, filepath.Join(dir, name), math.MaxInt64)
@@ -48,6 +49,7 @@ func Inspect(fsys vfs.FS, dir string, show func(RecordInfo) error) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -56,9 +58,17 @@ func inspectSegment(number uint64, b []byte) (all []RecordInfo) {
 	if _, ok, _ := readSegmentHeader(b, number); !ok {
 		all = append(all, RecordInfo{Bytes: min(segmentHeaderSize, int64(len(b))), Kind: kindDamaged})
 	}
+
 	names := [...]string{
-		kindHead: "head", kindHard: "hard", kindEntries: "entries", kindRestart: "restart", kindCut: "cut", kindFill: "fill", kindNext: "next",
+		kindHead:    "head",
+		kindHard:    "hard",
+		kindEntries: "entries",
+		kindRestart: "restart",
+		kindCut:     "cut",
+		kindFill:    "fill",
+		kindNext:    "next",
 	}
+
 	write, bad := uint64(0), int64(0) // the number of the last head, and the first offset of a damaged range
 	for at := int64(segmentHeaderSize); at < int64(len(b)); {
 		kind, body, n, ok := readRecord(b[at:], location{number, at})
@@ -69,10 +79,12 @@ func inspectSegment(number uint64, b []byte) (all []RecordInfo) {
 			at += align
 			continue
 		}
+
 		if bad != 0 {
 			all = append(all, RecordInfo{Offset: bad, Bytes: at - bad, Kind: kindDamaged})
 			bad = 0
 		}
+
 		info := RecordInfo{Offset: at, Bytes: int64(n), Kind: names[kind]}
 		switch kind {
 		case kindHead:
@@ -84,10 +96,12 @@ func inspectSegment(number uint64, b []byte) (all []RecordInfo) {
 				info.First, info.Last = entries[0].Index, entries[len(entries)-1].Index
 			}
 		}
+
 		info.Write = write
 		all = append(all, info)
 		at += int64(n)
 	}
+
 	if bad != 0 {
 		all = append(all, RecordInfo{Offset: bad, Bytes: int64(len(b)) - bad, Kind: kindDamaged})
 	}

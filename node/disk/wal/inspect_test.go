@@ -15,18 +15,24 @@ func TestInspect(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := 1; i <= 3; i++ {
-		b := raft.Batch{Hard: &raft.HardState{Term: 1, Commit: raft.Index(i)}, Entries: []raft.Entry{entry(2*i-1, 1, "first"), entry(2*i, 1, "second")}}
+		b := raft.Batch{
+			Hard:    &raft.HardState{Term: 1, Commit: raft.Index(i)},
+			Entries: []raft.Entry{entry(2*i-1, 1, "first"), entry(2*i, 1, "second")},
+		}
 		if err := l.Append([]raft.Batch{b}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := l.Seal(); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	look := func() (entries, damaged []RecordInfo, durable uint64) {
 		t.Helper()
 		if err := Inspect(disk, "log", func(s RecordInfo) error {
@@ -43,10 +49,13 @@ func TestInspect(t *testing.T) {
 		}
 		return entries, damaged, durable
 	}
+
 	entries, damaged, durable := look()
-	if len(entries) != 3 || len(damaged) != 0 || entries[1].First != 3 || entries[1].Last != 4 || durable != entries[2].Write {
+	if len(entries) != 3 || len(damaged) != 0 || entries[1].First != 3 || entries[1].Last != 4 ||
+		durable != entries[2].Write {
 		t.Fatalf("entries %+v, damaged %+v, durable %d", entries, damaged, durable)
 	}
+
 	hit := entries[1]
 	f, err := disk.Open("log/" + hit.Segment)
 	if err != nil {
@@ -55,6 +64,7 @@ func TestInspect(t *testing.T) {
 	if _, err := f.WriteAt([]byte{0xff}, hit.Offset+hit.Bytes/2); err != nil {
 		t.Fatal(err)
 	}
+
 	entries, damaged, _ = look()
 	if len(entries) != 2 || len(damaged) != 1 || damaged[0].Offset != hit.Offset || damaged[0].Bytes != hit.Bytes {
 		t.Errorf("after a byte of %+v was flipped: entries %+v, damaged %+v", hit, entries, damaged)

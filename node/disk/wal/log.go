@@ -17,14 +17,14 @@ import (
 type Options struct {
 	// SegmentBytes is the size of a segment. A write that does not fit gets a larger one. Default 64 MiB.
 	SegmentBytes int64
-	// Create makes a new log where none exists, or where its creation was interrupted. Without it, Open returns ErrMissing
-	// or damage.
+	// Create makes a new log where none exists, or where its creation was interrupted. Without it, Open returns
+	// ErrMissing or damage.
 	Create bool
-	// Covered is the position that the store holds durably, the zero value if it is empty. Entries at or before it are not
-	// needed: if some of them are damaged, Open cuts the log there.
+	// Covered is the position that the store holds durably, the zero value if it is empty. Entries at or before it are
+	// not needed: if some of them are damaged, Open cuts the log there.
 	Covered raft.LogStart
-	// KeepBytes bounds the payload of committed entries that Open returns, so that its memory use does not grow with the
-	// log. Older entries are returned without payload (raft.Restored.OnDisk). Default 32 MiB.
+	// KeepBytes bounds the payload of committed entries that Open returns, so that its memory use does not grow with
+	// the log. Older entries are returned without payload (raft.Restored.OnDisk). Default 32 MiB.
 	KeepBytes int
 }
 
@@ -38,8 +38,8 @@ type Stats struct {
 	Segments int    // segments on disk
 }
 
-// Log is the log of one member. Append, Compact, Seal, Reserve, Release and Close must be called from one goroutine. Read
-// and Stats may be called concurrently.
+// Log is the log of one member. Append, Compact, Seal, Reserve, Release and Close must be called from one goroutine.
+// Read and Stats may be called concurrently.
 type Log struct {
 	opts Options
 
@@ -92,16 +92,20 @@ func (l *Log) Append(batches []raft.Batch) error {
 	if err := l.checkBatches(batches); err != nil {
 		return l.fail(err)
 	}
+
 	w, err := l.beginWrite(sizeOf(batches))
 	if err != nil {
 		return l.fail(err)
 	}
+
 	for i := range batches {
 		l.encode(w, &batches[i])
 	}
+
 	if err := l.finishWrite(w, true); err != nil {
 		return l.fail(err)
 	}
+
 	l.updateIndex(w, batches)
 	return nil
 }
@@ -123,9 +127,9 @@ func (l *Log) writeHead(sync bool) error {
 	return l.finishWrite(w, sync)
 }
 
-// fail returns the error of a write, nil for none. ErrNoSpace leaves the log usable, because nothing has changed. Any other
-// error stops the log: every later call returns it. After a failed fsync it is unknown which data is on disk, so it is never
-// retried.
+// fail returns the error of a write, nil for none. ErrNoSpace leaves the log usable, because nothing has changed. Any
+// other error stops the log: every later call returns it. After a failed fsync it is unknown which data is on disk, so
+// it is never retried.
 func (l *Log) fail(err error) error {
 	if err == nil {
 		return nil
@@ -144,25 +148,31 @@ func (l *Log) checkBatches(batches []raft.Batch) error {
 	for i := range batches {
 		b := &batches[i]
 		if b.LogStart != nil {
-			start, end, kept = b.LogStart.Position.Index, b.LogStart.Position.Index, 0
+			start = b.LogStart.Position.Index
+			end = b.LogStart.Position.Index
+			kept = 0
 		}
 		if start > maxIndex {
 			return fmt.Errorf("log start %d is out of range: %w", start, raft.ErrMalformed)
 		}
+
 		if n := len(b.Entries); n > 0 {
 			if err := checkContiguous(b.Entries); err != nil {
 				return err
 			}
 			first, last := b.Entries[0].Position(), b.Entries[n-1].Index
 			if first.Index > end+1 || first.Index <= start || last > maxIndex {
-				return fmt.Errorf("entry %v does not fit a log that starts after %d and ends at %d: %w", first, start, end, raft.ErrMalformed)
+				return fmt.Errorf("entry %v does not fit a log that starts after %d and ends at %d: %w",
+					first, start, end, raft.ErrMalformed)
 			}
 			end, kept = last, min(kept, first.Index)
 		}
+
 		if err := l.mu.checkFills(b.Repairs, kept); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -170,7 +180,8 @@ func (l *Log) checkBatches(batches []raft.Batch) error {
 func checkContiguous(entries []raft.Entry) error {
 	for i := 1; i < len(entries); i++ {
 		if entries[i].Index != entries[i-1].Index+1 {
-			return fmt.Errorf("entry %v does not follow %v: %w", entries[i].Position(), entries[i-1].Position(), raft.ErrMalformed)
+			return fmt.Errorf("entry %v does not follow %v: %w",
+				entries[i].Position(), entries[i-1].Position(), raft.ErrMalformed)
 		}
 	}
 	return nil
@@ -186,10 +197,13 @@ func (x *index) checkFills(fills []raft.Entry, gone raft.Index) error {
 		case lost == nil || e.Index >= gone:
 			return fmt.Errorf("fill of entry %v, which is not damaged: %w", e.Position(), raft.ErrMalformed)
 		case lost.Term != e.Term || lost.Sum != e.Sum:
-			return fmt.Errorf("fill of entry %v with checksum %08x does not match damaged entry %v with %08x: %w", e.Position(), e.Sum, lost.Position(), lost.Sum, raft.ErrMalformed)
+			return fmt.Errorf("fill of entry %v with checksum %08x does not match damaged entry %v with %08x: %w",
+				e.Position(), e.Sum, lost.Position(), lost.Sum, raft.ErrMalformed)
 		case i > 0 && e.Index <= fills[i-1].Index:
-			return fmt.Errorf("fills are not in order: entry %v follows %v: %w", e.Position(), fills[i-1].Position(), raft.ErrMalformed)
+			return fmt.Errorf("fills are not in order: entry %v follows %v: %w",
+				e.Position(), fills[i-1].Position(), raft.ErrMalformed)
 		}
+
 		if err := e.Check(); err != nil {
 			return fmt.Errorf("fill: %w", err)
 		}
@@ -201,16 +215,20 @@ func (x *index) checkFills(fills []raft.Entry, gone raft.Index) error {
 func (l *Log) updateIndex(w *pendingWrite, batches []raft.Batch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if w.restarts {
 		l.mu.index = index{start: l.start.Position}
 	}
+
 	for _, r := range w.runs {
 		l.mu.add(r)
 	}
+
 	for i := range batches {
 		l.mu.stats.Entries += uint64(len(batches[i].Entries))
 		l.mu.stats.Repaired += uint64(len(batches[i].Repairs))
 	}
+
 	l.mu.stats.Syncs++
 	l.mu.stats.Bytes += uint64(len(w.b))
 }
@@ -223,7 +241,8 @@ func (l *Log) Compact(start raft.LogStart) error {
 		return l.failed
 	}
 	if start.Position.Index > l.lastIndex {
-		return l.fail(fmt.Errorf("cannot cut at %v: the log ends at %d: %w", start.Position, l.lastIndex, raft.ErrMalformed))
+		return l.fail(fmt.Errorf("cannot cut at %v: the log ends at %d: %w",
+			start.Position, l.lastIndex, raft.ErrMalformed))
 	}
 	return l.compact(start)
 }
@@ -236,6 +255,7 @@ func (l *Log) compact(start raft.LogStart) error {
 		l.start = before
 		return l.fail(err)
 	}
+
 	w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, start) })
 	if err = l.finishWrite(w, true); err == nil {
 		err = l.dropCompacted()
@@ -243,8 +263,8 @@ func (l *Log) compact(start raft.LogStart) error {
 	return l.fail(err)
 }
 
-// dropCompacted removes the entries up to the log start from the index, and the segments before the first one that is still
-// needed.
+// dropCompacted removes the entries up to the log start from the index, and the segments before the first one that is
+// still needed.
 func (l *Log) dropCompacted() error {
 	l.mu.Lock()
 	l.mu.compact(l.start.Position)
@@ -252,6 +272,7 @@ func (l *Log) dropCompacted() error {
 	if len(l.mu.runs) > 0 {
 		needed = l.mu.runs[0].origin
 	}
+
 	numbers := slices.Sorted(maps.Keys(l.mu.segments))
 	l.mu.Unlock()
 	gone, _ := slices.BinarySearch(numbers, needed)
@@ -270,12 +291,14 @@ func (l *Log) removeSegments(numbers []uint64) error {
 		}
 		delete(l.mu.segments, number)
 	}
+
 	l.mu.Unlock()
 	for _, number := range numbers {
 		if err := l.fs.Remove(l.path(number)); err != nil {
 			return err
 		}
 	}
+
 	return l.fs.SyncDir(l.dir)
 }
 

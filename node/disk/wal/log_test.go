@@ -29,14 +29,18 @@ func TestModel(t *testing.T) {
 				t.Fatalf("seed %d, restart %d: %v", seed, restart, err)
 			}
 			if !o.model.equal(got) {
-				t.Fatalf("seed %d, restart %d: found %v %v with %d entries, want %v %v with %d", seed, restart, got.LogStart.Position, got.Hard, len(got.Entries), o.model.start.Position, o.model.hard, len(o.model.entries))
+				t.Fatalf("seed %d, restart %d: found %v %v with %d entries, want %v %v with %d",
+					seed, restart, got.LogStart.Position, got.Hard, len(got.Entries), o.model.start.Position,
+					o.model.hard, len(o.model.entries))
 			}
+
 			for range 20 {
 				if err := o.step(l); err != nil {
 					t.Fatalf("seed %d: %v", seed, err)
 				}
 				checkRead(t, l, o)
 			}
+
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -48,7 +52,9 @@ func TestModel(t *testing.T) {
 // damaged. Open must return the state of the model, possibly with lost entries, or damage. After damage the test
 // restores the files. The workload fills, replaces and cuts lost entries.
 func TestModelWithCorruption(t *testing.T) {
-	lost, damaged, filled := 0, 0, uint64(0)
+	lost := 0
+	damaged := 0
+	filled := uint64(0)
 	for seed := range uint64(30) {
 		disk := vfs.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 4)), lostContent: map[raft.Index]raft.Entry{}}
@@ -63,6 +69,7 @@ func TestModelWithCorruption(t *testing.T) {
 					ever[e.Position()] = e.Sum
 				}
 			}
+
 			filled += l.Stats().Repaired
 			must(t, l.Seal(), l.Close())
 			intact := imageOf(t, disk)
@@ -76,11 +83,13 @@ func TestModelWithCorruption(t *testing.T) {
 				disk = intact.disk(t)
 				continue
 			}
+
 			lost += o.markLost(got, ever)
 			o.model.check(t, got, "seed %d", seed)
 			must(t, l.Close())
 		}
 	}
+
 	if lost < 50 || damaged > 200 || filled < 50 {
 		t.Errorf("%d entries lost, %d filled, %d times damaged", lost, filled, damaged)
 	}
@@ -102,6 +111,7 @@ func (o *workload) corruptWrite(intact image) image {
 	for at := range s.heads(segmentHeaderSize) {
 		ends = append(ends, at)
 	}
+
 	if n := len(ends); n > 1 {
 		s.window.data[segmentHeaderSize+o.rng.Int64N(ends[n-1]-segmentHeaderSize)] ^= 1 << o.rng.IntN(8)
 	}
@@ -141,6 +151,7 @@ func checkRead(t *testing.T, l *Log, o *workload) {
 	if len(o.model.entries) == 0 {
 		return
 	}
+
 	k := o.rng.IntN(len(o.model.entries))
 	span, err := l.Read(o.model.entries[k].Index, 500)
 	if o.model.entries[k].Lost() {
@@ -149,16 +160,20 @@ func checkRead(t *testing.T, l *Log, o *workload) {
 		}
 		return
 	}
+
 	must(t, err)
 	prev := o.model.start.Position
 	if k > 0 {
 		prev = o.model.entries[k-1].Position()
 	}
 	if span.Prev != prev || len(span.Entries) == 0 {
-		t.Fatalf("read from %d: prev %v, want %v, %d entries", o.model.entries[k].Index, span.Prev, prev, len(span.Entries))
+		t.Fatalf("read from %d: prev %v, want %v, %d entries",
+			o.model.entries[k].Index, span.Prev, prev, len(span.Entries))
 	}
+
 	for i, e := range span.Entries {
-		if want := o.model.entries[k+i]; e.Position() != want.Position() || e.Sum != want.Sum || !bytes.Equal(e.Payload, want.Payload) {
+		want := o.model.entries[k+i]
+		if e.Position() != want.Position() || e.Sum != want.Sum || !bytes.Equal(e.Payload, want.Payload) {
 			t.Fatalf("read entry %v, want %v", e.Position(), want.Position())
 		}
 	}
@@ -174,14 +189,17 @@ func TestFailedSyncIsFinal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b := []raft.Batch{{Entries: []raft.Entry{entry(1, 1, "x")}}}
 	if err := l.Append(b); err != nil {
 		t.Fatal(err)
 	}
+
 	l.file = noSync{l.file}
 	if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(2, 1, "y")}}}); err == nil {
 		t.Fatal("append with a failing fsync succeeded")
 	}
+
 	l.file = l.file.(noSync).File
 	if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(2, 1, "y")}}}); err == nil {
 		t.Fatal("append after a failed fsync succeeded")
@@ -199,17 +217,21 @@ func TestGapIsRefused(t *testing.T) {
 	if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "a"), entry(2, 1, "b")}}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Append([]raft.Batch{{}, {Entries: []raft.Entry{entry(4, 1, "d")}}}); !errors.Is(err, raft.ErrMalformed) {
+
+	err = l.Append([]raft.Batch{{}, {Entries: []raft.Entry{entry(4, 1, "d")}}})
+	if !errors.Is(err, raft.ErrMalformed) {
 		t.Errorf("a gap is accepted: %v", err)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	l, got, err := Open(disk, "log", Options{})
 	if err != nil || len(got.Entries) != 2 {
 		t.Fatalf("after the rejected append: %d entries, want 2: %v", len(got.Entries), err)
 	}
 	defer l.Close()
+
 	if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(4, 1, "d")}}}); !errors.Is(err, raft.ErrMalformed) {
 		t.Errorf("a gap is accepted after a restart: %v", err)
 	}
@@ -227,7 +249,9 @@ func TestGolden(t *testing.T) {
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 1024, Create: true})
 	must(t, err)
 	one, two := entry(1, 1, "put"), entry(2, 1, "another")
-	must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1, Vote: 7, Commit: 0}, Entries: []raft.Entry{one, two}}}))
+	must(t, l.Append([]raft.Batch{
+		{Hard: &raft.HardState{Term: 1, Vote: 7, Commit: 0}, Entries: []raft.Entry{one, two}},
+	}))
 	at := l.offset
 	must(t, l.Seal(), l.Close())
 	files := imageOf(t, disk)
@@ -238,14 +262,18 @@ func TestGolden(t *testing.T) {
 	if len(got.Entries) != 2 || !got.Entries[1].Lost() {
 		t.Fatalf("found %v", list(got.Entries))
 	}
+
 	start := startAt(raft.Position{Index: 9, Term: 2})
-	must(t, l.Append([]raft.Batch{{Repairs: []raft.Entry{one, two}}}), l.Append([]raft.Batch{{LogStart: &start, Entries: []raft.Entry{entry(10, 2, "x")}}}))
+	must(t, l.Append([]raft.Batch{{Repairs: []raft.Entry{one, two}}}), l.Append([]raft.Batch{
+		{LogStart: &start, Entries: []raft.Entry{entry(10, 2, "x")}},
+	}))
 	must(t, l.Seal(), l.Close())
 	files = imageOf(t, disk)
 	var dump strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		fmt.Fprintf(&dump, "%s, %d bytes\n%s", name, len(files[name]), hex.Dump(bytes.TrimRight(files[name], "\x00")))
 	}
+
 	want, err := os.ReadFile("testdata/segments.hex")
 	if err != nil || dump.String() != string(want) {
 		t.Fatalf("the format has changed (version 2 is frozen):\n%s\nwant:\n%s", dump.String(), want)
@@ -258,7 +286,8 @@ func TestOldVersion(t *testing.T) {
 	copy(b, "RAFTWAL\x01\x01\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00")
 	binary.LittleEndian.PutUint32(b[24:], crc32.Checksum(b[:24], castagnoli()))
 	disk := image{segmentName(1): b}.disk(t)
-	if _, _, err := Open(disk, "log", Options{}); err == nil || errors.Is(err, ErrCorrupt) || !contains(err, "format version 1") {
+	_, _, err := Open(disk, "log", Options{})
+	if err == nil || errors.Is(err, ErrCorrupt) || !contains(err, "format version 1") {
 		t.Fatalf("a log of version 1: %v", err)
 	}
 }
@@ -278,8 +307,12 @@ func TestDamagedVersion(t *testing.T) {
 // TestFillIsRefused: a fill that does not match a lost entry is rejected before it is written.
 func TestFillIsRefused(t *testing.T) {
 	for name, corrupt := range map[string]func([]raft.Batch) []raft.Batch{
-		"whole":    func([]raft.Batch) []raft.Batch { return []raft.Batch{{Repairs: []raft.Entry{entry(1, 1, "one")}}} },
-		"past end": func([]raft.Batch) []raft.Batch { return []raft.Batch{{Repairs: []raft.Entry{entry(99, 1, "one")}}} },
+		"whole": func([]raft.Batch) []raft.Batch {
+			return []raft.Batch{{Repairs: []raft.Entry{entry(1, 1, "one")}}}
+		},
+		"past end": func([]raft.Batch) []raft.Batch {
+			return []raft.Batch{{Repairs: []raft.Entry{entry(99, 1, "one")}}}
+		},
 		"content":  func(b []raft.Batch) []raft.Batch { b[0].Repairs[0].Payload = []byte("x"); return b },
 		"sum":      func(b []raft.Batch) []raft.Batch { b[0].Repairs[0] = entry(3, 1, "x"); return b },
 		"term":     func(b []raft.Batch) []raft.Batch { b[0].Repairs[0] = entry(3, 2, "three"); return b },
@@ -304,6 +337,7 @@ func TestFillIsRefused(t *testing.T) {
 		if !imageOf(t, disk).equal(before) {
 			t.Errorf("%s: something was written", name)
 		}
+
 		must(t, l.Close())
 	}
 }
@@ -316,6 +350,7 @@ func BenchmarkAppend(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer l.Close()
+
 			next := 1
 			payload := string(make([]byte, 300))
 			b.ReportAllocs()

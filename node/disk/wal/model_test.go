@@ -21,7 +21,11 @@ func entry(i, t int, payload string) raft.Entry {
 }
 
 func startAt(p raft.Position) raft.LogStart {
-	return raft.LogStart{Position: p, Config: p.Index, Membership: raft.Membership{Members: []raft.Member{{ID: 7, Name: "m", Suffrage: raft.SuffrageVoter}}}}
+	return raft.LogStart{
+		Position:   p,
+		Config:     p.Index,
+		Membership: raft.Membership{Members: []raft.Member{{ID: 7, Name: "m", Suffrage: raft.SuffrageVoter}}},
+	}
 }
 
 // model is a simple model of the log: the state that Open must return. Its entries may be lost.
@@ -47,6 +51,7 @@ func (w *model) apply(b raft.Batch) {
 		keep := b.Entries[0].Index - w.start.Position.Index - 1
 		w.entries = append(append([]raft.Entry(nil), w.entries[:keep]...), b.Entries...)
 	}
+
 	for _, e := range b.Repairs {
 		w.entries = slices.Clone(w.entries)
 		w.entries[e.Index-w.start.Position.Index-1] = e
@@ -96,18 +101,23 @@ func (o *workload) batch() raft.Batch {
 		b.Hard = &raft.HardState{Term: o.model.hard.Term + 1, Vote: raft.MemberID(o.rng.Uint64())}
 		return b
 	}
+
 	if fills := o.fills(); len(fills) > 0 && dice < 25 {
 		b.Repairs = fills
 		return b
 	}
+
 	from := int(o.model.last().Index) + 1
 	if n := len(o.model.entries); n > 2 && o.rng.IntN(6) == 0 {
 		from -= o.rng.IntN(n - 1)
 		term++
 	}
+
 	for i := range 1 + o.rng.IntN(4) {
-		b.Entries = append(b.Entries, entry(from+i, term, string(bytes.Repeat([]byte{byte(o.rng.IntN(256))}, o.rng.IntN(300)))))
+		b.Entries = append(b.Entries,
+			entry(from+i, term, string(bytes.Repeat([]byte{byte(o.rng.IntN(256))}, o.rng.IntN(300)))))
 	}
+
 	return b
 }
 
@@ -125,7 +135,8 @@ func (o *workload) fills() []raft.Entry {
 // step applies one append, cut or seal to the log and to the model. After an error the model is unchanged, and tried is
 // the state that the step would have produced.
 func (o *workload) step(l *Log) error {
-	switch dice := o.rng.IntN(12); {
+	dice := o.rng.IntN(12)
+	switch {
 	case dice == 0 && len(o.model.entries) > 4:
 		at := o.model.entries[o.rng.IntN(len(o.model.entries)-2)].Position()
 		start := startAt(at)
@@ -140,6 +151,7 @@ func (o *workload) step(l *Log) error {
 	case dice == 1:
 		return l.Seal()
 	}
+
 	var batches []raft.Batch
 	before := o.model.clone()
 	for range 1 + o.rng.IntN(3) {
@@ -147,10 +159,12 @@ func (o *workload) step(l *Log) error {
 		o.model.apply(b)
 		batches = append(batches, b)
 	}
+
 	if err := l.Append(batches); err != nil {
 		o.tried, o.model = o.model, before
 		return err
 	}
+
 	return nil
 }
 
@@ -161,7 +175,8 @@ func (w model) check(t *testing.T, r raft.Restored, format string, args ...any) 
 		return
 	}
 	t.Errorf(format, args...)
-	t.Fatalf("found %v %+v %v, want %v %+v %v", r.LogStart.Position, r.Hard, list(r.Entries), w.start.Position, w.hard, list(w.entries))
+	t.Fatalf("found %v %+v %v, want %v %+v %v",
+		r.LogStart.Position, r.Hard, list(r.Entries), w.start.Position, w.hard, list(w.entries))
 }
 
 // list formats the positions of entries, those of lost ones in brackets.
@@ -186,6 +201,7 @@ func imageOf(t *testing.T, disk vfs.FS) image {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	im := image{}
 	for _, name := range names {
 		b, err := vfs.ReadFile(disk, "log/"+name, 1<<30)
@@ -194,6 +210,7 @@ func imageOf(t *testing.T, disk vfs.FS) image {
 		}
 		im[name] = b
 	}
+
 	return im
 }
 

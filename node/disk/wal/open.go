@@ -15,8 +15,8 @@ import (
 
 // Open reads the log, truncates a torn write at its end, and returns its content. Restored.Applied is left to the
 // caller. An entry whose content is damaged, but whose index, term and checksum are known, is returned as a placeholder
-// of kind raft.EntryLost. Damage beyond that is returned as *CorruptionError, which matches ErrCorrupt. The disk is unchanged in
-// this case.
+// of kind raft.EntryLost. Damage beyond that is returned as *CorruptionError, which matches ErrCorrupt. The disk is
+// unchanged in this case.
 func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 	opts.SegmentBytes = cmp.Or(opts.SegmentBytes, 64<<20)
 	opts.KeepBytes = cmp.Or(opts.KeepBytes, 32<<20)
@@ -29,6 +29,7 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 		}
 		return nil, raft.Restored{}, errors.Join(err, l.Close())
 	}
+
 	return l, restored, nil
 }
 
@@ -40,16 +41,19 @@ func (l *Log) open() (raft.Restored, error) {
 	if len(numbers) == 0 {
 		return raft.Restored{}, l.create()
 	}
+
 	r := &replay{l: l, numbers: numbers}
 	if err := r.run(); r.readErr != nil || err != nil {
 		return raft.Restored{}, cmp.Or(r.readErr, err)
 	}
+
 	if r.missing {
 		if err := l.removeSegments(numbers); err != nil {
 			return raft.Restored{}, err
 		}
 		return raft.Restored{}, l.create()
 	}
+
 	if err := r.checkStart(); err != nil {
 		return raft.Restored{}, err
 	}
@@ -95,10 +99,12 @@ func (r *replay) checkStart() error {
 	if covered.Index+1 < from || covered.Index < r.start.Position.Index {
 		return r.unknownErr
 	}
+
 	switch {
 	case covered.Index > r.lastIndex: // the store is ahead of the log
 		r.restartAtStore = true
-	case covered.Index >= from: // after another term, the store switched to a snapshot, and the log was not restarted for it yet
+	case covered.Index >= from:
+		// After another term, the store switched to a snapshot, and the log was not restarted for it yet.
 		r.restartAtStore = r.entries[covered.Index-from].Term != covered.Term
 	case covered == r.start.Position:
 	case len(r.entries) == 0: // the log has no entry after it
@@ -110,6 +116,7 @@ func (r *replay) checkStart() error {
 	default:
 		r.restartAtStore = true
 	}
+
 	r.cutAtStore = !r.restartAtStore
 	return nil
 }
@@ -121,8 +128,8 @@ func (r *replay) lostUpTo(index raft.Index) bool {
 	})
 }
 
-// prepareWriting clears everything after the end of the log, so that it cannot reappear, and prepares the log for writing. Data
-// that was read may exist only in the page cache, written by a process that crashed. It is synced first.
+// prepareWriting clears everything after the end of the log, so that it cannot reappear, and prepares the log for
+// writing. Data that was read may exist only in the page cache, written by a process that crashed. It is synced first.
 func (r *replay) prepareWriting() error {
 	l := r.l
 	if err := l.removeSegments(r.numbers[r.i+1:]); err != nil {
@@ -136,15 +143,19 @@ func (r *replay) prepareWriting() error {
 	if err := errors.Join(r.seg.file.Sync(), l.fs.SyncDir(l.dir)); err != nil {
 		return fmt.Errorf("sync segment %s: %w", l.path(r.seg.number), err)
 	}
+
 	l.state, l.durable = r.state, r.write-1
-	l.file, l.number, l.offset, l.size = r.seg.file, r.seg.number, r.offset, r.seg.size
+	l.file = r.seg.file
+	l.number = r.seg.number
+	l.offset = r.offset
+	l.size = r.seg.size
 	l.mu.index = r.index
 	l.mu.index.compact(r.start.Position)
 	return r.writeFirst()
 }
 
-// mustKeepTornWrite reports whether the head of the torn write at the end of the log is the only one that describes lost
-// entries. It must stay until another head describes them.
+// mustKeepTornWrite reports whether the head of the torn write at the end of the log is the only one that describes
+// lost entries. It must stay until another head describes them.
 func (r *replay) mustKeepTornWrite() bool {
 	return r.described != nil && r.described.seg.number == r.seg.number
 }
@@ -155,6 +166,7 @@ func (r *replay) writeFirst() error {
 	if r.mustKeepTornWrite() {
 		l.file = nil // the first head of the next segment will describe them
 	}
+
 	var err error
 	covered := l.opts.Covered
 	switch {
@@ -172,6 +184,7 @@ func (r *replay) writeFirst() error {
 	case torn != nil || r.write == 1:
 		err = l.writeHead(true)
 	}
+
 	if err != nil || torn == nil || l.mu.segments[torn.seg.number] == nil { // nil if the cut has removed it
 		return err
 	}
@@ -184,6 +197,7 @@ func (r *replay) writeFirst() error {
 	if err := torn.seg.file.Sync(); err != nil {
 		return fmt.Errorf("sync segment %s: %w", l.path(torn.seg.number), err)
 	}
+
 	return nil
 }
 

@@ -33,14 +33,21 @@ func (f recordedFile) ReadAt(b []byte, at int64) (int, error) {
 // TestOpenNeedsLittleMemory: Open reads a log of many times KeepBytes in small parts, and returns only the newest
 // committed commands with their payload. Read returns the others.
 func TestOpenNeedsLittleMemory(t *testing.T) {
-	const entries, payload, keep, committed = 200, 20_000, 100_000, 180
+	const (
+		entries   = 200
+		payload   = 20_000
+		keep      = 100_000
+		committed = 180
+	)
 	disk := vfs.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 20, Create: true})
 	must(t, err)
 	for i := range raft.Index(entries) {
 		e := raft.Entry{Index: i + 1, Term: 1, Kind: raft.EntryCommand, Payload: bytes.Repeat([]byte{byte(i)}, payload)}
 		e.Seal()
-		must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1, Commit: min(i, committed)}, Entries: []raft.Entry{e}}}))
+		must(t, l.Append([]raft.Batch{
+			{Hard: &raft.HardState{Term: 1, Commit: min(i, committed)}, Entries: []raft.Entry{e}},
+		}))
 	}
 	must(t, l.Seal(), l.Close())
 
@@ -52,12 +59,15 @@ func TestOpenNeedsLittleMemory(t *testing.T) {
 		t.Errorf("read %d bytes at once, want at most %d", fs.largest.Load(), most)
 	}
 	if len(got.Entries) != entries || got.OnDisk == 0 || got.OnDisk > committed {
-		t.Fatalf("found %d entries, up to index %d without payload; want %d, up to at most %d", len(got.Entries), got.OnDisk, entries, committed)
+		t.Fatalf("found %d entries, up to index %d without payload; want %d, up to at most %d",
+			len(got.Entries), got.OnDisk, entries, committed)
 	}
 	held := 0
 	for _, e := range got.Entries {
-		if held += len(e.Payload); (e.Index > got.OnDisk) != (len(e.Payload) == payload) {
-			t.Errorf("entry %d has %d bytes of payload, but %d is the last index without payload", e.Index, len(e.Payload), got.OnDisk)
+		held += len(e.Payload)
+		if (e.Index > got.OnDisk) != (len(e.Payload) == payload) {
+			t.Errorf("entry %d has %d bytes of payload, but %d is the last index without payload",
+				e.Index, len(e.Payload), got.OnDisk)
 		}
 	}
 	if most := keep + (entries-committed+1)*payload; held > most {

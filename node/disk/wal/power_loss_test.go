@@ -21,6 +21,7 @@ func (o *workload) session(t *testing.T, fsys vfs.FS, opts Options, steps int) e
 			_ = l.Close() // may fail after an injected error
 		}
 	}()
+
 	for i := range steps {
 		if l == nil {
 			o.tried = o.model
@@ -31,21 +32,24 @@ func (o *workload) session(t *testing.T, fsys vfs.FS, opts Options, steps int) e
 			l = again
 			o.model.check(t, got, "step %d: after a restart", i)
 		}
+
 		if o.rng.IntN(15) == 0 {
 			must(t, l.Close())
 			l = nil
 			continue
 		}
+
 		o.tried = o.model
 		if err := o.step(l); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
-// newWorkload returns a workload and its disk. For every third seed the disk has a log with lost entries, so that there is
-// something to fill; for the others it is empty.
+// newWorkload returns a workload and its disk. For every third seed the disk has a log with lost entries, so that there
+// is something to fill; for the others it is empty.
 func newWorkload(t *testing.T, seed uint64) (*workload, *vfs.Mem) {
 	o := &workload{rng: rand.New(rand.NewPCG(seed, 2)), lostContent: map[raft.Index]raft.Entry{}}
 	if seed%3 != 0 {
@@ -62,16 +66,24 @@ func (o *workload) loseWrite(t *testing.T) image {
 	disk := vfs.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
 	must(t, err)
+
 	write := func(batch raft.Batch) int64 {
 		o.model.apply(batch)
 		must(t, l.Append([]raft.Batch{batch}))
 		return l.offset
 	}
-	from := write(raft.Batch{Hard: &raft.HardState{Term: 3, Vote: 9}, Entries: []raft.Entry{entry(1, 1, "one"), entry(2, 1, "two")}})
-	to := write(raft.Batch{Entries: []raft.Entry{entry(3, 1, "three"), entry(4, 2, "four"), entry(5, 2, "five"), entry(6, 2, "six")}})
+
+	from := write(raft.Batch{
+		Hard:    &raft.HardState{Term: 3, Vote: 9},
+		Entries: []raft.Entry{entry(1, 1, "one"), entry(2, 1, "two")},
+	})
+	to := write(raft.Batch{
+		Entries: []raft.Entry{entry(3, 1, "three"), entry(4, 2, "four"), entry(5, 2, "five"), entry(6, 2, "six")},
+	})
 	if o.rng.IntN(2) == 0 {
 		write(raft.Batch{Entries: []raft.Entry{entry(6, 3, "another six"), entry(7, 3, "seven")}})
 	}
+
 	must(t, l.Seal(), l.Close())
 	im := imageOf(t, disk)
 	im[segmentName(1)][from+(to-from)*2/3] ^= 4
@@ -107,9 +119,11 @@ func TestPowerLoss(t *testing.T) {
 			if err != nil && !errors.Is(err, errPower) {
 				t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
 			}
+
 			for coin := range uint64(3) {
 				o.recover(t, disk.Crash(rand.New(rand.NewPCG(seed, coin))), seed, after)
 			}
+
 			if err == nil {
 				if after < steps {
 					t.Fatalf("seed %d: only %d operations", seed, after)
@@ -126,7 +140,12 @@ func (o *workload) recover(t *testing.T, disk *vfs.Mem, seed uint64, after int) 
 	rng := rand.New(rand.NewPCG(seed, uint64(after)))
 	opts := Options{SegmentBytes: 4096, Create: o.model.last().Index == 0 && o.model.hard == raft.HardState{}}
 	if n := rng.IntN(8); n < 6 {
-		l, got, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: n, Err: errPower, Torn: true}), "log", opts)
+		l, got, err := Open(vfs.NewFaulty(disk, vfs.Rule{
+			Ops:   vfs.OpChange,
+			After: n,
+			Err:   errPower,
+			Torn:  true,
+		}), "log", opts)
 		if err == nil {
 			o.checkEither(t, got, seed, after)
 			must(t, l.Close())
@@ -135,10 +154,12 @@ func (o *workload) recover(t *testing.T, disk *vfs.Mem, seed uint64, after int) 
 		}
 		disk = disk.Crash(rng)
 	}
+
 	l, got, err := Open(disk, "log", opts)
 	if err != nil {
 		t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
 	}
+
 	o.checkEither(t, got, seed, after)
 	w := model{start: got.LogStart, hard: got.Hard, entries: got.Entries}
 	b := raft.Batch{Entries: []raft.Entry{entry(int(w.last().Index)+1, int(w.last().Term)+1, "after")}}
@@ -169,6 +190,7 @@ func TestFailedSyncNamesTheFile(t *testing.T) {
 		if !errors.Is(err, syscall.EIO) || !contains(err, "log/"+segmentName(1)) {
 			t.Errorf("the error is %v", err)
 		}
+
 		faulty.Set()
 		if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "x")}}}); !errors.Is(err, syscall.EIO) {
 			t.Errorf("after that: %v", err)

@@ -22,16 +22,21 @@ type run struct {
 	bytes       uint32
 	fill        bool
 	lost        *raft.Entry // index, term and checksum of a lost entry; else nil
-	// origin is the oldest segment that must be kept as long as the run is needed. For a fill this is the segment with the
-	// damaged entry, because the fill applies only to an entry that is found lost there.
+	// origin is the oldest segment that must be kept as long as the run is needed. For a fill this is the segment with
+	// the damaged entry, because the fill applies only to an entry that is found lost there.
 	origin uint64
 }
 
 // runOf returns the run of consecutive entries, from a record of that kind, that are stored at a location.
 func runOf(kind byte, entries []raft.Entry, at location, bytes int) run {
 	return run{
-		first: entries[0].Index, last: entries[len(entries)-1].Index, fill: kind == kindFill,
-		segment: at.segment, origin: at.segment, offset: at.offset, bytes: uint32(bytes),
+		first:   entries[0].Index,
+		last:    entries[len(entries)-1].Index,
+		fill:    kind == kindFill,
+		segment: at.segment,
+		origin:  at.segment,
+		offset:  at.offset,
+		bytes:   uint32(bytes),
 	}
 }
 
@@ -71,11 +76,12 @@ func (x *index) lostEntry(i raft.Index) *raft.Entry {
 }
 
 // Read returns entries from index from on, at least one and about maxBytes of them, and the position before them. The
-// span ends before the first lost entry. Read returns ErrLost if the entry at from is lost, ErrCompacted if from is at or
-// before the log start, and an empty span if from is after the last entry.
+// span ends before the first lost entry. Read returns ErrLost if the entry at from is lost, ErrCompacted if from is at
+// or before the log start, and an empty span if from is after the last entry.
 func (l *Log) Read(from raft.Index, maxBytes int) (raft.Span, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	start := l.mu.start
 	if from <= start.Index {
 		return raft.Span{}, fmt.Errorf("read entry %d of a log that starts after %v: %w", from, start, ErrCompacted)
@@ -83,18 +89,22 @@ func (l *Log) Read(from raft.Index, maxBytes int) (raft.Span, error) {
 	if lost := l.mu.lostEntry(from); lost != nil {
 		return raft.Span{}, fmt.Errorf("entry %v of log %s: %w", lost.Position(), l.dir, ErrLost)
 	}
+
 	span, bytes := raft.Span{}, 0
 	if from == start.Index+1 {
 		span.Prev = start
 	}
+
 	for _, r := range l.mu.runs[l.mu.find(max(from-1, start.Index+1)):] {
-		if bytes >= maxBytes || r.lost != nil && r.first > from {
+		if bytes >= maxBytes || (r.lost != nil && r.first > from) {
 			break
 		}
+
 		entries, err := l.readRun(r)
 		if err != nil {
 			return raft.Span{}, err
 		}
+
 		for _, e := range entries {
 			switch {
 			case e.Index == from-1:
@@ -105,6 +115,7 @@ func (l *Log) Read(from raft.Index, maxBytes int) (raft.Span, error) {
 			}
 		}
 	}
+
 	return span, nil
 }
 
@@ -113,17 +124,26 @@ func (l *Log) readRun(r run) ([]raft.Entry, error) {
 	if r.lost != nil {
 		return []raft.Entry{*r.lost}, nil
 	}
+
 	file := l.mu.segments[r.segment]
 	if file == nil {
 		return nil, fmt.Errorf("segment %s: %w", l.path(r.segment), ErrClosed)
 	}
+
 	b := make([]byte, r.bytes)
 	if _, err := file.ReadAt(b, r.offset); err != nil {
 		return nil, fmt.Errorf("read %d bytes at %d of segment %s: %w", r.bytes, r.offset, l.path(r.segment), err)
 	}
+
 	entries, rest, err := decodeEntries(b)
 	if err != nil {
-		return nil, &CorruptionError{File: segmentName(r.segment), Offset: r.offset + int64(len(b)-len(rest)), Reason: err.Error()}
+		return nil, &CorruptionError{
+			File:   segmentName(r.segment),
+			Offset: r.offset + int64(len(b)-len(rest)),
+			Reason: err.Error(),
+		}
 	}
-	return slices.DeleteFunc(entries, func(e raft.Entry) bool { return e.Index > r.last }), nil // later writes have replaced these
+
+	// Later writes have replaced these.
+	return slices.DeleteFunc(entries, func(e raft.Entry) bool { return e.Index > r.last }), nil
 }

@@ -37,6 +37,7 @@ func recordLog(t *testing.T, seed uint64, steps int) *recording {
 	r := &recording{states: map[uint64]model{}, segs: map[uint64]header{}}
 	opts := Options{SegmentBytes: 4096, Create: true}
 	var l *Log
+
 	note := func() {
 		for n := l.write - 1; n > 0; n-- {
 			if _, ok := r.states[n]; ok {
@@ -45,6 +46,7 @@ func recordLog(t *testing.T, seed uint64, steps int) *recording {
 			r.states[n] = o.model.clone()
 		}
 	}
+
 	for i := range steps {
 		if i%12 == 0 {
 			if l != nil {
@@ -58,6 +60,7 @@ func recordLog(t *testing.T, seed uint64, steps int) *recording {
 		must(t, o.step(l))
 		note()
 	}
+
 	must(t, l.Seal())
 	note()
 	must(t, l.Close())
@@ -75,6 +78,7 @@ func (r *recording) parse(t *testing.T) {
 		if !ok {
 			t.Fatalf("segment %d does not verify", number)
 		}
+
 		r.segs[number] = h
 		for at := int64(segmentHeaderSize); ; {
 			h, records, _, ok := s.verifyWrite(at)
@@ -84,7 +88,15 @@ func (r *recording) parse(t *testing.T) {
 			if n := len(r.writes); n > 0 && r.writes[n-1].head.number+1 != h.number {
 				t.Fatalf("write %d follows write %d", h.number, r.writes[n-1].head.number)
 			}
-			r.writes = append(r.writes, recordedWrite{segment: number, at: at, headSize: int64(recordHeaderSize + headBodySize + len(h.summary)), head: h, records: records})
+
+			r.writes = append(r.writes, recordedWrite{
+				segment:  number,
+				at:       at,
+				headSize: int64(recordHeaderSize + headBodySize + len(h.summary)),
+				head:     h,
+				records:  records,
+			})
+
 			at += int64(h.size)
 		}
 	}
@@ -102,18 +114,21 @@ func (r *recording) parts() []byteRange {
 	for number := range r.segs {
 		all = append(all, byteRange{number, 0, 36})
 	}
+
 	for _, w := range r.writes {
 		all = append(all, byteRange{w.segment, w.at, w.at + w.headSize})
 		for _, rec := range w.records {
 			all = append(all, byteRange{w.segment, rec.offset - recordHeaderSize, rec.offset + int64(len(rec.body))})
 		}
 	}
+
 	slices.SortFunc(all, func(a, b byteRange) int {
 		if a.segment != b.segment {
 			return int(a.segment) - int(b.segment)
 		}
 		return int(a.from - b.from)
 	})
+
 	return all
 }
 
@@ -134,7 +149,9 @@ func (x *corruptedLog) isIntact(s byteRange) bool {
 }
 
 func (x *corruptedLog) hidden(s byteRange) bool {
-	return slices.ContainsFunc(x.holes, func(h byteRange) bool { return h.segment == s.segment && h.from < s.to && s.from < h.to })
+	return slices.ContainsFunc(x.holes, func(h byteRange) bool {
+		return h.segment == s.segment && h.from < s.to && s.from < h.to
+	})
 }
 
 func (x *corruptedLog) headIsIntact(w *recordedWrite) bool {
@@ -157,18 +174,22 @@ func (x *corruptedLog) proven() uint64 {
 			proven = max(proven, w.head.durable)
 		}
 	}
+
 	for number, h := range x.recording.segs {
 		if x.isIntact(byteRange{number, 0, 36}) {
 			proven = max(proven, h.firstWrite-1)
 		}
 	}
+
 	for i := range x.recording.writes {
 		w := &x.recording.writes[i]
 		end := w.at + int64(w.head.size)
-		if i+1 < len(x.recording.writes) && x.recording.writes[i+1].segment != w.segment && x.isIntact(byteRange{w.segment, end, end + nextRecordSize}) {
+		if i+1 < len(x.recording.writes) && x.recording.writes[i+1].segment != w.segment &&
+			x.isIntact(byteRange{w.segment, end, end + nextRecordSize}) {
 			proven = max(proven, w.head.number)
 		}
 	}
+
 	return proven
 }
 
@@ -189,7 +210,8 @@ func (m knownEntries) cutFrom(first raft.Index) {
 	}
 }
 
-// expected returns the expected result of Open. It implements the rules of the package documentation in the simplest way.
+// expected returns the expected result of Open. It implements the rules of the package documentation in the simplest
+// way.
 func (x *corruptedLog) expected(covered raft.LogStart) expectation {
 	proven, last := x.proven(), uint64(0)
 	known, start := knownEntries{}, raft.LogStart{}
@@ -201,6 +223,7 @@ func (x *corruptedLog) expected(covered raft.LogStart) expectation {
 		if i == 0 && w.head.number > 1 && x.headIsIntact(w) {
 			known.applySummary(w.head.summary)
 		}
+
 		switch {
 		case x.writeIsIntact(w):
 			start, membershipUnknown = known.applyWrite(w.records, start, membershipUnknown)
@@ -213,9 +236,11 @@ func (x *corruptedLog) expected(covered raft.LogStart) expectation {
 		default:
 			clear(known)
 		}
+
 		known.cutFrom(state.last().Index + 1)
 		last = w.head.number
 	}
+
 	return x.expectedAtEnd(known, start, membershipUnknown, last, covered)
 }
 
@@ -256,25 +281,34 @@ func (m knownEntries) applySummary(summary []byte) (at raft.Position, restarted 
 }
 
 // expectedAtEnd returns the verdict on a log whose last write is last.
-func (x *corruptedLog) expectedAtEnd(known knownEntries, start raft.LogStart, membershipUnknown bool, last uint64, covered raft.LogStart) expectation {
+func (x *corruptedLog) expectedAtEnd(
+	known knownEntries,
+	start raft.LogStart,
+	membershipUnknown bool,
+	last uint64,
+	covered raft.LogStart,
+) expectation {
 	if last == 0 || last < x.proven() || x.endIsUnknown(last) {
 		return expectation{damaged: true}
 	}
+
 	state := x.recording.states[last].clone()
 	gaps, lost := membershipUnknown, false
 	for i := start.Position.Index + 1; i <= state.last().Index; i++ {
 		e, ok := known[i]
 		behind := i <= covered.Position.Index
-		gaps, lost = gaps || !ok, lost || ok && e.Lost() && behind
+		gaps, lost = gaps || !ok, lost || (ok && e.Lost() && behind)
 		if !ok && !behind {
 			return expectation{damaged: true}
 		}
 	}
+
 	if gaps || lost {
 		at := covered.Position
 		next, more := known[at.Index+1]
 		_, there := known[at.Index]
-		if at.Index < start.Position.Index || more && !there && at != start.Position && next.Term > at.Term && state.hard.Commit < at.Index {
+		if at.Index < start.Position.Index ||
+			(more && !there && at != start.Position && next.Term > at.Term && state.hard.Commit < at.Index) {
 			return expectation{damaged: true}
 		}
 		start = covered
@@ -282,6 +316,7 @@ func (x *corruptedLog) expectedAtEnd(known knownEntries, start raft.LogStart, me
 			state.hard = raft.HardState{Term: at.Term} // the log restarts at the position of the store
 		}
 	}
+
 	w := model{start: start, hard: state.hard}
 	for i := start.Position.Index + 1; i <= state.last().Index; i++ {
 		w.entries = append(w.entries, known[i])
@@ -289,29 +324,36 @@ func (x *corruptedLog) expectedAtEnd(known knownEntries, start raft.LogStart, me
 	return expectation{model: w}
 }
 
-// endIsUnknown reports whether unreadable data follows the last write, or whether no head remains that describes the last write
-// if it is damaged.
+// endIsUnknown reports whether unreadable data follows the last write, or whether no head remains that describes the
+// last write if it is damaged.
 func (x *corruptedLog) endIsUnknown(last uint64) bool {
 	w := &x.recording.writes[last-x.recording.writes[0].head.number]
 	end := w.at + int64(w.head.size)
 	number, from := w.segment, end
-	if _, was := x.recording.segs[number+1]; was && x.recording.segs[number+1].firstWrite == last+1 && !x.headerKnown(number+1) && x.isIntact(byteRange{number, end, end + nextRecordSize}) {
+	_, was := x.recording.segs[number+1]
+	if was && x.recording.segs[number+1].firstWrite == last+1 && !x.headerKnown(number+1) &&
+		x.isIntact(byteRange{number, end, end + nextRecordSize}) {
 		return true // a next record names the missing segment
 	}
-	if _, ok := x.files[segmentName(number+1)]; ok && x.recording.segs[number+1].firstWrite == last+1 && x.headerKnown(number+1) {
+
+	_, ok := x.files[segmentName(number+1)]
+	if ok && x.recording.segs[number+1].firstWrite == last+1 && x.headerKnown(number+1) {
 		number, from = number+1, segmentHeaderSize
 	}
-	if x.hidden(byteRange{number, from, math.MaxInt64}) || int64(len(x.files[segmentName(number)])) < int64(len(x.recording.files[segmentName(number)])) {
+	if x.hidden(byteRange{number, from, math.MaxInt64}) ||
+		int64(len(x.files[segmentName(number)])) < int64(len(x.recording.files[segmentName(number)])) {
 		return true
 	}
 	if x.writeIsIntact(w) {
 		return false
 	}
+
 	for i := range x.recording.writes {
 		if n := &x.recording.writes[i]; n.head.number > last && x.headIsIntact(n) {
 			return false
 		}
 	}
+
 	return true
 }
 

@@ -7,13 +7,14 @@ import "errors"
 // processes.
 const releaseBytes = 1 << 20
 
-// Release frees a part of the disk space of the segments that Compact has removed. more reports whether some is left. Call
-// it from the writing goroutine, after a write and when idle. Close frees the rest, and so does a new segment that
+// Release frees a part of the disk space of the segments that Compact has removed. more reports whether some is left.
+// Call it from the writing goroutine, after a write and when idle. Close frees the rest, and so does a new segment that
 // finds no space.
 func (l *Log) Release() (more bool, err error) {
 	if l.failed != nil || len(l.unreleased) == 0 {
 		return false, l.failed
 	}
+
 	f := l.unreleased[0]
 	size, err := f.Size()
 	if err == nil && size > releaseBytes {
@@ -21,6 +22,7 @@ func (l *Log) Release() (more bool, err error) {
 			return true, nil
 		}
 	}
+
 	l.unreleased = l.unreleased[1:]
 	if err = errors.Join(err, f.Close()); err != nil {
 		return false, l.fail(err)

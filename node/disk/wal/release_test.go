@@ -19,6 +19,7 @@ func TestRelease(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		payload := string(make([]byte, releaseBytes/2))
 		last := raft.Entry{}
 		for l.Stats().Segments <= segments {
@@ -27,25 +28,30 @@ func TestRelease(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if err := l.Compact(raft.LogStart{Position: last.Position()}); err != nil {
 			t.Fatal(err)
 		}
 		if len(truncated.least) > 0 {
 			t.Fatalf("Cut has truncated %v", truncated.least)
 		}
+
 		again, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 2))), "log", Options{SegmentBytes: size})
 		if err != nil || got.LogStart.Position != last.Position() {
-			t.Fatalf("after a power loss the log starts after %v, want %v: %v", got.LogStart.Position, last.Position(), err)
+			t.Fatalf("after a power loss the log starts after %v, want %v: %v",
+				got.LogStart.Position, last.Position(), err)
 		}
 		if err := again.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		steps := 0
 		for more := !atOnce; more; steps++ {
 			if more, err = l.Release(); err != nil || steps > 100 {
 				t.Fatalf("release part %d: %v", steps, err)
 			}
 		}
+
 		if want := 3 * segments; !atOnce && steps != want {
 			t.Errorf("freed in %d parts, want %d", steps, want)
 		}

@@ -38,7 +38,10 @@ type replay struct {
 
 // enter continues at an offset of segment i.
 func (r *replay) enter(i int, seg *segment, offset int64) (err error) {
-	r.i, r.seg, r.next, r.offset = i, seg, nil, offset
+	r.i = i
+	r.seg = seg
+	r.next = nil
+	r.offset = offset
 	if i+1 < len(r.numbers) {
 		r.next, err = r.readSegment(r.numbers[i+1])
 	}
@@ -57,11 +60,16 @@ func (r *replay) run() error {
 	if err != nil {
 		return err
 	}
+
 	r.write = 1
 	if first.number != 1 {
 		r.write = 0 // set from the first head
-		r.unknownErr = &CorruptionError{File: segmentName(1), Reason: fmt.Sprintf("the first segment on disk is %d, but entries before it are needed", first.number)}
+		r.unknownErr = &CorruptionError{
+			File:   segmentName(1),
+			Reason: fmt.Sprintf("the first segment on disk is %d, but entries before it are needed", first.number),
+		}
 	}
+
 	err = r.enter(0, first, segmentHeaderSize)
 	for done := false; !done && err == nil; {
 		limit := uint64(0) // number of the first write of the next segment, 0 if unknown
@@ -71,23 +79,27 @@ func (r *replay) run() error {
 		switch {
 		case limit != 0 && r.write == limit:
 			err = r.leaveSegment(limit)
-		case r.write != 0 && r.next != nil && limit == 0 && r.next.number == r.seg.number+1 && r.seg.isNextRecord(r.offset):
+		case r.write != 0 && r.next != nil && limit == 0 && r.next.number == r.seg.number+1 &&
+			r.seg.isNextRecord(r.offset):
 			err = r.enterNext(true)
 		default:
 			done, err = r.step(limit)
 		}
 	}
+
 	return err
 }
 
-// leaveSegment continues with the next segment, which begins with the current write number. This segment may hold an abandoned
-// write after its last valid one, but no proof that this write was durable.
+// leaveSegment continues with the next segment, which begins with the current write number. This segment may hold an
+// abandoned write after its last valid one, but no proof that this write was durable.
 func (r *replay) leaveSegment(limit uint64) error {
 	announced := r.seg.isNextRecord(r.offset)
 	if !announced && r.seg.endFrom(r.offset) > r.offset {
 		for _, h := range r.seg.heads(r.offset) {
 			if h.durable >= limit {
-				return r.next.corruption(0, "the segment begins with write %d, but write %d was durable in the segment before it", limit, h.durable)
+				return r.next.corruption(
+					0, "the segment begins with write %d, but write %d was durable in the segment before it",
+					limit, h.durable)
 			}
 		}
 	}
@@ -110,6 +122,7 @@ func (r *replay) step(limit uint64) (done bool, err error) {
 	case ok:
 		bad = r.offset
 	}
+
 	next, proven, err := r.findLaterHead(limit)
 	switch {
 	case err != nil:
@@ -117,22 +130,30 @@ func (r *replay) step(limit uint64) (done bool, err error) {
 	case !proven:
 		return true, r.findEnd(bad)
 	case next == nil:
-		return true, r.seg.corruption(bad, "write %d was durable and fails verification, and no later write describes it", r.write)
+		return true, r.seg.corruption(bad,
+			"write %d was durable and fails verification, and no later write describes it", r.write)
 	}
+
 	return false, r.continueAt(next, bad)
 }
 
 // applyWrite applies a verified write. If its content contradicts the log, it was written that way, so this is damage.
 func (r *replay) applyWrite(h head, records []record) error {
 	if h.hard != r.hard || h.lastIndex != r.lastIndex {
-		return r.seg.corruption(r.offset, "the head of write %d gives hard state %+v and last index %d, but the log has %+v and %d", h.number, h.hard, h.lastIndex, r.hard, r.lastIndex)
+		return r.seg.corruption(
+			r.offset, "the head of write %d gives hard state %+v and last index %d, but the log has %+v and %d",
+			h.number, h.hard, h.lastIndex, r.hard, r.lastIndex)
 	}
-	r.summary, r.unproven, r.described = nil, len(records) > 0, nil
+
+	r.summary = nil
+	r.unproven = len(records) > 0
+	r.described = nil
 	for _, rec := range records {
 		if err := r.applyRecord(rec); err != nil {
 			return r.seg.corruption(rec.offset, "%v", err)
 		}
 	}
+
 	r.write++
 	return nil
 }
@@ -187,15 +208,16 @@ func payloadBytes(entries []raft.Entry) int {
 	return n
 }
 
-// dropPayloads drops the payload of the oldest committed commands while more than KeepBytes are in memory. These entries
-// cannot be replaced any more, and Read finds them on disk. It stops before a lost entry, whose content must be fetched
-// from a peer first.
+// dropPayloads drops the payload of the oldest committed commands while more than KeepBytes are in memory. These
+// entries cannot be replaced any more, and Read finds them on disk. It stops before a lost entry, whose content must be
+// fetched from a peer first.
 func (r *replay) dropPayloads() {
 	if r.heldBytes <= r.l.opts.KeepBytes {
 		return
 	}
 	from := r.firstKnown()
-	for next := max(r.onDisk+1, from); next <= min(r.hard.Commit, r.lastIndex) && r.heldBytes > r.l.opts.KeepBytes; next++ {
+	for next := max(r.onDisk+1, from); next <= min(r.hard.Commit, r.lastIndex) &&
+		r.heldBytes > r.l.opts.KeepBytes; next++ {
 		e := &r.entries[next-from]
 		if e.Lost() {
 			return
@@ -208,7 +230,8 @@ func (r *replay) dropPayloads() {
 	}
 }
 
-// decodeEntries decodes the body of a record of entries or fills. After an error rest begins with the entry that is invalid.
+// decodeEntries decodes the body of a record of entries or fills. After an error rest begins with the entry that is
+// invalid.
 func decodeEntries(b []byte) (entries []raft.Entry, rest []byte, err error) {
 	for len(b) > 0 {
 		e, after, err := raft.DecodeEntry(b)
@@ -242,7 +265,7 @@ func (r *replay) applyEntries(rec record) error {
 func (r *replay) addEntries(entries []raft.Entry, at run) error {
 	first, from := entries[0].Index, r.firstKnown()
 	switch {
-	case first == 0 || first > r.lastIndex+1 && r.lastIndex != unknownEnd:
+	case first == 0 || (first > r.lastIndex+1 && r.lastIndex != unknownEnd):
 		return fmt.Errorf("entry %d does not follow entry %d", first, r.lastIndex)
 	case first <= r.start.Position.Index:
 		return fmt.Errorf("entry %d is before the log start %d", first, r.start.Position.Index)
@@ -251,6 +274,7 @@ func (r *replay) addEntries(entries []raft.Entry, at run) error {
 	default:
 		r.replace(int(first-from), entries)
 	}
+
 	r.lastIndex = at.last
 	r.index.add(at)
 	return nil
@@ -263,6 +287,7 @@ func (r *replay) applyFills(rec record) error {
 	if err != nil {
 		return err
 	}
+
 	r.summary = appendSummary(r.summary, &raft.Batch{Repairs: fills})
 	at := location{r.seg.number, rec.offset}
 	for i, e := range fills {
@@ -276,6 +301,7 @@ func (r *replay) applyFills(rec record) error {
 		}
 		at.offset += int64(e.Size())
 	}
+
 	return nil
 }
 
@@ -288,7 +314,8 @@ func (r *replay) checkFill(at raft.Position, sum uint32) error {
 		return fmt.Errorf("fill of entry %v, but the log ends at %d", at, r.lastIndex)
 	}
 	if e := r.entries[at.Index-r.firstKnown()]; e.Term != at.Term || e.Sum != sum {
-		return fmt.Errorf("fill of entry %v with checksum %08x, but the log has %v with %08x", at, sum, e.Position(), e.Sum)
+		return fmt.Errorf("fill of entry %v with checksum %08x, but the log has %v with %08x",
+			at, sum, e.Position(), e.Sum)
 	}
 	return nil
 }

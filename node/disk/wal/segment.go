@@ -58,10 +58,12 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	h, ok, other := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), number)
 	switch {
 	case other != 0:
-		return nil, fmt.Errorf("log segment %s has format version %d, but this program supports version %d: start this member with the version of Raftsman that wrote it", r.l.path(number), other, magic[7])
+		return nil, fmt.Errorf("log segment %s has format version %d, but this program supports version %d: "+
+			"start this member with the version of Raftsman that wrote it", r.l.path(number), other, magic[7])
 	case !ok:
 		first, _, _ := s.headAt(segmentHeaderSize)
 		s.firstWrite = first.number
@@ -71,6 +73,7 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 			s.lostReason = fmt.Sprintf("the file has %d bytes of %d", s.size, h.size)
 		}
 	}
+
 	return s, r.readErr
 }
 
@@ -93,9 +96,9 @@ func (s *segment) corruption(at int64, reason string, args ...any) error {
 	return &CorruptionError{File: segmentName(s.number), Offset: at, Reason: fmt.Sprintf(reason, args...)}
 }
 
-// bytesAt returns the bytes of the segment from offset at on, at least n of them, or nil if the segment is shorter. They
-// stay valid after further reads. Unreadable ranges are returned as zeros, see unreadableReason. Any other read error is stored in
-// replay.readErr, and the result must not be used then.
+// bytesAt returns the bytes of the segment from offset at on, at least n of them, or nil if the segment is shorter.
+// They stay valid after further reads. Unreadable ranges are returned as zeros, see unreadableReason. Any other read
+// error is stored in replay.readErr, and the result must not be used then.
 func (s *segment) bytesAt(at, n int64) []byte {
 	return s.look(&s.window, at, n, nil)
 }
@@ -121,8 +124,8 @@ func (s *segment) look(v *view, at, n int64, spare []byte) []byte {
 	return v.data[at-v.at:]
 }
 
-// readInto reads the file from an offset on. Pages that cannot be read become zeros. hole says why there are any, else it
-// is "".
+// readInto reads the file from an offset on. Pages that cannot be read become zeros. hole says why there are any, else
+// it is "".
 func (s *segment) readInto(b []byte, from int64) (hole string) {
 	if s.readPart(b, from) == "" {
 		return ""
@@ -141,7 +144,7 @@ func (s *segment) readInto(b []byte, from int64) (hole string) {
 func (s *segment) readPart(b []byte, from int64) (lost string) {
 	n, err := s.file.ReadAt(b, from)
 	switch {
-	case err == nil || errors.Is(err, io.EOF) && n == len(b):
+	case err == nil || (errors.Is(err, io.EOF) && n == len(b)):
 	case isDataLoss(err):
 		return err.Error()
 	default:
@@ -178,7 +181,8 @@ func (s *segment) record(at, end int64) (kind byte, body []byte, size int, ok bo
 	return readRecord(s.bytesAt(at, n)[:n], location{s.number, at})
 }
 
-// headAt decodes the head record at an offset. size is the size of this record with padding. h is zero if there is none.
+// headAt decodes the head record at an offset. size is the size of this record with padding. h is zero if there is
+// none.
 func (s *segment) headAt(at int64) (h head, size int, ok bool) {
 	kind, body, size, ok := s.record(at, s.size)
 	if !ok || kind != kindHead {
@@ -210,6 +214,7 @@ func (s *segment) verifyWrite(at int64) (h head, records []record, bad int64, ok
 	if !ok || h.size < uint64(size) || h.size > uint64(s.size-at) {
 		return h, nil, at, false
 	}
+
 	end := at + int64(h.size)
 	for from := at + int64(size); from < end; {
 		kind, body, size, ok := s.record(from, end)
@@ -219,6 +224,7 @@ func (s *segment) verifyWrite(at int64) (h head, records []record, bad int64, ok
 		records = append(records, record{kind, body, from + recordHeaderSize})
 		from += int64(size)
 	}
+
 	return h, records, 0, true
 }
 
@@ -235,8 +241,8 @@ func (s *segment) endFrom(at int64) int64 {
 	return end
 }
 
-// clearFrom overwrites the segment with zeros from an offset to its last byte that is not zero. The file keeps its size: a
-// file that is smaller than its header says is damaged.
+// clearFrom overwrites the segment with zeros from an offset to its last byte that is not zero. The file keeps its
+// size: a file that is smaller than its header says is damaged.
 func (s *segment) clearFrom(at int64) error {
 	end := s.endFrom(at)
 	if s.replay.readErr != nil {

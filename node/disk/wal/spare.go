@@ -32,13 +32,14 @@ func (l *Log) Reserve() error {
 	return l.fail(err)
 }
 
-// createFile creates a file of zeros with its space reserved. If the disk is full, it removes the file again. If that fails
-// too, the error does not match ErrNoSpace, because a retry would fail on the existing file.
+// createFile creates a file of zeros with its space reserved. If the disk is full, it removes the file again. If that
+// fails too, the error does not match ErrNoSpace, because a retry would fail on the existing file.
 func (d *directory) createFile(name string, size int64) (vfs.File, error) {
 	file, err := d.fs.Create(name)
 	if err != nil {
 		return nil, noSpace(err)
 	}
+
 	err = file.Preallocate(size)
 	if err != nil && len(d.unreleased) > 0 {
 		err = errors.Join(d.releaseAll(), file.Preallocate(size))
@@ -49,6 +50,7 @@ func (d *directory) createFile(name string, size int64) (vfs.File, error) {
 	if left := errors.Join(file.Close(), d.fs.Remove(name)); left != nil {
 		return nil, errors.Join(left, err)
 	}
+
 	return nil, noSpace(err)
 }
 

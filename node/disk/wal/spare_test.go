@@ -20,6 +20,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for step := range 60 {
 			if step%3 > 0 {
 				if err := l.Reserve(); err != nil {
@@ -36,11 +37,13 @@ func TestSpareAndPowerLoss(t *testing.T) {
 					t.Fatalf("seed %d, step %d, coin %d: %v", seed, step, coin, err)
 				}
 				if !o.model.equal(got) {
-					t.Fatalf("seed %d, step %d, coin %d: found %d entries, want %d", seed, step, coin, len(got.Entries), len(o.model.entries))
+					t.Fatalf("seed %d, step %d, coin %d: found %d entries, want %d",
+						seed, step, coin, len(got.Entries), len(o.model.entries))
 				}
 				if err := again.Reserve(); err != nil {
 					t.Fatal(err)
 				}
+
 				appendAndCrash(t, after, again, got)
 			}
 		}
@@ -56,10 +59,12 @@ func TestNoSpace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	disk.SetSize(2*4096 + 1000)
 	if err := l.Reserve(); err != nil {
 		t.Fatal(err)
 	}
+
 	taken, early := 0, 0
 	for {
 		b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
@@ -70,24 +75,31 @@ func TestNoSpace(t *testing.T) {
 		if err != nil || taken > 1000 {
 			t.Fatalf("after %d appends: %v", taken, err)
 		}
+
 		o.model.apply(b)
 		taken++
 		if errors.Is(l.Reserve(), ErrNoSpace) {
 			early++
 		}
 	}
+
 	if early < 10 {
 		t.Errorf("Reserve reported the full disk only %d appends before the log was full, of %d", early, taken)
 	}
+
 	checkRead(t, l, o)
-	if _, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096}); err != nil || !o.model.equal(got) {
-		t.Fatalf("a restart on the full disk finds %d entries, want %d: %v", len(got.Entries), len(o.model.entries), err)
+	_, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096})
+	if err != nil || !o.model.equal(got) {
+		t.Fatalf("a restart on the full disk finds %d entries, want %d: %v",
+			len(got.Entries), len(o.model.entries), err)
 	}
+
 	disk.SetSize(1 << 20)
 	b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
 	if err := errors.Join(l.Append([]raft.Batch{b}), l.Reserve()); err != nil {
 		t.Fatalf("append once there is space: %v", err)
 	}
+
 	o.model.apply(b)
 	checkRead(t, l, o)
 	before, _, _ := disk.Free(".")
@@ -111,6 +123,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
 	disk.SetSize(4096 + 1000)
 	faulty.Set(vfs.Rule{Ops: vfs.OpRemove, Err: syscall.EIO})
@@ -120,14 +133,17 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 			o.model.apply(b)
 		}
 	}
+
 	if !errors.Is(err, syscall.EIO) || errors.Is(err, ErrNoSpace) || len(o.model.entries) == 0 {
 		t.Fatalf("after %d appends: %v, want EIO and not ErrNoSpace", len(o.model.entries), err)
 	}
+
 	disk.SetSize(0)
 	again, got, err := Open(disk, "log", Options{SegmentBytes: 4096})
 	if err != nil || !o.model.equal(got) {
 		t.Fatalf("a restart finds %d entries, want %d: %v", len(got.Entries), len(o.model.entries), err)
 	}
+
 	appendAndCrash(t, disk, again, got)
 }
 
@@ -140,8 +156,10 @@ func appendAndCrash(t *testing.T, disk *vfs.Mem, l *Log, got raft.Restored) {
 	if err := l.Append([]raft.Batch{b}); err != nil {
 		t.Fatal(err)
 	}
+
 	_, again, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096})
 	if err != nil || !w.equal(again) {
-		t.Fatalf("after recovery and one append: found %d entries, want %d: %v", len(again.Entries), len(w.entries), err)
+		t.Fatalf("after recovery and one append: found %d entries, want %d: %v",
+			len(again.Entries), len(w.entries), err)
 	}
 }

@@ -43,9 +43,11 @@ func (w *pendingWrite) addEntries(kind byte, entries []raft.Entry) {
 				w.runs = append(w.runs, runOf(kind, entries[n-1:n], w.location(at), len(w.b)-at))
 			}
 		}
+
 		if kind == kindEntries {
 			w.runs = append(w.runs, runOf(kind, entries[:n], w.location(body), len(w.b)-body))
 		}
+
 		w.b = closeRecord(w.b, start, w.location(start))
 		entries = entries[n:]
 	}
@@ -62,12 +64,15 @@ func sizeOf(batches []raft.Batch) int64 {
 		if b.LogStart != nil {
 			n += logStartSize(*b.LogStart)
 		}
+
 		for j := range b.Entries {
 			n += int64(b.Entries[j].Size())
 		}
+
 		for j := range b.Repairs {
 			n += int64(b.Repairs[j].Size())
 		}
+
 		n += (n/maxRecordBytes + 1) * (recordHeaderSize + align)
 	}
 	return n
@@ -83,8 +88,8 @@ func (s *state) segmentStartSize() int64 {
 	return 2*(recordHeaderSize+align) + 24 + logStartSize(s.start)
 }
 
-// beginWrite starts a write of at most bytes, in a new segment if the current one is full. It always leaves room for the
-// next record at the end of the segment.
+// beginWrite starts a write of at most bytes, in a new segment if the current one is full. It always leaves room for
+// the next record at the end of the segment.
 func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 	need := l.headSize() + bytes + nextRecordSize
 	if l.offset == segmentHeaderSize {
@@ -95,20 +100,30 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 			return nil, err
 		}
 	}
+
 	w := &pendingWrite{b: l.buf[:0], at: location{l.number, l.offset}}
-	h := head{number: l.write, durable: l.durable, hard: l.hard, lastIndex: l.lastIndex, summary: l.summary}
+	h := head{
+		number:    l.write,
+		durable:   l.durable,
+		hard:      l.hard,
+		lastIndex: l.lastIndex,
+		summary:   l.summary,
+	}
+
 	w.b = appendHead(openRecord(w.b, kindHead), h)
-	binary.LittleEndian.PutUint32(w.b, uint32(len(w.b)-recordHeaderSize)) // finishWrite adds the size of the write and the checksum
+	// finishWrite adds the size of the write and the checksum
+	binary.LittleEndian.PutUint32(w.b, uint32(len(w.b)-recordHeaderSize))
 	w.b, l.summary = pad(w.b), l.summary[:0]
 	if l.offset == segmentHeaderSize {
 		w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, l.start) })
 		w.add(kindHard, func(b []byte) []byte { return appendHard(b, l.hard) })
 	}
+
 	return w, nil
 }
 
-// createSegment creates the next segment with room for need bytes of writes. Its size, header and name are durable before
-// the first write, so a segment that holds a write always had a valid header.
+// createSegment creates the next segment with room for need bytes of writes. Its size, header and name are durable
+// before the first write, so a segment that holds a write always had a valid header.
 func (l *Log) createSegment(need int64) error {
 	if l.durable < l.write-1 {
 		if err := l.file.Sync(); err != nil {
@@ -116,11 +131,13 @@ func (l *Log) createSegment(need int64) error {
 		}
 		l.durable = l.write - 1
 	}
+
 	number, size := l.number+1, max(l.opts.SegmentBytes, segmentHeaderSize+need)
 	file, err := l.createSegmentFile(l.path(number), size)
 	if err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	l.mu.segments[number] = file
 	l.mu.Unlock()
@@ -131,21 +148,27 @@ func (l *Log) createSegment(need int64) error {
 	if err := file.Sync(); err != nil {
 		return fmt.Errorf("sync segment %s: %w", l.path(number), err)
 	}
+
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return fmt.Errorf("sync the directory after making segment %s: %w", l.path(number), err)
 	}
+
 	full, end := l.file, location{l.number, l.offset}
-	l.file, l.number, l.offset, l.size = file, number, segmentHeaderSize, size
+	l.file = file
+	l.number = number
+	l.offset = segmentHeaderSize
+	l.size = size
 	if full == nil {
 		return nil
 	}
+
 	err = l.writeNextRecord(full, end)
 	full.DropCache() // only a peer that lags far behind needs it again
 	return err
 }
 
-// writeNextRecord ends a segment with a next record. The record is not synced: it only serves to detect later that the next
-// segment is missing.
+// writeNextRecord ends a segment with a next record. The record is not synced: it only serves to detect later that the
+// next segment is missing.
 func (l *Log) writeNextRecord(file io.WriterAt, at location) error {
 	b := openRecord(nil, kindNext)
 	b = closeRecord(binary.LittleEndian.AppendUint64(b, at.segment+1), 0, at)
@@ -167,21 +190,26 @@ func (l *Log) encode(w *pendingWrite, b *raft.Batch) {
 		w.add(kindHard, func(to []byte) []byte { return appendHard(to, *b.Hard) })
 		l.hard = *b.Hard
 	}
+
 	if n := len(b.Entries); n > 0 {
 		l.lastIndex = b.Entries[n-1].Index
 	}
+
 	w.addEntries(kindEntries, b.Entries)
 	w.addEntries(kindFill, b.Repairs)
 }
 
-// finishWrite completes the head with the size of the whole write, writes everything with one call and syncs if asked to.
+// finishWrite completes the head with the size of the whole write, writes everything with one call and syncs if asked
+// to.
 func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	binary.LittleEndian.PutUint64(w.b[recordHeaderSize+8:], uint64(len(w.b)))
 	head := w.b[:recordHeaderSize+binary.LittleEndian.Uint32(w.b)]
 	binary.LittleEndian.PutUint32(w.b[4:], checksum(w.at, head))
 	if n, err := l.file.WriteAt(w.b, w.at.offset); err != nil {
-		return fmt.Errorf("write %d bytes at %d of segment %s (%d written): %w", len(w.b), w.at.offset, l.path(w.at.segment), n, err)
+		return fmt.Errorf("write %d bytes at %d of segment %s (%d written): %w",
+			len(w.b), w.at.offset, l.path(w.at.segment), n, err)
 	}
+
 	l.offset += int64(len(w.b))
 	l.write++
 	l.buf, l.unproven = w.b, sync
@@ -191,6 +219,7 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	if err := l.file.Sync(); err != nil {
 		return fmt.Errorf("sync segment %s: %w", l.path(w.at.segment), err)
 	}
+
 	l.durable = l.write - 1
 	return nil
 }

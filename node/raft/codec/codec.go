@@ -147,8 +147,8 @@ func (d *Decoder) Count(limit int) int {
 	return int(n)
 }
 
-// Bytes reads a length-prefixed byte string, which is nil if it is empty. The result aliases the input, but has no spare
-// capacity, so an append to it does not overwrite the input.
+// Bytes reads a length-prefixed byte string, which is nil if it is empty. The result aliases the input, but has no
+// spare capacity, so an append to it does not overwrite the input.
 func (d *Decoder) Bytes() []byte {
 	n := d.Uvarint()
 	if n > uint64(len(d.rest)) {

@@ -63,7 +63,8 @@ func TestValues(t *testing.T) {
 
 		for n := range input {
 			d := NewDecoder(input[:n])
-			if got := read(&d); !d.Failed() {
+			got := read(&d)
+			if !d.Failed() {
 				t.Errorf("%s %x: read %#v from a prefix", c.kind, input[:n], got)
 			}
 		}
@@ -87,7 +88,8 @@ func TestFailureIsFinal(t *testing.T) {
 			later := read(&d)
 			zeros := reflect.ValueOf(invalid).IsZero() && reflect.ValueOf(later).IsZero()
 			if !zeros || !d.Failed() || d.Done() || len(d.Rest()) > 0 {
-				t.Errorf("%s %s, then %s: read %#v and %#v; failed: %t", c.kind, c.input, next, invalid, later, d.Failed())
+				t.Errorf("%s %s, then %s: read %#v and %#v; failed: %t",
+					c.kind, c.input, next, invalid, later, d.Failed())
 			}
 		}
 	}
@@ -125,6 +127,7 @@ func FuzzDecoder(f *testing.F) {
 	all := reads()
 	f.Add([]byte{8, 4, 3, 9}, []byte("\x02ab\xac\x02abcdefgh\x01a"))
 	f.Add([]byte{7, 8, 0}, []byte("\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"))
+
 	f.Fuzz(func(t *testing.T, order, input []byte) {
 		d := NewDecoder(input)
 		for _, i := range order {

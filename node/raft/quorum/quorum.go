@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// Outcome is the state of a vote. The values are in ascending order: a joint vote is as good as the worse of its halves.
+// Outcome is the state of a vote. The values are in ascending order: a joint vote is as good as the worse of its
+// halves.
 type Outcome uint8
 
 const (
@@ -58,7 +59,8 @@ func reached[ID comparable, V cmp.Ordered](ids []ID, value func(ID) V) V {
 // Vote returns the state of an election. A voter without an entry in answers has not answered yet.
 func Vote[ID comparable](j Joint[ID], answers map[ID]bool) Outcome {
 	return Reached(j, func(id ID) Outcome {
-		switch yes, ok := answers[id]; {
+		yes, ok := answers[id]
+		switch {
 		case !ok:
 			return Pending
 		case yes:

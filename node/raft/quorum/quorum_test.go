@@ -59,6 +59,7 @@ func naiveVote(j Joint[int], answers map[int]bool) Outcome {
 			missing = append(missing, id)
 		}
 	}
+
 	wins, losses := 0, 0
 	subsets(missing, func(extra map[int]bool) {
 		yes := map[int]bool{}
@@ -67,21 +68,25 @@ func naiveVote(j Joint[int], answers map[int]bool) Outcome {
 				yes[id] = true
 			}
 		}
+
 		for id := range extra {
 			yes[id] = true
 		}
+
 		if isQuorum(j, yes) {
 			wins++
 		} else {
 			losses++
 		}
 	})
+
 	switch {
 	case losses == 0:
 		return Won
 	case wins == 0:
 		return Lost
 	}
+
 	return Pending
 }
 
@@ -106,6 +111,7 @@ func randomCase(rng *rand.Rand) (Joint[int], map[int]int, map[int]bool) {
 	if len(j.Incoming) > 0 && rng.IntN(2) == 0 {
 		j.Outgoing = half()
 	}
+
 	values, answers := map[int]int{}, map[int]bool{}
 	for id := range 9 {
 		values[id] = rng.IntN(6)
@@ -113,6 +119,7 @@ func randomCase(rng *rand.Rand) (Joint[int], map[int]int, map[int]bool) {
 			answers[id] = dice == 1
 		}
 	}
+
 	return j, values, answers
 }
 
@@ -123,12 +130,14 @@ func TestAgainstNaive(t *testing.T) {
 		if got, want := Reached(j, func(id int) int { return values[id] }), naiveReached(j, values); got != want {
 			t.Errorf("%s: reached %d, want %d", what, got, want)
 		}
+
 		voted := map[int]bool{}
 		for _, id := range allVoters(j) {
 			if yes, ok := answers[id]; ok {
 				voted[id] = yes
 			}
 		}
+
 		got := Vote(j, answers)
 		if want := naiveVote(j, voted); got != want {
 			t.Errorf("%s: vote %d, want %d", what, got, want)
@@ -150,12 +159,14 @@ func TestQuorumsIntersect(t *testing.T) {
 				if !isQuorum(j, set) {
 					return
 				}
+
 				rest := map[int]bool{}
 				for _, id := range allVoters(other) {
 					if !set[id] {
 						rest[id] = true
 					}
 				}
+
 				if isQuorum(other, rest) {
 					t.Fatalf("seed=%d: %v decides in %v, and %v in %v without it", seed, set, j, rest, other)
 				}

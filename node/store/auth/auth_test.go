@@ -25,6 +25,7 @@ func apply(t testing.TB, s *State, c Change) (*State, error) {
 			t.Fatalf("after %+v: %v is decoded as %v", c, next, again)
 		}
 	}
+
 	return next, err
 }
 
@@ -45,8 +46,13 @@ func grant(role string, access Access, key, end string) Change {
 
 // example is enabled, and has the users root and u. u has the role r.
 func example(t testing.TB) *State {
-	return must(t, New(), Change{Op: AddUser, User: Root, NoPassword: true}, Change{Op: GrantRole, User: Root, Role: Root}, Change{Op: Enable, TokenKey: "k"},
-		Change{Op: AddUser, User: "u", Hash: "h"}, Change{Op: AddRole, Role: "r"}, Change{Op: GrantRole, User: "u", Role: "r"})
+	return must(t, New(), Change{Op: AddUser, User: Root, NoPassword: true},
+		Change{Op: GrantRole, User: Root, Role: Root}, Change{Op: Enable, TokenKey: "k"},
+		Change{Op: AddUser, User: "u", Hash: "h"}, Change{Op: AddRole, Role: "r"}, Change{
+			Op:   GrantRole,
+			User: "u",
+			Role: "r",
+		})
 }
 
 func managed(enabled bool, names ...string) Change {
@@ -110,17 +116,20 @@ func TestErrorsAndRevisions(t *testing.T) {
 
 // TestRangesAgainstSingleKeys compares the check of a range with a search for a permission for each of its keys.
 func TestRangesAgainstSingleKeys(t *testing.T) {
-	keys := []string{"a", "a\x00", "a\x00\x00", "b", "b\x00", "c", "c\x00", "d", "d\x00"} // all bounds, and the key after each
+	// All bounds, and the key after each.
+	keys := []string{"a", "a\x00", "a\x00\x00", "b", "b\x00", "c", "c\x00", "d", "d\x00"}
 	starts := []string{"a", "a\x00", "b", "c", "d"}
 	ends := append([]string{"", "\x00"}, starts...)
 	rng := rand.New(rand.NewPCG(1, 2))
+
 	random := func() (p Permission) {
 		for p.invalid() {
 			p = Permission{Access(1 + rng.IntN(3)), starts[rng.IntN(len(starts))], ends[rng.IntN(len(ends))]}
 		}
 		return p
 	}
-	has := func(p Permission, k string) bool { return k == p.Key || k > p.Key && (p.End == "\x00" || k < p.End) }
+
+	has := func(p Permission, k string) bool { return k == p.Key || (k > p.Key && (p.End == "\x00" || k < p.End)) }
 	base := must(t, example(t), Change{Op: AddRole, Role: "s"}, Change{Op: GrantRole, User: "u", Role: "s"})
 	for range 500 {
 		s, granted := base, map[[3]string]Permission{}
@@ -128,6 +137,7 @@ func TestRangesAgainstSingleKeys(t *testing.T) {
 			role, p := []string{"r", "s"}[rng.IntN(2)], random()
 			s, granted[[3]string{role, p.Key, p.End}] = must(t, s, grant(role, p.Access, p.Key, p.End)), p
 		}
+
 		rights, _ := s.RightsOf(Caller{Name: "u"})
 		for range 30 {
 			request := random()
@@ -153,16 +163,27 @@ func TestSetManagedKeepsOtherUsers(t *testing.T) {
 		Change{Op: GrantRole, User: "s:a", Role: Root}, Change{Op: AddUser, User: "s:x"})
 	want := managed(true, "s:a", "s:c")
 	s = must(t, s, want)
-	if got, intact := s.Managed("s:"); !intact || !got.equal(want.Managed) || !slices.Equal(s.User("u").Roles, []string{"r", "s:a"}) {
+	got, intact := s.Managed("s:")
+	if !intact || !got.equal(want.Managed) || !slices.Equal(s.User("u").Roles, []string{"r", "s:a"}) {
 		t.Fatalf("%+v", s)
 	}
 }
 
 func TestFormatIsFrozen(t *testing.T) {
-	change := Change{Op: SetManaged, TokenKey: "k", User: "u", Role: "r", Hash: "h", NoPassword: true, Permission: Permission{Write, "a", "b"}, Managed: managed(true, "s:a").Managed}
+	change := Change{
+		Op:         SetManaged,
+		TokenKey:   "k",
+		User:       "u",
+		Role:       "r",
+		Hash:       "h",
+		NoPassword: true,
+		Permission: Permission{Write, "a", "b"},
+		Managed:    managed(true, "s:a").Managed,
+	}
 	for want, got := range map[string][]byte{
-		"07 01 016b 02 04726f6f74 02 01 00 01 04726f6f74 0175 04 00 0168 01 0172 01 0172 01 03 0161 0100": must(t, example(t), grant("r", Read|Write, "a", "\x00")).AppendTo(nil),
-		"0c 0175 0172 0168 01 02 0161 0162 02733a 01 01 03733a61 01 01 0161 0162 016b":                    change.AppendTo(nil),
+		"07 01 016b 02 04726f6f74 02 01 00 01 04726f6f74 0175 04 00 0168 01 0172 01 0172 01 03 0161 0100": must(t,
+			example(t), grant("r", Read|Write, "a", "\x00")).AppendTo(nil),
+		"0c 0175 0172 0168 01 02 0161 0162 02733a 01 01 03733a61 01 01 0161 0162 016b": change.AppendTo(nil),
 	} {
 		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") {
 			t.Errorf("%x, want %s", got, want)
@@ -173,7 +194,13 @@ func TestFormatIsFrozen(t *testing.T) {
 // FuzzApply: every state and change that can be decoded can be applied, and the result can be decoded.
 func FuzzApply(f *testing.F) {
 	for op := Enable; op <= SetManaged; op++ {
-		c := Change{Op: op, User: "u", Role: "r", Permission: OnPrefix(Read, "a"), Managed: managed(true, "s:a").Managed}
+		c := Change{
+			Op:         op,
+			User:       "u",
+			Role:       "r",
+			Permission: OnPrefix(Read, "a"),
+			Managed:    managed(true, "s:a").Managed,
+		}
 		f.Add(example(f).AppendTo(nil), c.AppendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, state, change []byte) {

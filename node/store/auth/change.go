@@ -22,8 +22,8 @@ var (
 	ErrTooLarge             = errors.New("users and roles would take more than 2 MiB: delete those that are not needed")
 )
 
-// maxBytes bounds the encoded state, which every member holds in memory and writes again at each change. Frozen: all members
-// must reject the same changes.
+// maxBytes bounds the encoded state, which every member holds in memory and writes again at each change. Frozen: all
+// members must reject the same changes.
 const maxBytes = 2 << 20
 
 // Op is the kind of a change. Frozen: it is part of the format.
@@ -53,19 +53,30 @@ type Change struct {
 	NoPassword bool
 	Permission Permission
 	Managed    Managed
-	// TokenKey becomes State.TokenKey if the change enables authentication. The proposer draws it with crypto/rand.Text.
+	// TokenKey becomes State.TokenKey if the change enables authentication. The proposer draws it with
+	// crypto/rand.Text.
 	TokenKey string
 }
 
-// Apply returns the state after a change; s itself if the change has no effect. It does not check who requests the change.
+// Apply returns the state after a change; s itself if the change has no effect. It does not check who requests the
+// change.
 func (s *State) Apply(c *Change) (*State, error) {
 	if s.includes(c) {
 		return s, nil
 	}
-	next := &State{revision: s.revision + 1, enabled: s.enabled, tokenKey: s.tokenKey, users: slices.Clone(s.users), roles: slices.Clone(s.roles)}
+
+	next := &State{
+		revision: s.revision + 1,
+		enabled:  s.enabled,
+		tokenKey: s.tokenKey,
+		users:    slices.Clone(s.users),
+		roles:    slices.Clone(s.roles),
+	}
+
 	if err := next.change(c); err != nil {
 		return nil, err
 	}
+
 	adds := slices.Contains([]Op{AddUser, ChangePassword, GrantRole, AddRole, GrantPermission, SetManaged}, c.Op)
 	if adds && len(next.AppendTo(nil)) > maxBytes {
 		return nil, ErrTooLarge
@@ -90,11 +101,12 @@ func (s *State) includes(c *Change) bool {
 
 // change modifies a copy that Apply has made. The slices within its users and roles are still shared with the original.
 func (s *State) change(c *Change) error {
-	removesRoot := c.Op == DeleteUser && c.User == Root || c.Op == DeleteRole && c.Role == Root ||
-		c.Op == RevokeRole && c.User == Root && c.Role == Root
-	if s.enabled && removesRoot || c.Op == GrantPermission && c.Permission.invalid() {
+	removesRoot := (c.Op == DeleteUser && c.User == Root) || (c.Op == DeleteRole && c.Role == Root) ||
+		(c.Op == RevokeRole && c.User == Root && c.Role == Root)
+	if (s.enabled && removesRoot) || (c.Op == GrantPermission && c.Permission.invalid()) {
 		return ErrInvalidChange
 	}
+
 	switch c.Op {
 	case Enable:
 		s.revision-- // as in etcd
@@ -113,11 +125,13 @@ func (s *State) change(c *Change) error {
 	case SetManaged:
 		return s.setManaged(c.Managed, c.TokenKey)
 	}
+
 	return ErrInvalidChange
 }
 
 func (s *State) enable(tokenKey string) error {
-	switch u := s.User(Root); {
+	u := s.User(Root)
+	switch {
 	case u == nil:
 		return ErrNoRootUser
 	case !u.HasRole(Root):
@@ -154,6 +168,7 @@ func (s *State) changeUser(c *Change) error {
 	if !found {
 		return ErrUserNotFound
 	}
+
 	switch u := &s.users[i]; c.Op {
 	case DeleteUser:
 		s.users = slices.Delete(s.users, i, i+1)
@@ -170,6 +185,7 @@ func (s *State) changeUser(c *Change) error {
 		}
 		u.revoke(func(role string) bool { return role == c.Role })
 	}
+
 	return nil
 }
 
@@ -207,8 +223,10 @@ func (s *State) changeRole(c *Change) error {
 	if role == nil {
 		return ErrRoleNotFound
 	}
+
 	all := slices.Clone(role.Permissions)
-	switch i := slices.IndexFunc(all, c.Permission.sameKeys); {
+	i := slices.IndexFunc(all, c.Permission.sameKeys)
+	switch {
 	case c.Op == DeleteRole:
 		s.deleteRoles(func(name string) bool { return name == c.Role })
 		return nil
@@ -222,6 +240,7 @@ func (s *State) changeRole(c *Change) error {
 		all = append(all, c.Permission)
 		slices.SortStableFunc(all, func(a, b Permission) int { return strings.Compare(a.Key, b.Key) }) // etcd's order
 	}
+
 	*role = newRole(c.Role, all)
 	return nil
 }

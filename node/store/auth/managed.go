@@ -5,12 +5,13 @@ import (
 	"strings"
 )
 
-// Managed is the part of the state that the operator manages. One change replaces all of it, so that a permission that stays is
-// never missing in between.
+// Managed is the part of the state that the operator manages. One change replaces all of it, so that a permission that
+// stays is never missing in between.
 type Managed struct {
 	// Prefix begins the names of the managed users and roles, and of no others.
 	Prefix string
-	// Enabled enables or disables authentication. Enabling adds the user root if it is missing, and grants it the role root.
+	// Enabled enables or disables authentication. Enabling adds the user root if it is missing, and grants it the role
+	// root.
 	Enabled bool
 	// Roles are sorted by name. For each there is a user of the same name, with only this role and without a password.
 	Roles []Role
@@ -21,7 +22,9 @@ func (s *State) Managed(prefix string) (m Managed, intact bool) {
 	m = Managed{Prefix: prefix, Enabled: s.enabled}
 	m.Roles = slices.DeleteFunc(slices.Clone(s.roles), func(r Role) bool { return !m.owns(r.Name) })
 	users := slices.DeleteFunc(slices.Clone(s.users), func(u User) bool { return !m.owns(u.Name) })
-	return m, slices.EqualFunc(users, m.Roles, func(u User, r Role) bool { return u.Name == r.Name && u.hasManagedForm() })
+	return m, slices.EqualFunc(users, m.Roles, func(u User, r Role) bool {
+		return u.Name == r.Name && u.hasManagedForm()
+	})
 }
 
 func (u *User) hasManagedForm() bool { return u.NoPassword && slices.Equal(u.Roles, []string{u.Name}) }
@@ -35,7 +38,8 @@ func (m Managed) equal(other Managed) bool {
 }
 
 func (s *State) setManaged(m Managed, tokenKey string) error {
-	if m.owns(Root) || !validRoles(m.Roles) || slices.ContainsFunc(m.Roles, func(r Role) bool { return !m.owns(r.Name) }) {
+	if m.owns(Root) || !validRoles(m.Roles) ||
+		slices.ContainsFunc(m.Roles, func(r Role) bool { return !m.owns(r.Name) }) {
 		return ErrInvalidChange
 	}
 	wanted := State{roles: m.Roles}
@@ -51,9 +55,11 @@ func (s *State) setManaged(m Managed, tokenKey string) error {
 	}
 	// Names with the same prefix are adjacent.
 	firstUser, _ := s.findUser(m.Prefix)
-	s.users = slices.Insert(slices.DeleteFunc(s.users, func(u User) bool { return m.owns(u.Name) }), firstUser, users...)
+	s.users = slices.Insert(slices.DeleteFunc(s.users, func(u User) bool { return m.owns(u.Name) }),
+		firstUser, users...)
 	firstRole, _ := s.findRole(m.Prefix)
-	s.roles = slices.Insert(slices.DeleteFunc(s.roles, func(r Role) bool { return m.owns(r.Name) }), firstRole, roles...)
+	s.roles = slices.Insert(slices.DeleteFunc(s.roles, func(r Role) bool { return m.owns(r.Name) }),
+		firstRole, roles...)
 
 	if m.Enabled {
 		_ = s.addUser(User{Name: Root, NoPassword: true}) // fails only if the user exists

@@ -12,8 +12,8 @@ type Range struct {
 	Single bool
 }
 
-// RangeOf interprets etcd's key and range_end. Permission checks, the store and watchers all use it, so that the range that is
-// checked is the range that is accessed.
+// RangeOf interprets etcd's key and range_end. Permission checks, the store and watchers all use it, so that the range
+// that is checked is the range that is accessed.
 func RangeOf(key, end []byte) Range {
 	switch {
 	case len(end) == 0:
@@ -53,7 +53,7 @@ func OnPrefix(access Access, prefix string) Permission {
 func (p Permission) keys() Range { return RangeOf([]byte(p.Key), []byte(p.End)) }
 
 func (p Permission) invalid() bool {
-	return p.Access == 0 || p.Access > Read|Write || p.Key == "" || p.keys().Hi != nil && p.End <= p.Key
+	return p.Access == 0 || p.Access > Read|Write || p.Key == "" || (p.keys().Hi != nil && p.End <= p.Key)
 }
 
 func (p Permission) sameKeys(q Permission) bool { return p.Key == q.Key && p.End == q.End }
@@ -73,6 +73,7 @@ func spansOf(all []Permission, access Access) (union spans) {
 			ranges = append(ranges, r)
 		}
 	}
+
 	slices.SortFunc(ranges, func(a, b Range) int { return bytes.Compare(a.Lo, b.Lo) })
 	for _, r := range ranges {
 		if last := len(union) - 1; last < 0 || !reaches(union[last].Hi, r.Lo) {
@@ -81,12 +82,13 @@ func spansOf(all []Permission, access Access) (union spans) {
 			union[last].Hi = r.Hi
 		}
 	}
+
 	return union
 }
 
 // reaches reports whether hi >= target, where nil is greater than all keys.
 func reaches(hi, target []byte) bool {
-	return hi == nil || target != nil && bytes.Compare(hi, target) >= 0
+	return hi == nil || (target != nil && bytes.Compare(hi, target) >= 0)
 }
 
 // endOf returns the upper bound of the span that contains a key.

@@ -5,28 +5,34 @@ import (
 	"slices"
 )
 
-// Restore returns the state of another cluster at a revision of at least 1. If tokenKey is not empty, authentication is enabled,
-// and tokenKey becomes State.TokenKey. Every user gets the number revision+1, so that no token of the other cluster is valid.
-// The state's revision is that number too. The errors are those of the changes that would create the state.
+// Restore returns the state of another cluster at a revision of at least 1. If tokenKey is not empty, authentication is
+// enabled, and tokenKey becomes State.TokenKey. Every user gets the number revision+1, so that no token of the other
+// cluster is valid. The state's revision is that number too. The errors are those of the changes that would create the
+// state.
 func Restore(revision uint64, tokenKey string, users []User, roles []Role) (*State, error) {
 	if revision <= 1 && len(users)+len(roles) == 0 && tokenKey == "" {
 		return New(), nil
 	}
+
 	s := &State{revision: revision + 1}
 	for _, r := range roles {
 		if i := slices.IndexFunc(r.Permissions, Permission.invalid); i >= 0 {
-			return nil, fmt.Errorf("role %q has a permission for the empty range from %q to %q: %w", r.Name, r.Permissions[i].Key, r.Permissions[i].End, ErrInvalidChange)
+			return nil, fmt.Errorf("role %q has a permission for the empty range from %q to %q: %w",
+				r.Name, r.Permissions[i].Key, r.Permissions[i].End, ErrInvalidChange)
 		}
 		if err := s.addRole(newRole(r.Name, r.Permissions)); err != nil {
 			return nil, fmt.Errorf("role %q: %w", r.Name, err)
 		}
 	}
+
 	for _, u := range users {
-		u.Roles = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(u.Roles))), func(name string) bool { return name == "" })
+		u.Roles = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(u.Roles))),
+			func(name string) bool { return name == "" })
 		if err := s.addUser(u); err != nil {
 			return nil, fmt.Errorf("user %q: %w", u.Name, err)
 		}
 	}
+
 	if tokenKey != "" {
 		if err := s.enable(tokenKey); err != nil {
 			return nil, err
@@ -35,5 +41,6 @@ func Restore(revision uint64, tokenKey string, users []User, roles []Role) (*Sta
 	if len(s.AppendTo(nil)) > maxBytes {
 		return nil, ErrTooLarge
 	}
+
 	return s, nil
 }

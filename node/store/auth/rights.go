@@ -24,6 +24,7 @@ func (s *State) RightsOf(c Caller) (Rights, error) {
 	if !s.enabled {
 		return Rights{unrestricted: true}, nil
 	}
+
 	u := s.User(c.Name)
 	switch {
 	case c.Number != 0 && (u == nil || u.Number != c.Number):
@@ -33,6 +34,7 @@ func (s *State) RightsOf(c Caller) (Rights, error) {
 	case u == nil:
 		return Rights{}, ErrDenied
 	}
+
 	return Rights{User: *u, state: s, unrestricted: u.HasRole(Root)}, nil
 }
 
@@ -52,14 +54,14 @@ func (r Rights) Check(access Access, keys Range) error {
 	if r.unrestricted {
 		return nil
 	}
-	if access&Read != 0 && !r.covers(Read, keys) || access&Write != 0 && !r.covers(Write, keys) {
+	if (access&Read != 0 && !r.covers(Read, keys)) || (access&Write != 0 && !r.covers(Write, keys)) {
 		return ErrDenied
 	}
 	return nil
 }
 
-// covers follows adjacent spans from the start of the range until one reaches its end. The spans of several roles are not merged
-// in advance, because that would take memory for each pair of a user and a permission.
+// covers follows adjacent spans from the start of the range until one reaches its end. The spans of several roles are
+// not merged in advance, because that would take memory for each pair of a user and a permission.
 func (r Rights) covers(access Access, keys Range) bool {
 	for at := keys.Lo; ; {
 		hi, found := r.endOf(access, at)
@@ -73,7 +75,8 @@ func (r Rights) covers(access Access, keys Range) bool {
 // endOf returns the upper bound of a span that contains a key, in any of the caller's roles.
 func (r Rights) endOf(access Access, key []byte) (hi []byte, found bool) {
 	for _, name := range r.User.Roles {
-		switch role := r.state.Role(name); {
+		role := r.state.Role(name)
+		switch {
 		case role == nil:
 		case access == Read:
 			hi, found = role.readable.endOf(key)

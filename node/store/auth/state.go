@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Root is the name of the role that permits everything, and of the user that must have it while authentication is enabled.
+// Root is the name of the role that permits everything, and of the user that must have it while authentication is
+// enabled.
 const Root = "root"
 
 // Errors for a caller that may not make a request. The request has changed nothing.
@@ -72,8 +73,8 @@ func (s *State) Revision() uint64 { return s.revision }
 // Enabled reports whether authentication is enabled. If not, every caller may do everything.
 func (s *State) Enabled() bool { return s.enabled }
 
-// TokenKey is the secret for signing simple tokens; "" while authentication is disabled. No API, log line or export may contain
-// it. To import users, build a disabled state and apply Enable with a new key, which keeps the revision.
+// TokenKey is the secret for signing simple tokens; "" while authentication is disabled. No API, log line or export may
+// contain it. To import users, build a disabled state and apply Enable with a new key, which keeps the revision.
 func (s *State) TokenKey() string { return s.tokenKey }
 
 // Users returns all users, sorted by name.
@@ -99,9 +100,13 @@ func (s *State) Role(name string) *Role {
 }
 
 func (s *State) findUser(name string) (int, bool) {
-	return slices.BinarySearchFunc(s.users, name, func(u User, name string) int { return strings.Compare(u.Name, name) })
+	return slices.BinarySearchFunc(s.users, name, func(u User, name string) int {
+		return strings.Compare(u.Name, name)
+	})
 }
 
 func (s *State) findRole(name string) (int, bool) {
-	return slices.BinarySearchFunc(s.roles, name, func(r Role, name string) int { return strings.Compare(r.Name, name) })
+	return slices.BinarySearchFunc(s.roles, name, func(r Role, name string) int {
+		return strings.Compare(r.Name, name)
+	})
 }

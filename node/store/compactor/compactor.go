@@ -21,8 +21,9 @@ type Retention struct {
 	Revisions int64
 }
 
-// ParseRetention parses the values of etcd's flags --auto-compaction-mode and --auto-compaction-retention: periodic with a
-// duration, or a number of hours, or revision with a number of revisions. A retention of "" or "0" keeps all history.
+// ParseRetention parses the values of etcd's flags --auto-compaction-mode and --auto-compaction-retention: periodic
+// with a duration, or a number of hours, or revision with a number of revisions. A retention of "" or "0" keeps all
+// history.
 func ParseRetention(mode, retention string) (Retention, error) {
 	if mode != "periodic" && mode != "revision" {
 		return Retention{}, fmt.Errorf("--auto-compaction-mode is %q: it must be periodic or revision", mode)
@@ -30,6 +31,7 @@ func ParseRetention(mode, retention string) (Retention, error) {
 	if retention == "" || retention == "0" {
 		return Retention{}, nil
 	}
+
 	number, err := strconv.ParseInt(retention, 10, 64)
 	if mode == "periodic" {
 		period := time.Duration(number) * time.Hour
@@ -37,13 +39,17 @@ func ParseRetention(mode, retention string) (Retention, error) {
 			period, err = time.ParseDuration(retention)
 		}
 		if err != nil || period < time.Second || number > 1<<20 {
-			return Retention{}, fmt.Errorf("--auto-compaction-retention is %q: in mode periodic it must be a duration of at least a second such as 5m, or a number of hours", retention)
+			return Retention{}, fmt.Errorf("--auto-compaction-retention is %q: in mode periodic it must be a "+
+				"duration of at least a second such as 5m, or a number of hours", retention)
 		}
 		return Retention{Period: period}, nil
 	}
+
 	if err != nil || number < 1 {
-		return Retention{}, fmt.Errorf("--auto-compaction-retention is %q: in mode revision it must be a number of revisions", retention)
+		return Retention{}, fmt.Errorf(
+			"--auto-compaction-retention is %q: in mode revision it must be a number of revisions", retention)
 	}
+
 	return Retention{Revisions: number}, nil
 }
 
@@ -106,6 +112,7 @@ func Run(ctx context.Context, retention Retention, store Store, replicated Log, 
 	if interval == 0 {
 		return
 	}
+
 	ticks := time.Tick(interval)
 	h, began := revisionHistory{retention: retention}, time.Now()
 	for {
@@ -114,12 +121,17 @@ func Run(ctx context.Context, retention Retention, store Store, replicated Log, 
 			return
 		case <-ticks:
 		}
+
 		at := h.next(time.Since(began), store.Revision())
 		if at <= store.Compacted() || !replicated.Leads() {
 			continue
 		}
+
 		// While authentication is enabled, the user root exists and may compact. Otherwise the caller is ignored.
-		res, err := replicated.Propose(ctx, kv.Command{Caller: auth.Caller{Name: auth.Root}, Compact: &kv.Compaction{Revision: at}})
+		res, err := replicated.Propose(ctx, kv.Command{
+			Caller:  auth.Caller{Name: auth.Root},
+			Compact: &kv.Compaction{Revision: at},
+		})
 		if err = cmp.Or(err, res.Err); err != nil {
 			log.Info("compaction failed; retrying at the next interval", "revision", int64(at), "error", err.Error())
 		} else {

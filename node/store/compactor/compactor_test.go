@@ -48,7 +48,7 @@ func TestHistoryByTime(t *testing.T) {
 		if at := h.next(now, revision); at != 0 {
 			compacted = at
 		}
-		if age := revision - compacted; compacted > 0 && age < 100 || now > 110*time.Second && age > 110 {
+		if age := revision - compacted; (compacted > 0 && age < 100) || (now > 110*time.Second && age > 110) {
 			t.Fatalf("after %v the oldest revision is %d of %d", now, compacted, revision)
 		}
 		if len(h.samples) > 11 {
@@ -70,7 +70,8 @@ func (l *enablingLeader) Leads() bool            { return true }
 
 func (l *enablingLeader) Propose(_ context.Context, c kv.Command) (res kv.Result, err error) {
 	l.callers = append(l.callers, c.Caller)
-	if l.state, err = l.state.Apply(&auth.Change{Op: auth.SetManaged, Managed: auth.Managed{Prefix: "s:", Enabled: true}}); err != nil {
+	l.state, err = l.state.Apply(&auth.Change{Op: auth.SetManaged, Managed: auth.Managed{Prefix: "s:", Enabled: true}})
+	if err != nil {
 		return res, err
 	}
 	if _, res.Err = l.state.RightsOf(c.Caller); res.Err == nil {

@@ -9,10 +9,10 @@ import (
 )
 
 // The response to a command can take far more memory than its log entry: 60 ranges over all data fit into one kilobyte.
-// Only the member whose client waits creates the response. Its maximum size is reserved before the command is proposed, so
-// a request for too much data is rejected before it changes anything. The data may grow before the command is applied. If
-// the response then exceeds the reservation, it is omitted, and the result says so: the command is committed and all
-// members apply it.
+// Only the member whose client waits creates the response. Its maximum size is reserved before the command is proposed,
+// so a request for too much data is rejected before it changes anything. The data may grow before the command is
+// applied. If the response then exceeds the reservation, it is omitted, and the result says so: the command is
+// committed and all members apply it.
 
 // errAnswerTooLarge stops the reads of a command whose response exceeds its limit.
 var errAnswerTooLarge = errors.New("answer too large")
@@ -21,7 +21,7 @@ var errAnswerTooLarge = errors.New("answer too large")
 func (w *txnExecution) charge(bytes int) error {
 	w.txnAnswerBytes += bytes
 	w.answerBytes += bytes
-	if w.noAnswer = w.noAnswer || w.maxAnswerBytes > 0 && w.txnAnswerBytes > w.maxAnswerBytes; w.noAnswer {
+	if w.noAnswer = w.noAnswer || (w.maxAnswerBytes > 0 && w.txnAnswerBytes > w.maxAnswerBytes); w.noAnswer {
 		return errAnswerTooLarge
 	}
 	return nil
@@ -39,22 +39,25 @@ func (w *txnExecution) read(r *RangeRequest) (*RangeResult, error) {
 	return res, err
 }
 
-// answerHeadroomBytes is by how many bytes a response may exceed its measured size when the command is applied, in addition to a quarter
-// of that size.
+// answerHeadroomBytes is by how many bytes a response may exceed its measured size when the command is applied, in
+// addition to a quarter of that size.
 const answerHeadroomBytes = 4 << 20
 
 // ReserveAnswer measures the response to a writing transaction on the current state, including the transaction's own
-// writes, for the larger of the branches. reserve receives the bytes as they add up; its error stops the measurement and is
-// returned. limit is the value for Entry.MaxAnswerBytes: the measured size and some reserve. It is 0 if the transaction
-// returns at most one key, whose size the limit for requests bounds.
+// writes, for the larger of the branches. reserve receives the bytes as they add up; its error stops the measurement
+// and is returned. limit is the value for Entry.MaxAnswerBytes: the measured size and some reserve. It is 0 if the
+// transaction returns at most one key, whose size the limit for requests bounds.
 func (s *Store) ReserveAnswer(ctx context.Context, t *Txn, reserve func(bytes int) error) (limit int, err error) {
 	if t.count(func(op *Op) bool { return op.returnedRange() != nil }) == 0 {
 		return 0, nil
 	}
+
 	v := s.View()
 	defer v.Close()
+
 	v.ctx = ctx
 	m := answerMeasurement{view: v, puts: putsOf(t), reserve: reserve}
+
 	err = t.addLarger(&m.total, func(op *Op) error {
 		if r := op.returnedRange(); r != nil {
 			return m.read(r)
@@ -64,10 +67,12 @@ func (s *Store) ReserveAnswer(ctx context.Context, t *Txn, reserve func(bytes in
 	if err != nil || !t.returnsSeveralKeys() {
 		return 0, err
 	}
+
 	return m.total + m.total/4 + answerHeadroomBytes, nil
 }
 
-// addLarger adds up what the operations of a transaction need, for the larger of its branches. add adds one operation to sum.
+// addLarger adds up what the operations of a transaction need, for the larger of its branches. add adds one operation
+// to sum.
 func (t *Txn) addLarger(sum *int, add func(*Op) error) error {
 	before, largest := *sum, *sum
 	for _, ops := range [][]Op{t.Success, t.Failure} {
@@ -85,6 +90,7 @@ func (t *Txn) addLarger(sum *int, add func(*Op) error) error {
 		}
 		largest = max(largest, *sum)
 	}
+
 	*sum = largest
 	return nil
 }
@@ -123,7 +129,8 @@ type answerMeasurement struct {
 }
 
 func (m *answerMeasurement) add(bytes int) error {
-	if m.total += bytes; m.total <= m.reserved || m.reserve == nil {
+	m.total += bytes
+	if m.total <= m.reserved || m.reserve == nil {
 		return nil
 	}
 	more := m.total - m.reserved
@@ -136,25 +143,30 @@ func (m *answerMeasurement) read(r *RangeRequest) error {
 	if checkRevision(&m.view.meta, r.Revision) != nil {
 		return nil
 	}
+
 	src, err := stateFor(m.view, r)
 	if err != nil {
 		return err
 	}
+
 	lo, hi, one := bounds(r.Key, r.End)
 	if one {
 		_, _, err := src.get(lo, m.add)
 		return errors.Join(err, m.add(m.puts.within(lo, append(bytes.Clone(lo), 0))))
 	}
+
 	taken := int64(0)
 	err = src.scan(lo, hi, r.readsValues(), func(kv KeyValue) error {
 		if !r.matches(&kv) {
 			return nil
 		}
-		if taken++; taken > r.Limit && !r.fetchesAll() {
+		taken++
+		if taken > r.Limit && !r.fetchesAll() {
 			return cmp.Or(m.add(answerBytes(&kv)), errStop)
 		}
 		return m.add(answerBytes(&kv))
 	})
+
 	return errors.Join(withoutStop(err), m.add(m.puts.within(lo, hi)))
 }
 
@@ -171,6 +183,7 @@ func putsOf(t *Txn) (w txnPuts) {
 		}
 		return true
 	})
+
 	slices.SortFunc(w.keys, func(a, b *PutRequest) int { return bytes.Compare(a.Key, b.Key) })
 	w.sums = make([]int, len(w.keys)+1)
 	for i, p := range w.keys {
@@ -183,7 +196,8 @@ func putsOf(t *Txn) (w txnPuts) {
 func (w *txnPuts) find(lo, hi []byte) (from, to int) {
 	compare := func(p *PutRequest, key []byte) int { return bytes.Compare(p.Key, key) }
 	from, _ = slices.BinarySearchFunc(w.keys, lo, compare)
-	if to = len(w.keys); hi != nil {
+	to = len(w.keys)
+	if hi != nil {
 		to, _ = slices.BinarySearchFunc(w.keys, hi, compare)
 	}
 	return from, max(from, to)

@@ -8,26 +8,29 @@ import (
 	"slices"
 )
 
-// Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log. config is
-// the index of the last membership change among the entries and membership its content; with config 0 they stay as they
-// are.
+// Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log. config
+// is the index of the last membership change among the entries and membership its content; with config 0 they stay as
+// they are.
 //
-// There is one result for each applied entry. Once the writes and responses of a batch take about 16 MiB, it ends early,
-// but after the first entry and after that membership change at the earliest. The caller then passes the remaining entries
-// again, with the same config. An error concerns the store itself; then no entry was applied.
+// There is one result for each applied entry. Once the writes and responses of a batch take about 16 MiB, it ends
+// early, but after the first entry and after that membership change at the earliest. The caller then passes the
+// remaining entries again, with the same config. An error concerns the store itself; then no entry was applied.
 func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Result, error) {
 	if s.gen == nil {
 		return nil, ErrClosed
 	}
+
 	b := &s.batch
 	b.begin()
 	defer b.end()
+
 	results := make([]Result, 0, len(entries))
 	for i := range entries {
 		e := &entries[i]
 		if e.Index != b.meta.Index+1 {
 			return nil, fmt.Errorf("apply entry %d after entry %d: %w", e.Index, b.meta.Index, ErrMalformed)
 		}
+
 		b.meta.Index, b.meta.Term = e.Index, e.Term
 		var res Result
 		if e.Command != nil {
@@ -36,18 +39,21 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 				return nil, fmt.Errorf("apply entry %d: %w", e.Index, err)
 			}
 		}
+
 		results = append(results, res)
 		b.recordStateHash()
 		if e.Index >= config && b.full() { // the batch must include the membership change that it saves
 			break
 		}
 	}
+
 	if config != 0 {
 		b.meta.ConfigIndex, b.meta.Membership = config, bytes.Clone(membership)
 	}
 	if err := s.commitBatch(b); err != nil {
 		return nil, err
 	}
+
 	s.stateHashes = append(s.stateHashes, b.stateHashes...)
 	return results, nil
 }
@@ -64,9 +70,11 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 	if err = b.authorize(&c); err == nil {
 		res, err = b.execute(&c, e)
 	}
+
 	if err != nil && isCommandError(err) {
 		res.Err, err = err, nil
 	}
+
 	res.ID, res.Revision = c.ID, b.meta.revision
 	return res, err
 }
@@ -116,10 +124,17 @@ func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	w := &txnExecution{batch: b, nextRevision: b.meta.revision + 1, noAnswer: e.NoAnswer, maxAnswerBytes: e.MaxAnswerBytes}
+
+	w := &txnExecution{
+		batch:          b,
+		nextRevision:   b.meta.revision + 1,
+		noAnswer:       e.NoAnswer,
+		maxAnswerBytes: e.MaxAnswerBytes,
+	}
 	if rewrites {
 		w.replaced = map[string]keyMeta{}
 	}
+
 	res, err := w.run(&chosen)
 	if w.noAnswer {
 		res.Responses, res.AnswerTooLarge = nil, !e.NoAnswer
@@ -143,10 +158,12 @@ func (w *txnExecution) run(b *branch) (Result, error) {
 	if len(b.ops) > 0 && !w.noAnswer {
 		res.Responses = make([]OpResult, len(b.ops))
 	}
+
 	for i := range b.ops {
 		var r OpResult
 		var err error
-		switch op := &b.ops[i]; {
+		op := &b.ops[i]
+		switch {
 		case op.Put != nil:
 			r.Put, err = w.put(op.Put)
 		case op.Range != nil:
@@ -158,6 +175,7 @@ func (w *txnExecution) run(b *branch) (Result, error) {
 			n, err = w.run(&b.nested[i])
 			r.Txn = &n
 		}
+
 		if err != nil {
 			return Result{}, err
 		}
@@ -167,24 +185,35 @@ func (w *txnExecution) run(b *branch) (Result, error) {
 			res.Responses[i] = r
 		}
 	}
+
 	res.Revision = w.meta.revision
 	return res, nil
 }
 
 func (w *txnExecution) put(p *PutRequest) (*PutResult, error) {
 	res := &PutResult{}
-	kv := KeyValue{Key: p.Key, Value: p.Value, Lease: p.Lease, ModRevision: w.nextRevision, CreateRevision: w.nextRevision, Version: 1}
+	kv := KeyValue{
+		Key:            p.Key,
+		Value:          p.Value,
+		Lease:          p.Lease,
+		ModRevision:    w.nextRevision,
+		CreateRevision: w.nextRevision,
+		Version:        1,
+	}
+
 	hash := w.hash(p.Key)
 	previous, err := w.newestMeta(p.Key, hash)
 	if err != nil {
 		return nil, err
 	}
+
 	if previous.version > 0 {
 		kv.CreateRevision, kv.Version = previous.create, previous.version+1
 		if p.IgnoreLease {
 			kv.Lease = previous.lease
 		}
 	}
+
 	if prev := p.PrevKV && !w.noAnswer; previous.version > 0 && (prev || p.IgnoreValue) {
 		old, _, err := w.get(p.Key, nil)
 		if err != nil {
@@ -197,13 +226,14 @@ func (w *txnExecution) put(p *PutRequest) (*PutResult, error) {
 			res.Prev = &old
 		}
 	}
+
 	return res, w.write(kv, hash, previous)
 }
 
-// write adds a write of the transaction to the batch. If the transaction deletes a key that it has put, the history has two
-// events for one revision, and both name the key's previous revision from before the transaction. Reads of the past
-// therefore skip the put, and no event records that its value was replaced. So that value must not be separated: GC would
-// never remove it.
+// write adds a write of the transaction to the batch. If the transaction deletes a key that it has put, the history has
+// two events for one revision, and both name the key's previous revision from before the transaction. Reads of the past
+// therefore skip the put, and no event records that its value was replaced. So that value must not be separated: GC
+// would never remove it.
 func (w *txnExecution) write(kv KeyValue, hash uint64, previous keyMeta) error {
 	w.meta.revision = w.nextRevision
 	if w.replaced == nil {
@@ -244,14 +274,17 @@ func (w *txnExecution) delete(d *DeleteRequest) (*DeleteResult, error) {
 			return nil
 		})
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	for _, v := range deletions {
 		if err := w.write(KeyValue{Key: v.key, ModRevision: w.nextRevision}, w.hash(v.key), v.previous); err != nil {
 			return nil, err
 		}
 	}
+
 	res.Deleted = int64(len(deletions))
 	return res, nil
 }

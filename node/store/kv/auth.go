@@ -9,17 +9,18 @@ import (
 	"raftsman.dev/node/store/kv/engine"
 )
 
-// Auth returns the users and roles. They are published before the batch that changes them, so they are at least as new as all
-// data that was read before the call. A reader that checks its permission after the read therefore returns nothing that was
-// written after the permission was revoked.
+// Auth returns the users and roles. They are published before the batch that changes them, so they are at least as new
+// as all data that was read before the call. A reader that checks its permission after the read therefore returns
+// nothing that was written after the permission was revoked.
 func (s *Store) Auth() *auth.State { return s.published.auth.Load() }
 
 func readAuth(r engine.Reader) (*auth.State, error) {
 	state := auth.New()
-	err := eachRow(r.NewIter, "the users and roles", rowAuth(), []byte{prefixAuth + 1}, func(key, value []byte) (err error) {
-		state, err = decodeAuth(key, value)
-		return err
-	})
+	err := eachRow(r.NewIter, "the users and roles",
+		rowAuth(), []byte{prefixAuth + 1}, func(key, value []byte) (err error) {
+			state, err = decodeAuth(key, value)
+			return err
+		})
 	return state, err
 }
 
@@ -66,12 +67,14 @@ func (b *batch) authorize(c *Command) error {
 	return c.authorize(rights, b.authorizeLease)
 }
 
-// Authorize returns auth.ErrDenied unless the rights permit a command, or a read-only transaction, on the current state.
+// Authorize returns auth.ErrDenied unless the rights permit a command, or a read-only transaction, on the current
+// state.
 func (s *Store) Authorize(r auth.Rights, c Command) error { return c.authorize(r, s.AuthorizeLease) }
 
 func (c *Command) authorize(r auth.Rights, authorizeLease func(auth.Rights, auth.Access, int64) error) (err error) {
 	var leases []int64
-	switch kind := c.kind(); {
+	kind := c.kind()
+	switch {
 	case r.Unrestricted(), kind == kindGrant:
 		return nil
 	case kind == kindTxn:
@@ -83,13 +86,15 @@ func (c *Command) authorize(r auth.Rights, authorizeLease func(auth.Rights, auth
 	default:
 		return auth.ErrDenied
 	}
+
 	for i := 0; i < len(leases) && err == nil; i++ {
 		err = authorizeLease(r, auth.Write, leases[i])
 	}
 	return err
 }
 
-// authorize checks the compares and both branches, at every depth. It collects the leases to which keys would be attached.
+// authorize checks the compares and both branches, at every depth. It collects the leases to which keys would be
+// attached.
 func (t *Txn) authorize(r auth.Rights, leases *[]int64) error {
 	for i := range t.Compares {
 		if err := r.Check(auth.Read, auth.RangeOf(t.Compares[i].Key, t.Compares[i].End)); err != nil {
@@ -135,8 +140,10 @@ func (s *Store) AuthorizeLease(r auth.Rights, access auth.Access, id int64) erro
 	if r.Unrestricted() {
 		return nil
 	}
+
 	s.leasesMu.RLock()
 	defer s.leasesMu.RUnlock()
+
 	l := s.leases[id]
 	var buf []byte
 	for key := range l.keys.all() {
@@ -145,15 +152,18 @@ func (s *Store) AuthorizeLease(r auth.Rights, access auth.Access, id int64) erro
 			return err
 		}
 	}
+
 	return nil
 }
 
-// authorizeLease is Store.AuthorizeLease with the batch's own writes. Its result does not depend on where the batch began.
+// authorizeLease is Store.AuthorizeLease with the batch's own writes. Its result does not depend on where the batch
+// began.
 func (b *batch) authorizeLease(r auth.Rights, access auth.Access, id int64) error {
 	keys := b.leases.attachedTo(id)
 	if b.s.AuthorizeLease(r, access, id) != nil {
 		keys = b.leaseKeys(id) // the batch may have detached the denied keys
 	}
+
 	for _, key := range keys {
 		if r.Check(access, auth.RangeOf(key, nil)) == nil {
 			continue
@@ -162,5 +172,6 @@ func (b *batch) authorizeLease(r auth.Rights, access auth.Access, id int64) erro
 			return cmp.Or(err, auth.ErrDenied)
 		}
 	}
+
 	return nil
 }

@@ -29,13 +29,26 @@ func authSteps() []authStep {
 	revoke := func(term uint64, id int64) Command {
 		return Command{Revoke: &Revocation{Term: term, AppliedIndex: 99, Leases: []int64{id}}}
 	}
+
 	access := func(all ...auth.Permission) Command {
-		return Command{Auth: &auth.Change{Op: auth.SetManaged, Managed: auth.Managed{Prefix: "u", Enabled: true, Roles: []auth.Role{{Name: "u", Permissions: all}}}}}
+		return Command{
+			Auth: &auth.Change{
+				Op:      auth.SetManaged,
+				Managed: auth.Managed{Prefix: "u", Enabled: true, Roles: []auth.Role{{Name: "u", Permissions: all}}},
+			},
+		}
 	}
+
 	denied := auth.ErrDenied
 	return []authStep{
 		{"disabled", "", txn(put("x", 0)), nil},
-		{"enable", "", access(auth.OnPrefix(auth.Read, "r"), auth.OnPrefix(auth.Write, "w"), auth.OnPrefix(auth.Read|auth.Write, "b")), nil},
+		{
+			"enable",
+			"",
+			access(auth.OnPrefix(auth.Read, "r"), auth.OnPrefix(auth.Write, "w"),
+				auth.OnPrefix(auth.Read|auth.Write, "b")),
+			nil,
+		},
 		{"put without a caller", "", txn(put("w", 0)), auth.ErrNoUser},
 		{"grant without a caller", "", Command{Grant: &Lease{ID: 1}}, auth.ErrNoUser},
 		{"revoke without a caller", "", revoke(0, 1), auth.ErrNoUser},
@@ -44,13 +57,25 @@ func authSteps() []authStep {
 		{"failed change", "root", Command{Auth: &auth.Change{Op: auth.AddUser, User: "u"}}, auth.ErrUserExists},
 		{"unknown user", "v", txn(), denied},
 		{"permitted", "u", inner(Op{Put: &PutRequest{Key: []byte("b"), PrevKV: true}}), nil},
-		{"put, then delete", "u", txn(Op{Txn: &Txn{Success: []Op{put("b", 0)}}}, Op{Txn: &Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("b")}}}}}), nil},
+		{
+			"put, then delete",
+			"u",
+			txn(Op{Txn: &Txn{Success: []Op{put("b", 0)}}}, Op{
+				Txn: &Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("b")}}}},
+			}),
+			nil,
+		},
 		{"CVE-2026-33343: put", "u", inner(put("r", 0)), denied},
 		{"CVE-2026-33343: range", "u", nested(get("w")), denied},
 		{"CVE-2026-33343: compare", "u", nested(Txn{Compares: []Compare{{Key: []byte("r"), End: []byte{0}}}}), denied},
 		{"CVE-2026-33343: delete", "u", inner(Op{Delete: &DeleteRequest{Key: []byte("w1"), End: []byte{0}}}), denied},
 		{"CVE-2026-44283: prev_kv of a put", "u", inner(Op{Put: &PutRequest{Key: []byte("w1"), PrevKV: true}}), denied},
-		{"CVE-2026-44283: prev_kv of a delete", "u", inner(Op{Delete: &DeleteRequest{Key: []byte("w1"), PrevKV: true}}), denied},
+		{
+			"CVE-2026-44283: prev_kv of a delete",
+			"u",
+			inner(Op{Delete: &DeleteRequest{Key: []byte("w1"), PrevKV: true}}),
+			denied,
+		},
 		{"grant", "u", Command{Grant: &Lease{ID: 1}}, nil},
 		{"attach a foreign key", "root", txn(put("r", 1)), nil},
 		{"CVE-2026-44283: lease", "u", inner(put("w1", 1)), denied},
@@ -75,8 +100,8 @@ func authEntries() (entries []Entry) {
 	return entries
 }
 
-// TestPermissionsAtApply restarts the store at every position of the log. Results and state depend neither on that nor on the
-// batches.
+// TestPermissionsAtApply restarts the store at every position of the log. Results and state depend neither on that nor
+// on the batches.
 func TestPermissionsAtApply(t *testing.T) {
 	entries := authEntries()
 	var hashes []string
@@ -93,12 +118,14 @@ func TestPermissionsAtApply(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for i, step := range authSteps() {
-			if r := results[i]; !errors.Is(r.Err, step.err) || r.Err != nil && r.Revision != results[i-1].Revision {
+			if r := results[i]; !errors.Is(r.Err, step.err) || (r.Err != nil && r.Revision != results[i-1].Revision) {
 				t.Fatalf("restart after %d entries, %s: %+v, want %v", split, step.name, r, step.err)
 			}
 		}
 	}
+
 	if hashes = slices.Compact(hashes); len(hashes) != 1 {
 		t.Fatalf("different states: %v", hashes)
 	}
@@ -109,15 +136,21 @@ func TestStateHashCoversUsers(t *testing.T) {
 	defer mustClose(t, s)
 	mustApply(t, s, authEntries()[:1])
 	before := s.Applied().StateHash
-	if mustApply(t, s, authEntries()[1:2]); s.Applied().StateHash == before {
+	mustApply(t, s, authEntries()[1:2])
+	if s.Applied().StateHash == before {
 		t.Fatal("a change of users has not changed the state hash")
 	}
 }
 
 func TestCommandVersion4IsFrozen(t *testing.T) {
 	for want, c := range map[string]Command{
-		"04 01 02 03 00 0175 07 03 0a 0c":                             {Caller: auth.Caller{Name: "u", Number: 7}, Grant: &Lease{ID: 5, TTL: 6}},
-		"04 01 02 03 00 00 00 06 08 00 0172 00 00 000000 00 00 00 00": {Auth: &auth.Change{Op: auth.AddRole, Role: "r"}},
+		"04 01 02 03 00 0175 07 03 0a 0c": {
+			Caller: auth.Caller{Name: "u", Number: 7},
+			Grant:  &Lease{ID: 5, TTL: 6},
+		},
+		"04 01 02 03 00 00 00 06 08 00 0172 00 00 000000 00 00 00 00": {
+			Auth: &auth.Change{Op: auth.AddRole, Role: "r"},
+		},
 	} {
 		c.ID = CommandID{Origin: 1, Boot: 2, Seq: 3}
 		got := c.AppendTo(nil)

@@ -49,7 +49,11 @@ func (b *batch) end() {
 	clear(b.windows)
 	clear(b.values)
 	clear(b.kept)
-	b.values, b.kept, b.rows, b.stateHashes, b.answerBytes = b.values[:0], b.kept[:0], b.rows[:0], b.stateHashes[:0], 0
+	b.values = b.values[:0]
+	b.kept = b.kept[:0]
+	b.rows = b.rows[:0]
+	b.stateHashes = b.stateHashes[:0]
+	b.answerBytes = 0
 	if cap(b.rows) > maxScratchBytes {
 		b.rows = nil
 	}
@@ -60,7 +64,8 @@ func (b *batch) position() *meta { return &b.meta }
 func (b *batch) hash(key []byte) uint64 { return b.s.opts.Hash(key) }
 
 // maxBatchBytes is about how many bytes the writes and responses of a batch may take before it ends after the current
-// entry. A command can write and return far more than the size of its entry: it may keep a value, delete a range, and read.
+// entry. A command can write and return far more than the size of its entry: it may keep a value, delete a range, and
+// read.
 const maxBatchBytes = 16 << 20
 
 // full reports whether the batch must end.
@@ -75,18 +80,20 @@ const writeOverhead = 128
 // beginCount returns nil: counts are only kept for published states.
 func (b *batch) beginCount() *rangeCount { return nil }
 
-// write adds a key's new version, which replaces previous; version 0 is a deletion. A value of threshold bytes or more is
-// stored in a row of its own.
+// write adds a key's new version, which replaces previous; version 0 is a deletion. A value of threshold bytes or more
+// is stored in a row of its own.
 func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int) error {
 	if previous.version > 0 && previous.mod <= b.meta.purged {
 		if err := b.keep(kv.Key); err != nil {
 			return err
 		}
 	}
+
 	from := len(b.rows)
 	if kv.Version > 0 {
 		b.rows = appendVersion(b.rows, &kv)
 	}
+
 	row := b.rows[from:]
 	b.meta.hashKey(&b.buf, &kv, row)
 	if kv.separated = len(kv.Value) >= threshold; kv.separated {
@@ -94,17 +101,26 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int)
 		from = len(b.rows)
 		b.rows = appendStored(b.rows, &kv)
 	}
+
 	b.history.add(&kv, previous, row, b.rows[from:])
 	if kv.Lease != 0 && kv.Lease != previous.lease {
 		b.leases.attach(kv.Lease, kv.Key)
 	}
-	b.writes.put(pending{kv: kv, hash: hash, from: from, to: len(b.rows), before: previous})
+
+	b.writes.put(pending{
+		kv:     kv,
+		hash:   hash,
+		from:   from,
+		to:     len(b.rows),
+		before: previous,
+	})
+
 	return nil
 }
 
-// keep keeps a key's version in the database before the first write since the version's event was purged. No other row holds
-// that version any more, and reads at the compacted revision may need it. So a put reads the database only if its key was not
-// written for as long as the history reaches back.
+// keep keeps a key's version in the database before the first write since the version's event was purged. No other row
+// holds that version any more, and reads at the compacted revision may need it. So a put reads the database only if its
+// key was not written for as long as the history reaches back.
 func (b *batch) keep(key []byte) error {
 	kv, ok, err := getStored(b.s.gen.db, prefixKey, key)
 	if ok {
@@ -128,12 +144,13 @@ func (b *batch) newestMeta(key []byte, hash uint64) (keyMeta, error) {
 	return p, err
 }
 
-// atRevision returns the state at an earlier revision, which must not be compacted: a past state of the database, or one of the
-// batch's own revisions.
+// atRevision returns the state at an earlier revision, which must not be compacted: a past state of the database, or
+// one of the batch's own revisions.
 func (b *batch) atRevision(at Revision) (state, error) {
 	if at < b.s.meta.revision {
 		return pastState{r: b.s.gen.db, at: at}, nil
 	}
+
 	s := &batch{s: b.s}
 	for _, block := range b.history.plain.list {
 		err := EachEvent(block.events, func(e Event) bool {
@@ -146,6 +163,7 @@ func (b *batch) atRevision(at Revision) (state, error) {
 			return nil, err
 		}
 	}
+
 	return s, nil
 }
 
@@ -154,7 +172,13 @@ func (b *batch) stat(key []byte) (KeyValue, bool, error) {
 	if err != nil || p.version == 0 {
 		return KeyValue{}, false, err
 	}
-	return KeyValue{Key: key, CreateRevision: p.create, ModRevision: p.mod, Version: p.version, Lease: p.lease}, true, nil
+	return KeyValue{
+		Key:            key,
+		CreateRevision: p.create,
+		ModRevision:    p.mod,
+		Version:        p.version,
+		Lease:          p.lease,
+	}, true, nil
 }
 
 func (b *batch) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
@@ -188,9 +212,10 @@ func (b *batch) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
 		}
 		return nil
 	}
+
 	err := scanKeys(b.s.gen.db, lo, hi, values, func(kv KeyValue) error {
 		err := visitOwn(kv.Key)
-		if err != nil || len(own) > 0 && bytes.Equal(b.writes.key(own[0]), kv.Key) { // the batch has replaced it
+		if err != nil || (len(own) > 0 && bytes.Equal(b.writes.key(own[0]), kv.Key)) { // the batch has replaced it
 			return err
 		}
 		return f(kv)
@@ -198,6 +223,7 @@ func (b *batch) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
 	if err != nil {
 		return err
 	}
+
 	return visitOwn(nil)
 }
 
@@ -222,8 +248,8 @@ func (w *rowWriter) setOrDelete(key, value []byte, present bool) {
 	}
 }
 
-// fill converts the batch to rows, by kind and in key order: the database inserts them fastest in that order. stored is the
-// history.
+// fill converts the batch to rows, by kind and in key order: the database inserts them fastest in that order. stored is
+// the history.
 func (b *batch) fill(rows *rowWriter, stored []block) {
 	order := b.writes.inOrder()
 	for _, i := range order {
@@ -231,11 +257,13 @@ func (b *batch) fill(rows *rowWriter, stored []block) {
 		b.buf = rowKey(b.buf[:0], p.kv.Key)
 		rows.setOrDelete(b.buf, b.rows[p.from:p.to], p.kv.Version > 0)
 	}
+
 	for i := range b.values { // including those that the batch itself has replaced, because events refer to them
 		v := &b.values[i]
 		b.buf = rowValue(b.buf[:0], v.ModRevision, v.Key)
 		rows.set(b.buf, v.Value)
 	}
+
 	for _, i := range order {
 		p := &b.writes.list[i]
 		if deleted := p.kv.Version == 0; deleted || p.before.deleted() {
@@ -245,19 +273,23 @@ func (b *batch) fill(rows *rowWriter, stored []block) {
 			rows.setOrDelete(b.buf[:n], b.buf[n:], deleted)
 		}
 	}
+
 	for i := range stored {
 		b.buf = stored[i].last.append(b.buf[:0])
 		rows.set(b.buf, stored[i].events)
 	}
+
 	for i := range b.kept {
 		rows.set(rowKept(nil, b.kept[i].Key), appendStored(nil, &b.kept[i]))
 	}
+
 	b.fillLeases(rows, order)
 	for _, origin := range sortedKeys(make([]uint64, 0, 8), b.windows) {
 		key, w := rowWindow(origin), b.windows[origin]
 		b.buf = w.appendTo(append(b.buf[:0], key...))
 		rows.set(b.buf[:len(key)], b.buf[len(key):])
 	}
+
 	key := rowApplied()
 	b.buf = b.meta.append(append(b.buf[:0], key...))
 	rows.set(b.buf[:len(key)], b.buf[len(key):])
@@ -272,9 +304,9 @@ func sortedKeys[K int64 | uint64, V any](buf []K, m map[K]V) []K {
 	return buf
 }
 
-// history collects a batch's events in two forms. plain contains all events with their values, for Options.OnChange. Its
-// blocks are also stored as they are, up to the first event that refers to a separated value. That event and all later ones
-// are stored as bare blocks.
+// history collects a batch's events in two forms. plain contains all events with their values, for Options.OnChange.
+// Its blocks are also stored as they are, up to the first event that refers to a separated value. That event and all
+// later ones are stored as bare blocks.
 type history struct {
 	plain, bare blocks
 	storedPlain int           // number of plain blocks that are stored, if there are bare ones
@@ -282,19 +314,22 @@ type history struct {
 	events      int           // number of events
 }
 
-// add appends an event with the key's row and the row as it is stored in history. The events of a batch must come in order.
+// add appends an event with the key's row and the row as it is stored in history. The events of a batch must come in
+// order.
 func (h *history) add(kv *KeyValue, previous keyMeta, row, stored []byte) {
 	if h.last.revision == kv.ModRevision {
 		h.last.sub++
 	} else {
 		h.last = eventPosition{revision: kv.ModRevision}
 	}
+
 	h.events++
 	bare := len(h.bare.list) > 0
 	firstBare := !bare && (kv.separated || previous.separated)
 	if firstBare {
 		h.storedPlain = len(h.plain.list)
 	}
+
 	to := h.plain.next(len(kv.Key)+len(row), firstBare)
 	to.events = appendEvent(to.events, to.last.revision, kv.ModRevision, kv.Key, previous.mod, row)
 	to.last = h.last
@@ -313,8 +348,8 @@ func (h *history) stored() []block {
 	return slices.Concat(h.plain.list[:h.storedPlain], h.bare.list)
 }
 
-// all returns all blocks with their values. They have little spare capacity, because the watch hub keeps them and counts only
-// their length.
+// all returns all blocks with their values. They have little spare capacity, because the watch hub keeps them and
+// counts only their length.
 func (h *history) all() [][]byte {
 	var all [][]byte
 	for _, b := range h.plain.list {
@@ -346,7 +381,8 @@ type blocks struct {
 	hint  int     // expected size of a block: the largest of the previous batch
 }
 
-// next returns the block for the next event, which takes about size bytes: a new one if the open one is full or if fresh is set.
+// next returns the block for the next event, which takes about size bytes: a new one if the open one is full or if
+// fresh is set.
 func (b *blocks) next(size int, fresh bool) *block {
 	if n := len(b.list); n == 0 || fresh || len(b.list[n-1].events)+size > blockBytes {
 		if b.spare == nil {
@@ -366,10 +402,12 @@ func (b *blocks) clear(handedOver bool) {
 			b.spare = last[:0]
 		}
 	}
+
 	b.hint = 0
 	for i := range b.list {
 		b.hint = min(max(b.hint, len(b.list[i].events)), blockBytes)
 	}
+
 	clear(b.list)
 	b.list = b.list[:0]
 }
@@ -425,7 +463,9 @@ func (w *writeSet) clear() {
 	clear(w.list)
 	clear(w.newest)
 	clear(w.changes)
-	w.list, w.sorted, w.changes = w.list[:0], w.sorted[:0], w.changes[:0]
+	w.list = w.list[:0]
+	w.sorted = w.sorted[:0]
+	w.changes = w.changes[:0]
 }
 
 func (w *writeSet) key(index int32) []byte { return w.list[index].kv.Key }
@@ -442,6 +482,7 @@ func (w *writeSet) inOrder() []int32 {
 		}
 		w.sorted = slices.Insert(w.sorted, at, i)
 	}
+
 	if !few {
 		slices.SortFunc(w.sorted, func(x, y int32) int { return bytes.Compare(w.key(x), w.key(y)) })
 	}
@@ -449,7 +490,9 @@ func (w *writeSet) inOrder() []int32 {
 }
 
 func (w *writeSet) search(key []byte) (at int, found bool) {
-	return slices.BinarySearchFunc(w.sorted, key, func(index int32, key []byte) int { return bytes.Compare(w.key(index), key) })
+	return slices.BinarySearchFunc(w.sorted, key, func(index int32, key []byte) int {
+		return bytes.Compare(w.key(index), key)
+	})
 }
 
 // within returns the indexes of the written keys in [lo, hi), in key order. The result is valid until the next put.

@@ -11,17 +11,22 @@ import (
 // TestBlocksHaveLittleSpareCapacity: the receiver of the blocks bounds its memory by their length.
 func TestBlocksHaveLittleSpareCapacity(t *testing.T) {
 	length, capacity := 0, 0
-	s := mustOpen(t, "s", Options{Engine: memory.New(), OnChange: func(c Changes) {
-		for _, b := range c.Blocks {
-			length, capacity = length+len(b), capacity+cap(b)
-		}
-	}})
+	s := mustOpen(t, "s", Options{
+		Engine: memory.New(),
+		OnChange: func(c Changes) {
+			for _, b := range c.Blocks {
+				length, capacity = length+len(b), capacity+cap(b)
+			}
+		},
+	})
 	defer mustClose(t, s)
+
 	w := &entryBuilder{}
 	separated := Op{Put: &PutRequest{Key: []byte("large"), Value: make([]byte, 600)}} // begins a second block
 	for i := range 100 {
 		mustApply(t, s, []Entry{w.entry(putOf(numbered(i)), separated)})
 	}
+
 	if capacity > 2*length {
 		t.Fatalf("blocks of %d bytes occupy %d bytes", length, capacity)
 	}
@@ -37,6 +42,7 @@ func BenchmarkShortLeases(b *testing.B) {
 			w.entry(Op{Put: &PutRequest{Key: numbered(int(id)), Lease: id}}),
 			w.command(Command{Revoke: &Revocation{Leases: []int64{id}}}))
 	}
+
 	for b.Loop() {
 		s := mustOpen(b, b.TempDir(), Options{})
 		mustApply(b, s, entries)
@@ -59,13 +65,16 @@ func (r rowRecorder) Set(key, _ []byte) error {
 func TestRowOrder(t *testing.T) {
 	s := mustOpen(t, "s", Options{Engine: memory.New()})
 	defer mustClose(t, s)
+
 	b := &s.batch
 	b.begin()
 	defer b.end()
+
 	for i := range 50 {
 		b.admit(&Command{ID: CommandID{Origin: uint64(i + 1), Boot: 1, Seq: 1}})
 		must(t, b.grant(&Lease{ID: int64(i + 1), TTL: 5}))
 	}
+
 	rows := rowRecorder{keys: map[byte][]string{}}
 	b.fill(&rowWriter{Batch: rows}, nil)
 	for _, kind := range []byte{prefixLease, prefixWindow} {

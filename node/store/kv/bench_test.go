@@ -33,9 +33,13 @@ func newLoadGenerator(keys uint64) *loadGenerator {
 func (f *loadGenerator) batch(entries []Entry) []Entry {
 	for i := range entries {
 		f.index++
-		c := Command{ID: CommandID{Origin: 0xabcdef0123456789, Boot: 1, Seq: f.index}, Floor: f.index - min(f.index, 200), Txn: Txn{Success: []Op{{
-			Put: &PutRequest{Key: benchKey(f.rng.Uint64N(f.keys)), Value: f.value},
-		}}}}
+		c := Command{
+			ID:    CommandID{Origin: 0xabcdef0123456789, Boot: 1, Seq: f.index},
+			Floor: f.index - min(f.index, 200),
+			Txn: Txn{Success: []Op{{
+				Put: &PutRequest{Key: benchKey(f.rng.Uint64N(f.keys)), Value: f.value},
+			}}},
+		}
 		entries[i] = Entry{Index: f.index, Term: 1, Command: c.AppendTo(entries[i].Command[:0])}
 	}
 	return entries
@@ -43,7 +47,11 @@ func (f *loadGenerator) batch(entries []Entry) []Entry {
 
 func (f *loadGenerator) fill(b *testing.B, s *Store) {
 	for i := range f.keys {
-		c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: i}, Floor: i, Txn: Txn{Success: []Op{{Put: &PutRequest{Key: benchKey(i), Value: f.value}}}}}
+		c := Command{
+			ID:    CommandID{Origin: 1, Boot: 1, Seq: i},
+			Floor: i,
+			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: benchKey(i), Value: f.value}}}},
+		}
 		f.index++
 		if _, err := s.Apply([]Entry{{Index: f.index, Term: 1, Command: c.AppendTo(nil)}}, 0, nil); err != nil {
 			b.Fatal(err)
@@ -58,8 +66,8 @@ func (f *loadGenerator) fill(b *testing.B, s *Store) {
 	}
 }
 
-// cpuTime returns the processor time used by this process, in ns. Unlike wall-clock time it excludes other processes and
-// includes the database's background work.
+// cpuTime returns the processor time used by this process, in ns. Unlike wall-clock time it excludes other processes
+// and includes the database's background work.
 func cpuTime(b testing.TB) int64 {
 	b.Helper()
 	var u unix.Rusage
@@ -75,6 +83,7 @@ func BenchmarkApply(b *testing.B) {
 		b.Run(fmt.Sprint("batch=", size), func(b *testing.B) {
 			s := mustOpen(b, b.TempDir(), Options{})
 			defer mustClose(b, s)
+
 			f := newLoadGenerator(benchKeys)
 			f.fill(b, s)
 			entries := make([]Entry, size)
@@ -84,6 +93,7 @@ func BenchmarkApply(b *testing.B) {
 			for done := 0; done < b.N; done += size {
 				mustApply(b, s, f.batch(entries))
 			}
+
 			b.ReportMetric(float64(cpuTime(b)-cpu)/float64(b.N), "cpu-ns/op")
 			b.ReportMetric(float64(s.batch.lookup.count-lookups)/float64(b.N), "lookups/op")
 		})
@@ -94,6 +104,7 @@ func BenchmarkApply(b *testing.B) {
 func BenchmarkRange(b *testing.B) {
 	s := mustOpen(b, b.TempDir(), Options{})
 	defer mustClose(b, s)
+
 	f := newLoadGenerator(benchKeys)
 	f.fill(b, s)
 	for name, key := range map[string]func() []byte{
@@ -112,6 +123,7 @@ func BenchmarkRange(b *testing.B) {
 			b.ReportMetric(float64(cpuTime(b)-cpu)/float64(b.N), "cpu-ns/op")
 		})
 	}
+
 	b.Run("list=100", func(b *testing.B) {
 		b.ReportAllocs()
 		for range b.N {
@@ -127,10 +139,12 @@ func BenchmarkRange(b *testing.B) {
 func BenchmarkRevoke(b *testing.B) {
 	s := mustOpen(b, b.TempDir(), Options{})
 	defer mustClose(b, s)
+
 	const together = 64
 	f := newLoadGenerator(benchKeys)
 	f.fill(b, s)
 	ids := func(n int) (from, to int64) { return int64(n*together + 1), int64((n + 1) * together) }
+
 	apply := func(commands ...Command) {
 		var entries []Entry
 		for _, c := range commands {
@@ -140,15 +154,29 @@ func BenchmarkRevoke(b *testing.B) {
 		}
 		mustApply(b, s, entries)
 	}
+
 	n := max(b.N/together, 1)
 	for i := range n {
 		var commands []Command
 		for id, to := ids(i); id <= to; id++ {
 			commands = append(commands, Command{Grant: &Lease{ID: id, TTL: 60}},
-				Command{Txn: Txn{Success: []Op{{Put: &PutRequest{Key: binary.BigEndian.AppendUint64([]byte("leased/"), uint64(id)), Value: f.value, Lease: id}}}}})
+				Command{
+					Txn: Txn{
+						Success: []Op{
+							{
+								Put: &PutRequest{
+									Key:   binary.BigEndian.AppendUint64([]byte("leased/"), uint64(id)),
+									Value: f.value,
+									Lease: id,
+								},
+							},
+						},
+					},
+				})
 		}
 		apply(commands...)
 	}
+
 	b.ReportAllocs()
 	b.ResetTimer()
 	cpu := cpuTime(b)
@@ -159,6 +187,7 @@ func BenchmarkRevoke(b *testing.B) {
 		}
 		apply(Command{Revoke: &r})
 	}
+
 	b.ReportMetric(float64(cpuTime(b)-cpu)/float64(n*together), "cpu-ns/op")
 	if len(s.leases) > 0 {
 		b.Fatalf("%d leases are left", len(s.leases))

@@ -15,8 +15,10 @@ func FuzzDecodersAllocate(f *testing.F) {
 		f.Add(binary.AppendUvarint(complete[:at:at], 1<<62))
 		f.Add(binary.AppendUvarint(complete[:at:at], 1<<20))
 	}
+
 	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	f.Add(w.appendTo(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		least := uint64(1 << 62)
 		for range 3 { // other goroutines may allocate at the same time

@@ -5,8 +5,8 @@ import (
 	"math/bits"
 )
 
-// keyMeta is the part of a key's newest version that a write needs. Version 0 with a modification revision is a deletion. The
-// zero value means that nothing is known of the key.
+// keyMeta is the part of a key's newest version that a write needs. Version 0 with a modification revision is a
+// deletion. The zero value means that nothing is known of the key.
 type keyMeta struct {
 	create, mod Revision
 	version     int64
@@ -18,20 +18,26 @@ type keyMeta struct {
 func (p *keyMeta) deleted() bool { return p.version == 0 && p.mod > 0 }
 
 func (kv *KeyValue) keyMeta() keyMeta {
-	return keyMeta{create: kv.CreateRevision, mod: kv.ModRevision, version: kv.Version, lease: kv.Lease, separated: kv.separated}
+	return keyMeta{
+		create:    kv.CreateRevision,
+		mod:       kv.ModRevision,
+		version:   kv.Version,
+		lease:     kv.Lease,
+		separated: kv.separated,
+	}
 }
 
-// metaCache caches the newest version, without the value, of keys that were written or looked up, so that a put need not
-// read the database. A hit is always exact; a miss only costs a read. It is used by the applying goroutine alone. It
-// consists of shards that grow independently up to a limit: a store with few keys has a small cache, and no write waits for
-// the whole cache to grow.
+// metaCache caches the newest version, without the value, of keys that were written or looked up, so that a put need
+// not read the database. A hit is always exact; a miss only costs a read. It is used by the applying goroutine alone.
+// It consists of shards that grow independently up to a limit: a store with few keys has a small cache, and no write
+// waits for the whole cache to grow.
 type metaCache struct {
 	shards []cacheShard
 	shift  int // number of bits to shift a hash right to get its shard
 }
 
-// cacheShard contains no pointers: the slots are in one table and the keys in one ring buffer, in which new keys overwrite
-// the oldest ones. A slot is a hit only if its whole key is still in the ring and equal.
+// cacheShard contains no pointers: the slots are in one table and the keys in one ring buffer, in which new keys
+// overwrite the oldest ones. A slot is a hit only if its whole key is still in the ring and equal.
 type cacheShard struct {
 	hashes []uint64 // of the slots, in a separate array so that a search reads little memory; 0 is empty
 	slots  []cacheSlot
@@ -52,18 +58,28 @@ type cacheSlot struct {
 }
 
 func (s *cacheSlot) keyMeta() keyMeta {
-	return keyMeta{create: s.create, mod: s.mod, version: s.version, lease: s.lease, separated: s.separated}
+	return keyMeta{
+		create:    s.create,
+		mod:       s.mod,
+		version:   s.version,
+		lease:     s.lease,
+		separated: s.separated,
+	}
 }
 
 func (s *cacheSlot) set(p keyMeta) {
-	s.create, s.mod, s.version, s.lease, s.separated = p.create, p.mod, p.version, p.lease, p.separated
+	s.create = p.create
+	s.mod = p.mod
+	s.version = p.version
+	s.lease = p.lease
+	s.separated = p.separated
 }
 
 const (
 	// cacheWays is the number of consecutive slots that a key may use. With fewer, a nearly full table loses many keys.
 	cacheWays = 32
-	// cacheFull is how many eighths of a shard's slots must be in use before it grows. Below that, a key without an empty
-	// slot replaces another one, because a larger table would be mostly empty.
+	// cacheFull is how many eighths of a shard's slots must be in use before it grows. Below that, a key without an
+	// empty slot replaces another one, because a larger table would be mostly empty.
 	cacheFull = 6
 	// cacheKeyBytes is the size of the ring per slot. All keys fit if they are that long on average.
 	cacheKeyBytes = 32
@@ -77,11 +93,13 @@ func newMetaCache(slots int) metaCache {
 	if slots >= cacheShards*cacheLeast {
 		n = cacheShards
 	}
+
 	c := metaCache{shards: make([]cacheShard, n), shift: 65 - bits.Len(uint(n))}
 	limit := cacheWays
 	for limit < slots/n {
 		limit *= 2
 	}
+
 	for i := range c.shards {
 		c.shards[i] = newCacheShard(min(limit, cacheLeast), limit)
 	}
@@ -90,7 +108,10 @@ func newMetaCache(slots int) metaCache {
 
 func newCacheShard(slots, limit int) cacheShard {
 	return cacheShard{
-		hashes: make([]uint64, slots+cacheWays), slots: make([]cacheSlot, slots+cacheWays), ring: make([]byte, cacheKeyBytes*slots), most: limit,
+		hashes: make([]uint64, slots+cacheWays),
+		slots:  make([]cacheSlot, slots+cacheWays),
+		ring:   make([]byte, cacheKeyBytes*slots),
+		most:   limit,
 	}
 }
 
@@ -144,6 +165,7 @@ func (c *cacheShard) put(key []byte, hash uint64, p keyMeta) {
 	if len(key) == 0 || len(key) > cacheKeyBytes*c.most/4 {
 		return
 	}
+
 	i := c.find(key, hash)
 	if i < 0 {
 		for c.size() < c.most && !c.fits(key, hash) {
@@ -152,6 +174,7 @@ func (c *cacheShard) put(key []byte, hash uint64, p keyMeta) {
 		i = c.victim(hash)
 		c.enter(i, key, hash)
 	}
+
 	c.slots[i].set(p)
 }
 

@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/node/store/kv/seeds"
 )
 
-// TestCacheIsExactAndBounded: a hit always returns the key's newest version, also if keys have equal hashes, overwrite each
-// other or are too long; and the cache does not exceed its size.
+// TestCacheIsExactAndBounded: a hit always returns the key's newest version, also if keys have equal hashes, overwrite
+// each other or are too long; and the cache does not exceed its size.
 func TestCacheIsExactAndBounded(t *testing.T) {
 	for _, seed := range seeds.Of(t, 20) {
 		rng := rand.New(rand.NewPCG(seed, 9))
@@ -20,15 +20,18 @@ func TestCacheIsExactAndBounded(t *testing.T) {
 		ring := cacheKeyBytes * limit
 		newest := map[string]keyMeta{}
 		hits := 0
+
 		for step := range 20_000 {
 			key := bytes.Repeat([]byte{byte(rng.IntN(200))}, rng.IntN(40))
 			if rng.IntN(50) == 0 {
 				key = bytes.Repeat([]byte{byte(rng.IntN(3))}, rng.IntN(2*ring))
 			}
+
 			hash := uint64(len(key)) * 0x9e3779b97f4a7c15 >> 60 // few hashes with many keys each
 			if len(key) > 0 {
 				hash += uint64(key[0])
 			}
+
 			if rng.IntN(2) == 0 {
 				p := keyMeta{version: int64(rng.IntN(3)), mod: Revision(step)}
 				c.put(key, hash, p)
@@ -39,11 +42,13 @@ func TestCacheIsExactAndBounded(t *testing.T) {
 					t.Fatalf("seed %d, step %d: key of %d bytes: %+v, want %+v", seed, step, len(key), got, want)
 				}
 			}
+
 			if rng.IntN(5000) == 0 {
 				c.clear()
 				clear(newest)
 			}
 		}
+
 		if s := &c.shards[0]; hits == 0 || s.size() > limit || len(s.ring) != cacheKeyBytes*s.size() {
 			t.Fatalf("seed %d: %d hits, %d slots of %d, ring of %d bytes", seed, hits, s.size(), limit, len(s.ring))
 		}
@@ -59,12 +64,14 @@ func TestCacheCapacity(t *testing.T) {
 		k := fmt.Appendf(nil, "/registry/leases/node-%05d", i)
 		return k, maphash.Bytes(seed, k)
 	}
+
 	size := func() (n int) {
 		for i := range c.shards {
 			n += c.shards[i].size()
 		}
 		return n
 	}
+
 	for i := range slots * 3 / 4 {
 		k, hash := key(i)
 		c.put(k, hash, keyMeta{version: int64(i + 1)})
@@ -72,9 +79,11 @@ func TestCacheCapacity(t *testing.T) {
 			t.Fatalf("for %d keys there are %d slots", i, size())
 		}
 	}
+
 	if size() != slots {
 		t.Fatalf("it has grown to %d slots, want %d", size(), slots)
 	}
+
 	missing := 0
 	for i := range slots * 3 / 4 {
 		k, hash := key(i)
@@ -82,6 +91,7 @@ func TestCacheCapacity(t *testing.T) {
 			missing++
 		}
 	}
+
 	if missing > slots*3/4/8 { // lost where eight consecutive slots are full before the shard grows
 		t.Fatalf("%d of %d keys are missing", missing, slots*3/4)
 	}
@@ -96,6 +106,7 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 	o.CacheSlots = 4096
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
+
 	index := uint64(0)
 	apply := func(ops ...Op) Result {
 		t.Helper()
@@ -107,18 +118,22 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 		}
 		return r
 	}
+
 	key := func(i int) []byte { return fmt.Appendf(nil, "key-%03d", i) }
 	put := func(i int) Op { return Op{Put: &PutRequest{Key: key(i), Value: make([]byte, 100)}} }
 	for i := range 500 {
 		apply(put(i))
 	}
+
 	first := s.batch.lookup.count
 	if first != 500 {
 		t.Fatalf("the first puts of 500 keys read the database %d times, want once each", first)
 	}
+
 	for i := range 500 {
 		apply(put(i))
 	}
+
 	apply(Op{Delete: &DeleteRequest{Key: key(100), End: key(200)}})
 	apply(Op{Delete: &DeleteRequest{Key: key(7)}})
 	apply(put(7), put(300))
@@ -127,16 +142,27 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 	for i := 100; i < 200; i++ {
 		apply(put(i))
 	}
+
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range 500 {
 		apply(put(i))
 	}
+
 	if s.batch.lookup.count != first {
 		t.Fatalf("later puts read the database %d times", s.batch.lookup.count-first)
 	}
-	for i, version := range map[int]int64{0: 3, 7: 2, 100: 2, 199: 2, 200: 3, 300: 2} {
+
+	for i, version := range map[int]int64{
+		0:   3,
+		7:   2,
+		100: 2,
+		199: 2,
+		200: 3,
+		300: 2,
+	} {
 		r, err := s.Read(t.Context(), get(string(key(i))))
 		if err != nil || r.Responses[0].Range.KVs[0].Version != version {
 			t.Errorf("%s: %s, want version %d: %v", key(i), show(&r), version, err)
@@ -144,8 +170,8 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 	}
 }
 
-// TestCacheKeepsKeysThatFit: a cache that has grown to 95 % of its limit has lost few keys on the way. Each lost key costs a
-// put a read of the database.
+// TestCacheKeepsKeysThatFit: a cache that has grown to 95 % of its limit has lost few keys on the way. Each lost key
+// costs a put a read of the database.
 func TestCacheKeepsKeysThatFit(t *testing.T) {
 	const slots, keys = 1 << 18, 250_000
 	c := newMetaCache(slots)
@@ -153,12 +179,14 @@ func TestCacheKeepsKeysThatFit(t *testing.T) {
 	for i := range keys {
 		c.put(numbered(i), hashes.Uint64(), keyMeta{version: 1})
 	}
+
 	hashes, lost := rand.New(rand.NewPCG(1, 2)), 0
 	for i := range keys {
 		if _, ok := c.get(numbered(i), hashes.Uint64()); !ok {
 			lost++
 		}
 	}
+
 	t.Logf("lost %d of %d keys", lost, keys)
 	if lost > keys/25 {
 		t.Error("the cache has lost more than 4 % of the keys")

@@ -45,8 +45,8 @@ const (
 	flagCountOnly = 2
 )
 
-// Check returns an error that matches ErrMalformed if the command must not be proposed, because members could not decode
-// it.
+// Check returns an error that matches ErrMalformed if the command must not be proposed, because members could not
+// decode it.
 func (c *Command) Check() error {
 	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil)
 	if kinds > 1 {
@@ -85,11 +85,13 @@ func (t *Txn) check(depth int) error {
 	if max(len(t.Compares), len(t.Success), len(t.Failure)) > maxListed {
 		return fmt.Errorf("transaction with more than %d operations: %w", maxListed, ErrMalformed)
 	}
+
 	for i := range t.Compares {
 		if !t.Compares[i].known() {
 			return fmt.Errorf("compare %d has an unknown target or result: %w", i, ErrMalformed)
 		}
 	}
+
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		for i := range ops {
 			if err := ops[i].check(depth); err != nil {
@@ -97,6 +99,7 @@ func (t *Txn) check(depth int) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -218,7 +221,8 @@ func appendTxn(b []byte, t *Txn) []byte {
 func appendOps(b []byte, ops []Op) []byte {
 	b = binary.AppendUvarint(b, uint64(len(ops)))
 	for i := range ops {
-		switch op := &ops[i]; {
+		op := &ops[i]
+		switch {
 		case op.Range != nil:
 			b = appendRange(append(b, opRange), op.Range)
 		case op.Put != nil:
@@ -279,7 +283,8 @@ func decodeID(d *codec.Decoder) CommandID {
 func DecodeCommand(b []byte) (Command, error) {
 	d := codec.NewDecoder(b)
 	if version := d.Byte(); version != commandVersion && !d.Failed() {
-		return Command{}, fmt.Errorf("command has version %d, this program supports %d: %w", version, commandVersion, ErrMalformed)
+		return Command{}, fmt.Errorf("command has version %d, this program supports %d: %w",
+			version, commandVersion, ErrMalformed)
 	}
 
 	c := Command{
@@ -419,6 +424,7 @@ func decodeRange(d *codec.Decoder) *RangeRequest {
 		MinCreate: Revision(d.Varint()),
 		MaxCreate: Revision(d.Varint()),
 	}
+
 	d.Require(r.known())
 	return r
 }

@@ -19,58 +19,139 @@ import (
 
 // sample returns a command in which every field of every kind of operation is set.
 func sample() Command {
-	return Command{ID: CommandID{Origin: 300, Boot: 2, Seq: 9}, Floor: 7, Txn: Txn{
-		Compares: []Compare{
-			{Key: []byte("c"), End: []byte("d"), Target: CompareMod, Result: CompareGreater, Number: -5},
-			{Key: []byte("c"), Target: CompareValue, Result: CompareNotEqual, Value: []byte("x")},
+	return Command{
+		ID:    CommandID{Origin: 300, Boot: 2, Seq: 9},
+		Floor: 7,
+		Txn: Txn{
+			Compares: []Compare{
+				{
+					Key:    []byte("c"),
+					End:    []byte("d"),
+					Target: CompareMod,
+					Result: CompareGreater,
+					Number: -5,
+				},
+				{Key: []byte("c"), Target: CompareValue, Result: CompareNotEqual, Value: []byte("x")},
+			},
+			Success: []Op{
+				{Put: &PutRequest{Key: []byte("k"), Value: []byte("v"), Lease: 64, PrevKV: true}},
+				{Put: &PutRequest{Key: []byte("k2"), IgnoreValue: true, IgnoreLease: true}},
+				{Delete: &DeleteRequest{Key: []byte("a"), End: []byte{0}, PrevKV: true}},
+			},
+			Failure: []Op{
+				{Range: &RangeRequest{
+					Key:       []byte("r"),
+					End:       []byte("s"),
+					Limit:     1,
+					Revision:  2,
+					Order:     SortDescend,
+					Target:    SortByValue,
+					KeysOnly:  true,
+					CountOnly: true,
+					MinMod:    3,
+					MaxMod:    4,
+					MinCreate: 5,
+					MaxCreate: 6,
+				}},
+				{Txn: &Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("n")}}}}},
+			},
 		},
-		Success: []Op{
-			{Put: &PutRequest{Key: []byte("k"), Value: []byte("v"), Lease: 64, PrevKV: true}},
-			{Put: &PutRequest{Key: []byte("k2"), IgnoreValue: true, IgnoreLease: true}},
-			{Delete: &DeleteRequest{Key: []byte("a"), End: []byte{0}, PrevKV: true}},
-		},
-		Failure: []Op{
-			{Range: &RangeRequest{Key: []byte("r"), End: []byte("s"), Limit: 1, Revision: 2, Order: SortDescend, Target: SortByValue, KeysOnly: true, CountOnly: true, MinMod: 3, MaxMod: 4, MinCreate: 5, MaxCreate: 6}},
-			{Txn: &Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("n")}}}}},
-		},
-	}}
+	}
 }
 
 // TestGoldenForms pins the encoding of all commands and rows, which is frozen.
 func TestGoldenForms(t *testing.T) {
-	put := Command{ID: CommandID{Origin: 1 << 63, Boot: 1, Seq: 1}, Floor: 1, Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte("key"), Value: []byte("value")}}}}}
+	put := Command{
+		ID:    CommandID{Origin: 1 << 63, Boot: 1, Seq: 1},
+		Floor: 1,
+		Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte("key"), Value: []byte("value")}}}},
+	}
+
 	open := Command{ID: CommandID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Open: true}
 	all := sample()
-	m := meta{Applied: Applied{Index: 300, Term: 2, ConfigIndex: 5, Membership: []byte("abc"), StateHash: 0x01020304}, revision: 77, openToClients: true, compacted: 9, purged: 7}
+
+	m := meta{
+		Applied: Applied{
+			Index:       300,
+			Term:        2,
+			ConfigIndex: 5,
+			Membership:  []byte("abc"),
+			StateHash:   0x01020304,
+		},
+		revision:      77,
+		openToClients: true,
+		compacted:     9,
+		purged:        7,
+	}
+
 	rest := []Command{
 		{ID: CommandID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Compact: &Compaction{Revision: 300}},
 		{ID: CommandID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Grant: &Lease{ID: -2, TTL: 60}},
-		{ID: CommandID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Revoke: &Revocation{Term: 7, AppliedIndex: 8, Leases: []int64{5, -6}}},
-		{ID: CommandID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Checkpoint: &Checkpoint{Term: 7, AppliedIndex: 8, Leases: []Lease{{ID: 5, RemainingTTL: 30}}}},
+		{
+			ID:     CommandID{Origin: 1, Boot: 2, Seq: 3},
+			Floor:  4,
+			Revoke: &Revocation{Term: 7, AppliedIndex: 8, Leases: []int64{5, -6}},
+		},
+		{
+			ID:         CommandID{Origin: 1, Boot: 2, Seq: 3},
+			Floor:      4,
+			Checkpoint: &Checkpoint{Term: 7, AppliedIndex: 8, Leases: []Lease{{ID: 5, RemainingTTL: 30}}},
+		},
 	}
-	block := appendEvent(nil, 0, 300, []byte("k"), 2, appendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 300, Version: 4, Value: []byte("v")}))
-	apart := appendStored(nil, &KeyValue{CreateRevision: 2, ModRevision: 300, Version: 4, Lease: -1, Value: []byte("v"), separated: true})
+
+	block := appendEvent(nil, 0, 300, []byte("k"), 2, appendVersion(nil, &KeyValue{
+		CreateRevision: 2,
+		ModRevision:    300,
+		Version:        4,
+		Value:          []byte("v"),
+	}))
+
+	apart := appendStored(nil, &KeyValue{
+		CreateRevision: 2,
+		ModRevision:    300,
+		Version:        4,
+		Lease:          -1,
+		Value:          []byte("v"),
+		separated:      true,
+	})
+
 	bare := appendBare(nil, 0, 300, []byte("k"), keyMeta{mod: 2, separated: true}, apart)
 	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	for name, form := range map[string]struct {
 		bytes []byte
 		want  string
 	}{
-		"put command":      {put.AppendTo(nil), "048080808080808080800101010100000000010200036b65790576616c75650000"},
-		"open command":     {open.AppendTo(nil), "0401020304000001"},
-		"full command":     {all.AppendTo(nil), "04ac020209070000000202010163016409000303016300000178030201016b017680010206026b320000030101610100020103020401720173020406080a0c04000101000000016e0000000000000000"},
-		"applied row":      {m.append(nil), "ac0202054d0a080104030201616263"},
-		"key row's key":    {rowKey(nil, []byte("a\x00")), "6b6100"},
-		"key row":          {appendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 300, Version: 4, Lease: -1, Value: []byte("v")}), "02ac02040176"},
-		"compact command":  {rest[0].AppendTo(nil), "0401020304000002d804"},
-		"grant command":    {rest[1].AppendTo(nil), "04010203040000030378"},
-		"revoke command":   {rest[2].AppendTo(nil), "04010203040000040708020a0b"},
-		"left command":     {rest[3].AppendTo(nil), "04010203040000050708010a3c"},
-		"history's key":    {rowHistory(eventPosition{300, 2}), "68000000000000012c00000002"},
-		"history block":    {appendEvent(block, 300, 301, []byte("k"), 300, nil), "ac02016b020602ac0204007601016bac0200"},
-		"bare key row":     {apart, "0002ac020401"},
-		"value's key":      {rowValue(nil, 300, []byte("k")), "76000000000000012c6b"},
-		"bare block":       {appendBare(bare, 300, 301, []byte("k"), keyMeta{mod: 300}, nil), "00ac02016b05060002ac02040101016bd80400"},
+		"put command":  {put.AppendTo(nil), "048080808080808080800101010100000000010200036b65790576616c75650000"},
+		"open command": {open.AppendTo(nil), "0401020304000001"},
+		"full command": {
+			all.AppendTo(nil),
+			"04ac020209070000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
+				"020103020401720173020406080a0c04000101000000016e0000000000000000",
+		},
+		"applied row":   {m.append(nil), "ac0202054d0a080104030201616263"},
+		"key row's key": {rowKey(nil, []byte("a\x00")), "6b6100"},
+		"key row": {appendVersion(nil, &KeyValue{
+			CreateRevision: 2,
+			ModRevision:    300,
+			Version:        4,
+			Lease:          -1,
+			Value:          []byte("v"),
+		}), "02ac02040176"},
+		"compact command": {rest[0].AppendTo(nil), "0401020304000002d804"},
+		"grant command":   {rest[1].AppendTo(nil), "04010203040000030378"},
+		"revoke command":  {rest[2].AppendTo(nil), "04010203040000040708020a0b"},
+		"left command":    {rest[3].AppendTo(nil), "04010203040000050708010a3c"},
+		"history's key":   {rowHistory(eventPosition{300, 2}), "68000000000000012c00000002"},
+		"history block": {
+			appendEvent(block, 300, 301, []byte("k"), 300, nil),
+			"ac02016b020602ac0204007601016bac0200",
+		},
+		"bare key row": {apart, "0002ac020401"},
+		"value's key":  {rowValue(nil, 300, []byte("k")), "76000000000000012c6b"},
+		"bare block": {
+			appendBare(bare, 300, 301, []byte("k"), keyMeta{mod: 300}, nil),
+			"00ac02016b05060002ac02040101016bd80400",
+		},
 		"grave's key":      {rowTombstone(nil, []byte("a\x00")), "646100"},
 		"before's key":     {rowKept(nil, []byte("a\x00")), "626100"},
 		"lease's key":      {rowLease(nil, -2), "6cfffffffffffffffe"},
@@ -92,19 +173,35 @@ func TestGoldenState(t *testing.T) { onEachEngine(t, testGoldenState) }
 func testGoldenState(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", g.options("s"))
 	defer mustClose(t, s)
+
 	open := Command{ID: CommandID{Origin: 2, Boot: 1, Seq: 1}, Open: true}
-	del := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: 4}, Floor: 2, Txn: Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("b")}}}}}
-	entries := append(puts(1, 3, letter, "v"), Entry{Index: 4, Term: 1, Command: del.AppendTo(nil)}, Entry{Index: 5, Term: 2, Command: open.AppendTo(nil)})
+	del := Command{
+		ID:    CommandID{Origin: 1, Boot: 1, Seq: 4},
+		Floor: 2,
+		Txn:   Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("b")}}}},
+	}
+
+	entries := append(puts(1, 3, letter, "v"), Entry{Index: 4, Term: 1, Command: del.AppendTo(nil)}, Entry{
+		Index:   5,
+		Term:    2,
+		Command: open.AppendTo(nil),
+	})
+
 	if _, err := s.Apply(entries, 5, []byte("members")); err != nil {
 		t.Fatal(err)
 	}
+
 	var state []byte
 	v := s.View()
 	defer mustClose(t, v)
+
 	if err := v.Export(func(chunk []byte) error { state = append(state, chunk...); return nil }); err != nil {
 		t.Fatal(err)
 	}
-	const want = "02646201050d68000000000000000500000000230201620005020201007601016300050303010076010164000504040100760101620200026b63050303010076026b64050404010076026d6112050205050000013b753d636d656d62657273026d760104097700000000000000010a01031800000000000000097700000000000000020a01000200000000000000"
+
+	const want = "02646201050d680000000000000005000000002302016200050202010076010163000503030100760101640005040401" +
+		"00760101620200026b63050303010076026b64050404010076026d6112050205050000013b753d636d656d6265727302" +
+		"6d760104097700000000000000010a01031800000000000000097700000000000000020a01000200000000000000"
 	if got := hex.EncodeToString(state); got != want {
 		t.Errorf("the layout has changed (it is frozen): %s, want %s", got, want)
 	}
@@ -117,10 +214,12 @@ func TestCommandsRoundTrip(t *testing.T) {
 	for range 3000 {
 		commands = append(commands, g.command())
 	}
+
 	for _, c := range commands {
 		if err := c.Check(); err != nil {
 			t.Fatalf("%+v: %v", c, err)
 		}
+
 		b := c.AppendTo([]byte("before"))
 		got, err := DecodeCommand(b[len("before"):])
 		if err != nil {
@@ -133,13 +232,15 @@ func TestCommandsRoundTrip(t *testing.T) {
 			t.Fatalf("%+v has ID %+v", c, id)
 		}
 	}
+
 	all := sample()
 	if got, err := DecodeCommand(all.AppendTo(nil)); err != nil || !reflect.DeepEqual(got, all) {
 		t.Fatalf("decoded as %+v from %+v: %v", got, all, err)
 	}
 }
 
-// TestTruncatedCommandIsMalformed: no prefix of a command is a valid command, and neither is a command with trailing bytes.
+// TestTruncatedCommandIsMalformed: no prefix of a command is a valid command, and neither is a command with trailing
+// bytes.
 func TestTruncatedCommandIsMalformed(t *testing.T) {
 	c := sample()
 	b := c.AppendTo(nil)
@@ -148,6 +249,7 @@ func TestTruncatedCommandIsMalformed(t *testing.T) {
 			t.Fatalf("the first %d of %d bytes: %v", n, len(b), err)
 		}
 	}
+
 	if _, err := DecodeCommand(append(b, 0)); !errors.Is(err, ErrMalformed) {
 		t.Fatalf("a byte too many: %v", err)
 	}
@@ -196,6 +298,7 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 			t.Errorf("%s cannot be decoded: %v", name, err)
 		}
 	}
+
 	for name, bad := range map[string]Txn{
 		"too deep":           nested(maxNesting + 1),
 		"too long":           {Success: slicesOf(maxListed + 1)},
@@ -214,6 +317,7 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 			t.Errorf("%s was decoded: %v", name, err)
 		}
 	}
+
 	two := Command{Txn: Txn{Success: []Op{{Put: &PutRequest{}, Range: &RangeRequest{}}}}}
 	if err := two.Check(); !errors.Is(err, ErrMalformed) {
 		t.Errorf("an operation of two kinds: %v", err)
@@ -221,7 +325,9 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 }
 
 func TestReadOnly(t *testing.T) {
-	read, put, del := Op{Range: &RangeRequest{}}, Op{Put: &PutRequest{}}, Op{Delete: &DeleteRequest{}}
+	read := Op{Range: &RangeRequest{}}
+	put := Op{Put: &PutRequest{}}
+	del := Op{Delete: &DeleteRequest{}}
 	for want, txns := range map[bool][]Txn{
 		true:  {{}, {Success: []Op{read}, Failure: []Op{read, {Txn: &Txn{Failure: []Op{read}}}}}},
 		false: {{Success: []Op{put}}, {Failure: []Op{read, del}}, {Success: []Op{{Txn: &Txn{Failure: []Op{put}}}}}},
@@ -284,13 +390,16 @@ func FuzzDecodeCommand(f *testing.F) {
 	for _, e := range authEntries() {
 		f.Add(e.Command)
 	}
+
 	g := newGenerator(2)
 	for range 20 {
 		c := g.command()
 		f.Add(c.AppendTo(nil))
 	}
+
 	all := sample()
 	f.Add(all.AppendTo(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := DecodeCommand(b)
 		id := IDOf(b)
@@ -300,12 +409,14 @@ func FuzzDecodeCommand(f *testing.F) {
 			}
 			return
 		}
+
 		if id != c.ID {
 			t.Fatalf("%+v has ID %+v", c, id)
 		}
 		if err := c.Check(); err != nil {
 			t.Fatalf("decoded what may not be proposed: %v", err)
 		}
+
 		again, err := DecodeCommand(c.AppendTo(nil))
 		if err != nil || !reflect.DeepEqual(again, c) {
 			t.Fatalf("%+v became %+v: %v", c, again, err)
@@ -315,15 +426,45 @@ func FuzzDecodeCommand(f *testing.F) {
 
 // FuzzDecodeRows: rows that can be decoded keep their meaning when they are encoded again.
 func FuzzDecodeRows(f *testing.F) {
-	m := meta{Applied: Applied{Index: 300, Term: 2, ConfigIndex: 5, Membership: []byte("abc"), StateHash: 0x01020304}, revision: 77, openToClients: true, compacted: 9, purged: 7}
+	m := meta{
+		Applied: Applied{
+			Index:       300,
+			Term:        2,
+			ConfigIndex: 5,
+			Membership:  []byte("abc"),
+			StateHash:   0x01020304,
+		},
+		revision:      77,
+		openToClients: true,
+		compacted:     9,
+		purged:        7,
+	}
+
 	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	f.Add(m.append(nil))
 	f.Add(w.appendTo(nil))
 	f.Add(append(rowWindow(1), w.appendTo(nil)...))
-	f.Add(appendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 300, Version: 4, Lease: -1, Value: []byte("v")}))
-	row := appendStored(nil, &KeyValue{CreateRevision: 2, ModRevision: 300, Version: 4, Lease: -1, separated: true})
+
+	f.Add(appendVersion(nil, &KeyValue{
+		CreateRevision: 2,
+		ModRevision:    300,
+		Version:        4,
+		Lease:          -1,
+		Value:          []byte("v"),
+	}))
+
+	row := appendStored(nil, &KeyValue{
+		CreateRevision: 2,
+		ModRevision:    300,
+		Version:        4,
+		Lease:          -1,
+		separated:      true,
+	})
+
 	f.Add(row)
-	f.Add(appendBare(appendBare(nil, 0, 300, []byte("k"), keyMeta{mod: 2, separated: true}, row), 300, 301, []byte("k"), keyMeta{mod: 300, separated: true}, nil))
+	f.Add(appendBare(appendBare(nil, 0, 300, []byte("k"), keyMeta{mod: 2, separated: true}, row), 300, 301, []byte("k"),
+		keyMeta{mod: 300, separated: true}, nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		decodeAll(b)
 		if m, err := decodeMeta(b); err == nil {
@@ -331,11 +472,14 @@ func FuzzDecodeRows(f *testing.F) {
 				t.Fatalf("%+v became %+v: %v", m, again, err)
 			}
 		}
+
 		if kv, err := decodeStored(nil, b); err == nil {
-			if again, err := decodeStored(nil, appendStored(nil, &kv)); err != nil || fmt.Sprint(again) != fmt.Sprint(kv) {
+			again, err := decodeStored(nil, appendStored(nil, &kv))
+			if err != nil || fmt.Sprint(again) != fmt.Sprint(kv) {
 				t.Fatalf("%+v became %+v: %v", kv, again, err)
 			}
 		}
+
 		if w, err := decodeWindow(b); err == nil {
 			if again, err := decodeWindow(w.appendTo(nil)); err != nil || !reflect.DeepEqual(again, w) {
 				t.Fatalf("%+v became %+v: %v", w, again, err)
@@ -350,14 +494,19 @@ func FuzzImport(f *testing.F) {
 	var chunk []byte
 	for _, row := range [][2][]byte{
 		{rowVersion(), {layoutVersion}}, {rowApplied(), (&meta{Applied: Applied{Index: 9}, revision: 2}).append(nil)},
-		{rowKey(nil, []byte("a")), appendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 2, Version: 1, Value: []byte("v")})},
+		{
+			rowKey(nil, []byte("a")),
+			appendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 2, Version: 1, Value: []byte("v")}),
+		},
 		{rowWindow(5), w.appendTo(nil)},
 	} {
 		chunk = codec.AppendBytes(codec.AppendBytes(chunk, row[0]), row[1])
 	}
+
 	f.Add(chunk)
 	s := mustOpen(f, "s", small(vfs.NewMem()))
 	f.Cleanup(func() { mustClose(f, s) })
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		in, err := s.BeginImport()
 		if err != nil {

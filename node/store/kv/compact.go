@@ -11,9 +11,11 @@ import (
 func (b *batch) compact(c *Compaction) error {
 	switch {
 	case c.Revision <= b.meta.compacted:
-		return fmt.Errorf("compact at revision %d, already compacted at %d: %w", c.Revision, b.meta.compacted, ErrCompacted)
+		return fmt.Errorf("compact at revision %d, already compacted at %d: %w",
+			c.Revision, b.meta.compacted, ErrCompacted)
 	case c.Revision > b.meta.revision:
-		return fmt.Errorf("compact at revision %d, the newest is %d: %w", c.Revision, b.meta.revision, ErrFutureRevision)
+		return fmt.Errorf("compact at revision %d, the newest is %d: %w",
+			c.Revision, b.meta.revision, ErrFutureRevision)
 	}
 	b.meta.compacted = c.Revision
 	b.meta.hashRow(&b.buf, []byte{prefixHistory}, rowHistory(eventPosition{revision: c.Revision}))
@@ -27,7 +29,8 @@ type purgeStep struct {
 	upTo   Revision
 }
 
-// AddedEvents returns the number of events that the last Apply added to the history. Only the applying goroutine may call it.
+// AddedEvents returns the number of events that the last Apply added to the history. Only the applying goroutine may
+// call it.
 func (s *Store) AddedEvents() int { return s.batch.history.events }
 
 // GC purges history that a compaction made unreadable: blocks with about the given number of events, and at least one
@@ -40,12 +43,15 @@ func (s *Store) GC(events int) (more bool, err error) {
 	if s.Purged() {
 		return false, nil
 	}
+
 	t, more, err := s.nextPurge(events)
 	if err != nil {
 		return false, err
 	}
+
 	m := s.meta
-	if m.purged = t.upTo; !more { // nothing older than the compacted revision is left
+	m.purged = t.upTo
+	if !more { // nothing older than the compacted revision is left
 		m.purged = m.compacted - 1
 	}
 	if err := s.commitPurge(t, m); err != nil {
@@ -54,14 +60,16 @@ func (s *Store) GC(events int) (more bool, err error) {
 	if !more && s.hasTombstones {
 		s.hasTombstones, err = anyTombstone(s.gen.db)
 	}
+
 	return more, err
 }
 
-// nextPurge collects the next blocks whose events are all older than the compacted revision. Events at that revision stay,
-// because a watcher may start there.
+// nextPurge collects the next blocks whose events are all older than the compacted revision. Events at that revision
+// stay, because a watcher may start there.
 func (s *Store) nextPurge(events int) (t purgeStep, more bool, err error) {
 	t.newest, t.upTo = map[string]Event{}, s.meta.purged
 	found := 0
+
 	err = eachBlock(s.gen.db, s.meta.purged, func(last eventPosition, block []byte) error {
 		if last.revision >= s.meta.compacted {
 			return errStop
@@ -69,8 +77,10 @@ func (s *Store) nextPurge(events int) (t purgeStep, more bool, err error) {
 		if more = found >= events && found > 0; more {
 			return errStop
 		}
+
 		t.rows = append(t.rows, rowHistory(last))
 		t.upTo = last.revision
+
 		return EachEvent(bytes.Clone(block), func(e Event) bool {
 			t.newest[string(e.KV.Key)] = e
 			if e.prevSeparated {
@@ -80,24 +90,30 @@ func (s *Store) nextPurge(events int) (t purgeStep, more bool, err error) {
 			return true
 		})
 	})
+
 	return t, more, withoutStop(err)
 }
 
 func (s *Store) commitPurge(t purgeStep, m meta) error {
 	rows := rowWriter{Batch: s.gen.db.NewBatch(1024 + 64*len(t.newest))}
 	defer rows.Close()
+
 	for _, row := range t.rows {
 		rows.delete(row)
 	}
+
 	l := newLookup()
 	l.db, l.hasTombstones = s.gen.db, s.hasTombstones
 	defer l.close()
-	for _, key := range slices.Sorted(maps.Keys(t.newest)) { // sorted, so that the first error does not depend on map order
+
+	// sorted, so that the first error does not depend on map order
+	for _, key := range slices.Sorted(maps.Keys(t.newest)) {
 		e := t.newest[key]
 		if err := s.purgeEvent(&rows, l, []byte(key), &e); err != nil {
 			return err
 		}
 	}
+
 	rows.set(rowApplied(), m.append(nil))
 	if err := s.commit(&rows, m, nil); err != nil {
 		return fmt.Errorf("remove compacted history from the store: %w", err)
@@ -105,8 +121,8 @@ func (s *Store) commitPurge(t purgeStep, m meta) error {
 	return nil
 }
 
-// purgeEvent keeps the version of a purged event if a read at the compacted revision still needs it, that is if it is not the
-// key's newest version. It removes the tombstone of a purged deletion if the key does not exist again.
+// purgeEvent keeps the version of a purged event if a read at the compacted revision still needs it, that is if it is
+// not the key's newest version. It removes the tombstone of a purged deletion if the key does not exist again.
 func (s *Store) purgeEvent(rows *rowWriter, l *lookup, key []byte, e *Event) error {
 	now, cached := s.cache.get(key, s.opts.Hash(key))
 	if !cached { // and it is not added to the cache, which is for keys that are written often
@@ -115,6 +131,7 @@ func (s *Store) purgeEvent(rows *rowWriter, l *lookup, key []byte, e *Event) err
 			return err
 		}
 	}
+
 	isNewest := now.mod == e.KV.ModRevision && (now.version == 0) == e.Deletion()
 	switch {
 	case !e.Deletion() && !isNewest:
@@ -123,6 +140,7 @@ func (s *Store) purgeEvent(rows *rowWriter, l *lookup, key []byte, e *Event) err
 	case e.Deletion() && isNewest:
 		rows.delete(rowTombstone(nil, key))
 	}
+
 	if e.PrevRevision != 0 || e.Deletion() { // row b may hold a put of the deletion's revision
 		rows.delete(rowKept(nil, key))
 	}

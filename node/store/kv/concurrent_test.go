@@ -23,6 +23,7 @@ func testReadsDuringApply(t *testing.T, g testEngine) {
 	for reader := range 3 {
 		readers.Go(func() { readConcurrently(t, s, reader, &done) })
 	}
+
 	ahead := mustOpen(t, "ahead", g.options("ahead"))
 	index := uint64(0)
 	for round := range 6 {
@@ -41,11 +42,13 @@ func testReadsDuringApply(t *testing.T, g testEngine) {
 			transfer(t, ahead, s)
 		}
 	}
+
 	done.Store(true)
 	readers.Wait()
 	if a, b := hashOf(t, s), hashOf(t, ahead); a != b {
 		t.Errorf("states %s and %s", a, b)
 	}
+
 	mustClose(t, s)
 	mustClose(t, ahead)
 }
@@ -55,9 +58,13 @@ func pairedPuts(first uint64, n int) []Entry {
 	var entries []Entry
 	for i := first; i < first+uint64(n); i++ {
 		value := fmt.Appendf(nil, "%d", i)
-		c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: i}, Floor: i, Txn: Txn{Success: []Op{
-			{Put: &PutRequest{Key: []byte("a"), Value: value}}, {Put: &PutRequest{Key: []byte("z"), Value: value}},
-		}}}
+		c := Command{
+			ID:    CommandID{Origin: 1, Boot: 1, Seq: i},
+			Floor: i,
+			Txn: Txn{Success: []Op{
+				{Put: &PutRequest{Key: []byte("a"), Value: value}}, {Put: &PutRequest{Key: []byte("z"), Value: value}},
+			}},
+		}
 		entries = append(entries, Entry{Index: i, Term: 1, Command: c.AppendTo(nil)})
 	}
 	return entries
@@ -71,11 +78,13 @@ func readConcurrently(t *testing.T, s *Store, reader int, done *atomic.Bool) {
 		if reads%2 == reader%2 {
 			txn = get("z")
 		}
+
 		r, err := s.Read(t.Context(), txn)
 		if err != nil {
 			t.Errorf("read %d: %v", reads, err)
 			return
 		}
+
 		got := r.Responses[0].Range
 		want := fmt.Sprint(r.Revision - 1) // entry i has revision i+1
 		for _, kv := range got.KVs {
@@ -84,10 +93,12 @@ func readConcurrently(t *testing.T, s *Store, reader int, done *atomic.Bool) {
 				return
 			}
 		}
-		if r.Revision < last || r.Revision > 1 && int(got.Count) != len(txn.Success[0].Range.End)+1 {
+
+		if r.Revision < last || (r.Revision > 1 && int(got.Count) != len(txn.Success[0].Range.End)+1) {
 			t.Errorf("read %d: revision %d after %d: %s", reads, r.Revision, last, show(&r))
 			return
 		}
+
 		last = r.Revision
 	}
 }
@@ -102,8 +113,10 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 		}
 		return nil
 	}))
+
 	s := mustOpen(t, "s", small(fs))
 	var applier sync.WaitGroup
+
 	applier.Go(func() {
 		for i := uint64(1); i <= 200; i++ {
 			if _, err := s.Apply(puts(i, i, letter, strings.Repeat("v", 4000)), 0, nil); err != nil {
@@ -111,6 +124,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 			}
 		}
 	})
+
 	deadline := time.Now().Add(30 * time.Second)
 	for rounds := 0; rounds < 20; { // 20 rounds of reads during the same commit
 		before := s.published.seq.Load()
@@ -119,19 +133,23 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 				t.Fatalf("%s: %v", show(&r), err)
 			}
 		}
+
 		v := s.View()
 		mustClose(t, v)
-		if rounds++; before%2 == 0 || s.published.seq.Load() != before {
+		rounds++
+		if before%2 == 0 || s.published.seq.Load() != before {
 			rounds = 0
 		}
 		if time.Now().After(deadline) {
 			t.Fatalf("after %d changes Apply never waited for the disk", before)
 		}
 	}
+
 	close(release)
 	applier.Wait()
 	if s.Applied().Index != 200 {
 		t.Errorf("applied %d of 200 entries", s.Applied().Index)
 	}
+
 	mustClose(t, s)
 }

@@ -7,19 +7,22 @@ import (
 	"time"
 )
 
-// A small command can take far more memory and time than its size: it may delete a range, keep large values, or scan the same keys
-// many times. Every member pays that cost, applies no other command meanwhile, and pays it again when it replays its log. So the
-// member that receives a request measures the cost before it proposes the command. It measures on its own state, which lacks the
-// writes that are still on their way through the log.
+// A small command can take far more memory and time than its size: it may delete a range, keep large values, or scan
+// the same keys many times. Every member pays that cost, applies no other command meanwhile, and pays it again when it
+// replays its log. So the member that receives a request measures the cost before it proposes the command. It measures
+// on its own state, which lacks the writes that are still on their way through the log.
 
 // Errors of CheckCost, besides *RemovalError.
 var (
-	ErrKeepsTooMuch = errors.New("the transaction keeps more bytes of values with ignore_value than the memory limit of the members allows: split it, or raise the memory limit of all members")
-	ErrScansTooMuch = errors.New("the compares and ranges of the transaction take too long to scan for one write: use fewer or smaller ranges, or read them in a request that does not write")
+	ErrKeepsTooMuch = errors.New("the transaction keeps more bytes of values with ignore_value than the memory limit " +
+		"of the members allows: split it, or raise the memory limit of all members")
+	ErrScansTooMuch = errors.New("the compares and ranges of the transaction take too long to scan for one write: " +
+		"use fewer or smaller ranges, or read them in a request that does not write")
 )
 
 const (
-	// keptFactor is how many times a kept value is in memory while it is written: 3.6 were measured with values of 1.4 MB.
+	// keptFactor is how many times a kept value is in memory while it is written: 3.6 were measured with values of 1.4
+	// MB.
 	keptFactor = 4
 	// maxScanTime is how long the scans of a writing transaction may take, besides the slowest one.
 	maxScanTime = time.Second
@@ -27,8 +30,8 @@ const (
 	ownPutTime = 50 * time.Nanosecond
 )
 
-// CheckCost returns an error if a writing transaction would take too much memory or time on the current state: a *RemovalError,
-// ErrKeepsTooMuch or ErrScansTooMuch. It does not evaluate compares, so either branch counts.
+// CheckCost returns an error if a writing transaction would take too much memory or time on the current state: a
+// *RemovalError, ErrKeepsTooMuch or ErrScansTooMuch. It does not evaluate compares, so either branch counts.
 func (s *Store) CheckCost(ctx context.Context, t *Txn) error {
 	if err := s.checkScans(ctx, t); err != nil { // first, because it also bounds the time of checkRemoval
 		return err
@@ -39,21 +42,26 @@ func (s *Store) CheckCost(ctx context.Context, t *Txn) error {
 	return s.checkKeptValues(t)
 }
 
-// checkKeptValues limits the values that puts with IgnoreValue write again. One is always allowed: a request has contained it.
+// checkKeptValues limits the values that puts with IgnoreValue write again. One is always allowed: a request has
+// contained it.
 func (s *Store) checkKeptValues(t *Txn) error {
 	keeps := func(op *Op) bool { return op.Put != nil && op.Put.IgnoreValue }
 	if s.opts.RemovalBytes == 0 || t.count(keeps) < 2 {
 		return nil
 	}
+
 	v := s.View()
 	defer v.Close()
+
 	total := 0 // bytes of memory
 	add := func(bytes int) error {
-		if total += keptFactor * bytes; total > s.opts.RemovalBytes {
+		total += keptFactor * bytes
+		if total > s.opts.RemovalBytes {
 			return ErrKeepsTooMuch
 		}
 		return nil
 	}
+
 	return t.addLarger(&total, func(op *Op) (err error) {
 		if keeps(op) {
 			_, _, err = v.get(op.Put.Key, add)
@@ -73,16 +81,18 @@ func (t *Txn) count(matches func(*Op) bool) (n int) {
 	return n
 }
 
-// checkScans executes the scans of a transaction and limits their time. The slowest one does not count, so that a store of any size
-// allows one scan, and one pause of this process rejects nothing. Counting keys would not suffice: a scan also passes deleted keys
-// and history that it does not return. Without Options.Clock there is no limit.
+// checkScans executes the scans of a transaction and limits their time. The slowest one does not count, so that a store
+// of any size allows one scan, and one pause of this process rejects nothing. Counting keys would not suffice: a scan
+// also passes deleted keys and history that it does not return. Without Options.Clock there is no limit.
 func (s *Store) checkScans(ctx context.Context, t *Txn) error {
 	now, scans := s.opts.Clock.Now, t.appendScans(nil)
 	if now == nil || len(scans) < 2 {
 		return nil
 	}
+
 	v := s.View()
 	defer v.Close()
+
 	v.ctx = ctx
 	puts := putsOf(t)
 	var total, slowest time.Duration
@@ -97,6 +107,7 @@ func (s *Store) checkScans(ctx context.Context, t *Txn) error {
 			return ErrScansTooMuch
 		}
 	}
+
 	return nil
 }
 
@@ -105,21 +116,24 @@ func (v *View) tryScan(r *RangeRequest, puts *txnPuts) (ownPuts int, err error) 
 	if checkRevision(&v.meta, r.Revision) != nil {
 		return 0, nil // fails when the command is applied
 	}
+
 	src, err := stateFor(v, r)
 	if err != nil {
 		return 0, err
 	}
+
 	lo, hi, one := bounds(r.Key, r.End)
 	if one {
 		_, _, err := src.get(lo, nil)
 		return 0, err
 	}
+
 	from, to := puts.find(lo, hi)
 	return to - from, src.scan(lo, hi, r.readsValues(), func(KeyValue) error { return nil })
 }
 
-// appendScans appends what the compares and operations of both branches read beyond their responses. The limit of a range saves
-// nothing, because a batch counts the remaining keys by a scan.
+// appendScans appends what the compares and operations of both branches read beyond their responses. The limit of a
+// range saves nothing, because a batch counts the remaining keys by a scan.
 func (t *Txn) appendScans(scans []*RangeRequest) []*RangeRequest {
 	for i := range t.Compares {
 		if c := &t.Compares[i]; len(c.End) > 0 || c.Target == CompareValue {
@@ -128,7 +142,8 @@ func (t *Txn) appendScans(scans []*RangeRequest) []*RangeRequest {
 	}
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		for i := range ops {
-			switch op := &ops[i]; {
+			op := &ops[i]
+			switch {
 			case op.Range != nil && (len(op.Range.End) > 0 || op.Range.CountOnly || op.Range.Revision > 0):
 				scans = append(scans, op.Range)
 			case op.Delete != nil && len(op.Delete.End) > 0:

@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// maxCountScans is the maximum number of scans that record stretches at the same time. Further counts are executed without
-	// recording.
+	// maxCountScans is the maximum number of scans that record stretches at the same time. Further counts are executed
+	// without recording.
 	maxCountScans = 16
-	// maxScanChanges is the maximum number of keys created and deleted during a scan. With more, its recorded stretches are
-	// dropped.
+	// maxScanChanges is the maximum number of keys created and deleted during a scan. With more, its recorded stretches
+	// are dropped.
 	maxScanChanges = 64 << 10
-	// maxLearnedStretches is the maximum number of stretches published under one lock, for which the applying goroutine may have to
-	// wait.
+	// maxLearnedStretches is the maximum number of stretches published under one lock, for which the applying goroutine
+	// may have to wait.
 	maxLearnedStretches = 128
 )
 
@@ -42,8 +42,8 @@ type publisher struct {
 	scans map[*countScan]bool
 }
 
-// countScan records the stretches that a scan of a viewed state has counted. It also collects the keys that are created and
-// deleted in the meantime.
+// countScan records the stretches that a scan of a viewed state has counted. It also collects the keys that are created
+// and deleted in the meantime.
 type countScan struct {
 	observed []rangecount.Stretch
 	changes  []rangecount.Change // under publisher.mu
@@ -85,6 +85,7 @@ func (c *rangeCount) count(lo, hi []byte) (int64, error) {
 // countView returns the number of the view's keys in [lo, hi).
 func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
 	defer c.end()
+
 	for p := range c.known.Pieces(lo, hi) {
 		if p.Kind != rangecount.Known {
 			if p.N, err = c.countPiece(p, hi); err != nil {
@@ -93,6 +94,7 @@ func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
 		}
 		n += p.N
 	}
+
 	if c.it != nil {
 		c.it.Close()
 	}
@@ -102,6 +104,7 @@ func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
 	if c.scan != nil {
 		c.view.s.published.learn(c.scan)
 	}
+
 	return n, nil
 }
 
@@ -112,10 +115,13 @@ func (c *rangeCount) countPiece(p rangecount.Piece, hi []byte) (n int64, err err
 			return 0, readError("a range", err)
 		}
 	}
-	piece := observedCounts{scan: c.scan, size: c.known.Size(), from: bytes.Clone(p.Lo)} // the memory may belong to the client
+
+	// The memory may belong to the client.
+	piece := observedCounts{scan: c.scan, size: c.known.Size(), from: bytes.Clone(p.Lo)}
 	if p.Kind == rangecount.Partial {
 		piece.scan = nil
 	}
+
 	for ok := c.it.Seek(rowKey(nil, p.Lo)); ok; ok = c.it.Next() {
 		key := c.it.Key()[1:]
 		if p.Hi != nil && bytes.Compare(key, p.Hi) >= 0 {
@@ -126,6 +132,7 @@ func (c *rangeCount) countPiece(p rangecount.Piece, hi []byte) (n int64, err err
 		}
 		n++
 	}
+
 	if err := c.it.Error(); err != nil {
 		return 0, readError("a range", err)
 	}
@@ -154,12 +161,14 @@ func (l *observedCounts) add(key []byte) {
 
 func (l *observedCounts) endStretch(hi []byte) {
 	l.scan.observed = append(l.scan.observed, rangecount.Stretch{Lo: l.from, Hi: hi, N: l.n})
-	l.from, l.n, l.cut = hi, 0, true
+	l.from = hi
+	l.n = 0
+	l.cut = true
 }
 
-// closeGap ends a gap at the beginning of a known stretch. The rest of the gap is recorded even if it is small, because that
-// closes the gap. A gap that ends with the client's range is not closed: otherwise every range would create a small
-// stretch.
+// closeGap ends a gap at the beginning of a known stretch. The rest of the gap is recorded even if it is small, because
+// that closes the gap. A gap that ends with the client's range is not closed: otherwise every range would create a
+// small stretch.
 func (l *observedCounts) closeGap(hi []byte) {
 	if l.cut && l.n < l.size/2 { // too few keys for a stretch of their own
 		last := &l.scan.observed[len(l.scan.observed)-1]
@@ -169,8 +178,8 @@ func (l *observedCounts) closeGap(hi []byte) {
 	l.endStretch(hi)
 }
 
-// countsAt returns the known counts of the state at that applied index if it is still the published one, and an empty index
-// otherwise.
+// countsAt returns the known counts of the state at that applied index if it is still the published one, and an empty
+// index otherwise.
 func (p *publisher) countsAt(gen *generation, index uint64) rangecount.Index {
 	if now := p.Load(); now.gen == gen && now.meta.Index == index {
 		return now.counts
@@ -191,12 +200,13 @@ func (p *publisher) pin() (*published, error) {
 	}
 }
 
-// beginScan registers a scan of a viewed state and returns the counts known for that state. The scan is nil if there are too
-// many, or if the state is not the published one. A view may already see a commit that is about to be published. Stretches
-// recorded from it would count the changes of that commit twice.
+// beginScan registers a scan of a viewed state and returns the counts known for that state. The scan is nil if there
+// are too many, or if the state is not the published one. A view may already see a commit that is about to be
+// published. Stretches recorded from it would count the changes of that commit twice.
 func (p *publisher) beginScan(viewed *published) (*countScan, rangecount.Index) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := p.Load()
 	if now.gen != viewed.gen || now.meta.Index != viewed.meta.Index {
 		return nil, viewed.counts
@@ -204,6 +214,7 @@ func (p *publisher) beginScan(viewed *published) (*countScan, rangecount.Index) 
 	if len(p.scans) == maxCountScans {
 		return nil, now.counts
 	}
+
 	w := &countScan{}
 	p.scans[w] = true
 	return w, now.counts // may contain more than when the view was created
@@ -231,9 +242,11 @@ func (p *publisher) learn(w *countScan) {
 func (p *publisher) learnSome(w *countScan) (ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if !p.scans[w] {
 		return false
 	}
+
 	rangecount.Adjust(w.observed, w.changes)
 	w.changes = nil
 	next := *p.Load()
@@ -241,13 +254,14 @@ func (p *publisher) learnSome(w *countScan) (ok bool) {
 	for _, stretch := range w.observed[:n] {
 		next.counts = next.counts.Learn(stretch)
 	}
+
 	w.observed = w.observed[n:]
 	p.Store(&next)
 	return true
 }
 
-// replace publishes a state that does not follow from the previous one, without any known counts. gen is nil once the store
-// is closed.
+// replace publishes a state that does not follow from the previous one, without any known counts. gen is nil once the
+// store is closed.
 func (p *publisher) replace(gen *generation, m meta) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -288,13 +302,14 @@ func (p *publisher) recordChanges(changes []rangecount.Change) {
 	}
 }
 
-// countChanges returns the keys that the batch creates in or deletes from the database, in order. The result is valid until the
-// next call.
+// countChanges returns the keys that the batch creates in or deletes from the database, in order. The result is valid
+// until the next call.
 func (w *writeSet) countChanges() []rangecount.Change {
 	w.changes = w.changes[:0]
 	for _, index := range w.inOrder() {
 		p := &w.list[index]
-		switch existed, exists := p.before.version > 0, p.kv.Version > 0; {
+		existed, exists := p.before.version > 0, p.kv.Version > 0
+		switch {
 		case exists && !existed:
 			w.changes = append(w.changes, rangecount.Change{Key: p.kv.Key, Delta: 1})
 		case existed && !exists:

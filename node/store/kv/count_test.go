@@ -40,22 +40,27 @@ func stretches(x rangecount.Index) (all []rangecount.Stretch) {
 	return all
 }
 
-// checkStretches checks that all stretches known to the store are correct, and that their number is between least and most.
+// checkStretches checks that all stretches known to the store are correct, and that their number is between least and
+// most.
 func checkStretches(t *testing.T, s *Store, least, limit int) {
 	t.Helper()
 	v := s.View()
 	defer mustClose(t, v)
+
 	all := stretches(v.counts)
 	for _, k := range all {
 		if n := countByScan(t, v, k.Lo, k.Hi); n != k.N {
 			t.Fatalf("[%q, %q) has %d keys, the store knows of %d", k.Lo, k.Hi, n, k.N)
 		}
 	}
+
 	if len(all) < least || len(all) > limit {
 		t.Fatalf("%d stretches are known, want %d to %d", len(all), least, limit)
 	}
+
 	s.published.mu.Lock()
 	defer s.published.mu.Unlock()
+
 	if n := len(s.published.scans); n > 0 {
 		t.Fatalf("%d walkers are left", n)
 	}
@@ -96,9 +101,11 @@ func inStretches(size int) Options {
 func TestCountDuringApply(t *testing.T) {
 	s, w := mustOpen(t, "s", inStretches(4)), &entryBuilder{}
 	defer mustClose(t, s)
+
 	mustApply(t, s, w.keys(0, 100))
 	v := s.View()
 	defer mustClose(t, v)
+
 	c := v.beginCount()
 	mustApply(t, s, w.keys(90, 120))
 	mustApply(t, s, []Entry{
@@ -108,46 +115,57 @@ func TestCountDuringApply(t *testing.T) {
 	if n, err := c.count(nil, nil); n != 100 || err != nil {
 		t.Fatalf("counted %d of 100 keys: %v", n, err)
 	}
+
 	checkStretches(t, s, 20, 30)
 	if n := countKeys(t, v, nil, nil); n != 100 {
 		t.Fatalf("counted %d of 100 keys of a state of the past", n)
 	}
+
 	now := s.View()
 	defer mustClose(t, now)
+
 	if n := countKeys(t, now, nil, nil); n != 120 {
 		t.Fatalf("counted %d of 120 keys", n)
 	}
+
 	checkStretches(t, s, 25, 40)
 }
 
-// TestLearnInParts records more stretches than are published at once. Keys that are created or deleted between two parts
-// must be counted correctly in both.
+// TestLearnInParts records more stretches than are published at once. Keys that are created or deleted between two
+// parts must be counted correctly in both.
 func TestLearnInParts(t *testing.T) {
 	s, w := mustOpen(t, "s", inStretches(2)), &entryBuilder{}
 	defer mustClose(t, s)
+
 	const n = 5 * maxLearnedStretches
 	mustApply(t, s, w.keys(0, n))
 	v := s.View()
 	defer mustClose(t, v)
+
 	c := v.beginCount()
 	for p := range c.known.Pieces(nil, nil) {
 		if got, err := c.countPiece(p, nil); got != n || err != nil {
 			t.Fatalf("counted %d of %d keys: %v", got, n, err)
 		}
 	}
+
 	mustClose(t, c.it)
 	for round := 0; len(c.scan.observed) > 0; round++ {
-		mustApply(t, s, []Entry{w.entry(deleteOf(numbered(2*round)), putOf(fmt.Appendf(numbered(2*round+1), "%d", round)), deleteOf(numbered(n-9-2*round)))})
+		mustApply(t, s, []Entry{
+			w.entry(deleteOf(numbered(2*round)), putOf(fmt.Appendf(numbered(2*round+1), "%d", round)),
+				deleteOf(numbered(n-9-2*round))),
+		})
 		if !s.published.learnSome(c.scan) || round > 5 {
 			t.Fatalf("round %d has taught nothing", round)
 		}
 	}
+
 	c.end()
 	checkStretches(t, s, n/2-10, n/2)
 }
 
-// TestStretchBoundaries: a gap is divided into stretches of full size. The rest of it is recorded only if a known stretch follows, on
-// its own or as part of the previous stretch.
+// TestStretchBoundaries: a gap is divided into stretches of full size. The rest of it is recorded only if a known
+// stretch follows, on its own or as part of the previous stretch.
 func TestStretchBoundaries(t *testing.T) {
 	for _, c := range []struct {
 		ranges [][2]int // numbers of the keys that are counted, in this order
@@ -169,13 +187,16 @@ func TestStretchBoundaries(t *testing.T) {
 		for _, r := range c.ranges {
 			countKeys(t, v, numbered(r[0]), numbered(r[1]))
 		}
+
 		got := []string{}
 		for _, k := range stretches(s.published.Load().counts) {
 			got = append(got, fmt.Sprintf("%d:%d", number(t, k.Lo), k.N))
 		}
+
 		if fmt.Sprint(got) != c.want {
 			t.Errorf("%v: %s, want %s", c.ranges, got, c.want)
 		}
+
 		mustClose(t, v)
 		mustClose(t, s)
 	}
@@ -221,15 +242,16 @@ func (b hookedBatch) Commit() error {
 	return err
 }
 
-// TestCountBetweenCommitAndPublish creates views between a commit and its publication. Changes of that commit must not be
-// counted twice, whether the scan ends before the publication or after it, and earlier counts must not be used for the
-// view.
+// TestCountBetweenCommitAndPublish creates views between a commit and its publication. Changes of that commit must not
+// be counted twice, whether the scan ends before the publication or after it, and earlier counts must not be used for
+// the view.
 func TestCountBetweenCommitAndPublish(t *testing.T) {
 	var committed func()
 	o := inStretches(4)
 	o.Engine = hookedEngine{o.Engine, &committed}
 	s, w := mustOpen(t, "s", o), &entryBuilder{}
 	defer mustClose(t, s)
+
 	mustApply(t, s, w.keys(0, 100))
 	for round := range 4 { // without known stretches at first, and with all of them from the third round on
 		var count func()
@@ -246,7 +268,11 @@ func TestCountBetweenCommitAndPublish(t *testing.T) {
 				count()
 			}
 		}
-		mustApply(t, s, []Entry{w.entry(putOf(fmt.Appendf(nil, "key-000010%d", round)), deleteOf(numbered(20+round)), putOf(numbered(200+round)))})
+
+		mustApply(t, s, []Entry{
+			w.entry(putOf(fmt.Appendf(nil, "key-000010%d", round)), deleteOf(numbered(20+round)),
+				putOf(numbered(200+round))),
+		})
 		committed = nil
 		mustApply(t, s, []Entry{w.entry(putOf(fmt.Appendf(nil, "key-000070%d", round)))})
 		if round%2 == 1 {
@@ -255,6 +281,7 @@ func TestCountBetweenCommitAndPublish(t *testing.T) {
 		if round < 2 {
 			checkStretches(t, s, 0, 0)
 		}
+
 		if round == 1 {
 			v := s.View()
 			countKeys(t, v, nil, nil)
@@ -270,7 +297,8 @@ func TestCountBetweenCommitAndPublish(t *testing.T) {
 // correct count but records no stretches.
 func TestInvalidScanLearnsNothing(t *testing.T) {
 	for name, c := range map[string]struct {
-		before func(t *testing.T, s *Store, w *entryBuilder) // runs between the creation of the view and the start of the count
+		// Runs between the creation of the view and the start of the count.
+		before func(t *testing.T, s *Store, w *entryBuilder)
 		beside func(t *testing.T, s *Store, w *entryBuilder)
 	}{
 		"too late": {before: func(t *testing.T, s *Store, w *entryBuilder) { mustApply(t, s, w.keys(100, 101)) }},
@@ -291,12 +319,15 @@ func TestInvalidScanLearnsNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, w := mustOpen(t, "s", inStretches(4)), &entryBuilder{}
 			defer mustClose(t, s)
+
 			mustApply(t, s, w.keys(0, 100))
 			v := s.View()
 			defer mustClose(t, v)
+
 			if c.before != nil {
 				c.before(t, s, w)
 			}
+
 			count := v.beginCount()
 			if c.beside != nil {
 				c.beside(t, s, w)
@@ -307,6 +338,7 @@ func TestInvalidScanLearnsNothing(t *testing.T) {
 			if n, err := count.count(nil, nil); n != 100 || err != nil {
 				t.Fatalf("counted %d of 100 keys: %v", n, err)
 			}
+
 			if name != "closed" {
 				checkStretches(t, s, 0, 0)
 			}
@@ -321,33 +353,41 @@ func TestAbortedCount(t *testing.T) {
 	o.Engine = disk
 	s, w := mustOpen(t, "s", o), &entryBuilder{}
 	defer mustClose(t, s)
+
 	mustApply(t, s, w.keys(0, 100))
 	bad, all := errors.New("bad"), RangeRequest{Key: []byte{0}, End: []byte{0}}
 	limited, counts := all, all
 	limited.Limit, counts.CountOnly = 10, true
+
 	for _, r := range []*RangeRequest{&limited, &counts} {
 		for after := range 2 {
 			v := s.View()
 			disk.Set(memory.Rule{Ops: memory.OpRead, After: after, Err: bad})
 			_, err := readRange(v, r, anyRoom)
 			disk.Set()
-			if checkStretches(t, s, 0, 30); (err != nil) != (after == 0 || r.Limit > 0) || err != nil && !errors.Is(err, bad) {
+			checkStretches(t, s, 0, 30)
+			if (err != nil) != (after == 0 || r.Limit > 0) || (err != nil && !errors.Is(err, bad)) {
 				t.Fatalf("%+v, the disk failing after %d reads: %v", r, after, err)
 			}
 			mustClose(t, v)
 		}
 	}
+
 	_, err := s.ReadWithQuota(t.Context(), Txn{Success: []Op{{Range: &limited}}}, func(int) error { return bad })
-	if checkStretches(t, s, 0, 30); !errors.Is(err, bad) {
+	checkStretches(t, s, 0, 30)
+	if !errors.Is(err, bad) {
 		t.Fatal(err)
 	}
+
 	v := s.View()
 	defer mustClose(t, v)
+
 	err = v.Stream(&limited, 1, anyRoom, func(Chunk) error {
 		checkStretches(t, s, 20, 30) // no scan is active while the stream waits for its client
 		return bad
 	})
-	if checkStretches(t, s, 20, 30); !errors.Is(err, bad) {
+	checkStretches(t, s, 20, 30)
+	if !errors.Is(err, bad) {
 		t.Fatal(err)
 	}
 }
@@ -356,19 +396,24 @@ func TestAbortedCount(t *testing.T) {
 func TestMaxCountScans(t *testing.T) {
 	s, w := mustOpen(t, "s", inStretches(4)), &entryBuilder{}
 	defer mustClose(t, s)
+
 	mustApply(t, s, w.keys(0, 100))
 	v := s.View()
 	defer mustClose(t, v)
+
 	var idle []*rangeCount
 	for range maxCountScans {
 		idle = append(idle, v.beginCount())
 	}
+
 	if n := countKeys(t, v, nil, nil); n != 100 || !s.published.Load().counts.Empty() {
 		t.Fatalf("counted %d of 100 keys and learnt %v", n, stretches(s.published.Load().counts))
 	}
+
 	for _, c := range idle {
 		c.end()
 	}
+
 	countKeys(t, v, nil, nil)
 	checkStretches(t, s, 20, 30)
 }
@@ -423,8 +468,8 @@ func (i countedIterator) Seek(key []byte) bool {
 	return i.Iterator.Seek(key)
 }
 
-// TestRepeatedCountIsCheap: keys that were counted once are not scanned again, neither for the same range, nor for a page
-// of it, nor after changes.
+// TestRepeatedCountIsCheap: keys that were counted once are not scanned again, neither for the same range, nor for a
+// page of it, nor after changes.
 func TestRepeatedCountIsCheap(t *testing.T) {
 	const n, size = 20_000, 64
 	o := inStretches(size)
@@ -432,6 +477,7 @@ func TestRepeatedCountIsCheap(t *testing.T) {
 	rows := o.Engine.(rowCounter).rows
 	s, w := mustOpen(t, "s", o), &entryBuilder{}
 	defer mustClose(t, s)
+
 	mustApply(t, s, w.keys(0, n))
 	read := func(r RangeRequest) (*RangeResult, int) {
 		t.Helper()
@@ -440,7 +486,9 @@ func TestRepeatedCountIsCheap(t *testing.T) {
 		must(t, err)
 		return res.Responses[0].Range, int(rows.Load())
 	}
-	all, page := RangeRequest{Key: []byte("key-"), End: []byte("key."), CountOnly: true}, RangeRequest{Key: numbered(1234), End: []byte("key."), Limit: 50}
+
+	all := RangeRequest{Key: []byte("key-"), End: []byte("key."), CountOnly: true}
+	page := RangeRequest{Key: numbered(1234), End: []byte("key."), Limit: 50}
 	if res, rows := read(all); res.Count != n || rows < n {
 		t.Fatalf("the first count is %d, over %d rows", res.Count, rows)
 	}
@@ -450,8 +498,10 @@ func TestRepeatedCountIsCheap(t *testing.T) {
 	if res, rows := read(page); res.Count != n-1234 || !res.More || len(res.KVs) != 50 || rows > 50+4*size {
 		t.Fatalf("a page: count %d, more %v, %d keys, over %d rows", res.Count, res.More, len(res.KVs), rows)
 	}
+
 	v := s.View()
 	defer mustClose(t, v)
+
 	rows.Store(0)
 	must(t, v.Stream(&page, 100, anyRoom, func(c Chunk) error {
 		if c.Last && (c.Count != n-1234 || !c.More) {
@@ -459,14 +509,17 @@ func TestRepeatedCountIsCheap(t *testing.T) {
 		}
 		return nil
 	}))
+
 	if rows := rows.Load(); rows > 50+4*size {
 		t.Errorf("a stream: over %d rows", rows)
 	}
+
 	at := s.Revision()
 	mustApply(t, s, []Entry{w.entry(deleteOf(numbered(77)), deleteOf(numbered(15_000)), putOf([]byte("key-000100a")))})
 	if res, rows := read(all); res.Count != n-1 || rows > 2*size {
 		t.Fatalf("the count after a change is %d, over %d rows", res.Count, rows)
 	}
+
 	all.Revision, page.Revision = at, at
 	if res, rows := read(all); res.Count != n || rows > 2*size+8 {
 		t.Fatalf("the count before the change is %d, over %d rows", res.Count, rows)
@@ -474,11 +527,12 @@ func TestRepeatedCountIsCheap(t *testing.T) {
 	if res, rows := read(page); res.Count != n-1234 || len(res.KVs) != 50 || rows > 60+4*size {
 		t.Fatalf("a page of before the change: count %d, %d keys, over %d rows", res.Count, len(res.KVs), rows)
 	}
+
 	checkStretches(t, s, n/size-2, n/size+2)
 }
 
-// TestQueue adds keys at one end and deletes them at the other. Counts must stay cheap and no empty stretches remain. Many
-// small ranges must not create more stretches than half-full ones.
+// TestQueue adds keys at one end and deletes them at the other. Counts must stay cheap and no empty stretches remain.
+// Many small ranges must not create more stretches than half-full ones.
 func TestQueue(t *testing.T) {
 	const size, length = 8, 400
 	for _, seed := range seeds.Of(t, 3) {
@@ -491,12 +545,14 @@ func TestQueue(t *testing.T) {
 			for i := range n {
 				ops = append(ops, deleteOf(numbered(at+i)))
 			}
+
 			mustApply(t, s, append(w.keys(length+at, length+at+n), w.entry(ops...)))
 			at += n
 			v := s.View()
 			if got := countKeys(t, v, []byte("key-"), []byte("key.")); got != length {
 				t.Fatalf("seed %d: counted %d of %d keys", seed, got, length)
 			}
+
 			for range 20 {
 				lo := at + rng.IntN(length)
 				hi := lo + rng.IntN(5*size)
@@ -504,9 +560,11 @@ func TestQueue(t *testing.T) {
 					t.Fatalf("seed %d: counted %d of %d keys", seed, got, want)
 				}
 			}
+
 			mustClose(t, v)
 			checkStretches(t, s, length/(4*size)-1, length/(size/2))
 		}
+
 		mustClose(t, s)
 	}
 }
@@ -522,6 +580,7 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 	for reader := range 3 {
 		readers.Go(func() { countConcurrently(t, s, uint64(reader), &done) })
 	}
+
 	rng, w := rand.New(rand.NewPCG(1, 5)), &entryBuilder{}
 	for round := range 6 {
 		for range 60 {
@@ -529,8 +588,12 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 			for range 1 + rng.IntN(8) {
 				i := rng.IntN(300)
 				part := Op{Delete: &DeleteRequest{Key: numbered(i), End: numbered(i + rng.IntN(12))}}
-				entries = append(entries, w.entry([]Op{putOf(numbered(i)), putOf(numbered(i)), deleteOf(numbered(i)), part}[min(rng.IntN(16)/5, 3)]))
+				entries = append(
+					entries, w.entry([]Op{
+						putOf(numbered(i)), putOf(numbered(i)), deleteOf(numbered(i)), part,
+					}[min(rng.IntN(16)/5, 3)]))
 			}
+
 			mustApply(t, ahead, entries)
 			if round%3 != 1 {
 				mustApply(t, s, entries)
@@ -543,6 +606,7 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 			t.Error(err)
 		}
 	}
+
 	done.Store(true)
 	readers.Wait()
 	v := s.View()
@@ -552,6 +616,7 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 	if a, b := hashOf(t, s), hashOf(t, ahead); a != b {
 		t.Errorf("states %s and %s", a, b)
 	}
+
 	mustClose(t, s)
 	mustClose(t, ahead)
 }
@@ -568,6 +633,7 @@ func countConcurrently(t *testing.T, s *Store, seed uint64, done *atomic.Bool) {
 		if !r.CountOnly {
 			r.Limit = 1 + int64(rng.IntN(20))
 		}
+
 		want := int64(0)
 		err := v.scan(r.Key, r.End, false, func(KeyValue) error { want++; return nil })
 		got, readErr := readRange(v, &r, anyRoom)
@@ -582,7 +648,8 @@ func countConcurrently(t *testing.T, s *Store, seed uint64, done *atomic.Bool) {
 	}
 }
 
-// compareCounts compares counts, with and without a limit, with the model, and the known stretches with the model's keys.
+// compareCounts compares counts, with and without a limit, with the model, and the known stretches with the model's
+// keys.
 func (p *modelTest) compareCounts(s *Store) {
 	p.t.Helper()
 	for range 8 {
@@ -596,12 +663,14 @@ func (p *modelTest) compareCounts(s *Store) {
 		if p.gen.one(3) && p.model.compacted < p.model.revision { // often with few later events
 			r.Revision = max(1, p.model.compacted, p.model.revision-Revision(p.gen.rng.IntN(12)))
 		}
+
 		got, err := s.Read(p.t.Context(), Txn{Success: []Op{{Range: r}}})
 		want, _ := p.model.read(Txn{Success: []Op{{Range: r}}})
 		if err != nil || show(&got) != show(&want) {
 			p.fatalf("count\n have %s %v\n want %s\n of %+v", show(&got), err, show(&want), r)
 		}
 	}
+
 	for _, k := range stretches(s.published.Load().counts) {
 		n := int64(0)
 		for key := range p.model.kvs {
@@ -613,14 +682,16 @@ func (p *modelTest) compareCounts(s *Store) {
 			p.fatalf("[%q, %q) has %d keys, the store knows of %d", k.Lo, k.Hi, n, k.N)
 		}
 	}
+
 	p.known = max(p.known, len(stretches(s.published.Load().counts)))
 }
 
-// TestCountChanges: a batch reports which keys it creates and deletes compared with the database, regardless of intermediate
-// writes.
+// TestCountChanges: a batch reports which keys it creates and deletes compared with the database, regardless of
+// intermediate writes.
 func TestCountChanges(t *testing.T) {
 	s, w := mustOpen(t, "s", inStretches(4)), &entryBuilder{}
 	defer mustClose(t, s)
+
 	mustApply(t, s, []Entry{w.entry(putOf([]byte("a")), putOf([]byte("b")), putOf([]byte("c")))})
 	b := &s.batch
 	b.begin()
@@ -632,9 +703,16 @@ func TestCountChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := fmt.Sprint([]rangecount.Change{{Key: []byte("b"), Delta: -1}, {Key: []byte("e"), Delta: 1}, {Key: []byte("f"), Delta: 1}})
+
+	want := fmt.Sprint([]rangecount.Change{
+		{Key: []byte("b"), Delta: -1},
+		{Key: []byte("e"), Delta: 1},
+		{Key: []byte("f"), Delta: 1},
+	})
+
 	if got := fmt.Sprint(b.writes.countChanges()); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
+
 	b.end()
 }

@@ -13,8 +13,8 @@ import (
 	"raftsman.dev/node/store/kv/seeds"
 )
 
-// power simulates a loss of power just before the n-th change of a disk. It keeps a copy of the disk as found afterwards,
-// and which entries the store had reported as durable and had received by then.
+// power simulates a loss of power just before the n-th change of a disk. It keeps a copy of the disk as found
+// afterwards, and which entries the store had reported as durable and had received by then.
 type power struct {
 	options func() Options // options for the store on this disk
 	mu      struct {
@@ -78,8 +78,8 @@ func (p *power) lost() bool {
 	return p.mu.found != nil
 }
 
-// scenario is a scenario of one store: it applies, flushes, receives a snapshot, closes and opens again. It ends early at the
-// loss of power.
+// scenario is a scenario of one store: it applies, flushes, receives a snapshot, closes and opens again. It ends early
+// at the loss of power.
 type scenario struct {
 	*modelTest
 	chunks [][]byte // the exported state at entry jump
@@ -89,7 +89,12 @@ type scenario struct {
 }
 
 func newScenario(t *testing.T, seed uint64) *scenario {
-	st := &scenario{modelTest: &modelTest{t: t, seed: seed, gen: newGenerator(seed), model: newModel()}, stop: 200, jump: 300}
+	st := &scenario{
+		modelTest: &modelTest{t: t, seed: seed, gen: newGenerator(seed), model: newModel()},
+		stop:      200,
+		jump:      300,
+	}
+
 	st.extend(300)
 	s := mustOpen(t, "model", small(vfs.NewMem()))
 	defer func() {
@@ -97,15 +102,18 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 			t.Fatal(err)
 		}
 	}()
+
 	st.catchUp(s)
 	v := s.View()
 	defer v.Close()
+
 	if err := v.Export(func(chunk []byte) error {
 		st.chunks = append(st.chunks, append([]byte(nil), chunk...))
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	st.extend(150)
 	st.catchUp(s)
 	st.compare(s)
@@ -121,6 +129,7 @@ func (st *scenario) run(p *power) error {
 	if err != nil {
 		return err
 	}
+
 	err = st.apply(s, p, st.stop)
 	if err == nil {
 		err = st.install(s, p)
@@ -131,6 +140,7 @@ func (st *scenario) run(p *power) error {
 	if err := errors.Join(err, s.Close()); err != nil {
 		return err
 	}
+
 	if s, err = Open("top/store", p.options()); err != nil {
 		return err
 	}
@@ -143,22 +153,26 @@ func (st *scenario) apply(s *Store, p *power, last uint64) error {
 		if p.lost() {
 			return errPowerLoss
 		}
+
 		at := s.Applied().Index
 		n := min(12, last-at)
 		p.reportReceived(at + n)
 		if _, err := s.Apply(st.log[at:at+n], 0, nil); err != nil {
 			return err
 		}
+
 		if turn%5 == 4 {
 			if err := s.Flush(); err != nil {
 				return err
 			}
 			p.reportDurable(at + n)
 		}
+
 		durable, err := s.DurableIndex()
 		if err != nil {
 			return err
 		}
+
 		p.reportDurable(durable)
 	}
 	return nil
@@ -169,41 +183,49 @@ func (st *scenario) install(s *Store, p *power) error {
 	if p.lost() {
 		return errPowerLoss
 	}
+
 	in, err := s.BeginImport()
 	if err != nil {
 		return err
 	}
+
 	for _, chunk := range st.chunks {
 		if err := in.Add(chunk); err != nil {
 			return err
 		}
 	}
+
 	if _, err := in.Finish(); err != nil {
 		return err
 	}
+
 	p.reportReceived(st.jump)
 	if err := s.Switch(in); err != nil {
 		return err
 	}
+
 	p.reportDurable(st.jump)
 	return nil
 }
 
-// checkRecovery opens the store after the loss of power. It must contain at least the entries reported as durable, and at most
-// those it had received.
+// checkRecovery opens the store after the loss of power. It must contain at least the entries reported as durable, and
+// at most those it had received.
 func (st *scenario) checkRecovery(found Options, promised, handedOver uint64, cutAt int) {
 	t := st.t
 	s, err := Open("top/store", found)
 	if err != nil {
 		t.Fatalf("seed %d, cut at %d: open: %v", st.seed, cutAt, err)
 	}
+
 	at := s.Applied().Index
 	if at < promised || at > handedOver {
-		t.Fatalf("seed %d, cut at %d: found entry %d; durable was %d, applied was %d", st.seed, cutAt, at, promised, handedOver)
+		t.Fatalf("seed %d, cut at %d: found entry %d; durable was %d, applied was %d",
+			st.seed, cutAt, at, promised, handedOver)
 	}
 	if durable, err := s.DurableIndex(); err != nil || durable != at {
 		t.Fatalf("seed %d, cut at %d: found entry %d, of which %d is durable (%v)", st.seed, cutAt, at, durable, err)
 	}
+
 	st.catchUp(s)
 	if got := hashOf(t, s); got != st.hash {
 		t.Fatalf("seed %d, cut at %d: replayed from entry %d to state %s, want %s", st.seed, cutAt, at, got, st.hash)
@@ -213,9 +235,9 @@ func (st *scenario) checkRecovery(found Options, promised, handedOver uint64, cu
 	}
 }
 
-// TestPowerLoss cuts the power at every change of the disk, also during the switch to a snapshot. The store must open with
-// all entries that it had reported as durable and none that it had not received. After a replay of the rest of the log, the
-// state must be the same as without the loss of power.
+// TestPowerLoss cuts the power at every change of the disk, also during the switch to a snapshot. The store must open
+// with all entries that it had reported as durable and none that it had not received. After a replay of the rest of the
+// log, the state must be the same as without the loss of power.
 func TestPowerLoss(t *testing.T) {
 	for _, seed := range seeds.Of(t, 1) {
 		st := newScenario(t, seed)
@@ -223,6 +245,7 @@ func TestPowerLoss(t *testing.T) {
 		if err := st.run(complete); err != nil {
 			t.Fatal(err)
 		}
+
 		cuts := complete.mu.changes
 		t.Logf("seed %d: %d places to cut", seed, cuts)
 		for cutAt := 1 + int(seed)%cutEvery; cutAt <= cuts; cutAt += cutEvery {
@@ -251,11 +274,13 @@ func TestPowerLossWhileOpening(t *testing.T) {
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	want := hashOf(t, s)
 	mustClose(t, s)
 	rng := rand.New(rand.NewPCG(1, 8))
 	var mu sync.Mutex
 	var found []*vfs.MemFS
+
 	watched := errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			mu.Lock()
@@ -266,10 +291,12 @@ func TestPowerLossWhileOpening(t *testing.T) {
 		}
 		return nil
 	}))
+
 	mustClose(t, mustOpen(t, dir, small(watched)))
 	if len(found) < 100 {
 		t.Fatalf("only %d places to cut", len(found)/12)
 	}
+
 	for i, after := range found {
 		s, err := Open(dir, small(after))
 		if err != nil {

@@ -12,12 +12,14 @@ import (
 // Auth returns the users and roles of the view's state.
 func (v *View) Auth() (*auth.State, error) { return readAuth(v.snap) }
 
-// Current calls f for what a store keeps after a compaction at the view's revision: the newest version of every key, and the
-// deletions of that revision, which have version 0. The order is not defined. f must not keep its argument and must not wait
-// for a client, because an open iterator keeps tables in memory. Current stops at the first error of f, and returns it.
+// Current calls f for what a store keeps after a compaction at the view's revision: the newest version of every key,
+// and the deletions of that revision, which have version 0. The order is not defined. f must not keep its argument and
+// must not wait for a client, because an open iterator keeps tables in memory. Current stops at the first error of f,
+// and returns it.
 func (v *View) Current(f func(KeyValue) error) error { return v.current(true, f) }
 
-// CurrentFrom calls f for the newest versions of the keys from a key on, in order, until f returns false. f must not keep its argument.
+// CurrentFrom calls f for the newest versions of the keys from a key on, in order, until f returns false. f must not
+// keep its argument.
 func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
 	return withoutStop(v.scan(key, nil, true, func(kv KeyValue) error {
 		if !f(kv) {
@@ -39,12 +41,12 @@ func (v *View) current(values bool, f func(KeyValue) error) error {
 	})
 }
 
-// CurrentByRevision is Current in the order of modification revisions, and of keys within a revision. f owns its argument and
-// may wait.
+// CurrentByRevision is Current in the order of modification revisions, and of keys within a revision. f owns its
+// argument and may wait.
 //
-// The store is sorted by key, so the order takes memory: at most about sortBytes, besides the version that f receives. If
-// that is too little for all keys, they are scanned repeatedly, and each scan selects the next ones. The scans call pace
-// for every key. It may pause them briefly, or end them with an error.
+// The store is sorted by key, so the order takes memory: at most about sortBytes, besides the version that f receives.
+// If that is too little for all keys, they are scanned repeatedly, and each scan selects the next ones. The scans call
+// pace for every key. It may pause them briefly, or end them with an error.
 func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyValue) error) error {
 	var after versionRef
 	for {
@@ -52,6 +54,7 @@ func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyVal
 		if err := v.current(false, func(kv KeyValue) error { s.offer(kv); return pace() }); err != nil {
 			return err
 		}
+
 		slices.SortFunc(s.refs, versionRef.compare)
 		for _, ref := range s.refs {
 			kv, err := v.resolve(ref)
@@ -62,9 +65,11 @@ func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyVal
 				return err
 			}
 		}
+
 		if !s.cut {
 			return nil
 		}
+
 		after = s.last
 	}
 }
@@ -112,9 +117,10 @@ type selection struct {
 // offer adds a version if it belongs to the selection. At the limit it drops the greater half.
 func (s *selection) offer(kv KeyValue) {
 	ref := versionRef{kv.Key, kv.ModRevision, kv.Version == 0}
-	if ref.compare(s.after) <= 0 || s.cut && ref.compare(s.last) > 0 {
+	if ref.compare(s.after) <= 0 || (s.cut && ref.compare(s.last) > 0) {
 		return
 	}
+
 	ref.key = bytes.Clone(ref.key)
 	s.refs, s.bytes = append(s.refs, ref), s.bytes+ref.bytes()
 	for s.bytes > s.maxBytes && len(s.refs) > 1 {

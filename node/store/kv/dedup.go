@@ -11,16 +11,16 @@ import (
 // floor would be rejected as a duplicate.
 const MaxInFlight = 1 << 16
 
-// window is the deduplication window of one origin. It records which commands were applied: all below floor, and those at
-// or above it whose bit is set. It takes at most 8 KiB. The store keeps the window of every member that ever proposed a
-// command, because a copy of a removed member's message may still arrive.
+// window is the deduplication window of one origin. It records which commands were applied: all below floor, and those
+// at or above it whose bit is set. It takes at most 8 KiB. The store keeps the window of every member that ever
+// proposed a command, because a copy of a removed member's message may still arrive.
 type window struct {
 	boot, floor uint64
 	bits        []uint64 // bit i of word w is sequence (floor/64+w)*64+i
 }
 
-// admit reports whether the command must be applied, and marks it as applied. Commands from an older boot than the newest
-// one are rejected: the origin no longer waits for them.
+// admit reports whether the command must be applied, and marks it as applied. Commands from an older boot than the
+// newest one are rejected: the origin no longer waits for them.
 func (w *window) admit(id CommandID, floor uint64) bool {
 	switch {
 	case id.Boot < w.boot:
@@ -28,17 +28,21 @@ func (w *window) admit(id CommandID, floor uint64) bool {
 	case id.Boot > w.boot:
 		*w = window{boot: id.Boot}
 	}
+
 	w.raise(min(floor, id.Seq))
 	if id.Seq < w.floor || id.Seq-w.floor >= MaxInFlight {
 		return false
 	}
+
 	word, bit := id.Seq/64-w.floor/64, uint64(1)<<(id.Seq%64)
 	for uint64(len(w.bits)) <= word {
 		w.bits = append(w.bits, 0)
 	}
+
 	if w.bits[word]&bit != 0 {
 		return false
 	}
+
 	w.bits[word] |= bit
 	return true
 }

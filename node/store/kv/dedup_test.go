@@ -9,13 +9,17 @@ import (
 	"raftsman.dev/node/store/kv/seeds"
 )
 
-// TestWindowAgainstASet compares a window with a plain set of all applied sequences. The decoded row must equal the window.
+// TestWindowAgainstASet compares a window with a plain set of all applied sequences. The decoded row must equal the
+// window.
 func TestWindowAgainstASet(t *testing.T) {
 	for _, seed := range seeds.Of(t, 30) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		var w window
 		m := newModel()
-		boot, next, floor := uint64(1), uint64(rng.IntN(3)), uint64(0)
+		boot := uint64(1)
+		next := uint64(rng.IntN(3))
+		floor := uint64(0)
+
 		for step := range 3000 {
 			c := Command{ID: CommandID{Origin: 1, Boot: boot, Seq: next}, Floor: floor}
 			switch rng.IntN(12) {
@@ -26,30 +30,37 @@ func TestWindowAgainstASet(t *testing.T) {
 			case 4:
 				c.ID.Boot -= uint64(rng.IntN(2))
 			case 5:
-				c.Floor = c.ID.Seq + uint64(rng.IntN(3)) // a floor above the command's own sequence counts as that sequence
+				// A floor above the command's own sequence counts as that sequence.
+				c.Floor = c.ID.Seq + uint64(rng.IntN(3))
 			case 6:
 				next += uint64(rng.IntN(5000))
 			case 7:
 				floor += uint64(rng.IntN(int(min(next-min(floor, next), 1<<20)) + 1))
 			case 8:
 				if rng.IntN(40) == 0 {
-					boot, next, floor = boot+1, 0, 0
+					boot = boot + 1
+					next = 0
+					floor = 0
 				}
 			default:
 				next++
 			}
+
 			if got, want := w.admit(c.ID, c.Floor), m.admit(c); got != want {
-				t.Fatalf("seed %d, step %d: %+v with floor %d: admitted %v, want %v", seed, step, c.ID, c.Floor, got, want)
+				t.Fatalf("seed %d, step %d: %+v with floor %d: admitted %v, want %v",
+					seed, step, c.ID, c.Floor, got, want)
 			}
 			if len(w.bits) > MaxInFlight/64+1 {
 				t.Fatalf("seed %d, step %d: the window has grown to %d words", seed, step, len(w.bits))
 			}
 			if len(w.bits) > 0 && w.bits[0]&(1<<(w.floor%64)-1) != 0 {
-				t.Fatalf("seed %d, step %d: the window remembers what is below its floor %d: %b", seed, step, w.floor, w.bits[0])
+				t.Fatalf("seed %d, step %d: the window remembers what is below its floor %d: %b",
+					seed, step, w.floor, w.bits[0])
 			}
+
 			if step%50 == 0 {
 				again, err := decodeWindow(w.appendTo(nil))
-				if err != nil || len(w.bits) > 0 && !reflect.DeepEqual(again, w) {
+				if err != nil || (len(w.bits) > 0 && !reflect.DeepEqual(again, w)) {
 					t.Fatalf("seed %d, step %d: %+v became %+v: %v", seed, step, w, again, err)
 				}
 				w = again
@@ -58,8 +69,8 @@ func TestWindowAgainstASet(t *testing.T) {
 	}
 }
 
-// TestCommandsAreAppliedOnce applies the commands of two origins to a store, to the same store after a restart, and to one
-// that received the state by snapshot.
+// TestCommandsAreAppliedOnce applies the commands of two origins to a store, to the same store after a restart, and to
+// one that received the state by snapshot.
 func TestCommandsAreAppliedOnce(t *testing.T) { onEachEngine(t, testCommandsAreAppliedOnce) }
 
 func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
@@ -68,6 +79,7 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 		once                     bool
 		why                      string
 	}
+
 	before := []word{
 		{1, 1, 1, 1, true, "the first"},
 		{1, 1, 1, 1, false, "the same again"},
@@ -78,6 +90,7 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 		{1, 1, 4, 1, false, "below the lowest unanswered"},
 		{1, 1, 5 + MaxInFlight, 1, false, "past the window"},
 	}
+
 	after := []word{
 		{1, 1, 70, 5, false, "known from before"},
 		{1, 1, 3, 1, false, "answered before"},
@@ -89,16 +102,22 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 		{1, 2, 1 + MaxInFlight - 1, 2, false, "it again, from further on"},
 		{2, 1, 2, 9, true, "a floor above itself counts as its own sequence"},
 	}
+
 	index := uint64(0)
 	entries := func(words []word) []Entry {
 		var list []Entry
 		for _, w := range words {
 			index++
-			c := Command{ID: CommandID{w.origin, w.boot, w.seq}, Floor: w.floor, Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte("k")}}}}}
+			c := Command{
+				ID:    CommandID{w.origin, w.boot, w.seq},
+				Floor: w.floor,
+				Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte("k")}}}},
+			}
 			list = append(list, Entry{Index: index, Term: 1, Command: c.AppendTo(nil)})
 		}
 		return list
 	}
+
 	hold := func(name string, words []word, results []Result) {
 		t.Helper()
 		for i, w := range words {
@@ -107,11 +126,13 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 			}
 		}
 	}
+
 	s := mustOpen(t, "s", g.options("s"))
 	hold("begun", before, mustApply(t, s, entries(before)))
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	received := mustOpen(t, "received", g.options("received"))
 	transfer(t, s, received)
 	rest := entries(after)
@@ -122,11 +143,13 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	if s.Applied().Index != uint64(len(before)) {
 		t.Fatalf("restarted at entry %d", s.Applied().Index)
 	}
+
 	hold("restarted", after, mustApply(t, s, rest))
 	var one []Result
 	for i := range rest { // in batches of one
 		one = append(one, mustApply(t, received, rest[i:i+1])...)
 	}
+
 	hold("received", after, one)
 	if a, b := hashOf(t, s), hashOf(t, received); a != want || b != want {
 		t.Fatalf("states %s, restarted %s, received %s", want, a, b)
@@ -134,25 +157,33 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	if v := fmt.Sprint(s.Revision(), received.Revision()); v != "10 10" {
 		t.Fatalf("revisions %s", v)
 	}
+
 	mustClose(t, s)
 	mustClose(t, received)
 }
 
-// TestWindowsAreBounded: an origin that never raises its floor and uses random sequences fills its window up to the limit
-// and no further. A snapshot preserves the window.
+// TestWindowsAreBounded: an origin that never raises its floor and uses random sequences fills its window up to the
+// limit and no further. A snapshot preserves the window.
 func TestWindowsAreBounded(t *testing.T) { onEachEngine(t, testWindowsAreBounded) }
 
 func testWindowsAreBounded(t *testing.T, g testEngine) {
 	s, received := mustOpen(t, "s", g.options("s")), mustOpen(t, "received", g.options("received"))
 	defer mustClose(t, s)
 	defer mustClose(t, received)
+
 	rng := rand.New(rand.NewPCG(1, 3))
 	index, once := uint64(0), map[uint64]bool{}
+
 	command := func(seq uint64) Entry {
 		index++
-		c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: seq}, Floor: 1, Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte("k")}}}}}
+		c := Command{
+			ID:    CommandID{Origin: 1, Boot: 1, Seq: seq},
+			Floor: 1,
+			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte("k")}}}},
+		}
 		return Entry{Index: index, Term: 1, Command: c.AppendTo(nil)}
 	}
+
 	for range 20 {
 		var entries []Entry
 		var seqs []uint64
@@ -160,6 +191,7 @@ func testWindowsAreBounded(t *testing.T, g testEngine) {
 			seqs = append(seqs, 1+rng.Uint64N(2*MaxInFlight))
 			entries = append(entries, command(seqs[len(seqs)-1]))
 		}
+
 		for i, r := range mustApply(t, s, entries) {
 			if fresh := seqs[i] < 1+MaxInFlight && !once[seqs[i]]; r.Duplicate == fresh {
 				t.Fatalf("sequence %d: duplicate %v, fresh %v", seqs[i], r.Duplicate, fresh)
@@ -167,16 +199,19 @@ func testWindowsAreBounded(t *testing.T, g testEngine) {
 			once[seqs[i]] = true
 		}
 	}
+
 	row, closer, err := s.gen.db.Get(rowWindow(1))
 	if err != nil || len(row) < MaxInFlight/16 || len(row) > MaxInFlight/8+16 {
 		t.Fatalf("the row has %d bytes: %v", len(row), err)
 	}
+
 	mustClose(t, closer)
 	transfer(t, s, received)
 	var again []Entry
 	for seq := range once {
 		again = append(again, command(seq))
 	}
+
 	for i, r := range mustApply(t, received, again) {
 		if !r.Duplicate {
 			t.Fatalf("command %d is applied again after a snapshot: %+v", i, r)

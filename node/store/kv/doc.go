@@ -1,6 +1,6 @@
 // Package kv is the multi-version store: the state machine that applies the commands of the replicated log. It does not
-// depend on Raft: the caller passes the index and term of every entry, and the store saves them in the same write as the
-// data.
+// depend on Raft: the caller passes the index and term of every entry, and the store saves them in the same write as
+// the data.
 //
 // All members apply the same commands in the same order and reach the same logical state. Nothing local (clock, random
 // numbers, map order) influences it.
@@ -9,8 +9,8 @@
 //
 // The state consists of rows, pairs of a key and a value, in an engine (package engine): Pebble in production (package
 // lsm), memory in simulations. On Pebble, the store's directory holds generations. A generation is one Pebble database,
-// with Pebble's default comparer and without a write-ahead log: entries that were not flushed are applied again from the
-// Raft log. The file current names the current generation:
+// with Pebble's default comparer and without a write-ahead log: entries that were not flushed are applied again from
+// the Raft log. The file current names the current generation:
 //
 //	gen-<number>         directory of a generation; number: 16 lower-case hexadecimal digits
 //	gen-<number>-tables  tables of a snapshot that is being received
@@ -19,107 +19,115 @@
 // A received snapshot becomes a generation of its own. Its rows arrive in key order and are written directly to tables,
 // which Pebble ingests. The switch is atomic: write current.tmp, sync it, rename it to current, sync the directory.
 //
-// Without the file current the store is new: it holds nothing, or generation 1 without tables from an interrupted start.
-// Data without the file, any other content of it, and a missing generation are corruption. At start the current generation
-// is opened and read, and only then all others are removed.
+// Without the file current the store is new: it holds nothing, or generation 1 without tables from an interrupted
+// start. Data without the file, any other content of it, and a missing generation are corruption. At start the current
+// generation is opened and read, and only then all others are removed.
 //
 // # Rows
 //
-// The first byte of a row's key is its kind. Numbers are unsigned varints, those marked (s) are signed (zigzag) varints. A
-// number with a size in bytes has a fixed size: big-endian in keys, little-endian in values. The last field fills the rest.
+// The first byte of a row's key is its kind. Numbers are unsigned varints, those marked (s) are signed (zigzag)
+// varints. A number with a size in bytes has a fixed size: big-endian in keys, little-endian in values. The last field
+// fills the rest.
 //
 //	m v                  layout version (1)
-//	m a                  applied index and its term, configuration index, revision, compacted revision + 1, purged revision + 1,
-//	                     flags (1): 1 open to clients; state hash (4), membership. Written with every batch
+//	m a                  applied index and its term, configuration index, revision, compacted revision + 1,
+//	                     purged revision + 1, flags (1): 1 open to clients; state hash (4), membership.
+//	                     Written with every batch
 //	k <key>              newest version of a key: create revision, modification revision, version, lease (s), value.
 //	                     If the value is separated: a zero byte, then the same fields without the value
 //	v <revision (8)> <key>
 //	                     separated value of the version that was written at that revision
 //	d <key>              tombstone: the revision at which the key was deleted
 //	h <revision (8)> <number (4)>
-//	                     history block: events of one batch, up to about 32 KiB or one larger event. The row's key is the
-//	                     position of the block's last event: its revision, and its number within that revision, from 0
-//	b <key>              version of a key that was current at the purged revision, if it is not the newest one; value as in k
-//	l <lease (8)>        lease: granted TTL in seconds (s), remaining TTL in seconds by the newest checkpoint or 0 (s), index
-//	                     of the entry that granted it
+//	                     history block: events of one batch, up to about 32 KiB or one larger event. The row's key
+//	                     is the position of the block's last event: its revision, and its number within that
+//	                     revision, from 0
+//	b <key>              version of a key that was current at the purged revision, if it is not the newest one;
+//	                     value as in k
+//	l <lease (8)>        lease: granted TTL in seconds (s), remaining TTL in seconds by the newest checkpoint or
+//	                     0 (s), index of the entry that granted it
 //	a <lease (8)> <key>  a key that is attached to a lease; the value is empty
 //	u                    all users and roles, in the format of package auth; missing before their first change
-//	w <origin (8)>       deduplication window of one proposing member: boot, floor, then words (8). Bit i of word n is set if
-//	                     sequence (floor/64+n)*64+i was applied. Bits below the floor are 0; those commands count as applied
+//	w <origin (8)>       deduplication window of one proposing member: boot, floor, then words (8). Bit i of word n
+//	                     is set if sequence (floor/64+n)*64+i was applied. Bits below the floor are 0; those
+//	                     commands count as applied
 //
-// An event in a history block: its revision minus that of the event before it in the block, or its revision if it is the
-// first; key (length-prefixed); the key's previous revision, which is the revision of its previous event, deletions
-// included, or 0 if that is not known; the version as in row k (length-prefixed), empty for a deletion. If a transaction
-// puts a key and then deletes it, both events name the previous revision of before the transaction, and the value of the
-// put is not separated.
+// An event in a history block: its revision minus that of the event before it in the block, or its revision if it is
+// the first; key (length-prefixed); the key's previous revision, which is the revision of its previous event, deletions
+// included, or 0 if that is not known; the version as in row k (length-prefixed), empty for a deletion. If a
+// transaction puts a key and then deletes it, both events name the previous revision of before the transaction, and the
+// value of the put is not separated.
 //
-// A history block that begins with a zero byte may refer to separated values. After that byte, each previous revision is
-// doubled, plus 1 if the value of that version is separated. Blocks without the zero byte, and all blocks that
+// A history block that begins with a zero byte may refer to separated values. After that byte, each previous revision
+// is doubled, plus 1 if the value of that version is separated. Blocks without the zero byte, and all blocks that
 // Options.OnChange receives, contain all values.
 //
 // Any change of a row's format needs a new layout version. A store or snapshot of another version is rejected.
 //
 // # Separated values
 //
-// Values of Options.ValueSeparationThreshold and more are stored in rows of their own (v). Rows k and b and events refer to them. Each
-// value is written once, in order of revisions, so compactions of the database, which sort the other rows by key, rarely
-// rewrite it. A read costs a second lookup. GC removes the value together with the event that replaced its version. A
-// reference to a missing row is corruption. Members may separate different values; checksums do not depend on it.
+// Values of Options.ValueSeparationThreshold and more are stored in rows of their own (v). Rows k and b and events
+// refer to them. Each value is written once, in order of revisions, so compactions of the database, which sort the
+// other rows by key, rarely rewrite it. A read costs a second lookup. GC removes the value together with the event that
+// replaced its version. A reference to a missing row is corruption. Members may separate different values; checksums do
+// not depend on it.
 //
-// With values of 1 KiB and 64 or 1000 clients, puts reach 1.3 to 1.7 times the rate at 0.74 of the CPU time. Listing 10,000
-// such values takes 33 ms instead of 9. To stop separating values, set the threshold above the largest request. The code that
-// reads them (value_separation.go) must stay until a new layout version has rewritten existing stores.
+// With values of 1 KiB and 64 or 1000 clients, puts reach 1.3 to 1.7 times the rate at 0.74 of the CPU time. Listing
+// 10,000 such values takes 33 ms instead of 9. To stop separating values, set the threshold above the largest request.
+// The code that reads them (value_separation.go) must stay until a new layout version has rewritten existing stores.
 //
 // # History
 //
 // A put writes one event and reads no history. A read at an earlier revision starts at the key's row k, or at its
-// tombstone, and follows the previous revisions of the events back to the newest event that is not later than the wanted
-// revision. If an event of that chain was purged, row b holds the version; without such a row, or if it is later, the key
-// did not exist.
+// tombstone, and follows the previous revisions of the events back to the newest event that is not later than the
+// wanted revision. If an event of that chain was purged, row b holds the version; without such a row, or if it is
+// later, the key did not exist.
 //
 // A compaction changes only the compacted revision, the oldest one that can be read. GC purges the unreadable history
-// later, in small steps. It removes blocks whose events are all older than the compacted revision. For the last event of
-// each key in them, it writes row b if the event is a put and not the key's newest version. Otherwise it removes row b, and
-// the tombstone if the event is the deletion that wrote it. A write of a key whose newest version is not later than the
-// purged revision first copies that version to row b, because no event holds it any more.
+// later, in small steps. It removes blocks whose events are all older than the compacted revision. For the last event
+// of each key in them, it writes row b if the event is a put and not the key's newest version. Otherwise it removes row
+// b, and the tombstone if the event is the deletion that wrote it. A write of a key whose newest version is not later
+// than the purged revision first copies that version to row b, because no event holds it any more.
 //
-// Members may differ in the boundaries of blocks, in the purged revision and in the previous revisions of events. What can
-// be read is the same.
+// Members may differ in the boundaries of blocks, in the purged revision and in the previous revisions of events. What
+// can be read is the same.
 //
 // # Memory
 //
-// Besides the engine's own memory, a store holds the deduplication windows and the leases with their keys, which it reads
-// when it opens, a cache of the newest versions without values (Options.CacheSlots), and the known counts.
+// Besides the engine's own memory, a store holds the deduplication windows and the leases with their keys, which it
+// reads when it opens, a cache of the newest versions without values (Options.CacheSlots), and the known counts.
 //
 // # Counts
 //
 // A range returns the number of all its keys, also of those beyond its limit. To avoid a full scan, the store keeps the
-// number of keys for parts of the key space, called stretches (package rangecount). A count adds up the stretches within its
-// range and scans only the rest. Each scan records new stretches with Options.StretchKeys keys each. They are kept in memory only and
-// no result depends on them. After a start or a switch to a snapshot they are collected again.
+// number of keys for parts of the key space, called stretches (package rangecount). A count adds up the stretches
+// within its range and scans only the rest. Each scan records new stretches with Options.StretchKeys keys each. They
+// are kept in memory only and no result depends on them. After a start or a switch to a snapshot they are collected
+// again.
 //
 // The known counts are published together with the state that they belong to. Each commit updates them and notifies the
-// scans that are running on an older state, which update their own counts before they publish them. Counts are dropped if
-// the scan began on a state that was not the published one, missed a change, or failed. The count at an earlier revision is
-// the present one, corrected by the events since; if there are more events than keys, the keys are scanned instead.
+// scans that are running on an older state, which update their own counts before they publish them. Counts are dropped
+// if the scan began on a state that was not the published one, missed a change, or failed. The count at an earlier
+// revision is the present one, corrected by the events since; if there are more events than keys, the keys are scanned
+// instead.
 //
-// With a million keys, a page of 500 keys and its count takes 3 ms of CPU time instead of 357 ms (BenchmarkCount), and the
-// stretches take about 250 KiB. To remove them, let rangeCount.countView scan the whole range, and delete package rangecount,
-// countScan and the counts of the publisher. Nothing on disk changes.
+// With a million keys, a page of 500 keys and its count takes 3 ms of CPU time instead of 357 ms (BenchmarkCount), and
+// the stretches take about 250 KiB. To remove them, let rangeCount.countView scan the whole range, and delete package
+// rangecount, countScan and the counts of the publisher. Nothing on disk changes.
 //
 // # Backups
 //
-// View.CurrentByRevision reads a state without its history, in the order of revisions. Store.Load writes such a state into an
-// empty store: each version becomes the only event of its key, at its original revision, and GC purges these events as after any
-// compaction. The Loader then replays later events, from an archive or from a running etcd.
+// View.CurrentByRevision reads a state without its history, in the order of revisions. Store.Load writes such a state
+// into an empty store: each version becomes the only event of its key, at its original revision, and GC purges these
+// events as after any compaction. The Loader then replays later events, from an archive or from a running etcd.
 //
 // # Results
 //
-// Only the member whose client waits needs the responses of a command. Apply skips them for entries with NoAnswer: commands
-// of other members, and entries that are replayed at start. ReserveAnswer measures a response before its command is
-// proposed, so that a request for too much data is rejected before it changes anything (answer.go). A batch ends early once
-// the writes and responses of its entries take about 16 MiB, because an entry can write far more than its own size. CheckCost
-// limits what a single entry deletes, keeps and scans (cost.go).
+// Only the member whose client waits needs the responses of a command. Apply skips them for entries with NoAnswer:
+// commands of other members, and entries that are replayed at start. ReserveAnswer measures a response before its
+// command is proposed, so that a request for too much data is rejected before it changes anything (answer.go). A batch
+// ends early once the writes and responses of its entries take about 16 MiB, because an entry can write far more than
+// its own size. CheckCost limits what a single entry deletes, keeps and scans (cost.go).
 //
 // # Commands (version 4, frozen)
 //
@@ -148,32 +156,34 @@
 //	4 txn      a transaction
 //
 // Trailing bytes and unknown flags, kinds, targets or orders make a command malformed. So does another
-// version: a member stops at such an entry instead of applying it differently from its peers. A release that adds a version
-// must read the previous one, and may write the new one only when all members can read it. The handshake between members
-// carries their versions (package transport).
+// version: a member stops at such an entry instead of applying it differently from its peers. A release that adds a
+// version must read the previous one, and may write the new one only when all members can read it. The handshake
+// between members carries their versions (package transport).
 //
 // A command without a caller has an empty name and the number 0. While authentication is enabled, a
-// command fails unless the caller's permissions at that position in the log allow it (auth.go). The commands of the cluster
-// itself need no caller: open, checkpoint, revoke with a term, and the operator's change of users. Automatic compaction names
-// the user root.
+// command fails unless the caller's permissions at that position in the log allow it (auth.go). The commands of the
+// cluster itself need no caller: open, checkpoint, revoke with a term, and the operator's change of users. Automatic
+// compaction names the user root.
 //
-// A command is applied at most once. It is a duplicate if its boot is older than the newest one of its origin, or if its
-// sequence is below the floor, 65536 or more above it, or marked in the window. A newer boot starts an empty window. The
-// floor is the highest that any command of that boot carried, where a command's floor counts as its own sequence at most.
+// A command is applied at most once. It is a duplicate if its boot is older than the newest one of its origin, or if
+// its sequence is below the floor, 65536 or more above it, or marked in the window. A newer boot starts an empty
+// window. The floor is the highest that any command of that boot carried, where a command's floor counts as its own
+// sequence at most.
 //
 // A range in a transaction reads what the transaction has written, unless it names a revision.
 //
 // # Checksums
 //
-// StateHash is a running CRC-32C of everything that commands have written, in order. A put adds the length of the key, the
-// key and the version as in row k, with its value. A deletion adds the length of the key, the key and four zero bytes. A
-// change of a lease adds the key and the value of row l, both length-prefixed, with an empty value if the lease was
-// revoked. A compaction adds "h" and the key of row h for the compacted revision and number 0, both length-prefixed. A change of
-// users or roles adds the key and the value of row u in the same way.
+// StateHash is a running CRC-32C of everything that commands have written, in order. A put adds the length of the key,
+// the key and the version as in row k, with its value. A deletion adds the length of the key, the key and four zero
+// bytes. A change of a lease adds the key and the value of row l, both length-prefixed, with an empty value if the
+// lease was revoked. A compaction adds "h" and the key of row h for the compacted revision and number 0, both
+// length-prefixed. A change of users or roles adds the key and the value of row u in the same way.
 //
 // Data at rest is protected by Pebble's block checksums. A mismatch is reported as an error that matches ErrCorrupt and
 // names the file. One case cannot be detected here: a damaged end of Pebble's manifest looks like a torn write, and the
 // store opens at an earlier state. The caller must therefore compare Applied with the first index of the log.
 //
-// A snapshot contains all rows in key order. A chunk of it is a sequence of rows, each as length-prefixed key and value.
+// A snapshot contains all rows in key order. A chunk of it is a sequence of rows, each as length-prefixed key and
+// value.
 package kv

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// CheckWrites returns ErrDuplicateKey for a transaction that may write a key twice in one revision. The rules are etcd's: a
-// put conflicts with every other put of its key and with every delete that covers it, except that
+// CheckWrites returns ErrDuplicateKey for a transaction that may write a key twice in one revision. The rules are
+// etcd's: a put conflicts with every other put of its key and with every delete that covers it, except that
 //   - the two branches of one transaction exclude each other, and
 //   - a nested transaction may delete a key that an earlier nested transaction in the same list has put.
 //
@@ -84,6 +84,7 @@ func (c *writeCheck) count(t *Txn) int {
 			}
 		}
 	}
+
 	c.writes[t] = n
 	return n[0] + n[1]
 }
@@ -93,17 +94,21 @@ func (c *writeCheck) txn(t *Txn) error {
 	if n := c.writes[t]; n[0] > n[1] {
 		small, large = large, small
 	}
+
 	from := len(c.done)
 	if err := c.list(small); err != nil {
 		return err
 	}
+
 	to := len(c.done)
 	for _, s := range c.done[from:to] {
 		c.add(s, -1)
 	}
+
 	if err := c.list(large); err != nil {
 		return err
 	}
+
 	for _, s := range c.done[from:to] {
 		c.add(s, 1)
 	}
@@ -114,11 +119,13 @@ func (c *writeCheck) list(ops []Op) error {
 	if err := c.ctx.Err(); err != nil {
 		return err
 	}
+
 	for i := range ops {
 		if d := ops[i].Delete; d != nil {
 			c.remove(d)
 		}
 	}
+
 	for i := range ops {
 		if ops[i].Txn != nil {
 			if err := c.txn(ops[i].Txn); err != nil {
@@ -126,6 +133,7 @@ func (c *writeCheck) list(ops []Op) error {
 			}
 		}
 	}
+
 	for i := range ops {
 		p := ops[i].Put
 		if p == nil {
@@ -137,6 +145,7 @@ func (c *writeCheck) list(ops []Op) error {
 		}
 		c.do(span{lo: int32(at)})
 	}
+
 	return nil
 }
 
@@ -153,6 +162,7 @@ func (c *writeCheck) remove(d *DeleteRequest) {
 	} else if hi != nil {
 		to, _ = slices.BinarySearchFunc(c.keys, hi, bytes.Compare)
 	}
+
 	if from < to {
 		c.deletesPuts = c.deletesPuts || c.put.upTo(to) > c.put.upTo(from)
 		c.do(span{int32(from), int32(to), true})

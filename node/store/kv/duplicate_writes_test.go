@@ -21,22 +21,29 @@ func TestDuplicateWriteRules(t *testing.T) {
 		ops      []Op
 		ok, both bool // both: the key is put and then deleted
 	}{
-		"two puts":                     {ops: []Op{p, p}},
-		"a put, its delete":            {ops: []Op{p, d}},
-		"other keys":                   {ops: []Op{p, q, deleteOf([]byte("x"))}, ok: true},
-		"a put, a nested delete":       {ops: []Op{p, inner([]Op{d}, nil)}},
-		"a nested put, a delete":       {ops: []Op{inner([]Op{p}, nil), d}},
-		"nested put, nested delete":    {ops: []Op{inner([]Op{p}, nil), inner([]Op{d}, nil)}, ok: true, both: true},
-		"nested put, nested range":     {ops: []Op{inner(nil, []Op{p}), inner(nil, []Op{all})}, ok: true, both: true},
-		"nested delete, nested put":    {ops: []Op{inner([]Op{d}, nil), inner([]Op{p}, nil)}},
-		"either branch":                {ops: []Op{inner([]Op{p}, []Op{d}), inner([]Op{q}, []Op{q})}, ok: true},
-		"either branch, then again":    {ops: []Op{inner([]Op{q}, []Op{p}), inner([]Op{p}, nil)}},
-		"put, delete, put":             {ops: []Op{inner([]Op{p}, nil), inner([]Op{d}, nil), inner([]Op{p}, nil)}},
-		"deeper put, nested delete":    {ops: []Op{inner([]Op{inner([]Op{p}, nil)}, nil), inner([]Op{d}, nil)}, ok: true, both: true},
-		"an empty range before itself": {ops: []Op{p, {Delete: &DeleteRequest{Key: []byte("k"), End: []byte("a")}}}, ok: true},
+		"two puts":                  {ops: []Op{p, p}},
+		"a put, its delete":         {ops: []Op{p, d}},
+		"other keys":                {ops: []Op{p, q, deleteOf([]byte("x"))}, ok: true},
+		"a put, a nested delete":    {ops: []Op{p, inner([]Op{d}, nil)}},
+		"a nested put, a delete":    {ops: []Op{inner([]Op{p}, nil), d}},
+		"nested put, nested delete": {ops: []Op{inner([]Op{p}, nil), inner([]Op{d}, nil)}, ok: true, both: true},
+		"nested put, nested range":  {ops: []Op{inner(nil, []Op{p}), inner(nil, []Op{all})}, ok: true, both: true},
+		"nested delete, nested put": {ops: []Op{inner([]Op{d}, nil), inner([]Op{p}, nil)}},
+		"either branch":             {ops: []Op{inner([]Op{p}, []Op{d}), inner([]Op{q}, []Op{q})}, ok: true},
+		"either branch, then again": {ops: []Op{inner([]Op{q}, []Op{p}), inner([]Op{p}, nil)}},
+		"put, delete, put":          {ops: []Op{inner([]Op{p}, nil), inner([]Op{d}, nil), inner([]Op{p}, nil)}},
+		"deeper put, nested delete": {
+			ops:  []Op{inner([]Op{inner([]Op{p}, nil)}, nil), inner([]Op{d}, nil)},
+			ok:   true,
+			both: true,
+		},
+		"an empty range before itself": {
+			ops: []Op{p, {Delete: &DeleteRequest{Key: []byte("k"), End: []byte("a")}}},
+			ok:  true,
+		},
 	} {
 		both, err := (&Txn{Success: x.ops}).checkDuplicateWrites(t.Context())
-		if (err == nil) != x.ok || err != nil && !errors.Is(err, ErrDuplicateKey) || err == nil && both != x.both {
+		if (err == nil) != x.ok || (err != nil && !errors.Is(err, ErrDuplicateKey)) || (err == nil && both != x.both) {
 			t.Errorf("%s: %v, %v", name, both, err)
 		}
 	}
@@ -59,13 +66,15 @@ func TestCheckWritesAgainstModel(t *testing.T) {
 				both++
 			}
 		}
+
 		if refused < 1000 || both < 20 {
 			t.Errorf("seed %d: %d refused, %d put and delete a key", seed, refused, both)
 		}
 	}
 }
 
-// wide returns a transaction of n writes in nested transactions: first puts, then deletes of ranges that cover all of them.
+// wide returns a transaction of n writes in nested transactions: first puts, then deletes of ranges that cover all of
+// them.
 func wide(n int) Txn {
 	const each = 64
 	var t Txn
@@ -79,6 +88,7 @@ func wide(n int) Txn {
 		t.Success = append(t.Success, Op{Txn: puts})
 		t.Failure = append(t.Failure, Op{Txn: deletes})
 	}
+
 	return Txn{Success: []Op{{Txn: &Txn{Success: t.Success}}, {Txn: &Txn{Success: t.Failure}}}}
 }
 

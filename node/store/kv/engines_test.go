@@ -78,11 +78,13 @@ func TestOpenOnce(t *testing.T) {
 		if again, err := Open("s", g.options("s")); err == nil || isDamage(err) {
 			t.Fatalf("opened twice: %v %v", again, err)
 		}
+
 		mustClose(t, s)
 		s = mustOpen(t, "s", g.options("s"))
 		if s.Applied().Index != 3 {
 			t.Fatalf("opened again at entry %d", s.Applied().Index)
 		}
+
 		mustClose(t, s)
 	})
 }

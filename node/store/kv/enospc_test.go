@@ -44,13 +44,14 @@ func (f diskUsageFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: f.d.left.Load()}, nil
 }
 
-// TestFullDisk: a flush that fails, for lack of space or another reason, is delayed and retried. Reads and batches continue
-// in the meantime. Once there is space the flush succeeds, and no data is lost.
+// TestFullDisk: a flush that fails, for lack of space or another reason, is delayed and retried. Reads and batches
+// continue in the meantime. Once there is space the flush succeeds, and no data is lost.
 func TestFullDisk(t *testing.T) {
 	table := func(path string) bool { return strings.HasSuffix(path, ".sst") }
 	manifest := func(path string) bool { return strings.Contains(path, "MANIFEST-") }
 	dir := func(path string) bool { return !strings.Contains(path, ".") && !manifest(path) }
 	full := func(d *fullDisk) { d.full.Store(true) }
+
 	for _, c := range []struct {
 		name  string
 		op    errorfs.OpKind
@@ -63,19 +64,29 @@ func TestFullDisk(t *testing.T) {
 		{"a table is not made for another reason", errorfs.OpCreate, table, syscall.EMFILE, full},
 		{"no space when the directory is synced", errorfs.OpFileSync, dir, syscall.ENOSPC, full},
 		{"no space for the manifest", errorfs.OpFileWrite, manifest, syscall.ENOSPC, full},
-		{"only the reserve is left", errorfs.OpFileWrite, manifest, syscall.ENOSPC, func(d *fullDisk) { d.left.Store(100) }},
+		{
+			"only the reserve is left",
+			errorfs.OpFileWrite,
+			manifest,
+			syscall.ENOSPC,
+			func(d *fullDisk) { d.left.Store(100) },
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			disk, under := &fullDisk{op: c.op, files: c.files, err: c.err}, vfs.NewMem()
 			disk.left.Store(1 << 30)
 			waits, more := make(chan error), make(chan struct{})
 			opts := small(disk.fs(under))
-			opts.DiskFull = lsm.DiskFullPolicy{ReserveBytes: 1 << 20, Wait: func(err error) error { waits <- err; <-more; return nil }}
+			opts.DiskFull = lsm.DiskFullPolicy{
+				ReserveBytes: 1 << 20,
+				Wait:         func(err error) error { waits <- err; <-more; return nil },
+			}
 			s := mustOpen(t, "s", opts)
 			applyAndRead(t, s, 1, 50)
 			c.full(disk)
 			flushed := make(chan error, 1)
 			go func() { flushed <- s.Flush() }()
+
 			for range 3 {
 				select {
 				case err := <-waits:
@@ -88,6 +99,7 @@ func TestFullDisk(t *testing.T) {
 				applyAndRead(t, s, s.Applied().Index+1, 10)
 				more <- struct{}{}
 			}
+
 			<-waits
 			disk.full.Store(false)
 			disk.left.Store(1 << 30)
@@ -95,15 +107,18 @@ func TestFullDisk(t *testing.T) {
 			if err := <-flushed; err != nil {
 				t.Fatalf("flush: %v", err)
 			}
+
 			durable, err := s.DurableIndex()
 			if err != nil || durable < 50 {
 				t.Fatalf("%d durable: %v", durable, err)
 			}
+
 			must(t, s.Close())
 			s = mustOpen(t, "s", small(under))
 			if got := s.Applied().Index; got < 50 {
 				t.Errorf("after opening it again the store is at %d", got)
 			}
+
 			must(t, s.Close())
 		})
 	}
@@ -121,12 +136,18 @@ func applyAndRead(t *testing.T, s *Store, from uint64, n int) {
 	t.Helper()
 	var entries []Entry
 	for i := from; i < from+uint64(n); i++ {
-		c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: i}, Floor: 1, Txn: Txn{Success: []Op{{Put: &PutRequest{Key: fmt.Appendf(nil, "k%d", i), Value: []byte("v")}}}}}
+		c := Command{
+			ID:    CommandID{Origin: 1, Boot: 1, Seq: i},
+			Floor: 1,
+			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: fmt.Appendf(nil, "k%d", i), Value: []byte("v")}}}},
+		}
 		entries = append(entries, Entry{Index: i, Term: 1, Command: c.AppendTo(nil)})
 	}
+
 	if _, err := s.Apply(entries, 0, nil); err != nil {
 		t.Fatal(err)
 	}
+
 	last := fmt.Appendf(nil, "k%d", from+uint64(n)-1)
 	res, err := s.Read(context.Background(), Txn{Success: []Op{{Range: &RangeRequest{Key: last}}}})
 	if err != nil || len(res.Responses[0].Range.KVs) != 1 {

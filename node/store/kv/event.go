@@ -4,8 +4,8 @@ package kv
 // set.
 type Event struct {
 	KV KeyValue
-	// PrevRevision is the revision of the key's previous event, deletions included, or 0 if there is none or it is unknown. It
-	// only helps to find the previous version: members may differ in it.
+	// PrevRevision is the revision of the key's previous event, deletions included, or 0 if there is none or it is
+	// unknown. It only helps to find the previous version: members may differ in it.
 	PrevRevision Revision
 
 	prevSeparated bool // the previous version's value is stored in a row of its own
@@ -22,9 +22,9 @@ type Changes struct {
 	Revision Revision
 	// Compacted is the oldest revision that can be read after the change, -1 before the first compaction.
 	Compacted Revision
-	// Blocks contain the events in order, encoded: decode them with EachEvent. They are never modified, so the receiver may
-	// keep them. An event's revision is its KV.ModRevision. The events of one revision may be spread over consecutive
-	// blocks.
+	// Blocks contain the events in order, encoded: decode them with EachEvent. They are never modified, so the receiver
+	// may keep them. An event's revision is its KV.ModRevision. The events of one revision may be spread over
+	// consecutive blocks.
 	Blocks [][]byte
 	// Leases are the changes of leases, in order: grants, checkpoints and revocations.
 	Leases []LeaseChange

@@ -31,7 +31,10 @@ func filled(t testing.TB, o Options, n, size int) *Store {
 	s := mustOpen(t, "filled", o)
 	const at = 20 // entries in a batch
 	for i := uint64(1); i <= uint64(n); i += at {
-		mustApply(t, s, puts(i, min(i+at-1, uint64(n)), func(i uint64) string { return fmt.Sprintf("%08d", i*7919%uint64(n)) }, string(bytes.Repeat([]byte{byte(i)}, size))))
+		mustApply(
+			t, s, puts(
+				i, min(i+at-1, uint64(n)), func(i uint64) string { return fmt.Sprintf("%08d", i*7919%uint64(n)) },
+				string(bytes.Repeat([]byte{byte(i)}, size))))
 	}
 	return s
 }
@@ -41,27 +44,35 @@ func filled(t testing.TB, o Options, n, size int) *Store {
 func TestExportFromEveryChunk(t *testing.T) {
 	s := filled(t, small(vfs.NewMem()), 900, 3000)
 	defer mustClose(t, s)
+
 	v := s.View()
 	defer mustClose(t, v)
+
 	complete := exportFrom(t, v, nil)
 	if len(complete) < 8 {
 		t.Fatalf("only %d chunks", len(complete))
 	}
+
 	for i := range complete {
-		mustApply(t, s, puts(uint64(901+i), uint64(901+i), func(i uint64) string { return fmt.Sprintf("%08d", i%900) }, "other"))
+		mustApply(t, s, puts(uint64(901+i), uint64(901+i), func(i uint64) string {
+			return fmt.Sprintf("%08d", i%900)
+		}, "other"))
 		if err := s.Flush(); err != nil {
 			t.Fatal(err)
 		}
+
 		rest := exportFrom(t, v, complete[i].first)
 		if len(rest) != len(complete)-i {
 			t.Fatalf("from chunk %d: %d chunks, want %d", i, len(rest), len(complete)-i)
 		}
+
 		for k, c := range rest {
 			if !bytes.Equal(c.first, complete[i+k].first) || !bytes.Equal(c.rows, complete[i+k].rows) {
 				t.Fatalf("from chunk %d: chunk %d differs", i, i+k)
 			}
 		}
 	}
+
 	if rest := exportFrom(t, v, []byte("z")); len(rest) != 0 {
 		t.Fatalf("behind the end: %d chunks", len(rest))
 	}
@@ -78,15 +89,22 @@ func pebbleOf(s *Store) interface {
 	})
 }
 
-// TestExportKeepsBlockCache exports a state that is far larger than the block cache. Blocks that clients read frequently
-// must still be in the cache afterwards.
+// TestExportKeepsBlockCache exports a state that is far larger than the block cache. Blocks that clients read
+// frequently must still be in the cache afterwards.
 func TestExportKeepsBlockCache(t *testing.T) {
-	s := filled(t, Options{FS: vfs.NewMem(), MemTableBytes: 1 << 20, BlockCacheBytes: 2 << 20, CacheSlots: 16}, 5000, 4000)
+	s := filled(t, Options{
+		FS:              vfs.NewMem(),
+		MemTableBytes:   1 << 20,
+		BlockCacheBytes: 2 << 20,
+		CacheSlots:      16,
+	}, 5000, 4000)
 	defer mustClose(t, s)
+
 	// Pending compactions would evict blocks from the cache as well.
 	if err := errors.Join(s.Flush(), pebbleOf(s).Compact(t.Context(), []byte{'k'}, []byte{'z'}, false)); err != nil {
 		t.Fatal(err)
 	}
+
 	hot := func() int64 {
 		before := pebbleOf(s).Metrics().BlockCache.Misses
 		for i := range 100 {
@@ -96,24 +114,30 @@ func TestExportKeepsBlockCache(t *testing.T) {
 		}
 		return pebbleOf(s).Metrics().BlockCache.Misses - before
 	}
+
 	cold := hot()
 	for range 5 {
 		hot()
 	}
+
 	v := s.View()
 	defer mustClose(t, v)
+
 	size, chunks := 0, 0
 	if err := v.Export(func(chunk []byte) error {
 		size += len(chunk)
-		if chunks++; chunks%8 == 0 { // 2 MiB
+		chunks++
+		if chunks%8 == 0 { // 2 MiB
 			hot()
 		}
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	if again := hot(); again > cold/4 {
-		t.Errorf("%d blocks are read from the disk again after an export of %d bytes, %d were at first", again, size, cold)
+		t.Errorf("%d blocks are read from the disk again after an export of %d bytes, %d were at first",
+			again, size, cold)
 	}
 }
 
@@ -123,12 +147,15 @@ func TestImportOfManyTables(t *testing.T) {
 	source, s := filled(t, small(fs), 900, 3000), mustOpen(t, "s", small(fs))
 	defer mustClose(t, source)
 	defer mustClose(t, s)
+
 	in, err := s.BeginImport()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	v := source.View()
 	defer mustClose(t, v)
+
 	if err := v.Export(in.Add); err != nil {
 		t.Fatal(err)
 	}
@@ -141,6 +168,7 @@ func TestImportOfManyTables(t *testing.T) {
 	if n := (pebbleEngine{fs}).generations("s"); n != 2 {
 		t.Fatalf("a finished import has left %d directories", n)
 	}
+
 	if err := s.Switch(in); err != nil {
 		t.Fatal(err)
 	}
@@ -154,8 +182,10 @@ func TestImportRejectsUnsortedRows(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		s := filled(t, g.options("filled"), 300, 3000)
 		defer mustClose(t, s)
+
 		v := s.View()
 		defer mustClose(t, v)
+
 		all := exportFrom(t, v, nil)
 		for name, order := range map[string][]int{"repeated": {0, 0}, "backwards": {1, 0}} {
 			in, err := s.BeginImport()
@@ -168,10 +198,12 @@ func TestImportRejectsUnsortedRows(t *testing.T) {
 			if err := in.Add(all[order[1]].rows); !errors.Is(err, ErrMalformed) {
 				t.Errorf("%s: %v", name, err)
 			}
+
 			if err := in.Discard(); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if n := g.generations("filled"); n != 1 {
 			t.Fatalf("left behind: %d generations", n)
 		}
@@ -182,18 +214,24 @@ func TestImportRejectsUnsortedRows(t *testing.T) {
 func BenchmarkImport(b *testing.B) {
 	source := mustOpen(b, "source", Options{FS: vfs.NewMem()})
 	defer mustClose(b, source)
+
 	const n, size = 128 << 10, 1 << 10
 	value := make([]byte, size)
 	for i := uint64(1); i <= n; i += 64 {
 		for j := range value {
 			value[j] = byte(uint64(j) * i >> 5)
 		}
-		mustApply(b, source, puts(i, i+63, func(i uint64) string { return fmt.Sprintf("%08d", i*7919%n) }, string(value)))
+		mustApply(b, source, puts(i, i+63, func(i uint64) string {
+			return fmt.Sprintf("%08d", i*7919%n)
+		}, string(value)))
 	}
+
 	v := source.View()
 	defer mustClose(b, v)
+
 	s := mustOpen(b, b.TempDir(), Options{})
 	defer mustClose(b, s)
+
 	b.SetBytes(n * size)
 	before := cpuTime(b)
 	for b.Loop() {
@@ -207,9 +245,11 @@ func BenchmarkImport(b *testing.B) {
 		if _, err := in.Finish(); err != nil {
 			b.Fatal(err)
 		}
+
 		if err := in.Discard(); err != nil {
 			b.Fatal(err)
 		}
 	}
+
 	b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N)/1e6, "cpu-ms/op")
 }

@@ -21,6 +21,7 @@ func TestGrows(t *testing.T) {
 			t.Errorf("%s: grows %v, want %v", c.what, got, c.grows)
 		}
 	}
+
 	if (&Command{Open: true, Txn: Txn{Success: []Op{put}}}).Grows() {
 		t.Error("opening the cluster grows nothing: its transaction is ignored")
 	}

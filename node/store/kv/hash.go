@@ -10,15 +10,17 @@ import (
 	"raftsman.dev/node/raft/codec"
 )
 
-// Hash returns a checksum of the logical state and the applied index it belongs to. It is equal on equal members: it does
-// not depend on the batches in which entries were applied, on purged history, or on separated values.
+// Hash returns a checksum of the logical state and the applied index it belongs to. It is equal on equal members: it
+// does not depend on the batches in which entries were applied, on purged history, or on separated values.
 func (s *Store) Hash() (sum, applied uint64, err error) {
 	v := s.View()
 	defer v.Close()
+
 	h := crc64.New(crc64.MakeTable(crc64.ECMA))
 	m := v.meta
 	m.purged = never
 	_, _ = h.Write(m.append(nil))
+
 	err = v.rows(nil, func(key, value []byte) error {
 		switch key[0] {
 		case prefixKey: // members may differ in which values are separated
@@ -38,6 +40,7 @@ func (s *Store) Hash() (sum, applied uint64, err error) {
 	if err == nil {
 		err = v.hashVersions(h, m.revision)
 	}
+
 	if err != nil {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)
 	}
@@ -51,23 +54,31 @@ type KeysHash struct {
 	At, Revision, Compacted Revision
 }
 
-// HashKeys is etcd's HashKV. It returns the same sum on members with the same compacted revision and the same data up to
-// revision at; 0 is the newest. It returns ErrCompacted or ErrFutureRevision if at cannot be read.
+// HashKeys is etcd's HashKV. It returns the same sum on members with the same compacted revision and the same data up
+// to revision at; 0 is the newest. It returns ErrCompacted or ErrFutureRevision if at cannot be read.
 func (s *Store) HashKeys(at Revision) (KeysHash, error) {
 	v := s.View()
 	defer v.Close()
+
 	if at == 0 {
 		at = v.meta.revision
 	}
 	if err := checkRevision(&v.meta, at); err != nil {
 		return KeysHash{}, err
 	}
+
 	h := crc64.New(crc64.MakeTable(crc64.ECMA))
 	if err := v.hashVersions(h, at); err != nil {
 		return KeysHash{}, fmt.Errorf("hash the store: %w", err)
 	}
+
 	sum := h.Sum64()
-	return KeysHash{Sum: uint32(sum) ^ uint32(sum>>32), At: at, Revision: v.meta.revision, Compacted: v.meta.compacted}, nil
+	return KeysHash{
+		Sum:       uint32(sum) ^ uint32(sum>>32),
+		At:        at,
+		Revision:  v.meta.revision,
+		Compacted: v.meta.compacted,
+	}, nil
 }
 
 // hashVersions adds the state at the compacted revision, and all later events up to revision at.

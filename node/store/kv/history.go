@@ -19,8 +19,8 @@ type eventPosition struct {
 	sub      uint32
 }
 
-// rowHistory returns the key of the block whose last event is at p. The block that contains an event is therefore the first
-// one at or after the event's own position.
+// rowHistory returns the key of the block whose last event is at p. The block that contains an event is therefore the
+// first one at or after the event's own position.
 func rowHistory(p eventPosition) []byte {
 	return p.append(make([]byte, 0, 13))
 }
@@ -37,11 +37,11 @@ func decodeHistoryKey(key []byte) (eventPosition, error) {
 	return eventPosition{Revision(binary.BigEndian.Uint64(key[1:])), binary.BigEndian.Uint32(key[9:])}, nil
 }
 
-// A block has one of two forms. In a plain block every event has its value. A bare block, which begins with a zero byte,
-// states for every event and its previous version whether the value is separated.
+// A block has one of two forms. In a plain block every event has its value. A bare block, which begins with a zero
+// byte, states for every event and its previous version whether the value is separated.
 
-// appendEvent appends an event to a plain block: the difference to the revision of the last event (0 in an empty block),
-// the key, the key's previous revision, and the key's row, which is empty for a deletion.
+// appendEvent appends an event to a plain block: the difference to the revision of the last event (0 in an empty
+// block), the key, the key's previous revision, and the key's row, which is empty for a deletion.
 func appendEvent(b []byte, last Revision, revision Revision, key []byte, before Revision, row []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(revision-last))
 	b = codec.AppendBytes(b, key)
@@ -49,8 +49,8 @@ func appendEvent(b []byte, last Revision, revision Revision, key []byte, before 
 	return codec.AppendBytes(b, row)
 }
 
-// appendBare appends an event to a bare block. It differs from appendEvent in two ways: the row has the stored form, and
-// the previous revision is doubled, plus 1 if that version's value is separated.
+// appendBare appends an event to a bare block. It differs from appendEvent in two ways: the row has the stored form,
+// and the previous revision is doubled, plus 1 if that version's value is separated.
 func appendBare(b []byte, last Revision, revision Revision, key []byte, previous keyMeta, row []byte) []byte {
 	if len(b) == 0 {
 		b = append(b, 0)
@@ -61,23 +61,32 @@ func appendBare(b []byte, last Revision, revision Revision, key []byte, previous
 // decodeEvent decodes the next event of a block. Its key and value alias the block.
 func decodeEvent(d *codec.Decoder, last Revision, bare bool) (Event, error) {
 	revision := last + Revision(d.Uvarint())
-	key, number, row := d.Bytes(), d.Uvarint(), d.Bytes()
+	key := d.Bytes()
+	number := d.Uvarint()
+	row := d.Bytes()
 	e := Event{KV: KeyValue{Key: key, ModRevision: revision}}
 	read := decodeVersion
 	if bare {
-		e.prevSeparated, number, read = number&1 != 0, number>>1, decodeStored
+		e.prevSeparated = number&1 != 0
+		number = number >> 1
+		read = decodeStored
 	}
+
 	e.PrevRevision = Revision(number)
-	if d.Failed() || revision < 1 || revision < last || e.PrevRevision < 0 || e.PrevRevision >= revision || e.prevSeparated && e.PrevRevision == 0 {
+	if d.Failed() || revision < 1 || revision < last || e.PrevRevision < 0 || e.PrevRevision >= revision ||
+		(e.prevSeparated && e.PrevRevision == 0) {
 		return Event{}, fmt.Errorf("history block: event after revision %d: %w", last, ErrCorrupt)
 	}
 	if len(row) == 0 {
 		return e, nil
 	}
+
 	kv, err := read(key, row)
 	if err == nil && kv.ModRevision != revision {
-		err = fmt.Errorf("history block: key %q of revision %d among those of %d: %w", key, kv.ModRevision, revision, ErrCorrupt)
+		err = fmt.Errorf("history block: key %q of revision %d among those of %d: %w",
+			key, kv.ModRevision, revision, ErrCorrupt)
 	}
+
 	e.KV = kv
 	return e, err
 }
@@ -91,6 +100,7 @@ func EachEvent(block []byte, f func(Event) bool) error {
 	if bare {
 		d.Byte()
 	}
+
 	for d.Len() > 0 {
 		e, err := decodeEvent(&d, last, bare)
 		if err != nil || !f(e) {
@@ -98,11 +108,12 @@ func EachEvent(block []byte, f func(Event) bool) error {
 		}
 		last = e.KV.ModRevision
 	}
+
 	return nil
 }
 
-// AppendEvent appends an event to a block, for simulations of the store. last is the revision of the block's last event, or
-// 0 for an empty block.
+// AppendEvent appends an event to a block, for simulations of the store. last is the revision of the block's last
+// event, or 0 for an empty block.
 func AppendEvent(block []byte, last Revision, e *Event) []byte {
 	var row []byte
 	if !e.Deletion() {
@@ -117,6 +128,7 @@ func checkBlock(key, value []byte) error {
 	if err != nil {
 		return err
 	}
+
 	newest := Revision(0)
 	if err := EachEvent(value, func(e Event) bool { newest = e.KV.ModRevision; return true }); err != nil {
 		return err
@@ -124,11 +136,12 @@ func checkBlock(key, value []byte) error {
 	if newest != last.revision {
 		return fmt.Errorf("history row %x ends at revision %d: %w", key, newest, ErrCorrupt)
 	}
+
 	return nil
 }
 
-// eachBlock calls f for every block that may contain events at or after revision from, in order, until f returns an error,
-// which it returns. f must not keep its argument.
+// eachBlock calls f for every block that may contain events at or after revision from, in order, until f returns an
+// error, which it returns. f must not keep its argument.
 func eachBlock(r engine.Reader, from Revision, f func(last eventPosition, block []byte) error) error {
 	first := rowHistory(eventPosition{revision: max(from, 0)})
 	return eachRow(r.NewIter, "history", first, []byte{prefixHistory + 1}, func(key, block []byte) error {
@@ -140,8 +153,8 @@ func eachBlock(r engine.Reader, from Revision, f func(last eventPosition, block 
 	})
 }
 
-// eachEvent calls f for every event at or after revision from, in order, until f returns an error, which it returns. Separated
-// values are missing. f must not keep its argument.
+// eachEvent calls f for every event at or after revision from, in order, until f returns an error, which it returns.
+// Separated values are missing. f must not keep its argument.
 func eachEvent(r engine.Reader, from Revision, f func(Event) error) error {
 	return eachBlock(r, from, func(_ eventPosition, block []byte) error {
 		var stop error
@@ -155,15 +168,16 @@ func eachEvent(r engine.Reader, from Revision, f func(Event) error) error {
 	})
 }
 
-// findEvent reads the event of a key at a revision, without a separated value. The caller owns the result. If the revision
-// put and then deleted the key, it returns the deletion. ok is false if there is no such event or if it was purged.
+// findEvent reads the event of a key at a revision, without a separated value. The caller owns the result. If the
+// revision put and then deleted the key, it returns the deletion. ok is false if there is no such event or if it was
+// purged.
 func findEvent(r engine.Reader, at Revision, key []byte) (found Event, ok bool, err error) {
 	err = eachEvent(r, at, func(e Event) error {
 		if e.KV.ModRevision == at && bytes.Equal(e.KV.Key, key) {
 			e.KV.Key, e.KV.Value = bytes.Clone(e.KV.Key), bytes.Clone(e.KV.Value)
 			found, ok = e, true
 		}
-		if e.KV.ModRevision > at || ok && found.Deletion() {
+		if e.KV.ModRevision > at || (ok && found.Deletion()) {
 			return errStop
 		}
 		return nil

@@ -10,8 +10,8 @@ import (
 )
 
 // Import is a snapshot that is being received, in a generation of its own. Its rows arrive in key order and are bulk
-// loaded: on Pebble they become tables that the database ingests, without memtables, flushes or compactions that would take
-// processor time and disk bandwidth from the running store.
+// loaded: on Pebble they become tables that the database ingests, without memtables, flushes or compactions that would
+// take processor time and disk bandwidth from the running store.
 type Import struct {
 	s       *Store
 	gen     *generation
@@ -30,8 +30,8 @@ func (s *Store) BeginImport() (*Import, error) {
 	return &Import{s: s, gen: gen, load: gen.db.NewLoader()}, nil
 }
 
-// Add imports one exported chunk. Chunks must be added in the order of the export. After an error the import can only be
-// discarded.
+// Add imports one exported chunk. Chunks must be added in the order of the export. After an error the import can only
+// be discarded.
 func (i *Import) Add(chunk []byte) error {
 	d := codec.NewDecoder(chunk)
 	for d.Len() > 0 {
@@ -43,11 +43,14 @@ func (i *Import) Add(chunk []byte) error {
 			return fmt.Errorf("snapshot chunk of %d bytes: %w", len(chunk), err)
 		}
 		if bytes.Compare(i.last, key) >= 0 {
-			return fmt.Errorf("snapshot chunk of %d bytes: row %x does not follow row %x: %w", len(chunk), key, i.last, ErrMalformed)
+			return fmt.Errorf("snapshot chunk of %d bytes: row %x does not follow row %x: %w",
+				len(chunk), key, i.last, ErrMalformed)
 		}
+
 		if err := i.load.Set(key, value); err != nil {
 			return fmt.Errorf("write the received state: %w", err)
 		}
+
 		i.last = append(i.last[:0], key...)
 	}
 	return nil

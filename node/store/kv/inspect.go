@@ -15,7 +15,15 @@ var ErrNoStore = errors.New("no store")
 func Inspect(dir string) (durable uint64, revision Revision, err error) {
 	var o Options
 	o.setDefaults()
-	e := lsm.New(dir, lsm.Options{FS: o.FS, MemTableBytes: o.MemTableBytes, BlockCacheBytes: o.BlockCacheBytes, Logger: o.Logger, ReadOnly: true})
+
+	e := lsm.New(dir, lsm.Options{
+		FS:              o.FS,
+		MemTableBytes:   o.MemTableBytes,
+		BlockCacheBytes: o.BlockCacheBytes,
+		Logger:          o.Logger,
+		ReadOnly:        true,
+	})
+
 	number, exists, err := e.Current()
 	if err != nil {
 		return 0, 0, err
@@ -23,10 +31,12 @@ func Inspect(dir string) (durable uint64, revision Revision, err error) {
 	if !exists {
 		return 0, 0, fmt.Errorf("%s: %w", dir, ErrNoStore)
 	}
+
 	db, err := e.Open(number, true, o.OnCorruption)
 	if err != nil {
 		return 0, 0, err
 	}
+
 	m, err := readMeta(db.NewIter)
 	return m.Index, m.revision, errors.Join(err, db.Close())
 }

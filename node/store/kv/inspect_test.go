@@ -12,6 +12,7 @@ import (
 func files(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
+
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -25,6 +26,7 @@ func files(t *testing.T, dir string) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return all
 }
 
@@ -38,23 +40,27 @@ func TestInspectChangesNothing(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	unfinished := t.TempDir() // the remains of a first start that was interrupted
 	if err := os.Mkdir(filepath.Join(unfinished, "gen-0000000000000001"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		dir  string
 		want error
 	}{{dir, nil}, {t.TempDir(), ErrNoStore}, {unfinished, ErrNoStore}} {
 		before := files(t, c.dir)
 		_, revision, err := Inspect(c.dir)
-		if !errors.Is(err, c.want) || err == nil && revision != 1 {
+		if !errors.Is(err, c.want) || (err == nil && revision != 1) {
 			t.Errorf("%s: revision %d, %v; want %v", c.dir, revision, err, c.want)
 		}
+
 		after := files(t, c.dir)
 		if len(before) != len(after) {
 			t.Errorf("%s holds %v, before %v", c.dir, after, before)
 		}
+
 		for path, at := range before {
 			if after[path] != at {
 				t.Errorf("%s has changed", path)

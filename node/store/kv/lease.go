@@ -15,25 +15,27 @@ func readLeases(r engine.Reader) (map[int64]leaseWithKeys, error) {
 	if err != nil {
 		return nil, err
 	}
-	return leases, eachRow(r.NewIter, "the keys of the leases", []byte{prefixAttached}, []byte{prefixAttached + 1}, func(key, _ []byte) error {
-		id, attached, err := decodeAttached(key)
-		attach(leases, id, attached, true)
-		return err
-	})
+	return leases, eachRow(r.NewIter, "the keys of the leases",
+		[]byte{prefixAttached}, []byte{prefixAttached + 1}, func(key, _ []byte) error {
+			id, attached, err := decodeAttached(key)
+			attach(leases, id, attached, true)
+			return err
+		})
 }
 
 func eachLease(r engine.Reader, f func(Lease) bool) error {
-	return withoutStop(eachRow(r.NewIter, "the leases", []byte{prefixLease}, []byte{prefixLease + 1}, func(key, value []byte) error {
-		l, err := decodeLease(key, value)
-		if err == nil && !f(l) {
-			err = errStop
-		}
-		return err
-	}))
+	return withoutStop(eachRow(r.NewIter, "the leases",
+		[]byte{prefixLease}, []byte{prefixLease + 1}, func(key, value []byte) error {
+			l, err := decodeLease(key, value)
+			if err == nil && !f(l) {
+				err = errStop
+			}
+			return err
+		}))
 }
 
-// leaseChanges collects the changes of leases in a batch. It allocates little, because leases are granted and revoked by the
-// thousand.
+// leaseChanges collects the changes of leases in a batch. It allocates little, because leases are granted and revoked
+// by the thousand.
 type leaseChanges struct {
 	changes      []LeaseChange   // in order
 	latest       map[int64]int32 // by lease: index of its newest change in changes, plus 1
@@ -60,7 +62,8 @@ func (c *leaseChanges) attachedTo(id int64) (keys [][]byte) {
 }
 
 func (c *leaseChanges) clear() {
-	if c.latest == nil || len(c.changes)+len(c.attached) > 1<<12 { // maps do not shrink, and clearing a large one for each batch is slow
+	// Maps do not shrink, and clearing a large one for each batch is slow.
+	if c.latest == nil || len(c.changes)+len(c.attached) > 1<<12 {
 		*c = leaseChanges{latest: map[int64]int32{}, lastAttached: map[int64]int32{}}
 	}
 	clear(c.latest)
@@ -102,6 +105,7 @@ func (b *batch) revoke(r *Revocation) error {
 	if r.Term != 0 && r.Term != b.meta.Term {
 		return fmt.Errorf("revoke leases that expired in term %d: %w", r.Term, ErrFenced)
 	}
+
 	b.leases.changes = slices.Grow(b.leases.changes, len(r.Leases))
 	for _, id := range r.Leases {
 		l, exists := b.lease(id)
@@ -115,6 +119,7 @@ func (b *batch) revoke(r *Revocation) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -131,6 +136,7 @@ func (b *batch) revokeOne(id int64) error {
 			return err
 		}
 	}
+
 	b.setLease(Lease{ID: id}, true)
 	return nil
 }
@@ -185,6 +191,7 @@ func (b *batch) fillLeases(rows *rowWriter, order []int32) {
 func (s *Store) applyLeases(b *batch) {
 	s.leasesMu.Lock()
 	defer s.leasesMu.Unlock()
+
 	for id := range b.leases.latest {
 		if l, exists := b.lease(id); exists {
 			s.leases[id] = leaseWithKeys{l, s.leases[id].keys}
@@ -192,6 +199,7 @@ func (s *Store) applyLeases(b *batch) {
 			delete(s.leases, id)
 		}
 	}
+
 	for i := range b.writes.list {
 		if p := &b.writes.list[i]; p.before.lease != p.kv.Lease {
 			attach(s.leases, p.before.lease, p.kv.Key, false)

@@ -26,8 +26,8 @@ func attach(leases map[int64]leaseWithKeys, id int64, key []byte, present bool) 
 	leases[id] = l
 }
 
-// keySet is a set of keys. Most leases have few keys. These are packed into one string, so that the garbage collector has
-// little work with 100,000 leases.
+// keySet is a set of keys. Most leases have few keys. These are packed into one string, so that the garbage collector
+// has little work with 100,000 leases.
 type keySet struct {
 	few     string              // each key after its length (4 bytes, big-endian)
 	many    map[string]struct{} // nil while the keys are in few
@@ -64,7 +64,8 @@ func packedEnd(keys string) int {
 }
 
 func packed(key string) string {
-	return string(append(binary.BigEndian.AppendUint32(make([]byte, 0, packedLength+len(key)), uint32(len(key))), key...))
+	return string(
+		append(binary.BigEndian.AppendUint32(make([]byte, 0, packedLength+len(key)), uint32(len(key))), key...))
 }
 
 func (s *keySet) has(key string) bool {
@@ -84,11 +85,13 @@ func (s *keySet) add(key string) {
 	if s.has(key) {
 		return
 	}
+
 	s.removal += removalBytes(len(key))
 	if s.many == nil && len(s.few)+packedLength+len(key) <= maxPacked {
 		s.few += packed(key)
 		return
 	}
+
 	if s.many == nil {
 		many := map[string]struct{}{}
 		for k := range s.all() {
@@ -96,6 +99,7 @@ func (s *keySet) add(key string) {
 		}
 		s.few, s.many = "", many
 	}
+
 	s.many[key] = struct{}{}
 }
 
@@ -103,6 +107,7 @@ func (s *keySet) remove(key string) {
 	if !s.has(key) {
 		return
 	}
+
 	s.removal -= removalBytes(len(key))
 	delete(s.many, key)
 	for at := 0; at < len(s.few); {

@@ -6,8 +6,8 @@ import (
 	"raftsman.dev/node/store/kv/engine"
 )
 
-// lookup reads the newest versions of keys for writes. It must be closed before the state changes. It uses one finder for
-// keys and one for tombstones, because a finder is slower if it alternates between distant rows.
+// lookup reads the newest versions of keys for writes. It must be closed before the state changes. It uses one finder
+// for keys and one for tombstones, because a finder is slower if it alternates between distant rows.
 type lookup struct {
 	db            engine.DB
 	hasTombstones bool                   // there may be tombstones
@@ -32,9 +32,11 @@ func (l *lookup) newestMeta(key []byte) (keyMeta, error) {
 	if !l.hasTombstones {
 		return keyMeta{}, nil
 	}
+
 	if v, ok, err = l.find(prefixTombstone, key); err != nil || !ok {
 		return keyMeta{}, readError("a tombstone", err)
 	}
+
 	at, err := decodeTombstone(key, v)
 	return keyMeta{mod: at}, err
 }

@@ -32,6 +32,7 @@ func TestPowerLossInMemory(t *testing.T) {
 			if !errors.Is(err, errPowerLoss) {
 				t.Fatalf("seed %d, cut at %d: %v", seed, cuts, err)
 			}
+
 			found := disk.Crash(rng)
 			st.checkRecovery(onDisk(found), p.mu.reportedDurable, p.mu.received, cuts)
 			if n := len(found.Generations()); n != 1 {
@@ -50,6 +51,7 @@ func TestFailingDiskInMemory(t *testing.T) {
 	disk := memory.New()
 	s := mustOpen(t, "s", onDisk(disk))
 	defer mustClose(t, s)
+
 	mustApply(t, s, puts(1, 9, letter, "v"))
 	before := hashOf(t, s)
 	next := puts(10, 12, letter, "w")
@@ -80,6 +82,7 @@ func TestFailingDiskInMemory(t *testing.T) {
 			}
 		}
 	}
+
 	for _, r := range mustApply(t, s, next) {
 		if r.Duplicate || r.Err != nil {
 			t.Fatalf("after failed attempts: %+v", r)
@@ -87,8 +90,8 @@ func TestFailingDiskInMemory(t *testing.T) {
 	}
 }
 
-// TestCorruptionIsFoundInMemory corrupts data at rest. The store must either fail to open or report the corruption when the data
-// is read. It must never return a different state.
+// TestCorruptionIsFoundInMemory corrupts data at rest. The store must either fail to open or report the corruption when
+// the data is read. It must never return a different state.
 func TestCorruptionIsFoundInMemory(t *testing.T) {
 	complete := memory.New()
 	s := mustOpen(t, "s", onDisk(complete))
@@ -96,6 +99,7 @@ func TestCorruptionIsFoundInMemory(t *testing.T) {
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	mustClose(t, s)
 	atOpen, atRead := 0, 0
 	for seed := range uint64(60) {
@@ -103,6 +107,7 @@ func TestCorruptionIsFoundInMemory(t *testing.T) {
 		if !disk.Corrupt(rand.New(rand.NewPCG(seed, 6))) {
 			t.Fatal("nothing has rotted")
 		}
+
 		var reported error
 		o := onDisk(disk)
 		o.OnCorruption = func(err error) { reported = err }
@@ -114,13 +119,16 @@ func TestCorruptionIsFoundInMemory(t *testing.T) {
 			atRead++
 			mustClose(t, s)
 		}
+
 		if !errors.Is(err, ErrCorrupt) || !errors.Is(reported, ErrCorrupt) {
 			t.Fatalf("seed %d: the call returned %v, Damaged received %v", seed, err, reported)
 		}
 	}
+
 	if atOpen == 0 || atRead == 0 {
 		t.Fatalf("found %d times at the start and %d times later", atOpen, atRead)
 	}
+
 	complete.CorruptName()
 	if _, err := Open("s", onDisk(complete)); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("with a damaged name of the generation: %v", err)

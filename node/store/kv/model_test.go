@@ -31,8 +31,12 @@ type modelOrigin struct {
 
 func newModel() *model {
 	return &model{
-		revision: 1, compacted: -1, kvs: map[string]KeyValue{}, origins: map[uint64]*modelOrigin{},
-		states: map[Revision]map[string]KeyValue{1: {}}, leases: map[int64]Lease{},
+		revision:  1,
+		compacted: -1,
+		kvs:       map[string]KeyValue{},
+		origins:   map[uint64]*modelOrigin{},
+		states:    map[Revision]map[string]KeyValue{1: {}},
+		leases:    map[int64]Lease{},
 	}
 }
 
@@ -41,6 +45,7 @@ func (m *model) apply(c Command, at Entry) Result {
 	if !m.admit(c) {
 		return Result{ID: c.ID, Duplicate: true, Revision: m.revision}
 	}
+
 	var res Result
 	switch {
 	case c.Open:
@@ -56,6 +61,7 @@ func (m *model) apply(c Command, at Entry) Result {
 	default:
 		res = m.txn(c.Txn)
 	}
+
 	res.ID, res.Revision = c.ID, m.revision
 	return res
 }
@@ -92,13 +98,16 @@ func (m *model) revoke(r Revocation, term uint64) error {
 			}
 			continue
 		}
+
 		if r.Term != 0 && m.leases[id].Granted > r.AppliedIndex {
 			continue
 		}
+
 		x := &modelTxn{model: m, begin: m.revision}
 		for _, key := range m.attached(id) {
 			x.delete(DeleteRequest{Key: []byte(key)})
 		}
+
 		x.end()
 		delete(m.leases, id)
 		m.hashLease(id)
@@ -154,16 +163,18 @@ func (m *model) admit(c Command) bool {
 	if c.ID.Boot < o.boot {
 		return false
 	}
+
 	o.floor = max(o.floor, min(c.Floor, c.ID.Seq))
 	if c.ID.Seq < o.floor || c.ID.Seq >= o.floor+MaxInFlight || o.seen[c.ID.Seq] {
 		return false
 	}
+
 	o.seen[c.ID.Seq] = true
 	return true
 }
 
-// modelTxn is a transaction in execution: the state before it, the new state, and the branch that each (nested) transaction
-// takes, in the order of evaluation.
+// modelTxn is a transaction in execution: the state before it, the new state, and the branch that each (nested)
+// transaction takes, in the order of evaluation.
 type modelTxn struct {
 	*model
 	before map[string]KeyValue
@@ -228,6 +239,7 @@ func (x *modelTxn) holds(c Compare) bool {
 		}
 		kvs = []KeyValue{{}}
 	}
+
 	for _, kv := range kvs {
 		side := map[CompareTarget]int{
 			CompareVersion: cmp.Compare(kv.Version, c.Number),
@@ -236,10 +248,16 @@ func (x *modelTxn) holds(c Compare) bool {
 			CompareLease:   cmp.Compare(kv.Lease, c.Number),
 			CompareValue:   bytes.Compare(kv.Value, c.Value),
 		}[c.Target]
-		if !map[CompareResult]bool{CompareEqual: side == 0, CompareGreater: side > 0, CompareLess: side < 0, CompareNotEqual: side != 0}[c.Result] {
+		if !map[CompareResult]bool{
+			CompareEqual:    side == 0,
+			CompareGreater:  side > 0,
+			CompareLess:     side < 0,
+			CompareNotEqual: side != 0,
+		}[c.Result] {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -268,27 +286,33 @@ func writesOfAll(ops []Op) (puts []string, deletes []DeleteRequest, err error) {
 			return len(within(map[string]KeyValue{key: {}}, d.Key, d.End)) > 0
 		})
 	}
+
 	for _, op := range ops {
 		if op.Delete != nil {
 			deletes = append(deletes, *op.Delete)
 		}
 	}
+
 	for _, op := range ops {
 		if op.Txn == nil {
 			continue
 		}
+
 		then, thenDeletes, bad := writesOfAll(op.Txn.Success)
 		otherwise, otherwiseDeletes, worse := writesOfAll(op.Txn.Failure)
 		if bad != nil || worse != nil {
 			return nil, nil, ErrDuplicateKey
 		}
+
 		for _, key := range slices.Concat(then, otherwise) {
 			if slices.Contains(puts, key) || deleted(key) {
 				return nil, nil, ErrDuplicateKey
 			}
 		}
+
 		puts, deletes = slices.Concat(puts, then, otherwise), slices.Concat(deletes, thenDeletes, otherwiseDeletes)
 	}
+
 	for _, op := range ops {
 		if op.Put != nil {
 			if key := string(op.Put.Key); slices.Contains(puts, key) || deleted(key) {
@@ -297,6 +321,7 @@ func writesOfAll(ops []Op) (puts []string, deletes []DeleteRequest, err error) {
 			puts = append(puts, string(op.Put.Key))
 		}
 	}
+
 	return puts, deletes, nil
 }
 
@@ -328,6 +353,7 @@ func (x *modelTxn) check(t Txn) error {
 			}
 		}
 	}
+
 	return modelWrites(t)
 }
 
@@ -367,12 +393,13 @@ func (x *modelTxn) run(t Txn) Result {
 		}
 		res.Responses = append(res.Responses, r)
 	}
+
 	res.Revision = x.now()
 	return res
 }
 
-// recordWrite adds the result of an operation on a key to the effects checksum, as specified in the package doc, and to the
-// events.
+// recordWrite adds the result of an operation on a key to the effects checksum, as specified in the package doc, and to
+// the events.
 func (m *model) recordWrite(key string, kv KeyValue) {
 	b := binary.AppendUvarint(nil, uint64(len(key)))
 	b = append(b, key...)
@@ -387,7 +414,15 @@ func (m *model) recordWrite(key string, kv KeyValue) {
 
 func (x *modelTxn) put(p PutRequest) *PutResult {
 	old, had := x.kvs[string(p.Key)]
-	kv := KeyValue{Key: p.Key, Value: p.Value, Lease: p.Lease, CreateRevision: x.begin + 1, ModRevision: x.begin + 1, Version: 1}
+	kv := KeyValue{
+		Key:            p.Key,
+		Value:          p.Value,
+		Lease:          p.Lease,
+		CreateRevision: x.begin + 1,
+		ModRevision:    x.begin + 1,
+		Version:        1,
+	}
+
 	res := &PutResult{}
 	if had {
 		kv.CreateRevision, kv.Version = old.CreateRevision, old.Version+1
@@ -395,12 +430,14 @@ func (x *modelTxn) put(p PutRequest) *PutResult {
 			res.Prev = &old
 		}
 	}
+
 	if p.IgnoreValue {
 		kv.Value = old.Value
 	}
 	if p.IgnoreLease {
 		kv.Lease = old.Lease
 	}
+
 	x.kvs[string(p.Key)], x.wrote = kv, true
 	x.recordWrite(string(p.Key), kv)
 	return res
@@ -425,30 +462,37 @@ func (x *modelTxn) get(r RangeRequest) *RangeResult {
 	if r.Revision > 0 { // without the transaction's own writes
 		state = x.states[r.Revision]
 	}
+
 	all := within(state, r.Key, r.End)
 	res := &RangeResult{Count: int64(len(all)), Revision: x.now()}
 	if r.CountOnly {
 		return res
 	}
+
 	for _, kv := range all {
 		if (r.MinMod == 0 || kv.ModRevision >= r.MinMod) && (r.MaxMod == 0 || kv.ModRevision <= r.MaxMod) &&
-			(r.MinCreate == 0 || kv.CreateRevision >= r.MinCreate) && (r.MaxCreate == 0 || kv.CreateRevision <= r.MaxCreate) {
+			(r.MinCreate == 0 || kv.CreateRevision >= r.MinCreate) &&
+			(r.MaxCreate == 0 || kv.CreateRevision <= r.MaxCreate) {
 			res.KVs = append(res.KVs, kv)
 		}
 	}
+
 	filtered := r.MinMod != 0 || r.MaxMod != 0 || r.MinCreate != 0 || r.MaxCreate != 0
 	if n := int(r.Limit) + 1; r.Limit > 0 && r.Order == SortNone && !filtered && len(res.KVs) > n {
 		res.KVs = res.KVs[:n] // only the keys that were read are sorted, as in etcd
 	}
+
 	modelSort(res.KVs, r)
 	if r.Limit > 0 && int64(len(res.KVs)) > r.Limit {
 		res.KVs, res.More = res.KVs[:r.Limit], true
 	}
+
 	for i := range res.KVs {
 		if r.KeysOnly {
 			res.KVs[i].Value = nil
 		}
 	}
+
 	return res
 }
 

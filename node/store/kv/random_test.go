@@ -19,7 +19,14 @@ import (
 // small returns options with which little data rotates memtables, overflows the cache, is counted in stretches and has
 // separated values.
 func small(fs vfs.FS) Options {
-	return Options{FS: fs, MemTableBytes: 64 << 10, BlockCacheBytes: 1 << 20, CacheSlots: 16, StretchKeys: 4, ValueSeparationThreshold: 6}
+	return Options{
+		FS:                       fs,
+		MemTableBytes:            64 << 10,
+		BlockCacheBytes:          1 << 20,
+		CacheSlots:               16,
+		StretchKeys:              4,
+		ValueSeparationThreshold: 6,
+	}
 }
 
 func mustOpen(t testing.TB, dir string, o Options) *Store {
@@ -105,6 +112,7 @@ func (g *generator) get() *RangeRequest {
 	if g.one(2) {
 		r.Limit = int64(g.rng.IntN(6)) - 1
 	}
+
 	switch g.rng.IntN(12) {
 	case 0:
 		r.Revision = g.now
@@ -115,11 +123,13 @@ func (g *generator) get() *RangeRequest {
 	case 3, 4, 5:
 		r.Revision = g.past()
 	}
+
 	for _, bound := range []*Revision{&r.MinMod, &r.MaxMod, &r.MinCreate, &r.MaxCreate} {
 		if g.one(8) {
 			*bound = g.near()
 		}
 	}
+
 	return r
 }
 
@@ -128,6 +138,7 @@ func (g *generator) compare() Compare {
 	if g.one(4) {
 		c.End = g.end()
 	}
+
 	switch c.Target {
 	case CompareValue:
 		c.Value = g.value()
@@ -141,13 +152,15 @@ func (g *generator) compare() Compare {
 			c.Number = 0
 		}
 	}
+
 	return c
 }
 
 func (g *generator) ops(depth int, readOnly bool) []Op {
 	ops := make([]Op, 0, 4)
 	for range g.rng.IntN(4) {
-		switch kind := g.rng.IntN(8); {
+		kind := g.rng.IntN(8)
+		switch {
 		case kind == 0 && depth < 3:
 			t := g.txn(depth+1, readOnly)
 			ops = append(ops, Op{Txn: &t})
@@ -188,11 +201,15 @@ func (g *generator) rewrite() []Op {
 	if g.one(2) {
 		d.Key, d.End = p.Key, nil
 	}
-	return []Op{{Txn: &Txn{Success: []Op{{Put: p}, {Range: g.get()}}}}, {Txn: &Txn{Success: []Op{{Delete: d}}}}, {Range: g.get()}}
+	return []Op{
+		{Txn: &Txn{Success: []Op{{Put: p}, {Range: g.get()}}}},
+		{Txn: &Txn{Success: []Op{{Delete: d}}}},
+		{Range: g.get()},
+	}
 }
 
-// command returns a random command: mostly a new one, sometimes a repeated or late one, one beyond the window, or one of an
-// earlier or later boot.
+// command returns a random command: mostly a new one, sometimes a repeated or late one, one beyond the window, or one
+// of an earlier or later boot.
 func (g *generator) command() Command {
 	o := g.rng.IntN(3)
 	c := Command{ID: CommandID{Origin: uint64(o + 5), Boot: g.boots[o], Seq: g.next[o]}, Floor: g.floor[o]}
@@ -207,15 +224,20 @@ func (g *generator) command() Command {
 		c.ID.Boot -= uint64(g.rng.IntN(2))
 	case 5:
 		if g.one(4) {
-			g.boots[o], g.next[o], g.floor[o] = g.boots[o]+1, 1, 0
+			g.boots[o] = g.boots[o] + 1
+			g.next[o] = 1
+			g.floor[o] = 0
 		}
 	default:
 		g.next[o]++
 	}
+
 	if g.one(4) {
 		g.floor[o] += uint64(g.rng.IntN(int(min(g.next[o]-min(g.floor[o], g.next[o]), 100)) + 1))
 	}
-	switch kind := g.rng.IntN(40); {
+
+	kind := g.rng.IntN(40)
+	switch {
 	case kind < 4:
 		g.other(&c)
 	case kind < 20:
@@ -225,12 +247,14 @@ func (g *generator) command() Command {
 	default:
 		c.Txn = g.txn(0, false)
 	}
+
 	return c
 }
 
 // other creates a command that is not a transaction.
 func (g *generator) other(c *Command) {
-	switch kind := g.rng.IntN(12); {
+	kind := g.rng.IntN(12)
+	switch {
 	case kind == 0:
 		c.Open = true
 	case kind < 4:
@@ -263,7 +287,8 @@ func show(r *Result) string {
 	for _, op := range r.Responses {
 		switch {
 		case op.Range != nil:
-			fmt.Fprintf(&b, " range rev=%d count=%d more=%v%s", op.Range.Revision, op.Range.Count, op.Range.More, showKVs(op.Range.KVs))
+			fmt.Fprintf(&b, " range rev=%d count=%d more=%v%s",
+				op.Range.Revision, op.Range.Count, op.Range.More, showKVs(op.Range.KVs))
 		case op.Put != nil:
 			b.WriteString(" put")
 			if op.Put.Prev != nil {
@@ -275,6 +300,7 @@ func show(r *Result) string {
 			b.WriteString(" txn " + show(op.Txn))
 		}
 	}
+
 	b.WriteString(" ]")
 	return b.String()
 }
@@ -286,13 +312,16 @@ func showKVs(kvs []KeyValue) string {
 		if len(kv.Value) > 16 {
 			value = fmt.Sprintf("%q*%d", kv.Value[:1], len(kv.Value))
 		}
-		fmt.Fprintf(&b, " %q=%s(c%d m%d v%d l%d)", kv.Key, value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
+		fmt.Fprintf(&b, " %q=%s(c%d m%d v%d l%d)",
+			kv.Key, value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
 	}
 	return b.String()
 }
 
 func sentinel(err error) string {
-	for _, s := range []error{ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrFenced, ErrCompacted, ErrFutureRevision} {
+	for _, s := range []error{
+		ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrFenced, ErrCompacted, ErrFutureRevision,
+	} {
 		if errors.Is(err, s) {
 			return s.Error()
 		}
@@ -333,11 +362,15 @@ func (p *modelTest) extend(n int) {
 		e := Entry{Index: uint64(len(p.log) + 1), Term: 1 + uint64(len(p.log)/50)}
 		want := Result{}
 		if !p.gen.one(15) {
-			p.gen.now, p.gen.old, p.gen.term, p.gen.index = p.model.revision, p.model.compacted, e.Term, e.Index
+			p.gen.now = p.model.revision
+			p.gen.old = p.model.compacted
+			p.gen.term = e.Term
+			p.gen.index = e.Index
 			c := p.gen.command()
 			e.Command = c.AppendTo(nil)
 			want = p.model.apply(c, e)
 		}
+
 		p.log, p.want = append(p.log, e), append(p.want, show(&want))
 	}
 }
@@ -350,17 +383,21 @@ func (p *modelTest) catchUp(s *Store) {
 		if p.gen.one(8) {
 			size = 1000
 		}
+
 		n := min(uint64(1+p.gen.rng.IntN(size)), uint64(len(p.log))-at)
 		entries := slices.Clone(p.log[at : at+n])
 		for i := range entries { // which responses are created, and their maximum size, differ between members
-			if entries[i].NoAnswer = p.gen.one(4); p.gen.one(4) {
+			entries[i].NoAnswer = p.gen.one(4)
+			if p.gen.one(4) {
 				entries[i].MaxAnswerBytes = 1 + p.gen.rng.IntN(1000)
 			}
 		}
+
 		got, err := s.Apply(entries, 0, nil)
 		if err != nil {
 			p.fatalf("apply %d entries after %d: %v", n, at, err)
 		}
+
 		for i := range got {
 			have, want := show(&got[i]), p.want[at+uint64(i)]
 			if entries[i].NoAnswer || got[i].AnswerTooLarge {
@@ -378,12 +415,15 @@ func (p *modelTest) catchUp(s *Store) {
 // compare compares an up-to-date store with the model: the whole state and some random reads.
 func (p *modelTest) compare(s *Store) {
 	p.t.Helper()
-	if a := s.Applied(); a.Index != uint64(len(p.log)) || a.Term != p.log[len(p.log)-1].Term || a.StateHash != p.model.effects {
+	a := s.Applied()
+	if a.Index != uint64(len(p.log)) || a.Term != p.log[len(p.log)-1].Term || a.StateHash != p.model.effects {
 		p.fatalf("applied %+v of %d entries, effects %08x", a, len(p.log), p.model.effects)
 	}
 	if s.Revision() != p.model.revision || s.OpenToClients() != p.model.openToClients {
-		p.fatalf("revision %d, opened %v; want %d, %v", s.Revision(), s.OpenToClients(), p.model.revision, p.model.openToClients)
+		p.fatalf("revision %d, opened %v; want %d, %v",
+			s.Revision(), s.OpenToClients(), p.model.revision, p.model.openToClients)
 	}
+
 	p.compareHistory(s)
 	p.compareCounts(s)
 	p.compareSeparated(s)
@@ -392,19 +432,26 @@ func (p *modelTest) compare(s *Store) {
 	for range 8 {
 		reads = append(reads, p.gen.txn(0, true), Txn{Success: []Op{{Range: p.gen.get()}}})
 	}
+
 	for range 4 {
 		r := p.gen.get()
-		r.Order, r.Target, r.MinMod, r.MaxMod, r.MinCreate, r.MaxCreate = SortNone, SortByKey, 0, 0, 0, 0
+		r.Order = SortNone
+		r.Target = SortByKey
+		r.MinMod = 0
+		r.MaxMod = 0
+		r.MinCreate = 0
+		r.MaxCreate = 0
 		got, err := p.streamed(s, r)
 		want, wantErr := p.model.read(Txn{Success: []Op{{Range: r}}})
-		if sentinel(err) != sentinel(wantErr) || err == nil && show(&got) != show(&want) {
+		if sentinel(err) != sentinel(wantErr) || (err == nil && show(&got) != show(&want)) {
 			p.fatalf("stream\n have %s %v\n want %s %v\n of %+v", show(&got), err, show(&want), wantErr, r)
 		}
 	}
+
 	for _, t := range reads {
 		got, err := s.Read(p.t.Context(), t)
 		want, wantErr := p.model.read(t)
-		if sentinel(err) != sentinel(wantErr) || err == nil && show(&got) != show(&want) {
+		if sentinel(err) != sentinel(wantErr) || (err == nil && show(&got) != show(&want)) {
 			p.fatalf("read\n have %s %v\n want %s %v\n of %+v", show(&got), err, show(&want), wantErr, t)
 		}
 	}
@@ -429,11 +476,15 @@ func (p *modelTest) compareHistory(s *Store) {
 	p.t.Helper()
 	v := s.View()
 	defer mustClose(p.t, v)
+
 	if v.Compacted() != p.model.compacted || v.Revision() != p.model.revision {
-		p.fatalf("a view of revision %d, compacted at %d; want %d, %d", v.Revision(), v.Compacted(), p.model.revision, p.model.compacted)
+		p.fatalf("a view of revision %d, compacted at %d; want %d, %d",
+			v.Revision(), v.Compacted(), p.model.revision, p.model.compacted)
 	}
+
 	from := p.gen.past()
 	var got, want strings.Builder
+
 	err := v.Events(from, func(e Event) bool {
 		prev, ok, err := v.PrevKV(e)
 		if err != nil {
@@ -442,18 +493,21 @@ func (p *modelTest) compareHistory(s *Store) {
 		p.gen.writeEvent(&got, e.KV, prev, ok)
 		return true
 	})
-	if from < p.model.compacted != errors.Is(err, ErrCompacted) || err != nil && !errors.Is(err, ErrCompacted) {
+	if from < p.model.compacted != errors.Is(err, ErrCompacted) || (err != nil && !errors.Is(err, ErrCompacted)) {
 		p.fatalf("events from %d on, compacted at %d: %v", from, p.model.compacted, err)
 	}
+
 	for _, e := range p.model.events {
 		if err == nil && e.KV.ModRevision >= from {
 			prev, ok := p.model.states[e.KV.ModRevision-1][string(e.KV.Key)]
 			p.gen.writeEvent(&want, e.KV, prev, ok && e.KV.ModRevision-1 >= p.model.compacted)
 		}
 	}
+
 	if got.String() != want.String() {
 		p.fatalf("events from %d on, compacted at %d:\n have %s\n want %s", from, p.model.compacted, &got, &want)
 	}
+
 	p.compareLeases(v)
 }
 
@@ -464,6 +518,7 @@ func (p *modelTest) compareLeases(v *View) {
 	if !maps.Equal(got, p.model.leases) {
 		p.fatalf("leases %v, want %v", got, p.model.leases)
 	}
+
 	for _, id := range []int64{-3, 1, 2, 77, 1 << 40} {
 		var keys []string
 		must(p.t, v.LeaseKeys(id, func(key []byte) bool { keys = append(keys, string(key)); return true }))
@@ -511,6 +566,7 @@ func (p *modelTest) reopen() {
 			p.fatalf("durable after a flush: %d, applied %d, %v", at, p.store.Applied().Index, err)
 		}
 	}
+
 	durable, err := p.store.DurableIndex()
 	if err != nil {
 		p.fatalf("durable: %v", err)
@@ -518,6 +574,7 @@ func (p *modelTest) reopen() {
 	if err := p.store.Close(); err != nil {
 		p.fatalf("close: %v", err)
 	}
+
 	p.store = p.open(p.dir)
 	if at := p.store.Applied().Index; at < durable || at > uint64(len(p.log)) {
 		p.fatalf("reopened at %d; durable was %d", at, durable)
@@ -529,6 +586,7 @@ func transfer(t *testing.T, from, to *Store) {
 	t.Helper()
 	v := from.View()
 	defer v.Close()
+
 	in, err := to.BeginImport()
 	if err != nil {
 		t.Fatal(err)
@@ -539,6 +597,7 @@ func transfer(t *testing.T, from, to *Store) {
 	if at, err := in.Finish(); err != nil || at.Index != v.Applied().Index || at.Term != v.Applied().Term {
 		t.Fatalf("import holds %+v of %+v: %v", at, v.Applied(), err)
 	}
+
 	if err := to.Switch(in); err != nil {
 		t.Fatal(err)
 	}
@@ -553,10 +612,19 @@ func TestAgainstModel(t *testing.T) {
 func testAgainstModel(t *testing.T, g testEngine) {
 	for _, seed := range seeds.Of(t, 12) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			p := &modelTest{t: t, seed: seed, gen: newGenerator(seed), engine: g, dir: fmt.Sprint("s", seed), model: newModel()}
+			p := &modelTest{
+				t:      t,
+				seed:   seed,
+				gen:    newGenerator(seed),
+				engine: g,
+				dir:    fmt.Sprint("s", seed),
+				model:  newModel(),
+			}
+
 			if _, ok := g.(pebbleEngine); ok && seed%4 == 0 { // on a real disk
 				p.engine, p.dir = pebbleEngine{vfs.Default}, filepath.Join(t.TempDir(), "s")
 			}
+
 			p.store = p.open(p.dir)
 			other := p.open(p.dir + "-other")
 			for range 25 {
@@ -580,6 +648,7 @@ func testAgainstModel(t *testing.T, g testEngine) {
 					transfer(t, other, p.store)
 				}
 			}
+
 			p.catchUp(p.store)
 			p.catchUp(other)
 			p.compare(p.store)
@@ -590,6 +659,7 @@ func testAgainstModel(t *testing.T, g testEngine) {
 			if p.known < 2 {
 				p.fatalf("no more than %d stretches of keys were known", p.known)
 			}
+
 			if err := errors.Join(p.store.Close(), other.Close()); err != nil {
 				t.Fatal(err)
 			}

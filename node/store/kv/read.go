@@ -20,9 +20,14 @@ func withoutStop(err error) error {
 	return err
 }
 
-// eachRow calls f for the rows in [lo, hi) in order, until f returns an error, which it returns. newIter is a method of an
-// engine's reader, and what names the rows in its errors. f must not keep its arguments.
-func eachRow(newIter func(lo, hi []byte) (engine.Iterator, error), what string, lo, hi []byte, f func(key, value []byte) error) error {
+// eachRow calls f for the rows in [lo, hi) in order, until f returns an error, which it returns. newIter is a method of
+// an engine's reader, and what names the rows in its errors. f must not keep its arguments.
+func eachRow(
+	newIter func(lo, hi []byte) (engine.Iterator, error),
+	what string,
+	lo, hi []byte,
+	f func(key, value []byte) error,
+) error {
 	it, err := newIter(lo, hi)
 	if err != nil {
 		return readError(what, err)
@@ -46,8 +51,8 @@ func getKey(r engine.Reader, key []byte, charge func(bytes int) error) (KeyValue
 	return kv, ok && err == nil, err
 }
 
-// getStored reads a version of a key from its row of a kind, prefixKey or prefixKept, without a separated value. The caller
-// owns the result.
+// getStored reads a version of a key from its row of a kind, prefixKey or prefixKept, without a separated value. The
+// caller owns the result.
 func getStored(r engine.Reader, kind byte, key []byte) (KeyValue, bool, error) {
 	var room [128]byte
 	v, closer, err := r.Get(append(append(room[:0], kind), key...))
@@ -57,6 +62,7 @@ func getStored(r engine.Reader, kind byte, key []byte) (KeyValue, bool, error) {
 	if closer == nil {
 		return KeyValue{}, false, nil
 	}
+
 	own := make([]byte, len(key)+len(v))
 	copy(own[copy(own, key):], v)
 	kv, err := decodeStored(own[:len(key):len(key)], own[len(key):])
@@ -74,8 +80,8 @@ func getMeta(r engine.Reader) (m meta, ok bool, err error) {
 	return m, err == nil, errors.Join(err, closer.Close())
 }
 
-// scanKeys calls f for the keys in [lo, hi) in order, until it returns an error. Unless values is set, separated values are
-// missing. f must not keep its argument.
+// scanKeys calls f for the keys in [lo, hi) in order, until it returns an error. Unless values is set, separated values
+// are missing. f must not keep its argument.
 func scanKeys(r engine.Reader, lo, hi []byte, values bool, f func(KeyValue) error) error {
 	return eachRow(r.NewIter, "a range", rowKey(nil, lo), upperRow(prefixKey, hi), func(key, value []byte) error {
 		kv, err := decodeStored(key[1:], value)
@@ -97,8 +103,8 @@ func upperRow(kind byte, hi []byte) []byte {
 // Read executes a read-only transaction on a consistent state.
 func (s *Store) Read(ctx context.Context, t Txn) (Result, error) { return s.ReadWithQuota(ctx, t, nil) }
 
-// ReadWithQuota is Read with a limit on memory: reserve receives the size in bytes of each part of the response before it is
-// copied. An error of reserve stops the read and is returned. The read also stops when ctx ends.
+// ReadWithQuota is Read with a limit on memory: reserve receives the size in bytes of each part of the response before
+// it is copied. An error of reserve stops the read and is returned. The read also stops when ctx ends.
 func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int) error) (Result, error) {
 	if err := ctx.Err(); err != nil {
 		return Result{}, err
@@ -108,9 +114,11 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 			return res, err
 		}
 	}
+
 	v := s.View()
 	v.ctx = ctx
 	defer v.Close()
+
 	b, err := choose(v, &t)
 	if err == nil {
 		err = check(v, &b)
@@ -118,6 +126,7 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 	if err != nil {
 		return Result{}, err
 	}
+
 	return readTxn(v, &b, func(bytes int) error {
 		if err := ctx.Err(); err != nil || reserve == nil {
 			return err
@@ -126,8 +135,8 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 	})
 }
 
-// isPointRead reports whether a range reads one key at the newest revision. A range that names the newest revision does not
-// count, because the revision may be an older one by the time it is read.
+// isPointRead reports whether a range reads one key at the newest revision. A range that names the newest revision does
+// not count, because the revision may be an older one by the time it is read.
 func (r *RangeRequest) isPointRead() bool { return r != nil && len(r.End) == 0 && r.Revision <= 0 }
 
 // readOne reads a single key without a snapshot: it reads the key and then checks whether a batch was committed in the
@@ -141,16 +150,19 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 		}
 		return refused
 	}
+
 	for range 4 {
 		before := s.published.seq.Load()
 		if before%2 == 1 {
 			runtime.Gosched()
 			continue
 		}
+
 		p, err := s.published.pin()
 		if err != nil {
 			return Result{}, false, err
 		}
+
 		kv, ok, err := getKey(p.gen.db, r.Key, charge)
 		if err := p.gen.release(); err != nil {
 			return Result{}, false, err
@@ -161,12 +173,15 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 		if err != nil {
 			return Result{}, false, err
 		}
+
 		res := &RangeResult{Revision: p.meta.revision}
 		if ok {
 			res.visit(r, kv)
 		}
+
 		res.finish(r)
 		return Result{Revision: res.Revision, Succeeded: true, Responses: []OpResult{{Range: res}}}, true, nil
 	}
+
 	return Result{}, false, nil
 }

@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/node/store/kv/engine"
 )
 
-// pastState is the state at an earlier revision, which must not be older than the compacted one. It is derived from the newest
-// state: a key's row or tombstone leads to the key's newest event, and each event to the one before it.
+// pastState is the state at an earlier revision, which must not be older than the compacted one. It is derived from the
+// newest state: a key's row or tombstone leads to the key's newest event, and each event to the one before it.
 type pastState struct {
 	r    engine.Reader
 	at   Revision
@@ -26,14 +26,16 @@ func (p pastState) beginCount() *rangeCount {
 }
 
 // count returns the number of keys in [lo, hi) at the past revision; a nil hi is no upper bound. now is their present
-// number. It subtracts the keys that were created since and adds those that were deleted. If that takes more events than
-// there are keys, it scans the keys instead.
+// number. It subtracts the keys that were created since and adds those that were deleted. If that takes more events
+// than there are keys, it scans the keys instead.
 func (p pastState) count(lo, hi []byte, now int64) (int64, error) {
 	n, events := now, int64(0)
 	err := eachEvent(p.r, p.at+1, func(e Event) error {
-		if events++; events > now {
+		events++
+		if events > now {
 			return errStop
 		}
+
 		if bytes.Compare(e.KV.Key, lo) >= 0 && (hi == nil || bytes.Compare(e.KV.Key, hi) < 0) {
 			switch e.KV.Version {
 			case 0:
@@ -42,11 +44,13 @@ func (p pastState) count(lo, hi []byte, now int64) (int64, error) {
 				n--
 			}
 		}
+
 		return nil
 	})
 	if !errors.Is(err, errStop) {
 		return n, err
 	}
+
 	n = 0
 	err = p.scan(lo, hi, false, func(KeyValue) error { n++; return nil })
 	return n, err
@@ -57,6 +61,7 @@ func (p pastState) get(key []byte, charge func(bytes int) error) (KeyValue, bool
 	if err != nil {
 		return KeyValue{}, false, err
 	}
+
 	newest := kv.ModRevision
 	if !ok {
 		if newest, err = getTombstone(p.r, key); err != nil {
@@ -67,6 +72,7 @@ func (p pastState) get(key []byte, charge func(bytes int) error) (KeyValue, bool
 		err = kv.fetch(p.r, charge)
 		return kv, err == nil, err
 	}
+
 	return p.findVersion(key, newest, charge)
 }
 
@@ -104,6 +110,7 @@ func (p pastState) scan(lo, hi []byte, values bool, f func(KeyValue) error) erro
 		return err
 	}
 	defer tombstones.Close()
+
 	visit := func(key []byte, newest Revision) error {
 		kv, ok, err := p.findBareVersion(key, newest)
 		if !ok {
@@ -111,6 +118,7 @@ func (p pastState) scan(lo, hi []byte, values bool, f func(KeyValue) error) erro
 		}
 		return kv.withValue(p.r, values, f)
 	}
+
 	visitDeleted := func(before []byte) error { // the deleted keys before a key, or all remaining ones if it is nil
 		for tombstones.ok && (before == nil || bytes.Compare(tombstones.key, before) < 0) {
 			if tombstones.at > p.at {
@@ -124,6 +132,7 @@ func (p pastState) scan(lo, hi []byte, values bool, f func(KeyValue) error) erro
 		}
 		return nil
 	}
+
 	err = scanKeys(p.r, lo, hi, false, func(kv KeyValue) error {
 		if err := visitDeleted(kv.Key); err != nil {
 			return err
@@ -136,6 +145,7 @@ func (p pastState) scan(lo, hi []byte, values bool, f func(KeyValue) error) erro
 	if err != nil {
 		return err
 	}
+
 	return visitDeleted(nil)
 }
 
@@ -182,7 +192,8 @@ func newTombstoneIter(r engine.Reader, lo, hi []byte) (*tombstoneIter, error) {
 func (g *tombstoneIter) next() error { return g.take(g.Next()) }
 
 func (g *tombstoneIter) take(ok bool) (err error) {
-	if g.ok = ok; !ok {
+	g.ok = ok
+	if !ok {
 		return readError("the tombstones", g.Error())
 	}
 	g.key = append(g.key[:0], g.Key()[1:]...)

@@ -12,8 +12,8 @@ import (
 	"raftsman.dev/node/store/kv/memory"
 )
 
-// TestRejectedReadsDoNotAllocate: a read that exceeds the memory limit allocates no memory for the value, regardless of the
-// kind of read.
+// TestRejectedReadsDoNotAllocate: a read that exceeds the memory limit allocates no memory for the value, regardless of
+// the kind of read.
 func TestRejectedReadsDoNotAllocate(t *testing.T) {
 	const size, reads = 1 << 20, 50
 	full := errors.New("full")
@@ -21,6 +21,7 @@ func TestRejectedReadsDoNotAllocate(t *testing.T) {
 	o.Engine = memory.New()
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
+
 	mustApply(t, s, puts(1, 1, func(uint64) string { return "key" }, strings.Repeat("v", size)))
 	mustApply(t, s, puts(2, 2, func(uint64) string { return "key" }, strings.Repeat("w", size)))
 	for name, r := range map[string]*RangeRequest{
@@ -34,11 +35,13 @@ func TestRejectedReadsDoNotAllocate(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			for range reads {
 				charged := 0
-				_, err := s.ReadWithQuota(t.Context(), Txn{Success: ops}, func(bytes int) error { charged += bytes; return full })
+				_, err := s.ReadWithQuota(t.Context(), Txn{Success: ops},
+					func(bytes int) error { charged += bytes; return full })
 				if !errors.Is(err, full) || charged < size {
 					t.Fatalf("%s: %d bytes were charged: %v", name, charged, err)
 				}
 			}
+
 			runtime.ReadMemStats(&after)
 			if each := (after.TotalAlloc - before.TotalAlloc) / reads; each > size/4 {
 				t.Errorf("%s, %d at a time: each refused read allocates %d bytes", name, len(ops), each)
@@ -54,14 +57,17 @@ func TestReadRejectedDuringWrites(t *testing.T) {
 	o.Engine = memory.New()
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
+
 	key := func(uint64) string { return "key" }
 	index := uint64(1)
 	mustApply(t, s, puts(index, index, key, "v"))
-	_, err := s.ReadWithQuota(t.Context(), Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("key")}}}}, func(int) error {
-		index++
-		mustApply(t, s, puts(index, index, key, "v"))
-		return full
-	})
+
+	_, err := s.ReadWithQuota(t.Context(), Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("key")}}}},
+		func(int) error {
+			index++
+			mustApply(t, s, puts(index, index, key, "v"))
+			return full
+		})
 	if !errors.Is(err, full) {
 		t.Errorf("the read returned %v, want %v", err, full)
 	}
@@ -74,16 +80,26 @@ func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 	o.Engine = openCounter{memory.New(), open}
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
+
 	mustApply(t, s, puts(1, 20, letter, "small"))
 	mustApply(t, s, puts(21, 22, letter, strings.Repeat("v", 1000)))
-	for _, r := range []*RangeRequest{{Key: []byte("a"), End: []byte("z")}, {Key: []byte("a"), End: []byte("z"), Limit: 21}, {Key: []byte("a"), End: []byte("z"), Revision: 22}, {Key: []byte("v")}} {
+	for _, r := range []*RangeRequest{
+		{Key: []byte("a"), End: []byte("z")},
+		{Key: []byte("a"), End: []byte("z"), Limit: 21},
+		{Key: []byte("a"), End: []byte("z"), Revision: 22},
+		{Key: []byte("v")},
+	} {
 		v := s.View()
-		room, largest, keys := 0, 0, 0
+		room := 0
+		largest := 0
+		keys := 0
+
 		idle := func() {
 			if n := open.Load(); n > 0 {
 				t.Errorf("%+v: %d rows or iterators are in use while a client is waited for", r, n)
 			}
 		}
+
 		must(t, v.Stream(r, 100, func(bytes int) error {
 			idle()
 			room = bytes
@@ -100,6 +116,7 @@ func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 			largest, keys = max(largest, size), keys+len(c.KVs)
 			return nil
 		}))
+
 		mustClose(t, v)
 		if largest < 1000 || room > 1001 || keys == 0 {
 			t.Errorf("%+v: %d keys, the largest chunk has %d bytes, and there was room for %d", r, keys, largest, room)

@@ -5,13 +5,13 @@ import (
 	"fmt"
 )
 
-// One command may delete any number of keys, by a range or with a lease. Every member holds all of them in memory while it
-// applies the command, also when it replays its log. The number is therefore limited. The member that receives the request
-// checks the limit before it proposes the command: it rejects requests that delete more keys, and puts that attach one more
-// key to a lease that is at the limit.
+// One command may delete any number of keys, by a range or with a lease. Every member holds all of them in memory while
+// it applies the command, also when it replays its log. The number is therefore limited. The member that receives the
+// request checks the limit before it proposes the command: it rejects requests that delete more keys, and puts that
+// attach one more key to a lease that is at the limit.
 
-// Memory to delete one key, measured with keys of 40 to 1000 bytes. It is used by the event, the rows, the tombstone and
-// the batch.
+// Memory to delete one key, measured with keys of 40 to 1000 bytes. It is used by the event, the rows, the tombstone
+// and the batch.
 const (
 	removalOverhead = 1 << 10 // bytes
 	removalFactor   = 8       // times the key's length
@@ -19,7 +19,8 @@ const (
 
 func removalBytes(key int) int { return removalOverhead + removalFactor*key }
 
-// RemovalError means that a request, or the end of a lease, would delete more keys at once than the memory limit allows.
+// RemovalError means that a request, or the end of a lease, would delete more keys at once than the memory limit
+// allows.
 type RemovalError struct {
 	Lease int64 // 0 for a request
 }
@@ -27,13 +28,15 @@ type RemovalError struct {
 // Error returns a message that says how to avoid the error.
 func (e *RemovalError) Error() string {
 	if e.Lease != 0 {
-		return fmt.Sprintf("lease %016x has the maximum number of keys that a member can delete at once when the lease ends: use several leases, or raise the memory limit of all members", uint64(e.Lease))
+		return fmt.Sprintf("lease %016x has the maximum number of keys that a member can delete at once when the "+
+			"lease ends: use several leases, or raise the memory limit of all members", uint64(e.Lease))
 	}
-	return "the request deletes more keys at once than the memory limit of the members allows: delete smaller ranges one after the other, or raise the memory limit of all members"
+	return "the request deletes more keys at once than the memory limit of the members allows: " +
+		"delete smaller ranges one after the other, or raise the memory limit of all members"
 }
 
-// checkRemoval returns a *RemovalError if a transaction would delete too many keys at once on the current state, in either
-// branch.
+// checkRemoval returns a *RemovalError if a transaction would delete too many keys at once on the current state, in
+// either branch.
 func (s *Store) checkRemoval(ctx context.Context, t *Txn) error {
 	if s.opts.RemovalBytes == 0 {
 		return nil
@@ -57,7 +60,8 @@ func (s *Store) addRemoval(ctx context.Context, d *DeleteRequest, total *int) er
 	v.ctx = ctx
 	lo, hi, _ := bounds(d.Key, d.End)
 	return v.scan(lo, hi, false, func(kv KeyValue) error {
-		if *total += removalBytes(len(kv.Key)); *total > s.opts.RemovalBytes {
+		*total += removalBytes(len(kv.Key))
+		if *total > s.opts.RemovalBytes {
 			return &RemovalError{}
 		}
 		return nil
@@ -75,20 +79,24 @@ func (s *Store) checkAttach(id int64, key []byte) error {
 	return nil
 }
 
-// RevocableCount returns how many of the leases, counted from the first, one command may revoke: at least one, and as many as
-// Options.RemovalBytes allows for their keys.
+// RevocableCount returns how many of the leases, counted from the first, one command may revoke: at least one, and as
+// many as Options.RemovalBytes allows for their keys.
 func (s *Store) RevocableCount(leases []int64) int {
 	if s.opts.RemovalBytes == 0 {
 		return len(leases)
 	}
+
 	s.leasesMu.RLock()
 	defer s.leasesMu.RUnlock()
+
 	sum := 0
 	for i, id := range leases {
 		l := s.leases[id]
-		if sum += l.keys.removal; sum > s.opts.RemovalBytes && i > 0 {
+		sum += l.keys.removal
+		if sum > s.opts.RemovalBytes && i > 0 {
 			return i
 		}
 	}
+
 	return len(leases)
 }

@@ -16,11 +16,13 @@ func removalStore(t *testing.T) *Store {
 	s := mustOpen(t, "s", o)
 	t.Cleanup(func() { mustClose(t, s) })
 	index := uint64(0)
+
 	apply := func(c Command) {
 		index++
 		c.ID, c.Floor = CommandID{Origin: 1, Boot: 1, Seq: index}, index
 		mustApply(t, s, []Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}})
 	}
+
 	put := func(key string, lease int64) {
 		apply(Command{Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte(key), Lease: lease}}}}})
 	}
@@ -29,9 +31,11 @@ func removalStore(t *testing.T) *Store {
 	for i := range 10 {
 		put(fmt.Sprint("a", i), 7)
 	}
+
 	for i := range 5 {
 		put(fmt.Sprint("b", i), 8)
 	}
+
 	put("c", 0)
 	return s
 }
@@ -45,12 +49,15 @@ func TestRemovalIsBounded(t *testing.T) {
 		txn  Txn
 		want *RemovalError
 	}{
-		"a range of ten":              {txn: Txn{Success: []Op{del("a", "b")}}},
-		"ten, and one more":           {txn: Txn{Success: []Op{del("a", "b"), del("c", "d")}}, want: &RemovalError{}},
-		"everything":                  {txn: Txn{Success: []Op{del("\x00", "\x00")}}, want: &RemovalError{}},
-		"in the branch not taken":     {txn: Txn{Failure: []Op{del("a", "c")}}, want: &RemovalError{}},
-		"ten in each branch":          {txn: Txn{Success: []Op{del("a", "b")}, Failure: []Op{del("a", "b")}}},
-		"nested":                      {txn: Txn{Success: []Op{del("b", "c"), {Txn: &Txn{Success: []Op{del("a", "b")}}}}}, want: &RemovalError{}},
+		"a range of ten":          {txn: Txn{Success: []Op{del("a", "b")}}},
+		"ten, and one more":       {txn: Txn{Success: []Op{del("a", "b"), del("c", "d")}}, want: &RemovalError{}},
+		"everything":              {txn: Txn{Success: []Op{del("\x00", "\x00")}}, want: &RemovalError{}},
+		"in the branch not taken": {txn: Txn{Failure: []Op{del("a", "c")}}, want: &RemovalError{}},
+		"ten in each branch":      {txn: Txn{Success: []Op{del("a", "b")}, Failure: []Op{del("a", "b")}}},
+		"nested": {
+			txn:  Txn{Success: []Op{del("b", "c"), {Txn: &Txn{Success: []Op{del("a", "b")}}}}},
+			want: &RemovalError{},
+		},
 		"another key for a lease":     {txn: Txn{Success: []Op{put("b5", 8)}}},
 		"an eleventh key for one":     {txn: Txn{Success: []Op{put("d", 7)}}, want: &RemovalError{Lease: 7}},
 		"a key that the lease has":    {txn: Txn{Success: []Op{put("a3", 7)}}},
@@ -58,7 +65,8 @@ func TestRemovalIsBounded(t *testing.T) {
 	} {
 		err := s.CheckCost(t.Context(), &test.txn)
 		var got *RemovalError
-		if errors.As(err, &got); test.want == nil && err != nil || test.want != nil && (got == nil || *got != *test.want) {
+		errors.As(err, &got)
+		if (test.want == nil && err != nil) || (test.want != nil && (got == nil || *got != *test.want)) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
 	}

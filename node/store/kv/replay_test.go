@@ -13,17 +13,26 @@ import (
 	"raftsman.dev/node/store/kv/seeds"
 )
 
-// TestReplay: a store that replays overlapping parts of a random history has the model's events, past states and leases.
+// TestReplay: a store that replays overlapping parts of a random history has the model's events, past states and
+// leases.
 func TestReplay(t *testing.T) { onEachEngine(t, testReplay) }
 
 func testReplay(t *testing.T, g testEngine) {
 	for _, seed := range seeds.Of(t, 8) {
-		p := &modelTest{t: t, seed: seed, gen: newGenerator(seed), engine: g, model: newModel()}
+		p := &modelTest{
+			t:      t,
+			seed:   seed,
+			gen:    newGenerator(seed),
+			engine: g,
+			model:  newModel(),
+		}
+
 		p.extend(40)
 		s := p.open(fmt.Sprint("replay", seed))
 		base := p.model.revision
 		l, err := s.Load(Contents{Revision: base, Versions: versions(p.model.current()...)}, Applied{Index: 1, Term: 1})
 		must(t, err)
+
 		for range 12 {
 			from := l.Revision() + 1 - Revision(p.gen.rng.IntN(5))
 			p.extend(1 + p.gen.rng.IntN(60))
@@ -32,16 +41,21 @@ func testReplay(t *testing.T, g testEngine) {
 					must(t, l.Replay(e.KV))
 				}
 			}
-			if p.model.compacted = max(p.model.compacted, base); p.gen.one(6) {
+
+			p.model.compacted = max(p.model.compacted, base)
+			if p.gen.one(6) {
 				p.model.compacted = p.model.revision // whose events are not committed yet
 			}
+
 			must(t, l.Compact(p.model.compacted))
 			p.comparePast(s)
 		}
+
 		for id, lease := range p.model.leases {
 			lease.Granted = 1
 			p.model.leases[id] = lease
 		}
+
 		must(t, l.Finish(Completion{Auth: auth.New(), Leases: slices.Collect(maps.Values(p.model.leases))}))
 		l.Close()
 		p.gen.now, p.gen.old = p.model.revision, p.model.compacted
@@ -57,15 +71,18 @@ func (p *modelTest) comparePast(s *Store) {
 	var got, want []KeyValue
 	v := s.View()
 	defer mustClose(p.t, v)
+
 	must(p.t, v.Events(p.model.compacted+1, func(e Event) bool { got = append(got, e.KV.copy()); return true }))
 	for _, e := range p.model.events {
 		if e.KV.ModRevision > p.model.compacted {
 			want = append(want, e.KV)
 		}
 	}
+
 	if showKVs(got) != showKVs(want) {
 		p.fatalf("events\n have %s\n want %s", showKVs(got), showKVs(want))
 	}
+
 	for at := p.model.compacted; at <= p.model.revision; at++ {
 		read := everything()
 		read.Success[0].Range.Revision, read.Success[0].Range.Limit = at, int64(p.gen.rng.IntN(2))
@@ -85,12 +102,18 @@ func TestReplayChecksEvents(t *testing.T) {
 		events []KeyValue
 		want   error
 	}{
-		"a deletion and a put":            {[]KeyValue{event("a", 0, 3, 0), event("a", 3, 3, 1), event("a", 3, 4, 2)}, nil},
-		"a gap":                           {[]KeyValue{event("a", 2, 4, 2)}, ErrMalformed},
-		"a missing put":                   {[]KeyValue{event("a", 2, 3, 3)}, ErrMalformed},
-		"a missing creation":              {[]KeyValue{event("b", 0, 3, 0)}, ErrMalformed},
-		"a missing deletion":              {[]KeyValue{event("a", 3, 3, 1)}, ErrMalformed},
-		"a missing put, beside a rewrite": {[]KeyValue{event("b", 3, 3, 1), event("b", 0, 3, 0), event("a", 2, 3, 3)}, ErrMalformed},
+		"a deletion and a put": {
+			[]KeyValue{event("a", 0, 3, 0), event("a", 3, 3, 1), event("a", 3, 4, 2)},
+			nil,
+		},
+		"a gap":              {[]KeyValue{event("a", 2, 4, 2)}, ErrMalformed},
+		"a missing put":      {[]KeyValue{event("a", 2, 3, 3)}, ErrMalformed},
+		"a missing creation": {[]KeyValue{event("b", 0, 3, 0)}, ErrMalformed},
+		"a missing deletion": {[]KeyValue{event("a", 3, 3, 1)}, ErrMalformed},
+		"a missing put, beside a rewrite": {
+			[]KeyValue{event("b", 3, 3, 1), event("b", 0, 3, 0), event("a", 2, 3, 3)},
+			ErrMalformed,
+		},
 	} {
 		s := mustOpen(t, "s", small(vfs.NewMem()))
 		l, err := s.Load(Contents{Revision: 2, Versions: versions(event("a", 2, 2, 1))}, Applied{Index: 1, Term: 1})

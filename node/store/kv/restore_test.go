@@ -39,6 +39,7 @@ func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 	t.Helper()
 	v := s.View()
 	defer mustClose(t, v)
+
 	var all []KeyValue
 	c := Contents{Revision: v.Revision(), Auth: s.Auth()}
 	err := errors.Join(
@@ -48,6 +49,7 @@ func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.Versions = versions(all...)
 	return c, all
 }
@@ -57,24 +59,33 @@ func (m *model) current() (all []KeyValue) {
 	for _, kv := range m.states[m.revision] {
 		all = append(all, kv)
 	}
+
 	for _, e := range m.events {
 		if e.Deletion() && e.KV.ModRevision == m.revision {
 			all = append(all, e.KV)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b KeyValue) int {
 		return versionRef{key: a.Key, revision: a.ModRevision}.compare(versionRef{key: b.Key, revision: b.ModRevision})
 	})
 	return all
 }
 
-// TestRestore: after random commands, the current versions are those of the model, with any memory for sorting. A store that is
-// restored from them has the same versions, also after further writes and GC.
+// TestRestore: after random commands, the current versions are those of the model, with any memory for sorting. A store
+// that is restored from them has the same versions, also after further writes and GC.
 func TestRestore(t *testing.T) { onEachEngine(t, testRestore) }
 
 func testRestore(t *testing.T, g testEngine) {
 	for _, seed := range seeds.Of(t, 6) {
-		p := &modelTest{t: t, seed: seed, gen: newGenerator(seed), engine: g, model: newModel()}
+		p := &modelTest{
+			t:      t,
+			seed:   seed,
+			gen:    newGenerator(seed),
+			engine: g,
+			model:  newModel(),
+		}
+
 		p.store = p.open(fmt.Sprint("s", seed))
 		for round := range 10 {
 			p.extend(1 + p.gen.rng.IntN(60))
@@ -83,31 +94,43 @@ func testRestore(t *testing.T, g testEngine) {
 			if got, want := showKVs(all), showKVs(p.model.current()); got != want {
 				p.fatalf("current versions\n have %s\n want %s", got, want)
 			}
+
 			restored := p.open(fmt.Sprint("r", seed, "-", round))
 			if err := restore(restored, c); err != nil {
 				p.fatalf("restore: %v", err)
 			}
+
 			again, allAgain := contentsOf(t, restored, 1<<20)
-			if showKVs(allAgain) != showKVs(all) || !slices.Equal(again.Leases, c.Leases) || restored.Compacted() != c.Revision {
-				p.fatalf("restored %s with leases %v, compacted at %d", showKVs(allAgain), again.Leases, restored.Compacted())
+			if showKVs(allAgain) != showKVs(all) || !slices.Equal(again.Leases, c.Leases) ||
+				restored.Compacted() != c.Revision {
+				p.fatalf("restored %s with leases %v, compacted at %d",
+					showKVs(allAgain), again.Leases, restored.Compacted())
 			}
+
 			p.checkPastAfterWrites(restored, c.Revision)
 			mustClose(t, restored)
 		}
+
 		mustClose(t, p.store)
 	}
 }
 
-// checkPastAfterWrites deletes all keys of a restored store and purges its history. The restored revision must stay readable.
+// checkPastAfterWrites deletes all keys of a restored store and purges its history. The restored revision must stay
+// readable.
 func (p *modelTest) checkPastAfterWrites(s *Store, restored Revision) {
 	p.t.Helper()
-	remove := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: 1}, Txn: Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte{0}, End: []byte{0}}}}}}
+	remove := Command{
+		ID:  CommandID{Origin: 1, Boot: 1, Seq: 1},
+		Txn: Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte{0}, End: []byte{0}}}}},
+	}
 	mustApply(p.t, s, []Entry{{Index: 2, Term: 1, Command: remove.AppendTo(nil)}})
+
 	for more, err := true, error(nil); more; {
 		if more, err = s.GC(10); err != nil {
 			p.fatalf("GC: %v", err)
 		}
 	}
+
 	past := everything()
 	past.Success[0].Range.Revision = restored
 	got, err := s.Read(p.t.Context(), past)
@@ -124,27 +147,45 @@ func TestRestoreOfManyBatches(t *testing.T) {
 	for i := range keys {
 		key := fmt.Appendf(nil, "%03d%s", i, strings.Repeat("k", 1<<15)) // each event is a block
 		revision := Revision(2 + i/(keys/2))
-		all = append(all, KeyValue{Key: key, Value: make([]byte, 1<<18), CreateRevision: 2, ModRevision: revision, Version: 1})
+		all = append(all, KeyValue{
+			Key:            key,
+			Value:          make([]byte, 1<<18),
+			CreateRevision: 2,
+			ModRevision:    revision,
+			Version:        1,
+		})
 	}
+
 	fs := vfs.NewMem()
 	s := mustOpen(t, "s", Options{FS: fs})
 	if err := restore(s, Contents{Revision: 3, Auth: auth.New(), Versions: versions(all...)}); err != nil {
 		t.Fatal(err)
 	}
+
 	mustClose(t, s)
 	s = mustOpen(t, "s", Options{FS: fs})
 	defer mustClose(t, s)
+
 	v, events := s.View(), 0
 	defer mustClose(t, v)
-	if err := v.Events(3, func(Event) bool { events++; return true }); err != nil || events != keys/2 || !s.OpenToClients() {
+
+	err := v.Events(3, func(Event) bool { events++; return true })
+	if err != nil || events != keys/2 || !s.OpenToClients() {
 		t.Errorf("%d events of %d, open to clients %v: %v", events, keys/2, s.OpenToClients(), err)
 	}
 }
 
 func TestRestoreRejectsInvalidContents(t *testing.T) {
 	version := func(key string, create, mod Revision, lease int64) KeyValue {
-		return KeyValue{Key: []byte(key), CreateRevision: create, ModRevision: mod, Version: 1, Lease: lease}
+		return KeyValue{
+			Key:            []byte(key),
+			CreateRevision: create,
+			ModRevision:    mod,
+			Version:        1,
+			Lease:          lease,
+		}
 	}
+
 	for name, all := range map[string][]KeyValue{
 		"no key":                 {version("", 2, 2, 0)},
 		"a future revision":      {version("a", 2, 10, 0)},
@@ -153,13 +194,16 @@ func TestRestoreRejectsInvalidContents(t *testing.T) {
 		"a missing lease":        {version("a", 2, 2, 7)},
 	} {
 		s := mustOpen(t, "s", small(vfs.NewMem()))
-		if err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions(all...)}); !errors.Is(err, ErrMalformed) {
+		err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions(all...)})
+		if !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 		mustClose(t, s)
 	}
+
 	s := filled(t, small(vfs.NewMem()), 1, 1)
 	defer mustClose(t, s)
+
 	if err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions()}); err == nil {
 		t.Error("a store with data was restored")
 	}

@@ -130,8 +130,8 @@ const never Revision = -1
 
 func newMeta() meta { return meta{revision: 1, compacted: never, purged: never} }
 
-// hashKey adds the result of one operation on a key to the effects checksum: the key and its row, or zeros if the key was
-// deleted. room is scratch space.
+// hashKey adds the result of one operation on a key to the effects checksum: the key and its row, or zeros if the key
+// was deleted. room is scratch space.
 func (m *meta) hashKey(room *[]byte, kv *KeyValue, row []byte) {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	*room = codec.AppendBytes((*room)[:0], kv.Key)
@@ -141,15 +141,17 @@ func (m *meta) hashKey(room *[]byte, kv *KeyValue, row []byte) {
 	m.StateHash = crc32.Update(crc32.Update(m.StateHash, table, *room), table, row)
 }
 
-// hashRow adds a change of any other row to the effects checksum: the row's key and value; the value is empty if the row
-// was deleted. room is scratch space.
+// hashRow adds a change of any other row to the effects checksum: the row's key and value; the value is empty if the
+// row was deleted. room is scratch space.
 func (m *meta) hashRow(room *[]byte, key, value []byte) {
 	*room = codec.AppendBytes(codec.AppendBytes((*room)[:0], key), value)
 	m.StateHash = crc32.Update(m.StateHash, crc32.MakeTable(crc32.Castagnoli), *room)
 }
 
 func (m *meta) append(b []byte) []byte {
-	for _, v := range []uint64{m.Index, m.Term, m.ConfigIndex, uint64(m.revision), uint64(m.compacted + 1), uint64(m.purged + 1)} {
+	for _, v := range []uint64{
+		m.Index, m.Term, m.ConfigIndex, uint64(m.revision), uint64(m.compacted + 1), uint64(m.purged + 1),
+	} {
 		b = binary.AppendUvarint(b, v)
 	}
 	b = binary.LittleEndian.AppendUint32(append(b, flags(m.openToClients)), m.StateHash)
@@ -188,15 +190,23 @@ func appendVersion(b []byte, kv *KeyValue) []byte {
 // decodeVersion decodes the output of appendVersion. The value aliases b.
 func decodeVersion(key, b []byte) (KeyValue, error) {
 	d := codec.NewDecoder(b)
-	kv := KeyValue{Key: key, CreateRevision: Revision(d.Uvarint()), ModRevision: Revision(d.Uvarint()), Version: int64(d.Uvarint()), Lease: d.Varint(), Value: d.Rest()}
+	kv := KeyValue{
+		Key:            key,
+		CreateRevision: Revision(d.Uvarint()),
+		ModRevision:    Revision(d.Uvarint()),
+		Version:        int64(d.Uvarint()),
+		Lease:          d.Varint(),
+		Value:          d.Rest(),
+	}
 	if d.Failed() || kv.Version < 1 || kv.CreateRevision < 1 || kv.ModRevision < kv.CreateRevision {
 		return KeyValue{}, fmt.Errorf("row of key %q: %w", key, ErrCorrupt)
 	}
+
 	return kv, nil
 }
 
-// bounds converts etcd's key and range_end to the keys [lo, hi). A nil hi is no upper bound. If one is set, the range is
-// the key lo alone.
+// bounds converts etcd's key and range_end to the keys [lo, hi). A nil hi is no upper bound. If one is set, the range
+// is the key lo alone.
 func bounds(key, end []byte) (lo, hi []byte, one bool) {
 	r := auth.RangeOf(key, end)
 	return r.Lo, r.Hi, r.Single

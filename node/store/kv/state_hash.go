@@ -1,14 +1,15 @@
 package kv
 
-// StateHash is the effects checksum right after the entry at Index was applied. If two members differ in it at the same index,
-// their states have diverged.
+// StateHash is the effects checksum right after the entry at Index was applied. If two members differ in it at the same
+// index, their states have diverged.
 type StateHash struct {
 	Index uint64
 	Sum   uint32
 }
 
-// StateHashInterval is the default number of entries between two state hashes. They are computed at the multiples of it, regardless of the
-// batches in which entries are applied. All members must use the same number, or they have no common hashes to compare.
+// StateHashInterval is the default number of entries between two state hashes. They are computed at the multiples of
+// it, regardless of the batches in which entries are applied. All members must use the same number, or they have no
+// common hashes to compare.
 const StateHashInterval = 1024
 
 // recordStateHash records the state hash if one is due at the batch's index.
@@ -18,8 +19,8 @@ func (b *batch) recordStateHash() {
 	}
 }
 
-// TakeStateHashes returns the hashes since its last call, including that of the state at which the store was opened or to which
-// it has switched. Only the applying goroutine may call it.
+// TakeStateHashes returns the hashes since its last call, including that of the state at which the store was opened or
+// to which it has switched. Only the applying goroutine may call it.
 func (s *Store) TakeStateHashes() []StateHash {
 	hashes := s.stateHashes
 	s.stateHashes = nil

@@ -48,9 +48,11 @@ func TestStateHashes(t *testing.T) {
 	entries := stateHashEntries(4*StateHashInterval + 10)
 	one := mustOpen(t, "one", small(vfs.NewMem()))
 	want := applyInBatches(t, one, entries, rand.New(rand.NewPCG(1, 1)))
-	if len(want) != 4 || want[0].Index != StateHashInterval || want[3].Index != 4*StateHashInterval || want[0].Sum == want[1].Sum {
+	if len(want) != 4 || want[0].Index != StateHashInterval || want[3].Index != 4*StateHashInterval ||
+		want[0].Sum == want[1].Sum {
 		t.Fatalf("points %v", want)
 	}
+
 	must(t, one.Close())
 	for seed := range uint64(4) {
 		rng := rand.New(rand.NewPCG(seed, 2))
@@ -60,22 +62,26 @@ func TestStateHashes(t *testing.T) {
 		if seed == 0 {
 			at = 2 * StateHashInterval // exactly at a state hash, which is reported again after the start
 		}
+
 		got := applyInBatches(t, s, entries[:at], rng)
 		must(t, s.Flush())
 		must(t, s.Close())
 		s = mustOpen(t, "s", small(fs))
-		if again := s.TakeStateHashes(); seed == 0 != (len(again) == 1) || len(again) == 1 && again[0] != want[1] {
+		if again := s.TakeStateHashes(); seed == 0 != (len(again) == 1) || (len(again) == 1 && again[0] != want[1]) {
 			t.Errorf("seed %d: opened at %d with points %v", seed, at, again)
 		}
+
 		got = append(got, applyInBatches(t, s, entries[at:], rng)...)
 		if !slices.Equal(got, want) {
 			t.Errorf("seed %d: points %v, want %v", seed, got, want)
 		}
+
 		must(t, s.Close())
 	}
 }
 
-// TestStateHashesAfterSnapshot: a store that has switched to another store's state reports the same state hashes from then on.
+// TestStateHashesAfterSnapshot: a store that has switched to another store's state reports the same state hashes from
+// then on.
 func TestStateHashesAfterSnapshot(t *testing.T) {
 	entries := stateHashEntries(3 * StateHashInterval)
 	rng := rand.New(rand.NewPCG(1, 3))
@@ -92,20 +98,23 @@ func TestStateHashesAfterSnapshot(t *testing.T) {
 		must(t, err)
 		must(t, two.Switch(image))
 		got := two.TakeStateHashes()
-		if at == 2*StateHashInterval && (len(got) != 1 || got[0] != passed[1]) || at < 2*StateHashInterval && len(got) != 0 {
+		if (at == 2*StateHashInterval && (len(got) != 1 || got[0] != passed[1])) ||
+			(at < 2*StateHashInterval && len(got) != 0) {
 			t.Errorf("a snapshot at %d gives points %v; passed were %v", at, got, passed)
 		}
+
 		want, more := applyInBatches(t, one, entries[at:], rng), applyInBatches(t, two, entries[at:], rng)
 		if !slices.Equal(more, want) || len(want) == 0 {
 			t.Errorf("points %v, want %v", more, want)
 		}
+
 		must(t, one.Close())
 		must(t, two.Close())
 	}
 }
 
-// TestStateHashesDetectDivergence deletes a key behind the store's back. The next hash after a command that depends on the key
-// must differ, and all later ones too.
+// TestStateHashesDetectDivergence deletes a key behind the store's back. The next hash after a command that depends on
+// the key must differ, and all later ones too.
 func TestStateHashesDetectDivergence(t *testing.T) {
 	entries := stateHashEntries(3 * StateHashInterval)
 	rng := rand.New(rand.NewPCG(1, 4))
@@ -120,6 +129,7 @@ func TestStateHashesDetectDivergence(t *testing.T) {
 	if len(want) != 2 || len(got) != 2 || got[0] == want[0] || got[1] == want[1] {
 		t.Errorf("points %v and %v", got, want)
 	}
+
 	must(t, sound.Close())
 	must(t, wrong.Close())
 }

@@ -33,35 +33,38 @@ type Options struct {
 	// CacheSlots is the maximum number of keys whose newest version is cached for puts, without the value, at about 96
 	// bytes each. The cache grows with the number of keys. Default 1048576.
 	CacheSlots int
-	// ExportChunkBytes is the approximate size of a chunk of an exported state. The receiver's may differ. Default 256 KiB.
+	// ExportChunkBytes is the approximate size of a chunk of an exported state. The receiver's may differ. Default 256
+	// KiB.
 	ExportChunkBytes int
-	// StateHashInterval is the number of entries between two state checksums (see StateHash). It must be the same on all members.
-	// Default 1024.
+	// StateHashInterval is the number of entries between two state checksums (see StateHash). It must be the same on
+	// all members. Default 1024.
 	StateHashInterval uint64
-	// StretchKeys is the approximate number of keys in a stretch, a part of the key space whose keys are counted together (see
-	// the package doc). A count scans at most four times as many keys at each end of its range. A stretch takes about 80
-	// bytes and one key of memory. No result depends on it. Default 512.
+	// StretchKeys is the approximate number of keys in a stretch, a part of the key space whose keys are counted
+	// together (see the package doc). A count scans at most four times as many keys at each end of its range. A stretch
+	// takes about 80 bytes and one key of memory. No result depends on it. Default 512.
 	StretchKeys int
-	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may differ in it.
-	// Default 512.
+	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may
+	// differ in it. Default 512.
 	ValueSeparationThreshold int
-	// RemovalBytes is how much memory one command may take to delete keys, and to keep values; see CheckCost. 0 is no limit.
+	// RemovalBytes is how much memory one command may take to delete keys, and to keep values; see CheckCost. 0 is no
+	// limit.
 	RemovalBytes int
 	// Logger receives Pebble's log messages; nil drops them, except for fatal ones.
 	Logger pebble.Logger
-	// Hash is the hash function of tables in memory. It influences which keys the cache evicts, and nothing that is stored
-	// or returned. nil is a hash with a random seed, so that clients cannot choose colliding keys.
+	// Hash is the hash function of tables in memory. It influences which keys the cache evicts, and nothing that is
+	// stored or returned. nil is a hash with a random seed, so that clients cannot choose colliding keys.
 	Hash func(key []byte) uint64
-	// OnCorruption is called, on any goroutine, for every damaged file that a read, a flush or a compaction finds. The error
-	// matches ErrCorrupt and names the file. The failed read returns an error as well. nil logs the error to Logger.
+	// OnCorruption is called, on any goroutine, for every damaged file that a read, a flush or a compaction finds. The
+	// error matches ErrCorrupt and names the file. The failed read returns an error as well. nil logs the error to
+	// Logger.
 	OnCorruption func(error)
-	// OnChange is called on the applying goroutine after each batch, and after a switch to another state, as soon as readers
-	// can see the change. It must not block. nil is no notification.
+	// OnChange is called on the applying goroutine after each batch, and after a switch to another state, as soon as
+	// readers can see the change. It must not block. nil is no notification.
 	OnChange func(Changes)
 	// DiskFull configures how Pebble waits while the disk is full or no file descriptor is left.
 	DiskFull lsm.DiskFullPolicy
-	// Clock throttles Pebble's flushes and compactions during writes, so that reads and writes get the processors. CheckCost times
-	// scans with it. The zero value does neither. It influences nothing that is stored.
+	// Clock throttles Pebble's flushes and compactions during writes, so that reads and writes get the processors.
+	// CheckCost times scans with it. The zero value does neither. It influences nothing that is stored.
 	Clock lsm.Clock
 }
 
@@ -79,6 +82,7 @@ func (o *Options) setDefaults() {
 		seed := maphash.MakeSeed()
 		o.Hash = func(key []byte) uint64 { return maphash.Bytes(seed, key) }
 	}
+
 	if o.OnCorruption == nil {
 		o.OnCorruption = func(err error) { o.Logger.Errorf("%v", err) }
 	}
@@ -87,8 +91,8 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// Store is the state machine of one member. Apply, Switch and Close must be called from one goroutine. All other methods
-// are safe to call at the same time, unless they say otherwise.
+// Store is the state machine of one member. Apply, Switch and Close must be called from one goroutine. All other
+// methods are safe to call at the same time, unless they say otherwise.
 type Store struct {
 	dir       string // the store's name in messages
 	opts      Options
@@ -108,19 +112,35 @@ type Store struct {
 	lastGeneration atomic.Uint64 // highest generation number in use
 }
 
-// Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that the
-// store is damaged. No error removes any data.
+// Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that
+// the store is damaged. No error removes any data.
 func Open(dir string, opts Options) (*Store, error) {
 	opts.setDefaults()
 	if opts.Engine == nil {
-		opts.Engine = lsm.New(dir, lsm.Options{FS: opts.FS, MemTableBytes: opts.MemTableBytes, BlockCacheBytes: opts.BlockCacheBytes, OpenFiles: opts.OpenFiles, Logger: opts.Logger, DiskFull: opts.DiskFull, Clock: opts.Clock})
+		opts.Engine = lsm.New(dir, lsm.Options{
+			FS:              opts.FS,
+			MemTableBytes:   opts.MemTableBytes,
+			BlockCacheBytes: opts.BlockCacheBytes,
+			OpenFiles:       opts.OpenFiles,
+			Logger:          opts.Logger,
+			DiskFull:        opts.DiskFull,
+			Clock:           opts.Clock,
+		})
 	}
-	s := &Store{dir: dir, opts: opts, cache: newMetaCache(opts.CacheSlots), published: publisher{stretchKeys: opts.StretchKeys}}
+
+	s := &Store{
+		dir:       dir,
+		opts:      opts,
+		cache:     newMetaCache(opts.CacheSlots),
+		published: publisher{stretchKeys: opts.StretchKeys},
+	}
+
 	s.batch = batch{s: s, lookup: newLookup(), windows: map[uint64]window{}}
 	number, exists, err := opts.Engine.Current()
 	if err != nil {
 		return nil, err
 	}
+
 	gen, err := s.openGeneration(max(number, 1), exists)
 	if err != nil {
 		return nil, err
@@ -128,6 +148,7 @@ func Open(dir string, opts Options) (*Store, error) {
 	if err := s.begin(gen, exists); err != nil {
 		return nil, errors.Join(err, gen.release())
 	}
+
 	return s, nil
 }
 
@@ -151,22 +172,27 @@ func (s *Store) adopt(gen *generation) error {
 	if err != nil {
 		return err
 	}
+
 	windows, err := readWindows(gen.db)
 	if err != nil {
 		return err
 	}
+
 	leases, err := readLeases(gen.db)
 	if err != nil {
 		return err
 	}
+
 	buried, err := anyTombstone(gen.db)
 	if err != nil {
 		return err
 	}
+
 	users, err := readAuth(gen.db)
 	if err != nil {
 		return err
 	}
+
 	s.published.auth.Store(users)
 	s.gen = gen
 	s.meta = m
@@ -180,32 +206,38 @@ func (s *Store) adopt(gen *generation) error {
 	if m.Index > 0 && m.Index%s.opts.StateHashInterval == 0 {
 		s.stateHashes = []StateHash{{m.Index, m.StateHash}}
 	}
+
 	s.published.replace(gen, m)
 	return nil
 }
 
-// readMeta checks the layout version and reads the applied row. A database without an applied row is new and empty, at revision 1.
+// readMeta checks the layout version and reads the applied row. A database without an applied row is new and empty, at
+// revision 1.
 func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error)) (meta, error) {
 	rows := map[string][]byte{}
-	err := eachRow(newIter, "the applied row", []byte{prefixMeta}, []byte{prefixMeta + 1}, func(key, value []byte) error {
-		rows[string(key)] = append([]byte{}, value...)
-		return nil
-	})
+	err := eachRow(newIter, "the applied row",
+		[]byte{prefixMeta}, []byte{prefixMeta + 1}, func(key, value []byte) error {
+			rows[string(key)] = append([]byte{}, value...)
+			return nil
+		})
 	if err != nil {
 		return meta{}, err
 	}
+
 	version, applied := rows[string(rowVersion())], rows[string(rowApplied())]
 	if version != nil { // checked first: rows of another version may have any format
 		if err := checkLayout(version); err != nil {
 			return meta{}, err
 		}
 	}
+
 	switch {
 	case applied == nil:
 		return newMeta(), nil
 	case version == nil:
 		return meta{}, fmt.Errorf("the store has an applied row but no layout version: %w", ErrCorrupt)
 	}
+
 	return decodeMeta(applied)
 }
 
@@ -220,11 +252,12 @@ func checkLayout(v []byte) error {
 
 func readWindows(r engine.Reader) (map[uint64]window, error) {
 	windows := map[uint64]window{}
-	return windows, eachRow(r.NewIter, "the deduplication windows", []byte{prefixWindow}, []byte{prefixWindow + 1}, func(key, value []byte) error {
-		origin, w, err := decodeWindowRow(key, value)
-		windows[origin] = w
-		return err
-	})
+	return windows, eachRow(r.NewIter, "the deduplication windows",
+		[]byte{prefixWindow}, []byte{prefixWindow + 1}, func(key, value []byte) error {
+			origin, w, err := decodeWindowRow(key, value)
+			windows[origin] = w
+			return err
+		})
 }
 
 // commitBatch writes the rows of the batch and updates what the store keeps in memory.
@@ -234,8 +267,10 @@ func (s *Store) commitBatch(b *batch) error {
 	for i := range stored {
 		size += len(stored[i].events)
 	}
+
 	rows := rowWriter{Batch: s.gen.db.NewBatch(size)}
 	defer rows.Close()
+
 	authChanged := b.auth != s.Auth()
 	if authChanged {
 		rows.set(rowAuth(), b.auth.AppendTo(nil))
@@ -244,18 +279,30 @@ func (s *Store) commitBatch(b *batch) error {
 	if s.meta.Index == 0 { // the first batch
 		rows.set(rowVersion(), []byte{layoutVersion})
 	}
+
 	b.fill(&rows, stored)
 	if err := s.commit(&rows, b.meta, &b.writes); err != nil {
 		return fmt.Errorf("commit to the store: %w", err)
 	}
+
 	maps.Copy(s.windows, b.windows)
 	for i := range b.writes.list {
 		p := &b.writes.list[i]
 		s.cache.put(p.kv.Key, p.hash, p.kv.keyMeta())
 		s.hasTombstones = s.hasTombstones || p.kv.Version == 0
 	}
+
 	s.applyLeases(b)
-	s.opts.OnChange(Changes{Index: s.meta.Index, Term: s.meta.Term, Revision: s.meta.revision, Compacted: s.meta.compacted, Blocks: b.history.all(), Leases: b.leases.changes, AuthChanged: authChanged})
+	s.opts.OnChange(Changes{
+		Index:       s.meta.Index,
+		Term:        s.meta.Term,
+		Revision:    s.meta.revision,
+		Compacted:   s.meta.compacted,
+		Blocks:      b.history.all(),
+		Leases:      b.leases.changes,
+		AuthChanged: authChanged,
+	})
+
 	return nil
 }
 
@@ -323,8 +370,8 @@ func (s *Store) Size() int64 {
 	return p.gen.db.Size()
 }
 
-// Close closes the store; later calls return ErrClosed. Entries that were not flushed are applied again from the log at the
-// next start. The files stay in use until the last view is closed.
+// Close closes the store; later calls return ErrClosed. Entries that were not flushed are applied again from the log at
+// the next start. The files stay in use until the last view is closed.
 func (s *Store) Close() error {
 	gen := s.gen
 	if gen == nil {
@@ -339,7 +386,9 @@ func (s *Store) Close() error {
 
 // isCommandError reports whether an error is that of a command, which has changed nothing, and not of the store.
 func isCommandError(err error) bool {
-	all := []error{ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrCompacted, ErrFutureRevision, ErrFenced}
+	all := []error{
+		ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrCompacted, ErrFutureRevision, ErrFenced,
+	}
 	return auth.IsRefusal(err) || slices.ContainsFunc(all, func(of error) bool { return errors.Is(err, of) })
 }
 
@@ -348,6 +397,7 @@ type discardLogger struct{}
 
 func (discardLogger) Infof(string, ...any)  {}
 func (discardLogger) Errorf(string, ...any) {}
+
 func (discardLogger) Fatalf(format string, args ...any) {
 	panic(fmt.Sprintf("store: "+format, args...))
 }

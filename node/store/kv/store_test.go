@@ -21,7 +21,11 @@ import (
 func puts(first, last uint64, key func(i uint64) string, value string) []Entry {
 	var entries []Entry
 	for i := first; i <= last; i++ {
-		c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: i}, Floor: i, Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte(key(i)), Value: []byte(value)}}}}}
+		c := Command{
+			ID:    CommandID{Origin: 1, Boot: 1, Seq: i},
+			Floor: i,
+			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte(key(i)), Value: []byte(value)}}}},
+		}
 		entries = append(entries, Entry{Index: i, Term: 1, Command: c.AppendTo(nil)})
 	}
 	return entries
@@ -61,11 +65,15 @@ func testClosedStore(t *testing.T, g testEngine) {
 	_, _, hashErr := s.Hash()
 	v := s.View()
 	exportErr := v.Export(func([]byte) error { return nil })
-	for i, err := range []error{applyErr, oneErr, allErr, durableErr, hashErr, exportErr, s.Flush(), s.Switch(&Import{applied: 9})} {
+
+	for i, err := range []error{
+		applyErr, oneErr, allErr, durableErr, hashErr, exportErr, s.Flush(), s.Switch(&Import{applied: 9}),
+	} {
 		if !errors.Is(err, ErrClosed) {
 			t.Errorf("call %d on a closed store: %v", i, err)
 		}
 	}
+
 	mustClose(t, v)
 	if s.Applied().Index != 3 || s.Revision() != 4 || s.Size() != 0 {
 		t.Errorf("a closed store says applied %d, revision %d, size %d", s.Applied().Index, s.Revision(), s.Size())
@@ -78,6 +86,7 @@ func TestFailedApplyChangesNothing(t *testing.T) { onEachEngine(t, testFailedApp
 func testFailedApplyChangesNothing(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", g.options("s"))
 	defer mustClose(t, s)
+
 	mustApply(t, s, puts(1, 2, letter, "v"))
 	before := hashOf(t, s)
 	entries := puts(3, 5, letter, "w")
@@ -94,6 +103,7 @@ func testFailedApplyChangesNothing(t *testing.T, g testEngine) {
 			t.Fatalf("%s changed the state from %s to %s", name, before, got)
 		}
 	}
+
 	for _, r := range mustApply(t, s, entries) {
 		if r.Duplicate || r.Err != nil {
 			t.Fatalf("after failed attempts: %+v", r)
@@ -108,27 +118,34 @@ func TestSnapshotContainsMembership(t *testing.T) {
 func testSnapshotContainsMembership(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", g.options("s"))
 	open := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: 1}, Open: true}
-	if _, err := s.Apply([]Entry{{Index: 1, Term: 1}, {Index: 2, Term: 3, Command: open.AppendTo(nil)}}, 1, []byte("three members")); err != nil {
+	_, err := s.Apply([]Entry{{Index: 1, Term: 1}, {Index: 2, Term: 3, Command: open.AppendTo(nil)}}, 1,
+		[]byte("three members"))
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	mustApply(t, s, []Entry{{Index: 3, Term: 3}})
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	other := mustOpen(t, "other", g.options("other"))
 	transfer(t, s, other)
 	mustClose(t, s)
 	s = mustOpen(t, "s", g.options("s"))
+
 	for _, s := range []*Store{s, other} {
 		a := s.Applied()
-		if a.Index != 3 || a.Term != 3 || a.ConfigIndex != 1 || string(a.Membership) != "three members" || !s.OpenToClients() || s.Revision() != 1 {
+		if a.Index != 3 || a.Term != 3 || a.ConfigIndex != 1 || string(a.Membership) != "three members" ||
+			!s.OpenToClients() || s.Revision() != 1 {
 			t.Errorf("found %+v, opened %v, revision %d", a, s.OpenToClients(), s.Revision())
 		}
 		mustClose(t, s)
 	}
 }
 
-// TestViewOutlivesSwitch: a view created before a switch does not change, and the old files are removed when it is closed.
+// TestViewOutlivesSwitch: a view created before a switch does not change, and the old files are removed when it is
+// closed.
 func TestViewOutlivesSwitch(t *testing.T) { onEachEngine(t, testViewOutlivesSwitch) }
 
 func testViewOutlivesSwitch(t *testing.T, g testEngine) {
@@ -140,18 +157,22 @@ func testViewOutlivesSwitch(t *testing.T, g testEngine) {
 	if a, err := s.DurableIndex(); err != nil || a != 50 {
 		t.Fatalf("durable at %d after the switch: %v", a, err)
 	}
+
 	n := 0
 	if err := v.scan([]byte{}, nil, true, func(kv KeyValue) error {
-		if n++; string(kv.Value) != "old" {
+		n++
+		if string(kv.Value) != "old" {
 			t.Errorf("the old view shows %s=%s", kv.Key, kv.Value)
 		}
 		return nil
 	}); err != nil || n != 5 || v.Applied().Index != 5 {
 		t.Fatalf("the old view shows %d keys at entry %d: %v", n, v.Applied().Index, err)
 	}
+
 	if n := g.generations("s"); n != 2 {
 		t.Fatalf("while the old state is viewed there are %d generations", n)
 	}
+
 	mustClose(t, v)
 	if n := g.generations("s"); n != 1 {
 		t.Fatalf("after the old state's last view there are %d generations", n)
@@ -159,19 +180,21 @@ func testViewOutlivesSwitch(t *testing.T, g testEngine) {
 	if a, b := hashOf(t, s), hashOf(t, ahead); a != b {
 		t.Fatalf("states %s and %s after a transfer", a, b)
 	}
+
 	mustApply(t, s, puts(51, 52, letter, "newer"))
 	mustClose(t, s)
 	mustClose(t, ahead)
 }
 
-// TestImports: concurrent imports are independent, an older state cannot replace a newer one, and discarded imports leave
-// no files.
+// TestImports: concurrent imports are independent, an older state cannot replace a newer one, and discarded imports
+// leave no files.
 func TestImports(t *testing.T) { onEachEngine(t, testImports) }
 
 func testImports(t *testing.T, g testEngine) {
 	s, source := mustOpen(t, "s", g.options("s")), mustOpen(t, "source", g.options("source"))
 	defer mustClose(t, s)
 	defer mustClose(t, source)
+
 	var images []*Import
 	for _, last := range []uint64{10, 20} {
 		mustApply(t, source, puts(source.Applied().Index+1, last, letter, "v"))
@@ -179,16 +202,20 @@ func testImports(t *testing.T, g testEngine) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		v := source.View()
 		if err := v.Export(in.Add); err != nil {
 			t.Fatal(err)
 		}
+
 		mustClose(t, v)
 		if _, err := in.Finish(); err != nil {
 			t.Fatal(err)
 		}
+
 		images = append(images, in)
 	}
+
 	if err := s.Switch(images[1]); err != nil {
 		t.Fatal(err)
 	}
@@ -198,6 +225,7 @@ func testImports(t *testing.T, g testEngine) {
 	if err := images[0].Discard(); err != nil {
 		t.Fatal(err)
 	}
+
 	empty, err := s.BeginImport()
 	if err != nil {
 		t.Fatal(err)
@@ -208,6 +236,7 @@ func testImports(t *testing.T, g testEngine) {
 	if err := empty.Discard(); err != nil {
 		t.Fatal(err)
 	}
+
 	if n := g.generations("s"); n != 1 || hashOf(t, s) != hashOf(t, source) {
 		t.Fatalf("left behind: %d generations", n)
 	}
@@ -218,6 +247,7 @@ func TestImportRejectsInvalidRows(t *testing.T) { onEachEngine(t, testImportReje
 func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", g.options("s"))
 	defer mustClose(t, s)
+
 	row := func(key, value string) []byte {
 		return codec.AppendBytes(codec.AppendBytes(nil, []byte(key)), []byte(value))
 	}
@@ -225,13 +255,15 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, chunk := range map[string][]byte{
-		"an older layout":             row("mv", string(rune(layoutVersion-1))),
-		"a newer layout":              row("mv", string(rune(layoutVersion+1))),
-		"an unknown row":              row("zz", ""),
-		"a row of the future":         row("i\x00", ""),
-		"a broken block":              row(string(rowHistory(eventPosition{2, 0})), "\x02"),
-		"a block's wrong end":         row(string(rowHistory(eventPosition{3, 0})), string(appendEvent(nil, 0, 2, []byte("a"), 0, nil))),
+		"an older layout":     row("mv", string(rune(layoutVersion-1))),
+		"a newer layout":      row("mv", string(rune(layoutVersion+1))),
+		"an unknown row":      row("zz", ""),
+		"a row of the future": row("i\x00", ""),
+		"a broken block":      row(string(rowHistory(eventPosition{2, 0})), "\x02"),
+		"a block's wrong end": row(string(rowHistory(eventPosition{3, 0})),
+			string(appendEvent(nil, 0, 2, []byte("a"), 0, nil))),
 		"half a bare block":           row(string(rowHistory(eventPosition{2, 0})), "\x00\x02\x01"),
 		"an earlier value of nothing": row(string(rowHistory(eventPosition{2, 0})), "\x00\x02\x01a\x01\x00"),
 		"two values":                  row("ka", "\x00\x02\x02\x01\x00v"),
@@ -251,7 +283,9 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 			t.Errorf("%s was taken", name)
 		}
 	}
-	if err := in.Add(append(row("ka", "\x02\x02\x01\x00v"), row("ma", "\x05\x01\x00\x02\x00\x00\x00\x00\x00\x00\x00")...)); err != nil {
+
+	err = in.Add(append(row("ka", "\x02\x02\x01\x00v"), row("ma", "\x05\x01\x00\x02\x00\x00\x00\x00\x00\x00\x00")...))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := in.Finish(); !errors.Is(err, ErrCorrupt) {
@@ -289,7 +323,8 @@ func writeFile(t testing.TB, fs *vfs.MemFS, name string, b []byte) {
 	mustClose(t, f)
 }
 
-// TestCurrentFileDamaged: a damaged file current or a missing generation is reported as corruption, and no data is removed.
+// TestCurrentFileDamaged: a damaged file current or a missing generation is reported as corruption, and no data is
+// removed.
 func TestCurrentFileDamaged(t *testing.T) {
 	fs := vfs.NewMem()
 	s := mustOpen(t, "s", small(fs))
@@ -297,33 +332,39 @@ func TestCurrentFileDamaged(t *testing.T) {
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	want := hashOf(t, s)
 	mustClose(t, s)
 	complete := readFile(t, fs, "s/current")
 	if string(complete) != "gen-0000000000000001 cea6db56\n" {
 		t.Fatalf("the format has changed (version 1 is frozen): %q", complete)
 	}
+
 	damaged := [][]byte{nil, []byte("gen-0000000000000002 ddf628a2\n"), bytes.ToUpper(complete)}
 	for i := range complete {
 		bad := bytes.Clone(complete)
 		bad[i] ^= 1
 		damaged = append(damaged, bad, complete[:i], append(bytes.Clone(complete), complete[:i+1]...))
 	}
+
 	for _, bad := range damaged {
 		writeFile(t, fs, "s/current", bad)
 		if _, err := Open("s", small(fs)); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "s/current") {
 			t.Fatalf("current file %q: %v", bad, err)
 		}
 	}
+
 	if err := fs.Remove("s/current"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open("s", small(fs)); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("data without a current file: %v", err)
 	}
+
 	writeFile(t, fs, "s/current", complete)
 	s = mustOpen(t, "s", small(fs))
 	defer mustClose(t, s)
+
 	if got := hashOf(t, s); got != want {
 		t.Fatalf("refusals changed the state from %s to %s", want, got)
 	}
@@ -336,6 +377,7 @@ func TestSystemErrorsAreNotCorruption(t *testing.T) {
 	if _, err := Open("s", small(fs)); err == nil || errors.Is(err, ErrCorrupt) {
 		t.Fatalf("opened twice: %v", err)
 	}
+
 	mustClose(t, s)
 	for _, errno := range []syscall.Errno{syscall.EACCES, syscall.ENOSPC, syscall.EIO, syscall.EMFILE} {
 		full := errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -350,9 +392,10 @@ func TestSystemErrorsAreNotCorruption(t *testing.T) {
 	}
 }
 
-// TestFlippedBitsAreFound flips single bits in the files at rest. Each flip must either be reported with the name of the
-// file or have no effect on what is read. The only exception is Pebble's manifest, whose last record may look like a torn
-// write: the store then opens at an earlier, complete state (here the empty one), which the first index of the log reveals.
+// TestFlippedBitsAreFound flips single bits in the files at rest. Each flip must either be reported with the name of
+// the file or have no effect on what is read. The only exception is Pebble's manifest, whose last record may look like
+// a torn write: the store then opens at an earlier, complete state (here the empty one), which the first index of the
+// log reveals.
 func TestFlippedBitsAreFound(t *testing.T) {
 	fs := vfs.NewMem()
 	s := mustOpen(t, "s", small(fs))
@@ -360,6 +403,7 @@ func TestFlippedBitsAreFound(t *testing.T) {
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	want := hashOf(t, s)
 	mustClose(t, s)
 	const dir = "s/gen-0000000000000001"
@@ -367,6 +411,7 @@ func TestFlippedBitsAreFound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	found := map[string]int{}
 	for _, name := range names {
 		kind, _, _ := strings.Cut(strings.TrimLeft(name, "0123456789"), "-")
@@ -377,6 +422,7 @@ func TestFlippedBitsAreFound(t *testing.T) {
 			if at%7 != 0 {
 				continue
 			}
+
 			disk := copyDisk(t, fs, "s", dir)
 			b := readFile(t, disk, dir+"/"+name)
 			b[at] ^= 1 << (at % 8)
@@ -389,9 +435,11 @@ func TestFlippedBitsAreFound(t *testing.T) {
 			}
 		}
 	}
+
 	if found[".sst"] == 0 || found["MANIFEST"] == 0 {
 		t.Fatalf("flips found: %v", found)
 	}
+
 	t.Logf("flips found: %v", found)
 }
 
@@ -405,16 +453,20 @@ func readDamaged(t *testing.T, disk *vfs.MemFS, kind, want string) error {
 	if err == nil {
 		defer mustClose(t, s)
 		_, _, err = s.Hash()
-		if notified := reported.Load(); err != nil && (notified == nil || !errors.Is(*notified, ErrCorrupt) || !strings.Contains((*notified).Error(), ".sst")) {
+		notified := reported.Load()
+		if err != nil &&
+			(notified == nil || !errors.Is(*notified, ErrCorrupt) || !strings.Contains((*notified).Error(), ".sst")) {
 			t.Errorf("the read returned %v, but Damaged received %v", err, notified)
 		}
 	}
+
 	if err != nil {
 		if !errors.Is(err, ErrCorrupt) {
 			t.Errorf("damage is not marked: %v", err)
 		}
 		return err
 	}
+
 	if got := hashOf(t, s); got != want && (kind != "MANIFEST" || !strings.HasSuffix(got, " at 0")) {
 		t.Errorf("a flipped bit went unnoticed: state %s, want %s", got, want)
 	}
@@ -432,12 +484,14 @@ func copyDisk(t *testing.T, fs *vfs.MemFS, dirs ...string) *vfs.MemFS {
 		if err := disk.MkdirAll(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, name := range names {
 			if info, err := fs.Stat(dir + "/" + name); err == nil && !info.IsDir() {
 				writeFile(t, disk, dir+"/"+name, readFile(t, fs, dir+"/"+name))
 			}
 		}
 	}
+
 	return disk
 }
 

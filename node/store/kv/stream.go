@@ -4,8 +4,8 @@ import (
 	"slices"
 )
 
-// Chunk is a part of the result of a range, in order. Only the last one has the number of all keys, and whether the limit
-// cut off any.
+// Chunk is a part of the result of a range, in order. Only the last one has the number of all keys, and whether the
+// limit cut off any.
 type Chunk struct {
 	KVs   []KeyValue
 	Last  bool
@@ -13,12 +13,13 @@ type Chunk struct {
 	More  bool
 }
 
-// Stream reads a range in chunks, which together are the result of Read. A chunk has at most the given number of bytes of
-// keys and values, or a single larger key.
+// Stream reads a range in chunks, which together are the result of Read. A chunk has at most the given number of bytes
+// of keys and values, or a single larger key.
 //
 // room reserves memory: it is called with the size of the largest chunk so far, before the first chunk and before each
-// larger one. That much is needed until Stream returns. f owns the chunk that it receives. Both may wait for the client:
-// Stream holds no iterator and no row of the store during these calls. It stops at their first error and returns it.
+// larger one. That much is needed until Stream returns. f owns the chunk that it receives. Both may wait for the
+// client: Stream holds no iterator and no row of the store during these calls. It stops at their first error and
+// returns it.
 //
 // Stream ignores sort orders other than by key, and limits on revisions. The caller must reject them. Other errors are
 // ErrCompacted and ErrFutureRevision.
@@ -26,14 +27,17 @@ func (v *View) Stream(r *RangeRequest, bytes int, room func(bytes int) error, f 
 	if err := checkRevision(&v.meta, r.Revision); err != nil {
 		return err
 	}
+
 	src, err := stateFor(v, r)
 	if err != nil {
 		return err
 	}
+
 	lo, hi, one := bounds(r.Key, r.End)
 	if one {
 		hi = append(slices.Clone(lo), 0)
 	}
+
 	s := rangeStream{r: r, maxChunkBytes: bytes, largest: bytes, hi: hi}
 	if err := room(bytes); err != nil {
 		return err
@@ -42,6 +46,7 @@ func (v *View) Stream(r *RangeRequest, bytes int, room func(bytes int) error, f 
 		s.rest = src.beginCount()
 		defer s.rest.end()
 	}
+
 	if r.CountOnly {
 		count, err := s.rest.count(lo, hi)
 		if err != nil {
@@ -49,6 +54,7 @@ func (v *View) Stream(r *RangeRequest, bytes int, room func(bytes int) error, f 
 		}
 		return f(Chunk{Last: true, Count: count})
 	}
+
 	return s.run(src, lo, room, f)
 }
 
@@ -68,8 +74,8 @@ type rangeStream struct {
 	hi      []byte
 }
 
-// run reads chunk by chunk. It closes its iterators before each call that may wait for the client, because open iterators
-// keep tables in memory.
+// run reads chunk by chunk. It closes its iterators before each call that may wait for the client, because open
+// iterators keep tables in memory.
 func (s *rangeStream) run(src state, lo []byte, room func(bytes int) error, f func(Chunk) error) error {
 	for {
 		s.next = nil
@@ -80,6 +86,7 @@ func (s *rangeStream) run(src state, lo []byte, room func(bytes int) error, f fu
 		if s.next == nil {
 			return f(Chunk{KVs: s.chunk, Last: true, Count: s.count, More: s.taken < s.count})
 		}
+
 		var err error
 		if len(s.chunk) > 0 {
 			err = f(Chunk{KVs: s.chunk})
@@ -91,6 +98,7 @@ func (s *rangeStream) run(src state, lo []byte, room func(bytes int) error, f fu
 		if err != nil {
 			return err
 		}
+
 		lo = s.next
 	}
 }
@@ -99,7 +107,7 @@ func (s *rangeStream) run(src state, lo []byte, room func(bytes int) error, f fu
 func (s *rangeStream) visit(kv KeyValue) error {
 	cut := s.r.Limit > 0 && s.taken == s.r.Limit
 	size := len(kv.Key) + len(kv.Value)
-	full := !cut && (len(s.chunk) > 0 && s.size+size > s.maxChunkBytes || size > s.largest)
+	full := !cut && ((len(s.chunk) > 0 && s.size+size > s.maxChunkBytes) || size > s.largest)
 	if s.rest != nil && !s.counted && (cut || full) { // a count must not stay open during a wait for the client
 		n, err := s.rest.count(kv.Key, s.hi)
 		if err != nil {
@@ -107,6 +115,7 @@ func (s *rangeStream) visit(kv KeyValue) error {
 		}
 		s.count, s.counted = s.count+n, true
 	}
+
 	switch {
 	case full:
 		s.next, s.largest = slices.Clone(kv.Key), max(s.largest, size)
@@ -116,9 +125,11 @@ func (s *rangeStream) visit(kv KeyValue) error {
 	case !s.counted:
 		s.count++
 	}
+
 	if s.r.KeysOnly {
 		kv.Value = nil
 	}
+
 	s.chunk = append(s.chunk, kv.copy())
 	s.size += size
 	s.taken++

@@ -9,12 +9,14 @@ func TestHasTombstones(t *testing.T) { onEachEngine(t, testHasTombstones) }
 func testHasTombstones(t *testing.T, g testEngine) {
 	w := &entryBuilder{}
 	s := mustOpen(t, "s", g.options("s"))
+
 	buried := func(when string, want bool) {
 		t.Helper()
 		if s.hasTombstones != want {
 			t.Fatalf("%s: buried %v, want %v", when, s.hasTombstones, want)
 		}
 	}
+
 	buried("empty", false)
 	mustApply(t, s, w.keys(0, 3)) // revisions 2 to 4
 	buried("three keys", false)
@@ -27,6 +29,7 @@ func testHasTombstones(t *testing.T, g testEngine) {
 	buried("a snapshot", true)
 	mustApply(t, s, []Entry{w.entry(putOf(numbered(1)))}) // revision 6
 	v := s.View()
+
 	for at, want := range map[Revision]bool{3: true, 4: true, 5: false, 6: true} {
 		p, err := v.atRevision(at)
 		must(t, err)
@@ -34,6 +37,7 @@ func testHasTombstones(t *testing.T, g testEngine) {
 			t.Errorf("at revision %d the key is there: %v, %v, want %v", at, ok, err, want)
 		}
 	}
+
 	mustClose(t, v)
 	mustApply(t, s, []Entry{w.entry(deleteOf(numbered(2)))})
 	mustApply(t, s, []Entry{w.entry(putOf(numbered(9))), w.command(Command{Compact: &Compaction{Revision: 8}})})
@@ -42,6 +46,7 @@ func testHasTombstones(t *testing.T, g testEngine) {
 		more, err = s.GC(1)
 		must(t, err)
 	}
+
 	buried("a tidying of all", false)
 	mustApply(t, s, []Entry{w.entry(putOf(numbered(2)))})
 	must(t, s.Flush())

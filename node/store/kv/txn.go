@@ -8,11 +8,11 @@ import (
 	"slices"
 )
 
-// state is a state that ranges read: a consistent view of the database, an earlier state, or an unfinished batch on top of the
-// database.
+// state is a state that ranges read: a consistent view of the database, an earlier state, or an unfinished batch on top
+// of the database.
 type state interface {
-	// get returns a key's version. The caller owns the result. charge receives the size of the version in bytes before it is
-	// copied, and may return an error; nil accepts any size.
+	// get returns a key's version. The caller owns the result. charge receives the size of the version in bytes before
+	// it is copied, and may return an error; nil accepts any size.
 	get(key []byte, charge func(bytes int) error) (KeyValue, bool, error)
 	// scan calls f for every key in [lo, hi) in order, until f returns an error, which it returns. A nil hi is no upper
 	// bound. f must not keep its argument. Unless values is set, separated values are missing.
@@ -54,6 +54,7 @@ func holds(src source, c *Compare) (bool, error) {
 		}
 		return holdsFor(c, kv, ok), err
 	}
+
 	all, some := true, false
 	err := src.scan(lo, hi, c.Target == CompareValue, func(kv KeyValue) error {
 		some = true
@@ -65,6 +66,7 @@ func holds(src source, c *Compare) (bool, error) {
 	if !some { // an empty range is compared like a missing key
 		all = holdsFor(c, KeyValue{}, false)
 	}
+
 	return all, withoutStop(err)
 }
 
@@ -85,6 +87,7 @@ func holdsFor(c *Compare, kv KeyValue, exists bool) bool {
 		}
 		order = bytes.Compare(kv.Value, c.Value)
 	}
+
 	switch c.Result {
 	case CompareEqual:
 		return order == 0
@@ -93,6 +96,7 @@ func holdsFor(c *Compare, kv KeyValue, exists bool) bool {
 	case CompareLess:
 		return order < 0
 	}
+
 	return order != 0
 }
 
@@ -116,6 +120,7 @@ func choose(src source, t *Txn) (branch, error) {
 			break
 		}
 	}
+
 	for i := range b.ops {
 		if b.ops[i].Txn == nil {
 			continue
@@ -128,6 +133,7 @@ func choose(src source, t *Txn) (branch, error) {
 			return b, err
 		}
 	}
+
 	return b, nil
 }
 
@@ -135,7 +141,8 @@ func choose(src source, t *Txn) (branch, error) {
 func check(src source, b *branch) error {
 	for i := range b.ops {
 		var err error
-		switch op := &b.ops[i]; {
+		op := &b.ops[i]
+		switch {
 		case op.Range != nil:
 			err = checkRevision(src.position(), op.Range.Revision)
 		case op.Put != nil:
@@ -143,6 +150,7 @@ func check(src source, b *branch) error {
 		case op.Txn != nil:
 			err = check(src, &b.nested[i])
 		}
+
 		if err != nil {
 			return err
 		}
@@ -179,13 +187,14 @@ func checkRevision(now *meta, r Revision) error {
 	return nil
 }
 
-// readRange reads a range on src, or on its state at the requested revision. The caller owns the result. charge receives the
-// size of each part of the response in bytes, before it is copied, and may return an error.
+// readRange reads a range on src, or on its state at the requested revision. The caller owns the result. charge
+// receives the size of each part of the response in bytes, before it is copied, and may return an error.
 func readRange(src source, r *RangeRequest, charge func(bytes int) error) (*RangeResult, error) {
 	then, err := stateFor(src, r)
 	if err != nil {
 		return nil, err
 	}
+
 	res := &RangeResult{Revision: src.position().revision}
 	lo, hi, one := bounds(r.Key, r.End)
 	if one {
@@ -200,9 +209,11 @@ func readRange(src source, r *RangeRequest, charge func(bytes int) error) (*Rang
 	} else {
 		err = scanInto(then, r, res, lo, hi, charge)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	res.finish(r)
 	return res, nil
 }
@@ -224,6 +235,7 @@ func scanInto(src state, r *RangeRequest, res *RangeResult, lo, hi []byte, charg
 		res.Count, err = rest.count(lo, hi)
 		return err
 	}
+
 	err = src.scan(lo, hi, r.readsValues(), func(kv KeyValue) error {
 		res.Count++
 		if res.includes(r, &kv) {
@@ -235,6 +247,7 @@ func scanInto(src state, r *RangeRequest, res *RangeResult, lo, hi []byte, charg
 			}
 			res.KVs = append(res.KVs, kv.copy())
 		}
+
 		if rest != nil && res.Count > r.Limit {
 			return errStop
 		}
@@ -243,13 +256,14 @@ func scanInto(src state, r *RangeRequest, res *RangeResult, lo, hi []byte, charg
 	if !errors.Is(err, errStop) {
 		return err
 	}
+
 	n, err := rest.count(append(bytes.Clone(res.KVs[len(res.KVs)-1].Key), 0), hi)
 	res.Count += n
 	return err
 }
 
-// includes reports whether the next key belongs to the result before it is sorted and cut to the limit. One key more than the
-// limit is read, to detect that there are more.
+// includes reports whether the next key belongs to the result before it is sorted and cut to the limit. One key more
+// than the limit is read, to detect that there are more.
 func (res *RangeResult) includes(r *RangeRequest, kv *KeyValue) bool {
 	return !r.CountOnly && r.matches(kv) && (r.fetchesAll() || int64(len(res.KVs)) <= r.Limit)
 }
@@ -275,8 +289,8 @@ func (res *RangeResult) finish(r *RangeRequest) {
 	}
 }
 
-// fetchesAll reports whether the limit is applied only after sorting and filtering. Without a sort order, the limit applies
-// to the keys in key order, and only those are sorted, as in etcd.
+// fetchesAll reports whether the limit is applied only after sorting and filtering. Without a sort order, the limit
+// applies to the keys in key order, and only those are sorted, as in etcd.
 func (r *RangeRequest) fetchesAll() bool {
 	return r.Limit <= 0 || r.Order != SortNone || r.filtered()
 }
@@ -289,7 +303,9 @@ func (r *RangeRequest) readsValues() bool { return !r.CountOnly && !r.dropsValue
 
 // copy returns a copy that the caller owns.
 func (kv KeyValue) copy() KeyValue {
-	kv.Key, kv.Value, kv.separated = bytes.Clone(kv.Key), bytes.Clone(kv.Value), false
+	kv.Key = bytes.Clone(kv.Key)
+	kv.Value = bytes.Clone(kv.Value)
+	kv.separated = false
 	return kv
 }
 
@@ -302,8 +318,8 @@ func (r *RangeRequest) matches(kv *KeyValue) bool {
 		(r.MinCreate == 0 || kv.CreateRevision >= r.MinCreate) && (r.MaxCreate == 0 || kv.CreateRevision <= r.MaxCreate)
 }
 
-// sort sorts as etcd does: a sort target other than the key without an order means ascending. Equal elements stay in key
-// order.
+// sort sorts as etcd does: a sort target other than the key without an order means ascending. Equal elements stay in
+// key order.
 func (r *RangeRequest) sort(kvs []KeyValue) {
 	order := r.Order
 	if order == SortNone {
@@ -341,7 +357,8 @@ func readTxn(src source, b *branch, charge func(bytes int) error) (Result, error
 	for i := range b.ops {
 		var r OpResult
 		var err error
-		switch op := &b.ops[i]; {
+		op := &b.ops[i]
+		switch {
 		case op.Range != nil:
 			r.Range, err = readRange(src, op.Range, charge)
 		case op.Txn != nil:
@@ -349,9 +366,11 @@ func readTxn(src source, b *branch, charge func(bytes int) error) (Result, error
 			n, err = readTxn(src, &b.nested[i], charge)
 			r.Txn = &n
 		}
+
 		if err != nil {
 			return Result{}, err
 		}
+
 		res.Responses = append(res.Responses, r)
 	}
 	return res, nil

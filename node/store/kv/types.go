@@ -2,7 +2,8 @@ package kv
 
 import "raftsman.dev/node/store/auth"
 
-// Revision is the store's logical time, as in etcd: 1 for an empty store, and one more for each transaction that writes.
+// Revision is the store's logical time, as in etcd: 1 for an empty store, and one more for each transaction that
+// writes.
 type Revision int64
 
 // KeyValue is one version of one key, with etcd's metadata.
@@ -14,8 +15,8 @@ type KeyValue struct {
 	Version        int64
 	Lease          int64
 
-	// separated is set if the value is stored in a row of its own. It is only used between the store and its engine and never
-	// set in a result.
+	// separated is set if the value is stored in a row of its own. It is only used between the store and its engine and
+	// never set in a result.
 	separated bool
 }
 
@@ -27,8 +28,8 @@ type CommandID struct {
 	Seq    uint64
 }
 
-// Command is one command in the replicated log. Floor is the lowest sequence of the origin's boot that is still unanswered:
-// commands below the highest floor seen are rejected as duplicates, all others are applied at most once.
+// Command is one command in the replicated log. Floor is the lowest sequence of the origin's boot that is still
+// unanswered: commands below the highest floor seen are rejected as duplicates, all others are applied at most once.
 type Command struct {
 	ID    CommandID
 	Floor uint64
@@ -45,33 +46,33 @@ type Command struct {
 	Txn Txn
 }
 
-// Compaction discards all history that reads at Revision or later do not need. It fails with ErrCompacted if the store is
-// already compacted at Revision or later, and with ErrFutureRevision if Revision is beyond the store's.
+// Compaction discards all history that reads at Revision or later do not need. It fails with ErrCompacted if the store
+// is already compacted at Revision or later, and with ErrFutureRevision if Revision is beyond the store's.
 type Compaction struct {
 	Revision Revision
 }
 
-// Revocation revokes leases and deletes their attached keys. The leases are processed in order, and each lease's keys are
-// deleted at one revision. It fails with ErrLeaseNotFound if its only lease does not exist; of several leases, missing ones
-// are skipped.
+// Revocation revokes leases and deletes their attached keys. The leases are processed in order, and each lease's keys
+// are deleted at one revision. It fails with ErrLeaseNotFound if its only lease does not exist; of several leases,
+// missing ones are skipped.
 //
-// Term is 0 for a client's request. If the leader revokes expired leases, Term is its term, and AppliedIndex is the index up to
-// which it had applied the log when it decided. In an entry of any other term the command does nothing and returns
-// ErrFenced. A lease that was granted after AppliedIndex is a new lease with a reused ID and is skipped.
+// Term is 0 for a client's request. If the leader revokes expired leases, Term is its term, and AppliedIndex is the
+// index up to which it had applied the log when it decided. In an entry of any other term the command does nothing and
+// returns ErrFenced. A lease that was granted after AppliedIndex is a new lease with a reused ID and is skipped.
 type Revocation struct {
 	Term, AppliedIndex uint64
 	Leases             []int64
 }
 
-// Checkpoint records the remaining TTL of leases, in seconds. Term and AppliedIndex work as in Revocation. Missing leases are
-// skipped.
+// Checkpoint records the remaining TTL of leases, in seconds. Term and AppliedIndex work as in Revocation. Missing
+// leases are skipped.
 type Checkpoint struct {
 	Term, AppliedIndex uint64
 	Leases             []Lease // only ID and RemainingTTL are used
 }
 
-// Txn is one transaction: it executes Success if all compares hold, and Failure otherwise. A plain put, range or delete is
-// a transaction with one operation and no compares.
+// Txn is one transaction: it executes Success if all compares hold, and Failure otherwise. A plain put, range or delete
+// is a transaction with one operation and no compares.
 type Txn struct {
 	Compares []Compare
 	Success  []Op
@@ -83,12 +84,12 @@ func (t Txn) ReadOnly() bool {
 	return t.all(func(op *Op) bool { return op.Put == nil && op.Delete == nil })
 }
 
-// all reports whether f returns true for the operations of both branches, including those of nested transactions. It stops at
-// the first one for which f returns false.
+// all reports whether f returns true for the operations of both branches, including those of nested transactions. It
+// stops at the first one for which f returns false.
 func (t *Txn) all(f func(*Op) bool) bool {
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		for i := range ops {
-			if nested := ops[i].Txn; nested != nil && !nested.all(f) || nested == nil && !f(&ops[i]) {
+			if nested := ops[i].Txn; (nested != nil && !nested.all(f)) || (nested == nil && !f(&ops[i])) {
 				return false
 			}
 		}
@@ -155,8 +156,8 @@ const (
 	SortByValue
 )
 
-// RangeRequest reads the keys in [Key, End). An empty End means Key alone, End "\0" means all keys from Key on. A Revision
-// of 0 or less is the newest one. A Limit of 0 or less is no limit.
+// RangeRequest reads the keys in [Key, End). An empty End means Key alone, End "\0" means all keys from Key on. A
+// Revision of 0 or less is the newest one. A Limit of 0 or less is no limit.
 type RangeRequest struct {
 	Key, End             []byte
 	Limit                int64
@@ -168,8 +169,8 @@ type RangeRequest struct {
 	MinCreate, MaxCreate Revision
 }
 
-// RangeResult is the result of a RangeRequest. Count is the number of keys in the range, regardless of the limit. More is
-// set if the limit cut off keys. Revision is the store's revision at the time of the read.
+// RangeResult is the result of a RangeRequest. Count is the number of keys in the range, regardless of the limit. More
+// is set if the limit cut off keys. Revision is the store's revision at the time of the read.
 type RangeResult struct {
 	KVs      []KeyValue
 	Count    int64
@@ -191,10 +192,10 @@ type DeleteRequest struct {
 	PrevKV   bool
 }
 
-// Result is the result of a command. Revision is the command's own revision if it wrote, otherwise the store's. Err is a
-// failure of the command itself (ErrKeyNotFound, ...); then it changed nothing. Duplicate is set if the command was applied
-// before, or is below its origin's floor, and did nothing now. AnswerTooLarge is set if the command was applied, but its
-// responses take more than Entry.MaxAnswerBytes; then Responses is nil.
+// Result is the result of a command. Revision is the command's own revision if it wrote, otherwise the store's. Err is
+// a failure of the command itself (ErrKeyNotFound, ...); then it changed nothing. Duplicate is set if the command was
+// applied before, or is below its origin's floor, and did nothing now. AnswerTooLarge is set if the command was
+// applied, but its responses take more than Entry.MaxAnswerBytes; then Responses is nil.
 type Result struct {
 	ID             CommandID
 	Revision       Revision
@@ -224,21 +225,21 @@ type DeleteResult struct {
 	Prev    []KeyValue
 }
 
-// Entry is one committed log entry to apply. Command is nil for entries without a command (no-ops and membership changes);
-// they only advance the applied index.
+// Entry is one committed log entry to apply. Command is nil for entries without a command (no-ops and membership
+// changes); they only advance the applied index.
 type Entry struct {
 	Index, Term uint64
 	Command     []byte
 	// NoAnswer is set if no client of this member waits for the result: reads are skipped and Result.Responses is nil.
-	// Otherwise MaxAnswerBytes limits the size of the responses; 0 is no limit. Neither influences what the command writes,
-	// its error or its revision.
+	// Otherwise MaxAnswerBytes limits the size of the responses; 0 is no limit. Neither influences what the command
+	// writes, its error or its revision.
 	NoAnswer       bool
 	MaxAnswerBytes int
 }
 
 // Applied is the store's position in the log. ConfigIndex and Membership are the last ones that were passed to Apply or
-// installed with a snapshot; the store does not interpret them. StateHash is a running checksum of everything that commands
-// have written: if two members differ in it at the same Index, their states have diverged.
+// installed with a snapshot; the store does not interpret them. StateHash is a running checksum of everything that
+// commands have written: if two members differ in it at the same Index, their states have diverged.
 type Applied struct {
 	Index, Term uint64
 	ConfigIndex uint64

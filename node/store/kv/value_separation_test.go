@@ -14,11 +14,13 @@ import (
 func separatedRows(t testing.TB, v *View) (present, referenced map[string]bool) {
 	t.Helper()
 	present, referenced = map[string]bool{}, map[string]bool{}
+
 	refer := func(kv KeyValue) {
 		if kv.separated {
 			referenced[string(rowValue(nil, kv.ModRevision, kv.Key))] = true
 		}
 	}
+
 	must(t, v.rows(nil, func(key, value []byte) error {
 		switch key[0] {
 		case prefixValue:
@@ -36,6 +38,7 @@ func separatedRows(t testing.TB, v *View) (present, referenced map[string]bool) 
 		}
 		return nil
 	}))
+
 	return present, referenced
 }
 
@@ -44,12 +47,14 @@ func (p *modelTest) compareSeparated(s *Store) {
 	p.t.Helper()
 	v := s.View()
 	defer mustClose(p.t, v)
+
 	present, referenced := separatedRows(p.t, v)
 	for row := range referenced {
 		if !present[row] {
 			p.fatalf("value %q is not there", row)
 		}
 	}
+
 	for row := range present {
 		if !referenced[row] {
 			p.fatalf("nothing refers to value %q", row)
@@ -74,10 +79,12 @@ func TestValueSeparation(t *testing.T) {
 		o.ValueSeparationThreshold = 0 // the default
 		s := mustOpen(t, "s", o)
 		defer mustClose(t, s)
+
 		apart := func(want ...string) {
 			t.Helper()
 			v := s.View()
 			defer mustClose(t, v)
+
 			var got []string
 			must(t, v.rows(nil, func(key, value []byte) error {
 				if key[0] == prefixValue {
@@ -91,21 +98,27 @@ func TestValueSeparation(t *testing.T) {
 				t.Fatalf("apart are %q, want %q", got, want)
 			}
 		}
-		mustApply(t, s, []Entry{w.put("a", "small"), w.put("a", value("1")), w.put("b", value("2")), w.put("a", value("3"))})
+
+		mustApply(t, s, []Entry{
+			w.put("a", "small"), w.put("a", value("1")), w.put("b", value("2")), w.put("a", value("3")),
+		})
 		mustApply(t, s, []Entry{w.put("b", "small")})
 		apart("3 a=1", "4 b=2", "5 a=3")
 		mustApply(t, s, []Entry{w.compact(6)})
+
 		for more := true; more; {
 			var err error
 			if more, err = s.GC(1); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		apart("4 b=2", "5 a=3") // the event that replaced the value of b is at the compacted revision
 		mustApply(t, s, []Entry{w.put("c", "small"), w.compact(7)})
 		if _, err := s.GC(100); err != nil {
 			t.Fatal(err)
 		}
+
 		apart("5 a=3")
 	})
 }
@@ -115,19 +128,27 @@ func TestMissingValueIsCorruption(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		w, s := &entryBuilder{}, mustOpen(t, "s", g.options("s"))
 		defer mustClose(t, s)
+
 		mustApply(t, s, []Entry{w.put("a", value("1")), w.put("b", value("2"))})
 		rows := s.gen.db.NewBatch(0)
 		must(t, errors.Join(rows.Delete(rowValue(nil, 2, []byte("a"))), rows.Commit(), rows.Close()))
 		v := s.View()
 		defer mustClose(t, v)
+
 		_, one := s.Read(t.Context(), get("a"))
 		_, all := s.Read(t.Context(), everything())
 		_, _, hash := s.Hash()
-		for how, err := range map[string]error{"a key": one, "a range": all, "events": v.Events(0, func(Event) bool { return true }), "hash": hash} {
+		for how, err := range map[string]error{
+			"a key":   one,
+			"a range": all,
+			"events":  v.Events(0, func(Event) bool { return true }),
+			"hash":    hash,
+		} {
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"a" of revision 2`) {
 				t.Errorf("%s: %v", how, err)
 			}
 		}
+
 		keys := Txn{Success: []Op{{Range: &RangeRequest{Key: []byte{0}, End: []byte{0}, KeysOnly: true}}}}
 		if res, err := s.Read(t.Context(), keys); err != nil || len(res.Responses[0].Range.KVs) != 2 {
 			t.Errorf("keys alone: %v %v", res, err)

@@ -20,8 +20,8 @@ type View struct {
 	ctx  context.Context // of the reading request; long scans stop when it ends
 }
 
-// View pins the newest state. It takes no lock that Apply holds, and reads the state's position in the log from the state
-// itself.
+// View pins the newest state. It takes no lock that Apply holds, and reads the state's position in the log from the
+// state itself.
 func (s *Store) View() *View {
 	p, err := s.published.pin()
 	v := &View{published: *p, s: s, ctx: context.Background()}
@@ -29,17 +29,20 @@ func (s *Store) View() *View {
 		v.snap = unreadable{err}
 		return v
 	}
+
 	v.snap = v.gen.db.NewSnapshot()
 	m, ok, err := getMeta(v.snap)
 	if err != nil {
 		v.snap = unreadable{errors.Join(err, v.snap.Close())}
 	}
+
 	if ok {
 		if m.Index != v.meta.Index { // a batch was committed meanwhile
 			v.counts = s.published.countsAt(v.gen, m.Index)
 		}
 		v.meta = m
 	}
+
 	return v
 }
 
@@ -79,15 +82,17 @@ func (v *View) atRevision(at Revision) (state, error) {
 	return pastState{r: v.snap, at: at, view: v}, nil
 }
 
-// Events calls f for all events from revision from to the view's revision, in order, until f returns false. f must not keep
-// the event. It returns ErrCompacted if some of these events may have been purged.
+// Events calls f for all events from revision from to the view's revision, in order, until f returns false. f must not
+// keep the event. It returns ErrCompacted if some of these events may have been purged.
 func (v *View) Events(from Revision, f func(Event) bool) error {
 	if from < v.meta.compacted {
 		return fmt.Errorf("events from revision %d on, compacted at %d: %w", from, v.meta.compacted, ErrCompacted)
 	}
 	return withoutStop(eachEvent(v.snap, from, func(e Event) error {
 		return e.KV.withValue(v.snap, true, func(kv KeyValue) error {
-			e.KV, e.KV.separated, e.prevSeparated = kv, false, false
+			e.KV = kv
+			e.KV.separated = false
+			e.prevSeparated = false
 			if !f(e) {
 				return errStop
 			}
@@ -96,8 +101,8 @@ func (v *View) Events(from Revision, f func(Event) bool) error {
 	}))
 }
 
-// PrevKV returns the version that an event replaced. ok is false if the key did not exist or if the previous revision is
-// compacted. The caller owns the result.
+// PrevKV returns the version that an event replaced. ok is false if the key did not exist or if the previous revision
+// is compacted. The caller owns the result.
 func (v *View) PrevKV(e Event) (kv KeyValue, ok bool, err error) {
 	if e.PrevRevision == 0 || e.KV.ModRevision-1 < v.meta.compacted {
 		return KeyValue{}, false, nil
@@ -111,12 +116,13 @@ func (v *View) Leases(f func(Lease) bool) error { return eachLease(v.snap, f) }
 // LeaseKeys calls f for the keys attached to a lease, in order, until f returns false. f must not keep the key.
 func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
 	lease := rowAttached(nil, id, nil)
-	return withoutStop(eachRow(v.snap.NewIter, "the keys of a lease", lease, []byte{prefixAttached + 1}, func(key, _ []byte) error {
-		if !bytes.HasPrefix(key, lease) || !f(key[len(lease):]) {
-			return errStop
-		}
-		return nil
-	}))
+	return withoutStop(eachRow(v.snap.NewIter, "the keys of a lease",
+		lease, []byte{prefixAttached + 1}, func(key, _ []byte) error {
+			if !bytes.HasPrefix(key, lease) || !f(key[len(lease):]) {
+				return errStop
+			}
+			return nil
+		}))
 }
 
 func (v *View) stat(key []byte) (KeyValue, bool, error) { return getStored(v.snap, prefixKey, key) }
@@ -137,15 +143,15 @@ func (v *View) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
 	})
 }
 
-// Export passes the whole state to f in chunks, in order. A chunk is a sequence of rows, each as length-prefixed key and
-// value. f must not keep it.
+// Export passes the whole state to f in chunks, in order. A chunk is a sequence of rows, each as length-prefixed key
+// and value. f must not keep it.
 func (v *View) Export(f func(chunk []byte) error) error {
 	return v.ExportFrom(nil, func(_, chunk []byte) error { return f(chunk) })
 }
 
-// ExportFrom is Export starting with the chunk whose first row has the key from; nil is the first chunk. f also receives
-// the key of each chunk's first row, and must keep neither argument. The end of a chunk depends only on its beginning and
-// on the state, so an export of the same view that starts later produces the same chunks.
+// ExportFrom is Export starting with the chunk whose first row has the key from; nil is the first chunk. f also
+// receives the key of each chunk's first row, and must keep neither argument. The end of a chunk depends only on its
+// beginning and on the state, so an export of the same view that starts later produces the same chunks.
 func (v *View) ExportFrom(from []byte, f func(first, chunk []byte) error) error {
 	var first, chunk []byte
 	err := v.rows(from, func(key, value []byte) error {
@@ -163,6 +169,7 @@ func (v *View) ExportFrom(from []byte, f func(first, chunk []byte) error) error 
 	if err == nil && len(chunk) > 0 {
 		err = f(first, chunk)
 	}
+
 	return err
 }
 

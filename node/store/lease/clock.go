@@ -34,6 +34,7 @@ func (c *clock) read(now time.Duration) time.Duration {
 	case c.now < c.graceEnd:
 		c.excluded += min(now, c.graceEnd) - c.now
 	}
+
 	c.now = now
 	return c.leaseTime()
 }
@@ -48,8 +49,8 @@ func (c *clock) callerTime(t time.Duration) time.Duration {
 	return addSaturating(max(c.now, c.graceEnd), max(t-c.leaseTime(), 0))
 }
 
-// addSaturating returns t+d, or never if that overflows: TTLs of up to 9e9 seconds are valid, which is only seven years less than
-// the longest Duration.
+// addSaturating returns t+d, or never if that overflows: TTLs of up to 9e9 seconds are valid, which is only seven years
+// less than the longest Duration.
 func addSaturating(t, d time.Duration) time.Duration {
 	if d > never-max(t, 0) {
 		return never

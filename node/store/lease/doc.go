@@ -1,14 +1,14 @@
 // Package lease is the leader's lessor: it decides which leases have expired, which need a checkpoint, and whether a
-// keep-alive may be confirmed. It is deterministic: time is an argument, and the caller proposes the resulting commands. On
-// every member it receives the lease changes that the store has applied, so that it can start to count as soon as the
-// member leads.
+// keep-alive may be confirmed. It is deterministic: time is an argument, and the caller proposes the resulting
+// commands. On every member it receives the lease changes that the store has applied, so that it can start to count as
+// soon as the member leads.
 //
 // # No early expiry
 //
 // The guarantee depends on four conditions, which the caller ensures:
 //
-//  1. now comes from a monotonic clock of this process that is not faster than real time. It is read for the call, after
-//     the event that the call reports: the arrival of a keep-alive or the application of an entry.
+//  1. now comes from a monotonic clock of this process that is not faster than real time. It is read for the call,
+//     after the event that the call reports: the arrival of a keep-alive or the application of an entry.
 //  2. Renew is called for a request only after a ReadIndex round that began after its arrival has confirmed this
 //     member's leadership, and after the store has applied everything that was committed then.
 //  3. BeginTerm is called after the no-op of the term is applied and ApplyChanges has received all changes before it.
@@ -17,21 +17,21 @@
 //     not applied when it called Work. The second rule protects a lease that reuses the ID of a revoked one while a
 //     decision about the old lease waits to be appended.
 //
-// Claim: if a lease was confirmed with its whole TTL for a request that arrived at real time q, or was granted by an entry
-// committed at q, no decision taken before q+TTL expires it.
+// Claim: if a lease was confirmed with its whole TTL for a request that arrived at real time q, or was granted by an
+// entry committed at q, no decision taken before q+TTL expires it.
 //
-// Within one leadership term, the lease expires TTL after its renewal in lease time, which never runs faster than real time
-// (see below). A renewal that is confirmed after the expiry was handed out would break the claim. Such a lease returns
-// ErrExpiring until the result of the expiry is known.
+// Within one leadership term, the lease expires TTL after its renewal in lease time, which never runs faster than real
+// time (see below). A renewal that is confirmed after the expiry was handed out would break the claim. Such a lease
+// returns ErrExpiring until the result of the expiry is known.
 //
 // Across terms, let the next leader start to count at s. By condition 2 the old leader still had a quorum after q, so
-// s > q. If RemainingTTL is 0 in the log before the new no-op, the lease lives until s+TTL. Otherwise RemainingTTL is some r, from a
-// checkpoint that was decided at some d < s, when at most r was left (r is rounded up). So d+r ≥ q+TTL for every renewal
-// confirmed before d, and s+r is later. Renewals confirmed after d remain. Renew therefore confirms nothing while the store
-// holds a RemainingTTL, or while a checkpoint that sets one is in flight. The lease returns ErrPending, and Work hands out a
-// checkpoint of 0. Once that is applied, no entry of this or an older term can restore the smaller value. A deposed leader
-// that does not know of its successor confirms only requests from before s (condition 2), and its checkpoints and expiries
-// have no effect (condition 4).
+// s > q. If RemainingTTL is 0 in the log before the new no-op, the lease lives until s+TTL. Otherwise RemainingTTL is
+// some r, from a checkpoint that was decided at some d < s, when at most r was left (r is rounded up). So d+r ≥ q+TTL
+// for every renewal confirmed before d, and s+r is later. Renewals confirmed after d remain. Renew therefore confirms
+// nothing while the store holds a RemainingTTL, or while a checkpoint that sets one is in flight. The lease returns
+// ErrPending, and Work hands out a checkpoint of 0. Once that is applied, no entry of this or an older term can restore
+// the smaller value. A deposed leader that does not know of its successor confirms only requests from before s
+// (condition 2), and its checkpoints and expiries have no effect (condition 4).
 //
 // The claim also holds for a request that was confirmed in one term and renewed in a later term of the same member: the
 // later term began after q.
@@ -40,14 +40,14 @@
 //
 // Leases are counted in lease time, which is the caller's time without pauses. If two calls are
 // more than Options.Pause apart, the process was suspended or far too slow, and unread keep-alives wait in its sockets.
-// That gap does not count. In addition, lease time stops for a grace period of one Pause, in which nothing expires, so that
-// the keep-alives of all clients are received. Each leadership term begins with the same grace period, because clients
-// first have to find the new leader.
+// That gap does not count. In addition, lease time stops for a grace period of one Pause, in which nothing expires, so
+// that the keep-alives of all clients are received. Each leadership term begins with the same grace period, because
+// clients first have to find the new leader.
 //
-// The alternative is to restart all leases after a pause, as after an election. That would extend every lease by up to its
-// whole TTL for each pause, and would keep a lessor with many leases busy just when it has to catch up. The disadvantage of
-// lease time is that a process which is always slower than Pause expires nothing. Such a process does not stay leader
-// either.
+// The alternative is to restart all leases after a pause, as after an election. That would extend every lease by up to
+// its whole TTL for each pause, and would keep a lessor with many leases busy just when it has to catch up. The
+// disadvantage of lease time is that a process which is always slower than Pause expires nothing. Such a process does
+// not stay leader either.
 //
 // # Delay of expiry
 //

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// queue is a heap of leases (container/heap), ordered by the time at which each must be examined, then by ID, so that the
-// order does not depend on the insertions. Each lease knows its index.
+// queue is a heap of leases (container/heap), ordered by the time at which each must be examined, then by ID, so that
+// the order does not depend on the insertions. Each lease knows its index.
 type queue []queueEntry
 
 type queueEntry struct {
@@ -20,7 +20,7 @@ const notQueued = -1
 func (q queue) Len() int { return len(q) }
 
 func (q queue) Less(i, j int) bool {
-	return q[i].wake < q[j].wake || q[i].wake == q[j].wake && q[i].l.ID < q[j].l.ID
+	return q[i].wake < q[j].wake || (q[i].wake == q[j].wake && q[i].l.ID < q[j].l.ID)
 }
 
 func (q queue) Swap(i, j int) {

@@ -11,19 +11,19 @@ import (
 
 // Errors of Renew, besides outcome.ErrNotLeader and kv.ErrLeaseNotFound.
 var (
-	// ErrExpiring means that the lease has expired and its revocation is in flight. Retry after each ApplyChanges, Failed and
-	// change of leadership: the result will differ.
+	// ErrExpiring means that the lease has expired and its revocation is in flight. Retry after each ApplyChanges,
+	// Failed and change of leadership: the result will differ.
 	ErrExpiring = errors.New("lease: expired, revocation in progress")
-	// ErrPending means that the lease is renewed, but that the renewal must not be confirmed before a checkpoint is reset.
-	// The next Work hands out that reset. Retry after each ApplyChanges, Failed and change of leadership.
+	// ErrPending means that the lease is renewed, but that the renewal must not be confirmed before a checkpoint is
+	// reset. The next Work hands out that reset. Retry after each ApplyChanges, Failed and change of leadership.
 	ErrPending = errors.New("lease: renewal waits for a checkpoint")
 )
 
 // Options tune speed and delays. They never influence data.
 type Options struct {
 	// Pause is the gap between two calls beyond which the process counts as paused. It is also the length of the grace
-	// period without expiries, after a pause and at the beginning of each leadership term. Use the election timeout: TTLs
-	// are at least 1.5 times as long, and clients renew three times per TTL.
+	// period without expiries, after a pause and at the beginning of each leadership term. Use the election timeout:
+	// TTLs are at least 1.5 times as long, and clients renew three times per TTL.
 	Pause time.Duration
 	// CheckpointInterval is the interval at which the remaining TTL of a lease is saved, if it is longer than
 	// CheckpointInterval.
@@ -33,18 +33,19 @@ type Options struct {
 	// InFlight is the maximum number of expiries, and of checkpoints, whose result is unknown. Once it is reached, Work
 	// returns no more of them. At least Batch.
 	InFlight int
-	// BatchInterval is the time between two batches of expiries, in the caller's time. If many leases expire at once, they are
-	// revoked at an even rate of at most one Batch per BatchInterval, which leaves capacity of the log to other commands. Up to 8
-	// batches may follow immediately to make up for earlier intervals without one. 0 is no limit; at most Pause.
+	// BatchInterval is the time between two batches of expiries, in the caller's time. If many leases expire at once,
+	// they are revoked at an even rate of at most one Batch per BatchInterval, which leaves capacity of the log to
+	// other commands. Up to 8 batches may follow immediately to make up for earlier intervals without one. 0 is no
+	// limit; at most Pause.
 	BatchInterval time.Duration
-	// Granularity is the unit to which expiry times are rounded up: leases that expire within one Granularity are handed out in order
-	// of their IDs. Leases that were granted together mostly have similar IDs, and revoking neighbours is cheaper. 0 is no
-	// rounding; at most Pause.
+	// Granularity is the unit to which expiry times are rounded up: leases that expire within one Granularity are
+	// handed out in order of their IDs. Leases that were granted together mostly have similar IDs, and revoking
+	// neighbours is cheaper. 0 is no rounding; at most Pause.
 	Granularity time.Duration
 }
 
-// Lessor is the lessor of one member: it holds all leases of the store and counts them while the member leads. It must be
-// used by one goroutine at a time.
+// Lessor is the lessor of one member: it holds all leases of the store and counts them while the member leads. It must
+// be used by one goroutine at a time.
 type Lessor struct {
 	opt    Options
 	leases map[int64]*lease
@@ -115,8 +116,8 @@ func New(opt Options) *Lessor {
 	return &Lessor{opt: opt, leases: map[int64]*lease{}}
 }
 
-// Reset replaces all leases by those of the store, after the store was opened or has switched to a snapshot. It ends the
-// leadership term.
+// Reset replaces all leases by those of the store, after the store was opened or has switched to a snapshot. It ends
+// the leadership term.
 func (k *Lessor) Reset(leases []kv.Lease) {
 	k.EndTerm()
 	k.leases = map[int64]*lease{}
@@ -125,8 +126,8 @@ func (k *Lessor) Reset(leases []kv.Lease) {
 	}
 }
 
-// ApplyChanges applies the lease changes of the store. Every member must call it, in order, whether it leads or not. now is only
-// used while leading: a lease that is granted then starts at now.
+// ApplyChanges applies the lease changes of the store. Every member must call it, in order, whether it leads or not.
+// now is only used while leading: a lease that is granted then starts at now.
 func (k *Lessor) ApplyChanges(changes []kv.LeaseChange, now time.Duration) {
 	t := k.read(now)
 	for i := range changes {
@@ -190,9 +191,9 @@ func (k *Lessor) queueReset(l *lease) {
 	}
 }
 
-// BeginTerm starts the leadership term: from now on all leases are counted, each with the remaining TTL from the store. term
-// must not be 0. The store must have applied the no-op of the term, and ApplyChanges must have received all changes before it.
-// It takes time proportional to the number of leases.
+// BeginTerm starts the leadership term: from now on all leases are counted, each with the remaining TTL from the store.
+// term must not be 0. The store must have applied the no-op of the term, and ApplyChanges must have received all
+// changes before it. It takes time proportional to the number of leases.
 func (k *Lessor) BeginTerm(term uint64, now time.Duration) {
 	k.EndTerm()
 	k.term = term

@@ -45,18 +45,20 @@ func leadingLessor(n int, ttl int64) *Lessor {
 	return k
 }
 
-// TestMassExpiry: 100,000 leases that expire at once are handed out in limited batches, each lease once. If the log takes
-// 100 ms per batch, all are revoked within 10 s.
+// TestMassExpiry: 100,000 leases that expire at once are handed out in limited batches, each lease once. If the log
+// takes 100 ms per batch, all are revoked within 10 s.
 func TestMassExpiry(t *testing.T) {
 	const n = 100_000
 	k := leadingLessor(n, 10)
 	seen := map[int64]bool{}
 	now := 11 * time.Second // TTL and the initial grace period
+
 	for at := time.Duration(0); at < now; at += k.opt.Pause / 2 {
 		if w, _ := k.Work(at); !w.Empty() {
 			t.Fatalf("%d expired at %v", len(w.Expired), at)
 		}
 	}
+
 	end := now + 10*time.Second
 	for ; len(k.leases) > 0 && now < end; now += 100 * time.Millisecond {
 		var round []int64
@@ -67,37 +69,47 @@ func TestMassExpiry(t *testing.T) {
 			}
 			round = append(round, w.Expired...)
 		}
+
 		if len(round) > k.opt.InFlight {
 			t.Fatalf("%d in flight", len(round))
 		}
+
 		for _, id := range round {
 			if seen[id] {
 				t.Fatalf("lease %d again", id)
 			}
 			seen[id] = true
 		}
+
 		k.ApplyChanges(revoke(round...), now)
 	}
+
 	if len(seen) != n || len(k.leases) != 0 || len(k.queue) != 0 {
 		t.Fatalf("%d handed out, %d left, %d queued, at %v", len(seen), len(k.leases), len(k.queue), now)
 	}
+
 	t.Logf("gone after %v", now-11*time.Second)
 }
 
-// TestEvenRate: if many leases expire at once, one batch per BatchInterval is handed out after the initial catch-up, regardless of
-// the frequency of Work and the speed of the log. The same applies to leases that were delayed by a slow log.
+// TestEvenRate: if many leases expire at once, one batch per BatchInterval is handed out after the initial catch-up,
+// regardless of the frequency of Work and the speed of the log. The same applies to leases that were delayed by a slow
+// log.
 func TestEvenRate(t *testing.T) {
 	k := leadingLessor(395, 1)
-	k.opt.Batch, k.opt.InFlight, k.opt.BatchInterval = 10, 200, 5*time.Millisecond
+	k.opt.Batch = 10
+	k.opt.InFlight = 200
+	k.opt.BatchInterval = 5 * time.Millisecond
 	var handed []time.Duration
 	var flying []Work
 	now := time.Duration(0)
+
 	for len(k.leases) > 0 && now < 3*time.Second {
 		w, next := k.Work(now)
 		if len(w.Expired) > 0 {
 			handed = append(handed, now)
 			flying = append(flying, w)
 		}
+
 		slow := len(handed) >= 20 && len(handed) < 30 // until the limit of expiries in flight is reached
 		if k.expiriesInFlight == k.opt.InFlight || !slow {
 			if slow {
@@ -108,22 +120,28 @@ func TestEvenRate(t *testing.T) {
 			}
 			flying = nil
 		}
+
 		now = max(now, min(next, now+time.Millisecond))
 		if len(w.Expired) == 0 {
 			now++
 		}
 	}
+
 	if len(handed) != 40 || len(k.leases) != 0 {
 		t.Fatalf("%d batches, %d leases left; want 40 and 0", len(handed), len(k.leases))
 	}
+
 	for i := range handed {
 		for j := range handed[:i] {
 			if most := int((handed[i]-handed[j])/k.opt.BatchInterval) + 1 + maxCatchUpBatches; i-j+1 > most {
-				t.Fatalf("batches %d to %d within %v, at most %d are allowed: %v", j, i, handed[i]-handed[j], most, handed)
+				t.Fatalf("batches %d to %d within %v, at most %d are allowed: %v",
+					j, i, handed[i]-handed[j], most, handed)
 			}
 		}
 	}
-	if took, even := handed[39]-handed[0], time.Duration(39-maxCatchUpBatches)*k.opt.BatchInterval; took < even || took > even+k.opt.BatchInterval {
+
+	took, even := handed[39]-handed[0], time.Duration(39-maxCatchUpBatches)*k.opt.BatchInterval
+	if took < even || took > even+k.opt.BatchInterval {
 		t.Fatalf("took %v, want %v: %v", took, even, handed)
 	}
 }
@@ -136,6 +154,7 @@ func TestRenewAfterPause(t *testing.T) {
 		for at := time.Duration(0); at < 2900*time.Millisecond; at += 100 * time.Millisecond {
 			k.Work(at)
 		}
+
 		now := time.Hour
 		w, next := k.Work(now)
 		if !w.Empty() || next > now+k.opt.Pause/2 {
@@ -146,6 +165,7 @@ func TestRenewAfterPause(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		k.Work(now + 600*time.Millisecond)
 		if w, _ = k.Work(now + 1300*time.Millisecond); (len(w.Expired) == 0) != alive {
 			t.Fatalf("alive %v, and expired %v", alive, w.Expired)
@@ -153,8 +173,8 @@ func TestRenewAfterPause(t *testing.T) {
 	}
 }
 
-// TestRemainingTTLAfterLeaderChange: a new leader counts from the newest checkpoint, and a renewal is confirmed only after
-// the checkpoint was reset.
+// TestRemainingTTLAfterLeaderChange: a new leader counts from the newest checkpoint, and a renewal is confirmed only
+// after the checkpoint was reset.
 func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	opt := options()
 	opt.CheckpointInterval = 10 * time.Second
@@ -166,6 +186,7 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	for ; w.Empty(); now += 500 * time.Millisecond {
 		w, _ = k.Work(now)
 	}
+
 	if want := []kv.Lease{{ID: 1, RemainingTTL: 50}}; !slices.Equal(w.Checkpoints, want) {
 		t.Fatalf("%+v, want %v", w, want)
 	}
@@ -175,17 +196,20 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	if w, _ := k.Work(now); !w.Empty() {
 		t.Fatalf("%+v before the checkpoint has landed", w)
 	}
+
 	written := kv.LeaseChange{Lease: kv.Lease{ID: 1, TTL: 60, RemainingTTL: 50}}
 	k.ApplyChanges([]kv.LeaseChange{written}, now)
 	if w, _ = k.Work(now); !slices.Equal(w.Checkpoints, []kv.Lease{{ID: 1}}) {
 		t.Fatalf("%+v, want a checkpoint of 0", w)
 	}
+
 	other := New(options())
 	other.ApplyChanges([]kv.LeaseChange{grant(1, 60), written}, 0)
 	other.BeginTerm(2, time.Hour)
 	if granted, left, err := other.TimeLeft(1, time.Hour); granted != 60 || left != 50 || err != nil {
 		t.Fatalf("%d of %d left at the next leader: %v", left, granted, err)
 	}
+
 	k.ApplyChanges([]kv.LeaseChange{grant(1, 60)}, now)
 	if ttl, err := k.Renew(1, now); ttl != 60 || err != nil {
 		t.Fatalf("renewed for %d: %v", ttl, err)
@@ -196,15 +220,18 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 func TestOnlyLeaderCountsLeases(t *testing.T) {
 	k := New(options())
 	k.ApplyChanges([]kv.LeaseChange{grant(1, 1)}, 0)
+
 	silent := func() {
 		t.Helper()
 		_, err := k.Renew(1, time.Hour)
 		_, _, err2 := k.TimeLeft(1, time.Hour)
 		w, next := k.Work(time.Hour)
-		if !errors.Is(err, outcome.ErrNotLeader) || !errors.Is(err2, outcome.ErrNotLeader) || !w.Empty() || next != never {
+		if !errors.Is(err, outcome.ErrNotLeader) || !errors.Is(err2, outcome.ErrNotLeader) || !w.Empty() ||
+			next != never {
 			t.Fatalf("%v, %v, %+v, %v", err, err2, w, next)
 		}
 	}
+
 	silent()
 	k.BeginTerm(7, time.Hour)
 	if _, err := k.Renew(1, time.Hour); err != nil {
@@ -213,6 +240,7 @@ func TestOnlyLeaderCountsLeases(t *testing.T) {
 	if _, err := k.Renew(2, time.Hour); !errors.Is(err, kv.ErrLeaseNotFound) {
 		t.Fatal(err)
 	}
+
 	k.EndTerm()
 	silent()
 	k.BeginTerm(8, time.Hour)
@@ -243,6 +271,7 @@ func TestBytesPerLease(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
+
 	before := heap()
 	k := leadingLessor(n, 60)
 	per := float64(heap()-before) / n
@@ -250,6 +279,7 @@ func TestBytesPerLease(t *testing.T) {
 	if per > 160 {
 		t.Errorf("%.0f bytes for each lease, want at most 160", per)
 	}
+
 	runtime.KeepAlive(k)
 }
 
@@ -259,6 +289,7 @@ func BenchmarkRenew(b *testing.B) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	rng.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
 	now := time.Duration(0)
+
 	for i := 0; b.Loop(); i++ {
 		now += 10 * time.Microsecond // 100,000 renewals per second
 		if _, err := k.Renew(ids[i%len(ids)], now); err != nil {

@@ -68,15 +68,27 @@ type Manager struct {
 	}
 }
 
-// NewManager makes a manager with the leases of a store. From then on Applied must receive what the store applies. election is the
-// election timeout.
+// NewManager makes a manager with the leases of a store. From then on Applied must receive what the store applies.
+// election is the election timeout.
 func NewManager(log Log, store *kv.Store, election time.Duration, clock Clock) (*Manager, error) {
-	m := &Manager{election: election, clock: clock, log: log, store: store, wake: make(chan struct{}, 1)}
+	m := &Manager{
+		election: election,
+		clock:    clock,
+		log:      log,
+		store:    store,
+		wake:     make(chan struct{}, 1),
+	}
+
 	m.mu.changed = make(chan struct{})
 	m.mu.lessor = New(Options{
-		Pause: election, CheckpointInterval: checkpointInterval,
-		Batch: expiryBatch, InFlight: expiryInFlight, BatchInterval: expiryEvery, Granularity: min(expiryGrain, election),
+		Pause:              election,
+		CheckpointInterval: checkpointInterval,
+		Batch:              expiryBatch,
+		InFlight:           expiryInFlight,
+		BatchInterval:      expiryEvery,
+		Granularity:        min(expiryGrain, election),
 	})
+
 	at := store.Applied()
 	return m, m.Applied(kv.Changes{Index: at.Index, Term: at.Term, Switched: true})
 }
@@ -91,8 +103,10 @@ func (m *Manager) Applied(c kv.Changes) error {
 			return fmt.Errorf("read the leases: %w", err)
 		}
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	newTerm := m.mu.appliedTerm != c.Term
 	m.mu.appliedIndex, m.mu.appliedTerm = c.Index, c.Term
 	switch {
@@ -103,6 +117,7 @@ func (m *Manager) Applied(c kv.Changes) error {
 	case !newTerm:
 		return nil
 	}
+
 	m.notifyLocked()
 	return nil
 }
@@ -126,6 +141,7 @@ func (m *Manager) signal() {
 func (m *Manager) Run(ctx context.Context) {
 	var proposals sync.WaitGroup
 	defer proposals.Wait()
+
 	next := m.clock.After(0)
 	for {
 		select {
@@ -134,6 +150,7 @@ func (m *Manager) Run(ctx context.Context) {
 		case <-next:
 		case <-m.wake:
 		}
+
 		all, wait := m.Decisions()
 		for _, d := range all {
 			proposals.Go(func() { // the lessor bounds how many of these are in flight
@@ -141,6 +158,7 @@ func (m *Manager) Run(ctx context.Context) {
 				m.Proposed(d, err)
 			})
 		}
+
 		next = m.clock.After(wait)
 	}
 }
@@ -151,9 +169,9 @@ type Decision struct {
 	Command kv.Command
 }
 
-// Decisions returns what this member must propose now, as the leader, and after which time it must be called again at the
-// latest. The member itself must propose each decision, once. The leader begins to count time once an entry of its term has
-// been applied: nothing of an earlier term can follow then.
+// Decisions returns what this member must propose now, as the leader, and after which time it must be called again at
+// the latest. The member itself must propose each decision, once. The leader begins to count time once an entry of its
+// term has been applied: nothing of an earlier term can follow then.
 func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 	leaderTerm := m.log.LeaderTerm()
 	m.mu.Lock()
@@ -166,6 +184,7 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 		lessor.BeginTerm(leaderTerm, now)
 		m.notifyLocked()
 	}
+
 	work, at := lessor.Work(now)
 	applied := m.mu.appliedIndex
 	m.mu.Unlock()
@@ -215,8 +234,8 @@ func (m *Manager) Renew(ctx context.Context, id int64) (ttl int64, err error) {
 	return ttl, err
 }
 
-// RenewConfirmed renews a lease for a request that arrived before a read round confirmed this member's leadership. Errors are
-// those of Lessor.Renew; changed is closed when a retry may have another result.
+// RenewConfirmed renews a lease for a request that arrived before a read round confirmed this member's leadership.
+// Errors are those of Lessor.Renew; changed is closed when a retry may have another result.
 func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, err error) {
 	changed, err = m.query(func(k *Lessor, now time.Duration) (err error) {
 		ttl, err = k.Renew(id, now)
@@ -236,7 +255,8 @@ func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, 
 	return granted, left, err
 }
 
-// SortByExpiry sorts leases by the second in which they expire. Only the leader knows that: elsewhere the order stays as it is.
+// SortByExpiry sorts leases by the second in which they expire. Only the leader knows that: elsewhere the order stays
+// as it is.
 func (m *Manager) SortByExpiry(ids []int64) {
 	left := make(map[int64]int64, len(ids))
 	_, err := m.query(func(k *Lessor, now time.Duration) error {
@@ -250,16 +270,20 @@ func (m *Manager) SortByExpiry(ids []int64) {
 	}
 }
 
-// asLeader queries the lessor once a read round has confirmed this member's leadership, and again while its answer is to wait.
+// asLeader queries the lessor once a read round has confirmed this member's leadership, and again while its answer is
+// to wait.
 func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
 	if m.log.LeaderTerm() == 0 {
 		return outcome.ErrNotLeader
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, outcome.ErrUnknown)
 	defer cancel()
+
 	if err := m.log.Barrier(ctx); err != nil {
 		return err
 	}
+
 	for {
 		changed, err := query()
 		switch {
@@ -268,6 +292,7 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 		default:
 			return err
 		}
+
 		m.signal()
 		select {
 		case <-changed:

@@ -12,8 +12,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// model is the reference model of the keeper, without optimizations: it scans all leases and advances time in steps of one
-// millisecond.
+// model is the reference model of the keeper, without optimizations: it scans all leases and advances time in steps of
+// one millisecond.
 type model struct {
 	opt       Options
 	leases    map[int64]*modelLease
@@ -52,7 +52,11 @@ func (w *model) count(l *modelLease, secs int64) {
 }
 
 func (w *model) beginTerm(term uint64, now time.Duration) {
-	w.term, w.now, w.leaseTime, w.graceEnd, w.nextBatch = term, now, now, now+w.opt.Pause, 0
+	w.term = term
+	w.now = now
+	w.leaseTime = now
+	w.graceEnd = now + w.opt.Pause
+	w.nextBatch = 0
 	for _, l := range w.leases {
 		*l = modelLease{Lease: l.Lease}
 		w.count(l, cmp.Or(l.RemainingTTL, l.TTL))
@@ -83,11 +87,13 @@ func (w *model) renew(id int64) error {
 	case l.expiring:
 		return ErrExpiring
 	}
+
 	w.count(l, l.TTL)
 	if l.RemainingTTL > 0 || l.checkpointing {
 		l.needsReset = true
 		return ErrPending
 	}
+
 	return nil
 }
 
@@ -144,7 +150,13 @@ func newModelTest(t *testing.T, seed uint64) *modelTest {
 	if seed%4 >= 2 {
 		opt.Granularity = 70 * time.Millisecond
 	}
-	return &modelTest{T: t, rng: rand.New(rand.NewPCG(seed, 1)), k: New(opt), model: &model{opt: opt, leases: map[int64]*modelLease{}}}
+
+	return &modelTest{
+		T:     t,
+		rng:   rand.New(rand.NewPCG(seed, 1)),
+		k:     New(opt),
+		model: &model{opt: opt, leases: map[int64]*modelLease{}},
+	}
 }
 
 // TestLessorAgainstModel: the keeper and its reference model return the same results for random calls.
@@ -162,27 +174,30 @@ func TestLessorAgainstModel(t *testing.T) {
 }
 
 func (p *modelTest) step() {
-	switch r := p.rng.IntN(40); {
+	r := p.rng.IntN(40)
+	switch {
 	case r == 0:
 		p.now += time.Duration(p.rng.IntN(4000)) * time.Millisecond // a pause of the process
 	case r < 25:
 		p.now += time.Duration(p.rng.IntN(200)) * time.Millisecond
 	}
+
 	id := int64(p.rng.IntN(12))
-	switch r := p.rng.IntN(100); {
-	case r < 12:
+	dice := p.rng.IntN(100)
+	switch {
+	case dice < 12:
 		p.grant(id)
-	case r < 16:
+	case dice < 16:
 		p.apply(kv.LeaseChange{Lease: kv.Lease{ID: id}, Revoked: true})
-	case r < 36:
+	case dice < 36:
 		p.renew(id)
-	case r < 42:
+	case dice < 42:
 		p.left(id)
-	case r < 70:
+	case dice < 70:
 		p.work()
-	case r < 94:
+	case dice < 94:
 		p.resolve()
-	case r < 97:
+	case dice < 97:
 		p.term++
 		p.handedOut = nil
 		p.k.BeginTerm(p.term, p.now)
@@ -231,7 +246,8 @@ func (p *modelTest) left(id int64) {
 			p.Errorf("lease %d, missing: %v", id, err)
 		}
 	case err != nil || granted != l.TTL || left != max(0, int64((l.expiry-p.model.leaseTime).Seconds())):
-		p.Errorf("lease %d: %d of %d left: %v, want %v of %d", id, left, granted, err, l.expiry-p.model.leaseTime, l.TTL)
+		p.Errorf("lease %d: %d of %d left: %v, want %v of %d",
+			id, left, granted, err, l.expiry-p.model.leaseTime, l.TTL)
 	}
 }
 
@@ -241,6 +257,7 @@ func (p *modelTest) work() {
 	for _, l := range p.model.leases {
 		l.checkpointDue = l.checkpointDue || p.model.leaseTime-l.counted >= p.model.opt.CheckpointInterval
 	}
+
 	expiring, checkpoints := p.model.inFlight()
 	w, next := p.k.Work(p.now)
 	quiet := p.now < p.next
@@ -251,6 +268,7 @@ func (p *modelTest) work() {
 		}
 		return
 	}
+
 	if want := overdue[:min(len(overdue), 5, 7-expiring)]; !slices.Equal(w.Expired, want) {
 		p.Errorf("expired %v, want %v", w.Expired, want)
 	}
@@ -260,20 +278,25 @@ func (p *modelTest) work() {
 	if next < p.now || next > p.now+p.model.opt.Pause/2 {
 		p.Errorf("next is %v at %v", next, p.now)
 	}
+
 	for _, id := range w.Expired {
 		p.model.leases[id].expiring = true
 	}
+
 	if len(w.Expired) > 0 {
 		p.model.nextBatch = max(p.model.nextBatch, p.model.now-8*p.model.opt.BatchInterval) + p.model.opt.BatchInterval
 	}
+
 	for _, c := range w.Checkpoints {
 		p.checkpoint(c)
 	}
+
 	for id, l := range p.model.leases {
 		if l.needsReset && !l.checkpointing && !l.expiring && len(w.Checkpoints) < min(5, 7-checkpoints) {
 			p.Errorf("lease %d waits for its checkpoint to be undone", id)
 		}
 	}
+
 	if !w.Empty() {
 		p.handedOut = append(p.handedOut, w)
 	}
@@ -284,6 +307,7 @@ func (p *modelTest) checkpoint(c kv.Lease) {
 	if l == nil || l.checkpointing || l.expiring {
 		p.Fatalf("checkpoint %+v of %+v", c, l)
 	}
+
 	left := int64((l.expiry - p.model.leaseTime + time.Second - 1) / time.Second)
 	switch {
 	case l.needsReset && c.RemainingTTL == 0 && l.RemainingTTL > 0:
@@ -291,6 +315,7 @@ func (p *modelTest) checkpoint(c kv.Lease) {
 	default:
 		p.Errorf("checkpoint %+v of %+v with %d left", c, l, left)
 	}
+
 	l.checkpointing, l.checkpointDue = true, false
 }
 
@@ -299,6 +324,7 @@ func (p *modelTest) resolve() {
 	if len(p.handedOut) == 0 {
 		return
 	}
+
 	w := p.handedOut[0]
 	p.handedOut = p.handedOut[1:]
 	if p.rng.IntN(3) == 0 {
@@ -307,11 +333,13 @@ func (p *modelTest) resolve() {
 		p.next = 0
 		return
 	}
+
 	for _, id := range w.Expired {
 		if l := p.model.leases[id]; l != nil && l.expiring {
 			p.apply(kv.LeaseChange{Lease: kv.Lease{ID: id}, Revoked: true})
 		}
 	}
+
 	for _, c := range w.Checkpoints {
 		if l := p.model.leases[c.ID]; l != nil && l.checkpointing {
 			p.apply(kv.LeaseChange{Lease: kv.Lease{ID: c.ID, TTL: l.TTL, RemainingTTL: c.RemainingTTL}})
@@ -334,7 +362,9 @@ func (w *model) failed(work Work) {
 }
 
 func (p *modelTest) reset() {
-	p.handedOut, p.model.term, p.model.leases = nil, 0, map[int64]*modelLease{}
+	p.handedOut = nil
+	p.model.term = 0
+	p.model.leases = map[int64]*modelLease{}
 	var ls []kv.Lease
 	for id := range int64(p.rng.IntN(12)) {
 		l := kv.Lease{ID: id, TTL: 5, RemainingTTL: int64(p.rng.IntN(5))}
@@ -346,14 +376,18 @@ func (p *modelTest) reset() {
 // check verifies the invariants that hold between any two calls.
 func (p *modelTest) check() {
 	expiring, checkpoints := p.model.inFlight()
-	if p.model.term != 0 && (p.k.expiriesInFlight != expiring || p.k.checkpointsInFlight != checkpoints || expiring > 7 || checkpoints > 7) {
-		p.Errorf("in flight: %d expiries and %d checkpoints, want %d and %d", p.k.expiriesInFlight, p.k.checkpointsInFlight, expiring, checkpoints)
+	if p.model.term != 0 && (p.k.expiriesInFlight != expiring || p.k.checkpointsInFlight != checkpoints ||
+		expiring > 7 || checkpoints > 7) {
+		p.Errorf("in flight: %d expiries and %d checkpoints, want %d and %d",
+			p.k.expiriesInFlight, p.k.checkpointsInFlight, expiring, checkpoints)
 	}
 	if p.model.term != 0 && len(p.k.queue) != len(p.k.leases)-expiring {
 		p.Errorf("%d of %d leases are in the queue, %d are expiring", len(p.k.queue), len(p.k.leases), expiring)
 	}
+
 	for i, e := range p.k.queue {
-		if e.l.queueIndex != int32(i) || p.k.leases[e.l.ID] != e.l || e.wake > p.k.wake(e.l) || i > 0 && p.k.queue.Less(i, (i-1)/2) {
+		if e.l.queueIndex != int32(i) || p.k.leases[e.l.ID] != e.l || e.wake > p.k.wake(e.l) ||
+			(i > 0 && p.k.queue.Less(i, (i-1)/2)) {
 			p.Errorf("place %d of the queue: %v, %+v", i, e.wake, e.l)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 )
 
 // Renew restarts the lease's whole TTL and returns it, in seconds. The caller must first confirm its leadership with a
-// ReadIndex round that began after the request arrived. kv.ErrLeaseNotFound is final. After outcome.ErrNotLeader the caller forwards the
-// request to the leader; after ErrExpiring and ErrPending it waits and retries. A lease that has expired can be renewed
-// until its expiry is handed out.
+// ReadIndex round that began after the request arrived. kv.ErrLeaseNotFound is final. After outcome.ErrNotLeader the
+// caller forwards the request to the leader; after ErrExpiring and ErrPending it waits and retries. A lease that has
+// expired can be renewed until its expiry is handed out.
 func (k *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	t := k.read(now)
 	l, err := k.find(id)
@@ -20,20 +20,23 @@ func (k *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	case l.is(expiring):
 		return 0, ErrExpiring
 	}
-	// The lease is extended even if the renewal cannot be confirmed yet: a longer life than promised is allowed, and the
-	// lease must not expire while the renewal waits. Its position in the queue is too early now; Work corrects it when it
-	// reaches the lease.
+
+	// The lease is extended even if the renewal cannot be confirmed yet: a longer life than promised is allowed, and
+	// the lease must not expire while the renewal waits. Its position in the queue is too early now; Work corrects it
+	// when it reaches the lease.
 	l.begin(t, seconds(l.TTL), k.opt.CheckpointInterval)
 	if l.RemainingTTL > 0 || l.is(checkpointing) {
 		l.state |= renewed
 		k.queueReset(l)
 		return 0, ErrPending
 	}
+
 	return l.TTL, nil
 }
 
-// TimeLeft returns the granted TTL and the remaining time, in seconds: truncated, as in etcd, and at least 0. It returns
-// kv.ErrLeaseNotFound or outcome.ErrNotLeader. Unlike Renew it changes nothing and is safe without a confirmation of leadership.
+// TimeLeft returns the granted TTL and the remaining time, in seconds: truncated, as in etcd, and at least 0. It
+// returns kv.ErrLeaseNotFound or outcome.ErrNotLeader. Unlike Renew it changes nothing and is safe without a
+// confirmation of leadership.
 func (k *Lessor) TimeLeft(id int64, now time.Duration) (granted, left int64, err error) {
 	t := k.read(now)
 	l, err := k.find(id)

@@ -42,16 +42,16 @@ type member struct {
 	decided     []entry // decided but not proposed yet
 }
 
-// request is a keep-alive for which a ReadIndex round has confirmed leadership at real time at. The renewal may happen much
-// later.
+// request is a keep-alive for which a ReadIndex round has confirmed leadership at real time at. The renewal may happen
+// much later.
 type request struct {
 	id    int64
 	grant int // index of the entry that granted the lease
 	at    time.Duration
 }
 
-// simulation simulates members with one replicated log. Only the current leader commits entries; entries of a deposed leader are
-// lost. A new leader takes over a random part of its predecessor's uncommitted entries.
+// simulation simulates members with one replicated log. Only the current leader commits entries; entries of a deposed
+// leader are lost. A new leader takes over a random part of its predecessor's uncommitted entries.
 type simulation struct {
 	t       *testing.T
 	rng     *rand.Rand
@@ -70,7 +70,11 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 	w := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 2)), store: map[int64]*granted{}, stats: map[string]int{}}
 	for range 3 {
 		k := New(Options{Pause: 500 * time.Millisecond, CheckpointInterval: 2 * time.Second, Batch: 3, InFlight: 6})
-		w.members = append(w.members, &member{k: k, now: time.Duration(w.rng.IntN(1e9)), rate: time.Duration(80 + w.rng.IntN(21))})
+		w.members = append(w.members, &member{
+			k:    k,
+			now:  time.Duration(w.rng.IntN(1e9)),
+			rate: time.Duration(80 + w.rng.IntN(21)),
+		})
 	}
 	w.elect(0)
 	return w
@@ -110,19 +114,21 @@ func (w *simulation) applyToStore(e entry) []kv.LeaseChange {
 		}
 		w.store[e.change.ID] = &granted{Lease: e.change.Lease, at: w.commit, promise: w.real + seconds(e.change.TTL)}
 		return []kv.LeaseChange{e.change}
-	case l == nil || e.deciderTerm != 0 && (e.deciderTerm != e.term || l.at > e.asOf):
+	case l == nil || (e.deciderTerm != 0 && (e.deciderTerm != e.term || l.at > e.asOf)):
 		w.stats["fenced"]++
 		return nil
 	case e.change.Revoked:
 		if e.deciderTerm != 0 {
 			w.stats["expired"]++
 			if e.decided < l.promise {
-				w.t.Errorf("lease %d, promised until %v, was expired at %v by the leader of term %d", l.ID, l.promise, e.decided, e.deciderTerm)
+				w.t.Errorf("lease %d, promised until %v, was expired at %v by the leader of term %d",
+					l.ID, l.promise, e.decided, e.deciderTerm)
 			}
 		}
 		delete(w.store, e.change.ID)
 		return []kv.LeaseChange{{Lease: l.Lease, Revoked: true}}
 	}
+
 	w.stats["checkpoints"]++
 	l.RemainingTTL = e.change.RemainingTTL
 	return []kv.LeaseChange{{Lease: l.Lease}}
@@ -163,7 +169,8 @@ func (w *simulation) renew(m int) {
 	keep := c.waiting[:0]
 	for _, r := range c.waiting {
 		_, err := c.k.Renew(r.id, c.now)
-		switch l := w.store[r.id]; {
+		l := w.store[r.id]
+		switch {
 		case errors.Is(err, ErrExpiring) || errors.Is(err, ErrPending):
 			w.stats[err.Error()]++
 			keep = append(keep, r)
@@ -172,6 +179,7 @@ func (w *simulation) renew(m int) {
 			l.promise = max(l.promise, r.at+seconds(l.TTL))
 		}
 	}
+
 	c.waiting = keep
 }
 
@@ -184,11 +192,13 @@ func (w *simulation) work(m int) {
 		c.k.Failed(work)
 		return
 	}
+
 	e := entry{deciderTerm: work.Term, asOf: c.applied, decided: w.real}
 	for _, id := range work.Expired {
 		e.change = kv.LeaseChange{Lease: kv.Lease{ID: id}, Revoked: true}
 		c.decided = append(c.decided, e)
 	}
+
 	for _, k := range work.Checkpoints {
 		e.change = kv.LeaseChange{Lease: kv.Lease{ID: k.ID, RemainingTTL: k.RemainingTTL}}
 		c.decided = append(c.decided, e)
@@ -215,7 +225,9 @@ func (w *simulation) step() {
 	w.advance(time.Duration(w.rng.IntN(120)) * time.Millisecond)
 	m := w.rng.IntN(len(w.members))
 	c := w.members[m]
-	switch r := w.rng.IntN(200); {
+	r := w.rng.IntN(200)
+
+	switch {
 	case r == 0:
 		w.elect(m)
 	case r == 1:
@@ -226,7 +238,9 @@ func (w *simulation) step() {
 	case r == 3:
 		c.rate = time.Duration(80 + w.rng.IntN(21))
 	case r < 12:
-		w.propose(w.leader, entry{change: kv.LeaseChange{Lease: kv.Lease{ID: int64(w.rng.IntN(8)), TTL: int64(1 + w.rng.IntN(9))}}})
+		w.propose(w.leader, entry{
+			change: kv.LeaseChange{Lease: kv.Lease{ID: int64(w.rng.IntN(8)), TTL: int64(1 + w.rng.IntN(9))}},
+		})
 	case r < 15:
 		w.propose(w.leader, entry{change: kv.LeaseChange{Lease: kv.Lease{ID: int64(w.rng.IntN(8))}, Revoked: true}})
 	case r < 50:
@@ -234,6 +248,7 @@ func (w *simulation) step() {
 	case r < 80:
 		w.commitSome(w.rng.IntN(4))
 	}
+
 	if c = w.members[m]; c.pausedUntil <= w.real {
 		w.apply(m, w.rng.IntN(5))
 		if w.rng.IntN(2) == 0 {
@@ -246,14 +261,15 @@ func (w *simulation) step() {
 	}
 }
 
-// expireAll is the second phase: one permanent leader with a correct clock, and no keep-alives. It returns the number of leases
-// that did not expire in time.
+// expireAll is the second phase: one permanent leader with a correct clock, and no keep-alives. It returns the number
+// of leases that did not expire in time.
 func (w *simulation) expireAll() int {
 	w.elect(w.leader)
 	c := w.members[w.leader]
 	c.rate, c.pausedUntil = 100, 0
 	w.commitSome(len(w.log))
 	w.apply(w.leader, len(w.log))
+
 	for range 120 { // 9 s of TTL, half a second of grace period, and the time to commit
 		w.advance(100 * time.Millisecond)
 		w.work(w.leader)
@@ -261,12 +277,13 @@ func (w *simulation) expireAll() int {
 		w.commitSome(len(w.log))
 		w.apply(w.leader, len(w.log))
 	}
+
 	return len(w.store)
 }
 
-// TestNoLeaseExpiresEarly simulates slow and suspended members, leaders that do not know that they were deposed, lost and
-// delayed work, and reused IDs. No lease may expire by a decision taken before its last confirmed renewal plus TTL, in real
-// time. Under one permanent leader all leases must expire.
+// TestNoLeaseExpiresEarly simulates slow and suspended members, leaders that do not know that they were deposed, lost
+// and delayed work, and reused IDs. No lease may expire by a decision taken before its last confirmed renewal plus TTL,
+// in real time. Under one permanent leader all leases must expire.
 func TestNoLeaseExpiresEarly(t *testing.T) {
 	total := map[string]int{}
 	for seed := range uint64(300) {
@@ -277,15 +294,20 @@ func TestNoLeaseExpiresEarly(t *testing.T) {
 				t.Fatalf("seed %d, step %d", seed, step)
 			}
 		}
+
 		if n := w.expireAll(); n > 0 || t.Failed() {
 			t.Fatalf("seed %d, calm: %d leases never expired", seed, n)
 		}
+
 		for what, n := range w.stats {
 			total[what] += n
 		}
 	}
+
 	t.Log(fmt.Sprint(total))
-	for _, what := range []string{"fenced", "expired", "checkpoints", "renewed", "refused", ErrExpiring.Error(), ErrPending.Error()} {
+	for _, what := range []string{
+		"fenced", "expired", "checkpoints", "renewed", "refused", ErrExpiring.Error(), ErrPending.Error(),
+	} {
 		if total[what] < 100 {
 			t.Errorf("%s: only %d times", what, total[what])
 		}

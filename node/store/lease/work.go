@@ -12,13 +12,13 @@ type Work struct {
 	Term uint64
 	// Expired contains the leases to revoke, ordered by expiry, and by ID within one Granularity.
 	Expired []int64
-	// Checkpoints contains the IDs of leases and the remaining TTLs to save, rounded up; 0 is the whole TTL. They differ from
-	// the values in the store at the time of Work.
+	// Checkpoints contains the IDs of leases and the remaining TTLs to save, rounded up; 0 is the whole TTL. They
+	// differ from the values in the store at the time of Work.
 	Checkpoints []kv.Lease
 }
 
-// examinedPerBatch limits the leases that one call of Work examines, as a multiple of Batch. It examines more than it hands
-// out because it also corrects the queue positions of renewed leases.
+// examinedPerBatch limits the leases that one call of Work examines, as a multiple of Batch. It examines more than it
+// hands out because it also corrects the queue positions of renewed leases.
 const examinedPerBatch = 8
 
 // maxCatchUpBatches is the maximum number of delayed batches that are handed out without a pause.
@@ -27,19 +27,22 @@ const maxCatchUpBatches = 8
 // Work returns the changes to propose now, at most one batch of each kind. A change is handed out once, until Failed
 // returns it or another leadership term begins.
 //
-// The caller must call Work again at next (in the caller's time) at the latest, which may be now, or never. It must call it earlier
-// after ApplyChanges if there was a backlog, and after a Renew that returned ErrPending. While leading, next is at most half a
-// Pause away, because a longer gap between calls counts as a pause of the process.
+// The caller must call Work again at next (in the caller's time) at the latest, which may be now, or never. It must
+// call it earlier after ApplyChanges if there was a backlog, and after a Renew that returned ErrPending. While leading,
+// next is at most half a Pause away, because a longer gap between calls counts as a pause of the process.
 func (k *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
 	if k.term == 0 {
 		return Work{}, never
 	}
+
 	t := k.read(now)
 	w.Term = k.term
 	again := k.expire(&w, t)
 	if len(w.Expired) > 0 {
-		k.nextBatch = addSaturating(max(k.nextBatch, k.clock.now-maxCatchUpBatches*k.opt.BatchInterval), k.opt.BatchInterval)
+		k.nextBatch = addSaturating(max(k.nextBatch, k.clock.now-maxCatchUpBatches*k.opt.BatchInterval),
+			k.opt.BatchInterval)
 	}
+
 	again = k.checkpoint(&w, t) || again
 	if again {
 		return w, k.clock.now
@@ -54,7 +57,8 @@ func (k *Lessor) nextDue() time.Duration {
 	}
 	head := k.queue[0]
 	at := k.clock.callerTime(head.wake)
-	if l := head.l; k.wake(l) == head.wake && l.nextCheckpoint >= l.expiry { // not for checkpoints, whose rate is not limited
+	// Not for checkpoints, whose rate is not limited.
+	if l := head.l; k.wake(l) == head.wake && l.nextCheckpoint >= l.expiry {
 		at = max(at, k.nextBatch, k.clock.now)
 	}
 	return at
@@ -110,15 +114,16 @@ func (k *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
 				w.Checkpoints = append(w.Checkpoints, kv.Lease{ID: l.ID, RemainingTTL: left})
 			}
 		}
+
 		clear((*from)[:taken])
 		*from = (*from)[taken:]
 	}
 	return len(k.resets)+len(k.dueCheckpoints) > 0 && k.checkpointsInFlight < k.opt.InFlight
 }
 
-// checkpointTTL returns the value that a checkpoint at t would save. ok is false if it would change nothing or is too late. A
-// queued lease has no checkpoint in flight: there is at most one per lease, because the order of two in the log would be
-// unknown.
+// checkpointTTL returns the value that a checkpoint at t would save. ok is false if it would change nothing or is too
+// late. A queued lease has no checkpoint in flight: there is at most one per lease, because the order of two in the log
+// would be unknown.
 func (l *lease) checkpointTTL(t time.Duration) (left int64, ok bool) {
 	switch {
 	case l.is(removed | expiring):
@@ -130,9 +135,9 @@ func (l *lease) checkpointTTL(t time.Duration) (left int64, ok bool) {
 	return left, l.expiry > t && left < l.storedTTL()
 }
 
-// Failed returns work that is certainly not in the log, because it was rejected before it was appended. Work that may be in
-// the log must not be returned: either ApplyChanges reports its effect, or the leadership term ends. Work of any other term is
-// ignored.
+// Failed returns work that is certainly not in the log, because it was rejected before it was appended. Work that may
+// be in the log must not be returned: either ApplyChanges reports its effect, or the leadership term ends. Work of any
+// other term is ignored.
 func (k *Lessor) Failed(w Work) {
 	if w.Term != k.term || k.term == 0 {
 		return

@@ -21,8 +21,8 @@ func (r *Request) authorize() error {
 	return r.Authorize(r.keys())
 }
 
-// cancelIfDeniedLocked cancels a watcher that may no longer read its keys, and reports whether it did. Events that are already
-// queued are still sent: they are older than the loss of the permission.
+// cancelIfDeniedLocked cancels a watcher that may no longer read its keys, and reports whether it did. Events that are
+// already queued are still sent: they are older than the loss of the permission.
 func (s *Stream) cancelIfDeniedLocked(w *watcher) bool {
 	err := w.authorize()
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestLostPermission: a watcher is canceled at a change of users, at a snapshot, and before a later event even if the hub has not
-// received that change yet.
+// TestLostPermission: a watcher is canceled at a change of users, at a snapshot, and before a later event even if the
+// hub has not received that change yet.
 func TestLostPermission(t *testing.T) {
 	event := kv.KeyValue{Key: []byte("k"), Version: 1}
 	for name, then := range map[string]func(*fixture){
@@ -25,6 +25,7 @@ func TestLostPermission(t *testing.T) {
 		if got := b.responses(); len(got) != 3 {
 			t.Fatalf("with the permission: %q", got)
 		}
+
 		refusal = auth.ErrDenied
 		then(b)
 		want := []string{describe(Response{Revision: b.hub.revision(), Canceled: true, Err: refusal})}

@@ -17,7 +17,13 @@ type changeGenerator struct {
 
 func (t *changeGenerator) next(key []byte) kv.Changes {
 	t.revision++
-	e := kv.Event{KV: kv.KeyValue{Key: key, Value: t.value, CreateRevision: t.revision, ModRevision: t.revision, Version: 1}}
+	e := kv.Event{KV: kv.KeyValue{
+		Key:            key,
+		Value:          t.value,
+		CreateRevision: t.revision,
+		ModRevision:    t.revision,
+		Version:        1,
+	}}
 	return kv.Changes{Revision: t.revision, Blocks: [][]byte{kv.AppendEvent(nil, 0, &e)}}
 }
 
@@ -89,12 +95,14 @@ func BenchmarkOneOf100kKeys(b *testing.B) {
 				}
 				watchMore(b, s, r)
 			}
+
 			b.ReportAllocs()
 			b.ResetTimer()
 			all := drain(b, b.N, s)
 			for i := range b.N {
 				h.Publish(t.next(keys[i*7919%watchers]))
 			}
+
 			all.Wait()
 		})
 	}
@@ -107,12 +115,14 @@ func BenchmarkFanOutTo1000(b *testing.B) {
 	for i := range streams {
 		streams[i] = open(b, h, Request{Key: []byte("a"), End: []byte("z")})
 	}
+
 	b.ReportAllocs()
 	b.ResetTimer()
 	all := drain(b, b.N, streams...)
 	for range b.N {
 		h.Publish(t.next(key(1)))
 	}
+
 	all.Wait()
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(streams)), "ns/delivery")
 }

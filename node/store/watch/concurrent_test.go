@@ -12,7 +12,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// stressTest is a running hub and its store. The store is written to while clients connect, read, cancel and disconnect.
+// stressTest is a running hub and its store. The store is written to while clients connect, read, cancel and
+// disconnect.
 type stressTest struct {
 	t       *testing.T
 	hub     *Hub
@@ -28,8 +29,10 @@ func (c *stressTest) write(rng *rand.Rand, revisions int) {
 		if rng.IntN(5) == 0 {
 			changes[0].Value = nil
 		}
+
 		published := c.store.write(func() bool { return rng.IntN(2) == 0 }, changes)
-		switch revision, _ := c.store.revisions(); {
+		revision, _ := c.store.revisions()
+		switch {
 		case i%500 == 250:
 			c.hub.Publish(kv.Changes{Revision: published.Revision, Compacted: published.Compacted, Switched: true})
 		case i%300 == 299:
@@ -38,6 +41,7 @@ func (c *stressTest) write(rng *rand.Rand, revisions int) {
 		default:
 			c.hub.Publish(published)
 		}
+
 		c.hub.Tick(time.Unix(int64(i), 0))
 	}
 }
@@ -47,6 +51,7 @@ func (c *stressTest) runClient(ctx context.Context, seed uint64) error {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	cl := newClient(c.hub, c.store)
 	defer cl.stream.Close()
+
 	for range 20 {
 		r := anyRequest(rng, 40, 10)
 		r.Start = kv.Revision(rng.IntN(3))
@@ -56,6 +61,7 @@ func (c *stressTest) runClient(ctx context.Context, seed uint64) error {
 		}
 		cl.live[id] = &expectation{id: id, request: r, next: r.Start}
 	}
+
 	cl.requestProgress(1)
 	for len(cl.live) > 0 {
 		r, err := cl.stream.Next(ctx)
@@ -68,6 +74,7 @@ func (c *stressTest) runClient(ctx context.Context, seed uint64) error {
 		if r.ID != -1 {
 			continue
 		}
+
 		select {
 		case <-c.written:
 			if revision, _ := c.store.revisions(); r.Revision >= revision {
@@ -75,8 +82,10 @@ func (c *stressTest) runClient(ctx context.Context, seed uint64) error {
 			}
 		default:
 		}
+
 		cl.stream.Progress()
 	}
+
 	return nil
 }
 
@@ -97,11 +106,13 @@ func (c *stressTest) churn(ctx context.Context, seed uint64) error {
 				return err
 			}
 		}
+
 		s.Progress()
 		s.Close()
 		if _, err := s.Next(ctx); !errors.Is(err, ErrClosed) {
 			return fmt.Errorf("next on a closed stream: %w", err)
 		}
+
 		c.hub.Stats()
 		select {
 		case <-c.written:
@@ -115,8 +126,18 @@ func (c *stressTest) churn(ctx context.Context, seed uint64) error {
 func TestConcurrentWatchers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	c := &stressTest{t: t, store: newStore(), written: make(chan struct{})}
-	c.hub = newHub(Options{History: c.store.view, Revision: 1, RingBytes: 10_000, StreamBytes: 5_000, QueueBytes: 10_000, ProgressInterval: time.Second, Rand: rand.New(rand.NewPCG(1, 1))})
+	c.hub = newHub(Options{
+		History:          c.store.view,
+		Revision:         1,
+		RingBytes:        10_000,
+		StreamBytes:      5_000,
+		QueueBytes:       10_000,
+		ProgressInterval: time.Second,
+		Rand:             rand.New(rand.NewPCG(1, 1)),
+	})
+
 	c.hub.limits.reservedBytes = 100 // less than any event: all wait for room in all queues
 	go c.hub.pump.run()
 	var all sync.WaitGroup
@@ -127,6 +148,7 @@ func TestConcurrentWatchers(t *testing.T) {
 			}
 		})
 	}
+
 	for seed := range uint64(2) {
 		all.Go(func() {
 			if err := c.churn(ctx, seed); err != nil {
@@ -134,6 +156,7 @@ func TestConcurrentWatchers(t *testing.T) {
 			}
 		})
 	}
+
 	c.write(rand.New(rand.NewPCG(0, 0)), 1500)
 	all.Wait()
 	c.hub.Close()
@@ -153,12 +176,14 @@ func TestCloseWakesReaders(t *testing.T) {
 	const readers = 3
 	errs := make(chan error, readers)
 	stream := h.Stream()
+
 	for range readers {
 		go func() {
 			_, err := stream.Next(context.Background())
 			errs <- err
 		}()
 	}
+
 	h.Close()
 	for range readers {
 		if err := <-errs; !errors.Is(err, ErrClosed) {

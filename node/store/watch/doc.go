@@ -3,11 +3,11 @@
 //
 // # Data flow
 //
-// The applier publishes a batch with Hub.Publish, which never blocks: it only appends the batch, as encoded by the store,
-// to a ring buffer. One goroutine, the pump, owns every watcher and every index and does all other work in bounded turns. A
-// stream (one client connection) has a queue of responses, and its sender takes them with Next. The pump never waits for
-// a stream either: for a watcher whose responses do not fit in the queue it keeps only the next revision that the watcher
-// needs.
+// The applier publishes a batch with Hub.Publish, which never blocks: it only appends the batch, as encoded by the
+// store, to a ring buffer. One goroutine, the pump, owns every watcher and every index and does all other work in
+// bounded turns. A stream (one client connection) has a queue of responses, and its sender takes them with Next. The
+// pump never waits for a stream either: for a watcher whose responses do not fit in the queue it keeps only the next
+// revision that the watcher needs.
 //
 //	Publish --> ring (bytes bounded) --\
 //	                                    +--> pump: groups of watchers --> queue of a stream (bytes bounded) --> Next
@@ -15,49 +15,50 @@
 //
 // # Groups
 //
-// The watchers of a group have received everything up to the same revision. A group has an index by key and by range, so
-// each event is decoded once and looked up once for the whole group. The synced group follows the ring; its watchers are
-// "synced" in etcd's terms. A watcher that is behind (it has an old start revision, or its stream was full) joins a
-// catch-up group. Such a group reads from the ring if the ring reaches back far enough, otherwise from the store's history.
-// When it reaches the synced group, it is merged into it. If the ring no longer holds what the synced group needs next, or
-// the store has switched to another state, the synced group reads from history as well. Only pump.advance moves a group
-// forward, always by whole revisions.
+// The watchers of a group have received everything up to the same revision. A group has an index by key and by range,
+// so each event is decoded once and looked up once for the whole group. The synced group follows the ring; its watchers
+// are "synced" in etcd's terms. A watcher that is behind (it has an old start revision, or its stream was full) joins a
+// catch-up group. Such a group reads from the ring if the ring reaches back far enough, otherwise from the store's
+// history. When it reaches the synced group, it is merged into it. If the ring no longer holds what the synced group
+// needs next, or the store has switched to another state, the synced group reads from history as well. Only
+// pump.advance moves a group forward, always by whole revisions.
 //
-// A watcher in a group has received everything below the higher of its own next revision and the group's. Lower revisions
-// are skipped. A watcher can therefore join a group that is behind it without receiving events twice.
+// A watcher in a group has received everything below the higher of its own next revision and the group's. Lower
+// revisions are skipped. A watcher can therefore join a group that is behind it without receiving events twice.
 //
 // # Bounds
 //
-// The ring holds at most Options.RingBytes. It is empty while the member has no watchers; a new watcher with an old start
-// revision then reads from history. Events are copied out of the ring's blocks once, when the first watcher needs them,
-// so a queue keeps no block in memory. Responses to requests (created, canceled) are limited by number, not by size:
-// Watch, Cancel and Reject wait while too many are queued.
+// The ring holds at most Options.RingBytes. It is empty while the member has no watchers; a new watcher with an old
+// start revision then reads from history. Events are copied out of the ring's blocks once, when the first watcher needs
+// them, so a queue keeps no block in memory. Responses to requests (created, canceled) are limited by number, not by
+// size: Watch, Cancel and Reject wait while too many are queued.
 //
 // Each queue holds at most Options.StreamBytes; an empty queue accepts a response of any size. All queues together,
-// including the responses that are being sent, hold at most Options.QueueBytes. Beyond that limit a response is rejected
-// even if its stream's queue is empty: otherwise many clients that do not read could each hold one response. Two things
-// may exceed QueueBytes:
+// including the responses that are being sent, hold at most Options.QueueBytes. Beyond that limit a response is
+// rejected even if its stream's queue is empty: otherwise many clients that do not read could each hold one response.
+// Two things may exceed QueueBytes:
 //
-//   - One revision. The limit is checked before the revision is queued. So even the largest revision passes, at the latest when
-//     nothing else is queued. It takes its new keys and values, which fit in one request, about 250 bytes for each deleted key,
-//     and at most Options.StreamBytes of previous versions.
-//   - 16 KiB in each stream's queue, and 16 KiB being sent. A client that reads therefore receives small events without delay
-//     although other clients do not read and have filled the queues. Its larger events wait until the other clients read or are
-//     disconnected. This package disconnects no client.
+//   - One revision. The limit is checked before the revision is queued. So even the largest revision passes, at the
+//     latest when nothing else is queued. It takes its new keys and values, which fit in one request, about 250 bytes
+//     for each deleted key, and at most Options.StreamBytes of previous versions.
+//   - 16 KiB in each stream's queue, and 16 KiB being sent. A client that reads therefore receives small events without
+//     delay although other clients do not read and have filled the queues. Its larger events wait until the other
+//     clients read or are disconnected. This package disconnects no client.
 //
 // Watchers that were rejected because all queues together are full resume in the order of their rejection, one revision
-// at a time (pump.resumeRejected). The pump is woken for them when the queues fall to QueueBytes, but not while they stay below it.
+// at a time (pump.resumeRejected). The pump is woken for them when the queues fall to QueueBytes, but not while they
+// stay below it.
 //
 // # Large revisions
 //
 // One request can delete any number of keys, and their previous versions may take more memory than the member has. The
 // hub keeps at most Options.StreamBytes of previous versions for one revision. Of the others the pump records only the
-// size (Event.DeferredBytes), and the sender reads them again from the store (Stream.Previous), as many as it sends at a
-// time. A version that was compacted in the meantime is missing. The same happens in etcd, which reads all previous
+// size (Event.DeferredBytes), and the sender reads them again from the store (Stream.Previous), as many as it sends at
+// a time. A version that was compacted in the meantime is missing. The same happens in etcd, which reads all previous
 // versions when it sends.
 //
-// A watcher that accepts fragments (Request.Fragment) receives a revision of any size. Any other watcher must receive it
-// in one message: if the keys and values of its events take more than Options.QueueBytes, the watcher is canceled with
-// ErrTooLarge. It has then received everything before this revision, and nothing of it. A revision with a single event is
-// always sent.
+// A watcher that accepts fragments (Request.Fragment) receives a revision of any size. Any other watcher must receive
+// it in one message: if the keys and values of its events take more than Options.QueueBytes, the watcher is canceled
+// with ErrTooLarge. It has then received everything before this revision, and nothing of it. A revision with a single
+// event is always sent.
 package watch

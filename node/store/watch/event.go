@@ -14,8 +14,8 @@ type Event struct {
 	// requested it when the event was read. It may be set because another watcher has requested it: send it only to
 	// watchers with Request.PrevKV.
 	Prev *kv.KeyValue
-	// DeferredBytes, if not 0, is the size of the previous version, key and value. Prev is nil in this case, because the
-	// previous versions of the whole revision take too much memory. Stream.Previous reads it from the store.
+	// DeferredBytes, if not 0, is the size of the previous version, key and value. Prev is nil in this case, because
+	// the previous versions of the whole revision take too much memory. Stream.Previous reads it from the store.
 	DeferredBytes int
 
 	prevLoaded bool         // the previous version has been looked up
@@ -38,12 +38,14 @@ func (e *Event) bytes() int {
 	return eventOverhead + len(e.KV.Key) + len(e.KV.Value) + e.prevBytes()
 }
 
-// loadPrev looks up the previous version once for all watchers. It keeps a version of at most the given number of bytes.
+// loadPrev looks up the previous version once for all watchers. It keeps a version of at most the given number of
+// bytes.
 func (e *Event) loadPrev(open func() History, maxBytes int) error {
 	created := !e.Deletion() && e.KV.CreateRevision == e.KV.ModRevision
 	if e.prevLoaded || created {
 		return nil
 	}
+
 	prev, ok, err := open().PrevKV(e.Event)
 	size := len(prev.Key) + len(prev.Value)
 	switch {
@@ -53,6 +55,7 @@ func (e *Event) loadPrev(open func() History, maxBytes int) error {
 	default:
 		e.Prev = &prev
 	}
+
 	e.prevLoaded = true
 	return err
 }
@@ -84,11 +87,12 @@ type Request struct {
 	// Fragment accepts a response in several messages. Without it, a revision whose events take more than
 	// Options.QueueBytes cancels the watcher with ErrTooLarge.
 	Fragment bool
-	// Authorize returns an error if the client may not read the keys now; the watcher is then rejected or canceled. It is called
-	// at creation, after each change of users or roles, and before events are queued. It must not block. nil permits everything.
+	// Authorize returns an error if the client may not read the keys now; the watcher is then rejected or canceled. It
+	// is called at creation, after each change of users or roles, and before events are queued. It must not block. nil
+	// permits everything.
 	Authorize func(keys auth.Range) error
-	// OnEnd is called once when a watcher that was created ends, for whatever reason. It must not wait or use the stream. It
-	// may be nil.
+	// OnEnd is called once when a watcher that was created ends, for whatever reason. It must not wait or use the
+	// stream. It may be nil.
 	OnEnd func()
 }
 

@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// fullHub is a hub whose queues are full of large events. The queues belong to many streams that do not read. Each stream
-// started behind the others, so they share no events.
+// fullHub is a hub whose queues are full of large events. The queues belong to many streams that do not read. Each
+// stream started behind the others, so they share no events.
 type fullHub struct {
 	*fixture
 	unread []*Stream
@@ -61,6 +61,7 @@ func (f *fullHub) events(s *Stream) (all []kv.Revision) {
 			all = append(all, e.KV.ModRevision)
 		}
 	}
+
 	f.Fatal("the stream does not end")
 	return nil
 }
@@ -81,12 +82,15 @@ func TestUnreadStreamsAreBounded(t *testing.T) {
 		f.write(put(1, string(make([]byte, largeValue))))
 		f.runUntilIdle()
 	}
+
 	if f.hub.pump.rejected.Len() == 0 {
 		t.Error("no watcher waits for room")
 	}
+
 	for _, s := range f.unread {
 		s.Close()
 	}
+
 	f.runUntilIdle()
 	if s := f.hub.Stats(); s.QueuedBytes != 0 || s.Watchers != 0 || s.Behind != 0 || f.hub.pump.rejected.Len() != 0 {
 		t.Errorf("after the end: %+v, %d wait for room", s, f.hub.pump.rejected.Len())
@@ -104,9 +108,11 @@ func TestSmallEventsPassFullQueues(t *testing.T) {
 			t.Fatalf("received revisions %v, want %d", got, want)
 		}
 	}
+
 	for range 200 { // more than the reserve holds at a time
 		f.write(put(2, string(make([]byte, 1000))))
 	}
+
 	if got := f.events(reader); len(got) != 200 || got[0] != 53 || got[199] != 252 {
 		t.Errorf("received %d revisions %v, want 53 to 252", len(got), got)
 	}
@@ -120,21 +126,26 @@ func TestLargeEventsWaitForRoom(t *testing.T) {
 	for range 20 {
 		readers = append(readers, f.open(Request{Key: key(2)}))
 	}
+
 	for range 3 {
 		f.write(put(2, string(make([]byte, largeValue))))
 	}
+
 	for _, s := range readers {
 		if got := f.events(s); len(got) != 0 {
 			t.Fatalf("received revisions %v although the queues are full", got)
 		}
 	}
+
 	for _, s := range f.unread {
 		s.Close()
 	}
+
 	f.runUntilIdle()
 	if queued := f.hub.Stats().QueuedBytes; queued != 3*(largeValue+eventOverhead+int64(len(key(2)))) {
 		t.Errorf("%d bytes are queued, want those of three events", queued)
 	}
+
 	for _, s := range readers {
 		if got := f.events(s); len(got) != 3 || got[0] != 3 || got[1] != 4 || got[2] != 5 {
 			t.Errorf("received revisions %v, want 3, 4 and 5", got)
@@ -153,10 +164,12 @@ func TestPumpWakesWhenRoomIsFree(t *testing.T) {
 			return false
 		}
 	}
+
 	wasNotified()
 	if f.hub.pump.turn() || wasNotified() {
 		t.Fatal("the pump has something to do although the queues are full")
 	}
+
 	reader := f.unread[0] // the first stream: it has a response
 	if _, ok, err := reader.take(); !ok || err != nil || wasNotified() {
 		t.Fatalf("%v, %v, or woken by an answer that is only being sent", ok, err)
@@ -164,6 +177,7 @@ func TestPumpWakesWhenRoomIsFree(t *testing.T) {
 	if _, ok, err := reader.take(); ok || err != nil || !wasNotified() {
 		t.Fatalf("%v, %v, or not woken though an answer was sent", ok, err)
 	}
+
 	f.runUntilIdle()
 	if waiting := f.hub.pump.rejected.Len(); waiting != 0 {
 		t.Errorf("%d still wait, want none: all wait for the same revision", waiting)

@@ -13,8 +13,8 @@ type limits struct {
 	events  int // read from history
 	bytes   int
 	lookups int // lookups of previous versions
-	// catchUpGroups is how many groups may read from history at the same time, and separately how many may read from the
-	// ring: those must not wait for the ones that read from history.
+	// catchUpGroups is how many groups may read from history at the same time, and separately how many may read from
+	// the ring: those must not wait for the ones that read from history.
 	catchUpGroups int
 	// joinDistance is how many revisions a watcher may be ahead of a catch-up group that reads from history to join it
 	// instead of starting its own.
@@ -23,9 +23,17 @@ type limits struct {
 	reservedBytes int
 }
 
-// With these limits a turn takes a few milliseconds, and new events wait that long. Other values only change the timing.
+// With these limits a turn takes a few milliseconds, and new events wait that long. Other values only change the
+// timing.
 func defaultLimits() limits {
-	return limits{events: 4096, bytes: 1 << 20, lookups: 256, catchUpGroups: 4, joinDistance: 4096, reservedBytes: 16 << 10}
+	return limits{
+		events:        4096,
+		bytes:         1 << 20,
+		lookups:       256,
+		catchUpGroups: 4,
+		joinDistance:  4096,
+		reservedBytes: 16 << 10,
+	}
 }
 
 // watcherGroup is a group of watchers that have received everything up to the same revision.
@@ -72,6 +80,7 @@ func (p *pump) advance(c *watcherGroup) bool {
 		c.revision = published
 		return true
 	}
+
 	r := groupRead{hub: p.hub, pump: p, group: c}
 	var err error
 	if len(spans) > 0 {
@@ -84,6 +93,7 @@ func (p *pump) advance(c *watcherGroup) bool {
 		c.revision = published
 		return true
 	}
+
 	return r.moved
 }
 
@@ -133,8 +143,8 @@ func (r *groupRead) full() bool {
 	return r.events >= l.events || r.bytes >= l.bytes || r.lookups >= l.lookups
 }
 
-// spans reads from the ring. The caller has limited their bytes to one turn, so only lookups of previous versions can end
-// it early.
+// spans reads from the ring. The caller has limited their bytes to one turn, so only lookups of previous versions can
+// end it early.
 func (r *groupRead) spans(spans []span) error {
 	for i, s := range spans {
 		if i > 0 && r.lookups >= r.hub.limits.lookups {
@@ -165,6 +175,7 @@ func (r *groupRead) history(published kv.Revision) error {
 	if end <= c.revision || c.empty() {
 		return nil
 	}
+
 	err := view.Events(c.revision+1, func(e kv.Event) bool {
 		revision := e.KV.ModRevision
 		switch {
@@ -176,10 +187,12 @@ func (r *groupRead) history(published kv.Revision) error {
 		}
 		return r.process(&e)
 	})
+
 	if err = errors.Join(err, r.err); err != nil {
 		r.discard()
 		return err
 	}
+
 	r.advanceTo(end)
 	return nil
 }
@@ -193,8 +206,9 @@ func (p *pump) cancelCompacted(c *watcherGroup, compacted kv.Revision) {
 	}
 }
 
-// process processes one event and reports whether to continue: it stops after an error, and when the group has no members
-// left. The members receive the events of a revision together, when the next revision begins or the reading ends.
+// process processes one event and reports whether to continue: it stops after an error, and when the group has no
+// members left. The members receive the events of a revision together, when the next revision begins or the reading
+// ends.
 func (r *groupRead) process(e *kv.Event) bool {
 	revision := e.KV.ModRevision
 	if revision <= r.group.revision {
@@ -204,9 +218,11 @@ func (r *groupRead) process(e *kv.Event) bool {
 		r.flush()
 		r.revision = revision
 	}
+
 	r.events++
 	r.bytes += len(e.KV.Key) + len(e.KV.Value)
 	var shared *Event
+
 	r.group.index.match(e.KV.Key, func(w *watcher) {
 		if revision < w.next || !w.passesFilters(e) || r.err != nil {
 			return
@@ -214,6 +230,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 		if shared == nil {
 			shared = copyEvent(e)
 		}
+
 		if w.PrevKV && !shared.prevLoaded {
 			r.err = shared.loadPrev(r.open, r.hub.opts.StreamBytes-r.prevBytes)
 			r.prevBytes += shared.prevBytes()
@@ -221,19 +238,22 @@ func (r *groupRead) process(e *kv.Event) bool {
 				r.lookups++
 			}
 		}
+
 		if len(w.batch) == 0 {
 			r.touched = append(r.touched, w)
 		}
+
 		w.batch = append(w.batch, shared)
 	})
 	if shared != nil {
 		r.copied = append(r.copied, shared)
 	}
+
 	return r.err == nil && !r.group.empty()
 }
 
-// flush queues the events of the revision for each watcher. A watcher without room leaves the group and resumes later at
-// this revision. A watcher that cannot receive the revision in a single message is canceled.
+// flush queues the events of the revision for each watcher. A watcher without room leaves the group and resumes later
+// at this revision. A watcher that cannot receive the revision in a single message is canceled.
 func (r *groupRead) flush() {
 	room := r.hub.hasRoom() // checked without this revision: a revision of any size passes when nothing else is queued
 	r.hub.retain(r.copied)
@@ -250,9 +270,12 @@ func (r *groupRead) flush() {
 		}
 		w.batch = nil
 	}
+
 	r.hub.release(r.copied)
 	clear(r.copied) // so that they can be freed before the turn ends
-	r.touched, r.copied, r.prevBytes = r.touched[:0], r.copied[:0], 0
+	r.touched = r.touched[:0]
+	r.copied = r.copied[:0]
+	r.prevBytes = 0
 }
 
 // advanceTo moves the group to a revision up to which everything has been read.

@@ -18,7 +18,8 @@ var (
 	// ErrEmptyRange: no key can be in the range.
 	ErrEmptyRange = errors.New("watcher range is empty")
 	// ErrTooLarge: the next revision does not fit in one message, and the watcher does not accept fragments.
-	ErrTooLarge = errors.New("the events of the next revision are too large for one message: watch with fragment enabled")
+	ErrTooLarge = errors.New(
+		"the events of the next revision are too large for one message: watch with fragment enabled")
 )
 
 // History is a snapshot of the store. It is used by one goroutine, which closes it.
@@ -41,8 +42,8 @@ type Options struct {
 	History func() History
 	// Revision and Compacted are the store's current and compact revisions at the start.
 	Revision, Compacted kv.Revision
-	// RingBytes bounds the encoded recent events that are kept in memory while there are watchers; default 64 MiB. Older
-	// events are read from History.
+	// RingBytes bounds the encoded recent events that are kept in memory while there are watchers; default 64 MiB.
+	// Older events are read from History.
 	RingBytes int
 	// StreamBytes bounds the events queued on one stream; default 4 MiB. A watcher whose events do not fit waits until
 	// half of it is free. StreamBytes also bounds the previous versions that are kept for one revision.
@@ -108,30 +109,39 @@ func New(o Options) *Hub {
 
 func newHub(o Options) *Hub {
 	o.setDefaults()
-	h := &Hub{opts: o, limits: defaultLimits(), notify: make(chan struct{}, 1), done: make(chan struct{}), stopped: make(chan struct{})}
+	h := &Hub{
+		opts:    o,
+		limits:  defaultLimits(),
+		notify:  make(chan struct{}, 1),
+		done:    make(chan struct{}),
+		stopped: make(chan struct{}),
+	}
+
 	h.mu.ring.max = o.RingBytes
 	h.mu.revision, h.mu.compacted = o.Revision, o.Compacted
 	h.pump.hub, h.pump.synced = h, &watcherGroup{revision: o.Revision}
 	return h
 }
 
-// Publish publishes the changes of a batch. The applier calls it after each batch, in order, once the store shows the batch
-// and before the batch's proposers receive their results. Publish never waits for a watcher or a read.
+// Publish publishes the changes of a batch. The applier calls it after each batch, in order, once the store shows the
+// batch and before the batch's proposers receive their results. Publish never waits for a watcher or a read.
 func (h *Hub) Publish(c kv.Changes) {
 	h.mu.Lock()
 	h.mu.compacted = c.Compacted
 	switch {
 	case h.watchers.Load() == 0:
 		h.mu.ring.clear() // later watchers that need these events read them from history
-	case c.Switched || c.Revision < h.mu.revision || len(c.Blocks) == 0 && c.Revision > h.mu.revision:
+	case c.Switched || c.Revision < h.mu.revision || (len(c.Blocks) == 0 && c.Revision > h.mu.revision):
 		h.mu.ring.clear()
 	case c.Revision > h.mu.revision:
 		h.mu.ring.add(newSpan(h.mu.revision, c.Revision, c.Blocks))
 	}
+
 	h.mu.revision = c.Revision
 	if (c.AuthChanged || c.Switched) && h.watchers.Load() > 0 {
 		h.mu.commands = append(h.mu.commands, (*pump).cancelDenied)
 	}
+
 	h.mu.Unlock()
 	if h.watchers.Load() > 0 {
 		wake(h.notify)
@@ -159,9 +169,11 @@ func (h *Hub) Close() {
 	for _, s := range streams {
 		s.fail(ErrClosed)
 	}
+
 	if !closed {
 		close(h.done)
 	}
+
 	<-h.stopped
 }
 
@@ -181,8 +193,12 @@ func (h *Hub) Stats() Stats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return Stats{
-		Streams: len(h.mu.streams.items), Watchers: int(h.watchers.Load()), Behind: int(h.behind.Load()),
-		Events: h.events.Load(), RingBytes: h.mu.ring.bytes, QueuedBytes: h.queued.Load(),
+		Streams:     len(h.mu.streams.items),
+		Watchers:    int(h.watchers.Load()),
+		Behind:      int(h.behind.Load()),
+		Events:      h.events.Load(),
+		RingBytes:   h.mu.ring.bytes,
+		QueuedBytes: h.queued.Load(),
 	}
 }
 
@@ -197,13 +213,16 @@ func (h *Hub) revision() kv.Revision {
 func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.mu.closed {
 		return 0, false
 	}
+
 	w.next = w.Start
 	if w.Start == 0 {
 		w.next = h.mu.revision + 1
 	}
+
 	h.watchers.Add(1)
 	h.mu.commands = append(h.mu.commands, func(p *pump) { p.startWatcher(w) })
 	wake(h.notify)

@@ -67,6 +67,7 @@ func (b *fixture) responses() []string {
 		lines = append(lines, describe(r))
 		b.runUntilIdle()
 	}
+
 	b.Fatal("the stream does not end")
 	return nil
 }
@@ -82,15 +83,18 @@ func describe(r Response) string {
 	if r.CompactRevision != 0 {
 		line += fmt.Sprintf(" compacted %d", r.CompactRevision)
 	}
+
 	if r.Err != nil {
 		line += " " + r.Err.Error()
 	}
+
 	for _, e := range r.Events {
 		line += fmt.Sprintf(" %s=%s/%d", e.KV.Key, e.KV.Value, e.KV.ModRevision)
 		if r.Request.PrevKV && e.Prev != nil {
 			line += fmt.Sprintf("(%s/%d)", e.Prev.Value, e.Prev.ModRevision)
 		}
 	}
+
 	return line
 }
 
@@ -101,7 +105,8 @@ func (b *fixture) wantResponses(want ...string) {
 	}
 }
 
-// wantUnordered is like wantResponses, but ignores the order: the order among watchers of the same event is not defined.
+// wantUnordered is like wantResponses, but ignores the order: the order among watchers of the same event is not
+// defined.
 func (b *fixture) wantUnordered(want ...string) {
 	b.Helper()
 	got := b.responses()
@@ -119,6 +124,7 @@ func TestWatchIDsMatchEtcd(t *testing.T) {
 			t.Errorf("given %d, want %d", id, want)
 		}
 	}
+
 	if id := b.watch(Request{Key: key(1), ID: 2}); id != 2 {
 		t.Errorf("asked for 2, given %d", id)
 	}
@@ -128,12 +134,15 @@ func TestWatchIDsMatchEtcd(t *testing.T) {
 	if _, err := b.stream.Watch(context.Background(), Request{Key: key(1), ID: 2}); !errors.Is(err, ErrDuplicate) {
 		t.Errorf("2 again: %v", err)
 	}
+
 	for _, r := range []Request{{Key: key(2), End: key(1)}, {Key: key(2), End: key(2)}} {
 		if _, err := b.stream.Watch(context.Background(), r); !errors.Is(err, ErrEmptyRange) {
 			t.Errorf("range %q: %v", r.Key, err)
 		}
 	}
-	if _, err := b.stream.Watch(context.Background(), Request{Key: key(2), Start: -1}); !errors.Is(err, kv.ErrCompacted) {
+
+	_, err := b.stream.Watch(context.Background(), Request{Key: key(2), Start: -1})
+	if !errors.Is(err, kv.ErrCompacted) {
 		t.Errorf("negative start: %v", err)
 	}
 	if ok, err := b.stream.Cancel(context.Background(), 2); !ok || err != nil {
@@ -142,10 +151,13 @@ func TestWatchIDsMatchEtcd(t *testing.T) {
 	if ok, err := b.stream.Cancel(context.Background(), 2); ok || err != nil {
 		t.Errorf("cancel again: %v, %v", ok, err)
 	}
+
 	if err := b.stream.Reject(context.Background(), ErrEmptyRange); err != nil {
 		t.Error(err)
 	}
-	b.wantResponses("0@1 created", "1@1 created", "2@1 created", "3@1 created", "2@1 canceled", "-1@1 created canceled watcher range is empty")
+
+	b.wantResponses("0@1 created", "1@1 created", "2@1 created", "3@1 created", "2@1 canceled",
+		"-1@1 created canceled watcher range is empty")
 }
 
 func TestOneResponsePerRevision(t *testing.T) {
@@ -182,12 +194,15 @@ func TestStartRevisions(t *testing.T) {
 	for _, v := range []string{"a", "b", "c"} {
 		b.write(put(1, v))
 	}
+
 	b.hub.Publish(b.store.compact(3))
 	for _, start := range []kv.Revision{2, 3, 4, 5, 6, 0} {
 		b.watch(Request{Key: key(1), ID: 10 + int64(start), Start: start, PrevKV: true})
 	}
+
 	b.stream.Progress()
-	b.wantUnordered("10@4 created", "12@4 canceled compacted 3", "12@4 created", "13@4 created", "13@4 k001=b/3 k001=c/4(b/3)",
+	b.wantUnordered("10@4 created", "12@4 canceled compacted 3", "12@4 created", "13@4 created",
+		"13@4 k001=b/3 k001=c/4(b/3)",
 		"14@4 created", "14@4 k001=c/4(b/3)", "15@4 created", "16@4 created")
 	b.write(put(1, "d"))
 	b.wantUnordered("10@5 k001=d/5(c/4)", "13@5 k001=d/5(c/4)", "14@5 k001=d/5(c/4)", "15@5 k001=d/5(c/4)")
@@ -197,8 +212,8 @@ func TestStartRevisions(t *testing.T) {
 	}
 }
 
-// After the store has switched to another state, a watcher continues from history. A watcher with a future start revision
-// receives nothing early.
+// After the store has switched to another state, a watcher continues from history. A watcher with a future start
+// revision receives nothing early.
 func TestStoreSwitch(t *testing.T) {
 	b := newFixture(t, Options{})
 	b.watch(Request{Key: key(1)})
@@ -208,6 +223,7 @@ func TestStoreSwitch(t *testing.T) {
 	for _, v := range []string{"b", "c"} {
 		b.store.write(never, []kv.KeyValue{put(1, v)})
 	}
+
 	b.hub.Publish(kv.Changes{Revision: 4, Switched: true})
 	b.stream.Progress()
 	b.hub.Tick(time.Unix(1, 0))
@@ -225,11 +241,13 @@ func TestProgressOnlyWhenIdle(t *testing.T) {
 	b.watch(Request{Key: key(1), Progress: true})
 	b.watch(Request{Key: key(2)})
 	at := time.Unix(1e9, 0)
+
 	tick := func(d time.Duration) {
 		at = at.Add(d)
 		b.hub.Tick(at)
 		b.runUntilIdle()
 	}
+
 	tick(0)
 	b.wantResponses("0@1 created", "1@1 created")
 	tick(59 * time.Second)
@@ -263,6 +281,7 @@ func TestRepeatedProgressRequests(t *testing.T) {
 	for range ahead {
 		b.write(put(2, "a"))
 	}
+
 	received := kv.Revision(0)
 	for i := range rounds {
 		b.write(put(2, "a"))
@@ -278,10 +297,12 @@ func TestRepeatedProgressRequests(t *testing.T) {
 			}
 			received = r.Revision
 		}
+
 		if synced := b.hub.pump.synced.revision; i >= 2*ahead && received < synced-2*ahead {
 			t.Fatalf("round %d: received progress up to %d, the watchers are at %d", i, received, synced)
 		}
 	}
+
 	b.runUntilIdle()
 	if r, ok, _ := b.stream.take(); !ok || r.ID != -1 || r.Revision != 1+ahead+rounds {
 		t.Errorf("at rest: %+v (%v), want progress of all", r, ok)
@@ -310,9 +331,11 @@ func TestSlowStreamReadsHistory(t *testing.T) {
 			t.Fatalf("%d bytes are queued", b.stream.mu.bytes)
 		}
 	}
+
 	if s := b.hub.Stats(); s.Behind != 1 || s.RingBytes > 5*value || s.RingBytes == 0 {
 		t.Errorf("%+v", s)
 	}
+
 	next := kv.Revision(2)
 	for range 1000 {
 		r, ok, err := b.stream.take()
@@ -327,6 +350,7 @@ func TestSlowStreamReadsHistory(t *testing.T) {
 		}
 		b.runUntilIdle()
 	}
+
 	if s := b.hub.Stats(); next != 302 || s.Behind != 0 || s.QueuedBytes != 0 || s.Events != 300 {
 		t.Errorf("at the end: next %d, %+v", next, s)
 	}
@@ -360,6 +384,7 @@ func TestReadErrorEndsStream(t *testing.T) {
 	if _, err := other.Watch(context.Background(), Request{Key: key(1)}); err != nil {
 		t.Fatal(err)
 	}
+
 	b.runUntilIdle()
 	b.hub.mu.ring.clear()
 	b.store.fail(broken)
@@ -368,6 +393,7 @@ func TestReadErrorEndsStream(t *testing.T) {
 	if _, err := b.stream.Watch(context.Background(), Request{Key: key(1)}); !errors.Is(err, broken) {
 		t.Errorf("watch on an ended stream: %v", err)
 	}
+
 	b.store.fail(nil)
 	b.write(put(1, "b"))
 	b.runUntilIdle()
@@ -376,9 +402,11 @@ func TestReadErrorEndsStream(t *testing.T) {
 			t.Errorf("the other stream: %v, %v, %v; want %s", r, ok, err, want)
 		}
 	}
+
 	if s := b.hub.Stats(); s.Watchers != 1 || s.Streams != 1 || b.store.opened() != 0 {
 		t.Errorf("%+v, %d views are open", s, b.store.opened())
 	}
+
 	// A corrupt block in the ring has the same effect.
 	b.hub.Publish(kv.Changes{Revision: 4, Blocks: [][]byte{{0xff, 0xff}}})
 	b.runUntilIdle()
@@ -393,11 +421,13 @@ func TestRequestsWaitForUnreadResponses(t *testing.T) {
 	for range maxControls {
 		b.watch(Request{Key: key(1)})
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := b.stream.Watch(ctx, Request{Key: key(1)}); !errors.Is(err, context.Canceled) {
 		t.Errorf("one more: %v", err)
 	}
+
 	const callers = 3
 	errs := make(chan error, callers)
 	for range callers {
@@ -406,11 +436,13 @@ func TestRequestsWaitForUnreadResponses(t *testing.T) {
 			errs <- err
 		}()
 	}
+
 	for range maxControls + callers {
 		if _, err := b.stream.Next(context.Background()); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for range callers {
 		if err := <-errs; err != nil {
 			t.Error(err)
@@ -425,6 +457,7 @@ func TestRingReadersDoNotWaitForHistory(t *testing.T) {
 	for range 1000 {
 		b.write(put(1, "a"))
 	}
+
 	b.runUntilIdle()
 	b.hub.limits = limits{events: 1, bytes: 1, lookups: 1, catchUpGroups: 1}
 	b.watch(Request{Key: key(1), Start: 2})
@@ -433,9 +466,11 @@ func TestRingReadersDoNotWaitForHistory(t *testing.T) {
 	if _, err := near.Watch(context.Background(), Request{Key: key(1), Start: 1000}); err != nil {
 		t.Fatal(err)
 	}
+
 	for range 20 {
 		b.hub.pump.turn()
 	}
+
 	if n := len(near.mu.items); n != 2 {
 		t.Errorf("%d answers are queued for a watcher of the newest events, want 2", n)
 	}
@@ -455,6 +490,7 @@ func TestRingIsEmptyWithoutWatchers(t *testing.T) {
 			t.Errorf("%d watchers, and the ring has %d bytes", s.Watchers, s.RingBytes)
 		}
 	}
+
 	holds(false)
 	b.watch(Request{Key: key(1), Start: 2})
 	holds(true)
@@ -462,6 +498,7 @@ func TestRingIsEmptyWithoutWatchers(t *testing.T) {
 	if received := strings.Count(strings.Join(b.responses(), " "), "=a/"); received != 2 {
 		t.Errorf("received %d revisions, want 2", received)
 	}
+
 	b.stream.Close()
 	b.hub.pump.turn()
 	holds(false)
@@ -471,29 +508,44 @@ func TestRingIsEmptyWithoutWatchers(t *testing.T) {
 func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 	const revisions, watchers = 400, 39
 	b := newFixture(t, Options{RingBytes: 1})
-	b.hub.limits = limits{events: 4, bytes: 1 << 20, lookups: 100, catchUpGroups: 1, joinDistance: 4}
+
+	b.hub.limits = limits{
+		events:        4,
+		bytes:         1 << 20,
+		lookups:       100,
+		catchUpGroups: 1,
+		joinDistance:  4,
+	}
+
 	for range revisions {
 		b.write(put(1, "a"))
 	}
+
 	for i := range watchers {
 		b.watch(Request{Key: key(1), Start: kv.Revision(2 + 10*i)})
 	}
+
 	turns := 0
 	for b.hub.pump.turn() {
-		if turns++; turns > 2*revisions/4 {
-			t.Fatalf("%d turns of 4 revisions for %d revisions, and %d watchers are still behind", turns, revisions, b.hub.Stats().Behind)
+		turns++
+		if turns > 2*revisions/4 {
+			t.Fatalf("%d turns of 4 revisions for %d revisions, and %d watchers are still behind",
+				turns, revisions, b.hub.Stats().Behind)
 		}
 	}
+
 	received := b.responses()
 	for i := range watchers {
 		if received[i] != fmt.Sprintf("%d@%d created", i, revisions+1) {
 			t.Errorf("got %s", received[i])
 		}
 	}
+
 	got := 0
 	for _, line := range received[watchers:] {
 		got += strings.Count(line, "=a/")
 	}
+
 	if want := watchers*revisions - 10*watchers*(watchers-1)/2; got != want {
 		t.Errorf("%d events, want %d", got, want)
 	}
@@ -509,16 +561,19 @@ func TestPreviousVersionLookupsPerTurn(t *testing.T) {
 		for range revisions {
 			b.write(put(1, "a"))
 		}
+
 		b.watch(Request{Key: key(1), Start: 2, PrevKV: true})
 		before, turns := 0, 0
 		for b.hub.pump.turn() {
 			turns++
 			after := b.store.lookups()
 			if after-before > seeks {
-				t.Errorf("ring of %d bytes: turn %d looked up %d versions, want at most %d", ring, turns, after-before, seeks)
+				t.Errorf("ring of %d bytes: turn %d looked up %d versions, want at most %d",
+					ring, turns, after-before, seeks)
 			}
 			before = after
 		}
+
 		if before != revisions-1 {
 			t.Errorf("ring of %d bytes: %d versions were looked up, want %d", ring, before, revisions-1)
 		}
@@ -534,22 +589,27 @@ func TestPreviousVersionLookupsPerTurn(t *testing.T) {
 func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 	for _, budget := range []int{1 << 20, 2500} {
 		b := newFixture(t, Options{RingBytes: 1500, StreamBytes: budget})
-		b.hub.limits = limits{events: 100, bytes: 95, lookups: 100, catchUpGroups: 1} // one span of the ring, or 20 events of history
+		// One span of the ring, or 20 events of history.
+		b.hub.limits = limits{events: 100, bytes: 95, lookups: 100, catchUpGroups: 1}
 		other := b.hub.Stream()
 		if _, err := other.Watch(context.Background(), Request{Key: key(2)}); err != nil {
 			t.Fatal(err)
 		}
+
 		for range 10 {
 			b.write(put(1, "a"))
 		}
+
 		b.runUntilIdle()
 		b.watch(Request{Key: key(1), Start: 2})
 		if r, ok, _ := b.stream.take(); !ok || !r.Created {
 			t.Fatalf("%+v instead of created", r)
 		}
+
 		for range 8 {
 			b.write(put(1, "b"))
 		}
+
 		b.hub.pump.turn()
 		next, answers := kv.Revision(2), 0
 		for range 100 {
@@ -557,12 +617,14 @@ func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for _, e := range r.Events {
 				if e.KV.ModRevision != next {
 					t.Fatalf("budget %d: revision %d, want %d", budget, e.KV.ModRevision, next)
 				}
 				next++
 			}
+
 			if ok {
 				answers++
 			}
@@ -573,6 +635,7 @@ func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 				break
 			}
 		}
+
 		if s := b.hub.Stats(); next != 20 || s.Behind != 0 {
 			t.Errorf("budget %d: received up to %d, want 20; %+v", budget, next, s)
 		}
@@ -592,11 +655,13 @@ func TestEventsCountUntilSent(t *testing.T) {
 	if _, ok, err := b.stream.take(); ok || err != nil || b.hub.queued.Load() != 0 {
 		t.Fatalf("%d bytes are queued after everything was sent: %v, %v", b.hub.queued.Load(), ok, err)
 	}
+
 	b.write(put(1, "value"))
 	b.runUntilIdle()
 	if _, ok, err := b.stream.take(); !ok || err != nil {
 		t.Fatal(ok, err)
 	}
+
 	b.stream.Close()
 	if n := b.hub.queued.Load(); n != 0 {
 		t.Errorf("%d bytes are queued after the stream's end", n)

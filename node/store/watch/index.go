@@ -41,11 +41,13 @@ func (x *index) add(w *watcher) {
 		s.add(w)
 		return
 	}
+
 	n := x.ranges.find(w.key, w.end)
 	if n == nil {
 		n = &node{key: w.key, end: w.end, priority: x.randomPriority()}
 		x.ranges = x.ranges.insert(n)
 	}
+
 	n.bucket.add(w)
 }
 
@@ -103,7 +105,7 @@ func laterEnd(a, b string) string {
 }
 
 func lessRange(key, end, otherKey, otherEnd string) bool {
-	return key < otherKey || key == otherKey && end < otherEnd
+	return key < otherKey || (key == otherKey && end < otherEnd)
 }
 
 func (n *node) updateMaxEnd() *node {

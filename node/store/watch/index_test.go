@@ -27,26 +27,33 @@ func TestIndexAgainstAList(t *testing.T) {
 				x.add(w)
 				list = append(list, w)
 			}
+
 			k := key(rng.IntN(40))
 			found := map[*watcher]int{}
 			x.match(k, func(w *watcher) { found[w]++ })
 			for _, w := range list {
-				in := w.single && string(k) == w.key || !w.single && string(k) >= w.key && (w.end == "" || string(k) < w.end)
+				in := (w.single && string(k) == w.key) ||
+					(!w.single && string(k) >= w.key && (w.end == "" || string(k) < w.end))
 				if in != (found[w] == 1) {
-					t.Fatalf("seed=%d: key %s, range [%q, %q) single %v: found %d times", seed, k, w.key, w.end, w.single, found[w])
+					t.Fatalf("seed=%d: key %s, range [%q, %q) single %v: found %d times",
+						seed, k, w.key, w.end, w.single, found[w])
 				}
 				delete(found, w)
 			}
+
 			if len(found) > 0 {
 				t.Fatalf("seed=%d: key %s finds %d watchers that were removed", seed, k, len(found))
 			}
 		}
+
 		if err := checkTree(x.ranges); err != nil {
 			t.Fatalf("seed=%d: %v", seed, err)
 		}
+
 		for _, w := range list {
 			x.remove(w)
 		}
+
 		if len(x.keys) > 0 || x.ranges != nil {
 			t.Fatalf("seed=%d: the index of no watchers is not empty", seed)
 		}
@@ -57,6 +64,7 @@ func checkTree(n *node) error {
 	if n == nil {
 		return nil
 	}
+
 	maxEnd := n.end
 	for _, m := range []*node{n.left, n.right} {
 		if m == nil {
@@ -70,9 +78,12 @@ func checkTree(n *node) error {
 			return err
 		}
 	}
+
 	if maxEnd != n.maxEnd || len(n.bucket.watchers) == 0 {
-		return fmt.Errorf("node [%q, %q): maximum end %q, want %q; %d watchers", n.key, n.end, n.maxEnd, maxEnd, len(n.bucket.watchers))
+		return fmt.Errorf("node [%q, %q): maximum end %q, want %q; %d watchers",
+			n.key, n.end, n.maxEnd, maxEnd, len(n.bucket.watchers))
 	}
+
 	return nil
 }
 
@@ -87,6 +98,7 @@ func TestRangeTreeStaysShallow(t *testing.T) {
 		}
 		x.add(w)
 	}
+
 	var depth func(n *node) int
 	depth = func(n *node) int {
 		if n == nil {
@@ -94,9 +106,11 @@ func TestRangeTreeStaysShallow(t *testing.T) {
 		}
 		return 1 + max(depth(n.left), depth(n.right))
 	}
+
 	if d := depth(x.ranges); d > 60 {
 		t.Errorf("100,000 ranges are %d deep", d)
 	}
+
 	found := 0
 	x.match([]byte("012345x"), func(*watcher) { found++ })
 	if found != 1 {

@@ -39,23 +39,26 @@ func (b *fixture) readPrevious(s *Stream) (events int) {
 	if !ok || err != nil {
 		b.Fatalf("%v, %v instead of events", ok, err)
 	}
+
 	for _, e := range r.Events {
 		prev, err := s.Previous(e)
 		if err != nil || prev == nil || len(prev.Value) != previousSize || string(prev.Key) != string(e.KV.Key) {
 			b.Fatalf("previous version of %s: %+v, %v", e.KV.Key, prev, err)
 		}
 	}
+
 	return len(r.Events)
 }
 
-// Whatever a revision deletes, its previous versions take a bounded amount of memory while it waits to be sent, and every
-// watcher receives all of them.
+// Whatever a revision deletes, its previous versions take a bounded amount of memory while it waits to be sent, and
+// every watcher receives all of them.
 func TestPreviousVersionsAreBounded(t *testing.T) {
 	var streams []*Stream
 	b := deleteLarge(t, func(b *fixture) {
 		for range 3 {
 			s := b.hub.Stream()
-			if _, err := s.Watch(context.Background(), Request{Key: key(0), End: []byte{0}, PrevKV: true, Fragment: true}); err != nil {
+			_, err := s.Watch(context.Background(), Request{Key: key(0), End: []byte{0}, PrevKV: true, Fragment: true})
+			if err != nil {
 				t.Fatal(err)
 			}
 			if r, ok, err := s.take(); !ok || err != nil || !r.Created {
@@ -64,15 +67,18 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 			streams = append(streams, s)
 		}
 	})
+
 	maxBytes := int64(keptBytes + largeKeys*(eventOverhead+len(key(0))))
 	if queued := b.hub.Stats().QueuedBytes; queued > maxBytes {
 		t.Errorf("%d bytes are queued, want at most %d", queued, maxBytes)
 	}
+
 	for _, s := range streams {
 		if n := b.readPrevious(s); n != largeKeys {
 			t.Errorf("%d events, want %d", n, largeKeys)
 		}
 	}
+
 	if b.store.opened() != 0 {
 		t.Errorf("%d views are open", b.store.opened())
 	}
@@ -86,10 +92,12 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 		b.watch(Request{Key: key(0), End: []byte{0}, PrevKV: true})
 		b.watch(Request{Key: key(0), End: []byte{0}})
 		few = b.hub.Stream()
-		if _, err := few.Watch(context.Background(), Request{Key: key(largeKeys - 10), End: []byte{0}, PrevKV: true}); err != nil {
+		_, err := few.Watch(context.Background(), Request{Key: key(largeKeys - 10), End: []byte{0}, PrevKV: true})
+		if err != nil {
 			t.Fatal(err)
 		}
 	})
+
 	b.write(put(1, "later"))
 	canceled := false
 	for range 5 {
@@ -104,6 +112,7 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 			t.Errorf("the watcher of previous versions got %d events", len(r.Events))
 		}
 	}
+
 	if !canceled || b.hub.Stats().Watchers != 2 {
 		t.Errorf("canceled: %v; %d watchers are left, want 2", canceled, b.hub.Stats().Watchers)
 	}

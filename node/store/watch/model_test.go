@@ -33,11 +33,12 @@ func newStore() *store {
 	return s
 }
 
-// write appends revisions, one for each list of changes, and returns what the applier publishes. A change sets a key, or
-// deletes it if the value is nil. cut decides whether a block ends before an event.
+// write appends revisions, one for each list of changes, and returns what the applier publishes. A change sets a key,
+// or deletes it if the value is nil. cut decides whether a block ends before an event.
 func (s *store) write(cut func() bool, revisions ...[]kv.KeyValue) kv.Changes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var blocks [][]byte
 	var block []byte
 	last := kv.Revision(0)
@@ -47,12 +48,15 @@ func (s *store) write(cut func() bool, revisions ...[]kv.KeyValue) kv.Changes {
 			e := s.eventLocked(c)
 			s.mu.all = append(s.mu.all, e)
 			if len(block) > 0 && cut() {
-				blocks, block, last = append(blocks, block), nil, 0
+				blocks = append(blocks, block)
+				block = nil
+				last = 0
 			}
 			block = kv.AppendEvent(block, last, &e)
 			last = e.KV.ModRevision
 		}
 	}
+
 	return kv.Changes{Revision: s.mu.revision, Compacted: s.mu.compacted, Blocks: append(blocks, block)}
 }
 
@@ -65,7 +69,10 @@ func (s *store) eventLocked(c kv.KeyValue) kv.Event {
 	if c.Value == nil {
 		return e
 	}
-	e.KV.Value, e.KV.CreateRevision, e.KV.Version = c.Value, s.mu.revision, 1
+
+	e.KV.Value = c.Value
+	e.KV.CreateRevision = s.mu.revision
+	e.KV.Version = 1
 	if prev != nil && !prev.Deletion() {
 		e.KV.CreateRevision, e.KV.Version = prev.KV.CreateRevision, prev.KV.Version+1
 	}
@@ -131,7 +138,13 @@ func (s *store) view() History {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.open++
-	return &view{store: s, all: s.mu.all, revision: s.mu.revision, compacted: s.mu.compacted, err: s.mu.err}
+	return &view{
+		store:     s,
+		all:       s.mu.all,
+		revision:  s.mu.revision,
+		compacted: s.mu.compacted,
+		err:       s.mu.err,
+	}
 }
 
 func (v *view) Revision() kv.Revision  { return v.revision }
@@ -152,7 +165,10 @@ func (v *view) Events(from kv.Revision, f func(kv.Event) bool) error {
 	if from < v.compacted {
 		return kv.ErrCompacted
 	}
-	i, _ := slices.BinarySearchFunc(v.all, from, func(e kv.Event, r kv.Revision) int { return cmp.Compare(e.KV.ModRevision, r) })
+
+	i, _ := slices.BinarySearchFunc(v.all, from, func(e kv.Event, r kv.Revision) int {
+		return cmp.Compare(e.KV.ModRevision, r)
+	})
 	for _, e := range v.all[i:] {
 		e.KV.Key, e.KV.Value = slices.Clone(e.KV.Key), slices.Clone(e.KV.Value)
 		more := f(e)
@@ -165,6 +181,7 @@ func (v *view) Events(from kv.Revision, f func(kv.Event) bool) error {
 			return nil
 		}
 	}
+
 	return nil
 }
 
@@ -178,6 +195,7 @@ func (v *view) PrevKV(e kv.Event) (kv.KeyValue, bool, error) {
 	if e.KV.ModRevision-1 < v.compacted {
 		return kv.KeyValue{}, false, nil
 	}
+
 	prev := newestBefore(v.all, e.KV.Key, e.KV.ModRevision)
 	if prev == nil || prev.Deletion() {
 		return kv.KeyValue{}, false, nil
@@ -191,6 +209,7 @@ func matchesRequest(r *Request, e *kv.Event) bool {
 	if len(key) == 0 {
 		key = []byte{0}
 	}
+
 	in := bytes.Equal(e.KV.Key, key)
 	switch {
 	case string(r.End) == "\x00":
@@ -198,7 +217,8 @@ func matchesRequest(r *Request, e *kv.Event) bool {
 	case len(r.End) > 0:
 		in = bytes.Compare(e.KV.Key, key) >= 0 && bytes.Compare(e.KV.Key, r.End) < 0
 	}
-	return in && (e.Deletion() && !r.NoDelete || !e.Deletion() && !r.NoPut)
+
+	return in && ((e.Deletion() && !r.NoDelete) || (!e.Deletion() && !r.NoPut))
 }
 
 // expectation is what one watcher has to receive.
@@ -215,7 +235,9 @@ type expectation struct {
 // expected returns the events that the watcher has to receive from its next revision up to r.
 func (x *expectation) expected(all []kv.Event, r kv.Revision) []kv.Event {
 	var out []kv.Event
-	i, _ := slices.BinarySearchFunc(all, x.next, func(e kv.Event, r kv.Revision) int { return cmp.Compare(e.KV.ModRevision, r) })
+	i, _ := slices.BinarySearchFunc(all, x.next, func(e kv.Event, r kv.Revision) int {
+		return cmp.Compare(e.KV.ModRevision, r)
+	})
 	for ; i < len(all) && all[i].KV.ModRevision <= r; i++ {
 		if matchesRequest(&x.request, &all[i]) {
 			out = append(out, all[i])
@@ -245,6 +267,7 @@ func (c *client) check(r Response) error {
 	if published := c.stream.hub.revision(); r.Revision > published {
 		return fmt.Errorf("%s, but only %d was published", describe(r), published)
 	}
+
 	switch {
 	case r.ID == -1:
 		return c.checkProgress(r)
@@ -254,7 +277,7 @@ func (c *client) check(r Response) error {
 		if x.created == 0 && x.request.Start == 0 {
 			x.next = r.Revision + 1
 		}
-		if x.createdSeen || x.created > 0 && r.Revision != x.created {
+		if x.createdSeen || (x.created > 0 && r.Revision != x.created) {
 			return fmt.Errorf("watcher %d created at %d, want once and at %d", r.ID, r.Revision, x.created)
 		}
 		x.createdSeen = true
@@ -268,6 +291,7 @@ func (c *client) check(r Response) error {
 	case !x.request.Progress:
 		return fmt.Errorf("watcher %d has not asked for progress", r.ID)
 	}
+
 	return c.checkDelivered(x, r.Revision)
 }
 
@@ -280,11 +304,12 @@ func (c *client) canceled(x *expectation, r Response) error {
 		return c.tooLarge(x, r)
 	case r.CompactRevision == 0 && !x.canceled:
 		return fmt.Errorf("watcher %d was canceled without a reason", x.id)
-	case r.CompactRevision > compacted || r.CompactRevision > 0 && x.next >= r.CompactRevision:
+	case r.CompactRevision > compacted || (r.CompactRevision > 0 && x.next >= r.CompactRevision):
 		return fmt.Errorf("watcher %d canceled at compaction %d, it needs %d", x.id, r.CompactRevision, x.next)
 	case r.CompactRevision > 0:
 		c.compacted++
 	}
+
 	return nil
 }
 
@@ -302,9 +327,12 @@ func (c *client) tooLarge(x *expectation, r Response) error {
 			bytes += len(prev.KV.Key) + len(prev.KV.Value)
 		}
 	}
+
 	if !errors.Is(r.Err, ErrTooLarge) || x.request.Fragment || int64(bytes) <= c.stream.hub.opts.QueueBytes {
-		return fmt.Errorf("watcher %d %+v: canceled with %v where the next revision takes %d bytes", x.id, x.request, r.Err, bytes)
+		return fmt.Errorf("watcher %d %+v: canceled with %v where the next revision takes %d bytes",
+			x.id, x.request, r.Err, bytes)
 	}
+
 	return nil
 }
 
@@ -312,11 +340,14 @@ func (c *client) events(x *expectation, r Response) error {
 	if x.stale {
 		return fmt.Errorf("watcher %d began below the compaction and got events", x.id)
 	}
+
 	all := c.store.allEvents()
 	expected := x.expected(all, r.Revision)
 	if len(expected) != len(r.Events) || expected[len(expected)-1].KV.ModRevision != r.Revision {
-		return fmt.Errorf("watcher %d %+v: %d events up to %d, want %d events from %d", x.id, x.request, len(r.Events), r.Revision, len(expected), x.next)
+		return fmt.Errorf("watcher %d %+v: %d events up to %d, want %d events from %d",
+			x.id, x.request, len(r.Events), r.Revision, len(expected), x.next)
 	}
+
 	for i, e := range r.Events {
 		if !sameKV(&e.KV, &expected[i].KV) {
 			return fmt.Errorf("watcher %d: event %+v, want %+v", x.id, e.KV, expected[i].KV)
@@ -325,6 +356,7 @@ func (c *client) events(x *expectation, r Response) error {
 			return err
 		}
 	}
+
 	x.next = r.Revision + 1
 	c.got += len(expected)
 	return nil
@@ -338,6 +370,7 @@ func (c *client) prev(x *expectation, e *Event, all []kv.Event) error {
 	if e.DeferredBytes > 0 {
 		c.deferred++
 	}
+
 	switch {
 	case err != nil:
 		return err
@@ -346,6 +379,7 @@ func (c *client) prev(x *expectation, e *Event, all []kv.Event) error {
 	case got != nil && (none || !sameKV(got, &prev.KV)):
 		return fmt.Errorf("watcher %d: previous version %+v of %+v", x.id, got, e.KV)
 	}
+
 	return nil
 }
 
@@ -370,6 +404,7 @@ func (c *client) checkProgress(r Response) error {
 	if r.Created || r.Canceled || len(r.Events) > 0 || c.requestedAt == 0 || r.Revision < c.lastProgress {
 		return fmt.Errorf("progress %+v, asked at %d, received %d before", r, c.requestedAt, c.lastProgress)
 	}
+
 	c.lastProgress = r.Revision
 	for _, x := range c.live {
 		if !x.createdSeen || x.canceled {
@@ -379,6 +414,7 @@ func (c *client) checkProgress(r Response) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -401,6 +437,7 @@ func (c *client) read(t *testing.T, n int) int {
 		if !ok {
 			return i
 		}
+
 		if err := c.check(r); err != nil {
 			t.Fatal(err)
 		}
@@ -419,13 +456,22 @@ func (c *client) watch(t *testing.T, published kv.Revision, compacted kv.Revisio
 	if err != nil {
 		t.Fatal(err)
 	}
-	x := &expectation{id: id, request: r, next: r.Start, created: published, stale: r.Start > 0 && r.Start < compacted}
+
+	x := &expectation{
+		id:      id,
+		request: r,
+		next:    r.Start,
+		created: published,
+		stale:   r.Start > 0 && r.Start < compacted,
+	}
 	if r.Start == 0 {
 		x.next = published + 1
 	}
+
 	if c.live[id] != nil && !c.live[id].canceled {
 		t.Fatalf("watcher %d given twice", id)
 	}
+
 	c.live[id] = x
 	return id
 }
@@ -439,9 +485,14 @@ func del(i int) kv.KeyValue { return kv.KeyValue{Key: key(i)} }
 // anyRequest returns a random request.
 func anyRequest(rng *rand.Rand, keys int, revision kv.Revision) Request {
 	r := Request{
-		Key: key(rng.IntN(keys)), PrevKV: rng.IntN(3) == 0, Progress: rng.IntN(3) == 0, Fragment: rng.IntN(2) == 0,
-		NoPut: rng.IntN(8) == 0, NoDelete: rng.IntN(8) == 0,
+		Key:      key(rng.IntN(keys)),
+		PrevKV:   rng.IntN(3) == 0,
+		Progress: rng.IntN(3) == 0,
+		Fragment: rng.IntN(2) == 0,
+		NoPut:    rng.IntN(8) == 0,
+		NoDelete: rng.IntN(8) == 0,
 	}
+
 	switch rng.IntN(6) {
 	case 0:
 		r.End = []byte{0}
@@ -451,6 +502,7 @@ func anyRequest(rng *rand.Rand, keys int, revision kv.Revision) Request {
 			r.Key = nil
 		}
 	}
+
 	switch rng.IntN(4) {
 	case 0:
 		r.Start = 1 + kv.Revision(rng.IntN(int(revision)))
@@ -459,5 +511,6 @@ func anyRequest(rng *rand.Rand, keys int, revision kv.Revision) Request {
 	case 2:
 		r.Start = revision + kv.Revision(rng.IntN(30))
 	}
+
 	return r
 }

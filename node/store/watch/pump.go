@@ -41,7 +41,9 @@ func (p *pump) run() {
 // nothing to do until the pump is woken.
 func (p *pump) turn() bool {
 	p.hub.mu.Lock()
-	commands, now, published := p.hub.mu.commands, p.hub.mu.tick, p.hub.mu.revision
+	commands := p.hub.mu.commands
+	now := p.hub.mu.tick
+	published := p.hub.mu.revision
 	p.compacted = p.hub.mu.compacted
 	p.hub.mu.commands, p.hub.mu.tick = nil, time.Time{}
 	p.hub.mu.Unlock()
@@ -49,9 +51,11 @@ func (p *pump) turn() bool {
 	if synced.empty() {
 		synced.revision = max(synced.revision, published) // no watcher needs the revisions in between
 	}
+
 	for _, command := range commands {
 		command(p)
 	}
+
 	moved := p.advance(synced) || len(commands) > 0
 	moved = p.resumeRejected() || moved
 	p.assignGroups()
@@ -60,11 +64,12 @@ func (p *pump) turn() bool {
 	if !now.IsZero() {
 		p.notifyIdle(now)
 	}
+
 	return moved
 }
 
-// startWatcher adds a new watcher. It cancels a watcher whose start revision is compacted, even if the ring still has the
-// events.
+// startWatcher adds a new watcher. It cancels a watcher whose start revision is compacted, even if the ring still has
+// the events.
 func (p *pump) startWatcher(w *watcher) {
 	switch {
 	case w.Start > 0 && w.Start < p.compacted:
@@ -98,6 +103,7 @@ func (p *pump) resumeRejected() bool {
 	if rejected.Len() == 0 || !p.hub.hasRoom() {
 		return false
 	}
+
 	next := rejected.Front().Value.(*watcher).next
 	for e := rejected.Front(); e != nil; {
 		w := e.Value.(*watcher)
@@ -107,6 +113,7 @@ func (p *pump) resumeRejected() bool {
 			p.addWaiting(w)
 		}
 	}
+
 	return true
 }
 
@@ -123,10 +130,12 @@ func (p *pump) remove(w *watcher) {
 	if w.removed {
 		return
 	}
+
 	w.removed = true
 	if w.group != nil {
 		w.group.remove(w)
 	}
+
 	p.progressWatchers.remove(w)
 	p.removeRejected(w)
 	p.markCaughtUp(w)
@@ -163,10 +172,12 @@ func (p *pump) assignGroups() {
 	if !p.assignNeeded {
 		return
 	}
+
 	p.assignNeeded = false
 	waiting := p.waiting
 	slices.SortStableFunc(waiting, func(a, b *watcher) int { return cmp.Compare(a.next, b.next) })
 	p.waiting = nil
+
 	for _, w := range waiting {
 		switch {
 		case w.removed:
@@ -191,6 +202,7 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 		p.cancel(w, Response{CompactRevision: p.compacted})
 		return true
 	}
+
 	count := 0
 	for _, c := range p.catchUpGroups {
 		if c.revision < w.next && (c.revision >= ringStart || w.next-c.revision <= p.hub.limits.joinDistance) {
@@ -201,9 +213,11 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 			count++
 		}
 	}
+
 	if count >= p.hub.limits.catchUpGroups {
 		return false
 	}
+
 	c := &watcherGroup{revision: w.next - 1}
 	c.add(w)
 	p.catchUpGroups = append(p.catchUpGroups, c)
@@ -225,6 +239,7 @@ func (p *pump) collectWaiting(c *watcherGroup) {
 	if p.assignNeeded || len(p.waiting) == 0 {
 		return // waiting is not sorted now: assignGroups runs before the next turn of a catch-up group
 	}
+
 	compareNext := func(w *watcher, r kv.Revision) int { return cmp.Compare(w.next, r) }
 	from, _ := slices.BinarySearchFunc(p.waiting, c.revision+1, compareNext)
 	to, _ := slices.BinarySearchFunc(p.waiting, c.revision+p.hub.limits.joinDistance+1, compareNext)
@@ -233,6 +248,7 @@ func (p *pump) collectWaiting(c *watcherGroup) {
 			c.add(w)
 		}
 	}
+
 	p.waiting = slices.Delete(p.waiting, from, to)
 }
 
@@ -242,6 +258,7 @@ func (p *pump) advanceCatchUpGroup() bool {
 	if len(p.catchUpGroups) == 0 {
 		return false
 	}
+
 	p.rotation++
 	i := p.rotation % len(p.catchUpGroups)
 	c := p.catchUpGroups[i]
@@ -251,6 +268,7 @@ func (p *pump) advanceCatchUpGroup() bool {
 	if !caughtUp && !c.empty() {
 		return moved
 	}
+
 	p.catchUpGroups = slices.Delete(p.catchUpGroups, i, i+1)
 	p.assignNeeded = len(p.waiting) > 0
 	for _, w := range c.members.items {
@@ -258,6 +276,7 @@ func (p *pump) advanceCatchUpGroup() bool {
 		p.markCaughtUp(w)
 		p.synced.add(w)
 	}
+
 	return true
 }
 

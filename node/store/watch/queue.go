@@ -4,29 +4,34 @@ import "raftsman.dev/node/store/kv"
 
 // This file has the pump's operations on a stream's queue. None of them blocks.
 
-// offer queues a revision's events for a watcher. It appends them to the watcher's last response if that is still queued
-// and small. room is whether all queues together have room for the revision. If the events do not fit, offer returns
-// false, and the watcher has to resume at this revision: the stream resumes it (Stream.requestResumeLocked) or the hub does
-// (pump.resumeRejected). Events of a canceled watcher are dropped.
+// offer queues a revision's events for a watcher. It appends them to the watcher's last response if that is still
+// queued and small. room is whether all queues together have room for the revision. If the events do not fit, offer
+// returns false, and the watcher has to resume at this revision: the stream resumes it (Stream.requestResumeLocked) or
+// the hub does (pump.resumeRejected). Events of a canceled watcher are dropped.
 func (s *Stream) offer(w *watcher, events []*Event, room bool) bool {
 	bytes := 0
 	for _, e := range events {
 		bytes += e.bytes()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if w.ended || s.mu.err != nil || s.cancelIfDeniedLocked(w) {
 		return true
 	}
+
 	reserve := s.hub.limits.reservedBytes
 	switch {
-	case s.mu.bytes > 0 && s.mu.bytes+bytes > s.hub.opts.StreamBytes, !room && bytes <= reserve && s.mu.bytes+bytes > reserve:
+	case s.mu.bytes > 0 && s.mu.bytes+bytes > s.hub.opts.StreamBytes, !room && bytes <= reserve &&
+		s.mu.bytes+bytes > reserve:
 		s.mu.blocked.add(w) // the queue is not empty: when it drains, the stream resumes the watcher
 		return false
 	case !room && bytes > reserve:
 		w.rejected = s.hub.pump.rejected.PushBack(w)
 		return false
 	}
+
 	s.hub.retain(events)
 	revision := events[0].KV.ModRevision
 	if w.lastResponse >= s.mu.first {
@@ -39,13 +44,17 @@ func (s *Stream) offer(w *watcher, events []*Event, room bool) bool {
 			return true
 		}
 	}
-	s.pushLocked(item{Response: Response{ID: w.ID, Revision: revision, Events: events, Request: &w.Request}, bytes: bytes})
+
+	s.pushLocked(item{
+		Response: Response{ID: w.ID, Revision: revision, Events: events, Request: &w.Request},
+		bytes:    bytes,
+	})
 	w.lastResponse = s.mu.first + uint64(len(s.mu.items)) - 1
 	return true
 }
 
-// queueProgress queues a progress notification for one watcher if the client has taken all events and the watcher's last
-// notification. Only then is the watcher idle, and the queue stays bounded.
+// queueProgress queues a progress notification for one watcher if the client has taken all events and the watcher's
+// last notification. Only then is the watcher idle, and the queue stays bounded.
 func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,28 +72,34 @@ func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 func (s *Stream) answerProgress(synced *watcherGroup) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.mu.oldestRequested > synced.revision {
 		return false
 	}
+
 	for _, w := range s.mu.watchers {
 		if !synced.hasCaughtUp(w) {
 			s.minProgress = max(w.next-1, w.Start)
 			return false
 		}
 	}
+
 	if s.mu.err != nil || len(s.mu.watchers) == 0 {
 		s.mu.progressRequested = false
 		return true
 	}
+
 	s.mu.progressRequested, s.mu.oldestRequested = s.mu.newestRequested > synced.revision, s.mu.newestRequested
 	for _, w := range s.mu.watchers {
 		w.lastResponse = 0 // later events must not be appended to responses before this one
 	}
+
 	if n := len(s.mu.items); n > 0 && s.mu.items[n-1].ID == -1 && !s.mu.items[n-1].Created {
 		s.mu.items[n-1].Revision = synced.revision
 	} else {
 		s.pushLocked(item{Response: Response{ID: -1, Revision: synced.revision}})
 	}
+
 	return !s.mu.progressRequested
 }
 

@@ -30,16 +30,38 @@ type world struct {
 
 func newWorld(t *testing.T, seed uint64) *world {
 	rng := rand.New(rand.NewPCG(seed, 0))
-	w := &world{t: t, rng: rng, store: newStore(), published: 1, keys: 2 + rng.IntN(30), now: time.Unix(1e9, 0), total: map[string]int{}}
+	w := &world{
+		t:         t,
+		rng:       rng,
+		store:     newStore(),
+		published: 1,
+		keys:      2 + rng.IntN(30),
+		now:       time.Unix(1e9, 0),
+		total:     map[string]int{},
+	}
+
 	w.hub = newHub(Options{
-		History: w.store.view, Revision: 1,
-		RingBytes: 1 + rng.IntN(4000), StreamBytes: 1 + rng.IntN(4000), QueueBytes: 1 + rng.Int64N(4000),
-		ProgressInterval: time.Minute, Rand: rand.New(rand.NewPCG(seed, 1)),
+		History:          w.store.view,
+		Revision:         1,
+		RingBytes:        1 + rng.IntN(4000),
+		StreamBytes:      1 + rng.IntN(4000),
+		QueueBytes:       1 + rng.Int64N(4000),
+		ProgressInterval: time.Minute,
+		Rand:             rand.New(rand.NewPCG(seed, 1)),
 	})
 	if rng.IntN(2) == 0 { // smaller than one revision
 		w.hub.opts.StreamBytes, w.hub.opts.QueueBytes = 1+rng.IntN(20), 1+rng.Int64N(60)
 	}
-	w.hub.limits = limits{events: 1 + rng.IntN(20), bytes: 1 + rng.IntN(1000), lookups: 1 + rng.IntN(5), catchUpGroups: 1 + rng.IntN(3), joinDistance: kv.Revision(rng.IntN(20)), reservedBytes: rng.IntN(600)}
+
+	w.hub.limits = limits{
+		events:        1 + rng.IntN(20),
+		bytes:         1 + rng.IntN(1000),
+		lookups:       1 + rng.IntN(5),
+		catchUpGroups: 1 + rng.IntN(3),
+		joinDistance:  kv.Revision(rng.IntN(20)),
+		reservedBytes: rng.IntN(600),
+	}
+
 	for range 1 + rng.IntN(5) {
 		w.clients = append(w.clients, newClient(w.hub, w.store))
 	}
@@ -82,7 +104,8 @@ func (w *world) publishAll() {
 func (w *world) compactSome() {
 	revision, compacted := w.store.revisions()
 	if revision > compacted {
-		w.unpublished = append(w.unpublished, w.store.compact(compacted+1+kv.Revision(w.rng.Int64N(int64(revision-compacted)))))
+		w.unpublished = append(w.unpublished,
+			w.store.compact(compacted+1+kv.Revision(w.rng.Int64N(int64(revision-compacted)))))
 	}
 }
 
@@ -92,9 +115,11 @@ func (w *world) switchOver() {
 	for range w.rng.IntN(4) {
 		w.write()
 	}
+
 	if w.rng.IntN(2) == 0 {
 		w.compactSome()
 	}
+
 	w.unpublished = nil
 	revision, compacted := w.store.revisions()
 	w.unpublished = append(w.unpublished, kv.Changes{Revision: revision, Compacted: compacted, Switched: true})
@@ -122,16 +147,19 @@ func (w *world) cancel() {
 	if len(c.live) == 0 || c.stream.mu.controls >= maxControls-1 {
 		return
 	}
+
 	ids := slices.Sorted(maps.Keys(c.live)) // sorted, so that a seed always picks the same one
 	id := ids[w.rng.IntN(len(ids))]
 	x := c.live[id]
 	if x.canceled {
 		return
 	}
+
 	ok, err := c.stream.Cancel(context.Background(), id)
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	x.canceled = ok // otherwise it was compacted, and its cancellation is queued
 }
 
@@ -143,7 +171,8 @@ func (w *world) reopen() {
 
 // step performs one random action.
 func (w *world) step() {
-	switch n := w.rng.IntN(100); {
+	n := w.rng.IntN(100)
+	switch {
 	case n < 19:
 		w.write()
 	case n < 20: // more than the pump handles in one turn, so that a catch-up group may overtake the synced group
@@ -177,7 +206,8 @@ func (w *world) step() {
 
 // checkQueuedBytes checks the size of all queues together, and counts how often watchers wait because of it.
 func (w *world) checkQueuedBytes() {
-	const revision = int64(5 * (eventOverhead + 2*len("k000value"))) // the largest revision of write, with previous versions
+	// The largest revision of write, with previous versions.
+	const revision = int64(5 * (eventOverhead + 2*len("k000value")))
 	maxBytes := w.hub.opts.QueueBytes + revision + int64(2*w.hub.limits.reservedBytes*len(w.clients))
 	if queued := w.hub.Stats().QueuedBytes; queued > maxBytes {
 		w.t.Fatalf("%d bytes are queued, want at most %d", queued, maxBytes)
@@ -187,21 +217,24 @@ func (w *world) checkQueuedBytes() {
 	}
 }
 
-// runUntilIdle runs the hub and the clients until nothing is left to do. It fails after a bounded number of turns. Like Hub.run
-// it stops calling the pump until the pump is woken, so that a missing wake-up is detected.
+// runUntilIdle runs the hub and the clients until nothing is left to do. It fails after a bounded number of turns. Like
+// Hub.run it stops calling the pump until the pump is woken, so that a missing wake-up is detected.
 func (w *world) runUntilIdle() {
 	w.publishAll()
 	for more, read := true, true; more || read; {
-		if w.turns++; w.turns > 1_000_000 {
+		w.turns++
+		if w.turns > 1_000_000 {
 			w.t.Fatal("the hub still has work after 1,000,000 turns")
 		}
 		if more {
 			more = w.hub.pump.turn()
 		}
+
 		read = false
 		for _, c := range w.clients {
 			read = c.read(w.t, 1+w.rng.IntN(20)) > 0 || read
 		}
+
 		select {
 		case <-w.hub.notify:
 			more = true
@@ -210,43 +243,53 @@ func (w *world) runUntilIdle() {
 	}
 }
 
-// checkEnd checks that every watcher has received all its events, that progress requests are answered, and that closed streams
-// leave nothing behind.
+// checkEnd checks that every watcher has received all its events, that progress requests are answered, and that closed
+// streams leave nothing behind.
 func (w *world) checkEnd() {
 	w.runUntilIdle()
 	for _, c := range w.clients {
 		c.requestProgress(w.published)
 	}
+
 	w.runUntilIdle()
 	for i, c := range w.clients {
 		future := false
 		for id, x := range c.live {
 			future = future || x.request.Start > w.published
 			if expected := x.expected(w.store.allEvents(), w.published); len(expected) > 0 || !x.createdSeen {
-				w.t.Errorf("watcher %d of stream %d %+v, at %d, misses %d events up to %d", id, i, x.request, x.next, len(expected), w.published)
+				w.t.Errorf("watcher %d of stream %d %+v, at %d, misses %d events up to %d",
+					id, i, x.request, x.next, len(expected), w.published)
 			}
 		}
+
 		if waits := c.stream.mu.progressRequested; waits != future {
 			w.t.Errorf("stream %d: open progress request: %v; watcher with a future start: %v", i, waits, future)
 		}
 		if len(c.live) > 0 && !future && c.lastProgress < c.requestedAt {
 			w.t.Errorf("stream %d: asked for progress at %d, received %d", i, c.requestedAt, c.lastProgress)
 		}
+
 		w.total["events"] += c.got
 		w.total["compacted"] += c.compacted
 		w.total["canceled at a large revision"] += c.large
 		w.total["deferred previous versions"] += c.deferred
 	}
-	if s := w.hub.Stats(); s.Behind != 0 || s.QueuedBytes != 0 || s.RingBytes > w.hub.opts.RingBytes || w.store.opened() != 0 {
+
+	s := w.hub.Stats()
+	if s.Behind != 0 || s.QueuedBytes != 0 || s.RingBytes > w.hub.opts.RingBytes || w.store.opened() != 0 {
 		w.t.Errorf("at rest: %+v, %d views are open", s, w.store.opened())
 	}
+
 	for _, c := range w.clients {
 		c.reason = ErrClosed
 		c.stream.Close()
 	}
+
 	w.runUntilIdle()
 	p := &w.hub.pump
-	if n := w.hub.Stats(); n.Watchers != 0 || n.Streams != 0 || len(p.synced.members.items)+len(p.catchUpGroups)+len(p.progressWatchers.items)+len(p.progressRequests.items)+p.rejected.Len() != 0 ||
+	n := w.hub.Stats()
+	if n.Watchers != 0 || n.Streams != 0 || len(p.synced.members.items)+len(p.catchUpGroups)+
+		len(p.progressWatchers.items)+len(p.progressRequests.items)+p.rejected.Len() != 0 ||
 		len(p.synced.index.keys) != 0 || p.synced.index.ranges != nil {
 		w.t.Errorf("closed streams left something behind: %+v, %+v", n, p)
 	}
@@ -260,6 +303,7 @@ func TestWatchersAgainstModel(t *testing.T) {
 	if testing.Short() {
 		worlds = 30
 	}
+
 	total := map[string]int{}
 	for seed := range uint64(worlds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
@@ -274,8 +318,12 @@ func TestWatchersAgainstModel(t *testing.T) {
 			}
 		})
 	}
+
 	t.Logf("in %d worlds: %v", worlds, total)
-	for _, what := range []string{"events", "compacted", "switches", "watches", "steps with full queues", "canceled at a large revision", "deferred previous versions"} {
+	for _, what := range []string{
+		"events", "compacted", "switches", "watches", "steps with full queues", "canceled at a large revision",
+		"deferred previous versions",
+	} {
 		if total[what] < worlds/4 {
 			t.Errorf("only %d %s: the test exercises too little", total[what], what)
 		}

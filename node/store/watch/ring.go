@@ -27,8 +27,8 @@ func newSpan(before, last kv.Revision, blocks [][]byte) span {
 	return s
 }
 
-// ring holds the newest spans, without a gap between them, in at most max bytes. Spans are never modified, so readers may
-// keep the ones that after has returned.
+// ring holds the newest spans, without a gap between them, in at most max bytes. Spans are never modified, so readers
+// may keep the ones that after has returned.
 type ring struct {
 	spans []span
 	bytes int

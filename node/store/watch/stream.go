@@ -29,8 +29,9 @@ type watcher struct {
 	rejected    *list.Element
 	progressDue int64 // when the next progress notification is due, in Unix nanoseconds of Tick; 0 is not set yet
 
-	ended        bool   // under the stream's lock: canceled or closed; no more responses are queued for it
-	lastResponse uint64 // under the stream's lock: number of the response to which its next events may be appended; 0 is none
+	ended bool // under the stream's lock: canceled or closed; no more responses are queued for it
+	// Under the stream's lock: number of the response to which its next events may be appended; 0 is none.
+	lastResponse uint64
 	lastProgress uint64 // under the stream's lock: number of its newest progress notification
 }
 
@@ -98,8 +99,8 @@ func (h *Hub) Stream() *Stream {
 }
 
 // Watch adds a watcher and queues the response that it was created, which precedes all its events. It waits while too
-// many responses to requests are queued. On an error nothing is queued: ErrDuplicate, ErrEmptyRange, kv.ErrCompacted for
-// a negative Start, the error of Request.Authorize or of the context, or the error that ended the stream.
+// many responses to requests are queued. On an error nothing is queued: ErrDuplicate, ErrEmptyRange, kv.ErrCompacted
+// for a negative Start, the error of Request.Authorize or of the context, or the error that ended the stream.
 func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 	if r.Start < 0 {
 		return 0, kv.ErrCompacted
@@ -107,6 +108,7 @@ func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 	if err := r.authorize(); err != nil {
 		return 0, err
 	}
+
 	w, err := newWatcher(s, r)
 	if err != nil {
 		return 0, err
@@ -115,26 +117,39 @@ func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 		return 0, err
 	}
 	defer s.mu.Unlock()
+
 	if err := s.assignIDLocked(w); err != nil {
 		return 0, err
 	}
+
 	// Queued under the stream's lock, so that the pump receives it before a command that removes the watcher.
 	revision, ok := s.hub.admit(w)
 	if !ok {
 		return 0, ErrClosed
 	}
+
 	s.mu.watchers[w.ID] = w
-	s.pushLocked(item{Response: Response{ID: w.ID, Revision: revision, Created: true, Request: &w.Request}, control: true})
+	s.pushLocked(item{
+		Response: Response{ID: w.ID, Revision: revision, Created: true, Request: &w.Request},
+		control:  true,
+	})
 	s.cancelIfDeniedLocked(w) // the permissions may have changed during the wait
 	return w.ID, nil
 }
 
 func newWatcher(s *Stream, r Request) (*watcher, error) {
 	keys := r.keys()
-	w := &watcher{Request: r, stream: s, single: keys.Single, key: string(keys.Lo), end: string(keys.Hi)}
+	w := &watcher{
+		Request: r,
+		stream:  s,
+		single:  keys.Single,
+		key:     string(keys.Lo),
+		end:     string(keys.Hi),
+	}
 	if keys.Hi != nil && w.key >= w.end {
 		return nil, fmt.Errorf("watch [%q, %q): %w", w.key, w.end, ErrEmptyRange)
 	}
+
 	return w, nil
 }
 
@@ -146,16 +161,18 @@ func (s *Stream) assignIDLocked(w *watcher) error {
 		}
 		return nil
 	}
+
 	for s.mu.watchers[s.mu.nextID] != nil {
 		s.mu.nextID++
 	}
+
 	w.ID = s.mu.nextID
 	s.mu.nextID++
 	return nil
 }
 
-// Cancel ends a watcher and queues the response that it was canceled. None of its events follow. Cancel returns false if
-// there is no such watcher. It waits and fails like Watch.
+// Cancel ends a watcher and queues the response that it was canceled. None of its events follow. Cancel returns false
+// if there is no such watcher. It waits and fails like Watch.
 func (s *Stream) Cancel(ctx context.Context, id int64) (bool, error) {
 	if err := s.awaitControlRoom(ctx); err != nil {
 		return false, err
@@ -175,7 +192,9 @@ func (s *Stream) endLocked(w *watcher, r Response, control bool) {
 	w.endLocked()
 	delete(s.mu.watchers, w.ID)
 	s.mu.blocked.remove(w)
-	r.ID, r.Canceled, r.Request = w.ID, true, &w.Request
+	r.ID = w.ID
+	r.Canceled = true
+	r.Request = &w.Request
 	s.pushLocked(item{Response: r, control: control})
 }
 
@@ -186,13 +205,24 @@ func (s *Stream) Reject(ctx context.Context, reason error) error {
 		return err
 	}
 	defer s.mu.Unlock()
-	s.pushLocked(item{Response: Response{ID: -1, Revision: s.hub.revision(), Created: true, Canceled: true, Err: reason}, control: true})
+
+	s.pushLocked(item{
+		Response: Response{
+			ID:       -1,
+			Revision: s.hub.revision(),
+			Created:  true,
+			Canceled: true,
+			Err:      reason,
+		},
+		control: true,
+	})
+
 	return nil
 }
 
-// Progress requests one response with ID -1. It is queued as soon as every watcher of the stream has received everything
-// up to the store's current revision or a later one. One response answers all requests whose revision it reaches; later
-// requests do not delay it. A stream without watchers gets no response.
+// Progress requests one response with ID -1. It is queued as soon as every watcher of the stream has received
+// everything up to the store's current revision or a later one. One response answers all requests whose revision it
+// reaches; later requests do not delay it. A stream without watchers gets no response.
 func (s *Stream) Progress() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -206,9 +236,9 @@ func (s *Stream) Progress() {
 	}
 }
 
-// Next returns the next response, in order. The caller must have sent the previous one: until this call its events count
-// towards Options.QueueBytes. The error is the context's or the one that ended the stream. In the latter case the queued
-// responses are lost, and the client resumes after the last revision that it has received.
+// Next returns the next response, in order. The caller must have sent the previous one: until this call its events
+// count towards Options.QueueBytes. The error is the context's or the one that ended the stream. In the latter case the
+// queued responses are lost, and the client resumes after the last revision that it has received.
 func (s *Stream) Next(ctx context.Context) (Response, error) {
 	for {
 		r, ok, err := s.take()
@@ -240,6 +270,7 @@ func (s *Stream) Previous(e *Event) (*kv.KeyValue, error) {
 func (s *Stream) take() (Response, bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.hub.release(s.mu.sending)
 	s.mu.sending = nil
 	if s.mu.err != nil {
@@ -249,6 +280,7 @@ func (s *Stream) take() (Response, bool, error) {
 	if len(s.mu.items) == 0 {
 		return Response{}, false, nil
 	}
+
 	it := s.popLocked()
 	s.mu.sending = it.Events
 	s.hub.events.Add(uint64(len(it.Events)))
@@ -256,6 +288,7 @@ func (s *Stream) take() (Response, bool, error) {
 	if len(s.mu.items) > 0 {
 		wake(s.notify)
 	}
+
 	return it.Response, true, nil
 }
 
@@ -267,24 +300,28 @@ func (s *Stream) popLocked() item {
 	if len(s.mu.items) == 0 {
 		s.mu.items = nil
 	}
+
 	s.mu.bytes -= it.bytes
 	if it.control {
 		s.mu.controls--
 		wake(s.controlRoom)
 	}
+
 	return it
 }
 
-// requestResumeLocked notifies the pump once that the queue has room again. It waits until half of the allowed size is free, so
-// that a watcher returns to history for more than a single response.
+// requestResumeLocked notifies the pump once that the queue has room again. It waits until half of the allowed size is
+// free, so that a watcher returns to history for more than a single response.
 func (s *Stream) requestResumeLocked() {
 	if len(s.mu.blocked.items) == 0 || s.mu.resumeRequested {
 		return
 	}
+
 	maxBytes := s.hub.opts.StreamBytes
 	if !s.hub.hasRoom() {
 		maxBytes = min(maxBytes, s.hub.limits.reservedBytes)
 	}
+
 	if s.mu.bytes <= maxBytes/2 {
 		s.mu.resumeRequested = true
 		s.hub.enqueue(func(p *pump) {
@@ -295,7 +332,8 @@ func (s *Stream) requestResumeLocked() {
 	}
 }
 
-// awaitControlRoom waits until a response to a request may be queued. It returns with the stream locked, unless it fails.
+// awaitControlRoom waits until a response to a request may be queued. It returns with the stream locked, unless it
+// fails.
 func (s *Stream) awaitControlRoom(ctx context.Context) error {
 	for {
 		s.mu.Lock()
@@ -309,6 +347,7 @@ func (s *Stream) awaitControlRoom(ctx context.Context) error {
 		case <-s.controlRoom:
 		}
 	}
+
 	if s.mu.err != nil || s.mu.controls < maxControls-1 {
 		wake(s.controlRoom) // for other waiting callers
 	}
@@ -316,6 +355,7 @@ func (s *Stream) awaitControlRoom(ctx context.Context) error {
 		s.mu.Unlock()
 		return err
 	}
+
 	return nil
 }
 
@@ -335,19 +375,25 @@ func (s *Stream) Close() { s.fail(ErrClosed) }
 func (s *Stream) fail(reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.mu.err != nil {
 		return
 	}
+
 	s.mu.err = reason
 	for _, it := range s.mu.items {
 		s.hub.release(it.Events)
 	}
+
 	s.hub.release(s.mu.sending)
-	s.mu.items, s.mu.bytes, s.mu.sending = nil, 0, nil
+	s.mu.items = nil
+	s.mu.bytes = 0
+	s.mu.sending = nil
 	s.mu.blocked.take()
 	for _, w := range s.mu.watchers {
 		w.endLocked()
 	}
+
 	wake(s.notify)
 	wake(s.controlRoom)
 	s.hub.removeStream(s)

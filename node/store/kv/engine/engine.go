@@ -8,8 +8,8 @@ import (
 	"io"
 )
 
-// ErrCorrupt matches all errors about damaged stored data. Both engines return it when they open and when they read, with
-// the name of the damaged file or row.
+// ErrCorrupt matches all errors about damaged stored data. Both engines return it when they open and when they read,
+// with the name of the damaged file or row.
 var ErrCorrupt = errors.New("store is damaged")
 
 // Engine stores the generations of one store. Calls must not be concurrent, except for Open and Remove of different
@@ -21,8 +21,8 @@ type Engine interface {
 	// SetCurrent makes a generation the current one, atomically and durably.
 	SetCurrent(number uint64) error
 	// Open opens a generation, which can be open only once at a time. If exists is set and it does not exist, that is
-	// corruption; if exists is not set, it is created. onCorruption is called, on any goroutine, for each corruption that a read
-	// or the engine itself finds. The failed read returns an error as well.
+	// corruption; if exists is not set, it is created. onCorruption is called, on any goroutine, for each corruption
+	// that a read or the engine itself finds. The failed read returns an error as well.
 	Open(number uint64, exists bool, onCorruption func(error)) (DB, error)
 	// Remove removes a generation that is not open. It is no error if it does not exist.
 	Remove(number uint64) error
@@ -55,8 +55,8 @@ type Iterator interface {
 // Finder looks up single rows in the state that was the newest when it was created. It is cheaper than Get for missing
 // rows.
 type Finder interface {
-	// Find returns the value of a key, which is valid until the next call and must not be modified. ok is false if there is
-	// no such row.
+	// Find returns the value of a key, which is valid until the next call and must not be modified. ok is false if
+	// there is no such row.
 	Find(key []byte) (value []byte, ok bool, err error)
 	Close() error
 }
@@ -67,9 +67,9 @@ type Snapshot interface {
 	io.Closer
 }
 
-// DB is an open generation. Reads see its newest state. Only one goroutine may commit; all other calls are safe at the same
-// time. There is no write-ahead log: a loss of power goes back to the state after some complete batch, not older than the
-// last successful Flush.
+// DB is an open generation. Reads see its newest state. Only one goroutine may commit; all other calls are safe at the
+// same time. There is no write-ahead log: a loss of power goes back to the state after some complete batch, not older
+// than the last successful Flush.
 type DB interface {
 	Reader
 	// NewDurableIter is NewIter on the state that would survive a loss of power now.

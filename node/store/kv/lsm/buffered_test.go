@@ -11,8 +11,10 @@ import (
 // TestBufferedTables: each call that ends a series of writes passes them to the file, or returns their error.
 func TestBufferedTables(t *testing.T) {
 	for name, end := range map[string]func(vfs.File) error{
-		"Sync": vfs.File.Sync, "SyncData": vfs.File.SyncData, "Close": vfs.File.Close,
-		"SyncTo": func(f vfs.File) error { _, err := f.SyncTo(3); return err },
+		"Sync":     vfs.File.Sync,
+		"SyncData": vfs.File.SyncData,
+		"Close":    vfs.File.Close,
+		"SyncTo":   func(f vfs.File) error { _, err := f.SyncTo(3); return err },
 	} {
 		for _, failure := range []error{nil, errorfs.ErrInjected} {
 			writes := 0
@@ -23,15 +25,18 @@ func TestBufferedTables(t *testing.T) {
 				writes++
 				return failure
 			}))
+
 			f, err := bufferedFS{disk}.Create("1.sst", flushing)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for range 3 {
 				if _, err := f.Write([]byte{1}); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			if err := end(f); !errors.Is(err, failure) || writes != 1 {
 				t.Errorf("%s returns %v after %d writes, want %v after one", name, err, writes, failure)
 			}

@@ -9,9 +9,10 @@ import (
 )
 
 // During writes, a flush or compaction that is not urgent is throttled: after at least minWork it pauses for a
-// multiple of the time worked (flushPauseFactor, compactionPauseFactor), but at most maxPause. This leaves the processors to requests,
-// however few there are. Flushes hold memory and therefore pause less. Optional compactions, which make reads cheaper after
-// many deletions, start at most once per optionalEvery. Once there were no writes for idleAfter, nothing is throttled.
+// multiple of the time worked (flushPauseFactor, compactionPauseFactor), but at most maxPause. This leaves the
+// processors to requests, however few there are. Flushes hold memory and therefore pause less. Optional compactions,
+// which make reads cheaper after many deletions, start at most once per optionalEvery. Once there were no writes for
+// idleAfter, nothing is throttled.
 const (
 	minWork               = 500 * time.Microsecond
 	flushPauseFactor      = 4
@@ -46,7 +47,12 @@ type throttler struct {
 }
 
 func newThrottler(c Clock) *throttler {
-	return &throttler{clock: c, wake: make(chan struct{}, 1), closing: make(chan struct{}), stopped: make(chan struct{})}
+	return &throttler{
+		clock:   c,
+		wake:    make(chan struct{}, 1),
+		closing: make(chan struct{}),
+		stopped: make(chan struct{}),
+	}
 }
 
 // install installs p in a database's options, if there is a clock.
@@ -57,8 +63,8 @@ func (p *throttler) install(o *pebble.Options) {
 	o.FS = throttledFS{o.FS, p}
 	o.EventListener.FlushBegin = func(i pebble.FlushInfo) { p.flushUrgent.Store(i.Input > 1) }
 	o.Experimental.CompactionScheduler = p
-	// A second compaction is never started. Pebble allows two when compactions are behind, which tells the throttler that the
-	// running one is urgent.
+	// A second compaction is never started. Pebble allows two when compactions are behind, which tells the throttler
+	// that the running one is urgent.
 	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 2 }
 	o.Experimental.L0CompactionConcurrency = urgentSublevels
 	o.Experimental.CompactionGarbageFractionForMaxConcurrency = func() float64 { return 0 } // deletions are not urgent
@@ -70,15 +76,15 @@ func (p *throttler) Register(_ int, db pebble.DBForCompaction) {
 	go p.run()
 }
 
-// Unregister implements pebble.CompactionScheduler. Afterwards the throttler makes no more calls to the database, and running
-// work finishes without pauses.
+// Unregister implements pebble.CompactionScheduler. Afterwards the throttler makes no more calls to the database, and
+// running work finishes without pauses.
 func (p *throttler) Unregister() {
 	close(p.closing)
 	<-p.stopped
 }
 
-// TrySchedule implements pebble.CompactionScheduler. It always declines: Pebble remembers the compaction, and run starts
-// it.
+// TrySchedule implements pebble.CompactionScheduler. It always declines: Pebble remembers the compaction, and run
+// starts it.
 func (p *throttler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	p.signal()
 	return false, nil
@@ -98,6 +104,7 @@ func (p *throttler) signal() {
 // run starts one compaction after another until the database is closed.
 func (p *throttler) run() {
 	defer close(p.stopped)
+
 	activity := p.begin(0)
 	var optional time.Time // start of the last optional compaction
 	for {
@@ -114,16 +121,18 @@ func (p *throttler) run() {
 	}
 }
 
-// next starts the waiting compaction if it is its turn. wait is the time until the next check of a postponed compaction, or
-// 0 if there is none.
+// next starts the waiting compaction if it is its turn. wait is the time until the next check of a postponed
+// compaction, or 0 if there is none.
 func (p *throttler) next(activity *work, optional *time.Time) (wait time.Duration) {
 	if p.running.Load() {
 		return 0
 	}
+
 	waiting, which := p.db.GetWaitingCompaction()
 	if !waiting {
 		return 0
 	}
+
 	now := p.clock.Now()
 	if idle := activity.idle(now); which.Optional && !idle && now.Sub(*optional) < optionalEvery {
 		return idleAfter
@@ -131,6 +140,7 @@ func (p *throttler) next(activity *work, optional *time.Time) (wait time.Duratio
 	if which.Optional {
 		*optional = now
 	}
+
 	p.running.Store(true)
 	if !p.db.Schedule(&compactionGrant{throttler: p}) {
 		p.running.Store(false)
@@ -149,7 +159,13 @@ type work struct {
 
 func (p *throttler) begin(times int) work {
 	now := p.clock.Now()
-	return work{throttler: p, pauseFactor: times, since: now, last: now, written: p.written.Load()}
+	return work{
+		throttler:   p,
+		pauseFactor: times,
+		since:       now,
+		last:        now,
+		written:     p.written.Load(),
+	}
 }
 
 // pauseIfDue is called frequently during the work, and pauses when a pause is due.
@@ -159,13 +175,17 @@ func (w *work) pauseIfDue(urgent bool) {
 	if worked < minWork {
 		return
 	}
-	if w.since = now; w.idle(now) || urgent {
+
+	w.since = now
+	if w.idle(now) || urgent {
 		return
 	}
+
 	select {
 	case <-w.throttler.clock.After(min(time.Duration(w.pauseFactor)*worked, maxPause)):
 	case <-w.throttler.closing:
 	}
+
 	w.since = w.throttler.clock.Now()
 }
 

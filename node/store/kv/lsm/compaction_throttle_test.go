@@ -17,11 +17,14 @@ type manualClock struct {
 }
 
 func (h *manualClock) throttler() *throttler {
-	return newThrottler(Clock{Now: func() time.Time { return h.at }, After: func(d time.Duration) <-chan time.Time {
-		h.pauses = append(h.pauses, d)
-		h.at = h.at.Add(d)
-		return expiredTimer()
-	}})
+	return newThrottler(Clock{
+		Now: func() time.Time { return h.at },
+		After: func(d time.Duration) <-chan time.Time {
+			h.pauses = append(h.pauses, d)
+			h.at = h.at.Add(d)
+			return expiredTimer()
+		},
+	})
 }
 
 // expiredTimer returns a channel that is ready, as After does for a time that has passed.
@@ -37,6 +40,7 @@ func TestPauses(t *testing.T) {
 	p := h.throttler()
 	const restTimes = 3
 	w := p.begin(restTimes)
+
 	for _, c := range []struct {
 		what   string
 		worked time.Duration
@@ -59,11 +63,13 @@ func TestPauses(t *testing.T) {
 		if c.writes {
 			p.written.Add(1)
 		}
+
 		w.pauseIfDue(c.urgent)
 		var got time.Duration
 		for _, d := range h.pauses {
 			got += d
 		}
+
 		if got != c.want {
 			t.Errorf("%s: rests for %v, want %v", c.what, got, c.want)
 		}
@@ -73,7 +79,10 @@ func TestPauses(t *testing.T) {
 // TestCloseEndsPause: a pause does not delay the close of the database.
 func TestCloseEndsPause(t *testing.T) {
 	now := time.Unix(1000, 0)
-	p := newThrottler(Clock{Now: func() time.Time { return now }, After: func(time.Duration) <-chan time.Time { return nil }})
+	p := newThrottler(Clock{
+		Now:   func() time.Time { return now },
+		After: func(time.Duration) <-chan time.Time { return nil },
+	})
 	w := p.begin(1)
 	now = now.Add(minWork)
 	close(p.closing)
@@ -101,8 +110,8 @@ func (w *fakeDB) Schedule(h pebble.CompactionGrantHandle) bool {
 	return true
 }
 
-// TestOneCompactionAtATime: the next compaction starts when the previous one is done, and none starts after the database is
-// closed.
+// TestOneCompactionAtATime: the next compaction starts when the previous one is done, and none starts after the
+// database is closed.
 func TestOneCompactionAtATime(t *testing.T) {
 	db := &fakeDB{optional: make([]bool, 3), started: make(chan pebble.CompactionGrantHandle, 3)}
 	p := newThrottler(Clock{Now: time.Now, After: time.After})
@@ -112,6 +121,7 @@ func TestOneCompactionAtATime(t *testing.T) {
 			t.Fatal("a compaction has begun on the caller's goroutine")
 		}
 	}
+
 	first := <-db.started
 	p.TrySchedule()
 	select {
@@ -119,11 +129,13 @@ func TestOneCompactionAtATime(t *testing.T) {
 		t.Fatal("a second compaction has begun beside the first")
 	default:
 	}
+
 	first.Done()
 	second := <-db.started
 	p.Unregister()
 	second.Done()
-	if p.TrySchedule(); len(db.started) > 0 {
+	p.TrySchedule()
+	if len(db.started) > 0 {
 		t.Fatal("a compaction has begun after the end")
 	}
 }
@@ -136,6 +148,7 @@ func TestOptionalCompactionsWait(t *testing.T) {
 	p.db = db
 	activity := p.begin(0)
 	var last time.Time
+
 	begins := func(optional bool) bool {
 		db.optional = []bool{optional}
 		wait := p.next(&activity, &last)
@@ -150,6 +163,7 @@ func TestOptionalCompactionsWait(t *testing.T) {
 			return false
 		}
 	}
+
 	for i, c := range []struct {
 		after            time.Duration
 		writes, optional bool
@@ -173,28 +187,39 @@ func TestOptionalCompactionsWait(t *testing.T) {
 func TestPebbleIsThrottled(t *testing.T) {
 	var p *throttler
 	var ticks, rests atomic.Int64
-	p = newThrottler(Clock{Now: func() time.Time { return time.Unix(1000, ticks.Add(int64(minWork))) }, After: func(time.Duration) <-chan time.Time {
-		rests.Add(1)
-		p.written.Add(1) // simulates constant writes
-		return expiredTimer()
-	}})
-	options := New("", Options{FS: vfs.NewMem(), MemTableBytes: 1 << 20, Logger: discardLogger{}}).options(func(err error) { t.Error(err) })
+
+	p = newThrottler(Clock{
+		Now: func() time.Time { return time.Unix(1000, ticks.Add(int64(minWork))) },
+		After: func(time.Duration) <-chan time.Time {
+			rests.Add(1)
+			p.written.Add(1) // simulates constant writes
+			return expiredTimer()
+		},
+	})
+
+	options := New("", Options{FS: vfs.NewMem(), MemTableBytes: 1 << 20, Logger: discardLogger{}}).options(
+		func(err error) { t.Error(err) })
 	p.install(options)
 	var hurry atomic.Bool // makes flushes urgent, so that they do not pause
 	paced := options.EventListener.FlushBegin
+
 	options.EventListener.FlushBegin = func(i pebble.FlushInfo) {
-		if paced(i); hurry.Load() {
+		paced(i)
+		if hurry.Load() {
 			p.flushUrgent.Store(true)
 		}
 	}
+
 	d, err := pebble.Open("db", options)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	flush := func() {
 		for _, kind := range "akhz\xff" {
 			for i := range 200 { // fits into one memtable
-				if err := d.Set(fmt.Appendf([]byte{byte(kind)}, "%06d", i), make([]byte, 100), pebble.NoSync); err != nil {
+				err := d.Set(fmt.Appendf([]byte{byte(kind)}, "%06d", i), make([]byte, 100), pebble.NoSync)
+				if err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -204,9 +229,12 @@ func TestPebbleIsThrottled(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if flush(); rests.Load() == 0 {
+
+	flush()
+	if rests.Load() == 0 {
 		t.Error("a flush did not rest")
 	}
+
 	hurry.Store(true)
 	rests.Store(0)
 	flush()
@@ -217,10 +245,12 @@ func TestPebbleIsThrottled(t *testing.T) {
 	if rests.Load() == 0 {
 		t.Error("a compaction did not rest")
 	}
+
 	levels, err := d.SSTables()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tables := 0
 	for _, level := range levels {
 		for _, table := range level {
@@ -230,6 +260,7 @@ func TestPebbleIsThrottled(t *testing.T) {
 			}
 		}
 	}
+
 	if tables < 5 {
 		t.Errorf("there are %d tables", tables)
 	}
@@ -242,6 +273,7 @@ type discardLogger struct{}
 
 func (discardLogger) Infof(string, ...any)  {}
 func (discardLogger) Errorf(string, ...any) {}
+
 func (discardLogger) Fatalf(format string, args ...any) {
 	panic(fmt.Sprintf(format, args...))
 }

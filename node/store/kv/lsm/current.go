@@ -53,6 +53,7 @@ func (e *Engine) Current() (number uint64, ok bool, err error) {
 		return 0, false, fmt.Errorf("store %s: %w", e.dir, err)
 	}
 	defer f.Close()
+
 	b, err := io.ReadAll(io.LimitReader(f, 64))
 	if err != nil {
 		return 0, false, fmt.Errorf("store %s: %w", e.dir, err)
@@ -60,35 +61,44 @@ func (e *Engine) Current() (number uint64, ok bool, err error) {
 	if number, err = decodeCurrent(b); err != nil {
 		return 0, false, fmt.Errorf("store: %s is damaged: %w", path, err)
 	}
+
 	if _, err := e.opts.FS.Stat(e.path(generationName(number))); err != nil {
 		if isNotExist(err) {
 			err = errors.Join(err, engine.ErrCorrupt)
 		}
 		return 0, false, fmt.Errorf("store: open the generation that is named in %s: %w", path, err)
 	}
+
 	return number, true, nil
 }
 
 // checkNew checks that a store without the file current is new. It may contain generation 1 without tables, from an
-// interrupted first start, and removes it. Tables are only written after the file, so a generation with tables means that
-// the file was lost.
+// interrupted first start, and removes it. Tables are only written after the file, so a generation with tables means
+// that the file was lost.
 func (e *Engine) checkNew() error {
 	names, err := e.generations()
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		files, err := e.opts.FS.List(e.path(name))
 		if err != nil {
 			return fmt.Errorf("store %s: %w", e.dir, err)
 		}
-		if name != generationName(1) || slices.ContainsFunc(files, func(f string) bool { return strings.HasSuffix(f, ".sst") }) {
-			return fmt.Errorf("store %s contains %s, but the file %s, which names the current generation, is missing: %w", e.dir, name, currentFile, engine.ErrCorrupt)
+
+		if name != generationName(1) ||
+			slices.ContainsFunc(files, func(f string) bool { return strings.HasSuffix(f, ".sst") }) {
+			return fmt.Errorf(
+				"store %s contains %s, but the file %s, which names the current generation, is missing: %w",
+				e.dir, name, currentFile, engine.ErrCorrupt)
 		}
+
 		if err := e.remove(name); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -109,6 +119,7 @@ func (e *Engine) SetCurrent(number uint64) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = f.Write(encodeCurrent(number))
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
@@ -116,6 +127,7 @@ func (e *Engine) SetCurrent(number uint64) error {
 	if err := fs.Rename(temp, e.path(currentFile)); err != nil {
 		return err
 	}
+
 	return syncDir(fs, e.dir)
 }
 
@@ -144,6 +156,7 @@ func (e *Engine) RemoveOthers(current uint64) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		if name == generationName(current) {
 			continue
@@ -152,5 +165,6 @@ func (e *Engine) RemoveOthers(current uint64) error {
 			return err
 		}
 	}
+
 	return e.remove(tempFile)
 }

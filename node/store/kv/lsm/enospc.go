@@ -9,16 +9,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// DiskFullPolicy makes a store wait while the disk is full or the process has no file descriptor left. Pebble itself retries a
-// failed table forever without a pause, and ends the process if there is no space for its manifest.
+// DiskFullPolicy makes a store wait while the disk is full or the process has no file descriptor left. Pebble itself
+// retries a failed table forever without a pause, and ends the process if there is no space for its manifest.
 type DiskFullPolicy struct {
-	// Wait is called, on any goroutine, before an operation is retried that found no space or no descriptor, and before the
-	// next table after one that failed for any reason. The retry starts when Wait returns. Until then reads continue, and
-	// so do batches while there is space in the memtables.
+	// Wait is called, on any goroutine, before an operation is retried that found no space or no descriptor, and before
+	// the next table after one that failed for any reason. The retry starts when Wait returns. Until then reads
+	// continue, and so do batches while there is space in the memtables.
 	//
-	// Wait returns an error, which must match its argument, if the store should be closed: the table then fails with it,
-	// and Pebble can be closed. Pebble keeps retrying until it is closed, so Wait must block for a moment even then. nil: a
-	// full disk is an error like any other.
+	// Wait returns an error, which must match its argument, if the store should be closed: the table then fails with
+	// it, and Pebble can be closed. Pebble keeps retrying until it is closed, so Wait must block for a moment even
+	// then. nil: a full disk is an error like any other.
 	Wait func(error) error
 	// ReserveBytes is the free disk space, in bytes, that tables must leave to the manifest and the Raft log.
 	ReserveBytes uint64
@@ -34,8 +34,8 @@ func isNoDescriptor(err error) bool {
 }
 
 // retryFS is a file system that waits when the disk is full. A table fails at most once per call of Wait. All other
-// writes are retried until there is space, even if Wait returns an error: without space for its manifest Pebble would end
-// the process.
+// writes are retried until there is space, even if Wait returns an error: without space for its manifest Pebble would
+// end the process.
 type retryFS struct {
 	vfs.FS
 	policy   DiskFullPolicy
@@ -151,7 +151,8 @@ func (f *retryFile) Write(b []byte) (int, error) {
 }
 
 func (f *retryFile) writeTable(b []byte) (int, error) {
-	if f.written += len(b); f.written >= reserveCheckBytes {
+	f.written += len(b)
+	if f.written >= reserveCheckBytes {
 		f.written = 0
 		if err := f.fs.checkReserve(f.name); err != nil {
 			return 0, f.save(err)

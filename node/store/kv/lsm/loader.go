@@ -16,15 +16,16 @@ import (
 const (
 	// memTables is the size of a loaded table, in memtables.
 	memTables = 2
-	// syncBytes is how many bytes of a table may be in the page cache before they are synced. A whole table in one burst
-	// would delay the next sync of the Raft log on the same disk.
+	// syncBytes is how many bytes of a table may be in the page cache before they are synced. A whole table in one
+	// burst would delay the next sync of the Raft log on the same disk.
 	syncBytes = 512 << 10
 	// lowestLevel is the level into which an empty database ingests tables.
 	lowestLevel = 6
 )
 
-// loader fills an empty database with rows in key order: it writes tables in a directory beside the database, which then
-// ingests them. After an interruption, the next start removes that directory like a generation that is not current.
+// loader fills an empty database with rows in key order: it writes tables in a directory beside the database, which
+// then ingests them. After an interruption, the next start removes that directory like a generation that is not
+// current.
 type loader struct {
 	db      *pebble.DB
 	fs      vfs.FS
@@ -42,7 +43,10 @@ func newLoader(db *pebble.DB, e *Engine, number uint64) *loader {
 	options := e.options(func(error) {}) // only used for writing
 	options.EnsureDefaults()
 	return &loader{
-		db: db, fs: e.opts.FS, dir: e.path(generationName(number) + "-tables"), limit: memTables * int(e.opts.MemTableBytes),
+		db:      db,
+		fs:      e.opts.FS,
+		dir:     e.path(generationName(number) + "-tables"),
+		limit:   memTables * int(e.opts.MemTableBytes),
 		options: options.MakeWriterOptions(lowestLevel, Format.MaxTableFormat()),
 	}
 }
@@ -57,7 +61,9 @@ func (l *loader) Set(key, value []byte) error {
 	if err := l.writer.Set(key, value); err != nil {
 		return err
 	}
-	if l.bytes += len(key) + len(value); l.bytes < l.limit {
+
+	l.bytes += len(key) + len(value)
+	if l.bytes < l.limit {
 		return nil
 	}
 	return l.seal()
@@ -69,11 +75,13 @@ func (l *loader) begin() error {
 			return err
 		}
 	}
+
 	path := l.fs.PathJoin(l.dir, fmt.Sprintf("%06d.sst", len(l.paths)))
 	f, err := l.fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
+
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: syncBytes})
 	l.writer, l.bytes = sstable.NewWriter(objstorageprovider.NewFileWritable(f), l.options), 0
 	l.paths = append(l.paths, path)

@@ -1,15 +1,15 @@
-// Package lsm is the storage engine for production: each generation is a Pebble database without a write-ahead log, in a
-// directory of its own beside the file that names the current one. The package doc of kv specifies the files.
+// Package lsm is the storage engine for production: each generation is a Pebble database without a write-ahead log, in
+// a directory of its own beside the file that names the current one. The package doc of kv specifies the files.
 //
 // # Throttled compactions
 //
 // During writes, flushes and compactions that are not urgent pause regularly, which leaves the processors to requests
-// (compaction_throttle.go). On two cores, the p99 of puts fell to 0.7 with 64 and 1000 clients, and from 215 ms to between 27
-// and 72 ms while 100,000 leases expire. These figures include a change of the tables' boundaries, see
+// (compaction_throttle.go). On two cores, the p99 of puts fell to 0.7 with 64 and 1000 clients, and from 215 ms to
+// between 27 and 72 ms while 100,000 leases expire. These figures include a change of the tables' boundaries, see
 // hack/e2e/bench/findings.md.
 //
-// A zero Options.Clock turns throttling off. To remove it, delete that field and the throttler; Pebble then uses its own
-// scheduler. Nothing on disk changes.
+// A zero Options.Clock turns throttling off. To remove it, delete that field and the throttler; Pebble then uses its
+// own scheduler. Nothing on disk changes.
 package lsm
 
 import (
@@ -26,8 +26,8 @@ import (
 	"raftsman.dev/node/store/kv/engine"
 )
 
-// Format is the version of Pebble's own files. It is pinned, not the newest one: as long as the layout version is the same,
-// the previous release must be able to read what a newer Pebble writes.
+// Format is the version of Pebble's own files. It is pinned, not the newest one: as long as the layout version is the
+// same, the previous release must be able to read what a newer Pebble writes.
 const Format = pebble.FormatValueSeparation
 
 // Options configure the engine. All fields up to BlockCacheBytes, and Logger, are required.
@@ -67,13 +67,17 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 	// Pebble deducts the memtables (the active one and the one being flushed) from the size of the cache.
 	cache := pebble.NewCache(e.opts.BlockCacheBytes + 2*int64(e.opts.MemTableBytes))
 	defer cache.Unref()
+
 	options, throttler := e.options(onCorruption), newThrottler(e.opts.Clock)
-	options.Cache, options.ErrorIfNotExists, options.ReadOnly = cache, exists, e.opts.ReadOnly
+	options.Cache = cache
+	options.ErrorIfNotExists = exists
+	options.ReadOnly = e.opts.ReadOnly
 	throttler.install(options)
 	p, err := pebble.Open(dir, options)
 	if err != nil {
 		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
 	}
+
 	return db{p, number, e, throttler}, nil
 }
 
@@ -94,6 +98,7 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 			onCorruption(fmt.Errorf("%s: %w", info.Path, errors.Join(info.Details, engine.ErrCorrupt)))
 		}},
 	}
+
 	// A bloom filter avoids most reads of tables that do not contain the key. A single-level index saves one block per
 	// read.
 	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), IndexBlockSize: 256 << 10}
@@ -103,9 +108,9 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	return options
 }
 
-// splitByKind ends a table whenever the first byte of the keys changes. Rows of different kinds are never in one table, so a
-// compaction can process one kind alone. From level 0 Pebble still adds adjacent tables that overlap nothing below, as long
-// as the compaction does not become too large.
+// splitByKind ends a table whenever the first byte of the keys changes. Rows of different kinds are never in one table,
+// so a compaction can process one kind alone. From level 0 Pebble still adds adjacent tables that overlap nothing
+// below, as long as the compaction does not become too large.
 func splitByKind(start []byte) (pebble.SpanPolicy, []byte, error) {
 	if len(start) == 0 || start[0] == 0xff {
 		return pebble.SpanPolicy{}, nil, nil
@@ -113,8 +118,8 @@ func splitByKind(start []byte) (pebble.SpanPolicy, []byte, error) {
 	return pebble.SpanPolicy{}, []byte{start[0] + 1}, nil
 }
 
-// openError adds ErrCorrupt to a failure to open the database, unless the operating system reports another cause (a held
-// lock, missing permission, a full disk, ...): then the data may be intact.
+// openError adds ErrCorrupt to a failure to open the database, unless the operating system reports another cause (a
+// held lock, missing permission, a full disk, ...): then the data may be intact.
 func openError(err error) error {
 	var errno syscall.Errno
 	if errors.As(err, &errno) && errno != syscall.ENOENT {
@@ -184,8 +189,8 @@ func (d db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
 
 func (d db) NewSnapshot() engine.Snapshot { return snapshot{d.DB.NewSnapshot()} }
 
-// NewFinder uses an iterator that also checks the bloom filters of the lowest level. Get does not: it reads a block of that
-// level to find that a key is missing.
+// NewFinder uses an iterator that also checks the bloom filters of the lowest level. Get does not: it reads a block of
+// that level to find that a key is missing.
 func (d db) NewFinder(lo, hi []byte) (engine.Finder, error) {
 	it, err := d.DB.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, UseL6Filters: true})
 	if err != nil {

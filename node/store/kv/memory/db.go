@@ -54,7 +54,8 @@ func (b *db) NewLoader() engine.Loader { return loader{&batch{db: b}} }
 func (b *db) Flush() error {
 	b.d.mu.Lock()
 	defer b.d.mu.Unlock()
-	return b.d.doLocked(OpFlush, fmt.Sprintf("flush generation %d", b.g.number), func() { b.g.flush(len(b.g.unflushed)) })
+	return b.d.doLocked(OpFlush, fmt.Sprintf("flush generation %d", b.g.number),
+		func() { b.g.flush(len(b.g.unflushed)) })
 }
 
 func (b *db) Size() int64 {
@@ -214,12 +215,14 @@ func (g *generation) add(s rows) {
 	if len(g.unflushed) <= maxStates {
 		return
 	}
+
 	kept := g.unflushed[:0]
 	for i, s := range g.unflushed {
 		if i%2 == 0 { // the newest state has an even index
 			kept = append(kept, s)
 		}
 	}
+
 	clear(g.unflushed[len(kept):])
 	g.unflushed = kept
 }

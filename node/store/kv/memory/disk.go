@@ -2,9 +2,9 @@
 // power, fill up, fail and corrupt data. It is deterministic: it has no goroutines, clock or random source of its own.
 // Pebble makes older memtables durable at any time; here this happens when the caller requests it (FlushSome).
 //
-// A state is an immutable list of rows, so a snapshot needs no copy. The disk also keeps the state after each batch since the
-// newest durable one. A loss of power goes back to one of these states, never to one in between. Pebble behaves
-// in the same way, because its flushes are atomic.
+// A state is an immutable list of rows, so a snapshot needs no copy. The disk also keeps the state after each batch
+// since the newest durable one. A loss of power goes back to one of these states, never to one in between. Pebble
+// behaves in the same way, because its flushes are atomic.
 package memory
 
 import (
@@ -19,11 +19,12 @@ import (
 	"raftsman.dev/node/store/kv/engine"
 )
 
-// maxStates is the maximum number of states that are kept for a loss of power. Beyond it every other one is dropped, as if
-// memtables were larger.
+// maxStates is the maximum number of states that are kept for a loss of power. Beyond it every other one is dropped, as
+// if memtables were larger.
 const maxStates = 256
 
-// Disk is the simulated disk of one store and implements engine.Engine. It knows which data would survive a loss of power.
+// Disk is the simulated disk of one store and implements engine.Engine. It knows which data would survive a loss of
+// power.
 type Disk struct {
 	mu struct {
 		sync.Mutex
@@ -72,39 +73,49 @@ func New() *Disk {
 func (d *Disk) Current() (number uint64, ok bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if err := d.injectedErrorLocked(OpOpen, "read the current generation"); err != nil {
 		return 0, false, err
 	}
 	if d.mu.nameCorrupt {
 		return 0, false, fmt.Errorf("the name of the current generation is damaged: %w", engine.ErrCorrupt)
 	}
+
 	if d.mu.current != 0 {
 		if d.mu.generations[d.mu.current] == nil {
 			return 0, false, fmt.Errorf("current generation %d does not exist: %w", d.mu.current, engine.ErrCorrupt)
 		}
 		return d.mu.current, true, nil
 	}
+
 	for _, number := range slices.Sorted(maps.Keys(d.mu.generations)) {
 		if number != 1 || len(d.mu.generations[number].durable) > 0 {
-			return 0, false, fmt.Errorf("generation %d exists, but none is the current one: %w", number, engine.ErrCorrupt)
+			return 0, false, fmt.Errorf("generation %d exists, but none is the current one: %w",
+				number, engine.ErrCorrupt)
 		}
 		delete(d.mu.generations, number)
 	}
+
 	return 0, false, nil
 }
 
 func (d *Disk) SetCurrent(number uint64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.doLocked(OpSwitch, fmt.Sprintf("make generation %d current", number), func() { d.mu.current, d.mu.nameCorrupt = number, false })
+	return d.doLocked(OpSwitch, fmt.Sprintf("make generation %d current", number), func() {
+		d.mu.current = number
+		d.mu.nameCorrupt = false
+	})
 }
 
 func (d *Disk) Open(number uint64, exists bool, onCorruption func(error)) (engine.DB, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if err := d.injectedErrorLocked(OpOpen, fmt.Sprintf("open generation %d", number)); err != nil {
 		return nil, err
 	}
+
 	g := d.mu.generations[number]
 	switch {
 	case g != nil && g.open:
@@ -115,6 +126,7 @@ func (d *Disk) Open(number uint64, exists bool, onCorruption func(error)) (engin
 		g = &generation{number: number}
 		d.mu.generations[number] = g
 	}
+
 	g.open = true
 	return &db{d: d, g: g, onCorruption: onCorruption}, nil
 }
@@ -125,7 +137,9 @@ func (d *Disk) Remove(number uint64) error {
 	if g := d.mu.generations[number]; g != nil && g.open {
 		return fmt.Errorf("generation %d is open", number)
 	}
-	return d.doLocked(OpRemove, fmt.Sprintf("remove generation %d", number), func() { delete(d.mu.generations, number) })
+	return d.doLocked(OpRemove, fmt.Sprintf("remove generation %d", number), func() {
+		delete(d.mu.generations, number)
+	})
 }
 
 func (d *Disk) RemoveOthers(number uint64) error {
@@ -157,9 +171,9 @@ func (d *Disk) FlushSome(rng *rand.Rand) {
 	}
 }
 
-// Crash returns the disk as it is found after a loss of power now. Each generation is at its durable state or, at random,
-// at a later one whose flush had finished but was not reported yet. Rules are removed; damage stays. The old disk remains
-// with the process that lost power: its further writes do not reach the new one.
+// Crash returns the disk as it is found after a loss of power now. Each generation is at its durable state or, at
+// random, at a later one whose flush had finished but was not reported yet. Rules are removed; damage stays. The old
+// disk remains with the process that lost power: its further writes do not reach the new one.
 func (d *Disk) Crash(rng *rand.Rand) *Disk {
 	found := d.Clone()
 	if rng.IntN(2) == 0 {
@@ -176,7 +190,9 @@ func (d *Disk) Clone() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := New()
-	c.mu.current, c.mu.nameCorrupt, c.mu.altered = d.mu.current, d.mu.nameCorrupt, d.mu.altered
+	c.mu.current = d.mu.current
+	c.mu.nameCorrupt = d.mu.nameCorrupt
+	c.mu.altered = d.mu.altered
 	for number, g := range d.mu.generations {
 		c.mu.generations[number] = &generation{number: number, durable: g.durable, unflushed: slices.Clone(g.unflushed)}
 	}

@@ -26,8 +26,8 @@ const (
 	OpSpace  = OpFlush | OpSwitch
 )
 
-// Rule is one fault. It lets the first After matching operations pass and hits the next Times ones, or all others if Times
-// is 0.
+// Rule is one fault. It lets the first After matching operations pass and hits the next Times ones, or all others if
+// Times is 0.
 type Rule struct {
 	Ops   Op
 	After int
@@ -81,24 +81,28 @@ func (d *Disk) doLocked(op Op, what string, do func()) error {
 // blockRows is about how many rows one corruption damages at most.
 const blockRows = 8
 
-// Corrupt damages some adjacent durable rows of the current generation. It returns false if there are none. Reads of a damaged
-// row return engine.ErrCorrupt in every state that contains it. A row that is written again is intact.
+// Corrupt damages some adjacent durable rows of the current generation. It returns false if there are none. Reads of a
+// damaged row return engine.ErrCorrupt in every state that contains it. A row that is written again is intact.
 func (d *Disk) Corrupt(rng *rand.Rand) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	g := d.mu.generations[d.mu.current]
 	if g == nil || len(g.durable) == 0 {
 		return false
 	}
+
 	all := g.durable
 	bad := map[*row]bool{}
 	if old := d.corruptRows.Load(); old != nil {
 		maps.Copy(bad, *old)
 	}
+
 	first := rng.IntN(len(all))
 	for _, r := range all[first:min(first+1+rng.IntN(blockRows), len(all))] {
 		bad[r] = true
 	}
+
 	d.corruptRows.Store(&bad)
 	return true
 }
@@ -111,17 +115,24 @@ func (d *Disk) CorruptName() {
 }
 
 // Alter changes the value of one row in all states of the current generation, without the knowledge of the open store.
-// Later reads return the new value without an error. The row is drawn from the durable ones. change returns its new value,
-// or nil to leave it; newest reads the newest state and returns nil for a missing row. ok is false if no row was changed.
-func (d *Disk) Alter(rng *rand.Rand, change func(key, value []byte, newest func(key []byte) []byte) []byte) (key []byte, ok bool) {
+// Later reads return the new value without an error. The row is drawn from the durable ones. change returns its new
+// value, or nil to leave it; newest reads the newest state and returns nil for a missing row. ok is false if no row was
+// changed.
+func (d *Disk) Alter(
+	rng *rand.Rand,
+	change func(key, value []byte, newest func(key []byte) []byte) []byte,
+) (key []byte, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	g := d.mu.generations[d.mu.current]
 	if g == nil || len(g.durable) == 0 {
 		return nil, false
 	}
+
 	all := g.durable
 	old := all[rng.IntN(len(all))]
+
 	value := change(old.key, old.value, func(key []byte) []byte {
 		if r := g.newest().get(key); r != nil {
 			return r.value
@@ -131,6 +142,7 @@ func (d *Disk) Alter(rng *rand.Rand, change func(key, value []byte, newest func(
 	if value == nil || g.newest().get(old.key) != old {
 		return nil, false
 	}
+
 	r := &row{key: old.key, value: value}
 	alter := func(s rows) rows {
 		if s.get(old.key) != old {
@@ -138,10 +150,12 @@ func (d *Disk) Alter(rng *rand.Rand, change func(key, value []byte, newest func(
 		}
 		return s.apply([]*row{r})
 	}
+
 	g.durable = alter(g.durable)
 	for i := range g.unflushed {
 		g.unflushed[i] = alter(g.unflushed[i])
 	}
+
 	d.mu.altered = append(slices.Clone(d.mu.altered), r)
 	return r.key, true
 }
@@ -150,14 +164,18 @@ func (d *Disk) Alter(rng *rand.Rand, change func(key, value []byte, newest func(
 func (d *Disk) Altered() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	g := d.mu.generations[d.mu.current]
 	if g == nil {
 		return false
 	}
+
 	for _, r := range d.mu.altered {
-		if g.durable.get(r.key) == r || slices.ContainsFunc(g.unflushed, func(s rows) bool { return s.get(r.key) == r }) {
+		if g.durable.get(r.key) == r ||
+			slices.ContainsFunc(g.unflushed, func(s rows) bool { return s.get(r.key) == r }) {
 			return true
 		}
 	}
+
 	return false
 }

@@ -20,10 +20,12 @@ func formatState(t *testing.T, newIter func(lo, hi []byte) (engine.Iterator, err
 	if err != nil {
 		return err.Error()
 	}
+
 	var b strings.Builder
 	for ok := it.First(); ok; ok = it.Next() {
 		fmt.Fprintf(&b, "%x=%x ", it.Key(), it.Value())
 	}
+
 	if err := errors.Join(it.Error(), it.Close()); err != nil {
 		return err.Error()
 	}
@@ -72,17 +74,20 @@ func commit(t *testing.T, rng *rand.Rand, b engine.DB, model map[string]string) 
 			model[string(key)] = string(value)
 			err = rows.Set(key, value)
 		}
+
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		clear(key)
 		clear(value) // the caller may reuse the arguments
 	}
+
 	return errors.Join(rows.Commit(), rows.Close())
 }
 
-// TestAgainstAMap compares all readable states with a plain map: the newest, every snapshot and the durable one. A loss of
-// power must go back to the durable state or a later one after a complete batch.
+// TestAgainstAMap compares all readable states with a plain map: the newest, every snapshot and the durable one. A loss
+// of power must go back to the durable state or a later one after a complete batch.
 func TestAgainstAMap(t *testing.T) {
 	for seed := range uint64(8) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -91,20 +96,24 @@ func TestAgainstAMap(t *testing.T) {
 		if err := d.SetCurrent(1); err != nil {
 			t.Fatal(err)
 		}
+
 		model, durable := map[string]string{}, 0
 		states := []string{""} // of the map, after each batch
+
 		check := func(what, got, want string) {
 			t.Helper()
 			if got != want {
 				t.Fatalf("seed %d, batch %d: %s is %q, want %q", seed, len(states)-1, what, got, want)
 			}
 		}
+
 		for range 400 {
 			snap := b.NewSnapshot()
 			before := len(states) - 1
 			if err := commit(t, rng, b, model); err != nil {
 				t.Fatal(err)
 			}
+
 			states = append(states, formatMap(model, nil, nil))
 			lo, hi := randomKey(rng), randomKey(rng)
 			check("a range", formatState(t, b.NewIter, lo, hi), formatMap(model, lo, hi))
@@ -113,6 +122,7 @@ func TestAgainstAMap(t *testing.T) {
 			if want, ok := model[string(lo)]; err != nil || ok != (closer != nil) || string(value) != want {
 				t.Fatalf("seed %d: %x is %x, %v, %v; want %x, %v", seed, lo, value, closer, err, want, ok)
 			}
+
 			switch rng.IntN(20) {
 			case 0:
 				if err := b.Flush(); err != nil {
@@ -166,13 +176,14 @@ func readMap(t *testing.T, b engine.DB) map[string]string {
 	return m
 }
 
-// TestStatesAreBounded: without flushes the number of states kept for a loss of power is limited, and the newest is among
-// them.
+// TestStatesAreBounded: without flushes the number of states kept for a loss of power is limited, and the newest is
+// among them.
 func TestStatesAreBounded(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	d := New()
 	b := open(t, d, 1, false)
 	model := map[string]string{}
+
 	for i := range 5 * maxStates {
 		if err := commit(t, rng, b, model); err != nil {
 			t.Fatal(err)
@@ -181,6 +192,7 @@ func TestStatesAreBounded(t *testing.T) {
 			t.Fatalf("%d states are kept after %d batches", n, i+1)
 		}
 	}
+
 	if err := b.Flush(); err != nil {
 		t.Fatal(err)
 	}
@@ -189,18 +201,20 @@ func TestStatesAreBounded(t *testing.T) {
 	}
 }
 
-// TestRules: a rule affects only the selected operations, in the given order and with its error. With TakesEffect the operation
-// takes effect anyway.
+// TestRules: a rule affects only the selected operations, in the given order and with its error. With TakesEffect the
+// operation takes effect anyway.
 func TestRules(t *testing.T) {
 	full, broken := errors.New("no space"), errors.New("input or output error")
 	rng := rand.New(rand.NewPCG(1, 2))
 	d, model := New(), map[string]string{}
 	b := open(t, d, 1, false)
 	d.Set(Rule{Ops: OpSpace, After: 1, Times: 2, Err: full}, Rule{Ops: OpRead, After: 3, Times: 1, Err: broken})
+
 	for i, want := range []error{nil, full, full, nil} {
 		if err := commit(t, rng, b, model); err != nil {
 			t.Fatal(err)
 		}
+
 		before := formatMap(readMap(t, open(t, d.Clone(), 1, true)), nil, nil)
 		if err := b.Flush(); !errors.Is(err, want) {
 			t.Fatalf("flush %d: %v, want %v", i, err, want)
@@ -208,52 +222,61 @@ func TestRules(t *testing.T) {
 		if want == nil {
 			before = formatMap(model, nil, nil)
 		}
+
 		found := d.Clone().mu.generations[1]
 		if got := formatState(t, state{&db{d: New(), g: found}, found.newest()}.NewIter, nil, nil); got != before {
 			t.Fatalf("flush %d left %q, want %q", i, got, before)
 		}
 	}
+
 	for i, want := range []error{nil, nil, nil, broken, nil} {
 		if _, _, err := b.Get([]byte("a")); !errors.Is(err, want) {
 			t.Fatalf("read %d: %v, want %v", i, err, want)
 		}
 	}
+
 	d.Set(Rule{Ops: OpSwitch, Err: broken}, Rule{Ops: OpSwitch, Err: full})
 	if err := d.SetCurrent(1); !errors.Is(err, broken) || d.mu.current != 0 {
 		t.Fatalf("switched to %d: %v", d.mu.current, err)
 	}
+
 	d.Set(Rule{Ops: OpSwitch, Err: broken, TakesEffect: true})
 	if err := d.SetCurrent(1); !errors.Is(err, broken) || d.mu.current != 1 {
 		t.Fatalf("switched to %d: %v", d.mu.current, err)
 	}
 }
 
-// TestCorrupt: reads of damaged rows return an error in every state. All other rows stay readable, and so does a row that is
-// written again.
+// TestCorrupt: reads of damaged rows return an error in every state. All other rows stay readable, and so does a row
+// that is written again.
 func TestCorrupt(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 4))
 	d := New()
 	if d.Corrupt(rng) {
 		t.Fatal("an empty disk has rotted")
 	}
+
 	var reported error
 	b, err := d.Open(1, false, func(err error) { reported = err })
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rows := b.NewBatch(0)
 	for i := range byte(100) {
 		if err := rows.Set([]byte{i}, []byte{i}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := errors.Join(rows.Commit(), b.Flush(), d.SetCurrent(1)); err != nil {
 		t.Fatal(err)
 	}
+
 	snap, sound := b.NewSnapshot(), d.Clone()
 	if !d.Corrupt(rng) {
 		t.Fatal("nothing has rotted")
 	}
+
 	var bad []byte
 	for i := range byte(100) {
 		value, _, err := b.Get([]byte{i})
@@ -265,11 +288,16 @@ func TestCorrupt(t *testing.T) {
 		}
 		bad = append(bad, i)
 	}
+
 	if len(bad) == 0 || len(bad) > blockRows || int(bad[len(bad)-1]-bad[0]) != len(bad)-1 {
 		t.Fatalf("rotten: %v", bad)
 	}
+
 	for name, newIter := range map[string]func(lo, hi []byte) (engine.Iterator, error){
-		"newest": b.NewIter, "snapshot": snap.NewIter, "durable": b.NewDurableIter, "after a loss of power": open(t, d.Crash(rng), 1, true).NewIter,
+		"newest":                b.NewIter,
+		"snapshot":              snap.NewIter,
+		"durable":               b.NewDurableIter,
+		"after a loss of power": open(t, d.Crash(rng), 1, true).NewIter,
 	} {
 		if got := formatState(t, newIter, nil, nil); !strings.Contains(got, engine.ErrCorrupt.Error()) {
 			t.Errorf("%s: %s", name, got)
@@ -278,9 +306,11 @@ func TestCorrupt(t *testing.T) {
 			t.Errorf("%s before the damage: %s", name, got)
 		}
 	}
+
 	if got := formatState(t, open(t, sound, 1, true).NewIter, nil, nil); strings.Count(got, "=") != 100 {
 		t.Errorf("the older copy: %s", got)
 	}
+
 	again := b.NewBatch(0)
 	if err := errors.Join(again.Set(bad[:1], []byte("new")), again.Commit()); err != nil {
 		t.Fatal(err)
@@ -288,6 +318,7 @@ func TestCorrupt(t *testing.T) {
 	if value, _, err := b.Get(bad[:1]); err != nil || string(value) != "new" {
 		t.Errorf("written again: %q, %v", value, err)
 	}
+
 	d.CorruptName()
 	if _, _, err := d.Crash(rng).Current(); !errors.Is(err, engine.ErrCorrupt) {
 		t.Errorf("the damaged name of the generation: %v", err)
@@ -304,6 +335,7 @@ func TestGenerations(t *testing.T) {
 	if _, err := d.Open(1, true, nil); !errors.Is(err, engine.ErrCorrupt) {
 		t.Fatalf("what is not there: %v", err)
 	}
+
 	b := open(t, d, 1, false)
 	if _, err := d.Open(1, true, nil); err == nil || errors.Is(err, engine.ErrCorrupt) {
 		t.Fatalf("opened twice: %v", err)
@@ -311,6 +343,7 @@ func TestGenerations(t *testing.T) {
 	if err := d.Remove(1); err == nil {
 		t.Fatal("removed what is open")
 	}
+
 	begun := d.Crash(rng) // an interrupted first start
 	if _, ok, err := begun.Current(); ok || err != nil || len(begun.Generations()) != 0 {
 		t.Fatalf("a start that was cut off: %v, %v, %v", ok, err, begun.Generations())
@@ -321,6 +354,7 @@ func TestGenerations(t *testing.T) {
 	if _, _, err := d.Crash(rng).Current(); !errors.Is(err, engine.ErrCorrupt) {
 		t.Fatalf("data without a current generation: %v", err)
 	}
+
 	second := open(t, d, 2, false)
 	if err := errors.Join(d.SetCurrent(2), b.Close(), d.RemoveOthers(2)); err != nil {
 		t.Fatal(err)
@@ -331,13 +365,14 @@ func TestGenerations(t *testing.T) {
 	if err := errors.Join(second.Close(), d.Remove(2)); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, _, err := d.Current(); !errors.Is(err, engine.ErrCorrupt) {
 		t.Fatalf("the one in force was lost: %v", err)
 	}
 }
 
-// TestAlter: an altered row is read without an error in every state that contained it, and after a loss of power. Earlier
-// snapshots and other rows stay the same. The alteration is gone once the row is overwritten in every state.
+// TestAlter: an altered row is read without an error in every state that contained it, and after a loss of power.
+// Earlier snapshots and other rows stay the same. The alteration is gone once the row is overwritten in every state.
 func TestAlter(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 6))
 	d := New()
@@ -345,39 +380,49 @@ func TestAlter(t *testing.T) {
 	if _, ok := d.Alter(rng, change); ok {
 		t.Fatal("a row of an empty disk was altered")
 	}
+
 	b, model := open(t, d, 1, false), map[string]string{}
 	for range 20 {
 		if err := commit(t, rng, b, model); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := errors.Join(b.Flush(), d.SetCurrent(1)); err != nil {
 		t.Fatal(err)
 	}
+
 	before, snap := formatMap(model, nil, nil), b.NewSnapshot()
 	if _, ok := d.Alter(rng, func(_, _ []byte, _ func([]byte) []byte) []byte { return nil }); ok || d.Altered() {
 		t.Fatal("altered into nothing")
 	}
+
 	key, ok := d.Alter(rng, change)
 	if !ok || !d.Altered() {
 		t.Fatalf("not altered: %v, %v", ok, d.Altered())
 	}
+
 	was := model[string(key)]
 	model[string(key)] += "!"
 	after := formatMap(model, nil, nil)
 	if after == before {
 		t.Fatal("nothing differs")
 	}
+
 	for name, newIter := range map[string]func(lo, hi []byte) (engine.Iterator, error){
-		"newest": b.NewIter, "durable": b.NewDurableIter, "after a loss of power": open(t, d.Crash(rng), 1, true).NewIter,
+		"newest":                b.NewIter,
+		"durable":               b.NewDurableIter,
+		"after a loss of power": open(t, d.Crash(rng), 1, true).NewIter,
 	} {
 		if got := formatState(t, newIter, nil, nil); got != after {
 			t.Errorf("%s is %q, want %q", name, got, after)
 		}
 	}
+
 	if got := formatState(t, snap.NewIter, nil, nil); got != before {
 		t.Errorf("the snapshot is %q, want %q", got, before)
 	}
+
 	rows := b.NewBatch(0)
 	if err := errors.Join(rows.Set(key, []byte(was)), rows.Commit()); err != nil {
 		t.Fatal(err)

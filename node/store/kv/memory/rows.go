@@ -27,7 +27,8 @@ func (s rows) get(key []byte) *row {
 func (s rows) apply(batch []*row) rows {
 	next := append(make(rows, 0, len(s)+len(batch)), s...)
 	for _, r := range batch {
-		switch i, exists := next.find(r.key); {
+		i, exists := next.find(r.key)
+		switch {
 		case exists && r.value == nil:
 			next = slices.Delete(next, i, i+1)
 		case exists:

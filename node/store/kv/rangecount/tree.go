@@ -2,8 +2,8 @@ package rangecount
 
 import "bytes"
 
-// node is a persistent treap of stretches: a search tree by position and a heap by rank. A change copies the path to the
-// changed node. nil is the empty tree.
+// node is a persistent treap of stretches: a search tree by position and a heap by rank. A change copies the path to
+// the changed node. nil is the empty tree.
 type node struct {
 	Stretch
 	rank        uint64
@@ -23,20 +23,25 @@ func (n *node) add(changes []Change, minKeys, maxKeys int64) *node {
 	if n == nil || len(changes) == 0 {
 		return n
 	}
+
 	from, to := changesBefore(changes, n.Lo), changesBefore(changes, n.Hi)
 	left, right := n.left.add(changes[:from], minKeys, maxKeys), n.right.add(changes[to:], minKeys, maxKeys)
 	by := int64(0)
 	for _, c := range changes[from:to] {
 		by += c.Delta
 	}
+
 	if now := n.N + by; now < minKeys || now > maxKeys {
 		return merge(left, right)
 	}
 	if by == 0 && left == n.left && right == n.right {
 		return n
 	}
+
 	c := *n
-	c.N, c.left, c.right = n.N+by, left, right
+	c.N = n.N + by
+	c.left = left
+	c.right = right
 	return &c
 }
 
@@ -66,6 +71,7 @@ func merge(l, r *node) *node {
 		c.right = merge(l.right, r)
 		return &c
 	}
+
 	c := *r
 	c.left = merge(l, r.left)
 	return &c
@@ -83,5 +89,5 @@ func (n *node) each(lo, hi []byte, f func(*Stretch) bool) bool {
 	if within && bytes.Compare(lo, n.Hi) < 0 && !f(&n.Stretch) {
 		return false
 	}
-	return hi != nil && bytes.Compare(n.Hi, hi) >= 0 || n.right.each(lo, hi, f)
+	return (hi != nil && bytes.Compare(n.Hi, hi) >= 0) || n.right.each(lo, hi, f)
 }

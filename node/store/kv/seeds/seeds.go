@@ -17,6 +17,7 @@ func Of(t *testing.T, n int) []uint64 {
 		}
 		return []uint64{seed}
 	}
+
 	var list []uint64
 	for i := range n {
 		list = append(list, uint64(i)+1)
