@@ -102,12 +102,14 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// NewManager creates the operator with valid options. The caller starts it.
+// NewManager creates the operator with valid options. The caller starts it. It returns an error if the API server cannot be
+// queried, or if a port cannot be opened.
 func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	scheme := runtime.NewScheme()
 	if err := errors.Join(clientscheme.AddToScheme(scheme), api.AddToScheme(scheme)); err != nil {
 		return nil, fmt.Errorf("register types: %w", err)
 	}
+
 	m, err := ctrl.NewManager(config, manager.Options{
 		Scheme:                  scheme,
 		Cache:                   signer.Cached(), // all other objects are in the caches of the namespaces
@@ -122,9 +124,11 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the manager: %w", err)
 	}
+
 	if o.noSigner, err = addSigner(m, o); err != nil {
 		return nil, err
 	}
+
 	all := newNamespaces(config, m, o)
 	if all.steps, err = register(metrics.Registry, newClusterCollector(all, m.Elected())); err != nil {
 		return nil, err
@@ -132,6 +136,7 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	if err := all.add(); err != nil {
 		return nil, err
 	}
+
 	if err := errors.Join(addProbes(m, o, all.ready), addMetrics(m, o)); err != nil {
 		return nil, err
 	}
@@ -146,6 +151,7 @@ func addSigner(m manager.Manager, o Options) (whyNot string, err error) {
 	if whyNot, err = signer.Unavailable(m.GetConfig()); whyNot != "" || err != nil {
 		return whyNot, err
 	}
+
 	s := &signer.Signer{
 		Objects: m.GetClient(), Live: m.GetAPIReader(), Events: m.GetEventRecorder("raftsman-operator"),
 		Namespace: o.Namespace, WatchNamespaces: o.WatchNamespaces, Poll: o.Poll,

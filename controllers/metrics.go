@@ -20,12 +20,13 @@ func register(registry prometheus.Registerer, clusters *clusterCollector) (func(
 		Name: "raftsman_operator_steps_total", Help: "Number of steps that the operator has planned.",
 	}, []string{"kind", "reason"})
 	var already prometheus.AlreadyRegisteredError
-	switch err := registry.Register(steps); {
-	case errors.As(err, &already):
+	if err := registry.Register(steps); err != nil {
+		if !errors.As(err, &already) {
+			return nil, fmt.Errorf("register metrics: %w", err)
+		}
 		steps = already.ExistingCollector.(*prometheus.CounterVec)
-	case err != nil:
-		return nil, fmt.Errorf("register metrics: %w", err)
 	}
+
 	if err := registry.Register(clusters); err != nil && !errors.As(err, &already) {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
@@ -48,15 +49,33 @@ type clusterCollector struct {
 }
 
 func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector {
+	describe := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, labels, nil)
+	}
 	return &clusterCollector{
-		source: from, elected: elected,
-		expiry:     prometheus.NewDesc("raftsman_cluster_certificate_expiry_timestamp_seconds", "Time at which the first certificate of a RaftCluster expires, by kind: leaf or root.", []string{"namespace", "name", "kind"}, nil),
-		plainText:  prometheus.NewDesc("raftsman_cluster_plain_text_clients", "Number of addresses from which clients connect to a RaftCluster without TLS, at most 32.", []string{"namespace", "name"}, nil),
-		rpo:        prometheus.NewDesc("raftsman_cluster_archive_rpo_seconds", "Age of the newest state in the archive of a RaftCluster, at the last observation.", []string{"namespace", "name"}, nil),
-		conditions: prometheus.NewDesc("raftsman_cluster_condition", "1 while a condition of a RaftCluster is True, else 0.", []string{"namespace", "name", "condition"}, nil),
-		disks:      prometheus.NewDesc("raftsman_cluster_disks", "Number of members of a RaftCluster by the state of their disk: ok, filling, low or full.", []string{"namespace", "name", "state"}, nil),
-		namespaces: prometheus.NewDesc("raftsman_operator_namespace_watched", "1 for a namespace whose RaftClusters the operator manages, 0 for one that it cannot read: status there is out of date. An empty name stands for all namespaces.", []string{"namespace"}, nil),
-		members:    prometheus.NewDesc("raftsman_cluster_members", "Number of members of a RaftCluster by kind: desired, ready, voter or learner.", []string{"namespace", "name", "kind"}, nil),
+		source:  from,
+		elected: elected,
+		expiry: describe("raftsman_cluster_certificate_expiry_timestamp_seconds",
+			"Time at which the first certificate of a RaftCluster expires, by kind: leaf or root.",
+			"namespace", "name", "kind"),
+		plainText: describe("raftsman_cluster_plain_text_clients",
+			"Number of addresses from which clients connect to a RaftCluster without TLS, at most 32.",
+			"namespace", "name"),
+		rpo: describe("raftsman_cluster_archive_rpo_seconds",
+			"Age of the newest state in the archive of a RaftCluster, at the last observation.",
+			"namespace", "name"),
+		conditions: describe("raftsman_cluster_condition",
+			"1 while a condition of a RaftCluster is True, else 0.",
+			"namespace", "name", "condition"),
+		disks: describe("raftsman_cluster_disks",
+			"Number of members of a RaftCluster by the state of their disk: ok, filling, low or full.",
+			"namespace", "name", "state"),
+		namespaces: describe("raftsman_operator_namespace_watched",
+			"1 for a namespace whose RaftClusters the operator manages, 0 for one that it cannot read: status there is out of date. An empty name stands for all namespaces.",
+			"namespace"),
+		members: describe("raftsman_cluster_members",
+			"Number of members of a RaftCluster by kind: desired, ready, voter or learner.",
+			"namespace", "name", "kind"),
 	}
 }
 
@@ -74,16 +93,17 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 	default:
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	for ns, is := range c.source.watched() {
-		metrics <- prometheus.MustNewConstMetric(c.namespaces, prometheus.GaugeValue, is, ns)
+		metrics <- gauge(c.namespaces, is, ns)
 	}
 	for _, r := range c.source.clusters(ctx) {
 		c.collectCluster(&r, metrics)
 		c.collectTLS(&r, metrics)
 		if a := r.Status.Archive; a != nil && a.RPOSeconds != nil {
-			metrics <- prometheus.MustNewConstMetric(c.rpo, prometheus.GaugeValue, float64(*a.RPOSeconds), r.Namespace, r.Name)
+			metrics <- gauge(c.rpo, float64(*a.RPOSeconds), r.Namespace, r.Name)
 		}
 	}
 }
@@ -92,11 +112,11 @@ func (c *clusterCollector) collectTLS(r *api.RaftCluster, metrics chan<- prometh
 	s := r.Status.TLS
 	for kind, at := range map[string]*metav1.Time{"leaf": s.CertificatesExpireAt, "root": s.RootsExpireAt} {
 		if at != nil {
-			metrics <- prometheus.MustNewConstMetric(c.expiry, prometheus.GaugeValue, float64(at.Unix()), r.Namespace, r.Name, kind)
+			metrics <- gauge(c.expiry, float64(at.Unix()), r.Namespace, r.Name, kind)
 		}
 	}
 	if s.Clients != "" {
-		metrics <- prometheus.MustNewConstMetric(c.plainText, prometheus.GaugeValue, float64(len(s.PlainTextClients)), r.Namespace, r.Name)
+		metrics <- gauge(c.plainText, float64(len(s.PlainTextClients)), r.Namespace, r.Name)
 	}
 }
 
@@ -109,14 +129,16 @@ func (c *clusterCollector) collectCluster(r *api.RaftCluster, metrics chan<- pro
 		}
 	}
 	for kind, value := range is {
-		metrics <- prometheus.MustNewConstMetric(c.conditions, prometheus.GaugeValue, value, r.Namespace, r.Name, kind)
+		metrics <- gauge(c.conditions, value, r.Namespace, r.Name, kind)
 	}
+
 	counts := map[string]int32{
 		"desired": r.DesiredReplicas(), "ready": r.Status.ReadyReplicas, "voter": r.Status.VotingMembers, "learner": r.Status.Learners,
 	}
 	for kind, n := range counts {
-		metrics <- prometheus.MustNewConstMetric(c.members, prometheus.GaugeValue, float64(n), r.Namespace, r.Name, kind)
+		metrics <- gauge(c.members, float64(n), r.Namespace, r.Name, kind)
 	}
+
 	disks := map[string]int{"ok": 0, "filling": 0, "low": 0, "full": 0}
 	for _, m := range r.Status.Members {
 		if m.Disk != "" {
@@ -124,6 +146,10 @@ func (c *clusterCollector) collectCluster(r *api.RaftCluster, metrics chan<- pro
 		}
 	}
 	for state, n := range disks {
-		metrics <- prometheus.MustNewConstMetric(c.disks, prometheus.GaugeValue, float64(n), r.Namespace, r.Name, state)
+		metrics <- gauge(c.disks, float64(n), r.Namespace, r.Name, state)
 	}
+}
+
+func gauge(d *prometheus.Desc, value float64, labels ...string) prometheus.Metric {
+	return prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 }

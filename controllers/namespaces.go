@@ -46,29 +46,32 @@ type namespaces struct {
 	state map[string]namespaceState
 }
 
-// namespaceState is the state of one namespace. trouble is why it cannot be managed; nil if it can. reader reads its
+// namespaceState is the state of one namespace. err is why it cannot be managed; nil if it can. reader reads its
 // RaftClusters then.
 type namespaceState struct {
-	trouble error
-	reader  client.Reader
+	err    error
+	reader client.Reader
 }
 
 func newNamespaces(config *rest.Config, m manager.Manager, o Options) *namespaces {
-	s := &namespaces{config: config, options: o, outer: m, state: map[string]namespaceState{}}
+	n := &namespaces{config: config, options: o, outer: m, state: map[string]namespaceState{}}
 	if len(o.WatchNamespaces) == 0 {
 		o.WatchNamespaces = []string{""}
 	}
 	for _, ns := range o.WatchNamespaces {
-		s.state[ns] = namespaceState{trouble: errNotTried}
+		n.state[ns] = namespaceState{err: errNotTried}
 	}
-	return s
+	return n
 }
 
 // add registers every namespace with the outer manager, which runs them once this operator is elected.
-func (s *namespaces) add() error {
-	for ns := range s.state {
-		run := manager.RunnableFunc(func(ctx context.Context) error { s.manage(ctx, ns); return nil })
-		if err := s.outer.Add(run); err != nil {
+func (n *namespaces) add() error {
+	for ns := range n.state {
+		run := manager.RunnableFunc(func(ctx context.Context) error {
+			n.manage(ctx, ns)
+			return nil
+		})
+		if err := n.outer.Add(run); err != nil {
 			return fmt.Errorf("add the namespace %q: %w", ns, err)
 		}
 	}
@@ -77,17 +80,17 @@ func (s *namespaces) add() error {
 
 // manage manages a namespace until the context ends. It starts as soon as the namespace can be read, and restarts after every
 // failure.
-func (s *namespaces) manage(ctx context.Context, ns string) {
+func (n *namespaces) manage(ctx context.Context, ns string) {
 	wait.NonSlidingUntilWithContext(ctx, func(ctx context.Context) {
-		err := s.readable(ctx, ns)
+		err := n.readable(ctx, ns)
 		switch {
 		case err == nil:
-			err = s.run(ctx, ns)
+			err = n.run(ctx, ns)
 		case apierrors.IsForbidden(err):
-			s.markUnwatched(ctx, ns, err)
+			n.markUnwatched(ctx, ns, err)
 		}
 		if ctx.Err() == nil {
-			s.record(ns, nil, err)
+			n.record(ns, nil, err)
 		}
 	}, namespaceInterval)
 }
@@ -96,22 +99,25 @@ func (s *namespaces) manage(ctx context.Context, ns string) {
 // permission there, because the cache then no longer follows the API server.
 //
 // Without the CRDs or permissions for backups it still manages RaftClusters, and ends when they appear.
-func (s *namespaces) run(ctx context.Context, ns string) error {
-	noBackups := backup.Readable(ctx, s.outer.GetAPIReader(), ns)
-	if noBackups != nil {
-		s.options.Log.Error(noBackups, "cannot take backups in this namespace: install the CRDs and the role of this version", "namespace", ns)
+func (n *namespaces) run(ctx context.Context, ns string) error {
+	noBackups := backup.Readable(ctx, n.outer.GetAPIReader(), ns)
+	withBackups := noBackups == nil
+	if !withBackups {
+		n.options.Log.Error(noBackups, "cannot take backups in this namespace: install the CRDs and the role of this version", "namespace", ns)
 	}
-	m, err := ctrl.NewManager(s.config, manager.Options{
-		Scheme: s.outer.GetScheme(), Logger: s.options.Log, Cache: cached(ns, noBackups == nil),
+
+	m, err := ctrl.NewManager(n.config, manager.Options{
+		Scheme: n.outer.GetScheme(), Logger: n.options.Log, Cache: cached(ns, withBackups),
 		Client:                 client.Options{Cache: &client.CacheOptions{Unstructured: true}}, // RaftClusters, see observe.Raw
 		HealthProbeBindAddress: "0", Metrics: metricsserver.Options{BindAddress: "0"},
 	})
 	if err != nil {
 		return fmt.Errorf("create the manager: %w", err)
 	}
-	if err := setUp(m, ns, s.options, s.steps, noBackups == nil); err != nil {
+	if err := setUp(m, ns, n.options, n.steps, withBackups); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	var checks sync.WaitGroup
 	defer checks.Wait()
@@ -119,40 +125,51 @@ func (s *namespaces) run(ctx context.Context, ns string) error {
 	checks.Go(func() {
 		m.GetCache().WaitForCacheSync(ctx)
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
-			// If the API server is unreachable, the state of this namespace is unknown.
-			switch err := s.readable(ctx, ns); {
-			case err == nil && noBackups != nil && backup.Readable(ctx, s.outer.GetAPIReader(), ns) == nil:
-				cancel(errors.New("restarting, because backups have become available"))
-			case err == nil:
-				s.record(ns, m.GetClient(), nil)
-			case apierrors.IsForbidden(err):
-				cancel(err)
+			if cause := n.check(ctx, ns, m.GetClient(), withBackups); cause != nil {
+				cancel(cause)
 			}
 		}, namespaceInterval)
 	})
 	return errors.Join(m.Start(ctx), context.Cause(ctx))
 }
 
+// check records that a namespace is managed, or returns why its manager must stop.
+func (n *namespaces) check(ctx context.Context, ns string, cached client.Reader, withBackups bool) error {
+	err := n.readable(ctx, ns)
+	if apierrors.IsForbidden(err) {
+		return err
+	}
+	if err != nil {
+		return nil // the API server is unreachable, so the state of this namespace is unknown
+	}
+
+	if !withBackups && backup.Readable(ctx, n.outer.GetAPIReader(), ns) == nil {
+		return errors.New("restarting, because backups have become available")
+	}
+	n.record(ns, cached, nil)
+	return nil
+}
+
 // markUnwatched writes into the status of a namespace's RaftClusters that it is out of date, and why. If the operator may not
 // access RaftClusters either, only its log and metrics report the namespace.
-func (s *namespaces) markUnwatched(ctx context.Context, ns string, cause error) {
-	for _, c := range listClusters(ctx, s.outer.GetAPIReader(), ns) {
+func (n *namespaces) markUnwatched(ctx context.Context, ns string, cause error) {
+	for _, c := range listClusters(ctx, n.outer.GetAPIReader(), ns) {
 		if !plan.DescribeUnwatched(&c.Status, cause, time.Now()) {
 			continue
 		}
-		if err := s.outer.GetClient().Status().Update(ctx, &c); err != nil {
-			s.options.Log.Error(err, "cannot mark the status as out of date, retrying later", "namespace", c.Namespace, "name", c.Name)
+		if err := n.outer.GetClient().Status().Update(ctx, &c); err != nil {
+			n.options.Log.Error(err, "cannot mark the status as out of date, retrying later", "namespace", c.Namespace, "name", c.Name)
 		}
 	}
 }
 
 // readable lists each kind that the cache holds and returns the first error.
-func (s *namespaces) readable(ctx context.Context, ns string) error {
+func (n *namespaces) readable(ctx context.Context, ns string) error {
 	for _, list := range []client.ObjectList{
 		observe.RawList(), &appsv1.StatefulSetList{}, &corev1.PodList{}, &corev1.PersistentVolumeClaimList{},
 		&corev1.ServiceList{}, &corev1.ServiceAccountList{}, &policyv1.PodDisruptionBudgetList{}, &networkingv1.NetworkPolicyList{},
 	} {
-		if err := s.outer.GetAPIReader().List(ctx, list, client.InNamespace(ns), client.Limit(1)); err != nil {
+		if err := n.outer.GetAPIReader().List(ctx, list, client.InNamespace(ns), client.Limit(1)); err != nil {
 			return err
 		}
 	}
@@ -160,12 +177,12 @@ func (s *namespaces) readable(ctx context.Context, ns string) error {
 }
 
 // record records the state of a namespace and logs changes.
-func (s *namespaces) record(ns string, reader client.Reader, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	before := s.state[ns].trouble
-	s.state[ns] = namespaceState{trouble: err, reader: reader}
-	switch log := s.options.Log.WithValues("namespace", ns); {
+func (n *namespaces) record(ns string, reader client.Reader, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	before := n.state[ns].err
+	n.state[ns] = namespaceState{err: err, reader: reader}
+	switch log := n.options.Log.WithValues("namespace", ns); {
 	case err == nil && before != nil:
 		log.Info("managing the RaftClusters of this namespace")
 	case err != nil && (before == nil || before.Error() != err.Error()):
@@ -175,32 +192,32 @@ func (s *namespaces) record(ns string, reader client.Reader, err error) {
 
 // ready is the readiness check. An operator that is not elected is ready. The elected one is ready once it has tried all
 // namespaces and manages at least one.
-func (s *namespaces) ready() bool {
+func (n *namespaces) ready() bool {
 	select {
-	case <-s.outer.Elected():
+	case <-n.outer.Elected():
 	default:
 		return true
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	managed := false
-	for _, state := range s.state {
-		if errors.Is(state.trouble, errNotTried) {
+	for _, state := range n.state {
+		if errors.Is(state.err, errNotTried) {
 			return false
 		}
-		managed = managed || state.trouble == nil
+		managed = managed || state.err == nil
 	}
 	return managed
 }
 
 // clusters returns the RaftClusters of all managed namespaces.
-func (s *namespaces) clusters(ctx context.Context) []api.RaftCluster {
-	s.mu.Lock()
-	states := maps.Clone(s.state)
-	s.mu.Unlock()
+func (n *namespaces) clusters(ctx context.Context) []api.RaftCluster {
+	n.mu.Lock()
+	states := maps.Clone(n.state)
+	n.mu.Unlock()
 	var all []api.RaftCluster
 	for ns, state := range states {
-		if state.trouble == nil {
+		if state.err == nil {
 			all = append(all, listClusters(ctx, state.reader, ns)...)
 		}
 	}
@@ -223,13 +240,13 @@ func listClusters(ctx context.Context, reader client.Reader, ns string) []api.Ra
 }
 
 // watched returns 1 for each namespace that is managed, else 0.
-func (s *namespaces) watched() map[string]float64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (n *namespaces) watched() map[string]float64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	is := map[string]float64{}
-	for ns, state := range s.state {
+	for ns, state := range n.state {
 		is[ns] = 0
-		if state.trouble == nil {
+		if state.err == nil {
 			is[ns] = 1
 		}
 	}

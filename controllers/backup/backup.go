@@ -23,6 +23,9 @@ import (
 // jobInterval is the time between two observations of an unfinished backup.
 const jobInterval = 2 * time.Second
 
+// maxMessage is the maximum length of an error in a condition or an event, in bytes.
+const maxMessage = 1000
+
 func isComplete(b *api.RaftBackup) bool {
 	return meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete)
 }
@@ -43,16 +46,22 @@ func message(b *api.RaftBackup) string {
 // and its log may be needed.
 func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) (time.Duration, error) {
 	b := &api.RaftBackup{}
-	if err := c.Live.Get(ctx, key, b); err != nil || b.DeletionTimestamp != nil { // an outdated status would run the Job again
+	if err := c.Live.Get(ctx, key, b); err != nil { // with a status from the cache the Job could run again
 		return 0, err
 	}
+	if b.DeletionTimestamp != nil {
+		return 0, nil
+	}
+
 	job, err := observe.Job(ctx, c.Live, b, resource.BackupJobName(b))
 	if isComplete(b) || isFailed(b) {
-		if job == nil || job.Foreign || job.Terminating || job.Failed {
+		deletable := job != nil && !job.Foreign && !job.Terminating && !job.Failed
+		if !deletable {
 			return 0, err
 		}
 		return 0, act.DeleteJob(ctx, c.Objects, b.Namespace, *job)
 	}
+
 	before := b.Status.DeepCopy()
 	c.advance(ctx, b, job, err)
 	if equality.Semantic.DeepEqual(*before, b.Status) {
@@ -61,11 +70,12 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 	if err := c.Objects.Status().Update(ctx, b); err != nil {
 		return 0, err
 	}
+
 	switch {
 	case isComplete(b):
 		c.Events.Eventf(b, nil, corev1.EventTypeNormal, api.BackupReasonSucceeded, "Backup", "%s", message(b))
 	case isFailed(b):
-		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.BackupReasonFailed, "Backup", "%s", observe.Truncate(message(b), 1000))
+		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.BackupReasonFailed, "Backup", "%s", observe.Truncate(message(b), maxMessage))
 	}
 	return jobInterval, nil
 }
@@ -84,7 +94,7 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 		setState(b, api.BackupReasonFailed, fmt.Sprintf("not complete after %s (deadlineSeconds): %s", deadline, message(b)))
 	case job == nil:
 		if err := c.createJob(ctx, b); err != nil {
-			setState(b, api.BackupReasonPending, observe.Truncate(err.Error(), 1000))
+			setState(b, api.BackupReasonPending, observe.Truncate(err.Error(), maxMessage))
 		}
 	case job.Problem != "":
 		setState(b, api.BackupReasonRunning, fmt.Sprintf("Job %s has not succeeded yet: %s", job.Name, job.Problem))
@@ -93,20 +103,25 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 	}
 }
 
+// createJob creates the Job of a backup once its cluster is available. Its error is the message for the status.
 func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 	cluster, err := c.cluster(ctx, client.ObjectKey{Namespace: b.Namespace, Name: b.Spec.Cluster})
 	if err != nil {
 		return fmt.Errorf("waiting for RaftCluster %s: %w", b.Spec.Cluster, err)
 	}
-	if s := cluster.Status.Conditions; !meta.IsStatusConditionTrue(s, api.ConditionInitialized) || !meta.IsStatusConditionTrue(s, api.ConditionAvailable) {
+	initialized := meta.IsStatusConditionTrue(cluster.Status.Conditions, api.ConditionInitialized)
+	available := meta.IsStatusConditionTrue(cluster.Status.Conditions, api.ConditionAvailable)
+	if !initialized || !available {
 		return fmt.Errorf("waiting until RaftCluster %s is available", cluster.Name)
 	}
+
 	schedule := &api.RaftBackupSchedule{}
 	if name := b.Labels[api.LabelSchedule]; name != "" {
 		if err := c.Objects.Get(ctx, client.ObjectKey{Namespace: b.Namespace, Name: name}, schedule); client.IgnoreNotFound(err) != nil {
 			return err
 		}
 	}
+
 	job := resource.BackupJob(b, schedule.Spec.Keep, cluster, c.Defaults)
 	if err := c.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner)); err != nil {
 		return fmt.Errorf("cannot create Job %s: %w", job.Name, err)
@@ -115,12 +130,14 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 	return nil
 }
 
+// setState sets the condition Complete, and for a failed backup the condition Failed.
 func setState(b *api.RaftBackup, reason, message string) {
 	c := metav1.Condition{Type: api.BackupComplete, Status: metav1.ConditionFalse, Reason: reason, Message: message, ObservedGeneration: b.Generation}
 	if reason == api.BackupReasonSucceeded {
 		c.Status = metav1.ConditionTrue
 	}
 	meta.SetStatusCondition(&b.Status.Conditions, c)
+
 	if reason == api.BackupReasonFailed {
 		c.Type, c.Status = api.BackupFailed, metav1.ConditionTrue
 		meta.SetStatusCondition(&b.Status.Conditions, c)
@@ -133,6 +150,7 @@ func setResult(b *api.RaftBackup, r admin.JobResult) {
 	s.ClusterID, s.Revision, s.Location, s.Bytes, s.SHA256 = r.ClusterID, r.Revision, r.Location, r.Bytes, r.SHA256
 	s.Verified, s.Pruning, s.Pruned = r.Verified, r.Pruning, r.Pruned
 	s.StartedAt = new(metav1.NewTime(cmp.Or(r.Started, b.CreationTimestamp.Time)))
+
 	if r.Location == "" {
 		setState(b, api.BackupReasonSucceeded, "the backup is complete; its Pod is gone, so see raftsman backup list for details")
 		return

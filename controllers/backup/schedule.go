@@ -25,58 +25,74 @@ const (
 	maxFailed   = 3
 )
 
+// scheduleInterval is the longest time between two reconciles of a schedule, for retries and in case the clock is corrected.
+const scheduleInterval = time.Minute
+
 // nameTime is the format of the time in the name of a RaftBackup.
 const nameTime = "20060102150405"
 
 // reconcileSchedule creates the RaftBackup that is due, unless another one is unfinished.
 func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey) (time.Duration, error) {
 	s := &api.RaftBackupSchedule{}
-	if err := c.Objects.Get(ctx, key, s); err != nil || s.DeletionTimestamp != nil {
+	if err := c.Objects.Get(ctx, key, s); err != nil {
 		return 0, err
+	}
+	if s.DeletionTimestamp != nil {
+		return 0, nil
 	}
 	backups, err := c.history(ctx, s, api.LabelSchedule)
 	if err != nil {
 		return 0, err
 	}
+
 	before, now := s.Status.DeepCopy(), time.Now()
 	ready := describeHistory(&s.Status, backups)
 	last := cmp.Or(s.Status.LastScheduleTime, &s.CreationTimestamp).Time
 	due, next, err := runs(s.Spec, last, now)
+
 	s.Status.NextScheduleTime = nil
 	switch {
 	case err != nil:
-		ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, api.ScheduleReasonInvalid, err.Error()
+		ready = notReady(api.ScheduleReasonInvalid, err.Error())
 	case s.Spec.Suspend:
-		ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, api.ScheduleReasonSuspended, "spec.suspend is true: no backups are taken"
+		ready = notReady(api.ScheduleReasonSuspended, "spec.suspend is true: no backups are taken")
 	default:
 		s.Status.NextScheduleTime = &metav1.Time{Time: next}
 		if err := c.runIfDue(ctx, s, backups, due); err != nil {
-			ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, api.BackupReasonFailed, err.Error()
+			ready = notReady(api.BackupReasonFailed, err.Error())
 		}
 	}
+
 	ready.ObservedGeneration = s.Generation
-	if meta.SetStatusCondition(&s.Status.Conditions, ready); !equality.Semantic.DeepEqual(*before, s.Status) {
+	meta.SetStatusCondition(&s.Status.Conditions, ready)
+	if !equality.Semantic.DeepEqual(*before, s.Status) {
 		if err := c.Objects.Status().Update(ctx, s); err != nil {
 			return 0, err
 		}
 	}
-	// At least once a minute, for retries and in case the clock is corrected.
-	return min(cmp.Or(next, now.Add(time.Minute)).Sub(now), time.Minute), nil
+
+	if next.IsZero() {
+		return scheduleInterval, nil
+	}
+	return min(next.Sub(now), scheduleInterval), nil
+}
+
+// scheduled returns the condition Ready of a schedule that takes its backups.
+func scheduled(message string) metav1.Condition {
+	return metav1.Condition{Type: api.ConditionReady, Status: metav1.ConditionTrue, Reason: api.ScheduleReasonScheduled, Message: message}
+}
+
+func notReady(reason, message string) metav1.Condition {
+	return metav1.Condition{Type: api.ConditionReady, Status: metav1.ConditionFalse, Reason: reason, Message: message}
 }
 
 // runs returns the latest run after last that is due, or the zero time, and the first run after now.
 func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.Time, err error) {
-	zone, err := time.LoadLocation(spec.TimeZone)
-	if err != nil || spec.TimeZone == "Local" {
-		return due, next, fmt.Errorf("timeZone %q is unknown: use a name such as Europe/Berlin", spec.TimeZone)
-	}
-	if strings.Contains(spec.Schedule, "TZ=") {
-		return due, next, fmt.Errorf("schedule %q names a time zone: set timeZone instead", spec.Schedule)
-	}
-	schedule, err := cron.ParseStandard(fmt.Sprintf("CRON_TZ=%s %s", zone, spec.Schedule))
+	schedule, err := parseSchedule(spec)
 	if err != nil {
-		return due, next, fmt.Errorf("schedule %q is invalid: %w; write it as minute, hour, day, month and weekday", spec.Schedule, err)
+		return time.Time{}, time.Time{}, err
 	}
+
 	if last.Sub(now) > time.Minute { // the clock was wrong, so the age of the last backup is unknown
 		due, last = now.Truncate(time.Second), now
 	}
@@ -86,6 +102,7 @@ func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.
 			last = from
 		}
 	}
+
 	for next = schedule.Next(last); !next.IsZero() && !next.After(now); next = schedule.Next(next) {
 		due = next
 	}
@@ -95,15 +112,38 @@ func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.
 	return due, next, nil
 }
 
+// parseSchedule returns the schedule of a spec in its time zone. Its error is the message for the status.
+func parseSchedule(spec api.RaftBackupScheduleSpec) (cron.Schedule, error) {
+	zone, err := time.LoadLocation(spec.TimeZone)
+	if err != nil || spec.TimeZone == "Local" {
+		return nil, fmt.Errorf("timeZone %q is unknown: use a name such as Europe/Berlin", spec.TimeZone)
+	}
+	if strings.Contains(spec.Schedule, "TZ=") {
+		return nil, fmt.Errorf("schedule %q names a time zone: set timeZone instead", spec.Schedule)
+	}
+
+	schedule, err := cron.ParseStandard(fmt.Sprintf("CRON_TZ=%s %s", zone, spec.Schedule))
+	if err != nil {
+		return nil, fmt.Errorf("schedule %q is invalid: %w; write it as minute, hour, day, month and weekday", spec.Schedule, err)
+	}
+	return schedule, nil
+}
+
 // runIfDue creates a RaftBackup. Its name is the same for a repeated attempt.
 func (c *Controller) runIfDue(ctx context.Context, s *api.RaftBackupSchedule, backups []api.RaftBackup, due time.Time) error {
 	if due.IsZero() || slices.ContainsFunc(backups, isUnfinished) {
 		return nil
 	}
-	b := &api.RaftBackup{Spec: s.Spec.Backup, ObjectMeta: metav1.ObjectMeta{
-		Namespace: s.Namespace, Name: s.Name + "-" + due.UTC().Format(nameTime),
-		Labels: map[string]string{api.LabelSchedule: s.Name}, OwnerReferences: []metav1.OwnerReference{resource.Controller(s, api.KindBackupSchedule)},
-	}}
+
+	b := &api.RaftBackup{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace:       s.Namespace,
+			Name:            s.Name + "-" + due.UTC().Format(nameTime),
+			Labels:          map[string]string{api.LabelSchedule: s.Name},
+			OwnerReferences: []metav1.OwnerReference{resource.Controller(s, api.KindBackupSchedule)},
+		},
+		Spec: s.Spec.Backup,
+	}
 	if err := c.Objects.Create(ctx, b); client.IgnoreAlreadyExists(err) != nil {
 		return fmt.Errorf("cannot create RaftBackup %s: %w", b.Name, err)
 	}
@@ -115,14 +155,14 @@ func isUnfinished(b api.RaftBackup) bool { return !isComplete(&b) && !isFailed(&
 
 // describeHistory records the newest complete backup, and returns the condition Ready as the backups determine it.
 func describeHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup) metav1.Condition {
-	ready := metav1.Condition{Type: api.ConditionReady, Status: metav1.ConditionTrue, Reason: api.ScheduleReasonScheduled, Message: "no backup has finished yet"}
+	ready := scheduled("no backup has finished yet")
 	for _, b := range slices.Backward(newestFirst) {
 		switch {
 		case isComplete(&b):
 			s.LastSuccessfulTime, s.LastSuccessfulBackup, s.Pruning = b.Status.StartedAt, b.Name, b.Status.Pruning
-			ready.Status, ready.Reason, ready.Message = metav1.ConditionTrue, api.ScheduleReasonScheduled, fmt.Sprintf("RaftBackup %s is complete", b.Name)
+			ready = scheduled(fmt.Sprintf("RaftBackup %s is complete", b.Name))
 		case isFailed(&b):
-			ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, api.BackupReasonFailed, fmt.Sprintf("RaftBackup %s has failed: %s", b.Name, message(&b))
+			ready = notReady(api.BackupReasonFailed, fmt.Sprintf("RaftBackup %s has failed: %s", b.Name, message(&b)))
 		default:
 			ready.Message += fmt.Sprintf("; RaftBackup %s is not finished: %s", b.Name, message(&b))
 		}
@@ -140,24 +180,29 @@ func (c *Controller) history(ctx context.Context, owner metav1.Object, label str
 	slices.SortFunc(list.Items, func(a, b api.RaftBackup) int {
 		return cmp.Or(b.CreationTimestamp.Compare(a.CreationTimestamp.Time), strings.Compare(b.Name, a.Name))
 	})
+
 	var pruned []string
 	complete, failed := 0, 0
 	for _, b := range list.Items {
 		if !metav1.IsControlledBy(&b, owner) {
 			continue
 		}
-		switch pruned = append(pruned, b.Status.Pruned...); {
+		pruned = append(pruned, b.Status.Pruned...)
+
+		switch {
+		case isUnfinished(b):
+			kept = append(kept, b)
 		case isComplete(&b) && complete < maxComplete && !slices.Contains(pruned, b.Name):
 			complete++
+			kept = append(kept, b)
 		case isFailed(&b) && failed < maxFailed:
 			failed++
-		case !isUnfinished(b):
+			kept = append(kept, b)
+		default:
 			if err := c.Objects.Delete(ctx, &b); client.IgnoreNotFound(err) != nil {
 				return nil, err
 			}
-			continue
 		}
-		kept = append(kept, b)
 	}
 	return kept, nil
 }

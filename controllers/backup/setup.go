@@ -37,7 +37,7 @@ func Readable(ctx context.Context, live client.Reader, namespace string) error {
 	)
 }
 
-// AddTo adds the reconcilers to a manager.
+// AddTo adds the reconcilers to a manager. It returns an error if the manager rejects a controller or a watch.
 func (c *Controller) AddTo(m manager.Manager) error {
 	named := func(name string) *builder.Builder {
 		retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](100*time.Millisecond, 30*time.Second)

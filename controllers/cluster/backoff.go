@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -36,30 +37,29 @@ func writeKey(c *api.RaftCluster, step plan.Step) string {
 }
 
 // add records an attempt and its result.
-func (s *writeBackoff) add(c *api.RaftCluster, step plan.Step, err error, now time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.last == nil {
-		s.last = map[string]attempt{}
+func (b *writeBackoff) add(c *api.RaftCluster, step plan.Step, err error, now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.last == nil {
+		b.last = map[string]attempt{}
 	}
-	for key, b := range s.last {
-		if now.Sub(b.until) > maxDelay {
-			delete(s.last, key)
-		}
-	}
+	maps.DeleteFunc(b.last, func(_ string, a attempt) bool { return now.Sub(a.until) > maxDelay })
+
 	key := writeKey(c, step)
-	delay := min(max(2*s.last[key].delay, operationInterval), maxDelay)
-	s.last[key] = attempt{until: now.Add(delay), delay: delay, err: err}
+	delay := min(max(2*b.last[key].delay, operationInterval), maxDelay)
+	b.last[key] = attempt{until: now.Add(delay), delay: delay, err: err}
 }
 
 // deferred reports whether a step must wait, and the error of its last attempt.
-func (s *writeBackoff) deferred(c *api.RaftCluster, step plan.Step, now time.Time) (plan.DeferredStep, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b, ok := s.last[writeKey(c, step)]
-	p := plan.DeferredStep{Step: step}
-	if b.err != nil {
-		p.Refusal, p.Permanent = strings.ReplaceAll(b.err.Error(), "\n", "; "), errors.Is(b.err, act.ErrInvalid)
+func (b *writeBackoff) deferred(c *api.RaftCluster, step plan.Step, now time.Time) (plan.DeferredStep, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	last, attempted := b.last[writeKey(c, step)]
+
+	deferred := plan.DeferredStep{Step: step}
+	if last.err != nil {
+		deferred.Refusal = strings.ReplaceAll(last.err.Error(), "\n", "; ")
+		deferred.Permanent = errors.Is(last.err, act.ErrInvalid)
 	}
-	return p, ok && now.Before(b.until)
+	return deferred, attempted && now.Before(last.until)
 }

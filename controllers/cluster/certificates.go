@@ -22,15 +22,19 @@ const syncAction = "SyncSecrets"
 func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) time.Duration {
 	result := s.Secrets.Sync(ctx, s.Want, s.Seen, time.Now())
 	s.Seen.TLS = result.TLS
-	if t := &s.Seen.TLS; r.Observer.Defaults.NetworkPolicies && t.Pending == "" && t.Status.Clients != s.Cluster.Status.TLS.Clients {
+
+	modeChanged := result.TLS.Status.Clients != s.Cluster.Status.TLS.Clients
+	if r.Observer.Defaults.NetworkPolicies && modeChanged && result.TLS.Pending == "" {
 		// The policy follows the status, so only the next reconcile applies it. The cluster must not be Ready in between.
-		t.Pending = "checking the NetworkPolicy for the new client mode"
+		s.Seen.TLS.Pending = "checking the NetworkPolicy for the new client mode"
 	}
+
 	if result.Issued {
 		logr.FromContextOrDiscard(ctx).Info("certificates issued")
 		r.Events.Eventf(s.Cluster, nil, corev1.EventTypeNormal, api.EventCertificatesIssued, syncAction,
 			"Secret %s has new certificates", resource.MemberSecretName(s.Cluster.Name))
 	}
+
 	if result.InProgress {
 		return operationInterval
 	}

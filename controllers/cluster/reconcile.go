@@ -37,7 +37,8 @@ type Reconciler struct {
 }
 
 // Reconcile observes the RaftCluster, updates its Secrets and takes one step. The Secrets do not depend on the step, and the
-// step is taken even if they cannot be updated.
+// step is taken even if they cannot be updated. It returns the errors of the observation, the step and the write of the status,
+// except those that an early retry resolves.
 func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	observed, err := r.Observer.Observe(ctx, request.NamespacedName)
 	if apierrors.IsNotFound(err) {
@@ -47,6 +48,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	if err != nil {
 		return ctrl.Result{}, err
 	}
+
 	nextSync := r.syncSecrets(ctx, observed)
 	result, err := r.takeStep(ctx, observed)
 	result.RequeueAfter = min(result.RequeueAfter, nextSync)
@@ -63,36 +65,64 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 	if err := r.announce(ctx, observed, step); err != nil {
 		return r.retry(ctx, err)
 	}
-	actor := r.Actor
-	actor.HTTP = observed.Secrets.HTTP
-	err := actor.Perform(ctx, observed.Cluster, step)
-	if step.Waiting() {
-		r.retryCreation(ctx, observed)
-	}
-	if err == nil {
-		r.recordStep(ctx, observed.Cluster, step)
-	}
-	_, patched := step.Action.(plan.PatchStatus)
-	switch {
-	case step.RetryKey() != "" && !errors.Is(err, act.ErrChanged):
-		r.backoff.add(observed.Cluster, step, err, time.Now())
-		if err != nil {
-			logr.FromContextOrDiscard(ctx).Error(err, "cannot perform a step, retrying later")
-			step, err = r.next(observed), nil // the status shows the next step, which the next reconcile performs
-		}
-	case err != nil && !patched:
-		if rejected, ok := r.withRejection(ctx, observed, step, err); ok {
-			logr.FromContextOrDiscard(ctx).Error(err, "the API server rejected a step, retrying later")
-			step, err = rejected, nil
-		}
-	}
-	if !patched { // otherwise the status has already been written, and the observation is outdated now
+	err := r.perform(ctx, observed, step)
+
+	// A PatchStatus writes the status itself, and the observation is outdated afterwards.
+	if !writesStatus(step) {
+		step, err = r.handleResult(ctx, observed, step, err)
 		err = errors.Join(err, r.report(ctx, observed, step))
 	}
 	if err != nil {
 		return r.retry(ctx, err)
 	}
 	return ctrl.Result{RequeueAfter: r.nextReconcile(step)}, nil
+}
+
+func writesStatus(step plan.Step) bool {
+	_, is := step.Action.(plan.PatchStatus)
+	return is
+}
+
+// perform performs a step with the cluster's credentials, and records its success.
+func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation, step plan.Step) error {
+	actor := r.Actor
+	actor.HTTP = observed.Secrets.HTTP
+	if err := actor.Perform(ctx, observed.Cluster, step); err != nil {
+		return err
+	}
+
+	if step.Waiting() {
+		r.retryCreation(ctx, observed)
+	}
+	r.recordStep(ctx, observed.Cluster, step)
+	return nil
+}
+
+// handleResult returns the step that the status shows after an attempt. It returns the attempt's error only if neither
+// the backoff of writes nor the status takes care of it.
+func (r *Reconciler) handleResult(
+	ctx context.Context, observed *observe.Observation, step plan.Step, err error,
+) (plan.Step, error) {
+	log := logr.FromContextOrDiscard(ctx)
+
+	// A write is delayed after a success, too: another controller may revert it again and again.
+	backsOff := step.RetryKey() != "" && !errors.Is(err, act.ErrChanged)
+	if backsOff {
+		r.backoff.add(observed.Cluster, step, err, time.Now())
+	}
+	if err == nil {
+		return step, nil
+	}
+
+	if backsOff {
+		log.Error(err, "cannot perform a step, retrying later")
+		return r.next(observed), nil // the status shows the next step, which the next reconcile performs
+	}
+	if rejected, ok := r.withRejection(ctx, observed, step, err); ok {
+		log.Error(err, "the API server rejected a step, retrying later")
+		return rejected, nil
+	}
+	return step, err
 }
 
 // retryCreation makes Kubernetes retry the creation of a Pod that it has refused, if that is due.
@@ -112,14 +142,14 @@ func (r *Reconciler) next(s *observe.Observation) plan.Step {
 	now := time.Now()
 	for range most {
 		step := plan.Next(s.Want, s.Seen, now)
-		p, held := r.backoff.deferred(s.Cluster, step, now)
-		if !held {
+		deferred, mustWait := r.backoff.deferred(s.Cluster, step, now)
+		if !mustWait {
 			return step
 		}
 		if !step.Housekeeping() {
-			return p.AwaitRetry()
+			return deferred.AwaitRetry()
 		}
-		s.Seen = s.Seen.AssumeDone(p)
+		s.Seen = s.Seen.AssumeDone(deferred)
 	}
 	return plan.Step{Action: plan.Wait{}, Reason: api.ReasonApplyingObjects, Message: "waiting to retry rejected writes"}
 }
@@ -138,9 +168,14 @@ func (r *Reconciler) nextReconcile(step plan.Step) time.Duration {
 
 // retry schedules the next reconcile soon after a temporary error, and with the queue's exponential backoff after any other.
 func (r *Reconciler) retry(ctx context.Context, err error) (ctrl.Result, error) {
-	if errors.Is(err, act.ErrChanged) || errors.Is(err, act.ErrTemporary) || apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
+	if isOutdated(err) || errors.Is(err, act.ErrTemporary) {
 		logr.FromContextOrDiscard(ctx).V(1).Info("reconciling again", "reason", err.Error())
 		return ctrl.Result{RequeueAfter: retryInterval}, nil
 	}
 	return ctrl.Result{}, err
+}
+
+// isOutdated reports whether an error means that an object has changed since it was observed.
+func isOutdated(err error) bool {
+	return errors.Is(err, act.ErrChanged) || apierrors.IsConflict(err) || apierrors.IsNotFound(err)
 }

@@ -29,13 +29,15 @@ const rejectionTolerance = 10 * time.Second
 // error is not a rejection, or is temporary.
 func (r *Reconciler) withRejection(ctx context.Context, s *observe.Observation, step plan.Step, err error) (_ plan.Step, ok bool) {
 	var status apierrors.APIStatus
-	if !errors.As(err, &status) || errors.Is(err, act.ErrChanged) || apierrors.IsConflict(err) || apierrors.IsNotFound(err) ||
-		apierrors.IsAlreadyExists(err) || apierrors.IsTimeout(err) || apierrors.IsServerTimeout(err) || apierrors.IsServiceUnavailable(err) {
+	if !errors.As(err, &status) || isOutdated(err) || apierrors.IsAlreadyExists(err) || isUnavailable(err) {
 		return step, false
 	}
-	if op := s.Seen.Persisted.Operation; errors.Is(err, act.ErrTemporary) && (op == nil || time.Since(op.ProgressedAt.Time) < rejectionTolerance) {
+	op := s.Seen.Persisted.Operation
+	persistent := op != nil && time.Since(op.ProgressedAt.Time) >= rejectionTolerance
+	if errors.Is(err, act.ErrTemporary) && !persistent {
 		return step, false
 	}
+
 	why := status.Status().Message
 	if d := status.Status().Details; d != nil && apierrors.IsTooManyRequests(err) {
 		for _, cause := range d.Causes {
@@ -45,22 +47,33 @@ func (r *Reconciler) withRejection(ctx context.Context, s *observe.Observation, 
 	if evict, ok := step.Action.(plan.EvictPod); ok {
 		why += r.otherBudgets(ctx, s.Cluster, evict.Pod.Name)
 	}
+
 	step.Message = fmt.Sprintf("%s; the Kubernetes API server rejected this: %s", step.Message, observe.Truncate(why, maxNote))
 	step.Reason = api.ReasonRequestRefused
 	return step, true
 }
 
+func isUnavailable(err error) bool {
+	return apierrors.IsTimeout(err) || apierrors.IsServerTimeout(err) || apierrors.IsServiceUnavailable(err)
+}
+
 // otherBudgets names the other PodDisruptionBudgets that select a Pod: Kubernetes does not evict a Pod that has two.
 // On an error it returns an empty string, because only the message depends on it.
 func (r *Reconciler) otherBudgets(ctx context.Context, c *api.RaftCluster, name string) string {
-	pod, budgets := &corev1.Pod{}, &policyv1.PodDisruptionBudgetList{}
-	if r.Actor.Objects.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: name}, pod) != nil || r.Actor.Live.List(ctx, budgets, client.InNamespace(c.Namespace)) != nil {
+	pod := &corev1.Pod{}
+	if err := r.Actor.Objects.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: name}, pod); err != nil {
 		return ""
 	}
+	budgets := &policyv1.PodDisruptionBudgetList{}
+	if err := r.Actor.Live.List(ctx, budgets, client.InNamespace(c.Namespace)); err != nil {
+		return ""
+	}
+
 	var names []string
 	for _, b := range budgets.Items {
 		selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
-		if err == nil && !selector.Empty() && selector.Matches(labels.Set(pod.Labels)) && !metav1.IsControlledBy(&b, c) {
+		selectsPod := err == nil && !selector.Empty() && selector.Matches(labels.Set(pod.Labels))
+		if selectsPod && !metav1.IsControlledBy(&b, c) {
 			names = append(names, b.Name)
 		}
 	}

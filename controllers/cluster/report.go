@@ -26,14 +26,16 @@ const maxNote = 1000
 // announce writes the status before a step that starts or advances an operation, and before the very first step, so that the
 // RaftCluster never appears to be ready too early. A PatchStatus writes the status itself.
 func (r *Reconciler) announce(ctx context.Context, s *observe.Observation, step plan.Step) error {
-	if _, writes := step.Action.(plan.PatchStatus); writes {
+	if writesStatus(step) {
 		r.describe(s, step)
 		return nil
 	}
+
 	// If the status already says why this spec cannot be applied, or that the API server rejected this step, announcing the next
 	// attempt would remove the message for a moment each time.
-	if !step.Acts() || shows(s.Cluster, api.ConditionStalled, api.ReasonInvalidSpec, "") ||
-		shows(s.Cluster, api.ConditionProgressing, api.ReasonRequestRefused, step.Message+"; ") {
+	invalid := shows(s.Cluster, api.ConditionStalled, api.ReasonInvalidSpec, "")
+	rejected := shows(s.Cluster, api.ConditionProgressing, api.ReasonRequestRefused, step.Message+"; ")
+	if !step.Acts() || invalid || rejected {
 		return nil
 	}
 	return r.report(ctx, s, step)
@@ -59,12 +61,15 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 	if equality.Semantic.DeepEqual(*before, s.Cluster.Status) {
 		return nil
 	}
+
 	written := s.Cluster.DeepCopy() // the response must not replace the spec, on which the step is based
 	if err := r.Actor.Objects.Status().Update(ctx, written); err != nil {
 		return fmt.Errorf("write status: %w", err)
 	}
 	s.Cluster.ResourceVersion, s.Cluster.Status = written.ResourceVersion, written.Status
-	r.recordChanges(s.Cluster, before, step)
+
+	r.recordOperationChange(s.Cluster, before, step)
+	r.recordQuorumChange(s.Cluster, before, step)
 	r.recordTLSChanges(s.Cluster, before.TLS)
 	return nil
 }
@@ -91,30 +96,40 @@ func podReference(c *api.RaftCluster, name string) runtime.Object {
 	return &corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: c.Namespace, Name: name}
 }
 
-// recordChanges records events for important differences between two statuses.
-func (r *Reconciler) recordChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+// recordOperationChange records events for the start of scaling, and for the start and the end of a rolling update.
+func (r *Reconciler) recordOperationChange(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
 	was, is := before.Operation.Name(), c.Status.Operation.Name()
-	if was != is {
-		switch is {
-		case api.OperationScaleOut:
-			r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventScaleUp, step.Kind(), "scaling out to %d members", c.DesiredReplicas())
-		case api.OperationScaleIn:
-			r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventScaleDown, step.Kind(), "scaling in to %d members", c.DesiredReplicas())
-		case api.OperationRollingUpdate:
-			r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventRollingUpdateStarted, step.Kind(), "updating the Pods to the new revision one by one")
-		}
-		if was == api.OperationRollingUpdate && c.Status.UpdatedReplicas == c.Status.Replicas {
-			r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventRollingUpdateCompleted, step.Kind(), "all Pods run the new revision")
-		}
+	if was == is {
+		return
 	}
-	lost := func(s *api.RaftClusterStatus) bool {
-		a := meta.FindStatusCondition(s.Conditions, api.ConditionAvailable)
-		return a != nil && a.Status == metav1.ConditionFalse && a.Reason == api.ReasonQuorumLost
+	record := func(reason, format string, args ...any) {
+		r.Events.Eventf(c, nil, corev1.EventTypeNormal, reason, step.Kind(), format, args...)
 	}
+
+	switch is {
+	case api.OperationScaleOut:
+		record(api.EventScaleUp, "scaling out to %d members", c.DesiredReplicas())
+	case api.OperationScaleIn:
+		record(api.EventScaleDown, "scaling in to %d members", c.DesiredReplicas())
+	case api.OperationRollingUpdate:
+		record(api.EventRollingUpdateStarted, "updating the Pods to the new revision one by one")
+	}
+	if was == api.OperationRollingUpdate && c.Status.UpdatedReplicas == c.Status.Replicas {
+		record(api.EventRollingUpdateCompleted, "all Pods run the new revision")
+	}
+}
+
+// recordQuorumChange records events for the loss and the return of the quorum.
+func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
 	switch {
-	case !lost(before) && lost(&c.Status):
+	case !showsLostQuorum(before) && showsLostQuorum(&c.Status):
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventQuorumLost, step.Kind(), "%s", observe.Truncate(step.Message, maxNote))
-	case lost(before) && meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionAvailable):
+	case showsLostQuorum(before) && meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionAvailable):
 		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventQuorumRestored, step.Kind(), "a quorum of the members answers again")
 	}
+}
+
+func showsLostQuorum(s *api.RaftClusterStatus) bool {
+	available := meta.FindStatusCondition(s.Conditions, api.ConditionAvailable)
+	return available != nil && available.Status == metav1.ConditionFalse && available.Reason == api.ReasonQuorumLost
 }

@@ -62,6 +62,7 @@ func (a *authorizer) authorize(r *http.Request) int {
 	if !strings.EqualFold(scheme, "Bearer") || token == "" {
 		return http.StatusUnauthorized
 	}
+
 	key, rate := sha256.Sum256([]byte(token)), a.unknownRate
 	if _, known := a.known.Get(key); known {
 		rate = a.knownRate
@@ -69,14 +70,15 @@ func (a *authorizer) authorize(r *http.Request) int {
 	if !rate.TryAccept() {
 		return http.StatusTooManyRequests
 	}
+
 	code, err := a.review(r.Context(), token)
-	switch {
-	case err != nil:
+	if err != nil {
 		a.log.Error(err, "cannot check the token of a request for metrics; if the review is forbidden, set the chart's value metrics.clusterRoles")
 		return http.StatusServiceUnavailable
-	case code == http.StatusOK:
+	}
+	if code == http.StatusOK {
 		a.known.Add(key, nil)
-	default:
+	} else {
 		a.known.Remove(key)
 	}
 	return code
@@ -86,10 +88,12 @@ func (a *authorizer) authorize(r *http.Request) int {
 func (a *authorizer) review(ctx context.Context, token string) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, reviewTimeout)
 	defer cancel()
+
 	identity := &authenticationv1.TokenReview{Spec: authenticationv1.TokenReviewSpec{Token: token}}
 	if err := a.apiServer.Create(ctx, identity); err != nil || !identity.Status.Authenticated {
 		return http.StatusUnauthorized, err
 	}
+
 	user := identity.Status.User
 	access := &authorizationv1.SubjectAccessReview{Spec: authorizationv1.SubjectAccessReviewSpec{
 		User: user.Username, UID: user.UID, Groups: user.Groups, Extra: map[string]authorizationv1.ExtraValue{},

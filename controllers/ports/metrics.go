@@ -25,7 +25,7 @@ type MetricsSecurity struct {
 	CertDir string
 }
 
-// Metrics opens the port that serves page at /metrics. It sends the reviews of tokens to apiServer.
+// Metrics opens the port that serves page at /metrics. It sends the reviews of tokens to apiServer. It returns an error if the certificate cannot be loaded or the address cannot be bound.
 func Metrics(address string, security MetricsSecurity, page http.Handler, apiServer client.Writer, log logr.Logger) (*Server, error) {
 	mux := http.NewServeMux()
 	if security.Insecure {

@@ -38,7 +38,7 @@ type Server struct {
 	}
 }
 
-// Probes opens the port for /healthz and /readyz. Any client may read them, so they return only the verdict.
+// Probes opens the port for /healthz and /readyz. Any client may read them, so they return only the verdict. It returns an error if the address cannot be bound.
 func Probes(address string, ready func() bool) (*Server, error) {
 	ok := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") }
 	mux := http.NewServeMux()
@@ -68,7 +68,7 @@ func listen(address string, secure *tls.Config, h http.Handler) (*Server, error)
 // NeedLeaderElection returns false: an operator that is not elected serves its ports, too.
 func (s *Server) NeedLeaderElection() bool { return false }
 
-// Start serves the port until ctx ends.
+// Start serves the port until ctx ends. It returns an error if the listener fails before that.
 func (s *Server) Start(ctx context.Context) error {
 	server := &http.Server{
 		Handler: s.handler, ConnState: s.track, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, MaxHeaderBytes: maxHeaderBytes,

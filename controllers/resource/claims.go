@@ -26,22 +26,23 @@ import (
 //
 // A claim that was created in advance, for example from a snapshot, gets the label by which the operator finds it.
 func WithRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolumeClaim {
-	as := claim.DeepCopy()
-	if as.Labels == nil {
-		as.Labels = map[string]string{}
+	want := claim.DeepCopy()
+	if want.Labels == nil {
+		want.Labels = map[string]string{}
 	}
-	maps.Copy(as.Labels, ClusterLabel(c))
-	if instance, ok := as.Labels[api.LabelInstance]; ok && !InstanceLabelRestored(claim) {
-		delete(as.Labels, api.LabelInstance)
-		metav1.SetMetaDataAnnotation(&as.ObjectMeta, api.AnnotationRemovedInstanceLabel, instance)
+	maps.Copy(want.Labels, ClusterLabel(c))
+	if instance, ok := want.Labels[api.LabelInstance]; ok && !InstanceLabelRestored(claim) {
+		delete(want.Labels, api.LabelInstance)
+		metav1.SetMetaDataAnnotation(&want.ObjectMeta, api.AnnotationRemovedInstanceLabel, instance)
 	}
-	as.OwnerReferences = slices.DeleteFunc(as.OwnerReferences, func(o metav1.OwnerReference) bool {
+
+	want.OwnerReferences = slices.DeleteFunc(want.OwnerReferences, func(o metav1.OwnerReference) bool {
 		return o.Name == c.Name && (o.Kind == api.Kind || o.Kind == "StatefulSet")
 	})
 	if c.Spec.Storage.Retention.WhenDeleted == api.Delete {
-		as.OwnerReferences = append(as.OwnerReferences, Owner(c))
+		want.OwnerReferences = append(want.OwnerReferences, Owner(c))
 	}
-	return as
+	return want
 }
 
 // InstanceLabelRestored reports whether a claim has the instance label again after the operator removed it.
@@ -59,6 +60,8 @@ func Owner(c *api.RaftCluster) metav1.OwnerReference {
 
 // HasRetention reports whether a claim already has the metadata that WithRetention sets.
 func HasRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
-	as := WithRetention(c, claim)
-	return maps.Equal(as.Labels, claim.Labels) && slices.EqualFunc(as.OwnerReferences, claim.OwnerReferences, func(a, b metav1.OwnerReference) bool { return reflect.DeepEqual(a, b) })
+	want := WithRetention(c, claim)
+	sameOwner := func(a, b metav1.OwnerReference) bool { return reflect.DeepEqual(a, b) }
+	sameOwners := slices.EqualFunc(want.OwnerReferences, claim.OwnerReferences, sameOwner)
+	return sameOwners && maps.Equal(want.Labels, claim.Labels)
 }

@@ -19,10 +19,14 @@ const JobContainer = "raftsman"
 // jobRetries is how often Kubernetes repeats a failed command, after 10, 20 and 40 s. All commands can be repeated.
 const jobRetries = 3
 
-// RestoreJobName, RecoveryJobName and BackupJobName return the names of the Jobs.
-func RestoreJobName(c *api.RaftCluster) string  { return c.Name + "-restore" }
+// RestoreJobName returns the name of the Job of a restore.
+func RestoreJobName(c *api.RaftCluster) string { return c.Name + "-restore" }
+
+// RecoveryJobName returns the name of the Job of a recovery.
 func RecoveryJobName(c *api.RaftCluster) string { return c.Name + "-recovery" }
-func BackupJobName(b *api.RaftBackup) string    { return b.Name + "-backup" }
+
+// BackupJobName returns the name of the Job of a backup.
+func BackupJobName(b *api.RaftBackup) string { return b.Name + "-backup" }
 
 // jobLabels select the Pods of a cluster's Jobs.
 func jobLabels(c *api.RaftCluster) map[string]string {
@@ -39,6 +43,7 @@ func job(c *api.RaftCluster, d Defaults, name string, args ...string) *batchv1.J
 	if a := c.Spec.Affinity; a != nil {
 		spec.Affinity = &corev1.Affinity{NodeAffinity: a.NodeAffinity}
 	}
+
 	spec.Containers = []corev1.Container{{
 		Name: JobContainer, Image: Image(c, d), ImagePullPolicy: c.Spec.ImagePullPolicy, SecurityContext: security(c), Resources: c.Spec.Resources,
 		Args:                     append(args, "--result-file="+corev1.TerminationMessagePathDefault),
@@ -46,10 +51,12 @@ func job(c *api.RaftCluster, d Defaults, name string, args ...string) *batchv1.J
 	}}
 	scratch := mount(&spec, "scratch", corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}, false)
 	spec.Containers[0].Env = []corev1.EnvVar{{Name: "TMPDIR", Value: scratch}}
+
 	all := labels(c, c.Spec.Labels)
 	delete(all, api.LabelCluster)
 	all[api.LabelComponent] = "job"
 	maps.Copy(all, jobLabels(c))
+
 	j := &batchv1.Job{ObjectMeta: meta(c, name), Spec: batchv1.JobSpec{
 		BackoffLimit: new(int32(jobRetries)), PodReplacementPolicy: new(batchv1.Failed),
 		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: all, Annotations: c.Spec.Annotations}, Spec: spec},
@@ -63,17 +70,28 @@ func memberJob(c *api.RaftCluster, d Defaults, name, command, member, clusterID 
 	j := job(c, d, name, command, "--advertise-peer="+PeerAddress(c, member), "--cluster-id="+clusterID)
 	claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: ClaimName(member)}
 	pod := &j.Spec.Template.Spec
-	addArgs(pod, "--data-dir="+mount(pod, volume, corev1.VolumeSource{PersistentVolumeClaim: claim}, false))
+	dir := mount(pod, volume, corev1.VolumeSource{PersistentVolumeClaim: claim}, false)
+	addArgs(pod, "--data-dir="+dir)
 	return j
 }
 
 // RestoreJob restores spec.restore, whose field From must be set, onto the volume of a member.
 func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
-	j, r := memberJob(c, d, RestoreJobName(c), "restore", member, c.Status.ClusterID), c.Spec.Restore
-	pod := &j.Spec.Template.Spec
-	addArgs(pod, "--name="+member, "--managed", "--download-dir=$(TMPDIR)", "--from="+mountLocation(pod, *r.From, true),
-		"--from-cluster="+string(r.ClusterID), "--backup="+string(r.Backup), "--file="+string(r.File), "--time="+r.Time,
-		fmt.Sprint("--revision=", r.Revision), fmt.Sprint("--keep-revision=", r.KeepRevision))
+	j := memberJob(c, d, RestoreJobName(c), "restore", member, c.Status.ClusterID)
+	pod, r := &j.Spec.Template.Spec, c.Spec.Restore
+	from := mountLocation(pod, *r.From, true)
+	addArgs(pod,
+		"--name="+member,
+		"--managed",
+		"--download-dir=$(TMPDIR)",
+		"--from="+from,
+		"--from-cluster="+string(r.ClusterID),
+		"--backup="+string(r.Backup),
+		"--file="+string(r.File),
+		"--time="+r.Time,
+		fmt.Sprint("--revision=", r.Revision),
+		fmt.Sprint("--keep-revision=", r.KeepRevision),
+	)
 	addIdentity(pod, r.IdentitySecret)
 	return j
 }
@@ -92,8 +110,12 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 	j.OwnerReferences = []metav1.OwnerReference{Controller(b, api.KindBackup)}
 	pod := &j.Spec.Template.Spec
 	pod.Containers[0].Resources, pod.PriorityClassName = b.Spec.Resources, ""
-	addArgs(pod, "--to="+mountLocation(pod, b.Spec.Target, false), fmt.Sprint("--bytes-per-second=", int64(ptr.Deref(b.Spec.MiBPerSecond, 0))<<20))
+
+	to := mountLocation(pod, b.Spec.Target, false)
+	bytesPerSecond := int64(ptr.Deref(b.Spec.MiBPerSecond, 0)) << 20
+	addArgs(pod, "--to="+to, fmt.Sprint("--bytes-per-second=", bytesPerSecond))
 	addClient(pod, c)
+
 	for _, key := range b.Spec.Recipients {
 		addArgs(pod, "--recipient="+key)
 	}

@@ -24,14 +24,17 @@ func NetworkPolicyKey(c *api.RaftCluster) client.ObjectKey {
 // require a certificate. Otherwise there is no policy.
 func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	spec, authenticated := c.Spec.NetworkPolicy, clientsAuthenticated(c)
-	if !d.NetworkPolicies || spec.Disabled || len(spec.Clients) == 0 && !authenticated {
+	opensUnprotectedPort := len(spec.Clients) == 0 && !authenticated
+	if !d.NetworkPolicies || spec.Disabled || opensUnprotectedPort {
 		return nil
 	}
+
 	members := metav1.LabelSelector{MatchLabels: ClusterLabel(c)}
 	operator := networkingv1.NetworkPolicyPeer{
 		NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: d.OperatorNamespace}},
 		PodSelector:       &metav1.LabelSelector{MatchLabels: map[string]string{api.LabelName: "raftsman", api.LabelComponent: "operator"}},
 	}
+
 	rules := []networkingv1.NetworkPolicyIngressRule{
 		{From: []networkingv1.NetworkPolicyPeer{{PodSelector: &members}}, Ports: tcpPorts(PeerPort)},
 		{From: []networkingv1.NetworkPolicyPeer{operator}, Ports: tcpPorts(AdminPort)},
@@ -45,6 +48,7 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	if len(spec.Metrics) > 0 || authenticated {
 		rules = append(rules, networkingv1.NetworkPolicyIngressRule{From: spec.Metrics, Ports: tcpPorts(MetricsPort)})
 	}
+
 	return &networkingv1.NetworkPolicy{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "networking.k8s.io/v1", Kind: "NetworkPolicy"},
 		ObjectMeta: meta(c, NetworkPolicyKey(c).Name),

@@ -52,7 +52,7 @@ type Defaults struct {
 	OperatorNamespace string
 }
 
-// All returns the objects of a RaftCluster in the order in which they are applied.
+// All returns the objects of a RaftCluster in the order in which they are applied. It returns an error if one cannot be encoded.
 func All(c *api.RaftCluster, d Defaults, s Sizes) ([]client.Object, error) {
 	objects := []client.Object{ServiceAccount(c, d), PeerService(c), ClientService(c), DisruptionBudget(c, s.MinAvailable), StatefulSet(c, d, s)}
 	if policy := NetworkPolicy(c, d); policy != nil {
@@ -131,7 +131,7 @@ func IsOrphan(o metav1.Object, cluster string) bool {
 }
 
 // AddChecksum adds a checksum of the object as an annotation. It reveals every change of the desired object, including removed
-// fields.
+// fields. It returns an error if the object cannot be encoded.
 func AddChecksum(o client.Object) error {
 	text, err := json.Marshal(o)
 	if err != nil {

@@ -229,9 +229,11 @@ func spread(c *api.RaftCluster) []corev1.TopologySpreadConstraint {
 // affinity returns the affinity of the spec. If the spec has neither anti-affinity nor spread constraints, members prefer
 // zones without other members.
 func affinity(c *api.RaftCluster) *corev1.Affinity {
-	if len(c.Spec.TopologySpreadConstraints) > 0 || c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil {
+	hasAntiAffinity := c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil
+	if hasAntiAffinity || len(c.Spec.TopologySpreadConstraints) > 0 {
 		return c.Spec.Affinity
 	}
+
 	all := cmp.Or(c.Spec.Affinity.DeepCopy(), &corev1.Affinity{})
 	all.PodAntiAffinity = &corev1.PodAntiAffinity{PreferredDuringSchedulingIgnoredDuringExecution: []corev1.WeightedPodAffinityTerm{{
 		Weight:          100, // the maximum

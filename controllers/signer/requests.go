@@ -37,27 +37,40 @@ var errNoEntry = errors.New("add it to spec.access")
 // denial is an error that only a new Pod can resolve.
 type denial struct{ error }
 
-// Reconcile answers a request, or reports why it must wait.
+// Reconcile answers a request, or reports why it must wait. It returns an error only if the request cannot be read.
 func (s *Signer) Reconcile(ctx context.Context, item ctrl.Request) (ctrl.Result, error) {
 	r := &certificatesv1.PodCertificateRequest{}
-	if err := s.Objects.Get(ctx, item.NamespacedName, r); err != nil || len(r.Status.Conditions) > 0 {
+	if err := s.Objects.Get(ctx, item.NamespacedName, r); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
+	if len(r.Status.Conditions) > 0 { // it has its answer
+		return ctrl.Result{}, nil
+	}
+
 	log := logr.FromContextOrDiscard(ctx).WithValues("pod", r.Spec.PodName, "serviceAccount", r.Spec.ServiceAccountName)
-	switch err := s.answer(ctx, r); {
-	case err == nil:
-		log.Info("certificate request answered", "answer", r.Status.Conditions[0].Type, "message", r.Status.Conditions[0].Message)
-	case errors.Is(err, errNotWatched):
-	case apierrors.IsConflict(err): // the request has changed, which triggers another attempt
-	default:
+	err := s.answer(ctx, r)
+	// After a conflict the request has changed, which triggers another attempt.
+	if errors.Is(err, errNotWatched) || apierrors.IsConflict(err) {
+		return ctrl.Result{}, nil
+	}
+	if err != nil {
 		log.Info("certificate request is pending", "reason", err.Error())
-		if s.watches(r.Namespace) {
-			pod := &corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: r.Namespace, Name: r.Spec.PodName, UID: r.Spec.PodUID}
-			s.Events.Eventf(pod, nil, corev1.EventTypeWarning, eventPending, actionOf(err), "%.900s", err.Error())
-		}
+		s.recordPending(r, err)
 		return ctrl.Result{RequeueAfter: s.Poll}, nil
 	}
+
+	answer := r.Status.Conditions[0]
+	log.Info("certificate request answered", "answer", answer.Type, "message", answer.Message)
 	return ctrl.Result{}, nil
+}
+
+// recordPending records on the Pod why its request waits. The operator may write events only in watched namespaces.
+func (s *Signer) recordPending(r *certificatesv1.PodCertificateRequest, cause error) {
+	if !s.watches(r.Namespace) {
+		return
+	}
+	pod := &corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: r.Namespace, Name: r.Spec.PodName, UID: r.Spec.PodUID}
+	s.Events.Eventf(pod, nil, corev1.EventTypeWarning, eventPending, actionOf(cause), "%.900s", cause.Error())
 }
 
 // actionOf returns the action of the event about an error. The recorder only counts further events with the same action, so the
@@ -80,13 +93,21 @@ func (s *Signer) answer(ctx context.Context, r *certificatesv1.PodCertificateReq
 	if err == nil {
 		err = s.issue(ctx, r, key)
 	}
-	answer := metav1.Condition{Type: certificatesv1.PodCertificateRequestConditionTypeIssued, Reason: "AccessGranted", Message: "a client certificate for RaftCluster " + key.String()}
-	if errors.As(err, &denial{}) {
-		answer = metav1.Condition{Type: certificatesv1.PodCertificateRequestConditionTypeDenied, Reason: certificatesv1.PodCertificateRequestConditionInvalidUserConfig, Message: err.Error()}
-	} else if err != nil {
+
+	answer := metav1.Condition{Status: metav1.ConditionTrue}
+	switch {
+	case err == nil:
+		answer.Type = certificatesv1.PodCertificateRequestConditionTypeIssued
+		answer.Reason = "AccessGranted"
+		answer.Message = "a client certificate for RaftCluster " + key.String()
+	case errors.As(err, &denial{}):
+		answer.Type = certificatesv1.PodCertificateRequestConditionTypeDenied
+		answer.Reason = certificatesv1.PodCertificateRequestConditionInvalidUserConfig
+		answer.Message = err.Error()
+	default:
 		return err
 	}
-	answer.Status = metav1.ConditionTrue
+
 	meta.SetStatusCondition(&r.Status.Conditions, answer)
 	return s.Objects.Status().Update(ctx, r)
 }
@@ -109,6 +130,7 @@ func (s *Signer) clusterOf(ctx context.Context, r *certificatesv1.PodCertificate
 		}
 		key, err = projectedCluster(pod.Spec.Volumes)
 	}
+
 	switch {
 	case err != nil && s.watches(r.Namespace):
 		return key, denial{err}
@@ -125,15 +147,18 @@ func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequ
 			return denial{fmt.Errorf("the user annotation %s is unknown: remove it from the podCertificate", name)}
 		}
 	}
+
 	c := &api.RaftCluster{}
 	if err := s.Live.Get(ctx, key, c); err != nil {
 		return fmt.Errorf("waiting for RaftCluster %s: %w", key, err)
 	}
-	if !slices.ContainsFunc(c.AccessEntries(), func(e api.AccessEntry) bool {
+	granted := slices.ContainsFunc(c.AccessEntries(), func(e api.AccessEntry) bool {
 		return e.Namespace == r.Namespace && e.ServiceAccount == r.Spec.ServiceAccountName
-	}) {
+	})
+	if !granted {
 		return fmt.Errorf("RaftCluster %s grants no access to ServiceAccount %s of namespace %s: %w", key, r.Spec.ServiceAccountName, r.Namespace, errNoEntry)
 	}
+
 	root, err := secrets.ClientRoot(ctx, s.Live, s.Namespace, c)
 	if err != nil {
 		return fmt.Errorf("waiting for the client root of RaftCluster %s: %w", key, err)
@@ -151,12 +176,14 @@ func sign(r *certificatesv1.PodCertificateRequest, root *pki.Root, lifetime time
 	if root.Certificate.NotAfter.Sub(now) < time.Hour {
 		return errors.New("the client root expires within an hour, and Kubernetes accepts no shorter certificate: raise spec.tls.rootLifetime, or replace the root")
 	}
+
 	lifetime = min(lifetime, time.Duration(ptr.Deref(r.Spec.MaxExpirationSeconds, 0))*time.Second)
 	account := pki.ServiceAccount{Namespace: r.Namespace, Name: r.Spec.ServiceAccountName}
 	cert, err := root.Sign(account.Leaf(), stub.PublicKey, now, lifetime-pki.Backdate) // Kubernetes counts from NotBefore
 	if err != nil {
 		return err
 	}
+
 	r.Status = certificatesv1.PodCertificateRequestStatus{
 		CertificateChain: string(pki.EncodeCertificates(cert)),
 		NotBefore:        &metav1.Time{Time: cert.NotBefore}, BeginRefreshAt: &metav1.Time{Time: pki.RenewalTime(cert)}, NotAfter: &metav1.Time{Time: cert.NotAfter},

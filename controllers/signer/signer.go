@@ -82,7 +82,7 @@ func Cached() cache.Options {
 	}
 }
 
-// AddTo adds the signer to a manager whose cache has the options of Cached.
+// AddTo adds the signer to a manager whose cache has the options of Cached. It returns an error if the manager rejects the controller or its watch.
 func (s *Signer) AddTo(m manager.Manager) error {
 	return ctrl.NewControllerManagedBy(m).Named("signer").For(&certificatesv1.PodCertificateRequest{}).
 		WithOptions(controller.Options{MaxConcurrentReconciles: workers, ReconciliationTimeout: timeout, SkipNameValidation: new(true)}).

@@ -73,5 +73,6 @@ func bundleCluster(name string) (types.NamespacedName, bool) {
 
 func parseKey(text, separator string) (types.NamespacedName, bool) {
 	namespace, name, _ := strings.Cut(text, separator)
-	return types.NamespacedName{Namespace: namespace, Name: name}, len(validation.IsDNS1123Label(namespace))+len(validation.IsDNS1123Label(name)) == 0
+	valid := len(validation.IsDNS1123Label(namespace)) == 0 && len(validation.IsDNS1123Label(name)) == 0
+	return types.NamespacedName{Namespace: namespace, Name: name}, valid
 }

@@ -38,7 +38,7 @@ func planner() []bug {
 			"	if !ok || p.Report == nil || p.Report.MemberID == \"\" || p.Report.MemberID == e.ID {\n		return false\n	}",
 			"	if ok && p.Report == nil {\n		return true\n	}\n	if !ok || p.Report.MemberID == \"\" || p.Report.MemberID == e.ID {\n		return false\n	}"),
 		one("an unreachable Pod of an old revision treated as stopped", "controllers/cluster/plan/next.go",
-			"p.Report == nil && (!p.Running || seen.Persisted.ClusterID == \"\") {", "p.Report == nil {"),
+			"p.Report == nil && (!p.Running || seen.Persisted.ClusterID == \"\")", "p.Report == nil"),
 		one("a change planned on a follower's configuration index", "controllers/cluster/plan/observation.go",
 			"	if leader, ok := o.Leader(); ok {\n		return leader.membership()\n	}\n	var newest *Membership",
 			"	var newest *Membership"),
@@ -49,7 +49,7 @@ func planner() []bug {
 		one("the leader restarted before it has transferred leadership", "controllers/cluster/plan/roll.go",
 			"	if next.Name == leader.Name && len(voters) > 1 {", "	if next.Name == leader.Name && len(voters) > 99 {"),
 		one("the next Pod restarted before the last one is ready", "controllers/cluster/plan/roll.go",
-			"		if p.Name != next.Name && (p.Terminating || !p.Ready || p.Report == nil || !isHealthy(leader, p.Report.MemberID)) {", "		if p.Name != next.Name && p.Terminating && !p.Ready {"),
+			"serves := !p.Terminating && p.Ready && p.Report != nil && isHealthy(leader, p.Report.MemberID)", "serves := !p.Terminating || p.Ready"),
 		// Two checks prevent each of these bugs: the rule itself, and the order of the rules.
 		{"a volume deleted before its member is removed", []piece{
 			{"controllers/cluster/plan/grow.go", "want.KeepVolumes || m.has(c.MemberID) {", "want.KeepVolumes {"},
@@ -61,7 +61,7 @@ func planner() []bug {
 			{"controllers/cluster/plan/next.go", "evictBeforeDataLoss, removeMembers,", "evictBeforeDataLoss, scaleIn, removeMembers,"},
 		}},
 		one("the size changed although the StatefulSet was changed since", "controllers/cluster/act/objects.go",
-			"	case planned == nil || set.Spec.Replicas == nil || *set.Spec.Replicas != planned.Replicas ||", "	case planned == nil || set.Spec.Replicas == nil ||"),
+			"set.Spec.Replicas != nil && *set.Spec.Replicas == planned.Replicas", "set.Spec.Replicas != nil"),
 		// The API server also rejects the request, because of the UID precondition in it.
 		{"a Pod deleted that replaced the one in the plan", []piece{
 			{"controllers/cluster/act/act.go", "	if string(pod.UID) != planned.UID || pod.Status.PodIP != planned.IP ||", "	if pod.Status.PodIP != planned.IP ||"},

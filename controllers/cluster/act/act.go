@@ -54,6 +54,9 @@ type Actor struct {
 
 // Perform performs one step. c is the observed RaftCluster with the status that belongs to the step. A plan.PatchStatus writes
 // this status and updates c with the result.
+//
+// The error matches ErrChanged if an object differs from the observed one, ErrTemporary if a later attempt may succeed, and
+// ErrInvalid if a person must act. It wraps the error of the API server or the member, if there is one.
 func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) error {
 	if !step.Acts() {
 		return nil
@@ -61,6 +64,7 @@ func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	if err := a.checkCluster(ctx, c); err != nil {
 		return err
 	}
+
 	switch s := step.Action.(type) {
 	case plan.ApplyObjects:
 		return a.applyObjects(ctx, c, s)
@@ -130,6 +134,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 	case p.AbandonCluster:
 		s.ClusterID, s.BootstrapMember, s.Restore, s.Migration = "", "", nil, nil
 	}
+
 	a.patchJobs(s, p)
 	if p.Hibernated != nil {
 		s.HibernatedReplicas = *p.Hibernated
@@ -140,6 +145,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 			Message: "the cluster has reached the desired number of voters", ObservedGeneration: c.Generation,
 		})
 	}
+
 	if err := a.Objects.Status().Update(ctx, next); err != nil {
 		return changed("write the status", err)
 	}
@@ -149,19 +155,20 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 
 // changed turns a conflict and a missing object into ErrChanged.
 func changed(what string, err error) error {
-	if err != nil && (apierrors.IsConflict(err) || apierrors.IsNotFound(err)) {
+	switch {
+	case err == nil:
+		return nil
+	case apierrors.IsConflict(err) || apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %s: %w", ErrChanged, what, err)
 	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
-	}
-	return nil
+	return fmt.Errorf("%s: %w", what, err)
 }
 
 // request sends the request of a step to a member.
 func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	members, id := admin.Client{HTTP: a.HTTP}, c.Status.ClusterID
 	var to plan.Pod
 	var err error
@@ -192,6 +199,7 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	if err == nil {
 		return nil
 	}
+
 	what := fmt.Sprintf("request to member %s (%s)", to.Name, step.Kind())
 	var refusal *admin.Error
 	if errors.As(err, &refusal) && (refusal.Reason == admin.ReasonInvalid || refusal.Reason == admin.ReasonOtherCluster) {
@@ -212,6 +220,7 @@ func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.
 	}
 	patch := fmt.Sprintf(`{"metadata":{"uid":%q,"annotations":{%q:%q,%q:%q,%q:%s}}}`,
 		step.Claim.UID, api.AnnotationMember, step.MemberID, api.AnnotationClaim, step.Claim.UID, api.AnnotationAbandonedClusters, abandoned)
+
 	err := a.Objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, []byte(patch)), client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsInvalid(err) {
 		return fmt.Errorf("%w: claim %s was recreated: %w", ErrChanged, step.Claim.Name, err) // the UID is immutable
@@ -228,10 +237,12 @@ func (a Actor) stopPod(ctx context.Context, c *api.RaftCluster, planned plan.Pod
 	if err := a.checkTemplate(ctx, c, set); err != nil {
 		return err
 	}
+
 	only := metav1.NewUIDPreconditions(planned.UID)
 	if !evict {
 		return changed("delete Pod "+pod.Name, a.Objects.Delete(ctx, pod, client.Preconditions(*only)))
 	}
+
 	err = a.Objects.SubResource("eviction").Create(ctx, pod, &policyv1.Eviction{
 		ObjectMeta:    metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name},
 		DeleteOptions: &metav1.DeleteOptions{Preconditions: only},

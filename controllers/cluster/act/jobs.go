@@ -27,9 +27,11 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 	if err := a.Live.List(ctx, pods, client.InNamespace(c.Namespace), client.MatchingLabels(resource.ClusterLabel(c))); err != nil {
 		return fmt.Errorf("list the Pods: %w", err)
 	}
-	if slices.ContainsFunc(pods.Items, func(p corev1.Pod) bool { return (plan.Spec{Name: c.Name}).Ordinal(p.Name) >= 0 }) {
+	isMember := func(p corev1.Pod) bool { return plan.Spec{Name: c.Name}.Ordinal(p.Name) >= 0 }
+	if slices.ContainsFunc(pods.Items, isMember) {
 		return fmt.Errorf("%w: the Pod of a member still exists", ErrChanged)
 	}
+
 	c = c.DeepCopy()
 	c.Spec.Image, c.Spec.Restore = step.Image, step.Restore
 	var job *batchv1.Job
@@ -39,6 +41,7 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 		job = resource.RecoveryJob(c, a.Defaults)
 	}
 	job.Annotations = map[string]string{api.AnnotationChecksum: step.Key}
+
 	err := a.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("%w: Job %s exists", ErrChanged, job.Name)
@@ -46,7 +49,8 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 	return rejected("create Job "+job.Name, err)
 }
 
-// DeleteJob deletes an observed Job. It disappears only after its Pods.
+// DeleteJob deletes an observed Job. It disappears only after its Pods. A missing Job is no error. The error matches ErrChanged
+// if the Job was recreated.
 func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j plan.Job) error {
 	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: j.Name}}
 	err := objects.Delete(ctx, job, client.Preconditions{UID: new(types.UID(j.UID))}, client.PropagationPolicy(metav1.DeletePropagationForeground))
@@ -63,20 +67,24 @@ func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 		s.AbandonedClusterIDs = p.AbandonedClusters
 	}
 	if p.Restore != nil {
-		if s.Restore = p.Restore.DeepCopy(); s.Restore.Phase == "" {
+		s.Restore = p.Restore.DeepCopy()
+		if s.Restore.Phase == "" {
 			s.Restore = nil
 		}
 	}
 	if p.Recovery == nil {
 		return
 	}
-	switch s.Recovery = p.Recovery.DeepCopy(); s.Recovery.Phase {
+
+	s.Recovery = p.Recovery.DeepCopy()
+	switch s.Recovery.Phase {
 	case "":
 		s.Recovery = nil
 	case api.PhaseRunning:
 		s.Recovery.NewClusterID = cmp.Or(s.Recovery.NewClusterID, a.NewClusterID())
 	case api.PhaseStarting:
-		s.AbandonedClusterIDs = append(s.AbandonedClusterIDs[max(len(s.AbandonedClusterIDs)+1-maxAbandoned, 0):], s.ClusterID)
+		all := append(s.AbandonedClusterIDs, s.ClusterID)
+		s.AbandonedClusterIDs = all[max(len(all)-maxAbandoned, 0):]
 		s.ClusterID, s.BootstrapMember, s.Members, s.Archive = s.Recovery.NewClusterID, "", nil, nil
 	}
 }

@@ -27,6 +27,7 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 	if _, err := a.unchangedSize(ctx, c, step.StatefulSet); err != nil {
 		return err
 	}
+
 	c = c.DeepCopy()
 	c.Spec.Image = step.Image
 	sizes := resource.Sizes{Replicas: step.Replicas, MinAvailable: step.MinAvailable}
@@ -37,6 +38,7 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 	if err != nil {
 		return err
 	}
+
 	problems := []error{a.deleteUnwantedPolicy(ctx, c)}
 	for _, o := range objects {
 		problems = append(problems, a.applyOne(ctx, c, o))
@@ -74,6 +76,7 @@ func (a Actor) scaleStatefulSet(ctx context.Context, c *api.RaftCluster, step pl
 	if err := checkOwner(c, set, what); err != nil {
 		return err
 	}
+
 	patch := client.MergeFromWithOptions(set.DeepCopy(), client.MergeFromWithOptimisticLock{})
 	set.Spec.Replicas = &step.Replicas
 	return rejected("apply "+what, a.Objects.Patch(ctx, set, patch, client.FieldOwner(resource.FieldOwner)))
@@ -81,7 +84,7 @@ func (a Actor) scaleStatefulSet(ctx context.Context, c *api.RaftCluster, step pl
 
 // RetryCreation makes the StatefulSet controller retry the creation of a Pod at once after Kubernetes has refused it. By
 // itself the controller waits up to 17 minutes between two attempts. Any change of the StatefulSet triggers a retry; this one
-// sets an annotation to the given time.
+// sets an annotation to the given time. The error matches ErrChanged if the StatefulSet no longer exists.
 func (a Actor) RetryCreation(ctx context.Context, c *api.RaftCluster, at string) error {
 	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: c.Name}}
 	patch := fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, api.AnnotationCreationRetriedAt, at)
@@ -95,49 +98,72 @@ func (a Actor) RetryCreation(ctx context.Context, c *api.RaftCluster, at string)
 func (a Actor) unchangedSize(ctx context.Context, c *api.RaftCluster, planned *plan.StatefulSet) (*appsv1.StatefulSet, error) {
 	set := &appsv1.StatefulSet{}
 	err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set)
-	switch {
-	case apierrors.IsNotFound(err) && planned == nil:
+	if apierrors.IsNotFound(err) && planned == nil {
 		return nil, nil
-	case err != nil:
+	}
+	if err != nil {
 		return nil, changed("read the StatefulSet", err)
-	case planned == nil && !metav1.IsControlledBy(set, c) && set.Labels[api.LabelCluster] != c.Name:
-		return set, nil // it belongs to another owner and is not in the cache: the apply fails with an error that says so
-	case planned == nil || set.Spec.Replicas == nil || *set.Spec.Replicas != planned.Replicas || !planned.Storage.Equal(observe.VolumeSize(set)):
+	}
+
+	foreign := !metav1.IsControlledBy(set, c) && set.Labels[api.LabelCluster] != c.Name
+	if planned == nil && foreign {
+		return set, nil // it is not in the cache: the apply fails with an error that names the other owner
+	}
+	if planned == nil || !hasSize(set, planned) {
 		return nil, fmt.Errorf("%w: the size of the StatefulSet has changed", ErrChanged)
 	}
 	return set, nil
+}
+
+func hasSize(set *appsv1.StatefulSet, planned *plan.StatefulSet) bool {
+	sameReplicas := set.Spec.Replicas != nil && *set.Spec.Replicas == planned.Replicas
+	return sameReplicas && planned.Storage.Equal(observe.VolumeSize(set))
 }
 
 // applyOne applies one object with force: it resets fields that others have changed, and removes fields that they have added
 // to its spec (see package ownership). It never changes an object that has another owner.
 func (a Actor) applyOne(ctx context.Context, c *api.RaftCluster, o client.Object) error {
 	what := o.GetObjectKind().GroupVersionKind().Kind + " " + o.GetName()
-	live := resource.Empty(o)
-	err := a.Live.Get(ctx, client.ObjectKeyFromObject(o), live)
-	if client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("read %s: %w", what, err)
+	if err := a.prepareApply(ctx, c, o, what); err != nil {
+		return err
 	}
-	if err == nil {
-		if err := checkOwner(c, live, what); err != nil {
-			return err
-		}
-		if err := a.takeOverFields(ctx, live, what); err != nil {
-			return err
-		}
-		switch want := o.(type) {
-		case *appsv1.StatefulSet:
-			resource.KeepImmutable(want, live.(*appsv1.StatefulSet))
-		case *corev1.ServiceAccount:
-			resource.KeepSecrets(want, live.(*corev1.ServiceAccount))
-		}
-	}
+
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(o)
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", what, err)
 	}
 	delete(fields, "status")
 	configuration := client.ApplyConfigurationFromUnstructured(&unstructured.Unstructured{Object: fields})
-	return rejected("apply "+what, a.Objects.Apply(ctx, configuration, client.FieldOwner(resource.FieldOwner), client.ForceOwnership))
+	err = a.Objects.Apply(ctx, configuration, client.FieldOwner(resource.FieldOwner), client.ForceOwnership)
+	return rejected("apply "+what, err)
+}
+
+// prepareApply checks the owner of an existing object, takes over the fields that others have added to it, and copies the fields
+// that must be kept into want.
+func (a Actor) prepareApply(ctx context.Context, c *api.RaftCluster, want client.Object, what string) error {
+	live := resource.Empty(want)
+	err := a.Live.Get(ctx, client.ObjectKeyFromObject(want), live)
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", what, err)
+	}
+
+	if err := checkOwner(c, live, what); err != nil {
+		return err
+	}
+	if err := a.takeOverFields(ctx, live, what); err != nil {
+		return err
+	}
+
+	switch want := want.(type) {
+	case *appsv1.StatefulSet:
+		resource.KeepImmutable(want, live.(*appsv1.StatefulSet))
+	case *corev1.ServiceAccount:
+		resource.KeepSecrets(want, live.(*corev1.ServiceAccount))
+	}
+	return nil
 }
 
 // rejected turns a rejection that only a person can resolve into ErrInvalid.
@@ -155,6 +181,7 @@ func (a Actor) takeOverFields(ctx context.Context, live client.Object, what stri
 	if err != nil || !changed {
 		return err
 	}
+
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
 		"uid": live.GetUID(), "resourceVersion": live.GetResourceVersion(), "managedFields": entries,
 		"annotations": map[string]any{api.AnnotationChecksum: nil},
@@ -162,7 +189,8 @@ func (a Actor) takeOverFields(ctx context.Context, live client.Object, what stri
 	if err != nil {
 		return fmt.Errorf("encode the field managers of %s: %w", what, err)
 	}
-	return rejected("take over fields of "+what, a.Objects.Patch(ctx, live, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(resource.FieldOwner)))
+	err = a.Objects.Patch(ctx, live, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(resource.FieldOwner))
+	return rejected("take over fields of "+what, err)
 }
 
 // checkOwner returns an error if this RaftCluster does not own an existing object.

@@ -38,7 +38,8 @@ func (a Actor) setClaimOwner(ctx context.Context, c *api.RaftCluster, planned pl
 		return err
 	}
 	patch := client.MergeFromWithOptions(claim, client.MergeFromWithOptimisticLock{})
-	return rejected("set the owner and labels of claim "+planned.Name, a.Objects.Patch(ctx, resource.WithRetention(c, claim), patch, client.FieldOwner(resource.FieldOwner)))
+	err = a.Objects.Patch(ctx, resource.WithRetention(c, claim), patch, client.FieldOwner(resource.FieldOwner))
+	return rejected("set the owner and labels of claim "+planned.Name, err)
 }
 
 // expandClaim raises the requested size of the observed claim to the size in the spec.
@@ -50,6 +51,7 @@ func (a Actor) expandClaim(ctx context.Context, c *api.RaftCluster, planned plan
 	if c.Spec.Storage.Size.Cmp(observe.RequestedSize(claim)) <= 0 {
 		return fmt.Errorf("%w: claim %s is large enough", ErrChanged, planned.Name)
 	}
+
 	err = a.Objects.Patch(ctx, claim, observe.ExpansionPatch(claim, c.Spec.Storage.Size), client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
 		// A dry run of this request succeeded a moment ago. The next observation finds out why it is rejected now.
@@ -66,9 +68,11 @@ func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step plan.De
 	if err != nil {
 		return err
 	}
-	if claim.Annotations[api.AnnotationClaim] == step.Claim.UID && claim.Annotations[api.AnnotationMember] != step.Claim.MemberID {
+	annotated := claim.Annotations[api.AnnotationClaim] == step.Claim.UID
+	if annotated && claim.Annotations[api.AnnotationMember] != step.Claim.MemberID {
 		return fmt.Errorf("%w: claim %s now holds the data of another member", ErrChanged, step.Claim.Name)
 	}
+
 	if step.Pod == nil {
 		err = a.checkUnused(ctx, c, step.Claim)
 	} else {
@@ -77,7 +81,9 @@ func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step plan.De
 	if err != nil {
 		return err
 	}
-	return changed("delete claim "+step.Claim.Name, a.Objects.Delete(ctx, claim, client.Preconditions{UID: &claim.UID}))
+
+	err = a.Objects.Delete(ctx, claim, client.Preconditions{UID: &claim.UID})
+	return changed("delete claim "+step.Claim.Name, err)
 }
 
 // checkUnused returns an error if a Pod uses a claim or is about to.
@@ -90,6 +96,7 @@ func (a Actor) checkUnused(ctx context.Context, c *api.RaftCluster, claim plan.C
 	if !apierrors.IsNotFound(err) {
 		return fmt.Errorf("read Pod %s: %w", claim.Pod, err)
 	}
+
 	set := &appsv1.StatefulSet{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set); err != nil {
 		return changed("read the StatefulSet", err)
@@ -110,8 +117,10 @@ func (a Actor) orphanPods(ctx context.Context, c *api.RaftCluster, planned *plan
 	if err := a.addPodOwner(ctx, c); err != nil {
 		return err
 	}
-	return changed("delete the StatefulSet and leave its Pods", a.Objects.Delete(ctx, set,
-		client.Preconditions(*metav1.NewUIDPreconditions(planned.UID)), client.PropagationPolicy(metav1.DeletePropagationOrphan)))
+
+	only := client.Preconditions(*metav1.NewUIDPreconditions(planned.UID))
+	err = a.Objects.Delete(ctx, set, only, client.PropagationPolicy(metav1.DeletePropagationOrphan))
+	return changed("delete the StatefulSet and leave its Pods", err)
 }
 
 // addPodOwner adds the RaftCluster as an owner of its Pods beside the StatefulSet. Pods without any owner could be

@@ -42,9 +42,11 @@ func Describe(s *State, in Input) plan.TLS {
 	if s.ConfirmedMode != want || s.Mode != want {
 		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
 	}
+
 	s.describeExpiry(in, &t)
+	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, in.Now) }
 	for _, o := range []ownSecret{own.member, own.server, own.clientCA} {
-		if o.usable() && !slices.ContainsFunc(o.roots, func(c *x509.Certificate) bool { return !overdue(c, in.Now) }) {
+		if o.usable() && !slices.ContainsFunc(o.roots, notOverdue) {
 			t.Warn(fmt.Sprintf("the root in Secret %s expires at %s: replace it", o.name, formatTime(o.roots[0].NotAfter)))
 		}
 	}
@@ -62,6 +64,7 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 			t.Warn(fmt.Sprintf("%s expires at %s and has not been renewed: check its issuer", what, formatTime(chain[0].NotAfter)))
 		}
 	}
+
 	first, digest := expiry(slices.Collect(maps.Values(inUse))...), pki.Digest(s.Directory())
 	for _, p := range in.Seen.Pods {
 		if p.Report == nil || p.Report.TLS == nil || Uses(p, digest) {
@@ -70,10 +73,14 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 		if problem := p.Report.TLS.Problem; problem != "" {
 			t.Warn(fmt.Sprintf("%s cannot use its new certificates: %s", p.Name, problem))
 		}
-		if s.ConfirmedExpiry.After(in.Now) && !s.ConfirmedExpiry.After(first) {
-			if first = s.ConfirmedExpiry; first.Sub(in.Now) < Lifetime(in.Cluster)/6 {
-				t.Warn(fmt.Sprintf("%s still uses certificates that expire at %s: check the kubelet of its node", p.Name, formatTime(first)))
-			}
+
+		// This member may still use the certificates that all members had last.
+		if !s.ConfirmedExpiry.After(in.Now) || s.ConfirmedExpiry.After(first) {
+			continue
+		}
+		first = s.ConfirmedExpiry
+		if first.Sub(in.Now) < Lifetime(in.Cluster)/6 {
+			t.Warn(fmt.Sprintf("%s still uses certificates that expire at %s: check the kubelet of its node", p.Name, formatTime(first)))
 		}
 	}
 	if !first.IsZero() {
@@ -94,6 +101,7 @@ func (s *State) rotation(in Input) (api.RotationStep, string) {
 			return api.RotationTrusting, fmt.Sprintf("clients have until %s to load the new ca.crt; spec.tls.trustDelay sets this time", until)
 		}
 	}
+
 	if slices.ContainsFunc(all, func(r trustedRoot) bool { return r.Replaced && r.UnusedAt.IsZero() }) {
 		return api.RotationIssuing, "replacing the certificates of the previous root: " + s.waitingFor(in)
 	}

@@ -69,6 +69,7 @@ func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bun
 	if !requested && !due && i.Next.Cert == nil {
 		return nil
 	}
+
 	next, err := pki.ParseRoot(pki.KeyPair{Cert: i.Next.Cert, Key: i.Next.Key})
 	if requested || err != nil || !usable(next.Certificate) {
 		if next, err = newRoot(in, purpose); err != nil {
@@ -76,7 +77,9 @@ func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bun
 		}
 		i.Next = certificate{Cert: next.Cert, Key: next.Key}
 	}
-	if !usable(root) || !slices.ContainsFunc(bundles, func(b bundle) bool { return !b.isEstablished(next) }) {
+
+	pending := slices.ContainsFunc(bundles, func(b bundle) bool { return !b.isEstablished(next) })
+	if !pending || !usable(root) {
 		*i = issuer{Root: next}
 	}
 	return nil
@@ -86,12 +89,15 @@ func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bun
 func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle) (certificate, error) {
 	lifetime := Lifetime(in.Cluster)
 	request := fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%s %v %s", i.Root.Cert, leaf, lifetime)))
-	if current.Request == request && current.verify(i.Root.Cert, in.Now) == nil && in.Now.Before(pki.RenewalTime(parse(current.Cert)[0])) {
+
+	valid := current.Request == request && current.verify(i.Root.Cert, in.Now) == nil
+	if valid && in.Now.Before(pki.RenewalTime(parse(current.Cert)[0])) {
 		return current, nil
 	}
 	if current.Request != request && !trust.isEstablished(i.Root) && current.canWait(trust, in.Now) {
 		return current, nil
 	}
+
 	pair, err := i.Root.Issue(leaf, in.Now, lifetime)
 	return certificate{Cert: pair.Cert, Key: pair.Key, Request: request}, err
 }
@@ -100,9 +106,14 @@ func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle
 // certificate expires, the issuer takes over: no peer accepts an expired certificate.
 func (i issuer) choose(in Input, current certificate, leaf pki.Leaf, trust bundle, own ownSecret) (certificate, error) {
 	renewable := current.Request != ""
-	if own.usable() && (own.verify(trust.established().PEM(), in.Now) == nil || !renewable && !current.canWait(trust, in.Now)) {
-		return own.certificate, nil
+	if own.usable() {
+		established := own.verify(trust.established().PEM(), in.Now) == nil
+		urgent := !renewable && !current.canWait(trust, in.Now)
+		if established || urgent {
+			return own.certificate, nil
+		}
 	}
+
 	if own.name != "" && !renewable && current.verify(trust.PEM(), in.Now.Add(ownMargin)) == nil {
 		return current, nil
 	}

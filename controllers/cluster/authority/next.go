@@ -11,13 +11,14 @@ import (
 )
 
 // Next returns the state that follows the stored one, which is nil if there is none. It does not change its arguments. The
-// result is nil while a cluster without certificates waits for a user's Secret.
+// result is nil while a cluster without certificates waits for a user's Secret. It returns an error if a key or a certificate cannot be created.
 func Next(stored *State, in Input) (*State, error) {
 	in.Now = in.Now.UTC()
 	own := in.ownSecrets()
 	if stored == nil {
 		return first(in, own)
 	}
+
 	s := stored.clone()
 	if s.delivered(in) {
 		s.confirm(in)
@@ -39,6 +40,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 	if isNew && own.err() != nil {
 		return nil, nil
 	}
+
 	s := &State{
 		Member:  certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
 		Server:  certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
@@ -57,6 +59,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 	if err := errors.Join(memberErr, clientErr); err != nil {
 		return nil, err
 	}
+
 	s.trust(in, own)
 	if in.Directory == nil { // there are no certificates that could stay in use
 		for _, b := range []bundle{s.MemberCA, s.ClientCA, s.ServerCA} {
@@ -74,7 +77,8 @@ func (s *State) recoverServerCA(in Input) {
 		ofClients.add(parse(data[keyCA]), false)
 	}
 	for _, r := range slices.Concat(s.ClientCA, ofClients) {
-		if ofClients.index(r.Cert) >= 0 && s.ClientCA.index(r.Cert) >= 0 || s.Server.verify(r.Cert, in.Now) == nil {
+		trustedByBoth := ofClients.index(r.Cert) >= 0 && s.ClientCA.index(r.Cert) >= 0
+		if trustedByBoth || s.Server.verify(r.Cert, in.Now) == nil {
 			s.ServerCA.add(parse(r.Cert), false)
 		}
 	}
@@ -108,6 +112,7 @@ func (s *State) confirm(in Input) {
 	if !in.TrustBundleOutdated {
 		s.ServerCA.establish(in.Now, trustDelay(in.Cluster))
 	}
+
 	s.MemberCA.retire(in.Now, 0, s.Member)
 	s.ServerCA.retire(in.Now, 0, s.Server)
 	s.ClientCA.retire(in.Now, Lifetime(in.Cluster), slices.Collect(maps.Values(s.Clients))...)
@@ -132,6 +137,7 @@ func (s *State) trust(in Input, own ownSecrets) {
 	if own.clientCA.name == "" { // removing the field revokes access
 		s.ClientCA = slices.DeleteFunc(s.ClientCA, func(r trustedRoot) bool { return r.Own })
 	}
+
 	for i, r := range s.ClientCA {
 		if len(in.Cluster.Spec.Access) > 0 && !r.Own && r.UnusedAt.IsZero() {
 			s.ClientCA[i].PodLifetime = max(r.PodLifetime, PodCertificateLifetime(in.Cluster))
@@ -146,10 +152,12 @@ func (s *State) issue(in Input, own ownSecrets) (err error) {
 	if s.Member, err = s.MemberIssuer.choose(in, s.Member, member, s.MemberCA, own.member); err != nil {
 		return err
 	}
+
 	server := pki.Leaf{CommonName: "raftsman-server", Hosts: in.Hosts, Server: true}
 	if s.Server, err = s.ClientIssuer.choose(in, s.Server, server, s.ServerCA, own.server); err != nil {
 		return err
 	}
+
 	for name, leaf := range in.Clients {
 		if s.Clients[name], err = s.ClientIssuer.renew(in, s.Clients[name], leaf, s.ClientCA); err != nil {
 			return err

@@ -31,18 +31,24 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 	if s.Seen.StatefulSet == nil {
 		return
 	}
+
 	queried := false
 	for n := range s.Seen.StatefulSet.Replicas {
-		name, why := s.Want.Pod(n), ""
+		name := s.Want.Pod(n)
 		i := slices.IndexFunc(s.pods, func(p corev1.Pod) bool { return p.Name == name })
+		exists := i >= 0
+		started := exists && s.pods[i].Status.PodIP != ""
+
+		var why string
 		switch {
-		case i >= 0 && s.pods[i].DeletionTimestamp != nil:
+		case exists && s.pods[i].DeletionTimestamp != nil:
 			why = terminatingReason(&s.pods[i])
-		case i >= 0 && s.Seen.Pods[i].Report != nil:
-		case !queried && (i < 0 || s.pods[i].Status.PodIP == ""):
+		case exists && s.Seen.Pods[i].Report != nil:
+			continue
+		case !started && !queried:
 			queried = true
 			why = o.notStartedReason(ctx, s, name, i)
-		case i >= 0:
+		case exists:
 			why = notRunningReason(&s.pods[i])
 		}
 		if why != "" {
@@ -70,6 +76,7 @@ func (o Observer) notStartedReason(ctx context.Context, s *Observation, name str
 	if i < 0 {
 		return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.StatefulSet.UID, " Pod "+name+" ")
 	}
+
 	c := slices.IndexFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == name })
 	if c >= 0 && !s.Seen.Claims[c].Bound {
 		if why := lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.Claims[c].UID, ""); why != "" {
@@ -91,6 +98,7 @@ func lastWarning(ctx context.Context, live client.Reader, namespace, uid, mentio
 	if err != nil {
 		return ""
 	}
+
 	about := slices.DeleteFunc(list.Items, func(e corev1.Event) bool { return !strings.Contains(e.Message, mentions) })
 	if len(about) == 0 {
 		return ""
@@ -101,6 +109,7 @@ func lastWarning(ctx context.Context, live client.Reader, namespace, uid, mentio
 	if isWarning(&last) == 0 {
 		return ""
 	}
+
 	// The StatefulSet controller's prefix to the API server's message is the same for every reason.
 	if _, why, found := strings.Cut(last.Message, "failed error: "); found {
 		last.Message = why
@@ -189,5 +198,6 @@ func unreachableReason(p *corev1.Pod) string {
 // failedHandshake reports whether the operator has rejected the certificate of a member, or the member has sent a TLS alert.
 func failedHandshake(err error) bool {
 	alert, ok := errors.AsType[*net.OpError](err)
-	return ok && alert.Op == "remote error" || errors.As(err, &x509.UnknownAuthorityError{}) || errors.As(err, &x509.CertificateInvalidError{})
+	alerted := ok && alert.Op == "remote error"
+	return alerted || errors.As(err, &x509.UnknownAuthorityError{}) || errors.As(err, &x509.CertificateInvalidError{})
 }

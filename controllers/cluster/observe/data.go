@@ -26,9 +26,11 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	if c.Spec.Restore != nil && !s.Seen.Persisted.Initialized {
 		s.Want.Restore = o.restore(ctx, c)
 	}
-	if m := c.Status.Migration; c.Spec.MigrateFrom != nil && !s.Seen.Persisted.Initialized && (m == nil || m.Phase != api.PhaseSkipped) {
+	skipped := c.Status.Migration != nil && c.Status.Migration.Phase == api.PhaseSkipped
+	if c.Spec.MigrateFrom != nil && !s.Seen.Persisted.Initialized && !skipped {
 		s.Want.Migration = o.migration(ctx, c)
 	}
+
 	switch {
 	case c.Status.Recovery.InProgress():
 		s.Seen.Job, err = Job(ctx, o.Live, c, resource.RecoveryJobName(c))
@@ -40,11 +42,13 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 
 // restore returns the restore of the spec, with the location of its RaftBackup if it names none.
 func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore {
-	text, _ := json.Marshal([]any{c.Spec.Restore, c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image}) // API types can always be encoded
+	inputs := []any{c.Spec.Restore, c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image}
+	text, _ := json.Marshal(inputs) // API types can always be encoded
 	r := &plan.Restore{Spec: *c.Spec.Restore, Digest: fmt.Sprintf("%.8x", sha256.Sum256(text))}
 	if r.Spec.From != nil {
 		return r
 	}
+
 	b := &api.RaftBackup{}
 	switch err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(r.Spec.Backup)}, b); {
 	case err != nil:
@@ -52,10 +56,12 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore
 	case !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete):
 		r.Problem = fmt.Sprintf("RaftBackup %s is not complete: wait for it, or choose another one", b.Name)
 	}
+
 	r.Spec.From, r.Spec.ClusterID, r.Spec.IdentitySecret = &b.Spec.Target, api.ID(b.Status.ClusterID), cmp.Or(r.Spec.IdentitySecret, b.Spec.IdentitySecret)
 	return r
 }
 
+// migration returns the migration of the spec, with the credentials from its Secret.
 func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migration {
 	spec, secret := c.Spec.MigrateFrom, &corev1.Secret{}
 	if spec.SecretName != "" {
@@ -63,6 +69,7 @@ func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migra
 			return &plan.Migration{Problem: fmt.Sprintf("cannot read Secret %s: %v; create it, or correct spec.migrateFrom.secretName", spec.SecretName, err)}
 		}
 	}
+
 	return &plan.Migration{CutOver: spec.CutOver, Source: &admin.Source{
 		Endpoints: spec.Endpoints, CA: secret.Data["ca.crt"], Cert: secret.Data[corev1.TLSCertKey], Key: secret.Data[corev1.TLSPrivateKeyKey],
 		User: string(secret.Data[corev1.BasicAuthUsernameKey]), Password: string(secret.Data[corev1.BasicAuthPasswordKey]),
@@ -83,6 +90,7 @@ func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now ti
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	all := map[string]plan.LastReport{}
 	maps.Copy(all, r.clusters[key])
 	for _, p := range seen.Pods {
@@ -91,6 +99,7 @@ func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now ti
 		}
 	}
 	maps.DeleteFunc(all, func(_ string, last plan.LastReport) bool { return last.ClusterID != seen.Persisted.ClusterID })
+
 	if r.clusters == nil {
 		r.clusters = map[types.NamespacedName]map[string]plan.LastReport{}
 	}

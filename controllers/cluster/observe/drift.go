@@ -30,6 +30,7 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 		return err
 	}
 	s.Seen.MinAvailable = resource.MinAvailable(budget)
+
 	sizes := resource.Sizes{MinAvailable: ptr.Deref(s.Seen.MinAvailable, 0)}
 	if set := s.Seen.StatefulSet; set != nil {
 		sizes.Replicas, sizes.Storage = set.Replicas, set.Storage
@@ -40,6 +41,7 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 	if err != nil {
 		return err
 	}
+
 	for _, want := range objects {
 		kind := want.GetObjectKind().GroupVersionKind().Kind
 		have, exists := resource.Empty(want), false
@@ -53,6 +55,7 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 				return err
 			}
 		}
+
 		why := "missing"
 		if exists {
 			if why, err = s.compare(kind, have, want); err != nil {
@@ -90,6 +93,7 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 			want.ImagePullSecrets = nil // the list is complete, whichever controller wrote it
 		}
 	}
+
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(want)
 	if err != nil {
 		return "", err
@@ -98,6 +102,7 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 	if err != nil {
 		return "", err
 	}
+
 	// If the checksum is missing, the operator has taken ownership of others' fields but not removed them yet, see
 	// takeOverFields in package act.
 	checksum := have.GetAnnotations()[api.AnnotationChecksum]
@@ -110,6 +115,7 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 	if checksum != want.GetAnnotations()[api.AnnotationChecksum] {
 		return "applied from another spec", nil
 	}
+
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(have)
 	if err != nil {
 		return "", err

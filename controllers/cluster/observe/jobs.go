@@ -22,7 +22,8 @@ import (
 // maxJobProblem is the maximum length of a Job's error in a condition, in bytes.
 const maxJobProblem = 2200
 
-// Job reads a Job and its Pods from the API server; nil if it does not exist. Jobs are rare, so they are not cached.
+// Job reads a Job and its Pods from the API server; nil if it does not exist. Jobs are rare, so they are not cached. It returns
+// the error of the API server if the Job or its Pods cannot be read.
 func Job(ctx context.Context, live client.Reader, owner metav1.Object, name string) (*plan.Job, error) {
 	j := &batchv1.Job{}
 	if err := live.Get(ctx, client.ObjectKey{Namespace: owner.GetNamespace(), Name: name}, j); err != nil {
@@ -33,6 +34,7 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 		seen.Foreign, seen.Problem = true, fmt.Sprintf("Job %s exists but does not belong to %s: delete it", name, owner.GetName())
 		return seen, nil
 	}
+
 	pods := &corev1.PodList{}
 	if err := live.List(ctx, pods, client.InNamespace(j.Namespace), client.MatchingLabels{batchv1.ControllerUidLabel: string(j.UID)}); err != nil {
 		return nil, fmt.Errorf("list the Pods of Job %s: %w", name, err)
@@ -44,10 +46,17 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 	for i := range pods.Items {
 		readAttempt(ctx, live, &pods.Items[i], seen)
 	}
+
 	for _, c := range j.Status.Conditions {
-		seen.Succeeded = seen.Succeeded || c.Type == batchv1.JobComplete && c.Status == corev1.ConditionTrue
-		if c.Type == batchv1.JobFailed && c.Status == corev1.ConditionTrue && !seen.Succeeded {
-			seen.Failed, seen.Problem = true, cmp.Or(seen.Problem, c.Message)
+		if c.Status != corev1.ConditionTrue {
+			continue
+		}
+		if c.Type == batchv1.JobComplete {
+			seen.Succeeded = true
+		}
+		if c.Type == batchv1.JobFailed && !seen.Succeeded {
+			seen.Failed = true
+			seen.Problem = cmp.Or(seen.Problem, c.Message)
 		}
 	}
 	seen.Problem = Truncate(seen.Problem, maxJobProblem)
@@ -56,21 +65,37 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 
 // readAttempt records the outcome of one Pod. The container's exit counts, because an injected sidecar may keep the Pod running.
 func readAttempt(ctx context.Context, live client.Reader, p *corev1.Pod, seen *plan.Job) {
-	var state corev1.ContainerState
-	if i := slices.IndexFunc(p.Status.ContainerStatuses, func(c corev1.ContainerStatus) bool { return c.Name == resource.JobContainer }); i >= 0 {
-		state = p.Status.ContainerStatuses[i].State
+	state := containerState(p, resource.JobContainer)
+	if state.Running != nil {
+		return
 	}
-	var result admin.JobResult
-	switch end := state.Terminated; {
-	case state.Running != nil:
-	case end == nil:
-		seen.Problem = cmp.Or(notRunningReason(p), lastWarning(ctx, live, p.Namespace, string(p.UID), ""), seen.Problem)
-	case end.ExitCode == 0:
+	end := state.Terminated
+	if end == nil {
+		warning := lastWarning(ctx, live, p.Namespace, string(p.UID), "")
+		seen.Problem = cmp.Or(notRunningReason(p), warning, seen.Problem)
+		return
+	}
+	if end.ExitCode == 0 {
 		_ = json.Unmarshal([]byte(end.Message), &seen.Result) // without it, only the details are missing
 		seen.Succeeded = true
-	case json.Unmarshal([]byte(end.Message), &result) == nil && result.Error != "":
-		seen.Problem = result.Error
-	default:
-		seen.Problem = cmp.Or(notRunningReason(p), quote(fmt.Sprintf("Pod %s stopped with exit code %d (%s)", p.Name, end.ExitCode, end.Reason), strings.TrimSpace(end.Message)))
+		return
 	}
+
+	var result admin.JobResult
+	if err := json.Unmarshal([]byte(end.Message), &result); err == nil && result.Error != "" {
+		seen.Problem = result.Error
+		return
+	}
+	exit := fmt.Sprintf("Pod %s stopped with exit code %d (%s)", p.Name, end.ExitCode, end.Reason)
+	seen.Problem = cmp.Or(notRunningReason(p), quote(exit, strings.TrimSpace(end.Message)))
+}
+
+// containerState returns the state of a Pod's container; zero if the kubelet has not reported it.
+func containerState(p *corev1.Pod, name string) corev1.ContainerState {
+	for _, c := range p.Status.ContainerStatuses {
+		if c.Name == name {
+			return c.State
+		}
+	}
+	return corev1.ContainerState{}
 }

@@ -15,14 +15,13 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
@@ -92,10 +91,14 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults)), Secrets: o.Secrets.Load(ctx, c)}
 	s.Seen.Persisted = persisted(c)
 	s.Want.Users, s.Want.NoSigner = plan.Users(c.AccessEntries()), o.NoSigner
-	for _, step := range []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects, o.dataSources} {
+
+	// Each step uses what the steps before it have observed.
+	steps := []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects, o.dataSources}
+	for _, step := range steps {
 		if err := step(ctx, s); err != nil {
 			return nil, err
 		}
@@ -153,10 +156,12 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	if err != nil {
 		return fmt.Errorf("read StatefulSet %s: %w", client.ObjectKeyFromObject(s.Cluster), err)
 	}
+
 	s.recordGarbage("StatefulSet", set)
 	if uncached && !metav1.IsControlledBy(set, s.Cluster) {
 		return nil
 	}
+
 	image := memberImage(&set.Spec.Template.Spec)
 	seen := &plan.StatefulSet{
 		Replicas: ptr.Deref(set.Spec.Replicas, 1), UID: string(set.UID), Generation: set.Generation, Storage: VolumeSize(set),
@@ -171,6 +176,7 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	return nil
 }
 
+// pods reads the Pods, and requests the status of all their members at the same time.
 func (o Observer) pods(ctx context.Context, s *Observation) error {
 	list := &corev1.PodList{}
 	if err := o.Objects.List(ctx, list, objectsOf(s.Cluster)...); err != nil {
@@ -178,6 +184,7 @@ func (o Observer) pods(ctx context.Context, s *Observation) error {
 	}
 	found := slices.DeleteFunc(list.Items, func(p corev1.Pod) bool { return s.Want.Ordinal(p.Name) < 0 })
 	slices.SortFunc(found, func(a, b corev1.Pod) int { return s.Want.Compare(a.Name, b.Name) })
+
 	s.pods, s.Seen.Pods = found, make([]plan.Pod, len(found))
 	var queried sync.WaitGroup
 	for i := range found {
@@ -203,33 +210,38 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	if seen.Terminating {
 		seen.TerminatingReason = terminatingReason(p)
 	}
-	for _, cond := range p.Status.Conditions {
-		seen.Ready = seen.Ready || cond.Type == corev1.PodReady && cond.Status == corev1.ConditionTrue
-	}
-	for _, container := range p.Status.ContainerStatuses {
-		seen.Running = seen.Running || container.Name == memberContainer && container.State.Running != nil
-	}
-	if p.Status.PodIP == "" || p.Status.Phase == corev1.PodFailed || p.Status.Phase == corev1.PodSucceeded {
-		seen.UnreachableReason = unreachableReason(p)
-		return seen
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	report, err := admin.Client{HTTP: s.Secrets.HTTP}.Status(ctx, AdminURL(seen), admin.StatusOptions{Quorum: true})
-	switch {
-	case failedHandshake(err):
-		seen.UnreachableReason = "its TLS handshake with the operator fails, but it may still serve clients; if this does not change, check status.tls and the clocks of the nodes"
-	case err != nil:
-		seen.UnreachableReason = unreachableReason(p)
-	case report.Name != p.Name:
-		// The cache may show an address that now belongs to another Pod.
-		seen.UnreachableReason = fmt.Sprintf("another member answers at its address: %s", report.Name)
-	default:
-		seen.Report = &report
-	}
+	seen.Ready = slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+	})
+	seen.Running = containerState(p, memberContainer).Running != nil
+
+	seen.Report, seen.UnreachableReason = s.requestStatus(ctx, p, AdminURL(seen))
 	return seen
 }
 
+// requestStatus returns the report of the member in a Pod, or why there is none.
+func (s *Observation) requestStatus(ctx context.Context, p *corev1.Pod, url string) (_ *admin.Status, reason string) {
+	ended := p.Status.Phase == corev1.PodFailed || p.Status.Phase == corev1.PodSucceeded
+	if p.Status.PodIP == "" || ended {
+		return nil, unreachableReason(p)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	report, err := admin.Client{HTTP: s.Secrets.HTTP}.Status(ctx, url, admin.StatusOptions{Quorum: true})
+	switch {
+	case failedHandshake(err):
+		return nil, "its TLS handshake with the operator fails, but it may still serve clients; if this does not change, check status.tls and the clocks of the nodes"
+	case err != nil:
+		return nil, unreachableReason(p)
+	case report.Name != p.Name:
+		// The cache may show an address that now belongs to another Pod.
+		return nil, fmt.Sprintf("another member answers at its address: %s", report.Name)
+	}
+	return &report, ""
+}
+
+// claims reads the volume claims of the members.
 func (o Observer) claims(ctx context.Context, s *Observation) error {
 	list := &corev1.PersistentVolumeClaimList{}
 	if err := o.Objects.List(ctx, list, objectsOf(s.Cluster)...); err != nil {
@@ -239,12 +251,14 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 	if err != nil {
 		return err
 	}
+
 	prefix := resource.ClaimName("")
 	for _, c := range append(list.Items, unlabelled...) {
-		pod := c.Name[min(len(prefix), len(c.Name)):]
-		if s.Want.Ordinal(pod) < 0 || c.Name != resource.ClaimName(pod) {
+		pod, found := strings.CutPrefix(c.Name, prefix)
+		if !found || s.Want.Ordinal(pod) < 0 {
 			continue
 		}
+
 		s.recordGarbage("PersistentVolumeClaim", &c)
 		claim := plan.Claim{Name: c.Name, UID: string(c.UID), Pod: pod, Terminating: c.DeletionTimestamp != nil, WrongMetadata: !resource.HasRetention(s.Cluster, &c)}
 		if c.Annotations[api.AnnotationClaim] == string(c.UID) {
@@ -272,12 +286,13 @@ func (o Observer) unlabelled(ctx context.Context, s *Observation, found []corev1
 		}
 		claim := corev1.PersistentVolumeClaim{}
 		err := o.Live.Get(ctx, types.NamespacedName{Namespace: s.Cluster.Namespace, Name: name}, &claim)
-		if err != nil && !apierrors.IsNotFound(err) {
+		if apierrors.IsNotFound(err) {
+			continue
+		}
+		if err != nil {
 			return nil, fmt.Errorf("read claim %s: %w", name, err)
 		}
-		if err == nil {
-			more = append(more, claim)
-		}
+		more = append(more, claim)
 	}
 	return more, nil
 }

@@ -41,8 +41,11 @@ func (o Observer) volumeSizes(ctx context.Context, s *Observation, c *corev1.Per
 	claim.Size, claim.Capacity = RequestedSize(c), c.Status.Capacity[corev1.ResourceStorage]
 	claim.Bound = c.Status.Phase == corev1.ClaimBound
 	for _, cond := range c.Status.Conditions {
-		claim.FileSystemResizePending = claim.FileSystemResizePending || cond.Type == corev1.PersistentVolumeClaimFileSystemResizePending && cond.Status == corev1.ConditionTrue
+		if cond.Type == corev1.PersistentVolumeClaimFileSystemResizePending && cond.Status == corev1.ConditionTrue {
+			claim.FileSystemResizePending = true
+		}
 	}
+
 	if !s.Seen.Enlarges(s.Want, *claim) {
 		return
 	}

@@ -33,7 +33,7 @@ func edits(set *fieldpath.Set) *fieldpath.Set {
 }
 
 // Edit returns the first field of an object that another manager has changed, with the manager's name; empty for none. want
-// is what owner applies, as unstructured content.
+// is what owner applies, as unstructured content. It returns an error if managedFields cannot be decoded.
 func Edit(o metav1.Object, want map[string]any, owner string) (string, error) {
 	own, others, err := split(o.GetManagedFields(), owner)
 	if err != nil {
@@ -51,20 +51,23 @@ func Edit(o metav1.Object, want map[string]any, owner string) (string, error) {
 }
 
 // Reclaim transfers the fields of the spec that other managers own to owner. The next apply by owner then removes those that
-// it does not set. changed is false if there is nothing to transfer.
+// it does not set. changed is false if there is nothing to transfer. It returns an error if managedFields cannot be decoded or encoded.
 func Reclaim(o metav1.Object, owner string) (entries []metav1.ManagedFieldsEntry, changed bool, err error) {
 	own, others, err := split(o.GetManagedFields(), owner)
 	if err != nil {
 		return nil, false, err
 	}
+
 	for i, e := range others {
 		theirs := edits(e.set)
 		changed = changed || beyond(theirs, own.set) != ""
-		own.set, others[i].set = own.set.Union(theirs), e.set.Difference(theirs)
+		own.set = own.set.Union(theirs)
+		others[i].set = e.set.Difference(theirs)
 	}
 	if !changed {
 		return nil, false, nil
 	}
+
 	for _, e := range append(others, own) {
 		if e.set.Empty() {
 			continue
@@ -175,7 +178,10 @@ func identifies(e fieldpath.PathElement, item any) bool {
 		return value.Equals(*e.Value, value.NewValueInterface(item))
 	}
 	has, ok := item.(map[string]any)
-	return ok && e.Key != nil && !slices.ContainsFunc(*e.Key, func(key value.Field) bool {
+	if !ok || e.Key == nil {
+		return false
+	}
+	return !slices.ContainsFunc(*e.Key, func(key value.Field) bool {
 		v, set := has[key.Name]
 		return set && !value.Equals(key.Value, value.NewValueInterface(v))
 	})

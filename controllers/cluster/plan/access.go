@@ -28,7 +28,8 @@ func Users(entries []api.AccessEntry) (users []admin.User) {
 func findOrAdd[T any](list *[]T, added T, is func(T) bool) *T {
 	i := slices.IndexFunc(*list, is)
 	if i < 0 {
-		*list, i = append(*list, added), len(*list)
+		i = len(*list)
+		*list = append(*list, added)
 	}
 	return &(*list)[i]
 }

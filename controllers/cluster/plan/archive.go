@@ -17,28 +17,40 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 		meta.RemoveStatusCondition(&status.Conditions, api.ConditionArchiving)
 		return
 	}
-	c := metav1.Condition{
-		Type: api.ConditionArchiving, ObservedGeneration: generation, LastTransitionTime: metav1.NewTime(now.Truncate(time.Second)),
-		Status: metav1.ConditionUnknown, Reason: api.ReasonWaitingForArchive, Message: "no leader with the current spec.archive reports its archive yet",
-	}
-	if leader, ok := seen.Leader(); ok && leader.Report.Archive != nil {
-		a := leader.Report.Archive
-		if !a.Until.IsZero() {
-			status.Archive = &api.ArchiveStatus{Revision: a.Revision, Until: new(metav1.NewTime(a.Until))}
-		}
-		switch {
-		case a.Problem != "":
-			c.Status, c.Reason, c.Message = metav1.ConditionFalse, api.ReasonArchiveFailing, fmt.Sprintf("%s cannot archive changes: %s", leader.Name, a.Problem)
-		case seen.outdated(leader) || len(seen.Outdated) > 0: // it may archive to another target
-		case a.NeedsBackup:
-			c.Status, c.Reason = metav1.ConditionFalse, api.ReasonBackupNeeded
-			c.Message = fmt.Sprintf("the archive cannot be restored until a new backup is complete: kubectl get raftbackups -l %s=%s", api.LabelArchive, want.Name)
-		default:
-			c.Status, c.Reason, c.Message = metav1.ConditionTrue, api.ReasonChangesArchived, "all changes are archived, and a backup exists on which they can be replayed"
-		}
+
+	leader, ok := seen.Leader()
+	if ok && leader.Report.Archive != nil && !leader.Report.Archive.Until.IsZero() {
+		reported := leader.Report.Archive
+		status.Archive = &api.ArchiveStatus{Revision: reported.Revision, Until: new(metav1.NewTime(reported.Until))}
 	}
 	if a := status.Archive; a != nil && a.Until != nil {
 		a.RPOSeconds = new(max(int64(now.Sub(a.Until.Time).Seconds()), 0))
 	}
+
+	c := metav1.Condition{Type: api.ConditionArchiving, ObservedGeneration: generation, LastTransitionTime: statusTime(now)}
+	c.Status, c.Reason, c.Message = archiving(want, seen)
 	meta.SetStatusCondition(&status.Conditions, c)
+}
+
+// archiving returns the condition Archiving.
+func archiving(want Spec, seen Observation) (is metav1.ConditionStatus, reason, message string) {
+	const unreported = "no leader with the current spec.archive reports its archive yet"
+	leader, ok := seen.Leader()
+	if !ok || leader.Report.Archive == nil {
+		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported
+	}
+
+	reported := leader.Report.Archive
+	switch {
+	case reported.Problem != "":
+		message = fmt.Sprintf("%s cannot archive changes: %s", leader.Name, reported.Problem)
+		return metav1.ConditionFalse, api.ReasonArchiveFailing, message
+	case seen.outdated(leader) || len(seen.Outdated) > 0: // it may archive to another target
+		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported
+	case reported.NeedsBackup:
+		message = fmt.Sprintf("the archive cannot be restored until a new backup is complete: kubectl get raftbackups -l %s=%s", api.LabelArchive, want.Name)
+		return metav1.ConditionFalse, api.ReasonBackupNeeded, message
+	}
+	message = "all changes are archived, and a backup exists on which they can be replayed"
+	return metav1.ConditionTrue, api.ReasonChangesArchived, message
 }

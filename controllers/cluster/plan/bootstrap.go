@@ -24,6 +24,7 @@ func foreignMembers(_ Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID == "" || seen.Persisted.Recovery.InProgress() { // a recovery stops all Pods
 		return Step{}, false
 	}
+
 	first := map[string]string{}
 	for _, p := range seen.Pods {
 		if !p.joined() {
@@ -68,6 +69,7 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID != "" {
 		return Step{}, false
 	}
+
 	shared, served := "", false
 	for _, p := range seen.Pods {
 		if !p.joined() {
@@ -81,6 +83,7 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 	if shared == "" {
 		return Step{}, false
 	}
+
 	s := Step{
 		Action: PatchStatus{AdoptCluster: shared, Initialized: served}, Reason: api.ReasonForming, Operation: api.OperationBootstrap,
 		Message: fmt.Sprintf("adopting cluster %s, to which the members already belong", shared),
@@ -98,6 +101,7 @@ func scaleBeforeBootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID != "" {
 		return Step{}, false
 	}
+
 	need := want.Replicas
 	s := Step{Reason: api.ReasonWaitingForFirstMember, Operation: api.OperationBootstrap, Message: "scaling to the desired number of Pods"}
 	for _, c := range seen.Claims {
@@ -108,6 +112,7 @@ func scaleBeforeBootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.StatefulSet.Replicas == need {
 		return Step{}, false
 	}
+
 	s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: need}
 	for _, p := range seen.Pods {
 		if want.Ordinal(p.Name) >= need && (p.Report == nil || p.Report.State != admin.StateUnjoined) {
@@ -154,10 +159,15 @@ func cannotRecover(want Spec, seen Observation) bool {
 		return false
 	}
 	for _, p := range seen.Pods {
-		if p.Report == nil || p.Report.MemberID == seen.Persisted.BootstrapMember && p.Report.State == admin.StateUnjoined {
+		if p.Report == nil {
+			return false
+		}
+		awaitsBootstrap := p.Report.MemberID == seen.Persisted.BootstrapMember && p.Report.State == admin.StateUnjoined
+		if awaitsBootstrap {
 			return false
 		}
 	}
+
 	m := seen.Membership()
 	return m == nil || !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters())
 }
@@ -185,6 +195,7 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 		s.Reason, s.Message = api.ReasonAllMembersLost, "the cluster has served clients, but status.clusterID is missing: restore the status, or delete the RaftCluster"
 		return s, true
 	}
+
 	for _, c := range seen.Claims {
 		p, _ := seen.pod(c.Pod)
 		switch {
@@ -195,6 +206,7 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 			return s.wait("volume %s should hold the data of member %s, but %s reports member %s in state %s%s", c.Name, c.MemberID, p.Name, p.Report.MemberID, p.Report.State, withReason(p.Report.Problem))
 		}
 	}
+
 	for n := range want.Replicas {
 		p, ok := seen.pod(want.Pod(n))
 		switch {
@@ -204,6 +216,7 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 			return s.wait("%s must have an empty volume, but reports state %s%s", p.Name, p.Report.State, withReason(p.Report.Problem))
 		}
 	}
+
 	first, _ := seen.pod(want.Pod(0))
 	s.Action, s.Reason = PatchStatus{BootstrapMember: first.Report.MemberID}, api.ReasonForming
 	s.Message = fmt.Sprintf("all members have empty volumes: bootstrapping the cluster on %s", first.Name)
@@ -254,6 +267,7 @@ func awaitQuorum(want Spec, seen Observation) Step {
 		s.Message += ", and not all members answer: " + describeVolumes(want, seen)
 		return s
 	}
+
 	m := seen.Membership()
 	switch {
 	case m == nil:

@@ -86,14 +86,14 @@ func awaitStatefulSet(_ Spec, seen Observation) (Step, bool) {
 }
 
 // AwaitRetry returns a step that waits for the retry of the deferred step.
-func (p DeferredStep) AwaitRetry() Step {
-	s := p.Step
+func (d DeferredStep) AwaitRetry() Step {
+	s := d.Step
 	s.Action, s.Event = Wait{}, ""
-	if p.Refusal != "" {
-		s.Message = p.Refusal
+	if d.Refusal != "" {
+		s.Message = d.Refusal
 	}
-	if p.Permanent {
-		s.Stalled, s.Refusal = api.ReasonInvalidSpec, p.Refusal
+	if d.Permanent {
+		s.Stalled, s.Refusal = api.ReasonInvalidSpec, d.Refusal
 	}
 	return s
 }
@@ -103,7 +103,9 @@ func addDeferredSteps(seen Observation, step Step) Step {
 	if len(seen.Deferred) == 0 {
 		return step
 	}
-	if step.Done() && step.Stalled == "" && (step.Reason == api.ReasonQuorumHealthy || step.Reason == api.ReasonHibernated) {
+
+	hibernated := step.Done() && step.Reason == api.ReasonHibernated
+	if step.Stalled == "" && (step.healthy() || hibernated) {
 		step = seen.Deferred[0].AwaitRetry()
 	}
 	for _, p := range seen.Deferred {
@@ -116,7 +118,7 @@ func addDeferredSteps(seen Observation, step Step) Step {
 
 // addAdmissionChanges adds what admission has changed to the step of a cluster that is as desired.
 func addAdmissionChanges(seen Observation, step Step) Step {
-	if step.Done() && step.Stalled == "" && step.Reason == api.ReasonQuorumHealthy && len(seen.ChangedByAdmission) > 0 {
+	if step.healthy() && step.Stalled == "" && len(seen.ChangedByAdmission) > 0 {
 		step.Message += "; an admission webhook or policy has changed " + strings.Join(seen.ChangedByAdmission, ", ")
 	}
 	return step

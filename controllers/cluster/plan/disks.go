@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
@@ -20,8 +17,8 @@ const (
 	diskFull    = "full"
 )
 
-// diskState returns the state of a disk, given its previous state. A disk that was not ok becomes ok again only with half as much
-// free space again (hysteresis), so that the state does not flap.
+// diskState returns the state of a disk, given its previous state. A disk that was not ok needs 50 % more free space to become ok
+// again (hysteresis), so that the state does not flap.
 func diskState(d *admin.Disk, before string) string {
 	bound := 2 * d.LowBytes
 	if before != "" && before != diskOK {
@@ -87,7 +84,7 @@ func setLastKnownStates(list, before []api.MemberStatus, seen Observation) {
 		m.LastKnownState = previous(before, m).LastKnownState
 		if last := seen.LastReports[m.Name]; last.Status != nil && last.MemberID == m.ID {
 			m.LastKnownState = lastKnownState(last.Status)
-			m.LastKnownState.LastSeen = new(metav1.NewTime(last.At.Truncate(time.Second)))
+			m.LastKnownState.LastSeen = new(statusTime(last.At))
 		}
 	}
 }

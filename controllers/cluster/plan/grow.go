@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"raftsman.dev/api/admin"
@@ -14,8 +15,8 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 	change := ChangeMembership{Leader: leader, Index: m.Index}
 	var names []string
 	for _, p := range seen.Pods {
-		if p.Report == nil || p.Report.State != admin.StateUnjoined || p.Report.MemberID == "" ||
-			p.Terminating || !want.isDesired(p.Name) || m.has(p.Report.MemberID) {
+		empty := p.Report != nil && p.Report.State == admin.StateUnjoined && p.Report.MemberID != ""
+		if !empty || p.Terminating || !want.isDesired(p.Name) || m.has(p.Report.MemberID) {
 			continue
 		}
 		if len(m.ids(func(e admin.Member) bool { return e.Name == p.Name })) > 0 {
@@ -26,6 +27,7 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 		})
 		names = append(names, p.Name)
 	}
+
 	s.Action, s.Message = change, "adding learners: "+strings.Join(names, ", ")
 	return s, len(names) > 0
 }
@@ -60,6 +62,7 @@ func replaceLostMembers(want Spec, seen Observation, leader Pod, m *Membership) 
 	if len(replacing) == 0 {
 		return Step{}, false
 	}
+
 	s := Step{Reason: api.ReasonReplacingMember, Operation: bootstrapOr(seen, api.OperationReplaceMember)}
 	change := ChangeMembership{Leader: leader, Index: m.Index}
 	for _, id := range replacing {
@@ -73,6 +76,7 @@ func replaceLostMembers(want Spec, seen Observation, leader Pod, m *Membership) 
 	if len(change.Promote) == 0 {
 		return s.wait("waiting for the new members to catch up: %s", m.names(replacing))
 	}
+
 	after := append(without(m.Voters(), change.Remove), change.Promote...)
 	if !keepsQuorum(leader, m.Voters(), after, seen.terminatingMembers()) {
 		return s.wait("waiting for more healthy voters before replacing %s", m.names(change.Remove))
@@ -108,6 +112,7 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 	if len(staying) >= int(want.Replicas) {
 		return Step{}, false
 	}
+
 	_, fresh := newLearners(want, seen, m)
 	s := Step{Reason: api.ReasonWaitingForLearnerCatchUp, Operation: bootstrapOr(seen, api.OperationScaleOut)}
 	for _, id := range fresh {
@@ -115,7 +120,8 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 			return s.wait("waiting for learner %s to catch up", m.names([]string{id}))
 		}
 	}
-	after := append(without(before, nil), fresh...)
+
+	after := slices.Concat(before, fresh)
 	if joined := len(staying) + len(fresh); joined < int(want.Replicas) {
 		s.Reason = api.ReasonAddingLearner
 		return s.wait("%d of %d members have joined: waiting for the other Pods", joined, want.Replicas)
@@ -127,6 +133,7 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 		s.Action, s.Reason, s.Message = SetMinAvailable{need}, api.ReasonPromotingLearners, "raising the PodDisruptionBudget before adding voters"
 		return s, true
 	}
+
 	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: fresh}
 	s.Reason, s.Event = api.ReasonPromotingLearners, api.EventMemberPromoted
 	s.Message = "promoting learners to voters: " + m.names(fresh)

@@ -111,6 +111,7 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 		if len(ids) == 0 {
 			return s, true
 		}
+
 		after := without(m.Voters(), ids)
 		if len(after) == 0 || !keepsQuorum(leader, m.Voters(), after, append(seen.terminatingMembers(), ids...)) {
 			s.Action, s.Message = Wait{}, s.Message+"; waiting for more healthy voters before removing it"
@@ -145,8 +146,10 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	if len(removed) == 0 || len(after) == 0 {
 		return Step{}, false
 	}
+
 	s := Step{Reason: api.ReasonRemovingMember, Operation: bootstrapOr(seen, api.OperationScaleIn), Message: "scaling in: removing members " + m.names(removed)}
-	if !keepsQuorum(leader, before, after, seen.terminatingMembers()) || countHealthy(leader, after, seen.membersBeingDeleted()) < quorum(len(after)) {
+	enoughRemain := countHealthy(leader, after, seen.membersBeingDeleted()) >= quorum(len(after))
+	if !enoughRemain || !keepsQuorum(leader, before, after, seen.terminatingMembers()) {
 		s.Action, s.Message = Wait{}, s.Message+"; waiting for more healthy voters among the remaining members"
 		if n := m.requiredPods(want); seen.StatefulSet.Replicas < n { // the remaining members may need the others to recover
 			s.Action, s.Reason = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: n}, api.ReasonMemberUnhealthy
@@ -154,6 +157,7 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 		}
 		return s, true
 	}
+
 	if need := max(budget(len(before)), budget(len(after))); *seen.MinAvailable < need {
 		s.Action = SetMinAvailable{need}
 		return s, true
@@ -163,6 +167,7 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 			return transferLeadership(seen, leader, stay, s), true
 		}
 	}
+
 	s.Action, s.Event = ChangeMembership{Leader: leader, Index: m.Index, Promote: fresh, Remove: removed}, api.EventMemberRemoved
 	return s, true
 }
@@ -172,13 +177,18 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 func transferLeadership(seen Observation, leader Pod, candidates []string, s Step) Step {
 	best, found := Pod{}, false
 	for _, p := range seen.Pods {
-		if p.Report == nil || p.Name == leader.Name || p.Terminating || !slices.Contains(candidates, p.Report.MemberID) || !isHealthy(leader, p.Report.MemberID) {
+		if p.Report == nil || p.Name == leader.Name || p.Terminating {
 			continue
 		}
-		if !found || seen.outdated(best) && !seen.outdated(p) {
+		if !slices.Contains(candidates, p.Report.MemberID) || !isHealthy(leader, p.Report.MemberID) {
+			continue
+		}
+		newer := seen.outdated(best) && !seen.outdated(p)
+		if !found || newer {
 			best, found = p, true
 		}
 	}
+
 	s.Reason = api.ReasonTransferringLeadership
 	if !found {
 		s.Action, s.Message = Wait{}, s.Message+"; waiting for a healthy voter that can become leader"

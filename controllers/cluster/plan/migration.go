@@ -20,24 +20,34 @@ type Migration struct {
 // freeze etcd hours after the request, when no operator may run.
 func migrate(want Spec, seen Observation, first Pod) Step {
 	s := Step{Reason: api.ReasonMigrating, Operation: api.OperationMigrate}
-	w, is := want.Migration, first.Report.Migration
-	if w == nil { // the RaftCluster was created again without it
-		s.Action, s.Message = RequestMigration{Pod: first}, "spec.migrateFrom is not set: canceling the migration"
+	spec, report := want.Migration, first.Report.Migration
+	if spec == nil { // the RaftCluster was created again without it
+		s.Action = RequestMigration{Pod: first}
+		s.Message = "spec.migrateFrom is not set: canceling the migration"
 		return s
 	}
-	current := is != nil && is.ClusterID == seen.Persisted.ClusterID && is.SourceDigest == w.Source.Digest()
-	cutOver := w.CutOver && current && (is.Phase == admin.MigrationFollowing || is.Phase == admin.MigrationCuttingOver)
+	if spec.Problem != "" {
+		s.Action = None{}
+		s.Reason, s.Message = api.ReasonMigrationFailing, spec.Problem
+		return s
+	}
+
+	current := report != nil && report.ClusterID == seen.Persisted.ClusterID && report.SourceDigest == spec.Source.Digest()
+	caughtUp := current && (report.Phase == admin.MigrationFollowing || report.Phase == admin.MigrationCuttingOver)
+	cutOver := spec.CutOver && caughtUp
+	if !current || report.CutOver != cutOver {
+		s.Action = RequestMigration{Pod: first, Source: spec.Source, CutOver: cutOver}
+		s.Message = "sending spec.migrateFrom to " + first.Name
+		return s
+	}
+
+	s.Action, s.Message = Wait{}, report.Describe()
 	switch {
-	case w.Problem != "":
-		s.Action, s.Reason, s.Message = None{}, api.ReasonMigrationFailing, w.Problem
-	case !current || is.CutOver != cutOver:
-		s.Action, s.Message = RequestMigration{Pod: first, Source: w.Source, CutOver: cutOver}, "sending spec.migrateFrom to "+first.Name
-	case is.Problem != "":
-		s.Action, s.Reason, s.Message = Wait{}, api.ReasonMigrationFailing, is.Describe()
-	case is.Phase == admin.MigrationFollowing && !w.CutOver:
-		s.Action, s.Reason, s.Message = None{}, api.ReasonReadyForCutOver, is.Describe()+"; set spec.migrateFrom.cutOver to true"
-	default:
-		s.Action, s.Message = Wait{}, is.Describe()
+	case report.Problem != "":
+		s.Reason = api.ReasonMigrationFailing
+	case report.Phase == admin.MigrationFollowing && !spec.CutOver:
+		s.Action, s.Reason = None{}, api.ReasonReadyForCutOver
+		s.Message += "; set spec.migrateFrom.cutOver to true"
 	}
 	return s
 }
@@ -45,8 +55,9 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 // migrationStatus returns status.migration, given its previous value.
 func migrationStatus(want Spec, seen Observation, before *api.MigrationStatus) *api.MigrationStatus {
 	first, answers := seen.podOfMember(seen.Persisted.BootstrapMember)
+	complete := before != nil && before.Phase == api.PhaseComplete
 	switch {
-	case !answers || before != nil && before.Phase == api.PhaseComplete:
+	case !answers || complete:
 		return before
 	case first.Report.Migration != nil:
 		m := first.Report.Migration

@@ -49,6 +49,7 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	if step.Operation == api.OperationRollingUpdate && seen.StatefulSet != nil && seen.StatefulSet.Revision != "" {
 		step.Message = fmt.Sprintf("%s; %d of %d Pods run the new revision", step.Message, seen.updatedPods(), len(seen.Pods))
 	}
+
 	step = addAdmissionChanges(seen, step)
 	step = addDeferredSteps(seen, step)
 	step = addCopiedVolumes(want, seen, step)
@@ -66,6 +67,7 @@ func firstStep(want Spec, seen Observation, now time.Time) Step {
 			return s
 		}
 	}
+
 	if !seen.Available() && requestsRecovery(want, seen) {
 		return proposeRecovery(want, seen, now)
 	}
@@ -111,7 +113,7 @@ func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
 // addWithheldTemplate adds why the Pods with an outdated revision are not replaced to a step that would report the
 // cluster as ready. The rules do not see these Pods, because withoutRollout hides them.
 func addWithheldTemplate(seen Observation, step Step) Step {
-	if !step.Done() || step.Reason != api.ReasonQuorumHealthy || step.Stalled != "" || !slices.ContainsFunc(seen.Pods, seen.outdated) {
+	if !step.healthy() || step.Stalled != "" || !slices.ContainsFunc(seen.Pods, seen.outdated) {
 		return step
 	}
 	if why := UnsupportedUpgrade(seen.StatefulSet.Version, seen); why != "" {
@@ -130,15 +132,17 @@ func addCopiedVolumes(want Spec, seen Observation, step Step) Step {
 	if _, hasLeader := seen.Leader(); !hasLeader || !step.Waiting() {
 		return step
 	}
+
 	var pods, claims []string
-	reports := ""
+	var firstProblem string
 	for _, p := range seen.Pods {
 		if p.Report == nil || p.Report.State != admin.StateCopied || p.Terminating || !want.isDesired(p.Name) {
 			continue
 		}
-		if pods = append(pods, p.Name); len(pods) == 1 {
-			reports = p.Report.Problem
+		if len(pods) == 0 {
+			firstProblem = p.Report.Problem
 		}
+		pods = append(pods, p.Name)
 		if c, ok := seen.claim(p.Name); ok {
 			claims = append(claims, c.Name)
 		}
@@ -146,9 +150,10 @@ func addCopiedVolumes(want Spec, seen Observation, step Step) Step {
 	if len(pods) == 0 {
 		return step
 	}
+
 	step.Reason = api.ReasonMemberUnhealthy
 	step.Message = fmt.Sprintf("%s; members cannot join because their volumes were copied or moved from other members: %s; if you do not need their data, delete the claims (%s) and then the Pods; %s reports%s",
-		step.Message, strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], withReason(reports))
+		step.Message, strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], withReason(firstProblem))
 	return step
 }
 
@@ -159,7 +164,7 @@ func addUnsupportedUpgrade(want Spec, seen Observation, step Step) Step {
 		return step
 	}
 	step.Stalled = api.ReasonUnsupportedUpgradePath
-	if step.Done() && step.Reason == api.ReasonQuorumHealthy {
+	if step.healthy() {
 		step.Reason, step.Message = api.ReasonUnsupportedUpgradePath, why
 	}
 	step.Refusal = why
@@ -173,12 +178,14 @@ func addDeadline(want Spec, seen Observation, step Step, now time.Time) Step {
 	if step.Operation == api.OperationRestore || step.Operation == api.OperationMigrate {
 		return step // their time depends on the data, and they report their own failures
 	}
-	if step.Operation == "" || step.Stalled != "" || last == nil || last.Type != step.Operation || now.Sub(last.ProgressedAt.Time) <= limit {
+	continues := step.Operation != "" && last != nil && last.Type == step.Operation
+	if !continues || step.Stalled != "" || now.Sub(last.ProgressedAt.Time) <= limit {
 		return step
 	}
 	if n := seen.progress(); n > 0 && n != last.Progress {
 		return step // there is progress, and the status of this step records it
 	}
+
 	step.Stalled = api.ReasonDeadlineExceeded
 	step.Message = fmt.Sprintf("%s; operation %s has made no progress for %s", step.Message, step.Operation, limit)
 	return step
@@ -192,35 +199,48 @@ func paused(want Spec, _ Observation) (Step, bool) {
 	return Step{Action: None{}, Reason: api.ReasonPaused, Message: "spec.paused is true: the operator changes nothing"}, want.Paused
 }
 
-// applyObjects applies the objects that are outdated, without changing their sizes. A StatefulSet that was deleted is recreated
-// with the size that its members need, not with the size in the spec. Before the cluster is bootstrapped, the disruption
-// budget protects no Pod: they hold no data, and the budget would only block the drain of their nodes.
+// applyObjects applies the objects that are outdated, without changing their sizes.
 func applyObjects(want Spec, seen Observation) (Step, bool) {
 	if len(seen.Outdated) == 0 {
 		return Step{}, false
 	}
-	size := want.Replicas
-	if seen.StatefulSet != nil {
-		size = seen.StatefulSet.Replicas
-	} else if seen.Persisted.Recovery.InProgress() || seen.Persisted.Restore.InProgress() {
-		size = 0
-	} else if seen.Persisted.ClusterID != "" {
-		size = podsBeforeDeletion(want, seen)
-	}
-	var minAvailable int32
-	if seen.MinAvailable != nil {
-		minAvailable = *seen.MinAvailable
-	}
-	if m := seen.Membership(); m != nil {
-		minAvailable = max(minAvailable, budgetFor(m))
-	} else if seen.MinAvailable == nil && seen.Persisted.Initialized {
-		minAvailable = budget(int(max(want.Replicas, seen.Persisted.HibernatedReplicas)))
-	}
+
 	s := Step{
-		Action: ApplyObjects{StatefulSet: seen.StatefulSet, Image: seen.Image(want), Replicas: size, MinAvailable: minAvailable, Outdated: seen.Outdated},
+		Action: ApplyObjects{StatefulSet: seen.StatefulSet, Image: seen.Image(want), Replicas: appliedReplicas(want, seen), MinAvailable: appliedMinAvailable(want, seen), Outdated: seen.Outdated},
 		Reason: api.ReasonApplyingObjects, Operation: bootstrapOr(seen, ""), Message: "updating objects: " + strings.Join(seen.Outdated, ", "),
 	}
 	return finishExpansion(want, seen, s), true
+}
+
+// appliedReplicas returns the size with which the StatefulSet is applied. One that was deleted is recreated with the size that its
+// members need, not with the size in the spec.
+func appliedReplicas(want Spec, seen Observation) int32 {
+	switch {
+	case seen.StatefulSet != nil:
+		return seen.StatefulSet.Replicas
+	case seen.Persisted.Recovery.InProgress() || seen.Persisted.Restore.InProgress():
+		return 0
+	case seen.Persisted.ClusterID != "":
+		return podsBeforeDeletion(want, seen)
+	}
+	return want.Replicas
+}
+
+// appliedMinAvailable returns minAvailable with which the disruption budget is applied. Before the cluster is bootstrapped, the
+// budget protects no Pod: they hold no data, and the budget would only block the drain of their nodes.
+func appliedMinAvailable(want Spec, seen Observation) int32 {
+	var current int32
+	if seen.MinAvailable != nil {
+		current = *seen.MinAvailable
+	}
+
+	if m := seen.Membership(); m != nil {
+		return max(current, budgetFor(m))
+	}
+	if seen.MinAvailable == nil && seen.Persisted.Initialized {
+		return budget(int(max(want.Replicas, seen.Persisted.HibernatedReplicas)))
+	}
+	return current
 }
 
 // podsBeforeDeletion returns the number of Pods that an existing cluster had before its StatefulSet was deleted.
@@ -283,6 +303,7 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 	if !seen.Persisted.Initialized {
 		return Step{}, false
 	}
+
 	_, hasLeader := seen.Leader()
 	var need int32
 	if m := seen.Membership(); m != nil {
@@ -297,6 +318,7 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 	if seen.StatefulSet.Replicas >= need {
 		return Step{}, false
 	}
+
 	s := Step{
 		Action: ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: need}, Reason: api.ReasonQuorumLost,
 		Message: fmt.Sprintf("the StatefulSet was scaled down to %d replicas, but its members need %d Pods", seen.StatefulSet.Replicas, need),
@@ -312,7 +334,8 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 // quorum, so a missing report alone is not enough. Before a cluster exists there is no quorum to protect.
 func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	for _, p := range seen.Pods {
-		if seen.outdated(p) && !p.Terminating && !p.Ready && p.Report == nil && (!p.Running || seen.Persisted.ClusterID == "") {
+		dead := !p.Ready && p.Report == nil && (!p.Running || seen.Persisted.ClusterID == "")
+		if dead && seen.outdated(p) && !p.Terminating {
 			return Step{
 				Action: DeletePod{Pod: p, StatefulSet: seen.StatefulSet}, Reason: api.ReasonRollingUpdate, Operation: bootstrapOr(seen, api.OperationRollingUpdate), Event: api.EventPodRolled,
 				Message: fmt.Sprintf("Pod %s has an outdated revision and no running member", p.Name),

@@ -297,8 +297,8 @@ func (o Observation) isMember(p Pod) bool {
 func (o Observation) Leader() (Pod, bool) {
 	var leader Pod
 	for _, p := range o.Pods {
-		if o.isMember(p) && p.Report.Role == admin.RoleLeader && p.Report.Quorate && p.Report.Membership != nil &&
-			(leader.Report == nil || p.Report.Term > leader.Report.Term) {
+		leads := o.isMember(p) && p.Report.Role == admin.RoleLeader && p.Report.Quorate && p.Report.Membership != nil
+		if leads && (leader.Report == nil || p.Report.Term > leader.Report.Term) {
 			leader = p
 		}
 	}

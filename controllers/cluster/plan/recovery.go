@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 )
@@ -25,12 +23,15 @@ import (
 //
 // Each step follows from status.recovery and the observation, so the operator can be interrupted at any time.
 
-// minSecondLook is the least time between the two observations, beside three election timeouts.
-const minSecondLook = 3 * time.Second
+// minObservationGap is the least time between the two observations, beside three election timeouts.
+const minObservationGap = 3 * time.Second
 
 // requestsRecovery reports whether the spec requests a recovery of the current cluster.
 func requestsRecovery(want Spec, seen Observation) bool {
-	return want.Recovery != nil && seen.Persisted.Initialized && !slices.Contains(seen.Persisted.AbandonedClusters, string(want.Recovery.ClusterID))
+	if want.Recovery == nil || !seen.Persisted.Initialized {
+		return false
+	}
+	return !slices.Contains(seen.Persisted.AbandonedClusters, string(want.Recovery.ClusterID))
 }
 
 // proposeRecovery answers spec.recovery while there is no quorum: with a refusal, with a plan, or by beginning a confirmed one.
@@ -45,29 +46,37 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 		}
 		return s
 	}
+
 	p := recoveryPlan(want, seen, now)
 	s.Message = fmt.Sprintf("the quorum is lost; read the plan in status.recovery, and set spec.recovery.confirm to %q to perform it; %s", p.Plan, p.MayBeLost)
-	switch {
-	case !planned || status.Plan != p.Plan:
+	if !planned || status.Plan != p.Plan {
 		s.Action = PatchStatus{Recovery: p}
-	case want.Recovery.Confirm == "":
-	case want.Recovery.Confirm != p.Plan:
-		s.Message = "spec.recovery.confirm is not the current plan, because the facts have changed or it is mistyped: " + s.Message
-	case now.Sub(status.PlannedAt.Time).Abs() < max(minSecondLook, 3*want.ElectionTimeout)+time.Second: // PlannedAt is rounded down
-		s.Action, s.Stalled, s.Message = Wait{}, "", "the recovery is confirmed: checking that no quorum forms by itself"
-	default:
-		running := status.DeepCopy()
-		running.Phase = api.PhaseRunning
-		return Step{Action: PatchStatus{Recovery: running}, Reason: api.ReasonRecovering, Operation: api.OperationRecover, Message: "beginning the confirmed recovery " + p.Plan}
+		return s
 	}
-	return s
+	if want.Recovery.Confirm == "" {
+		return s
+	}
+	if want.Recovery.Confirm != p.Plan {
+		s.Message = "spec.recovery.confirm is not the current plan, because the facts have changed or it is mistyped: " + s.Message
+		return s
+	}
+
+	gap := max(minObservationGap, 3*want.ElectionTimeout) + time.Second // PlannedAt is rounded down
+	if now.Sub(status.PlannedAt.Time).Abs() < gap {
+		s.Action, s.Stalled = Wait{}, ""
+		s.Message = "the recovery is confirmed: checking that no quorum forms by itself"
+		return s
+	}
+
+	running := status.DeepCopy()
+	running.Phase = api.PhaseRunning
+	return Step{Action: PatchStatus{Recovery: running}, Reason: api.ReasonRecovering, Operation: api.OperationRecover, Message: "beginning the confirmed recovery " + p.Plan}
 }
 
 // checkRecovery returns why spec.recovery must not be performed; empty if it may.
 func checkRecovery(want Spec, seen Observation) string {
 	r, m := want.Recovery, seen.Membership()
 	survivor, _ := seen.pod(string(r.Survivor))
-	claim, _ := seen.claim(survivor.Name)
 	switch {
 	case string(r.ClusterID) != seen.Persisted.ClusterID:
 		return fmt.Sprintf("it names cluster %s, but status.clusterID is %s", r.ClusterID, seen.Persisted.ClusterID)
@@ -75,13 +84,27 @@ func checkRecovery(want Spec, seen Observation) string {
 		return fmt.Sprintf("%s does not answer with data of this cluster: choose a survivor that does, or restore a backup", r.Survivor)
 	case haveQuorumOfData(seen, m.Voters()) && haveQuorumOfData(seen, m.OldVoters()):
 		return "a majority of the voters still has its data, and can elect a leader without losing any: check their logs and the network between them"
+	}
+	return cmp.Or(checkSurvivor(seen, survivor), checkOthers(seen, survivor), checkAbandon(want, m, survivor))
+}
+
+// checkSurvivor returns why the volume of a member cannot become the new cluster; empty if it can.
+func checkSurvivor(seen Observation, survivor Pod) string {
+	claim, _ := seen.claim(survivor.Name)
+	disk := survivor.Report.Disk
+	switch {
 	case unusable(survivor.Report) != "":
 		return fmt.Sprintf("%s cannot be the survivor, because %s", survivor.Name, unusable(survivor.Report))
 	case survivor.Terminating || claim.Terminating || claim.Name == "":
 		return fmt.Sprintf("the Pod or the volume claim of %s is being deleted: a claim that is being deleted disappears when its Pod stops, so copy the volume first", survivor.Name)
-	case survivor.Report.Disk != nil && (survivor.Report.Disk.Low || survivor.Report.Disk.Out):
+	case disk != nil && (disk.Low || disk.Out):
 		return fmt.Sprintf("the volume of %s is too full: raise storage.size first", survivor.Name)
 	}
+	return ""
+}
+
+// checkOthers returns why another member rules out a recovery from the survivor; empty if none does.
+func checkOthers(seen Observation, survivor Pod) string {
 	for _, p := range seen.Pods {
 		if p.Report == nil && p.Ready && !p.Terminating {
 			return fmt.Sprintf("%s does not answer the operator, but Kubernetes reports it as ready, so it may serve clients with a quorum: stop it, or wait until it is no longer ready", p.Name)
@@ -90,11 +113,19 @@ func checkRecovery(want Spec, seen Observation) string {
 			return fmt.Sprintf("%s has a newer log than %s: choose the member with the highest lastTerm and, among equals, the highest lastIndex", p.Name, survivor.Name)
 		}
 	}
+	return ""
+}
+
+// checkAbandon returns how to correct spec.recovery.abandon; empty if it names all members but the survivor.
+func checkAbandon(want Spec, m *Membership, survivor Pod) string {
 	var named []string
-	for _, name := range r.Abandon {
+	for _, name := range want.Recovery.Abandon {
 		named = append(named, string(name))
 	}
-	if others := otherMembers(want, m, survivor.Name); !slices.Equal(slices.SortedFunc(slices.Values(named), want.Compare), others) {
+	slices.SortFunc(named, want.Compare)
+
+	others := otherMembers(want, m, survivor.Name)
+	if !slices.Equal(named, others) {
 		return fmt.Sprintf("the survivor alone becomes the cluster: set abandon to [%s]", strings.Join(others, ", "))
 	}
 	return ""
@@ -131,29 +162,23 @@ func otherMembers(want Spec, m *Membership, except string) (names []string) {
 	return names
 }
 
-// recoveryPlan returns the plan for a request that checkRecovery accepts. Its hash covers the cluster, the survivor, and the end of
-// every log that answers. It does not cover terms and boots, which change while nothing is written.
+// recoveryPlan returns the plan for a request that checkRecovery accepts.
 func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatus {
 	survivor, _ := seen.pod(string(want.Recovery.Survivor))
 	others := otherMembers(want, seen.Membership(), survivor.Name)
-	p := &api.RecoveryStatus{Phase: api.PhasePlanned, PlannedAt: metav1.NewTime(now.Truncate(time.Second)), Survivor: survivor.Name, SurvivorID: survivor.Report.MemberID}
-	p.MayBeLost = fmt.Sprintf("writes after entry %d of the log of %s are lost, even if they were acknowledged", survivor.Report.Last, survivor.Name)
-	facts := []any{seen.Persisted.ClusterID}
-	for _, name := range append([]string{survivor.Name}, others...) {
-		pod, _ := seen.pod(name)
-		if facts = append(facts, name); seen.isMember(pod) {
-			facts = append(facts, pod.Report.MemberID, pod.Report.LastTerm, pod.Report.Last)
-		}
-		evidence, last := describeVolume(seen, name), seen.LastReports[name]
-		if last.Status != nil && !seen.isMember(pod) {
-			evidence += fmt.Sprintf("; member %s last answered at %s: %s", last.MemberID, last.At.UTC().Format(time.RFC3339), describeLog(last.Status))
-		}
-		if last.Status != nil && compareLogs(last.Status, survivor.Report) > 0 {
-			p.MayBeLost += fmt.Sprintf("; %s had entries up to %d", name, last.Last)
-		}
-		p.Evidence = append(p.Evidence, evidence)
+	members := append([]string{survivor.Name}, others...)
+
+	p := &api.RecoveryStatus{
+		Phase:      api.PhasePlanned,
+		Plan:       planHash(seen, members),
+		PlannedAt:  statusTime(now),
+		Survivor:   survivor.Name,
+		SurvivorID: survivor.Report.MemberID,
+		MayBeLost:  describeLoss(seen, survivor, members),
 	}
-	p.Plan = fmt.Sprintf("plan-%.6x", sha256.Sum256(fmt.Appendln(nil, facts...))) // with the prefix, YAML never reads it as a number
+	for _, name := range members {
+		p.Evidence = append(p.Evidence, describeEvidence(seen, name))
+	}
 	p.Steps = []string{
 		"stop all Pods, and wait until they are gone",
 		fmt.Sprintf("make %s, with its whole log, the only member of a cluster with a new ID", survivor.Name),
@@ -163,12 +188,51 @@ func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatu
 	return p
 }
 
+// planHash returns the value that confirms a plan. It covers the cluster, the members with the survivor first, and the end of
+// every log that answers. It does not cover terms and boots, which change while nothing is written.
+func planHash(seen Observation, members []string) string {
+	facts := []any{seen.Persisted.ClusterID}
+	for _, name := range members {
+		facts = append(facts, name)
+		if pod, _ := seen.pod(name); seen.isMember(pod) {
+			facts = append(facts, pod.Report.MemberID, pod.Report.LastTerm, pod.Report.Last)
+		}
+	}
+	// With the prefix, YAML never reads it as a number.
+	return fmt.Sprintf("plan-%.6x", sha256.Sum256(fmt.Appendln(nil, facts...)))
+}
+
+// describeLoss returns which writes a recovery loses, and which members are known to have had some of them.
+func describeLoss(seen Observation, survivor Pod, members []string) string {
+	text := fmt.Sprintf("writes after entry %d of the log of %s are lost, even if they were acknowledged", survivor.Report.Last, survivor.Name)
+	for _, name := range members {
+		last := seen.LastReports[name]
+		if last.Status != nil && compareLogs(last.Status, survivor.Report) > 0 {
+			text += fmt.Sprintf("; %s had entries up to %d", name, last.Last)
+		}
+	}
+	return text
+}
+
+// describeEvidence returns what is known about a member's disk, with its last report if it no longer answers.
+func describeEvidence(seen Observation, name string) string {
+	text := describeVolume(seen, name)
+	pod, _ := seen.pod(name)
+	last := seen.LastReports[name]
+	if last.Status == nil || seen.isMember(pod) {
+		return text
+	}
+	at := last.At.UTC().Format(time.RFC3339)
+	return fmt.Sprintf("%s; member %s last answered at %s: %s", text, last.MemberID, at, describeLog(last.Status))
+}
+
 // continueRecovery performs a recovery that has begun, and drops a plan that is no longer needed.
 func continueRecovery(want Spec, seen Observation) (Step, bool) {
 	status := seen.Persisted.Recovery
 	if status == nil || status.Phase == api.PhaseComplete {
 		return Step{}, false
 	}
+
 	s := Step{Reason: api.ReasonRecovering, Operation: api.OperationRecover, Message: "recovering from the volume of " + status.Survivor}
 	switch status.Phase {
 	case api.PhaseRunning:
@@ -176,6 +240,7 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 	case api.PhaseStarting:
 		return finishRecovery(want, seen, s), true
 	}
+
 	s.Action, s.Operation, s.Message = PatchStatus{Recovery: &api.RecoveryStatus{}}, "", "dropping the plan of a recovery that is not needed or not requested"
 	return s, seen.Available() || !requestsRecovery(want, seen)
 }
@@ -186,19 +251,25 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	status, j := seen.Persisted.Recovery, seen.Job
 	withdrawn := want.Recovery == nil || want.Recovery.Confirm != status.Plan || seen.Available()
 	claim, exists := seen.claim(status.Survivor)
-	switch gone := !exists || claim.Terminating; {
-	case (j == nil || j.Foreign) && (gone || withdrawn && !status.JobCreated):
+	volumeGone := !exists || claim.Terminating
+	hasJob := j != nil && !j.Foreign
+	canceled := volumeGone || (withdrawn && !status.JobCreated)
+
+	switch {
+	case !hasJob && canceled:
 		s.Action, s.Message = PatchStatus{Recovery: &api.RecoveryStatus{}}, "the recovery is canceled: it is no longer confirmed, a quorum answers, or the survivor's claim is deleted"
 		return s
-	case j != nil && j.Failed && gone:
+	case j != nil && j.Failed && volumeGone:
 		return deleteJob(j, s)
-	case j != nil && !j.Foreign && j.Key == status.NewClusterID && !status.JobCreated:
+	case hasJob && j.Key == status.NewClusterID && !status.JobCreated:
 		created := status.DeepCopy()
 		created.JobCreated = true
 		s.Action = PatchStatus{Recovery: created}
 		return s
 	}
-	if s, ok := stopForJob(seen, s, RunJob{Member: status.Survivor, Image: seen.Image(want), Key: status.NewClusterID}); ok {
+
+	run := RunJob{Member: status.Survivor, Image: seen.Image(want), Key: status.NewClusterID}
+	if s, ok := stopForJob(seen, s, run); ok {
 		return s
 	}
 	if j.Failed {
@@ -206,6 +277,7 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 		s.Message = fmt.Sprintf("the recovery has failed: %s; correct that and delete Job %s to try again; to give up the data of %s instead, delete its volume claim", j.Problem, j.Name, status.Survivor)
 		return s
 	}
+
 	starting := status.DeepCopy()
 	starting.Phase = api.PhaseStarting
 	s.Action, s.Message = PatchStatus{Recovery: starting}, fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, seen.Persisted.ClusterID)
@@ -224,10 +296,15 @@ func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 			ids = c.AbandonedClusters
 		}
 	}
+	statusLost := len(seen.Persisted.AbandonedClusters) == 0 && seen.Persisted.ClusterID == ""
+	if len(ids) == 0 || !statusLost {
+		return Step{}, false
+	}
+
 	return Step{
 		Action: PatchStatus{AbandonedClusters: ids}, Reason: api.ReasonForming, Operation: api.OperationBootstrap,
 		Message: "earlier recoveries have abandoned the clusters " + strings.Join(ids, ", "),
-	}, len(ids) > 0 && len(seen.Persisted.AbandonedClusters) == 0 && seen.Persisted.ClusterID == ""
+	}, true
 }
 
 // finishRecovery starts the Pods. The other rules then add the members to the survivor.
@@ -240,6 +317,7 @@ func finishRecovery(want Spec, seen Observation, s Step) Step {
 	if s, ok := startAfterJob(seen, s, max(want.Replicas, want.Ordinal(status.Survivor)+1)); ok {
 		return s
 	}
+
 	done := status.DeepCopy()
 	done.Phase = api.PhaseComplete
 	s.Action, s.Event = PatchStatus{Recovery: done}, api.EventRecovered

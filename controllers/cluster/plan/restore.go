@@ -26,6 +26,7 @@ func beginRestore(want Spec) Step {
 	return s
 }
 
+// failedRestore turns s into a step that waits for a person.
 func failedRestore(s Step, problem string) Step {
 	s.Action, s.Reason, s.Stalled, s.Message = None{}, api.ReasonRestoreFailed, api.ReasonRestoreFailed, "nothing was restored: "+problem
 	return s
@@ -38,6 +39,7 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 	if !status.InProgress() {
 		return Step{}, false
 	}
+
 	s := Step{Reason: api.ReasonRestoring, Operation: api.OperationRestore, Message: "restoring spec.restore"}
 	if status.Phase == api.PhaseRunning {
 		return runRestore(want, seen, s), true
@@ -45,6 +47,7 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 	if s, ok := startAfterJob(seen, s, want.Replicas); ok {
 		return s, true
 	}
+
 	done := *status
 	done.Phase = api.PhaseComplete
 	s.Action, s.Event = PatchStatus{Restore: &done}, api.EventRestored
@@ -52,6 +55,7 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
+// runRestore stops the Pods, runs the Job on the volume of the first member, and records its result.
 func runRestore(want Spec, seen Observation, s Step) Step {
 	if want.Restore == nil { // the API server rejects its removal
 		return failedRestore(s, "spec.restore is missing: delete the RaftCluster")
@@ -59,10 +63,12 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 	if seen.Job == nil && want.Restore.Problem != "" {
 		return failedRestore(s, want.Restore.Problem)
 	}
+
 	run := RunJob{Member: want.Pod(0), Image: seen.Image(want), Key: seen.Persisted.ClusterID + "-" + want.Restore.Digest, Restore: &want.Restore.Spec}
 	if s, ok := stopForJob(seen, s, run); ok {
 		return s
 	}
+
 	j := seen.Job
 	if j.Failed {
 		return failedRestore(s, fmt.Sprintf("%s; to try again, change spec.restore or delete Job %s", j.Problem, j.Name))
@@ -73,8 +79,10 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 
 // describeRestore sets the message of a restore, if there is one.
 func describeRestore(status *api.RestoreStatus, step Step) {
+	if status == nil {
+		return
+	}
 	switch {
-	case status == nil:
 	case status.Phase == api.PhaseSkipped:
 		status.Message = "nothing was restored, because the volumes already hold a cluster: to give up its data, delete the RaftCluster and its volume claims, and apply it again"
 	case step.Reason == api.ReasonRestoreFailed:

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 
 	api "raftsman.dev/api/v1alpha1"
 )
@@ -18,19 +19,22 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		Action: EvictPod{Pod: next, StatefulSet: seen.StatefulSet}, Reason: api.ReasonRollingUpdate, Operation: bootstrapOr(seen, api.OperationRollingUpdate),
 		Event: api.EventPodRolled, Message: fmt.Sprintf("updating Pod %s to the new revision", next.Name),
 	}
+
 	voters := m.Voters()
 	claim, _ := seen.claim(next.Name)
 	if claim.Terminating && len(voters) < 3 {
 		return s.wait("volume claim %s is being deleted, and its data is lost when the Pod stops: too few other members have the data to replace the Pod; set replicas to 3 first", claim.Name)
 	}
 	for _, p := range seen.Pods {
-		if p.Name != next.Name && (p.Terminating || !p.Ready || p.Report == nil || !isHealthy(leader, p.Report.MemberID)) {
+		serves := !p.Terminating && p.Ready && p.Report != nil && isHealthy(leader, p.Report.MemberID)
+		if p.Name != next.Name && !serves {
 			return s.wait("waiting for %s to be healthy before %s is updated", p.Name, next.Name)
 		}
 	}
 	if len(seen.Pods) < int(seen.StatefulSet.Replicas) || next.Terminating {
 		return s.wait("waiting for all Pods to run")
 	}
+
 	if next.Name == leader.Name && len(voters) > 1 {
 		return transferLeadership(seen, leader, without(voters, []string{leader.Report.MemberID}), s), true
 	}
@@ -52,10 +56,13 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 	}
 	for _, p := range seen.Pods {
 		claim, ok := seen.claim(p.Name)
-		if !ok || !claim.Terminating || p.Terminating || !want.isDesired(p.Name) || !seen.isMember(p) ||
-			!keepsQuorum(leader, voters, voters, append(seen.terminatingMembers(), p.Report.MemberID)) {
+		if !ok || !claim.Terminating || p.Terminating || !want.isDesired(p.Name) || !seen.isMember(p) {
 			continue
 		}
+		if !keepsQuorum(leader, voters, voters, append(seen.terminatingMembers(), p.Report.MemberID)) {
+			continue
+		}
+
 		s := Step{
 			Action: EvictPod{Pod: p, StatefulSet: seen.StatefulSet}, Reason: api.ReasonReplacingMember, Operation: api.OperationReplaceMember, Event: api.EventPodRolled,
 			Message: fmt.Sprintf("volume claim %s is being deleted: replacing its member while the others are healthy", claim.Name),
@@ -74,8 +81,7 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 // nextToUpdate returns the next Pod with an outdated revision to replace.
 func nextToUpdate(seen Observation, leader Pod) (Pod, bool) {
 	var next Pod
-	for i := len(seen.Pods) - 1; i >= 0; i-- {
-		p := seen.Pods[i]
+	for _, p := range slices.Backward(seen.Pods) {
 		if !seen.outdated(p) {
 			continue
 		}

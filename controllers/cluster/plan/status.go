@@ -17,48 +17,66 @@ import (
 // persisted fields. generation is the generation of the observed spec.
 func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, step Step, now time.Time) {
 	status.ObservedGeneration = generation
-	status.Replicas = int32(len(seen.Pods))
-	status.ReadyReplicas, status.UpdatedReplicas = 0, seen.updatedPods()
-	for _, p := range seen.Pods {
-		if p.Ready && !p.Terminating {
-			status.ReadyReplicas++
-		}
-	}
-	status.VotingMembers, status.Learners = 0, 0
-	if m := seen.Membership(); m != nil {
-		status.VotingMembers, status.Learners = int32(len(m.Voters())), int32(len(m.Learners()))
-	}
-	status.Leader = ""
-	if leader, ok := seen.Leader(); ok {
-		status.Leader = leader.Name
-	}
+	countMembers(status, seen)
+	leader, _ := seen.Leader()
+	status.Leader = leader.Name
+
 	before := status.Members
 	status.Members = members(want, seen, before)
 	if seen.quorumLost(want) {
 		setLastKnownStates(status.Members, before, seen)
 	}
-	status.Version, status.TLS = commonVersion(seen), seen.TLS.Status
+
+	status.Version = commonVersion(seen)
+	status.TLS = seen.TLS.Status
 	if size := seen.volumeSize(want); !size.IsZero() { // while the StatefulSet is recreated, the previous size stays
 		status.VolumeSize = &size
 	}
-	status.Operation, status.Migration = operation(seen, step, now), migrationStatus(want, seen, status.Migration)
+
+	status.Operation = operation(seen, step, now)
+	status.Migration = migrationStatus(want, seen, status.Migration)
 	describeRestore(status.Restore, step)
 	describeArchive(status, generation, want, seen, now)
+
 	conditions(status, generation, want, seen, step, now)
-	access := metav1.Condition{Type: api.ConditionAccessControlled, ObservedGeneration: generation, LastTransitionTime: metav1.NewTime(now.Truncate(time.Second))}
+	access := metav1.Condition{Type: api.ConditionAccessControlled, ObservedGeneration: generation, LastTransitionTime: statusTime(now)}
 	access.Status, access.Reason, access.Message = accessControl(want, seen)
 	meta.SetStatusCondition(&status.Conditions, access)
 }
+
+// countMembers sets the numbers of Pods and members.
+func countMembers(status *api.RaftClusterStatus, seen Observation) {
+	status.Replicas = int32(len(seen.Pods))
+	status.UpdatedReplicas = seen.updatedPods()
+	status.ReadyReplicas = 0
+	for _, p := range seen.Pods {
+		if p.Ready && !p.Terminating {
+			status.ReadyReplicas++
+		}
+	}
+
+	status.VotingMembers, status.Learners = 0, 0
+	if m := seen.Membership(); m != nil {
+		status.VotingMembers, status.Learners = int32(len(m.Voters())), int32(len(m.Learners()))
+	}
+}
+
+// statusTime returns a time as the API server stores it, so that an unchanged status compares equal.
+func statusTime(t time.Time) metav1.Time { return metav1.NewTime(t.Truncate(time.Second)) }
 
 // DescribeUnwatched sets the conditions that depend on an observation to Unknown, because the operator cannot watch the
 // cluster's objects. It reports whether the status has changed. The next Describe reverts it.
 func DescribeUnwatched(status *api.RaftClusterStatus, cause error, now time.Time) (changed bool) {
 	message := fmt.Sprintf("this status is out of date: the operator does not manage the cluster until you grant it the missing permission: %v", cause)
-	for _, kind := range []string{api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded, api.ConditionAccessControlled} {
-		changed = meta.SetStatusCondition(&status.Conditions, metav1.Condition{
+	kinds := []string{api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded, api.ConditionAccessControlled}
+	for _, kind := range kinds {
+		unknown := metav1.Condition{
 			Type: kind, Status: metav1.ConditionUnknown, Reason: api.ReasonNotWatched, Message: message,
-			ObservedGeneration: status.ObservedGeneration, LastTransitionTime: metav1.NewTime(now.Truncate(time.Second)),
-		}) || changed
+			ObservedGeneration: status.ObservedGeneration, LastTransitionTime: statusTime(now),
+		}
+		if meta.SetStatusCondition(&status.Conditions, unknown) {
+			changed = true
+		}
 	}
 	return changed
 }
@@ -69,7 +87,7 @@ func operation(seen Observation, step Step, now time.Time) *api.Operation {
 	if step.Operation == "" {
 		return nil
 	}
-	at := metav1.NewTime(now.Truncate(time.Second))
+	at := statusTime(now)
 	op := &api.Operation{Type: step.Operation, Step: step.Kind(), Member: step.Member(), StartedAt: at, ProgressedAt: at, Progress: seen.progress()}
 	last := seen.Persisted.Operation
 	if last == nil || last.Type != op.Type {
@@ -113,19 +131,24 @@ func members(want Spec, seen Observation, before []api.MemberStatus) []api.Membe
 		}
 		list = append(list, s)
 	}
+
 	if m != nil {
-		for _, e := range m.Members {
-			if slices.ContainsFunc(list, func(s api.MemberStatus) bool { return s.ID == e.ID }) {
-				continue
-			}
-			i := slices.IndexFunc(list, func(s api.MemberStatus) bool { return s.Name == e.Name && s.ID == "" })
-			if i < 0 {
-				list, i = append(list, api.MemberStatus{Name: e.Name}), len(list)
-			}
-			list[i].ID, list[i].Role = e.ID, "unknown"
-		}
+		list = addSilentMembers(list, m)
 	}
 	slices.SortStableFunc(list, func(a, b api.MemberStatus) int { return want.Compare(a.Name, b.Name) })
+	return list
+}
+
+// addSilentMembers adds the members of a membership whose ID no Pod reports.
+func addSilentMembers(list []api.MemberStatus, m *Membership) []api.MemberStatus {
+	for _, e := range m.Members {
+		if slices.ContainsFunc(list, func(s api.MemberStatus) bool { return s.ID == e.ID }) {
+			continue
+		}
+		unanswered := func(s api.MemberStatus) bool { return s.Name == e.Name && s.ID == "" }
+		s := findOrAdd(&list, api.MemberStatus{Name: e.Name}, unanswered)
+		s.ID, s.Role = e.ID, "unknown"
+	}
 	return list
 }
 
@@ -168,24 +191,27 @@ func conditions(status *api.RaftClusterStatus, generation int64, want Spec, seen
 		}
 		meta.SetStatusCondition(&status.Conditions, metav1.Condition{
 			Type: kind, Status: value, Reason: reason, Message: message, ObservedGeneration: generation,
-			LastTransitionTime: metav1.NewTime(now.Truncate(time.Second)), // takes effect only if the status changes
+			LastTransitionTime: statusTime(now), // takes effect only if the status changes
 		})
 	}
+
 	available := seen.Available()
 	resting := step.Done() && step.Stalled == "" && step.Reason != api.ReasonPaused && !want.Deleting
 	ready := resting && (available || step.Reason == api.ReasonHibernated)
 	set(api.ConditionReady, ready, step.Reason, step.Message)
 
+	shouldServe := seen.Persisted.Initialized && !want.Deleting && step.Reason != api.ReasonHibernated
 	switch {
 	case available:
 		set(api.ConditionAvailable, true, api.ReasonQuorumHealthy, "a quorum answered a linearizable read")
-	case seen.Persisted.Initialized && !want.Deleting && step.Reason != api.ReasonHibernated && step.Stalled != api.ReasonAllMembersLost:
+	case shouldServe && step.Stalled != api.ReasonAllMembersLost:
 		set(api.ConditionAvailable, false, api.ReasonQuorumLost, step.Message)
 	default:
 		set(api.ConditionAvailable, false, step.Reason, step.Message)
 	}
 
 	set(api.ConditionProgressing, step.Operation != "" || !step.Done(), step.Reason, step.Message)
+
 	degraded, reason, message := degradation(want, seen)
 	switch short := describeShortage(status.Members, seen); {
 	case short != "" && degraded:
@@ -194,8 +220,10 @@ func conditions(status *api.RaftClusterStatus, generation int64, want Spec, seen
 		degraded, reason, message = true, api.ReasonLowDiskSpace, short
 	}
 	set(api.ConditionDegraded, degraded, reason, message)
+
 	encrypted, reason, message := encryption(seen)
 	set(api.ConditionEncrypted, encrypted, reason, message)
+
 	if seen.Persisted.Initialized {
 		set(api.ConditionInitialized, true, api.ReasonQuorumHealthy, "the cluster has reached the desired number of voters")
 	} else {
@@ -210,7 +238,8 @@ func conditions(status *api.RaftClusterStatus, generation int64, want Spec, seen
 		}
 	}
 	setOrRemove(api.ConditionStalled, step.Stalled != "", step.Stalled, cmp.Or(step.Refusal, step.Message))
-	setOrRemove(api.ConditionReconciling, !ready && step.Stalled == "" && step.Reason != api.ReasonPaused, step.Reason, step.Message)
+	reconciling := !ready && step.Stalled == "" && step.Reason != api.ReasonPaused
+	setOrRemove(api.ConditionReconciling, reconciling, step.Reason, step.Message)
 }
 
 // degradation reports whether the cluster tolerates fewer failures than it should with its replicas, and why: voters are down

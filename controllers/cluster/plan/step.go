@@ -156,6 +156,9 @@ func (s Step) Kind() string { return reflect.TypeOf(s.Action).Name() }
 // Done reports whether there is nothing to do and nothing to wait for: the next reconcile may wait for the poll interval.
 func (s Step) Done() bool { return s.Action == None{} }
 
+// healthy reports whether the step would report the cluster as running and as desired.
+func (s Step) healthy() bool { return s.Done() && s.Reason == api.ReasonQuorumHealthy }
+
 // Waiting reports whether the step waits for something in progress.
 func (s Step) Waiting() bool {
 	_, ok := s.Action.(Wait)

@@ -42,7 +42,7 @@ func addTLS(want Spec, seen Observation, step Step) Step {
 	if want.Paused || want.Deleting || step.Stalled != "" {
 		return step
 	}
-	ready := step.Done() && step.Reason == api.ReasonQuorumHealthy
+	ready := step.healthy()
 	switch t := seen.TLS; {
 	case t.Refusal != "":
 		step.Stalled, step.Refusal = api.ReasonInvalidSpec, t.Refusal

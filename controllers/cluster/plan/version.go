@@ -93,9 +93,12 @@ func (o Observation) runningVersions() []release {
 // withoutRollout returns the observation as if no Pod had an outdated revision, while the StatefulSet's template must
 // not be rolled out: its version is refused, or another manager has changed it.
 func (o Observation) withoutRollout() Observation {
-	if o.StatefulSet == nil || !o.StatefulSet.Edited && UnsupportedUpgrade(o.StatefulSet.Version, o) == "" {
+	set := o.StatefulSet
+	withheld := set != nil && (set.Edited || UnsupportedUpgrade(set.Version, o) != "")
+	if !withheld {
 		return o
 	}
+
 	o.Pods = slices.Clone(o.Pods)
 	for i := range o.Pods {
 		o.Pods[i].Revision = o.StatefulSet.Revision

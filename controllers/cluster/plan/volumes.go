@@ -68,15 +68,23 @@ func expandVolumes(want Spec, seen Observation) (Step, bool) {
 // template is immutable. Its Pods keep running, and the new StatefulSet adopts them. It waits while the version in
 // the spec is refused: only the old StatefulSet has the image that the members keep.
 func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
+	set := seen.StatefulSet
+	tooSmall := !set.Terminating && set.Storage.Cmp(want.Storage) < 0
+	if !seen.Persisted.Initialized || !tooSmall || UnsupportedUpgrade(want.Version, seen) != "" {
+		return Step{}, false
+	}
+
 	used := seen.claimsInUse(want)
-	if !seen.Persisted.Initialized || UnsupportedUpgrade(want.Version, seen) != "" || seen.StatefulSet.Terminating || seen.StatefulSet.Storage.Cmp(want.Storage) >= 0 || len(used) < int(seen.StatefulSet.Replicas) {
+	if len(used) < int(set.Replicas) {
 		return Step{}, false
 	}
 	for _, c := range used {
-		if c.Size.Cmp(want.Storage) < 0 || c.Capacity.Cmp(want.Storage) < 0 && !c.FileSystemResizePending {
+		expanded := c.Capacity.Cmp(want.Storage) >= 0 || c.FileSystemResizePending
+		if c.Size.Cmp(want.Storage) < 0 || !expanded {
 			return Step{}, false
 		}
 	}
+
 	return Step{
 		Action: RecreateStatefulSet{seen.StatefulSet}, Reason: api.ReasonExpandingVolumes, Operation: api.OperationExpandVolumes,
 		Message: fmt.Sprintf("all volumes have been expanded to %s: recreating the StatefulSet without restarting its Pods", want.Storage.String()),
@@ -104,16 +112,18 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 				has.String(), c.Name, want.Storage.String(), has.String(), c.Refusal),
 		}, true
 	}
+
 	s := Step{Action: Wait{}, Reason: api.ReasonExpandingVolumes, Operation: api.OperationExpandVolumes}
 	for _, c := range seen.claimsInUse(want) {
+		expanding := c.Bound && c.Size.Cmp(want.Storage) >= 0 && c.Capacity.Cmp(want.Storage) < 0
 		switch {
-		case !c.Bound || c.Capacity.Cmp(want.Storage) >= 0 || c.Size.Cmp(want.Storage) < 0:
-		case c.FileSystemResizePending:
+		case expanding && c.FileSystemResizePending:
 			return s.wait("volume %s has been expanded to %s, but its file system has not: if this does not change, restart Pod %s", c.Name, want.Storage.String(), c.Pod)
-		default:
+		case expanding:
 			return s.wait("waiting for the expansion of volume %s to %s", c.Name, want.Storage.String())
 		}
 	}
+
 	s.Message = "waiting for the deletion of the old StatefulSet before recreating it; its Pods keep running"
 	if seen.StatefulSet.Storage.Cmp(want.Storage) >= 0 { // another client has deleted it
 		s.Reason, s.Operation = api.ReasonApplyingObjects, ""

@@ -61,13 +61,16 @@ func (s *Set) publishTrustBundle(ctx context.Context) error {
 	if !s.trustBundleOutdated() {
 		return nil
 	}
-	b, err := s.bundle.object.DeepCopy(), s.bundle.err
+	b := s.bundle.object.DeepCopy()
+	if s.bundle.err != nil {
+		return fmt.Errorf("publish ClusterTrustBundle %s: %w", b.Name, s.bundle.err)
+	}
+
 	b.Spec.TrustBundle = string(s.state.ServerCA.PEM())
-	switch {
-	case err != nil:
-	case b.UID == "":
+	var err error
+	if b.UID == "" {
 		err = s.store.Objects.Create(ctx, b, client.FieldOwner(resource.FieldOwner))
-	default:
+	} else {
 		err = s.store.Objects.Update(ctx, b, client.FieldOwner(resource.FieldOwner))
 	}
 	if err != nil {

@@ -41,13 +41,17 @@ type httpClient struct {
 func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now time.Time) (*http.Client, error) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
+
 	key := client.ObjectKeyFromObject(c)
 	if last, exists := cs.all[key]; exists && last.uid == c.UID {
 		state = cmp.Or(state, last.state)
-		if sameRoots(state, last.state) && !now.Before(last.issuedAt) && now.Sub(last.issuedAt) < operatorLifetime*2/3 {
+		age := now.Sub(last.issuedAt)
+		fresh := age >= 0 && age < operatorLifetime*2/3
+		if fresh && sameRoots(state, last.state) {
 			return last.http, nil
 		}
 	}
+
 	own, roots, err := credentials(c, state, now)
 	// Requests to members never use a proxy. The admin port serves one request per connection.
 	next := &http.Client{
@@ -60,6 +64,7 @@ func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now ti
 	if err != nil {
 		return next, fmt.Errorf("create the operator's certificate: %w", err)
 	}
+
 	if cs.all == nil {
 		cs.all = map[client.ObjectKey]httpClient{}
 	}

@@ -67,12 +67,14 @@ type Set struct {
 func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	set := &Set{store: s, cluster: c, found: map[string]*corev1.Secret{}, own: map[string]authority.Data{}}
 	set.clients = map[string]pki.Leaf{
 		c.Name + "-client":  {CommonName: "root", Client: true},
 		c.Name + "-metrics": {CommonName: "raftsman-metrics", Client: true},
 	}
 	set.addAccessClients()
+
 	// The copies are read before the state. If another operator publishes a newer state, their resource versions then keep this
 	// one from publishing an older state after it.
 	copiesErr := set.read(ctx, append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name)))
@@ -80,14 +82,8 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	rootsErr := set.readRoots(ctx)
 	unwantedErr := set.read(ctx, set.unwanted())
 	set.addAccessClients() // now those that a signer keeps
-	for _, name := range []string{c.Spec.TLS.MemberSecretName, c.Spec.TLS.ServerSecretName, c.Spec.TLS.ClientCASecretName} {
-		if name == "" {
-			continue
-		}
-		if secret, _ := get(ctx, s.Live, c.Namespace, name); secret != nil { // package authority reports a missing one
-			set.own[name] = secret.Data
-		}
-	}
+	set.readOwn(ctx)
+
 	var err error
 	set.HTTP, err = s.http.client(c, set.state, time.Now())
 	set.err = errors.Join(copiesErr, rootsErr, unwantedErr, err)
@@ -103,13 +99,28 @@ func (s *Set) read(ctx context.Context, names []string) (err error) {
 	return nil
 }
 
+// readOwn reads the user's Secrets that spec.tls names. Package authority reports those that are missing.
+func (s *Set) readOwn(ctx context.Context) {
+	spec := s.cluster.Spec.TLS
+	for _, name := range []string{spec.MemberSecretName, spec.ServerSecretName, spec.ClientCASecretName} {
+		if name == "" {
+			continue
+		}
+		if secret, _ := get(ctx, s.store.Live, s.cluster.Namespace, name); secret != nil {
+			s.own[name] = secret.Data
+		}
+	}
+}
+
 // readRoots reads the state. That of a deleted RaftCluster of the same name counts only if its members' Secret was kept, as by
 // kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new one. Labels do not prove
 // that it was kept: the next owner of the namespace could set them, and would receive the keys of the previous one.
 func (s *Set) readRoots(ctx context.Context) (err error) {
-	if s.roots, err = getRoots(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster)); s.roots == nil {
+	s.roots, err = getRoots(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
+	if s.roots == nil {
 		return err
 	}
+
 	state, member := authority.Decode(s.roots.Data), s.memberSecret()
 	kept := state != nil && member != nil && bytes.Equal(member.Data[pki.FileMemberKey], state.Member.Key)
 	if kept || s.roots.Labels[labelUID] == string(s.cluster.UID) {
@@ -149,11 +160,13 @@ func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
 		Published: map[string]authority.Data{}, Own: s.own, Now: now, TrustBundleOutdated: s.trustBundleOutdated(),
 	}
 	for name := range s.found {
-		switch secret := s.owned(name); secret {
-		case nil:
-		case s.memberSecret():
+		secret := s.owned(name)
+		if secret == nil {
+			continue
+		}
+		if secret == s.memberSecret() {
 			in.Directory = secret.Data
-		default:
+		} else {
 			in.Published[name] = secret.Data
 		}
 	}

@@ -46,7 +46,8 @@ func getRoots(ctx context.Context, from client.Reader, namespace string, cluster
 }
 
 // ClientRoot returns the root that signs the client certificates of a RaftCluster now. namespace is the operator's.
-// Certificates may live for up to authority.PodCertificateLifetime.
+// Certificates may live for up to authority.PodCertificateLifetime. It returns ErrNoRoots if the roots do not exist yet, and
+// another error if their Secret cannot be read or has another owner.
 func ClientRoot(ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster) (*pki.Root, error) {
 	secret, err := getRoots(ctx, live, namespace, client.ObjectKeyFromObject(c))
 	if err != nil {
@@ -61,13 +62,14 @@ func ClientRoot(ctx context.Context, live client.Reader, namespace string, c *ap
 }
 
 // Release deletes the roots of a RaftCluster if it no longer exists. They stay while its members' Secret is an orphan: the
-// members may still run, and a new RaftCluster adopts them.
+// members may still run, and a new RaftCluster adopts them. It returns the errors of the API server, except for missing objects.
 func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 	// The roots are read first: if a new RaftCluster takes them over after the checks, the deletion fails.
 	roots, rootsErr := getRoots(ctx, s.Live, s.Namespace, cluster)
 	if live, err := s.getCluster(ctx, cluster); live != nil || err != nil {
 		return err
 	}
+
 	s.http.forget(cluster)
 	if errors.Is(rootsErr, errForeign) {
 		return nil
@@ -75,10 +77,15 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 	if roots == nil {
 		return rootsErr
 	}
+
 	member, err := get(ctx, s.Live, cluster.Namespace, resource.MemberSecretName(cluster.Name))
-	if err != nil || member != nil && resource.IsOrphan(member, cluster.Name) {
+	if err != nil {
 		return err
 	}
+	if member != nil && resource.IsOrphan(member, cluster.Name) {
+		return nil
+	}
+
 	if err := s.deleteTrustBundle(ctx, cluster); err != nil { // first, because ReleaseAll finds it only by the roots
 		return err
 	}
@@ -86,7 +93,7 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 }
 
 // ReleaseAll calls Release for all roots of a namespace's RaftClusters; "" stands for all namespaces. It finds those that were
-// deleted while no operator ran. A finalizer would block their deletion instead.
+// deleted while no operator ran. A finalizer would block their deletion instead. It continues after an error, and returns all of them.
 func (s *Store) ReleaseAll(ctx context.Context, namespace string) error {
 	list := &metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "SecretList"}}
 	if err := s.Live.List(ctx, list, client.InNamespace(s.Namespace), client.HasLabels{labelNamespace, api.LabelCluster}); err != nil {

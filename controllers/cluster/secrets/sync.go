@@ -40,24 +40,44 @@ type Result struct {
 func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, now time.Time) (r Result) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	before, errs := s.input(seen, now), []error{s.err}
+
+	before := s.input(seen, now)
+	errs := []error{s.err}
 	if s.err == nil && s.mayWrite(want, seen) {
-		errs = append(errs, s.advance(ctx, before))
-		if s.state != nil {
-			errs = append(errs, s.publish(ctx)...)
-			errs = append(errs, s.annotatePods(ctx, seen.Pods, now)...)
-			errs = append(errs, s.publishTrustBundle(ctx))
-		}
+		errs = s.writeAll(ctx, before)
 	}
 	after := s.input(seen, now)
-	changed := func(file string) bool { return !bytes.Equal(before.Directory[file], after.Directory[file]) }
-	r.TLS, r.Issued = authority.Describe(s.state, after), changed(pki.FileMemberCert) || changed(pki.FileServerCert)
+
+	r.TLS = authority.Describe(s.state, after)
 	if s.err != nil { // the certificates still expire
 		r.TLS.Status = *s.cluster.Status.TLS.DeepCopy()
 		r.TLS.Status.Problem = ""
 	}
+
+	changed := func(file string) bool { return !bytes.Equal(before.Directory[file], after.Directory[file]) }
+	r.Issued = changed(pki.FileMemberCert) || changed(pki.FileServerCert)
+
 	digest := pki.Digest(after.Directory)
-	r.InProgress = after.Directory != nil && slices.ContainsFunc(seen.Pods, func(p plan.Pod) bool { return p.Report != nil && isBehind(p, digest) })
+	reportsOldFiles := func(p plan.Pod) bool { return p.Report != nil && isBehind(p, digest) }
+	r.InProgress = after.Directory != nil && slices.ContainsFunc(seen.Pods, reportsOldFiles)
+
+	r.addErrors(errs)
+	return r
+}
+
+// writeAll stores the next state and then its copies. It returns the result of each write.
+func (s *Set) writeAll(ctx context.Context, in authority.Input) []error {
+	errs := []error{s.advance(ctx, in)}
+	if s.state == nil {
+		return errs
+	}
+	errs = append(errs, s.publish(ctx)...)
+	errs = append(errs, s.annotatePods(ctx, in.Seen.Pods, in.Now)...)
+	return append(errs, s.publishTrustBundle(ctx))
+}
+
+// addErrors reports errors in the status, except conflicts, which the next reconcile resolves.
+func (r *Result) addErrors(errs []error) {
 	for _, err := range errs {
 		switch {
 		case err == nil:
@@ -70,7 +90,6 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 			r.TLS.Pending = r.TLS.Status.Problem
 		}
 	}
-	return r
 }
 
 // mayWrite reports whether the cluster should have certificates. Once it has some, only its deletion stops their renewal.
@@ -93,10 +112,11 @@ func (s *Set) advance(ctx context.Context, in authority.Input) error {
 		return fmt.Errorf("encode the roots: %w", err)
 	}
 	written, err := s.write(ctx, s.roots, rootsSecret(s.store.Namespace, s.cluster, data))
-	if err == nil {
-		s.roots, s.state = written, next
+	if err != nil {
+		return err
 	}
-	return err
+	s.roots, s.state = written, next
+	return nil
 }
 
 // publish makes the Secrets in the cluster's namespace match the state.
@@ -116,40 +136,54 @@ func (s *Set) publish(ctx context.Context) []error {
 func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) error {
 	have := s.found[name]
 	if have != nil && s.owned(name) == nil {
-		if owner := metav1.GetControllerOf(have); owner == nil || owner.Kind != api.Kind || owner.Name != s.cluster.Name {
+		owner := metav1.GetControllerOf(have)
+		ofPredecessor := owner != nil && owner.Kind == api.Kind && owner.Name == s.cluster.Name
+		if !ofPredecessor {
 			return fmt.Errorf("a Secret %s %w", name, errForeign)
 		}
 	}
 	written, err := s.write(ctx, have, resource.Secret(s.cluster, name, data))
-	if err == nil {
-		s.found[name] = written
+	if err != nil {
+		return err
 	}
-	return err
+	s.found[name] = written
+	return nil
 }
 
 // write creates or updates a Secret if necessary. It fails if the Secret has changed since it was read. It keeps the keys, labels
 // and annotations that others have added.
 func (s *Set) write(ctx context.Context, have, want *corev1.Secret) (*corev1.Secret, error) {
-	if have != nil && authority.Contains(have.Data, want.Data) && have.Labels[labelUID] == want.Labels[labelUID] &&
-		(want.OwnerReferences == nil || metav1.IsControlledBy(have, s.cluster)) {
+	if have != nil && s.isUpToDate(have, want) {
 		return have, nil
 	}
-	err := s.checkCluster(ctx)
-	switch {
-	case err != nil:
-	case have == nil:
-		err = s.store.Objects.Create(ctx, want, client.FieldOwner(resource.FieldOwner))
-	default:
-		next := have.DeepCopy()
-		next.Labels, next.OwnerReferences, next.Data = labels.Merge(have.Labels, want.Labels), want.OwnerReferences, authority.Data{}
-		maps.Copy(next.Data, have.Data)
-		maps.Copy(next.Data, want.Data)
-		want, err = next, s.store.Objects.Update(ctx, next, client.FieldOwner(resource.FieldOwner))
+	failed := func(err error) error { return fmt.Errorf("write Secret %s/%s: %w", want.Namespace, want.Name, err) }
+	if err := s.checkCluster(ctx); err != nil {
+		return nil, failed(err)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("write Secret %s/%s: %w", want.Namespace, want.Name, err)
+
+	if have == nil {
+		if err := s.store.Objects.Create(ctx, want, client.FieldOwner(resource.FieldOwner)); err != nil {
+			return nil, failed(err)
+		}
+		return want, nil
 	}
-	return want, nil
+
+	next := have.DeepCopy()
+	next.Labels = labels.Merge(have.Labels, want.Labels)
+	next.OwnerReferences = want.OwnerReferences
+	next.Data = authority.Data{}
+	maps.Copy(next.Data, have.Data)
+	maps.Copy(next.Data, want.Data)
+	if err := s.store.Objects.Update(ctx, next, client.FieldOwner(resource.FieldOwner)); err != nil {
+		return nil, failed(err)
+	}
+	return next, nil
+}
+
+// isUpToDate reports whether a Secret has the wanted data, and belongs to this RaftCluster by label or by owner.
+func (s *Set) isUpToDate(have, want *corev1.Secret) bool {
+	hasOwner := want.OwnerReferences == nil || metav1.IsControlledBy(have, s.cluster)
+	return hasOwner && have.Labels[labelUID] == want.Labels[labelUID] && authority.Contains(have.Data, want.Data)
 }
 
 // checkCluster returns a conflict if the cache has shown an outdated RaftCluster. The operator would otherwise publish an old
@@ -157,11 +191,17 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret) (*corev1.Sec
 func (s *Set) checkCluster(ctx context.Context) error {
 	c := s.cluster
 	live, err := s.store.getCluster(ctx, client.ObjectKeyFromObject(c))
-	if err == nil && (live == nil || live.UID != c.UID || live.Generation != c.Generation || live.DeletionTimestamp != nil ||
-		live.Annotations[api.AnnotationRotateRoots] != c.Annotations[api.AnnotationRotateRoots]) {
-		return apierrors.NewConflict(api.GroupVersion().WithResource("raftclusters").GroupResource(), c.Name, errors.New("it has changed"))
+	if err != nil {
+		return err
 	}
-	return err
+
+	exists := live != nil && live.UID == c.UID && live.DeletionTimestamp == nil
+	rotation := c.Annotations[api.AnnotationRotateRoots]
+	if exists && live.Generation == c.Generation && live.Annotations[api.AnnotationRotateRoots] == rotation {
+		return nil
+	}
+	clusters := api.GroupVersion().WithResource("raftclusters").GroupResource()
+	return apierrors.NewConflict(clusters, c.Name, errors.New("it has changed"))
 }
 
 // annotatePods changes the Pods whose members do not report the members' Secret. The kubelet then updates their volumes at once
@@ -181,6 +221,7 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 		if !isBehind(p, digest) || p.TLSAnnotation == value {
 			continue
 		}
+
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: s.cluster.Namespace, Name: p.Name}}
 		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, api.AnnotationTLSDigest, value)
 		err := s.store.Objects.Patch(ctx, pod, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(resource.FieldOwner))
