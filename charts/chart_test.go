@@ -31,6 +31,7 @@ func helm(t *testing.T, args ...string) (string, error) {
 		}
 		path = strings.TrimSpace(string(out))
 	}
+
 	var out, problems bytes.Buffer
 	cmd := exec.Command(path, args...)
 	cmd.Stdout, cmd.Stderr = &out, &problems
@@ -71,6 +72,7 @@ func TestGolden(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			want, err := os.ReadFile(golden)
 			if err != nil {
 				t.Fatal(err)
@@ -97,11 +99,15 @@ func checkDefinition(t *testing.T, plural string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := fields(t, string(text))
 	// These annotations prevent Helm, Argo CD and Flux from deleting the CRD, and with it every RaftCluster.
 	keep := map[string]string{
-		"helm.sh/resource-policy": "keep", "argocd.argoproj.io/sync-options": "Prune=false,Delete=false", "kustomize.toolkit.fluxcd.io/prune": "disabled",
+		"helm.sh/resource-policy":           "keep",
+		"argocd.argoproj.io/sync-options":   "Prune=false,Delete=false",
+		"kustomize.toolkit.fluxcd.io/prune": "disabled",
 	}
+
 	for _, set := range []string{"crds.keep=true", "crds.keep=false"} {
 		got := fields(t, template(t, "--show-only=templates/crd-"+plural+".yaml", "--set="+set))
 		notes := got["metadata"].(map[string]any)["annotations"].(map[string]any)
@@ -141,6 +147,7 @@ func TestImage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	app := fields(t, string(chart))["appVersion"].(string)
 	for set, want := range map[string]string{
 		"replicas=1": "raftsman.dev/raftsman:" + app,
@@ -148,7 +155,8 @@ func TestImage(t *testing.T) {
 	} {
 		out := template(t, "--set="+set, "--show-only=templates/deployment.yaml")
 		if n := strings.Count(out, want+`"`); n != 2 {
-			t.Errorf("%s: %s occurs %d times, want 2: as the operator's image and as the members' image\n%s", set, want, n, out)
+			t.Errorf("%s: %s occurs %d times, want 2: as the operator's image and as the members' image\n%s",
+				set, want, n, out)
 		}
 	}
 }
@@ -156,7 +164,8 @@ func TestImage(t *testing.T) {
 // TestRolesWhereWatched: with watchNamespaces the operator gets a Role in each of them and no other permissions.
 func TestRolesWhereWatched(t *testing.T) {
 	in := map[string]int{}
-	for _, doc := range strings.Split(template(t, "--set=watchNamespaces={blue,green}", "--show-only=templates/rbac.yaml"), "\n---\n") {
+	for _, doc := range strings.Split(
+		template(t, "--set=watchNamespaces={blue,green}", "--show-only=templates/rbac.yaml"), "\n---\n") {
 		role := rbacv1.Role{}
 		if err := yaml.Unmarshal([]byte(doc), &role); err != nil {
 			t.Fatal(err)
@@ -166,17 +175,21 @@ func TestRolesWhereWatched(t *testing.T) {
 			t.Errorf("a ClusterRoleBinding: %s", doc)
 		}
 	}
+
 	for _, want := range []string{"Role blue", "Role green", "RoleBinding blue", "RoleBinding green"} {
 		if in[want] != 1 {
 			t.Errorf("%s: rendered %d times, want once: %v", want, in[want], in)
 		}
 	}
-	if out := template(t, "--set=watchNamespaces={blue,green}", "--show-only=templates/deployment.yaml"); !strings.Contains(out, "--watch-namespaces=blue,green") {
+
+	out := template(t, "--set=watchNamespaces={blue,green}", "--show-only=templates/deployment.yaml")
+	if !strings.Contains(out, "--watch-namespaces=blue,green") {
 		t.Error("the operator's flags do not include --watch-namespaces=blue,green")
 	}
 }
 
-// TestMetrics: only metrics.insecure opens the metrics, and a namespaced install gets ClusterRoles for them only on request.
+// TestMetrics: only metrics.insecure opens the metrics, and a namespaced install gets ClusterRoles for them only on
+// request.
 func TestMetrics(t *testing.T) {
 	for set, want := range map[string]struct{ open, roles bool }{
 		"replicas=1":             {roles: true},
@@ -185,7 +198,11 @@ func TestMetrics(t *testing.T) {
 		"metrics.insecure=true":                            {open: true},
 	} {
 		out := template(t, "--set=crds.enabled=false,metrics.serviceMonitor.enabled=true,"+set)
-		for text, want := range map[string]bool{"--metrics-insecure": want.open, "scheme: https": !want.open, "tokenreviews": want.roles} {
+		for text, want := range map[string]bool{
+			"--metrics-insecure": want.open,
+			"scheme: https":      !want.open,
+			"tokenreviews":       want.roles,
+		} {
 			if strings.Contains(out, text) != want {
 				t.Errorf("%s: %q is rendered: %v, want %v", set, text, !want, want)
 			}
@@ -193,13 +210,19 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestSignerRole: the operator is a signer exactly if it gets the signer's ClusterRole. With watchNamespaces that must be asked for.
+// TestSignerRole: the operator is a signer exactly if it gets the signer's ClusterRole. With watchNamespaces that must
+// be asked for.
 func TestSignerRole(t *testing.T) {
 	for set, want := range map[string]bool{
-		"replicas=1": true, "signer=null": true, "signer.enabled=false": false, "watchNamespaces={blue}": false, "watchNamespaces={blue},signer.enabled=true": true,
+		"replicas=1":             true,
+		"signer=null":            true,
+		"signer.enabled=false":   false,
+		"watchNamespaces={blue}": false,
+		"watchNamespaces={blue},signer.enabled=true": true,
 	} {
 		out := template(t, "--set=crds.enabled=false,"+set)
-		if role, flag := strings.Contains(out, "podcertificaterequests"), !strings.Contains(out, "--signer=false"); role != want || flag != want {
+		role, flag := strings.Contains(out, "podcertificaterequests"), !strings.Contains(out, "--signer=false")
+		if role != want || flag != want {
 			t.Errorf("%s: role %v, flag %v, want %v", set, role, flag, want)
 		}
 	}
@@ -208,8 +231,10 @@ func TestSignerRole(t *testing.T) {
 // TestRefusals: the schema rejects invalid values.
 func TestRefusals(t *testing.T) {
 	for _, set := range []string{
-		"replicas=many", "replicas=9", "image.repository=", "image.pullPolicy=Sometimes", "watchNamespaces=blue", "watchNamespaces={Blue}",
-		"operator.logLevel=loud", "operator.concurrency=0", "operator.pollInterval=often", "metrics.port=80", "metrics.port=8081",
+		"replicas=many", "replicas=9", "image.repository=", "image.pullPolicy=Sometimes", "watchNamespaces=blue",
+		"watchNamespaces={Blue}",
+		"operator.logLevel=loud", "operator.concurrency=0", "operator.pollInterval=often", "metrics.port=80",
+		"metrics.port=8081",
 		"crds.kept=true", "replica=2", "nodeSelector.a=1", "imagePullSecrets={a}",
 	} {
 		out, err := helm(t, "template", "raftsman", "raftsman", "--set="+set)
@@ -225,6 +250,7 @@ func TestEveryValueIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	lines := strings.Split(string(text), "\n")
 	depth := map[string]bool{"resources": true, "podSecurityContext": true, "securityContext": true}
 	inside := false
@@ -238,6 +264,7 @@ func TestEveryValueIsExplained(t *testing.T) {
 		} else if inside {
 			continue // fields of Kubernetes
 		}
+
 		group := strings.HasSuffix(strings.TrimRight(line, " "), ":")
 		if !group && !strings.HasPrefix(strings.TrimSpace(lines[max(0, i-1)]), "#") {
 			t.Errorf("values.yaml line %d: %s has no comment", i+1, name)
@@ -254,6 +281,7 @@ func TestOneVersion(t *testing.T) {
 		}
 		return fields(t, string(text))
 	}
+
 	chart := read("raftsman/Chart.yaml")
 	image := read("../config/default/kustomization.yaml")["images"].([]any)[0].(map[string]any)
 	if chart["version"] != chart["appVersion"] || image["newTag"] != chart["appVersion"] {

@@ -49,8 +49,8 @@ import (
 const (
 	// releaseInterval is the interval between two searches for the roots of deleted RaftClusters.
 	releaseInterval = 10 * time.Minute
-	// maxErrorDelay is the longest delay after a failed reconcile. Certificates with the shortest lifetime must be renewed within
-	// 20 s.
+	// maxErrorDelay is the longest delay after a failed reconcile. Certificates with the shortest lifetime must be
+	// renewed within 20 s.
 	maxErrorDelay = 10 * time.Second
 )
 
@@ -77,8 +77,8 @@ type Options struct {
 	noSigner string
 	// Concurrency is how many RaftClusters of each watched namespace are reconciled at the same time; at least 1.
 	Concurrency int
-	// NetworkPolicies enables a NetworkPolicy for each RaftCluster. The policies admit the operator by Namespace and by the labels
-	// that the chart and config/ give its Pods.
+	// NetworkPolicies enables a NetworkPolicy for each RaftCluster. The policies admit the operator by Namespace and by
+	// the labels that the chart and config/ give its Pods.
 	NetworkPolicies bool
 	// Poll is the interval between status requests to the members while no operation is in progress; at least 1 s.
 	Poll time.Duration
@@ -97,13 +97,14 @@ func (o Options) Validate() error {
 	case o.Poll < time.Second:
 		return fmt.Errorf("--poll-interval is %s: it must be at least 1s", o.Poll)
 	case o.Namespace == "":
-		return errors.New("the operator needs a namespace for the roots of its certificates: set --namespace or POD_NAMESPACE")
+		return errors.New(
+			"the operator needs a namespace for the roots of its certificates: set --namespace or POD_NAMESPACE")
 	}
 	return nil
 }
 
-// NewManager creates the operator with valid options. The caller starts it. It returns an error if the API server cannot be
-// queried, or if a port cannot be opened.
+// NewManager creates the operator with valid options. The caller starts it. It returns an error if the API server
+// cannot be queried, or if a port cannot be opened.
 func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	scheme := runtime.NewScheme()
 	if err := errors.Join(clientscheme.AddToScheme(scheme), api.AddToScheme(scheme)); err != nil {
@@ -153,8 +154,12 @@ func addSigner(m manager.Manager, o Options) (whyNot string, err error) {
 	}
 
 	s := &signer.Signer{
-		Objects: m.GetClient(), Live: m.GetAPIReader(), Events: m.GetEventRecorder("raftsman-operator"),
-		Namespace: o.Namespace, WatchNamespaces: o.WatchNamespaces, Poll: o.Poll,
+		Objects:         m.GetClient(),
+		Live:            m.GetAPIReader(),
+		Events:          m.GetEventRecorder("raftsman-operator"),
+		Namespace:       o.Namespace,
+		WatchNamespaces: o.WatchNamespaces,
+		Poll:            o.Poll,
 	}
 	return "", s.AddTo(m)
 }
@@ -171,6 +176,7 @@ func cached(namespace string, withBackups bool) cache.Options {
 		options.ByObject[&api.RaftBackup{}] = cache.ByObject{Label: labels.Everything()}
 		options.ByObject[&api.RaftBackupSchedule{}] = cache.ByObject{Label: labels.Everything()}
 	}
+
 	if namespace != "" {
 		options.DefaultNamespaces = map[string]cache.Config{namespace: {}}
 	}
@@ -183,44 +189,89 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 	if err != nil {
 		return err
 	}
-	defaults := resource.Defaults{Image: o.MemberImage, PullSecrets: o.PullSecrets, AssignedIDs: assigned, NetworkPolicies: o.NetworkPolicies, OperatorNamespace: o.Namespace}
-	store := &secrets.Store{Objects: m.GetClient(), Live: m.GetAPIReader(), Namespace: o.Namespace, Signer: o.noSigner == ""}
+
+	defaults := resource.Defaults{
+		Image:             o.MemberImage,
+		PullSecrets:       o.PullSecrets,
+		AssignedIDs:       assigned,
+		NetworkPolicies:   o.NetworkPolicies,
+		OperatorNamespace: o.Namespace,
+	}
+
+	store := &secrets.Store{
+		Objects:   m.GetClient(),
+		Live:      m.GetAPIReader(),
+		Namespace: o.Namespace,
+		Signer:    o.noSigner == "",
+	}
+
 	if err := m.Add(releaseRoots(store, namespace, o.Log)); err != nil {
 		return fmt.Errorf("add the deletion of unused roots: %w", err)
 	}
+
 	r := &cluster.Reconciler{
 		Observer: observe.Observer{
-			Objects: m.GetClient(), DryRun: client.NewDryRunClient(m.GetClient()), Live: m.GetAPIReader(), Secrets: store, Defaults: defaults,
-			NoSigner: o.noSigner, Reports: &observe.Reports{},
+			Objects:  m.GetClient(),
+			DryRun:   client.NewDryRunClient(m.GetClient()),
+			Live:     m.GetAPIReader(),
+			Secrets:  store,
+			Defaults: defaults,
+			NoSigner: o.noSigner,
+			Reports:  &observe.Reports{},
 		},
 		Actor: act.Actor{
-			Objects: m.GetClient(), Live: m.GetAPIReader(), Defaults: defaults, NewClusterID: newClusterID,
+			Objects:      m.GetClient(),
+			Live:         m.GetAPIReader(),
+			Defaults:     defaults,
+			NewClusterID: newClusterID,
 		},
 		Events: m.GetEventRecorder("raftsman-operator"),
 		Steps:  steps,
 		Poll:   o.Poll,
 	}
-	owner := handler.EnqueueRequestsFromMapFunc(func(_ context.Context, obj client.Object) []reconcile.Request {
-		return []reconcile.Request{{NamespacedName: types.NamespacedName{Namespace: obj.GetNamespace(), Name: obj.GetLabels()[api.LabelCluster]}}}
-	})
-	err = ctrl.NewControllerManagedBy(m).
-		Named("raftcluster").
-		For(observe.Raw(), builder.WithPredicates(predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
-		Owns(&appsv1.StatefulSet{}).Owns(&corev1.Service{}).Owns(&corev1.ServiceAccount{}).Owns(&policyv1.PodDisruptionBudget{}).
-		Owns(&networkingv1.NetworkPolicy{}).
-		Watches(&corev1.Pod{}, owner).Watches(&corev1.PersistentVolumeClaim{}, owner).
-		WithOptions(controller.Options{
-			MaxConcurrentReconciles: o.Concurrency, SkipNameValidation: new(true),
-			RateLimiter: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](5*time.Millisecond, maxErrorDelay),
-		}).
-		Complete(r)
-	if err != nil {
+
+	if err := watchClusters(m, r, o.Concurrency); err != nil {
 		return fmt.Errorf("watch RaftClusters and their objects: %w", err)
 	}
+
 	if !withBackups {
 		return nil
 	}
-	return (&backup.Controller{Objects: m.GetClient(), Live: m.GetAPIReader(), Events: r.Events, Defaults: defaults}).AddTo(m)
+	backups := &backup.Controller{
+		Objects:  m.GetClient(),
+		Live:     m.GetAPIReader(),
+		Events:   r.Events,
+		Defaults: defaults,
+	}
+	return backups.AddTo(m)
+}
+
+// watchClusters reconciles a RaftCluster whenever its spec, its annotations or one of its objects changes.
+func watchClusters(m manager.Manager, r *cluster.Reconciler, concurrency int) error {
+	// The RaftCluster is not the controller of its Pods and claims, so their label leads to it.
+	byLabel := handler.EnqueueRequestsFromMapFunc(func(_ context.Context, o client.Object) []reconcile.Request {
+		key := types.NamespacedName{Namespace: o.GetNamespace(), Name: o.GetLabels()[api.LabelCluster]}
+		return []reconcile.Request{{NamespacedName: key}}
+	})
+	edited := predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{})
+	retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](5*time.Millisecond, maxErrorDelay)
+
+	return ctrl.NewControllerManagedBy(m).
+		Named("raftcluster").
+		For(observe.Raw(), builder.WithPredicates(edited)).
+		Owns(&appsv1.StatefulSet{}).
+		Owns(&corev1.Service{}).
+		Owns(&corev1.ServiceAccount{}).
+		Owns(&policyv1.PodDisruptionBudget{}).
+		Owns(&networkingv1.NetworkPolicy{}).
+		Watches(&corev1.Pod{}, byLabel).
+		Watches(&corev1.PersistentVolumeClaim{}, byLabel).
+		WithOptions(controller.Options{
+			MaxConcurrentReconciles: concurrency,
+			SkipNameValidation:      new(true),
+			RateLimiter:             retries,
+		}).
+		Complete(r)
 }
 
 // releaseRoots returns a task that deletes the roots of a namespace's deleted RaftClusters.
@@ -235,8 +286,8 @@ func releaseRoots(store *secrets.Store, namespace string, log logr.Logger) manag
 	}
 }
 
-// assignsIDs reports whether this Kubernetes assigns user IDs to Pods by namespace and rejects others, as OpenShift does.
-// OpenShift is recognized by its kind SecurityContextConstraints.
+// assignsIDs reports whether this Kubernetes assigns user IDs to Pods by namespace and rejects others, as OpenShift
+// does. OpenShift is recognized by its kind SecurityContextConstraints.
 func assignsIDs(kinds meta.RESTMapper) (bool, error) {
 	_, err := kinds.RESTMapping(schema.GroupKind{Group: "security.openshift.io", Kind: "SecurityContextConstraints"})
 	if meta.IsNoMatchError(err) {

@@ -13,11 +13,12 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// register adds the operator's own metrics to a registry. If another manager of the same process has already done so, they
-// share its counter.
+// register adds the operator's own metrics to a registry. If another manager of the same process has already done so,
+// they share its counter.
 func register(registry prometheus.Registerer, clusters *clusterCollector) (func(plan.Step), error) {
 	steps := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "raftsman_operator_steps_total", Help: "Number of steps that the operator has planned.",
+		Name: "raftsman_operator_steps_total",
+		Help: "Number of steps that the operator has planned.",
 	}, []string{"kind", "reason"})
 	var already prometheus.AlreadyRegisteredError
 	if err := registry.Register(steps); err != nil {
@@ -71,7 +72,8 @@ func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector
 			"Number of members of a RaftCluster by the state of their disk: ok, filling, low or full.",
 			"namespace", "name", "state"),
 		namespaces: describe("raftsman_operator_namespace_watched",
-			"1 for a namespace whose RaftClusters the operator manages, 0 for one that it cannot read: status there is out of date. An empty name stands for all namespaces.",
+			"1 for a namespace whose RaftClusters the operator manages, 0 for one that it cannot read: "+
+				"status there is out of date. An empty name stands for all namespaces.",
 			"namespace"),
 		members: describe("raftsman_cluster_members",
 			"Number of members of a RaftCluster by kind: desired, ready, voter or learner.",
@@ -133,7 +135,10 @@ func (c *clusterCollector) collectCluster(r *api.RaftCluster, metrics chan<- pro
 	}
 
 	counts := map[string]int32{
-		"desired": r.DesiredReplicas(), "ready": r.Status.ReadyReplicas, "voter": r.Status.VotingMembers, "learner": r.Status.Learners,
+		"desired": r.DesiredReplicas(),
+		"ready":   r.Status.ReadyReplicas,
+		"voter":   r.Status.VotingMembers,
+		"learner": r.Status.Learners,
 	}
 	for kind, n := range counts {
 		metrics <- gauge(c.members, float64(n), r.Namespace, r.Name, kind)

@@ -26,7 +26,8 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// namespaceInterval is the interval between checks of a namespace, and between retries if the operator cannot manage it.
+// namespaceInterval is the interval between checks of a namespace, and between retries if the operator cannot manage
+// it.
 const namespaceInterval = 15 * time.Second
 
 // errNotTried is the state of a namespace before the first attempt.
@@ -78,8 +79,8 @@ func (n *namespaces) add() error {
 	return nil
 }
 
-// manage manages a namespace until the context ends. It starts as soon as the namespace can be read, and restarts after every
-// failure.
+// manage manages a namespace until the context ends. It starts as soon as the namespace can be read, and restarts after
+// every failure.
 func (n *namespaces) manage(ctx context.Context, ns string) {
 	wait.NonSlidingUntilWithContext(ctx, func(ctx context.Context) {
 		err := n.readable(ctx, ns)
@@ -95,21 +96,26 @@ func (n *namespaces) manage(ctx context.Context, ns string) {
 	}, namespaceInterval)
 }
 
-// run manages a namespace with its own manager until that fails or the context ends. It also ends when the operator loses a
-// permission there, because the cache then no longer follows the API server.
+// run manages a namespace with its own manager until that fails or the context ends. It also ends when the operator
+// loses a permission there, because the cache then no longer follows the API server.
 //
 // Without the CRDs or permissions for backups it still manages RaftClusters, and ends when they appear.
 func (n *namespaces) run(ctx context.Context, ns string) error {
 	noBackups := backup.Readable(ctx, n.outer.GetAPIReader(), ns)
 	withBackups := noBackups == nil
 	if !withBackups {
-		n.options.Log.Error(noBackups, "cannot take backups in this namespace: install the CRDs and the role of this version", "namespace", ns)
+		n.options.Log.Error(noBackups,
+			"cannot take backups in this namespace: install the CRDs and the role of this version", "namespace", ns)
 	}
 
 	m, err := ctrl.NewManager(n.config, manager.Options{
-		Scheme: n.outer.GetScheme(), Logger: n.options.Log, Cache: cached(ns, withBackups),
-		Client:                 client.Options{Cache: &client.CacheOptions{Unstructured: true}}, // RaftClusters, see observe.Raw
-		HealthProbeBindAddress: "0", Metrics: metricsserver.Options{BindAddress: "0"},
+		Scheme: n.outer.GetScheme(),
+		Logger: n.options.Log,
+		Cache:  cached(ns, withBackups),
+		// RaftClusters, see observe.Raw
+		Client:                 client.Options{Cache: &client.CacheOptions{Unstructured: true}},
+		HealthProbeBindAddress: "0",
+		Metrics:                metricsserver.Options{BindAddress: "0"},
 	})
 	if err != nil {
 		return fmt.Errorf("create the manager: %w", err)
@@ -150,15 +156,16 @@ func (n *namespaces) check(ctx context.Context, ns string, cached client.Reader,
 	return nil
 }
 
-// markUnwatched writes into the status of a namespace's RaftClusters that it is out of date, and why. If the operator may not
-// access RaftClusters either, only its log and metrics report the namespace.
+// markUnwatched writes into the status of a namespace's RaftClusters that it is out of date, and why. If the operator
+// may not access RaftClusters either, only its log and metrics report the namespace.
 func (n *namespaces) markUnwatched(ctx context.Context, ns string, cause error) {
 	for _, c := range listClusters(ctx, n.outer.GetAPIReader(), ns) {
 		if !plan.DescribeUnwatched(&c.Status, cause, time.Now()) {
 			continue
 		}
 		if err := n.outer.GetClient().Status().Update(ctx, &c); err != nil {
-			n.options.Log.Error(err, "cannot mark the status as out of date, retrying later", "namespace", c.Namespace, "name", c.Name)
+			n.options.Log.Error(err, "cannot mark the status as out of date, retrying later",
+				"namespace", c.Namespace, "name", c.Name)
 		}
 	}
 }
@@ -167,7 +174,8 @@ func (n *namespaces) markUnwatched(ctx context.Context, ns string, cause error) 
 func (n *namespaces) readable(ctx context.Context, ns string) error {
 	for _, list := range []client.ObjectList{
 		observe.RawList(), &appsv1.StatefulSetList{}, &corev1.PodList{}, &corev1.PersistentVolumeClaimList{},
-		&corev1.ServiceList{}, &corev1.ServiceAccountList{}, &policyv1.PodDisruptionBudgetList{}, &networkingv1.NetworkPolicyList{},
+		&corev1.ServiceList{}, &corev1.ServiceAccountList{}, &policyv1.PodDisruptionBudgetList{},
+		&networkingv1.NetworkPolicyList{},
 	} {
 		if err := n.outer.GetAPIReader().List(ctx, list, client.InNamespace(ns), client.Limit(1)); err != nil {
 			return err
@@ -180,26 +188,32 @@ func (n *namespaces) readable(ctx context.Context, ns string) error {
 func (n *namespaces) record(ns string, reader client.Reader, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	before := n.state[ns].err
 	n.state[ns] = namespaceState{err: err, reader: reader}
-	switch log := n.options.Log.WithValues("namespace", ns); {
+	log := n.options.Log.WithValues("namespace", ns)
+	switch {
 	case err == nil && before != nil:
 		log.Info("managing the RaftClusters of this namespace")
 	case err != nil && (before == nil || before.Error() != err.Error()):
-		log.Error(err, "cannot manage the RaftClusters of this namespace, their status is out of date; retrying: create the namespace, or grant the operator its role there")
+		log.Error(
+			err, "cannot manage the RaftClusters of this namespace, their status is out of date; retrying: "+
+				"create the namespace, or grant the operator its role there")
 	}
 }
 
-// ready is the readiness check. An operator that is not elected is ready. The elected one is ready once it has tried all
-// namespaces and manages at least one.
+// ready is the readiness check. An operator that is not elected is ready. The elected one is ready once it has tried
+// all namespaces and manages at least one.
 func (n *namespaces) ready() bool {
 	select {
 	case <-n.outer.Elected():
 	default:
 		return true
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	managed := false
 	for _, state := range n.state {
 		if errors.Is(state.err, errNotTried) {
@@ -207,6 +221,7 @@ func (n *namespaces) ready() bool {
 		}
 		managed = managed || state.err == nil
 	}
+
 	return managed
 }
 

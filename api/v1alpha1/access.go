@@ -10,8 +10,8 @@ const (
 	SignerName = "raftsman.dev/client"
 	// TrustBundlePrefix, followed by NAMESPACE.NAME, is the name of the ClusterTrustBundle of a RaftCluster.
 	TrustBundlePrefix = "raftsman.dev:client:"
-	// AnnotationCluster in the userAnnotations of a podCertificate names its RaftCluster: NAMESPACE/NAME, or NAME in the Pod's
-	// namespace. Without it, the RaftCluster is that of the trust bundle in the same volume.
+	// AnnotationCluster in the userAnnotations of a podCertificate names its RaftCluster: NAMESPACE/NAME, or NAME in
+	// the Pod's namespace. Without it, the RaftCluster is that of the trust bundle in the same volume.
 	AnnotationCluster = "raftsman.dev/cluster"
 )
 
@@ -26,8 +26,9 @@ const (
 	PermissionReadWrite Permission = "ReadWrite"
 )
 
-// The bounds below and that of spec.access keep all entries within the 1 MiB of one request to a member, even if JSON needs six
-// bytes for every character. The name of the ServiceAccount must fit into that of a Secret, after cluster and namespace.
+// The bounds below and that of spec.access keep all entries within the 1 MiB of one request to a member, even if JSON
+// needs six bytes for every character. The name of the ServiceAccount must fit into that of a Secret, after cluster and
+// namespace.
 
 // AccessEntry grants the Pods of a ServiceAccount access to keys. Several entries for one ServiceAccount add up.
 type AccessEntry struct {

@@ -75,8 +75,9 @@ type RaftBackupSpec struct {
 	// Recipients are public keys of age to which the backup is encrypted. Each of their private keys can decrypt it.
 	// +optional
 	Recipients Recipients `json:"recipients,omitempty"`
-	// Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with the member's.
-	// The backup exists only if they are equal. It needs about twice the size of the data on the node's disk.
+	// Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
+	// the member's. The backup exists only if they are equal. It needs about twice the size of the data on the node's
+	// disk.
 	// +optional
 	Verify bool `json:"verify,omitempty"`
 	// IdentitySecret names a Secret whose key "identity" holds a private key of age. Only verify needs it.
@@ -152,8 +153,8 @@ type S3Location struct {
 	// PathStyle puts the bucket into the path of requests instead of the host name.
 	// +optional
 	PathStyle bool `json:"pathStyle,omitempty"`
-	// CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's own
-	// identity: that of the ServiceAccount NAME-member, or of the node.
+	// CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's
+	// own identity: that of the ServiceAccount NAME-member, or of the node.
 	// +optional
 	CredentialsSecret ObjectName `json:"credentialsSecret,omitempty"`
 	// CASecret names a Secret whose ca.crt holds the roots of the server. Empty means the public roots.

@@ -10,7 +10,8 @@ type ID string
 
 // ArchiveSpec configures the archive of changes.
 type ArchiveSpec struct {
-	// Target is where the archive is stored. Use the target of your backups: a restore replays the archive on one of them.
+	// Target is where the archive is stored. Use the target of your backups: a restore replays the archive on one of
+	// them.
 	Target Location `json:"target"`
 	// Recipients are public keys of age to which the archive is encrypted.
 	// +optional
@@ -66,13 +67,15 @@ type RestoreSpec struct {
 	// IdentitySecret names a Secret whose key "identity" holds private keys of age, for encrypted backups.
 	// +optional
 	IdentitySecret ObjectName `json:"identitySecret,omitempty"`
-	// KeepRevision continues at the restored revision. By default the revision is raised and everything before it is compacted, so
-	// that no watcher or cache keeps a later write. Set it only if no write has followed the restored state.
+	// KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
+	// compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
+	// state.
 	// +optional
 	KeepRevision bool `json:"keepRevision,omitempty"`
 }
 
-// Phase is a step of a restore, a migration or a recovery. Restore and recovery stop all Pods, run a Job on one volume, and start the Pods again.
+// Phase is a step of a restore, a migration or a recovery. Restore and recovery stop all Pods, run a Job on one volume,
+// and start the Pods again.
 type Phase string
 
 const (
@@ -80,14 +83,16 @@ const (
 	PhaseRunning  Phase = "Running"  // the Pods are stopped, and the Job runs
 	PhaseStarting Phase = "Starting" // the Job has succeeded, and the Pods are started
 	PhaseComplete Phase = "Complete"
-	PhaseSkipped  Phase = "Skipped" // a restore or a migration did not begin, because the volumes already held a cluster
+	// A restore or a migration did not begin, because the volumes already held a cluster.
+	PhaseSkipped Phase = "Skipped"
 )
 
 // RestoreStatus is the state of a restore. The operator relies on its phase.
 type RestoreStatus struct {
 	// Phase is Running, Starting or Complete; or Skipped, if the volumes already held a cluster.
 	Phase Phase `json:"phase"`
-	// Message says why the restore has failed or was skipped. A failed restore stays Running, because it continues once it is corrected.
+	// Message says why the restore has failed or was skipped. A failed restore stays Running, because it continues once
+	// it is corrected.
 	// +optional
 	Message string `json:"message,omitempty"`
 	// Source is the snapshot with which the restore has begun.
@@ -103,28 +108,28 @@ type RestoreStatus struct {
 
 // MigrationSpec describes the etcd cluster that a new cluster takes over.
 type MigrationSpec struct {
-	// Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a Service
-	// may have no endpoints.
+	// Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a
+	// Service may have no endpoints.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=512
 	// +kubebuilder:validation:items:Pattern=`^https?://[^/@?#\s]+$`
 	// +listType=atomic
 	Endpoints []string `json:"endpoints"`
-	// SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as etcd needs
-	// them. With authentication they must have the role root. A change of the Secret begins the copy again.
+	// SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as
+	// etcd needs them. With authentication they must have the role root. A change of the Secret begins the copy again.
 	// +optional
 	SecretName ObjectName `json:"secretName,omitempty"`
-	// CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on, and this
-	// cluster opens to clients.
+	// CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on,
+	// and this cluster opens to clients.
 	// +optional
 	CutOver bool `json:"cutOver,omitempty"`
 }
 
 // MigrationStatus is the state of a migration.
 type MigrationStatus struct {
-	// Phase is Checking, Copying, Comparing, Following (ready for the cut-over), CuttingOver or Complete; or Skipped, if the volumes
-	// already held a cluster.
+	// Phase is Checking, Copying, Comparing, Following (ready for the cut-over), CuttingOver or Complete; or Skipped,
+	// if the volumes already held a cluster.
 	Phase Phase `json:"phase"`
 	// CopiedBytes is how much of the snapshot is downloaded.
 	// +optional

@@ -9,8 +9,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestQuantitiesThatPassTheSchemaAreDecoded tries all short texts: Go must be able to decode every quantity that the CRDs'
-// pattern accepts. The operator cannot manage an object that it cannot decode.
+// TestQuantitiesThatPassTheSchemaAreDecoded tries all short texts: Go must be able to decode every quantity that the
+// CRDs' pattern accepts. The operator cannot manage an object that it cannot decode.
 func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 	patterns := map[string]int{}
 	for _, plural := range []string{"raftclusters", "raftbackups", "raftbackupschedules"} {
@@ -24,24 +24,29 @@ func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 		}
 		quantities(crd, patterns)
 	}
+
 	if len(patterns) != 1 {
 		t.Fatalf("patterns of quantities: %v", patterns)
 	}
+
 	for p, n := range patterns {
 		if n < 3 {
 			t.Errorf("%d quantities, want storage.size, limits and requests at least", n)
 		}
+
 		accepts := regexp.MustCompile(p).MatchString
 		for _, good := range []string{"1", "100m", "1.5Gi", "1e3", "1E-2", "+5", "0.5", "500M"} {
 			if !accepts(good) {
 				t.Errorf("%q is not accepted", good)
 			}
 		}
+
 		for _, bad := range []string{"1e1.5", "1e-2000000000", "1e99999999999999999999"} {
 			if accepts(bad) {
 				t.Errorf("%q is accepted", bad)
 			}
 		}
+
 		short(5, func(s string) {
 			if !accepts(s) {
 				return

@@ -23,7 +23,8 @@ func GroupVersion() schema.GroupVersion {
 
 // AddToScheme registers the types of this group in a scheme.
 func AddToScheme(s *runtime.Scheme) error {
-	s.AddKnownTypes(GroupVersion(), &RaftCluster{}, &RaftClusterList{}, &RaftBackup{}, &RaftBackupList{}, &RaftBackupSchedule{}, &RaftBackupScheduleList{})
+	s.AddKnownTypes(GroupVersion(), &RaftCluster{}, &RaftClusterList{}, &RaftBackup{}, &RaftBackupList{},
+		&RaftBackupSchedule{}, &RaftBackupScheduleList{})
 	metav1.AddToGroupVersion(s, GroupVersion())
 	return nil
 }

@@ -20,53 +20,55 @@ const (
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds() >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime) : duration('2160h')).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.certificateLifetime (default 2160h), so that a root can be replaced in time; raise rootLifetime or lower certificateLifetime"
 type TLSSpec struct {
-	// Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain text;
-	// status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that can connect
-	// has full access. Empty means Require. Members and the operator always use TLS.
+	// Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain
+	// text; status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that
+	// can connect has full access. Empty means Require. Members and the operator always use TLS.
 	// +optional
 	Clients TLSMode `json:"clients,omitempty"`
-	// CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means 2160h (90
-	// days).
+	// CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means
+	// 2160h (90 days).
 	// +optional
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1m') && duration(self) <= duration('21900h')",message="tls.certificateLifetime must be between 1m and 21900h"
 	CertificateLifetime *metav1.Duration `json:"certificateLifetime,omitempty"`
-	// RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means 87600h (ten
-	// years). A change replaces the roots.
+	// RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means
+	// 87600h (ten years). A change replaces the roots.
 	// +optional
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10m') && duration(self) <= duration('876000h')",message="tls.rootLifetime must be between 10m and 876000h"
 	RootLifetime *metav1.Duration `json:"rootLifetime,omitempty"`
-	// TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root. Empty means
-	// a third of certificateLifetime, but at least 2m, or 7m with spec.access.
+	// TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root.
+	// Empty means a third of certificateLifetime, but at least 2m, or 7m with spec.access.
 	// +optional
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('21900h')",message="tls.trustDelay must be between 0s and 21900h"
 	TrustDelay *metav1.Duration `json:"trustDelay,omitempty"`
-	// ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as that of a load balancer.
+	// ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as that of a load
+	// balancer.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +kubebuilder:validation:items:MaxLength=253
 	// +kubebuilder:validation:items:Pattern=`^((\*\.)?[-a-zA-Z0-9]+(\.[-a-zA-Z0-9]+)*|[0-9a-fA-F]*(:[0-9a-fA-F]*){2,7})$`
 	// +listType=set
 	ExtraHosts []string `json:"extraHosts,omitempty"`
-	// ServerSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the client and metrics ports. Empty
-	// means a certificate from the operator.
+	// ServerSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the client and metrics
+	// ports. Empty means a certificate from the operator.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
 	ServerSecretName string `json:"serverSecretName,omitempty"`
-	// MemberSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the peer and admin ports. It needs
-	// the URI spiffe://raftsman.dev/cluster/NAMESPACE.NAME/member. Empty means a certificate from the operator.
+	// MemberSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the peer and admin
+	// ports. It needs the URI spiffe://raftsman.dev/cluster/NAMESPACE.NAME/member. Empty means a certificate from the
+	// operator.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
 	MemberSecretName string `json:"memberSecretName,omitempty"`
-	// ClientCASecretName names your own Secret whose ca.crt holds further roots of client certificates. They can sign a certificate
-	// for any user, including root.
+	// ClientCASecretName names your own Secret whose ca.crt holds further roots of client certificates. They can sign a
+	// certificate for any user, including root.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`

@@ -7,8 +7,8 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// RaftCluster is a replicated key-value store with the etcd v3 API. The operator creates its members, connects them to one
-// Raft group and manages them.
+// RaftCluster is a replicated key-value store with the etcd v3 API. The operator creates its members, connects them to
+// one Raft group and manages them.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=raftclusters,singular=raftcluster,shortName=raft,categories=all
@@ -57,7 +57,8 @@ type RaftClusterList struct {
 // +kubebuilder:validation:XValidation:rule="!(has(self.restore) && has(self.migrateFrom))",message="restore and migrateFrom exclude each other: remove one"
 // +kubebuilder:validation:XValidation:rule="has(oldSelf.restore) || has(oldSelf.migrateFrom) || !(has(self.restore) || has(self.migrateFrom))",message="restore and migrateFrom cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
 type RaftClusterSpec struct {
-	// Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are kept.
+	// Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are
+	// kept.
 	// +optional
 	// +kubebuilder:default=3
 	// +kubebuilder:validation:Minimum=0
@@ -68,9 +69,10 @@ type RaftClusterSpec struct {
 	// +optional
 	AllowEvenReplicas bool `json:"allowEvenReplicas,omitempty"`
 
-	// Image of the members. Empty means the operator's own image: an upgrade of the operator then also upgrades the members.
-	// If an image is set, the members keep it until it is changed here. If the image tag is a version, an upgrade that skips
-	// a minor version and a downgrade are rejected (UnsupportedUpgradePath) before any Pod is replaced.
+	// Image of the members. Empty means the operator's own image: an upgrade of the operator then also upgrades the
+	// members. If an image is set, the members keep it until it is changed here. If the image tag is a version, an
+	// upgrade that skips a minor version and a downgrade are rejected (UnsupportedUpgradePath) before any Pod is
+	// replaced.
 	// +optional
 	// +kubebuilder:validation:MaxLength=512
 	Image string `json:"image,omitempty"`
@@ -81,8 +83,9 @@ type RaftClusterSpec struct {
 	// +kubebuilder:validation:Enum=Always;IfNotPresent;Never
 	ImagePullPolicy corev1.PullPolicy `json:"imagePullPolicy,omitempty"`
 
-	// ImagePullSecrets are the Secrets of this namespace that are used to pull the image. Empty means the pull secrets of the
-	// operator's installation (the chart's imagePullSecrets), which must then exist in this namespace under the same names.
+	// ImagePullSecrets are the Secrets of this namespace that are used to pull the image. Empty means the pull secrets
+	// of the operator's installation (the chart's imagePullSecrets), which must then exist in this namespace under the
+	// same names.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	ImagePullSecrets []corev1.LocalObjectReference `json:"imagePullSecrets,omitempty"`
@@ -113,8 +116,8 @@ type RaftClusterSpec struct {
 	// +optional
 	AutoCompaction *AutoCompactionSpec `json:"autoCompaction,omitempty"`
 
-	// WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them. Empty
-	// means the members' default of 10m. kube-apiserver works best with 5s.
+	// WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them.
+	// Empty means the members' default of 10m. kube-apiserver works best with 5s.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('1h')",message="watchProgressNotifyInterval must be between 1s and 60m"
 	WatchProgressNotifyInterval Duration `json:"watchProgressNotifyInterval,omitempty"`
@@ -123,10 +126,10 @@ type RaftClusterSpec struct {
 	// +optional
 	Service ServiceSpec `json:"service,omitempty"`
 
-	// DisruptionBudget selects how the members are protected when nodes are drained. Quorum: a PodDisruptionBudget keeps a
-	// majority of the members running. A cluster of one or two members tolerates no disruption, so one of them may always be
-	// evicted. None: the operator's PodDisruptionBudget selects no Pod. Create your own then: Kubernetes does not evict a Pod
-	// that two budgets select.
+	// DisruptionBudget selects how the members are protected when nodes are drained. Quorum: a PodDisruptionBudget
+	// keeps a majority of the members running. A cluster of one or two members tolerates no disruption, so one of them
+	// may always be evicted. None: the operator's PodDisruptionBudget selects no Pod. Create your own then: Kubernetes
+	// does not evict a Pod that two budgets select.
 	// +optional
 	// +kubebuilder:default=Quorum
 	DisruptionBudget DisruptionBudgetPolicy `json:"disruptionBudget,omitempty"`
@@ -160,26 +163,26 @@ type RaftClusterSpec struct {
 	// Affinity rules of the members' Pods.
 	// +optional
 	Affinity *corev1.Affinity `json:"affinity,omitempty"`
-	// TopologySpreadConstraints of the members' Pods. Empty means: preferably one member per node, spread evenly over zones.
-	// A constraint without a labelSelector selects the members of this cluster.
+	// TopologySpreadConstraints of the members' Pods. Empty means: preferably one member per node, spread evenly over
+	// zones. A constraint without a labelSelector selects the members of this cluster.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	TopologySpreadConstraints []corev1.TopologySpreadConstraint `json:"topologySpreadConstraints,omitempty"`
-	// PodSecurityContext replaces the security context of the members' Pods. By default they run as user and group 65532 and
-	// meet the restricted Pod Security Standard. On OpenShift no IDs are set, because OpenShift assigns them by namespace. If
-	// another platform does the same, set {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}. Without fsGroup the
-	// volumes must be writable for the members' user.
+	// PodSecurityContext replaces the security context of the members' Pods. By default they run as user and group
+	// 65532 and meet the restricted Pod Security Standard. On OpenShift no IDs are set, because OpenShift assigns them
+	// by namespace. If another platform does the same, set {runAsNonRoot: true, seccompProfile: {type:
+	// RuntimeDefault}}. Without fsGroup the volumes must be writable for the members' user.
 	// +optional
 	PodSecurityContext *corev1.PodSecurityContext `json:"podSecurityContext,omitempty"`
-	// SecurityContext replaces the security context of the members' container. By default the container has no privileges, no
-	// capabilities and a read-only root file system.
+	// SecurityContext replaces the security context of the members' container. By default the container has no
+	// privileges, no capabilities and a read-only root file system.
 	// +optional
 	SecurityContext *corev1.SecurityContext `json:"securityContext,omitempty"`
 	// PriorityClassName of the members' Pods.
 	// +optional
 	PriorityClassName string `json:"priorityClassName,omitempty"`
-	// TerminationGracePeriodSeconds is how long a member may take to transfer leadership and finish running requests when its
-	// Pod is deleted.
+	// TerminationGracePeriodSeconds is how long a member may take to transfer leadership and finish running requests
+	// when its Pod is deleted.
 	// +optional
 	// +kubebuilder:default=30
 	// +kubebuilder:validation:Minimum=5
@@ -199,20 +202,20 @@ type RaftClusterSpec struct {
 	// +optional
 	NetworkPolicy NetworkPolicySpec `json:"networkPolicy,omitzero"`
 
-	// Archive copies all changes to a backup target every few seconds, so that the cluster can be restored to any second or
-	// revision. A change replaces the Pods one by one.
+	// Archive copies all changes to a backup target every few seconds, so that the cluster can be restored to any
+	// second or revision. A change replaces the Pods one by one.
 	// +optional
 	Archive *ArchiveSpec `json:"archive,omitempty"`
-	// Restore makes a new cluster begin with the data of a backup. It has no effect once the cluster is initialized, or if its
-	// volumes already hold data.
+	// Restore makes a new cluster begin with the data of a backup. It has no effect once the cluster is initialized, or
+	// if its volumes already hold data.
 	// +optional
 	Restore *RestoreSpec `json:"restore,omitempty"`
-	// MigrateFrom makes a new cluster copy a running etcd, and take over from it. It has no effect once the cluster is initialized,
-	// or if its volumes already hold data.
+	// MigrateFrom makes a new cluster copy a running etcd, and take over from it. It has no effect once the cluster is
+	// initialized, or if its volumes already hold data.
 	// +optional
 	MigrateFrom *MigrationSpec `json:"migrateFrom,omitempty"`
-	// Recovery makes a new cluster from one surviving member after a majority has permanently lost its data. Acknowledged writes
-	// may be lost. It has no effect while the cluster has a quorum.
+	// Recovery makes a new cluster from one surviving member after a majority has permanently lost its data.
+	// Acknowledged writes may be lost. It has no effect while the cluster has a quorum.
 	// +optional
 	Recovery *RecoverySpec `json:"recovery,omitempty"`
 }
@@ -240,8 +243,9 @@ const (
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.type == 'LoadBalancer'",message="service.loadBalancerSourceRanges applies to a load balancer only: set service.type to LoadBalancer, or remove the ranges"
 type ServiceSpec struct {
-	// Type of the Service. NodePort and LoadBalancer make the cluster reachable from outside Kubernetes. Add the outside names to
-	// tls.extraHosts. Unless tls.clients is Require, restrict access with loadBalancerSourceRanges or a firewall.
+	// Type of the Service. NodePort and LoadBalancer make the cluster reachable from outside Kubernetes. Add the
+	// outside names to tls.extraHosts. Unless tls.clients is Require, restrict access with loadBalancerSourceRanges or
+	// a firewall.
 	// +optional
 	// +kubebuilder:default=ClusterIP
 	// +kubebuilder:validation:Enum=ClusterIP;NodePort;LoadBalancer
@@ -249,14 +253,14 @@ type ServiceSpec struct {
 	// Annotations of the Service, for instance those that configure a cloud's load balancer.
 	// +optional
 	Annotations map[string]string `json:"annotations,omitempty"`
-	// LoadBalancerSourceRanges are the client address ranges, in CIDR notation, that may use the load balancer. Empty means
-	// all.
+	// LoadBalancerSourceRanges are the client address ranges, in CIDR notation, that may use the load balancer. Empty
+	// means all.
 	// +optional
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic
 	LoadBalancerSourceRanges []string `json:"loadBalancerSourceRanges,omitempty"`
-	// IPFamilyPolicy is SingleStack, PreferDualStack or RequireDualStack. It applies to this Service and to the headless
-	// Service of the members. Empty means SingleStack.
+	// IPFamilyPolicy is SingleStack, PreferDualStack or RequireDualStack. It applies to this Service and to the
+	// headless Service of the members. Empty means SingleStack.
 	// +optional
 	// +kubebuilder:validation:Enum=SingleStack;PreferDualStack;RequireDualStack
 	IPFamilyPolicy *corev1.IPFamilyPolicy `json:"ipFamilyPolicy,omitempty"`
@@ -294,8 +298,8 @@ type AutoCompactionSpec struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.accessMode) || !has(oldSelf.accessMode) || self.accessMode == oldSelf.accessMode",message="storage.accessMode is immutable: keep it, or create a new cluster and copy the data"
 // +kubebuilder:validation:XValidation:rule="has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)",message="storage.className is immutable: keep it, or create a new cluster and copy the data"
 type StorageSpec struct {
-	// Size of the volume. If the StorageClass allows expansion, a larger size expands all volumes while their Pods run. The
-	// size can be lowered again as long as no volume claim requests it.
+	// Size of the volume. If the StorageClass allows expansion, a larger size expands all volumes while their Pods run.
+	// The size can be lowered again as long as no volume claim requests it.
 	// +optional
 	// +kubebuilder:default="1Gi"
 	Size resource.Quantity `json:"size,omitempty"`
@@ -303,8 +307,8 @@ type StorageSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	ClassName *string `json:"className,omitempty"`
-	// AccessMode of the volume. ReadWriteOncePod, if the storage driver supports it, prevents a second Pod from using the
-	// volume.
+	// AccessMode of the volume. ReadWriteOncePod, if the storage driver supports it, prevents a second Pod from using
+	// the volume.
 	// +optional
 	// +kubebuilder:default=ReadWriteOnce
 	// +kubebuilder:validation:Enum=ReadWriteOnce;ReadWriteOncePod
@@ -340,8 +344,8 @@ type RetentionSpec struct {
 }
 
 // RaftClusterStatus is the observed state of the cluster. The operator also relies on ClusterID, BootstrapMember,
-// HibernatedReplicas, Operation, Restore, Recovery, AbandonedClusterIDs and the Initialized condition as persisted state.
-// It computes all other fields from scratch.
+// HibernatedReplicas, Operation, Restore, Recovery, AbandonedClusterIDs and the Initialized condition as persisted
+// state. It computes all other fields from scratch.
 type RaftClusterStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to.
 	// +optional
@@ -364,13 +368,15 @@ type RaftClusterStatus struct {
 	// Leader is the name of the member that is the Raft leader.
 	// +optional
 	Leader string `json:"leader,omitempty"`
-	// ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery changes it.
+	// ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery
+	// changes it.
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
 	// BootstrapMember is the ID of the member on which the cluster was bootstrapped.
 	// +optional
 	BootstrapMember string `json:"bootstrapMember,omitempty"`
-	// HibernatedReplicas is the number of Pods that the cluster had before it was hibernated, 0 if it is not hibernated.
+	// HibernatedReplicas is the number of Pods that the cluster had before it was hibernated, 0 if it is not
+	// hibernated.
 	// +optional
 	HibernatedReplicas int32 `json:"hibernatedReplicas,omitempty"`
 	// Version that all members run. Empty while they run different versions.
@@ -404,8 +410,8 @@ type RaftClusterStatus struct {
 	// Recovery is the plan for spec.recovery, and its progress.
 	// +optional
 	Recovery *RecoveryStatus `json:"recovery,omitempty"`
-	// AbandonedClusterIDs are the IDs that the cluster had before its last recoveries. A member of one of them moves its data
-	// aside when it starts.
+	// AbandonedClusterIDs are the IDs that the cluster had before its last recoveries. A member of one of them moves
+	// its data aside when it starts.
 	// +optional
 	// +listType=atomic
 	AbandonedClusterIDs []string `json:"abandonedClusterIDs,omitempty"`
@@ -434,8 +440,8 @@ type MemberStatus struct {
 	// Version that the member runs.
 	// +optional
 	Version string `json:"version,omitempty"`
-	// Disk is the state of the member's disk: ok; filling, if the free space is less than twice the limit below which the
-	// data may not grow; low, if it is below that limit; or full, if the member accepts no more log entries.
+	// Disk is the state of the member's disk: ok; filling, if the free space is less than twice the limit below which
+	// the data may not grow; low, if it is below that limit; or full, if the member accepts no more log entries.
 	// +optional
 	Disk string `json:"disk,omitempty"`
 	// LastKnownState is the last known state of the member's disk while the quorum is lost, from its newest report.
@@ -445,12 +451,13 @@ type MemberStatus struct {
 
 // LastKnownState is the last known state of a member's disk. It helps to decide how to recover from a lost quorum.
 type LastKnownState struct {
-	// Boot is the time of the member's last start, in milliseconds since 1970. It increases with every start on this disk.
+	// Boot is the time of the member's last start, in milliseconds since 1970. It increases with every start on this
+	// disk.
 	Boot int64 `json:"boot"`
 	// Term is the newest Raft term that the member knows.
 	Term int64 `json:"term"`
-	// LastTerm is the term of the last entry in its log. The newest log has the highest LastTerm and, among equals, the highest
-	// LastIndex.
+	// LastTerm is the term of the last entry in its log. The newest log has the highest LastTerm and, among equals, the
+	// highest LastIndex.
 	// +optional
 	LastTerm int64 `json:"lastTerm"`
 	// LastIndex is the index of the last entry in its log.

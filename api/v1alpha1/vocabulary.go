@@ -52,7 +52,8 @@ const (
 	ReasonTLSRequired = "TLSRequired"
 	// ReasonPlainTextAllowed means that clients may connect in plain text.
 	ReasonPlainTextAllowed = "PlainTextAllowed"
-	// ReasonUpdatingTLS means that not all members use the desired client mode yet, or that a Secret cannot be read or written.
+	// ReasonUpdatingTLS means that not all members use the desired client mode yet, or that a Secret cannot be read or
+	// written.
 	ReasonUpdatingTLS = "UpdatingTLS"
 	// ReasonLowDiskSpace means that the disk of a member is filling up or full.
 	ReasonLowDiskSpace = "LowDiskSpace"
@@ -71,8 +72,8 @@ const (
 	ReasonSecrets = "Secrets"
 	// ReasonNotEnforced means that every client that can connect has full access.
 	ReasonNotEnforced = "NotEnforced"
-	// ReasonUpdatingAccess means that the members' users and permissions are not known to match the spec yet. Other conditions
-	// have this reason while the operator updates them.
+	// ReasonUpdatingAccess means that the members' users and permissions are not known to match the spec yet. Other
+	// conditions have this reason while the operator updates them.
 	ReasonUpdatingAccess = "UpdatingAccess"
 )
 
@@ -97,7 +98,8 @@ const ConditionArchiving = "Archiving"
 const (
 	ReasonChangesArchived = "ChangesArchived"
 	ReasonArchiveFailing  = "ArchiveFailing"
-	// ReasonBackupNeeded means that no backup reaches the beginning of the archive, or its last gap. The operator takes one.
+	// ReasonBackupNeeded means that no backup reaches the beginning of the archive, or its last gap. The operator takes
+	// one.
 	ReasonBackupNeeded      = "BackupNeeded"
 	ReasonWaitingForArchive = "WaitingForArchive"
 )
@@ -143,10 +145,11 @@ const (
 	AnnotationTLSDigest = "raftsman.dev/tls-digest"
 	// AnnotationMember on a PersistentVolumeClaim is the ID of the member whose data it holds.
 	AnnotationMember = "raftsman.dev/member-id"
-	// AnnotationClaim on a PersistentVolumeClaim is that claim's own UID. If it differs, the annotations were copied from
-	// another claim and are ignored.
+	// AnnotationClaim on a PersistentVolumeClaim is that claim's own UID. If it differs, the annotations were copied
+	// from another claim and are ignored.
 	AnnotationClaim = "raftsman.dev/claim-uid"
-	// AnnotationAbandonedClusters on a PersistentVolumeClaim is a copy of status.abandonedClusterIDs, in case the status is lost.
+	// AnnotationAbandonedClusters on a PersistentVolumeClaim is a copy of status.abandonedClusterIDs, in case the
+	// status is lost.
 	AnnotationAbandonedClusters = "raftsman.dev/abandoned-clusters"
 	// AnnotationRemovedInstanceLabel on a PersistentVolumeClaim is the value of LabelInstance that the operator has
 	// removed from it. If an admission policy adds that value again, the operator leaves it.

@@ -15,8 +15,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// archivePause is the time between the end of a backup for an archive and the next one, in addition to two of the archive's intervals.
-// The leader and the status report the first one by then.
+// archivePause is the time between the end of a backup for an archive and the next one, in addition to two of the
+// archive's intervals. The leader and the status report the first one by then.
 const archivePause = 30 * time.Second
 
 // archiveInterval is the time between two checks of an archive that needs a backup.

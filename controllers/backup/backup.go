@@ -42,8 +42,8 @@ func message(b *api.RaftBackup) string {
 	return "it has not begun"
 }
 
-// reconcileBackup creates the Job of a backup and copies its outcome to the status. It then deletes the Job, unless that has failed
-// and its log may be needed.
+// reconcileBackup creates the Job of a backup and copies its outcome to the status. It then deletes the Job, unless
+// that has failed and its log may be needed.
 func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) (time.Duration, error) {
 	b := &api.RaftBackup{}
 	if err := c.Live.Get(ctx, key, b); err != nil { // with a status from the cache the Job could run again
@@ -75,12 +75,14 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 	case isComplete(b):
 		c.Events.Eventf(b, nil, corev1.EventTypeNormal, api.BackupReasonSucceeded, "Backup", "%s", message(b))
 	case isFailed(b):
-		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.BackupReasonFailed, "Backup", "%s", observe.Truncate(message(b), maxMessage))
+		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.BackupReasonFailed, "Backup", "%s",
+			observe.Truncate(message(b), maxMessage))
 	}
 	return jobInterval, nil
 }
 
-// advance sets the status of an unfinished backup, and creates its Job if there is none. readErr is the error of reading the Job.
+// advance sets the status of an unfinished backup, and creates its Job if there is none. readErr is the error of
+// reading the Job.
 func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.Job, readErr error) {
 	deadline := time.Duration(b.Spec.DeadlineSeconds) * time.Second
 	switch {
@@ -91,7 +93,8 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 	case readErr != nil:
 		setState(b, api.BackupReasonPending, "cannot read its Job: "+readErr.Error())
 	case time.Since(b.CreationTimestamp.Time) > deadline:
-		setState(b, api.BackupReasonFailed, fmt.Sprintf("not complete after %s (deadlineSeconds): %s", deadline, message(b)))
+		setState(b, api.BackupReasonFailed,
+			fmt.Sprintf("not complete after %s (deadlineSeconds): %s", deadline, message(b)))
 	case job == nil:
 		if err := c.createJob(ctx, b); err != nil {
 			setState(b, api.BackupReasonPending, observe.Truncate(err.Error(), maxMessage))
@@ -99,7 +102,8 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 	case job.Problem != "":
 		setState(b, api.BackupReasonRunning, fmt.Sprintf("Job %s has not succeeded yet: %s", job.Name, job.Problem))
 	default:
-		setState(b, api.BackupReasonRunning, fmt.Sprintf("see its progress with: kubectl logs -n %s job/%s", b.Namespace, job.Name))
+		setState(b, api.BackupReasonRunning,
+			fmt.Sprintf("see its progress with: kubectl logs -n %s job/%s", b.Namespace, job.Name))
 	}
 }
 
@@ -117,7 +121,8 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 
 	schedule := &api.RaftBackupSchedule{}
 	if name := b.Labels[api.LabelSchedule]; name != "" {
-		if err := c.Objects.Get(ctx, client.ObjectKey{Namespace: b.Namespace, Name: name}, schedule); client.IgnoreNotFound(err) != nil {
+		err := c.Objects.Get(ctx, client.ObjectKey{Namespace: b.Namespace, Name: name}, schedule)
+		if client.IgnoreNotFound(err) != nil {
 			return err
 		}
 	}
@@ -132,7 +137,13 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 
 // setState sets the condition Complete, and for a failed backup the condition Failed.
 func setState(b *api.RaftBackup, reason, message string) {
-	c := metav1.Condition{Type: api.BackupComplete, Status: metav1.ConditionFalse, Reason: reason, Message: message, ObservedGeneration: b.Generation}
+	c := metav1.Condition{
+		Type:               api.BackupComplete,
+		Status:             metav1.ConditionFalse,
+		Reason:             reason,
+		Message:            message,
+		ObservedGeneration: b.Generation,
+	}
 	if reason == api.BackupReasonSucceeded {
 		c.Status = metav1.ConditionTrue
 	}
@@ -147,12 +158,19 @@ func setState(b *api.RaftBackup, reason, message string) {
 // setResult completes a backup. The result is empty if the Job's Pod was deleted before it was read.
 func setResult(b *api.RaftBackup, r admin.JobResult) {
 	s := &b.Status
-	s.ClusterID, s.Revision, s.Location, s.Bytes, s.SHA256 = r.ClusterID, r.Revision, r.Location, r.Bytes, r.SHA256
-	s.Verified, s.Pruning, s.Pruned = r.Verified, r.Pruning, r.Pruned
+	s.ClusterID = r.ClusterID
+	s.Revision = r.Revision
+	s.Location = r.Location
+	s.Bytes = r.Bytes
+	s.SHA256 = r.SHA256
+	s.Verified = r.Verified
+	s.Pruning = r.Pruning
+	s.Pruned = r.Pruned
 	s.StartedAt = new(metav1.NewTime(cmp.Or(r.Started, b.CreationTimestamp.Time)))
 
 	if r.Location == "" {
-		setState(b, api.BackupReasonSucceeded, "the backup is complete; its Pod is gone, so see raftsman backup list for details")
+		setState(b, api.BackupReasonSucceeded,
+			"the backup is complete; its Pod is gone, so see raftsman backup list for details")
 		return
 	}
 	s.Duration = r.Finished.Sub(r.Started).Round(100 * time.Millisecond).String()

@@ -1,7 +1,8 @@
 // Package backup reconciles RaftBackups and RaftBackupSchedules, and takes the backups that an archive needs.
 //
-// A RaftBackup is a Job that runs `raftsman backup create` as a client of the cluster. The operator itself never connects to a
-// backup's target, and never deletes anything there: the Job prunes after a successful backup of a schedule.
+// A RaftBackup is a Job that runs `raftsman backup create` as a client of the cluster. The operator itself never
+// connects to a backup's target, and never deletes anything there: the Job prunes after a successful backup of a
+// schedule.
 //
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftbackups,verbs=get;list;watch;create;delete
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftbackupschedules,verbs=list;watch

@@ -13,22 +13,33 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestHistory checks which RaftBackups of a schedule are deleted: the oldest finished ones, and never those of another owner.
+// TestHistory checks which RaftBackups of a schedule are deleted: the oldest finished ones, and never those of another
+// owner.
 func TestHistory(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
+
 	objects := fake.NewClientBuilder().WithScheme(scheme).Build()
 	owner := &api.RaftBackupSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "daily", UID: "1"}}
 	reasons := slices.Concat([]string{api.BackupReasonSucceeded, api.BackupReasonRunning},
-		slices.Repeat([]string{api.BackupReasonFailed}, maxFailed+1), slices.Repeat([]string{api.BackupReasonSucceeded}, maxComplete+1))
+		slices.Repeat([]string{api.BackupReasonFailed}, maxFailed+1), slices.Repeat([]string{api.BackupReasonSucceeded},
+			maxComplete+1))
 	var want []string
+
 	for i, reason := range reasons {
-		b := &api.RaftBackup{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: fmt.Sprintf("daily-%03d", i), Labels: map[string]string{api.LabelSchedule: "daily"}}}
+		b := &api.RaftBackup{
+			ObjectMeta: metav1.ObjectMeta{
+				Namespace: "n",
+				Name:      fmt.Sprintf("daily-%03d", i),
+				Labels:    map[string]string{api.LabelSchedule: "daily"},
+			},
+		}
 		if i > 0 {
 			b.OwnerReferences = []metav1.OwnerReference{resource.Controller(owner, api.KindBackupSchedule)}
 		}
+
 		setState(b, reason, "")
 		if err := objects.Create(t.Context(), b); err != nil {
 			t.Fatal(err)
@@ -37,18 +48,22 @@ func TestHistory(t *testing.T) {
 			want = append(want, b.Name)
 		}
 	}
+
 	kept, err := (&Controller{Objects: objects, Live: objects}).history(t.Context(), owner, api.LabelSchedule)
 	if err != nil || len(kept) != len(want)-1 || kept[0].Name != want[len(want)-1] {
 		t.Errorf("the history has %d backups, want %d with the newest first: %v", len(kept), len(want)-1, err)
 	}
+
 	list := &api.RaftBackupList{}
 	if err := objects.List(t.Context(), list); err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, b := range list.Items {
 		got = append(got, b.Name)
 	}
+
 	if !slices.Equal(got, want) {
 		t.Errorf("%v are left, want %v", got, want)
 	}

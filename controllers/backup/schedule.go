@@ -25,7 +25,8 @@ const (
 	maxFailed   = 3
 )
 
-// scheduleInterval is the longest time between two reconciles of a schedule, for retries and in case the clock is corrected.
+// scheduleInterval is the longest time between two reconciles of a schedule, for retries and in case the clock is
+// corrected.
 const scheduleInterval = time.Minute
 
 // nameTime is the format of the time in the name of a RaftBackup.
@@ -79,7 +80,12 @@ func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey
 
 // scheduled returns the condition Ready of a schedule that takes its backups.
 func scheduled(message string) metav1.Condition {
-	return metav1.Condition{Type: api.ConditionReady, Status: metav1.ConditionTrue, Reason: api.ScheduleReasonScheduled, Message: message}
+	return metav1.Condition{
+		Type:    api.ConditionReady,
+		Status:  metav1.ConditionTrue,
+		Reason:  api.ScheduleReasonScheduled,
+		Message: message,
+	}
 }
 
 func notReady(reason, message string) metav1.Condition {
@@ -124,13 +130,19 @@ func parseSchedule(spec api.RaftBackupScheduleSpec) (cron.Schedule, error) {
 
 	schedule, err := cron.ParseStandard(fmt.Sprintf("CRON_TZ=%s %s", zone, spec.Schedule))
 	if err != nil {
-		return nil, fmt.Errorf("schedule %q is invalid: %w; write it as minute, hour, day, month and weekday", spec.Schedule, err)
+		return nil, fmt.Errorf("schedule %q is invalid: %w; write it as minute, hour, day, month and weekday",
+			spec.Schedule, err)
 	}
 	return schedule, nil
 }
 
 // runIfDue creates a RaftBackup. Its name is the same for a repeated attempt.
-func (c *Controller) runIfDue(ctx context.Context, s *api.RaftBackupSchedule, backups []api.RaftBackup, due time.Time) error {
+func (c *Controller) runIfDue(
+	ctx context.Context,
+	s *api.RaftBackupSchedule,
+	backups []api.RaftBackup,
+	due time.Time,
+) error {
 	if due.IsZero() || slices.ContainsFunc(backups, isUnfinished) {
 		return nil
 	}
@@ -159,7 +171,9 @@ func describeHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBack
 	for _, b := range slices.Backward(newestFirst) {
 		switch {
 		case isComplete(&b):
-			s.LastSuccessfulTime, s.LastSuccessfulBackup, s.Pruning = b.Status.StartedAt, b.Name, b.Status.Pruning
+			s.LastSuccessfulTime = b.Status.StartedAt
+			s.LastSuccessfulBackup = b.Name
+			s.Pruning = b.Status.Pruning
 			ready = scheduled(fmt.Sprintf("RaftBackup %s is complete", b.Name))
 		case isFailed(&b):
 			ready = notReady(api.BackupReasonFailed, fmt.Sprintf("RaftBackup %s has failed: %s", b.Name, message(&b)))
@@ -170,11 +184,16 @@ func describeHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBack
 	return ready
 }
 
-// history returns the RaftBackups of an owner, the newest first. It deletes those that were pruned, and those beyond the limits.
-// It reads from the API server, because the cache may lack a backup that was just created.
-func (c *Controller) history(ctx context.Context, owner metav1.Object, label string) (kept []api.RaftBackup, err error) {
+// history returns the RaftBackups of an owner, the newest first. It deletes those that were pruned, and those beyond
+// the limits. It reads from the API server, because the cache may lack a backup that was just created.
+func (c *Controller) history(
+	ctx context.Context,
+	owner metav1.Object,
+	label string,
+) (kept []api.RaftBackup, err error) {
 	list := &api.RaftBackupList{}
-	if err := c.Live.List(ctx, list, client.InNamespace(owner.GetNamespace()), client.MatchingLabels{label: owner.GetName()}); err != nil {
+	labelled := client.MatchingLabels{label: owner.GetName()}
+	if err := c.Live.List(ctx, list, client.InNamespace(owner.GetNamespace()), labelled); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(list.Items, func(a, b api.RaftBackup) int {

@@ -25,17 +25,50 @@ func TestRuns(t *testing.T) {
 	for _, c := range []struct{ name, schedule, zone, last, now, due, next string }{
 		{"not due", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-02 02:59", "", "2026-06-02 03:00"},
 		{"due", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-02 03:00", "2026-06-02 03:00", "2026-06-03 03:00"},
-		{"time zone", "0 3 * * *", "Europe/Berlin", "2026-06-01 01:00", "2026-06-02 02:00", "2026-06-02 01:00", "2026-06-03 01:00"},
-		{"the hour that spring skips", "30 2 * * *", "Europe/Berlin", "2026-03-28 01:30", "2026-03-29 12:00", "2026-03-29 01:30", "2026-03-30 00:30"},
-		{"the day that autumn lengthens", "0 12 * * *", "Europe/Berlin", "2026-10-24 10:00", "2026-10-25 10:30", "", "2026-10-25 11:00"},
-		{"two weeks of minutes missed", "* * * * *", "", "2026-06-01 00:00", "2026-06-15 12:00", "2026-06-15 12:00", "2026-06-15 12:01"},
-		{"two weeks of days missed", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-15 12:00", "2026-06-15 03:00", "2026-06-16 03:00"},
-		{"two weekly runs missed", "0 3 * * 1", "", "2026-06-01 03:00", "2026-06-18 12:00", "2026-06-15 03:00", "2026-06-22 03:00"},
-		{"an interval shifts after a long pause", "@every 72h", "", "2026-06-01 03:00", "2026-06-09 12:00", "2026-06-08 12:00", "2026-06-11 12:00"},
-		{"a clock that was in 1970", "* * * * *", "", "1970-01-01 00:00", "2026-06-15 12:00", "2026-06-15 12:00", "2026-06-15 12:01"},
-		{"a clock that was years ahead", "0 3 * * *", "", "2036-01-01 03:00", "2026-06-15 12:00", "2026-06-15 12:00", "2026-06-16 03:00"},
-		{"an interval after a clock that was ahead", "@every 72h", "", "2036-01-01 03:00", "2026-06-15 12:00", "2026-06-15 12:00", "2026-06-18 12:00"},
-		{"a clock that was a minute ahead", "0 3 * * *", "", "2026-06-15 03:00", "2026-06-15 02:59", "", "2026-06-16 03:00"},
+		{
+			"time zone", "0 3 * * *", "Europe/Berlin", "2026-06-01 01:00", "2026-06-02 02:00", "2026-06-02 01:00",
+			"2026-06-03 01:00",
+		},
+		{
+			"the hour that spring skips", "30 2 * * *", "Europe/Berlin", "2026-03-28 01:30", "2026-03-29 12:00",
+			"2026-03-29 01:30", "2026-03-30 00:30",
+		},
+		{
+			"the day that autumn lengthens", "0 12 * * *", "Europe/Berlin", "2026-10-24 10:00", "2026-10-25 10:30",
+			"", "2026-10-25 11:00",
+		},
+		{
+			"two weeks of minutes missed", "* * * * *", "", "2026-06-01 00:00", "2026-06-15 12:00", "2026-06-15 12:00",
+			"2026-06-15 12:01",
+		},
+		{
+			"two weeks of days missed", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-15 12:00", "2026-06-15 03:00",
+			"2026-06-16 03:00",
+		},
+		{
+			"two weekly runs missed", "0 3 * * 1", "", "2026-06-01 03:00", "2026-06-18 12:00", "2026-06-15 03:00",
+			"2026-06-22 03:00",
+		},
+		{
+			"an interval shifts after a long pause", "@every 72h", "", "2026-06-01 03:00", "2026-06-09 12:00",
+			"2026-06-08 12:00", "2026-06-11 12:00",
+		},
+		{
+			"a clock that was in 1970", "* * * * *", "", "1970-01-01 00:00", "2026-06-15 12:00", "2026-06-15 12:00",
+			"2026-06-15 12:01",
+		},
+		{
+			"a clock that was years ahead", "0 3 * * *", "", "2036-01-01 03:00", "2026-06-15 12:00", "2026-06-15 12:00",
+			"2026-06-16 03:00",
+		},
+		{
+			"an interval after a clock that was ahead", "@every 72h", "", "2036-01-01 03:00", "2026-06-15 12:00",
+			"2026-06-15 12:00", "2026-06-18 12:00",
+		},
+		{
+			"a clock that was a minute ahead", "0 3 * * *", "", "2026-06-15 03:00", "2026-06-15 02:59",
+			"", "2026-06-16 03:00",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			spec, now := api.RaftBackupScheduleSpec{Schedule: c.schedule, TimeZone: c.zone}, utc(t, c.now)
@@ -55,7 +88,8 @@ func TestRuns(t *testing.T) {
 
 // TestRepeatedHour follows a schedule through the night in which 02:30 occurs twice. No day may lack a backup.
 func TestRepeatedHour(t *testing.T) {
-	spec, last := api.RaftBackupScheduleSpec{Schedule: "30 2 * * *", TimeZone: "Europe/Berlin"}, utc(t, "2026-10-24 00:30")
+	spec := api.RaftBackupScheduleSpec{Schedule: "30 2 * * *", TimeZone: "Europe/Berlin"}
+	last := utc(t, "2026-10-24 00:30")
 	var got []string
 	for now := last; now.Before(utc(t, "2026-10-26 12:00")); now = now.Add(10 * time.Minute) {
 		due, next, err := runs(spec, last, now)
@@ -66,6 +100,7 @@ func TestRepeatedHour(t *testing.T) {
 			last, got = due, append(got, due.UTC().Format(layout))
 		}
 	}
+
 	if want := []string{"2026-10-25 00:30", "2026-10-25 01:30", "2026-10-26 01:30"}; !slices.Equal(got, want) {
 		t.Errorf("runs at %q, want %q", got, want)
 	}
@@ -76,10 +111,12 @@ func TestInvalidSchedules(t *testing.T) {
 	for _, c := range []struct{ schedule, zone, message string }{
 		{"@daily", "Mars/Olympus", "is unknown"}, {"@daily", "Local", "is unknown"},
 		{"CRON_TZ=UTC @daily", "", "set timeZone instead"},
-		{"0 0 3 * * *", "", "is invalid"}, {" ", "", "is invalid"}, {"@every 0s", "", "is invalid"}, {"@every -1h", "", "is invalid"},
+		{"0 0 3 * * *", "", "is invalid"}, {" ", "", "is invalid"}, {"@every 0s", "", "is invalid"},
+		{"@every -1h", "", "is invalid"},
 		{"0 0 30 2 *", "", "never comes"},
 	} {
-		due, _, err := runs(api.RaftBackupScheduleSpec{Schedule: c.schedule, TimeZone: c.zone}, now.AddDate(0, 0, -14), now)
+		due, _, err := runs(api.RaftBackupScheduleSpec{Schedule: c.schedule, TimeZone: c.zone},
+			now.AddDate(0, 0, -14), now)
 		if err == nil || !strings.Contains(err.Error(), c.message) || !due.IsZero() {
 			t.Errorf("%q in %q: due at %v with the error %v, want %q", c.schedule, c.zone, due, err, c.message)
 		}

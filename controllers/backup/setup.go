@@ -29,7 +29,8 @@ type Controller struct {
 	Defaults resource.Defaults
 }
 
-// Readable returns an error if the kinds of this package cannot be watched in a namespace: their CRDs or permissions are missing.
+// Readable returns an error if the kinds of this package cannot be watched in a namespace: their CRDs or permissions
+// are missing.
 func Readable(ctx context.Context, live client.Reader, namespace string) error {
 	return errors.Join(
 		live.List(ctx, &api.RaftBackupList{}, client.InNamespace(namespace), client.Limit(1)),
@@ -40,18 +41,25 @@ func Readable(ctx context.Context, live client.Reader, namespace string) error {
 // AddTo adds the reconcilers to a manager. It returns an error if the manager rejects a controller or a watch.
 func (c *Controller) AddTo(m manager.Manager) error {
 	named := func(name string) *builder.Builder {
-		retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](100*time.Millisecond, 30*time.Second)
-		return ctrl.NewControllerManagedBy(m).Named(name).WithOptions(controller.Options{SkipNameValidation: new(true), RateLimiter: retries})
+		retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](100*time.Millisecond,
+			30*time.Second)
+		return ctrl.NewControllerManagedBy(m).Named(name).WithOptions(controller.Options{
+			SkipNameValidation: new(true),
+			RateLimiter:        retries,
+		})
 	}
 	return errors.Join(
 		named("raftbackup").For(&api.RaftBackup{}).Complete(quiet(c.reconcileBackup)),
-		named("raftbackupschedule").For(&api.RaftBackupSchedule{}).Owns(&api.RaftBackup{}).Complete(quiet(c.reconcileSchedule)),
+		named("raftbackupschedule").
+			For(&api.RaftBackupSchedule{}).
+			Owns(&api.RaftBackup{}).
+			Complete(quiet(c.reconcileSchedule)),
 		named("archive").For(observe.Raw()).Complete(quiet(c.reconcileArchive)),
 	)
 }
 
-// quiet turns a function that returns the delay until its next call, or 0, into a reconciler. It does not report the errors that
-// an outdated cache causes.
+// quiet turns a function that returns the delay until its next call, or 0, into a reconciler. It does not report the
+// errors that an outdated cache causes.
 func quiet(f func(context.Context, client.ObjectKey) (time.Duration, error)) reconcile.Func {
 	return func(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 		after, err := f(ctx, request.NamespacedName)

@@ -16,10 +16,10 @@ import (
 // maxDelay is the maximum delay between two attempts at the same write.
 const maxDelay = time.Minute
 
-// writeBackoff delays repeated writes of Kubernetes objects: the same write is repeated after 1 s, 2 s, 4 s and so on up to
-// maxDelay. The reason for the repetition does not matter: the API server rejected the write, another controller reverted
-// it, or admission changed the object. A change of the spec resets the delay. The state is lost when the process ends, which
-// costs one more attempt. The zero value is ready to use.
+// writeBackoff delays repeated writes of Kubernetes objects: the same write is repeated after 1 s, 2 s, 4 s and so on
+// up to maxDelay. The reason for the repetition does not matter: the API server rejected the write, another controller
+// reverted it, or admission changed the object. A change of the spec resets the delay. The state is lost when the
+// process ends, which costs one more attempt. The zero value is ready to use.
 type writeBackoff struct {
 	mu   sync.Mutex
 	last map[string]attempt

@@ -17,15 +17,16 @@ import (
 // syncAction is the action of the events about certificates.
 const syncAction = "SyncSecrets"
 
-// syncSecrets renews certificates, advances rotations and modes, and adds the outcome to the observation. It returns the longest
-// delay until its next call.
+// syncSecrets renews certificates, advances rotations and modes, and adds the outcome to the observation. It returns
+// the longest delay until its next call.
 func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) time.Duration {
 	result := s.Secrets.Sync(ctx, s.Want, s.Seen, time.Now())
 	s.Seen.TLS = result.TLS
 
 	modeChanged := result.TLS.Status.Clients != s.Cluster.Status.TLS.Clients
 	if r.Observer.Defaults.NetworkPolicies && modeChanged && result.TLS.Pending == "" {
-		// The policy follows the status, so only the next reconcile applies it. The cluster must not be Ready in between.
+		// The policy follows the status, so only the next reconcile applies it. The cluster must not be Ready in
+		// between.
 		s.Seen.TLS.Pending = "checking the NetworkPolicy for the new client mode"
 	}
 
@@ -49,6 +50,7 @@ func (r *Reconciler) recordTLSChanges(c *api.RaftCluster, before api.TLSStatus) 
 			observe.Truncate(cmp.Or(now.Message, "the change of roots is complete"), maxNote))
 	}
 	if now.Problem != before.Problem && now.Problem != "" {
-		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventCertificateProblem, syncAction, "%s", observe.Truncate(now.Problem, maxNote))
+		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventCertificateProblem, syncAction, "%s",
+			observe.Truncate(now.Problem, maxNote))
 	}
 }

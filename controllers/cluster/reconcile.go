@@ -16,8 +16,8 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// operationInterval is the delay until the next reconcile while an operation is in progress. retryInterval is the delay after a
-// step of the operator: by then the cache usually shows the change.
+// operationInterval is the delay until the next reconcile while an operation is in progress. retryInterval is the delay
+// after a step of the operator: by then the cache usually shows the change.
 const (
 	operationInterval = time.Second
 	retryInterval     = 200 * time.Millisecond
@@ -36,9 +36,9 @@ type Reconciler struct {
 	backoff writeBackoff
 }
 
-// Reconcile observes the RaftCluster, updates its Secrets and takes one step. The Secrets do not depend on the step, and the
-// step is taken even if they cannot be updated. It returns the errors of the observation, the step and the write of the status,
-// except those that an early retry resolves.
+// Reconcile observes the RaftCluster, updates its Secrets and takes one step. The Secrets do not depend on the step,
+// and the step is taken even if they cannot be updated. It returns the errors of the observation, the step and the
+// write of the status, except those that an early retry resolves.
 func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	observed, err := r.Observer.Observe(ctx, request.NamespacedName)
 	if apierrors.IsNotFound(err) {
@@ -55,8 +55,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	return result, err
 }
 
-// takeStep plans one step, performs it and reports the result. It announces an operation in status before the first step.
-// Otherwise it writes status once, at the end, and only if it has changed.
+// takeStep plans one step, performs it and reports the result. It announces an operation in status before the first
+// step. Otherwise it writes status once, at the end, and only if it has changed.
 func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation) (ctrl.Result, error) {
 	step := r.next(observed)
 	r.Steps(step)
@@ -132,7 +132,8 @@ func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) 
 		return
 	}
 	if err := r.Actor.RetryCreation(ctx, s.Cluster, at); err != nil {
-		logr.FromContextOrDiscard(ctx).Error(err, "cannot trigger the creation of a Pod; the StatefulSet controller retries by itself")
+		logr.FromContextOrDiscard(ctx).Error(err,
+			"cannot trigger the creation of a Pod; the StatefulSet controller retries by itself")
 	}
 }
 
@@ -151,7 +152,12 @@ func (r *Reconciler) next(s *observe.Observation) plan.Step {
 		}
 		s.Seen = s.Seen.AssumeDone(deferred)
 	}
-	return plan.Step{Action: plan.Wait{}, Reason: api.ReasonApplyingObjects, Message: "waiting to retry rejected writes"}
+
+	return plan.Step{
+		Action:  plan.Wait{},
+		Reason:  api.ReasonApplyingObjects,
+		Message: "waiting to retry rejected writes",
+	}
 }
 
 // nextReconcile returns the delay until the next reconcile. Any change of a watched object triggers one earlier,
@@ -166,7 +172,8 @@ func (r *Reconciler) nextReconcile(step plan.Step) time.Duration {
 	return retryInterval
 }
 
-// retry schedules the next reconcile soon after a temporary error, and with the queue's exponential backoff after any other.
+// retry schedules the next reconcile soon after a temporary error, and with the queue's exponential backoff after any
+// other.
 func (r *Reconciler) retry(ctx context.Context, err error) (ctrl.Result, error) {
 	if isOutdated(err) || errors.Is(err, act.ErrTemporary) {
 		logr.FromContextOrDiscard(ctx).V(1).Info("reconciling again", "reason", err.Error())

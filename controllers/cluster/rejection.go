@@ -27,7 +27,12 @@ const rejectionTolerance = 10 * time.Second
 
 // withRejection returns the step with the API server's reason for its rejection, for the status. ok is false if the
 // error is not a rejection, or is temporary.
-func (r *Reconciler) withRejection(ctx context.Context, s *observe.Observation, step plan.Step, err error) (_ plan.Step, ok bool) {
+func (r *Reconciler) withRejection(
+	ctx context.Context,
+	s *observe.Observation,
+	step plan.Step,
+	err error,
+) (_ plan.Step, ok bool) {
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) || isOutdated(err) || apierrors.IsAlreadyExists(err) || isUnavailable(err) {
 		return step, false
@@ -48,7 +53,8 @@ func (r *Reconciler) withRejection(ctx context.Context, s *observe.Observation, 
 		why += r.otherBudgets(ctx, s.Cluster, evict.Pod.Name)
 	}
 
-	step.Message = fmt.Sprintf("%s; the Kubernetes API server rejected this: %s", step.Message, observe.Truncate(why, maxNote))
+	step.Message = fmt.Sprintf("%s; the Kubernetes API server rejected this: %s",
+		step.Message, observe.Truncate(why, maxNote))
 	step.Reason = api.ReasonRequestRefused
 	return step, true
 }
@@ -80,5 +86,7 @@ func (r *Reconciler) otherBudgets(ctx context.Context, c *api.RaftCluster, name 
 	if len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" The operator manages the PodDisruptionBudget %s for this cluster: delete %s, change its selector, or set spec.disruptionBudget to None to use it instead.", c.Name, strings.Join(names, ", "))
+	return fmt.Sprintf(" The operator manages the PodDisruptionBudget %s for this cluster: "+
+		"delete %s, change its selector, or set spec.disruptionBudget to None to use it instead.",
+		c.Name, strings.Join(names, ", "))
 }

@@ -23,16 +23,16 @@ import (
 // maxNote is the maximum length of an event's note, in bytes.
 const maxNote = 1000
 
-// announce writes the status before a step that starts or advances an operation, and before the very first step, so that the
-// RaftCluster never appears to be ready too early. A PatchStatus writes the status itself.
+// announce writes the status before a step that starts or advances an operation, and before the very first step, so
+// that the RaftCluster never appears to be ready too early. A PatchStatus writes the status itself.
 func (r *Reconciler) announce(ctx context.Context, s *observe.Observation, step plan.Step) error {
 	if writesStatus(step) {
 		r.describe(s, step)
 		return nil
 	}
 
-	// If the status already says why this spec cannot be applied, or that the API server rejected this step, announcing the next
-	// attempt would remove the message for a moment each time.
+	// If the status already says why this spec cannot be applied, or that the API server rejected this step, announcing
+	// the next attempt would remove the message for a moment each time.
 	invalid := shows(s.Cluster, api.ConditionStalled, api.ReasonInvalidSpec, "")
 	rejected := shows(s.Cluster, api.ConditionProgressing, api.ReasonRequestRefused, step.Message+"; ")
 	if !step.Acts() || invalid || rejected {
@@ -41,10 +41,12 @@ func (r *Reconciler) announce(ctx context.Context, s *observe.Observation, step 
 	return r.report(ctx, s, step)
 }
 
-// shows reports whether a condition has a reason, and a message that starts with a text, for the current generation of the spec.
+// shows reports whether a condition has a reason, and a message that starts with a text, for the current generation of
+// the spec.
 func shows(c *api.RaftCluster, kind, reason, message string) bool {
 	s := meta.FindStatusCondition(c.Status.Conditions, kind)
-	return s != nil && s.Reason == reason && s.ObservedGeneration == c.Generation && strings.HasPrefix(s.Message, message)
+	return s != nil && s.Reason == reason && s.ObservedGeneration == c.Generation &&
+		strings.HasPrefix(s.Message, message)
 }
 
 // describe computes the status for a step.
@@ -53,8 +55,8 @@ func (r *Reconciler) describe(s *observe.Observation, step plan.Step) {
 	s.Cluster.Status.Selector = labels.SelectorFromSet(resource.ClusterLabel(s.Cluster)).String()
 }
 
-// report writes the status if it has changed. The write is based on the observed resource version: on a conflict the operator
-// reconciles again.
+// report writes the status if it has changed. The write is based on the observed resource version: on a conflict the
+// operator reconciles again.
 func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step plan.Step) error {
 	before := s.Cluster.Status.DeepCopy()
 	r.describe(s, step)
@@ -83,7 +85,8 @@ func (r *Reconciler) recordStep(ctx context.Context, c *api.RaftCluster, step pl
 	}
 	log.Info("step performed")
 	if step.Event != "" {
-		r.Events.Eventf(c, podReference(c, step.Member()), corev1.EventTypeNormal, step.Event, step.Kind(), "%s", step.Message)
+		r.Events.Eventf(c, podReference(c, step.Member()), corev1.EventTypeNormal, step.Event, step.Kind(), "%s",
+			step.Message)
 	}
 }
 
@@ -123,9 +126,11 @@ func (r *Reconciler) recordOperationChange(c *api.RaftCluster, before *api.RaftC
 func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
 	switch {
 	case !showsLostQuorum(before) && showsLostQuorum(&c.Status):
-		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventQuorumLost, step.Kind(), "%s", observe.Truncate(step.Message, maxNote))
+		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventQuorumLost, step.Kind(), "%s",
+			observe.Truncate(step.Message, maxNote))
 	case showsLostQuorum(before) && meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionAvailable):
-		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventQuorumRestored, step.Kind(), "a quorum of the members answers again")
+		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventQuorumRestored, step.Kind(),
+			"a quorum of the members answers again")
 	}
 }
 

@@ -28,7 +28,8 @@ func (m *member) SetAccess(_ context.Context, r admin.AccessRequest) error {
 	return nil
 }
 
-// applyAccess applies a spec and waits until the condition AccessControlled has a reason and a part of a message for it.
+// applyAccess applies a spec and waits until the condition AccessControlled has a reason and a part of a message for
+// it.
 func (c *cluster) applyAccess(t *testing.T, spec, reason, message string) {
 	t.Helper()
 	if err := c.apply(t.Context(), spec); err != nil {
@@ -61,13 +62,19 @@ func (c *cluster) checkUser(t *testing.T, text []byte, namespace, account string
 	t.Helper()
 	chain, err := pki.ParseCertificates(text)
 	directory, roots := &corev1.Secret{}, x509.NewCertPool()
-	if err != nil || !c.exists(t, c.name+"-member", directory) || !roots.AppendCertsFromPEM(directory.Data[pki.FileClientCA]) {
+	if err != nil || !c.exists(t, c.name+"-member", directory) ||
+		!roots.AppendCertsFromPEM(directory.Data[pki.FileClientCA]) {
 		t.Fatalf("the certificate or the members' roots are missing: %v", err)
 	}
-	_, err = chain[0].Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+
+	_, err = chain[0].Verify(x509.VerifyOptions{
+		Roots:     roots,
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	})
 	if got, want := pki.UserOf(chain[0]), "system:serviceaccount:"+namespace+":"+account; got != want || err != nil {
 		t.Errorf("a certificate for %s, want a valid one for %s: %v", got, want, err)
 	}
+
 	return chain[0]
 }
 
@@ -78,14 +85,19 @@ func TestAccessWithSecrets(t *testing.T) {
 	c := newCluster(t, "")
 	first := c.runOperator(t)
 	c.applyAccess(t, "{replicas: 1, access: ["+reports+", "+shop+"]}", api.ReasonSecrets, "signer is disabled")
-	want := "{true [{system:serviceaccount:finance:reports [{ true false}]} {system:serviceaccount:" + c.namespace + ":shop [{shop/ true true}]}]}"
+	want := "{true [{system:serviceaccount:finance:reports [{ true false}]} {system:serviceaccount:" + c.namespace +
+		":shop [{shop/ true true}]}]}"
 	if got := fmt.Sprint(c.groupAccess()); got != want {
 		t.Fatalf("the members have %s, want %s", got, want)
 	}
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.access = admin.Access{} })
-	c.waitFor(t, "a client's changes are reverted", func(*api.RaftCluster) bool { return fmt.Sprint(c.groupAccess()) == want })
+	c.waitFor(t, "a client's changes are reverted", func(*api.RaftCluster) bool {
+		return fmt.Sprint(c.groupAccess()) == want
+	})
 	secret := &corev1.Secret{}
-	hasSecret := func(namespace, account string) bool { return c.exists(t, "demo-client."+namespace+"."+account, secret) }
+	hasSecret := func(namespace, account string) bool {
+		return c.exists(t, "demo-client."+namespace+"."+account, secret)
+	}
 	for namespace, account := range map[string]string{"finance": "reports", c.namespace: "shop"} {
 		if !hasSecret(namespace, account) {
 			t.Fatalf("no Secret for %s", account)
@@ -109,7 +121,8 @@ func TestAccessWithSecrets(t *testing.T) {
 	}
 
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}}", api.ReasonNotEnforced, "")
-	if mode, got := c.waitReady(t).Status.TLS.Clients, c.groupAccess(); mode != api.TLSAllow || got.Enabled || len(got.Users) > 0 {
+	mode, got := c.waitReady(t).Status.TLS.Clients, c.groupAccess()
+	if mode != api.TLSAllow || got.Enabled || len(got.Users) > 0 {
 		t.Errorf("the members have the mode %s and %v", mode, got)
 	}
 }
@@ -121,9 +134,12 @@ func TestAccessBesideOtherOperations(t *testing.T) {
 	c.applyAccess(t, "{replicas: 1, access: [{serviceAccount: shop, prefixes: [a]}]}", api.ReasonSecrets, "")
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess, g.slow = true, true })
 	c.applyAccess(t, "{replicas: 3}", api.ReasonUpdatingAccess, "the users cannot be changed now")
-	c.waitFor(t, "learners are added although SetAccess fails", func(r *api.RaftCluster) bool { return r.Status.Learners == 2 })
+	c.waitFor(t, "learners are added although SetAccess fails",
+		func(r *api.RaftCluster) bool { return r.Status.Learners == 2 })
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = false })
-	c.waitFor(t, "access is revoked although the learners lag", func(*api.RaftCluster) bool { return len(c.groupAccess().Users) == 0 })
+	c.waitFor(t, "access is revoked although the learners lag", func(*api.RaftCluster) bool {
+		return len(c.groupAccess().Users) == 0
+	})
 }
 
 // TestLargestAccess checks that the largest valid spec.access fits into a request to a member.
@@ -134,16 +150,19 @@ func TestLargestAccess(t *testing.T) {
 			list = append(list, fmt.Sprintf("'%c%s'", 'a'+i, strings.Repeat("<", length-1))) // six bytes each in JSON
 		}
 		for i := range entries {
-			all = append(all, fmt.Sprintf("{serviceAccount: s%0127d, namespace: n%062d, prefixes: [%s]}", i, i, strings.Join(list, ", ")))
+			all = append(all, fmt.Sprintf("{serviceAccount: s%0127d, namespace: n%062d, prefixes: [%s]}",
+				i, i, strings.Join(list, ", ")))
 		}
 		return "{replicas: 1, access: [" + strings.Join(all, ", ") + "]}"
 	}
+
 	c := newCluster(t, "{replicas: 1}")
 	for _, size := range [][3]int{{65, 1, 1}, {1, 17, 1}, {1, 1, 129}} {
 		if err := c.apply(t.Context(), spec(size[0], size[1], size[2])); !apierrors.IsInvalid(err) {
 			t.Errorf("entries, prefixes and length %v: %v", size, err)
 		}
 	}
+
 	c.runOperator(t, asSigner)
 	c.waitReady(t)
 	c.applyAccess(t, spec(64, 16, 128), c.suite.reasonOfSigner(), "")

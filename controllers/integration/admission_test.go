@@ -26,11 +26,17 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// policy installs an admission policy for the cluster's namespace and one resource, and waits until it is in force: until it
-// changes or rejects a trial write. kind is Mutating or Validating; rule is the rest of its spec.
-func (c *cluster) policy(t *testing.T, kind, group, resource, rule string, inForce func(error, client.Object) bool, trial client.Object) (remove func()) {
+// policy installs an admission policy for the cluster's namespace and one resource, and waits until it is in force:
+// until it changes or rejects a trial write. kind is Mutating or Validating; rule is the rest of its spec.
+func (c *cluster) policy(
+	t *testing.T,
+	kind, group, resource, rule string,
+	inForce func(error, client.Object) bool,
+	trial client.Object,
+) (remove func()) {
 	t.Helper()
 	name := c.namespace + "-" + resource
+
 	text := fmt.Sprintf(`
 apiVersion: admissionregistration.k8s.io/v1
 kind: %[1]sAdmissionPolicy
@@ -47,6 +53,7 @@ kind: %[1]sAdmissionPolicyBinding
 metadata: {name: %[2]s}
 spec: {policyName: %[2]s%[7]s}
 `, kind, name, c.namespace, group, resource, rule, map[string]string{"Validating": ", validationActions: [Deny]"}[kind])
+
 	var made []*unstructured.Unstructured
 	for _, doc := range strings.Split(text, "\n---\n") {
 		o := &unstructured.Unstructured{}
@@ -58,6 +65,7 @@ spec: {policyName: %[2]s%[7]s}
 		}
 		made = append(made, o)
 	}
+
 	remove = func() {
 		for _, o := range made {
 			if err := c.suite.api.Delete(context.Background(), o); err != nil && !apierrors.IsNotFound(err) {
@@ -65,9 +73,11 @@ spec: {policyName: %[2]s%[7]s}
 			}
 		}
 	}
+
 	t.Cleanup(remove)
 	trial.SetNamespace(c.namespace)
 	trial.SetName("trial")
+
 	err := wait(t.Context(), waitLimit, "the policy is in force", func() error {
 		o := trial.DeepCopyObject().(client.Object)
 		if err := c.suite.api.Create(t.Context(), o, client.DryRunAll); !inForce(err, o) {
@@ -78,21 +88,24 @@ spec: {policyName: %[2]s%[7]s}
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return remove
 }
 
 // trialSet returns a StatefulSet for trial writes.
 func trialSet(t *testing.T) *appsv1.StatefulSet {
 	set := &appsv1.StatefulSet{}
-	if err := yaml.Unmarshal([]byte(`{spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}}}`), set); err != nil {
+	err := yaml.Unmarshal([]byte(`{spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: `+
+		`b}}, spec: {containers: [{name: c, image: i}]}}}}`), set)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return set
 }
 
-// TestAdmissionChangesWhatIsWanted checks a policy that sets CPU requests, spreads Pods, and adds a class to the claims of
-// new StatefulSets, as GKE Autopilot, OpenShift and Istio do in similar ways. The operator tolerates the changes and reports
-// them.
+// TestAdmissionChangesWhatIsWanted checks a policy that sets CPU requests, spreads Pods, and adds a class to the claims
+// of new StatefulSets, as GKE Autopilot, OpenShift and Istio do in similar ways. The operator tolerates the changes and
+// reports them.
 func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 	c := newCluster(t, "")
 	c.policy(t, "Mutating", "apps", "statefulsets", `
@@ -101,28 +114,43 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
   - patchType: JSONPatch
     jsonPatch:
       expression: >
-        [JSONPatch{op: "add", path: "/spec/template/spec/containers/0/resources", value: Object.spec.template.spec.containers.resources{requests: {"cpu": "123m"}}},
-         JSONPatch{op: "add", path: "/spec/template/spec/topologySpreadConstraints", value: [Object.spec.template.spec.topologySpreadConstraints{
-           maxSkew: 2, topologyKey: "rack", whenUnsatisfiable: "ScheduleAnyway", labelSelector: Object.spec.template.spec.topologySpreadConstraints.labelSelector{matchLabels: {"a": "b"}}}]}]
-        + (request.operation == "CREATE" && has(object.spec.volumeClaimTemplates) && size(object.spec.volumeClaimTemplates) > 0
-        ? [JSONPatch{op: "add", path: "/spec/volumeClaimTemplates/0/spec/volumeAttributesClassName", value: "gold"}] : [])`,
+        [JSONPatch{op: "add", path: "/spec/template/spec/containers/0/resources",
+           value: Object.spec.template.spec.containers.resources{requests: {"cpu": "123m"}}},
+         JSONPatch{op: "add", path: "/spec/template/spec/topologySpreadConstraints",
+           value: [Object.spec.template.spec.topologySpreadConstraints{
+             maxSkew: 2, topologyKey: "rack", whenUnsatisfiable: "ScheduleAnyway",
+             labelSelector: Object.spec.template.spec.topologySpreadConstraints.labelSelector{
+               matchLabels: {"a": "b"}}}]}]
+        + (request.operation == "CREATE"
+           && has(object.spec.volumeClaimTemplates) && size(object.spec.volumeClaimTemplates) > 0
+        ? [JSONPatch{op: "add", path: "/spec/volumeClaimTemplates/0/spec/volumeAttributesClassName", value: "gold"}]
+        : [])`,
 		func(err error, o client.Object) bool {
-			return err == nil && o.(*appsv1.StatefulSet).Spec.Template.Spec.Containers[0].Resources.Requests.Cpu().String() == "123m"
+			return err == nil &&
+				o.(*appsv1.StatefulSet).Spec.Template.Spec.Containers[0].Resources.Requests.Cpu().String() == "123m"
 		}, trialSet(t))
+
 	if err := c.apply(t.Context(), "{replicas: 3, resources: {requests: {cpu: 50m}}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runOperator(t)
 	r := c.waitReady(t)
-	if message := condition(r, api.ConditionReady).Message; !strings.Contains(message, "admission webhook or policy") || !strings.Contains(message, "StatefulSet demo") {
+	message := condition(r, api.ConditionReady).Message
+	if !strings.Contains(message, "admission webhook or policy") || !strings.Contains(message, "StatefulSet demo") {
 		t.Errorf("Ready does not name what admission has changed: %s", message)
 	}
+
 	r = c.waitUnchanged(t)
 	set, pods := c.statefulSet(t), c.podUIDs(t)
 	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
-	if now := c.statefulSet(t); now.ResourceVersion != set.ResourceVersion || set.Spec.Template.Spec.Containers[0].Resources.Requests.Cpu().String() != "123m" {
-		t.Errorf("the resource version of the StatefulSet changed from %s to %s, requests %v", set.ResourceVersion, now.ResourceVersion, now.Spec.Template.Spec.Containers[0].Resources.Requests)
+	now := c.statefulSet(t)
+	if now.ResourceVersion != set.ResourceVersion ||
+		set.Spec.Template.Spec.Containers[0].Resources.Requests.Cpu().String() != "123m" {
+		t.Errorf("the resource version of the StatefulSet changed from %s to %s, requests %v",
+			set.ResourceVersion, now.ResourceVersion, now.Spec.Template.Spec.Containers[0].Resources.Requests)
 	}
+
 	c.scale(t, 5)
 	c.waitReady(t)
 	c.checkMembers(t, 5)
@@ -131,37 +159,45 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 			t.Errorf("%s was replaced", name)
 		}
 	}
+
 	old := c.suite.world.ids(c.namespace)["demo-0"]
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReplaced(t, "demo-0", old)
 	c.checkMembers(t, 5)
 }
 
-// TestRefusedBudget checks a policy that rejects disruption budgets: the cluster is still bootstrapped, lost members are
-// replaced, and the status says what is rejected.
+// TestRefusedBudget checks a policy that rejects disruption budgets: the cluster is still bootstrapped, lost members
+// are replaced, and the status says what is rejected.
 func TestRefusedBudget(t *testing.T) {
 	c := newCluster(t, "")
 	one := policyv1.PodDisruptionBudget{}
+
 	allow := c.policy(t, "Validating", "policy", "poddisruptionbudgets", `
   validations: [{expression: "false", message: "no budgets here"}]`,
 		func(err error, _ client.Object) bool {
 			return err != nil && strings.Contains(err.Error(), "no budgets here")
 		}, &one)
+
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runOperator(t)
 	served := func(r *api.RaftCluster) bool {
 		stalled := condition(r, api.ConditionStalled)
-		return r.Status.ReadyReplicas == 3 && r.Status.VotingMembers == 3 && stalled.Reason == api.ReasonInvalidSpec && strings.Contains(stalled.Message, "no budgets here")
+		return r.Status.ReadyReplicas == 3 && r.Status.VotingMembers == 3 && stalled.Reason == api.ReasonInvalidSpec &&
+			strings.Contains(stalled.Message, "no budgets here")
 	}
+
 	c.waitFor(t, "three voters serve clients, and the status names the rejection", served)
 	old := c.suite.world.ids(c.namespace)["demo-1"]
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "demo-1 replaced", func(r *api.RaftCluster) bool {
 		return served(r) && c.suite.world.ids(c.namespace)["demo-1"] != old
 	})
@@ -179,30 +215,39 @@ func TestEditsAreReverted(t *testing.T) {
 	pods := c.podUIDs(t)
 	c.kubectl(t, "annotate", "statefulset/demo", "note=mine")
 	c.kubectl(t, "patch", "statefulset/demo", "--type=strategic", "-p",
-		`{"spec":{"template":{"spec":{"nodeSelector":{"disk":"fast"},"containers":[{"name":"member","env":[{"name":"A","value":"b"}]},{"name":"sidecar","image":"s"}]}}}}`)
-	c.kubectl(t, "patch", "pdb/demo", "--type=merge", "-p", `{"spec":{"minAvailable":null,"maxUnavailable":1,"unhealthyPodEvictionPolicy":"AlwaysAllow"}}`)
+		`{"spec":{"template":{"spec":{"nodeSelector":{"disk":"fast"},"containers":[{"name":"member",`+
+			`"env":[{"name":"A","value":"b"}]},{"name":"sidecar","image":"s"}]}}}}`)
+	c.kubectl(t, "patch", "pdb/demo", "--type=merge", "-p",
+		`{"spec":{"minAvailable":null,"maxUnavailable":1,"unhealthyPodEvictionPolicy":"AlwaysAllow"}}`)
 	c.kubectl(t, "patch", "service/demo", "--type=merge", "-p", `{"spec":{"externalIPs":["192.0.2.1"]}}`)
 	c.kubectl(t, "set", "serviceaccount", "statefulset/demo", "default")
+
 	err := wait(t.Context(), waitLimit, "all edits are reverted", func() error {
 		set, budget := c.statefulSet(t), &policyv1.PodDisruptionBudget{}
-		if err := c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, budget); err != nil {
+		err := c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, budget)
+		if err != nil {
 			return err
 		}
+
 		pod := set.Spec.Template.Spec
-		if len(pod.NodeSelector) > 0 || len(pod.Containers) != 1 || len(pod.Containers[0].Env) != 2 || pod.ServiceAccountName != "demo-member" {
+		if len(pod.NodeSelector) > 0 || len(pod.Containers) != 1 || len(pod.Containers[0].Env) != 2 ||
+			pod.ServiceAccountName != "demo-member" {
 			return fmt.Errorf("the template is %+v", pod)
 		}
-		if budget.Spec.MaxUnavailable != nil || budget.Spec.MinAvailable == nil || budget.Spec.UnhealthyPodEvictionPolicy != nil {
+		if budget.Spec.MaxUnavailable != nil || budget.Spec.MinAvailable == nil ||
+			budget.Spec.UnhealthyPodEvictionPolicy != nil {
 			return fmt.Errorf("the budget is %+v", budget.Spec)
 		}
 		if ips := c.kubectl(t, "get", "service/demo", "-o", "jsonpath={.spec.externalIPs}"); ips != "" {
 			return fmt.Errorf("the Service has %s", ips)
 		}
+
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 	if now := c.podUIDs(t); !maps.Equal(now, pods) {
@@ -211,6 +256,7 @@ func TestEditsAreReverted(t *testing.T) {
 	if c.statefulSet(t).Annotations["note"] != "mine" {
 		t.Error("an annotation that a user has added is gone")
 	}
+
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
 }
 
@@ -227,12 +273,16 @@ func TestConflictingController(t *testing.T) {
 	var meddler sync.WaitGroup
 	defer meddler.Wait()
 	defer end()
-	patch := client.RawPatch(types.StrategicMergePatchType, []byte(`{"spec":{"template":{"metadata":{"annotations":{"meddler":"here"}}}}}`))
+
+	patch := client.RawPatch(types.StrategicMergePatchType, []byte(
+		`{"spec":{"template":{"metadata":{"annotations":{"meddler":"here"}}}}}`))
+
 	meddler.Go(func() {
 		for ctx.Err() == nil {
 			_ = wait(ctx, waitLimit, "corrected by the operator", func() error {
 				set := &appsv1.StatefulSet{}
-				if err := c.suite.api.Get(ctx, types.NamespacedName{Namespace: c.namespace, Name: c.name}, set); err != nil {
+				err := c.suite.api.Get(ctx, types.NamespacedName{Namespace: c.namespace, Name: c.name}, set)
+				if err != nil {
 					return err
 				}
 				if set.Spec.Template.Annotations["meddler"] != "" {
@@ -243,41 +293,55 @@ func TestConflictingController(t *testing.T) {
 			})
 		}
 	})
+
 	began := time.Now()
 	c.waitFor(t, "the status names the other controller", func(r *api.RaftCluster) bool {
 		ready := condition(r, api.ConditionReady)
-		return time.Since(began) > 10*time.Second && ready.Status == metav1.ConditionFalse && strings.Contains(ready.Message, "meddler has changed spec.template")
+		return time.Since(began) > 10*time.Second && ready.Status == metav1.ConditionFalse &&
+			strings.Contains(ready.Message, "meddler has changed spec.template")
 	})
+
 	for name, uid := range c.podUIDs(t) {
 		if pods[name] != uid {
 			t.Errorf("%s was replaced", name)
 		}
 	}
+
 	old := c.suite.world.ids(c.namespace)["demo-1"]
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "demo-1 replaced", func(r *api.RaftCluster) bool {
-		return r.Status.VotingMembers == 3 && r.Status.ReadyReplicas == 3 && c.suite.world.ids(c.namespace)["demo-1"] != old
+		return r.Status.VotingMembers == 3 && r.Status.ReadyReplicas == 3 &&
+			c.suite.world.ids(c.namespace)["demo-1"] != old
 	})
 	end()
 	meddler.Wait()
+
 	// The delays between the attempts are 1, 2, 4, 8 and so on seconds.
 	if most := 4 + int(time.Since(began)/(10*time.Second)); edits > most {
 		t.Errorf("the StatefulSet was corrected %d times within %s, want %d at most", edits, time.Since(began), most)
 	}
+
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 }
 
 // runOtherController runs another controller that updates an object whenever change reports that something is
 // missing, until the test ends. It returns the number of updates so far.
-func (c *cluster) runOtherController(t *testing.T, kind client.Object, name, manager string, change func(client.Object) bool) *atomic.Int32 {
+func (c *cluster) runOtherController(
+	t *testing.T,
+	kind client.Object,
+	name, manager string,
+	change func(client.Object) bool,
+) *atomic.Int32 {
 	t.Helper()
 	ctx, end := context.WithCancel(t.Context())
 	var other sync.WaitGroup
 	t.Cleanup(func() { end(); other.Wait() })
 	writes := &atomic.Int32{}
+
 	other.Go(func() {
 		tick := time.NewTicker(turnInterval)
 		defer tick.Stop()
@@ -293,44 +357,53 @@ func (c *cluster) runOtherController(t *testing.T, kind client.Object, name, man
 			}
 		}
 	})
+
 	return writes
 }
 
 // TestControllersBesideTheOperator checks fields that other controllers set: OpenShift adds a pull secret to every
-// ServiceAccount, and kube-vip writes the address of a load balancer into the spec of its Service. The operator does not
-// change either.
+// ServiceAccount, and kube-vip writes the address of a load balancer into the spec of its Service. The operator does
+// not change either.
 func TestControllersBesideTheOperator(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, service: {type: LoadBalancer}}")
 	theirs := corev1.LocalObjectReference{Name: "demo-member-dockercfg"}
-	secrets := c.runOtherController(t, &corev1.ServiceAccount{}, "demo-member", "openshift-controller-manager", func(o client.Object) bool {
-		account := o.(*corev1.ServiceAccount)
-		if slices.Contains(account.ImagePullSecrets, theirs) {
-			return false
-		}
-		account.ImagePullSecrets = append(account.ImagePullSecrets, theirs)
-		return true
-	})
-	addresses := c.runOtherController(t, &corev1.Service{}, "demo", "kube-vip-cloud-provider", func(o client.Object) bool {
-		service := o.(*corev1.Service)
-		missing := service.Spec.LoadBalancerIP == ""
-		service.Spec.LoadBalancerIP = "192.0.2.7"
-		return missing
-	})
+
+	secrets := c.runOtherController(t, &corev1.ServiceAccount{}, "demo-member", "openshift-controller-manager",
+		func(o client.Object) bool {
+			account := o.(*corev1.ServiceAccount)
+			if slices.Contains(account.ImagePullSecrets, theirs) {
+				return false
+			}
+			account.ImagePullSecrets = append(account.ImagePullSecrets, theirs)
+			return true
+		})
+
+	addresses := c.runOtherController(t, &corev1.Service{}, "demo", "kube-vip-cloud-provider",
+		func(o client.Object) bool {
+			service := o.(*corev1.Service)
+			missing := service.Spec.LoadBalancerIP == ""
+			service.Spec.LoadBalancerIP = "192.0.2.7"
+			return missing
+		})
+
 	c.runOperator(t, func(o *controllers.Options) { o.PullSecrets = []string{"registry"} })
 	c.waitReady(t)
-	c.waitFor(t, "both controllers have written", func(*api.RaftCluster) bool { return secrets.Load() > 0 && addresses.Load() > 0 })
+	c.waitFor(t, "both controllers have written", func(*api.RaftCluster) bool {
+		return secrets.Load() > 0 && addresses.Load() > 0
+	})
 	c.checkUnchanged(t, 4*time.Second, c.waitUnchanged(t).ResourceVersion)
 	if s, a := secrets.Load(), addresses.Load(); s > 2 || a > 2 {
 		t.Errorf("the other controllers wrote %d pull secrets and %d addresses", s, a)
 	}
+
 	ours := c.kubectl(t, "get", "serviceaccount/demo-member", "-o", "jsonpath={.imagePullSecrets[*].name}")
 	if !strings.Contains(ours, "registry") || !strings.Contains(ours, theirs.Name) {
 		t.Errorf("the pull secrets are %s", ours)
 	}
 }
 
-// TestSidecarBeforeTheMember checks a policy that adds a container before the member's, as service meshes do. The operator
-// still finds the members' image and rolls out changes.
+// TestSidecarBeforeTheMember checks a policy that adds a container before the member's, as service meshes do. The
+// operator still finds the members' image and rolls out changes.
 func TestSidecarBeforeTheMember(t *testing.T) {
 	c := newCluster(t, "")
 	c.policy(t, "Mutating", "apps", "statefulsets", `
@@ -340,20 +413,24 @@ func TestSidecarBeforeTheMember(t *testing.T) {
     jsonPatch:
       expression: >
         object.spec.template.spec.containers.exists(c, c.name == "proxy") ? [] :
-        [JSONPatch{op: "add", path: "/spec/template/spec/containers/0", value: Object.spec.template.spec.containers{name: "proxy", image: "mesh/proxy:1.22.0",
+        [JSONPatch{op: "add", path: "/spec/template/spec/containers/0",
+          value: Object.spec.template.spec.containers{name: "proxy", image: "mesh/proxy:1.22.0",
           securityContext: Object.spec.template.spec.containers.securityContext{allowPrivilegeEscalation: false,
             capabilities: Object.spec.template.spec.containers.securityContext.capabilities{drop: ["ALL"]}}}}]`,
 		func(err error, o client.Object) bool {
 			return err == nil && o.(*appsv1.StatefulSet).Spec.Template.Spec.Containers[0].Name == "proxy"
 		}, trialSet(t))
+
 	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runOperator(t)
 	c.waitReady(t)
 	if err := c.apply(t.Context(), "{replicas: 3, annotations: {a: b}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 	for _, name := range []string{"demo-0", "demo-1", "demo-2"} {
 		p := c.pod(t, name)

@@ -32,8 +32,8 @@ type requests struct {
 // maxAuditLine is the longest line of the audit log, in bytes.
 const maxAuditLine = 1 << 20
 
-// auditLogSize returns the size of the complete lines of the audit log. While the API server writes, the file can end within a
-// line. The log contains a request before the client has the complete response.
+// auditLogSize returns the size of the complete lines of the audit log. While the API server writes, the file can end
+// within a line. The log contains a request before the client has the complete response.
 func (p *controlPlane) auditLogSize() int64 {
 	f, err := os.Open(p.audit)
 	if err != nil {
@@ -57,9 +57,13 @@ func (p *controlPlane) auditedRequests(from, to int64) (seen requests, err error
 		return seen, fmt.Errorf("open the API server's audit log: %w", err)
 	}
 	defer f.Close()
+
 	if size := p.auditLogSize(); size < to {
-		return seen, fmt.Errorf("the API server has truncated the audit log %s from %d to %d bytes: use a shorter measurement", p.audit, to, size)
+		return seen, fmt.Errorf(
+			"the API server has truncated the audit log %s from %d to %d bytes: use a shorter measurement",
+			p.audit, to, size)
 	}
+
 	lines := bufio.NewScanner(io.NewSectionReader(f, from, to-from))
 	lines.Buffer(nil, maxAuditLine)
 	for lines.Scan() {
@@ -67,6 +71,7 @@ func (p *controlPlane) auditedRequests(from, to int64) (seen requests, err error
 			return seen, err
 		}
 	}
+
 	return seen, lines.Err()
 }
 
@@ -78,9 +83,11 @@ func (r *requests) add(line []byte) error {
 		ObjectRef        struct{ Resource, Subresource, Namespace, Name string }
 		ResponseStatus   struct{ Code int }
 	}
+
 	if err := json.Unmarshal(line, &e); err != nil {
 		return fmt.Errorf("decode a line of the audit log: %w: %s", err, line)
 	}
+
 	o := e.ObjectRef
 	what := e.Verb + " " + strings.TrimSuffix(o.Resource+"/"+o.Subresource, "/")
 	switch {
@@ -89,12 +96,15 @@ func (r *requests) add(line []byte) error {
 	case o.Resource == "leases" && e.Verb == "update":
 		r.renewals++
 	default:
-		r.writes = append(r.writes, fmt.Sprintf("%s %s of %s/%s: answered %d: %s", e.RequestReceived, what, o.Namespace, o.Name, e.ResponseStatus.Code, e.RequestURI))
+		r.writes = append(r.writes, fmt.Sprintf("%s %s of %s/%s: answered %d: %s",
+			e.RequestReceived, what, o.Namespace, o.Name, e.ResponseStatus.Code, e.RequestURI))
 	}
+
 	return nil
 }
 
-// histogram is a Prometheus histogram: the number of values up to each bound, in ascending order, the last bound infinite.
+// histogram is a Prometheus histogram: the number of values up to each bound, in ascending order, the last bound
+// infinite.
 type histogram []bucket
 
 type bucket struct{ bound, count float64 }
@@ -117,16 +127,21 @@ func parseHistogram(text, name string) (histogram, error) {
 		if !ok || !strings.HasPrefix(series, name+"_bucket{") {
 			continue
 		}
+
 		_, end, _ := strings.Cut(series, `le="`)
 		end, _, _ = strings.Cut(end, `"`)
 		bound, err := strconv.ParseFloat(end, 64)
 		if err != nil {
 			return nil, fmt.Errorf("the metric %q has no bound: %w", line, err)
 		}
-		at, found := slices.BinarySearchFunc(h, bound, func(b bucket, bound float64) int { return cmp.Compare(b.bound, bound) })
+
+		at, found := slices.BinarySearchFunc(h, bound, func(b bucket, bound float64) int {
+			return cmp.Compare(b.bound, bound)
+		})
 		if !found {
 			h = slices.Insert(h, at, bucket{bound: bound})
 		}
+
 		h[at].count += value
 	}
 	return h, nil
@@ -194,20 +209,25 @@ func TestQuantiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		now, err := parseHistogram(formatHistogram(bounds, append(slices.Clone(early), late...)), "reconcile_seconds")
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		h := now.since(was)
 		if h.count() != float64(len(late)) {
 			t.Fatalf("seed=%d: %v counted, want %d", seed, h.count(), len(late))
 		}
+
 		for _, q := range []float64{0.5, 0.99, 1} {
 			if is := exactQuantile(late, q); h.quantile(q) < is || h.below(q) >= is {
-				t.Fatalf("seed=%d: quantile %v of %v is reported to be in (%v, %v]", seed, q, late, h.below(q), h.quantile(q))
+				t.Fatalf("seed=%d: quantile %v of %v is reported to be in (%v, %v]",
+					seed, q, late, h.below(q), h.quantile(q))
 			}
 		}
 	}
+
 	if none := (histogram)(nil); none.count() != 0 || none.quantile(0.99) != 0 {
 		t.Error("a histogram without a series is not empty")
 	}
@@ -224,7 +244,8 @@ func randomDurations(rng *rand.Rand) []float64 {
 
 // formatHistogram formats a histogram in Prometheus' text format, together with lines of other metrics.
 func formatHistogram(bounds, values []float64) string {
-	text := "# TYPE reconcile_seconds histogram\nreconcile_seconds_sum{controller=\"a\"} 3\nother_bucket{le=\"0.1\"} 7\nplain 3\n"
+	text := "# TYPE reconcile_seconds histogram\nreconcile_seconds_sum{controller=\"a\"} 3\nother_bucket{le=\"0.1\"} " +
+		"7\nplain 3\n"
 	for _, bound := range bounds {
 		n := 0
 		for _, v := range values {
@@ -241,12 +262,19 @@ func formatHistogram(bounds, values []float64) string {
 // TestAuditedRequests parses lines in the format of the API server, and a section of a file.
 func TestAuditedRequests(t *testing.T) {
 	line := func(verb, resource, sub, uri string) string {
-		return fmt.Sprintf(`{"kind":"Event","stage":"ResponseComplete","verb":%q,"requestURI":%q,"user":{"username":"x"},"objectRef":{"resource":%q,"subresource":%q,"namespace":"n","name":"o"},"responseStatus":{"metadata":{},"code":200},"requestReceivedTimestamp":"2026-01-01T00:00:00.000000Z"}`+"\n", verb, uri, resource, sub)
+		return fmt.Sprintf(`{"kind":"Event","stage":"ResponseComplete","verb":%q,"requestURI":%q,`+
+			`"user":{"username":"x"},"objectRef":{"resource":%q,"subresource":%q,"namespace":"n","name":"o"},`+
+			`"responseStatus":{"metadata":{},"code":200},"requestReceivedTimestamp":"2026-01-01T00:00:00.000000Z"}`+
+			"\n", verb, uri, resource, sub)
 	}
+
 	before := line("delete", "pods", "", "/before")
-	within := line("update", "leases", "", "/lease") + line("get", "pods", "", "/pod") + line("watch", "pods", "", "/pods?watch=true") +
-		line("update", "raftclusters", "status", "/status") + line("patch", "events", "", "/event") + line("create", "leases", "", "/first") +
+	within := line("update", "leases", "", "/lease") + line("get", "pods", "", "/pod") +
+		line("watch", "pods", "", "/pods?watch=true") +
+		line("update", "raftclusters", "status", "/status") + line("patch", "events", "", "/event") + line("create",
+		"leases", "", "/first") +
 		line("patch", "persistentvolumeclaims", "", "/claim?dryRun=All")
+
 	p := &controlPlane{audit: filepath.Join(t.TempDir(), "audit.log")}
 	if seen, err := p.auditedRequests(0, p.auditLogSize()); err != nil || len(seen.writes) != 0 {
 		t.Errorf("without a file: %v, %v", seen, err)
@@ -254,14 +282,18 @@ func TestAuditedRequests(t *testing.T) {
 	if err := os.WriteFile(p.audit, []byte(before+within+before+before[:10]), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	seen, err := p.auditedRequests(int64(len(before)), int64(len(before+within)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(seen.writes) != 4 || seen.renewals != 1 || seen.reads["get pods"] != 1 || seen.reads["watch pods"] != 1 || len(seen.reads) != 2 {
+	if len(seen.writes) != 4 || seen.renewals != 1 || seen.reads["get pods"] != 1 || seen.reads["watch pods"] != 1 ||
+		len(seen.reads) != 2 {
 		t.Errorf("read %+v", seen)
 	}
-	if w := "2026-01-01T00:00:00.000000Z update raftclusters/status of n/o: answered 200: /status"; seen.writes[0] != w {
+
+	w := "2026-01-01T00:00:00.000000Z update raftclusters/status of n/o: answered 200: /status"
+	if seen.writes[0] != w {
 		t.Errorf("the first write is reported as %q, want %q", seen.writes[0], w)
 	}
 	if _, err := p.auditedRequests(0, p.auditLogSize()); err != nil {

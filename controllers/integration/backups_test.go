@@ -27,13 +27,21 @@ func (c *cluster) setKind(t *testing.T, kind, name, spec string) {
 	}
 }
 
-// waitCondition reads an object until a condition in its list has a reason and a part of a message for the current spec.
-func (c *cluster) waitCondition(t *testing.T, name string, o client.Object, list *[]metav1.Condition, kind, reason, quote string) {
+// waitCondition reads an object until a condition in its list has a reason and a part of a message for the current
+// spec.
+func (c *cluster) waitCondition(
+	t *testing.T,
+	name string,
+	o client.Object,
+	list *[]metav1.Condition,
+	kind, reason, quote string,
+) {
 	t.Helper()
 	err := wait(t.Context(), waitLimit, name+" has the reason "+reason+": "+quote, func() error {
 		c.exists(t, name, o)
 		is := meta.FindStatusCondition(*list, kind)
-		if is == nil || is.ObservedGeneration != o.GetGeneration() || is.Reason != reason || !strings.Contains(is.Message, quote) {
+		if is == nil || is.ObservedGeneration != o.GetGeneration() || is.Reason != reason ||
+			!strings.Contains(is.Message, quote) {
 			return fmt.Errorf("its condition is %+v", is)
 		}
 		return nil
@@ -80,16 +88,30 @@ func TestBackup(t *testing.T) {
 	clone.waitReason(t, api.ReasonRestoreFailed, "RaftBackup first is not complete")
 	c.setSpec(t, "replicas: 1")
 	p := c.waitJob(t, "first-backup")
-	checkArguments(t, p, "--name=first", "--to=s3://one/", "--bytes-per-second=2097152", "--cert=/mnt/client-secret/tls.crt")
+	checkArguments(t, p, "--name=first", "--to=s3://one/", "--bytes-per-second=2097152",
+		"--cert=/mnt/client-secret/tls.crt")
 	id, began := c.get(t).Status.ClusterID, time.Now()
-	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db", Revision: 7, ClusterID: id, Bytes: 9, SHA256: "ab", Started: began, Finished: began.Add(time.Minute)})
+
+	c.endJob(t, p, admin.JobResult{
+		Location:  "s3://one/a.db",
+		Revision:  7,
+		ClusterID: id,
+		Bytes:     9,
+		SHA256:    "ab",
+		Started:   began,
+		Finished:  began.Add(time.Minute),
+	})
+
 	s := c.waitBackup(t, "first", api.BackupReasonSucceeded, "revision 7 is stored in s3://one/a.db").Status
-	if !meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) || s.ClusterID != id || s.Bytes != 9 || s.SHA256 != "ab" || s.Duration != "1m0s" || s.StartedAt.Unix() != began.Unix() {
+	if !meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) || s.ClusterID != id || s.Bytes != 9 ||
+		s.SHA256 != "ab" || s.Duration != "1m0s" || s.StartedAt.Unix() != began.Unix() {
 		t.Errorf("the status of a complete backup is %+v", s)
 	}
+
 	c.waitGone(t, "first-backup", &batchv1.Job{})
 	p = clone.waitJob(t, "clone-restore")
-	checkArguments(t, p, "--from=s3://one/", "--backup=first", "--from-cluster="+id, "--identity=/mnt/identity-secret/identity")
+	checkArguments(t, p, "--from=s3://one/", "--backup=first", "--from-cluster="+id,
+		"--identity=/mnt/identity-secret/identity")
 	clone.endJob(t, p, restored(7))
 	clone.waitReady(t)
 	if c.exists(t, "first-backup", &batchv1.Job{}) {
@@ -105,12 +127,15 @@ func TestBackupFails(t *testing.T) {
 	c.setKind(t, api.KindBackup, "slow", "{"+backupSpec+", deadlineSeconds: 10}")
 	c.setKind(t, api.KindBackup, "denied", "{"+backupSpec+"}")
 	c.endJob(t, c.waitJob(t, "denied-backup"), admin.JobResult{Error: "access denied"})
+
 	for name, quote := range map[string]string{"denied": "access denied", "slow": "not complete after 10s"} {
 		s := c.waitBackup(t, name, api.BackupReasonFailed, quote).Status
-		if !meta.IsStatusConditionTrue(s.Conditions, api.BackupFailed) || meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) {
+		if !meta.IsStatusConditionTrue(s.Conditions, api.BackupFailed) ||
+			meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) {
 			t.Errorf("the status of %s is %+v", name, s)
 		}
 	}
+
 	c.waitGone(t, "slow-backup", &batchv1.Job{})
 	if !c.exists(t, "denied-backup", &batchv1.Job{}) {
 		t.Error("the failed Job is deleted")
@@ -126,11 +151,22 @@ func TestBackupRefusals(t *testing.T) {
 		{api.KindBackup, "first", "{" + backupSpec + ", verify: true}", "the spec of a RaftBackup is immutable"},
 		{api.KindBackup, "encrypted", encrypted, "set identitySecret"},
 		{api.KindBackup, strings.Repeat("a", 57), "{" + backupSpec + "}", "at most 56 characters"},
-		{api.KindBackupSchedule, strings.Repeat("a", 42), "{schedule: '@daily', backup: {" + backupSpec + "}}", "at most 41 characters"},
+		{
+			api.KindBackupSchedule,
+			strings.Repeat("a", 42),
+			"{schedule: '@daily', backup: {" + backupSpec + "}}",
+			"at most 41 characters",
+		},
 		{api.KindBackupSchedule, "encrypted", "{schedule: '@daily', backup: " + encrypted + "}", "set identitySecret"},
-		{api.KindBackupSchedule, "none", "{schedule: '@daily', keep: {count: 0}, backup: {" + backupSpec + "}}", "spec.keep.count"},
+		{
+			api.KindBackupSchedule,
+			"none",
+			"{schedule: '@daily', keep: {count: 0}, backup: {" + backupSpec + "}}",
+			"spec.keep.count",
+		},
 	} {
-		if err := c.applyKind(t.Context(), r.kind, r.name, r.spec); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), r.message) {
+		err := c.applyKind(t.Context(), r.kind, r.name, r.spec)
+		if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), r.message) {
 			t.Errorf("%s %s: got %v, want an error that contains %q", r.kind, r.spec, err, r.message)
 		}
 	}
@@ -139,7 +175,8 @@ func TestBackupRefusals(t *testing.T) {
 // missRuns moves the last run of the schedule into the past.
 func (c *cluster) missRuns(t *testing.T, last time.Time) {
 	t.Helper()
-	c.kubectl(t, "patch", "raftbackupschedule/yearly", "--subresource=status", "--type=merge", fmt.Sprintf(`--patch={"status":{"lastScheduleTime":%q}}`, last.Format(time.RFC3339)))
+	c.kubectl(t, "patch", "raftbackupschedule/yearly", "--subresource=status", "--type=merge",
+		fmt.Sprintf(`--patch={"status":{"lastScheduleTime":%q}}`, last.Format(time.RFC3339)))
 }
 
 // TestSchedule checks a schedule that is invalid, then suspended for years, and then runs once.
@@ -158,21 +195,26 @@ func TestSchedule(t *testing.T) {
 	set(schedule + ", suspend: true")
 	c.waitSchedule(t, api.ScheduleReasonSuspended, "")
 	c.missRuns(t, latest.AddDate(-3, 0, 0))
-	set(strings.Replace(schedule, "Tokyo", "Seoul", 1) + ", suspend: true") // a new generation, whose status follows the missed runs
-	if s := c.waitSchedule(t, api.ScheduleReasonSuspended, ""); s.Status.NextScheduleTime != nil || s.Status.LastScheduleTime.Time.Equal(latest) {
+	// A new generation, whose status follows the missed runs.
+	set(strings.Replace(schedule, "Tokyo", "Seoul", 1) + ", suspend: true")
+	if s := c.waitSchedule(t, api.ScheduleReasonSuspended, ""); s.Status.NextScheduleTime != nil ||
+		s.Status.LastScheduleTime.Time.Equal(latest) {
 		t.Errorf("a suspended schedule runs: %+v", s.Status)
 	}
 	set(schedule)
 	s := c.waitSchedule(t, api.ScheduleReasonScheduled, "is not finished")
 	name := "yearly-" + latest.Format("20060102150405")
-	if got := c.waitBackups(t, 1)[0].Name; got != name || !s.Status.NextScheduleTime.Time.Equal(latest.AddDate(1, 0, 0)) {
-		t.Fatalf("three missed runs have created %s, want %s; the next run is at %v", got, name, s.Status.NextScheduleTime)
+	got := c.waitBackups(t, 1)[0].Name
+	if got != name || !s.Status.NextScheduleTime.Time.Equal(latest.AddDate(1, 0, 0)) {
+		t.Fatalf("three missed runs have created %s, want %s; the next run is at %v",
+			got, name, s.Status.NextScheduleTime)
 	}
 	p := c.waitJob(t, name+"-backup")
 	checkArguments(t, p, "--schedule=yearly", "--keep=1")
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db", Pruning: "nothing was deleted"})
 	s = c.waitSchedule(t, api.ScheduleReasonScheduled, name+" is complete")
-	if s.Status.LastSuccessfulBackup != name || s.Status.Pruning != "nothing was deleted" || !s.Status.LastScheduleTime.Time.Equal(latest) {
+	if s.Status.LastSuccessfulBackup != name || s.Status.Pruning != "nothing was deleted" ||
+		!s.Status.LastScheduleTime.Time.Equal(latest) {
 		t.Errorf("after a backup: %+v", s.Status)
 	}
 
@@ -195,14 +237,17 @@ func TestArchive(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, archive: {target: "+bucketOne+"}}")
 	c.runOperator(t)
 	c.waitReady(t)
+
 	report := func(a *admin.Archive, reason, quote string) *api.RaftCluster {
 		c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.archive = a })
 		r := &api.RaftCluster{}
 		c.waitCondition(t, c.name, r, &r.Status.Conditions, api.ConditionArchiving, reason, quote)
 		return r
 	}
+
 	report(nil, api.ReasonWaitingForArchive, "")
-	report(&admin.Archive{Problem: "access denied", NeedsBackup: true}, api.ReasonArchiveFailing, "demo-0 cannot archive changes: access denied")
+	report(&admin.Archive{Problem: "access denied", NeedsBackup: true}, api.ReasonArchiveFailing,
+		"demo-0 cannot archive changes: access denied")
 	c.waitBackups(t, 0)
 	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "")
 	name := c.waitBackups(t, 1)[0].Name
@@ -211,14 +256,18 @@ func TestArchive(t *testing.T) {
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
 	c.waitBackup(t, name, api.BackupReasonSucceeded, "")
 	report(&admin.Archive{NeedsBackup: true, Revision: 6, Until: time.Now()}, api.ReasonBackupNeeded, "")
-	c.waitFor(t, "the leader has not found the backup yet", func(r *api.RaftCluster) bool { return r.Status.Archive != nil })
+	c.waitFor(t, "the leader has not found the backup yet",
+		func(r *api.RaftCluster) bool { return r.Status.Archive != nil })
 	r := report(&admin.Archive{Revision: 7, Until: time.Now().Add(-time.Minute)}, api.ReasonChangesArchived, "")
-	if a := r.Status.Archive; a.Revision != 7 || *a.RPOSeconds < 60 || !slices.Contains(conditions(r), api.ConditionArchiving) {
+	a := r.Status.Archive
+	if a.Revision != 7 || *a.RPOSeconds < 60 || !slices.Contains(conditions(r), api.ConditionArchiving) {
 		t.Errorf("with a complete archive: %s", describe(r))
 	}
+
 	c.setSpec(t, "replicas: 1")
 	if r := c.waitReady(t); r.Status.Archive != nil || condition(r, api.ConditionArchiving).Type != "" {
 		t.Errorf("without an archive: %s", describe(r))
 	}
+
 	c.waitBackups(t, 1)
 }

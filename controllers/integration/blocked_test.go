@@ -18,12 +18,14 @@ import (
 	build "raftsman.dev/controllers/resource"
 )
 
-// waitReason waits until the column Reason shows the given reason and the message of Ready contains the quote from Kubernetes.
+// waitReason waits until the column Reason shows the given reason and the message of Ready contains the quote from
+// Kubernetes.
 func (c *cluster) waitReason(t *testing.T, reason, quote string) *api.RaftCluster {
 	t.Helper()
 	return c.waitFor(t, reason+": "+quote, func(r *api.RaftCluster) bool {
 		ready, progressing := condition(r, api.ConditionReady), condition(r, api.ConditionProgressing)
-		return ready.Status == metav1.ConditionFalse && strings.Contains(ready.Message, quote) && progressing.Reason == reason
+		return ready.Status == metav1.ConditionFalse && strings.Contains(ready.Message, quote) &&
+			progressing.Reason == reason
 	})
 }
 
@@ -35,7 +37,8 @@ func (c *cluster) create(t *testing.T, o client.Object) {
 	}
 }
 
-// TestMissingPriorityClass checks that the status quotes admission, which rejects every Pod, until the PriorityClass exists.
+// TestMissingPriorityClass checks that the status quotes admission, which rejects every Pod, until the PriorityClass
+// exists.
 func TestMissingPriorityClass(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, priorityClassName: comes-later}")
 	c.runOperator(t)
@@ -56,25 +59,33 @@ func TestQuota(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	two := corev1.ResourceList{corev1.ResourcePods: resource.MustParse("2")}
-	quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "small"}, Spec: corev1.ResourceQuotaSpec{Hard: two}}
+	quota := &corev1.ResourceQuota{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "small"},
+		Spec:       corev1.ResourceQuotaSpec{Hard: two},
+	}
 	c.create(t, quota)
-	quota.Status = corev1.ResourceQuotaStatus{Hard: two, Used: two} // the controller that would set it does not run in these tests
+
+	// The controller that would set it does not run in these tests.
+	quota.Status = corev1.ResourceQuotaStatus{Hard: two, Used: two}
 	if err := c.suite.api.Status().Update(t.Context(), quota); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.suite.world.deletePods(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
+
 	r := c.waitReason(t, api.ReasonPodBlocked, "exceeded quota: small")
 	if d := condition(r, api.ConditionDegraded); d.Status != metav1.ConditionTrue {
 		t.Errorf("with two of three voters Degraded is %+v", d)
 	}
+
 	c.waitFor(t, "another attempt", func(*api.RaftCluster) bool {
 		return c.statefulSet(t).Annotations[api.AnnotationCreationRetriedAt] != ""
 	})
 	if err := c.suite.api.Delete(t.Context(), quota); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 }
 
@@ -84,13 +95,14 @@ func (c *cluster) budget(name string) *policyv1.PodDisruptionBudget {
 	return &policyv1.PodDisruptionBudget{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: name},
 		Spec: policyv1.PodDisruptionBudgetSpec{
-			MaxUnavailable: &one, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{api.LabelCluster: c.name}},
+			MaxUnavailable: &one,
+			Selector:       &metav1.LabelSelector{MatchLabels: map[string]string{api.LabelCluster: c.name}},
 		},
 	}
 }
 
-// TestSecondBudget checks that the status names a second disruption budget for the members: Kubernetes evicts no Pod that two
-// budgets select.
+// TestSecondBudget checks that the status names a second disruption budget for the members: Kubernetes evicts no Pod
+// that two budgets select.
 func TestSecondBudget(t *testing.T) {
 	c := newCluster(t, "{replicas: 3}")
 	c.runOperator(t)
@@ -100,43 +112,73 @@ func TestSecondBudget(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	r := c.waitReason(t, api.ReasonRequestRefused, "more than one PodDisruptionBudget")
-	if m := condition(r, api.ConditionReady).Message; !strings.Contains(m, "delete everything, change its selector, or set spec.disruptionBudget to None") {
+	m := condition(r, api.ConditionReady).Message
+	if !strings.Contains(m, "delete everything, change its selector, or set spec.disruptionBudget to None") {
 		t.Errorf("the message names no remedy: %s", m)
 	}
+
 	c.checkUnchanged(t, 4e9, r.ResourceVersion)
 	if err := c.suite.api.Delete(t.Context(), other); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "all rolled", func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionReady).Status == metav1.ConditionTrue && r.Status.UpdatedReplicas == 3 && r.Status.ObservedGeneration == r.Generation
+		return condition(r, api.ConditionReady).Status == metav1.ConditionTrue && r.Status.UpdatedReplicas == 3 &&
+			r.Status.ObservedGeneration == r.Generation
 	})
 }
 
-// TestRefusedUserID checks a policy that only allows user IDs in the range of the namespace, as OpenShift does. The status
-// quotes it, and a security context without IDs solves the problem.
+// TestRefusedUserID checks a policy that only allows user IDs in the range of the namespace, as OpenShift does. The
+// status quotes it, and a security context without IDs solves the problem.
 func TestRefusedUserID(t *testing.T) {
 	c := newCluster(t, "")
 	meta := metav1.ObjectMeta{Name: "ids-of-" + c.namespace}
-	policy := &admissionv1.ValidatingAdmissionPolicy{ObjectMeta: meta, Spec: admissionv1.ValidatingAdmissionPolicySpec{
-		MatchConstraints: &admissionv1.MatchResources{ResourceRules: []admissionv1.NamedRuleWithOperations{{RuleWithOperations: admissionv1.RuleWithOperations{
-			Operations: []admissionv1.OperationType{admissionv1.Create},
-			Rule:       admissionv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"pods"}},
-		}}}},
-		Validations: []admissionv1.Validation{{
-			Expression: "!has(object.spec.securityContext.runAsUser) || object.spec.securityContext.runAsUser >= 1000680000",
-			Message:    "runAsUser must be in the range of the namespace",
-		}},
-	}}
-	binding := &admissionv1.ValidatingAdmissionPolicyBinding{ObjectMeta: meta, Spec: admissionv1.ValidatingAdmissionPolicyBindingSpec{
-		PolicyName: meta.Name, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny},
-		MatchResources: &admissionv1.MatchResources{NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: c.namespace}}},
-	}}
+
+	policy := &admissionv1.ValidatingAdmissionPolicy{
+		ObjectMeta: meta,
+		Spec: admissionv1.ValidatingAdmissionPolicySpec{
+			MatchConstraints: &admissionv1.MatchResources{
+				ResourceRules: []admissionv1.NamedRuleWithOperations{
+					{RuleWithOperations: admissionv1.RuleWithOperations{
+						Operations: []admissionv1.OperationType{admissionv1.Create},
+						Rule: admissionv1.Rule{
+							APIGroups:   []string{""},
+							APIVersions: []string{"v1"},
+							Resources:   []string{"pods"},
+						},
+					}},
+				},
+			},
+			Validations: []admissionv1.Validation{{
+				Expression: "!has(object.spec.securityContext.runAsUser) || object.spec.securityContext.runAsUser " +
+					">= 1000680000",
+				Message: "runAsUser must be in the range of the namespace",
+			}},
+		},
+	}
+
+	binding := &admissionv1.ValidatingAdmissionPolicyBinding{
+		ObjectMeta: meta,
+		Spec: admissionv1.ValidatingAdmissionPolicyBindingSpec{
+			PolicyName:        meta.Name,
+			ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny},
+			MatchResources: &admissionv1.MatchResources{
+				NamespaceSelector: &metav1.LabelSelector{
+					MatchLabels: map[string]string{corev1.LabelMetadataName: c.namespace},
+				},
+			},
+		},
+	}
+
 	c.create(t, policy)
 	c.create(t, binding)
 	probe := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "probe"}}
-	probe.Spec = build.StatefulSet(&api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Name: c.name}}, build.Defaults{Image: image}, build.Sizes{}).Spec.Template.Spec
+	probe.Spec = build.StatefulSet(&api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Name: c.name}},
+		build.Defaults{Image: image}, build.Sizes{}).Spec.Template.Spec
 	probe.Spec.ServiceAccountName, probe.Spec.Volumes = "", append(probe.Spec.Volumes, corev1.Volume{Name: "data"})
+
 	err := wait(t.Context(), waitLimit, "the policy is in force", func() error {
 		err := c.suite.api.Create(t.Context(), probe.DeepCopy(), client.DryRunAll)
 		if err == nil || !strings.Contains(err.Error(), "range of the namespace") {
@@ -147,14 +189,19 @@ func TestRefusedUserID(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runOperator(t)
 	c.waitReason(t, api.ReasonPodBlocked, "runAsUser must be in the range of the namespace")
-	if err := c.apply(t.Context(), "{replicas: 3, podSecurityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}"); err != nil {
+	err = c.apply(t.Context(),
+		"{replicas: 3, podSecurityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}")
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 }
 

@@ -47,17 +47,22 @@ func (c *cluster) checkStatusHistory(t *testing.T) {
 	if condition(&all[first], api.ConditionReconciling).Status != metav1.ConditionTrue {
 		t.Errorf("the first status does not say Reconciling: %s", describe(&all[first]))
 	}
+
 	for i := range all[first:] {
 		r := &all[first+i]
 		ready := condition(r, api.ConditionReady).Status == metav1.ConditionTrue
-		if ready && (condition(r, api.ConditionInitialized).Status != metav1.ConditionTrue || r.Status.Operation != nil || condition(r, api.ConditionReconciling).Type != "") {
+		if ready && (condition(r, api.ConditionInitialized).Status != metav1.ConditionTrue ||
+			r.Status.Operation != nil || condition(r, api.ConditionReconciling).Type != "") {
 			t.Errorf("Ready while something is in flight: %s", describe(r))
 		}
+
 		for _, cond := range r.Status.Conditions {
 			if cond.ObservedGeneration != r.Status.ObservedGeneration {
-				t.Errorf("%s has the observed generation %d, the status %d", cond.Type, cond.ObservedGeneration, r.Status.ObservedGeneration)
+				t.Errorf("%s has the observed generation %d, the status %d",
+					cond.Type, cond.ObservedGeneration, r.Status.ObservedGeneration)
 			}
-			if cond.Status != metav1.ConditionTrue && (cond.Type == api.ConditionReconciling || cond.Type == api.ConditionStalled) {
+			if cond.Status != metav1.ConditionTrue &&
+				(cond.Type == api.ConditionReconciling || cond.Type == api.ConditionStalled) {
 				t.Errorf("%s is present and not True: %s", cond.Type, describe(r))
 			}
 		}
@@ -66,18 +71,26 @@ func (c *cluster) checkStatusHistory(t *testing.T) {
 
 func checkStatus(t *testing.T, got *api.RaftCluster) {
 	s := got.Status
-	if s.ObservedGeneration != got.Generation || s.Replicas != 3 || s.ReadyReplicas != 3 || s.UpdatedReplicas != 3 || s.VotingMembers != 3 || s.Learners != 0 {
+	if s.ObservedGeneration != got.Generation || s.Replicas != 3 || s.ReadyReplicas != 3 || s.UpdatedReplicas != 3 ||
+		s.VotingMembers != 3 || s.Learners != 0 {
 		t.Errorf("numbers: %s", describe(got))
 	}
 	if len(s.ClusterID) != 16 || s.Version != "0.2.0" || s.Leader == "" || s.Operation != nil || s.Selector == "" {
 		t.Errorf("identity: %s", describe(got))
 	}
-	if is := conditions(got); !slices.Equal(is, []string{api.ConditionAccessControlled, api.ConditionAvailable, api.ConditionEncrypted, api.ConditionInitialized, api.ConditionReady}) {
+
+	is := conditions(got)
+	if !slices.Equal(is, []string{
+		api.ConditionAccessControlled, api.ConditionAvailable, api.ConditionEncrypted, api.ConditionInitialized,
+		api.ConditionReady,
+	}) {
 		t.Errorf("conditions that are True: %v", is)
 	}
+
 	leaders := 0
 	for i, m := range s.Members {
-		if m.Name != "demo-"+string(rune('0'+i)) || len(m.ID) != 16 || !m.Ready || m.Version != "0.2.0" || m.Lag != "ok" {
+		if m.Name != "demo-"+string(rune('0'+i)) || len(m.ID) != 16 || !m.Ready || m.Version != "0.2.0" ||
+			m.Lag != "ok" {
 			t.Errorf("member %d: %+v", i, m)
 		}
 		if m.Role == "leader" {
@@ -86,6 +99,7 @@ func checkStatus(t *testing.T, got *api.RaftCluster) {
 			t.Errorf("role of %s: %s", m.Name, m.Role)
 		}
 	}
+
 	if len(s.Members) != 3 || leaders != 1 {
 		t.Errorf("members: %s", describe(got))
 	}
@@ -93,9 +107,14 @@ func checkStatus(t *testing.T, got *api.RaftCluster) {
 
 func (c *cluster) checkObjects(t *testing.T, got *api.RaftCluster) {
 	ctx := t.Context()
-	set, budget, peers, clients := &appsv1.StatefulSet{}, &policyv1.PodDisruptionBudget{}, &corev1.Service{}, &corev1.Service{}
+	set := &appsv1.StatefulSet{}
+	budget := &policyv1.PodDisruptionBudget{}
+	peers := &corev1.Service{}
+	clients := &corev1.Service{}
+
 	for name, o := range map[string]client.Object{"demo": set, "demo ": budget, "demo-peer": peers, "demo  ": clients} {
-		if err := c.suite.api.Get(ctx, types.NamespacedName{Namespace: c.namespace, Name: strings.TrimSpace(name)}, o); err != nil {
+		err := c.suite.api.Get(ctx, types.NamespacedName{Namespace: c.namespace, Name: strings.TrimSpace(name)}, o)
+		if err != nil {
 			t.Fatal(err)
 		}
 		owner := metav1.GetControllerOf(o)
@@ -103,19 +122,24 @@ func (c *cluster) checkObjects(t *testing.T, got *api.RaftCluster) {
 			t.Errorf("%T is not owned by the RaftCluster", o)
 		}
 	}
+
 	if budget.Spec.MinAvailable.IntValue() != 2 || budget.Spec.MaxUnavailable != nil {
 		t.Errorf("the budget: %+v", budget.Spec)
 	}
-	if peers.Spec.ClusterIP != corev1.ClusterIPNone || !peers.Spec.PublishNotReadyAddresses || clients.Spec.PublishNotReadyAddresses {
+	if peers.Spec.ClusterIP != corev1.ClusterIPNone || !peers.Spec.PublishNotReadyAddresses ||
+		clients.Spec.PublishNotReadyAddresses {
 		t.Errorf("services: %+v, %+v", peers.Spec, clients.Spec)
 	}
-	if set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement || set.Spec.UpdateStrategy.Type != appsv1.OnDeleteStatefulSetStrategyType {
+	if set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement ||
+		set.Spec.UpdateStrategy.Type != appsv1.OnDeleteStatefulSetStrategyType {
 		t.Errorf("the StatefulSet: %+v", set.Spec)
 	}
+
 	ids := c.suite.world.ids(c.namespace)
 	for _, claim := range c.claims(t) {
 		pod := strings.TrimPrefix(claim.Name, "data-")
-		if claim.Annotations[api.AnnotationMember] != ids[pod] || claim.Annotations[api.AnnotationClaim] != string(claim.UID) {
+		if claim.Annotations[api.AnnotationMember] != ids[pod] ||
+			claim.Annotations[api.AnnotationClaim] != string(claim.UID) {
 			t.Errorf("%s is annotated %v, its member is %s", claim.Name, claim.Annotations, ids[pod])
 		}
 	}
@@ -135,12 +159,20 @@ func (c *cluster) checkColumns(t *testing.T, got *api.RaftCluster) {
 	if len(lines) != 2 {
 		t.Fatalf("kubectl get: %q", lines)
 	}
-	if head := strings.Fields(lines[0]); !slices.Equal(head, []string{"NAME", "DESIRED", "READY", "LEADER", "VERSION", "AVAILABLE", "REASON", "AGE", "CLUSTERID", "LEARNERS", "UPDATED"}) {
+
+	head := strings.Fields(lines[0])
+	if !slices.Equal(head, []string{
+		"NAME", "DESIRED", "READY", "LEADER", "VERSION", "AVAILABLE", "REASON", "AGE", "CLUSTERID", "LEARNERS",
+		"UPDATED",
+	}) {
 		t.Errorf("columns: %v", head)
 	}
+
 	row := strings.Fields(lines[1])
 	row[7] = ""
-	if !slices.Equal(row, []string{"demo", "3", "3", got.Status.Leader, "0.2.0", "True", "QuorumHealthy", "", got.Status.ClusterID, "0", "3"}) {
+	if !slices.Equal(row, []string{
+		"demo", "3", "3", got.Status.Leader, "0.2.0", "True", "QuorumHealthy", "", got.Status.ClusterID, "0", "3",
+	}) {
 		t.Errorf("row: %v", row)
 	}
 	if all := c.kubectl(t, "get", "all"); !strings.Contains(all, "raftcluster.raftsman.dev/demo") {
@@ -156,12 +188,16 @@ func (c *cluster) checkScale(t *testing.T, got *api.RaftCluster) {
 	if scale.Spec.Replicas != 3 || scale.Status.Replicas != 3 || scale.Status.Selector != got.Status.Selector {
 		t.Errorf("scale: %+v", scale)
 	}
+
 	pods := &corev1.PodList{}
 	selector, err := metav1.ParseToLabelSelector(scale.Status.Selector)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.suite.api.List(t.Context(), pods, client.InNamespace(c.namespace), client.MatchingLabels(selector.MatchLabels)); err != nil {
+
+	err = c.suite.api.List(t.Context(), pods, client.InNamespace(c.namespace),
+		client.MatchingLabels(selector.MatchLabels))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if len(pods.Items) != 3 {
@@ -175,6 +211,7 @@ func (c *cluster) checkUnchanged(t *testing.T, long time.Duration, version strin
 	over := time.After(long)
 	tick := time.NewTicker(turnInterval)
 	defer tick.Stop()
+
 	for {
 		if now := c.get(t); now.ResourceVersion != version {
 			before := ""
@@ -183,7 +220,8 @@ func (c *cluster) checkUnchanged(t *testing.T, long time.Duration, version strin
 					before = describe(&r)
 				}
 			}
-			t.Fatalf("the RaftCluster was written: resource version %s, then %s: it was %s and is %s", version, now.ResourceVersion, before, describe(now))
+			t.Fatalf("the RaftCluster was written: resource version %s, then %s: it was %s and is %s",
+				version, now.ResourceVersion, before, describe(now))
 		}
 		select {
 		case <-over:

@@ -23,7 +23,8 @@ import (
 func readSecret(t *testing.T, namespace, name string) *corev1.Secret {
 	t.Helper()
 	secret := &corev1.Secret{}
-	if err := shared.api.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: name}, secret); client.IgnoreNotFound(err) != nil {
+	err := shared.api.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: name}, secret)
+	if client.IgnoreNotFound(err) != nil {
 		t.Fatal(err)
 	}
 	return secret
@@ -84,8 +85,8 @@ func TestClientModes(t *testing.T) {
 	}
 }
 
-// TestLeavingRequire checks that members accept plain text only once authentication is disabled, and once the NetworkPolicy that
-// admits all sources is deleted.
+// TestLeavingRequire checks that members accept plain text only once authentication is disabled, and once the
+// NetworkPolicy that admits all sources is deleted.
 func TestLeavingRequire(t *testing.T) {
 	const allow = "{replicas: 1, tls: {clients: Allow}}"
 	c := newCluster(t, "replicas: 1")
@@ -111,7 +112,8 @@ func TestLeavingRequire(t *testing.T) {
 	finalizers(`["example.com/keep"]`)
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = false })
 	c.applyAccess(t, allow, api.ReasonNotEnforced, "")
-	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow, trustDelay: 1h}}", api.ReasonNotEnforced, "") // one more reconcile
+	// One more reconcile.
+	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow, trustDelay: 1h}}", api.ReasonNotEnforced, "")
 	wantMode(pki.ModeRequire, "while the NetworkPolicy admits all")
 
 	finalizers("null")
@@ -119,8 +121,8 @@ func TestLeavingRequire(t *testing.T) {
 	wantMode(pki.ModeAllow, "when the cluster is ready")
 }
 
-// TestRotationWithCrashes replaces both roots with operators that crash between any two writes. Then the RaftCluster is deleted
-// while no operator runs.
+// TestRotationWithCrashes replaces both roots with operators that crash between any two writes. Then the RaftCluster is
+// deleted while no operator runs.
 func TestRotationWithCrashes(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, tls: {trustDelay: 0s}}")
 	op := c.runOperator(t)
@@ -128,14 +130,19 @@ func TestRotationWithCrashes(t *testing.T) {
 	op.done <- op.stop()
 	old := c.roots(t).Data
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateRoots+"=1")
-	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), (&crashes{at: map[crash]bool{}}).next, "rotation", func() bool {
-		s := c.get(t).Status.TLS
-		return s.RotationRequest == "1" && s.Rotation == api.RotationRetiring && bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.roots(t).Data["member-root.crt"])
-	})
+
+	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), (&crashes{at: map[crash]bool{}}).next, "rotation",
+		func() bool {
+			s := c.get(t).Status.TLS
+			return s.RotationRequest == "1" && s.Rotation == api.RotationRetiring &&
+				bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.roots(t).Data["member-root.crt"])
+		})
 	if bytes.Contains(c.memberFile(t, pki.FileMemberCA), old["member-root.crt"]) ||
-		!bytes.Equal(c.memberFile(t, pki.FileClientCA), slices.Concat(old["client-root.crt"], c.roots(t).Data["client-root.crt"])) {
+		!bytes.Equal(c.memberFile(t, pki.FileClientCA),
+			slices.Concat(old["client-root.crt"], c.roots(t).Data["client-root.crt"])) {
 		t.Error("the members must trust only the new member root, and both client roots")
 	}
+
 	c.delete(t)
 	c.runOperator(t)
 	c.waitRootsDeleted(t)
@@ -150,21 +157,27 @@ func TestSecretsHeal(t *testing.T) {
 	c.kubectl(t, "delete", "secret/demo-client", "--wait=false")
 	c.kubectl(t, "patch", "secret/demo-member", "-p", `{"stringData":{"client-mode":"Allow"}}`)
 	c.waitFor(t, "the Secrets are restored", func(*api.RaftCluster) bool {
-		return string(c.memberFile(t, pki.FileClientMode)) == "Require" && bytes.Equal(key, readSecret(t, c.namespace, "demo-client").Data["tls.key"])
+		return string(c.memberFile(t, pki.FileClientMode)) == "Require" &&
+			bytes.Equal(key, readSecret(t, c.namespace, "demo-client").Data["tls.key"])
 	})
 	if err := c.suite.api.Delete(t.Context(), c.roots(t)); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "new roots", func(r *api.RaftCluster) bool {
 		return r.Status.TLS.Rotation == api.RotationRetiring && !bytes.Contains(c.memberFile(t, pki.FileMemberCA), root)
 	})
 	c.waitReady(t)
 }
 
-// TestSecretProblemsStopNoRescue replaces a lost member while a Secret belongs to another owner and another one is missing.
+// TestSecretProblemsStopNoRescue replaces a lost member while a Secret belongs to another owner and another one is
+// missing.
 func TestSecretProblemsStopNoRescue(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
-	foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo-client"}, StringData: map[string]string{"a": "b"}}
+	foreign := &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo-client"},
+		StringData: map[string]string{"a": "b"},
+	}
 	c.create(t, foreign)
 	c.runOperator(t)
 	c.waitReason(t, api.ReasonInvalidSpec, "Secret demo-client exists but does not belong")
@@ -175,7 +188,8 @@ func TestSecretProblemsStopNoRescue(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.waitFor(t, "demo-1 is replaced", func(r *api.RaftCluster) bool {
-		return r.Status.ReadyReplicas == 3 && !slices.ContainsFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.ID == lost })
+		return r.Status.ReadyReplicas == 3 &&
+			!slices.ContainsFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.ID == lost })
 	})
 	if readSecret(t, c.namespace, foreign.Name).ResourceVersion != foreign.ResourceVersion {
 		t.Error("the operator has changed a Secret of another owner")
@@ -190,11 +204,14 @@ func TestSecretProblemsStopNoRescue(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.create(t, &corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "own"}, Data: map[string][]byte{"ca.crt": root.Cert, "tls.crt": pair.Cert, "tls.key": pair.Key},
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "own"},
+		Data:       map[string][]byte{"ca.crt": root.Cert, "tls.crt": pair.Cert, "tls.key": pair.Key},
 	})
 	c.kubectl(t, "delete", "secret/demo-client", "--wait=false")
 	c.waitReady(t)
-	c.waitFor(t, "the user's certificate is in use", func(*api.RaftCluster) bool { return bytes.Equal(c.memberFile(t, pki.FileServerCert), pair.Cert) })
+	c.waitFor(t, "the user's certificate is in use", func(*api.RaftCluster) bool {
+		return bytes.Equal(c.memberFile(t, pki.FileServerCert), pair.Cert)
+	})
 }
 
 // TestRenewalWhilePausedAndUnreachable checks that a renewal needs no poll, no event and no answer of a member.

@@ -24,7 +24,8 @@ func checkClaimOwner(claim corev1.PersistentVolumeClaim, owned bool) error {
 	if _, ok := claim.Labels[api.LabelInstance]; ok {
 		return fmt.Errorf("%s has the labels %v", claim.Name, claim.Labels)
 	}
-	if len(claim.OwnerReferences) > 1 || (len(claim.OwnerReferences) == 1) != owned || owned && claim.OwnerReferences[0].Kind != api.Kind {
+	if len(claim.OwnerReferences) > 1 || (len(claim.OwnerReferences) == 1) != owned ||
+		(owned && claim.OwnerReferences[0].Kind != api.Kind) {
 		return fmt.Errorf("%s is owned by %v", claim.Name, claim.OwnerReferences)
 	}
 	return nil
@@ -34,6 +35,7 @@ func checkClaimOwner(claim corev1.PersistentVolumeClaim, owned bool) error {
 func (c *cluster) protectedClaims(t *testing.T, n int, owned bool) map[string]types.UID {
 	t.Helper()
 	uids := map[string]types.UID{}
+
 	err := wait(t.Context(), waitLimit, "safe claims", func() error {
 		clear(uids)
 		var problems []error
@@ -49,11 +51,12 @@ func (c *cluster) protectedClaims(t *testing.T, n int, owned bool) map[string]ty
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return uids
 }
 
-// TestOnlyTheRaftClusterDeletesData deletes the StatefulSet of a cluster whose volumes are deleted with the RaftCluster: the
-// cluster comes back with its data. After a change of the retention policy the volumes are kept, too.
+// TestOnlyTheRaftClusterDeletesData deletes the StatefulSet of a cluster whose volumes are deleted with the
+// RaftCluster: the cluster comes back with its data. After a change of the retention policy the volumes are kept, too.
 func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}")
 	c.runOperator(t)
@@ -61,16 +64,21 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 	claims, born := c.protectedClaims(t, 3, true), c.suite.world.ids(c.namespace)
 	set := c.statefulSet(t).UID
 	c.kubectl(t, "delete", "statefulset/demo")
-	c.waitFor(t, "another StatefulSet", func(*api.RaftCluster) bool { return c.statefulSet(t).UID != set && c.statefulSet(t).UID != "" })
+	c.waitFor(t, "another StatefulSet", func(*api.RaftCluster) bool {
+		return c.statefulSet(t).UID != set && c.statefulSet(t).UID != ""
+	})
 	c.waitFor(t, "the same cluster with the same members", func(r *api.RaftCluster) bool {
-		return r.Status.ReadyReplicas == 3 && r.Status.ClusterID == id && maps.Equal(c.suite.world.ids(c.namespace), born)
+		return r.Status.ReadyReplicas == 3 && r.Status.ClusterID == id &&
+			maps.Equal(c.suite.world.ids(c.namespace), born)
 	})
 	if now := c.protectedClaims(t, 3, true); !maps.Equal(now, claims) {
 		t.Errorf("the claims are %v, they were %v", now, claims)
 	}
+
 	if err := c.apply(t.Context(), "{replicas: 3, storage: {retention: {whenDeleted: Retain}}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.protectedClaims(t, 3, false)
 }
 
@@ -79,19 +87,26 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 func TestExistingClaims(t *testing.T) {
 	c := newCluster(t, "")
 	for i := range 3 {
-		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: fmt.Sprintf("data-demo-%d", i)}, Spec: claimSpec()}
+		claim := &corev1.PersistentVolumeClaim{
+			ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: fmt.Sprintf("data-demo-%d", i)},
+			Spec:       claimSpec(),
+		}
 		c.create(t, claim)
 	}
+
 	if err := c.apply(t.Context(), "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runOperator(t)
 	c.waitReady(t)
 	c.protectedClaims(t, 3, true)
 	c.kubectl(t, "label", "pvc/data-demo-1", "raftsman.dev/cluster-")
-	if err := c.apply(t.Context(), "{replicas: 3, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}"); err != nil {
+	err := c.apply(t.Context(), "{replicas: 3, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}")
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 	c.protectedClaims(t, 3, true)
 	for _, claim := range c.claims(t) {
@@ -105,12 +120,14 @@ func TestExistingClaims(t *testing.T) {
 func claimSpec() corev1.PersistentVolumeClaimSpec {
 	return corev1.PersistentVolumeClaimSpec{
 		AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
-		Resources:   corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: quantity.MustParse("1Gi")}},
+		Resources: corev1.VolumeResourceRequirements{
+			Requests: corev1.ResourceList{corev1.ResourceStorage: quantity.MustParse("1Gi")},
+		},
 	}
 }
 
-// TestPolicyLabelsClaims checks a policy that adds the label that the operator removes to every claim: the cluster becomes
-// ready, and the status reports the label.
+// TestPolicyLabelsClaims checks a policy that adds the label that the operator removes to every claim: the cluster
+// becomes ready, and the status reports the label.
 func TestPolicyLabelsClaims(t *testing.T) {
 	c := newCluster(t, "")
 	c.policy(t, "Mutating", "", "persistentvolumeclaims", `
@@ -125,12 +142,16 @@ func TestPolicyLabelsClaims(t *testing.T) {
 			return err == nil && o.GetLabels()[api.LabelInstance] == "team-a"
 		},
 		&corev1.PersistentVolumeClaim{Spec: claimSpec()})
+
 	if err := c.apply(t.Context(), "{replicas: 1}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runOperator(t)
-	if message := condition(c.waitReady(t), api.ConditionReady).Message; !strings.Contains(message, "app.kubernetes.io/instance of PersistentVolumeClaim data-demo-0") {
+	message := condition(c.waitReady(t), api.ConditionReady).Message
+	if !strings.Contains(message, "app.kubernetes.io/instance of PersistentVolumeClaim data-demo-0") {
 		t.Errorf("Ready does not name the label: %s", message)
 	}
+
 	c.checkUnchanged(t, 4*time.Second, c.waitUnchanged(t).ResourceVersion)
 }

@@ -45,16 +45,20 @@ func program(ctx context.Context, name string) (string, error) {
 		}
 		return path, nil
 	}
+
 	if path, ok := found.Load(name); ok {
 		return path.(string), nil
 	}
+
 	build := exec.CommandContext(ctx, "go", "run", ".", "tool", name)
 	build.Dir = "../../hack/devcluster"
 	build.Stderr = os.Stderr
 	out, err := build.Output()
 	if err != nil {
-		return "", fmt.Errorf("build %s with hack/devcluster: %w (or set %s to a directory that has it)", name, err, programsDir)
+		return "", fmt.Errorf("build %s with hack/devcluster: %w (or set %s to a directory that has it)",
+			name, err, programsDir)
 	}
+
 	path := strings.TrimSpace(string(out))
 	found.Store(name, path)
 	return path, nil
@@ -76,12 +80,14 @@ func start(ctx context.Context) (p *controlPlane, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p = &controlPlane{dir: dir}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.stop())
 		}
 	}()
+
 	ports, err := freePorts(3)
 	if err != nil {
 		return p, err
@@ -92,6 +98,7 @@ func start(ctx context.Context) (p *controlPlane, err error) {
 	if err := p.startAPI(ctx, ports[0], ports[2]); err != nil {
 		return p, err
 	}
+
 	return p, nil
 }
 
@@ -108,25 +115,35 @@ func (p *controlPlane) startAPI(ctx context.Context, etcd, port int) error {
 	if err != nil {
 		return err
 	}
+
 	policy, err := p.auditPolicy()
 	if err != nil {
 		return err
 	}
+
 	certs := filepath.Join(p.dir, "certs")
 	err = p.run(ctx, "kube-apiserver",
 		fmt.Sprintf("--etcd-servers=http://127.0.0.1:%d", etcd),
-		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprintf("--secure-port=%d", port), "--cert-dir="+certs,
-		"--endpoint-reconciler-type=none", "--authorization-mode=RBAC", "--token-auth-file="+filepath.Join(p.dir, "tokens.csv"),
-		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+key, "--service-account-signing-key-file="+key,
-		"--service-cluster-ip-range=10.96.0.0/16", "--enable-admission-plugins=OwnerReferencesPermissionEnforcement", // as on OpenShift
+		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprintf("--secure-port=%d",
+			port), "--cert-dir="+certs,
+		"--endpoint-reconciler-type=none", "--authorization-mode=RBAC",
+		"--token-auth-file="+filepath.Join(p.dir, "tokens.csv"),
+		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+key,
+		"--service-account-signing-key-file="+key,
+		// As on OpenShift.
+		"--service-cluster-ip-range=10.96.0.0/16", "--enable-admission-plugins=OwnerReferencesPermissionEnforcement",
 		"--audit-policy-file="+policy, "--audit-log-path="+p.audit)
 	if err != nil {
 		return err
 	}
+
 	p.admin = &rest.Config{
-		Host: fmt.Sprintf("https://127.0.0.1:%d", port), BearerToken: token, QPS: -1,
+		Host:            fmt.Sprintf("https://127.0.0.1:%d", port),
+		BearerToken:     token,
+		QPS:             -1,
 		TLSClientConfig: rest.TLSClientConfig{CAFile: filepath.Join(certs, "apiserver.crt")},
 	}
+
 	if p.kubeconfig, err = p.writeKubeconfig("admin", token); err != nil {
 		return err
 	}
@@ -137,15 +154,17 @@ func (p *controlPlane) startAPI(ctx context.Context, etcd, port int) error {
 func (p *controlPlane) writeKubeconfig(name, token string) (path string, err error) {
 	path = filepath.Join(p.dir, "kubeconfig-"+name)
 	return path, clientcmd.WriteToFile(clientcmdapi.Config{
-		Clusters:       map[string]*clientcmdapi.Cluster{"test": {Server: p.admin.Host, CertificateAuthority: p.admin.CAFile}},
+		Clusters: map[string]*clientcmdapi.Cluster{
+			"test": {Server: p.admin.Host, CertificateAuthority: p.admin.CAFile},
+		},
 		AuthInfos:      map[string]*clientcmdapi.AuthInfo{name: {Token: token}},
 		Contexts:       map[string]*clientcmdapi.Context{"test": {Cluster: "test", AuthInfo: name}},
 		CurrentContext: "test",
 	}, path)
 }
 
-// auditPolicy writes the audit policy: it logs each request of the operator's account once, when it is complete. The operators
-// inside this process only impersonate that account, so the log does not include their requests.
+// auditPolicy writes the audit policy: it logs each request of the operator's account once, when it is complete. The
+// operators inside this process only impersonate that account, so the log does not include their requests.
 func (p *controlPlane) auditPolicy() (policy string, err error) {
 	p.audit, policy = filepath.Join(p.dir, "audit.log"), filepath.Join(p.dir, "audit.yaml")
 	text := "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived, ResponseStarted]\n" +
@@ -153,12 +172,15 @@ func (p *controlPlane) auditPolicy() (policy string, err error) {
 	return policy, os.WriteFile(policy, []byte(text), 0o600)
 }
 
-// startControllers runs the controllers that create the Pods and claims of StatefulSets and Jobs, count disruptions, protect
-// claims in use and collect garbage. It must run after the CRDs are installed, so that the garbage collector knows them.
+// startControllers runs the controllers that create the Pods and claims of StatefulSets and Jobs, count disruptions,
+// protect claims in use and collect garbage. It must run after the CRDs are installed, so that the garbage collector
+// knows them.
 func (p *controlPlane) startControllers(ctx context.Context) error {
-	return p.run(ctx, "kube-controller-manager", "--kubeconfig="+p.kubeconfig, "--leader-elect=false", "--secure-port=0",
+	return p.run(ctx, "kube-controller-manager", "--kubeconfig="+p.kubeconfig, "--leader-elect=false",
+		"--secure-port=0",
 		"--kube-api-qps=500", "--kube-api-burst=500", // the tests do not depend on its rate limit
-		"--controllers=statefulset-controller,job-controller,disruption-controller,persistentvolumeclaim-protection-controller,garbage-collector-controller,serviceaccount-controller")
+		"--controllers=statefulset-controller,job-controller,disruption-controller,"+
+			"persistentvolumeclaim-protection-controller,garbage-collector-controller,serviceaccount-controller")
 }
 
 // secrets creates the key for ServiceAccount tokens and the token of the tests.
@@ -167,28 +189,35 @@ func (p *controlPlane) secrets() (key, token string, err error) {
 	if err != nil {
 		return "", "", err
 	}
+
 	der, err := x509.MarshalECPrivateKey(private)
 	if err != nil {
 		return "", "", err
 	}
+
 	key = filepath.Join(p.dir, "accounts.key")
 	if err := os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}), 0o600); err != nil {
 		return "", "", err
 	}
+
 	var bits [16]byte
 	if _, err := rand.Read(bits[:]); err != nil {
 		return "", "", err
 	}
+
 	token = hex.EncodeToString(bits[:])
-	return key, token, os.WriteFile(filepath.Join(p.dir, "tokens.csv"), []byte(token+`,admin,admin,"system:masters"`+"\n"), 0o600)
+	return key, token, os.WriteFile(filepath.Join(p.dir, "tokens.csv"),
+		[]byte(token+`,admin,admin,"system:masters"`+"\n"), 0o600)
 }
 
 // ready waits until the API server is ready or a child process has ended.
 func (p *controlPlane) ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
+
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
+
 	var last error
 	for {
 		if _, last = os.Stat(p.admin.CAFile); last == nil {
@@ -251,10 +280,13 @@ func (p *controlPlane) launch(name string, cmd *exec.Cmd) (*child, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.cmd.Stdout, c.cmd.Stderr = log, log
-	// The kernel kills the child when the thread that created it ends. So that thread must live until the child has ended.
+	// The kernel kills the child when the thread that created it ends. So that thread must live until the child has
+	// ended.
 	c.cmd.SysProcAttr = endWithParent()
 	started := make(chan error)
+
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
@@ -266,9 +298,11 @@ func (p *controlPlane) launch(name string, cmd *exec.Cmd) (*child, error) {
 			close(c.done)
 		}
 	}()
+
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("start %s: %w", cmd.Path, err)
 	}
+
 	p.children = append(p.children, c)
 	return c, nil
 }
@@ -291,7 +325,8 @@ func (c *child) stop(patience time.Duration) error {
 		return c.err
 	case <-time.After(patience):
 		c.kill()
-		return fmt.Errorf("%s has not ended %s after SIGTERM and was killed; the end of its log:\n%s", c.name, patience, c.tail())
+		return fmt.Errorf("%s has not ended %s after SIGTERM and was killed; the end of its log:\n%s",
+			c.name, patience, c.tail())
 	}
 }
 

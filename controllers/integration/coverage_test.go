@@ -12,8 +12,9 @@ import (
 	"strings"
 )
 
-// checkCoverage runs after all tests. It returns an error if a condition, reason, event or operation type of the API never
-// occurred, or if the operator never used a permission of its role. It checks nothing if only some tests were selected.
+// checkCoverage runs after all tests. It returns an error if a condition, reason, event or operation type of the API
+// never occurred, or if the operator never used a permission of its role. It checks nothing if only some tests were
+// selected.
 func (s *suite) checkCoverage(ctx context.Context) error {
 	if f := flag.Lookup("test.run"); f != nil && f.Value.String() != "" {
 		return nil
@@ -43,13 +44,15 @@ func (s *suite) checkCoverage(ctx context.Context) error {
 	}
 	if len(unseen)+len(unused) > 0 {
 		slices.Sort(unseen)
-		return fmt.Errorf("seed=%d: constants of api/v1alpha1 that no test covers: %v; permissions that no operator has used: %v", s.seed, unseen, unused)
+		return fmt.Errorf(
+			"seed=%d: constants of api/v1alpha1 that no test covers: %v; permissions that no operator has used: %v",
+			s.seed, unseen, unused)
 	}
 	return nil
 }
 
-// vocabulary returns the condition types, reasons, events and operation types that api/v1alpha1 declares, by the name of the
-// constant.
+// vocabulary returns the condition types, reasons, events and operation types that api/v1alpha1 declares, by the name
+// of the constant.
 func vocabulary() (map[string]string, error) {
 	words := map[string]string{}
 	for _, file := range []string{"vocabulary.go", "types.go"} {
@@ -62,17 +65,22 @@ func vocabulary() (map[string]string, error) {
 			if !ok || len(v.Values) != 1 {
 				return true
 			}
+
 			name := v.Names[0].Name
 			lit, ok := v.Values[0].(*ast.BasicLit)
-			if !ok || !slices.ContainsFunc([]string{"Condition", "Reason", "Event", "Operation"}, func(p string) bool { return strings.HasPrefix(name, p) }) {
+			if !ok || !slices.ContainsFunc([]string{"Condition", "Reason", "Event", "Operation"}, func(p string) bool {
+				return strings.HasPrefix(name, p)
+			}) {
 				return true
 			}
 			if word, err := strconv.Unquote(lit.Value); err == nil {
 				words[name] = word
 			}
+
 			return true
 		})
 	}
+
 	if len(words) < 30 {
 		return nil, fmt.Errorf("found only %d constants: this check no longer works", len(words))
 	}
@@ -85,8 +93,10 @@ func (s *suite) unusedPermissions(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.used.mu.Lock()
 	defer s.used.mu.Unlock()
+
 	var unused []string
 	for _, rule := range rules {
 		if slices.Contains(rule.APIGroups, "certificates.k8s.io") && !s.signerTested.Load() {
@@ -94,13 +104,16 @@ func (s *suite) unusedPermissions(ctx context.Context) ([]string, error) {
 		}
 		for _, resource := range rule.Resources {
 			for _, verb := range rule.Verbs {
-				used := slices.ContainsFunc(rule.APIGroups, func(group string) bool { return s.used.calls[apiRequest{verb, group, resource}] > 0 })
+				used := slices.ContainsFunc(rule.APIGroups, func(group string) bool {
+					return s.used.calls[apiRequest{verb, group, resource}] > 0
+				})
 				if !used && !indirect(verb, resource) {
 					unused = append(unused, verb+" "+resource)
 				}
 			}
 		}
 	}
+
 	return unused, nil
 }
 
@@ -118,7 +131,8 @@ func indirect(verb, resource string) bool {
 	case verb == "delete" && slices.Contains([]string{"services", "serviceaccounts", "poddisruptionbudgets"}, resource):
 		return true // needed to become the owner of an existing object, if the API server checks it
 	case verb == "create":
-		return resource != "pods/eviction" // to apply an object that does not exist is a patch request that also needs this permission
+		// To apply an object that does not exist is a patch request that also needs this permission.
+		return resource != "pods/eviction"
 	}
 	return false
 }

@@ -16,7 +16,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// crashes are the requests at which operators have crashed: just before the request, or just after it, with the response lost.
+// crashes are the requests at which operators have crashed: just before the request, or just after it, with the
+// response lost.
 type crashes struct {
 	mu sync.Mutex
 	at map[crash]bool
@@ -43,7 +44,13 @@ func (d *crashes) next(request string) (crashes, late bool) {
 // runCrashingOperators runs operators one after the other, each of which crashes after a few requests, until done
 // returns true. The last one keeps running until then. Each crashes just before a request, or just after it with the
 // response lost.
-func (c *cluster) runCrashingOperators(t *testing.T, rng *rand.Rand, choose func(request string) (crash, late bool), what string, done func() bool) {
+func (c *cluster) runCrashingOperators(
+	t *testing.T,
+	rng *rand.Rand,
+	choose func(request string) (crash, late bool),
+	what string,
+	done func() bool,
+) {
 	t.Helper()
 	over := time.After(waitLimit)
 	for !done() {
@@ -52,6 +59,7 @@ func (c *cluster) runCrashingOperators(t *testing.T, rng *rand.Rand, choose func
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		tick := time.NewTicker(turnInterval)
 		for alive := true; alive; {
 			select {
@@ -66,6 +74,7 @@ func (c *cluster) runCrashingOperators(t *testing.T, rng *rand.Rand, choose func
 				alive = !done()
 			}
 		}
+
 		tick.Stop()
 		died := f.lastRequest
 		if err := op.crash(); err != nil {
@@ -77,20 +86,25 @@ func (c *cluster) runCrashingOperators(t *testing.T, rng *rand.Rand, choose func
 	}
 }
 
-// TestOperatorCrashes runs the life cycle of a cluster with operators that crash between any two steps. Bootstrap, scaling,
-// replacement and rolling updates all complete, and nothing happens twice that must happen once.
+// TestOperatorCrashes runs the life cycle of a cluster with operators that crash between any two steps. Bootstrap,
+// scaling, replacement and rolling updates all complete, and nothing happens twice that must happen once.
 func TestOperatorCrashes(t *testing.T) {
 	d := &crashes{at: map[crash]bool{}}
 	t.Run("lives", func(t *testing.T) {
 		for n := range 3 {
-			t.Run(fmt.Sprint(n), func(t *testing.T) { c := newCluster(t, "replicas: 3"); c.testCrashes(t, d, uint64(n)) })
+			t.Run(fmt.Sprint(n), func(t *testing.T) {
+				c := newCluster(t, "replicas: 3")
+				c.testCrashes(t, d, uint64(n))
+			})
 		}
 	})
-	// Operators must have crashed before and after every kind of request. choose prefers requests at which none has crashed
-	// yet.
+	// Operators must have crashed before and after every kind of request. choose prefers requests at which none has
+	// crashed yet.
 	for _, effect := range []string{
-		"update raftclusters/status", "patch statefulsets", "patch services", "patch serviceaccounts", "patch poddisruptionbudgets",
-		"patch persistentvolumeclaims", "delete persistentvolumeclaims", "create pods/eviction", "delete statefulsets", "create secrets",
+		"update raftclusters/status", "patch statefulsets", "patch services", "patch serviceaccounts",
+		"patch poddisruptionbudgets",
+		"patch persistentvolumeclaims", "delete persistentvolumeclaims", "create pods/eviction", "delete statefulsets",
+		"create secrets",
 		"POST /v1/form", "POST /v1/change", "POST /v1/access", "POST /v1/open", "POST /v1/transfer",
 	} {
 		for _, late := range []bool{false, true} {
@@ -107,45 +121,61 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		return func() bool {
 			r := c.get(t)
 			ready := condition(r, api.ConditionReady)
-			return ready.Status == metav1.ConditionTrue && ready.ObservedGeneration == r.Generation && len(c.voters()) == voters
+			return ready.Status == metav1.ConditionTrue && ready.ObservedGeneration == r.Generation &&
+				len(c.voters()) == voters
 		}
 	}
+
 	c.runCrashingOperators(t, rng, d.next, "bootstrap", is(3))
 	id := c.get(t).Status.ClusterID
 	c.checkMembers(t, 3)
 	for _, size := range []int{5, 3} {
 		if size == 3 {
-			c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) { g.leader = members["demo-3"].member.disk.member })
+			c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
+				g.leader = members["demo-3"].member.disk.member
+			})
 		}
+
 		c.scale(t, size)
 		before := len(c.membershipChanges())
 		c.runCrashingOperators(t, rng, d.next, fmt.Sprintf("%d voters", size), is(size))
 		c.checkMembers(t, size)
-		joint := slices.DeleteFunc(c.membershipChanges()[before:], func(s string) bool { return !strings.ContainsAny(s, "^-") || strings.Contains(s, "+") })
+		joint := slices.DeleteFunc(c.membershipChanges()[before:], func(s string) bool {
+			return !strings.ContainsAny(s, "^-") || strings.Contains(s, "+")
+		})
 		if len(joint) != 1 {
 			t.Errorf("to %d in the changes %q, want one joint change", size, joint)
 		}
 	}
+
 	first := c.suite.world.ids(c.namespace)["demo-0"]
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
-	c.runCrashingOperators(t, rng, d.next, "pod 0 replaced", func() bool { return is(3)() && c.suite.world.ids(c.namespace)["demo-0"] != first })
+
+	c.runCrashingOperators(t, rng, d.next, "pod 0 replaced", func() bool {
+		return is(3)() && c.suite.world.ids(c.namespace)["demo-0"] != first
+	})
 	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runCrashingOperators(t, rng, d.next, "rolled", is(3))
 	c.checkMembers(t, 3)
 	before := c.podUIDs(t)
 	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}, storage: {size: 2Gi}}"); err != nil {
 		t.Fatal(err)
 	}
-	c.runCrashingOperators(t, rng, d.next, "larger volumes", func() bool { return is(3)() && c.templateVolumeSize(t) == "2Gi" })
+
+	c.runCrashingOperators(t, rng, d.next, "larger volumes", func() bool {
+		return is(3)() && c.templateVolumeSize(t) == "2Gi"
+	})
 	c.checkExpansion(t, 3, "2Gi", before)
 	c.checkMembers(t, 3)
 	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) || c.get(t).Status.ClusterID != id {
 		t.Errorf("clusters %v; it was %s", got, id)
 	}
+
 	c.checkStatusHistory(t)
 }
 
@@ -154,14 +184,18 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 // old operator resumes.
 func TestSuspendedOperatorDoesNotBootstrap(t *testing.T) {
 	for _, at := range []string{"update raftclusters/status", "POST /v1/form"} {
-		t.Run(strings.NewReplacer("/", "-", " ", "-").Replace(strings.ToLower(at)), func(t *testing.T) { testSuspendedOperator(t, at) })
+		t.Run(strings.NewReplacer("/", "-", " ", "-").Replace(strings.ToLower(at)),
+			func(t *testing.T) { testSuspendedOperator(t, at) })
 	}
 }
 
 func testSuspendedOperator(t *testing.T, at string) {
 	c := newCluster(t, "")
-	frozen, thaw, once := make(chan struct{}), make(chan struct{}), sync.Once{}
+	frozen := make(chan struct{})
+	thaw := make(chan struct{})
+	once := sync.Once{}
 	old := &crashPlan{remaining: -1}
+
 	old.block = func(label string) {
 		// The bootstrap member is persisted by the first status write after all Pods have reported empty volumes.
 		r := c.get(t)
@@ -175,39 +209,47 @@ func testSuspendedOperator(t *testing.T, at string) {
 			}
 		}
 	}
+
 	first, err := c.suite.startOperator(c.namespace, old, c.journal)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := first.crash(); err != nil {
 			t.Error(err)
 		}
 	})
+
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case <-frozen:
 	case <-time.After(waitLimit):
 		t.Fatalf("the first operator never reached %s", at)
 	}
+
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
 	before := c.suite.world.ids(c.namespace)["demo-0"]
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReplaced(t, "demo-0", before)
 	close(thaw)
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
 	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) || c.get(t).Status.ClusterID != id {
 		t.Errorf("clusters %v, status says %s; it was %s", got, c.get(t).Status.ClusterID, id)
 	}
+
 	c.checkMembers(t, 3)
 }
 
-// TestOneOperatorWorksAtATime runs two operators with leader election: the second does nothing until the first has stopped.
+// TestOneOperatorWorksAtATime runs two operators with leader election: the second does nothing until the first has
+// stopped.
 func TestOneOperatorWorksAtATime(t *testing.T) {
 	c := newCluster(t, "")
 	elect := func(o *controllers.Options) { o.LeaderElect, o.LeaseName = true, "election-test" }
@@ -215,17 +257,20 @@ func TestOneOperatorWorksAtATime(t *testing.T) {
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 	idle := &logTail{}
 	second, err := c.suite.startOperator(c.namespace, &crashPlan{remaining: -1}, idle, elect)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := second.crash(); err != nil {
 			t.Error(err)
 		}
 	})
+
 	c.scale(t, 5)
 	c.waitReady(t)
 	if strings.Contains(idle.tail(1000), "step=") {
@@ -234,6 +279,7 @@ func TestOneOperatorWorksAtATime(t *testing.T) {
 	if err := first.stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	first.done <- nil
 	c.scale(t, 3)
 	c.waitReady(t)

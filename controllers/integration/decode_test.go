@@ -15,7 +15,8 @@ import (
 func TestQuantitiesThatCannotBeDecoded(t *testing.T) {
 	c := newCluster(t, "")
 	for _, spec := range []string{
-		`{resources: {requests: {cpu: "1e1.5"}}}`, `{resources: {limits: {cpu: "1e-2000000000"}}}`, `{storage: {size: "1e1.5"}}`,
+		`{resources: {requests: {cpu: "1e1.5"}}}`, `{resources: {limits: {cpu: "1e-2000000000"}}}`,
+		`{storage: {size: "1e1.5"}}`,
 		`{topologySpreadConstraints: [{maxSkew: 3000000000, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}`,
 	} {
 		if err := c.apply(t.Context(), spec); err == nil {
@@ -24,8 +25,8 @@ func TestQuantitiesThatCannotBeDecoded(t *testing.T) {
 	}
 }
 
-// TestUndecodableRaftCluster checks that a RaftCluster that the operator cannot decode does not prevent it from reconciling
-// the others, neither while it runs nor after a restart.
+// TestUndecodableRaftCluster checks that a RaftCluster that the operator cannot decode does not prevent it from
+// reconciling the others, neither while it runs nor after a restart.
 func TestUndecodableRaftCluster(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	op := c.runOperator(t)
@@ -35,23 +36,30 @@ func TestUndecodableRaftCluster(t *testing.T) {
 	if err := bad.apply(t.Context(), "{replicas: 1, paused: true}"); err != nil {
 		t.Fatal(err)
 	}
+
 	o := observe.Raw()
 	o.SetNamespace(c.namespace)
 	o.SetName(bad.name)
+
 	// The API server accepts a timestamp with a lower-case z, and Go does not.
-	status := `{"status":{"replicas":0,"readyReplicas":0,"votingMembers":0,"learners":0,"updatedReplicas":0,"conditions":[
+	status := `{"status":{"replicas":0,"readyReplicas":0,"votingMembers":0,"learners":0,"updatedReplicas":0,
+		"conditions":[
 		{"type":"Odd","status":"True","reason":"Odd","message":"","lastTransitionTime":"2026-01-02t03:04:05z"}]}}`
-	if err := c.suite.api.Status().Patch(t.Context(), o, client.RawPatch("application/merge-patch+json", []byte(status))); err != nil {
+	err := c.suite.api.Status().Patch(t.Context(), o, client.RawPatch("application/merge-patch+json", []byte(status)))
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { // a typed list of all RaftClusters fails while it exists
 		if err := c.suite.api.Delete(context.Background(), o); err != nil {
 			t.Error(err)
 		}
 	})
+
 	if _, err := observe.Decode(o); err == nil {
 		t.Fatal("the RaftCluster can be decoded")
 	}
+
 	grown := func(n int32) func(*api.RaftCluster) bool {
 		return func(r *api.RaftCluster) bool { return r.Status.VotingMembers == n && r.Status.ReadyReplicas == n }
 	}
@@ -60,6 +68,7 @@ func TestUndecodableRaftCluster(t *testing.T) {
 	if err := op.stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	op.done <- nil
 	c.runOperator(t)
 	c.scale(t, 1)

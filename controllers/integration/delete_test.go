@@ -16,7 +16,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// TestDelete deletes a RaftCluster: its objects are deleted with it, and its volumes are kept or deleted as the spec says.
+// TestDelete deletes a RaftCluster: its objects are deleted with it, and its volumes are kept or deleted as the spec
+// says.
 func TestDelete(t *testing.T) {
 	for policy, left := range map[string]int{"Retain": 3, "Delete": 0} {
 		t.Run(policy, func(t *testing.T) {
@@ -28,8 +29,10 @@ func TestDelete(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			c.checkNoEvent(t, api.EventQuorumLost)
 			c.waitRootsDeleted(t)
+
 			err = wait(t.Context(), waitLimit, "the claims", func() error {
 				if n := len(c.claims(t)); n != left {
 					return fmt.Errorf("%d claims, want %d", n, left)
@@ -39,23 +42,26 @@ func TestDelete(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			c.recreate(t, left > 0, id, born)
 		})
 	}
 }
 
-// recreate recreates the RaftCluster. If the volumes were kept, it is the same cluster with the same members, otherwise a new
-// one.
+// recreate recreates the RaftCluster. If the volumes were kept, it is the same cluster with the same members, otherwise
+// a new one.
 func (c *cluster) recreate(t *testing.T, kept bool, id string, born map[string]string) {
 	t.Helper()
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
 	}
+
 	now := c.waitReady(t).Status.ClusterID
 	c.checkMembers(t, 3)
 	if (now == id) != kept {
 		t.Errorf("volumes kept: %v; the cluster was %s and is %s", kept, id, now)
 	}
+
 	for name, is := range c.suite.world.ids(c.namespace) {
 		if (born[name] == is) != kept {
 			t.Errorf("volumes kept: %v; %s was %s and is %s", kept, name, born[name], is)
@@ -79,7 +85,9 @@ func (c *cluster) checkNoEvent(t *testing.T, reason string) {
 
 // remainingObjects returns an error while objects of the operator exist in the namespace.
 func (c *cluster) remainingObjects(t *testing.T) error {
-	for _, list := range []client.ObjectList{&appsv1.StatefulSetList{}, &corev1.PodList{}, &corev1.ServiceList{}, &policyv1.PodDisruptionBudgetList{}} {
+	for _, list := range []client.ObjectList{
+		&appsv1.StatefulSetList{}, &corev1.PodList{}, &corev1.ServiceList{}, &policyv1.PodDisruptionBudgetList{},
+	} {
 		if err := c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace)); err != nil {
 			return err
 		}
@@ -100,12 +108,16 @@ func TestOrphansAreAdopted(t *testing.T) {
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
 	}
-	if r := c.waitReady(t); r.UID == old.UID || r.Status.ClusterID != old.Status.ClusterID || !maps.Equal(c.podUIDs(t), pods) {
-		t.Errorf("cluster %s with Pods %v was taken over as %s with %v", old.Status.ClusterID, pods, r.Status.ClusterID, c.podUIDs(t))
+
+	r := c.waitReady(t)
+	if r.UID == old.UID || r.Status.ClusterID != old.Status.ClusterID || !maps.Equal(c.podUIDs(t), pods) {
+		t.Errorf("cluster %s with Pods %v was taken over as %s with %v",
+			old.Status.ClusterID, pods, r.Status.ClusterID, c.podUIDs(t))
 	}
 	if string(c.roots(t).Data["member-root.crt"]) != root {
 		t.Error("the roots were replaced")
 	}
+
 	c.checkMembers(t, 3)
 }
 
@@ -118,8 +130,11 @@ func TestObjectsAreRestored(t *testing.T) {
 	c.kubectl(t, "patch", "service", "demo-peer", "--type=merge", "-p", `{"spec":{"publishNotReadyAddresses":false}}`)
 	c.kubectl(t, "delete", "pdb", "demo")
 	c.kubectl(t, "delete", "statefulset", "demo", "--cascade=orphan")
+
 	err := wait(t.Context(), waitLimit, "all objects are restored", func() error {
-		peers, budget, set := &corev1.Service{}, &policyv1.PodDisruptionBudget{}, &appsv1.StatefulSet{}
+		peers := &corev1.Service{}
+		budget := &policyv1.PodDisruptionBudget{}
+		set := &appsv1.StatefulSet{}
 		demo := client.ObjectKey{Namespace: c.namespace, Name: "demo"}
 		err := errors.Join(
 			c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: "demo-peer"}, peers),
@@ -127,24 +142,30 @@ func TestObjectsAreRestored(t *testing.T) {
 		if err != nil {
 			return err
 		}
+
 		if !peers.Spec.PublishNotReadyAddresses || *set.Spec.Replicas != 3 || set.DeletionTimestamp != nil {
-			return fmt.Errorf("the Service is %v, the StatefulSet has %d", peers.Spec.PublishNotReadyAddresses, *set.Spec.Replicas)
+			return fmt.Errorf("the Service is %v, the StatefulSet has %d",
+				peers.Spec.PublishNotReadyAddresses, *set.Spec.Replicas)
 		}
+
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 }
 
-// TestStatefulSetScaledByOthers checks that another client that scales the StatefulSet neither removes nor adds a member.
+// TestStatefulSetScaledByOthers checks that another client that scales the StatefulSet neither removes nor adds a
+// member.
 func TestStatefulSetScaledByOthers(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
 	born := c.suite.world.ids(c.namespace)
+
 	for _, n := range []string{"1", "2", "5"} {
 		version := c.get(t).ResourceVersion
 		c.kubectl(t, "scale", "statefulset/demo", "--replicas="+n)
@@ -159,8 +180,9 @@ func TestStatefulSetScaledByOthers(t *testing.T) {
 	}
 }
 
-// TestRecreatedAtOnce deletes a RaftCluster and recreates it before its objects are deleted, as kubectl replace --force and
-// Argo CD's Replace do. The new one waits for the deletion. If the volumes are deleted with the old one, it is a new cluster.
+// TestRecreatedAtOnce deletes a RaftCluster and recreates it before its objects are deleted, as kubectl replace --force
+// and Argo CD's Replace do. The new one waits for the deletion. If the volumes are deleted with the old one, it is a
+// new cluster.
 func TestRecreatedAtOnce(t *testing.T) {
 	for _, policy := range []string{"Retain", "Delete"} {
 		t.Run(policy, func(t *testing.T) {
@@ -173,26 +195,29 @@ func TestRecreatedAtOnce(t *testing.T) {
 				if err := c.apply(t.Context(), spec); err != nil {
 					t.Fatal(err)
 				}
+
 				r := c.waitFor(t, "Ready again", func(r *api.RaftCluster) bool {
 					return r.UID != old.UID && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 				})
 				c.checkMembers(t, 3)
 				if kept := policy == "Retain"; (r.Status.ClusterID == old.Status.ClusterID) != kept {
-					t.Errorf("volumes kept: %v; the cluster was %s and is %s", kept, old.Status.ClusterID, r.Status.ClusterID)
+					t.Errorf("volumes kept: %v; the cluster was %s and is %s",
+						kept, old.Status.ClusterID, r.Status.ClusterID)
 				}
 			}
 		})
 	}
 }
 
-// TestLabelOfTheStatefulSetRemoved removes the label without which the cache does not hold the StatefulSet. The operator
-// restores it and continues to manage the cluster.
+// TestLabelOfTheStatefulSetRemoved removes the label without which the cache does not hold the StatefulSet. The
+// operator restores it and continues to manage the cluster.
 func TestLabelOfTheStatefulSetRemoved(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
 	set := c.statefulSet(t)
 	c.kubectl(t, "label", "statefulset/demo", api.LabelCluster+"-")
+
 	err := wait(t.Context(), waitLimit, "the label is back", func() error {
 		if now := c.statefulSet(t); now.Labels[api.LabelCluster] != "demo" || now.UID != set.UID {
 			return fmt.Errorf("labels %v of %s, which was %s", now.Labels, now.UID, set.UID)
@@ -202,6 +227,9 @@ func TestLabelOfTheStatefulSetRemoved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.scale(t, 5)
-	c.waitFor(t, "five members", func(r *api.RaftCluster) bool { return r.Status.VotingMembers == 5 && r.Status.ReadyReplicas == 5 })
+	c.waitFor(t, "five members", func(r *api.RaftCluster) bool {
+		return r.Status.VotingMembers == 5 && r.Status.ReadyReplicas == 5
+	})
 }

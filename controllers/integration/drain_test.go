@@ -24,8 +24,8 @@ func (c *cluster) evict(t *testing.T, name string) {
 	}
 }
 
-// TestDrainOfOneMember checks that the disruption budget of a single member does not block the drain of its node forever, and
-// that the member comes back.
+// TestDrainOfOneMember checks that the disruption budget of a single member does not block the drain of its node
+// forever, and that the member comes back.
 func TestDrainOfOneMember(t *testing.T) {
 	c := newCluster(t, "{replicas: 1}")
 	c.runOperator(t)
@@ -44,9 +44,11 @@ func TestDrainBeforeTheClusterForms(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runOperator(t)
 	c.waitFor(t, "waiting for demo-0 alone", func(r *api.RaftCluster) bool {
-		return len(r.Status.Members) == 3 && r.Status.Members[1].Role == "unjoined" && r.Status.Members[2].Role == "unjoined"
+		return len(r.Status.Members) == 3 && r.Status.Members[1].Role == "unjoined" &&
+			r.Status.Members[2].Role == "unjoined"
 	})
 	c.evict(t, "demo-1")
 	c.evict(t, "demo-2")
@@ -61,10 +63,12 @@ func TestOwnDisruptionBudget(t *testing.T) {
 	c.create(t, c.budget("everything"))
 	c.runOperator(t)
 	c.waitReady(t)
+
 	err := wait(t.Context(), waitLimit, "a budget that requires no Pods", func() error {
 		own := &policyv1.PodDisruptionBudget{}
 		err := c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, own)
-		if s := own.Status; err == nil && (s.ObservedGeneration != own.Generation || s.DesiredHealthy > s.CurrentHealthy) {
+		s := own.Status
+		if err == nil && (s.ObservedGeneration != own.Generation || s.DesiredHealthy > s.CurrentHealthy) {
 			err = fmt.Errorf("its status is %+v", s)
 		}
 		return err
@@ -72,16 +76,19 @@ func TestOwnDisruptionBudget(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+
 	for i, spec := range []string{
 		"{replicas: 3, disruptionBudget: None, annotations: {note: rolled}}",
-		"{replicas: 3, disruptionBudget: None, service: {type: NodePort, annotations: {a: b}, ipFamilyPolicy: PreferDualStack}}",
+		"{replicas: 3, disruptionBudget: None, service: {type: NodePort, annotations: {a: b}, ipFamilyPolicy: " +
+			"PreferDualStack}}",
 		"{replicas: 3, disruptionBudget: None}",
 	} {
 		if err := c.apply(t.Context(), spec); err != nil {
 			t.Fatal(err)
 		}
 		c.waitFor(t, fmt.Sprintf("edit %d has taken effect", i), func(r *api.RaftCluster) bool {
-			return condition(r, api.ConditionReady).Status == metav1.ConditionTrue && r.Status.UpdatedReplicas == 3 && r.Status.ObservedGeneration == r.Generation
+			return condition(r, api.ConditionReady).Status == metav1.ConditionTrue && r.Status.UpdatedReplicas == 3 &&
+				r.Status.ObservedGeneration == r.Generation
 		})
 	}
 }

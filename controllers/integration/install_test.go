@@ -27,15 +27,18 @@ func TestManifest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	render := exec.CommandContext(t.Context(), "../../hack/scripts/manifest.sh", "example.org:5000/raftsman:v9", file)
 	render.Env = append(os.Environ(), "PATH="+filepath.Dir(path)+":"+os.Getenv("PATH"))
 	if out, err := render.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	kinds := checkInstall(t, string(text), "example.org:5000/raftsman:v9")
 	want := []string{
 		"ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole", "ClusterRole",
@@ -46,6 +49,7 @@ func TestManifest(t *testing.T) {
 	if !slices.Equal(kinds, want) {
 		t.Errorf("the manifest holds %v, want %v", kinds, want)
 	}
+
 	dryRun(t, text)
 }
 
@@ -56,8 +60,10 @@ func TestChartOnTheAPIServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, set := range []string{"image.tag=v9", "image.tag=v9,watchNamespaces={default,raftsman-system},replicas=2"} {
-		render := exec.CommandContext(t.Context(), path, "template", "raftsman", "../../charts/raftsman", "--namespace=raftsman-system", "--set="+set)
+		render := exec.CommandContext(t.Context(), path, "template", "raftsman", "../../charts/raftsman",
+			"--namespace=raftsman-system", "--set="+set)
 		var text, problems bytes.Buffer
 		render.Stdout, render.Stderr = &text, &problems
 		if err := render.Run(); err != nil {
@@ -79,14 +85,17 @@ func checkInstall(t *testing.T, text, image string) (kinds []string) {
 		if o.Object == nil {
 			continue
 		}
+
 		kinds = append(kinds, o.GetKind())
 		if o.GetKind() != "Deployment" {
 			continue
 		}
+
 		d := &appsv1.Deployment{}
 		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, d); err != nil {
 			t.Fatal(err)
 		}
+
 		checkRestricted(t, d)
 		c := d.Spec.Template.Spec.Containers[0]
 		members := ""
@@ -95,10 +104,12 @@ func checkInstall(t *testing.T, text, image string) (kinds []string) {
 				members = e.Value
 			}
 		}
+
 		if c.Image != image || members != image {
 			t.Errorf("the operator runs %s and gives members %s, want %s for both", c.Image, members, image)
 		}
 	}
+
 	slices.Sort(kinds)
 	return kinds
 }
@@ -106,7 +117,10 @@ func checkInstall(t *testing.T, text, image string) (kinds []string) {
 // checkRestricted checks that the operator's Pod is admitted to a namespace with the restricted Pod Security Standard.
 func checkRestricted(t *testing.T, d *appsv1.Deployment) {
 	t.Helper()
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "raftsman-system", Name: "operator-trial"}, Spec: d.Spec.Template.Spec}
+	pod := &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "raftsman-system", Name: "operator-trial"},
+		Spec:       d.Spec.Template.Spec,
+	}
 	pod.Spec.ServiceAccountName = "default"
 	if err := shared.api.Create(t.Context(), pod, client.DryRunAll); err != nil {
 		t.Errorf("the operator's Pod: %v", err)
@@ -120,7 +134,8 @@ func dryRun(t *testing.T, text []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	apply := exec.CommandContext(t.Context(), path, "--kubeconfig="+shared.plane.kubeconfig, "apply", "--server-side", "--force-conflicts", "--dry-run=server", "--validate=strict", "-f", "-")
+	apply := exec.CommandContext(t.Context(), path, "--kubeconfig="+shared.plane.kubeconfig, "apply", "--server-side",
+		"--force-conflicts", "--dry-run=server", "--validate=strict", "-f", "-")
 	apply.Stdin = bytes.NewReader(text)
 	if out, err := apply.CombinedOutput(); err != nil {
 		t.Error(fmt.Errorf("%w\n%s", err, out))
@@ -134,6 +149,7 @@ func TestSamples(t *testing.T) {
 	if err != nil || len(samples) < 2 {
 		t.Fatalf("%d samples: %v", len(samples), err)
 	}
+
 	for _, file := range samples {
 		text, err := os.ReadFile(file)
 		if err != nil {

@@ -17,7 +17,8 @@ func (c *cluster) waitReplaced(t *testing.T, pod, old string) {
 	t.Helper()
 	c.waitFor(t, pod+" under a new ID", func(r *api.RaftCluster) bool {
 		i := slices.IndexFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.Name == pod })
-		return i >= 0 && r.Status.Members[i].ID != old && r.Status.Members[i].Role != "unjoined" && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
+		return i >= 0 && r.Status.Members[i].ID != old && r.Status.Members[i].Role != "unjoined" &&
+			condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 	})
 }
 
@@ -34,8 +35,8 @@ func (c *cluster) clusterIDs() []string {
 	return ids
 }
 
-// TestLostDisks deletes Pods with their disks, including Pod 0. The members are replaced with new IDs, by one joint change
-// each, and no second cluster is bootstrapped.
+// TestLostDisks deletes Pods with their disks, including Pod 0. The members are replaced with new IDs, by one joint
+// change each, and no second cluster is bootstrapped.
 func TestLostDisks(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -47,16 +48,22 @@ func TestLostDisks(t *testing.T) {
 		}
 		c.waitReplaced(t, pod, old)
 		c.checkMembers(t, 3)
-		if now := c.membershipChanges()[changes:]; len(now) != 2 || !strings.Contains(now[1], "^"+pod) || !strings.Contains(now[1], "-"+pod) {
-			t.Errorf("replacing %s took the changes %q: want one that adds, and one that promotes and removes", pod, now)
+		now := c.membershipChanges()[changes:]
+		if len(now) != 2 || !strings.Contains(now[1], "^"+pod) || !strings.Contains(now[1], "-"+pod) {
+			t.Errorf("replacing %s took the changes %q: want one that adds, and one that promotes and removes",
+				pod, now)
 		}
 	}
+
 	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) || c.get(t).Status.ClusterID != id {
 		t.Errorf("clusters %v, status says %s; it was %s", got, c.get(t).Status.ClusterID, id)
 	}
-	if r := c.get(t); r.Status.BootstrapMember != "" && r.Status.BootstrapMember == c.suite.world.ids(c.namespace)["demo-0"] {
+
+	r := c.get(t)
+	if r.Status.BootstrapMember != "" && r.Status.BootstrapMember == c.suite.world.ids(c.namespace)["demo-0"] {
 		t.Errorf("the new Pod 0 has the ID of the first member: %s", describe(r))
 	}
+
 	c.checkStatusHistory(t)
 }
 
@@ -66,14 +73,17 @@ func TestPodsDeleted(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	born := c.suite.world.ids(c.namespace)
+
 	for _, pods := range [][]string{{"demo-2"}, podNames(3)} {
 		uids := map[string]types.UID{}
 		for _, p := range pods {
 			uids[p] = c.pod(t, p).UID
 		}
+
 		if err := c.suite.world.deletePods(t.Context(), c.namespace, pods...); err != nil {
 			t.Fatal(err)
 		}
+
 		c.waitFor(t, "other Pods", func(r *api.RaftCluster) bool {
 			for name, old := range uids {
 				if now := c.pod(t, name); now.UID == "" || now.UID == old {
@@ -82,12 +92,14 @@ func TestPodsDeleted(t *testing.T) {
 			}
 			return r.Status.ReadyReplicas == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 		})
+
 		for name, id := range c.suite.world.ids(c.namespace) {
 			if born[name] != id {
 				t.Errorf("%s was %s and is %s", name, born[name], id)
 			}
 		}
 	}
+
 	c.checkMembers(t, 3)
 }
 
@@ -105,18 +117,21 @@ func TestDamagedDisk(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	old := c.suite.world.ids(c.namespace)["demo-1"]
-	c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) { members["demo-1"].member.disk.corrupt = true })
+	c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) {
+		members["demo-1"].member.disk.corrupt = true
+	})
 	c.waitReplaced(t, "demo-1", old)
 	c.checkMembers(t, 3)
 }
 
-// TestQuorumLostAndBack makes two of three members unreachable. The operator reports the lost quorum and changes nothing.
-// When the members are back, the cluster is Ready again.
+// TestQuorumLostAndBack makes two of three members unreachable. The operator reports the lost quorum and changes
+// nothing. When the members are back, the cluster is Ready again.
 func TestQuorumLostAndBack(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
 	born := c.suite.world.ids(c.namespace)
+
 	set := func(lost bool) {
 		for _, pod := range []string{"demo-1", "demo-2"} {
 			c.suite.world.disconnect(c.namespace, pod, lost)
@@ -127,24 +142,33 @@ func TestQuorumLostAndBack(t *testing.T) {
 			}
 		})
 	}
+
 	set(true)
 	lost := c.waitFor(t, "QuorumLost", func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionAvailable).Reason == api.ReasonQuorumLost && condition(r, api.ConditionAvailable).Status == metav1.ConditionFalse
+		return condition(r, api.ConditionAvailable).Reason == api.ReasonQuorumLost &&
+			condition(r, api.ConditionAvailable).Status == metav1.ConditionFalse
 	})
-	if condition(lost, api.ConditionDegraded).Status != metav1.ConditionTrue || condition(lost, api.ConditionReady).Status == metav1.ConditionTrue {
+	if condition(lost, api.ConditionDegraded).Status != metav1.ConditionTrue ||
+		condition(lost, api.ConditionReady).Status == metav1.ConditionTrue {
 		t.Errorf("without a quorum: %s", describe(lost))
 	}
+
 	c.waitFor(t, "the state of every disk", func(r *api.RaftCluster) bool {
 		message, reported := condition(r, api.ConditionAvailable).Message, 0
 		for _, m := range r.Status.Members {
-			if strings.Contains(message, m.Name) && strings.Contains(message, "member "+born[m.Name]) && m.ID == born[m.Name] {
+			if strings.Contains(message, m.Name) && strings.Contains(message, "member "+born[m.Name]) &&
+				m.ID == born[m.Name] {
 				reported++
 			}
 		}
+
 		left := slices.IndexFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.Name == "demo-0" })
-		return reported == 3 && strings.Contains(message, "demo-2 does not answer") && left >= 0 && r.Status.Members[left].LastKnownState != nil &&
-			r.Status.Members[left].LastKnownState.Boot > 0 && r.Status.Members[left].LastKnownState.Term > 0 && r.Status.Members[left].LastKnownState.LastIndex > 1
+		return reported == 3 && strings.Contains(message, "demo-2 does not answer") && left >= 0 &&
+			r.Status.Members[left].LastKnownState != nil &&
+			r.Status.Members[left].LastKnownState.Boot > 0 && r.Status.Members[left].LastKnownState.Term > 0 &&
+			r.Status.Members[left].LastKnownState.LastIndex > 1
 	})
+
 	set(false)
 	c.waitReady(t)
 	c.checkMembers(t, 3)
@@ -155,8 +179,8 @@ func TestQuorumLostAndBack(t *testing.T) {
 	}
 }
 
-// TestMajorityOfDisksLost checks that the cluster is stalled if a majority has lost its data, and that the operator repairs
-// nothing by itself.
+// TestMajorityOfDisksLost checks that the cluster is stalled if a majority has lost its data, and that the operator
+// repairs nothing by itself.
 func TestMajorityOfDisksLost(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -164,6 +188,7 @@ func TestMajorityOfDisksLost(t *testing.T) {
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-1", "demo-2"); err != nil {
 		t.Fatal(err)
 	}
+
 	r := c.waitFor(t, "Stalled by QuorumLost", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonQuorumLost
 	})
@@ -183,6 +208,7 @@ func TestAllDisksLost(t *testing.T) {
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, podNames(3)...); err != nil {
 		t.Fatal(err)
 	}
+
 	r := c.waitFor(t, "AllMembersLost", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonAllMembersLost
 	})
@@ -198,9 +224,13 @@ func TestMemberOfAnotherCluster(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
+
 	stray := func(cluster string) {
-		c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) { members["demo-1"].member.disk.cluster = cluster })
+		c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) {
+			members["demo-1"].member.disk.cluster = cluster
+		})
 	}
+
 	stray("00000000deadbeef")
 	c.waitFor(t, "ClusterIDMismatch", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonClusterIDMismatch
@@ -215,6 +245,7 @@ func TestOneMemberDown(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
+
 	c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
 		for name, p := range members {
 			if p.member.disk.member != g.leader && name != "demo-0" {
@@ -223,17 +254,19 @@ func TestOneMemberDown(t *testing.T) {
 			}
 		}
 	})
+
 	r := c.waitFor(t, "Degraded", func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionDegraded).Status == metav1.ConditionTrue && condition(r, api.ConditionDegraded).Reason == api.ReasonMemberUnhealthy
+		return condition(r, api.ConditionDegraded).Status == metav1.ConditionTrue &&
+			condition(r, api.ConditionDegraded).Reason == api.ReasonMemberUnhealthy
 	})
 	if condition(r, api.ConditionAvailable).Status != metav1.ConditionTrue {
 		t.Errorf("one member down: %s", describe(r))
 	}
 }
 
-// TestClaimDeletedUnderARunningMember deletes the claim of a running member. Kubernetes keeps the claim until the Pod stops,
-// so its data is lost at the next restart. The operator replaces the member before that. With a single member it changes
-// nothing.
+// TestClaimDeletedUnderARunningMember deletes the claim of a running member. Kubernetes keeps the claim until the Pod
+// stops, so its data is lost at the next restart. The operator replaces the member before that. With a single member it
+// changes nothing.
 func TestClaimDeletedUnderARunningMember(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -244,9 +277,11 @@ func TestClaimDeletedUnderARunningMember(t *testing.T) {
 		c.waitReplaced(t, pod, old)
 		c.checkMembers(t, 3)
 	}
+
 	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) {
 		t.Errorf("clusters %v; it was %s", got, id)
 	}
+
 	c.scale(t, 1)
 	c.waitReady(t)
 	c.checkMembers(t, 1)
@@ -255,8 +290,10 @@ func TestClaimDeletedUnderARunningMember(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 1, annotations: {note: new}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "a warning", func(r *api.RaftCluster) bool {
-		return strings.Contains(condition(r, api.ConditionReady).Message, "volume claim data-demo-0 is being deleted, and its data is lost when the Pod stops")
+		return strings.Contains(condition(r, api.ConditionReady).Message,
+			"volume claim data-demo-0 is being deleted, and its data is lost when the Pod stops")
 	})
 	if now := c.suite.world.ids(c.namespace); now["demo-0"] != before["demo-0"] {
 		t.Errorf("the only member was %v and is %v", before, now)

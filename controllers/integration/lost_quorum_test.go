@@ -17,7 +17,9 @@ import (
 
 // recoverySpec returns the spec of a cluster of three that is recovered from demo-1.
 func recoverySpec(id, confirm string) string {
-	return fmt.Sprintf("{replicas: 3, recovery: {clusterID: '%s', survivor: demo-1, abandon: [demo-2, demo-0], confirm: '%s'}}", id, confirm)
+	return fmt.Sprintf(
+		"{replicas: 3, recovery: {clusterID: '%s', survivor: demo-1, abandon: [demo-2, demo-0], confirm: '%s'}}",
+		id, confirm)
 }
 
 // breakMajority makes the disks of all members except demo-1 unreadable, and returns a function that repairs them.
@@ -25,7 +27,9 @@ func (c *cluster) breakMajority() (repair func()) {
 	var a, b *disk
 	c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
 		a, b = members["demo-0"].member.disk, members["demo-2"].member.disk
-		a.corrupt, b.corrupt, g.leader = true, true, ""
+		a.corrupt = true
+		b.corrupt = true
+		g.leader = ""
 	})
 	return func() {
 		c.suite.world.withGroup(c.namespace, func(*group, map[string]*process) { a.corrupt, b.corrupt = false, false })
@@ -37,35 +41,44 @@ func (c *cluster) waitPlan(t *testing.T, earlier string) string {
 	t.Helper()
 	return c.waitFor(t, "a new plan", func(r *api.RaftCluster) bool {
 		p := r.Status.Recovery
-		return p != nil && p.Phase == api.PhasePlanned && p.Plan != earlier && condition(r, api.ConditionReady).Reason == api.ReasonRecoveryPlanned
+		return p != nil && p.Phase == api.PhasePlanned && p.Plan != earlier &&
+			condition(r, api.ConditionReady).Reason == api.ReasonRecoveryPlanned
 	}).Status.Recovery.Plan
 }
 
-// TestRecoveryNotPerformed checks refusals, a confirmation of outdated facts, and a quorum that returns. None of them stops a Pod.
+// TestRecoveryNotPerformed checks refusals, a confirmation of outdated facts, and a quorum that returns. None of them
+// stops a Pod.
 func TestRecoveryNotPerformed(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
 	pods, repair := c.podUIDs(t), c.breakMajority()
+
 	for quote, spec := range map[string]string{
-		"status.clusterID is " + id:       recoverySpec("00000000000000ab", ""),
-		"demo-0 does not answer":          "{replicas: 3, recovery: {clusterID: '" + id + "', survivor: demo-0, abandon: [demo-1, demo-2]}}",
-		"set abandon to [demo-0, demo-2]": "{replicas: 3, recovery: {clusterID: '" + id + "', survivor: demo-1, abandon: [demo-2]}}",
+		"status.clusterID is " + id: recoverySpec("00000000000000ab", ""),
+		"demo-0 does not answer": "{replicas: 3, recovery: {clusterID: '" + id +
+			"', survivor: demo-0, abandon: [demo-1, demo-2]}}",
+		"set abandon to [demo-0, demo-2]": "{replicas: 3, recovery: {clusterID: '" + id +
+			"', survivor: demo-1, abandon: [demo-2]}}",
 	} {
 		c.setSpec(t, spec)
 		c.waitReason(t, api.ReasonRecoveryRefused, quote)
 	}
+
 	c.setSpec(t, recoverySpec(id, ""))
 	first := c.waitPlan(t, "")
-	if evidence := c.get(t).Status.Recovery.Evidence; len(evidence) != 3 || !strings.Contains(evidence[1], "last answered at") {
+	evidence := c.get(t).Status.Recovery.Evidence
+	if len(evidence) != 3 || !strings.Contains(evidence[1], "last answered at") {
 		t.Errorf("the evidence lacks the last report of demo-0: %q", evidence)
 	}
+
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.commit++ })
 	c.setSpec(t, recoverySpec(id, first))
 	c.waitPlan(t, first)
 	c.waitReason(t, api.ReasonRecoveryPlanned, "is not the current plan")
 	repair()
-	if r := c.waitReady(t); r.Status.Recovery != nil || r.Status.ClusterID != id || fmt.Sprint(c.podUIDs(t)) != fmt.Sprint(pods) {
+	r := c.waitReady(t)
+	if r.Status.Recovery != nil || r.Status.ClusterID != id || fmt.Sprint(c.podUIDs(t)) != fmt.Sprint(pods) {
 		t.Errorf("after the quorum has returned: %s", describe(r))
 	}
 }
@@ -80,24 +93,31 @@ func TestRecoveryFailed(t *testing.T) {
 	c.setSpec(t, recoverySpec(id, ""))
 	c.setSpec(t, recoverySpec(id, c.waitPlan(t, "")))
 	c.endJob(t, c.waitJob(t, "demo-recovery"), admin.JobResult{Error: "the store is damaged"})
-	if r := c.waitReason(t, api.ReasonRecovering, "has failed: the store is damaged"); r.Status.Replicas != 0 || condition(r, api.ConditionStalled).Status != metav1.ConditionTrue {
+	r := c.waitReason(t, api.ReasonRecovering, "has failed: the store is damaged")
+	if r.Status.Replicas != 0 || condition(r, api.ConditionStalled).Status != metav1.ConditionTrue {
 		t.Errorf("after a failed Job: %s", describe(r))
 	}
+
 	repair()
 	c.setSpec(t, "replicas: 3")
-	c.waitFor(t, "the new spec is seen", func(r *api.RaftCluster) bool { return r.Status.ObservedGeneration == r.Generation })
+	c.waitFor(t, "the new spec is seen", func(r *api.RaftCluster) bool {
+		return r.Status.ObservedGeneration == r.Generation
+	})
 	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo-recovery"}}
-	if err := c.suite.api.Delete(t.Context(), job, client.PropagationPolicy(metav1.DeletePropagationBackground)); err != nil {
+	err := c.suite.api.Delete(t.Context(), job, client.PropagationPolicy(metav1.DeletePropagationBackground))
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.endJob(t, c.waitJob(t, job.Name), admin.JobResult{})
 	if r := c.waitReady(t); r.Status.ClusterID == id || !slices.Equal(r.Status.AbandonedClusterIDs, []string{id}) {
 		t.Errorf("after the Job was repeated: %s", describe(r))
 	}
 }
 
-// TestRecoveryWithCrashes recovers with operators that crash at every step. The other disks become readable while the Job runs: the
-// simulation fails if their members start in the old cluster, or if a member's Pod exists together with that of the Job.
+// TestRecoveryWithCrashes recovers with operators that crash at every step. The other disks become readable while the
+// Job runs: the simulation fails if their members start in the old cluster, or if a member's Pod exists together with
+// that of the Job.
 func TestRecoveryWithCrashes(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	op := c.runOperator(t)
@@ -108,13 +128,18 @@ func TestRecoveryWithCrashes(t *testing.T) {
 	if err := op.crash(); err != nil {
 		t.Fatal(err)
 	}
+
 	op.done <- nil
 	c.setSpec(t, recoverySpec(old, confirm))
 	var created []string
+
 	// Each operator loses the response to its first write that changes the status, the StatefulSet or the Job.
 	afterFirstWrite := func(request string) (crash, late bool) {
-		return slices.Contains([]string{"update raftclusters/status", "patch statefulsets", "create jobs", "delete jobs"}, request), true
+		return slices.Contains([]string{
+			"update raftclusters/status", "patch statefulsets", "create jobs", "delete jobs",
+		}, request), true
 	}
+
 	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), afterFirstWrite, "the recovery", func() bool {
 		if p := c.jobPod(t, "demo-recovery"); p != nil {
 			repair()
@@ -123,19 +148,25 @@ func TestRecoveryWithCrashes(t *testing.T) {
 		}
 		return c.get(t).Status.Recovery.Phase == api.PhaseComplete
 	})
+
 	c.runOperator(t)
 	s := c.waitReady(t).Status
-	if s.ClusterID == old || !slices.Equal(created, []string{s.ClusterID}) || !slices.Equal(c.clusterIDs(), created) || !slices.Equal(s.AbandonedClusterIDs, []string{old}) {
-		t.Errorf("Jobs have made %v from cluster %s, and the members run %v: %s", created, old, c.clusterIDs(), describe(c.get(t)))
+	if s.ClusterID == old || !slices.Equal(created, []string{s.ClusterID}) || !slices.Equal(c.clusterIDs(), created) ||
+		!slices.Equal(s.AbandonedClusterIDs, []string{old}) {
+		t.Errorf("Jobs have made %v from cluster %s, and the members run %v: %s",
+			created, old, c.clusterIDs(), describe(c.get(t)))
 	}
+
 	for name, id := range c.suite.world.ids(c.namespace) {
 		if id == before[name] {
 			t.Errorf("%s has kept its member ID", name)
 		}
 	}
+
 	if c.exists(t, "demo-recovery", &batchv1.Job{}) {
 		t.Error("the Job is not deleted")
 	}
+
 	c.checkMembers(t, 3)
 	c.checkStatusHistory(t)
 }
@@ -149,11 +180,14 @@ func TestRecoveryOfLostDisks(t *testing.T) {
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0", "demo-2"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.setSpec(t, recoverySpec(old, ""))
 	c.setSpec(t, recoverySpec(old, c.waitPlan(t, "")))
 	c.endJob(t, c.waitJob(t, "demo-recovery"), admin.JobResult{})
-	if s := c.waitReady(t).Status; s.ClusterID == old || s.Recovery.Phase != api.PhaseComplete || s.Recovery.NewClusterID != s.ClusterID {
+	s := c.waitReady(t).Status
+	if s.ClusterID == old || s.Recovery.Phase != api.PhaseComplete || s.Recovery.NewClusterID != s.ClusterID {
 		t.Errorf("after the recovery of cluster %s: %s", old, describe(c.get(t)))
 	}
+
 	c.checkMembers(t, 3)
 }

@@ -19,8 +19,11 @@ import (
 // The flags that `make scale-test` sets. The defaults are for `make test`: few clusters and a short idle phase.
 var (
 	scaleClusters = flag.Int("scale.clusters", 5, "number of RaftClusters that one operator process manages")
-	scaleP99      = flag.Duration("scale.p99", 10*time.Second, "limit for the 99th percentile of the reconcile duration; the default is higher than the documented limit, because other tests run at the same time")
-	scaleIdle     = flag.Duration("scale.idle", 15*time.Second, "duration of the idle phase, in which the operator must write nothing")
+	scaleP99      = flag.Duration(
+		"scale.p99", 10*time.Second, "limit for the 99th percentile of the reconcile duration; "+
+			"the default is higher than the documented limit, because other tests run at the same time")
+	scaleIdle = flag.Duration("scale.idle", 15*time.Second,
+		"duration of the idle phase, in which the operator must write nothing")
 )
 
 const (
@@ -38,17 +41,20 @@ type manyClusters struct {
 	patience time.Duration
 }
 
-// TestManyClusters measures the operator's process while many RaftClusters are created, while many of them are edited at the same
-// time, and while nothing happens. In the idle phase it must write nothing except its Lease.
+// TestManyClusters measures the operator's process while many RaftClusters are created, while many of them are edited
+// at the same time, and while nothing happens. In the idle phase it must write nothing except its Lease.
 func TestManyClusters(t *testing.T) {
 	if *scaleClusters < 1 || *scaleIdle < settled {
-		t.Fatalf("-scale.clusters is %d and -scale.idle %s: they must be at least 1 and %s", *scaleClusters, *scaleIdle, settled)
+		t.Fatalf("-scale.clusters is %d and -scale.idle %s: they must be at least 1 and %s",
+			*scaleClusters, *scaleIdle, settled)
 	}
+
 	w := &manyClusters{suite: shared.suite, patience: time.Minute + time.Duration(*scaleClusters)*6*time.Second}
 	operator, err := w.suite.startProgram(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w.operator = operator
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -59,20 +65,26 @@ func TestManyClusters(t *testing.T) {
 			t.Errorf("end the operator: %v", err)
 		}
 	})
+
 	t.Log(heading)
 	w.phase(t, "start", func() {})
 	w.phase(t, "bootstrap", func() { w.create(t) })
 	busy := w.phase(t, "edits", func() { w.edit(t) })
 	if len(busy.writes) == 0 {
-		t.Fatal("the audit log shows no write while RaftClusters were edited, so it cannot prove that an idle operator writes nothing")
+		t.Fatal("the audit log shows no write while RaftClusters were edited, " +
+			"so it cannot prove that an idle operator writes nothing")
 	}
+
 	w.phase(t, "settling", func() { w.waitIdle(t) })
 	idle := w.phase(t, "idle", func() { w.idle(t) })
 	if n := len(idle.writes); n > 0 {
-		t.Errorf("%d writes in %s without any change: find out what differs in status or objects. A write by this test took up to %.1f s: "+
-			"above about 2 s, members on this machine answer too late, the status correctly reports this, and the test needs a less busy machine\n%s",
+		t.Errorf("%d writes in %s without any change: find out what differs in status or objects. "+
+			"A write by this test took up to %.1f s: "+
+			"above about 2 s, members on this machine answer too late, the status correctly reports this, "+
+			"and the test needs a less busy machine\n%s",
 			n, *scaleIdle, exactQuantile(idle.own, 1), strings.Join(idle.writes, "\n"))
 	}
+
 	t.Logf("idle: %d writes, %d renewals of the lease, reads: %v", len(idle.writes), idle.renewals, idle.reads)
 }
 
@@ -83,15 +95,18 @@ func (w *manyClusters) phase(t *testing.T, name string, run func()) cost {
 	if err != nil {
 		t.Fatalf("measure the operator before %s: %v", name, err)
 	}
+
 	run()
 	after, err := w.operator.measure(t.Context())
 	if err != nil {
 		t.Fatalf("measure the operator after %s: %v", name, err)
 	}
+
 	c, err := between(before, after)
 	if err != nil {
 		t.Fatalf("measure %s: %v", name, err)
 	}
+
 	t.Log(c.row(name))
 	if name == "start" {
 		return c // there are no RaftClusters yet, and the row shows the memory of an idle operator
@@ -99,10 +114,14 @@ func (w *manyClusters) phase(t *testing.T, name string, run func()) cost {
 	if c.times.count() == 0 {
 		t.Errorf("%s: no reconcile was counted: nothing was measured", name)
 	}
+
 	if p99 := c.times.quantile(0.99); p99 > scaleP99.Seconds() {
-		t.Errorf("%s: the 99th percentile of the reconcile duration is between %.2f s and %.2f s, the limit is %s; that of writes by this test is %.3f s: "+
-			"if that is high, stop other processes on this machine and measure again", name, c.times.below(0.99), p99, *scaleP99, exactQuantile(c.own, 0.99))
+		t.Errorf("%s: the 99th percentile of the reconcile duration is between %.2f s and %.2f s, the limit is %s; "+
+			"that of writes by this test is %.3f s: "+
+			"if that is high, stop other processes on this machine and measure again",
+			name, c.times.below(0.99), p99, *scaleP99, exactQuantile(c.own, 0.99))
 	}
+
 	return c
 }
 
@@ -151,52 +170,67 @@ func (w *manyClusters) edit(t *testing.T) {
 func (w *manyClusters) waitReady(t *testing.T) {
 	t.Helper()
 	reported, began := time.Now(), time.Now()
+
 	err := wait(t.Context(), w.patience, "all RaftClusters are Ready", func() error {
 		list, n := &api.RaftClusterList{}, 0
 		if err := w.suite.api.List(t.Context(), list); err != nil {
 			return err
 		}
+
 		late := ""
 		for i := range list.Items {
 			r := &list.Items[i]
 			is := condition(r, api.ConditionReady)
-			if is.Status == metav1.ConditionTrue && is.ObservedGeneration == r.Generation && r.Status.ReadyReplicas == r.DesiredReplicas() {
+			if is.Status == metav1.ConditionTrue && is.ObservedGeneration == r.Generation &&
+				r.Status.ReadyReplicas == r.DesiredReplicas() {
 				n++
 			} else if late == "" {
 				late = fmt.Sprintf("; %s/%s is %s", r.Namespace, r.Name, describe(r))
 			}
 		}
+
 		if time.Since(reported) > 5*time.Second {
 			reported = time.Now()
 			t.Logf("  %3.0f s: %d of %d are Ready", time.Since(began).Seconds(), n, len(w.clusters))
 		}
 		if n != len(w.clusters) || w.operator.process.ended() {
-			return fmt.Errorf("%d of %d are Ready, the operator's process has ended: %v%s", n, len(w.clusters), w.operator.process.ended(), late)
+			return fmt.Errorf("%d of %d are Ready, the operator's process has ended: %v%s",
+				n, len(w.clusters), w.operator.process.ended(), late)
 		}
+
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Logf("  all %d Ready after %.1f s", len(w.clusters), time.Since(began).Seconds())
 }
 
 // waitIdle waits until the operator has written nothing for longer than its poll interval.
 func (w *manyClusters) waitIdle(t *testing.T) {
 	t.Helper()
-	from, since, newest := w.suite.plane.auditLogSize(), time.Now(), "none"
+	from := w.suite.plane.auditLogSize()
+	since := time.Now()
+	newest := "none"
+
 	err := wait(t.Context(), w.patience, "the operator is idle", func() error {
 		to := w.suite.plane.auditLogSize()
 		seen, err := w.suite.plane.auditedRequests(from, to)
 		if err != nil {
 			return err
 		}
-		if from = to; len(seen.writes) > 0 {
+
+		from = to
+		if len(seen.writes) > 0 {
 			since, newest = time.Now(), seen.writes[len(seen.writes)-1]
 		}
 		if rest := time.Since(since); rest < settled {
-			return fmt.Errorf("it has written nothing for only %.1f s: find out why it still writes; the last write: %s", rest.Seconds(), newest)
+			return fmt.Errorf(
+				"it has written nothing for only %.1f s: find out why it still writes; the last write: %s",
+				rest.Seconds(), newest)
 		}
+
 		return nil
 	})
 	if err != nil {
@@ -210,6 +244,7 @@ func (w *manyClusters) idle(t *testing.T) {
 	over := time.After(*scaleIdle)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
+
 	reported := time.Now()
 	for began := time.Now(); ; {
 		select {
@@ -239,6 +274,7 @@ func (w *manyClusters) deleteAll(t *testing.T) {
 			err = errors.Join(err, w.suite.api.DeleteAllOf(ctx, &api.RaftCluster{}, client.InNamespace(c.namespace)))
 		}
 	}
+
 	gone := wait(ctx, w.patience, "all Pods are deleted", func() error {
 		pods := &corev1.PodList{}
 		if err := w.suite.api.List(ctx, pods, client.HasLabels{api.LabelCluster}); err != nil {
@@ -249,9 +285,11 @@ func (w *manyClusters) deleteAll(t *testing.T) {
 		}
 		return nil
 	})
+
 	if err := errors.Join(err, gone); err != nil {
 		t.Errorf("delete all RaftClusters: %v", err)
 		return
 	}
+
 	t.Logf("  all deleted after %.1f s", time.Since(began).Seconds())
 }

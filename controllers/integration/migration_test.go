@@ -16,26 +16,37 @@ func (c *cluster) withFirstMember(f func(*member)) {
 	c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) { f(members[c.name+"-0"].member) })
 }
 
-// TestMigration migrates with a Secret that is missing at first. The cluster opens to clients before the other members have joined.
+// TestMigration migrates with a Secret that is missing at first. The cluster opens to clients before the other members
+// have joined.
 func TestMigration(t *testing.T) {
 	const source = "endpoints: ['https://etcd:2379'], secretName: etcd"
 	c := newCluster(t, "{replicas: 3, migrateFrom: {"+source+"}}")
 	c.runOperator(t)
 	c.waitReason(t, api.ReasonMigrationFailing, "cannot read Secret etcd")
-	c.create(t, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "etcd"}, StringData: map[string]string{"username": "root", "ca.crt": "roots"}})
+	c.create(t, &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "etcd"},
+		StringData: map[string]string{"username": "root", "ca.crt": "roots"},
+	})
 	id := c.waitReason(t, api.ReasonMigrating, "checking the source").Status.ClusterID
 	c.withFirstMember(func(m *member) {
-		if r := m.migrate; r.ClusterID != id || r.CutOver || r.Source.User != "root" || string(r.Source.CA) != "roots" || !slices.Equal(r.Source.Endpoints, []string{"https://etcd:2379"}) {
+		r := m.migrate
+		if r.ClusterID != id || r.CutOver || r.Source.User != "root" || string(r.Source.CA) != "roots" ||
+			!slices.Equal(r.Source.Endpoints, []string{"https://etcd:2379"}) {
 			t.Errorf("the request is %+v with the source %+v", r, r.Source)
 		}
 		m.migration.Problem = "etcd has no leader"
 	})
 	c.waitReason(t, api.ReasonMigrationFailing, "etcd has no leader")
 	c.withFirstMember(func(m *member) {
-		m.migration.Phase, m.migration.Problem, m.migration.Revision, m.migration.SourceRevision = admin.MigrationFollowing, "", 40, 42
+		m.migration.Phase = admin.MigrationFollowing
+		m.migration.Problem = ""
+		m.migration.Revision = 40
+		m.migration.SourceRevision = 42
 	})
 	r := c.waitReason(t, api.ReasonReadyForCutOver, "set spec.migrateFrom.cutOver")
-	if s := r.Status.Migration; s.Phase != "Following" || s.Revision != 40 || s.Lag != 2 || condition(r, api.ConditionInitialized).Status == metav1.ConditionTrue {
+	s := r.Status.Migration
+	if s.Phase != "Following" || s.Revision != 40 || s.Lag != 2 ||
+		condition(r, api.ConditionInitialized).Status == metav1.ConditionTrue {
 		t.Errorf("before the cut-over: %s", describe(r))
 	}
 
@@ -49,7 +60,9 @@ func TestMigration(t *testing.T) {
 		})
 		return requested
 	})
-	c.waitFor(t, "one voter serves clients", func(r *api.RaftCluster) bool { return r.Status.ReadyReplicas == 1 && r.Status.VotingMembers == 1 })
+	c.waitFor(t, "one voter serves clients", func(r *api.RaftCluster) bool {
+		return r.Status.ReadyReplicas == 1 && r.Status.VotingMembers == 1
+	})
 	c.withFirstMember(func(m *member) { m.group().slow = false })
 	if r := c.waitReady(t); r.Status.Migration.Phase != "Complete" || r.Status.ClusterID != id {
 		t.Errorf("after the cut-over: %s", describe(r))

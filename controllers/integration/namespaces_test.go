@@ -17,9 +17,9 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestForbiddenNamespace checks an operator that watches a namespace which it may not read. It manages the others and is
-// ready. Once the namespace exists and the operator has its role there, it manages this one, too. While it
-// lacks a part of its role, the status says that it is out of date.
+// TestForbiddenNamespace checks an operator that watches a namespace which it may not read. It manages the others and
+// is ready. Once the namespace exists and the operator has its role there, it manages this one, too. While it lacks a
+// part of its role, the status says that it is out of date.
 func TestForbiddenNamespace(t *testing.T) {
 	c := newCluster(t, "{replicas: 1}")
 	ports, err := freePorts(1)
@@ -31,11 +31,17 @@ func TestForbiddenNamespace(t *testing.T) {
 	late.namespace = c.namespace + "-late"
 	account := "system:serviceaccount:raftsman-system:" + c.namespace
 	c.bindRole(t, c.namespace, account)
-	c.kubectl(t, "create", "rolebinding", c.namespace, "-n", "raftsman-system", "--role=raftsman-operator", "--user="+account)
+	c.kubectl(t, "create", "rolebinding", c.namespace, "-n", "raftsman-system", "--role=raftsman-operator",
+		"--user="+account)
 	config := rest.CopyConfig(c.suite.plane.admin)
 	config.Impersonate = rest.ImpersonationConfig{UserName: account}
 	m, err := controllers.NewManager(config, controllers.Options{
-		MemberImage: image, Namespace: "raftsman-system", HealthAddress: health, MetricsAddress: "0", Concurrency: 1, Poll: time.Second,
+		MemberImage:     image,
+		Namespace:       "raftsman-system",
+		HealthAddress:   health,
+		MetricsAddress:  "0",
+		Concurrency:     1,
+		Poll:            time.Second,
 		WatchNamespaces: []string{c.namespace, late.namespace},
 		Signer:          true, // without the permissions for it
 		Log:             funcr.New(func(prefix, args string) { c.journal.add(prefix + " " + args) }, funcr.Options{}),
@@ -52,7 +58,8 @@ func TestForbiddenNamespace(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	if access := condition(c.waitReady(t), api.ConditionAccessControlled); access.Reason != api.ReasonSecrets || !strings.Contains(access.Message, "ClusterRole") {
+	access := condition(c.waitReady(t), api.ConditionAccessControlled)
+	if access.Reason != api.ReasonSecrets || !strings.Contains(access.Message, "ClusterRole") {
 		t.Errorf("AccessControlled does not name the missing role: %+v", access)
 	}
 	err = wait(t.Context(), waitLimit, "the operator is ready", func() error {
@@ -79,13 +86,15 @@ func TestForbiddenNamespace(t *testing.T) {
 	c.bindRole(t, late.namespace, account)
 	late.waitReady(t)
 
-	c.kubectl(t, "create", "role", "partial", "-n", c.namespace, "--verb=*", "--resource=raftclusters,raftclusters/status")
+	c.kubectl(t, "create", "role", "partial", "-n", c.namespace, "--verb=*",
+		"--resource=raftclusters,raftclusters/status")
 	c.kubectl(t, "create", "rolebinding", "partial", "-n", c.namespace, "--role=partial", "--user="+account)
 	c.kubectl(t, "delete", "rolebinding", "operator", "-n", c.namespace)
 	stale := c.waitFor(t, "Ready is Unknown", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionReady).Status == metav1.ConditionUnknown
 	})
-	if ready := condition(stale, api.ConditionReady); ready.Reason != api.ReasonNotWatched || !strings.Contains(ready.Message, "statefulsets") {
+	ready := condition(stale, api.ConditionReady)
+	if ready.Reason != api.ReasonNotWatched || !strings.Contains(ready.Message, "statefulsets") {
 		t.Errorf("Ready does not name the missing permission: %+v", ready)
 	}
 	if initialized := condition(stale, api.ConditionInitialized); initialized.Status != metav1.ConditionTrue {

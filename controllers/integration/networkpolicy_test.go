@@ -12,8 +12,8 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestNetworkPolicy checks that the operator creates its policy, reverts edits, deletes it by either switch or when it would
-// open an unauthenticated port, and leaves a user's policy of the same name alone.
+// TestNetworkPolicy checks that the operator creates its policy, reverts edits, deletes it by either switch or when it
+// would open an unauthenticated port, and leaves a user's policy of the same name alone.
 func TestNetworkPolicy(t *testing.T) {
 	const named = "{replicas: 1, networkPolicy: {clients: [{podSelector: {}}], metrics: [{namespaceSelector: {}}]}}"
 	c := newCluster(t, "{replicas: 1}")
@@ -30,7 +30,9 @@ func TestNetworkPolicy(t *testing.T) {
 	change("{replicas: 1, tls: {clients: Allow}}")
 	c.waitSources(t)
 	change("{replicas: 1, tls: {clients: Require}}")
-	if err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: "demo-member"}, &networkingv1.NetworkPolicy{}); err != nil {
+	err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: "demo-member"},
+		&networkingv1.NetworkPolicy{})
+	if err != nil {
 		t.Errorf("the cluster is Ready without its policy: %v", err)
 	}
 	change(named)
@@ -47,15 +49,19 @@ func TestNetworkPolicy(t *testing.T) {
 	c.waitSources(t)
 
 	c.create(t, &networkingv1.NetworkPolicy{
-		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo-member", Labels: map[string]string{"raftsman.dev/cluster": c.name}},
-		Spec:       networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}},
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: c.namespace,
+			Name:      "demo-member",
+			Labels:    map[string]string{"raftsman.dev/cluster": c.name},
+		},
+		Spec: networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}},
 	})
 	change("{replicas: 1, service: {annotations: {a: b}}}")
 	c.waitSources(t, 0)
 }
 
-// waitSources waits until each rule of the members' NetworkPolicy names the given number of sources. Without numbers it waits
-// until there is no policy.
+// waitSources waits until each rule of the members' NetworkPolicy names the given number of sources. Without numbers it
+// waits until there is no policy.
 func (c *cluster) waitSources(t *testing.T, want ...int) {
 	t.Helper()
 	err := wait(t.Context(), waitLimit, fmt.Sprintf("rules with %v sources", want), func() error {
@@ -64,10 +70,12 @@ func (c *cluster) waitSources(t *testing.T, want ...int) {
 		if err != nil && len(want) == 0 {
 			return client.IgnoreNotFound(err)
 		}
+
 		var got []int
 		for _, rule := range policy.Spec.Ingress {
 			got = append(got, len(rule.From))
 		}
+
 		if len(want) == 0 || !slices.Equal(got, want) {
 			return fmt.Errorf("the policy is %+v, error %v", policy.Spec, err)
 		}

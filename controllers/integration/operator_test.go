@@ -16,8 +16,8 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// account is the operator's own ServiceAccount, to which config/rbac binds its roles. The operators in these tests have its
-// permissions.
+// account is the operator's own ServiceAccount, to which config/rbac binds its roles. The operators in these tests have
+// its permissions.
 const account = "system:serviceaccount:raftsman-system:raftsman-operator"
 
 // image is the members' image that the operator sets.
@@ -39,7 +39,8 @@ type crashPlan struct {
 	choose func(label string) (die, late bool)
 }
 
-// decide decides about one request: refused means that it is not sent, lost that it is sent and its response is dropped.
+// decide decides about one request: refused means that it is not sent, lost that it is sent and its response is
+// dropped.
 func (f *crashPlan) decide(label string) (refused, lost bool) {
 	f.mu.Lock()
 	block := f.block
@@ -47,8 +48,10 @@ func (f *crashPlan) decide(label string) (refused, lost bool) {
 	if block != nil {
 		block(label)
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.crashed {
 		return true, false
 	}
@@ -57,6 +60,7 @@ func (f *crashPlan) decide(label string) (refused, lost bool) {
 			f.remaining, f.afterRequest = 0, late
 		}
 	}
+
 	switch {
 	case f.remaining < 0:
 		return false, false
@@ -64,6 +68,7 @@ func (f *crashPlan) decide(label string) (refused, lost bool) {
 		f.remaining--
 		return false, false
 	}
+
 	f.crashed, f.lastRequest = true, label
 	f.stop()
 	return !f.afterRequest, f.afterRequest
@@ -85,6 +90,7 @@ func (c crashingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !call.mutates() || r.URL.Query().Get("dryRun") != "" || call.resource == "leases" || call.resource == "events" {
 		return c.next.RoundTrip(r)
 	}
+
 	refused, lost := c.plan.decide(call.String())
 	if refused {
 		return nil, errCrashed
@@ -92,11 +98,13 @@ func (c crashingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if lost { // the crash has canceled the context, but this request must arrive
 		r = r.WithContext(context.WithoutCancel(r.Context()))
 	}
+
 	answer, err := c.next.RoundTrip(r)
 	if err == nil && lost {
 		answer.Body.Close()
 		return nil, errCrashed
 	}
+
 	return answer, err
 }
 
@@ -118,13 +126,16 @@ func parseRequest(r *http.Request) apiRequest {
 	default:
 		return apiRequest{verb: "get", resource: r.URL.Path}
 	}
+
 	if parts[0] == "namespaces" && len(parts) > 2 {
 		parts = parts[2:]
 	}
+
 	c.resource = parts[0]
 	if len(parts) > 2 {
 		c.resource += "/" + parts[2]
 	}
+
 	switch r.Method {
 	case http.MethodGet:
 		c.verb = "get"
@@ -141,6 +152,7 @@ func parseRequest(r *http.Request) apiRequest {
 	default:
 		c.verb = strings.ToLower(r.Method)
 	}
+
 	return c
 }
 
@@ -189,24 +201,40 @@ func (j *logTail) tail(n int) string {
 }
 
 // startOperator starts an operator for one namespace with the operator's permissions. The caller stops it.
-func (s *suite) startOperator(namespace string, f *crashPlan, j *logTail, change ...func(*controllers.Options)) (*operator, error) {
+func (s *suite) startOperator(
+	namespace string,
+	f *crashPlan,
+	j *logTail,
+	change ...func(*controllers.Options),
+) (*operator, error) {
 	config := rest.CopyConfig(s.plane.admin)
 	config.Impersonate = rest.ImpersonationConfig{UserName: account}
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
 		return crashingTransport{plan: f, used: &s.used, next: next}
 	})
 	log := funcr.New(func(prefix, args string) { j.add(prefix + " " + args) }, funcr.Options{Verbosity: 1})
+
 	o := controllers.Options{
-		MemberImage: image, LeaseName: "raftsman-operator", Namespace: "raftsman-system", HealthAddress: "0", MetricsAddress: "0",
-		WatchNamespaces: []string{namespace}, Concurrency: 1, Poll: time.Second, Log: log,
+		MemberImage:     image,
+		LeaseName:       "raftsman-operator",
+		Namespace:       "raftsman-system",
+		HealthAddress:   "0",
+		MetricsAddress:  "0",
+		WatchNamespaces: []string{namespace},
+		Concurrency:     1,
+		Poll:            time.Second,
+		Log:             log,
 	}
+
 	for _, c := range change {
 		c(&o)
 	}
+
 	m, err := controllers.NewManager(config, o)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	f.mu.Lock()
 	f.stop = cancel

@@ -11,23 +11,28 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestEndpoints checks that the operator's probes are open, and that its metrics need TLS and a token with the reader's role.
+// TestEndpoints checks that the operator's probes are open, and that its metrics need TLS and a token with the reader's
+// role.
 func TestEndpoints(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	ports, err := freePorts(2)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	health, metrics := fmt.Sprintf("127.0.0.1:%d", ports[0]), fmt.Sprintf("127.0.0.1:%d", ports[1])
 	c.runOperator(t, func(o *controllers.Options) { o.HealthAddress, o.MetricsAddress = health, metrics })
-	c.kubectl(t, "create", "clusterrolebinding", c.namespace, "--clusterrole=raftsman-operator-metrics-reader", "--serviceaccount="+c.namespace+":reader")
+	c.kubectl(t, "create", "clusterrolebinding", c.namespace,
+		"--clusterrole=raftsman-operator-metrics-reader", "--serviceaccount="+c.namespace+":reader")
 	token := func(name string) string {
 		c.kubectl(t, "create", "serviceaccount", name)
 		return strings.TrimSpace(c.kubectl(t, "create", "token", name))
 	}
 	reader, other := token("reader"), token("other")
 	c.waitReady(t)
-	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} // self-signed
+
+	// self-signed
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	for _, x := range []struct {
 		url, token string
 		status     int
@@ -45,11 +50,13 @@ func TestEndpoints(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		request.Header.Set("Authorization", "Bearer "+x.token)
 		response, err := web.Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text, err := io.ReadAll(response.Body)
 		response.Body.Close()
 		if err != nil || response.StatusCode != x.status || !strings.Contains(string(text), x.text) {

@@ -12,33 +12,44 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// TestFirstMemberLostBeforeServing loses the first member's disk after the bootstrap and before the cluster serves clients. The
-// operator abandons the cluster and bootstraps a new one with another ID.
+// TestFirstMemberLostBeforeServing loses the first member's disk after the bootstrap and before the cluster serves
+// clients. The operator abandons the cluster and bootstraps a new one with another ID.
 func TestFirstMemberLostBeforeServing(t *testing.T) {
 	c := newCluster(t, "")
-	formed, on, once := make(chan struct{}), make(chan struct{}), sync.Once{}
-	f := &crashPlan{remaining: -1, block: func(label string) {
-		if label == "POST /v1/change" {
-			once.Do(func() { close(formed); <-on })
-		}
-	}}
+	formed := make(chan struct{})
+	on := make(chan struct{})
+	once := sync.Once{}
+
+	f := &crashPlan{
+		remaining: -1,
+		block: func(label string) {
+			if label == "POST /v1/change" {
+				once.Do(func() { close(formed); <-on })
+			}
+		},
+	}
+
 	op, err := c.suite.startOperator(c.namespace, f, c.journal)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := op.crash(); err != nil {
 			t.Error(err)
 		}
 	})
+
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case <-formed:
 	case <-time.After(waitLimit):
 		t.Fatal("the operator never requested the first member to add members")
 	}
+
 	first := c.get(t).Status
 	if first.ClusterID == "" || first.BootstrapMember == "" {
 		t.Fatalf("bootstrapped without a persisted ID: %+v", first)
@@ -46,11 +57,14 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
+
 	close(on)
 	second := c.waitReady(t).Status
 	if second.ClusterID == first.ClusterID || second.BootstrapMember == first.BootstrapMember {
-		t.Errorf("the new cluster is %s, bootstrapped on %s, like the old one", second.ClusterID, second.BootstrapMember)
+		t.Errorf("the new cluster is %s, bootstrapped on %s, like the old one",
+			second.ClusterID, second.BootstrapMember)
 	}
+
 	c.checkMembers(t, 3)
 	if got := c.clusterIDs(); !slices.Equal(got, []string{second.ClusterID}) {
 		t.Errorf("clusters %v, status says %s", got, second.ClusterID)
@@ -65,12 +79,14 @@ func TestStatusLost(t *testing.T) {
 	if err := op.stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	op.done <- nil
 	r := c.get(t)
 	r.Status = api.RaftClusterStatus{}
 	if err := c.suite.api.Status().Update(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runOperator(t)
 	if now := c.waitReady(t).Status.ClusterID; now != id {
 		t.Errorf("the cluster was %s and is %s", id, now)
@@ -78,6 +94,7 @@ func TestStatusLost(t *testing.T) {
 	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) {
 		t.Errorf("clusters: %v", got)
 	}
+
 	c.checkMembers(t, 3)
 }
 
@@ -88,11 +105,13 @@ func TestSizeChangedBeforeBootstrap(t *testing.T) {
 	c.waitFor(t, "five Pods that cannot start", func(r *api.RaftCluster) bool {
 		return r.Status.Replicas == 5 && strings.Contains(condition(r, api.ConditionReady).Message, "ImagePullBackOff")
 	})
+
 	for _, spec := range []string{"{replicas: 5}", "{replicas: 3}"} {
 		if err := c.apply(t.Context(), spec); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	c.waitReady(t)
 	c.waitFor(t, "three members", func(r *api.RaftCluster) bool {
 		return r.Status.VotingMembers == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue

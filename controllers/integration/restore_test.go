@@ -19,8 +19,8 @@ func restored(revision int64) admin.JobResult {
 	return admin.JobResult{Location: "s3://one/a.db", Revision: revision, NewRevision: revision + 1000}
 }
 
-// TestRestore restores a cluster after a failed attempt and a larger volume. Its RaftCluster is then deleted and applied again, and
-// keeps the data of its volumes.
+// TestRestore restores a cluster after a failed attempt and a larger volume. Its RaftCluster is then deleted and
+// applied again, and keeps the data of its volumes.
 func TestRestore(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, restore: {from: "+bucketOne+", revision: 7}}")
 	c.runOperator(t)
@@ -29,31 +29,36 @@ func TestRestore(t *testing.T) {
 	checkArguments(t, p, "--from=s3://one/", "--revision=7", "--name=demo-0", "--cluster-id="+id)
 	c.endJob(t, p, admin.JobResult{Error: "no space left on device"})
 	r := c.waitReason(t, api.ReasonRestoreFailed, "no space left on device")
-	if condition(r, api.ConditionStalled).Reason != api.ReasonRestoreFailed || r.Status.Replicas != 0 || !strings.Contains(r.Status.Restore.Message, "no space left") {
+	if condition(r, api.ConditionStalled).Reason != api.ReasonRestoreFailed || r.Status.Replicas != 0 ||
+		!strings.Contains(r.Status.Restore.Message, "no space left") {
 		t.Errorf("after a failed restore: %s", describe(r))
 	}
 
 	const larger = "{replicas: 3, storage: {size: 2Gi}, restore: {from: " + bucketOne + ", revision: 7}}"
 	c.setSpec(t, larger)
 	p = c.waitJob(t, "demo-restore")
-	if claim := (&corev1.PersistentVolumeClaim{}); !c.exists(t, "data-demo-0", claim) || claim.Spec.Resources.Requests.Storage().String() != "2Gi" {
+	claim := (&corev1.PersistentVolumeClaim{})
+	if !c.exists(t, "data-demo-0", claim) || claim.Spec.Resources.Requests.Storage().String() != "2Gi" {
 		t.Errorf("the restore is repeated on a volume of %s, want 2Gi", claim.Spec.Resources.Requests.Storage())
 	}
 	c.endJob(t, p, restored(7))
 	r = c.waitReady(t)
-	if want := (api.RestoreStatus{Phase: api.PhaseComplete, Source: "s3://one/a.db", Revision: 7, NewRevision: 1007}); r.Status.Restore == nil || *r.Status.Restore != want {
+	want := (api.RestoreStatus{Phase: api.PhaseComplete, Source: "s3://one/a.db", Revision: 7, NewRevision: 1007})
+	if r.Status.Restore == nil || *r.Status.Restore != want {
 		t.Errorf("after the restore: %s", describe(r))
 	}
 	c.checkMembers(t, 3)
 	c.checkStatusHistory(t)
 
 	c.delete(t)
-	if err := wait(t.Context(), waitLimit, "the objects are deleted", func() error { return c.remainingObjects(t) }); err != nil {
+	err := wait(t.Context(), waitLimit, "the objects are deleted", func() error { return c.remainingObjects(t) })
+	if err != nil {
 		t.Fatal(err)
 	}
 	c.setSpec(t, larger)
 	r = c.waitReady(t)
-	if r.Status.ClusterID != id || !slices.Equal(c.clusterIDs(), []string{id}) || r.Status.Restore.Phase != api.PhaseSkipped || c.exists(t, "demo-restore", &batchv1.Job{}) {
+	if r.Status.ClusterID != id || !slices.Equal(c.clusterIDs(), []string{id}) ||
+		r.Status.Restore.Phase != api.PhaseSkipped || c.exists(t, "demo-restore", &batchv1.Job{}) {
 		t.Errorf("applied again to the volumes of cluster %s: %s", id, describe(r))
 	}
 	if !strings.Contains(r.Status.Restore.Message, "nothing was restored") {
@@ -61,8 +66,8 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// TestRestoreChanged checks that a running Job is replaced when spec.restore changes. Once it is complete, it can be removed, but
-// cannot select another state.
+// TestRestoreChanged checks that a running Job is replaced when spec.restore changes. Once it is complete, it can be
+// removed, but cannot select another state.
 func TestRestoreChanged(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, restore: {from: "+bucketOne+", revision: 7}}")
 	c.runOperator(t)
@@ -73,15 +78,17 @@ func TestRestoreChanged(t *testing.T) {
 	checkArguments(t, second, "--revision=8")
 	c.endJob(t, second, restored(8))
 	c.waitReady(t)
-	if err := c.apply(t.Context(), "{replicas: 1, restore: {from: "+bucketOne+", revision: 9}}"); err == nil || !strings.Contains(err.Error(), "cannot select another state") {
+	err := c.apply(t.Context(), "{replicas: 1, restore: {from: "+bucketOne+", revision: 9}}")
+	if err == nil || !strings.Contains(err.Error(), "cannot select another state") {
 		t.Errorf("another revision after the restore: %v", err)
 	}
+
 	c.setSpec(t, "{replicas: 1, restore: {from: "+bucketOne+"}}")
 	c.setSpec(t, "{replicas: 1}")
 }
 
-// TestRestoredMemberLost loses the restored disk before the cluster is initialized. The operator restores again, into a cluster with
-// another ID, and the status does not report the lost restore meanwhile.
+// TestRestoredMemberLost loses the restored disk before the cluster is initialized. The operator restores again, into a
+// cluster with another ID, and the status does not report the lost restore meanwhile.
 func TestRestoredMemberLost(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, restore: {from: "+bucketOne+"}}")
 	c.runOperator(t)
@@ -95,10 +102,12 @@ func TestRestoredMemberLost(t *testing.T) {
 	if err := w.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.endJob(t, c.waitJob(t, "demo-restore"), restored(8))
 	if r := c.waitReady(t); r.Status.ClusterID == first || r.Status.Restore.Revision != 8 {
 		t.Errorf("after cluster %s was lost: %s", first, describe(r))
 	}
+
 	c.checkMembers(t, 3)
 	for _, r := range c.suite.seen.statusesOf(c) {
 		if s := r.Status; s.ClusterID != first && s.Restore != nil && s.Restore.Revision == 7 {

@@ -14,7 +14,8 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestRoll changes the template: all Pods are replaced one by one, the leader last and after it has transferred leadership.
+// TestRoll changes the template: all Pods are replaced one by one, the leader last and after it has transferred
+// leadership.
 func TestRoll(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -23,25 +24,30 @@ func TestRoll(t *testing.T) {
 	for _, p := range podNames(3) {
 		uids[p] = string(c.pod(t, p).UID)
 	}
+
 	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "all rolled", func(r *api.RaftCluster) bool {
 		for _, p := range podNames(3) {
 			if now := c.pod(t, p); now.UID != "" && string(now.UID) != uids[p] && !slices.Contains(order, p) {
 				order = append(order, p)
 			}
 		}
-		return len(order) == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue && r.Status.UpdatedReplicas == 3
+		return len(order) == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue &&
+			r.Status.UpdatedReplicas == 3
 	})
 	if order[2] != leader {
 		t.Errorf("rolled in the order %v; %s led", order, leader)
 	}
+
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) {
 		if g.transfers != 1 {
 			t.Errorf("%d transfers of leadership", g.transfers)
 		}
 	})
+
 	c.checkMembers(t, 3)
 	c.checkStatusHistory(t)
 	c.waitEvent(t, api.EventPodRolled, podNames(3)...)
@@ -55,12 +61,16 @@ func (c *cluster) waitEvent(t *testing.T, reason string, pods ...string) {
 		if err := c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace)); err != nil {
 			return err
 		}
+
 		for _, e := range list.Items {
-			if e.Reason == reason && e.InvolvedObject.Name == c.name && e.Related != nil && !slices.Contains(about, e.Related.Name) {
+			if e.Reason == reason && e.InvolvedObject.Name == c.name && e.Related != nil &&
+				!slices.Contains(about, e.Related.Name) {
 				about = append(about, e.Related.Name)
 			}
 		}
-		if slices.Sort(about); !slices.Equal(about, pods) {
+
+		slices.Sort(about)
+		if !slices.Equal(about, pods) {
 			return fmt.Errorf("they are about %v, want %v", about, pods)
 		}
 		return nil
@@ -80,17 +90,22 @@ func TestBadTemplateIsReverted(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 3, image: 'raftsman.dev/raftsman:bad'}"); err != nil {
 		t.Fatal(err)
 	}
+
 	stuck := c.waitFor(t, "one Pod down", func(r *api.RaftCluster) bool {
-		return r.Status.ReadyReplicas == 2 && r.Status.UpdatedReplicas == 1 && condition(r, api.ConditionDegraded).Status == metav1.ConditionTrue &&
+		return r.Status.ReadyReplicas == 2 && r.Status.UpdatedReplicas == 1 &&
+			condition(r, api.ConditionDegraded).Status == metav1.ConditionTrue &&
 			condition(r, api.ConditionProgressing).Reason == api.ReasonPodBlocked // the kubelet has reported the reason
 	})
-	if condition(stuck, api.ConditionAvailable).Status != metav1.ConditionTrue || stuck.Status.Operation == nil || stuck.Status.Operation.Type != api.OperationRollingUpdate {
+	if condition(stuck, api.ConditionAvailable).Status != metav1.ConditionTrue || stuck.Status.Operation == nil ||
+		stuck.Status.Operation.Type != api.OperationRollingUpdate {
 		t.Errorf("a bad template: %s", describe(stuck))
 	}
+
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
 	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 	for name, id := range c.suite.world.ids(c.namespace) {
@@ -112,8 +127,8 @@ func (c *cluster) waitUnchanged(t *testing.T) *api.RaftCluster {
 	})
 }
 
-// TestDeadline makes a scale-out exceed its deadline. The status reports it, the operator continues to try, and the scale-out
-// completes.
+// TestDeadline makes a scale-out exceed its deadline. The status reports it, the operator continues to try, and the
+// scale-out completes.
 func TestDeadline(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -125,9 +140,11 @@ func TestDeadline(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 5, progressDeadlineSeconds: 1800}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "waiting for learners", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionProgressing).Reason == api.ReasonWaitingForLearnerCatchUp
 	})
+
 	// Simulate an hour without progress.
 	err := wait(t.Context(), waitLimit, "the time of the last progress is changed", func() error {
 		r := c.get(t)
@@ -137,19 +154,22 @@ func TestDeadline(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := c.waitFor(t, "DeadlineExceeded", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonDeadlineExceeded
 	})
-	if condition(r, api.ConditionAvailable).Status != metav1.ConditionTrue || condition(r, api.ConditionReconciling).Type != "" {
+	if condition(r, api.ConditionAvailable).Status != metav1.ConditionTrue ||
+		condition(r, api.ConditionReconciling).Type != "" {
 		t.Errorf("past the deadline: %s", describe(r))
 	}
+
 	slow(false)
 	c.waitReady(t)
 	c.checkMembers(t, 5)
 }
 
-// TestUnsupportedUpgradePath requests a version that skips a minor version. It is refused before any Pod is replaced, the
-// rest of the spec takes effect, and the next minor version is rolled out.
+// TestUnsupportedUpgradePath requests a version that skips a minor version. It is refused before any Pod is replaced,
+// the rest of the spec takes effect, and the next minor version is rolled out.
 func TestUnsupportedUpgradePath(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -158,12 +178,16 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 5, image: 'raftsman.dev/raftsman:0.4.0'}"); err != nil {
 		t.Fatal(err)
 	}
+
 	r := c.waitFor(t, "UnsupportedUpgradePath, and five voters", func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionStalled).Reason == api.ReasonUnsupportedUpgradePath && condition(r, api.ConditionReady).Reason == api.ReasonUnsupportedUpgradePath && len(c.voters()) == 5
+		return condition(r, api.ConditionStalled).Reason == api.ReasonUnsupportedUpgradePath &&
+			condition(r, api.ConditionReady).Reason == api.ReasonUnsupportedUpgradePath && len(c.voters()) == 5
 	})
-	if r.Status.Version != "0.2.0" || r.Status.UpdatedReplicas != 5 || c.pod(t, "demo-0").UID != before || condition(r, api.ConditionReconciling).Type != "" {
+	if r.Status.Version != "0.2.0" || r.Status.UpdatedReplicas != 5 || c.pod(t, "demo-0").UID != before ||
+		condition(r, api.ConditionReconciling).Type != "" {
 		t.Errorf("refused: %s", describe(r))
 	}
+
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
 	if err := c.apply(t.Context(), "{replicas: 5, image: 'raftsman.dev/raftsman:0.3.0'}"); err != nil {
 		t.Fatal(err)
@@ -171,6 +195,7 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 	if r := c.waitReady(t); r.Status.Version != "0.3.0" || c.pod(t, "demo-0").UID == before {
 		t.Errorf("upgraded: %s", describe(r))
 	}
+
 	c.checkMembers(t, 5)
 }
 
@@ -181,6 +206,7 @@ func TestRestartedAt(t *testing.T) {
 	c.runOperator(t, func(o *controllers.Options) { o.Poll = time.Hour }) // only the annotation triggers a reconcile
 	c.waitReady(t)
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRestartedAt+"=now")
+
 	c.waitFor(t, "restarted", func(r *api.RaftCluster) bool {
 		for _, p := range podNames(3) {
 			if c.pod(t, p).Annotations[api.AnnotationRestartedAt] != "now" {
@@ -189,5 +215,6 @@ func TestRestartedAt(t *testing.T) {
 		}
 		return r.Status.UpdatedReplicas == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 	})
+
 	c.checkMembers(t, 3)
 }

@@ -52,26 +52,34 @@ func (c *cluster) checkMembers(t *testing.T, n int) {
 	if got := c.voters(); !slices.Equal(got, podNames(n)) {
 		t.Errorf("voters are %v", got)
 	}
+
 	budget := &policyv1.PodDisruptionBudget{}
-	if err := c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, budget); err != nil {
+	err := c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, budget)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if keep := budget.Spec.MinAvailable.IntValue(); keep != min(n/2+1, n-1) { // with one or two members one may always be evicted
+
+	// With one or two members one may always be evicted.
+	if keep := budget.Spec.MinAvailable.IntValue(); keep != min(n/2+1, n-1) {
 		t.Errorf("the budget keeps %d of %d", keep, n)
 	}
+
 	ids := c.suite.world.ids(c.namespace)
 	if len(ids) != n {
 		t.Errorf("%d Pods run: %v", len(ids), ids)
 	}
+
 	claims := c.claims(t)
 	if len(claims) != n {
 		t.Errorf("%d claims", len(claims))
 	}
+
 	for _, claim := range claims {
 		if pod := strings.TrimPrefix(claim.Name, "data-"); claim.Annotations[api.AnnotationMember] != ids[pod] {
 			t.Errorf("%s is annotated %s and holds %s", claim.Name, claim.Annotations[api.AnnotationMember], ids[pod])
 		}
 	}
+
 	if r := c.get(t); r.Status.Operation != nil || condition(r, api.ConditionReconciling).Type != "" {
 		t.Errorf("an operation is still in progress: %s", describe(r))
 	}
@@ -92,7 +100,9 @@ func TestScale(t *testing.T) {
 		t.Errorf("growing took the changes %q, want one that promotes two", grown[before:])
 	}
 	// Make the member with the highest ordinal the leader: leadership must move to a member that stays.
-	c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) { g.leader = members["demo-4"].member.disk.member })
+	c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
+		g.leader = members["demo-4"].member.disk.member
+	})
 	c.scale(t, 3)
 	c.waitReady(t)
 	c.checkMembers(t, 3)
@@ -110,14 +120,15 @@ func promotions(changes []string) []string {
 	return slices.DeleteFunc(slices.Clone(changes), func(s string) bool { return !strings.Contains(s, "^") })
 }
 
-// TestElevenShrinkToFiveAndThree checks that members are removed by ID: members list the membership in different orders, and
-// demo-10 sorts before demo-2.
+// TestElevenShrinkToFiveAndThree checks that members are removed by ID: members list the membership in different
+// orders, and demo-10 sorts before demo-2.
 func TestElevenShrinkToFiveAndThree(t *testing.T) {
 	c := newCluster(t, "replicas: 11")
 	c.runOperator(t)
 	c.waitReady(t)
 	c.checkMembers(t, 11)
 	born := c.suite.world.ids(c.namespace)
+
 	for _, n := range []int{5, 3} {
 		c.scale(t, n)
 		c.waitReady(t)
@@ -138,12 +149,16 @@ func TestPaused(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 5, paused: true, annotations: {note: new}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	paused := c.waitFor(t, "Paused", func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionReady).Reason == api.ReasonPaused && r.Status.ObservedGeneration == r.Generation
+		return condition(r, api.ConditionReady).Reason == api.ReasonPaused &&
+			r.Status.ObservedGeneration == r.Generation
 	})
-	if condition(paused, api.ConditionReady).Status == metav1.ConditionTrue || condition(paused, api.ConditionAvailable).Status != metav1.ConditionTrue {
+	if condition(paused, api.ConditionReady).Status == metav1.ConditionTrue ||
+		condition(paused, api.ConditionAvailable).Status != metav1.ConditionTrue {
 		t.Errorf("paused: %s", describe(paused))
 	}
+
 	c.checkUnchanged(t, 3*time.Second, paused.ResourceVersion)
 	if got := c.voters(); len(got) != 3 {
 		t.Errorf("the membership has changed while paused: %v", got)
@@ -151,6 +166,7 @@ func TestPaused(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 5, annotations: {note: new}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 	c.checkMembers(t, 5)
 }
@@ -163,18 +179,25 @@ func TestHibernateAndResume(t *testing.T) {
 	born := c.suite.world.ids(c.namespace)
 	c.scale(t, 0)
 	asleep := c.waitFor(t, "Hibernated", func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionProgressing).Status == metav1.ConditionFalse && condition(r, api.ConditionReady).Reason == api.ReasonHibernated
+		return condition(r, api.ConditionProgressing).Status == metav1.ConditionFalse &&
+			condition(r, api.ConditionReady).Reason == api.ReasonHibernated
 	})
-	if asleep.Status.Replicas != 0 || asleep.Status.HibernatedReplicas != 3 || condition(asleep, api.ConditionAvailable).Status != metav1.ConditionFalse {
+	if asleep.Status.Replicas != 0 || asleep.Status.HibernatedReplicas != 3 ||
+		condition(asleep, api.ConditionAvailable).Status != metav1.ConditionFalse {
 		t.Errorf("hibernated: %s", describe(asleep))
 	}
+
 	if len(c.claims(t)) != 3 {
 		t.Errorf("hibernation left %d claims", len(c.claims(t)))
 	}
+
 	c.scale(t, 3)
-	c.waitFor(t, "resumed from hibernation", func(r *api.RaftCluster) bool { return r.Status.HibernatedReplicas == 0 && r.Status.ReadyReplicas == 3 })
+	c.waitFor(t, "resumed from hibernation", func(r *api.RaftCluster) bool {
+		return r.Status.HibernatedReplicas == 0 && r.Status.ReadyReplicas == 3
+	})
 	c.waitReady(t)
 	c.checkMembers(t, 3)
+
 	for name, id := range c.suite.world.ids(c.namespace) {
 		if born[name] != id {
 			t.Errorf("%s was %s and is %s", name, born[name], id)

@@ -29,31 +29,39 @@ type service struct {
 	pace    *writeLatency
 }
 
-// startProgram builds the program, starts it as the operator of all namespaces, and waits until it is elected and ready.
+// startProgram builds the program, starts it as the operator of all namespaces, and waits until it is elected and
+// ready.
 func (s *suite) startProgram(ctx context.Context) (*service, error) {
 	path := filepath.Join(s.plane.dir, "raftsman")
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags", "-s -w", "-o", path, "../../cmd/raftsman")
 	if out, err := build.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("build the operator: %w\n%s", err, out)
 	}
+
 	kubeconfig, err := s.credentials(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	ports, err := freePorts(2)
 	if err != nil {
 		return nil, err
 	}
+
 	health, metrics := fmt.Sprintf("127.0.0.1:%d", ports[0]), fmt.Sprintf("127.0.0.1:%d", ports[1])
 	// The reviews of a token would count as requests of an idle operator.
-	cmd := exec.Command(path, "operator", "--leader-elect", "--network-policies", "--metrics-insecure", "--health-address="+health, "--metrics-address="+metrics)
-	cmd.Env = append(os.Environ(), "KUBECONFIG="+kubeconfig, "RAFTSMAN_MEMBER_IMAGE="+image, "POD_NAMESPACE=raftsman-system")
+	cmd := exec.Command(path, "operator", "--leader-elect", "--network-policies", "--metrics-insecure",
+		"--health-address="+health, "--metrics-address="+metrics)
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+kubeconfig, "RAFTSMAN_MEMBER_IMAGE="+image,
+		"POD_NAMESPACE=raftsman-system")
 	process, err := s.plane.launch("operator", cmd)
 	if err != nil {
 		return nil, err
 	}
+
 	v := &service{plane: s.plane, process: process, metrics: "http://" + metrics + "/metrics", pace: &writeLatency{}}
 	go v.pace.run(ctx, s.api)
+
 	return v, wait(ctx, time.Minute, "the operator's process is elected and ready", func() error {
 		if process.ended() {
 			return fmt.Errorf("it has stopped: %w\n%s", process.err, process.tail())
@@ -73,7 +81,9 @@ func (s *suite) startProgram(ctx context.Context) (*service, error) {
 func (s *suite) credentials(ctx context.Context) (string, error) {
 	seconds := int64((24 * time.Hour).Seconds())
 	token := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &seconds}}
-	own := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: "raftsman-system", Name: "raftsman-operator"}}
+	own := &corev1.ServiceAccount{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "raftsman-system", Name: "raftsman-operator"},
+	}
 	if err := s.api.SubResource("token").Create(ctx, own, token); err != nil {
 		return "", fmt.Errorf("create a token for the operator: %w", err)
 	}
@@ -83,15 +93,18 @@ func (s *suite) credentials(ctx context.Context) (string, error) {
 func fetch(ctx context.Context, url string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", err
 	}
+
 	answer, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return "", err
 	}
 	defer answer.Body.Close()
+
 	text, err := io.ReadAll(answer.Body)
 	if err == nil && answer.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s answers %s: %s", url, answer.Status, text)
@@ -112,8 +125,10 @@ func (p *writeLatency) run(ctx context.Context, c client.Client) {
 	if err := c.Create(ctx, o); err != nil {
 		return // the table then shows 0
 	}
+
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
+
 	for i := 0; ; i++ {
 		select {
 		case <-ctx.Done():
@@ -121,6 +136,7 @@ func (p *writeLatency) run(ctx context.Context, c client.Client) {
 			return
 		case <-tick.C:
 		}
+
 		began := time.Now()
 		patch := fmt.Sprintf(`{"data":{"turn":"%d"}}`, i)
 		if err := c.Patch(ctx, o, client.RawPatch(types.MergePatchType, []byte(patch))); err == nil {
@@ -144,8 +160,8 @@ type measure struct {
 	// logged is the size of the API server's audit log.
 	logged int64
 	plane  *controlPlane
-	// times are the durations of its reconciles, waits their times in the queue, failed the number of reconciles with an
-	// error.
+	// times are the durations of its reconciles, waits their times in the queue, failed the number of reconciles with
+	// an error.
 	times, waits histogram
 	failed       float64
 	// own are the durations of the writes by this test, in seconds.
@@ -160,6 +176,7 @@ func (v *service) measure(ctx context.Context) (m measure, err error) {
 	if err != nil {
 		return m, fmt.Errorf("read the operator's metrics: %w", err)
 	}
+
 	m = measure{at: time.Now(), logged: v.plane.auditLogSize(), plane: v.plane, own: v.pace.durations()}
 	if m.times, err = parseHistogram(text, "controller_runtime_reconcile_time_seconds"); err != nil {
 		return m, err
@@ -167,11 +184,14 @@ func (v *service) measure(ctx context.Context) (m measure, err error) {
 	if m.waits, err = parseHistogram(text, "workqueue_queue_duration_seconds"); err != nil {
 		return m, err
 	}
+
 	for line := range strings.Lines(text) {
-		if name, value, ok := sample(line); ok && strings.HasPrefix(name, "controller_runtime_reconcile_errors_total{") {
+		name, value, ok := sample(line)
+		if ok && strings.HasPrefix(name, "controller_runtime_reconcile_errors_total{") {
 			m.failed += value
 		}
 	}
+
 	pid := v.process.cmd.Process.Pid
 	if m.used, err = processorTime(pid); err != nil {
 		return m, err
@@ -179,6 +199,7 @@ func (v *service) measure(ctx context.Context) (m measure, err error) {
 	if m.memory, err = memoryMiB(pid, "VmRSS"); err != nil {
 		return m, err
 	}
+
 	m.most, err = memoryMiB(pid, "VmHWM")
 	return m, err
 }
@@ -189,12 +210,14 @@ func processorTime(pid int) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	// The second field is the program's name in brackets, which may contain any character. User and system time are the
 	// twelfth and thirteenth field after it.
 	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	if len(fields) < 13 {
 		return 0, fmt.Errorf("/proc/%d/stat has %d fields after the name: %s", pid, len(fields), text)
 	}
+
 	ticks := 0
 	for _, f := range fields[11:13] {
 		n, err := strconv.Atoi(f)
@@ -203,6 +226,7 @@ func processorTime(pid int) (time.Duration, error) {
 		}
 		ticks += n
 	}
+
 	return time.Duration(ticks) * 10 * time.Millisecond, nil
 }
 
@@ -212,6 +236,7 @@ func memoryMiB(pid int, name string) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	for line := range strings.Lines(string(text)) {
 		fields := strings.Fields(line)
 		if len(fields) == 3 && fields[0] == name+":" {
@@ -219,6 +244,7 @@ func memoryMiB(pid int, name string) (float64, error) {
 			return kib / 1024, err
 		}
 	}
+
 	return 0, fmt.Errorf("/proc/%d/status has no %s", pid, name)
 }
 
@@ -236,25 +262,37 @@ type cost struct {
 func between(a, b measure) (cost, error) {
 	seen, err := b.plane.auditedRequests(a.logged, b.logged)
 	return cost{
-		took: b.at.Sub(a.at), times: b.times.since(a.times), waits: b.waits.since(a.waits), failed: b.failed - a.failed,
-		own: b.own[len(a.own):], used: b.used - a.used, memory: b.memory, most: b.most, requests: seen,
+		took:     b.at.Sub(a.at),
+		times:    b.times.since(a.times),
+		waits:    b.waits.since(a.waits),
+		failed:   b.failed - a.failed,
+		own:      b.own[len(a.own):],
+		used:     b.used - a.used,
+		memory:   b.memory,
+		most:     b.most,
+		requests: seen,
 	}, err
 }
 
-// heading is the header of the table. The quantiles of reconciles are upper bounds of histogram buckets: the exact values are
-// not higher. The quantiles of this test's own writes show the speed of the API server in the same phase.
-const heading = "phase     took s  reconciles  failed  p50 s  p99 s  queued p99 s  own write p50 s  p99 s  writes  renewals  reads  RSS MiB  peak MiB  CPU s/min"
+// heading is the header of the table. The quantiles of reconciles are upper bounds of histogram buckets: the exact
+// values are not higher. The quantiles of this test's own writes show the speed of the API server in the same phase.
+const heading = "phase     took s  reconciles  failed  p50 s  p99 s  queued p99 s  own write p50 s  p99 s  writes  " +
+	"renewals  reads  RSS MiB  peak MiB  CPU s/min"
 
 func (c cost) row(name string) string {
 	reads := 0
 	for _, n := range c.reads {
 		reads += n
 	}
+
 	load := 0.0
 	if c.took > time.Second {
 		load = c.used.Seconds() / c.took.Minutes()
 	}
-	return fmt.Sprintf("%-8s %7.1f %11.0f %7.0f %6.3f %6.3f %13.3f %16.3f %6.3f %7d %9d %6d %8.1f %9.1f %10.2f", name, c.took.Seconds(),
-		c.times.count(), c.failed, c.times.quantile(0.5), c.times.quantile(0.99), c.waits.quantile(0.99), exactQuantile(c.own, 0.5), exactQuantile(c.own, 0.99),
+
+	return fmt.Sprintf("%-8s %7.1f %11.0f %7.0f %6.3f %6.3f %13.3f %16.3f %6.3f %7d %9d %6d %8.1f %9.1f %10.2f",
+		name, c.took.Seconds(),
+		c.times.count(), c.failed, c.times.quantile(0.5), c.times.quantile(0.99), c.waits.quantile(0.99),
+		exactQuantile(c.own, 0.5), exactQuantile(c.own, 0.99),
 		len(c.writes), c.renewals, reads, c.memory, c.most, load)
 }

@@ -55,8 +55,8 @@ volumes:
     - clusterTrustBundle: {name: %q, path: ca.crt}
 `
 
-// requestCertificate creates a ServiceAccount and a Pod with a name, and a request of the same name as the kubelet would. The
-// request also asks for names that the signer must ignore.
+// requestCertificate creates a ServiceAccount and a Pod with a name, and a request of the same name as the kubelet
+// would. The request also asks for names that the signer must ignore.
 func (c *cluster) requestCertificate(t *testing.T, name, bundle string, annotations map[string]string) {
 	t.Helper()
 	must := func(err error) {
@@ -65,27 +65,46 @@ func (c *cluster) requestCertificate(t *testing.T, name, bundle string, annotati
 			t.Fatal(err)
 		}
 	}
+
 	named := metav1.ObjectMeta{Namespace: c.namespace, Name: name}
 	account, pod := &corev1.ServiceAccount{ObjectMeta: named}, &corev1.Pod{ObjectMeta: named}
 	must(yaml.Unmarshal(fmt.Appendf(nil, clientPod, bundle), &pod.Spec))
-	pod.Spec.ServiceAccountName, pod.Spec.Volumes[0].Projected.Sources[0].PodCertificate.UserAnnotations = name, annotations
+	pod.Spec.ServiceAccountName = name
+	pod.Spec.Volumes[0].Projected.Sources[0].PodCertificate.UserAnnotations = annotations
 	must(c.suite.api.Create(t.Context(), account))
 	must(c.suite.api.Create(t.Context(), pod))
 	_, key, err := ed25519.GenerateKey(nil)
 	must(err)
-	stub, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: "root"}, DNSNames: []string{"demo"}}, key)
+	stub, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
+		Subject:  pkix.Name{CommonName: "root"},
+		DNSNames: []string{"demo"},
+	}, key)
 	must(err)
-	must(c.suite.api.Create(t.Context(), &certificatesv1.PodCertificateRequest{ObjectMeta: named, Spec: certificatesv1.PodCertificateRequestSpec{
-		SignerName: api.SignerName, PodName: name, PodUID: pod.UID, ServiceAccountName: name, ServiceAccountUID: account.UID, NodeName: "node-0", NodeUID: "0",
-		MaxExpirationSeconds: new(int32(7200)), StubPKCS10Request: stub, UnverifiedUserAnnotations: annotations,
-	}}))
+
+	must(c.suite.api.Create(t.Context(), &certificatesv1.PodCertificateRequest{
+		ObjectMeta: named,
+		Spec: certificatesv1.PodCertificateRequestSpec{
+			SignerName:                api.SignerName,
+			PodName:                   name,
+			PodUID:                    pod.UID,
+			ServiceAccountName:        name,
+			ServiceAccountUID:         account.UID,
+			NodeName:                  "node-0",
+			NodeUID:                   "0",
+			MaxExpirationSeconds:      new(int32(7200)),
+			StubPKCS10Request:         stub,
+			UnverifiedUserAnnotations: annotations,
+		},
+	}))
 }
 
 // waitAnswer waits until a request is answered, checks the answer, and returns the certificate.
 func (c *cluster) waitAnswer(t *testing.T, name, answer, message string) []byte {
 	t.Helper()
 	r := &certificatesv1.PodCertificateRequest{}
-	c.waitFor(t, "the request "+name+" is answered", func(*api.RaftCluster) bool { return c.exists(t, name, r) && len(r.Status.Conditions) > 0 })
+	c.waitFor(t, "the request "+name+" is answered", func(*api.RaftCluster) bool {
+		return c.exists(t, name, r) && len(r.Status.Conditions) > 0
+	})
 	if got := r.Status.Conditions[0]; got.Type != answer || !strings.Contains(got.Message, message) {
 		t.Fatalf("the request %s is %s: %s; want %s: %s", name, got.Type, got.Message, answer, message)
 	}
@@ -99,11 +118,16 @@ func (c *cluster) waitPending(t *testing.T, name, message string) {
 		if r := (&certificatesv1.PodCertificateRequest{}); c.exists(t, name, r) && len(r.Status.Conditions) > 0 {
 			t.Fatalf("the request %s is answered: %v", name, r.Status.Conditions)
 		}
+
 		events := &corev1.EventList{}
-		err := c.suite.api.List(t.Context(), events, client.InNamespace(c.namespace), client.MatchingFields{"involvedObject.name": name})
-		if err == nil && !slices.ContainsFunc(events.Items, func(e corev1.Event) bool { return strings.Contains(e.Message, message) }) {
+		err := c.suite.api.List(t.Context(), events, client.InNamespace(c.namespace),
+			client.MatchingFields{"involvedObject.name": name})
+		if err == nil && !slices.ContainsFunc(events.Items, func(e corev1.Event) bool {
+			return strings.Contains(e.Message, message)
+		}) {
 			err = fmt.Errorf("the events are %v", events.Items)
 		}
+
 		return err
 	})
 	if err != nil {
@@ -111,7 +135,8 @@ func (c *cluster) waitPending(t *testing.T, name, message string) {
 	}
 }
 
-// waitBundle waits until the trust bundle has a number of roots, the same as the Secret NAME-client; with 0, until it is deleted.
+// waitBundle waits until the trust bundle has a number of roots, the same as the Secret NAME-client; with 0, until it
+// is deleted.
 func (c *cluster) waitBundle(t *testing.T, roots int) {
 	t.Helper()
 	err := wait(t.Context(), waitLimit, fmt.Sprintf("the trust bundle has %d roots", roots), func() error {
@@ -119,7 +144,8 @@ func (c *cluster) waitBundle(t *testing.T, roots int) {
 		if c.exists(t, c.bundleName(), bundle) {
 			c.exists(t, c.name+"-client", secret)
 		}
-		if got := bundle.Spec.TrustBundle; strings.Count(got, "BEGIN CERTIFICATE") != roots || got != string(secret.Data["ca.crt"]) {
+		got := bundle.Spec.TrustBundle
+		if strings.Count(got, "BEGIN CERTIFICATE") != roots || got != string(secret.Data["ca.crt"]) {
 			return fmt.Errorf("it is %q, and ca.crt is %q", got, secret.Data["ca.crt"])
 		}
 		return nil
@@ -129,19 +155,24 @@ func (c *cluster) waitBundle(t *testing.T, roots int) {
 	}
 }
 
-// TestSigner follows a Pod that is created before its RaftCluster and its entry, and the trust bundle until it is deleted.
+// TestSigner follows a Pod that is created before its RaftCluster and its entry, and the trust bundle until it is
+// deleted.
 func TestSigner(t *testing.T) {
 	needSigner(t)
 	c := newCluster(t, "")
 	c.runOperator(t, asSigner)
 	c.requestCertificate(t, "shop", c.bundleName(), nil)
 	c.waitPending(t, "shop", "waiting for RaftCluster")
-	c.applyAccess(t, "{replicas: 1, access: [{serviceAccount: shop, namespace: other, prefixes: [a]}, {serviceAccount: other, prefixes: [a]}]}", api.ReasonPodCertificates, "")
+	c.applyAccess(
+		t, "{replicas: 1, access: [{serviceAccount: shop, namespace: other, prefixes: [a]}, {serviceAccount: "+
+			"other, prefixes: [a]}]}", api.ReasonPodCertificates, "")
 	c.waitPending(t, "shop", "add it to spec.access")
 	c.applyAccess(t, "{replicas: 1, access: [{serviceAccount: shop, prefixes: [a]}]}", api.ReasonPodCertificates, "")
 	cert := c.checkUser(t, c.waitAnswer(t, "shop", "Issued", ""), c.namespace, "shop")
-	if life := cert.NotAfter.Sub(cert.NotBefore); life != 2*time.Hour || len(cert.DNSNames) > 0 || len(cert.ExtKeyUsage) != 1 {
-		t.Errorf("the certificate has the lifetime %v, the names %v and the usages %v", life, cert.DNSNames, cert.ExtKeyUsage)
+	life := cert.NotAfter.Sub(cert.NotBefore)
+	if life != 2*time.Hour || len(cert.DNSNames) > 0 || len(cert.ExtKeyUsage) != 1 {
+		t.Errorf("the certificate has the lifetime %v, the names %v and the usages %v",
+			life, cert.DNSNames, cert.ExtKeyUsage)
 	}
 
 	c.requestCertificate(t, "no-cluster", "another-bundle", nil)
@@ -156,8 +187,9 @@ func TestSigner(t *testing.T) {
 	c.waitBundle(t, 0)
 }
 
-// TestTwoSigners runs operators for two namespaces, one after the other. The first leaves the request of one of its own Pods to
-// the second, which watches the RaftCluster. Each deletes only its own trust bundles, even if it has missed the deletion.
+// TestTwoSigners runs operators for two namespaces, one after the other. The first leaves the request of one of its own
+// Pods to the second, which watches the RaftCluster. Each deletes only its own trust bundles, even if it has missed the
+// deletion.
 func TestTwoSigners(t *testing.T) {
 	needSigner(t)
 	c := newCluster(t, "{replicas: 0, access: [{serviceAccount: local, prefixes: [a]}]}")
@@ -167,11 +199,16 @@ func TestTwoSigners(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { other.delete(t) })
-	if err := other.apply(t.Context(), "{replicas: 0, tls: {certificateLifetime: 1m}, access: [{serviceAccount: remote, namespace: "+c.namespace+", prefixes: [a]}]}"); err != nil {
+	err := other.apply(
+		t.Context(), "{replicas: 0, tls: {certificateLifetime: 1m}, access: [{serviceAccount: remote, namespace: "+
+			c.namespace+", prefixes: [a]}]}")
+	if err != nil {
 		t.Fatal(err)
 	}
 	first := c.runOperator(t, asSigner)
-	c.requestCertificate(t, "remote", other.bundleName(), map[string]string{api.AnnotationCluster: other.namespace + "/demo"})
+	c.requestCertificate(t, "remote", other.bundleName(), map[string]string{
+		api.AnnotationCluster: other.namespace + "/demo",
+	})
 	c.requestCertificate(t, "local", c.bundleName(), nil)
 	c.waitAnswer(t, "local", "Issued", "")
 	c.waitBundle(t, 1)

@@ -61,7 +61,8 @@ func (w *simulation) checkJobs(pods []corev1.Pod) {
 		}
 		for j := range pods {
 			if p := &pods[j]; p.Namespace == job.Namespace && p.Labels[api.LabelCluster] == job.Labels[api.LabelJobOf] {
-				if problem := fmt.Sprintf("the Pods %s and %s exist together in %s", job.Name, p.Name, p.Namespace); !slices.Contains(w.broken, problem) {
+				problem := fmt.Sprintf("the Pods %s and %s exist together in %s", job.Name, p.Name, p.Namespace)
+				if !slices.Contains(w.broken, problem) {
 					w.broken = append(w.broken, problem)
 				}
 			}
@@ -73,14 +74,18 @@ func (w *simulation) checkJobs(pods []corev1.Pod) {
 func (c *cluster) jobPod(t *testing.T, job string) *corev1.Pod {
 	t.Helper()
 	pods := &corev1.PodList{}
-	if err := c.suite.api.List(t.Context(), pods, client.InNamespace(c.namespace), client.MatchingLabels{batchv1.JobNameLabel: job}); err != nil {
+	err := c.suite.api.List(t.Context(), pods, client.InNamespace(c.namespace),
+		client.MatchingLabels{batchv1.JobNameLabel: job})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range pods.Items {
 		if p.Spec.NodeName != "" && p.DeletionTimestamp == nil && p.Status.Phase == corev1.PodPending {
 			return &p
 		}
 	}
+
 	return nil
 }
 
@@ -97,24 +102,28 @@ func (c *cluster) waitGone(t *testing.T, name string, o client.Object) {
 	c.waitFor(t, fmt.Sprintf("%T %s is gone", o, name), func(*api.RaftCluster) bool { return !c.exists(t, name, o) })
 }
 
-// endJob ends the Pod of a Job. With an error in the result the Job fails without further attempts, which would take 70 s.
-// Otherwise a Job on a member's volume first creates its cluster there.
+// endJob ends the Pod of a Job. With an error in the result the Job fails without further attempts, which would take 70
+// s. Otherwise a Job on a member's volume first creates its cluster there.
 func (c *cluster) endJob(t *testing.T, p *corev1.Pod, result admin.JobResult) {
 	t.Helper()
 	message, err := json.Marshal(result)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	phase, end := corev1.PodSucceeded, &corev1.ContainerStateTerminated{Message: string(message)}
 	if result.Error != "" {
 		phase, end.ExitCode = corev1.PodFailed, 1
 		job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: p.Labels[batchv1.JobNameLabel]}}
-		if err := c.suite.api.Patch(t.Context(), job, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"backoffLimit":0}}`))); err != nil {
+		err := c.suite.api.Patch(t.Context(), job,
+			client.RawPatch(types.MergePatchType, []byte(`{"spec":{"backoffLimit":0}}`)))
+		if err != nil {
 			t.Fatal(err)
 		}
 	} else if name := mountedMember(p); name != "" {
 		c.createCluster(t, p, name)
 	}
+
 	ended := p.DeepCopy()
 	ended.Status = status(p, phase, "", corev1.ContainerState{Terminated: end}, false, metav1.Now())
 	if err := c.suite.api.Status().Patch(t.Context(), ended, client.MergeFrom(p)); err != nil {
@@ -129,15 +138,19 @@ func (c *cluster) createCluster(t *testing.T, p *corev1.Pod, name string) {
 	if !c.exists(t, resource.ClaimName(name), claim) {
 		t.Fatalf("%s has no claim", name)
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	d := w.disks[claim.UID]
-	switch command := memberContainer(p).Args[0]; {
+	command := memberContainer(p).Args[0]
+	switch {
 	case command == "new-cluster" && d.member == argument(p, "--member-id"):
 		w.groups[d.cluster].recovered = true
 		d.member = fmt.Sprintf("%016x", w.rng.Uint64())
 	case command != "restore" || d.cluster != "":
 		t.Fatalf("%q runs on the disk %+v", memberContainer(p).Args, *d)
 	}
+
 	w.createGroup(argument(p, "--cluster-id"), name, d)
 }

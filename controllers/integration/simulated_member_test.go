@@ -55,6 +55,7 @@ func (g *group) find(id string) *admin.Member {
 func isVoter(m admin.Member) bool {
 	return m.Suffrage == admin.SuffrageVoter || m.Suffrage == admin.SuffrageIncoming
 }
+
 func isOldVoter(m admin.Member) bool {
 	return m.Suffrage == admin.SuffrageVoter || m.Suffrage == admin.SuffrageOutgoing
 }
@@ -90,13 +91,14 @@ func (g *group) voters() []string {
 	return names
 }
 
-// turn advances the group: an election, a commit, the end of a joint configuration, the progress of a learner. Each happens
-// randomly, so that the operator encounters all intermediate states.
+// turn advances the group: an election, a commit, the end of a joint configuration, the progress of a learner. Each
+// happens randomly, so that the operator encounters all intermediate states.
 func (g *group) turn(up map[string]bool, rng *rand.Rand) {
 	if !g.hasQuorum(up) {
 		g.leader = ""
 		return
 	}
+
 	g.commit++
 	if leads := g.find(g.leader); leads == nil || !up[g.leader] || !isVoter(*leads) {
 		var can []string
@@ -111,11 +113,14 @@ func (g *group) turn(up map[string]bool, rng *rand.Rand) {
 		}
 		g.leader, g.term = can[rng.IntN(len(can))], g.term+1
 	}
+
 	switch {
 	case !g.committed:
 		g.committed = rng.IntN(2) == 0
 	case g.joint && rng.IntN(2) == 0:
-		g.members = slices.DeleteFunc(g.members, func(m admin.Member) bool { return m.Suffrage == admin.SuffrageOutgoing })
+		g.members = slices.DeleteFunc(g.members, func(m admin.Member) bool {
+			return m.Suffrage == admin.SuffrageOutgoing
+		})
 		for i := range g.members {
 			if g.members[i].Suffrage == admin.SuffrageIncoming {
 				g.members[i].Suffrage = admin.SuffrageVoter
@@ -123,6 +128,7 @@ func (g *group) turn(up map[string]bool, rng *rand.Rand) {
 		}
 		g.joint, g.index = false, g.index+1
 	}
+
 	for _, m := range g.members {
 		if up[m.ID] && !g.slow && rng.IntN(3) == 0 {
 			g.caught[m.ID] = true
@@ -152,14 +158,26 @@ func (m *member) group() *group { return m.w.groups[m.disk.cluster] }
 func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.Status, error) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
-	s := admin.Status{MemberID: m.disk.member, Name: m.name, Version: m.version, Boot: m.boot, State: admin.StateUnjoined, Disk: m.disk.space, TLS: m.tlsReport()}
+
+	s := admin.Status{
+		MemberID: m.disk.member,
+		Name:     m.name,
+		Version:  m.version,
+		Boot:     m.boot,
+		State:    admin.StateUnjoined,
+		Disk:     m.disk.space,
+		TLS:      m.tlsReport(),
+	}
+
 	g := m.group()
 	switch {
 	case m.disk.corrupt:
 		s.State, s.Problem = admin.StateCorrupt, "wal/0000: checksum at offset 512 does not match"
 		return s, nil
 	case m.disk.removed:
-		s.State, s.ClusterID, s.Problem = admin.StateRemoved, m.disk.cluster, "its group has removed it: it draws a new ID at the next start"
+		s.State = admin.StateRemoved
+		s.ClusterID = m.disk.cluster
+		s.Problem = "its group has removed it: it draws a new ID at the next start"
 		return s, nil
 	case m.disk.cluster == "":
 		if m.migration != nil {
@@ -167,16 +185,33 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 		}
 		return s, nil
 	}
-	s.State, s.ClusterID, s.Role = admin.StateJoined, m.disk.cluster, admin.RoleFollower
+
+	s.State = admin.StateJoined
+	s.ClusterID = m.disk.cluster
+	s.Role = admin.RoleFollower
 	if g == nil {
 		return s, nil // the volume belongs to a cluster that is not simulated
 	}
-	s.First, s.Last, s.NoSpace = 1, g.commit+1, s.Disk != nil && s.Disk.Low
+
+	s.First = 1
+	s.Last = g.commit + 1
+	s.NoSpace = s.Disk != nil && s.Disk.Low
 	s.LastTerm = g.term
-	s.Term, s.Commit, s.Open, s.Ready, s.Leader = g.term, g.commit, g.open, m.servesClients(), g.leader
+	s.Term = g.term
+	s.Commit = g.commit
+	s.Open = g.open
+	s.Ready = m.servesClients()
+	s.Leader = g.leader
 	s.Access = &admin.AccessStatus{Enabled: g.access.Enabled, UsersDigest: admin.UsersDigest(g.access.Users)}
 	s.Quorate = options.Quorum && g.leader != ""
-	s.Membership = &admin.Membership{Index: g.index, Committed: g.committed, Joint: g.joint, Members: slices.Clone(g.members)}
+
+	s.Membership = &admin.Membership{
+		Index:     g.index,
+		Committed: g.committed,
+		Joint:     g.joint,
+		Members:   slices.Clone(g.members),
+	}
+
 	// Members may list the membership in different orders.
 	m.w.rng.Shuffle(len(g.members), func(i, j int) {
 		l := s.Membership.Members
@@ -188,6 +223,7 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 			s.Archive = g.archive
 		}
 	}
+
 	return s, nil
 }
 
@@ -209,12 +245,21 @@ func (w *simulation) progress(g *group) []admin.Progress {
 		if o.ID == g.leader {
 			continue
 		}
-		p := admin.Progress{ID: o.ID, Active: up[o.ID], Caught: up[o.ID] && g.caught[o.ID], Mode: "probe", Match: g.commit}
+
+		p := admin.Progress{
+			ID:     o.ID,
+			Active: up[o.ID],
+			Caught: up[o.ID] && g.caught[o.ID],
+			Mode:   "probe",
+			Match:  g.commit,
+		}
 		if p.Caught {
 			p.Mode = "stream"
 		}
+
 		all = append(all, p)
 	}
+
 	return all
 }
 
@@ -222,6 +267,7 @@ func (w *simulation) progress(g *group) []admin.Progress {
 func (m *member) Bootstrap(_ context.Context, r admin.BootstrapRequest) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
+
 	m.w.forms = append(m.w.forms, r)
 	switch {
 	case r.MemberID != m.disk.member:
@@ -231,6 +277,7 @@ func (m *member) Bootstrap(_ context.Context, r admin.BootstrapRequest) error {
 	case m.disk.cluster != "" || m.disk.corrupt:
 		return &admin.Error{Reason: admin.ReasonOtherCluster, Message: "it is in " + m.disk.cluster}
 	}
+
 	m.w.createGroup(r.ClusterID, m.name, m.disk)
 	return nil
 }
@@ -239,8 +286,13 @@ func (m *member) Bootstrap(_ context.Context, r admin.BootstrapRequest) error {
 func (w *simulation) createGroup(id, name string, d *disk) {
 	d.cluster = id
 	w.groups[id] = &group{
-		id: id, index: 1, committed: true, leader: d.member, term: 1, caught: map[string]bool{d.member: true},
-		members: []admin.Member{{ID: d.member, Name: name, Suffrage: admin.SuffrageVoter}},
+		id:        id,
+		index:     1,
+		committed: true,
+		leader:    d.member,
+		term:      1,
+		caught:    map[string]bool{d.member: true},
+		members:   []admin.Member{{ID: d.member, Name: name, Suffrage: admin.SuffrageVoter}},
 	}
 }
 
@@ -248,6 +300,7 @@ func (w *simulation) createGroup(id, name string, d *disk) {
 func (m *member) Migrate(_ context.Context, r admin.MigrateRequest) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
+
 	switch {
 	case r.MemberID != m.disk.member:
 		return &admin.Error{Reason: admin.ReasonOtherMember, Message: "the first member is " + r.MemberID}
@@ -257,8 +310,13 @@ func (m *member) Migrate(_ context.Context, r admin.MigrateRequest) error {
 	case m.disk.cluster != "":
 		return &admin.Error{Reason: admin.ReasonOtherCluster, Message: "it is in " + m.disk.cluster}
 	case m.migration == nil || m.migration.SourceDigest != r.Source.Digest():
-		m.migration = &admin.Migration{ClusterID: r.ClusterID, SourceDigest: r.Source.Digest(), Phase: admin.MigrationChecking}
+		m.migration = &admin.Migration{
+			ClusterID:    r.ClusterID,
+			SourceDigest: r.Source.Digest(),
+			Phase:        admin.MigrationChecking,
+		}
 	}
+
 	m.migrate, m.migration.CutOver = r, r.CutOver
 	return nil
 }
@@ -271,7 +329,8 @@ func (m *member) ledGroup(cluster string) (*group, error) {
 		return nil, &admin.Error{Reason: admin.ReasonNotJoined, Message: "no cluster"}
 	case cluster != g.id:
 		return nil, &admin.Error{Reason: admin.ReasonOtherCluster, Message: "it is in " + g.id}
-	case g.leader != m.disk.member || !m.w.reachableMembers(g)[g.leader]: // a request can outlive the stopped member's server
+	case g.leader != m.disk.member || !m.w.reachableMembers(g)[g.leader]:
+		// A request can outlive the stopped member's server.
 		return nil, &admin.Error{Reason: admin.ReasonNotLeader, Leader: g.leader, Message: "not the leader"}
 	}
 	return g, nil
@@ -281,16 +340,22 @@ func (m *member) ledGroup(cluster string) (*group, error) {
 func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
+
 	g, err := m.ledGroup(r.ClusterID)
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case r.Index != g.index:
-		return &admin.Error{Reason: admin.ReasonStaleIndex, Message: fmt.Sprintf("planned on %d, in force is %d", r.Index, g.index)}
+		return &admin.Error{
+			Reason:  admin.ReasonStaleIndex,
+			Message: fmt.Sprintf("planned on %d, in force is %d", r.Index, g.index),
+		}
 	case g.joint || !g.committed:
 		return &admin.Error{Reason: admin.ReasonInFlight, Message: "a change is in flight"}
 	}
+
 	next, words := slices.Clone(g.members), ""
 	for _, a := range r.AddLearners {
 		if g.find(a.ID) != nil {
@@ -299,6 +364,7 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 		a.Suffrage, words = admin.SuffrageLearner, words+" +"+a.Name
 		next = append(next, a)
 	}
+
 	joint := false
 	for i := range next {
 		switch {
@@ -306,7 +372,9 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 			if next[i].Suffrage != admin.SuffrageLearner || !g.caught[next[i].ID] {
 				return &admin.Error{Reason: admin.ReasonLagging, Message: next[i].ID}
 			}
-			next[i].Suffrage, joint, words = admin.SuffrageIncoming, true, words+" ^"+next[i].Name
+			next[i].Suffrage = admin.SuffrageIncoming
+			joint = true
+			words += " ^" + next[i].Name
 		case slices.Contains(r.Remove, next[i].ID):
 			words += " -" + next[i].Name
 			if next[i].Suffrage == admin.SuffrageVoter {
@@ -316,12 +384,16 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 			}
 		}
 	}
+
 	g.members = slices.DeleteFunc(next, func(e admin.Member) bool { return e.Suffrage == "" })
-	g.index, g.joint, g.committed = g.index+1, joint, false
+	g.index = g.index + 1
+	g.joint = joint
+	g.committed = false
 	g.changes = append(g.changes, words)
 	if !g.hasQuorum(m.w.reachableMembers(g)) {
 		m.w.broken = append(m.w.broken, fmt.Sprintf("the change%s causes the loss of the quorum of %s", words, g.id))
 	}
+
 	return nil
 }
 
@@ -329,15 +401,20 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 func (m *member) Transfer(_ context.Context, r admin.TransferRequest) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
+
 	g, err := m.ledGroup(r.ClusterID)
 	if err != nil {
 		return err
 	}
+
 	to := g.find(r.To)
 	if to == nil || !isVoter(*to) {
 		return &admin.Error{Reason: admin.ReasonUnknownMember, Message: r.To}
 	}
-	g.leader, g.term, g.transfers = r.To, g.term+1, g.transfers+1
+
+	g.leader = r.To
+	g.term = g.term + 1
+	g.transfers = g.transfers + 1
 	return nil
 }
 

@@ -55,11 +55,17 @@ func (m *member) secure(l net.Listener, cluster string) net.Listener {
 		if err != nil {
 			return nil, err
 		}
+
 		own, err := tls.X509KeyPair(files[pki.FileMemberCert], files[pki.FileMemberKey])
 		return &tls.Config{
-			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{own}, ClientAuth: tls.RequireAnyClientCert,
+			MinVersion:   tls.VersionTLS13,
+			Certificates: []tls.Certificate{own},
+			ClientAuth:   tls.RequireAnyClientCert,
 			VerifyConnection: func(s tls.ConnectionState) error {
-				return pki.Verify(s.PeerCertificates, roots, time.Now(), pki.Identity{Cluster: m.namespace + "." + cluster, Role: pki.RoleOperator})
+				return pki.Verify(s.PeerCertificates, roots, time.Now(), pki.Identity{
+					Cluster: m.namespace + "." + cluster,
+					Role:    pki.RoleOperator,
+				})
 			},
 		}, err
 	}})

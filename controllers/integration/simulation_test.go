@@ -61,11 +61,16 @@ type process struct {
 func newSimulation(objects client.Client, seen cache.Cache, seed uint64) *simulation {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	return &simulation{
-		api: objects, objects: seen, rng: rng,
+		api:     objects,
+		objects: seen,
+		rng:     rng,
 		// Every address in 127.0.0.0/8 can be used: each Pod has its own, with the real admin port.
 		network: [2]int{1 + rng.IntN(200), rng.IntN(256)},
-		disks:   map[types.UID]*disk{}, groups: map[string]*group{}, running: map[types.UID]*process{},
-		silent: map[string]bool{}, fuses: map[string]*crashPlan{},
+		disks:   map[types.UID]*disk{},
+		groups:  map[string]*group{},
+		running: map[types.UID]*process{},
+		silent:  map[string]bool{},
+		fuses:   map[string]*crashPlan{},
 	}
 }
 
@@ -92,14 +97,17 @@ func (w *simulation) run(ctx context.Context) {
 func (w *simulation) turn(ctx context.Context) {
 	pods, claims := &corev1.PodList{}, &corev1.PersistentVolumeClaimList{}
 	// These objects are only read, so they need not be copied from the cache.
-	if w.objects.List(ctx, pods, client.UnsafeDisableDeepCopy) != nil || w.objects.List(ctx, claims, client.UnsafeDisableDeepCopy) != nil {
+	if w.objects.List(ctx, pods, client.UnsafeDisableDeepCopy) != nil ||
+		w.objects.List(ctx, claims, client.UnsafeDisableDeepCopy) != nil {
 		return
 	}
+
 	byName := map[types.NamespacedName]corev1.PersistentVolumeClaim{}
 	for _, c := range claims.Items {
 		w.volume(ctx, &c)
 		byName[client.ObjectKeyFromObject(&c)] = c
 	}
+
 	w.checkJobs(pods.Items)
 	there := map[types.UID]bool{}
 	for i := range pods.Items {
@@ -107,13 +115,16 @@ func (w *simulation) turn(ctx context.Context) {
 		there[p.UID] = true
 		w.pod(ctx, p, byName[types.NamespacedName{Namespace: p.Namespace, Name: resource.ClaimName(p.Name)}])
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for uid := range w.running {
 		if !there[uid] {
 			w.stopMember(uid)
 		}
 	}
+
 	w.turnGroups()
 }
 
@@ -134,7 +145,8 @@ func (w *simulation) turnGroups() {
 	}
 }
 
-// reachableMembers returns the IDs of a group's members that run with intact data and are reachable. The caller holds mu.
+// reachableMembers returns the IDs of a group's members that run with intact data and are reachable. The caller holds
+// mu.
 func (w *simulation) reachableMembers(g *group) map[string]bool {
 	ids := map[string]bool{}
 	for _, p := range w.running {
@@ -156,13 +168,19 @@ func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.Persis
 		w.stopMember(p.UID)
 		w.mu.Unlock()
 		now := int64(0)
-		_ = w.api.Delete(ctx, p, &client.DeleteOptions{GracePeriodSeconds: &now, Preconditions: metav1.NewUIDPreconditions(string(p.UID))})
+		_ = w.api.Delete(ctx, p, &client.DeleteOptions{
+			GracePeriodSeconds: &now,
+			Preconditions:      metav1.NewUIDPreconditions(string(p.UID)),
+		})
 	case p.Spec.NodeName == "":
 		binding := &corev1.Binding{Target: corev1.ObjectReference{Kind: "Node", Name: "node-0"}}
 		_ = w.api.SubResource("binding").Create(ctx, p, binding)
 	case p.Labels[api.LabelJobOf] != "": // it runs until the test ends it, see endJob
 	case strings.HasSuffix(memberContainer(p).Image, ":bad"):
-		w.writeStatus(ctx, p, status(p, corev1.PodPending, "", corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}}, false, metav1.Time{}))
+		w.writeStatus(
+			ctx, p, status(p, corev1.PodPending, "", corev1.ContainerState{
+				Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"},
+			}, false, metav1.Time{}))
 	case process == nil:
 		if volume, ok := w.mount(ctx, p); ok && claim.UID != "" && claim.DeletionTimestamp == nil {
 			w.startMember(p, claim, volume)
@@ -172,28 +190,44 @@ func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.Persis
 		w.mu.Lock()
 		ready := process.member.servesClients() && !w.silent[p.Namespace+"/"+p.Name]
 		w.mu.Unlock()
-		w.writeStatus(ctx, p, status(p, corev1.PodRunning, process.ip, corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: process.since}}, ready, process.since))
+		w.writeStatus(
+			ctx, p, status(p, corev1.PodRunning, process.ip, corev1.ContainerState{
+				Running: &corev1.ContainerStateRunning{StartedAt: process.since},
+			}, ready, process.since))
 	}
 }
 
 // status returns the status that a kubelet reports for a Pod.
-func status(p *corev1.Pod, phase corev1.PodPhase, ip string, state corev1.ContainerState, ready bool, since metav1.Time) corev1.PodStatus {
+func status(
+	p *corev1.Pod,
+	phase corev1.PodPhase,
+	ip string,
+	state corev1.ContainerState,
+	ready bool,
+	since metav1.Time,
+) corev1.PodStatus {
 	is := corev1.ConditionFalse
 	if ready {
 		is = corev1.ConditionTrue
 	}
+
 	s := corev1.PodStatus{
-		Phase: phase, PodIP: ip, QOSClass: p.Status.QOSClass,
+		Phase:    phase,
+		PodIP:    ip,
+		QOSClass: p.Status.QOSClass,
 		Conditions: []corev1.PodCondition{
 			{Type: corev1.PodScheduled, Status: corev1.ConditionTrue},
 			{Type: corev1.ContainersReady, Status: is, LastTransitionTime: since},
 			{Type: corev1.PodReady, Status: is, LastTransitionTime: since},
 		},
-		ContainerStatuses: []corev1.ContainerStatus{{Name: memberContainer(p).Name, Image: memberContainer(p).Image, Ready: ready, State: state}},
+		ContainerStatuses: []corev1.ContainerStatus{
+			{Name: memberContainer(p).Name, Image: memberContainer(p).Image, Ready: ready, State: state},
+		},
 	}
 	if ip != "" {
 		s.PodIPs = []corev1.PodIP{{IP: ip}}
 	}
+
 	return s
 }
 
@@ -215,16 +249,20 @@ func (w *simulation) writeStatus(ctx context.Context, p *corev1.Pod, s corev1.Po
 
 func same(a, b corev1.PodStatus) bool {
 	brief := func(s corev1.PodStatus) string {
-		ready, image, waits := false, "", ""
+		ready := false
+		image := ""
+		waits := ""
 		for _, c := range s.Conditions {
-			ready = ready || c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+			ready = ready || (c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue)
 		}
+
 		for _, c := range s.ContainerStatuses {
 			image = c.Image
 			if c.State.Waiting != nil {
 				waits = c.State.Waiting.Reason
 			}
 		}
+
 		return fmt.Sprint(s.Phase, s.PodIP, ready, image, waits)
 	}
 	return brief(a) == brief(b)
@@ -235,6 +273,7 @@ func same(a, b corev1.PodStatus) bool {
 func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeClaim, volume tlsVolume) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	d := w.disks[claim.UID]
 	if d == nil {
 		d = &disk{}
@@ -244,22 +283,35 @@ func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeCla
 		*d = disk{}
 	}
 	if g := w.groups[d.cluster]; g != nil && g.recovered {
-		w.broken = append(w.broken, fmt.Sprintf("%s/%s starts as a member of the abandoned cluster %s", p.Namespace, p.Name, g.id))
+		w.broken = append(w.broken, fmt.Sprintf("%s/%s starts as a member of the abandoned cluster %s",
+			p.Namespace, p.Name, g.id))
 	}
-	if g := w.groups[d.cluster]; d.removed || g != nil && g.find(d.member) == nil && g.leader != "" {
+
+	if g := w.groups[d.cluster]; d.removed || (g != nil && g.find(d.member) == nil && g.leader != "") {
 		*d = disk{}
 	}
 	if d.member == "" {
 		d.member = fmt.Sprintf("%016x", w.rng.Uint64())
 	}
+
 	w.boots++
-	m := &member{w: w, namespace: p.Namespace, name: p.Name, version: resource.Tag(memberContainer(p).Image), disk: d, boot: w.boots, tls: volume}
+	m := &member{
+		w:         w,
+		namespace: p.Namespace,
+		name:      p.Name,
+		version:   resource.Tag(memberContainer(p).Image),
+		disk:      d,
+		boot:      w.boots,
+		tls:       volume,
+	}
+
 	m.archives = argument(p, "--archive") != ""
 	ip := w.address()
 	l, err := net.Listen("tcp", net.JoinHostPort(ip, fmt.Sprint(resource.AdminPort)))
 	if err != nil {
 		return // the address is in use: the next turn uses another one
 	}
+
 	l = m.secure(l, p.Labels[api.LabelCluster])
 	s := &http.Server{Handler: w.handler(m), ErrorLog: log.New(io.Discard, "", 0)} // some tests make handshakes fail
 	go func() { _ = s.Serve(l) }()
@@ -272,8 +324,8 @@ func (w *simulation) address() string {
 	return fmt.Sprintf("127.%d.%d.%d", w.network[0], (w.network[1]+w.hosts/250)%256, w.hosts%250+1)
 }
 
-// handler is the HTTP handler of a member behind a simulated network: the member can be unreachable, and requests can crash the
-// operator, see crashPlan.
+// handler is the HTTP handler of a member behind a simulated network: the member can be unreachable, and requests can
+// crash the operator, see crashPlan.
 func (w *simulation) handler(m *member) http.Handler {
 	real := admin.NewHandler(m)
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
@@ -287,6 +339,7 @@ func (w *simulation) handler(m *member) http.Handler {
 			real.ServeHTTP(rw, r)
 			return
 		}
+
 		refused, lost := f.decide(r.Method + " " + r.URL.Path)
 		if refused {
 			panic(http.ErrAbortHandler)
@@ -295,6 +348,7 @@ func (w *simulation) handler(m *member) http.Handler {
 			real.ServeHTTP(discard{http.Header{}}, r)
 			panic(http.ErrAbortHandler)
 		}
+
 		real.ServeHTTP(rw, r)
 	})
 }
@@ -362,7 +416,9 @@ func (w *simulation) disconnect(namespace, pod string, cut bool) {
 // loseDisks deletes Pods and their claims, as a person does after the loss of a disk.
 func (w *simulation) loseDisks(ctx context.Context, namespace string, pods ...string) error {
 	for _, pod := range pods {
-		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: resource.ClaimName(pod)}}
+		claim := &corev1.PersistentVolumeClaim{
+			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: resource.ClaimName(pod)},
+		}
 		if err := w.api.Delete(ctx, claim); err != nil && !apierrors.IsNotFound(err) {
 			return err
 		}

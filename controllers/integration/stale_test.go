@@ -17,8 +17,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestStaleStepsAreRejected performs steps that are based on outdated observations: each of them must be rejected before it
-// changes anything.
+// TestStaleStepsAreRejected performs steps that are based on outdated observations: each of them must be rejected
+// before it changes anything.
 func TestStaleStepsAreRejected(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	op := c.runOperator(t)
@@ -30,13 +30,20 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	defaults := resource.Defaults{Image: image}
 	store := &secrets.Store{Live: c.suite.api, Namespace: "raftsman-system"}
 	look := func() *observe.Observation {
-		s, err := observe.Observer{Objects: c.suite.api, Secrets: store, Defaults: defaults}.Observe(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name})
+		s, err := observe.Observer{Objects: c.suite.api, Secrets: store, Defaults: defaults}.Observe(t.Context(),
+			types.NamespacedName{Namespace: c.namespace, Name: c.name})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return s
 	}
-	actor := act.Actor{Objects: c.suite.api, Live: c.suite.api, HTTP: look().Secrets.HTTP, Defaults: defaults, NewClusterID: func() string { return "0000000000000bad" }}
+	actor := act.Actor{
+		Objects:      c.suite.api,
+		Live:         c.suite.api,
+		HTTP:         look().Secrets.HTTP,
+		Defaults:     defaults,
+		NewClusterID: func() string { return "0000000000000bad" },
+	}
 	refused := func(what string, s *observe.Observation, action plan.Action) {
 		t.Helper()
 		if err := actor.Perform(t.Context(), s.Cluster, plan.Step{Action: action}); !errors.Is(err, act.ErrChanged) {
@@ -53,14 +60,23 @@ func TestStaleStepsAreRejected(t *testing.T) {
 
 	now := look()
 	pod, claim := now.Seen.Pods[2], now.Seen.Claims[2]
-	other, moved, copied := pod, pod, claim
-	other.UID, moved.IP, copied.UID = "another", "10.9.9.9", "another"
+	other := pod
+	moved := pod
+	copied := claim
+	other.UID = "another"
+	moved.IP = "10.9.9.9"
+	copied.UID = "another"
 	set := now.Seen.StatefulSet
-	recreated, scaled, larger := *set, *set, *set
-	recreated.UID, scaled.Replicas, larger.Storage = "another", 5, quantity.MustParse("7Gi")
+	recreated := *set
+	scaled := *set
+	larger := *set
+	recreated.UID = "another"
+	scaled.Replicas = 5
+	larger.Storage = quantity.MustParse("7Gi")
 	refused("another Pod", now, plan.DeletePod{Pod: other, StatefulSet: set})
 	refused("another Pod", now, plan.EvictPod{Pod: other, StatefulSet: set})
-	refused("a Pod that would be recreated from another StatefulSet", now, plan.DeletePod{Pod: pod, StatefulSet: &recreated})
+	refused("a Pod that would be recreated from another StatefulSet",
+		now, plan.DeletePod{Pod: pod, StatefulSet: &recreated})
 	refused("a Pod with another address", now, plan.DeletePod{Pod: moved, StatefulSet: set})
 	refused("another claim", now, plan.DeleteClaim{Claim: copied, Pod: &pod})
 	refused("a claim in use", now, plan.DeleteClaim{Claim: claim})
@@ -79,16 +95,28 @@ func TestStaleStepsAreRejected(t *testing.T) {
 
 // everyAction returns an action of each type that changes something, each as destructive as possible.
 func everyAction(seen plan.Observation) []plan.Action {
-	pod, claim, set := seen.Pods[2], seen.Claims[2], seen.StatefulSet
+	pod := seen.Pods[2]
+	claim := seen.Claims[2]
+	set := seen.StatefulSet
 	leader, _ := seen.Leader()
+
 	return []plan.Action{
-		plan.ApplyObjects{StatefulSet: set, Replicas: 1}, plan.ScaleStatefulSet{StatefulSet: set, Replicas: 1}, plan.SetMinAvailable{},
+		plan.ApplyObjects{StatefulSet: set, Replicas: 1}, plan.ScaleStatefulSet{StatefulSet: set, Replicas: 1},
+		plan.SetMinAvailable{},
 		plan.PatchStatus{AbandonCluster: true}, plan.BootstrapCluster{Pod: pod}, plan.OpenToClients{Leader: leader},
-		plan.ChangeMembership{Leader: leader, Index: leader.Report.Membership.Index, Remove: []string{pod.Report.MemberID}},
-		plan.TransferLeadership{Leader: leader, To: pod}, plan.AnnotateClaim{Claim: claim, MemberID: seen.Pods[1].Report.MemberID},
-		plan.SetClaimOwner{Claim: claim}, plan.EvictPod{Pod: pod, StatefulSet: set}, plan.DeletePod{Pod: pod, StatefulSet: set},
-		plan.DeleteClaim{Claim: claim, Pod: &pod}, plan.ExpandClaim{Claim: claim}, plan.RecreateStatefulSet{StatefulSet: set},
-		plan.RunJob{Member: pod.Name}, plan.DeleteJob{Job: plan.Job{Name: "demo-restore"}}, plan.RequestMigration{Pod: pod},
+		plan.ChangeMembership{
+			Leader: leader,
+			Index:  leader.Report.Membership.Index,
+			Remove: []string{pod.Report.MemberID},
+		},
+		plan.TransferLeadership{Leader: leader, To: pod},
+		plan.AnnotateClaim{Claim: claim, MemberID: seen.Pods[1].Report.MemberID},
+		plan.SetClaimOwner{Claim: claim}, plan.EvictPod{Pod: pod, StatefulSet: set},
+		plan.DeletePod{Pod: pod, StatefulSet: set},
+		plan.DeleteClaim{Claim: claim, Pod: &pod}, plan.ExpandClaim{Claim: claim},
+		plan.RecreateStatefulSet{StatefulSet: set},
+		plan.RunJob{Member: pod.Name}, plan.DeleteJob{Job: plan.Job{Name: "demo-restore"}},
+		plan.RequestMigration{Pod: pod},
 	}
 }
 
@@ -99,13 +127,17 @@ func (c *cluster) checkUntouched(t *testing.T, was *observe.Observation) {
 	if err := c.suite.api.List(t.Context(), pods, client.InNamespace(c.namespace)); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range pods.Items {
-		if !slices.ContainsFunc(was.Seen.Pods, func(o plan.Pod) bool { return o.UID == string(p.UID) }) || p.DeletionTimestamp != nil {
+		if !slices.ContainsFunc(was.Seen.Pods, func(o plan.Pod) bool { return o.UID == string(p.UID) }) ||
+			p.DeletionTimestamp != nil {
 			t.Errorf("Pod %s was recreated or is being deleted", p.Name)
 		}
 	}
+
 	if len(pods.Items) != 3 || c.get(t).Status.ClusterID != was.Cluster.Status.ClusterID {
 		t.Errorf("%d Pods, %s", len(pods.Items), describe(c.get(t)))
 	}
+
 	c.checkMembers(t, 3)
 }

@@ -64,27 +64,32 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "6"); err != nil {
 		panic(err)
 	}
+
 	logf.SetLogger(logr.Discard())
 	code := 1
 	if err := withSuite(func() { code = m.Run() }); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = 1
 	}
+
 	os.Exit(code)
 }
 
 func withSuite(run func()) (err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	s := &suite{seed: *seed}
 	if s.seed == 0 {
 		s.seed = uint64(time.Now().UnixNano()) % 1_000_000
 	}
+
 	fmt.Fprintf(os.Stderr, "seed=%d\n", s.seed)
 	if s.plane, err = start(ctx); err != nil {
 		return fmt.Errorf("start a control plane: %w", err)
 	}
 	defer func() { err = errors.Join(err, s.plane.stop()) }()
+
 	scheme := runtime.NewScheme()
 	if err := errors.Join(clientscheme.AddToScheme(scheme), api.AddToScheme(scheme)); err != nil {
 		return err
@@ -95,16 +100,19 @@ func withSuite(run func()) (err error) {
 	if s.noSigner, err = signer.Unavailable(s.plane.admin); err != nil {
 		return err
 	}
+
 	if err := s.install(ctx); err != nil {
 		return err
 	}
 	if err := s.plane.startControllers(ctx); err != nil {
 		return err
 	}
+
 	objects, err := cache.New(s.plane.admin, cache.Options{Scheme: scheme})
 	if err != nil {
 		return err
 	}
+
 	s.world = newSimulation(s.api, objects, s.seed)
 	var live sync.WaitGroup
 	live.Go(func() { _ = objects.Start(ctx) })
@@ -118,11 +126,12 @@ func withSuite(run func()) (err error) {
 	if len(s.world.broken) > 0 {
 		return fmt.Errorf("seed=%d: %s", s.seed, strings.Join(s.world.broken, "; "))
 	}
+
 	return incomplete
 }
 
-// install applies the operator's own files: the CRDs, its role and binding. The namespaces of the tests enforce the restricted
-// Pod Security Standard.
+// install applies the operator's own files: the CRDs, its role and binding. The namespaces of the tests enforce the
+// restricted Pod Security Standard.
 func (s *suite) install(ctx context.Context) error {
 	if err := s.makeNamespace(ctx, "raftsman-system"); err != nil {
 		return err
@@ -130,11 +139,14 @@ func (s *suite) install(ctx context.Context) error {
 	if err := s.makeClasses(ctx); err != nil {
 		return err
 	}
+
 	files := []string{
-		"crd/bases/raftsman.dev_raftclusters.yaml", "crd/bases/raftsman.dev_raftbackups.yaml", "crd/bases/raftsman.dev_raftbackupschedules.yaml",
+		"crd/bases/raftsman.dev_raftclusters.yaml", "crd/bases/raftsman.dev_raftbackups.yaml",
+		"crd/bases/raftsman.dev_raftbackupschedules.yaml",
 		"rbac/service_account.yaml", "rbac/role.yaml", "rbac/role_binding.yaml", "rbac/metrics_roles.yaml",
 		"rbac/signer_role.yaml", "rbac/signer_role_binding.yaml",
 	}
+
 	for _, file := range files {
 		text, err := os.ReadFile(filepath.Join("../../config", file))
 		if err != nil {
@@ -150,6 +162,7 @@ func (s *suite) install(ctx context.Context) error {
 			}
 		}
 	}
+
 	return wait(ctx, waitLimit, "the API server serves the CRDs", func() error {
 		return errors.Join(s.api.List(ctx, &api.RaftClusterList{}), backup.Readable(ctx, s.api, ""))
 	})
@@ -157,13 +170,16 @@ func (s *suite) install(ctx context.Context) error {
 
 func (s *suite) makeNamespace(ctx context.Context, name string) error {
 	return s.api.Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
-		Name: name, Labels: map[string]string{"pod-security.kubernetes.io/enforce": "restricted"},
+		Name:   name,
+		Labels: map[string]string{"pod-security.kubernetes.io/enforce": "restricted"},
 	}})
 }
 
 // rules returns the rules of the operator's roles.
 func (s *suite) rules(ctx context.Context) ([]rbacv1.PolicyRule, error) {
-	all, signer, one := &rbacv1.ClusterRole{}, &rbacv1.ClusterRole{}, &rbacv1.Role{}
+	all := &rbacv1.ClusterRole{}
+	signer := &rbacv1.ClusterRole{}
+	one := &rbacv1.Role{}
 	err := errors.Join(
 		s.api.Get(ctx, types.NamespacedName{Name: "raftsman-operator"}, all),
 		s.api.Get(ctx, types.NamespacedName{Name: "raftsman-operator-signer"}, signer),
@@ -175,8 +191,10 @@ func (s *suite) rules(ctx context.Context) ([]rbacv1.PolicyRule, error) {
 func wait(ctx context.Context, limit time.Duration, what string, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	tick := time.NewTicker(turnInterval)
 	defer tick.Stop()
+
 	for {
 		err := check()
 		if err == nil {
@@ -190,8 +208,8 @@ func wait(ctx context.Context, limit time.Duration, what string, check func() er
 	}
 }
 
-// history are the constants of the API that the operator has written, and the statuses of each RaftCluster in the order in
-// which they were written.
+// history are the constants of the API that the operator has written, and the statuses of each RaftCluster in the order
+// in which they were written.
 type history struct {
 	mu       sync.Mutex
 	words    map[string]bool
@@ -228,12 +246,15 @@ func (s *history) cluster(o runtime.Object) {
 	if !ok {
 		return
 	}
+
 	c, err := observe.Decode(raw)
 	if err != nil {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	key := c.Namespace + "/" + c.Name
 	s.statuses[key] = append(s.statuses[key], *c)
 	for _, cond := range c.Status.Conditions {
@@ -242,6 +263,7 @@ func (s *history) cluster(o runtime.Object) {
 			s.words[cond.Type] = true
 		}
 	}
+
 	if c.Status.Operation != nil {
 		s.words[string(c.Status.Operation.Type)] = true
 	}
@@ -279,12 +301,14 @@ func newCluster(t *testing.T, spec string) *cluster {
 	c := &cluster{suite: s, name: "demo", journal: &logTail{}}
 	c.namespace = strings.ToLower(strings.NewReplacer("/", "-", "_", "-").Replace(strings.TrimPrefix(t.Name(), "Test")))
 	c.namespace = c.namespace[:min(len(c.namespace), 60)]
+
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("seed=%d\n%s\n%s", s.seed, c.journal.tail(150), describe(c.get(t)))
 		}
 		c.delete(t)
 	})
+
 	if err := s.makeNamespace(t.Context(), c.namespace); err != nil {
 		t.Fatal(err)
 	}
@@ -293,6 +317,7 @@ func newCluster(t *testing.T, spec string) *cluster {
 			t.Fatal(err)
 		}
 	}
+
 	return c
 }
 
@@ -319,14 +344,16 @@ func (c *cluster) applyKind(ctx context.Context, kind, name, spec string) error 
 		return err
 	}
 	o.Object["spec"] = fields
-	return c.suite.api.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.FieldOwner("tests"), client.ForceOwnership)
+	return c.suite.api.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.FieldOwner("tests"),
+		client.ForceOwnership)
 }
 
 // get returns the current RaftCluster.
 func (c *cluster) get(t *testing.T) *api.RaftCluster {
 	t.Helper()
 	live := &api.RaftCluster{}
-	if err := c.suite.api.Get(context.Background(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, live); err != nil {
+	err := c.suite.api.Get(context.Background(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, live)
+	if err != nil {
 		t.Logf("read the RaftCluster: %v", err)
 	}
 	return live
@@ -336,6 +363,7 @@ func (c *cluster) get(t *testing.T) *api.RaftCluster {
 func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) bool) *api.RaftCluster {
 	t.Helper()
 	live := &api.RaftCluster{}
+
 	err := wait(t.Context(), waitLimit, what, func() error {
 		live = c.get(t)
 		if is(live) {
@@ -346,6 +374,7 @@ func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) b
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return live
 }
 
@@ -353,7 +382,8 @@ func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) b
 func (c *cluster) waitReady(t *testing.T) *api.RaftCluster {
 	t.Helper()
 	return c.waitFor(t, "Ready", func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionReady).Status == metav1.ConditionTrue && condition(r, api.ConditionReady).ObservedGeneration == r.Generation
+		return condition(r, api.ConditionReady).Status == metav1.ConditionTrue &&
+			condition(r, api.ConditionReady).ObservedGeneration == r.Generation
 	})
 }
 
@@ -374,11 +404,15 @@ func (c *cluster) kubectl(t *testing.T, args ...string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), path, append([]string{"--kubeconfig=" + c.suite.plane.kubeconfig, "--namespace=" + c.namespace}, args...)...)
+
+	cmd := exec.CommandContext(t.Context(), path, append([]string{
+		"--kubeconfig=" + c.suite.plane.kubeconfig, "--namespace=" + c.namespace,
+	}, args...)...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("kubectl %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
+
 	return string(out)
 }
 

@@ -14,8 +14,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// refusal is a spec that the API server must reject, the previous spec if it matters, and the part of the message that says
-// what to do.
+// refusal is a spec that the API server must reject, the previous spec if it matters, and the part of the message that
+// says what to do.
 type refusal struct{ name, before, spec, message string }
 
 func refusals() []refusal {
@@ -24,46 +24,149 @@ func refusals() []refusal {
 		{"even by an edit", "{replicas: 3}", "{replicas: 2}", "choose an odd number or set allowEvenReplicas: true"},
 		{"negative", "", "{replicas: -1}", "should be greater than or equal to 0"},
 		{"too many", "", "{replicas: 17}", "should be less than or equal to 15"},
-		{"shrinking storage", "{storage: {size: 2Gi}}", "{storage: {size: 1Gi}}", "storage.size must not shrink: volumes cannot be made smaller; keep storage.size, or create a new cluster"},
+		{
+			"shrinking storage",
+			"{storage: {size: 2Gi}}",
+			"{storage: {size: 1Gi}}",
+			"storage.size must not shrink: volumes cannot be made smaller; keep storage.size, or create a new cluster",
+		},
 		{"another class", "{storage: {className: a}}", "{storage: {className: b}}", "storage.className is immutable"},
 		{"a class added", "{storage: {size: 1Gi}}", "{storage: {className: b}}", "storage.className is immutable"},
 		{"another access mode", "{}", "{storage: {accessMode: ReadWriteOncePod}}", "storage.accessMode is immutable"},
 		{"shared access", "", "{storage: {accessMode: ReadWriteMany}}", "supported values"},
-		{"hasty elections", "", "{electionTimeout: 300ms, heartbeatInterval: 100ms}", "electionTimeout must be at least 5 times heartbeatInterval"},
-		{"hasty against the default", "", "{electionTimeout: 400ms}", "electionTimeout must be at least 5 times heartbeatInterval"},
-		{"short elections", "", "{electionTimeout: 50ms, heartbeatInterval: 10ms}", "electionTimeout must be between 100ms and 60s"},
-		{"rare heartbeats", "", "{electionTimeout: 60s, heartbeatInterval: 11s}", "heartbeatInterval must be between 10ms and 10s"},
+		{
+			"hasty elections",
+			"",
+			"{electionTimeout: 300ms, heartbeatInterval: 100ms}",
+			"electionTimeout must be at least 5 times heartbeatInterval",
+		},
+		{
+			"hasty against the default",
+			"",
+			"{electionTimeout: 400ms}",
+			"electionTimeout must be at least 5 times heartbeatInterval",
+		},
+		{
+			"short elections",
+			"",
+			"{electionTimeout: 50ms, heartbeatInterval: 10ms}",
+			"electionTimeout must be between 100ms and 60s",
+		},
+		{
+			"rare heartbeats",
+			"",
+			"{electionTimeout: 60s, heartbeatInterval: 11s}",
+			"heartbeatInterval must be between 10ms and 10s",
+		},
 		{"no duration", "", "{electionTimeout: soon}", "spec.electionTimeout"},
-		{"a user as ServiceAccount", "", "{access: [{serviceAccount: 'other:shop', prefixes: [a]}]}", "set its namespace in the field namespace"},
-		{"access for all namespaces", "", "{access: [{serviceAccount: shop, namespace: '*', prefixes: [a]}]}", "must be the name of one namespace"},
+		{
+			"a user as ServiceAccount",
+			"",
+			"{access: [{serviceAccount: 'other:shop', prefixes: [a]}]}",
+			"set its namespace in the field namespace",
+		},
+		{
+			"access for all namespaces",
+			"",
+			"{access: [{serviceAccount: shop, namespace: '*', prefixes: [a]}]}",
+			"must be the name of one namespace",
+		},
 		{"no pull policy", "", "{imagePullPolicy: Sometimes}", "supported values"},
 		{"no retention", "", "{storage: {retention: {whenScaled: Burn}}}", "supported values"},
 		{"no size", "", "{storage: {size: much}}", "spec.storage.size"},
-		{"history by time without a unit", "", "{autoCompaction: {retention: '5'}}", "autoCompaction.retention must be a length of time such as 5m or 24h with mode Periodic"},
-		{"history by count with a unit", "", "{autoCompaction: {mode: Revision, retention: 5m}}", "a number of revisions such as 10000 with mode Revision"},
-		{"hasty progress", "", "{watchProgressNotifyInterval: 1ms}", "watchProgressNotifyInterval must be between 1s and 60m"},
-		{"ranges without a load balancer", "", "{service: {loadBalancerSourceRanges: [10.0.0.0/8]}}", "set service.type to LoadBalancer, or remove the ranges"},
+		{
+			"history by time without a unit",
+			"",
+			"{autoCompaction: {retention: '5'}}",
+			"autoCompaction.retention must be a length of time such as 5m or 24h with mode Periodic",
+		},
+		{
+			"history by count with a unit",
+			"",
+			"{autoCompaction: {mode: Revision, retention: 5m}}",
+			"a number of revisions such as 10000 with mode Revision",
+		},
+		{
+			"hasty progress",
+			"",
+			"{watchProgressNotifyInterval: 1ms}",
+			"watchProgressNotifyInterval must be between 1s and 60m",
+		},
+		{
+			"ranges without a load balancer",
+			"",
+			"{service: {loadBalancerSourceRanges: [10.0.0.0/8]}}",
+			"set service.type to LoadBalancer, or remove the ranges",
+		},
 		{"no such budget", "", "{disruptionBudget: Some}", "supported values"},
-		{"short certificates", "", "{tls: {certificateLifetime: 59s}}", "tls.certificateLifetime must be between 1m and"},
+		{
+			"short certificates",
+			"",
+			"{tls: {certificateLifetime: 59s}}",
+			"tls.certificateLifetime must be between 1m and",
+		},
 		{"lifetime in days", "", "{tls: {certificateLifetime: 90d}}", "tls.certificateLifetime must be between 1m and"},
 		{"short roots", "", "{tls: {rootLifetime: 2160h}}", "raise rootLifetime or lower certificateLifetime"},
 		{"no host", "", "{tls: {extraHosts: ['https://a']}}", "spec.tls.extraHosts"},
 		{"no grace", "", "{terminationGracePeriodSeconds: 1}", "should be greater than or equal to 5"},
-		{"restore and migration", "", "{restore: {backup: a}, migrateFrom: {endpoints: ['http://a']}}", "restore and migrateFrom exclude each other"},
+		{
+			"restore and migration",
+			"",
+			"{restore: {backup: a}, migrateFrom: {endpoints: ['http://a']}}",
+			"restore and migrateFrom exclude each other",
+		},
 		{"a restore added", "{}", "{restore: {backup: a}}", "cannot be added to an existing RaftCluster"},
-		{"a migration added", "{}", "{migrateFrom: {endpoints: ['http://a']}}", "cannot be added to an existing RaftCluster"},
+		{
+			"a migration added", "{}", "{migrateFrom: {endpoints: ['http://a']}}",
+			"cannot be added to an existing RaftCluster",
+		},
 		{"a restore removed", "{restore: {backup: a}}", "{}", "restore cannot be removed before it is complete"},
 		{"a migration removed", "{migrateFrom: {endpoints: ['http://a']}}", "{}", "migrateFrom cannot be removed"},
 		{"a restore from nowhere", "", "{restore: {revision: 5}}", "restore needs from, or backup"},
-		{"time and revision", "", "{restore: {backup: a, revision: 5, time: '2026-12-24T14:05:00Z'}}", "restore.time and restore.revision exclude each other"},
+		{
+			"time and revision",
+			"",
+			"{restore: {backup: a, revision: 5, time: '2026-12-24T14:05:00Z'}}",
+			"restore.time and restore.revision exclude each other",
+		},
 		{"a time without a zone", "", "{restore: {backup: a, time: '2026-12-24T14:05:00'}}", "spec.restore.time"},
-		{"a file at a revision", "", "{restore: {from: {s3: {bucket: abc}}, file: a.db, revision: 5}}", "restore.file has only one state"},
+		{
+			"a file at a revision",
+			"",
+			"{restore: {from: {s3: {bucket: abc}}, file: a.db, revision: 5}}",
+			"restore.file has only one state",
+		},
 		{"no location", "", "{archive: {target: {}}}", "set either s3 or volume"},
-		{"two locations", "", "{archive: {target: {s3: {bucket: abc}, volume: {claimName: a}}}}", "set either s3 or volume"},
-		{"a path outside the volume", "", "{archive: {target: {volume: {claimName: a, path: a/../..}}}}", "spec.archive.target.volume.path"},
-		{"a password in an endpoint", "", "{migrateFrom: {endpoints: ['https://root:secret@a']}}", "spec.migrateFrom.endpoints"},
-		{"a private key as recipient", "", "{archive: {target: {s3: {bucket: abc}}, recipients: [AGE-SECRET-KEY-1]}}", "spec.archive.recipients"},
-		{"a recovery of no cluster", "", "{recovery: {clusterID: demo, survivor: demo-0, abandon: []}}", "spec.recovery.clusterID"},
+		{
+			"two locations",
+			"",
+			"{archive: {target: {s3: {bucket: abc}, volume: {claimName: a}}}}",
+			"set either s3 or volume",
+		},
+		{
+			"a path outside the volume",
+			"",
+			"{archive: {target: {volume: {claimName: a, path: a/../..}}}}",
+			"spec.archive.target.volume.path",
+		},
+		{
+			"a password in an endpoint",
+			"",
+			"{migrateFrom: {endpoints: ['https://root:secret@a']}}",
+			"spec.migrateFrom.endpoints",
+		},
+		{
+			"a private key as recipient",
+			"",
+			"{archive: {target: {s3: {bucket: abc}}, recipients: [AGE-SECRET-KEY-1]}}",
+			"spec.archive.recipients",
+		},
+		{
+			"a recovery of no cluster",
+			"",
+			"{recovery: {clusterID: demo, survivor: demo-0, abandon: []}}",
+			"spec.recovery.clusterID",
+		},
 	}
 }
 
@@ -89,7 +192,9 @@ func TestRefusals(t *testing.T) {
 		t.Run("name "+name, func(t *testing.T) {
 			one := *c
 			one.name = name
-			if err := one.apply(t.Context(), "{}"); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "metadata.name must be at most 45 characters") {
+			err := one.apply(t.Context(), "{}")
+			if !apierrors.IsInvalid(err) ||
+				!strings.Contains(err.Error(), "metadata.name must be at most 45 characters") {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -100,8 +205,10 @@ func TestRefusals(t *testing.T) {
 func TestDefaults(t *testing.T) {
 	c := newCluster(t, "{}")
 	s := c.get(t).Spec
-	if s.Replicas == nil || *s.Replicas != 3 || s.Storage.Size.String() != "1Gi" || s.ElectionTimeout != "1s" || s.HeartbeatInterval != "100ms" ||
-		s.ImagePullPolicy != corev1.PullIfNotPresent || s.Storage.Retention.WhenDeleted != api.Retain || s.Storage.Retention.WhenScaled != api.Delete ||
+	if s.Replicas == nil || *s.Replicas != 3 || s.Storage.Size.String() != "1Gi" || s.ElectionTimeout != "1s" ||
+		s.HeartbeatInterval != "100ms" ||
+		s.ImagePullPolicy != corev1.PullIfNotPresent || s.Storage.Retention.WhenDeleted != api.Retain ||
+		s.Storage.Retention.WhenScaled != api.Delete ||
 		s.TerminationGracePeriodSeconds == nil || *s.TerminationGracePeriodSeconds != 30 {
 		t.Errorf("defaults: %+v", s)
 	}
@@ -115,20 +222,23 @@ func TestSpecThatKubernetesRefuses(t *testing.T) {
 	r := c.waitFor(t, "Stalled by InvalidSpec", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonInvalidSpec
 	})
-	if condition(r, api.ConditionReconciling).Type != "" || condition(r, api.ConditionReady).Status == metav1.ConditionTrue ||
+	if condition(r, api.ConditionReconciling).Type != "" ||
+		condition(r, api.ConditionReady).Status == metav1.ConditionTrue ||
 		!strings.Contains(condition(r, api.ConditionStalled).Message, "memory") {
 		t.Errorf("an invalid spec: %s", describe(r))
 	}
+
 	c.checkUnchanged(t, 4e9, r.ResourceVersion)
 	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 }
 
-// TestPodsReturnDespiteInvalidSpec checks that Pods are recreated with the old template while Kubernetes rejects the one in the
-// spec, both after the StatefulSet was scaled down by hand and after hibernation.
+// TestPodsReturnDespiteInvalidSpec checks that Pods are recreated with the old template while Kubernetes rejects the
+// one in the spec, both after the StatefulSet was scaled down by hand and after hibernation.
 func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -137,6 +247,7 @@ func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 3, "+invalid+"}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "Stalled by InvalidSpec", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonInvalidSpec
 	})
@@ -146,14 +257,19 @@ func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 	if err := c.apply(t.Context(), "{replicas: 0, "+invalid+"}"); err != nil {
 		t.Fatal(err)
 	}
-	c.waitFor(t, "hibernated", func(r *api.RaftCluster) bool { return r.Status.Replicas == 0 && r.Status.HibernatedReplicas == 3 })
+
+	c.waitFor(t, "hibernated", func(r *api.RaftCluster) bool {
+		return r.Status.Replicas == 0 && r.Status.HibernatedReplicas == 3
+	})
 	if err := c.apply(t.Context(), "{replicas: 3, "+invalid+"}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "resumed from hibernation", func(r *api.RaftCluster) bool { return r.Status.ReadyReplicas == 3 })
 	if err := c.apply(t.Context(), "{replicas: 3, resources: {requests: {memory: 1Gi}}}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 }
@@ -162,26 +278,37 @@ func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 // them.
 func TestNameInUse(t *testing.T) {
 	c := newCluster(t, "")
-	other := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo"}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}}}
+	other := &corev1.Service{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo"},
+		Spec:       corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}},
+	}
 	set, none := trialSet(t), int32(0)
-	set.Namespace, set.Name, set.Spec.Replicas = c.namespace, "demo", &none
+	set.Namespace = c.namespace
+	set.Name = "demo"
+	set.Spec.Replicas = &none
 	if err := errors.Join(c.suite.api.Create(t.Context(), other), c.suite.api.Create(t.Context(), set)); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := c.apply(t.Context(), "{}"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.runOperator(t)
 	r := c.waitFor(t, "Stalled by InvalidSpec", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonInvalidSpec
 	})
+
 	for _, kind := range []string{"Service", "StatefulSet"} {
-		if !strings.Contains(condition(r, api.ConditionStalled).Message, kind+" demo exists but does not belong to this RaftCluster") {
+		if !strings.Contains(condition(r, api.ConditionStalled).Message,
+			kind+" demo exists but does not belong to this RaftCluster") {
 			t.Errorf("a taken name of a %s: %s", kind, describe(r))
 		}
 	}
+
 	if err := errors.Join(c.suite.api.Delete(t.Context(), other), c.suite.api.Delete(t.Context(), set)); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitReady(t)
 }

@@ -25,10 +25,18 @@ func (s *suite) makeClasses(ctx context.Context) error {
 	yes, no := true, false
 	return errors.Join(
 		s.api.Create(ctx, &storagev1.StorageClass{
-			ObjectMeta:  metav1.ObjectMeta{Name: "elastic", Annotations: map[string]string{"storageclass.kubernetes.io/is-default-class": "true"}},
-			Provisioner: "raftsman.dev/test", AllowVolumeExpansion: &yes,
+			ObjectMeta: metav1.ObjectMeta{
+				Name:        "elastic",
+				Annotations: map[string]string{"storageclass.kubernetes.io/is-default-class": "true"},
+			},
+			Provisioner:          "raftsman.dev/test",
+			AllowVolumeExpansion: &yes,
 		}),
-		s.api.Create(ctx, &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "fixed-size"}, Provisioner: "raftsman.dev/test", AllowVolumeExpansion: &no}))
+		s.api.Create(ctx, &storagev1.StorageClass{
+			ObjectMeta:           metav1.ObjectMeta{Name: "fixed-size"},
+			Provisioner:          "raftsman.dev/test",
+			AllowVolumeExpansion: &no,
+		}))
 }
 
 // volume simulates the provisioner and the resizer for one claim: it is bound at once and expanded a little later.
@@ -41,10 +49,14 @@ func (w *simulation) volume(ctx context.Context, c *corev1.PersistentVolumeClaim
 	if c.DeletionTimestamp != nil || has.Cmp(size) >= 0 || !now {
 		return
 	}
+
 	next := c.DeepCopy()
 	next.Status = corev1.PersistentVolumeClaimStatus{
-		Phase: corev1.ClaimBound, AccessModes: c.Spec.AccessModes, Capacity: corev1.ResourceList{corev1.ResourceStorage: size},
+		Phase:       corev1.ClaimBound,
+		AccessModes: c.Spec.AccessModes,
+		Capacity:    corev1.ResourceList{corev1.ResourceStorage: size},
 	}
+
 	_ = w.api.Status().Update(ctx, next) // the next turn retries
 }
 
@@ -86,15 +98,18 @@ func (c *cluster) checkExpansion(t *testing.T, n int, size string, before map[st
 	if len(claims) != n {
 		t.Errorf("%d claims", len(claims))
 	}
+
 	for _, claim := range claims {
 		requested, has := claim.Spec.Resources.Requests.Storage().String(), claim.Status.Capacity.Storage().String()
 		if requested != size || has != size {
 			t.Errorf("%s asks for %s and has %s, want %s", claim.Name, requested, has, size)
 		}
 	}
+
 	if now := c.podUIDs(t); !maps.Equal(now, before) {
 		t.Errorf("the Pods are %v, they were %v", now, before)
 	}
+
 	set := c.statefulSet(t)
 	err := wait(t.Context(), waitLimit, "the StatefulSet has its Pods", func() error {
 		for name := range before {
@@ -109,15 +124,20 @@ func (c *cluster) checkExpansion(t *testing.T, n int, size string, before map[st
 	}
 }
 
-// TestVolumeExpansion raises storage.size: the volumes are expanded, no Pod is restarted, and new members get the new size.
+// TestVolumeExpansion raises storage.size: the volumes are expanded, no Pod is restarted, and new members get the new
+// size.
 func TestVolumeExpansion(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi, retention: {whenDeleted: Delete}}}")
 	c.runOperator(t)
 	c.waitReady(t)
-	before, set, changes := c.podUIDs(t), c.statefulSet(t).UID, len(c.membershipChanges())
-	if err := c.apply(t.Context(), "{replicas: 3, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}"); err != nil {
+	before := c.podUIDs(t)
+	set := c.statefulSet(t).UID
+	changes := len(c.membershipChanges())
+	err := c.apply(t.Context(), "{replicas: 3, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}")
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := c.waitReady(t)
 	c.checkExpansion(t, 3, "2Gi", before)
 	for name := range before {
@@ -125,13 +145,16 @@ func TestVolumeExpansion(t *testing.T) {
 			t.Errorf("%s was without an owner for a while, and now has %v", name, owners)
 		}
 	}
+
 	c.checkMembers(t, 3)
 	if c.templateVolumeSize(t) != "2Gi" || c.statefulSet(t).UID == set {
-		t.Errorf("the StatefulSet gives %s and is the old one: %v", c.templateVolumeSize(t), c.statefulSet(t).UID == set)
+		t.Errorf("the StatefulSet gives %s and is the old one: %v",
+			c.templateVolumeSize(t), c.statefulSet(t).UID == set)
 	}
 	if r.Status.VolumeSize == nil || r.Status.VolumeSize.String() != "2Gi" || len(c.membershipChanges()) != changes {
 		t.Errorf("%d membership changes, %s", len(c.membershipChanges())-changes, describe(r))
 	}
+
 	c.scale(t, 5)
 	c.waitReady(t)
 	c.checkExpansion(t, 5, "2Gi", c.podUIDs(t))
@@ -139,8 +162,8 @@ func TestVolumeExpansion(t *testing.T) {
 	c.checkStatusHistory(t)
 }
 
-// TestVolumeExpansionRefused checks that the status says what to do and nothing changes. Everything else in the spec takes
-// effect, and the edit can be reverted.
+// TestVolumeExpansionRefused checks that the status says what to do and nothing changes. Everything else in the spec
+// takes effect, and the edit can be reverted.
 func TestVolumeExpansionRefused(t *testing.T) {
 	spec := func(replicas int, size string) string {
 		return fmt.Sprintf("{replicas: %d, storage: {className: fixed-size, size: %s}}", replicas, size)
@@ -152,14 +175,20 @@ func TestVolumeExpansionRefused(t *testing.T) {
 	if err := c.apply(t.Context(), spec(3, "2Gi")); err != nil {
 		t.Fatal(err)
 	}
+
 	refused := func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionStalled).Reason == api.ReasonVolumeExpansionRefused && r.Status.ObservedGeneration == r.Generation
+		return condition(r, api.ConditionStalled).Reason == api.ReasonVolumeExpansionRefused &&
+			r.Status.ObservedGeneration == r.Generation
 	}
 	r := c.waitFor(t, "VolumeExpansionRefused", refused)
-	if message := condition(r, api.ConditionStalled).Message; !strings.Contains(message, "set storage.size to 1Gi again") || !strings.Contains(message, "allowVolumeExpansion") ||
-		condition(r, api.ConditionAvailable).Status != metav1.ConditionTrue || condition(r, api.ConditionReady).Status == metav1.ConditionTrue {
+	message := condition(r, api.ConditionStalled).Message
+	if !strings.Contains(message, "set storage.size to 1Gi again") ||
+		!strings.Contains(message, "allowVolumeExpansion") ||
+		condition(r, api.ConditionAvailable).Status != metav1.ConditionTrue ||
+		condition(r, api.ConditionReady).Status == metav1.ConditionTrue {
 		t.Errorf("refused: %s", describe(r))
 	}
+
 	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
 	c.checkExpansion(t, 3, "1Gi", before)
 	if c.statefulSet(t).UID != set {
@@ -168,41 +197,49 @@ func TestVolumeExpansionRefused(t *testing.T) {
 	if err := c.apply(t.Context(), spec(5, "2Gi")); err != nil {
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, "five voters, and still refused", func(r *api.RaftCluster) bool {
 		return refused(r) && r.Status.VotingMembers == 5 && r.Status.ReadyReplicas == 5
 	})
-	if err := c.apply(t.Context(), spec(5, "512Mi")); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "storage.size must not shrink") {
+	err := c.apply(t.Context(), spec(5, "512Mi"))
+	if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "storage.size must not shrink") {
 		t.Errorf("a size below the volumes': %v", err)
 	}
 	if err := c.apply(t.Context(), spec(5, "1Gi")); err != nil {
 		t.Fatalf("the edit cannot be reverted: %v", err)
 	}
+
 	c.waitReady(t)
 	c.checkMembers(t, 5)
 }
 
-// TestDiskFillsUp checks that the status reports a member's disk once before writes are refused, and removes the message when
-// there is space again.
+// TestDiskFillsUp checks that the status reports a member's disk once before writes are refused, and removes the
+// message when there is space again.
 func TestDiskFillsUp(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
+
 	leave := func(free int64, low bool) {
 		c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) {
 			members["demo-1"].member.disk.space = &admin.Disk{FreeBytes: free, SizeBytes: 1000, LowBytes: 100, Low: low}
 		})
 	}
+
 	degraded := func(message string) func(*api.RaftCluster) bool {
 		return func(r *api.RaftCluster) bool {
 			is := condition(r, api.ConditionDegraded)
-			return is.Status == metav1.ConditionTrue && is.Reason == api.ReasonLowDiskSpace && strings.Contains(is.Message, message)
+			return is.Status == metav1.ConditionTrue && is.Reason == api.ReasonLowDiskSpace &&
+				strings.Contains(is.Message, message)
 		}
 	}
+
 	leave(150, false)
 	r := c.waitFor(t, "the disk fills up", degraded("demo-1 is filling"))
 	if condition(r, api.ConditionReady).Status != metav1.ConditionTrue {
 		t.Errorf("a disk that fills up makes the cluster unready: %s", describe(r))
 	}
+
 	version := c.waitUnchanged(t).ResourceVersion
 	leave(140, false)
 	c.checkUnchanged(t, 3*time.Second, version)
@@ -223,6 +260,7 @@ func TestReplaceAnnotation(t *testing.T) {
 	for _, claim := range c.claims(t) {
 		claims[claim.Name] = claim.UID
 	}
+
 	c.kubectl(t, "annotate", "raftcluster/"+c.name, api.AnnotationReplaceMember+"="+born[leader])
 	c.waitReplaced(t, leader, born[leader])
 	c.checkMembers(t, 3)
@@ -231,10 +269,12 @@ func TestReplaceAnnotation(t *testing.T) {
 			t.Errorf("%s was %s and is %s", name, born[name], id)
 		}
 	}
+
 	for _, claim := range c.claims(t) {
 		if (claim.UID == claims[claim.Name]) == (claim.Name == "data-"+leader) {
 			t.Errorf("%s was %s and is %s", claim.Name, claims[claim.Name], claim.UID)
 		}
 	}
+
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion) // the annotation is ignored now
 }

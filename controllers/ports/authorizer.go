@@ -23,8 +23,9 @@ const (
 	maxKnownTokens   = 64
 )
 
-// authorizer passes a request on if the API server confirms its bearer token and the user's permission. It caches no verdict.
-// Tokens that passed their last review have a rate limit of their own, so that invalid tokens cannot lock Prometheus out.
+// authorizer passes a request on if the API server confirms its bearer token and the user's permission. It caches no
+// verdict. Tokens that passed their last review have a rate limit of their own, so that invalid tokens cannot lock
+// Prometheus out.
 type authorizer struct {
 	next                   http.Handler
 	apiServer              client.Writer
@@ -35,7 +36,10 @@ type authorizer struct {
 
 func newAuthorizer(next http.Handler, apiServer client.Writer, log logr.Logger) *authorizer {
 	return &authorizer{
-		next: next, apiServer: apiServer, log: log, known: lru.New(maxKnownTokens),
+		next:        next,
+		apiServer:   apiServer,
+		log:         log,
+		known:       lru.New(maxKnownTokens),
 		knownRate:   flowcontrol.NewTokenBucketRateLimiter(reviewsPerSecond, reviewBurst),
 		unknownRate: flowcontrol.NewTokenBucketRateLimiter(reviewsPerSecond, reviewBurst),
 	}
@@ -73,7 +77,9 @@ func (a *authorizer) authorize(r *http.Request) int {
 
 	code, err := a.review(r.Context(), token)
 	if err != nil {
-		a.log.Error(err, "cannot check the token of a request for metrics; if the review is forbidden, set the chart's value metrics.clusterRoles")
+		a.log.Error(
+			err, "cannot check the token of a request for metrics; if the review is forbidden, "+
+				"set the chart's value metrics.clusterRoles")
 		return http.StatusServiceUnavailable
 	}
 	if code == http.StatusOK {
@@ -96,7 +102,10 @@ func (a *authorizer) review(ctx context.Context, token string) (int, error) {
 
 	user := identity.Status.User
 	access := &authorizationv1.SubjectAccessReview{Spec: authorizationv1.SubjectAccessReviewSpec{
-		User: user.Username, UID: user.UID, Groups: user.Groups, Extra: map[string]authorizationv1.ExtraValue{},
+		User:                  user.Username,
+		UID:                   user.UID,
+		Groups:                user.Groups,
+		Extra:                 map[string]authorizationv1.ExtraValue{},
 		NonResourceAttributes: &authorizationv1.NonResourceAttributes{Verb: "get", Path: metricsPath},
 	}}
 	for key, values := range user.Extra {

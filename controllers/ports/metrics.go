@@ -16,8 +16,8 @@ import (
 
 const metricsPath = "/metrics"
 
-// MetricsSecurity configures the protection of the metrics. The zero value means TLS 1.3 with a self-signed certificate, and a
-// bearer token whose user may get the non-resource URL /metrics.
+// MetricsSecurity configures the protection of the metrics. The zero value means TLS 1.3 with a self-signed
+// certificate, and a bearer token whose user may get the non-resource URL /metrics.
 type MetricsSecurity struct {
 	// Insecure serves the metrics in plain text to every client.
 	Insecure bool
@@ -25,18 +25,27 @@ type MetricsSecurity struct {
 	CertDir string
 }
 
-// Metrics opens the port that serves page at /metrics. It sends the reviews of tokens to apiServer. It returns an error if the certificate cannot be loaded or the address cannot be bound.
-func Metrics(address string, security MetricsSecurity, page http.Handler, apiServer client.Writer, log logr.Logger) (*Server, error) {
+// Metrics opens the port that serves page at /metrics. It sends the reviews of tokens to apiServer. It returns an error
+// if the certificate cannot be loaded or the address cannot be bound.
+func Metrics(
+	address string,
+	security MetricsSecurity,
+	page http.Handler,
+	apiServer client.Writer,
+	log logr.Logger,
+) (*Server, error) {
 	mux := http.NewServeMux()
 	if security.Insecure {
 		log.Info("serving metrics without TLS and authentication because of --metrics-insecure", "address", address)
 		mux.Handle("GET "+metricsPath, page)
 		return listen(address, nil, mux)
 	}
+
 	secure, err := serverTLS(security.CertDir)
 	if err != nil {
 		return nil, err
 	}
+
 	mux.Handle("GET "+metricsPath, newAuthorizer(page, apiServer, log))
 	return listen(address, secure, mux)
 }
@@ -53,10 +62,13 @@ func serverTLS(dir string) (*tls.Config, error) {
 		config.Certificates = []tls.Certificate{pair}
 		return config, err
 	}
+
 	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, corev1.TLSCertKey), filepath.Join(dir, corev1.TLSPrivateKeyKey))
+		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, corev1.TLSCertKey),
+			filepath.Join(dir, corev1.TLSPrivateKeyKey))
 		return &pair, err
 	}
+
 	if _, err := config.GetCertificate(nil); err != nil {
 		return nil, fmt.Errorf("--metrics-cert-dir %s must hold tls.crt and tls.key: %w", dir, err)
 	}

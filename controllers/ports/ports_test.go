@@ -35,7 +35,8 @@ func (r *reviewer) Create(_ context.Context, o client.Object, _ ...client.Create
 	switch o := o.(type) {
 	case *authenticationv1.TokenReview:
 		r.tokens++
-		o.Status.Authenticated, o.Status.User.Username = o.Spec.Token == "reader" || o.Spec.Token == "other", o.Spec.Token
+		o.Status.Authenticated = o.Spec.Token == "reader" || o.Spec.Token == "other"
+		o.Status.User.Username = o.Spec.Token
 	case *authorizationv1.SubjectAccessReview:
 		o.Status.Allowed = o.Spec.User == "reader" && !r.revoked
 	}
@@ -45,16 +46,20 @@ func (r *reviewer) Create(_ context.Context, o client.Object, _ ...client.Create
 func TestAuthorizer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // no time passes, so the rate limits allow only their bursts
 		apiServer, served := &reviewer{}, false
-		a := newAuthorizer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served = true }), apiServer, logr.Discard())
+		a := newAuthorizer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served = true }), apiServer,
+			logr.Discard())
+
 		check := func(header string, want int) {
 			t.Helper()
 			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, metricsPath, nil)
 			r.Header.Set("Authorization", header)
 			served = false
-			if a.ServeHTTP(w, r); w.Code != want || served != (want == http.StatusOK) {
+			a.ServeHTTP(w, r)
+			if w.Code != want || served != (want == http.StatusOK) {
 				t.Fatalf("%q: status %d, want %d; metrics served: %v", header, w.Code, want, served)
 			}
 		}
+
 		check("", http.StatusUnauthorized)
 		check("Basic reader", http.StatusUnauthorized)
 		check("Bearer other", http.StatusForbidden)
@@ -62,10 +67,12 @@ func TestAuthorizer(t *testing.T) {
 		for i := range reviewBurst - 2 {
 			check(fmt.Sprint("Bearer ", i), http.StatusUnauthorized)
 		}
+
 		check("Bearer guess", http.StatusTooManyRequests)
 		if apiServer.tokens != reviewBurst {
 			t.Errorf("%d tokens were reviewed, want %d", apiServer.tokens, reviewBurst)
 		}
+
 		check("Bearer reader", http.StatusOK)
 		apiServer.err = errors.New("forbidden")
 		check("Bearer reader", http.StatusServiceUnavailable)
@@ -80,13 +87,16 @@ func start(t *testing.T, s *Server, err error) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan error)
 	go func() { ended <- s.Start(t.Context()) }()
+
 	t.Cleanup(func() {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
 	})
+
 	return s.listener.Addr().String()
 }
 
@@ -96,6 +106,7 @@ func TestProbesOnFullPort(t *testing.T) {
 	s, err := Probes("127.0.0.1:0", ready.Load)
 	address := start(t, s, err)
 	var idle []net.Conn
+
 	for range maxConnections {
 		c, err := net.Dial("tcp", address)
 		if err != nil {
@@ -104,6 +115,7 @@ func TestProbesOnFullPort(t *testing.T) {
 		defer c.Close()
 		idle = append(idle, c)
 	}
+
 	for _, want := range []int{http.StatusServiceUnavailable, http.StatusOK} {
 		response, err := http.Get("http://" + address + "/readyz")
 		if err != nil || response.StatusCode != want {
@@ -112,6 +124,7 @@ func TestProbesOnFullPort(t *testing.T) {
 		response.Body.Close()
 		ready.Store(true)
 	}
+
 	fmt.Fprint(idle[0], "GET /healthz HTTP/1.0\r\n\r\n")
 	if _, err := idle[0].Read(make([]byte, 1)); err == nil {
 		t.Error("the oldest connection is still served")
@@ -124,18 +137,22 @@ func TestCertificateDirectory(t *testing.T) {
 	open := func() (*Server, error) {
 		return Metrics("127.0.0.1:0", MetricsSecurity{CertDir: dir}, http.NotFoundHandler(), nil, logr.Discard())
 	}
+
 	write := func(name string) {
 		pair, err := pki.NewRoot(name, time.Now(), time.Hour)
 		if err == nil {
-			err = errors.Join(os.WriteFile(filepath.Join(dir, "tls.crt"), pair.Cert, 0o600), os.WriteFile(filepath.Join(dir, "tls.key"), pair.Key, 0o600))
+			err = errors.Join(os.WriteFile(filepath.Join(dir, "tls.crt"), pair.Cert, 0o600),
+				os.WriteFile(filepath.Join(dir, "tls.key"), pair.Key, 0o600))
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := open(); err == nil {
 		t.Error("an empty directory is accepted")
 	}
+
 	write("first")
 	s, err := open()
 	address := start(t, s, err)
@@ -145,10 +162,13 @@ func TestCertificateDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	if name := c.ConnectionState().PeerCertificates[0].Subject.CommonName; name != "renewed" {
 		t.Errorf("the port serves the certificate %q", name)
 	}
-	if _, err := tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}); err == nil {
+
+	_, err = tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12})
+	if err == nil {
 		t.Error("TLS 1.2 is accepted")
 	}
 }

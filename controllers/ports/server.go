@@ -1,8 +1,8 @@
 // Package ports serves the operator's own ports: probes and metrics.
 //
-// It replaces the servers of controller-runtime. Those accept any number of connections with 1 MiB of headers each, which lets
-// an anonymous client exhaust the operator's memory. Their authentication needs k8s.io/apiserver, which every member would
-// load, too.
+// It replaces the servers of controller-runtime. Those accept any number of connections with 1 MiB of headers each,
+// which lets an anonymous client exhaust the operator's memory. Their authentication needs k8s.io/apiserver, which
+// every member would load, too.
 package ports
 
 import (
@@ -38,7 +38,8 @@ type Server struct {
 	}
 }
 
-// Probes opens the port for /healthz and /readyz. Any client may read them, so they return only the verdict. It returns an error if the address cannot be bound.
+// Probes opens the port for /healthz and /readyz. Any client may read them, so they return only the verdict. It returns
+// an error if the address cannot be bound.
 func Probes(address string, ready func() bool) (*Server, error) {
 	ok := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") }
 	mux := http.NewServeMux()
@@ -71,11 +72,17 @@ func (s *Server) NeedLeaderElection() bool { return false }
 // Start serves the port until ctx ends. It returns an error if the listener fails before that.
 func (s *Server) Start(ctx context.Context) error {
 	server := &http.Server{
-		Handler: s.handler, ConnState: s.track, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, MaxHeaderBytes: maxHeaderBytes,
-		ErrorLog: log.New(io.Discard, "", 0), // it would log only errors that clients cause
+		Handler:        s.handler,
+		ConnState:      s.track,
+		ReadTimeout:    readTimeout,
+		WriteTimeout:   writeTimeout,
+		MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog:       log.New(io.Discard, "", 0), // it would log only errors that clients cause
 	}
+
 	server.SetKeepAlivesEnabled(false)
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+
 	if err := server.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve %s: %w", s.listener.Addr(), err)
 	}
@@ -87,8 +94,10 @@ func (s *Server) track(c net.Conn, state http.ConnState) {
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn() // closing a TLS connection may block
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch state {
 	case http.StateNew:
 		if len(s.mu.open) == maxConnections {

@@ -8,11 +8,11 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// DisruptionBudget keeps minAvailable voters, a quorum, available during voluntary disruptions. A percentage or maxUnavailable
-// would refer to all Pods, and not all Pods have a vote. If the spec disables the budget, or minAvailable is 0, the budget has
-// no selector and selects no Pod: Kubernetes refuses to evict a running Pod that is not ready even if minAvailable is 0. A
-// disabled budget stores the number in maxUnavailable: with minAvailable, Kubernetes would report too few healthy Pods, and
-// alerts would fire.
+// DisruptionBudget keeps minAvailable voters, a quorum, available during voluntary disruptions. A percentage or
+// maxUnavailable would refer to all Pods, and not all Pods have a vote. If the spec disables the budget, or
+// minAvailable is 0, the budget has no selector and selects no Pod: Kubernetes refuses to evict a running Pod that is
+// not ready even if minAvailable is 0. A disabled budget stores the number in maxUnavailable: with minAvailable,
+// Kubernetes would report too few healthy Pods, and alerts would fire.
 func DisruptionBudget(c *api.RaftCluster, minAvailable int32) *policyv1.PodDisruptionBudget {
 	number := intstr.FromInt32(minAvailable)
 	selector := &metav1.LabelSelector{MatchLabels: ClusterLabel(c)}
@@ -23,6 +23,7 @@ func DisruptionBudget(c *api.RaftCluster, minAvailable int32) *policyv1.PodDisru
 	case minAvailable == 0:
 		spec.Selector = nil
 	}
+
 	return &policyv1.PodDisruptionBudget{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "policy/v1", Kind: "PodDisruptionBudget"},
 		ObjectMeta: meta(c, c.Name),

@@ -15,9 +15,10 @@ import (
 // delete a claim: a person, the operator after the member was removed from the cluster, and the deletion of the
 // RaftCluster if storage.retention.whenDeleted is Delete.
 //
-// In the last case the claim has an owner reference to the RaftCluster, and Kubernetes' garbage collector deletes it. This
-// needs no running operator and no finalizer that could block, and --cascade=orphan keeps the volumes. A claim that must be
-// kept has no owner reference. No claim belongs to the StatefulSet, because people and the operator delete and recreate it.
+// In the last case the claim has an owner reference to the RaftCluster, and Kubernetes' garbage collector deletes it.
+// This needs no running operator and no finalizer that could block, and --cascade=orphan keeps the volumes. A claim
+// that must be kept has no owner reference. No claim belongs to the StatefulSet, because people and the operator delete
+// and recreate it.
 //
 // No claim has the label app.kubernetes.io/instance. Argo CD treats an object with its application's name in this
 // label and without an owner as one of its own that was removed from Git, and prunes it. Flux and Helm delete only
@@ -52,8 +53,8 @@ func InstanceLabelRestored(claim *corev1.PersistentVolumeClaim) bool {
 	return is && was && now == removed
 }
 
-// Owner returns an owner reference, so that an object is deleted with the RaftCluster. It is not a controller reference: the
-// object can still have a controller.
+// Owner returns an owner reference, so that an object is deleted with the RaftCluster. It is not a controller
+// reference: the object can still have a controller.
 func Owner(c *api.RaftCluster) metav1.OwnerReference {
 	return metav1.OwnerReference{APIVersion: api.GroupVersion().String(), Kind: api.Kind, Name: c.Name, UID: c.UID}
 }

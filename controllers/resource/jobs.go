@@ -36,16 +36,22 @@ func jobLabels(c *api.RaftCluster) map[string]string {
 // job returns a Job that runs a command of the members' image, with their identity, restrictions and nodes.
 func job(c *api.RaftCluster, d Defaults, name string, args ...string) *batchv1.Job {
 	spec := pod(c, d)
-	spec.RestartPolicy, spec.TopologySpreadConstraints, spec.Affinity = corev1.RestartPolicyNever, nil, nil
-	// The Pod has spec.labels, by which a Service or a disruption budget of the user may select the members. Both ignore a Pod that is
-	// not ready.
+	spec.RestartPolicy = corev1.RestartPolicyNever
+	spec.TopologySpreadConstraints = nil
+	spec.Affinity = nil
+	// The Pod has spec.labels, by which a Service or a disruption budget of the user may select the members. Both
+	// ignore a Pod that is not ready.
 	spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: api.Group + "/never-ready"}}
 	if a := c.Spec.Affinity; a != nil {
 		spec.Affinity = &corev1.Affinity{NodeAffinity: a.NodeAffinity}
 	}
 
 	spec.Containers = []corev1.Container{{
-		Name: JobContainer, Image: Image(c, d), ImagePullPolicy: c.Spec.ImagePullPolicy, SecurityContext: security(c), Resources: c.Spec.Resources,
+		Name:                     JobContainer,
+		Image:                    Image(c, d),
+		ImagePullPolicy:          c.Spec.ImagePullPolicy,
+		SecurityContext:          security(c),
+		Resources:                c.Spec.Resources,
 		Args:                     append(args, "--result-file="+corev1.TerminationMessagePathDefault),
 		TerminationMessagePolicy: corev1.TerminationMessageFallbackToLogsOnError,
 	}}
@@ -57,10 +63,17 @@ func job(c *api.RaftCluster, d Defaults, name string, args ...string) *batchv1.J
 	all[api.LabelComponent] = "job"
 	maps.Copy(all, jobLabels(c))
 
-	j := &batchv1.Job{ObjectMeta: meta(c, name), Spec: batchv1.JobSpec{
-		BackoffLimit: new(int32(jobRetries)), PodReplacementPolicy: new(batchv1.Failed),
-		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: all, Annotations: c.Spec.Annotations}, Spec: spec},
-	}}
+	j := &batchv1.Job{
+		ObjectMeta: meta(c, name),
+		Spec: batchv1.JobSpec{
+			BackoffLimit:         new(int32(jobRetries)),
+			PodReplacementPolicy: new(batchv1.Failed),
+			Template: corev1.PodTemplateSpec{
+				ObjectMeta: metav1.ObjectMeta{Labels: all, Annotations: c.Spec.Annotations},
+				Spec:       spec,
+			},
+		},
+	}
 	j.Labels[api.LabelComponent] = "job"
 	return j
 }
@@ -80,6 +93,7 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 	j := memberJob(c, d, RestoreJobName(c), "restore", member, c.Status.ClusterID)
 	pod, r := &j.Spec.Template.Spec, c.Spec.Restore
 	from := mountLocation(pod, *r.From, true)
+
 	addArgs(pod,
 		"--name="+member,
 		"--managed",
@@ -92,6 +106,7 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 		fmt.Sprint("--revision=", r.Revision),
 		fmt.Sprint("--keep-revision=", r.KeepRevision),
 	)
+
 	addIdentity(pod, r.IdentitySecret)
 	return j
 }
@@ -123,9 +138,11 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 		addArgs(pod, "--verify")
 		addIdentity(pod, b.Spec.IdentitySecret)
 	}
-	switch schedule := b.Labels[api.LabelSchedule]; {
+	schedule := b.Labels[api.LabelSchedule]
+	switch {
 	case schedule != "":
-		addArgs(pod, "--schedule="+schedule, fmt.Sprint("--keep=", keep.Count), fmt.Sprintf("--keep-for=%dh", 24*keep.Days))
+		addArgs(pod, "--schedule="+schedule, fmt.Sprint("--keep=", keep.Count),
+			fmt.Sprintf("--keep-for=%dh", 24*keep.Days))
 	case b.Labels[api.LabelArchive] != "":
 		addArgs(pod, "--schedule=*") // backup.AnySchedule
 	}
@@ -147,8 +164,14 @@ func addClient(pod *corev1.PodSpec, c *api.RaftCluster) {
 	addArgs(pod, "--endpoints="+endpoints)
 }
 
-// Controller returns the reference to the controlling owner of an object. It does not block the owner's deletion, for which the
-// operator would need a further permission.
+// Controller returns the reference to the controlling owner of an object. It does not block the owner's deletion, for
+// which the operator would need a further permission.
 func Controller(owner metav1.Object, kind string) metav1.OwnerReference {
-	return metav1.OwnerReference{APIVersion: api.GroupVersion().String(), Kind: kind, Name: owner.GetName(), UID: owner.GetUID(), Controller: new(true)}
+	return metav1.OwnerReference{
+		APIVersion: api.GroupVersion().String(),
+		Kind:       kind,
+		Name:       owner.GetName(),
+		UID:        owner.GetUID(),
+		Controller: new(true),
+	}
 }

@@ -15,13 +15,22 @@ import (
 func mount(pod *corev1.PodSpec, name string, source corev1.VolumeSource, readOnly bool) string {
 	dir := "/mnt/" + name
 	pod.Volumes = append(pod.Volumes, corev1.Volume{Name: name, VolumeSource: source})
-	pod.Containers[0].VolumeMounts = append(pod.Containers[0].VolumeMounts, corev1.VolumeMount{Name: name, MountPath: dir, ReadOnly: readOnly})
+	pod.Containers[0].VolumeMounts = append(pod.Containers[0].VolumeMounts, corev1.VolumeMount{
+		Name:      name,
+		MountPath: dir,
+		ReadOnly:  readOnly,
+	})
 	return dir
 }
 
-// mountSecret mounts a Secret as an optional one. If it is missing, the program reports that, and a member still starts.
+// mountSecret mounts a Secret as an optional one. If it is missing, the program reports that, and a member still
+// starts.
 func mountSecret(pod *corev1.PodSpec, purpose string, secret api.ObjectName) string {
-	source := &corev1.SecretVolumeSource{SecretName: string(secret), DefaultMode: new(int32(0o444)), Optional: new(true)}
+	source := &corev1.SecretVolumeSource{
+		SecretName:  string(secret),
+		DefaultMode: new(int32(0o444)),
+		Optional:    new(true),
+	}
 	return mount(pod, purpose, corev1.VolumeSource{Secret: source}, true)
 }
 
@@ -29,8 +38,10 @@ func mountSecret(pod *corev1.PodSpec, purpose string, secret api.ObjectName) str
 func mountLocation(pod *corev1.PodSpec, l api.Location, readOnly bool) string {
 	if v := l.Volume; v != nil {
 		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: string(v.ClaimName)}
-		return path.Join(mount(pod, "backups", corev1.VolumeSource{PersistentVolumeClaim: claim}, readOnly), string(v.Path))
+		return path.Join(mount(pod, "backups", corev1.VolumeSource{PersistentVolumeClaim: claim}, readOnly),
+			string(v.Path))
 	}
+
 	s3, query := l.S3, url.Values{}
 	if s3.Endpoint != "" {
 		query.Set("endpoint", s3.Endpoint)
@@ -41,6 +52,7 @@ func mountLocation(pod *corev1.PodSpec, l api.Location, readOnly bool) string {
 	if s3.PathStyle {
 		query.Set("pathStyle", "true")
 	}
+
 	if s3.CredentialsSecret != "" {
 		query.Set("credentials", mountSecret(pod, "credentials-secret", s3.CredentialsSecret))
 	}
@@ -51,6 +63,7 @@ func mountLocation(pod *corev1.PodSpec, l api.Location, readOnly bool) string {
 		query.Set("lockMode", strings.ToLower(lock.Mode))
 		query.Set("lockDays", fmt.Sprint(lock.Days))
 	}
+
 	return (&url.URL{Scheme: "s3", Host: s3.Bucket, Path: "/" + string(s3.Prefix), RawQuery: query.Encode()}).String()
 }
 
@@ -68,7 +81,8 @@ func addIdentity(pod *corev1.PodSpec, secret api.ObjectName) {
 
 // addArchive makes the members archive their changes.
 func addArchive(pod *corev1.PodSpec, a *api.ArchiveSpec) {
-	addArgs(pod, "--archive="+mountLocation(pod, a.Target, false), fmt.Sprintf("--archive-interval=%ds", a.IntervalSeconds))
+	addArgs(pod, "--archive="+mountLocation(pod, a.Target, false),
+		fmt.Sprintf("--archive-interval=%ds", a.IntervalSeconds))
 	for _, key := range a.Recipients {
 		addArgs(pod, "--archive-recipient="+key)
 	}

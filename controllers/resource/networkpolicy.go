@@ -19,9 +19,9 @@ func NetworkPolicyKey(c *api.RaftCluster) client.ObjectKey {
 
 // NetworkPolicy limits the connections to the members; nil if the cluster must not have one.
 //
-// Policies are additive, and a Pod that one of them selects rejects what none admits. If the spec names no clients, the policy
-// must therefore either admit all, which overrides the user's own policies, or cut all off. It admits all only to ports that
-// require a certificate. Otherwise there is no policy.
+// Policies are additive, and a Pod that one of them selects rejects what none admits. If the spec names no clients, the
+// policy must therefore either admit all, which overrides the user's own policies, or cut all off. It admits all only
+// to ports that require a certificate. Otherwise there is no policy.
 func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	spec, authenticated := c.Spec.NetworkPolicy, clientsAuthenticated(c)
 	opensUnprotectedPort := len(spec.Clients) == 0 && !authenticated
@@ -31,8 +31,12 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 
 	members := metav1.LabelSelector{MatchLabels: ClusterLabel(c)}
 	operator := networkingv1.NetworkPolicyPeer{
-		NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: d.OperatorNamespace}},
-		PodSelector:       &metav1.LabelSelector{MatchLabels: map[string]string{api.LabelName: "raftsman", api.LabelComponent: "operator"}},
+		NamespaceSelector: &metav1.LabelSelector{
+			MatchLabels: map[string]string{corev1.LabelMetadataName: d.OperatorNamespace},
+		},
+		PodSelector: &metav1.LabelSelector{
+			MatchLabels: map[string]string{api.LabelName: "raftsman", api.LabelComponent: "operator"},
+		},
 	}
 
 	rules := []networkingv1.NetworkPolicyIngressRule{
@@ -42,7 +46,10 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	}
 	if len(spec.Clients) > 0 { // for backups
 		jobs := networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{MatchLabels: jobLabels(c)}}
-		rules = append(rules, networkingv1.NetworkPolicyIngressRule{From: []networkingv1.NetworkPolicyPeer{jobs}, Ports: tcpPorts(ClientPort)})
+		rules = append(rules, networkingv1.NetworkPolicyIngressRule{
+			From:  []networkingv1.NetworkPolicyPeer{jobs},
+			Ports: tcpPorts(ClientPort),
+		})
 	}
 	// Probes need no rule: a Pod always accepts connections from its node.
 	if len(spec.Metrics) > 0 || authenticated {
@@ -52,7 +59,11 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	return &networkingv1.NetworkPolicy{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "networking.k8s.io/v1", Kind: "NetworkPolicy"},
 		ObjectMeta: meta(c, NetworkPolicyKey(c).Name),
-		Spec:       networkingv1.NetworkPolicySpec{PodSelector: members, PolicyTypes: []networkingv1.PolicyType{networkingv1.PolicyTypeIngress}, Ingress: rules},
+		Spec: networkingv1.NetworkPolicySpec{
+			PodSelector: members,
+			PolicyTypes: []networkingv1.PolicyType{networkingv1.PolicyTypeIngress},
+			Ingress:     rules,
+		},
 	}
 }
 
@@ -64,7 +75,10 @@ func clientsAuthenticated(c *api.RaftCluster) bool {
 func tcpPorts(numbers ...int32) []networkingv1.NetworkPolicyPort {
 	var ports []networkingv1.NetworkPolicyPort
 	for _, n := range numbers {
-		ports = append(ports, networkingv1.NetworkPolicyPort{Protocol: new(corev1.ProtocolTCP), Port: new(intstr.FromInt32(n))})
+		ports = append(ports, networkingv1.NetworkPolicyPort{
+			Protocol: new(corev1.ProtocolTCP),
+			Port:     new(intstr.FromInt32(n)),
+		})
 	}
 	return ports
 }

@@ -19,10 +19,23 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 		exists        bool
 		open          []int
 	}{
-		"default":                   {inUse: api.TLSRequire, exists: true, open: []int{ClientPort, MetricsPort}},
-		"named clients":             {inUse: api.TLSRequire, spec: api.NetworkPolicySpec{Clients: some}, exists: true, open: []int{MetricsPort}},
-		"named Prometheus":          {inUse: api.TLSRequire, spec: api.NetworkPolicySpec{Metrics: some}, exists: true, open: []int{ClientPort}},
-		"disabled":                  {inUse: api.TLSRequire, spec: api.NetworkPolicySpec{Clients: some, Disabled: true}},
+		"default": {inUse: api.TLSRequire, exists: true, open: []int{ClientPort, MetricsPort}},
+		"named clients": {
+			inUse:  api.TLSRequire,
+			spec:   api.NetworkPolicySpec{Clients: some},
+			exists: true,
+			open:   []int{MetricsPort},
+		},
+		"named Prometheus": {
+			inUse:  api.TLSRequire,
+			spec:   api.NetworkPolicySpec{Metrics: some},
+			exists: true,
+			open:   []int{ClientPort},
+		},
+		"disabled": {
+			inUse: api.TLSRequire,
+			spec:  api.NetworkPolicySpec{Clients: some, Disabled: true},
+		},
 		"disabled in the operator":  {inUse: api.TLSRequire, operatorOff: true},
 		"unknown mode":              {},
 		"plain text":                {inUse: api.TLSAllow},
@@ -32,7 +45,9 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := load(t, "testdata/demo.cr.yaml")
-			c.Spec.TLS.Clients, c.Status.TLS.Clients, c.Spec.NetworkPolicy = x.wanted, x.inUse, x.spec
+			c.Spec.TLS.Clients = x.wanted
+			c.Status.TLS.Clients = x.inUse
+			c.Spec.NetworkPolicy = x.spec
 			policy := NetworkPolicy(c, Defaults{NetworkPolicies: !x.operatorOff})
 			if (policy != nil) != x.exists {
 				t.Fatalf("got the policy %v, want one: %v", policy, x.exists)
@@ -40,6 +55,7 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 			if policy == nil {
 				return
 			}
+
 			var open []int
 			for _, rule := range policy.Spec.Ingress {
 				for _, port := range rule.Ports {
@@ -48,6 +64,7 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 					}
 				}
 			}
+
 			if !slices.Equal(open, x.open) {
 				t.Errorf("ports %v are open to all, want %v", open, x.open)
 			}

@@ -1,5 +1,5 @@
-// Package resource builds the Kubernetes objects of a RaftCluster, one file per object. It consists of pure functions of the
-// RaftCluster and of the sizes that the plan determines. It uses no client, log or clock.
+// Package resource builds the Kubernetes objects of a RaftCluster, one file per object. It consists of pure functions
+// of the RaftCluster and of the sizes that the plan determines. It uses no client, log or clock.
 package resource
 
 import (
@@ -28,14 +28,15 @@ const (
 // FieldOwner is the field manager of everything that the operator applies.
 const FieldOwner = "raftsman-operator"
 
-// Sizes are the values that the plan determines. They are never taken from the spec, so that the cluster is scaled only in
-// safe steps.
+// Sizes are the values that the plan determines. They are never taken from the spec, so that the cluster is scaled only
+// in safe steps.
 type Sizes struct {
 	// Replicas of the StatefulSet.
 	Replicas int32
 	// MinAvailable is the disruption budget's minAvailable.
 	MinAvailable int32
-	// Storage is the size of new volumes; zero means the size in the spec. It must not change for an existing StatefulSet.
+	// Storage is the size of new volumes; zero means the size in the spec. It must not change for an existing
+	// StatefulSet.
 	Storage quantity.Quantity
 }
 
@@ -52,17 +53,23 @@ type Defaults struct {
 	OperatorNamespace string
 }
 
-// All returns the objects of a RaftCluster in the order in which they are applied. It returns an error if one cannot be encoded.
+// All returns the objects of a RaftCluster in the order in which they are applied. It returns an error if one cannot be
+// encoded.
 func All(c *api.RaftCluster, d Defaults, s Sizes) ([]client.Object, error) {
-	objects := []client.Object{ServiceAccount(c, d), PeerService(c), ClientService(c), DisruptionBudget(c, s.MinAvailable), StatefulSet(c, d, s)}
+	objects := []client.Object{
+		ServiceAccount(c, d), PeerService(c), ClientService(c), DisruptionBudget(c, s.MinAvailable),
+		StatefulSet(c, d, s),
+	}
 	if policy := NetworkPolicy(c, d); policy != nil {
 		objects = append(objects, policy)
 	}
+
 	for _, o := range objects {
 		if err := AddChecksum(o); err != nil {
 			return nil, err
 		}
 	}
+
 	return objects, nil
 }
 
@@ -92,8 +99,8 @@ func ClusterLabel(c *api.RaftCluster) map[string]string {
 	return map[string]string{api.LabelCluster: c.Name}
 }
 
-// MemberLabels returns the labels by which the scheduling constraints in the Pod template select the members. They must never
-// change, because that would replace all Pods. Volume claims do not have the second one, see WithRetention.
+// MemberLabels returns the labels by which the scheduling constraints in the Pod template select the members. They must
+// never change, because that would replace all Pods. Volume claims do not have the second one, see WithRetention.
 func MemberLabels(c *api.RaftCluster) map[string]string {
 	return map[string]string{api.LabelCluster: c.Name, api.LabelInstance: c.Name}
 }
@@ -114,7 +121,9 @@ func labels(c *api.RaftCluster, others map[string]string) map[string]string {
 
 func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
-		Name: name, Namespace: c.Namespace, Labels: labels(c, nil),
+		Name:            name,
+		Namespace:       c.Namespace,
+		Labels:          labels(c, nil),
 		OwnerReferences: []metav1.OwnerReference{*metav1.NewControllerRef(c, api.GroupVersion().WithKind(api.Kind))},
 	}
 }
@@ -124,18 +133,20 @@ func BelongsTo(c *api.RaftCluster, o client.Object) bool {
 	return metav1.IsControlledBy(o, c) || IsOrphan(o, c.Name)
 }
 
-// IsOrphan reports whether a deleted RaftCluster of that name has left the object behind: it has the operator's labels and no
-// owner.
+// IsOrphan reports whether a deleted RaftCluster of that name has left the object behind: it has the operator's labels
+// and no owner.
 func IsOrphan(o metav1.Object, cluster string) bool {
-	return metav1.GetControllerOf(o) == nil && o.GetLabels()[api.LabelCluster] == cluster && o.GetLabels()[api.LabelManagedBy] == FieldOwner
+	return metav1.GetControllerOf(o) == nil && o.GetLabels()[api.LabelCluster] == cluster &&
+		o.GetLabels()[api.LabelManagedBy] == FieldOwner
 }
 
-// AddChecksum adds a checksum of the object as an annotation. It reveals every change of the desired object, including removed
-// fields. It returns an error if the object cannot be encoded.
+// AddChecksum adds a checksum of the object as an annotation. It reveals every change of the desired object, including
+// removed fields. It returns an error if the object cannot be encoded.
 func AddChecksum(o client.Object) error {
 	text, err := json.Marshal(o)
 	if err != nil {
-		return fmt.Errorf("encode %s %s: %w", o.GetObjectKind().GroupVersionKind().Kind, client.ObjectKeyFromObject(o), err)
+		return fmt.Errorf("encode %s %s: %w",
+			o.GetObjectKind().GroupVersionKind().Kind, client.ObjectKeyFromObject(o), err)
 	}
 	sum := sha256.Sum256(text)
 	notes := map[string]string{}

@@ -27,7 +27,12 @@ func TestGolden(t *testing.T) {
 	}
 	for _, sample := range samples {
 		t.Run(filepath.Base(sample), func(t *testing.T) {
-			objects, err := All(load(t, sample), Defaults{Image: "raftsman.dev/raftsman:0.2.0", NetworkPolicies: true, OperatorNamespace: "raftsman-system"}, Sizes{Replicas: 2, MinAvailable: 1})
+			objects, err := All(
+				load(t, sample), Defaults{
+					Image:             "raftsman.dev/raftsman:0.2.0",
+					NetworkPolicies:   true,
+					OperatorNamespace: "raftsman-system",
+				}, Sizes{Replicas: 2, MinAvailable: 1})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -39,10 +44,18 @@ func TestGolden(t *testing.T) {
 func TestGoldenJobs(t *testing.T) {
 	c, d := load(t, "testdata/archive.cr.yaml"), Defaults{Image: "raftsman.dev/raftsman:0.2.0"}
 	b := &api.RaftBackup{Spec: api.RaftBackupSpec{
-		Target: c.Spec.Archive.Target, Recipients: c.Spec.Archive.Recipients, Verify: true, IdentitySecret: "keys", MiBPerSecond: new(int32(4096)),
+		Target:         c.Spec.Archive.Target,
+		Recipients:     c.Spec.Archive.Recipients,
+		Verify:         true,
+		IdentitySecret: "keys",
+		MiBPerSecond:   new(int32(4096)),
 	}}
-	b.Name, b.UID, b.Labels = "daily-20261224030000", "00000000-0000-0000-0000-000000000004", map[string]string{api.LabelSchedule: "daily"}
-	checkGolden(t, "testdata/jobs.golden.yaml", RestoreJob(c, d, "archive-0"), RecoveryJob(c, d), BackupJob(b, api.KeepSpec{Count: 7, Days: 30}, c, d))
+
+	b.Name = "daily-20261224030000"
+	b.UID = "00000000-0000-0000-0000-000000000004"
+	b.Labels = map[string]string{api.LabelSchedule: "daily"}
+	checkGolden(t, "testdata/jobs.golden.yaml", RestoreJob(c, d, "archive-0"), RecoveryJob(c, d),
+		BackupJob(b, api.KeepSpec{Count: 7, Days: 30}, c, d))
 }
 
 // checkGolden compares objects with a golden file.
@@ -56,17 +69,20 @@ func checkGolden[T any](t *testing.T, golden string, objects ...T) {
 		}
 		out.WriteString("---\n" + string(text))
 	}
+
 	if *rewrite {
 		if err := os.WriteFile(golden, []byte(out.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(golden)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if out.String() != string(want) {
-		t.Errorf("%s differs; look at the diff after: go test ./controllers/resource -args -rewrite\n%s", golden, out.String())
+		t.Errorf("%s differs; look at the diff after: go test ./controllers/resource -args -rewrite\n%s",
+			golden, out.String())
 	}
 }
 
@@ -92,30 +108,35 @@ func TestOwnLabelsWin(t *testing.T) {
 	}
 }
 
-// TestFate checks that a claim without labels gets the one by which the operator finds it, and that the instance label is
-// removed once and stays if it comes back.
+// TestFate checks that a claim without labels gets the one by which the operator finds it, and that the instance label
+// is removed once and stays if it comes back.
 func TestFate(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	claim := &corev1.PersistentVolumeClaim{}
 	if HasRetention(c, claim) {
 		t.Error("a claim without labels needs none")
 	}
+
 	claim = WithRetention(c, claim)
 	if claim.Labels[api.LabelCluster] != "demo" || !HasRetention(c, claim) {
 		t.Errorf("its labels are %v", claim.Labels)
 	}
+
 	claim.Labels[api.LabelInstance] = "team-a"
 	if HasRetention(c, claim) {
 		t.Error("the instance label is not removed")
 	}
+
 	claim = WithRetention(c, claim)
 	if _, is := claim.Labels[api.LabelInstance]; is || !HasRetention(c, claim) || InstanceLabelRestored(claim) {
 		t.Errorf("with an instance label: %v, %v", claim.Labels, claim.Annotations)
 	}
+
 	claim.Labels[api.LabelInstance] = "team-a"
 	if !HasRetention(c, claim) || !InstanceLabelRestored(claim) {
 		t.Error("a label that has come back is removed again")
 	}
+
 	claim.Labels[api.LabelInstance] = "other"
 	if HasRetention(c, claim) {
 		t.Error("another instance label is not removed")
@@ -138,8 +159,8 @@ func TestStatefulSetOwnsNoClaim(t *testing.T) {
 	}
 }
 
-// TestUnwantedBudget checks that a disabled budget selects no Pod and requires none, because alerts compare the two numbers.
-// It still stores minAvailable.
+// TestUnwantedBudget checks that a disabled budget selects no Pod and requires none, because alerts compare the two
+// numbers. It still stores minAvailable.
 func TestUnwantedBudget(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	c.Spec.DisruptionBudget = api.BudgetNone
@@ -147,12 +168,14 @@ func TestUnwantedBudget(t *testing.T) {
 	if b.Spec.Selector != nil || b.Spec.MinAvailable != nil {
 		t.Errorf("the budget that is not wanted is %+v", b.Spec)
 	}
+
 	c.Spec.DisruptionBudget = ""
 	for _, b := range []*policyv1.PodDisruptionBudget{b, DisruptionBudget(c, 2)} {
 		if g := MinAvailable(b); g == nil || *g != 2 {
 			t.Errorf("the guard is %v of %+v", g, b.Spec)
 		}
 	}
+
 	edited := DisruptionBudget(c, 2)
 	edited.Spec.MinAvailable, edited.Spec.MaxUnavailable = nil, edited.Spec.MinAvailable
 	if g := MinAvailable(edited); g != nil {
@@ -160,12 +183,15 @@ func TestUnwantedBudget(t *testing.T) {
 	}
 }
 
-// TestOneFamilyIsNamed checks that the IP family policy is always set: if the field is only removed, Kubernetes keeps two
-// address families.
+// TestOneFamilyIsNamed checks that the IP family policy is always set: if the field is only removed, Kubernetes keeps
+// two address families.
 func TestOneFamilyIsNamed(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	both := corev1.IPFamilyPolicyPreferDualStack
-	for want, spec := range map[corev1.IPFamilyPolicy]*corev1.IPFamilyPolicy{corev1.IPFamilyPolicySingleStack: nil, both: &both} {
+	for want, spec := range map[corev1.IPFamilyPolicy]*corev1.IPFamilyPolicy{
+		corev1.IPFamilyPolicySingleStack: nil,
+		both:                             &both,
+	} {
 		c.Spec.Service.IPFamilyPolicy = spec
 		for _, s := range []*corev1.Service{ClientService(c), PeerService(c)} {
 			if p := s.Spec.IPFamilyPolicy; p == nil || *p != want {
@@ -194,19 +220,22 @@ func TestPullSecretsOfOthers(t *testing.T) {
 		{list(), list("theirs"), list(), true},
 	} {
 		if complete := KeepSecrets(c.want, c.live); complete != c.complete || !reflect.DeepEqual(c.want, c.both) {
-			t.Errorf("beside %v: %v, complete %v, want %v", c.live.ImagePullSecrets, c.want.ImagePullSecrets, complete, c.both.ImagePullSecrets)
+			t.Errorf("beside %v: %v, complete %v, want %v",
+				c.live.ImagePullSecrets, c.want.ImagePullSecrets, complete, c.both.ImagePullSecrets)
 		}
 	}
 }
 
-// TestSelectorsNeedOneLabel checks that selectors do not use app.kubernetes.io/instance: people and tools overwrite it, and
-// the Services must still select the members.
+// TestSelectorsNeedOneLabel checks that selectors do not use app.kubernetes.io/instance: people and tools overwrite it,
+// and the Services must still select the members.
 func TestSelectorsNeedOneLabel(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	own := map[string]string{api.LabelCluster: "demo"}
 	for what, selector := range map[string]map[string]string{
-		"client Service": ClientService(c).Spec.Selector, "peer Service": PeerService(c).Spec.Selector,
-		"budget": DisruptionBudget(c, 2).Spec.Selector.MatchLabels, "StatefulSet": StatefulSet(c, Defaults{}, Sizes{}).Spec.Selector.MatchLabels,
+		"client Service": ClientService(c).Spec.Selector,
+		"peer Service":   PeerService(c).Spec.Selector,
+		"budget":         DisruptionBudget(c, 2).Spec.Selector.MatchLabels,
+		"StatefulSet":    StatefulSet(c, Defaults{}, Sizes{}).Spec.Selector.MatchLabels,
 	} {
 		if !maps.Equal(selector, own) {
 			t.Errorf("the %s selects %v, want %v", what, selector, own)
@@ -235,7 +264,9 @@ func signature(t *testing.T, c *api.RaftCluster) string {
 
 func TestSpreadFillsInTheSelector(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
-	c.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{{MaxSkew: 1, TopologyKey: "rack", WhenUnsatisfiable: corev1.DoNotSchedule}}
+	c.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{
+		{MaxSkew: 1, TopologyKey: "rack", WhenUnsatisfiable: corev1.DoNotSchedule},
+	}
 	got := StatefulSet(c, Defaults{}, Sizes{Replicas: 3}).Spec.Template.Spec.TopologySpreadConstraints
 	if len(got) != 1 || got[0].TopologyKey != "rack" || got[0].LabelSelector.MatchLabels[api.LabelCluster] != "demo" {
 		t.Errorf("spread: %+v", got)
@@ -244,8 +275,12 @@ func TestSpreadFillsInTheSelector(t *testing.T) {
 
 func TestTag(t *testing.T) {
 	for image, want := range map[string]string{
-		"raftsman": "", "raftsman:1.2.3": "1.2.3", "host:5000/raftsman": "", "host:5000/a/raftsman:v1": "v1",
-		"host/raftsman:1.2.3@sha256:0123": "1.2.3", "host/raftsman@sha256:0123": "",
+		"raftsman":                        "",
+		"raftsman:1.2.3":                  "1.2.3",
+		"host:5000/raftsman":              "",
+		"host:5000/a/raftsman:v1":         "v1",
+		"host/raftsman:1.2.3@sha256:0123": "1.2.3",
+		"host/raftsman@sha256:0123":       "",
 	} {
 		if got := Tag(image); got != want {
 			t.Errorf("the tag of %s is %q, want %q", image, got, want)
@@ -267,8 +302,8 @@ func TestRestartedAt(t *testing.T) {
 	}
 }
 
-// TestSpreadByDefault checks that the only default constraint is on nodes: with a second one on zones, the scheduler would
-// ignore both on nodes without zones. Zones are a preference, which the anti-affinity in the spec replaces.
+// TestSpreadByDefault checks that the only default constraint is on nodes: with a second one on zones, the scheduler
+// would ignore both on nodes without zones. Zones are a preference, which the anti-affinity in the spec replaces.
 func TestSpreadByDefault(t *testing.T) {
 	c := &api.RaftCluster{}
 	c.Name, c.Namespace = "c", "n"
@@ -277,28 +312,35 @@ func TestSpreadByDefault(t *testing.T) {
 	if s := got.TopologySpreadConstraints; len(s) != 1 || s[0].TopologyKey != corev1.LabelHostname {
 		t.Errorf("spread: %+v", s)
 	}
+
 	zones := got.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution
-	if len(zones) != 1 || zones[0].PodAffinityTerm.TopologyKey != corev1.LabelTopologyZone || len(zones[0].PodAffinityTerm.LabelSelector.MatchLabels) == 0 {
+	if len(zones) != 1 || zones[0].PodAffinityTerm.TopologyKey != corev1.LabelTopologyZone ||
+		len(zones[0].PodAffinityTerm.LabelSelector.MatchLabels) == 0 {
 		t.Errorf("zones: %+v", zones)
 	}
+
 	c.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{}}
-	if got := made(); got.Affinity.NodeAffinity == nil || got.Affinity.PodAntiAffinity == nil || c.Spec.Affinity.PodAntiAffinity != nil {
+	if got := made(); got.Affinity.NodeAffinity == nil || got.Affinity.PodAntiAffinity == nil ||
+		c.Spec.Affinity.PodAntiAffinity != nil {
 		t.Errorf("with an affinity of other things: %+v, the spec %+v", got.Affinity, c.Spec.Affinity)
 	}
+
 	c.Spec.Affinity.PodAntiAffinity = &corev1.PodAntiAffinity{}
 	if got := made(); len(got.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution) != 0 {
 		t.Errorf("the spec's own is not kept: %+v", got.Affinity)
 	}
 }
 
-// TestAssignedIDs checks that no IDs are set if the platform assigns them, and that the rest of the security context stays.
+// TestAssignedIDs checks that no IDs are set if the platform assigns them, and that the rest of the security context
+// stays.
 func TestAssignedIDs(t *testing.T) {
 	c := &api.RaftCluster{}
 	fixed, assigned := podSecurity(c, Defaults{}), podSecurity(c, Defaults{AssignedIDs: true})
 	if fixed.RunAsUser == nil || fixed.RunAsGroup == nil || fixed.FSGroup == nil {
 		t.Errorf("by default: %+v", fixed)
 	}
-	if assigned.RunAsUser != nil || assigned.RunAsGroup != nil || assigned.FSGroup != nil || !*assigned.RunAsNonRoot || assigned.SeccompProfile == nil {
+	if assigned.RunAsUser != nil || assigned.RunAsGroup != nil || assigned.FSGroup != nil || !*assigned.RunAsNonRoot ||
+		assigned.SeccompProfile == nil {
 		t.Errorf("with assigned IDs: %+v", assigned)
 	}
 }

@@ -21,8 +21,8 @@ func Secret(c *api.RaftCluster, name string, data map[string][]byte) *corev1.Sec
 	return s
 }
 
-// Hosts returns the names and addresses at which clients reach the members; the loopback addresses are for port forwarding.
-// Names with another DNS domain than the usual one must be listed in the spec.
+// Hosts returns the names and addresses at which clients reach the members; the loopback addresses are for port
+// forwarding. Names with another DNS domain than the usual one must be listed in the spec.
 func Hosts(c *api.RaftCluster) []string {
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
 	for _, service := range []string{c.Name, PeerServiceName(c), "*." + PeerServiceName(c)} {
@@ -32,12 +32,17 @@ func Hosts(c *api.RaftCluster) []string {
 	return append(hosts, c.Spec.TLS.ExtraHosts...)
 }
 
-// addTLS gives the member its TLS directory. Certificates and the client mode are files in it, so their changes replace no Pod.
+// addTLS gives the member its TLS directory. Certificates and the client mode are files in it, so their changes replace
+// no Pod.
 func addTLS(c *api.RaftCluster, pod *corev1.PodSpec) {
 	// Without an fsGroup the files belong to root, so they must be readable for all users of the container.
 	secret := &corev1.SecretVolumeSource{SecretName: MemberSecretName(c.Name), DefaultMode: new(int32(0o444))}
 	pod.Volumes = append(pod.Volumes, corev1.Volume{Name: tlsVolume, VolumeSource: corev1.VolumeSource{Secret: secret}})
 	member := &pod.Containers[0]
-	member.VolumeMounts = append(member.VolumeMounts, corev1.VolumeMount{Name: tlsVolume, MountPath: tlsDir, ReadOnly: true})
+	member.VolumeMounts = append(member.VolumeMounts, corev1.VolumeMount{
+		Name:      tlsVolume,
+		MountPath: tlsDir,
+		ReadOnly:  true,
+	})
 	member.Args = append(member.Args, "--tls-dir="+tlsDir)
 }

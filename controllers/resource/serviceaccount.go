@@ -9,9 +9,9 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// ServiceAccount is the members' ServiceAccount. It has no token, because members never connect to the API server. It has the
-// default pull secrets: Kubernetes adds them to new Pods that set none. In the Pod template, a change of them would replace
-// all Pods.
+// ServiceAccount is the members' ServiceAccount. It has no token, because members never connect to the API server. It
+// has the default pull secrets: Kubernetes adds them to new Pods that set none. In the Pod template, a change of them
+// would replace all Pods.
 func ServiceAccount(c *api.RaftCluster, d Defaults) *corev1.ServiceAccount {
 	var secrets []corev1.LocalObjectReference
 	for _, name := range d.PullSecrets {
@@ -25,9 +25,9 @@ func ServiceAccount(c *api.RaftCluster, d Defaults) *corev1.ServiceAccount {
 	}
 }
 
-// KeepSecrets adds the pull secrets of the existing ServiceAccount to the desired ones and reports whether it already has all
-// of them. OpenShift adds a secret to every ServiceAccount. The API server treats the list as one value: two controllers that
-// each apply only their own secrets would overwrite each other forever.
+// KeepSecrets adds the pull secrets of the existing ServiceAccount to the desired ones and reports whether it already
+// has all of them. OpenShift adds a secret to every ServiceAccount. The API server treats the list as one value: two
+// controllers that each apply only their own secrets would overwrite each other forever.
 func KeepSecrets(want, live *corev1.ServiceAccount) (complete bool) {
 	if len(want.ImagePullSecrets) == 0 {
 		return true

@@ -10,8 +10,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// PeerService is the headless Service through which members find each other. It includes Pods that are not ready, because
-// those need the other members' addresses to become ready.
+// PeerService is the headless Service through which members find each other. It includes Pods that are not ready,
+// because those need the other members' addresses to become ready.
 func PeerService(c *api.RaftCluster) *corev1.Service {
 	return &corev1.Service{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Service"},
@@ -22,7 +22,8 @@ func PeerService(c *api.RaftCluster) *corev1.Service {
 			IPFamilyPolicy:           ipFamilyPolicy(c),
 			Selector:                 ClusterLabel(c),
 			Ports: []corev1.ServicePort{
-				port("client", ClientPort), port("peer", PeerPort), port("metrics", MetricsPort), port("admin", AdminPort),
+				port("client", ClientPort), port("peer", PeerPort), port("metrics", MetricsPort),
+				port("admin", AdminPort),
 			},
 		},
 	}
@@ -33,6 +34,7 @@ func ClientService(c *api.RaftCluster) *corev1.Service {
 	want := c.Spec.Service
 	object := meta(c, c.Name)
 	object.Annotations = want.Annotations
+
 	return &corev1.Service{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Service"},
 		ObjectMeta: object,
@@ -53,5 +55,10 @@ func ipFamilyPolicy(c *api.RaftCluster) *corev1.IPFamilyPolicy {
 }
 
 func port(name string, number int32) corev1.ServicePort {
-	return corev1.ServicePort{Name: name, Port: number, TargetPort: intstr.FromString(name), Protocol: corev1.ProtocolTCP}
+	return corev1.ServicePort{
+		Name:       name,
+		Port:       number,
+		TargetPort: intstr.FromString(name),
+		Protocol:   corev1.ProtocolTCP,
+	}
 }

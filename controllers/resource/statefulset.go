@@ -35,6 +35,7 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	if ids := c.Status.AbandonedClusterIDs; len(ids) > 0 {
 		addArgs(&spec, abandonedFlag+strings.Join(ids, ","))
 	}
+
 	return &appsv1.StatefulSet{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"},
 		ObjectMeta: meta(c, c.Name),
@@ -44,7 +45,8 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 			PodManagementPolicy: appsv1.ParallelPodManagement,
 			UpdateStrategy:      appsv1.StatefulSetUpdateStrategy{Type: appsv1.OnDeleteStatefulSetStrategyType},
 			PersistentVolumeClaimRetentionPolicy: &appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy{
-				WhenDeleted: appsv1.RetainPersistentVolumeClaimRetentionPolicyType, WhenScaled: appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
+				WhenDeleted: appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
+				WhenScaled:  appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
 			},
 			Selector:             &metav1.LabelSelector{MatchLabels: ClusterLabel(c)}, // new claims get them as labels
 			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{claim(c, s.Storage)},
@@ -69,9 +71,13 @@ func claim(c *api.RaftCluster, size quantity.Quantity) corev1.PersistentVolumeCl
 	return corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Name: volume, Labels: ClusterLabel(c)},
 		Spec: corev1.PersistentVolumeClaimSpec{
-			AccessModes:      []corev1.PersistentVolumeAccessMode{cmp.Or(c.Spec.Storage.AccessMode, corev1.ReadWriteOnce)},
+			AccessModes: []corev1.PersistentVolumeAccessMode{
+				cmp.Or(c.Spec.Storage.AccessMode, corev1.ReadWriteOnce),
+			},
 			StorageClassName: c.Spec.Storage.ClassName,
-			Resources:        corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: size}},
+			Resources: corev1.VolumeResourceRequirements{
+				Requests: corev1.ResourceList{corev1.ResourceStorage: size},
+			},
 		},
 	}
 }
@@ -93,19 +99,24 @@ func pod(c *api.RaftCluster, d Defaults) corev1.PodSpec {
 	}
 }
 
-// podSecurity returns the Pod security context of the spec. The default meets the restricted Pod Security Standard, with
-// fixed IDs unless the platform assigns them.
+// podSecurity returns the Pod security context of the spec. The default meets the restricted Pod Security Standard,
+// with fixed IDs unless the platform assigns them.
 func podSecurity(c *api.RaftCluster, d Defaults) *corev1.PodSecurityContext {
 	if c.Spec.PodSecurityContext != nil {
 		return c.Spec.PodSecurityContext
 	}
+
 	s := &corev1.PodSecurityContext{
-		RunAsNonRoot: new(true), FSGroupChangePolicy: new(corev1.FSGroupChangeOnRootMismatch),
-		SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
+		RunAsNonRoot:        new(true),
+		FSGroupChangePolicy: new(corev1.FSGroupChangeOnRootMismatch),
+		SeccompProfile:      &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
 	}
 	if !d.AssignedIDs {
-		s.RunAsUser, s.RunAsGroup, s.FSGroup = new(int64(userID)), new(int64(userID)), new(int64(userID))
+		s.RunAsUser = new(int64(userID))
+		s.RunAsGroup = new(int64(userID))
+		s.FSGroup = new(int64(userID))
 	}
+
 	return s
 }
 
@@ -116,8 +127,9 @@ func security(c *api.RaftCluster) *corev1.SecurityContext {
 		return c.Spec.SecurityContext
 	}
 	return &corev1.SecurityContext{
-		AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true),
-		Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
+		AllowPrivilegeEscalation: new(false),
+		ReadOnlyRootFilesystem:   new(true),
+		Capabilities:             &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
 	}
 }
 
@@ -127,7 +139,10 @@ func container(c *api.RaftCluster, d Defaults) corev1.Container {
 		Image:           Image(c, d),
 		ImagePullPolicy: c.Spec.ImagePullPolicy,
 		Args:            args(c),
-		Env:             []corev1.EnvVar{downward("POD_NAME", "metadata.name"), downward("POD_NAMESPACE", "metadata.namespace")},
+		Env: []corev1.EnvVar{
+			downward("POD_NAME", "metadata.name"),
+			downward("POD_NAMESPACE", "metadata.namespace"),
+		},
 		Ports: []corev1.ContainerPort{
 			{Name: "client", ContainerPort: ClientPort, Protocol: corev1.ProtocolTCP},
 			{Name: "peer", ContainerPort: PeerPort, Protocol: corev1.ProtocolTCP},
@@ -156,8 +171,8 @@ func Tag(image string) string {
 	return tag
 }
 
-// podMeta returns the labels and annotations of the Pods: those of the spec, the annotation that triggers a restart, and the tag of
-// the image as the version label, if the tag is a valid label value.
+// podMeta returns the labels and annotations of the Pods: those of the spec, the annotation that triggers a restart,
+// and the tag of the image as the version label, if the tag is a valid label value.
 func podMeta(c *api.RaftCluster, d Defaults) metav1.ObjectMeta {
 	m := metav1.ObjectMeta{Labels: labels(c, c.Spec.Labels), Annotations: maps.Clone(c.Spec.Annotations)}
 	if tag := Tag(Image(c, d)); tag != "" && len(validation.IsValidLabelValue(tag)) == 0 {
@@ -169,7 +184,8 @@ func podMeta(c *api.RaftCluster, d Defaults) metav1.ObjectMeta {
 	return m
 }
 
-// args returns the flags of `raftsman node`. Addresses do not include the DNS domain: the resolver's search path adds it.
+// args returns the flags of `raftsman node`. Addresses do not include the DNS domain: the resolver's search path adds
+// it.
 func args(c *api.RaftCluster) []string {
 	peers := PeerServiceName(c) + ".$(POD_NAMESPACE).svc"
 	all := []string{
@@ -187,6 +203,7 @@ func args(c *api.RaftCluster) []string {
 		"--election-timeout=" + string(c.Spec.ElectionTimeout),
 		"--heartbeat-interval=" + string(c.Spec.HeartbeatInterval),
 	}
+
 	// Optional flags are set only if the spec has the field, so that a new field or default replaces no Pod.
 	if a := c.Spec.AutoCompaction; a != nil {
 		mode := strings.ToLower(string(cmp.Or(a.Mode, api.CompactPeriodic)))
@@ -195,16 +212,26 @@ func args(c *api.RaftCluster) []string {
 	if every := c.Spec.WatchProgressNotifyInterval; every != "" {
 		all = append(all, "--watch-progress-notify-interval="+string(every))
 	}
+
 	return all
 }
 
 func downward(name, path string) corev1.EnvVar {
-	return corev1.EnvVar{Name: name, ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{APIVersion: "v1", FieldPath: path}}}
+	return corev1.EnvVar{
+		Name:      name,
+		ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{APIVersion: "v1", FieldPath: path}},
+	}
 }
 
 func probe(path string, period, failures int32) *corev1.Probe {
 	return &corev1.Probe{
-		ProbeHandler:     corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: intstr.FromString("metrics"), Scheme: corev1.URISchemeHTTPS}},
+		ProbeHandler: corev1.ProbeHandler{
+			HTTPGet: &corev1.HTTPGetAction{
+				Path:   path,
+				Port:   intstr.FromString("metrics"),
+				Scheme: corev1.URISchemeHTTPS,
+			},
+		},
 		PeriodSeconds:    period,
 		TimeoutSeconds:   2,
 		SuccessThreshold: 1,
@@ -212,13 +239,15 @@ func probe(path string, period, failures int32) *corev1.Probe {
 	}
 }
 
-// spread returns the topology spread constraints of the spec. By default members prefer different nodes. There is no default
-// constraint on zones: the scheduler ignores all constraints on a node that lacks the label of one of them, and many clusters
-// have no zones.
+// spread returns the topology spread constraints of the spec. By default members prefer different nodes. There is no
+// default constraint on zones: the scheduler ignores all constraints on a node that lacks the label of one of them, and
+// many clusters have no zones.
 func spread(c *api.RaftCluster) []corev1.TopologySpreadConstraint {
 	all := slices.Clone(c.Spec.TopologySpreadConstraints)
 	if len(all) == 0 {
-		all = []corev1.TopologySpreadConstraint{{MaxSkew: 1, TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.ScheduleAnyway}}
+		all = []corev1.TopologySpreadConstraint{
+			{MaxSkew: 1, TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.ScheduleAnyway},
+		}
 	}
 	for i := range all {
 		all[i].LabelSelector = cmp.Or(all[i].LabelSelector, &metav1.LabelSelector{MatchLabels: MemberLabels(c)})
@@ -226,8 +255,8 @@ func spread(c *api.RaftCluster) []corev1.TopologySpreadConstraint {
 	return all
 }
 
-// affinity returns the affinity of the spec. If the spec has neither anti-affinity nor spread constraints, members prefer
-// zones without other members.
+// affinity returns the affinity of the spec. If the spec has neither anti-affinity nor spread constraints, members
+// prefer zones without other members.
 func affinity(c *api.RaftCluster) *corev1.Affinity {
 	hasAntiAffinity := c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil
 	if hasAntiAffinity || len(c.Spec.TopologySpreadConstraints) > 0 {
@@ -235,9 +264,14 @@ func affinity(c *api.RaftCluster) *corev1.Affinity {
 	}
 
 	all := cmp.Or(c.Spec.Affinity.DeepCopy(), &corev1.Affinity{})
-	all.PodAntiAffinity = &corev1.PodAntiAffinity{PreferredDuringSchedulingIgnoredDuringExecution: []corev1.WeightedPodAffinityTerm{{
-		Weight:          100, // the maximum
-		PodAffinityTerm: corev1.PodAffinityTerm{TopologyKey: corev1.LabelTopologyZone, LabelSelector: &metav1.LabelSelector{MatchLabels: MemberLabels(c)}},
-	}}}
+	all.PodAntiAffinity = &corev1.PodAntiAffinity{
+		PreferredDuringSchedulingIgnoredDuringExecution: []corev1.WeightedPodAffinityTerm{{
+			Weight: 100, // the maximum
+			PodAffinityTerm: corev1.PodAffinityTerm{
+				TopologyKey:   corev1.LabelTopologyZone,
+				LabelSelector: &metav1.LabelSelector{MatchLabels: MemberLabels(c)},
+			},
+		}},
+	}
 	return all
 }

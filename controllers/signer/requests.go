@@ -69,12 +69,18 @@ func (s *Signer) recordPending(r *certificatesv1.PodCertificateRequest, cause er
 	if !s.watches(r.Namespace) {
 		return
 	}
-	pod := &corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: r.Namespace, Name: r.Spec.PodName, UID: r.Spec.PodUID}
+	pod := &corev1.ObjectReference{
+		APIVersion: "v1",
+		Kind:       "Pod",
+		Namespace:  r.Namespace,
+		Name:       r.Spec.PodName,
+		UID:        r.Spec.PodUID,
+	}
 	s.Events.Eventf(pod, nil, corev1.EventTypeWarning, eventPending, actionOf(cause), "%.900s", cause.Error())
 }
 
-// actionOf returns the action of the event about an error. The recorder only counts further events with the same action, so the
-// Pod would otherwise show nothing but the first cause.
+// actionOf returns the action of the event about an error. The recorder only counts further events with the same
+// action, so the Pod would otherwise show nothing but the first cause.
 func actionOf(err error) string {
 	switch {
 	case apierrors.IsNotFound(err):
@@ -112,10 +118,14 @@ func (s *Signer) answer(ctx context.Context, r *certificatesv1.PodCertificateReq
 	return s.Objects.Status().Update(ctx, r)
 }
 
-// clusterOf returns the RaftCluster that a request is for. It depends only on the Pod's volumes, which are immutable, so every
-// renewal and every operator finds the same one.
-func (s *Signer) clusterOf(ctx context.Context, r *certificatesv1.PodCertificateRequest) (key types.NamespacedName, err error) {
-	switch value := r.Spec.UnverifiedUserAnnotations[api.AnnotationCluster]; {
+// clusterOf returns the RaftCluster that a request is for. It depends only on the Pod's volumes, which are immutable,
+// so every renewal and every operator finds the same one.
+func (s *Signer) clusterOf(
+	ctx context.Context,
+	r *certificatesv1.PodCertificateRequest,
+) (key types.NamespacedName, err error) {
+	value := r.Spec.UnverifiedUserAnnotations[api.AnnotationCluster]
+	switch {
 	case value != "":
 		key, err = annotatedCluster(value, r.Namespace)
 	case !s.watches(r.Namespace):
@@ -156,7 +166,8 @@ func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequ
 		return e.Namespace == r.Namespace && e.ServiceAccount == r.Spec.ServiceAccountName
 	})
 	if !granted {
-		return fmt.Errorf("RaftCluster %s grants no access to ServiceAccount %s of namespace %s: %w", key, r.Spec.ServiceAccountName, r.Namespace, errNoEntry)
+		return fmt.Errorf("RaftCluster %s grants no access to ServiceAccount %s of namespace %s: %w",
+			key, r.Spec.ServiceAccountName, r.Namespace, errNoEntry)
 	}
 
 	root, err := secrets.ClientRoot(ctx, s.Live, s.Namespace, c)
@@ -166,27 +177,31 @@ func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequ
 	return sign(r, root, authority.PodCertificateLifetime(c), time.Now())
 }
 
-// sign sets the certificate of a request. It takes nothing but the public key from the PKCS #10 request. The API server has
-// checked the type of this key, and that the kubelet holds it.
+// sign sets the certificate of a request. It takes nothing but the public key from the PKCS #10 request. The API server
+// has checked the type of this key, and that the kubelet holds it.
 func sign(r *certificatesv1.PodCertificateRequest, root *pki.Root, lifetime time.Duration, now time.Time) error {
 	stub, err := x509.ParseCertificateRequest(r.Spec.StubPKCS10Request)
 	if err != nil {
 		return fmt.Errorf("cannot read the key of the request; the kubelet must be of version 1.37 or later: %w", err)
 	}
 	if root.Certificate.NotAfter.Sub(now) < time.Hour {
-		return errors.New("the client root expires within an hour, and Kubernetes accepts no shorter certificate: raise spec.tls.rootLifetime, or replace the root")
+		return errors.New("the client root expires within an hour, and Kubernetes accepts no shorter certificate: " +
+			"raise spec.tls.rootLifetime, or replace the root")
 	}
 
 	lifetime = min(lifetime, time.Duration(ptr.Deref(r.Spec.MaxExpirationSeconds, 0))*time.Second)
 	account := pki.ServiceAccount{Namespace: r.Namespace, Name: r.Spec.ServiceAccountName}
-	cert, err := root.Sign(account.Leaf(), stub.PublicKey, now, lifetime-pki.Backdate) // Kubernetes counts from NotBefore
+	// Kubernetes counts from NotBefore
+	cert, err := root.Sign(account.Leaf(), stub.PublicKey, now, lifetime-pki.Backdate)
 	if err != nil {
 		return err
 	}
 
 	r.Status = certificatesv1.PodCertificateRequestStatus{
 		CertificateChain: string(pki.EncodeCertificates(cert)),
-		NotBefore:        &metav1.Time{Time: cert.NotBefore}, BeginRefreshAt: &metav1.Time{Time: pki.RenewalTime(cert)}, NotAfter: &metav1.Time{Time: cert.NotAfter},
+		NotBefore:        &metav1.Time{Time: cert.NotBefore},
+		BeginRefreshAt:   &metav1.Time{Time: pki.RenewalTime(cert)},
+		NotAfter:         &metav1.Time{Time: cert.NotAfter},
 	}
 	return nil
 }

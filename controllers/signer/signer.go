@@ -1,9 +1,10 @@
-// Package signer is the signer raftsman.dev/client. It answers the PodCertificateRequests of kubelets with client certificates
-// for the ServiceAccounts in spec.access of a RaftCluster. Package secrets holds the roots and publishes the trust bundles.
+// Package signer is the signer raftsman.dev/client. It answers the PodCertificateRequests of kubelets with client
+// certificates for the ServiceAccounts in spec.access of a RaftCluster. Package secrets holds the roots and publishes
+// the trust bundles.
 //
-// A denial is final for a Pod, even at a renewal. The signer therefore denies only what is wrong in the Pod itself. Any other
-// request waits, and an event on the Pod says why. Requests for RaftClusters outside the watched namespaces are left to other
-// operators.
+// A denial is final for a Pod, even at a renewal. The signer therefore denies only what is wrong in the Pod itself. Any
+// other request waits, and an event on the Pod says why. Requests for RaftClusters outside the watched namespaces are
+// left to other operators.
 //
 // The markers below are the permissions that a signer needs beyond those of the operator. They are cluster-wide.
 //
@@ -44,11 +45,13 @@ const (
 
 // Signer answers PodCertificateRequests.
 type Signer struct {
-	// Objects reads requests from a cache and writes them. Live reads everything on which an answer depends from the API server.
+	// Objects reads requests from a cache and writes them. Live reads everything on which an answer depends from the
+	// API server.
 	Objects client.Client
 	Live    client.Reader
 	Events  events.EventRecorder
-	// Namespace is the operator's own, which holds the roots. WatchNamespaces are those of its RaftClusters; empty means all.
+	// Namespace is the operator's own, which holds the roots. WatchNamespaces are those of its RaftClusters; empty
+	// means all.
 	Namespace       string
 	WatchNamespaces []string
 	// Poll is the interval between two attempts at a request that must wait.
@@ -59,10 +62,12 @@ type Signer struct {
 func Unavailable(config *rest.Config) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+
 	c, err := certificatesclient.NewForConfig(config)
 	if err == nil {
 		_, err = c.PodCertificateRequests(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1})
 	}
+
 	switch {
 	case apierrors.IsNotFound(err):
 		return "Pod certificates need Kubernetes 1.37 or later", nil
@@ -71,6 +76,7 @@ func Unavailable(config *rest.Config) (string, error) {
 	case err != nil:
 		return "", fmt.Errorf("find out whether Kubernetes supports Pod certificates: %w", err)
 	}
+
 	return "", nil
 }
 
@@ -82,10 +88,15 @@ func Cached() cache.Options {
 	}
 }
 
-// AddTo adds the signer to a manager whose cache has the options of Cached. It returns an error if the manager rejects the controller or its watch.
+// AddTo adds the signer to a manager whose cache has the options of Cached. It returns an error if the manager rejects
+// the controller or its watch.
 func (s *Signer) AddTo(m manager.Manager) error {
 	return ctrl.NewControllerManagedBy(m).Named("signer").For(&certificatesv1.PodCertificateRequest{}).
-		WithOptions(controller.Options{MaxConcurrentReconciles: workers, ReconciliationTimeout: timeout, SkipNameValidation: new(true)}).
+		WithOptions(controller.Options{
+			MaxConcurrentReconciles: workers,
+			ReconciliationTimeout:   timeout,
+			SkipNameValidation:      new(true),
+		}).
 		Complete(s)
 }
 

@@ -11,8 +11,13 @@ import (
 
 // TestUnavailable checks that only a definite answer of the API server makes the operator write Secrets instead.
 func TestUnavailable(t *testing.T) {
-	for code, want := range map[int]string{http.StatusNotFound: "1.37", http.StatusForbidden: "ClusterRole", http.StatusInternalServerError: ""} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }))
+	for code, want := range map[int]string{
+		http.StatusNotFound:            "1.37",
+		http.StatusForbidden:           "ClusterRole",
+		http.StatusInternalServerError: "",
+	} {
+		server := httptest.NewServer(
+			http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }))
 		why, err := Unavailable(&rest.Config{Host: server.URL})
 		server.Close()
 		if !strings.Contains(why, want) || (err != nil) != (want == "") {

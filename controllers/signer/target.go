@@ -20,13 +20,15 @@ func annotatedCluster(value, namespace string) (types.NamespacedName, error) {
 	}
 	key, ok := parseKey(full, "/")
 	if !ok {
-		return key, fmt.Errorf("the user annotation %s is %.150q: set it to NAME or NAMESPACE/NAME of a RaftCluster", api.AnnotationCluster, value)
+		return key, fmt.Errorf("the user annotation %s is %.150q: set it to NAME or NAMESPACE/NAME of a RaftCluster",
+			api.AnnotationCluster, value)
 	}
 	return key, nil
 }
 
-// projectedCluster returns the RaftCluster whose trust bundle a Pod projects together with its certificate. A request does not
-// say which volume it is for, so all certificates without api.AnnotationCluster must lead to the same RaftCluster.
+// projectedCluster returns the RaftCluster whose trust bundle a Pod projects together with its certificate. A request
+// does not say which volume it is for, so all certificates without api.AnnotationCluster must lead to the same
+// RaftCluster.
 func projectedCluster(volumes []corev1.Volume) (types.NamespacedName, error) {
 	var found []types.NamespacedName
 	for _, v := range volumes {
@@ -35,14 +37,19 @@ func projectedCluster(volumes []corev1.Volume) (types.NamespacedName, error) {
 		}
 		clusters := bundleClusters(v.Projected.Sources)
 		if len(clusters) == 0 {
-			return types.NamespacedName{}, fmt.Errorf("volume %s names no RaftCluster: add the clusterTrustBundle %sNAMESPACE.NAME to it, or the user annotation %s to its podCertificate",
+			return types.NamespacedName{}, fmt.Errorf("volume %s names no RaftCluster: add the clusterTrustBundle "+
+				"%sNAMESPACE.NAME to it, or the user annotation %s to its podCertificate",
 				v.Name, api.TrustBundlePrefix, api.AnnotationCluster)
 		}
 		found = append(found, clusters...)
 	}
+
 	if len(slices.Compact(found)) != 1 {
-		return types.NamespacedName{}, fmt.Errorf("the Pod's volumes do not name exactly one RaftCluster: add the user annotation %s to each podCertificate", api.AnnotationCluster)
+		return types.NamespacedName{}, fmt.Errorf(
+			"the Pod's volumes do not name exactly one RaftCluster: add the user annotation %s to each podCertificate",
+			api.AnnotationCluster)
 	}
+
 	return found[0], nil
 }
 

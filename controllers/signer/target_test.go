@@ -10,9 +10,17 @@ import (
 )
 
 func TestAnnotatedCluster(t *testing.T) {
-	for value, want := range map[string]string{"db": "own/db", "other/db": "other/db", "other.db": "", "/db": "", "a/": "", "a/b/c": "", "../db": ""} {
+	for value, want := range map[string]string{
+		"db":       "own/db",
+		"other/db": "other/db",
+		"other.db": "",
+		"/db":      "",
+		"a/":       "",
+		"a/b/c":    "",
+		"../db":    "",
+	} {
 		got, err := annotatedCluster(value, "own")
-		if (err != nil) != (want == "") || err == nil && got.String() != want {
+		if (err != nil) != (want == "") || (err == nil && got.String() != want) {
 			t.Errorf("%q: got %v, %v, want %q", value, got, err, want)
 		}
 	}
@@ -20,18 +28,36 @@ func TestAnnotatedCluster(t *testing.T) {
 
 func TestProjectedCluster(t *testing.T) {
 	sources := map[string]corev1.VolumeProjection{
-		"cert":         {PodCertificate: &corev1.PodCertificateProjection{SignerName: api.SignerName}},
-		"annotated":    {PodCertificate: &corev1.PodCertificateProjection{SignerName: api.SignerName, UserAnnotations: map[string]string{api.AnnotationCluster: "b"}}},
+		"cert": {PodCertificate: &corev1.PodCertificateProjection{SignerName: api.SignerName}},
+		"annotated": {
+			PodCertificate: &corev1.PodCertificateProjection{
+				SignerName:      api.SignerName,
+				UserAnnotations: map[string]string{api.AnnotationCluster: "b"},
+			},
+		},
 		"other-signer": {PodCertificate: &corev1.PodCertificateProjection{SignerName: "example.org/mesh"}},
-		"a":            {ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: new("raftsman.dev:client:ns.a")}},
-		"b":            {ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: new("raftsman.dev:client:ns.b")}},
+		"a": {
+			ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: new("raftsman.dev:client:ns.a")},
+		},
+		"b": {
+			ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: new("raftsman.dev:client:ns.b")},
+		},
 		"other-bundle": {ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: new("ns.c")}},
 		"selector":     {ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{SignerName: new(api.SignerName)}},
 	}
 	// Commas separate the volumes of a Pod.
 	for pod, want := range map[string]string{
-		"cert a": "ns/a", "cert a, a cert": "ns/a", "b, cert a other-bundle": "ns/a", "annotated b, cert a": "ns/a", "other-signer b, cert a": "ns/a",
-		"a": "", "cert, a": "", "cert selector": "", "cert a b": "", "cert a, cert b": "", "cert a, cert": "",
+		"cert a":                 "ns/a",
+		"cert a, a cert":         "ns/a",
+		"b, cert a other-bundle": "ns/a",
+		"annotated b, cert a":    "ns/a",
+		"other-signer b, cert a": "ns/a",
+		"a":                      "",
+		"cert, a":                "",
+		"cert selector":          "",
+		"cert a b":               "",
+		"cert a, cert b":         "",
+		"cert a, cert":           "",
 	} {
 		volumes := []corev1.Volume{{Name: "not-projected"}}
 		for volume := range strings.SplitSeq(pod, ",") {
@@ -41,8 +67,9 @@ func TestProjectedCluster(t *testing.T) {
 			}
 			volumes = append(volumes, corev1.Volume{VolumeSource: corev1.VolumeSource{Projected: projected}})
 		}
+
 		got, err := projectedCluster(volumes)
-		if (err != nil) != (want == "") || err == nil && got.String() != want {
+		if (err != nil) != (want == "") || (err == nil && got.String() != want) {
 			t.Errorf("%s: got %v, %v, want %q", pod, got, err, want)
 		}
 	}

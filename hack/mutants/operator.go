@@ -21,7 +21,7 @@ func planner() []bug {
 		one("the disruption budget of a joint membership computed from one half only", "controllers/cluster/plan/quorum.go",
 			"	return max(budget(len(m.Voters())), budget(len(m.OldVoters())))", "	return budget(len(m.Voters()))"),
 		{"a cluster bootstrapped again after it was initialized", []piece{
-			{"controllers/cluster/plan/bootstrap.go", "	if seen.Persisted.Initialized || seen.Persisted.BootstrapMember == \"\" {\n		return Step{}, false\n	}\n	p, ok := seen.podOfMember(seen.Persisted.BootstrapMember)",
+			{"controllers/cluster/plan/bootstrap.go", "	if seen.Persisted.Initialized || seen.Persisted.BootstrapMember == \"\" {\n		return Step{}, false\n	}\n\n	p, ok := seen.podOfMember(seen.Persisted.BootstrapMember)",
 				"	if seen.Persisted.BootstrapMember == \"\" {\n		return Step{}, false\n	}\n	p, ok := seen.pod(seen.Pods[0].Name)"},
 			{"controllers/cluster/plan/bootstrap.go", "	case !ok || p.Report.State != admin.StateUnjoined:", "	case !ok || p.Report == nil || p.Report.State != admin.StateUnjoined:"},
 			{"controllers/cluster/plan/next.go", "	deleting, paused, awaitGarbageCollection,", "	deleting, paused, founding, awaitGarbageCollection,"},
@@ -45,7 +45,7 @@ func planner() []bug {
 		one("a learner added on a stale configuration index", "controllers/cluster/plan/grow.go",
 			"	change := ChangeMembership{Leader: leader, Index: m.Index}\n	var names", "	change := ChangeMembership{Leader: leader, Index: m.Index - 1}\n	var names"),
 		one("a learner promoted before it has caught up", "controllers/cluster/plan/quorum.go",
-			"	return p.Active && (p.Caught || p.Mode == \"stream\" && e.Suffrage != admin.SuffrageLearner)", "	return p.Active || e.Suffrage == admin.SuffrageOutgoing"),
+			"	return p.Active && (p.Caught || (p.Mode == \"stream\" && e.Suffrage != admin.SuffrageLearner))", "	return p.Active || e.Suffrage == admin.SuffrageOutgoing"),
 		one("the leader restarted before it has transferred leadership", "controllers/cluster/plan/roll.go",
 			"	if next.Name == leader.Name && len(voters) > 1 {", "	if next.Name == leader.Name && len(voters) > 99 {"),
 		one("the next Pod restarted before the last one is ready", "controllers/cluster/plan/roll.go",
@@ -56,8 +56,8 @@ func planner() []bug {
 			{"controllers/cluster/plan/next.go", "evictBeforeDataLoss, removeMembers,", "evictBeforeDataLoss, deleteVolumes, removeMembers,"},
 		}},
 		{"Pods deleted before their members are removed", []piece{
-			{"controllers/cluster/plan/grow.go", "		if want.Ordinal(e.Name) >= want.Replicas {\n			return Step{Action: Wait{},",
-				"		if want.Ordinal(e.Name) > want.Replicas+99 {\n			return Step{Action: Wait{},"},
+			{"controllers/cluster/plan/grow.go", "		if want.Ordinal(e.Name) >= want.Replicas {\n			return Step{",
+				"		if want.Ordinal(e.Name) > want.Replicas+99 {\n			return Step{"},
 			{"controllers/cluster/plan/next.go", "evictBeforeDataLoss, removeMembers,", "evictBeforeDataLoss, scaleIn, removeMembers,"},
 		}},
 		one("the size changed although the StatefulSet was changed since", "controllers/cluster/act/objects.go",

@@ -186,8 +186,8 @@ spec:
                             type: string
                           credentialsSecret:
                             description: |-
-                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's own
-                              identity: that of the ServiceAccount NAME-member, or of the node.
+                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's
+                              own identity: that of the ServiceAccount NAME-member, or of the node.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -259,8 +259,9 @@ spec:
                       rule: has(self.s3) != has(self.volume)
                   verify:
                     description: |-
-                      Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with the member's.
-                      The backup exists only if they are equal. It needs about twice the size of the data on the node's disk.
+                      Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
+                      the member's. The backup exists only if they are equal. It needs about twice the size of the data on the node's
+                      disk.
                     type: boolean
                 required:
                 - cluster

@@ -63,8 +63,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          RaftCluster is a replicated key-value store with the etcd v3 API. The operator creates its members, connects them to one
-          Raft group and manages them.
+          RaftCluster is a replicated key-value store with the etcd v3 API. The operator creates its members, connects them to
+          one Raft group and manages them.
         properties:
           apiVersion:
             description: |-
@@ -1059,8 +1059,8 @@ spec:
                 type: object
               archive:
                 description: |-
-                  Archive copies all changes to a backup target every few seconds, so that the cluster can be restored to any second or
-                  revision. A change replaces the Pods one by one.
+                  Archive copies all changes to a backup target every few seconds, so that the cluster can be restored to any
+                  second or revision. A change replaces the Pods one by one.
                 properties:
                   intervalSeconds:
                     default: 5
@@ -1081,8 +1081,9 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   target:
-                    description: 'Target is where the archive is stored. Use the target
-                      of your backups: a restore replays the archive on one of them.'
+                    description: |-
+                      Target is where the archive is stored. Use the target of your backups: a restore replays the archive on one of
+                      them.
                     properties:
                       s3:
                         description: S3 is a bucket of Amazon S3, or of another server
@@ -1101,8 +1102,8 @@ spec:
                             type: string
                           credentialsSecret:
                             description: |-
-                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's own
-                              identity: that of the ServiceAccount NAME-member, or of the node.
+                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's
+                              own identity: that of the ServiceAccount NAME-member, or of the node.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -1208,10 +1209,10 @@ spec:
               disruptionBudget:
                 default: Quorum
                 description: |-
-                  DisruptionBudget selects how the members are protected when nodes are drained. Quorum: a PodDisruptionBudget keeps a
-                  majority of the members running. A cluster of one or two members tolerates no disruption, so one of them may always be
-                  evicted. None: the operator's PodDisruptionBudget selects no Pod. Create your own then: Kubernetes does not evict a Pod
-                  that two budgets select.
+                  DisruptionBudget selects how the members are protected when nodes are drained. Quorum: a PodDisruptionBudget
+                  keeps a majority of the members running. A cluster of one or two members tolerates no disruption, so one of them
+                  may always be evicted. None: the operator's PodDisruptionBudget selects no Pod. Create your own then: Kubernetes
+                  does not evict a Pod that two budgets select.
                 enum:
                 - Quorum
                 - None
@@ -1237,9 +1238,10 @@ spec:
                   rule: duration(self) >= duration('10ms') && duration(self) <= duration('10s')
               image:
                 description: |-
-                  Image of the members. Empty means the operator's own image: an upgrade of the operator then also upgrades the members.
-                  If an image is set, the members keep it until it is changed here. If the image tag is a version, an upgrade that skips
-                  a minor version and a downgrade are rejected (UnsupportedUpgradePath) before any Pod is replaced.
+                  Image of the members. Empty means the operator's own image: an upgrade of the operator then also upgrades the
+                  members. If an image is set, the members keep it until it is changed here. If the image tag is a version, an
+                  upgrade that skips a minor version and a downgrade are rejected (UnsupportedUpgradePath) before any Pod is
+                  replaced.
                 maxLength: 512
                 type: string
               imagePullPolicy:
@@ -1252,8 +1254,9 @@ spec:
                 type: string
               imagePullSecrets:
                 description: |-
-                  ImagePullSecrets are the Secrets of this namespace that are used to pull the image. Empty means the pull secrets of the
-                  operator's installation (the chart's imagePullSecrets), which must then exist in this namespace under the same names.
+                  ImagePullSecrets are the Secrets of this namespace that are used to pull the image. Empty means the pull secrets
+                  of the operator's installation (the chart's imagePullSecrets), which must then exist in this namespace under the
+                  same names.
                 items:
                   description: |-
                     LocalObjectReference contains enough information to let you locate the
@@ -1280,18 +1283,18 @@ spec:
                 type: object
               migrateFrom:
                 description: |-
-                  MigrateFrom makes a new cluster copy a running etcd, and take over from it. It has no effect once the cluster is initialized,
-                  or if its volumes already hold data.
+                  MigrateFrom makes a new cluster copy a running etcd, and take over from it. It has no effect once the cluster is
+                  initialized, or if its volumes already hold data.
                 properties:
                   cutOver:
                     description: |-
-                      CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on, and this
-                      cluster opens to clients.
+                      CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on,
+                      and this cluster opens to clients.
                     type: boolean
                   endpoints:
                     description: |-
-                      Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a Service
-                      may have no endpoints.
+                      Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a
+                      Service may have no endpoints.
                     items:
                       maxLength: 512
                       pattern: ^https?://[^/@?#\s]+$
@@ -1302,8 +1305,8 @@ spec:
                     x-kubernetes-list-type: atomic
                   secretName:
                     description: |-
-                      SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as etcd needs
-                      them. With authentication they must have the role root. A change of the Secret begins the copy again.
+                      SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as
+                      etcd needs them. With authentication they must have the role root. A change of the Secret begins the copy again.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
@@ -1315,8 +1318,9 @@ spec:
                 properties:
                   clients:
                     description: |-
-                      Clients may connect to the client port. Empty means all, as long as clients need a certificate (spec.tls.clients is
-                      Require). A cluster that accepts clients without a certificate has a NetworkPolicy only if this list is not empty.
+                      Clients may connect to the client port. Empty means all, as long as clients need a certificate (spec.tls.clients
+                      is Require). A cluster that accepts clients without a certificate has a NetworkPolicy only if this list is not
+                      empty.
                     items:
                       description: |-
                         NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of
@@ -1606,10 +1610,10 @@ spec:
                 type: boolean
               podSecurityContext:
                 description: |-
-                  PodSecurityContext replaces the security context of the members' Pods. By default they run as user and group 65532 and
-                  meet the restricted Pod Security Standard. On OpenShift no IDs are set, because OpenShift assigns them by namespace. If
-                  another platform does the same, set {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}. Without fsGroup the
-                  volumes must be writable for the members' user.
+                  PodSecurityContext replaces the security context of the members' Pods. By default they run as user and group
+                  65532 and meet the restricted Pod Security Standard. On OpenShift no IDs are set, because OpenShift assigns them
+                  by namespace. If another platform does the same, set {runAsNonRoot: true, seccompProfile: {type:
+                  RuntimeDefault}}. Without fsGroup the volumes must be writable for the members' user.
                 properties:
                   appArmorProfile:
                     description: |-
@@ -1851,8 +1855,8 @@ spec:
                 type: integer
               recovery:
                 description: |-
-                  Recovery makes a new cluster from one surviving member after a majority has permanently lost its data. Acknowledged writes
-                  may be lost. It has no effect while the cluster has a quorum.
+                  Recovery makes a new cluster from one surviving member after a majority has permanently lost its data.
+                  Acknowledged writes may be lost. It has no effect while the cluster has a quorum.
                 properties:
                   abandon:
                     description: Abandon are the names of all other members. Their
@@ -1890,8 +1894,9 @@ spec:
                 type: object
               replicas:
                 default: 3
-                description: 'Replicas is the number of voting members. 0 hibernates
-                  the cluster: all Pods stop, membership and volumes are kept.'
+                description: |-
+                  Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are
+                  kept.
                 format: int32
                 maximum: 15
                 minimum: 0
@@ -1957,8 +1962,8 @@ spec:
                 type: object
               restore:
                 description: |-
-                  Restore makes a new cluster begin with the data of a backup. It has no effect once the cluster is initialized, or if its
-                  volumes already hold data.
+                  Restore makes a new cluster begin with the data of a backup. It has no effect once the cluster is initialized, or
+                  if its volumes already hold data.
                 properties:
                   backup:
                     description: Backup is the name of a backup. With time or revision,
@@ -1999,8 +2004,8 @@ spec:
                             type: string
                           credentialsSecret:
                             description: |-
-                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's own
-                              identity: that of the ServiceAccount NAME-member, or of the node.
+                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's
+                              own identity: that of the ServiceAccount NAME-member, or of the node.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -2078,8 +2083,9 @@ spec:
                     type: string
                   keepRevision:
                     description: |-
-                      KeepRevision continues at the restored revision. By default the revision is raised and everything before it is compacted, so
-                      that no watcher or cache keeps a later write. Set it only if no write has followed the restored state.
+                      KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
+                      compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
+                      state.
                     type: boolean
                   revision:
                     description: Revision restores the state at this revision.
@@ -2106,8 +2112,8 @@ spec:
                     has(self.revision) || has(self.clusterID))'
               securityContext:
                 description: |-
-                  SecurityContext replaces the security context of the members' container. By default the container has no privileges, no
-                  capabilities and a read-only root file system.
+                  SecurityContext replaces the security context of the members' container. By default the container has no
+                  privileges, no capabilities and a read-only root file system.
                 properties:
                   allowPrivilegeEscalation:
                     description: |-
@@ -2306,8 +2312,8 @@ spec:
                     type: object
                   ipFamilyPolicy:
                     description: |-
-                      IPFamilyPolicy is SingleStack, PreferDualStack or RequireDualStack. It applies to this Service and to the headless
-                      Service of the members. Empty means SingleStack.
+                      IPFamilyPolicy is SingleStack, PreferDualStack or RequireDualStack. It applies to this Service and to the
+                      headless Service of the members. Empty means SingleStack.
                     enum:
                     - SingleStack
                     - PreferDualStack
@@ -2315,8 +2321,8 @@ spec:
                     type: string
                   loadBalancerSourceRanges:
                     description: |-
-                      LoadBalancerSourceRanges are the client address ranges, in CIDR notation, that may use the load balancer. Empty means
-                      all.
+                      LoadBalancerSourceRanges are the client address ranges, in CIDR notation, that may use the load balancer. Empty
+                      means all.
                     items:
                       type: string
                     maxItems: 64
@@ -2325,8 +2331,9 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      Type of the Service. NodePort and LoadBalancer make the cluster reachable from outside Kubernetes. Add the outside names to
-                      tls.extraHosts. Unless tls.clients is Require, restrict access with loadBalancerSourceRanges or a firewall.
+                      Type of the Service. NodePort and LoadBalancer make the cluster reachable from outside Kubernetes. Add the
+                      outside names to tls.extraHosts. Unless tls.clients is Require, restrict access with loadBalancerSourceRanges or
+                      a firewall.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -2345,8 +2352,8 @@ spec:
                   accessMode:
                     default: ReadWriteOnce
                     description: |-
-                      AccessMode of the volume. ReadWriteOncePod, if the storage driver supports it, prevents a second Pod from using the
-                      volume.
+                      AccessMode of the volume. ReadWriteOncePod, if the storage driver supports it, prevents a second Pod from using
+                      the volume.
                     enum:
                     - ReadWriteOnce
                     - ReadWriteOncePod
@@ -2384,8 +2391,8 @@ spec:
                     - type: string
                     default: 1Gi
                     description: |-
-                      Size of the volume. If the StorageClass allows expansion, a larger size expands all volumes while their Pods run. The
-                      size can be lowered again as long as no volume claim requests it.
+                      Size of the volume. If the StorageClass allows expansion, a larger size expands all volumes while their Pods run.
+                      The size can be lowered again as long as no volume claim requests it.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                 type: object
@@ -2401,8 +2408,8 @@ spec:
               terminationGracePeriodSeconds:
                 default: 30
                 description: |-
-                  TerminationGracePeriodSeconds is how long a member may take to transfer leadership and finish running requests when its
-                  Pod is deleted.
+                  TerminationGracePeriodSeconds is how long a member may take to transfer leadership and finish running requests
+                  when its Pod is deleted.
                 format: int64
                 maximum: 600
                 minimum: 5
@@ -2413,8 +2420,8 @@ spec:
                 properties:
                   certificateLifetime:
                     description: |-
-                      CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means 2160h (90
-                      days).
+                      CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means
+                      2160h (90 days).
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -2423,24 +2430,25 @@ spec:
                         duration('21900h')
                   clientCASecretName:
                     description: |-
-                      ClientCASecretName names your own Secret whose ca.crt holds further roots of client certificates. They can sign a certificate
-                      for any user, including root.
+                      ClientCASecretName names your own Secret whose ca.crt holds further roots of client certificates. They can sign a
+                      certificate for any user, including root.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   clients:
                     description: |-
-                      Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain text;
-                      status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that can connect
-                      has full access. Empty means Require. Members and the operator always use TLS.
+                      Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain
+                      text; status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that
+                      can connect has full access. Empty means Require. Members and the operator always use TLS.
                     enum:
                     - Require
                     - Allow
                     - Disable
                     type: string
                   extraHosts:
-                    description: ExtraHosts are further DNS names and IP addresses
-                      at which clients reach the cluster, such as that of a load balancer.
+                    description: |-
+                      ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as that of a load
+                      balancer.
                     items:
                       maxLength: 253
                       pattern: ^((\*\.)?[-a-zA-Z0-9]+(\.[-a-zA-Z0-9]+)*|[0-9a-fA-F]*(:[0-9a-fA-F]*){2,7})$
@@ -2450,15 +2458,16 @@ spec:
                     x-kubernetes-list-type: set
                   memberSecretName:
                     description: |-
-                      MemberSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the peer and admin ports. It needs
-                      the URI spiffe://raftsman.dev/cluster/NAMESPACE.NAME/member. Empty means a certificate from the operator.
+                      MemberSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the peer and admin
+                      ports. It needs the URI spiffe://raftsman.dev/cluster/NAMESPACE.NAME/member. Empty means a certificate from the
+                      operator.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   rootLifetime:
                     description: |-
-                      RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means 87600h (ten
-                      years). A change replaces the roots.
+                      RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means
+                      87600h (ten years). A change replaces the roots.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -2467,15 +2476,15 @@ spec:
                         duration('876000h')
                   serverSecretName:
                     description: |-
-                      ServerSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the client and metrics ports. Empty
-                      means a certificate from the operator.
+                      ServerSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the client and metrics
+                      ports. Empty means a certificate from the operator.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   trustDelay:
                     description: |-
-                      TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root. Empty means
-                      a third of certificateLifetime, but at least 2m, or 7m with spec.access.
+                      TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root.
+                      Empty means a third of certificateLifetime, but at least 2m, or 7m with spec.access.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -2533,8 +2542,8 @@ spec:
                 type: array
               topologySpreadConstraints:
                 description: |-
-                  TopologySpreadConstraints of the members' Pods. Empty means: preferably one member per node, spread evenly over zones.
-                  A constraint without a labelSelector selects the members of this cluster.
+                  TopologySpreadConstraints of the members' Pods. Empty means: preferably one member per node, spread evenly over
+                  zones. A constraint without a labelSelector selects the members of this cluster.
                 items:
                   description: TopologySpreadConstraint specifies how to spread matching
                     pods among the given topology.
@@ -2710,8 +2719,8 @@ spec:
                 type: array
               watchProgressNotifyInterval:
                 description: |-
-                  WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them. Empty
-                  means the members' default of 10m. kube-apiserver works best with 5s.
+                  WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them.
+                  Empty means the members' default of 10m. kube-apiserver works best with 5s.
                 maxLength: 32
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m))+$
                 type: string
@@ -2741,13 +2750,13 @@ spec:
           status:
             description: |-
               RaftClusterStatus is the observed state of the cluster. The operator also relies on ClusterID, BootstrapMember,
-              HibernatedReplicas, Operation, Restore, Recovery, AbandonedClusterIDs and the Initialized condition as persisted state.
-              It computes all other fields from scratch.
+              HibernatedReplicas, Operation, Restore, Recovery, AbandonedClusterIDs and the Initialized condition as persisted
+              state. It computes all other fields from scratch.
             properties:
               abandonedClusterIDs:
                 description: |-
-                  AbandonedClusterIDs are the IDs that the cluster had before its last recoveries. A member of one of them moves its data
-                  aside when it starts.
+                  AbandonedClusterIDs are the IDs that the cluster had before its last recoveries. A member of one of them moves
+                  its data aside when it starts.
                 items:
                   type: string
                 type: array
@@ -2774,9 +2783,9 @@ spec:
                   cluster was bootstrapped.
                 type: string
               clusterID:
-                description: ClusterID is the ID of the cluster, 16 hex digits. It
-                  is set when the cluster is bootstrapped. Only a recovery changes
-                  it.
+                description: |-
+                  ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery
+                  changes it.
                 type: string
               conditions:
                 description: Conditions of the cluster. Package v1alpha1 defines all
@@ -2840,8 +2849,9 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               hibernatedReplicas:
-                description: HibernatedReplicas is the number of Pods that the cluster
-                  had before it was hibernated, 0 if it is not hibernated.
+                description: |-
+                  HibernatedReplicas is the number of Pods that the cluster had before it was hibernated, 0 if it is not
+                  hibernated.
                 format: int32
                 type: integer
               leader:
@@ -2860,8 +2870,8 @@ spec:
                   properties:
                     disk:
                       description: |-
-                        Disk is the state of the member's disk: ok; filling, if the free space is less than twice the limit below which the
-                        data may not grow; low, if it is below that limit; or full, if the member accepts no more log entries.
+                        Disk is the state of the member's disk: ok; filling, if the free space is less than twice the limit below which
+                        the data may not grow; low, if it is below that limit; or full, if the member accepts no more log entries.
                       type: string
                     id:
                       description: ID is the member ID, 16 hex digits.
@@ -2875,9 +2885,9 @@ spec:
                         disk while the quorum is lost, from its newest report.
                       properties:
                         boot:
-                          description: Boot is the time of the member's last start,
-                            in milliseconds since 1970. It increases with every start
-                            on this disk.
+                          description: |-
+                            Boot is the time of the member's last start, in milliseconds since 1970. It increases with every start on this
+                            disk.
                           format: int64
                           type: integer
                         commitIndex:
@@ -2897,8 +2907,8 @@ spec:
                           type: string
                         lastTerm:
                           description: |-
-                            LastTerm is the term of the last entry in its log. The newest log has the highest LastTerm and, among equals, the highest
-                            LastIndex.
+                            LastTerm is the term of the last entry in its log. The newest log has the highest LastTerm and, among equals, the
+                            highest LastIndex.
                           format: int64
                           type: integer
                         revision:
@@ -2957,8 +2967,8 @@ spec:
                     type: integer
                   phase:
                     description: |-
-                      Phase is Checking, Copying, Comparing, Following (ready for the cut-over), CuttingOver or Complete; or Skipped, if the volumes
-                      already held a cluster.
+                      Phase is Checking, Copying, Comparing, Following (ready for the cut-over), CuttingOver or Complete; or Skipped,
+                      if the volumes already held a cluster.
                     type: string
                   revision:
                     description: Revision is that of the copy.
@@ -3075,9 +3085,9 @@ spec:
                 description: Restore is the state of spec.restore.
                 properties:
                   message:
-                    description: Message says why the restore has failed or was skipped.
-                      A failed restore stays Running, because it continues once it
-                      is corrected.
+                    description: |-
+                      Message says why the restore has failed or was skipped. A failed restore stays Running, because it continues once
+                      it is corrected.
                     type: string
                   newRevision:
                     description: NewRevision is the first revision of this cluster.

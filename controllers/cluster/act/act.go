@@ -1,6 +1,6 @@
-// Package act performs exactly one step of the plan. Only this package can disrupt a member. Before a destructive step it
-// reads the object from the API server, not from the cache, and it sends the request with the UID of the object on which the
-// step was planned.
+// Package act performs exactly one step of the plan. Only this package can disrupt a member. Before a destructive step
+// it reads the object from the API server, not from the cache, and it sends the request with the UID of the object on
+// which the step was planned.
 package act
 
 import (
@@ -52,11 +52,11 @@ type Actor struct {
 	NewClusterID func() string
 }
 
-// Perform performs one step. c is the observed RaftCluster with the status that belongs to the step. A plan.PatchStatus writes
-// this status and updates c with the result.
+// Perform performs one step. c is the observed RaftCluster with the status that belongs to the step. A plan.PatchStatus
+// writes this status and updates c with the result.
 //
-// The error matches ErrChanged if an object differs from the observed one, ErrTemporary if a later attempt may succeed, and
-// ErrInvalid if a person must act. It wraps the error of the API server or the member, if there is one.
+// The error matches ErrChanged if an object differs from the observed one, ErrTemporary if a later attempt may succeed,
+// and ErrInvalid if a person must act. It wraps the error of the API server or the member, if there is one.
 func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) error {
 	if !step.Acts() {
 		return nil
@@ -96,8 +96,8 @@ func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	return a.request(ctx, c, step)
 }
 
-// checkCluster returns ErrChanged if the RaftCluster has changed since the observation: the operator must not remove a member
-// because of an outdated spec, and an operator that was suspended must not start anything.
+// checkCluster returns ErrChanged if the RaftCluster has changed since the observation: the operator must not remove a
+// member because of an outdated spec, and an operator that was suspended must not start anything.
 func (a Actor) checkCluster(ctx context.Context, c *api.RaftCluster) error {
 	live := &api.RaftCluster{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), live); err != nil {
@@ -106,14 +106,17 @@ func (a Actor) checkCluster(ctx context.Context, c *api.RaftCluster) error {
 		}
 		return fmt.Errorf("read the RaftCluster before a step: %w", err)
 	}
+
 	if live.UID != c.UID || live.ResourceVersion != c.ResourceVersion || live.DeletionTimestamp != nil {
-		return fmt.Errorf("%w: the RaftCluster has the resource version %s, not %s", ErrChanged, live.ResourceVersion, c.ResourceVersion)
+		return fmt.Errorf("%w: the RaftCluster has the resource version %s, not %s",
+			ErrChanged, live.ResourceVersion, c.ResourceVersion)
 	}
+
 	return nil
 }
 
-// patchStatus changes the state that is persisted in status. The write fails if another client has written the RaftCluster
-// since.
+// patchStatus changes the state that is persisted in status. The write fails if another client has written the
+// RaftCluster since.
 func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.PatchStatus) error {
 	next := c.DeepCopy()
 	s := &next.Status
@@ -132,7 +135,10 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 			s.Migration = &api.MigrationStatus{Phase: api.PhaseSkipped}
 		}
 	case p.AbandonCluster:
-		s.ClusterID, s.BootstrapMember, s.Restore, s.Migration = "", "", nil, nil
+		s.ClusterID = ""
+		s.BootstrapMember = ""
+		s.Restore = nil
+		s.Migration = nil
 	}
 
 	a.patchJobs(s, p)
@@ -141,8 +147,11 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 	}
 	if p.Initialized {
 		meta.SetStatusCondition(&s.Conditions, metav1.Condition{
-			Type: api.ConditionInitialized, Status: metav1.ConditionTrue, Reason: api.ReasonQuorumHealthy,
-			Message: "the cluster has reached the desired number of voters", ObservedGeneration: c.Generation,
+			Type:               api.ConditionInitialized,
+			Status:             metav1.ConditionTrue,
+			Reason:             api.ReasonQuorumHealthy,
+			Message:            "the cluster has reached the desired number of voters",
+			ObservedGeneration: c.Generation,
 		})
 	}
 
@@ -175,15 +184,25 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	switch s := step.Action.(type) {
 	case plan.BootstrapCluster:
 		to = s.Pod
-		err = members.Bootstrap(ctx, observe.AdminURL(to), admin.BootstrapRequest{ClusterID: id, MemberID: c.Status.BootstrapMember})
+		err = members.Bootstrap(ctx, observe.AdminURL(to), admin.BootstrapRequest{
+			ClusterID: id,
+			MemberID:  c.Status.BootstrapMember,
+		})
 	case plan.ChangeMembership:
 		to = s.Leader
 		err = members.Change(ctx, observe.AdminURL(to), admin.ChangeRequest{
-			ClusterID: id, Index: s.Index, AddLearners: s.Add, Promote: s.Promote, Remove: s.Remove,
+			ClusterID:   id,
+			Index:       s.Index,
+			AddLearners: s.Add,
+			Promote:     s.Promote,
+			Remove:      s.Remove,
 		})
 	case plan.TransferLeadership:
 		to = s.Leader
-		err = members.Transfer(ctx, observe.AdminURL(to), admin.TransferRequest{ClusterID: id, To: s.To.Report.MemberID})
+		err = members.Transfer(ctx, observe.AdminURL(to), admin.TransferRequest{
+			ClusterID: id,
+			To:        s.To.Report.MemberID,
+		})
 	case plan.OpenToClients:
 		to = s.Leader
 		err = members.Open(ctx, observe.AdminURL(to), admin.OpenRequest{ClusterID: id})
@@ -192,7 +211,12 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		err = members.SetAccess(ctx, observe.AdminURL(to), admin.AccessRequest{ClusterID: id, Access: s.Access})
 	case plan.RequestMigration:
 		to = s.Pod
-		err = members.Migrate(ctx, observe.AdminURL(to), admin.MigrateRequest{ClusterID: id, MemberID: c.Status.BootstrapMember, Source: s.Source, CutOver: s.CutOver})
+		err = members.Migrate(ctx, observe.AdminURL(to), admin.MigrateRequest{
+			ClusterID: id,
+			MemberID:  c.Status.BootstrapMember,
+			Source:    s.Source,
+			CutOver:   s.CutOver,
+		})
 	default:
 		return fmt.Errorf("unknown step %s", step.Kind())
 	}
@@ -201,8 +225,9 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	}
 
 	what := fmt.Sprintf("request to member %s (%s)", to.Name, step.Kind())
-	var refusal *admin.Error
-	if errors.As(err, &refusal) && (refusal.Reason == admin.ReasonInvalid || refusal.Reason == admin.ReasonOtherCluster) {
+	refusal, refused := errors.AsType[*admin.Error](err)
+	permanent := refused && (refusal.Reason == admin.ReasonInvalid || refusal.Reason == admin.ReasonOtherCluster)
+	if permanent {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	// The next observation resolves everything else: other rejections are temporary, and if the response was lost, the
@@ -210,8 +235,8 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	return fmt.Errorf("%w: %s: %w", ErrTemporary, what, err)
 }
 
-// annotateClaim sets the annotations of a claim to the ID of the member whose data it holds, to the claim's own UID, and to the
-// abandoned clusters.
+// annotateClaim sets the annotations of a claim to the ID of the member whose data it holds, to the claim's own UID,
+// and to the abandoned clusters.
 func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.AnnotateClaim) error {
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: step.Claim.Name}}
 	abandoned := "null"
@@ -219,9 +244,10 @@ func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.
 		abandoned = strconv.Quote(strings.Join(ids, ","))
 	}
 	patch := fmt.Sprintf(`{"metadata":{"uid":%q,"annotations":{%q:%q,%q:%q,%q:%s}}}`,
-		step.Claim.UID, api.AnnotationMember, step.MemberID, api.AnnotationClaim, step.Claim.UID, api.AnnotationAbandonedClusters, abandoned)
+		step.Claim.UID, api.AnnotationMember, step.MemberID, api.AnnotationClaim, step.Claim.UID,
+		api.AnnotationAbandonedClusters, abandoned)
 
-	err := a.Objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, []byte(patch)), client.FieldOwner(resource.FieldOwner))
+	err := a.mergePatch(ctx, claim, []byte(patch))
 	if apierrors.IsInvalid(err) {
 		return fmt.Errorf("%w: claim %s was recreated: %w", ErrChanged, step.Claim.Name, err) // the UID is immutable
 	}
@@ -229,7 +255,13 @@ func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.
 }
 
 // stopPod evicts or deletes the Pod on which a step was planned, and no other.
-func (a Actor) stopPod(ctx context.Context, c *api.RaftCluster, planned plan.Pod, set *plan.StatefulSet, evict bool) error {
+func (a Actor) stopPod(
+	ctx context.Context,
+	c *api.RaftCluster,
+	planned plan.Pod,
+	set *plan.StatefulSet,
+	evict bool,
+) error {
 	pod, err := a.unchangedPod(ctx, c, planned)
 	if err != nil {
 		return err
@@ -253,29 +285,46 @@ func (a Actor) stopPod(ctx context.Context, c *api.RaftCluster, planned plan.Pod
 	return changed("evict Pod "+pod.Name, err)
 }
 
-// unchangedPod reads the Pod on which a step was planned. It returns ErrChanged if that is no longer the one whose member was
-// observed. Its address must match, too: if the address has moved to another Pod of the same name, that Pod has answered the
-// request.
+// unchangedPod reads the Pod on which a step was planned. It returns ErrChanged if that is no longer the one whose
+// member was observed. Its address must match, too: if the address has moved to another Pod of the same name, that Pod
+// has answered the request.
 func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned plan.Pod) (*corev1.Pod, error) {
 	pod := &corev1.Pod{}
 	if err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: planned.Name}, pod); err != nil {
 		return nil, changed("read Pod "+planned.Name, err)
 	}
 	if string(pod.UID) != planned.UID || pod.Status.PodIP != planned.IP || pod.DeletionTimestamp != nil {
-		return nil, fmt.Errorf("%w: Pod %s was recreated, has another address or is being deleted", ErrChanged, planned.Name)
+		return nil, fmt.Errorf("%w: Pod %s was recreated, has another address or is being deleted",
+			ErrChanged, planned.Name)
 	}
 	return pod, nil
 }
 
-// checkTemplate returns ErrChanged if the StatefulSet has changed since the step was planned: the Pod would be recreated from a
-// template that the plan did not consider.
+// checkTemplate returns ErrChanged if the StatefulSet has changed since the step was planned: the Pod would be
+// recreated from a template that the plan did not consider.
 func (a Actor) checkTemplate(ctx context.Context, c *api.RaftCluster, planned *plan.StatefulSet) error {
 	set := &appsv1.StatefulSet{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set); err != nil {
 		return changed("read the StatefulSet", err)
 	}
 	if string(set.UID) != planned.UID || set.Generation != planned.Generation {
-		return fmt.Errorf("%w: the StatefulSet has changed: generation %d, not %d", ErrChanged, set.Generation, planned.Generation)
+		return fmt.Errorf("%w: the StatefulSet has changed: generation %d, not %d",
+			ErrChanged, set.Generation, planned.Generation)
 	}
 	return nil
+}
+
+// livePods reads the Pods of a RaftCluster from the API server.
+func (a Actor) livePods(ctx context.Context, c *api.RaftCluster) ([]corev1.Pod, error) {
+	pods := &corev1.PodList{}
+	err := a.Live.List(ctx, pods, client.InNamespace(c.Namespace), client.MatchingLabels(resource.ClusterLabel(c)))
+	if err != nil {
+		return nil, fmt.Errorf("list the Pods: %w", err)
+	}
+	return pods.Items, nil
+}
+
+// mergePatch sends a JSON merge patch as the operator's field manager.
+func (a Actor) mergePatch(ctx context.Context, o client.Object, patch []byte) error {
+	return a.Objects.Patch(ctx, o, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(resource.FieldOwner))
 }

@@ -23,12 +23,12 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 	if err := a.checkUnused(ctx, c, plan.Claim{Name: resource.ClaimName(step.Member), Pod: step.Member}); err != nil {
 		return err
 	}
-	pods := &corev1.PodList{}
-	if err := a.Live.List(ctx, pods, client.InNamespace(c.Namespace), client.MatchingLabels(resource.ClusterLabel(c))); err != nil {
-		return fmt.Errorf("list the Pods: %w", err)
+	pods, err := a.livePods(ctx, c)
+	if err != nil {
+		return err
 	}
 	isMember := func(p corev1.Pod) bool { return plan.Spec{Name: c.Name}.Ordinal(p.Name) >= 0 }
-	if slices.ContainsFunc(pods.Items, isMember) {
+	if slices.ContainsFunc(pods, isMember) {
 		return fmt.Errorf("%w: the Pod of a member still exists", ErrChanged)
 	}
 
@@ -42,26 +42,28 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 	}
 	job.Annotations = map[string]string{api.AnnotationChecksum: step.Key}
 
-	err := a.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner))
+	err = a.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("%w: Job %s exists", ErrChanged, job.Name)
 	}
 	return rejected("create Job "+job.Name, err)
 }
 
-// DeleteJob deletes an observed Job. It disappears only after its Pods. A missing Job is no error. The error matches ErrChanged
-// if the Job was recreated.
+// DeleteJob deletes an observed Job. It disappears only after its Pods. A missing Job is no error. The error matches
+// ErrChanged if the Job was recreated.
 func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j plan.Job) error {
 	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: j.Name}}
-	err := objects.Delete(ctx, job, client.Preconditions{UID: new(types.UID(j.UID))}, client.PropagationPolicy(metav1.DeletePropagationForeground))
+	err := objects.Delete(ctx, job, client.Preconditions{UID: new(types.UID(j.UID))},
+		client.PropagationPolicy(metav1.DeletePropagationForeground))
 	return changed("delete Job "+j.Name, client.IgnoreNotFound(err))
 }
 
-// maxAbandoned is how many abandoned clusters the status and the Pod template name. Members of older ones are still rejected by
-// their peers.
+// maxAbandoned is how many abandoned clusters the status and the Pod template name. Members of older ones are still
+// rejected by their peers.
 const maxAbandoned = 8
 
-// patchJobs records the progress of a restore or a recovery. The cluster ID changes in the same write that ends the recovery's Job.
+// patchJobs records the progress of a restore or a recovery. The cluster ID changes in the same write that ends the
+// recovery's Job.
 func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 	if p.AbandonedClusters != nil {
 		s.AbandonedClusterIDs = p.AbandonedClusters
@@ -85,6 +87,9 @@ func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 	case api.PhaseStarting:
 		all := append(s.AbandonedClusterIDs, s.ClusterID)
 		s.AbandonedClusterIDs = all[max(len(all)-maxAbandoned, 0):]
-		s.ClusterID, s.BootstrapMember, s.Members, s.Archive = s.Recovery.NewClusterID, "", nil, nil
+		s.ClusterID = s.Recovery.NewClusterID
+		s.BootstrapMember = ""
+		s.Members = nil
+		s.Archive = nil
 	}
 }

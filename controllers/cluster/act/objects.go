@@ -12,7 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1alpha1"
@@ -22,7 +21,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// applyObjects applies all objects of a RaftCluster by server-side apply. If one is rejected, it still applies the others.
+// applyObjects applies all objects of a RaftCluster by server-side apply. If one is rejected, it still applies the
+// others.
 func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.ApplyObjects) error {
 	if _, err := a.unchangedSize(ctx, c, step.StatefulSet); err != nil {
 		return err
@@ -52,7 +52,10 @@ func (a Actor) deleteUnwantedPolicy(ctx context.Context, c *api.RaftCluster) err
 	if policy == nil {
 		return err
 	}
-	err = a.Objects.Delete(ctx, policy, client.Preconditions{UID: &policy.UID, ResourceVersion: &policy.ResourceVersion})
+	err = a.Objects.Delete(ctx, policy, client.Preconditions{
+		UID:             &policy.UID,
+		ResourceVersion: &policy.ResourceVersion,
+	})
 	return rejected("delete NetworkPolicy "+policy.Name, client.IgnoreNotFound(err))
 }
 
@@ -65,8 +68,8 @@ func (a Actor) setMinAvailable(ctx context.Context, c *api.RaftCluster, minAvail
 	return a.applyOne(ctx, c, budget)
 }
 
-// scaleStatefulSet changes only the replicas of the StatefulSet. It does not apply the template of the current spec: the API
-// server may reject that one, and members must come back anyway.
+// scaleStatefulSet changes only the replicas of the StatefulSet. It does not apply the template of the current spec:
+// the API server may reject that one, and members must come back anyway.
 func (a Actor) scaleStatefulSet(ctx context.Context, c *api.RaftCluster, step plan.ScaleStatefulSet) error {
 	set, err := a.unchangedSize(ctx, c, step.StatefulSet)
 	if err != nil {
@@ -82,20 +85,24 @@ func (a Actor) scaleStatefulSet(ctx context.Context, c *api.RaftCluster, step pl
 	return rejected("apply "+what, a.Objects.Patch(ctx, set, patch, client.FieldOwner(resource.FieldOwner)))
 }
 
-// RetryCreation makes the StatefulSet controller retry the creation of a Pod at once after Kubernetes has refused it. By
-// itself the controller waits up to 17 minutes between two attempts. Any change of the StatefulSet triggers a retry; this one
-// sets an annotation to the given time. The error matches ErrChanged if the StatefulSet no longer exists.
+// RetryCreation makes the StatefulSet controller retry the creation of a Pod at once after Kubernetes has refused it.
+// By itself the controller waits up to 17 minutes between two attempts. Any change of the StatefulSet triggers a retry;
+// this one sets an annotation to the given time. The error matches ErrChanged if the StatefulSet no longer exists.
 func (a Actor) RetryCreation(ctx context.Context, c *api.RaftCluster, at string) error {
 	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: c.Name}}
 	patch := fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, api.AnnotationCreationRetriedAt, at)
-	err := a.Objects.Patch(ctx, set, client.RawPatch(types.MergePatchType, []byte(patch)), client.FieldOwner(resource.FieldOwner))
+	err := a.mergePatch(ctx, set, []byte(patch))
 	return changed("annotate StatefulSet "+c.Name, err)
 }
 
-// unchangedSize reads the StatefulSet. It returns ErrChanged if its size differs from the one on which the step was planned,
-// nil if there was no StatefulSet: with an outdated cache, a planned scale-out could be a scale-in. The volume size must match,
-// too: it differs if the StatefulSet was recreated.
-func (a Actor) unchangedSize(ctx context.Context, c *api.RaftCluster, planned *plan.StatefulSet) (*appsv1.StatefulSet, error) {
+// unchangedSize reads the StatefulSet. It returns ErrChanged if its size differs from the one on which the step was
+// planned, nil if there was no StatefulSet: with an outdated cache, a planned scale-out could be a scale-in. The volume
+// size must match, too: it differs if the StatefulSet was recreated.
+func (a Actor) unchangedSize(
+	ctx context.Context,
+	c *api.RaftCluster,
+	planned *plan.StatefulSet,
+) (*appsv1.StatefulSet, error) {
 	set := &appsv1.StatefulSet{}
 	err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set)
 	if apierrors.IsNotFound(err) && planned == nil {
@@ -120,8 +127,8 @@ func hasSize(set *appsv1.StatefulSet, planned *plan.StatefulSet) bool {
 	return sameReplicas && planned.Storage.Equal(observe.VolumeSize(set))
 }
 
-// applyOne applies one object with force: it resets fields that others have changed, and removes fields that they have added
-// to its spec (see package ownership). It never changes an object that has another owner.
+// applyOne applies one object with force: it resets fields that others have changed, and removes fields that they have
+// added to its spec (see package ownership). It never changes an object that has another owner.
 func (a Actor) applyOne(ctx context.Context, c *api.RaftCluster, o client.Object) error {
 	what := o.GetObjectKind().GroupVersionKind().Kind + " " + o.GetName()
 	if err := a.prepareApply(ctx, c, o, what); err != nil {
@@ -138,8 +145,8 @@ func (a Actor) applyOne(ctx context.Context, c *api.RaftCluster, o client.Object
 	return rejected("apply "+what, err)
 }
 
-// prepareApply checks the owner of an existing object, takes over the fields that others have added to it, and copies the fields
-// that must be kept into want.
+// prepareApply checks the owner of an existing object, takes over the fields that others have added to it, and copies
+// the fields that must be kept into want.
 func (a Actor) prepareApply(ctx context.Context, c *api.RaftCluster, want client.Object, what string) error {
 	live := resource.Empty(want)
 	err := a.Live.Get(ctx, client.ObjectKeyFromObject(want), live)
@@ -183,13 +190,15 @@ func (a Actor) takeOverFields(ctx context.Context, live client.Object, what stri
 	}
 
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
-		"uid": live.GetUID(), "resourceVersion": live.GetResourceVersion(), "managedFields": entries,
-		"annotations": map[string]any{api.AnnotationChecksum: nil},
+		"uid":             live.GetUID(),
+		"resourceVersion": live.GetResourceVersion(),
+		"managedFields":   entries,
+		"annotations":     map[string]any{api.AnnotationChecksum: nil},
 	}})
 	if err != nil {
 		return fmt.Errorf("encode the field managers of %s: %w", what, err)
 	}
-	err = a.Objects.Patch(ctx, live, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(resource.FieldOwner))
+	err = a.mergePatch(ctx, live, patch)
 	return rejected("take over fields of "+what, err)
 }
 
@@ -201,5 +210,7 @@ func checkOwner(c *api.RaftCluster, live client.Object, what string) error {
 	if resource.BelongsTo(c, live) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s exists but does not belong to this RaftCluster: delete it, or choose another name for the RaftCluster", ErrInvalid, what)
+	return fmt.Errorf(
+		"%w: %s exists but does not belong to this RaftCluster: delete it, or choose another name for the RaftCluster",
+		ErrInvalid, what)
 }

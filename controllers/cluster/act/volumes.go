@@ -18,9 +18,13 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// unchangedClaim reads the claim on which a step was planned. It returns ErrChanged if the claim was recreated or is being
-// deleted.
-func (a Actor) unchangedClaim(ctx context.Context, c *api.RaftCluster, planned plan.Claim) (*corev1.PersistentVolumeClaim, error) {
+// unchangedClaim reads the claim on which a step was planned. It returns ErrChanged if the claim was recreated or is
+// being deleted.
+func (a Actor) unchangedClaim(
+	ctx context.Context,
+	c *api.RaftCluster,
+	planned plan.Claim,
+) (*corev1.PersistentVolumeClaim, error) {
 	claim := &corev1.PersistentVolumeClaim{}
 	if err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: planned.Name}, claim); err != nil {
 		return nil, changed("read claim "+planned.Name, err)
@@ -52,7 +56,8 @@ func (a Actor) expandClaim(ctx context.Context, c *api.RaftCluster, planned plan
 		return fmt.Errorf("%w: claim %s is large enough", ErrChanged, planned.Name)
 	}
 
-	err = a.Objects.Patch(ctx, claim, observe.ExpansionPatch(claim, c.Spec.Storage.Size), client.FieldOwner(resource.FieldOwner))
+	err = a.Objects.Patch(ctx, claim, observe.ExpansionPatch(claim, c.Spec.Storage.Size),
+		client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
 		// A dry run of this request succeeded a moment ago. The next observation finds out why it is rejected now.
 		return fmt.Errorf("%w: expand claim %s: %w", ErrTemporary, planned.Name, err)
@@ -126,11 +131,12 @@ func (a Actor) orphanPods(ctx context.Context, c *api.RaftCluster, planned *plan
 // addPodOwner adds the RaftCluster as an owner of its Pods beside the StatefulSet. Pods without any owner could be
 // pruned like the claims, see resource.WithRetention.
 func (a Actor) addPodOwner(ctx context.Context, c *api.RaftCluster) error {
-	pods := &corev1.PodList{}
-	if err := a.Live.List(ctx, pods, client.InNamespace(c.Namespace), client.MatchingLabels(resource.ClusterLabel(c))); err != nil {
-		return fmt.Errorf("list the Pods: %w", err)
+	pods, err := a.livePods(ctx, c)
+	if err != nil {
+		return err
 	}
-	for _, p := range pods.Items {
+
+	for _, p := range pods {
 		if slices.ContainsFunc(p.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == c.UID }) {
 			continue
 		}
@@ -140,5 +146,6 @@ func (a Actor) addPodOwner(ctx context.Context, c *api.RaftCluster) error {
 			return changed("make the RaftCluster an owner of Pod "+p.Name, err)
 		}
 	}
+
 	return nil
 }

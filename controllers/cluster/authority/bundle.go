@@ -20,7 +20,8 @@ type trustedRoot struct {
 	// DeliveredAt is when it had reached all members and Secrets. Established says that its certificates may be used.
 	DeliveredAt time.Time `json:"deliveredAt,omitzero"`
 	Established bool      `json:"established,omitempty"`
-	// Replaced says that no new certificates come from it. UnusedAt is when all members and Secrets had other certificates.
+	// Replaced says that no new certificates come from it. UnusedAt is when all members and Secrets had other
+	// certificates.
 	Replaced bool      `json:"replaced,omitempty"`
 	UnusedAt time.Time `json:"unusedAt,omitzero"`
 	// PodLifetime is the longest lifetime of the Pod certificates that it may have signed.
@@ -57,7 +58,9 @@ func (b *bundle) add(roots []*x509.Certificate, own bool) {
 			*b = append(*b, trustedRoot{Cert: cert})
 		}
 		r := &(*b)[b.index(cert)]
-		r.Own, r.Replaced, r.UnusedAt = own, false, time.Time{}
+		r.Own = own
+		r.Replaced = false
+		r.UnusedAt = time.Time{}
 	}
 }
 
@@ -84,8 +87,8 @@ func (b bundle) establish(now time.Time, delay time.Duration) {
 	}
 }
 
-// retire is called while the given certificates are delivered. It removes the replaced roots that none of them has needed for
-// some time.
+// retire is called while the given certificates are delivered. It removes the replaced roots that none of them has
+// needed for some time.
 func (b *bundle) retire(now time.Time, keep time.Duration, inUse ...certificate) {
 	for i, r := range *b {
 		needs := func(c certificate) bool { return c.verify(r.Cert, now) == nil }
@@ -93,7 +96,9 @@ func (b *bundle) retire(now time.Time, keep time.Duration, inUse ...certificate)
 			(*b)[i].UnusedAt = now
 		}
 	}
-	*b = slices.DeleteFunc(*b, func(r trustedRoot) bool { return !r.UnusedAt.IsZero() && !now.Before(r.removalTime(keep)) })
+	*b = slices.DeleteFunc(*b, func(r trustedRoot) bool {
+		return !r.UnusedAt.IsZero() && !now.Before(r.removalTime(keep))
+	})
 }
 
 func (r trustedRoot) removalTime(keep time.Duration) time.Time {

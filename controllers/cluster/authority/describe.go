@@ -47,21 +47,27 @@ func Describe(s *State, in Input) plan.TLS {
 	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, in.Now) }
 	for _, o := range []ownSecret{own.member, own.server, own.clientCA} {
 		if o.usable() && !slices.ContainsFunc(o.roots, notOverdue) {
-			t.Warn(fmt.Sprintf("the root in Secret %s expires at %s: replace it", o.name, formatTime(o.roots[0].NotAfter)))
+			t.Warn(fmt.Sprintf("the root in Secret %s expires at %s: replace it",
+				o.name, formatTime(o.roots[0].NotAfter)))
 		}
 	}
 	return t
 }
 
-// describeExpiry reports the expiry of the certificates in use. If writing or loading fails, those are older than the state's.
+// describeExpiry reports the expiry of the certificates in use. If writing or loading fails, those are older than the
+// state's.
 func (s *State) describeExpiry(in Input, t *plan.TLS) {
-	inUse := map[string][]byte{"the members' certificate": in.Directory[pki.FileMemberCert], "the server certificate": in.Directory[pki.FileServerCert]}
+	inUse := map[string][]byte{
+		"the members' certificate": in.Directory[pki.FileMemberCert],
+		"the server certificate":   in.Directory[pki.FileServerCert],
+	}
 	for name := range in.Clients {
 		inUse["the certificate in Secret "+name] = in.Published[name][keyCert]
 	}
 	for _, what := range slices.Sorted(maps.Keys(inUse)) {
 		if chain := parse(inUse[what]); len(chain) > 0 && overdue(chain[0], in.Now) {
-			t.Warn(fmt.Sprintf("%s expires at %s and has not been renewed: check its issuer", what, formatTime(chain[0].NotAfter)))
+			t.Warn(fmt.Sprintf("%s expires at %s and has not been renewed: check its issuer",
+				what, formatTime(chain[0].NotAfter)))
 		}
 	}
 
@@ -80,7 +86,8 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 		}
 		first = s.ConfirmedExpiry
 		if first.Sub(in.Now) < Lifetime(in.Cluster)/6 {
-			t.Warn(fmt.Sprintf("%s still uses certificates that expire at %s: check the kubelet of its node", p.Name, formatTime(first)))
+			t.Warn(fmt.Sprintf("%s still uses certificates that expire at %s: check the kubelet of its node",
+				p.Name, formatTime(first)))
 		}
 	}
 	if !first.IsZero() {
@@ -98,7 +105,8 @@ func (s *State) rotation(in Input) (api.RotationStep, string) {
 			return api.RotationTrusting, "adding a root: " + s.waitingFor(in)
 		default:
 			until := formatTime(r.DeliveredAt.Add(trustDelay(in.Cluster)))
-			return api.RotationTrusting, fmt.Sprintf("clients have until %s to load the new ca.crt; spec.tls.trustDelay sets this time", until)
+			return api.RotationTrusting, fmt.Sprintf(
+				"clients have until %s to load the new ca.crt; spec.tls.trustDelay sets this time", until)
 		}
 	}
 
@@ -108,7 +116,8 @@ func (s *State) rotation(in Input) (api.RotationStep, string) {
 	for _, r := range all {
 		if r.Replaced {
 			until := formatTime(r.removalTime(Lifetime(in.Cluster)))
-			return api.RotationRetiring, fmt.Sprintf("members accept client certificates of the previous root until %s", until)
+			return api.RotationRetiring, fmt.Sprintf("members accept client certificates of the previous root until %s",
+				until)
 		}
 	}
 	if in.Cluster.Status.TLS.Rotation != "" && !s.delivered(in) {

@@ -13,7 +13,11 @@ import (
 type Data = map[string][]byte
 
 // The keys of a client's Secret and of a user's own Secret.
-const keyCA, keyCert, keyKey = "ca.crt", "tls.crt", "tls.key"
+const (
+	keyCA   = "ca.crt"
+	keyCert = "tls.crt"
+	keyKey  = "tls.key"
+)
 
 const (
 	defaultLifetime     = 90 * 24 * time.Hour
@@ -65,8 +69,8 @@ func rootLifetime(c *api.RaftCluster) time.Duration {
 	return defaultRootLifetime
 }
 
-// trustDelay returns how long clients have to load a new ca.crt. By default it is as long as they have to load a renewed
-// certificate.
+// trustDelay returns how long clients have to load a new ca.crt. By default it is as long as they have to load a
+// renewed certificate.
 func trustDelay(c *api.RaftCluster) time.Duration {
 	switch {
 	case c.Spec.TLS.TrustDelay != nil:

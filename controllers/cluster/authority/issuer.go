@@ -40,7 +40,8 @@ func (c certificate) canWait(trust bundle, now time.Time) bool {
 	return c.verify(trust.PEM(), now) == nil && !overdue(parse(c.Cert)[0], now)
 }
 
-// overdue reports whether a certificate is in the last sixth of its lifetime: half of the time for its renewal has passed.
+// overdue reports whether a certificate is in the last sixth of its lifetime: half of the time for its renewal has
+// passed.
 func overdue(c *x509.Certificate, now time.Time) bool {
 	return c.NotAfter.Sub(now) <= c.NotAfter.Sub(pki.RenewalTime(c))/2
 }
@@ -57,8 +58,8 @@ func newRoot(in Input, purpose string) (*pki.Root, error) {
 	return pki.NewRoot(name, in.Now, rootLifetime(in.Cluster))
 }
 
-// rotate creates a successor if it is requested or due. The successor signs once it is established in all bundles, or when the
-// root can no longer renew certificates.
+// rotate creates a successor if it is requested or due. The successor signs once it is established in all bundles, or
+// when the root can no longer renew certificates.
 func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bundle) error {
 	root := i.Root.Certificate
 	usable := func(c *x509.Certificate) bool {
@@ -85,7 +86,8 @@ func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bun
 	return nil
 }
 
-// renew returns the certificate that a holder should have: the current one, or a new one. trust is the bundle that verifies it.
+// renew returns the certificate that a holder should have: the current one, or a new one. trust is the bundle that
+// verifies it.
 func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle) (certificate, error) {
 	lifetime := Lifetime(in.Cluster)
 	request := fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%s %v %s", i.Root.Cert, leaf, lifetime)))
@@ -102,8 +104,8 @@ func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle
 	return certificate{Cert: pair.Cert, Key: pair.Key, Request: request}, err
 }
 
-// choose is renew for a holder whose certificate may come from a user's Secret. If that Secret stays unusable until its last
-// certificate expires, the issuer takes over: no peer accepts an expired certificate.
+// choose is renew for a holder whose certificate may come from a user's Secret. If that Secret stays unusable until its
+// last certificate expires, the issuer takes over: no peer accepts an expired certificate.
 func (i issuer) choose(in Input, current certificate, leaf pki.Leaf, trust bundle, own ownSecret) (certificate, error) {
 	renewable := current.Request != ""
 	if own.usable() {

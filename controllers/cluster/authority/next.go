@@ -10,8 +10,9 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// Next returns the state that follows the stored one, which is nil if there is none. It does not change its arguments. The
-// result is nil while a cluster without certificates waits for a user's Secret. It returns an error if a key or a certificate cannot be created.
+// Next returns the state that follows the stored one, which is nil if there is none. It does not change its arguments.
+// The result is nil while a cluster without certificates waits for a user's Secret. It returns an error if a key or a
+// certificate cannot be created.
 func Next(stored *State, in Input) (*State, error) {
 	in.Now = in.Now.UTC()
 	own := in.ownSecrets()
@@ -33,8 +34,8 @@ func Next(stored *State, in Input) (*State, error) {
 	return s, s.issue(in, own)
 }
 
-// first returns a state with new roots. It keeps the roots and certificates that the cluster's Secrets still hold, so that lost
-// roots are replaced like in a rotation.
+// first returns a state with new roots. It keeps the roots and certificates that the cluster's Secrets still hold, so
+// that lost roots are replaced like in a rotation.
 func first(in Input, own ownSecrets) (*State, error) {
 	isNew := in.Directory == nil && len(in.Published) == 0
 	if isNew && own.err() != nil {
@@ -42,9 +43,11 @@ func first(in Input, own ownSecrets) (*State, error) {
 	}
 
 	s := &State{
-		Member:  certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
-		Server:  certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
-		Clients: map[string]certificate{}, Mode: firstMode(in), RotationRequest: in.Cluster.Annotations[api.AnnotationRotateRoots],
+		Member:          certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
+		Server:          certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
+		Clients:         map[string]certificate{},
+		Mode:            firstMode(in),
+		RotationRequest: in.Cluster.Annotations[api.AnnotationRotateRoots],
 	}
 	s.MemberCA.add(parse(in.Directory[pki.FileMemberCA]), false)
 	s.ClientCA.add(parse(in.Directory[pki.FileClientCA]), false)
@@ -69,8 +72,9 @@ func first(in Input, own ownSecrets) (*State, error) {
 	return s, s.issue(in, own)
 }
 
-// recoverServerCA keeps the root of the server certificate, and the roots that clients and members both trust: some members may
-// still have the previous server certificate. Other roots in the Secret of one client must not spread to all clients.
+// recoverServerCA keeps the root of the server certificate, and the roots that clients and members both trust: some
+// members may still have the previous server certificate. Other roots in the Secret of one client must not spread to
+// all clients.
 func (s *State) recoverServerCA(in Input) {
 	var ofClients bundle
 	for _, data := range in.Published {
@@ -145,8 +149,8 @@ func (s *State) trust(in Input, own ownSecrets) {
 	}
 }
 
-// issue creates and renews certificates. A client that is no longer wanted stays in the state until its Secret is deleted: the
-// operator may not list Secrets, so it would not find that one again.
+// issue creates and renews certificates. A client that is no longer wanted stays in the state until its Secret is
+// deleted: the operator may not list Secrets, so it would not find that one again.
 func (s *State) issue(in Input, own ownSecrets) (err error) {
 	member := pki.Leaf{CommonName: string(pki.RoleMember), URI: in.memberIdentity().URI(), Server: true, Client: true}
 	if s.Member, err = s.MemberIssuer.choose(in, s.Member, member, s.MemberCA, own.member); err != nil {

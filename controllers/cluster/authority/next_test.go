@@ -13,7 +13,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// TestClusterOutlivesItsCertificatesAndRoots runs a cluster with the defaults for eleven years, in which no person acts.
+// TestClusterOutlivesItsCertificatesAndRoots runs a cluster with the defaults for eleven years, in which no person
+// acts.
 func TestClusterOutlivesItsCertificatesAndRoots(t *testing.T) {
 	w := running(t)
 	w.wantMode(pki.ModeRequire)
@@ -22,10 +23,12 @@ func TestClusterOutlivesItsCertificatesAndRoots(t *testing.T) {
 		w.Now = w.Now.Add(80 * day)
 		w.check()
 		w.settle()
-		if s := w.tls.Status; s.Problem != "" || s.CertificatesExpireAt.Sub(w.Now) < 30*day || s.RootsExpireAt.Sub(w.Now) < 1000*day {
+		s := w.tls.Status
+		if s.Problem != "" || s.CertificatesExpireAt.Sub(w.Now) < 30*day || s.RootsExpireAt.Sub(w.Now) < 1000*day {
 			t.Fatalf("%s: %+v", w.Now, s)
 		}
 	}
+
 	w.wantOnlyNewRoots(first)
 }
 
@@ -43,10 +46,13 @@ func TestRenewalAfterTwoThirds(t *testing.T) {
 			prepare(w)
 			w.settle()
 			before := w.stored
-			if w.pass(60*day - time.Second); !equal(before, w.stored) {
+			w.pass(60*day - time.Second)
+			if !equal(before, w.stored) {
 				t.Error("the state has changed before the renewal was due")
 			}
-			if w.pass(time.Second); w.tls.Status.CertificatesExpireAt.Sub(w.Now) != 90*day {
+
+			w.pass(time.Second)
+			if w.tls.Status.CertificatesExpireAt.Sub(w.Now) != 90*day {
 				t.Errorf("at %s the certificates expire at %s", w.Now, w.tls.Status.CertificatesExpireAt)
 			}
 		})
@@ -75,10 +81,16 @@ func TestSpecChangesReplaceCertificates(t *testing.T) {
 	if err := parse(w.Directory[pki.FileServerCert])[0].VerifyHostname("192.0.2.1"); err != nil {
 		t.Error(err)
 	}
-	w.Cluster.Spec.TLS = api.TLSSpec{CertificateLifetime: duration(time.Minute), RootLifetime: duration(10 * time.Minute)}
-	if w.settle(); w.tls.Status.CertificatesExpireAt.Sub(w.Now) != time.Minute {
+
+	w.Cluster.Spec.TLS = api.TLSSpec{
+		CertificateLifetime: duration(time.Minute),
+		RootLifetime:        duration(10 * time.Minute),
+	}
+	w.settle()
+	if w.tls.Status.CertificatesExpireAt.Sub(w.Now) != time.Minute {
 		t.Errorf("the certificates expire at %s", w.tls.Status.CertificatesExpireAt)
 	}
+
 	w.pass(4 * time.Minute)
 	w.wantOnlyNewRoots(first)
 	w.pass(10 * time.Minute)
@@ -91,9 +103,11 @@ func TestRotationWaits(t *testing.T) {
 	w.rotate()
 	w.pass(10 * day)
 	w.wantRotation(api.RotationTrusting)
-	if !bytes.Equal(w.Directory[pki.FileMemberCert], first[pki.FileMemberCert]) || !strings.Contains(w.tls.Status.Message, "demo-0") {
+	if !bytes.Equal(w.Directory[pki.FileMemberCert], first[pki.FileMemberCert]) ||
+		!strings.Contains(w.tls.Status.Message, "demo-0") {
 		t.Fatalf("the rotation does not wait for demo-0: %s", w.tls.Status.Message)
 	}
+
 	w.down = 0
 	w.settle()
 	w.pass(30*day - time.Second)
@@ -101,6 +115,7 @@ func TestRotationWaits(t *testing.T) {
 	if !bytes.Equal(w.Directory[pki.FileServerCert], first[pki.FileServerCert]) {
 		t.Fatal("the server certificate has changed before clients had time to load the new root")
 	}
+
 	w.Now = w.Now.Add(time.Second)
 	w.reconcile()
 	w.down = 1
@@ -114,6 +129,7 @@ func TestRotationWaits(t *testing.T) {
 	if !bytes.Contains(w.Directory[pki.FileClientCA], first[pki.FileClientCA]) {
 		t.Fatal("the previous client root was removed while its certificates may be valid")
 	}
+
 	w.pass(time.Second)
 	w.wantOnlyNewRoots(first)
 }
@@ -146,7 +162,8 @@ func TestRootOutlivesPodCertificates(t *testing.T) {
 	first := w.Directory
 	w.Cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
 	w.settle()
-	w.Cluster.Spec.Access, w.Cluster.Spec.TLS = nil, api.TLSSpec{CertificateLifetime: duration(6 * time.Hour), TrustDelay: duration(0)}
+	w.Cluster.Spec.Access = nil
+	w.Cluster.Spec.TLS = api.TLSSpec{CertificateLifetime: duration(6 * time.Hour), TrustDelay: duration(0)}
 	w.rotate()
 	w.settle()
 	w.pass(day - time.Second)
@@ -162,7 +179,8 @@ func TestLostRootsAreReplacedWithoutFailure(t *testing.T) {
 		w.stored[key] = []byte("damaged")
 		planted := w.foreignSecret(pki.Leaf{}, day)[keyCA]
 		w.Published[clientName][keyCA] = slices.Concat(w.client[keyCA], planted)
-		if w.settle(); bytes.Contains(w.client[keyCA], planted) {
+		w.settle()
+		if bytes.Contains(w.client[keyCA], planted) {
 			t.Error("a root that was added to a client's Secret is trusted")
 		}
 		w.pass(90 * day)
@@ -174,8 +192,11 @@ func TestLossOpensNoPort(t *testing.T) {
 	for name, lose := range map[string]func(*world){
 		"Secrets and status": func(w *world) { w.Directory, w.Cluster.Status = nil, api.RaftClusterStatus{} },
 		"Secrets":            func(w *world) { w.Directory, w.Cluster.Spec.TLS.Clients = nil, api.TLSDisable },
-		"status":             func(w *world) { w.Cluster.Status, w.Cluster.Spec.TLS.Clients = api.RaftClusterStatus{}, api.TLSDisable },
-		"edited mode":        func(w *world) { w.Directory = Data{pki.FileClientMode: []byte("Allow")} },
+		"status": func(w *world) {
+			w.Cluster.Status = api.RaftClusterStatus{}
+			w.Cluster.Spec.TLS.Clients = api.TLSDisable
+		},
+		"edited mode": func(w *world) { w.Directory = Data{pki.FileClientMode: []byte("Allow")} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := running(t)
@@ -238,26 +259,38 @@ func TestRequireIsRevertedWhileAMemberIsDown(t *testing.T) {
 
 func TestOwnSecrets(t *testing.T) {
 	w := newWorld(t)
-	w.Cluster.Spec.TLS = api.TLSSpec{MemberSecretName: "m", ServerSecretName: "s", ClientCASecretName: "c", TrustDelay: duration(day)}
-	if w.reconcile(); w.stored != nil || !strings.Contains(w.tls.Refusal, "spec.tls.serverSecretName") {
+	w.Cluster.Spec.TLS = api.TLSSpec{
+		MemberSecretName:   "m",
+		ServerSecretName:   "s",
+		ClientCASecretName: "c",
+		TrustDelay:         duration(day),
+	}
+	w.reconcile()
+	if w.stored != nil || !strings.Contains(w.tls.Refusal, "spec.tls.serverSecretName") {
 		t.Fatalf("a new cluster does not wait for its Secrets: %q", w.tls.Refusal)
 	}
 	var clients []Data
 	for _, delay := range []time.Duration{0, day} { // the second set has other roots
 		w.Own = map[string]Data{
 			"m": w.foreignSecret(pki.Leaf{URI: w.memberIdentity().URI(), Server: true, Client: true}, 60*day),
-			"s": w.foreignSecret(pki.Leaf{Server: true}, 60*day), "c": w.foreignSecret(pki.Leaf{Client: true}, 200*day),
+			"s": w.foreignSecret(pki.Leaf{Server: true}, 60*day),
+			"c": w.foreignSecret(pki.Leaf{Client: true}, 200*day),
 		}
+
 		clients = append(clients, w.Own["c"])
 		w.settle()
 		w.pass(delay)
-		if !Contains(w.Directory, Data{pki.FileMemberCert: w.Own["m"][keyCert], pki.FileServerCert: w.Own["s"][keyCert]}) {
+		if !Contains(w.Directory, Data{
+			pki.FileMemberCert: w.Own["m"][keyCert],
+			pki.FileServerCert: w.Own["s"][keyCert],
+		}) {
 			t.Fatal("the members do not use the user's certificates")
 		}
 	}
 	wantAccepted := func(old, current bool) {
 		t.Helper()
-		if a, b := w.accepts(w.Directory, clients[0]), w.accepts(w.Directory, clients[1]); (a == nil) != old || (b == nil) != current {
+		a, b := w.accepts(w.Directory, clients[0]), w.accepts(w.Directory, clients[1])
+		if (a == nil) != old || (b == nil) != current {
 			t.Fatalf("clients of the previous root: %v; of the current root: %v", a, b)
 		}
 	}
@@ -269,7 +302,8 @@ func TestOwnSecrets(t *testing.T) {
 	own := w.Own["s"]
 	w.Own = nil
 	w.pass(51 * day)
-	if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) || !strings.Contains(w.tls.Status.Problem, "the server certificate expires at") {
+	if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) ||
+		!strings.Contains(w.tls.Status.Problem, "the server certificate expires at") {
 		t.Fatalf("the last certificate is not kept, or its expiry is not reported: %s", w.tls.Status.Problem)
 	}
 	w.pass(8*day - ownMargin/2)
@@ -295,7 +329,8 @@ func TestUnusableOwnSecrets(t *testing.T) {
 	} {
 		before := w.stored
 		w.Cluster.Spec.TLS.MemberSecretName, w.Own["m"] = "m", data
-		if w.settle(); !strings.Contains(w.tls.Refusal, want) || !equal(before, w.stored) {
+		w.settle()
+		if !strings.Contains(w.tls.Refusal, want) || !equal(before, w.stored) {
 			t.Errorf("the Secret is used, or %q does not contain %q", w.tls.Refusal, want)
 		}
 	}
@@ -305,20 +340,22 @@ func TestMembersThatLoadNothingAreReported(t *testing.T) {
 	w := running(t)
 	w.Now = w.Now.Add(80 * day)
 	w.reconcile()
-	if s := w.tls.Status; s.CertificatesExpireAt.Sub(w.Now) != 10*day || !strings.Contains(s.Problem, "demo-1 still uses") {
+	s := w.tls.Status
+	if s.CertificatesExpireAt.Sub(w.Now) != 10*day || !strings.Contains(s.Problem, "demo-1 still uses") {
 		t.Errorf("%+v", s)
 	}
 }
 
-// TestRandomOrder mixes rotations, lost roots and changes of the mode with operators that stop between two writes, and with
-// members and a client that load their files late. No connection may ever fail.
+// TestRandomOrder mixes rotations, lost roots and changes of the mode with operators that stop between two writes, and
+// with members and a client that load their files late. No connection may ever fail.
 func TestRandomOrder(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w, rng := running(t), rand.New(rand.NewPCG(seed, 0))
 			w.Cluster.Spec.TLS.TrustDelay = duration(2 * time.Hour)
 			for range 250 {
-				switch n := rng.IntN(60); {
+				n := rng.IntN(60)
+				switch {
 				case n == 0:
 					w.rotate()
 				case n == 1:
@@ -339,6 +376,7 @@ func TestRandomOrder(t *testing.T) {
 				}
 				w.check()
 			}
+
 			w.Cluster.Spec.TLS.CertificateLifetime = duration(day)
 			w.pass(2 * day)
 			w.wantOnlyNewRoots(nil)

@@ -38,25 +38,30 @@ func (in Input) ownSecrets() ownSecrets {
 		// The error of crypto/x509 would contain the current time, and so change the status at every reconcile.
 		for _, cert := range parse(c.Cert) {
 			if in.Now.Before(cert.NotBefore) || in.Now.Add(ownMargin).After(cert.NotAfter) {
-				return fmt.Errorf("the certificate is valid only from %s to %s", formatTime(cert.NotBefore), formatTime(cert.NotAfter))
+				return fmt.Errorf("the certificate is valid only from %s to %s",
+					formatTime(cert.NotBefore), formatTime(cert.NotAfter))
 			}
 		}
+
 		err := c.verifyFor(x509.ExtKeyUsageServerAuth, ca, in.Now)
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 			return errors.New("the root has expired or is not valid yet")
 		}
 		return err
 	}
+
 	member := func(c certificate, ca []byte) error {
 		if err := server(c, ca); err != nil {
 			return err
 		}
 		return pki.Verify(parse(c.Cert), parse(ca), in.Now, in.memberIdentity())
 	}
+
 	return ownSecrets{
-		member:   in.ownSecret("memberSecretName", spec.MemberSecretName, member),
-		server:   in.ownSecret("serverSecretName", spec.ServerSecretName, server),
-		clientCA: in.ownSecret("clientCASecretName", spec.ClientCASecretName, func(certificate, []byte) error { return nil }),
+		member: in.ownSecret("memberSecretName", spec.MemberSecretName, member),
+		server: in.ownSecret("serverSecretName", spec.ServerSecretName, server),
+		clientCA: in.ownSecret("clientCASecretName", spec.ClientCASecretName,
+			func(certificate, []byte) error { return nil }),
 	}
 }
 
@@ -64,6 +69,7 @@ func (in Input) ownSecret(field, name string, check func(c certificate, ca []byt
 	if name == "" {
 		return ownSecret{}
 	}
+
 	data, exists := in.Own[name]
 	c := certificate{Cert: data[keyCert], Key: data[keyKey]}
 	roots, err := pki.ParseCertificates(data[keyCA])
@@ -77,9 +83,14 @@ func (in Input) ownSecret(field, name string, check func(c certificate, ca []byt
 	default:
 		err = check(c, data[keyCA])
 	}
+
 	if err != nil {
-		return ownSecret{name: name, err: fmt.Errorf("cannot use Secret %s: %w: correct it, or remove spec.tls.%s", name, err, field)}
+		return ownSecret{
+			name: name,
+			err:  fmt.Errorf("cannot use Secret %s: %w: correct it, or remove spec.tls.%s", name, err, field),
+		}
 	}
+
 	return ownSecret{name: name, certificate: c, roots: roots}
 }
 

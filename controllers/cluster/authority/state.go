@@ -14,8 +14,8 @@ import (
 type State struct {
 	MemberIssuer issuer `json:"memberIssuer"`
 	ClientIssuer issuer `json:"clientIssuer"`
-	// Members and the operator verify each other with MemberCA. Members verify clients with ClientCA. Clients verify members
-	// with ServerCA.
+	// Members and the operator verify each other with MemberCA. Members verify clients with ClientCA. Clients verify
+	// members with ServerCA.
 	MemberCA bundle `json:"memberCA"`
 	ClientCA bundle `json:"clientCA"`
 	ServerCA bundle `json:"serverCA"`
@@ -45,7 +45,13 @@ const (
 func (s *State) Encode() (Data, error) {
 	text, err := json.Marshal(s)
 	member, client := s.MemberIssuer.Root, s.ClientIssuer.Root
-	return Data{keyState: text, keyMemberRoot: member.Cert, keyMemberRootKey: member.Key, keyClientRoot: client.Cert, keyClientRootKey: client.Key}, err
+	return Data{
+		keyState:         text,
+		keyMemberRoot:    member.Cert,
+		keyMemberRootKey: member.Key,
+		keyClientRoot:    client.Cert,
+		keyClientRootKey: client.Key,
+	}, err
 }
 
 // Decode returns the state in a Secret; nil if it is missing or damaged.
@@ -65,7 +71,9 @@ func Decode(data Data) *State {
 
 func (s *State) clone() *State {
 	c := *s
-	c.MemberCA, c.ClientCA, c.ServerCA = slices.Clone(s.MemberCA), slices.Clone(s.ClientCA), slices.Clone(s.ServerCA)
+	c.MemberCA = slices.Clone(s.MemberCA)
+	c.ClientCA = slices.Clone(s.ClientCA)
+	c.ServerCA = slices.Clone(s.ServerCA)
 	c.Clients = maps.Clone(s.Clients)
 	return &c
 }
@@ -73,8 +81,12 @@ func (s *State) clone() *State {
 // Directory returns the contents of the members' Secret.
 func (s *State) Directory() Data {
 	return Data{
-		pki.FileMemberCert: s.Member.Cert, pki.FileMemberKey: s.Member.Key, pki.FileMemberCA: s.MemberCA.PEM(),
-		pki.FileServerCert: s.Server.Cert, pki.FileServerKey: s.Server.Key, pki.FileClientCA: s.ClientCA.PEM(),
+		pki.FileMemberCert: s.Member.Cert,
+		pki.FileMemberKey:  s.Member.Key,
+		pki.FileMemberCA:   s.MemberCA.PEM(),
+		pki.FileServerCert: s.Server.Cert,
+		pki.FileServerKey:  s.Server.Key,
+		pki.FileClientCA:   s.ClientCA.PEM(),
 		pki.FileClientMode: []byte(s.Mode),
 	}
 }

@@ -36,12 +36,23 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	return &world{t: t, Input: Input{
-		Cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", Annotations: map[string]string{}}},
-		Seen:    plan.Observation{StatefulSet: &plan.StatefulSet{Replicas: 3}, Persisted: plan.PersistedState{ClusterID: "c"}},
-		Hosts:   []string{"demo"}, Clients: map[string]pki.Leaf{clientName: {CommonName: "root", Client: true}},
-		Published: map[string]Data{}, Own: map[string]Data{}, Now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC),
-	}}
+	return &world{
+		t: t,
+		Input: Input{
+			Cluster: &api.RaftCluster{
+				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", Annotations: map[string]string{}},
+			},
+			Seen: plan.Observation{
+				StatefulSet: &plan.StatefulSet{Replicas: 3},
+				Persisted:   plan.PersistedState{ClusterID: "c"},
+			},
+			Hosts:     []string{"demo"},
+			Clients:   map[string]pki.Leaf{clientName: {CommonName: "root", Client: true}},
+			Published: map[string]Data{},
+			Own:       map[string]Data{},
+			Now:       time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC),
+		},
+	}
 }
 
 func running(t *testing.T) *world {
@@ -58,12 +69,18 @@ func (w *world) decide() {
 		p := plan.Pod{Name: fmt.Sprint("demo-", i)}
 		if i >= w.down {
 			p.Report = &admin.Status{
-				State: admin.StateJoined, ClusterID: "c", Role: admin.RoleLeader, Quorate: true, Membership: &admin.Membership{},
-				TLS: &admin.TLS{Digest: pki.Digest(files)}, Access: &admin.AccessStatus{Enabled: w.auth},
+				State:      admin.StateJoined,
+				ClusterID:  "c",
+				Role:       admin.RoleLeader,
+				Quorate:    true,
+				Membership: &admin.Membership{},
+				TLS:        &admin.TLS{Digest: pki.Digest(files)},
+				Access:     &admin.AccessStatus{Enabled: w.auth},
 			}
 		}
 		w.Seen.Pods = append(w.Seen.Pods, p)
 	}
+
 	next, err := Next(Decode(w.stored), w.Input)
 	if next != nil && err == nil {
 		w.stored, err = next.Encode()
@@ -85,14 +102,15 @@ func (w *world) reconcile() {
 	w.Cluster.Status.TLS = w.tls.Status
 }
 
-// load makes the running members and then the client load their Secrets. If everything worked before, it must work while
-// only one member has the new files.
+// load makes the running members and then the client load their Secrets. If everything worked before, it must work
+// while only one member has the new files.
 func (w *world) load() {
 	w.t.Helper()
 	worked := w.failure() == nil
 	for i := w.down; i < len(w.members); i++ {
 		if !equal(w.members[i], w.Directory) {
-			if w.members[i] = w.Directory; worked && i == w.down {
+			w.members[i] = w.Directory
+			if worked && i == w.down {
 				w.check()
 			}
 		}
@@ -141,11 +159,18 @@ func (w *world) failure() error {
 		if err := w.accepts(a, w.client); err != nil {
 			return fmt.Errorf("a member rejects the client: %w", err)
 		}
-		if err := (certificate{Cert: a[pki.FileServerCert], Key: a[pki.FileServerKey]}).verify(w.client[keyCA], w.Now); err != nil {
+
+		err := (certificate{Cert: a[pki.FileServerCert], Key: a[pki.FileServerKey]}).verify(w.client[keyCA], w.Now)
+		if err != nil {
 			return fmt.Errorf("the client rejects a member: %w", err)
 		}
+
 		for _, b := range members {
-			if err := pki.Verify(parse(b[pki.FileMemberCert]), parse(a[pki.FileMemberCA]), w.Now, pki.Identity{Cluster: "shop.demo", Role: pki.RoleMember}); err != nil {
+			err := pki.Verify(parse(b[pki.FileMemberCert]), parse(a[pki.FileMemberCA]), w.Now, pki.Identity{
+				Cluster: "shop.demo",
+				Role:    pki.RoleMember,
+			})
+			if err != nil {
 				return fmt.Errorf("a member rejects another: %w", err)
 			}
 			if modeOf(a) == pki.ModeDisable && modeOf(b) == pki.ModeRequire {
@@ -181,7 +206,8 @@ func (w *world) wantOnlyNewRoots(old Data) {
 	w.t.Helper()
 	w.wantRotation("")
 	for i, roots := range [][]byte{w.Directory[pki.FileMemberCA], w.Directory[pki.FileClientCA], w.client[keyCA]} {
-		if len(parse(roots)) != 1 || bytes.Equal(roots, old[pki.FileMemberCA]) || bytes.Equal(roots, old[pki.FileClientCA]) {
+		if len(parse(roots)) != 1 || bytes.Equal(roots, old[pki.FileMemberCA]) ||
+			bytes.Equal(roots, old[pki.FileClientCA]) {
 			w.t.Fatalf("bundle %d has %d roots, or an old one", i, len(parse(roots)))
 		}
 	}

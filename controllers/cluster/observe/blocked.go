@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// maxQuote is the maximum length, in bytes, of a quoted Kubernetes message: the scheduler's messages grow with the number of
-// nodes.
+// maxQuote is the maximum length, in bytes, of a quoted Kubernetes message: the scheduler's messages grow with the
+// number of nodes.
 const maxQuote = 700
 
 // blockedPods finds the Pods that should run and do not, and the reason that Kubernetes reports for each. Most
@@ -66,12 +66,13 @@ func terminatingReason(p *corev1.Pod) string {
 	case len(p.Finalizers) > 0:
 		return "it is being deleted and waits for the removal of its finalizers: " + strings.Join(p.Finalizers, ", ")
 	}
-	return fmt.Sprintf("it is being deleted, but node %s does not confirm that it has stopped; if that node is permanently down, run: kubectl taint node %s node.kubernetes.io/out-of-service=nodeshutdown:NoExecute",
+	return fmt.Sprintf("it is being deleted, but node %s does not confirm that it has stopped; if that node is "+
+		"permanently down, run: kubectl taint node %s node.kubernetes.io/out-of-service=nodeshutdown:NoExecute",
 		p.Spec.NodeName, p.Spec.NodeName)
 }
 
-// notStartedReason returns why a Pod has not started: from the events of the StatefulSet if the Pod does not exist (i is -1),
-// from those of its claim if that has no volume, from the Pod's status, or from the events of the Pod.
+// notStartedReason returns why a Pod has not started: from the events of the StatefulSet if the Pod does not exist (i
+// is -1), from those of its claim if that has no volume, from the Pod's status, or from the events of the Pod.
 func (o Observer) notStartedReason(ctx context.Context, s *Observation, name string, i int) string {
 	if i < 0 {
 		return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.StatefulSet.UID, " Pod "+name+" ")
@@ -90,8 +91,8 @@ func (o Observer) notStartedReason(ctx context.Context, s *Observation, name str
 	return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.Pods[i].UID, "")
 }
 
-// lastWarning returns the message of the newest event about an object, among those that contain a text, if it is a warning.
-// If the newest event is not a warning, the problem is solved.
+// lastWarning returns the message of the newest event about an object, among those that contain a text, if it is a
+// warning. If the newest event is not a warning, the problem is solved.
 func lastWarning(ctx context.Context, live client.Reader, namespace, uid, mentions string) string {
 	list := &corev1.EventList{}
 	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.uid": uid})
@@ -143,21 +144,26 @@ func notRunningReason(p *corev1.Pod) string {
 	if p.Status.Phase == corev1.PodFailed && p.Status.Reason != "" {
 		return quote(p.Status.Reason, p.Status.Message)
 	}
+
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		w, last := c.State.Waiting, c.LastTerminationState.Terminated
 		switch {
 		case w == nil:
 		case w.Reason == "CrashLoopBackOff" && last != nil:
-			return quote(w.Reason, fmt.Sprintf("container %s stopped with exit code %d (%s), see: kubectl logs --previous -n %s %s -c %s", c.Name, last.ExitCode, last.Reason, p.Namespace, p.Name, c.Name))
+			return quote(w.Reason, fmt.Sprintf(
+				"container %s stopped with exit code %d (%s), see: kubectl logs --previous -n %s %s -c %s",
+				c.Name, last.ExitCode, last.Reason, p.Namespace, p.Name, c.Name))
 		case w.Message != "" || strings.HasPrefix(w.Reason, "Err") || strings.HasSuffix(w.Reason, "BackOff"):
 			return quote(w.Reason, w.Message)
 		}
 	}
+
 	for _, cond := range p.Status.Conditions {
 		if cond.Type == corev1.PodScheduled && cond.Status == corev1.ConditionFalse {
 			return quote(cond.Reason, cond.Message)
 		}
 	}
+
 	return ""
 }
 
@@ -181,6 +187,7 @@ func unreachableReason(p *corev1.Pod) string {
 	if why := notRunningReason(p); why != "" {
 		return why
 	}
+
 	for _, c := range p.Status.ContainerStatuses {
 		if w := c.State.Waiting; w != nil && w.Reason != "" {
 			return w.Reason
@@ -189,13 +196,17 @@ func unreachableReason(p *corev1.Pod) string {
 			return "its container has stopped"
 		}
 	}
+
 	if p.Status.PodIP == "" {
 		return "it has not started yet"
 	}
-	return fmt.Sprintf("no answer on port %d; if this does not change, check its log and the NetworkPolicies", resource.AdminPort)
+
+	return fmt.Sprintf("no answer on port %d; if this does not change, check its log and the NetworkPolicies",
+		resource.AdminPort)
 }
 
-// failedHandshake reports whether the operator has rejected the certificate of a member, or the member has sent a TLS alert.
+// failedHandshake reports whether the operator has rejected the certificate of a member, or the member has sent a TLS
+// alert.
 func failedHandshake(err error) bool {
 	alert, ok := errors.AsType[*net.OpError](err)
 	alerted := ok && alert.Op == "remote error"

@@ -46,19 +46,30 @@ func podWith(name string, change func(*corev1.PodStatus)) corev1.Pod {
 
 func waitingFor(reason, message string) func(*corev1.PodStatus) {
 	return func(s *corev1.PodStatus) {
-		s.ContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason, Message: message}}}}
+		s.ContainerStatuses = []corev1.ContainerStatus{
+			{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason, Message: message}}},
+		}
 	}
 }
 
 // terminatingPod returns a Pod that is being deleted and whose grace period ended the given time ago.
 func terminatingPod(since time.Duration, finalizers ...string) corev1.Pod {
 	p := podWith("demo-0", func(*corev1.PodStatus) {})
-	p.DeletionTimestamp, p.Finalizers, p.Spec.NodeName = &metav1.Time{Time: time.Now().Add(-since)}, finalizers, "node-1"
+	p.DeletionTimestamp = &metav1.Time{Time: time.Now().Add(-since)}
+	p.Finalizers = finalizers
+	p.Spec.NodeName = "node-1"
 	return p
 }
 
 func unscheduled(s *corev1.PodStatus) {
-	s.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: "Unschedulable", Message: "0/3 nodes are available"}}
+	s.Conditions = []corev1.PodCondition{
+		{
+			Type:    corev1.PodScheduled,
+			Status:  corev1.ConditionFalse,
+			Reason:  "Unschedulable",
+			Message: "0/3 nodes are available",
+		},
+	}
 }
 
 // TestBlocked checks the reasons that prevent Pods from running, and Pods that only take their time to start.
@@ -70,29 +81,94 @@ func TestBlocked(t *testing.T) {
 		events map[string][]corev1.Event
 		want   string
 	}{
-		"quota": {want: `pods "demo-0" is forbidden: exceeded quota: q`, events: map[string][]corev1.Event{"set": {
-			event(1, "Normal", "SuccessfulCreate", "create Claim data-demo-0 Pod demo-0 in StatefulSet demo success"),
-			event(1, "Warning", "FailedCreate", failed+`pods "demo-0" is forbidden: exceeded quota: q`),
-		}}},
-		"created since": {want: "", events: map[string][]corev1.Event{"set": {
-			event(1, "Warning", "FailedCreate", failed+"exceeded quota"), event(2, "Normal", "SuccessfulCreate", "create Pod demo-0 in StatefulSet demo successful"),
-		}}},
-		"another Pod's trouble": {want: "", events: map[string][]corev1.Event{"set": {event(1, "Warning", "FailedCreate", "create Pod demo-00 in StatefulSet demo failed error: x")}}},
-		"no node":               {bound: true, pods: []corev1.Pod{podWith("demo-0", unscheduled)}, want: "Unschedulable: 0/3 nodes are available"},
-		"no volume": {pods: []corev1.Pod{podWith("demo-0", unscheduled)}, want: `no volume for claim data-demo-0: storageclass "x" not found`,
-			events: map[string][]corev1.Event{"claim": {event(1, "Warning", "ProvisioningFailed", `storageclass "x" not found`)}}},
-		"no volume, without a class": {pods: []corev1.Pod{podWith("demo-0", unscheduled)}, want: "no volume for claim data-demo-0: no persistent volumes available",
-			events: map[string][]corev1.Event{"claim": {event(1, "Normal", "FailedBinding", "no persistent volumes available")}}},
-		"registry": {bound: true, pods: []corev1.Pod{podWith("demo-0", waitingFor("ErrImagePull", "dial tcp: i/o timeout"))}, want: "ErrImagePull: dial tcp: i/o timeout"},
-		"refused uid": {bound: true, pods: []corev1.Pod{podWith("demo-0", waitingFor("CreateContainerConfigError", "container has runAsNonRoot and image will run as root"))},
-			want: "CreateContainerConfigError: container has runAsNonRoot and image will run as root"},
-		"starting": {bound: true, pods: []corev1.Pod{podWith("demo-0", waitingFor("ContainerCreating", ""))}, want: "",
-			events: map[string][]corev1.Event{"uid-demo-0": {event(1, "Warning", "FailedMount", "not attached yet"), event(2, "Normal", "Pulling", "pulling")}}},
-		"ending":      {bound: true, pods: []corev1.Pod{terminatingPod(-time.Minute, "example.org/hold")}, want: ""},
-		"held":        {bound: true, pods: []corev1.Pod{terminatingPod(time.Minute, "example.org/hold")}, want: "it is being deleted and waits for the removal of its finalizers: example.org/hold"},
-		"unreachable": {bound: true, pods: []corev1.Pod{terminatingPod(time.Minute)}, want: "it is being deleted, but node node-1 does not confirm that it has stopped; if that node is permanently down, run: kubectl taint node node-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"},
-		"no mount": {bound: true, pods: []corev1.Pod{podWith("demo-0", waitingFor("ContainerCreating", ""))}, want: "MountVolume failed",
-			events: map[string][]corev1.Event{"uid-demo-0": {event(1, "Normal", "Scheduled", "scheduled"), event(2, "Warning", "FailedMount", "MountVolume failed")}}},
+		"quota": {
+			want: `pods "demo-0" is forbidden: exceeded quota: q`,
+			events: map[string][]corev1.Event{"set": {
+				event(1, "Normal", "SuccessfulCreate",
+					"create Claim data-demo-0 Pod demo-0 in StatefulSet demo success"),
+				event(1, "Warning", "FailedCreate", failed+`pods "demo-0" is forbidden: exceeded quota: q`),
+			}},
+		},
+		"created since": {
+			want: "",
+			events: map[string][]corev1.Event{"set": {
+				event(1, "Warning", "FailedCreate", failed+"exceeded quota"),
+				event(2, "Normal", "SuccessfulCreate", "create Pod demo-0 in StatefulSet demo successful"),
+			}},
+		},
+		"another Pod's trouble": {
+			want: "",
+			events: map[string][]corev1.Event{
+				"set": {event(1, "Warning", "FailedCreate", "create Pod demo-00 in StatefulSet demo failed error: x")},
+			},
+		},
+		"no node": {
+			bound: true,
+			pods:  []corev1.Pod{podWith("demo-0", unscheduled)},
+			want:  "Unschedulable: 0/3 nodes are available",
+		},
+		"no volume": {
+			pods: []corev1.Pod{podWith("demo-0", unscheduled)},
+			want: `no volume for claim data-demo-0: storageclass "x" not found`,
+			events: map[string][]corev1.Event{
+				"claim": {event(1, "Warning", "ProvisioningFailed", `storageclass "x" not found`)},
+			},
+		},
+		"no volume, without a class": {
+			pods: []corev1.Pod{podWith("demo-0", unscheduled)},
+			want: "no volume for claim data-demo-0: no persistent volumes available",
+			events: map[string][]corev1.Event{
+				"claim": {event(1, "Normal", "FailedBinding", "no persistent volumes available")},
+			},
+		},
+		"registry": {
+			bound: true,
+			pods:  []corev1.Pod{podWith("demo-0", waitingFor("ErrImagePull", "dial tcp: i/o timeout"))},
+			want:  "ErrImagePull: dial tcp: i/o timeout",
+		},
+		"refused uid": {
+			bound: true,
+			pods: []corev1.Pod{
+				podWith("demo-0",
+					waitingFor("CreateContainerConfigError", "container has runAsNonRoot and image will run as root")),
+			},
+			want: "CreateContainerConfigError: container has runAsNonRoot and image will run as root",
+		},
+		"starting": {
+			bound: true,
+			pods:  []corev1.Pod{podWith("demo-0", waitingFor("ContainerCreating", ""))},
+			want:  "",
+			events: map[string][]corev1.Event{
+				"uid-demo-0": {
+					event(1, "Warning", "FailedMount", "not attached yet"),
+					event(2, "Normal", "Pulling", "pulling"),
+				},
+			},
+		},
+		"ending": {bound: true, pods: []corev1.Pod{terminatingPod(-time.Minute, "example.org/hold")}, want: ""},
+		"held": {
+			bound: true,
+			pods:  []corev1.Pod{terminatingPod(time.Minute, "example.org/hold")},
+			want:  "it is being deleted and waits for the removal of its finalizers: example.org/hold",
+		},
+		"unreachable": {
+			bound: true,
+			pods:  []corev1.Pod{terminatingPod(time.Minute)},
+			want: "it is being deleted, but node node-1 does not confirm that it has stopped; if that node is " +
+				"permanently down, run: kubectl taint node node-1 " +
+				"node.kubernetes.io/out-of-service=nodeshutdown:NoExecute",
+		},
+		"no mount": {
+			bound: true,
+			pods:  []corev1.Pod{podWith("demo-0", waitingFor("ContainerCreating", ""))},
+			want:  "MountVolume failed",
+			events: map[string][]corev1.Event{
+				"uid-demo-0": {
+					event(1, "Normal", "Scheduled", "scheduled"),
+					event(2, "Warning", "FailedMount", "MountVolume failed"),
+				},
+			},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			reader := &eventReader{byUID: c.events}
@@ -105,6 +181,7 @@ func TestBlocked(t *testing.T) {
 					t.Errorf("a retry of the creation is due: %v", due)
 				}
 			}
+
 			if got != c.want || reader.queries > 1 {
 				t.Errorf("blocked by %q after %d requests, want %q", got, reader.queries, c.want)
 			}
@@ -118,12 +195,17 @@ func observationOf(pods []corev1.Pod, bound bool) *Observation {
 	s.Seen.StatefulSet = &plan.StatefulSet{Replicas: 1, UID: "set"}
 	s.Seen.Claims = []plan.Claim{{Name: "data-demo-0", Pod: "demo-0", UID: "claim", Bound: bound}}
 	for i := range pods {
-		s.Seen.Pods = append(s.Seen.Pods, plan.Pod{Name: pods[i].Name, UID: string(pods[i].UID), UnreachableReason: unreachableReason(&pods[i])})
+		s.Seen.Pods = append(s.Seen.Pods, plan.Pod{
+			Name:              pods[i].Name,
+			UID:               string(pods[i].UID),
+			UnreachableReason: unreachableReason(&pods[i]),
+		})
 	}
 	return s
 }
 
-// TestBlockedWithoutEvents checks that an operator that may not read events still reports the reason in the Pod's status.
+// TestBlockedWithoutEvents checks that an operator that may not read events still reports the reason in the Pod's
+// status.
 func TestBlockedWithoutEvents(t *testing.T) {
 	s := observationOf([]corev1.Pod{podWith("demo-0", unscheduled)}, false)
 	Observer{Live: &eventReader{err: errors.New("forbidden")}}.blockedPods(t.Context(), s)
@@ -132,16 +214,21 @@ func TestBlockedWithoutEvents(t *testing.T) {
 	}
 }
 
-// TestCrashLoop checks that the reason is the exit code of the container. The kubelet's own message contains a delay that
-// changes.
+// TestCrashLoop checks that the reason is the exit code of the container. The kubelet's own message contains a delay
+// that changes.
 func TestCrashLoop(t *testing.T) {
 	p := podWith("demo-0", waitingFor("CrashLoopBackOff", "back-off 40s restarting failed container"))
-	p.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{ExitCode: 137, Reason: "OOMKilled"}
+	p.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{
+		ExitCode: 137,
+		Reason:   "OOMKilled",
+	}
 	p.Status.ContainerStatuses[0].Name = "member"
-	want := "CrashLoopBackOff: container member stopped with exit code 137 (OOMKilled), see: kubectl logs --previous -n n demo-0 -c member"
+	want := "CrashLoopBackOff: container member stopped with exit code 137 (OOMKilled), see: " +
+		"kubectl logs --previous -n n demo-0 -c member"
 	if got := unreachableReason(&p); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
+
 	// While an init container fails, the status of the member's container only says that it waits.
 	p.Status.InitContainerStatuses = p.Status.ContainerStatuses
 	p.Status.ContainerStatuses = podWith("demo-0", waitingFor("PodInitializing", "")).Status.ContainerStatuses

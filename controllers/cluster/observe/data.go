@@ -20,7 +20,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// dataSources reads what spec.restore and spec.migrateFrom refer to, and the Job of a restore or a recovery in progress.
+// dataSources reads what spec.restore and spec.migrateFrom refer to, and the Job of a restore or a recovery in
+// progress.
 func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	c := s.Cluster
 	if c.Spec.Restore != nil && !s.Seen.Persisted.Initialized {
@@ -50,14 +51,18 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore
 	}
 
 	b := &api.RaftBackup{}
-	switch err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(r.Spec.Backup)}, b); {
+	err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(r.Spec.Backup)}, b)
+	switch {
 	case err != nil:
-		r.Problem = fmt.Sprintf("cannot read RaftBackup %s: %v; correct spec.restore.backup, or set spec.restore.from to the location of the backup", r.Spec.Backup, err)
+		r.Problem = fmt.Sprintf("cannot read RaftBackup %s: %v; correct spec.restore.backup, "+
+			"or set spec.restore.from to the location of the backup", r.Spec.Backup, err)
 	case !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete):
 		r.Problem = fmt.Sprintf("RaftBackup %s is not complete: wait for it, or choose another one", b.Name)
 	}
 
-	r.Spec.From, r.Spec.ClusterID, r.Spec.IdentitySecret = &b.Spec.Target, api.ID(b.Status.ClusterID), cmp.Or(r.Spec.IdentitySecret, b.Spec.IdentitySecret)
+	r.Spec.From = &b.Spec.Target
+	r.Spec.ClusterID = api.ID(b.Status.ClusterID)
+	r.Spec.IdentitySecret = cmp.Or(r.Spec.IdentitySecret, b.Spec.IdentitySecret)
 	return r
 }
 
@@ -65,25 +70,37 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore
 func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migration {
 	spec, secret := c.Spec.MigrateFrom, &corev1.Secret{}
 	if spec.SecretName != "" {
-		if err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(spec.SecretName)}, secret); err != nil {
-			return &plan.Migration{Problem: fmt.Sprintf("cannot read Secret %s: %v; create it, or correct spec.migrateFrom.secretName", spec.SecretName, err)}
+		err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(spec.SecretName)}, secret)
+		if err != nil {
+			return &plan.Migration{
+				Problem: fmt.Sprintf("cannot read Secret %s: %v; create it, or correct spec.migrateFrom.secretName",
+					spec.SecretName, err),
+			}
 		}
 	}
 
-	return &plan.Migration{CutOver: spec.CutOver, Source: &admin.Source{
-		Endpoints: spec.Endpoints, CA: secret.Data["ca.crt"], Cert: secret.Data[corev1.TLSCertKey], Key: secret.Data[corev1.TLSPrivateKeyKey],
-		User: string(secret.Data[corev1.BasicAuthUsernameKey]), Password: string(secret.Data[corev1.BasicAuthPasswordKey]),
-	}}
+	return &plan.Migration{
+		CutOver: spec.CutOver,
+		Source: &admin.Source{
+			Endpoints: spec.Endpoints,
+			CA:        secret.Data["ca.crt"],
+			Cert:      secret.Data[corev1.TLSCertKey],
+			Key:       secret.Data[corev1.TLSPrivateKeyKey],
+			User:      string(secret.Data[corev1.BasicAuthUsernameKey]),
+			Password:  string(secret.Data[corev1.BasicAuthPasswordKey]),
+		},
+	}
 }
 
-// Reports remembers the last report of every member, as evidence for a recovery. The status cannot hold them while the cluster
-// runs, because it would change with every write. The zero value is ready to use, and safe for concurrent use.
+// Reports remembers the last report of every member, as evidence for a recovery. The status cannot hold them while the
+// cluster runs, because it would change with every write. The zero value is ready to use, and safe for concurrent use.
 type Reports struct {
 	mu       sync.Mutex
 	clusters map[types.NamespacedName]map[string]plan.LastReport
 }
 
-// record adds the reports of the cluster's members, and returns all by the name of the member. A nil Reports remembers nothing.
+// record adds the reports of the cluster's members, and returns all by the name of the member. A nil Reports remembers
+// nothing.
 func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now time.Time) map[string]plan.LastReport {
 	if r == nil {
 		return nil
@@ -98,7 +115,9 @@ func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now ti
 			all[p.Name] = plan.LastReport{Status: p.Report, At: now}
 		}
 	}
-	maps.DeleteFunc(all, func(_ string, last plan.LastReport) bool { return last.ClusterID != seen.Persisted.ClusterID })
+	maps.DeleteFunc(all, func(_ string, last plan.LastReport) bool {
+		return last.ClusterID != seen.Persisted.ClusterID
+	})
 
 	if r.clusters == nil {
 		r.clusters = map[types.NamespacedName]map[string]plan.LastReport{}

@@ -9,8 +9,9 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// Raw returns an empty RaftCluster as unstructured content. The cache holds RaftClusters in this form: with the typed form, a
-// single object that cannot be decoded would make every list fail, and with it the reconciliation of all other RaftClusters.
+// Raw returns an empty RaftCluster as unstructured content. The cache holds RaftClusters in this form: with the typed
+// form, a single object that cannot be decoded would make every list fail, and with it the reconciliation of all other
+// RaftClusters.
 func Raw() *unstructured.Unstructured {
 	u := &unstructured.Unstructured{}
 	u.SetGroupVersionKind(api.GroupVersion().WithKind(api.Kind))
@@ -24,11 +25,13 @@ func RawList() *unstructured.UnstructuredList {
 	return l
 }
 
-// Decode converts one RaftCluster to its type. The result shares no memory with raw.
+// Decode converts one RaftCluster to its type. The result shares no memory with raw. It returns an error that names
+// the RaftCluster if a field has a value that its Go type rejects.
 func Decode(raw *unstructured.Unstructured) (*api.RaftCluster, error) {
 	c := &api.RaftCluster{}
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(raw.DeepCopy().Object, c); err != nil {
-		return nil, fmt.Errorf("decode RaftCluster %s/%s, which is not reconciled until it is corrected: %w", raw.GetNamespace(), raw.GetName(), err)
+		return nil, fmt.Errorf("decode RaftCluster %s/%s, which is not reconciled until it is corrected: %w",
+			raw.GetNamespace(), raw.GetName(), err)
 	}
 	return c, nil
 }

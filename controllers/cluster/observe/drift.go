@@ -21,9 +21,9 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// objects compares the existing objects with those for the spec at the current sizes. It records those that are missing, were
-// applied from another spec or have been changed by others since (see package ownership), and the fields that admission has
-// changed in what the operator applied.
+// objects compares the existing objects with those for the spec at the current sizes. It records those that are
+// missing, were applied from another spec or have been changed by others since (see package ownership), and the fields
+// that admission has changed in what the operator applied.
 func (o Observer) objects(ctx context.Context, s *Observation) error {
 	budget := &policyv1.PodDisruptionBudget{}
 	if _, err := o.read(ctx, s, "PodDisruptionBudget", client.ObjectKeyFromObject(s.Cluster), budget); err != nil {
@@ -70,7 +70,13 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 }
 
 // read reads an object of the RaftCluster and reports whether it exists.
-func (o Observer) read(ctx context.Context, s *Observation, kind string, key client.ObjectKey, into client.Object) (bool, error) {
+func (o Observer) read(
+	ctx context.Context,
+	s *Observation,
+	kind string,
+	key client.ObjectKey,
+	into client.Object,
+) (bool, error) {
 	err := o.Objects.Get(ctx, key, into)
 	if apierrors.IsNotFound(err) {
 		return false, nil
@@ -82,8 +88,8 @@ func (o Observer) read(ctx context.Context, s *Observation, kind string, key cli
 	return true, nil
 }
 
-// compare returns why an object must be applied again; empty if it need not be. It records a field whose value is not the one
-// that the operator applied: such a field is reported, not changed.
+// compare returns why an object must be applied again; empty if it need not be. It records a field whose value is not
+// the one that the operator applied: such a field is reported, not changed.
 func (s *Observation) compare(kind string, have, want client.Object) (string, error) {
 	switch want := want.(type) {
 	case *appsv1.StatefulSet:
@@ -124,7 +130,8 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 		delete(fields, key)
 	}
 	if at := missingField(content, fields, ""); at != "" {
-		s.Seen.ChangedByAdmission = append(s.Seen.ChangedByAdmission, fmt.Sprintf("%s of %s %s", at, kind, want.GetName()))
+		s.Seen.ChangedByAdmission = append(s.Seen.ChangedByAdmission,
+			fmt.Sprintf("%s of %s %s", at, kind, want.GetName()))
 	}
 	return "", nil
 }

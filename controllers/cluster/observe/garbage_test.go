@@ -11,15 +11,21 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestObjectsOfADeletedRaftClusterAreGarbage checks that objects of the current RaftCluster and orphans are not garbage.
+// TestObjectsOfADeletedRaftClusterAreGarbage checks that objects of the current RaftCluster and orphans are not
+// garbage.
 func TestObjectsOfADeletedRaftClusterAreGarbage(t *testing.T) {
 	before := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Name: "demo", UID: "before"}}
 	s := &Observation{Cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Name: "demo", UID: "now"}}}
 	for name, owners := range map[string][]metav1.OwnerReference{
-		"old": {resource.Owner(before)}, "new": {resource.Owner(s.Cluster)}, "orphan": nil,
+		"old":    {resource.Owner(before)},
+		"new":    {resource.Owner(s.Cluster)},
+		"orphan": nil,
 	} {
-		s.recordGarbage("PersistentVolumeClaim", &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name, OwnerReferences: owners}})
+		s.recordGarbage("PersistentVolumeClaim", &corev1.PersistentVolumeClaim{
+			ObjectMeta: metav1.ObjectMeta{Name: name, OwnerReferences: owners},
+		})
 	}
+
 	if want := []string{"PersistentVolumeClaim old"}; !slices.Equal(s.Seen.Garbage, want) {
 		t.Errorf("garbage: %v, want %v", s.Seen.Garbage, want)
 	}

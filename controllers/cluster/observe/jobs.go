@@ -22,27 +22,38 @@ import (
 // maxJobProblem is the maximum length of a Job's error in a condition, in bytes.
 const maxJobProblem = 2200
 
-// Job reads a Job and its Pods from the API server; nil if it does not exist. Jobs are rare, so they are not cached. It returns
-// the error of the API server if the Job or its Pods cannot be read.
+// Job reads a Job and its Pods from the API server; nil if it does not exist. Jobs are rare, so they are not cached. It
+// returns the error of the API server if the Job or its Pods cannot be read.
 func Job(ctx context.Context, live client.Reader, owner metav1.Object, name string) (*plan.Job, error) {
 	j := &batchv1.Job{}
 	if err := live.Get(ctx, client.ObjectKey{Namespace: owner.GetNamespace(), Name: name}, j); err != nil {
 		return nil, client.IgnoreNotFound(err)
 	}
-	seen := &plan.Job{Name: name, UID: string(j.UID), Key: j.Annotations[api.AnnotationChecksum], Terminating: j.DeletionTimestamp != nil}
+	seen := &plan.Job{
+		Name:        name,
+		UID:         string(j.UID),
+		Key:         j.Annotations[api.AnnotationChecksum],
+		Terminating: j.DeletionTimestamp != nil,
+	}
 	if !metav1.IsControlledBy(j, owner) {
-		seen.Foreign, seen.Problem = true, fmt.Sprintf("Job %s exists but does not belong to %s: delete it", name, owner.GetName())
+		seen.Foreign = true
+		seen.Problem = fmt.Sprintf("Job %s exists but does not belong to %s: delete it", name, owner.GetName())
 		return seen, nil
 	}
 
 	pods := &corev1.PodList{}
-	if err := live.List(ctx, pods, client.InNamespace(j.Namespace), client.MatchingLabels{batchv1.ControllerUidLabel: string(j.UID)}); err != nil {
+	err := live.List(ctx, pods, client.InNamespace(j.Namespace), client.MatchingLabels{
+		batchv1.ControllerUidLabel: string(j.UID),
+	})
+	if err != nil {
 		return nil, fmt.Errorf("list the Pods of Job %s: %w", name, err)
 	}
 	if len(pods.Items) == 0 {
 		seen.Problem = lastWarning(ctx, live, j.Namespace, string(j.UID), "")
 	}
-	slices.SortFunc(pods.Items, func(a, b corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
+	slices.SortFunc(pods.Items, func(a, b corev1.Pod) int {
+		return a.CreationTimestamp.Compare(b.CreationTimestamp.Time)
+	})
 	for i := range pods.Items {
 		readAttempt(ctx, live, &pods.Items[i], seen)
 	}
@@ -63,7 +74,8 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 	return seen, nil
 }
 
-// readAttempt records the outcome of one Pod. The container's exit counts, because an injected sidecar may keep the Pod running.
+// readAttempt records the outcome of one Pod. The container's exit counts, because an injected sidecar may keep the Pod
+// running.
 func readAttempt(ctx context.Context, live client.Reader, p *corev1.Pod, seen *plan.Job) {
 	state := containerState(p, resource.JobContainer)
 	if state.Running != nil {

@@ -11,9 +11,14 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// UnwantedPolicy returns the operator's NetworkPolicy for a cluster if it exists although the cluster must not have one;
-// otherwise nil.
-func UnwantedPolicy(ctx context.Context, from client.Reader, c *api.RaftCluster, d resource.Defaults) (*networkingv1.NetworkPolicy, error) {
+// UnwantedPolicy returns the operator's NetworkPolicy for a cluster if it exists although the cluster must not have
+// one; otherwise nil. It returns an error if the policy cannot be read.
+func UnwantedPolicy(
+	ctx context.Context,
+	from client.Reader,
+	c *api.RaftCluster,
+	d resource.Defaults,
+) (*networkingv1.NetworkPolicy, error) {
 	if resource.NetworkPolicy(c, d) != nil {
 		return nil, nil
 	}

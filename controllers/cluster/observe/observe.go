@@ -1,6 +1,6 @@
-// Package observe collects the state of a RaftCluster: Kubernetes objects from the cache, and the status that each member
-// reports. An error of a member is part of the observation and never fails it. The package takes no decisions: package plan
-// does, even about what is compared and tried (Observation.Image, Observation.Enlarges).
+// Package observe collects the state of a RaftCluster: Kubernetes objects from the cache, and the status that each
+// member reports. An error of a member is part of the observation and never fails it. The package takes no decisions:
+// package plan does, even about what is compared and tried (Observation.Image, Observation.Enlarges).
 package observe
 
 import (
@@ -80,8 +80,8 @@ func AdminURL(p plan.Pod) string {
 	return "https://" + net.JoinHostPort(p.IP, strconv.Itoa(resource.AdminPort))
 }
 
-// Observe observes one RaftCluster. It returns an error if the RaftCluster does not exist or cannot be decoded, or if the API
-// server cannot be read.
+// Observe observes one RaftCluster. It returns an error if the RaftCluster does not exist or cannot be decoded, or if
+// the API server cannot be read.
 func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Observation, error) {
 	raw := Raw()
 	if err := o.Objects.Get(ctx, key, raw); err != nil {
@@ -164,8 +164,14 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 
 	image := memberImage(&set.Spec.Template.Spec)
 	seen := &plan.StatefulSet{
-		Replicas: ptr.Deref(set.Spec.Replicas, 1), UID: string(set.UID), Generation: set.Generation, Storage: VolumeSize(set),
-		Terminating: set.DeletionTimestamp != nil, Image: image, Version: resource.Tag(image), CreationRetriedAt: set.Annotations[api.AnnotationCreationRetriedAt],
+		Replicas:          ptr.Deref(set.Spec.Replicas, 1),
+		UID:               string(set.UID),
+		Generation:        set.Generation,
+		Storage:           VolumeSize(set),
+		Terminating:       set.DeletionTimestamp != nil,
+		Image:             image,
+		Version:           resource.Tag(image),
+		CreationRetriedAt: set.Annotations[api.AnnotationCreationRetriedAt],
 		AbandonedClusters: resource.AbandonedClusters(&set.Spec.Template.Spec),
 	}
 	// Until the StatefulSet controller has observed the newest template, the status shows the previous revision.
@@ -198,7 +204,9 @@ func (o Observer) pods(ctx context.Context, s *Observation) error {
 func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	c := s.Cluster
 	seen := plan.Pod{
-		Name: p.Name, UID: string(p.UID), IP: p.Status.PodIP,
+		Name:          p.Name,
+		UID:           string(p.UID),
+		IP:            p.Status.PodIP,
 		Revision:      p.Labels[appsv1.ControllerRevisionHashLabelKey],
 		Terminating:   p.DeletionTimestamp != nil,
 		PeerAddress:   resource.PeerAddress(c, p.Name),
@@ -231,7 +239,8 @@ func (s *Observation) requestStatus(ctx context.Context, p *corev1.Pod, url stri
 	report, err := admin.Client{HTTP: s.Secrets.HTTP}.Status(ctx, url, admin.StatusOptions{Quorum: true})
 	switch {
 	case failedHandshake(err):
-		return nil, "its TLS handshake with the operator fails, but it may still serve clients; if this does not change, check status.tls and the clocks of the nodes"
+		return nil, "its TLS handshake with the operator fails, but it may still serve clients; " +
+			"if this does not change, check status.tls and the clocks of the nodes"
 	case err != nil:
 		return nil, unreachableReason(p)
 	case report.Name != p.Name:
@@ -260,13 +269,21 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 		}
 
 		s.recordGarbage("PersistentVolumeClaim", &c)
-		claim := plan.Claim{Name: c.Name, UID: string(c.UID), Pod: pod, Terminating: c.DeletionTimestamp != nil, WrongMetadata: !resource.HasRetention(s.Cluster, &c)}
+		claim := plan.Claim{
+			Name:          c.Name,
+			UID:           string(c.UID),
+			Pod:           pod,
+			Terminating:   c.DeletionTimestamp != nil,
+			WrongMetadata: !resource.HasRetention(s.Cluster, &c),
+		}
 		if c.Annotations[api.AnnotationClaim] == string(c.UID) {
 			claim.MemberID = c.Annotations[api.AnnotationMember]
-			claim.AbandonedClusters = strings.Fields(strings.ReplaceAll(c.Annotations[api.AnnotationAbandonedClusters], ",", " "))
+			abandoned := c.Annotations[api.AnnotationAbandonedClusters]
+			claim.AbandonedClusters = strings.Fields(strings.ReplaceAll(abandoned, ",", " "))
 		}
 		if resource.InstanceLabelRestored(&c) {
-			s.Seen.ChangedByAdmission = append(s.Seen.ChangedByAdmission, fmt.Sprintf("the label %s of PersistentVolumeClaim %s", api.LabelInstance, c.Name))
+			label := fmt.Sprintf("the label %s of PersistentVolumeClaim %s", api.LabelInstance, c.Name)
+			s.Seen.ChangedByAdmission = append(s.Seen.ChangedByAdmission, label)
 		}
 		o.volumeSizes(ctx, s, &c, &claim)
 		s.Seen.Claims = append(s.Seen.Claims, claim)
@@ -275,15 +292,20 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 	return nil
 }
 
-// unlabelled returns the claims of Pods that were not found by their label, because it was removed or because the claim was
-// created before the cluster. The operator adds the label in the next steps.
-func (o Observer) unlabelled(ctx context.Context, s *Observation, found []corev1.PersistentVolumeClaim) ([]corev1.PersistentVolumeClaim, error) {
+// unlabelled returns the claims of Pods that were not found by their label, because it was removed or because the claim
+// was created before the cluster. The operator adds the label in the next steps.
+func (o Observer) unlabelled(
+	ctx context.Context,
+	s *Observation,
+	found []corev1.PersistentVolumeClaim,
+) ([]corev1.PersistentVolumeClaim, error) {
 	var more []corev1.PersistentVolumeClaim
 	for _, p := range s.pods {
 		name := resource.ClaimName(p.Name)
 		if slices.ContainsFunc(found, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name }) {
 			continue
 		}
+
 		claim := corev1.PersistentVolumeClaim{}
 		err := o.Live.Get(ctx, types.NamespacedName{Namespace: s.Cluster.Namespace, Name: name}, &claim)
 		if apierrors.IsNotFound(err) {
@@ -292,13 +314,14 @@ func (o Observer) unlabelled(ctx context.Context, s *Observation, found []corev1
 		if err != nil {
 			return nil, fmt.Errorf("read claim %s: %w", name, err)
 		}
+
 		more = append(more, claim)
 	}
 	return more, nil
 }
 
-// recordGarbage records an object that belongs to a deleted RaftCluster of the same name. Kubernetes' garbage collector deletes
-// it. If the RaftCluster was deleted with --cascade=orphan, the object has no owner reference and stays.
+// recordGarbage records an object that belongs to a deleted RaftCluster of the same name. Kubernetes' garbage collector
+// deletes it. If the RaftCluster was deleted with --cascade=orphan, the object has no owner reference and stays.
 func (s *Observation) recordGarbage(kind string, o client.Object) {
 	for _, owner := range o.GetOwnerReferences() {
 		if owner.Kind == api.Kind && owner.Name == s.Cluster.Name && owner.UID != s.Cluster.UID {
@@ -310,5 +333,8 @@ func (s *Observation) recordGarbage(kind string, o client.Object) {
 
 // objectsOf selects the objects of a RaftCluster.
 func objectsOf(c *api.RaftCluster) []client.ListOption {
-	return []client.ListOption{client.InNamespace(c.Namespace), client.MatchingLabelsSelector{Selector: labels.SelectorFromSet(resource.ClusterLabel(c))}}
+	return []client.ListOption{
+		client.InNamespace(c.Namespace),
+		client.MatchingLabelsSelector{Selector: labels.SelectorFromSet(resource.ClusterLabel(c))},
+	}
 }

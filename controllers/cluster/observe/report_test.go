@@ -27,10 +27,13 @@ func (a answer) RoundTrip(*http.Request) (*http.Response, error) {
 	return w.Result(), err
 }
 
-// TestProblemIsObserved checks that the planner receives the state and the problem that a member reports, in every state.
+// TestProblemIsObserved checks that the planner receives the state and the problem that a member reports, in every
+// state.
 func TestProblemIsObserved(t *testing.T) {
 	const problem = "what it is, and what to do"
-	for _, state := range []admin.State{admin.StateUnjoined, admin.StateJoined, admin.StateRemoved, admin.StateCorrupt, admin.StateCopied} {
+	for _, state := range []admin.State{
+		admin.StateUnjoined, admin.StateJoined, admin.StateRemoved, admin.StateCorrupt, admin.StateCopied,
+	} {
 		p := podWith("demo-1", func(s *corev1.PodStatus) { s.PodIP = "10.0.0.1" })
 		members := &http.Client{Transport: answer{Name: "demo-1", State: state, Problem: problem}}
 		o := Observation{Cluster: &api.RaftCluster{}, Secrets: &secrets.Set{HTTP: members}}
@@ -46,10 +49,14 @@ func TestFailedHandshakeIsNamed(t *testing.T) {
 	member.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
 	member.StartTLS()
 	defer member.Close()
+
 	dial := func(context.Context, string, string) (net.Conn, error) {
 		return net.Dial("tcp", member.Listener.Addr().String())
 	}
-	for rejects, config := range map[string]*tls.Config{"the operator": {RootCAs: x509.NewCertPool()}, "the member": {MaxVersion: tls.VersionTLS12}} {
+	for rejects, config := range map[string]*tls.Config{
+		"the operator": {RootCAs: x509.NewCertPool()},
+		"the member":   {MaxVersion: tls.VersionTLS12},
+	} {
 		p := podWith("demo-1", func(s *corev1.PodStatus) { s.PodIP = "127.0.0.1" })
 		members := &http.Client{Transport: &http.Transport{DialContext: dial, TLSClientConfig: config}}
 		o := Observation{Cluster: &api.RaftCluster{}, Secrets: &secrets.Set{HTTP: members}}

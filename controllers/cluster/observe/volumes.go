@@ -28,9 +28,12 @@ func RequestedSize(claim *corev1.PersistentVolumeClaim) resource.Quantity {
 	return claim.Spec.Resources.Requests[corev1.ResourceStorage]
 }
 
-// ExpansionPatch returns the patch that raises the requested size of a claim. It fails for another claim of the same name.
+// ExpansionPatch returns the patch that raises the requested size of a claim. It fails for another claim of the same
+// name.
 func ExpansionPatch(claim *corev1.PersistentVolumeClaim, size resource.Quantity) client.Patch {
-	patch := fmt.Sprintf(`{"metadata":{"uid":%q,"resourceVersion":%q},"spec":{"resources":{"requests":{"storage":%q}}}}`, claim.UID, claim.ResourceVersion, size.String())
+	patch := fmt.Sprintf(
+		`{"metadata":{"uid":%q,"resourceVersion":%q},"spec":{"resources":{"requests":{"storage":%q}}}}`,
+		claim.UID, claim.ResourceVersion, size.String())
 	return client.RawPatch(types.MergePatchType, json.RawMessage(patch))
 }
 

@@ -1,15 +1,16 @@
-// Package ownership finds out which field manager changed an object that the operator applies, from metadata.managedFields.
+// Package ownership finds out which field manager changed an object that the operator applies, from
+// metadata.managedFields.
 //
-// An object is up to date if the operator applied it from the current spec, still owns every field that it applied, and no
-// other field manager owns further fields of the object's spec. Values are not compared.
+// An object is up to date if the operator applied it from the current spec, still owns every field that it applied, and
+// no other field manager owns further fields of the object's spec. Values are not compared.
 //
-// This separates the changes that the operator tolerates from those that it reverts. For each field, the API server records
-// the manager that wrote it last, and it does so before it runs admission. Changes that defaulting, admission webhooks or
-// policies make to the operator's own write are therefore recorded under the operator's name or under none: they stay, and
-// the operator does not apply the object again and again. An edit, for example by kubectl patch, is recorded under the
-// editor's name: the operator takes ownership of the field and resets or removes it. Outside the spec, for example in labels
-// and annotations, others may add what they like. In the spec of a Service they may also set the fields that load balancer
-// controllers allocate.
+// This separates the changes that the operator tolerates from those that it reverts. For each field, the API server
+// records the manager that wrote it last, and it does so before it runs admission. Changes that defaulting, admission
+// webhooks or policies make to the operator's own write are therefore recorded under the operator's name or under none:
+// they stay, and the operator does not apply the object again and again. An edit, for example by kubectl patch, is
+// recorded under the editor's name: the operator takes ownership of the field and resets or removes it. Outside the
+// spec, for example in labels and annotations, others may add what they like. In the spec of a Service they may also
+// set the fields that load balancer controllers allocate.
 package ownership
 
 import (
@@ -24,34 +25,38 @@ import (
 	"sigs.k8s.io/structured-merge-diff/v6/value"
 )
 
-// edits returns the fields of the spec in a set that others may not add. They may add those that controllers allocate for a
-// Service, for example kube-vip the address of a load balancer: if the operator reverted them, the controllers would write them
-// again and again.
+// edits returns the fields of the spec in a set that others may not add. They may add those that controllers allocate
+// for a Service, for example kube-vip the address of a load balancer: if the operator reverted them, the controllers
+// would write them again and again.
 func edits(set *fieldpath.Set) *fieldpath.Set {
-	allocated := fieldpath.NewSet(fieldpath.MakePathOrDie("spec", "loadBalancerIP"), fieldpath.MakePathOrDie("spec", "loadBalancerClass"))
+	allocated := fieldpath.NewSet(fieldpath.MakePathOrDie("spec", "loadBalancerIP"),
+		fieldpath.MakePathOrDie("spec", "loadBalancerClass"))
 	return set.FilterIncludeMatches(fieldpath.MakePrefixMatcherOrDie("spec")).RecursiveDifference(allocated)
 }
 
-// Edit returns the first field of an object that another manager has changed, with the manager's name; empty for none. want
-// is what owner applies, as unstructured content. It returns an error if managedFields cannot be decoded.
+// Edit returns the first field of an object that another manager has changed, with the manager's name; empty for none.
+// want is what owner applies, as unstructured content. It returns an error if managedFields cannot be decoded.
 func Edit(o metav1.Object, want map[string]any, owner string) (string, error) {
 	own, others, err := split(o.GetManagedFields(), owner)
 	if err != nil {
 		return "", err
 	}
+
 	for _, e := range others {
 		if at := beyond(edits(e.set), own.set); at != "" {
 			return fmt.Sprintf("%s has changed %s", e.entry.Manager, at), nil
 		}
 	}
+
 	if at := lacks(own.set, want, ""); at != "" {
 		return "an unknown manager has changed or removed " + strings.TrimPrefix(at, "."), nil
 	}
 	return "", nil
 }
 
-// Reclaim transfers the fields of the spec that other managers own to owner. The next apply by owner then removes those that
-// it does not set. changed is false if there is nothing to transfer. It returns an error if managedFields cannot be decoded or encoded.
+// Reclaim transfers the fields of the spec that other managers own to owner. The next apply by owner then removes those
+// that it does not set. changed is false if there is nothing to transfer. It returns an error if managedFields cannot
+// be decoded or encoded.
 func Reclaim(o metav1.Object, owner string) (entries []metav1.ManagedFieldsEntry, changed bool, err error) {
 	own, others, err := split(o.GetManagedFields(), owner)
 	if err != nil {
@@ -92,16 +97,23 @@ type share struct {
 // split separates the owner's share from those of others. The owner's share has all fields that it wrote, whether by
 // server-side apply or by a patch.
 func split(entries []metav1.ManagedFieldsEntry, owner string) (own share, others []share, err error) {
-	own.entry = metav1.ManagedFieldsEntry{Manager: owner, Operation: metav1.ManagedFieldsOperationApply, FieldsType: "FieldsV1"}
+	own.entry = metav1.ManagedFieldsEntry{
+		Manager:    owner,
+		Operation:  metav1.ManagedFieldsOperationApply,
+		FieldsType: "FieldsV1",
+	}
+
 	own.set = fieldpath.NewSet()
 	for _, e := range entries {
 		if e.FieldsV1 == nil {
 			continue
 		}
+
 		set := fieldpath.NewSet()
 		if err := set.FromJSON(bytes.NewReader(e.FieldsV1.GetRawBytes())); err != nil {
 			return own, nil, fmt.Errorf("decode the fields of %s: %w", e.Manager, err)
 		}
+
 		own.entry.APIVersion = e.APIVersion
 		if e.Manager == owner {
 			own.set = own.set.Union(set)
@@ -109,11 +121,12 @@ func split(entries []metav1.ManagedFieldsEntry, owner string) (own share, others
 			others = append(others, share{e, set})
 		}
 	}
+
 	return own, others, nil
 }
 
-// beyond returns the path of the first field in theirs that ours does not contain; empty for none. A set also contains the
-// parents of its fields.
+// beyond returns the path of the first field in theirs that ours does not contain; empty for none. A set also contains
+// the parents of its fields.
 func beyond(theirs, ours *fieldpath.Set) string {
 	known := fieldpath.NewSet()
 	for path := range ours.All() {
@@ -125,8 +138,8 @@ func beyond(theirs, ours *fieldpath.Set) string {
 	return strings.TrimPrefix(strings.ReplaceAll(first, `"`, ""), ".")
 }
 
-// lacks returns the path of the first desired field that a set does not contain; empty for none. It skips the fields that
-// managedFields do not cover.
+// lacks returns the path of the first desired field that a set does not contain; empty for none. It skips the fields
+// that managedFields do not cover.
 func lacks(set *fieldpath.Set, want any, path string) string {
 	uncovered := []string{".apiVersion", ".kind", ".metadata.name", ".metadata.namespace", ".status"}
 	switch w := want.(type) {
@@ -151,8 +164,8 @@ func lacks(set *fieldpath.Set, want any, path string) string {
 	return ""
 }
 
-// lacksElement returns the path of the first desired field in or below an element that a set does not contain. An element with
-// nothing below it in the set covers the whole value, because the API server treats it as atomic.
+// lacksElement returns the path of the first desired field in or below an element that a set does not contain. An
+// element with nothing below it in the set covers the whole value, because the API server treats it as atomic.
 func lacksElement(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want any, path string) string {
 	var below *fieldpath.Set
 	find := func(e fieldpath.PathElement) {
@@ -160,6 +173,7 @@ func lacksElement(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want 
 			below = set.WithPrefix(e)
 		}
 	}
+
 	set.Members.Iterate(find)
 	set.Children.Iterate(find)
 	switch {
@@ -168,11 +182,12 @@ func lacksElement(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want 
 	case below.Empty():
 		return ""
 	}
+
 	return lacks(below, want, path)
 }
 
-// identifies reports whether a path element has the value or the keys of a list element. A key that the list element does not
-// set has its default value and matches.
+// identifies reports whether a path element has the value or the keys of a list element. A key that the list element
+// does not set has its default value and matches.
 func identifies(e fieldpath.PathElement, item any) bool {
 	if e.Value != nil {
 		return value.Equals(*e.Value, value.NewValueInterface(item))

@@ -36,7 +36,9 @@ fieldsV1:
     f:template:
       f:spec:
         f:containers:
-          'k:{"name":"member"}': {.: {}, "f:name": {}, "f:image": {}, "f:args": {}, "f:resources": {}, "f:ports": {'k:{"containerPort":1,"protocol":"TCP"}': {.: {}, "f:containerPort": {}, "f:protocol": {}, "f:name": {}}}}
+          'k:{"name":"member"}': {.: {}, "f:name": {}, "f:image": {}, "f:args": {}, "f:resources": {},
+            "f:ports": {
+              'k:{"containerPort":1,"protocol":"TCP"}': {.: {}, "f:containerPort": {}, "f:protocol": {}, "f:name": {}}}}
 `
 
 func object(t *testing.T, entries ...string) *metav1.ObjectMeta {
@@ -53,7 +55,8 @@ func object(t *testing.T, entries ...string) *metav1.ObjectMeta {
 }
 
 func entry(manager, subresource, fields string) string {
-	return "{manager: " + manager + ", operation: Update, apiVersion: apps/v1, fieldsType: FieldsV1, subresource: \"" + subresource + "\", fieldsV1: " + fields + "}"
+	return "{manager: " + manager + ", operation: Update, apiVersion: apps/v1, fieldsType: FieldsV1, subresource: \"" +
+		subresource + "\", fieldsV1: " + fields + "}"
 }
 
 func TestEdit(t *testing.T) {
@@ -67,16 +70,70 @@ func TestEdit(t *testing.T) {
 		says    string
 	}{
 		{"as applied", []string{ours}, ""},
-		{"a status, a label and an annotation of others", []string{ours, entry("controller", "status", `{"f:status": {"f:replicas": {}}}`), entry("kubectl", "", `{"f:metadata": {"f:annotations": {"f:note": {}}}}`)}, ""},
+		{
+			"a status, a label and an annotation of others",
+			[]string{
+				ours,
+				entry("controller", "status", `{"f:status": {"f:replicas": {}}}`),
+				entry("kubectl", "", `{"f:metadata": {"f:annotations": {"f:note": {}}}}`),
+			},
+			"",
+		},
 		{"the same field owned by two", []string{ours, entry("velero", "", `{"f:spec": {"f:replicas": {}}}`)}, ""},
-		{"a field added", []string{ours, entry("kubectl-patch", "", `{"f:spec": {"f:template": {"f:spec": {"f:nodeSelector": {".": {}, "f:disk": {}}}}}}`)}, "kubectl-patch has changed spec.template.spec.nodeSelector.disk"},
-		{"a field added below an empty one", []string{ours, entry("vpa", "", `{"f:spec": {"f:template": {"f:spec": {"f:containers": {"k:{\"name\":\"member\"}": {"f:resources": {"f:requests": {"f:cpu": {}}}}}}}}}`)}, "vpa has changed spec.template.spec.containers[name=member].resources.requests.cpu"},
-		{"the address of a load balancer", []string{ours, entry("kube-vip", "", `{"f:spec": {"f:loadBalancerIP": {}}}`)}, ""},
-		{"a field changed", []string{strings.Replace(ours, "f:replicas: {}", "f:minReadySeconds: {}", 1), entry("kubectl", "scale", `{"f:spec": {"f:replicas": {}}}`)}, "kubectl has changed spec.replicas"},
-		{"a field changed by a patch of the owner", []string{strings.Replace(ours, "f:replicas: {}", "f:minReadySeconds: {}", 1), entry("operator", "", `{"f:spec": {"f:replicas": {}}}`)}, ""},
-		{"a field removed", []string{strings.Replace(ours, `"f:image": {}, `, "", 1)}, "an unknown manager has changed or removed spec.template.spec.containers[0].image"},
-		{"a list's element removed", []string{strings.Replace(ours, `"containerPort":1`, `"containerPort":2`, 1)}, "an unknown manager has changed or removed spec.template.spec.containers[0].ports[0]"},
-		{"a label changed", []string{strings.Replace(ours, `"f:a": {}`, `"f:c": {}`, 1)}, "an unknown manager has changed or removed metadata.labels.a"},
+		{
+			"a field added",
+			[]string{
+				ours,
+				entry("kubectl-patch", "",
+					`{"f:spec": {"f:template": {"f:spec": {"f:nodeSelector": {".": {}, "f:disk": {}}}}}}`),
+			},
+			"kubectl-patch has changed spec.template.spec.nodeSelector.disk",
+		},
+		{
+			"a field added below an empty one",
+			[]string{
+				ours,
+				entry("vpa", "", `{"f:spec": {"f:template": {"f:spec": {"f:containers": {"k:{\"name\":\"member\"}": `+
+					`{"f:resources": {"f:requests": {"f:cpu": {}}}}}}}}}`),
+			},
+			"vpa has changed spec.template.spec.containers[name=member].resources.requests.cpu",
+		},
+		{
+			"the address of a load balancer",
+			[]string{ours, entry("kube-vip", "", `{"f:spec": {"f:loadBalancerIP": {}}}`)},
+			"",
+		},
+		{
+			"a field changed",
+			[]string{
+				strings.Replace(ours, "f:replicas: {}", "f:minReadySeconds: {}", 1),
+				entry("kubectl", "scale", `{"f:spec": {"f:replicas": {}}}`),
+			},
+			"kubectl has changed spec.replicas",
+		},
+		{
+			"a field changed by a patch of the owner",
+			[]string{
+				strings.Replace(ours, "f:replicas: {}", "f:minReadySeconds: {}", 1),
+				entry("operator", "", `{"f:spec": {"f:replicas": {}}}`),
+			},
+			"",
+		},
+		{
+			"a field removed",
+			[]string{strings.Replace(ours, `"f:image": {}, `, "", 1)},
+			"an unknown manager has changed or removed spec.template.spec.containers[0].image",
+		},
+		{
+			"a list's element removed",
+			[]string{strings.Replace(ours, `"containerPort":1`, `"containerPort":2`, 1)},
+			"an unknown manager has changed or removed spec.template.spec.containers[0].ports[0]",
+		},
+		{
+			"a label changed",
+			[]string{strings.Replace(ours, `"f:a": {}`, `"f:c": {}`, 1)},
+			"an unknown manager has changed or removed metadata.labels.a",
+		},
 		{"nothing recorded", nil, "an unknown manager has changed or removed metadata"},
 	} {
 		got, err := Edit(object(t, c.entries...), fields, "operator")
@@ -87,26 +144,36 @@ func TestEdit(t *testing.T) {
 }
 
 func TestReclaim(t *testing.T) {
-	if _, changed, err := Reclaim(object(t, ours, entry("velero", "", `{"f:spec": {"f:replicas": {}}}`)), "operator"); changed || err != nil {
+	if _, changed, err := Reclaim(object(t, ours, entry("velero", "", `{"f:spec": {"f:replicas": {}}}`)),
+		"operator"); changed || err != nil {
 		t.Errorf("nothing was added, and fields are taken over: %v, %v", changed, err)
 	}
+
 	o := object(t, ours,
 		entry("controller", "status", `{"f:status": {"f:replicas": {}}}`),
 		entry("kubectl-patch", "", `{"f:spec": {"f:template": {"f:spec": {"f:nodeSelector": {"f:disk": {}}}}}}`),
 		entry("kube-vip", "", `{"f:spec": {"f:loadBalancerIP": {}, "f:externalIPs": {}}}`),
 		entry("kubectl-edit", "", `{"f:metadata": {"f:annotations": {"f:note": {}}}, "f:spec": {"f:serviceName": {}}}`))
+
 	entries, changed, err := Reclaim(o, "operator")
 	if err != nil || !changed {
 		t.Fatalf("changed %v, %v", changed, err)
 	}
+
 	got := map[string]string{}
 	for _, e := range entries {
 		got[e.Manager] = e.FieldsV1.GetRawString()
 	}
-	if len(got) != 4 || got["kube-vip"] != `{"f:spec":{"f:loadBalancerIP":{}}}` || got["controller"] != `{"f:status":{"f:replicas":{}}}` || got["kubectl-edit"] != `{"f:metadata":{"f:annotations":{"f:note":{}}}}` {
+
+	if len(got) != 4 || got["kube-vip"] != `{"f:spec":{"f:loadBalancerIP":{}}}` ||
+		got["controller"] != `{"f:status":{"f:replicas":{}}}` ||
+		got["kubectl-edit"] != `{"f:metadata":{"f:annotations":{"f:note":{}}}}` {
 		t.Errorf("others keep %v", got)
 	}
-	for _, field := range []string{`"f:nodeSelector":{"f:disk":{}}`, `"f:serviceName":{}`, `"f:replicas":{}`, `"f:labels":{"f:a":{}}`} {
+
+	for _, field := range []string{
+		`"f:nodeSelector":{"f:disk":{}}`, `"f:serviceName":{}`, `"f:replicas":{}`, `"f:labels":{"f:a":{}}`,
+	} {
 		if !strings.Contains(got["operator"], field) {
 			t.Errorf("the operator owns %s, without %s", got["operator"], field)
 		}

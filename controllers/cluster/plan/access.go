@@ -11,13 +11,15 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// Users returns the users for the entries of spec.access: one for each ServiceAccount, with one permission for each prefix.
+// Users returns the users for the entries of spec.access: one for each ServiceAccount, with one permission for each
+// prefix.
 func Users(entries []api.AccessEntry) (users []admin.User) {
 	for _, e := range entries {
 		name := pki.ServiceAccount{Namespace: e.Namespace, Name: e.ServiceAccount}.User()
 		u := findOrAdd(&users, admin.User{Name: name}, func(u admin.User) bool { return u.Name == name })
 		for _, prefix := range e.Prefixes {
-			p := findOrAdd(&u.Permissions, admin.Permission{Prefix: prefix}, func(p admin.Permission) bool { return p.Prefix == prefix })
+			p := findOrAdd(&u.Permissions, admin.Permission{Prefix: prefix},
+				func(p admin.Permission) bool { return p.Prefix == prefix })
 			p.Read = p.Read || e.Permission != api.PermissionWrite
 			p.Write = p.Write || e.Permission != api.PermissionRead
 		}
@@ -34,18 +36,21 @@ func findOrAdd[T any](list *[]T, added T, is func(T) bool) *T {
 	return &(*list)[i]
 }
 
-// updateAccess sets the members' users and enables or disables authentication. It comes before all rules that may wait, because
-// it revokes access. It is housekeeping, so its failure does not stop them.
+// updateAccess sets the members' users and enables or disables authentication. It comes before all rules that may wait,
+// because it revokes access. It is housekeeping, so its failure does not stop them.
 func updateAccess(want Spec, seen Observation) (Step, bool) {
 	if !seen.Persisted.Initialized {
 		return Step{}, false
 	}
+
 	action, known := wantedAccess(want, seen)
 	if _, deferred := seen.deferredAccess(); !known || deferred || action.inForce() {
 		return Step{}, false
 	}
+
 	s := Step{Action: action, Reason: api.ReasonUpdatingAccess, Operation: seen.Persisted.Operation.Name()}
-	switch enabled := action.Access.Enabled; {
+	enabled := action.Access.Enabled
+	switch {
 	case enabled == action.Pod.Report.Access.Enabled:
 		s.Message = "updating the users and permissions of spec.access"
 	case enabled:
@@ -53,14 +58,15 @@ func updateAccess(want Spec, seen Observation) (Step, bool) {
 	default:
 		s.Message = "disabling authentication before clients may connect without a certificate"
 	}
+
 	return s, true
 }
 
-// wantedAccess returns the request that describes the desired state, and the member for it: one that has just reached a quorum,
-// so that its report is current. known is false if there is none.
+// wantedAccess returns the request that describes the desired state, and the member for it: one that has just reached a
+// quorum, so that its report is current. known is false if there is none.
 //
-// Authentication changes only while the members' Secret has the client mode Require. In the other modes it is the user's choice.
-// Package authority leaves Require only after authentication is disabled.
+// Authentication changes only while the members' Secret has the client mode Require. In the other modes it is the
+// user's choice. Package authority leaves Require only after authentication is disabled.
 func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 	p, known := seen.Leader()
 	if !known {
@@ -69,6 +75,7 @@ func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 	if !known || p.Report.Access == nil {
 		return SetAccess{}, false
 	}
+
 	access := admin.Access{Enabled: p.Report.Access.Enabled, Users: want.Users}
 	if seen.TLS.PublishedClients == api.TLSRequire {
 		access.Enabled = !seen.TLS.wantsPlainText()
@@ -77,7 +84,10 @@ func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 }
 
 func (a SetAccess) inForce() bool {
-	return *a.Pod.Report.Access == admin.AccessStatus{Enabled: a.Access.Enabled, UsersDigest: admin.UsersDigest(a.Access.Users)}
+	return *a.Pod.Report.Access == admin.AccessStatus{
+		Enabled:     a.Access.Enabled,
+		UsersDigest: admin.UsersDigest(a.Access.Users),
+	}
 }
 
 // wantsPlainText reports whether the spec is known to admit clients without a certificate.
@@ -93,8 +103,8 @@ func (o Observation) deferredAccess() (DeferredStep, bool) {
 	})
 }
 
-// lacksAuthentication reports whether opening the cluster would give every holder of a certificate full access against the spec.
-// While the Secrets cannot be read, the client mode is unknown and counts as Require.
+// lacksAuthentication reports whether opening the cluster would give every holder of a certificate full access against
+// the spec. While the Secrets cannot be read, the client mode is unknown and counts as Require.
 func lacksAuthentication(seen Observation, leader Pod) bool {
 	enabled := leader.Report.Access != nil && leader.Report.Access.Enabled
 	return !enabled && !seen.TLS.wantsPlainText()
@@ -106,16 +116,24 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 	message = "the Pods of spec.access get their certificates from the signer " + api.SignerName
 	if want.NoSigner != "" {
 		reason = api.ReasonSecrets
-		message = fmt.Sprintf("the certificates for spec.access are in the Secrets %s-client.NAMESPACE.SERVICEACCOUNT, because %s", want.Name, want.NoSigner)
+		message = fmt.Sprintf(
+			"the certificates for spec.access are in the Secrets %s-client.NAMESPACE.SERVICEACCOUNT, because %s",
+			want.Name, want.NoSigner)
 	}
-	switch action, known := wantedAccess(want, seen); {
+
+	action, known := wantedAccess(want, seen)
+	switch {
 	case !known:
-		return metav1.ConditionUnknown, api.ReasonUpdatingAccess, "no member with a quorum reports its users and permissions"
+		return metav1.ConditionUnknown, api.ReasonUpdatingAccess,
+			"no member with a quorum reports its users and permissions"
 	case !action.Access.Enabled && !action.Pod.Report.Access.Enabled:
-		return metav1.ConditionFalse, api.ReasonNotEnforced, "every client that can connect has full access until spec.tls.clients is Require; " + message
+		return metav1.ConditionFalse, api.ReasonNotEnforced,
+			"every client that can connect has full access until spec.tls.clients is Require; " + message
 	case !action.inForce():
 		deferred, _ := seen.deferredAccess()
-		return metav1.ConditionFalse, api.ReasonUpdatingAccess, "the members do not check permissions as the spec says yet" + withReason(deferred.Refusal)
+		return metav1.ConditionFalse, api.ReasonUpdatingAccess,
+			"the members do not check permissions as the spec says yet" + withReason(deferred.Refusal)
 	}
+
 	return metav1.ConditionTrue, reason, message
 }

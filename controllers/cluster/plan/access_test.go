@@ -16,7 +16,9 @@ func TestEntriesAddUp(t *testing.T) {
 		{Namespace: "b", ServiceAccount: "shop", Prefixes: []string{"r"}, Permission: api.PermissionReadWrite},
 		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"rw", "w"}, Permission: api.PermissionWrite},
 	}))
-	if want := "[{system:serviceaccount:a:shop [{r true false} {rw true true} {w false true}]} {system:serviceaccount:b:shop [{r true true}]}]"; got != want {
+	want := "[{system:serviceaccount:a:shop [{r true false} {rw true true} {w false true}]} " +
+		"{system:serviceaccount:b:shop [{r true true}]}]"
+	if got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -59,7 +61,8 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 			seen := w.observeAccess(c.before, users...)
 			seen.TLS.WantedClients, seen.TLS.PublishedClients = c.wanted, c.published
 			step := Next(w.want, seen, w.now)
-			if a, sent := step.Action.(SetAccess); sent != (c.before != c.after || users != nil) || sent && a.Access.Enabled != c.after {
+			a, sent := step.Action.(SetAccess)
+			if sent != (c.before != c.after || users != nil) || (sent && a.Access.Enabled != c.after) {
 				t.Errorf("%+v with users %v: %s", c, users, step)
 			}
 			if _, reason, _ := accessControl(w.want, seen); users == nil && reason != c.reason {
@@ -107,7 +110,8 @@ func (w *world) failAccess(t *testing.T, seen Observation) Observation {
 func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.failAccess(t, w.observeAccess(false))
-	if is, _, message := accessControl(w.want, seen); is != "False" || !strings.Contains(message, "refused") || Next(w.want, seen, w.now).Done() {
+	is, _, message := accessControl(w.want, seen)
+	if is != "False" || !strings.Contains(message, "refused") || Next(w.want, seen, w.now).Done() {
 		t.Errorf("AccessControlled is %s: %s; the step is %s", is, message, Next(w.want, seen, w.now))
 	}
 	w.claims[1].corrupt = true
@@ -119,11 +123,13 @@ func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
 func TestNewClusterOpensWithAuthentication(t *testing.T) {
 	w := readyWorld(t)
 	w.currentGroup().openToClients = false
+
 	check := func(state string, seen Observation, opens bool) {
 		if step := Next(w.want, seen, w.now); (step.Kind() == "OpenToClients") != opens {
 			t.Errorf("%s: %s", state, step)
 		}
 	}
+
 	check("authentication is enabled", w.observeAccess(true), true)
 	check("enabling it has failed", w.failAccess(t, w.observeAccess(false)), false)
 	seen := w.observeAccess(false)

@@ -10,7 +10,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// describeArchive sets status.archive and the condition Archiving. Without a report the archive keeps its last state, and ages.
+// describeArchive sets status.archive and the condition Archiving. Without a report the archive keeps its last state,
+// and ages.
 func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, now time.Time) {
 	if !want.Archive {
 		status.Archive = nil
@@ -27,7 +28,11 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 		a.RPOSeconds = new(max(int64(now.Sub(a.Until.Time).Seconds()), 0))
 	}
 
-	c := metav1.Condition{Type: api.ConditionArchiving, ObservedGeneration: generation, LastTransitionTime: statusTime(now)}
+	c := metav1.Condition{
+		Type:               api.ConditionArchiving,
+		ObservedGeneration: generation,
+		LastTransitionTime: statusTime(now),
+	}
 	c.Status, c.Reason, c.Message = archiving(want, seen)
 	meta.SetStatusCondition(&status.Conditions, c)
 }
@@ -48,7 +53,9 @@ func archiving(want Spec, seen Observation) (is metav1.ConditionStatus, reason, 
 	case seen.outdated(leader) || len(seen.Outdated) > 0: // it may archive to another target
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported
 	case reported.NeedsBackup:
-		message = fmt.Sprintf("the archive cannot be restored until a new backup is complete: kubectl get raftbackups -l %s=%s", api.LabelArchive, want.Name)
+		message = fmt.Sprintf(
+			"the archive cannot be restored until a new backup is complete: kubectl get raftbackups -l %s=%s",
+			api.LabelArchive, want.Name)
 		return metav1.ConditionFalse, api.ReasonBackupNeeded, message
 	}
 	message = "all changes are archived, and a backup exists on which they can be replayed"

@@ -13,8 +13,11 @@ import (
 // of a cluster that is being deleted.
 func awaitGarbageCollection(_ Spec, seen Observation) (Step, bool) {
 	return Step{
-		Action: Wait{}, Reason: api.ReasonWaitingForFirstMember, Operation: api.OperationBootstrap,
-		Message: "waiting for Kubernetes to delete the objects of the previous RaftCluster of this name: " + strings.Join(seen.Garbage, ", "),
+		Action:    Wait{},
+		Reason:    api.ReasonWaitingForFirstMember,
+		Operation: api.OperationBootstrap,
+		Message: "waiting for Kubernetes to delete the objects of the previous RaftCluster of this name: " +
+			strings.Join(seen.Garbage, ", "),
 	}, len(seen.Garbage) > 0 && seen.Persisted.ClusterID == ""
 }
 
@@ -31,7 +34,8 @@ func foreignMembers(_ Spec, seen Observation) (Step, bool) {
 			continue
 		}
 		if other := first[p.Report.MemberID]; other != "" {
-			return mismatch("Pods %s and %s both run member %s: the volume of one of them is a copy; delete the claim and the Pod of the copy", other, p.Name, p.Report.MemberID), true
+			return mismatch("Pods %s and %s both run member %s: the volume of one of them is a copy; "+
+				"delete the claim and the Pod of the copy", other, p.Name, p.Report.MemberID), true
 		}
 		first[p.Report.MemberID] = p.Name
 		if p.Report.ClusterID != seen.Persisted.ClusterID {
@@ -55,9 +59,12 @@ func otherClusterMessage(seen Observation, p Pod) string {
 	claim, _ := seen.claim(p.Name)
 	text := fmt.Sprintf("%s is a member of cluster %s, but this RaftCluster is cluster %s", p.Name, other, own)
 	if _, hasLeader := seen.Leader(); hasLeader {
-		return fmt.Sprintf("%s: restore its own volume; or, if you do not need the data of cluster %s, delete the claim %s and then the Pod, and the member joins with an empty volume", text, other, claim.Name)
+		return fmt.Sprintf("%s: restore its own volume; or, if you do not need the data of cluster %s, "+
+			"delete the claim %s and then the Pod, and the member joins with an empty volume", text, other, claim.Name)
 	}
-	return fmt.Sprintf("%s, and no leader of cluster %s answers: do not delete any volume, because this one may hold the last copy of the data; to continue with cluster %s, delete the RaftCluster with --cascade=orphan and apply it again; to continue with cluster %s, restore the volumes of its members",
+	return fmt.Sprintf("%s, and no leader of cluster %s answers: do not delete any volume, because this one may hold "+
+		"the last copy of the data; to continue with cluster %s, delete the RaftCluster with --cascade=orphan and "+
+		"apply it again; to continue with cluster %s, restore the volumes of its members",
 		text, own, other, own)
 }
 
@@ -76,7 +83,8 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 			continue
 		}
 		if shared != "" && p.Report.ClusterID != shared {
-			return mismatch("the members belong to different clusters, %s and %s: delete the claims and Pods of the cluster that you do not need", shared, p.Report.ClusterID), true
+			return mismatch("the members belong to different clusters, %s and %s: "+
+				"delete the claims and Pods of the cluster that you do not need", shared, p.Report.ClusterID), true
 		}
 		shared, served = p.Report.ClusterID, served || p.Report.Open
 	}
@@ -85,8 +93,10 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 	}
 
 	s := Step{
-		Action: PatchStatus{AdoptCluster: shared, Initialized: served}, Reason: api.ReasonForming, Operation: api.OperationBootstrap,
-		Message: fmt.Sprintf("adopting cluster %s, to which the members already belong", shared),
+		Action:    PatchStatus{AdoptCluster: shared, Initialized: served},
+		Reason:    api.ReasonForming,
+		Operation: api.OperationBootstrap,
+		Message:   fmt.Sprintf("adopting cluster %s, to which the members already belong", shared),
 	}
 	if want.Restore != nil || want.Migration != nil {
 		s.Message += "; spec.restore and spec.migrateFrom are skipped, because they never replace data"
@@ -103,10 +113,15 @@ func scaleBeforeBootstrap(want Spec, seen Observation) (Step, bool) {
 	}
 
 	need := want.Replicas
-	s := Step{Reason: api.ReasonWaitingForFirstMember, Operation: api.OperationBootstrap, Message: "scaling to the desired number of Pods"}
+	s := Step{
+		Reason:    api.ReasonWaitingForFirstMember,
+		Operation: api.OperationBootstrap,
+		Message:   "scaling to the desired number of Pods",
+	}
 	for _, c := range seen.Claims {
 		if o := want.Ordinal(c.Pod); c.MemberID != "" && o >= need {
-			need, s.Message = o+1, fmt.Sprintf("volume %s holds the data of member %s: starting its Pod", c.Name, c.MemberID)
+			need = o + 1
+			s.Message = fmt.Sprintf("volume %s holds the data of member %s: starting its Pod", c.Name, c.MemberID)
 		}
 	}
 	if seen.StatefulSet.Replicas == need {
@@ -116,7 +131,8 @@ func scaleBeforeBootstrap(want Spec, seen Observation) (Step, bool) {
 	s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: need}
 	for _, p := range seen.Pods {
 		if want.Ordinal(p.Name) >= need && (p.Report == nil || p.Report.State != admin.StateUnjoined) {
-			s.Action, s.Message = Wait{}, fmt.Sprintf("Pod %s is not needed, but its member does not report an empty volume", p.Name)
+			s.Action = Wait{}
+			s.Message = fmt.Sprintf("Pod %s is not needed, but its member does not report an empty volume", p.Name)
 		}
 	}
 	return s, true
@@ -128,7 +144,13 @@ func abandonCluster(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID == "" || seen.Persisted.Initialized || seen.Available() || !cannotRecover(want, seen) {
 		return Step{}, false
 	}
-	s := Step{Reason: api.ReasonForming, Operation: api.OperationBootstrap, Message: "the first member was lost before the cluster served clients: bootstrapping a new cluster"}
+
+	s := Step{
+		Reason:    api.ReasonForming,
+		Operation: api.OperationBootstrap,
+		Message:   "the first member was lost before the cluster served clients: bootstrapping a new cluster",
+	}
+
 	for _, p := range seen.Pods {
 		if p.Report.State == admin.StateUnjoined {
 			continue
@@ -136,6 +158,7 @@ func abandonCluster(want Spec, seen Observation) (Step, bool) {
 		s.Action = deleteVolumeThenPod(seen, p)
 		return s, true
 	}
+
 	s.Action = PatchStatus{AbandonCluster: true}
 	return s, true
 }
@@ -153,7 +176,8 @@ func deleteVolumeThenPod(seen Observation, p Pod) Action {
 	return DeletePod{Pod: p, StatefulSet: seen.StatefulSet}
 }
 
-// cannotRecover reports whether every Pod has answered and the members of the cluster among them can never form a quorum again.
+// cannotRecover reports whether every Pod has answered and the members of the cluster among them can never form a
+// quorum again.
 func cannotRecover(want Spec, seen Observation) bool {
 	if seen.StatefulSet.Replicas == 0 || !allAnswered(want, seen) {
 		return false
@@ -191,8 +215,12 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 	}
 	s := Step{Reason: api.ReasonWaitingForFirstMember, Operation: api.OperationBootstrap}
 	if seen.Persisted.Initialized {
-		s.Action, s.Operation, s.Stalled = None{}, "", api.ReasonAllMembersLost
-		s.Reason, s.Message = api.ReasonAllMembersLost, "the cluster has served clients, but status.clusterID is missing: restore the status, or delete the RaftCluster"
+		s.Action = None{}
+		s.Operation = ""
+		s.Stalled = api.ReasonAllMembersLost
+		s.Reason = api.ReasonAllMembersLost
+		s.Message = "the cluster has served clients, but status.clusterID is missing: " +
+			"restore the status, or delete the RaftCluster"
 		return s, true
 	}
 
@@ -203,7 +231,8 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 		case p.Report == nil:
 			return s.wait("volume %s holds the data of member %s, which does not answer", c.Name, c.MemberID)
 		case p.Report.MemberID != c.MemberID:
-			return s.wait("volume %s should hold the data of member %s, but %s reports member %s in state %s%s", c.Name, c.MemberID, p.Name, p.Report.MemberID, p.Report.State, withReason(p.Report.Problem))
+			return s.wait("volume %s should hold the data of member %s, but %s reports member %s in state %s%s",
+				c.Name, c.MemberID, p.Name, p.Report.MemberID, p.Report.State, withReason(p.Report.Problem))
 		}
 	}
 
@@ -213,7 +242,8 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 		case !ok || p.Report == nil:
 			return s.wait("waiting for %s to answer%s", want.Pod(n), withReason(p.UnreachableReason))
 		case p.Report.State != admin.StateUnjoined:
-			return s.wait("%s must have an empty volume, but reports state %s%s", p.Name, p.Report.State, withReason(p.Report.Problem))
+			return s.wait("%s must have an empty volume, but reports state %s%s",
+				p.Name, p.Report.State, withReason(p.Report.Problem))
 		}
 	}
 
@@ -236,6 +266,7 @@ func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.Initialized || seen.Persisted.BootstrapMember == "" {
 		return Step{}, false
 	}
+
 	p, ok := seen.podOfMember(seen.Persisted.BootstrapMember)
 	switch {
 	case !ok || p.Report.State != admin.StateUnjoined:
@@ -245,21 +276,28 @@ func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 	case want.Restore != nil:
 		return beginRestore(want), true
 	}
+
 	return Step{
-		Action: BootstrapCluster{Pod: p}, Reason: api.ReasonForming, Operation: api.OperationBootstrap, Event: api.EventMemberAdded,
-		Message: fmt.Sprintf("%s bootstraps cluster %s", p.Name, seen.Persisted.ClusterID),
+		Action:    BootstrapCluster{Pod: p},
+		Reason:    api.ReasonForming,
+		Operation: api.OperationBootstrap,
+		Event:     api.EventMemberAdded,
+		Message:   fmt.Sprintf("%s bootstraps cluster %s", p.Name, seen.Persisted.ClusterID),
 	}, true
 }
 
-// awaitQuorum applies while no leader with a quorum answers. It repairs nothing: Pods come back by themselves, and lost data
-// needs the decision of a person.
+// awaitQuorum applies while no leader with a quorum answers. It repairs nothing: Pods come back by themselves, and lost
+// data needs the decision of a person.
 func awaitQuorum(want Spec, seen Observation) Step {
 	s := Step{Action: Wait{}}
 	s.Reason, s.Message = leaderless(seen)
 	if !seen.Persisted.Initialized {
-		s.Reason, s.Operation, s.Message = api.ReasonForming, api.OperationBootstrap, "waiting for the first member to become leader"
+		s.Reason = api.ReasonForming
+		s.Operation = api.OperationBootstrap
+		s.Message = "waiting for the first member to become leader"
 		if want.Migration != nil && want.Migration.CutOver {
-			s.Message += "; etcd may be frozen: if that member does not return, delete the RaftCluster and its claims, and run etcdctl alarm disarm"
+			s.Message += "; etcd may be frozen: if that member does not return, " +
+				"delete the RaftCluster and its claims, and run etcdctl alarm disarm"
 		}
 		return s
 	}
@@ -271,18 +309,24 @@ func awaitQuorum(want Spec, seen Observation) Step {
 	m := seen.Membership()
 	switch {
 	case m == nil:
-		s.Action, s.Reason, s.Stalled = None{}, api.ReasonAllMembersLost, api.ReasonAllMembersLost
-		s.Message = fmt.Sprintf("no Pod holds data of cluster %s: restore the volumes, or delete and recreate the RaftCluster; members: %s", seen.Persisted.ClusterID, describeVolumes(want, seen))
+		s.Action = None{}
+		s.Reason = api.ReasonAllMembersLost
+		s.Stalled = api.ReasonAllMembersLost
+		s.Message = fmt.Sprintf("no Pod holds data of cluster %s: restore the volumes, "+
+			"or delete and recreate the RaftCluster; members: %s",
+			seen.Persisted.ClusterID, describeVolumes(want, seen))
 	case !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters()):
 		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
-		s.Message = "a majority of the voters has lost its data: restore their volumes, or set spec.recovery to continue with one member; members: " + describeVolumes(want, seen)
+		s.Message = "a majority of the voters has lost its data: restore their volumes, " +
+			"or set spec.recovery to continue with one member; members: " + describeVolumes(want, seen)
 	default:
 		s.Message += ": " + describeVolumes(want, seen)
 	}
 	return s
 }
 
-// leaderless returns the reason and the message while no leader answers the operator. Other members may still serve clients.
+// leaderless returns the reason and the message while no leader answers the operator. Other members may still serve
+// clients.
 func leaderless(seen Observation) (reason, why string) {
 	if seen.Available() {
 		return api.ReasonMemberUnhealthy, "the leader does not answer the operator, but a quorum serves clients"

@@ -18,15 +18,15 @@ type DeferredStep struct {
 	Permanent bool
 }
 
-// Housekeeping reports whether a step only updates Kubernetes objects or users and disrupts no member. If such a step is rejected, or
-// reverted by another manager, it is deferred: it must not delay the replacement of lost members.
+// Housekeeping reports whether a step only updates Kubernetes objects or users and disrupts no member. If such a step
+// is rejected, or reverted by another manager, it is deferred: it must not delay the replacement of lost members.
 func (s Step) Housekeeping() bool {
 	_, scales := s.Action.(ScaleStatefulSet)
 	return s.RetryKey() != "" && !scales
 }
 
-// RetryKey identifies the change that a step makes to objects or users, whatever its reason: the same change is repeated only
-// after a delay. It is empty for steps whose repetition is not delayed.
+// RetryKey identifies the change that a step makes to objects or users, whatever its reason: the same change is
+// repeated only after a delay. It is empty for steps whose repetition is not delayed.
 func (s Step) RetryKey() string {
 	switch a := s.Action.(type) {
 	case ApplyObjects:
@@ -56,6 +56,7 @@ func (o Observation) AssumeDone(p DeferredStep) Observation {
 	claim := func(uid string) *Claim {
 		return &o.Claims[slices.IndexFunc(o.Claims, func(c Claim) bool { return c.UID == uid })]
 	}
+
 	switch a := p.Step.Action.(type) {
 	case ApplyObjects:
 		o.Outdated = nil
@@ -69,11 +70,13 @@ func (o Observation) AssumeDone(p DeferredStep) Observation {
 	case SetClaimOwner:
 		claim(a.Claim.UID).WrongMetadata = false
 	}
+
 	o.Deferred = append(slices.Clone(o.Deferred), p)
 	return o
 }
 
-// awaitStatefulSet waits for a StatefulSet that has been applied and does not exist yet. All rules after this one need it.
+// awaitStatefulSet waits for a StatefulSet that has been applied and does not exist yet. All rules after this one need
+// it.
 func awaitStatefulSet(_ Spec, seen Observation) (Step, bool) {
 	if seen.StatefulSet != nil {
 		return Step{}, false

@@ -56,7 +56,9 @@ func (w *world) editTemplate(int) bool {
 	if w.statefulSet == nil {
 		return false
 	}
-	w.statefulSet.Revision, w.statefulSet.Edited, w.stale = w.id("edited"), true, true
+	w.statefulSet.Revision = w.id("edited")
+	w.statefulSet.Edited = true
+	w.stale = true
 	return true
 }
 
@@ -69,12 +71,14 @@ func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 		lost := w.claims[1].member
 		w.pods[1].terminating, w.claims[1].terminating = true, true
 		applied := 0
+
 		for range 60 {
 			w.tick()
 			if w.operate(false).Kind() == "ApplyObjects" {
 				applied++
 			}
 		}
+
 		voters := w.currentGroup().membership.Voters()
 		if len(voters) != 3 || ids(voters).has(lost) {
 			t.Errorf("%s is refused, and member %s of %v is not replaced", kind, lost, voters)
@@ -82,10 +86,14 @@ func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 		if kind == "ApplyObjects" && (applied < 2 || applied > 10) {
 			t.Errorf("%d attempts at a refused ApplyObjects within 60 s", applied)
 		}
+
 		w.operate(false) // the latest attempt
-		if status := w.status(); kind == "ApplyObjects" && !strings.Contains(status, "Stalled=True InvalidSpec: refused") || strings.Contains(status, "Ready=True") != (kind == "SetMinAvailable") {
+		status := w.status()
+		if (kind == "ApplyObjects" && !strings.Contains(status, "Stalled=True InvalidSpec: refused")) ||
+			strings.Contains(status, "Ready=True") != (kind == "SetMinAvailable") {
 			t.Errorf("%s is refused, and status says\n%s", kind, status)
 		}
+
 		w.rejected = nil
 		w.requireDone(t)
 	}
@@ -101,6 +109,7 @@ func TestEditedTemplateIsNotRolledOut(t *testing.T) {
 		w.tick()
 		w.operate(false)
 	}
+
 	w.rejected = nil
 	w.requireDone(t)
 	if w.pods != pods {

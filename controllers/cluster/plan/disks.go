@@ -17,13 +17,14 @@ const (
 	diskFull    = "full"
 )
 
-// diskState returns the state of a disk, given its previous state. A disk that was not ok needs 50 % more free space to become ok
-// again (hysteresis), so that the state does not flap.
+// diskState returns the state of a disk, given its previous state. A disk that was not ok needs 50 % more free space to
+// become ok again (hysteresis), so that the state does not flap.
 func diskState(d *admin.Disk, before string) string {
 	bound := 2 * d.LowBytes
 	if before != "" && before != diskOK {
 		bound += d.LowBytes
 	}
+
 	switch {
 	case d.Out:
 		return diskFull
@@ -32,6 +33,7 @@ func diskState(d *admin.Disk, before string) string {
 	case d.FreeBytes < bound:
 		return diskFilling
 	}
+
 	return diskOK
 }
 
@@ -49,10 +51,14 @@ func describeShortage(list []api.MemberStatus, seen Observation) string {
 			short = append(short, fmt.Sprintf("%s is %s", m.Name, m.Disk))
 		}
 	}
-	refused := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Quorate && p.Report.NoSpace })
+
+	refused := slices.ContainsFunc(seen.Pods, func(p Pod) bool {
+		return seen.isMember(p) && p.Report.Quorate && p.Report.NoSpace
+	})
 	if len(short) == 0 && !refused {
 		return ""
 	}
+
 	text := "too little disk space is left"
 	if len(short) > 0 {
 		text = "the disk of " + strings.Join(short, ", of ")
@@ -60,6 +66,7 @@ func describeShortage(list []api.MemberStatus, seen Observation) string {
 	if refused {
 		text += ", and writes are refused"
 	}
+
 	return text + ": raise storage.size, or delete and compact data"
 }
 
@@ -81,6 +88,7 @@ func setLastKnownStates(list, before []api.MemberStatus, seen Observation) {
 		if c, ok := seen.claim(m.Name); ok && m.ID == "" {
 			m.ID = c.MemberID
 		}
+
 		m.LastKnownState = previous(before, m).LastKnownState
 		if last := seen.LastReports[m.Name]; last.Status != nil && last.MemberID == m.ID {
 			m.LastKnownState = lastKnownState(last.Status)
@@ -90,11 +98,19 @@ func setLastKnownStates(list, before []api.MemberStatus, seen Observation) {
 }
 
 func lastKnownState(r *admin.Status) *api.LastKnownState {
-	return &api.LastKnownState{Boot: int64(r.Boot), Term: int64(r.Term), LastTerm: int64(r.LastTerm), LastIndex: int64(r.Last), CommitIndex: int64(r.Commit), Revision: r.Revision}
+	return &api.LastKnownState{
+		Boot:        int64(r.Boot),
+		Term:        int64(r.Term),
+		LastTerm:    int64(r.LastTerm),
+		LastIndex:   int64(r.Last),
+		CommitIndex: int64(r.Commit),
+		Revision:    r.Revision,
+	}
 }
 
 func describeLog(r *admin.Status) string {
-	return fmt.Sprintf("last term %d, last index %d, commit index %d, revision %d", r.LastTerm, r.Last, r.Commit, r.Revision)
+	return fmt.Sprintf("last term %d, last index %d, commit index %d, revision %d",
+		r.LastTerm, r.Last, r.Commit, r.Revision)
 }
 
 // describeVolumes returns what is known about every disk, for the person who must decide how to recover the quorum.
@@ -110,8 +126,8 @@ func describeVolumes(want Spec, seen Observation) string {
 	return strings.Join(known, "; ")
 }
 
-// describeVolume returns what is known about the disk of one Pod: from its member, otherwise from the annotation of its volume
-// claim.
+// describeVolume returns what is known about the disk of one Pod: from its member, otherwise from the annotation of its
+// volume claim.
 func describeVolume(seen Observation, name string) string {
 	p, exists := seen.pod(name)
 	if exists && p.Report != nil {
@@ -125,11 +141,14 @@ func describeVolume(seen Observation, name string) string {
 		}
 		return fmt.Sprintf("%s is member %s in state %s: %s%s", name, r.MemberID, r.State, at, withReason(r.Problem))
 	}
+
 	text := name + " has no Pod"
 	if exists {
 		text = fmt.Sprintf("%s does not answer%s", name, withReason(p.UnreachableReason))
 	}
-	switch c, ok := seen.claim(name); {
+
+	c, ok := seen.claim(name)
+	switch {
 	case !ok:
 		return text + ", and has no volume"
 	case c.MemberID != "":

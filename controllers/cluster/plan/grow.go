@@ -9,9 +9,14 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// addLearners adds all desired members that have an empty volume and are not in the membership yet, in one change, as learners.
+// addLearners adds all desired members that have an empty volume and are not in the membership yet, in one change, as
+// learners.
 func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
-	s := Step{Reason: api.ReasonAddingLearner, Operation: bootstrapOr(seen, api.OperationScaleOut), Event: api.EventMemberAdded}
+	s := Step{
+		Reason:    api.ReasonAddingLearner,
+		Operation: bootstrapOr(seen, api.OperationScaleOut),
+		Event:     api.EventMemberAdded,
+	}
 	change := ChangeMembership{Leader: leader, Index: m.Index}
 	var names []string
 	for _, p := range seen.Pods {
@@ -22,9 +27,15 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 		if len(m.ids(func(e admin.Member) bool { return e.Name == p.Name })) > 0 {
 			s.Operation, s.Reason = bootstrapOr(seen, api.OperationReplaceMember), api.ReasonReplacingMember
 		}
+
 		change.Add = append(change.Add, admin.Member{
-			ID: p.Report.MemberID, Name: p.Name, PeerAddress: p.PeerAddress, ClientURLs: []string{p.ClientURL}, Suffrage: admin.SuffrageLearner,
+			ID:          p.Report.MemberID,
+			Name:        p.Name,
+			PeerAddress: p.PeerAddress,
+			ClientURLs:  []string{p.ClientURL},
+			Suffrage:    admin.SuffrageLearner,
 		})
+
 		names = append(names, p.Name)
 	}
 
@@ -39,8 +50,8 @@ func votersOfSameName(m *Membership, e admin.Member) []string {
 	return m.ids(func(o admin.Member) bool { return isVoter(o) && o.Name == e.Name && o.ID != e.ID })
 }
 
-// newLearners returns the learners with desired names: those that replace a voter whose data is lost, and those that enlarge
-// the cluster.
+// newLearners returns the learners with desired names: those that replace a voter whose data is lost, and those that
+// enlarge the cluster.
 func newLearners(want Spec, seen Observation, m *Membership) (replacing, fresh []string) {
 	for _, e := range m.Members {
 		if e.Suffrage != admin.SuffrageLearner || !want.isDesired(e.Name) || seen.superseded(e) {
@@ -86,21 +97,28 @@ func replaceLostMembers(want Spec, seen Observation, leader Pod, m *Membership) 
 	return s, true
 }
 
-// scaleOut scales the StatefulSet up to the size in the spec, once the volume claims of earlier members with the same names are
-// deleted.
+// scaleOut scales the StatefulSet up to the size in the spec, once the volume claims of earlier members with the same
+// names are deleted.
 func scaleOut(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	if seen.StatefulSet.Replicas >= want.Replicas {
 		return Step{}, false
 	}
+
 	s := Step{
-		Action: ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: want.Replicas}, Reason: api.ReasonAddingLearner, Operation: bootstrapOr(seen, api.OperationScaleOut),
-		Message: fmt.Sprintf("scaling out from %d to %d Pods", seen.StatefulSet.Replicas, want.Replicas),
+		Action:    ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: want.Replicas},
+		Reason:    api.ReasonAddingLearner,
+		Operation: bootstrapOr(seen, api.OperationScaleOut),
+		Message:   fmt.Sprintf("scaling out from %d to %d Pods", seen.StatefulSet.Replicas, want.Replicas),
 	}
+
 	for _, c := range seen.Claims {
 		if want.Ordinal(c.Pod) >= seen.StatefulSet.Replicas && c.Terminating {
-			s.Action, s.Reason, s.Message = Wait{}, api.ReasonDeletingVolume, fmt.Sprintf("waiting for the deletion of the old volume claim %s", c.Name)
+			s.Action = Wait{}
+			s.Reason = api.ReasonDeletingVolume
+			s.Message = fmt.Sprintf("waiting for the deletion of the old volume claim %s", c.Name)
 		}
 	}
+
 	return s, true
 }
 
@@ -130,7 +148,9 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 		return s.wait("waiting for more healthy voters before changing the membership")
 	}
 	if need := max(budget(len(before)), budget(len(after))); *seen.MinAvailable < need {
-		s.Action, s.Reason, s.Message = SetMinAvailable{need}, api.ReasonPromotingLearners, "raising the PodDisruptionBudget before adding voters"
+		s.Action = SetMinAvailable{need}
+		s.Reason = api.ReasonPromotingLearners
+		s.Message = "raising the PodDisruptionBudget before adding voters"
 		return s, true
 	}
 
@@ -147,21 +167,30 @@ func scaleIn(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	}
 	for _, e := range m.Members {
 		if want.Ordinal(e.Name) >= want.Replicas {
-			return Step{Action: Wait{}, Reason: api.ReasonRemovingMember, Message: fmt.Sprintf("waiting for the removal of member %s", e.Name)}, true
+			return Step{
+				Action:  Wait{},
+				Reason:  api.ReasonRemovingMember,
+				Message: fmt.Sprintf("waiting for the removal of member %s", e.Name),
+			}, true
 		}
 	}
 	return Step{
-		Action: ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: want.Replicas}, Reason: api.ReasonRemovingMember, Operation: bootstrapOr(seen, api.OperationScaleIn),
-		Message: fmt.Sprintf("deleting the Pods from ordinal %d on: their members were removed from the cluster", want.Replicas),
+		Action:    ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: want.Replicas},
+		Reason:    api.ReasonRemovingMember,
+		Operation: bootstrapOr(seen, api.OperationScaleIn),
+		Message: fmt.Sprintf("deleting the Pods from ordinal %d on: their members were removed from the cluster",
+			want.Replicas),
 	}, true
 }
 
-// deleteVolumes deletes the volume claims of members that were removed by scaling in. The order is membership, Pod, volume.
+// deleteVolumes deletes the volume claims of members that were removed by scaling in. The order is membership, Pod,
+// volume.
 func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	for _, c := range seen.Claims {
 		if want.Ordinal(c.Pod) < max(want.Replicas, seen.StatefulSet.Replicas) {
 			continue
 		}
+
 		s := Step{Action: Wait{}, Reason: api.ReasonDeletingVolume, Operation: bootstrapOr(seen, api.OperationScaleIn)}
 		if _, exists := seen.pod(c.Pod); exists {
 			s.Reason, s.Message = api.ReasonRemovingMember, fmt.Sprintf("waiting for the deletion of Pod %s", c.Pod)
@@ -170,6 +199,7 @@ func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, boo
 		if want.KeepVolumes || m.has(c.MemberID) {
 			continue
 		}
+
 		s.Message = fmt.Sprintf("deleting volume claim %s: its member was removed from the cluster", c.Name)
 		if !c.Terminating {
 			s.Action = DeleteClaim{Claim: c}
@@ -186,7 +216,9 @@ func relaxDisruptionBudget(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 		return Step{}, false
 	}
 	return Step{
-		Action: SetMinAvailable{need}, Reason: api.ReasonApplyingObjects, Operation: seen.Persisted.Operation.Name(),
-		Message: fmt.Sprintf("updating the PodDisruptionBudget to keep %d voters available", need),
+		Action:    SetMinAvailable{need},
+		Reason:    api.ReasonApplyingObjects,
+		Operation: seen.Persisted.Operation.Name(),
+		Message:   fmt.Sprintf("updating the PodDisruptionBudget to keep %d voters available", need),
 	}, true
 }

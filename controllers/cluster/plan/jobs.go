@@ -20,15 +20,16 @@ type Job struct {
 	Result  admin.JobResult
 }
 
-// stopForJob returns the steps that stop all Pods and run a Job on a member's volume, as changes of s. It returns false once that
-// Job has succeeded or failed.
+// stopForJob returns the steps that stop all Pods and run a Job on a member's volume, as changes of s. It returns false
+// once that Job has succeeded or failed.
 func stopForJob(seen Observation, s Step, run RunJob) (Step, bool) {
 	j := seen.Job
 	switch {
 	case seen.StatefulSet.Replicas > 0:
 		s.Action, s.Message = ScaleStatefulSet{StatefulSet: seen.StatefulSet}, s.Message+": stopping all Pods"
 	case len(seen.Pods) > 0:
-		return s.wait("%s: waiting until Pod %s is gone%s", s.Message, seen.Pods[0].Name, withReason(seen.Pods[0].TerminatingReason))
+		return s.wait("%s: waiting until Pod %s is gone%s",
+			s.Message, seen.Pods[0].Name, withReason(seen.Pods[0].TerminatingReason))
 	case j == nil:
 		s.Action, s.Message = run, fmt.Sprintf("%s: starting a Job on the volume of %s", s.Message, run.Member)
 	case j.Foreign || j.Terminating || j.Key != run.Key:
@@ -61,13 +62,15 @@ func deleteJob(j *Job, s Step) Step {
 	return s
 }
 
-// startAfterJob returns the steps that delete the Job and start the Pods, as changes of s. It returns false once they are done.
+// startAfterJob returns the steps that delete the Job and start the Pods, as changes of s. It returns false once they
+// are done.
 func startAfterJob(seen Observation, s Step, replicas int32) (Step, bool) {
 	switch {
 	case seen.Job != nil:
 		return deleteJob(seen.Job, s), true
 	case seen.StatefulSet.Replicas < replicas:
-		s.Action, s.Message = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: replicas}, s.Message+": starting the Pods"
+		s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: replicas}
+		s.Message = s.Message + ": starting the Pods"
 		return s, true
 	}
 	return s, false

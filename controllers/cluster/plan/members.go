@@ -14,11 +14,18 @@ func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 	if !m.Joint && m.Committed {
 		return Step{}, false
 	}
+
 	reason := api.ReasonRemovingMember
 	if slices.ContainsFunc(m.Members, func(e admin.Member) bool { return e.Suffrage == admin.SuffrageIncoming }) {
 		reason = api.ReasonPromotingLearners
 	}
-	return Step{Action: Wait{}, Reason: reason, Operation: bootstrapOr(seen, ""), Message: fmt.Sprintf("waiting for the membership change at index %d to complete", m.Index)}, true
+
+	return Step{
+		Action:    Wait{},
+		Reason:    reason,
+		Operation: bootstrapOr(seen, ""),
+		Message:   fmt.Sprintf("waiting for the membership change at index %d to complete", m.Index),
+	}, true
 }
 
 // initialize persists that the cluster has reached the desired number of voters for the first time. After a migration
@@ -26,17 +33,26 @@ func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if want.Migration != nil && !seen.Persisted.Initialized {
 		return Step{
-			Action: PatchStatus{Initialized: true}, Reason: api.ReasonOpeningToClients, Operation: api.OperationBootstrap, Event: api.EventMigrated,
-			Message: fmt.Sprintf("etcd is frozen, and %s continues at revision %d", leader.Name, leader.Report.Revision),
+			Action:    PatchStatus{Initialized: true},
+			Reason:    api.ReasonOpeningToClients,
+			Operation: api.OperationBootstrap,
+			Event:     api.EventMigrated,
+			Message: fmt.Sprintf("etcd is frozen, and %s continues at revision %d",
+				leader.Name, leader.Report.Revision),
 		}, true
 	}
+
 	voters := m.Voters()
-	if seen.Persisted.Initialized || len(voters) != int(want.Replicas) || countHealthy(leader, voters, nil) < int32(len(voters)) {
+	if seen.Persisted.Initialized || len(voters) != int(want.Replicas) ||
+		countHealthy(leader, voters, nil) < int32(len(voters)) {
 		return Step{}, false
 	}
+
 	return Step{
-		Action: PatchStatus{Initialized: true}, Reason: api.ReasonOpeningToClients, Operation: api.OperationBootstrap,
-		Message: fmt.Sprintf("all %d voters are healthy", len(voters)),
+		Action:    PatchStatus{Initialized: true},
+		Reason:    api.ReasonOpeningToClients,
+		Operation: api.OperationBootstrap,
+		Message:   fmt.Sprintf("all %d voters are healthy", len(voters)),
 	}, true
 }
 
@@ -45,13 +61,20 @@ func openToClients(_ Spec, seen Observation, leader Pod, _ *Membership) (Step, b
 	if !seen.Persisted.Initialized || leader.Report.Open {
 		return Step{}, false
 	}
-	if lacksAuthentication(seen, leader) { // updateAccess enables it; until then the later rules still replace lost members
+	// updateAccess enables it; until then the later rules still replace lost members
+	if lacksAuthentication(seen, leader) {
 		return Step{}, false
 	}
-	return Step{Action: OpenToClients{leader}, Reason: api.ReasonOpeningToClients, Operation: api.OperationBootstrap, Message: "all members have joined: opening the cluster to clients"}, true
+	return Step{
+		Action:    OpenToClients{leader},
+		Reason:    api.ReasonOpeningToClients,
+		Operation: api.OperationBootstrap,
+		Message:   "all members have joined: opening the cluster to clients",
+	}, true
 }
 
-// annotateClaims records on each volume claim the ID of the member whose data it holds, once the cluster is initialized.
+// annotateClaims records on each volume claim the ID of the member whose data it holds, once the cluster is
+// initialized.
 func annotateClaims(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	if !seen.Persisted.Initialized {
 		return Step{}, false
@@ -62,15 +85,18 @@ func annotateClaims(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool)
 			continue
 		}
 		return Step{
-			Action: AnnotateClaim{Claim: c, MemberID: p.Report.MemberID}, Reason: api.ReasonApplyingObjects,
-			Operation: seen.Persisted.Operation.Name(), Message: fmt.Sprintf("annotating volume claim %s with the ID of its member, %s", c.Name, p.Report.MemberID),
+			Action:    AnnotateClaim{Claim: c, MemberID: p.Report.MemberID},
+			Reason:    api.ReasonApplyingObjects,
+			Operation: seen.Persisted.Operation.Name(),
+			Message: fmt.Sprintf("annotating volume claim %s with the ID of its member, %s",
+				c.Name, p.Report.MemberID),
 		}, true
 	}
 	return Step{}, false
 }
 
-// superseded reports whether the Pod with a member's name runs a member with another ID. The data of this member is then
-// lost.
+// superseded reports whether the Pod with a member's name runs a member with another ID. The data of this member is
+// then lost.
 func (o Observation) superseded(e admin.Member) bool {
 	p, ok := o.pod(e.Name)
 	if !ok || p.Report == nil || p.Report.MemberID == "" || p.Report.MemberID == e.ID {
@@ -87,12 +113,17 @@ func removeLostMembers(want Spec, seen Observation, leader Pod, m *Membership) (
 			lost = append(lost, e.ID)
 		}
 	}
+
 	if len(lost) == 0 || !keepsQuorum(leader, m.Voters(), without(m.Voters(), lost), seen.terminatingMembers()) {
 		return Step{}, false
 	}
+
 	return Step{
-		Action: ChangeMembership{Leader: leader, Index: m.Index, Remove: lost}, Reason: api.ReasonRemovingMember,
-		Operation: bootstrapOr(seen, api.OperationReplaceMember), Event: api.EventMemberRemoved, Message: "removing members whose data is lost: " + m.names(lost),
+		Action:    ChangeMembership{Leader: leader, Index: m.Index, Remove: lost},
+		Reason:    api.ReasonRemovingMember,
+		Operation: bootstrapOr(seen, api.OperationReplaceMember),
+		Event:     api.EventMemberRemoved,
+		Message:   "removing members whose data is lost: " + m.names(lost),
 	}, true
 }
 
@@ -104,8 +135,10 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 			continue
 		}
 		s := Step{
-			Action: deleteVolumeThenPod(seen, p), Reason: api.ReasonReplacingMember, Operation: bootstrapOr(seen, api.OperationReplaceMember),
-			Message: fmt.Sprintf("replacing %s because its data is corrupt%s", p.Name, withReason(p.Report.Problem)),
+			Action:    deleteVolumeThenPod(seen, p),
+			Reason:    api.ReasonReplacingMember,
+			Operation: bootstrapOr(seen, api.OperationReplaceMember),
+			Message:   fmt.Sprintf("replacing %s because its data is corrupt%s", p.Name, withReason(p.Report.Problem)),
 		}
 		ids := m.ids(func(e admin.Member) bool { return e.Name == p.Name })
 		if len(ids) == 0 {
@@ -128,16 +161,18 @@ func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (St
 	for _, p := range seen.Pods {
 		if p.Report != nil && p.Report.State == admin.StateRemoved && want.isDesired(p.Name) && !p.Terminating {
 			return Step{
-				Action: DeletePod{Pod: p, StatefulSet: seen.StatefulSet}, Reason: api.ReasonReplacingMember, Operation: bootstrapOr(seen, api.OperationReplaceMember),
-				Message: fmt.Sprintf("%s was removed from the cluster: restarting it with a new member ID", p.Name),
+				Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
+				Reason:    api.ReasonReplacingMember,
+				Operation: bootstrapOr(seen, api.OperationReplaceMember),
+				Message:   fmt.Sprintf("%s was removed from the cluster: restarting it with a new member ID", p.Name),
 			}, true
 		}
 	}
 	return Step{}, false
 }
 
-// removeMembers removes the members with the highest ordinals, by ID, in one change. If one of them is the leader, it transfers
-// leadership first. Learners that stay and have caught up become voters in the same change.
+// removeMembers removes the members with the highest ordinals, by ID, in one change. If one of them is the leader, it
+// transfers leadership first. Learners that stay and have caught up become voters in the same change.
 func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	removed := m.ids(func(e admin.Member) bool { return want.Ordinal(e.Name) >= want.Replicas })
 	_, fresh := newLearners(want, seen, m)
@@ -147,13 +182,20 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 		return Step{}, false
 	}
 
-	s := Step{Reason: api.ReasonRemovingMember, Operation: bootstrapOr(seen, api.OperationScaleIn), Message: "scaling in: removing members " + m.names(removed)}
+	s := Step{
+		Reason:    api.ReasonRemovingMember,
+		Operation: bootstrapOr(seen, api.OperationScaleIn),
+		Message:   "scaling in: removing members " + m.names(removed),
+	}
 	enoughRemain := countHealthy(leader, after, seen.membersBeingDeleted()) >= quorum(len(after))
 	if !enoughRemain || !keepsQuorum(leader, before, after, seen.terminatingMembers()) {
 		s.Action, s.Message = Wait{}, s.Message+"; waiting for more healthy voters among the remaining members"
-		if n := m.requiredPods(want); seen.StatefulSet.Replicas < n { // the remaining members may need the others to recover
+		// The remaining members may need the others to recover.
+		if n := m.requiredPods(want); seen.StatefulSet.Replicas < n {
 			s.Action, s.Reason = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: n}, api.ReasonMemberUnhealthy
-			s.Message = fmt.Sprintf("the StatefulSet was scaled down to %d replicas, but too few of the remaining members are healthy: restoring %d Pods first", seen.StatefulSet.Replicas, n)
+			s.Message = fmt.Sprintf("the StatefulSet was scaled down to %d replicas, "+
+				"but too few of the remaining members are healthy: restoring %d Pods first",
+				seen.StatefulSet.Replicas, n)
 		}
 		return s, true
 	}
@@ -168,7 +210,8 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 		}
 	}
 
-	s.Action, s.Event = ChangeMembership{Leader: leader, Index: m.Index, Promote: fresh, Remove: removed}, api.EventMemberRemoved
+	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: fresh, Remove: removed}
+	s.Event = api.EventMemberRemoved
 	return s, true
 }
 

@@ -13,11 +13,12 @@ type Migration struct {
 	CutOver bool
 }
 
-// migrate takes the place of requestBootstrap. The first member performs the migration, and this step keeps its request equal to the
-// spec. After the cut-over that member is the only voter, and the cluster is initialized at once, because etcd is frozen.
+// migrate takes the place of requestBootstrap. The first member performs the migration, and this step keeps its request
+// equal to the spec. After the cut-over that member is the only voter, and the cluster is initialized at once, because
+// etcd is frozen.
 //
-// The cut-over is requested only when the member is ready for it. Only the operator can open the new cluster, so a member must not
-// freeze etcd hours after the request, when no operator may run.
+// The cut-over is requested only when the member is ready for it. Only the operator can open the new cluster, so a
+// member must not freeze etcd hours after the request, when no operator may run.
 func migrate(want Spec, seen Observation, first Pod) Step {
 	s := Step{Reason: api.ReasonMigrating, Operation: api.OperationMigrate}
 	spec, report := want.Migration, first.Report.Migration
@@ -32,7 +33,8 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 		return s
 	}
 
-	current := report != nil && report.ClusterID == seen.Persisted.ClusterID && report.SourceDigest == spec.Source.Digest()
+	current := report != nil && report.ClusterID == seen.Persisted.ClusterID &&
+		report.SourceDigest == spec.Source.Digest()
 	caughtUp := current && (report.Phase == admin.MigrationFollowing || report.Phase == admin.MigrationCuttingOver)
 	cutOver := spec.CutOver && caughtUp
 	if !current || report.CutOver != cutOver {
@@ -62,10 +64,16 @@ func migrationStatus(want Spec, seen Observation, before *api.MigrationStatus) *
 	case first.Report.Migration != nil:
 		m := first.Report.Migration
 		return &api.MigrationStatus{
-			Phase: api.Phase(m.Phase), CopiedBytes: m.CopiedBytes, SnapshotBytes: m.SnapshotBytes, Revision: m.Revision, Lag: max(m.SourceRevision-m.Revision, 0), Findings: m.Findings,
+			Phase:         api.Phase(m.Phase),
+			CopiedBytes:   m.CopiedBytes,
+			SnapshotBytes: m.SnapshotBytes,
+			Revision:      m.Revision,
+			Lag:           max(m.SourceRevision-m.Revision, 0),
+			Findings:      m.Findings,
 		}
 	case seen.isMember(first) && (want.Migration != nil || before != nil):
 		return &api.MigrationStatus{Phase: api.PhaseComplete, Revision: first.Report.Revision}
 	}
+
 	return nil
 }

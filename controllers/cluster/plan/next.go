@@ -11,8 +11,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// DefaultDeadline is how long an operation may go without progress before the cluster is reported as stalled, if the spec
-// does not set it. The operator continues to try.
+// DefaultDeadline is how long an operation may go without progress before the cluster is reported as stalled, if the
+// spec does not set it. The operator continues to try.
 const DefaultDeadline = 10 * time.Minute
 
 // rule returns the next step, or false to leave the decision to the rules after it.
@@ -21,20 +21,22 @@ type rule func(want Spec, seen Observation) (Step, bool)
 // quorumRule is a rule that needs a leader with a quorum. m is the leader's membership.
 type quorumRule func(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool)
 
-// rules in order of priority: the first rule that returns a step wins. First come the reasons to change nothing, then what
-// restores members without a quorum.
+// rules in order of priority: the first rule that returns a step wins. First come the reasons to change nothing, then
+// what restores members without a quorum.
 var rules = []rule{
 	deleting, paused, awaitGarbageCollection, adoptAbandonedClusters, updateAccess, foreignMembers, adoptCluster,
 	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, hibernate, resume, continueRecovery, continueRestore,
 	deleteDeadPods, scaleBeforeBootstrap, abandonCluster, bootstrap, requestBootstrap, restorePods,
 }
 
-// quorumRules follow the rules above in order of priority: pending membership changes before new ones, replacement of lost
-// members before scaling, scaling before rolling updates. annotateClaims comes before openToClients: every volume must name its
-// member before the first client is served, because a cluster whose status is lost is found again by these annotations.
+// quorumRules follow the rules above in order of priority: pending membership changes before new ones, replacement of
+// lost members before scaling, scaling before rolling updates. annotateClaims comes before openToClients: every volume
+// must name its member before the first client is served, because a cluster whose status is lost is found again by
+// these annotations.
 var quorumRules = []quorumRule{
 	awaitMembershipChange, initialize, annotateClaims, openToClients,
-	removeLostMembers, replaceCorruptMember, deleteReplacedMember, restartRemovedMember, addLearners, replaceLostMembers,
+	removeLostMembers, replaceCorruptMember, deleteReplacedMember, restartRemovedMember, addLearners,
+	replaceLostMembers,
 	evictBeforeDataLoss, removeMembers, scaleOut, promoteLearners, scaleIn, deleteVolumes,
 	relaxDisruptionBudget, replaceMember, recreateStatefulSet, rollingUpdate,
 	awaitMembers, pendingReplacement, awaitExpansion,
@@ -47,7 +49,8 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 		step.Operation = seen.Persisted.Operation.Name()
 	}
 	if step.Operation == api.OperationRollingUpdate && seen.StatefulSet != nil && seen.StatefulSet.Revision != "" {
-		step.Message = fmt.Sprintf("%s; %d of %d Pods run the new revision", step.Message, seen.updatedPods(), len(seen.Pods))
+		step.Message = fmt.Sprintf("%s; %d of %d Pods run the new revision",
+			step.Message, seen.updatedPods(), len(seen.Pods))
 	}
 
 	step = addAdmissionChanges(seen, step)
@@ -99,8 +102,8 @@ func addBlockedPod(seen Observation, step Step) Step {
 	return step
 }
 
-// CreationRetry returns the value of api.AnnotationCreationRetriedAt that makes Kubernetes retry the creation of a Pod that it
-// has refused, for example because of a quota. A retry is due once a minute; due is false at other times.
+// CreationRetry returns the value of api.AnnotationCreationRetriedAt that makes Kubernetes retry the creation of a Pod
+// that it has refused, for example because of a quota. A retry is due once a minute; due is false at other times.
 func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
 	if len(seen.Blocked) == 0 {
 		return "", false
@@ -116,11 +119,17 @@ func addWithheldTemplate(seen Observation, step Step) Step {
 	if !step.healthy() || step.Stalled != "" || !slices.ContainsFunc(seen.Pods, seen.outdated) {
 		return step
 	}
+
 	if why := UnsupportedUpgrade(seen.StatefulSet.Version, seen); why != "" {
-		step.Reason, step.Stalled, step.Message = api.ReasonUnsupportedUpgradePath, api.ReasonUnsupportedUpgradePath, "the StatefulSet's template is not rolled out: "+why
+		step.Reason = api.ReasonUnsupportedUpgradePath
+		step.Stalled = api.ReasonUnsupportedUpgradePath
+		step.Message = "the StatefulSet's template is not rolled out: " + why
 		return step
 	}
-	step.Action, step.Reason, step.Message = Wait{}, api.ReasonRollingUpdate, "the StatefulSet's template is not rolled out: another field manager has changed it"
+
+	step.Action = Wait{}
+	step.Reason = api.ReasonRollingUpdate
+	step.Message = "the StatefulSet's template is not rolled out: another field manager has changed it"
 	return step
 }
 
@@ -152,12 +161,14 @@ func addCopiedVolumes(want Spec, seen Observation, step Step) Step {
 	}
 
 	step.Reason = api.ReasonMemberUnhealthy
-	step.Message = fmt.Sprintf("%s; members cannot join because their volumes were copied or moved from other members: %s; if you do not need their data, delete the claims (%s) and then the Pods; %s reports%s",
+	step.Message = fmt.Sprintf("%s; members cannot join because their volumes were copied or moved from other "+
+		"members: %s; if you do not need their data, delete the claims (%s) and then the Pods; %s reports%s",
 		step.Message, strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], withReason(firstProblem))
 	return step
 }
 
-// addUnsupportedUpgrade adds to a step that the version in the spec is refused. Everything else in the spec still takes effect.
+// addUnsupportedUpgrade adds to a step that the version in the spec is refused. Everything else in the spec still takes
+// effect.
 func addUnsupportedUpgrade(want Spec, seen Observation, step Step) Step {
 	why := UnsupportedUpgrade(want.Version, seen)
 	if why == "" || step.Stalled != "" || want.Paused || want.Deleting {
@@ -192,11 +203,19 @@ func addDeadline(want Spec, seen Observation, step Step, now time.Time) Step {
 }
 
 func deleting(want Spec, _ Observation) (Step, bool) {
-	return Step{Action: None{}, Reason: api.ReasonRemovingMember, Message: "the RaftCluster is being deleted, and its objects with it"}, want.Deleting
+	return Step{
+		Action:  None{},
+		Reason:  api.ReasonRemovingMember,
+		Message: "the RaftCluster is being deleted, and its objects with it",
+	}, want.Deleting
 }
 
 func paused(want Spec, _ Observation) (Step, bool) {
-	return Step{Action: None{}, Reason: api.ReasonPaused, Message: "spec.paused is true: the operator changes nothing"}, want.Paused
+	return Step{
+		Action:  None{},
+		Reason:  api.ReasonPaused,
+		Message: "spec.paused is true: the operator changes nothing",
+	}, want.Paused
 }
 
 // applyObjects applies the objects that are outdated, without changing their sizes.
@@ -206,14 +225,22 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 	}
 
 	s := Step{
-		Action: ApplyObjects{StatefulSet: seen.StatefulSet, Image: seen.Image(want), Replicas: appliedReplicas(want, seen), MinAvailable: appliedMinAvailable(want, seen), Outdated: seen.Outdated},
-		Reason: api.ReasonApplyingObjects, Operation: bootstrapOr(seen, ""), Message: "updating objects: " + strings.Join(seen.Outdated, ", "),
+		Action: ApplyObjects{
+			StatefulSet:  seen.StatefulSet,
+			Image:        seen.Image(want),
+			Replicas:     appliedReplicas(want, seen),
+			MinAvailable: appliedMinAvailable(want, seen),
+			Outdated:     seen.Outdated,
+		},
+		Reason:    api.ReasonApplyingObjects,
+		Operation: bootstrapOr(seen, ""),
+		Message:   "updating objects: " + strings.Join(seen.Outdated, ", "),
 	}
 	return finishExpansion(want, seen, s), true
 }
 
-// appliedReplicas returns the size with which the StatefulSet is applied. One that was deleted is recreated with the size that its
-// members need, not with the size in the spec.
+// appliedReplicas returns the size with which the StatefulSet is applied. One that was deleted is recreated with the
+// size that its members need, not with the size in the spec.
 func appliedReplicas(want Spec, seen Observation) int32 {
 	switch {
 	case seen.StatefulSet != nil:
@@ -226,8 +253,9 @@ func appliedReplicas(want Spec, seen Observation) int32 {
 	return want.Replicas
 }
 
-// appliedMinAvailable returns minAvailable with which the disruption budget is applied. Before the cluster is bootstrapped, the
-// budget protects no Pod: they hold no data, and the budget would only block the drain of their nodes.
+// appliedMinAvailable returns minAvailable with which the disruption budget is applied. Before the cluster is
+// bootstrapped, the budget protects no Pod: they hold no data, and the budget would only block the drain of their
+// nodes.
 func appliedMinAvailable(want Spec, seen Observation) int32 {
 	var current int32
 	if seen.MinAvailable != nil {
@@ -248,6 +276,7 @@ func podsBeforeDeletion(want Spec, seen Observation) int32 {
 	if seen.Persisted.HibernatedReplicas > 0 && want.Replicas == 0 {
 		return 0
 	}
+
 	var n int32
 	if leader, ok := seen.Leader(); ok { // the membership is known, and kept volumes of removed members must not count
 		n = leader.membership().requiredPods(want)
@@ -260,6 +289,7 @@ func podsBeforeDeletion(want Spec, seen Observation) int32 {
 	if n == 0 {
 		return want.Replicas
 	}
+
 	return n
 }
 
@@ -268,7 +298,13 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 	if want.Replicas != 0 {
 		return Step{}, false
 	}
-	s := Step{Reason: api.ReasonHibernated, Operation: api.OperationHibernate, Message: "replicas is 0: stopping all Pods"}
+
+	s := Step{
+		Reason:    api.ReasonHibernated,
+		Operation: api.OperationHibernate,
+		Message:   "replicas is 0: stopping all Pods",
+	}
+
 	switch {
 	case seen.StatefulSet.Replicas > 0 && seen.Persisted.HibernatedReplicas == 0:
 		s.Action = PatchStatus{Hibernated: new(seen.StatefulSet.Replicas)}
@@ -277,8 +313,11 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 	case len(seen.Pods) > 0:
 		s.Action = Wait{}
 	default:
-		s.Action, s.Operation, s.Message = None{}, "", "replicas is 0: all Pods are stopped, membership and volumes are kept"
+		s.Action = None{}
+		s.Operation = ""
+		s.Message = "replicas is 0: all Pods are stopped, membership and volumes are kept"
 	}
+
 	return s, true
 }
 
@@ -287,11 +326,17 @@ func resume(_ Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.HibernatedReplicas == 0 {
 		return Step{}, false
 	}
-	s := Step{Reason: api.ReasonWaitingForFirstMember, Operation: api.OperationResume, Message: "resuming from hibernation"}
+
+	s := Step{
+		Reason:    api.ReasonWaitingForFirstMember,
+		Operation: api.OperationResume,
+		Message:   "resuming from hibernation",
+	}
 	if seen.StatefulSet.Replicas < seen.Persisted.HibernatedReplicas {
 		s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: seen.Persisted.HibernatedReplicas}
 		return s, true
 	}
+
 	s.Action = PatchStatus{Hibernated: new(int32)}
 	return s, true
 }
@@ -320,8 +365,10 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 	}
 
 	s := Step{
-		Action: ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: need}, Reason: api.ReasonQuorumLost,
-		Message: fmt.Sprintf("the StatefulSet was scaled down to %d replicas, but its members need %d Pods", seen.StatefulSet.Replicas, need),
+		Action: ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: need},
+		Reason: api.ReasonQuorumLost,
+		Message: fmt.Sprintf("the StatefulSet was scaled down to %d replicas, but its members need %d Pods",
+			seen.StatefulSet.Replicas, need),
 	}
 	if hasLeader || seen.Available() {
 		s.Reason = api.ReasonMemberUnhealthy
@@ -337,8 +384,11 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		dead := !p.Ready && p.Report == nil && (!p.Running || seen.Persisted.ClusterID == "")
 		if dead && seen.outdated(p) && !p.Terminating {
 			return Step{
-				Action: DeletePod{Pod: p, StatefulSet: seen.StatefulSet}, Reason: api.ReasonRollingUpdate, Operation: bootstrapOr(seen, api.OperationRollingUpdate), Event: api.EventPodRolled,
-				Message: fmt.Sprintf("Pod %s has an outdated revision and no running member", p.Name),
+				Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
+				Reason:    api.ReasonRollingUpdate,
+				Operation: bootstrapOr(seen, api.OperationRollingUpdate),
+				Event:     api.EventPodRolled,
+				Message:   fmt.Sprintf("Pod %s has an outdated revision and no running member", p.Name),
 			}, true
 		}
 	}

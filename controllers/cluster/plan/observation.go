@@ -33,7 +33,8 @@ type Spec struct {
 	Image, Version string
 	// ProgressDeadline is how long an operation may go without progress; 0 means DefaultDeadline.
 	ProgressDeadline time.Duration
-	// Users are those of spec.access. NoSigner says why they get Secrets instead of Pod certificates; empty if they do not.
+	// Users are those of spec.access. NoSigner says why they get Secrets instead of Pod certificates; empty if they do
+	// not.
 	Users    []admin.User
 	NoSigner string
 	// ElectionTimeout is that of the members.
@@ -71,8 +72,8 @@ func (s Spec) isDesired(name string) bool {
 // Observation is the state of one RaftCluster at one moment.
 type Observation struct {
 	Persisted PersistedState
-	// Outdated are the objects that are missing or differ from the spec, each with the reason. Differences in size do not
-	// count. A missing StatefulSet or PodDisruptionBudget is always among them.
+	// Outdated are the objects that are missing or differ from the spec, each with the reason. Differences in size do
+	// not count. A missing StatefulSet or PodDisruptionBudget is always among them.
 	Outdated []string
 	// ChangedByAdmission are the fields that admission has changed in what the operator applied. The operator does
 	// not revert them.
@@ -87,8 +88,8 @@ type Observation struct {
 	Pods []Pod
 	// Claims by ordinal.
 	Claims []Claim
-	// Garbage are the objects of a deleted RaftCluster of the same name. Kubernetes' garbage collector is about to delete
-	// them.
+	// Garbage are the objects of a deleted RaftCluster of the same name. Kubernetes' garbage collector is about to
+	// delete them.
 	Garbage []string
 	// Blocked are the Pods that Kubernetes refuses to create or cannot run, by ordinal.
 	Blocked []BlockedPod
@@ -178,8 +179,8 @@ type Claim struct {
 	UID  string
 	// Pod is the name of the Pod that uses it.
 	Pod string
-	// MemberID is the annotated ID of the member whose data it holds; empty if it has no annotation, or one that was copied
-	// from another claim.
+	// MemberID is the annotated ID of the member whose data it holds; empty if it has no annotation, or one that was
+	// copied from another claim.
 	MemberID string
 	// AbandonedClusters are those that were abandoned when the claim was annotated.
 	AbandonedClusters []string
@@ -305,8 +306,8 @@ func (o Observation) Leader() (Pod, bool) {
 	return leader, leader.Report != nil
 }
 
-// Membership returns the leader's membership or, without a leader, the newest that any member of the cluster reports. It is
-// nil if none reports one.
+// Membership returns the leader's membership or, without a leader, the newest that any member of the cluster reports.
+// It is nil if none reports one.
 func (o Observation) Membership() *Membership {
 	if leader, ok := o.Leader(); ok {
 		return leader.membership()
@@ -325,8 +326,8 @@ func (o Observation) Available() bool {
 	return slices.ContainsFunc(o.Pods, func(p Pod) bool { return o.isMember(p) && p.Report.Quorate })
 }
 
-// progress returns a number that changes whenever an operation makes progress: with every updated Pod and every membership
-// change. It is 0 if the progress is unknown.
+// progress returns a number that changes whenever an operation makes progress: with every updated Pod and every
+// membership change. It is 0 if the progress is unknown.
 func (o Observation) progress() int64 {
 	m := o.Membership()
 	if m == nil || o.StatefulSet == nil || o.StatefulSet.Revision == "" {

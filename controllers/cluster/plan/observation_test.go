@@ -6,8 +6,8 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// TestMembershipIsTheLeaders checks that the leader's membership is used. A leader of an earlier term that is partitioned may
-// have an uncommitted membership with a higher index.
+// TestMembershipIsTheLeaders checks that the leader's membership is used. A leader of an earlier term that is
+// partitioned may have an uncommitted membership with a higher index.
 func TestMembershipIsTheLeaders(t *testing.T) {
 	membership := func(index uint64, ids ...string) *admin.Membership {
 		m := &admin.Membership{Index: index, Committed: true}
@@ -16,21 +16,40 @@ func TestMembershipIsTheLeaders(t *testing.T) {
 		}
 		return m
 	}
+
 	pod := func(id string, term uint64, role admin.Role, quorate bool, m *admin.Membership) Pod {
-		return Pod{Name: "db-" + id, Report: &admin.Status{MemberID: id, ClusterID: "c", State: admin.StateJoined, Term: term, Role: role, Quorate: quorate, Membership: m}}
+		return Pod{
+			Name: "db-" + id,
+			Report: &admin.Status{
+				MemberID:   id,
+				ClusterID:  "c",
+				State:      admin.StateJoined,
+				Term:       term,
+				Role:       role,
+				Quorate:    quorate,
+				Membership: m,
+			},
+		}
 	}
-	seen := Observation{Persisted: PersistedState{ClusterID: "c"}, Pods: []Pod{
-		pod("0", 4, admin.RoleLeader, false, membership(9, "0", "1", "2", "3")),
-		pod("1", 5, admin.RoleLeader, true, membership(7, "0", "1", "2")),
-		pod("2", 5, admin.RoleFollower, false, membership(6, "0", "1")),
-	}}
+
+	seen := Observation{
+		Persisted: PersistedState{ClusterID: "c"},
+		Pods: []Pod{
+			pod("0", 4, admin.RoleLeader, false, membership(9, "0", "1", "2", "3")),
+			pod("1", 5, admin.RoleLeader, true, membership(7, "0", "1", "2")),
+			pod("2", 5, admin.RoleFollower, false, membership(6, "0", "1")),
+		},
+	}
+
 	if m := seen.Membership(); m.Index != 7 {
 		t.Errorf("with a leader the membership is of index %d, want the leader's, 7", m.Index)
 	}
+
 	seen.Pods[1].Report.Quorate = false
 	if m := seen.Membership(); m.Index != 9 {
 		t.Errorf("without a leader the membership is of index %d, want the newest, 9", m.Index)
 	}
+
 	seen.Pods = seen.Pods[:0]
 	if m := seen.Membership(); m != nil {
 		t.Errorf("without a report the membership is %+v, want none", m)

@@ -9,13 +9,13 @@ import (
 // quorum returns the majority of n voters.
 func quorum(n int) int32 { return int32(n/2 + 1) }
 
-// budget returns how many of n voters the PodDisruptionBudget keeps available: a quorum. For one or two voters it is one less
-// than n: such a cluster tolerates no disruption, and a budget of its quorum would block the drain of a node forever. The
-// cluster is unavailable until the evicted member is back.
+// budget returns how many of n voters the PodDisruptionBudget keeps available: a quorum. For one or two voters it is
+// one less than n: such a cluster tolerates no disruption, and a budget of its quorum would block the drain of a node
+// forever. The cluster is unavailable until the evicted member is back.
 func budget(n int) int32 { return min(quorum(n), int32(max(n-1, 0))) }
 
-// budgetFor returns how many voters the PodDisruptionBudget must keep available for a membership. Both configurations count
-// while it is joint.
+// budgetFor returns how many voters the PodDisruptionBudget must keep available for a membership. Both configurations
+// count while it is joint.
 func budgetFor(m *Membership) int32 {
 	return max(budget(len(m.Voters())), budget(len(m.OldVoters())))
 }
@@ -29,7 +29,7 @@ func isHealthy(leader Pod, id string) bool {
 	}
 	p := progress(leader, id)
 	e, _ := leader.membership().Find(id)
-	return p.Active && (p.Caught || p.Mode == "stream" && e.Suffrage != admin.SuffrageLearner)
+	return p.Active && (p.Caught || (p.Mode == "stream" && e.Suffrage != admin.SuffrageLearner))
 }
 
 // progress returns the leader's view of another member.
@@ -38,13 +38,15 @@ func progress(leader Pod, id string) admin.Progress {
 	return p
 }
 
-// keepsQuorum reports whether the voters before a change and the voters after it both have a quorum without the members that
-// have failed or are to be disrupted.
+// keepsQuorum reports whether the voters before a change and the voters after it both have a quorum without the members
+// that have failed or are to be disrupted.
 func keepsQuorum(leader Pod, before, after, disrupted []string) bool {
-	return countHealthy(leader, before, disrupted) >= quorum(len(before)) && countHealthy(leader, after, disrupted) >= quorum(len(after))
+	return countHealthy(leader, before, disrupted) >= quorum(len(before)) &&
+		countHealthy(leader, after, disrupted) >= quorum(len(after))
 }
 
-// terminatingMembers returns the IDs of the members whose Pod is being deleted. They still answer the leader, but not for long.
+// terminatingMembers returns the IDs of the members whose Pod is being deleted. They still answer the leader, but not
+// for long.
 func (o Observation) terminatingMembers() []string {
 	return o.memberIDs(func(p Pod) bool { return p.Terminating })
 }
@@ -58,8 +60,8 @@ func (o Observation) membersBeingDeleted() []string {
 	})
 }
 
-// memberIDs returns the IDs of the members in the selected Pods, as they report them. If a member does not answer, its ID is
-// taken from the membership, where a name can have two IDs while a member is being replaced.
+// memberIDs returns the IDs of the members in the selected Pods, as they report them. If a member does not answer, its
+// ID is taken from the membership, where a name can have two IDs while a member is being replaced.
 func (o Observation) memberIDs(which func(Pod) bool) []string {
 	var ids []string
 	m := o.Membership()
@@ -72,6 +74,7 @@ func (o Observation) memberIDs(which func(Pod) bool) []string {
 			ids = append(ids, m.ids(func(e admin.Member) bool { return e.Name == p.Name })...)
 		}
 	}
+
 	return ids
 }
 

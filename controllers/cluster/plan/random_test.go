@@ -70,6 +70,7 @@ func (w *world) checkDone() error {
 		}
 		return nil
 	}
+
 	voters := g.membership.Voters()
 	switch {
 	case len(voters) != size || len(g.membership.Members) != len(voters):
@@ -89,6 +90,7 @@ func (w *world) checkDone() error {
 	case w.serving != g || !w.persisted.Initialized:
 		return fmt.Errorf("%s is not the group that serves clients; initialized %v", g.id, w.persisted.Initialized)
 	}
+
 	for n, p := range w.pods[:size] {
 		if p.revision != w.revision {
 			return fmt.Errorf("pod %d is of revision %s, want %s", n, p.revision, w.revision)
@@ -102,10 +104,12 @@ func (w *world) checkDone() error {
 		if w.claims[n].wrongMetadata {
 			return fmt.Errorf("claim %d may be deleted by others", n)
 		}
+
 		if w.claims[n].annotated != w.claims[n].member {
 			return fmt.Errorf("claim %d is annotated %q and holds %q", n, w.claims[n].annotated, w.claims[n].member)
 		}
 	}
+
 	return nil
 }
 
@@ -114,11 +118,14 @@ func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error)
 	rng := rand.New(rand.NewPCG(seed, 7))
 	sizes := []int32{1, 3, 3, 5, 5, 7, 11}
 	w := newWorld(rng, Spec{Name: "db", Replicas: sizes[rng.IntN(len(sizes))], KeepVolumes: rng.IntN(4) == 0})
-	w.delays, w.verbose, w.tally = true, story, into
+	w.delays = true
+	w.verbose = story
+	w.tally = into
 	into.worlds++
 	if rng.IntN(3) > 0 {
 		w.startCluster()
 	}
+
 	turns, hurry := 15+rng.IntN(30), 3+rng.IntN(8)
 	for range turns {
 		w.tick()
@@ -133,6 +140,7 @@ func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error)
 			return w, fmt.Errorf("broken: %v", w.violations)
 		}
 	}
+
 	w.heal()
 	if err := w.runUntilDone(); err != nil {
 		return w, err
@@ -147,6 +155,7 @@ func runWorlds(first uint64, n int) (sum *tally, failed []uint64) {
 	var next atomic.Uint64
 	var working sync.WaitGroup
 	var stop atomic.Bool
+
 	for range runtime.GOMAXPROCS(0) {
 		working.Go(func() {
 			own, all := newTally(), faults()
@@ -162,11 +171,14 @@ func runWorlds(first uint64, n int) (sum *tally, failed []uint64) {
 					mu.Unlock()
 				}
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			sum.add(own)
 		})
 	}
+
 	working.Wait()
 	slices.Sort(failed)
 	return sum, failed
@@ -177,36 +189,48 @@ func TestRandomWorlds(t *testing.T) {
 	if first == 0 {
 		first = uint64(time.Now().UnixNano()) % 1_000_000_000
 	}
+
 	n := *worlds
 	if testing.Short() {
 		n = 1000
 	}
+
 	// The worlds have little live memory and produce much garbage.
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
+
 	began := time.Now()
 	sum, failed := runWorlds(first, n)
 	if len(failed) > 0 {
 		w, err := runWorld(failed[0], faults(), newTally(), true)
 		t.Fatalf("seed=%d: %v\n%s\n(again with -plan.seed %d -plan.worlds 1)", failed[0], err, w.recentLog(), failed[0])
 	}
+
 	t.Logf("seed=%d: %d worlds, %d turns in %.0f s", first, sum.worlds, sum.turns, time.Since(began).Seconds())
 	if n < 1000 {
 		return // too few worlds to cover every fault and step
 	}
+
 	for _, f := range faults() {
 		if sum.faults[f.name] == 0 {
 			t.Errorf("no world had the fault: %s", f.name)
 		}
 	}
+
 	for _, a := range []Action{
-		None{}, Wait{}, ApplyObjects{}, ScaleStatefulSet{}, SetMinAvailable{}, PatchStatus{}, BootstrapCluster{}, ChangeMembership{}, TransferLeadership{},
-		OpenToClients{}, AnnotateClaim{}, SetClaimOwner{}, EvictPod{}, DeletePod{}, DeleteClaim{}, ExpandClaim{}, RecreateStatefulSet{},
+		None{}, Wait{}, ApplyObjects{}, ScaleStatefulSet{}, SetMinAvailable{}, PatchStatus{}, BootstrapCluster{},
+		ChangeMembership{}, TransferLeadership{},
+		OpenToClients{}, AnnotateClaim{}, SetClaimOwner{}, EvictPod{}, DeletePod{}, DeleteClaim{}, ExpandClaim{},
+		RecreateStatefulSet{},
 	} {
 		if k := (Step{Action: a}).Kind(); sum.kinds[k] == 0 {
 			t.Errorf("no world needed the step %s; there were %v", k, slices.Sorted(maps.Keys(sum.kinds)))
 		}
 	}
-	for _, e := range []string{api.EventMemberAdded, api.EventMemberPromoted, api.EventMemberRemoved, api.EventMemberReplaced, api.EventLeadershipTransferred, api.EventPodRolled, api.EventVolumeExpanded} {
+
+	for _, e := range []string{
+		api.EventMemberAdded, api.EventMemberPromoted, api.EventMemberRemoved, api.EventMemberReplaced,
+		api.EventLeadershipTransferred, api.EventPodRolled, api.EventVolumeExpanded,
+	} {
 		if sum.events[e] == 0 {
 			t.Errorf("no world recorded the event %s", e)
 		}
@@ -220,6 +244,7 @@ func TestElevenMembersShrinkByOrdinalNotByListPosition(t *testing.T) {
 	for _, c := range w.claims[:9] {
 		stay[c.member] = true
 	}
+
 	w.want.Replicas = 9
 	w.requireDone(t)
 	for _, id := range w.currentGroup().membership.Voters() {
@@ -238,9 +263,11 @@ func TestStalledAfterDeadline(t *testing.T) {
 		w.tick()
 		w.operate(false)
 	}
+
 	if s := w.operate(false); s.Stalled != api.ReasonDeadlineExceeded {
 		t.Fatalf("after the deadline: %s", s)
 	}
+
 	w.template("good", false)
 	w.requireDone(t)
 }

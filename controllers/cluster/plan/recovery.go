@@ -14,12 +14,13 @@ import (
 
 // A recovery from a lost quorum has these fences:
 //
-//   - The disks that answer cannot form a quorum, and the facts are the same in two observations several elections apart.
+//   - The disks that answer cannot form a quorum, and the facts are the same in two observations several elections
+//     apart.
 //   - The survivor has the newest log of all usable disks, and a person has confirmed a plan for exactly these facts.
-//   - All Pods are gone before the survivor's volume is changed. The survivor gets a new cluster ID, so old members and new ones
-//     reject each other forever.
-//   - No Pod starts again before its template names the old cluster as abandoned. Otherwise old members that return could form
-//     their old quorum behind the same Service.
+//   - All Pods are gone before the survivor's volume is changed. The survivor gets a new cluster ID, so old members and
+//     new ones reject each other forever.
+//   - No Pod starts again before its template names the old cluster as abandoned. Otherwise old members that return
+//     could form their old quorum behind the same Service.
 //
 // Each step follows from status.recovery and the observation, so the operator can be interrupted at any time.
 
@@ -34,13 +35,15 @@ func requestsRecovery(want Spec, seen Observation) bool {
 	return !slices.Contains(seen.Persisted.AbandonedClusters, string(want.Recovery.ClusterID))
 }
 
-// proposeRecovery answers spec.recovery while there is no quorum: with a refusal, with a plan, or by beginning a confirmed one.
+// proposeRecovery answers spec.recovery while there is no quorum: with a refusal, with a plan, or by beginning a
+// confirmed one.
 func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	s := Step{Action: None{}, Reason: api.ReasonRecoveryPlanned, Stalled: api.ReasonQuorumLost}
 	status := seen.Persisted.Recovery
 	planned := status != nil && status.Phase == api.PhasePlanned
 	if refusal := checkRecovery(want, seen); refusal != "" {
-		s.Reason, s.Message = api.ReasonRecoveryRefused, fmt.Sprintf("spec.recovery is refused: %s; members: %s", refusal, describeVolumes(want, seen))
+		s.Reason = api.ReasonRecoveryRefused
+		s.Message = fmt.Sprintf("spec.recovery is refused: %s; members: %s", refusal, describeVolumes(want, seen))
 		if planned {
 			s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
 		}
@@ -48,7 +51,9 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	}
 
 	p := recoveryPlan(want, seen, now)
-	s.Message = fmt.Sprintf("the quorum is lost; read the plan in status.recovery, and set spec.recovery.confirm to %q to perform it; %s", p.Plan, p.MayBeLost)
+	s.Message = fmt.Sprintf(
+		"the quorum is lost; read the plan in status.recovery, and set spec.recovery.confirm to %q to perform it; %s",
+		p.Plan, p.MayBeLost)
 	if !planned || status.Plan != p.Plan {
 		s.Action = PatchStatus{Recovery: p}
 		return s
@@ -57,7 +62,8 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 		return s
 	}
 	if want.Recovery.Confirm != p.Plan {
-		s.Message = "spec.recovery.confirm is not the current plan, because the facts have changed or it is mistyped: " + s.Message
+		s.Message = "spec.recovery.confirm is not the current plan, " +
+			"because the facts have changed or it is mistyped: " + s.Message
 		return s
 	}
 
@@ -70,7 +76,12 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 
 	running := status.DeepCopy()
 	running.Phase = api.PhaseRunning
-	return Step{Action: PatchStatus{Recovery: running}, Reason: api.ReasonRecovering, Operation: api.OperationRecover, Message: "beginning the confirmed recovery " + p.Plan}
+	return Step{
+		Action:    PatchStatus{Recovery: running},
+		Reason:    api.ReasonRecovering,
+		Operation: api.OperationRecover,
+		Message:   "beginning the confirmed recovery " + p.Plan,
+	}
 }
 
 // checkRecovery returns why spec.recovery must not be performed; empty if it may.
@@ -81,10 +92,14 @@ func checkRecovery(want Spec, seen Observation) string {
 	case string(r.ClusterID) != seen.Persisted.ClusterID:
 		return fmt.Sprintf("it names cluster %s, but status.clusterID is %s", r.ClusterID, seen.Persisted.ClusterID)
 	case m == nil || !seen.isMember(survivor):
-		return fmt.Sprintf("%s does not answer with data of this cluster: choose a survivor that does, or restore a backup", r.Survivor)
+		return fmt.Sprintf(
+			"%s does not answer with data of this cluster: choose a survivor that does, or restore a backup",
+			r.Survivor)
 	case haveQuorumOfData(seen, m.Voters()) && haveQuorumOfData(seen, m.OldVoters()):
-		return "a majority of the voters still has its data, and can elect a leader without losing any: check their logs and the network between them"
+		return "a majority of the voters still has its data, and can elect a leader without losing any: " +
+			"check their logs and the network between them"
 	}
+
 	return cmp.Or(checkSurvivor(seen, survivor), checkOthers(seen, survivor), checkAbandon(want, m, survivor))
 }
 
@@ -96,10 +111,12 @@ func checkSurvivor(seen Observation, survivor Pod) string {
 	case unusable(survivor.Report) != "":
 		return fmt.Sprintf("%s cannot be the survivor, because %s", survivor.Name, unusable(survivor.Report))
 	case survivor.Terminating || claim.Terminating || claim.Name == "":
-		return fmt.Sprintf("the Pod or the volume claim of %s is being deleted: a claim that is being deleted disappears when its Pod stops, so copy the volume first", survivor.Name)
+		return fmt.Sprintf("the Pod or the volume claim of %s is being deleted: "+
+			"a claim that is being deleted disappears when its Pod stops, so copy the volume first", survivor.Name)
 	case disk != nil && (disk.Low || disk.Out):
 		return fmt.Sprintf("the volume of %s is too full: raise storage.size first", survivor.Name)
 	}
+
 	return ""
 }
 
@@ -107,10 +124,12 @@ func checkSurvivor(seen Observation, survivor Pod) string {
 func checkOthers(seen Observation, survivor Pod) string {
 	for _, p := range seen.Pods {
 		if p.Report == nil && p.Ready && !p.Terminating {
-			return fmt.Sprintf("%s does not answer the operator, but Kubernetes reports it as ready, so it may serve clients with a quorum: stop it, or wait until it is no longer ready", p.Name)
+			return fmt.Sprintf("%s does not answer the operator, but Kubernetes reports it as ready, "+
+				"so it may serve clients with a quorum: stop it, or wait until it is no longer ready", p.Name)
 		}
 		if seen.isMember(p) && unusable(p.Report) == "" && compareLogs(p.Report, survivor.Report) > 0 {
-			return fmt.Sprintf("%s has a newer log than %s: choose the member with the highest lastTerm and, among equals, the highest lastIndex", p.Name, survivor.Name)
+			return fmt.Sprintf("%s has a newer log than %s: choose the member with the highest lastTerm and, "+
+				"among equals, the highest lastIndex", p.Name, survivor.Name)
 		}
 	}
 	return ""
@@ -188,8 +207,8 @@ func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatu
 	return p
 }
 
-// planHash returns the value that confirms a plan. It covers the cluster, the members with the survivor first, and the end of
-// every log that answers. It does not cover terms and boots, which change while nothing is written.
+// planHash returns the value that confirms a plan. It covers the cluster, the members with the survivor first, and the
+// end of every log that answers. It does not cover terms and boots, which change while nothing is written.
 func planHash(seen Observation, members []string) string {
 	facts := []any{seen.Persisted.ClusterID}
 	for _, name := range members {
@@ -204,7 +223,8 @@ func planHash(seen Observation, members []string) string {
 
 // describeLoss returns which writes a recovery loses, and which members are known to have had some of them.
 func describeLoss(seen Observation, survivor Pod, members []string) string {
-	text := fmt.Sprintf("writes after entry %d of the log of %s are lost, even if they were acknowledged", survivor.Report.Last, survivor.Name)
+	text := fmt.Sprintf("writes after entry %d of the log of %s are lost, even if they were acknowledged",
+		survivor.Report.Last, survivor.Name)
 	for _, name := range members {
 		last := seen.LastReports[name]
 		if last.Status != nil && compareLogs(last.Status, survivor.Report) > 0 {
@@ -233,7 +253,11 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	s := Step{Reason: api.ReasonRecovering, Operation: api.OperationRecover, Message: "recovering from the volume of " + status.Survivor}
+	s := Step{
+		Reason:    api.ReasonRecovering,
+		Operation: api.OperationRecover,
+		Message:   "recovering from the volume of " + status.Survivor,
+	}
 	switch status.Phase {
 	case api.PhaseRunning:
 		return runRecovery(want, seen, s), true
@@ -241,12 +265,14 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 		return finishRecovery(want, seen, s), true
 	}
 
-	s.Action, s.Operation, s.Message = PatchStatus{Recovery: &api.RecoveryStatus{}}, "", "dropping the plan of a recovery that is not needed or not requested"
+	s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
+	s.Operation = ""
+	s.Message = "dropping the plan of a recovery that is not needed or not requested"
 	return s, seen.Available() || !requestsRecovery(want, seen)
 }
 
-// runRecovery stops the Pods and runs the Job. The spec can cancel it only until the Job exists: a survivor that is half changed starts
-// in neither cluster.
+// runRecovery stops the Pods and runs the Job. The spec can cancel it only until the Job exists: a survivor that is
+// half changed starts in neither cluster.
 func runRecovery(want Spec, seen Observation, s Step) Step {
 	status, j := seen.Persisted.Recovery, seen.Job
 	withdrawn := want.Recovery == nil || want.Recovery.Confirm != status.Plan || seen.Available()
@@ -257,7 +283,9 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 
 	switch {
 	case !hasJob && canceled:
-		s.Action, s.Message = PatchStatus{Recovery: &api.RecoveryStatus{}}, "the recovery is canceled: it is no longer confirmed, a quorum answers, or the survivor's claim is deleted"
+		s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
+		s.Message = "the recovery is canceled: it is no longer confirmed, a quorum answers, " +
+			"or the survivor's claim is deleted"
 		return s
 	case j != nil && j.Failed && volumeGone:
 		return deleteJob(j, s)
@@ -274,18 +302,20 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	}
 	if j.Failed {
 		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
-		s.Message = fmt.Sprintf("the recovery has failed: %s; correct that and delete Job %s to try again; to give up the data of %s instead, delete its volume claim", j.Problem, j.Name, status.Survivor)
+		s.Message = fmt.Sprintf("the recovery has failed: %s; correct that and delete Job %s to try again; "+
+			"to give up the data of %s instead, delete its volume claim", j.Problem, j.Name, status.Survivor)
 		return s
 	}
 
 	starting := status.DeepCopy()
 	starting.Phase = api.PhaseStarting
-	s.Action, s.Message = PatchStatus{Recovery: starting}, fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, seen.Persisted.ClusterID)
+	s.Action = PatchStatus{Recovery: starting}
+	s.Message = fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, seen.Persisted.ClusterID)
 	return s
 }
 
-// adoptAbandonedClusters puts the abandoned clusters back into a status that was lost. It precedes applyObjects, which would remove
-// them from the Pod template.
+// adoptAbandonedClusters puts the abandoned clusters back into a status that was lost. It precedes applyObjects, which
+// would remove them from the Pod template.
 func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 	var ids []string
 	if seen.StatefulSet != nil {
@@ -302,8 +332,10 @@ func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 	}
 
 	return Step{
-		Action: PatchStatus{AbandonedClusters: ids}, Reason: api.ReasonForming, Operation: api.OperationBootstrap,
-		Message: "earlier recoveries have abandoned the clusters " + strings.Join(ids, ", "),
+		Action:    PatchStatus{AbandonedClusters: ids},
+		Reason:    api.ReasonForming,
+		Operation: api.OperationBootstrap,
+		Message:   "earlier recoveries have abandoned the clusters " + strings.Join(ids, ", "),
 	}, true
 }
 
@@ -321,6 +353,7 @@ func finishRecovery(want Spec, seen Observation, s Step) Step {
 	done := status.DeepCopy()
 	done.Phase = api.PhaseComplete
 	s.Action, s.Event = PatchStatus{Recovery: done}, api.EventRecovered
-	s.Message = fmt.Sprintf("%s is the first member of the recovered cluster %s; %s", status.Survivor, status.NewClusterID, status.MayBeLost)
+	s.Message = fmt.Sprintf("%s is the first member of the recovered cluster %s; %s",
+		status.Survivor, status.NewClusterID, status.MayBeLost)
 	return s
 }

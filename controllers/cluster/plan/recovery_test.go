@@ -20,12 +20,24 @@ type recoveryCase struct {
 // newRecoveryCase returns a valid request. Only db-0 and db-1 answer, and the survivor db-1 has the newer log.
 func newRecoveryCase() *recoveryCase {
 	c := &recoveryCase{
-		want: Spec{Name: "db", Replicas: 5, ElectionTimeout: time.Second, Recovery: &api.RecoverySpec{
-			ClusterID: "old", Survivor: "db-1", Abandon: []api.ObjectName{"db-4", "db-0", "db-2", "db-3"},
-		}},
-		seen: Observation{Persisted: PersistedState{ClusterID: "old", Initialized: true}, StatefulSet: &StatefulSet{Replicas: 5, Revision: "r"}, MinAvailable: new(int32(3))},
-		now:  time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
+		want: Spec{
+			Name:            "db",
+			Replicas:        5,
+			ElectionTimeout: time.Second,
+			Recovery: &api.RecoverySpec{
+				ClusterID: "old",
+				Survivor:  "db-1",
+				Abandon:   []api.ObjectName{"db-4", "db-0", "db-2", "db-3"},
+			},
+		},
+		seen: Observation{
+			Persisted:    PersistedState{ClusterID: "old", Initialized: true},
+			StatefulSet:  &StatefulSet{Replicas: 5, Revision: "r"},
+			MinAvailable: new(int32(3)),
+		},
+		now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
 	}
+
 	m := &admin.Membership{Index: 3, Committed: true}
 	for n := range c.want.Replicas {
 		name := c.want.Pod(n)
@@ -33,9 +45,19 @@ func newRecoveryCase() *recoveryCase {
 		c.seen.Pods = append(c.seen.Pods, Pod{Name: name, Revision: "r"})
 		c.seen.Claims = append(c.seen.Claims, Claim{Name: "data-" + name, Pod: name})
 	}
+
 	for n := range 2 {
-		c.seen.Pods[n].Report = &admin.Status{MemberID: fmt.Sprint("m", n), ClusterID: "old", State: admin.StateJoined, Term: 4, LastTerm: 4, Last: uint64(10 + n), Membership: m}
+		c.seen.Pods[n].Report = &admin.Status{
+			MemberID:   fmt.Sprint("m", n),
+			ClusterID:  "old",
+			State:      admin.StateJoined,
+			Term:       4,
+			LastTerm:   4,
+			Last:       uint64(10 + n),
+			Membership: m,
+		}
 	}
+
 	return c
 }
 
@@ -65,21 +87,29 @@ func recoveryIn(t *testing.T, phase api.Phase) *recoveryCase {
 	t.Helper()
 	c := newRecoveryCase()
 	c.want.Recovery.Confirm = c.persist(t, api.PhasePlanned).Plan
-	if c.now = c.now.Add(4 * time.Second); phase == api.PhasePlanned {
+	c.now = c.now.Add(4 * time.Second)
+	if phase == api.PhasePlanned {
 		return c
 	}
-	if c.persist(t, api.PhaseRunning).NewClusterID = "new"; phase == api.PhaseRunning {
+
+	c.persist(t, api.PhaseRunning).NewClusterID = "new"
+	if phase == api.PhaseRunning {
 		return c
 	}
+
 	c.stop(&Job{Key: "new", Succeeded: true})
 	c.persist(t, api.PhaseStarting)
-	c.seen.Persisted.ClusterID, c.seen.Persisted.AbandonedClusters, c.seen.StatefulSet.AbandonedClusters = "new", []string{"old"}, []string{"old"}
+	c.seen.Persisted.ClusterID = "new"
+	c.seen.Persisted.AbandonedClusters = []string{"old"}
+	c.seen.StatefulSet.AbandonedClusters = []string{"old"}
 	return c
 }
 
 // stop removes all Pods, and sets the Job, which the status has recorded if it is the recovery's.
 func (c *recoveryCase) stop(j *Job) {
-	c.seen.StatefulSet.Replicas, c.seen.Pods, c.seen.Job = 0, nil, j
+	c.seen.StatefulSet.Replicas = 0
+	c.seen.Pods = nil
+	c.seen.Job = j
 	c.seen.Persisted.Recovery.JobCreated = j != nil && !j.Foreign && j.Key == "new"
 }
 
@@ -104,8 +134,16 @@ func TestRecoveryRefusals(t *testing.T) {
 		{"full disk", "too full", func(c *recoveryCase) { c.report(1).Disk = &admin.Disk{Low: true} }},
 		{"a longer log", "db-0 has a newer log", func(c *recoveryCase) { c.report(0).Last = 12 }},
 		{"a shorter log of a later term", "db-0 has a newer log", func(c *recoveryCase) { c.report(0).LastTerm = 5 }},
-		{"a member not abandoned", "set abandon to [db-0, db-2, db-3, db-4]", func(c *recoveryCase) { c.want.Recovery.Abandon = c.want.Recovery.Abandon[1:] }},
-		{"the survivor abandoned", "set abandon to", func(c *recoveryCase) { c.want.Recovery.Abandon = append(c.want.Recovery.Abandon, "db-1") }},
+		{
+			"a member not abandoned",
+			"set abandon to [db-0, db-2, db-3, db-4]",
+			func(c *recoveryCase) { c.want.Recovery.Abandon = c.want.Recovery.Abandon[1:] },
+		},
+		{
+			"the survivor abandoned",
+			"set abandon to",
+			func(c *recoveryCase) { c.want.Recovery.Abandon = append(c.want.Recovery.Abandon, "db-1") },
+		},
 	} {
 		t.Run(r.name, func(t *testing.T) {
 			c := recoveryIn(t, api.PhasePlanned)
@@ -115,7 +153,8 @@ func TestRecoveryRefusals(t *testing.T) {
 				t.Errorf("the confirmed plan is not dropped: %s", s)
 			}
 			c.seen.Persisted.Recovery = nil
-			if s := c.next(); !s.Done() || s.Reason != api.ReasonRecoveryRefused || !strings.Contains(s.Message, r.message) {
+			if s := c.next(); !s.Done() || s.Reason != api.ReasonRecoveryRefused ||
+				!strings.Contains(s.Message, r.message) {
 				t.Errorf("the step is %s, want a refusal with %q", s, r.message)
 			}
 		})
@@ -136,7 +175,9 @@ func TestRecoveryHash(t *testing.T) {
 		{"a newer log that is unusable", true, func(c *recoveryCase) { c.report(0).Last, c.report(0).Lost = 20, 1 }},
 		{"a majority of only the new voters", true, func(c *recoveryCase) {
 			m := c.report(0).Membership.Members
-			m[2].Suffrage, m[3].Suffrage, m[4].Suffrage = admin.SuffrageOutgoing, admin.SuffrageOutgoing, admin.SuffrageOutgoing
+			for _, i := range []int{2, 3, 4} {
+				m[i].Suffrage = admin.SuffrageOutgoing
+			}
 			c.report(1).Last++
 		}},
 		{"an election", false, func(c *recoveryCase) { c.report(0).Term = 9 }},
@@ -147,7 +188,8 @@ func TestRecoveryHash(t *testing.T) {
 	} {
 		t.Run(r.name, func(t *testing.T) {
 			c := recoveryIn(t, api.PhasePlanned)
-			if r.change(c); !r.changes {
+			r.change(c)
+			if !r.changes {
 				c.persist(t, api.PhaseRunning)
 				return
 			}
@@ -162,15 +204,24 @@ func TestRecoveryHash(t *testing.T) {
 
 func TestRecoveryNamesLostEntries(t *testing.T) {
 	c := newRecoveryCase()
-	c.seen.LastReports = map[string]LastReport{"db-2": {&admin.Status{LastTerm: 4, Last: 15}, c.now}, "db-3": {&admin.Status{LastTerm: 3, Last: 99}, c.now}}
-	if got := c.persist(t, api.PhasePlanned).MayBeLost; !strings.Contains(got, "after entry 11") || !strings.HasSuffix(got, "db-2 had entries up to 15") {
+	c.seen.LastReports = map[string]LastReport{
+		"db-2": {&admin.Status{LastTerm: 4, Last: 15}, c.now},
+		"db-3": {&admin.Status{LastTerm: 3, Last: 99}, c.now},
+	}
+	got := c.persist(t, api.PhasePlanned).MayBeLost
+	if !strings.Contains(got, "after entry 11") || !strings.HasSuffix(got, "db-2 had entries up to 15") {
 		t.Errorf("mayBeLost is %q", got)
 	}
 }
 
 // TestRecoverySteps checks the next step in each phase. want is the beginning of its text.
 func TestRecoverySteps(t *testing.T) {
-	const planned, running, starting = api.PhasePlanned, api.PhaseRunning, api.PhaseStarting
+	const (
+		planned  = api.PhasePlanned
+		running  = api.PhaseRunning
+		starting = api.PhaseStarting
+	)
+
 	const dropped = "PatchStatus recovery= "
 	withdraw := func(c *recoveryCase) { c.want.Recovery = nil }
 	for _, r := range []struct {
@@ -182,45 +233,117 @@ func TestRecoverySteps(t *testing.T) {
 		{planned, "not confirmed", "None", func(c *recoveryCase) { c.want.Recovery.Confirm = "" }},
 		{planned, "mistyped", "None", func(c *recoveryCase) { c.want.Recovery.Confirm += "0" }},
 		{planned, "too soon", "Wait", func(c *recoveryCase) { c.now = c.now.Add(-time.Millisecond) }},
-		{planned, "too soon for slow elections", "Wait", func(c *recoveryCase) { c.want.ElectionTimeout = 2 * time.Second }},
+		{
+			planned,
+			"too soon for slow elections",
+			"Wait",
+			func(c *recoveryCase) { c.want.ElectionTimeout = 2 * time.Second },
+		},
 		{planned, "paused", "None", func(c *recoveryCase) { c.want.Paused = true }},
 		{planned, "withdrawn", dropped, withdraw},
 		{planned, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
 
 		{running, "Pods run", "ScaleStatefulSet replicas=0", func(*recoveryCase) {}},
 		{running, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
-		{running, "a quorum answers beside a foreign Job", dropped, func(c *recoveryCase) { c.report(0).Quorate, c.seen.Job = true, &Job{Foreign: true} }},
+		{running, "a quorum answers beside a foreign Job", dropped, func(c *recoveryCase) {
+			c.report(0).Quorate = true
+			c.seen.Job = &Job{Foreign: true}
+		}},
 		{running, "withdrawn", dropped, withdraw},
-		{running, "withdrawn beside a foreign Job", dropped, func(c *recoveryCase) { c.stop(&Job{Foreign: true}); withdraw(c) }},
-		{running, "the survivor's claim is terminating", dropped, func(c *recoveryCase) { c.seen.Claims[1].Terminating = true }},
+		{
+			running,
+			"withdrawn beside a foreign Job",
+			dropped,
+			func(c *recoveryCase) { c.stop(&Job{Foreign: true}); withdraw(c) },
+		},
+		{
+			running,
+			"the survivor's claim is terminating",
+			dropped,
+			func(c *recoveryCase) { c.seen.Claims[1].Terminating = true },
+		},
 		{running, "the survivor's claim is gone", dropped, func(c *recoveryCase) { c.stop(nil); c.seen.Claims = nil }},
-		{running, "another Pod is left", "Wait", func(c *recoveryCase) { c.stop(nil); c.seen.Pods = []Pod{{Name: "db-4", Terminating: true}} }},
+		{
+			running,
+			"another Pod is left",
+			"Wait",
+			func(c *recoveryCase) { c.stop(nil); c.seen.Pods = []Pod{{Name: "db-4", Terminating: true}} },
+		},
 		{running, "all Pods are gone", "RunJob", func(c *recoveryCase) { c.stop(nil) }},
 		{running, "no StatefulSet", "ApplyObjects replicas=0", func(c *recoveryCase) {
 			c.stop(&Job{Key: "new"})
 			c.seen.StatefulSet, c.seen.Outdated = nil, []string{"StatefulSet"}
 		}},
 		{running, "a foreign Job", "Wait", func(c *recoveryCase) { c.stop(&Job{Key: "new", Foreign: true}) }},
-		{running, "the Job of another recovery", "DeleteJob", func(c *recoveryCase) { c.stop(&Job{Key: "other", Succeeded: true}) }},
-		{running, "withdrawn while the Job runs", "Wait", func(c *recoveryCase) { c.stop(&Job{Key: "new"}); withdraw(c) }},
-		{running, "withdrawn after success", "PatchStatus recovery=Starting", func(c *recoveryCase) { c.stop(&Job{Key: "new", Succeeded: true}); withdraw(c) }},
+		{
+			running,
+			"the Job of another recovery",
+			"DeleteJob",
+			func(c *recoveryCase) { c.stop(&Job{Key: "other", Succeeded: true}) },
+		},
+		{
+			running,
+			"withdrawn while the Job runs",
+			"Wait",
+			func(c *recoveryCase) { c.stop(&Job{Key: "new"}); withdraw(c) },
+		},
+		{
+			running,
+			"withdrawn after success",
+			"PatchStatus recovery=Starting",
+			func(c *recoveryCase) { c.stop(&Job{Key: "new", Succeeded: true}); withdraw(c) },
+		},
 		{running, "scaled up after success", "ScaleStatefulSet replicas=0", func(c *recoveryCase) {
-			c.seen.Job, c.report(1).ClusterID, c.seen.Persisted.Recovery.JobCreated = &Job{Key: "new", Succeeded: true}, "new", true
+			c.seen.Job = &Job{Key: "new", Succeeded: true}
+			c.report(1).ClusterID = "new"
+			c.seen.Persisted.Recovery.JobCreated = true
 		}},
 		{running, "failed", "None", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}) }},
-		{running, "withdrawn after a failure", "None", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); withdraw(c) }},
-		{running, "withdrawn, and the failed Job deleted", "RunJob", func(c *recoveryCase) { c.stop(&Job{Key: "new"}); c.seen.Job = nil; withdraw(c) }},
-		{running, "the survivor given up after a failure", "DeleteJob", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); c.seen.Claims[1].Terminating = true }},
-		{running, "the Job has appeared", "PatchStatus recovery=Running", func(c *recoveryCase) { c.stop(nil); c.seen.Job = &Job{Key: "new"} }},
+		{
+			running,
+			"withdrawn after a failure",
+			"None",
+			func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); withdraw(c) },
+		},
+		{
+			running,
+			"withdrawn, and the failed Job deleted",
+			"RunJob",
+			func(c *recoveryCase) { c.stop(&Job{Key: "new"}); c.seen.Job = nil; withdraw(c) },
+		},
+		{
+			running,
+			"the survivor given up after a failure",
+			"DeleteJob",
+			func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); c.seen.Claims[1].Terminating = true },
+		},
+		{
+			running,
+			"the Job has appeared",
+			"PatchStatus recovery=Running",
+			func(c *recoveryCase) { c.stop(nil); c.seen.Job = &Job{Key: "new"} },
+		},
 
 		{starting, "the Job exists", "DeleteJob", func(*recoveryCase) {}},
 		{starting, "the Job is terminating", "Wait", func(c *recoveryCase) { c.seen.Job.Terminating = true }},
-		{starting, "an old template", "Wait", func(c *recoveryCase) { c.seen.Job, c.seen.StatefulSet.AbandonedClusters = nil, nil }},
-		{starting, "a template that is not observed", "Wait", func(c *recoveryCase) { c.seen.Job, c.seen.StatefulSet.Revision = nil, "" }},
+		{starting, "an old template", "Wait", func(c *recoveryCase) {
+			c.seen.Job = nil
+			c.seen.StatefulSet.AbandonedClusters = nil
+		}},
+		{starting, "a template that is not observed", "Wait", func(c *recoveryCase) {
+			c.seen.Job = nil
+			c.seen.StatefulSet.Revision = ""
+		}},
 		{starting, "the Job is gone", "ScaleStatefulSet replicas=5", func(c *recoveryCase) { c.seen.Job = nil }},
 		{starting, "withdrawn", "ScaleStatefulSet replicas=5", func(c *recoveryCase) { c.seen.Job = nil; withdraw(c) }},
-		{starting, "a survivor beyond replicas", "ScaleStatefulSet replicas=2", func(c *recoveryCase) { c.seen.Job, c.want.Replicas = nil, 1 }},
-		{starting, "started", "PatchStatus recovery=Complete", func(c *recoveryCase) { c.seen.Job, c.seen.StatefulSet.Replicas = nil, 5 }},
+		{starting, "a survivor beyond replicas", "ScaleStatefulSet replicas=2", func(c *recoveryCase) {
+			c.seen.Job = nil
+			c.want.Replicas = 1
+		}},
+		{starting, "started", "PatchStatus recovery=Complete", func(c *recoveryCase) {
+			c.seen.Job = nil
+			c.seen.StatefulSet.Replicas = 5
+		}},
 	} {
 		t.Run(string(r.phase)+"/"+r.name, func(t *testing.T) {
 			c := recoveryIn(t, r.phase)
@@ -242,11 +365,15 @@ func TestRecoveryIsPerformedOnce(t *testing.T) {
 	}
 }
 
-// TestAbandonedClustersOutliveTheStatus checks that a lost status gets them back before the Pod template is applied without them.
+// TestAbandonedClustersOutliveTheStatus checks that a lost status gets them back before the Pod template is applied
+// without them.
 func TestAbandonedClustersOutliveTheStatus(t *testing.T) {
 	for name, keep := range map[string]func(*Observation){
 		"in the StatefulSet": func(o *Observation) { o.StatefulSet.AbandonedClusters = []string{"older"} },
-		"in a claim":         func(o *Observation) { o.StatefulSet, o.Claims[1].AbandonedClusters = nil, []string{"older"} },
+		"in a claim": func(o *Observation) {
+			o.StatefulSet = nil
+			o.Claims[1].AbandonedClusters = []string{"older"}
+		},
 	} {
 		c := newRecoveryCase()
 		c.seen.Persisted, c.seen.Outdated = PersistedState{}, []string{"StatefulSet"}

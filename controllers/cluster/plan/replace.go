@@ -15,19 +15,25 @@ func replaceMember(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	if !seen.Persisted.Initialized || !member || !want.isDesired(e.Name) || !canReplace(seen, leader, e) {
 		return Step{}, false
 	}
+
 	s := Step{
-		Action: ChangeMembership{Leader: leader, Index: m.Index, Remove: []string{e.ID}},
-		Reason: api.ReasonReplacingMember, Operation: api.OperationReplaceMember, Event: api.EventMemberRemoved,
-		Message: fmt.Sprintf("replacing %s as requested by the annotation raftsman.dev/replace-member: removing member %s", e.Name, e.ID),
+		Action:    ChangeMembership{Leader: leader, Index: m.Index, Remove: []string{e.ID}},
+		Reason:    api.ReasonReplacingMember,
+		Operation: api.OperationReplaceMember,
+		Event:     api.EventMemberRemoved,
+		Message: fmt.Sprintf(
+			"replacing %s as requested by the annotation raftsman.dev/replace-member: removing member %s",
+			e.Name, e.ID),
 	}
 	if e.ID == leader.Report.MemberID {
 		return transferLeadership(seen, leader, without(m.Voters(), []string{e.ID}), s), true
 	}
+
 	return s, true
 }
 
-// canReplace reports whether the cluster can do without a member: it does not vote, or at least two others do and all of them
-// are healthy.
+// canReplace reports whether the cluster can do without a member: it does not vote, or at least two others do and all
+// of them are healthy.
 func canReplace(seen Observation, leader Pod, e admin.Member) bool {
 	if !isVoter(e) {
 		return true
@@ -50,9 +56,13 @@ func deleteReplacedMember(want Spec, seen Observation, _ Pod, m *Membership) (St
 		if p.Report != nil && m.has(p.Report.MemberID) {
 			continue // the volume already belongs to the new member
 		}
+
 		return Step{
-			Action: deleteVolumeThenPod(seen, p), Reason: api.ReasonDeletingVolume, Operation: api.OperationReplaceMember,
-			Message: fmt.Sprintf("member %s was removed as requested by the annotation raftsman.dev/replace-member: deleting its volume claim %s, then its Pod", want.ReplaceMember, c.Name),
+			Action:    deleteVolumeThenPod(seen, p),
+			Reason:    api.ReasonDeletingVolume,
+			Operation: api.OperationReplaceMember,
+			Message: fmt.Sprintf("member %s was removed as requested by the annotation "+
+				"raftsman.dev/replace-member: deleting its volume claim %s, then its Pod", want.ReplaceMember, c.Name),
 		}, true
 	}
 	return Step{}, false
@@ -62,7 +72,10 @@ func deleteReplacedMember(want Spec, seen Observation, _ Pod, m *Membership) (St
 func pendingReplacement(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	e, member := m.Find(want.ReplaceMember)
 	return Step{
-		Action: Wait{}, Reason: api.ReasonReplacingMember, Operation: api.OperationReplaceMember,
-		Message: fmt.Sprintf("the annotation raftsman.dev/replace-member requests the replacement of %s, which needs at least two other voters, all of them healthy", e.Name),
+		Action:    Wait{},
+		Reason:    api.ReasonReplacingMember,
+		Operation: api.OperationReplaceMember,
+		Message: fmt.Sprintf("the annotation raftsman.dev/replace-member requests the replacement of %s, "+
+			"which needs at least two other voters, all of them healthy", e.Name),
 	}, member && seen.Persisted.Initialized
 }

@@ -15,10 +15,14 @@ type Restore struct {
 	Digest string
 }
 
-// beginRestore takes the place of requestBootstrap. So a restore begins only when all volumes are empty, and a RaftCluster that is
-// applied again to its old volumes keeps their data.
+// beginRestore takes the place of requestBootstrap. So a restore begins only when all volumes are empty, and a
+// RaftCluster that is applied again to its old volumes keeps their data.
 func beginRestore(want Spec) Step {
-	s := Step{Reason: api.ReasonRestoring, Operation: api.OperationRestore, Message: "all members have empty volumes: restoring spec.restore"}
+	s := Step{
+		Reason:    api.ReasonRestoring,
+		Operation: api.OperationRestore,
+		Message:   "all members have empty volumes: restoring spec.restore",
+	}
 	s.Action = PatchStatus{Restore: &api.RestoreStatus{Phase: api.PhaseRunning}}
 	if want.Restore.Problem != "" {
 		return failedRestore(s, want.Restore.Problem)
@@ -28,12 +32,15 @@ func beginRestore(want Spec) Step {
 
 // failedRestore turns s into a step that waits for a person.
 func failedRestore(s Step, problem string) Step {
-	s.Action, s.Reason, s.Stalled, s.Message = None{}, api.ReasonRestoreFailed, api.ReasonRestoreFailed, "nothing was restored: "+problem
+	s.Action = None{}
+	s.Reason = api.ReasonRestoreFailed
+	s.Stalled = api.ReasonRestoreFailed
+	s.Message = "nothing was restored: " + problem
 	return s
 }
 
-// continueRestore performs a restore that has begun. The restored member is closed to clients. The cluster then grows like a new
-// one, and is restored again if it loses that member before it is initialized.
+// continueRestore performs a restore that has begun. The restored member is closed to clients. The cluster then grows
+// like a new one, and is restored again if it loses that member before it is initialized.
 func continueRestore(want Spec, seen Observation) (Step, bool) {
 	status := seen.Persisted.Restore
 	if !status.InProgress() {
@@ -51,7 +58,8 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 	done := *status
 	done.Phase = api.PhaseComplete
 	s.Action, s.Event = PatchStatus{Restore: &done}, api.EventRestored
-	s.Message = fmt.Sprintf("restored revision %d from %s; the cluster continues at revision %d", done.Revision, done.Source, done.NewRevision)
+	s.Message = fmt.Sprintf("restored revision %d from %s; the cluster continues at revision %d",
+		done.Revision, done.Source, done.NewRevision)
 	return s, true
 }
 
@@ -64,16 +72,29 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 		return failedRestore(s, want.Restore.Problem)
 	}
 
-	run := RunJob{Member: want.Pod(0), Image: seen.Image(want), Key: seen.Persisted.ClusterID + "-" + want.Restore.Digest, Restore: &want.Restore.Spec}
+	run := RunJob{
+		Member:  want.Pod(0),
+		Image:   seen.Image(want),
+		Key:     seen.Persisted.ClusterID + "-" + want.Restore.Digest,
+		Restore: &want.Restore.Spec,
+	}
 	if s, ok := stopForJob(seen, s, run); ok {
 		return s
 	}
 
 	j := seen.Job
 	if j.Failed {
-		return failedRestore(s, fmt.Sprintf("%s; to try again, change spec.restore or delete Job %s", j.Problem, j.Name))
+		return failedRestore(s, fmt.Sprintf("%s; to try again, change spec.restore or delete Job %s",
+			j.Problem, j.Name))
 	}
-	s.Action = PatchStatus{Restore: &api.RestoreStatus{Phase: api.PhaseStarting, Source: j.Result.Location, Revision: j.Result.Revision, NewRevision: j.Result.NewRevision}}
+	s.Action = PatchStatus{
+		Restore: &api.RestoreStatus{
+			Phase:       api.PhaseStarting,
+			Source:      j.Result.Location,
+			Revision:    j.Result.Revision,
+			NewRevision: j.Result.NewRevision,
+		},
+	}
 	return s
 }
 
@@ -84,7 +105,8 @@ func describeRestore(status *api.RestoreStatus, step Step) {
 	}
 	switch {
 	case status.Phase == api.PhaseSkipped:
-		status.Message = "nothing was restored, because the volumes already hold a cluster: to give up its data, delete the RaftCluster and its volume claims, and apply it again"
+		status.Message = "nothing was restored, because the volumes already hold a cluster: " +
+			"to give up its data, delete the RaftCluster and its volume claims, and apply it again"
 	case step.Reason == api.ReasonRestoreFailed:
 		status.Message = step.Message
 	default:

@@ -24,10 +24,16 @@ func TestRestoreJobs(t *testing.T) {
 		{"succeeded for another cluster", "DeleteJob", &Job{Key: "b-new", Succeeded: true}},
 	} {
 		seen := Observation{
-			Persisted:   PersistedState{ClusterID: "c", BootstrapMember: "m", Restore: &api.RestoreStatus{Phase: api.PhaseRunning}},
-			StatefulSet: &StatefulSet{Revision: "r"}, Job: r.job,
+			Persisted: PersistedState{
+				ClusterID:       "c",
+				BootstrapMember: "m",
+				Restore:         &api.RestoreStatus{Phase: api.PhaseRunning},
+			},
+			StatefulSet: &StatefulSet{Revision: "r"},
+			Job:         r.job,
 		}
-		if s := Next(Spec{Name: "db", Replicas: 3, Restore: &Restore{Digest: "new"}}, seen, time.Time{}).String(); !strings.HasPrefix(s, r.want) {
+		s := Next(Spec{Name: "db", Replicas: 3, Restore: &Restore{Digest: "new"}}, seen, time.Time{}).String()
+		if !strings.HasPrefix(s, r.want) {
 			t.Errorf("%s: the step is %q, want %q", r.name, s, r.want)
 		}
 	}

@@ -16,14 +16,18 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		return Step{}, false
 	}
 	s := Step{
-		Action: EvictPod{Pod: next, StatefulSet: seen.StatefulSet}, Reason: api.ReasonRollingUpdate, Operation: bootstrapOr(seen, api.OperationRollingUpdate),
-		Event: api.EventPodRolled, Message: fmt.Sprintf("updating Pod %s to the new revision", next.Name),
+		Action:    EvictPod{Pod: next, StatefulSet: seen.StatefulSet},
+		Reason:    api.ReasonRollingUpdate,
+		Operation: bootstrapOr(seen, api.OperationRollingUpdate),
+		Event:     api.EventPodRolled,
+		Message:   fmt.Sprintf("updating Pod %s to the new revision", next.Name),
 	}
 
 	voters := m.Voters()
 	claim, _ := seen.claim(next.Name)
 	if claim.Terminating && len(voters) < 3 {
-		return s.wait("volume claim %s is being deleted, and its data is lost when the Pod stops: too few other members have the data to replace the Pod; set replicas to 3 first", claim.Name)
+		return s.wait("volume claim %s is being deleted, and its data is lost when the Pod stops: "+
+			"too few other members have the data to replace the Pod; set replicas to 3 first", claim.Name)
 	}
 	for _, p := range seen.Pods {
 		serves := !p.Terminating && p.Ready && p.Report != nil && isHealthy(leader, p.Report.MemberID)
@@ -54,6 +58,7 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 	if !seen.Persisted.Initialized || len(voters) < 3 {
 		return Step{}, false
 	}
+
 	for _, p := range seen.Pods {
 		claim, ok := seen.claim(p.Name)
 		if !ok || !claim.Terminating || p.Terminating || !want.isDesired(p.Name) || !seen.isMember(p) {
@@ -64,8 +69,12 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 		}
 
 		s := Step{
-			Action: EvictPod{Pod: p, StatefulSet: seen.StatefulSet}, Reason: api.ReasonReplacingMember, Operation: api.OperationReplaceMember, Event: api.EventPodRolled,
-			Message: fmt.Sprintf("volume claim %s is being deleted: replacing its member while the others are healthy", claim.Name),
+			Action:    EvictPod{Pod: p, StatefulSet: seen.StatefulSet},
+			Reason:    api.ReasonReplacingMember,
+			Operation: api.OperationReplaceMember,
+			Event:     api.EventPodRolled,
+			Message: fmt.Sprintf(
+				"volume claim %s is being deleted: replacing its member while the others are healthy", claim.Name),
 		}
 		if need := budgetFor(m); *seen.MinAvailable > need {
 			// It was raised for voters that have not joined yet, and would always refuse the eviction.
@@ -75,6 +84,7 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 		}
 		return s, !s.Waiting()
 	}
+
 	return Step{}, false
 }
 
@@ -107,8 +117,10 @@ func (o Observation) claimDeletion(pod string) string {
 // awaitMembers waits for desired members that are missing, lag behind or are not ready.
 func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if seen.StatefulSet.Revision == "" {
-		return Step{Reason: api.ReasonRollingUpdate}.wait("waiting for Kubernetes to process the new template of the StatefulSet")
+		return Step{Reason: api.ReasonRollingUpdate}.wait(
+			"waiting for Kubernetes to process the new template of the StatefulSet")
 	}
+
 	s := Step{Reason: api.ReasonMemberUnhealthy}
 	for n := range want.Replicas {
 		p, ok := seen.pod(want.Pod(n))
@@ -126,10 +138,12 @@ func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step,
 		case seen.claimDeletion(p.Name) != "":
 			advice := ""
 			if len(m.Voters()) < 3 {
-				advice = "; too few other members have the data to replace it: do not restart this Pod, and set replicas to 3 first"
+				advice = "; too few other members have the data to replace it: " +
+					"do not restart this Pod, and set replicas to 3 first"
 			}
 			return s.wait("%s%s", seen.claimDeletion(p.Name), advice)
 		}
 	}
+
 	return Step{}, false
 }

@@ -16,8 +16,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// TestScripts runs the scenarios in testdata against a simulated world and compares the steps of the planner. To update the
-// expected output: go test ./controllers/cluster/plan -args -rewrite.
+// TestScripts runs the scenarios in testdata against a simulated world and compares the steps of the planner. To update
+// the expected output: go test ./controllers/cluster/plan -args -rewrite.
 //
 //	world replicas=N seed=N [keep]   a new, empty world
 //	settle [turns=N]                 run until the planner returns None, at most N turns; prints each new step
@@ -51,10 +51,15 @@ func TestScripts(t *testing.T) {
 				seed, replicas := uint64(1), 3
 				d.MaybeScanArgs(t, "seed", &seed)
 				d.MaybeScanArgs(t, "replicas", &replicas)
-				w = newWorld(rand.New(rand.NewPCG(seed, seed)), Spec{Name: "db", Replicas: int32(replicas), KeepVolumes: d.HasArg("keep")})
+				w = newWorld(rand.New(rand.NewPCG(seed, seed)), Spec{
+					Name:        "db",
+					Replicas:    int32(replicas),
+					KeepVolumes: d.HasArg("keep"),
+				})
 				w.verbose = true
 				return ""
 			}
+
 			before := len(w.log)
 			out := w.script(t, d) + strings.Join(w.log[before:], "\n")
 			if len(w.violations) > 0 {
@@ -70,6 +75,7 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	for _, key := range []string{"disk", "pod", "at"} {
 		d.MaybeScanArgs(t, key, &at)
 	}
+
 	switch d.Cmd {
 	case "settle":
 		turns := 200
@@ -119,14 +125,28 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		var cluster string
 		d.ScanArgs(t, "cluster", &cluster)
 		w.claims[at].cluster, w.claims[at].copied = cluster, false
-		w.groups = append(w.groups, &group{id: cluster, membership: &Membership{Index: 1, Committed: true, Members: []admin.Member{{ID: w.claims[at].member, Name: w.names[at], Suffrage: admin.SuffrageVoter}}}})
+		w.groups = append(w.groups, &group{
+			id: cluster,
+			membership: &Membership{
+				Index:     1,
+				Committed: true,
+				Members:   []admin.Member{{ID: w.claims[at].member, Name: w.names[at], Suffrage: admin.SuffrageVoter}},
+			},
+		})
 	case "restore":
 		size := w.want.Storage
 		if w.claims[at] == nil {
 			w.claims[at] = &claimState{uid: w.id("claim")}
 		}
 		c := w.claims[at]
-		*c = claimState{uid: c.uid, annotated: c.annotated, size: size, capacity: size, member: w.id("m"), copied: true}
+		*c = claimState{
+			uid:       c.uid,
+			annotated: c.annotated,
+			size:      size,
+			capacity:  size,
+			member:    w.id("m"),
+			copied:    true,
+		}
 	case "disk":
 		free := int64(0)
 		d.ScanArgs(t, "free", &free)
@@ -148,12 +168,16 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	case "orphan":
 		w.statefulSet.Terminating = true
 	case "recreate":
-		w.persisted, w.serving, w.stale, w.garbageTurns = PersistedState{}, nil, true, 3
+		w.persisted = PersistedState{}
+		w.serving = nil
+		w.stale = true
+		w.garbageTurns = 3
 	case "status":
 		return w.status()
 	default:
 		t.Fatalf("%s: unknown command %s", d.Pos, d.Cmd)
 	}
+
 	return ""
 }
 
@@ -166,7 +190,9 @@ func (w *world) status() string {
 	Describe(s, 1, w.want, seen, step, w.now)
 	w.members = s.Members
 	var b strings.Builder
-	fmt.Fprintf(&b, "pods %d ready %d updated %d voters %d learners %d leader %q version %q\n", s.Replicas, s.ReadyReplicas, s.UpdatedReplicas, s.VotingMembers, s.Learners, s.Leader, s.Version)
+	fmt.Fprintf(&b, "pods %d ready %d updated %d voters %d learners %d leader %q version %q\n",
+		s.Replicas, s.ReadyReplicas, s.UpdatedReplicas, s.VotingMembers, s.Learners, s.Leader, s.Version)
+
 	for _, m := range s.Members {
 		fmt.Fprintf(&b, "%s %s %s ready=%v lag=%s", m.Name, m.ID, m.Role, m.Ready, m.Lag)
 		if m.Disk != "" {
@@ -177,13 +203,20 @@ func (w *world) status() string {
 		}
 		b.WriteString("\n")
 	}
-	for _, kind := range []string{api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded, api.ConditionInitialized, api.ConditionReconciling, api.ConditionStalled} {
+
+	for _, kind := range []string{
+		api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded,
+		api.ConditionInitialized, api.ConditionReconciling, api.ConditionStalled,
+	} {
 		if c := meta.FindStatusCondition(s.Conditions, kind); c != nil {
 			fmt.Fprintf(&b, "%s=%s %s: %s\n", c.Type, c.Status, c.Reason, c.Message)
 		}
 	}
+
 	if s.Operation != nil {
-		fmt.Fprintf(&b, "operation %s %s %s since %s\n", s.Operation.Type, s.Operation.Step, s.Operation.Member, s.Operation.StartedAt.UTC().Format(time.TimeOnly))
+		fmt.Fprintf(&b, "operation %s %s %s since %s\n",
+			s.Operation.Type, s.Operation.Step, s.Operation.Member, s.Operation.StartedAt.UTC().Format(time.TimeOnly))
 	}
+
 	return b.String()
 }

@@ -13,8 +13,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// Describe computes the status from an observation and the step that was planned on it. Of the given status it keeps only the
-// persisted fields. generation is the generation of the observed spec.
+// Describe computes the status from an observation and the step that was planned on it. Of the given status it keeps
+// only the persisted fields. generation is the generation of the observed spec.
 func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, step Step, now time.Time) {
 	status.ObservedGeneration = generation
 	countMembers(status, seen)
@@ -39,7 +39,11 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	describeArchive(status, generation, want, seen, now)
 
 	conditions(status, generation, want, seen, step, now)
-	access := metav1.Condition{Type: api.ConditionAccessControlled, ObservedGeneration: generation, LastTransitionTime: statusTime(now)}
+	access := metav1.Condition{
+		Type:               api.ConditionAccessControlled,
+		ObservedGeneration: generation,
+		LastTransitionTime: statusTime(now),
+	}
 	access.Status, access.Reason, access.Message = accessControl(want, seen)
 	meta.SetStatusCondition(&status.Conditions, access)
 }
@@ -67,32 +71,52 @@ func statusTime(t time.Time) metav1.Time { return metav1.NewTime(t.Truncate(time
 // DescribeUnwatched sets the conditions that depend on an observation to Unknown, because the operator cannot watch the
 // cluster's objects. It reports whether the status has changed. The next Describe reverts it.
 func DescribeUnwatched(status *api.RaftClusterStatus, cause error, now time.Time) (changed bool) {
-	message := fmt.Sprintf("this status is out of date: the operator does not manage the cluster until you grant it the missing permission: %v", cause)
-	kinds := []string{api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded, api.ConditionAccessControlled}
+	message := fmt.Sprintf("this status is out of date: the operator does not manage the cluster until you grant it "+
+		"the missing permission: %v", cause)
+	kinds := []string{
+		api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded,
+		api.ConditionAccessControlled,
+	}
+
 	for _, kind := range kinds {
 		unknown := metav1.Condition{
-			Type: kind, Status: metav1.ConditionUnknown, Reason: api.ReasonNotWatched, Message: message,
-			ObservedGeneration: status.ObservedGeneration, LastTransitionTime: statusTime(now),
+			Type:               kind,
+			Status:             metav1.ConditionUnknown,
+			Reason:             api.ReasonNotWatched,
+			Message:            message,
+			ObservedGeneration: status.ObservedGeneration,
+			LastTransitionTime: statusTime(now),
 		}
 		if meta.SetStatusCondition(&status.Conditions, unknown) {
 			changed = true
 		}
 	}
+
 	return changed
 }
 
-// operation returns the operation of a step. It keeps the start time and the progress of the same operation from the previous
-// status.
+// operation returns the operation of a step. It keeps the start time and the progress of the same operation from the
+// previous status.
 func operation(seen Observation, step Step, now time.Time) *api.Operation {
 	if step.Operation == "" {
 		return nil
 	}
+
 	at := statusTime(now)
-	op := &api.Operation{Type: step.Operation, Step: step.Kind(), Member: step.Member(), StartedAt: at, ProgressedAt: at, Progress: seen.progress()}
+	op := &api.Operation{
+		Type:         step.Operation,
+		Step:         step.Kind(),
+		Member:       step.Member(),
+		StartedAt:    at,
+		ProgressedAt: at,
+		Progress:     seen.progress(),
+	}
+
 	last := seen.Persisted.Operation
 	if last == nil || last.Type != op.Type {
 		return op
 	}
+
 	op.StartedAt = last.StartedAt
 	if op.Progress == last.Progress || op.Progress == 0 {
 		op.Progress, op.ProgressedAt = last.Progress, last.ProgressedAt
@@ -121,7 +145,9 @@ func members(want Spec, seen Observation, before []api.MemberStatus) []api.Membe
 	for _, p := range seen.Pods {
 		s := api.MemberStatus{Name: p.Name, Role: "unknown", Ready: p.Ready && !p.Terminating}
 		if r := p.Report; r != nil {
-			s.ID, s.Version, s.Role = r.MemberID, r.Version, string(r.State)
+			s.ID = r.MemberID
+			s.Version = r.Version
+			s.Role = string(r.State)
 			if seen.isMember(p) {
 				s.Role, s.Lag = role(seen, m, r.MemberID), lag(seen, r.MemberID)
 			}
@@ -156,8 +182,10 @@ func role(seen Observation, m *Membership, id string) string {
 	if m == nil {
 		return "unknown"
 	}
+
 	e, ok := m.Find(id)
-	switch leader, hasLeader := seen.Leader(); {
+	leader, hasLeader := seen.Leader()
+	switch {
 	case hasLeader && leader.Report.MemberID == id:
 		return "leader"
 	case !ok:
@@ -165,6 +193,7 @@ func role(seen Observation, m *Membership, id string) string {
 	case e.Suffrage == admin.SuffrageLearner:
 		return "learner"
 	}
+
 	return "voter"
 }
 
@@ -173,24 +202,38 @@ func lag(seen Observation, id string) string {
 	if !ok {
 		return ""
 	}
-	switch p := progress(leader, id); {
+
+	p := progress(leader, id)
+	switch {
 	case isHealthy(leader, id):
 		return "ok"
 	case p.Mode == "snapshot" || !p.Active:
 		return "far"
 	}
+
 	return "behind"
 }
 
 // conditions sets all conditions. Reconciling and Stalled are present only while they are True.
-func conditions(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, step Step, now time.Time) {
+func conditions(
+	status *api.RaftClusterStatus,
+	generation int64,
+	want Spec,
+	seen Observation,
+	step Step,
+	now time.Time,
+) {
 	set := func(kind string, is bool, reason, message string) {
 		value := metav1.ConditionFalse
 		if is {
 			value = metav1.ConditionTrue
 		}
 		meta.SetStatusCondition(&status.Conditions, metav1.Condition{
-			Type: kind, Status: value, Reason: reason, Message: message, ObservedGeneration: generation,
+			Type:               kind,
+			Status:             value,
+			Reason:             reason,
+			Message:            message,
+			ObservedGeneration: generation,
 			LastTransitionTime: statusTime(now), // takes effect only if the status changes
 		})
 	}
@@ -213,11 +256,14 @@ func conditions(status *api.RaftClusterStatus, generation int64, want Spec, seen
 	set(api.ConditionProgressing, step.Operation != "" || !step.Done(), step.Reason, step.Message)
 
 	degraded, reason, message := degradation(want, seen)
-	switch short := describeShortage(status.Members, seen); {
+	short := describeShortage(status.Members, seen)
+	switch {
 	case short != "" && degraded:
 		message += "; " + short
 	case short != "":
-		degraded, reason, message = true, api.ReasonLowDiskSpace, short
+		degraded = true
+		reason = api.ReasonLowDiskSpace
+		message = short
 	}
 	set(api.ConditionDegraded, degraded, reason, message)
 
@@ -225,7 +271,8 @@ func conditions(status *api.RaftClusterStatus, generation int64, want Spec, seen
 	set(api.ConditionEncrypted, encrypted, reason, message)
 
 	if seen.Persisted.Initialized {
-		set(api.ConditionInitialized, true, api.ReasonQuorumHealthy, "the cluster has reached the desired number of voters")
+		set(api.ConditionInitialized, true, api.ReasonQuorumHealthy,
+			"the cluster has reached the desired number of voters")
 	} else {
 		set(api.ConditionInitialized, false, step.Reason, step.Message)
 	}
@@ -242,8 +289,8 @@ func conditions(status *api.RaftClusterStatus, generation int64, want Spec, seen
 	setOrRemove(api.ConditionReconciling, reconciling, step.Reason, step.Message)
 }
 
-// degradation reports whether the cluster tolerates fewer failures than it should with its replicas, and why: voters are down
-// or lag behind, or desired members do not vote.
+// degradation reports whether the cluster tolerates fewer failures than it should with its replicas, and why: voters
+// are down or lag behind, or desired members do not vote.
 func degradation(want Spec, seen Observation) (bool, string, string) {
 	leader, ok := seen.Leader()
 	switch {
@@ -255,17 +302,21 @@ func degradation(want Spec, seen Observation) (bool, string, string) {
 		reason, why := leaderless(seen)
 		return true, reason, why
 	}
+
 	voters := leader.membership().Voters()
 	if down := int32(len(voters)) - countHealthy(leader, voters, nil); down > 0 {
-		return true, api.ReasonMemberUnhealthy, fmt.Sprintf("%d of %d voters are down or lag behind the leader", down, len(voters))
+		return true, api.ReasonMemberUnhealthy, fmt.Sprintf("%d of %d voters are down or lag behind the leader",
+			down, len(voters))
 	}
 	if len(voters) < int(want.Replicas) {
 		return true, api.ReasonMissingVoters, fmt.Sprintf("%d of %d members are voters", len(voters), want.Replicas)
 	}
+
 	for n := range want.Replicas {
 		if why := seen.claimDeletion(want.Pod(n)); why != "" {
 			return true, api.ReasonMemberUnhealthy, why
 		}
 	}
+
 	return false, api.ReasonQuorumHealthy, "all voters are healthy"
 }

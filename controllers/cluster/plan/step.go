@@ -17,8 +17,8 @@ type Step struct {
 	Reason, Message string
 	// Stalled is the reason of the Stalled condition if a person must act; empty otherwise.
 	Stalled string
-	// Refusal is why the version in the spec is not rolled out or an object cannot be applied; empty otherwise. The step
-	// itself may concern something else.
+	// Refusal is why the version in the spec is not rolled out or an object cannot be applied; empty otherwise. The
+	// step itself may concern something else.
 	Refusal string
 	// Operation is the operation that this step belongs to; empty for none.
 	Operation api.OperationType
@@ -26,8 +26,8 @@ type Step struct {
 	Event string
 }
 
-// Action is one of the types below. Each of them changes one thing. Fields of type Pod, Claim and StatefulSet are the objects
-// on which the action was planned: package act performs it only if they have not changed.
+// Action is one of the types below. Each of them changes one thing. Fields of type Pod, Claim and StatefulSet are the
+// objects on which the action was planned: package act performs it only if they have not changed.
 type Action any
 
 // None does nothing: everything is as it should be, or nothing may be changed.
@@ -37,8 +37,8 @@ type None struct{}
 // concern; empty if there is none.
 type Wait struct{ Member string }
 
-// ApplyObjects applies all objects of the RaftCluster with the given image and sizes. StatefulSet is nil if there is none.
-// Outdated are the objects that need it, each with the reason.
+// ApplyObjects applies all objects of the RaftCluster with the given image and sizes. StatefulSet is nil if there is
+// none. Outdated are the objects that need it, each with the reason.
 type ApplyObjects struct {
 	StatefulSet            *StatefulSet
 	Image                  string
@@ -59,8 +59,8 @@ type SetMinAvailable struct{ MinAvailable int32 }
 type PatchStatus struct {
 	// BootstrapMember is the ID of the member on which a cluster with a new random ID will be bootstrapped.
 	BootstrapMember string
-	// AdoptCluster is the ID of an existing cluster to which the members already belong. spec.restore and spec.migrateFrom are
-	// skipped then.
+	// AdoptCluster is the ID of an existing cluster to which the members already belong. spec.restore and
+	// spec.migrateFrom are skipped then.
 	AdoptCluster string
 	// AbandonCluster removes the ID of a cluster that has never served clients, so that a new one is bootstrapped.
 	AbandonCluster bool
@@ -68,16 +68,16 @@ type PatchStatus struct {
 	Initialized bool
 	// Hibernated is the number of Pods before hibernation; 0 ends the hibernation.
 	Hibernated *int32
-	// Restore and Recovery replace these parts of the status, or remove them if they have no phase. A recovery that enters the phase
-	// Running gets a new random cluster ID, which replaces the old one when it enters Starting.
+	// Restore and Recovery replace these parts of the status, or remove them if they have no phase. A recovery that
+	// enters the phase Running gets a new random cluster ID, which replaces the old one when it enters Starting.
 	Restore  *api.RestoreStatus
 	Recovery *api.RecoveryStatus
 	// AbandonedClusters are the IDs that a lost status had.
 	AbandonedClusters []string
 }
 
-// RunJob creates a Job on the volume of a stopped member: that of a restore, or without Restore that of the recovery in status.
-// Key identifies its task.
+// RunJob creates a Job on the volume of a stopped member: that of a restore, or without Restore that of the recovery in
+// status. Key identifies its task.
 type RunJob struct {
 	Member, Image, Key string
 	Restore            *api.RestoreSpec
@@ -96,8 +96,8 @@ type RequestMigration struct {
 // BootstrapCluster requests the member in Pod to bootstrap the cluster.
 type BootstrapCluster struct{ Pod Pod }
 
-// ChangeMembership requests one membership change from the leader, based on the configuration at Index. It adds learners,
-// promotes learners and removes members, the last two by ID.
+// ChangeMembership requests one membership change from the leader, based on the configuration at Index. It adds
+// learners, promotes learners and removes members, the last two by ID.
 type ChangeMembership struct {
 	Leader          Pod
 	Index           uint64
@@ -123,7 +123,8 @@ type AnnotateClaim struct {
 	MemberID string
 }
 
-// SetClaimOwner sets the owner and the labels of a claim, so that it is deleted with the RaftCluster or not, as the spec says.
+// SetClaimOwner sets the owner and the labels of a claim, so that it is deleted with the RaftCluster or not, as the
+// spec says.
 type SetClaimOwner struct{ Claim Claim }
 
 // EvictPod evicts a Pod, subject to the PodDisruptionBudget.
@@ -153,7 +154,8 @@ type RecreateStatefulSet struct{ StatefulSet *StatefulSet }
 // Kind returns the name of the action for status, events, logs and metrics: that of its type.
 func (s Step) Kind() string { return reflect.TypeOf(s.Action).Name() }
 
-// Done reports whether there is nothing to do and nothing to wait for: the next reconcile may wait for the poll interval.
+// Done reports whether there is nothing to do and nothing to wait for: the next reconcile may wait for the poll
+// interval.
 func (s Step) Done() bool { return s.Action == None{} }
 
 // healthy reports whether the step would report the cluster as running and as desired.
@@ -167,7 +169,9 @@ func (s Step) Waiting() bool {
 
 // wait returns the step as one that waits until its action is possible, and true, as a rule does.
 func (s Step) wait(format string, args ...any) (Step, bool) {
-	s.Action, s.Event, s.Message = Wait{s.Member()}, "", fmt.Sprintf(format, args...)
+	s.Action = Wait{s.Member()}
+	s.Event = ""
+	s.Message = fmt.Sprintf(format, args...)
 	return s, true
 }
 
@@ -236,12 +240,14 @@ func (s Step) String() string {
 			fmt.Fprintf(&b, " member=%s", member)
 		}
 	}
+
 	if s.Operation != "" {
 		fmt.Fprintf(&b, " operation=%s", s.Operation)
 	}
 	if s.Stalled != "" {
 		fmt.Fprintf(&b, " stalled=%s", s.Stalled)
 	}
+
 	fmt.Fprintf(&b, " (%s: %s)", s.Reason, s.Message)
 	return b.String()
 }
@@ -257,6 +263,7 @@ func (p PatchStatus) describe() string {
 	if p.AbandonCluster {
 		b.WriteString(" abandonCluster")
 	}
+
 	if p.Initialized {
 		b.WriteString(" initialized")
 	}
@@ -269,6 +276,7 @@ func (p PatchStatus) describe() string {
 	if p.Recovery != nil {
 		fmt.Fprintf(&b, " recovery=%s", p.Recovery.Phase)
 	}
+
 	return b.String()
 }
 
@@ -279,9 +287,11 @@ func (c ChangeMembership) describe() string {
 	for _, m := range c.Add {
 		fmt.Fprintf(&b, " +%s@%s", m.ID, m.Name)
 	}
+
 	for _, id := range c.Promote {
 		fmt.Fprintf(&b, " ^%s", id)
 	}
+
 	for _, id := range c.Remove {
 		fmt.Fprintf(&b, " -%s", id)
 	}

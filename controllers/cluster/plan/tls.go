@@ -8,11 +8,11 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// TLS is the state of encryption. Package authority computes it, and takes its own steps beside those of this package, because
-// certificates must be renewed whatever the members wait for.
+// TLS is the state of encryption. Package authority computes it, and takes its own steps beside those of this package,
+// because certificates must be renewed whatever the members wait for.
 type TLS struct {
-	// WantedClients is the client mode of the spec or its default, PublishedClients that of the members' Secret, and Clients the
-	// last one that all members have reported. Each is empty if it is unknown.
+	// WantedClients is the client mode of the spec or its default, PublishedClients that of the members' Secret, and
+	// Clients the last one that all members have reported. Each is empty if it is unknown.
 	WantedClients, PublishedClients, Clients api.TLSMode
 	// Pending says why the spec is not in force yet. Refusal says so if a person must act.
 	Pending, Refusal string
@@ -34,7 +34,9 @@ func (t *TLS) Refuse(problem string) {
 
 // PolicyOutdated reports whether the NetworkPolicy has yet to be applied or deleted.
 func (o Observation) PolicyOutdated() bool {
-	return slices.ContainsFunc(o.Outdated, func(object string) bool { return strings.HasPrefix(object, "NetworkPolicy ") })
+	return slices.ContainsFunc(o.Outdated, func(object string) bool {
+		return strings.HasPrefix(object, "NetworkPolicy ")
+	})
 }
 
 // addTLS keeps a cluster from being reported as ready while spec.tls is not in force. It delays no other step.
@@ -42,16 +44,21 @@ func addTLS(want Spec, seen Observation, step Step) Step {
 	if want.Paused || want.Deleting || step.Stalled != "" {
 		return step
 	}
+
 	ready := step.healthy()
-	switch t := seen.TLS; {
+	t := seen.TLS
+	switch {
 	case t.Refusal != "":
 		step.Stalled, step.Refusal = api.ReasonInvalidSpec, t.Refusal
 		if ready {
 			step.Reason, step.Message = api.ReasonInvalidSpec, t.Refusal
 		}
 	case t.Pending != "" && ready:
-		step.Action, step.Reason, step.Message = Wait{}, api.ReasonUpdatingTLS, t.Pending
+		step.Action = Wait{}
+		step.Reason = api.ReasonUpdatingTLS
+		step.Message = t.Pending
 	}
+
 	return step
 }
 

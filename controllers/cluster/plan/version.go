@@ -9,8 +9,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/version"
 )
 
-// minorOf returns the minor version of a version with three numbers, 1.2 of v1.2.3-rc_1, and nil for anything else. Tags of
-// images need not be semantic versions. Patch versions of the same minor version are compatible in both directions.
+// minorOf returns the minor version of a version with three numbers, 1.2 of v1.2.3-rc_1, and nil for anything else.
+// Tags of images need not be semantic versions. Patch versions of the same minor version are compatible in both
+// directions.
 func minorOf(text string) *version.Version {
 	numbers, _, _ := strings.Cut(text, "+")
 	numbers, _, _ = strings.Cut(numbers, "-")
@@ -21,25 +22,28 @@ func minorOf(text string) *version.Version {
 	return version.MajorMinor(v.Major(), v.Minor())
 }
 
-// follows reports whether a minor version is the one right after another: the next one, or the first of the next major version.
+// follows reports whether a minor version is the one right after another: the next one, or the first of the next major
+// version.
 func follows(to, from *version.Version) bool {
 	return to.EqualTo(from.AddMinor(1)) || to.EqualTo(version.MajorMinor(from.Major()+1, 0))
 }
 
-// UnsupportedUpgrade returns why the members must not be updated to a version; empty if they may. An upgrade must not skip a
-// minor version, because members are compatible only with the next one. A downgrade is not allowed, because an older version
-// may not be able to read data that a newer one wrote. A version that some member already runs is always allowed, so that an
-// incomplete upgrade can be completed or reverted: no new feature is in use before the upgrade is complete. If the version of
-// the image or of a member cannot be parsed, it is not checked.
+// UnsupportedUpgrade returns why the members must not be updated to a version; empty if they may. An upgrade must not
+// skip a minor version, because members are compatible only with the next one. A downgrade is not allowed, because an
+// older version may not be able to read data that a newer one wrote. A version that some member already runs is always
+// allowed, so that an incomplete upgrade can be completed or reverted: no new feature is in use before the upgrade is
+// complete. If the version of the image or of a member cannot be parsed, it is not checked.
 func UnsupportedUpgrade(wanted string, seen Observation) string {
 	running := seen.runningVersions()
 	if slices.ContainsFunc(running, func(r release) bool { return r.version == wanted }) {
 		return "" // the usual case, without parsing
 	}
+
 	to := minorOf(wanted)
 	if to == nil {
 		return ""
 	}
+
 	skipped, newer := "", ""
 	for _, r := range running {
 		from := minorOf(r.version)
@@ -48,13 +52,16 @@ func UnsupportedUpgrade(wanted string, seen Observation) string {
 		case from.EqualTo(to):
 			return "" // completes or reverts an upgrade in progress
 		case to.LessThan(from):
-			newer = fmt.Sprintf("version %s is refused: %s runs %s, no member runs %s any more, and downgrades are not supported; use an image of version %s or later",
+			newer = fmt.Sprintf("version %s is refused: %s runs %s, no member runs %s any more, "+
+				"and downgrades are not supported; use an image of version %s or later",
 				wanted, r.member, r.version, to, from)
 		case !follows(to, from):
-			skipped = fmt.Sprintf("version %s is refused: %s runs %s, and an upgrade must not skip a minor version; upgrade to the one after %s first",
+			skipped = fmt.Sprintf("version %s is refused: %s runs %s, and an upgrade must not skip a minor version; "+
+				"upgrade to the one after %s first",
 				wanted, r.member, r.version, from)
 		}
 	}
+
 	return cmp.Or(skipped, newer)
 }
 
@@ -84,6 +91,7 @@ func (o Observation) runningVersions() []release {
 			all = append(all, release{p.Name, p.Version})
 		}
 	}
+
 	if len(o.Pods) == 0 && o.Persisted.HibernatedReplicas > 0 && o.StatefulSet != nil {
 		all = append(all, release{"the hibernated cluster", o.StatefulSet.Version})
 	}

@@ -41,7 +41,10 @@ func TestUnsupportedUpgrade(t *testing.T) {
 	} {
 		var seen Observation
 		for n, v := range strings.Fields(c.running) {
-			seen.Pods = append(seen.Pods, Pod{Name: Spec{Name: "db"}.Pod(int32(n)), Report: &admin.Status{State: admin.StateJoined, Open: true, Version: v}})
+			seen.Pods = append(seen.Pods, Pod{
+				Name:   Spec{Name: "db"}.Pod(int32(n)),
+				Report: &admin.Status{State: admin.StateJoined, Open: true, Version: v},
+			})
 		}
 		got := UnsupportedUpgrade(c.to, seen)
 		if (got == "") != (c.says == "") || !strings.Contains(got, c.says) {
@@ -57,13 +60,28 @@ func TestRunningVersions(t *testing.T) {
 		seen    Observation
 		refused bool
 	}{
-		"a member that answers":                 {Observation{Pods: []Pod{{Report: joined("1.2.0")}}}, true},
-		"a member out of reach, and ready":      {Observation{Pods: []Pod{{Ready: true, Version: "1.2.0"}}}, true},
-		"a member of a cluster that is opened":  {Observation{Persisted: PersistedState{Initialized: true}, Pods: []Pod{{Report: &admin.Status{State: admin.StateJoined, Version: "1.2.0"}}}}, true},
-		"a member before that":                  {Observation{Pods: []Pod{{Report: &admin.Status{State: admin.StateJoined, Version: "1.2.0"}}}}, false},
-		"a Pod that never served":               {Observation{Pods: []Pod{{Version: "1.2.0"}}}, false},
-		"a member that has joined nothing":      {Observation{Pods: []Pod{{Report: &admin.Status{State: admin.StateUnjoined, Version: "1.2.0"}}}}, false},
-		"a cluster that is hibernated":          {Observation{Persisted: PersistedState{HibernatedReplicas: 3}, StatefulSet: &StatefulSet{Version: "1.2.0"}}, true},
+		"a member that answers":            {Observation{Pods: []Pod{{Report: joined("1.2.0")}}}, true},
+		"a member out of reach, and ready": {Observation{Pods: []Pod{{Ready: true, Version: "1.2.0"}}}, true},
+		"a member of a cluster that is opened": {
+			Observation{
+				Persisted: PersistedState{Initialized: true},
+				Pods:      []Pod{{Report: &admin.Status{State: admin.StateJoined, Version: "1.2.0"}}},
+			},
+			true,
+		},
+		"a member before that": {
+			Observation{Pods: []Pod{{Report: &admin.Status{State: admin.StateJoined, Version: "1.2.0"}}}},
+			false,
+		},
+		"a Pod that never served": {Observation{Pods: []Pod{{Version: "1.2.0"}}}, false},
+		"a member that has joined nothing": {
+			Observation{Pods: []Pod{{Report: &admin.Status{State: admin.StateUnjoined, Version: "1.2.0"}}}},
+			false,
+		},
+		"a cluster that is hibernated": {
+			Observation{Persisted: PersistedState{HibernatedReplicas: 3}, StatefulSet: &StatefulSet{Version: "1.2.0"}},
+			true,
+		},
 		"a StatefulSet that has no Pods so far": {Observation{StatefulSet: &StatefulSet{Version: "1.2.0"}}, false},
 	} {
 		if got := UnsupportedUpgrade("1.4.0", c.seen); (got != "") != c.refused {

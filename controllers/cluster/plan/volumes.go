@@ -9,8 +9,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// claimsInUse returns the volume claims of existing Pods and of Pods that hibernation or a Job has stopped. Claims of removed
-// members that the retention policy keeps are not in use.
+// claimsInUse returns the volume claims of existing Pods and of Pods that hibernation or a Job has stopped. Claims of
+// removed members that the retention policy keeps are not in use.
 func (o Observation) claimsInUse(want Spec) []Claim {
 	return slices.DeleteFunc(slices.Clone(o.Claims), func(c Claim) bool { return !o.isInUse(want, c) })
 }
@@ -28,15 +28,19 @@ func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 	for _, c := range seen.Claims {
 		if c.WrongMetadata && !c.Terminating {
 			return Step{
-				Action: SetClaimOwner{c}, Reason: api.ReasonApplyingObjects, Operation: bootstrapOr(seen, seen.Persisted.Operation.Name()),
-				Message: fmt.Sprintf("setting owner and labels of volume claim %s as storage.retention requires", c.Name),
+				Action:    SetClaimOwner{c},
+				Reason:    api.ReasonApplyingObjects,
+				Operation: bootstrapOr(seen, seen.Persisted.Operation.Name()),
+				Message: fmt.Sprintf("setting owner and labels of volume claim %s as storage.retention requires",
+					c.Name),
 			}, true
 		}
 	}
 	return Step{}, false
 }
 
-// Enlarges reports whether a claim is in use and must request a larger size. A claim without a volume cannot be expanded yet.
+// Enlarges reports whether a claim is in use and must request a larger size. A claim without a volume cannot be
+// expanded yet.
 func (o Observation) Enlarges(want Spec, c Claim) bool {
 	return !want.Paused && !want.Deleting && o.isInUse(want, c) && c.Bound && c.Size.Cmp(want.Storage) < 0
 }
@@ -56,8 +60,11 @@ func expandVolumes(want Spec, seen Observation) (Step, bool) {
 	for _, c := range seen.Claims {
 		if seen.Enlarges(want, c) {
 			return Step{
-				Action: ExpandClaim{c}, Reason: api.ReasonExpandingVolumes, Operation: bootstrapOr(seen, api.OperationExpandVolumes),
-				Message: fmt.Sprintf("expanding volume %s from %s to %s", c.Name, c.Size.String(), want.Storage.String()),
+				Action:    ExpandClaim{c},
+				Reason:    api.ReasonExpandingVolumes,
+				Operation: bootstrapOr(seen, api.OperationExpandVolumes),
+				Message: fmt.Sprintf("expanding volume %s from %s to %s",
+					c.Name, c.Size.String(), want.Storage.String()),
 			}, true
 		}
 	}
@@ -86,8 +93,12 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 	}
 
 	return Step{
-		Action: RecreateStatefulSet{seen.StatefulSet}, Reason: api.ReasonExpandingVolumes, Operation: api.OperationExpandVolumes,
-		Message: fmt.Sprintf("all volumes have been expanded to %s: recreating the StatefulSet without restarting its Pods", want.Storage.String()),
+		Action:    RecreateStatefulSet{seen.StatefulSet},
+		Reason:    api.ReasonExpandingVolumes,
+		Operation: api.OperationExpandVolumes,
+		Message: fmt.Sprintf(
+			"all volumes have been expanded to %s: recreating the StatefulSet without restarting its Pods",
+			want.Storage.String()),
 	}, true
 }
 
@@ -95,8 +106,11 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 // expansion.
 func finishExpansion(want Spec, seen Observation, s Step) Step {
 	if seen.StatefulSet == nil && seen.Persisted.Operation.Name() == api.OperationExpandVolumes {
-		s.Operation, s.Reason, s.Event = api.OperationExpandVolumes, api.ReasonExpandingVolumes, api.EventVolumeExpanded
-		s.Message = fmt.Sprintf("all volumes have been expanded to %s: the new StatefulSet adopts the existing Pods", want.Storage.String())
+		s.Operation = api.OperationExpandVolumes
+		s.Reason = api.ReasonExpandingVolumes
+		s.Event = api.EventVolumeExpanded
+		s.Message = fmt.Sprintf("all volumes have been expanded to %s: the new StatefulSet adopts the existing Pods",
+			want.Storage.String())
 	}
 	return s
 }
@@ -107,8 +121,12 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 	if c, refused := seen.rejectedExpansion(want); refused {
 		has := seen.volumeSize(want)
 		return Step{
-			Action: None{}, Reason: api.ReasonVolumeExpansionRefused, Stalled: api.ReasonVolumeExpansionRefused,
-			Message: fmt.Sprintf("the volumes stay at %s because %s cannot be expanded to %s: set allowVolumeExpansion: true in its StorageClass if the driver supports it, or set storage.size to %s again (%s)",
+			Action:  None{},
+			Reason:  api.ReasonVolumeExpansionRefused,
+			Stalled: api.ReasonVolumeExpansionRefused,
+			Message: fmt.Sprintf("the volumes stay at %s because %s cannot be expanded to %s: set "+
+				"allowVolumeExpansion: true in its StorageClass if the driver supports it, "+
+				"or set storage.size to %s again (%s)",
 				has.String(), c.Name, want.Storage.String(), has.String(), c.Refusal),
 		}, true
 	}
@@ -118,7 +136,8 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 		expanding := c.Bound && c.Size.Cmp(want.Storage) >= 0 && c.Capacity.Cmp(want.Storage) < 0
 		switch {
 		case expanding && c.FileSystemResizePending:
-			return s.wait("volume %s has been expanded to %s, but its file system has not: if this does not change, restart Pod %s", c.Name, want.Storage.String(), c.Pod)
+			return s.wait("volume %s has been expanded to %s, but its file system has not: "+
+				"if this does not change, restart Pod %s", c.Name, want.Storage.String(), c.Pod)
 		case expanding:
 			return s.wait("waiting for the expansion of volume %s to %s", c.Name, want.Storage.String())
 		}

@@ -7,8 +7,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// TestNotReadyWhileTemplateIsWithheld checks a template whose version is refused because admission has changed its image: it
-// is not rolled out, and the cluster is not reported as ready.
+// TestNotReadyWhileTemplateIsWithheld checks a template whose version is refused because admission has changed its
+// image: it is not rolled out, and the cluster is not reported as ready.
 func TestNotReadyWhileTemplateIsWithheld(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)

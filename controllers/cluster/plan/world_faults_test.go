@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// fault is one event in a simulated world that the planner must handle. A majority keeps its data. do reports whether the
-// fault was possible at this moment.
+// fault is one event in a simulated world that the planner must handle. A majority keeps its data. do reports whether
+// the fault was possible at this moment.
 type fault struct {
 	name   string
 	inject func(w *world, n int) bool
@@ -22,12 +22,18 @@ func faults() []fault {
 		{"another version", (*world).upgrade}, {"another version", (*world).upgrade},
 		{"a bad template", func(w *world, _ int) bool { w.template(w.id("r"), true); return true }},
 		{"larger volumes", (*world).growVolumes},
-		{"volumes cannot be expanded, or can again", func(w *world, _ int) bool { w.expansionRejected = !w.expansionRejected; return true }},
+		{
+			"volumes cannot be expanded, or can again",
+			func(w *world, _ int) bool { w.expansionRejected = !w.expansionRejected; return true },
+		},
 		{"a member is to be replaced", (*world).requestReplacement},
 		{"a Pod is deleted", (*world).deletePod},
 		{"a disk is lost", (*world).loseDisk}, {"a disk is lost", (*world).loseDisk},
 		{"a disk is damaged", (*world).corruptDisk},
-		{"a Pod is unreachable, or reachable again", func(w *world, n int) bool { w.unreachable[n] = !w.unreachable[n]; return true }},
+		{
+			"a Pod is unreachable, or reachable again",
+			func(w *world, n int) bool { w.unreachable[n] = !w.unreachable[n]; return true },
+		},
 		{"a claim is deleted", (*world).deleteClaimOfRunningPod},
 		{"the StatefulSet is lowered", (*world).scaleByHand},
 		{"hibernation", (*world).hibernate},
@@ -41,7 +47,10 @@ func faults() []fault {
 			return w.claims[n] != nil
 		}},
 		{"a user edits the template", (*world).editTemplate},
-		{"paused, or resumed", func(w *world, _ int) bool { w.want.Paused = !w.want.Paused; w.resourceVersion++; return true }},
+		{
+			"paused, or resumed",
+			func(w *world, _ int) bool { w.want.Paused = !w.want.Paused; w.resourceVersion++; return true },
+		},
 		{"the RaftCluster is deleted", (*world).deleteRaftCluster},
 	}
 }
@@ -84,7 +93,9 @@ func (w *world) upgrade(int) bool {
 
 // setVersion sets the minor version of the image in the spec.
 func (w *world) setVersion(minor int) {
-	w.minor, w.want.Version, w.want.Image = minor, tagOf(minor), image(tagOf(minor))
+	w.minor = minor
+	w.want.Version = tagOf(minor)
+	w.want.Image = image(tagOf(minor))
 }
 
 func (w *world) deletePod(n int) bool {
@@ -174,20 +185,24 @@ func (w *world) canLoseDisk() bool {
 	if g == nil {
 		return w.serving == nil
 	}
+
 	voters := 0
 	for _, e := range g.membership.Members {
 		if votes(e) {
 			voters++
 		}
 	}
+
 	if g.membership.Joint || voters < 3 {
 		return false
 	}
+
 	for _, c := range w.claims {
 		if c != nil && c.terminating {
 			return false
 		}
 	}
+
 	up := w.healthyMembers(g)
 	return !slices.ContainsFunc(g.membership.Members, func(e admin.Member) bool { return votes(e) && !up.has(e.ID) })
 }
@@ -209,6 +224,7 @@ func (w *world) heal() {
 	if slices.Contains(w.badRevisions, w.revision) {
 		w.template(w.id("r"), false)
 	}
+
 	w.want.Paused = false
 	if w.want.Replicas == 0 {
 		w.want.Replicas = 3
@@ -219,6 +235,7 @@ func (w *world) heal() {
 	if w.want.Replicas < 3 {
 		w.want.ReplaceMember = "" // no member can be replaced with fewer than three voters
 	}
+
 	w.resourceVersion++
 	w.logf("    healed: replicas %s", strconv.Itoa(int(w.want.Replicas)))
 }

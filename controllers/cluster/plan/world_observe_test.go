@@ -5,14 +5,14 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// snapshot is an observation of the world at one moment. It is a copy, because a suspended operator may use it after the world
-// has changed.
+// snapshot is an observation of the world at one moment. It is a copy, because a suspended operator may use it after
+// the world has changed.
 type snapshot struct {
 	want    Spec
 	seen    Observation
 	version int
-	// revision and release are those of the template that this operator applies: the current one while the version in the
-	// spec is refused.
+	// revision and release are those of the template that this operator applies: the current one while the version in
+	// the spec is refused.
 	revision, release string
 	statefulSet       StatefulSet
 	minAvailable      int32
@@ -28,6 +28,7 @@ func (w *world) observe() *snapshot {
 	if *at == nil {
 		*at = &snapshot{}
 	}
+
 	s := *at
 	s.want, s.version = w.want, w.resourceVersion
 	s.seen = Observation{Persisted: w.persisted, Pods: s.pods[:0], Claims: s.claims[:0]}
@@ -40,61 +41,93 @@ func (w *world) observe() *snapshot {
 		s.minAvailable = *w.minAvailable
 		s.seen.MinAvailable = &s.minAvailable
 	}
+
 	if w.statefulSet != nil {
 		s.statefulSet = *w.statefulSet
 		s.seen.StatefulSet = &s.statefulSet
 	}
+
 	s.revision, s.release = w.revision, w.want.Version
 	for n, p := range w.pods {
 		if p != nil {
 			s.seen.Pods = append(s.seen.Pods, w.pod(s, n))
 		}
 	}
+
 	if w.statefulSet != nil && UnsupportedUpgrade(w.want.Version, s.seen) != "" {
 		s.revision, s.release = w.statefulSet.Revision, w.statefulSet.Version
 	}
-	if w.stale || w.statefulSet == nil || w.minAvailable == nil || (w.statefulSet.Revision != s.revision || w.statefulSet.Version != s.release) {
+	if w.stale || w.statefulSet == nil || w.minAvailable == nil ||
+		(w.statefulSet.Revision != s.revision || w.statefulSet.Version != s.release) {
 		s.seen.Outdated = []string{"everything"}
 	}
+
 	for n := range w.claims {
 		if w.claims[n] != nil {
 			s.seen.Claims = append(s.seen.Claims, w.volume(n, &s.seen))
 		}
 	}
+
 	if w.garbageTurns > 0 {
 		s.seen.Garbage = []string{"StatefulSet db"}
 	}
+
 	for n, refused := range w.blocked {
 		if refused && w.pods[n] == nil && w.statefulSet != nil && n < int(w.statefulSet.Replicas) {
 			s.seen.Blocked = append(s.seen.Blocked, BlockedPod{Name: w.names[n], Reason: "exceeded quota: pods=2"})
 		}
 	}
+
 	return s
 }
 
 func (w *world) pod(s *snapshot, n int) Pod {
 	p, c := w.pods[n], w.claims[n]
-	seen := Pod{Name: w.names[n], UID: p.uid, Revision: p.revision, Version: tagOf(p.minor), Terminating: p.terminating, Running: p.running, Ready: w.ready(n)}
+	seen := Pod{
+		Name:        w.names[n],
+		UID:         p.uid,
+		Revision:    p.revision,
+		Version:     tagOf(p.minor),
+		Terminating: p.terminating,
+		Running:     p.running,
+		Ready:       w.ready(n),
+	}
+
 	g := w.group(c.cluster)
 	if !p.running || w.unreachable[n] {
 		return seen
 	}
+
 	r := &s.reports[n]
-	*r = admin.Status{MemberID: c.member, State: admin.StateUnjoined, Version: seen.Version, Boot: c.boot, Progress: r.Progress[:0]}
+	*r = admin.Status{
+		MemberID: c.member,
+		State:    admin.StateUnjoined,
+		Version:  seen.Version,
+		Boot:     c.boot,
+		Progress: r.Progress[:0],
+	}
 	if c.disk.LowBytes > 0 {
 		r.Disk = &c.disk
 	}
+
 	seen.Report = r
 	switch {
 	case c.corrupt:
 		r.State = admin.StateCorrupt
 	case c.copied:
-		r.State, r.Problem = admin.StateCopied, "the directory belongs to the member at "+w.names[n]+".db-peer.elsewhere"
+		r.State = admin.StateCopied
+		r.Problem = "the directory belongs to the member at " + w.names[n] + ".db-peer.elsewhere"
 	case c.removed:
 		r.State, r.ClusterID = admin.StateRemoved, c.cluster
 	case g != nil:
-		r.State, r.ClusterID, r.Term, r.Open, r.Ready = admin.StateJoined, g.id, g.term, g.openToClients, seen.Ready
-		r.Last, r.Commit, r.NoSpace = g.membership.Index, g.membership.Index, c.disk.Low && g.leader == c.member
+		r.State = admin.StateJoined
+		r.ClusterID = g.id
+		r.Term = g.term
+		r.Open = g.openToClients
+		r.Ready = seen.Ready
+		r.Last = g.membership.Index
+		r.Commit = g.membership.Index
+		r.NoSpace = c.disk.Low && g.leader == c.member
 		r.Membership, r.Quorate = (*admin.Membership)(g.membership), g.leader != ""
 		switch {
 		case g.leader == c.member:
@@ -104,6 +137,7 @@ func (w *world) pod(s *snapshot, n int) Pod {
 			r.Membership = (*admin.Membership)(g.previousMembership)
 		}
 	}
+
 	return seen
 }
 
@@ -125,6 +159,7 @@ func (w *world) progress(g *group, peers []admin.Progress) []admin.Progress {
 func hashStatus(seen Observation) uint64 {
 	face := uint64(len(seen.Pods))
 	mix := func(v uint64) { face = face*1099511628211 ^ v }
+
 	bit := func(is bool) {
 		if is {
 			mix(1)
@@ -132,6 +167,7 @@ func hashStatus(seen Observation) uint64 {
 			mix(2)
 		}
 	}
+
 	for _, p := range seen.Pods {
 		bit(p.Ready && !p.Terminating)
 		bit(seen.outdated(p))
@@ -145,5 +181,6 @@ func hashStatus(seen Observation) uint64 {
 			}
 		}
 	}
+
 	return face
 }

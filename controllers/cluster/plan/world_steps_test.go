@@ -23,10 +23,12 @@ func (w *world) operate(half bool) Step {
 		w.statusHash = face
 		w.resourceVersion++
 	}
+
 	w.persistOperation(operation(s.seen, step, w.now))
 	if w.rng.IntN(16) == 0 {
 		w.checkStatus(s, step)
 	}
+
 	switch {
 	case half:
 	case w.isRejected(step):
@@ -34,6 +36,7 @@ func (w *world) operate(half bool) Step {
 	default:
 		w.perform(s, step)
 	}
+
 	return step
 }
 
@@ -60,12 +63,15 @@ func (w *world) checkStatus(s *snapshot, step Step) {
 	for _, c := range status.Conditions {
 		is[c.Type] = c.Status == "True"
 	}
+
 	ready := is[api.ConditionReady]
 	switch {
 	case ready && (is[api.ConditionReconciling] || is[api.ConditionStalled] || is[api.ConditionProgressing]):
 		w.violation("Ready and in flight: %v", status.Conditions)
-	case ready && step.Reason != api.ReasonHibernated && (status.UpdatedReplicas != s.want.Replicas || status.VotingMembers != s.want.Replicas):
-		w.violation("Ready with %d voters and %d updated of %d", status.VotingMembers, status.UpdatedReplicas, s.want.Replicas)
+	case ready && step.Reason != api.ReasonHibernated &&
+		(status.UpdatedReplicas != s.want.Replicas || status.VotingMembers != s.want.Replicas):
+		w.violation("Ready with %d voters and %d updated of %d",
+			status.VotingMembers, status.UpdatedReplicas, s.want.Replicas)
 	case is[api.ConditionAvailable] && !s.seen.Available():
 		w.violation("Available although no member answers")
 	case !ready && !is[api.ConditionReconciling] && !is[api.ConditionStalled] && !s.want.Paused:
@@ -94,6 +100,7 @@ func (w *world) perform(at *snapshot, s Step) {
 	if s.Event != "" {
 		w.tally.events[s.Event]++
 	}
+
 	switch a := s.Action.(type) {
 	case ApplyObjects:
 		if a.Image != image(at.release) {
@@ -145,8 +152,8 @@ func (w *world) perform(at *snapshot, s Step) {
 	}
 }
 
-// ordinal returns the index of a name's Pod and claim. For a name outside the cluster it is the last index, which is never
-// used.
+// ordinal returns the index of a name's Pod and claim. For a name outside the cluster it is the last index, which is
+// never used.
 func (w *world) ordinal(name string) int {
 	if n := w.want.Ordinal(name); n >= 0 {
 		return int(n)
@@ -164,9 +171,10 @@ func (w *world) claim(planned Claim) *claimState {
 
 // resize sets the replicas of the StatefulSet if that was planned on the current size. It reports whether it did.
 func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int32) bool {
-	if (planned == nil) != (w.statefulSet == nil) || planned != nil && planned.Replicas != w.statefulSet.Replicas {
+	if (planned == nil) != (w.statefulSet == nil) || (planned != nil && planned.Replicas != w.statefulSet.Replicas) {
 		return false
 	}
+
 	storage := at.want.Storage
 	if planned != nil {
 		storage = planned.Storage
@@ -178,9 +186,11 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 	if at.seen.StatefulSet != nil && at.statefulSet.Storage.Cmp(storage) != 0 {
 		w.violation("%s changes the size of new volumes from %s", s, at.statefulSet.Storage.String())
 	}
+
 	if w.statefulSet.Terminating || w.statefulSet.Storage.Cmp(storage) != 0 {
 		return false // it is being deleted, or was replaced since
 	}
+
 	if g := w.serving; g != nil && replicas > 0 && replicas < w.statefulSet.Replicas {
 		for n, p := range w.pods {
 			if p == nil || int32(n) < replicas {
@@ -191,10 +201,16 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 			}
 		}
 	}
+
 	if at.release != w.statefulSet.Version && w.statefulSet.Version != "" && w.upgradeForbidden(minorIn(at.release)) {
 		w.violation("%s applies version %s", s, at.release)
 	}
-	w.statefulSet.Replicas, w.statefulSet.Revision, w.statefulSet.Version, w.statefulSet.Image, w.statefulSet.Edited = replicas, at.revision, at.release, image(at.release), false
+
+	w.statefulSet.Replicas = replicas
+	w.statefulSet.Revision = at.revision
+	w.statefulSet.Version = at.release
+	w.statefulSet.Image = image(at.release)
+	w.statefulSet.Edited = false
 	return true
 }
 
@@ -224,7 +240,8 @@ func (w *world) setMinAvailable(minAvailable int32) {
 // or below what the members need. An operator that was suspended while the budget was deleted and recreated may apply
 // the previous value.
 func (w *world) budgetTooLow(at *snapshot, minAvailable int32) bool {
-	return at.seen.MinAvailable != nil && minAvailable < *at.seen.MinAvailable || w.serving != nil && minAvailable < requiredAvailable(w.serving.membership)
+	return (at.seen.MinAvailable != nil && minAvailable < *at.seen.MinAvailable) ||
+		(w.serving != nil && minAvailable < requiredAvailable(w.serving.membership))
 }
 
 // requiredAvailable returns the larger majority of a membership's configurations. With one or two voters the budget
@@ -239,6 +256,7 @@ func requiredAvailable(m *Membership) int32 {
 			old++
 		}
 	}
+
 	if most := max(now, old); most < 3 {
 		return most - 1
 	}
@@ -249,6 +267,7 @@ func (w *world) patch(p PatchStatus) {
 	if (p.BootstrapMember != "" || p.AbandonCluster) && w.serving != nil {
 		w.violation("a cluster is founded or abandoned after one has served clients")
 	}
+
 	switch {
 	case p.BootstrapMember != "":
 		w.persisted.ClusterID, w.persisted.BootstrapMember = w.id("cluster"), p.BootstrapMember
@@ -257,12 +276,14 @@ func (w *world) patch(p PatchStatus) {
 	case p.AbandonCluster:
 		w.persisted.ClusterID, w.persisted.BootstrapMember = "", ""
 	}
+
 	if p.Initialized {
 		w.persisted.Initialized = true
 	}
 	if p.Hibernated != nil {
 		w.persisted.HibernatedReplicas = *p.Hibernated
 	}
+
 	w.resourceVersion++
 }
 
@@ -279,16 +300,19 @@ func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet, evict bool) {
 	if evict && !w.evictionAllowed() {
 		return
 	}
+
 	if s.Operation == api.OperationRollingUpdate && w.upgradeForbidden(minorIn(w.statefulSet.Version)) {
 		w.violation("%s takes a member to version %s", s, w.statefulSet.Version)
 	}
 	if s.Operation == api.OperationRollingUpdate && w.statefulSet.Edited && p.running {
 		w.violation("%s rolls out a template that another manager has edited", s)
 	}
+
 	g := w.group(w.claims[n].cluster)
 	before := g != nil && hasQuorum(g.membership, w.healthyMembers(g))
 	p.terminating = true
-	if before && requiredAvailable(g.membership) > 1 && len(g.membership.Voters()) > 2 && !hasQuorum(g.membership, w.healthyMembers(g)) {
+	if before && requiredAvailable(g.membership) > 1 && len(g.membership.Voters()) > 2 &&
+		!hasQuorum(g.membership, w.healthyMembers(g)) {
 		w.violation("%s caused the loss of the quorum", s)
 	}
 	if before && evict && g.leader == w.claims[n].member && len(g.membership.Voters()) > 1 {
@@ -316,8 +340,10 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 	if c == nil || c.terminating {
 		return
 	}
+
 	p := w.pods[n]
-	if a.Pod == nil && (p != nil || w.statefulSet == nil || int32(n) < w.statefulSet.Replicas) || a.Pod != nil && (p == nil || p.uid != a.Pod.UID || p.terminating) {
+	if (a.Pod == nil && (p != nil || w.statefulSet == nil || int32(n) < w.statefulSet.Replicas)) ||
+		(a.Pod != nil && (p == nil || p.uid != a.Pod.UID || p.terminating)) {
 		return // package act rejects this, too
 	}
 	if g := w.serving; g != nil {
@@ -325,6 +351,7 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 			w.violation("%s deletes the data of a member", s)
 		}
 	}
+
 	c.terminating = true
 }
 
@@ -375,8 +402,14 @@ func (w *world) bootstrap(at *snapshot, s Step, pod Pod, c *claimState) {
 	if c.cluster == "" && !c.corrupt && !c.removed && c.member == w.persisted.BootstrapMember {
 		c.cluster, c.caughtUp = w.persisted.ClusterID, true
 		w.groups = append(w.groups, &group{
-			id: c.cluster, leader: c.member, term: 1,
-			membership: &Membership{Index: 1, Committed: true, Members: []admin.Member{{ID: c.member, Name: pod.Name, Suffrage: admin.SuffrageVoter}}},
+			id:     c.cluster,
+			leader: c.member,
+			term:   1,
+			membership: &Membership{
+				Index:     1,
+				Committed: true,
+				Members:   []admin.Member{{ID: c.member, Name: pod.Name, Suffrage: admin.SuffrageVoter}},
+			},
 		})
 	}
 }
@@ -387,12 +420,14 @@ func (w *world) bootstrap(at *snapshot, s Step, pod Pod, c *claimState) {
 func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 	leader, _ := at.seen.Leader()
 	if m := leader.Report.Membership; change.Index != m.Index || m.Joint || !m.Committed {
-		w.violation("change%s was planned on index %d, joint %v, committed %v", change.describe(), m.Index, m.Joint, m.Committed)
+		w.violation("change%s was planned on index %d, joint %v, committed %v",
+			change.describe(), m.Index, m.Joint, m.Committed)
 		return
 	}
 	if change.Index != g.membership.Index || g.membership.Joint || !g.membership.Committed {
 		return
 	}
+
 	members := slices.Clone(g.membership.Members)
 	for _, m := range change.Add {
 		if _, known := g.membership.Find(m.ID); known {
@@ -400,8 +435,12 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 		}
 		members = append(members, m)
 	}
+
 	joint := false
-	members = slices.DeleteFunc(members, func(e admin.Member) bool { return !votes(e) && slices.Contains(change.Remove, e.ID) })
+	members = slices.DeleteFunc(members, func(e admin.Member) bool {
+		return !votes(e) && slices.Contains(change.Remove, e.ID)
+	})
+
 	for i := range members {
 		e := &members[i]
 		switch {
@@ -414,6 +453,7 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 			e.Suffrage, joint = admin.SuffrageOutgoing, true
 		}
 	}
+
 	w.checkRemovals(at, g, change)
 	before := hasQuorum(g.membership, w.healthyMembers(g))
 	old := g.membership
@@ -421,13 +461,16 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 	if before && !hasQuorum(g.membership, w.healthyMembers(g)) {
 		w.violation("change%s caused the loss of the quorum", change.describe())
 	}
-	if w.serving != nil && len(g.membership.Voters()) > len(old.Voters()) && len(g.membership.Voters()) > 2 && (w.minAvailable == nil || *w.minAvailable < requiredAvailable(g.membership)) && len(change.Remove) == 0 && len(at.seen.Deferred) == 0 {
+	if w.serving != nil && len(g.membership.Voters()) > len(old.Voters()) && len(g.membership.Voters()) > 2 &&
+		(w.minAvailable == nil || *w.minAvailable < requiredAvailable(g.membership)) && len(change.Remove) == 0 &&
+		len(at.seen.Deferred) == 0 {
 		w.violation("the group grows under a budget that does not keep %d", requiredAvailable(g.membership))
 	}
 }
 
-// checkRemovals checks that no member is removed that should stay. A voter may be removed if it is not desired, if its data is
-// corrupt, or if another member replaces it in the same change. A learner may also be removed if its data is lost.
+// checkRemovals checks that no member is removed that should stay. A voter may be removed if it is not desired, if its
+// data is corrupt, or if another member replaces it in the same change. A learner may also be removed if its data is
+// lost.
 func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 	for _, id := range change.Remove {
 		e, ok := g.membership.Find(id)
@@ -438,17 +481,21 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 		if !at.want.isDesired(e.Name) {
 			continue
 		}
+
 		if id == at.want.ReplaceMember { // a person requested it
 			if votes(e) && len(g.membership.Voters()) < 3 {
 				w.violation("change%s removes %s although fewer than three members vote", change.describe(), id)
 			}
 			continue
 		}
+
 		c := w.claims[w.ordinal(e.Name)]
 		lost := c == nil || c.member != id || c.corrupt || c.removed
 		replaced := slices.ContainsFunc(g.membership.Members, func(o admin.Member) bool {
-			return o.ID != id && o.Name == e.Name && (votes(o) && !slices.Contains(change.Remove, o.ID) || slices.Contains(change.Promote, o.ID))
+			return o.ID != id && o.Name == e.Name &&
+				((votes(o) && !slices.Contains(change.Remove, o.ID)) || slices.Contains(change.Promote, o.ID))
 		})
+
 		switch {
 		case !lost:
 			w.violation("change%s removes %s of %s, whose data is there", change.describe(), id, e.Name)

@@ -16,16 +16,16 @@ import (
 // slots is larger than the number of Pods that any spec may request.
 const slots = 16
 
-// world simulates Kubernetes with one RaftCluster: Pods, claims with disks, and Raft groups whose membership is stored in one
-// place. It models exactly what the planner can observe. The tests spend their time in turns, so the state is stored in
-// arrays by ordinal, and the log is written only if it is needed.
+// world simulates Kubernetes with one RaftCluster: Pods, claims with disks, and Raft groups whose membership is stored
+// in one place. It models exactly what the planner can observe. The tests spend their time in turns, so the state is
+// stored in arrays by ordinal, and the log is written only if it is needed.
 type world struct {
 	rng       *rand.Rand
 	now       time.Time
 	want      Spec
 	persisted PersistedState
-	// resourceVersion counts the writes of the RaftCluster, both spec and status. A step that is based on an older version is
-	// rejected. face is the hash of the last status, see faceOf.
+	// resourceVersion counts the writes of the RaftCluster, both spec and status. A step that is based on an older
+	// version is rejected. face is the hash of the last status, see faceOf.
 	resourceVersion int
 	statusHash      uint64
 	statefulSet     *StatefulSet
@@ -42,7 +42,8 @@ type world struct {
 	minor int
 	// stale is true if the objects do not match the spec.
 	stale bool
-	// rejected has the type of the housekeeping steps that the API server rejects; tries are the latest attempts at them.
+	// rejected has the type of the housekeeping steps that the API server rejects; tries are the latest attempts at
+	// them.
 	rejected Action
 	attempts map[string]rejectedAttempt
 	// badRevisions are revisions whose Pods never start.
@@ -65,7 +66,8 @@ type world struct {
 	healthy       ids
 	// deletionTurns counts the turns until a RaftCluster that is being deleted no longer exists.
 	deletionTurns int
-	// garbageTurns counts the turns until the objects of a deleted RaftCluster are deleted, whose name is already in use again.
+	// garbageTurns counts the turns until the objects of a deleted RaftCluster are deleted, whose name is already in
+	// use again.
 	garbageTurns int
 	// violations are the violated invariants.
 	violations []string
@@ -143,7 +145,16 @@ func (s ids) has(id string) bool { return slices.Contains(s, id) }
 
 func newWorld(rng *rand.Rand, want Spec) *world {
 	want.Storage = resource.MustParse("1Gi")
-	w := &world{rng: rng, now: time.Unix(1_800_000_000, 0), want: want, stale: true, revision: "r1", minor: 5, tally: newTally()}
+	w := &world{
+		rng:      rng,
+		now:      time.Unix(1_800_000_000, 0),
+		want:     want,
+		stale:    true,
+		revision: "r1",
+		minor:    5,
+		tally:    newTally(),
+	}
+
 	w.setVersion(w.minor)
 	for n := range w.names {
 		w.names[n] = want.Pod(int32(n))
@@ -202,11 +213,13 @@ func (w *world) tick() {
 	w.tally.turns++
 	w.runCollector()
 	w.runStatefulSet()
+
 	for n, p := range w.pods {
 		if p != nil {
 			w.runMember(int32(n))
 		}
 	}
+
 	for _, g := range w.groups {
 		w.runGroup(g)
 	}
@@ -215,7 +228,8 @@ func (w *world) tick() {
 // runCollector deletes the objects of a deleted RaftCluster, and then creates a new one with the same name.
 func (w *world) runCollector() {
 	if w.garbageTurns > 0 {
-		if w.garbageTurns--; w.garbageTurns == 0 {
+		w.garbageTurns--
+		if w.garbageTurns == 0 {
 			w.statefulSet, w.minAvailable = nil, nil
 			for n, p := range w.pods {
 				if p != nil {
@@ -224,33 +238,47 @@ func (w *world) runCollector() {
 			}
 		}
 	}
+
 	if !w.want.Deleting {
 		return
 	}
+
 	w.statefulSet, w.minAvailable = nil, nil
 	for _, p := range w.pods {
 		if p != nil {
 			p.terminating = true
 		}
 	}
-	if w.deletionTurns--; w.deletionTurns > 0 || count(w.pods) > 0 {
+
+	w.deletionTurns--
+	if w.deletionTurns > 0 || count(w.pods) > 0 {
 		return
 	}
-	w.want.Deleting, w.want.Paused, w.want.ReplaceMember = false, false, ""
+
+	w.want.Deleting = false
+	w.want.Paused = false
+	w.want.ReplaceMember = ""
 	if at, ok := w.newestVersion(); ok {
 		w.resourceVersion++
 		w.setVersion(at)
 	}
-	w.persisted, w.stale, w.resourceVersion, w.unreachable = PersistedState{}, true, w.resourceVersion+1, [slots]bool{}
+
+	w.persisted = PersistedState{}
+	w.stale = true
+	w.resourceVersion = w.resourceVersion + 1
+	w.unreachable = [slots]bool{}
 	w.want.Replicas = []int32{1, 3, 5}[w.rng.IntN(3)]
 	if w.rng.IntN(2) == 0 {
-		// The volumes are kept, and the cluster on them is adopted. If a claim is not annotated, the operator cannot know the
-		// size, and a person must give the new RaftCluster the old one.
-		if slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.cluster == w.serving.id && c.annotated != c.member }) {
+		// The volumes are kept, and the cluster on them is adopted. If a claim is not annotated, the operator cannot
+		// know the size, and a person must give the new RaftCluster the old one.
+		if slices.ContainsFunc(w.claims[:], func(c *claimState) bool {
+			return c != nil && c.cluster == w.serving.id && c.annotated != c.member
+		}) {
 			w.want.Replicas = int32(count(w.claims) | 1)
 		}
 		return
 	}
+
 	w.serving, w.groups = nil, nil
 	for _, c := range w.claims {
 		if c != nil {
@@ -265,23 +293,31 @@ func (w *world) runStatefulSet() {
 			w.pods[n] = nil
 		}
 	}
+
 	for n, c := range w.claims {
 		if c != nil && c.terminating && w.pods[n] == nil {
 			w.claims[n] = nil
 		}
 	}
+
 	w.runVolumes()
 	if w.statefulSet == nil || w.statefulSet.Terminating {
 		return
 	}
+
 	for n := range w.statefulSet.Replicas {
 		if w.claims[n] == nil {
 			w.claims[n] = &claimState{uid: w.id("claim"), size: w.statefulSet.Storage, capacity: w.statefulSet.Storage}
 		}
 		if w.pods[n] == nil && !w.claims[n].terminating && !w.blocked[n] {
-			w.pods[n] = &podState{uid: w.id("pod"), revision: w.statefulSet.Revision, minor: minorIn(w.statefulSet.Version)}
+			w.pods[n] = &podState{
+				uid:      w.id("pod"),
+				revision: w.statefulSet.Revision,
+				minor:    minorIn(w.statefulSet.Version),
+			}
 		}
 	}
+
 	for _, p := range w.pods[w.statefulSet.Replicas:] {
 		if p != nil {
 			p.terminating = true
@@ -296,8 +332,10 @@ func (w *world) runMember(n int32) {
 		p.running = false
 		return
 	}
+
 	fresh := !p.running
-	if p.running = true; fresh {
+	p.running = true
+	if fresh {
 		c.boot++
 	}
 	if c.member == "" {
@@ -306,14 +344,24 @@ func (w *world) runMember(n int32) {
 	if w.delays && c.staleMembership && w.rng.IntN(2) == 0 {
 		c.staleMembership = false
 	}
+
 	g := w.group(c.cluster)
 	if g == nil || c.corrupt || g.leader == "" {
 		return
 	}
+
 	if _, member := g.membership.Find(c.member); !member {
 		// A running member that learns of its removal chooses a new ID only at the next start.
 		if c.removed = w.delays && !fresh; !c.removed {
-			*c = claimState{uid: c.uid, annotated: c.annotated, terminating: c.terminating, member: w.id("m"), size: c.size, capacity: c.capacity, boot: c.boot}
+			*c = claimState{
+				uid:         c.uid,
+				annotated:   c.annotated,
+				terminating: c.terminating,
+				member:      w.id("m"),
+				size:        c.size,
+				capacity:    c.capacity,
+				boot:        c.boot,
+			}
 		}
 	}
 }
@@ -333,11 +381,12 @@ func (w *world) healthyMembers(g *group) ids {
 	return w.healthy
 }
 
-// votes reports whether a member votes in the new configuration, and voted whether it votes in the old one. The world does not
-// use the planner's functions, because they are what is tested.
+// votes reports whether a member votes in the new configuration, and voted whether it votes in the old one. The world
+// does not use the planner's functions, because they are what is tested.
 func votes(e admin.Member) bool {
 	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageIncoming
 }
+
 func voted(e admin.Member) bool {
 	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageOutgoing
 }
@@ -370,17 +419,20 @@ func (w *world) runGroup(g *group) {
 		g.leader = ""
 		return
 	}
+
 	if e, _ := g.membership.Find(g.leader); !up.has(g.leader) || !votes(e) {
 		can := 0
 		for _, e := range g.membership.Members {
 			if votes(e) && up.has(e.ID) {
-				if can++; w.rng.IntN(can) == 0 {
+				can++
+				if w.rng.IntN(can) == 0 {
 					g.leader = e.ID
 				}
 			}
 		}
 		g.term++
 	}
+
 	switch {
 	case !g.membership.Committed:
 		if w.rng.IntN(2) == 0 {
@@ -400,6 +452,7 @@ func (w *world) runGroup(g *group) {
 		}
 		w.changeMembership(g, members, false)
 	}
+
 	for n, c := range w.claims {
 		p := w.pods[n]
 		if c == nil || p == nil || !p.running || c.member == "" {
@@ -418,10 +471,16 @@ func (w *world) runGroup(g *group) {
 // of it later.
 func (w *world) changeMembership(g *group, members []admin.Member, joint bool) {
 	g.previousMembership = g.membership
-	g.membership = &Membership{Index: g.previousMembership.Index + 1, Committed: !w.delays || w.rng.IntN(2) == 0, Joint: joint, Members: members}
+	g.membership = &Membership{
+		Index:     g.previousMembership.Index + 1,
+		Committed: !w.delays || w.rng.IntN(2) == 0,
+		Joint:     joint,
+		Members:   members,
+	}
 	if !w.delays {
 		return
 	}
+
 	for _, c := range w.claims {
 		if c != nil && c.cluster == g.id {
 			c.staleMembership = w.rng.IntN(3) == 0
@@ -431,21 +490,49 @@ func (w *world) changeMembership(g *group, members []admin.Member, joint bool) {
 
 // hasCaughtUp reports whether the member with an ID has caught up.
 func (w *world) hasCaughtUp(id string) bool {
-	return slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.member == id && c.caughtUp })
+	return slices.ContainsFunc(w.claims[:], func(c *claimState) bool {
+		return c != nil && c.member == id && c.caughtUp
+	})
 }
 
 // startCluster creates a cluster in which all desired members already serve clients.
 func (w *world) startCluster() {
 	size := w.want.Replicas
 	minAvailable := budget(int(size))
-	w.statefulSet, w.minAvailable, w.stale = &StatefulSet{Replicas: size, Revision: w.revision, Image: w.want.Image, Version: w.want.Version, Storage: w.want.Storage}, &minAvailable, false
+
+	w.statefulSet = &StatefulSet{
+		Replicas: size,
+		Revision: w.revision,
+		Image:    w.want.Image,
+		Version:  w.want.Version,
+		Storage:  w.want.Storage,
+	}
+
+	w.minAvailable = &minAvailable
+	w.stale = false
 	g := &group{id: w.id("cluster"), membership: &Membership{Index: 1, Committed: true}, openToClients: true, term: 1}
 	for n := range size {
 		id := w.id("m")
 		w.pods[n] = &podState{uid: w.id("pod"), revision: w.revision, minor: w.minor, running: true}
-		w.claims[n] = &claimState{uid: w.id("claim"), annotated: id, member: id, cluster: g.id, caughtUp: true, size: w.want.Storage, capacity: w.want.Storage, boot: 1}
-		g.membership.Members = append(g.membership.Members, admin.Member{ID: id, Name: w.names[n], Suffrage: admin.SuffrageVoter})
+
+		w.claims[n] = &claimState{
+			uid:       w.id("claim"),
+			annotated: id,
+			member:    id,
+			cluster:   g.id,
+			caughtUp:  true,
+			size:      w.want.Storage,
+			capacity:  w.want.Storage,
+			boot:      1,
+		}
+
+		g.membership.Members = append(g.membership.Members, admin.Member{
+			ID:       id,
+			Name:     w.names[n],
+			Suffrage: admin.SuffrageVoter,
+		})
 	}
+
 	w.rng.Shuffle(int(size), func(i, j int) { m := g.membership.Members; m[i], m[j] = m[j], m[i] })
 	g.leader = w.claims[w.rng.IntN(int(size))].member
 	w.groups, w.serving = []*group{g}, g
@@ -455,7 +542,7 @@ func (w *world) startCluster() {
 // persistOperation persists the operation in the status.
 func (w *world) persistOperation(op *api.Operation) {
 	old := w.persisted.Operation
-	if (old == nil) != (op == nil) || op != nil && *old != *op {
+	if (old == nil) != (op == nil) || (op != nil && *old != *op) {
 		w.resourceVersion++
 	}
 	w.persisted.Operation = op
@@ -464,7 +551,8 @@ func (w *world) persistOperation(op *api.Operation) {
 // hasData reports whether the member of a Pod has the group's data and shows it: it answers, or is ready.
 func (w *world) hasData(n int) bool {
 	p, c := w.pods[n], w.claims[n]
-	return p != nil && p.running && w.serving != nil && c.cluster == w.serving.id && !c.corrupt && !c.removed && (!w.unreachable[n] || w.ready(n))
+	return p != nil && p.running && w.serving != nil && c.cluster == w.serving.id && !c.corrupt && !c.removed &&
+		(!w.unreachable[n] || w.ready(n))
 }
 
 // ready reports whether a Pod serves clients.
@@ -488,14 +576,18 @@ func (w *world) newestVersion() (minor int, ok bool) {
 	return minor, ok
 }
 
-// upgradeForbidden reports whether no member may be updated to a minor version. It does not use the planner's functions.
+// upgradeForbidden reports whether no member may be updated to a minor version. It does not use the planner's
+// functions.
 func (w *world) upgradeForbidden(to int) bool {
-	older, far, same := false, false, false
+	older := false
+	far := false
+	same := false
 	for n, p := range w.pods {
 		if !w.hasData(n) {
 			continue
 		}
-		switch d := to - p.minor; {
+		d := to - p.minor
+		switch {
 		case d > 1:
 			far = true
 		case d < 0:
@@ -504,5 +596,6 @@ func (w *world) upgradeForbidden(to int) bool {
 			same = true
 		}
 	}
+
 	return (older || far) && !same
 }

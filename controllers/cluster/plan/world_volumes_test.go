@@ -18,12 +18,20 @@ func (w *world) runVolumes() {
 func (w *world) volume(n int, seen *Observation) Claim {
 	c := w.claims[n]
 	claim := Claim{
-		Name: "data-" + w.names[n], UID: c.uid, Pod: w.names[n], MemberID: c.annotated, Terminating: c.terminating, WrongMetadata: c.wrongMetadata,
-		Size: c.size, Capacity: c.capacity, Bound: true,
+		Name:          "data-" + w.names[n],
+		UID:           c.uid,
+		Pod:           w.names[n],
+		MemberID:      c.annotated,
+		Terminating:   c.terminating,
+		WrongMetadata: c.wrongMetadata,
+		Size:          c.size,
+		Capacity:      c.capacity,
+		Bound:         true,
 	}
 	if w.expansionRejected && seen.Enlarges(w.want, claim) {
 		claim.Refusal = "forbidden"
 	}
+
 	return claim
 }
 

@@ -13,8 +13,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// addAccessClients adds the Secrets for the entries of spec.access. A signer creates none, but keeps those that it has found:
-// Pods still mount them after an upgrade of Kubernetes.
+// addAccessClients adds the Secrets for the entries of spec.access. A signer creates none, but keeps those that it has
+// found: Pods still mount them after an upgrade of Kubernetes.
 func (s *Set) addAccessClients() {
 	for _, e := range s.cluster.AccessEntries() {
 		// The names of clusters and namespaces contain no dot, so no other Secret of the operator has this name.
@@ -36,8 +36,12 @@ type trustBundle struct {
 func emptyTrustBundle(cluster client.ObjectKey) *certificatesv1.ClusterTrustBundle {
 	return &certificatesv1.ClusterTrustBundle{
 		ObjectMeta: metav1.ObjectMeta{
-			Name:   api.TrustBundlePrefix + cluster.Namespace + "." + cluster.Name,
-			Labels: map[string]string{api.LabelManagedBy: resource.FieldOwner, api.LabelCluster: cluster.Name, labelNamespace: cluster.Namespace},
+			Name: api.TrustBundlePrefix + cluster.Namespace + "." + cluster.Name,
+			Labels: map[string]string{
+				api.LabelManagedBy: resource.FieldOwner,
+				api.LabelCluster:   cluster.Name,
+				labelNamespace:     cluster.Namespace,
+			},
 		},
 		Spec: certificatesv1.ClusterTrustBundleSpec{SignerName: api.SignerName},
 	}
@@ -53,7 +57,8 @@ func (s *Store) readTrustBundle(ctx context.Context, c *api.RaftCluster) trustBu
 
 // trustBundleOutdated reports whether the trust bundle should have other roots than it is known to have.
 func (s *Set) trustBundleOutdated() bool {
-	return s.bundle.object != nil && s.state != nil && s.bundle.object.Spec.TrustBundle != string(s.state.ServerCA.PEM())
+	return s.bundle.object != nil && s.state != nil &&
+		s.bundle.object.Spec.TrustBundle != string(s.state.ServerCA.PEM())
 }
 
 // publishTrustBundle makes the trust bundle match the state. It fails if the bundle has changed since it was read.
@@ -80,7 +85,8 @@ func (s *Set) publishTrustBundle(ctx context.Context) error {
 	return nil
 }
 
-// deleteTrustBundle deletes the trust bundle of a deleted RaftCluster, which cannot own an object outside its namespace.
+// deleteTrustBundle deletes the trust bundle of a deleted RaftCluster, which cannot own an object outside its
+// namespace.
 func (s *Store) deleteTrustBundle(ctx context.Context, cluster client.ObjectKey) error {
 	if !s.Signer {
 		return nil

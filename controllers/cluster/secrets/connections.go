@@ -21,8 +21,8 @@ import (
 // operatorLifetime is the lifetime of the operator's certificates. Their keys never leave the process.
 const operatorLifetime = time.Hour
 
-// httpClients holds one HTTP client for each cluster, so that a reconcile needs no new certificate, and works while the roots
-// cannot be read. The zero value is ready to use.
+// httpClients holds one HTTP client for each cluster, so that a reconcile needs no new certificate, and works while the
+// roots cannot be read. The zero value is ready to use.
 type httpClients struct {
 	mu  sync.Mutex
 	all map[client.ObjectKey]httpClient
@@ -36,8 +36,9 @@ type httpClient struct {
 	issuedAt time.Time
 }
 
-// client returns the client for a cluster, also with an error. The client is replaced when the roots change or its certificate
-// must be renewed. If state is nil, the previous one applies; without any, the client trusts no certificate.
+// client returns the client for a cluster, also with an error. The client is replaced when the roots change or its
+// certificate must be renewed. If state is nil, the previous one applies; without any, the client trusts no
+// certificate.
 func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now time.Time) (*http.Client, error) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -56,8 +57,9 @@ func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now ti
 	// Requests to members never use a proxy. The admin port serves one request per connection.
 	next := &http.Client{
 		Transport: &http.Transport{
-			TLSClientConfig: pki.DialConfig(authority.Name(c), own, roots, time.Now), TLSHandshakeTimeout: 10 * time.Second,
-			DisableKeepAlives: true,
+			TLSClientConfig:     pki.DialConfig(authority.Name(c), own, roots, time.Now),
+			TLSHandshakeTimeout: 10 * time.Second,
+			DisableKeepAlives:   true,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
@@ -83,19 +85,27 @@ func sameRoots(a, b *authority.State) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return bytes.Equal(a.MemberIssuer.Root.Cert, b.MemberIssuer.Root.Cert) && bytes.Equal(a.MemberCA.PEM(), b.MemberCA.PEM())
+	return bytes.Equal(a.MemberIssuer.Root.Cert, b.MemberIssuer.Root.Cert) &&
+		bytes.Equal(a.MemberCA.PEM(), b.MemberCA.PEM())
 }
 
 // credentials returns a new certificate of the operator, and the roots of the members.
-func credentials(c *api.RaftCluster, state *authority.State, now time.Time) (own tls.Certificate, roots []*x509.Certificate, err error) {
+func credentials(
+	c *api.RaftCluster,
+	state *authority.State,
+	now time.Time,
+) (own tls.Certificate, roots []*x509.Certificate, err error) {
 	if state == nil {
 		return own, nil, nil
 	}
+
 	id := pki.Identity{Cluster: authority.Name(c), Role: pki.RoleOperator}
-	pair, err := state.MemberIssuer.Root.Issue(pki.Leaf{CommonName: string(id.Role), URI: id.URI(), Client: true}, now, operatorLifetime)
+	leaf := pki.Leaf{CommonName: string(id.Role), URI: id.URI(), Client: true}
+	pair, err := state.MemberIssuer.Root.Issue(leaf, now, operatorLifetime)
 	if err != nil {
 		return own, nil, err
 	}
+
 	roots, _ = pki.ParseCertificates(state.MemberCA.PEM()) // the next state repairs an empty bundle
 	own, err = tls.X509KeyPair(pair.Cert, pair.Key)
 	return own, roots, err

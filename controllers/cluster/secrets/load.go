@@ -1,6 +1,6 @@
 // Package secrets reads and writes the Secrets of a RaftCluster for package authority, and holds the operator's own
-// certificates. Outside the operator's namespace it reads Secrets only by name, so it has no cache. Its errors are part of the
-// observation: they never stop a reconcile.
+// certificates. Outside the operator's namespace it reads Secrets only by name, so it has no cache. Its errors are part
+// of the observation: they never stop a reconcile.
 package secrets
 
 import (
@@ -24,11 +24,13 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// timeout bounds Load and Sync, so that a slow admission webhook or key management service does not block the reconcile.
+// timeout bounds Load and Sync, so that a slow admission webhook or key management service does not block the
+// reconcile.
 const timeout = 15 * time.Second
 
 // errForeign means that a Secret of another owner has a name that the operator needs.
-var errForeign = errors.New("exists but does not belong to this RaftCluster: delete it, or choose another name for the RaftCluster")
+var errForeign = errors.New(
+	"exists but does not belong to this RaftCluster: delete it, or choose another name for the RaftCluster")
 
 // Store gives access to the Secrets of RaftClusters. It is safe for concurrent use.
 type Store struct {
@@ -37,7 +39,8 @@ type Store struct {
 	Live    client.Reader
 	// Namespace is the operator's own, which holds the roots.
 	Namespace string
-	// Signer says that the operator signs Pod certificates. spec.access then needs a ClusterTrustBundle instead of Secrets.
+	// Signer says that the operator signs Pod certificates. spec.access then needs a ClusterTrustBundle instead of
+	// Secrets.
 	Signer bool
 
 	http httpClients
@@ -52,7 +55,8 @@ type Set struct {
 	cluster *api.RaftCluster
 	clients map[string]pki.Leaf
 	bundle  trustBundle
-	// found are the existing Secrets with names that the operator uses, of any owner. own are those that spec.tls names.
+	// found are the existing Secrets with names that the operator uses, of any owner. own are those that spec.tls
+	// names.
 	found map[string]*corev1.Secret
 	own   map[string]authority.Data
 	// roots is the Secret that stores state. Each is nil if there is none.
@@ -62,8 +66,8 @@ type Set struct {
 	err error
 }
 
-// Load reads the Secrets of a RaftCluster. If that fails, the operator connects to the members with the roots that it has read
-// before.
+// Load reads the Secrets of a RaftCluster. If that fails, the operator connects to the members with the roots that it
+// has read before.
 func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -75,8 +79,8 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	}
 	set.addAccessClients()
 
-	// The copies are read before the state. If another operator publishes a newer state, their resource versions then keep this
-	// one from publishing an older state after it.
+	// The copies are read before the state. If another operator publishes a newer state, their resource versions then
+	// keep this one from publishing an older state after it.
 	copiesErr := set.read(ctx, append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name)))
 	set.bundle = s.readTrustBundle(ctx, c)
 	rootsErr := set.readRoots(ctx)
@@ -112,9 +116,10 @@ func (s *Set) readOwn(ctx context.Context) {
 	}
 }
 
-// readRoots reads the state. That of a deleted RaftCluster of the same name counts only if its members' Secret was kept, as by
-// kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new one. Labels do not prove
-// that it was kept: the next owner of the namespace could set them, and would receive the keys of the previous one.
+// readRoots reads the state. That of a deleted RaftCluster of the same name counts only if its members' Secret was
+// kept, as by kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new
+// one. Labels do not prove that it was kept: the next owner of the namespace could set them, and would receive the keys
+// of the previous one.
 func (s *Set) readRoots(ctx context.Context) (err error) {
 	s.roots, err = getRoots(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
 	if s.roots == nil {
@@ -156,8 +161,14 @@ func (s *Set) owned(name string) *corev1.Secret {
 // input returns the input of package authority, including the writes so far.
 func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
 	in := authority.Input{
-		Cluster: s.cluster, Seen: seen, Hosts: resource.Hosts(s.cluster), Clients: s.clients,
-		Published: map[string]authority.Data{}, Own: s.own, Now: now, TrustBundleOutdated: s.trustBundleOutdated(),
+		Cluster:             s.cluster,
+		Seen:                seen,
+		Hosts:               resource.Hosts(s.cluster),
+		Clients:             s.clients,
+		Published:           map[string]authority.Data{},
+		Own:                 s.own,
+		Now:                 now,
+		TrustBundleOutdated: s.trustBundleOutdated(),
 	}
 	for name := range s.found {
 		secret := s.owned(name)

@@ -15,7 +15,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// These labels and api.LabelCluster name the RaftCluster of a Secret with roots: an owner reference cannot cross namespaces.
+// These labels and api.LabelCluster name the RaftCluster of a Secret with roots: an owner reference cannot cross
+// namespaces.
 const (
 	labelNamespace = "raftsman.dev/cluster-namespace"
 	labelUID       = "raftsman.dev/cluster-uid"
@@ -30,14 +31,28 @@ func RootsName(cluster client.ObjectKey) string {
 }
 
 func rootsSecret(namespace string, c *api.RaftCluster, data authority.Data) *corev1.Secret {
-	return &corev1.Secret{Data: data, ObjectMeta: metav1.ObjectMeta{
-		Namespace: namespace, Name: RootsName(client.ObjectKeyFromObject(c)),
-		Labels: map[string]string{api.LabelManagedBy: resource.FieldOwner, api.LabelCluster: c.Name, labelNamespace: c.Namespace, labelUID: string(c.UID)},
-	}}
+	return &corev1.Secret{
+		Data: data,
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: namespace,
+			Name:      RootsName(client.ObjectKeyFromObject(c)),
+			Labels: map[string]string{
+				api.LabelManagedBy: resource.FieldOwner,
+				api.LabelCluster:   c.Name,
+				labelNamespace:     c.Namespace,
+				labelUID:           string(c.UID),
+			},
+		},
+	}
 }
 
 // getRoots returns the Secret with the roots of a RaftCluster; nil if there is none.
-func getRoots(ctx context.Context, from client.Reader, namespace string, cluster client.ObjectKey) (*corev1.Secret, error) {
+func getRoots(
+	ctx context.Context,
+	from client.Reader,
+	namespace string,
+	cluster client.ObjectKey,
+) (*corev1.Secret, error) {
 	secret, err := get(ctx, from, namespace, RootsName(cluster))
 	if secret != nil && secret.Labels[labelNamespace] != cluster.Namespace && authority.Decode(secret.Data) == nil {
 		return nil, fmt.Errorf("a Secret %s/%s %w", namespace, secret.Name, errForeign)
@@ -46,8 +61,8 @@ func getRoots(ctx context.Context, from client.Reader, namespace string, cluster
 }
 
 // ClientRoot returns the root that signs the client certificates of a RaftCluster now. namespace is the operator's.
-// Certificates may live for up to authority.PodCertificateLifetime. It returns ErrNoRoots if the roots do not exist yet, and
-// another error if their Secret cannot be read or has another owner.
+// Certificates may live for up to authority.PodCertificateLifetime. It returns ErrNoRoots if the roots do not exist
+// yet, and another error if their Secret cannot be read or has another owner.
 func ClientRoot(ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster) (*pki.Root, error) {
 	secret, err := getRoots(ctx, live, namespace, client.ObjectKeyFromObject(c))
 	if err != nil {
@@ -61,8 +76,9 @@ func ClientRoot(ctx context.Context, live client.Reader, namespace string, c *ap
 	return nil, ErrNoRoots
 }
 
-// Release deletes the roots of a RaftCluster if it no longer exists. They stay while its members' Secret is an orphan: the
-// members may still run, and a new RaftCluster adopts them. It returns the errors of the API server, except for missing objects.
+// Release deletes the roots of a RaftCluster if it no longer exists. They stay while its members' Secret is an orphan:
+// the members may still run, and a new RaftCluster adopts them. It returns the errors of the API server, except for
+// missing objects.
 func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 	// The roots are read first: if a new RaftCluster takes them over after the checks, the deletion fails.
 	roots, rootsErr := getRoots(ctx, s.Live, s.Namespace, cluster)
@@ -92,25 +108,31 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 	return s.delete(ctx, roots)
 }
 
-// ReleaseAll calls Release for all roots of a namespace's RaftClusters; "" stands for all namespaces. It finds those that were
-// deleted while no operator ran. A finalizer would block their deletion instead. It continues after an error, and returns all of them.
+// ReleaseAll calls Release for all roots of a namespace's RaftClusters; "" stands for all namespaces. It finds those
+// that were deleted while no operator ran. A finalizer would block their deletion instead. It continues after an error,
+// and returns all of them.
 func (s *Store) ReleaseAll(ctx context.Context, namespace string) error {
 	list := &metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "SecretList"}}
-	if err := s.Live.List(ctx, list, client.InNamespace(s.Namespace), client.HasLabels{labelNamespace, api.LabelCluster}); err != nil {
+	err := s.Live.List(ctx, list, client.InNamespace(s.Namespace), client.HasLabels{labelNamespace, api.LabelCluster})
+	if err != nil {
 		return fmt.Errorf("list the roots in namespace %s: %w", s.Namespace, err)
 	}
+
 	var errs []error
 	for _, secret := range list.Items {
 		if of := secret.Labels[labelNamespace]; namespace == "" || of == namespace {
 			errs = append(errs, s.Release(ctx, client.ObjectKey{Namespace: of, Name: secret.Labels[api.LabelCluster]}))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
 // getCluster returns the metadata of a RaftCluster; nil if it does not exist.
 func (s *Store) getCluster(ctx context.Context, key client.ObjectKey) (*metav1.PartialObjectMetadata, error) {
-	live := &metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion().String(), Kind: api.Kind}}
+	live := &metav1.PartialObjectMetadata{
+		TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion().String(), Kind: api.Kind},
+	}
 	if err := s.Live.Get(ctx, key, live); err != nil {
 		return nil, client.IgnoreNotFound(fmt.Errorf("read RaftCluster %s: %w", key, err))
 	}
@@ -119,7 +141,10 @@ func (s *Store) getCluster(ctx context.Context, key client.ObjectKey) (*metav1.P
 
 // delete deletes a Secret unless it has changed since it was read.
 func (s *Store) delete(ctx context.Context, secret *corev1.Secret) error {
-	err := s.Objects.Delete(ctx, secret, client.Preconditions{UID: &secret.UID, ResourceVersion: &secret.ResourceVersion})
+	err := s.Objects.Delete(ctx, secret, client.Preconditions{
+		UID:             &secret.UID,
+		ResourceVersion: &secret.ResourceVersion,
+	})
 	if client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("delete Secret %s/%s: %w", secret.Namespace, secret.Name, err)
 	}

@@ -20,7 +20,8 @@ import (
 
 const rootsName = "raftsman-roots.shop.demo"
 
-// server is an API server with one RaftCluster. It rejects reads of the Secret unreadable and writes of the Secret unwritable.
+// server is an API server with one RaftCluster. It rejects reads of the Secret unreadable and writes of the Secret
+// unwritable.
 type server struct {
 	client.Client
 	cluster                *api.RaftCluster
@@ -30,7 +31,8 @@ type server struct {
 }
 
 func (s *server) Get(_ context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
-	switch secret := s.secrets[key.Name]; {
+	secret := s.secrets[key.Name]
+	switch {
 	case key.Name == s.cluster.Name:
 		into.(*metav1.PartialObjectMetadata).ObjectMeta = s.cluster.ObjectMeta
 	case key.Name == s.unreadable:
@@ -64,13 +66,19 @@ func (s *server) clientKey() []byte { return s.secrets["demo-client"].Data["tls.
 
 // start returns a cluster that has its Secrets, and a function that reconciles it some days from now.
 func start(t *testing.T) (*server, *Store, func(days time.Duration) plan.TLS) {
-	s := &server{secrets: map[string]*corev1.Secret{}, cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", UID: "1"}}}
+	s := &server{
+		secrets: map[string]*corev1.Secret{},
+		cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", UID: "1"}},
+	}
 	store := &Store{Objects: s, Live: s, Namespace: "operator"}
+
 	reconcile := func(days time.Duration) plan.TLS {
-		result := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now().Add(days*24*time.Hour))
+		result := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, plan.Observation{},
+			time.Now().Add(days*24*time.Hour))
 		s.cluster.Status.TLS = result.TLS.Status
 		return result.TLS
 	}
+
 	reconcile(0)
 	s.writes = 0
 	return s, store, reconcile
@@ -80,7 +88,8 @@ func TestUnreadableRootsAreNotLost(t *testing.T) {
 	s, store, reconcile := start(t)
 	before := store.Load(t.Context(), s.cluster).HTTP
 	s.unreadable = rootsName
-	if got := reconcile(0).Status; s.writes != 0 || !strings.Contains(got.Problem, rootsName) || got.CertificatesExpireAt == nil {
+	got := reconcile(0).Status
+	if s.writes != 0 || !strings.Contains(got.Problem, rootsName) || got.CertificatesExpireAt == nil {
 		t.Errorf("%d writes, status %+v", s.writes, got)
 	}
 	if store.Load(t.Context(), s.cluster).HTTP != before {
@@ -93,12 +102,15 @@ func TestFailedWrites(t *testing.T) {
 	key := s.clientKey()
 	s.unwritable = rootsName
 	delete(s.secrets, "demo-client")
-	if reconcile(80); !bytes.Equal(s.clientKey(), key) {
+	reconcile(80)
+	if !bytes.Equal(s.clientKey(), key) {
 		t.Error("a state was published that is not stored")
 	}
+
 	s.unwritable = "demo-member"
 	got := reconcile(80).Status.Problem
-	if bytes.Equal(s.clientKey(), key) || !strings.Contains(got, "write Secret shop/demo-member") || !strings.Contains(got, "has not been renewed") {
+	if bytes.Equal(s.clientKey(), key) || !strings.Contains(got, "write Secret shop/demo-member") ||
+		!strings.Contains(got, "has not been renewed") {
 		t.Errorf("one rejected Secret stops the others, or is not reported: %q", got)
 	}
 }
@@ -107,14 +119,18 @@ func TestOnlyOrphansPassOnTheirRoots(t *testing.T) {
 	for _, orphaned := range []bool{false, true} {
 		s, _, reconcile := start(t)
 		root := s.secrets[rootsName].Data["client-root.crt"]
-		if s.cluster.UID = "2"; orphaned {
+		s.cluster.UID = "2"
+		if orphaned {
 			s.secrets["demo-member"].OwnerReferences = nil
 		}
 		if _, err := ClientRoot(t.Context(), s, "operator", s.cluster); !errors.Is(err, ErrNoRoots) {
 			t.Errorf("before the first reconcile: %v", err)
 		}
+
 		reconcile(0)
-		if member := s.secrets["demo-member"]; bytes.Contains(member.Data[pki.FileClientCA], root) != orphaned || !metav1.IsControlledBy(member, s.cluster) {
+		member := s.secrets["demo-member"]
+		if bytes.Contains(member.Data[pki.FileClientCA], root) != orphaned ||
+			!metav1.IsControlledBy(member, s.cluster) {
 			t.Errorf("orphaned %t: the members' Secret has the wrong roots or owner", orphaned)
 		}
 		if kept := bytes.Equal(s.secrets[rootsName].Data["client-root.crt"], root); kept != orphaned {
@@ -123,14 +139,18 @@ func TestOnlyOrphansPassOnTheirRoots(t *testing.T) {
 	}
 }
 
-// TestForgedOrphanReceivesNoKeys recreates the namespace before the roots are deleted. Its new owner knows all but the keys.
+// TestForgedOrphanReceivesNoKeys recreates the namespace before the roots are deleted. Its new owner knows all but the
+// keys.
 func TestForgedOrphanReceivesNoKeys(t *testing.T) {
 	s, _, reconcile := start(t)
 	forged := s.secrets["demo-member"]
 	serverKey, clientKey := forged.Data[pki.FileServerKey], s.clientKey()
-	forged.OwnerReferences, forged.Data[pki.FileMemberKey], forged.Data[pki.FileServerKey] = nil, nil, nil
+	forged.OwnerReferences = nil
+	forged.Data[pki.FileMemberKey] = nil
+	forged.Data[pki.FileServerKey] = nil
 	s.cluster.UID, s.secrets = "2", map[string]*corev1.Secret{rootsName: s.secrets[rootsName], forged.Name: forged}
-	if reconcile(0); bytes.Equal(s.secrets[forged.Name].Data[pki.FileServerKey], serverKey) || bytes.Equal(s.clientKey(), clientKey) {
+	reconcile(0)
+	if bytes.Equal(s.secrets[forged.Name].Data[pki.FileServerKey], serverKey) || bytes.Equal(s.clientKey(), clientKey) {
 		t.Error("the new RaftCluster has the keys of the deleted one")
 	}
 }
@@ -139,7 +159,8 @@ func TestOutdatedClusterWritesNothing(t *testing.T) {
 	s, store, _ := start(t)
 	cached := s.cluster.DeepCopy()
 	s.cluster.DeletionTimestamp, s.secrets["demo-member"].OwnerReferences = new(metav1.Now()), nil
-	if store.Load(t.Context(), cached).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now()); s.writes != 0 {
+	store.Load(t.Context(), cached).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now())
+	if s.writes != 0 {
 		t.Error("a RaftCluster that is being deleted has adopted its orphan")
 	}
 }
@@ -148,9 +169,11 @@ func TestAccessSecrets(t *testing.T) {
 	const app, web = "demo-client.shop.app", "demo-client.shop.web"
 	s, store, reconcile := start(t)
 	s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}, {ServiceAccount: "web"}}
-	if reconcile(0); s.secrets[app] == nil || s.secrets[web] == nil {
+	reconcile(0)
+	if s.secrets[app] == nil || s.secrets[web] == nil {
 		t.Fatal("the Secrets were not created")
 	}
+
 	key := s.secrets[app].Data["tls.key"]
 	store.Signer, s.unreadable = true, "raftsman.dev:client:shop.demo"
 	delete(s.secrets, web)
@@ -160,9 +183,11 @@ func TestAccessSecrets(t *testing.T) {
 	if bytes.Equal(s.secrets[app].Data["tls.key"], key) || s.secrets[web] != nil {
 		t.Error("a signer must renew the existing Secret, and must not restore the deleted one")
 	}
+
 	s.cluster.Spec.Access = nil
 	reconcile(80)
-	if reconcile(80); s.secrets[app] != nil || store.Load(t.Context(), s.cluster).unwanted() != nil {
+	reconcile(80)
+	if s.secrets[app] != nil || store.Load(t.Context(), s.cluster).unwanted() != nil {
 		t.Error("the Secret or its key still exists")
 	}
 }
@@ -170,7 +195,8 @@ func TestAccessSecrets(t *testing.T) {
 func TestOperatorRenewsItsCertificate(t *testing.T) {
 	s, store, _ := start(t)
 	before := store.Load(t.Context(), s.cluster).HTTP
-	if after, err := store.http.client(s.cluster, nil, time.Now().Add(operatorLifetime*3/4)); err != nil || after == before {
+	after, err := store.http.client(s.cluster, nil, time.Now().Add(operatorLifetime*3/4))
+	if err != nil || after == before {
 		t.Errorf("the client was not replaced: %v", err)
 	}
 }

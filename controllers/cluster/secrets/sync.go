@@ -35,8 +35,8 @@ type Result struct {
 	InProgress bool
 }
 
-// Sync stores the next state, copies it into the cluster's Secrets, and makes the kubelets load them. If one write fails, it
-// still tries the others, with the state that is stored.
+// Sync stores the next state, copies it into the cluster's Secrets, and makes the kubelets load them. If one write
+// fails, it still tries the others, with the state that is stored.
 func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, now time.Time) (r Result) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -92,7 +92,8 @@ func (r *Result) addErrors(errs []error) {
 	}
 }
 
-// mayWrite reports whether the cluster should have certificates. Once it has some, only its deletion stops their renewal.
+// mayWrite reports whether the cluster should have certificates. Once it has some, only its deletion stops their
+// renewal.
 func (s *Set) mayWrite(want plan.Spec, seen plan.Observation) bool {
 	if want.Deleting {
 		return false
@@ -107,14 +108,17 @@ func (s *Set) advance(ctx context.Context, in authority.Input) error {
 	if err != nil || next == nil {
 		return err
 	}
+
 	data, err := next.Encode()
 	if err != nil {
 		return fmt.Errorf("encode the roots: %w", err)
 	}
+
 	written, err := s.write(ctx, s.roots, rootsSecret(s.store.Namespace, s.cluster, data))
 	if err != nil {
 		return err
 	}
+
 	s.roots, s.state = written, next
 	return nil
 }
@@ -132,7 +136,8 @@ func (s *Set) publish(ctx context.Context) []error {
 	return errs
 }
 
-// publishOne writes one Secret. It replaces that of a deleted RaftCluster of the same name, which Kubernetes is about to delete.
+// publishOne writes one Secret. It replaces that of a deleted RaftCluster of the same name, which Kubernetes is about
+// to delete.
 func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) error {
 	have := s.found[name]
 	if have != nil && s.owned(name) == nil {
@@ -142,16 +147,18 @@ func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) 
 			return fmt.Errorf("a Secret %s %w", name, errForeign)
 		}
 	}
+
 	written, err := s.write(ctx, have, resource.Secret(s.cluster, name, data))
 	if err != nil {
 		return err
 	}
+
 	s.found[name] = written
 	return nil
 }
 
-// write creates or updates a Secret if necessary. It fails if the Secret has changed since it was read. It keeps the keys, labels
-// and annotations that others have added.
+// write creates or updates a Secret if necessary. It fails if the Secret has changed since it was read. It keeps the
+// keys, labels and annotations that others have added.
 func (s *Set) write(ctx context.Context, have, want *corev1.Secret) (*corev1.Secret, error) {
 	if have != nil && s.isUpToDate(have, want) {
 		return have, nil
@@ -186,8 +193,8 @@ func (s *Set) isUpToDate(have, want *corev1.Secret) bool {
 	return hasOwner && have.Labels[labelUID] == want.Labels[labelUID] && authority.Contains(have.Data, want.Data)
 }
 
-// checkCluster returns a conflict if the cache has shown an outdated RaftCluster. The operator would otherwise publish an old
-// mode, or become the owner of a Secret again that a deletion has just orphaned.
+// checkCluster returns a conflict if the cache has shown an outdated RaftCluster. The operator would otherwise publish
+// an old mode, or become the owner of a Secret again that a deletion has just orphaned.
 func (s *Set) checkCluster(ctx context.Context) error {
 	c := s.cluster
 	live, err := s.store.getCluster(ctx, client.ObjectKeyFromObject(c))
@@ -204,14 +211,15 @@ func (s *Set) checkCluster(ctx context.Context) error {
 	return apierrors.NewConflict(clusters, c.Name, errors.New("it has changed"))
 }
 
-// annotatePods changes the Pods whose members do not report the members' Secret. The kubelet then updates their volumes at once
-// instead of within a minute. It may see the Pod's change before the Secret's, so the change is repeated while the member
-// reports old files.
+// annotatePods changes the Pods whose members do not report the members' Secret. The kubelet then updates their volumes
+// at once instead of within a minute. It may see the Pod's change before the Secret's, so the change is repeated while
+// the member reports old files.
 func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) (errs []error) {
 	secret := s.memberSecret()
 	if secret == nil {
 		return nil
 	}
+
 	digest := pki.Digest(secret.Data)
 	for _, p := range pods {
 		value := digest + "-" + secret.ResourceVersion // an edited Secret is restored with the same digest
@@ -224,11 +232,13 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: s.cluster.Namespace, Name: p.Name}}
 		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, api.AnnotationTLSDigest, value)
-		err := s.store.Objects.Patch(ctx, pod, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(resource.FieldOwner))
+		err := s.store.Objects.Patch(ctx, pod, client.RawPatch(types.MergePatchType, patch),
+			client.FieldOwner(resource.FieldOwner))
 		if client.IgnoreNotFound(err) != nil {
 			errs = append(errs, fmt.Errorf("annotate Pod %s: %w", p.Name, err))
 		}
 	}
+
 	return errs
 }
 
