@@ -1,0 +1,309 @@
+package act
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/resource"
+)
+
+// Actions that are valid for the fixture.
+var (
+	evictPod        = plan.EvictPod{Pod: plannedPod(1), StatefulSet: plannedSet()}
+	deletePod       = plan.DeletePod{Pod: plannedPod(1), StatefulSet: plannedSet()}
+	deleteUsedClaim = plan.DeleteClaim{Claim: plannedClaim(1), Pod: new(plannedPod(1))}
+	deleteFreeClaim = plan.DeleteClaim{Claim: plannedClaim(3)}
+	expandClaim     = plan.ExpandClaim{Claim: plannedClaim(1)}
+	setClaimOwner   = plan.SetClaimOwner{Claim: plannedClaim(1)}
+	scaleIn         = plan.ScaleStatefulSet{StatefulSet: plannedSet(), Replicas: 2}
+	recreateSet     = plan.RecreateStatefulSet{StatefulSet: plannedSet()}
+	applyObjects    = plan.ApplyObjects{StatefulSet: plannedSet(), Replicas: 3}
+	openToClients   = plan.OpenToClients{Leader: plannedPod(0)}
+)
+
+// example is an action, and what it sends if nothing has changed since the observation.
+type example struct {
+	action plan.Action
+	sends  []string
+}
+
+func examples() []example {
+	request := []string{"request https://192.0.2.0:2382 for " + clusterID}
+	first := plannedPod(0)
+	return []example{
+		{evictPod, []string{"evict Pod demo-1 if uid-demo-1"}},
+		{deletePod, []string{"delete Pod demo-1 if uid-demo-1"}},
+		{deleteUsedClaim, []string{"delete PersistentVolumeClaim data-demo-1 if uid-data-demo-1"}},
+		{deleteFreeClaim, []string{"delete PersistentVolumeClaim data-demo-3 if uid-data-demo-3"}},
+		{expandClaim, []string{"patch PersistentVolumeClaim data-demo-1"}},
+		{setClaimOwner, []string{"patch PersistentVolumeClaim data-demo-1"}},
+		{plan.AnnotateClaim{Claim: plannedClaim(1)}, []string{"patch PersistentVolumeClaim data-demo-1"}},
+		{scaleIn, []string{"patch StatefulSet demo"}},
+		{recreateSet, []string{
+			"patch Pod demo-0", "patch Pod demo-1", "patch Pod demo-2", "delete StatefulSet demo if uid-set, Orphan",
+		}},
+		{applyObjects, []string{
+			"apply ServiceAccount", "apply Service", "apply Service", "apply PodDisruptionBudget", "apply StatefulSet",
+		}},
+		{plan.SetMinAvailable{MinAvailable: 2}, []string{"apply PodDisruptionBudget"}},
+		{plan.PatchStatus{Initialized: true}, []string{"update the status"}},
+		{
+			plan.DeleteJob{Job: plan.Job{Name: "demo-restore", UID: "uid-demo-restore"}},
+			[]string{"delete Job demo-restore if uid-demo-restore, Foreground"},
+		},
+		{openToClients, request},
+		{plan.BootstrapCluster{Pod: first}, request},
+		{plan.ChangeMembership{Leader: first, Remove: []string{"member-2"}}, request},
+		{plan.TransferLeadership{Leader: first, To: plannedPod(1)}, request},
+		{plan.SetAccess{Pod: first}, request},
+		{plan.RequestMigration{Pod: first}, request},
+	}
+}
+
+func kind(action plan.Action) string { return plan.Step{Action: action}.Kind() }
+
+// TestRequests checks that each action sends only its own requests: deletions with the UID of the observed object, and
+// requests to members over TLS with the ID of the cluster.
+func TestRequests(t *testing.T) {
+	for _, e := range append(examples(), example{action: plan.None{}}, example{action: plan.Wait{}}) {
+		t.Run(kind(e.action), func(t *testing.T) {
+			f := newFixture(t)
+			if err := f.perform(e.action); err != nil || !slices.Equal(f.sent, e.sends) {
+				t.Errorf("got %v after %q, want %q", err, f.sent, e.sends)
+			}
+		})
+	}
+}
+
+func TestNoStepForAnOutdatedRaftCluster(t *testing.T) {
+	for change, apply := range map[string]func(*fixture){
+		"spec changed": func(f *fixture) {
+			live := f.cluster.DeepCopy()
+			live.Spec.Paused = true
+			f.must(f.server.Update(f.t.Context(), live))
+		},
+		"status written by another operator": func(f *fixture) {
+			live := f.cluster.DeepCopy()
+			live.Status.HibernatedReplicas = 3
+			f.must(f.server.Status().Update(f.t.Context(), live))
+		},
+		"deleted":   func(f *fixture) { f.remove("demo", &api.RaftCluster{}) },
+		"other UID": func(f *fixture) { f.cluster.UID = "uid-deleted" },
+		"terminating": func(f *fixture) {
+			f.terminate("demo", f.cluster)
+			f.get("demo", f.cluster)
+		},
+	} {
+		t.Run(change, func(t *testing.T) {
+			f := newFixture(t)
+			apply(f)
+			for _, e := range examples() {
+				f.wantRefused(e.action, ErrChanged)
+			}
+		})
+	}
+}
+
+// TestNoStepForAChangedObject changes one object on the API server, while the cache still shows the observed one.
+func TestNoStepForAChangedObject(t *testing.T) {
+	type actions = []plan.Action
+	needPod := actions{evictPod, deletePod, deleteUsedClaim}
+	needClaim := actions{deleteUsedClaim, expandClaim, setClaimOwner}
+	needTemplate := actions{evictPod, deletePod}
+	needSize := actions{scaleIn, recreateSet, applyObjects}
+
+	for _, c := range []struct {
+		change  string
+		refused actions
+		apply   func(*fixture)
+	}{
+		{"Pod recreated", needPod, func(f *fixture) { f.recreate("demo-1", &corev1.Pod{}) }},
+		{"Pod deleted", needPod, func(f *fixture) { f.remove("demo-1", &corev1.Pod{}) }},
+		{"Pod terminating", needPod, func(f *fixture) { f.terminate("demo-1", &corev1.Pod{}) }},
+		{"Pod has another address", needPod, func(f *fixture) {
+			pod := &corev1.Pod{}
+			f.get("demo-1", pod)
+			pod.Status.PodIP = "192.0.2.9"
+			f.must(f.server.Status().Update(f.t.Context(), pod))
+		}},
+
+		{"claim recreated", needClaim, func(f *fixture) { f.recreate("data-demo-1", &corev1.PersistentVolumeClaim{}) }},
+		{"claim terminating", needClaim, func(f *fixture) {
+			f.terminate("data-demo-1", &corev1.PersistentVolumeClaim{})
+		}},
+		{"claim holds another member", actions{deleteUsedClaim}, func(f *fixture) {
+			claim := &corev1.PersistentVolumeClaim{}
+			f.replace("data-demo-1", claim, func() { claim.Annotations[api.AnnotationMember] = "member-9" })
+		}},
+		{"claim is larger than the spec", actions{expandClaim}, func(f *fixture) {
+			claim := &corev1.PersistentVolumeClaim{}
+			f.replace("data-demo-1", claim, func() {
+				claim.Spec.Resources.Requests[corev1.ResourceStorage] = quantity.MustParse("3Gi")
+			})
+		}},
+		{"free claim has a Pod", actions{deleteFreeClaim}, func(f *fixture) {
+			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "demo-3"}}
+			f.must(f.server.Create(f.t.Context(), pod))
+		}},
+
+		{"StatefulSet scaled out", append(actions{deleteFreeClaim}, needSize...), func(f *fixture) { f.scale(4) }},
+		{"StatefulSet recreated", needTemplate, func(f *fixture) { f.recreate("demo", &appsv1.StatefulSet{}) }},
+		{"StatefulSet has a new template", needTemplate, func(f *fixture) {
+			set := &appsv1.StatefulSet{}
+			f.replace("demo", set, func() { set.Generation = 7 })
+		}},
+		{"StatefulSet has larger volumes", needSize, func(f *fixture) {
+			set := &appsv1.StatefulSet{}
+			f.replace("demo", set, func() {
+				set.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests[corev1.ResourceStorage] = quantity.MustParse(
+					"2Gi")
+			})
+		}},
+		{"StatefulSet deleted", slices.Concat(needTemplate, needSize, actions{deleteFreeClaim}), func(f *fixture) {
+			f.remove("demo", &appsv1.StatefulSet{})
+		}},
+		{"StatefulSet not in the cache yet", actions{plan.ApplyObjects{Replicas: 1}}, func(*fixture) {}},
+	} {
+		for _, action := range c.refused {
+			t.Run(c.change+"/"+kind(action), func(t *testing.T) {
+				f := newFixture(t)
+				c.apply(f)
+				f.wantRefused(action, ErrChanged)
+			})
+		}
+	}
+}
+
+func TestObjectsOfOtherOwnersStayUnchanged(t *testing.T) {
+	f := newFixture(t)
+	set := &appsv1.StatefulSet{}
+	f.replace("demo", set, func() { set.OwnerReferences[0].UID = "uid-other" })
+	f.wantRefused(scaleIn, ErrInvalid)
+
+	err := f.perform(applyObjects)
+	if !errors.Is(err, ErrInvalid) || slices.Contains(f.sent, "apply StatefulSet") {
+		t.Errorf("got %v after %q, want ErrInvalid without a write of the StatefulSet", err, f.sent)
+	}
+	if !slices.Contains(f.sent, "apply Service") {
+		t.Errorf("the other objects were not applied: %q", f.sent)
+	}
+}
+
+// TestJobStartsOnlyWhenNoMemberRuns checks the fence of a restore and a recovery: their Job changes a member's volume.
+func TestJobStartsOnlyWhenNoMemberRuns(t *testing.T) {
+	f := newFixture(t)
+	recovery := &api.RecoveryStatus{Phase: api.PhaseRunning, Survivor: "demo-0", NewClusterID: newClusterID}
+	f.setStatus(api.RaftClusterStatus{ClusterID: clusterID, Recovery: recovery})
+	run := plan.RunJob{Member: "demo-0", Key: newClusterID}
+	f.wantRefused(run, ErrChanged)
+
+	f.stopPods()
+	f.scale(1) // the Pod is about to be created
+	f.wantRefused(run, ErrChanged)
+
+	f.scale(0)
+	other := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "demo-2"}}
+	other.Labels = resource.ClusterLabel(f.cluster)
+	f.must(f.server.Create(t.Context(), other))
+	f.wantRefused(run, ErrChanged)
+
+	f.stopPods()
+	if err := f.perform(run); err != nil || !slices.Equal(f.sent, []string{"create Job demo-recovery"}) {
+		t.Errorf("without Pods: %v after %q", err, f.sent)
+	}
+	if err := f.perform(run); !errors.Is(err, ErrChanged) {
+		t.Errorf("with an existing Job: %v, want ErrChanged", err)
+	}
+}
+
+func TestClusterIsBootstrappedOnlyOnce(t *testing.T) {
+	f := newFixture(t)
+	bootstrap := plan.PatchStatus{BootstrapMember: "member-0"}
+	f.wantRefused(bootstrap, ErrChanged) // it has an ID
+
+	initialized := metav1.Condition{Type: api.ConditionInitialized, Status: metav1.ConditionTrue}
+	f.setStatus(api.RaftClusterStatus{Conditions: []metav1.Condition{initialized}})
+	f.wantRefused(bootstrap, ErrChanged)
+
+	f.setStatus(api.RaftClusterStatus{})
+	f.must(f.perform(bootstrap))
+	live := &api.RaftCluster{}
+	f.get("demo", live)
+	if live.Status.ClusterID != newClusterID || live.Status.BootstrapMember != "member-0" {
+		t.Errorf("the status is %+v", live.Status)
+	}
+}
+
+// TestRecoveryReplacesTheClusterID checks that the new ID is drawn before the Job runs, and takes effect in the same
+// write that abandons the old one.
+func TestRecoveryReplacesTheClusterID(t *testing.T) {
+	f := newFixture(t)
+	var earlier []string
+	for n := range maxAbandoned {
+		earlier = append(earlier, fmt.Sprint("earlier-", n))
+	}
+	f.setStatus(api.RaftClusterStatus{ClusterID: clusterID, AbandonedClusterIDs: slices.Clone(earlier)})
+
+	f.must(f.perform(plan.PatchStatus{Recovery: &api.RecoveryStatus{Phase: api.PhaseRunning}}))
+	if s := f.cluster.Status; s.ClusterID != clusterID || s.Recovery.NewClusterID != newClusterID {
+		t.Fatalf("while the Job runs, the cluster is %s and the recovery %+v", s.ClusterID, s.Recovery)
+	}
+
+	starting := f.cluster.Status.Recovery.DeepCopy()
+	starting.Phase = api.PhaseStarting
+	f.must(f.perform(plan.PatchStatus{Recovery: starting}))
+	want := append(earlier[1:], clusterID)
+	if s := f.cluster.Status; s.ClusterID != newClusterID || !slices.Equal(s.AbandonedClusterIDs, want) {
+		t.Errorf("the cluster is %s and has abandoned %v, want %v", s.ClusterID, s.AbandonedClusterIDs, want)
+	}
+}
+
+// TestErrorsSayHowToRetry checks the sentinel by which the reconciler decides, and that the cause is kept.
+func TestErrorsSayHowToRetry(t *testing.T) {
+	pods := corev1.Resource("pods")
+	forbidden := apierrors.NewForbidden(pods, "demo", errors.New("quota"))
+	for _, c := range []struct {
+		name   string
+		action plan.Action
+		cause  error
+		want   error
+	}{
+		{"the budget allows no eviction", evictPod, apierrors.NewTooManyRequests("budget", 0), ErrTemporary},
+		{"the UID precondition fails", deletePod, apierrors.NewConflict(pods, "demo-1", io.EOF), ErrChanged},
+		{"admission rejects an object", applyObjects, forbidden, ErrInvalid},
+		{"an expansion fails after its dry run", expandClaim, forbidden, ErrTemporary},
+		{"the API server is down", deletePod, apierrors.NewServiceUnavailable("down"), nil},
+		{"a member's response is lost", openToClients, io.ErrUnexpectedEOF, ErrTemporary},
+		{"the leader has changed", openToClients, &admin.Error{Reason: admin.ReasonNotLeader}, ErrTemporary},
+		{"the member has another cluster", openToClients, &admin.Error{Reason: admin.ReasonOtherCluster}, nil},
+		{"the request is invalid", openToClients, &admin.Error{Reason: admin.ReasonInvalid}, nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := newFixture(t)
+			f.rejection, f.memberError = c.cause, c.cause
+			err := f.perform(c.action)
+
+			_, decoded := errors.AsType[*admin.Error](err)
+			if !decoded && !errors.Is(err, c.cause) {
+				t.Errorf("%v does not wrap %v", err, c.cause)
+			}
+			for _, sentinel := range []error{ErrChanged, ErrTemporary, ErrInvalid} {
+				if errors.Is(err, sentinel) != errors.Is(c.want, sentinel) {
+					t.Errorf("got %v, want the sentinel %v", err, c.want)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,78 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/cluster/plan"
+)
+
+func TestWritesBackOffUntilTheSpecChanges(t *testing.T) {
+	var b writeBackoff
+	c, now := &api.RaftCluster{}, time.Now()
+	step := plan.Step{Action: plan.SetMinAvailable{MinAvailable: 2}}
+	waits := func(step plan.Step, at time.Time) bool {
+		_, mustWait := b.deferred(c, step, at)
+		return mustWait
+	}
+
+	for _, seconds := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
+		b.add(c, step, nil, now)
+		now = now.Add(seconds * time.Second)
+		if !waits(step, now.Add(-time.Millisecond)) || waits(step, now) {
+			t.Fatalf("the delay is not %d s", seconds)
+		}
+	}
+
+	b.add(c, step, nil, now)
+	if waits(plan.Step{Action: plan.SetMinAvailable{MinAvailable: 3}}, now) {
+		t.Error("another write waits, too")
+	}
+	c.Generation++
+	if waits(step, now) {
+		t.Error("the write still waits after a change of the spec")
+	}
+}
+
+// TestOnlyLastingRejectionsReachTheStatus checks which errors of a step the status quotes. The others are returned, so
+// that the step is retried.
+func TestOnlyLastingRejectionsReachTheStatus(t *testing.T) {
+	pods := corev1.Resource("pods")
+	cause := errors.New("the reason")
+	temporary := fmt.Errorf("%w: %w", act.ErrTemporary, apierrors.NewTooManyRequests(cause.Error(), 0))
+	for _, c := range []struct {
+		name       string
+		err        error
+		stalledFor time.Duration
+		quoted     bool
+	}{
+		{"forbidden", apierrors.NewForbidden(pods, "demo-0", cause), 0, true},
+		{"temporary", temporary, 0, false},
+		{"temporary for too long", temporary, rejectionTolerance, true},
+		{"conflict", apierrors.NewConflict(pods, "demo-0", cause), time.Hour, false},
+		{"API server unavailable", apierrors.NewServiceUnavailable(cause.Error()), time.Hour, false},
+		{"not from the API server", cause, time.Hour, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			observed := &observe.Observation{Cluster: &api.RaftCluster{}}
+			progressedAt := metav1.NewTime(time.Now().Add(-c.stalledFor))
+			observed.Seen.Persisted.Operation = &api.Operation{ProgressedAt: progressedAt}
+
+			step, err := (&Reconciler{}).handleResult(t.Context(), observed, plan.Step{Action: plan.DeletePod{}}, c.err)
+			quoted := step.Reason == api.ReasonRequestRefused && strings.Contains(step.Message, cause.Error())
+			if quoted != c.quoted || (err == nil) != c.quoted {
+				t.Errorf("got %s and the error %v", step, err)
+			}
+		})
+	}
+}
