@@ -12,15 +12,14 @@ const (
 	FileMemberCert, FileMemberKey, FileMemberCA = "member.crt", "member.key", "member-ca.crt"
 	// FileServerCert and FileServerKey identify the client and metrics ports. FileClientCA holds the roots of clients.
 	FileServerCert, FileServerKey, FileClientCA = "server.crt", "server.key", "client-ca.crt"
-	// FileMemberMode and FileClientMode each hold one Mode.
-	FileMemberMode, FileClientMode = "member-mode", "client-mode"
+	// FileClientMode holds the Mode of the client port.
+	FileClientMode = "client-mode"
 )
 
 // Files returns the names of all files of a TLS directory.
 func Files() []string {
 	return []string{
-		FileMemberCert, FileMemberKey, FileMemberCA, FileServerCert, FileServerKey, FileClientCA, FileMemberMode,
-		FileClientMode,
+		FileMemberCert, FileMemberKey, FileMemberCA, FileServerCert, FileServerKey, FileClientCA, FileClientMode,
 	}
 }
 
@@ -34,17 +33,15 @@ func Digest(files map[string][]byte) string {
 	return fmt.Sprintf("%.8x", sum.Sum(nil))
 }
 
-// Mode says whether ports use TLS. Members in neighbouring modes work together, so a running cluster can pass through
+// Mode says whether clients use TLS. Members in neighbouring modes work together, so a running cluster can pass through
 // them in order.
 type Mode string
 
 const (
-	// ModeDisable accepts only plain text. It applies to clients only.
+	// ModeDisable accepts only plain text.
 	ModeDisable Mode = "Disable"
-	// ModeAllow accepts plain text and TLS. Members dial each other in plain text.
+	// ModeAllow accepts plain text and TLS.
 	ModeAllow Mode = "Allow"
-	// ModePrefer accepts plain text and TLS. Members dial each other with TLS. It applies to members only.
-	ModePrefer Mode = "Prefer"
 	// ModeRequire accepts only TLS with a valid certificate.
 	ModeRequire Mode = "Require"
 )

@@ -115,7 +115,7 @@ func TestDigest(t *testing.T) {
 	for _, name := range Files() {
 		seen[Digest(map[string][]byte{name: []byte("x")})] = true
 	}
-	if len(seen) != len(Files())+1 || !seen["a80ca3d944961163"] {
+	if len(seen) != len(Files())+1 || !seen["7c74166c14b454a9"] {
 		t.Errorf("the digests are %v", seen)
 	}
 }
