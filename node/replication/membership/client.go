@@ -13,8 +13,8 @@ import (
 
 // The methods in this file serve the membership requests of clients. Add, Move, Promote and Remove return the
 // membership once the change is complete. Each may fail with these errors of package outcome: *ManagedError under an
-// operator, ErrNotLeader, ErrNoSpace, ErrUnhealthy if the leader cannot make a change now, and ErrStopped; or with the
-// context's error.
+// operator, ErrNotLeader, ErrLeaderChanged, ErrNoSpace, ErrUnhealthy if the leader cannot make a change now, and
+// ErrStopped; or with the context's error.
 
 // Add adds a running member that has no cluster yet, as a learner. The member must be reachable at one of the peer
 // URLs. An etcd member is added before it starts. Here the member starts first, because it creates its own ID. Its own

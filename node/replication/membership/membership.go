@@ -54,13 +54,30 @@ func New(cfg Config) *Service { return &Service{Config: cfg, Claims: newClaims()
 // Members returns the current membership.
 func (s *Service) Members() raft.Membership { return s.Runner.Status().Membership }
 
+// SettledMembers returns a committed membership that is not joint and holds every change that was committed before the
+// call. It waits at most requestTimeout. Errors: those of runner.Runner.Barrier.
+func (s *Service) SettledMembers(ctx context.Context) (raft.Membership, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	if err := s.Runner.Barrier(ctx); err != nil {
+		return raft.Membership{}, err
+	}
+	now, err := s.Runner.AwaitStatus(ctx, (*runner.Status).ConfigSettled)
+	if err != nil {
+		return raft.Membership{}, err
+	}
+	return now.Membership, nil
+}
+
 // Change starts a membership change and returns the log position of its first entry. Errors: *replica.RefusedError,
 // outcome.ErrStopped, or the context's.
 func (s *Service) Change(ctx context.Context, c raft.Change) (raft.Position, error) {
 	return s.Runner.ChangeMembership(ctx, c)
 }
 
-// changeAndWait makes a change. It returns once the change is committed and no joint configuration is in force.
+// changeAndWait makes a change. It returns once the change is committed and no joint configuration is in force, or with
+// outcome.ErrLeaderChanged once a later leader's log turns out to lack it.
 func (s *Service) changeAndWait(ctx context.Context, c raft.Change) (raft.Membership, error) {
 	at, err := s.changeWhenSettled(ctx, c)
 	if err != nil {
@@ -68,12 +85,50 @@ func (s *Service) changeAndWait(ctx context.Context, c raft.Change) (raft.Member
 	}
 
 	now, err := s.Runner.AwaitStatus(ctx, func(now *runner.Status) bool {
-		return now.Config >= at.Index && now.ConfigSettled()
+		if now.Config < at.Index {
+			return now.Term > at.Term // the entry was removed from the log
+		}
+		return now.ConfigSettled()
 	})
 	if err != nil {
 		return raft.Membership{}, err
 	}
+
+	// A later leader may have replaced the entry by a change of its own, so the index alone proves nothing then.
+	inForce := now.ConfigSettled() && hasEffect(now.Membership, c)
+	if now.Term > at.Term && !inForce {
+		return raft.Membership{}, outcome.ErrLeaderChanged
+	}
 	return now.Membership, nil
+}
+
+// hasEffect reports whether a membership is one that a client's change asks for.
+func hasEffect(m raft.Membership, c raft.Change) bool {
+	for _, added := range c.AddLearners {
+		if _, ok := m.Find(added.ID); !ok {
+			return false
+		}
+	}
+
+	for _, moved := range c.UpdateAddresses {
+		if x, _ := m.Find(moved.ID); x.PeerAddress != moved.PeerAddress {
+			return false
+		}
+	}
+
+	for _, id := range c.Promote {
+		if x, _ := m.Find(id); x.Suffrage != raft.SuffrageVoter {
+			return false
+		}
+	}
+
+	for _, id := range c.Remove {
+		if _, ok := m.Find(id); ok {
+			return false
+		}
+	}
+
+	return true
 }
 
 // changeWhenSettled starts a change. While another change is in progress, it retries for at most requestTimeout: the

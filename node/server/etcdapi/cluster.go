@@ -3,10 +3,12 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"net/url"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
@@ -25,16 +27,25 @@ type clusterServer struct {
 // without data would reduce the cluster's fault tolerance.
 func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	if !r.GetIsLearner() {
-		return nil, status.Error(
-			codes.FailedPrecondition, "raftsman: a member is added as a learner and promoted once it has caught up: "+
+		return nil, status.Error(codes.FailedPrecondition,
+			"raftsman: a member is added as a learner and promoted once it has caught up: "+
 				"use member add --learner, then member promote")
 	}
-	add := func() (*pb.MemberAddResponse, error) {
-		m, all, err := s.b.Cluster.Add(ctx, r.GetPeerURLs())
-		return &pb.MemberAddResponse{Header: s.header(), Member: toMember(m), Members: toMembers(all)}, err
+
+	respond := func(added raft.Member, all raft.Membership) *pb.MemberAddResponse {
+		return &pb.MemberAddResponse{Header: s.header(), Member: toMember(added), Members: toMembers(all)}
 	}
-	return serveOrForward(ctx, s.leader, notRepeatable,
-		add, remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberAdd))
+	return changeMembers(ctx, s, memberChange[*pb.MemberAddResponse]{
+		local: func() (*pb.MemberAddResponse, error) {
+			added, all, err := s.b.Cluster.Add(ctx, r.GetPeerURLs())
+			return respond(added, all), err
+		},
+		remote: remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberAdd),
+		result: func(all raft.Membership) (*pb.MemberAddResponse, bool) {
+			added, ok := memberAt(all, r.GetPeerURLs())
+			return respond(added, all), ok
+		},
+	})
 }
 
 // MemberPromote turns a learner that has caught up into a voter.
@@ -42,44 +53,105 @@ func (s *clusterServer) MemberPromote(
 	ctx context.Context,
 	r *pb.MemberPromoteRequest,
 ) (*pb.MemberPromoteResponse, error) {
-	promote := func() (*pb.MemberPromoteResponse, error) {
-		all, err := s.b.Promote(ctx, raft.MemberID(r.GetID()))
-		return &pb.MemberPromoteResponse{Header: s.header(), Members: toMembers(all)}, err
+	id := raft.MemberID(r.GetID())
+	respond := func(all raft.Membership) *pb.MemberPromoteResponse {
+		return &pb.MemberPromoteResponse{Header: s.header(), Members: toMembers(all)}
 	}
-	return serveOrForward(ctx, s.leader, notRepeatable, promote,
-		remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberPromote))
+	return changeMembers(ctx, s, memberChange[*pb.MemberPromoteResponse]{
+		local: func() (*pb.MemberPromoteResponse, error) {
+			all, err := s.b.Promote(ctx, id)
+			return respond(all), err
+		},
+		remote: remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberPromote),
+		result: func(all raft.Membership) (*pb.MemberPromoteResponse, bool) {
+			promoted, _ := all.Find(id)
+			return respond(all), promoted.Suffrage == raft.SuffrageVoter
+		},
+	})
 }
 
 // MemberUpdate changes a member's peer URL.
 func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
-	update := func() (*pb.MemberUpdateResponse, error) {
-		all, err := s.b.Move(ctx, raft.MemberID(r.GetID()), r.GetPeerURLs())
-		return &pb.MemberUpdateResponse{Header: s.header(), Members: toMembers(all)}, err
+	id := raft.MemberID(r.GetID())
+	respond := func(all raft.Membership) *pb.MemberUpdateResponse {
+		return &pb.MemberUpdateResponse{Header: s.header(), Members: toMembers(all)}
 	}
-	return serveOrForward(ctx, s.leader, notRepeatable, update,
-		remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberUpdate))
+	return changeMembers(ctx, s, memberChange[*pb.MemberUpdateResponse]{
+		local: func() (*pb.MemberUpdateResponse, error) {
+			all, err := s.b.Move(ctx, id, r.GetPeerURLs())
+			return respond(all), err
+		},
+		remote: remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberUpdate),
+		result: func(all raft.Membership) (*pb.MemberUpdateResponse, bool) {
+			moved, ok := memberAt(all, r.GetPeerURLs())
+			return respond(all), ok && moved.ID == id
+		},
+	})
 }
 
 // MemberRemove removes a member. If that is the leader, it steps down before its response reaches a follower that has
 // forwarded the request. The follower then finds the result in the next leader's membership.
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
 	id := raft.MemberID(r.GetID())
-	remove := func() (*pb.MemberRemoveResponse, error) {
-		all, err := s.b.Remove(ctx, id)
-		return &pb.MemberRemoveResponse{Header: s.header(), Members: toMembers(all)}, err
+	respond := func(all raft.Membership) *pb.MemberRemoveResponse {
+		return &pb.MemberRemoveResponse{Header: s.header(), Members: toMembers(all)}
 	}
-	_, wasMember := s.b.Members().Find(id)
-	out, err := serveOrForward(ctx, s.leader, notRepeatable, remove,
-		remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberRemove))
-	if !wasMember || !errors.Is(err, rpctypes.ErrGRPCLeaderChanged) || s.b.CatchUp(ctx) != nil {
-		return out, err
+	return changeMembers(ctx, s, memberChange[*pb.MemberRemoveResponse]{
+		local: func() (*pb.MemberRemoveResponse, error) {
+			all, err := s.b.Remove(ctx, id)
+			return respond(all), err
+		},
+		remote: remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberRemove),
+		result: func(all raft.Membership) (*pb.MemberRemoveResponse, bool) {
+			_, isMember := all.Find(id)
+			return respond(all), !isMember
+		},
+	})
+}
+
+// memberChange is a request to change the membership, with a response of type R.
+type memberChange[R any] struct {
+	// local and remote are as for serveOrForward.
+	local  func() (R, error)
+	remote func(context.Context, *grpc.ClientConn) (R, error)
+	// result reports whether a membership holds the change, and returns the response for that case.
+	result func(raft.Membership) (R, bool)
+}
+
+// changeMembers makes a change at the leader. If the leader changes meanwhile, the response is lost, but the change may
+// have been committed. The request then succeeds if the next leader's membership holds the change, unless the
+// membership held it before the request: the leader may have rejected such a request.
+func changeMembers[R any](ctx context.Context, s *clusterServer, change memberChange[R]) (R, error) {
+	_, heldBefore := change.result(s.b.Members())
+	response, err := serveOrForward(ctx, s.leader, notRepeatable, change.local, change.remote)
+	if heldBefore || !errors.Is(err, rpctypes.ErrGRPCLeaderChanged) {
+		return response, err
 	}
 
-	all := s.b.Members()
-	if _, isMember := all.Find(id); isMember {
-		return out, err
+	all, settleErr := s.b.SettledMembers(ctx)
+	if settleErr != nil {
+		return response, err // the outcome stays unknown
 	}
-	return &pb.MemberRemoveResponse{Header: s.header(), Members: toMembers(all)}, nil
+	if found, ok := change.result(all); ok {
+		return found, nil
+	}
+	return response, err
+}
+
+// memberAt returns the member whose peer address is that of one of the URLs.
+func memberAt(all raft.Membership, peerURLs []string) (raft.Member, bool) {
+	for _, peerURL := range peerURLs {
+		parsed, err := url.Parse(peerURL)
+		if err != nil {
+			continue
+		}
+		for _, m := range all.Members {
+			if m.PeerAddress == parsed.Host {
+				return m, true
+			}
+		}
+	}
+	return raft.Member{}, false
 }
 
 // MemberList lists this member's current membership, after a barrier if the request is linearizable.

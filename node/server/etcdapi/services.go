@@ -135,6 +135,8 @@ type Leases interface {
 // Cluster serves the membership. Every change returns once it is committed.
 type Cluster interface {
 	Members() raft.Membership
+	// SettledMembers returns the membership after a barrier, once no change is in progress.
+	SettledMembers(ctx context.Context) (raft.Membership, error)
 	// Add adds the unjoined member that responds at one of the URLs, as a learner.
 	Add(ctx context.Context, peerURLs []string) (raft.Member, raft.Membership, error)
 	// Move changes a member's peer URL, before or after the member moves to it. peerURLs must have exactly one element.

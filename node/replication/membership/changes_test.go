@@ -1,0 +1,261 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/runner"
+)
+
+// Each request returns the membership after its change, which is committed and not joint.
+func TestRequestsReturnTheCompleteChange(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	a := startLeader(t, "a")
+	b := a.addVoter("b")
+	c := startService(t, "c")
+
+	added, all, err := a.Add(ctx, append([]string{"no URL", "http://127.0.0.1:1"}, c.peerURLs()...))
+	must(t, err)
+	listed, _ := all.Find(c.Self.ID)
+	if added.ID != c.Self.ID || listed.Name != "c" || listed.Suffrage != raft.SuffrageLearner {
+		t.Errorf("added %+v, listed as %+v", added, listed)
+	}
+	if want := []string{"http://c:1", "http://c:2"}; !slices.Equal(listed.ClientURLs, want) {
+		t.Errorf("client URLs %q, want %q", listed.ClientURLs, want)
+	}
+
+	all, err = a.Move(ctx, c.Self.ID, []string{"https://127.0.0.1:2"})
+	if moved, _ := all.Find(c.Self.ID); err != nil || moved.PeerAddress != "127.0.0.1:2" {
+		t.Errorf("after the move: %+v, %v", moved, err)
+	}
+
+	all, err = a.Remove(ctx, b.Self.ID)
+	if _, ok := all.Find(b.Self.ID); err != nil || ok || all.Joint() || !a.Runner.Status().ConfigSettled() {
+		t.Errorf("after the removal of a voter: %v, %v", all, err)
+	}
+}
+
+func TestInvalidRequestsAreRejected(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	a := startLeader(t, "a")
+	const absent, unknown = raft.MemberID(7), raft.MemberID(8)
+	learner := raft.Member{ID: absent, Name: "absent", PeerAddress: "127.0.0.1:1"}
+	before, err := a.changeAndWait(ctx, raft.Change{AddLearners: []raft.Member{learner}})
+	must(t, err)
+
+	errOf := func(_ raft.Membership, err error) error { return err }
+	add := func(peerURLs ...string) error {
+		_, _, err := a.Add(ctx, peerURLs)
+		return err
+	}
+	move := func(id raft.MemberID, peerURLs ...string) error { return errOf(a.Move(ctx, id, peerURLs)) }
+
+	for _, test := range []struct {
+		name      string
+		got, want error
+	}{
+		{"add without a port", add("http://host"), outcome.ErrBadPeerURL},
+		{"add a member twice", add(a.peerURLs()...), outcome.ErrMemberExists},
+		{"move an unknown member", move(unknown, "http://x:1"), outcome.ErrMemberNotFound},
+		{"move to two URLs", move(absent, "http://x:1", "http://y:1"), outcome.ErrBadPeerURL},
+		{"move to a URL without a scheme", move(absent, "x:1"), outcome.ErrBadPeerURL},
+		{"move to the URL of another member", move(absent, a.peerURLs()...), outcome.ErrPeerURLExists},
+		{"promote an unknown member", errOf(a.Promote(ctx, unknown)), outcome.ErrMemberNotFound},
+		{"promote a voter", errOf(a.Promote(ctx, a.Self.ID)), outcome.ErrNotLearner},
+		{"promote a learner that lags", errOf(a.Promote(ctx, absent)), outcome.ErrLearnerNotReady},
+		{"remove an unknown member", errOf(a.Remove(ctx, unknown)), outcome.ErrMemberNotFound},
+		{"remove the last voter", errOf(a.Remove(ctx, a.Self.ID)), outcome.ErrLastVoter},
+		{"transfer to a learner", a.MoveLeader(ctx, absent), outcome.ErrBadTransferTarget},
+	} {
+		if !errors.Is(test.got, test.want) {
+			t.Errorf("%s: %v, want %v", test.name, test.got, test.want)
+		}
+	}
+	if now := a.Members(); now.String() != before.String() {
+		t.Errorf("the membership was %v and is %v", before, now)
+	}
+}
+
+func TestAddSaysWhyEachURLFails(t *testing.T) {
+	t.Parallel()
+	a := startLeader(t, "a")
+	foreign := startLeader(t, "foreign")
+
+	_, _, err := a.Add(testContext(t), append(foreign.peerURLs(), "http://127.0.0.1:1"))
+	var join *outcome.JoinError
+	if !errors.As(err, &join) {
+		t.Fatalf("error %v, want a JoinError", err)
+	}
+	for _, want := range []string{"belongs to another cluster", "no member answers at http://127.0.0.1:1"} {
+		if !strings.Contains(join.Problem, want) {
+			t.Errorf("%q does not say %q", join.Problem, want)
+		}
+	}
+}
+
+func TestOnlyAnUnmanagedLeaderServesRequests(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	requests := func(s *testService) []error {
+		_, _, add := s.Add(ctx, s.peerURLs())
+		_, move := s.Move(ctx, s.Self.ID, s.peerURLs())
+		_, promote := s.Promote(ctx, s.Self.ID)
+		_, remove := s.Remove(ctx, s.Self.ID)
+		return []error{add, move, promote, remove}
+	}
+
+	s := startService(t, "a")
+	for i, err := range append(requests(s), s.MoveLeader(ctx, s.Self.ID)) {
+		if !errors.Is(err, outcome.ErrNotLeader) {
+			t.Errorf("request %d to a member that does not lead: %v", i, err)
+		}
+	}
+
+	must(t, s.BootstrapAndOpen(ctx))
+	s.Managed = true
+	for i, err := range requests(s) {
+		var managed *outcome.ManagedError
+		if !errors.As(err, &managed) {
+			t.Errorf("request %d under an operator: %v", i, err)
+		}
+	}
+}
+
+// The core accepts one change at a time. The other requests wait for their turn.
+func TestConcurrentChangesAllSucceed(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	a := startLeader(t, "a")
+
+	const learners = 4
+	var requests sync.WaitGroup
+	for id := range raft.MemberID(learners) {
+		requests.Go(func() {
+			learner := raft.Member{ID: id + 1, Name: fmt.Sprint("m", id), PeerAddress: "127.0.0.1:1"}
+			if _, err := a.changeAndWait(ctx, raft.Change{AddLearners: []raft.Member{learner}}); err != nil {
+				t.Errorf("add %s: %v", learner.Name, err)
+			}
+		})
+	}
+	requests.Wait()
+
+	if all := a.Members(); len(all.Members) != 1+learners {
+		t.Errorf("the membership is %v", all)
+	}
+}
+
+// A leader is cut off with a change in its log, and the next leader overwrites that entry.
+func TestOverwrittenChangeFails(t *testing.T) {
+	t.Parallel()
+	for name, byAChange := range map[string]bool{"by a no-op": false, "by another change": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			a := startLeader(t, "a")
+			b := a.addVoter("b")
+			c := a.addVoter("c")
+			before := a.Runner.Status()
+
+			a.cutOff.Store(true)
+			result := make(chan error, 1)
+			inBackground(t, func(context.Context) {
+				_, err := a.Move(ctx, b.Self.ID, []string{"http://127.0.0.1:1"})
+				result <- err
+			})
+			a.await("the entry of the change", func(now *runner.Status) bool { return now.Config > before.Config })
+
+			elected := b.await("the next leader", func(now *runner.Status) bool {
+				return now.Leader != 0 && now.Leader != a.Self.ID
+			})
+			next := map[raft.MemberID]*testService{b.Self.ID: b, c.Self.ID: c}[elected.Leader]
+			if byAChange {
+				next.await("its own leadership", (*runner.Status).Leads)
+				_, err := next.Move(ctx, c.Self.ID, c.peerURLs())
+				must(t, err)
+			}
+			a.cutOff.Store(false)
+
+			if err := <-result; !errors.Is(err, outcome.ErrLeaderChanged) {
+				t.Errorf("the overwritten change: %v", err)
+			}
+			all, err := a.SettledMembers(ctx)
+			if x, _ := all.Find(b.Self.ID); err != nil || x.PeerAddress != b.Self.PeerAddress {
+				t.Errorf("the membership afterwards: %v, %v", all, err)
+			}
+		})
+	}
+}
+
+// A change that outlasts its leader's term succeeds if the next leader has its entry.
+func TestChangeCompletedByTheNextLeaderSucceeds(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	a := startLeader(t, "a")
+	b := a.addVoter("b")
+
+	b.cutOff.Store(true)
+	result := make(chan error, 1)
+	inBackground(t, func(context.Context) {
+		_, err := a.Move(ctx, b.Self.ID, b.peerURLs())
+		result <- err
+	})
+	before := a.await("the loss of its quorum", func(now *runner.Status) bool { return !now.Leads() })
+	b.cutOff.Store(false)
+
+	if err := <-result; err != nil || a.Runner.Status().Term <= before.Term {
+		t.Errorf("returned %v in term %d, after term %d", err, a.Runner.Status().Term, before.Term)
+	}
+}
+
+func TestHasEffect(t *testing.T) {
+	m := raft.Membership{Members: []raft.Member{
+		{ID: 1, PeerAddress: "a:1", Suffrage: raft.SuffrageVoter},
+		{ID: 2, PeerAddress: "b:1", Suffrage: raft.SuffrageLearner},
+	}}
+	for _, test := range []struct{ held, missing raft.Change }{
+		{raft.Change{AddLearners: []raft.Member{{ID: 2}}}, raft.Change{AddLearners: []raft.Member{{ID: 3}}}},
+		{raft.Change{Promote: []raft.MemberID{1}}, raft.Change{Promote: []raft.MemberID{2}}},
+		{raft.Change{Remove: []raft.MemberID{3}}, raft.Change{Remove: []raft.MemberID{2}}},
+		{
+			raft.Change{UpdateAddresses: []raft.AddressUpdate{{ID: 2, PeerAddress: "b:1"}}},
+			raft.Change{UpdateAddresses: []raft.AddressUpdate{{ID: 2, PeerAddress: "a:1"}}},
+		},
+	} {
+		if !hasEffect(m, test.held) || hasEffect(m, test.missing) {
+			t.Errorf("%v must hold %+v, and not %+v", m, test.held, test.missing)
+		}
+	}
+}
+
+// Both ways of handing over return only when another member leads.
+func TestLeadershipIsHandedOver(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	a := startLeader(t, "a")
+
+	a.GiveUpLeadership(ctx, testTimeout)
+	if !a.Runner.Status().Leads() || ctx.Err() != nil {
+		t.Fatal("an only voter must return at once, and still lead")
+	}
+
+	b := a.addVoter("b")
+	must(t, a.MoveLeader(ctx, b.Self.ID))
+	if leader := a.Runner.Status().Leader; leader != b.Self.ID {
+		t.Fatalf("after MoveLeader the leader is %v, want %v", leader, b.Self.ID)
+	}
+
+	b.await("its leadership", (*runner.Status).Leads)
+	b.GiveUpLeadership(ctx, testTimeout)
+	if leader := b.Runner.Status().Leader; leader != a.Self.ID {
+		t.Errorf("after GiveUpLeadership the leader is %v, want %v", leader, a.Self.ID)
+	}
+}

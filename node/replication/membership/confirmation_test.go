@@ -1,0 +1,87 @@
+package membership
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/runner"
+)
+
+// reports returns the Reports of a member, and the number of times that it has rejected its clients.
+func (s *testService) reports() (Reports, *atomic.Int64) {
+	var rejections atomic.Int64
+	return Reports{
+		Service:       s.Service,
+		Boot:          1,
+		RejectClients: func() { rejections.Add(1) },
+		Fail:          func(err error) { s.t.Errorf("the member stops: %v", err) },
+		StorageFailed: s.StorageFailed,
+	}, &rejections
+}
+
+// A false claim of a removal has no effect, and does not keep a true one from being confirmed later.
+func TestRemovalTakesEffectOnlyOnceItIsTrue(t *testing.T) {
+	t.Parallel()
+	a := startLeader(t, "a")
+	b := a.addVoter("b")
+	reports, rejections := b.reports()
+	inBackground(t, b.CheckClaims)
+
+	reports.Removed()
+	b.awaitLogged("a quorum refutes the claim")
+	if b.Runner.Status().Removed || rejections.Load() != 0 {
+		t.Fatal("the member acts on a false claim")
+	}
+
+	_, err := a.Remove(testContext(t), b.Self.ID)
+	must(t, err)
+	reports.Removed()
+	b.await("its confirmed removal", func(now *runner.Status) bool { return now.Removed })
+	if n := rejections.Load(); n != 1 {
+		t.Errorf("clients were rejected %d times, want once", n)
+	}
+}
+
+// The first report isolates a member at once, and is the one that its status shows.
+func TestFirstReportIsolates(t *testing.T) {
+	t.Parallel()
+	s := startLeader(t, "a")
+	reports, rejections := s.reports()
+
+	reports.Copied(errors.New("another process answers"))
+	reports.RolledBack(errors.New("a later boot was seen"))
+
+	isolation := s.Claims.Isolation.Load()
+	if isolation == nil || isolation.Claim != raft.ClaimCopy || rejections.Load() != 1 {
+		t.Errorf("isolation %+v, and clients were rejected %d times", isolation, rejections.Load())
+	}
+}
+
+// Once they are confirmed, the reports stop the member with the errors by which its supervisor recognizes them.
+func TestConfirmedReportsStopTheMember(t *testing.T) {
+	t.Parallel()
+	s := startLeader(t, "a")
+	reports, _ := s.reports()
+	var failure error
+	reports.Fail = func(err error) { failure = err }
+
+	reason := errors.New("the report of a peer")
+	reports.Copied(reason)
+	reports.RolledBack(reason)
+	if failure != nil {
+		t.Fatalf("the member stops without a confirmation: %v", failure)
+	}
+
+	open := map[raft.Claim]Claim{}
+	s.Claims.moveTo(open)
+	wanted := map[raft.Claim]error{raft.ClaimCopy: datadir.ErrCopy, raft.ClaimRolledBack: datadir.ErrCorrupt}
+	for claim, want := range wanted {
+		open[claim].Confirmed()
+		if !errors.Is(failure, want) || !errors.Is(failure, reason) {
+			t.Errorf("claim %v: the member stops with %v, want %v and the reason", claim, failure, want)
+		}
+	}
+}
