@@ -58,9 +58,7 @@ func TestInvalidStart(t *testing.T) {
 	defer usedPort.Close()
 
 	foreign := t.TempDir()
-	if err := os.WriteFile(filepath.Join(foreign, "thesis.txt"), []byte("mine"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.WriteFile(t, filepath.Join(foreign, "thesis.txt"), []byte("mine"))
 
 	other := cluster.NewConfig("other")
 	other.Bootstrap = true
@@ -114,7 +112,8 @@ func TestInvalidStart(t *testing.T) {
 			[]string{"--listen-client", "--advertise-client=http://HOST:PORT"},
 		},
 		{"loopback client URL", func(cfg *node.Config) {
-			cfg.AdvertisePeer, cfg.AdvertiseClient = "10.0.0.1:2380", []string{"http://localhost:2379"}
+			cfg.AdvertisePeer = "10.0.0.1:2380"
+			cfg.AdvertiseClient = []string{"http://localhost:2379"}
 		}, []string{"--advertise-client", "only this machine", "10.0.0.1"}},
 		{
 			"client URL with an unknown host",
@@ -148,6 +147,7 @@ func TestInvalidStart(t *testing.T) {
 				return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 			}
 			c.change(&cfg)
+
 			before := nodetest.DescribeDir(t, cfg.DataDir)
 			m, err := node.Start(cfg)
 			if err == nil {
@@ -176,13 +176,12 @@ func TestDamagedLog(t *testing.T) {
 	cluster.Start(cfg)
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.Stop("a")
+
 	cfg = cluster.Config("a")
 	damageLog(t, cfg.DataDir)
 
 	// The log may lack entries that the store holds.
-	if err := os.RemoveAll(filepath.Join(cfg.DataDir, "store")); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "store")))
 
 	// The store opens before the log, so the start may create a new store.
 	kept := func() string {
@@ -218,10 +217,9 @@ func damageLog(t *testing.T, dir string) {
 	}
 	content, err := os.ReadFile(names[0])
 	nodetest.NoError(t, err)
+
 	clear(content[40 : len(bytes.TrimRight(content, "\x00"))/2]) // too much to be repaired from the rest
-	if err := os.WriteFile(names[0], content, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.WriteFile(t, names[0], content)
 }
 
 // TestDamagedIdentity: a member that cannot read its identity still reports its name. The operator ignores a report
@@ -229,9 +227,7 @@ func damageLog(t *testing.T, dir string) {
 func TestDamagedIdentity(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")
-	err := os.WriteFile(filepath.Join(cluster.Config("a").DataDir, "identity"), []byte("damaged"), 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
+
+	nodetest.WriteFile(t, filepath.Join(cluster.Config("a").DataDir, "identity"), []byte("damaged"))
 	cluster.CheckReportsCorrupt("a", "identity")
 }

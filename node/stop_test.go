@@ -15,11 +15,13 @@ func TestStopTransfersLeadership(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	old := cluster.Leader()
 	term := cluster.Status(old).Term
+
 	cluster.Stop(old)
 	next := cluster.Leader()
 	if got := cluster.Status(next).Term; got != term+1 {
 		t.Errorf("term %d follows %d: there was more than one election, so leadership was not transferred", got, term)
 	}
+
 	nodetest.Put(t, cluster.KV(next), "k", "v")
 }
 
@@ -30,9 +32,7 @@ func TestStoreFailureStopsMember(t *testing.T) {
 	cfg := cluster.NewConfig("a")
 	cfg.Bootstrap = true
 	m := cluster.Start(cfg)
-	if err := os.RemoveAll(filepath.Join(cfg.DataDir, "store")); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "store")))
 
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	go func() { _ = m.Disk.Store.Flush() }() // it may never return: Pebble retries forever

@@ -17,12 +17,13 @@ import (
 )
 
 func TestBackupAndRestore(t *testing.T) {
-	old := nodetest.NewCluster(t)
 	r := nodetest.NewRepository(t)
-	old.Bootstrap(nil, "a", "b")
+	old := nodetest.StartCluster(t, nil, "a", "b")
 	nodetest.Put(t, old.KV("a"), "k", "v")
 	old.PutLeased("a", "leased", 7)
-	req, want := old.BackupRequest("first"), old.LeaderState()
+
+	req := old.BackupRequest("first")
+	want := old.LeaderState()
 	req.VerifyIn = t.TempDir()
 	m := r.MustCreate(req)
 	if m.Member != "http://"+old.Member(old.Follower()).ClientAddress() || m.Revision != 3 || !m.Verified ||
@@ -39,16 +40,19 @@ func TestBackupAndRestore(t *testing.T) {
 	if err != nil || first.Revision != 3 || first.NewRevision < 3+backup.DefaultBump {
 		t.Fatalf("%+v, %v", first, err)
 	}
-	// Although that repository is empty.
+
+	// A repeated restore is recognized, even with an empty repository.
 	nodetest.Expect(t, datadir.ErrImported)(nodetest.NewRepository(t).Restore(t.Context(), restore))
+
 	cluster.Start(cfg)
 	cluster.AwaitReady("a")
 	cluster.CheckCompactedAt("a", first.NewRevision)
 	if got := cluster.LeaderState(); got != want {
 		t.Errorf("\n have %s\n want %s", got, want)
 	}
-	nodetest.Expect(t,
-		nil)(pb.NewLeaseClient(cluster.Dial("a")).LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7}))
+
+	leases := pb.NewLeaseClient(cluster.Dial("a"))
+	nodetest.Expect(t, nil)(leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7}))
 	cluster.AwaitKeyCount("a", 1)
 
 	second := r.CheckRestore(backup.Restore{}, want)
@@ -58,15 +62,18 @@ func TestBackupAndRestore(t *testing.T) {
 	if done := r.CheckRestore(backup.Restore{KeepRevision: true}, want); done.NewRevision != 3 {
 		t.Errorf("with KeepRevision: %+v", done)
 	}
+
 	r.CheckRestore(backup.Restore{File: m.ClusterID + "/data/" + m.Data}, want)
 	r.CheckRestoreFails(backup.Restore{File: "none.db"}, "has no file")
+
 	r.MustCreate(cluster.BackupRequest("first"))
 	r.CheckRestoreFails(backup.Restore{}, "several clusters")
 	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: m.ClusterID}}, want)
 }
 
 func TestEncryptedBackup(t *testing.T) {
-	cluster, r := nodetest.StartAuthCluster(t, nil, "a"), nodetest.NewRepository(t)
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	r := nodetest.NewRepository(t)
 	r.Keys = nodetest.NewBackupKeys(t)
 	req := cluster.BackupRequest("first")
 	if _, err := r.Create(t.Context(), req); err == nil {
@@ -78,8 +85,10 @@ func TestEncryptedBackup(t *testing.T) {
 	req.VerifyIn = t.TempDir()
 	r.MustCreate(req)
 	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+
 	r.Keys = nodetest.NewBackupKeys(t)
 	r.CheckRestoreFails(backup.Restore{}, "encrypted to other keys")
+
 	r.Keys = backup.Keys{}
 	r.CheckRestoreFails(backup.Restore{}, "set the private key")
 }
@@ -87,13 +96,18 @@ func TestEncryptedBackup(t *testing.T) {
 func TestDamagedBackup(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
-	r, older := nodetest.NewRepository(t), cluster.LeaderState()
+	r := nodetest.NewRepository(t)
+	older := cluster.LeaderState()
 	r.MustCreate(cluster.BackupRequest("first"))
 	nodetest.Put(t, client, "k", "v")
 	m := r.MustCreate(cluster.BackupRequest("second"))
 
 	nodetest.WhileDamaged(t, r.Location(m), func(missing bool) {
-		want := map[bool]string{false: "the object is damaged", true: "the object is missing"}[missing]
+		want := "the object is damaged"
+		if missing {
+			want = "the object is missing"
+		}
+
 		r.CheckRestoreFails(backup.Restore{}, want)
 		if err := r.Verify(t.Context(), m, t.TempDir()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("verify: %v, want %q", err, want)
@@ -129,8 +143,11 @@ func (s interceptedStore) Put(ctx context.Context, name string, content io.Reade
 func TestRepeatedBackup(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
-	r, req := nodetest.NewRepository(t), cluster.BackupRequest("first")
-	req.RequestID, req.VerifyIn = "1", t.TempDir()
+	r := nodetest.NewRepository(t)
+	req := cluster.BackupRequest("first")
+	req.RequestID = "1"
+	req.VerifyIn = t.TempDir()
+
 	wantError := func(req backup.Request, want string, backups int, intercept func(io.Reader) io.Reader) {
 		t.Helper()
 		_, err := backup.Repository{Store: interceptedStore{r.Store, intercept}}.Create(nodetest.Context(t), req)
@@ -139,6 +156,7 @@ func TestRepeatedBackup(t *testing.T) {
 			t.Errorf("%v, want %q; files %v", err, want, r.Files("*"))
 		}
 	}
+
 	wantError(req, "disconnected", 0, func(in io.Reader) io.Reader {
 		return io.MultiReader(io.LimitReader(in, 10), iotest.ErrReader(errors.New("disconnected")))
 	})
@@ -149,9 +167,13 @@ func TestRepeatedBackup(t *testing.T) {
 
 	var first backup.Manifest
 	other := cluster.BackupRequest("first")
-	// Concurrently.
-	wantError(other, "choose another name", 1, func(in io.Reader) io.Reader { first = r.MustCreate(req); return in })
+	// Another request takes the name while this one uploads.
+	wantError(other, "choose another name", 1, func(in io.Reader) io.Reader {
+		first = r.MustCreate(req)
+		return in
+	})
 	wantError(other, "choose another name", 1, nil)
+
 	nodetest.Put(t, client, "k", "v")
 	if again := r.MustCreate(req); again.Data != first.Data || again.Revision != first.Revision {
 		t.Errorf("%+v, then %+v", first, again)

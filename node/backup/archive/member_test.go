@@ -49,7 +49,10 @@ func awaitArchived(t *testing.T, cluster *nodetest.Cluster, needsBackup bool) {
 func awaitMark(t *testing.T, cluster *nodetest.Cluster) (second time.Time) {
 	t.Helper()
 	now := time.Now()
-	awaitArchive(t, cluster, "a mark", func(s admin.Archive) bool { second = s.Until; return second.After(now) })
+	awaitArchive(t, cluster, "a mark", func(s admin.Archive) bool {
+		second = s.Until
+		return second.After(now)
+	})
 	return second
 }
 
@@ -60,11 +63,14 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	r := nodetest.NewRepository(t)
 	r.Keys = nodetest.NewBackupKeys(t)
 	cluster.Bootstrap(archiveTo(r), "a", "b", "c")
+
 	at := cluster.Follower()
 	ctx := nodetest.Context(t)
 	ok := nodetest.Expect(t, nil)
 	conn := cluster.Dial(at)
-	client, users := pb.NewKVClient(conn), pb.NewAuthClient(conn)
+	client := pb.NewKVClient(conn)
+	users := pb.NewAuthClient(conn)
+
 	ok(users.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "former", Password: nodetest.Password}))
 	cluster.PutLeased(at, "old lease", 1)
 	awaitArchived(t, cluster, true)
@@ -80,19 +86,23 @@ func TestRestoreToAnyMoment(t *testing.T) {
 		},
 	}))
 	states[backup.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
+
 	ok(users.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: "former"}))
 	ok(pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 1}))
 	nodetest.Put(t, client, "k", "2")
 	states[backup.Point{Revision: 7}] = cluster.LeaderState()
+
 	// With this leader's mark: another member may have read its own after the next write.
 	awaitArchived(t, cluster, false)
 	nodetest.Put(t, client, "k", "3")
 	cluster.Stop(cluster.Leader())
 	nodetest.Put(t, client, "k", "4")
 	states[backup.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
+
 	nodetest.Put(t, client, "k", "5")
 	states[backup.Point{}] = cluster.LeaderState()
 	awaitArchived(t, cluster, false)
+
 	for point, want := range states {
 		r.CheckRestore(backup.Restore{Point: point}, want)
 	}
@@ -103,6 +113,7 @@ func TestRestoreToAnyMoment(t *testing.T) {
 		cluster.Status(cluster.Follower()).Archive != nil {
 		t.Errorf("the leader reports %+v, and a follower %+v", s, cluster.Status(cluster.Follower()).Archive)
 	}
+
 	metrics := cluster.MetricsPage(leader, "/metrics").Text
 	for _, want := range []string{
 		"\nraftsman_archive_rpo_seconds ", "\nraftsman_archive_revision 10\n", "\nraftsman_archive_healthy 1\n",
@@ -120,8 +131,10 @@ func TestArchiveOfUsers(t *testing.T) {
 	r := nodetest.NewRepository(t)
 	cluster := nodetest.StartAuthCluster(t, archiveTo(r), "a")
 	req := cluster.BackupRequest("first")
-	req.Cluster.User, req.Cluster.Password = "root", nodetest.Password
+	req.Cluster.User = "root"
+	req.Cluster.Password = nodetest.Password
 	m := r.MustCreate(req)
+
 	nodetest.Expect(t, nil)(cluster.Auth.UserDelete(cluster.Root, &pb.AuthUserDeleteRequest{Name: "u"}))
 	awaitMark(t, cluster.Cluster)
 	now := time.Now()
@@ -133,6 +146,7 @@ func TestArchiveOfUsers(t *testing.T) {
 	cfg.Archive = archive.Config{}
 	cluster.Start(cfg)
 	cluster.AwaitReady("a")
+
 	cluster.Auth = pb.NewAuthClient(cluster.Dial("a"))
 	nodetest.Expect(t, nil)(cluster.Auth.RoleDelete(cluster.Login("root"), &pb.AuthRoleDeleteRequest{Role: "r"}))
 	req.Name = "second"
@@ -190,6 +204,7 @@ func TestArchiveNeedsBackup(t *testing.T) {
 	nodetest.Put(t, client, "k", "lost")
 	nodetest.Put(t, client, "k", "compacted")
 	nodetest.Expect(t, nil)(client.Compact(t.Context(), &pb.CompactionRequest{Revision: 4}))
+
 	restart(archiveTo(r))
 	awaitArchived(t, cluster, true)
 	r.CheckRestoreFails(backup.Restore{}, "gap after revision 2")
@@ -210,6 +225,7 @@ func TestArchiveNeedsBackup(t *testing.T) {
 // afterwards.
 func TestArchiveLocationVanishes(t *testing.T) {
 	cluster, client, r := archivedMember(t)
+
 	away := r.Dir + "-away"
 	nodetest.NoError(t, os.Rename(r.Dir, away))
 	nodetest.NoError(t, os.WriteFile(r.Dir, nil, 0o600))
@@ -217,8 +233,10 @@ func TestArchiveLocationVanishes(t *testing.T) {
 	awaitArchive(t, cluster, "a problem", func(s admin.Archive) bool {
 		return strings.Contains(s.Problem, r.Dir) && s.Revision == 2
 	})
+
 	nodetest.NoError(t, os.Remove(r.Dir))
 	awaitArchived(t, cluster, true)
+
 	nodetest.NoError(t, os.RemoveAll(r.Dir))
 	nodetest.NoError(t, os.Rename(away, r.Dir))
 	nodetest.Put(t, client, "returned", "v")
@@ -238,6 +256,7 @@ func TestArchiveAtStop(t *testing.T) {
 		}, names...)
 		awaitArchived(t, cluster, true)
 		r.MustCreate(cluster.BackupRequest("base"))
+
 		nodetest.Put(t, cluster.KV(cluster.Leader()), "k", "last")
 		want := cluster.LeaderState()
 		cluster.StopLeaderLast()

@@ -28,22 +28,24 @@ func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
 	var file []byte
 	var messages []*pb.SnapshotResponse
 	stream, err := c.Snapshot(nodetest.Context(t), &pb.SnapshotRequest{})
+	nodetest.NoError(t, err)
 
-	for err == nil {
-		var r *pb.SnapshotResponse
-		if r, err = stream.Recv(); err == nil {
-			file, messages = append(file, r.Blob...), append(messages, r)
+	for {
+		r, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break
 		}
+		nodetest.NoError(t, err)
+		file = append(file, r.Blob...)
+		messages = append(messages, r)
 	}
 
 	path := filepath.Join(t.TempDir(), "snapshot")
-	if err != io.EOF || os.WriteFile(path, file, 0o600) != nil {
-		t.Fatalf("save a snapshot: %v", err)
-	}
-
+	nodetest.WriteFile(t, path, file)
 	f, err := etcdfile.Open(path)
 	nodetest.NoError(t, err)
 	t.Cleanup(func() { f.Close() })
+
 	const sumBytes = 32
 	remaining := len(file) - sumBytes
 
@@ -68,13 +70,13 @@ func TestImport(t *testing.T) {
 
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
-	if err := importContents(cfg, file.Contents); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, importContents(cfg, file.Contents))
+
 	cluster.Start(cfg)
 	nodetest.Put(t, cluster.KV("a"), "new", "1")
 	cluster.Start(cluster.NewConfig("b"))
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
+
 	cluster.Restart("a")
 	cluster.AwaitKeyCount("b", 2)
 	cluster.AwaitEqual()
@@ -91,7 +93,8 @@ func TestFailedImport(t *testing.T) {
 	old := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, old.KV("a"), "k", "v")
 	contents := saveSnapshot(t, pb.NewMaintenanceClient(old.Dial("a"))).Contents
-	failing, failure := contents, errors.New("read error")
+	failing := contents
+	failure := errors.New("read error")
 	failing.Versions = func(yield func(kv.KeyValue, error) bool) { yield(kv.KeyValue{}, failure) }
 
 	cluster := nodetest.NewCluster(t)
@@ -99,21 +102,20 @@ func TestFailedImport(t *testing.T) {
 	if err := importContents(cfg, failing); !errors.Is(err, failure) {
 		t.Fatalf("import with an error: %v", err)
 	}
+
 	// A crash leaves more than an error.
-	if err := os.MkdirAll(filepath.Join(cfg.DataDir, "store", "gen-0000000000000002"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, os.MkdirAll(filepath.Join(cfg.DataDir, "store", "gen-0000000000000002"), 0o700))
 	_, err := node.Start(cfg)
 	if err == nil || !strings.Contains(err.Error(), "run the import, restore or migration again") {
 		t.Fatalf("start after a failed import: %v", err)
 	}
-	if err := importContents(cfg, contents); err != nil {
-		t.Fatal(err)
-	}
+
+	nodetest.NoError(t, importContents(cfg, contents))
 	before := nodetest.DescribeDir(t, cfg.DataDir)
 	if err := importContents(cfg, contents); err == nil || nodetest.DescribeDir(t, cfg.DataDir) != before {
 		t.Errorf("import into a member's directory: %v", err)
 	}
+
 	cluster.Start(cfg)
 	cluster.AwaitKeyCount("a", 1)
 }
@@ -131,7 +133,8 @@ func importContents(cfg node.Config, c kv.Contents) error {
 // TestImportUnderAnOperator: the member discards an interrupted import, and waits for a cluster.
 func TestImportUnderAnOperator(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
-	cfg, crashed := cluster.NewConfig("a"), ""
+	cfg := cluster.NewConfig("a")
+	crashed := ""
 
 	nodetest.Expect(t, nil)(newcluster.Import(nodetest.RestoreTarget(cfg), func(in *newcluster.Importer) error {
 		err := in.Load(kv.Contents{Revision: 5, Versions: func(func(kv.KeyValue, error) bool) {}})
@@ -187,18 +190,21 @@ func TestImportIntoASmallVolume(t *testing.T) {
 			for i := kv.Revision(2); i < 1000; i++ {
 				value := make([]byte, 256<<10)
 				_, _ = random.Read(value) // cannot fail
-				if !yield(kv.KeyValue{
+
+				version := kv.KeyValue{
 					Key:            fmt.Append(nil, i),
 					Value:          value,
 					CreateRevision: i,
 					ModRevision:    i,
 					Version:        1,
-				}, nil) {
+				}
+				if !yield(version, nil) {
 					return
 				}
 			}
 		},
 	})
+
 	free, _, _ := vfs.OS().Free(cfg.DataDir)
 	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "use a larger volume") || free < 127<<20 {
 		t.Errorf("%d bytes are free after %v", free, err)

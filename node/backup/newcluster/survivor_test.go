@@ -20,7 +20,7 @@ import (
 )
 
 // appendUncommitted appends a put of each key to the log of a stopped member. It returns the position of the first one.
-func appendUncommitted(t *testing.T, cluster *nodetest.Cluster, dataDir string, keys ...string) raft.Position {
+func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Position {
 	t.Helper()
 	log, restored, err := wal.Open(vfs.OS(), filepath.Join(dataDir, "log"), wal.Options{})
 	nodetest.NoError(t, err)
@@ -54,9 +54,11 @@ func TestLostQuorum(t *testing.T) {
 	cluster.AwaitEqual()
 	old := cluster.Member("a").Identity.Member
 	oldCluster := cluster.Member("a").Membership.Local.Cluster()
+
 	cluster.StopLeaderLast()
 	cfg := cluster.Config("a")
-	appendUncommitted(t, cluster, cfg.DataDir, "tail")
+	appendUncommitted(t, cfg.DataDir, "tail")
+
 	s := newcluster.Survivor{
 		DataDir:     cfg.DataDir,
 		PeerAddress: cfg.ListenPeer,
@@ -68,11 +70,13 @@ func TestLostQuorum(t *testing.T) {
 		"the right volume": {Member: old + 1},
 		"the old cluster":  {Member: old, Cluster: oldCluster},
 	} {
-		wrong.DataDir, wrong.PeerAddress = s.DataDir, s.PeerAddress
+		wrong.DataDir = s.DataDir
+		wrong.PeerAddress = s.PeerAddress
 		if _, err := newcluster.FromSurvivor(wrong); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
+
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(s))
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(s))
 	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
@@ -81,13 +85,15 @@ func TestLostQuorum(t *testing.T) {
 	cluster.CheckCompactedAt("a", 1003)
 
 	// With the survivor's vote the old member would have a quorum.
-	term, stale := cluster.Member("a").Runner.Status().Term, cluster.Restart("b")
+	term := cluster.Member("a").Runner.Status().Term
+	stale := cluster.Restart("b")
 	nodetest.Eventually(t, "a campaign of the old member", func() error {
 		if role := cluster.Status("b").Role; !strings.Contains(strings.ToLower(string(role)), "candidate") {
 			return fmt.Errorf("its role is %s", role)
 		}
 		return nil
 	})
+
 	nodetest.Put(t, cluster.KV("a"), "new", "v")
 	now := cluster.Member("a").Runner.Status()
 	if now.Term != term || len(now.Membership.Members) != 1 || stale.Runner.Status().Leader != 0 ||
@@ -102,6 +108,7 @@ func TestLostQuorum(t *testing.T) {
 		t.Errorf("member %+v has kept its data", m.Identity)
 	}
 	nodetest.Expect(t, nil)(os.Stat(filepath.Join(cfg.DataDir, "aside-"+stale.Identity.Member.String(), "store")))
+
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
 	cluster.AwaitSnapshots("b", 1)
 	cluster.CheckWrites("joined")
@@ -117,7 +124,7 @@ func TestInterruptedNewCluster(t *testing.T) {
 	member := old.Member("a").Identity.Member
 	old.Stop("a")
 	before := old.Config("a").DataDir
-	appendUncommitted(t, old, before, "tail")
+	appendUncommitted(t, before, "tail")
 	after := nodetest.CopyDir(t, before)
 
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{
@@ -131,15 +138,15 @@ func TestInterruptedNewCluster(t *testing.T) {
 	for step := range 2 * (len(parts) + 1) {
 		cluster := nodetest.NewCluster(t)
 		changed := parts[:step/2]
-		cfg, ok := cluster.NewConfig("a"), nodetest.Expect(t, nil)
+		cfg := cluster.NewConfig("a")
+		ok := nodetest.Expect(t, nil)
 		cfg.DataDir = nodetest.CopyDir(t, before)
 		nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "new-cluster-unfinished"), nil)
 		newer := nodetest.CopyDir(t, after)
 
 		for _, part := range changed {
-			nodetest.NoError(
-				t, errors.Join(os.RemoveAll(filepath.Join(cfg.DataDir, part)),
-					os.Rename(filepath.Join(newer, part), filepath.Join(cfg.DataDir, part))))
+			nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, part)))
+			nodetest.NoError(t, os.Rename(filepath.Join(newer, part), filepath.Join(cfg.DataDir, part)))
 		}
 
 		if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "run it again") {
@@ -172,13 +179,17 @@ func TestNewClusterAfterASnapshot(t *testing.T) {
 		client := cluster.KV("a")
 		nodetest.Put(t, client, "k", "v")
 		cluster.Stop("a")
-		cfg, ok := cluster.Config("a"), nodetest.Expect(t, nil)
-		first := appendUncommitted(t, cluster, cfg.DataDir, "replaced", "also replaced")
+		cfg := cluster.Config("a")
+		ok := nodetest.Expect(t, nil)
+		first := appendUncommitted(t, cfg.DataDir, "replaced", "also replaced")
+
 		store, err := kv.Open(filepath.Join(cfg.DataDir, "store"), kv.Options{CacheSlots: 16})
 		nodetest.NoError(t, err)
 		at := store.Applied()
-		at.Index, at.Term = uint64(first.Index)+ahead, uint64(first.Term)+1
+		at.Index = uint64(first.Index) + ahead
+		at.Term = uint64(first.Term) + 1
 		nodetest.NoError(t, errors.Join(store.Detach(at, 0), store.Close()))
+
 		ok(newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}))
 		if now := cluster.Start(cfg).Disk.Store.Applied(); now.Index <= at.Index || now.Term <= at.Term {
 			t.Errorf("the store has moved from %+v to %+v", at, now)
@@ -201,8 +212,8 @@ func TestNewClusterOfACopy(t *testing.T) {
 		PeerAddress: cfg.ListenPeer,
 		Bump:        1000,
 	})
-
 	nodetest.NoError(t, err)
+
 	original := cluster.Member("b").Identity
 	if id.Member == original.Member || id.Cluster == original.Cluster || id.Cluster == 0 {
 		t.Errorf("the copy is member %v of cluster %v, and the original %v of %v",
@@ -251,16 +262,15 @@ func TestNewClusterOfANewMember(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cfg := cluster.NewConfig("a")
-	cfg.DataDir, cfg.ListenPeer = nodetest.CopyDir(t, cluster.Config("a").DataDir), nodetest.FreeAddress(t)
+	cfg.DataDir = nodetest.CopyDir(t, cluster.Config("a").DataDir)
+	cfg.ListenPeer = nodetest.FreeAddress(t)
 
 	_, err := newcluster.FromSurvivor(newcluster.Survivor{
 		DataDir:     cfg.DataDir,
 		PeerAddress: cfg.ListenPeer,
 		Bump:        1000,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, err)
 
 	other := nodetest.NewCluster(t)
 	other.Start(cfg)

@@ -19,6 +19,7 @@ import (
 // The error says how to make the copy a separate cluster.
 func TestCopyIsRefused(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	copies := cluster.CopyMembers(names...)
@@ -61,6 +62,7 @@ func TestCopyIsRefused(t *testing.T) {
 // original members reject its connections, and are not disturbed otherwise.
 func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	copies := cluster.CopyMembers(names...)
@@ -92,10 +94,12 @@ func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 // its admin and metrics ports. It does not report the volume as damaged, because the operator deletes damaged volumes.
 func TestCopyUnderAnOperator(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
-	cfg.Managed, cfg.AdvertisePeer = true, "a.peers.another-namespace.svc:2380"
+	cfg.Managed = true
+	cfg.AdvertisePeer = "a.peers.another-namespace.svc:2380"
 	cluster.Start(cfg)
 	s := cluster.Status("a")
 	if s.State != admin.StateCopied || !strings.Contains(s.Problem, "raftsman new-cluster") ||
@@ -117,8 +121,8 @@ func TestCopyUnderAnOperator(t *testing.T) {
 		PeerAddress: cfg.AdvertisePeer,
 		Bump:        1000,
 	})
-
 	nodetest.NoError(t, err)
+
 	cluster.Stop("a")
 	cluster.Start(cfg)
 	cluster.AwaitReady("a")
@@ -137,9 +141,7 @@ func TestMemberMovesWithItsData(t *testing.T) {
 		ID:       uint64(cluster.Member(moved).Identity.Member),
 		PeerURLs: []string{membership.PeerURL(newAddress)},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, err)
 
 	nodetest.Eventually(t, "the new address in the member's own membership", func() error {
 		x, _ := cluster.Member(moved).Runner.Status().Membership.Find(cluster.Member(moved).Identity.Member)
@@ -151,7 +153,8 @@ func TestMemberMovesWithItsData(t *testing.T) {
 
 	cluster.Stop(moved)
 	cfg := cluster.Config(moved)
-	cfg.DataDir, cfg.ListenPeer = nodetest.CopyDir(t, cfg.DataDir), newAddress
+	cfg.DataDir = nodetest.CopyDir(t, cfg.DataDir)
+	cfg.ListenPeer = newAddress
 	cluster.Start(cfg)
 	cluster.AwaitReady(moved)
 	cluster.CheckWrites("moved")

@@ -48,12 +48,15 @@ func olderVolumes(
 // after the other. The rolled back member would vote for it, and the third member would then report a conflict.
 func TestWritesThroughAnOlderVolume(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster := nodetest.NewCluster(t)
 	older, _ := olderVolumes(t, cluster, "a", "b", "c")
 	nodetest.ReplaceDir(t, cluster.Config("c").DataDir, older["c"])
+
 	cluster.Restart("a")
 	cluster.Restart("b")
 	cluster.AwaitReady("a", "b")
+
 	cluster.Restart("c")
 	cluster.AwaitReady("c")
 	cluster.CheckWrites("later")
@@ -66,6 +69,7 @@ func TestWritesThroughAnOlderVolume(t *testing.T) {
 // volume might be elected, and the others would stop.
 func TestNewerVolumeAmongOlderOnes(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster := nodetest.NewCluster(t)
 	older, newest := olderVolumes(t, cluster, "a", "b", "c")
 	for _, name := range []string{"b", "c"} {
@@ -74,7 +78,8 @@ func TestNewerVolumeAmongOlderOnes(t *testing.T) {
 	}
 
 	cluster.AwaitReady("b", "c")
-	// Otherwise the newer member may still be elected.
+
+	// Reach a later term than the newer member, which could otherwise still be elected.
 	for cluster.Member(cluster.Leader()).Runner.Status().Term <= newest {
 		if err := cluster.Member(cluster.Leader()).Membership.Transfer(t.Context(), 0); err != nil {
 			t.Log(err) // the loop tries again

@@ -17,6 +17,7 @@ import (
 // member lists the new URLs, and leases can be renewed through every member, whichever of them leads.
 func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster := nodetest.NewCluster(t)
 	one := nodetest.NewAuthority(t, "one")
 	names := []string{"a", "b", "c"}
@@ -66,21 +67,19 @@ func renewThroughAll(t *testing.T, cluster *nodetest.Cluster, secure *tls.Config
 		for name, conn := range conns {
 			stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
 			nodetest.NoError(t, err)
-			if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: granted.ID}); err != nil {
-				t.Fatal(err)
-			}
+			nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: granted.ID}))
 			if r, err := stream.Recv(); err != nil || r.TTL != 60 {
 				t.Errorf("renewed through %s, while %s leads: %v, %v", name, leader, r, err)
 			}
 			nodetest.Eventually(t, "all client URLs in the member list of "+name, func() error {
-				return checkClientURLs(ctx, t, cluster, conn)
+				return checkClientURLs(ctx, cluster, conn)
 			})
 		}
 	}
 }
 
 // checkClientURLs compares the client URLs that a member lists with the settings of the members.
-func checkClientURLs(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, conn *grpc.ClientConn) error {
+func checkClientURLs(ctx context.Context, cluster *nodetest.Cluster, conn *grpc.ClientConn) error {
 	r, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 	if err != nil {
 		return err

@@ -27,12 +27,10 @@ func awaitClientPortClosed(t *testing.T, cluster *nodetest.Cluster, name string,
 		return nil
 	})
 
-	live, err := http.Get("http://" + cluster.Config(name).ListenMetrics + "/livez")
-	nodetest.NoError(t, err)
-	defer live.Body.Close()
-
-	if failed := len(cluster.Member(name).Failed()) > 0; failed || live.StatusCode != http.StatusOK {
-		t.Errorf("/livez returns %s; the member has failed: %v", live.Status, failed)
+	live := cluster.MetricsPage(name, "/livez")
+	failed := len(cluster.Member(name).Failed()) > 0
+	if failed || live.Code != http.StatusOK {
+		t.Errorf("/livez returns %d; the member has failed: %v", live.Code, failed)
 	}
 }
 
@@ -45,9 +43,12 @@ func TestRemovedMemberDisconnectsClients(t *testing.T) {
 	} {
 		t.Run(role, func(t *testing.T) {
 			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-			name, ctx := choose(cluster), nodetest.Context(t)
-			conn, w := cluster.Dial(name), nodetest.OpenWatch(ctx, t, cluster.Dial(name))
+			name := choose(cluster)
+			ctx := nodetest.Context(t)
+			conn := cluster.Dial(name)
+			w := nodetest.OpenWatch(ctx, t, cluster.Dial(name))
 			w.Create(&pb.WatchCreateRequest{Key: []byte("k")})
+
 			left, err := pb.NewClusterClient(conn).MemberRemove(ctx, &pb.MemberRemoveRequest{
 				ID: uint64(cluster.Member(name).Identity.Member),
 			})

@@ -21,7 +21,7 @@ import (
 )
 
 // awaitRollbackDetected waits until a member stops because its volume was rolled back. The error must contain the text.
-func awaitRollbackDetected(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, want string) {
+func awaitRollbackDetected(t *testing.T, m *nodetest.Member, want string) {
 	t.Helper()
 	err := nodetest.AwaitFailure(t, m)
 	if !errors.Is(err, transport.ErrRolledBack) || !errors.Is(err, datadir.ErrCorrupt) ||
@@ -47,9 +47,11 @@ func awaitIsolated(t *testing.T, cluster *nodetest.Cluster, name, want string) {
 // marks its volume.
 func TestRolledBackOnOnePeersWord(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	cluster.Stop("c")
 	old := nodetest.CopyDir(t, cluster.Config("c").DataDir)
+
 	cluster.Restart("c")
 	cluster.AwaitConnected("c")
 	cluster.Stop("c", "b")
@@ -73,13 +75,16 @@ func TestRolledBackOnOnePeersWord(t *testing.T) {
 // it could ask. It must not continue as a second cluster.
 func TestRolledBackToASingleMember(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")
 	old := nodetest.CopyDir(t, cluster.Config("a").DataDir)
+
 	cluster.Restart("a")
 	cluster.AwaitReady("a")
 	cluster.Start(cluster.NewConfig("b"))
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
+
 	cluster.Stop("a")
 	nodetest.ReplaceDir(t, cluster.Config("a").DataDir, old)
 	cluster.Restart("a")
@@ -91,9 +96,7 @@ func TestIsolatedLearnerServesNoReads(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Start(cluster.NewConfig("b"))
 	_, _, err := cluster.Member("a").Membership.Add(t.Context(), []string{"http://" + m.Config.AdvertisePeer})
-	if err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, err)
 
 	conn := cluster.Dial("b")
 	client := pb.NewKVClient(conn)
@@ -102,6 +105,7 @@ func TestIsolatedLearnerServesNoReads(t *testing.T) {
 		return err
 	}
 	nodetest.Eventually(t, "a read at the learner", read)
+
 	m.Reports.RolledBack(transport.ErrRolledBack)
 	if read() == nil {
 		t.Error("the isolated learner serves a read")
@@ -122,6 +126,7 @@ const unknownBoot = "has been seen, and its disk knows of boot"
 // acknowledgements, and the peers reject the current volume too, because it does not hold that boot.
 func TestRolledBackVolume(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	for name, c := range map[string]struct {
 		boots         int // boots of the copy elsewhere
 		want          string
@@ -150,7 +155,7 @@ func TestRolledBackVolume(t *testing.T) {
 			m := cluster.Restart(victim)
 			awaitIsolated(t, cluster, victim, c.want)
 			if !c.maybeAccepted { // both peers know of the later boots
-				awaitRollbackDetected(t, cluster, m, c.want)
+				awaitRollbackDetected(t, m, c.want)
 			}
 
 			cluster.Stop(victim)
@@ -179,7 +184,8 @@ func restartOnOwnVolume(t *testing.T, cluster *nodetest.Cluster, name string, ma
 
 	nodetest.Eventually(t, name+" ready or rejected", func() error {
 		reason := m.Readiness.UnreadyReason()
-		if refused = m.Membership.Claims.Isolation.Load() != nil; reason == "" || refused {
+		refused = m.Membership.Claims.Isolation.Load() != nil
+		if reason == "" || refused {
 			return nil
 		}
 		return errors.New(reason)
@@ -198,15 +204,18 @@ func restartOnOwnVolume(t *testing.T, cluster *nodetest.Cluster, name string, ma
 // member, keeps running and reports the problem on its admin port.
 func TestRolledBackVolumeUnderAnOperator(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	victim := cluster.Follower()
 	cluster.Stop(victim)
 	cfg := cluster.Config(victim)
 	old := nodetest.CopyDir(t, cfg.DataDir)
+
 	cluster.Start(cfg)
 	cluster.AwaitReady(victim)
 	cluster.Stop(victim)
 	nodetest.ReplaceDir(t, cfg.DataDir, old)
+
 	cfg.Managed = true
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -235,6 +244,7 @@ func TestRolledBackVolumeUnderAnOperator(t *testing.T) {
 // copy.
 func TestRestartsAreNoRollback(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -287,6 +297,7 @@ func TestRestartsAreNoRollback(t *testing.T) {
 
 	cluster.AwaitReady(names...)
 	checkRunning()
+
 	cancel()
 	clients.Wait()
 	cluster.AwaitEqual()

@@ -23,16 +23,16 @@ func TestCatchUp(t *testing.T) {
 		keep      uint64
 		writes    int
 		snapshots uint64
-	}{{"from the log", 10_000, 300, 0}, {"by a snapshot", 20, 700, 1}} {
+	}{
+		{"from the log", 10_000, 300, 0},
+		{"by a snapshot", 20, 700, 1},
+	} {
 		t.Run(c.name, func(t *testing.T) {
 			cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = c.keep }, "a", "b", "c")
-			stopped := "c"
-			if cluster.Leader() == stopped {
-				stopped = "b"
-			}
-
+			stopped := cluster.Follower()
 			last := cluster.Status(stopped).Last
 			cluster.Stop(stopped)
+
 			kv := cluster.KV(cluster.Leader())
 			n := 0
 			for ; n < c.writes; n++ {
@@ -229,7 +229,10 @@ func stateBytes(t *testing.T, cluster *nodetest.Cluster, at string) (bytes int) 
 	t.Helper()
 	v := cluster.Member(at).Disk.Store.View()
 	defer v.Close()
-	if err := v.Export(func(chunk []byte) error { bytes += len(chunk); return nil }); err != nil {
+	if err := v.Export(func(chunk []byte) error {
+		bytes += len(chunk)
+		return nil
+	}); err != nil {
 		t.Fatal(err)
 	}
 	return bytes
@@ -255,32 +258,31 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		cutAfter []int
-		between  func(cluster *nodetest.Cluster)
+		between  func(t *testing.T, cluster *nodetest.Cluster)
 		resumed  uint64
 	}{
 		{"both hold it", []int{2 << 20, 5000, 3 << 20}, nil, 3},
-		{"the sender drops it", []int{3 << 20, -1}, func(cluster *nodetest.Cluster) {
-			if err := cluster.Member("a").Runner.DropInterrupted(); err != nil {
-				t.Fatal(err)
-			}
+		{"the sender drops it", []int{3 << 20, -1}, func(t *testing.T, cluster *nodetest.Cluster) {
+			nodetest.NoError(t, cluster.Member("a").Runner.DropInterrupted())
 		}, 0},
-		{"the receiver drops it", []int{3 << 20, -1}, func(cluster *nodetest.Cluster) {
-			if err := cluster.Member("c").Runner.DropInterrupted(); err != nil {
-				t.Fatal(err)
-			}
+		{"the receiver drops it", []int{3 << 20, -1}, func(t *testing.T, cluster *nodetest.Cluster) {
+			nodetest.NoError(t, cluster.Member("c").Runner.DropInterrupted())
 		}, 0},
-		{"the receiver restarts", []int{3 << 20, -1}, func(cluster *nodetest.Cluster) {
+		{"the receiver restarts", []int{3 << 20, -1}, func(_ *testing.T, cluster *nodetest.Cluster) {
 			cluster.Restart("c")
 		}, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cluster := nodetest.NewCluster(t)
 			p := newProxy(t, c.cutAfter...)
+
 			first := cluster.NewConfig("a")
-			first.Bootstrap, first.KeepEntries = true, 20
+			first.Bootstrap = true
+			first.KeepEntries = 20
 			cluster.Start(first)
 			cluster.Leader()
 			fill(t, cluster, "a", mebibytes)
+
 			cfg := cluster.NewConfig("c")
 			cfg.AdvertisePeer = p.address()
 			p.setTarget(cluster.Start(cfg).PeerAddress())
@@ -289,14 +291,12 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 				PeerURLs:  []string{"http://" + p.address()},
 				IsLearner: true,
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			nodetest.NoError(t, err)
 
 			if c.between != nil {
 				awaitInterrupted(t, cluster, "a")
 				awaitInterrupted(t, cluster, "c")
-				c.between(cluster)
+				c.between(t, cluster)
 				p.open()
 			}
 
@@ -310,7 +310,7 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 // that no partial snapshot is left.
 func checkTransfer(t *testing.T, cluster *nodetest.Cluster, p *proxy, resumed uint64) {
 	t.Helper()
-	c, whole := cluster.Member("c"), uint64(stateBytes(t, cluster, "a"))
+	whole := uint64(stateBytes(t, cluster, "a"))
 
 	nodetest.Eventually(t, "the end of all snapshot streams", func() error {
 		if n := len(cluster.Status("a").SnapshotStreams) + len(cluster.Status("c").SnapshotStreams); n > 0 {
@@ -319,13 +319,13 @@ func checkTransfer(t *testing.T, cluster *nodetest.Cluster, p *proxy, resumed ui
 		return nil
 	})
 
-	received := c.Runner.Transfers().Totals().Received
-	t.Logf("%d interruptions, %d bytes needed, %d received, %d sent",
-		p.interruptions(), whole, received, cluster.Member("a").Runner.Transfers().Totals().Sent)
-	got := c.Runner.Transfers().Totals().Resumed
-	if got != resumed || cluster.Member("a").Runner.Transfers().Totals().Resumed < resumed {
+	sender := cluster.Member("a").Runner.Transfers().Totals()
+	receiver := cluster.Member("c").Runner.Transfers().Totals()
+	received := receiver.Received
+	t.Logf("%d interruptions, %d bytes needed, %d received, %d sent", p.interruptions(), whole, received, sender.Sent)
+	if receiver.Resumed != resumed || sender.Resumed < resumed {
 		t.Errorf("the receiver has resumed %d times, the sender %d times, want %d",
-			got, cluster.Member("a").Runner.Transfers().Totals().Resumed, resumed)
+			receiver.Resumed, sender.Resumed, resumed)
 	}
 
 	// Since then, only the membership has changed the size of the state.

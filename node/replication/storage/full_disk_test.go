@@ -73,7 +73,8 @@ func fillUntilNoSpace(t *testing.T, cluster *nodetest.Cluster, kv pb.KVClient) i
 			return acked
 		default:
 			if now := freeSpace(t, cluster); now != left {
-				left, refused = now, 0
+				left = now
+				refused = 0
 			}
 			refused++
 			<-pause.C
@@ -100,6 +101,7 @@ func freeSpace(t *testing.T, cluster *nodetest.Cluster) (all string) {
 // again without an intervention. No acknowledged write is lost.
 func TestFullDisks(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster, volumes := startOnVolumes(t, 64)
 	names := []string{"a", "b", "c"}
 	kvs := map[string]pb.KVClient{}
@@ -151,12 +153,11 @@ func TestFullDisks(t *testing.T) {
 // writes.
 func TestCompactedLogFreesDiskSpace(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster, volumes := startOnVolumes(t, 512)
 	kv := cluster.KV(cluster.Leader())
 	for i := range 800 {
-		if err := tryPut(kv, fmt.Sprint(i%10)); err != nil {
-			t.Fatal(err)
-		}
+		nodetest.NoError(t, tryPut(kv, fmt.Sprint(i%10)))
 	}
 
 	cluster.AwaitEqual()
@@ -196,9 +197,13 @@ func fileBytes(dir string) (bytes int64) {
 // another member becomes the leader.
 func TestOneFullDisk(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster, volumes := startOnVolumes(t, 64)
 	leader := cluster.Leader()
-	follower := map[bool]string{true: "a", false: "b"}[leader != "a"]
+	follower := "a"
+	if leader == "a" {
+		follower = "b"
+	}
 
 	for _, victim := range []string{follower, leader} {
 		filler := filepath.Join(volumes[victim].Dir, "filler")
@@ -233,9 +238,7 @@ func TestOneFullDisk(t *testing.T) {
 		default:
 		}
 
-		if err := os.Remove(filler); err != nil {
-			t.Fatal(err)
-		}
+		nodetest.NoError(t, os.Remove(filler))
 
 		cluster.AwaitEqual()
 	}

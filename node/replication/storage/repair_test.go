@@ -15,7 +15,7 @@ import (
 )
 
 // hasQuarantinedStore reports whether a member's data directory holds a quarantined store.
-func hasQuarantinedStore(t *testing.T, cluster *nodetest.Cluster, name string) bool {
+func hasQuarantinedStore(cluster *nodetest.Cluster, name string) bool {
 	_, err := os.Stat(filepath.Join(cluster.Config(name).DataDir, "aside-store"))
 	return err == nil
 }
@@ -25,9 +25,9 @@ func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 	t.Helper()
 	for _, name := range names {
 		nodetest.Eventually(t, "a new store of "+name, func() error {
-			if s := cluster.Status(name); s.Rebuilding || !s.Ready || hasQuarantinedStore(t, cluster, name) {
+			if s := cluster.Status(name); s.Rebuilding || !s.Ready || hasQuarantinedStore(cluster, name) {
 				return fmt.Errorf("rebuilding %v, ready %v, applied %d of %d, quarantined store %v",
-					s.Rebuilding, s.Ready, s.Applied, s.Commit, hasQuarantinedStore(t, cluster, name))
+					s.Rebuilding, s.Ready, s.Applied, s.Commit, hasQuarantinedStore(cluster, name))
 			}
 			return nil
 		})
@@ -56,17 +56,15 @@ func TestStoresAreRebuilt(t *testing.T) {
 	cluster.Stop("a", "b", "c")
 	for _, name := range []string{"b", "c"} {
 		current := filepath.Join(cluster.Config(name).DataDir, "store", "current")
-		if err := os.WriteFile(current, []byte("gen-0000000000000001 00000000\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		nodetest.WriteFile(t, current, []byte("gen-0000000000000001 00000000\n"))
 		cluster.Restart(name)
 	}
 
 	for _, name := range []string{"b", "c"} {
 		s := cluster.Status(name)
-		if !s.Rebuilding || s.Ready || s.Applied != 0 || !hasQuarantinedStore(t, cluster, name) {
+		if !s.Rebuilding || s.Ready || s.Applied != 0 || !hasQuarantinedStore(cluster, name) {
 			t.Errorf("%s: rebuilding %v, ready %v, applied %d, quarantined store %v; want it to wait for a snapshot",
-				name, s.Rebuilding, s.Ready, s.Applied, hasQuarantinedStore(t, cluster, name))
+				name, s.Rebuilding, s.Ready, s.Applied, hasQuarantinedStore(cluster, name))
 		}
 		ready := cluster.MetricsPage(name, "/readyz")
 		if ready.Code != http.StatusServiceUnavailable || !strings.Contains(ready.Text, "rebuilt") {
@@ -92,6 +90,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 func TestDamageFoundWhileRunning(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
+
 	m := cluster.Member("b")
 	m.Reports.StorageFailed(fmt.Errorf("table 7: %w", kv.ErrCorrupt))
 	err := nodetest.AwaitFailure(t, m)
@@ -122,9 +121,7 @@ func corruptEntries(t *testing.T, cluster *nodetest.Cluster, name, text string) 
 			content[at] ^= 1
 			found++
 		}
-		if err := os.WriteFile(file, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		nodetest.WriteFile(t, file, content)
 	}
 
 	if found == 0 {
@@ -151,18 +148,18 @@ func TestLostEntriesAreRepaired(t *testing.T) {
 		if name == "c" {
 			continue
 		}
-		if err := os.RemoveAll(filepath.Join(cluster.Config(name).DataDir, "store")); err != nil {
-			t.Fatal(err)
-		}
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(cluster.Config(name).DataDir, "store")))
 	}
+
 	for _, name := range []string{"a", "b", "c"} {
 		cluster.Restart(name)
 	}
 	awaitRebuilt(t, cluster, "a", "b", "c")
+
 	for name, wantRepaired := range map[string]bool{"a": true, "b": true, "c": false} {
 		s := cluster.Status(name)
 		// All entries of a damaged write are lost, so the number varies.
-		if s.Repaired > 0 != wantRepaired || s.Lost != 0 || s.Snapshots != 0 {
+		if (s.Repaired > 0) != wantRepaired || s.Lost != 0 || s.Snapshots != 0 {
 			t.Errorf("%s: %d entries repaired, %d lost, %d snapshots; want some repaired: %v",
 				name, s.Repaired, s.Lost, s.Snapshots, wantRepaired)
 		}
@@ -171,6 +168,7 @@ func TestLostEntriesAreRepaired(t *testing.T) {
 			t.Errorf("%s: the metrics do not contain %q", name, line)
 		}
 	}
+
 	for _, key := range []string{"key-010", "key-020", "key-030"} {
 		if got := nodetest.Get(t, cluster.KV("b"), key); got != "v" {
 			t.Errorf("%s is %q after the repair", key, got)

@@ -30,15 +30,9 @@ func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 	}
 
 	_, err = s.Apply([]kv.Entry{{Index: at.Index + 1, Term: at.Term, Command: c.AppendTo(nil)}}, 0, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, s.Flush())
+	nodetest.NoError(t, s.Close())
 }
 
 // TestDivergedStoreIsRebuilt: the store of one of three members differs from the others. The next comparison of state
@@ -47,44 +41,39 @@ func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 func TestDivergedStoreIsRebuilt(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	leader := cluster.Leader()
-	victim := map[bool]string{true: "b", false: "c"}[leader != "b"]
+	victim := cluster.Follower()
 	client := cluster.KV(leader)
 	nodetest.PutMany(t, client, 100)
 	cluster.AwaitEqual()
+
 	cluster.Stop(victim)
 	nodetest.PutMany(t, client, 3) // the entries that the corrupted store replaces
 	corruptStore(t, cluster, victim)
 	cluster.Restart(victim)
 	nodetest.PutMany(t, client, kv.StateHashInterval+10)
 
-	checkReported := func(victim string) func() error {
-		return func() error {
-			s, l := cluster.Status(victim), cluster.Status(cluster.Leader())
-			if s.Diverged == nil || s.Ready || s.Diverged.Sum == s.Diverged.Majority {
-				return fmt.Errorf("%s: diverged %+v, ready %v", victim, s.Diverged, s.Ready)
-			}
-			for _, p := range l.Progress {
-				if p.ID == s.MemberID && p.Diverged != nil && l.Attested >= s.Diverged.Index {
-					return nil
-				}
-			}
-			return fmt.Errorf("%s does not report %s: %+v", l.Name, victim, l.Progress)
+	nodetest.Eventually(t, "detection of the different state", func() error {
+		s := cluster.Status(victim)
+		l := cluster.Status(cluster.Leader())
+		if s.Diverged == nil || s.Ready || s.Diverged.Sum == s.Diverged.Majority {
+			return fmt.Errorf("%s: diverged %+v, ready %v", victim, s.Diverged, s.Ready)
 		}
+		for _, p := range l.Progress {
+			if p.ID == s.MemberID && p.Diverged != nil && l.Attested >= s.Diverged.Index {
+				return nil
+			}
+		}
+		return fmt.Errorf("%s does not report %s: %+v", l.Name, victim, l.Progress)
+	})
+
+	at := cluster.KV(victim)
+	ctx := nodetest.Context(t)
+	_, read := at.Range(ctx, &pb.RangeRequest{Key: []byte("key1"), Serializable: true})
+	_, write := at.Put(ctx, &pb.PutRequest{Key: []byte("key1")})
+	if status.Code(read) != codes.Unavailable || status.Code(write) != codes.Unavailable {
+		t.Errorf("a read at %s: %v; a write: %v", victim, read, write)
 	}
 
-	nodetest.Eventually(t, "detection of the different state", checkReported(victim))
-	checkRejects := func() {
-		t.Helper()
-		at := cluster.KV(victim)
-		ctx := nodetest.Context(t)
-		_, read := at.Range(ctx, &pb.RangeRequest{Key: []byte("key1"), Serializable: true})
-		_, write := at.Put(ctx, &pb.PutRequest{Key: []byte("key1")})
-		if status.Code(read) != codes.Unavailable || status.Code(write) != codes.Unavailable {
-			t.Errorf("a read at %s: %v; a write: %v", victim, read, write)
-		}
-	}
-
-	checkRejects()
 	nodetest.Eventually(t, "confirmation by a quorum", func() error {
 		_, err := os.Stat(filepath.Join(cluster.Config(victim).DataDir, "store-damaged"))
 		return err

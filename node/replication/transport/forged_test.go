@@ -86,14 +86,10 @@ func (f forger) frame(x forgedFrame) []byte {
 func (f forger) send(what string, data []byte, impossible bool) string {
 	f.t.Helper()
 	c, err := net.Dial("tcp", f.to.Config.AdvertisePeer)
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	nodetest.NoError(f.t, err)
 	defer c.Close()
 
-	if err := c.SetDeadline(time.Now().Add(nodetest.Timeout)); err != nil {
-		f.t.Fatal(err)
-	}
+	nodetest.NoError(f.t, c.SetDeadline(time.Now().Add(nodetest.Timeout)))
 
 	_, _ = c.Write(data) // the member may close the connection at any time
 	if !impossible {
@@ -182,17 +178,13 @@ func (f forger) sendSnapshotOfAnotherMembership() {
 	defer view.Close()
 
 	start, err := replica.LogStartOf(view.Applied())
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	nodetest.NoError(f.t, err)
 
 	start.Membership.Members = start.Membership.Members[:1]
 	data := bytes.NewBuffer(f.handshake(2, 0))
 	w, err := snapshot.NewWriter(data, snapshot.Meta{ID: 1, Cluster: f.as.Cluster, LogStart: start},
 		snapshot.HeldChunks{})
-	if err := errors.Join(err, view.Export(w.Chunk), w.Close()); err != nil {
-		f.t.Fatal(err)
-	}
+	nodetest.NoError(f.t, errors.Join(err, view.Export(w.Chunk), w.Close()))
 	if answer := f.send("a snapshot", data.Bytes(), true); !strings.Contains(answer, "another membership") {
 		f.t.Errorf("answer to a snapshot whose header contradicts its state: %q", answer)
 	}
@@ -207,8 +199,10 @@ func TestForgedFrames(t *testing.T) {
 	cluster.Bootstrap(func(cfg *node.Config) {
 		cfg.Log = funcr.New(func(_, line string) { logged.Store(line, true) }, funcr.Options{})
 	}, names...)
+
 	nodetest.PutMany(t, cluster.KV("a"), kv.StateHashInterval)
 	cluster.AwaitEqual()
+
 	as := func(from, to string) forger {
 		return forger{t, cluster.Member(from).PeerIdentity(), cluster.Member(to)}
 	}
@@ -277,6 +271,7 @@ func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	cfg := cluster.NewConfig("c")
 	cfg.Peers = []string{cluster.Config("a").ListenPeer}
+
 	f := forger{t, cluster.Member("a").PeerIdentity(), cluster.Start(cfg)}
 	f.send("a cluster that has not added it", f.handshake(1, 0), true)
 	f.send("a rollback", f.handshake(1, math.MaxUint64), true)

@@ -30,15 +30,18 @@ func TestSetAccess(t *testing.T) {
 	ok := nodetest.Expect(t, nil)
 	url := "http://" + cluster.Member("a").AdminAddress()
 	id := "00000000000000aa"
+
 	nodetest.NoError(t, admin.Client{}.Bootstrap(ctx, url, admin.BootstrapRequest{
 		ClusterID: id,
 		MemberID:  cluster.Status("a").MemberID,
 	}))
 	cluster.Leader()
-	shop, all := serviceAccount("shop", "z/", "a/"), serviceAccount("all", "")
-	ok("before the cluster is open", cluster.SetAccess("a", true, shop, all))
+
+	shop := serviceAccount("shop", "z/", "a/")
+	all := serviceAccount("all", "")
+	nodetest.NoError(t, cluster.SetAccess("a", true, shop, all))
 	last := cluster.Status("a").Last
-	ok("again", cluster.SetAccess("a", true, all, shop))
+	nodetest.NoError(t, cluster.SetAccess("a", true, all, shop))
 	if cluster.Status("a").Last != last {
 		t.Error("a repeated request was written to the log")
 	}
@@ -56,7 +59,7 @@ func TestSetAccess(t *testing.T) {
 	}
 
 	nodetest.NoError(t, admin.Client{}.Open(ctx, url, admin.OpenRequest{ClusterID: id}))
-	ok("disable", cluster.SetAccess("a", false, shop))
+	nodetest.NoError(t, cluster.SetAccess("a", false, shop))
 	client := pb.NewAuthClient(cluster.Dial("a"))
 
 	checkRepair := func(response any, err error) {
@@ -65,7 +68,7 @@ func TestSetAccess(t *testing.T) {
 		if cluster.Status("a").Access.UsersDigest == admin.UsersDigest([]admin.User{shop}) {
 			t.Error("the digest does not show the client's change")
 		}
-		ok("repair", cluster.SetAccess("a", false, shop))
+		nodetest.NoError(t, cluster.SetAccess("a", false, shop))
 	}
 
 	checkRepair(client.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: shop.Name, Role: "root"}))
@@ -85,7 +88,8 @@ func TestSetAccess(t *testing.T) {
 
 func TestEnablingDrawsATokenKey(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
-	ok, seen := nodetest.Expect(t, nil), map[string]bool{"": true}
+	ok := nodetest.Expect(t, nil)
+	seen := map[string]bool{"": true}
 
 	checkKey := func(response any, err error) {
 		t.Helper()
@@ -95,7 +99,7 @@ func TestEnablingDrawsATokenKey(t *testing.T) {
 			t.Errorf("the token key %q is not new", key)
 		}
 		seen[key] = true
-		ok("disable", cluster.SetAccess("a", false))
+		nodetest.NoError(t, cluster.SetAccess("a", false))
 	}
 
 	checkKey("first AuthEnable", nil)
@@ -108,10 +112,12 @@ func TestEnablingDrawsATokenKey(t *testing.T) {
 // certificates use every member. Each write must be applied exactly once.
 func TestAccessChangesFailNoRequest(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-	as, ctx := cluster.RequireCertificates(), nodetest.Context(t)
+	as := cluster.RequireCertificates()
+	ctx := nodetest.Context(t)
 	nodetest.Eventually(t, "connections to all members", func() error {
 		return cluster.SetAccess("a", false, serviceAccount("shop", "k"))
 	})
+
 	var clients sync.WaitGroup
 	var stop atomic.Bool
 	defer clients.Wait()
@@ -120,7 +126,8 @@ func TestAccessChangesFailNoRequest(t *testing.T) {
 	for name := range cluster.Members() {
 		for _, user := range []string{"root", serviceAccount("shop").Name} {
 			conn := cluster.DialTLS(name, as(user))
-			kv, key := pb.NewKVClient(conn), []byte("k"+name+user)
+			kv := pb.NewKVClient(conn)
+			key := []byte("k" + name + user)
 			nodetest.Expect(t, nil)(kv.Put(ctx, &pb.PutRequest{Key: key}))
 
 			clients.Go(func() {
@@ -137,6 +144,6 @@ func TestAccessChangesFailNoRequest(t *testing.T) {
 	}
 
 	for i := range 45 {
-		nodetest.Expect(t, nil)(i, cluster.SetAccess("a", i%3 != 0, serviceAccount("shop", "k", fmt.Sprint(i))))
+		nodetest.NoError(t, cluster.SetAccess("a", i%3 != 0, serviceAccount("shop", "k", fmt.Sprint(i))))
 	}
 }

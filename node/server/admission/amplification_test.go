@@ -20,6 +20,7 @@ import (
 // them at once.
 func TestKeptValuesAreBounded(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	p := nodetest.StartProcess(t)
 	kv := pb.NewKVClient(p.Dial())
 
@@ -45,6 +46,7 @@ func TestKeptValuesAreBounded(t *testing.T) {
 // other write is applied meanwhile.
 func TestScansAreBounded(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
 	for batch := range 400 {
@@ -87,7 +89,8 @@ func TestScansAreBounded(t *testing.T) {
 // The same range succeeds as a stream.
 func TestRangesAreBounded(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.QuotaBytes = 2 << 20 }, "a")
-	kv, ctx := cluster.KV("a"), nodetest.Context(t)
+	kv := cluster.KV("a")
+	ctx := nodetest.Context(t)
 	for i := range 100 {
 		nodetest.Put(t, kv, fmt.Sprintf("k%03d", i), fmt.Sprintf("%020000d", i))
 	}
@@ -104,16 +107,18 @@ func TestRangesAreBounded(t *testing.T) {
 	}
 
 	stream, err := kv.RangeStream(ctx, all)
-	for keys := 0; err == nil; {
-		var part *pb.RangeStreamResponse
-		if part, err = stream.Recv(); err == nil {
-			keys += len(part.RangeResponse.Kvs)
-		} else if errors.Is(err, io.EOF) && keys != 100 {
-			t.Errorf("%d keys were streamed", keys)
+	nodetest.NoError(t, err)
+	keys := 0
+	for {
+		part, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break
 		}
+		nodetest.NoError(t, err)
+		keys += len(part.RangeResponse.Kvs)
 	}
 
-	if !errors.Is(err, io.EOF) {
-		t.Error(err)
+	if keys != 100 {
+		t.Errorf("%d keys were streamed", keys)
 	}
 }

@@ -20,6 +20,7 @@ import (
 // none.
 func TestUnfinishedRequests(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	const streams, size = 400, 1_000_000
 	p := nodetest.StartProcess(t)
 	c, err := net.Dial("tcp", p.ClientAddress)

@@ -30,6 +30,7 @@ type slowClient struct {
 // request. Other clients are served meanwhile.
 func TestUnreadAnswers(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	everything := &pb.WatchRequest{
 		RequestUnion: &pb.WatchRequest_CreateRequest{
 			CreateRequest: &pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), StartRevision: 1},
@@ -37,7 +38,7 @@ func TestUnreadAnswers(t *testing.T) {
 	}
 
 	readOne := nodetest.OpGet("large/0")
-	for _, g := range []slowClient{
+	for _, client := range []slowClient{
 		{
 			"writes that read",
 			pb.KV_Txn_FullMethodName,
@@ -45,7 +46,9 @@ func TestUnreadAnswers(t *testing.T) {
 			1500,
 		},
 		{
-			"keys of a lease", pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true},
+			"keys of a lease",
+			pb.Lease_LeaseTimeToLive_FullMethodName,
+			&pb.LeaseTimeToLiveRequest{ID: 7, Keys: true},
 			1500,
 		},
 		{"gets", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("large/0")}, 1500},
@@ -63,7 +66,7 @@ func TestUnreadAnswers(t *testing.T) {
 		},
 		{"watchers", pb.Watch_Watch_FullMethodName, everything, 1500},
 	} {
-		t.Run(g.name, func(t *testing.T) {
+		t.Run(client.name, func(t *testing.T) {
 			p := nodetest.StartProcess(t)
 			kv := pb.NewKVClient(p.Dial())
 			for i := range 20 {
@@ -71,7 +74,7 @@ func TestUnreadAnswers(t *testing.T) {
 			}
 
 			leaseWithLongKeys(t, p, 7)
-			g.send(t, p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
+			client.send(t, p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
 			for i := range 1000 {
 				key := fmt.Sprintf("small/%d", i)
 				nodetest.Put(t, kv, key, "value")
@@ -103,6 +106,7 @@ func leaseWithLongKeys(t *testing.T, p *nodetest.Process, id int64) {
 // either.
 func TestClientMemoryOverJSON(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	for name, send := range map[string]func(t *testing.T, p *nodetest.Process){
 		"unread JSON": func(t *testing.T, p *nodetest.Process) {
 			const body = `{"key":"bGFyZ2Uv","range_end":"bGFyZ2Uw","limit":5}` // large/ to large0
@@ -138,9 +142,7 @@ func post(t *testing.T, p *nodetest.Process, connections, atATime int, path stri
 		nodetest.NoError(t, err)
 		t.Cleanup(func() { c.Close() })
 		small := c.(*net.TCPConn).SetReadBuffer(4 << 10) // otherwise the kernel buffers much of the response
-		if err := errors.Join(small, c.SetDeadline(time.Now().Add(5*time.Second))); err != nil {
-			t.Fatal(err)
-		}
+		nodetest.NoError(t, errors.Join(small, c.SetDeadline(time.Now().Add(5*time.Second))))
 
 		all.Go(func() {
 			defer func() { <-turns }()
@@ -153,22 +155,20 @@ func post(t *testing.T, p *nodetest.Process, connections, atATime int, path stri
 	all.Wait()
 }
 
-func (g slowClient) send(t *testing.T, c *grpc.ClientConn) {
+func (client slowClient) send(t *testing.T, c *grpc.ClientConn) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
-	for i := range g.times {
-		s, err := c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, g.method)
+	for i := range client.times {
+		s, err := c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, client.method)
 		if err == nil {
-			err = s.SendMsg(g.request)
+			err = s.SendMsg(client.request)
 		}
 		if err != nil {
 			t.Fatalf("request %d: %v", i, err)
 		}
-		if g.method != pb.Watch_Watch_FullMethodName {
-			if err := s.CloseSend(); err != nil {
-				t.Fatal(err)
-			}
+		if client.method != pb.Watch_Watch_FullMethodName {
+			nodetest.NoError(t, s.CloseSend())
 		}
 	}
 }
@@ -177,25 +177,25 @@ func (g slowClient) send(t *testing.T, c *grpc.ClientConn) {
 // reserved.
 func TestUnreadAnswersThatGrew(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	p := nodetest.StartProcess(t)
 	kv := pb.NewKVClient(p.Dial())
-	read := nodetest.OpGet("k")
 	unread := p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
 
+	grow := slowClient{
+		method:  pb.KV_Put_FullMethodName,
+		request: &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)},
+		times:   1,
+	}
+	read := slowClient{
+		method:  pb.KV_Txn_FullMethodName,
+		request: &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("a", ""), nodetest.OpGet("k")}},
+		times:   300,
+	}
 	for range 8 {
 		nodetest.Put(t, kv, "k", "small")
-		slowClient{
-			"grow",
-			pb.KV_Put_FullMethodName,
-			&pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)},
-			1,
-		}.send(t, unread)
-		slowClient{
-			"read",
-			pb.KV_Txn_FullMethodName,
-			&pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("a", ""), read}},
-			300,
-		}.send(t, unread)
+		grow.send(t, unread)
+		read.send(t, unread)
 	}
 
 	nodetest.Put(t, kv, "k", "small")

@@ -66,9 +66,7 @@ func TestWatchedKeys(t *testing.T) {
 
 	send := func(r *pb.WatchRequest) *pb.WatchResponse {
 		t.Helper()
-		if err := w.Send(r); err != nil {
-			t.Fatal(err)
-		}
+		nodetest.NoError(t, w.Send(r))
 		answer, err := w.Recv()
 		nodetest.NoError(t, err)
 		return answer

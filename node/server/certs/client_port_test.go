@@ -29,11 +29,14 @@ func checkRejected(t *testing.T, cluster *nodetest.Cluster, what, name string, c
 // TestTLS: with a certificate the client port accepts only TLS connections. Clients need no certificate.
 func TestTLS(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
-	one, two := nodetest.NewAuthority(t, "one"), nodetest.NewAuthority(t, "two")
+	one := nodetest.NewAuthority(t, "one")
+	two := nodetest.NewAuthority(t, "two")
 	cert, key := one.SignLoopback("a")
 	cluster.BootstrapWithTLS("a", cluster.WriteTLSFiles("a", cert, key, nil), one.Client(nil))
+
 	checkRejected(t, cluster, "plain text", "a", nil)
 	checkRejected(t, cluster, "a client that trusts another authority", "a", two.Client(nil))
+
 	urls := cluster.Member("a").Membership.Members().Members[0].ClientURLs
 	if len(urls) != 1 || urls[0] != "https://"+cluster.Member("a").ClientAddress() {
 		t.Fatalf("the client URLs are %q", urls)
@@ -44,10 +47,12 @@ func TestTLS(t *testing.T) {
 // file, the certificate and the key when they change. It does not load a certificate without its matching key.
 func TestTLSOfClients(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
-	one, two := nodetest.NewAuthority(t, "one"), nodetest.NewAuthority(t, "two")
+	one := nodetest.NewAuthority(t, "one")
+	two := nodetest.NewAuthority(t, "two")
 	cert, key := one.SignLoopback("a")
 	files := cluster.WriteTLSFiles("a", cert, key, one)
-	ofOne, ofTwo := one.Client(one), one.Client(two)
+	ofOne := one.Client(one)
+	ofTwo := one.Client(two)
 	cluster.BootstrapWithTLS("a", files, one.Client(one))
 	checkRejected(t, cluster, "plain text", "a", nil)
 	checkRejected(t, cluster, "no certificate", "a", one.Client(nil))
@@ -65,6 +70,7 @@ func TestTLSOfClients(t *testing.T) {
 	if err != nil || !strings.Contains(problem, files.Key) {
 		t.Fatalf("with half a pair: %v; reported problem: %q", err, problem)
 	}
+
 	nodetest.WriteFile(t, files.Key, key)
 	nodetest.Eventually(t, "the new certificate", func() error { return cluster.TryRead("a", two.Client(one)) })
 	checkRejected(t, cluster, "a client that trusts only the authority of the previous server certificate", "a", ofOne)
@@ -100,7 +106,8 @@ func checkMembersOverTLS(
 	clusters := map[string]pb.ClusterClient{}
 	for i, name := range []string{"a", "b", "c", "d", "e"} {
 		cfg := cluster.NewConfig(name)
-		cfg.Bootstrap, cfg.ClientTLS = i == 0, issue(name)
+		cfg.Bootstrap = i == 0
+		cfg.ClientTLS = issue(name)
 		cluster.Start(cfg)
 		clusters[name] = pb.NewClusterClient(cluster.DialTLS(name, client))
 	}
@@ -157,7 +164,8 @@ func TestInvalidTLSFlags(t *testing.T) {
 		{certs.Files{}, "https://x:1", []string{"--advertise-client", "--client-cert-file"}},
 	} {
 		cfg := cluster.NewConfig("x")
-		cfg.ClientTLS, cfg.AdvertiseClient = c.files, config.SplitList(c.advertise)
+		cfg.ClientTLS = c.files
+		cfg.AdvertiseClient = config.SplitList(c.advertise)
 		m, err := node.Start(cfg)
 		if err == nil {
 			t.Error("started", m.Stop(context.Background()))

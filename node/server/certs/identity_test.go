@@ -102,7 +102,8 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 		{nodetest.OperatorLeaf(), cluster.MemberRoot, cluster.ClientRoot, []string{"admin"}},
 		{nodetest.ClientLeaf(), cluster.ClientRoot, cluster.MemberRoot, []string{"client", "metrics"}},
 	} {
-		who, old := x.leaf.CommonName, x.root.Presenting(x.leaf)
+		who := x.leaf.CommonName
+		old := x.root.Presenting(x.leaf)
 		old.MaxVersion = tls.VersionTLS12
 		wantPorts(t, cluster, who, x.root.Presenting(x.leaf), x.ports...)
 		wantPorts(t, cluster, who+" with TLS 1.2", old)
@@ -128,6 +129,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	target := cluster.Member("a")
 	sender := cluster.Member("b")
 	before := cluster.Status("a")
+
 	const forgedTerm = 100
 	body := binary.BigEndian.AppendUint64([]byte{0x9a, forgedTerm, 0xcf}, uint64(sender.Identity.Boot)) // msgpack
 	body = append(body, 0, 0, 0, 0, 0, 0xc0, 0xc0, 0xc0)
@@ -180,9 +182,7 @@ func TestServerCertificateNeedsNoClientUsage(t *testing.T) {
 	cluster.Bootstrap(cluster.WithTLS, "a", "b")
 	_, err := pb.NewLeaseClient(cluster.Dial("a")).LeaseGrant(nodetest.Context(t),
 		&pb.LeaseGrantRequest{ID: 7, TTL: 600})
-	if err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, err)
 
 	for name, m := range cluster.Members() {
 		p := nodetest.Fetch(t, nodetest.HTTPClient(cluster.ClientTLS),
@@ -207,7 +207,10 @@ func wantProbe(t *testing.T, cluster *nodetest.TLSCluster, path string, code int
 // data directory (etcd-io/etcd#18477).
 func TestProbesNeedNoCertificate(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
-	cluster.Bootstrap(func(cfg *node.Config) { cluster.WithTLS(cfg); cfg.Pprof = true }, "a")
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cluster.WithTLS(cfg)
+		cfg.Pprof = true
+	}, "a")
 	wantProbe(t, cluster, "/livez", 200, "ok")
 	wantProbe(t, cluster, "/readyz?verbose", 200, "ok")
 
@@ -235,16 +238,17 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a")
 	wantPorts(t, cluster, "plain text", nil)
+
 	cfg := cluster.Config("a")
-	if err := os.RemoveAll(cfg.TLSDir); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, os.RemoveAll(cfg.TLSDir))
 
 	cluster.Member("a").Certs.Reload()
 	wantPorts(t, cluster, "plain text, without files", nil)
 	wantMetric(t, cluster, "a", "raftsman_tls_reload_failed", 1)
+
 	cluster.Stop("a")
-	cfg.Managed, cfg.Insecure = true, true
+	cfg.Managed = true
+	cfg.Insecure = true
 	if _, err := node.Start(cfg); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "--tls-dir") {
 		t.Errorf("a start without files: %v", err)
 	}
@@ -254,7 +258,11 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 // places.
 func TestPortsServeDuringFlood(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
-	cluster.Bootstrap(func(cfg *node.Config) { cluster.WithTLS(cfg); cfg.Default(); cfg.Sizes.Connections = 16 }, "a")
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cluster.WithTLS(cfg)
+		cfg.Default()
+		cfg.Sizes.Connections = 16
+	}, "a")
 	m := cluster.Member("a")
 	d, err := listen.ProcessDescriptors()
 	nodetest.NoError(t, err)
@@ -269,6 +277,7 @@ func TestPortsServeDuringFlood(t *testing.T) {
 			_, _ = nodetest.DialFrom(t, "127.0.0.2", address).Write([]byte{0x16}) // begins a TLS handshake
 		}
 	}
+
 	wantProbe(t, cluster, "/livez", 200, "ok")
 	wantPorts(t, cluster, "member", cluster.MemberRoot.Presenting(nodetest.MemberLeaf()), "peer")
 	wantPorts(t, cluster, "operator", cluster.OperatorTLS, "admin")

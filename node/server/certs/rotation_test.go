@@ -23,9 +23,11 @@ import (
 func startLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress func()) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
-	ctx, rounds := t.Context(), map[string]*atomic.Int64{}
+	ctx := t.Context()
+	rounds := map[string]*atomic.Int64{}
 	for name := range cluster.Members() {
-		conn, done := cluster.Dial(name), new(atomic.Int64)
+		conn := cluster.Dial(name)
+		done := new(atomic.Int64)
 		rounds[name] = done
 		renewals, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
 		nodetest.NoError(t, err)
@@ -104,20 +106,24 @@ func wantScheme(t *testing.T, cluster *nodetest.TLSCluster, conn *grpc.ClientCon
 // TestMoveToTLSUnderLoad: a plain-text cluster restarts with TLS directories, and then passes through all client modes
 // without a failed request (gardener/etcd-druid#886).
 func TestMoveToTLSUnderLoad(t *testing.T) {
-	cluster, names := nodetest.NewTLSCluster(t), []string{"a", "b", "c"}
+	cluster := nodetest.NewTLSCluster(t)
+	names := []string{"a", "b", "c"}
 	secure := cluster.ClientTLS
 	cluster.ClientTLS = nil
 	cluster.Bootstrap(nil, names...)
+
 	cluster.Files[pki.FileClientMode] = []byte("Disable")
 	cluster.Stop(names...)
 	for _, name := range names {
 		cfg := cluster.Config(name)
-		cfg.TLSDir, cfg.AdvertiseClient = cluster.Publish(name), []string{"http://" + cfg.ListenClient}
+		cfg.TLSDir = cluster.Publish(name)
+		cfg.AdvertiseClient = []string{"http://" + cfg.ListenClient}
 		cluster.Start(cfg)
 	}
 	for _, name := range names {
 		cluster.AwaitKeyCount(name, 0)
 	}
+
 	plain := cluster.Dial("a")
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Allow")}, func() {
 		wantScheme(t, cluster, plain, "http")
@@ -125,8 +131,10 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 	if listed := cluster.Status("a").TLS.PlainClients; len(listed) != 1 || listed[0].Address != "127.0.0.1" {
 		t.Errorf("the plain-text clients are %+v", listed)
 	}
+
 	cluster.ClientTLS = secure
-	encrypted, progress := cluster.Dial("a"), startLoad(t, cluster)
+	encrypted := cluster.Dial("a")
+	progress := startLoad(t, cluster)
 	wantScheme(t, cluster, encrypted, "https")
 
 	wantPorts(t, cluster, "plain text under Allow", nil, "client", "metrics")
@@ -151,6 +159,7 @@ func TestNewRootsNeedNoRestart(t *testing.T) {
 	clients := nodetest.NewAuthority(t, "clients")
 	cluster.Bootstrap(cluster.WithTLS, "a", "b", "c")
 	progress := startLoad(t, cluster)
+
 	cluster.RollOut(map[string][]byte{
 		pki.FileMemberCA: slices.Concat(cluster.MemberRoot.Cert, members.Cert),
 		pki.FileClientCA: slices.Concat(cluster.ClientRoot.Cert, clients.Cert),
@@ -175,6 +184,7 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 	cluster.Bootstrap(cluster.WithTLS, "a", "b")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.Stop("b", "a")
+
 	cluster.Renew(cluster.MemberRoot.Expired(), cluster.ClientRoot.Expired())
 	for _, name := range []string{"a", "b"} {
 		cluster.Publish(name)
@@ -183,6 +193,7 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 
 	wantProbe(t, cluster, "/livez", 200, "ok")
 	wantProbe(t, cluster, "/readyz", 503, "failed")
+
 	cluster.Renew(cluster.MemberRoot, cluster.ClientRoot)
 	cluster.Publish("a")
 	cluster.Publish("b")
@@ -192,7 +203,10 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 // TestSnapshotOverTLS: a new member catches up from a snapshot that spans many TLS records.
 func TestSnapshotOverTLS(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
-	cluster.Bootstrap(func(cfg *node.Config) { cluster.WithTLS(cfg); cfg.KeepEntries = 8 }, "a")
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cluster.WithTLS(cfg)
+		cfg.KeepEntries = 8
+	}, "a")
 	conn := cluster.Dial("a")
 
 	nodetest.Eventually(t, "a compacted log", func() error {

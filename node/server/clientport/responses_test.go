@@ -22,6 +22,11 @@ func largeResponseTxn(reads int) kv.Txn {
 	return t
 }
 
+// backendOf returns a backend that proposes through a member.
+func backendOf(m *nodetest.Member) clientport.Backend {
+	return clientport.Backend{Disk: m.Disk, Runner: m.Runner}
+}
+
 // allocated returns how many bytes are allocated while f runs, on all goroutines.
 func allocated(f func()) uint64 {
 	var before, after runtime.MemStats
@@ -35,14 +40,14 @@ func allocated(f func()) uint64 {
 // members, not on all of them.
 func TestOnlyProposerBuildsResponse(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	const data, reads = 4 << 20, 60
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	follower := cluster.Member(cluster.Follower())
-	putBytes(t, cluster, follower, data)
+	putBytes(t, follower, data)
 
 	took := allocated(func() {
-		res, err := (clientport.Backend{Disk: follower.Disk, Runner: follower.Runner}).Propose(t.Context(),
-			kv.Command{Txn: largeResponseTxn(reads)}, nil)
+		res, err := backendOf(follower).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil)
 		if err != nil || len(res.Responses) != reads+1 {
 			t.Fatalf("%d responses, %v", len(res.Responses), err)
 		}
@@ -59,17 +64,16 @@ func TestOnlyProposerBuildsResponse(t *testing.T) {
 // It does not build their responses again.
 func TestReplayBuildsNoResponses(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	const data, reads = 4 << 20, 60
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
-	putBytes(t, cluster, m, data)
-	_, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(),
-		kv.Command{Txn: largeResponseTxn(reads)}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	putBytes(t, m, data)
+	_, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil)
+	nodetest.NoError(t, err)
 
-	revision, last := m.Disk.Store.Revision(), m.Disk.Store.Applied().Index
+	revision := m.Disk.Store.Revision()
+	last := m.Disk.Store.Applied().Index
 	if durable, err := m.Disk.Store.DurableIndex(); err != nil || durable >= last {
 		t.Fatalf("entry %d of %d is flushed, so nothing is replayed: %v", durable, last, err)
 	}
@@ -92,15 +96,12 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 }
 
 // putBytes puts 64 keys, whose values have that many bytes together.
-func putBytes(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, bytes int) {
+func putBytes(t *testing.T, m *nodetest.Member, bytes int) {
 	t.Helper()
 	for i := range 64 {
 		op := kv.Op{Put: &kv.PutRequest{Key: fmt.Appendf(nil, "%02d", i), Value: make([]byte, bytes/64)}}
-		_, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(),
-			kv.Command{Txn: kv.Txn{Success: []kv.Op{op}}}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		_, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: kv.Txn{Success: []kv.Op{op}}}, nil)
+		nodetest.NoError(t, err)
 	}
 }
 
@@ -123,17 +124,17 @@ func awaitRevision(t *testing.T, cluster *nodetest.Cluster, at kv.Revision) {
 func TestLargeResponsesAreRejectedFirst(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
-	putBytes(t, cluster, m, 8<<20)
-	before, reserved := m.Disk.Store.Revision(), 0
+	putBytes(t, m, 8<<20)
+	before := m.Disk.Store.Revision()
+	reserved := 0
 
-	_, err := (clientport.Backend{Disk: m.Disk, Runner: m.Runner}).Propose(t.Context(),
-		kv.Command{Txn: largeResponseTxn(60)}, func(n int) error {
-			reserved += n
-			if reserved > 16<<20 {
-				return outcome.ErrBusy
-			}
-			return nil
-		})
+	_, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(60)}, func(n int) error {
+		reserved += n
+		if reserved > 16<<20 {
+			return outcome.ErrBusy
+		}
+		return nil
+	})
 	if !errors.Is(err, outcome.ErrBusy) || m.Disk.Store.Revision() != before {
 		t.Errorf("a transaction with a large response: %v, at revision %d after %d",
 			err, m.Disk.Store.Revision(), before)

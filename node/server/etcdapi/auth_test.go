@@ -16,7 +16,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"raftsman.dev/node"
@@ -27,7 +26,9 @@ import (
 // user depend on it, because they authenticate first.
 func TestAuthIsOff(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
-	ctx, c := nodetest.Context(t), pb.NewAuthClient(cluster.Dial("a"))
+	ctx := nodetest.Context(t)
+	c := pb.NewAuthClient(cluster.Dial("a"))
+
 	_, login := c.Authenticate(ctx, &pb.AuthenticateRequest{Name: "u", Password: "p"})
 	_, enable := c.AuthEnable(ctx, &pb.AuthEnableRequest{})
 	_, get := c.UserGet(ctx, &pb.AuthUserGetRequest{Name: "u"})
@@ -40,11 +41,11 @@ func TestAuthIsOff(t *testing.T) {
 	}{
 		{"Authenticate", login, rpctypes.ErrGRPCAuthNotEnabled},
 		{"AuthEnable", enable, rpctypes.ErrGRPCRootUserNotExist},
-		{"UserGet", get, rpctypes.ErrGRPCUserNotFound}, {"UserGrantRole", grant, rpctypes.ErrGRPCUserNotFound},
+		{"UserGet", get, rpctypes.ErrGRPCUserNotFound},
+		{"UserGrantRole", grant, rpctypes.ErrGRPCUserNotFound},
 		{"RoleGet", role, rpctypes.ErrGRPCRoleNotFound},
 	} {
-		if status.Code(x.got) != status.Code(x.want) ||
-			status.Convert(x.got).Message() != status.Convert(x.want).Message() {
+		if !sameStatus(x.got, x.want) {
 			t.Errorf("%s: %v, etcd says %v", x.name, x.got, x.want)
 		}
 	}
@@ -103,6 +104,7 @@ func TestWhoMayCallWhat(t *testing.T) {
 			if name == "Watch" || name == "Authenticate" || name == "AuthStatus" {
 				continue
 			}
+
 			method := fmt.Sprintf("/%s/%s", services.Get(i).FullName(), name)
 			nodetest.Expect(t, rpctypes.ErrGRPCUserEmpty)(firstResponse(anonymous, conn, method, &emptypb.Empty{}))
 			nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(firstResponse(invalid, conn, method, &emptypb.Empty{}))
@@ -131,6 +133,7 @@ func TestWhoMayCallWhat(t *testing.T) {
 
 	w := nodetest.OpenWatch(anonymous, t, cluster.Dial("a"))
 	checkCanceled(t, w.Create(&pb.WatchCreateRequest{Key: []byte("a")}), -1, rpctypes.ErrGRPCUserEmpty)
+
 	w = nodetest.OpenWatch(cluster.User, t, cluster.Dial("a")) // GHSA-xg4h-6gfc-h4m8
 	checkCanceled(t, w.Create(&pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte{0}}), -1,
 		rpctypes.ErrGRPCPermissionDenied)
@@ -145,8 +148,10 @@ func TestWatchOutlivesItsToken(t *testing.T) {
 	ok := nodetest.Expect(t, nil)
 	w := nodetest.OpenWatch(cluster.User, t, cluster.Dial("a"))
 	w.Create(&pb.WatchCreateRequest{Key: []byte("a")})
+
 	elapsed.Store(3600)
 	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(kv.Put(cluster.User, &pb.PutRequest{Key: []byte("a")}))
+
 	cluster.Root = cluster.Login("root")
 	ok(cluster.Auth.RoleAdd(cluster.Root, &pb.AuthRoleAddRequest{Name: "other"}))
 	if r := w.Create(&pb.WatchCreateRequest{Key: []byte("b")}); r.Canceled {
@@ -176,11 +181,15 @@ func TestLeasesExpireWithAuthEnabled(t *testing.T) {
 // cancels the watchers of all members.
 func TestAuthOnEveryMember(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a", "b", "c")
-	ok, denied := nodetest.Expect(t, nil), nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
+	ok := nodetest.Expect(t, nil)
+	denied := nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
+
 	var watches []*nodetest.Watch
 	for i, name := range []string{"c", "b", "a"} {
-		conn, id := cluster.Dial(name), int64(i+1)
-		kv, leases := pb.NewKVClient(conn), pb.NewLeaseClient(conn)
+		conn := cluster.Dial(name)
+		id := int64(i + 1)
+		kv := pb.NewKVClient(conn)
+		leases := pb.NewLeaseClient(conn)
 		ok(cluster.Auth.UserChangePassword(cluster.Root, &pb.AuthUserChangePasswordRequest{
 			Name:     "root",
 			Password: nodetest.Password,
@@ -202,8 +211,9 @@ func TestAuthOnEveryMember(t *testing.T) {
 		useLease(denied)
 		denied(leases.LeaseRevoke(cluster.User, &pb.LeaseRevokeRequest{ID: id}))
 		ok(leases.LeaseRevoke(cluster.Root, &pb.LeaseRevokeRequest{ID: id}))
-		nodetest.Expect(t, rpctypes.ErrGRPCMemberNotFound)(
-			pb.NewClusterClient(conn).MemberRemove(cluster.Root, &pb.MemberRemoveRequest{ID: 1}))
+		notFound := nodetest.Expect(t, rpctypes.ErrGRPCMemberNotFound)
+		notFound(pb.NewClusterClient(conn).MemberRemove(cluster.Root, &pb.MemberRemoveRequest{ID: 1}))
+
 		watches = append(watches, nodetest.OpenWatch(cluster.User, t, cluster.Dial(name)))
 		watches[i].Create(&pb.WatchCreateRequest{Key: []byte("b")})
 	}
@@ -216,7 +226,9 @@ func TestAuthOnEveryMember(t *testing.T) {
 
 func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 20 }, "a", "b", "c")
-	ok, stopped := nodetest.Expect(t, nil), cluster.Follower()
+	ok := nodetest.Expect(t, nil)
+	stopped := cluster.Follower()
+
 	cluster.AwaitEqual()
 	last := cluster.Status(stopped).Last
 	cluster.Stop(stopped)
@@ -247,12 +259,15 @@ func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 func TestAuditOfClientCalls(t *testing.T) {
 	var mu sync.Mutex
 	var log string
-	logger := funcr.New(func(_, line string) { mu.Lock(); log += line + "\n"; mu.Unlock() },
-		funcr.Options{Verbosity: 9})
+	logger := funcr.New(func(_, line string) {
+		mu.Lock()
+		defer mu.Unlock()
+		log += line + "\n"
+	}, funcr.Options{Verbosity: 9})
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.Log = logger }, "a")
-	nodetest.Expect(
-		t, rpctypes.ErrGRPCPermissionDenied)(cluster.Auth.UserChangePassword(cluster.User,
-		&pb.AuthUserChangePasswordRequest{Name: "root", Password: nodetest.Password}))
+
+	change := &pb.AuthUserChangePasswordRequest{Name: "root", Password: nodetest.Password}
+	nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(cluster.Auth.UserChangePassword(cluster.User, change))
 	cluster.Stop("a")
 	sent, _ := metadata.FromOutgoingContext(cluster.User)
 

@@ -20,7 +20,8 @@ import (
 // dialAsMember returns a connection from one member to the peer port of another.
 func dialAsMember(t *testing.T, cluster *nodetest.Cluster, from, to string) *grpc.ClientConn {
 	t.Helper()
-	dialer, id := cluster.Member(from).Transport, cluster.Member(to).Identity.Member
+	dialer := cluster.Member(from).Transport
+	id := cluster.Member(to).Identity.Member
 	conn, err := grpc.NewClient("passthrough:///"+to, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return dialer.DialRequests(ctx, id)
@@ -37,23 +38,24 @@ func TestForwardingOverPeerPort(t *testing.T) {
 		cfg.AdvertiseClient = []string{"http://127.0.0.1:1"}
 	}, "a", "b")
 	leader := cluster.Leader()
-	follower := map[string]string{"a": "b", "b": "a"}[leader]
+	follower := cluster.Follower()
 	ctx := nodetest.Context(t)
+
 	leases := pb.NewLeaseClient(cluster.Dial(follower))
 	if _, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 1, TTL: 60}); err != nil {
 		t.Fatal(err)
 	}
+
 	stream, err := leases.LeaseKeepAlive(ctx)
 	nodetest.NoError(t, err)
-	if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
 	if r, err := stream.Recv(); r.GetTTL() != 60 {
 		t.Errorf("LeaseKeepAlive returns %v (%v)", r, err)
 	}
 	if r, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1}); r.GetGrantedTTL() != 60 {
 		t.Errorf("LeaseTimeToLive returns %v (%v)", r, err)
 	}
+
 	_, err = pb.NewClusterClient(cluster.Dial(follower)).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1})
 	if !errors.Is(err, rpctypes.ErrGRPCMemberNotFound) {
 		t.Errorf("MemberRemove returns %v", err)
@@ -64,6 +66,7 @@ func TestForwardingOverPeerPort(t *testing.T) {
 	if !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
 		t.Errorf("a request that is forwarded to a follower returns %v", err)
 	}
+
 	for _, method := range []string{
 		pb.KV_Range_FullMethodName, pb.Lease_LeaseRevoke_FullMethodName, pb.Watch_Watch_FullMethodName,
 	} {
@@ -78,13 +81,13 @@ func TestForwardingOverPeerPort(t *testing.T) {
 // the response.
 func TestRemoveLeaderThroughFollower(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-	leader, follower := cluster.Leader(), "b"
-	if leader == follower {
-		follower = "c"
-	}
+	leader := cluster.Leader()
+	follower := cluster.Follower()
 	status, err := pb.NewMaintenanceClient(cluster.Dial(leader)).Status(nodetest.Context(t), &pb.StatusRequest{})
 	nodetest.NoError(t, err)
-	members, request := pb.NewClusterClient(cluster.Dial(follower)), &pb.MemberRemoveRequest{ID: status.Header.MemberId}
+
+	members := pb.NewClusterClient(cluster.Dial(follower))
+	request := &pb.MemberRemoveRequest{ID: status.Header.MemberId}
 	if r, err := members.MemberRemove(nodetest.Context(t), request); err != nil || len(r.Members) != 2 {
 		t.Errorf("remove the leader: %v, %v", r, err)
 	}

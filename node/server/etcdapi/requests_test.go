@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -27,10 +28,26 @@ func TestBadRequests(t *testing.T) {
 	ctx := nodetest.Context(t)
 	k := []byte("k")
 	nodetest.Put(t, client, "there", "v")
-	rangeKeys := func(r *pb.RangeRequest) error { _, err := client.Range(ctx, r); return err }
-	putKey := func(r *pb.PutRequest) error { _, err := client.Put(ctx, r); return err }
-	txn := func(r *pb.TxnRequest) error { _, err := client.Txn(ctx, r); return err }
+
+	rangeKeys := func(r *pb.RangeRequest) error {
+		_, err := client.Range(ctx, r)
+		return err
+	}
+	putKey := func(r *pb.PutRequest) error {
+		_, err := client.Put(ctx, r)
+		return err
+	}
+	txn := func(r *pb.TxnRequest) error {
+		_, err := client.Txn(ctx, r)
+		return err
+	}
 	txnOf := func(ops ...*pb.RequestOp) error { return txn(&pb.TxnRequest{Success: ops}) }
+
+	putA := nodetest.OpPut("a", "1")
+	putAAgain := nodetest.OpPut("a", "2")
+	deleteA := nodetest.OpDelete("a", "")
+	nested := func(op *pb.RequestOp) *pb.RequestOp { return nodetest.OpTxn([]*pb.RequestOp{op}, nil) }
+
 	_, emptyDelete := client.DeleteRange(ctx, &pb.DeleteRangeRequest{})
 	_, promoteUnknown := members.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: 12345})
 	_, removeUnknown := members.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 12345})
@@ -63,49 +80,29 @@ func TestBadRequests(t *testing.T) {
 		},
 		{"empty operation", txn(&pb.TxnRequest{Success: []*pb.RequestOp{{}}}), rpctypes.ErrGRPCKeyNotFound},
 		{"empty key, compare", txn(&pb.TxnRequest{Compare: []*pb.Compare{{}}}), rpctypes.ErrGRPCEmptyKey},
-		{"put twice", txnOf(nodetest.OpPut("a", "1"), nodetest.OpPut("a", "2")), rpctypes.ErrGRPCDuplicateKey},
+		{"put twice", txnOf(putA, putAAgain), rpctypes.ErrGRPCDuplicateKey},
 		{"put and deleted", txnOf(nodetest.OpPut("b", "1"), nodetest.OpDelete("a", "c")), rpctypes.ErrGRPCDuplicateKey},
 		{
 			"put and deleted to the end",
 			txnOf(nodetest.OpPut("z", "1"), nodetest.OpDelete("a", "\x00")),
 			rpctypes.ErrGRPCDuplicateKey,
 		},
-		{
-			"put again in a nested transaction",
-			txnOf(nodetest.OpPut("a", "1"), nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "2")}, nil)),
-			rpctypes.ErrGRPCDuplicateKey,
-		},
+		{"put again in a nested transaction", txnOf(putA, nested(putAAgain)), rpctypes.ErrGRPCDuplicateKey},
 		{
 			"put in two nested transactions",
-			txnOf(nodetest.OpTxn(nil, []*pb.RequestOp{nodetest.OpPut("a", "1")}),
-				nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "2")}, nil)),
+			txnOf(nodetest.OpTxn(nil, []*pb.RequestOp{putA}), nested(putAAgain)),
 			rpctypes.ErrGRPCDuplicateKey,
 		},
-		{
-			"put in both branches",
-			txnOf(nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "1")}, []*pb.RequestOp{nodetest.OpPut("a", "2")})),
-			nil,
-		},
-		{
-			"put, then deleted, both nested",
-			txnOf(nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "1")}, nil),
-				nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("a", "")}, nil)),
-			nil,
-		},
-		{
-			"deleted, then put, both nested",
-			txnOf(nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("a", "")}, nil),
-				nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("a", "1")}, nil)),
-			rpctypes.ErrGRPCDuplicateKey,
-		},
+		{"put in both branches", txnOf(nodetest.OpTxn([]*pb.RequestOp{putA}, []*pb.RequestOp{putAAgain})), nil},
+		{"put, then deleted, both nested", txnOf(nested(putA), nested(deleteA)), nil},
+		{"deleted, then put, both nested", txnOf(nested(deleteA), nested(putA)), rpctypes.ErrGRPCDuplicateKey},
 		{"deleted twice", txnOf(nodetest.OpDelete("a", "c"), nodetest.OpDelete("b", "d")), nil},
 		{"promote an unknown member", promoteUnknown, rpctypes.ErrGRPCMemberNotFound},
 		{"remove an unknown member", removeUnknown, rpctypes.ErrGRPCMemberNotFound},
 		{"add without a port", badURL, rpctypes.ErrGRPCMemberBadURLs},
 		{"transfer to an unknown member", badTarget, rpctypes.ErrGRPCBadLeaderTransferee},
 	} {
-		if status.Code(x.got) != status.Code(x.want) ||
-			status.Convert(x.got).Message() != status.Convert(x.want).Message() {
+		if !sameStatus(x.got, x.want) {
 			t.Errorf("%s: %v, etcd says %v", x.name, x.got, x.want)
 		}
 	}
@@ -115,10 +112,16 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
+// sameStatus reports whether two gRPC errors have the same code and the same text.
+func sameStatus(a, b error) bool {
+	return status.Code(a) == status.Code(b) && status.Convert(a).Message() == status.Convert(b).Message()
+}
+
 // TestUnimplemented: calls that are not implemented yet return the code Unimplemented.
 func TestUnimplemented(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
-	ctx, conn := nodetest.Context(t), cluster.Dial("a")
+	ctx := nodetest.Context(t)
+	conn := cluster.Dial("a")
 	_, err := pb.NewMaintenanceClient(conn).Downgrade(ctx, &pb.DowngradeRequest{})
 	if status.Code(err) != codes.Unimplemented {
 		t.Errorf("Downgrade: %v", err)
@@ -131,6 +134,7 @@ func TestRevisions(t *testing.T) {
 	client := cluster.KV("a")
 	maintenance := pb.NewMaintenanceClient(cluster.Dial("a"))
 	ctx := nodetest.Context(t)
+
 	empty, err := client.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
 	if err != nil || empty.Header.Revision != 1 || empty.Header.ClusterId == 0 || empty.Header.MemberId == 0 ||
 		empty.Header.RaftTerm < 2 {
@@ -175,22 +179,27 @@ func TestRevisions(t *testing.T) {
 // an earlier revision.
 func TestRangeStream(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.RequestBytes = 2000 }, "a")
-	kv, ctx := cluster.KV("a"), nodetest.Context(t)
+	kv := cluster.KV("a")
+	ctx := nodetest.Context(t)
 	for i := range 100 {
 		nodetest.Put(t, kv, fmt.Sprintf("k%03d", i), fmt.Sprintf("%0100d", i))
 	}
 
 	for _, q := range []*pb.RangeRequest{
-		{Key: []byte("k"), RangeEnd: []byte("l")}, {Key: []byte("k"), RangeEnd: []byte("l"), Limit: 55},
+		{Key: []byte("k"), RangeEnd: []byte("l")},
+		{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 55},
 		{Key: []byte("k050"), RangeEnd: []byte{0}, Revision: 80},
 		{Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true},
-		{Key: []byte("k"), RangeEnd: []byte("l"), KeysOnly: true}, {Key: []byte("k007")}, {Key: []byte("none")},
+		{Key: []byte("k"), RangeEnd: []byte("l"), KeysOnly: true},
+		{Key: []byte("k007")},
+		{Key: []byte("none")},
 	} {
 		want, err := kv.Range(ctx, q)
 		nodetest.NoError(t, err)
 		stream, err := kv.RangeStream(ctx, q)
 		nodetest.NoError(t, err)
-		got, chunks := &pb.RangeResponse{}, 0
+		got := &pb.RangeResponse{}
+		chunks := 0
 
 		for {
 			part, err := stream.Recv()
@@ -222,9 +231,10 @@ func TestManagedMembership(t *testing.T) {
 	cfg.Managed = true
 	cluster.Start(cfg)
 	cluster.Leader()
+
 	ctx := nodetest.Context(t)
 	_, err := pb.NewClusterClient(cluster.Dial("a")).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1})
-	if status.Code(err) != codes.FailedPrecondition || !bytes.Contains([]byte(err.Error()), []byte("spec.replicas")) {
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "spec.replicas") {
 		t.Errorf("the error is %v", err)
 	}
 }

@@ -22,13 +22,17 @@ func TestStreamsEnd(t *testing.T) {
 	ctx := nodetest.Context(t)
 	requireLeader := metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey,
 		rpctypes.MetadataHasLeader)
-	w, other := nodetest.OpenWatch(requireLeader, t, cluster.Dial("a")), nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
+
+	w := nodetest.OpenWatch(requireLeader, t, cluster.Dial("a"))
+	other := nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
 	w.Create(&pb.WatchCreateRequest{Key: []byte("k")})
 	other.Create(&pb.WatchCreateRequest{Key: []byte("k")})
+
 	health := healthpb.NewHealthClient(cluster.Dial("a"))
 	nodetest.Eventually(t, "healthy", func() error {
 		return serving(ctx, health, healthpb.HealthCheckResponse_SERVING)
 	})
+
 	cluster.Stop("b", "c")
 	nodetest.Eventually(t, "not healthy", func() error {
 		return serving(ctx, health, healthpb.HealthCheckResponse_NOT_SERVING)
@@ -37,9 +41,8 @@ func TestStreamsEnd(t *testing.T) {
 		t.Errorf("without a leader: %v", err)
 	}
 
-	if s, err := pb.NewWatchClient(cluster.Dial("a")).Watch(requireLeader); err != nil {
-		t.Fatal(err)
-	} else if _, err := s.Recv(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+	late := nodetest.OpenWatch(requireLeader, t, cluster.Dial("a"))
+	if _, err := late.Stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
 		t.Errorf("opened without a leader: %v", err)
 	}
 
@@ -55,9 +58,7 @@ func TestWatchersOutliveRequests(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
 	w.Create(&pb.WatchCreateRequest{Key: []byte("k")})
-	if err := w.Stream.CloseSend(); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, w.Stream.CloseSend())
 
 	for _, value := range []string{"1", "2"} {
 		nodetest.Put(t, cluster.KV("a"), "k", value)

@@ -15,12 +15,21 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// watchLine is one response of a watch over JSON.
+type watchLine struct {
+	Result struct {
+		Created bool
+		Events  []struct{ Kv struct{ Key, Value []byte } }
+	}
+}
+
 // TestJSONStreams: watches and keep-alives work over JSON. A watch delivers each event at once, and ends when the
 // member stops.
 func TestJSONStreams(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
 	url := "http://" + cluster.Member("a").ClientAddress()
+
 	r, err := http.NewRequestWithContext(nodetest.Context(t), http.MethodPost, url+"/v3/watch",
 		strings.NewReader(`{"create_request":{"key":"aw=="}}`))
 	nodetest.NoError(t, err)
@@ -29,30 +38,21 @@ func TestJSONStreams(t *testing.T) {
 	defer resp.Body.Close()
 
 	lines := bufio.NewScanner(resp.Body)
-	next := func() (line struct {
-		Result struct {
-			Created bool
-			Events  []struct{ Kv struct{ Key, Value []byte } }
-		}
-	}) {
+	next := func() (line watchLine) {
 		t.Helper()
 		if !lines.Scan() {
 			t.Fatalf("the watch has ended: %v", lines.Err())
 		}
-		if err := json.Unmarshal(lines.Bytes(), &line); err != nil {
-			t.Fatal(err)
-		}
+		nodetest.NoError(t, json.Unmarshal(lines.Bytes(), &line))
 		return line
 	}
+
 	if !next().Result.Created {
 		t.Error("the first response does not say that the watch was created")
 	}
 
 	for _, value := range []string{"1", "2"} {
-		_, err := client.Put(nodetest.Context(t), &pb.PutRequest{Key: []byte("k"), Value: []byte(value)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		nodetest.Put(t, client, "k", value)
 		if e := next().Result.Events; len(e) != 1 || string(e[0].Kv.Value) != value {
 			t.Errorf("put %s: %v", value, e)
 		}
@@ -119,7 +119,7 @@ func TestGatewayCaller(t *testing.T) {
 		Name:     "u",
 		Password: nodetest.Password,
 	})
-	nodetest.Expect(t, nil)(login, err)
+	nodetest.NoError(t, err)
 	as := cluster.RequireCertificates()
 	const own, foreign = `{"key":"YQ=="}`, `{"key":"eg=="}`
 

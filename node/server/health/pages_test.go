@@ -40,6 +40,7 @@ func TestPages(t *testing.T) {
 				t.Errorf("%s: %d %q, want %d %q", x.path, p.Code, p.Text, x.code, x.text)
 			}
 		}
+
 		p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+"/metrics", "")
 		if !strings.Contains(p.Text, "raftsman_has_leader 1") {
 			t.Errorf("/metrics: %d", p.Code)
@@ -58,6 +59,7 @@ func TestReadMetric(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
 	url := "http://" + cluster.Member("a").ClientAddress()
+
 	nodetest.Get(t, client, "k")
 	if _, err := client.Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte("k"), Serializable: true}); err != nil {
 		t.Fatal(err)
@@ -66,9 +68,8 @@ func TestReadMetric(t *testing.T) {
 		t.Fatalf("/health: %d %s", p.Code, p.Text)
 	}
 
-	p := nodetest.Fetch(t, http.DefaultClient, url+"/metrics", "")
-	if !strings.Contains(p.Text, "\nraftsman_linearizable_reads_total 1\n") {
-		t.Errorf("/metrics: %d, or the number of reads is not 1", p.Code)
+	if got := cluster.Metric("a", "raftsman_linearizable_reads_total"); got != 1 {
+		t.Errorf("%g linearizable reads are counted, want 1", got)
 	}
 }
 
@@ -83,7 +84,9 @@ func TestPagesWithoutQuorum(t *testing.T) {
 		if p.Code != 503 || p.Text != `{"health":"false","reason":"RAFT NO LEADER"}`+"\n" {
 			return fmt.Errorf("%d %s", p.Code, p.Text)
 		}
-		if p := nodetest.Fetch(t, http.DefaultClient, url+"/readyz", ""); p.Code != 503 ||
+
+		p = nodetest.Fetch(t, http.DefaultClient, url+"/readyz", "")
+		if p.Code != 503 ||
 			!strings.Contains(p.Text, "[-]linearizable_read failed: no leader is known\n") ||
 			!strings.Contains(p.Text, "[+]serializable_read ok\n") {
 			return fmt.Errorf("%d %s", p.Code, p.Text)

@@ -155,23 +155,20 @@ func TestOnlyVoterStartsAtOnce(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.Stop("a")
+
 	cfg := cluster.Config("a")
 	cfg.ElectionTimeout = 20 * time.Second
 	began := time.Now()
-	m := cluster.Start(cfg)
+	cluster.Start(cfg)
+
 	health := healthpb.NewHealthClient(cluster.Dial("a"))
 	ctx := nodetest.Context(t)
 	healthWatch, err := health.Watch(ctx, &healthpb.HealthCheckRequest{})
 	nodetest.NoError(t, err)
 
 	nodetest.Eventually(t, "the member is ready", func() error {
-		r, err := http.Get("http://" + m.MetricsAddress() + "/readyz")
-		if err != nil {
-			return err
-		}
-		defer r.Body.Close()
-		if r.StatusCode != http.StatusOK {
-			return fmt.Errorf("/readyz returns %s", r.Status)
+		if p := cluster.MetricsPage("a", "/readyz"); p.Code != http.StatusOK {
+			return fmt.Errorf("/readyz returns %d: %s", p.Code, p.Text)
 		}
 		return nil
 	})

@@ -38,9 +38,7 @@ func TestProbesOnBusyPort(t *testing.T) {
 	for path, address := range map[string]string{"/livez": m.MetricsAddress(), "/v1/status": m.AdminAddress()} {
 		for i := range 100 { // more than the port accepts
 			c := nodetest.DialFrom(t, "127.0.0.1", address)
-			if err := c.SetDeadline(time.Now().Add(time.Second)); err != nil {
-				t.Fatal(err)
-			}
+			nodetest.NoError(t, c.SetDeadline(time.Now().Add(time.Second)))
 			if err := getPage(c, path); err != nil {
 				t.Fatalf("client %d of %s: %v", i, path, err)
 			}
@@ -79,6 +77,7 @@ func TestConnectionsFollowFromMemory(t *testing.T) {
 // The member can still open the files that it needs to write and read.
 func TestIdleConnectionsLeaveFiles(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	p := nodetest.StartProcess(t, "ulimit -n 256")
 	kv := pb.NewKVClient(p.Dial())
 	nodetest.Put(t, kv, "first", "value")

@@ -20,9 +20,7 @@ func keepAlive(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, nam
 	t.Helper()
 	s, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseKeepAlive(ctx)
 	nodetest.NoError(t, err)
-	if err := s.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, s.Send(&pb.LeaseKeepAliveRequest{ID: id}))
 
 	r, err := s.Recv()
 	nodetest.NoError(t, err)
@@ -41,7 +39,9 @@ func TestLeases(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	ctx := nodetest.Context(t)
-	kv, leases := cluster.KV("a"), pb.NewLeaseClient(cluster.Dial("b"))
+	kv := cluster.KV("a")
+	leases := pb.NewLeaseClient(cluster.Dial("b"))
+
 	granted, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 2})
 	if err != nil || granted.ID == 0 || granted.TTL != 2 {
 		t.Fatalf("%v, %v", granted, err)
@@ -60,16 +60,17 @@ func TestLeases(t *testing.T) {
 		Key:     []byte("leased"),
 		Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT},
 	})
-	began := time.Now()
 
+	began := time.Now()
+	renewals := time.Tick(200 * time.Millisecond)
 	for i := 0; time.Since(began) < 5*time.Second; i++ {
 		if ttl := keepAlive(ctx, t, cluster, names[i%3], granted.ID); ttl != 2 {
 			t.Fatalf("after %v: renewed for %d", time.Since(began), ttl)
 		}
 		if i == 2 {
-			cluster.Member(cluster.Leader()).Membership.Transfer(ctx, 0)
+			_ = cluster.Member(cluster.Leader()).Membership.Transfer(ctx, 0) // it may fail
 		}
-		nodetest.Eventually(t, "a pause between renewals", afterPolls())
+		<-renewals
 	}
 
 	for _, name := range names {
@@ -104,22 +105,11 @@ func TestLeases(t *testing.T) {
 	cluster.AwaitEqual()
 }
 
-// afterPolls returns a condition for wait that holds at the tenth poll.
-func afterPolls() func() error {
-	polls := 0
-	return func() error {
-		polls++
-		if polls < 10 {
-			return errors.New("not yet")
-		}
-		return nil
-	}
-}
-
 // TestLeasesAreListedSoonestFirst: the leader lists leases in the order of their expiry, not of their IDs.
 func TestLeasesAreListedSoonestFirst(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
-	ctx, leases := nodetest.Context(t), pb.NewLeaseClient(cluster.Dial("a"))
+	ctx := nodetest.Context(t)
+	leases := pb.NewLeaseClient(cluster.Dial("a"))
 	for id, ttl := range map[int64]int64{5: 3000, 6: 1000, 7: 2000} {
 		if _, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: ttl}); err != nil {
 			t.Fatal(err)

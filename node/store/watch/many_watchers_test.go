@@ -40,11 +40,11 @@ type writeHistory struct {
 	last   int64
 }
 
-func (l *writeHistory) record(revision int64, what string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.writes[revision] = what
-	l.last = max(l.last, revision)
+func (history *writeHistory) record(revision int64, what string) {
+	history.mu.Lock()
+	defer history.mu.Unlock()
+	history.writes[revision] = what
+	history.last = max(history.last, revision)
 }
 
 // watcherGroup is a group of watchers on one stream. When the stream fails, the group opens a new one at another
@@ -72,10 +72,11 @@ type endpoints struct {
 	conns     map[string]*grpc.ClientConn
 }
 
-func newEndpoints(t *testing.T, cluster *nodetest.Cluster, names []string) *endpoints {
+func newEndpoints(cluster *nodetest.Cluster, names []string) *endpoints {
 	s := &endpoints{names: names, addresses: map[string]string{}, conns: map[string]*grpc.ClientConn{}}
 	for _, name := range names {
-		s.addresses[name], s.conns[name] = cluster.Member(name).ClientAddress(), cluster.Dial(name)
+		s.addresses[name] = cluster.Member(name).ClientAddress()
+		s.conns[name] = cluster.Dial(name)
 	}
 	return s
 }
@@ -85,23 +86,23 @@ func (s *endpoints) kv(name string) pb.KVClient { return pb.NewKVClient(s.conns[
 func watchedKey(i int) string { return fmt.Sprintf("watched/%04d", i) }
 
 // watchAll watches until every watcher has received all events up to the last write.
-func (c *watcherGroup) watchAll(ctx context.Context) error {
-	for !c.done() {
-		err := c.session(ctx, c.endpoints.names[(c.first+c.moved)%len(c.endpoints.names)])
+func (g *watcherGroup) watchAll(ctx context.Context) error {
+	for !g.done() {
+		err := g.session(ctx, g.endpoints.names[(g.first+g.moved)%len(g.endpoints.names)])
 		if ctx.Err() != nil {
 			return fmt.Errorf("a group of %d watchers is at revisions %v of %d: %w",
-				len(c.next), c.next[:3], c.lastWritten.Load(), ctx.Err())
+				len(g.next), g.next[:3], g.lastWritten.Load(), ctx.Err())
 		}
 		if err != nil {
-			c.moved++
+			g.moved++
 		}
 	}
 	return nil
 }
 
-func (c *watcherGroup) done() bool {
-	last := c.lastWritten.Load()
-	for _, next := range c.next {
+func (g *watcherGroup) done() bool {
+	last := g.lastWritten.Load()
+	for _, next := range g.next {
 		if last == 0 || next <= last {
 			return false
 		}
@@ -110,11 +111,11 @@ func (c *watcherGroup) done() bool {
 }
 
 // session opens a stream, creates all watchers at their next revisions and records their events.
-func (c *watcherGroup) session(ctx context.Context, member string) error {
+func (g *watcherGroup) session(ctx context.Context, member string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	conn, err := grpc.NewClient(c.endpoints.addresses[member], grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(g.endpoints.addresses[member], grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
 	}
@@ -126,15 +127,15 @@ func (c *watcherGroup) session(ctx context.Context, member string) error {
 	}
 
 	go func() { // requests must not wait for responses
-		for i := range c.keys {
+		for i := range g.keys {
 			r := &pb.WatchCreateRequest{
-				Key:            []byte(watchedKey(c.keys[i][0])),
+				Key:            []byte(watchedKey(g.keys[i][0])),
 				WatchId:        int64(i + 1),
-				StartRevision:  c.next[i],
+				StartRevision:  g.next[i],
 				ProgressNotify: true,
 			}
-			if c.keys[i][1] > c.keys[i][0]+1 {
-				r.RangeEnd = []byte(watchedKey(c.keys[i][1]))
+			if g.keys[i][1] > g.keys[i][0]+1 {
+				r.RangeEnd = []byte(watchedKey(g.keys[i][1]))
 			}
 			if s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}) != nil {
 				return
@@ -158,12 +159,12 @@ func (c *watcherGroup) session(ctx context.Context, member string) error {
 		}
 	}()
 
-	return c.receive(s)
+	return g.receive(s)
 }
 
-func (c *watcherGroup) receive(s pb.Watch_WatchClient) error {
+func (g *watcherGroup) receive(s pb.Watch_WatchClient) error {
 	created := 0
-	for !c.done() {
+	for !g.done() {
 		r, err := s.Recv()
 		if err != nil {
 			return err
@@ -172,24 +173,24 @@ func (c *watcherGroup) receive(s pb.Watch_WatchClient) error {
 		i := int(r.WatchId) - 1
 		switch {
 		case r.Canceled && r.CompactRevision > 0:
-			c.skipCompacted(r.CompactRevision)
+			g.skipCompacted(r.CompactRevision)
 			return errors.New("compacted") // a new stream continues after the compaction
 		case r.Canceled:
 			return fmt.Errorf("watcher %d: %s", i, r.CancelReason)
 		case r.Created:
 			created++
 		case r.WatchId == -1:
-			if created < len(c.keys) {
-				return fmt.Errorf("progress after %d of %d watchers were created", created, len(c.keys))
+			if created < len(g.keys) {
+				return fmt.Errorf("progress after %d of %d watchers were created", created, len(g.keys))
 			}
-			for i := range c.next { // all earlier events were sent
-				c.next[i] = max(c.next[i], r.Header.Revision+1)
+			for i := range g.next { // all earlier events were sent
+				g.next[i] = max(g.next[i], r.Header.Revision+1)
 			}
 		default:
-			c.recordEvents(i, r)
+			g.recordEvents(i, r)
 		}
 
-		if c.slow && c.rng.IntN(4) == 0 {
+		if g.slow && g.rng.IntN(4) == 0 {
 			pause := time.NewTimer(20 * time.Millisecond) // a slow client
 			<-pause.C
 		}
@@ -199,35 +200,37 @@ func (c *watcherGroup) receive(s pb.Watch_WatchClient) error {
 
 // skipCompacted moves all watchers to the compacted revision that were before it. Otherwise each of them would be
 // canceled on a stream of its own.
-func (c *watcherGroup) skipCompacted(compacted int64) {
-	for i := range c.next {
-		if c.next[i] < compacted {
-			c.skipped++
-			c.next[i], c.skippedTo[i] = compacted, compacted
+func (g *watcherGroup) skipCompacted(compacted int64) {
+	for i := range g.next {
+		if g.next[i] < compacted {
+			g.skipped++
+			g.next[i] = compacted
+			g.skippedTo[i] = compacted
 		}
 	}
 }
 
-func (c *watcherGroup) recordEvents(i int, r *pb.WatchResponse) {
+func (g *watcherGroup) recordEvents(i int, r *pb.WatchResponse) {
 	for _, e := range r.Events {
 		at := e.Kv.ModRevision
 		what := string(e.Kv.Key)
 		if e.Type == mvccpb.Event_DELETE {
 			what = "-" + what
 		}
-		if at < c.next[i] {
-			c.t.Errorf("watcher %d of stream %d: event of revision %d after all events before %d",
-				i, c.first, at, c.next[i])
+		if at < g.next[i] {
+			g.t.Errorf("watcher %d of stream %d: event of revision %d after all events before %d",
+				i, g.first, at, g.next[i])
 		}
-		c.seen[i][at] = what
-		c.next[i] = at + 1
+		g.seen[i][at] = what
+		g.next[i] = at + 1
 	}
 }
 
 // check compares the events of every watcher with the writes.
-func (c *watcherGroup) check(l *writeHistory) {
-	for i := range c.keys {
-		lo, hi := watchedKey(c.keys[i][0]), watchedKey(c.keys[i][1])
+func (g *watcherGroup) check(history *writeHistory) {
+	for i := range g.keys {
+		lo := watchedKey(g.keys[i][0])
+		hi := watchedKey(g.keys[i][1])
 		in := func(what string) bool {
 			key := what
 			if key[0] == '-' {
@@ -236,17 +239,17 @@ func (c *watcherGroup) check(l *writeHistory) {
 			return key >= lo && key < hi
 		}
 
-		for at, what := range l.writes {
-			if in(what) && c.seen[i][at] != what && at >= c.skippedTo[i] {
-				c.t.Fatalf("watcher %d of stream %d (moved %d times): received %q at revision %d, but %q was written",
-					i, c.first, c.moved, c.seen[i][at], at, what)
+		for at, what := range history.writes {
+			if in(what) && g.seen[i][at] != what && at >= g.skippedTo[i] {
+				g.t.Fatalf("watcher %d of stream %d (moved %d times): received %q at revision %d, but %q was written",
+					i, g.first, g.moved, g.seen[i][at], at, what)
 			}
 		}
 
-		for at, what := range c.seen[i] {
-			if l.writes[at] != what {
-				c.t.Fatalf("watcher %d of stream %d: received %q at revision %d, but %q was written",
-					i, c.first, what, at, l.writes[at])
+		for at, what := range g.seen[i] {
+			if history.writes[at] != what {
+				g.t.Fatalf("watcher %d of stream %d: received %q at revision %d, but %q was written",
+					i, g.first, what, at, history.writes[at])
 			}
 		}
 	}
@@ -262,34 +265,37 @@ func TestManyWatchers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 6*nodetest.Timeout)
 	defer cancel()
 
-	at := newEndpoints(t, cluster, names)
-	l, lastWritten := &writeHistory{writes: map[int64]string{}}, &atomic.Int64{}
+	at := newEndpoints(cluster, names)
+	history := &writeHistory{writes: map[int64]string{}}
+	lastWritten := &atomic.Int64{}
 	streamCount := scaled(50)
 	var groups []*watcherGroup
 	var followers sync.WaitGroup
 
 	for n := range streamCount {
-		c := newWatcherGroup(t, at, n, lastWritten)
-		groups = append(groups, c)
+		g := newWatcherGroup(t, at, n, lastWritten)
+		groups = append(groups, g)
 		followers.Go(func() {
-			if err := c.watchAll(ctx); err != nil {
+			if err := g.watchAll(ctx); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 
-	disruptions := writeAndDisrupt(ctx, t, cluster, l, at)
-	lastWritten.Store(l.last)
+	disruptions := writeAndDisrupt(ctx, t, cluster, history, at)
+	lastWritten.Store(history.last)
 	followers.Wait()
-	moved, skipped := 0, 0
-	for _, c := range groups {
-		moved, skipped = moved+c.moved, skipped+c.skipped
-		c.check(l)
+	moved := 0
+	skipped := 0
+	for _, g := range groups {
+		moved += g.moved
+		skipped += g.skipped
+		g.check(history)
 	}
 
 	t.Logf("%d watchers on %d streams received %d writes during %s; "+
 		"streams moved %d times, %d watchers missed compacted events",
-		streamCount*watchersPerStream, streamCount, len(l.writes), disruptions, moved, skipped)
+		streamCount*watchersPerStream, streamCount, len(history.writes), disruptions, moved, skipped)
 	if moved < streamCount/2 {
 		t.Errorf("only %d streams moved: too few disruptions", moved)
 	}
@@ -297,7 +303,7 @@ func TestManyWatchers(t *testing.T) {
 
 func newWatcherGroup(t *testing.T, at *endpoints, n int, lastWritten *atomic.Int64) *watcherGroup {
 	rng := rand.New(rand.NewPCG(uint64(n), 1))
-	c := &watcherGroup{
+	g := &watcherGroup{
 		t:           t,
 		endpoints:   at,
 		first:       n,
@@ -309,12 +315,12 @@ func newWatcherGroup(t *testing.T, at *endpoints, n int, lastWritten *atomic.Int
 
 	for range watchersPerStream {
 		from := rng.IntN(keyCount)
-		c.keys = append(c.keys, [2]int{from, from + 1 + rng.IntN(2)*rng.IntN(5)})
-		c.next = append(c.next, 2)
-		c.seen = append(c.seen, map[int64]string{})
+		g.keys = append(g.keys, [2]int{from, from + 1 + rng.IntN(2)*rng.IntN(5)})
+		g.next = append(g.next, 2)
+		g.seen = append(g.seen, map[int64]string{})
 	}
 
-	return c
+	return g
 }
 
 // writeAndDisrupt writes keys. Meanwhile it restarts members, transfers leadership and compacts. It records every
@@ -323,7 +329,7 @@ func writeAndDisrupt(
 	ctx context.Context,
 	t *testing.T,
 	cluster *nodetest.Cluster,
-	l *writeHistory,
+	history *writeHistory,
 	s *endpoints,
 ) (did string) {
 	rng := rand.New(rand.NewPCG(7, 7))
@@ -333,7 +339,7 @@ func writeAndDisrupt(
 	member := 0
 
 	for i := range scaled(3000) {
-		s.writeOne(ctx, t, l, rng, &member, i)
+		s.writeOne(ctx, t, history, rng, &member, i)
 		switch {
 		case i%scaled(1000) == scaled(700):
 			name := s.names[rng.IntN(3)]
@@ -343,7 +349,8 @@ func writeAndDisrupt(
 			_ = cluster.Member(cluster.Leader()).Membership.Transfer(ctx, 0) // it may fail
 			transfers++
 		case i%400 == 399:
-			if _, err := s.kv(s.names[member]).Compact(ctx, &pb.CompactionRequest{Revision: l.last - 200}); err == nil {
+			_, err := s.kv(s.names[member]).Compact(ctx, &pb.CompactionRequest{Revision: history.last - 200})
+			if err == nil {
 				compactions++
 			}
 		}
@@ -354,7 +361,14 @@ func writeAndDisrupt(
 
 // writeOne puts or deletes a key exactly once. After an error it retries at the next member. A token with a unique
 // value shows whether an earlier try was applied.
-func (s *endpoints) writeOne(ctx context.Context, t *testing.T, l *writeHistory, rng *rand.Rand, member *int, i int) {
+func (s *endpoints) writeOne(
+	ctx context.Context,
+	t *testing.T,
+	history *writeHistory,
+	rng *rand.Rand,
+	member *int,
+	i int,
+) {
 	key := watchedKey(rng.IntN(keyCount))
 	value := fmt.Sprint(i)
 	for ctx.Err() == nil {
@@ -383,7 +397,8 @@ func (s *endpoints) writeOne(ctx context.Context, t *testing.T, l *writeHistory,
 			continue
 		}
 
-		at, deleted := r.Header.Revision, int64(0)
+		at := r.Header.Revision
+		deleted := int64(0)
 		if r.Succeeded { // an earlier try was applied
 			at = r.Responses[0].GetResponseRange().Kvs[0].ModRevision
 			deleted = s.deletedAt(ctx, t, key, at)
@@ -393,9 +408,9 @@ func (s *endpoints) writeOne(ctx context.Context, t *testing.T, l *writeHistory,
 
 		switch {
 		case !deletes:
-			l.record(at, key)
+			history.record(at, key)
 		case deleted > 0:
-			l.record(at, "-"+key)
+			history.record(at, "-"+key)
 		}
 
 		return

@@ -19,7 +19,8 @@ import (
 func TestHistory(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
-	kv, ctx := cluster.KV("a"), nodetest.Context(t)
+	kv := cluster.KV("a")
+	ctx := nodetest.Context(t)
 	nodetest.Put(t, kv, "k", "1")
 	nodetest.Put(t, kv, "k", "2")
 	if _, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k")}); err != nil {
@@ -30,9 +31,9 @@ func TestHistory(t *testing.T) {
 	want := []string{"PUT k=1@2", "PUT k=2@3 was 1@2", "DELETE k=@4 was 2@3", "PUT k=3@5"}
 	for _, name := range names {
 		w := nodetest.OpenWatch(ctx, t, cluster.Dial(name))
-		if r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2, PrevKv: true}); !r.Created ||
-			r.Canceled {
-			t.Fatalf("%s: created %v", name, r)
+		created := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2, PrevKv: true})
+		if !created.Created || created.Canceled {
+			t.Fatalf("%s: created %v", name, created)
 		}
 		if got := w.Events(4); !slices.Equal(got, want) {
 			t.Errorf("%s: %q, want %q", name, got, want)
@@ -74,17 +75,13 @@ func TestHistory(t *testing.T) {
 // interval.
 func TestWatchProgressInterval(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.WatchProgressInterval = time.Second }, "a")
-	stream, err := pb.NewWatchClient(cluster.Dial("a")).Watch(nodetest.Context(t))
-	nodetest.NoError(t, err)
-	create := &pb.WatchCreateRequest{Key: []byte("k"), ProgressNotify: true}
-	err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
 
+	r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), ProgressNotify: true})
 	for i := range 3 {
-		r, err := stream.Recv()
-		nodetest.NoError(t, err)
+		if i > 0 {
+			r = w.Next()
+		}
 		if r.Created != (i == 0) || r.Canceled || len(r.Events) != 0 || r.Header.GetRevision() != 1 {
 			t.Errorf("response %d: %v", i, r)
 		}
@@ -96,6 +93,7 @@ func TestWatchProgressInterval(t *testing.T) {
 // reason.
 func TestWatchALargeDeletion(t *testing.T) {
 	nodetest.SkipUnderRace(t)
+
 	const values, size = 250, 1 << 20
 	p := nodetest.StartProcess(t)
 	kv := pb.NewKVClient(p.Dial())
@@ -114,14 +112,13 @@ func TestWatchALargeDeletion(t *testing.T) {
 		return w
 	}
 
-	fragmented, unfragmented := watch(true), watch(false)
+	fragmented := watch(true)
+	unfragmented := watch(false)
 	_, err := kv.DeleteRange(nodetest.Context(t), &pb.DeleteRangeRequest{
 		Key:      []byte("large/"),
 		RangeEnd: []byte("large0"),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	nodetest.NoError(t, err)
 
 	for got, more := 0, true; more || got != values; {
 		r := fragmented.Next()
@@ -133,7 +130,9 @@ func TestWatchALargeDeletion(t *testing.T) {
 			}
 			got++
 		}
-		if more = r.GetFragment(); !more && got != values {
+
+		more = r.GetFragment()
+		if !more && got != values {
 			t.Fatalf("the last fragment ends at event %d", got)
 		}
 	}
@@ -143,7 +142,6 @@ func TestWatchALargeDeletion(t *testing.T) {
 		t.Errorf("without fragments: canceled %v, reason %q, %d events",
 			r.GetCanceled(), r.GetCancelReason(), len(r.GetEvents()))
 	}
-	if peak := p.PeakMemory(); peak > nodetest.ProcessMemory+nodetest.ProcessMemory/8 {
-		t.Errorf("the member took %d MiB, its limit is %d", peak>>20, nodetest.ProcessMemory>>20)
-	}
+
+	p.CheckPeakMemory()
 }
