@@ -21,7 +21,7 @@ import (
 	"raftsman.dev/node/store/kv/memory"
 )
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +35,7 @@ type state struct {
 }
 
 // sample returns a state with everything that a file can hold, and the given number of further keys.
-func sample(t *testing.T, keys, maxValue int) state {
+func sample(t testing.TB, keys, maxValue int) state {
 	users := []auth.User{
 		{Name: "root", Hash: "$2a$04$hash", Roles: []string{"root"}},
 		{Name: "shop", NoPassword: true, Roles: []string{"shop"}},
@@ -90,7 +90,7 @@ func sample(t *testing.T, keys, maxValue int) state {
 }
 
 // export returns the file of a store with a state.
-func export(t *testing.T, s state) []byte {
+func export(t testing.TB, s state) []byte {
 	t.Helper()
 	store, err := kv.Open("s", kv.Options{Engine: memory.New()})
 	must(t, err)

@@ -133,6 +133,15 @@ func (f *File) read(path string) error {
 	}
 	f.db = db
 
+	pages, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer pages.Close()
+	if err := db.View(func(tx *bbolt.Tx) error { return checkTrees(tx, pages) }); err != nil {
+		return err
+	}
+
 	versions := func(tx *bbolt.Tx, visit func(kv.KeyValue) error) error {
 		return f.eachCurrent(tx, func(v kv.KeyValue, _ bool) error { return visit(v) })
 	}

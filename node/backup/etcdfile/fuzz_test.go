@@ -1,0 +1,94 @@
+package etcdfile
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"testing"
+
+	"go.etcd.io/bbolt"
+)
+
+// fuzzDatabase returns a database with users, leases, and keys in two leaves below a branch. nodes are the offsets of
+// the pages that begin with a header.
+func fuzzDatabase(t testing.TB) (database []byte, nodes []int) {
+	s := sample(t, 2, 10)
+	s.versions[1].Value = bytes.Repeat([]byte("v"), leafBytes)
+	file := export(t, s)
+	database = file[:len(file)-sha256.Size]
+
+	for offset := 0; offset < len(database); offset += pageBytes {
+		if binary.LittleEndian.Uint64(database[offset:]) == uint64(offset/pageBytes) {
+			nodes = append(nodes, offset)
+		}
+	}
+	return database, nodes
+}
+
+// FuzzOpen overwrites some bytes near the beginning of a node, and gives the file the right checksum. So does etcd if
+// its disk returns wrong data. Open must reject the file, or all of it must be readable.
+func FuzzOpen(f *testing.F) {
+	database, nodes := fuzzDatabase(f)
+	for i := range nodes {
+		f.Add(uint8(i), uint8(0), []byte{})
+		f.Add(uint8(i), uint8(10), []byte{0xff, 0xff})                        // the number of elements
+		f.Add(uint8(i), uint8(headerBytes+4), []byte{0xff, 0xff, 0xff, 0x7f}) // an offset or a size
+	}
+
+	f.Fuzz(func(t *testing.T, node, offset uint8, patch []byte) {
+		damaged := slices.Clone(database)
+		copy(damaged[nodes[int(node)%len(nodes)]+int(offset):], patch)
+
+		file, err := OpenWithHistory(save(t, withSum(damaged)))
+		if err != nil {
+			if len(patch) == 0 {
+				t.Errorf("the intact file is rejected: %v", err)
+			}
+			return
+		}
+		defer file.Close()
+
+		_, versionsErr := collect(file.Contents.Versions)
+		_, eventsErr := collect(file.Events())
+		must(t, errors.Join(versionsErr, eventsErr))
+	})
+}
+
+// TestCycleOfPages: a branch is its own child. bbolt would descend into it until the memory is exhausted.
+func TestCycleOfPages(t *testing.T) {
+	database, nodes := fuzzDatabase(t)
+	branch := nodes[slices.IndexFunc(nodes, func(offset int) bool { return database[offset+8] == flagBranch })]
+
+	for element := range 2 {
+		damaged := slices.Clone(database)
+		child := damaged[branch+headerBytes+element*elementBytes+8:]
+		binary.LittleEndian.PutUint64(child, uint64(branch/pageBytes))
+
+		if _, err := Open(save(t, withSum(damaged))); !errors.Is(err, ErrInvalid) {
+			t.Errorf("child %d is the branch itself: %v", element, err)
+		}
+	}
+}
+
+// TestCycleInASmallBucket: bbolt keeps a small bucket inside its value, where it is the bucket's page 0. Damage turns
+// that leaf into a branch whose child is page 0.
+func TestCycleInASmallBucket(t *testing.T) {
+	const marker = "the only key"
+	file := edit(t, export(t, sample(t, 0, 1)), func(tx *bbolt.Tx) error {
+		must(t, tx.DeleteBucket([]byte(bucketRoles)))
+		small, err := tx.CreateBucket([]byte(bucketRoles))
+		must(t, err)
+		return small.Put([]byte(marker), nil)
+	})
+
+	database := file[:len(file)-sha256.Size]
+	node := database[bytes.Index(database, []byte(marker))-elementBytes-headerBytes:]
+	node[8] = flagBranch
+	binary.LittleEndian.PutUint64(node[headerBytes+8:], 0)
+
+	if _, err := Open(save(t, withSum(database))); !errors.Is(err, ErrInvalid) {
+		t.Errorf("the error is %v", err)
+	}
+}
