@@ -1,0 +1,97 @@
+package migrate_test
+
+import (
+	"context"
+	"net"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/nodetest"
+)
+
+// wantRefusal checks that a migration fails before it copies anything.
+func wantRefusal(t *testing.T, source etcdclient.Config, text string) {
+	t.Helper()
+	steps := &script{}
+	to := newTarget(t)
+
+	_, err := steps.run(nodetest.Context(t), source, to)
+	wantError(t, err, text)
+	if steps.status.Phase != admin.MigrationChecking {
+		t.Errorf("the migration has reached the phase %s", steps.status.Phase)
+	}
+	to.wantNoMember()
+}
+
+func endpoints(urls ...string) etcdclient.Config { return etcdclient.Config{Endpoints: urls} }
+
+func TestRefusesASourceThatIsDown(t *testing.T) {
+	t.Parallel()
+	wantRefusal(t, endpoints("http://"+nodetest.FreeAddress(t)), "no member reports its status")
+}
+
+func TestRefusesAWrongPassword(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.enableAuth()
+
+	config := source.config
+	config.Password = "wrong"
+	wantRefusal(t, config, "authentication failed")
+}
+
+func TestRefusesEndpointsOfTwoClusters(t *testing.T) {
+	t.Parallel()
+	one := startEtcd(t, "one")
+	other := startEtcd(t, "other")
+	wantRefusal(t, endpoints(one.endpoint(), other.endpoint()), "belong to different clusters")
+}
+
+// TestRefusesMembersWithDifferentData: the members agree on their cluster and their revision, but not on a value.
+func TestRefusesMembersWithDifferentData(t *testing.T) {
+	t.Parallel()
+	one := startEtcd(t, "source")
+	other := startEtcd(t, "source")
+	one.put("k", "1")
+	other.put("k", "2")
+	wantRefusal(t, endpoints(one.endpoint(), other.endpoint()), "different data at revision 2")
+}
+
+// TestRefusesAFrozenSource: another cluster may have taken over, so the alarm must stay.
+func TestRefusesAFrozenSource(t *testing.T) {
+	t.Parallel()
+	const otherMember = 0xabc
+	source := startEtcd(t, "source")
+	source.freeze(otherMember)
+
+	wantRefusal(t, source.config, "the alarm CORRUPT for member abc")
+	source.wantAlarms(otherMember)
+}
+
+// versionServer answers only requests for its status. It stands for the versions of etcd that the tests do not have.
+type versionServer struct {
+	pb.UnimplementedMaintenanceServer
+	version string
+}
+
+func (s *versionServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+	return &pb.StatusResponse{Version: s.version}, nil
+}
+
+func TestRefusesUnsupportedVersions(t *testing.T) {
+	t.Parallel()
+	for _, version := range []string{"3.4.37", "4.5.0", "unknown"} {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		nodetest.NoError(t, err)
+		server := grpc.NewServer()
+		pb.RegisterMaintenanceServer(server, &versionServer{version: version})
+		go func() { _ = server.Serve(listener) }() // ends with Stop
+		t.Cleanup(server.Stop)
+
+		wantRefusal(t, endpoints("http://"+listener.Addr().String()), "runs etcd "+version)
+	}
+}

@@ -1,0 +1,242 @@
+package objectstore_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/nodetest"
+)
+
+// partBytes is the size from which a stream is sent to S3 in several parts.
+const partBytes = 8 << 20
+
+func TestDirectoryContract(t *testing.T) {
+	t.Parallel()
+	testContract(t, func(t *testing.T) objectstore.Store {
+		return open(t, filepath.Join(t.TempDir(), "not", "created", "yet"))
+	})
+}
+
+func TestS3Contract(t *testing.T) {
+	t.Parallel()
+	server := startS3(t)
+	server.makeBucket("backups", false)
+
+	// The stores share the bucket, so each check also shows that a prefix hides the objects of the others.
+	testContract(t, func(t *testing.T) objectstore.Store {
+		return open(t, server.location("backups/"+t.Name(), nil))
+	})
+}
+
+// testContract checks what the documentation of Store promises. newStore returns an empty store.
+func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
+	checks := map[string]func(*testing.T, objectstore.Store){
+		"streams":                checkStreams,
+		"failed streams":         checkFailedStreams,
+		"incomplete object":      checkIncompleteObject,
+		"PutIfAbsent":            checkPutIfAbsent,
+		"concurrent PutIfAbsent": checkConcurrentPutIfAbsent,
+		"missing objects":        checkMissingObjects,
+		"List":                   checkList,
+		"Delete":                 checkDelete,
+	}
+	for name, check := range checks {
+		t.Run(name, func(t *testing.T) { check(t, newStore(t)) })
+	}
+}
+
+func checkStreams(t *testing.T, store objectstore.Store) {
+	for _, test := range []struct{ size, announced int }{
+		{0, 0},
+		{1000, 1000},
+		{1000, 10}, // incompressible data grows
+		{partBytes, partBytes},
+		{2*partBytes + 1, 3 * partBytes},
+	} {
+		name := fmt.Sprintf("data/%d-of-%d", test.size, test.announced)
+		content := randomBytes(test.size)
+		nodetest.NoError(t, store.Put(t.Context(), name, bytes.NewReader(content), int64(test.announced)))
+
+		if got := get(t, store, name); !bytes.Equal(got, content) {
+			t.Errorf("%s has other content, of %d bytes", name, len(got))
+		}
+	}
+}
+
+// checkFailedStreams uses io.ErrUnexpectedEOF, because it is easily taken for the end of a stream.
+func checkFailedStreams(t *testing.T, store objectstore.Store) {
+	for _, size := range []int{10, partBytes + 10} {
+		stream := io.MultiReader(bytes.NewReader(randomBytes(size)), iotest.ErrReader(io.ErrUnexpectedEOF))
+		if err := store.Put(t.Context(), "cut", stream, 2*partBytes); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("a stream that fails after %d bytes: %v", size, err)
+		}
+		wantListing(t, store, "")
+	}
+}
+
+// readerFunc is an io.Reader.
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+func checkIncompleteObject(t *testing.T, store objectstore.Store) {
+	var duringUpload error
+	probe := readerFunc(func([]byte) (int, error) {
+		_, duringUpload = store.Get(t.Context(), "slow")
+		return 0, io.EOF
+	})
+
+	stream := io.MultiReader(bytes.NewReader(randomBytes(partBytes+10)), probe)
+	nodetest.NoError(t, store.Put(t.Context(), "slow", stream, 2*partBytes))
+	if !errors.Is(duringUpload, objectstore.ErrNotFound) {
+		t.Errorf("Get during the upload: %v", duringUpload)
+	}
+}
+
+// checkPutIfAbsent includes a size at which the library for S3 would by default send parts, without the condition.
+func checkPutIfAbsent(t *testing.T, store objectstore.Store) {
+	put(t, store, "name", "first")
+
+	for _, content := range [][]byte{[]byte("first"), []byte("second"), randomBytes(17 << 20)} {
+		if err := store.PutIfAbsent(t.Context(), "name", content); !errors.Is(err, objectstore.ErrExists) {
+			t.Errorf("%d bytes under a name that is taken: %v", len(content), err)
+		}
+	}
+
+	if got := get(t, store, "name"); string(got) != "first" {
+		t.Errorf("the object was replaced by %.20q", got)
+	}
+	wantListing(t, store, "", "name:5")
+}
+
+func checkConcurrentPutIfAbsent(t *testing.T, store objectstore.Store) {
+	results := make([]error, 8)
+	var writers sync.WaitGroup
+	for i := range results {
+		writers.Go(func() { results[i] = store.PutIfAbsent(t.Context(), "name", []byte{byte(i)}) })
+	}
+	writers.Wait()
+
+	winner := int(get(t, store, "name")[0])
+	for i, err := range results {
+		want := objectstore.ErrExists
+		if i == winner {
+			want = nil
+		}
+		if !errors.Is(err, want) {
+			t.Errorf("writer %d: %v, but the object is that of writer %d", i, err, winner)
+		}
+	}
+}
+
+func checkMissingObjects(t *testing.T, store objectstore.Store) {
+	wantMissing(t, store, "dir/name")
+	wantListing(t, store, "")
+	wantListing(t, store, "dir")
+	nodetest.NoError(t, store.Delete(t.Context(), "dir/name"))
+}
+
+func checkList(t *testing.T, store objectstore.Store) {
+	// The clock of a store may have whole seconds, and that of a file system may lag.
+	earliest := time.Now().Add(-2 * time.Second)
+	for _, name := range []string{"z", "a/y", "a/x/deep", "a/w", "ab/other", "a.json"} {
+		put(t, store, name, name)
+	}
+
+	wantListing(t, store, "", "a/", "a.json:6", "ab/", "z:1")
+	wantListing(t, store, "a", "w:3", "x/", "y:3")
+
+	objects, err := store.List(t.Context(), "a/x")
+	nodetest.NoError(t, err)
+	if len(objects) != 1 {
+		t.Fatalf("a/x has %+v", objects)
+	}
+	if modified := objects[0].Modified; modified.Before(earliest) || modified.After(time.Now()) {
+		t.Errorf("an object that was stored after %v has the time %v", earliest, modified)
+	}
+}
+
+func checkDelete(t *testing.T, store objectstore.Store) {
+	put(t, store, "dir/name", "old")
+	put(t, store, "dir/name2", "kept")
+
+	nodetest.NoError(t, store.Delete(t.Context(), "dir/name"))
+	wantMissing(t, store, "dir/name")
+	wantListing(t, store, "dir", "name2:4")
+
+	put(t, store, "dir/name", "the name is free again")
+}
+
+func open(t *testing.T, location string) objectstore.Store {
+	t.Helper()
+	store, err := objectstore.Open(location)
+	nodetest.NoError(t, err)
+	return store
+}
+
+func put(t *testing.T, store objectstore.Store, name, content string) {
+	t.Helper()
+	nodetest.NoError(t, store.PutIfAbsent(t.Context(), name, []byte(content)))
+}
+
+func get(t *testing.T, store objectstore.Store, name string) []byte {
+	t.Helper()
+	object, err := store.Get(t.Context(), name)
+	nodetest.NoError(t, err)
+	defer object.Close()
+
+	content, err := io.ReadAll(object)
+	nodetest.NoError(t, err)
+	return content
+}
+
+func wantMissing(t *testing.T, store objectstore.Store, name string) {
+	t.Helper()
+	if _, err := store.Get(t.Context(), name); !errors.Is(err, objectstore.ErrNotFound) {
+		t.Errorf("Get of the missing object %s: %v", name, err)
+	}
+}
+
+// wantListing checks the entries of a directory, written as "object:size" and "directory/".
+func wantListing(t *testing.T, store objectstore.Store, dir string, want ...string) {
+	t.Helper()
+	objects, err := store.List(t.Context(), dir)
+	nodetest.NoError(t, err)
+
+	var got []string
+	for _, o := range objects {
+		if o.IsDir {
+			got = append(got, o.Name+"/")
+		} else {
+			got = append(got, fmt.Sprintf("%s:%d", o.Name, o.Bytes))
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("directory %q has %q, want %q", dir, got, want)
+	}
+}
+
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("the error is %v, want %q", err, text)
+	}
+}
+
+// randomBytes returns content in which no two parts are equal.
+func randomBytes(size int) []byte {
+	content := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(content) // never fails
+	return content
+}

@@ -1,0 +1,55 @@
+package objectstore_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/backup/objectstore"
+)
+
+func TestOpen(t *testing.T) {
+	for _, test := range []struct {
+		location   string
+		name       string
+		lockPeriod time.Duration
+	}{
+		{"/var/backups", "/var/backups", 0},
+		{"s3://bucket", "s3://bucket", 0},
+		{"s3://bucket/a/b/?endpoint=http://localhost:1/&region=r&pathStyle=false", "s3://bucket/a/b", 0},
+		{"s3://bucket/a?lockMode=compliance&lockDays=3", "s3://bucket/a", 72 * time.Hour},
+	} {
+		store := open(t, test.location)
+		if store.String() != test.name || store.LockPeriod() != test.lockPeriod {
+			t.Errorf("%s is %s with a lock for %v", test.location, store, store.LockPeriod())
+		}
+	}
+}
+
+// TestInvalidLocations also checks that no error repeats a password, because errors end up in logs and in the status.
+func TestInvalidLocations(t *testing.T) {
+	for location, want := range map[string]string{
+		"":                             "is not supported",
+		"gs://bucket":                  "is not supported",
+		"s3:///prefix":                 "not a valid URL",
+		"s3://user:hunter2@bucket":     "without credentials",
+		"s3://b?secretKey=hunter2":     `"secretKey" is unknown`,
+		"s3://b?endpoint=host:9000":    "the endpoint is not valid",
+		"s3://b?endpoint=ftp://host":   "the endpoint is not valid",
+		"s3://b?endpoint=http://h/b":   "the endpoint is not valid",
+		"s3://b?pathStyle=yes":         "true or false",
+		"s3://b?ca=/no/such/file":      "no PEM certificate",
+		"s3://b?lockDays=1":            "set lockMode",
+		"s3://b?lockMode=governance":   "set lockMode",
+		"s3://b?lockMode=a&lockDays=1": "set lockMode",
+
+		"s3://b?lockMode=governance&lockDays=0":     "set lockMode",
+		"s3://b?endpoint=https://user:hunter2@host": "without credentials",
+	} {
+		_, err := objectstore.Open(location)
+		wantError(t, err, want)
+		if err != nil && strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("the error reveals the password: %v", err)
+		}
+	}
+}

@@ -1,0 +1,260 @@
+package objectstore_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"raftsman.dev/hack/programs"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/nodetest"
+)
+
+const (
+	accessKey = "the-access-key"
+	secretKey = "the-secret-key"
+)
+
+// s3Server is a versitygw with TLS.
+type s3Server struct {
+	t *testing.T
+	// buckets is the directory in which the server keeps each bucket as a directory of files.
+	buckets string
+	// parameters are those of a location that works.
+	parameters url.Values
+	// admin sees the server without the code under test.
+	admin *minio.Client
+}
+
+func startS3(t *testing.T) *s3Server {
+	t.Helper()
+	authority := nodetest.NewAuthority(t, "s3")
+	cert, key := authority.SignLoopback("s3")
+	address := nodetest.FreeAddress(t)
+	buckets := t.TempDir()
+
+	programs.Start(t, "versitygw",
+		"--port="+address,
+		"--access="+accessKey,
+		"--secret="+secretKey,
+		"--cert="+tempFile(t, cert),
+		"--key="+tempFile(t, key),
+		"--quiet",
+		"posix",
+		"--sidecar="+t.TempDir(), // the file system may have no extended attributes
+		"--versioning-dir="+t.TempDir(),
+		buckets,
+	)
+
+	admin, err := minio.New(address, &minio.Options{
+		Secure:     true,
+		Transport:  &http.Transport{TLSClientConfig: authority.Client(nil)},
+		Creds:      credentials.NewStaticV4(accessKey, secretKey, ""),
+		MaxRetries: 1,
+	})
+	nodetest.NoError(t, err)
+	nodetest.Eventually(t, "the S3 server answers", func() error {
+		_, err := admin.ListBuckets(t.Context())
+		return err
+	})
+
+	parameters := url.Values{
+		"endpoint":    {"https://" + address},
+		"pathStyle":   {"true"},
+		"ca":          {tempFile(t, authority.Cert)},
+		"credentials": {writeCredentials(t, t.TempDir(), accessKey, secretKey)},
+	}
+	return &s3Server{t: t, buckets: buckets, parameters: parameters, admin: admin}
+}
+
+func (s *s3Server) makeBucket(name string, objectLock bool) {
+	s.t.Helper()
+	nodetest.NoError(s.t, s.admin.MakeBucket(s.t.Context(), name, minio.MakeBucketOptions{ObjectLocking: objectLock}))
+}
+
+// location returns the location of BUCKET/PREFIX on the server, with some parameters changed.
+func (s *s3Server) location(path string, changes url.Values) string {
+	parameters := maps.Clone(s.parameters)
+	maps.Copy(parameters, changes)
+	return "s3://" + path + "?" + parameters.Encode()
+}
+
+func tempFile(t *testing.T, content []byte) (path string) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), "file")
+	nodetest.WriteFile(t, path, content)
+	return path
+}
+
+// writeCredentials writes the files as an editor would, with a newline at the end, and returns dir.
+func writeCredentials(t *testing.T, dir, id, secret string) string {
+	t.Helper()
+	nodetest.WriteFile(t, filepath.Join(dir, "AWS_ACCESS_KEY_ID"), []byte(id+"\n"))
+	nodetest.WriteFile(t, filepath.Join(dir, "AWS_SECRET_ACCESS_KEY"), []byte(secret+"\n"))
+	return dir
+}
+
+// TestS3ErrorsNameTheRemedy: with a wrong setting every method fails. No error may pass for a missing or an existing
+// object, because callers would then go on.
+func TestS3ErrorsNameTheRemedy(t *testing.T) {
+	t.Parallel()
+	server := startS3(t)
+	server.makeBucket("backups", false)
+
+	unknownUser := writeCredentials(t, t.TempDir(), "stranger", secretKey)
+	wrongSecret := writeCredentials(t, t.TempDir(), accessKey, "wrong")
+	otherCA := tempFile(t, nodetest.NewAuthority(t, "other").Cert)
+	nowhere := "https://" + nodetest.FreeAddress(t)
+
+	for _, test := range []struct {
+		name    string
+		bucket  string
+		changes url.Values
+		want    string
+	}{
+		{"unknown user", "backups", url.Values{"credentials": {unknownUser}}, "correct the credentials"},
+		{"wrong secret", "backups", url.Values{"credentials": {wrongSecret}}, "correct the credentials"},
+		{"no credentials", "backups", url.Values{"credentials": {t.TempDir()}}, "no credentials in"},
+		{"no bucket", "missing", nil, "create the bucket"},
+		{"other CA", "backups", url.Values{"ca": {otherCA}}, "set the CA of the server"},
+		{"no server", "backups", url.Values{"endpoint": {nowhere}}, "check the endpoint"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			store := open(t, server.location(test.bucket, test.changes))
+			_, getErr := store.Get(t.Context(), "name")
+			_, listErr := store.List(t.Context(), "")
+
+			for _, err := range []error{
+				getErr,
+				listErr,
+				store.Put(t.Context(), "name", bytes.NewReader([]byte("v")), 1),
+				store.PutIfAbsent(t.Context(), "name", []byte("v")),
+				store.Delete(t.Context(), "name"),
+			} {
+				wantError(t, err, test.want)
+				wantError(t, err, "s3://"+test.bucket)
+				if errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrExists) {
+					t.Errorf("the error passes for an answer about the object: %v", err)
+				}
+			}
+		})
+	}
+}
+
+// TestS3RereadsCredentials: a Secret is updated while a member archives.
+func TestS3RereadsCredentials(t *testing.T) {
+	t.Parallel()
+	server := startS3(t)
+	server.makeBucket("backups", false)
+
+	dir := writeCredentials(t, t.TempDir(), accessKey, "expired")
+	store := open(t, server.location("backups", url.Values{"credentials": {dir}}))
+	wantError(t, store.PutIfAbsent(t.Context(), "name", []byte("v")), "correct the credentials")
+
+	writeCredentials(t, dir, accessKey, secretKey)
+	put(t, store, "name", "v")
+}
+
+func TestS3CredentialsOfTheEnvironment(t *testing.T) {
+	server := startS3(t)
+	server.makeBucket("backups", false)
+	t.Setenv("AWS_ACCESS_KEY_ID", accessKey)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", secretKey)
+	t.Setenv("AWS_SESSION_TOKEN", "")
+
+	put(t, open(t, server.location("backups", url.Values{"credentials": nil})), "name", "v")
+}
+
+// TestS3ListingIsComplete: a listing has all pages or is an error. A part of it would pass for an older archive.
+func TestS3ListingIsComplete(t *testing.T) {
+	t.Parallel()
+	server := startS3(t)
+	server.makeBucket("backups", false)
+	store := open(t, server.location("backups", nil))
+
+	const pageObjects = 1000
+	var want []string
+	for i := range pageObjects + 1 {
+		name := fmt.Sprintf("%04d", i)
+		nodetest.NoError(t, os.WriteFile(filepath.Join(server.buckets, "backups", name), nil, 0o600))
+		want = append(want, name+":0")
+	}
+	wantListing(t, store, "", want...)
+
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if objects, err := store.List(canceled, ""); !errors.Is(err, context.Canceled) {
+		t.Errorf("a canceled listing has %d objects: %v", len(objects), err)
+	}
+}
+
+// TestS3AbortsAFailedUpload: the parts of an unfinished upload are invisible, but take space. They are deleted even if
+// the upload has failed because its context has ended.
+func TestS3AbortsAFailedUpload(t *testing.T) {
+	t.Parallel()
+	server := startS3(t)
+	server.makeBucket("backups", false)
+	store := open(t, server.location("backups", nil))
+
+	unfinished := func() int {
+		core := minio.Core{Client: server.admin}
+		list, err := core.ListMultipartUploads(t.Context(), "backups", "", "", "", "", 10)
+		nodetest.NoError(t, err)
+		return len(list.Uploads)
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	during := 0
+	interrupt := readerFunc(func([]byte) (int, error) {
+		during = unfinished()
+		cancel()
+		return 0, io.EOF
+	})
+
+	stream := io.MultiReader(bytes.NewReader(randomBytes(partBytes+1)), interrupt, iotest.ErrReader(context.Canceled))
+	wantError(t, store.Put(ctx, "name", stream, 2*partBytes), "canceled")
+	if after := unfinished(); during != 1 || after != 0 {
+		t.Errorf("%d unfinished uploads during the upload, and %d after it", during, after)
+	}
+}
+
+func TestS3ObjectLock(t *testing.T) {
+	t.Parallel()
+	server := startS3(t)
+	server.makeBucket("locked", true)
+	server.makeBucket("plain", false)
+	lock := url.Values{"lockMode": {"compliance"}, "lockDays": {"2"}}
+
+	store := open(t, server.location("locked", lock))
+	put(t, store, "manifest", "v")
+	nodetest.NoError(t, store.Put(t.Context(), "small", bytes.NewReader(randomBytes(10)), 10))
+	nodetest.NoError(t, store.Put(t.Context(), "large", bytes.NewReader(randomBytes(partBytes+1)), partBytes))
+
+	for _, name := range []string{"manifest", "small", "large"} {
+		info, err := server.admin.StatObject(t.Context(), "locked", name, minio.StatObjectOptions{})
+		nodetest.NoError(t, err)
+
+		mode := info.Metadata.Get("X-Amz-Object-Lock-Mode")
+		until, err := time.Parse(time.RFC3339, info.Metadata.Get("X-Amz-Object-Lock-Retain-Until-Date"))
+		if err != nil || mode != "COMPLIANCE" || time.Until(until).Round(time.Hour) != 48*time.Hour {
+			t.Errorf("%s is locked in mode %q until %v: %v", name, mode, until, err)
+		}
+	}
+
+	plain := open(t, server.location("plain", lock))
+	wantError(t, plain.PutIfAbsent(t.Context(), "manifest", []byte("v")), "enable Object Lock")
+}
