@@ -12,24 +12,22 @@ import (
 
 	rbacv1 "k8s.io/api/rbac/v1"
 	"sigs.k8s.io/yaml"
+
+	"raftsman.dev/hack/programs"
 )
 
 // rewrite updates the golden files: go test ./charts -args -rewrite.
 var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
 
-// helm runs helm from PATH, or else a helm built by hack/devcluster.
+// helm runs helm from PATH, or else the one of hack/programs.
 func helm(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	path, err := exec.LookPath("helm")
 	if err != nil {
-		build := exec.Command("go", "run", ".", "tool", "helm")
-		build.Dir = "../hack/devcluster"
-		build.Stderr = os.Stderr
-		out, err := build.Output()
-		if err != nil {
-			t.Fatalf("helm is not on PATH, and hack/devcluster cannot build it: %v", err)
-		}
-		path = strings.TrimSpace(string(out))
+		path, err = programs.Path(t.Context(), "helm")
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 
 	var out, problems bytes.Buffer

@@ -19,50 +19,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+
+	"raftsman.dev/hack/programs"
 )
-
-// programsDir is an environment variable with a directory that contains the programs. If it is not set, they are built.
-const programsDir = "RAFTSMAN_PROGRAMS"
-
-// found caches the paths of programs.
-var found sync.Map
-
-// program returns the path of a program of Kubernetes or etcd. hack/devcluster puts it into the user's cache the first
-// time, which takes minutes.
-func program(ctx context.Context, name string) (string, error) {
-	if dir := os.Getenv(programsDir); dir != "" {
-		path := filepath.Join(dir, name)
-		if _, err := os.Stat(path); err != nil {
-			return "", fmt.Errorf("%s names a directory without %s: %w", programsDir, name, err)
-		}
-		return path, nil
-	}
-
-	if path, ok := found.Load(name); ok {
-		return path.(string), nil
-	}
-
-	build := exec.CommandContext(ctx, "go", "run", ".", "tool", name)
-	build.Dir = "../../hack/devcluster"
-	build.Stderr = os.Stderr
-	out, err := build.Output()
-	if err != nil {
-		return "", fmt.Errorf("build %s with hack/devcluster: %w (or set %s to a directory that has it)",
-			name, err, programsDir)
-	}
-
-	path := strings.TrimSpace(string(out))
-	found.Store(name, path)
-	return path, nil
-}
 
 // controlPlane is a Kubernetes control plane for the tests: etcd, API server and controller manager.
 type controlPlane struct {
@@ -265,7 +230,7 @@ type child struct {
 
 // run starts a program of the control plane.
 func (p *controlPlane) run(ctx context.Context, name string, args ...string) error {
-	path, err := program(ctx, name)
+	path, err := programs.Path(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -284,7 +249,7 @@ func (p *controlPlane) launch(name string, cmd *exec.Cmd) (*child, error) {
 	c.cmd.Stdout, c.cmd.Stderr = log, log
 	// The kernel kills the child when the thread that created it ends. So that thread must live until the child has
 	// ended.
-	c.cmd.SysProcAttr = endWithParent()
+	c.cmd.SysProcAttr = programs.EndWithParent()
 	started := make(chan error)
 
 	go func() {

@@ -17,13 +17,15 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/yaml"
+
+	"raftsman.dev/hack/programs"
 )
 
 // TestManifest renders the one-file install and checks every object on the API server.
 func TestManifest(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "install.yaml")
-	path, err := program(t.Context(), "kubectl")
+	path, err := programs.Path(t.Context(), "kubectl")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +58,7 @@ func TestManifest(t *testing.T) {
 // TestChartOnTheAPIServer checks every object of the chart on the API server.
 func TestChartOnTheAPIServer(t *testing.T) {
 	t.Parallel()
-	path, err := program(t.Context(), "helm")
+	path, err := programs.Path(t.Context(), "helm")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +132,7 @@ func checkRestricted(t *testing.T, d *appsv1.Deployment) {
 // dryRun applies objects with a server-side dry run: the API server validates them without storing them.
 func dryRun(t *testing.T, text []byte) {
 	t.Helper()
-	path, err := program(t.Context(), "kubectl")
+	path, err := programs.Path(t.Context(), "kubectl")
 	if err != nil {
 		t.Fatal(err)
 	}

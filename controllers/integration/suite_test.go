@@ -35,6 +35,7 @@ import (
 	"raftsman.dev/controllers/signer"
 
 	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/hack/programs"
 )
 
 var seed = flag.Uint64("seed", 0, "seed of the simulated nodes; 0 chooses a random one")
@@ -400,7 +401,7 @@ func condition(c *api.RaftCluster, kind string) metav1.Condition {
 // kubectl runs kubectl against the tests' API server.
 func (c *cluster) kubectl(t *testing.T, args ...string) string {
 	t.Helper()
-	path, err := program(t.Context(), "kubectl")
+	path, err := programs.Path(t.Context(), "kubectl")
 	if err != nil {
 		t.Fatal(err)
 	}
