@@ -80,7 +80,11 @@ linters:
         path-except: ^node/(raft|disk/wal|replication/(replica|snapshot)|store/(kv|lease|watch))/
       - linters: [forbidigo]
         text: core package
-        path: _test\.go$
+        path: _test\.go$|^node/store/kv/seeds/ # tests, and the package that gives them their seeds
       # A marker cannot be continued on the next line.
       - linters: [lll]
         source: ^\s*//(go:generate | ?\+kubebuilder:)
+      # The comment of a sentinel error says what it means, in the form "ErrName: meaning".
+      - linters: [staticcheck]
+        text: ^ST1022
+        source: "^// Err[A-Za-z]+: "
