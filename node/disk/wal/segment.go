@@ -43,7 +43,7 @@ const pageBytes = 4096
 
 // isDataLoss reports whether an error means that the disk has lost data. All other errors say nothing about the data.
 func isDataLoss(err error) bool {
-	losses := []error{syscall.EIO, syscall.EBADMSG, syscall.EUCLEAN, syscall.ENODATA, syscall.EILSEQ}
+	losses := []error{syscall.EIO, syscall.EBADMSG, syscall.ENODATA, syscall.EILSEQ, errFileSystemCorrupt}
 	return slices.ContainsFunc(losses, func(loss error) bool { return errors.Is(err, loss) })
 }
 
