@@ -20,7 +20,7 @@ const maxClientURLs = 255
 
 // validateClientURLs checks the client URLs without resolving names.
 func (c *Config) validateClientURLs() error {
-	if host, _, _ := net.SplitHostPort(c.ListenClient); len(c.AdvertiseClient) == 0 && isUnspecified(host) {
+	if len(c.AdvertiseClient) == 0 && isUnspecified(hostOf(c.ListenClient)) {
 		return fmt.Errorf("--advertise-client is missing, and --listen-client is %q, which is every address of this "+
 			"machine: add --advertise-client=%s://HOST:PORT with a host that clients can reach",
 			c.ListenClient, c.clientScheme())
@@ -42,9 +42,12 @@ func (c *Config) validateClientURLs() error {
 
 func (c *Config) validateClientURL(raw string) error {
 	u, err := url.Parse(raw)
-	switch {
-	case err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Port() == "" || u.Port() == "0":
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Port() == "" || u.Port() == "0" {
 		return fmt.Errorf("--advertise-client is %q: write it as http://host:port, or https://host:port with TLS", raw)
+	}
+
+	switch {
 	case u.Scheme != c.clientScheme() && c.TLSDir == "": // with a TLS directory, MemberList sets the scheme
 		return fmt.Errorf("--advertise-client is %q, but clients are served over %s: "+
 			"write it as %s://host:port, or correct --client-cert-file", raw, c.clientScheme(), c.clientScheme())
@@ -93,8 +96,7 @@ func (c *Config) Resolve(ctx context.Context) error {
 	defer cancel()
 
 	for _, p := range c.Peers {
-		host, _, _ := net.SplitHostPort(p)
-		if _, err := c.LookupHost(ctx, host); err != nil {
+		if _, err := c.LookupHost(ctx, hostOf(p)); err != nil {
 			return fmt.Errorf("cannot resolve the name of peer %s: correct --peers or DNS: %w", p, err)
 		}
 	}
@@ -130,6 +132,7 @@ func (c *Config) Advertise(peer, client net.Addr) {
 
 // FindPeers returns the addresses at which other members may listen: those in Peers, and those to which Discover
 // resolves now.
+// If Discover does not resolve, it returns Peers together with the error.
 func (c *Config) FindPeers(ctx context.Context) ([]string, error) {
 	all := append([]string(nil), c.Peers...)
 	if c.Discover == "" {

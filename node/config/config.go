@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -32,8 +33,8 @@ type Config struct {
 	AdvertisePeer   string
 	AdvertiseClient []string
 
-	// TLSDir holds the certificates and modes of all ports. Without it, PeerTLS, AdminTLS and ClientTLS name single
-	// files; see certs.Options. The member reloads the files when they change.
+	// TLSDir holds the certificates of all ports and the client mode. Without it, PeerTLS, AdminTLS and ClientTLS name
+	// single files; see certs.Options. The member reloads the files when they change.
 	TLSDir                       string
 	PeerTLS, AdminTLS, ClientTLS certs.Files
 	// Insecure lets ports without a certificate listen beyond loopback.
@@ -128,25 +129,57 @@ func (c *Config) Default() {
 
 // Validate returns an error for invalid settings. It names the flag and says how to correct it.
 func (c *Config) Validate() error {
+	return cmp.Or(
+		c.validateIdentity(),
+		c.validateReplication(),
+		c.validateSpace(),
+		c.validateClientLimits(),
+		c.validateArchive(),
+		c.TLS().Validate(),
+		c.validateAddresses(),
+		c.validatePlainText(),
+	)
+}
+
+func (c *Config) validateIdentity() error {
 	switch {
 	case c.Name == "":
-		return fmt.Errorf("--name is missing: give the member a name that is unique in its cluster")
+		return errors.New("--name is missing: give the member a name that is unique in its cluster")
 	case c.DataDir == "":
-		return fmt.Errorf("--data-dir is missing: name a directory for the member's log and store")
+		return errors.New("--data-dir is missing: name a directory for the member's log and store")
 	case c.Managed && c.Bootstrap:
-		return fmt.Errorf(
+		return errors.New(
 			"--form and --managed contradict each other: with --managed, only the operator bootstraps the cluster")
+	}
+	return nil
+}
+
+func (c *Config) validateReplication() error {
+	switch {
 	case c.HeartbeatInterval < 5*time.Millisecond:
 		return fmt.Errorf("--heartbeat-interval is %v: it must be at least 5ms", c.HeartbeatInterval)
-	case c.LowSpaceBytes < 0 || c.OutOfSpaceBytes < 0 || (c.LowSpaceBytes > 0 && c.LowSpaceBytes < c.OutOfSpaceBytes):
-		return fmt.Errorf("--low-space-bytes is %d and --out-of-space-bytes is %d: "+
-			"they must be positive, and the second no larger than the first", c.LowSpaceBytes, c.OutOfSpaceBytes)
 	case c.ElectionTimeout < 3*c.HeartbeatInterval || c.ElectionTimeout > time.Minute:
 		return fmt.Errorf("--election-timeout is %v: it must be at least three heartbeat intervals (%v) and at most 1m",
 			c.ElectionTimeout, 3*c.HeartbeatInterval)
 	case c.SnapshotBytesPerSecond < 1<<20 || c.SnapshotBytesPerSecond > 4<<30:
 		return fmt.Errorf("--snapshot-bytes-per-second is %d: it must be %d to %d",
 			c.SnapshotBytesPerSecond, 1<<20, 4<<30)
+	}
+	return nil
+}
+
+func (c *Config) validateSpace() error {
+	negative := c.LowSpaceBytes < 0 || c.OutOfSpaceBytes < 0
+	reversed := c.LowSpaceBytes > 0 && c.LowSpaceBytes < c.OutOfSpaceBytes
+	if negative || reversed {
+		return fmt.Errorf("--low-space-bytes is %d and --out-of-space-bytes is %d: "+
+			"they must be positive, and the second no larger than the first", c.LowSpaceBytes, c.OutOfSpaceBytes)
+	}
+	return nil
+}
+
+func (c *Config) validateClientLimits() error {
+	switch {
 	case c.Limits.RequestBytes < 0 || c.Limits.RequestBytes > etcdapi.MaxRequestBytes:
 		return fmt.Errorf("--max-request-bytes is %d: it must be at most %d, or 0 for the default",
 			c.Limits.RequestBytes, etcdapi.MaxRequestBytes)
@@ -154,12 +187,18 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("--max-txn-ops is %d: it must be positive, or 0 for the default", c.Limits.TxnOps)
 	case c.WatchProgressInterval < time.Second:
 		return fmt.Errorf("--watch-progress-notify-interval is %v: it must be at least 1s", c.WatchProgressInterval)
+	}
+	return nil
+}
+
+func (c *Config) validateArchive() error {
+	switch {
 	case c.Archive.Interval < time.Second:
 		return fmt.Errorf("--archive-interval is %v: it must be at least 1s", c.Archive.Interval)
 	case c.Archive.Location == "" && len(c.Archive.Recipients) > 0:
-		return fmt.Errorf("--archive-recipient is set without --archive: set the location of the archive")
+		return errors.New("--archive-recipient is set without --archive: set the location of the archive")
 	}
-	return cmp.Or(c.TLS().Validate(), c.validateAddresses(), c.validatePlainText())
+	return nil
 }
 
 func (c *Config) validateAddresses() error {

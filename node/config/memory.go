@@ -25,7 +25,7 @@ type ProcessMemory struct {
 }
 
 // MeasureMemory reads the limits of the runtime, the control group and the machine. It changes nothing. A later change
-// of the control group's limit takes effect at the next start.
+// of the control group's limit takes effect at the next start. It fails if a limit cannot be read.
 func MeasureMemory() (ProcessMemory, error) {
 	goLimit := debug.SetMemoryLimit(-1)
 	if goLimit < math.MaxInt64 {
@@ -33,16 +33,18 @@ func MeasureMemory() (ProcessMemory, error) {
 	}
 
 	cgroup, err := memlimit.FromCgroup()
-	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) &&
-		!errors.Is(err, memlimit.ErrCgroupsNotSupported) {
+	unlimited := errors.Is(err, memlimit.ErrNoLimit) ||
+		errors.Is(err, memlimit.ErrNoCgroup) ||
+		errors.Is(err, memlimit.ErrCgroupsNotSupported)
+	if err != nil && !unlimited {
 		return ProcessMemory{}, fmt.Errorf(
 			"read the memory limit of the control group: %w; set GOMEMLIMIT to go without it", err)
 	}
 
 	machine, err := memlimit.FromSystem()
 	if err != nil {
-		return ProcessMemory{}, fmt.Errorf("read how much memory the machine has: %w; set GOMEMLIMIT to go without it",
-			err)
+		return ProcessMemory{}, fmt.Errorf(
+			"read how much memory the machine has: %w; set GOMEMLIMIT to go without it", err)
 	}
 
 	return selectLimit(cgroup, machine), nil
