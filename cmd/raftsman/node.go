@@ -143,8 +143,7 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.TLSDir, "tls-dir", "",
 		"directory with the certificates of all ports and the client mode, as the certs command creates it; "+
-			"reloaded when "+
-			"it changes")
+			"reloaded when it changes")
 	f.StringVar(&o.cfg.PeerTLS.Cert, "peer-cert-file", "",
 		"PEM certificate with a member's identity that enables mutual TLS between members; reloaded when the file "+
 			"changes")

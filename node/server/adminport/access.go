@@ -27,17 +27,13 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 		return err
 	}
 
-	now := m.Disk.Store.Auth()
-	if *accessStatus(now) == (admin.AccessStatus{
-		Enabled:     request.Enabled,
-		UsersDigest: admin.UsersDigest(request.Users),
-	}) {
+	wanted := admin.AccessStatus{Enabled: request.Enabled, UsersDigest: admin.UsersDigest(request.Users)}
+	if *accessStatus(m.Disk.Store.Auth()) == wanted {
 		return nil
 	}
 
-	res, err := m.Runner.Propose(ctx, kv.Command{
-		Auth: &auth.Change{Op: auth.SetManaged, Managed: managed, TokenKey: rand.Text()},
-	}, 0)
+	change := &auth.Change{Op: auth.SetManaged, Managed: managed, TokenKey: rand.Text()}
+	res, err := m.Runner.Propose(ctx, kv.Command{Auth: change}, 0)
 	if res.Err != nil {
 		return &admin.Error{Reason: admin.ReasonInvalid, Message: res.Err.Error()}
 	}
@@ -51,7 +47,8 @@ func toManaged(access admin.Access) (auth.Managed, error) {
 	})
 
 	for i, u := range users {
-		if !strings.HasPrefix(u.Name, m.Prefix) || (i > 0 && u.Name == users[i-1].Name) {
+		repeated := i > 0 && u.Name == users[i-1].Name
+		if !strings.HasPrefix(u.Name, m.Prefix) || repeated {
 			return m, fmt.Errorf("user %q: the name must begin with %s and occur once", u.Name, m.Prefix)
 		}
 		role, err := toRole(u)
@@ -78,7 +75,9 @@ func toRole(u admin.User) (auth.Role, error) {
 		if p.Write {
 			access |= auth.Write
 		}
-		if access == 0 || (i > 0 && p.Prefix == all[i-1].Prefix) {
+
+		repeated := i > 0 && p.Prefix == all[i-1].Prefix
+		if access == 0 || repeated {
 			return role, fmt.Errorf("user %q: prefix %q must occur once, with read, write or both", u.Name, p.Prefix)
 		}
 		role.Permissions = append(role.Permissions, auth.OnPrefix(access, p.Prefix))

@@ -12,9 +12,15 @@ import (
 // Migrate implements admin.Node: the member stops, and continues as a MigratingMember.
 func (m Member) Migrate(_ context.Context, request admin.MigrateRequest) error {
 	cluster, err := m.Identity.checkFirstMember(request.ClusterID, request.MemberID)
-	switch {
-	case err != nil || request.Source == nil || m.Membership.Local.Cluster() == cluster:
+	if err != nil {
 		return err
+	}
+
+	switch {
+	case request.Source == nil: // no migration runs that could be canceled
+		return nil
+	case m.Membership.Local.Cluster() == cluster: // the migration has finished
+		return nil
 	case m.state() != admin.StateUnjoined:
 		return m.otherCluster(request.ClusterID)
 	case m.BeginMigration == nil:
@@ -36,14 +42,17 @@ func (i Identity) checkFirstMember(clusterID, memberID string) (raft.ClusterID, 
 	}
 
 	member, err := parseID[raft.MemberID]("the member's ID", memberID)
-	if err == nil && member != i.Member {
-		err = &admin.Error{
+	if err != nil {
+		return 0, err
+	}
+	if member != i.Member {
+		return 0, &admin.Error{
 			Reason:  admin.ReasonOtherMember,
 			Message: fmt.Sprintf("the request is for member %v, but this is member %v", member, i.Member),
 		}
 	}
 
-	return cluster, err
+	return cluster, nil
 }
 
 // ErrMigrating is why a MigratingMember serves nothing else.

@@ -57,14 +57,15 @@ func checkBrowser(r *http.Request, hosts []string) error {
 	if err := new(http.CrossOriginProtection).Check(r); err != nil {
 		return fmt.Errorf("web pages must not call the admin port: %w", err)
 	}
+
 	host := (&url.URL{Host: r.Host}).Hostname()
 	_, err := netip.ParseAddr(host)
-	if r.TLS != nil || err == nil ||
-		slices.ContainsFunc(hosts, func(h string) bool { return strings.EqualFold(h, host) }) {
-		return nil
+	isKnown := err == nil || slices.ContainsFunc(hosts, func(h string) bool { return strings.EqualFold(h, host) })
+	if r.TLS == nil && !isKnown {
+		return fmt.Errorf(
+			"the host %q is unknown: without TLS use this member's IP address, or the host of --advertise-peer", host)
 	}
-	return fmt.Errorf(
-		"the host %q is unknown: without TLS use this member's IP address, or the host of --advertise-peer", host)
+	return nil
 }
 
 func callerOf(r *http.Request) string {

@@ -1,4 +1,7 @@
 // Package adminport implements the admin endpoint of a member: its status, and the operator's requests.
+//
+// All methods that implement admin.Node return an *admin.Error for a request that they reject. After any other error
+// the outcome is unknown.
 package adminport
 
 import (
@@ -70,26 +73,38 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	}
 
 	fillRaftStatus(&st, raftStatus)
-	store := m.Disk.Store
-	space := m.Disk.Space
-	stats := m.Runner.Stats()
-	st.Revision, st.Open = int64(store.Revision()), store.OpenToClients()
-	st.Access, st.Archive = accessStatus(store.Auth()), m.Archive()
-	st.Applied = uint64(m.Runner.Status().Applied)
-	st.Forwarded, st.Snapshots = stats.Forwarded, stats.Installed
+	m.fillLocalStatus(&st)
 
-	for _, t := range m.Runner.Transfers().List() {
-		st.SnapshotStreams = append(st.SnapshotStreams, admin.SnapshotStream{
-			Peer:      formatID(t.Peer),
-			Direction: admin.Direction(t.Direction),
-			Index:     uint64(t.Index),
-			Bytes:     t.Bytes,
-			Chunks:    t.Chunks,
-			Resumed:   t.Resumed,
-			Cut:       t.IsInterrupted,
-		})
+	if options.Hash {
+		hash, index, err := m.Disk.Store.Hash()
+		if err != nil {
+			return admin.Status{}, err
+		}
+		st.StateHash = fmt.Sprintf("%016x", hash)
+		st.HashIndex = index
 	}
 
+	if options.Quorum && st.State == admin.StateJoined {
+		st.Quorate = m.Runner.Barrier(ctx) == nil
+	}
+	return st, nil
+}
+
+// fillLocalStatus adds the state of the store, the disk and the goroutines around the core.
+func (m Member) fillLocalStatus(st *admin.Status) {
+	store := m.Disk.Store
+	st.Revision = int64(store.Revision())
+	st.Open = store.OpenToClients()
+	st.Access = accessStatus(store.Auth())
+	st.Archive = m.Archive()
+
+	stats := m.Runner.Stats()
+	st.Applied = uint64(m.Runner.Status().Applied)
+	st.Forwarded = stats.Forwarded
+	st.Snapshots = stats.Installed
+	st.SnapshotStreams = m.snapshotStreams()
+
+	space := m.Disk.Space
 	disk := space.State()
 	st.Disk = &admin.Disk{
 		FreeBytes: space.Free(),
@@ -99,21 +114,22 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 		Out:       disk.Out,
 	}
 
-	st.NoSpace, st.Diverged = raftStatus.Space.Low, divergence(raftStatus.Diverged)
-	st.Attested, st.Suspected = uint64(raftStatus.Agreed), uint64(raftStatus.DivergenceSuspected)
 	st.Ready = m.Readiness.UnreadyReason() == ""
-	if options.Hash {
-		hash, index, err := store.Hash()
-		if err != nil {
-			return admin.Status{}, err
-		}
-		st.StateHash, st.HashIndex = fmt.Sprintf("%016x", hash), index
-	}
+}
 
-	if options.Quorum && st.State == admin.StateJoined {
-		st.Quorate = m.Runner.Barrier(ctx) == nil
+func (m Member) snapshotStreams() (all []admin.SnapshotStream) {
+	for _, t := range m.Runner.Transfers().List() {
+		all = append(all, admin.SnapshotStream{
+			Peer:      formatID(t.Peer),
+			Direction: admin.Direction(t.Direction),
+			Index:     uint64(t.Index),
+			Bytes:     t.Bytes,
+			Chunks:    t.Chunks,
+			Resumed:   t.Resumed,
+			Cut:       t.IsInterrupted,
+		})
 	}
-	return st, nil
+	return all
 }
 
 func (m Member) state() admin.State {
@@ -155,9 +171,11 @@ func (m Member) otherCluster(requested string) error {
 // checkJoined returns an error if this member does not belong to the cluster.
 func (m Member) checkJoined(cluster string) error {
 	id, err := parseID[raft.ClusterID]("clusterID", cluster)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+
+	switch {
 	case m.state() != admin.StateJoined:
 		return &admin.Error{Reason: admin.ReasonNotJoined, Message: "this member is " + string(m.state())}
 	case m.Membership.Local.Cluster() != id:
@@ -172,18 +190,28 @@ func (m Member) Change(ctx context.Context, request admin.ChangeRequest) error {
 		return err
 	}
 
+	change, err := toChange(request)
+	if err != nil {
+		return err
+	}
+
+	_, err = m.Membership.Change(ctx, change)
+	return m.toAdminError(err)
+}
+
+func toChange(request admin.ChangeRequest) (c raft.Change, err error) {
 	if request.Index == 0 {
-		return &admin.Error{
+		return c, &admin.Error{
 			Reason:  admin.ReasonInvalid,
 			Message: "index is missing: set it to the configuration index on which the change was planned",
 		}
 	}
 
-	c := raft.Change{ExpectedConfig: raft.Index(request.Index)}
+	c.ExpectedConfig = raft.Index(request.Index)
 	for _, x := range request.AddLearners {
 		id, err := parseID[raft.MemberID]("a learner's id", x.ID)
 		if err != nil {
-			return err
+			return c, err
 		}
 		c.AddLearners = append(c.AddLearners, raft.Member{
 			ID:          id,
@@ -193,21 +221,22 @@ func (m Member) Change(ctx context.Context, request admin.ChangeRequest) error {
 		})
 	}
 
-	for _, list := range []struct {
-		ids  []string
-		into *[]raft.MemberID
-	}{{request.Promote, &c.Promote}, {request.Remove, &c.Remove}} {
-		for _, s := range list.ids {
-			id, err := parseID[raft.MemberID]("a member's id", s)
-			if err != nil {
-				return err
-			}
-			*list.into = append(*list.into, id)
-		}
+	if c.Promote, err = parseMemberIDs(request.Promote); err != nil {
+		return c, err
 	}
+	c.Remove, err = parseMemberIDs(request.Remove)
+	return c, err
+}
 
-	_, err := m.Membership.Change(ctx, c)
-	return m.toAdminError(err)
+func parseMemberIDs(texts []string) (ids []raft.MemberID, err error) {
+	for _, text := range texts {
+		id, err := parseID[raft.MemberID]("a member's id", text)
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, id)
+	}
+	return ids, nil
 }
 
 // Transfer implements admin.Node: it returns once leadership has moved.
@@ -256,10 +285,10 @@ func (m Member) notLeader() error {
 // toAdminError translates a refusal of the core to an admin.Error.
 func (m Member) toAdminError(err error) error {
 	rejected, ok := errors.AsType[*replica.RefusedError](err)
-	switch {
-	case !ok:
+	if !ok {
 		return err
-	case rejected.Reason == raft.RefusedNoLeader:
+	}
+	if rejected.Reason == raft.RefusedNoLeader {
 		return m.notLeader()
 	}
 	return &admin.Error{Reason: cmp.Or(reasons[rejected.Reason], admin.ReasonUnavailable), Message: rejected.Error()}
@@ -285,11 +314,17 @@ func fillRaftStatus(st *admin.Status, s raft.Status) {
 	st.Commit = uint64(s.Commit)
 	st.First = uint64(s.First)
 	st.Last = uint64(s.Last)
-	st.StepDowns, st.LastStepDown = s.StepDowns, s.LastStepDownReason
+	st.StepDowns = s.StepDowns
+	st.LastStepDown = s.LastStepDownReason
 	st.Lost = uint64(s.Lost)
 	st.Repaired = s.Repaired
 	st.Rebuilding = s.Rebuilding
 	st.Role = roleOf(s)
+	st.NoSpace = s.Space.Low
+	st.Diverged = divergence(s.Diverged)
+	st.Attested = uint64(s.Agreed)
+	st.Suspected = uint64(s.DivergenceSuspected)
+
 	if len(s.Membership.Members) > 0 {
 		st.Membership = membershipOf(s)
 	}

@@ -16,36 +16,36 @@ type UnusableMember struct {
 }
 
 // Status implements admin.Node.
-func (b UnusableMember) Status(context.Context, admin.StatusOptions) (admin.Status, error) {
+func (m UnusableMember) Status(context.Context, admin.StatusOptions) (admin.Status, error) {
 	state := admin.StateCorrupt
-	if b.Copied {
+	if m.Copied {
 		state = admin.StateCopied
 	}
-	st := b.Identity.status(state)
-	st.Problem = b.Problem
+	st := m.Identity.status(state)
+	st.Problem = m.Problem
 	return st, nil
 }
 
 // Bootstrap implements admin.Node.
-func (b UnusableMember) Bootstrap(context.Context, admin.BootstrapRequest) error {
-	return &admin.Error{Reason: admin.ReasonInvalid, Message: b.Problem}
+func (m UnusableMember) Bootstrap(context.Context, admin.BootstrapRequest) error {
+	return &admin.Error{Reason: admin.ReasonInvalid, Message: m.Problem}
 }
 
 // Change implements admin.Node.
-func (b UnusableMember) Change(context.Context, admin.ChangeRequest) error { return b.notJoined() }
+func (m UnusableMember) Change(context.Context, admin.ChangeRequest) error { return m.notJoined() }
 
 // Transfer implements admin.Node.
-func (b UnusableMember) Transfer(context.Context, admin.TransferRequest) error { return b.notJoined() }
+func (m UnusableMember) Transfer(context.Context, admin.TransferRequest) error { return m.notJoined() }
 
 // Open implements admin.Node.
-func (b UnusableMember) Open(context.Context, admin.OpenRequest) error { return b.notJoined() }
+func (m UnusableMember) Open(context.Context, admin.OpenRequest) error { return m.notJoined() }
 
 // SetAccess implements admin.Node.
-func (b UnusableMember) SetAccess(context.Context, admin.AccessRequest) error { return b.notJoined() }
+func (m UnusableMember) SetAccess(context.Context, admin.AccessRequest) error { return m.notJoined() }
 
 // Migrate implements admin.Node.
-func (b UnusableMember) Migrate(context.Context, admin.MigrateRequest) error { return b.notJoined() }
+func (m UnusableMember) Migrate(context.Context, admin.MigrateRequest) error { return m.notJoined() }
 
-func (b UnusableMember) notJoined() error {
-	return &admin.Error{Reason: admin.ReasonNotJoined, Message: b.Problem}
+func (m UnusableMember) notJoined() error {
+	return &admin.Error{Reason: admin.ReasonNotJoined, Message: m.Problem}
 }

@@ -31,7 +31,7 @@
 // # Clients that do not read
 //
 // A response makes progress whenever a piece of it is written to the connection. If it makes none for one to two
-// Periods, the client is disconnected: gRPC has no other way to discard a message that waits for the client's
+// sweep intervals, the client is disconnected: gRPC has no other way to discard a message that waits for the client's
 // flow-control window.
 //
 // The last response of a stream, which includes every response to a unary request, is an exception. When a client

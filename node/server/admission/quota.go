@@ -93,7 +93,9 @@ func (a *Account) Reserve(bytes int64) error {
 	if a.mu.closed {
 		return ErrFull
 	}
-	if total := a.q.used.Add(bytes); a.mu.used+bytes > a.q.limit-total {
+
+	free := a.q.limit - a.q.used.Add(bytes)
+	if a.mu.used+bytes > free {
 		a.q.used.Add(-bytes)
 		return ErrFull
 	}
@@ -156,6 +158,7 @@ func (a *Account) Await(ctx context.Context, bytes int64, timeout time.Duration)
 
 // Admit reserves the memory of a request that has arrived. It waits for room, unless too many bytes are waiting
 // already.
+// The error is ErrFull or the context's.
 func (a *Account) Admit(ctx context.Context, bytes int64) error {
 	if err := a.Reserve(bytes); err == nil {
 		return nil
@@ -176,42 +179,43 @@ type Reservation struct {
 	needed   int64 // needed for the response; more than reserved after an Add that failed
 }
 
-// Reservation begins a reservation for a response that will exist in the given number of copies. It must be released.
+// NewReservation begins a reservation for a response that will exist in the given number of copies. It must be
+// released.
 func (a *Account) NewReservation(copies int) Reservation {
 	return Reservation{account: a, copies: int64(copies)}
 }
 
 // Add reserves more bytes for the response. The error is ErrFull.
-func (h *Reservation) Add(bytes int) error {
-	h.needed += h.copies * int64(bytes)
-	if h.needed <= h.reserved {
+func (r *Reservation) Add(bytes int) error {
+	r.needed += r.copies * int64(bytes)
+	if r.needed <= r.reserved {
 		return nil
 	}
-	if err := h.account.Reserve(h.needed - h.reserved); err != nil {
+	if err := r.account.Reserve(r.needed - r.reserved); err != nil {
 		return err
 	}
-	h.reserved = h.needed
+	r.reserved = r.needed
 	return nil
 }
 
 // Release releases all reserved bytes.
-func (h *Reservation) Release() { h.account.Release(h.Detach()) }
+func (r *Reservation) Release() { r.account.Release(r.Detach()) }
 
-// Detach ends the hold. The caller becomes responsible for its reserved bytes.
-func (h *Reservation) Detach() (reserved int64) {
-	reserved = h.reserved
-	h.reserved, h.needed = 0, 0
+// Detach ends the reservation. The caller becomes responsible for its reserved bytes.
+func (r *Reservation) Detach() (reserved int64) {
+	reserved = r.reserved
+	r.reserved, r.needed = 0, 0
 	return reserved
 }
 
 // Await releases everything and then waits until it can reserve what the response needed when Add failed. The request
-// can then be retried without failing at the same point.
-func (h *Reservation) Await(ctx context.Context) error {
-	wanted := h.needed
-	h.Release()
-	if err := h.account.Await(ctx, wanted, WaitTimeout); err != nil {
+// can then be retried without failing at the same point. The error is ErrFull or the context's.
+func (r *Reservation) Await(ctx context.Context) error {
+	wanted := r.needed
+	r.Release()
+	if err := r.account.Await(ctx, wanted, WaitTimeout); err != nil {
 		return err
 	}
-	h.reserved = wanted
+	r.reserved = wanted
 	return nil
 }

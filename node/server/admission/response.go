@@ -18,55 +18,55 @@ type OutgoingResponse struct {
 type unsentBytes struct{ progressing, stalled int64 }
 
 // Send begins to send the response, which will be written in the given number of pieces.
-func (x *OutgoingResponse) Send(pieces int) {
-	x.Account.mu.Lock()
-	defer x.Account.mu.Unlock()
-	x.period, x.pieces = x.Account.mu.period, pieces
-	*x.counterLocked() += x.Bytes
+func (r *OutgoingResponse) Send(pieces int) {
+	r.Account.mu.Lock()
+	defer r.Account.mu.Unlock()
+	r.period, r.pieces = r.Account.mu.period, pieces
+	*r.counterLocked() += r.Bytes
 }
 
 // counterLocked returns the counter that includes the response's bytes.
-func (x *OutgoingResponse) counterLocked() *int64 {
-	u := &x.Account.mu.responses
-	if x.IsLast {
-		u = &x.Account.mu.lastResponses
+func (r *OutgoingResponse) counterLocked() *int64 {
+	u := &r.Account.mu.responses
+	if r.IsLast {
+		u = &r.Account.mu.lastResponses
 	}
-	if x.period == x.Account.mu.period {
+	if r.period == r.Account.mu.period {
 		return &u.progressing
 	}
 	return &u.stalled
 }
 
 // Written records that a piece was written or discarded. The last piece ends the charge, or passes it to the Relay.
-func (x *OutgoingResponse) Written() {
-	a := x.Account
+func (r *OutgoingResponse) Written() {
+	a := r.Account
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	*x.counterLocked() -= x.Bytes
-	x.pieces--
-	if x.pieces > 0 {
-		x.period = a.mu.period
-		*x.counterLocked() += x.Bytes
+	*r.counterLocked() -= r.Bytes
+	r.pieces--
+	if r.pieces > 0 {
+		r.period = a.mu.period
+		*r.counterLocked() += r.Bytes
 		return
 	}
-	if x.Relay != nil {
-		x.Relay.chargeResponseLocked(x.Bytes)
+	if r.Relay != nil {
+		r.Relay.chargeResponseLocked(r.Bytes)
 		return
 	}
 
-	a.releaseLocked(x.Bytes)
+	a.releaseLocked(r.Bytes)
 }
 
 // MarkLast records that the response's stream has ended, so that the response was the last one on it.
-func (x *OutgoingResponse) MarkLast() {
-	a := x.Account
+func (r *OutgoingResponse) MarkLast() {
+	a := r.Account
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if x.pieces > 0 {
-		*x.counterLocked() -= x.Bytes
-		x.IsLast = true
-		*x.counterLocked() += x.Bytes
+	if r.pieces > 0 {
+		*r.counterLocked() -= r.Bytes
+		r.IsLast = true
+		*r.counterLocked() += r.Bytes
 	}
 }
 

@@ -33,7 +33,8 @@ func CredentialFiles(dir string) Files {
 }
 
 // Create makes a new directory with two roots and all certificates of a cluster whose members run at the hosts. It
-// never overwrites: if the directory exists, the error matches os.ErrExist.
+// never overwrites: if the directory exists, the error matches os.ErrExist. Other errors name an invalid flag, or come
+// from the file system.
 func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Duration) error {
 	switch {
 	case dir == "":
@@ -67,51 +68,54 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 	return nil
 }
 
+// issueAll returns the files of Create, by their paths below its directory.
 func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Duration) (contents, error) {
-	all, roots := contents{}, map[string]*pki.Root{}
+	all := contents{}
+	roots := map[string]*pki.Root{}
 	for _, name := range []string{"member", "client"} {
 		root, err := pki.NewRoot("raftsman "+name+" root", now, lifetime)
 		if err != nil {
 			return nil, err
 		}
 		roots[name] = root
-		all[filepath.Join(DirRoots, name+".crt")], all[filepath.Join(DirRoots, name+".key")] = root.Cert, root.Key
+		all[filepath.Join(DirRoots, name+".crt")] = root.Cert
+		all[filepath.Join(DirRoots, name+".key")] = root.Key
 	}
 
-	member := pki.Identity{Cluster: cluster, Role: pki.RoleMember}
-	operator := pki.Identity{Cluster: cluster, Role: pki.RoleOperator}
-	for _, x := range []struct {
+	member := pki.Leaf{
+		CommonName: "member",
+		URI:        pki.Identity{Cluster: cluster, Role: pki.RoleMember}.URI(),
+		Hosts:      hosts, // members check no host names, but curl does on the admin port
+		Server:     true,
+		Client:     true,
+	}
+	operator := pki.Leaf{
+		CommonName: "operator",
+		URI:        pki.Identity{Cluster: cluster, Role: pki.RoleOperator}.URI(),
+		Client:     true,
+	}
+	server := pki.Leaf{CommonName: "server", Hosts: hosts, Server: true}
+	client := pki.Leaf{CommonName: "root", Client: true}
+
+	holders := []struct {
 		files Files
 		root  *pki.Root
 		leaf  pki.Leaf
 	}{
-		// Members check no host names, but curl does on the admin port.
-		{Options{Dir: DirMember}.Files(Peer), roots["member"], pki.Leaf{
-			CommonName: "member",
-			URI:        member.URI(),
-			Hosts:      hosts,
-			Server:     true,
-			Client:     true,
-		}},
-		{
-			Options{Dir: DirMember}.Files(Client),
-			roots["client"],
-			pki.Leaf{CommonName: "server", Hosts: hosts, Server: true},
-		},
-		{
-			CredentialFiles(DirOperator),
-			roots["member"],
-			pki.Leaf{CommonName: "operator", URI: operator.URI(), Client: true},
-		},
-		{CredentialFiles(DirClient), roots["client"], pki.Leaf{CommonName: "root", Client: true}},
-	} {
-		pair, err := x.root.Issue(x.leaf, now, lifetime)
+		{Options{Dir: DirMember}.Files(Peer), roots["member"], member},
+		{Options{Dir: DirMember}.Files(Client), roots["client"], server},
+		{CredentialFiles(DirOperator), roots["member"], operator},
+		{CredentialFiles(DirClient), roots["client"], client},
+	}
+	for _, h := range holders {
+		pair, err := h.root.Issue(h.leaf, now, lifetime)
 		if err != nil {
 			return nil, err
 		}
-		all[x.files.Cert], all[x.files.Key], all[x.files.CA] = pair.Cert, pair.Key, x.root.Cert
+		all[h.files.Cert] = pair.Cert
+		all[h.files.Key] = pair.Key
+		all[h.files.CA] = h.root.Cert
 	}
-
 	return all, nil
 }
 
@@ -134,7 +138,7 @@ func (c contents) write(dir string) error {
 }
 
 // OperatorConfig returns the settings for connections to the admin ports of the cluster that an operator's certificate
-// names.
+// names. It fails if a file cannot be read or parsed.
 func OperatorConfig(f Files) (*tls.Config, error) {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {

@@ -7,7 +7,8 @@
 //	peer     a member of this cluster
 //	admin    an operator of this cluster
 //	client   the holder of a certificate of a client root, unless it names a member or an operator
-//	metrics  the same; also TLS clients without a certificate, because the kubelet's probes have none (see Keeper.MayMonitor)
+//	metrics  the same; also TLS clients without a certificate, because the kubelet's probes have none
+//	         (see Keeper.MayMonitor)
 //
 // The peer and admin ports have no mode: they require TLS if they have a certificate.
 //

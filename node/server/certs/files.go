@@ -77,7 +77,7 @@ func (o Options) Files(port Port) Files {
 
 func (o Options) path(name string) string { return filepath.Join(o.Dir, name) }
 
-// Validate rejects incomplete and contradictory flags. It reads no file.
+// Validate rejects incomplete and contradictory flags. It reads no file. The error names the flag.
 func (o Options) Validate() error {
 	if o.Dir != "" && cmp.Or(o.Peer, o.Admin, o.Client) != (Files{}) {
 		return errors.New("--tls-dir holds the certificates of all ports: " +
@@ -133,18 +133,10 @@ func (o Options) readStable(last contents) (contents, error) {
 func (o Options) read() (contents, error) {
 	all := contents{}
 	for _, port := range Ports() {
-		f := o.Files(port)
-		for _, file := range []struct{ kind, path string }{{"cert", f.Cert}, {"key", f.Key}, {"ca", f.CA}} {
-			if err := all.add(file.path); o.Dir != "" && errors.Is(err, fs.ErrNotExist) {
-				return nil, fmt.Errorf("--tls-dir: %w: name a directory with a member's files, "+
-					"such as the subdirectory %s that `raftsman certs` creates", err, DirMember)
-			} else if err != nil {
-				return nil, fmt.Errorf("%s: %w: use a PEM file that this process can read",
-					o.describe(port, file.kind, file.path), err)
-			}
+		if err := o.readPort(all, port); err != nil {
+			return nil, err
 		}
 	}
-
 	if o.Dir == "" {
 		return all, nil
 	}
@@ -155,8 +147,24 @@ func (o Options) read() (contents, error) {
 			return nil, fmt.Errorf("--tls-dir: %s: %w: use a file that this process can read", path, err)
 		}
 	}
-
 	return all, nil
+}
+
+// readPort adds the certificate, the key and the roots of a port.
+func (o Options) readPort(all contents, port Port) error {
+	f := o.Files(port)
+	for _, file := range []struct{ kind, path string }{{"cert", f.Cert}, {"key", f.Key}, {"ca", f.CA}} {
+		err := all.add(file.path)
+		if o.Dir != "" && errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("--tls-dir: %w: name a directory with a member's files, "+
+				"such as the subdirectory %s that `raftsman certs` creates", err, DirMember)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w: use a PEM file that this process can read",
+				o.describe(port, file.kind, file.path), err)
+		}
+	}
+	return nil
 }
 
 // maxFileBytes is the maximum size of a file in bytes: several times the largest bundle of authorities that is in use.
@@ -170,20 +178,22 @@ func (c contents) add(path string) error {
 	}
 
 	info, err := os.Stat(path)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case !info.Mode().IsRegular():
+	}
+	if !info.Mode().IsRegular() {
 		return errors.New("not a regular file")
-	case info.Size() > maxFileBytes:
+	}
+	if info.Size() > maxFileBytes {
 		return fmt.Errorf("larger than %d bytes", maxFileBytes)
 	}
 
 	data, err := os.ReadFile(path)
-	if err == nil {
-		c[path] = data
+	if err != nil {
+		return err
 	}
-	return err
+	c[path] = data
+	return nil
 }
 
 // digest returns the pki.Digest of the TLS directory; "" without one.

@@ -19,6 +19,9 @@ const tlsHandshakeRecord = 0x16
 // might lose the response that explains the refusal.
 const firstReadBytes = 1024
 
+// plainTextRefusal is the response to an HTTP request in plain text on a port that requires TLS.
+const plainTextRefusal = "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n"
+
 // Handshake returns the handshake of a port, a listen.Handshake. Its caller sets the deadline, and closes the
 // connection after an error. On the HTTP ports a connection with TLS is a *tls.Conn.
 //
@@ -46,7 +49,8 @@ func (k *Keeper) Handshake(port Port) func(net.Conn) (_ net.Conn, trusted bool, 
 			return nil, false, err
 		}
 
-		return accepted, len(c.chain) > 0 || port == Client || port == Peer, nil
+		trusted := len(c.chain) > 0 || port == Client || port == Peer
+		return accepted, trusted, nil
 	}
 }
 
@@ -55,9 +59,7 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	switch {
 	case !c.secure && p.mode == pki.ModeRequire:
 		if c.port != Peer {
-			// Only a hint.
-			_, _ = io.WriteString(c,
-				"HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n")
+			_, _ = io.WriteString(c, plainTextRefusal) // only a hint
 		}
 		return nil, errPlainText
 	case !c.secure:
@@ -74,7 +76,7 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 }
 
 // DialPeer connects to the peer port of another member, with TLS if the port has a certificate. It never falls back to
-// plain text.
+// plain text. The error is that of the TCP connection or of the TLS handshake.
 func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error) {
 	raw, err := (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -107,7 +109,8 @@ func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error)
 
 func (k *Keeper) completeTLS(ctx context.Context, c *conn, secure *tls.Conn, p *policy) (net.Conn, error) {
 	err := secure.HandshakeContext(ctx)
-	c.chain, c.since = secure.ConnectionState().PeerCertificates, k.now()
+	c.chain = secure.ConnectionState().PeerCertificates // also after an error, for the log
+	c.since = k.now()
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +152,8 @@ func (c *conn) Read(b []byte) (int, error) {
 		return c.Conn.Read(b)
 	}
 	n := copy(b, c.unread)
-	if c.unread = c.unread[n:]; len(c.unread) == 0 {
+	c.unread = c.unread[n:]
+	if len(c.unread) == 0 {
 		c.unread = nil
 	}
 	return n, nil

@@ -46,11 +46,12 @@ func Load(o Options, now func() time.Time, log logr.Logger) (*Keeper, error) {
 	k.mu.conns = map[*conn]struct{}{}
 	k.mu.plainClosed = map[string]time.Time{}
 	k.mu.failures = map[Port]failures{}
+
 	files, err := o.readStable(nil)
-	if err == nil {
-		err = k.use(files)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := k.use(files); err != nil {
 		return nil, err
 	}
 
@@ -127,7 +128,8 @@ func (k *Keeper) policy(port Port) *policy { return k.current.Load().policies[po
 // MayMonitor reports whether a client of the metrics port may read more than the verdict of the probes. state is nil
 // for plain text.
 func (k *Keeper) MayMonitor(state *tls.ConnectionState) bool {
-	return !k.policy(Metrics).needsCertificate() || (state != nil && len(state.VerifiedChains) > 0)
+	hasCertificate := state != nil && len(state.VerifiedChains) > 0
+	return hasCertificate || !k.policy(Metrics).needsCertificate()
 }
 
 // ClientScheme returns the scheme of the client URLs for a client that is connected with or without TLS. If both work,

@@ -62,7 +62,7 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 
 	p.server = p.serverConfig(now)
 	if o.Dir == "" && port.role() == "" {
-		p.server.MinVersion = tls.VersionTLS12 // as in etcd, for existing users of --client-cert-file
+		p.server.MinVersion = tls.VersionTLS12 // as in etcd
 	}
 	return p, nil
 }
@@ -158,8 +158,11 @@ func (p *policy) recheck(c *conn) error {
 
 // warning returns why others will reject the port's certificate, or "".
 func (p *policy) warning(now time.Time) string {
+	if p.chain == nil {
+		return ""
+	}
+
 	switch {
-	case p.chain == nil:
 	case now.After(p.chain[0].NotAfter):
 		return fmt.Sprintf("the certificate has expired at %s: new connections fail until it is renewed",
 			p.chain[0].NotAfter.Format(time.RFC3339))

@@ -59,7 +59,9 @@ func (k *Keeper) forgetLocked(c *conn) {
 		return
 	}
 	k.expirePlainLocked()
-	if ip := c.remoteIP(); len(k.mu.plainClosed) < maxPlainClients || !k.mu.plainClosed[ip].IsZero() {
+	ip := c.remoteIP()
+	_, listed := k.mu.plainClosed[ip]
+	if listed || len(k.mu.plainClosed) < maxPlainClients {
 		k.mu.plainClosed[ip] = k.now()
 	}
 }
@@ -128,29 +130,47 @@ func (k *Keeper) reportFailure(c *conn, err error) {
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, context.Canceled) {
 		return // this member has ended the handshake
 	}
-	log, now := k.log.V(1), k.now()
-	k.mu.Lock()
-	f := k.mu.failures[c.port]
-	f.total++
-	if now.Sub(f.logged) >= failureLogInterval {
-		log, f.logged = k.log, now
+
+	total, due := k.countFailure(c.port)
+	log := k.log.V(1)
+	if due {
+		log = k.log
 	}
-	k.mu.failures[c.port] = f
-	k.mu.Unlock()
 
 	values := []any{
-		"port", string(c.port), "remote", c.RemoteAddr().String(), "outgoing", c.dialed, "error", clip(err), "failures",
-		f.total,
+		"port", string(c.port),
+		"remote", c.RemoteAddr().String(),
+		"outgoing", c.dialed,
+		"error", clip(err),
+		"failures", total,
 	}
 	chain := c.chain
 	if invalid, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		chain = invalid.UnverifiedCertificates
 	}
 	if len(chain) > 0 {
-		values = append(values, "subject", clip(chain[0].Subject), "issuer", clip(chain[0].Issuer), "expires",
-			chain[0].NotAfter)
+		values = append(values,
+			"subject", clip(chain[0].Subject),
+			"issuer", clip(chain[0].Issuer),
+			"expires", chain[0].NotAfter)
 	}
 	log.Info("handshake failed", values...)
+}
+
+// countFailure counts a failed handshake. due is true at most once per failureLogInterval for each port.
+func (k *Keeper) countFailure(port Port) (total uint64, due bool) {
+	now := k.now()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	f := k.mu.failures[port]
+	f.total++
+	due = now.Sub(f.logged) >= failureLogInterval
+	if due {
+		f.logged = now
+	}
+	k.mu.failures[port] = f
+	return f.total, due
 }
 
 func clip(v any) string { return fmt.Sprintf("%.400s", v) }

@@ -88,8 +88,37 @@ type Port struct {
 	serving     sync.WaitGroup
 }
 
-// Serve starts the servers of the client port.
+// Serve starts the servers of the client port. It fails only if the JSON gateway cannot register etcd's services. Later
+// errors go to Config.OnFailure.
 func Serve(cfg Config) (*Port, error) {
+	p := &Port{cfg: cfg}
+	p.createGRPCServers()
+	if err := p.createHTTPServer(); err != nil {
+		return nil, err
+	}
+
+	port := gateway.Split(cfg.Listener, handshakeTimeout)
+	p.serving.Go(port.Serve)
+	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(port.GRPC())) })
+	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
+
+	forwarded := cfg.Quota.Listener(cfg.Backend.Membership.Transport.Requests())
+	p.serving.Go(func() { p.reportFailure(p.members.Serve(forwarded)) })
+
+	var open context.Context
+	open, p.cancel = context.WithCancel(context.Background())
+	p.serving.Go(func() { p.drainWhenDisabled(open) })
+	return p, nil
+}
+
+// createGRPCServers creates the servers for clients and for forwarded requests, and registers the services. A request
+// passes the meter, the guard, the limiter and the authorizer, in this order.
+func (p *Port) createGRPCServers() {
+	cfg := p.cfg
+	services := cfg.Backend.services()
+	limiter := grpclimit.New(cfg.Quota)
+	authorizer := &etcdapi.Authorizer{Services: services, Log: cfg.AuditLog}
+
 	options := []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(cfg.Guard.Unary),
 		grpc.ChainStreamInterceptor(cfg.Guard.Stream),
@@ -102,30 +131,31 @@ func Serve(cfg Config) (*Port, error) {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
 	}
-
-	limiter := grpclimit.New(cfg.Quota)
 	options = append(options, limiter.Options()...)
-	authorizer := &etcdapi.Authorizer{Services: cfg.Backend.services(), Log: cfg.AuditLog}
 	options = append(options, authorizer.Options()...)
-	meter := grpcmeter.Options(admission.New(cfg.Quota.Limit()), acceptedTLS{insecure.NewCredentials()})
-	p := &Port{cfg: cfg, grpc: grpc.NewServer(append(meter, options...)...)}
 
+	meter := grpcmeter.Options(admission.New(cfg.Quota.Limit()), acceptedTLS{insecure.NewCredentials()})
+	p.grpc = grpc.NewServer(append(meter, options...)...)
 	// Idle workers take memory, and renewals arrive on streams that stay open.
 	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
-	p.closeLeader = etcdapi.Register(etcdapi.Servers{Clients: p.grpc, Members: p.members}, cfg.Backend.services(),
-		cfg.Limits, limiter)
-	healthpb.RegisterHealthServer(p.grpc, cfg.Backend.Readiness.GRPC())
 
+	servers := etcdapi.Servers{Clients: p.grpc, Members: p.members}
+	p.closeLeader = etcdapi.Register(servers, services, cfg.Limits, limiter)
+	healthpb.RegisterHealthServer(p.grpc, cfg.Backend.Readiness.GRPC())
+}
+
+// createHTTPServer creates the server for the JSON gateway and for Config.HTTPHandler.
+func (p *Port) createHTTPServer() error {
 	handler, err := gateway.Handler(gateway.Options{
 		GRPC:            p.grpc,
-		HTTPHandler:     cfg.HTTPHandler,
-		MaxRequestBytes: int64(jsonGrowth * cfg.Limits.MaxMessageBytes()),
+		HTTPHandler:     p.cfg.HTTPHandler,
+		MaxRequestBytes: int64(jsonGrowth * p.cfg.Limits.MaxMessageBytes()),
 		WriteTimeout:    unreadTimeout,
 		ReadTimeout:     bodyTimeout,
-		AdvertisedURLs:  cfg.AdvertisedURLs,
+		AdvertisedURLs:  p.cfg.AdvertisedURLs,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("serve the JSON gateway: %w", err)
+		return fmt.Errorf("serve the JSON gateway: %w", err)
 	}
 
 	// No ReadTimeout: a watch reads from its client until it ends. The gateway has a timeout for other requests.
@@ -142,17 +172,7 @@ func Serve(cfg Config) (*Port, error) {
 		},
 		ErrorLog: log.New(io.Discard, "", 0), // it would log only errors that clients cause
 	}
-
-	port := gateway.Split(cfg.Listener, handshakeTimeout)
-	p.serving.Go(port.Serve)
-	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(port.GRPC())) })
-	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
-	forwarded := cfg.Quota.Listener(cfg.Backend.Membership.Transport.Requests())
-	p.serving.Go(func() { p.reportFailure(p.members.Serve(forwarded)) })
-	var open context.Context
-	open, p.cancel = context.WithCancel(context.Background())
-	p.serving.Go(func() { p.drainWhenDisabled(open) })
-	return p, nil
+	return nil
 }
 
 // drainWhenDisabled drains the port once the member rejects clients permanently. Errors alone do not move a client to
@@ -169,8 +189,10 @@ func (p *Port) drainWhenDisabled(ctx context.Context) {
 
 // reportFailure calls OnFailure if a server has ended although the port was not stopped.
 func (p *Port) reportFailure(err error) {
-	if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, http.ErrServerClosed) &&
-		!errors.Is(err, net.ErrClosed) {
+	stopped := errors.Is(err, grpc.ErrServerStopped) ||
+		errors.Is(err, http.ErrServerClosed) ||
+		errors.Is(err, net.ErrClosed)
+	if err != nil && !stopped {
 		p.cfg.OnFailure(fmt.Errorf("serve clients: %w", err))
 	}
 }
@@ -178,11 +200,13 @@ func (p *Port) reportFailure(err error) {
 // Drain rejects new requests and waits for the running ones. It interrupts them when ctx ends. Calls may overlap.
 func (p *Port) Drain(ctx context.Context) {
 	defer context.AfterFunc(ctx, p.grpc.Stop)() // ends GracefulStop, too
+
 	// The gRPC server also serves requests of the JSON gateway, but cannot end these gracefully.
 	httpCtx, cancel := context.WithTimeout(ctx, httpDrainTimeout)
 	defer cancel()
 	_ = p.http.Shutdown(httpCtx) // the rest ends with the gRPC server
 	p.grpc.GracefulStop()
+
 	defer context.AfterFunc(ctx, p.members.Stop)()
 	p.members.GracefulStop()
 }

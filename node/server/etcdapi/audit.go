@@ -22,17 +22,13 @@ func (a *Authorizer) audit(ctx context.Context, method string, request any, err 
 		result = status.Convert(toStatus(err)).Message()
 	}
 
+	caller := cmp.Or(callerOf(ctx).Name, certificateUser(ctx), "anonymous")
 	line := []any{
-		"caller",
-		cmp.Or(callerOf(ctx).Name, certificateUser(ctx), "anonymous"),
-		"remote",
-		remote,
-		"call",
-		method,
-		"result",
-		result,
+		"caller", caller,
+		"remote", remote,
+		"call", method,
+		"result", result,
 	}
-
 	if target := auditTarget(request); target != "" {
 		line = append(line, "target", target)
 	}

@@ -17,7 +17,7 @@ import (
 
 type authServer struct {
 	pb.UnimplementedAuthServer
-	b Services
+	services Services
 }
 
 // permissionTypes are etcd's types in the order of auth.Access, which begins at 1.
@@ -26,23 +26,25 @@ var permissionTypes = []authpb.Permission_Type{
 }
 
 // header returns the header of a response about authentication. As in etcd, it has the store's newest revision.
-func (s *authServer) header() *pb.ResponseHeader { return header(s.b, s.b.Header().Revision) }
+func (s *authServer) header() *pb.ResponseHeader {
+	return header(s.services, s.services.Header().Revision)
+}
 
 // read returns the users and roles, linearizably, if they permit the request.
 func (s *authServer) read(ctx context.Context, permits func(auth.Rights) error) (*auth.State, error) {
-	if err := s.b.awaitReadable(ctx, false); err != nil {
+	if err := s.services.awaitReadable(ctx, false); err != nil {
 		return nil, err
 	}
-	state := s.b.AuthState()
+	state := s.services.AuthState()
 	return state, check(ctx, state, permits)
 }
 
 func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHeader, error) {
-	if err := s.b.Serving(); err != nil {
+	if err := s.services.Serving(); err != nil {
 		return nil, err
 	}
-	res, err := s.b.propose(ctx, kv.Command{Auth: &c}, nil)
-	return header(s.b, res.Revision), err
+	res, err := s.services.propose(ctx, kv.Command{Auth: &c}, nil)
+	return header(s.services, res.Revision), err
 }
 
 // hashIf hashes a password before it enters the log. The field hashedPassword of requests is internal to etcd and
@@ -51,28 +53,28 @@ func (s *authServer) hashIf(ctx context.Context, needed bool, password string) (
 	if !needed {
 		return "", nil
 	}
-	return s.b.Logins.Hash(ctx, password)
+	return s.services.Logins.Hash(ctx, password)
 }
 
 // Authenticate returns a token. Clients with a configured user call it first, and continue without a token if
 // authentication is disabled. Learners serve it, so that such clients can ask for their status.
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	if err := s.b.Serving(); err != nil && !errors.Is(err, outcome.ErrLearner) {
+	if err := s.services.Serving(); err != nil && !errors.Is(err, outcome.ErrLearner) {
 		return nil, err
 	}
-	if err := s.b.CatchUp(ctx); err != nil {
+	if err := s.services.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	token, err := s.b.Logins.Login(ctx, s.b.AuthState(), r.GetName(), r.GetPassword())
+	token, err := s.services.Logins.Login(ctx, s.services.AuthState(), r.GetName(), r.GetPassword())
 	return &pb.AuthenticateResponse{Header: s.header(), Token: token}, err
 }
 
 // AuthStatus reports whether authentication is enabled. As in etcd, it refuses only an invalid token.
 func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	if err := s.b.awaitReadable(ctx, false); err != nil {
+	if err := s.services.awaitReadable(ctx, false); err != nil {
 		return nil, err
 	}
-	state := s.b.AuthState()
+	state := s.services.AuthState()
 	if _, err := state.RightsOf(callerOf(ctx)); errors.Is(err, auth.ErrInvalidToken) {
 		return nil, err
 	}

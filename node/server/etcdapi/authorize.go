@@ -29,7 +29,8 @@ func (a *Authorizer) unary(
 	handle grpc.UnaryHandler,
 ) (response any, err error) {
 	rule := ruleFor(info.FullMethod, request)
-	if ctx, err = a.admit(ctx, rule.callers); err == nil {
+	ctx, err = a.admit(ctx, rule.callers)
+	if err == nil {
 		response, err = handle(ctx, request)
 	}
 	if rule.audited {
@@ -68,15 +69,18 @@ func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Contex
 	if caller != (auth.Caller{}) {
 		ctx = context.WithValue(ctx, callerKey{}, caller)
 	}
-
-	switch {
-	case err != nil, allowed == anyCaller:
+	if err != nil {
 		return ctx, err
-	case allowed == anyUser:
-		return ctx, a.Services.authorize(ctx, func(auth.Rights) error { return nil })
 	}
 
-	return ctx, a.Services.authorize(ctx, auth.Rights.CheckRoot)
+	switch allowed {
+	case anyCaller:
+		return ctx, nil
+	case anyUser:
+		return ctx, a.Services.authorize(ctx, func(auth.Rights) error { return nil })
+	default:
+		return ctx, a.Services.authorize(ctx, auth.Rights.CheckRoot)
+	}
 }
 
 // check passes the caller's rights in a state to permits, unless authentication is disabled.
@@ -92,17 +96,17 @@ func check(ctx context.Context, state *auth.State, permits func(auth.Rights) err
 }
 
 // authorize is check on this member's current state, with confirmRefusal.
-func (b *Services) authorize(ctx context.Context, permits func(auth.Rights) error) error {
-	return b.confirmRefusal(ctx, func() error { return check(ctx, b.AuthState(), permits) })
+func (s *Services) authorize(ctx context.Context, permits func(auth.Rights) error) error {
+	return s.confirmRefusal(ctx, func() error { return check(ctx, s.AuthState(), permits) })
 }
 
 // confirmRefusal calls try. If that refuses the caller, it catches up and calls it once more: this member may not have
 // applied a grant that another member has already acknowledged.
-func (b *Services) confirmRefusal(ctx context.Context, try func() error) error {
+func (s *Services) confirmRefusal(ctx context.Context, try func() error) error {
 	if err := try(); err == nil || !auth.IsRefusal(err) {
 		return err
 	}
-	if err := b.CatchUp(ctx); err != nil {
+	if err := s.CatchUp(ctx); err != nil {
 		return err
 	}
 	return try()
@@ -114,17 +118,17 @@ func (b *Services) confirmRefusal(ctx context.Context, try func() error) error {
 //
 // While authentication is disabled, the caller of a request is not identified, and its command has none. If
 // authentication is enabled before the command is applied, it does nothing, and is proposed again with its caller.
-func (b *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
+func (s *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
 	for {
-		err := b.authorize(ctx, func(r auth.Rights) error {
+		err := s.authorize(ctx, func(r auth.Rights) error {
 			c.Caller = callerOf(ctx)
-			return b.Authorize(r, c)
+			return s.Authorize(r, c)
 		})
 		if err != nil {
 			return kv.Result{}, err
 		}
 
-		res, err := b.Propose(ctx, c, reserve)
+		res, err := s.Propose(ctx, c, reserve)
 		if err != nil {
 			return res, err
 		}
@@ -136,13 +140,15 @@ func (b *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes
 
 // read executes a client's read-only transaction. If the permissions have changed meanwhile, it checks them again: see
 // kv.Store.Auth.
-func (b *Services) read(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
-	before, permits := b.AuthState(), func(r auth.Rights) error { return b.Authorize(r, c) }
-	if err := b.authorize(ctx, permits); err != nil {
+func (s *Services) read(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
+	before := s.AuthState()
+	permits := func(r auth.Rights) error { return s.Authorize(r, c) }
+	if err := s.authorize(ctx, permits); err != nil {
 		return kv.Result{}, err
 	}
-	res, err := b.Read(ctx, c.Txn, reserve)
-	if after := b.AuthState(); after != before {
+
+	res, err := s.Read(ctx, c.Txn, reserve)
+	if after := s.AuthState(); after != before {
 		if err := check(ctx, after, permits); err != nil {
 			return kv.Result{}, err
 		}

@@ -62,11 +62,11 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 	with := enabled(auth.Role{Name: "u"})
 	read, write := (*Services).read, (*Services).propose
 	compact := func(b *Services, ctx context.Context, _ kv.Command, _ func(int) error) (kv.Result, error) {
-		_, err := (&kvServer{b: *b}).Compact(ctx, &pb.CompactionRequest{})
+		_, err := (&kvServer{services: *b}).Compact(ctx, &pb.CompactionRequest{})
 		return kv.Result{}, err
 	}
 	members := func(b *Services, ctx context.Context, _ kv.Command, _ func(int) error) (kv.Result, error) {
-		_, err := (&clusterServer{b: *b}).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
+		_, err := (&clusterServer{services: *b}).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 		return kv.Result{}, err
 	}
 

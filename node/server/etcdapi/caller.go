@@ -28,7 +28,7 @@ func callerOf(ctx context.Context) auth.Caller {
 // identify returns the caller of a request: the user of its token, or without a token the user of its certificate. It
 // also runs while authentication is disabled, which may change before the request ends. An invalid token is no error
 // here: its caller matches no user.
-func (b *Services) identify(ctx context.Context) (auth.Caller, error) {
+func (s *Services) identify(ctx context.Context) (auth.Caller, error) {
 	if FromMember(ctx) {
 		return forwardedCaller(ctx), nil
 	}
@@ -42,12 +42,12 @@ func (b *Services) identify(ctx context.Context) (auth.Caller, error) {
 	}
 
 	token := strings.TrimPrefix(tokens[0], "Bearer ")
-	caller, err := b.Logins.Verify(b.AuthState(), token)
+	caller, err := s.Logins.Verify(s.AuthState(), token)
 	if errors.Is(err, login.ErrNewer) {
-		if err := b.CatchUp(ctx); err != nil {
+		if err := s.CatchUp(ctx); err != nil {
 			return caller, err
 		}
-		caller, _ = b.Logins.Verify(b.AuthState(), token)
+		caller, _ = s.Logins.Verify(s.AuthState(), token)
 	}
 
 	return caller, nil

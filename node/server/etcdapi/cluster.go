@@ -19,8 +19,8 @@ import (
 
 type clusterServer struct {
 	pb.UnimplementedClusterServer
-	b      Services
-	leader *leaderConn
+	services Services
+	leader   *leaderConn
 }
 
 // MemberAdd adds the unjoined member that responds at one of the peer URLs. It always adds a learner: a new voter
@@ -37,7 +37,7 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 	}
 	return changeMembers(ctx, s, memberChange[*pb.MemberAddResponse]{
 		local: func() (*pb.MemberAddResponse, error) {
-			added, all, err := s.b.Cluster.Add(ctx, r.GetPeerURLs())
+			added, all, err := s.services.Cluster.Add(ctx, r.GetPeerURLs())
 			return respond(added, all), err
 		},
 		remote: remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberAdd),
@@ -59,7 +59,7 @@ func (s *clusterServer) MemberPromote(
 	}
 	return changeMembers(ctx, s, memberChange[*pb.MemberPromoteResponse]{
 		local: func() (*pb.MemberPromoteResponse, error) {
-			all, err := s.b.Promote(ctx, id)
+			all, err := s.services.Promote(ctx, id)
 			return respond(all), err
 		},
 		remote: remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberPromote),
@@ -78,7 +78,7 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 	}
 	return changeMembers(ctx, s, memberChange[*pb.MemberUpdateResponse]{
 		local: func() (*pb.MemberUpdateResponse, error) {
-			all, err := s.b.Move(ctx, id, r.GetPeerURLs())
+			all, err := s.services.Move(ctx, id, r.GetPeerURLs())
 			return respond(all), err
 		},
 		remote: remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberUpdate),
@@ -98,7 +98,7 @@ func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequ
 	}
 	return changeMembers(ctx, s, memberChange[*pb.MemberRemoveResponse]{
 		local: func() (*pb.MemberRemoveResponse, error) {
-			all, err := s.b.Remove(ctx, id)
+			all, err := s.services.Remove(ctx, id)
 			return respond(all), err
 		},
 		remote: remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberRemove),
@@ -122,13 +122,13 @@ type memberChange[R any] struct {
 // have been committed. The request then succeeds if the next leader's membership holds the change, unless the
 // membership held it before the request: the leader may have rejected such a request.
 func changeMembers[R any](ctx context.Context, s *clusterServer, change memberChange[R]) (R, error) {
-	_, heldBefore := change.result(s.b.Members())
+	_, heldBefore := change.result(s.services.Members())
 	response, err := serveOrForward(ctx, s.leader, notRepeatable, change.local, change.remote)
 	if heldBefore || !errors.Is(err, rpctypes.ErrGRPCLeaderChanged) {
 		return response, err
 	}
 
-	all, settleErr := s.b.SettledMembers(ctx)
+	all, settleErr := s.services.SettledMembers(ctx)
 	if settleErr != nil {
 		return response, err // the outcome stays unknown
 	}
@@ -157,19 +157,19 @@ func memberAt(all raft.Membership, peerURLs []string) (raft.Member, bool) {
 // MemberList lists this member's current membership, after a barrier if the request is linearizable.
 func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
 	if r.GetLinearizable() {
-		if err := s.b.Barrier(ctx); err != nil {
+		if err := s.services.Barrier(ctx); err != nil {
 			return nil, err
 		}
-		if _, err := s.b.AuthState().RightsOf(callerOf(ctx)); err != nil { // the user may be deleted by now
+		if _, err := s.services.AuthState().RightsOf(callerOf(ctx)); err != nil { // the user may be deleted by now
 			return nil, err
 		}
 	}
 
-	members := toMembers(s.b.Members())
-	if caller, ok := peer.FromContext(ctx); ok && s.b.ClientScheme != nil {
+	members := toMembers(s.services.Members())
+	if caller, ok := peer.FromContext(ctx); ok && s.services.ClientScheme != nil {
 		_, secure := caller.AuthInfo.(credentials.TLSInfo)
 		for _, m := range members {
-			m.ClientURLs = withScheme(m.ClientURLs, s.b.ClientScheme(secure))
+			m.ClientURLs = withScheme(m.ClientURLs, s.services.ClientScheme(secure))
 		}
 	}
 
@@ -188,7 +188,7 @@ func withScheme(urls []string, scheme string) (all []string) {
 }
 
 // header returns a header without a revision, as in etcd: the store's revision is unrelated to the membership.
-func (s *clusterServer) header() *pb.ResponseHeader { return header(s.b, 0) }
+func (s *clusterServer) header() *pb.ResponseHeader { return header(s.services, 0) }
 
 func toMember(m raft.Member) *pb.Member {
 	return &pb.Member{

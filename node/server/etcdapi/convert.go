@@ -125,12 +125,13 @@ func fromOps(ops []*pb.RequestOp, remaining int) (all []kv.Op, err error) {
 // not exist.
 func fromCompare(c *pb.Compare) (q kv.Compare, ok bool) {
 	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known { // no key has version 0
-		return kv.Compare{
+		exists := kv.Compare{
 			Key:    c.GetKey(),
 			End:    c.GetRangeEnd(),
 			Target: kv.CompareVersion,
 			Result: kv.CompareNotEqual,
-		}, c.GetTarget() == pb.Compare_VALUE
+		}
+		return exists, c.GetTarget() == pb.Compare_VALUE
 	}
 
 	// The store numbers targets and results like etcd.
@@ -203,8 +204,15 @@ func toTxn(r *kv.Result, h *pb.ResponseHeader) *pb.TxnResponse {
 
 // wrote reports whether an operation, or one that is nested in it, changed the store.
 func wrote(r kv.OpResult) bool {
-	return r.Put != nil || (r.Delete != nil && r.Delete.Deleted > 0) ||
-		(r.Txn != nil && slices.ContainsFunc(r.Txn.Responses, wrote))
+	switch {
+	case r.Put != nil:
+		return true
+	case r.Delete != nil:
+		return r.Delete.Deleted > 0
+	case r.Txn != nil:
+		return slices.ContainsFunc(r.Txn.Responses, wrote)
+	}
+	return false
 }
 
 // txnConverter converts the results of a transaction's operations, in order. As in etcd, the header of an operation has

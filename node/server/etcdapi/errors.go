@@ -58,32 +58,14 @@ var translations = []struct{ internal, etcd error }{
 	{outcome.ErrUnknown, rpctypes.ErrGRPCTimeout},
 	{outcome.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
 	{admission.ErrFull, rpctypes.ErrGRPCRequestTooManyRequests},
-	{
-		admission.ErrResponseDropped,
-		status.Error(
-			codes.Unavailable, "raftsman: the request was executed, but its response was dropped for lack of memory: "+
-				"send fewer requests at once, and read their responses"),
-	},
-	{
-		admission.ErrSlowClient,
-		status.Error(codes.Unavailable, "raftsman: stream closed because the client does not read it"),
-	},
+	{admission.ErrResponseDropped, unavailable("the request was executed, but its response was dropped " +
+		"for lack of memory: send fewer requests at once, and read their responses")},
+	{admission.ErrSlowClient, unavailable("stream closed because the client does not read it")},
 	{outcome.ErrStopped, rpctypes.ErrGRPCStopped},
-	{
-		outcome.ErrNotOpen,
-		status.Error(codes.Unavailable,
-			"raftsman: not serving clients: this member is not a voter of a bootstrapped cluster"),
-	},
-	{
-		outcome.ErrDiverged,
-		status.Error(codes.Unavailable,
-			"raftsman: this member's state differs from the majority's: use another member"),
-	},
-	{
-		outcome.ErrNotCaughtUp,
-		status.Error(codes.Unavailable,
-			"raftsman: this member is still catching up after its start: retry later or use another member"),
-	},
+	{outcome.ErrNotOpen, unavailable("not serving clients: this member is not a voter of a bootstrapped cluster")},
+	{outcome.ErrDiverged, unavailable("this member's state differs from the majority's: use another member")},
+	{outcome.ErrNotCaughtUp, unavailable("this member is still catching up after its start: " +
+		"retry later or use another member")},
 	{outcome.ErrNotLeader, rpctypes.ErrGRPCNotLeader},
 	{outcome.ErrLearner, rpctypes.ErrGRPCNotSupportedForLearner},
 	{outcome.ErrMemberNotFound, rpctypes.ErrGRPCMemberNotFound},
@@ -99,6 +81,8 @@ var translations = []struct{ internal, etcd error }{
 	{context.Canceled, rpctypes.ErrGRPCCanceled},
 	{context.DeadlineExceeded, rpctypes.ErrGRPCDeadlineExceeded},
 }
+
+func unavailable(message string) error { return status.Error(codes.Unavailable, "raftsman: "+message) }
 
 // toStatus converts an error to a gRPC status. A gRPC status and nil are returned unchanged.
 func toStatus(err error) error {
@@ -118,9 +102,10 @@ func toStatus(err error) error {
 	switch {
 	case errors.As(err, new(*outcome.ManagedError)):
 		code = codes.FailedPrecondition
-	case errors.As(err, new(*kv.RemovalError)), errors.As(err, new(*outcome.JoinError)):
-		// etcd's code for unusable peer URLs
+	case errors.As(err, new(*kv.RemovalError)):
 		code = codes.InvalidArgument
+	case errors.As(err, new(*outcome.JoinError)):
+		code = codes.InvalidArgument // etcd's code for unusable peer URLs
 	}
 
 	return status.Error(code, "raftsman: "+err.Error())

@@ -45,7 +45,8 @@ func serveOrForward[R any](
 	local func() (R, error),
 	remote func(context.Context, *grpc.ClientConn) (R, error),
 ) (R, error) {
-	for timeout := time.After(leaderRetryTimeout); ; {
+	timeout := time.After(leaderRetryTimeout)
+	for {
 		r, err := local()
 		if !errors.Is(err, outcome.ErrNotLeader) || FromMember(ctx) {
 			return r, toStatus(err)
@@ -58,7 +59,8 @@ func serveOrForward[R any](
 
 		err = toStatus(err)
 		notServed := errors.Is(err, rpctypes.ErrGRPCNotLeader) || errors.Is(err, rpctypes.ErrGRPCNoLeader)
-		if !notServed && !(mayRepeat && status.Code(err) == codes.Unavailable) {
+		mayRetry := notServed || (mayRepeat && status.Code(err) == codes.Unavailable)
+		if !mayRetry {
 			return r, err
 		}
 
@@ -82,6 +84,7 @@ func forward[R any](
 	forwardCtx, cancel := context.WithCancel(withForwardedCaller(ctx))
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, cancel)()
+
 	r, err := remote(forwardCtx, conn)
 	// Canceled above, or because get has closed the connection: both mean that the leader has changed.
 	if status.Code(err) == codes.Canceled && ctx.Err() == nil {
@@ -135,13 +138,14 @@ func (l *leaderConn) get() (*grpc.ClientConn, context.Context, error) {
 	}
 
 	conn, err := dialMember(l.member, leader)
-	if err == nil {
-		replaced = l.conn
-		l.conn = conn
-		l.leaderCtx = leaderCtx
+	if err != nil {
+		return nil, leaderCtx, err
 	}
 
-	return conn, leaderCtx, err
+	replaced = l.conn
+	l.conn = conn
+	l.leaderCtx = leaderCtx
+	return conn, leaderCtx, nil
 }
 
 // close closes the connection permanently. It may be called twice.
@@ -169,12 +173,14 @@ const (
 // dialMember creates a connection to another member's server for forwarded requests.
 func dialMember(self Member, id raft.MemberID) (*grpc.ClientConn, error) {
 	backoffConfig := backoff.DefaultConfig
-	backoffConfig.BaseDelay, backoffConfig.MaxDelay = minRetryDelay, maxRetryDelay
+	backoffConfig.BaseDelay = minRetryDelay
+	backoffConfig.MaxDelay = maxRetryDelay
+	dial := func(ctx context.Context, _ string) (net.Conn, error) { return self.DialMember(ctx, id) }
+
 	return grpc.NewClient("passthrough:///"+id.String(),
-		// TLS belongs to the connection that DialMember returns
+		// TLS belongs to the connection that DialMember returns.
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(
-			func(ctx context.Context, _ string) (net.Conn, error) { return self.DialMember(ctx, id) }),
+		grpc.WithContextDialer(dial),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoffConfig, MinConnectTimeout: connectTimeout}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), // no limit, as in etcd's client

@@ -320,7 +320,7 @@ func TestLargeResponseOfLeader(t *testing.T) {
 	l := &leaderConn{member: f}
 	defer l.close()
 
-	r, err := (&leaseServer{b: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}).LeaseTimeToLive(
+	r, err := (&leaseServer{services: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}).LeaseTimeToLive(
 		t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
 	if err != nil || len(r.GetKeys()) != 1 {
 		t.Errorf("%d keys, %v", len(r.GetKeys()), err)
@@ -350,7 +350,8 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	f := newFakeFollower(address)
 	l := &leaderConn{member: f}
 	defer l.close()
-	s, toLeader := &leaseServer{b: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}, &leaderStream{}
+	s := &leaseServer{services: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}
+	toLeader := &leaderStream{}
 	defer toLeader.close()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

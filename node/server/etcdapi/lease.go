@@ -22,9 +22,9 @@ const maxTTL = 9_000_000_000
 
 type leaseServer struct {
 	pb.UnimplementedLeaseServer
-	b      Services
-	leader *leaderConn
-	ids    leaseIDs
+	services Services
+	leader   *leaderConn
+	ids      leaseIDs
 }
 
 // leaseIDs generates the IDs of leases for which the client chooses none. The IDs ascend, so that leases that are
@@ -34,7 +34,9 @@ type leaseServer struct {
 type leaseIDs struct{ last atomic.Int64 }
 
 func (i *leaseIDs) begin(member uint64, now time.Time) {
-	i.last.Store(int64(member&(1<<15-1)<<48 | uint64(now.UnixMilli())<<8&(1<<48-1)))
+	memberBits := member & (1<<15 - 1)
+	timeBits := uint64(now.UnixMilli()) & (1<<40 - 1)
+	i.last.Store(int64(memberBits<<48 | timeBits<<8))
 }
 
 func (i *leaseIDs) next() int64 {
@@ -47,24 +49,25 @@ func (i *leaseIDs) next() int64 {
 
 // LeaseGrant creates a lease. If the ID is 0, this member chooses one.
 func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
-	if err := s.b.Serving(); err != nil {
+	if err := s.services.Serving(); err != nil {
 		return nil, err
 	}
 	if r.GetTTL() > maxTTL {
 		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
 	}
-	l := kv.Lease{ID: r.GetID(), TTL: max(r.GetTTL(), s.b.MinTTL())}
+	l := kv.Lease{ID: r.GetID(), TTL: max(r.GetTTL(), s.services.MinTTL())}
 	res, err := s.grant(ctx, &l)
-	return &pb.LeaseGrantResponse{Header: header(s.b, res.Revision), ID: l.ID, TTL: l.TTL}, err
+	return &pb.LeaseGrantResponse{Header: header(s.services, res.Revision), ID: l.ID, TTL: l.TTL}, err
 }
 
 // grant tries further IDs while the one that it has chosen is already used, by a client or another member.
 func (s *leaseServer) grant(ctx context.Context, l *kv.Lease) (kv.Result, error) {
-	for choose := l.ID == 0; ; {
+	choose := l.ID == 0
+	for {
 		if choose {
 			l.ID = s.ids.next()
 		}
-		res, err := s.b.propose(ctx, kv.Command{Grant: l}, nil)
+		res, err := s.services.propose(ctx, kv.Command{Grant: l}, nil)
 		if !choose || !errors.Is(err, kv.ErrLeaseExists) {
 			return res, err
 		}
@@ -73,20 +76,20 @@ func (s *leaseServer) grant(ctx context.Context, l *kv.Lease) (kv.Result, error)
 
 // LeaseRevoke deletes a lease and its keys.
 func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	if err := s.b.Serving(); err != nil {
+	if err := s.services.Serving(); err != nil {
 		return nil, err
 	}
-	res, err := s.b.propose(ctx, kv.Command{Revoke: &kv.Revocation{Leases: []int64{r.GetID()}}}, nil)
-	return &pb.LeaseRevokeResponse{Header: header(s.b, res.Revision)}, err
+	res, err := s.services.propose(ctx, kv.Command{Revoke: &kv.Revocation{Leases: []int64{r.GetID()}}}, nil)
+	return &pb.LeaseRevokeResponse{Header: header(s.services, res.Revision)}, err
 }
 
 // LeaseLeases lists the leases in this member's state.
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	if err := s.b.awaitReadable(ctx, true); err != nil {
+	if err := s.services.awaitReadable(ctx, true); err != nil {
 		return nil, err
 	}
 
-	v := s.b.View()
+	v := s.services.View()
 	defer v.Close()
 
 	var ids []int64
@@ -94,25 +97,30 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		ids = append(ids, l.ID)
 		return true
 	})
-	if err == nil {
-		err = s.authorize(ctx, auth.Read, ids...)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.authorize(ctx, auth.Read, ids...); err != nil {
+		return nil, err
 	}
 
-	s.b.SortByExpiry(ids)
-	out := &pb.LeaseLeasesResponse{Header: header(s.b, v.Revision())}
+	s.services.SortByExpiry(ids)
+	out := &pb.LeaseLeasesResponse{Header: header(s.services, v.Revision())}
 	for _, id := range ids {
 		out.Leases = append(out.Leases, &pb.LeaseStatus{ID: id})
 	}
-	return out, err
+	return out, nil
 }
 
 // authorize checks the caller's access to all keys that are attached to the leases.
 func (s *leaseServer) authorize(ctx context.Context, access auth.Access, ids ...int64) error {
-	return s.b.authorize(ctx, func(r auth.Rights) (err error) {
-		for i := 0; i < len(ids) && err == nil; i++ {
-			err = s.b.AuthorizeLease(r, access, ids[i])
+	return s.services.authorize(ctx, func(r auth.Rights) error {
+		for _, id := range ids {
+			if err := s.services.AuthorizeLease(r, access, id); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
 }
 
@@ -121,20 +129,21 @@ func (s *leaseServer) LeaseTimeToLive(
 	ctx context.Context,
 	r *pb.LeaseTimeToLiveRequest,
 ) (*pb.LeaseTimeToLiveResponse, error) {
-	if err := s.b.awaitReadable(ctx, true); err != nil {
+	if err := s.services.awaitReadable(ctx, true); err != nil {
 		return nil, err
 	}
+
 	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, r) }
-	return serveOrForward(ctx, s.leader, repeatable, local,
-		remoteCall(r, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive))
+	remote := remoteCall(r, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
+	return serveOrForward(ctx, s.leader, repeatable, local, remote)
 }
 
 func (s *leaseServer) timeToLive(
 	ctx context.Context,
 	r *pb.LeaseTimeToLiveRequest,
 ) (*pb.LeaseTimeToLiveResponse, error) {
-	granted, remaining, err := s.b.TimeLeft(ctx, r.GetID())
-	out := &pb.LeaseTimeToLiveResponse{Header: header(s.b, s.b.Header().Revision), ID: r.GetID()}
+	granted, remaining, err := s.services.TimeLeft(ctx, r.GetID())
+	out := &pb.LeaseTimeToLiveResponse{Header: header(s.services, s.services.Header().Revision), ID: r.GetID()}
 	if errors.Is(err, kv.ErrLeaseNotFound) {
 		out.TTL = -1
 		return out, nil
@@ -143,33 +152,35 @@ func (s *leaseServer) timeToLive(
 		return nil, err
 	}
 
-	out.TTL, out.GrantedTTL = remaining, granted
+	out.TTL = remaining
+	out.GrantedTTL = granted
 	if r.GetKeys() {
-		v := s.b.View()
+		v := s.services.View()
 		defer v.Close()
 		err = v.LeaseKeys(r.GetID(), func(key []byte) bool {
 			out.Keys = append(out.Keys, append([]byte(nil), key...))
 			return true
 		})
-	}
-
-	if err != nil {
-		return nil, err
+		if err != nil {
+			return nil, err
+		}
 	}
 
 	// The keys that were read are checked, because the lease may have other keys by now.
-	return out, check(ctx, s.b.AuthState(), func(r auth.Rights) (err error) {
-		for i := 0; i < len(out.Keys) && err == nil; i++ {
-			err = r.Check(auth.Read, auth.RangeOf(out.Keys[i], nil))
+	return out, check(ctx, s.services.AuthState(), func(r auth.Rights) error {
+		for _, key := range out.Keys {
+			if err := r.Check(auth.Read, auth.RangeOf(key, nil)); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
 }
 
 // LeaseKeepAlive renews leases one after the other. The header is created before the renewal: a lease that is gone at
 // some revision never appears as renewed at a later one.
 func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	if err := s.b.Serving(); err != nil {
+	if err := s.services.Serving(); err != nil {
 		return err
 	}
 
@@ -177,30 +188,18 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	toLeader := &leaderStream{}
 	defer toLeader.close()
 
-	requests, failed := make(chan *pb.LeaseKeepAliveRequest), make(chan error, 1)
-	go func() {
-		for {
-			r, err := stream.Recv()
-			if err != nil {
-				failed <- err
-				return
-			}
-			select {
-			case requests <- r:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
+	requests := make(chan *pb.LeaseKeepAliveRequest)
+	failed := make(chan error, 1)
+	go receiveKeepAlives(stream, requests, failed)
 
 	for {
 		select {
 		case r := <-requests:
 			out, err := s.keepAlive(ctx, toLeader, r)
-			if err == nil {
-				err = stream.Send(out)
-			}
 			if err != nil {
+				return err
+			}
+			if err := stream.Send(out); err != nil {
 				return err
 			}
 		case err := <-failed:
@@ -210,8 +209,30 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 			return err
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-s.b.Stopping():
+		case <-s.services.Stopping():
 			return outcome.ErrStopped
+		}
+	}
+}
+
+// receiveKeepAlives passes on the requests of a stream, and then the error with which it ends. Recv cannot be part of a
+// select, and the handler must also react when the member stops.
+func receiveKeepAlives(
+	stream pb.Lease_LeaseKeepAliveServer,
+	requests chan<- *pb.LeaseKeepAliveRequest,
+	failed chan<- error,
+) {
+	for {
+		r, err := stream.Recv()
+		if err != nil {
+			failed <- err
+			return
+		}
+
+		select {
+		case requests <- r:
+		case <-stream.Context().Done():
+			return
 		}
 	}
 }
@@ -221,12 +242,12 @@ func (s *leaseServer) keepAlive(
 	toLeader *leaderStream,
 	r *pb.LeaseKeepAliveRequest,
 ) (*pb.LeaseKeepAliveResponse, error) {
-	out := &pb.LeaseKeepAliveResponse{Header: header(s.b, s.b.Header().Revision), ID: r.GetID()}
+	out := &pb.LeaseKeepAliveResponse{Header: header(s.services, s.services.Header().Revision), ID: r.GetID()}
 	local := func() (int64, error) {
 		if err := s.authorize(ctx, auth.Write, r.GetID()); err != nil {
 			return 0, err
 		}
-		ttl, err := s.b.Renew(ctx, r.GetID())
+		ttl, err := s.services.Renew(ctx, r.GetID())
 		if errors.Is(err, kv.ErrLeaseNotFound) {
 			return 0, nil
 		}

@@ -52,7 +52,7 @@ func TestChosenLeaseIDs(t *testing.T) {
 	}
 
 	g := &fakeLeases{taken: map[int64]bool{}}
-	s := &leaseServer{b: Services{Member: g, Leases: g, KV: g, Auth: authDisabled()}}
+	s := &leaseServer{services: Services{Member: g, Leases: g, KV: g, Auth: authDisabled()}}
 	s.ids.begin(7, now)
 	first := s.ids.last.Load() + 1
 	g.taken[first], g.taken[first+1] = true, true

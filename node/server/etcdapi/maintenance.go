@@ -14,15 +14,15 @@ import (
 
 type maintenanceServer struct {
 	pb.UnimplementedMaintenanceServer
-	b      Services
-	memory *grpclimit.Limiter
+	services Services
+	memory   *grpclimit.Limiter
 }
 
 // Status reports the state of this member.
 func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
-	h, st := s.b.Header(), s.b.Status()
+	h, st := s.services.Header(), s.services.Status()
 	out := &pb.StatusResponse{
-		Header:           header(s.b, h.Revision),
+		Header:           header(s.services, h.Revision),
 		Version:          Version,
 		StorageVersion:   StorageVersion,
 		DbSize:           st.DBSize,
@@ -35,10 +35,10 @@ func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 		IsLearner:        st.Learner,
 		DowngradeInfo:    &pb.DowngradeInfo{},
 	}
+
 	if st.NoSpace {
 		out.Errors = append(out.Errors, "alarm:NOSPACE")
 	}
-
 	if st.Leader == 0 {
 		out.Errors = append(out.Errors, "etcdserver: no leader")
 	}
@@ -47,17 +47,17 @@ func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 
 // MoveLeader transfers leadership to another voter. Only the leader can serve it.
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
-	if err := s.b.MoveLeader(ctx, raft.MemberID(r.GetTargetID())); err != nil {
+	if err := s.services.MoveLeader(ctx, raft.MemberID(r.GetTargetID())); err != nil {
 		return nil, err
 	}
-	return &pb.MoveLeaderResponse{Header: header(s.b, s.b.Header().Revision)}, nil
+	return &pb.MoveLeaderResponse{Header: header(s.services, s.services.Header().Revision)}, nil
 }
 
 // HashKV returns a checksum of all readable versions up to a revision. It is equal on members with equal state. As in
 // etcd, a negative revision has no versions.
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	at := kv.Revision(r.GetRevision())
-	h, err := s.b.HashKeys(max(at, 0))
+	h, err := s.services.HashKeys(max(at, 0))
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	}
 
 	return &pb.HashKVResponse{
-		Header:          header(s.b, h.Revision),
+		Header:          header(s.services, h.Revision),
 		Hash:            h.Sum,
 		CompactRevision: int64(h.Compacted),
 		HashRevision:    int64(h.At),
@@ -76,11 +76,11 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 // Hash returns the checksum of HashKV at the newest revision. etcd's is of its whole database file, which has no
 // counterpart here.
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
-	h, err := s.b.HashKeys(0)
+	h, err := s.services.HashKeys(0)
 	if err != nil {
 		return nil, err
 	}
-	return &pb.HashResponse{Header: header(s.b, h.Revision), Hash: h.Sum}, nil
+	return &pb.HashResponse{Header: header(s.services, h.Revision), Hash: h.Sum}, nil
 }
 
 // Defragment does nothing: the store reclaims space automatically.
@@ -91,14 +91,15 @@ func (s *maintenanceServer) Defragment(context.Context, *pb.DefragmentRequest) (
 // Alarm lists the active alarms. They follow measurements, so a client can neither activate nor disarm them. A request
 // to disarm gets the same response as from etcd when no such alarm is active.
 func (s *maintenanceServer) Alarm(_ context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
-	out := &pb.AlarmResponse{Header: header(s.b, s.b.Header().Revision)}
+	out := &pb.AlarmResponse{Header: header(s.services, s.services.Header().Revision)}
 	action, alarm := r.GetAction(), r.GetAlarm()
 	if action == pb.AlarmRequest_ACTIVATE && alarm != pb.AlarmType_NONE {
 		return nil, status.Error(codes.Unimplemented,
 			"raftsman: alarms follow measurements and cannot be activated by clients")
 	}
-	if action == pb.AlarmRequest_GET && (alarm == pb.AlarmType_NONE || alarm == pb.AlarmType_NOSPACE) &&
-		s.b.Status().NoSpace {
+
+	includesNoSpace := alarm == pb.AlarmType_NONE || alarm == pb.AlarmType_NOSPACE
+	if action == pb.AlarmRequest_GET && includesNoSpace && s.services.Status().NoSpace {
 		out.Alarms = []*pb.AlarmMember{{MemberID: out.Header.MemberId, Alarm: pb.AlarmType_NOSPACE}}
 	}
 	return out, nil

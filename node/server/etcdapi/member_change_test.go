@@ -80,7 +80,7 @@ func TestMemberChangeAcrossALeaderChange(t *testing.T) {
 	}
 	for name, test := range tests {
 		request := func(c interruptedCluster) ([]*pb.Member, error) {
-			return test.request(&clusterServer{b: Services{Member: newFakeFollower(""), Cluster: c}})
+			return test.request(&clusterServer{services: Services{Member: newFakeFollower(""), Cluster: c}})
 		}
 
 		members, err := request(interruptedCluster{before: test.without, after: test.with})

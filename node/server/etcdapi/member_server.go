@@ -14,9 +14,12 @@ import (
 
 // forwardedMethods are the methods that call serveOrForward.
 var forwardedMethods = []string{
-	pb.Lease_LeaseKeepAlive_FullMethodName, pb.Lease_LeaseTimeToLive_FullMethodName,
-	pb.Cluster_MemberAdd_FullMethodName, pb.Cluster_MemberPromote_FullMethodName,
-	pb.Cluster_MemberUpdate_FullMethodName, pb.Cluster_MemberRemove_FullMethodName,
+	pb.Lease_LeaseKeepAlive_FullMethodName,
+	pb.Lease_LeaseTimeToLive_FullMethodName,
+	pb.Cluster_MemberAdd_FullMethodName,
+	pb.Cluster_MemberPromote_FullMethodName,
+	pb.Cluster_MemberUpdate_FullMethodName,
+	pb.Cluster_MemberRemove_FullMethodName,
 }
 
 // NewMemberServer returns the server for requests that other members forward. It must serve only connections of
@@ -56,6 +59,7 @@ type Servers struct {
 // RegisterService implements grpc.ServiceRegistrar.
 func (s Servers) RegisterService(service *grpc.ServiceDesc, implementation any) {
 	s.Clients.RegisterService(service, implementation)
+
 	forwarded := func(method string) bool {
 		return slices.Contains(forwardedMethods, "/"+service.ServiceName+"/"+method)
 	}

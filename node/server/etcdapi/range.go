@@ -19,71 +19,88 @@ const streamChunk = 256 << 10
 
 // RangeStream returns a range in chunks, all from the same snapshot: a compaction cannot interrupt it.
 func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) error {
-	q, err := fromRange(r)
-	switch {
-	case err != nil:
-		return err
-	case q.Order != kv.SortNone || q.Target != kv.SortByKey: // not in key order; the messages are etcd's
-		return status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
-	case q.MinMod != 0 || q.MaxMod != 0 || q.MinCreate != 0 || q.MaxCreate != 0:
-		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
-	}
-
-	if err := s.b.awaitReadable(out.Context(), r.GetSerializable()); err != nil {
+	q, err := fromStreamedRange(r)
+	if err != nil {
 		return err
 	}
 
+	ctx := out.Context()
+	if err := s.services.awaitReadable(ctx, r.GetSerializable()); err != nil {
+		return err
+	}
 	permits := func(r auth.Rights) error {
-		return s.b.Authorize(r, kv.Command{Txn: kv.Txn{Success: []kv.Op{{Range: q}}}})
+		return s.services.Authorize(r, kv.Command{Txn: kv.Txn{Success: []kv.Op{{Range: q}}}})
 	}
-	if err := s.b.authorize(out.Context(), permits); err != nil {
+	if err := s.services.authorize(ctx, permits); err != nil {
 		return err
 	}
 
-	account, reserved := s.memory.Account(out.Context()), int64(0)
-	defer func() { account.Release(reserved) }()
-
+	account := s.memory.Account(ctx)
 	timeout := admission.WaitTimeout
-	room := func(bytes int) error { // releases the previous chunk's memory before it waits for more
+	var reserved int64
+	defer func() { account.Release(reserved) }()
+	reserve := func(bytes int) error { // releases the previous chunk's memory before it waits for more
 		account.Release(reserved)
 		reserved = 0
-		err := account.Await(out.Context(), int64(bytes), timeout)
-		if err == nil {
-			reserved = int64(bytes)
-		}
-		return err
-	}
-
-	v := s.b.View()
-	defer v.Close()
-
-	return v.Stream(q, min(s.limits.RequestBytes, streamChunk), room, func(c kv.Chunk) error {
-		// The view may be newer than the first check.
-		if err := check(out.Context(), s.b.AuthState(), permits); err != nil {
+		if err := account.Await(ctx, int64(bytes), timeout); err != nil {
 			return err
 		}
+		reserved = int64(bytes)
+		return nil
+	}
 
+	v := s.services.View()
+	defer v.Close()
+	return v.Stream(q, min(s.limits.RequestBytes, streamChunk), reserve, func(c kv.Chunk) error {
+		// The view may be newer than the first check.
+		if err := check(ctx, s.services.AuthState(), permits); err != nil {
+			return err
+		}
 		timeout = grpclimit.StreamReadTimeout // the client has read a part of the response
+
 		part := &pb.RangeResponse{Kvs: toKeyValues(c.KVs)}
 		if c.Last {
-			part.Header = header(s.b, v.Revision())
+			part.Header = header(s.services, v.Revision())
 			part.Count = c.Count
 			part.More = c.More
 		}
-
 		return out.Send(&pb.RangeStreamResponse{RangeResponse: part})
 	})
+}
+
+// fromStreamedRange is fromRange, but rejects what a stream cannot do. The messages are etcd's.
+func fromStreamedRange(r *pb.RangeRequest) (*kv.RangeRequest, error) {
+	q, err := fromRange(r)
+	if err != nil {
+		return nil, err
+	}
+
+	if q.Order != kv.SortNone || q.Target != kv.SortByKey {
+		return nil, status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
+	}
+	if q.MinMod != 0 || q.MaxMod != 0 || q.MinCreate != 0 || q.MaxCreate != 0 {
+		return nil, status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
+	}
+	return q, nil
 }
 
 // Compact removes the history before a revision. If physical, it waits until this member has deleted the compacted
 // versions.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	if err := s.b.Serving(); err != nil {
+	if err := s.services.Serving(); err != nil {
 		return nil, err
 	}
-	res, err := s.b.propose(ctx, kv.Command{Compact: &kv.Compaction{Revision: kv.Revision(r.GetRevision())}}, nil)
-	if err == nil && r.GetPhysical() {
-		err = s.b.AwaitPurged(ctx)
+
+	compaction := &kv.Compaction{Revision: kv.Revision(r.GetRevision())}
+	res, err := s.services.propose(ctx, kv.Command{Compact: compaction}, nil)
+	if err != nil {
+		return nil, err
 	}
-	return &pb.CompactionResponse{Header: header(s.b, res.Revision)}, err
+
+	if r.GetPhysical() {
+		if err := s.services.AwaitPurged(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return &pb.CompactionResponse{Header: header(s.services, res.Revision)}, nil
 }

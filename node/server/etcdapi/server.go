@@ -46,32 +46,33 @@ const frameOverhead = 512 << 10
 // MaxMessageBytes is the maximum message size to configure in gRPC.
 func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 
-// Register adds the services to a gRPC server, which must have the options of c. Services that this version does not
-// implement return Unimplemented. The returned function closes the connection to the leader; call it when the server
-// has stopped.
-func Register(s grpc.ServiceRegistrar, b Services, l Limits, c *grpclimit.Limiter) (closeLeader func()) {
-	leader := &leaderConn{member: b}
-	pb.RegisterKVServer(s, &kvServer{b: b, limits: l, memory: c})
-	pb.RegisterClusterServer(s, &clusterServer{b: b, leader: leader})
-	pb.RegisterMaintenanceServer(s, &maintenanceServer{b: b, memory: c})
-	pb.RegisterWatchServer(s, &watchServer{b: b, limits: l, memory: c})
-	leases := &leaseServer{b: b, leader: leader}
-	leases.ids.begin(b.Header().MemberID, time.Now())
+// Register adds the services to a gRPC server, which must have the options of the limiter. Services that this version
+// does not implement return Unimplemented. The returned function closes the connection to the leader; call it when the
+// server has stopped.
+func Register(s grpc.ServiceRegistrar, services Services, limits Limits, memory *grpclimit.Limiter) func() {
+	leader := &leaderConn{member: services}
+	leases := &leaseServer{services: services, leader: leader}
+	leases.ids.begin(services.Header().MemberID, time.Now())
+
+	pb.RegisterKVServer(s, &kvServer{services: services, limits: limits, memory: memory})
+	pb.RegisterClusterServer(s, &clusterServer{services: services, leader: leader})
+	pb.RegisterMaintenanceServer(s, &maintenanceServer{services: services, memory: memory})
+	pb.RegisterWatchServer(s, &watchServer{services: services, limits: limits, memory: memory})
 	pb.RegisterLeaseServer(s, leases)
-	pb.RegisterAuthServer(s, &authServer{b: b})
+	pb.RegisterAuthServer(s, &authServer{services: services})
 	return leader.close
 }
 
 type kvServer struct {
 	pb.UnimplementedKVServer
-	b      Services
-	limits Limits
-	memory *grpclimit.Limiter
+	services Services
+	limits   Limits
+	memory   *grpclimit.Limiter
 }
 
 // header returns this member's response header with the given revision.
-func header(b Services, revision kv.Revision) *pb.ResponseHeader {
-	h := b.Header()
+func header(services Services, revision kv.Revision) *pb.ResponseHeader {
+	h := services.Header()
 	return &pb.ResponseHeader{ClusterId: h.ClusterID, MemberId: h.MemberID, RaftTerm: h.Term, Revision: int64(revision)}
 }
 
@@ -85,7 +86,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 	if err != nil {
 		return nil, err
 	}
-	return toRange(res.Responses[0].Range, header(s.b, res.Revision)), nil
+	return toRange(res.Responses[0].Range, header(s.services, res.Revision)), nil
 }
 
 // Put writes one key.
@@ -98,7 +99,7 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 	if err != nil {
 		return nil, err
 	}
-	return toPut(res.Responses[0].Put, header(s.b, res.Revision)), nil
+	return toPut(res.Responses[0].Put, header(s.services, res.Revision)), nil
 }
 
 // DeleteRange deletes a key or a range.
@@ -111,7 +112,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	return toDelete(res.Responses[0].Delete, header(s.b, res.Revision)), nil
+	return toDelete(res.Responses[0].Delete, header(s.services, res.Revision)), nil
 }
 
 // Txn executes a transaction. A transaction that cannot write does not go through the log.
@@ -134,7 +135,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 		return nil, err
 	}
 
-	return toTxn(&res, header(s.b, res.Revision)), nil
+	return toTxn(&res, header(s.services, res.Revision)), nil
 }
 
 // serializable reports whether all reads of a read-only transaction are serializable.
@@ -144,10 +145,10 @@ func serializable(r *pb.TxnRequest) bool {
 }
 
 func (s *kvServer) read(ctx context.Context, t kv.Txn, serializable bool) (kv.Result, error) {
-	if err := s.b.awaitReadable(ctx, serializable); err != nil {
+	if err := s.services.awaitReadable(ctx, serializable); err != nil {
 		return kv.Result{}, err
 	}
-	return withReservedMemory(ctx, t, s.b.read)
+	return withReservedMemory(ctx, t, s.services.read)
 }
 
 // execution reads or proposes a command. It calls reserve with the bytes that it adds to the response.
@@ -163,13 +164,13 @@ func withReservedMemory(ctx context.Context, t kv.Txn, execute execution) (res k
 }
 
 func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Result, error) {
-	if err := s.b.Serving(); err != nil {
+	if err := s.services.Serving(); err != nil {
 		return kv.Result{}, err
 	}
 	if etcdLogBytes(r) > s.limits.RequestBytes {
 		return kv.Result{}, rpctypes.ErrGRPCRequestTooLarge
 	}
-	return withReservedMemory(ctx, t, s.b.propose)
+	return withReservedMemory(ctx, t, s.services.propose)
 }
 
 // etcdLogBytes returns the size in bytes that etcd compares with its limit: the request as it would be encoded in

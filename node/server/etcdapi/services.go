@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 
@@ -64,14 +65,15 @@ type Services struct {
 
 // awaitReadable returns once this member's state may be read: at once for serializable reads, which learners serve,
 // too, otherwise after a barrier.
-func (b Services) awaitReadable(ctx context.Context, serializable bool) error {
-	if err := b.Serving(); err != nil && (!serializable || err != outcome.ErrLearner) {
-		return err
-	}
-	if serializable {
+func (s Services) awaitReadable(ctx context.Context, serializable bool) error {
+	err := s.Serving()
+	if serializable && errors.Is(err, outcome.ErrLearner) {
 		return nil
 	}
-	return b.Barrier(ctx)
+	if err != nil || serializable {
+		return err
+	}
+	return s.Barrier(ctx)
 }
 
 // Member is the member that answers.

@@ -21,17 +21,18 @@ const maxSortBytes = 64 << 20
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
 	ctx := out.Context()
 	// Half of the reservation is for sorting. The other half is for the copies of the value that is being written.
-	account, reserved := s.memory.Account(ctx), min(2*maxSortBytes, s.memory.MaxAccountBytes()/2)
+	account := s.memory.Account(ctx)
+	reserved := min(2*maxSortBytes, s.memory.MaxAccountBytes()/2)
 	if err := account.Await(ctx, reserved, admission.WaitTimeout); err != nil {
 		return err
 	}
 	defer account.Release(reserved)
 
-	if err := s.b.awaitReadable(ctx, false); err != nil {
+	if err := s.services.awaitReadable(ctx, false); err != nil {
 		return err
 	}
 
-	v := s.b.View()
+	v := s.services.View()
 	defer v.Close()
 
 	export, err := etcdfile.NewExport(v, int(reserved/2), throttle(ctx))
@@ -40,13 +41,13 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	}
 
 	out.SetTrailer(metadata.Pairs(etcdfile.MetadataKeysSum, export.KeysSum().String()))
-	stream := &snapshotStream{out: out, header: header(s.b, v.Revision()), remaining: export.Bytes()}
+	stream := &snapshotStream{out: out, header: header(s.services, v.Revision()), remaining: export.Bytes()}
 	buffered := bufio.NewWriterSize(stream, streamChunk)
 	sum, err := export.Write(buffered)
-	if err == nil {
-		err = buffered.Flush()
-	}
 	if err != nil {
+		return err
+	}
+	if err := buffered.Flush(); err != nil {
 		return err
 	}
 

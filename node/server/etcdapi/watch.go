@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -21,9 +22,9 @@ import (
 
 type watchServer struct {
 	pb.UnimplementedWatchServer
-	b      Services
-	limits Limits
-	memory *grpclimit.Limiter
+	services Services
+	limits   Limits
+	memory   *grpclimit.Limiter
 }
 
 // Memory that is charged for a watcher.
@@ -35,7 +36,7 @@ const (
 // watchers are the watchers of one client stream. They are used by one goroutine.
 type watchers struct {
 	*watch.Stream
-	b         *Services
+	services  *Services
 	authorize func(keys auth.Range) error // for all watchers of the stream
 	account   *admission.Account
 	headroom  int64 // bytes of the account that a new watcher must leave free, for the responses of the stream
@@ -44,17 +45,22 @@ type watchers struct {
 // Watch serves one stream with any number of watchers. One goroutine reads the client's requests, another one sends the
 // responses.
 func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
-	if err := s.b.awaitReadable(stream.Context(), true); err != nil {
+	if err := s.services.awaitReadable(stream.Context(), true); err != nil {
 		return err
 	}
 
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
-
-	w := s.b.Watch.Stream()
+	w := s.services.Watch.Stream()
 	defer w.Close()
 
-	all := watchers{w, &s.b, s.authorizer(callerOf(ctx)), s.memory.Account(ctx), s.memory.MaxAccountBytes() / 8}
+	all := watchers{
+		Stream:    w,
+		services:  &s.services,
+		authorize: s.authorizer(callerOf(ctx)),
+		account:   s.memory.Account(ctx),
+		headroom:  s.memory.MaxAccountBytes() / 8,
+	}
 	go func() {
 		if err := s.receive(ctx, all, stream); err != nil {
 			cancel(err)
@@ -67,12 +73,12 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 			err = s.send(stream, w, &r)
 		}
 		if ctx.Err() != nil {
-			err = context.Cause(ctx)
+			err = context.Cause(ctx) // the reason why receive has ended the stream
 		}
+
 		if errors.Is(err, context.Canceled) {
 			return rpctypes.ErrGRPCWatchCanceled
 		}
-
 		if err != nil {
 			return err
 		}
@@ -82,7 +88,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 // authorizer returns the watch.Request.Authorize of a caller.
 func (s *watchServer) authorizer(caller auth.Caller) func(keys auth.Range) error {
 	return func(keys auth.Range) error {
-		rights, err := s.b.AuthState().RightsOf(caller)
+		rights, err := s.services.AuthState().RightsOf(caller)
 		if err != nil {
 			return err
 		}
@@ -95,11 +101,14 @@ func (s *watchServer) authorizer(caller auth.Caller) func(keys auth.Range) error
 func (s *watchServer) receive(ctx context.Context, w watchers, stream pb.Watch_WatchServer) error {
 	for {
 		r, err := stream.Recv()
-		switch {
-		case errors.Is(err, io.EOF):
+		if errors.Is(err, io.EOF) {
 			return nil
-		case err != nil:
+		}
+		if err != nil {
 			return err
+		}
+
+		switch {
 		case r.GetCreateRequest() != nil:
 			err = w.create(ctx, r.GetCreateRequest())
 		case r.GetCancelRequest() != nil:
@@ -115,32 +124,22 @@ func (s *watchServer) receive(ctx context.Context, w watchers, stream pb.Watch_W
 
 // create adds a watcher, or sends the client the reason why it cannot.
 func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
-	q := watch.Request{
-		ID:        r.GetWatchId(),
-		Key:       r.GetKey(),
-		End:       r.GetRangeEnd(),
-		Start:     kv.Revision(r.GetStartRevision()),
-		PrevKV:    r.GetPrevKv(),
-		Progress:  r.GetProgressNotify(),
-		Fragment:  r.GetFragment(),
-		Authorize: w.authorize,
-	}
+	q := fromWatchCreate(r)
+	q.Authorize = w.authorize
 
-	for _, f := range r.GetFilters() {
-		q.NoPut = q.NoPut || f == pb.WatchCreateRequest_NOPUT
-		q.NoDelete = q.NoDelete || f == pb.WatchCreateRequest_NODELETE
-	}
-
-	account, cost := w.account, int64(watcherOverhead+keyCopies*(len(q.Key)+len(q.End)))
-	if err := account.Admit(ctx, cost+w.headroom); errors.Is(err, admission.ErrFull) {
+	account := w.account
+	cost := int64(watcherOverhead + keyCopies*(len(q.Key)+len(q.End)))
+	err := account.Admit(ctx, cost+w.headroom)
+	if errors.Is(err, admission.ErrFull) {
 		return w.Reject(ctx, err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
-
 	account.Release(w.headroom)
 	q.OnEnd = func() { account.Release(cost) }
-	err := w.b.confirmRefusal(ctx, func() error {
+
+	err = w.services.confirmRefusal(ctx, func() error {
 		_, err := w.Watch(ctx, q)
 		return err
 	})
@@ -149,12 +148,32 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	}
 
 	account.Release(cost)
-	if auth.IsRefusal(err) || errors.Is(err, kv.ErrCompacted) || errors.Is(err, watch.ErrDuplicate) ||
-		errors.Is(err, watch.ErrEmptyRange) {
+	if rejectsOnlyWatcher(err) {
 		return w.Reject(ctx, err)
 	}
-
 	return err
+}
+
+func fromWatchCreate(r *pb.WatchCreateRequest) watch.Request {
+	return watch.Request{
+		ID:       r.GetWatchId(),
+		Key:      r.GetKey(),
+		End:      r.GetRangeEnd(),
+		Start:    kv.Revision(r.GetStartRevision()),
+		PrevKV:   r.GetPrevKv(),
+		Progress: r.GetProgressNotify(),
+		Fragment: r.GetFragment(),
+		NoPut:    slices.Contains(r.GetFilters(), pb.WatchCreateRequest_NOPUT),
+		NoDelete: slices.Contains(r.GetFilters(), pb.WatchCreateRequest_NODELETE),
+	}
+}
+
+// rejectsOnlyWatcher reports whether an error concerns only the new watcher, so that the stream continues.
+func rejectsOnlyWatcher(err error) bool {
+	return auth.IsRefusal(err) ||
+		errors.Is(err, kv.ErrCompacted) ||
+		errors.Is(err, watch.ErrDuplicate) ||
+		errors.Is(err, watch.ErrEmptyRange)
 }
 
 // send sends one response. A large response is sent in fragments if the watcher accepts them. All fragments but the
@@ -164,13 +183,15 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 	if r.Request != nil && r.Request.Fragment {
 		maximum = s.limits.RequestBytes
 	}
-	for events := r.Events; ; {
+
+	events := r.Events
+	for {
 		out := s.response(r)
 		deferred := addEvents(out, events, r.Request, maximum)
 		sent := events[:len(out.Events)]
 		events = events[len(sent):]
 		out.Fragment = len(events) > 0
-		err := error(nil)
+		var err error
 		if deferred == 0 {
 			err = stream.Send(out)
 		} else {
@@ -188,7 +209,7 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 // response converts a response without its events.
 func (s *watchServer) response(r *watch.Response) *pb.WatchResponse {
 	out := &pb.WatchResponse{
-		Header:          header(s.b, r.Revision),
+		Header:          header(s.services, r.Revision),
 		WatchId:         r.ID,
 		Created:         r.Created,
 		Canceled:        r.Canceled,

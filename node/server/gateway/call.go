@@ -73,15 +73,16 @@ func (c inProcessConn) start(ctx context.Context, method string) *call {
 		writer:    &responseWriter{header: http.Header{}, body: response, headersSent: make(chan struct{})},
 	}
 
-	request := (&http.Request{
+	request := &http.Request{
 		Method:     http.MethodPost,
 		URL:        &url.URL{Path: method},
 		Proto:      "HTTP/2.0",
 		ProtoMajor: 2,
 		Header:     header(ctx),
 		Body:       requestReader,
-		// The service's own calls must not carry the caller's metadata.
-	}).WithContext(metadata.NewOutgoingContext(ctx, nil))
+	}
+	// The service's own calls must not carry the caller's metadata.
+	request = request.WithContext(metadata.NewOutgoingContext(ctx, nil))
 
 	if caller, ok := ctx.Value(callerKey{}).(*http.Request); ok {
 		request.Host = caller.Host
@@ -135,11 +136,12 @@ const prefixBytes = 5
 // SendMsg implements grpc.ClientStream. io.EOF means that the call has ended; RecvMsg returns its status.
 func (c *call) SendMsg(m any) error {
 	message := m.(proto.Message)
-	frame, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, prefixBytes, prefixBytes+proto.Size(message)),
-		message)
+	prefix := make([]byte, prefixBytes, prefixBytes+proto.Size(message))
+	frame, err := proto.MarshalOptions{}.MarshalAppend(prefix, message)
 	if err != nil {
 		return status.Errorf(codes.Internal, "encode the request: %v", err)
 	}
+
 	binary.BigEndian.PutUint32(frame[1:], uint32(len(frame)-prefixBytes))
 	if _, err := c.requests.Write(frame); err != nil {
 		return io.EOF
@@ -200,7 +202,9 @@ func (r *responseWriter) WriteHeader(code int) {
 	if r.code != 0 {
 		return
 	}
-	r.code, r.sentHeader = code, metadata.MD{}
+
+	r.code = code
+	r.sentHeader = metadata.MD{}
 	for key, values := range r.header {
 		if key != "Trailer" && key != "Date" {
 			r.sentHeader.Append(key, values...)
@@ -232,12 +236,13 @@ func (r *responseWriter) status(ctx context.Context) error {
 	}
 
 	code, err := strconv.ParseUint(r.header.Get("Grpc-Status"), 10, 32)
-	switch {
-	case err != nil && ctx.Err() != nil:
-		return status.FromContextError(ctx.Err()).Err()
-	case err != nil:
+	if err != nil {
+		if ctx.Err() != nil {
+			return status.FromContextError(ctx.Err()).Err()
+		}
 		return rpctypes.ErrGRPCStopped // a stopping server ends calls without a status
-	case codes.Code(code) == codes.OK:
+	}
+	if codes.Code(code) == codes.OK {
 		return io.EOF
 	}
 

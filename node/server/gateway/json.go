@@ -36,39 +36,42 @@ type Options struct {
 	AdvertisedURLs []string
 }
 
-// Handler returns the HTTP handler of a client port.
+// Handler returns the HTTP handler of a client port. It fails only if it cannot register etcd's services.
 func Handler(o Options) (http.Handler, error) {
 	jsonHandler, err := newJSONHandler(inProcessConn{o.GRPC})
 	if err != nil {
 		return nil, err
 	}
-
 	jsonHandler = withLimits(o, jsonHandler)
+
+	mux := http.NewServeMux()
+	mux.Handle("/", withLimits(o, o.HTTPHandler))
+	mux.Handle("/v3/", jsonHandler)
+	mux.HandleFunc("/v3beta/", func(w http.ResponseWriter, r *http.Request) { // the path before etcd 3.4
+		renamed := r.Clone(r.Context())
+		renamed.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, "/v3beta/")
+		jsonHandler.ServeHTTP(w, renamed)
+	})
+
+	route := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
+			o.GRPC.ServeHTTP(w, r)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
+	return http.NewCrossOriginProtection().Handler(rejectDNSRebinding(trustedHosts(o.AdvertisedURLs), route)), nil
+}
+
+// trustedHosts returns the host names under which web pages may send requests without TLS.
+func trustedHosts(advertisedURLs []string) []string {
 	hosts := []string{"localhost"}
-	for _, raw := range o.AdvertisedURLs {
+	for _, raw := range advertisedURLs {
 		if u, err := url.Parse(raw); err == nil {
 			hosts = append(hosts, u.Hostname())
 		}
 	}
-
-	mux := http.NewServeMux()
-	mux.Handle("/v3/", jsonHandler)
-
-	mux.Handle("/v3beta/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // the path before etcd 3.4
-		r2 := r.Clone(r.Context())
-		r2.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, "/v3beta/")
-		jsonHandler.ServeHTTP(w, r2)
-	}))
-
-	mux.Handle("/", withLimits(o, o.HTTPHandler))
-	return http.NewCrossOriginProtection().Handler(rejectDNSRebinding(hosts,
-		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-				o.GRPC.ServeHTTP(w, r)
-				return
-			}
-			mux.ServeHTTP(w, r)
-		}))), nil
+	return hosts
 }
 
 // newJSONHandler returns a handler that translates JSON requests to calls over c. The JSON has etcd's format: fields
@@ -83,17 +86,20 @@ func newJSONHandler(c inProcessConn) (http.Handler, error) {
 
 	ctx := context.Background() // not used: the connection exists already
 	err := errors.Join(
-		gw.RegisterKVHandlerClient(ctx, mux, pb.NewKVClient(c)), gw.RegisterWatchHandlerClient(ctx, mux,
-			pb.NewWatchClient(c)),
-		gw.RegisterLeaseHandlerClient(ctx, mux, pb.NewLeaseClient(c)), gw.RegisterClusterHandlerClient(ctx, mux,
-			pb.NewClusterClient(c)),
-		gw.RegisterMaintenanceHandlerClient(ctx, mux, pb.NewMaintenanceClient(c)), gw.RegisterAuthHandlerClient(ctx,
-			mux, pb.NewAuthClient(c)),
+		gw.RegisterKVHandlerClient(ctx, mux, pb.NewKVClient(c)),
+		gw.RegisterWatchHandlerClient(ctx, mux, pb.NewWatchClient(c)),
+		gw.RegisterLeaseHandlerClient(ctx, mux, pb.NewLeaseClient(c)),
+		gw.RegisterClusterHandlerClient(ctx, mux, pb.NewClusterClient(c)),
+		gw.RegisterMaintenanceHandlerClient(ctx, mux, pb.NewMaintenanceClient(c)),
+		gw.RegisterAuthHandlerClient(ctx, mux, pb.NewAuthClient(c)),
 	)
+	if err != nil {
+		return nil, err
+	}
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mux.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, r)))
-	}), err
+	}), nil
 }
 
 // streamingPaths are the paths of requests whose bodies may continue while the response is sent.
@@ -151,9 +157,8 @@ func (w *deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter 
 func rejectDNSRebinding(hosts []string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil && r.Header.Get("Origin") != "" && !isTrustedHost(hosts, r.Host) {
-			http.Error(
-				w, "requests from web pages must use this member's IP address or a host of --advertise-client, not "+
-					r.Host, http.StatusMisdirectedRequest)
+			const hint = "requests from web pages must use this member's IP address or a host of --advertise-client"
+			http.Error(w, hint+", not "+r.Host, http.StatusMisdirectedRequest)
 			return
 		}
 		h.ServeHTTP(w, r)

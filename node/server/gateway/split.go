@@ -27,12 +27,15 @@ type Splitter struct {
 func Split(l net.Listener, timeout time.Duration) *Splitter {
 	s := &Splitter{inner: l, handshakeTimeout: timeout}
 	s.stopped, s.stop = context.WithCancel(context.Background())
-	s.grpc, s.http = &subListener{s, make(chan acceptResult)}, &subListener{s, make(chan acceptResult)}
+	s.grpc = &subListener{splitter: s, ready: make(chan acceptResult)}
+	s.http = &subListener{splitter: s, ready: make(chan acceptResult)}
 	return s
 }
 
-// GRPC and HTTP return the listeners of the two servers.
+// GRPC returns the listener of the gRPC server.
 func (s *Splitter) GRPC() net.Listener { return s.grpc }
+
+// HTTP returns the listener of the HTTP server.
 func (s *Splitter) HTTP() net.Listener { return s.http }
 
 // Serve accepts connections until the listener is closed. It returns once every accepted connection has been delivered
@@ -59,7 +62,8 @@ func (s *Splitter) Serve() {
 func (s *Splitter) route(raw net.Conn) {
 	release := context.AfterFunc(s.stopped, func() { _ = raw.Close() })
 	to, conn, err := s.detectProtocol(raw)
-	if !release() || err != nil {
+	closed := !release()
+	if closed || err != nil {
 		_ = raw.Close() // the client sees the end of the connection
 		return
 	}
@@ -124,10 +128,10 @@ type subListener struct {
 }
 
 // deliver waits until the server accepts the connection. It closes the connection if the Splitter stops first.
-func (h *subListener) deliver(a acceptResult) {
+func (l *subListener) deliver(a acceptResult) {
 	select {
-	case h.ready <- a:
-	case <-h.splitter.stopped.Done():
+	case l.ready <- a:
+	case <-l.splitter.stopped.Done():
 		if a.conn != nil {
 			_ = a.conn.Close() // it was never served
 		}
@@ -135,20 +139,20 @@ func (h *subListener) deliver(a acceptResult) {
 }
 
 // Accept returns the next connection for this server, or net.ErrClosed once the Splitter has stopped.
-func (h *subListener) Accept() (net.Conn, error) {
+func (l *subListener) Accept() (net.Conn, error) {
 	select {
-	case a := <-h.ready:
+	case a := <-l.ready:
 		return a.conn, a.err
-	case <-h.splitter.stopped.Done():
+	case <-l.splitter.stopped.Done():
 		return nil, net.ErrClosed
 	}
 }
 
 // Close closes both listeners and the underlying one.
-func (h *subListener) Close() error {
-	h.splitter.stop()
-	return h.splitter.inner.Close()
+func (l *subListener) Close() error {
+	l.splitter.stop()
+	return l.splitter.inner.Close()
 }
 
 // Addr returns the address of the port.
-func (h *subListener) Addr() net.Addr { return h.splitter.inner.Addr() }
+func (l *subListener) Addr() net.Addr { return l.splitter.inner.Addr() }

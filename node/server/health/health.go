@@ -44,9 +44,12 @@ func UnusableMember(problem error, versions Versions) Member {
 
 // MigratingMember describes a member that is alive, but serves no clients yet.
 func MigratingMember(reason error, versions Versions) Member {
-	m := UnusableMember(reason, versions)
-	m.Ready[0].Name, m.Alarms = "migration", func() []string { return nil }
-	return m
+	return Member{
+		Ready:     []Check{{Name: "migration", Run: func(context.Context) error { return reason }}},
+		Alarms:    func() []string { return nil },
+		CheckRead: func(context.Context, bool) error { return reason },
+		Versions:  versions,
+	}
 }
 
 // Versions are the versions that /version reports, under etcd's names.
@@ -73,13 +76,14 @@ func Register(mux *http.ServeMux, m Member) {
 func registerProbe(mux *http.ServeMux, path string, checks []Check) {
 	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
 		excluded := r.URL.Query()["exclude"]
-		serveChecks(w, r, slices.DeleteFunc(slices.Clone(checks), func(c Check) bool {
-			return slices.Contains(excluded, c.Name)
-		}))
+		isExcluded := func(c Check) bool { return slices.Contains(excluded, c.Name) }
+		serveChecks(w, r, slices.DeleteFunc(slices.Clone(checks), isExcluded))
 	})
+
 	for _, c := range checks {
-		mux.HandleFunc("GET "+path+"/"+c.Name,
-			func(w http.ResponseWriter, r *http.Request) { serveChecks(w, r, []Check{c}) })
+		mux.HandleFunc("GET "+path+"/"+c.Name, func(w http.ResponseWriter, r *http.Request) {
+			serveChecks(w, r, []Check{c})
+		})
 	}
 }
 
@@ -120,20 +124,25 @@ type healthResponse struct {
 // health reports whether clients can use the member. "exclude" names alarms to ignore. "serializable=true" checks only
 // reads of this member's own state.
 func (m Member) health(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	a := healthResponse{Health: "true"}
-	alarms := slices.DeleteFunc(m.Alarms(), func(alarm string) bool { return slices.Contains(query["exclude"], alarm) })
-	if len(alarms) > 0 {
-		a = healthResponse{"false", "ALARM " + alarms[0]}
-	} else if err := m.CheckRead(r.Context(), query.Get("serializable") == "true"); err != nil {
-		a = healthResponse{"false", err.Error()}
-	}
-
-	text, _ := json.Marshal(a) // strings can always be encoded
-	if a.Health != "true" {
+	response := m.checkHealth(r)
+	text, _ := json.Marshal(response) // strings can always be encoded
+	if response.Health != "true" {
 		http.Error(w, string(text), http.StatusServiceUnavailable)
 		return
 	}
-
 	_, _ = w.Write(text) // an error means that the client has disconnected
+}
+
+func (m Member) checkHealth(r *http.Request) healthResponse {
+	query := r.URL.Query()
+	for _, alarm := range m.Alarms() {
+		if !slices.Contains(query["exclude"], alarm) {
+			return healthResponse{Health: "false", Reason: "ALARM " + alarm}
+		}
+	}
+
+	if err := m.CheckRead(r.Context(), query.Get("serializable") == "true"); err != nil {
+		return healthResponse{Health: "false", Reason: err.Error()}
+	}
+	return healthResponse{Health: "true"}
 }

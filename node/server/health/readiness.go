@@ -171,7 +171,9 @@ func (r *Readiness) Serving() error {
 func (r *Readiness) UnreadyReason() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	reason, status := r.reasonLocked(), healthpb.HealthCheckResponse_SERVING
+
+	reason := r.reasonLocked()
+	status := healthpb.HealthCheckResponse_SERVING
 	if reason != "" {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
@@ -191,29 +193,34 @@ func (r *Readiness) reasonLocked() string {
 		return err.Error()
 	}
 
-	reason := ""
+	reason := transientReason(status, r.hasCaughtUp())
+	now := time.Now()
+	if reason == "" {
+		r.mu.readyUntil = now.Add(readyElections * r.electionTimeout)
+	}
+	if now.Before(r.mu.readyUntil) {
+		return ""
+	}
+	return reason
+}
+
+// transientReason returns why a voter cannot serve clients at the moment, or "". Such a reason makes a ready member
+// unready only if it lasts for readyElections.
+func transientReason(status *runner.Status, caughtUp bool) string {
 	lag := int64(status.Commit) - int64(status.Applied)
 	switch {
 	case status.Leader == 0:
-		reason = "no leader is known"
-	case !r.hasCaughtUp():
-		reason = "the store has not applied all entries that were committed before this member started"
+		return "no leader is known"
+	case !caughtUp:
+		return "the store has not applied all entries that were committed before this member started"
 	case status.DiskHangs:
-		reason = "the disk does not respond"
+		return "the disk does not respond"
 	case lag > 0 && status.Lost > 0:
-		reason = fmt.Sprintf("the store waits for %d lost entries of the log", status.Lost)
+		return fmt.Sprintf("the store waits for %d lost entries of the log", status.Lost)
 	case lag > readyLag:
-		reason = fmt.Sprintf("the store is %d entries behind", lag)
+		return fmt.Sprintf("the store is %d entries behind", lag)
 	}
-
-	at := time.Now()
-	if reason == "" {
-		r.mu.readyUntil = at.Add(readyElections * r.electionTimeout)
-	} else if at.Before(r.mu.readyUntil) {
-		return ""
-	}
-
-	return reason
+	return ""
 }
 
 // GRPC returns gRPC's health service. It reports the same state as /readyz.
@@ -256,35 +263,32 @@ func (r *Readiness) checkProgress(context.Context) error {
 // others fail only for one reason each.
 func (r *Readiness) checks() []Check {
 	return []Check{
-		{
-			Name: "data_corruption",
-			Run: func(context.Context) error {
-				if r.runner.Status().IsDiverged() {
-					return outcome.ErrDiverged
-				}
-				return nil
-			},
-		},
+		{Name: "data_corruption", Run: r.checkNotDiverged},
 		{Name: "serializable_read", Run: func(context.Context) error { return r.checkLocalRead() }},
-		{
-			Name: "linearizable_read",
-			Run: func(context.Context) error {
-				if reason := r.UnreadyReason(); reason != "" {
-					return errors.New(reason)
-				}
-				return nil
-			},
-		},
-		{
-			Name: "non_learner",
-			Run: func(context.Context) error {
-				if err := r.Serving(); errors.Is(err, outcome.ErrLearner) {
-					return err
-				}
-				return nil
-			},
-		},
+		{Name: "linearizable_read", Run: r.checkReady},
+		{Name: "non_learner", Run: r.checkNotLearner},
 	}
+}
+
+func (r *Readiness) checkNotDiverged(context.Context) error {
+	if r.runner.Status().IsDiverged() {
+		return outcome.ErrDiverged
+	}
+	return nil
+}
+
+func (r *Readiness) checkReady(context.Context) error {
+	if reason := r.UnreadyReason(); reason != "" {
+		return errors.New(reason)
+	}
+	return nil
+}
+
+func (r *Readiness) checkNotLearner(context.Context) error {
+	if err := r.Serving(); errors.Is(err, outcome.ErrLearner) {
+		return err
+	}
+	return nil
 }
 
 // checkLocalRead returns why clients cannot read this member's own state. A learner's state can be read.
@@ -306,17 +310,18 @@ func (r *Readiness) checkRead(ctx context.Context, serializable bool) error {
 	if !serializable && r.runner.Status().Leader == 0 {
 		return errors.New("RAFT NO LEADER")
 	}
-
-	err := r.checkLocalRead()
-	if err == nil && !serializable {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		defer cancel()
-		err = r.runner.Barrier(ctx)
-	}
-	if err != nil {
+	if err := r.checkLocalRead(); err != nil {
 		return fmt.Errorf("RANGE ERROR:%w", err)
 	}
+	if serializable {
+		return nil
+	}
 
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if err := r.runner.Barrier(ctx); err != nil {
+		return fmt.Errorf("RANGE ERROR:%w", err)
+	}
 	return nil
 }
 

@@ -53,7 +53,7 @@ type Listener struct {
 	failed  chan error
 }
 
-// Listen listens on a TCP address, host:port.
+// Listen listens on a TCP address, host:port. The error is that of package net.
 func Listen(address string, o Options) (*Listener, error) {
 	config := net.ListenConfig{Control: setUserTimeout}
 	inner, err := config.Listen(context.Background(), "tcp", address)
@@ -73,7 +73,8 @@ func Listen(address string, o Options) (*Listener, error) {
 	return l, nil
 }
 
-// Accept returns the next connection that has a place and has completed its handshake.
+// Accept returns the next connection that has a place and has completed its handshake. The error is
+// net.ErrClosed after Close, or that of the TCP listener.
 func (l *Listener) Accept() (net.Conn, error) {
 	l.start.Do(func() { l.running.Go(l.run) })
 	select {
@@ -128,7 +129,8 @@ func (l *Listener) handshake(c *conn) {
 	}
 
 	_ = c.SetDeadline(time.Time{})
-	c.established, c.trusted = true, trusted
+	c.established = true
+	c.trusted = trusted
 	if trusted {
 		l.places.trust(c)
 	}
@@ -144,7 +146,7 @@ func (l *Listener) handshake(c *conn) {
 func (l *Listener) Close() error {
 	l.stop()
 	err := l.Listener.Close()
-	l.start.Do(func() {})
+	l.start.Do(func() {}) // a later Accept must not start run
 	l.running.Wait()
 	return err
 }

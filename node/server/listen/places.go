@@ -28,7 +28,8 @@ type places struct {
 
 func newPlaces(o Options) *places {
 	p := &places{options: o, freed: make(chan struct{}, 1)}
-	p.mu.trusted, p.mu.strangers = map[*conn]struct{}{}, map[*conn]int{}
+	p.mu.trusted = map[*conn]struct{}{}
+	p.mu.strangers = map[*conn]int{}
 	return p
 }
 
@@ -76,6 +77,7 @@ func (p *places) charge(c *conn, bytes int) {
 	if !open {
 		return
 	}
+
 	p.mu.strangers[c] = min(before+bytes, maxHandshakeBytes)
 	p.mu.strangerBytes += p.mu.strangers[c] - before
 	for p.mu.strangerBytes > max(p.options.StrangerBytes, minStrangerBytes) {
@@ -122,9 +124,15 @@ func (p *places) nextStrangerLocked(weight func(bytes int) int) (next *conn) {
 	for c, bytes := range p.mu.strangers {
 		count[c.ip] += weight(bytes)
 	}
+
+	precedes := func(a, b *conn) bool {
+		if count[a.ip] != count[b.ip] {
+			return count[a.ip] > count[b.ip]
+		}
+		return a.accepted.Before(b.accepted)
+	}
 	for c := range p.mu.strangers {
-		if next == nil || count[c.ip] > count[next.ip] ||
-			(count[c.ip] == count[next.ip] && c.accepted.Before(next.accepted)) {
+		if next == nil || precedes(c, next) {
 			next = c
 		}
 	}

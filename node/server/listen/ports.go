@@ -32,36 +32,37 @@ type Addresses struct{ Client, Peer, Metrics, Admin string }
 type Handshakes struct{ Client, Peer, Metrics, Admin Handshake }
 
 // OpenPorts opens all four ports, or none. The client port serves at most clients connections at a time, whatever the
-// descriptors allow.
+// descriptors allow. The error names the flag of the address that cannot be used.
 func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, error) {
+	client := Options{
+		Handshake:      h.Client,
+		MaxConnections: min(d.Client, clients),
+		StrangerBytes:  clients * clientHandshakeBytes,
+		MaxWait:        clientWaitTimeout,
+	}
+
 	p := &Ports{}
-	for _, l := range []struct {
+	ports := []struct {
 		flag, address string
 		options       Options
 		into          *net.Listener
 	}{
-		{
-			"--listen-client",
-			a.Client,
-			Options{
-				Handshake:      h.Client,
-				MaxConnections: min(d.Client, clients),
-				StrangerBytes:  clients * clientHandshakeBytes,
-				MaxWait:        clientWaitTimeout,
-			},
-			&p.Client,
-		},
+		{"--listen-client", a.Client, client, &p.Client},
 		{"--listen-peer", a.Peer, Options{Handshake: h.Peer, MaxConnections: d.Peer}, &p.Peer},
 		{"--listen-metrics", a.Metrics, Options{Handshake: h.Metrics, MaxConnections: d.Metrics}, &p.Metrics},
 		{"--listen-admin", a.Admin, Options{Handshake: h.Admin, MaxConnections: d.Admin}, &p.Admin},
-	} {
-		l.options.Idle, l.options.HandshakeTimeout = idleConnection, handshakeTimeout
-		listener, err := Listen(l.address, l.options)
+	}
+
+	for _, port := range ports {
+		port.options.Idle = idleConnection
+		port.options.HandshakeTimeout = handshakeTimeout
+		listener, err := Listen(port.address, port.options)
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("%s %s: %w: stop what listens there, or give another address",
-				l.flag, l.address, err), p.Close())
+			err = fmt.Errorf("%s %s: %w: stop what listens there, or give another address",
+				port.flag, port.address, err)
+			return nil, errors.Join(err, p.Close())
 		}
-		*l.into = listener
+		*port.into = listener
 	}
 	return p, nil
 }
@@ -93,7 +94,7 @@ const (
 )
 
 // ProcessDescriptors divides the descriptors that this process may open. Go's package os has raised the soft limit to
-// the hard one when the program started.
+// the hard one when the program started. It fails if the limit cannot be read, or is too low for a member.
 func ProcessDescriptors() (Descriptors, error) {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {

@@ -54,7 +54,7 @@ type Service struct {
 	salt      string                            // of the keys in passwords
 }
 
-// New checks the settings and reads the key files.
+// New checks the settings and reads the key files. The error names the flag and says how to correct it.
 func New(cfg Config) (*Service, error) {
 	s := &Service{
 		now:     cfg.Now,

@@ -13,7 +13,8 @@ import (
 // ErrPasswordTooLong means that a new password has more than 72 bytes.
 var ErrPasswordTooLong = bcrypt.ErrPasswordTooLong
 
-// Hash returns the hash of a new password. It waits while too many hashes are in progress.
+// Hash returns the hash of a new password. It waits while too many hashes are in progress. The error is
+// ErrPasswordTooLong or the context's.
 func (s *Service) Hash(ctx context.Context, password string) (string, error) {
 	var hash []byte
 	err := s.inTurn(ctx, func() (err error) {
@@ -23,7 +24,8 @@ func (s *Service) Hash(ctx context.Context, password string) (string, error) {
 	return string(hash), err
 }
 
-// Login checks a password and returns a token. It waits like Hash.
+// Login checks a password and returns a token. It waits like Hash. Errors: ErrNotEnabled, ErrFailed,
+// ErrVerifyOnly, or the context's.
 func (s *Service) Login(ctx context.Context, state *auth.State, name, password string) (token string, err error) {
 	if !state.Enabled() {
 		return "", ErrNotEnabled
@@ -43,8 +45,10 @@ func (s *Service) checkPassword(u *auth.User, password string) error {
 		_ = s.compare(s.placeholderHash(), []byte(password)) // only its duration matters
 		return ErrFailed
 	}
+
 	key := sha256.Sum256([]byte(s.salt + u.Hash + password))
-	if _, ok := s.passwords.get(key); !ok && s.compare([]byte(u.Hash), []byte(password)) != nil {
+	_, verified := s.passwords.get(key)
+	if !verified && s.compare([]byte(u.Hash), []byte(password)) != nil {
 		return ErrFailed
 	}
 	s.passwords.put(key, struct{}{})

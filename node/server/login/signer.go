@@ -40,7 +40,8 @@ func newSigner(cfg Config) (s signer, err error) {
 	s.ttl = defaultTTL
 	var private, public []byte
 	for option := range strings.SplitSeq(options, ",") {
-		switch name, value, _ := strings.Cut(option, "="); name {
+		name, value, _ := strings.Cut(option, "=")
+		switch name {
 		case "sign-method":
 			s.method = jwt.GetSigningMethod(value)
 		case "priv-key":
@@ -48,7 +49,8 @@ func newSigner(cfg Config) (s signer, err error) {
 		case "pub-key":
 			public, err = os.ReadFile(value)
 		case "ttl":
-			if s.ttl, err = time.ParseDuration(value); s.ttl <= 0 {
+			s.ttl, err = time.ParseDuration(value)
+			if err != nil || s.ttl <= 0 {
 				err = errors.New("write a positive duration, such as 5m")
 			}
 		default:
@@ -110,6 +112,7 @@ func (s *signer) checkKeys() error {
 	if s.private == nil {
 		return nil
 	}
+
 	signature, err := s.method.Sign("", s.private)
 	if err = cmp.Or(err, s.method.Verify("", signature, s.public)); err != nil {
 		return fmt.Errorf("priv-key and pub-key must be one key pair for %s: %w", s.method.Alg(), err)

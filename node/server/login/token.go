@@ -39,6 +39,7 @@ func (s *Service) issue(state *auth.State, u *auth.User) (string, error) {
 	if key == nil {
 		return "", ErrVerifyOnly
 	}
+
 	p := payload{User: u.Name, Revision: u.Number}
 	p.ExpiresAt = jwt.NewNumericDate(s.now().Add(s.signer.ttl + time.Second - 1)) // rounded up to whole seconds
 	return jwt.NewWithClaims(s.signer.method, p).SignedString(key)
@@ -67,18 +68,19 @@ func (s *Service) Verify(state *auth.State, token string) (auth.Caller, error) {
 func (s *Service) parse(state *auth.State, token string) (claims, error) {
 	var p payload
 	key := func(*jwt.Token) (any, error) { return s.keyFor(state, &p) }
-	_, err := jwt.ParseWithClaims(token, &p, key, jwt.WithValidMethods([]string{s.signer.method.Alg()}),
-		jwt.WithExpirationRequired(), jwt.WithTimeFunc(s.now))
-
-	switch {
-	case errors.Is(err, ErrNewer):
+	_, err := jwt.ParseWithClaims(token, &p, key,
+		jwt.WithValidMethods([]string{s.signer.method.Alg()}),
+		jwt.WithExpirationRequired(),
+		jwt.WithTimeFunc(s.now))
+	if errors.Is(err, ErrNewer) {
 		return claims{}, ErrNewer
-	case err != nil:
+	}
+	if err != nil {
 		return claims{}, auth.ErrInvalidToken
 	}
 
 	u := state.User(p.User)
-	return claims{auth.Caller{Name: u.Name, Number: u.Number}, p.ExpiresAt.Time}, nil
+	return claims{caller: auth.Caller{Name: u.Name, Number: u.Number}, expires: p.ExpiresAt.Time}, nil
 }
 
 // keyFor returns the key that verifies a token. The payload is not verified yet.

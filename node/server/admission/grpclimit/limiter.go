@@ -52,13 +52,13 @@ const maxStreams = 10_000
 
 // Options returns the options with which a gRPC server charges its requests and responses.
 func (l *Limiter) Options() []grpc.ServerOption {
+	decoder := deferringCodec{encoding.GetCodecV2(encodingproto.Name)}
 	return []grpc.ServerOption{
 		// Clients that reach this limit wait. With a limit beyond the quota they would get errors.
 		grpc.MaxConcurrentStreams(uint32(min(maxStreams, l.quota.MaxAccountBytes()/requestOverhead))),
-		grpc.ForceServerCodecV2(codec{
-			grpcmeter.Codec{CodecV2: deferringCodec{encoding.GetCodecV2(encodingproto.Name)}},
-		}),
-		grpc.ChainUnaryInterceptor(l.unary), grpc.ChainStreamInterceptor(l.stream),
+		grpc.ForceServerCodecV2(codec{grpcmeter.Codec{CodecV2: decoder}}),
+		grpc.ChainUnaryInterceptor(l.unary),
+		grpc.ChainStreamInterceptor(l.stream),
 	}
 }
 
@@ -93,6 +93,7 @@ func copies(relay *admission.Relay) int {
 	return 1
 }
 
+// unary charges a request while it is handled, and then its response until it is written.
 func (l *Limiter) unary(
 	ctx context.Context,
 	request any,
@@ -102,6 +103,7 @@ func (l *Limiter) unary(
 	account, relay := l.accountAndRelay(ctx)
 	message := request.(proto.Message)
 	cost := int64(requestOverhead+proto.Size(message)) + deferredBytes(message)
+
 	grpcmeter.ReleaseRequest(ctx)
 	if err := account.Admit(ctx, cost); err != nil {
 		return nil, err
@@ -111,28 +113,31 @@ func (l *Limiter) unary(
 		return nil, err
 	}
 
-	x := &requestContext{Context: ctx, reservation: account.NewReservation(copies(relay))}
-	r, err := handle(x, request)
-	cost += x.reservation.Detach()
+	handlerCtx := &requestContext{Context: ctx, reservation: account.NewReservation(copies(relay))}
+	response, err := handle(handlerCtx, request)
+	cost += handlerCtx.reservation.Detach()
 	if err != nil {
 		account.Release(cost)
 		return nil, err
 	}
 
-	m := r.(proto.Message)
-	size := proto.Size(m)
-	sent := int64(requestOverhead + copies(relay)*max(size, minBufferBytes))
+	return chargeResponse(account, relay, response.(proto.Message), cost)
+}
 
-	// This must be one step: memory that is released in between admits another request, and many responses may become
-	// ready at the same time.
-	if sent-cost <= maxUnreserved {
-		account.Exchange(cost, sent)
-	} else if account.Reserve(sent-cost) != nil {
-		account.Release(cost)
+// chargeResponse turns the bytes that a unary request has reserved into the charge of its response. This must be one
+// step: memory that is released in between admits another request, and many responses may become ready at the same
+// time.
+func chargeResponse(account *admission.Account, relay *admission.Relay, m proto.Message, reserved int64) (any, error) {
+	size := proto.Size(m)
+	needed := int64(requestOverhead + copies(relay)*max(size, minBufferBytes))
+	if needed-reserved <= maxUnreserved {
+		account.Exchange(reserved, needed)
+	} else if account.Reserve(needed-reserved) != nil {
+		account.Release(reserved)
 		return nil, admission.ErrResponseDropped
 	}
 
-	charged := admission.OutgoingResponse{Account: account, Bytes: sent, Relay: relay, IsLast: true}
+	charged := admission.OutgoingResponse{Account: account, Bytes: needed, Relay: relay, IsLast: true}
 	return &outgoingMessage{OutgoingResponse: charged, message: m, size: size}, nil
 }
 
@@ -232,7 +237,7 @@ func (s *chargedStream) RecvMsg(m any) error {
 // SendMsg reserves memory before it encodes a message. If there is none within StreamReadTimeout, because the client
 // does not read, the stream ends.
 func (s *chargedStream) SendMsg(m any) error {
-	a, ready := m.(*outgoingMessage) // from SendLarge, which has charged it
+	out, ready := m.(*outgoingMessage) // from SendLarge, which has charged it
 	if !ready {
 		message := m.(proto.Message)
 		size := proto.Size(message)
@@ -240,19 +245,19 @@ func (s *chargedStream) SendMsg(m any) error {
 		if err := awaitRoom(s.Context(), s.account, cost); err != nil {
 			return err
 		}
-		a = &outgoingMessage{
+		out = &outgoingMessage{
 			OutgoingResponse: admission.OutgoingResponse{Account: s.account, Bytes: cost},
 			message:          message,
 			size:             size,
 		}
 	}
 
-	a.Relay = s.relay
-	if err := s.ServerStream.SendMsg(a); err != nil {
+	out.Relay = s.relay
+	if err := s.ServerStream.SendMsg(out); err != nil {
 		return err
 	}
 
-	s.last = a
+	s.last = out
 	return nil
 }
 
@@ -289,7 +294,7 @@ type outgoingMessage struct {
 }
 
 // Put implements mem.BufferPool. gRPC calls it when a buffer has been written.
-func (a *outgoingMessage) Put(*[]byte) { a.Written() }
+func (m *outgoingMessage) Put(*[]byte) { m.Written() }
 
 const (
 	// minBufferBytes is the size of the smallest buffer that gRPC returns to its pool, in bytes.
@@ -303,27 +308,27 @@ type codec struct{ encoding.CodecV2 }
 
 // Marshal implements encoding.CodecV2.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
-	a, ok := v.(*outgoingMessage)
+	out, ok := v.(*outgoingMessage)
 	if !ok {
 		return c.CodecV2.Marshal(v)
 	}
 
-	data, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, max(a.size, minBufferBytes)),
-		a.message)
+	data, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, max(out.size, minBufferBytes)),
+		out.message)
 	if err != nil {
-		a.Account.Release(a.Bytes)
-		return nil, fmt.Errorf("encode %T: %w", a.message, err)
+		out.Account.Release(out.Bytes)
+		return nil, fmt.Errorf("encode %T: %w", out.message, err)
 	}
 
-	a.message = nil // it can be freed
+	out.message = nil // it can be freed
 	pieces := max(1, len(data)/pieceBytes)
-	a.Send(pieces)
+	out.Send(pieces)
 	all := make(mem.BufferSlice, pieces)
 	for i := range pieces - 1 {
 		piece := data[:pieceBytes:pieceBytes]
-		data, all[i] = data[pieceBytes:], mem.NewBuffer(&piece, a)
+		data, all[i] = data[pieceBytes:], mem.NewBuffer(&piece, out)
 	}
 
-	all[pieces-1] = mem.NewBuffer(&data, a)
+	all[pieces-1] = mem.NewBuffer(&data, out)
 	return all, nil
 }

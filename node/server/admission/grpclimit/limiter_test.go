@@ -21,7 +21,11 @@ import (
 // responses are not read. Only as many requests get a response as there is room for.
 func TestUnreadResponsesStayCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const limit, value, requests = 4 << 20, 64 << 10, 100
+		const (
+			limit    = 4 << 20
+			value    = 64 << 10
+			requests = 100
+		)
 		q := admission.New(limit)
 		c := New(q)
 		read := func(reserve func(bytes int) error) error { return reserve(value) }

@@ -84,7 +84,7 @@ func (c *conn) chargeOrCancel(f frame, bytes int) (ended <-chan struct{}) {
 		return s.ended
 	}
 
-	s.bytes = s.bytes + int64(bytes)
+	s.bytes += int64(bytes)
 	s.memory = memory
 	s.idleChecks = 0
 	return nil
@@ -106,12 +106,15 @@ func charge(memory int64) int64 { return max(0, memory-includedBytes) }
 func (s *stream) release(bytes int64) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
+
 	before := charge(s.memory)
 	if bytes < s.bytes {
-		s.bytes, s.memory = s.bytes-bytes, s.memory-s.memory*bytes/s.bytes
+		s.memory -= s.memory * bytes / s.bytes
+		s.bytes -= bytes
 	} else {
 		s.bytes, s.memory = 0, 0
 	}
+
 	if before > 0 {
 		s.conn.account.Release(before - charge(s.memory))
 	}
