@@ -1,0 +1,16 @@
+package outcome
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestErrorsSayWhatToDo: clients receive the text of these errors, so it must contain the remedy.
+func TestErrorsSayWhatToDo(t *testing.T) {
+	const remedy = "start the new member first"
+	for _, err := range []error{&ManagedError{Instead: remedy}, &JoinError{Problem: remedy}} {
+		if !strings.Contains(err.Error(), remedy) {
+			t.Errorf("%T has the text %q, without %q", err, err, remedy)
+		}
+	}
+}

@@ -1,0 +1,124 @@
+package clientport
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/certs"
+)
+
+// newKeeper returns the certificates of a member that requires TLS, and the settings of its client root.
+func newKeeper(t *testing.T) (*certs.Keeper, *tls.Config) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "certs")
+	if err := certs.Create(dir, "demo", []string{"localhost"}, time.Now(), time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	keeper, err := certs.Load(certs.Options{Dir: filepath.Join(dir, certs.DirMember)}, time.Now, logr.Discard())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	files := certs.CredentialFiles(filepath.Join(dir, certs.DirClient))
+	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return keeper, &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}}
+}
+
+// connect returns the server's side of a connection whose client performs a TLS handshake, or sends a request in
+// plain text if config is nil.
+func connect(t *testing.T, config *tls.Config) net.Conn {
+	server, client := net.Pipe()
+	t.Cleanup(func() { _ = server.Close() })
+
+	// The server's result counts, so the client ignores errors.
+	go func() {
+		if config != nil {
+			client = tls.Client(client, config) // its first read performs the handshake
+		} else {
+			_, _ = io.WriteString(client, "GET / HTTP/1.1\r\n\r\n")
+		}
+		_, _ = io.Copy(io.Discard, client)
+	}()
+	return server
+}
+
+// TestHandshakeOpensAccount: the servers receive the *tls.Conn itself, and find the account of the connection in it.
+func TestHandshakeOpensAccount(t *testing.T) {
+	keeper, client := newKeeper(t)
+	quota := admission.New(1 << 20)
+	raw := connect(t, client)
+
+	conn, trusted, err := Handshake(keeper, quota)(raw)
+	if _, secure := conn.(*tls.Conn); err != nil || !trusted || !secure {
+		t.Fatalf("the handshake returns a %T, trusted %v: %v", conn, trusted, err)
+	}
+
+	account := admission.AccountOf(conn.RemoteAddr())
+	if account == nil {
+		t.Fatal("the connection has no account")
+	}
+	if err := account.Reserve(100); err != nil || quota.Used() != 100 {
+		t.Fatalf("%d bytes are used after a reservation of 100: %v", quota.Used(), err)
+	}
+
+	if err := conn.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if quota.Used() != 0 {
+		t.Errorf("%d bytes are used after the connection was closed", quota.Used())
+	}
+}
+
+// TestFailedHandshakeClosesAccount: the listener closes only the raw connection, so a refused client would otherwise
+// leave an account behind. The account is closed together with its connection.
+func TestFailedHandshakeClosesAccount(t *testing.T) {
+	keeper, _ := newKeeper(t)
+	raw := connect(t, nil)
+
+	if _, _, err := Handshake(keeper, admission.New(1<<20))(raw); err == nil {
+		t.Fatal("a client without TLS is accepted")
+	}
+	if err := raw.SetDeadline(time.Time{}); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("the connection is still open: %v", err)
+	}
+}
+
+// TestAcceptedTLSReportsCertificate: gRPC performs no second handshake, but its handlers see the client's certificate.
+func TestAcceptedTLSReportsCertificate(t *testing.T) {
+	keeper, client := newKeeper(t)
+	creds := acceptedTLS{insecure.NewCredentials()}
+	raw := connect(t, client)
+	secure, _, err := keeper.Handshake(certs.Client)(raw)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	conn, info, err := creds.ServerHandshake(secure)
+	if err != nil || conn != secure {
+		t.Fatalf("the credentials return another connection: %v", err)
+	}
+	state, _ := info.(credentials.TLSInfo)
+	chains := state.State.VerifiedChains
+	if len(chains) != 1 || chains[0][0].Subject.CommonName != "root" {
+		t.Errorf("the handlers see %+v, want the certificate of root", info)
+	}
+
+	plain := connect(t, nil)
+	_, info, err = creds.ServerHandshake(plain)
+	if _, isTLS := info.(credentials.TLSInfo); err != nil || isTLS {
+		t.Errorf("a connection in plain text has a %T: %v", info, err)
+	}
+}

@@ -1,0 +1,135 @@
+package health
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+// exchange is a request, and the response that it must get.
+type exchange struct {
+	request string // method and target
+	status  int
+	body    string // without the newlines at its end
+}
+
+func checkExchanges(t *testing.T, h http.Handler, all ...exchange) {
+	t.Helper()
+	for _, want := range all {
+		method, target, _ := strings.Cut(want.request, " ")
+		response := httptest.NewRecorder()
+		h.ServeHTTP(response, httptest.NewRequest(method, target, nil))
+
+		body := strings.TrimRight(response.Body.String(), "\n")
+		if response.Code != want.status || body != want.body {
+			t.Errorf("%s: %d %q, want %d %q", want.request, response.Code, body, want.status, want.body)
+		}
+	}
+}
+
+func pagesOf(m Member) http.Handler {
+	mux := http.NewServeMux()
+	Register(mux, m)
+	return mux
+}
+
+func fixedCheck(name string, result error) Check {
+	return Check{Name: name, Run: func(context.Context) error { return result }}
+}
+
+// unreadyMember is alive, and fails one of its two checks for readiness.
+func unreadyMember() Member {
+	return Member{
+		Live:  []Check{fixedCheck("loop", nil)},
+		Ready: []Check{fixedCheck("leader", errors.New("m1 is down")), fixedCheck("disk", nil)},
+	}
+}
+
+func TestProbesRunTheirChecks(t *testing.T) {
+	checkExchanges(t, pagesOf(unreadyMember()),
+		exchange{"GET /livez", 200, "ok"},
+		exchange{"GET /livez?verbose", 200, "[+]loop ok\nok"},
+		exchange{"GET /readyz?exclude=leader", 200, "ok"},
+		exchange{"GET /readyz?exclude=leader&verbose", 200, "[+]disk ok\nok"},
+		exchange{"GET /readyz?exclude=disk", 503, "[-]leader failed: m1 is down"},
+		// The exclusions of earlier requests have no lasting effect.
+		exchange{"GET /readyz", 503, "[-]leader failed: m1 is down\n[+]disk ok"},
+		exchange{"GET /readyz/disk", 200, "ok"},
+		exchange{"GET /readyz/leader", 503, "[-]leader failed: m1 is down"},
+		exchange{"GET /readyz/loop", 404, "404 page not found"},
+		exchange{"POST /livez", 405, "Method Not Allowed"},
+	)
+}
+
+// TestHealthReportsAlarmsBeforeReads: the member has two alarms, and can read only its own state.
+func TestHealthReportsAlarmsBeforeReads(t *testing.T) {
+	m := Member{
+		Alarms: func() []string { return []string{"NOSPACE", "CORRUPT"} },
+		CheckRead: func(_ context.Context, serializable bool) error {
+			if serializable {
+				return nil
+			}
+			return errors.New("RAFT NO LEADER")
+		},
+	}
+
+	const withoutAlarms = "GET /health?exclude=NOSPACE&exclude=CORRUPT"
+	checkExchanges(t, pagesOf(m),
+		exchange{"GET /health", 503, `{"health":"false","reason":"ALARM NOSPACE"}`},
+		exchange{"GET /health?exclude=NOSPACE", 503, `{"health":"false","reason":"ALARM CORRUPT"}`},
+		exchange{withoutAlarms, 503, `{"health":"false","reason":"RAFT NO LEADER"}`},
+		exchange{withoutAlarms + "&serializable=true", 200, `{"health":"true","reason":""}`},
+	)
+}
+
+// TestMembersWithoutStoreStayAlive: a restart would repair neither, so only readiness fails. A migration is no alarm.
+func TestMembersWithoutStoreStayAlive(t *testing.T) {
+	versions := Versions{Server: "1", Cluster: "2", Storage: "3"}
+	alive := exchange{"GET /livez", 200, "ok"}
+	version := exchange{"GET /version", 200, `{"etcdserver":"1","etcdcluster":"2","storage":"3"}`}
+
+	checkExchanges(t, pagesOf(UnusableMember(errors.New("bad log"), versions)), alive, version,
+		exchange{"GET /readyz", 503, "[-]data_corruption failed: bad log"},
+		exchange{"GET /health", 503, `{"health":"false","reason":"ALARM CORRUPT"}`},
+		exchange{"GET /health?exclude=CORRUPT", 503, `{"health":"false","reason":"bad log"}`},
+	)
+	checkExchanges(t, pagesOf(MigratingMember(errors.New("copying"), versions)), alive, version,
+		exchange{"GET /readyz", 503, "[-]migration failed: copying"},
+		exchange{"GET /health", 503, `{"health":"false","reason":"copying"}`},
+	)
+}
+
+func TestRestrictHidesReasons(t *testing.T) {
+	m := unreadyMember()
+	hasTLS := func(state *tls.ConnectionState) bool { return state != nil }
+
+	const refusal = "this page requires a client certificate"
+	checkExchanges(t, Restrict(pagesOf(m), m, hasTLS),
+		exchange{"GET /livez?verbose", 200, "ok"},
+		exchange{"GET /readyz", 503, "failed"},
+		// Exclusions and single checks would reveal which check fails.
+		exchange{"GET /readyz?exclude=leader", 503, "failed"},
+		exchange{"GET /readyz/leader", 403, refusal},
+		exchange{"GET /version", 403, refusal},
+		exchange{"POST /livez", 403, refusal},
+		exchange{"GET https://member/readyz/leader", 503, "[-]leader failed: m1 is down"},
+	)
+}
+
+func TestProfilesBesideOtherPages(t *testing.T) {
+	pages := pagesOf(unreadyMember())
+	checkExchanges(t, pages, exchange{"GET /debug/pprof/goroutine", 404, "404 page not found"})
+
+	pages = WithProfiles(pages)
+	checkExchanges(t, pages, exchange{"GET /livez", 200, "ok"})
+
+	response := httptest.NewRecorder()
+	pages.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/debug/pprof/goroutine?debug=1", nil))
+	if !strings.Contains(response.Body.String(), t.Name()) {
+		t.Errorf("the profile of goroutines lacks this test: %d %s", response.Code, response.Body)
+	}
+}
