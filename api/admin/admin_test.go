@@ -22,11 +22,14 @@ func (s *scripted) Status(_ context.Context, o StatusOptions) (Status, error) {
 	s.asked = o
 	return Status{MemberID: "00000000000000aa", Name: "m-0", State: StateUnjoined}, s.err
 }
+
 func (s *scripted) Bootstrap(_ context.Context, r BootstrapRequest) error { s.asked = r; return s.err }
+
 func (s *scripted) Change(_ context.Context, r ChangeRequest) error {
 	s.asked = r
 	return s.err
 }
+
 func (s *scripted) Transfer(_ context.Context, r TransferRequest) error { s.asked = r; return s.err }
 func (s *scripted) SetAccess(_ context.Context, r AccessRequest) error  { s.asked = r; return s.err }
 func (s *scripted) Migrate(_ context.Context, r MigrateRequest) error   { s.asked = r; return s.err }
@@ -41,19 +44,35 @@ func serve(t *testing.T, m Node) string {
 
 func TestRequestsArriveAsTheyWereMade(t *testing.T) {
 	m := &scripted{}
-	base, c, ctx := serve(t, m), Client{}, t.Context()
+	base := serve(t, m)
+	c := Client{}
+	ctx := t.Context()
 	status, err := c.Status(ctx, base, StatusOptions{Hash: true, Quorum: true})
 	if err != nil || status.Name != "m-0" || m.asked != (StatusOptions{Hash: true, Quorum: true}) {
 		t.Fatalf("status %+v, received %+v, error %v", status, m.asked, err)
 	}
-	change := ChangeRequest{ClusterID: "c", Index: 7, AddLearners: []Member{{ID: "b", Name: "m-1", PeerAddress: "p", Suffrage: SuffrageLearner}}, Promote: []string{"x"}, Remove: []string{"y"}}
+
+	change := ChangeRequest{
+		ClusterID:   "c",
+		Index:       7,
+		AddLearners: []Member{{ID: "b", Name: "m-1", PeerAddress: "p", Suffrage: SuffrageLearner}},
+		Promote:     []string{"x"},
+		Remove:      []string{"y"},
+	}
+
 	for _, call := range []struct {
 		want any
 		do   func() error
 	}{
-		{BootstrapRequest{ClusterID: "c", MemberID: "f"}, func() error { return c.Bootstrap(ctx, base, BootstrapRequest{ClusterID: "c", MemberID: "f"}) }},
+		{
+			BootstrapRequest{ClusterID: "c", MemberID: "f"},
+			func() error { return c.Bootstrap(ctx, base, BootstrapRequest{ClusterID: "c", MemberID: "f"}) },
+		},
 		{change, func() error { return c.Change(ctx, base, change) }},
-		{TransferRequest{ClusterID: "c", To: "x"}, func() error { return c.Transfer(ctx, base, TransferRequest{ClusterID: "c", To: "x"}) }},
+		{
+			TransferRequest{ClusterID: "c", To: "x"},
+			func() error { return c.Transfer(ctx, base, TransferRequest{ClusterID: "c", To: "x"}) },
+		},
 		{OpenRequest{ClusterID: "c"}, func() error { return c.Open(ctx, base, OpenRequest{ClusterID: "c"}) }},
 	} {
 		if err := call.do(); err != nil {
@@ -66,7 +85,10 @@ func TestRequestsArriveAsTheyWereMade(t *testing.T) {
 }
 
 func TestRefusalsKeepTheirReason(t *testing.T) {
-	for _, reason := range []Reason{ReasonNotLeader, ReasonNotJoined, ReasonOtherCluster, ReasonOtherMember, ReasonStaleIndex, ReasonInFlight, ReasonUnknownMember, ReasonExists, ReasonLagging, ReasonInvalid, ReasonUnavailable} {
+	for _, reason := range []Reason{
+		ReasonNotLeader, ReasonNotJoined, ReasonOtherCluster, ReasonOtherMember, ReasonStaleIndex, ReasonInFlight,
+		ReasonUnknownMember, ReasonExists, ReasonLagging, ReasonInvalid, ReasonUnavailable,
+	} {
 		m := &scripted{err: &Error{Reason: reason, Message: "why", Leader: "00000000000000bb"}}
 		err := Client{}.Open(t.Context(), serve(t, m), OpenRequest{})
 		var refusal *Error
@@ -99,17 +121,21 @@ func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
 		}
 		text, err := io.ReadAll(response.Body)
 		response.Body.Close()
-		if err != nil || response.StatusCode != http.StatusBadRequest || !bytes.Contains(text, []byte(`"reason":"Invalid"`)) {
+		if err != nil || response.StatusCode != http.StatusBadRequest ||
+			!bytes.Contains(text, []byte(`"reason":"Invalid"`)) {
 			t.Errorf("%s: %s %s %v", name, response.Status, text, err)
 		}
 	}
+
 	if m.asked != nil {
 		t.Errorf("the member received %+v", m.asked)
 	}
+
 	response, err := http.Get(base + "/v1/form")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	response.Body.Close()
 	if response.StatusCode/100 == 2 {
 		t.Errorf("GET of a verb was answered %s", response.Status)
@@ -124,6 +150,7 @@ func TestAnAnswerThatIsNoAnswer(t *testing.T) {
 		}
 		_, _ = w.Write(bytes.Repeat([]byte(" "), maxBody+2))
 	}))
+
 	t.Cleanup(server.Close)
 	if err := (Client{}).Open(t.Context(), server.URL, OpenRequest{}); err == nil {
 		t.Error("a proxy's error page was taken for a success")

@@ -28,10 +28,12 @@ func (c Client) Status(ctx context.Context, base string, options StatusOptions) 
 	if options.Quorum {
 		query.Set("quorum", "1")
 	}
+
 	path := "/v1/status"
 	if len(query) > 0 {
 		path += "?" + query.Encode()
 	}
+
 	var status Status
 	err := c.do(ctx, http.MethodGet, base, path, nil, &status)
 	return status, err
@@ -76,6 +78,7 @@ func (c Client) do(ctx context.Context, method, base, path string, request, into
 		}
 		body = bytes.NewReader(text)
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, base+path, body)
 	if err != nil {
 		return fmt.Errorf("%s %s%s: %w", method, base, path, err)
@@ -83,15 +86,19 @@ func (c Client) do(ctx context.Context, method, base, path string, request, into
 	if request != nil {
 		r.Header.Set("Content-Type", "application/json")
 	}
+
 	response, err := cmp.Or(c.HTTP, http.DefaultClient).Do(r)
 	if err != nil {
 		return err // has the method and the URL already
 	}
 	defer response.Body.Close()
+
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxBody+1))
 	if err != nil || len(text) > maxBody {
-		return fmt.Errorf("%s %s%s: the response is incomplete or larger than %d bytes: %w", method, base, path, maxBody, errors.Join(io.ErrUnexpectedEOF, err))
+		return fmt.Errorf("%s %s%s: the response is incomplete or larger than %d bytes: %w",
+			method, base, path, maxBody, errors.Join(io.ErrUnexpectedEOF, err))
 	}
+
 	if response.StatusCode/100 != 2 {
 		refusal := &Error{}
 		if err := json.Unmarshal(text, refusal); err != nil || refusal.Reason == "" {
@@ -99,9 +106,11 @@ func (c Client) do(ctx context.Context, method, base, path string, request, into
 		}
 		return refusal
 	}
+
 	if into == nil {
 		return nil
 	}
+
 	// Unknown fields are ignored: members and operator are not upgraded at the same time.
 	if err := json.Unmarshal(text, into); err != nil {
 		return fmt.Errorf("%s %s%s: cannot decode the response: %w", method, base, path, err)

@@ -21,8 +21,8 @@ type Archive struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// MigrateRequest makes the unjoined member MemberID copy a running etcd, and then become the first member of cluster ClusterID.
-// It can be repeated with another CutOver or Source.
+// MigrateRequest makes the unjoined member MemberID copy a running etcd, and then become the first member of cluster
+// ClusterID. It can be repeated with another CutOver or Source.
 type MigrateRequest struct {
 	ClusterID string `json:"clusterID"`
 	MemberID  string `json:"memberID"`
@@ -87,10 +87,13 @@ type Migration struct {
 // Describe returns the state in one line.
 func (m Migration) Describe() string {
 	text := map[MigrationPhase]string{
-		MigrationChecking:    "checking the source",
-		MigrationCopying:     fmt.Sprintf("copying a snapshot of the source: %d of %d MiB are downloaded", m.CopiedBytes>>20, m.SnapshotBytes>>20),
-		MigrationComparing:   fmt.Sprintf("comparing the copy with the source: %d keys are equal so far", m.ComparedKeys),
-		MigrationFollowing:   fmt.Sprintf("ready for the cut-over: all keys are equal, and the copy is at revision %d of %d", m.Revision, m.SourceRevision),
+		MigrationChecking: "checking the source",
+		MigrationCopying: fmt.Sprintf("copying a snapshot of the source: %d of %d MiB are downloaded",
+			m.CopiedBytes>>20, m.SnapshotBytes>>20),
+		MigrationComparing: fmt.Sprintf("comparing the copy with the source: %d keys are equal so far", m.ComparedKeys),
+		MigrationFollowing: fmt.Sprintf(
+			"ready for the cut-over: all keys are equal, and the copy is at revision %d of %d",
+			m.Revision, m.SourceRevision),
 		MigrationCuttingOver: "cutting over",
 	}[m.Phase]
 	if m.Problem != "" {
@@ -99,7 +102,8 @@ func (m Migration) Describe() string {
 	return text
 }
 
-// JobResult is what a command reports to the operator in the termination message of its Job's container, which has at most 4 KiB.
+// JobResult is what a command reports to the operator in the termination message of its Job's container, which has at
+// most 4 KiB.
 type JobResult struct {
 	// Error is set if the command has failed.
 	Error string `json:"error,omitempty"`

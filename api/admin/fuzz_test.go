@@ -10,7 +10,13 @@ import (
 
 // FuzzRequests: a body either is valid JSON and reaches the member, or is rejected as invalid and does not reach it.
 func FuzzRequests(f *testing.F) {
-	for _, request := range []any{BootstrapRequest{}, ChangeRequest{AddLearners: []Member{{}}, Remove: []string{"a"}}, TransferRequest{To: "a"}, OpenRequest{}, AccessRequest{}} {
+	for _, request := range []any{
+		BootstrapRequest{},
+		ChangeRequest{AddLearners: []Member{{}}, Remove: []string{"a"}},
+		TransferRequest{To: "a"},
+		OpenRequest{},
+		AccessRequest{},
+	} {
 		body, err := json.Marshal(request)
 		if err != nil {
 			f.Fatal(err)
@@ -24,7 +30,8 @@ func FuzzRequests(f *testing.F) {
 			NewHandler(m).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v1/"+verb, bytes.NewReader(body)))
 			var refusal Error
 			accepted := m.asked != nil && w.Code == http.StatusNoContent && json.Valid(body)
-			rejected := m.asked == nil && json.Unmarshal(w.Body.Bytes(), &refusal) == nil && refusal.Reason == ReasonInvalid
+			rejected := m.asked == nil && json.Unmarshal(w.Body.Bytes(), &refusal) == nil &&
+				refusal.Reason == ReasonInvalid
 			if !accepted && !rejected {
 				t.Errorf("%s: status %d, response %s, the member received %+v", verb, w.Code, w.Body, m.asked)
 			}

@@ -18,8 +18,8 @@ const maxBody = 1 << 20
 type StatusOptions struct {
 	// Hash requests StateHash.
 	Hash bool
-	// Quorum requests Quorate, which takes one linearizable read. If the read does not complete before the context ends,
-	// Quorate is false; this is not an error.
+	// Quorum requests Quorate, which takes one linearizable read. If the read does not complete before the context
+	// ends, Quorate is false; this is not an error.
 	Quorum bool
 }
 
@@ -52,22 +52,31 @@ func NewHandler(m Node) http.Handler {
 			defer cancel()
 			ctx = patient
 		}
+
 		status, err := m.Status(ctx, options)
 		if err != nil {
 			refuse(w, err)
 			return
 		}
+
 		answer(w, http.StatusOK, status)
 	})
+
 	handle(mux, "form", m.Bootstrap)
 	handle(mux, "change", m.Change)
 	handle(mux, "transfer", m.Transfer)
 	handle(mux, "open", m.Open)
 	handle(mux, "access", m.SetAccess)
 	handle(mux, "migrate", m.Migrate)
+
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, http.StatusNotFound, &Error{Reason: ReasonInvalid, Message: fmt.Sprintf("unknown endpoint %s %s: use GET /v1/status, or POST /v1/form, /v1/change, /v1/transfer, /v1/open, /v1/access or /v1/migrate", r.Method, r.URL.Path)})
+		answer(w, http.StatusNotFound, &Error{
+			Reason: ReasonInvalid,
+			Message: fmt.Sprintf("unknown endpoint %s %s: use GET /v1/status, or POST /v1/form, /v1/change, "+
+				"/v1/transfer, /v1/open, /v1/access or /v1/migrate", r.Method, r.URL.Path),
+		})
 	})
+
 	return mux
 }
 
@@ -108,8 +117,8 @@ func refuse(w http.ResponseWriter, err error) {
 	answer(w, cmp.Or(statusCodes[refusal.Reason], http.StatusConflict), refusal)
 }
 
-// statusCodes are the HTTP statuses of the reasons that are not StatusConflict. Clients decide by the reason, not by the
-// status.
+// statusCodes are the HTTP statuses of the reasons that are not StatusConflict. Clients decide by the reason, not by
+// the status.
 var statusCodes = map[Reason]int{
 	ReasonInvalid:       http.StatusBadRequest,
 	ReasonUnknownMember: http.StatusNotFound,

@@ -13,8 +13,8 @@ type TLS struct {
 	Digest string `json:"digest,omitempty"`
 	// Problem says why the newest files cannot be used. The previous ones stay in use.
 	Problem string `json:"problem,omitempty"`
-	// PlainClients are the addresses that have a plain-text connection to the client port, or had one in the last minute.
-	// At most 32 are listed.
+	// PlainClients are the addresses that have a plain-text connection to the client port, or had one in the last
+	// minute. At most 32 are listed.
 	PlainClients []PlainClient `json:"plainClients,omitempty"`
 }
 
@@ -28,9 +28,11 @@ type PlainClient struct {
 
 // Access is the part of the users and roles that the operator manages.
 type Access struct {
-	// Enabled says that authentication is enabled. Enabling it creates the user root without a password, unless it exists.
+	// Enabled says that authentication is enabled. Enabling it creates the user root without a password, unless it
+	// exists.
 	Enabled bool `json:"enabled"`
-	// Users are all users whose names begin with pki.ServiceAccountPrefix. Each has no password, and one role of the same name.
+	// Users are all users whose names begin with pki.ServiceAccountPrefix. Each has no password, and one role of the
+	// same name.
 	Users []User `json:"users,omitempty"`
 }
 
@@ -63,12 +65,13 @@ func UsersDigest(users []User) string {
 // AccessStatus is a member's report about the Access in its store.
 type AccessStatus struct {
 	Enabled bool `json:"enabled"`
-	// UsersDigest is the digest of the managed users. It matches no request if a client has changed one of them or its role.
+	// UsersDigest is the digest of the managed users. It matches no request if a client has changed one of them or its
+	// role.
 	UsersDigest string `json:"usersDigest"`
 }
 
-// AccessRequest makes the cluster's Access equal to the given one. It does not change other users and roles. Any member accepts
-// it, and repeating it has no effect.
+// AccessRequest makes the cluster's Access equal to the given one. It does not change other users and roles. Any member
+// accepts it, and repeating it has no effect.
 type AccessRequest struct {
 	ClusterID string `json:"clusterID"`
 	Access

@@ -12,8 +12,8 @@ const (
 	StateRemoved State = "removed"
 	// StateCorrupt is a member whose data cannot be trusted: it serves only the admin port.
 	StateCorrupt State = "corrupt"
-	// StateCopied is a member whose data directory is a copy of another member's: it serves only the admin port and does
-	// not change its data.
+	// StateCopied is a member whose data directory is a copy of another member's: it serves only the admin port and
+	// does not change its data.
 	StateCopied State = "copied"
 )
 
@@ -45,8 +45,8 @@ type Status struct {
 	Version   string `json:"version"`
 	Boot      uint64 `json:"boot"`
 	State     State  `json:"state"`
-	// Problem says in one sentence what is wrong and what to do, if State is corrupt, copied or removed, or if the member
-	// has isolated itself because its committed entries conflict with those of another member.
+	// Problem says in one sentence what is wrong and what to do, if State is corrupt, copied or removed, or if the
+	// member has isolated itself because its committed entries conflict with those of another member.
 	Problem string `json:"problem,omitempty"`
 
 	Role    Role   `json:"role,omitempty"`
@@ -84,19 +84,20 @@ type Status struct {
 	// NoSpace says that the whole cluster rejects writes that grow the data, because the leader or too many members are
 	// low on disk space.
 	NoSpace bool `json:"noSpace,omitempty"`
-	// Diverged says that this member's state differs from the majority's: it serves no clients. Progress names the other
-	// members for which the leader has found the same.
+	// Diverged says that this member's state differs from the majority's: it serves no clients. Progress names the
+	// other members for which the leader has found the same.
 	Diverged *Divergence `json:"diverged,omitempty"`
-	// Attested is the newest index at which this leader has found a majority of the members in the same state. Suspected
-	// is the newest index at which states differ and no majority agrees, so it is unknown which member is wrong.
+	// Attested is the newest index at which this leader has found a majority of the members in the same state.
+	// Suspected is the newest index at which states differ and no majority agrees, so it is unknown which member is
+	// wrong.
 	Attested  uint64 `json:"attested,omitempty"`
 	Suspected uint64 `json:"suspected,omitempty"`
 	// Forwarded counts the proposals that this process has forwarded to a leader.
 	Forwarded uint64 `json:"forwarded,omitempty"`
 	// Snapshots counts the snapshots that this process has installed from a peer.
 	Snapshots uint64 `json:"snapshots,omitempty"`
-	// Lost counts the log entries whose content this member's disk has lost and no peer has restored yet. Repaired counts
-	// those restored since the process started. A member with lost entries votes, but cannot become leader.
+	// Lost counts the log entries whose content this member's disk has lost and no peer has restored yet. Repaired
+	// counts those restored since the process started. A member with lost entries votes, but cannot become leader.
 	Lost     uint64 `json:"lost,omitempty"`
 	Repaired uint64 `json:"repaired,omitempty"`
 	// Rebuilding says that the store is lost and waits for a peer's snapshot. The member votes and keeps the log, but
@@ -144,8 +145,8 @@ type Divergence struct {
 	Majority string `json:"majority"`
 }
 
-// Disk is the space of the volume with a member's data directory. Low: writes that grow the data should be rejected. Out:
-// the member appends no more entries to its log.
+// Disk is the space of the volume with a member's data directory. Low: writes that grow the data should be rejected.
+// Out: the member appends no more entries to its log.
 type Disk struct {
 	FreeBytes int64 `json:"freeBytes"`
 	SizeBytes int64 `json:"sizeBytes"`
@@ -188,8 +189,8 @@ type Progress struct {
 	Diverged *Divergence `json:"diverged,omitempty"`
 }
 
-// BootstrapRequest bootstraps a cluster of one. The unjoined member MemberID must receive it; any other member rejects it.
-// Repeating it with the same cluster has no effect.
+// BootstrapRequest bootstraps a cluster of one. The unjoined member MemberID must receive it; any other member rejects
+// it. Repeating it with the same cluster has no effect.
 type BootstrapRequest struct {
 	ClusterID string `json:"clusterID"`
 	MemberID  string `json:"founder"`
