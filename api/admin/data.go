@@ -86,16 +86,22 @@ type Migration struct {
 
 // Describe returns the state in one line.
 func (m Migration) Describe() string {
-	text := map[MigrationPhase]string{
-		MigrationChecking: "checking the source",
-		MigrationCopying: fmt.Sprintf("copying a snapshot of the source: %d of %d MiB are downloaded",
-			m.CopiedBytes>>20, m.SnapshotBytes>>20),
-		MigrationComparing: fmt.Sprintf("comparing the copy with the source: %d keys are equal so far", m.ComparedKeys),
-		MigrationFollowing: fmt.Sprintf(
-			"ready for the cut-over: all keys are equal, and the copy is at revision %d of %d",
-			m.Revision, m.SourceRevision),
-		MigrationCuttingOver: "cutting over",
-	}[m.Phase]
+	var text string
+	switch m.Phase {
+	case MigrationChecking:
+		text = "checking the source"
+	case MigrationCopying:
+		text = fmt.Sprintf("copying a snapshot of the source: %d of %d MiB are downloaded",
+			m.CopiedBytes>>20, m.SnapshotBytes>>20)
+	case MigrationComparing:
+		text = fmt.Sprintf("comparing the copy with the source: %d keys are equal so far", m.ComparedKeys)
+	case MigrationFollowing:
+		text = fmt.Sprintf("ready for the cut-over: all keys are equal, and the copy is at revision %d of %d",
+			m.Revision, m.SourceRevision)
+	case MigrationCuttingOver:
+		text = "cutting over"
+	}
+
 	if m.Problem != "" {
 		text += "; " + m.Problem
 	}

@@ -23,9 +23,9 @@ type StatusOptions struct {
 	Quorum bool
 }
 
-// quorumPatience is the time limit for the linearizable read of a status, so that the rest of the status arrives even
+// quorumTimeout is the time limit for the linearizable read of a status, so that the rest of the status arrives even
 // without a quorum. It is shorter than the operator's timeout for a status, and longer than an election.
-const quorumPatience = 1500 * time.Millisecond
+const quorumTimeout = 1500 * time.Millisecond
 
 // Node is the member behind the endpoint. A rejected request returns an *Error. Any other error is sent as
 // ReasonUnavailable, because the outcome may be unknown.
@@ -43,25 +43,7 @@ type Node interface {
 // /v1/open, /v1/access and /v1/migrate. Every response that is not 2xx has an *Error as its body.
 func NewHandler(m Node) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
-		query := r.URL.Query()
-		options := StatusOptions{Hash: query.Get("hash") == "1", Quorum: query.Get("quorum") == "1"}
-		ctx := r.Context()
-		if options.Quorum {
-			patient, cancel := context.WithTimeout(ctx, quorumPatience)
-			defer cancel()
-			ctx = patient
-		}
-
-		status, err := m.Status(ctx, options)
-		if err != nil {
-			refuse(w, err)
-			return
-		}
-
-		answer(w, http.StatusOK, status)
-	})
-
+	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { serveStatus(m, w, r) })
 	handle(mux, "form", m.Bootstrap)
 	handle(mux, "change", m.Change)
 	handle(mux, "transfer", m.Transfer)
@@ -78,6 +60,25 @@ func NewHandler(m Node) http.Handler {
 	})
 
 	return mux
+}
+
+func serveStatus(m Node, w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	options := StatusOptions{Hash: query.Get("hash") == "1", Quorum: query.Get("quorum") == "1"}
+
+	ctx := r.Context()
+	if options.Quorum {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, quorumTimeout)
+		defer cancel()
+	}
+
+	status, err := m.Status(ctx, options)
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	answer(w, http.StatusOK, status)
 }
 
 // handle serves POST /v1/<verb> with a request of type T.

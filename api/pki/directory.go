@@ -9,9 +9,15 @@ import (
 const (
 	// FileMemberCert and FileMemberKey identify the member on the peer and admin ports. FileMemberCA holds the roots of
 	// members and of the operator.
-	FileMemberCert, FileMemberKey, FileMemberCA = "member.crt", "member.key", "member-ca.crt"
+	FileMemberCert = "member.crt"
+	FileMemberKey  = "member.key"
+	FileMemberCA   = "member-ca.crt"
+
 	// FileServerCert and FileServerKey identify the client and metrics ports. FileClientCA holds the roots of clients.
-	FileServerCert, FileServerKey, FileClientCA = "server.crt", "server.key", "client-ca.crt"
+	FileServerCert = "server.crt"
+	FileServerKey  = "server.key"
+	FileClientCA   = "client-ca.crt"
+
 	// FileClientMode holds the Mode of the client port.
 	FileClientMode = "client-mode"
 )

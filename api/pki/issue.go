@@ -28,7 +28,8 @@ type Root struct {
 	key         crypto.PrivateKey
 }
 
-// NewRoot creates a self-signed root with a new ECDSA P-256 key. It expires at now + lifetime.
+// NewRoot creates a self-signed root with a new ECDSA P-256 key. It expires at now + lifetime. It fails only if
+// crypto/x509 cannot encode these values.
 func NewRoot(name string, now time.Time, lifetime time.Duration) (*Root, error) {
 	key, keyPEM, err := newKey()
 	if err != nil {
@@ -75,7 +76,7 @@ type Leaf struct {
 	Server, Client bool
 }
 
-// Issue creates an ECDSA P-256 key and a certificate for it, as Sign does.
+// Issue creates an ECDSA P-256 key and a certificate for it, as Sign does. It fails like Sign.
 func (r *Root) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair, error) {
 	key, keyPEM, err := newKey()
 	if err != nil {
@@ -88,7 +89,8 @@ func (r *Root) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair,
 	return KeyPair{Cert: EncodeCertificates(cert), Key: keyPEM}, nil
 }
 
-// Sign creates a certificate for a public key. It expires at now + lifetime, or with the root if that is earlier.
+// Sign creates a certificate for a public key. It expires at now + lifetime, or with the root if that is earlier. It
+// fails if the type of the key is not supported, or if a name cannot be encoded.
 func (r *Root) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: leaf.CommonName},
