@@ -141,11 +141,9 @@ func (o Options) read() (contents, error) {
 		return all, nil
 	}
 
-	for _, name := range pki.Files() {
-		path := o.path(name)
-		if err := all.add(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("--tls-dir: %s: %w: use a file that this process can read", path, err)
-		}
+	path := o.path(pki.FileClientMode)
+	if err := all.add(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("--tls-dir: %s: %w: use a file that this process can read", path, err)
 	}
 	return all, nil
 }
