@@ -70,7 +70,8 @@ func TestInspect(t *testing.T) {
 
 // TestInspectOldDirectory: a data directory of version 1, and its parts, are refused with the way over.
 func TestInspectOldDirectory(t *testing.T) {
-	identity, err := hex.DecodeString("5241465449444e0107000000000000000900000000000000030000000000000000010061a4b08422")
+	identity, err := hex.DecodeString(
+		"5241465449444e0107000000000000000900000000000000030000000000000000010061a4b08422")
 	if err != nil {
 		t.Fatal(err)
 	}
