@@ -37,12 +37,18 @@ func BuildIndex(specs map[string]Spec) (v1.ImageIndex, error) {
 			return nil, fmt.Errorf("image for %s: %w", arch, err)
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
-			Add:        img,
+			Add:        plainImage{img},
 			Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: arch}},
 		})
 	}
 	return index, nil
 }
+
+// plainImage keeps the library from giving an image an artifact type in the index. With that field, skopeo cannot copy
+// the index without changing its digest.
+type plainImage struct{ v1.Image }
+
+func (plainImage) ArtifactType() (string, error) { return "", nil }
 
 // buildOCI makes the image with a compressed layer, so that a registry can serve it with the same digests.
 func (s Spec) buildOCI(arch string) (v1.Image, error) {

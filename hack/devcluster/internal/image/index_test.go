@@ -124,6 +124,9 @@ func TestIndex(t *testing.T) {
 	for _, entry := range index.Manifests {
 		platforms = append(platforms, entry.Platform.String())
 		checkOCIImage(t, files, entry)
+		if entry.ArtifactType != "" {
+			t.Errorf("%s: the image is listed as an artifact of type %s", entry.Platform, entry.ArtifactType)
+		}
 	}
 	if want := []string{"linux/amd64", "linux/arm64"}; !slices.Equal(platforms, want) {
 		t.Errorf("the index has the platforms %q, want %q", platforms, want)
