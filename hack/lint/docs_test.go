@@ -2,8 +2,6 @@ package lint
 
 import (
 	"go/ast"
-	"go/parser"
-	"go/token"
 	"os"
 	"path"
 	"path/filepath"
@@ -20,6 +18,7 @@ func documents(t *testing.T) map[string]string {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no page in docs/: %v", err)
 	}
+
 	pages := map[string]string{}
 	for _, file := range append(files, filepath.Join(root, "README.md"), filepath.Join(root, "CONTRIBUTING.md")) {
 		text, err := os.ReadFile(file)
@@ -32,34 +31,42 @@ func documents(t *testing.T) map[string]string {
 		}
 		pages[filepath.ToSlash(rel)] = string(text)
 	}
+
 	return pages
 }
 
 // TestDocumentsNameWhatExists: links lead to existing files and headings, and the files, functions and types that the
 // pages name exist.
 func TestDocumentsNameWhatExists(t *testing.T) {
-	link, tree := regexp.MustCompile(`\]\(([^)\s]+)\)`), regexp.MustCompile("`((?:api|charts|cmd|config|controllers|docs|hack|node)/[\\w./-]*)`")
-	named, dotted := regexp.MustCompile("`([\\w/]+\\.go)`\\s+`([\\w.]+)`"), regexp.MustCompile("`([A-Za-z]+\\.[A-Za-z]+)`")
+	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	tree := regexp.MustCompile("`((?:api|charts|cmd|config|controllers|docs|hack|node)/[\\w./-]*)`")
+	named := regexp.MustCompile("`([\\w/]+\\.go)`\\s+`([\\w.]+)`")
+	dotted := regexp.MustCompile("`([A-Za-z]+\\.[A-Za-z]+)`")
 	symbols := declared(t)
+
 	for page, text := range documents(t) {
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			if !strings.Contains(m[1], "://") && !leads(page, m[1]) {
 				t.Errorf("%s links to %s, which does not exist", page, m[1])
 			}
 		}
+
 		for _, m := range tree.FindAllStringSubmatch(text, -1) {
 			if _, err := os.Stat(filepath.Join(root, m[1])); err != nil {
 				t.Errorf("%s names %s, which does not exist", page, m[1])
 			}
 		}
+
 		for _, m := range named.FindAllStringSubmatch(text, -1) {
 			if !slices.Contains(symbols[m[2]], m[1]) {
 				t.Errorf("%s names %s in %s; it is declared in %q", page, m[2], m[1], symbols[m[2]])
 			}
 		}
+
 		if page != "docs/architecture.md" {
 			continue
 		}
+
 		for _, m := range dotted.FindAllStringSubmatch(text, -1) {
 			if symbols[m[1]] == nil {
 				t.Errorf("%s names %s, which is not declared anywhere", page, m[1])
@@ -71,22 +78,26 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 // leads reports whether the target of a page's relative link exists, including its heading.
 func leads(page, link string) bool {
 	file, heading, _ := strings.Cut(link, "#")
-	if file = path.Join(path.Dir(page), file); strings.HasPrefix(link, "#") {
+	file = path.Join(path.Dir(page), file)
+	if strings.HasPrefix(link, "#") {
 		file = page
 	}
 	if heading == "" {
 		_, err := os.Stat(filepath.Join(root, file))
 		return err == nil
 	}
+
 	text, err := os.ReadFile(filepath.Join(root, file))
 	if err != nil {
 		return false
 	}
+
 	for line := range strings.Lines(string(text)) {
 		if title := strings.TrimLeft(line, "#"); title != line && anchor(title) == heading {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -96,21 +107,18 @@ func anchor(title string) string {
 	return strings.ReplaceAll(kept, " ", "-")
 }
 
-// declared maps the names declared in the main module to their files, as Name, package.Name and Type.Method.
+// declared maps the names declared in the repository to their files, as Name, package.Name and Type.Method.
 func declared(t *testing.T) map[string][]string {
 	t.Helper()
 	symbols := map[string][]string{}
-	for file, pkg := range goFiles(t) {
-		parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, file := range sources(t) {
+		pkg := file.folder()
 		add := func(names ...string) {
 			for _, name := range names {
-				symbols[name] = append(symbols[name], file)
+				symbols[name] = append(symbols[name], file.path)
 			}
 		}
-		for _, decl := range parsed.Decls {
+		for _, decl := range file.syntax.Decls {
 			switch d := decl.(type) {
 			case *ast.FuncDecl:
 				if d.Recv == nil {
@@ -132,6 +140,7 @@ func declared(t *testing.T) map[string][]string {
 			}
 		}
 	}
+
 	return symbols
 }
 
@@ -153,10 +162,21 @@ func TestSimulatorListsEveryPackage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for pkg := range table {
-		name, ok := strings.CutPrefix(pkg, "node/")
-		if ok && name != "sim" && !strings.Contains(string(doc), "//\t"+name+" ") {
-			t.Errorf("node/sim/doc.go does not list package %s: add a row that says how it takes part", name)
+
+	folders := map[string]bool{}
+	for _, file := range sources(t) {
+		if name, ok := strings.CutPrefix(file.folder(), "node/"); ok && name != "sim" && !file.isTest() {
+			folders[name] = true
+		}
+	}
+
+	for folder := range folders {
+		listed := false
+		for name := folder; name != "."; name = path.Dir(name) {
+			listed = listed || strings.Contains(string(doc), "//\t"+name+" ")
+		}
+		if !listed {
+			t.Errorf("node/sim/doc.go lists neither %s nor its layer: add a row that says how it takes part", folder)
 		}
 	}
 }

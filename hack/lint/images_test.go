@@ -17,12 +17,15 @@ func TestBaseImagesArePinned(t *testing.T) {
 		}
 		return found
 	}
+
 	version := find("go.mod", `(?m)^go (\S+)`)[0][1]
 	pinned := regexp.MustCompile(`^(scratch|golang:` + regexp.QuoteMeta(version) + `@sha256:[0-9a-f]{64})$`)
 	for _, file := range []string{"Dockerfile", "hack/e2e/Dockerfile"} {
 		for _, from := range find(file, `(?m)^FROM (?:--platform=\S+ )?(\S+)`) {
 			if !pinned.MatchString(from[1]) {
-				t.Errorf("%s: %s: use golang:%s@DIGEST; `docker buildx imagetools inspect golang:%[3]s` prints the digest", file, from[0], version)
+				t.Errorf(
+					"%s: %s: use golang:%s@DIGEST; `docker buildx imagetools inspect golang:%[3]s` prints the digest",
+					file, from[0], version)
 			}
 		}
 	}

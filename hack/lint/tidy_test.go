@@ -2,10 +2,9 @@ package lint
 
 import (
 	"go/ast"
-	"go/parser"
 	"go/token"
-	"os"
-	"path/filepath"
+	"go/types"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -17,39 +16,24 @@ var vague = []string{"util", "utils", "common", "helpers", "misc"}
 // constant lists functions whose results may be stored in package-level variables, which are never assigned again.
 var constant = []string{"errors.New", "crc32.MakeTable", "regexp.MustCompile", "schema.GroupVersion"}
 
-func nestedModule(dir string) bool {
-	if dir == root {
-		return false
-	}
-	_, err := os.Stat(filepath.Join(dir, "go.mod"))
-	return err == nil
-}
-
 // TestTidy checks the rules for packages that the linters in .golangci.yml cannot express.
 func TestTidy(t *testing.T) {
-	for file, pkg := range goFiles(t) {
-		if slices.Contains(vague, filepath.Base(pkg)) {
-			t.Errorf("%s: choose a name for the package that says what it does", file)
+	for _, file := range sources(t) {
+		if slices.Contains(vague, path.Base(file.folder())) {
+			t.Errorf("%s: choose a name for the package that says what it does", file.path)
 		}
-		if strings.HasSuffix(file, "_test.go") {
-			continue
+		if !file.isTest() && !within(file.path, "hack", "api/v1alpha1") {
+			checkGlobals(t, file)
 		}
-
-		set := token.NewFileSet()
-		parsed, err := parser.ParseFile(set, filepath.Join(root, file), nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
-		checkGlobals(t, set, pkg, parsed)
 	}
 }
 
 // checkGlobals rejects package-level variables other than sentinel errors, tables and interface assertions.
-func checkGlobals(t *testing.T, set *token.FileSet, pkg string, file *ast.File) {
+func checkGlobals(t *testing.T, file source) {
 	t.Helper()
-	for _, decl := range file.Decls {
+	for _, decl := range file.syntax.Decls {
 		g, ok := decl.(*ast.GenDecl)
-		if !ok || g.Tok != token.VAR || pkg == "api/v1alpha1" {
+		if !ok || g.Tok != token.VAR {
 			continue
 		}
 		for _, spec := range g.Specs {
@@ -58,12 +42,12 @@ func checkGlobals(t *testing.T, set *token.FileSet, pkg string, file *ast.File) 
 				continue
 			}
 			for i, name := range v.Names {
-				if pkg == "cmd/raftsman" && name.Name == "version" {
+				if file.folder() == "cmd/raftsman" && name.Name == "version" {
 					continue // tests of upgrades set it with the linker, which can only set variables
 				}
 				if i >= len(v.Values) || !isConstant(v.Values[i]) {
 					t.Errorf("%s: package-level variable %s: pass it as an argument, or make it a constant, "+
-						"a function or a sentinel error", set.Position(name.Pos()), name.Name)
+						"a function or a sentinel error", file.set.Position(name.Pos()), name.Name)
 				}
 			}
 		}
@@ -78,18 +62,8 @@ func isConstant(e ast.Expr) bool {
 	case *ast.CompositeLit:
 		return true
 	case *ast.CallExpr:
-		return slices.Contains(constant, dotted(x.Fun))
+		return slices.Contains(constant, types.ExprString(x.Fun))
 	}
 	return false
 }
 
-func dotted(e ast.Expr) string {
-	s, ok := e.(*ast.SelectorExpr)
-	if !ok {
-		return ""
-	}
-	if x, ok := s.X.(*ast.Ident); ok {
-		return x.Name + "." + s.Sel.Name
-	}
-	return ""
-}
