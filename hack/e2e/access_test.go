@@ -59,7 +59,8 @@ func (s *suite) access(t *testing.T) {
           {podCertificate: {signerName: raftsman.dev/client, keyType: ECDSAP256, credentialBundlePath: client.pem}},
           {clusterTrustBundle: {name: "`+bundle+`", path: ca.crt}}]}`), "-n", c.namespace)
 	s.until(t, "an event says why the Pod waits", func(ctx context.Context) error {
-		text, err := s.k.Run(ctx, s.k.Kubectl, "get", "events", "-n", c.namespace, "--field-selector=reason=CertificatePending")
+		text, err := s.k.Run(ctx, s.k.Kubectl, "get", "events", "-n", c.namespace,
+			"--field-selector=reason=CertificatePending")
 		if err == nil && !strings.Contains(text, "add it to spec.access") {
 			err = fmt.Errorf("the events are %q", text)
 		}
@@ -67,11 +68,16 @@ func (s *suite) access(t *testing.T) {
 	})
 	c.patch(t, grantShop)
 	c.awaitAccess(t, api.ReasonPodCertificates)
-	c.useAndRevoke(t, &load.Credentials{CA: "/raftsman/ca.crt", Cert: "/raftsman/client.pem", Key: "/raftsman/client.pem"})
+	c.useAndRevoke(t, &load.Credentials{
+		CA:   "/raftsman/ca.crt",
+		Cert: "/raftsman/client.pem",
+		Key:  "/raftsman/client.pem",
+	})
 
 	s.kubectl(t, "annotate", "raftcluster", "-n", c.namespace, c.name, api.AnnotationRotateRoots+"=1")
 	s.until(t, "the trust bundle has the old and the new root", func(ctx context.Context) error {
-		text, err := s.k.Run(ctx, s.k.Kubectl, "get", "clustertrustbundle", bundle, "-o", "jsonpath={.spec.trustBundle}")
+		text, err := s.k.Run(ctx, s.k.Kubectl, "get", "clustertrustbundle", bundle, "-o",
+			"jsonpath={.spec.trustBundle}")
 		if n := strings.Count(text, "BEGIN CERTIFICATE"); err == nil && n != 2 {
 			err = fmt.Errorf("it has %d roots", n)
 		}
@@ -90,6 +96,7 @@ func (s *suite) accessBySecret(t *testing.T) {
 		})
 	}
 	defer reinstall() // even if the scenario fails
+
 	reinstall("signer.enabled=false")
 	c := s.fresh(t, "access-by-secret", "store", "{replicas: 1}")
 	c.patch(t, grantShop)
@@ -106,29 +113,34 @@ func (s *suite) accessBySecret(t *testing.T) {
 func (c cluster) awaitAccess(t *testing.T, reason string) {
 	t.Helper()
 	c.reaches(t, "AccessControlled has the reason "+reason, func(live *api.RaftCluster) error {
-		if is := condition(live, api.ConditionAccessControlled); is.Reason != reason || is.ObservedGeneration != live.Generation {
+		is := condition(live, api.ConditionAccessControlled)
+		if is.Reason != reason || is.ObservedGeneration != live.Generation {
 			return fmt.Errorf("it has %s: %s", is.Reason, is.Message)
 		}
 		return nil
 	})
 }
 
-// useAndRevoke checks that the Deployment may use its prefix and nothing else, and nothing at all once its entry is removed.
+// useAndRevoke checks that the Deployment may use its prefix and nothing else, and nothing at all once its entry is
+// removed.
 func (c cluster) useAndRevoke(t *testing.T, files *load.Credentials) {
 	t.Helper()
 	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Available", "deployment/shop", "--timeout=3m")
-	pod := c.named(c.kubectl(t, "get", "pods", "-n", c.namespace, "-l", "app=shop", "-o", "jsonpath={.items[0].metadata.name}"))
+	pod := c.named(
+		c.kubectl(t, "get", "pods", "-n", c.namespace, "-l", "app=shop", "-o", "jsonpath={.items[0].metadata.name}"))
 	expect := func(want string, commands ...string) {
 		t.Helper()
 		for _, command := range commands {
-			if got := fmt.Sprint(c.etcdctlIn(t.Context(), pod, files, c.service(), strings.Fields(command)...)); !strings.Contains(got, want) {
+			got := fmt.Sprint(c.etcdctlIn(t.Context(), pod, files, c.service(), strings.Fields(command)...))
+			if !strings.Contains(got, want) {
 				t.Fatalf("etcdctl %s: got %q, want %q", command, got, want)
 			}
 		}
 	}
 	expect("OK", "put shop/a apples")
 	expect("apples", "get --prefix shop/")
-	expect("permission denied", "put bank/a 1", "get bank/a", "get --prefix shop", "del --from-key shop/", "user list", "auth disable")
+	expect("permission denied", "put bank/a 1", "get bank/a", "get --prefix shop", "del --from-key shop/", "user list",
+		"auth disable")
 
 	var watches []func(string)
 	for i := range int(c.get(t).Status.Replicas) {
@@ -150,19 +162,28 @@ func (c cluster) useAndRevoke(t *testing.T, files *load.Credentials) {
 }
 
 // watchShop runs etcdctl watch in a Pod. The returned function waits until it has printed a text.
-func (s *suite) watchShop(t *testing.T, pod kube.Pod, files *load.Credentials, endpoint string) (awaitOutput func(string)) {
+func (s *suite) watchShop(
+	t *testing.T,
+	pod kube.Pod,
+	files *load.Credentials,
+	endpoint string,
+) (awaitOutput func(string)) {
 	t.Helper()
 	out, err := os.Create(filepath.Join(t.TempDir(), "watch"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer out.Close()
-	watch := exec.CommandContext(t.Context(), s.k.Kubectl, "--kubeconfig="+s.k.Kubeconfig, "exec", "-n", pod.Namespace, pod.Name, "--",
-		"/etcdctl", "--endpoints="+endpoint, "--cacert="+files.CA, "--cert="+files.Cert, "--key="+files.Key, "watch", "--rev=1", "--prefix", "shop/")
+
+	watch := exec.CommandContext(t.Context(), s.k.Kubectl, "--kubeconfig="+s.k.Kubeconfig, "exec", "-n", pod.Namespace,
+		pod.Name, "--",
+		"/etcdctl", "--endpoints="+endpoint, "--cacert="+files.CA, "--cert="+files.Cert, "--key="+files.Key, "watch",
+		"--rev=1", "--prefix", "shop/")
 	watch.Stdout, watch.Stderr = out, out
 	if err := watch.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = watch.Wait() }) // a canceled watch exits with an error
 	return func(want string) {
 		t.Helper()

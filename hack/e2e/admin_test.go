@@ -18,14 +18,17 @@ func (s *suite) adminTLS(ctx context.Context, pod *corev1.Pod) (*tls.Config, err
 	if pod.Namespace != c.namespace {
 		c = cluster{suite: s, namespace: pod.Namespace, name: pod.Labels[api.LabelCluster]}
 	}
+
 	pair, err := c.operatorCertificate(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	files, err := s.k.Secret(ctx, c.namespace, c.name+"-member")
 	if err != nil {
 		return nil, err
 	}
+
 	own, badPair := tls.X509KeyPair(pair.Cert, pair.Key)
 	roots, badRoots := pki.ParseCertificates(files[pki.FileMemberCA])
 	return pki.DialConfig(c.certifiedName(), own, roots, time.Now), errors.Join(badPair, badRoots)
@@ -34,21 +37,24 @@ func (s *suite) adminTLS(ctx context.Context, pod *corev1.Pod) (*tls.Config, err
 // certifiedName returns the name of the cluster in certificates.
 func (c cluster) certifiedName() string { return c.namespace + "." + c.name }
 
-// operatorCertificate returns a certificate for the admin port. The operator keeps its own in memory, so the suite issues one
-// with the cluster's member root.
+// operatorCertificate returns a certificate for the admin port. The operator keeps its own in memory, so the suite
+// issues one with the cluster's member root.
 func (c cluster) operatorCertificate(ctx context.Context) (pki.KeyPair, error) {
 	if c == c.unmanaged() {
 		secret, err := c.k.Secret(ctx, c.namespace, c.name+"-operator")
 		return *keyPair(secret), err
 	}
+
 	roots, err := c.k.Secret(ctx, system, "raftsman-roots."+c.certifiedName())
 	if err != nil {
 		return pki.KeyPair{}, err
 	}
+
 	root, err := pki.ParseRoot(pki.KeyPair{Cert: roots["member-root.crt"], Key: roots["member-root.key"]})
 	if err != nil {
 		return pki.KeyPair{}, err
 	}
+
 	id := pki.Identity{Cluster: c.certifiedName(), Role: pki.RoleOperator}
 	return root.Issue(pki.Leaf{CommonName: "e2e", URI: id.URI(), Client: true}, time.Now(), time.Hour)
 }

@@ -16,17 +16,23 @@ func TestArgoCDHealth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, rest, found := strings.Cut(string(page), "ConfigMap `argocd-cm`:\n\n```yaml\n")
 	text, _, ended := strings.Cut(rest, "```")
 	cm := struct{ Data map[string]string }{}
 	if err := yaml.Unmarshal([]byte(text), &cm); err != nil || !found || !ended {
 		t.Fatalf("no ConfigMap argocd-cm in docs/install.md: %v", err)
 	}
+
 	script := cm.Data["resource.customizations.health.raftsman.dev_RaftCluster"]
 	status := func(conditions string) string {
 		return `{"metadata":{"generation":2},"status":{"observedGeneration":2,"conditions":[` + conditions + `]}}`
 	}
-	const ready, not = `{"type":"Ready","status":"True","reason":"QuorumHealthy","message":"m"}`, `{"type":"Ready","status":"False","reason":"RollingUpdate","message":"m"}`
+	const (
+		ready = `{"type":"Ready","status":"True","reason":"QuorumHealthy","message":"m"}`
+		not   = `{"type":"Ready","status":"False","reason":"RollingUpdate","message":"m"}`
+	)
+
 	for object, want := range map[string]string{
 		`{"metadata":{"generation":1}}`: "Progressing",
 		`{"metadata":{"generation":3},"status":{"observedGeneration":2,"conditions":[` + ready + `]}}`: "Progressing",
@@ -50,12 +56,15 @@ func health(t *testing.T, script, object string) string {
 	if err := json.Unmarshal([]byte(object), &fields); err != nil {
 		t.Fatal(err)
 	}
+
 	l := lua.NewState()
 	defer l.Close()
+
 	l.SetGlobal("obj", luaValue(l, fields))
 	if err := l.DoString(script); err != nil {
 		t.Fatal(err)
 	}
+
 	table, ok := l.Get(-1).(*lua.LTable)
 	if !ok {
 		t.Fatalf("the script returns %v", l.Get(-1))

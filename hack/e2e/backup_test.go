@@ -22,7 +22,8 @@ import (
 )
 
 // s3Target is the target of the examples in docs/backup.md.
-const s3Target = `{s3: {bucket: backups, prefix: demo, endpoint: "` + s3URL + `", pathStyle: true, credentialsSecret: s3}}`
+const s3Target = `{s3: {bucket: backups, prefix: demo, endpoint: "` + s3URL +
+	`", pathStyle: true, credentialsSecret: s3}}`
 
 // exampleTime is the time in the example of a restore.
 const exampleTime = "2026-12-24T14:05:00Z"
@@ -38,7 +39,8 @@ func (s *suite) backedUp(t *testing.T) {
 	c.documented(t, docBackup)
 	c.documented(t, docSchedule, "30 2 * * *", "@every 15s", "count: 14", "count: 2")
 	c.pruned(t, "nightly")
-	c.kubectl(t, "patch", "-n", c.namespace, "raftbackupschedule/nightly", "--type=merge", "-p", `{"spec":{"suspend":true}}`)
+	c.kubectl(t, "patch", "-n", c.namespace, "raftbackupschedule/nightly", "--type=merge", "-p",
+		`{"spec":{"suspend":true}}`)
 
 	c.put(t, "before", "1")
 	second := time.Now().Truncate(time.Second).Add(time.Second)
@@ -63,22 +65,27 @@ func (s *suite) backedUp(t *testing.T) {
 	}
 }
 
-// checkRestoredTo checks the keys that were written once: all that were acknowledged before a moment exist, and none that began later.
+// checkRestoredTo checks the keys that were written once: all that were acknowledged before a moment exist, and none
+// that began later.
 func checkRestoredTo(t *testing.T, result load.Result, keys map[string]bool, at time.Duration) {
 	t.Helper()
 	var before, after int
 	var latest time.Duration
 	began := map[string]time.Duration{} // the first attempt
+
 	for _, o := range result.History {
 		if first, ok := began[o.Key]; o.Kind == history.Put && (!ok || o.Start < first) {
 			began[o.Key] = o.Start
 		}
 	}
+
 	for _, o := range result.History {
-		switch start := began[o.Key]; {
+		start := began[o.Key]
+		switch {
 		case o.Kind != history.Put || !strings.Contains(o.Key, "/own/"):
 		case o.Outcome == history.OK && o.End < at:
-			if before++; !keys[o.Key] {
+			before++
+			if !keys[o.Key] {
 				t.Errorf("%s was acknowledged %v before the second, and is missing", o.Key, at-o.End)
 			}
 		case start > at && keys[o.Key]:
@@ -87,7 +94,9 @@ func checkRestoredTo(t *testing.T, result load.Result, keys map[string]bool, at 
 			after++
 		}
 	}
-	t.Logf("%d writes before the second are there, %d after it are not; the latest restored write began %v after it", before, after, latest)
+
+	t.Logf("%d writes before the second are there, %d after it are not; the latest restored write began %v after it",
+		before, after, latest)
 	if before < 100 || after < 100 || latest > backup.MarkTolerance {
 		t.Error("too few writes were checked, or a later one was restored")
 	}
@@ -115,13 +124,18 @@ func (c cluster) pruned(t *testing.T, schedule string) {
 		if err := c.k.API.List(ctx, list, client.InNamespace(c.namespace)); err != nil {
 			return err
 		}
+
 		var names, pruned []string
 		for _, b := range list.Items {
 			names, pruned = append(names, b.Name), append(pruned, b.Status.Pruned...)
 		}
-		if !slices.ContainsFunc(pruned, func(name string) bool { return strings.HasPrefix(name, schedule) && !slices.Contains(names, name) }) {
+
+		if !slices.ContainsFunc(pruned, func(name string) bool {
+			return strings.HasPrefix(name, schedule) && !slices.Contains(names, name)
+		}) {
 			return fmt.Errorf("RaftBackups %v, pruned %v", names, pruned)
 		}
+
 		return nil
 	})
 }
@@ -130,7 +144,8 @@ func (c cluster) pruned(t *testing.T, schedule string) {
 func (c cluster) archivedUntil(t *testing.T, at time.Time) {
 	t.Helper()
 	c.reaches(t, "the archive is up to date", func(live *api.RaftCluster) error {
-		if is, a := condition(live, api.ConditionArchiving), live.Status.Archive; is.Status != "True" || a == nil || !a.Until.After(at) || a.RPOSeconds == nil {
+		is, a := condition(live, api.ConditionArchiving), live.Status.Archive
+		if is.Status != "True" || a == nil || !a.Until.After(at) || a.RPOSeconds == nil {
 			return fmt.Errorf("%s: %s", is.Reason, is.Message)
 		}
 		return nil
@@ -140,15 +155,19 @@ func (c cluster) archivedUntil(t *testing.T, at time.Time) {
 // beginBackup creates a RaftBackup with further fields of its spec.
 func (c cluster) beginBackup(t *testing.T, name, fields string) {
 	t.Helper()
-	c.apply(t, fmt.Sprintf("{apiVersion: raftsman.dev/v1alpha1, kind: RaftBackup, metadata: {namespace: %s, name: %s}, spec: {cluster: %s, %s}}", c.namespace, name, c.name, fields))
+	c.apply(
+		t, fmt.Sprintf("{apiVersion: raftsman.dev/v1alpha1, kind: RaftBackup, metadata: {namespace: %s, name: "+
+			"%s}, spec: {cluster: %s, %s}}", c.namespace, name, c.name, fields))
 }
 
 // finishedBackup waits until a RaftBackup is complete, and returns its status.
 func (c cluster) finishedBackup(t *testing.T, name string) api.RaftBackupStatus {
 	t.Helper()
-	c.kubectl(t, "wait", "-n", c.namespace, "--for=jsonpath={.status.conditions[?(@.status==\"True\")]}", "raftbackup/"+name, "--timeout=4m")
+	c.kubectl(t, "wait", "-n", c.namespace, "--for=jsonpath={.status.conditions[?(@.status==\"True\")]}",
+		"raftbackup/"+name, "--timeout=4m")
 	b := &api.RaftBackup{}
-	if err := c.k.API.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: name}, b); err != nil || !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {
+	err := c.k.API.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: name}, b)
+	if err != nil || !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {
 		t.Fatalf("RaftBackup %s: %v: %+v", name, err, b.Status)
 	}
 	return b.Status
@@ -160,7 +179,10 @@ func (s *suite) backupToVolume(t *testing.T) {
 	c.ready(t, 1)
 	c.client(t)
 	c.put(t, "saved", "1")
-	c.apply(t, fmt.Sprintf("{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {namespace: %s, name: backups}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}", c.namespace))
+	c.apply(
+		t, fmt.Sprintf("{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {namespace: %s, name: "+
+			"backups}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}", c.namespace))
+
 	// On one node, because both claims are local volumes.
 	node := c.kubectl(t, "get", "pod", "-n", c.namespace, c.pod(0).Name, "-o", "jsonpath={.spec.nodeName}")
 	pinned := fmt.Sprintf("nodeSelector: {kubernetes.io/hostname: %s}", node)
@@ -179,23 +201,38 @@ func (s *suite) backupToVolume(t *testing.T) {
 // backupLatency measures puts before and during backups at the default rate. Members and Job have tight memory limits.
 // It checks the ratio only against RAFTSMAN_E2E_BACKUP_P99, because that needs an idle machine.
 func (s *suite) backupLatency(t *testing.T) {
-	const pairs, parts, keys, valueBytes = 5, 4, 4000, 8 << 10
+	const (
+		pairs      = 5
+		parts      = 4
+		keys       = 4000
+		valueBytes = 8 << 10
+	)
 	s.objectStore(t)
-	c := s.fresh(t, "backup-latency", name, "{storage: {size: 4Gi}, resources: {requests: {cpu: 500m}, limits: {memory: 256Mi}}}")
+	c := s.fresh(t, "backup-latency", name,
+		"{storage: {size: 4Gi}, resources: {requests: {cpu: 500m}, limits: {memory: 256Mi}}}")
 	c.ready(t, 3)
 	c.client(t)
 	c.documented(t, docCredentials)
+
 	for part := range parts {
-		job := load.Job{Endpoints: []string{c.service()}, TLS: c.credentials(t), Prefix: fmt.Sprint("fill-", part), Keys: keys, ValueBytes: valueBytes}
+		job := load.Job{
+			Endpoints:  []string{c.service()},
+			TLS:        c.credentials(t),
+			Prefix:     fmt.Sprint("fill-", part),
+			Keys:       keys,
+			ValueBytes: valueBytes,
+		}
 		if _, err := c.order(t.Context(), clientPod(), http.MethodPost, "/fill", job); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	boots, r := c.boots(t, 3), c.load(t)
 	r.more(2000) // until the compactions after the fill have ended
 	stolen := r.watchSteal()
 	var done []api.RaftBackupStatus
 	var idle []history.Gap
+
 	for i := range pairs {
 		from := r.now()
 		r.more(16000) // about as long as a backup
@@ -203,6 +240,7 @@ func (s *suite) backupLatency(t *testing.T) {
 		c.beginBackup(t, fmt.Sprint("b", i), "target: "+s3Target+", resources: {limits: {memory: 96Mi}}")
 		done = append(done, c.finishedBackup(t, fmt.Sprint("b", i)))
 	}
+
 	result := r.judged()
 	c.sameBoots(t, boots)
 	var busy []history.Gap
@@ -210,8 +248,10 @@ func (s *suite) backupLatency(t *testing.T) {
 		took, _ := time.ParseDuration(b.Duration)
 		from := b.StartedAt.Sub(result.Began) // rounded down to a second
 		busy = append(busy, history.Gap{From: from, To: from + took + time.Second})
-		c.say("  backup of %d MiB in %v: p99 of puts %v before, %v during", b.Bytes>>20, took, p99(result.History, idle[i]), p99(result.History, busy[i]))
+		c.say("  backup of %d MiB in %v: p99 of puts %v before, %v during",
+			b.Bytes>>20, took, p99(result.History, idle[i]), p99(result.History, busy[i]))
 	}
+
 	c.say("  %d MiB of data, no member exceeded 256 MiB of memory and no Job 96 MiB", parts*keys*valueBytes>>20)
 	c.compareLatency(t, result.History, idle, busy, stolen())
 }
@@ -223,6 +263,7 @@ func (r running) watchSteal() (stop func() []history.Gap) {
 	var stolen []history.Gap
 	began := time.Now().Add(-r.now())
 	watcher.Go(func() (err error) { stolen, err = load.WatchSteal(ctx, began); return err })
+
 	return func() []history.Gap {
 		cancel()
 		if err := watcher.Wait(); err != nil {
@@ -232,8 +273,8 @@ func (r running) watchSteal() (stop func() []history.Gap) {
 	}
 }
 
-// compareLatency compares the p99 of all busy periods with that of all idle ones. It leaves out the stolen seconds of both:
-// a few of them decide the p99, and would let the comparison pass or fail by chance.
+// compareLatency compares the p99 of all busy periods with that of all idle ones. It leaves out the stolen seconds of
+// both: a few of them decide the p99, and would let the comparison pass or fail by chance.
 func (c cluster) compareLatency(t *testing.T, all history.History, idle, busy, stolen []history.Gap) {
 	t.Helper()
 	compare := func(what string, h history.History, busy []history.Gap) float64 {
@@ -242,19 +283,23 @@ func (c cluster) compareLatency(t *testing.T, all history.History, idle, busy, s
 		c.say("  p99 of puts, %s: %v before, %v during: %.2f", what, before, during, ratio)
 		return ratio
 	}
+
 	undisturbed := slices.DeleteFunc(slices.Clone(all), func(o history.Operation) bool { return beganIn(o, stolen) })
 	var transfers []history.Gap
 	for _, b := range busy {
 		transfers = append(transfers, history.Gap{From: b.From + time.Second, To: b.To - time.Second})
 	}
+
 	compare("all seconds", all, busy)
 	ratio := compare(fmt.Sprintf("without %d stolen seconds", len(stolen)), undisturbed, busy)
 	compare("also without the seconds in which a Job's Pod starts and stops", undisturbed, transfers)
 	bar, err := strconv.ParseFloat(os.Getenv("RAFTSMAN_E2E_BACKUP_P99"), 64)
+
 	switch {
 	case err != nil:
 	case len(undisturbed) < len(all)/3:
-		t.Errorf("the host disturbed %d of %d operations: repeat the test when it is less busy", len(all)-len(undisturbed), len(all))
+		t.Errorf("the host disturbed %d of %d operations: repeat the test when it is less busy",
+			len(all)-len(undisturbed), len(all))
 	case ratio > bar:
 		t.Errorf("the p99 of puts during a backup is %.2f times that before, want at most %.2f", ratio, bar)
 	}

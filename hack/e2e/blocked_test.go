@@ -10,8 +10,8 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// userIDs are policies like those of OpenShift: they assign user IDs to the Pods of a namespace, and reject Pods with other
-// ones.
+// userIDs are policies like those of OpenShift: they assign user IDs to the Pods of a namespace, and reject Pods with
+// other ones.
 const userIDs = `
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
@@ -27,7 +27,8 @@ spec:
   - patchType: ApplyConfiguration
     applyConfiguration:
       expression: >
-        Object{spec: Object.spec{securityContext: Object.spec.securityContext{runAsUser: 1000680000, fsGroup: 1000680000}}}
+        Object{spec: Object.spec{securityContext: Object.spec.securityContext{
+          runAsUser: 1000680000, fsGroup: 1000680000}}}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding
@@ -42,7 +43,9 @@ spec:
   matchConstraints:
     namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: blocked}}
     resourceRules: [{apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}]
-  validations: [{expression: "object.spec.securityContext.?runAsUser.orValue(0) == 1000680000", message: runAsUser must be in the range of the namespace}]
+  validations:
+  - expression: "object.spec.securityContext.?runAsUser.orValue(0) == 1000680000"
+    message: runAsUser must be in the range of the namespace
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -62,23 +65,30 @@ spec:
 
 const (
 	membersClass = `{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: e2e-members}, value: 1}`
-	smallQuota   = `{apiVersion: v1, kind: ResourceQuota, metadata: {namespace: blocked, name: small}, spec: {hard: {pods: "%d"}}}`
-	largePods    = `{apiVersion: v1, kind: LimitRange, metadata: {namespace: blocked, name: large}, spec: {limits: [{type: Container, min: {memory: 1Gi}}]}}`
-	secondBudget = `{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {namespace: blocked, name: second}, spec: {maxUnavailable: 1, selector: {matchLabels: {raftsman.dev/cluster: members}}}}`
+	smallQuota   = `{apiVersion: v1, kind: ResourceQuota, metadata: {namespace: blocked, name: small}, spec: {hard: ` +
+		`{pods: "%d"}}}`
+	largePods = `{apiVersion: v1, kind: LimitRange, metadata: {namespace: blocked, name: large}, spec: {limits: ` +
+		`[{type: Container, min: {memory: 1Gi}}]}}`
+	secondBudget = `{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {namespace: blocked, name: ` +
+		`second}, spec: {maxUnavailable: 1, selector: {matchLabels: {raftsman.dev/cluster: members}}}}`
 )
 
-// blocked creates one obstacle after the other that prevents Pods from being created or replaced. The status must contain
-// the message of Kubernetes, and the RaftCluster must become Ready once the obstacle is gone. Each obstacle is removed as
-// soon as it is reported, because the StatefulSet controller doubles its delay after each failed attempt.
+// blocked creates one obstacle after the other that prevents Pods from being created or replaced. The status must
+// contain the message of Kubernetes, and the RaftCluster must become Ready once the obstacle is gone. Each obstacle is
+// removed as soon as it is reported, because the StatefulSet controller doubles its delay after each failed attempt.
 func (s *suite) blocked(t *testing.T) {
 	s.applyForScenario(t, userIDs+"---\n"+membersClass)
-	c := s.fresh(t, "blocked", "members", "{replicas: 3, paused: true, priorityClassName: e2e-members, resources: {requests: {memory: 64Mi}}}")
+	c := s.fresh(t, "blocked", "members",
+		"{replicas: 3, paused: true, priorityClassName: e2e-members, resources: {requests: {memory: 64Mi}}}")
 	c.until(t, "the policies are in force", func(ctx context.Context) error {
-		_, refused := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ", runAsUser: 7"), s.k.Kubectl, "create", "-f", "-", "--dry-run=server")
+		_, refused := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ", runAsUser: 7"), s.k.Kubectl, "create",
+			"-f", "-", "--dry-run=server")
 		if refused == nil || !strings.Contains(refused.Error(), "range of the namespace") {
-			return fmt.Errorf("a Pod with a user ID: %w", errors.Join(refused, errors.New("not rejected by the policy")))
+			return fmt.Errorf("a Pod with a user ID: %w",
+				errors.Join(refused, errors.New("not rejected by the policy")))
 		}
-		_, err := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ""), s.k.Kubectl, "create", "-f", "-", "--dry-run=server")
+		_, err := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ""), s.k.Kubectl, "create", "-f",
+			"-", "--dry-run=server")
 		return err
 	})
 	c.patch(t, `{"spec":{"paused":false}}`)
@@ -89,7 +99,8 @@ func (s *suite) blocked(t *testing.T) {
 	s.resetEventLimit(t, c)
 	s.apply(t, fmt.Sprintf(smallQuota, 2))
 	c.until(t, "the quota is counted", func(ctx context.Context) error {
-		used, err := s.k.Run(ctx, s.k.Kubectl, "get", "quota", "-n", c.namespace, "small", "-o", "jsonpath={.status.used.pods}")
+		used, err := s.k.Run(ctx, s.k.Kubectl, "get", "quota", "-n", c.namespace, "small", "-o",
+			"jsonpath={.status.used.pods}")
 		if err == nil && used != "3" {
 			err = fmt.Errorf("the quota counts %q Pods", used)
 		}
@@ -148,12 +159,13 @@ func (c cluster) quotes(t *testing.T, reason, words string) {
 	c.say("  the status contains: %s", words)
 }
 
-// resetEventLimit makes the operator create the StatefulSet again. Kubernetes records 25 warnings about an object, and then only
-// one in five minutes. Each refused Pod causes about ten, so a later obstacle would not be reported in time.
+// resetEventLimit makes the operator create the StatefulSet again. Kubernetes records 25 warnings about an object, and
+// then only one in five minutes. Each refused Pod causes about ten, so a later obstacle would not be reported in time.
 func (s *suite) resetEventLimit(t *testing.T, c cluster) {
 	t.Helper()
 	s.kubectl(t, "delete", "statefulset", "-n", c.namespace, c.name, "--cascade=orphan")
 	s.kubectl(t, "wait", "-n", c.namespace, "statefulset/"+c.name, "--for=create", "--timeout=1m")
-	s.kubectl(t, "wait", "-n", c.namespace, "statefulset/"+c.name, "--for=jsonpath={.status.readyReplicas}=3", "--timeout=1m")
+	s.kubectl(t, "wait", "-n", c.namespace, "statefulset/"+c.name,
+		"--for=jsonpath={.status.readyReplicas}=3", "--timeout=1m")
 	c.ready(t, 3)
 }

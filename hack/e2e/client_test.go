@@ -18,7 +18,8 @@ import (
 // clientPod returns the Pod in which the clients of most scenarios run.
 func clientPod() kube.Pod { return kube.Pod{Namespace: elsewhere, Name: "client"} }
 
-// clientManifest is a Pod of the clients' image. Its parameters are namespace, name, and the source of the volume at /certs.
+// clientManifest is a Pod of the clients' image. Its parameters are namespace, name, and the source of the volume at
+// /certs.
 const clientManifest = `apiVersion: v1
 kind: Namespace
 metadata:
@@ -65,15 +66,18 @@ func (s *suite) order(ctx context.Context, p kube.Pod, method, path string, body
 	if err != nil {
 		return nil, err
 	}
+
 	request, err := http.NewRequestWithContext(ctx, method, s.k.URL(p, orderPort)+path, bytes.NewReader(text))
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := s.k.HTTP().Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer answer.Body.Close()
+
 	got, err := io.ReadAll(answer.Body)
 	if err == nil && answer.StatusCode/100 != 2 {
 		err = fmt.Errorf("%s %s: %s: %s", method, path, answer.Status, got)
@@ -104,8 +108,17 @@ func (s *suite) oneFrom(t *testing.T, p kube.Pod, o load.One) (answer load.Answe
 }
 
 // etcdctlIn runs etcdctl in a Pod and returns its output.
-func (s *suite) etcdctlIn(ctx context.Context, p kube.Pod, files *load.Credentials, endpoint string, args ...string) (string, error) {
-	command := []string{"exec", "-n", p.Namespace, p.Name, "--", "/etcdctl", "--endpoints=" + endpoint, "--dial-timeout=10s", "--command-timeout=10s"}
+func (s *suite) etcdctlIn(
+	ctx context.Context,
+	p kube.Pod,
+	files *load.Credentials,
+	endpoint string,
+	args ...string,
+) (string, error) {
+	command := []string{
+		"exec", "-n", p.Namespace, p.Name, "--", "/etcdctl", "--endpoints=" + endpoint, "--dial-timeout=10s",
+		"--command-timeout=10s",
+	}
 	if files != nil {
 		command = append(command, "--cacert="+files.CA, "--cert="+files.Cert, "--key="+files.Key)
 	}
@@ -118,10 +131,12 @@ func (c cluster) copyCredentials(ctx context.Context) (*load.Credentials, error)
 	if c.plainClients {
 		return nil, nil
 	}
+
 	secret, err := c.k.Secret(ctx, c.namespace, c.name+"-client")
 	if err != nil {
 		return nil, err
 	}
+
 	base := "/certs/" + c.certifiedName()
 	paths := &load.Credentials{CA: base + ".ca.crt", Cert: base + ".pem", Key: base + ".pem"}
 	files := load.Files{paths.CA: secret["ca.crt"], paths.Cert: slices.Concat(secret["tls.key"], secret["tls.crt"])}

@@ -13,10 +13,12 @@ import (
 )
 
 // storeService is the address of the load, whatever serves it. Its parameters are the namespace and the selector.
-const storeService = "{apiVersion: v1, kind: Service, metadata: {namespace: %s, name: store}, spec: {selector: {%s}, ports: [{port: 2379}]}}"
+const storeService = "{apiVersion: v1, kind: Service, metadata: {namespace: %s, name: store}, spec: {selector: " +
+	"{%s}, ports: [{port: 2379}]}}"
 
-// dataSafety moves one recorded load through a migration from etcd, backups and the archive, a recovery and a restore. Leaders, the
-// operator and the object store are killed on the way. The whole history must be linearizable, so no step may lose a write.
+// dataSafety moves one recorded load through a migration from etcd, backups and the archive, a recovery and a restore.
+// Leaders, the operator and the object store are killed on the way. The whole history must be linearizable, so no step
+// may lose a write.
 func (s *suite) dataSafety(t *testing.T) {
 	s.objectStore(t)
 	c := s.in(t, "data-safety", name).inPlainText()
@@ -61,6 +63,7 @@ func (c cluster) migrateWithFaults(t *testing.T, r running) {
 	if err := c.killOperator(t.Context(), "while the copy begins again"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.until(t, "the copy follows again", c.following)
 	r.during(outage, "cut-over from etcd", func() {
 		c.documented(t, docCutOver)
@@ -68,6 +71,7 @@ func (c cluster) migrateWithFaults(t *testing.T, r running) {
 		c.apply(t, fmt.Sprintf(storeService, c.namespace, api.LabelCluster+": "+c.name))
 		r.more(200)
 	})
+
 	if live := c.ready(t, 3); live.Status.Migration.Phase != "Complete" {
 		t.Errorf("status.migration is %+v", live.Status.Migration)
 	}
@@ -92,6 +96,7 @@ func (c cluster) backUpWithFaults(t *testing.T, r running) {
 	if err := c.killOperator(t.Context(), "during a backup"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.finishedBackup(t, "disturbed")
 	c.archivedUntil(t, time.Now())
 	r.more(200)
@@ -102,6 +107,7 @@ func (c cluster) recoverWithFaults(t *testing.T, r running) {
 	id := c.ready(t, 3).Status.ClusterID
 	leader := c.leader(t)
 	survivor := slices.IndexFunc([]int{0, 1, 2}, func(n int) bool { return c.pod(n).Name == leader })
+
 	r.during(outage, "recovery from a lost quorum", func() {
 		c.wipe(t, others(survivor)...)
 		c.awaitEmptyDisks(t, survivor)
@@ -110,6 +116,7 @@ func (c cluster) recoverWithFaults(t *testing.T, r running) {
 		c.killingOperator(t, func() { c.recoverFrom(t, survivor) }, api.ReasonRecovering)
 		r.more(200)
 	})
+
 	c.archivedUntil(t, time.Now()) // the new cluster has a backup
 	c.killLeader(t)                // the restore replays the segments of two leaders
 	r.more(200)
@@ -125,6 +132,7 @@ func (c cluster) restoreWithFaults(t *testing.T, r running) {
 	r.pause(false)
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{tls: {clients: Disable}, restore: {from: "+s3Target+"}}"))
 	c.reports(t, api.ConditionStalled, api.ReasonRestoreFailed, "set the cluster ID")
+
 	c.killingOperator(t, func() {
 		c.patchSpec(t, fmt.Sprintf("{restore: {clusterID: %q}}", id))
 		if err := c.killObjectStore(t.Context(), "during a restore"); err != nil {

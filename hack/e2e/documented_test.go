@@ -37,23 +37,28 @@ func commandsOf(t *testing.T, page string) map[string]string {
 	return commands
 }
 
-// TestDocumentedCommandsRun needs no cluster. It checks that no section on data safety has a kubectl command that no scenario runs.
+// TestDocumentedCommandsRun needs no cluster. It checks that no section on data safety has a kubectl command that no
+// scenario runs.
 func TestDocumentedCommandsRun(t *testing.T) {
-	run := []section{docCredentials, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook, docPlan, docConfirm}
+	run := []section{
+		docCredentials, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook, docPlan,
+		docConfirm,
+	}
 	for _, page := range []string{"backup.md", "migration.md", "recovery.md"} {
 		for heading, commands := range commandsOf(t, page) {
 			if strings.Contains(commands, "kubectl") && !slices.Contains(run, section{page, heading}) {
 				t.Errorf("no scenario runs the commands of %q in docs/%s", heading, page)
 			}
 			if slices.Contains(run, section{page, heading}) && strings.Contains("\n"+commands, "\nraftsman ") {
-				t.Errorf("%q in docs/%s also has commands for use without Kubernetes: give these another heading", heading, page)
+				t.Errorf("%q in docs/%s also has commands for use without Kubernetes: give these another heading",
+					heading, page)
 			}
 		}
 	}
 }
 
-// documented runs the commands of a section in the cluster's namespace, and returns their output. replace has pairs of a text of the
-// example and its replacement; each text must occur.
+// documented runs the commands of a section in the cluster's namespace, and returns their output. replace has pairs of
+// a text of the example and its replacement; each text must occur.
 func (c cluster) documented(t *testing.T, s section, replace ...string) string {
 	t.Helper()
 	commands := commandsOf(t, s.page)[s.heading]
@@ -62,19 +67,26 @@ func (c cluster) documented(t *testing.T, s section, replace ...string) string {
 			t.Fatalf("the commands of %q in docs/%s do not contain %q", s.heading, s.page, pair[0])
 		}
 	}
+
 	commands = strings.NewReplacer(append(replace, "https://s3.example.com", s3URL)...).Replace(commands)
 	// The limit is for kubectl wait, whose own one is meant for real amounts of data.
-	setup := fmt.Sprintf("kubectl() { timeout %.0f %q -n %s \"$@\"; }; AWS_ACCESS_KEY_ID=%s; AWS_SECRET_ACCESS_KEY=%s\n", patience.Seconds(), c.k.Kubectl, c.namespace, s3User, s3Password)
+	setup := fmt.Sprintf(
+		"kubectl() { timeout %.0f %q -n %s \"$@\"; }; AWS_ACCESS_KEY_ID=%s; AWS_SECRET_ACCESS_KEY=%s\n",
+		patience.Seconds(), c.k.Kubectl, c.namespace, s3User, s3Password)
 	out, err := c.k.Run(t.Context(), "bash", "-euc", setup+commands)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, c.describeData(t))
 	}
+
 	return out
 }
 
 // describeData returns the state of the namespace, for a failure: the suite prints only that of the sample cluster.
 func (c cluster) describeData(t *testing.T) string {
-	objects, _ := c.k.Run(t.Context(), c.k.Kubectl, "get", "-n", c.namespace, "raftclusters,raftbackups,raftbackupschedules", "-o", `jsonpath={range .items[*]}{.metadata.name} {.status}{"\n"}{end}`)
-	logs, _ := c.k.Run(t.Context(), c.k.Kubectl, "logs", "-n", c.namespace, "-l", "app.kubernetes.io/name=raftsman", "--tail=12", "--prefix", "--max-log-requests=20")
+	objects, _ := c.k.Run(
+		t.Context(), c.k.Kubectl, "get", "-n", c.namespace, "raftclusters,raftbackups,raftbackupschedules", "-o",
+		`jsonpath={range .items[*]}{.metadata.name} {.status}{"\n"}{end}`)
+	logs, _ := c.k.Run(t.Context(), c.k.Kubectl, "logs", "-n", c.namespace, "-l", "app.kubernetes.io/name=raftsman",
+		"--tail=12", "--prefix", "--max-log-requests=20")
 	return objects + "\n" + logs
 }

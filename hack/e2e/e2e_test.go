@@ -79,14 +79,30 @@ func (s *suite) scenarios() []scenario {
 		{"status lost: the RaftCluster is restored from a manifest while its members run", s.statusLost, false},
 		{"access: a Pod with a projected certificate may use its prefix until its entry is removed", s.access, false},
 		{"access by Secret: the same with an operator that is not a signer", s.accessBySecret, false},
-		{"backup: scheduled under load, the namespace is deleted, and a second between two writes is restored", s.backedUp, false},
+		{
+			"backup: scheduled under load, the namespace is deleted, and a second between two writes is restored",
+			s.backedUp,
+			false,
+		},
 		{"backup to a volume: it is restored by the name of its RaftBackup", s.backupToVolume, false},
 		{"backup latency: puts before and during backups, with limited memory", s.backupLatency, false},
-		{"recovery: two of three disks are destroyed, and the documented steps keep what the third has", s.recovered, false},
-		{"data safety: one history through migration, backup, recovery and restore, while processes are killed", s.dataSafety, false},
+		{
+			"recovery: two of three disks are destroyed, and the documented steps keep what the third has",
+			s.recovered,
+			false,
+		},
+		{
+			"data safety: one history through migration, backup, recovery and restore, while processes are killed",
+			s.dataSafety,
+			false,
+		},
 		{"two operators at once: growing and shrinking", s.twoOperators, false},
 		{"operator upgraded: no Pod restarts", s.operatorUpgraded, false},
-		{"chart upgraded from the previous minor version: no Pod restarts if spec.image is set", s.chartUpgraded, false},
+		{
+			"chart upgraded from the previous minor version: no Pod restarts if spec.image is set",
+			s.chartUpgraded,
+			false,
+		},
 		{"chart upgraded, spec.image not set: the members are upgraded too", s.followersUpgraded, false},
 		{"namespaced: the operator manages only its namespaces, then all", s.namespaced, false},
 		{"installed again: another release takes over the kept CRD", s.installedAgain, false},
@@ -96,24 +112,28 @@ func (s *suite) scenarios() []scenario {
 }
 
 // TestEndToEnd runs the scenarios on one development cluster. Later ones use the state that earlier ones have left. By
-// default only the short ones run; type pick describes how to run all, a shard, or those that have not passed yet. At the
-// end it prints a table with the effect of every operation on clients. To run single scenarios on a cluster that is kept
-// between runs (until the scenario manifest, which uninstalls the Helm release):
+// default only the short ones run; type pick describes how to run all, a shard, or those that have not passed yet. At
+// the end it prints a table with the effect of every operation on clients. To run single scenarios on a cluster that is
+// kept between runs (until the scenario manifest, which uninstalls the Helm release):
 //
 //	RAFTSMAN_E2E=1 RAFTSMAN_E2E_KEEP=1 go test -v -count=1 -run 'TestEndToEnd/(install:|scale)' -timeout 30m .
 func TestEndToEnd(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
-		t.Skip("NOT RUN: the end-to-end tests need root, Linux and ten minutes, or 75 for all of them: `make e2e` runs them")
+		t.Skip("NOT RUN: the end-to-end tests need root, Linux and ten minutes, or 75 for all of them: " +
+			"`make e2e` runs them")
 	}
+
 	s := begin(t)
 	began := time.Now()
 	scenarios := s.scenarios()
 	picked, ran := s.resume(t), 0
 	defer func() { s.printTable(t, len(scenarios)) }()
+
 	for i, x := range scenarios {
 		if !picked.takes(i, x.name, x.vital) {
 			continue
 		}
+
 		s.scene = x.name
 		ok := t.Run(x.name, func(t *testing.T) {
 			ran++ // -run may skip some
@@ -131,19 +151,26 @@ func TestEndToEnd(t *testing.T) {
 			t.Fatalf("%s failed: the other scenarios depend on it", x.name)
 		}
 	}
-	t.Run("rights: the operator uses exactly the rights of its role", func(t *testing.T) { s.rights(t, ran-s.skipped == len(scenarios)) })
-	t.Run("vocabulary: every condition, reason, event and column of the API occurred", func(t *testing.T) { s.vocabulary(t, len(scenarios)) })
+
+	t.Run("rights: the operator uses exactly the rights of its role", func(t *testing.T) {
+		s.rights(t, ran-s.skipped == len(scenarios))
+	})
+	t.Run("vocabulary: every condition, reason, event and column of the API occurred",
+		func(t *testing.T) { s.vocabulary(t, len(scenarios)) })
 	s.say("all scenarios took %v", time.Since(began).Round(time.Second))
 }
 
-// explain logs the events and the state of the cluster if a scenario has failed. events is the number of events before it.
+// explain logs the events and the state of the cluster if a scenario has failed. events is the number of events before
+// it.
 func (s *suite) explain(t *testing.T, events int) {
 	if !t.Failed() {
 		return
 	}
+
 	t.Logf("events of RaftClusters since the scenario began:\n  %s", lines(s.seen.Events(events)))
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
+
 	for _, args := range [][]string{
 		{"get", "raftclusters,pods,pvc", "-A", "-o", "wide"},
 		{"logs", "-n", system, "-l", api.LabelComponent + "=operator", "--tail=40"},

@@ -35,6 +35,7 @@ func finalStage(text string) (stage, error) {
 		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
 			continue
 		}
+
 		rest := strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(line), words[0]))
 		switch words[0] {
 		case "FROM":
@@ -67,6 +68,7 @@ func finalStage(text string) (stage, error) {
 			return s, fmt.Errorf("%s: not supported", line)
 		}
 	}
+
 	slices.Sort(s.ports)
 	return s, nil
 }
@@ -77,28 +79,34 @@ func (s *suite) loadedImage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want, err := finalStage(string(text))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	img := s.exported(t)
 	file, err := img.ConfigFile()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got := file.Config
 	ports := slices.Sorted(maps.Keys(got.ExposedPorts))
-	if got.User != want.user || !slices.Equal(got.Entrypoint, want.entrypoint) || !slices.Equal(ports, want.ports) || len(got.Cmd) > 0 {
+	if got.User != want.user || !slices.Equal(got.Entrypoint, want.entrypoint) || !slices.Equal(ports, want.ports) ||
+		len(got.Cmd) > 0 {
 		t.Errorf("the loaded image has user %q, entrypoint %q, command %q, ports %q; the Dockerfile has %q, %q, %q",
 			got.User, got.Entrypoint, got.Cmd, ports, want.user, want.entrypoint, want.ports)
 	}
 	if want.user == "" || strings.HasPrefix(want.user, "0") || strings.HasPrefix(want.user, "root") {
 		t.Errorf("the image runs as %q: it must not be root", want.user)
 	}
+
 	built, err := os.ReadFile(filepath.Join(s.dir, "raftsman"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	held := contents(t, img)
 	for path := range want.files {
 		if held[path] != sha256.Sum256(built) {
@@ -106,8 +114,10 @@ func (s *suite) loadedImage(t *testing.T) {
 		}
 		delete(held, path)
 	}
+
 	if len(held) > 0 || len(want.files) != 1 {
-		t.Errorf("besides %v, the image contains %v", slices.Collect(maps.Keys(want.files)), slices.Collect(maps.Keys(held)))
+		t.Errorf("besides %v, the image contains %v",
+			slices.Collect(maps.Keys(want.files)), slices.Collect(maps.Keys(held)))
 	}
 }
 
@@ -118,16 +128,19 @@ func (s *suite) exported(t *testing.T) v1.Image {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	archive := filepath.Join(t.TempDir(), "image.tar")
 	_, err = s.dev.Run(t.Context(), "exec", "--node", "1", "--",
 		ctr, "--namespace", "k8s.io", "images", "export", archive, s.image)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tag, err := reference.NewTag(s.image)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	img, err := tarball.ImageFromPath(archive, &tag)
 	if err != nil {
 		t.Fatal(err)
@@ -142,12 +155,14 @@ func contents(t *testing.T, img v1.Image) map[string][sha256.Size]byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	held := map[string][sha256.Size]byte{}
 	for _, layer := range layers {
 		r, err := layer.Uncompressed()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		in := tar.NewReader(r)
 		for {
 			header, err := in.Next()
@@ -160,25 +175,34 @@ func contents(t *testing.T, img v1.Image) map[string][sha256.Size]byte {
 			if header.Typeflag == tar.TypeDir {
 				continue
 			}
+
 			data, err := io.ReadAll(in)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			held["/"+strings.Trim(header.Name, "/")] = sha256.Sum256(data)
 		}
+
 		if err := r.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	return held
 }
 
 func TestFinalStage(t *testing.T) {
-	s, err := finalStage("FROM a AS build\nRUN x\nFROM scratch\n# c\nCOPY --from=build /out/p /p\nUSER 1:1\nEXPOSE 2 1/udp\nENTRYPOINT [\"/p\", \"x\"]\n")
-	if err != nil || s.user != "1:1" || s.files["/p"] != "/out/p" || !slices.Equal(s.ports, []string{"1/udp", "2/tcp"}) || !slices.Equal(s.entrypoint, []string{"/p", "x"}) {
+	s, err := finalStage("FROM a AS build\nRUN x\nFROM scratch\n# c\nCOPY --from=build /out/p /p\nUSER 1:1\nEXPOSE 2 " +
+		"1/udp\nENTRYPOINT [\"/p\", \"x\"]\n")
+	if err != nil || s.user != "1:1" || s.files["/p"] != "/out/p" ||
+		!slices.Equal(s.ports, []string{"1/udp", "2/tcp"}) || !slices.Equal(s.entrypoint, []string{"/p", "x"}) {
 		t.Errorf("%+v %v", s, err)
 	}
-	for _, bad := range []string{"FROM scratch\nVOLUME /x\n", "FROM scratch\nRUN x\n", "FROM scratch\nCOPY a b\n", "FROM scratch\nENTRYPOINT /x\n"} {
+	for _, bad := range []string{
+		"FROM scratch\nVOLUME /x\n", "FROM scratch\nRUN x\n", "FROM scratch\nCOPY a b\n",
+		"FROM scratch\nENTRYPOINT /x\n",
+	} {
 		if _, err := finalStage(bad); err == nil {
 			t.Errorf("%q passes", bad)
 		}

@@ -21,12 +21,16 @@ func (s *suite) install(t *testing.T) {
 	if _, err := s.k.Run(t.Context(), s.k.Helm, "status", release, "-n", system); err != nil {
 		s.helmInstall(t)
 	}
-	if text, err := s.k.Run(t.Context(), s.k.Kubectl, "get", "deployment", "-n", system, "-o", "jsonpath={.items[*].status.availableReplicas}"); err != nil || text != "1" {
+
+	text, err := s.k.Run(t.Context(), s.k.Kubectl, "get", "deployment", "-n", system, "-o",
+		"jsonpath={.items[*].status.availableReplicas}")
+	if err != nil || text != "1" {
 		t.Errorf("helm install --wait returned although the operator is not available: %q %v", text, err)
 	}
 	if _, err := s.k.Run(t.Context(), s.k.Helm, "test", release, "-n", system, "--timeout", "2m"); err != nil {
 		t.Error(err)
 	}
+
 	_, missing := s.k.Run(t.Context(), s.k.Kubectl, "get", "raftcluster", name)
 	s.kubectl(t, "apply", "-f", filepath.Join(s.repo, "config/samples/demo.yaml"))
 	s.kubectl(t, "wait", "--for=condition=Ready", "raftcluster/"+name, "--timeout=4m")
@@ -39,18 +43,22 @@ func (s *suite) install(t *testing.T) {
 	} else {
 		s.say("  the cluster is from an earlier run: its first statuses are not checked")
 	}
+
 	s.kubectl(t, "wait", "--for=condition=Available", "raftcluster/"+name, "--timeout=30s")
 	c.oneCluster(t, 3, live.Status.ClusterID)
 }
 
-// announced checks every status that was written. The first must be Reconciling, so that tools do not consider the cluster
-// complete. None may be Ready during an operation.
+// announced checks every status that was written. The first must be Reconciling, so that tools do not consider the
+// cluster complete. None may be Ready during an operation.
 func (c cluster) announced(t *testing.T) {
 	t.Helper()
-	all := slices.DeleteFunc(c.seen.Of(c.namespace, c.name, 0), func(r *api.RaftCluster) bool { return len(r.Status.Conditions) == 0 })
+	all := slices.DeleteFunc(c.seen.Of(c.namespace, c.name, 0), func(r *api.RaftCluster) bool {
+		return len(r.Status.Conditions) == 0
+	})
 	if len(all) < 3 {
 		t.Fatalf("only %d statuses were recorded", len(all))
 	}
+
 	for i, r := range all {
 		reconciling, ready := condition(r, api.ConditionReconciling), condition(r, api.ConditionReady)
 		if i == 0 && reconciling.Status != "True" {
@@ -69,12 +77,13 @@ func (s *suite) helmInstall(t *testing.T) {
 	}
 }
 
-// clients uses the cluster from a Pod in another namespace with etcdctl and the Go client: through the Service, and on each
-// member's own address, where followers forward writes to the leader.
+// clients uses the cluster from a Pod in another namespace with etcdctl and the Go client: through the Service, and on
+// each member's own address, where followers forward writes to the leader.
 func (s *suite) clients(t *testing.T) {
 	c := s.demo()
 	c.ready(t, 3)
 	s.client(t)
+
 	etcdctl := func(endpoint string, args ...string) string {
 		text, err := c.etcdctl(t.Context(), endpoint, args...)
 		if err != nil {
@@ -82,6 +91,7 @@ func (s *suite) clients(t *testing.T) {
 		}
 		return text
 	}
+
 	etcdctl(c.service(), "endpoint", "health", "--cluster") // uses the URLs that the members advertise
 	if got := etcdctl(c.service(), "put", "by/etcdctl", "hello"); got != "OK" {
 		t.Errorf("etcdctl put: %q", got)
@@ -92,24 +102,29 @@ func (s *suite) clients(t *testing.T) {
 	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "by/go", Value: "hello"}); a.Error != "" {
 		t.Errorf("put with the Go client: %s", a.Error)
 	}
+
 	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "by/go"}); a.Value != "hello" {
 		t.Errorf("get with the Go client: %+v", a)
 	}
+
 	before := c.members(t, 3, admin.StatusOptions{})
 	for i := range 3 {
 		key, value := fmt.Sprintf("at/%d", i), fmt.Sprint("value ", i)
 		if a := c.one(t, load.One{Endpoints: []string{c.own(i)}, Key: key, Value: value}); a.Error != "" {
 			t.Errorf("put at member %d: %s", i, a.Error)
 		}
+
 		for j := range 3 {
 			if a := c.one(t, load.One{Endpoints: []string{c.own(j)}, Key: key}); a.Value != value {
 				t.Errorf("get at member %d of what was put at %d: %+v", j, i, a)
 			}
 		}
+
 		if got := etcdctl(c.own(i), "get", key, "--print-value-only"); got != value {
 			t.Errorf("etcdctl get at member %d: %q", i, got)
 		}
 	}
+
 	leaders := 0
 	for i, after := range c.members(t, 3, admin.StatusOptions{}) {
 		moved := after.Forwarded - before[i].Forwarded
@@ -123,6 +138,7 @@ func (s *suite) clients(t *testing.T) {
 			t.Errorf("the follower %s received a write and forwarded none", after.Name)
 		}
 	}
+
 	if leaders != 1 {
 		t.Errorf("%d members report that they are the leader", leaders)
 	}
@@ -135,55 +151,74 @@ func (s *suite) columns(t *testing.T) {
 	if len(rows) != 2 {
 		t.Fatalf("kubectl get raft: %q", rows)
 	}
+
 	head, row := strings.Fields(rows[0]), strings.Fields(rows[1])
 	want := map[string]string{
-		"NAME": name, "DESIRED": "3", "READY": "3", "LEADER": live.Status.Leader, "VERSION": s.version, "AVAILABLE": "True",
-		"REASON": api.ReasonQuorumHealthy, "AGE": "", "CLUSTERID": live.Status.ClusterID, "LEARNERS": "0", "UPDATED": "3",
+		"NAME":      name,
+		"DESIRED":   "3",
+		"READY":     "3",
+		"LEADER":    live.Status.Leader,
+		"VERSION":   s.version,
+		"AVAILABLE": "True",
+		"REASON":    api.ReasonQuorumHealthy,
+		"AGE":       "",
+		"CLUSTERID": live.Status.ClusterID,
+		"LEARNERS":  "0",
+		"UPDATED":   "3",
 	}
 	if len(head) != len(want) || len(row) != len(want) {
 		t.Fatalf("columns %v, row %v", head, row)
 	}
+
 	for i, column := range head {
 		value, known := want[column]
-		if !known || value != "" && row[i] != value {
+		if !known || (value != "" && row[i] != value) {
 			t.Errorf("column %s shows %q, want %q", column, row[i], value)
 		}
 		s.seen.Note(kube.WordColumn + column)
 	}
+
 	if all := s.kubectl(t, "get", "all"); !strings.Contains(all, "raftcluster.raftsman.dev/"+name) {
 		t.Errorf("kubectl get all does not list it:\n%s", all)
 	}
+
 	var scale struct {
 		Status struct {
 			Replicas int
 			Selector string
 		}
 	}
-	text := s.kubectl(t, "get", "--raw", fmt.Sprintf("/apis/%s/namespaces/%s/raftclusters/%s/scale", api.GroupVersion(), home, name))
+
+	text := s.kubectl(t, "get", "--raw",
+		fmt.Sprintf("/apis/%s/namespaces/%s/raftclusters/%s/scale", api.GroupVersion(), home, name))
 	if err := json.Unmarshal([]byte(text), &scale); err != nil || scale.Status.Replicas != 3 {
 		t.Errorf("the scale subresource: %v %s", err, text)
 	}
+
 	pods, err := s.k.Pods(t.Context(), home, scale.Status.Selector)
 	if err != nil || len(pods) != 3 {
 		t.Errorf("the scale subresource's selector %q finds %d Pods: %v", scale.Status.Selector, len(pods), err)
 	}
 }
 
-// manifest uninstalls the Helm release, installs the operator from the one-file manifest, and creates a cluster. The new
-// operator also manages the cluster that the old one has created.
+// manifest uninstalls the Helm release, installs the operator from the one-file manifest, and creates a cluster. The
+// new operator also manages the cluster that the old one has created.
 func (s *suite) manifest(t *testing.T) {
 	old := s.demo()
 	id := old.ready(t, 3).Status.ClusterID
 	file := filepath.Join(s.dir, "install.yaml")
-	if _, err := s.k.Run(t.Context(), "make", "-C", s.repo, "install-manifest", "IMG="+s.image, "DIST="+s.dir); err != nil {
+	_, err := s.k.Run(t.Context(), "make", "-C", s.repo, "install-manifest", "IMG="+s.image, "DIST="+s.dir)
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.uninstall(t)
 	old.oneCluster(t, 3, id) // the clusters run without an operator
 	s.kubectl(t, "apply", "--server-side", "--force-conflicts", "-f", file)
 	s.kubectl(t, "wait", "-n", system, "--for=condition=Available", "deployment", "--all", "--timeout=3m")
 	s.client(t)
 	c := cluster{suite: s, namespace: "manifest", name: "second"}
+
 	s.apply(t, `apiVersion: v1
 kind: Namespace
 metadata:
@@ -195,6 +230,7 @@ kind: RaftCluster
 metadata: {name: second, namespace: manifest}
 spec: {replicas: 3}
 `)
+
 	s.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "raftcluster/"+c.name, "--timeout=4m")
 	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "k", Value: "v"}); a.Error != "" {
 		t.Errorf("put: %s", a.Error)
@@ -202,8 +238,10 @@ spec: {replicas: 3}
 	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "k"}); a.Value != "v" {
 		t.Errorf("get: %+v", a)
 	}
+
 	s.kubectl(t, "delete", "raftcluster", "-n", c.namespace, c.name, "--timeout=60s")
 	s.gone(t, "the Pods of a deleted cluster are gone", c.namespace, "")
+
 	// The new operator manages the old cluster.
 	old.resize(t, 5)
 	old.oneCluster(t, 5, id)

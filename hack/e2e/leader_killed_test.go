@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/hack/e2e/internal/kube"
 )
 
-// mostUnseated limits how often the leader is killed in one scenario. The kubelet increases its delay before each restart,
-// and the quorum is lost if two of three members wait at the same time.
+// mostUnseated limits how often the leader is killed in one scenario. The kubelet increases its delay before each
+// restart, and the quorum is lost if two of three members wait at the same time.
 const mostUnseated = 2
 
 // whileKillingLeaders runs order and kills the leader's container at new steps of it.
@@ -26,16 +26,18 @@ func (c cluster) killLeaderAt(ctx context.Context, moment string) (bool, error) 
 	if err != nil {
 		return false, ctx.Err() // no leader at the moment
 	}
+
 	c.say("  SIGKILL to the leader %s: %s", leader.Name, moment)
 	if err := c.dev.Signal(ctx, c.named(leader.Name), "KILL"); err != nil {
 		c.say("  the process was not running: %v", err) // because it was being replaced
 		return false, ctx.Err()
 	}
+
 	// Do not wait longer: the Pod may be removed by the operation.
 	const enough = 40 * time.Second
 	err = kube.Until(ctx, enough, c.out, leader.Name+" is ready again", func(ctx context.Context) error {
 		now, err := c.k.Member(ctx, c.named(leader.Name), admin.StatusOptions{})
-		if err == nil && (now.Boot == leader.Boot && now.MemberID == leader.MemberID || !now.Ready) {
+		if err == nil && ((now.Boot == leader.Boot && now.MemberID == leader.MemberID) || !now.Ready) {
 			err = fmt.Errorf("boot %d, ready %v", now.Boot, now.Ready)
 		}
 		return err
@@ -43,6 +45,7 @@ func (c cluster) killLeaderAt(ctx context.Context, moment string) (bool, error) 
 	if err != nil {
 		c.say("  %v", err)
 	}
+
 	return true, ctx.Err()
 }
 
@@ -63,6 +66,7 @@ func (s *suite) shrinkKillingLeaders(t *testing.T) {
 	if *c.get(t).Spec.Replicas != 5 {
 		c.resize(t, 5)
 	}
+
 	id := c.ready(t, 5).Status.ClusterID
 	c.lead(t, 4)
 	r := c.load(t)

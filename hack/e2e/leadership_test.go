@@ -29,6 +29,7 @@ func (s *suite) transfer(t *testing.T) {
 			r.more(200)
 		})
 	}
+
 	r.steady(r.stop())
 	c.ready(t, 3)
 	c.oneCluster(t, 3, id)
@@ -47,6 +48,7 @@ func (s *suite) leaderDeleted(t *testing.T) {
 			c.ready(t, 3)
 		})
 	}
+
 	r.steady(r.stop())
 	kept()
 }

@@ -10,36 +10,42 @@ import (
 	"raftsman.dev/hack/e2e/internal/load"
 )
 
-// badImage sets an image that does not exist. This stops one member and no more, and the cluster recovers once the image is
-// reverted.
+// badImage sets an image that does not exist. This stops one member and no more, and the cluster recovers once the
+// image is reverted.
 func (s *suite) badImage(t *testing.T) {
 	c := s.demo()
 	kept, pods := c.keeps(t, 3), c.uids(t)
 	r := c.load(t)
+
 	r.during(planned, "bad image, and its revert", func() {
 		c.patch(t, `{"spec":{"image":"raftsman.dev/no-such-image:1"}}`)
 		c.until(t, "a Pod waits for the image", func(ctx context.Context) error {
 			all, err := c.k.Pods(ctx, home, api.LabelCluster+"="+name)
 			for _, p := range all {
 				for _, x := range p.Status.ContainerStatuses {
-					if x.State.Waiting != nil && slices.Contains([]string{"ErrImagePull", "ImagePullBackOff"}, x.State.Waiting.Reason) {
+					if x.State.Waiting != nil &&
+						slices.Contains([]string{"ErrImagePull", "ImagePullBackOff"}, x.State.Waiting.Reason) {
 						return nil
 					}
 				}
 			}
+
 			if err == nil {
 				err = fmt.Errorf("none of %d Pods does", len(all))
 			}
 			return err
 		})
+
 		r.more(1500)
 		left := slices.DeleteFunc(c.uids(t), func(uid string) bool { return !slices.Contains(pods, uid) })
 		if len(left) != 2 {
 			t.Errorf("%d Pods with the working image are left, want 2", len(left))
 		}
+
 		c.defaultImage(t)
 		c.ready(t, 3)
 	})
+
 	r.steady(r.stop())
 	kept()
 }
@@ -50,19 +56,23 @@ func (s *suite) paused(t *testing.T) {
 	id := c.ready(t, 3).Status.ClusterID
 	pods := c.uids(t)
 	r := c.load(t)
+
 	r.during(planned, "growth ordered while paused", func() {
 		c.patch(t, `{"spec":{"paused":true,"replicas":5}}`)
 		c.reaches(t, "paused", func(live *api.RaftCluster) error {
-			if is := condition(live, api.ConditionReady); is.Reason != api.ReasonPaused || is.ObservedGeneration != live.Generation {
+			is := condition(live, api.ConditionReady)
+			if is.Reason != api.ReasonPaused || is.ObservedGeneration != live.Generation {
 				return fmt.Errorf("Ready is %s because of %q", is.Status, is.Reason)
 			}
 			return nil
 		})
+
 		r.more(1000)
 		if now := c.uids(t); !slices.Equal(now, pods) {
 			t.Errorf("the Pods changed while paused: they are %v, were %v", now, pods)
 		}
 	})
+
 	r.during(planned, "unpaused: 3 to 5", func() {
 		c.patch(t, `{"spec":{"paused":false}}`)
 		c.ready(t, 5)
@@ -99,7 +109,8 @@ func (c cluster) deleteAndWait(t *testing.T, volumes int) {
 	c.volumes(t, volumes)
 }
 
-// recreatedWithVolumes deletes a RaftCluster that retains its volumes, and creates it again with the same name: it is the same cluster.
+// recreatedWithVolumes deletes a RaftCluster that retains its volumes, and creates it again with the same name: it is
+// the same cluster.
 func (s *suite) recreatedWithVolumes(t *testing.T) {
 	const spec = "{replicas: 3}"
 	c := s.fresh(t, "recreated-kept", "phoenix", spec)
@@ -114,11 +125,13 @@ func (s *suite) recreatedWithVolumes(t *testing.T) {
 	if got := c.read(t, "from/before"); got != "v" {
 		t.Errorf("the key that was written before holds %q", got)
 	}
+
 	c.resize(t, 5) // it can still be scaled
 	c.oneCluster(t, 5, id)
 }
 
-// recreatedEmpty deletes a RaftCluster with its volumes and creates it again with the same name: it is a new, empty cluster.
+// recreatedEmpty deletes a RaftCluster with its volumes and creates it again with the same name: it is a new, empty
+// cluster.
 func (s *suite) recreatedEmpty(t *testing.T) {
 	const spec = "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}"
 	c := s.fresh(t, "recreated-empty", "lamb", spec)
@@ -130,6 +143,7 @@ func (s *suite) recreatedEmpty(t *testing.T) {
 	if now == id {
 		t.Errorf("the new cluster has the ID of the deleted one, %s", id)
 	}
+
 	c.oneCluster(t, 3, now)
 	if got := c.read(t, "from/before"); got != "" {
 		t.Errorf("the key of the deleted cluster holds %q", got)

@@ -51,21 +51,34 @@ func (c cluster) load(t *testing.T) running {
 	t.Helper()
 	c.client(t)
 	c.runs++
+
 	p := load.Plan{
-		Endpoints: []string{c.service()}, TLS: c.credentials(t), Prefix: fmt.Sprintf("run-%d-%d", time.Now().Unix(), c.runs), Writers: 20, Readers: 6,
-		WritesPerSecond: 200, Timeout: opLimit, Patience: retryUntilDone, Redial: redial, Registers: 8, Seed: uint64(time.Now().UnixNano()),
-		RegisterLife: 5 * time.Minute, // keeps the check of a long run feasible
+		Endpoints:       []string{c.service()},
+		TLS:             c.credentials(t),
+		Prefix:          fmt.Sprintf("run-%d-%d", time.Now().Unix(), c.runs),
+		Writers:         20,
+		Readers:         6,
+		WritesPerSecond: 200,
+		Timeout:         opLimit,
+		Patience:        retryUntilDone,
+		Redial:          redial,
+		Registers:       8,
+		Seed:            uint64(time.Now().UnixNano()),
+		RegisterLife:    5 * time.Minute, // keeps the check of a long run feasible
 	}
+
 	t.Logf("load: seed=%d prefix=%s", p.Seed, p.Prefix)
 	if _, err := c.order(t.Context(), clientPod(), http.MethodPost, "/start", p); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { c.stopAbandonedLoad(t) })
 	r := running{s: c.suite, t: t, spans: &[]span{}}
 	var err error
 	if r.disk, err = load.WatchDisk(t.Context(), c.dir, time.Now().Add(-r.now()), load.DiskStall); err != nil {
 		t.Fatal(err)
 	}
+
 	r.more(200)
 	return r
 }
@@ -77,7 +90,8 @@ func (s *suite) stopAbandonedLoad(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Second)
 	defer cancel()
-	_, _ = s.order(ctx, clientPod(), http.MethodPost, "/stop", nil) // the scenario may have stopped it, or deleted its cluster
+	// The scenario may have stopped it, or deleted its cluster.
+	_, _ = s.order(ctx, clientPod(), http.MethodPost, "/stop", nil)
 }
 
 // stats returns the current statistics of the load.
@@ -102,9 +116,12 @@ func (r running) more(n int) {
 		case want < 0:
 			want = stats.Acks + n
 		}
+
 		if stats.Acks < want {
-			return fmt.Errorf("%d of %d; the last at %v of %v", stats.Acks, want, stats.LastAck.Round(time.Millisecond), stats.Now.Round(time.Millisecond))
+			return fmt.Errorf("%d of %d; the last at %v of %v",
+				stats.Acks, want, stats.LastAck.Round(time.Millisecond), stats.Now.Round(time.Millisecond))
 		}
+
 		return nil
 	})
 }
@@ -116,14 +133,17 @@ func (r running) end() load.Result {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	stalls, err := r.disk.Stop()
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	result, err := load.Unpack(bytes.NewReader(packed))
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	result.Stalls = append(result.Stalls, stalls...)
 	return result
 }
@@ -148,11 +168,14 @@ func (r running) judged() load.Result {
 	r.rows(result)
 	r.s.say("  %v in %v", figures, result.Length.Round(time.Millisecond))
 	r.t.Logf("%v in %v", figures, result.Length.Round(time.Millisecond))
-	if err := errors.Join(result.History.CheckLinearizable(judgment), result.History.CheckKept(result.Final)); err != nil {
+	err := errors.Join(result.History.CheckLinearizable(judgment), result.History.CheckKept(result.Final))
+	if err != nil {
 		file := filepath.Join(r.s.dir, fmt.Sprintf("history-%d.json.gz", time.Now().Unix()))
 		var packed bytes.Buffer
-		r.t.Errorf("%v\nthe whole history is in %s (%v)", err, file, errors.Join(result.Pack(&packed), os.WriteFile(file, packed.Bytes(), 0o644)))
+		r.t.Errorf("%v\nthe whole history is in %s (%v)",
+			err, file, errors.Join(result.Pack(&packed), os.WriteFile(file, packed.Bytes(), 0o644)))
 	}
+
 	return result
 }
 

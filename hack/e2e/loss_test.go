@@ -45,6 +45,7 @@ func (c cluster) kill(t *testing.T, pods ...string) {
 		}
 		boots[p] = before.Boot
 	}
+
 	c.say("  SIGKILL to %v", pods)
 	var all sync.WaitGroup
 	for _, p := range pods {
@@ -54,6 +55,7 @@ func (c cluster) kill(t *testing.T, pods ...string) {
 			}
 		})
 	}
+
 	all.Wait()
 	for _, p := range pods {
 		c.until(t, p+" runs again", func(ctx context.Context) error { return c.rebooted(ctx, p, boots[p]) })
@@ -117,6 +119,7 @@ func (s *suite) allKilled(t *testing.T) {
 	r := c.load(t)
 	c.say("  SIGKILL to all members")
 	var all sync.WaitGroup
+
 	for i := range before {
 		all.Go(func() {
 			if err := c.dev.Signal(t.Context(), c.pod(i), "KILL"); err != nil {
@@ -124,14 +127,17 @@ func (s *suite) allKilled(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	r.more(300)
 	c.ready(t, 3)
 	r.stop()
 	c.oneCluster(t, 3, id)
+
 	for i, m := range c.members(t, 3, admin.StatusOptions{}) {
 		if m.MemberID != before[i].MemberID || m.Boot <= before[i].Boot {
-			t.Errorf("%s was member %s with boot number %d, and is %s with %d", m.Name, before[i].MemberID, before[i].Boot, m.MemberID, m.Boot)
+			t.Errorf("%s was member %s with boot number %d, and is %s with %d",
+				m.Name, before[i].MemberID, before[i].Boot, m.MemberID, m.Boot)
 		}
 	}
 }
@@ -168,6 +174,7 @@ func (c cluster) deleteAll(t *testing.T) {
 	before := c.uids(t)
 	c.say("  deleting all Pods")
 	c.kubectl(t, "delete", "pods", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name, "--wait=false")
+
 	c.until(t, "all Pods are replaced", func(context.Context) error {
 		for _, uid := range c.uids(t) {
 			if slices.Contains(before, uid) {
@@ -225,6 +232,7 @@ func (c cluster) loseVolume(t *testing.T, ordinal int) {
 func (c cluster) replaced(t *testing.T, ordinal int, old string) {
 	t.Helper()
 	pod := c.pod(ordinal).Name
+
 	c.reaches(t, pod+" is another member", func(live *api.RaftCluster) error {
 		for _, m := range live.Status.Members {
 			if m.ID == old {
@@ -233,6 +241,7 @@ func (c cluster) replaced(t *testing.T, ordinal int, old string) {
 		}
 		return nil
 	})
+
 	c.ready(t, 3)
 	for _, m := range c.members(t, 3, admin.StatusOptions{}) {
 		if m.Name == pod && m.MemberID == old {
@@ -250,8 +259,8 @@ func (c cluster) replaced(t *testing.T, ordinal int, old string) {
 	}
 }
 
-// firstMemberLost deletes pod-0 and its volume twice: first alone, and then together with all other Pods. The second time,
-// pod-0 starts without data while no other member is reachable.
+// firstMemberLost deletes pod-0 and its volume twice: first alone, and then together with all other Pods. The second
+// time, pod-0 starts without data while no other member is reachable.
 func (s *suite) firstMemberLost(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
@@ -259,6 +268,7 @@ func (s *suite) firstMemberLost(t *testing.T) {
 	r.during(lost, "pod-0's volume deleted", func() { c.loseVolume(t, 0) })
 	c.oneCluster(t, 3, id)
 	old := c.members(t, 3, admin.StatusOptions{})[0].MemberID
+
 	r.during(outage, "and again, with all Pods", func() {
 		c.say("  deleting all Pods and pod-0's volume")
 		c.kubectl(t, "delete", "pvc", "-n", c.namespace, "data-"+c.pod(0).Name, "--wait=false")
@@ -266,6 +276,7 @@ func (s *suite) firstMemberLost(t *testing.T) {
 		c.replaced(t, 0, old)
 		r.more(300)
 	})
+
 	r.stop()
 	c.oneCluster(t, 3, id)
 }

@@ -58,11 +58,13 @@ func (s *suite) spareNode(t *testing.T) int {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for n := nodes - 1; n > 0; n-- {
 		if !slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.Spec.NodeName == nodeName(n) }) {
 			return n
 		}
 	}
+
 	t.Fatal("no node without an operator")
 	return 0
 }
@@ -72,15 +74,19 @@ func (c cluster) drain(t *testing.T, node int) func() {
 	t.Helper()
 	done := make(chan error, 1)
 	c.say("  draining %s", nodeName(node))
+
 	go func() {
-		_, err := c.k.Run(t.Context(), c.k.Kubectl, "drain", nodeName(node), "--pod-selector="+api.LabelCluster+"="+c.name, "--ignore-daemonsets", "--timeout=3m")
+		_, err := c.k.Run(t.Context(), c.k.Kubectl, "drain", nodeName(node),
+			"--pod-selector="+api.LabelCluster+"="+c.name, "--ignore-daemonsets", "--timeout=3m")
 		done <- err
 	}()
+
 	t.Cleanup(func() { // even if the scenario fails
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		_, _ = c.k.Run(ctx, c.k.Kubectl, "uncordon", nodeName(node))
 	})
+
 	return sync.OnceFunc(func() {
 		t.Helper()
 		if err := <-done; err != nil {
@@ -95,6 +101,7 @@ func (s *suite) drained(t *testing.T) {
 	c := s.demo()
 	kept := c.keeps(t, 3)
 	r := c.load(t)
+
 	r.during(planned, "drain of the leader's node", func() {
 		node := c.node(t, c.named(c.leader(t)))
 		c.drain(t, node)()
@@ -102,21 +109,24 @@ func (s *suite) drained(t *testing.T) {
 		s.kubectl(t, "uncordon", nodeName(node))
 		c.ready(t, 3)
 	})
+
 	r.steady(r.stop())
 	kept()
 }
 
-// drainedTwice drains two nodes at once. Volumes are local to a node, so a drained member can return only after its node is
-// uncordoned. The disruption budget must delay the second eviction until then.
+// drainedTwice drains two nodes at once. Volumes are local to a node, so a drained member can return only after its
+// node is uncordoned. The disruption budget must delay the second eviction until then.
 func (s *suite) drainedTwice(t *testing.T) {
 	c := s.demo()
 	kept := c.keeps(t, 3)
 	from := len(s.seen.Of(home, name, 0))
 	r := c.load(t)
+
 	r.during(planned, "drain of two nodes at once", func() {
 		pair := [2]int{1, 2}
 		waits := [2]func(){c.drain(t, pair[0]), c.drain(t, pair[1])}
 		first := -1
+
 		c.until(t, "one of two drained members is evicted", func(ctx context.Context) error {
 			pods, err := c.k.Pods(ctx, home, api.LabelCluster+"="+name)
 			if err != nil {
@@ -130,22 +140,28 @@ func (s *suite) drainedTwice(t *testing.T) {
 			}
 			return errors.New("both still run")
 		})
+
 		waits[first]()
 		r.more(1000) // longer than the interval at which kubectl retries an eviction
-		if pods, err := c.k.Pods(t.Context(), home, api.LabelCluster+"="+name); err != nil || !slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.Spec.NodeName == nodeName(pair[1-first]) }) {
+		pods, err := c.k.Pods(t.Context(), home, api.LabelCluster+"="+name)
+		if err != nil ||
+			!slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.Spec.NodeName == nodeName(pair[1-first]) }) {
 			t.Errorf("both members are evicted at once: %v", err)
 		}
+
 		s.kubectl(t, "uncordon", nodeName(pair[first]))
 		waits[1-first]()
 		s.kubectl(t, "uncordon", nodeName(pair[1-first]))
 		c.ready(t, 3)
 	})
+
 	r.steady(r.stop())
 	for _, live := range s.seen.Of(home, name, from) {
 		if live.Status.ReadyReplicas < 2 {
 			t.Errorf("only %d members were ready while draining", live.Status.ReadyReplicas)
 		}
 	}
+
 	kept()
 }
 
@@ -166,9 +182,11 @@ func (s *suite) off(t *testing.T, leads bool) {
 	} else {
 		c.lead(t, c.on(t, 0))
 	}
+
 	r := c.load(t)
 	back := undo(t, func() error { return s.dev.StartNode(context.Background(), node) })
 	defer back()
+
 	r.during(lost, what, func() {
 		if err := s.dev.StopNode(t.Context(), node); err != nil {
 			t.Fatal(err)
@@ -182,6 +200,7 @@ func (s *suite) off(t *testing.T, leads bool) {
 		})
 		r.more(600)
 	})
+
 	back()
 	c.ready(t, 3)
 	r.more(300)
@@ -201,8 +220,8 @@ func (s *suite) whilePartitioned(t *testing.T, node int, others []int, during fu
 	during()
 }
 
-// partition separates the leader's node from that of one follower. Both still reach the third node, so the leader keeps its
-// quorum, and the follower must not depose it although it receives no heartbeats.
+// partition separates the leader's node from that of one follower. Both still reach the third node, so the leader keeps
+// its quorum, and the follower must not depose it although it receives no heartbeats.
 func (s *suite) partition(t *testing.T) {
 	const long = 20 * time.Second
 	c := s.demo()
@@ -221,25 +240,28 @@ func (s *suite) partition(t *testing.T) {
 	kept()
 }
 
-// leaderNodeCutOff partitions the leader's node from all others and the control plane, until Kubernetes reports it as not
-// ready.
+// leaderNodeCutOff partitions the leader's node from all others and the control plane, until Kubernetes reports it as
+// not ready.
 func (s *suite) leaderNodeCutOff(t *testing.T) {
 	c := s.demo()
 	kept := c.keeps(t, 3)
 	node := s.spareNode(t)
 	c.lead(t, c.on(t, node))
 	var others []int
+
 	for n := range nodes {
 		if n != node {
 			others = append(others, n)
 		}
 	}
+
 	r := c.load(t)
 	r.during(lost, "leader's node partitioned", func() {
 		s.whilePartitioned(t, node, others, func() {
 			r.more(600)
 			c.until(t, "the node is not ready", func(ctx context.Context) error {
-				text, err := s.k.Run(ctx, s.k.Kubectl, "get", "node", nodeName(node), "-o", `jsonpath={.status.conditions[?(@.type=="Ready")].status}`)
+				text, err := s.k.Run(ctx, s.k.Kubectl, "get", "node", nodeName(node), "-o",
+					`jsonpath={.status.conditions[?(@.type=="Ready")].status}`)
 				if err == nil && text == "True" {
 					err = errors.New("it is still ready")
 				}
@@ -247,6 +269,7 @@ func (s *suite) leaderNodeCutOff(t *testing.T) {
 			})
 		})
 	})
+
 	c.ready(t, 3)
 	r.more(300)
 	r.stop()
@@ -258,12 +281,16 @@ func (s *suite) withoutDNS(t *testing.T) {
 	c := s.demo()
 	kept := c.keeps(t, 3)
 	r := c.load(t)
+
 	scale := func(n int) error {
-		_, err := s.k.Run(context.Background(), s.k.Kubectl, "scale", "-n", "kube-system", "deployment/coredns", fmt.Sprintf("--replicas=%d", n))
+		_, err := s.k.Run(context.Background(), s.k.Kubectl, "scale", "-n", "kube-system", "deployment/coredns",
+			fmt.Sprintf("--replicas=%d", n))
 		return err
 	}
+
 	back := undo(t, func() error { return scale(1) })
 	defer back()
+
 	r.during(lost, "DNS down for a minute, then a follower killed", func() {
 		if err := scale(0); err != nil {
 			t.Fatal(err)
@@ -273,6 +300,7 @@ func (s *suite) withoutDNS(t *testing.T) {
 		c.kill(t, c.pod(c.follower(t)).Name) // it must find the others, and they must find it, without DNS names
 		r.more(600)
 	})
+
 	back()
 	s.kubectl(t, "rollout", "status", "-n", "kube-system", "deployment/coredns", "--timeout=2m")
 	c.ready(t, 3)
@@ -290,13 +318,16 @@ func (s *suite) withoutAPI(t *testing.T) {
 	r := c.load(t)
 	thaw := undo(t, func() error { return s.dev.Thaw(context.Background(), server) })
 	defer thaw()
+
 	r.during(lost, "API server down for a minute", func() {
 		s.say("  %s is suspended", server)
 		if err := s.dev.Freeze(t.Context(), server); err != nil {
 			t.Fatal(err)
 		}
+
 		pass(t, time.Minute)
 		thaw()
+
 		s.until(t, "the API server responds", func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 			defer cancel()
@@ -307,9 +338,11 @@ func (s *suite) withoutAPI(t *testing.T) {
 			}
 			return err
 		})
+
 		c.ready(t, 3)
 		r.more(300)
 	})
+
 	r.steady(r.stop())
 	kept()
 	c.samePods(t, pods)

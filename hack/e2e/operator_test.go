@@ -19,8 +19,8 @@ const mostKills = 4
 // killFunc kills a process at a step of an operation. It returns false if there was no such process.
 type killFunc func(ctx context.Context, moment string) (bool, error)
 
-// disturbed runs fault while the operator is killed whenever it reports a new step, and before the fault too if before is
-// set. The next operator must continue with what it finds.
+// disturbed runs fault while the operator is killed whenever it reports a new step, and before the fault too if before
+// is set. The next operator must continue with what it finds.
 func (c cluster) disturbed(t *testing.T, before bool, fault func()) {
 	t.Helper()
 	c.killingAtEachStep(t, mostKills, before, fault, func(ctx context.Context, moment string) (bool, error) {
@@ -40,12 +40,14 @@ func (c cluster) killingAtEachStep(t *testing.T, most int, before bool, fault fu
 			t.Fatal(err)
 		}
 	}
+
 	go func() { done <- c.killAtSteps(ctx, seen, most, &kills, hit) }()
 	fault()
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
+
 	t.Logf("number of kills: %d", kills)
 	if kills == 0 {
 		t.Error("no process was killed: this test checks nothing")
@@ -60,11 +62,13 @@ func (c cluster) killAtSteps(ctx context.Context, from, most int, kills *int, hi
 		fresh := c.seen.Of(c.namespace, c.name, from)
 		from += len(fresh)
 		at := ""
+
 		for _, live := range fresh {
 			if step := stepOf(live); step != "" && !known[step] {
 				known[step], at = true, step
 			}
 		}
+
 		if at != "" && *kills < most {
 			did, err := hit(ctx, at)
 			if err != nil && ctx.Err() == nil {
@@ -74,6 +78,7 @@ func (c cluster) killAtSteps(ctx context.Context, from, most int, kills *int, hi
 				*kills++
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -95,26 +100,33 @@ func stepOf(c *api.RaftCluster) string {
 	return step
 }
 
-// killOperator kills the operator's process with SIGKILL and deletes its Pod without a grace period. A new Pod replaces it.
+// killOperator kills the operator's process with SIGKILL and deletes its Pod without a grace period. A new Pod replaces
+// it.
 func (s *suite) killOperator(ctx context.Context, moment string) error {
 	pods, err := s.k.Pods(ctx, system, api.LabelComponent+"=operator")
 	if err != nil {
 		return err
 	}
+
 	for _, p := range pods {
 		if p.Status.Phase != corev1.PodRunning || p.DeletionTimestamp != nil {
 			continue
 		}
+
 		s.say("  SIGKILL to the operator: %s", moment)
 		// The process may have exited already.
-		if err := s.dev.Signal(ctx, kube.Pod{Namespace: p.Namespace, Name: p.Name}, "KILL"); err != nil && ctx.Err() == nil {
+		err := s.dev.Signal(ctx, kube.Pod{Namespace: p.Namespace, Name: p.Name}, "KILL")
+		if err != nil && ctx.Err() == nil {
 			s.say("  it was not running: %v", err)
 		}
+
 		now := int64(0)
-		if err := s.k.Core.CoreV1().Pods(p.Namespace).Delete(ctx, p.Name, metav1.DeleteOptions{GracePeriodSeconds: &now}); err != nil {
+		err = s.k.Core.CoreV1().Pods(p.Namespace).Delete(ctx, p.Name, metav1.DeleteOptions{GracePeriodSeconds: &now})
+		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -122,6 +134,7 @@ func (s *suite) leaderKilledWithoutOperator(t *testing.T) {
 	c := s.demo()
 	kept := c.keeps(t, 3)
 	r := c.load(t)
+
 	r.during(lost, "leader killed, and the operator", func() {
 		c.disturbed(t, true, func() {
 			c.killLeader(t)
@@ -129,6 +142,7 @@ func (s *suite) leaderKilledWithoutOperator(t *testing.T) {
 			c.ready(t, 3)
 		})
 	})
+
 	r.steady(r.stop())
 	kept()
 }

@@ -14,20 +14,24 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// statusLost deletes only the RaftCluster object and restores it without a status, as from a backup. Its members continue
-// under load, and the new object adopts them.
+// statusLost deletes only the RaftCluster object and restores it without a status, as from a backup. Its members
+// continue under load, and the new object adopts them.
 func (s *suite) statusLost(t *testing.T) {
 	c := s.fresh(t, "restored", "kept", "{replicas: 3}")
 	live := c.ready(t, 3)
 	id := live.Status.ClusterID
 	before, pods := c.ids(t, 3), c.uids(t)
+
 	manifest, err := json.Marshal(map[string]any{
-		"apiVersion": api.GroupVersion().String(), "kind": api.Kind,
-		"metadata": map[string]any{"namespace": c.namespace, "name": c.name}, "spec": live.Spec,
+		"apiVersion": api.GroupVersion().String(),
+		"kind":       api.Kind,
+		"metadata":   map[string]any{"namespace": c.namespace, "name": c.name},
+		"spec":       live.Spec,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := c.load(t)
 	r.during(planned, "object deleted and restored", func() {
 		s.kubectl(t, "delete", "raftcluster", "-n", c.namespace, c.name, "--cascade=orphan", "--timeout=60s")
@@ -35,6 +39,7 @@ func (s *suite) statusLost(t *testing.T) {
 		s.apply(t, string(manifest))
 		c.ready(t, 3)
 	})
+
 	r.steady(r.stop())
 	c.samePods(t, pods)
 	c.oneCluster(t, 3, id)
@@ -61,10 +66,13 @@ func (s *suite) chart() string { return filepath.Join(s.repo, "charts/raftsman")
 
 // release returns the arguments for a helm command that changes the release and waits until it is ready.
 func (s *suite) release(verb, chart string, more ...string) []string {
-	return append([]string{verb, release, chart, "--namespace", system, "--wait", "--timeout", "3m", "--set", "image.pullPolicy=Never"}, more...)
+	return append([]string{
+		verb, release, chart, "--namespace", system, "--wait", "--timeout", "3m", "--set", "image.pullPolicy=Never",
+	}, more...)
 }
 
-// awaitOperatorLease waits until the only running operator holds the lease. Before that, another one may still be active.
+// awaitOperatorLease waits until the only running operator holds the lease. Before that, another one may still be
+// active.
 func (s *suite) awaitOperatorLease(t *testing.T) {
 	t.Helper()
 	s.until(t, "the operator holds the lease", func(ctx context.Context) error {
@@ -72,7 +80,8 @@ func (s *suite) awaitOperatorLease(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		holder, err := s.k.Run(ctx, s.k.Kubectl, "get", "lease", release, "-n", system, "-o", "jsonpath={.spec.holderIdentity}")
+		holder, err := s.k.Run(ctx, s.k.Kubectl, "get", "lease", release, "-n", system, "-o",
+			"jsonpath={.spec.holderIdentity}")
 		if err == nil && (len(pods) != 1 || !strings.HasPrefix(holder, pods[0].Name+"_")) {
 			err = fmt.Errorf("the holder is %q, and %d operators run", holder, len(pods))
 		}
@@ -91,11 +100,14 @@ func (s *suite) operators(t *testing.T, n int, image string) {
 		if len(pods) != n {
 			return fmt.Errorf("%d operators run", len(pods))
 		}
+
 		for _, p := range pods {
-			if p.Status.Phase != corev1.PodRunning || p.DeletionTimestamp != nil || p.Spec.Containers[0].Image != image {
+			if p.Status.Phase != corev1.PodRunning || p.DeletionTimestamp != nil ||
+				p.Spec.Containers[0].Image != image {
 				return fmt.Errorf("%s is %s, of %s", p.Name, p.Status.Phase, p.Spec.Containers[0].Image)
 			}
 		}
+
 		return nil
 	})
 }
@@ -105,6 +117,7 @@ func (s *suite) twoOperators(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
 	defer s.upgrade(t) // even if the scenario fails
+
 	s.upgrade(t, "replicas=2", "operator.extraArgs={--leader-elect=false}")
 	s.operators(t, 2, s.image)
 	r := c.load(t)
@@ -113,6 +126,7 @@ func (s *suite) twoOperators(t *testing.T) {
 	if grown := c.joints(t, 5, at); len(grown) != 1 {
 		t.Errorf("growing needed the joint changes at %v, want one", grown)
 	}
+
 	r.during(planned, "roll by two operators", func() {
 		c.patch(t, fmt.Sprintf(`{"spec":{"annotations":{"e2e.raftsman.dev/roll":"twice-%d"}}}`, at))
 		c.ready(t, 5)
@@ -123,23 +137,26 @@ func (s *suite) twoOperators(t *testing.T) {
 	c.volumes(t, 3)
 }
 
-// operatorUpgraded replaces the operator's image by another one of the same version while spec.image is set. No Pod of a
-// member may be changed.
+// operatorUpgraded replaces the operator's image by another one of the same version while spec.image is set. No Pod of
+// a member may be changed.
 func (s *suite) operatorUpgraded(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
 	next := s.image + "-next"
-	err := s.dev.Image(t.Context(), filepath.Join(s.repo, "Dockerfile"), next, filepath.Join(s.dir, "next.tar"), "/out/raftsman="+filepath.Join(s.dir, "raftsman"))
+	err := s.dev.Image(t.Context(), filepath.Join(s.repo, "Dockerfile"), next, filepath.Join(s.dir, "next.tar"),
+		"/out/raftsman="+filepath.Join(s.dir, "raftsman"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.upgrade(t) // even if the scenario fails
+
 	pods, boots := c.uids(t), c.boots(t, 3)
 	r := c.load(t)
 	r.during(planned, "spec.image set", func() {
 		c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, s.image))
 		c.ready(t, 3)
 	})
+
 	r.during(planned, "operator upgraded", func() {
 		s.upgrade(t, "image.tag="+s.version+"-next")
 		s.operators(t, 1, next)
@@ -147,6 +164,7 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 		r.more(1000) // gives the operator time to reconcile
 		c.ready(t, 3)
 	})
+
 	r.during(planned, "and back", func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
@@ -154,6 +172,7 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 		c.defaultImage(t)
 		c.ready(t, 3)
 	})
+
 	r.steady(r.stop())
 	c.samePods(t, pods)
 	c.sameBoots(t, boots)
@@ -163,8 +182,8 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 // deletedNamespace is a watched namespace that the scenario namespaced deletes.
 const deletedNamespace = "deleted-later"
 
-// namespaced restricts the operator to two namespaces, with rights only there, deletes one of them, and then removes the
-// restriction.
+// namespaced restricts the operator to two namespaces, with rights only there, deletes one of them, and then removes
+// the restriction.
 func (s *suite) namespaced(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
@@ -173,6 +192,7 @@ func (s *suite) namespaced(t *testing.T) {
 		s.operators(t, 1, s.image)
 	}
 	defer s.handingOver(everywhere) // even if the scenario fails
+
 	s.restrict(t, deletedNamespace)
 	s.handingOver(func() {
 		s.upgrade(t, "watchNamespaces={"+home+","+deletedNamespace+"}")
@@ -183,15 +203,20 @@ func (s *suite) namespaced(t *testing.T) {
 		s.kubectl(t, "wait", "-n", system, "--for=condition=Available", "deployment", "--all", "--timeout=2m")
 		s.operators(t, 1, s.image)
 	})
+
 	who := "--as=system:serviceaccount:" + system + ":" + release
 	may := func(namespace string) string {
-		text, _ := s.k.Run(t.Context(), s.k.Kubectl, "auth", "can-i", "patch", "statefulsets.apps", "-n", namespace, who) // an error means "no"
+		// An error means "no".
+		text, _ := s.k.Run(t.Context(), s.k.Kubectl, "auth", "can-i", "patch", "statefulsets.apps", "-n",
+			namespace, who)
 		return text
 	}
+
 	outside := s.fresh(t, "outside", "unseen", "{replicas: 3}")
 	if here, there := may(home), may(outside.namespace); here != "yes" || !strings.HasPrefix(there, "no") {
 		t.Errorf("the operator may change StatefulSets in %s: %s; in %s: %s", home, here, outside.namespace, there)
 	}
+
 	r := c.load(t)
 	r.during(planned, "grow 3 to 5, namespaced", func() { c.resize(t, 5) })
 	r.during(planned, "shrink 5 to 3, namespaced", func() { c.resize(t, 3) })
@@ -199,12 +224,15 @@ func (s *suite) namespaced(t *testing.T) {
 	if live := outside.get(t); len(live.Status.Conditions) > 0 {
 		t.Errorf("a cluster outside of the operator's namespaces has a status: %v", live.Status)
 	}
+
 	s.handingOver(func() {
 		s.kubectl(t, "patch", "role", release, "-n", home, "--type=merge", "-p",
-			`{"rules":[{"apiGroups":["raftsman.dev"],"resources":["raftclusters","raftclusters/status"],"verbs":["*"]}]}`)
+			`{"rules":[{"apiGroups":["raftsman.dev"],"resources":["raftclusters","raftclusters/status"],`+
+				`"verbs":["*"]}]}`)
 		s.kubectl(t, "wait", "-n", home, "raftcluster/"+c.name, "--for=condition=Ready=Unknown", "--timeout=2m")
 		everywhere()
 	})
+
 	outside.ready(t, 3)
 	c.ready(t, 3)
 	c.oneCluster(t, 3, id)

@@ -27,8 +27,10 @@ spec:
   - patchType: JSONPatch
     jsonPatch:
       expression: >
-        [JSONPatch{op: "add", path: "/spec/template/spec/containers/0/resources", value: Object.spec.template.spec.containers.resources{requests: {"cpu": "11m"}}},
-         JSONPatch{op: "add", path: "/spec/template/spec/topologySpreadConstraints", value: [Object.spec.template.spec.topologySpreadConstraints{
+        [JSONPatch{op: "add", path: "/spec/template/spec/containers/0/resources",
+           value: Object.spec.template.spec.containers.resources{requests: {"cpu": "11m"}}},
+         JSONPatch{op: "add", path: "/spec/template/spec/topologySpreadConstraints",
+           value: [Object.spec.template.spec.topologySpreadConstraints{
            maxSkew: 3, topologyKey: "kubernetes.io/hostname", whenUnsatisfiable: "ScheduleAnyway",
            labelSelector: Object.spec.template.spec.topologySpreadConstraints.labelSelector{matchLabels: {"a": "b"}}}]}]
 ---
@@ -38,18 +40,20 @@ metadata: {name: e2e-requests}
 spec: {policyName: e2e-requests}
 `
 
-// changesByOthers applies changes by others to a cluster whose volumes are deleted with it. The operator tolerates an admission
-// policy. It reverts edits of the StatefulSet, before they affect a Pod, and of the disruption budget. Neither a GitOps tool
-// that prunes by label nor deleting the StatefulSet loses data.
+// changesByOthers applies changes by others to a cluster whose volumes are deleted with it. The operator tolerates an
+// admission policy. It reverts edits of the StatefulSet, before they affect a Pod, and of the disruption budget.
+// Neither a GitOps tool that prunes by label nor deleting the StatefulSet loses data.
 func (s *suite) changesByOthers(t *testing.T) {
-	c := s.fresh(t, "others", "kept", "{replicas: 3, resources: {requests: {cpu: 10m}}, storage: {retention: {whenDeleted: Delete}}}")
+	c := s.fresh(t, "others", "kept",
+		"{replicas: 3, resources: {requests: {cpu: 10m}}, storage: {retention: {whenDeleted: Delete}}}")
 	id := c.ready(t, 3).Status.ClusterID
 	c.put(t, "among", "others")
 
 	s.applyForScenario(t, requestsPolicy)
 	requests := "jsonpath={.spec.template.spec.containers[0].resources.requests.cpu}"
 	c.until(t, "the policy is active", func(ctx context.Context) error {
-		cpu, err := s.k.Run(ctx, s.k.Kubectl, "annotate", "statefulset", "-n", c.namespace, c.name, "trial=1", "--dry-run=server", "-o", requests)
+		cpu, err := s.k.Run(ctx, s.k.Kubectl, "annotate", "statefulset", "-n", c.namespace, c.name, "trial=1",
+			"--dry-run=server", "-o", requests)
 		if err == nil && cpu != "11m" {
 			err = fmt.Errorf("the StatefulSet requests %q", cpu)
 		}
@@ -62,9 +66,11 @@ func (s *suite) changesByOthers(t *testing.T) {
 	}
 
 	pods := c.uids(t)
-	s.kubectl(t, "patch", "statefulset", "-n", c.namespace, c.name, "--type=merge", "-p", `{"spec":{"template":{"spec":{"nodeSelector":{"no-such":"label"}}}}}`)
+	s.kubectl(t, "patch", "statefulset", "-n", c.namespace, c.name, "--type=merge", "-p",
+		`{"spec":{"template":{"spec":{"nodeSelector":{"no-such":"label"}}}}}`)
 	c.until(t, "the edit is reverted", func(ctx context.Context) error {
-		selector, err := s.k.Run(ctx, s.k.Kubectl, "get", "statefulset", "-n", c.namespace, c.name, "-o", "jsonpath={.spec.template.spec.nodeSelector}")
+		selector, err := s.k.Run(ctx, s.k.Kubectl, "get", "statefulset", "-n", c.namespace, c.name, "-o",
+			"jsonpath={.spec.template.spec.nodeSelector}")
 		if err == nil && selector != "" {
 			err = fmt.Errorf("the node selector is %s", selector)
 		}
@@ -77,7 +83,8 @@ func (s *suite) changesByOthers(t *testing.T) {
 
 	s.kubectl(t, "patch", "pdb", "-n", c.namespace, c.name, "--type=merge", "-p", `{"spec":{"minAvailable":0}}`)
 	c.until(t, "the edit of the disruption budget is reverted", func(ctx context.Context) error {
-		least, err := s.k.Run(ctx, s.k.Kubectl, "get", "pdb", "-n", c.namespace, c.name, "-o", "jsonpath={.spec.minAvailable}")
+		least, err := s.k.Run(ctx, s.k.Kubectl, "get", "pdb", "-n", c.namespace, c.name, "-o",
+			"jsonpath={.spec.minAvailable}")
 		if err == nil && least != "2" {
 			err = fmt.Errorf("minAvailable is %s", least)
 		}

@@ -20,7 +20,8 @@ import (
 // brief returns the short names of the scenarios that run by default.
 func brief() []string {
 	return []string{
-		"install", "clients", "scan", "scale", "leader killed", "Pod and volume deleted", "isolated leader", "roll", "transfer",
+		"install", "clients", "scan", "scale", "leader killed", "Pod and volume deleted", "isolated leader", "roll",
+		"transfer",
 		"node drained", "leader's Pod deleted", "bad image", "access", "access by Secret", "backup to a volume",
 		"columns",
 	}
@@ -48,15 +49,18 @@ func newPick(all, shard, run string, passed []string) (pick, error) {
 	if shard == "" {
 		return p, nil
 	}
-	if n, err := fmt.Sscanf(shard, "%d/%d", &p.shard, &p.of); n != 2 || err != nil || p.shard < 1 || p.shard > p.of || fmt.Sprintf("%d/%d", p.shard, p.of) != shard {
-		return p, fmt.Errorf("invalid RAFTSMAN_E2E_SHARD=%s: give the number of the shard and their total, such as 1/3", shard)
+	n, err := fmt.Sscanf(shard, "%d/%d", &p.shard, &p.of)
+	if n != 2 || err != nil || p.shard < 1 || p.shard > p.of || fmt.Sprintf("%d/%d", p.shard, p.of) != shard {
+		return p, fmt.Errorf("invalid RAFTSMAN_E2E_SHARD=%s: give the number of the shard and their total, such as 1/3",
+			shard)
 	}
 	return p, nil
 }
 
 // takes reports whether scenario i runs. Vital ones always do.
 func (p pick) takes(i int, name string, vital bool) bool {
-	return vital || (p.all || slices.Contains(brief(), short(name))) && i%p.of == p.shard-1 && !slices.Contains(p.passed, name)
+	return vital ||
+		((p.all || slices.Contains(brief(), short(name))) && i%p.of == p.shard-1 && !slices.Contains(p.passed, name))
 }
 
 // record is the stored result of a scenario.
@@ -78,10 +82,12 @@ func (s *suite) resume(t *testing.T) pick {
 		t.Fatal(err)
 	}
 	defer binary.Close()
+
 	sum := sha256.New()
 	if _, err := io.Copy(sum, binary); err != nil {
 		t.Fatal(err)
 	}
+
 	s.build = fmt.Sprintf("%x-%s%s", sum.Sum(nil)[:8], s.kubernetes, os.Getenv("RAFTSMAN_E2E_STORE"))
 	if os.Getenv("RAFTSMAN_E2E_RESUME") != "" {
 		s.records, err = readRecords(s.recordsFile(), s.build)
@@ -91,11 +97,14 @@ func (s *suite) resume(t *testing.T) pick {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var passed []string
 	for _, r := range s.records {
 		passed = append(passed, r.Scenario)
 	}
-	p, err := newPick(os.Getenv("RAFTSMAN_E2E_ALL"), os.Getenv("RAFTSMAN_E2E_SHARD"), flag.Lookup("test.run").Value.String(), passed)
+
+	p, err := newPick(os.Getenv("RAFTSMAN_E2E_ALL"), os.Getenv("RAFTSMAN_E2E_SHARD"),
+		flag.Lookup("test.run").Value.String(), passed)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,6 +121,7 @@ func readRecords(file, build string) ([]record, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	var all []record
 	lines := bufio.NewScanner(f)
 	lines.Buffer(nil, 1<<20)
@@ -125,6 +135,7 @@ func readRecords(file, build string) ([]record, error) {
 			all = append(all, r)
 		}
 	}
+
 	return all, lines.Err()
 }
 
@@ -138,6 +149,7 @@ func (s *suite) note(t *testing.T, passed bool, took time.Duration) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f, err := os.OpenFile(s.recordsFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err == nil {
 		_, err = f.Write(append(text, '\n'))
@@ -174,6 +186,7 @@ func TestPick(t *testing.T) {
 		}
 		return all
 	}
+
 	cases := []struct {
 		all, shard, run string
 		passed          []string
@@ -181,18 +194,21 @@ func TestPick(t *testing.T) {
 	}{
 		{"", "", "", nil, "install scale roll"},
 		{"", "", "TestEndToEnd", nil, "install scale roll"},
-		{"", "", "TestEndToEnd/(install|hib)", nil, "install image scale roll hibernate two nodes"}, // -run selects among them
+		// -run selects among them
+		{"", "", "TestEndToEnd/(install|hib)", nil, "install image scale roll hibernate two nodes"},
 		{"1", "", "", nil, "install image scale roll hibernate two nodes"},
 		{"1", "1/2", "", nil, "install scale hibernate"},
 		{"1", "2/2", "", nil, "install image roll two nodes"},
 		{"1", "", "", []string{"install: a", "roll: d"}, "install image scale hibernate two nodes"},
 	}
+
 	for _, c := range cases {
 		p, err := newPick(c.all, c.shard, c.run, c.passed)
 		if got := strings.Join(taken(p), " "); err != nil || got != c.want {
 			t.Errorf("%+v: took %s (%v)", c, got, err)
 		}
 	}
+
 	for _, bad := range []string{"0/3", "4/3", "1", "x/y", "1/3/5"} {
 		if _, err := newPick("", bad, "", nil); err == nil {
 			t.Errorf("shard %s is accepted", bad)
@@ -207,16 +223,19 @@ func TestRecords(t *testing.T) {
 {"Scenario":"c","Build":"b","Passed":false}
 {"Scenario":"d","Build":"other","Passed":true}
 {"Scenario":"e","Build":"b","Pas`
+
 	if err := os.WriteFile(s.recordsFile(), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	all, err := readRecords(s.recordsFile(), "b")
 	if err != nil || len(all) != 1 || all[0].Scenario != "a" {
 		t.Errorf("records: %+v %v", all, err)
 	}
 }
 
-// TestScenarios needs no cluster. Names must be unique, because records refer to them, and every name in brief must exist.
+// TestScenarios needs no cluster. Names must be unique, because records refer to them, and every name in brief must
+// exist.
 func TestScenarios(t *testing.T) {
 	known := map[string]bool{}
 	heads := map[string]bool{}
@@ -226,9 +245,11 @@ func TestScenarios(t *testing.T) {
 		}
 		known[x.name], heads[short(x.name)] = true, true
 	}
+
 	if len(known) < 40 {
 		t.Errorf("%d scenarios, want at least 40", len(known))
 	}
+
 	for _, b := range brief() {
 		if !heads[b] {
 			t.Errorf("no scenario %q, which is in brief", b)

@@ -25,7 +25,8 @@ spec:
   - patchType: JSONPatch
     jsonPatch:
       expression: >
-        [JSONPatch{op: "add", path: "/spec/containers/0", value: Object.spec.containers{name: "proxy", image: "%s", imagePullPolicy: "Never"}},
+        [JSONPatch{op: "add", path: "/spec/containers/0",
+           value: Object.spec.containers{name: "proxy", image: "%s", imagePullPolicy: "Never"}},
          JSONPatch{op: "copy", from: "/spec/containers/1/securityContext", path: "/spec/containers/0/securityContext"}]
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -40,15 +41,17 @@ const platformSpec = `{replicas: 1, paused: true, imagePullSecrets: [{name: regi
   service: {type: NodePort, annotations: {internal: "yes"}, ipFamilyPolicy: PreferDualStack},
   autoCompaction: {mode: Periodic, retention: 1s}}`
 
-// platform runs a cluster of one member with an injected sidecar and with platformSpec. The settings take effect, the member's
-// node can be drained, and a GitOps tool that prunes by label leaves the retained volume alone.
+// platform runs a cluster of one member with an injected sidecar and with platformSpec. The settings take effect, the
+// member's node can be drained, and a GitOps tool that prunes by label leaves the retained volume alone.
 func (s *suite) platform(t *testing.T) {
 	s.client(t)
-	policy := fmt.Sprintf(sidecarPolicy, s.kubectl(t, "get", "pod", "-n", elsewhere, "client", "-o", "jsonpath={.spec.containers[0].image}"))
+	policy := fmt.Sprintf(sidecarPolicy,
+		s.kubectl(t, "get", "pod", "-n", elsewhere, "client", "-o", "jsonpath={.spec.containers[0].image}"))
 	s.applyForScenario(t, policy)
 	c := s.fresh(t, "platform", "single", platformSpec)
 	c.until(t, "the policy is active", func(ctx context.Context) error {
-		names, err := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ""), s.k.Kubectl, "create", "-f", "-", "--dry-run=server", "-o", "jsonpath={.spec.containers[*].name}")
+		names, err := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ""), s.k.Kubectl, "create", "-f", "-",
+			"--dry-run=server", "-o", "jsonpath={.spec.containers[*].name}")
 		if err == nil && !strings.Contains(names, "proxy") {
 			err = fmt.Errorf("a new Pod has the containers %s", names)
 		}
@@ -57,8 +60,17 @@ func (s *suite) platform(t *testing.T) {
 	c.patch(t, `{"spec":{"paused":false}}`)
 	kept := c.keeps(t, 1)
 	for _, x := range []struct{ object, fields, want string }{
-		{"pod/single-0", "{.spec.containers[*].name} {.spec.containers[1].securityContext.runAsUser} {.spec.imagePullSecrets[*].name}", "proxy member 4711 registry"},
-		{"service/single", "{.spec.type} {.metadata.annotations.internal} {.spec.ipFamilyPolicy}", "NodePort yes PreferDualStack"},
+		{
+			"pod/single-0",
+			"{.spec.containers[*].name} {.spec.containers[1].securityContext.runAsUser} " +
+				"{.spec.imagePullSecrets[*].name}",
+			"proxy member 4711 registry",
+		},
+		{
+			"service/single",
+			"{.spec.type} {.metadata.annotations.internal} {.spec.ipFamilyPolicy}",
+			"NodePort yes PreferDualStack",
+		},
 	} {
 		if got := s.kubectl(t, "get", "-n", c.namespace, x.object, "-o", "jsonpath="+x.fields); got != x.want {
 			t.Errorf("%s has %q, want %q", x.object, got, x.want)
@@ -90,34 +102,39 @@ func (s *suite) platform(t *testing.T) {
 func (s *suite) applyForScenario(t *testing.T, yaml string) {
 	t.Helper()
 	t.Cleanup(func() {
-		if _, err := s.k.RunWith(context.Background(), yaml, s.k.Kubectl, "delete", "-f", "-", "--ignore-not-found"); err != nil {
+		_, err := s.k.RunWith(context.Background(), yaml, s.k.Kubectl, "delete", "-f", "-", "--ignore-not-found")
+		if err != nil {
 			t.Error(err)
 		}
 	})
 	s.apply(t, yaml)
 }
 
-// installedAgain installs the chart under another release name over the CRD that helm uninstall has kept, as docs/install.md
-// describes, and then under the first name again.
+// installedAgain installs the chart under another release name over the CRD that helm uninstall has kept, as
+// docs/install.md describes, and then under the first name again.
 func (s *suite) installedAgain(t *testing.T) {
 	kept := s.demo().keeps(t, 3)
 	s.uninstall(t)
+
 	helm := func(args ...string) {
 		t.Helper()
 		if _, err := s.k.Run(t.Context(), s.k.Helm, args...); err != nil {
 			t.Error(err)
 		}
 	}
+
 	install := s.release("install", s.chart())
 	install[1] = "other"
 	if text, _ := s.k.Run(t.Context(), s.k.Helm, install...); !strings.Contains(text, "invalid ownership metadata") {
 		t.Errorf("without --take-ownership, Helm prints: %s", text)
 	}
+
 	s.handingOver(func() {
 		helm(append(install, "--take-ownership")...)
 		helm("uninstall", "other", "-n", system, "--wait", "--timeout", "2m")
 		s.operators(t, 0, "")
 	})
+
 	helm(s.release("install", s.chart(), "--take-ownership")...)
 	s.awaitOperatorLease(t)
 	kept()

@@ -18,11 +18,12 @@ import (
 	"raftsman.dev/hack/e2e/internal/kube"
 )
 
-// TestQuickstartLeavesNothing runs `make quickstart` and `make quickstart-down`, and compares the machine before and after:
-// processes, mounts, control groups, namespaces, network links, state directories and files.
+// TestQuickstartLeavesNothing runs `make quickstart` and `make quickstart-down`, and compares the machine before and
+// after: processes, mounts, control groups, namespaces, network links, state directories and files.
 func TestQuickstartLeavesNothing(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
-		t.Skip("NOT RUN: this test starts a Kubernetes cluster on this machine, as root on Linux: run `make devcluster-test`")
+		t.Skip("NOT RUN: this test starts a Kubernetes cluster on this machine, as root on Linux: " +
+			"run `make devcluster-test`")
 	}
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
 		t.Fatal("this needs Linux and root: run `sudo make devcluster-test`")
@@ -55,25 +56,28 @@ func TestQuickstartLeavesNothing(t *testing.T) {
 	if text, err := down(t.Context()); err != nil {
 		t.Fatalf("make quickstart-down: %v\n%s", err, text)
 	}
-	if err := kube.Until(t.Context(), 20*time.Second, os.Stderr, "the machine is in the same state as before", func(context.Context) error {
-		after := machineNow(t, before.processes)
-		var left []string
-		for kind, here := range after.things {
-			if more := addedSince(before.things[kind], here); len(more) > 0 {
-				left = append(left, fmt.Sprintf("new %s: %v", kind, more))
+	err = kube.Until(t.Context(), 20*time.Second, os.Stderr, "the machine is in the same state as before",
+		func(context.Context) error {
+			after := machineNow(t, before.processes)
+			var left []string
+			for kind, here := range after.things {
+				if more := addedSince(before.things[kind], here); len(more) > 0 {
+					left = append(left, fmt.Sprintf("new %s: %v", kind, more))
+				}
+				if kind == "processes" || kind == "namespaces" || kind == "mounts" {
+					continue // other processes may exit during the test, together with their namespaces and mounts
+				}
+				if less := addedSince(here, before.things[kind]); len(less) > 0 {
+					left = append(left, fmt.Sprintf("%s gone: %v", kind, less))
+				}
 			}
-			if kind == "processes" || kind == "namespaces" || kind == "mounts" {
-				continue // other processes may exit during the test, together with their namespaces and mounts
+
+			if len(left) > 0 {
+				return fmt.Errorf("%s", lines(left))
 			}
-			if less := addedSince(here, before.things[kind]); len(less) > 0 {
-				left = append(left, fmt.Sprintf("%s gone: %v", kind, less))
-			}
-		}
-		if len(left) > 0 {
-			return fmt.Errorf("%s", lines(left))
-		}
-		return nil
-	}); err != nil {
+			return nil
+		})
+	if err != nil {
 		t.Error(err)
 	}
 }
@@ -158,8 +162,8 @@ type process struct {
 	command string
 }
 
-// machineNow records the state of the machine. If known is set, it ignores processes that descend from known ones, because
-// they are unrelated. An orphan of the cluster is a child of process 1 and therefore counted.
+// machineNow records the state of the machine. If known is set, it ignores processes that descend from known ones,
+// because they are unrelated. An orphan of the cluster is a child of process 1 and therefore counted.
 func machineNow(t *testing.T, known map[int]process) machine {
 	t.Helper()
 	m := machine{processes: processes(t), things: map[string][]string{}}
@@ -168,6 +172,7 @@ func machineNow(t *testing.T, known map[int]process) machine {
 		counted = maps.Clone(m.processes)
 		maps.DeleteFunc(counted, func(pid int, _ process) bool { return foreign(m.processes, known, pid) })
 	}
+
 	namespaces, mounts := map[string]bool{}, map[string]int{} // one process of each mount namespace
 	for pid, p := range counted {
 		m.things["processes"] = append(m.things["processes"], fmt.Sprintf("%d since %s: %s", pid, p.started, p.command))
@@ -181,6 +186,7 @@ func machineNow(t *testing.T, known map[int]process) machine {
 			}
 		}
 	}
+
 	m.things["namespaces"] = slices.Collect(maps.Keys(namespaces))
 	for _, pid := range mounts {
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid)) // empty if the process has just exited
@@ -190,6 +196,7 @@ func machineNow(t *testing.T, known map[int]process) machine {
 			}
 		}
 	}
+
 	m.things["control groups"] = directories(t, "/sys/fs/cgroup")
 	m.things["state directories"] = directories(t, "/var/lib/raftsman-devcluster")
 	m.things["files"], _ = filepath.Glob("../../dist/e2e-*") // the pattern is valid
@@ -220,19 +227,27 @@ func processes(t *testing.T) map[int]process {
 		if err != nil {
 			continue
 		}
+
 		stat, err := os.ReadFile("/proc/" + entry + "/stat")
 		if err != nil {
 			continue // it has exited
 		}
+
 		name, rest, _ := strings.Cut(string(stat[strings.IndexByte(string(stat), '(')+1:]), ") ")
 		fields := strings.Fields(rest)
 		parent, err := strconv.Atoi(fields[1])
 		if err != nil || parent == 2 || pid == 2 { // kernel threads
 			continue
 		}
+
 		command, _ := os.ReadFile("/proc/" + entry + "/cmdline") // empty if it has exited
-		all[pid] = process{parent: parent, started: fields[19], command: name + " " + strings.ReplaceAll(string(command), "\x00", " ")}
+		all[pid] = process{
+			parent:  parent,
+			started: fields[19],
+			command: name + " " + strings.ReplaceAll(string(command), "\x00", " "),
+		}
 	}
+
 	return all
 }
 
@@ -253,6 +268,7 @@ func children(t *testing.T, dir string) []string {
 func directories(t *testing.T, top string) []string {
 	t.Helper()
 	var all []string
+
 	err := filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() {
 			all = append(all, path)
@@ -265,6 +281,7 @@ func directories(t *testing.T, top string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return all
 }
 
@@ -274,17 +291,21 @@ func addedSince(before, now []string) []string {
 	for _, x := range before {
 		count[x]++
 	}
+
 	var more []string
 	for _, x := range now {
-		if count[x]--; count[x] < 0 {
+		count[x]--
+		if count[x] < 0 {
 			more = append(more, x)
 		}
 	}
+
 	return more
 }
 
 func TestNews(t *testing.T) {
-	if got := addedSince([]string{"a", "b", "b"}, []string{"b", "b", "b", "c"}); !slices.Equal(got, []string{"b", "c"}) {
+	got := addedSince([]string{"a", "b", "b"}, []string{"b", "b", "b", "c"})
+	if !slices.Equal(got, []string{"b", "c"}) {
 		t.Errorf("got %v", got)
 	}
 }

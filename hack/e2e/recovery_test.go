@@ -19,22 +19,29 @@ import (
 	"raftsman.dev/hack/e2e/internal/history"
 )
 
-// recovered destroys two of three disks at a random moment under load, and follows docs/recovery.md. It does so three times, or
-// RAFTSMAN_E2E_RECOVERIES times. In turn the disks are emptied, replaced by those that the previous round has removed, and deleted.
+// recovered destroys two of three disks at a random moment under load, and follows docs/recovery.md. It does so three
+// times, or RAFTSMAN_E2E_RECOVERIES times. In turn the disks are emptied, replaced by those that the previous round has
+// removed, and deleted.
 func (s *suite) recovered(t *testing.T) {
 	rounds, _ := strconv.Atoi(cmp.Or(os.Getenv("RAFTSMAN_E2E_RECOVERIES"), "3"))
 	seed := rand.Uint64()
 	t.Logf("seed=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c := s.fresh(t, "recovered", name, "{}")
-	removed, survivor, kept, held, lost := filepath.Join(s.dir, "removed-disks"), 0, map[string]bool{}, 0, 0
+	removed := filepath.Join(s.dir, "removed-disks")
+	survivor := 0
+	kept := map[string]bool{}
+	held := 0
+	lost := 0
 	t.Cleanup(func() { _ = os.RemoveAll(removed) })
+
 	for round := range rounds {
 		old := c.ready(t, 3).Status.ClusterID
 		r := c.load(t)
 		if round%3 != 1 {
 			survivor = rng.IntN(3)
 		}
+
 		r.more(rng.IntN(200))
 		c.destroyOthers(t, survivor, round%3, removed)
 		c.awaitEmptyDisks(t, survivor)
@@ -46,20 +53,23 @@ func (s *suite) recovered(t *testing.T) {
 		h, l := checkRecovered(t, result.History, result.Final, onDisk)
 		held, lost = held+h, lost+l
 		c.checkEarlierRounds(t, kept, result.Final)
-		c.say("  recovery %d of %d from cluster %s: %d acknowledged writes on the disk of %s are kept, %d were only on the others", round+1, rounds, old, h, c.pod(survivor).Name, l)
+		c.say("  recovery %d of %d from cluster %s: %d acknowledged writes on the disk of %s are kept, "+
+			"%d were only on the others", round+1, rounds, old, h, c.pod(survivor).Name, l)
 		if t.Failed() {
 			return
 		}
 	}
-	c.say("  %d recoveries: all %d acknowledged writes on the surviving disks are kept; %d were only on destroyed disks", rounds, held, lost)
+
+	c.say("  %d recoveries: all %d acknowledged writes on the surviving disks are kept; "+
+		"%d were only on destroyed disks", rounds, held, lost)
 }
 
 func others(survivor int) []int {
 	return slices.DeleteFunc([]int{0, 1, 2}, func(n int) bool { return n == survivor })
 }
 
-// destroyOthers destroys the disks of all members but one. Way 0 moves their contents to a directory, way 1 puts these contents
-// back, which belong to an abandoned cluster by then, and way 2 deletes the claims.
+// destroyOthers destroys the disks of all members but one. Way 0 moves their contents to a directory, way 1 puts these
+// contents back, which belong to an abandoned cluster by then, and way 2 deletes the claims.
 func (c cluster) destroyOthers(t *testing.T, survivor, way int, removed string) {
 	t.Helper()
 	c.altered(t, func(ordinal int, dir string) {
@@ -67,9 +77,12 @@ func (c cluster) destroyOthers(t *testing.T, survivor, way int, removed string) 
 		if err := cmp.Or(os.RemoveAll(aside), os.MkdirAll(aside, 0o755)); err != nil {
 			t.Fatal(err)
 		}
-		if move(t, dir, aside); way == 1 {
+
+		move(t, dir, aside)
+		if way == 1 {
 			for _, name := range children(t, filepath.Join(removed, fmt.Sprint(ordinal, "-0"))) {
-				if err := os.Rename(filepath.Join(removed, fmt.Sprint(ordinal, "-0"), name), filepath.Join(dir, name)); err != nil {
+				err := os.Rename(filepath.Join(removed, fmt.Sprint(ordinal, "-0"), name), filepath.Join(dir, name))
+				if err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -77,13 +90,15 @@ func (c cluster) destroyOthers(t *testing.T, survivor, way int, removed string) 
 	}, others(survivor)...)
 	for _, ordinal := range others(survivor) {
 		if way == 2 {
-			c.kubectl(t, "delete", "-n", c.namespace, "pvc/data-"+c.pod(ordinal).Name, "pod/"+c.pod(ordinal).Name, "--wait=false")
+			c.kubectl(t, "delete", "-n", c.namespace, "pvc/data-"+c.pod(ordinal).Name, "pod/"+c.pod(ordinal).Name,
+				"--wait=false")
 		}
 	}
 }
 
-// awaitEmptyDisks waits until the status shows the lost quorum with the state of the survivor, and the other Pods run members without a
-// cluster. Members of an abandoned cluster must have moved their data aside, so they neither vote nor form their old quorum.
+// awaitEmptyDisks waits until the status shows the lost quorum with the state of the survivor, and the other Pods run
+// members without a cluster. Members of an abandoned cluster must have moved their data aside, so they neither vote nor
+// form their old quorum.
 func (c cluster) awaitEmptyDisks(t *testing.T, survivor int) {
 	t.Helper()
 	for _, ordinal := range others(survivor) {
@@ -97,7 +112,8 @@ func (c cluster) awaitEmptyDisks(t *testing.T, survivor int) {
 	}
 	c.reaches(t, "the lost quorum is reported", func(live *api.RaftCluster) error {
 		known := slices.ContainsFunc(live.Status.Members, func(m api.MemberStatus) bool {
-			return m.Name == c.pod(survivor).Name && m.LastKnownState != nil && m.LastKnownState.LastTerm > 0 && m.LastKnownState.Revision > 0
+			return m.Name == c.pod(survivor).Name && m.LastKnownState != nil && m.LastKnownState.LastTerm > 0 &&
+				m.LastKnownState.Revision > 0
 		})
 		if is := condition(live, api.ConditionStalled); is.Reason != api.ReasonQuorumLost || !known {
 			return fmt.Errorf("Stalled has the reason %q", is.Reason)
@@ -111,14 +127,16 @@ func (c cluster) recoverFrom(t *testing.T, survivor int) {
 	t.Helper()
 	id, _, _ := strings.Cut(c.documented(t, docLook), "\n")
 	rest := others(survivor)
-	out := c.documented(t, docPlan, "CLUSTER-ID", id, "demo-0", c.pod(survivor).Name, "demo-1", c.pod(rest[0]).Name, "demo-2", c.pod(rest[1]).Name)
+	out := c.documented(t, docPlan, "CLUSTER-ID", id, "demo-0", c.pod(survivor).Name, "demo-1", c.pod(rest[0]).Name,
+		"demo-2", c.pod(rest[1]).Name)
 	c.documented(t, docConfirm, "PLAN", regexp.MustCompile(`plan-[0-9a-f]+`).FindString(out))
 	if live := c.ready(t, 3); live.Status.ClusterID == id || live.Spec.Recovery != nil {
 		t.Fatalf("cluster %s has kept its ID, or its spec.recovery", id)
 	}
 }
 
-// keysInLog returns the load's keys that occur in the files of a member's log. It does not use the code under test to read them.
+// keysInLog returns the load's keys that occur in the files of a member's log. It does not use the code under test to
+// read them.
 func keysInLog(t *testing.T, dir string) map[string]bool {
 	t.Helper()
 	keys, pattern := map[string]bool{}, regexp.MustCompile(`run-\d+-\d+/own/\d{3}/\d{8}`)
@@ -131,24 +149,27 @@ func keysInLog(t *testing.T, dir string) map[string]bool {
 			keys[string(key)] = true
 		}
 	}
+
 	return keys
 }
 
-// checkRecovered checks that every acknowledged write on the survivor's disk is kept. It returns their number, and that of the
-// acknowledged writes that are lost.
+// checkRecovered checks that every acknowledged write on the survivor's disk is kept. It returns their number, and that
+// of the acknowledged writes that are lost.
 func checkRecovered(t *testing.T, h history.History, final map[string]string, onDisk map[string]bool) (held, lost int) {
 	t.Helper()
 	for _, o := range h {
 		switch {
 		case o.Kind != history.Put || o.Outcome != history.OK || !strings.Contains(o.Key, "/own/"):
 		case onDisk[o.Key]:
-			if held++; final[o.Key] == "" {
+			held++
+			if final[o.Key] == "" {
 				t.Errorf("%s was acknowledged and on the survivor's disk, but is missing", o.Key)
 			}
 		case final[o.Key] == "":
 			lost++
 		}
 	}
+
 	if held < 50 {
 		t.Errorf("only %d acknowledged writes were found on the survivor's disk: this round checks too little", held)
 	}
@@ -164,6 +185,7 @@ func (c cluster) checkEarlierRounds(t *testing.T, kept map[string]bool, final ma
 			t.Fatalf("%s of an earlier round is missing", key)
 		}
 	}
+
 	for key, value := range final {
 		if value != "" {
 			kept[key] = true

@@ -57,7 +57,8 @@ func (s *suite) backdate(t *testing.T) builtRelease {
 		defer cancel()
 		_, err := s.k.Run(ctx, s.k.Helm, s.release("upgrade", s.chart(), "--install")...)
 		if err == nil {
-			_, err = s.k.Run(ctx, s.k.Kubectl, "patch", "raftcluster", "-n", c.namespace, c.name, "--type=merge", "-p", `{"spec":{"paused":false}}`)
+			_, err = s.k.Run(ctx, s.k.Kubectl, "patch", "raftcluster", "-n", c.namespace, c.name, "--type=merge", "-p",
+				`{"spec":{"paused":false}}`)
 		}
 		if err != nil {
 			t.Error(err)
@@ -70,16 +71,19 @@ func (s *suite) backdate(t *testing.T) builtRelease {
 	return old
 }
 
-// chartUpgraded runs helm upgrade from the previous minor version under load. A cluster with spec.image set must not be affected.
-// Then its members are upgraded, so that two versions run at the same time. Finally a downgrade is requested, which must be
-// rejected.
+// chartUpgraded runs helm upgrade from the previous minor version under load. A cluster with spec.image set must not be
+// affected. Then its members are upgraded, so that two versions run at the same time. Finally a downgrade is requested,
+// which must be rejected.
 func (s *suite) chartUpgraded(t *testing.T) {
 	old := s.backdate(t)
 	c := s.fresh(t, "settled", "named", fmt.Sprintf("{replicas: 3, image: %q}", old.image))
 	id := c.ready(t, 3).Status.ClusterID
 	c.checkVersion(t, 3, old.version)
-	before, pods, boots := c.ids(t, 3), c.uids(t), c.boots(t, 3)
+	before := c.ids(t, 3)
+	pods := c.uids(t)
+	boots := c.boots(t, 3)
 	r := c.load(t)
+
 	r.during(planned, fmt.Sprintf("helm upgrade %s to %s, image named", old.version, s.version), func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
@@ -87,6 +91,7 @@ func (s *suite) chartUpgraded(t *testing.T) {
 		r.more(1000) // gives the operator time to reconcile
 		c.ready(t, 3)
 	})
+
 	c.samePods(t, pods)
 	c.sameBoots(t, boots) // no container was restarted either
 	c.checkVersion(t, 3, old.version)
@@ -98,6 +103,7 @@ func (s *suite) chartUpgraded(t *testing.T) {
 	c.checkVersion(t, 3, s.version)
 	c.mixed(t, from, old.version, s.version)
 	pods = c.uids(t)
+
 	r.during(planned, "back to "+old.version+", rejected", func() {
 		c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, old.image))
 		c.stalled(t, api.ReasonUnsupportedUpgradePath, old.version+" is refused")
@@ -105,14 +111,15 @@ func (s *suite) chartUpgraded(t *testing.T) {
 		c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, s.image))
 		c.ready(t, 3)
 	})
+
 	r.steady(r.stop())
 	c.samePods(t, pods)
 	c.oneCluster(t, 3, id)
 	c.same(t, before)
 }
 
-// followersUpgraded runs helm upgrade from the previous minor version with a cluster without spec.image: its members must be
-// upgraded too, under load.
+// followersUpgraded runs helm upgrade from the previous minor version with a cluster without spec.image: its members
+// must be upgraded too, under load.
 func (s *suite) followersUpgraded(t *testing.T) {
 	old := s.backdate(t)
 	c := s.fresh(t, "following", "unnamed", "{replicas: 3}")
@@ -120,6 +127,7 @@ func (s *suite) followersUpgraded(t *testing.T) {
 	c.checkVersion(t, 3, old.version)
 	before, from := c.ids(t, 3), len(c.seen.Of(c.namespace, c.name, 0))
 	r := c.load(t)
+
 	r.during(planned, fmt.Sprintf("helm upgrade %s to %s, members upgraded too", old.version, s.version), func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
@@ -131,6 +139,7 @@ func (s *suite) followersUpgraded(t *testing.T) {
 		})
 		c.ready(t, 3)
 	})
+
 	r.steady(r.stop())
 	c.checkVersion(t, 3, s.version)
 	c.mixed(t, from, old.version, s.version)
@@ -143,7 +152,8 @@ func (c cluster) checkVersion(t *testing.T, n int, want string) {
 	t.Helper()
 	status := c.get(t).Status
 	if status.Version != want || len(status.Members) != n {
-		t.Errorf("the status has version %q and %d members, want %s and %d", status.Version, len(status.Members), want, n)
+		t.Errorf("the status has version %q and %d members, want %s and %d",
+			status.Version, len(status.Members), want, n)
 	}
 	for _, m := range status.Members {
 		if m.Version != want {
@@ -171,6 +181,7 @@ func (c cluster) mixed(t *testing.T, from int, versions ...string) {
 			t.Errorf("only %d of %d members were ready: %s", n, live.Status.Replicas, kube.Brief(live))
 		}
 	}
+
 	if !both {
 		t.Errorf("no status with members of the versions %v at the same time", versions)
 	}
@@ -181,8 +192,10 @@ func (c cluster) stalled(t *testing.T, reason, says string) *api.RaftCluster {
 	t.Helper()
 	return c.reaches(t, "Stalled by "+reason, func(live *api.RaftCluster) error {
 		is := condition(live, api.ConditionStalled)
-		if is.Status != "True" || is.Reason != reason || is.ObservedGeneration != live.Generation || !strings.Contains(is.Message, says) {
-			return fmt.Errorf("Stalled is %q, %s for generation %d: %s", is.Status, is.Reason, is.ObservedGeneration, is.Message)
+		if is.Status != "True" || is.Reason != reason || is.ObservedGeneration != live.Generation ||
+			!strings.Contains(is.Message, says) {
+			return fmt.Errorf("Stalled is %q, %s for generation %d: %s",
+				is.Status, is.Reason, is.ObservedGeneration, is.Message)
 		}
 		return nil
 	})
@@ -190,7 +203,12 @@ func (c cluster) stalled(t *testing.T, reason, says string) *api.RaftCluster {
 
 // TestPreviousMinor needs no cluster.
 func TestPreviousMinor(t *testing.T) {
-	for current, want := range map[string]string{"0.1.0": "0.0.0", "1.4.2-rc.1": "1.3.0", "2.0.0": "1.0.0", "0.0.3": ""} {
+	for current, want := range map[string]string{
+		"0.1.0":      "0.0.0",
+		"1.4.2-rc.1": "1.3.0",
+		"2.0.0":      "1.0.0",
+		"0.0.3":      "",
+	} {
 		got, err := previousMinor(current)
 		if got != want || (err != nil) != (want == "") {
 			t.Errorf("before %s: %q, %v, want %q", current, got, err, want)

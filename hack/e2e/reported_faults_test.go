@@ -11,30 +11,34 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
-// invalidChanges makes invalid changes under load. Each must be reported with its own reason, affect no running member, and
-// leave no trace once it is reverted.
+// invalidChanges makes invalid changes under load. Each must be reported with its own reason, affect no running member,
+// and leave no trace once it is reverted.
 func (s *suite) invalidChanges(t *testing.T) {
 	c := s.fresh(t, "impossible", "patient", "{replicas: 3, progressDeadlineSeconds: 30}")
 	kept, pods := c.keeps(t, 3), c.uids(t)
 	r := c.load(t)
+
 	r.during(planned, "limit below the request, reverted", func() {
 		c.patch(t, `{"spec":{"resources":{"requests":{"memory":"2Gi"},"limits":{"memory":"1Gi"}}}}`)
 		c.stalled(t, api.ReasonInvalidSpec, "memory")
 		c.patch(t, `{"spec":{"resources":null}}`)
 		c.ready(t, 3)
 	})
+
 	r.during(planned, "unsupported version, reverted", func() {
 		c.patch(t, `{"spec":{"image":"raftsman.dev/raftsman:99.0.0"}}`)
 		c.stalled(t, api.ReasonUnsupportedUpgradePath, "99.0.0 is refused")
 		c.defaultImage(t)
 		c.ready(t, 3)
 	})
+
 	r.during(planned, "missing Secret for the server certificate, reverted", func() {
 		c.patch(t, `{"spec":{"tls":{"serverSecretName":"no-such-secret"}}}`)
 		c.stalled(t, api.ReasonInvalidSpec, "no-such-secret")
 		c.patch(t, `{"spec":{"tls":null}}`)
 		c.ready(t, 3)
 	})
+
 	c.samePods(t, pods)
 	r.during(planned, "missing image until the progress deadline, reverted", func() {
 		c.patch(t, `{"spec":{"image":"raftsman.dev/no-such-image:1"}}`)
@@ -42,6 +46,7 @@ func (s *suite) invalidChanges(t *testing.T) {
 		c.defaultImage(t)
 		c.ready(t, 3)
 	})
+
 	r.steady(r.stop())
 	kept()
 }
@@ -62,23 +67,27 @@ func (s *suite) foreignVolume(t *testing.T) {
 	if err := os.Mkdir(stash, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := os.RemoveAll(stash); err != nil {
 			t.Error(err)
 		}
 	})
+
 	r.during(lost, "a follower with another cluster's volume", func() {
 		c.altered(t, func(_ int, dir string) {
 			move(t, dir, stash)
 			move(t, other.disk(t, at), dir)
 		}, at)
 		c.quotes(t, api.ReasonMemberUnhealthy, "copied or moved from other members")
+
 		// Without the record of its address, only the cluster ID reveals the volume.
 		c.altered(t, func(_ int, dir string) {
 			if err := os.Remove(filepath.Join(dir, "home")); err != nil {
 				t.Fatal(err)
 			}
 		}, at)
+
 		c.stalled(t, api.ReasonClusterIDMismatch, "is a member of cluster "+theirs)
 		r.more(1000)
 		c.altered(t, func(_ int, dir string) {
@@ -87,6 +96,7 @@ func (s *suite) foreignVolume(t *testing.T) {
 		}, at)
 		c.ready(t, 3)
 	})
+
 	r.steady(r.stop())
 	kept()
 	if got := c.read(t, "of/theirs"); got != "" {
@@ -94,8 +104,8 @@ func (s *suite) foreignVolume(t *testing.T) {
 	}
 }
 
-// allDisksLost wipes all volumes at the same time. This must be reported, and neither this operator nor the next one may
-// form a new cluster.
+// allDisksLost wipes all volumes at the same time. This must be reported, and neither this operator nor the next one
+// may form a new cluster.
 func (s *suite) allDisksLost(t *testing.T) {
 	c := s.fresh(t, "ashes", "lost", "{replicas: 3}")
 	id := c.ready(t, 3).Status.ClusterID
@@ -104,11 +114,13 @@ func (s *suite) allDisksLost(t *testing.T) {
 	if err := s.killOperator(t.Context(), "after all disks are lost"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.patch(t, `{"spec":{"progressDeadlineSeconds":900}}`) // a change for the next operator to reconcile
 	live := c.stalled(t, api.ReasonAllMembersLost, "no Pod holds data of cluster "+id)
 	if live.Status.ClusterID != id {
 		t.Errorf("the status has cluster ID %s, want %s", live.Status.ClusterID, id)
 	}
+
 	for _, m := range c.members(t, 3, admin.StatusOptions{}) {
 		if m.State != admin.StateUnjoined {
 			t.Errorf("%s has state %s and cluster ID %s", m.Name, m.State, m.ClusterID)
@@ -119,12 +131,13 @@ func (s *suite) allDisksLost(t *testing.T) {
 // disk returns the directory on this machine that is the volume of a member.
 func (c cluster) disk(t *testing.T, ordinal int) string {
 	t.Helper()
-	volume := c.kubectl(t, "get", "pvc", "-n", c.namespace, "data-"+c.pod(ordinal).Name, "-o", "jsonpath={.spec.volumeName}")
+	volume := c.kubectl(t, "get", "pvc", "-n", c.namespace, "data-"+c.pod(ordinal).Name, "-o",
+		"jsonpath={.spec.volumeName}")
 	return c.kubectl(t, "get", "pv", volume, "-o", "jsonpath={.spec.local.path}")
 }
 
-// altered changes the volumes of some members while their processes are suspended, and then kills them. They restart with
-// the changed volumes.
+// altered changes the volumes of some members while their processes are suspended, and then kills them. They restart
+// with the changed volumes.
 func (c cluster) altered(t *testing.T, change func(ordinal int, dir string), ordinals ...int) {
 	t.Helper()
 	for _, signal := range []string{"STOP", "KILL"} {
@@ -132,6 +145,7 @@ func (c cluster) altered(t *testing.T, change func(ordinal int, dir string), ord
 		for _, o := range ordinals {
 			all.Go(func() error { return c.dev.Signal(t.Context(), c.pod(o), signal) })
 		}
+
 		if err := all.Wait(); err != nil {
 			t.Fatal(err)
 		}

@@ -29,8 +29,8 @@ rules:
 
 func (s *suite) auditLog() string { return filepath.Join(s.dir, "audit.log") }
 
-// audited writes the policy and returns the flags for the API server's audit log. It removes an old log unless the cluster
-// is kept.
+// audited writes the policy and returns the flags for the API server's audit log. It removes an old log unless the
+// cluster is kept.
 func (s *suite) audited() ([]string, error) {
 	policy := filepath.Join(s.dir, "audit-policy.yaml")
 	if err := os.WriteFile(policy, []byte(auditPolicy), 0o644); err != nil {
@@ -41,6 +41,7 @@ func (s *suite) audited() ([]string, error) {
 			return nil, err
 		}
 	}
+
 	return []string{
 		"--api-server-flag=--audit-policy-file=" + policy, "--api-server-flag=--audit-log-path=" + s.auditLog(),
 		"--api-server-flag=--audit-log-maxsize=1000",
@@ -51,7 +52,9 @@ func (s *suite) audited() ([]string, error) {
 func (s *suite) restrict(t *testing.T, namespaces ...string) {
 	t.Helper()
 	for _, ns := range namespaces {
-		s.apply(t, fmt.Sprintf("apiVersion: v1\nkind: Namespace\nmetadata: {name: %s, labels: {pod-security.kubernetes.io/enforce: restricted}}\n", ns), "--server-side", "--force-conflicts")
+		s.apply(
+			t, fmt.Sprintf("apiVersion: v1\nkind: Namespace\nmetadata: {name: %s, labels: "+
+				"{pod-security.kubernetes.io/enforce: restricted}}\n", ns), "--server-side", "--force-conflicts")
 	}
 }
 
@@ -75,8 +78,8 @@ type request struct {
 // handover is a period in which a running operator has no permissions, or not yet.
 type handover struct{ from, to time.Time }
 
-// handingOver runs do, which removes an operator and its permissions. Until its process has exited, rejected requests are
-// expected.
+// handingOver runs do, which removes an operator and its permissions. Until its process has exited, rejected requests
+// are expected.
 func (s *suite) handingOver(do func()) {
 	from := time.Now()
 	do()
@@ -87,7 +90,8 @@ func (s *suite) handingOver(do func()) {
 func (s *suite) uninstall(t *testing.T) {
 	t.Helper()
 	s.handingOver(func() {
-		if _, err := s.k.Run(t.Context(), s.k.Helm, "uninstall", release, "-n", system, "--wait", "--timeout", "2m"); err != nil {
+		_, err := s.k.Run(t.Context(), s.k.Helm, "uninstall", release, "-n", system, "--wait", "--timeout", "2m")
+		if err != nil {
 			t.Fatal(err)
 		}
 		s.operators(t, 0, "")
@@ -108,6 +112,7 @@ func readAudit(r io.Reader, handovers []handover) (used map[right]int, refused [
 	used = map[right]int{}
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 1<<20)
+
 	// The API server may still be writing a last line that has no line break.
 	lines.Split(func(data []byte, _ bool) (int, []byte, error) { return bufio.ScanLines(data, false) })
 	for lines.Scan() {
@@ -117,17 +122,20 @@ func readAudit(r io.Reader, handovers []handover) (used map[right]int, refused [
 		}
 		switch {
 		case q.ObjectRef == nil || q.ObjectRef.Resource == "": // discovery
-		case q.ObjectRef.Namespace == deletedNamespace && q.Verb == "list": // the operator checks whether it exists again
+		case q.ObjectRef.Namespace == deletedNamespace && q.Verb == "list":
+			// The operator checks whether it exists again.
 		case q.Annotations["authorization.k8s.io/decision"] == "forbid":
 			at := q.RequestReceivedTimestamp
 			if slices.ContainsFunc(handovers, func(h handover) bool { return !at.Before(h.from) && !at.After(h.to) }) {
 				continue
 			}
-			refused = append(refused, fmt.Sprintf("%s: %v of %s/%s", q.User.Username, q.right(), q.ObjectRef.Namespace, q.ObjectRef.Name))
+			refused = append(refused,
+				fmt.Sprintf("%s: %v of %s/%s", q.User.Username, q.right(), q.ObjectRef.Namespace, q.ObjectRef.Name))
 		default:
 			used[q.right()]++
 		}
 	}
+
 	return used, refused, lines.Err()
 }
 
@@ -137,6 +145,7 @@ func readRoles(file string) (map[right]bool, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	granted := map[right]bool{}
 	for _, doc := range strings.Split(string(text), "\n---\n") {
 		role := &rbacv1.ClusterRole{}
@@ -153,6 +162,7 @@ func readRoles(file string) (map[right]bool, error) {
 			}
 		}
 	}
+
 	return granted, nil
 }
 
@@ -160,12 +170,16 @@ func readRoles(file string) (map[right]bool, error) {
 func unlogged(r right) (why string, ok bool) {
 	switch {
 	case r.resource == "raftclusters/finalizers",
-		r.verb == "delete" && slices.Contains([]string{"services", "serviceaccounts", "poddisruptionbudgets", "networkpolicies"}, r.resource):
-		return "required by the admission plugin OwnerReferencesPermissionEnforcement, which is not always enabled", true
+		r.verb == "delete" && slices.Contains([]string{
+			"services", "serviceaccounts", "poddisruptionbudgets", "networkpolicies",
+		}, r.resource):
+		return "required by the admission plugin OwnerReferencesPermissionEnforcement, which is not always enabled",
+			true
 	case r.resource == "signers":
 		return "checked when a certificate or a trust bundle is written", true
 	case r.resource == "events":
-		return "the client library chooses the API group, and creates an event or patches a repeated one", r.verb != "create" || r.group == ""
+		return "the client library chooses the API group, and creates an event or patches a repeated one",
+			r.verb != "create" || r.group == ""
 	case r.verb == "list":
 		return "the client only watches if the API server supports streaming lists, and lists otherwise", true
 	case r.verb == "create" && r.resource != "pods/eviction" && r.resource != "leases":
@@ -181,25 +195,30 @@ func (s *suite) rights(t *testing.T, whole bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	reviews, err := readRoles(filepath.Join(s.repo, "config/rbac/metrics_roles.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	maps.Copy(granted, reviews)
 	signer, err := readRoles(filepath.Join(s.repo, "config/rbac/signer_role.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	maps.Copy(granted, signer)
 	log, err := os.Open(s.auditLog())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer log.Close()
+
 	used, refused, err := readAudit(log, s.handovers)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	compareRights(t, granted, used, refused, whole)
 }
 
@@ -208,11 +227,13 @@ func compareRights(t *testing.T, granted map[right]bool, used map[right]int, ref
 	for _, r := range refused {
 		t.Errorf("a request of the operator was rejected: %s", r)
 	}
+
 	for _, r := range slices.SortedFunc(maps.Keys(used), byText) {
 		if !granted[r] {
 			t.Errorf("the operator used %q %d times, which is not in config/rbac/role.yaml", r, used[r])
 		}
 	}
+
 	for _, r := range slices.SortedFunc(maps.Keys(granted), byText) {
 		why, excused := unlogged(r)
 		switch {
@@ -230,31 +251,44 @@ func byText(a, b right) int { return strings.Compare(a.String(), b.String()) }
 
 // TestRightsAreCompared needs no cluster. It checks that each kind of difference is found.
 func TestRightsAreCompared(t *testing.T) {
-	const log = `{"verb":"get","user":{"username":"u"},"objectRef":{"resource":"pods"},"annotations":{"authorization.k8s.io/decision":"allow"}}
-{"verb":"create","user":{"username":"u"},"objectRef":{"resource":"pods","subresource":"eviction","namespace":"n","name":"p"},"annotations":{"authorization.k8s.io/decision":"allow"}}
-{"verb":"delete","user":{"username":"u"},"objectRef":{"resource":"secrets","namespace":"n","name":"x"},"annotations":{"authorization.k8s.io/decision":"forbid"}}
-{"verb":"get","user":{"username":"u"},"requestURI":"/api"}
-{"verb":"get","user":{"username":"u"},"objectRef":{"resource":"leases"},"annotations":{"authorization.k8s.io/decision":"forbid"},"requestReceivedTimestamp":"2026-01-02T03:04:05.678901Z"}
-`
+	const log = `{"verb":"get","user":{"username":"u"},` +
+		`"objectRef":{"resource":"pods"},` +
+		`"annotations":{"authorization.k8s.io/decision":"allow"}}` + "\n" +
+		`{"verb":"create","user":{"username":"u"},` +
+		`"objectRef":{"resource":"pods","subresource":"eviction","namespace":"n","name":"p"},` +
+		`"annotations":{"authorization.k8s.io/decision":"allow"}}` + "\n" +
+		`{"verb":"delete","user":{"username":"u"},` +
+		`"objectRef":{"resource":"secrets","namespace":"n","name":"x"},` +
+		`"annotations":{"authorization.k8s.io/decision":"forbid"}}` + "\n" +
+		`{"verb":"get","user":{"username":"u"},"requestURI":"/api"}` + "\n" +
+		`{"verb":"get","user":{"username":"u"},` +
+		`"objectRef":{"resource":"leases"},` +
+		`"annotations":{"authorization.k8s.io/decision":"forbid"},` +
+		`"requestReceivedTimestamp":"2026-01-02T03:04:05.678901Z"}` + "\n"
+
 	leaving := time.Date(2026, 1, 2, 3, 4, 0, 0, time.UTC)
 	used, refused, err := readAudit(strings.NewReader(log), []handover{{leaving, leaving.Add(time.Minute)}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := map[right]int{{"", "pods", "get"}: 1, {"", "pods/eviction", "create"}: 1}
 	if !maps.Equal(used, want) || !slices.Equal(refused, []string{"u: delete secrets of n/x"}) {
 		t.Errorf("used %v, refused %v", used, refused)
 	}
+
 	granted, err := readRoles("../../config/rbac/role.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	excused := 0
 	for r := range granted {
 		if _, ok := unlogged(r); ok {
 			excused++
 		}
 	}
+
 	if len(granted) < 30 || excused*2 > len(granted) {
 		t.Errorf("%d of %d permissions are exceptions: this test checks too little", excused, len(granted))
 	}

@@ -15,7 +15,9 @@ import (
 func (s *suite) roll(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
-	before, pods, leader := c.ids(t, 3), c.uids(t), c.leader(t)
+	before := c.ids(t, 3)
+	pods := c.uids(t)
+	leader := c.leader(t)
 	from := len(s.seen.Of(home, name, 0))
 	mark := fmt.Sprintf("%d", from)
 	r := c.load(t)
@@ -25,24 +27,30 @@ func (s *suite) roll(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range now {
 		if p.Annotations["e2e.raftsman.dev/roll"] != mark || slices.Contains(pods, string(p.UID)) {
 			t.Errorf("kubectl wait returned although %s still has the old template", p.Name)
 		}
 	}
+
 	var order []string
 	for _, live := range s.seen.Of(home, name, from) {
 		op := live.Status.Operation
-		if op != nil && op.Type == api.OperationRollingUpdate && op.Step == "EvictPod" && !slices.Contains(order, op.Member) {
+		if op != nil && op.Type == api.OperationRollingUpdate && op.Step == "EvictPod" &&
+			!slices.Contains(order, op.Member) {
 			order = append(order, op.Member)
 		}
 		if live.Status.ReadyReplicas < 2 {
 			t.Errorf("only %d members were ready while rolling", live.Status.ReadyReplicas)
 		}
 	}
+
 	if len(order) != 3 || order[2] != leader {
-		t.Errorf("leader %s: the members were evicted in the order %v, want all three with the leader last", leader, order)
+		t.Errorf("leader %s: the members were evicted in the order %v, want all three with the leader last",
+			leader, order)
 	}
+
 	c.oneCluster(t, 3, id)
 	c.same(t, before)
 }
@@ -64,7 +72,8 @@ func (c cluster) patch(t *testing.T, text string) {
 // defaultImage removes spec.image.
 func (c cluster) defaultImage(t *testing.T) {
 	t.Helper()
-	c.kubectl(t, "patch", "raftcluster", "-n", c.namespace, c.name, "--type=json", "-p", `[{"op":"remove","path":"/spec/image"}]`)
+	c.kubectl(t, "patch", "raftcluster", "-n", c.namespace, c.name, "--type=json", "-p",
+		`[{"op":"remove","path":"/spec/image"}]`)
 }
 
 // hibernate scales to zero replicas and back. The Pods stop; membership and data remain.
@@ -76,6 +85,7 @@ func (s *suite) hibernate(t *testing.T) {
 	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "winter", Value: "sleep"}); a.Error != "" {
 		t.Fatal(a.Error)
 	}
+
 	s.kubectl(t, "scale", "raftcluster/"+name, "--replicas=0")
 	c.reaches(t, "hibernated", func(live *api.RaftCluster) error {
 		ready := condition(live, api.ConditionReady)
@@ -84,6 +94,7 @@ func (s *suite) hibernate(t *testing.T) {
 		}
 		return nil
 	})
+
 	s.gone(t, "no Pod is left", home, api.LabelCluster+"="+name)
 	c.volumes(t, 3)
 	c.resize(t, 3)
@@ -92,6 +103,7 @@ func (s *suite) hibernate(t *testing.T) {
 	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "winter"}); a.Value != "sleep" {
 		t.Errorf("the key that was written before hibernation holds %+v", a)
 	}
+
 	for _, m := range c.members(t, 3, admin.StatusOptions{}) {
 		if m.Membership == nil || len(m.Membership.Members) != 3 {
 			t.Errorf("after hibernation, %s has the membership %+v", m.Name, m.Membership)

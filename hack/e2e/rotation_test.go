@@ -15,15 +15,18 @@ import (
 	"raftsman.dev/hack/e2e/internal/load"
 )
 
-// rotation takes a cluster with certificates of one minute from plain-text clients to TLS, rotates its roots, and goes back to
-// Allow, all under load. It rotates once, or repeatedly for the duration in RAFTSMAN_E2E_ROTATE.
+// rotation takes a cluster with certificates of one minute from plain-text clients to TLS, rotates its roots, and goes
+// back to Allow, all under load. It rotates once, or repeatedly for the duration in RAFTSMAN_E2E_ROTATE.
 func (s *suite) rotation(t *testing.T) {
 	long, err := time.ParseDuration(cmp.Or(os.Getenv("RAFTSMAN_E2E_ROTATE"), "0s"))
 	if err != nil {
 		t.Fatalf("invalid RAFTSMAN_E2E_ROTATE: give a duration such as 30m: %v", err)
 	}
-	c := s.fresh(t, "rotation", "rotated", "{replicas: 3, tls: {clients: Disable, certificateLifetime: 1m, trustDelay: 10s}}")
-	kept, pods, boots := c.keeps(t, 3), c.uids(t), c.boots(t, 3)
+	c := s.fresh(t, "rotation", "rotated",
+		"{replicas: 3, tls: {clients: Disable, certificateLifetime: 1m, trustDelay: 10s}}")
+	kept := c.keeps(t, 3)
+	pods := c.uids(t)
+	boots := c.boots(t, 3)
 	from := len(s.seen.Of(c.namespace, c.name, 0))
 	r := c.inPlainText().load(t)
 	c.refuses(t)
@@ -62,7 +65,8 @@ func (c cluster) setClientMode(t *testing.T, mode api.TLSMode) {
 	live := c.ready(t, 3)
 	encrypted := condition(live, api.ConditionEncrypted)
 	if live.Status.TLS.Clients != mode || (encrypted.Status == "True") != (mode == api.TLSRequire) {
-		t.Errorf("Ready after a change to %s, but status.tls is %+v and Encrypted is %q", mode, live.Status.TLS, encrypted.Status)
+		t.Errorf("Ready after a change to %s, but status.tls is %+v and Encrypted is %q",
+			mode, live.Status.TLS, encrypted.Status)
 	}
 }
 
@@ -81,15 +85,16 @@ func (c cluster) reportsPlainClient(t *testing.T) {
 	ip := c.kubectl(t, "get", "pod", "-n", elsewhere, clientPod().Name, "-o", "jsonpath={.status.podIP}")
 	c.reaches(t, "the status names the plain-text client "+ip, func(live *api.RaftCluster) error {
 		is, reason := live.Status.TLS, condition(live, api.ConditionEncrypted).Reason
-		if is.Clients != api.TLSAllow || !slices.Contains(is.PlainTextClients, ip) || reason != api.ReasonPlainTextAllowed {
+		if is.Clients != api.TLSAllow || !slices.Contains(is.PlainTextClients, ip) ||
+			reason != api.ReasonPlainTextAllowed {
 			return fmt.Errorf("status.tls is %+v, and Encrypted has the reason %q", is, reason)
 		}
 		return nil
 	})
 }
 
-// followCredentials updates the credentials in the clients' Pod every few seconds until stop is called. The kubelet updates a
-// mounted Secret only about once a minute, which is too late for certificates of one minute.
+// followCredentials updates the credentials in the clients' Pod every few seconds until stop is called. The kubelet
+// updates a mounted Secret only about once a minute, which is too late for certificates of one minute.
 func (c cluster) followCredentials(t *testing.T) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -104,17 +109,27 @@ func (c cluster) followCredentials(t *testing.T) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// rotateRoots requests new roots and waits until no Secret contains an old certificate. The load keeps its connections, so it
-// would not notice a bad certificate: meanwhile new connections are made to all members, and each must work.
+// rotateRoots requests new roots and waits until no Secret contains an old certificate. The load keeps its connections,
+// so it would not notice a bad certificate: meanwhile new connections are made to all members, and each must work.
 func (c cluster) rotateRoots(t *testing.T, request string) {
 	t.Helper()
 	before, paths := c.certificates(t), c.credentials(t)
-	c.kubectl(t, "annotate", "raftcluster", "-n", c.namespace, c.name, "--overwrite", api.AnnotationRotateRoots+"="+request)
+	c.kubectl(t, "annotate", "raftcluster", "-n", c.namespace, c.name, "--overwrite",
+		api.AnnotationRotateRoots+"="+request)
 	connections := 0
+
 	c.until(t, "the roots are replaced", func(context.Context) error {
 		at := c.own(connections % 3)
 		connections++
-		answer := c.oneFrom(t, clientPod(), load.One{Endpoints: []string{at}, TLS: paths, Key: "new", Value: "v", Timeout: retryUntilDone})
+
+		answer := c.oneFrom(t, clientPod(), load.One{
+			Endpoints: []string{at},
+			TLS:       paths,
+			Key:       "new",
+			Value:     "v",
+			Timeout:   retryUntilDone,
+		})
+
 		is := c.get(t).Status.TLS
 		if answer.Error != "" {
 			t.Errorf("a put on a new connection to %s in step %q: %s", at, is.Rotation, answer.Error)
@@ -122,13 +137,16 @@ func (c cluster) rotateRoots(t *testing.T, request string) {
 		if is.RotationRequest != request || is.Rotation != "" {
 			return fmt.Errorf("request %q, step %q: %s", is.RotationRequest, is.Rotation, is.Message)
 		}
+
 		for key, file := range c.certificates(t) {
 			if before[key] != "" {
 				return fmt.Errorf("%s still has a certificate for an old key", file)
 			}
 		}
+
 		return nil
 	})
+
 	c.say("  %d new connections during the rotation", connections)
 }
 
@@ -150,5 +168,6 @@ func (c cluster) certificates(t *testing.T) map[string]string {
 			}
 		}
 	}
+
 	return files
 }

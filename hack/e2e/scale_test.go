@@ -24,6 +24,7 @@ func (s *suite) scale(t *testing.T) {
 	if len(grown) != 1 {
 		t.Errorf("growing needed the joint changes at %v, want one", grown)
 	}
+
 	r.during(planned, "transfer to the last", func() { c.lead(t, 4) }) // so that the leader is among those to remove
 	now := c.members(t, 5, admin.StatusOptions{})
 	r.during(planned, "shrink 5 to 3, the leader leaves", func() { c.resize(t, 3) })
@@ -31,6 +32,7 @@ func (s *suite) scale(t *testing.T) {
 	if shrunk := c.joints(t, 3, now[0].Membership.Index); len(shrunk) != 1 {
 		t.Errorf("shrinking needed the joint changes at %v, want one", shrunk)
 	}
+
 	r.steady(r.stop())
 	c.oneCluster(t, 3, id)
 	c.volumes(t, 3)
@@ -69,7 +71,8 @@ func (c cluster) lead(t *testing.T, ordinal int) {
 func (c cluster) volumes(t *testing.T, want int) {
 	t.Helper()
 	c.until(t, fmt.Sprintf("%d volumes are left", want), func(ctx context.Context) error {
-		text, err := c.k.Run(ctx, c.k.Kubectl, "get", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name, "-o", "jsonpath={.items[*].metadata.name}")
+		text, err := c.k.Run(ctx, c.k.Kubectl, "get", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name, "-o",
+			"jsonpath={.items[*].metadata.name}")
 		if err == nil && len(slices.DeleteFunc(splitWords(text), func(s string) bool { return s == "" })) != want {
 			err = fmt.Errorf("the volumes are %s", text)
 		}
@@ -93,6 +96,7 @@ func (c cluster) joints(t *testing.T, n int, behind uint64) []uint64 {
 			}
 		}
 	}
+
 	if !heard {
 		t.Errorf("no member has logged a membership change after index %d", behind)
 	}
@@ -115,6 +119,7 @@ func (s *suite) logs(t *testing.T, p kube.Pod) []entry {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all []entry
 	for _, line := range lines {
 		var e entry
@@ -122,5 +127,6 @@ func (s *suite) logs(t *testing.T, p kube.Pod) []entry {
 			all = append(all, e)
 		}
 	}
+
 	return all
 }

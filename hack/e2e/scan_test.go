@@ -26,8 +26,12 @@ import (
 
 // The ports of members and operator besides clientPort.
 const (
-	peerPort, metricsPort, adminPort        = 2380, 2381, 2382
-	operatorMetricsPort, operatorHealthPort = 8080, 8081
+	peerPort    = 2380
+	metricsPort = 2381
+	adminPort   = 2382
+
+	operatorMetricsPort = 8080
+	operatorHealthPort  = 8081
 )
 
 // Patterns for "PORT REQUEST: RESPONSE".
@@ -35,11 +39,12 @@ const (
 	// forAll are the probes of the kubelet, which has no certificate. They reveal only the verdict.
 	forAll = `(2381|8081) GET /(livez|healthz|readyz)(\?verbose)?: 200 OK: ok$`
 	// forCertified is what every certificate of the cluster's client root allows, even if it names no user.
-	forCertified = `(2379|2381) GET /(metrics|version|health|livez|readyz)|2379 (gRPC /grpc.health|gRPC /etcdserverpb.Auth/AuthStatus|POST /v3/auth/status)`
+	forCertified = `(2379|2381) GET /(metrics|version|health|livez|readyz)|2379 (gRPC /grpc.health|gRPC ` +
+		`/etcdserverpb.Auth/AuthStatus|POST /v3/auth/status)`
 )
 
-// neverServed matches the requests that no caller of the scan can use: logins with a wrong password, and those that Raftsman
-// does not offer, or only with a flag.
+// neverServed matches the requests that no caller of the scan can use: logins with a wrong password, and those that
+// Raftsman does not offer, or only with a flag.
 const neverServed = `(?i)/(authenticate|snapshot|downgrade|ServerReflectionInfo|pprof/)$`
 
 // metricsReader is a ServiceAccount with the permission that Prometheus needs for the operator's metrics.
@@ -68,21 +73,24 @@ type attempt struct {
 	allowed string // pattern for what is served besides forAll; it must match at least once
 }
 
-// scanned sends every request to every port of the sample cluster and the operator, from Pods in three roles. The development
-// cluster does not enforce NetworkPolicies, so only the ports protect themselves.
+// scanned sends every request to every port of the sample cluster and the operator, from Pods in three roles. The
+// development cluster does not enforce NetworkPolicies, so only the ports protect themselves.
 //
-// As a control, the right identities scan the other tenant's cluster, which they may damage. Every request must be served
-// there, so none fails merely because it is malformed.
+// As a control, the right identities scan the other tenant's cluster, which they may damage. Every request must be
+// served there, so none fails merely because it is malformed.
 func (s *suite) scanned(t *testing.T) {
 	c, other := s.demo(), s.fresh(t, "tenant", name, "{replicas: 1}")
 	s.applyForScenario(t, "---\n"+metricsReader)
 	c.ready(t, 3)
-	neighbour, client, tenant := c.scanPod(t, "neighbour", false), c.scanPod(t, "certified", true), other.scanPod(t, "tenant", true)
+	neighbour := c.scanPod(t, "neighbour", false)
+	client := c.scanPod(t, "certified", true)
+	tenant := other.scanPod(t, "tenant", true)
 	other.ready(t, 1)
 	mounted := &load.Credentials{CA: "/certs/ca.crt", Cert: "/certs/tls.crt", Key: "/certs/tls.key"}
 	if _, err := s.etcdctlIn(t.Context(), client, mounted, c.service(), "put", scan.Key, "secret"); err != nil {
 		t.Fatal(err)
 	}
+
 	operator := s.targets(t, system, api.LabelComponent+"=operator", operatorMetricsPort, operatorHealthPort)
 	all, theirs := append(c.memberTargets(t, 3), operator...), other.memberTargets(t, 1)
 	notForRoot := slices.DeleteFunc(slices.Clone(all), func(x target) bool { return x.port == clientPort })
@@ -90,6 +98,7 @@ func (s *suite) scanned(t *testing.T) {
 		return scan.Caller{TLS: true, Token: s.kubectl(t, "create", "token", "-n", namespace, account)}
 	}
 	before, report := c.fingerprint(t), newScanReport()
+
 	for _, a := range []attempt{
 		{"neighbour, plain text", neighbour, scan.Caller{}, all, ""},
 		{"neighbour, no certificate", neighbour, scan.Caller{TLS: true}, all, ""},
@@ -105,24 +114,29 @@ func (s *suite) scanned(t *testing.T) {
 	} {
 		s.attempt(t, a, report)
 	}
+
 	report.finish(t)
 	if after := c.fingerprint(t); !slices.Equal(after, before) {
 		t.Errorf("the scan changed the cluster from\n  %s\nto\n  %s", lines(before), lines(after))
 	}
 }
 
-// scanPod starts a Pod beside the members until the scenario ends. If certified is set, it mounts the Secret for clients.
+// scanPod starts a Pod beside the members until the scenario ends. If certified is set, it mounts the Secret for
+// clients.
 func (c cluster) scanPod(t *testing.T, name string, certified bool) kube.Pod {
 	t.Helper()
 	volume := emptyVolume
 	if certified {
 		volume = "secret: {secretName: " + c.name + "-client}"
 	}
+
 	t.Cleanup(func() {
-		if _, err := c.k.Run(context.Background(), c.k.Kubectl, "delete", "pod", "-n", c.namespace, name, "--wait=false"); err != nil {
+		_, err := c.k.Run(context.Background(), c.k.Kubectl, "delete", "pod", "-n", c.namespace, name, "--wait=false")
+		if err != nil {
 			t.Error(err)
 		}
 	})
+
 	c.startClient(t, c.named(name), volume)
 	return c.named(name)
 }
@@ -139,7 +153,10 @@ func (c cluster) caller(t *testing.T, holder string) scan.Caller {
 		return scan.Caller{TLS: true, Certificate: &pair}
 	case "member":
 		files := c.secret(t, holder)
-		return scan.Caller{TLS: true, Certificate: &pki.KeyPair{Cert: files[pki.FileMemberCert], Key: files[pki.FileMemberKey]}}
+		return scan.Caller{
+			TLS:         true,
+			Certificate: &pki.KeyPair{Cert: files[pki.FileMemberCert], Key: files[pki.FileMemberKey]},
+		}
 	}
 	return scan.Caller{TLS: true, Certificate: keyPair(c.secret(t, holder))}
 }
@@ -154,13 +171,21 @@ func (c cluster) memberTargets(t *testing.T, n int) []target {
 		}
 		return x
 	}
+
 	members := c.members(t, n, admin.StatusOptions{})
 	all := c.targets(t, c.namespace, api.LabelCluster+"="+c.name, clientPort, peerPort, metricsPort, adminPort)
 	for i, x := range all {
 		at := slices.IndexFunc(members, func(m admin.Status) bool { return m.Name == x.pod.Name })
 		to, from := members[at], members[(at+1)%n]
-		all[i].forgery = scan.Forgery{Cluster: number(to.ClusterID), From: number(from.MemberID), To: number(to.MemberID), Boot: from.Boot, Term: from.Term}
+		all[i].forgery = scan.Forgery{
+			Cluster: number(to.ClusterID),
+			From:    number(from.MemberID),
+			To:      number(to.MemberID),
+			Boot:    from.Boot,
+			Term:    from.Term,
+		}
 	}
+
 	return all
 }
 
@@ -171,6 +196,7 @@ func (s *suite) targets(t *testing.T, namespace, selector string, documented ...
 	if err != nil || len(pods) == 0 {
 		t.Fatalf("found no Pods with %s in %s: %v", selector, namespace, err)
 	}
+
 	for _, p := range pods {
 		ports := listening(t, p)
 		if !slices.Equal(ports, documented) {
@@ -180,6 +206,7 @@ func (s *suite) targets(t *testing.T, namespace, selector string, documented ...
 			all = append(all, target{pod: p, port: port})
 		}
 	}
+
 	return all
 }
 
@@ -188,7 +215,8 @@ func listening(t *testing.T, p corev1.Pod) []int {
 	t.Helper()
 	_, container, _ := strings.Cut(p.Status.ContainerStatuses[0].ContainerID, "://")
 	for pid := range processes(t) {
-		if groups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid)); bytes.Contains(groups, []byte(container)) { // empty if it has exited
+		// Empty if it has exited.
+		if groups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid)); bytes.Contains(groups, []byte(container)) {
 			return listeningBeside(t, pid)
 		}
 	}
@@ -199,7 +227,8 @@ func listening(t *testing.T, p corev1.Pod) []int {
 // listeningBeside returns the listening TCP ports in the network namespace of a process, sorted.
 func listeningBeside(t *testing.T, pid int) (ports []int) {
 	t.Helper()
-	socket := regexp.MustCompile(`(?m)^ *\d+: \w+:([0-9A-F]{4}) \w+:\w+ 0A `) // number, local and remote address, state LISTEN
+	// number, local and remote address, state LISTEN
+	socket := regexp.MustCompile(`(?m)^ *\d+: \w+:([0-9A-F]{4}) \w+:\w+ 0A `)
 	for _, table := range []string{"tcp", "tcp6"} {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table))
 		if err != nil && !os.IsNotExist(err) { // the kernel may lack IPv6
@@ -210,6 +239,7 @@ func listeningBeside(t *testing.T, pid int) (ports []int) {
 			ports = append(ports, int(port))
 		}
 	}
+
 	slices.Sort(ports)
 	return slices.Compact(ports)
 }
@@ -226,8 +256,8 @@ func TestListeningPortIsFound(t *testing.T) {
 	}
 }
 
-// fingerprint describes everything that a scan must not change: the Pods of members and operator, and each member's part in
-// the cluster and its state.
+// fingerprint describes everything that a scan must not change: the Pods of members and operator, and each member's
+// part in the cluster and its state.
 func (c cluster) fingerprint(t *testing.T) (all []string) {
 	t.Helper()
 	for _, m := range c.equal(t, 3) {
@@ -243,10 +273,18 @@ func (c cluster) fingerprint(t *testing.T) (all []string) {
 // attempt runs the scans of one caller and checks that only the allowed requests were served.
 func (s *suite) attempt(t *testing.T, a attempt, report *scanReport) {
 	t.Helper()
-	open, allowed, used := regexp.MustCompile("^("+forAll+")"), regexp.MustCompile("^("+a.allowed+")"), false
+	open := regexp.MustCompile("^(" + forAll + ")")
+	allowed := regexp.MustCompile("^(" + a.allowed + ")")
+	used := false
+
 	for _, x := range a.targets {
 		var results []scan.Result
-		s.post(t, a.from, "/scan", scan.Job{Address: net.JoinHostPort(x.pod.Status.PodIP, strconv.Itoa(x.port)), Caller: a.caller, Forgery: x.forgery}, &results)
+		s.post(t, a.from, "/scan", scan.Job{
+			Address: net.JoinHostPort(x.pod.Status.PodIP, strconv.Itoa(x.port)),
+			Caller:  a.caller,
+			Forgery: x.forgery,
+		}, &results)
+
 		report.add(a.who, x, results)
 		for _, r := range results {
 			line := fmt.Sprintf("%d %s: %s", x.port, r.Request, r.Detail)
@@ -261,6 +299,7 @@ func (s *suite) attempt(t *testing.T, a attempt, report *scanReport) {
 			}
 		}
 	}
+
 	if a.allowed != "" && !used {
 		t.Errorf("%s: nothing was served that matches %q", a.who, a.allowed)
 	}
@@ -293,14 +332,17 @@ func (r *scanReport) finish(t *testing.T) {
 	t.Helper()
 	var text bytes.Buffer
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
-	fmt.Fprint(w, "CALLER\tPOD\tPORT\tREFUSED\tDENIED\tABSENT\tSERVED\n", strings.Join(r.ports, ""), "\nREQUEST\tSERVED TO\n")
+	fmt.Fprint(w, "CALLER\tPOD\tPORT\tREFUSED\tDENIED\tABSENT\tSERVED\n", strings.Join(r.ports, ""),
+		"\nREQUEST\tSERVED TO\n")
 	never := regexp.MustCompile(neverServed)
+
 	for _, request := range slices.Sorted(maps.Keys(r.served)) {
 		fmt.Fprintf(w, "%s\t%s\n", request, strings.Join(r.served[request], "; "))
 		if len(r.served[request]) == 0 && !never.MatchString(request) {
 			t.Errorf("%s was not even served to the right identity: its refusals prove nothing", request)
 		}
 	}
+
 	_ = w.Flush() // writes to memory cannot fail
 	t.Logf("every request was sent to every port:\n%s", &text)
 }

@@ -16,7 +16,8 @@ const (
 	s3User, s3Password = "backups", "not-a-secret"
 )
 
-// s3Manifest is versitygw over a volume, with the bucket "backups". Its parameters are the namespace, the user and the password.
+// s3Manifest is versitygw over a volume, with the bucket "backups". Its parameters are the namespace, the user and the
+// password.
 const s3Manifest = `apiVersion: v1
 kind: Namespace
 metadata: {name: %[1]s}
@@ -32,7 +33,9 @@ metadata: {namespace: %[1]s, name: s3}
 spec:
   replicas: 1
   selector: {matchLabels: {app: s3}}
-  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}
   template:
     metadata: {labels: {app: s3}}
     spec:
@@ -66,7 +69,12 @@ spec:
   - name: etcd
     image: ` + servicesTag + `
     imagePullPolicy: Never
-    command: [/etcd, --data-dir=/data/etcd, "--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://etcd-0.etcd:2379", --log-level=error]
+    command:
+    - /etcd
+    - --data-dir=/data/etcd
+    - --listen-client-urls=http://0.0.0.0:2379
+    - --advertise-client-urls=http://etcd-0.etcd:2379
+    - --log-level=error
     securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
     readinessProbe: {httpGet: {path: /livez, port: 2379}, periodSeconds: 1}
     volumeMounts: [{name: data, mountPath: /data}]
@@ -85,11 +93,16 @@ func (s *suite) objectStore(t *testing.T) {
 			}
 			programs = append(programs, "/out/"+name+"="+path)
 		}
-		if err := s.dev.Image(t.Context(), filepath.Join(s.repo, "hack/e2e/Dockerfile.services"), servicesTag, filepath.Join(s.dir, "services.tar"), programs...); err != nil {
+
+		err := s.dev.Image(t.Context(), filepath.Join(s.repo, "hack/e2e/Dockerfile.services"), servicesTag,
+			filepath.Join(s.dir, "services.tar"), programs...)
+		if err != nil {
 			t.Fatal(err)
 		}
+
 		s.servicesLoaded = true
 	}
+
 	s.deleteAfterwards(t, s3Namespace)
 	s.apply(t, fmt.Sprintf(s3Manifest, s3Namespace, s3User, s3Password))
 	s.objectStoreReplicas(t, 1)
@@ -99,14 +112,16 @@ func (s *suite) objectStore(t *testing.T) {
 func (s *suite) objectStoreReplicas(t *testing.T, n int) {
 	t.Helper()
 	s.kubectl(t, "scale", "-n", s3Namespace, "statefulset/s3", fmt.Sprint("--replicas=", n))
-	s.kubectl(t, "wait", "-n", s3Namespace, "statefulset/s3", fmt.Sprintf("--for=jsonpath={.status.availableReplicas}=%d", n), "--timeout=2m")
+	s.kubectl(t, "wait", "-n", s3Namespace, "statefulset/s3", fmt.Sprintf(
+		"--for=jsonpath={.status.availableReplicas}=%d", n), "--timeout=2m")
 }
 
 // killObjectStore kills the process of the S3 server. A new Pod replaces it.
 func (s *suite) killObjectStore(ctx context.Context, moment string) error {
 	s.say("  SIGKILL to the object store: %s", moment)
 	_ = s.dev.Signal(ctx, kube.Pod{Namespace: s3Namespace, Name: "s3-0"}, "KILL") // it may not run yet
-	_, err := s.k.Run(ctx, s.k.Kubectl, "delete", "pod", "-n", s3Namespace, "s3-0", "--wait=false", "--ignore-not-found")
+	_, err := s.k.Run(ctx, s.k.Kubectl, "delete", "pod", "-n", s3Namespace, "s3-0", "--wait=false",
+		"--ignore-not-found")
 	return err
 }
 

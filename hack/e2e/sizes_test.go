@@ -34,7 +34,8 @@ func (s *suite) deleteAfterwards(t *testing.T, namespace string) {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
-		if _, err := s.k.Run(ctx, s.k.Kubectl, "delete", "namespace", namespace, "--ignore-not-found", "--timeout=110s"); err != nil {
+		_, err := s.k.Run(ctx, s.k.Kubectl, "delete", "namespace", namespace, "--ignore-not-found", "--timeout=110s")
+		if err != nil {
 			t.Error(err)
 		}
 	})
@@ -65,14 +66,15 @@ func (s *suite) sizeFive(t *testing.T) { s.minority(t, 5) }
 
 func (s *suite) sizeSeven(t *testing.T) { s.minority(t, 7) }
 
-// minority kills the largest number of members that a cluster of the given size tolerates, the leader among them, at the
-// same time.
+// minority kills the largest number of members that a cluster of the given size tolerates, the leader among them, at
+// the same time.
 func (s *suite) minority(t *testing.T, size int32) {
 	c := s.fresh(t, fmt.Sprintf("size-%d", size), "group", fmt.Sprintf("{replicas: %d}", size))
 	id := c.ready(t, size).Status.ClusterID
 	n := int(size)
 	before := c.ids(t, n)
 	r := c.load(t)
+
 	r.during(lost, fmt.Sprintf("%d of %d killed at once", n/2, n), func() {
 		victims := []string{c.leader(t)}
 		for i := 0; len(victims) < n/2; i++ {
@@ -83,6 +85,7 @@ func (s *suite) minority(t *testing.T, size int32) {
 		c.kill(t, victims...)
 		r.more(600)
 	})
+
 	c.ready(t, size)
 	r.steady(r.stop())
 	c.oneCluster(t, n, id)
@@ -95,11 +98,13 @@ func (s *suite) sizes(t *testing.T) {
 	id := c.ready(t, 1).Status.ClusterID
 	r := c.load(t)
 	was := int32(1)
+
 	for _, to := range []int32{3, 5, 3, 1} {
 		r.during(planned, fmt.Sprintf("from %d to %d", was, to), func() { c.resize(t, to) })
 		r.more(200)
 		was = to
 	}
+
 	r.steady(r.stop())
 	c.oneCluster(t, 1, id)
 	c.volumes(t, 1)
@@ -111,11 +116,13 @@ func (s *suite) volumesWiped(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
 	r := c.load(t)
+
 	wipe := func(ordinal int) {
 		old := c.members(t, 3, admin.StatusOptions{})[ordinal].MemberID
 		c.wipe(t, ordinal)
 		c.replaced(t, ordinal, old)
 	}
+
 	r.during(lost, "pod-0's volume wiped", func() { wipe(0) })
 	r.during(lost, "another member's volume wiped", func() { wipe(c.follower(t)) })
 	r.more(300)

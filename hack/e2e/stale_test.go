@@ -12,9 +12,9 @@ import (
 	"raftsman.dev/hack/e2e/internal/load"
 )
 
-// unmanagedNamespace holds three members without an operator. They use their Pods' IPs as addresses in the membership. When all Pods are
-// replaced, all these addresses are wrong, and the members can find each other only through the DNS name of the headless
-// Service.
+// unmanagedNamespace holds three members without an operator. They use their Pods' IPs as addresses in the membership.
+// When all Pods are replaced, all these addresses are wrong, and the members can find each other only through the DNS
+// name of the headless Service.
 const unmanagedNamespace = `apiVersion: v1
 kind: Namespace
 metadata:
@@ -81,36 +81,49 @@ func (s *suite) unmanaged() cluster { return cluster{suite: s, namespace: "unman
 func (c cluster) createCertificates(t *testing.T) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "tls")
-	if _, err := c.k.Run(t.Context(), filepath.Join(c.dir, "raftsman"), "certs", "--dir="+dir, "--cluster="+c.certifiedName(), "--hosts=*.peers.unmanaged.svc"); err != nil {
+	_, err := c.k.Run(t.Context(), filepath.Join(c.dir, "raftsman"), "certs", "--dir="+dir,
+		"--cluster="+c.certifiedName(), "--hosts=*.peers.unmanaged.svc")
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, holder := range []string{"member", "operator", "client"} {
-		c.kubectl(t, "create", "secret", "generic", "-n", c.namespace, c.name+"-"+holder, "--from-file="+filepath.Join(dir, holder))
+		c.kubectl(t, "create", "secret", "generic", "-n", c.namespace, c.name+"-"+holder,
+			"--from-file="+filepath.Join(dir, holder))
 	}
 }
 
 func unmanagedPods() []kube.Pod {
-	return []kube.Pod{{Namespace: "unmanaged", Name: "first-0"}, {Namespace: "unmanaged", Name: "other-0"}, {Namespace: "unmanaged", Name: "other-1"}}
+	return []kube.Pod{
+		{Namespace: "unmanaged", Name: "first-0"},
+		{Namespace: "unmanaged", Name: "other-0"},
+		{Namespace: "unmanaged", Name: "other-1"},
+	}
 }
 
-// staleAddresses forms a cluster without an operator, replaces all their Pods, and waits until they have found each other.
+// staleAddresses forms a cluster without an operator, replaces all their Pods, and waits until they have found each
+// other.
 func (s *suite) staleAddresses(t *testing.T) {
 	s.client(t)
 	c := s.unmanaged()
 	s.apply(t, unmanagedNamespace)
+
 	t.Cleanup(func() {
-		if _, err := s.k.Run(context.Background(), s.k.Kubectl, "delete", "namespace", "unmanaged", "--timeout=90s"); err != nil {
+		_, err := s.k.Run(context.Background(), s.k.Kubectl, "delete", "namespace", "unmanaged", "--timeout=90s")
+		if err != nil {
 			t.Error(err)
 		}
 	})
+
 	c.createCertificates(t)
-	s.apply(t, fmt.Sprintf(unmanagedSet, "first", 1, s.image, "- --form")+fmt.Sprintf(unmanagedSet, "other", 2, s.image, ""))
+	s.apply(t,
+		fmt.Sprintf(unmanagedSet, "first", 1, s.image, "- --form")+fmt.Sprintf(unmanagedSet, "other", 2, s.image, ""))
 	s.gather(t)
 	old := s.addresses(t)
 	firstURL := "https://first-0.peers.unmanaged.svc:2379"
 	if a := c.one(t, load.One{Endpoints: []string{firstURL}, Key: "k", Value: "before"}); a.Error != "" {
 		t.Fatalf("put: %s", a.Error)
 	}
+
 	s.say("  replacing all Pods")
 	s.kubectl(t, "delete", "pods", "-n", "unmanaged", "-l", "app=unmanaged", "--timeout=60s")
 	known := map[string]bool{}
@@ -123,26 +136,31 @@ func (s *suite) staleAddresses(t *testing.T) {
 			case m.Membership == nil || len(m.Membership.Members) != 3:
 				return fmt.Errorf("its membership is %+v", m.Membership)
 			}
+
 			for _, x := range m.Membership.Members {
 				known[strings.TrimSuffix(x.PeerAddress, ":2380")] = true
 			}
+
 			if !m.Quorate || m.Leader == "" {
 				return fmt.Errorf("its role is %s, its leader %q", m.Role, m.Leader)
 			}
 			return nil
 		})
 	}
+
 	now := s.addresses(t)
 	for ip := range now {
 		if old[ip] || known[ip] {
 			t.Errorf("%s is still an address in the membership: this test checks nothing", ip)
 		}
 	}
+
 	for ip := range known {
 		if !old[ip] {
 			t.Errorf("the membership contains %s, which was never the address of a member", ip)
 		}
 	}
+
 	for _, p := range unmanagedPods() {
 		at := fmt.Sprintf("https://%s.peers.unmanaged.svc:2379", p.Name)
 		if a := c.one(t, load.One{Endpoints: []string{at}, Key: "k"}); a.Value != "before" {
@@ -158,22 +176,26 @@ func (s *suite) staleAddresses(t *testing.T) {
 func (s *suite) addresses(t *testing.T) map[string]bool {
 	t.Helper()
 	ips := map[string]bool{}
+
 	s.until(t, "three Pods have addresses", func(ctx context.Context) error {
 		pods, err := s.k.Pods(ctx, "unmanaged", "app=unmanaged")
 		if err != nil {
 			return err
 		}
+
 		clear(ips)
 		for _, p := range pods {
 			if p.Status.PodIP != "" && p.DeletionTimestamp == nil {
 				ips[p.Status.PodIP] = true
 			}
 		}
+
 		if len(ips) != 3 {
 			return fmt.Errorf("%d Pods have addresses", len(ips))
 		}
 		return nil
 	})
+
 	return ips
 }
 
@@ -187,6 +209,7 @@ func (s *suite) gather(t *testing.T) {
 		_, err := etcdctl(ctx, "put", "first", "v")
 		return err
 	})
+
 	for _, p := range unmanagedPods()[1:] {
 		id := ""
 		s.until(t, p.Name+" reports its ID", func(ctx context.Context) error {
@@ -194,6 +217,7 @@ func (s *suite) gather(t *testing.T) {
 			id = m.MemberID
 			return err
 		})
+
 		pod := s.kubectl(t, "get", "pod", "-n", p.Namespace, p.Name, "-o", "jsonpath={.status.podIP}")
 		s.until(t, p.Name+" is added", func(ctx context.Context) error {
 			text, err := etcdctl(ctx, "member", "add", p.Name, "--learner", "--peer-urls=https://"+pod+":2380")
@@ -202,6 +226,7 @@ func (s *suite) gather(t *testing.T) {
 			}
 			return err
 		})
+
 		s.until(t, p.Name+" is promoted", func(ctx context.Context) error {
 			_, err := etcdctl(ctx, "member", "promote", id)
 			if err == nil {

@@ -62,35 +62,48 @@ func begin(t *testing.T) *suite {
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
 		t.Fatal("the end-to-end tests need Linux and root for namespaces and control groups: run `sudo make e2e`")
 	}
+
 	ctx := t.Context()
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	repo, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cluster := os.Getenv("RAFTSMAN_E2E_CLUSTER")
 	if cluster == "" {
 		cluster = "e2e"
 	}
-	s := &suite{repo: repo, dir: filepath.Join(cache, "raftsman", "e2e", cluster), out: os.Stderr, seen: kube.NewRecorder()}
+
+	s := &suite{
+		repo: repo,
+		dir:  filepath.Join(cache, "raftsman", "e2e", cluster),
+		out:  os.Stderr,
+		seen: kube.NewRecorder(),
+	}
+
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	s.version = appVersion(t, repo)
 	s.image = imageOf(s.version)
 	s.say("building the programs and starting cluster %s", cluster)
 	if s.dev, err = kube.BuildDev(ctx, repo, s.dir, cluster, s.out); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { s.end(t) })
 	if !keep() { // remove what an interrupted run has left
 		if _, err := s.dev.Run(ctx, "down"); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	flags, err := s.audited()
 	if err != nil {
 		t.Fatal(err)
@@ -101,13 +114,16 @@ func begin(t *testing.T) *suite {
 	if _, err := s.dev.Run(ctx, append([]string{"up", "--nodes", "3"}, flags...)...); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := s.connect(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	s.restrict(t, home, system)
 	if err := s.images(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	watching, stop := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -119,17 +135,21 @@ func begin(t *testing.T) *suite {
 	return s
 }
 
-// killStoreLeaders kills the leader of the API server's store at the interval RAFTSMAN_E2E_KILL until the tests end, if that is set.
+// killStoreLeaders kills the leader of the API server's store at the interval RAFTSMAN_E2E_KILL until the tests end, if
+// that is set.
 func (s *suite) killStoreLeaders(t *testing.T) {
 	t.Helper()
 	text := os.Getenv("RAFTSMAN_E2E_KILL")
 	if text == "" {
 		return
 	}
+
 	every, err := time.ParseDuration(text)
 	if err != nil || every < 10*time.Second || os.Getenv("RAFTSMAN_E2E_STORE") != "raftsman" {
-		t.Fatalf("invalid RAFTSMAN_E2E_KILL=%q: it must be a duration of at least 10s, and needs RAFTSMAN_E2E_STORE=raftsman", text)
+		t.Fatalf("invalid RAFTSMAN_E2E_KILL=%q: it must be a duration of at least 10s, "+
+			"and needs RAFTSMAN_E2E_STORE=raftsman", text)
 	}
+
 	killer := kube.KillStoreLeaders(s.dev, every)
 	t.Cleanup(func() {
 		if err := killer.Stop(); err != nil {
@@ -223,7 +243,8 @@ func (s *suite) images(ctx context.Context) error {
 	return errors.Join(
 		s.product(ctx, s.repo, "raftsman", s.version),
 		kube.Build(ctx, filepath.Join(s.repo, "hack/e2e"), "./cmd/e2e-client", client),
-		s.dev.Image(ctx, filepath.Join(s.repo, "hack/e2e/Dockerfile"), clientTag, filepath.Join(s.dir, "client.tar"), "/out/e2e-client="+client, "/out/etcdctl="+etcdctl),
+		s.dev.Image(ctx, filepath.Join(s.repo, "hack/e2e/Dockerfile"), clientTag, filepath.Join(s.dir, "client.tar"),
+			"/out/e2e-client="+client, "/out/etcdctl="+etcdctl),
 	)
 }
 
@@ -237,7 +258,8 @@ func (s *suite) product(ctx context.Context, source, name, version string) error
 	if err := kube.Build(ctx, source, "./cmd/raftsman", binary, "-X main.version="+version); err != nil {
 		return err
 	}
-	return s.dev.Image(ctx, filepath.Join(source, "Dockerfile"), imageOf(version), binary+".tar", "/out/raftsman="+binary)
+	return s.dev.Image(ctx, filepath.Join(source, "Dockerfile"), imageOf(version), binary+".tar",
+		"/out/raftsman="+binary)
 }
 
 // kubectl runs kubectl and returns its output. The test fails if kubectl does.
@@ -253,7 +275,8 @@ func (s *suite) kubectl(t *testing.T, args ...string) string {
 // apply runs kubectl apply with a YAML document.
 func (s *suite) apply(t *testing.T, yaml string, args ...string) {
 	t.Helper()
-	if _, err := s.k.RunWith(t.Context(), yaml, s.k.Kubectl, append([]string{"apply", "-f", "-"}, args...)...); err != nil {
+	_, err := s.k.RunWith(t.Context(), yaml, s.k.Kubectl, append([]string{"apply", "-f", "-"}, args...)...)
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -302,8 +325,10 @@ func (c cluster) reaches(t *testing.T, what string, check func(*api.RaftCluster)
 	t.Helper()
 	limit := time.NewTimer(patience)
 	defer limit.Stop()
+
 	progress := time.NewTicker(15 * time.Second)
 	defer progress.Stop()
+
 	began := time.Now()
 	for {
 		changed := c.seen.Changed()
@@ -312,12 +337,14 @@ func (c cluster) reaches(t *testing.T, what string, check func(*api.RaftCluster)
 		if err == nil {
 			return live
 		}
+
 		select {
 		case <-changed:
 		case <-progress.C:
 			c.say("  waiting for %ds: %s (%v): %s", int(time.Since(began).Seconds()), what, err, kube.Brief(live))
 		case <-limit.C:
-			t.Fatalf("%s/%s: %s: still waiting after %v: %v\n%s", c.namespace, c.name, what, patience, err, kube.Brief(live))
+			t.Fatalf("%s/%s: %s: still waiting after %v: %v\n%s",
+				c.namespace, c.name, what, patience, err, kube.Brief(live))
 		case <-t.Context().Done():
 			t.Fatal(t.Context().Err())
 		}
@@ -329,9 +356,11 @@ func (c cluster) reaches(t *testing.T, what string, check func(*api.RaftCluster)
 func (c cluster) ready(t *testing.T, voters int32) *api.RaftCluster {
 	t.Helper()
 	what := fmt.Sprintf("Ready with %d voters", voters)
+
 	is := func(live *api.RaftCluster) error {
 		s := live.Status
-		switch is := condition(live, api.ConditionReady); {
+		is := condition(live, api.ConditionReady)
+		switch {
 		case is.Status != "True" || is.ObservedGeneration != live.Generation:
 			return fmt.Errorf("Ready is %q for generation %d", is.Status, is.ObservedGeneration)
 		case s.VotingMembers != voters || s.Replicas != voters || s.ReadyReplicas != voters || s.Learners != 0:
@@ -339,8 +368,11 @@ func (c cluster) ready(t *testing.T, voters int32) *api.RaftCluster {
 		}
 		return nil
 	}
+
 	c.reaches(t, what, is)
-	c.until(t, fmt.Sprintf("%d members serve", voters), func(ctx context.Context) error { return c.serve(ctx, int(voters)) })
+	c.until(t, fmt.Sprintf("%d members serve", voters), func(ctx context.Context) error {
+		return c.serve(ctx, int(voters))
+	})
 	return c.reaches(t, what, is)
 }
 
@@ -350,11 +382,15 @@ func (c cluster) serve(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
+
 	for _, p := range pods {
-		is := slices.ContainsFunc(p.Status.Conditions, func(x corev1.PodCondition) bool { return x.Type == corev1.PodReady && x.Status == corev1.ConditionTrue })
+		is := slices.ContainsFunc(p.Status.Conditions, func(x corev1.PodCondition) bool {
+			return x.Type == corev1.PodReady && x.Status == corev1.ConditionTrue
+		})
 		if !is || p.DeletionTimestamp != nil {
 			return fmt.Errorf("%s is not ready", p.Name)
 		}
+
 		m, err := c.k.Member(ctx, c.named(p.Name), admin.StatusOptions{Quorum: true})
 		switch {
 		case err != nil:
@@ -363,6 +399,7 @@ func (c cluster) serve(ctx context.Context, n int) error {
 			return fmt.Errorf("%s is %s, ready %v, with a quorum %v", m.Name, m.State, m.Ready, m.Quorate)
 		}
 	}
+
 	if len(pods) != n {
 		return fmt.Errorf("%d Pods run", len(pods))
 	}
@@ -382,6 +419,7 @@ func (c cluster) members(t *testing.T, n int, options admin.StatusOptions) []adm
 			return err
 		})
 	}
+
 	return all
 }
 
@@ -398,8 +436,8 @@ func (c cluster) oneCluster(t *testing.T, n int, id string) {
 	}
 }
 
-// keeps waits until the cluster is Ready with n voters. Call the returned function at the end of the scenario: it checks
-// that cluster ID and member IDs are still the same.
+// keeps waits until the cluster is Ready with n voters. Call the returned function at the end of the scenario: it
+// checks that cluster ID and member IDs are still the same.
 func (c cluster) keeps(t *testing.T, n int) (kept func()) {
 	t.Helper()
 	id := c.ready(t, int32(n)).Status.ClusterID

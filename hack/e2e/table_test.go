@@ -48,7 +48,8 @@ type row struct {
 
 // checkLimits returns an error if the row exceeds the limits of its kind.
 func (r row) checkLimits() error {
-	switch most := r.Kind.most(); {
+	most := r.Kind.most()
+	switch {
 	case most > 0 && r.Gap > most:
 		return fmt.Errorf("%s: no write was acknowledged for %v, the limit is %v", r.Operation, r.Gap, most)
 	case r.Kind == planned && r.GaveUp > 0:
@@ -83,22 +84,32 @@ func (r running) rows(result load.Result) {
 	if len(spans) == 0 {
 		spans = []span{{kind: outage, what: "whole run", to: result.Length}}
 	}
+
 	for _, x := range spans {
 		w := result.History.Window(x.from, x.to, result.Length, result.Stalls)
 		line := row{
-			Scenario: r.s.scene, Operation: x.what, Kind: x.kind, Took: (x.to - x.from).Round(100 * time.Millisecond),
-			Gap: w.Gap.Length().Round(time.Millisecond), GaveUp: w.GaveUp, Discarded: w.Discarded,
+			Scenario:  r.s.scene,
+			Operation: x.what,
+			Kind:      x.kind,
+			Took:      (x.to - x.from).Round(100 * time.Millisecond),
+			Gap:       w.Gap.Length().Round(time.Millisecond),
+			GaveUp:    w.GaveUp,
+			Discarded: w.Discarded,
 		}
+
 		r.s.rows = append(r.s.rows, line)
-		r.s.say("  %s (%s): write gap %v, %d failed, %d discarded", line.Operation, line.Kind, line.Gap, line.GaveUp, line.Discarded)
+		r.s.say("  %s (%s): write gap %v, %d failed, %d discarded",
+			line.Operation, line.Kind, line.Gap, line.GaveUp, line.Discarded)
 		if err := line.checkLimits(); err != nil {
 			r.t.Errorf("%v; errors of the clients: %s", err, result.History.ClientErrors(w.Gap))
 		}
 	}
+
 	still := time.Duration(0)
 	for _, stall := range result.Stalls {
 		still += stall.Length()
 	}
+
 	if still > result.Length/4 {
 		r.t.Errorf("the machine stalled for %v of %v: the measured gaps mean nothing", still, result.Length)
 	}
@@ -110,7 +121,8 @@ func table(rows []row) string {
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "SCENARIO\tOPERATION\tKIND\tTOOK\tWRITE GAP\tFAILED\tDISCARDED")
 	for _, r := range rows {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%v\t%d\t%d\n", short(r.Scenario), r.Operation, r.Kind, r.Took, r.Gap, r.GaveUp, r.Discarded)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%v\t%d\t%d\n",
+			short(r.Scenario), r.Operation, r.Kind, r.Took, r.Gap, r.GaveUp, r.Discarded)
 	}
 	_ = w.Flush() // writes to memory cannot fail
 	return text.String()
@@ -125,7 +137,8 @@ func worst(rows []row) string {
 		for _, r := range of {
 			gap, failed = max(gap, r.Gap), failed+r.GaveUp
 		}
-		text += fmt.Sprintf("%s: %d operations, longest write gap %v, %d client operations failed\n", k, len(of), gap, failed)
+		text += fmt.Sprintf("%s: %d operations, longest write gap %v, %d client operations failed\n",
+			k, len(of), gap, failed)
 	}
 	return text
 }

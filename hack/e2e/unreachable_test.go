@@ -15,7 +15,8 @@ import (
 	"raftsman.dev/hack/e2e/internal/load"
 )
 
-// directClient is a connection to a member through its own node. It still works when the Pod is isolated from all other Pods.
+// directClient is a connection to a member through its own node. It still works when the Pod is isolated from all other
+// Pods.
 type directClient struct {
 	client *clientv3.Client
 	asked  int
@@ -27,16 +28,23 @@ func (c cluster) directClient(t *testing.T, pod kube.Pod) *directClient {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(stop)
 	dir, secret := t.TempDir(), c.secret(t, "client")
 	paths := &load.Credentials{CA: dir + "/ca.crt", Cert: dir + "/tls.crt", Key: dir + "/tls.key"}
-	if err := (load.Files{paths.CA: secret["ca.crt"], paths.Cert: secret["tls.crt"], paths.Key: secret["tls.key"]}).Write(); err != nil {
+	if err := (load.Files{
+		paths.CA:   secret["ca.crt"],
+		paths.Cert: secret["tls.crt"],
+		paths.Key:  secret["tls.key"],
+	}).Write(); err != nil {
 		t.Fatal(err)
 	}
+
 	l := &directClient{}
 	if l.client, err = load.Dial([]string{"https://" + address}, paths.DialOptions()...); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = l.client.Close() }) // its server may be gone
 	return l
 }
@@ -45,11 +53,13 @@ func (c cluster) directClient(t *testing.T, pod kube.Pod) *directClient {
 func (l *directClient) ask(t *testing.T) (written, read bool) {
 	t.Helper()
 	l.asked++
+
 	try := func(do func(context.Context) error) bool {
 		once, cancel := context.WithTimeout(t.Context(), opLimit)
 		defer cancel()
 		return do(once) == nil
 	}
+
 	written = try(func(ctx context.Context) error {
 		_, err := l.client.Put(ctx, fmt.Sprintf("isolated/%d", l.asked), "v")
 		return err
@@ -92,17 +102,20 @@ func (s *suite) isolatedLeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.serves(t, l)
 	c.say("  isolating %s", leader.Name)
 	if err := c.dev.Isolate(t.Context(), leader); err != nil {
 		t.Fatal(err)
 	}
+
 	rejoin := sync.OnceFunc(func() {
 		if err := c.dev.Rejoin(context.Background(), leader); err != nil {
 			t.Error(err)
 		}
 	})
 	defer rejoin()
+
 	l.refused(t)
 	c.until(t, leader.Name+" steps down", func(ctx context.Context) error {
 		l.refused(t)
@@ -116,12 +129,15 @@ func (s *suite) isolatedLeader(t *testing.T) {
 		t.Logf("%s stepped down: %s", leader.Name, now.LastStepDown)
 		return nil
 	})
+
 	for range 3 {
 		l.refused(t)
 	}
+
 	if other := c.leader(t); other == leader.Name {
 		t.Errorf("%s is still the leader although it is isolated", other)
 	}
+
 	r.more(300) // the other members continue
 	rejoin()
 	c.serves(t, l) // shows that this connection worked all the time
@@ -136,6 +152,7 @@ func (c cluster) stopFor(t *testing.T, ordinal int, during func()) {
 	if err := c.dev.Signal(t.Context(), c.pod(ordinal), "STOP"); err != nil {
 		t.Fatal(err)
 	}
+
 	c.say("  SIGSTOP to %s", c.pod(ordinal).Name)
 	defer func() {
 		c.say("  SIGCONT to %s", c.pod(ordinal).Name)
@@ -143,6 +160,7 @@ func (c cluster) stopFor(t *testing.T, ordinal int, during func()) {
 			t.Error(err)
 		}
 	}()
+
 	during()
 }
 
@@ -176,16 +194,19 @@ func (s *suite) stoppedBriefly(t *testing.T) {
 		t.Errorf("%s had boot number %d and %d snapshots, and now has %d and %d: it did not catch up from the log",
 			after.Name, before.Boot, before.Snapshots, after.Boot, after.Snapshots)
 	}
+
 	if after.Applied <= before.Applied {
-		t.Errorf("%s has applied nothing since then: its index was %d and is %d", after.Name, before.Applied, after.Applied)
+		t.Errorf("%s has applied nothing since then: its index was %d and is %d",
+			after.Name, before.Applied, after.Applied)
 	}
 }
 
-// stoppedLong suspends a follower until the leader has truncated its log beyond the follower's last entry, so that it needs
-// a snapshot.
+// stoppedLong suspends a follower until the leader has truncated its log beyond the follower's last entry, so that it
+// needs a snapshot.
 func (s *suite) stoppedLong(t *testing.T) {
 	const batch, most = 6000, 20
-	// Up to 256 appends wait in the sockets of the stopped member, each with at most one entry of each of the 128 writers.
+	// Up to 256 appends wait in the sockets of the stopped member, each with at most one entry of each of the 128
+	// writers.
 	const inFlight = 256 * 128
 	c := s.demo()
 	c.ready(t, 3)
@@ -193,35 +214,51 @@ func (s *suite) stoppedLong(t *testing.T) {
 	victim := c.follower(t)
 	before := c.members(t, 3, admin.StatusOptions{})[victim]
 	leader := c.named(c.leader(t))
-	running := slices.Delete([]string{c.own(0), c.own(1), c.own(2)}, victim, victim+1) // requests to the victim would hang
+
+	// Requests to the victim would hang.
+	running := slices.Delete([]string{c.own(0), c.own(1), c.own(2)}, victim, victim+1)
 	c.stopFor(t, victim, func() {
 		for i := range most {
 			first := c.logStart(t, leader.Name)
 			if first > before.Last+inFlight+1 {
-				c.say("  the leader's log begins at index %d, that of %s ends at %d", first, c.pod(victim).Name, before.Last)
+				c.say("  the leader's log begins at index %d, that of %s ends at %d",
+					first, c.pod(victim).Name, before.Last)
 				return
 			}
-			job := load.Job{Endpoints: running, TLS: c.credentials(t), Prefix: fmt.Sprintf("fill/%d/%d", time.Now().UnixNano(), i), Keys: batch}
+
+			job := load.Job{
+				Endpoints: running,
+				TLS:       c.credentials(t),
+				Prefix:    fmt.Sprintf("fill/%d/%d", time.Now().UnixNano(), i),
+				Keys:      batch,
+			}
+
 			began := time.Now()
 			if _, err := c.order(t.Context(), clientPod(), "POST", "/fill", job); err != nil {
 				t.Fatal(err)
 			}
+
 			c.say("  %d writes in %v", batch, time.Since(began).Round(time.Millisecond))
 		}
 		t.Fatalf("the leader's log is not truncated after %d writes", batch*most)
 	})
+
 	c.ready(t, 3)
 	after := c.equal(t, 3)[victim]
+
 	// The kubelet may have restarted the suspended process. In that case, the log of the previous container shows the
 	// snapshot.
 	received := 0
 	for _, e := range c.logs(t, c.pod(victim)) {
-		if e.Message == "snapshot transfer ended" && e.Direction == string(admin.Receiving) && e.Error == "" && e.Index > before.Last {
+		if e.Message == "snapshot transfer ended" && e.Direction == string(admin.Receiving) && e.Error == "" &&
+			e.Index > before.Last {
 			received++
 		}
 	}
+
 	if received == 0 || after.MemberID != before.MemberID || after.First <= before.Last {
-		t.Errorf("%s received %d snapshots beyond index %d; it was member %s and is %s, its log begins at %d", after.Name, received, before.Last, before.MemberID, after.MemberID, after.First)
+		t.Errorf("%s received %d snapshots beyond index %d; it was member %s and is %s, its log begins at %d",
+			after.Name, received, before.Last, before.MemberID, after.MemberID, after.First)
 	}
 }
 
@@ -239,6 +276,7 @@ func (c cluster) logStart(t *testing.T, pod string) uint64 {
 func (c cluster) equal(t *testing.T, n int) []admin.Status {
 	t.Helper()
 	var all []admin.Status
+
 	c.until(t, "all members have applied the same index", func(ctx context.Context) error {
 		all = nil
 		for i := range n {
@@ -248,15 +286,19 @@ func (c cluster) equal(t *testing.T, n int) []admin.Status {
 			}
 			all = append(all, m)
 		}
+
 		if slices.ContainsFunc(all, func(m admin.Status) bool { return m.HashIndex != all[0].HashIndex }) {
 			return fmt.Errorf("the indexes are %d, %d and %d", all[0].HashIndex, all[1].HashIndex, all[2].HashIndex)
 		}
 		return nil
 	})
+
 	for _, m := range all {
 		if m.StateHash == "" || m.StateHash != all[0].StateHash || m.Revision != all[0].Revision {
-			t.Errorf("at index %d %s has state %s at revision %d, %s has %s at %d", m.HashIndex, m.Name, m.StateHash, m.Revision, all[0].Name, all[0].StateHash, all[0].Revision)
+			t.Errorf("at index %d %s has state %s at revision %d, %s has %s at %d",
+				m.HashIndex, m.Name, m.StateHash, m.Revision, all[0].Name, all[0].StateHash, all[0].Revision)
 		}
 	}
+
 	return all
 }

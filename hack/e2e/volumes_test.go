@@ -34,14 +34,19 @@ func (s *suite) growVolumes(t *testing.T) {
 		c.patch(t, fmt.Sprintf(`{"spec":{"storage":{"size":%q}}}`, want))
 		c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "raftcluster/"+c.name, "--timeout=4m")
 	})
+
 	c.until(t, "all volumes and the StatefulSet's template have "+want, func(ctx context.Context) error {
-		text, err := c.k.Run(ctx, c.k.Kubectl, "get", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name, "-o", "jsonpath={.items[*].status.capacity.storage}")
-		set, failed := c.k.Run(ctx, c.k.Kubectl, "get", "statefulset", "-n", c.namespace, c.name, "-o", "jsonpath={.spec.volumeClaimTemplates[0].spec.resources.requests.storage}")
-		if err = errors.Join(err, failed); err == nil && (text != strings.Join([]string{want, want, want}, " ") || set != want) {
+		text, err := c.k.Run(ctx, c.k.Kubectl, "get", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name, "-o",
+			"jsonpath={.items[*].status.capacity.storage}")
+		set, failed := c.k.Run(ctx, c.k.Kubectl, "get", "statefulset", "-n", c.namespace, c.name, "-o",
+			"jsonpath={.spec.volumeClaimTemplates[0].spec.resources.requests.storage}")
+		err = errors.Join(err, failed)
+		if err == nil && (text != strings.Join([]string{want, want, want}, " ") || set != want) {
 			err = fmt.Errorf("volumes %q, template %q", text, set)
 		}
 		return err
 	})
+
 	r.more(300)
 	c.ready(t, 3)
 	r.steady(r.stop())
@@ -72,8 +77,8 @@ func (c cluster) sameBoots(t *testing.T, before map[string]uint64) {
 	}
 }
 
-// volumesDamaged destroys the identity file on the volume of pod-0 and then of another member, under load. Each is replaced
-// by a member with a new ID, and pod-0 does not form a new cluster.
+// volumesDamaged destroys the identity file on the volume of pod-0 and then of another member, under load. Each is
+// replaced by a member with a new ID, and pod-0 does not form a new cluster.
 func (s *suite) volumesDamaged(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
@@ -85,6 +90,7 @@ func (s *suite) volumesDamaged(t *testing.T) {
 			c.replaced(t, ordinal, old)
 		})
 	}
+
 	r.more(300)
 	r.stop()
 	c.oneCluster(t, 3, id)
@@ -128,13 +134,16 @@ spec:
   persistentVolumeReclaimPolicy: Retain
   storageClassName: tight
   local: {path: /var/lib/tight}
-  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [node-%[1]d]}]}]}}
+  nodeAffinity:
+    required:
+      nodeSelectorTerms:
+      - matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [node-%[1]d]}]
 ---
 `
 
-// diskFull fills the volumes of a cluster. The status must report low disk space before writes are rejected. Then writes
-// are rejected and reads still work. With free space, the cluster recovers. Its StorageClass does not support expansion,
-// which must be reported on a request to grow.
+// diskFull fills the volumes of a cluster. The status must report low disk space before writes are rejected. Then
+// writes are rejected and reads still work. With free space, the cluster recovers. Its StorageClass does not support
+// expansion, which must be reported on a request to grow.
 func (s *suite) diskFull(t *testing.T) {
 	s.client(t)
 	s.restrict(t, "tight")
@@ -143,6 +152,7 @@ func (s *suite) diskFull(t *testing.T) {
 		s.onNode(t, n, "mkdir -p /var/lib/tight && mount -t tmpfs -o size=96m,mode=0777 tight /var/lib/tight")
 		text += fmt.Sprintf(tightVolume, n)
 	}
+
 	c := cluster{suite: s, namespace: "tight", name: "tight"}
 	t.Cleanup(func() { c.removeTightCluster(t) })
 	s.apply(t, text+tight)
@@ -150,11 +160,15 @@ func (s *suite) diskFull(t *testing.T) {
 	put := func(key string) string {
 		return c.one(t, load.One{Endpoints: []string{c.service()}, Key: key, Value: "v"}).Error
 	}
+
 	leave := func(mib int) { // leaves the given number of free MiB on every volume
 		for n := range 3 {
-			s.onNode(t, n, fmt.Sprintf("cd /var/lib/tight; rm -f ballast; free=$(df --output=avail -m . | tail -1); head -c $(( (free-%d)*1048576 )) /dev/zero > ballast", mib))
+			s.onNode(
+				t, n, fmt.Sprintf("cd /var/lib/tight; rm -f ballast; free=$(df --output=avail -m . "+
+					"| tail -1); head -c $(( (free-%d)*1048576 )) /dev/zero > ballast", mib))
 		}
 	}
+
 	degraded := func(what, message string) {
 		c.reaches(t, what, func(live *api.RaftCluster) error {
 			is := condition(live, api.ConditionDegraded)
@@ -164,11 +178,13 @@ func (s *suite) diskFull(t *testing.T) {
 			return nil
 		})
 	}
+
 	leave(17)
 	degraded("the disks are nearly full", "filling")
 	if e := put("while/filling"); e != "" {
 		t.Errorf("a put before writes are rejected: %s", e)
 	}
+
 	leave(6)
 	degraded("writes are rejected", "and writes are refused")
 	if e := put("while/full"); !strings.Contains(e, "space") {
@@ -177,6 +193,7 @@ func (s *suite) diskFull(t *testing.T) {
 	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "while/filling"}); a.Value != "v" {
 		t.Errorf("a get without space: %+v", a)
 	}
+
 	c.patch(t, `{"spec":{"storage":{"size":"192Mi"}}}`)
 	c.reaches(t, "the volumes cannot grow", func(live *api.RaftCluster) error {
 		if is := condition(live, api.ConditionStalled); is.Reason != api.ReasonVolumeExpansionRefused {
@@ -184,10 +201,12 @@ func (s *suite) diskFull(t *testing.T) {
 		}
 		return nil
 	})
+
 	c.patch(t, `{"spec":{"storage":{"size":"96Mi"}}}`)
 	for n := range 3 {
 		s.onNode(t, n, "rm -f /var/lib/tight/ballast")
 	}
+
 	c.ready(t, 3)
 	c.reaches(t, "not degraded", func(live *api.RaftCluster) error {
 		if is := condition(live, api.ConditionDegraded); is.Status != "False" {
@@ -195,6 +214,7 @@ func (s *suite) diskFull(t *testing.T) {
 		}
 		return nil
 	})
+
 	if e := put("with/space"); e != "" {
 		t.Errorf("a put with space: %s", e)
 	}
@@ -204,13 +224,22 @@ func (s *suite) diskFull(t *testing.T) {
 func (c cluster) removeTightCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	for _, args := range [][]string{{"namespace", c.namespace}, {"pv", "tight-0", "tight-1", "tight-2"}, {"storageclass", "tight"}} {
-		if _, err := c.k.Run(ctx, c.k.Kubectl, append([]string{"delete", "--ignore-not-found", "--timeout=90s"}, args...)...); err != nil {
+
+	for _, args := range [][]string{
+		{"namespace", c.namespace},
+		{"pv", "tight-0", "tight-1", "tight-2"},
+		{"storageclass", "tight"},
+	} {
+		_, err := c.k.Run(ctx, c.k.Kubectl,
+			append([]string{"delete", "--ignore-not-found", "--timeout=90s"}, args...)...)
+		if err != nil {
 			t.Error(err)
 		}
 	}
+
 	for n := range 3 {
-		if _, err := c.dev.Run(ctx, "exec", "--node", fmt.Sprint(n), "--", "umount", "-l", "/var/lib/tight"); err != nil {
+		_, err := c.dev.Run(ctx, "exec", "--node", fmt.Sprint(n), "--", "umount", "-l", "/var/lib/tight")
+		if err != nil {
 			t.Error(err)
 		}
 	}
@@ -224,8 +253,8 @@ func (s *suite) onNode(t *testing.T, node int, line string) {
 	}
 }
 
-// quorumLost suspends two of three members, the leader among them. The status must report the state of every disk within
-// seconds, and the operator must repair nothing. When the members continue, so does the cluster.
+// quorumLost suspends two of three members, the leader among them. The status must report the state of every disk
+// within seconds, and the operator must repair nothing. When the members continue, so does the cluster.
 func (s *suite) quorumLost(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
@@ -234,11 +263,13 @@ func (s *suite) quorumLost(t *testing.T) {
 	left := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { n := c.pod(i).Name; return n != leader && n != other })
 	stopped := []string{leader, other}
 	c.say("  SIGSTOP to %v", stopped)
+
 	for _, p := range stopped {
 		if err := c.dev.Signal(t.Context(), c.named(p), "STOP"); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	began := time.Now()
 	c.reaches(t, "QuorumLost", func(live *api.RaftCluster) error {
 		is := condition(live, api.ConditionAvailable)
@@ -247,16 +278,19 @@ func (s *suite) quorumLost(t *testing.T) {
 		}
 		return c.disksReported(live, left, before, stopped)
 	})
+
 	took := time.Since(began).Round(100 * time.Millisecond)
 	c.say("  reported after %v", took)
 	if took > reportedWithin {
 		t.Errorf("the lost quorum was reported after %v, the limit is %v", took, reportedWithin)
 	}
+
 	for _, p := range stopped {
 		if err := c.dev.Signal(t.Context(), c.named(p), "CONT"); err != nil {
 			c.say("  %s was restarted in the meantime: %v", p, err) // because its liveness probe failed
 		}
 	}
+
 	c.ready(t, 3)
 	c.oneCluster(t, 3, id)
 	c.same(t, before)
@@ -275,16 +309,20 @@ func (c cluster) disksReported(live *api.RaftCluster, left int, ids, stopped []s
 			return fmt.Errorf("member %s of %s is missing in %q", id, c.pod(i).Name, says)
 		}
 	}
+
 	for _, p := range stopped {
 		if !strings.Contains(says, p+" does not answer") {
 			return fmt.Errorf("the stopped %s is missing in %q", p, says)
 		}
 	}
+
 	i := slices.IndexFunc(live.Status.Members, func(m api.MemberStatus) bool { return m.Name == c.pod(left).Name })
 	if i < 0 {
 		return fmt.Errorf("%s is not in the status", c.pod(left).Name)
 	}
-	if r := live.Status.Members[i].LastKnownState; r == nil || r.Boot < 1 || r.Term < 1 || r.LastIndex < 1 || r.CommitIndex > r.LastIndex {
+
+	r := live.Status.Members[i].LastKnownState
+	if r == nil || r.Boot < 1 || r.Term < 1 || r.LastIndex < 1 || r.CommitIndex > r.LastIndex {
 		return fmt.Errorf("%s has the field lastKnownState with %+v", c.pod(left).Name, r)
 	}
 	return nil
