@@ -193,7 +193,7 @@ type Progress struct {
 // it. Repeating it with the same cluster has no effect.
 type BootstrapRequest struct {
 	ClusterID string `json:"clusterID"`
-	MemberID  string `json:"founder"`
+	MemberID  string `json:"memberID"`
 }
 
 // ChangeRequest requests one membership change from the leader, planned on configuration Index. Promotions and removals
@@ -224,7 +224,7 @@ const (
 	ReasonNotLeader     Reason = "NotLeader"     // send the request to the member named in Leader
 	ReasonNotJoined     Reason = "NotJoined"     // the member has no cluster
 	ReasonOtherCluster  Reason = "OtherCluster"  // the member belongs to another cluster
-	ReasonOtherMember   Reason = "OtherFounder"  // the request names another member
+	ReasonOtherMember   Reason = "OtherMember"   // the request names another member
 	ReasonStaleIndex    Reason = "StaleIndex"    // planned on another configuration index
 	ReasonInFlight      Reason = "InFlight"      // another change is in progress
 	ReasonUnknownMember Reason = "UnknownMember" // no such member, or it has the wrong suffrage
