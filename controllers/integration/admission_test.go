@@ -18,6 +18,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/yaml"
@@ -36,9 +37,18 @@ func (c *cluster) policy(
 ) (remove func()) {
 	t.Helper()
 	name := c.namespace + "-" + resource
+	policyKind := schema.GroupKind{Group: "admissionregistration.k8s.io", Kind: kind + "AdmissionPolicy"}
+	served, err := c.suite.api.RESTMapper().RESTMapping(policyKind)
+	if err != nil {
+		t.Fatal(err)
+	}
+	actions := ""
+	if kind == "Validating" {
+		actions = ", validationActions: [Deny]"
+	}
 
 	text := fmt.Sprintf(`
-apiVersion: admissionregistration.k8s.io/v1
+apiVersion: %[8]s
 kind: %[1]sAdmissionPolicy
 metadata: {name: %[2]s}
 spec:
@@ -48,11 +58,11 @@ spec:
     resourceRules: [{apiGroups: [%[4]q], apiVersions: [v1], resources: [%[5]s], operations: [CREATE, UPDATE]}]
 %[6]s
 ---
-apiVersion: admissionregistration.k8s.io/v1
+apiVersion: %[8]s
 kind: %[1]sAdmissionPolicyBinding
 metadata: {name: %[2]s}
 spec: {policyName: %[2]s%[7]s}
-`, kind, name, c.namespace, group, resource, rule, map[string]string{"Validating": ", validationActions: [Deny]"}[kind])
+`, kind, name, c.namespace, group, resource, rule, actions, served.GroupVersionKind.GroupVersion())
 
 	var made []*unstructured.Unstructured
 	for _, doc := range strings.Split(text, "\n---\n") {
@@ -78,7 +88,7 @@ spec: {policyName: %[2]s%[7]s}
 	trial.SetNamespace(c.namespace)
 	trial.SetName("trial")
 
-	err := wait(t.Context(), waitLimit, "the policy is in force", func() error {
+	err = wait(t.Context(), waitLimit, "the policy is in force", func() error {
 		o := trial.DeepCopyObject().(client.Object)
 		if err := c.suite.api.Create(t.Context(), o, client.DryRunAll); !inForce(err, o) {
 			return fmt.Errorf("a trial gives %v", err)
@@ -108,6 +118,7 @@ func trialSet(t *testing.T) *appsv1.StatefulSet {
 // reports them.
 func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 	c := newCluster(t, "")
+	// The list is patched in two steps, because Kubernetes 1.34 panics if a value is a list of objects.
 	c.policy(t, "Mutating", "apps", "statefulsets", `
   reinvocationPolicy: IfNeeded
   mutations:
@@ -116,11 +127,12 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
       expression: >
         [JSONPatch{op: "add", path: "/spec/template/spec/containers/0/resources",
            value: Object.spec.template.spec.containers.resources{requests: {"cpu": "123m"}}},
-         JSONPatch{op: "add", path: "/spec/template/spec/topologySpreadConstraints",
-           value: [Object.spec.template.spec.topologySpreadConstraints{
+         JSONPatch{op: "add", path: "/spec/template/spec/topologySpreadConstraints", value: []},
+         JSONPatch{op: "add", path: "/spec/template/spec/topologySpreadConstraints/-",
+           value: Object.spec.template.spec.topologySpreadConstraints{
              maxSkew: 2, topologyKey: "rack", whenUnsatisfiable: "ScheduleAnyway",
              labelSelector: Object.spec.template.spec.topologySpreadConstraints.labelSelector{
-               matchLabels: {"a": "b"}}}]}]
+               matchLabels: {"a": "b"}}}}]
         + (request.operation == "CREATE"
            && has(object.spec.volumeClaimTemplates) && size(object.spec.volumeClaimTemplates) > 0
         ? [JSONPatch{op: "add", path: "/spec/volumeClaimTemplates/0/spec/volumeAttributesClassName", value: "gold"}]

@@ -89,15 +89,24 @@ func (p *controlPlane) startAPI(ctx context.Context, etcd, port int) error {
 	certs := filepath.Join(p.dir, "certs")
 	err = p.run(ctx, "kube-apiserver",
 		fmt.Sprintf("--etcd-servers=http://127.0.0.1:%d", etcd),
-		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprintf("--secure-port=%d",
-			port), "--cert-dir="+certs,
-		"--endpoint-reconciler-type=none", "--authorization-mode=RBAC",
+		"--bind-address=127.0.0.1",
+		"--advertise-address=127.0.0.1",
+		fmt.Sprintf("--secure-port=%d", port),
+		"--cert-dir="+certs,
+		"--endpoint-reconciler-type=none",
+		"--authorization-mode=RBAC",
 		"--token-auth-file="+filepath.Join(p.dir, "tokens.csv"),
-		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+key,
+		"--service-account-issuer=https://kubernetes.default.svc",
+		"--service-account-key-file="+key,
 		"--service-account-signing-key-file="+key,
-		// As on OpenShift.
-		"--service-cluster-ip-range=10.96.0.0/16", "--enable-admission-plugins=OwnerReferencesPermissionEnforcement",
-		"--audit-policy-file="+policy, "--audit-log-path="+p.audit)
+		"--service-cluster-ip-range=10.96.0.0/16",
+		"--enable-admission-plugins=OwnerReferencesPermissionEnforcement", // as on OpenShift
+		// In Kubernetes 1.34 mutating policies are beta, and disabled by default.
+		"--feature-gates=MutatingAdmissionPolicy=true",
+		"--runtime-config=admissionregistration.k8s.io/v1beta1=true",
+		"--audit-policy-file="+policy,
+		"--audit-log-path="+p.audit,
+	)
 	if err != nil {
 		return err
 	}
