@@ -167,6 +167,7 @@ type RaftClusterSpec struct {
 	// zones. A constraint without a labelSelector selects the members of this cluster.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:XValidation:rule="self.all(c, c.maxSkew <= 2147483647 && (!has(c.minDomains) || c.minDomains <= 2147483647))",message="maxSkew and minDomains must be at most 2147483647"
 	TopologySpreadConstraints []corev1.TopologySpreadConstraint `json:"topologySpreadConstraints,omitempty"`
 	// PodSecurityContext replaces the security context of the members' Pods. By default they run as user and group
 	// 65532 and meet the restricted Pod Security Standard. On OpenShift no IDs are set, because OpenShift assigns them

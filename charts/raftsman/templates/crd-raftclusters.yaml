@@ -2717,6 +2717,10 @@ spec:
                   type: object
                 maxItems: 16
                 type: array
+                x-kubernetes-validations:
+                - message: maxSkew and minDomains must be at most 2147483647
+                  rule: self.all(c, c.maxSkew <= 2147483647 && (!has(c.minDomains)
+                    || c.minDomains <= 2147483647))
               watchProgressNotifyInterval:
                 description: |-
                   WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them.
