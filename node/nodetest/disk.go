@@ -1,9 +1,11 @@
 package nodetest
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -28,7 +30,7 @@ func WriteFile(t testing.TB, path string, content []byte) {
 func CopyDir(t testing.TB, dir string) string {
 	t.Helper()
 	copied := filepath.Join(t.TempDir(), "copy")
-	NoError(t, os.CopyFS(copied, os.DirFS(dir)))
+	NoError(t, copyTree(copied, dir))
 	return copied
 }
 
@@ -37,8 +39,55 @@ func ReplaceDir(t testing.TB, dir, other string) string {
 	t.Helper()
 	moved := filepath.Join(t.TempDir(), "volume")
 	NoError(t, os.Rename(dir, moved))
-	NoError(t, os.CopyFS(dir, os.DirFS(other)))
+	NoError(t, copyTree(dir, other))
 	return moved
+}
+
+func copyTree(to, from string) error {
+	return fs.WalkDir(os.DirFS(from), ".", func(path string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if e.IsDir() {
+			return os.Mkdir(filepath.Join(to, path), 0o700)
+		}
+		return copySparse(filepath.Join(to, path), filepath.Join(from, path))
+	})
+}
+
+// copySparse copies a file, and leaves holes where it has only zeros. The log allocates segments of 64 MiB in advance:
+// writing and syncing their zeros would take most of a test's time.
+func copySparse(to, from string) error {
+	source, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+
+	target, err := os.Create(to)
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+
+	block := make([]byte, 64<<10)
+	zeros := make([]byte, len(block))
+	for offset := int64(0); ; {
+		n, err := source.Read(block)
+		if errors.Is(err, io.EOF) {
+			return target.Truncate(offset)
+		}
+		if err != nil {
+			return err
+		}
+
+		if !bytes.Equal(block[:n], zeros[:n]) {
+			if _, err := target.WriteAt(block[:n], offset); err != nil {
+				return err
+			}
+		}
+		offset += int64(n)
+	}
 }
 
 // DescribeDir lists the files below a path with the hashes of their contents. It returns "" if there is no such path.

@@ -1,6 +1,12 @@
 package nodetest
 
-import "testing"
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
 
 // TestWriteSurvivesItsLeader is the example of the package documentation.
 func TestWriteSurvivesItsLeader(t *testing.T) {
@@ -17,5 +23,19 @@ func TestWriteSurvivesItsLeader(t *testing.T) {
 func TestPortsAreReserved(t *testing.T) {
 	if address := FreeAddress(t); reserve(t, address) {
 		t.Errorf("%s was reserved twice", address)
+	}
+}
+
+// TestCopyKeepsZeros: a copy has the same bytes as the original, although its zeros are not written.
+func TestCopyKeepsZeros(t *testing.T) {
+	zeros := make([]byte, 200_000)
+	want := slices.Concat(zeros, []byte("data"), zeros)
+	dir := t.TempDir()
+	NoError(t, os.Mkdir(filepath.Join(dir, "log"), 0o700))
+	WriteFile(t, filepath.Join(dir, "log", "segment"), want)
+
+	got, err := os.ReadFile(filepath.Join(CopyDir(t, dir), "log", "segment"))
+	if err != nil || !bytes.Equal(got, want) {
+		t.Errorf("the copy differs: %d bytes of %d, %v", len(got), len(want), err)
 	}
 }
