@@ -72,7 +72,7 @@ func aroundReplica() []bug {
 			"if b.Diverged && own.Index != 0 && own.Sum != b.StateHash.Sum {", "if b.Diverged && own.Index == 0 && own.Sum != b.StateHash.Sum {"),
 		one("a proposal held back while nothing is in flight", "node/replication/replica/batcher.go", "r.written < r.queued ||", "r.written <= r.queued ||"),
 		one("a renewal that does not extend the lease", "node/store/lease/renew.go",
-			"	l.begin(t, seconds(l.TTL), k.opt.CheckpointInterval)\n	if l.Rem", "	l.begin(t, l.expiry-t, k.opt.CheckpointInterval)\n	if l.Rem"),
+			"	l.begin(t, seconds(l.TTL), le.opt.CheckpointInterval)\n	if l.Rem", "	l.begin(t, l.expiry-t, le.opt.CheckpointInterval)\n	if l.Rem"),
 	}
 }
 

@@ -59,7 +59,7 @@ type Change struct {
 }
 
 // Apply returns the state after a change; s itself if the change has no effect. It does not check who requests the
-// change.
+// change. Errors are those of a change, from ErrUserExists to ErrTooLarge.
 func (s *State) Apply(c *Change) (*State, error) {
 	if s.includes(c) {
 		return s, nil
@@ -99,11 +99,25 @@ func (s *State) includes(c *Change) bool {
 	return false
 }
 
+// removesRoot reports whether the change takes away the user root, the role root, or that role from that user.
+func (c *Change) removesRoot() bool {
+	switch c.Op {
+	case DeleteUser:
+		return c.User == Root
+	case DeleteRole:
+		return c.Role == Root
+	case RevokeRole:
+		return c.User == Root && c.Role == Root
+	}
+	return false
+}
+
 // change modifies a copy that Apply has made. The slices within its users and roles are still shared with the original.
 func (s *State) change(c *Change) error {
-	removesRoot := (c.Op == DeleteUser && c.User == Root) || (c.Op == DeleteRole && c.Role == Root) ||
-		(c.Op == RevokeRole && c.User == Root && c.Role == Root)
-	if (s.enabled && removesRoot) || (c.Op == GrantPermission && c.Permission.invalid()) {
+	if s.enabled && c.removesRoot() {
+		return ErrInvalidChange
+	}
+	if c.Op == GrantPermission && c.Permission.invalid() {
 		return ErrInvalidChange
 	}
 
@@ -224,24 +238,38 @@ func (s *State) changeRole(c *Change) error {
 		return ErrRoleNotFound
 	}
 
-	all := slices.Clone(role.Permissions)
-	i := slices.IndexFunc(all, c.Permission.sameKeys)
-	switch {
-	case c.Op == DeleteRole:
+	switch c.Op {
+	case DeleteRole:
 		s.deleteRoles(func(name string) bool { return name == c.Role })
-		return nil
-	case c.Op == RevokePermission && i < 0:
-		return ErrPermissionNotGranted
-	case c.Op == RevokePermission:
-		all = slices.Delete(all, i, i+1)
-	case i >= 0:
-		all[i] = c.Permission
-	default:
-		all = append(all, c.Permission)
+	case GrantPermission:
+		role.grant(c.Permission)
+	case RevokePermission:
+		return role.revoke(c.Permission)
+	}
+	return nil
+}
+
+// grant adds a permission, or replaces the one for the same keys.
+func (r *Role) grant(p Permission) {
+	all := slices.Clone(r.Permissions)
+	if i := slices.IndexFunc(all, p.sameKeys); i >= 0 {
+		all[i] = p
+	} else {
+		all = append(all, p)
 		slices.SortStableFunc(all, func(a, b Permission) int { return strings.Compare(a.Key, b.Key) }) // etcd's order
 	}
+	*r = newRole(r.Name, all)
+}
 
-	*role = newRole(c.Role, all)
+// revoke removes the permission for the same keys as p.
+func (r *Role) revoke(p Permission) error {
+	i := slices.IndexFunc(r.Permissions, p.sameKeys)
+	if i < 0 {
+		return ErrPermissionNotGranted
+	}
+
+	rest := slices.Delete(slices.Clone(r.Permissions), i, i+1)
+	*r = newRole(r.Name, rest)
 	return nil
 }
 

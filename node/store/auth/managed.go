@@ -22,9 +22,10 @@ func (s *State) Managed(prefix string) (m Managed, intact bool) {
 	m = Managed{Prefix: prefix, Enabled: s.enabled}
 	m.Roles = slices.DeleteFunc(slices.Clone(s.roles), func(r Role) bool { return !m.owns(r.Name) })
 	users := slices.DeleteFunc(slices.Clone(s.users), func(u User) bool { return !m.owns(u.Name) })
-	return m, slices.EqualFunc(users, m.Roles, func(u User, r Role) bool {
+	intact = slices.EqualFunc(users, m.Roles, func(u User, r Role) bool {
 		return u.Name == r.Name && u.hasManagedForm()
 	})
+	return m, intact
 }
 
 func (u *User) hasManagedForm() bool { return u.NoPassword && slices.Equal(u.Roles, []string{u.Name}) }
@@ -37,30 +38,26 @@ func (m Managed) equal(other Managed) bool {
 	})
 }
 
+func (m Managed) ownsUser(u User) bool { return m.owns(u.Name) }
+
+func (m Managed) ownsRole(r Role) bool { return m.owns(r.Name) }
+
+// valid reports whether the roles are well-formed, and whether the prefix covers all of them but not root.
+func (m Managed) valid() bool {
+	for _, r := range m.Roles {
+		if !m.ownsRole(r) {
+			return false
+		}
+	}
+	return !m.owns(Root) && validRoles(m.Roles)
+}
+
 func (s *State) setManaged(m Managed, tokenKey string) error {
-	if m.owns(Root) || !validRoles(m.Roles) ||
-		slices.ContainsFunc(m.Roles, func(r Role) bool { return !m.owns(r.Name) }) {
+	if !m.valid() {
 		return ErrInvalidChange
 	}
-	wanted := State{roles: m.Roles}
-	s.deleteRoles(func(name string) bool { return m.owns(name) && wanted.Role(name) == nil })
-	var users []User
-	var roles []Role
-	for _, r := range m.Roles {
-		u := s.User(r.Name)
-		if u == nil || !u.hasManagedForm() {
-			u = &User{Name: r.Name, Number: s.revision, NoPassword: true, Roles: []string{r.Name}}
-		}
-		users, roles = append(users, *u), append(roles, newRole(r.Name, r.Permissions))
-	}
-	// Names with the same prefix are adjacent.
-	firstUser, _ := s.findUser(m.Prefix)
-	s.users = slices.Insert(slices.DeleteFunc(s.users, func(u User) bool { return m.owns(u.Name) }),
-		firstUser, users...)
-	firstRole, _ := s.findRole(m.Prefix)
-	s.roles = slices.Insert(slices.DeleteFunc(s.roles, func(r Role) bool { return m.owns(r.Name) }),
-		firstRole, roles...)
 
+	s.replaceManaged(m)
 	if m.Enabled {
 		_ = s.addUser(User{Name: Root, NoPassword: true}) // fails only if the user exists
 		s.User(Root).grant(Root)
@@ -70,4 +67,30 @@ func (s *State) setManaged(m Managed, tokenKey string) error {
 		s.disable()
 	}
 	return nil
+}
+
+// replaceManaged replaces the managed users and roles. A user that stays keeps its number.
+func (s *State) replaceManaged(m Managed) {
+	wanted := State{roles: m.Roles}
+	s.deleteRoles(func(name string) bool { return m.owns(name) && wanted.Role(name) == nil })
+
+	var users []User
+	var roles []Role
+	for _, r := range m.Roles {
+		u := s.User(r.Name)
+		if u == nil || !u.hasManagedForm() {
+			u = &User{Name: r.Name, Number: s.revision, NoPassword: true, Roles: []string{r.Name}}
+		}
+		users = append(users, *u)
+		roles = append(roles, newRole(r.Name, r.Permissions))
+	}
+
+	// Names with the same prefix are adjacent, so the new ones take the place of the old ones.
+	firstUser, _ := s.findUser(m.Prefix)
+	s.users = slices.DeleteFunc(s.users, m.ownsUser)
+	s.users = slices.Insert(s.users, firstUser, users...)
+
+	firstRole, _ := s.findRole(m.Prefix)
+	s.roles = slices.DeleteFunc(s.roles, m.ownsRole)
+	s.roles = slices.Insert(s.roles, firstRole, roles...)
 }

@@ -53,7 +53,9 @@ func OnPrefix(access Access, prefix string) Permission {
 func (p Permission) keys() Range { return RangeOf([]byte(p.Key), []byte(p.End)) }
 
 func (p Permission) invalid() bool {
-	return p.Access == 0 || p.Access > Read|Write || p.Key == "" || (p.keys().Hi != nil && p.End <= p.Key)
+	knownAccess := p.Access != 0 && p.Access <= Read|Write
+	emptyRange := p.keys().Hi != nil && p.End <= p.Key
+	return !knownAccess || p.Key == "" || emptyRange
 }
 
 func (p Permission) sameKeys(q Permission) bool { return p.Key == q.Key && p.End == q.End }

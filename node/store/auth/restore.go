@@ -26,8 +26,8 @@ func Restore(revision uint64, tokenKey string, users []User, roles []Role) (*Sta
 	}
 
 	for _, u := range users {
-		u.Roles = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(u.Roles))),
-			func(name string) bool { return name == "" })
+		sorted := slices.Sorted(slices.Values(u.Roles))
+		u.Roles = slices.DeleteFunc(slices.Compact(sorted), func(name string) bool { return name == "" })
 		if err := s.addUser(u); err != nil {
 			return nil, fmt.Errorf("user %q: %w", u.Name, err)
 		}

@@ -19,7 +19,8 @@ type Rights struct {
 	unrestricted bool
 }
 
-// RightsOf returns the rights of a caller. While authentication is enabled, it refuses a caller that is not a user.
+// RightsOf returns the rights of a caller. While authentication is enabled, it refuses a caller that is not a user. The
+// errors are ErrInvalidToken, ErrNoUser and ErrDenied.
 func (s *State) RightsOf(c Caller) (Rights, error) {
 	if !s.enabled {
 		return Rights{unrestricted: true}, nil
@@ -54,7 +55,10 @@ func (r Rights) Check(access Access, keys Range) error {
 	if r.unrestricted {
 		return nil
 	}
-	if (access&Read != 0 && !r.covers(Read, keys)) || (access&Write != 0 && !r.covers(Write, keys)) {
+	if access&Read != 0 && !r.covers(Read, keys) {
+		return ErrDenied
+	}
+	if access&Write != 0 && !r.covers(Write, keys) {
 		return ErrDenied
 	}
 	return nil

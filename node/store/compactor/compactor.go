@@ -23,7 +23,7 @@ type Retention struct {
 
 // ParseRetention parses the values of etcd's flags --auto-compaction-mode and --auto-compaction-retention: periodic
 // with a duration, or a number of hours, or revision with a number of revisions. A retention of "" or "0" keeps all
-// history.
+// history. The error for any other value names the flag and its valid forms.
 func ParseRetention(mode, retention string) (Retention, error) {
 	if mode != "periodic" && mode != "revision" {
 		return Retention{}, fmt.Errorf("--auto-compaction-mode is %q: it must be periodic or revision", mode)

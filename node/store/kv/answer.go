@@ -18,21 +18,24 @@ import (
 var errAnswerTooLarge = errors.New("answer too large")
 
 // charge adds to the size of the response. It returns errAnswerTooLarge if there will be no response.
-func (w *txnExecution) charge(bytes int) error {
-	w.txnAnswerBytes += bytes
-	w.answerBytes += bytes
-	if w.noAnswer = w.noAnswer || (w.maxAnswerBytes > 0 && w.txnAnswerBytes > w.maxAnswerBytes); w.noAnswer {
+func (e *txnExecution) charge(bytes int) error {
+	e.txnAnswerBytes += bytes
+	e.answerBytes += bytes
+	if e.maxAnswerBytes > 0 && e.txnAnswerBytes > e.maxAnswerBytes {
+		e.noAnswer = true
+	}
+	if e.noAnswer {
 		return errAnswerTooLarge
 	}
 	return nil
 }
 
 // read reads a range. It sees the transaction's own writes, unless the range names a revision.
-func (w *txnExecution) read(r *RangeRequest) (*RangeResult, error) {
-	if w.noAnswer {
+func (e *txnExecution) read(r *RangeRequest) (*RangeResult, error) {
+	if e.noAnswer {
 		return nil, nil
 	}
-	res, err := readRange(w.batch, r, w.charge)
+	res, err := readRange(e.batch, r, e.charge)
 	if errors.Is(err, errAnswerTooLarge) {
 		return nil, nil
 	}
@@ -48,7 +51,8 @@ const answerHeadroomBytes = 4 << 20
 // and is returned. limit is the value for Entry.MaxAnswerBytes: the measured size and some reserve. It is 0 if the
 // transaction returns at most one key, whose size the limit for requests bounds.
 func (s *Store) ReserveAnswer(ctx context.Context, t *Txn, reserve func(bytes int) error) (limit int, err error) {
-	if t.count(func(op *Op) bool { return op.returnedRange() != nil }) == 0 {
+	returnsKeys := func(op *Op) bool { return op.returnedRange() != nil }
+	if t.count(returnsKeys) == 0 {
 		return 0, nil
 	}
 
@@ -128,6 +132,7 @@ type answerMeasurement struct {
 	total, reserved int
 }
 
+// add adds to the total, and reserves the part of it that no other branch has reserved.
 func (m *answerMeasurement) add(bytes int) error {
 	m.total += bytes
 	if m.total <= m.reserved || m.reserve == nil {
@@ -176,35 +181,35 @@ type txnPuts struct {
 	sums []int
 }
 
-func putsOf(t *Txn) (w txnPuts) {
+func putsOf(t *Txn) (puts txnPuts) {
 	t.all(func(op *Op) bool {
 		if op.Put != nil {
-			w.keys = append(w.keys, op.Put)
+			puts.keys = append(puts.keys, op.Put)
 		}
 		return true
 	})
 
-	slices.SortFunc(w.keys, func(a, b *PutRequest) int { return bytes.Compare(a.Key, b.Key) })
-	w.sums = make([]int, len(w.keys)+1)
-	for i, p := range w.keys {
-		w.sums[i+1] = w.sums[i] + answerBytes(&KeyValue{Key: p.Key, Value: p.Value})
+	slices.SortFunc(puts.keys, func(a, b *PutRequest) int { return bytes.Compare(a.Key, b.Key) })
+	puts.sums = make([]int, len(puts.keys)+1)
+	for i, p := range puts.keys {
+		puts.sums[i+1] = puts.sums[i] + answerBytes(&KeyValue{Key: p.Key, Value: p.Value})
 	}
-	return w
+	return puts
 }
 
 // find returns the positions of the puts in [lo, hi); a nil hi is no upper bound.
-func (w *txnPuts) find(lo, hi []byte) (from, to int) {
-	compare := func(p *PutRequest, key []byte) int { return bytes.Compare(p.Key, key) }
-	from, _ = slices.BinarySearchFunc(w.keys, lo, compare)
-	to = len(w.keys)
+func (p *txnPuts) find(lo, hi []byte) (from, to int) {
+	compare := func(put *PutRequest, key []byte) int { return bytes.Compare(put.Key, key) }
+	from, _ = slices.BinarySearchFunc(p.keys, lo, compare)
+	to = len(p.keys)
 	if hi != nil {
-		to, _ = slices.BinarySearchFunc(w.keys, hi, compare)
+		to, _ = slices.BinarySearchFunc(p.keys, hi, compare)
 	}
 	return from, max(from, to)
 }
 
 // within returns the size in a response of the puts in [lo, hi).
-func (w *txnPuts) within(lo, hi []byte) int {
-	from, to := w.find(lo, hi)
-	return w.sums[to] - w.sums[from]
+func (p *txnPuts) within(lo, hi []byte) int {
+	from, to := p.find(lo, hi)
+	return p.sums[to] - p.sums[from]
 }

@@ -99,6 +99,7 @@ func (b *batch) execute(c *Command, e *Entry) (res Result, err error) {
 	return res, err
 }
 
+// admit reports whether a command is not a duplicate, and records it in the window of its origin.
 func (b *batch) admit(c *Command) bool {
 	w, changed := b.windows[c.ID.Origin]
 	if !changed {
@@ -112,15 +113,16 @@ func (b *batch) admit(c *Command) bool {
 
 // txn checks the whole transaction, then executes it at one new revision if it writes.
 func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
-	rewrites := false
 	chosen, err := choose(b, t)
-	if err == nil {
-		err = check(b, &chosen)
+	if err != nil {
+		return Result{}, err
 	}
-	if err == nil {
-		// The client API has checked this too, but the history cannot represent a key that is written twice.
-		rewrites, err = t.checkDuplicateWrites(context.Background())
+	if err := check(b, &chosen); err != nil {
+		return Result{}, err
 	}
+
+	// The client API has checked this too, but the history cannot represent a key that is written twice.
+	deletesPuts, err := t.checkDuplicateWrites(context.Background())
 	if err != nil {
 		return Result{}, err
 	}
@@ -131,13 +133,14 @@ func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
 		noAnswer:       e.NoAnswer,
 		maxAnswerBytes: e.MaxAnswerBytes,
 	}
-	if rewrites {
+	if deletesPuts {
 		w.replaced = map[string]keyMeta{}
 	}
 
 	res, err := w.run(&chosen)
 	if w.noAnswer {
-		res.Responses, res.AnswerTooLarge = nil, !e.NoAnswer
+		res.Responses = nil
+		res.AnswerTooLarge = !e.NoAnswer
 	}
 	return res, err
 }
@@ -153,9 +156,9 @@ type txnExecution struct {
 	replaced map[string]keyMeta // previous versions of the keys it has put; nil if it deletes none of them
 }
 
-func (w *txnExecution) run(b *branch) (Result, error) {
+func (e *txnExecution) run(b *branch) (Result, error) {
 	res := Result{Succeeded: b.succeeded}
-	if len(b.ops) > 0 && !w.noAnswer {
+	if len(b.ops) > 0 && !e.noAnswer {
 		res.Responses = make([]OpResult, len(b.ops))
 	}
 
@@ -165,44 +168,44 @@ func (w *txnExecution) run(b *branch) (Result, error) {
 		op := &b.ops[i]
 		switch {
 		case op.Put != nil:
-			r.Put, err = w.put(op.Put)
+			r.Put, err = e.put(op.Put)
 		case op.Range != nil:
-			r.Range, err = w.read(op.Range)
+			r.Range, err = e.read(op.Range)
 		case op.Delete != nil:
-			r.Delete, err = w.delete(op.Delete)
+			r.Delete, err = e.delete(op.Delete)
 		case op.Txn != nil:
 			var n Result
-			n, err = w.run(&b.nested[i])
+			n, err = e.run(&b.nested[i])
 			r.Txn = &n
 		}
 
 		if err != nil {
 			return Result{}, err
 		}
-		if w.noAnswer {
+		if e.noAnswer {
 			res.Responses = nil // also the responses from before the limit was exceeded
 		} else {
 			res.Responses[i] = r
 		}
 	}
 
-	res.Revision = w.meta.revision
+	res.Revision = e.meta.revision
 	return res, nil
 }
 
-func (w *txnExecution) put(p *PutRequest) (*PutResult, error) {
+func (e *txnExecution) put(p *PutRequest) (*PutResult, error) {
 	res := &PutResult{}
 	kv := KeyValue{
 		Key:            p.Key,
 		Value:          p.Value,
 		Lease:          p.Lease,
-		ModRevision:    w.nextRevision,
-		CreateRevision: w.nextRevision,
+		ModRevision:    e.nextRevision,
+		CreateRevision: e.nextRevision,
 		Version:        1,
 	}
 
-	hash := w.hash(p.Key)
-	previous, err := w.newestMeta(p.Key, hash)
+	hash := e.hash(p.Key)
+	previous, err := e.newestMeta(p.Key, hash)
 	if err != nil {
 		return nil, err
 	}
@@ -214,79 +217,96 @@ func (w *txnExecution) put(p *PutRequest) (*PutResult, error) {
 		}
 	}
 
-	if prev := p.PrevKV && !w.noAnswer; previous.version > 0 && (prev || p.IgnoreValue) {
-		old, _, err := w.get(p.Key, nil)
+	returnsPrev := p.PrevKV && !e.noAnswer
+	if previous.version > 0 && (returnsPrev || p.IgnoreValue) {
+		old, _, err := e.get(p.Key, nil)
 		if err != nil {
 			return nil, err
 		}
 		if p.IgnoreValue {
 			kv.Value = old.Value
 		}
-		if prev && w.charge(answerBytes(&old)) == nil {
+		if returnsPrev && e.charge(answerBytes(&old)) == nil {
 			res.Prev = &old
 		}
 	}
 
-	return res, w.write(kv, hash, previous)
+	return res, e.write(kv, hash, previous)
 }
 
 // write adds a write of the transaction to the batch. If the transaction deletes a key that it has put, the history has
 // two events for one revision, and both name the key's previous revision from before the transaction. Reads of the past
 // therefore skip the put, and no event records that its value was replaced. So that value must not be separated: GC
 // would never remove it.
-func (w *txnExecution) write(kv KeyValue, hash uint64, previous keyMeta) error {
-	w.meta.revision = w.nextRevision
-	if w.replaced == nil {
-		return w.batch.write(kv, hash, previous, w.s.opts.ValueSeparationThreshold)
+func (e *txnExecution) write(kv KeyValue, hash uint64, previous keyMeta) error {
+	e.meta.revision = e.nextRevision
+	if e.replaced == nil {
+		return e.batch.write(kv, hash, previous, e.s.opts.ValueSeparationThreshold)
 	}
 	if kv.Version > 0 {
-		w.replaced[string(kv.Key)] = previous
-	} else if before, put := w.replaced[string(kv.Key)]; put {
+		e.replaced[string(kv.Key)] = previous
+	} else if before, put := e.replaced[string(kv.Key)]; put {
 		previous.mod, previous.separated = before.mod, before.separated
 	}
-	return w.batch.write(kv, hash, previous, math.MaxInt)
+	return e.batch.write(kv, hash, previous, math.MaxInt)
 }
 
-func (w *txnExecution) delete(d *DeleteRequest) (*DeleteResult, error) {
+func (e *txnExecution) delete(d *DeleteRequest) (*DeleteResult, error) {
+	returnsPrev := d.PrevKV && !e.noAnswer
 	res := &DeleteResult{}
 	var deletions []deletion
 	var err error
-	prev := d.PrevKV && !w.noAnswer
-	if lo, hi, one := bounds(d.Key, d.End); one { // the cache suffices, except for the value
-		var previous keyMeta
-		if previous, err = w.newestMeta(lo, w.hash(lo)); previous.version > 0 {
-			deletions = append(deletions, deletion{lo, previous})
-		}
-		if previous.version > 0 && prev {
-			var kv KeyValue
-			if kv, _, err = w.get(lo, nil); err == nil && w.charge(answerBytes(&kv)) == nil {
-				res.Prev = append(res.Prev, kv)
-			}
-		}
+	if lo, hi, one := bounds(d.Key, d.End); one {
+		deletions, res.Prev, err = e.findKey(lo, returnsPrev)
 	} else {
-		err = w.scan(lo, hi, prev, func(kv KeyValue) error {
-			deletions = append(deletions, deletion{bytes.Clone(kv.Key), kv.keyMeta()})
-			if prev && w.charge(answerBytes(&kv)) == nil {
-				res.Prev = append(res.Prev, kv.copy())
-			} else {
-				res.Prev = nil
-			}
-			return nil
-		})
+		deletions, res.Prev, err = e.findRange(lo, hi, returnsPrev)
 	}
-
 	if err != nil {
 		return nil, err
 	}
 
 	for _, v := range deletions {
-		if err := w.write(KeyValue{Key: v.key, ModRevision: w.nextRevision}, w.hash(v.key), v.previous); err != nil {
+		if err := e.write(KeyValue{Key: v.key, ModRevision: e.nextRevision}, e.hash(v.key), v.previous); err != nil {
 			return nil, err
 		}
 	}
 
 	res.Deleted = int64(len(deletions))
 	return res, nil
+}
+
+// findKey returns the deletion of a key if it exists, and its version if returnsPrev is set and the response has room.
+// The cache suffices, except for the value.
+func (e *txnExecution) findKey(key []byte, returnsPrev bool) (found []deletion, prev []KeyValue, err error) {
+	previous, err := e.newestMeta(key, e.hash(key))
+	if err != nil || previous.version <= 0 {
+		return nil, nil, err
+	}
+
+	if returnsPrev {
+		kv, _, err := e.get(key, nil)
+		if err != nil {
+			return nil, nil, err
+		}
+		if e.charge(answerBytes(&kv)) == nil {
+			prev = []KeyValue{kv}
+		}
+	}
+	return []deletion{{key, previous}}, prev, nil
+}
+
+// findRange is findKey for the keys in [lo, hi).
+func (e *txnExecution) findRange(lo, hi []byte, returnsPrev bool) (found []deletion, prev []KeyValue, err error) {
+	err = e.scan(lo, hi, returnsPrev, func(kv KeyValue) error {
+		found = append(found, deletion{bytes.Clone(kv.Key), kv.keyMeta()})
+		if returnsPrev && e.charge(answerBytes(&kv)) == nil {
+			prev = append(prev, kv.copy())
+		} else {
+			prev = nil
+		}
+		return nil
+	})
+	return found, prev, err
 }
 
 // deletion is a key to be deleted, with its newest version.

@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -16,11 +15,10 @@ func (s *Store) Auth() *auth.State { return s.published.auth.Load() }
 
 func readAuth(r engine.Reader) (*auth.State, error) {
 	state := auth.New()
-	err := eachRow(r.NewIter, "the users and roles",
-		rowAuth(), []byte{prefixAuth + 1}, func(key, value []byte) (err error) {
-			state, err = decodeAuth(key, value)
-			return err
-		})
+	err := eachRowOfKind(r, "the users and roles", prefixAuth, func(key, value []byte) (err error) {
+		state, err = decodeAuth(key, value)
+		return err
+	})
 	return state, err
 }
 
@@ -35,11 +33,15 @@ func decodeAuth(key, value []byte) (*auth.State, error) {
 // changeAuth applies a change of users or roles. All its errors are those of the command.
 func (b *batch) changeAuth(c *auth.Change) error {
 	next, err := b.auth.Apply(c)
-	if err == nil && next != b.auth {
+	if err != nil {
+		return err
+	}
+
+	if next != b.auth {
 		b.auth = next
 		b.meta.hashRow(&b.buf, rowAuth(), next.AppendTo(nil))
 	}
-	return err
+	return nil
 }
 
 // isInternal reports whether the cluster itself or its operator has issued the command, so that it needs no user.
@@ -71,26 +73,33 @@ func (b *batch) authorize(c *Command) error {
 // state.
 func (s *Store) Authorize(r auth.Rights, c Command) error { return c.authorize(r, s.AuthorizeLease) }
 
-func (c *Command) authorize(r auth.Rights, authorizeLease func(auth.Rights, auth.Access, int64) error) (err error) {
-	var leases []int64
-	kind := c.kind()
-	switch {
-	case r.Unrestricted(), kind == kindGrant:
+func (c *Command) authorize(r auth.Rights, authorizeLease func(auth.Rights, auth.Access, int64) error) error {
+	if r.Unrestricted() {
 		return nil
-	case kind == kindTxn:
-		err = c.Txn.authorize(r, &leases)
+	}
+
+	var leases []int64
+	switch c.kind() {
+	case kindGrant:
+		return nil
+	case kindTxn:
+		if err := c.Txn.authorize(r, &leases); err != nil {
+			return err
+		}
 		slices.Sort(leases)
 		leases = slices.Compact(leases)
-	case kind == kindRevoke:
+	case kindRevoke:
 		leases = c.Revoke.Leases
 	default:
 		return auth.ErrDenied
 	}
 
-	for i := 0; i < len(leases) && err == nil; i++ {
-		err = authorizeLease(r, auth.Write, leases[i])
+	for _, id := range leases {
+		if err := authorizeLease(r, auth.Write, id); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // authorize checks the compares and both branches, at every depth. It collects the leases to which keys would be
@@ -168,8 +177,13 @@ func (b *batch) authorizeLease(r auth.Rights, access auth.Access, id int64) erro
 		if r.Check(access, auth.RangeOf(key, nil)) == nil {
 			continue
 		}
-		if now, err := b.newestMeta(key, b.hash(key)); err != nil || now.lease == id {
-			return cmp.Or(err, auth.ErrDenied)
+
+		now, err := b.newestMeta(key, b.hash(key))
+		if err != nil {
+			return err
+		}
+		if now.lease == id {
+			return auth.ErrDenied
 		}
 	}
 

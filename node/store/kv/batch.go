@@ -83,7 +83,8 @@ func (b *batch) beginCount() *rangeCount { return nil }
 // write adds a key's new version, which replaces previous; version 0 is a deletion. A value of threshold bytes or more
 // is stored in a row of its own.
 func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int) error {
-	if previous.version > 0 && previous.mod <= b.meta.purged {
+	previousIsPurged := previous.version > 0 && previous.mod <= b.meta.purged
+	if previousIsPurged {
 		if err := b.keep(kv.Key); err != nil {
 			return err
 		}
@@ -96,7 +97,8 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int)
 
 	row := b.rows[from:]
 	b.meta.hashKey(&b.buf, &kv, row)
-	if kv.separated = len(kv.Value) >= threshold; kv.separated {
+	kv.separated = len(kv.Value) >= threshold
+	if kv.separated {
 		b.values = append(b.values, kv)
 		from = len(b.rows)
 		b.rows = appendStored(b.rows, &kv)
@@ -151,11 +153,11 @@ func (b *batch) atRevision(at Revision) (state, error) {
 		return pastState{r: b.s.gen.db, at: at}, nil
 	}
 
-	s := &batch{s: b.s}
+	past := &batch{s: b.s}
 	for _, block := range b.history.plain.list {
 		err := EachEvent(block.events, func(e Event) bool {
 			if e.KV.ModRevision <= at {
-				s.writes.put(pending{kv: e.KV, hash: b.hash(e.KV.Key)})
+				past.writes.put(pending{kv: e.KV, hash: b.hash(e.KV.Key)})
 			}
 			return e.KV.ModRevision <= at
 		})
@@ -164,7 +166,7 @@ func (b *batch) atRevision(at Revision) (state, error) {
 		}
 	}
 
-	return s, nil
+	return past, nil
 }
 
 func (b *batch) stat(key []byte) (KeyValue, bool, error) {
@@ -214,9 +216,12 @@ func (b *batch) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
 	}
 
 	err := scanKeys(b.s.gen.db, lo, hi, values, func(kv KeyValue) error {
-		err := visitOwn(kv.Key)
-		if err != nil || (len(own) > 0 && bytes.Equal(b.writes.key(own[0]), kv.Key)) { // the batch has replaced it
+		if err := visitOwn(kv.Key); err != nil {
 			return err
+		}
+		replaced := len(own) > 0 && bytes.Equal(b.writes.key(own[0]), kv.Key)
+		if replaced {
+			return nil
 		}
 		return f(kv)
 	})
@@ -384,7 +389,9 @@ type blocks struct {
 // next returns the block for the next event, which takes about size bytes: a new one if the open one is full or if
 // fresh is set.
 func (b *blocks) next(size int, fresh bool) *block {
-	if n := len(b.list); n == 0 || fresh || len(b.list[n-1].events)+size > blockBytes {
+	n := len(b.list)
+	fits := n > 0 && len(b.list[n-1].events)+size <= blockBytes
+	if fresh || !fits {
 		if b.spare == nil {
 			b.spare = make([]byte, 0, max(b.hint, size+32))
 		}

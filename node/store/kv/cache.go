@@ -15,7 +15,7 @@ type keyMeta struct {
 }
 
 // deleted reports whether the key was deleted, and has a tombstone if that is its state in the database.
-func (p *keyMeta) deleted() bool { return p.version == 0 && p.mod > 0 }
+func (m *keyMeta) deleted() bool { return m.version == 0 && m.mod > 0 }
 
 func (kv *KeyValue) keyMeta() keyMeta {
 	return keyMeta{
@@ -39,12 +39,12 @@ type metaCache struct {
 // cacheShard contains no pointers: the slots are in one table and the keys in one ring buffer, in which new keys
 // overwrite the oldest ones. A slot is a hit only if its whole key is still in the ring and equal.
 type cacheShard struct {
-	hashes []uint64 // of the slots, in a separate array so that a search reads little memory; 0 is empty
-	slots  []cacheSlot
-	ring   []byte
-	at     uint64 // total number of bytes written to the ring
-	used   int    // number of used slots
-	most   int    // maximum number of slots
+	hashes   []uint64 // of the slots, in a separate array so that a search reads little memory; 0 is empty
+	slots    []cacheSlot
+	ring     []byte
+	at       uint64 // total number of bytes written to the ring
+	used     int    // number of used slots
+	maxSlots int    // maximum number of slots
 }
 
 // cacheSlot is the position of a key in the ring and the fields of its keyMeta, packed to save memory.
@@ -108,10 +108,10 @@ func newMetaCache(slots int) metaCache {
 
 func newCacheShard(slots, limit int) cacheShard {
 	return cacheShard{
-		hashes: make([]uint64, slots+cacheWays),
-		slots:  make([]cacheSlot, slots+cacheWays),
-		ring:   make([]byte, cacheKeyBytes*slots),
-		most:   limit,
+		hashes:   make([]uint64, slots+cacheWays),
+		slots:    make([]cacheSlot, slots+cacheWays),
+		ring:     make([]byte, cacheKeyBytes*slots),
+		maxSlots: limit,
 	}
 }
 
@@ -138,7 +138,8 @@ func (c *cacheShard) first(hash uint64) int { return int(hash >> 1 & uint64(c.si
 func (c *cacheShard) find(key []byte, hash uint64) int {
 	first := c.first(hash)
 	for i, h := range c.hashes[first : first+cacheWays] {
-		if s := &c.slots[first+i]; h == hash|1 && int(s.len) == len(key) && bytes.Equal(c.key(s), key) {
+		s := &c.slots[first+i]
+		if h == hash|1 && int(s.len) == len(key) && bytes.Equal(c.key(s), key) {
 			return first + i
 		}
 	}
@@ -162,13 +163,13 @@ func (c *cacheShard) get(key []byte, hash uint64) (keyMeta, bool) {
 }
 
 func (c *cacheShard) put(key []byte, hash uint64, p keyMeta) {
-	if len(key) == 0 || len(key) > cacheKeyBytes*c.most/4 {
+	if len(key) == 0 || len(key) > cacheKeyBytes*c.maxSlots/4 {
 		return
 	}
 
 	i := c.find(key, hash)
 	if i < 0 {
-		for c.size() < c.most && !c.fits(key, hash) {
+		for c.size() < c.maxSlots && !c.fits(key, hash) {
 			c.grow()
 		}
 		i = c.victim(hash)
@@ -202,7 +203,7 @@ func (c *cacheShard) enter(i int, key []byte, hash uint64) {
 // grow doubles the table and the ring.
 func (c *cacheShard) grow() {
 	old := *c
-	*c = newCacheShard(2*old.size(), old.most)
+	*c = newCacheShard(2*old.size(), old.maxSlots)
 	for i, hash := range old.hashes {
 		if key := old.key(&old.slots[i]); hash != 0 && key != nil {
 			at := c.victim(hash)

@@ -16,7 +16,7 @@ func TestCacheIsExactAndBounded(t *testing.T) {
 	for _, seed := range seeds.Of(t, 20) {
 		rng := rand.New(rand.NewPCG(seed, 9))
 		c := newMetaCache(1 << rng.IntN(8))
-		limit := c.shards[0].most
+		limit := c.shards[0].maxSlots
 		ring := cacheKeyBytes * limit
 		newest := map[string]keyMeta{}
 		hits := 0

@@ -167,7 +167,7 @@ func TestGoldenForms(t *testing.T) {
 	}
 }
 
-// TestGoldenState pins the exported state of a small store, including its effects checksum.
+// TestGoldenState pins the exported state of a small store, including its state hash.
 func TestGoldenState(t *testing.T) { onEachEngine(t, testGoldenState) }
 
 func testGoldenState(t *testing.T, g testEngine) {

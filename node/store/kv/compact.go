@@ -35,7 +35,8 @@ func (s *Store) AddedEvents() int { return s.batch.history.events }
 
 // GC purges history that a compaction made unreadable: blocks with about the given number of events, and at least one
 // block. more is false once everything is purged. Only the applying goroutine may call it, and should do so when it is
-// idle. No read can see a difference, and members may differ in their progress.
+// idle. No read can see a difference, and members may differ in their progress. It returns ErrClosed, ErrCorrupt or an
+// error of the disk.
 func (s *Store) GC(events int) (more bool, err error) {
 	if s.gen == nil {
 		return false, ErrClosed
@@ -44,17 +45,17 @@ func (s *Store) GC(events int) (more bool, err error) {
 		return false, nil
 	}
 
-	t, more, err := s.nextPurge(events)
+	step, more, err := s.nextPurge(events)
 	if err != nil {
 		return false, err
 	}
 
 	m := s.meta
-	m.purged = t.upTo
+	m.purged = step.upTo
 	if !more { // nothing older than the compacted revision is left
 		m.purged = m.compacted - 1
 	}
-	if err := s.commitPurge(t, m); err != nil {
+	if err := s.commitPurge(step, m); err != nil {
 		return false, err
 	}
 	if !more && s.hasTombstones {
@@ -66,39 +67,40 @@ func (s *Store) GC(events int) (more bool, err error) {
 
 // nextPurge collects the next blocks whose events are all older than the compacted revision. Events at that revision
 // stay, because a watcher may start there.
-func (s *Store) nextPurge(events int) (t purgeStep, more bool, err error) {
-	t.newest, t.upTo = map[string]Event{}, s.meta.purged
+func (s *Store) nextPurge(events int) (step purgeStep, more bool, err error) {
+	step.newest, step.upTo = map[string]Event{}, s.meta.purged
 	found := 0
 
 	err = eachBlock(s.gen.db, s.meta.purged, func(last eventPosition, block []byte) error {
 		if last.revision >= s.meta.compacted {
 			return errStop
 		}
-		if more = found >= events && found > 0; more {
+		if found >= events && found > 0 {
+			more = true
 			return errStop
 		}
 
-		t.rows = append(t.rows, rowHistory(last))
-		t.upTo = last.revision
+		step.rows = append(step.rows, rowHistory(last))
+		step.upTo = last.revision
 
 		return EachEvent(bytes.Clone(block), func(e Event) bool {
-			t.newest[string(e.KV.Key)] = e
+			step.newest[string(e.KV.Key)] = e
 			if e.prevSeparated {
-				t.rows = append(t.rows, rowValue(nil, e.PrevRevision, e.KV.Key))
+				step.rows = append(step.rows, rowValue(nil, e.PrevRevision, e.KV.Key))
 			}
 			found++
 			return true
 		})
 	})
 
-	return t, more, withoutStop(err)
+	return step, more, withoutStop(err)
 }
 
-func (s *Store) commitPurge(t purgeStep, m meta) error {
-	rows := rowWriter{Batch: s.gen.db.NewBatch(1024 + 64*len(t.newest))}
+func (s *Store) commitPurge(step purgeStep, m meta) error {
+	rows := rowWriter{Batch: s.gen.db.NewBatch(1024 + 64*len(step.newest))}
 	defer rows.Close()
 
-	for _, row := range t.rows {
+	for _, row := range step.rows {
 		rows.delete(row)
 	}
 
@@ -107,8 +109,8 @@ func (s *Store) commitPurge(t purgeStep, m meta) error {
 	defer l.close()
 
 	// sorted, so that the first error does not depend on map order
-	for _, key := range slices.Sorted(maps.Keys(t.newest)) {
-		e := t.newest[key]
+	for _, key := range slices.Sorted(maps.Keys(step.newest)) {
+		e := step.newest[key]
 		if err := s.purgeEvent(&rows, l, []byte(key), &e); err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -62,10 +61,11 @@ func (s *Store) checkKeptValues(t *Txn) error {
 		return nil
 	}
 
-	return t.addLarger(&total, func(op *Op) (err error) {
-		if keeps(op) {
-			_, _, err = v.get(op.Put.Key, add)
+	return t.addLarger(&total, func(op *Op) error {
+		if !keeps(op) {
+			return nil
 		}
+		_, _, err := v.get(op.Put.Key, add)
 		return err
 	})
 }
@@ -85,7 +85,8 @@ func (t *Txn) count(matches func(*Op) bool) (n int) {
 // of any size allows one scan, and one pause of this process rejects nothing. Counting keys would not suffice: a scan
 // also passes deleted keys and history that it does not return. Without Options.Clock there is no limit.
 func (s *Store) checkScans(ctx context.Context, t *Txn) error {
-	now, scans := s.opts.Clock.Now, t.appendScans(nil)
+	now := s.opts.Clock.Now
+	scans := t.appendScans(nil)
 	if now == nil || len(scans) < 2 {
 		return nil
 	}
@@ -99,11 +100,17 @@ func (s *Store) checkScans(ctx context.Context, t *Txn) error {
 	for _, r := range scans {
 		began := now()
 		ownPuts, err := v.tryScan(r, &puts)
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+		if err != nil {
 			return err
 		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+
 		took := now().Sub(began) + time.Duration(ownPuts)*ownPutTime
-		if total, slowest = total+took, max(slowest, took); total-slowest > maxScanTime {
+		total += took
+		slowest = max(slowest, took)
+		if total-slowest > maxScanTime {
 			return ErrScansTooMuch
 		}
 	}
@@ -136,15 +143,17 @@ func (v *View) tryScan(r *RangeRequest, puts *txnPuts) (ownPuts int, err error) 
 // range saves nothing, because a batch counts the remaining keys by a scan.
 func (t *Txn) appendScans(scans []*RangeRequest) []*RangeRequest {
 	for i := range t.Compares {
-		if c := &t.Compares[i]; len(c.End) > 0 || c.Target == CompareValue {
-			scans = append(scans, &RangeRequest{Key: c.Key, End: c.End, KeysOnly: c.Target != CompareValue})
+		c := &t.Compares[i]
+		readsValue := c.Target == CompareValue
+		if len(c.End) > 0 || readsValue {
+			scans = append(scans, &RangeRequest{Key: c.Key, End: c.End, KeysOnly: !readsValue})
 		}
 	}
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		for i := range ops {
 			op := &ops[i]
 			switch {
-			case op.Range != nil && (len(op.Range.End) > 0 || op.Range.CountOnly || op.Range.Revision > 0):
+			case op.Range != nil && op.Range.readsBeyondResponse():
 				scans = append(scans, op.Range)
 			case op.Delete != nil && len(op.Delete.End) > 0:
 				scans = append(scans, &RangeRequest{Key: op.Delete.Key, End: op.Delete.End, KeysOnly: true})
@@ -154,4 +163,10 @@ func (t *Txn) appendScans(scans []*RangeRequest) []*RangeRequest {
 		}
 	}
 	return scans
+}
+
+// readsBeyondResponse reports whether a range may read more than it returns: other keys, a value that it only counts,
+// or history.
+func (r *RangeRequest) readsBeyondResponse() bool {
+	return len(r.End) > 0 || r.CountOnly || r.Revision > 0
 }

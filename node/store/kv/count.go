@@ -152,30 +152,30 @@ type observedCounts struct {
 }
 
 // add counts the next key.
-func (l *observedCounts) add(key []byte) {
-	if l.n == l.size {
-		l.endStretch(bytes.Clone(key))
+func (o *observedCounts) add(key []byte) {
+	if o.n == o.size {
+		o.endStretch(bytes.Clone(key))
 	}
-	l.n++
+	o.n++
 }
 
-func (l *observedCounts) endStretch(hi []byte) {
-	l.scan.observed = append(l.scan.observed, rangecount.Stretch{Lo: l.from, Hi: hi, N: l.n})
-	l.from = hi
-	l.n = 0
-	l.cut = true
+func (o *observedCounts) endStretch(hi []byte) {
+	o.scan.observed = append(o.scan.observed, rangecount.Stretch{Lo: o.from, Hi: hi, N: o.n})
+	o.from = hi
+	o.n = 0
+	o.cut = true
 }
 
 // closeGap ends a gap at the beginning of a known stretch. The rest of the gap is recorded even if it is small, because
 // that closes the gap. A gap that ends with the client's range is not closed: otherwise every range would create a
 // small stretch.
-func (l *observedCounts) closeGap(hi []byte) {
-	if l.cut && l.n < l.size/2 { // too few keys for a stretch of their own
-		last := &l.scan.observed[len(l.scan.observed)-1]
-		last.Hi, last.N = hi, last.N+l.n
+func (o *observedCounts) closeGap(hi []byte) {
+	if o.cut && o.n < o.size/2 { // too few keys for a stretch of their own
+		last := &o.scan.observed[len(o.scan.observed)-1]
+		last.Hi, last.N = hi, last.N+o.n
 		return
 	}
-	l.endStretch(hi)
+	o.endStretch(hi)
 }
 
 // countsAt returns the known counts of the state at that applied index if it is still the published one, and an empty
@@ -215,47 +215,50 @@ func (p *publisher) beginScan(viewed *published) (*countScan, rangecount.Index) 
 		return nil, now.counts
 	}
 
-	w := &countScan{}
-	p.scans[w] = true
-	return w, now.counts // may contain more than when the view was created
+	scan := &countScan{}
+	p.scans[scan] = true
+	return scan, now.counts // may contain more than when the view was created
 }
 
 // endScan removes a scan.
-func (p *publisher) endScan(w *countScan) {
+func (p *publisher) endScan(scan *countScan) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.scans, w)
+	delete(p.scans, scan)
 }
 
 // learn updates a scan's stretches to the newest state and publishes them.
-func (p *publisher) learn(w *countScan) {
+func (p *publisher) learn(scan *countScan) {
 	p.mu.Lock()
-	changes := w.changes
-	w.changes = nil
+	changes := scan.changes
+	scan.changes = nil
 	p.mu.Unlock()
-	rangecount.Adjust(w.observed, changes) // most changes are processed without the lock
-	for len(w.observed) > 0 && p.learnSome(w) {
+	rangecount.Adjust(scan.observed, changes) // most changes are processed without the lock
+	for len(scan.observed) > 0 {
+		if !p.learnSome(scan) {
+			return
+		}
 	}
 }
 
 // learnSome publishes some of a scan's stretches. ok is false if the scan has missed changes.
-func (p *publisher) learnSome(w *countScan) (ok bool) {
+func (p *publisher) learnSome(scan *countScan) (ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if !p.scans[w] {
+	if !p.scans[scan] {
 		return false
 	}
 
-	rangecount.Adjust(w.observed, w.changes)
-	w.changes = nil
+	rangecount.Adjust(scan.observed, scan.changes)
+	scan.changes = nil
 	next := *p.Load()
-	n := min(maxLearnedStretches, len(w.observed))
-	for _, stretch := range w.observed[:n] {
+	n := min(maxLearnedStretches, len(scan.observed))
+	for _, stretch := range scan.observed[:n] {
 		next.counts = next.counts.Learn(stretch)
 	}
 
-	w.observed = w.observed[n:]
+	scan.observed = scan.observed[n:]
 	p.Store(&next)
 	return true
 }
@@ -269,14 +272,14 @@ func (p *publisher) replace(gen *generation, m meta) {
 	p.Store(&published{gen: gen, meta: m, counts: rangecount.New(p.stretchKeys)})
 }
 
-// update publishes the state after a commit. w contains the commit's writes; nil is none.
-func (p *publisher) update(m meta, w *writeSet) {
+// update publishes the state after a commit. writes is nil if it wrote no key.
+func (p *publisher) update(m meta, writes *writeSet) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	next := *p.Load()
 	next.meta = m
-	if w != nil && (len(p.scans) > 0 || !next.counts.Empty()) {
-		if changes := w.countChanges(); len(changes) > 0 {
+	if writes != nil && (len(p.scans) > 0 || !next.counts.Empty()) {
+		if changes := writes.countChanges(); len(changes) > 0 {
 			next.counts = next.counts.Add(changes)
 			p.recordChanges(changes)
 		}
@@ -286,10 +289,10 @@ func (p *publisher) update(m meta, w *writeSet) {
 
 // recordChanges passes the created and deleted keys to all scans. A scan that would have to keep too many is removed.
 func (p *publisher) recordChanges(changes []rangecount.Change) {
-	for w := range p.scans {
-		if len(w.changes)+len(changes) > maxScanChanges {
-			w.changes = nil
-			delete(p.scans, w)
+	for scan := range p.scans {
+		if len(scan.changes)+len(changes) > maxScanChanges {
+			scan.changes = nil
+			delete(p.scans, scan)
 		}
 	}
 	if len(p.scans) > 0 { // the keys belong to the batch
@@ -297,8 +300,8 @@ func (p *publisher) recordChanges(changes []rangecount.Change) {
 			changes[i].Key = bytes.Clone(changes[i].Key)
 		}
 	}
-	for w := range p.scans {
-		w.changes = append(w.changes, changes...)
+	for scan := range p.scans {
+		scan.changes = append(scan.changes, changes...)
 	}
 }
 

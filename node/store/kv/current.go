@@ -51,17 +51,21 @@ func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyVal
 	var after versionRef
 	for {
 		s := selection{after: after, maxBytes: sortBytes}
-		if err := v.current(false, func(kv KeyValue) error { s.offer(kv); return pace() }); err != nil {
+		err := v.current(false, func(kv KeyValue) error {
+			s.offer(kv)
+			return pace()
+		})
+		if err != nil {
 			return err
 		}
 
 		slices.SortFunc(s.refs, versionRef.compare)
 		for _, ref := range s.refs {
 			kv, err := v.resolve(ref)
-			if err == nil {
-				err = f(kv)
-			}
 			if err != nil {
+				return err
+			}
+			if err := f(kv); err != nil {
 				return err
 			}
 		}
@@ -117,12 +121,15 @@ type selection struct {
 // offer adds a version if it belongs to the selection. At the limit it drops the greater half.
 func (s *selection) offer(kv KeyValue) {
 	ref := versionRef{kv.Key, kv.ModRevision, kv.Version == 0}
-	if ref.compare(s.after) <= 0 || (s.cut && ref.compare(s.last) > 0) {
+	done := ref.compare(s.after) <= 0
+	leftForLater := s.cut && ref.compare(s.last) > 0
+	if done || leftForLater {
 		return
 	}
 
 	ref.key = bytes.Clone(ref.key)
-	s.refs, s.bytes = append(s.refs, ref), s.bytes+ref.bytes()
+	s.refs = append(s.refs, ref)
+	s.bytes += ref.bytes()
 	for s.bytes > s.maxBytes && len(s.refs) > 1 {
 		slices.SortFunc(s.refs, versionRef.compare)
 		keep := len(s.refs) / 2
@@ -130,6 +137,7 @@ func (s *selection) offer(kv KeyValue) {
 			s.bytes -= dropped.bytes()
 		}
 		s.refs = slices.Delete(s.refs, keep, len(s.refs))
-		s.cut, s.last = true, s.refs[keep-1]
+		s.cut = true
+		s.last = s.refs[keep-1]
 	}
 }

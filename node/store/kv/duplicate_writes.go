@@ -186,16 +186,16 @@ func (c *writeCheck) add(s span, by int32) {
 // fenwickTree is a Fenwick tree: prefix sums and updates take O(log n) steps.
 type fenwickTree []int32
 
-func (s fenwickTree) add(at int, by int32) {
-	for i := at + 1; i <= len(s); i += i & -i {
-		s[i-1] += by
+func (t fenwickTree) add(at int, by int32) {
+	for i := at + 1; i <= len(t); i += i & -i {
+		t[i-1] += by
 	}
 }
 
 // upTo returns the sum of the first n numbers.
-func (s fenwickTree) upTo(n int) (sum int32) {
+func (t fenwickTree) upTo(n int) (sum int32) {
 	for i := n; i > 0; i -= i & -i {
-		sum += s[i-1]
+		sum += t[i-1]
 	}
 	return sum
 }

@@ -39,7 +39,8 @@ func (s *Store) openGeneration(number uint64, exists bool) (*generation, error) 
 
 // Switch atomically replaces the store's state by an imported one, which Finish must have made durable. Views of the
 // old state stay valid; its files are removed when the last one is closed. A state that is older than the store's is
-// rejected and the store stays as it is: applied entries are never undone.
+// rejected and the store stays as it is: applied entries are never undone. The other errors are ErrClosed, ErrCorrupt
+// and those of the disk.
 func (s *Store) Switch(i *Import) error {
 	if s.gen == nil {
 		return ErrClosed

@@ -11,7 +11,8 @@ import (
 )
 
 // Hash returns a checksum of the logical state and the applied index it belongs to. It is equal on equal members: it
-// does not depend on the batches in which entries were applied, on purged history, or on separated values.
+// does not depend on the batches in which entries were applied, on purged history, or on separated values. Errors are
+// those of a View.
 func (s *Store) Hash() (sum, applied uint64, err error) {
 	v := s.View()
 	defer v.Close()
@@ -25,10 +26,10 @@ func (s *Store) Hash() (sum, applied uint64, err error) {
 		switch key[0] {
 		case prefixKey: // members may differ in which values are separated
 			kv, err := decodeStored(key[1:], value)
-			if err == nil {
-				err = kv.fetch(v.snap, nil)
-			}
 			if err != nil {
+				return err
+			}
+			if err := kv.fetch(v.snap, nil); err != nil {
 				return err
 			}
 			writeRow(h, key, appendVersion(nil, &kv))
@@ -37,11 +38,11 @@ func (s *Store) Hash() (sum, applied uint64, err error) {
 		}
 		return nil
 	})
-	if err == nil {
-		err = v.hashVersions(h, m.revision)
+	if err != nil {
+		return 0, 0, fmt.Errorf("hash the store: %w", err)
 	}
 
-	if err != nil {
+	if err := v.hashVersions(h, m.revision); err != nil {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)
 	}
 	return h.Sum64(), v.meta.Index, nil

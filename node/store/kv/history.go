@@ -62,33 +62,36 @@ func appendBare(b []byte, last Revision, revision Revision, key []byte, previous
 func decodeEvent(d *codec.Decoder, last Revision, bare bool) (Event, error) {
 	revision := last + Revision(d.Uvarint())
 	key := d.Bytes()
-	number := d.Uvarint()
+	previous := d.Uvarint()
 	row := d.Bytes()
-	e := Event{KV: KeyValue{Key: key, ModRevision: revision}}
-	read := decodeVersion
-	if bare {
-		e.prevSeparated = number&1 != 0
-		number = number >> 1
-		read = decodeStored
-	}
 
-	e.PrevRevision = Revision(number)
-	if d.Failed() || revision < 1 || revision < last || e.PrevRevision < 0 || e.PrevRevision >= revision ||
-		(e.prevSeparated && e.PrevRevision == 0) {
+	e := Event{KV: KeyValue{Key: key, ModRevision: revision}}
+	decodeRow := decodeVersion
+	if bare {
+		e.prevSeparated = previous&1 != 0
+		previous >>= 1
+		decodeRow = decodeStored
+	}
+	e.PrevRevision = Revision(previous)
+
+	inOrder := revision >= max(last, 1) && 0 <= e.PrevRevision && e.PrevRevision < revision
+	refersToNothing := e.prevSeparated && e.PrevRevision == 0
+	if d.Failed() || !inOrder || refersToNothing {
 		return Event{}, fmt.Errorf("history block: event after revision %d: %w", last, ErrCorrupt)
 	}
-	if len(row) == 0 {
+	if len(row) == 0 { // a deletion
 		return e, nil
 	}
 
-	kv, err := read(key, row)
-	if err == nil && kv.ModRevision != revision {
-		err = fmt.Errorf("history block: key %q of revision %d among those of %d: %w",
-			key, kv.ModRevision, revision, ErrCorrupt)
+	var err error
+	if e.KV, err = decodeRow(key, row); err != nil {
+		return Event{}, err
 	}
-
-	e.KV = kv
-	return e, err
+	if e.KV.ModRevision != revision {
+		return Event{}, fmt.Errorf("history block: key %q of revision %d among those of %d: %w",
+			key, e.KV.ModRevision, revision, ErrCorrupt)
+	}
+	return e, nil
 }
 
 // EachEvent calls f for the events of a block, in order, until f returns false. Keys and values alias the block. Blocks
@@ -130,7 +133,11 @@ func checkBlock(key, value []byte) error {
 	}
 
 	newest := Revision(0)
-	if err := EachEvent(value, func(e Event) bool { newest = e.KV.ModRevision; return true }); err != nil {
+	err = EachEvent(value, func(e Event) bool {
+		newest = e.KV.ModRevision
+		return true
+	})
+	if err != nil {
 		return err
 	}
 	if newest != last.revision {

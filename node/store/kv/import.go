@@ -21,7 +21,7 @@ type Import struct {
 }
 
 // BeginImport starts an import. It is safe to call at any time, also during other imports. Every import must end with
-// Switch or Discard.
+// Switch or Discard. Errors are those of the disk.
 func (s *Store) BeginImport() (*Import, error) {
 	gen, err := s.openGeneration(s.lastGeneration.Add(1), false)
 	if err != nil {
@@ -31,7 +31,8 @@ func (s *Store) BeginImport() (*Import, error) {
 }
 
 // Add imports one exported chunk. Chunks must be added in the order of the export. After an error the import can only
-// be discarded.
+// be discarded. It matches ErrMalformed or ErrCorrupt if the chunk is invalid, and neither if the state has another
+// layout version or the disk fails.
 func (i *Import) Add(chunk []byte) error {
 	d := codec.NewDecoder(chunk)
 	for d.Len() > 0 {
@@ -56,7 +57,8 @@ func (i *Import) Add(chunk []byte) error {
 	return nil
 }
 
-// Finish makes the received state durable and returns its position in the log. It does not switch to it.
+// Finish makes the received state durable and returns its position in the log. It does not switch to it. The error
+// matches ErrMalformed or ErrCorrupt if the state is incomplete.
 func (i *Import) Finish() (Applied, error) {
 	if err := i.load.Finish(); err != nil {
 		return Applied{}, fmt.Errorf("load the received state: %w", err)
@@ -69,7 +71,7 @@ func (i *Import) Finish() (Applied, error) {
 	return m.Applied, err
 }
 
-// Discard removes the received state.
+// Discard removes the received state. Errors are those of the disk.
 func (i *Import) Discard() error {
 	i.gen.removeFiles = func() error { return i.s.opts.Engine.Remove(i.gen.number) }
 	return errors.Join(i.load.Close(), i.gen.release())

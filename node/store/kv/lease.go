@@ -11,27 +11,43 @@ import (
 // readLeases reads all leases of the state, with their keys.
 func readLeases(r engine.Reader) (map[int64]leaseWithKeys, error) {
 	leases := map[int64]leaseWithKeys{}
-	err := eachLease(r, func(l Lease) bool { leases[l.ID] = leaseWithKeys{Lease: l}; return true })
+	err := eachLease(r, func(l Lease) bool {
+		leases[l.ID] = leaseWithKeys{Lease: l}
+		return true
+	})
 	if err != nil {
 		return nil, err
 	}
-	return leases, eachRow(r.NewIter, "the keys of the leases",
-		[]byte{prefixAttached}, []byte{prefixAttached + 1}, func(key, _ []byte) error {
-			id, attached, err := decodeAttached(key)
-			attach(leases, id, attached, true)
-			return err
-		})
+
+	err = eachAttachedKey(r, func(id int64, key []byte) { attach(leases, id, key, true) })
+	return leases, err
 }
 
+// eachLease calls f for every lease, until f returns false.
 func eachLease(r engine.Reader, f func(Lease) bool) error {
-	return withoutStop(eachRow(r.NewIter, "the leases",
-		[]byte{prefixLease}, []byte{prefixLease + 1}, func(key, value []byte) error {
-			l, err := decodeLease(key, value)
-			if err == nil && !f(l) {
-				err = errStop
-			}
+	err := eachRowOfKind(r, "the leases", prefixLease, func(key, value []byte) error {
+		l, err := decodeLease(key, value)
+		if err != nil {
 			return err
-		}))
+		}
+		if !f(l) {
+			return errStop
+		}
+		return nil
+	})
+	return withoutStop(err)
+}
+
+// eachAttachedKey calls f for every key that is attached to a lease, ordered by lease. f must not keep the key.
+func eachAttachedKey(r engine.Reader, f func(lease int64, key []byte)) error {
+	return eachRowOfKind(r, "the keys of the leases", prefixAttached, func(row, _ []byte) error {
+		lease, key, err := decodeAttached(row)
+		if err != nil {
+			return err
+		}
+		f(lease, key)
+		return nil
+	})
 }
 
 // leaseChanges collects the changes of leases in a batch. It allocates little, because leases are granted and revoked
@@ -109,10 +125,12 @@ func (b *batch) revoke(r *Revocation) error {
 	b.leases.changes = slices.Grow(b.leases.changes, len(r.Leases))
 	for _, id := range r.Leases {
 		l, exists := b.lease(id)
-		switch {
-		case !exists && len(r.Leases) == 1:
+		if !exists && len(r.Leases) == 1 {
 			return fmt.Errorf("lease %016x: %w", uint64(id), ErrLeaseNotFound)
-		case !exists, r.Term != 0 && l.Granted > r.AppliedIndex:
+		}
+
+		grantedAgain := r.Term != 0 && l.Granted > r.AppliedIndex // after the leader had found it expired
+		if !exists || grantedAgain {
 			continue
 		}
 		if err := b.revokeOne(id); err != nil {
@@ -129,10 +147,13 @@ func (b *batch) revokeOne(id int64) error {
 	for _, key := range b.leaseKeys(id) {
 		hash := b.hash(key)
 		previous, err := b.newestMeta(key, hash)
-		if err == nil && previous.lease == id {
-			err = w.write(KeyValue{Key: key, ModRevision: w.nextRevision}, hash, previous)
-		}
 		if err != nil {
+			return err
+		}
+		if previous.lease != id { // detached or deleted by now
+			continue
+		}
+		if err := w.write(KeyValue{Key: key, ModRevision: w.nextRevision}, hash, previous); err != nil {
 			return err
 		}
 	}
@@ -157,7 +178,9 @@ func (b *batch) checkpoint(c *Checkpoint) error {
 		return fmt.Errorf("checkpoint leases of term %d: %w", c.Term, ErrFenced)
 	}
 	for _, left := range c.Leases {
-		if l, exists := b.lease(left.ID); exists && (c.Term == 0 || l.Granted <= c.AppliedIndex) {
+		l, exists := b.lease(left.ID)
+		grantedAgain := c.Term != 0 && l.Granted > c.AppliedIndex
+		if exists && !grantedAgain {
 			l.RemainingTTL = left.RemainingTTL
 			b.setLease(l, false)
 		}

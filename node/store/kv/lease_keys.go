@@ -63,9 +63,11 @@ func packedEnd(keys string) int {
 	return packedLength + int(keys[0])<<24 + int(keys[1])<<16 + int(keys[2])<<8 + int(keys[3])
 }
 
+// packed returns a key after its length.
 func packed(key string) string {
-	return string(
-		append(binary.BigEndian.AppendUint32(make([]byte, 0, packedLength+len(key)), uint32(len(key))), key...))
+	b := make([]byte, 0, packedLength+len(key))
+	b = binary.BigEndian.AppendUint32(b, uint32(len(key)))
+	return string(append(b, key...))
 }
 
 func (s *keySet) has(key string) bool {

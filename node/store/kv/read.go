@@ -41,6 +41,11 @@ func eachRow(
 	return readError(what, it.Error())
 }
 
+// eachRowOfKind is eachRow for all rows whose key begins with a prefix, such as prefixLease.
+func eachRowOfKind(r engine.Reader, what string, prefix byte, f func(key, value []byte) error) error {
+	return eachRow(r.NewIter, what, []byte{prefix}, []byte{prefix + 1}, f)
+}
+
 // getKey reads one key. The caller owns the result. charge receives the size that the key takes in a response, before a
 // large value is copied, and its error is returned; nil accepts any size.
 func getKey(r engine.Reader, key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
@@ -63,8 +68,9 @@ func getStored(r engine.Reader, kind byte, key []byte) (KeyValue, bool, error) {
 		return KeyValue{}, false, nil
 	}
 
-	own := make([]byte, len(key)+len(v))
-	copy(own[copy(own, key):], v)
+	own := make([]byte, len(key)+len(v)) // one allocation for both
+	copy(own, key)
+	copy(own[len(key):], v)
 	kv, err := decodeStored(own[:len(key):len(key)], own[len(key):])
 	err = errors.Join(err, closer.Close())
 	return kv, err == nil, err
@@ -100,7 +106,8 @@ func upperRow(kind byte, hi []byte) []byte {
 	return append([]byte{kind}, hi...)
 }
 
-// Read executes a read-only transaction on a consistent state.
+// Read executes a read-only transaction on a consistent state. Errors are ErrCompacted, ErrFutureRevision, ErrClosed,
+// ErrCorrupt, and that of ctx.
 func (s *Store) Read(ctx context.Context, t Txn) (Result, error) { return s.ReadWithQuota(ctx, t, nil) }
 
 // ReadWithQuota is Read with a limit on memory: reserve receives the size in bytes of each part of the response before
@@ -109,7 +116,9 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 	if err := ctx.Err(); err != nil {
 		return Result{}, err
 	}
-	if len(t.Compares) == 0 && len(t.Success) == 1 && t.Success[0].Range.isPointRead() {
+
+	onePointRead := len(t.Compares) == 0 && len(t.Success) == 1 && t.Success[0].Range.isPointRead()
+	if onePointRead {
 		if res, ok, err := s.readOne(t.Success[0].Range, reserve); ok || err != nil {
 			return res, err
 		}
@@ -120,10 +129,10 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 	defer v.Close()
 
 	b, err := choose(v, &t)
-	if err == nil {
-		err = check(v, &b)
-	}
 	if err != nil {
+		return Result{}, err
+	}
+	if err := check(v, &b); err != nil {
 		return Result{}, err
 	}
 
@@ -142,7 +151,8 @@ func (r *RangeRequest) isPointRead() bool { return r != nil && len(r.End) == 0 &
 // readOne reads a single key without a snapshot: it reads the key and then checks whether a batch was committed in the
 // meantime. ok is false if that happened at every attempt.
 func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result, bool, error) {
-	reserved, refused := 0, error(nil)
+	var reserved int
+	var refused error
 	charge := func(bytes int) error { // charges once for all attempts
 		if reserve != nil && bytes > reserved {
 			refused = reserve(bytes - reserved)
@@ -151,9 +161,10 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 		return refused
 	}
 
-	for range 4 {
+	const attempts = 4
+	for range attempts {
 		before := s.published.seq.Load()
-		if before%2 == 1 {
+		if before%2 == 1 { // a batch is being committed
 			runtime.Gosched()
 			continue
 		}

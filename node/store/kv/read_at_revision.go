@@ -38,9 +38,9 @@ func (p pastState) count(lo, hi []byte, now int64) (int64, error) {
 
 		if bytes.Compare(e.KV.Key, lo) >= 0 && (hi == nil || bytes.Compare(e.KV.Key, hi) < 0) {
 			switch e.KV.Version {
-			case 0:
+			case 0: // deleted since
 				n++
-			case 1:
+			case 1: // created since
 				n--
 			}
 		}
@@ -52,7 +52,10 @@ func (p pastState) count(lo, hi []byte, now int64) (int64, error) {
 	}
 
 	n = 0
-	err = p.scan(lo, hi, false, func(KeyValue) error { n++; return nil })
+	err = p.scan(lo, hi, false, func(KeyValue) error {
+		n++
+		return nil
+	})
 	return n, err
 }
 
@@ -162,11 +165,11 @@ func getTombstone(r engine.Reader, key []byte) (Revision, error) {
 
 // anyTombstone reports whether there is any tombstone.
 func anyTombstone(r engine.Reader) (bool, error) {
-	g, err := newTombstoneIter(r, nil, nil)
+	t, err := newTombstoneIter(r, nil, nil)
 	if err != nil {
 		return false, err
 	}
-	return g.ok, g.Close()
+	return t.ok, t.Close()
 }
 
 // tombstoneIter iterates over the tombstones of a range, in order.
@@ -182,21 +185,21 @@ func newTombstoneIter(r engine.Reader, lo, hi []byte) (*tombstoneIter, error) {
 	if err != nil {
 		return nil, readError("the tombstones", err)
 	}
-	g := &tombstoneIter{Iterator: it}
-	if err := g.take(it.First()); err != nil {
+	t := &tombstoneIter{Iterator: it}
+	if err := t.take(it.First()); err != nil {
 		return nil, errors.Join(err, it.Close())
 	}
-	return g, nil
+	return t, nil
 }
 
-func (g *tombstoneIter) next() error { return g.take(g.Next()) }
+func (t *tombstoneIter) next() error { return t.take(t.Next()) }
 
-func (g *tombstoneIter) take(ok bool) (err error) {
-	g.ok = ok
+func (t *tombstoneIter) take(ok bool) (err error) {
+	t.ok = ok
 	if !ok {
-		return readError("the tombstones", g.Error())
+		return readError("the tombstones", t.Error())
 	}
-	g.key = append(g.key[:0], g.Key()[1:]...)
-	g.at, err = decodeTombstone(g.key, g.Value())
+	t.key = append(t.key[:0], t.Key()[1:]...)
+	t.at, err = decodeTombstone(t.key, t.Value())
 	return err
 }

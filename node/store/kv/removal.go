@@ -73,7 +73,8 @@ func (s *Store) checkAttach(id int64, key []byte) error {
 	s.leasesMu.RLock()
 	defer s.leasesMu.RUnlock()
 	l := s.leases[id]
-	if l.keys.removal+removalBytes(len(key)) > s.opts.RemovalBytes && !l.keys.has(string(key)) {
+	full := l.keys.removal+removalBytes(len(key)) > s.opts.RemovalBytes
+	if full && !l.keys.has(string(key)) {
 		return &RemovalError{Lease: id}
 	}
 	return nil

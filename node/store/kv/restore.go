@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
-	"slices"
 
 	"raftsman.dev/node/store/auth"
 )
@@ -36,8 +35,12 @@ type Loader struct {
 // memtable, so that the buffers are reused and the engine keeps no batch as a memtable of its own.
 const loadBatchBytes = 1 << 20
 
-// Load writes the versions of contents into an empty store, which is then compacted at their revision, and at the
-// position of the log that at names. Users and leases follow in Finish.
+// loadPurgeEvents is about how many events a Loader purges in one step.
+const loadPurgeEvents = 1 << 12
+
+// Load writes the versions of c into an empty store, and compacts it at their revision. at becomes the store's position
+// in the log. Users and leases follow in Finish. Load returns the first error of c.Versions, ErrMalformed for an
+// invalid version, ErrClosed, or an error if the store is not empty.
 func (s *Store) Load(c Contents, at Applied) (*Loader, error) {
 	if s.gen == nil {
 		return nil, ErrClosed
@@ -49,18 +52,26 @@ func (s *Store) Load(c Contents, at Applied) (*Loader, error) {
 	l := &Loader{b: &s.batch}
 	l.b.begin()
 	l.b.meta.Applied = at
+	if err := l.writeVersions(c); err != nil {
+		l.Close()
+		return nil, err
+	}
+	return l, nil
+}
+
+func (l *Loader) writeVersions(c Contents) error {
 	for kv, err := range c.Versions {
-		if err == nil {
-			err = l.writeVersion(kv, c.Revision)
-		}
 		if err != nil {
-			l.Close()
-			return nil, err
+			return err
+		}
+		if err := l.writeVersion(kv, c.Revision); err != nil {
+			return err
 		}
 	}
 
-	l.b.meta.revision, l.b.meta.compacted = c.Revision, c.Revision
-	return l, nil
+	l.b.meta.revision = c.Revision
+	l.b.meta.compacted = c.Revision
+	return nil
 }
 
 // Close discards what is not committed.
@@ -70,21 +81,29 @@ func (l *Loader) Close() { l.b.end() }
 // revisions, because the history numbers the events of a revision within one batch.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
-	if !kv.valid() || kv.ModRevision < b.meta.revision || kv.ModRevision > newest {
+	inOrder := b.meta.revision <= kv.ModRevision && kv.ModRevision <= newest
+	if !kv.valid() || !inOrder {
 		return fmt.Errorf("%s, after revision %d of %d: %w", kv.describe(), b.meta.revision, newest, ErrMalformed)
 	}
-	if b.bytes() >= loadBatchBytes && kv.ModRevision > b.meta.revision {
+
+	beginsRevision := kv.ModRevision > b.meta.revision
+	if beginsRevision && b.bytes() >= loadBatchBytes {
 		if err := l.commitBatch(); err != nil {
 			return err
 		}
 	}
+
 	b.meta.revision = kv.ModRevision
 	return b.write(kv, b.hash(kv.Key), keyMeta{}, b.s.opts.ValueSeparationThreshold)
 }
 
+// valid reports whether a store can hold the version, or the deletion.
 func (kv *KeyValue) valid() bool {
-	return len(kv.Key) > 0 &&
-		(kv.Version == 0 || (kv.Version > 0 && kv.CreateRevision >= 1 && kv.CreateRevision <= kv.ModRevision))
+	if len(kv.Key) == 0 || kv.Version < 0 {
+		return false
+	}
+	deletion := kv.Version == 0
+	return deletion || (1 <= kv.CreateRevision && kv.CreateRevision <= kv.ModRevision)
 }
 
 func (kv *KeyValue) describe() string {
@@ -92,6 +111,7 @@ func (kv *KeyValue) describe() string {
 		kv.Key, kv.Version, kv.CreateRevision, kv.ModRevision)
 }
 
+// commitBatch commits the batch and begins the next one.
 func (l *Loader) commitBatch() error {
 	defer l.b.begin()
 	return l.b.s.commitBatch(l.b)
@@ -101,7 +121,8 @@ func (l *Loader) commitBatch() error {
 func (l *Loader) Revision() Revision { return l.b.meta.revision }
 
 // Replay adds an event; a deletion has version 0. Events must come in order and without a gap in their revisions. Those
-// up to Revision are skipped, so histories may overlap if Commit is called between them. The store owns the event.
+// up to Revision are skipped, so histories may overlap if Commit is called between them. The store owns the event. The
+// error matches ErrMalformed if an event is invalid or missing.
 func (l *Loader) Replay(kv KeyValue) error {
 	if len(l.pending) > 0 && kv.ModRevision != l.pending[0].ModRevision {
 		if err := l.writePending(); err != nil {
@@ -122,7 +143,7 @@ func (l *Loader) Replay(kv KeyValue) error {
 
 // writePending writes the events of one revision.
 func (l *Loader) writePending() error {
-	b, events := l.b, l.pending
+	events := l.pending
 	l.pending = nil
 	if len(events) == 0 {
 		return nil
@@ -130,41 +151,49 @@ func (l *Loader) writePending() error {
 
 	byKey := make(map[string][]int, len(events)) // indexes into events
 	for i := range events {
-		byKey[string(events[i].Key)] = append(byKey[string(events[i].Key)], i)
+		key := string(events[i].Key)
+		byKey[key] = append(byKey[key], i)
 	}
 
-	w := txnExecution{batch: b, nextRevision: events[0].ModRevision}
+	txn := txnExecution{batch: l.b, nextRevision: events[0].ModRevision}
 	if len(byKey) < len(events) {
-		w.replaced = map[string]keyMeta{}
+		txn.replaced = map[string]keyMeta{}
 	}
 
 	for i, kv := range events {
 		// The history can hold a put and then a deletion. etcd also lets a put follow the deletion of an open-ended
 		// range. Of such changes only the last one is kept.
 		same := byKey[string(kv.Key)]
-		complete := len(same) == 1 || (len(same) == 2 && events[same[0]].Version > 0 && events[same[1]].Version == 0)
-		if !complete && i != same[len(same)-1] {
+		putThenDeletion := len(same) == 2 && events[same[0]].Version > 0 && events[same[1]].Version == 0
+		keepsAll := len(same) == 1 || putThenDeletion
+		isLast := i == same[len(same)-1]
+		if !keepsAll && !isLast {
 			continue
 		}
-
-		hash := b.hash(kv.Key)
-		previous, err := b.newestMeta(kv.Key, hash)
-		if err != nil {
-			return err
-		}
-		if complete && !kv.follows(previous) {
-			return fmt.Errorf("%s, but its previous version is %d with create revision %d: an event is missing: %w",
-				kv.describe(), previous.version, previous.create, ErrMalformed)
-		}
-		if err := w.write(kv, hash, previous); err != nil {
+		if err := txn.replay(kv, keepsAll); err != nil {
 			return err
 		}
 	}
 
-	if b.bytes() >= loadBatchBytes {
+	if l.b.bytes() >= loadBatchBytes {
 		return l.commitBatch()
 	}
 	return nil
+}
+
+// replay writes an event of another store. If verify is set, the event must follow from the key's previous version.
+func (e *txnExecution) replay(kv KeyValue, verify bool) error {
+	hash := e.hash(kv.Key)
+	previous, err := e.newestMeta(kv.Key, hash)
+	if err != nil {
+		return err
+	}
+
+	if verify && !kv.follows(previous) {
+		return fmt.Errorf("%s, but its previous version is %d with create revision %d: an event is missing: %w",
+			kv.describe(), previous.version, previous.create, ErrMalformed)
+	}
+	return e.write(kv, hash, previous)
 }
 
 // follows reports whether a put or a deletion of the previous version results in this event.
@@ -178,7 +207,8 @@ func (kv *KeyValue) follows(previous keyMeta) bool {
 	return kv.Version == previous.version+1 && kv.CreateRevision == previous.create
 }
 
-// Commit makes all events visible to readers of the store. The last revision must be complete.
+// Commit makes all events visible to readers of the store. The last revision must be complete. Errors are those of
+// Replay.
 func (l *Loader) Commit() error {
 	if err := l.writePending(); err != nil {
 		return err
@@ -186,7 +216,7 @@ func (l *Loader) Commit() error {
 	return l.commitBatch()
 }
 
-// Compact commits, and purges the history before a revision.
+// Compact commits, and purges the history before a revision. Errors are those of Commit, and ErrFutureRevision.
 func (l *Loader) Compact(at Revision) error {
 	if err := l.writePending(); err != nil {
 		return err
@@ -197,28 +227,30 @@ func (l *Loader) Compact(at Revision) error {
 		}
 	}
 
-	err := l.commitBatch()
-	defer l.b.begin()
-
-	for more := true; more && err == nil; {
-		more, err = l.b.s.GC(1 << 12)
+	if err := l.commitBatch(); err != nil {
+		return err
 	}
-	return err
+
+	defer l.b.begin() // GC changes the state on which the next batch builds
+	for {
+		more, err := l.b.s.GC(loadPurgeEvents)
+		if err != nil || !more {
+			return err
+		}
+	}
 }
 
-// AttachedLeases commits, and returns the IDs of the leases that have keys.
+// AttachedLeases commits, and returns the IDs of the leases that have keys. Errors are those of Commit.
 func (l *Loader) AttachedLeases() (ids []int64, err error) {
 	if err := l.Commit(); err != nil {
 		return nil, err
 	}
-	err = eachRow(l.b.s.gen.db.NewIter, "the keys of the leases",
-		[]byte{prefixAttached}, []byte{prefixAttached + 1}, func(key, _ []byte) error {
-			id, _, err := decodeAttached(key)
-			if len(ids) == 0 || ids[len(ids)-1] != id {
-				ids = append(ids, id)
-			}
-			return err
-		})
+
+	err = eachAttachedKey(l.b.s.gen.db, func(id int64, _ []byte) {
+		if len(ids) == 0 || ids[len(ids)-1] != id {
+			ids = append(ids, id)
+		}
+	})
 	return ids, err
 }
 
@@ -234,7 +266,8 @@ type Completion struct {
 	Open bool
 }
 
-// Finish completes the store and makes it durable.
+// Finish completes the store and makes it durable. Errors are those of Commit, and ErrMalformed if a key is attached to
+// a missing lease.
 func (l *Loader) Finish(c Completion) error {
 	attached, err := l.AttachedLeases()
 	if err != nil {
@@ -246,14 +279,15 @@ func (l *Loader) Finish(c Completion) error {
 		lease.Granted = b.meta.Index
 		b.setLease(lease, false)
 	}
-
-	if i := slices.IndexFunc(attached, func(id int64) bool { _, exists := b.lease(id); return !exists }); i >= 0 {
-		return fmt.Errorf("keys are attached to the missing lease %016x: %w", uint64(attached[i]), ErrMalformed)
+	for _, id := range attached {
+		if _, exists := b.lease(id); !exists {
+			return fmt.Errorf("keys are attached to the missing lease %016x: %w", uint64(id), ErrMalformed)
+		}
 	}
+
 	if !c.Auth.IsNew() {
 		b.auth = c.Auth
 	}
-
 	b.meta.openToClients = c.Open
 	b.raiseTo(c.RaiseTo)
 	if err := l.commitBatch(); err != nil {
@@ -271,15 +305,17 @@ func (l *Loader) Finish(c Completion) error {
 	return s.Flush()
 }
 
+// raiseTo raises the revision to r and compacts the store there, unless the revision is r or later.
 func (b *batch) raiseTo(r Revision) {
 	if r > b.meta.revision {
-		b.meta.revision, b.meta.compacted = r, r
+		b.meta.revision = r
+		b.meta.compacted = r
 	}
 }
 
 // Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. If by is
 // positive, the revision is raised by it, and the store is compacted there. Only the applying goroutine may call
-// Detach.
+// Detach. It returns ErrClosed or an error of the disk.
 func (s *Store) Detach(at Applied, by Revision) error {
 	if s.gen == nil {
 		return ErrClosed
@@ -289,7 +325,8 @@ func (s *Store) Detach(at Applied, by Revision) error {
 	b.begin()
 	defer b.end()
 
-	at.StateHash, at.Membership = b.meta.StateHash, bytes.Clone(at.Membership)
+	at.StateHash = b.meta.StateHash
+	at.Membership = bytes.Clone(at.Membership)
 	b.meta.Applied = at
 	b.raiseTo(b.meta.revision + by)
 	if err := s.commitBatch(b); err != nil {

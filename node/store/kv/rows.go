@@ -62,7 +62,9 @@ func decodeTombstone(key, b []byte) (Revision, error) {
 }
 
 func (l *Lease) append(b []byte) []byte {
-	return binary.AppendUvarint(binary.AppendVarint(binary.AppendVarint(b, l.TTL), l.RemainingTTL), l.Granted)
+	b = binary.AppendVarint(b, l.TTL)
+	b = binary.AppendVarint(b, l.RemainingTTL)
+	return binary.AppendUvarint(b, l.Granted)
 }
 
 func decodeLease(key, b []byte) (Lease, error) {
@@ -130,31 +132,35 @@ const never Revision = -1
 
 func newMeta() meta { return meta{revision: 1, compacted: never, purged: never} }
 
-// hashKey adds the result of one operation on a key to the effects checksum: the key and its row, or zeros if the key
-// was deleted. room is scratch space.
-func (m *meta) hashKey(room *[]byte, kv *KeyValue, row []byte) {
+// hashKey adds the result of one operation on a key to the state hash: the key and its row, or zeros if the key
+// was deleted.
+func (m *meta) hashKey(scratch *[]byte, kv *KeyValue, row []byte) {
 	table := crc32.MakeTable(crc32.Castagnoli)
-	*room = codec.AppendBytes((*room)[:0], kv.Key)
+	*scratch = codec.AppendBytes((*scratch)[:0], kv.Key)
 	if kv.Version == 0 {
-		*room = appendVersion(*room, &KeyValue{})
+		*scratch = appendVersion(*scratch, &KeyValue{})
 	}
-	m.StateHash = crc32.Update(crc32.Update(m.StateHash, table, *room), table, row)
+	m.StateHash = crc32.Update(m.StateHash, table, *scratch)
+	m.StateHash = crc32.Update(m.StateHash, table, row)
 }
 
-// hashRow adds a change of any other row to the effects checksum: the row's key and value; the value is empty if the
-// row was deleted. room is scratch space.
-func (m *meta) hashRow(room *[]byte, key, value []byte) {
-	*room = codec.AppendBytes(codec.AppendBytes((*room)[:0], key), value)
-	m.StateHash = crc32.Update(m.StateHash, crc32.MakeTable(crc32.Castagnoli), *room)
+// hashRow adds a change of any other row to the state hash: the row's key and value; the value is empty if the
+// row was deleted.
+func (m *meta) hashRow(scratch *[]byte, key, value []byte) {
+	*scratch = codec.AppendBytes((*scratch)[:0], key)
+	*scratch = codec.AppendBytes(*scratch, value)
+	m.StateHash = crc32.Update(m.StateHash, crc32.MakeTable(crc32.Castagnoli), *scratch)
 }
 
 func (m *meta) append(b []byte) []byte {
-	for _, v := range []uint64{
-		m.Index, m.Term, m.ConfigIndex, uint64(m.revision), uint64(m.compacted + 1), uint64(m.purged + 1),
-	} {
-		b = binary.AppendUvarint(b, v)
-	}
-	b = binary.LittleEndian.AppendUint32(append(b, flags(m.openToClients)), m.StateHash)
+	b = binary.AppendUvarint(b, m.Index)
+	b = binary.AppendUvarint(b, m.Term)
+	b = binary.AppendUvarint(b, m.ConfigIndex)
+	b = binary.AppendUvarint(b, uint64(m.revision))
+	b = binary.AppendUvarint(b, uint64(m.compacted+1))
+	b = binary.AppendUvarint(b, uint64(m.purged+1))
+	b = append(b, flags(m.openToClients))
+	b = binary.LittleEndian.AppendUint32(b, m.StateHash)
 	return append(b, m.Membership...)
 }
 

@@ -1,7 +1,7 @@
 package kv
 
-// StateHash is the effects checksum right after the entry at Index was applied. If two members differ in it at the same
-// index, their states have diverged.
+// StateHash is the checksum of all writes (see the package doc) right after the entry at Index was applied. If two
+// members differ in it at the same index, their states have diverged.
 type StateHash struct {
 	Index uint64
 	Sum   uint32

@@ -183,7 +183,7 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 
-	buried, err := anyTombstone(gen.db)
+	hasTombstones, err := anyTombstone(gen.db)
 	if err != nil {
 		return err
 	}
@@ -197,7 +197,7 @@ func (s *Store) adopt(gen *generation) error {
 	s.gen = gen
 	s.meta = m
 	s.windows = windows
-	s.hasTombstones = buried
+	s.hasTombstones = hasTombstones
 	s.leasesMu.Lock()
 	s.leases = leases
 	s.leasesMu.Unlock()
@@ -252,12 +252,12 @@ func checkLayout(v []byte) error {
 
 func readWindows(r engine.Reader) (map[uint64]window, error) {
 	windows := map[uint64]window{}
-	return windows, eachRow(r.NewIter, "the deduplication windows",
-		[]byte{prefixWindow}, []byte{prefixWindow + 1}, func(key, value []byte) error {
-			origin, w, err := decodeWindowRow(key, value)
-			windows[origin] = w
-			return err
-		})
+	err := eachRowOfKind(r, "the deduplication windows", prefixWindow, func(key, value []byte) error {
+		origin, w, err := decodeWindowRow(key, value)
+		windows[origin] = w
+		return err
+	})
+	return windows, err
 }
 
 // commitBatch writes the rows of the batch and updates what the store keeps in memory.
@@ -339,7 +339,8 @@ func (s *Store) Purged() bool {
 // OpenToClients reports whether the cluster is open to clients.
 func (s *Store) OpenToClients() bool { return s.published.Load().meta.openToClients }
 
-// DurableIndex returns the applied index that would survive a loss of power now. It reads it from the flushed data.
+// DurableIndex returns the applied index that would survive a loss of power now. It reads it from the flushed data. It
+// returns ErrClosed, ErrCorrupt or an error of the disk.
 func (s *Store) DurableIndex() (uint64, error) {
 	p, err := s.published.pin()
 	if err != nil {
@@ -350,7 +351,7 @@ func (s *Store) DurableIndex() (uint64, error) {
 	return m.Index, err
 }
 
-// Flush makes everything applied so far durable.
+// Flush makes everything applied so far durable. It returns ErrClosed or an error of the disk.
 func (s *Store) Flush() error {
 	p, err := s.published.pin()
 	if err != nil {

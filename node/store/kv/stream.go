@@ -87,18 +87,18 @@ func (s *rangeStream) run(src state, lo []byte, room func(bytes int) error, f fu
 			return f(Chunk{KVs: s.chunk, Last: true, Count: s.count, More: s.taken < s.count})
 		}
 
-		var err error
 		if len(s.chunk) > 0 {
-			err = f(Chunk{KVs: s.chunk})
-			s.chunk, s.size = nil, 0
+			if err := f(Chunk{KVs: s.chunk}); err != nil {
+				return err
+			}
+			s.chunk = nil
+			s.size = 0
 		}
-		if err == nil && s.largest > largest {
-			err = room(s.largest)
+		if s.largest > largest {
+			if err := room(s.largest); err != nil {
+				return err
+			}
 		}
-		if err != nil {
-			return err
-		}
-
 		lo = s.next
 	}
 }
@@ -107,13 +107,16 @@ func (s *rangeStream) run(src state, lo []byte, room func(bytes int) error, f fu
 func (s *rangeStream) visit(kv KeyValue) error {
 	cut := s.r.Limit > 0 && s.taken == s.r.Limit
 	size := len(kv.Key) + len(kv.Value)
-	full := !cut && ((len(s.chunk) > 0 && s.size+size > s.maxChunkBytes) || size > s.largest)
+	overflows := len(s.chunk) > 0 && s.size+size > s.maxChunkBytes
+	needsMoreRoom := size > s.largest
+	full := !cut && (overflows || needsMoreRoom)
 	if s.rest != nil && !s.counted && (cut || full) { // a count must not stay open during a wait for the client
 		n, err := s.rest.count(kv.Key, s.hi)
 		if err != nil {
 			return err
 		}
-		s.count, s.counted = s.count+n, true
+		s.count += n
+		s.counted = true
 	}
 
 	switch {

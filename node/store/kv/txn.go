@@ -43,30 +43,24 @@ func stateFor(src source, r *RangeRequest) (state, error) {
 // holds evaluates a compare for every key of its range.
 func holds(src source, c *Compare) (bool, error) {
 	lo, hi, one := bounds(c.Key, c.End)
-	if one {
-		var kv KeyValue
-		var ok bool
-		var err error
-		if c.Target == CompareValue {
-			kv, ok, err = src.get(lo, nil)
-		} else {
-			kv, ok, err = src.stat(lo)
-		}
-		return holdsFor(c, kv, ok), err
+	needsValue := c.Target == CompareValue
+	switch {
+	case one && needsValue:
+		kv, exists, err := src.get(lo, nil)
+		return holdsFor(c, kv, exists), err
+	case one:
+		kv, exists, err := src.stat(lo)
+		return holdsFor(c, kv, exists), err
 	}
 
-	all, some := true, false
-	err := src.scan(lo, hi, c.Target == CompareValue, func(kv KeyValue) error {
-		some = true
-		if all = holdsFor(c, kv, true); !all {
+	all := holdsFor(c, KeyValue{}, false) // an empty range is compared like a missing key
+	err := src.scan(lo, hi, needsValue, func(kv KeyValue) error {
+		all = holdsFor(c, kv, true)
+		if !all {
 			return errStop
 		}
 		return nil
 	})
-	if !some { // an empty range is compared like a missing key
-		all = holdsFor(c, KeyValue{}, false)
-	}
-
 	return all, withoutStop(err)
 }
 
@@ -164,14 +158,16 @@ func checkPut(src source, p *PutRequest) error {
 			return fmt.Errorf("lease %016x: %w", uint64(p.Lease), ErrLeaseNotFound)
 		}
 	}
-	if p.IgnoreValue || p.IgnoreLease {
-		_, ok, err := src.stat(p.Key)
-		if err == nil && !ok {
-			err = ErrKeyNotFound
-		}
-		if err != nil {
-			return err
-		}
+	if !p.IgnoreValue && !p.IgnoreLease {
+		return nil
+	}
+
+	_, exists, err := src.stat(p.Key)
+	if err != nil {
+		return err
+	}
+	if !exists {
+		return ErrKeyNotFound
 	}
 	return nil
 }
@@ -313,9 +309,14 @@ func (r *RangeRequest) filtered() bool {
 	return r.MinMod != 0 || r.MaxMod != 0 || r.MinCreate != 0 || r.MaxCreate != 0
 }
 
+// matches reports whether a version passes the filters on revisions.
 func (r *RangeRequest) matches(kv *KeyValue) bool {
-	return (r.MinMod == 0 || kv.ModRevision >= r.MinMod) && (r.MaxMod == 0 || kv.ModRevision <= r.MaxMod) &&
-		(r.MinCreate == 0 || kv.CreateRevision >= r.MinCreate) && (r.MaxCreate == 0 || kv.CreateRevision <= r.MaxCreate)
+	return between(kv.ModRevision, r.MinMod, r.MaxMod) && between(kv.CreateRevision, r.MinCreate, r.MaxCreate)
+}
+
+// between reports whether lowest <= r <= highest. A bound of 0 is no bound.
+func between(r, lowest, highest Revision) bool {
+	return (lowest == 0 || r >= lowest) && (highest == 0 || r <= highest)
 }
 
 // sort sorts as etcd does: a sort target other than the key without an order means ascending. Equal elements stay in

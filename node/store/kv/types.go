@@ -89,12 +89,20 @@ func (t Txn) ReadOnly() bool {
 func (t *Txn) all(f func(*Op) bool) bool {
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		for i := range ops {
-			if nested := ops[i].Txn; (nested != nil && !nested.all(f)) || (nested == nil && !f(&ops[i])) {
+			if !ops[i].all(f) {
 				return false
 			}
 		}
 	}
 	return true
+}
+
+// all is Txn.all for one operation, which may be a nested transaction.
+func (o *Op) all(f func(*Op) bool) bool {
+	if o.Txn != nil {
+		return o.Txn.all(f)
+	}
+	return f(o)
 }
 
 // Op is one operation of a transaction: exactly one field is set.

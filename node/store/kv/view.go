@@ -12,6 +12,9 @@ import (
 )
 
 // View is a consistent, pinned state of the store. It must be closed.
+//
+// Every read of a view may fail with ErrClosed if the store was closed before the view was made, with ErrCorrupt, or
+// with an error of the disk. A method whose callback returns an error stops and returns that error.
 type View struct {
 	published // gen is nil if the store was closed
 
@@ -116,13 +119,14 @@ func (v *View) Leases(f func(Lease) bool) error { return eachLease(v.snap, f) }
 // LeaseKeys calls f for the keys attached to a lease, in order, until f returns false. f must not keep the key.
 func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
 	lease := rowAttached(nil, id, nil)
-	return withoutStop(eachRow(v.snap.NewIter, "the keys of a lease",
-		lease, []byte{prefixAttached + 1}, func(key, _ []byte) error {
-			if !bytes.HasPrefix(key, lease) || !f(key[len(lease):]) {
-				return errStop
-			}
-			return nil
-		}))
+	end := []byte{prefixAttached + 1}
+	err := eachRow(v.snap.NewIter, "the keys of a lease", lease, end, func(key, _ []byte) error {
+		if !bytes.HasPrefix(key, lease) || !f(key[len(lease):]) {
+			return errStop
+		}
+		return nil
+	})
+	return withoutStop(err)
 }
 
 func (v *View) stat(key []byte) (KeyValue, bool, error) { return getStored(v.snap, prefixKey, key) }
@@ -158,7 +162,8 @@ func (v *View) ExportFrom(from []byte, f func(first, chunk []byte) error) error 
 		if len(chunk) == 0 {
 			first = append(first[:0], key...)
 		}
-		chunk = codec.AppendBytes(codec.AppendBytes(chunk, key), value)
+		chunk = codec.AppendBytes(chunk, key)
+		chunk = codec.AppendBytes(chunk, value)
 		if len(chunk) < v.s.opts.ExportChunkBytes {
 			return nil
 		}
@@ -166,11 +171,11 @@ func (v *View) ExportFrom(from []byte, f func(first, chunk []byte) error) error 
 		chunk = chunk[:0]
 		return err
 	})
-	if err == nil && len(chunk) > 0 {
-		err = f(first, chunk)
+	if err != nil || len(chunk) == 0 {
+		return err
 	}
 
-	return err
+	return f(first, chunk)
 }
 
 // rows calls f for all rows from the key from on.

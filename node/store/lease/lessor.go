@@ -98,14 +98,14 @@ func (l *lease) scheduleCheckpoint(t, interval time.Duration) {
 }
 
 // wake returns the time at which the lease must be examined.
-func (k *Lessor) wake(l *lease) time.Duration { return k.roundUp(min(l.expiry, l.nextCheckpoint)) }
+func (le *Lessor) wake(l *lease) time.Duration { return le.roundUp(min(l.expiry, l.nextCheckpoint)) }
 
 // roundUp rounds a time up to a multiple of Granularity.
-func (k *Lessor) roundUp(t time.Duration) time.Duration {
-	if k.opt.Granularity <= 0 || t > never-k.opt.Granularity {
+func (le *Lessor) roundUp(t time.Duration) time.Duration {
+	if le.opt.Granularity <= 0 || t > never-le.opt.Granularity {
 		return t
 	}
-	return (t + k.opt.Granularity - 1) / k.opt.Granularity * k.opt.Granularity
+	return (t + le.opt.Granularity - 1) / le.opt.Granularity * le.opt.Granularity
 }
 
 // storedTTL returns the TTL with which a new leader would start.
@@ -118,110 +118,110 @@ func New(opt Options) *Lessor {
 
 // Reset replaces all leases by those of the store, after the store was opened or has switched to a snapshot. It ends
 // the leadership term.
-func (k *Lessor) Reset(leases []kv.Lease) {
-	k.EndTerm()
-	k.leases = map[int64]*lease{}
+func (le *Lessor) Reset(leases []kv.Lease) {
+	le.EndTerm()
+	le.leases = map[int64]*lease{}
 	for _, l := range leases {
-		k.leases[l.ID] = &lease{Lease: l, queueIndex: notQueued}
+		le.leases[l.ID] = &lease{Lease: l, queueIndex: notQueued}
 	}
 }
 
 // ApplyChanges applies the lease changes of the store. Every member must call it, in order, whether it leads or not.
 // now is only used while leading: a lease that is granted then starts at now.
-func (k *Lessor) ApplyChanges(changes []kv.LeaseChange, now time.Duration) {
-	t := k.read(now)
+func (le *Lessor) ApplyChanges(changes []kv.LeaseChange, now time.Duration) {
+	t := le.read(now)
 	for i := range changes {
 		c := &changes[i]
-		l := k.leases[c.ID]
+		l := le.leases[c.ID]
 		switch {
 		case l == nil && c.Revoked:
 		case l == nil:
-			k.granted(c.Lease, t)
+			le.granted(c.Lease, t)
 		case c.Revoked:
-			k.revoked(l)
+			le.revoked(l)
 		default:
 			l.Lease = c.Lease
-			k.checkpointDone(l)
+			le.checkpointDone(l)
 		}
 	}
 }
 
-func (k *Lessor) granted(state kv.Lease, t time.Duration) {
+func (le *Lessor) granted(state kv.Lease, t time.Duration) {
 	l := &lease{Lease: state, queueIndex: notQueued}
-	k.leases[l.ID] = l
-	if k.term != 0 {
-		l.begin(t, seconds(l.storedTTL()), k.opt.CheckpointInterval)
-		k.queue.push(l, k.wake(l))
+	le.leases[l.ID] = l
+	if le.term != 0 {
+		l.begin(t, seconds(l.storedTTL()), le.opt.CheckpointInterval)
+		le.queue.push(l, le.wake(l))
 	}
 }
 
-func (k *Lessor) revoked(l *lease) {
-	delete(k.leases, l.ID)
+func (le *Lessor) revoked(l *lease) {
+	delete(le.leases, l.ID)
 	if l.is(expiring) {
-		k.expiriesInFlight--
+		le.expiriesInFlight--
 	}
 	if l.is(checkpointing) {
-		k.checkpointsInFlight--
+		le.checkpointsInFlight--
 	}
 	l.state = removed
 	if l.queueIndex != notQueued {
-		heap.Remove(&k.queue, int(l.queueIndex))
+		heap.Remove(&le.queue, int(l.queueIndex))
 	}
 }
 
 // checkpointDone marks the lease's checkpoint as no longer in flight.
-func (k *Lessor) checkpointDone(l *lease) {
+func (le *Lessor) checkpointDone(l *lease) {
 	if l.is(checkpointing) {
-		k.checkpointsInFlight--
+		le.checkpointsInFlight--
 		l.state &^= checkpointing
 	}
 	if l.is(renewed) {
-		k.queueReset(l)
+		le.queueReset(l)
 	}
 }
 
 // queueReset queues the reset of a checkpoint that blocks a renewal, if there is still one.
-func (k *Lessor) queueReset(l *lease) {
+func (le *Lessor) queueReset(l *lease) {
 	switch {
 	case l.RemainingTTL <= 0 && !l.is(checkpointing):
 		l.state &^= renewed
 	case !l.is(checkpointing | queued | expiring):
 		l.state |= queued
-		k.resets = append(k.resets, l)
+		le.resets = append(le.resets, l)
 	}
 }
 
 // BeginTerm starts the leadership term: from now on all leases are counted, each with the remaining TTL from the store.
 // term must not be 0. The store must have applied the no-op of the term, and ApplyChanges must have received all
 // changes before it. It takes time proportional to the number of leases.
-func (k *Lessor) BeginTerm(term uint64, now time.Duration) {
-	k.EndTerm()
-	k.term = term
-	k.clock = newClock(now, k.opt.Pause)
-	k.queue = make(queue, 0, len(k.leases))
-	for _, l := range k.leases { // in any order: the queue's order does not depend on it
-		l.begin(k.clock.leaseTime(), seconds(l.storedTTL()), k.opt.CheckpointInterval)
-		l.state, l.queueIndex = 0, int32(len(k.queue))
-		k.queue = append(k.queue, queueEntry{k.wake(l), l})
+func (le *Lessor) BeginTerm(term uint64, now time.Duration) {
+	le.EndTerm()
+	le.term = term
+	le.clock = newClock(now, le.opt.Pause)
+	le.queue = make(queue, 0, len(le.leases))
+	for _, l := range le.leases { // in any order: the queue's order does not depend on it
+		l.begin(le.clock.leaseTime(), seconds(l.storedTTL()), le.opt.CheckpointInterval)
+		l.state, l.queueIndex = 0, int32(len(le.queue))
+		le.queue = append(le.queue, queueEntry{le.wake(l), l})
 	}
-	heap.Init(&k.queue)
+	heap.Init(&le.queue)
 }
 
 // EndTerm ends the leadership term and forgets all work in flight. It may be called at any time, also repeatedly.
-func (k *Lessor) EndTerm() {
-	if k.term == 0 {
+func (le *Lessor) EndTerm() {
+	if le.term == 0 {
 		return
 	}
-	for _, l := range k.leases {
+	for _, l := range le.leases {
 		l.queueIndex, l.state = notQueued, 0
 	}
-	*k = Lessor{opt: k.opt, leases: k.leases}
+	*le = Lessor{opt: le.opt, leases: le.leases}
 }
 
 // read updates the clock while the member leads, and returns lease time.
-func (k *Lessor) read(now time.Duration) time.Duration {
-	if k.term == 0 {
+func (le *Lessor) read(now time.Duration) time.Duration {
+	if le.term == 0 {
 		return 0
 	}
-	return k.clock.read(now)
+	return le.clock.read(now)
 }

@@ -64,12 +64,12 @@ type Manager struct {
 		lessor *Lessor
 		// appliedIndex and appliedTerm are of the newest entry that the lessor knows of.
 		appliedIndex, appliedTerm uint64
-		changed                   chan struct{} // closed when another answer may be had
+		changed                   chan struct{} // closed when a retry may have another result
 	}
 }
 
 // NewManager makes a manager with the leases of a store. From then on Applied must receive what the store applies.
-// election is the election timeout.
+// election is the election timeout. An error means that the store cannot be read.
 func NewManager(log Log, store *kv.Store, election time.Duration, clock Clock) (*Manager, error) {
 	m := &Manager{
 		election: election,
@@ -98,7 +98,10 @@ func (m *Manager) Applied(c kv.Changes) error {
 	var all []kv.Lease
 	if c.Switched {
 		v := m.store.View()
-		err := v.Leases(func(l kv.Lease) bool { all = append(all, l); return true })
+		err := v.Leases(func(l kv.Lease) bool {
+			all = append(all, l)
+			return true
+		})
 		if err = errors.Join(err, v.Close()); err != nil {
 			return fmt.Errorf("read the leases: %w", err)
 		}
@@ -193,7 +196,10 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 
 // Proposed reports the outcome of a decision. If it was certainly not carried out, the leader decides again.
 func (m *Manager) Proposed(d Decision, err error) {
-	if !errors.Is(err, outcome.ErrNoLeader) && !errors.Is(err, outcome.ErrBusy) && !errors.Is(err, outcome.ErrNoSpace) {
+	rejected := errors.Is(err, outcome.ErrNoLeader) ||
+		errors.Is(err, outcome.ErrBusy) ||
+		errors.Is(err, outcome.ErrNoSpace)
+	if !rejected {
 		return
 	}
 	m.mu.Lock()
@@ -237,8 +243,8 @@ func (m *Manager) Renew(ctx context.Context, id int64) (ttl int64, err error) {
 // RenewConfirmed renews a lease for a request that arrived before a read round confirmed this member's leadership.
 // Errors are those of Lessor.Renew; changed is closed when a retry may have another result.
 func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, err error) {
-	changed, err = m.query(func(k *Lessor, now time.Duration) (err error) {
-		ttl, err = k.Renew(id, now)
+	changed, err = m.query(func(le *Lessor, now time.Duration) (err error) {
+		ttl, err = le.Renew(id, now)
 		return err
 	})
 	return ttl, changed, err
@@ -247,8 +253,8 @@ func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, 
 // TimeLeft returns for how many seconds a lease was granted and how many are left. Errors as for Renew.
 func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, err error) {
 	err = m.asLeader(ctx, func() (<-chan struct{}, error) {
-		return m.query(func(k *Lessor, now time.Duration) (err error) {
-			granted, left, err = k.TimeLeft(id, now)
+		return m.query(func(le *Lessor, now time.Duration) (err error) {
+			granted, left, err = le.TimeLeft(id, now)
 			return err
 		})
 	})
@@ -259,9 +265,9 @@ func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, 
 // as it is.
 func (m *Manager) SortByExpiry(ids []int64) {
 	left := make(map[int64]int64, len(ids))
-	_, err := m.query(func(k *Lessor, now time.Duration) error {
+	_, err := m.query(func(le *Lessor, now time.Duration) error {
 		for _, id := range ids {
-			_, left[id], _ = k.TimeLeft(id, now) // 0 for a lease that was deleted meanwhile
+			_, left[id], _ = le.TimeLeft(id, now) // 0 for a lease that was deleted meanwhile
 		}
 		return nil
 	})
@@ -286,10 +292,9 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 
 	for {
 		changed, err := query()
-		switch {
-		case errors.Is(err, ErrExpiring), errors.Is(err, ErrPending):
-		case errors.Is(err, outcome.ErrNotLeader) && m.log.LeaderTerm() != 0: // it will soon count the time of leases
-		default:
+		inFlight := errors.Is(err, ErrExpiring) || errors.Is(err, ErrPending)
+		termIsBeginning := errors.Is(err, outcome.ErrNotLeader) && m.log.LeaderTerm() != 0
+		if !inFlight && !termIsBeginning {
 			return err
 		}
 
@@ -302,8 +307,8 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 	}
 }
 
-// query queries the lessor, if it counts time in the term in which this member leads. changed is closed when another
-// answer may be had.
+// query queries the lessor, if it counts time in the term in which this member leads. changed is closed when a retry
+// may have another result.
 func (m *Manager) query(query func(*Lessor, time.Duration) error) (changed <-chan struct{}, err error) {
 	term := m.log.LeaderTerm()
 	m.mu.Lock()

@@ -11,9 +11,9 @@ import (
 // ReadIndex round that began after the request arrived. kv.ErrLeaseNotFound is final. After outcome.ErrNotLeader the
 // caller forwards the request to the leader; after ErrExpiring and ErrPending it waits and retries. A lease that has
 // expired can be renewed until its expiry is handed out.
-func (k *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
-	t := k.read(now)
-	l, err := k.find(id)
+func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
+	t := le.read(now)
+	l, err := le.find(id)
 	switch {
 	case err != nil:
 		return 0, err
@@ -24,10 +24,10 @@ func (k *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	// The lease is extended even if the renewal cannot be confirmed yet: a longer life than promised is allowed, and
 	// the lease must not expire while the renewal waits. Its position in the queue is too early now; Work corrects it
 	// when it reaches the lease.
-	l.begin(t, seconds(l.TTL), k.opt.CheckpointInterval)
+	l.begin(t, seconds(l.TTL), le.opt.CheckpointInterval)
 	if l.RemainingTTL > 0 || l.is(checkpointing) {
 		l.state |= renewed
-		k.queueReset(l)
+		le.queueReset(l)
 		return 0, ErrPending
 	}
 
@@ -37,20 +37,20 @@ func (k *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 // TimeLeft returns the granted TTL and the remaining time, in seconds: truncated, as in etcd, and at least 0. It
 // returns kv.ErrLeaseNotFound or outcome.ErrNotLeader. Unlike Renew it changes nothing and is safe without a
 // confirmation of leadership.
-func (k *Lessor) TimeLeft(id int64, now time.Duration) (granted, left int64, err error) {
-	t := k.read(now)
-	l, err := k.find(id)
+func (le *Lessor) TimeLeft(id int64, now time.Duration) (granted, left int64, err error) {
+	t := le.read(now)
+	l, err := le.find(id)
 	if err != nil {
 		return 0, 0, err
 	}
 	return l.TTL, int64(max(l.expiry-t, 0) / time.Second), nil
 }
 
-func (k *Lessor) find(id int64) (*lease, error) {
-	if k.term == 0 {
+func (le *Lessor) find(id int64) (*lease, error) {
+	if le.term == 0 {
 		return nil, outcome.ErrNotLeader
 	}
-	l := k.leases[id]
+	l := le.leases[id]
 	if l == nil {
 		return nil, kv.ErrLeaseNotFound
 	}

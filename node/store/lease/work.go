@@ -30,68 +30,68 @@ const maxCatchUpBatches = 8
 // The caller must call Work again at next (in the caller's time) at the latest, which may be now, or never. It must
 // call it earlier after ApplyChanges if there was a backlog, and after a Renew that returned ErrPending. While leading,
 // next is at most half a Pause away, because a longer gap between calls counts as a pause of the process.
-func (k *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
-	if k.term == 0 {
+func (le *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
+	if le.term == 0 {
 		return Work{}, never
 	}
 
-	t := k.read(now)
-	w.Term = k.term
-	again := k.expire(&w, t)
+	t := le.read(now)
+	w.Term = le.term
+	again := le.expire(&w, t)
 	if len(w.Expired) > 0 {
-		k.nextBatch = addSaturating(max(k.nextBatch, k.clock.now-maxCatchUpBatches*k.opt.BatchInterval),
-			k.opt.BatchInterval)
+		le.nextBatch = addSaturating(max(le.nextBatch, le.clock.now-maxCatchUpBatches*le.opt.BatchInterval),
+			le.opt.BatchInterval)
 	}
 
-	again = k.checkpoint(&w, t) || again
+	again = le.checkpoint(&w, t) || again
 	if again {
-		return w, k.clock.now
+		return w, le.clock.now
 	}
-	return w, min(k.nextDue(), addSaturating(k.clock.now, k.opt.Pause/2))
+	return w, min(le.nextDue(), addSaturating(le.clock.now, le.opt.Pause/2))
 }
 
 // nextDue returns the time at which the next change becomes due.
-func (k *Lessor) nextDue() time.Duration {
-	if len(k.queue) == 0 || k.expiriesInFlight >= k.opt.InFlight {
+func (le *Lessor) nextDue() time.Duration {
+	if len(le.queue) == 0 || le.expiriesInFlight >= le.opt.InFlight {
 		return never
 	}
-	head := k.queue[0]
-	at := k.clock.callerTime(head.wake)
+	head := le.queue[0]
+	at := le.clock.callerTime(head.wake)
 	// Not for checkpoints, whose rate is not limited.
-	if l := head.l; k.wake(l) == head.wake && l.nextCheckpoint >= l.expiry {
-		at = max(at, k.nextBatch, k.clock.now)
+	if l := head.l; le.wake(l) == head.wake && l.nextCheckpoint >= l.expiry {
+		at = max(at, le.nextBatch, le.clock.now)
 	}
 	return at
 }
 
 // expire hands out expired leases and queues due checkpoints. again is set if there is more to do now.
-func (k *Lessor) expire(w *Work, t time.Duration) (again bool) {
-	if k.clock.inGracePeriod() {
+func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
+	if le.clock.inGracePeriod() {
 		return false // also for leases that had expired before the pause: their keep-alives may be unread
 	}
-	for range examinedPerBatch * k.opt.Batch {
-		if len(k.queue) == 0 || k.queue[0].wake > t {
+	for range examinedPerBatch * le.opt.Batch {
+		if len(le.queue) == 0 || le.queue[0].wake > t {
 			return false
 		}
-		l := k.queue[0].l
+		l := le.queue[0].l
 		switch {
-		case k.wake(l) > k.queue[0].wake: // renewed in the meantime
-			k.queue.postpone(k.wake(l))
+		case le.wake(l) > le.queue[0].wake: // renewed in the meantime
+			le.queue.postpone(le.wake(l))
 		case l.nextCheckpoint < l.expiry:
 			if !l.is(checkpointing | queued) {
 				l.state |= queued
-				k.dueCheckpoints = append(k.dueCheckpoints, l)
+				le.dueCheckpoints = append(le.dueCheckpoints, l)
 			}
-			l.scheduleCheckpoint(t, k.opt.CheckpointInterval)
-			k.queue.postpone(k.wake(l))
-		case k.expiriesInFlight >= k.opt.InFlight || k.clock.now < k.nextBatch:
+			l.scheduleCheckpoint(t, le.opt.CheckpointInterval)
+			le.queue.postpone(le.wake(l))
+		case le.expiriesInFlight >= le.opt.InFlight || le.clock.now < le.nextBatch:
 			return false
-		case len(w.Expired) == k.opt.Batch:
-			return k.opt.BatchInterval == 0
+		case len(w.Expired) == le.opt.Batch:
+			return le.opt.BatchInterval == 0
 		default:
-			heap.Remove(&k.queue, 0)
+			heap.Remove(&le.queue, 0)
 			l.state |= expiring
-			k.expiriesInFlight++
+			le.expiriesInFlight++
 			w.Expired = append(w.Expired, l.ID)
 		}
 	}
@@ -99,18 +99,18 @@ func (k *Lessor) expire(w *Work, t time.Duration) (again bool) {
 }
 
 // checkpoint hands out queued checkpoints, those that block a renewal first.
-func (k *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
-	for _, from := range []*[]*lease{&k.resets, &k.dueCheckpoints} {
+func (le *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
+	for _, from := range []*[]*lease{&le.resets, &le.dueCheckpoints} {
 		taken := 0
 		for _, l := range *from {
-			if len(w.Checkpoints) == k.opt.Batch || k.checkpointsInFlight >= k.opt.InFlight {
+			if len(w.Checkpoints) == le.opt.Batch || le.checkpointsInFlight >= le.opt.InFlight {
 				break
 			}
 			taken++
 			l.state &^= queued
 			if left, ok := l.checkpointTTL(t); ok {
 				l.state |= checkpointing
-				k.checkpointsInFlight++
+				le.checkpointsInFlight++
 				w.Checkpoints = append(w.Checkpoints, kv.Lease{ID: l.ID, RemainingTTL: left})
 			}
 		}
@@ -118,7 +118,7 @@ func (k *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
 		clear((*from)[:taken])
 		*from = (*from)[taken:]
 	}
-	return len(k.resets)+len(k.dueCheckpoints) > 0 && k.checkpointsInFlight < k.opt.InFlight
+	return len(le.resets)+len(le.dueCheckpoints) > 0 && le.checkpointsInFlight < le.opt.InFlight
 }
 
 // checkpointTTL returns the value that a checkpoint at t would save. ok is false if it would change nothing or is too
@@ -138,29 +138,29 @@ func (l *lease) checkpointTTL(t time.Duration) (left int64, ok bool) {
 // Failed returns work that is certainly not in the log, because it was rejected before it was appended. Work that may
 // be in the log must not be returned: either ApplyChanges reports its effect, or the leadership term ends. Work of any
 // other term is ignored.
-func (k *Lessor) Failed(w Work) {
-	if w.Term != k.term || k.term == 0 {
+func (le *Lessor) Failed(w Work) {
+	if w.Term != le.term || le.term == 0 {
 		return
 	}
 	for _, id := range w.Expired {
-		if l := k.leases[id]; l != nil && l.is(expiring) {
+		if l := le.leases[id]; l != nil && l.is(expiring) {
 			l.state &^= expiring
-			k.expiriesInFlight--
-			k.queue.push(l, k.wake(l))
+			le.expiriesInFlight--
+			le.queue.push(l, le.wake(l))
 			if l.is(renewed) {
-				k.queueReset(l)
+				le.queueReset(l)
 			}
 		}
 	}
 	for _, c := range w.Checkpoints {
-		l := k.leases[c.ID]
+		l := le.leases[c.ID]
 		if l == nil || !l.is(checkpointing) {
 			continue
 		}
-		k.checkpointDone(l)
+		le.checkpointDone(l)
 		if !l.is(queued) {
 			l.state |= queued
-			k.dueCheckpoints = append(k.dueCheckpoints, l)
+			le.dueCheckpoints = append(le.dueCheckpoints, l)
 		}
 	}
 }

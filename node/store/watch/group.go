@@ -43,45 +43,45 @@ type watcherGroup struct {
 	index    index
 }
 
-func (c *watcherGroup) add(w *watcher) {
-	w.group = c
-	c.members.add(w)
-	c.index.add(w)
+func (g *watcherGroup) add(w *watcher) {
+	w.group = g
+	g.members.add(w)
+	g.index.add(w)
 }
 
-func (c *watcherGroup) remove(w *watcher) {
+func (g *watcherGroup) remove(w *watcher) {
 	w.group = nil
-	c.members.remove(w)
-	c.index.remove(w)
+	g.members.remove(w)
+	g.index.remove(w)
 }
 
-func (c *watcherGroup) empty() bool { return len(c.members.items) == 0 }
+func (g *watcherGroup) empty() bool { return len(g.members.items) == 0 }
 
 // next is the first revision that a member may still need.
-func (c *watcherGroup) next(w *watcher) kv.Revision { return max(w.next, c.revision+1) }
+func (g *watcherGroup) next(w *watcher) kv.Revision { return max(w.next, g.revision+1) }
 
 // hasCaughtUp reports whether a watcher is in this group, has received everything up to the group's revision, and has
 // reached its start revision.
-func (c *watcherGroup) hasCaughtUp(w *watcher) bool {
-	return w.group == c && w.next <= c.revision+1 && w.Start <= c.revision
+func (g *watcherGroup) hasCaughtUp(w *watcher) bool {
+	return w.group == g && w.next <= g.revision+1 && w.Start <= g.revision
 }
 
 // advance delivers the next revisions to a group, from the ring if it reaches back far enough, otherwise from history.
 // It reports whether the group has moved.
-func (p *pump) advance(c *watcherGroup) bool {
+func (p *pump) advance(g *watcherGroup) bool {
 	p.hub.mu.Lock()
 	published := p.hub.mu.revision
-	spans := p.hub.mu.ring.after(c.revision, p.hub.limits.bytes)
+	spans := p.hub.mu.ring.after(g.revision, p.hub.limits.bytes)
 	p.hub.mu.Unlock()
-	if c.revision >= published {
+	if g.revision >= published {
 		return false
 	}
-	if c.empty() {
-		c.revision = published
+	if g.empty() {
+		g.revision = published
 		return true
 	}
 
-	r := groupRead{hub: p.hub, pump: p, group: c}
+	r := groupRead{hub: p.hub, pump: p, group: g}
 	var err error
 	if len(spans) > 0 {
 		err = r.spans(spans)
@@ -89,8 +89,8 @@ func (p *pump) advance(c *watcherGroup) bool {
 		err = r.history(published)
 	}
 	if err = errors.Join(err, r.close()); err != nil {
-		p.fail(c, err)
-		c.revision = published
+		p.fail(g, err)
+		g.revision = published
 		return true
 	}
 
@@ -98,8 +98,8 @@ func (p *pump) advance(c *watcherGroup) bool {
 }
 
 // fail ends the streams of all members: the next events cannot be read, and no event may be skipped.
-func (p *pump) fail(c *watcherGroup, err error) {
-	for _, w := range slices.Clone(c.members.items) {
+func (p *pump) fail(g *watcherGroup, err error) {
+	for _, w := range slices.Clone(g.members.items) {
 		w.stream.fail(err)
 		p.remove(w)
 	}
@@ -166,17 +166,17 @@ func (r *groupRead) spans(spans []span) error {
 
 // history reads from the store up to the newest published revision. Later revisions arrive through the ring.
 func (r *groupRead) history(published kv.Revision) error {
-	view, c := r.open(), r.group
+	view, g := r.open(), r.group
 	end := min(published, view.Revision())
-	if compacted := view.Compacted(); c.revision+1 < compacted {
-		r.pump.cancelCompacted(c, compacted)
+	if compacted := view.Compacted(); g.revision+1 < compacted {
+		r.pump.cancelCompacted(g, compacted)
 		r.advanceTo(compacted - 1)
 	}
-	if end <= c.revision || c.empty() {
+	if end <= g.revision || g.empty() {
 		return nil
 	}
 
-	err := view.Events(c.revision+1, func(e kv.Event) bool {
+	err := view.Events(g.revision+1, func(e kv.Event) bool {
 		revision := e.KV.ModRevision
 		switch {
 		case revision > end:
@@ -198,9 +198,9 @@ func (r *groupRead) history(published kv.Revision) error {
 }
 
 // cancelCompacted cancels the members whose next revision is compacted.
-func (p *pump) cancelCompacted(c *watcherGroup, compacted kv.Revision) {
-	for _, w := range slices.Clone(c.members.items) {
-		if c.next(w) < compacted {
+func (p *pump) cancelCompacted(g *watcherGroup, compacted kv.Revision) {
+	for _, w := range slices.Clone(g.members.items) {
+		if g.next(w) < compacted {
 			p.cancel(w, Response{CompactRevision: compacted})
 		}
 	}

@@ -128,10 +128,11 @@ func newHub(o Options) *Hub {
 func (h *Hub) Publish(c kv.Changes) {
 	h.mu.Lock()
 	h.mu.compacted = c.Compacted
+	lacksEvents := len(c.Blocks) == 0 && c.Revision > h.mu.revision
 	switch {
 	case h.watchers.Load() == 0:
 		h.mu.ring.clear() // later watchers that need these events read them from history
-	case c.Switched || c.Revision < h.mu.revision || (len(c.Blocks) == 0 && c.Revision > h.mu.revision):
+	case c.Switched || c.Revision < h.mu.revision || lacksEvents:
 		h.mu.ring.clear()
 	case c.Revision > h.mu.revision:
 		h.mu.ring.add(newSpan(h.mu.revision, c.Revision, c.Blocks))

@@ -13,18 +13,18 @@ type index struct {
 // bucket holds the watchers of one key or of one range. Each watcher stores its position in the slice.
 type bucket struct{ watchers []*watcher }
 
-func (s *bucket) add(w *watcher) {
-	w.bucket, w.slot = s, len(s.watchers)
-	s.watchers = append(s.watchers, w)
+func (b *bucket) add(w *watcher) {
+	w.bucket, w.slot = b, len(b.watchers)
+	b.watchers = append(b.watchers, w)
 }
 
 // remove moves the last watcher into the gap.
-func (s *bucket) remove(w *watcher) {
-	last := len(s.watchers) - 1
-	s.watchers[w.slot] = s.watchers[last]
-	s.watchers[w.slot].slot = w.slot
-	s.watchers[last] = nil
-	s.watchers = s.watchers[:last]
+func (b *bucket) remove(w *watcher) {
+	last := len(b.watchers) - 1
+	b.watchers[w.slot] = b.watchers[last]
+	b.watchers[w.slot].slot = w.slot
+	b.watchers[last] = nil
+	b.watchers = b.watchers[:last]
 	w.bucket = nil
 }
 

@@ -45,8 +45,10 @@ func (p *pump) turn() bool {
 	now := p.hub.mu.tick
 	published := p.hub.mu.revision
 	p.compacted = p.hub.mu.compacted
-	p.hub.mu.commands, p.hub.mu.tick = nil, time.Time{}
+	p.hub.mu.commands = nil
+	p.hub.mu.tick = time.Time{}
 	p.hub.mu.Unlock()
+
 	synced := p.synced
 	if synced.empty() {
 		synced.revision = max(synced.revision, published) // no watcher needs the revisions in between
@@ -124,8 +126,8 @@ func (p *pump) removeRejected(w *watcher) {
 	}
 }
 
-// remove takes a watcher out of the pump's state. A second call does nothing. pump.waiting may still hold it; assign
-// skips it.
+// remove takes a watcher out of the pump's state. A second call does nothing. pump.waiting may still hold it;
+// assignGroups skips it.
 func (p *pump) remove(w *watcher) {
 	if w.removed {
 		return
@@ -204,12 +206,14 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 	}
 
 	count := 0
-	for _, c := range p.catchUpGroups {
-		if c.revision < w.next && (c.revision >= ringStart || w.next-c.revision <= p.hub.limits.joinDistance) {
-			c.add(w)
+	for _, g := range p.catchUpGroups {
+		readsRing := g.revision >= ringStart
+		near := w.next-g.revision <= p.hub.limits.joinDistance
+		if g.revision < w.next && (readsRing || near) {
+			g.add(w)
 			return true
 		}
-		if c.revision >= ringStart == inRing {
+		if readsRing == inRing {
 			count++
 		}
 	}
@@ -218,9 +222,9 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 		return false
 	}
 
-	c := &watcherGroup{revision: w.next - 1}
-	c.add(w)
-	p.catchUpGroups = append(p.catchUpGroups, c)
+	g := &watcherGroup{revision: w.next - 1}
+	g.add(w)
+	p.catchUpGroups = append(p.catchUpGroups, g)
 	return true
 }
 
@@ -235,17 +239,17 @@ func (h *Hub) ringStart() kv.Revision {
 }
 
 // collectWaiting adds to a catch-up group the waiting watchers whose next revision it reaches soon.
-func (p *pump) collectWaiting(c *watcherGroup) {
+func (p *pump) collectWaiting(g *watcherGroup) {
 	if p.assignNeeded || len(p.waiting) == 0 {
 		return // waiting is not sorted now: assignGroups runs before the next turn of a catch-up group
 	}
 
 	compareNext := func(w *watcher, r kv.Revision) int { return cmp.Compare(w.next, r) }
-	from, _ := slices.BinarySearchFunc(p.waiting, c.revision+1, compareNext)
-	to, _ := slices.BinarySearchFunc(p.waiting, c.revision+p.hub.limits.joinDistance+1, compareNext)
+	from, _ := slices.BinarySearchFunc(p.waiting, g.revision+1, compareNext)
+	to, _ := slices.BinarySearchFunc(p.waiting, g.revision+p.hub.limits.joinDistance+1, compareNext)
 	for _, w := range p.waiting[from:to] {
 		if !w.removed {
-			c.add(w)
+			g.add(w)
 		}
 	}
 
@@ -261,18 +265,18 @@ func (p *pump) advanceCatchUpGroup() bool {
 
 	p.rotation++
 	i := p.rotation % len(p.catchUpGroups)
-	c := p.catchUpGroups[i]
-	p.collectWaiting(c)
-	moved := p.advance(c)
-	caughtUp := c.revision >= p.synced.revision
-	if !caughtUp && !c.empty() {
+	g := p.catchUpGroups[i]
+	p.collectWaiting(g)
+	moved := p.advance(g)
+	caughtUp := g.revision >= p.synced.revision
+	if !caughtUp && !g.empty() {
 		return moved
 	}
 
 	p.catchUpGroups = slices.Delete(p.catchUpGroups, i, i+1)
 	p.assignNeeded = len(p.waiting) > 0
-	for _, w := range c.members.items {
-		w.next = c.next(w)
+	for _, w := range g.members.items {
+		w.next = g.next(w)
 		p.markCaughtUp(w)
 		p.synced.add(w)
 	}

@@ -22,9 +22,10 @@ func (s *Stream) offer(w *watcher, events []*Event, room bool) bool {
 	}
 
 	reserve := s.hub.limits.reservedBytes
+	streamIsFull := s.mu.bytes > 0 && s.mu.bytes+bytes > s.hub.opts.StreamBytes
+	reserveIsFull := bytes <= reserve && s.mu.bytes+bytes > reserve
 	switch {
-	case s.mu.bytes > 0 && s.mu.bytes+bytes > s.hub.opts.StreamBytes, !room && bytes <= reserve &&
-		s.mu.bytes+bytes > reserve:
+	case streamIsFull, !room && reserveIsFull:
 		s.mu.blocked.add(w) // the queue is not empty: when it drains, the stream resumes the watcher
 		return false
 	case !room && bytes > reserve:
@@ -89,7 +90,8 @@ func (s *Stream) answerProgress(synced *watcherGroup) bool {
 		return true
 	}
 
-	s.mu.progressRequested, s.mu.oldestRequested = s.mu.newestRequested > synced.revision, s.mu.newestRequested
+	s.mu.progressRequested = s.mu.newestRequested > synced.revision
+	s.mu.oldestRequested = s.mu.newestRequested
 	for _, w := range s.mu.watchers {
 		w.lastResponse = 0 // later events must not be appended to responses before this one
 	}

@@ -231,7 +231,8 @@ func (s *Stream) Progress() {
 	}
 	s.mu.newestRequested = s.hub.revision()
 	if !s.mu.progressRequested {
-		s.mu.progressRequested, s.mu.oldestRequested = true, s.mu.newestRequested
+		s.mu.progressRequested = true
+		s.mu.oldestRequested = s.mu.newestRequested
 		s.hub.enqueue(func(p *pump) { p.progressRequests.add(s) })
 	}
 }
@@ -254,7 +255,8 @@ func (s *Stream) Next(ctx context.Context) (Response, error) {
 }
 
 // Previous returns the version before an event, for a watcher with Request.PrevKV: Event.Prev or, if that was deferred,
-// the version that the store has now. It is nil if there was none or if it is compacted.
+// the version that the store has now. It is nil if there was none or if it is compacted. An error means that the store
+// cannot be read.
 func (s *Stream) Previous(e *Event) (*kv.KeyValue, error) {
 	if e.DeferredBytes == 0 {
 		return e.Prev, nil

@@ -55,14 +55,14 @@ func newThrottler(c Clock) *throttler {
 	}
 }
 
-// install installs p in a database's options, if there is a clock.
-func (p *throttler) install(o *pebble.Options) {
-	if p.clock.Now == nil {
+// install installs the throttler in a database's options, if there is a clock.
+func (t *throttler) install(o *pebble.Options) {
+	if t.clock.Now == nil {
 		return
 	}
-	o.FS = throttledFS{o.FS, p}
-	o.EventListener.FlushBegin = func(i pebble.FlushInfo) { p.flushUrgent.Store(i.Input > 1) }
-	o.Experimental.CompactionScheduler = p
+	o.FS = throttledFS{o.FS, t}
+	o.EventListener.FlushBegin = func(i pebble.FlushInfo) { t.flushUrgent.Store(i.Input > 1) }
+	o.Experimental.CompactionScheduler = t
 	// A second compaction is never started. Pebble allows two when compactions are behind, which tells the throttler
 	// that the running one is urgent.
 	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 2 }
@@ -71,51 +71,51 @@ func (p *throttler) install(o *pebble.Options) {
 }
 
 // Register implements pebble.CompactionScheduler.
-func (p *throttler) Register(_ int, db pebble.DBForCompaction) {
-	p.db = db
-	go p.run()
+func (t *throttler) Register(_ int, db pebble.DBForCompaction) {
+	t.db = db
+	go t.run()
 }
 
 // Unregister implements pebble.CompactionScheduler. Afterwards the throttler makes no more calls to the database, and
 // running work finishes without pauses.
-func (p *throttler) Unregister() {
-	close(p.closing)
-	<-p.stopped
+func (t *throttler) Unregister() {
+	close(t.closing)
+	<-t.stopped
 }
 
 // TrySchedule implements pebble.CompactionScheduler. It always declines: Pebble remembers the compaction, and run
 // starts it.
-func (p *throttler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
-	p.signal()
+func (t *throttler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+	t.signal()
 	return false, nil
 }
 
 // UpdateGetAllowedWithoutPermission implements pebble.CompactionScheduler. It does nothing, because only one compaction
 // runs at a time.
-func (p *throttler) UpdateGetAllowedWithoutPermission() {}
+func (t *throttler) UpdateGetAllowedWithoutPermission() {}
 
-func (p *throttler) signal() {
+func (t *throttler) signal() {
 	select {
-	case p.wake <- struct{}{}:
+	case t.wake <- struct{}{}:
 	default:
 	}
 }
 
 // run starts one compaction after another until the database is closed.
-func (p *throttler) run() {
-	defer close(p.stopped)
+func (t *throttler) run() {
+	defer close(t.stopped)
 
-	activity := p.begin(0)
+	activity := t.begin(0)
 	var optional time.Time // start of the last optional compaction
 	for {
 		var later <-chan time.Time
-		if wait := p.next(&activity, &optional); wait > 0 {
-			later = p.clock.After(wait)
+		if wait := t.next(&activity, &optional); wait > 0 {
+			later = t.clock.After(wait)
 		}
 		select {
-		case <-p.closing:
+		case <-t.closing:
 			return
-		case <-p.wake:
+		case <-t.wake:
 		case <-later:
 		}
 	}
@@ -123,27 +123,28 @@ func (p *throttler) run() {
 
 // next starts the waiting compaction if it is its turn. wait is the time until the next check of a postponed
 // compaction, or 0 if there is none.
-func (p *throttler) next(activity *work, optional *time.Time) (wait time.Duration) {
-	if p.running.Load() {
+func (t *throttler) next(activity *work, optional *time.Time) (wait time.Duration) {
+	if t.running.Load() {
 		return 0
 	}
 
-	waiting, which := p.db.GetWaitingCompaction()
+	waiting, which := t.db.GetWaitingCompaction()
 	if !waiting {
 		return 0
 	}
 
-	now := p.clock.Now()
-	if idle := activity.idle(now); which.Optional && !idle && now.Sub(*optional) < optionalEvery {
+	now := t.clock.Now()
+	idle := activity.idle(now)
+	if which.Optional && !idle && now.Sub(*optional) < optionalEvery {
 		return idleAfter
 	}
 	if which.Optional {
 		*optional = now
 	}
 
-	p.running.Store(true)
-	if !p.db.Schedule(&compactionGrant{throttler: p}) {
-		p.running.Store(false)
+	t.running.Store(true)
+	if !t.db.Schedule(&compactionGrant{throttler: t}) {
+		t.running.Store(false)
 	}
 	return 0
 }
@@ -157,14 +158,14 @@ type work struct {
 	last        time.Time // time of the last change of written
 }
 
-func (p *throttler) begin(times int) work {
-	now := p.clock.Now()
+func (t *throttler) begin(pauseFactor int) work {
+	now := t.clock.Now()
 	return work{
-		throttler:   p,
-		pauseFactor: times,
+		throttler:   t,
+		pauseFactor: pauseFactor,
 		since:       now,
 		last:        now,
-		written:     p.written.Load(),
+		written:     t.written.Load(),
 	}
 }
 
@@ -204,23 +205,23 @@ type compactionGrant struct {
 }
 
 // Started implements pebble.CompactionGrantHandle.
-func (t *compactionGrant) Started() { t.work = t.throttler.begin(compactionPauseFactor) }
+func (g *compactionGrant) Started() { g.work = g.throttler.begin(compactionPauseFactor) }
 
 // MeasureCPU implements pebble.CompactionGrantHandle. The compaction's primary goroutine calls it frequently and pauses
 // here; the other goroutines then have to wait for it.
-func (t *compactionGrant) MeasureCPU(kind pebble.CompactionGoroutineKind) {
+func (g *compactionGrant) MeasureCPU(kind pebble.CompactionGoroutineKind) {
 	if kind == pebble.CompactionGoroutinePrimary {
-		t.work.pauseIfDue(t.throttler.db.GetAllowedWithoutPermission() > 1)
+		g.work.pauseIfDue(g.throttler.db.GetAllowedWithoutPermission() > 1)
 	}
 }
 
 // CumulativeStats implements pebble.CompactionGrantHandle.
-func (t *compactionGrant) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+func (g *compactionGrant) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
 // Done implements pebble.CompactionGrantHandle.
-func (t *compactionGrant) Done() {
-	t.throttler.running.Store(false)
-	t.throttler.signal()
+func (g *compactionGrant) Done() {
+	g.throttler.running.Store(false)
+	g.throttler.signal()
 }
 
 // throttledFS throttles flushes between the blocks of their tables.

@@ -39,7 +39,8 @@ func decodeCurrent(b []byte) (uint64, error) {
 	return 0, fmt.Errorf("content %q is not the name of a generation with its checksum: %w", b, engine.ErrCorrupt)
 }
 
-// Current reads the name of the current generation. Without that file it checks that the store is new.
+// Current reads the name of the current generation. Without that file it checks that the store is new. The error
+// matches engine.ErrCorrupt if the file is damaged or lost, or names a missing generation.
 func (e *Engine) Current() (number uint64, ok bool, err error) {
 	path := e.path(currentFile)
 	f, err := e.opts.FS.Open(path)
@@ -87,8 +88,8 @@ func (e *Engine) checkNew() error {
 			return fmt.Errorf("store %s: %w", e.dir, err)
 		}
 
-		if name != generationName(1) ||
-			slices.ContainsFunc(files, func(f string) bool { return strings.HasSuffix(f, ".sst") }) {
+		hasTables := slices.ContainsFunc(files, func(f string) bool { return strings.HasSuffix(f, ".sst") })
+		if name != generationName(1) || hasTables {
 			return fmt.Errorf(
 				"store %s contains %s, but the file %s, which names the current generation, is missing: %w",
 				e.dir, name, currentFile, engine.ErrCorrupt)
@@ -111,7 +112,7 @@ func (e *Engine) generations() ([]string, error) {
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, "gen-") }), nil
 }
 
-// SetCurrent makes a generation the current one.
+// SetCurrent makes a generation the current one. After an error of the disk either generation may be current.
 func (e *Engine) SetCurrent(number uint64) error {
 	fs := e.opts.FS
 	temp := e.path(tempFile)

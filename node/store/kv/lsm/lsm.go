@@ -61,7 +61,8 @@ func New(dir string, opts Options) *Engine { return &Engine{dir: dir, opts: opts
 
 func (e *Engine) path(name string) string { return e.opts.FS.PathJoin(e.dir, name) }
 
-// Open opens the Pebble database of a generation.
+// Open opens the Pebble database of a generation. The error matches engine.ErrCorrupt unless the operating system
+// reports another cause.
 func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (engine.DB, error) {
 	dir := e.path(generationName(number))
 	// Pebble deducts the memtables (the active one and the one being flushed) from the size of the cache.

@@ -22,58 +22,58 @@ type state struct {
 }
 
 // newest returns the newest state.
-func (b *db) newest() state {
-	b.d.mu.Lock()
-	defer b.d.mu.Unlock()
-	return state{b, b.g.newest()}
+func (d *db) newest() state {
+	d.d.mu.Lock()
+	defer d.d.mu.Unlock()
+	return state{d, d.g.newest()}
 }
 
 // durable returns the state that would survive a loss of power now.
-func (b *db) durable() state {
-	b.d.mu.Lock()
-	defer b.d.mu.Unlock()
-	return state{b, b.g.durable}
+func (d *db) durable() state {
+	d.d.mu.Lock()
+	defer d.d.mu.Unlock()
+	return state{d, d.g.durable}
 }
 
-func (b *db) Get(key []byte) ([]byte, io.Closer, error) { return b.newest().Get(key) }
+func (d *db) Get(key []byte) ([]byte, io.Closer, error) { return d.newest().Get(key) }
 
-func (b *db) NewIter(lo, hi []byte) (engine.Iterator, error) { return b.newest().NewIter(lo, hi) }
+func (d *db) NewIter(lo, hi []byte) (engine.Iterator, error) { return d.newest().NewIter(lo, hi) }
 
-func (b *db) NewSnapshot() engine.Snapshot { return b.newest() }
+func (d *db) NewSnapshot() engine.Snapshot { return d.newest() }
 
-func (b *db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
-	return b.durable().NewIter(lo, hi)
+func (d *db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
+	return d.durable().NewIter(lo, hi)
 }
 
-func (b *db) NewFinder(_, _ []byte) (engine.Finder, error) { return finder{b.newest()}, nil }
+func (d *db) NewFinder(_, _ []byte) (engine.Finder, error) { return finder{d.newest()}, nil }
 
-func (b *db) NewBatch(int) engine.Batch { return &batch{db: b} }
+func (d *db) NewBatch(int) engine.Batch { return &batch{db: d} }
 
-func (b *db) NewLoader() engine.Loader { return loader{&batch{db: b}} }
+func (d *db) NewLoader() engine.Loader { return loader{&batch{db: d}} }
 
-func (b *db) Flush() error {
-	b.d.mu.Lock()
-	defer b.d.mu.Unlock()
-	return b.d.doLocked(OpFlush, fmt.Sprintf("flush generation %d", b.g.number),
-		func() { b.g.flush(len(b.g.unflushed)) })
+func (d *db) Flush() error {
+	d.d.mu.Lock()
+	defer d.d.mu.Unlock()
+	return d.d.doLocked(OpFlush, fmt.Sprintf("flush generation %d", d.g.number),
+		func() { d.g.flush(len(d.g.unflushed)) })
 }
 
-func (b *db) Size() int64 {
+func (d *db) Size() int64 {
 	size := int64(0)
-	for _, r := range b.durable().rows {
+	for _, r := range d.durable().rows {
 		size += int64(len(r.key) + len(r.value))
 	}
 	return size
 }
 
 // Close drops everything that is not durable, so that the next opener cannot depend on it.
-func (b *db) Close() error {
-	b.d.mu.Lock()
-	defer b.d.mu.Unlock()
-	if !b.g.open {
+func (d *db) Close() error {
+	d.d.mu.Lock()
+	defer d.d.mu.Unlock()
+	if !d.g.open {
 		return errClosed
 	}
-	b.g.open, b.g.unflushed = false, nil
+	d.g.open, d.g.unflushed = false, nil
 	return nil
 }
 

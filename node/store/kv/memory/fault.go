@@ -171,8 +171,8 @@ func (d *Disk) Altered() bool {
 	}
 
 	for _, r := range d.mu.altered {
-		if g.durable.get(r.key) == r ||
-			slices.ContainsFunc(g.unflushed, func(s rows) bool { return s.get(r.key) == r }) {
+		holds := func(rs rows) bool { return rs.get(r.key) == r }
+		if holds(g.durable) || slices.ContainsFunc(g.unflushed, holds) {
 			return true
 		}
 	}

@@ -12,20 +12,20 @@ type row struct{ key, value []byte }
 type rows []*row
 
 // find returns the position of the first row at or after key, and whether it has that key.
-func (s rows) find(key []byte) (int, bool) {
-	return slices.BinarySearchFunc(s, key, func(r *row, key []byte) int { return bytes.Compare(r.key, key) })
+func (rs rows) find(key []byte) (int, bool) {
+	return slices.BinarySearchFunc(rs, key, func(r *row, key []byte) int { return bytes.Compare(r.key, key) })
 }
 
-func (s rows) get(key []byte) *row {
-	if i, ok := s.find(key); ok {
-		return s[i]
+func (rs rows) get(key []byte) *row {
+	if i, ok := rs.find(key); ok {
+		return rs[i]
 	}
 	return nil
 }
 
 // apply returns the state after a batch. A row without a value deletes its key.
-func (s rows) apply(batch []*row) rows {
-	next := append(make(rows, 0, len(s)+len(batch)), s...)
+func (rs rows) apply(batch []*row) rows {
+	next := append(make(rows, 0, len(rs)+len(batch)), rs...)
 	for _, r := range batch {
 		i, exists := next.find(r.key)
 		switch {

@@ -86,12 +86,17 @@ func (x Index) Learn(s Stretch) Index {
 	front, behind := x.root.split(s.Lo)
 	if s.N < x.minKeys() {
 		var next Stretch
-		behind.each(s.Hi, nil, func(first *Stretch) bool { next = *first; return false })
+		behind.each(s.Hi, nil, func(first *Stretch) bool {
+			next = *first
+			return false
+		})
 		if !bytes.Equal(next.Lo, s.Hi) {
 			return x
 		}
+
 		_, behind = behind.split(next.Hi)
-		if s = (Stretch{s.Lo, next.Hi, s.N + next.N}); s.N > x.maxKeys() {
+		s = Stretch{Lo: s.Lo, Hi: next.Hi, N: s.N + next.N}
+		if s.N > x.maxKeys() {
 			x.root = merge(front, behind)
 			return x
 		}
