@@ -39,10 +39,8 @@
 package datadir
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"path/filepath"
@@ -55,12 +53,12 @@ import (
 )
 
 const (
-	magic            = "RAFTIDN\x02"
-	identityFile     = "identity"
-	lockFile         = "lock"
-	fixedSize        = 35
-	maxNameBytes     = 253
-	maxIdentityBytes = 1 << 10
+	identityFile = "identity"
+	lockFile     = "lock"
+	logDir       = "log"
+	storeDir     = "store"
+	asidePrefix  = "aside-"
+	maxNameBytes = 253
 )
 
 // Errors that callers match.
@@ -84,7 +82,7 @@ type Identity struct {
 	Removed bool
 }
 
-// Dir is an open, locked data directory.
+// Dir is an open, locked data directory. Its methods return the errors of the file system, unless they name others.
 type Dir struct {
 	fs       vfs.FS
 	path     string
@@ -98,6 +96,8 @@ type Dir struct {
 // rejects the directory, the disk is unchanged.
 //
 // If the cluster has removed this member, Open first moves all its data aside and then creates a new identity.
+//
+// The error matches vfs.ErrLocked, ErrCorrupt, ErrForeign or ErrVersion if that is the cause.
 func Open(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() uint64) (*Dir, error) {
 	d, err := lockAndLoad(fsys, path, name, minBoot, draw)
 	if err != nil {
@@ -113,7 +113,7 @@ func lockAndLoad(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() 
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
-	if _, err := hasIdentity(fsys, path); err != nil {
+	if _, err := hasIdentity(fsys, path); err != nil { // before the lock file is created in a foreign directory
 		return nil, err
 	}
 	if err := fsys.MkdirAll(path); err != nil {
@@ -125,14 +125,9 @@ func lockAndLoad(fsys vfs.FS, path, name string, minBoot raft.Boot, draw func() 
 		return nil, err
 	}
 
-	exists, err := hasIdentity(fsys, path) // again: another process may have used it before this one had the lock
-	if err == nil {
-		err = d.loadOrCreate(name, exists, minBoot, draw)
-	}
-	if err != nil {
+	if err := d.loadOrCreate(name, minBoot, draw); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
-
 	return d, nil
 }
 
@@ -170,8 +165,13 @@ type sentinelError struct {
 	sentinels []error
 }
 
-func (r *sentinelError) Error() string   { return r.text }
-func (r *sentinelError) Unwrap() []error { return r.sentinels }
+func (e *sentinelError) Error() string   { return e.text }
+func (e *sentinelError) Unwrap() []error { return e.sentinels }
+
+// foreignError returns an error that matches ErrForeign, without the text of that sentinel.
+func foreignError(format string, args ...any) error {
+	return &sentinelError{fmt.Sprintf(format, args...), []error{ErrForeign}}
+}
 
 // hasIdentity reports whether the directory holds an identity. A directory with other content but no identity is an
 // error.
@@ -184,27 +184,27 @@ func hasIdentity(fsys vfs.FS, path string) (exists bool, err error) {
 		return true, nil
 	}
 
-	for _, n := range names {
-		switch {
-		case n == lockFile || n == identityFile+".tmp" || n == homeFile || n == "lost+found" ||
-			strings.HasPrefix(n, "aside-"):
-		case n == "log" || n == "store" || n == damagedFile || n == rolledBackFile || n == bootGapsFile ||
-			n == unfinishedFile:
+	for _, name := range names {
+		switch name {
+		case lockFile, identityFile + ".tmp", homeFile, "lost+found":
+			continue
+		case logDir, storeDir, damagedFile, rolledBackFile, bootGapsFile, unfinishedFile:
 			return false, fmt.Errorf("data directory %s holds %q but no identity: do not restart this member: "+
-				"remove it from the cluster and add a new one: %w", path, n, ErrCorrupt)
-		default:
-			return false, &sentinelError{
-				fmt.Sprintf("%s is not a Raftsman data directory, because it contains %q: use an empty directory",
-					path, n),
-				[]error{ErrForeign},
-			}
+				"remove it from the cluster and add a new one: %w", path, name, ErrCorrupt)
+		}
+		if !strings.HasPrefix(name, asidePrefix) {
+			return false, foreignError("%s is not a Raftsman data directory, because it contains %q: "+
+				"use an empty directory", path, name)
 		}
 	}
-
 	return false, nil
 }
 
-func (d *Dir) loadOrCreate(name string, exists bool, minBoot raft.Boot, draw func() uint64) error {
+func (d *Dir) loadOrCreate(name string, minBoot raft.Boot, draw func() uint64) error {
+	exists, err := hasIdentity(d.fs, d.path) // again: another process may have used it before this one had the lock
+	if err != nil {
+		return err
+	}
 	if !exists {
 		return d.createIdentity(name, minBoot, draw)
 	}
@@ -213,14 +213,10 @@ func (d *Dir) loadOrCreate(name string, exists bool, minBoot raft.Boot, draw fun
 	}
 
 	if d.id.Name != name {
-		return &sentinelError{
-			fmt.Sprintf(
-				"data directory %s belongs to member %q, not %q: use the directory of this member, or set --name=%s",
-				d.path, d.id.Name, name, d.id.Name),
-			[]error{ErrForeign, ErrCorrupt},
-		}
+		text := fmt.Sprintf("data directory %s belongs to member %q, not %q: "+
+			"use the directory of this member, or set --name=%s", d.path, d.id.Name, name, d.id.Name)
+		return &sentinelError{text, []error{ErrForeign, ErrCorrupt}}
 	}
-
 	if d.id.Removed {
 		return d.quarantineRemoved(name, minBoot, draw)
 	}
@@ -281,15 +277,16 @@ func (d *Dir) createIdentity(name string, minBoot raft.Boot, draw func() uint64)
 // quarantineRemoved moves the data of a removed member to a directory of its own, and creates a new identity. The
 // identity is replaced last, so that the next start repeats an interrupted move.
 func (d *Dir) quarantineRemoved(name string, minBoot raft.Boot, draw func() uint64) error {
-	aside := "aside-" + d.id.Member.String()
+	aside := asidePrefix + d.id.Member.String()
 	quarantined := filepath.Join(d.path, aside)
 	if err := errors.Join(d.fs.MkdirAll(quarantined), d.fs.SyncDir(d.path)); err != nil {
 		return fmt.Errorf("move the data of removed member %v aside: %w", d.id.Member, err)
 	}
 
-	for _, part := range []string{
-		"log", "store", damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile, unfinishedFile,
-	} {
+	parts := []string{
+		logDir, storeDir, damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile, unfinishedFile,
+	}
+	for _, part := range parts {
 		if err := d.rename(part, filepath.Join(aside, part)); err != nil {
 			return fmt.Errorf("move %s of removed member %v aside: %w", part, d.id.Member, err)
 		}
@@ -333,9 +330,11 @@ func (d *Dir) MarkRemoved() error {
 	return d.saveIdentity()
 }
 
-// Log and Store return the paths of the Raft log and of the key-value store.
-func (d *Dir) Log() string   { return filepath.Join(d.path, "log") }
-func (d *Dir) Store() string { return filepath.Join(d.path, "store") }
+// Log returns the path of the Raft log.
+func (d *Dir) Log() string { return filepath.Join(d.path, logDir) }
+
+// Store returns the path of the key-value store.
+func (d *Dir) Store() string { return filepath.Join(d.path, storeDir) }
 
 // Close releases the lock.
 func (d *Dir) Close() error { return d.lock.Close() }
@@ -345,47 +344,4 @@ func (d *Dir) saveIdentity() error {
 		return fmt.Errorf("write the identity of data directory %s: %w", d.path, err)
 	}
 	return nil
-}
-
-func encode(id Identity) []byte {
-	b := []byte(magic)
-	for _, v := range []uint64{uint64(id.Member), uint64(id.Cluster), uint64(id.Boot)} {
-		b = binary.LittleEndian.AppendUint64(b, v)
-	}
-	removed := byte(0)
-	if id.Removed {
-		removed = 1
-	}
-	b = binary.LittleEndian.AppendUint16(append(b, removed), uint16(len(id.Name)))
-	b = append(b, id.Name...)
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
-}
-
-func decode(b []byte) (Identity, error) {
-	if err := checkVersion(b); err != nil {
-		return Identity{}, err
-	}
-	if !isValid(b) {
-		return Identity{}, fmt.Errorf("checksum or length is wrong (%d bytes): %w", len(b), ErrCorrupt)
-	}
-
-	u := func(at int) uint64 { return binary.LittleEndian.Uint64(b[at:]) }
-	if u(8) == 0 || b[32] > 1 {
-		return Identity{}, fmt.Errorf("the checksum is correct, but the content is invalid: %w", ErrCorrupt)
-	}
-
-	return Identity{
-		Member:  raft.MemberID(u(8)),
-		Cluster: raft.ClusterID(u(16)),
-		Boot:    raft.Boot(u(24)),
-		Removed: b[32] == 1,
-		Name:    string(b[fixedSize : len(b)-4]),
-	}, nil
-}
-
-// isValid reports whether b is a complete identity of this version with a correct checksum.
-func isValid(b []byte) bool {
-	return len(b) >= fixedSize+4 && string(b[:8]) == magic &&
-		len(b) == fixedSize+4+int(binary.LittleEndian.Uint16(b[33:])) &&
-		binary.LittleEndian.Uint32(b[len(b)-4:]) == crc32.Checksum(b[:len(b)-4], crc32.MakeTable(crc32.Castagnoli))
 }

@@ -3,7 +3,6 @@ package datadir
 import (
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"path/filepath"
 	"strings"
@@ -49,7 +48,7 @@ func (d *Dir) SetHome(h Home) error {
 
 func encodeHome(h Home) string {
 	s := fmt.Sprintf("%s\n%s\n%s\n", homeMagic, h.Address, h.DirID)
-	return s + fmt.Sprintf("%08x\n", crc32.Checksum([]byte(s), crc32.MakeTable(crc32.Castagnoli)))
+	return s + fmt.Sprintf("%08x\n", checksum([]byte(s)))
 }
 
 func decodeHome(s string) Home {

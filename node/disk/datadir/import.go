@@ -27,29 +27,29 @@ func BeginImport(fsys vfs.FS, path, name string, cluster raft.ClusterID) (*Dir, 
 	if err != nil {
 		return nil, err
 	}
-
-	switch d.id.Cluster {
-	case 0:
-		if err = d.writeMark(importFile, "an import has not finished"); err == nil {
-			err = d.AbortImport()
-		}
-		if err == nil {
-			err = fsys.MkdirAll(d.Scratch())
-		}
-	case cluster:
-		err = ErrImported
-	default:
-		err = &sentinelError{
-			fmt.Sprintf("%s holds member %v of cluster %v, and an import replaces no data: use an empty directory",
-				path, d.id.Member, d.id.Cluster),
-			[]error{ErrForeign},
-		}
-	}
-
-	if err != nil {
+	if err := d.prepareImport(cluster); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
+}
+
+// prepareImport marks the directory, and deletes what an earlier import has left in it.
+func (d *Dir) prepareImport(cluster raft.ClusterID) error {
+	if d.id.Cluster != 0 {
+		if d.id.Cluster == cluster {
+			return ErrImported
+		}
+		return foreignError("%s holds member %v of cluster %v, and an import replaces no data: use an empty directory",
+			d.path, d.id.Member, d.id.Cluster)
+	}
+
+	if err := d.writeMark(importFile, "an import has not finished"); err != nil {
+		return err
+	}
+	if err := d.AbortImport(); err != nil {
+		return err
+	}
+	return d.fs.MkdirAll(d.Scratch())
 }
 
 // UndoImport makes an imported member one without a cluster again, so that the next BeginImport deletes its data.
@@ -77,10 +77,11 @@ func (d *Dir) FinishImport(cluster raft.ClusterID) error {
 
 // AbortImport deletes what an import has written. The mark stays, so that no member starts empty by mistake.
 func (d *Dir) AbortImport() error {
-	return errors.Join(d.remove("log"), d.remove("store"), d.remove(scratchDir))
+	return errors.Join(d.remove(logDir), d.remove(storeDir), d.remove(scratchDir))
 }
 
-// DiscardImport deletes an unfinished import, if there is one, so that the member starts without a cluster.
+// DiscardImport deletes an unfinished import, if there is one, so that the member starts without a cluster. Errors are
+// those of Open.
 func DiscardImport(fsys vfs.FS, path, name string) error {
 	names, err := fsys.List(path)
 	if err != nil || !slices.Contains(names, importFile) { // Open reports the error
@@ -91,28 +92,28 @@ func DiscardImport(fsys vfs.FS, path, name string) error {
 	if err != nil {
 		return err
 	}
-	if d.id.Cluster == 0 {
-		err = d.AbortImport()
-	}
-	if err == nil {
-		err = d.remove(importFile)
-	}
+	return errors.Join(d.discardImport(), d.Close())
+}
 
-	return errors.Join(err, d.Close())
+func (d *Dir) discardImport() error {
+	if d.id.Cluster == 0 {
+		if err := d.AbortImport(); err != nil {
+			return err
+		}
+	}
+	return d.remove(importFile)
 }
 
 // checkImportFinished returns an error between BeginImport and FinishImport.
 func (d *Dir) checkImportFinished() error {
 	marked, err := d.has(importFile)
-	switch {
-	case err != nil || !marked:
+	if err != nil || !marked {
 		return err
-	case d.id.Cluster != 0: // FinishImport was interrupted before its last step
+	}
+
+	if d.id.Cluster != 0 { // FinishImport was interrupted before its last step
 		return d.remove(importFile)
 	}
-	return &sentinelError{
-		fmt.Sprintf("the import into data directory %s has not finished: run the import, restore or migration again",
-			d.path),
-		[]error{ErrForeign},
-	}
+	return foreignError("the import into data directory %s has not finished: "+
+		"run the import, restore or migration again", d.path)
 }

@@ -13,41 +13,35 @@ const unfinishedFile = "new-cluster-unfinished"
 
 // OpenStopped locks the data directory of a stopped member and reads its identity without changing it. It ignores the
 // name and any mark that prevents a start. It is for tools. The error matches ErrForeign if the directory holds no
-// member of a cluster.
+// member of a cluster. Other errors are those of Open.
 func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
 	exists, err := hasIdentity(fsys, path)
-	if err == nil && !exists {
-		err = &sentinelError{
-			path + " is missing or empty, so it holds no member: use the data directory of a stopped member",
-			[]error{ErrForeign},
-		}
-	}
-
 	if err != nil {
 		return nil, err
+	}
+	if !exists {
+		return nil, foreignError("%s is missing or empty, so it holds no member: "+
+			"use the data directory of a stopped member", path)
 	}
 
 	d, err := lock(fsys, path)
 	if err != nil {
 		return nil, err
 	}
-
-	if err = d.readIdentity(); err == nil && d.id.Cluster == 0 {
-		err = &sentinelError{
-			fmt.Sprintf("member %v in %s has never joined a cluster and holds no data: "+
-				"remove the directory and start the member", d.id.Member, path),
-			[]error{ErrForeign},
-		}
+	if err := d.readIdentity(); err != nil {
+		return nil, errors.Join(err, d.Close())
 	}
-
-	if err != nil {
+	if d.id.Cluster == 0 {
+		err := foreignError("member %v in %s has never joined a cluster and holds no data: "+
+			"remove the directory and start the member", d.id.Member, path)
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
 // Retire marks a stopped member as removed if it belongs to one of the clusters, so that Open moves its data aside. It
-// leaves a directory that it cannot open to Open, which reports why.
+// leaves a directory that it cannot open to Open, which reports why. It returns vfs.ErrLocked or an error of the file
+// system.
 func Retire(fsys vfs.FS, path string, clusters []raft.ClusterID) (retired bool, err error) {
 	d, err := OpenStopped(fsys, path)
 	if errors.Is(err, ErrForeign) || errors.Is(err, ErrCorrupt) {
@@ -56,10 +50,10 @@ func Retire(fsys vfs.FS, path string, clusters []raft.ClusterID) (retired bool, 
 	if err != nil {
 		return false, err
 	}
-	if retired = slices.Contains(clusters, d.id.Cluster); retired {
-		err = d.MarkRemoved()
+	if !slices.Contains(clusters, d.id.Cluster) {
+		return false, d.Close()
 	}
-	return retired, errors.Join(err, d.Close())
+	return true, errors.Join(d.MarkRemoved(), d.Close())
 }
 
 // NewClusterUnfinished reports whether BeginNewCluster was called without FinishNewCluster.

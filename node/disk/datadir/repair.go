@@ -57,19 +57,23 @@ func (d *Dir) QuarantineStore() error {
 	if err != nil {
 		return err
 	}
-	if quarantined {
-		err = d.remove("store")
-	} else {
-		err = errors.Join(d.rename("store", quarantinedStore), d.fs.SyncDir(d.path))
-	}
-	if err == nil {
-		err = d.remove(damagedFile)
-	}
-
-	if err != nil {
+	if err := d.moveStoreAside(quarantined); err != nil {
 		return fmt.Errorf("move the store of data directory %s aside: %w", d.path, err)
 	}
 	return nil
+}
+
+func (d *Dir) moveStoreAside(occupied bool) error {
+	var err error
+	if occupied {
+		err = d.remove(storeDir)
+	} else {
+		err = errors.Join(d.rename(storeDir, quarantinedStore), d.fs.SyncDir(d.path))
+	}
+	if err != nil {
+		return err
+	}
+	return d.remove(damagedFile)
 }
 
 // rename renames a part of the directory, if it exists.

@@ -149,10 +149,12 @@ func (f *Faulty) try(op Op, what, path string, do func() error) error {
 	return do()
 }
 
+// Create implements FS.
 func (f *Faulty) Create(name string) (File, error) {
 	return f.file(OpCreate, "create", name, f.FS.Create)
 }
 
+// Open implements FS.
 func (f *Faulty) Open(name string) (File, error) { return f.file(OpOpen, "open", name, f.FS.Open) }
 
 func (f *Faulty) file(op Op, what, name string, open func(string) (File, error)) (File, error) {
@@ -166,22 +168,27 @@ func (f *Faulty) file(op Op, what, name string, open func(string) (File, error))
 	return &faultyFile{File: file, f: f, name: name}, nil
 }
 
+// Remove implements FS.
 func (f *Faulty) Remove(name string) error {
 	return f.try(OpRemove, "remove", name, func() error { return f.FS.Remove(name) })
 }
 
+// RemoveAll implements FS.
 func (f *Faulty) RemoveAll(name string) error {
 	return f.try(OpRemove, "remove", name, func() error { return f.FS.RemoveAll(name) })
 }
 
+// Rename implements FS.
 func (f *Faulty) Rename(from, to string) error {
 	return f.try(OpRename, "rename", from+" "+to, func() error { return f.FS.Rename(from, to) })
 }
 
+// MkdirAll implements FS.
 func (f *Faulty) MkdirAll(name string) error {
 	return f.try(OpMkdir, "make directory", name, func() error { return f.FS.MkdirAll(name) })
 }
 
+// List implements FS.
 func (f *Faulty) List(dir string) ([]string, error) {
 	if err := f.injectedError(OpList, "list", dir); err != nil {
 		return nil, err
@@ -189,10 +196,12 @@ func (f *Faulty) List(dir string) ([]string, error) {
 	return f.FS.List(dir)
 }
 
+// SyncDir implements FS.
 func (f *Faulty) SyncDir(dir string) error {
 	return f.try(OpSyncDir, "sync directory", dir, func() error { return f.FS.SyncDir(dir) })
 }
 
+// Lock implements FS.
 func (f *Faulty) Lock(name string) (io.Closer, error) {
 	if err := f.injectedError(OpLock, "lock", name); err != nil {
 		return nil, err

@@ -233,6 +233,7 @@ func (n *memNode) change(c memChange) {
 	n.changes = append(n.changes, c)
 }
 
+// Create implements FS.
 func (m *Mem) Create(path string) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -250,6 +251,7 @@ func (m *Mem) Create(path string) (File, error) {
 	return &memFile{disk: m, node: node, name: path}, nil
 }
 
+// Open implements FS.
 func (m *Mem) Open(path string) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -260,6 +262,7 @@ func (m *Mem) Open(path string) (File, error) {
 	return &memFile{disk: m, node: node, name: path}, nil
 }
 
+// Remove implements FS.
 func (m *Mem) Remove(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -278,6 +281,7 @@ func (m *Mem) Remove(path string) error {
 	return nil
 }
 
+// RemoveAll implements FS.
 func (m *Mem) RemoveAll(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -305,6 +309,7 @@ func (n *memNode) removeChildren() {
 	}
 }
 
+// Rename implements FS.
 func (m *Mem) Rename(from, to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -336,6 +341,7 @@ func (m *Mem) Rename(from, to string) error {
 	return nil
 }
 
+// MkdirAll implements FS.
 func (m *Mem) MkdirAll(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -356,6 +362,7 @@ func (m *Mem) MkdirAll(path string) error {
 	return nil
 }
 
+// List implements FS.
 func (m *Mem) List(path string) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -366,6 +373,7 @@ func (m *Mem) List(path string) ([]string, error) {
 	return slices.Sorted(maps.Keys(dir.names)), nil
 }
 
+// SyncDir implements FS.
 func (m *Mem) SyncDir(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

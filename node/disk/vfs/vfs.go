@@ -78,7 +78,7 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 }
 
 // WriteFile replaces a file atomically and durably: it writes and syncs a temporary file, renames it and syncs the
-// directory.
+// directory. After an error of the file system, the file has either its old or its new content.
 func WriteFile(fsys FS, dir, name string, data []byte) error {
 	path := filepath.Join(dir, name)
 	temp := path + ".tmp"

@@ -72,13 +72,14 @@ func (r *replay) findLaterHead(limit uint64) (first *laterHead, proven bool, err
 			proven = proven || (seg.headerOK && seg.firstWrite > r.write)
 		}
 		for at, h := range seg.heads(from) {
-			if h.number <= r.write || (i == r.i && limit != 0 && h.number > limit) {
+			abandoned := i == r.i && limit != 0 && h.number > limit
+			if h.number <= r.write || abandoned {
 				continue
 			}
 			if first == nil {
 				first = &laterHead{i: i, seg: seg, offset: at, head: h}
 			}
-			if proven = proven || h.durable >= r.write; proven {
+			if proven || h.durable >= r.write {
 				return first, true, nil
 			}
 		}
@@ -89,8 +90,8 @@ func (r *replay) findLaterHead(limit uint64) (first *laterHead, proven bool, err
 
 // continueAt continues at a later head and takes over its hard state, last index and summary. The summary covers the
 // write before that head. If more than this one write failed verification, all earlier entries are unknown.
-func (r *replay) continueAt(f *laterHead, bad int64) error {
-	h := &f.head
+func (r *replay) continueAt(later *laterHead, bad int64) error {
+	h := &later.head
 	if r.write == 0 || h.number != r.write+1 {
 		if r.write != 0 {
 			r.unknownErr = r.seg.corruption(bad, "writes %d to %d fail verification, and no summary of write %d exists",
@@ -100,14 +101,15 @@ func (r *replay) continueAt(f *laterHead, bad int64) error {
 		r.replace(0, nil)
 	}
 
-	if err := r.applySummary(f); err != nil {
-		return f.seg.corruption(f.offset, "%v", err)
+	if err := r.applySummary(later); err != nil {
+		return later.seg.corruption(later.offset, "%v", err)
 	}
 	if r.lastIndex == unknownEnd {
 		r.lastIndex = h.lastIndex
 	}
 	if r.lastIndex != h.lastIndex {
-		return f.seg.corruption(f.offset, "the head of write %d gives %d as the last index, but the log ends at %d",
+		return later.seg.corruption(later.offset,
+			"the head of write %d gives %d as the last index, but the log ends at %d",
 			h.number, h.lastIndex, r.lastIndex)
 	}
 
@@ -115,19 +117,20 @@ func (r *replay) continueAt(f *laterHead, bad int64) error {
 	r.write = h.number
 	r.summary = bytes.Clone(h.summary)
 	r.unproven = true
-	r.described, r.announced = f, r.announced && f.i == r.i
-	return r.enter(f.i, f.seg, f.offset)
+	r.described = later
+	r.announced = r.announced && later.i == r.i
+	return r.enter(later.i, later.seg, later.offset)
 }
 
 // applySummary applies the summary of a damaged write. The entries of that write are lost.
-func (r *replay) applySummary(f *laterHead) error {
-	for b := f.head.summary; len(b) > 0; b = b[itemSize:] {
+func (r *replay) applySummary(later *laterHead) error {
+	for b := later.head.summary; len(b) > 0; b = b[itemSize:] {
 		x := readItem(b)
 		var err error
 		switch x.kind {
 		case itemEntry:
 			e := raft.Entry{Index: x.at.Index, Term: x.at.Term, Kind: raft.EntryLost, Sum: x.sum}
-			err = r.addEntries([]raft.Entry{e}, run{first: e.Index, last: e.Index, origin: f.seg.number, lost: &e})
+			err = r.addEntries([]raft.Entry{e}, run{first: e.Index, last: e.Index, origin: later.seg.number, lost: &e})
 		case itemRestart:
 			r.restart(raft.LogStart{Position: x.at})
 			r.membershipUnknown = true

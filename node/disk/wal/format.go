@@ -59,13 +59,13 @@ type CorruptionError struct {
 }
 
 // Error says where the damage is and how to repair the cluster.
-func (d *CorruptionError) Error() string {
+func (e *CorruptionError) Error() string {
 	return fmt.Sprintf("log segment %s is damaged at offset %d: %s; do not restart this member: "+
-		"remove it from the cluster and add a new one", d.File, d.Offset, d.Reason)
+		"remove it from the cluster and add a new one", e.File, e.Offset, e.Reason)
 }
 
 // Is makes errors.Is(err, ErrCorrupt) true.
-func (d *CorruptionError) Is(target error) bool { return target == ErrCorrupt }
+func (e *CorruptionError) Is(target error) bool { return target == ErrCorrupt }
 
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 

@@ -29,7 +29,7 @@ type RecordInfo struct {
 }
 
 // Inspect calls show for every record of all segments, in order. It changes nothing and does not decide whether the log
-// is usable: Open does that. The log must not be open.
+// is usable: Open does that. The log must not be open. It returns the first error of show or of the file system.
 func Inspect(fsys vfs.FS, dir string, show func(RecordInfo) error) error {
 	numbers, err := listSegments(fsys, dir)
 	if err != nil {

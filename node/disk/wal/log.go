@@ -110,9 +110,11 @@ func (l *Log) Append(batches []raft.Batch) error {
 	return nil
 }
 
-// Seal writes a head record that proves the last write durable. It does not sync. Call it when the log is idle.
+// Seal writes a head record that proves the last write durable. It does not sync. Call it when the log is idle. Errors
+// are as for Append.
 func (l *Log) Seal() error {
-	if l.failed != nil || !l.unproven || l.offset+l.headSize()+nextRecordSize > l.size {
+	fits := l.offset+l.headSize()+nextRecordSize <= l.size
+	if l.failed != nil || !l.unproven || !fits {
 		return l.failed
 	}
 	return l.fail(l.writeHead(false))
@@ -235,7 +237,7 @@ func (l *Log) updateIndex(w *pendingWrite, batches []raft.Batch) {
 
 // Compact moves the log start, durably, and removes the segments that are no longer needed. The store must hold
 // everything up to start durably. Release frees the disk space. A start at or before the current log start changes
-// nothing.
+// nothing. Errors are as for Append; a start after the last entry is raft.ErrMalformed.
 func (l *Log) Compact(start raft.LogStart) error {
 	if l.failed != nil || start.Position.Index <= l.start.Position.Index {
 		return l.failed
@@ -257,10 +259,10 @@ func (l *Log) compact(start raft.LogStart) error {
 	}
 
 	w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, start) })
-	if err = l.finishWrite(w, true); err == nil {
-		err = l.dropCompacted()
+	if err := l.finishWrite(w, true); err != nil {
+		return l.fail(err)
 	}
-	return l.fail(err)
+	return l.fail(l.dropCompacted())
 }
 
 // dropCompacted removes the entries up to the log start from the index, and the segments before the first one that is
@@ -275,6 +277,7 @@ func (l *Log) dropCompacted() error {
 
 	numbers := slices.Sorted(maps.Keys(l.mu.segments))
 	l.mu.Unlock()
+
 	gone, _ := slices.BinarySearch(numbers, needed)
 	if gone == 0 {
 		return nil
@@ -291,8 +294,8 @@ func (l *Log) removeSegments(numbers []uint64) error {
 		}
 		delete(l.mu.segments, number)
 	}
-
 	l.mu.Unlock()
+
 	for _, number := range numbers {
 		if err := l.fs.Remove(l.path(number)); err != nil {
 			return err
@@ -314,7 +317,8 @@ func (l *Log) Stats() Stats {
 	return s
 }
 
-// Close closes all files. Everything that Append has returned for is durable already.
+// Close closes all files. Everything that Append has returned for is durable already. Afterwards, writes return
+// ErrClosed.
 func (l *Log) Close() error {
 	l.failed = cmp.Or(l.failed, ErrClosed)
 	l.mu.Lock()

@@ -21,7 +21,9 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 	opts.SegmentBytes = cmp.Or(opts.SegmentBytes, 64<<20)
 	opts.KeepBytes = cmp.Or(opts.KeepBytes, 32<<20)
 	l := &Log{opts: opts, directory: directory{fs: fsys, dir: dir}}
-	l.write, l.mu.segments = 1, map[uint64]vfs.File{}
+	l.write = 1
+	l.mu.segments = map[uint64]vfs.File{}
+
 	restored, err := l.open()
 	if err != nil {
 		if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrMissing) {
@@ -174,20 +176,35 @@ func (r *replay) writeFirst() error {
 		err = l.compact(covered)
 	case r.restartAtStore:
 		r.replace(0, nil)
-		hard := l.hard
-		if hard.Term < covered.Position.Term {
-			hard = raft.HardState{Term: covered.Position.Term}
-		}
-		if err = l.Append([]raft.Batch{{LogStart: &covered, Hard: &hard}}); err == nil {
-			err = l.dropCompacted()
-		}
+		err = l.restartAt(covered)
 	case torn != nil || r.write == 1:
 		err = l.writeHead(true)
 	}
 
-	if err != nil || torn == nil || l.mu.segments[torn.seg.number] == nil { // nil if the cut has removed it
+	if err != nil || torn == nil {
 		return err
 	}
+	return l.replaceTornWrite(torn)
+}
+
+// restartAt empties the log, which then starts at the position of the store.
+func (l *Log) restartAt(start raft.LogStart) error {
+	hard := l.hard
+	if hard.Term < start.Position.Term {
+		hard = raft.HardState{Term: start.Position.Term}
+	}
+	if err := l.Append([]raft.Batch{{LogStart: &start, Hard: &hard}}); err != nil {
+		return err
+	}
+	return l.dropCompacted()
+}
+
+// replaceTornWrite replaces a torn write by a next record, once a head in the next segment describes its lost entries.
+func (l *Log) replaceTornWrite(torn *laterHead) error {
+	if l.mu.segments[torn.seg.number] == nil { // the cut has removed it
+		return nil
+	}
+
 	if err := torn.seg.clearFrom(torn.offset); err != nil {
 		return err
 	}

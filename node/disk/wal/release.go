@@ -9,7 +9,7 @@ const releaseBytes = 1 << 20
 
 // Release frees a part of the disk space of the segments that Compact has removed. more reports whether some is left.
 // Call it from the writing goroutine, after a write and when idle. Close frees the rest, and so does a new segment that
-// finds no space.
+// finds no space. An error stops the log, as for Append.
 func (l *Log) Release() (more bool, err error) {
 	if l.failed != nil || len(l.unreleased) == 0 {
 		return false, l.failed

@@ -70,24 +70,33 @@ func (r *replay) run() error {
 		}
 	}
 
-	err = r.enter(0, first, segmentHeaderSize)
-	for done := false; !done && err == nil; {
-		limit := uint64(0) // number of the first write of the next segment, 0 if unknown
-		if r.next != nil {
-			limit = r.next.firstWrite
-		}
-		switch {
-		case limit != 0 && r.write == limit:
-			err = r.leaveSegment(limit)
-		case r.write != 0 && r.next != nil && limit == 0 && r.next.number == r.seg.number+1 &&
-			r.seg.isNextRecord(r.offset):
-			err = r.enterNext(true)
-		default:
-			done, err = r.step(limit)
+	if err := r.enter(0, first, segmentHeaderSize); err != nil {
+		return err
+	}
+	for {
+		if done, err := r.advance(); done || err != nil {
+			return err
 		}
 	}
+}
 
-	return err
+// advance continues with the next segment if the current one ends here, and with the next write otherwise.
+func (r *replay) advance() (done bool, err error) {
+	if r.next == nil {
+		return r.step(0)
+	}
+
+	limit := r.next.firstWrite // 0 if unknown
+	if limit != 0 && r.write == limit {
+		return false, r.leaveSegment(limit)
+	}
+
+	// If the first write of the next segment is unknown, only a next record shows where this segment ends.
+	adjacent := r.next.number == r.seg.number+1
+	if limit == 0 && r.write != 0 && adjacent && r.seg.isNextRecord(r.offset) {
+		return false, r.enterNext(true)
+	}
+	return r.step(limit)
 }
 
 // leaveSegment continues with the next segment, which begins with the current write number. This segment may hold an
@@ -215,9 +224,10 @@ func (r *replay) dropPayloads() {
 	if r.heldBytes <= r.l.opts.KeepBytes {
 		return
 	}
+
 	from := r.firstKnown()
-	for next := max(r.onDisk+1, from); next <= min(r.hard.Commit, r.lastIndex) &&
-		r.heldBytes > r.l.opts.KeepBytes; next++ {
+	committed := min(r.hard.Commit, r.lastIndex)
+	for next := max(r.onDisk+1, from); next <= committed && r.heldBytes > r.l.opts.KeepBytes; next++ {
 		e := &r.entries[next-from]
 		if e.Lost() {
 			return
@@ -235,13 +245,14 @@ func (r *replay) dropPayloads() {
 func decodeEntries(b []byte) (entries []raft.Entry, rest []byte, err error) {
 	for len(b) > 0 {
 		e, after, err := raft.DecodeEntry(b)
-		if err == nil && e.Index > maxIndex {
-			err = fmt.Errorf("entry index %d is out of range", e.Index)
-		}
 		if err != nil {
 			return entries, b, err
 		}
-		entries, b = append(entries, e), after
+		if e.Index > maxIndex {
+			return entries, b, fmt.Errorf("entry index %d is out of range", e.Index)
+		}
+		entries = append(entries, e)
+		b = after
 	}
 	if len(entries) == 0 {
 		return nil, nil, errors.New("record holds no entries")

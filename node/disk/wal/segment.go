@@ -68,8 +68,10 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 		first, _, _ := s.headAt(segmentHeaderSize)
 		s.firstWrite = first.number
 	default:
-		s.headerOK, s.firstWrite = true, h.firstWrite
-		if s.truncated = h.size > uint64(s.size); s.truncated {
+		s.headerOK = true
+		s.firstWrite = h.firstWrite
+		s.truncated = h.size > uint64(s.size)
+		if s.truncated {
 			s.lostReason = fmt.Sprintf("the file has %d bytes of %d", s.size, h.size)
 		}
 	}
@@ -80,7 +82,8 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 // open opens the file of a segment, unless it is open. A segment that cannot be opened stays in the log without a file.
 func (s *segment) open() (err error) {
 	segments := s.replay.l.mu.segments
-	if s.file = segments[s.number]; s.file == nil {
+	s.file = segments[s.number]
+	if s.file == nil {
 		segments[s.number] = nil
 		if s.file, err = s.replay.l.fs.Open(s.replay.l.path(s.number)); err != nil {
 			return err
@@ -100,17 +103,17 @@ func (s *segment) corruption(at int64, reason string, args ...any) error {
 // They stay valid after further reads. Unreadable ranges are returned as zeros, see unreadableReason. Any other read
 // error is stored in replay.readErr, and the result must not be used then.
 func (s *segment) bytesAt(at, n int64) []byte {
-	return s.look(&s.window, at, n, nil)
+	return s.viewAt(&s.window, at, n, nil)
 }
 
 // scan is like bytesAt, for reading a whole segment in order. The next call overwrites the returned bytes.
 func (s *segment) scan(at, n int64) []byte {
-	return s.look(&s.scanned, at, n, s.scanned.data[:0])
+	return s.viewAt(&s.scanned, at, n, s.scanned.data[:0])
 }
 
-// look returns the bytes from offset at on, and reads them into the view if it does not hold them. It reuses the memory
-// of spare if that is large enough.
-func (s *segment) look(v *view, at, n int64, spare []byte) []byte {
+// viewAt returns the bytes from offset at on, and reads them into the view if it does not hold them. It reuses the
+// memory of spare if that is large enough.
+func (s *segment) viewAt(v *view, at, n int64, spare []byte) []byte {
 	if at < 0 || n < 0 || at+n > s.size {
 		return nil
 	}
@@ -188,7 +191,8 @@ func (s *segment) headAt(at int64) (h head, size int, ok bool) {
 	if !ok || kind != kindHead {
 		return head{}, 0, false
 	}
-	if h, ok = readHead(body); !ok || h.number == 0 || h.durable >= h.number {
+	h, ok = readHead(body)
+	if !ok || h.number == 0 || h.durable >= h.number {
 		return head{}, 0, false
 	}
 	return h, size, true

@@ -25,10 +25,12 @@ func (l *Log) Reserve() error {
 		return err
 	}
 	name := filepath.Join(l.dir, spareName)
-	err := l.fs.RemoveAll(name)
-	if err == nil {
-		l.spare, err = l.createFile(name, l.opts.SegmentBytes)
+	if err := l.fs.RemoveAll(name); err != nil {
+		return l.fail(err)
 	}
+
+	var err error
+	l.spare, err = l.createFile(name, l.opts.SegmentBytes)
 	return l.fail(err)
 }
 

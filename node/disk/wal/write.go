@@ -113,7 +113,9 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 	w.b = appendHead(openRecord(w.b, kindHead), h)
 	// finishWrite adds the size of the write and the checksum
 	binary.LittleEndian.PutUint32(w.b, uint32(len(w.b)-recordHeaderSize))
-	w.b, l.summary = pad(w.b), l.summary[:0]
+	w.b = pad(w.b)
+	l.summary = l.summary[:0]
+
 	if l.offset == segmentHeaderSize {
 		w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, l.start) })
 		w.add(kindHard, func(b []byte) []byte { return appendHard(b, l.hard) })
@@ -212,7 +214,8 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 
 	l.offset += int64(len(w.b))
 	l.write++
-	l.buf, l.unproven = w.b, sync
+	l.buf = w.b
+	l.unproven = sync
 	if !sync {
 		return nil
 	}

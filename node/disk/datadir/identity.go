@@ -1,0 +1,67 @@
+package datadir
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/raft/codec"
+)
+
+// The format of the identity; see the package doc.
+const (
+	magic            = "RAFTIDN\x02"
+	fixedSize        = 35 // bytes before the name, of which the last two are its length
+	checksumSize     = 4
+	maxIdentityBytes = 1 << 10
+)
+
+func encode(id Identity) []byte {
+	b := []byte(magic)
+	b = binary.LittleEndian.AppendUint64(b, uint64(id.Member))
+	b = binary.LittleEndian.AppendUint64(b, uint64(id.Cluster))
+	b = binary.LittleEndian.AppendUint64(b, uint64(id.Boot))
+	b = codec.AppendBool(b, id.Removed)
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(id.Name)))
+	b = append(b, id.Name...)
+	return binary.LittleEndian.AppendUint32(b, checksum(b))
+}
+
+// decode decodes the output of encode. The error matches ErrVersion or ErrCorrupt.
+func decode(b []byte) (Identity, error) {
+	if err := checkVersion(b); err != nil {
+		return Identity{}, err
+	}
+	if !isValid(b) {
+		return Identity{}, fmt.Errorf("checksum or length is wrong (%d bytes): %w", len(b), ErrCorrupt)
+	}
+
+	d := codec.NewDecoder(b[len(magic):])
+	id := Identity{
+		Member:  raft.MemberID(d.Uint64()),
+		Cluster: raft.ClusterID(d.Uint64()),
+		Boot:    raft.Boot(d.Uint64()),
+		Removed: d.Flags(1) != 0,
+		Name:    string(b[fixedSize : len(b)-checksumSize]),
+	}
+	if d.Failed() || id.Member == 0 {
+		return Identity{}, fmt.Errorf("the checksum is correct, but the content is invalid: %w", ErrCorrupt)
+	}
+	return id, nil
+}
+
+// isValid reports whether b is a complete identity of this version with a correct checksum.
+func isValid(b []byte) bool {
+	if len(b) < fixedSize || string(b[:len(magic)]) != magic {
+		return false
+	}
+
+	end := fixedSize + int(binary.LittleEndian.Uint16(b[fixedSize-2:]))
+	if len(b) != end+checksumSize {
+		return false
+	}
+	return binary.LittleEndian.Uint32(b[end:]) == checksum(b[:end])
+}
+
+func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }

@@ -1,0 +1,11 @@
+// Package disk is the layer that keeps the files of a member, except for those of the store. It has no code of its own.
+//
+//   - datadir locks the data directory. It holds the member's identity, the format version of the whole directory, and
+//     the marks that prevent a start.
+//   - wal is the Raft log: segments with checksums. It tells a torn write from damage, and reports lost entries.
+//   - vfs is the file system below both: that of the operating system, one in memory that can lose power, and one that
+//     injects errors.
+//
+// The package docs of datadir and wal specify their formats. The layer imports only the types of package raft. Package
+// replication decides what is written, and when.
+package disk
