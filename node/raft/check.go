@@ -77,6 +77,7 @@ func (m Membership) hasVoters() bool {
 // MaxTermJump terms behind learns the term from a message first.
 func (c *Core) isPossibleSnapshot(start LogStart) bool {
 	at := start.Position
-	return at.Index < maxCounter && at.Term != 0 && at.Term <= c.hard.Term+MaxTermJump && start.Config <= at.Index &&
-		start.Membership.hasVoters()
+	possibleTerm := at.Term != 0 && at.Term <= c.hard.Term+MaxTermJump
+	possibleMembership := start.Config <= at.Index && start.Membership.hasVoters()
+	return at.Index < maxCounter && possibleTerm && possibleMembership
 }

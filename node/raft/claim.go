@@ -64,11 +64,11 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 		yes = !c.isMember(from)
 		known = !yes || c.log.configUpTo(c.commit).index >= q.Index
 	case ClaimConflict:
-		yes = q.Index <= c.commit && c.log.holds(Position{q.Index, q.Term}) &&
-			(q.Sum == 0 || (q.Index >= c.log.firstInMemory() && c.log.at(q.Index).Sum == q.Sum))
+		yes = c.hasCommitted(Position{q.Index, q.Term}, q.Sum)
 	case ClaimDiverged:
 		own := c.stateCheck.at(q.Index)
-		known, yes = own.Index != 0, own.Sum != q.Sum
+		known = own.Index != 0
+		yes = own.Sum != q.Sum
 	case ClaimTerm:
 		yes = q.Term <= c.hard.Term+1
 	default:
@@ -83,6 +83,17 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 	}
 
 	return Answer{VerdictNo, c.Membership()}
+}
+
+// hasCommitted reports whether the entry at a position is committed, and has a checksum unless sum is 0.
+func (c *Core) hasCommitted(at Position, sum uint32) bool {
+	if at.Index > c.commit || !c.log.holds(at) {
+		return false
+	}
+	if sum == 0 {
+		return true
+	}
+	return at.Index >= c.log.firstInMemory() && c.log.at(at.Index).Sum == sum
 }
 
 // conflictAt describes the leader's entry at an index for which this member has committed another one.

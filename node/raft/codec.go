@@ -37,7 +37,7 @@ var ErrMalformed = errors.New("malformed")
 // Seal computes the entry's checksum. The leader that creates an entry calls it once.
 func (e *Entry) Seal() { e.Sum = e.checksum() }
 
-// Check verifies the entry against its checksum and the bounds of the format.
+// Check verifies the entry against its checksum and the bounds of the format. The error matches ErrMalformed.
 func (e *Entry) Check() error { return e.check(e.checksum()) }
 
 // check is Check for a caller that has already computed the checksum.

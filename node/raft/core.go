@@ -134,11 +134,16 @@ func (c *Core) Tick() {
 	onlyVoter := c.isOnlyVoter()
 	switch {
 	case c.elapsed < c.timeout && !onlyVoter:
-	case c.mayCampaign() && c.hardStatePersisted() && !c.diskHangs() && (onlyVoter || !c.defersCampaign()):
+	case c.canCampaignNow() && (onlyVoter || !c.defersCampaign()):
 		c.becomePreCandidate()
 	case c.leader != 0:
 		c.becomeFollower(c.hard.Term, 0, "")
 	}
+}
+
+// canCampaignNow reports whether this member may campaign, and its disk keeps up.
+func (c *Core) canCampaignNow() bool {
+	return c.mayCampaign() && c.hardStatePersisted() && !c.diskHangs()
 }
 
 func (c *Core) tickLeader() {
@@ -293,7 +298,8 @@ func (c *Core) takeBatch() {
 	hard := c.hard
 	hard.Commit = min(c.commit, w.durable)
 	changed := hard.Term != w.submittedHard.Term || hard.Vote != w.submittedHard.Vote
-	if changed || (!b.Empty() && hard.Commit != w.submittedHard.Commit) || b.LogStart != nil {
+	carriesCommit := !b.Empty() && hard.Commit != w.submittedHard.Commit
+	if changed || carriesCommit || b.LogStart != nil {
 		b.Hard = &hard
 		w.submittedHard = hard
 	}

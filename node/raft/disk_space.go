@@ -42,7 +42,8 @@ const deferredCampaignFactor = 4
 // defersCampaign reports whether this member lets others campaign first: as leader it could accept no commands, or not
 // serve clients.
 func (c *Core) defersCampaign() bool {
-	return (c.space.Out || c.stateCheck.diverged.Index != 0) && c.elapsed < deferredCampaignFactor*c.timeout
+	impaired := c.space.Out || c.stateCheck.diverged.Index != 0
+	return impaired && c.elapsed < deferredCampaignFactor*c.timeout
 }
 
 // ReportSpace reports the free space of this member's own disk.
@@ -58,10 +59,13 @@ func (c *Core) ReportSpace(s Space) {
 // is low, or if there is no quorum without the members whose disks are low. It refuses all commands if the same holds
 // for "out of space".
 func (c *Core) decideSpace() {
-	notLow, notOut := map[MemberID]bool{c.cfg.ID: !c.space.Low}, map[MemberID]bool{c.cfg.ID: !c.space.Out}
+	notLow := map[MemberID]bool{c.cfg.ID: !c.space.Low}
+	notOut := map[MemberID]bool{c.cfg.ID: !c.space.Out}
 	for _, p := range c.peers {
-		notLow[p.id], notOut[p.id] = !p.space.Low, !p.space.Out
+		notLow[p.id] = !p.space.Low
+		notOut[p.id] = !p.space.Out
 	}
+
 	c.setClusterSpace(Space{
 		Low: c.space.Low || quorum.Vote(c.voters, notLow) != quorum.Won,
 		Out: c.space.Out || quorum.Vote(c.voters, notOut) != quorum.Won,

@@ -162,16 +162,25 @@ func (c *Core) handleVoteReply(m Message, reply VoteReply) {
 		return
 	}
 
-	// A granted pre-vote has the term that was requested, a refused one the voter's own.
-	asked := (c.role == RoleCandidate && !reply.Pre && m.Term == c.hard.Term) ||
-		(c.role == RolePreCandidate && reply.Pre && (!reply.Granted || m.Term == c.hard.Term+1))
-	if !asked || reply.Campaign != c.campaign {
+	if !c.awaitsVote(m.Term, reply) {
 		return
 	}
 	if _, ok := c.votes[m.From]; !ok {
 		c.votes[m.From] = reply.Granted
 		c.countVotes()
 	}
+}
+
+// awaitsVote reports whether a reply of a term answers the request of this member's current campaign.
+func (c *Core) awaitsVote(term Term, reply VoteReply) bool {
+	if reply.Campaign != c.campaign {
+		return false
+	}
+	if !reply.Pre {
+		return c.role == RoleCandidate && term == c.hard.Term
+	}
+	// A granted pre-vote has the term that was requested, a refused one the voter's own.
+	return c.role == RolePreCandidate && (!reply.Granted || term == c.hard.Term+1)
 }
 
 // becomeLeader starts the term with a no-op: the leader learns the commit index only from an entry of its own term

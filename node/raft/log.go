@@ -62,7 +62,8 @@ func (l *memlog) append(entries []Entry) error {
 
 	l.bytes += PayloadBytes(entries)
 	capacity := cap(l.entries)
-	if l.entries = append(l.entries, entries...); cap(l.entries) != capacity {
+	l.entries = append(l.entries, entries...)
+	if cap(l.entries) != capacity {
 		l.dropped = 0 // the new array does not hold the dropped entries
 	}
 	return nil
@@ -72,7 +73,8 @@ func (l *memlog) append(entries []Entry) error {
 // still be on their way to the disk or to a peer.
 func (l *memlog) truncate(from Index) {
 	keep := max(0, int(from)-int(l.firstInMemory()))
-	l.entries, l.dropped = append(make([]Entry, 0, keep+16), l.entries[:keep]...), 0
+	l.entries = append(make([]Entry, 0, keep+16), l.entries[:keep]...)
+	l.dropped = 0
 	l.bytes = PayloadBytes(l.entries)
 	l.termStarts = slices.DeleteFunc(l.termStarts, func(p Position) bool { return p.Index >= from })
 	l.configs = slices.DeleteFunc(l.configs, func(c configAt) bool { return c.index >= from })
@@ -98,7 +100,8 @@ func (l *memlog) at(i Index) *Entry { return &l.entries[i-l.firstInMemory()] }
 // are never handed out, so this one may be overwritten.
 func (l *memlog) repair(e Entry) bool {
 	was := l.at(e.Index)
-	if !was.Lost() || was.Position() != e.Position() || was.Sum != e.Sum || e.Check() != nil {
+	same := was.Position() == e.Position() && was.Sum == e.Sum
+	if !was.Lost() || !same || e.Check() != nil {
 		return false
 	}
 
@@ -120,6 +123,11 @@ func (l *memlog) repair(e Entry) bool {
 func (l *memlog) holds(p Position) bool {
 	t, ok := l.term(p.Index)
 	return ok && t == p.Term
+}
+
+// holdsSpan reports whether the log holds a span, which must not be empty, and the position before it.
+func (l *memlog) holdsSpan(s Span) bool {
+	return l.holds(s.Prev) && l.holds(s.Entries[len(s.Entries)-1].Position())
 }
 
 // differs reports whether the log is known to have another entry at the index of e. It compares checksums as well as

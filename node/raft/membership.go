@@ -40,7 +40,7 @@ func (c *Core) planChange(change Change) (Membership, Refusal) {
 		}
 	}
 
-	if incoming, _ := next.Voters(); len(incoming) == 0 || next.Check() != nil {
+	if !next.hasVoters() || next.Check() != nil {
 		return Membership{}, RefusedInvalid
 	}
 	return next, NotRefused
@@ -118,7 +118,8 @@ func (c *Core) caughtUp(p *progress) bool {
 // membership in its log.
 func (c *Core) leaveJoint() {
 	in := c.log.config()
-	if c.role != RoleLeader || !in.membership.Joint() || in.index > c.commit || c.commit < c.noop {
+	committed := in.index <= c.commit && c.noop <= c.commit
+	if c.role != RoleLeader || !in.membership.Joint() || !committed {
 		return
 	}
 

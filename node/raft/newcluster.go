@@ -2,7 +2,7 @@ package raft
 
 import "fmt"
 
-// Membership returns the membership in force at the end of the log.
+// Membership returns the membership in force at the end of the log. The error matches ErrMalformed.
 func (r Restored) Membership() (Membership, error) {
 	for i := len(r.Entries) - 1; i >= 0; i-- {
 		if e := r.Entries[i]; e.Kind == EntryMembership {

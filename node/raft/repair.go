@@ -38,7 +38,9 @@ type repair struct {
 
 // findLost records which of the restored entries are lost.
 func (c *Core) findLost() {
-	c.repair.pendingRequests, c.repair.streaming = map[MemberID]RepairRequest{}, map[MemberID]bool{}
+	c.repair.pendingRequests = map[MemberID]RepairRequest{}
+	c.repair.streaming = map[MemberID]bool{}
+
 	for i := range c.log.entries {
 		if c.log.entries[i].Lost() {
 			c.repair.lost = append(c.repair.lost, c.log.entries[i].Index)
@@ -154,7 +156,8 @@ func (c *Core) snapshotNeeded() (Index, bool) {
 		return c.log.start.Position.Index, true
 	}
 	first := c.firstUnknown()
-	return max(first, c.applying), first != 0 && c.repair.compactedOnPeer && c.repair.failedRequests > len(c.others())
+	needed := first != 0 && c.repair.compactedOnPeer && c.repair.failedRequests > len(c.others())
+	return max(first, c.applying), needed
 }
 
 // nextPeer returns the peer whose turn it is, or 0 if there is none.

@@ -169,8 +169,7 @@ func (c *Core) handleFetched(to MemberID, s Span) {
 		c.startSnapshot(p)
 	case len(s.Entries) == 0:
 		// What the peer needs is in memory by now.
-	case p.next == s.Prev.Index+1 && c.log.holds(s.Prev) && c.log.holds(s.Entries[len(s.Entries)-1].Position()) &&
-		!p.isPaused(&c.cfg):
+	case p.next == s.Prev.Index+1 && c.log.holdsSpan(s) && !p.isPaused(&c.cfg):
 		c.sendEntries(p, s)
 	}
 }

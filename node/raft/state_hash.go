@@ -63,14 +63,14 @@ type stateCheck struct {
 }
 
 // add adds points that the store has reached.
-func (a *stateCheck) add(hashes []StateHash) {
-	a.hashes = append(a.hashes, hashes...)
-	a.hashes = slices.Delete(a.hashes, 0, max(0, len(a.hashes)-maxStateHashes))
+func (sc *stateCheck) add(hashes []StateHash) {
+	sc.hashes = append(sc.hashes, hashes...)
+	sc.hashes = slices.Delete(sc.hashes, 0, max(0, len(sc.hashes)-maxStateHashes))
 }
 
 // at returns this member's own point at index i, or none if it does not have one.
-func (a *stateCheck) at(i Index) StateHash {
-	for _, p := range a.hashes {
+func (sc *stateCheck) at(i Index) StateHash {
+	for _, p := range sc.hashes {
 		if p.Index == i {
 			return p
 		}
@@ -79,38 +79,38 @@ func (a *stateCheck) at(i Index) StateHash {
 }
 
 // reset drops all points, because the store has switched to another state.
-func (a *stateCheck) reset() { a.hashes, a.diverged = nil, Divergence{} }
+func (sc *stateCheck) reset() { sc.hashes, sc.diverged = nil, Divergence{} }
 
 // beginTerm resets the leader's part at the start of its term.
-func (a *stateCheck) beginTerm() {
-	a.requested = StateHash{}
-	a.sums = nil
-	a.differing = 0
+func (sc *stateCheck) beginTerm() {
+	sc.requested = StateHash{}
+	sc.sums = nil
+	sc.differing = 0
 }
 
 // tickStateCheck requests the next point. If this leader's own state differs, it transfers leadership: its log is
 // intact, but it must not serve clients.
 func (c *Core) tickStateCheck() {
-	a := &c.stateCheck
-	a.differing = 0
+	sc := &c.stateCheck
+	sc.differing = 0
 	for _, p := range c.peers {
 		if p.differs() {
-			a.differing++
+			sc.differing++
 		}
 	}
 
 	missing := slices.ContainsFunc(c.peers, func(p *progress) bool {
-		_, ok := a.sums[p.id]
+		_, ok := sc.sums[p.id]
 		return !ok
 	})
-	over := a.requested.Index == 0 || !missing || c.now-a.requestedAt >= uint64(c.cfg.ElectionTicks)
-	if n := len(a.hashes); n > 0 && a.hashes[n-1] != a.requested && over {
-		a.requested, a.requestedAt = a.hashes[n-1], c.now
-		a.sums = map[MemberID]uint32{c.cfg.ID: a.requested.Sum}
+	over := sc.requested.Index == 0 || !missing || c.now-sc.requestedAt >= uint64(c.cfg.ElectionTicks)
+	if n := len(sc.hashes); n > 0 && sc.hashes[n-1] != sc.requested && over {
+		sc.requested, sc.requestedAt = sc.hashes[n-1], c.now
+		sc.sums = map[MemberID]uint32{c.cfg.ID: sc.requested.Sum}
 		c.findMajorityHash()
 	}
 
-	if a.diverged.Index == 0 || c.transferTarget != 0 {
+	if sc.diverged.Index == 0 || c.transferTarget != 0 {
 		return
 	}
 	if target := c.bestTransferTarget(); target != nil && target.ready() && !target.differs() {
@@ -152,15 +152,15 @@ func (c *Core) ClearDivergence() { c.stateCheck.diverged = Divergence{} }
 // handleStateHash handles a peer's answer. If the peer was found to differ and no longer has that point, its state may
 // have been replaced: it is compared like the others again.
 func (c *Core) handleStateHash(p *progress, r HeartbeatReply) {
-	a := &c.stateCheck
+	sc := &c.stateCheck
 	if p.differs() && r.StateHash.Index == 0 {
 		p.divergence = Divergence{}
 	}
-	if r.StateHash.Index == 0 || r.StateHash.Index != a.requested.Index {
+	if r.StateHash.Index == 0 || r.StateHash.Index != sc.requested.Index {
 		return
 	}
-	if _, known := a.sums[p.id]; !known {
-		a.sums[p.id] = r.StateHash.Sum
+	if _, known := sc.sums[p.id]; !known {
+		sc.sums[p.id] = r.StateHash.Sum
 		c.findMajorityHash()
 	}
 }
@@ -169,20 +169,20 @@ func (c *Core) handleStateHash(p *progress, r HeartbeatReply) {
 // with another checksum differs, voter or not. If all members have answered and no majority agrees, it is unknown which
 // states are wrong.
 func (c *Core) findMajorityHash() {
-	a := &c.stateCheck
-	for _, sum := range a.sums { // in any order: if a majority agrees on one checksum, all others have lost
+	sc := &c.stateCheck
+	for _, sum := range sc.sums { // in any order: if a majority agrees on one checksum, all others have lost
 		switch c.voteOn(sum) {
 		case quorum.Won:
-			a.agreed = StateHash{a.requested.Index, sum}
-			c.compareWithMajority(a.agreed)
+			sc.agreed = StateHash{sc.requested.Index, sum}
+			c.compareWithMajority(sc.agreed)
 			return
 		case quorum.Pending:
 			return
 		}
 	}
-	if a.suspected != a.requested.Index {
-		a.suspected = a.requested.Index
-		c.out.Events = append(c.out.Events, DivergenceSuspected{Index: a.suspected})
+	if sc.suspected != sc.requested.Index {
+		sc.suspected = sc.requested.Index
+		c.out.Events = append(c.out.Events, DivergenceSuspected{Index: sc.suspected})
 	}
 }
 

@@ -31,7 +31,8 @@ func (c *Core) Step(m Message) error {
 		return nil
 	}
 
-	if c.role == RoleLeader && c.peer(m.From) == nil && c.commit >= c.noop && !c.isMember(m.From) {
+	knowsCommitIndex := c.role == RoleLeader && c.commit >= c.noop
+	if knowsCommitIndex && c.peer(m.From) == nil && !c.isMember(m.From) {
 		c.send(m.From, NotMember{Config: c.log.configUpTo(c.commit).index})
 		return nil
 	}
@@ -124,7 +125,8 @@ func (c *Core) stepLeaderTerm(m Message) error {
 // leader or a candidate of that term. The leader repeats the message until another member leads.
 func (c *Core) handleTimeoutNow(m Message) {
 	c.followHigherTerm(m)
-	if (c.role == RoleFollower || c.role == RolePreCandidate) && c.votesInNewHalf(c.cfg.ID) && c.intact() {
+	beforeCampaign := c.role == RoleFollower || c.role == RolePreCandidate
+	if beforeCampaign && c.votesInNewHalf(c.cfg.ID) && c.intact() {
 		c.becomeCandidate(true)
 	}
 }
