@@ -178,7 +178,7 @@ fuzz-planner: ## test the operator's planner with a million random clusters and 
 
 .PHONY: mutants
 mutants: ## check that the tests detect known bugs, planted one at a time
-	go run ./hack/mutants $(MUTANTS_FLAGS)
+	KUBERNETES=1.37 go run ./hack/mutants $(MUTANTS_FLAGS)
 
 .PHONY: diff
 diff: build $(BIN)/devcluster ## send the same random requests to etcd and Raftsman, and compare responses

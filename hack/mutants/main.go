@@ -2,9 +2,9 @@
 // overlay and never in the working tree, and requires that a test fails. It prints "caught NAME by SUITE (FAILURE) in
 // N s" or "MISSED NAME".
 //
-// A planted bug consists of pieces of source and their replacements (planted.go). Each piece must occur exactly once.
-// If it does not, the code has changed, and the bug must be adapted. With -check the command only plants the bugs and
-// compiles them.
+// A planted bug consists of pieces of source and their replacements (see parseBugs). Each piece must occur exactly
+// once. If it does not, the code has changed, and the bug must be adapted. With -check the command only plants the bugs
+// and compiles them.
 package main
 
 import (
@@ -54,10 +54,17 @@ type suite struct {
 // importers, and the simulator. For bugs of the operator these are the planner's tests, and the operator's tests on a
 // real API server.
 func suites(o options, b bug) []suite {
-	sim := suite{"node/sim", []string{"./node/sim", "-run", "TestSim", "-timeout", (o.patience + time.Minute).String(), "-sim.for", o.patience.String()}}
+	sim := suite{
+		"node/sim",
+		[]string{
+			"./node/sim", "-run", "TestSim", "-timeout", (o.patience + time.Minute).String(), "-sim.for",
+			o.patience.String(),
+		},
+	}
 	if o.simOnly {
 		return []suite{sim}
 	}
+
 	unit := func(name string, pkgs ...string) suite {
 		return suite{name, append([]string{"-failfast", "-timeout", "5m"}, pkgs...)}
 	}
@@ -70,10 +77,15 @@ func suites(o options, b bug) []suite {
 			unit("controllers/cluster/plan", "./controllers/cluster/plan"),
 			unit("controllers/signer", "./controllers/signer"),
 			// These catch the known bugs in a small part of the time of the whole package.
-			unit("controllers/integration", "./controllers/integration", "-run", "^Test(StaleStepsAreRejected|Signer)$"),
-			{"controllers/integration", []string{"-failfast", "-skip", "^TestManyClusters$", "-timeout", "20m", "./controllers/integration"}},
+			unit("controllers/integration", "./controllers/integration", "-run",
+				"^Test(StaleStepsAreRejected|Signer)$"),
+			{
+				"controllers/integration",
+				[]string{"-failfast", "-skip", "^TestManyClusters$", "-timeout", "20m", "./controllers/integration"},
+			},
 		}
 	}
+
 	all := []suite{unit(home, "./"+home)}
 	for _, pkg := range importers[home] {
 		all = append(all, unit(pkg, "./"+pkg))
@@ -91,8 +103,13 @@ var importers = map[string][]string{
 }
 
 func run(o options) error {
+	bugs, err := planted()
+	if err != nil {
+		return err
+	}
+
 	missed := 0
-	for _, b := range planted() {
+	for _, b := range bugs {
 		if !strings.Contains(b.name+"\n"+b.pieces[0].file, o.only) {
 			continue
 		}
@@ -123,21 +140,25 @@ func tryBug(b bug, o options) (caught []string, err error) {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
+
 	overlay, err := plant(b, dir)
 	if err != nil {
 		return nil, err
 	}
-	if out, err := exec.Command("go", append([]string{"build", "-overlay", overlay}, b.packages()...)...).CombinedOutput(); err != nil {
+	if out, err := exec.Command("go",
+		append([]string{"build", "-overlay", overlay}, b.packages()...)...).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("the planted bug does not compile: %w\n%s", err, out)
 	}
 	if o.check {
 		return nil, nil
 	}
+
 	for _, s := range suites(o, b) {
 		began := time.Now()
 		args := append([]string{"test", "-count=1", "-overlay", overlay, "-vet=off"}, s.args...)
 		out, err := exec.Command("go", args...).CombinedOutput()
 		var exit *exec.ExitError
+
 		switch {
 		case err == nil:
 			continue
@@ -146,16 +167,19 @@ func tryBug(b bug, o options) (caught []string, err error) {
 		case strings.Contains(string(out), "[build failed]") || strings.Contains(string(out), "[setup failed]"):
 			return nil, fmt.Errorf("the tests do not compile with the planted bug:\n%s", out)
 		}
-		caught = append(caught, fmt.Sprintf("%s (%s) in %.0f s", s.name, firstFailure(out), time.Since(began).Seconds()))
+
+		caught = append(caught,
+			fmt.Sprintf("%s (%s) in %.0f s", s.name, firstFailure(out), time.Since(began).Seconds()))
 		if !o.all {
 			break
 		}
 	}
+
 	return caught, nil
 }
 
-// firstFailure returns the first failed test or panic in the output of go test. It shows whether a check has caught the bug, or
-// only a time limit, which a slow machine exceeds without a bug.
+// firstFailure returns the first failed test or panic in the output of go test. It shows whether a check has caught the
+// bug, or only a time limit, which a slow machine exceeds without a bug.
 func firstFailure(out []byte) string {
 	return cmp.Or(string(regexp.MustCompile(`FAIL: \S+|panic: .{1,60}`).Find(out)), "failed outside a test")
 }
@@ -166,6 +190,7 @@ func plant(b bug, dir string) (overlay string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	replace := map[string]string{} // original to changed file
 	for _, p := range b.pieces {
 		original := filepath.Join(root, p.file)
@@ -173,20 +198,26 @@ func plant(b bug, dir string) (overlay string, err error) {
 		if err != nil {
 			return "", err
 		}
+
 		source := string(text)
 		if n := strings.Count(source, p.from); n != 1 {
-			return "", fmt.Errorf("%s contains the piece to be replaced %d times, want once: the code has changed, adapt the planted bug:\n%s", p.file, n, p.from)
+			return "", fmt.Errorf("%s contains the piece to be replaced %d times, want once: "+
+				"the code has changed, adapt the planted bug:\n%s", p.file, n, p.from)
 		}
+
 		changed := filepath.Join(dir, strings.ReplaceAll(p.file, "/", "_"))
 		if err := os.WriteFile(changed, []byte(strings.Replace(source, p.from, p.to, 1)), 0o600); err != nil {
 			return "", err
 		}
+
 		replace[original] = changed
 	}
+
 	text, err := json.Marshal(map[string]map[string]string{"Replace": replace})
 	if err != nil {
 		return "", err
 	}
+
 	overlay = filepath.Join(dir, "overlay.json")
 	return overlay, os.WriteFile(overlay, text, 0o600)
 }

@@ -5,6 +5,7 @@ import (
 	"go/token"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 )
@@ -13,17 +14,24 @@ import (
 // -check to compile them as well.
 func TestPiecesFitTheSource(t *testing.T) {
 	t.Chdir("../..")
+	bugs, err := planted()
+	if err != nil || len(bugs) == 0 {
+		t.Fatalf("found %d bugs: %v", len(bugs), err)
+	}
+
 	names := map[string]bool{}
-	for _, b := range planted() {
+	for _, b := range bugs {
 		if names[b.name] {
 			t.Errorf("%q names two bugs: -only cannot select one of them", b.name)
 		}
+
 		names[b.name] = true
 		dir := t.TempDir()
 		if _, err := plant(b, dir); err != nil {
 			t.Errorf("%s: %v", b.name, err)
 			continue
 		}
+
 		for _, p := range b.pieces {
 			at := filepath.Join(dir, strings.ReplaceAll(p.file, "/", "_"))
 			text, err := os.ReadFile(at)
@@ -33,6 +41,20 @@ func TestPiecesFitTheSource(t *testing.T) {
 			if _, err := parser.ParseFile(token.NewFileSet(), at, text, 0); err != nil {
 				t.Errorf("%s: %v", b.name, err)
 			}
+		}
+	}
+}
+
+func TestParseBugs(t *testing.T) {
+	got, err := parseBugs("# comment\n\nbug: one\nin: a.go\n-x\n-\n+y\nin: b.go\n-z\n")
+	want := []bug{{"one", []piece{{"a.go", "x\n", "y"}, {"b.go", "z", ""}}}}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+
+	for _, text := range []string{"in: a.go\n-x", "bug: one", "bug: one\nin: a.go\n+y", "bug: one\nin: a.go\n-x\ny"} {
+		if got, err := parseBugs(text); err == nil {
+			t.Errorf("%q is accepted as %q", text, got)
 		}
 	}
 }
