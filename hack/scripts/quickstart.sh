@@ -250,12 +250,12 @@ write_env() {
 }
 
 print_next_steps() {
-  local kubectl=kubectl shell="this shell"
+  local kubectl=kubectl shell=
   if [ "$mode" = kubeconfig ] || [ "$namespace" != default ]; then
     kubectl="kubectl -n $namespace"
   fi
   if [ "$mode" = devcluster ] && [ -n "${SUDO_USER:-}" ]; then
-    shell="a root shell (sudo -s)"
+    shell=" in a root shell (sudo -s)"
   fi
 
   echo
@@ -277,7 +277,7 @@ print_next_steps() {
   suggest "$make_down" "remove everything"
 
   echo
-  echo "First run this in $shell:"
+  echo "First run this line$shell:"
   echo "  . $short_dir/env"
 }
 
