@@ -78,6 +78,10 @@ func (c *Cluster) Run(ctx context.Context, program string, args ...string) (stri
 
 // RunWith is Run with the given standard input.
 func (c *Cluster) RunWith(ctx context.Context, input, program string, args ...string) (string, error) {
+	if program == c.Kubectl && strings.HasPrefix(input, "{") {
+		input = "---\n" + input // otherwise kubectl 1.30 reads YAML in flow style as JSON
+	}
+
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+c.Kubeconfig)
 	cmd.Stdin = strings.NewReader(input)
