@@ -81,6 +81,10 @@ linters:
       - linters: [forbidigo]
         text: core package
         path: _test\.go$|^node/store/kv/seeds/ # tests, and the package that gives them their seeds
+      # Tests and the simulator describe what they got, which may be a nil error. They never unwrap such a description.
+      - linters: [errorlint]
+        text: non-wrapping format verb
+        path: _test\.go$|^node/sim/
       # A marker cannot be continued on the next line.
       - linters: [lll]
         source: ^\s*//(go:generate | ?\+kubebuilder:)

@@ -66,4 +66,3 @@ func isConstant(e ast.Expr) bool {
 	}
 	return false
 }
-

@@ -582,7 +582,7 @@ func relay(receive, send func(any) error) (err error) {
 			err = send(message)
 		}
 	}
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	return err

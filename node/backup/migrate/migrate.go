@@ -254,7 +254,7 @@ func (m *migration) receive(snapshot *etcdclient.Snapshot, file *os.File) error 
 
 		_, diskFailed := errors.AsType[*os.PathError](err)
 		switch {
-		case err == io.EOF: // a wrapped one would be a failure of the stream
+		case err == io.EOF: //nolint:errorlint // a wrapped one would be a failure of the stream
 			return nil
 		case diskFailed:
 			return err

@@ -69,7 +69,7 @@ func (r *receiver) read(stream io.Reader) error {
 	for {
 		r.held = in.HeldChunks()
 		c, err := in.Next()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {

@@ -54,7 +54,7 @@ func readAll(b []byte) (Meta, []string, error) {
 	var chunks []string
 	for {
 		c, err := r.Next()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return r.Meta(), chunks, nil
 		}
 		if err != nil {
