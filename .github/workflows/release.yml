@@ -8,6 +8,9 @@ on:
 permissions:
   contents: read
 
+env:
+  IMAGE: ${{ vars.RELEASE_IMAGE }} # REGISTRY/REPOSITORY
+
 jobs:
   test:
     uses: ./.github/workflows/test.yml
@@ -28,7 +31,7 @@ jobs:
           go-version-file: go.mod
           cache: false # a release does not use what other workflows have compiled
       # The build fails if the tag is not the version in the source.
-      - run: make release VERSION="${GITHUB_REF_NAME#v}" IMG="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+      - run: make release VERSION="${GITHUB_REF_NAME#v}" IMG="${IMAGE:?set the variable RELEASE_IMAGE}:${GITHUB_REF_NAME#v}"
       - name: Take the notes from the first section of the changelog
         run: awk '/^## / { section++; next } section == 1' CHANGELOG.md > dist/notes.md
       - uses: actions/upload-artifact@v4
@@ -64,9 +67,9 @@ jobs:
           TOKEN: ${{ github.token }}
         run: |
           version=${GITHUB_REF_NAME#v}
-          echo "$TOKEN" | skopeo login --username "$GITHUB_ACTOR" --password-stdin ghcr.io
+          echo "$TOKEN" | skopeo login --username "$GITHUB_ACTOR" --password-stdin "${IMAGE%%/*}"
           skopeo copy --all --preserve-digests \
-            "oci-archive:$version/raftsman-$version.oci.tar" "docker://ghcr.io/${GITHUB_REPOSITORY,,}:$version"
+            "oci-archive:$version/raftsman-$version.oci.tar" "docker://$IMAGE:$version"
       - name: Draft the release
         env:
           GH_TOKEN: ${{ github.token }}
