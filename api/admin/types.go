@@ -172,7 +172,7 @@ type Member struct {
 	Name        string   `json:"name"`
 	PeerAddress string   `json:"peerAddress"`
 	ClientURLs  []string `json:"clientURLs,omitempty"`
-	Suffrage    Suffrage `json:"seat"`
+	Suffrage    Suffrage `json:"suffrage"`
 }
 
 // Progress is the leader's view of one other member.

@@ -233,8 +233,8 @@ func (m *member) servesClients() bool {
 	if g == nil || !g.open || g.leader == "" || m.disk.corrupt || m.disk.removed {
 		return false
 	}
-	seat := g.find(m.disk.member)
-	return seat != nil && (isVoter(*seat) || isOldVoter(*seat))
+	entry := g.find(m.disk.member)
+	return entry != nil && (isVoter(*entry) || isOldVoter(*entry))
 }
 
 // progress returns the leader's view of the other members.

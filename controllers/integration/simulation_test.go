@@ -134,11 +134,11 @@ func (w *simulation) turnGroups() {
 		g.turn(up, w.rng)
 		for _, p := range w.running {
 			d := p.member.disk
-			seat := g.find(d.member)
+			entry := g.find(d.member)
 			switch {
-			case seat != nil && d.cluster == "" && g.leader != "":
+			case entry != nil && d.cluster == "" && g.leader != "":
 				d.cluster = g.id // the leader has contacted it
-			case seat == nil && d.cluster == g.id && g.leader != "":
+			case entry == nil && d.cluster == g.id && g.leader != "":
 				d.removed = true
 			}
 		}

@@ -69,20 +69,20 @@ func (s *side) open(n, member int, user string) (*stream, error) {
 	return w, nil
 }
 
-func (w *stream) recordReceived() {
+func (s *stream) recordReceived() {
 	for {
-		r, err := w.rpc.Recv()
-		w.mu.Lock()
+		r, err := s.rpc.Recv()
+		s.mu.Lock()
 		if err != nil {
-			w.end = err
+			s.end = err
 		} else {
-			w.checkOrder(r)
-			w.got = append(w.got, r)
+			s.checkOrder(r)
+			s.got = append(s.got, r)
 		}
 
-		w.mu.Unlock()
+		s.mu.Unlock()
 		select {
-		case w.changed <- struct{}{}:
+		case s.changed <- struct{}{}:
 		default:
 		}
 
@@ -94,27 +94,27 @@ func (w *stream) recordReceived() {
 
 // checkOrder checks the rules that need no comparison: events are in order, and all events of a revision are in one
 // response unless that is marked as a fragment.
-func (w *stream) checkOrder(r *pb.WatchResponse) {
+func (s *stream) checkOrder(r *pb.WatchResponse) {
 	id := r.GetWatchId()
 	if r.GetCreated() || r.GetCanceled() {
-		delete(w.last, id)
-		delete(w.more, id)
+		delete(s.last, id)
+		delete(s.more, id)
 	}
 
 	for i, e := range r.GetEvents() {
 		at := e.GetKv().GetModRevision()
-		if at < w.last[id] || (i == 0 && at == w.last[id] && !w.more[id]) {
-			w.wrong = append(w.wrong, fmt.Sprintf("watcher %d: revision %d in a new response after %d",
-				id, at, w.last[id]))
+		if at < s.last[id] || (i == 0 && at == s.last[id] && !s.more[id]) {
+			s.wrong = append(s.wrong, fmt.Sprintf("watcher %d: revision %d in a new response after %d",
+				id, at, s.last[id]))
 		}
 		if at > r.GetHeader().GetRevision() {
-			w.wrong = append(w.wrong, fmt.Sprintf("watcher %d: event of revision %d, but the header has revision %d",
+			s.wrong = append(s.wrong, fmt.Sprintf("watcher %d: event of revision %d, but the header has revision %d",
 				id, at, r.GetHeader().GetRevision()))
 		}
-		w.last[id] = at
+		s.last[id] = at
 	}
 
-	w.more[id] = r.GetFragment()
+	s.more[id] = r.GetFragment()
 }
 
 // progress reports whether a response is only a progress notification.
@@ -123,32 +123,32 @@ func progress(r *pb.WatchResponse) bool {
 }
 
 // mark returns the current position in the responses of the stream.
-func (w *stream) mark() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.got)
+func (s *stream) mark() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.got)
 }
 
 // await returns the first response from that position on that wanted accepts.
-func (w *stream) await(ctx context.Context, from int, wanted func(*pb.WatchResponse) bool) (*pb.WatchResponse, error) {
+func (s *stream) await(ctx context.Context, from int, wanted func(*pb.WatchResponse) bool) (*pb.WatchResponse, error) {
 	for {
-		w.mu.Lock()
-		for ; from < len(w.got); from++ {
-			if wanted(w.got[from]) {
-				r := w.got[from]
-				w.mu.Unlock()
+		s.mu.Lock()
+		for ; from < len(s.got); from++ {
+			if wanted(s.got[from]) {
+				r := s.got[from]
+				s.mu.Unlock()
 				return r, nil
 			}
 		}
 
-		end := w.end
-		w.mu.Unlock()
+		end := s.end
+		s.mu.Unlock()
 		if end != nil {
 			return nil, end
 		}
 
 		select {
-		case <-w.changed:
+		case <-s.changed:
 		case <-ctx.Done():
 			return nil, status.Error(codes.DeadlineExceeded, "no response on the stream")
 		}
@@ -236,14 +236,14 @@ func (s *side) cancelCompacted(ctx context.Context, w *stream, id int64) error {
 }
 
 // cancelExisting cancels a watcher and returns the response.
-func (w *stream) cancelExisting(ctx context.Context, id int64) (*pb.WatchResponse, error) {
-	from := w.mark()
-	if err := w.rpc.Send(cancelRequest(id)); err != nil {
+func (s *stream) cancelExisting(ctx context.Context, id int64) (*pb.WatchResponse, error) {
+	from := s.mark()
+	if err := s.rpc.Send(cancelRequest(id)); err != nil {
 		return nil, err
 	}
-	r, err := w.await(ctx, from, func(r *pb.WatchResponse) bool { return r.GetCanceled() && r.GetWatchId() == id })
+	r, err := s.await(ctx, from, func(r *pb.WatchResponse) bool { return r.GetCanceled() && r.GetWatchId() == id })
 	if err == nil {
-		delete(w.live, id)
+		delete(s.live, id)
 	}
 	return r, err
 }
@@ -367,12 +367,12 @@ func (s *side) quiesce(ctx context.Context, w *stream) error {
 
 // received returns what has arrived on a stream since the last call, as far as it is compared: the responses in order,
 // and the events of each watcher. wrong lists violations of the rules for a single stream.
-func (w *stream) received() (got map[string][]proto.Message, wrong []string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (s *stream) received() (got map[string][]proto.Message, wrong []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
 	got = map[string][]proto.Message{}
-	for _, r := range w.got {
+	for _, r := range s.got {
 		for _, e := range r.GetEvents() {
 			watcher := fmt.Sprintf("events of watcher %d", r.GetWatchId())
 			got[watcher] = append(got[watcher], e)
@@ -385,11 +385,11 @@ func (w *stream) received() (got map[string][]proto.Message, wrong []string) {
 		got["responses"] = append(got["responses"], c)
 	}
 
-	if w.end != nil && !w.closed {
-		wrong = append(wrong, "the stream ended unexpectedly: "+w.end.Error())
+	if s.end != nil && !s.closed {
+		wrong = append(wrong, "the stream ended unexpectedly: "+s.end.Error())
 	}
 
-	wrong = append(wrong, w.wrong...)
-	w.got, w.wrong = nil, nil
+	wrong = append(wrong, s.wrong...)
+	s.got, s.wrong = nil, nil
 	return got, wrong
 }

@@ -120,48 +120,48 @@ func (t *Transfers) begin(direction Direction, peer raft.MemberID, name string, 
 }
 
 // resume records that the transfer continues after an interruption.
-func (x *transfer) resume() {
-	x.interrupted.Store(false)
-	x.resumed.Add(1)
-	x.all.resumed.Add(1)
-	x.logger.Info("snapshot transfer resumed", "chunks", x.chunks.Load(), "bytes", x.bytes.Load())
+func (t *transfer) resume() {
+	t.interrupted.Store(false)
+	t.resumed.Add(1)
+	t.all.resumed.Add(1)
+	t.logger.Info("snapshot transfer resumed", "chunks", t.chunks.Load(), "bytes", t.bytes.Load())
 }
 
 // countChunk counts a chunk that was sent or received.
-func (x *transfer) countChunk(bytes int) {
-	x.bytes.Add(uint64(bytes))
-	x.chunks.Add(1)
-	if x.direction == ToPeer {
-		x.all.sent.Add(uint64(bytes))
+func (t *transfer) countChunk(bytes int) {
+	t.bytes.Add(uint64(bytes))
+	t.chunks.Add(1)
+	if t.direction == ToPeer {
+		t.all.sent.Add(uint64(bytes))
 	} else {
-		x.all.received.Add(uint64(bytes))
+		t.all.received.Add(uint64(bytes))
 	}
-	if now := x.all.now(); now.Sub(x.logged) >= logInterval {
-		x.logged = now
-		x.logger.Info("snapshot transfer in progress", x.logValues()...)
+	if now := t.all.now(); now.Sub(t.logged) >= logInterval {
+		t.logged = now
+		t.logger.Info("snapshot transfer in progress", t.logValues()...)
 	}
 }
 
-func (x *transfer) logValues() []any {
+func (t *transfer) logValues() []any {
 	return []any{
-		"chunks", x.chunks.Load(), "bytes", x.bytes.Load(), "seconds", int(x.all.now().Sub(x.began).Seconds()),
-		"resumed", x.resumed.Load(),
+		"chunks", t.chunks.Load(), "bytes", t.bytes.Load(), "seconds", int(t.all.now().Sub(t.began).Seconds()),
+		"resumed", t.resumed.Load(),
 	}
 }
 
-func (x *transfer) interrupt(err error) {
-	x.interrupted.Store(true)
-	x.logger.Info("snapshot transfer interrupted", append(x.logValues(), "error", err.Error())...)
+func (t *transfer) interrupt(err error) {
+	t.interrupted.Store(true)
+	t.logger.Info("snapshot transfer interrupted", append(t.logValues(), "error", err.Error())...)
 }
 
 // end removes the transfer from the list. err says why the snapshot was not transferred; nil: it was.
-func (x *transfer) end(err error) {
+func (t *transfer) end(err error) {
 	message := ""
 	if err != nil {
 		message = err.Error()
 	}
-	x.logger.Info("snapshot transfer ended", append(x.logValues(), "error", message)...)
-	x.all.mu.Lock()
-	defer x.all.mu.Unlock()
-	x.all.mu.list = slices.DeleteFunc(x.all.mu.list, func(y *transfer) bool { return y == x })
+	t.logger.Info("snapshot transfer ended", append(t.logValues(), "error", message)...)
+	t.all.mu.Lock()
+	defer t.all.mu.Unlock()
+	t.all.mu.list = slices.DeleteFunc(t.all.mu.list, func(y *transfer) bool { return y == t })
 }

@@ -52,10 +52,10 @@ func mapper() meta.RESTMapper {
 }
 
 // Watch records until ctx ends. It restarts a watch that ends, or that fails because the CRD is not installed yet.
-func (s *Recorder) Watch(ctx context.Context, c client.WithWatch) {
+func (r *Recorder) Watch(ctx context.Context, c client.WithWatch) {
 	var both sync.WaitGroup
-	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &api.RaftClusterList{} }, s.cluster) })
-	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &corev1.EventList{} }, s.event) })
+	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &api.RaftClusterList{} }, r.cluster) })
+	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &corev1.EventList{} }, r.event) })
 	both.Wait()
 }
 
@@ -78,74 +78,74 @@ func follow(ctx context.Context, c client.WithWatch, list func() client.ObjectLi
 	}
 }
 
-func (s *Recorder) cluster(o runtime.Object) {
+func (r *Recorder) cluster(o runtime.Object) {
 	c, ok := o.(*api.RaftCluster)
 	if !ok {
 		return
 	}
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
 	key := c.Namespace + "/" + c.Name
-	s.statuses[key] = append(s.statuses[key], c.DeepCopy())
+	r.statuses[key] = append(r.statuses[key], c.DeepCopy())
 	for _, cond := range c.Status.Conditions {
-		s.words[WordReason+cond.Reason]++
+		r.words[WordReason+cond.Reason]++
 		if cond.Status == metav1.ConditionTrue {
-			s.words[WordCondition+cond.Type]++
+			r.words[WordCondition+cond.Type]++
 		}
 	}
 
-	close(s.changed)
-	s.changed = make(chan struct{})
+	close(r.changed)
+	r.changed = make(chan struct{})
 }
 
-func (s *Recorder) event(o runtime.Object) {
+func (r *Recorder) event(o runtime.Object) {
 	e, ok := o.(*corev1.Event)
 	if !ok || e.InvolvedObject.Kind != api.Kind {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.words[WordEvent+e.Reason]++
-	s.events = append(s.events,
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.words[WordEvent+e.Reason]++
+	r.events = append(r.events,
 		fmt.Sprintf("%s/%s %s: %s", e.InvolvedObject.Namespace, e.InvolvedObject.Name, e.Reason, e.Message))
 }
 
 // Note adds a word that occurred elsewhere.
-func (s *Recorder) Note(word string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.words[word]++
+func (r *Recorder) Note(word string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.words[word]++
 }
 
 // Words returns all recorded words, sorted.
-func (s *Recorder) Words() []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Sorted(maps.Keys(s.words))
+func (r *Recorder) Words() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Sorted(maps.Keys(r.words))
 }
 
 // Events returns the recorded events from the n-th on, one line each.
-func (s *Recorder) Events(n int) []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.events[min(n, len(s.events)):])
+func (r *Recorder) Events(n int) []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.events[min(n, len(r.events)):])
 }
 
 // Of returns the recorded versions of a RaftCluster from the n-th on.
-func (s *Recorder) Of(namespace, name string, n int) []*api.RaftCluster {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := s.statuses[namespace+"/"+name]
+func (r *Recorder) Of(namespace, name string, n int) []*api.RaftCluster {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := r.statuses[namespace+"/"+name]
 	return slices.Clone(all[min(n, len(all)):])
 }
 
 // Changed returns a channel that is closed at the next change of a RaftCluster.
-func (s *Recorder) Changed() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.changed
+func (r *Recorder) Changed() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.changed
 }
 
 // Brief returns a RaftCluster's status in one line.

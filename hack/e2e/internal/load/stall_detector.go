@@ -21,24 +21,24 @@ type stallDetector struct {
 }
 
 // run measures until ctx ends.
-func (m *stallDetector) run(ctx context.Context, began time.Time) {
+func (d *stallDetector) run(ctx context.Context, began time.Time) {
 	ticks := time.NewTicker(beat)
 	defer ticks.Stop()
-	m.last = time.Since(began)
+	d.last = time.Since(began)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticks.C:
-			m.tick(time.Since(began))
+			d.tick(time.Since(began))
 		}
 	}
 }
 
 // tick records a stall if too much time has passed since the previous tick.
-func (m *stallDetector) tick(now time.Duration) {
-	if now-m.last > beat+late {
-		m.stalls = append(m.stalls, history.Gap{From: m.last, To: now})
+func (d *stallDetector) tick(now time.Duration) {
+	if now-d.last > beat+late {
+		d.stalls = append(d.stalls, history.Gap{From: d.last, To: now})
 	}
-	m.last = now
+	d.last = now
 }

@@ -49,11 +49,11 @@ type stealDetector struct {
 }
 
 // sample takes the time that the host has taken from an average core since the machine started.
-func (w *stealDetector) sample(at, stolen time.Duration) {
-	if w.sampled && float64(stolen-w.stolen) > maxSteal*float64(at-w.at) {
-		w.disturbed = append(w.disturbed, history.Gap{From: w.at, To: at})
+func (d *stealDetector) sample(at, stolen time.Duration) {
+	if d.sampled && float64(stolen-d.stolen) > maxSteal*float64(at-d.at) {
+		d.disturbed = append(d.disturbed, history.Gap{From: d.at, To: at})
 	}
-	w.sampled = true
-	w.at = at
-	w.stolen = stolen
+	d.sampled = true
+	d.at = at
+	d.stolen = stolen
 }
