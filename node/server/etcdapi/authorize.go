@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"context"
-	"errors"
 
 	"github.com/go-logr/logr"
 	"google.golang.org/grpc"
