@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -64,6 +65,9 @@ func TestGolden(t *testing.T) {
 	for _, values := range cases {
 		t.Run(filepath.Base(values), func(t *testing.T) {
 			got := template(t, "--set=crds.enabled=false", "--values="+values)
+			// Versions of Helm differ in the blank lines that they keep at the end of a document.
+			got = regexp.MustCompile(`\n+(\n---\n|\n$)`).ReplaceAllString(got, "$1")
+
 			golden := strings.TrimSuffix(values, ".values.yaml") + ".golden.yaml"
 			if *rewrite {
 				if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {

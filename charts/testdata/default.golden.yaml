@@ -13,7 +13,6 @@ metadata:
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: raftsman-0.2.0
-
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -35,7 +34,6 @@ rules:
   - apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
-
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -53,7 +51,6 @@ metadata:
 rules:
   - nonResourceURLs: [/metrics]
     verbs: [get]
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -197,7 +194,6 @@ rules:
   - get
   - list
   - watch
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -218,7 +214,6 @@ rules:
   - apiGroups: [raftsman.dev]
     resources: [raftclusters, raftclusters/scale, raftbackups, raftbackupschedules]
     verbs: [create, delete, deletecollection, patch, update]
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -238,7 +233,6 @@ rules:
   - apiGroups: [raftsman.dev]
     resources: [raftclusters, raftclusters/status, raftclusters/scale, raftbackups, raftbackupschedules]
     verbs: [get, list, watch]
-
 ---
 # Source: raftsman/templates/signer.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -285,7 +279,6 @@ rules:
   verbs:
   - attest
   - sign
-
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -308,7 +301,6 @@ subjects:
   - kind: ServiceAccount
     name: raftsman
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -331,7 +323,6 @@ subjects:
   - kind: ServiceAccount
     name: raftsman
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/signer.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -354,7 +345,6 @@ subjects:
   - kind: ServiceAccount
     name: raftsman
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -398,7 +388,6 @@ rules:
   - create
   - get
   - update
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -422,7 +411,6 @@ subjects:
   - kind: ServiceAccount
     name: raftsman
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/service.yaml
 apiVersion: v1
@@ -450,7 +438,6 @@ spec:
     - name: metrics
       port: 8080
       targetPort: metrics
-
 ---
 # Source: raftsman/templates/deployment.yaml
 apiVersion: apps/v1
@@ -578,4 +565,3 @@ spec:
           drop:
           - ALL
         readOnlyRootFilesystem: true
-

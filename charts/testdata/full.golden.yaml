@@ -15,7 +15,6 @@ metadata:
     helm.sh/chart: raftsman-0.2.0
   annotations:
     team: blue
-
 ---
 # Source: raftsman/templates/servicemonitor.yaml
 # Prometheus sends the token of this account, which can read only metrics, instead of its own.
@@ -33,7 +32,6 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: raftsman-0.2.0
 automountServiceAccountToken: false
-
 ---
 # Source: raftsman/templates/servicemonitor.yaml
 apiVersion: v1
@@ -54,7 +52,6 @@ metadata:
     # Kubernetes deletes this Secret if it is created before its ServiceAccount.
     argocd.argoproj.io/sync-wave: "1"
 type: kubernetes.io/service-account-token
-
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -76,7 +73,6 @@ rules:
   - apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
-
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -94,7 +90,6 @@ metadata:
 rules:
   - nonResourceURLs: [/metrics]
     verbs: [get]
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -238,7 +233,6 @@ rules:
   - get
   - list
   - watch
-
 ---
 # Source: raftsman/templates/signer.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -285,7 +279,6 @@ rules:
   verbs:
   - attest
   - sign
-
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -308,7 +301,6 @@ subjects:
   - kind: ServiceAccount
     name: keeper-account
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -331,7 +323,6 @@ subjects:
   - kind: ServiceAccount
     name: keeper-metrics-reader
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -354,7 +345,6 @@ subjects:
   - kind: ServiceAccount
     name: keeper-account
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/signer.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -377,7 +367,6 @@ subjects:
   - kind: ServiceAccount
     name: keeper-account
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -421,7 +410,6 @@ rules:
   - create
   - get
   - update
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -445,7 +433,6 @@ subjects:
   - kind: ServiceAccount
     name: keeper-account
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/service.yaml
 apiVersion: v1
@@ -473,7 +460,6 @@ spec:
     - name: metrics
       port: 9090
       targetPort: metrics
-
 ---
 # Source: raftsman/templates/deployment.yaml
 apiVersion: apps/v1
@@ -590,7 +576,6 @@ spec:
         - maxSkew: 1
           topologyKey: zone
           whenUnsatisfiable: ScheduleAnyway
-
 ---
 # Source: raftsman/templates/servicemonitor.yaml
 apiVersion: monitoring.coreos.com/v1
@@ -666,4 +651,3 @@ spec:
   tolerations:
     - key: dedicated
       operator: Exists
-

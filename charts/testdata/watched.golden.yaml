@@ -13,7 +13,6 @@ metadata:
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: raftsman-0.2.0
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -34,7 +33,6 @@ rules:
   - apiGroups: [raftsman.dev]
     resources: [raftclusters, raftclusters/scale, raftbackups, raftbackupschedules]
     verbs: [create, delete, deletecollection, patch, update]
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -54,7 +52,6 @@ rules:
   - apiGroups: [raftsman.dev]
     resources: [raftclusters, raftclusters/status, raftclusters/scale, raftbackups, raftbackupschedules]
     verbs: [get, list, watch]
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -199,7 +196,6 @@ rules:
   - get
   - list
   - watch
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -344,7 +340,6 @@ rules:
   - get
   - list
   - watch
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -388,7 +383,6 @@ rules:
   - create
   - get
   - update
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -412,7 +406,6 @@ subjects:
   - kind: ServiceAccount
     name: raftsman
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -436,7 +429,6 @@ subjects:
   - kind: ServiceAccount
     name: raftsman
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -460,7 +452,6 @@ subjects:
   - kind: ServiceAccount
     name: raftsman
     namespace: raftsman-system
-
 ---
 # Source: raftsman/templates/service.yaml
 apiVersion: v1
@@ -488,7 +479,6 @@ spec:
     - name: metrics
       port: 8080
       targetPort: metrics
-
 ---
 # Source: raftsman/templates/deployment.yaml
 apiVersion: apps/v1
@@ -617,4 +607,3 @@ spec:
           drop:
           - ALL
         readOnlyRootFilesystem: true
-
