@@ -93,14 +93,18 @@ func TestPodsDeleted(t *testing.T) {
 			return r.Status.ReadyReplicas == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 		})
 
+		// That status may still be the one from before the deletion.
+		err := wait(t.Context(), waitLimit, "all members", func() error { return c.compareMembers(t, 3) })
+		if err != nil {
+			t.Fatal(err)
+		}
+
 		for name, id := range c.suite.world.ids(c.namespace) {
 			if born[name] != id {
 				t.Errorf("%s was %s and is %s", name, born[name], id)
 			}
 		}
 	}
-
-	c.checkMembers(t, 3)
 }
 
 // pod returns the current Pod with a name, an empty one if it does not exist.

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -49,8 +50,19 @@ func podNames(n int) []string {
 // checkMembers checks the invariants of a Ready cluster with n members.
 func (c *cluster) checkMembers(t *testing.T, n int) {
 	t.Helper()
+	if err := c.compareMembers(t, n); err != nil {
+		t.Error(err)
+	}
+}
+
+// compareMembers returns what checkMembers would report.
+func (c *cluster) compareMembers(t *testing.T, n int) error {
+	t.Helper()
+	var problems []error
+	report := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
+
 	if got := c.voters(); !slices.Equal(got, podNames(n)) {
-		t.Errorf("voters are %v", got)
+		report("voters are %v", got)
 	}
 
 	budget := &policyv1.PodDisruptionBudget{}
@@ -61,28 +73,30 @@ func (c *cluster) checkMembers(t *testing.T, n int) {
 
 	// With one or two members one may always be evicted.
 	if keep := budget.Spec.MinAvailable.IntValue(); keep != min(n/2+1, n-1) {
-		t.Errorf("the budget keeps %d of %d", keep, n)
+		report("the budget keeps %d of %d", keep, n)
 	}
 
 	ids := c.suite.world.ids(c.namespace)
 	if len(ids) != n {
-		t.Errorf("%d Pods run: %v", len(ids), ids)
+		report("%d Pods run: %v", len(ids), ids)
 	}
 
 	claims := c.claims(t)
 	if len(claims) != n {
-		t.Errorf("%d claims", len(claims))
+		report("%d claims", len(claims))
 	}
 
 	for _, claim := range claims {
 		if pod := strings.TrimPrefix(claim.Name, "data-"); claim.Annotations[api.AnnotationMember] != ids[pod] {
-			t.Errorf("%s is annotated %s and holds %s", claim.Name, claim.Annotations[api.AnnotationMember], ids[pod])
+			report("%s is annotated %s and holds %s", claim.Name, claim.Annotations[api.AnnotationMember], ids[pod])
 		}
 	}
 
 	if r := c.get(t); r.Status.Operation != nil || condition(r, api.ConditionReconciling).Type != "" {
-		t.Errorf("an operation is still in progress: %s", describe(r))
+		report("an operation is still in progress: %s", describe(r))
 	}
+
+	return errors.Join(problems...)
 }
 
 // TestScale scales from three to five and back with kubectl scale.
