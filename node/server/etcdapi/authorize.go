@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 
 	"github.com/go-logr/logr"
 	"google.golang.org/grpc"
@@ -114,17 +115,27 @@ func (s *Services) confirmRefusal(ctx context.Context, try func() error) error {
 // propose replicates a client's command and returns its result or its error. The store checks the permissions when it
 // applies the command. The check here keeps refused commands out of the log, and precedes the size checks, which read
 // the keys.
+//
+// While authentication is disabled, a command has no caller, which keeps the log smaller. If authentication is enabled
+// before the command is applied, it does nothing, and is proposed again with its caller.
 func (s *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
-	c.Caller = callerOf(ctx)
-	if err := s.authorize(ctx, func(r auth.Rights) error { return s.Authorize(r, c) }); err != nil {
-		return kv.Result{}, err
-	}
+	for {
+		err := s.authorize(ctx, func(r auth.Rights) error {
+			c.Caller = callerOf(ctx)
+			return s.Authorize(r, c)
+		})
+		if err != nil {
+			return kv.Result{}, err
+		}
 
-	res, err := s.Propose(ctx, c, reserve)
-	if err != nil {
-		return res, err
+		res, err := s.Propose(ctx, c, reserve)
+		if err != nil {
+			return res, err
+		}
+		if !errors.Is(res.Err, auth.ErrNoUser) {
+			return res, res.Err
+		}
 	}
-	return res, res.Err
 }
 
 // read executes a client's read-only transaction. If the permissions have changed meanwhile, it checks them again: see
