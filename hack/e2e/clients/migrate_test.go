@@ -582,7 +582,7 @@ func relay(receive, send func(any) error) (err error) {
 			err = send(message)
 		}
 	}
-	if errors.Is(err, io.EOF) {
+	if err == io.EOF { //nolint:errorlint // a wrapped one reports a stream that was cut
 		return nil
 	}
 	return err

@@ -69,7 +69,7 @@ func (r *receiver) read(stream io.Reader) error {
 	for {
 		r.held = in.HeldChunks()
 		c, err := in.Next()
-		if errors.Is(err, io.EOF) {
+		if err == io.EOF { //nolint:errorlint // a wrapped one reports a stream that was cut
 			return nil
 		}
 		if err != nil {

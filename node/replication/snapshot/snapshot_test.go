@@ -54,7 +54,7 @@ func readAll(b []byte) (Meta, []string, error) {
 	var chunks []string
 	for {
 		c, err := r.Next()
-		if errors.Is(err, io.EOF) {
+		if err == io.EOF { //nolint:errorlint // a wrapped one reports a stream that was cut
 			return r.Meta(), chunks, nil
 		}
 		if err != nil {
