@@ -127,9 +127,10 @@ clients: build ## compare etcd and Raftsman with etcdctl, the Go client and HTTP
 programs: $(BIN)/devcluster ## put etcd, Kubernetes, Helm and an S3 server into the cache, for the tests
 	@$(BIN)/devcluster tool etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw > /dev/null
 
+# With -short, randomized tests run fewer seeds. `make unit` runs all of them, at a tenth of the cost.
 .PHONY: race
 race: ## run the tests of node and controllers under the race detector
-	CGO_ENABLED=1 go test -race -timeout 30m $(CORE)
+	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 30m $(CORE)
 
 .PHONY: clients-extra
 clients-extra: build ## test with a client for Node (needs npm) and with Patroni (root)

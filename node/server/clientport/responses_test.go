@@ -122,6 +122,7 @@ func awaitRevision(t *testing.T, cluster *nodetest.Cluster, at kv.Revision) {
 // its response. If the response grows beyond the reserved memory afterwards, the result says that the transaction was
 // applied.
 func TestLargeResponsesAreRejectedFirst(t *testing.T) {
+	nodetest.SkipUnderRace(t) // the member would reject the transaction for the time that its scans take
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
 	putBytes(t, m, 8<<20)

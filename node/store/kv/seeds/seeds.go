@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Of returns the seeds of a randomized test: 1 to n, or only the one in the environment variable RAFTSMAN_SEED.
+// Of returns the seeds of a randomized test: 1 to n, a quarter of them with -short, or only the one in the environment
+// variable RAFTSMAN_SEED.
 func Of(t *testing.T, n int) []uint64 {
 	t.Helper()
 	if s := os.Getenv("RAFTSMAN_SEED"); s != "" {
@@ -16,6 +17,10 @@ func Of(t *testing.T, n int) []uint64 {
 			t.Fatalf("RAFTSMAN_SEED=%s: %v", s, err)
 		}
 		return []uint64{seed}
+	}
+
+	if testing.Short() {
+		n = (n + 3) / 4
 	}
 
 	var list []uint64
