@@ -34,6 +34,7 @@ type service struct {
 func (s *suite) startProgram(ctx context.Context) (*service, error) {
 	path := filepath.Join(s.plane.dir, "raftsman")
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags", "-s -w", "-o", path, "../../cmd/raftsman")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as make build does, also under the race detector
 	if out, err := build.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("build the operator: %w\n%s", err, out)
 	}

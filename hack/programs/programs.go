@@ -59,6 +59,7 @@ func fromDevcluster(ctx context.Context, name string) (string, error) {
 
 	tool := exec.CommandContext(ctx, "go", "run", ".", "tool", name)
 	tool.Dir = dir
+	tool.Env = append(os.Environ(), "CGO_ENABLED=0") // as make does, also under the race detector
 	tool.Stderr = os.Stderr
 	out, err := tool.Output()
 	return strings.TrimSpace(string(out)), err
