@@ -109,6 +109,7 @@ func run(o options) error {
 	}
 
 	missed := 0
+	var problems []error
 	for _, b := range bugs {
 		if !strings.Contains(b.name+"\n"+b.pieces[0].file, o.only) {
 			continue
@@ -116,7 +117,7 @@ func run(o options) error {
 		caught, err := tryBug(b, o)
 		switch {
 		case err != nil:
-			return fmt.Errorf("%s: %w", b.name, err)
+			problems = append(problems, fmt.Errorf("%s: %w", b.name, err))
 		case o.check:
 			fmt.Printf("fits %s\n", b.name)
 		case len(caught) == 0:
@@ -127,9 +128,9 @@ func run(o options) error {
 		}
 	}
 	if missed > 0 {
-		return fmt.Errorf("no test caught %d planted bugs", missed)
+		problems = append(problems, fmt.Errorf("no test caught %d planted bugs", missed))
 	}
-	return nil
+	return errors.Join(problems...)
 }
 
 // tryBug plants one bug and runs the suites until one fails, or all of them with -all. It returns the suites that
