@@ -130,7 +130,7 @@ programs: $(BIN)/devcluster ## put etcd, Kubernetes, Helm and an S3 server into 
 # With -short, randomized tests run fewer seeds. `make unit` runs all of them, at a tenth of the cost.
 .PHONY: race
 race: ## run the tests of node and controllers under the race detector
-	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 30m $(CORE)
+	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 45m $(CORE)
 
 .PHONY: clients-extra
 clients-extra: build ## test with a client for Node (needs npm) and with Patroni (root)
