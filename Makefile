@@ -66,6 +66,7 @@ generate: ## regenerate deepcopy code, CRDs, roles and the chart's copies of the
 
 .PHONY: clean
 clean: ## remove bin/ and dist/
+	@! ls $(DIST)/*/mode > /dev/null 2>&1 || { echo "dist/ has a quickstart: run make quickstart-down first" >&2; exit 1; }
 	rm -rf $(BIN) $(DIST)
 
 ##@ Try
@@ -99,7 +100,7 @@ cross: ## run the arm64 binary under qemu-user, and compile for macOS
 ##@ Test
 
 .PHONY: test
-test: unit clients ## unit and clients; needs only Go and make
+test: unit clients ## unit and clients; needs only Linux, Go and make
 
 .PHONY: test-all
 test-all: test test-rest ## test and test-rest (root)

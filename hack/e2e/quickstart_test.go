@@ -129,6 +129,13 @@ func quickstartWithKubeconfig(t *testing.T, in commander) {
 	const first = ". dist/e2e-quickstart/env && "
 	image := imageOf(appVersion(t, "../.."))
 
+	// The RaftCluster of the first quickstart stands for one of the user's: it is neither adopted nor removed.
+	adopt := in(t.Context(), "sh", "-c", first+"make quickstart CLUSTER=e2e-second IMG="+image)
+	if text, err := adopt.CombinedOutput(); err == nil || !strings.Contains(string(text), "already has a RaftCluster") {
+		t.Errorf("make quickstart beside an existing RaftCluster demo: %v\n%s", err, text)
+	}
+	mustRun(t, in, "sh", "-c", first+"make quickstart-down CLUSTER=e2e-second && etcdctl get greeting | grep agreed")
+
 	mustRun(t, in, "sh", "-c", first+"kubectl create namespace second")
 	text := mustRun(t, in, "sh", "-c",
 		first+"make --no-print-directory quickstart CLUSTER=e2e-second NAMESPACE=second IMG="+image)

@@ -23,13 +23,15 @@ main() {
   say "done; only programs remain: in bin/, dist/ and the caches"
 }
 
-# remove_unrecorded handles a quickstart whose directory is gone, for example after make clean.
+# remove_unrecorded handles a quickstart whose directory is gone. It leaves the cluster of KUBECONFIG alone: a
+# RaftCluster demo there may be the user's own.
 remove_unrecorded() {
   remove_loopback
-  if [ -n "${KUBECONFIG:-}" ]; then
-    uninstall
-  elif [ -d "/var/lib/raftsman-devcluster/$cluster" ]; then
+  if [ -d "/var/lib/raftsman-devcluster/$cluster" ]; then
     remove_devcluster
+  fi
+  if [ -n "${KUBECONFIG:-}" ]; then
+    say "$short_dir records no quickstart, so nothing is removed from the cluster of KUBECONFIG=$KUBECONFIG"
   fi
 }
 
@@ -77,6 +79,10 @@ uninstall() {
   fi
   kubectl -n "$namespace" delete pvc -l raftsman.dev/cluster=demo --ignore-not-found
 
+  if [ -e "$dir/existing-operator" ]; then
+    say "the operator remains, because it was installed before the quickstart"
+    return
+  fi
   if [ -n "$others" ]; then
     say "the operator remains, because other RaftClusters need it:"
     kubectl get raftclusters -A

@@ -65,7 +65,7 @@ find_tools() {
 }
 
 # loopback_processes prints the IDs of `raftsman local` and its members. It finds them by their data directory. A file
-# with process IDs could name other processes after a reboot, and would be lost with make clean.
+# with process IDs could name other processes after a reboot, and would be lost with the directory.
 loopback_processes() {
   local flag=--data-dir=$dir/data
 

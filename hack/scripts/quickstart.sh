@@ -164,11 +164,29 @@ start_on_kubeconfig() {
   kubectl get --raw /readyz > /dev/null ||
     fail "the API server of KUBECONFIG=$KUBECONFIG is not ready: see kubectl get --raw '/readyz?verbose'"
 
+  [ -n "$previous_mode" ] || check_existing_objects
   set_mode kubeconfig
   printf '%s\n' "$KUBECONFIG" "$(kubectl config current-context)" "$namespace" > "$dir/target"
 
   install_demo
   provide_etcdctl "$PWD/hack/scripts/quickstart-forward.sh" "$namespace" "$PWD/bin/etcdctl" "${tls[@]}"
+}
+
+# check_existing_objects keeps the quickstart, and later make quickstart-down, away from what the user already has: it
+# fails if the sample's name is taken, and records an operator that is already installed.
+check_existing_objects() {
+  local taken
+  taken=$(kubectl -n "$namespace" get pvc -l raftsman.dev/cluster=demo -o name)
+  if [ -n "$(kubectl get crd raftclusters.raftsman.dev --ignore-not-found -o name)" ]; then
+    taken=$taken$(kubectl -n "$namespace" get raftcluster demo --ignore-not-found -o name)
+  fi
+  [ -z "$taken" ] ||
+    fail "namespace $namespace already has a RaftCluster demo or its volumes: choose another one with NAMESPACE=NAME"
+
+  if helm status "$release" --namespace "$system" > /dev/null 2>&1; then
+    mkdir -p "$dir"
+    touch "$dir/existing-operator"
+  fi
 }
 
 check_image() {
@@ -178,14 +196,23 @@ check_image() {
   esac
 }
 
-# install_demo installs the operator and a RaftCluster, and sets tls to the flags with which etcdctl can use it.
-install_demo() {
+install_operator() {
+  if [ -e "$dir/existing-operator" ]; then
+    say "using the operator that is already installed as $release in $system"
+    return
+  fi
+
   say "installing the operator with Helm as $release in $system"
   if ! helm upgrade --install "$release" charts/raftsman --namespace "$system" --create-namespace \
     --set image.repository="${image%:*}" --set image.tag="${image##*:}" --wait --timeout 5m > /dev/null; then
     kubectl -n "$system" get pods,events >&2 || true
     fail "the installation of the chart failed: see the Pods and events above, and $operator_log"
   fi
+}
+
+# install_demo installs the operator and a RaftCluster, and sets tls to the flags with which etcdctl can use it.
+install_demo() {
+  install_operator
 
   say "applying config/samples/demo.yaml in $namespace"
   kubectl -n "$namespace" apply -f config/samples/demo.yaml
