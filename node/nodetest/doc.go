@@ -11,6 +11,8 @@
 //		cluster.AwaitKeyCount(leader, 1)
 //	}
 //
+// In place of nil, StartCluster takes a function that changes the settings of each member.
+//
 // A function that does not return an error fails the test instead, so call it on the test's goroutine. Members,
 // connections, ports and directories are released when the test ends. Tests may run in parallel, also in several
 // processes.
