@@ -33,6 +33,10 @@ func TestKept(t *testing.T) {
 // TestJoin uses an ordinary file as cgroup.procs.
 func TestJoin(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "cgroup.procs")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
 	if err := Join(""); err != nil {
 		t.Error(err)
 	}
