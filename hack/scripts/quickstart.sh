@@ -118,7 +118,7 @@ run_members() {
 
 start_on_devcluster() {
   check_image
-  say "building the tools (the first run takes about 6 minutes on two cores, if Kubernetes is prebuilt)"
+  say "building the tools (the first run takes about 5 minutes on two cores, if Kubernetes is prebuilt)"
   download_modules &
   build_devcluster
   wait
