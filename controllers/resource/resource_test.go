@@ -143,7 +143,7 @@ func TestFate(t *testing.T) {
 	}
 }
 
-// TestStatefulSetOwnsNoClaim checks that a claim loses the owner that Kubernetes adds when somebody edits the
+// TestStatefulSetOwnsNoClaim checks that a claim loses the owner that Kubernetes adds when a user edits the
 // StatefulSet's retention policy, and keeps other owners.
 func TestStatefulSetOwnsNoClaim(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")

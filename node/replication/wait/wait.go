@@ -23,7 +23,7 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// Signal wakes the goroutines that wait for a condition on some shared state. Whoever changes the state calls Notify
+// Signal wakes the goroutines that wait for a condition on some shared state. Code that changes it calls Notify
 // afterwards. The zero value is ready for use. It is safe for concurrent use.
 type Signal struct {
 	// next is the channel that the next Notify closes. It is nil unless a goroutine has begun to wait since the last
@@ -31,7 +31,7 @@ type Signal struct {
 	next atomic.Pointer[chan struct{}]
 }
 
-// Notify makes all waiting goroutines check their conditions again. It never blocks. While nobody waits, it costs one
+// Notify makes all waiting goroutines check their conditions again. It never blocks. Without waiters, it costs one
 // atomic load.
 func (s *Signal) Notify() {
 	if s.next.Load() == nil {
