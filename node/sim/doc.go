@@ -49,6 +49,7 @@
 //	backup/etcdfile             none: it converts the state of one store
 //	backup/etcdclient           none: a client
 //	backup/objectstore          none: files and S3
+//	backup/progress             none: output for people
 //
 //	server                      the layer of the ports
 //	server/etcdapi              none: simulated clients call the replica

@@ -1,0 +1,116 @@
+package progress
+
+import (
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// pass lets virtual time pass, and the timers that are due run.
+func pass(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
+}
+
+func wantOutput(t *testing.T, out *strings.Builder, want ...string) {
+	t.Helper()
+	if got, want := out.String(), strings.Join(append(want, ""), "\n"); got != want {
+		t.Errorf("the output is\n%swant\n%s", got, want)
+	}
+	out.Reset()
+}
+
+// TestPlainLines: the rate is that of the last seconds, and a step that has stalled has no remaining time.
+func TestPlainLines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		r := New(&out)
+		m := r.Bytes("downloading", 40<<20)
+
+		for range 10 {
+			_, _ = m.Write(make([]byte, 1<<20))
+			pass(499 * time.Millisecond)
+		}
+		wantOutput(t, &out)
+
+		pass(10 * time.Millisecond)
+		r.Printf("note %d", 1)
+		wantOutput(t, &out, "downloading: 25% 10.0 MiB of 40.0 MiB, 2.0 MiB/s, 15s left", "note 1")
+
+		pass(15 * time.Second)
+		wantOutput(t, &out,
+			"downloading: 25% 10.0 MiB of 40.0 MiB, 1.0 MiB/s, 30s left",
+			"downloading: 25% 10.0 MiB of 40.0 MiB, 682.7 KiB/s, 45s left",
+			"downloading: 25% 10.0 MiB of 40.0 MiB, 0 B/s",
+		)
+
+		m.Done()
+		m.Done()
+		pass(time.Minute)
+		wantOutput(t, &out, "downloading: 10.0 MiB in 20s, 512.0 KiB/s")
+	})
+}
+
+// TestSeveralMeters: the newest one is shown. A total that is unknown or exceeded is left out.
+func TestSeveralMeters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		r := New(&out)
+		outer := r.Count("verifying", "objects", 0)
+		inner := r.Count("replaying", "revisions", 100)
+
+		var adders sync.WaitGroup
+		for range 10 {
+			adders.Go(func() {
+				outer.Add(1)
+				inner.Add(50)
+			})
+		}
+		adders.Wait()
+
+		pass(5 * time.Second)
+		inner.Done()
+		pass(5 * time.Second)
+		outer.Done()
+		wantOutput(t, &out,
+			"replaying: 500 revisions, 100/s",
+			"replaying: 500 revisions in 5s, 100/s",
+			"verifying: 10 objects, 1.0/s",
+			"verifying: 10 objects in 10s, 1.0/s",
+		)
+	})
+}
+
+func TestNilReporter(t *testing.T) {
+	var r *Reporter
+	r.Printf("nothing")
+
+	m := r.Bytes("copying", 3)
+	defer m.Done()
+	if n, err := io.WriteString(m, "abc"); n != 3 || err != nil {
+		t.Errorf("Write has returned %d, %v", n, err)
+	}
+}
+
+// TestBarFitsTheTerminal: a line that wraps cannot be erased.
+func TestBarFitsTheTerminal(t *testing.T) {
+	r := reading{
+		label: "loading",
+		unit:  "keys",
+		done:  500,
+		total: 1000,
+		rate:  100,
+	}
+	for columns := range 200 {
+		if bar := r.bar(columns); len(bar) > columns {
+			t.Errorf("%q does not fit into %d columns", bar, columns)
+		}
+	}
+
+	if got, want := r.bar(79), "loading [========        ] 50% 500 of 1000 keys, 100/s, 5s left"; got != want {
+		t.Errorf("the bar is %q, want %q", got, want)
+	}
+}
