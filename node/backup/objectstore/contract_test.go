@@ -48,6 +48,7 @@ func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
 		"PutIfAbsent":            checkPutIfAbsent,
 		"concurrent PutIfAbsent": checkConcurrentPutIfAbsent,
 		"missing objects":        checkMissingObjects,
+		"no earlier versions":    checkNoEarlierVersions,
 		"List":                   checkList,
 		"Delete":                 checkDelete,
 	}
@@ -147,6 +148,12 @@ func checkMissingObjects(t *testing.T, store objectstore.Store) {
 	nodetest.NoError(t, store.Delete(t.Context(), "dir/name"))
 }
 
+func checkNoEarlierVersions(t *testing.T, store objectstore.Store) {
+	wantNoOriginal(t, store, "name")
+	put(t, store, "name", "v")
+	wantNoOriginal(t, store, "name")
+}
+
 func checkList(t *testing.T, store objectstore.Store) {
 	// The clock of a store may have whole seconds, and that of a file system may lag.
 	earliest := time.Now().Add(-2 * time.Second)
@@ -205,6 +212,13 @@ func wantMissing(t *testing.T, store objectstore.Store, name string) {
 	t.Helper()
 	if _, err := store.Get(t.Context(), name); !errors.Is(err, objectstore.ErrNotFound) {
 		t.Errorf("Get of the missing object %s: %v", name, err)
+	}
+}
+
+func wantNoOriginal(t *testing.T, store objectstore.Store, name string) {
+	t.Helper()
+	if _, err := store.GetOriginal(t.Context(), name); !errors.Is(err, objectstore.ErrNotFound) {
+		t.Errorf("GetOriginal of %s: %v", name, err)
 	}
 }
 

@@ -1,9 +1,11 @@
 package objectstore
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -22,29 +24,65 @@ func credentialsIn(dir string) *credentials.Credentials {
 
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig.RootCAs = defaultRoots() // for AWS STS
-	chain := &credentials.Chain{Providers: []credentials.Provider{
+	return credentials.New(&environment{providers: []credentials.Provider{
 		&credentials.EnvAWS{},
 		&credentials.FileAWSCredentials{},
 		&credentials.IAM{Client: &http.Client{Transport: transport, Timeout: 10 * time.Second}},
-	}}
-	return credentials.New(environment{chain})
+	}})
 }
 
-// environment is a chain of providers that fails if none has credentials. The library would send anonymous requests.
-type environment struct{ *credentials.Chain }
+// environment takes the credentials of the first provider that has some. The library's chain would drop the errors of
+// the providers, and send anonymous requests. The library serializes the calls.
+type environment struct {
+	providers []credentials.Provider
+	current   credentials.Provider
+}
 
-func (e environment) Retrieve() (credentials.Value, error) { return e.RetrieveWithCredContext(nil) }
+func (e *environment) IsExpired() bool { return e.current == nil || e.current.IsExpired() }
 
-func (e environment) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
-	v, err := e.Chain.RetrieveWithCredContext(c)
-	if err != nil {
-		return v, err
+func (e *environment) Retrieve() (credentials.Value, error) { return e.RetrieveWithCredContext(nil) }
+
+func (e *environment) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+	var unusable error
+	for _, provider := range e.providers {
+		v, err := provider.RetrieveWithCredContext(c)
+		if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
+			e.current = provider
+			return v, nil
+		}
+		unusable = cmp.Or(unusable, explainProvider(provider, err))
 	}
-	if v.SignerType.IsAnonymous() {
-		return v, errors.New("no credentials found: name a Secret or a directory with them, " +
-			"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the Pod or the machine an identity")
+
+	e.current = nil
+	missing := errors.New("no credentials found: name a Secret or a directory with them, " +
+		"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the Pod or the machine an identity")
+	return credentials.Value{}, cmp.Or(unusable, missing)
+}
+
+// explainProvider returns an error if a provider has credentials that it cannot use, and nil if it has none.
+func explainProvider(provider credentials.Provider, err error) error {
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	return v, nil
+	if _, ofFile := errors.AsType[*fs.PathError](err); ofFile {
+		return unreadable("credentials", err)
+	}
+
+	// Without a home directory, this provider fails although there are no files.
+	_, ofProfile := provider.(*credentials.FileAWSCredentials)
+	_, homeErr := os.UserHomeDir()
+	if ofProfile && homeErr == nil {
+		// The parser quotes a line that it rejects, which may hold a secret.
+		reason, _, _ := strings.Cut(err.Error(), ": ")
+		return fmt.Errorf("the AWS profile has no usable credentials (%s): "+
+			"correct ~/.aws/credentials and ~/.aws/config, or AWS_PROFILE", reason)
+	}
+	return nil
+}
+
+// unreadable returns the error for a file that exists, but cannot be read.
+func unreadable(what string, err error) error {
+	return fmt.Errorf("cannot read the %s: %w; make it a file that user ID %d can read", what, err, os.Geteuid())
 }
 
 // credentialFiles is a directory with credentials, such as a mounted Secret.
@@ -58,10 +96,17 @@ func (f credentialFiles) RetrieveWithCredContext(*credentials.CredContext) (cred
 }
 
 func (f credentialFiles) Retrieve() (credentials.Value, error) {
+	id, idErr := f.read("AWS_ACCESS_KEY_ID")
+	secret, secretErr := f.read("AWS_SECRET_ACCESS_KEY")
+	token, tokenErr := f.read("AWS_SESSION_TOKEN")
+	if err := cmp.Or(idErr, secretErr, tokenErr); err != nil {
+		return credentials.Value{}, unreadable("credentials", err)
+	}
+
 	v := credentials.Value{
-		AccessKeyID:     f.read("AWS_ACCESS_KEY_ID"),
-		SecretAccessKey: f.read("AWS_SECRET_ACCESS_KEY"),
-		SessionToken:    f.read("AWS_SESSION_TOKEN"),
+		AccessKeyID:     id,
+		SecretAccessKey: secret,
+		SessionToken:    token,
 		SignerType:      credentials.SignatureV4,
 	}
 	if v.AccessKeyID == "" || v.SecretAccessKey == "" {
@@ -71,10 +116,13 @@ func (f credentialFiles) Retrieve() (credentials.Value, error) {
 	return v, nil
 }
 
-// read returns the value in one file, or "" if it cannot be read.
-func (f credentialFiles) read(name string) string {
-	text, _ := os.ReadFile(filepath.Join(string(f), name)) // Retrieve reports a missing value
-	return strings.TrimSpace(string(text))
+// read returns the value in one file, or "" if the file does not exist.
+func (f credentialFiles) read(name string) (string, error) {
+	text, err := os.ReadFile(filepath.Join(string(f), name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return strings.TrimSpace(string(text)), err
 }
 
 // rootsIn returns the root certificates in a file, or the default ones if file is "".
@@ -83,9 +131,13 @@ func rootsIn(file string) (*x509.CertPool, error) {
 		return defaultRoots(), nil
 	}
 
-	pool := x509.NewCertPool()
 	pem, err := os.ReadFile(file)
-	if err != nil || !pool.AppendCertsFromPEM(pem) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, unreadable("CA", err)
+	}
+
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("no PEM certificate in %s: create the Secret with the key ca.crt, or the file", file)
 	}
 	return pool, nil

@@ -105,6 +105,10 @@ func (d directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	return file, nil
 }
 
+func (d directory) GetOriginal(_ context.Context, name string) (io.ReadCloser, error) {
+	return nil, fmt.Errorf("%s: a directory keeps no versions: %w", d.path(name), ErrNotFound)
+}
+
 func (d directory) List(_ context.Context, dir string) ([]Object, error) {
 	entries, err := os.ReadDir(d.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -145,6 +149,8 @@ func (d directory) explain(err error) error {
 		return fmt.Errorf("%w; the volume of %s is full: expand it, or keep fewer backups", err, d)
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%w; give user ID %d access to %s", err, os.Geteuid(), d)
+	case errors.Is(err, syscall.ENOTDIR):
+		return fmt.Errorf("%w; check that the location %s is a directory", err, d)
 	}
 	return err
 }

@@ -35,10 +35,15 @@ var (
 type Store interface {
 	// Put stores a stream of about maxBytes or less, under a name that is never used twice.
 	Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error
-	// PutIfAbsent stores a small object. The error matches ErrExists if there is one of this name.
+	// PutIfAbsent stores a small object. The error matches ErrExists if there is one of this name. Of two
+	// concurrent calls both may succeed if the server has no conditional writes, or the file system no hard links.
 	PutIfAbsent(ctx context.Context, name string, content []byte) error
-	// Get opens an object. The error matches ErrNotFound if there is none.
+	// Get opens an object. The error matches ErrNotFound if there is none. The reader continues an interrupted download
+	// until ctx ends. It returns io.EOF only after the whole object, and never io.ErrUnexpectedEOF.
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
+	// GetOriginal opens what an object was before it was overwritten: its oldest version since it was last deleted. The
+	// error matches ErrNotFound if the object has not been overwritten, or if the store keeps no versions.
+	GetOriginal(ctx context.Context, name string) (io.ReadCloser, error)
 	// List returns the objects and the directories in a directory, sorted by name. "" is the top directory.
 	List(ctx context.Context, dir string) ([]Object, error)
 	// Delete deletes an object, if it exists.
@@ -60,7 +65,7 @@ type Object struct {
 }
 
 // Open returns the store at a location. It sends no request. It returns an error if the location or one of its
-// parameters is invalid, or if the file that ca names has no certificate.
+// parameters is invalid, or if the file that ca names cannot be read or has no certificate.
 func Open(location string) (Store, error) {
 	switch {
 	case strings.HasPrefix(location, "s3://"):

@@ -7,7 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -22,6 +23,9 @@ import (
 
 // maxAttempts is how often a request is sent before its error is returned. Callers retry later.
 const maxAttempts = 4
+
+// maxIdleConnections is how many connections are kept for later requests. It is more than a restore uses at a time.
+const maxIdleConnections = 64
 
 var parameters = []string{"endpoint", "region", "pathStyle", "ca", "credentials", "lockMode", "lockDays"}
 
@@ -32,6 +36,11 @@ type bucket struct {
 	prefix     string
 	lockMode   minio.RetentionMode
 	lockPeriod time.Duration // 0 without Object Lock
+
+	stallTimeout time.Duration
+	resumePause  time.Duration
+	// unconditional says that the server has rejected a conditional write, and accepted it without the condition.
+	unconditional atomic.Bool
 }
 
 func openS3(location string) (*bucket, error) {
@@ -40,7 +49,12 @@ func openS3(location string) (*bucket, error) {
 		return nil, errors.New("the location is not a valid URL: write it as s3://BUCKET/PREFIX, without credentials")
 	}
 
-	b := &bucket{name: u.Host, prefix: strings.Trim(u.Path, "/")}
+	b := &bucket{
+		name:         u.Host,
+		prefix:       strings.Trim(u.Path, "/"),
+		stallTimeout: stallTimeout,
+		resumePause:  firstResumePause,
+	}
 	if err := b.configure(u.RawQuery); err != nil {
 		return nil, fmt.Errorf("location %s: %w", b, err)
 	}
@@ -68,12 +82,12 @@ func (b *bucket) configure(rawQuery string) error {
 		b.lockPeriod = time.Duration(days) * 24 * time.Hour
 	}
 
-	b.client, err = newClient(query)
+	b.client, err = b.newClient(query)
 	return err
 }
 
 // newClient returns a client for the server that the parameters of a location describe.
-func newClient(query url.Values) (*minio.Client, error) {
+func (b *bucket) newClient(query url.Values) (*minio.Client, error) {
 	endpoint, err := url.Parse(cmp.Or(query.Get("endpoint"), "https://s3.amazonaws.com"))
 	if err != nil || !validEndpoint(endpoint) {
 		// The endpoint is not quoted, because it may contain credentials.
@@ -86,7 +100,7 @@ func newClient(query url.Values) (*minio.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport, err := newTransport(secure, query.Get("ca"))
+	transport, err := b.newTransport(secure, query.Get("ca"))
 	if err != nil {
 		return nil, err
 	}
@@ -119,11 +133,12 @@ func parsePathStyle(style string) (minio.BucketLookupType, error) {
 }
 
 // newTransport returns a transport that trusts the roots in caFile, and whose connections fail when they stall.
-func newTransport(secure bool, caFile string) (*http.Transport, error) {
+func (b *bucket) newTransport(secure bool, caFile string) (*http.Transport, error) {
 	transport, err := minio.DefaultTransport(secure)
 	if err != nil {
 		return nil, err
 	}
+	transport.MaxIdleConnsPerHost = maxIdleConnections
 	if secure {
 		transport.TLSClientConfig.RootCAs, err = rootsIn(caFile)
 		if err != nil {
@@ -137,7 +152,7 @@ func newTransport(secure bool, caFile string) (*http.Transport, error) {
 		if err != nil {
 			return nil, err
 		}
-		return deadlineConn{c}, nil
+		return deadlineConn{Conn: c, timeout: b.stallTimeout}, nil
 	}
 	return transport, nil
 }
@@ -146,16 +161,19 @@ func newTransport(secure bool, caFile string) (*http.Transport, error) {
 // forever.
 const stallTimeout = time.Minute
 
-// deadlineConn is a connection whose reads and writes fail after stallTimeout without progress of either.
-type deadlineConn struct{ net.Conn }
+// deadlineConn is a connection whose reads and writes fail after a timeout without progress of either.
+type deadlineConn struct {
+	net.Conn
+	timeout time.Duration
+}
 
 func (c deadlineConn) Read(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(stallTimeout)) // Read fails, too, if the connection is closed
+	_ = c.SetDeadline(time.Now().Add(c.timeout)) // Read fails, too, if the connection is closed
 	return c.Conn.Read(p)
 }
 
 func (c deadlineConn) Write(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(stallTimeout))
+	_ = c.SetDeadline(time.Now().Add(c.timeout))
 	return c.Conn.Write(p)
 }
 
@@ -164,6 +182,8 @@ func (b *bucket) String() string { return "s3://" + path.Join(b.name, b.prefix) 
 func (b *bucket) LockPeriod() time.Duration { return b.lockPeriod }
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
+
+func (b *bucket) url(name string) string { return "s3://" + path.Join(b.name, b.key(name)) }
 
 // putOptions sends an MD5, which Object Lock requires. Unlike newer checksums, all implementations of S3 accept it. It
 // disables the library's uploads in parts, which drop the condition of PutIfAbsent.
@@ -176,25 +196,77 @@ func (b *bucket) putOptions() minio.PutObjectOptions {
 	return o
 }
 
+// PutIfAbsent checks for the object before it writes, because some servers ignore the condition of a write, and others
+// reject it. On all other servers the condition makes the call atomic.
 func (b *bucket) PutIfAbsent(ctx context.Context, name string, content []byte) error {
-	options := b.putOptions()
-	options.SetMatchETagExcept("*")
-	return b.putWhole(ctx, name, content, options)
+	exists, checkErr := b.exists(ctx, name)
+	if exists {
+		return fmt.Errorf("write %s: %w", b.url(name), ErrExists)
+	}
+	mayOnlyWrite := responseOf(checkErr).Code == "AccessDenied" // such credentials rely on the condition
+	if checkErr != nil && !mayOnlyWrite {
+		return b.explain("write", name, checkErr)
+	}
+
+	if !b.unconditional.Load() {
+		options := b.putOptions()
+		options.SetMatchETagExcept("*")
+		if err := b.putWhole(ctx, name, content, options); !mayRejectCondition(err) {
+			return b.explain("write", name, err)
+		}
+	}
+
+	if checkErr != nil {
+		return b.explain("write", name, checkErr)
+	}
+	if err := b.putWhole(ctx, name, content, b.putOptions()); err != nil {
+		return b.explain("write", name, err)
+	}
+	b.unconditional.Store(true)
+	return nil
 }
 
-// putWhole stores an object with one request.
+// exists uses GET, because the response to HEAD does not say why a request has failed. It returns the errors of the
+// library.
+func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
+	object, err := b.openVersion(ctx, name, "")
+	if responseOf(err).Code == "NoSuchKey" {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, object.Close()
+}
+
+// mayRejectCondition reports whether the error of a conditional write may be due to its condition. It excludes errors
+// that can pass, because one of them would turn the condition off for good.
+func mayRejectCondition(err error) bool {
+	unspecific := []string{"InvalidArgument", "InvalidRequest", "BadRequest", "400 Bad Request", "NoSuchKey"}
+	return isUnsupported(err) || slices.Contains(unspecific, responseOf(err).Code)
+}
+
+// isUnsupported reports whether the server has answered that it lacks a feature.
+func isUnsupported(err error) bool {
+	response := responseOf(err)
+	codes := []string{"NotImplemented", "NotSupported", "UnsupportedHeader", "UnsupportedOperation"}
+	return response.StatusCode == http.StatusNotImplemented || slices.Contains(codes, response.Code)
+}
+
+// responseOf returns the server's response in an error of the library, or the zero value.
+func responseOf(err error) minio.ErrorResponse {
+	response, _ := errors.AsType[minio.ErrorResponse](err)
+	return response
+}
+
+// putWhole stores an object with one request. It returns the errors of the library.
 func (b *bucket) putWhole(ctx context.Context, name string, content []byte, options minio.PutObjectOptions) error {
 	_, err := b.client.PutObject(ctx, b.name, b.key(name), bytes.NewReader(content), int64(len(content)), options)
-	return b.explain("write", name, err)
+	return err
 }
 
 // core returns the library's interface to single requests.
 func (b *bucket) core() minio.Core { return minio.Core{Client: b.client} }
-
-func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	body, _, _, err := b.core().GetObject(ctx, b.name, b.key(name), minio.GetObjectOptions{})
-	return body, b.explain("read", name, err)
-}
 
 func (b *bucket) List(ctx context.Context, dir string) ([]Object, error) {
 	prefix := strings.TrimPrefix(b.key(dir)+"/", "/")
@@ -257,10 +329,11 @@ func (b *bucket) explain(verb, name string, err error) error {
 		return nil
 	}
 
-	what := fmt.Sprintf("%s s3://%s", verb, path.Join(b.name, b.key(name)))
+	what := verb + " " + b.url(name)
 	response, answered := errors.AsType[minio.ErrorResponse](err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, unreachable := errors.AsType[net.Error](err)
+	_, ofFile := errors.AsType[*fs.PathError](err) // it contains an errno, which is a net.Error too
 
 	switch {
 	case response.Code == "NoSuchKey":
@@ -272,7 +345,7 @@ func (b *bucket) explain(verb, name string, err error) error {
 		return fmt.Errorf("%s: %s (%s); %s", what, message, response.Code, remedy(response))
 	case untrusted:
 		return fmt.Errorf("%s: %w; set the CA of the server", what, err)
-	case unreachable && !errors.Is(err, context.Canceled):
+	case unreachable && !ofFile && !errors.Is(err, context.Canceled):
 		return fmt.Errorf("%s: %w; check the endpoint, and that the server runs and is reachable", what, err)
 	}
 	return fmt.Errorf("%s: %w", what, err)

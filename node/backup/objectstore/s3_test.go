@@ -135,10 +135,12 @@ func TestS3ErrorsNameTheRemedy(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			store := open(t, server.location(test.bucket, test.changes))
 			_, getErr := store.Get(t.Context(), "name")
+			_, originalErr := store.GetOriginal(t.Context(), "name")
 			_, listErr := store.List(t.Context(), "")
 
 			for _, err := range []error{
 				getErr,
+				originalErr,
 				listErr,
 				store.Put(t.Context(), "name", bytes.NewReader([]byte("v")), 1),
 				store.PutIfAbsent(t.Context(), "name", []byte("v")),
@@ -257,4 +259,43 @@ func TestS3ObjectLock(t *testing.T) {
 
 	plain := open(t, server.location("plain", lock))
 	wantError(t, plain.PutIfAbsent(t.Context(), "manifest", []byte("v")), "enable Object Lock")
+}
+
+// TestS3GetOriginal: a locked object cannot be deleted, but anyone who may write can put other versions over it.
+func TestS3GetOriginal(t *testing.T) {
+	t.Parallel()
+	server := startS3(t)
+	server.makeBucket("locked", true)
+	store := open(t, server.location("locked/prefix", url.Values{"lockMode": {"compliance"}, "lockDays": {"1"}}))
+
+	overwrite := func(name string, times int) {
+		for i := range times {
+			junk := bytes.NewReader(fmt.Append(nil, "junk ", i))
+			options := minio.PutObjectOptions{SendContentMd5: true}
+			_, err := server.admin.PutObject(t.Context(), "locked", "prefix/"+name, junk, junk.Size(), options)
+			nodetest.NoError(t, err)
+		}
+	}
+
+	put(t, store, "manifest", "original")
+	put(t, store, "manifest2", "other")
+	overwrite("manifest2", 2)
+	wantNoOriginal(t, store, "manifest")
+
+	overwrite("manifest", 20)
+	wantOriginal(t, store, "manifest", "original")
+
+	nodetest.NoError(t, store.Delete(t.Context(), "manifest"))
+	wantNoOriginal(t, store, "manifest")
+}
+
+func wantOriginal(t *testing.T, store objectstore.Store, name, want string) {
+	t.Helper()
+	object, err := store.GetOriginal(t.Context(), name)
+	nodetest.NoError(t, err)
+	defer object.Close()
+
+	if got, err := io.ReadAll(object); err != nil || string(got) != want {
+		t.Errorf("the original of %s is %q, want %q: %v", name, got, want, err)
+	}
 }

@@ -31,7 +31,7 @@ func (b *bucket) Put(ctx context.Context, name string, content io.Reader, maxByt
 		return err
 	}
 	if int64(first.Len()) < source.partBytes {
-		return b.putWhole(ctx, name, first.Bytes(), b.putOptions())
+		return b.explain("write", name, b.putWhole(ctx, name, first.Bytes(), b.putOptions()))
 	}
 
 	id, err := b.core().NewMultipartUpload(ctx, b.name, b.key(name), b.putOptions())

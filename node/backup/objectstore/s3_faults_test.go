@@ -1,0 +1,368 @@
+package objectstore_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/nodetest"
+)
+
+// The tests in this file use small servers with the faults and the dialects that versitygw does not have.
+
+func openFake(t *testing.T, handler http.HandlerFunc) objectstore.Store {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+
+	parameters := url.Values{
+		"endpoint":    {server.URL},
+		"region":      {"r"},
+		"pathStyle":   {"true"},
+		"credentials": {writeCredentials(t, t.TempDir(), accessKey, secretKey)},
+	}
+	store := open(t, "s3://bucket?"+parameters.Encode())
+	objectstore.Hurry(store, time.Minute)
+	return store
+}
+
+// serve answers as S3 does, also for Range and If-Match.
+func serve(w http.ResponseWriter, r *http.Request, etag string, content []byte) {
+	w.Header().Set("ETag", strconv.Quote(etag))
+	http.ServeContent(w, r, "", time.Unix(1e9, 0), bytes.NewReader(content))
+}
+
+// reject sends an error of S3, or only its status if code is "".
+func reject(w http.ResponseWriter, status int, code string) {
+	w.WriteHeader(status)
+	if code != "" {
+		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>rejected</Message></Error>", code)
+	}
+}
+
+// shortBody is a response that ends after some bytes.
+type shortBody struct {
+	http.ResponseWriter
+	left int
+	// noLength hides the size, so that the early end looks like a regular one.
+	noLength bool
+}
+
+func (b *shortBody) WriteHeader(status int) {
+	if b.noLength {
+		b.Header().Del("Content-Length")
+	}
+	b.ResponseWriter.WriteHeader(status)
+}
+
+func (b *shortBody) Write(p []byte) (int, error) {
+	n, err := b.ResponseWriter.Write(p[:min(len(p), b.left)])
+	b.left -= n
+	_ = http.NewResponseController(b.ResponseWriter).Flush() // the client may be gone
+	return n, err
+}
+
+func download(ctx context.Context, store objectstore.Store) ([]byte, error) {
+	object, err := store.Get(ctx, "name")
+	if err != nil {
+		return nil, err
+	}
+	defer object.Close()
+	return io.ReadAll(object)
+}
+
+// TestDownloadContinues needs more requests than are allowed without progress.
+func TestDownloadContinues(t *testing.T) {
+	t.Parallel()
+	const piece = 1000
+	content := randomBytes(3 * objectstore.MaxResumes * piece)
+
+	for name, handle := range map[string]func(w http.ResponseWriter, r *http.Request, number int){
+		"cut": func(w http.ResponseWriter, r *http.Request, _ int) {
+			serve(&shortBody{ResponseWriter: w, left: piece}, r, "1", content)
+		},
+		"cut without a length": func(w http.ResponseWriter, r *http.Request, _ int) {
+			serve(&shortBody{ResponseWriter: w, left: piece, noLength: r.Method == http.MethodGet}, r, "1", content)
+		},
+		"complete without a length": func(w http.ResponseWriter, r *http.Request, number int) {
+			serve(&shortBody{ResponseWriter: w, left: len(content), noLength: number == 1}, r, "1", content)
+		},
+		"range ignored": func(w http.ResponseWriter, r *http.Request, number int) {
+			r.Header.Del("Range")
+			serve(&shortBody{ResponseWriter: w, left: number * piece}, r, "1", content)
+		},
+		"wrong range once": func(w http.ResponseWriter, r *http.Request, number int) {
+			if number == 2 {
+				r.Header.Set("Range", "bytes=1-")
+			}
+			serve(&shortBody{ResponseWriter: w, left: piece}, r, "1", content)
+		},
+		"server fails for a while": func(w http.ResponseWriter, r *http.Request, number int) {
+			if number > 1 && number < 7 {
+				reject(w, http.StatusServiceUnavailable, "SlowDown")
+				return
+			}
+			serve(&shortBody{ResponseWriter: w, left: piece}, r, "1", content)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var requests atomic.Int64
+			store := openFake(t, func(w http.ResponseWriter, r *http.Request) { handle(w, r, int(requests.Add(1))) })
+
+			if got, err := download(t.Context(), store); err != nil || !bytes.Equal(got, content) {
+				t.Errorf("the download has other content, of %d bytes: %v", len(got), err)
+			}
+		})
+	}
+}
+
+func TestDownloadContinuesAfterAStall(t *testing.T) {
+	t.Parallel()
+	store := openFake(t, func(w http.ResponseWriter, r *http.Request) {
+		serve(&shortBody{ResponseWriter: w, left: 4}, r, "1", []byte("content"))
+		<-r.Context().Done()
+	})
+	objectstore.Hurry(store, 500*time.Millisecond)
+
+	if got, err := download(t.Context(), store); err != nil || string(got) != "content" {
+		t.Errorf("the download has %q: %v", got, err)
+	}
+}
+
+// TestDownloadGivesUp: the error must not pass for the end of a short object.
+func TestDownloadGivesUp(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int64
+	store := openFake(t, func(w http.ResponseWriter, r *http.Request) {
+		body := &shortBody{ResponseWriter: w}
+		if requests.Add(1) == 1 {
+			body.left = 3
+		}
+		serve(body, r, "1", []byte("content"))
+	})
+
+	_, err := download(t.Context(), store)
+	wantError(t, err, "s3://bucket/name: the download stops after 3 bytes")
+	if errors.Is(err, io.ErrUnexpectedEOF) || requests.Load() != 1+objectstore.MaxResumes {
+		t.Errorf("after %d requests: %v", requests.Load(), err)
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	object, err := store.Get(ctx, "name")
+	nodetest.NoError(t, err)
+	defer object.Close()
+	cancel()
+	nodetest.Expect(t, context.Canceled)(io.ReadAll(object))
+}
+
+func TestDownloadOfAReplacedObject(t *testing.T) {
+	t.Parallel()
+	for _, ignoresCondition := range []bool{false, true} {
+		var requests atomic.Int64
+		store := openFake(t, func(w http.ResponseWriter, r *http.Request) {
+			if ignoresCondition {
+				r.Header.Del("If-Match")
+			}
+			version := fmt.Sprint(requests.Add(1))
+			serve(&shortBody{ResponseWriter: w, left: 5}, r, version, []byte("content "+version))
+		})
+
+		_, err := download(t.Context(), store)
+		wantError(t, err, "was replaced during the download")
+	}
+}
+
+// TestDownloadsReuseConnections holds the requests of each round until all have arrived.
+func TestDownloadsReuseConnections(t *testing.T) {
+	t.Parallel()
+	const parallel = 20
+	var arrived sync.WaitGroup
+	var clients sync.Map
+	var connections atomic.Int64
+	store := openFake(t, func(w http.ResponseWriter, r *http.Request) {
+		if _, known := clients.LoadOrStore(r.RemoteAddr, true); !known {
+			connections.Add(1)
+		}
+		arrived.Done()
+		arrived.Wait()
+		serve(w, r, "1", []byte("content"))
+	})
+
+	for range 5 {
+		arrived.Add(parallel)
+		var downloads sync.WaitGroup
+		for range parallel {
+			downloads.Go(func() {
+				if _, err := download(t.Context(), store); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		downloads.Wait()
+	}
+	if connections.Load() != parallel {
+		t.Errorf("%d connections were opened for %d downloads at a time", connections.Load(), parallel)
+	}
+}
+
+// plainServer has no conditional writes.
+type plainServer struct {
+	// status and code are its answer to a write with a condition. It ignores the condition if status is 0.
+	status int
+	code   string
+	// writeOnly denies all reads.
+	writeOnly bool
+
+	objects    sync.Map
+	conditions atomic.Int64
+	writes     atomic.Int64
+}
+
+func (s *plainServer) handle(w http.ResponseWriter, r *http.Request) {
+	_, exists := s.objects.Load(r.URL.Path)
+	conditional := r.Header.Get("If-None-Match") != ""
+	if conditional {
+		s.conditions.Add(1)
+	}
+
+	switch {
+	case conditional && s.status != 0:
+		reject(w, s.status, s.code)
+	case r.Method == http.MethodPut:
+		s.writes.Add(1)
+		s.objects.Store(r.URL.Path, true)
+	case s.writeOnly:
+		reject(w, http.StatusForbidden, "AccessDenied")
+	case exists:
+		serve(w, r, "1", []byte("v"))
+	default:
+		reject(w, http.StatusNotFound, "NoSuchKey")
+	}
+}
+
+func TestPutIfAbsentWithoutConditionalWrites(t *testing.T) {
+	t.Parallel()
+	for _, server := range []*plainServer{
+		{},
+		{status: http.StatusNotImplemented, code: "NotImplemented"},
+		{status: http.StatusNotImplemented},
+		{status: http.StatusBadRequest, code: "NotImplemented"},
+		{status: http.StatusBadRequest, code: "InvalidArgument"},
+		{status: http.StatusBadRequest},
+		{status: http.StatusNotFound, code: "NoSuchKey"},
+	} {
+		store := openFake(t, server.handle)
+		put(t, store, "first", "v")
+		put(t, store, "second", "v")
+		err := store.PutIfAbsent(t.Context(), "first", []byte("other"))
+
+		forgotten := server.status != 0 && server.conditions.Load() != 1
+		if !errors.Is(err, objectstore.ErrExists) || server.writes.Load() != 2 || forgotten {
+			t.Errorf("status %d and code %q: %d writes, %d conditions: %v",
+				server.status, server.code, server.writes.Load(), server.conditions.Load(), err)
+		}
+	}
+}
+
+// TestPutIfAbsentNeverWritesBlindly: it writes without the condition only if the server lacks the feature, and if the
+// object is known to be absent.
+func TestPutIfAbsentNeverWritesBlindly(t *testing.T) {
+	t.Parallel()
+	for want, server := range map[string]*plainServer{
+		"BadDigest":    {status: http.StatusBadRequest, code: "BadDigest"},
+		"AccessDenied": {status: http.StatusNotImplemented, writeOnly: true},
+	} {
+		wantError(t, openFake(t, server.handle).PutIfAbsent(t.Context(), "name", []byte("v")), want)
+		if server.writes.Load() != 0 {
+			t.Errorf("the object was written after %s", want)
+		}
+	}
+
+	put(t, openFake(t, (&plainServer{writeOnly: true}).handle), "name", "with the condition")
+}
+
+// listedVersion returns an element of a listing of versions. kind is Version or DeleteMarker.
+func listedVersion(kind string, id, second int) string {
+	const format = "<%s><Key>name</Key><VersionId>%d</VersionId><LastModified>%s</LastModified></%[1]s>"
+	return fmt.Sprintf(format, kind, id, time.Unix(int64(second), 0).UTC().Format(time.RFC3339))
+}
+
+// versionServer lists the versions in pages. The content of a version is its ID.
+func versionServer(listed []string) http.HandlerFunc {
+	const pageVersions = 1000
+	return func(w http.ResponseWriter, r *http.Request) {
+		query := r.URL.Query()
+		if !query.Has("versions") {
+			serve(w, r, "1", []byte(query.Get("versionId")))
+			return
+		}
+
+		first, _ := strconv.Atoi(query.Get("version-id-marker")) // 0 for the first page
+		end := min(first+pageVersions, len(listed))
+		fmt.Fprintf(w, "<ListVersionsResult><IsTruncated>%v</IsTruncated><NextKeyMarker>name</NextKeyMarker>"+
+			"<NextVersionIdMarker>%d</NextVersionIdMarker>%s</ListVersionsResult>",
+			end < len(listed), end, listed[first:end])
+	}
+}
+
+func TestGetOriginalFindsTheOldestVersionSinceADeletion(t *testing.T) {
+	t.Parallel()
+	var many []string
+	for id := 2500; id >= 3; id-- {
+		many = append(many, listedVersion("Version", id, id))
+	}
+	junk := listedVersion("Version", 4, 4)
+	original := listedVersion("Version", 3, 3)
+	marker := listedVersion("DeleteMarker", 2, 2)
+	deleted := listedVersion("Version", 1, 1)
+
+	for name, listed := range map[string][]string{
+		"several pages": append(many, marker, deleted),
+		"markers first": {marker, junk, original, deleted},
+		"markers last":  {junk, original, deleted, marker},
+		"equal times":   {junk, original, listedVersion("DeleteMarker", 2, 3), listedVersion("Version", 1, 3)},
+	} {
+		t.Run(name, func(t *testing.T) { wantOriginal(t, openFake(t, versionServer(listed)), "name", "3") })
+	}
+	wantNoOriginal(t, openFake(t, versionServer([]string{original, marker, deleted})), "name")
+}
+
+func TestGetOriginalWithoutVersions(t *testing.T) {
+	t.Parallel()
+	rejects := func(w http.ResponseWriter, _ *http.Request) { reject(w, http.StatusNotImplemented, "NotImplemented") }
+	wantNoOriginal(t, openFake(t, rejects), "name")
+
+	listsObjects := func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "<ListBucketResult><Name>bucket</Name><Contents><Key>name</Key></Contents></ListBucketResult>")
+	}
+	wantNoOriginal(t, openFake(t, listsObjects), "name")
+}
+
+func TestGetOriginalNamesThePermissions(t *testing.T) {
+	t.Parallel()
+	overwritten := versionServer([]string{listedVersion("Version", 2, 2), listedVersion("Version", 1, 1)})
+
+	for _, denied := range []string{"versions", "versionId"} {
+		store := openFake(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Query().Has(denied) {
+				reject(w, http.StatusForbidden, "AccessDenied")
+				return
+			}
+			overwritten(w, r)
+		})
+
+		_, err := store.GetOriginal(t.Context(), "name")
+		wantError(t, err, "s3:ListBucketVersions and s3:GetObjectVersion")
+	}
+}

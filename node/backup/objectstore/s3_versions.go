@@ -1,0 +1,92 @@
+package objectstore
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+)
+
+func (b *bucket) GetOriginal(ctx context.Context, name string) (io.ReadCloser, error) {
+	listed, err := b.listVersions(ctx, name)
+	if hasNoVersions(err) {
+		return nil, fmt.Errorf("%s: the server keeps no versions: %w", b.url(name), ErrNotFound)
+	}
+	if err != nil {
+		return nil, b.explainVersions(name, err)
+	}
+
+	versions := sinceLastDeletion(listed)
+	if len(versions) < 2 {
+		return nil, fmt.Errorf("%s has not been overwritten: %w", b.url(name), ErrNotFound)
+	}
+	object, err := b.openVersion(ctx, name, versions[len(versions)-1].id)
+	return object, b.explainVersions(name, err)
+}
+
+// listVersions returns the versions and the delete markers of one object. Each kind is sorted, newest first.
+func (b *bucket) listVersions(ctx context.Context, name string) ([]version, error) {
+	key := b.key(name)
+
+	var all []version
+	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: key, WithVersions: true}) {
+		if o.Err != nil {
+			return nil, o.Err
+		}
+		if o.Key == key { // others only begin with it
+			all = append(all, version{id: o.VersionID, modified: o.LastModified, deleted: o.IsDeleteMarker})
+		}
+	}
+	return all, ctx.Err() // the library ends a canceled listing without an error
+}
+
+// version is a version of an object, or a delete marker.
+type version struct {
+	id       string
+	modified time.Time
+	deleted  bool
+}
+
+// sinceLastDeletion returns the versions that are newer than all delete markers. Some servers list the markers apart
+// from the versions, so the position in the list decides only between equal times.
+func sinceLastDeletion(listed []version) []version {
+	position := slices.IndexFunc(listed, func(v version) bool { return v.deleted })
+	if position < 0 {
+		return listed
+	}
+	deletion := listed[position].modified
+
+	var newer []version
+	for i, v := range listed {
+		isNewer := v.modified.After(deletion) || (v.modified.Equal(deletion) && i < position)
+		if isNewer && !v.deleted {
+			newer = append(newer, v)
+		}
+	}
+	return newer
+}
+
+// hasNoVersions reports whether an error says that the server cannot list versions.
+func hasNoVersions(err error) bool {
+	if err == nil {
+		return false
+	}
+	// A server that ignores the request for versions lists objects. The library has no type for this error.
+	element, unexpected := strings.CutPrefix(err.Error(), "unrecognized option:")
+	listsObjects := unexpected && slices.Contains([]string{"Contents", "Marker", "KeyCount"}, element)
+	return listsObjects || isUnsupported(err) || responseOf(err).StatusCode == http.StatusMethodNotAllowed
+}
+
+// explainVersions is explain for requests that need more permissions than all others.
+func (b *bucket) explainVersions(name string, err error) error {
+	if responseOf(err).Code == "AccessDenied" {
+		return fmt.Errorf("read the earlier versions of %s: %w; "+
+			"use credentials with the permissions s3:ListBucketVersions and s3:GetObjectVersion", b.url(name), err)
+	}
+	return b.explain("read the earlier versions of", name, err)
+}

@@ -1,0 +1,97 @@
+package objectstore_test
+
+import (
+	"errors"
+	"io/fs"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/nodetest"
+)
+
+// unusedServer is a location whose server is never contacted, because the credentials fail first.
+const unusedServer = "s3://bucket?endpoint=https://127.0.0.1:1&region=r"
+
+// wantUnreadable checks that an error names the file and the cause, and blames nothing else.
+func wantUnreadable(t *testing.T, err, cause error, path string) {
+	t.Helper()
+	wantError(t, err, path)
+	wantError(t, err, "user ID")
+	if !errors.Is(err, cause) || strings.Contains(err.Error(), "check the endpoint") {
+		t.Errorf("the error for %s is %v", path, err)
+	}
+}
+
+// makeUnreadable replaces a file by a link to itself, which not even root can open.
+func makeUnreadable(t *testing.T, path string) {
+	t.Helper()
+	nodetest.NoError(t, errors.Join(os.RemoveAll(path), os.Symlink(path, path)))
+}
+
+func TestUnreadableCredentialsAndCA(t *testing.T) {
+	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"} {
+		dir := writeCredentials(t, t.TempDir(), accessKey, secretKey)
+		file := filepath.Join(dir, name)
+		makeUnreadable(t, file)
+
+		_, err := open(t, unusedServer+"&credentials="+dir).List(t.Context(), "")
+		wantUnreadable(t, err, syscall.ELOOP, file)
+		_, err = objectstore.Open(unusedServer + "&ca=" + file)
+		wantUnreadable(t, err, syscall.ELOOP, file)
+	}
+}
+
+func TestUnusableAWSFiles(t *testing.T) {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	noIdentity := httptest.NewServer(http.NotFoundHandler())
+	defer noIdentity.Close()
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", noIdentity.URL)
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+
+	list := func() error {
+		_, err := open(t, unusedServer).List(t.Context(), "")
+		return err
+	}
+	wantError(t, list(), "no credentials found")
+
+	file := filepath.Join(home, ".aws", "credentials")
+	nodetest.NoError(t, os.Mkdir(filepath.Dir(file), 0o700))
+	nodetest.WriteFile(t, file, []byte("[default]\naws_secret_access_key hunter2\n"))
+	err := list()
+	wantError(t, err, "correct ~/.aws/credentials")
+	if err != nil && strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("the error reveals the secret: %v", err)
+	}
+
+	makeUnreadable(t, file)
+	wantUnreadable(t, list(), syscall.ELOOP, file)
+}
+
+// TestUnreadableDirectory: the location must not pass for one without backups.
+func TestUnreadableDirectory(t *testing.T) {
+	dir := t.TempDir()
+	store := open(t, dir)
+	put(t, store, "sub/name", "v")
+	nodetest.NoError(t, os.Chmod(dir, 0))
+	defer os.Chmod(dir, 0o700)
+	nodetest.ObeyFileModes(t)
+
+	_, err := store.List(t.Context(), "sub")
+	wantUnreadable(t, err, fs.ErrPermission, dir)
+	_, err = store.Get(t.Context(), "sub/name")
+	wantUnreadable(t, err, fs.ErrPermission, dir)
+
+	_, err = open(t, tempFile(t, nil)).List(t.Context(), "")
+	wantError(t, err, "is a directory")
+}
