@@ -23,6 +23,9 @@
 // written nor read. A written file is compacted at its revision, and the history in a file that is read is skipped
 // unless it is opened with OpenWithHistory.
 //
+// The file member/snap/db in the data directory of etcd is the same database without the checksum; see
+// OpenWithoutChecksum. Unpack extracts either from the compressed files that other tools write.
+//
 // # Writing without a temporary file
 //
 // bbolt's library writes only to files, so this package lays out the pages itself (pages.go). Pages have 4096 bytes,

@@ -15,6 +15,7 @@ const (
 	headerBytes  = 16
 	elementBytes = 16
 	metaPages    = 2
+	metaMagic    = 0xED0CDAED
 
 	flagBranch = 1
 	flagLeaf   = 2
@@ -143,12 +144,11 @@ func (w *pageWriter) writeMeta(pages int64) {
 // encodeMeta returns what follows the header of a meta page.
 func encodeMeta(pages int64, transaction uint64) []byte {
 	const (
-		magic      = 0xED0CDAED
 		version    = 2
 		noFreeList = math.MaxUint64
 	)
 
-	b := binary.LittleEndian.AppendUint32(nil, magic)
+	b := binary.LittleEndian.AppendUint32(nil, metaMagic)
 	b = binary.LittleEndian.AppendUint32(b, version)
 	b = binary.LittleEndian.AppendUint32(b, pageBytes)
 	b = binary.LittleEndian.AppendUint32(b, 0) // flags

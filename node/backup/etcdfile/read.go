@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
@@ -26,6 +27,10 @@ import (
 
 // ErrInvalid matches the errors for a file that is damaged, incomplete or not a snapshot.
 var ErrInvalid = errors.New("not a valid snapshot: use another one, or save a new one with `etcdctl snapshot save`")
+
+// ErrNoChecksum matches the error for a complete database without the checksum of a snapshot, such as the file
+// member/snap/db in the data directory of etcd.
+var ErrNoChecksum = errors.New("the file is a database that does not end with a checksum")
 
 // readableVersions are the storage versions that are known to have this format. Files of etcd 3.5 and older name none.
 var readableVersions = []string{"", "3.6", "3.7"}
@@ -43,6 +48,9 @@ type File struct {
 	Bytes int64
 	// Head is the revision of the file. It is that of Contents, unless the file was opened with its history.
 	Head kv.Revision
+	// NoChecksum says that the file has no checksum. Damage within a value is then not detected. If the file is from a
+	// data directory, it may lack the last writes, which etcd had only in its log.
+	NoChecksum bool
 
 	history bool
 	db      *bbolt.DB
@@ -52,21 +60,42 @@ type File struct {
 
 // Open verifies the checksum of a snapshot file and reads it. It does not change the file.
 //
-// The error matches ErrInvalid if the file is damaged, incomplete or not a snapshot. Other errors say that it cannot be
-// read, that its storage version is too new, or that its users and roles are inconsistent.
-func Open(path string) (*File, error) { return open(path, false) }
+// The error matches ErrInvalid if the file is damaged, incomplete or not a snapshot, and ErrNoChecksum if it lacks only
+// the checksum. Other errors say that it cannot be read, that a running etcd has locked it, that its storage version is
+// too new, or that its users and roles are inconsistent.
+func Open(path string) (*File, error) { return open(path, openOptions{}) }
 
 // OpenWithHistory is Open for a caller that replays Events. The versions of Contents are those at the file's compacted
 // revision, and keep their leases. Its leases, users and roles are those at Head.
-func OpenWithHistory(path string) (*File, error) { return open(path, true) }
+func OpenWithHistory(path string) (*File, error) { return open(path, openOptions{history: true}) }
 
-func open(path string, history bool) (*File, error) {
-	if err := verifySum(path); err != nil {
+// OpenWithoutChecksum is Open, but also accepts a file without a checksum. It verifies a checksum that is present.
+func OpenWithoutChecksum(path string) (*File, error) {
+	return open(path, openOptions{optionalChecksum: true})
+}
+
+type openOptions struct {
+	history          bool
+	optionalChecksum bool
+}
+
+func open(path string, options openOptions) (*File, error) {
+	hasSum, err := verifySum(path)
+	if err != nil {
 		return nil, fmt.Errorf("snapshot %s: %w", path, err)
 	}
 
-	f := &File{history: history, newest: map[string]int{}, leases: map[int64]bool{}}
-	if err := catchDamage(func() error { return f.read(path) }); err != nil {
+	f := &File{NoChecksum: !hasSum, history: options.history, newest: map[string]int{}, leases: map[int64]bool{}}
+	err = catchDamage(func() error {
+		if err := f.openDatabase(path); err != nil {
+			return err
+		}
+		if f.NoChecksum && !options.optionalChecksum {
+			return ErrNoChecksum
+		}
+		return f.read(path)
+	})
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("snapshot %s: %w", path, err), f.Close())
 	}
 	return f, nil
@@ -80,28 +109,40 @@ func (f *File) Close() error {
 	return f.db.Close()
 }
 
-// verifySum checks that a file ends with the SHA-256 of its other bytes.
-func verifySum(path string) error {
+// verifySum checks that a file ends with the SHA-256 of its other bytes, unless it consists only of whole pages.
+func verifySum(path string) (present bool, err error) {
 	file, err := os.Open(path)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer file.Close()
 
 	info, err := file.Stat()
 	if err != nil {
-		return err
+		return false, err
 	}
-	const sectorBytes = 512 // every page size is a multiple
-	if info.Size() < sectorBytes || info.Size()%sectorBytes != sha256.Size {
-		return fmt.Errorf("the file has %d bytes and does not end with a checksum: %w", info.Size(), ErrInvalid)
+	if info.IsDir() {
+		return false, errors.New("it is a directory: name a file, such as member/snap/db in the data directory of etcd")
 	}
 
+	const sectorBytes = 512 // every page size is a multiple
+	rest := info.Size() % sectorBytes
+	if info.Size() < sectorBytes || (rest != 0 && rest != sha256.Size) {
+		return false, fmt.Errorf("the file has %d bytes and does not end with a checksum: %w", info.Size(), ErrInvalid)
+	}
+	if rest == 0 {
+		return false, nil
+	}
+	return true, compareSum(file, info.Size()-sha256.Size)
+}
+
+// compareSum checks that the rest of a stream is the SHA-256 of its first bytes.
+func compareSum(stream io.Reader, size int64) error {
 	hash := sha256.New()
-	if _, err := io.CopyN(hash, file, info.Size()-sha256.Size); err != nil {
+	if _, err := io.CopyN(hash, stream, size); err != nil {
 		return err
 	}
-	sum, err := io.ReadAll(file)
+	sum, err := io.ReadAll(stream)
 	if err != nil {
 		return err
 	}
@@ -125,20 +166,36 @@ func catchDamage(read func() error) (err error) {
 	return read()
 }
 
-// read opens the database, checks all its records, and keeps everything but the values.
-func (f *File) read(path string) error {
-	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+// openDatabase opens the database, and checks that the file has all its pages.
+func (f *File) openDatabase(path string) (err error) {
+	f.db, err = bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+	if errors.Is(err, bolterrors.ErrTimeout) {
+		return errors.New("a running etcd has locked the file: stop it, or use `etcdctl snapshot save`")
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", err, ErrInvalid)
 	}
-	f.db = db
 
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	return f.db.View(func(tx *bbolt.Tx) error {
+		if info.Size() < tx.Size() {
+			return fmt.Errorf("the file is truncated: it has %d of %d bytes: %w", info.Size(), tx.Size(), ErrInvalid)
+		}
+		return nil
+	})
+}
+
+// read checks all records of the database, and keeps everything but the values.
+func (f *File) read(path string) error {
 	pages, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer pages.Close()
-	if err := db.View(func(tx *bbolt.Tx) error { return checkTrees(tx, pages) }); err != nil {
+	if err := f.db.View(func(tx *bbolt.Tx) error { return checkTrees(tx, pages) }); err != nil {
 		return err
 	}
 
@@ -146,7 +203,7 @@ func (f *File) read(path string) error {
 		return f.eachCurrent(tx, func(v kv.KeyValue, _ bool) error { return visit(v) })
 	}
 	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(versions)}
-	return db.View(f.readBuckets)
+	return f.db.View(f.readBuckets)
 }
 
 func (f *File) readBuckets(tx *bbolt.Tx) error {

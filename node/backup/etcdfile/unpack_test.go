@@ -1,0 +1,158 @@
+package etcdfile
+
+import (
+	"archive/zip"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+func gzipped(t testing.TB, content []byte) []byte {
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	_, err := w.Write(content)
+	must(t, errors.Join(err, w.Close()))
+	return packed.Bytes()
+}
+
+func zstded(t testing.TB, content []byte) []byte {
+	w, err := zstd.NewWriter(nil)
+	must(t, err)
+	return w.EncodeAll(content, nil)
+}
+
+// zipped returns a zip file with a directory and the given files, all of which have the name of a snapshot.
+func zipped(t testing.TB, files ...[]byte) []byte {
+	var packed bytes.Buffer
+	w := zip.NewWriter(&packed)
+	_, err := w.Create("backup/")
+	must(t, err)
+
+	for i, content := range files {
+		entry, err := w.Create("../" + strings.Repeat("x", i) + "snapshot.db")
+		must(t, err)
+		_, err = entry.Write(content)
+		must(t, err)
+	}
+	must(t, w.Close())
+	return packed.Bytes()
+}
+
+func wantFiles(t *testing.T, dir string, count int) {
+	t.Helper()
+	if files, err := os.ReadDir(dir); err != nil || len(files) != count {
+		t.Errorf("%s has %v, want %d files: %v", dir, files, count, err)
+	}
+}
+
+func TestUnpack(t *testing.T) {
+	snapshot := export(t, sample(t, 100, 100))
+	half := len(snapshot) / 2
+	const zstdMetadata = "\x50\x2a\x4d\x18\x01\x00\x00\x00x"
+
+	for name, packed := range map[string][]byte{
+		"gzip":               gzipped(t, snapshot),
+		"gzip in two parts":  slices.Concat(gzipped(t, snapshot[:half]), gzipped(t, snapshot[half:])),
+		"zstd":               zstded(t, snapshot),
+		"zstd with metadata": slices.Concat([]byte(zstdMetadata), zstded(t, snapshot)),
+		"zip":                zipped(t, snapshot),
+		"zip with others":    zipped(t, []byte(`{"state": 1}`), gzipped(t, []byte("certificates")), snapshot, nil),
+		"gzip in zip":        zipped(t, gzipped(t, []byte("certificates")), gzipped(t, snapshot)),
+		"three layers":       zstded(t, zipped(t, gzipped(t, snapshot))),
+	} {
+		scratch := t.TempDir()
+		plain, err := Unpack(t.Context(), save(t, packed), scratch, nil)
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+			continue
+		}
+
+		if got, err := os.ReadFile(plain); err != nil || !bytes.Equal(got, snapshot) || filepath.Dir(plain) != scratch {
+			t.Errorf("%s: %s has other content, of %d bytes: %v", name, plain, len(got), err)
+		}
+		wantFiles(t, scratch, 1)
+	}
+
+	for _, content := range [][]byte{snapshot, nil, []byte("text")} {
+		path := save(t, content)
+		if plain, err := Unpack(t.Context(), path, t.TempDir(), nil); plain != path || err != nil {
+			t.Errorf("a file of %d bytes that is not packed: %s, %v", len(content), plain, err)
+		}
+	}
+}
+
+// TestUnpackRejectsDamage uses a database without a checksum, for which nothing else would detect the damage.
+func TestUnpackRejectsDamage(t *testing.T) {
+	snapshot := export(t, sample(t, 100, 100))
+	database := snapshot[:len(snapshot)-sha256.Size]
+
+	invalid := map[string][]byte{
+		"two snapshots": zipped(t, database, database),
+		"no snapshot":   zipped(t, []byte("text")),
+		"no database":   gzipped(t, []byte("text")),
+		"four layers":   gzipped(t, gzipped(t, gzipped(t, gzipped(t, database)))),
+	}
+	for name, pack := range map[string]func(testing.TB, []byte) []byte{
+		"gzip": gzipped,
+		"zstd": zstded,
+		"zip":  func(t testing.TB, content []byte) []byte { return zipped(t, content) },
+	} {
+		packed := pack(t, database)
+		invalid[name+" cut"] = slices.Clone(packed[:len(packed)-1])
+		invalid[name+" header"] = slices.Clone(packed[:4])
+		packed[len(packed)/2] ^= 0x55
+		invalid[name+" changed"] = packed
+	}
+
+	for name, packed := range invalid {
+		scratch := t.TempDir()
+		if _, err := Unpack(t.Context(), save(t, packed), scratch, nil); !errors.Is(err, ErrInvalid) {
+			t.Errorf("%s: %v", name, err)
+		}
+		wantFiles(t, scratch, 0)
+	}
+}
+
+// fullDisk fails as a file on a full disk does.
+type fullDisk struct{}
+
+func (fullDisk) Write([]byte) (int, error) {
+	return 0, &fs.PathError{Op: "write", Path: "file", Err: syscall.ENOSPC}
+}
+
+// TestUnpackDoesNotBlameTheFile: other failures must not make the user give up a good snapshot.
+func TestUnpackDoesNotBlameTheFile(t *testing.T) {
+	snapshot := export(t, sample(t, 100, 100))
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	for format, packed := range map[packing][]byte{
+		packingGzip: gzipped(t, snapshot),
+		packingZstd: zstded(t, snapshot),
+		packingZip:  zipped(t, snapshot),
+	} {
+		path := save(t, packed)
+		u := unpacker{ctx: t.Context()}
+		_, cancelErr := Unpack(canceled, path, t.TempDir(), nil)
+
+		for want, err := range map[error]error{
+			context.Canceled: cancelErr,
+			syscall.ENOSPC:   u.classify(u.removeLayer(path, format, fullDisk{})),
+		} {
+			if !errors.Is(err, want) || errors.Is(err, ErrInvalid) {
+				t.Errorf("format %d: %v, want %v", format, err, want)
+			}
+		}
+	}
+}
