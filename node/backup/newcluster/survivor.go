@@ -89,11 +89,8 @@ func checkPeerAddress(address string) error {
 
 // leaveCluster opens and checks store and log, and rewrites them.
 func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
-	reason, err := dir.StoreDamage()
-	if err != nil || reason != "" {
-		damaged := fmt.Errorf("the store is damaged, and can be rebuilt only from another member: %s: %w",
-			reason, kv.ErrCorrupt)
-		return errors.Join(err, damaged)
+	if err := checkNoDamage(dir); err != nil {
+		return err
 	}
 
 	store, err := kv.Open(dir.Store(), smallStore())
@@ -114,9 +111,8 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 
 	storeEnd := covered.Position
 	logStart := restored.LogStart.Position
-	if storeEnd.Index < logStart.Index {
-		return fmt.Errorf("the store ends at entry %d and the log begins after entry %d: "+
-			"only another member has the entries between them: %w", storeEnd.Index, logStart.Index, kv.ErrCorrupt)
+	if err := checkNoGap(storeEnd, logStart); err != nil {
+		return err
 	}
 
 	continues := logContinues(restored, storeEnd)
@@ -150,6 +146,25 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 		return err
 	}
 	return dir.FinishNewCluster()
+}
+
+// checkNoDamage returns an error if the member has marked its store as damaged.
+func checkNoDamage(dir *datadir.Dir) error {
+	reason, err := dir.StoreDamage()
+	if err != nil || reason == "" {
+		return err
+	}
+	return fmt.Errorf("the store is damaged, and can be rebuilt only from another member: %s: %w",
+		reason, kv.ErrCorrupt)
+}
+
+// checkNoGap returns an error if entries are neither in the store nor in the log.
+func checkNoGap(storeEnd, logStart raft.Position) error {
+	if storeEnd.Index < logStart.Index {
+		return fmt.Errorf("the store ends at entry %d and the log begins after entry %d: "+
+			"only another member has the entries between them: %w", storeEnd.Index, logStart.Index, kv.ErrCorrupt)
+	}
+	return nil
 }
 
 // logContinues reports whether the log contains the position of the store. It does not if the member has stopped

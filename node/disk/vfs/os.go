@@ -91,12 +91,17 @@ func DirID(dir string) (string, error) {
 }
 
 func (osFS) Lock(name string) (io.Closer, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
+	return lockFile(name, os.O_RDWR|os.O_CREATE, unix.LOCK_EX)
+}
+
+// lockFile opens a file with the given flags, and takes a lock of the given kind without waiting.
+func lockFile(name string, flags, kind int) (io.Closer, error) {
+	f, err := os.OpenFile(name, flags, 0o600)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := unix.Flock(int(f.Fd()), kind|unix.LOCK_NB); err != nil {
 		f.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, fmt.Errorf("%s: %w", name, ErrLocked)

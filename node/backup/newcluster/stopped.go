@@ -1,0 +1,233 @@
+package newcluster
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/kv"
+)
+
+// Stopped is the state of a stopped member after its whole log.
+type Stopped struct {
+	// Store is a private copy. Its views must be closed before Close.
+	Store    *kv.Store
+	Identity datadir.Identity
+	// LastWrite is when the files of the log were last modified. In a copy of the directory that has not kept the times
+	// of its files, it is the time of that copy.
+	LastWrite time.Time
+	// Uncommitted is the number of commands in Store that the member had not recorded as committed. They may be
+	// acknowledged writes, or writes that the cluster has dropped. It is 0 for the only voter of a cluster.
+	Uncommitted int
+
+	copyDir string
+}
+
+// OpenStopped returns the state that FromSurvivor would give a new cluster, but changes nothing in dataDir, which may
+// be read-only. It works on a copy in the existing directory scratch. If both are in one file system, the copy needs
+// space only for the log; otherwise also for the store. The member cannot start until OpenStopped returns.
+//
+// The error matches vfs.ErrLocked if the member runs, datadir.ErrForeign if the directory holds no member of a cluster,
+// kv.ErrCorrupt or wal.ErrCorrupt if its data is damaged or incomplete, and syscall.ENOSPC if scratch is too small.
+func OpenStopped(dataDir, scratch string) (*Stopped, error) {
+	dir, err := datadir.OpenStopped(vfs.ReadOnlyOS(), dataDir)
+	if errors.Is(err, vfs.ErrLocked) {
+		return nil, fmt.Errorf("data directory %s is in use: stop the member, or back it up with --endpoints: %w",
+			dataDir, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+
+	s := &Stopped{Identity: dir.Identity()}
+	if err := s.open(dir, scratch); err != nil {
+		return nil, errors.Join(explainStopped(err, dataDir, scratch), s.Close())
+	}
+	return s, nil
+}
+
+// explainStopped adds the directory and the remedy to an error.
+func explainStopped(err error, dataDir, scratch string) error {
+	err = fmt.Errorf("read data directory %s: %w", dataDir, err)
+	switch {
+	case errors.Is(err, kv.ErrCorrupt), errors.Is(err, wal.ErrCorrupt), errors.Is(err, wal.ErrMissing):
+		return fmt.Errorf("%w; use the data directory of another member", err)
+	case errors.Is(err, syscall.ENOSPC):
+		return fmt.Errorf("%w; free space in %s for a copy of it", err, scratch)
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w; run the command as the user of the member", err)
+	}
+	return err
+}
+
+// Close closes the store and removes the copy. Errors are those of the file system.
+func (s *Stopped) Close() error {
+	var closeErr error
+	if s.Store != nil {
+		closeErr = s.Store.Close()
+		s.Store = nil
+	}
+	return errors.Join(closeErr, os.RemoveAll(s.copyDir))
+}
+
+func (s *Stopped) open(dir *datadir.Dir, scratch string) (err error) {
+	unfinished, err := dir.NewClusterUnfinished()
+	if err != nil {
+		return err
+	}
+	if unfinished { // the identity may not be that of the data
+		return errors.New("`raftsman new-cluster` was interrupted: run it again")
+	}
+	if err := checkNoDamage(dir); err != nil {
+		return err
+	}
+
+	s.copyDir, err = os.MkdirTemp(scratch, "member-")
+	if err != nil {
+		return err
+	}
+	storeDir := filepath.Join(s.copyDir, "store")
+	logDir := filepath.Join(s.copyDir, "log")
+	if err := copyTree(dir.Store(), storeDir, copyStoreFile); err != nil {
+		return err
+	}
+	if err := copyTree(dir.Log(), logDir, s.copyLogFile); err != nil {
+		return err
+	}
+
+	s.Store, err = kv.Open(storeDir, smallStore())
+	if err != nil {
+		return err
+	}
+	return s.catchUp(logDir)
+}
+
+// catchUp applies the entries of the log that the store lacks.
+func (s *Stopped) catchUp(logDir string) (err error) {
+	covered, err := storage.CoveredBy(s.Store)
+	if err != nil {
+		return err
+	}
+	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Covered: covered})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+
+	storeEnd := covered.Position
+	if err := checkNoGap(storeEnd, restored.LogStart.Position); err != nil {
+		return err
+	}
+	if !logContinues(restored, storeEnd) {
+		return nil
+	}
+	if storeEnd.Index == 0 && len(restored.Entries) == 0 {
+		return fmt.Errorf("the member has not received any data yet: %w", kv.ErrCorrupt)
+	}
+	if i := slices.IndexFunc(restored.Entries, raft.Entry.Lost); i >= 0 {
+		return fmt.Errorf("the disk has lost entry %v: %w", restored.Entries[i].Position(), wal.ErrCorrupt)
+	}
+
+	s.Uncommitted, err = countUncommitted(restored, storeEnd.Index, s.Identity.Member)
+	if err != nil {
+		return err
+	}
+	return applyLog(s.Store, log)
+}
+
+// countUncommitted returns the number of commands after the last entry that is known to be committed. That is also an
+// entry of a member that is the only voter, because no other member can replace it.
+func countUncommitted(log raft.Restored, applied raft.Index, self raft.MemberID) (count int, err error) {
+	committed := max(applied, log.Hard.Commit)
+	alone := isOnlyVoter(log.LogStart.Membership, self)
+
+	for _, e := range log.Entries {
+		if e.Kind == raft.EntryMembership {
+			membership, err := raft.DecodeMembership(e.Payload)
+			if err != nil {
+				return 0, fmt.Errorf("entry %v: %w", e.Position(), err)
+			}
+			alone = isOnlyVoter(membership, self)
+		}
+
+		switch {
+		case alone || e.Index <= committed:
+			count = 0
+		case e.Kind == raft.EntryCommand:
+			count++
+		}
+	}
+	return count, nil
+}
+
+func isOnlyVoter(m raft.Membership, id raft.MemberID) bool {
+	voters, _ := m.Voters()
+	return !m.Joint() && slices.Equal(voters, []raft.MemberID{id})
+}
+
+// copyTree creates the directories below from, and calls copyOne for the files. It does nothing if from is missing.
+func copyTree(from, to string, copyOne func(from, to string) error) error {
+	return fs.WalkDir(os.DirFS(from), ".", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case path == "." && errors.Is(err, fs.ErrNotExist):
+			return nil
+		case err != nil:
+			return fmt.Errorf("%s: %w", from, err)
+		case entry.IsDir():
+			return os.Mkdir(filepath.Join(to, path), 0o700)
+		}
+		return copyOne(filepath.Join(from, path), filepath.Join(to, path))
+	})
+}
+
+// copyStoreFile links the files that the store never changes, if that is possible, and copies all others.
+func copyStoreFile(from, to string) error {
+	immutable := slices.Contains([]string{".sst", ".blob"}, filepath.Ext(from))
+	if immutable && os.Link(from, to) == nil {
+		return nil
+	}
+	return copyFile(from, to)
+}
+
+// copyLogFile copies a segment, and notes its time. It skips the preallocated file for the next one.
+func (s *Stopped) copyLogFile(from, to string) error {
+	if filepath.Ext(from) != ".log" {
+		return nil
+	}
+
+	info, err := os.Stat(from)
+	if err != nil {
+		return err
+	}
+	if info.ModTime().After(s.LastWrite) {
+		s.LastWrite = info.ModTime()
+	}
+	return copyFile(from, to)
+}
+
+func copyFile(from, to string) error {
+	source, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+
+	target, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(target, source)
+	return errors.Join(err, target.Close())
+}
