@@ -41,6 +41,9 @@ type Source struct {
 	Key      []byte `json:"key,omitempty"`
 	User     string `json:"user,omitempty"`
 	Password string `json:"password,omitempty"`
+	// AcceptAuthBypass permits etcd before 3.5.36 with authentication, which stops checking permissions once it is
+	// frozen.
+	AcceptAuthBypass bool `json:"acceptAuthBypass,omitempty"`
 }
 
 // Digest identifies a source with its credentials; "" for nil.

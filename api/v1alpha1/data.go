@@ -120,6 +120,11 @@ type MigrationSpec struct {
 	// etcd needs them. With authentication they must have the role root. A change of the Secret begins the copy again.
 	// +optional
 	SecretName ObjectName `json:"secretName,omitempty"`
+	// AcceptAuthBypass permits a migration from etcd before 3.5.36 with authentication enabled. Once the cut-over has
+	// frozen such an etcd, anyone who can connect to it can disable its authentication and read all keys. Prefer to
+	// upgrade etcd. A change of this field begins the copy again.
+	// +optional
+	AcceptAuthBypass bool `json:"acceptAuthBypass,omitempty"`
 	// CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on,
 	// and this cluster opens to clients.
 	// +optional

@@ -14,6 +14,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/migrate"
+	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/disk/datadir"
 )
 
@@ -25,6 +26,8 @@ type migrateOptions struct {
 	source clientFlags
 	target targetFlags
 	atOnce bool
+
+	acceptAuthBypass bool
 }
 
 // newMigrateCommand is `raftsman migrate`.
@@ -47,6 +50,8 @@ If the command fails or is interrupted, etcd continues as before, and the comman
 	o.target.register(cmd)
 	cmd.Flags().BoolVar(&o.atOnce, "cut-over", false,
 		"cut over as soon as the copy is complete, without waiting for input")
+	cmd.Flags().BoolVar(&o.acceptAuthBypass, "accept-auth-bypass", false,
+		"migrate from etcd before 3.5.36 with authentication, which anyone can disable once etcd is frozen")
 	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
 }
 
@@ -59,11 +64,12 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
+	report := progress.New(cmd.ErrOrStderr())
 	var requested atomic.Bool
 	requested.Store(o.atOnce)
 	if !o.atOnce {
 		go func() {
-			if !awaitCutOver(cmd.InOrStdin(), cmd.ErrOrStderr()) {
+			if !awaitCutOver(cmd.InOrStdin(), report) {
 				cancel(errors.New("the input has ended: use a terminal, or --cut-over"))
 				return
 			}
@@ -71,12 +77,14 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		}()
 	}
 
-	printer := migrationPrinter{out: cmd.ErrOrStderr(), requested: requested.Load}
+	printer := migrationPrinter{report: report, requested: requested.Load}
 	result.Revision, err = migrate.Run(ctx, migrate.Config{
-		Source:  source,
-		Target:  o.target.Target,
-		CutOver: requested.Load,
-		Report:  printer.print,
+		Source:           source,
+		Target:           o.target.Target,
+		CutOver:          requested.Load,
+		Report:           printer.print,
+		Progress:         report,
+		AcceptAuthBypass: o.acceptAuthBypass,
 	})
 	if errors.Is(err, datadir.ErrForeign) {
 		return result, fmt.Errorf(
@@ -92,19 +100,20 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 }
 
 // awaitCutOver reports whether the user has requested the cut-over before the input has ended.
-func awaitCutOver(in io.Reader, out io.Writer) bool {
+func awaitCutOver(in io.Reader, report *progress.Reporter) bool {
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		if strings.TrimSpace(lines.Text()) == cutOverWord {
 			return true
 		}
-		fmt.Fprintf(out, "type %q to cut over, or press Ctrl-C to cancel\n", cutOverWord)
+		report.Printf("type %q to cut over, or press Ctrl-C to cancel", cutOverWord)
 	}
 	return false
 }
 
-// migrationPrinter prints the state of a migration when it changes, and its progress every five seconds.
+// migrationPrinter prints the state of a migration when it changes, and every five seconds. While the migration copies
+// and compares without a problem, its meters show the state instead.
 type migrationPrinter struct {
-	out       io.Writer
+	report    *progress.Reporter
 	requested func() bool // the cut-over
 	last      admin.Migration
 	printed   time.Time
@@ -112,14 +121,17 @@ type migrationPrinter struct {
 
 func (p *migrationPrinter) print(m admin.Migration) {
 	for _, finding := range m.Findings[len(p.last.Findings):] {
-		fmt.Fprintln(p.out, "note:", finding)
+		p.report.Printf("note: %s", finding)
 	}
-	if m.Phase != p.last.Phase || time.Since(p.printed) > 5*time.Second {
+
+	due := m.Phase != p.last.Phase || time.Since(p.printed) > 5*time.Second
+	metered := m.Phase == admin.MigrationCopying || m.Phase == admin.MigrationComparing
+	if due && (!metered || m.Problem != "") {
 		text := m.Describe()
 		if m.Phase == admin.MigrationFollowing && !p.requested() {
 			text += fmt.Sprintf("; type %q", cutOverWord)
 		}
-		fmt.Fprintln(p.out, text)
+		p.report.Printf("%s", text)
 		p.printed = time.Now()
 	}
 	p.last = m

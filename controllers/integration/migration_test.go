@@ -19,7 +19,7 @@ func (c *cluster) withFirstMember(f func(*member)) {
 // TestMigration migrates with a Secret that is missing at first. The cluster opens to clients before the other members
 // have joined.
 func TestMigration(t *testing.T) {
-	const source = "endpoints: ['https://etcd:2379'], secretName: etcd"
+	const source = "endpoints: ['https://etcd:2379'], secretName: etcd, acceptAuthBypass: true"
 	c := newCluster(t, "{replicas: 3, migrateFrom: {"+source+"}}")
 	c.runOperator(t)
 	c.waitReason(t, api.ReasonMigrationFailing, "cannot read Secret etcd")
@@ -31,7 +31,7 @@ func TestMigration(t *testing.T) {
 	c.withFirstMember(func(m *member) {
 		r := m.migrate
 		if r.ClusterID != id || r.CutOver || r.Source.User != "root" || string(r.Source.CA) != "roots" ||
-			!slices.Equal(r.Source.Endpoints, []string{"https://etcd:2379"}) {
+			!slices.Equal(r.Source.Endpoints, []string{"https://etcd:2379"}) || !r.Source.AcceptAuthBypass {
 			t.Errorf("the request is %+v with the source %+v", r, r.Source)
 		}
 		m.migration.Problem = "etcd has no leader"

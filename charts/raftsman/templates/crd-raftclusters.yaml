@@ -1286,6 +1286,12 @@ spec:
                   MigrateFrom makes a new cluster copy a running etcd, and take over from it. It has no effect once the cluster is
                   initialized, or if its volumes already hold data.
                 properties:
+                  acceptAuthBypass:
+                    description: |-
+                      AcceptAuthBypass permits a migration from etcd before 3.5.36 with authentication enabled. Once the cut-over has
+                      frozen such an etcd, anyone who can connect to it can disable its authentication and read all keys. Prefer to
+                      upgrade etcd. A change of this field begins the copy again.
+                    type: boolean
                   cutOver:
                     description: |-
                       CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on,

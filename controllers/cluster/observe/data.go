@@ -88,6 +88,8 @@ func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migra
 			Key:       secret.Data[corev1.TLSPrivateKeyKey],
 			User:      string(secret.Data[corev1.BasicAuthUsernameKey]),
 			Password:  string(secret.Data[corev1.BasicAuthPasswordKey]),
+
+			AcceptAuthBypass: spec.AcceptAuthBypass,
 		},
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -22,8 +23,24 @@ const (
 // comparison is the progress of the comparison. A page that was equal stays so, because both sides apply the same
 // events.
 type comparison struct {
-	next []byte // the first key of the next page; nil for the first page
-	done bool
+	next  []byte // the first key of the next page; nil for the first page
+	done  bool
+	meter *progress.Meter
+}
+
+// estimateKeys returns the number of keys to compare, for the meter. It is 0 if there is no meter or no answer.
+func (m *migration) estimateKeys(ctx context.Context) int64 {
+	if m.Progress == nil {
+		return 0
+	}
+
+	r, err := request(ctx, "count the keys of the source", func(ctx context.Context) (*clientv3.GetResponse, error) {
+		return m.client.Get(ctx, everything, clientv3.WithRange(everything), clientv3.WithCountOnly())
+	})
+	if err != nil { // the comparison reports it
+		return 0
+	}
+	return r.Count
 }
 
 // comparePage compares the next keys with their values and metadata. The copy decides where the page ends: without an
@@ -58,6 +75,11 @@ func (m *migration) comparePage(ctx context.Context, c *comparison) error {
 	c.next = end
 	c.done = string(end) == everything
 	m.status.ComparedKeys += int64(len(own))
+
+	c.meter.Add(int64(len(own)))
+	if c.done {
+		c.meter.Done()
+	}
 	return nil
 }
 

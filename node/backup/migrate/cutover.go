@@ -73,6 +73,9 @@ func (m *migration) tryCutOver(ctx context.Context) error {
 	if err := m.refreshAuth(ctx); err != nil {
 		return err
 	}
+	if err := m.recheckAuthBypass(ctx); err != nil {
+		return err
+	}
 	ttls, err := m.readLeases(ctx, nil)
 	if err != nil {
 		return err

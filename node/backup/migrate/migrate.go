@@ -1,6 +1,6 @@
 // Package migrate copies a running etcd into the first member of a new cluster, at exactly the same revisions.
 //
-//  1. Check the source's members (preflight.go).
+//  1. Check the source's members (preflight.go, bypass.go).
 //  2. Watch all keys from the current revision on, and write the events to a file. An open watch needs no history, so
 //     no compaction of the source can overtake a long copy.
 //  3. Load a snapshot with its history, and then the events in the file.
@@ -30,6 +30,7 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/wait"
@@ -41,10 +42,15 @@ import (
 type Config struct {
 	Source etcdclient.Config
 	Target newcluster.Target
+	// AcceptAuthBypass permits a source that stops checking permissions once it is frozen: etcd before 3.5.36 with
+	// authentication enabled.
+	AcceptAuthBypass bool
 	// CutOver reports whether the user has requested the cut-over. It takes place once all keys have been compared.
 	CutOver func() bool
 	// Report receives the state whenever it may have changed.
 	Report func(admin.Migration)
+	// Progress shows the steps that take long. It may be nil.
+	Progress *progress.Reporter
 }
 
 const (
@@ -61,9 +67,11 @@ type migration struct {
 	client *clientv3.Client
 	// reachable are the endpoints that have passed the pre-flight checks.
 	reachable []string
-	in        *newcluster.Importer
-	watch     *watch
-	status    admin.Migration
+	// versions are those that the members have last reported, by member ID.
+	versions map[uint64]string
+	in       *newcluster.Importer
+	watch    *watch
+	status   admin.Migration
 	// frozen says that the source may have the alarm of this migration.
 	frozen bool
 	// auth are the users and roles of the newest snapshot.
@@ -81,7 +89,7 @@ type migration struct {
 // source is still frozen.
 func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	cfg.Target.Cluster = cmp.Or(cfg.Target.Cluster, raft.ClusterID(datadir.RandomID()))
-	m := &migration{Config: cfg}
+	m := &migration{Config: cfg, versions: map[uint64]string{}}
 	m.enter(admin.MigrationChecking)
 
 	_, err = newcluster.Import(cfg.Target, func(in *newcluster.Importer) error {
@@ -179,10 +187,10 @@ func (m *migration) loadWhileSpooling(ctx context.Context, spool io.Writer) erro
 // loadSnapshot loads the keys and the history in a new snapshot of the source.
 func (m *migration) loadSnapshot(ctx context.Context) error {
 	return m.withSnapshot(ctx, func(file *etcdfile.File) error {
-		if err := m.in.Load(file.Contents); err != nil {
+		if err := m.loadKeys(file); err != nil {
 			return err
 		}
-		if err := m.replay(ctx, file.Events()); err != nil {
+		if err := m.loadHistory(ctx, file); err != nil {
 			return err
 		}
 
@@ -192,6 +200,46 @@ func (m *migration) loadSnapshot(ctx context.Context) error {
 		}
 		return nil
 	})
+}
+
+// loadKeys loads the keys as they were at the file's compacted revision.
+func (m *migration) loadKeys(file *etcdfile.File) error {
+	meter := m.Progress.Count("loading", "keys", int64(file.Keys))
+	defer meter.Done()
+
+	contents := file.Contents
+	contents.Versions = observed(contents.Versions, func(v kv.KeyValue) {
+		if v.Version > 0 { // not a deletion
+			meter.Add(1)
+		}
+	})
+	return m.in.Load(contents)
+}
+
+// loadHistory applies the events after the file's compacted revision.
+func (m *migration) loadHistory(ctx context.Context, file *etcdfile.File) error {
+	last := file.Contents.Revision
+	meter := m.Progress.Count("loading the history", "revisions", int64(file.Head-last))
+	defer meter.Done()
+
+	return m.replay(ctx, observed(file.Events(), func(event kv.KeyValue) {
+		meter.Add(int64(event.ModRevision - last))
+		last = event.ModRevision
+	}))
+}
+
+// observed yields the same as versions, and calls observe for each version.
+func observed(versions iter.Seq2[kv.KeyValue, error], observe func(kv.KeyValue)) iter.Seq2[kv.KeyValue, error] {
+	return func(yield func(kv.KeyValue, error) bool) {
+		for v, err := range versions {
+			if err == nil {
+				observe(v)
+			}
+			if !yield(v, err) {
+				return
+			}
+		}
+	}
 }
 
 // withSnapshot downloads a snapshot, takes its users and roles, and passes it to use.
@@ -246,9 +294,11 @@ func (m *migration) receive(snapshot *etcdclient.Snapshot, file *os.File) error 
 	const reportBytes = 4 << 20
 	m.status.SnapshotBytes = snapshot.Bytes()
 	m.status.CopiedBytes = 0
+	meter := m.Progress.Bytes("downloading", snapshot.Bytes())
+	defer meter.Done()
 
 	for {
-		n, err := io.CopyN(file, snapshot, reportBytes)
+		n, err := io.CopyN(io.MultiWriter(file, meter), snapshot, reportBytes)
 		m.status.CopiedBytes += n
 		m.Report(m.status)
 
@@ -283,7 +333,8 @@ func (m *migration) replay(ctx context.Context, events iter.Seq2[kv.KeyValue, er
 // follow applies the source's events and compares the keys, until both are done and the cut-over is requested.
 func (m *migration) follow(ctx context.Context) error {
 	m.enter(admin.MigrationComparing)
-	var c comparison
+	c := comparison{meter: m.Progress.Count("comparing", "keys", m.estimateKeys(ctx))}
+	defer c.meter.Done()
 	history := retention{revision: m.in.Revision(), since: time.Now()}
 
 	for {

@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/migrate"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/nodetest"
 )
@@ -80,13 +81,20 @@ type script struct {
 	// onProblem is called for the first problem in the status.
 	onProblem func()
 
+	progress *progress.Reporter
 	// status is the newest one.
 	status admin.Migration
 }
 
 // run migrates on the test's goroutine.
 func (s *script) run(ctx context.Context, source etcdclient.Config, to *target) (revision int64, err error) {
-	return migrate.Run(ctx, migrate.Config{Source: source, Target: to.Target, CutOver: s.cutOver, Report: s.report})
+	return migrate.Run(ctx, migrate.Config{
+		Source:   source,
+		Target:   to.Target,
+		CutOver:  s.cutOver,
+		Report:   s.report,
+		Progress: s.progress,
+	})
 }
 
 func (s *script) report(status admin.Migration) {
@@ -197,6 +205,24 @@ func TestMigrationUnderWrites(t *testing.T) {
 	nodetest.NoError(t, err)
 	if next.Header.Revision != revision+1 {
 		t.Errorf("the first write after revision %d has revision %d", revision, next.Header.Revision)
+	}
+}
+
+func TestProgress(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.putMany(150)
+	source.ok(source.client.Compact(source.ctx(), source.revision()))
+	source.putMany(300) // in three revisions
+
+	var out strings.Builder
+	steps := &script{progress: progress.New(&out)}
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, newTarget(t)))
+
+	for _, want := range []string{"KiB in", "loading: 150 keys", "history: 3 revisions", "comparing: 300 keys"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the output lacks %q:\n%s", want, &out)
+		}
 	}
 }
 

@@ -19,7 +19,11 @@ const hashTimeout = 5 * time.Minute
 // preflight returns an error if the source cannot be migrated. It reports as findings what the user should know before
 // the cut-over.
 func (m *migration) preflight(ctx context.Context) error {
-	size, err := m.checkMembers(ctx)
+	members, err := m.readMembers(ctx)
+	if err != nil {
+		return err
+	}
+	size, err := m.checkMembers(members)
 	if err != nil {
 		return err
 	}
@@ -42,17 +46,15 @@ func (m *migration) preflight(ctx context.Context) error {
 	if status.enabled {
 		m.addFinding("authentication is enabled: users, passwords and roles are copied, " +
 			"but tokens are not, so clients log in again after the cut-over")
+		if err := m.checkAuthBypass(ctx, members); err != nil {
+			return err
+		}
 	}
 	return m.checkHashes(ctx)
 }
 
 // checkMembers finds the reachable members of the source, and returns the size of their largest database.
-func (m *migration) checkMembers(ctx context.Context) (size int64, err error) {
-	members, err := m.Source.Members(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("the source: %w", err)
-	}
-
+func (m *migration) checkMembers(members []etcdclient.Member) (size int64, err error) {
 	var answered []etcdclient.Member
 	for _, member := range members {
 		if member.Err != nil {

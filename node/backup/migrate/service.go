@@ -93,17 +93,25 @@ func (s *Service) runRequest(ctx context.Context) (done bool) {
 	if source == nil { // the migration is canceled
 		return true
 	}
-	return s.attempt(ctx, etcdclient.Config(*source))
+	return s.attempt(ctx, *source)
 }
 
 // attempt repeats the migration until it succeeds or ctx ends.
-func (s *Service) attempt(ctx context.Context, source etcdclient.Config) (done bool) {
+func (s *Service) attempt(ctx context.Context, source admin.Source) (done bool) {
 	failure := "" // of the previous attempt
 	cfg := Config{
-		Source:  source,
-		Target:  s.target,
-		CutOver: func() bool { return s.Status().CutOver },
-		Report:  func(status admin.Migration) { s.report(ctx, status, failure) },
+		Source: etcdclient.Config{
+			Endpoints: source.Endpoints,
+			CA:        source.CA,
+			Cert:      source.Cert,
+			Key:       source.Key,
+			User:      source.User,
+			Password:  source.Password,
+		},
+		Target:           s.target,
+		AcceptAuthBypass: source.AcceptAuthBypass,
+		CutOver:          func() bool { return s.Status().CutOver },
+		Report:           func(status admin.Migration) { s.report(ctx, status, failure) },
 	}
 
 	for retry := firstRetry; ctx.Err() == nil; retry = min(2*retry, lastRetry) {

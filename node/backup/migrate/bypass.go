@@ -1,0 +1,106 @@
+package migrate
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"raftsman.dev/node/backup/etcdclient"
+)
+
+// hasAuthBypass reports whether a version of etcd applies requests without a check of their permissions while it has an
+// alarm. A caller without credentials can then disable authentication. The cut-over raises an alarm, and leaves it.
+func hasAuthBypass(version string) bool { return !atLeast(version, 3, 5, 36) }
+
+// excludesOldMembers reports whether a member shows that all others run 3.6 or later. etcd has a storage version only
+// once they do, and accepts members of at most two neighboring minor versions.
+func excludesOldMembers(member etcdclient.Member) bool {
+	return atLeast(member.Status.GetStorageVersion(), 3, 6, 0) || atLeast(member.Status.GetVersion(), 3, 7, 0)
+}
+
+// atLeast is false for a version that cannot be parsed.
+func atLeast(version string, major, minor, patch int) bool {
+	parts := make([]int, 3)
+	_, err := fmt.Sscanf(version, "%d.%d.%d", &parts[0], &parts[1], &parts[2])
+	return err == nil && slices.Compare(parts, []int{major, minor, patch}) >= 0
+}
+
+// checkAuthBypass rejects a source whose authentication the alarm may switch off, unless the user accepts that. members
+// are the current answers of the endpoints.
+func (m *migration) checkAuthBypass(ctx context.Context, members []etcdclient.Member) error {
+	risk, err := m.findAuthBypass(ctx, members)
+	if err != nil || risk == "" {
+		return err
+	}
+
+	const consequence = "once the cut-over has frozen etcd before 3.5.36, " +
+		"anyone who can connect to it can disable its authentication and read all keys"
+	if m.AcceptAuthBypass {
+		m.addFinding("%s: %s; stop etcd right after the cut-over", risk, consequence)
+		return nil
+	}
+	return fmt.Errorf("%s: %s; name every member in the endpoints and upgrade each to 3.5.36 or later, "+
+		"or accept the risk with --accept-auth-bypass (under the operator: spec.migrateFrom.acceptAuthBypass)",
+		risk, consequence)
+}
+
+// findAuthBypass describes a member that has the bypass or may have it, or returns "". A member that does not answer
+// now counts with the version that it has reported before.
+func (m *migration) findAuthBypass(ctx context.Context, members []etcdclient.Member) (risk string, err error) {
+	if slices.ContainsFunc(members, excludesOldMembers) {
+		return "", nil
+	}
+
+	list := func(ctx context.Context) (*clientv3.MemberListResponse, error) { return m.client.MemberList(ctx) }
+	r, err := request(ctx, "list the members of the source", list)
+	if err != nil {
+		return "", err
+	}
+
+	for _, member := range r.Members {
+		name := fmt.Sprintf("member %x", member.GetID())
+		if member.GetName() != "" { // it has none until it has started
+			name = "member " + member.GetName()
+		}
+
+		version, known := m.versions[member.GetID()]
+		switch {
+		case !known:
+			return "authentication is enabled, and the version of " + name + " is unknown", nil
+		case hasAuthBypass(version):
+			return "authentication is enabled, and " + name + " runs etcd " + version, nil
+		}
+	}
+	return "", nil
+}
+
+// recheckAuthBypass repeats the check before the cut-over. Authentication may have been enabled since the pre-flight
+// check, and members may have been replaced.
+func (m *migration) recheckAuthBypass(ctx context.Context) error {
+	if !m.authStatus.enabled {
+		return nil
+	}
+
+	members, err := m.readMembers(ctx)
+	if err != nil {
+		return fmt.Errorf("%w; %w", err, errUnavailable)
+	}
+	return m.checkAuthBypass(ctx, members)
+}
+
+// readMembers requests the status of all endpoints, and notes the versions of those that answer.
+func (m *migration) readMembers(ctx context.Context) ([]etcdclient.Member, error) {
+	members, err := m.Source.Members(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("the source: %w", err)
+	}
+
+	for _, member := range members {
+		if member.Err == nil {
+			m.versions[member.Status.GetHeader().GetMemberId()] = member.Status.GetVersion()
+		}
+	}
+	return members, nil
+}
