@@ -52,7 +52,7 @@ type suite struct {
 
 // suites returns the suites in the order in which they run: the tests of the changed package, those of its
 // importers, and the simulator. For bugs of the operator these are the planner's tests, and the operator's tests on a
-// real API server.
+// real API server. The simulator does not run node/backup, so bugs there get the tests of backups and the archive.
 func suites(o options, b bug) []suite {
 	sim := suite{
 		"node/sim",
@@ -87,6 +87,15 @@ func suites(o options, b bug) []suite {
 	}
 
 	all := []suite{unit(home, "./"+home)}
+	if strings.HasPrefix(home+"/", "node/backup/") {
+		for _, pkg := range []string{"node/backup", "node/backup/archive"} {
+			if pkg != home {
+				all = append(all, unit(pkg, "./"+pkg))
+			}
+		}
+		return all
+	}
+
 	for _, pkg := range importers[home] {
 		all = append(all, unit(pkg, "./"+pkg))
 	}

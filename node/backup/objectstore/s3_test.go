@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -262,31 +264,31 @@ func TestS3ObjectLock(t *testing.T) {
 }
 
 // TestS3GetOriginal: a locked object cannot be deleted, but anyone who may write can put other versions over it.
+// versitygw mishandles writes over a delete marker, so only the tests with a fake server have them.
 func TestS3GetOriginal(t *testing.T) {
 	t.Parallel()
 	server := startS3(t)
 	server.makeBucket("locked", true)
 	store := open(t, server.location("locked/prefix", url.Values{"lockMode": {"compliance"}, "lockDays": {"1"}}))
 
-	overwrite := func(name string, times int) {
-		for i := range times {
-			junk := bytes.NewReader(fmt.Append(nil, "junk ", i))
-			options := minio.PutObjectOptions{SendContentMd5: true}
-			_, err := server.admin.PutObject(t.Context(), "locked", "prefix/"+name, junk, junk.Size(), options)
-			nodetest.NoError(t, err)
-		}
-	}
-
 	put(t, store, "manifest", "original")
 	put(t, store, "manifest2", "other")
-	overwrite("manifest2", 2)
+	overwrite(t, store, "manifest2", "junk", "junk")
 	wantNoOriginal(t, store, "manifest")
 
-	overwrite("manifest", 20)
+	overwrite(t, store, "manifest", slices.Repeat([]string{"junk"}, 20)...)
 	wantOriginal(t, store, "manifest", "original")
 
 	nodetest.NoError(t, store.Delete(t.Context(), "manifest"))
 	wantNoOriginal(t, store, "manifest")
+}
+
+// overwrite adds versions to an object.
+func overwrite(t *testing.T, store objectstore.Store, name string, contents ...string) {
+	t.Helper()
+	for _, content := range contents {
+		nodetest.NoError(t, store.Put(t.Context(), name, strings.NewReader(content), int64(len(content))))
+	}
 }
 
 func wantOriginal(t *testing.T, store objectstore.Store, name, want string) {

@@ -157,6 +157,30 @@ func TestRangesAgainstSingleKeys(t *testing.T) {
 	}
 }
 
+// TestWhatInvalidatesAToken: a certificate stays valid through all these changes.
+func TestWhatInvalidatesAToken(t *testing.T) {
+	before := example(t)
+	token := Caller{Name: "u", Number: before.User("u").Number}
+
+	for name, test := range map[string]struct {
+		changes []Change
+		want    error
+	}{
+		"new password":     {[]Change{{Op: ChangePassword, User: "u", Hash: "other"}}, ErrInvalidToken},
+		"user added again": {[]Change{{Op: DeleteUser, User: "u"}, {Op: AddUser, User: "u"}}, ErrInvalidToken},
+		"enabled again":    {[]Change{{Op: Disable}, {Op: Enable, TokenKey: "k"}}, ErrInvalidToken},
+		"other password":   {[]Change{{Op: ChangePassword, User: Root, Hash: "other"}}, nil},
+		"role revoked":     {[]Change{{Op: RevokeRole, User: "u", Role: "r"}}, nil},
+	} {
+		after := must(t, before, test.changes...)
+		_, tokenErr := after.RightsOf(token)
+		_, certificateErr := after.RightsOf(Caller{Name: "u"})
+		if !errors.Is(tokenErr, test.want) || certificateErr != nil {
+			t.Errorf("%s: %v for the token, want %v; %v for a certificate", name, tokenErr, test.want, certificateErr)
+		}
+	}
+}
+
 func TestSetManagedKeepsOtherUsers(t *testing.T) {
 	s := must(t, example(t), managed(true, "s:a", "s:b"),
 		Change{Op: GrantRole, User: "u", Role: "s:a"}, Change{Op: GrantRole, User: "u", Role: "s:b"},
