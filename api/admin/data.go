@@ -10,15 +10,20 @@ import (
 
 // Archive is the state of the archive of changes, as the leader reports it.
 type Archive struct {
+	// Branch is the ID of the branch that the leader writes: "CLUSTERID-N", with N from 1.
+	Branch string `json:"branch,omitempty"`
 	// Revision is the newest archived revision.
 	Revision int64 `json:"revision,omitempty"`
-	// Until is the time up to which all changes are archived; zero if it is unknown. RPOSeconds is its age.
+	// Until is the time of the newest state that can be restored; zero if there is none. RPOSeconds is its age.
 	Until      time.Time `json:"until,omitzero"`
 	RPOSeconds float64   `json:"rpoSeconds,omitempty"`
-	// NeedsBackup says that the archive cannot be restored, because no backup at its location reaches its beginning.
+	// NeedsBackup says that the leader is taking the backup that the archive needs. If that fails, Problem says why.
 	NeedsBackup bool `json:"needsBackup,omitempty"`
-	// Problem says why the last upload has failed, and what to do.
+	// Problem says why the last upload or backup has failed, and what to do.
 	Problem string `json:"problem,omitempty"`
+	// Notice is one sentence about something that this leader has done and that is not a failure: it began a new
+	// branch because the location held another history, or the archive had a gap.
+	Notice string `json:"notice,omitempty"`
 }
 
 // MigrateRequest makes the unjoined member MemberID copy a running etcd, and then become the first member of cluster
@@ -119,8 +124,18 @@ type JobResult struct {
 	// Location is the snapshot that was written or restored, and Revision that of the state.
 	Location string `json:"location,omitempty"`
 	Revision int64  `json:"revision,omitempty"`
+	// Branch is the ID of the branch that was written or restored.
+	Branch string `json:"branch,omitempty"`
+	// Warnings are at most 3 sentences about things that did not make the command fail.
+	Warnings []string `json:"warnings,omitempty"`
 	// NewRevision is the first revision of a restored cluster.
 	NewRevision int64 `json:"newRevision,omitempty"`
+	// Time is that of the restored state; zero if it is unknown.
+	Time time.Time `json:"time,omitzero"`
+	// Unused describes newer data at the location that a restore did not use, in at most 5 short sentences.
+	Unused []string `json:"unused,omitempty"`
+	// SignaturesVerified says that a restore had public keys, and used only objects that they verify.
+	SignaturesVerified bool `json:"signaturesVerified,omitempty"`
 	// The remaining fields describe a backup. Bytes and SHA256 are those of the stored object.
 	ClusterID string    `json:"clusterID,omitempty"`
 	Bytes     int64     `json:"bytes,omitempty"`

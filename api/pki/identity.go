@@ -1,5 +1,6 @@
 // Package pki is what the operator and the members agree on about certificates: how a certificate names its holder, how
-// it is issued, and the files in which a member receives it. It reads no files and no clock.
+// it is issued, and the files in which a member receives it. It also encodes the keys that sign backups. It reads no
+// files and no clock.
 //
 // Each cluster has two roots. The member root signs the certificates of members and of the operator, for the peer and
 // admin ports. The client root signs the certificates of clients and the server certificate of the client and metrics

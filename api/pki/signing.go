@@ -1,0 +1,103 @@
+package pki
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+)
+
+// The types of the PEM blocks of keys (RFC 7468).
+const (
+	privateKeyBlock = "PRIVATE KEY"
+	publicKeyBlock  = "PUBLIC KEY"
+)
+
+// NewSigningKey creates an Ed25519 key for signing backups. It returns the private key in PKCS #8 and the public key in
+// PKIX, both in PEM, as "openssl genpkey -algorithm ed25519" and "openssl pkey -pubout" write them.
+func NewSigningKey() (privatePEM, publicPEM []byte, err error) {
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, nil, fmt.Errorf("generate a signing key: %w", err)
+	}
+
+	der, err := x509.MarshalPKCS8PrivateKey(private)
+	if err != nil {
+		return nil, nil, fmt.Errorf("encode a signing key: %w", err)
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: privateKeyBlock, Bytes: der}), EncodePublicKey(public), nil
+}
+
+// ParseSigningKey returns the first private key in PEM text. It fails if there is none, or if that key is not an
+// unencrypted Ed25519 key in PKCS #8.
+func ParseSigningKey(text []byte) (ed25519.PrivateKey, error) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == privateKeyBlock {
+			return parsePrivateKey(block.Bytes)
+		}
+	}
+	return nil, errors.New(`no PEM block "PRIVATE KEY": create a key with "openssl genpkey -algorithm ed25519"`)
+}
+
+// ParsePublicKeys returns the keys of all blocks in PEM text, in their order. A private key counts as its public key.
+// It fails if there is no block, or if a block is not an Ed25519 key.
+func ParsePublicKeys(text []byte) ([]ed25519.PublicKey, error) {
+	var keys []ed25519.PublicKey
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		key, err := parsePublicKey(block)
+		if err != nil {
+			return nil, fmt.Errorf("PEM block %d: %w", len(keys)+1, err)
+		}
+		keys = append(keys, key)
+	}
+
+	if len(keys) == 0 {
+		return nil, errors.New(`no PEM block "PUBLIC KEY"`)
+	}
+	return keys, nil
+}
+
+// EncodePublicKey returns a public key in PKIX and PEM.
+func EncodePublicKey(key ed25519.PublicKey) []byte {
+	der, _ := x509.MarshalPKIXPublicKey(key) // cannot fail for this type of key
+	return pem.EncodeToMemory(&pem.Block{Type: publicKeyBlock, Bytes: der})
+}
+
+func parsePrivateKey(der []byte) (ed25519.PrivateKey, error) {
+	parsed, err := x509.ParsePKCS8PrivateKey(der)
+	if err != nil {
+		return nil, fmt.Errorf("parse the private key: %w", err)
+	}
+
+	key, ok := parsed.(ed25519.PrivateKey)
+	if !ok {
+		return nil, fmt.Errorf("the private key is of type %T, not Ed25519", parsed)
+	}
+	return key, nil
+}
+
+func parsePublicKey(block *pem.Block) (ed25519.PublicKey, error) {
+	if block.Type == privateKeyBlock {
+		private, err := parsePrivateKey(block.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		return private.Public().(ed25519.PublicKey), nil
+	}
+	if block.Type != publicKeyBlock {
+		return nil, fmt.Errorf("its type is %q, not %q", block.Type, publicKeyBlock)
+	}
+
+	parsed, err := x509.ParsePKIXPublicKey(block.Bytes)
+	if err != nil {
+		return nil, fmt.Errorf("parse the public key: %w", err)
+	}
+
+	key, ok := parsed.(ed25519.PublicKey)
+	if !ok {
+		return nil, fmt.Errorf("the public key is of type %T, not Ed25519", parsed)
+	}
+	return key, nil
+}

@@ -1,0 +1,66 @@
+package pki
+
+import (
+	"crypto/ed25519"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A key pair that OpenSSL 3 has written for this test.
+const (
+	opensslPrivateKey = `-----BEGIN PRIVATE KEY-----
+MC4CAQAwBQYDK2VwBCIEIOncOmFippDs5LQWxEo6Y2DMWoID9Khr0pSLDhDwEWrJ
+-----END PRIVATE KEY-----
+`
+	opensslPublicKey = `-----BEGIN PUBLIC KEY-----
+MCowBQYDK2VwAyEATjM29vjjySb0iDB419OP8RSL/Yq1tyvHZp6xXkuVJfo=
+-----END PUBLIC KEY-----
+`
+)
+
+func TestSigningKeyOfOpenSSL(t *testing.T) {
+	key := must(ParseSigningKey([]byte(opensslPublicKey + opensslPrivateKey)))
+
+	if got := string(EncodePublicKey(key.Public().(ed25519.PublicKey))); got != opensslPublicKey {
+		t.Errorf("the public key is\n%s, want\n%s", got, opensslPublicKey)
+	}
+}
+
+func TestParsePublicKeys(t *testing.T) {
+	private, public, err := NewSigningKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	signature := ed25519.Sign(must(ParseSigningKey(private)), []byte("manifest"))
+
+	var verifies []bool
+	for _, key := range must(ParsePublicKeys(slices.Concat(public, []byte(opensslPublicKey), private))) {
+		verifies = append(verifies, ed25519.Verify(key, []byte("manifest"), signature))
+	}
+	if want := []bool{true, false, true}; !slices.Equal(verifies, want) {
+		t.Errorf("the keys verify the signature: %v, want %v", verifies, want)
+	}
+}
+
+func TestInvalidSigningKeys(t *testing.T) {
+	root := testRoot()
+	for name, text := range map[string]string{
+		"empty":         "",
+		"not PEM":       "secret",
+		"ECDSA key":     string(root.Key),
+		"certificate":   string(root.Cert),
+		"damaged block": strings.Replace(opensslPrivateKey, "MC4C", "AAAA", 1),
+	} {
+		if _, err := ParseSigningKey([]byte(text)); err == nil {
+			t.Errorf("%s is accepted as a signing key", name)
+		}
+		if _, err := ParsePublicKeys([]byte(text)); err == nil {
+			t.Errorf("%s is accepted as a public key", name)
+		}
+	}
+
+	if _, err := ParseSigningKey([]byte(opensslPublicKey)); err == nil {
+		t.Error("a public key is accepted as a signing key")
+	}
+}
