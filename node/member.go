@@ -224,6 +224,7 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 			BlockCacheBytes: sizes.BlockCacheBytes,
 			CacheSlots:      sizes.CachedKeys,
 			RemovalBytes:    sizes.RemovalBytes,
+			RetainHistory:   m.cfg.Archive.Location != "",
 		},
 		Running: m.running,
 		Failed:  m.storageFailed,
@@ -339,16 +340,6 @@ func (m *Member) newTransport(local *membership.Local, diskState transport.DiskS
 		Log:          m.cfg.Log.V(1).Info,
 		Warn:         m.cfg.Log.Info,
 		ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
-	})
-}
-
-func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
-	return archive.New(m.cfg.Archive, archive.Member{
-		Store:      m.disk.Store,
-		Barrier:    m.runner.Barrier,
-		Log:        m.cfg.Log,
-		LeaderTerm: func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
-		Cluster:    func() string { return local.Cluster().String() },
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
@@ -115,6 +116,8 @@ func (c *clientFlags) config() (etcdclient.Config, error) {
 type repositoryFlags struct {
 	location string
 	keys     backup.Keys
+	// signingKey and publicKeys are files.
+	signingKey, publicKeys string
 }
 
 func (r *repositoryFlags) register(cmd *cobra.Command, name string) {
@@ -127,6 +130,11 @@ func (r *repositoryFlags) registerIdentity(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&r.keys.IdentityFile, "identity", "", "file with private keys of age, for encrypted backups")
 }
 
+func (r *repositoryFlags) registerPublicKey(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&r.publicKeys, "public-key", "",
+		"file with one or more public keys; only backups and segments that one of them verifies are used")
+}
+
 func (r *repositoryFlags) open(cmd *cobra.Command) (backup.Repository, error) {
 	if r.keys.IdentityFile != "" {
 		if _, err := os.Stat(r.keys.IdentityFile); err != nil {
@@ -134,8 +142,72 @@ func (r *repositoryFlags) open(cmd *cobra.Command) (backup.Repository, error) {
 		}
 	}
 
+	if err := errors.Join(r.keys.ReadSigningKey(r.signingKey), r.keys.ReadPublicKeys(r.publicKeys)); err != nil {
+		return backup.Repository{}, err
+	}
+
 	store, err := objectstore.Open(r.location)
-	return backup.Repository{Store: store, Keys: r.keys, Progress: cmd.ErrOrStderr()}, err
+	return backup.Repository{Store: store, Keys: r.keys, Progress: progress.New(cmd.ErrOrStderr())}, err
+}
+
+// registerPoint adds the flags that select a cluster, a branch and a backup.
+func registerPoint(cmd *cobra.Command, p *backup.Point) {
+	f := cmd.Flags()
+	f.StringVar(&p.Cluster, "from-cluster", "",
+		"ID of a cluster, if the location has several; it also stands for those that were restored or recovered from it")
+	f.StringVar(&p.Branch, "branch", "", "ID of exactly one branch, as raftsman backup list shows it")
+	f.StringVar(&p.Backup, "backup", "", "name of a backup; alone it means the state of that backup, without the archive")
+}
+
+// bumpFlag is the flag --bump-revision.
+type bumpFlag struct{ bump *newcluster.Bump }
+
+// registerBump adds the flag, and sets bump to its default.
+func registerBump(cmd *cobra.Command, bump *newcluster.Bump, whenZero string) {
+	*bump = newcluster.BumpByClock
+	cmd.Flags().Var(bumpFlag{bump}, "bump-revision",
+		"how far to raise the revision: auto is above every earlier cluster; 0 only if "+whenZero)
+}
+
+func (f bumpFlag) Set(text string) error {
+	if text == "auto" {
+		*f.bump = newcluster.BumpByClock
+		return nil
+	}
+
+	number, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || number < 0 || number > newcluster.MaxRevision {
+		return fmt.Errorf("it must be auto, or between 0 and %d", int64(newcluster.MaxRevision))
+	}
+	*f.bump = newcluster.Bump(number)
+	return nil
+}
+
+func (f bumpFlag) String() string {
+	if *f.bump == newcluster.BumpByClock {
+		return "auto"
+	}
+	return fmt.Sprint(int64(*f.bump))
+}
+
+func (bumpFlag) Type() string { return "number" }
+
+// shorten returns the first of some sentences, cut to a length at which they fit into the result of a Job.
+func shorten(sentences []string, count int) []string {
+	const maxBytes = 300
+
+	var short []string
+	for _, s := range sentences[:min(len(sentences), count)] {
+		short = append(short, fmt.Sprintf("%.*s", maxBytes, s))
+	}
+	return short
+}
+
+// printAll prints sentences, each on a line with a label.
+func printAll(cmd *cobra.Command, label string, sentences []string) {
+	for _, s := range sentences {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", label, s)
+	}
 }
 
 // maxResultError is the length of an error in a result, in bytes. A termination message has at most 4 KiB.

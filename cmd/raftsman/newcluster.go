@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/raft"
 )
@@ -37,18 +36,12 @@ that only the other members had.`,
 	f := cmd.Flags()
 	f.StringVar(&s.DataDir, "data-dir", "", "data directory of the stopped member")
 	f.StringVar(&s.PeerAddress, "advertise-peer", "", "address at which further members will reach this one")
-	f.Int64Var((*int64)(&s.Bump), "bump-revision", backup.DefaultBump,
-		"how far to raise the revision; 0 only if this member has every write")
+	registerBump(cmd, &s.Bump, "this member has every write")
 	f.Var(&member, "member-id", "ID that the member must have (default: any)")
 	f.Var(&cluster, "cluster-id",
 		"ID of the new cluster (default: a random one); with it a finished command can be repeated without effect")
 
 	return asJob(cmd, func(context.Context) (admin.JobResult, error) {
-		if s.Bump < 0 || s.Bump > backup.MaxRevision/2 {
-			return admin.JobResult{}, fmt.Errorf("--bump-revision is %d: it must be between 0 and %d",
-				s.Bump, backup.MaxRevision/2)
-		}
-
 		s.Member = member.id
 		s.Cluster = cluster.id
 		id, err := newcluster.FromSurvivor(s)

@@ -171,6 +171,8 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 		"location to which the leader copies all changes, the same on all members; see raftsman backup --help")
 	f.StringArrayVar(&o.cfg.Archive.Recipients, "archive-recipient", nil,
 		"public key of age to which the archive is encrypted; repeat it for several")
+	f.StringVar(&o.cfg.Archive.SigningKeyFile, "archive-signing-key", "",
+		"file with the private key that signs the archive; see raftsman backup keygen")
 	f.DurationVar(&o.cfg.Archive.Interval, "archive-interval", 0,
 		"time between two uploads to the archive (default 5s)")
 	f.StringSliceVar(&o.abandoned, "abandoned-clusters", nil,

@@ -31,7 +31,8 @@ func newRestoreCommand() *cobra.Command {
 		Use:   "restore --from LOCATION --data-dir DIR --name NAME --advertise-peer HOST:PORT",
 		Short: "Create the first member of a new cluster from a backup and the archive",
 		Long: `Create the first member of a new cluster from a backup and the archive. By default it gets the
-newest state.
+newest state. If a backup is damaged, it replays the archive on an older one. It restores exactly the requested state,
+or fails and says what can be restored.
 
 The new cluster begins at a revision far above all of the old one, and is compacted there. Otherwise revisions would be
 used twice, and watchers and caches would keep writes that were made after the restored state.
@@ -41,15 +42,15 @@ Start the member with ` + "`raftsman node`" + `, without --form, and add further
 
 	o.repository.register(cmd, "from")
 	o.repository.registerIdentity(cmd)
+	o.repository.registerPublicKey(cmd)
 	o.target.register(cmd)
+	registerPoint(cmd, &o.request.Point)
 	f := cmd.Flags()
-	f.StringVar(&o.request.Point.Cluster, "from-cluster", "",
-		"ID of the old cluster, if the location has backups of several")
-	f.StringVar(&o.request.Point.Backup, "backup", "", "name of the backup")
 	f.StringVar(&o.time, "time", "", "restore the state at the beginning of this second, such as 2026-12-24T14:05:00Z")
 	f.Int64Var(&o.request.Point.Revision, "revision", 0, "restore the state at this revision")
 	f.StringVar(&o.request.File, "file", "",
 		"restore this snapshot file at the location, of etcd or Raftsman, instead of a backup")
+	f.BoolVar(&o.request.SkipHashCheck, "skip-hash-check", false, skipHashCheckUsage)
 	f.BoolVar(&o.request.KeepRevision, "keep-revision", false,
 		"do not raise the revision; only if no write has followed the restored state")
 	f.StringVar(&o.request.Scratch, "download-dir", "", "directory for the downloaded snapshot (default: --data-dir)")
@@ -93,12 +94,38 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 	}
 
 	printRestored(cmd, done)
-	return admin.JobResult{Location: done.Source, Revision: done.Revision, NewRevision: done.NewRevision}, nil
+	return admin.JobResult{
+		Location:           done.Source,
+		Branch:             done.Branch,
+		Revision:           done.Revision,
+		Time:               done.Time,
+		NewRevision:        done.NewRevision,
+		SignaturesVerified: done.SignaturesVerified,
+		Unused:             shorten(done.Unused, 5),
+		Warnings:           shorten(done.Warnings, 3),
+	}, nil
 }
+
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 func printRestored(cmd *cobra.Command, done backup.Restored) {
 	out, id := cmd.OutOrStdout(), done.Identity
-	fmt.Fprintf(out, "restored the state of revision %d\n", done.Revision)
+	if done.Branch == "" {
+		fmt.Fprintf(out, "restored the state of revision %d; a snapshot file does not record its time\n", done.Revision)
+	} else {
+		fmt.Fprintf(out, "restored the state of revision %d of branch %s, as of %s\n",
+			done.Revision, done.Branch, formatTime(done.Time))
+	}
+
+	if done.SignaturesVerified {
+		fmt.Fprintln(out, "all signatures are verified")
+	}
+	if done.Branch != "" && len(done.Unused) == 0 {
+		fmt.Fprintln(out, "the location has no newer data of this cluster")
+	}
+	printAll(cmd, "not used", done.Unused)
+	printAll(cmd, "warning", done.Warnings)
+
 	fmt.Fprintf(out, "%s is member %v, the only one of the new cluster %v, at revision %d\n",
 		id.Name, id.Member, id.Cluster, done.NewRevision)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/progress"
 )
 
 // newSnapshotCommand is `raftsman snapshot`: it works with files that `etcdctl snapshot save` has written.
@@ -18,20 +19,23 @@ func newSnapshotCommand() *cobra.Command {
 	return cmd
 }
 
+const skipHashCheckUsage = "accept a file without a checksum, such as etcd's member/snap/db; it may lack the last writes"
+
 func newImportCommand() *cobra.Command {
 	var target targetFlags
-	var bump int64
+	var request backup.Import
 
 	cmd := &cobra.Command{
 		Use:   "import FILE --data-dir DIR --name NAME --advertise-peer HOST:PORT",
 		Short: "Create the first member of a new cluster from a snapshot",
 		Long: `Create the first member of a new cluster from a file that ` + "`etcdctl snapshot save`" + ` has written.
 
-The file may come from Raftsman or from etcd. The member gets all keys with their revisions and versions, and all
-leases, users and roles. It does not get the history: the new cluster is compacted at its first revision.
+The file may come from Raftsman or from etcd. If it is packed with zip, gzip or zstd, it is unpacked into the
+temporary directory (TMPDIR). The member gets all keys with their revisions and versions, and all leases, users and
+roles. It does not get the history: the new cluster is compacted at its first revision.
 
-That revision is far above the snapshot's. Otherwise revisions would be used twice, and watchers and caches would
-keep writes that were made after the snapshot. Use --bump-revision=0 only if no write followed the snapshot.
+That revision is above those of all earlier clusters. Otherwise revisions would be used twice, and watchers and
+caches would keep writes that were made after the snapshot. Use --bump-revision=0 only if no write followed it.
 
 Start the member with ` + "`raftsman node`" + `, without --form, and add further members with empty data directories.`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -48,7 +52,13 @@ Start the member with ` + "`raftsman node`" + `, without --form, and add further
 
 			keepPrivate()
 			limitGarbage()
-			done, err := backup.ImportFile(cmd.Context(), args[0], target.Target, bump, cmd.OutOrStdout())
+			ctx, stop := untilSignal(cmd) // so that an unpacked file is deleted
+			defer stop()
+
+			request.Path = args[0]
+			request.Target = target.Target
+			request.Progress = progress.New(cmd.OutOrStdout())
+			done, err := backup.ImportFile(ctx, request)
 			if err != nil {
 				return err
 			}
@@ -59,7 +69,7 @@ Start the member with ` + "`raftsman node`" + `, without --form, and add further
 	}
 
 	target.register(cmd)
-	cmd.Flags().Int64Var(&bump, "bump-revision", backup.DefaultBump,
-		"how far to raise the revision; more than the writes that followed the snapshot")
+	registerBump(cmd, &request.Bump, "no write has followed the snapshot")
+	cmd.Flags().BoolVar(&request.SkipHashCheck, "skip-hash-check", false, skipHashCheckUsage)
 	return cmd
 }

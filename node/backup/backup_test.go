@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/nodetest"
@@ -37,7 +38,7 @@ func TestBackupAndRestore(t *testing.T) {
 	restore := backup.Restore{Target: nodetest.RestoreTarget(cfg)}
 	restore.Target.Cluster = 9
 	first, err := r.Restore(t.Context(), restore)
-	if err != nil || first.Revision != 3 || first.NewRevision < 3+backup.DefaultBump {
+	if err != nil || first.Revision != 3 || first.NewRevision < 1_000_000_000 {
 		t.Fatalf("%+v, %v", first, err)
 	}
 
@@ -66,9 +67,14 @@ func TestBackupAndRestore(t *testing.T) {
 	r.CheckRestore(backup.Restore{File: m.ClusterID + "/data/" + m.Data}, want)
 	r.CheckRestoreFails(backup.Restore{File: "none.db"}, "has no file")
 
+	// The restored cluster continues the old one.
 	r.MustCreate(cluster.BackupRequest("first"))
-	r.CheckRestoreFails(backup.Restore{}, "several clusters")
-	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: m.ClusterID}}, want)
+	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: m.ClusterID}}, cluster.LeaderState())
+	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: m.ClusterID, Backup: "first"}}, want)
+
+	r.MustCreate(old.BackupRequest("second"))
+	r.CheckRestoreFails(backup.Restore{}, "several histories")
 }
 
 func TestEncryptedBackup(t *testing.T) {
@@ -80,8 +86,7 @@ func TestEncryptedBackup(t *testing.T) {
 		t.Error("a backup has succeeded without a user")
 	}
 
-	req.Cluster.User = "root"
-	req.Cluster.Password = nodetest.Password
+	req = cluster.RootBackupRequest("first")
 	req.VerifyIn = t.TempDir()
 	r.MustCreate(req)
 	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
@@ -109,7 +114,9 @@ func TestDamagedBackup(t *testing.T) {
 		}
 
 		r.CheckRestoreFails(backup.Restore{}, want)
-		if err := r.Verify(t.Context(), m, t.TempDir()); err == nil || !strings.Contains(err.Error(), want) {
+		r.CheckRestoreFails(backup.Restore{}, "to revision 1 or earlier")
+		_, err := r.Verify(t.Context(), backup.Point{}, t.TempDir())
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("verify: %v, want %q", err, want)
 		}
 	})
@@ -117,13 +124,16 @@ func TestDamagedBackup(t *testing.T) {
 	nodetest.WhileDamaged(t, r.Files("backups")[1], func(missing bool) {
 		r.CheckRestoreFails(backup.Restore{Point: backup.Point{Backup: "second"}}, "does not have")
 		if !missing {
-			r.CheckRestoreFails(backup.Restore{}, "second.json, is damaged")
-			r.CheckRestore(backup.Restore{Point: backup.Point{Backup: "first"}}, older)
+			r.CheckRestoreFails(backup.Restore{}, "second.json: the object is damaged")
+		}
+		done := r.CheckRestore(backup.Restore{Point: backup.Point{Backup: "first"}}, older)
+		if !strings.Contains(strings.Join(done.Unused, "; "), "second") {
+			t.Errorf("not used: %q", done.Unused)
 		}
 	})
 
 	m.KeysSum = "1:0000000000000000"
-	err := r.Verify(t.Context(), m, t.TempDir())
+	err := r.VerifyBackup(t.Context(), m, t.TempDir())
 	if err == nil || !strings.Contains(err.Error(), "do not use this backup") {
 		t.Errorf("verify with another checksum: %v", err)
 	}
@@ -178,4 +188,101 @@ func TestRepeatedBackup(t *testing.T) {
 	if again := r.MustCreate(req); again.Data != first.Data || again.Revision != first.Revision {
 		t.Errorf("%+v, then %+v", first, again)
 	}
+}
+
+// swappedSource identifies one cluster, and sends the snapshot of another.
+type swappedSource struct {
+	backup.Source
+	other backup.Source
+}
+
+func (s swappedSource) Open(ctx context.Context, earlier []int64) (*backup.Snapshot, error) {
+	if _, _, err := s.other.Identify(ctx); err != nil {
+		return nil, err
+	}
+	return s.other.Open(ctx, earlier)
+}
+
+// TestSnapshotOfAnotherCluster: the endpoint leads to another cluster by the time of the snapshot.
+func TestSnapshotOfAnotherCluster(t *testing.T) {
+	r := nodetest.NewRepository(t)
+	source := swappedSource{
+		Source: nodetest.StartCluster(t, nil, "a").BackupSource(),
+		other:  nodetest.StartCluster(t, nil, "a").BackupSource(),
+	}
+
+	_, err := r.Create(nodetest.Context(t), backup.Request{Name: "b", Source: source})
+	if err == nil || !strings.Contains(err.Error(), "use the endpoints of one cluster") || len(r.Files("*")) > 0 {
+		t.Errorf("%v; files %v", err, r.Files("*"))
+	}
+}
+
+// TestBackupAfterARollback: without an archive, too, the backup of the abandoned history is not the newest one, whether the
+// cluster has reached its revision again or not.
+func TestBackupAfterARollback(t *testing.T) {
+	for _, writes := range []int{1, 3, 5} {
+		cluster := nodetest.StartCluster(t, nil, "a")
+		r := nodetest.NewRepository(t)
+		rollBack := cluster.SaveVolume("a")
+		for range 3 {
+			nodetest.Put(t, cluster.KV("a"), "k", "old")
+		}
+		r.MustCreate(cluster.BackupRequest("abandoned"))
+
+		rollBack()
+		for range writes {
+			nodetest.Put(t, cluster.KV("a"), "k", "new")
+		}
+		created, err := r.Create(nodetest.Context(t), cluster.BackupRequest("current"))
+		if err != nil || !created.Diverged || created.Branch != 2 {
+			t.Errorf("after %d writes: %+v, %v", writes, created, err)
+		}
+		r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	}
+}
+
+// TestBackupOfAStoppedMember: it needs no quorum. A member that has missed writes does not pass for a rollback.
+func TestBackupOfAStoppedMember(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	r := nodetest.NewRepository(t)
+	leader, follower := cluster.Leader(), cluster.Follower()
+	nodetest.Put(t, cluster.KV(follower), "k", "on all")
+	onAll := cluster.LeaderState()
+	cluster.Stop(follower)
+	nodetest.Put(t, cluster.KV(leader), "k", "on two")
+	onTwo := cluster.LeaderState()
+	cluster.StopLeaderLast()
+
+	for _, name := range []string{leader, follower} {
+		member, err := newcluster.OpenStopped(cluster.Config(name).DataDir, t.TempDir())
+		nodetest.NoError(t, err)
+		r.MustCreate(backup.Request{Name: name, Source: backup.StoreSource{
+			Store:     member.Store,
+			Cluster:   member.Identity.Cluster.String(),
+			SortBytes: 1 << 20,
+			StoppedAt: member.LastWrite,
+		}})
+		nodetest.NoError(t, member.Close())
+	}
+
+	r.CheckRestore(backup.Restore{}, onTwo)
+	r.CheckRestore(backup.Restore{Point: backup.Point{Backup: follower}}, onAll)
+}
+
+// TestRecoveredClusterContinuesTheLine: a cluster that was made from a survivor replaces the old one at the location.
+func TestRecoveredClusterContinuesTheLine(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	r := nodetest.NewRepository(t)
+	old := r.MustCreate(cluster.BackupRequest("old"))
+	cluster.Stop("a")
+
+	cfg := cluster.Config("a")
+	survivor := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: newcluster.BumpByClock}
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
+	cluster.Start(cfg)
+	cluster.AwaitReady("a")
+	nodetest.Put(t, cluster.KV("a"), "k", "recovered")
+	r.MustCreate(cluster.BackupRequest("new"))
+
+	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: old.ClusterID}}, cluster.LeaderState())
 }

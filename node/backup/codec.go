@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -15,16 +16,27 @@ import (
 
 // Suffixes of the names of objects.
 const (
+	snapshotSuffix   = ".db"
 	compressedSuffix = ".zst"
 	encryptedSuffix  = ".age"
 )
 
-// Keys encrypt and decrypt. The zero value does neither.
+// isSnapshot reports whether an object in the directory data is a complete snapshot, and not the temporary file of an
+// upload.
+func isSnapshot(name string) bool {
+	return strings.HasSuffix(strings.TrimSuffix(name, encryptedSuffix), snapshotSuffix+compressedSuffix)
+}
+
+// Keys encrypt, decrypt, sign and verify. The zero value does none of that.
 type Keys struct {
 	// Recipients are public keys of age. Each of their private keys can decrypt what is written.
 	Recipients []string
 	// IdentityFile holds private keys of age.
 	IdentityFile string
+	// SigningKey signs what is written.
+	SigningKey ed25519.PrivateKey
+	// PublicKeys, and that of SigningKey, verify what is read.
+	PublicKeys []ed25519.PublicKey
 }
 
 // Check returns an error for an invalid public key.
@@ -101,21 +113,32 @@ func compress(out io.Writer, write func(io.Writer) error) error {
 // errKey matches the errors for a private key that is missing or wrong.
 var errKey = errors.New("set the private key (identity) that belongs to one of its recipients")
 
-// decode decrypts and decompresses an object, as far as its name says so, and passes the result to read.
-func (k Keys) decode(name string, in io.Reader, read func(io.Reader) error) error {
+// errNoKey matches those of them that do not depend on the object.
+var errNoKey = fmt.Errorf("%w", errKey)
+
+// encoding says how an object is stored.
+type encoding struct{ encrypted, compressed bool }
+
+// encodingOf returns the encoding that the name of an object shows.
+func encodingOf(name string) encoding {
 	name, encrypted := strings.CutSuffix(name, encryptedSuffix)
-	if encrypted {
+	return encoding{encrypted: encrypted, compressed: strings.HasSuffix(name, compressedSuffix)}
+}
+
+// decode decrypts and decompresses an object, and passes the result to read.
+func (k Keys) decode(form encoding, in io.Reader, read func(io.Reader) error) error {
+	if form.encrypted {
 		decrypted, err := k.decrypt(in)
 		if err != nil {
 			return err
 		}
 		in = decrypted
 	}
-	if !strings.HasSuffix(name, compressedSuffix) {
+	if !form.compressed {
 		return read(in)
 	}
 
-	decompressed, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(128<<20))
+	decompressed, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(128<<20), zstd.WithDecoderConcurrency(1))
 	if err != nil {
 		return err
 	}
@@ -126,15 +149,15 @@ func (k Keys) decode(name string, in io.Reader, read func(io.Reader) error) erro
 // decrypt returns the plain text of an object. The error matches errKey if the private key is missing or wrong.
 func (k Keys) decrypt(in io.Reader) (io.Reader, error) {
 	if k.IdentityFile == "" {
-		return nil, fmt.Errorf("it is encrypted: %w", errKey)
+		return nil, fmt.Errorf("it is encrypted: %w", errNoKey)
 	}
 	text, err := os.ReadFile(k.IdentityFile)
 	if err != nil {
-		return nil, fmt.Errorf("it is encrypted: %w: %w", err, errKey)
+		return nil, fmt.Errorf("it is encrypted: %w: %w", err, errNoKey)
 	}
 	identities, err := age.ParseIdentities(strings.NewReader(string(text)))
 	if err != nil {
-		return nil, fmt.Errorf("it is encrypted, and %s holds no private keys of age: %w", k.IdentityFile, errKey)
+		return nil, fmt.Errorf("it is encrypted, and %s holds no private keys of age: %w", k.IdentityFile, errNoKey)
 	}
 
 	decrypted, err := age.Decrypt(in, identities...)

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,83 +13,82 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/metadata"
-
-	"raftsman.dev/node/backup/etcdclient"
-	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/objectstore"
 )
 
 // Request describes a new backup.
 type Request struct {
-	Cluster etcdclient.Config
+	Source Source
 	// Name, RequestID, Schedule and Program are those of the manifest.
 	Name, RequestID, Schedule, Program string
-	// BytesPerSecond limits the rate of the snapshot before compression, at the member. 0 is no limit.
-	BytesPerSecond int64
 	// VerifyIn is a directory in which the backup is restored and compared before its manifest is written; "" skips
 	// that.
 	VerifyIn string
+}
+
+// Created is the result of Create.
+type Created struct {
+	Manifest
+	// Diverged says that the backup has begun a branch, because the repository has another history of its cluster.
+	Diverged bool
 }
 
 // cleanupTimeout bounds the deletion of a failed backup's data. The store may be the cause of the failure, and may
 // hang.
 const cleanupTimeout = 10 * time.Second
 
-// Create takes a backup, from a follower if one answers. It holds two parts of the upload in memory, and writes no
-// temporary file unless it verifies. If an earlier attempt with the same RequestID has succeeded, it returns that
-// manifest.
+// Create takes a backup. It holds two parts of the upload in memory, and writes no temporary file unless it verifies. If
+// an earlier attempt with the same RequestID has succeeded, it returns that manifest.
 //
-// It returns an error if the name or a recipient is invalid, if another backup has the name, if the cluster sends no
+// It returns an error if the name or a recipient is invalid, if another backup has the name, if the source sends no
 // complete snapshot, if the verification fails, or if the store fails.
-func (r Repository) Create(ctx context.Context, req Request) (Manifest, error) {
+func (r Repository) Create(ctx context.Context, req Request) (Created, error) {
 	if !namePattern.MatchString(req.Name) {
-		return Manifest{}, fmt.Errorf("the name of the backup is %q: "+
+		return Created{}, fmt.Errorf("the name of the backup is %q: "+
 			"use up to 128 letters, digits, dots, dashes and underscores", req.Name)
 	}
 	if err := r.Keys.Check(); err != nil {
-		return Manifest{}, err
+		return Created{}, err
 	}
 
-	member, err := chooseMember(ctx, req.Cluster)
+	cluster, member, err := req.Source.Identify(ctx)
 	if err != nil {
-		return Manifest{}, err
+		return Created{}, err
 	}
-	m := r.newManifest(req, member)
-	if earlier, err := r.earlierAttempt(ctx, m); !errors.Is(err, objectstore.ErrNotFound) {
-		return earlier, err
-	}
-
-	r.printf("backing up cluster %s from %s to %s", m.ClusterID, m.Member, r.Location(m))
-	if err := r.upload(ctx, req, &m); err != nil {
-		r.discard(ctx, m)
-		return Manifest{}, err
+	m := r.newManifest(req, cluster, member)
+	if earlier, err := r.earlierAttempt(ctx, m); !errors.Is(err, errMissing) {
+		return Created{Manifest: earlier}, err
 	}
 
-	if req.VerifyIn != "" {
-		if err := r.Verify(ctx, m, req.VerifyIn); err != nil {
-			r.discard(ctx, m)
-			return Manifest{}, err
-		}
+	r.Progress.Printf("backing up cluster %s from %s to %s", m.ClusterID, m.Member, r.Location(m))
+	diverged, err := r.upload(ctx, req.Source, &m)
+	if err == nil && req.VerifyIn != "" {
+		err = r.VerifyBackup(ctx, m, req.VerifyIn)
 		m.Verified = true
 	}
-	return r.publish(ctx, m)
+	if err != nil {
+		r.discard(ctx, m)
+		return Created{}, err
+	}
+
+	m, err = r.publish(ctx, m)
+	return Created{Manifest: m, Diverged: diverged}, err
 }
 
 // newManifest returns the fields of a manifest that are known before the upload.
-func (r Repository) newManifest(req Request, member etcdclient.Member) Manifest {
+func (r Repository) newManifest(req Request, cluster, member string) Manifest {
 	random := strings.ToLower(rand.Text()[:8])
 	return Manifest{
 		Version:    layoutVersion,
-		ClusterID:  fmt.Sprintf("%016x", member.Status.GetHeader().GetClusterId()),
+		ClusterID:  cluster,
 		Name:       req.Name,
 		RequestID:  cmp.Or(req.RequestID, rand.Text()),
 		Schedule:   req.Schedule,
-		Member:     member.Endpoint,
+		Member:     member,
 		Program:    req.Program,
-		Started:    time.Now().UTC(),
-		Data:       fmt.Sprintf("%s-%s.db%s", req.Name, random, r.Keys.suffix()),
+		Data:       fmt.Sprintf("%s-%s%s%s", req.Name, random, snapshotSuffix, r.Keys.suffix()),
 		Recipients: r.Keys.Recipients,
+		signer:     r.Keys.publicKey(),
 	}
 }
 
@@ -101,86 +99,122 @@ func (r Repository) discard(ctx context.Context, m Manifest) {
 	_ = r.Store.Delete(ctx, m.dataPath()) // otherwise Prune deletes it
 }
 
-// chooseMember prefers the follower that has applied most. Any member sends a linearizable snapshot.
-func chooseMember(ctx context.Context, cluster etcdclient.Config) (etcdclient.Member, error) {
-	members, err := cluster.Members(ctx)
-	if err != nil {
-		return etcdclient.Member{}, err
-	}
-
-	best := slices.MaxFunc(members, func(a, b etcdclient.Member) int {
-		return cmp.Or(
-			cmp.Compare(suitability(a), suitability(b)),
-			cmp.Compare(a.Status.GetRaftAppliedIndex(), b.Status.GetRaftAppliedIndex()),
-		)
-	})
-	return best, nil
-}
-
-// suitability ranks a member as the source of a backup. A follower ranks highest, because the leader has more work.
-func suitability(m etcdclient.Member) int {
-	switch {
-	case m.Err != nil:
-		return 0
-	case m.Status.GetIsLearner() || m.Status.GetLeader() == 0:
-		return 1
-	case m.Leads():
-		return 2
-	}
-	return 3
-}
-
-// earlierAttempt returns the stored manifest of the same request. The error matches objectstore.ErrNotFound if the name
-// is unused.
+// earlierAttempt returns the stored manifest of the same request. The error matches errMissing if the name is unused.
 func (r Repository) earlierAttempt(ctx context.Context, m Manifest) (Manifest, error) {
 	earlier, err := r.manifest(ctx, m.ClusterID, m.Name)
-	if err != nil {
+	switch {
+	case errors.Is(err, errDamaged), errors.Is(err, errUntrusted):
+		return Manifest{}, fmt.Errorf("the name %s is in use: %w; choose another name", m.Name, err)
+	case err != nil:
 		return Manifest{}, err
-	}
-	if earlier.RequestID != m.RequestID {
+	case earlier.RequestID != m.RequestID:
 		return earlier, fmt.Errorf("%s already has a backup %s of cluster %s, from %s: choose another name",
-			r.Store, m.Name, m.ClusterID, earlier.Started.Format(time.RFC3339))
+			r.Store, m.Name, m.ClusterID, format(earlier.Started))
 	}
 	return earlier, nil
 }
 
-// upload stores the snapshot, and completes the manifest.
-func (r Repository) upload(ctx context.Context, req Request, m *Manifest) error {
-	client, err := req.Cluster.Dial(m.Member)
+// upload stores the snapshot, and completes the manifest. diverged is that of Created.
+func (r Repository) upload(ctx context.Context, source Source, m *Manifest) (diverged bool, err error) {
+	// The listing comes first, so that the snapshot has every write in it unless the cluster was rolled back.
+	c, err := r.Catalog(ctx, m.ClusterID)
 	if err != nil {
-		return err
+		return false, err
 	}
-	defer client.Close()
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	ctx = metadata.AppendToOutgoingContext(ctx, etcdfile.MetadataBytesPerSecond, fmt.Sprint(req.BytesPerSecond))
-
-	r.printf("waiting until the member has measured its data")
-	snapshot, err := etcdclient.OpenSnapshot(ctx, client)
+	r.Progress.Printf("waiting until the member has measured its data")
+	m.Started = r.now()
+	snapshot, err := source.Open(ctx, c.NewestEnd())
 	if err != nil {
-		return fmt.Errorf("request a snapshot from %s, which needs a quorum and the role root: %w", m.Member, err)
+		return false, err
 	}
-	header := snapshot.First.GetHeader()
-	if fmt.Sprintf("%016x", header.GetClusterId()) != m.ClusterID {
-		return fmt.Errorf("the snapshot of %s does not name cluster %s: "+
-			"use the endpoints of one Raftsman cluster; for etcd use etcdctl snapshot save", m.Member, m.ClusterID)
-	}
-	m.Revision = header.GetRevision()
-	m.SnapshotBytes = snapshot.Bytes()
+	defer snapshot.Close()
 
-	if err := r.putData(ctx, snapshot, m); err != nil {
-		return err
+	if snapshot.Cluster != m.ClusterID {
+		return false, fmt.Errorf("%s has sent a snapshot of cluster %s instead of %s: "+
+			"use the endpoints of one cluster, and try again", m.Member, snapshot.Cluster, m.ClusterID)
 	}
-	m.KeysSum = strings.Join(snapshot.Trailer().Get(etcdfile.MetadataKeysSum), "")
-	return nil
+	m.describe(snapshot)
+	if diverged, err = r.place(ctx, c, snapshot, m); err != nil {
+		return false, err
+	}
+
+	return diverged, r.putData(ctx, snapshot, m)
+}
+
+// describe sets the fields that a snapshot determines.
+func (m *Manifest) describe(s *Snapshot) {
+	m.Position = s.Position
+	m.AuthVersion = s.AuthVersion
+	m.Ancestors = s.Ancestors
+	m.SnapshotBytes = s.Bytes
+	m.KeysSum = s.KeysSum
+	if !s.StoppedAt.IsZero() {
+		m.Started = s.StoppedAt.UTC()
+	}
+}
+
+// place sets the branch of a backup, and the branches that it replaces.
+func (r Repository) place(ctx context.Context, c *Catalog, s *Snapshot, m *Manifest) (diverged bool, err error) {
+	stopped := !s.StoppedAt.IsZero()
+	placement := c.Place(s.Head)
+	if stopped { // it may just have missed the last writes
+		placement = c.place(func(b *Branch) bool { return !s.contradicts(b.End.Position) })
+	}
+	m.Branch = placement.Number
+
+	var earlier []Manifest
+	if placement.Branch != nil {
+		earlier = placement.Branch.OwnBackups()
+	}
+	switch {
+	case len(earlier) > 0:
+		m.Replaces = earlier[len(earlier)-1].Replaces
+	case stopped && placement.Diverged:
+		// Nothing shows that this history is the later one.
+	default:
+		m.Replaces, err = r.endsOfLine(ctx, c, *m)
+	}
+	return placement.Diverged, err
+}
+
+// endsOfLine returns the ends of the branches that precede the first backup of a branch: the earlier ones of its cluster,
+// and those of the line's other clusters, unless they come from this one.
+func (r Repository) endsOfLine(ctx context.Context, own *Catalog, m Manifest) (map[string]End, error) {
+	ends := map[string]End{}
+	for _, b := range own.Branches {
+		if b.Number < m.Branch {
+			ends[b.ID] = b.End
+		}
+	}
+	if len(m.Ancestors) == 0 {
+		return ends, nil
+	}
+
+	all, err := r.unverified().Catalogs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range all {
+		related := slices.Contains(m.Ancestors, c.Cluster) || c.root() == rootOf(m.ClusterID, m.Ancestors)
+		if !related || c.Cluster == m.ClusterID || slices.Contains(c.Ancestors(), m.ClusterID) {
+			continue
+		}
+		for _, b := range c.Branches {
+			ends[b.ID] = b.End
+		}
+	}
+	return ends, nil
 }
 
 // putData encodes a snapshot while it arrives, and stores it. It sets the size and the checksum in the manifest.
-func (r Repository) putData(ctx context.Context, snapshot io.Reader, m *Manifest) error {
+func (r Repository) putData(ctx context.Context, snapshot *Snapshot, m *Manifest) error {
+	meter := r.Progress.Bytes("backing up", m.SnapshotBytes)
+	defer meter.Done()
 	receive := func(out io.Writer) error {
-		progress := r.meter("backed up", m.SnapshotBytes)
-		_, err := io.Copy(io.MultiWriter(progress, out), snapshot)
+		_, err := io.Copy(io.MultiWriter(meter, out), snapshot)
 		if err != nil && ctx.Err() == nil {
 			return fmt.Errorf("back up %s: %w; check that member, and try again", m.Member, err)
 		}
@@ -189,30 +223,27 @@ func (r Repository) putData(ctx context.Context, snapshot io.Reader, m *Manifest
 
 	hash := sha256.New()
 	size := &counter{}
-	encoded, pipe := io.Pipe()
-	defer encoded.Close() // ends the goroutine after an error
-	go func() {
-		err := r.Keys.encode(io.MultiWriter(hash, size, pipe), receive)
-		pipe.CloseWithError(err)
-	}()
-	if err := r.Store.Put(ctx, m.dataPath(), encoded, m.SnapshotBytes); err != nil {
-		return err
-	}
+	encoded := produce(func(out io.Writer) error { return r.Keys.encode(io.MultiWriter(hash, size, out), receive) })
+	putErr := r.Store.Put(ctx, m.dataPath(), encoded, m.SnapshotBytes)
+
+	// After an error the encoder may still be waiting for the member.
+	snapshot.Close()
+	encoded.Close()
 
 	m.Bytes = size.bytes
 	m.SHA256 = hex.EncodeToString(hash.Sum(nil))
-	return nil
+	return putErr
 }
 
 // publish writes the manifest. If that fails, the data stays, because the manifest may have been written.
 func (r Repository) publish(ctx context.Context, m Manifest) (Manifest, error) {
-	m.Finished = time.Now().UTC()
-	text, err := json.MarshalIndent(m, "", "  ")
+	m.Finished = r.now()
+	text, err := r.Keys.encodeManifest(m)
 	if err != nil {
 		return m, err
 	}
 
-	err = r.Store.PutIfAbsent(ctx, manifestPath(m.ClusterID, m.Name), append(text, '\n'))
+	err = r.Store.PutIfAbsent(ctx, manifestPath(m.ClusterID, m.Name), text)
 	if !errors.Is(err, objectstore.ErrExists) {
 		return m, err
 	}

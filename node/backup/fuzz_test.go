@@ -4,37 +4,31 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
 	"iter"
 	"path"
 	"strings"
 	"testing"
 
-	"raftsman.dev/node/backup/etcdfile"
-	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
 
-// FuzzManifest: a manifest is rejected as damaged, or it describes a backup of its own cluster.
+// FuzzManifest seals any fields. The manifest is rejected as damaged, or it describes a backup of its own cluster.
 func FuzzManifest(f *testing.F) {
-	good, err := json.Marshal(Manifest{
-		Version:   layoutVersion,
-		ClusterID: testCluster,
-		Name:      "b",
-		Revision:  7,
-		Data:      "b-x.db.zst",
-		SHA256:    "0",
-	})
-	if err != nil {
-		f.Fatal(err)
-	}
+	_, text, _ := signedManifestText(f)
+	good, _, _ := bytes.Cut(text, []byte(sealPrefix))
 	f.Add(good)
 	f.Add(good[:len(good)/2])
-	f.Add(bytes.Replace(good, []byte("b-x"), []byte("../../other/data/b-x"), 1))
-	f.Add(bytes.Replace(good, []byte(testCluster), []byte("00000000000000c2"), 1))
+	f.Add(bytes.Replace(good, []byte("b-x"), []byte("b-/../../../other/data/b-x"), 1))
+	f.Add(bytes.Replace(good, []byte(testCluster), []byte(otherCluster), 1))
 
-	f.Fuzz(func(t *testing.T, text []byte) {
-		m, err := decodeManifest(bytes.NewReader(text), testCluster, "b")
-		if errors.Is(err, errDamagedManifest) {
+	f.Fuzz(func(t *testing.T, fields []byte) {
+		_, _ = Keys{}.decodeManifest(fields, testCluster, "b") // must not panic
+
+		sealed := fmt.Appendf(nil, `%s%s{"sha256": %q}%s`, fields, sealPrefix, hexSum(fields), sealSuffix)
+		m, err := Keys{}.decodeManifest(sealed, testCluster, "b")
+		if errors.Is(err, errDamaged) {
 			return
 		}
 		must(t, err)
@@ -42,51 +36,69 @@ func FuzzManifest(f *testing.F) {
 		if cluster, _, _ := strings.Cut(m.dataPath(), "/"); cluster != testCluster {
 			t.Errorf("the data is outside the cluster's directory: %s", m.dataPath())
 		}
-		way, err := Catalog{Backups: []Manifest{m}}.routeTo("b", m.Revision)
-		if err != nil || way.revision < 1 {
-			t.Errorf("the backup has revision %d: %v", way.revision, err)
+		branches, err := Repository{}.findBranches(t.Context(), testCluster, []Manifest{m}, nil)
+		if err != nil || len(branches) != 1 || branches[0].End.Revision < 1 {
+			t.Errorf("the backup is in the branches %v: %v", branches, err)
+		}
+	})
+}
+
+// FuzzSegmentName: a name is rejected, or it describes a segment whose parts can be looked up.
+func FuzzSegmentName(f *testing.F) {
+	name := path.Base(newFixture(f).segment(2, 3, at(100, 2)).path)
+	f.Add(name)
+	f.Add(name + ".tmp1")
+	f.Add(strings.Replace(name, "0002-", "0009-", 1))
+
+	f.Fuzz(func(t *testing.T, name string) {
+		s, err := Keys{}.parseSegmentName(testCluster, name)
+		if err != nil {
+			return
+		}
+
+		object := append([]byte(segmentMagic), make([]byte, 4*digestBytes)...)
+		s.sum = segmentSum(object)
+		if fetched, err := splitSegment(s, object); err == nil {
+			fetched.positionAt(s.Start.Revision)
+			fetched.positionAt(s.End.Revision)
 		}
 	})
 }
 
 // FuzzSegment gives any content the right checksum, and uses all parts of it as a restore does. Nothing may panic.
 func FuzzSegment(f *testing.F) {
-	root := []auth.User{{Name: "root", Hash: "hash", Roles: []string{"root"}}}
-	state, err := auth.Restore(3, "key", root, nil)
-	if err != nil {
-		f.Fatal(err)
-	}
-	users, authErr := EncodeAuth(state)
-
-	var events bytes.Buffer
-	put := kv.KeyValue{Key: []byte("k"), CreateRevision: 2, ModRevision: 2, Version: 1}
-	if err := errors.Join(authErr, etcdfile.WriteEvent(&events, put)); err != nil {
-		f.Fatal(err)
-	}
+	fixture := newFixture(f)
+	d := fixture.draft(2, 3, at(100, 2))
+	template := fixture.segment(2, 3, at(100, 2))
 
 	for _, h := range []SegmentHeader{
-		{Marks: []Mark{{Time: 100, Revision: 2}}, Auth: [][]byte{users}, LeaseTTLs: map[int64]int64{7: 60}},
-		{Marks: []Mark{{Time: 100, Revision: 2, Auth: 1}}, Auth: [][]byte{users}},
-		{Marks: []Mark{{Time: 100, Revision: 2, Auth: -1}}, Auth: [][]byte{users}},
+		d.header,
+		{Marks: []Mark{{Time: 100, Revision: 2, Auth: 1}}, Auth: d.header.Auth},
+		{Marks: []Mark{{Time: 100, Revision: 2, Auth: -1}}, Auth: d.header.Auth},
 		{},
 	} {
-		var content bytes.Buffer
-		if err := writeSegment(&content, h, events.Bytes()); err != nil {
-			f.Fatal(err)
-		}
-		f.Add(content.Bytes())
+		line, err := json.Marshal(h)
+		must(f, err)
+		f.Add(fmt.Appendf(nil, "%s\n%s", line, d.events.Bytes()))
 	}
 
 	f.Fuzz(func(t *testing.T, content []byte) {
-		// Without a suffix the object is not compressed, so the fuzzer changes the content itself.
-		s := Segment{path: path.Join(testCluster, archiveDir, "plain"), sum: shortSum(content)}
-		_ = Repository{}.decodeSegment(s, bytes.NewReader(content), useSegment) // most inputs are rejected
+		object := bytes.NewBufferString(segmentMagic)
+		object.Write(d.chain.digests())
+		must(t, compress(object, func(out io.Writer) error {
+			_, err := out.Write(content)
+			return err
+		}))
 
-		s.sum++
-		err := Repository{}.decodeSegment(s, bytes.NewReader(content), useSegment)
-		if err == nil || !strings.Contains(err.Error(), "the object is damaged") {
+		if _, err := splitSegment(template, append(object.Bytes(), 0)); !errors.Is(err, errDamaged) {
 			t.Errorf("with a wrong checksum: %v", err)
 		}
+
+		s := template
+		s.sum = segmentSum(object.Bytes())
+		fetched, err := splitSegment(s, object.Bytes())
+		must(t, err)
+		_ = fixture.open(fetched, useSegment) // most inputs are rejected
 	})
 }
 

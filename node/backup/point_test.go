@@ -1,70 +1,141 @@
 package backup
 
 import (
+	"crypto/ed25519"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
-
-	"raftsman.dev/node/store/auth"
 )
+
+// wantRoutes checks for each point that its route or its error contains a text. A route is written as
+// "BRANCH: BACKUP+SEGMENTS=REVISION", without the zeros of the cluster ID.
+func (f fixture) wantRoutes(want map[Point]string) {
+	f.t.Helper()
+	for p, text := range want {
+		way, err := f.route(f.t.Context(), p)
+		got := fmt.Sprint(err)
+		if err == nil {
+			base := way.bases[0]
+			segments, _ := chain(way.branch.Segments, base.Revision, way.revision)
+			got = fmt.Sprintf("%s: %s+%d=%d", strings.TrimLeft(way.branch.ID, "0"), base.Name, len(segments), way.revision)
+		}
+		if !strings.Contains(got, text) {
+			f.t.Errorf("%+v: %s\nwant %s", p, got, text)
+		}
+	}
+}
 
 // TestRoute uses an archive with an overlap, seconds without a mark, and a gap.
 func TestRoute(t *testing.T) {
 	f := newFixture(t)
 	f.add("old", "", 10, 2*day)
 	f.add("new", "", 50, day)
-	users, err := EncodeAuth(auth.New())
-	must(t, err)
+	f.segment(5, 20, at(100, 8), at(101, 12), at(102, 20))
+	f.segment(15, 30, at(102, 19), at(104, 25), at(106, 25))
+	f.segment(41, 60, at(110, 45), at(111, 55))
 
-	for _, s := range []struct {
-		first, last int64
-		marks       []Mark
-	}{
-		{5, 20, []Mark{{Time: 100, Revision: 8}, {Time: 101, Revision: 12}, {Time: 102, Revision: 20}}},
-		{15, 30, []Mark{{Time: 102, Revision: 19}, {Time: 104, Revision: 25}, {Time: 106, Revision: 25}}},
-		{41, 60, []Mark{{Time: 110, Revision: 45}, {Time: 111, Revision: 55}}},
-	} {
-		_, err := f.PutSegment(t.Context(), testCluster, s.first, s.last, SegmentHeader{
-			Marks: s.marks,
-			Auth:  [][]byte{users},
-		}, nil)
-		must(t, err)
+	summary := f.catalog().Branches[0].String()
+	if !strings.Contains(summary, "revisions 10 to 30 (") || !strings.Contains(summary, "revisions 50 to 60 (") {
+		t.Errorf("the summary hides the gap: %s", summary)
 	}
 
-	all, err := f.Catalogs(t.Context())
-	if err != nil || !strings.Contains(all[0].String(), "revisions 10 to 30 and 50 to 60,") {
-		t.Errorf("the summary hides the gap: %v, %v", all, err)
-	}
-
-	for p, want := range map[Point]string{
+	f.wantRoutes(map[Point]string{
 		{}:                                "new+1=60",
 		{Backup: "old"}:                   "old+0=10",
 		{Revision: 30}:                    "old+2=30",
 		{Time: second(102)}:               "old+1=19",
 		{Time: second(105)}:               "old+2=25",
 		{Time: second(111)}:               "new+1=55",
-		{Time: second(100)}:               "the backup is newer",
+		{Time: second(100)}:               "no backup precedes it",
 		{Time: second(103)}:               "does not record the state",
 		{Time: second(108)}:               "does not record the state",
-		{Time: second(110)}:               "gap after revision 30",
-		{Backup: "old", Revision: 55}:     "gap after revision 30",
+		{Time: second(110)}:               "to revision 30 or earlier",
+		{Backup: "old", Revision: 55}:     "has a gap",
 		{Time: second(112)}:               "does not have",
 		{Revision: 61}:                    "does not have",
 		{Backup: "none"}:                  "does not have",
-		{Cluster: "00000000000000c2"}:     "does not have",
+		{Cluster: otherCluster}:           "does not have",
+		{Branch: testCluster + "-2"}:      "does not have",
 		{Time: second(102), Revision: 19}: "not both",
 		{Time: time.Unix(102, 5)}:         "whole seconds",
-	} {
-		w, err := f.route(t.Context(), p)
-		got := fmt.Sprint(err)
-		if err == nil {
-			got = fmt.Sprintf("%s+%d=%d", w.base.Name, len(w.segments), w.revision)
-		}
-		if !strings.Contains(got, want) || (err == nil && !w.lastBackup.Equal(f.now.Add(-day))) {
-			t.Errorf("%+v: %s, want %s; last backup at %v", p, got, want, w.lastBackup)
-		}
+	})
+}
+
+// TestRouteAfterARollback: the newest state is in the later branch, although the abandoned one has higher revisions.
+func TestRouteAfterARollback(t *testing.T) {
+	f := newFixture(t)
+	f.add("base", "", 5, 3*day)
+	f.segment(2, 10, at(100, 10))
+	f.segment(11, 30, at(101, 20), at(102, 30))
+	f.add("abandoned", "", 15, 2*day)
+
+	next := f.rolledBackTo(10)
+	next.segment(11, 20, at(110, 12), at(111, 20))
+	f.wantRoutes(map[Point]string{
+		{}:                           "c1-2: base+2=20",
+		{Time: second(101)}:          "c1-1: abandoned+1=20",
+		{Time: second(111)}:          "c1-2: base+2=20",
+		{Time: second(105)}:          "does not have",
+		{Revision: 8}:                "c1-1: base+1=8",
+		{Revision: 18}:               "in several histories",
+		{Revision: 25}:               "c1-1: abandoned+1=25",
+		{Backup: "abandoned"}:        "c1-1: abandoned+0=15",
+		{Branch: testCluster + "-1"}: "c1-1: abandoned+1=30",
+
+		{Branch: testCluster + "-2", Revision: 18}: "c1-2: base+2=18",
+	})
+
+	next.add("own", "", 19, day)
+	f.wantRoutes(map[Point]string{{}: "c1-2: own+1=20"})
+
+	f.segment(31, 31)
+	f.wantRoutes(map[Point]string{{}: "none began after all others had ended"})
+}
+
+// TestRouteBetweenCopies: two copies have continued one branch. Neither is the newest, and no route mixes them.
+func TestRouteBetweenCopies(t *testing.T) {
+	f := newFixture(t)
+	f.add("base", "", 5, day)
+	f.segment(2, 10)
+	f.segment(11, 20)
+	f.segment(21, 30)
+	rival := f.copiedAt(10)
+	rival.segment(11, 15)
+	rival.segment(16, 25)
+	rival.add("rival", "", 22, 0)
+
+	branches := f.catalog().Branches
+	if len(branches) != 2 {
+		t.Fatalf("branches: %v", branches)
 	}
+	f.wantRoutes(map[Point]string{
+		{}:                       "set the branch",
+		{Branch: branches[0].ID}: "base+3=30",
+		{Branch: branches[1].ID}: "rival+1=25",
+
+		{Branch: branches[1].ID, Revision: 20}: "base+3=20",
+	})
+}
+
+// TestRouteBesideAnotherCluster: a time or a revision that only one cluster has does not select that cluster.
+func TestRouteBesideAnotherCluster(t *testing.T) {
+	f := newFixture(t)
+	f.add("dead", "", 5, day)
+	f.segment(2, 10, at(100, 10))
+	other := f.unrelated(otherCluster)
+	other.add("alive", "", 5, day)
+	other.segment(2, 20, at(100, 10), at(101, 20))
+
+	f.wantRoutes(map[Point]string{
+		{}:                     "set the cluster ID",
+		{Time: second(101)}:    "set the cluster ID",
+		{Revision: 20}:         "set the cluster ID",
+		{Backup: "dead"}:       "c1-1: dead+0=5",
+		{Cluster: testCluster}: "c1-1: dead+1=10",
+
+		{Cluster: testCluster, Time: second(101)}: "does not have",
+	})
 }
 
 // TestRouteBesideAnUnusableCluster: a recovered cluster has an archive, but no backup yet. Its predecessor is not the
@@ -72,12 +143,120 @@ func TestRoute(t *testing.T) {
 func TestRouteBesideAnUnusableCluster(t *testing.T) {
 	f := newFixture(t)
 	f.add("old", "", 10, day)
-	_, err := f.PutSegment(t.Context(), "00000000000000c2", 1000, 1005, SegmentHeader{}, nil)
-	must(t, err)
-	if _, err := f.route(t.Context(), Point{}); err == nil || !strings.Contains(err.Error(), "set the cluster ID") {
-		t.Errorf("without a cluster ID: %v", err)
+	f.unrelated(otherCluster).segment(1000, 1005)
+
+	f.wantRoutes(map[Point]string{{}: "set the cluster ID"})
+	way, err := f.route(t.Context(), Point{Cluster: testCluster})
+	if err != nil || way.revision != 10 || way.knownRevision() != 1005 {
+		t.Errorf("revision %d, known %d: %v", way.revision, way.knownRevision(), err)
 	}
-	if w, err := f.route(t.Context(), Point{Cluster: testCluster}); err != nil || w.revision != 10 || w.newest != 1005 {
-		t.Errorf("revision %d, newest %d: %v", w.revision, w.newest, err)
+}
+
+// TestRouteFollowsTheLine: the ID of the first cluster means the newest state after any number of restores.
+func TestRouteFollowsTheLine(t *testing.T) {
+	first := newFixture(t)
+	first.add("a", "", 10, 3*day)
+	first.segment(11, 12, at(20, 12))
+	next := first.restoredAs(otherCluster)
+	next.add("b", "", 100, 2*day)
+	last := next.restoredAs(thirdCluster)
+	last.add("c", "", 200, day)
+	last.segment(201, 205, at(210, 205))
+
+	first.wantRoutes(map[Point]string{
+		{}:                           "c3-1: c+1=205",
+		{Cluster: testCluster}:       "c3-1: c+1=205",
+		{Cluster: otherCluster}:      "c3-1: c+1=205",
+		{Time: second(20)}:           "c1-1: a+1=12",
+		{Branch: testCluster + "-1"}: "c1-1: a+1=12",
+
+		{Cluster: testCluster, Time: second(210)}: "c3-1: c+1=205",
+	})
+
+	way, err := first.route(t.Context(), Point{Revision: 11})
+	must(t, err)
+	unused := strings.Join(way.unused(second(10)), "; ")
+	if !strings.Contains(unused, "c1-1 continues for 1 revisions") || !strings.Contains(unused, "c3-1 has another") {
+		t.Errorf("not used: %s", unused)
+	}
+}
+
+// TestRouteBesideACopy: a cluster that was restored while the original went on does not replace it, even if the original
+// was idle.
+func TestRouteBesideACopy(t *testing.T) {
+	original := newFixture(t)
+	original.add("a", "", 10, 3*day)
+	staging := original.restoredAs(otherCluster)
+	staging.add("b", "", 100, 2*day)
+
+	original.segment(11, 10, at(50, 10))
+	original.wantRoutes(map[Point]string{
+		{}:                      "set the branch",
+		{Cluster: testCluster}:  "set the branch",
+		{Cluster: otherCluster}: "c2-1: b+0=100",
+	})
+
+	original.segment(11, 12, at(150, 12))
+	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: a+1=12"})
+}
+
+func newSigningKey(t testing.TB) (ed25519.PublicKey, ed25519.PrivateKey) {
+	public, private, err := ed25519.GenerateKey(nil)
+	must(t, err)
+	return public, private
+}
+
+// TestRouteToASuccessorWithAnotherKey: the old cluster does not pass for the newest one because only its key is known.
+func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
+	firstPublic, firstKey := newSigningKey(t)
+	nextPublic, nextKey := newSigningKey(t)
+	first := newFixture(t)
+	first.Keys.SigningKey = firstKey
+	first.add("a", "", 10, 2*day)
+	next := first
+	next.Keys.SigningKey = nextKey
+	next.restoredAs(otherCluster).add("b", "", 100, day)
+
+	reader := first
+	reader.Keys = Keys{PublicKeys: []ed25519.PublicKey{firstPublic}}
+	reader.wantRoutes(map[Point]string{
+		{Cluster: testCluster}:       "add the public key of that cluster",
+		{Branch: testCluster + "-1"}: "c1-1: a+0=10",
+	})
+
+	reader.Keys.PublicKeys = append(reader.Keys.PublicKeys, nextPublic)
+	reader.wantRoutes(map[Point]string{{Cluster: testCluster}: "c2-1: b+0=100"})
+}
+
+// TestRouteWithAWrongClock: seconds about which two clocks disagree are refused. The others stay usable.
+func TestRouteWithAWrongClock(t *testing.T) {
+	const year = 365 * 24 * 60 * 60
+	for name, test := range map[string]struct {
+		wrong int64 // the time of the mark at revision 11
+		want  map[Point]string
+	}{
+		"ahead": {wrong: 140, want: map[Point]string{
+			{Time: second(100)}: "=10",
+			{Time: second(140)}: "clock was wrong",
+			{Time: second(150)}: "=30",
+		}},
+		"behind": {wrong: 90, want: map[Point]string{
+			{Time: second(90)}:  "=5", // the earlier of two states has no later write
+			{Time: second(91)}:  "clock was wrong",
+			{Time: second(140)}: "=20",
+		}},
+		"a year ahead": {wrong: year, want: map[Point]string{
+			{Time: second(140)}:  "=20",
+			{Time: second(year)}: "does not have",
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.add("base", "", 2, day)
+			f.segment(2, 10, at(90, 5), at(91, 6), at(100, 10))
+			f.segment(11, 11, at(test.wrong, 11))
+			f.segment(12, 30, at(110, 15), at(140, 20), at(150, 30))
+			f.wantRoutes(test.want)
+		})
 	}
 }

@@ -3,12 +3,12 @@ package backup
 import (
 	"context"
 	"fmt"
+	"maps"
+	"math"
 	"path"
 	"slices"
 	"strings"
 	"time"
-
-	"raftsman.dev/node/backup/objectstore"
 )
 
 // Keep says which backups of a schedule are kept. A field that is 0 is no limit. The newest backup is always kept.
@@ -51,23 +51,21 @@ func (p Pruned) Describe(err error) string {
 	return text
 }
 
-// Prune deletes the backups of newest's cluster and schedule that are not to be kept, and what failed backups have
-// left. It also deletes the archive before the oldest backup of any schedule. Manifests go first, so that an
-// interruption leaves no incomplete backup.
+// Prune deletes the backups of newest's schedule that are not to be kept, and what failed backups have left. It also
+// deletes the archive before the oldest backup of any schedule. Manifests go first, so that an interruption leaves no
+// incomplete backup.
+//
+// The branches that newest's branch has replaced count as its older part. That includes earlier clusters of the line, but
+// only from the second backup of the schedule on: a cluster that still runs has shown that by then, and is not replaced.
 //
 // Errors are those of the store. The result then says what was deleted before the error.
 func (r Repository) Prune(ctx context.Context, newest Manifest, keep Keep) (Pruned, error) {
-	all, err := r.Backups(ctx, newest.ClusterID)
-	if err != nil {
+	catalogs, series, err := r.series(ctx, newest)
+	if err != nil || len(series) == 0 || newest.Schedule == "" {
 		return Pruned{}, err
 	}
-	i := slices.IndexFunc(all, func(m Manifest) bool { return m.Name == newest.Name })
-	if i < 0 || newest.Schedule == "" {
-		return Pruned{}, nil
-	}
-	now := all[i].stored
 
-	plan := planPrune(all[:i], newest, now, keep, r.Store.LockPeriod())
+	plan := planPrune(series, newest, keep, r.Store.LockPeriod())
 	pruned := Pruned{Locked: plan.locked}
 	for _, m := range plan.expired {
 		if err := r.deleteBackup(ctx, m); err != nil {
@@ -76,55 +74,170 @@ func (r Repository) Prune(ctx context.Context, newest Manifest, keep Keep) (Prun
 		pruned.Backups = append(pruned.Backups, m.Name)
 	}
 
-	if err := r.deleteOrphans(ctx, newest.ClusterID, all, now); err != nil {
-		return pruned, err
+	for _, c := range catalogs {
+		if err := r.deleteOrphans(ctx, c, plan.now); err != nil {
+			return pruned, err
+		}
+		for _, s := range plan.unneededSegments(c) {
+			if err := r.Store.Delete(ctx, s.path); err != nil {
+				return pruned, err
+			}
+			pruned.Segments++
+		}
 	}
-	pruned.Segments, err = r.deleteSegments(ctx, newest.ClusterID, plan.oldestKept, now)
-	return pruned, err
+	return pruned, nil
 }
 
-// prunePlan says which backups Prune deletes.
+// series returns the branch of a backup and those that it has replaced, the newest first, with their catalogs. It returns
+// nothing if the backup is not listed.
+func (r Repository) series(ctx context.Context, newest Manifest) ([]*Catalog, []*Branch, error) {
+	own, err := r.Catalog(ctx, newest.ClusterID)
+	if err != nil {
+		return nil, nil, err
+	}
+	isNewest := func(m Manifest) bool { return m.Name == newest.Name }
+	i := slices.IndexFunc(own.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.OwnBackups(), isNewest) })
+	if i < 0 {
+		return nil, nil, nil
+	}
+	current := own.Branches[i]
+
+	catalogs := []*Catalog{own}
+	hasRunBefore := func(m Manifest) bool { return m.Schedule == newest.Schedule && !isNewest(m) }
+	if slices.ContainsFunc(current.Backups, hasRunBefore) {
+		for _, cluster := range newest.replacedClusters() {
+			c, err := r.unverified().Catalog(ctx, cluster)
+			if err != nil {
+				return nil, nil, err
+			}
+			catalogs = append(catalogs, c)
+		}
+	}
+
+	replaced := slices.DeleteFunc(branchesOf(catalogs), func(b *Branch) bool { return !current.Replaces(b) })
+	slices.SortStableFunc(replaced, func(a, b *Branch) int { return b.End.Time.Compare(a.End.Time) })
+	return catalogs, slices.Insert(replaced, 0, current), nil
+}
+
+// replacedClusters returns the other clusters that have a branch in Replaces.
+func (m Manifest) replacedClusters() []string {
+	var clusters []string
+	for _, id := range slices.Sorted(maps.Keys(m.Replaces)) {
+		cluster, _, _ := strings.Cut(id, "-")
+		if cluster != m.ClusterID && clusterPattern.MatchString(cluster) {
+			clusters = append(clusters, cluster)
+		}
+	}
+	return slices.Compact(clusters)
+}
+
+// prunePlan says what Prune deletes.
 type prunePlan struct {
+	schedule   string
+	keep       Keep
+	lockPeriod time.Duration
+	// now is when the newest backup was stored.
+	now time.Time
+
 	// expired are the backups to delete, the newest first.
 	expired []Manifest
-	// locked is the number of backups that are kept only because of Object Lock.
-	locked int
-	// oldestKept is the lowest revision of a remaining backup of any schedule.
-	oldestKept int64
+	// counted is the number of kept backups that count for the limit, and locked that of the backups that are kept only
+	// because of Object Lock.
+	counted, locked int
+	// neededFrom is, for the branches of the series, the revision from which their archive is kept.
+	neededFrom map[*Branch]int64
 }
 
 // planPrune decides about the backups that precede newest. They are sorted by revision, because times are wrong after
 // a jump of the clock, or in a copy of the repository.
-func planPrune(older []Manifest, newest Manifest, now time.Time, keep Keep, lockPeriod time.Duration) prunePlan {
-	plan := prunePlan{oldestKept: newest.Revision}
-	counted := 1 // newest
-	for _, m := range slices.Backward(older) {
-		if m.Schedule == "" {
-			continue
-		}
+func planPrune(series []*Branch, newest Manifest, keep Keep, lockPeriod time.Duration) *prunePlan {
+	own := series[0].OwnBackups()
+	i := slices.IndexFunc(own, func(m Manifest) bool { return m.Name == newest.Name })
 
-		age := max(now.Sub(m.stored), 0)
-		prunable := m.Schedule == newest.Schedule || m.Schedule == AnySchedule
-		expired := prunable && keep.expires(counted, age)
-		if expired && age >= lockPeriod {
-			plan.expired = append(plan.expired, m)
-			continue
-		}
+	plan := &prunePlan{
+		schedule:   newest.Schedule,
+		keep:       keep,
+		lockPeriod: lockPeriod,
+		now:        own[i].stored,
+		counted:    1, // newest
+		neededFrom: map[*Branch]int64{},
+	}
+	plan.decide(own[:i])
 
-		plan.oldestKept = min(plan.oldestKept, m.Revision)
-		switch {
-		case expired:
-			plan.locked++
-		case prunable && m.Schedule != AnySchedule: // many gaps of the archive must not push out the scheduled backups
-			counted++
-		}
+	// The archive of a branch without scheduled backups lasts as long as a backup at its end would.
+	endExpires := map[*Branch]bool{}
+	for _, b := range series[1:] {
+		endExpires[b] = keep.expires(plan.counted, plan.age(b.lastStored()))
+		plan.decide(b.OwnBackups())
 	}
 
+	for _, b := range series {
+		oldest, found := plan.oldestKept(b)
+		switch {
+		case found:
+			plan.neededFrom[b] = oldest
+		case endExpires[b]:
+			plan.neededFrom[b] = math.MaxInt64
+		}
+	}
 	return plan
 }
 
+func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(stored), 0) }
+
+// decide decides about the backups of a branch, which are older than all that it has seen before.
+func (p *prunePlan) decide(backups []Manifest) {
+	for _, m := range slices.Backward(backups) {
+		if m.Schedule != p.schedule && m.Schedule != AnySchedule {
+			continue
+		}
+
+		expired := p.keep.expires(p.counted, p.age(m.stored))
+		switch {
+		case expired && p.age(m.stored) >= p.lockPeriod:
+			p.expired = append(p.expired, m)
+		case expired:
+			p.locked++
+		case m.Schedule != AnySchedule && !m.suspect: // neither gaps nor damage may push out the scheduled backups
+			p.counted++
+		}
+	}
+}
+
+// oldestKept returns the lowest revision of a branch's remaining backups of any schedule.
+func (p *prunePlan) oldestKept(b *Branch) (revision int64, found bool) {
+	for _, m := range b.Backups {
+		isExpired := func(expired Manifest) bool { return expired.dataPath() == m.dataPath() }
+		if m.Schedule != "" && !slices.ContainsFunc(p.expired, isExpired) {
+			return m.Revision, true
+		}
+	}
+	return 0, false
+}
+
+// unneededSegments returns the segments of a catalog that no branch needs, the oldest first. A branch outside the series
+// needs all of its own. The last segment of a branch that has backups stays, because the archive continues after it.
+func (p *prunePlan) unneededSegments(c *Catalog) []Segment {
+	needed := map[string]bool{}
+	var all []Segment
+	for _, b := range c.Branches {
+		from := p.neededFrom[b]
+		for i, s := range b.Segments {
+			isLast := i == len(b.Segments)-1 && from != math.MaxInt64
+			if s.End.Revision >= from || isLast || p.age(s.stored) < p.lockPeriod {
+				needed[s.path] = true
+			}
+		}
+		all = append(all, b.Segments...)
+	}
+
+	slices.SortFunc(all, compareSegments)
+	all = slices.CompactFunc(all, Segment.Is)
+	return slices.DeleteFunc(all, func(s Segment) bool { return needed[s.path] })
+}
+
 func (r Repository) deleteBackup(ctx context.Context, m Manifest) error {
-	r.printf("deleting backup %s", m.Name)
+	r.Progress.Printf("deleting backup %s of branch %s", m.Name, m.BranchID())
 	if err := r.Store.Delete(ctx, manifestPath(m.ClusterID, m.Name)); err != nil {
 		return err
 	}
@@ -132,59 +245,14 @@ func (r Repository) deleteBackup(ctx context.Context, m Manifest) error {
 }
 
 // deleteOrphans deletes old data that belongs to no backup.
-func (r Repository) deleteOrphans(ctx context.Context, cluster string, backups []Manifest, now time.Time) error {
-	manifests, err := r.Store.List(ctx, path.Join(cluster, manifestDir))
-	if err != nil {
-		return err
-	}
-	data, err := r.Store.List(ctx, path.Join(cluster, dataDir))
-	if err != nil {
-		return err
-	}
-
-	for _, o := range data {
-		recent := now.Sub(o.Modified) < max(orphanAge, r.Store.LockPeriod())
-		if recent || hasManifest(o.Name, manifests, backups) {
+func (r Repository) deleteOrphans(ctx context.Context, c *Catalog, now time.Time) error {
+	for _, o := range c.orphans {
+		if now.Sub(o.Modified) < max(orphanAge, r.Store.LockPeriod()) {
 			continue
 		}
-		if err := r.Store.Delete(ctx, path.Join(cluster, dataDir, o.Name)); err != nil {
+		if err := r.Store.Delete(ctx, path.Join(c.Cluster, dataDir, o.Name)); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// hasManifest reports whether a data object belongs to one of the stored manifests. backups are those that could be
-// decoded. Any other manifest owns all data that is named after it.
-func hasManifest(data string, manifests []objectstore.Object, backups []Manifest) bool {
-	return slices.ContainsFunc(manifests, func(manifest objectstore.Object) bool {
-		name := strings.TrimSuffix(manifest.Name, ".json")
-		i := slices.IndexFunc(backups, func(m Manifest) bool { return m.Name == name })
-		if i < 0 {
-			return strings.HasPrefix(data, name+"-")
-		}
-		return backups[i].Data == data
-	})
-}
-
-// deleteSegments deletes the segments that end before a revision, and returns their number. It keeps the newest one,
-// after which the archive continues.
-func (r Repository) deleteSegments(ctx context.Context, cluster string, before int64, now time.Time) (int, error) {
-	segments, err := r.Segments(ctx, cluster)
-	if err != nil || len(segments) == 0 {
-		return 0, err
-	}
-
-	deleted := 0
-	for _, s := range segments[:len(segments)-1] {
-		locked := max(now.Sub(s.stored), 0) < r.Store.LockPeriod()
-		if s.Last >= before || locked {
-			continue
-		}
-		if err := r.Store.Delete(ctx, s.path); err != nil {
-			return deleted, err
-		}
-		deleted++
-	}
-	return deleted, nil
 }

@@ -1,10 +1,8 @@
 package backup
 
 import (
-	"encoding/json"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,74 +10,6 @@ import (
 
 	"raftsman.dev/node/backup/objectstore"
 )
-
-const (
-	testCluster = "00000000000000c1"
-	day         = 24 * time.Hour
-)
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// fixture is a repository in a directory, whose objects have chosen ages.
-type fixture struct {
-	Repository
-	t   *testing.T
-	now time.Time
-}
-
-func newFixture(t *testing.T) fixture {
-	store, err := objectstore.Open(t.TempDir())
-	must(t, err)
-	return fixture{Repository{Store: store}, t, time.Now()}
-}
-
-func (f fixture) file(object string) string { return filepath.Join(f.Store.String(), object) }
-
-func (f fixture) setAge(object string, age time.Duration) {
-	must(f.t, os.Chtimes(f.file(object), f.now, f.now.Add(-age)))
-}
-
-func (f fixture) put(object string, content []byte, age time.Duration) {
-	must(f.t, os.MkdirAll(filepath.Dir(f.file(object)), 0o700))
-	must(f.t, os.WriteFile(f.file(object), content, 0o600))
-	f.setAge(object, age)
-}
-
-// add stores a manifest, and data that cannot be restored. The writer's clock is wrong.
-func (f fixture) add(name, schedule string, revision int64, age time.Duration) Manifest {
-	m := Manifest{
-		Version:   layoutVersion,
-		ClusterID: testCluster,
-		Name:      name,
-		Schedule:  schedule,
-		Revision:  revision,
-		Data:      name + "-x.db.zst",
-		SHA256:    "0",
-		Started:   f.now.Add(9 * age),
-	}
-
-	text, err := json.Marshal(m)
-	must(f.t, err)
-	f.put(manifestPath(testCluster, name), text, age)
-	f.put(m.dataPath(), nil, age)
-	return m
-}
-
-// names returns the names in a directory of the cluster, up to their first dash or dot.
-func (f fixture) names(dir string) string {
-	objects, err := f.Store.List(f.t.Context(), path.Join(testCluster, dir))
-	must(f.t, err)
-	var names []string
-	for _, o := range objects {
-		names = append(names, o.Name[:strings.IndexAny(o.Name, "-.")])
-	}
-	return strings.Join(names, " ")
-}
 
 type lockedStore struct{ objectstore.Store }
 
@@ -170,26 +100,111 @@ func TestPruneOrphansAndSegments(t *testing.T) {
 	f.put(manifestPath(testCluster, "damaged"), []byte("{"), 9*day)
 	f.put(path.Join(testCluster, dataDir, "failed-x.db.zst.tmp1"), nil, 8*day)
 	f.put(path.Join(testCluster, dataDir, "running-x.db.zst.tmp1"), nil, day)
-	for first := int64(1); first < 40; first += 10 {
-		_, err := f.PutSegment(t.Context(), testCluster, first, first+9, SegmentHeader{}, nil)
-		must(t, err)
+	for first := int64(2); first < 40; first += 10 {
+		f.segment(first, first+9)
 	}
 
-	prune := func(newest Manifest, wantFirst ...int64) {
-		t.Helper()
-		_, err := f.Prune(t.Context(), newest, Keep{Count: 1})
-		must(t, err)
-		segments, err := f.Segments(t.Context(), testCluster)
-		if err != nil ||
-			!slices.EqualFunc(segments, wantFirst, func(s Segment, first int64) bool { return s.First == first }) {
-			t.Errorf("after %s: %+v, %v", newest.Name, segments, err)
-		}
-	}
-
-	prune(f.add("own", "own", 50, 0), 21, 31)
+	f.prune(f.add("own", "own", 50, 0), 1)
+	f.wantSegments(21, 31, 41)
 	if got := f.names(dataDir); got != "damaged other own running" {
 		t.Errorf("data %q", got)
 	}
 
-	prune(f.add("other2", "other", 60, 0), 31) // the archive continues after its last segment
+	f.prune(f.add("other2", "other", 60, 0), 1)
+	f.wantSegments(41) // the archive continues after its last segment
+}
+
+func (f fixture) prune(newest Manifest, count int) {
+	_, err := f.Prune(f.t.Context(), newest, Keep{Count: count})
+	must(f.t, err)
+}
+
+// wantSegments checks the last revisions of the cluster's segments.
+func (f fixture) wantSegments(want ...int64) {
+	f.t.Helper()
+	segments, err := f.listSegments(f.t.Context(), &Catalog{Cluster: f.cluster})
+	endsAt := func(s Segment, last int64) bool { return s.End.Revision == last }
+	if err != nil || !slices.EqualFunc(segments, want, endsAt) {
+		f.t.Errorf("segments %q, want those that end at %v: %v", f.names(archiveDir), want, err)
+	}
+}
+
+func (f fixture) wantBackups(want string) {
+	f.t.Helper()
+	if got := f.names(manifestDir); got != want {
+		f.t.Errorf("cluster %s has the backups %q, want %q", f.cluster, got, want)
+	}
+}
+
+// TestPruneCountsOnlyIntactBackups: a backup whose snapshot is gone does not push out a good one.
+func TestPruneCountsOnlyIntactBackups(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "own", 10, 2*day)
+	must(t, os.Remove(f.file(f.add("b", "own", 20, day).dataPath())))
+
+	f.prune(f.add("c", "own", 30, 0), 2)
+	f.wantBackups("a b c")
+}
+
+// TestPruneAnAbandonedBranch: its backups are older than those of the new branch, whatever their revisions are. What the
+// new branch has inherited stays as long as that needs it.
+func TestPruneAnAbandonedBranch(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "other", 5, 5*day)
+	f.segment(2, 10)
+	f.segment(11, 50)
+	f.add("b", "own", 40, 4*day)
+	f.add("c", "own", 50, 3*day)
+
+	next := f.rolledBackTo(10)
+	next.segment(11, 20)
+	f.prune(next.add("d", "own", 15, 2*day), 2)
+	f.wantBackups("a c d")
+
+	f.prune(next.add("e", "own", 18, day), 2)
+	f.wantBackups("a d e")
+	f.wantSegments(10, 50, 20)
+
+	f.prune(next.add("f", "other", 20, 0), 1)
+	f.wantBackups("d e f")
+	f.wantSegments(20)
+}
+
+// TestPruneEarlierClusters: the backups and the archive of a replaced cluster expire with the same schedule.
+func TestPruneEarlierClusters(t *testing.T) {
+	old := newFixture(t)
+	old.add("a", "own", 10, 5*day)
+	old.add("b", "own", 20, 4*day)
+	old.add("manual", "", 20, 4*day)
+	old.segment(11, 15)
+	old.segment(16, 30)
+	unrelated := old.unrelated(thirdCluster)
+	unrelated.add("x", "own", 10, 9*day)
+
+	next := old.restoredAs(otherCluster)
+	_, next.Keys.SigningKey = newSigningKey(t)
+	next.prune(next.add("c", "own", 100, 3*day), 1)
+	old.wantBackups("a b manual") // the old cluster may still run
+
+	next.prune(next.add("d", "own", 110, 2*day), 3)
+	old.wantBackups("b manual")
+	old.wantSegments(30)
+
+	next.prune(next.add("e", "own", 120, day), 3)
+	old.wantBackups("manual")
+	old.wantSegments()
+	unrelated.wantBackups("x")
+}
+
+// TestPruneBesideTheOriginal: a restored copy deletes nothing of a cluster that has gone on.
+func TestPruneBesideTheOriginal(t *testing.T) {
+	original := newFixture(t)
+	original.add("a", "own", 10, 3*day)
+	staging := original.restoredAs(otherCluster)
+	staging.add("x", "own", 100, 2*day)
+	original.add("b", "own", 20, day)
+
+	staging.prune(staging.add("y", "own", 110, 0), 1)
+	staging.wantBackups("y")
+	original.wantBackups("a b")
 }

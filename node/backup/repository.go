@@ -1,19 +1,15 @@
 package backup
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"path"
 	"regexp"
-	"slices"
-	"strings"
 	"time"
 
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/progress"
 )
 
 // The directories of a cluster.
@@ -23,76 +19,51 @@ const (
 	archiveDir  = "archive"
 )
 
-// layoutVersion is the version of manifests and of what they refer to.
-const layoutVersion = 1
+// parallelReads is how many objects are read at the same time. Most are small, so their time is the store's latency.
+const parallelReads = 16
 
-// maxManifestBytes bounds the size of a manifest that is read.
-const maxManifestBytes = 1 << 20
+var clusterPattern = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
+// Errors for an object that cannot be used, although the store works.
 var (
-	clusterPattern = regexp.MustCompile(`^[0-9a-f]{16}$`)
-	namePattern    = regexp.MustCompile(`^[a-zA-Z0-9][-._a-zA-Z0-9]{0,127}$`)
+	errMissing = errors.New("the object is missing")
+	errDamaged = errors.New("the object is damaged")
 )
 
-// Manifest describes a backup.
-type Manifest struct {
-	Version   int    `json:"version"`
-	ClusterID string `json:"clusterID"`
-	Name      string `json:"name"`
-	// RequestID tells a repeated attempt from another backup of the same name.
-	RequestID string `json:"requestID,omitempty"`
-	// Schedule is the schedule that may prune the backup, or AnySchedule. A backup without one is never pruned.
-	Schedule string `json:"schedule,omitempty"`
-	// Member is the endpoint that has sent the snapshot, and Program the version that has stored it.
-	Member  string `json:"member"`
-	Program string `json:"program"`
-	// Revision is that of the snapshot. It has all writes that were acknowledged before Started.
-	Revision int64     `json:"revision"`
-	Started  time.Time `json:"started"`
-	Finished time.Time `json:"finished"`
-	// Data is the name of the object in the directory data. Bytes and SHA256 are those of the object.
-	Data   string `json:"data"`
-	Bytes  int64  `json:"bytes"`
-	SHA256 string `json:"sha256"`
-	// SnapshotBytes is the size before compression. KeysSum is the member's etcdfile.KeysSum.
-	SnapshotBytes int64  `json:"snapshotBytes"`
-	KeysSum       string `json:"keysSum"`
-	// Recipients are the public keys to which the data is encrypted.
-	Recipients []string `json:"recipients,omitempty"`
-	// Verified says that the backup was restored and compared before the manifest was written.
-	Verified bool `json:"verified,omitempty"`
-
-	// stored is when the manifest was written, by the clock of the store.
-	stored time.Time
-}
-
-// AnySchedule is the Manifest.Schedule of a backup that was made for the archive. Every schedule prunes it, but does
-// not count it.
-const AnySchedule = "*"
-
-func manifestPath(cluster, name string) string { return path.Join(cluster, manifestDir, name+".json") }
-
-func (m Manifest) dataPath() string { return path.Join(m.ClusterID, dataDir, m.Data) }
+func isLost(err error) bool { return errors.Is(err, errMissing) || errors.Is(err, errDamaged) }
 
 // Repository is a location with backups and archives.
 type Repository struct {
 	Store objectstore.Store
 	Keys  Keys
-	// Progress receives a line about each step, and every few seconds during a long one.
-	Progress io.Writer
+	// Progress receives a line about each step, and the progress of long ones. It may be nil.
+	Progress *progress.Reporter
+	// Clock returns the time of day; nil is time.Now.
+	Clock func() time.Time
+}
+
+func (r Repository) now() time.Time {
+	if r.Clock == nil {
+		return time.Now().UTC()
+	}
+	return r.Clock().UTC()
 }
 
 // Location returns where the snapshot of a backup is stored.
-func (r Repository) Location(m Manifest) string { return r.Store.String() + "/" + m.dataPath() }
+func (r Repository) Location(m Manifest) string { return r.url(m.dataPath()) }
 
-func (r Repository) printf(format string, args ...any) {
-	if r.Progress != nil {
-		fmt.Fprintf(r.Progress, format+"\n", args...)
-	}
+func (r Repository) url(object string) string { return r.Store.String() + "/" + object }
+
+// unverified returns the repository without the keys for signatures. A writer reads the other clusters of its line with
+// it, because each cluster may have a key of its own.
+func (r Repository) unverified() Repository {
+	r.Keys.SigningKey = nil
+	r.Keys.PublicKeys = nil
+	return r
 }
 
-// Clusters returns the IDs of the clusters that have a directory. Errors are those of the store.
-func (r Repository) Clusters(ctx context.Context) ([]string, error) {
+// clusters returns the IDs of the clusters that have a directory.
+func (r Repository) clusters(ctx context.Context) ([]string, error) {
 	all, err := r.Store.List(ctx, "")
 	if err != nil {
 		return nil, err
@@ -107,113 +78,53 @@ func (r Repository) Clusters(ctx context.Context) ([]string, error) {
 	return ids, nil
 }
 
-// errDamagedManifest matches the error for a manifest that cannot be decoded.
-var errDamagedManifest = errors.New("the manifest is damaged, or of a newer version of Raftsman: use another backup")
-
-// Backups returns the backups of a cluster, sorted by revision and then by age. It skips damaged manifests, and reports
-// them to Progress: one of them must not prevent the use of all others. Errors are those of the store.
-func (r Repository) Backups(ctx context.Context, cluster string) ([]Manifest, error) {
-	all, _, err := r.manifests(ctx, cluster)
-	return all, err
-}
-
-// manifests is Backups. It also returns the damaged manifests.
-func (r Repository) manifests(
-	ctx context.Context, cluster string,
-) (all []Manifest, damaged []objectstore.Object, err error) {
-	objects, err := r.Store.List(ctx, path.Join(cluster, manifestDir))
-	if err != nil {
-		return nil, nil, err
-	}
-
-	for _, o := range objects {
-		name, isManifest := strings.CutSuffix(o.Name, ".json")
-		if !isManifest {
-			continue
-		}
-
-		m, err := r.manifest(ctx, cluster, name)
+// read passes an object to use. If use rejects it with errDamaged or errUntrusted, and the bucket has kept an earlier
+// version, use gets that one: Object Lock protects versions, but does not prevent new ones.
+//
+// The error names the object. It matches errMissing if there is none.
+func (r Repository) read(ctx context.Context, object string, use func(io.Reader) error) error {
+	err := useObject(ctx, r.Store.Get, object, use)
+	if errors.Is(err, errDamaged) || errors.Is(err, errUntrusted) {
+		originalErr := useObject(ctx, r.Store.GetOriginal, object, use)
 		switch {
-		case errors.Is(err, objectstore.ErrNotFound):
-			// It was pruned after the listing.
-		case errors.Is(err, errDamagedManifest):
-			r.printf("skipping %v", err)
-			damaged = append(damaged, o)
-		case err != nil:
-			return nil, nil, err
-		default:
-			m.stored = o.Modified
-			all = append(all, m)
+		case originalErr == nil:
+			r.Progress.Printf("%s was overwritten: using its original version", r.url(object))
+			return nil
+		case !isLost(originalErr) && !errors.Is(originalErr, errUntrusted):
+			r.Progress.Printf("cannot read an earlier version of %s: %v", r.url(object), originalErr)
 		}
 	}
 
-	slices.SortStableFunc(all, func(a, b Manifest) int {
-		return cmp.Or(cmp.Compare(a.Revision, b.Revision), a.stored.Compare(b.stored))
-	})
-	return all, damaged, nil
+	if err != nil {
+		return fmt.Errorf("%s: %w", r.url(object), err)
+	}
+	return nil
 }
 
-// manifest reads one manifest. The error matches objectstore.ErrNotFound or errDamagedManifest, unless the store fails.
-func (r Repository) manifest(ctx context.Context, cluster, name string) (Manifest, error) {
-	object := manifestPath(cluster, name)
-	in, err := r.Store.Get(ctx, object)
+func useObject(
+	ctx context.Context,
+	get func(context.Context, string) (io.ReadCloser, error),
+	object string,
+	use func(io.Reader) error,
+) error {
+	in, err := get(ctx, object)
+	if errors.Is(err, objectstore.ErrNotFound) {
+		return errMissing
+	}
 	if err != nil {
-		return Manifest{}, err
+		return err
 	}
 	defer in.Close()
 
-	m, err := decodeManifest(in, cluster, name)
-	if err != nil {
-		return Manifest{}, fmt.Errorf("%s/%s: %w", r.Store, object, err)
-	}
-	return m, nil
+	return use(in)
 }
 
-// decodeManifest decodes the manifest that is stored for a cluster under a name.
-func decodeManifest(in io.Reader, cluster, name string) (Manifest, error) {
-	text, err := io.ReadAll(io.LimitReader(in, maxManifestBytes))
-	if err != nil {
-		return Manifest{}, err
+func second(unix int64) time.Time { return time.Unix(unix, 0).UTC() }
+
+// format returns a time for a message.
+func format(t time.Time) string {
+	if t.IsZero() {
+		return "an unknown time"
 	}
-	var m Manifest
-	if err := json.Unmarshal(text, &m); err != nil {
-		return Manifest{}, errDamagedManifest
-	}
-
-	inPlace := m.ClusterID == cluster && m.Name == name
-	complete := m.Revision >= 1 && m.SHA256 != ""
-	dataIsName := m.Data == path.Base(m.Data) // a path could lead to any object
-	if m.Version != layoutVersion || !inPlace || !complete || !dataIsName {
-		return Manifest{}, errDamagedManifest
-	}
-	return m, nil
-}
-
-// progressInterval is the time between two lines about the same step.
-const progressInterval = 5 * time.Second
-
-// meter reports the progress of a long step.
-type meter struct {
-	r           Repository
-	verb        string
-	done, total int64 // bytes
-	printed     time.Time
-}
-
-func (r Repository) meter(verb string, total int64) *meter {
-	return &meter{r: r, verb: verb, total: total, printed: time.Now()}
-}
-
-// Write counts bytes.
-func (m *meter) Write(p []byte) (int, error) {
-	m.add(len(p))
-	return len(p), nil
-}
-
-func (m *meter) add(bytes int) {
-	m.done += int64(bytes)
-	if time.Since(m.printed) > progressInterval {
-		m.printed = time.Now()
-		m.r.printf("%s %d of about %d MiB", m.verb, m.done>>20, max(m.total, m.done)>>20)
-	}
+	return t.UTC().Format(time.RFC3339)
 }

@@ -3,7 +3,6 @@ package backup
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -12,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -24,26 +22,21 @@ import (
 )
 
 const (
-	segmentMagic = "raftsman-archive 1\n"
-	segmentName  = "%020d-%020d-%d-%d-%08x-%016x"
+	segmentMagic = "raftsman-archive 2\n"
+	digestBytes  = 8
+	// maxSegmentBytes bounds the size of a segment that is read. One is a few MiB, unless a single revision is larger.
+	maxSegmentBytes = 1 << 30
 )
-
-// Segment is an object of the archive. All its fields are in its name; see the package documentation.
-type Segment struct {
-	First, Last int64
-	From, Until int64
-
-	recipients uint32
-	sum        uint64
-	path       string
-	stored     time.Time
-}
 
 // SegmentHeader is what a segment holds besides its events.
 type SegmentHeader struct {
-	// Marks are sorted by time. None has a revision after the segment's last one.
+	// Cut is when the segment was put together. It gives the replacement of a damaged segment another name.
+	Cut time.Time `json:"cut"`
+	// HistorySum is that of the store before the first event.
+	HistorySum uint64 `json:"historySum,string"`
+	// Marks are in the order in which they were recorded. None has a revision after the segment's last one.
 	Marks []Mark `json:"marks"`
-	// Auth are users and roles, encoded by EncodeAuth. The last ones are those at the end of the segment.
+	// Auth are users and roles, encoded by encodeAuth. The last ones are those at the end of the segment.
 	Auth [][]byte `json:"auth"`
 	// LeaseTTLs are the granted TTLs, in seconds, of the leases that the events name, unless they had already ended.
 	LeaseTTLs map[int64]int64 `json:"leaseTTLs,omitempty"`
@@ -71,13 +64,23 @@ type Mark struct {
 // MarkTolerance is the longest time that the linearizable read for a Mark may take. It usually takes a millisecond.
 const MarkTolerance = 250 * time.Millisecond
 
-// EncodeAuth encodes users and roles for a segment, without the key for tokens. Errors are those of auth.Restore.
-func EncodeAuth(s *auth.State) ([]byte, error) {
+// encodeAuth encodes users and roles for a segment, without the key for tokens. Errors are those of auth.Restore.
+func encodeAuth(s *auth.State) ([]byte, error) {
 	s, err := withTokenKey(s, s.Revision()-1, "none") // auth.Restore adds 1
 	if err != nil {
 		return nil, err
 	}
 	return s.AppendTo(nil), nil
+}
+
+// decodeAuth is the reverse of encodeAuth.
+func decodeAuth(encoded []byte) (*auth.State, error) {
+	s, ok := auth.DecodeState(encoded)
+	if !ok {
+		return nil, errors.New("the users and roles in the archive cannot be decoded: " +
+			"use the version of Raftsman that wrote it")
+	}
+	return s, nil
 }
 
 // withTokenKey returns the same users and roles with another key for tokens, if authentication is enabled.
@@ -88,200 +91,284 @@ func withTokenKey(s *auth.State, revision uint64, key string) (*auth.State, erro
 	return auth.Restore(revision, key, s.Users(), s.Roles())
 }
 
-// PutSegment stores a segment with the events of the revisions first to last, which etcdfile.WriteEvent has encoded.
-// It returns an error if a recipient is invalid or the store fails. Storing the same segment twice is not an error.
+// chainer computes the digests of consecutive revisions from their events.
+type chainer struct {
+	revision kv.Revision
+	sum      uint64
+	// completed has the digests of the revisions before the current one, in their stored form.
+	completed []byte
+	hasEvents bool
+}
+
+// add returns an error that matches kv.ErrMalformed unless the event has the current revision or the next one.
+func (c *chainer) add(event *kv.KeyValue) error {
+	sameRevision := c.hasEvents && event.ModRevision == c.revision
+	if !sameRevision && event.ModRevision != c.revision+1 {
+		return fmt.Errorf("an event of revision %d follows revision %d: %w", event.ModRevision, c.revision, kv.ErrMalformed)
+	}
+
+	if !sameRevision {
+		c.completed = c.digests()
+	}
+	c.revision = event.ModRevision
+	c.sum += kv.EventSum(event)
+	c.hasEvents = true
+	return nil
+}
+
+func (c *chainer) position() Position { return PositionAt(c.revision, c.sum) }
+
+// digests returns those of all revisions with events.
+func (c *chainer) digests() []byte {
+	if !c.hasEvents {
+		return nil
+	}
+	return binary.BigEndian.AppendUint64(c.completed, uint64(c.position().Digest))
+}
+
+// Draft is a segment that is not stored yet.
+type Draft struct {
+	start  Position
+	header SegmentHeader
+	chain  chainer
+	events bytes.Buffer
+	// authVersion is that of the last users and roles in the header.
+	authVersion uint64
+}
+
+// NewDraft returns an empty segment that begins after a revision, at which the store had a history sum.
+func NewDraft(after kv.Revision, historySum uint64, now time.Time) *Draft {
+	return &Draft{
+		start:  PositionAt(after, historySum),
+		header: SegmentHeader{Cut: now.UTC(), HistorySum: historySum, LeaseTTLs: map[int64]int64{}},
+		chain:  chainer{revision: after, sum: historySum},
+	}
+}
+
+// AddEvent adds the next event. The error matches kv.ErrMalformed if a revision is missing before it.
+func (d *Draft) AddEvent(event kv.KeyValue) error {
+	if err := d.chain.add(&event); err != nil {
+		return err
+	}
+	return etcdfile.WriteEvent(&d.events, event)
+}
+
+// AddLease records the TTL of a lease that an event names.
+func (d *Draft) AddLease(l kv.Lease) { d.header.LeaseTTLs[l.ID] = l.TTL }
+
+// AddMark adds the state at a second since 1970. Errors are those of SetAuth.
+func (d *Draft) AddMark(second int64, revision kv.Revision, users *auth.State) error {
+	if err := d.SetAuth(users); err != nil {
+		return err
+	}
+	d.header.Marks = append(d.header.Marks, Mark{Time: second, Revision: int64(revision), Auth: len(d.header.Auth) - 1})
+	return nil
+}
+
+// SetAuth sets the users and roles at the end of the segment. Errors are those of auth.Restore.
+func (d *Draft) SetAuth(users *auth.State) error {
+	if users.Version() == d.authVersion {
+		return nil
+	}
+	encoded, err := encodeAuth(users)
+	if err != nil {
+		return err
+	}
+
+	d.header.Auth = append(d.header.Auth, encoded)
+	d.authVersion = users.Version()
+	return nil
+}
+
+// End returns the revision after the last event, and the history sum there.
+func (d *Draft) End() (kv.Revision, uint64) { return d.chain.revision, d.chain.sum }
+
+// EventBytes returns the size of the events.
+func (d *Draft) EventBytes() int { return d.events.Len() }
+
+// AuthVersion returns the version of the users and roles at the end of the segment.
+func (d *Draft) AuthVersion() uint64 { return d.authVersion }
+
+// PutSegment stores a draft in a branch of a cluster. previous is the segment that it continues, or nil. It returns an
+// error if a recipient is invalid or the store fails. Storing the same segment twice is not an error.
 func (r Repository) PutSegment(
-	ctx context.Context, cluster string, first, last int64, h SegmentHeader, events []byte,
+	ctx context.Context, cluster string, branch int, previous *Segment, d *Draft,
 ) (Segment, error) {
-	var object bytes.Buffer
-	err := r.Keys.encode(&object, func(out io.Writer) error { return writeSegment(out, h, events) })
+	object, err := r.Keys.encodeSegment(d)
 	if err != nil {
 		return Segment{}, err
 	}
 
 	s := Segment{
-		First:      first,
-		Last:       last,
-		recipients: recipientsSum(r.Keys.Recipients),
-		sum:        shortSum(object.Bytes()),
+		Branch:      branch,
+		Start:       d.start,
+		End:         d.chain.position(),
+		authVersion: d.authVersion,
+		recipients:  recipientsSum(r.Keys.Recipients),
+		bytes:       uint32(len(object)),
+		sum:         segmentSum(object),
 	}
-	if n := len(h.Marks); n > 0 {
-		s.From = h.Marks[0].Time
-		s.Until = h.Marks[n-1].Time
+	s.From, s.Until = timesOf(d.header.Marks)
+	if previous != nil {
+		s.previous = previous.id()
 	}
-	name := fmt.Sprintf(segmentName, s.First, s.Last, s.From, s.Until, s.recipients, s.sum)
-	s.path = path.Join(cluster, archiveDir, name+r.Keys.suffix())
+	if s.path, err = r.Keys.segmentPath(cluster, s); err != nil {
+		return Segment{}, err
+	}
 
 	// The name contains the checksum, so an existing object has the same content.
-	err = r.Store.PutIfAbsent(ctx, s.path, object.Bytes())
+	err = r.Store.PutIfAbsent(ctx, s.path, object)
 	if err != nil && !errors.Is(err, objectstore.ErrExists) {
 		return Segment{}, err
 	}
 	return s, nil
 }
 
-// writeSegment writes the content of a segment, before compression.
-func writeSegment(out io.Writer, h SegmentHeader, events []byte) error {
-	if _, err := io.WriteString(out, segmentMagic); err != nil {
-		return err
-	}
-	if err := json.NewEncoder(out).Encode(h); err != nil {
-		return err
-	}
-	_, err := out.Write(events)
-	return err
-}
-
-func shortSum(object []byte) uint64 {
-	sum := sha256.Sum256(object)
-	return binary.BigEndian.Uint64(sum[:])
-}
-
-// Segments returns the archive of a cluster, sorted by last revision and then by time. It skips objects that are not
-// named like a segment. Errors are those of the store.
-func (r Repository) Segments(ctx context.Context, cluster string) ([]Segment, error) {
-	dir := path.Join(cluster, archiveDir)
-	objects, err := r.Store.List(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
-
-	var all []Segment
-	for _, o := range objects {
-		s, ok := parseSegmentName(o.Name)
-		if !ok {
-			continue
+// timesOf returns the earliest and the latest time of marks. They are not sorted if the clock was set back.
+func timesOf(marks []Mark) (from, until int64) {
+	for i, m := range marks {
+		if i == 0 || m.Time < from {
+			from = m.Time
 		}
-		s.path = path.Join(dir, o.Name)
-		s.stored = o.Modified
-		all = append(all, s)
+		until = max(until, m.Time)
 	}
+	return from, until
+}
 
-	slices.SortStableFunc(all, func(a, b Segment) int {
-		return cmp.Or(cmp.Compare(a.Last, b.Last), cmp.Compare(a.Until, b.Until), a.stored.Compare(b.stored))
+func (k Keys) encodeSegment(d *Draft) ([]byte, error) {
+	object := bytes.NewBufferString(segmentMagic)
+	object.Write(d.chain.digests())
+
+	err := k.encode(object, func(out io.Writer) error {
+		if err := json.NewEncoder(out).Encode(d.header); err != nil {
+			return err
+		}
+		_, err := out.Write(d.events.Bytes())
+		return err
 	})
-	return all, nil
+	return object.Bytes(), err
 }
 
-// parseSegmentName returns the fields in the name of an object. ok is false for any other object, such as the
-// temporary file of an upload.
-func parseSegmentName(name string) (s Segment, ok bool) {
-	name = strings.TrimSuffix(name, encryptedSuffix)
-	name, ok = strings.CutSuffix(name, compressedSuffix)
-	if !ok {
-		return Segment{}, false
-	}
-	_, err := fmt.Sscanf(name, segmentName, &s.First, &s.Last, &s.From, &s.Until, &s.recipients, &s.sum)
-	return s, err == nil
+func segmentSum(object []byte) [16]byte {
+	sum := sha256.Sum256(object)
+	return [16]byte(sum[:])
 }
 
-// HasSegment reports whether a segment is still stored. Errors are those of the store, except objectstore.ErrNotFound.
-func (r Repository) HasSegment(ctx context.Context, s Segment) (bool, error) {
-	stored, err := r.Store.Get(ctx, s.path)
-	if errors.Is(err, objectstore.ErrNotFound) {
+// CheckSegment reads a segment. intact is false if it is missing or damaged. Errors are those of the store.
+func (r Repository) CheckSegment(ctx context.Context, s Segment) (intact bool, err error) {
+	_, err = r.fetch(ctx, s)
+	if isLost(err) {
 		return false, nil
 	}
-	if err != nil {
-		return false, err
-	}
-	return true, stored.Close()
+	return err == nil, err
 }
 
-// Run is a range of revisions that the archive has without a gap.
-type Run struct{ First, Last int64 }
+// fetchedSegment is a segment in memory whose checksum is right.
+type fetchedSegment struct {
+	Segment
+	digests []byte
+	// body is compressed, and perhaps encrypted.
+	body []byte
+}
 
-// NewestRun returns the run at the end of sorted segments, as far as they are encrypted to the repository's recipients.
-// ok is false if the last segment is not, or if there is none.
-func (r Repository) NewestRun(segments []Segment) (run Run, ok bool) {
-	recipients := recipientsSum(r.Keys.Recipients)
-	n := len(segments)
-	if n == 0 || segments[n-1].recipients != recipients {
-		return Run{}, false
-	}
-
-	run = Run{First: segments[n-1].First, Last: segments[n-1].Last}
-	for _, s := range slices.Backward(segments[:n-1]) {
-		gap := s.Last+1 < run.First
-		if gap || s.recipients != recipients {
-			break
+// fetch reads a whole segment, so that nothing of a damaged one is used. Errors are those of read.
+func (r Repository) fetch(ctx context.Context, s Segment) (fetched fetchedSegment, err error) {
+	err = r.read(ctx, s.path, func(in io.Reader) error {
+		object, err := io.ReadAll(io.LimitReader(in, min(int64(s.bytes)+1, maxSegmentBytes)))
+		if err != nil {
+			return err
 		}
-		run.First = min(run.First, s.First)
-	}
-	return run, true
-}
-
-// Continues reports whether a run can be replayed on one of the backups, with the private key of any of the
-// repository's recipients.
-func (r Repository) Continues(backups []Manifest, run Run) bool {
-	return slices.ContainsFunc(backups, func(m Manifest) bool {
-		return m.Revision+1 >= run.First && m.readableBy(r.Keys.Recipients)
+		fetched, err = splitSegment(s, object)
+		return err
 	})
+	return fetched, err
 }
 
-// readableBy reports whether each of the recipients can read the backup. Without recipients it must not be encrypted.
-func (m Manifest) readableBy(recipients []string) bool {
-	if len(m.Recipients) == 0 {
-		return true
+// splitSegment checks the object of a segment, and finds its parts. The error is errDamaged.
+func splitSegment(s Segment, object []byte) (fetchedSegment, error) {
+	rest, hasMagic := bytes.CutPrefix(object, []byte(segmentMagic))
+	revisions := s.End.Revision - s.Start.Revision
+	if segmentSum(object) != s.sum || !hasMagic || revisions > int64(len(rest)/digestBytes) {
+		return fetchedSegment{}, errDamaged
 	}
-	for _, key := range recipients {
-		if !slices.Contains(m.Recipients, key) {
-			return false
-		}
-	}
-	return len(recipients) > 0
+	return fetchedSegment{Segment: s, digests: rest[:revisions*digestBytes], body: rest[revisions*digestBytes:]}, nil
 }
 
-// segmentVisitor receives the content of a segment. The events can be read only during the call.
+// positionAt returns the position at a revision that the segment covers.
+func (f fetchedSegment) positionAt(revision int64) Position {
+	if revision == f.Start.Revision {
+		return f.Start
+	}
+	offset := (revision - f.Start.Revision - 1) * digestBytes
+	return Position{Revision: revision, Digest: Digest(binary.BigEndian.Uint64(f.digests[offset:]))}
+}
+
+// segmentVisitor receives the content of a segment. The events can be read only during the call. They end with an error
+// unless they lead exactly from the segment's start to its end.
 type segmentVisitor func(h SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error
 
-// readSegment verifies a segment and passes its content to visit.
-func (r Repository) readSegment(ctx context.Context, s Segment, visit segmentVisitor) error {
-	stored, err := r.Store.Get(ctx, s.path)
-	if err != nil {
-		return err
-	}
-	defer stored.Close()
-
-	if err := r.decodeSegment(s, stored, visit); err != nil {
-		return fmt.Errorf("segment %s/%s: %w", r.Store, s.path, err)
-	}
-	return nil
-}
-
-// decodeSegment reads the whole object first, so that nothing of a damaged one is used.
-func (r Repository) decodeSegment(s Segment, stored io.Reader, visit segmentVisitor) error {
-	object, err := io.ReadAll(stored)
-	if err != nil {
-		return err
-	}
-	if shortSum(object) != s.sum {
-		return fmt.Errorf("the object is damaged: restore to revision %d or earlier, or from a later backup", s.First-1)
-	}
-
-	return r.Keys.decode(s.path, bytes.NewReader(object), func(content io.Reader) error {
+// open decrypts and decompresses a segment, and passes its content to visit.
+func (r Repository) open(f fetchedSegment, visit segmentVisitor) error {
+	form := encoding{encrypted: strings.HasSuffix(f.path, encryptedSuffix), compressed: true}
+	err := r.Keys.decode(form, bytes.NewReader(f.body), func(content io.Reader) error {
 		in := bufio.NewReader(content)
 		h, err := readSegmentHeader(in)
 		if err != nil {
 			return err
 		}
-		return visit(h, etcdfile.ReadEvents(in))
+		return visit(h, f.checked(h, etcdfile.ReadEvents(in)))
 	})
+	if err != nil {
+		return fmt.Errorf("%s: %w", r.url(f.path), err)
+	}
+	return nil
 }
 
-// readSegmentHeader reads the two lines that precede the events.
-func readSegmentHeader(in *bufio.Reader) (SegmentHeader, error) {
-	magic, err := in.ReadString('\n')
+// header returns the header of a segment. Errors are those of fetch and open.
+func (r Repository) header(ctx context.Context, s Segment) (header SegmentHeader, err error) {
+	fetched, err := r.fetch(ctx, s)
 	if err != nil {
 		return SegmentHeader{}, err
 	}
+	err = r.open(fetched, func(h SegmentHeader, _ iter.Seq2[kv.KeyValue, error]) error {
+		header = h
+		return nil
+	})
+	return header, err
+}
+
+// checked passes on the events of the segment, and compares them with the positions that the segment names.
+func (f fetchedSegment) checked(h SegmentHeader, events iter.Seq2[kv.KeyValue, error]) iter.Seq2[kv.KeyValue, error] {
+	return func(yield func(kv.KeyValue, error) bool) {
+		chain := chainer{revision: kv.Revision(f.Start.Revision), sum: h.HistorySum}
+		startsRight := chain.position() == f.Start
+
+		for event, err := range events {
+			if err == nil {
+				err = chain.add(&event)
+			}
+			if !yield(event, err) || err != nil {
+				return
+			}
+		}
+
+		complete := startsRight && chain.position() == f.End && bytes.Equal(chain.digests(), f.digests)
+		if !complete {
+			yield(kv.KeyValue{}, fmt.Errorf("its events do not lead from revision %d to the state of revision %d: %w",
+				f.Start.Revision, f.End.Revision, kv.ErrMalformed))
+		}
+	}
+}
+
+// readSegmentHeader reads the line that precedes the events.
+func readSegmentHeader(in *bufio.Reader) (SegmentHeader, error) {
 	line, err := in.ReadBytes('\n')
 	if err != nil {
 		return SegmentHeader{}, err
 	}
 
 	var h SegmentHeader
-	err = json.Unmarshal(line, &h)
-	if magic != segmentMagic || err != nil || !h.valid() {
+	if err := json.Unmarshal(line, &h); err != nil || !h.valid() {
 		return SegmentHeader{}, errors.New("its format is unknown: use the version of Raftsman that wrote it")
 	}
 	return h, nil

@@ -195,6 +195,8 @@ func (c *Config) validateArchive() error {
 	switch {
 	case c.Archive.Interval < time.Second:
 		return fmt.Errorf("--archive-interval is %v: it must be at least 1s", c.Archive.Interval)
+	case c.Archive.Location == "" && c.Archive.SigningKeyFile != "":
+		return errors.New("--archive-signing-key is set without --archive: set the location of the archive")
 	case c.Archive.Location == "" && len(c.Archive.Recipients) > 0:
 		return errors.New("--archive-recipient is set without --archive: set the location of the archive")
 	}

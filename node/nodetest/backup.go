@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"raftsman.dev/api/pki"
 	"raftsman.dev/node"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/newcluster"
@@ -46,21 +47,46 @@ func NewBackupKeys(t testing.TB) backup.Keys {
 	return backup.Keys{Recipients: []string{identity.Recipient().String()}, IdentityFile: file}
 }
 
+// NewSigningKey returns the file of a new signing key, and keys with only its public key.
+func NewSigningKey(t testing.TB) (file string, public backup.Keys) {
+	t.Helper()
+	privatePEM, _, err := pki.NewSigningKey()
+	NoError(t, err)
+
+	file = filepath.Join(t.TempDir(), "signing.key")
+	WriteFile(t, file, privatePEM)
+	NoError(t, public.ReadPublicKeys(file))
+	return file, public
+}
+
 // BackupRequest returns a request for a backup with that name from the members that run, in plain text.
 func (c *Cluster) BackupRequest(name string) backup.Request {
-	req := backup.Request{Name: name, BytesPerSecond: 64 << 20}
+	return backup.Request{Name: name, Source: c.BackupSource()}
+}
+
+// BackupSource returns the members that run as the source of a backup, in plain text.
+func (c *Cluster) BackupSource() *backup.ClusterSource {
+	source := &backup.ClusterSource{BytesPerSecond: 64 << 20}
 	for _, m := range c.members {
-		req.Cluster.Endpoints = append(req.Cluster.Endpoints, "http://"+m.ClientAddress())
+		source.Endpoints = append(source.Endpoints, "http://"+m.ClientAddress())
 	}
-	return req
+	return source
+}
+
+// RootBackupRequest is BackupRequest with the password of root.
+func (c *Cluster) RootBackupRequest(name string) backup.Request {
+	source := c.BackupSource()
+	source.User = "root"
+	source.Password = Password
+	return backup.Request{Name: name, Source: source}
 }
 
 // MustCreate creates a backup.
 func (r Repository) MustCreate(req backup.Request) backup.Manifest {
 	r.t.Helper()
-	manifest, err := r.Create(Context(r.t), req)
+	created, err := r.Create(Context(r.t), req)
 	NoError(r.t, err)
-	return manifest
+	return created.Manifest
 }
 
 // Files returns the paths of the objects in a directory of the repository's only cluster, such as "backups".
@@ -157,6 +183,22 @@ func (c *Cluster) LeaderState() string {
 	leader := c.Member(c.Leader())
 	NoError(c.t, leader.Runner.Barrier(Context(c.t)))
 	return DescribeStore(c.t, leader.Disk.Store)
+}
+
+// SaveVolume copies the data directory of a cluster's only member while that is stopped. rollBack stops the member again,
+// and starts it on that copy.
+func (c *Cluster) SaveVolume(name string) (rollBack func()) {
+	c.t.Helper()
+	var saved string
+	c.RestartWith(name, func(cfg *node.Config) { saved = CopyDir(c.t, cfg.DataDir) })
+
+	return func() {
+		c.t.Helper()
+		c.RestartWith(name, func(cfg *node.Config) {
+			ReplaceDir(c.t, cfg.DataDir, saved)
+			cfg.Moved = true // the copy is another directory
+		})
+	}
 }
 
 // CheckCompactedAt checks that a member is at a revision and serves no earlier one, as after a restore.

@@ -171,6 +171,17 @@ func (c *Cluster) Restart(name string) *Member {
 	return c.Start(c.Config(name))
 }
 
+// RestartWith restarts a member, and waits until it is ready. change runs while the member is stopped, and may change its
+// settings.
+func (c *Cluster) RestartWith(name string, change func(*node.Config)) {
+	c.t.Helper()
+	c.Stop(name)
+	cfg := c.Config(name)
+	change(&cfg)
+	c.Start(cfg)
+	c.AwaitReady(name)
+}
+
 // Stop gracefully stops those of the named members that run, one after the other.
 func (c *Cluster) Stop(names ...string) {
 	c.t.Helper()

@@ -3,13 +3,18 @@
 //
 // Every member records a mark at the beginning of each second: the revision after a linearizable read. Only the leader
 // uploads. It reads the events from the store's history, so writes never wait for it, and it holds one segment in
-// memory. A new leader continues after the last segment in the repository, with its own marks. If the history has been
-// compacted beyond that segment, the archive begins again at the current revision, and needs a new backup. A leader
-// that stops or steps down uploads once more, because it may have no successor.
+// memory. A leader that stops or steps down uploads once more, because it may have no successor.
+//
+// A new leader lists the repository, and continues after the last segment that is part of its own history. It begins a
+// new branch if the repository has another history of the cluster. It repeats the listing every few minutes, to notice
+// lost objects. Whenever its segments do not lead back to a backup, it takes one.
+//
+// Every member keeps compacted history until it is archived, up to a bound. Beyond that bound the archive gets a gap.
 package archive
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -17,8 +22,8 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/replication/wait"
-	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -26,49 +31,62 @@ import (
 type Config struct {
 	// Location is that of the repository, see package objectstore; "" disables the archive.
 	Location string
-	// Recipients are the public keys to which segments are encrypted.
+	// Recipients are the public keys to which segments and backups are encrypted.
 	Recipients []string
+	// SigningKeyFile has the private key with which they are signed; "" signs nothing.
+	SigningKeyFile string
 	// Interval is the time between two uploads.
 	Interval time.Duration
 }
 
 // Member is what the archiver needs of its member.
 type Member struct {
+	// Name and Program are recorded in backups.
+	Name, Program string
+	// Store must have been opened with kv.Options.RetainHistory. Purge makes it purge what it no longer retains.
 	Store *kv.Store
+	Purge func()
+	// RetainBytes returns how much compacted history the disk can keep now.
+	RetainBytes func() int64
+	// Reserve reserves the memory for a backup. It returns how much of it may be used for sorting.
+	Reserve func(context.Context) (sortBytes int, release func(), err error)
+
 	// Barrier returns once the store has everything that was committed before the call.
 	Barrier func(context.Context) error
 	// LeaderTerm returns the term in which the member leads, or 0.
 	LeaderTerm func() uint64
 	// Cluster returns the cluster ID.
 	Cluster func() string
-	Log     logr.Logger
+
+	// Clock returns the time of day, which may jump. Intervals do not depend on it.
+	Clock func() time.Time
+	// OpenLocation is objectstore.Open.
+	OpenLocation func(location string) (objectstore.Store, error)
+	Log          logr.Logger
 }
 
-const (
-	// maxMarks is how many marks a member keeps: those of six hours.
-	maxMarks = 6 * 60 * 60
-	// leadershipInterval is the time between two checks whether the member has become the leader.
-	leadershipInterval = 200 * time.Millisecond
-)
-
-// mark is a backup.Mark in memory.
-type mark struct {
-	time     int64
-	revision kv.Revision
-	auth     *auth.State
-}
+// leadershipInterval is the time between two checks whether the member has become the leader.
+const leadershipInterval = 200 * time.Millisecond
 
 // Archiver is the archive of one member.
 type Archiver struct {
-	cfg    Config
-	member Member
+	cfg       Config
+	member    Member
+	marks     markLog
+	retention retention
 
 	mu struct {
 		sync.Mutex
-		marks  []mark // sorted by time
-		term   uint64 // in which status was reported
-		status admin.Archive
+		term   uint64 // in which the report was made
+		report report
 	}
+}
+
+// report is the state of the archive.
+type report struct {
+	admin.Archive
+	// untilRecorded is Until with a reading of the monotonic clock, if this process has recorded it.
+	untilRecorded time.Time
 }
 
 // New returns the archiver of a member; nil if the archive is disabled.
@@ -76,7 +94,7 @@ func New(cfg Config, m Member) *Archiver {
 	if cfg.Location == "" {
 		return nil
 	}
-	return &Archiver{cfg: cfg, member: m}
+	return &Archiver{cfg: cfg, member: m, retention: retention{member: m}}
 }
 
 // Run records marks, and uploads while the member leads. It returns when ctx ends. It does nothing on a nil Archiver.
@@ -85,14 +103,20 @@ func (a *Archiver) Run(ctx context.Context) {
 		return
 	}
 
-	var marking sync.WaitGroup
-	defer marking.Wait()
-	marking.Go(func() { a.recordMarks(ctx) })
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() { a.recordMarks(ctx) })
+	background.Go(func() { a.retention.enforceBound(ctx) })
 
+	var nextLookup time.Time
 	for wait.Sleep(ctx, leadershipInterval) == nil {
 		term := a.member.LeaderTerm()
-		if term != 0 && a.member.Store.OpenToClients() {
+		switch {
+		case !a.member.Store.OpenToClients():
+		case term != 0:
 			a.lead(ctx, term)
+		case a.retention.holdsHistory() && time.Now().After(nextLookup):
+			nextLookup = a.lookUpArchived(ctx)
 		}
 	}
 }
@@ -101,86 +125,49 @@ func (a *Archiver) Run(ctx context.Context) {
 func (a *Archiver) lead(ctx context.Context, term uint64) {
 	u := &uploader{Archiver: a, term: term}
 	for ctx.Err() == nil && u.leads() {
-		began := time.Now()
-		a.report(term, u.turn(ctx))
-		_ = wait.Sleep(ctx, a.cfg.Interval-time.Since(began)) // the loop checks ctx
+		next := time.NewTimer(a.cfg.Interval)
+		u.turn(ctx)
+
+		select {
+		case err := <-u.base.result:
+			u.backupEnded(err)
+		case <-next.C:
+		case <-ctx.Done():
+		}
+		next.Stop()
 	}
 
 	if err := u.finish(ctx); err != nil {
 		a.member.Log.Info("cannot archive the last changes, the next leader will",
-			"archived", u.run.Last, "problem", err.Error())
+			"archived", int64(u.revision), "problem", err.Error())
 	}
 }
 
-// recordMarks records a mark at the beginning of every second, until ctx ends.
-func (a *Archiver) recordMarks(ctx context.Context) {
-	for {
-		second := time.Now().Truncate(time.Second).Add(time.Second)
-		if wait.Sleep(ctx, time.Until(second)) != nil {
-			return
-		}
-		if a.member.Store.OpenToClients() {
-			a.recordMark(ctx, second)
-		}
+// openRepository opens the repository. It reads the CA and the signing key again, so that new ones take effect.
+func (a *Archiver) openRepository() (backup.Repository, error) {
+	store, err := a.member.OpenLocation(a.cfg.Location)
+	if err != nil {
+		return backup.Repository{}, err
 	}
+
+	r := backup.Repository{Store: store, Keys: backup.Keys{Recipients: a.cfg.Recipients}, Clock: a.member.Clock}
+	err = r.Keys.ReadSigningKey(a.cfg.SigningKeyFile)
+	return r, err
 }
 
-// recordMark records the state at a second that has just begun, unless reading it takes too long.
-func (a *Archiver) recordMark(ctx context.Context, second time.Time) {
-	ctx, cancel := context.WithTimeout(ctx, backup.MarkTolerance)
-	defer cancel()
-	if err := a.member.Barrier(ctx); err != nil {
-		return
-	}
-
-	m := mark{time: second.Unix(), revision: a.member.Store.Revision(), auth: a.member.Store.Auth()}
-	delay := time.Since(second)
-	if delay < 0 || delay > backup.MarkTolerance {
-		return
-	}
-	a.addMark(m)
-}
-
-// addMark appends a mark, and drops the oldest one if there are too many.
-func (a *Archiver) addMark(m mark) {
+// publish makes a report the result of Status, and logs the beginning and the end of a problem.
+func (a *Archiver) publish(term uint64, r report) {
 	a.mu.Lock()
-	defer a.mu.Unlock()
-
-	marks := a.mu.marks
-	if len(marks) >= maxMarks {
-		marks = marks[1:]
-	}
-	clockSetBack := len(marks) > 0 && marks[len(marks)-1].time >= m.time
-	if clockSetBack {
-		marks = nil
-	}
-	a.mu.marks = append(marks, m)
-}
-
-// marks returns the marks so far. They are never modified.
-func (a *Archiver) marks() []mark {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.mu.marks
-}
-
-// report publishes the state of the archive for Status, and logs its changes.
-func (a *Archiver) report(term uint64, s admin.Archive) {
-	a.mu.Lock()
-	before := a.mu.status
+	before := a.mu.report
 	a.mu.term = term
-	a.mu.status = s
+	a.mu.report = r
 	a.mu.Unlock()
 
-	log := a.member.Log
 	switch {
-	case s.Problem != "" && before.Problem == "":
-		log.Info("cannot archive changes, retrying", "problem", s.Problem)
-	case s.Problem == "" && before.Problem != "":
-		log.Info("archiving changes again", "revision", s.Revision)
-	}
-	if s.NeedsBackup && !before.NeedsBackup {
-		log.Info("the archive cannot be restored until a new backup exists at its location", "revision", s.Revision)
+	case r.Problem != "" && before.Problem == "":
+		a.member.Log.Error(errors.New(r.Problem), "cannot archive changes, retrying")
+	case r.Problem == "" && before.Problem != "":
+		a.member.Log.Info("archiving changes again", "revision", r.Revision)
 	}
 }
 
@@ -196,9 +183,12 @@ func (a *Archiver) Status() *admin.Archive {
 		return nil
 	}
 
-	s := a.mu.status
-	if !s.Until.IsZero() {
-		s.RPOSeconds = max(time.Since(s.Until).Seconds(), 0)
+	r := a.mu.report
+	switch {
+	case !r.untilRecorded.IsZero():
+		r.RPOSeconds = time.Since(r.untilRecorded).Seconds()
+	case !r.Until.IsZero():
+		r.RPOSeconds = max(a.member.Clock().Sub(r.Until).Seconds(), 0)
 	}
-	return &s
+	return &r.Archive
 }

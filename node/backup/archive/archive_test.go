@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,6 +25,7 @@ import (
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/kv/memory"
@@ -43,24 +46,37 @@ type soloMember struct {
 	repository nodetest.Repository
 	archiver   *archive.Archiver
 
-	term atomic.Uint64 // 0 while it follows
+	// applying makes the test and the archiver take turns as the store's applier.
+	applying sync.Mutex
+
+	term        atomic.Uint64 // 0 while it follows
+	retainBytes atomic.Int64
+	clockOffset atomic.Int64 // a time.Duration
+	// unreachable makes requests to the location fail, and noMemory backups.
+	unreachable, noMemory atomic.Bool
 	// onBarrier replaces the barrier, which otherwise succeeds at once.
 	onBarrier atomic.Pointer[func() error]
 }
 
 // startSolo starts the archiver of a follower with an empty store.
 func startSolo(t *testing.T, repository nodetest.Repository) *soloMember {
-	store, err := kv.Open("store", kv.Options{Engine: memory.New(), CacheSlots: 16})
+	store, err := kv.Open("store", kv.Options{Engine: memory.New(), CacheSlots: 16, RetainHistory: true})
 	nodetest.NoError(t, err)
 	m := &soloMember{t: t, store: store, repository: repository}
+	m.retainBytes.Store(1 << 20)
 	m.apply(kv.Command{Open: true})
 
 	m.archiver = archive.New(archive.Config{Location: repository.Dir, Interval: uploadInterval}, archive.Member{
-		Store:      store,
-		Barrier:    m.barrier,
-		LeaderTerm: m.term.Load,
-		Cluster:    func() string { return clusterID },
-		Log:        testr.New(t),
+		Store:        store,
+		Purge:        m.purge,
+		RetainBytes:  m.retainBytes.Load,
+		Reserve:      m.reserve,
+		Barrier:      m.barrier,
+		LeaderTerm:   m.term.Load,
+		Cluster:      func() string { return clusterID },
+		Clock:        func() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) },
+		OpenLocation: m.openLocation,
+		Log:          testr.New(t),
 	})
 
 	var running sync.WaitGroup
@@ -79,7 +95,66 @@ func (m *soloMember) barrier(context.Context) error {
 	return nil
 }
 
+func (m *soloMember) reserve(context.Context) (sortBytes int, release func(), err error) {
+	if m.noMemory.Load() {
+		return 0, nil, errors.New("no memory")
+	}
+	return 1 << 20, func() {}, nil
+}
+
+func (m *soloMember) openLocation(string) (objectstore.Store, error) {
+	return failingStore{Store: m.repository.Store, failing: &m.unreachable}, nil
+}
+
+// failingStore can neither be listed nor written while failing is set.
+type failingStore struct {
+	objectstore.Store
+	failing *atomic.Bool
+}
+
+var errUnreachable = errors.New("unreachable")
+
+func (s failingStore) List(ctx context.Context, dir string) ([]objectstore.Object, error) {
+	if s.failing.Load() {
+		return nil, errUnreachable
+	}
+	return s.Store.List(ctx, dir)
+}
+
+func (s failingStore) PutIfAbsent(ctx context.Context, name string, content []byte) error {
+	if s.failing.Load() {
+		return errUnreachable
+	}
+	return s.Store.PutIfAbsent(ctx, name, content)
+}
+
+func (m *soloMember) purge() {
+	m.applying.Lock()
+	defer m.applying.Unlock()
+	if _, err := m.store.GC(math.MaxInt); err != nil {
+		m.t.Error(err)
+	}
+}
+
+// compact compacts at the current revision.
+func (m *soloMember) compact() {
+	m.apply(kv.Command{Compact: &kv.Compaction{Revision: m.store.Revision()}})
+	m.purge()
+}
+
+// retainedAfter returns the revision up to which the history is purged.
+func (m *soloMember) retainedAfter() kv.Revision {
+	view := m.store.View()
+	defer view.Close()
+	revision, err := view.RetainedAfter()
+	nodetest.NoError(m.t, err)
+	return revision
+}
+
 func (m *soloMember) apply(c kv.Command) {
+	m.applying.Lock()
+	defer m.applying.Unlock()
+
 	index := m.store.Applied().Index + 1
 	c.ID = kv.CommandID{Origin: 1, Boot: 1, Seq: index}
 	c.Floor = index
@@ -116,12 +191,12 @@ type storedSegment struct {
 // segments reads the archive by the format in the documentation of package backup.
 func (m *soloMember) segments() []storedSegment {
 	m.t.Helper()
-	listed, err := m.repository.Segments(m.t.Context(), clusterID)
+	c, err := m.repository.Catalog(m.t.Context(), clusterID)
 	nodetest.NoError(m.t, err)
 
 	var all []storedSegment
-	for _, s := range listed {
-		prefix := fmt.Sprintf("%020d-%020d-%d-%d-", s.First, s.Last, s.From, s.Until)
+	for _, s := range c.Branches[0].Segments {
+		prefix := fmt.Sprintf("1-%016d-%016d-%d-%d-", s.Start.Revision+1, s.End.Revision, s.From, s.Until)
 		for _, path := range m.repository.Files("archive") {
 			if strings.HasPrefix(filepath.Base(path), prefix) {
 				all = append(all, readSegment(m.t, s, path))
@@ -136,12 +211,13 @@ func readSegment(t *testing.T, s backup.Segment, path string) storedSegment {
 	file, err := os.Open(path)
 	nodetest.NoError(t, err)
 	defer file.Close()
+	const magicBytes, digestBytes = 19, 8
+	nodetest.Expect(t, nil)(file.Seek(magicBytes+digestBytes*(s.End.Revision-s.Start.Revision), io.SeekStart))
 	content, err := zstd.NewReader(file, zstd.WithDecoderConcurrency(1))
 	nodetest.NoError(t, err)
 	defer content.Close()
 
 	in := bufio.NewReader(content)
-	nodetest.Expect(t, nil)(in.ReadString('\n')) // the version
 	line, err := in.ReadBytes('\n')
 	nodetest.NoError(t, err)
 	var header backup.SegmentHeader
@@ -199,11 +275,11 @@ func TestSegmentsEndBetweenTransactions(t *testing.T) {
 
 		withEvents := 0
 		for _, s := range m.segments() {
-			if int64(len(s.revisions)) != (s.Last-s.First+1)*int64(len(keys)) {
-				t.Errorf("the segment from %d to %d has events of the revisions %v", s.First, s.Last, s.revisions)
+			if int64(len(s.revisions)) != (s.End.Revision-s.Start.Revision)*int64(len(keys)) {
+				t.Errorf("the segment up to %d has events of the revisions %v", s.End.Revision, s.revisions)
 			}
-			if slices.ContainsFunc(s.marks, func(mark backup.Mark) bool { return mark.Revision > s.Last }) {
-				t.Errorf("the segment up to %d has the marks %+v", s.Last, s.marks)
+			if slices.ContainsFunc(s.marks, func(mark backup.Mark) bool { return mark.Revision > s.End.Revision }) {
+				t.Errorf("the segment up to %d has the marks %+v", s.End.Revision, s.marks)
 			}
 			if len(s.revisions) > 0 {
 				withEvents++
@@ -313,6 +389,179 @@ func TestIdleCluster(t *testing.T) {
 		}
 		if marks := m.marks(start); len(marks) != 120 {
 			t.Errorf("%d seconds of two minutes have a mark", len(marks))
+		}
+	})
+}
+
+// TestClockStepsForAMoment: no second is marked with the state of another one, and the later ones can all be restored.
+func TestClockStepsForAMoment(t *testing.T) {
+	t.Parallel()
+	for _, step := range []time.Duration{40 * time.Second, -20 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			m := startSolo(t, nodetest.NewRepository(t))
+			m.term.Store(1)
+			advance(time.Second / 2)
+
+			for second := range 80 {
+				m.clockOffset.Store(0)
+				if 30 <= second && second < 34 {
+					m.clockOffset.Store(int64(step))
+				}
+				m.put("v", "k")
+				advance(time.Second)
+			}
+
+			marks := m.marks(start)
+			for second := int64(1); second < 78; second++ {
+				revision, marked := marks[second]
+				clockWasWrong := 30 <= second && second <= 35
+				if (marked || !clockWasWrong) && revision != second+1 {
+					t.Errorf("with a step of %v, second %d has revision %d", step, second, revision)
+				}
+			}
+		})
+	}
+}
+
+// TestClockIsCorrected: a step that stays is believed after a minute.
+func TestClockIsCorrected(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		m.term.Store(1)
+		advance(10 * time.Second)
+		m.clockOffset.Store(int64(-time.Hour))
+		advance(70 * time.Second)
+
+		status := m.archiver.Status()
+		if age := time.Now().Add(-time.Hour).Sub(status.Until); age < 0 || age > 2*uploadInterval {
+			t.Errorf("the status is %+v", status)
+		}
+	})
+}
+
+// TestCompactionKeepsTheArchiveWhole: leader and follower keep compacted history until it is archived, and no longer.
+func TestCompactionKeepsTheArchiveWhole(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		repository := nodetest.NewRepository(t)
+		first := startSolo(t, repository)
+		second := startSolo(t, repository)
+		writeAndCompact := func() {
+			for _, m := range []*soloMember{first, second} {
+				m.put("v", "k")
+				m.put("v", "k")
+				m.compact()
+			}
+		}
+
+		first.term.Store(1)
+		advance(time.Second)
+		writeAndCompact()
+		advance(3 * uploadInterval)
+		if leader, follower := first.retainedAfter(), second.retainedAfter(); leader != 2 || follower != 2 {
+			t.Errorf("the leader has purged up to revision %d, the follower up to %d", leader, follower)
+		}
+
+		first.unreachable.Store(true)
+		writeAndCompact()
+		advance(time.Minute)
+		first.term.Store(0)
+		second.term.Store(2)
+		advance(uploadInterval)
+
+		second.wantEvents(2, 3, 4, 5)
+		if backups := repository.Files("backups"); len(backups) != 1 {
+			t.Errorf("the backups are %v", backups)
+		}
+	})
+}
+
+// TestGap: beyond its bound the history is purged. The status shows what can really be restored, until the leader has
+// taken a new backup.
+func TestGap(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		m.term.Store(1)
+		advance(3 * uploadInterval)
+
+		m.unreachable.Store(true)
+		for range 5 {
+			m.put(strings.Repeat("v", 300<<10), "k")
+			m.compact()
+			advance(time.Minute)
+		}
+		if status := m.archiver.Status(); m.retainedAfter() < 4 || status.RPOSeconds < 300 || status.Problem == "" {
+			t.Errorf("purged up to revision %d, with the status %+v", m.retainedAfter(), status)
+		}
+
+		m.unreachable.Store(false)
+		m.noMemory.Store(true)
+		advance(3 * uploadInterval)
+		status := m.archiver.Status()
+		if !status.NeedsBackup || status.RPOSeconds < 300 || !strings.Contains(status.Notice, "gap") ||
+			!strings.Contains(status.Problem, "take the backup") {
+			t.Errorf("without a new backup the status is %+v", status)
+		}
+
+		m.noMemory.Store(false)
+		advance(time.Minute)
+		if status := m.archiver.Status(); status.NeedsBackup || status.Problem != "" || status.RPOSeconds > 4 {
+			t.Errorf("with a new backup the status is %+v", status)
+		}
+	})
+}
+
+// TestLostObjects: the leader notices the loss of its backup or of an earlier segment, and takes a new backup.
+func TestLostObjects(t *testing.T) {
+	t.Parallel()
+	for dir, index := range map[string]int{"backups": 0, "data": 0, "archive": 2} {
+		synctest.Test(t, func(t *testing.T) {
+			m := startSolo(t, nodetest.NewRepository(t))
+			m.term.Store(1)
+			for range 5 {
+				advance(uploadInterval)
+				m.put("v", "k")
+			}
+			nodetest.NoError(t, os.Remove(m.repository.Files(dir)[index]))
+			advance(time.Minute + 2*uploadInterval)
+
+			c, err := m.repository.Catalog(t.Context(), clusterID)
+			nodetest.NoError(t, err)
+			ranges := c.Branches[0].Ranges()
+			if len(ranges) == 0 || ranges[len(ranges)-1].Last != int64(m.store.Revision()) {
+				t.Errorf("after a loss in %s: %v", dir, c.Branches)
+			}
+		})
+	}
+}
+
+// TestRunningCopy: two clusters with one ID do not replace each other's branches forever. The one that remains becomes the
+// newest.
+func TestRunningCopy(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		repository := nodetest.NewRepository(t)
+		original := startSolo(t, repository)
+		copied := startSolo(t, repository)
+		original.term.Store(1)
+		original.put("original", "k")
+		advance(2 * uploadInterval)
+		copied.term.Store(1)
+		copied.put("copied", "k")
+		advance(20 * time.Minute)
+
+		status := original.archiver.Status()
+		if backups := repository.Files("backups"); len(backups) != 2 || !strings.Contains(status.Problem, "a copy of") {
+			t.Errorf("the status is %+v, with the backups %v", status, backups)
+		}
+
+		copied.term.Store(0)
+		advance(6 * time.Minute)
+		if status := original.archiver.Status(); status.Problem != "" || status.Branch != clusterID+"-3" {
+			t.Errorf("without the copy the status is %+v", status)
 		}
 	})
 }

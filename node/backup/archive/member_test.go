@@ -1,6 +1,7 @@
 package archive_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -35,14 +36,13 @@ func awaitArchive(t *testing.T, cluster *nodetest.Cluster, what string, holds fu
 	})
 }
 
-// awaitArchived waits until the archive has all writes so far.
-func awaitArchived(t *testing.T, cluster *nodetest.Cluster, needsBackup bool) {
+// awaitArchived waits until all writes so far can be restored.
+func awaitArchived(t *testing.T, cluster *nodetest.Cluster) {
 	t.Helper()
 	revision := int64(cluster.Member(cluster.Leader()).Disk.Store.Revision())
-	awaitArchive(t, cluster, fmt.Sprint("a complete archive, needs a backup: ", needsBackup),
-		func(s admin.Archive) bool {
-			return s.Revision == revision && s.Problem == "" && s.NeedsBackup == needsBackup
-		})
+	awaitArchive(t, cluster, "a complete archive", func(s admin.Archive) bool {
+		return s.Revision == revision && s.Problem == "" && !s.NeedsBackup
+	})
 }
 
 // awaitMark waits until the leader has marked a second after the call, and returns that second.
@@ -73,8 +73,7 @@ func TestRestoreToAnyMoment(t *testing.T) {
 
 	ok(users.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "former", Password: nodetest.Password}))
 	cluster.PutLeased(at, "old lease", 1)
-	awaitArchived(t, cluster, true)
-	r.MustCreate(cluster.BackupRequest("base"))
+	awaitArchived(t, cluster)
 
 	states := map[backup.Point]string{}
 	nodetest.Put(t, client, "k", "1")
@@ -93,7 +92,7 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	states[backup.Point{Revision: 7}] = cluster.LeaderState()
 
 	// With this leader's mark: another member may have read its own after the next write.
-	awaitArchived(t, cluster, false)
+	awaitArchived(t, cluster)
 	nodetest.Put(t, client, "k", "3")
 	cluster.Stop(cluster.Leader())
 	nodetest.Put(t, client, "k", "4")
@@ -101,7 +100,7 @@ func TestRestoreToAnyMoment(t *testing.T) {
 
 	nodetest.Put(t, client, "k", "5")
 	states[backup.Point{}] = cluster.LeaderState()
-	awaitArchived(t, cluster, false)
+	awaitArchived(t, cluster)
 
 	for point, want := range states {
 		r.CheckRestore(backup.Restore{Point: point}, want)
@@ -130,10 +129,7 @@ func TestArchiveOfUsers(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
 	cluster := nodetest.StartAuthCluster(t, archiveTo(r), "a")
-	req := cluster.BackupRequest("first")
-	req.Cluster.User = "root"
-	req.Cluster.Password = nodetest.Password
-	m := r.MustCreate(req)
+	m := r.MustCreate(cluster.RootBackupRequest("first"))
 
 	nodetest.Expect(t, nil)(cluster.Auth.UserDelete(cluster.Root, &pb.AuthUserDeleteRequest{Name: "u"}))
 	awaitMark(t, cluster.Cluster)
@@ -141,16 +137,11 @@ func TestArchiveOfUsers(t *testing.T) {
 	nodetest.NoError(t, os.Chtimes(r.Files("backups")[0], now, now)) // as if the upload had taken until now
 	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
 
-	cluster.Stop("a")
-	cfg := cluster.Config("a")
-	cfg.Archive = archive.Config{}
-	cluster.Start(cfg)
-	cluster.AwaitReady("a")
+	cluster.RestartWith("a", func(cfg *node.Config) { cfg.Archive = archive.Config{} })
 
 	cluster.Auth = pb.NewAuthClient(cluster.Dial("a"))
 	nodetest.Expect(t, nil)(cluster.Auth.RoleDelete(cluster.Login("root"), &pb.AuthRoleDeleteRequest{Role: "r"}))
-	req.Name = "second"
-	if r.MustCreate(req).Revision != m.Revision {
+	if r.MustCreate(cluster.RootBackupRequest("second")).Revision != m.Revision {
 		t.Fatal("the revision has changed")
 	}
 	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
@@ -162,23 +153,22 @@ func archivedMember(t *testing.T) (*nodetest.Cluster, pb.KVClient, nodetest.Repo
 	r := nodetest.NewRepository(t)
 	cluster := nodetest.StartCluster(t, archiveTo(r), "a")
 	client := cluster.KV("a")
-	awaitArchived(t, cluster, true)
-	r.MustCreate(cluster.BackupRequest("base"))
+	awaitArchived(t, cluster)
 	nodetest.Put(t, client, "k", "archived")
-	awaitArchived(t, cluster, false)
+	awaitArchived(t, cluster)
 	return cluster, client, r
 }
 
 func TestDamagedSegment(t *testing.T) {
 	cluster, client, r := archivedMember(t)
 	nodetest.Put(t, client, "k", "later")
-	awaitArchived(t, cluster, false)
+	awaitArchived(t, cluster)
 	cluster.Stop("a")
 
 	for _, file := range r.Files("archive") {
-		if strings.Contains(file, fmt.Sprintf("/%020d-%020d-", 2, 2)) {
+		if strings.Contains(file, fmt.Sprintf("/1-%016d-%016d-", 2, 2)) {
 			nodetest.WhileDamaged(t, file, func(bool) {
-				r.CheckRestoreFails(backup.Restore{}, "restore to revision 1 or earlier")
+				r.CheckRestoreFails(backup.Restore{}, "to revision 1 or earlier")
 			})
 			return
 		}
@@ -187,38 +177,146 @@ func TestDamagedSegment(t *testing.T) {
 	t.Errorf("revision 2 has no segment: %v", r.Files("archive"))
 }
 
-// TestArchiveNeedsBackup: after a gap, and after a change of the recipients, only a new backup can be continued.
-func TestArchiveNeedsBackup(t *testing.T) {
-	cluster, _, r := archivedMember(t)
-	restart := func(change func(*node.Config)) pb.KVClient {
-		cluster.Stop("a")
-		cfg := cluster.Config("a")
-		change(&cfg)
-		cluster.Start(cfg)
-		cluster.AwaitReady("a")
-		return cluster.KV("a")
-	}
+// TestDamagedNewestBackup: the restore replays the archive on the older backup, and says so.
+func TestDamagedNewestBackup(t *testing.T) {
+	cluster, client, r := archivedMember(t)
+	newest := r.MustCreate(cluster.BackupRequest("newest"))
+	nodetest.Put(t, client, "k", "later")
+	want := cluster.LeaderState()
+	marked := awaitMark(t, cluster)
+	cluster.Stop("a")
 
+	nodetest.WhileDamaged(t, r.Location(newest), func(bool) {
+		done := r.CheckRestore(backup.Restore{}, want)
+		if !strings.Contains(done.Warnings[0], "backup newest cannot be used") || done.Time.Before(marked) ||
+			len(done.Unused) > 0 {
+			t.Errorf("%+v", done)
+		}
+	})
+
+	done, err := r.Restore(t.Context(), backup.Restore{
+		Target: nodetest.RestoreTarget(cluster.NewConfig("b")),
+		Point:  backup.Point{Backup: "newest"},
+	})
+	if err != nil || !done.Time.Equal(newest.Started) || len(done.Unused) != 1 ||
+		!strings.Contains(done.Unused[0], "up to revision 3") {
+		t.Errorf("with the name of a backup: %+v, %v", done, err)
+	}
+	if v, err := r.Verify(t.Context(), backup.Point{}, t.TempDir()); err != nil || v.Restored.Revision != 3 {
+		t.Errorf("verify: %+v, %v", v, err)
+	}
+}
+
+// TestArchiveTakesBackups: after a gap, and after a change of the recipients, the leader takes the backup that it needs.
+func TestArchiveTakesBackups(t *testing.T) {
+	cluster, _, r := archivedMember(t)
 	before := cluster.LeaderState()
-	client := restart(func(cfg *node.Config) { cfg.Archive = archive.Config{} })
+	cluster.RestartWith("a", func(cfg *node.Config) { cfg.Archive = archive.Config{} })
+	client := cluster.KV("a")
 	nodetest.Put(t, client, "k", "lost")
 	nodetest.Put(t, client, "k", "compacted")
-	nodetest.Expect(t, nil)(client.Compact(t.Context(), &pb.CompactionRequest{Revision: 4}))
+	nodetest.Expect(t, nil)(client.Compact(t.Context(), &pb.CompactionRequest{Revision: 4, Physical: true}))
+	nodetest.NoError(t, cluster.Member("a").Disk.Store.Flush())
 
-	restart(archiveTo(r))
-	awaitArchived(t, cluster, true)
-	r.CheckRestoreFails(backup.Restore{}, "gap after revision 2")
+	cluster.RestartWith("a", archiveTo(r))
+	awaitArchived(t, cluster)
+	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
 	r.CheckRestore(backup.Restore{Point: backup.Point{Revision: 2}}, before)
+	r.CheckRestoreFails(backup.Restore{Point: backup.Point{Revision: 3}}, "to revision 2 or earlier")
 
-	for _, name := range []string{"first-key", "second-key"} {
+	for _, value := range []string{"first key", "second key"} {
 		r.Keys = nodetest.NewBackupKeys(t)
-		client = restart(archiveTo(r))
-		awaitArchived(t, cluster, true)
-		r.MustCreate(cluster.BackupRequest(name))
-		nodetest.Put(t, client, "k", name)
-		awaitArchived(t, cluster, false)
+		cluster.RestartWith("a", archiveTo(r))
+		nodetest.Put(t, cluster.KV("a"), "k", value)
+		awaitArchived(t, cluster)
 		r.CheckRestore(backup.Restore{}, cluster.LeaderState())
 	}
+}
+
+// TestCompactionAtTheCurrentRevision: it leaves no gap, and the history is purged once it is archived.
+func TestCompactionAtTheCurrentRevision(t *testing.T) {
+	cluster, client, r := archivedMember(t)
+	nodetest.Put(t, client, "k", "compacted")
+	compacted := cluster.LeaderState()
+	nodetest.Put(t, client, "k", "current")
+	nodetest.Expect(t, nil)(client.Compact(t.Context(), &pb.CompactionRequest{Revision: 4, Physical: true}))
+
+	awaitArchived(t, cluster)
+	r.CheckRestore(backup.Restore{Point: backup.Point{Revision: 3}}, compacted)
+	nodetest.Eventually(t, "the purge", func() error {
+		view := cluster.Member("a").Disk.Store.View()
+		defer view.Close()
+		if revision, err := view.RetainedAfter(); err != nil || revision != 3 {
+			return errors.Join(err, fmt.Errorf("purged up to revision %d", revision))
+		}
+		return nil
+	})
+}
+
+// TestRolledBackVolume: the member begins a new branch with a new backup, and no restore mixes the two histories.
+func TestRolledBackVolume(t *testing.T) {
+	cluster, _, r := archivedMember(t)
+	write := func(prefix string, count int) string {
+		for i := range count {
+			nodetest.Put(t, cluster.KV("a"), fmt.Sprint(prefix, i), "v")
+		}
+		awaitArchived(t, cluster)
+		return cluster.LeaderState()
+	}
+
+	rollBack := cluster.SaveVolume("a")
+	abandoned := write("old", 3)
+	first := cluster.Status("a").Archive.Branch
+	rollBack()
+	current := write("new", 5)
+
+	status := cluster.Status("a").Archive
+	if status.Branch == first || !strings.Contains(status.Notice, "another history") || len(r.Files("backups")) != 2 {
+		t.Errorf("the status is %+v, with the backups %v", status, r.Files("backups"))
+	}
+
+	cluster.RestartWith("a", func(*node.Config) {})
+	awaitArchived(t, cluster)
+	if done := r.CheckRestore(backup.Restore{}, current); done.Branch != status.Branch {
+		t.Errorf("%+v", done)
+	}
+	r.CheckRestore(backup.Restore{Point: backup.Point{Branch: first}}, abandoned)
+	r.CheckRestoreFails(backup.Restore{Point: backup.Point{Revision: 4}}, "several histories")
+}
+
+// TestForgedObjects: a copy of the member stands for someone who may write to the location, but lacks the signing key.
+func TestForgedObjects(t *testing.T) {
+	t.Parallel()
+	r := nodetest.NewRepository(t)
+	signingKey, public := nodetest.NewSigningKey(t)
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		archiveTo(r)(cfg)
+		cfg.Archive.SigningKeyFile = signingKey
+	}, "a")
+	nodetest.Put(t, cluster.KV("a"), "k", "genuine")
+	awaitArchived(t, cluster)
+	genuine := cluster.LeaderState()
+
+	cluster.RestartWith("a", archiveTo(r))
+	users := pb.NewAuthClient(cluster.Dial("a"))
+	nodetest.Expect(t, nil)(users.UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "forged", Password: "forged"}))
+	nodetest.Put(t, cluster.KV("a"), "k", "forged")
+	awaitArchived(t, cluster)
+	r.MustCreate(cluster.BackupRequest("forged"))
+
+	done := r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	if done.SignaturesVerified || !strings.Contains(strings.Join(done.Warnings, "; "), "could have forged") {
+		t.Errorf("without the public key: %+v", done)
+	}
+
+	r.Keys = public
+	done = r.CheckRestore(backup.Restore{}, genuine)
+	if !done.SignaturesVerified || len(done.Warnings) > 0 || !strings.Contains(done.Unused[0], "not signed") {
+		t.Errorf("with the public key: %+v", done)
+	}
+
+	_, r.Keys = nodetest.NewSigningKey(t)
+	r.CheckRestoreFails(backup.Restore{}, "no backup that the given public keys verify")
 }
 
 // TestArchiveLocationVanishes: the location cannot be written, then is empty, and then returns. No write is missing
@@ -235,12 +333,12 @@ func TestArchiveLocationVanishes(t *testing.T) {
 	})
 
 	nodetest.NoError(t, os.Remove(r.Dir))
-	awaitArchived(t, cluster, true)
+	awaitArchived(t, cluster)
 
 	nodetest.NoError(t, os.RemoveAll(r.Dir))
 	nodetest.NoError(t, os.Rename(away, r.Dir))
 	nodetest.Put(t, client, "returned", "v")
-	awaitArchived(t, cluster, false)
+	awaitArchived(t, cluster)
 	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
 }
 
@@ -254,8 +352,7 @@ func TestArchiveAtStop(t *testing.T) {
 			archiveTo(r)(cfg)
 			cfg.Archive.Interval = time.Hour
 		}, names...)
-		awaitArchived(t, cluster, true)
-		r.MustCreate(cluster.BackupRequest("base"))
+		awaitArchived(t, cluster)
 
 		nodetest.Put(t, cluster.KV(cluster.Leader()), "k", "last")
 		want := cluster.LeaderState()

@@ -30,13 +30,6 @@ const (
 	keyStorageVersion   = "storageVersion"
 )
 
-// Metadata of the gRPC method Maintenance.Snapshot, which only Raftsman knows. MetadataBytesPerSecond in a request
-// limits the member's rate. The trailer MetadataKeysSum is the KeysSum of the file.
-const (
-	MetadataBytesPerSecond = "raftsman-bytes-per-second"
-	MetadataKeysSum        = "raftsman-keys-sum"
-)
-
 // revisionBytes is the size of an encoded revision. That of a deletion is followed by deletionMark.
 const (
 	revisionBytes = 17

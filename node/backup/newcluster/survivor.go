@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"time"
 
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
@@ -24,9 +25,9 @@ type Survivor struct {
 	Member raft.MemberID
 	// Cluster is the ID of the new cluster; 0 draws a random one.
 	Cluster raft.ClusterID
-	// Bump is how far the revision is raised. The store is then compacted there, so that no watcher or cache keeps a
+	// Bump says how far the revision is raised. The store is then compacted there, so that no watcher or cache keeps a
 	// write that only other members had.
-	Bump kv.Revision
+	Bump Bump
 }
 
 // FromSurvivor makes the stopped member of a data directory the only voter of a new cluster. It applies the member's
@@ -127,7 +128,14 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 		return err
 	}
 
-	// All checks have passed. From here on, the directory belongs to the new cluster.
+	if _, err := s.Bump.Raise(int64(store.Revision()), time.Now()); err != nil {
+		return err
+	}
+
+	// All checks have passed. The store records the old cluster ID before the directory loses it.
+	if err := store.AddAncestor(uint64(dir.Identity().Cluster)); err != nil {
+		return err
+	}
 	cluster := cmp.Or(s.Cluster, raft.ClusterID(datadir.RandomID()))
 	if err := dir.BeginNewCluster(self.ID, cluster); err != nil {
 		return err
@@ -139,7 +147,11 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 	}
 
 	// New members receive the state as a snapshot, because no entry raises the revision.
-	if err := store.Detach(appliedAt(start), s.Bump); err != nil {
+	raised, err := s.Bump.Raise(int64(store.Revision()), time.Now())
+	if err != nil {
+		return err
+	}
+	if err := store.Detach(appliedAt(start), kv.Revision(raised)); err != nil {
 		return err
 	}
 	if err := restartLog(log, start); err != nil {

@@ -76,6 +76,9 @@ func (r *Runner) request(
 	return o.At, cmp.Or(err, o.Err)
 }
 
+// Purge makes an idle applier purge the history that the store no longer retains.
+func (r *Runner) Purge() { signal(r.wakeApplier) }
+
 // AwaitPurged returns once the store has purged all history that compactions have made unreadable. Errors:
 // outcome.ErrStopped, or the context's.
 func (r *Runner) AwaitPurged(ctx context.Context) error {

@@ -83,6 +83,15 @@ func (s *Space) Free() int64 { return s.free.Load() }
 // Size returns the size of the volume at the last measurement.
 func (s *Space) Size() int64 { return s.size.Load() }
 
+// Spare returns how many bytes may be spent on data that the member could do without: a tenth of the volume, at most 4
+// GiB, and nothing while the volume is low on space.
+func (s *Space) Spare() int64 {
+	if s.State().Low {
+		return 0
+	}
+	return min(s.Size()/10, 4<<30)
+}
+
 // LowBound returns the free space below which the volume is low on space.
 func (s *Space) LowBound() int64 { return s.cfg.Bounds.low(s.size.Load()) }
 

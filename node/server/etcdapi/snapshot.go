@@ -2,27 +2,38 @@ package etcdapi
 
 import (
 	"bufio"
+	"encoding/json"
+	"fmt"
 	"slices"
+	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
 
+	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/store/kv"
 )
 
 // maxSortBytes is the most memory that one snapshot uses to sort keys: enough for a few hundred thousand keys in each
 // scan.
 const maxSortBytes = 64 << 20
 
+// SnapshotMemory returns how many bytes a snapshot reserves of an account's limit, and how many of them it uses for sorting. The others are for
+// the copies of the value that is being written.
+func SnapshotMemory(maxAccountBytes int64) (reserved int64, sortBytes int) {
+	reserved = min(2*maxSortBytes, maxAccountBytes/2)
+	return reserved, int(reserved / 2)
+}
+
 // Snapshot streams the state in etcd's file format (package etcdfile). Unlike in etcd, the state is linearizable, and
 // every message has a header with its revision. The last message is the checksum; a stream without it ends with an
 // error.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
 	ctx := out.Context()
-	// Half of the reservation is for sorting. The other half is for the copies of the value that is being written.
 	account := s.memory.Account(ctx)
-	reserved := min(2*maxSortBytes, s.memory.MaxAccountBytes()/2)
+	reserved, sortBytes := SnapshotMemory(s.memory.MaxAccountBytes())
 	if err := account.Await(ctx, reserved, admission.WaitTimeout); err != nil {
 		return err
 	}
@@ -35,13 +46,16 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	v := s.services.View()
 	defer v.Close()
 
-	export, err := etcdfile.NewExport(v, int(reserved/2), throttle(ctx))
+	export, err := etcdfile.NewExport(v, sortBytes, throttle(ctx))
 	if err != nil {
 		return err
 	}
 
-	out.SetTrailer(metadata.Pairs(etcdfile.MetadataKeysSum, export.KeysSum().String()))
 	stream := &snapshotStream{out: out, header: header(s.services, v.Revision()), remaining: export.Bytes()}
+	if err := stream.describe(v, export); err != nil {
+		return err
+	}
+
 	buffered := bufio.NewWriterSize(stream, streamChunk)
 	sum, err := export.Write(buffered)
 	if err != nil {
@@ -59,6 +73,29 @@ type snapshotStream struct {
 	out       pb.Maintenance_SnapshotServer
 	header    *pb.ResponseHeader
 	remaining int64 // bytes of the database; as in etcd, the checksum does not count
+}
+
+// describe puts the description of the snapshot into the stream's header, if a backup has requested it.
+func (s *snapshotStream) describe(v *kv.View, export *etcdfile.Export) error {
+	ctx := s.out.Context()
+	var revisions []int64
+	for _, text := range metadata.ValueFromIncomingContext(ctx, backup.MetadataRevisions) {
+		revision, _ := strconv.ParseInt(text, 10, 64) // the history has no revision 0
+		revisions = append(revisions, revision)
+	}
+	if len(revisions) == 0 {
+		return nil
+	}
+
+	description, err := backup.Describe(ctx, fmt.Sprintf("%016x", s.header.GetClusterId()), v, export, revisions)
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(description)
+	if err != nil {
+		return err
+	}
+	return s.out.SetHeader(metadata.Pairs(backup.MetadataDescription, string(text)))
 }
 
 // Write implements io.Writer. Send has encoded a message when it returns, so p is not kept.

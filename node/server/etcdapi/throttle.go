@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup"
 	"raftsman.dev/node/replication/wait"
 )
 
@@ -24,7 +24,7 @@ const (
 // metadata, if any, and returns the error of ctx.
 func throttle(ctx context.Context) func(bytes int) error {
 	var rate int64
-	for _, text := range metadata.ValueFromIncomingContext(ctx, etcdfile.MetadataBytesPerSecond) {
+	for _, text := range metadata.ValueFromIncomingContext(ctx, backup.MetadataBytesPerSecond) {
 		rate, _ = strconv.ParseInt(text, 10, 64) // 0 if it is invalid
 	}
 

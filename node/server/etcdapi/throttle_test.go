@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup"
 )
 
 // TestThrottle: the time follows from the bytes alone, also if each read waits for the disk.
@@ -20,7 +20,7 @@ func TestThrottle(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			pace := throttle(
-				metadata.NewIncomingContext(t.Context(), metadata.Pairs(etcdfile.MetadataBytesPerSecond, rate)))
+				metadata.NewIncomingContext(t.Context(), metadata.Pairs(backup.MetadataBytesPerSecond, rate)))
 			began := time.Now()
 			for range 1024 {
 				<-time.After(time.Second / 1024)

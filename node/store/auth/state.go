@@ -70,6 +70,14 @@ func (s *State) IsNew() bool { return s.revision == 1 }
 // Revision is 1 plus the number of changes. As in etcd, Enable does not count.
 func (s *State) Revision() uint64 { return s.revision }
 
+// Version grows with every change, including Enable.
+func (s *State) Version() uint64 {
+	if s.enabled {
+		return 2*s.revision + 1
+	}
+	return 2 * s.revision
+}
+
 // Enabled reports whether authentication is enabled. If not, every caller may do everything.
 func (s *State) Enabled() bool { return s.enabled }
 

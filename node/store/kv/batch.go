@@ -22,6 +22,7 @@ type batch struct {
 	windows     map[uint64]window // the deduplication windows that it has changed, by origin
 	leases      leaseChanges
 	auth        *auth.State
+	origin      *Origin // set if the batch begins a new cluster
 	stateHashes []StateHash
 	answerBytes int // bytes of the responses to its entries
 	lookup      *lookup
@@ -54,6 +55,7 @@ func (b *batch) end() {
 	b.rows = b.rows[:0]
 	b.stateHashes = b.stateHashes[:0]
 	b.answerBytes = 0
+	b.origin = nil
 	if cap(b.rows) > maxScratchBytes {
 		b.rows = nil
 	}
@@ -97,6 +99,7 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int)
 
 	row := b.rows[from:]
 	b.meta.hashKey(&b.buf, &kv, row)
+	b.meta.historySum += EventSum(&kv)
 	kv.separated = len(kv.Value) >= threshold
 	if kv.separated {
 		b.values = append(b.values, kv)

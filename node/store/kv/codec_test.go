@@ -79,6 +79,7 @@ func TestGoldenForms(t *testing.T) {
 			StateHash:   0x01020304,
 		},
 		revision:      77,
+		historySum:    0x1112131415161718,
 		openToClients: true,
 		compacted:     9,
 		purged:        7,
@@ -128,7 +129,7 @@ func TestGoldenForms(t *testing.T) {
 			"04ac020209070000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
 				"020103020401720173020406080a0c04000101000000016e0000000000000000",
 		},
-		"applied row":   {m.append(nil), "ac0202054d0a080104030201616263"},
+		"applied row":   {m.append(nil), "ac0202054d0a0801040302011817161514131211616263"},
 		"key row's key": {rowKey(nil, []byte("a\x00")), "6b6100"},
 		"key row": {appendVersion(nil, &KeyValue{
 			CreateRevision: 2,
@@ -159,7 +160,8 @@ func TestGoldenForms(t *testing.T) {
 		"attached key":     {rowAttached(nil, 258, []byte("k")), "6100000000000001026b"},
 		"window row's key": {rowWindow(258), "770000000000000102"},
 		"window row":       {w.appendTo(nil), "034102000000000000000000000000000080"},
-		"version row":      {append(rowVersion(), layoutVersion), "6d7604"},
+		"origin row":       {(&Origin{Revision: 300, Ancestors: []uint64{7, 8}}).append(rowOrigin()), "6d6fac020708"},
+		"version row":      {append(rowVersion(), layoutVersion), "6d7605"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
 			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)
@@ -200,8 +202,9 @@ func testGoldenState(t *testing.T, g testEngine) {
 	}
 
 	const want = "02646201050d680000000000000005000000002302016200050202010076010163000503030100760101640005040401" +
-		"00760101620200026b63050303010076026b64050404010076026d6112050205050000013b753d636d656d6265727302" +
-		"6d760104097700000000000000010a01031800000000000000097700000000000000020a01000200000000000000"
+		"00760101620200026b63050303010076026b64050404010076026d611a050205050000013b753d63fb9a3bbf6608325c" +
+		"6d656d62657273026d760105097700000000000000010a01031800000000000000" +
+		"097700000000000000020a01000200000000000000"
 	if got := hex.EncodeToString(state); got != want {
 		t.Errorf("the layout has changed (it is frozen): %s, want %s", got, want)
 	}

@@ -33,6 +33,16 @@ type purgeStep struct {
 // call it.
 func (s *Store) AddedEvents() int { return s.batch.history.events }
 
+// RetainAfter lets GC purge compacted history only up to a revision. Later events stay available to
+// View.RetainedEvents, although clients cannot read them.
+func (s *Store) RetainAfter(revision Revision) { s.retainedAfter.Store(int64(revision)) }
+
+// purgeable returns the newest revision whose events GC may purge. Events at the compacted revision stay, because a
+// watcher may start there.
+func (s *Store) purgeable(m meta) Revision {
+	return min(m.compacted-1, Revision(s.retainedAfter.Load()))
+}
+
 // GC purges history that a compaction made unreadable: blocks with about the given number of events, and at least one
 // block. more is false once everything is purged. Only the applying goroutine may call it, and should do so when it is
 // idle. No read can see a difference, and members may differ in their progress. It returns ErrClosed, ErrCorrupt or an
@@ -41,19 +51,20 @@ func (s *Store) GC(events int) (more bool, err error) {
 	if s.gen == nil {
 		return false, ErrClosed
 	}
-	if s.Purged() {
+	upTo := s.purgeable(s.meta)
+	if upTo <= s.meta.purged {
 		return false, nil
 	}
 
-	step, more, err := s.nextPurge(events)
+	step, more, err := s.nextPurge(upTo, events)
 	if err != nil {
 		return false, err
 	}
 
 	m := s.meta
 	m.purged = step.upTo
-	if !more { // nothing older than the compacted revision is left
-		m.purged = m.compacted - 1
+	if !more {
+		m.purged = upTo
 	}
 	if err := s.commitPurge(step, m); err != nil {
 		return false, err
@@ -65,14 +76,13 @@ func (s *Store) GC(events int) (more bool, err error) {
 	return more, err
 }
 
-// nextPurge collects the next blocks whose events are all older than the compacted revision. Events at that revision
-// stay, because a watcher may start there.
-func (s *Store) nextPurge(events int) (step purgeStep, more bool, err error) {
+// nextPurge collects the next blocks that have no event after a revision.
+func (s *Store) nextPurge(upTo Revision, events int) (step purgeStep, more bool, err error) {
 	step.newest, step.upTo = map[string]Event{}, s.meta.purged
 	found := 0
 
 	err = eachBlock(s.gen.db, s.meta.purged, func(last eventPosition, block []byte) error {
-		if last.revision >= s.meta.compacted {
+		if last.revision > upTo {
 			return errStop
 		}
 		if found >= events && found > 0 {

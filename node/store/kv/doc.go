@@ -5,7 +5,7 @@
 // All members apply the same commands in the same order and reach the same logical state. Nothing local (clock, random
 // numbers, map order) influences it.
 //
-// # Files (layout version 4)
+// # Files (layout version 5)
 //
 // The state consists of rows, pairs of a key and a value, in an engine (package engine): Pebble in production (package
 // lsm), memory in simulations. On Pebble, the store's directory holds generations. A generation is one Pebble database,
@@ -31,8 +31,10 @@
 //
 //	m v                  layout version (1)
 //	m a                  applied index and its term, configuration index, revision, compacted revision + 1,
-//	                     purged revision + 1, flags (1): 1 open to clients; state hash (4), membership.
-//	                     Written with every batch
+//	                     purged revision + 1, flags (1): 1 open to clients; state hash (4), history sum (8),
+//	                     membership. Written with every batch
+//	m o                  origin of a cluster that did not begin empty: its first revision, then the IDs of its
+//	                     ancestors
 //	k <key>              newest version of a key: create revision, modification revision, version, lease (s), value.
 //	                     If the value is separated: a zero byte, then the same fields without the value
 //	v <revision (8)> <key>
@@ -88,6 +90,8 @@
 // of each key in them, it writes row b if the event is a put and not the key's newest version. Otherwise it removes row
 // b, and the tombstone if the event is the deletion that wrote it. A write of a key whose newest version is not later
 // than the purged revision first copies that version to row b, because no event holds it any more.
+//
+// With Options.RetainHistory, GC also keeps the events that the archive still needs (Store.RetainAfter).
 //
 // Members may differ in the boundaries of blocks, in the purged revision and in the previous revisions of events. What
 // can be read is the same.
@@ -179,6 +183,11 @@
 // bytes. A change of a lease adds the key and the value of row l, both length-prefixed, with an empty value if the
 // lease was revoked. A compaction adds "h" and the key of row h for the compacted revision and number 0, both
 // length-prefixed. A change of users or roles adds the key and the value of row u in the same way.
+//
+// The history sum identifies the writes up to a revision, which the revision itself does not after a rollback of all
+// volumes. It is the sum of all events modulo 2^64. An event counts as the XXH64 of five numbers (8): the XXH64 of its
+// key, that of its value, its revision, its version and its lease. Unlike the state hash it can be computed from events
+// alone, and also backwards. Backups rely on it, so it is frozen.
 //
 // Data at rest is protected by Pebble's block checksums. A mismatch is reported as an error that matches ErrCorrupt and
 // names the file. One case cannot be detected here: a damaged end of Pebble's manifest looks like a torn write, and the

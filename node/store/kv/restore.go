@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
+	"slices"
 
 	"raftsman.dev/node/store/auth"
 )
@@ -262,6 +263,8 @@ type Completion struct {
 	// RaiseTo raises the revision, and compacts the store there. It has no effect unless it is above the newest
 	// revision.
 	RaiseTo Revision
+	// Ancestors become those of the store's Origin.
+	Ancestors []uint64
 	// Open opens the store to clients.
 	Open bool
 }
@@ -289,7 +292,7 @@ func (l *Loader) Finish(c Completion) error {
 		b.auth = c.Auth
 	}
 	b.meta.openToClients = c.Open
-	b.raiseTo(c.RaiseTo)
+	b.beginCluster(c.RaiseTo, c.Ancestors)
 	if err := l.commitBatch(); err != nil {
 		return err
 	}
@@ -305,30 +308,52 @@ func (l *Loader) Finish(c Completion) error {
 	return s.Flush()
 }
 
-// raiseTo raises the revision to r and compacts the store there, unless the revision is r or later.
-func (b *batch) raiseTo(r Revision) {
-	if r > b.meta.revision {
-		b.meta.revision = r
-		b.meta.compacted = r
+// beginCluster records the origin of a new cluster. It first raises the revision and compacts the store there, unless
+// the revision is already that high.
+func (b *batch) beginCluster(raiseTo Revision, ancestors []uint64) {
+	if raiseTo > b.meta.revision {
+		b.meta.revision = raiseTo
+		b.meta.compacted = raiseTo
 	}
+	b.origin = &Origin{Revision: b.meta.revision, Ancestors: ancestors}
 }
 
-// Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. If by is
-// positive, the revision is raised by it, and the store is compacted there. Only the applying goroutine may call
-// Detach. It returns ErrClosed or an error of the disk.
-func (s *Store) Detach(at Applied, by Revision) error {
+// AddAncestor makes a cluster the nearest ancestor in the store's Origin, durably. It prepares Detach, and has the same
+// caller and errors.
+func (s *Store) AddAncestor(cluster uint64) error {
+	return s.changeOrigin(func(b *batch, origin Origin) {
+		origin.Ancestors = slices.Compact(slices.Insert(origin.Ancestors, 0, cluster))
+		b.origin = &origin
+	})
+}
+
+// Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. raiseTo is
+// that of a Completion. Only the applying goroutine may call Detach. It returns ErrClosed, ErrCorrupt or an error of the
+// disk.
+func (s *Store) Detach(at Applied, raiseTo Revision) error {
+	return s.changeOrigin(func(b *batch, origin Origin) {
+		at.StateHash = b.meta.StateHash
+		at.Membership = bytes.Clone(at.Membership)
+		b.meta.Applied = at
+		b.beginCluster(raiseTo, origin.Ancestors)
+	})
+}
+
+// changeOrigin commits and flushes a batch that change has filled.
+func (s *Store) changeOrigin(change func(*batch, Origin)) error {
 	if s.gen == nil {
 		return ErrClosed
+	}
+	origin, err := readOrigin(s.gen.db)
+	if err != nil {
+		return err
 	}
 
 	b := &s.batch
 	b.begin()
 	defer b.end()
 
-	at.StateHash = b.meta.StateHash
-	at.Membership = bytes.Clone(at.Membership)
-	b.meta.Applied = at
-	b.raiseTo(b.meta.revision + by)
+	change(b, origin)
 	if err := s.commitBatch(b); err != nil {
 		return err
 	}

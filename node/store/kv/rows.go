@@ -12,7 +12,7 @@ import (
 
 const (
 	// layoutVersion is the version of the rows, the only one that this program reads and writes.
-	layoutVersion = 4
+	layoutVersion = 5
 
 	prefixMeta      = 'm'
 	prefixKey       = 'k'
@@ -28,6 +28,7 @@ const (
 
 func rowVersion() []byte { return []byte("mv") }
 func rowApplied() []byte { return []byte("ma") }
+func rowOrigin() []byte  { return []byte("mo") }
 func rowAuth() []byte    { return []byte{prefixAuth} }
 
 func rowKey(dst, key []byte) []byte { return append(append(dst, prefixKey), key...) }
@@ -97,6 +98,8 @@ func checkRow(key, value []byte) error {
 		err = checkLayout(value)
 	case string(key) == string(rowApplied()):
 		_, err = decodeMeta(value)
+	case string(key) == string(rowOrigin()):
+		_, err = decodeOrigin(value)
 	case key[0] == prefixKey, key[0] == prefixKept:
 		_, err = decodeStored(key[1:], value)
 	case key[0] == prefixValue && len(key) > 9:
@@ -121,6 +124,7 @@ func checkRow(key, value []byte) error {
 type meta struct {
 	Applied
 	revision      Revision
+	historySum    uint64
 	openToClients bool
 	// compacted is the oldest revision that can be read, or never before the first compaction. History blocks whose
 	// events are all older than purged are removed; purged differs between members.
@@ -161,6 +165,7 @@ func (m *meta) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(m.purged+1))
 	b = append(b, flags(m.openToClients))
 	b = binary.LittleEndian.AppendUint32(b, m.StateHash)
+	b = binary.LittleEndian.AppendUint64(b, m.historySum)
 	return append(b, m.Membership...)
 }
 
@@ -175,6 +180,7 @@ func decodeMeta(b []byte) (meta, error) {
 	m.purged = Revision(d.Uvarint()) - 1
 	m.openToClients = d.Flags(1) != 0
 	m.StateHash = d.Uint32()
+	m.historySum = d.Uint64()
 	m.Membership = bytes.Clone(d.Rest())
 
 	ordered := never <= m.purged && m.purged <= m.compacted && m.compacted <= m.revision

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -49,6 +50,8 @@ type Options struct {
 	// RemovalBytes is how much memory one command may take to delete keys, and to keep values; see CheckCost. 0 is no
 	// limit.
 	RemovalBytes int
+	// RetainHistory keeps compacted history until Store.RetainAfter releases it.
+	RetainHistory bool
 	// Logger receives Pebble's log messages; nil drops them, except for fatal ones.
 	Logger pebble.Logger
 	// Hash is the hash function of tables in memory. It influences which keys the cache evicts, and nothing that is
@@ -110,6 +113,7 @@ type Store struct {
 
 	leasesMu       sync.RWMutex  // guards reads of leases on other goroutines
 	lastGeneration atomic.Uint64 // highest generation number in use
+	retainedAfter  atomic.Int64  // GC keeps the events after this revision
 }
 
 // Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that
@@ -133,6 +137,10 @@ func Open(dir string, opts Options) (*Store, error) {
 		opts:      opts,
 		cache:     newMetaCache(opts.CacheSlots),
 		published: publisher{stretchKeys: opts.StretchKeys},
+	}
+
+	if !opts.RetainHistory {
+		s.retainedAfter.Store(math.MaxInt64)
 	}
 
 	s.batch = batch{s: s, lookup: newLookup(), windows: map[uint64]window{}}
@@ -245,7 +253,8 @@ func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error)) (meta, error
 func checkLayout(v []byte) error {
 	if len(v) != 1 || v[0] != layoutVersion {
 		return fmt.Errorf("store has layout version 0x%x, this program supports %d: "+
-			"run the version of raftsman that wrote the store", v, layoutVersion)
+			"run the version of raftsman that wrote the store, or move the data with that version's "+
+			"`etcdctl snapshot save` and this one's `raftsman snapshot import`", v, layoutVersion)
 	}
 	return nil
 }
@@ -278,6 +287,9 @@ func (s *Store) commitBatch(b *batch) error {
 	}
 	if s.meta.Index == 0 { // the first batch
 		rows.set(rowVersion(), []byte{layoutVersion})
+	}
+	if b.origin != nil {
+		rows.set(rowOrigin(), b.origin.append(nil))
 	}
 
 	b.fill(&rows, stored)
@@ -330,10 +342,10 @@ func (s *Store) Revision() Revision { return s.published.Load().meta.revision }
 // Compacted returns the oldest revision that can be read, or -1 before the first compaction, as in etcd.
 func (s *Store) Compacted() Revision { return s.published.Load().meta.compacted }
 
-// Purged reports whether all history that compactions made unreadable has been purged.
+// Purged reports whether all history that compactions made unreadable has been purged, unless it is retained.
 func (s *Store) Purged() bool {
 	m := s.published.Load().meta
-	return m.compacted <= m.purged+1
+	return s.purgeable(m) <= m.purged
 }
 
 // OpenToClients reports whether the cluster is open to clients.

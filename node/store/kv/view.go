@@ -91,6 +91,29 @@ func (v *View) Events(from Revision, f func(Event) bool) error {
 	if from < v.meta.compacted {
 		return fmt.Errorf("events from revision %d on, compacted at %d: %w", from, v.meta.compacted, ErrCompacted)
 	}
+	return v.events(from, f)
+}
+
+// RetainedAfter returns the revision after which the view has all events, whether they are compacted or not.
+func (v *View) RetainedAfter() (Revision, error) {
+	origin, err := v.Origin()
+	return max(v.meta.purged, origin.Revision), err
+}
+
+// RetainedEvents is Events for the events after a revision, including compacted ones that are not purged yet. It returns
+// ErrCompacted if the revision is before RetainedAfter.
+func (v *View) RetainedEvents(after Revision, f func(Event) bool) error {
+	oldest, err := v.RetainedAfter()
+	if err != nil {
+		return err
+	}
+	if after < oldest {
+		return fmt.Errorf("events after revision %d, purged up to %d: %w", after, oldest, ErrCompacted)
+	}
+	return v.events(after+1, f)
+}
+
+func (v *View) events(from Revision, f func(Event) bool) error {
 	return withoutStop(eachEvent(v.snap, from, func(e Event) error {
 		return e.KV.withValue(v.snap, true, func(kv KeyValue) error {
 			e.KV = kv

@@ -1,0 +1,186 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/newcluster"
+)
+
+// createOptions are the flags of `raftsman backup create`.
+type createOptions struct {
+	client         clientFlags
+	dataDir        string
+	repository     repositoryFlags
+	request        backup.Request
+	bytesPerSecond int64
+	keep           backup.Keep
+	verify         bool
+}
+
+func newBackupCreateCommand() *cobra.Command {
+	var o createOptions
+	cmd := &cobra.Command{
+		Use:   "create --to LOCATION",
+		Short: "Back up a running cluster, or a stopped member",
+		Long: `Back up a running cluster: a compressed snapshot from a follower, and then a manifest.
+
+With --data-dir it backs up a stopped member instead. That needs no quorum, and changes nothing in the directory.
+
+With --schedule, --keep and --keep-for it then deletes older backups of the same schedule, also those of the clusters
+that this one has replaced.`,
+	}
+
+	o.client.register(cmd)
+	o.repository.register(cmd, "to")
+	o.repository.registerIdentity(cmd)
+	f := cmd.Flags()
+	f.StringVar(&o.dataDir, "data-dir", "",
+		"data directory of a stopped member, instead of --endpoints; it is copied to the temporary directory (TMPDIR)")
+	f.StringVar(&o.request.Name, "name", "", "name of the backup (default: the time)")
+	f.StringVar(&o.request.RequestID, "request-id", "",
+		"any unique text; if a backup with this name and ID exists, the command succeeds with it")
+	f.StringArrayVar(&o.repository.keys.Recipients, "recipient", nil,
+		"public key of age to which the backup is encrypted; repeat it for several")
+	f.StringVar(&o.repository.signingKey, "signing-key", "",
+		"file with the private key that signs the backup; see raftsman backup keygen")
+	f.Int64Var(&o.bytesPerSecond, "bytes-per-second", 0, "rate limit before compression (default: none)")
+	f.BoolVar(&o.verify, "verify", false,
+		"restore the backup into the temporary directory (TMPDIR) and compare it; it counts only if that succeeds")
+	f.StringVar(&o.request.Schedule, "schedule", "",
+		"name of the series to which the backup belongs; backups without one are never deleted")
+	f.IntVar(&o.keep.Count, "keep", 0, "greatest number of backups of --schedule to keep")
+	f.DurationVar(&o.keep.MaxAge, "keep-for", 0, "greatest age of the backups of --schedule to keep")
+	cmd.MarkFlagsMutuallyExclusive("data-dir", "endpoints")
+	cmd.MarkFlagsMutuallyExclusive("data-dir", "bytes-per-second")
+	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
+}
+
+// minBytesPerSecond is the lowest rate limit that a member accepts for a snapshot.
+const minBytesPerSecond = 256 << 10
+
+func (o *createOptions) validate() error {
+	if rate := o.bytesPerSecond; rate != 0 && rate < minBytesPerSecond {
+		return fmt.Errorf("--bytes-per-second is %d: it must be at least %d, or 0", rate, minBytesPerSecond)
+	}
+
+	keepsWithoutSchedule := o.keep != backup.Keep{} && o.request.Schedule == ""
+	if o.keep.Count < 0 || o.keep.MaxAge < 0 || keepsWithoutSchedule {
+		return errors.New("--keep and --keep-for must be positive, and need --schedule")
+	}
+
+	encrypted := len(o.repository.keys.Recipients) > 0
+	if o.verify && encrypted && o.repository.keys.IdentityFile == "" {
+		return errors.New("--verify needs --identity to read an encrypted backup")
+	}
+	return nil
+}
+
+func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobResult, error) {
+	if err := o.validate(); err != nil {
+		return admin.JobResult{}, err
+	}
+	r, err := o.repository.open(cmd)
+	if err != nil {
+		return admin.JobResult{}, err
+	}
+
+	o.request.Program = version
+	if o.request.Name == "" {
+		o.request.Name = time.Now().UTC().Format("20060102150405")
+	}
+	if o.verify {
+		o.request.VerifyIn = os.TempDir()
+	}
+
+	create := o.createFromCluster
+	if o.dataDir != "" {
+		create = o.createFromDirectory
+	}
+	created, warnings, err := create(ctx, r)
+	if err != nil {
+		return admin.JobResult{}, err
+	}
+
+	m := created.Manifest
+	if created.Diverged {
+		warnings = append(warnings, fmt.Sprintf("%s has another history of this cluster, "+
+			"as after a rollback of its volumes: began branch %s", r.Store, m.BranchID()))
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "backup %s of cluster %s at revision %d: %d bytes in %s\n",
+		m.Name, m.ClusterID, m.Revision, m.Bytes, r.Location(m))
+	printAll(cmd, "warning", warnings)
+
+	result := admin.JobResult{
+		Location:  r.Location(m),
+		Branch:    m.BranchID(),
+		Revision:  m.Revision,
+		ClusterID: m.ClusterID,
+		Bytes:     m.Bytes,
+		SHA256:    m.SHA256,
+		Started:   m.Started,
+		Finished:  m.Finished,
+		Verified:  m.Verified,
+		Warnings:  shorten(warnings, 3),
+	}
+
+	if o.keep != (backup.Keep{}) {
+		const mostNames = 20
+		pruned, err := r.Prune(ctx, m, o.keep)
+		result.Pruned = pruned.Backups[:min(len(pruned.Backups), mostNames)]
+		result.Pruning = pruned.Describe(err) // the backup is complete anyway
+		fmt.Fprintln(cmd.OutOrStdout(), result.Pruning)
+	}
+	return result, nil
+}
+
+func (o *createOptions) createFromCluster(
+	ctx context.Context, r backup.Repository,
+) (_ backup.Created, warnings []string, _ error) {
+	config, err := o.client.config()
+	if err != nil {
+		return backup.Created{}, nil, err
+	}
+
+	o.request.Source = &backup.ClusterSource{Config: config, BytesPerSecond: o.bytesPerSecond}
+	created, err := r.Create(ctx, o.request)
+	return created, nil, err
+}
+
+// stoppedSortBytes is the memory for sorting the keys of a stopped member.
+const stoppedSortBytes = 64 << 20
+
+func (o *createOptions) createFromDirectory(
+	ctx context.Context, r backup.Repository,
+) (_ backup.Created, warnings []string, _ error) {
+	r.Progress.Printf("reading %s", o.dataDir)
+	member, err := newcluster.OpenStopped(o.dataDir, os.TempDir())
+	if err != nil {
+		return backup.Created{}, nil, err
+	}
+	defer member.Close()
+
+	o.request.Source = backup.StoreSource{
+		Store:     member.Store,
+		Cluster:   member.Identity.Cluster.String(),
+		Member:    o.dataDir,
+		SortBytes: stoppedSortBytes,
+		StoppedAt: member.LastWrite,
+	}
+	created, err := r.Create(ctx, o.request)
+
+	warnings = []string{fmt.Sprintf("the backup has what %s had received when it stopped, at %s: "+
+		"other members may have later writes", member.Identity.Name, formatTime(member.LastWrite))}
+	if member.Uncommitted > 0 {
+		warnings = append(warnings, fmt.Sprintf("it includes %d writes that the member had not recorded as committed",
+			member.Uncommitted))
+	}
+	return created, warnings, err
+}

@@ -1,0 +1,158 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup"
+)
+
+func newBackupListCommand() *cobra.Command {
+	var repository repositoryFlags
+	var checkMiB uint32
+	cmd := &cobra.Command{
+		Use:   "list --from LOCATION",
+		Short: "List the branches and backups at a location, and what is missing or damaged",
+		Long: `List the branches and backups at a location, and what is missing or damaged.
+
+A branch is one history of a cluster. A cluster begins another one if its volumes were rolled back, and so does a
+cluster that was restored or recovered from it.
+
+The command compares the size of every object, and the checksums of the newest ones. ` + "`raftsman backup verify`" + `
+reads all of them.`,
+		Args: noArguments,
+	}
+
+	repository.register(cmd, "from")
+	repository.registerPublicKey(cmd)
+	cmd.Flags().Uint32Var(&checkMiB, "check-mib", 256, "how many MiB of the newest objects to read for their checksums")
+
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		r, err := repository.open(cmd)
+		if err != nil {
+			return err
+		}
+		all, err := r.Catalogs(cmd.Context())
+		if err != nil {
+			return err
+		}
+		findings, err := r.Check(cmd.Context(), all, int64(checkMiB)<<20)
+		if err != nil {
+			return err
+		}
+
+		if len(all) == 0 {
+			fmt.Fprintf(cmd.OutOrStdout(), "%s has no backup: check the location\n", r.Store)
+			return nil
+		}
+		if err := printLines(cmd.OutOrStdout(), backup.Lines(all)); err != nil {
+			return err
+		}
+		printFindings(cmd, findings)
+		return nil
+	}
+	return cmd
+}
+
+func printLines(to io.Writer, lines []backup.Line) error {
+	out := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
+	for _, line := range lines {
+		for _, c := range line {
+			fmt.Fprintf(out, "cluster %s", c.Cluster)
+			if ancestors := c.Ancestors(); len(ancestors) > 0 {
+				fmt.Fprintf(out, ", which continues cluster %s", ancestors[0])
+			}
+			fmt.Fprintln(out)
+
+			for _, b := range c.Branches {
+				printBranch(out, b, line)
+			}
+		}
+		fmt.Fprintln(out)
+	}
+	return out.Flush()
+}
+
+func printBranch(out io.Writer, b *backup.Branch, line backup.Line) {
+	fmt.Fprintf(out, "  branch %s: %s\n", b.ID, line.Standing(b))
+
+	restorable := int64(0)
+	for _, r := range b.Ranges() {
+		fmt.Fprintf(out, "    restorable: %v\n", r)
+		restorable = r.Last
+	}
+	if b.End.Revision > restorable {
+		fmt.Fprintf(out, "    not restorable: the later states up to revision %d\n", b.End.Revision)
+	}
+
+	for i, m := range b.OwnBackups() {
+		if i == 0 {
+			fmt.Fprintln(out, "    NAME\tSTARTED\tREVISION\tBYTES\tINTACT\tENCRYPTED\tSIGNED\tVERIFIED\tSCHEDULE")
+		}
+		fmt.Fprintf(out, "    %s\t%s\t%d\t%d\t%v\t%v\t%v\t%v\t%s\n", m.Name, formatTime(m.Started), m.Revision, m.Bytes,
+			m.Intact(), len(m.Recipients) > 0, m.Signed(), m.Verified, m.Schedule)
+	}
+}
+
+func printFindings(cmd *cobra.Command, f backup.Findings) {
+	printAll(cmd, "problem", f.Problems)
+	printAll(cmd, "warning", f.Warnings)
+
+	switch {
+	case f.Objects == 0:
+	case f.Read == f.Objects:
+		fmt.Fprintf(cmd.OutOrStdout(), "compared the checksums of all %d objects\n", f.Objects)
+	default:
+		fmt.Fprintf(cmd.OutOrStdout(), "compared the sizes of %d objects, and the checksums of %d: "+
+			"raftsman backup verify reads all\n", f.Objects, f.Read)
+	}
+}
+
+func newBackupVerifyCommand() *cobra.Command {
+	var repository repositoryFlags
+	var point backup.Point
+	cmd := &cobra.Command{
+		Use:   "verify --from LOCATION",
+		Short: "Check all backups and the archive, and restore the newest state into the temporary directory (TMPDIR)",
+		Long: `Check all backups and the archive, and restore the newest state into the temporary directory (TMPDIR).
+
+The command reads every object of the cluster and compares its checksum. It then restores the newest backup, compares
+all keys with the checksum that the member has computed, and replays the archive. It fails if anything is missing or
+damaged. With --backup it verifies only that backup.`,
+	}
+	repository.register(cmd, "from")
+	repository.registerIdentity(cmd)
+	repository.registerPublicKey(cmd)
+	registerPoint(cmd, &point)
+
+	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) {
+		r, err := repository.open(cmd)
+		if err != nil {
+			return admin.JobResult{}, err
+		}
+
+		v, err := r.Verify(ctx, point, os.TempDir())
+		printFindings(cmd, v.Findings)
+		if err != nil {
+			return admin.JobResult{}, err
+		}
+
+		out, m := cmd.OutOrStdout(), v.Backup
+		fmt.Fprintf(out, "backup %s of cluster %s restores to revision %d, with the checksum of the member\n",
+			m.Name, m.ClusterID, m.Revision)
+		if v.Restored.Revision > m.Revision {
+			fmt.Fprintf(out, "the archive leads from there to revision %d of %s\n",
+				v.Restored.Revision, formatTime(v.Restored.Time))
+		}
+		if !r.Keys.Verifies() {
+			fmt.Fprintln(out, "warning: no signature was verified, because --public-key is not set")
+		}
+		return admin.JobResult{Location: r.Location(m), Revision: v.Restored.Revision, Verified: true}, nil
+	})
+}

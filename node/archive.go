@@ -1,0 +1,40 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/etcdapi"
+)
+
+func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
+	return archive.New(m.cfg.Archive, archive.Member{
+		Name:         m.cfg.Name,
+		Program:      m.cfg.Version,
+		Store:        m.disk.Store,
+		Purge:        m.runner.Purge,
+		RetainBytes:  m.disk.Space.Spare,
+		Reserve:      m.reserveForBackup,
+		Barrier:      m.runner.Barrier,
+		LeaderTerm:   func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
+		Cluster:      func() string { return local.Cluster().String() },
+		Clock:        time.Now,
+		OpenLocation: objectstore.Open,
+		Log:          m.cfg.Log,
+	})
+}
+
+// reserveForBackup charges a backup that the member takes itself to the clients' quota, like any other snapshot.
+func (m *Member) reserveForBackup(ctx context.Context) (sortBytes int, release func(), err error) {
+	reserved, sortBytes := etcdapi.SnapshotMemory(m.servers.quota.MaxAccountBytes())
+	account := m.servers.quota.Open(nil)
+	if err := account.Await(ctx, reserved, admission.WaitTimeout); err != nil {
+		account.Close()
+		return 0, nil, err
+	}
+	return sortBytes, account.Close, nil
+}

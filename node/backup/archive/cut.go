@@ -1,0 +1,93 @@
+package archive
+
+import (
+	"errors"
+	"fmt"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/store/kv"
+)
+
+// segmentBytes is the size of events after which a segment ends with the current revision.
+const segmentBytes = 4 << 20
+
+// segment is the next segment.
+type segment struct {
+	*backup.Draft
+	marks []mark
+	// more says that the store has events after its end.
+	more bool
+}
+
+// cut collects the next segment. The view is closed before the upload, which may take long. The error matches
+// kv.ErrCompacted if the store has purged the events that come next.
+func (u *uploader) cut() (*segment, error) {
+	marks := u.marks.from(u.nextMark) // before the view, so that it has their revisions
+	view := u.member.Store.View()
+	defer view.Close()
+
+	s := &segment{Draft: backup.NewDraft(u.revision, u.historySum, u.member.Clock())}
+	if err := s.addEvents(view); err != nil {
+		return nil, err
+	}
+
+	last, sum := s.End()
+	if !s.more && (last != view.Revision() || sum != view.HistorySum()) {
+		return nil, fmt.Errorf("the events up to revision %d do not add up to the history of revision %d: %w",
+			last, view.Revision(), kv.ErrCorrupt)
+	}
+	return s, s.addMarks(view, marks)
+}
+
+// addEvents adds the next events, and the TTLs of their leases.
+func (s *segment) addEvents(view *kv.View) error {
+	leases := map[int64]bool{}
+	var addErr error
+
+	after, _ := s.End()
+	err := view.RetainedEvents(after, func(e kv.Event) bool {
+		// A segment ends only between two revisions, so that it never has a part of a transaction.
+		last, _ := s.End()
+		if s.EventBytes() >= segmentBytes && e.KV.ModRevision > last {
+			s.more = true
+			return false
+		}
+
+		if e.KV.Lease != 0 {
+			leases[e.KV.Lease] = true
+		}
+		addErr = s.AddEvent(e.KV)
+		return addErr == nil
+	})
+	if err := errors.Join(err, addErr); err != nil || len(leases) == 0 {
+		return err
+	}
+
+	return view.Leases(func(l kv.Lease) bool {
+		if leases[l.ID] {
+			s.AddLease(l)
+		}
+		return true
+	})
+}
+
+// addMarks adds the marks that belong to the segment, and the users and roles at its end. Those are the ones of the
+// first later mark, or else the view's.
+func (s *segment) addMarks(view *kv.View, marks []mark) error {
+	last, _ := s.End()
+	for _, m := range marks {
+		if m.revision > last {
+			return s.SetAuth(m.auth)
+		}
+		if err := s.AddMark(m.time, m.revision, m.auth); err != nil {
+			return err
+		}
+		s.marks = append(s.marks, m)
+	}
+
+	users, err := view.Auth()
+	if err != nil {
+		return err
+	}
+	return s.SetAuth(users)
+}

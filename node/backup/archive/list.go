@@ -1,0 +1,259 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/store/kv"
+)
+
+// The pause between two listings is long enough that listing takes a small part of the time, within these bounds.
+const (
+	pausePerListing = 200
+	minListingPause = time.Minute
+	maxListingPause = 6 * time.Hour
+)
+
+// list opens and lists the repository. It finds the branch to write, the position from which to continue, and whether a
+// backup is needed.
+func (u *uploader) list(ctx context.Context) (err error) {
+	began := time.Now()
+	repository, err := u.openRepository()
+	if err != nil {
+		return err
+	}
+	u.repository = repository
+
+	c, err := u.repository.Catalog(ctx, u.member.Cluster())
+	if err != nil {
+		return err
+	}
+	for _, s := range u.distrusted {
+		c.Distrust(s)
+	}
+
+	// After the barrier the store has every revision that an earlier leader can have uploaded.
+	if err := u.member.Barrier(ctx); err != nil {
+		return fmt.Errorf("confirm the leadership: %w", err)
+	}
+	if err := u.resume(ctx, c); err != nil {
+		return err
+	}
+
+	u.nextListing = time.Now().Add(min(max(pausePerListing*time.Since(began), minListingPause), maxListingPause))
+	return nil
+}
+
+// resume places the store in the catalog, and moves the cursor to the end of what the catalog has of its history.
+func (u *uploader) resume(ctx context.Context, c *backup.Catalog) error {
+	view := u.member.Store.View()
+	defer view.Close()
+
+	head, err := backup.HeadOf(ctx, view, c.NewestEnd())
+	if err != nil {
+		return err
+	}
+	placement := c.Place(head)
+
+	u.rivals.problem = nil
+	if own := u.ownBranch(c); placement.Diverged && own != nil && u.rivals.stillWrite(c, own) {
+		// If both copies began new branches, each would replace the other forever.
+		placement = backup.Placement{Number: own.Number, Branch: own}
+	}
+
+	sources := c.Branches
+	if placement.Branch != nil {
+		sources = []*backup.Branch{placement.Branch}
+	}
+	next, err := findCursor(ctx, view, sources)
+	if err != nil {
+		return err
+	}
+
+	u.enter(placement, next)
+	return nil
+}
+
+// ownBranch returns the branch to which this uploader has written; nil if it has not, or if its last segment is gone.
+func (u *uploader) ownBranch(c *backup.Catalog) *backup.Branch {
+	if u.previous == nil {
+		return nil
+	}
+	for _, b := range c.Branches {
+		if slices.ContainsFunc(b.OwnSegments(), u.previous.Is) {
+			return b
+		}
+	}
+	return nil
+}
+
+// enter continues in a branch at a cursor.
+func (u *uploader) enter(placement backup.Placement, next cursor) {
+	b := placement.Branch
+	runStart := int64(next.revision)
+	if b != nil {
+		runStart = u.repository.RunStart(b, runStart)
+	} else {
+		next.previous = nil
+	}
+
+	unmoved := next.previous != nil && u.previous != nil && next.previous.Is(*u.previous)
+	if !unmoved {
+		next.nextMark = u.firstNewMark(next, kv.Revision(runStart))
+		u.cursor = next
+	}
+
+	isNewBranch := placement.Number != u.branch
+	u.branch = placement.Number
+	u.status.Branch = backup.BranchID(u.member.Cluster(), u.branch)
+	if placement.Diverged && isNewBranch {
+		u.notice("the location has another history of this cluster, beginning a new branch",
+			fmt.Sprintf("%s has another history of this cluster, as after a rollback of its volumes: began branch %s",
+				u.repository.Store, u.status.Branch))
+	}
+
+	u.checkBase(b, runStart)
+}
+
+// checkBase finds out whether the segments from a revision on continue a backup. b is nil for a new branch.
+func (u *uploader) checkBase(b *backup.Branch, runStart int64) {
+	wasMissing := u.base.missing
+	u.base.setMissing(b == nil || !u.repository.HasBackupSince(b, runStart))
+	if !u.base.missing && !u.status.Until.IsZero() && !wasMissing {
+		return
+	}
+
+	// Without a backup, the newest state that can be restored is an earlier one.
+	u.status.Until = time.Time{}
+	u.status.untilRecorded = time.Time{}
+	if b == nil {
+		return
+	}
+	if ranges := b.Ranges(); len(ranges) > 0 {
+		u.status.Until = ranges[len(ranges)-1].Until.Truncate(time.Second)
+	}
+
+	if u.base.missing && !wasMissing && len(b.OwnBackups()) > 0 {
+		u.notice("the archive has a gap, taking a new backup",
+			fmt.Sprintf("the archive of branch %s before revision %d has a gap, or other recipients: "+
+				"later states need a new backup", b.ID, runStart))
+	}
+}
+
+// notice logs an error that the uploader deals with by itself, and puts it into the status.
+func (u *uploader) notice(message, details string) {
+	u.member.Log.Error(errors.New(details), message, "branch", u.status.Branch)
+	u.status.Notice = details
+}
+
+// firstNewMark returns the number of the first mark that the archive lacks at a cursor, and that a run from a revision on
+// can restore.
+func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
+	marked := int64(0)
+	if c.previous != nil {
+		marked = c.previous.Until
+	}
+
+	// A later revision at an earlier time is new too. It shows a restore that one of the clocks was wrong.
+	number := 0
+	for _, m := range u.marks.from(0) {
+		if m.revision > c.revision || (m.revision >= runStart && m.time > marked) {
+			return m.number
+		}
+		number = m.number + 1
+	}
+	return number
+}
+
+// findCursor returns the newest end of a segment in some branches that is part of a view's retained history. Without one
+// it returns the newest such backup, or else the view's own position.
+func findCursor(ctx context.Context, view *kv.View, branches []*backup.Branch) (cursor, error) {
+	var segments, backups []candidate
+	for _, b := range branches {
+		for i, s := range b.Segments {
+			if s.Intact() {
+				segments = append(segments, candidate{position: s.End, segment: &b.Segments[i]})
+			}
+		}
+		for _, m := range b.Backups {
+			if m.Intact() {
+				backups = append(backups, candidate{position: m.Position})
+			}
+		}
+	}
+
+	// The last segment nearly always fits, and trying it alone reads little history.
+	for _, candidates := range [][]candidate{segments[max(len(segments)-1, 0):], segments, backups} {
+		found, ok, err := newestInHistory(ctx, view, candidates)
+		if err != nil || ok {
+			return found, err
+		}
+	}
+	return cursor{revision: view.Revision(), historySum: view.HistorySum()}, nil
+}
+
+// candidate is the position of a backup, or the end of a segment.
+type candidate struct {
+	position backup.Position
+	segment  *backup.Segment
+}
+
+// newestInHistory returns the cursor at the newest candidate that is part of a view's retained history. Of equal ones it
+// takes the last.
+func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate) (newest cursor, ok bool, _ error) {
+	revisions := make([]kv.Revision, len(candidates))
+	for i, c := range candidates {
+		revisions[i] = kv.Revision(c.position.Revision)
+	}
+	sums, err := view.HistorySums(ctx, revisions)
+	if err != nil {
+		return cursor{}, false, err
+	}
+
+	for i, c := range candidates {
+		sum, known := sums[revisions[i]]
+		if known && backup.PositionAt(revisions[i], sum) == c.position && revisions[i] >= newest.revision {
+			newest = cursor{revision: revisions[i], historySum: sum, previous: c.segment}
+			ok = true
+		}
+	}
+	return newest, ok, nil
+}
+
+// quietTime is how long other branches must not grow before their writer counts as stopped. An idle one writes a segment
+// every idleInterval.
+const quietTime = 3 * idleInterval
+
+// rivals watches the branches of a copy of the cluster, which has the same ID and writes to the same location.
+type rivals struct {
+	ends    []backup.End
+	changed time.Time
+	// problem is set while they grow.
+	problem error
+}
+
+// stillWrite reports whether a branch other than own has grown recently, or may have.
+func (r *rivals) stillWrite(c *backup.Catalog, own *backup.Branch) bool {
+	var ends []backup.End
+	for _, b := range c.Branches {
+		if b != own {
+			ends = append(ends, b.End)
+		}
+	}
+
+	if !slices.EqualFunc(ends, r.ends, backup.End.Equal) {
+		r.ends = ends
+		r.changed = time.Now()
+	}
+	if time.Since(r.changed) >= quietTime {
+		return false
+	}
+
+	r.problem = fmt.Errorf("a copy of cluster %s writes to the same location, so a restore needs the branch %s: "+
+		"stop the copy, or give it an ID of its own with `raftsman new-cluster`", c.Cluster, own.ID)
+	return true
+}

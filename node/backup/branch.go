@@ -1,0 +1,241 @@
+package backup
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Branch is one history of a cluster. Within it, a revision identifies a state.
+type Branch struct {
+	// ID is unique in the repository.
+	ID      string
+	Cluster string
+	Number  int
+	// Backups and Segments are sorted by revision. They include those of earlier branches from before this one diverged.
+	Backups  []Manifest
+	Segments []Segment
+	End      End
+}
+
+// BranchID returns the ID of a branch. If two copies of a cluster have written to the same one, a reader gives the
+// second history an ID with a further suffix.
+func BranchID(cluster string, number int) string { return fmt.Sprintf("%s-%d", cluster, number) }
+
+// End is the newest state that a branch has recorded. It may not be restorable.
+type End struct {
+	Position
+	AuthVersion uint64 `json:"authVersion"`
+	// Time is the last one at which the cluster is known to have had this state or an earlier one, by its own clock.
+	Time time.Time `json:"time,omitzero"`
+}
+
+// Equal reports whether two ends are the same.
+func (e End) Equal(other End) bool {
+	return e.Position == other.Position && e.AuthVersion == other.AuthVersion && e.Time.Equal(other.Time)
+}
+
+// exceeds reports whether a branch has grown from another end to this one. An idle cluster only adds time.
+func (e End) exceeds(other End) bool {
+	switch {
+	case e.Revision != other.Revision:
+		return e.Revision > other.Revision
+	case e.AuthVersion != other.AuthVersion:
+		return e.AuthVersion > other.AuthVersion
+	}
+	return e.Time.After(other.Time)
+}
+
+func (m Manifest) end() End {
+	return End{Position: m.Position, AuthVersion: m.AuthVersion, Time: m.Started}
+}
+
+func (s Segment) end() End {
+	e := End{Position: s.End, AuthVersion: s.authVersion}
+	if s.Until != 0 {
+		e.Time = second(s.Until)
+	}
+	return e
+}
+
+// findEnd returns the end of the branch's own objects.
+func (b *Branch) findEnd() End {
+	var end End
+	for _, s := range b.OwnSegments() {
+		earlier := end.Time
+		end = s.end()
+		if end.Time.IsZero() {
+			end.Time = earlier
+		}
+	}
+
+	for _, m := range b.OwnBackups() {
+		if m.end().exceeds(end) {
+			end = m.end()
+		}
+	}
+	return end
+}
+
+// OwnBackups returns the backups that were taken in this branch.
+func (b *Branch) OwnBackups() []Manifest {
+	return slices.DeleteFunc(slices.Clone(b.Backups), func(m Manifest) bool { return m.Branch != b.Number })
+}
+
+// OwnSegments returns the segments that were written in this branch.
+func (b *Branch) OwnSegments() []Segment {
+	return slices.DeleteFunc(slices.Clone(b.Segments), func(s Segment) bool { return s.Branch != b.Number })
+}
+
+// lastStored returns when the branch's newest object was stored, by the clock of the store.
+func (b *Branch) lastStored() time.Time {
+	var times []time.Time
+	for _, m := range b.OwnBackups() {
+		times = append(times, m.stored)
+	}
+	for _, s := range b.OwnSegments() {
+		times = append(times, s.stored)
+	}
+	return slices.MaxFunc(times, time.Time.Compare)
+}
+
+// Replaces reports whether this branch began after another one had ended.
+func (b *Branch) Replaces(other *Branch) bool {
+	backups := b.OwnBackups()
+	if len(backups) == 0 { // its first backup is still being taken
+		return b.Cluster == other.Cluster && b.Number > other.Number
+	}
+
+	return slices.ContainsFunc(backups, func(m Manifest) bool {
+		end, recorded := m.Replaces[other.ID]
+		return recorded && !other.End.exceeds(end)
+	})
+}
+
+// replacementOf returns the last of some branches that replaces b; nil if none does.
+func replacementOf(b *Branch, branches []*Branch) *Branch {
+	for _, other := range slices.Backward(branches) {
+		if other != b && other.Replaces(b) {
+			return other
+		}
+	}
+	return nil
+}
+
+// unreplaced returns the branches that none of the others replaces.
+func unreplaced(branches []*Branch) []*Branch {
+	return slices.DeleteFunc(slices.Clone(branches), func(b *Branch) bool { return replacementOf(b, branches) != nil })
+}
+
+// chain returns the segments that lead from one revision toward another, and the last revision in them.
+func chain(segments []Segment, from, to int64) (chain []Segment, reached int64) {
+	reached = from
+	for _, s := range segments {
+		continues := s.Start.Revision <= reached && s.End.Revision > reached
+		if continues && reached < to {
+			chain = append(chain, s)
+			reached = s.End.Revision
+		}
+	}
+	return chain, reached
+}
+
+// intactSegments returns those with which the listing shows nothing wrong.
+func (b *Branch) intactSegments() []Segment {
+	return slices.DeleteFunc(slices.Clone(b.Segments), func(s Segment) bool { return s.suspect })
+}
+
+// Range is a range of states that can be restored: a backup, and the archive that continues it.
+type Range struct {
+	First, Last int64
+	// From is the time of the backup, and Until that of the last state.
+	From, Until time.Time
+}
+
+// Ranges returns what can be restored as far as the listing shows, the oldest first. Gaps in the archive separate them.
+func (b *Branch) Ranges() []Range {
+	segments := b.intactSegments()
+
+	var ranges []Range
+	for _, m := range b.Backups {
+		if m.suspect {
+			continue
+		}
+		if n := len(ranges); n == 0 || m.Revision > ranges[n-1].Last {
+			ranges = append(ranges, rangeFrom(m, segments))
+		}
+
+		current := &ranges[len(ranges)-1]
+		if m.Revision == current.Last && m.Started.After(current.Until) {
+			current.Until = m.Started
+		}
+	}
+	return ranges
+}
+
+// rangeFrom returns the range that begins with a backup.
+func rangeFrom(m Manifest, segments []Segment) Range {
+	r := Range{First: m.Revision, Last: m.Revision, From: m.Started, Until: m.Started}
+	for _, s := range segments {
+		if !s.covers(r.Last) {
+			continue
+		}
+		r.Last = s.End.Revision
+
+		// A segment that ends at the backup may be older than the backup.
+		isLater := r.Last > m.Revision || second(s.Until).After(m.Started)
+		if s.Until != 0 && isLater {
+			r.Until = second(s.Until)
+		}
+	}
+	return r
+}
+
+// String says in one line which revisions and times can be restored.
+func (b *Branch) String() string {
+	ranges := b.Ranges()
+	if len(ranges) == 0 {
+		return fmt.Sprintf("branch %s has no usable backup", b.ID)
+	}
+
+	const maxShown = 2
+	var texts []string
+	if hidden := len(ranges) - maxShown; hidden > 0 {
+		texts = append(texts, fmt.Sprintf("%d older backups", hidden))
+		ranges = ranges[hidden:]
+	}
+	for _, r := range ranges {
+		texts = append(texts, r.String())
+	}
+	return fmt.Sprintf("branch %s has %s", b.ID, strings.Join(texts, " and "))
+}
+
+// String names the revisions and the times.
+func (r Range) String() string {
+	if r.First == r.Last && r.From.Equal(r.Until) {
+		return fmt.Sprintf("revision %d (%s)", r.First, format(r.From))
+	}
+	return fmt.Sprintf("revisions %d to %d (%s to %s)", r.First, r.Last, format(r.From), format(r.Until))
+}
+
+// RunStart returns the earliest revision from which the archive leads to another one without a gap, with segments that
+// are encrypted to the repository's recipients.
+func (r Repository) RunStart(b *Branch, to int64) int64 {
+	recipients := recipientsSum(r.Keys.Recipients)
+	start := to
+	for _, s := range slices.Backward(b.intactSegments()) {
+		if s.covers(start) && s.recipients == recipients {
+			start = s.Start.Revision
+		}
+	}
+	return start
+}
+
+// HasBackupSince reports whether a branch has an intact backup of its own at or after a revision, which the private key
+// of any of the repository's recipients can read.
+func (r Repository) HasBackupSince(b *Branch, revision int64) bool {
+	return slices.ContainsFunc(b.OwnBackups(), func(m Manifest) bool {
+		return m.Revision >= revision && !m.suspect && m.readableBy(r.Keys.Recipients)
+	})
+}

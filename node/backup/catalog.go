@@ -1,0 +1,256 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"raftsman.dev/node/backup/objectstore"
+)
+
+// Catalog is what a repository has of one cluster.
+type Catalog struct {
+	Cluster string
+	// Branches are sorted by number.
+	Branches []*Branch
+
+	// damaged are the manifests that cannot be decoded.
+	damaged []damagedManifest
+	// untrusted are the manifests, and untrustedSegments the number of segments, that no trusted key has signed.
+	untrusted         []Manifest
+	untrustedSegments int
+	// orphans are the objects in the directory data that no manifest names.
+	orphans []objectstore.Object
+}
+
+// damagedManifest is a manifest that cannot be decoded.
+type damagedManifest struct {
+	name   string
+	stored time.Time
+	// hasData says that a snapshot is named after it. Otherwise it is only junk.
+	hasData bool
+	err     error
+}
+
+// Catalogs lists all clusters that have objects in the repository. Errors are those of the store.
+func (r Repository) Catalogs(ctx context.Context) ([]*Catalog, error) {
+	ids, err := r.clusters(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	var all []*Catalog
+	for _, id := range ids {
+		c, err := r.Catalog(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if len(c.Branches)+len(c.damaged)+len(c.orphans)+c.ignored() > 0 {
+			all = append(all, c)
+		}
+	}
+	return all, nil
+}
+
+// Catalog lists one cluster. It reads the manifests, and those few segments in which a backup or another segment ends. An
+// object that cannot be used does not prevent the use of the others. Errors are those of the store.
+func (r Repository) Catalog(ctx context.Context, cluster string) (*Catalog, error) {
+	c := &Catalog{Cluster: cluster}
+	backups, err := r.listManifests(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	// Data is stored before its manifest, so it must be listed after it.
+	if err := r.listData(ctx, c, backups); err != nil {
+		return nil, err
+	}
+	segments, err := r.listSegments(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+
+	c.Branches, err = r.findBranches(ctx, cluster, backups, segments)
+	return c, err
+}
+
+// listManifests returns the usable manifests, and notes the others in the catalog.
+func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]Manifest, error) {
+	objects, err := r.Store.List(ctx, path.Join(c.Cluster, manifestDir))
+	if err != nil {
+		return nil, err
+	}
+	objects = slices.DeleteFunc(objects, func(o objectstore.Object) bool {
+		return o.IsDir || !strings.HasSuffix(o.Name, ".json")
+	})
+
+	manifests := make([]Manifest, len(objects))
+	errs := make([]error, len(objects))
+	var reads errgroup.Group
+	reads.SetLimit(parallelReads)
+	for i, o := range objects {
+		reads.Go(func() error {
+			manifests[i], errs[i] = r.manifest(ctx, c.Cluster, strings.TrimSuffix(o.Name, ".json"))
+			manifests[i].stored = o.Modified
+			return nil
+		})
+	}
+	_ = reads.Wait() // the errors are in errs
+
+	var usable []Manifest
+	for i, err := range errs {
+		switch {
+		case err == nil:
+			usable = append(usable, manifests[i])
+		case errors.Is(err, errMissing):
+			// It was pruned after the listing.
+		case errors.Is(err, errUntrusted):
+			c.untrusted = append(c.untrusted, manifests[i])
+		case errors.Is(err, errDamaged):
+			name := strings.TrimSuffix(objects[i].Name, ".json")
+			c.damaged = append(c.damaged, damagedManifest{name: name, stored: objects[i].Modified, err: err})
+		default:
+			return nil, err
+		}
+	}
+	return usable, nil
+}
+
+// listData compares the directory data with the manifests.
+func (r Repository) listData(ctx context.Context, c *Catalog, backups []Manifest) error {
+	objects, err := r.Store.List(ctx, path.Join(c.Cluster, dataDir))
+	if err != nil {
+		return err
+	}
+
+	sizes := map[string]int64{}
+	for _, o := range objects {
+		sizes[o.Name] = o.Bytes
+	}
+	named := map[string]bool{}
+	for i, m := range backups {
+		size, listed := sizes[m.Data]
+		backups[i].suspect = !listed || size != m.Bytes
+		named[m.Data] = true
+	}
+	for _, m := range c.untrusted {
+		named[m.Data] = true
+	}
+
+	for _, o := range objects {
+		if named[o.Name] || o.IsDir {
+			continue
+		}
+		owner := slices.IndexFunc(c.damaged, func(d damagedManifest) bool { return d.name == backupOfData(o.Name) })
+		if owner >= 0 {
+			c.damaged[owner].hasData = true
+		} else {
+			c.orphans = append(c.orphans, o)
+		}
+	}
+	return nil
+}
+
+// backupOfData returns the name of the backup after which an object in the directory data is named.
+func backupOfData(object string) string { return object[:max(strings.LastIndex(object, "-"), 0)] }
+
+// listSegments returns the trusted segments, and counts the others in the catalog.
+func (r Repository) listSegments(ctx context.Context, c *Catalog) ([]Segment, error) {
+	objects, err := r.Store.List(ctx, path.Join(c.Cluster, archiveDir))
+	if err != nil {
+		return nil, err
+	}
+
+	var all []Segment
+	for _, o := range objects {
+		s, err := r.Keys.parseSegmentName(c.Cluster, o.Name)
+		if errors.Is(err, errUntrusted) {
+			c.untrustedSegments++
+		}
+		if err != nil {
+			continue
+		}
+
+		s.stored = o.Modified
+		s.suspect = o.Bytes != int64(s.bytes)
+		all = append(all, s)
+	}
+	return all, nil
+}
+
+// ignored returns the number of objects that no trusted key has signed.
+func (c *Catalog) ignored() int { return len(c.untrusted) + c.untrustedSegments }
+
+// Ancestors returns the clusters that this one was restored or recovered from, the nearest first. Only backups name
+// them.
+func (c *Catalog) Ancestors() []string {
+	for _, b := range c.Branches {
+		if len(b.Backups) > 0 {
+			return b.Backups[0].Ancestors
+		}
+	}
+	return nil
+}
+
+// NewestEnd returns the revision at which the branch with the highest number ends, if there is one.
+func (c *Catalog) NewestEnd() []int64 {
+	if len(c.Branches) == 0 {
+		return nil
+	}
+	return []int64{c.Branches[len(c.Branches)-1].End.Revision}
+}
+
+// Distrust treats a segment as damaged, although the listing shows nothing wrong with it.
+func (c *Catalog) Distrust(s Segment) { c.setSuspect(map[string]bool{s.path: true}) }
+
+// setSuspect records for some snapshots and segments, by their paths, whether they are missing or damaged.
+func (c *Catalog) setSuspect(lost map[string]bool) {
+	for _, b := range c.Branches {
+		for i, m := range b.Backups {
+			if suspect, checked := lost[m.dataPath()]; checked {
+				b.Backups[i].suspect = suspect
+			}
+		}
+		for i, s := range b.Segments {
+			if suspect, checked := lost[s.path]; checked {
+				b.Segments[i].suspect = suspect
+			}
+		}
+	}
+}
+
+// Placement is the branch to which a store writes.
+type Placement struct {
+	Number int
+	// Branch is nil if the branch has no objects yet.
+	Branch *Branch
+	// Diverged says that the branch is new because the repository has another history of the cluster.
+	Diverged bool
+}
+
+// Place returns the branch for a store of the cluster. head must have been read linearizably after the listing, with the
+// digest at NewestEnd.
+//
+// If the store has purged the history back to the end of the newest branch, it continues that branch. That is safe: all
+// its objects begin at later revisions, so a gap separates them from the earlier ones.
+func (c *Catalog) Place(head Head) Placement {
+	return c.place(func(b *Branch) bool { return !head.isBehind(b) && !head.contradicts(b.End.Position) })
+}
+
+// place continues the newest branch if there is only one, and if it fits.
+func (c *Catalog) place(fits func(*Branch) bool) Placement {
+	if len(c.Branches) == 0 {
+		return Placement{Number: 1}
+	}
+
+	last := c.Branches[len(c.Branches)-1]
+	newest := unreplaced(c.Branches)
+	if len(newest) == 1 && newest[0] == last && fits(last) {
+		return Placement{Number: last.Number, Branch: last}
+	}
+	return Placement{Number: last.Number + 1, Diverged: true}
+}

@@ -1,0 +1,230 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"math"
+	"path"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"raftsman.dev/node/backup/progress"
+)
+
+// Findings are the result of Check. Each is a sentence.
+type Findings struct {
+	// Problems are objects that are missing or damaged.
+	Problems []string
+	// Warnings are objects that a restore ignores.
+	Warnings []string
+	// Objects is the number of snapshots and segments. The checksums of Read of them were compared.
+	Objects, Read int
+}
+
+// ReadEverything makes Check compare all checksums.
+const ReadEverything = math.MaxInt64
+
+// minObjectCost is what Check counts for reading a small object, in bytes: a request takes about as long as these.
+const minObjectCost = 64 << 10
+
+// Check finds missing and damaged objects. It compares all sizes, and the checksums of as many of the newest objects as
+// fit into readBytes. It needs no private key. It cannot notice that the newest segment is gone. The branches of the
+// catalogs no longer count on the objects that it has found. Errors are those of the store.
+func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) (Findings, error) {
+	var findings Findings
+	var objects []checkedObject
+	for _, c := range all {
+		c.addFindings(&findings)
+		objects = append(objects, r.objectsOf(c)...)
+	}
+
+	selected, totalBytes := selectNewest(objects, readBytes)
+	findings.Objects = len(objects)
+	findings.Read = len(selected)
+
+	errs, err := r.readAll(ctx, selected, totalBytes)
+	if err != nil {
+		return Findings{}, err
+	}
+
+	lost := map[string]bool{}
+	for i, o := range selected {
+		lost[o.path] = errs[i] != nil
+		switch {
+		case errs[i] != nil:
+			findings.Problems = append(findings.Problems, fmt.Sprintf("%s: %v", o.description, errs[i]))
+		case o.suspect:
+			findings.Warnings = append(findings.Warnings,
+				fmt.Sprintf("%s was overwritten, but the bucket has kept its original version", o.description))
+		}
+	}
+	for _, c := range all {
+		c.setSuspect(lost)
+	}
+	return findings, nil
+}
+
+// addFindings adds what the listing itself shows.
+func (c *Catalog) addFindings(f *Findings) {
+	for _, d := range c.damaged {
+		f.Problems = append(f.Problems, fmt.Sprintf("manifest of backup %s: %v", d.name, d.err))
+	}
+	for _, b := range c.Branches {
+		f.Problems = append(f.Problems, b.missingSegments()...)
+		if len(b.Backups) == 0 {
+			f.Problems = append(f.Problems, fmt.Sprintf("branch %s has no backup on which its archive can be replayed", b.ID))
+		}
+	}
+
+	for _, m := range c.untrusted {
+		f.Warnings = append(f.Warnings, fmt.Sprintf("backup %s of cluster %s is ignored: it fails verification, and %s",
+			m.Name, c.Cluster, describeSigner(m)))
+	}
+	if c.untrustedSegments > 0 {
+		f.Warnings = append(f.Warnings, fmt.Sprintf("%d segments of cluster %s are ignored: they fail verification",
+			c.untrustedSegments, c.Cluster))
+	}
+	for _, o := range c.orphans {
+		if isSnapshot(o.Name) {
+			f.Warnings = append(f.Warnings, fmt.Sprintf("the manifest of %s is missing, unless that backup is still running",
+				path.Join(c.Cluster, dataDir, o.Name)))
+		}
+	}
+}
+
+// missingSegments describes the segments that others continue, but that are neither listed nor pruned.
+func (b *Branch) missingSegments() []string {
+	listed := map[uint32]bool{}
+	for _, s := range b.Segments {
+		listed[s.id()] = true
+	}
+	prunedBefore := int64(0)
+	if i := slices.IndexFunc(b.Backups, func(m Manifest) bool { return m.Schedule != "" }); i >= 0 {
+		prunedBefore = b.Backups[i].Revision
+	}
+
+	var missing []string
+	for _, s := range b.OwnSegments() {
+		if s.previous != 0 && !listed[s.previous] && s.Start.Revision >= prunedBefore {
+			missing = append(missing, fmt.Sprintf("archive of branch %s: the segment that ends at revision %d is missing",
+				b.ID, s.Start.Revision))
+		}
+	}
+	return missing
+}
+
+// checkedObject is a snapshot or a segment.
+type checkedObject struct {
+	path        string
+	description string
+	bytes       int64
+	stored      time.Time
+	suspect     bool
+	read        func(context.Context, *progress.Meter) error
+}
+
+// objectsOf returns each snapshot and segment of a catalog once.
+func (r Repository) objectsOf(c *Catalog) []checkedObject {
+	var all []checkedObject
+	for _, b := range c.Branches {
+		for _, m := range b.Backups {
+			all = append(all, r.snapshotObject(m))
+		}
+		for _, s := range b.Segments {
+			all = append(all, r.segmentObject(s))
+		}
+	}
+
+	slices.SortFunc(all, func(a, b checkedObject) int { return cmp.Compare(a.path, b.path) })
+	return slices.CompactFunc(all, func(a, b checkedObject) bool { return a.path == b.path })
+}
+
+func (r Repository) snapshotObject(m Manifest) checkedObject {
+	read := func(ctx context.Context, meter *progress.Meter) error {
+		return r.read(ctx, m.dataPath(), func(in io.Reader) error {
+			hash := sha256.New()
+			if _, err := io.Copy(io.MultiWriter(hash, meter), io.LimitReader(in, m.Bytes+1)); err != nil {
+				return err
+			}
+			if hex.EncodeToString(hash.Sum(nil)) != m.SHA256 {
+				return errDamaged
+			}
+			return nil
+		})
+	}
+
+	return checkedObject{
+		path:        m.dataPath(),
+		description: "backup " + m.Name,
+		bytes:       m.Bytes,
+		stored:      m.stored,
+		suspect:     m.suspect,
+		read:        read,
+	}
+}
+
+func (r Repository) segmentObject(s Segment) checkedObject {
+	read := func(ctx context.Context, meter *progress.Meter) error {
+		defer meter.Add(int64(s.bytes))
+		_, err := r.fetch(ctx, s)
+		return err
+	}
+
+	return checkedObject{
+		path:        s.path,
+		description: fmt.Sprintf("segment that ends at revision %d", s.End.Revision),
+		bytes:       int64(s.bytes),
+		stored:      s.stored,
+		suspect:     s.suspect,
+		read:        read,
+	}
+}
+
+// selectNewest returns the suspect objects, and the newest others that fit into a budget of bytes. It also returns their
+// size.
+func selectNewest(objects []checkedObject, budget int64) (selected []checkedObject, totalBytes int64) {
+	slices.SortStableFunc(objects, func(a, b checkedObject) int { return b.stored.Compare(a.stored) })
+	for _, o := range objects {
+		cost := max(o.bytes, minObjectCost)
+		switch {
+		case cost <= budget:
+			budget -= cost
+		case !o.suspect:
+			continue
+		}
+		selected = append(selected, o)
+		totalBytes += o.bytes
+	}
+	return selected, totalBytes
+}
+
+// readAll reads objects, and returns the error of each one that is missing or damaged. Other errors end it.
+func (r Repository) readAll(ctx context.Context, objects []checkedObject, totalBytes int64) ([]error, error) {
+	meter := r.Progress.Bytes("checking", totalBytes)
+	defer meter.Done()
+
+	lost := make([]error, len(objects))
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(parallelReads)
+	for i, o := range objects {
+		reads.Go(func() error {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+
+			err := o.read(ctx, meter)
+			if isLost(err) {
+				lost[i] = err
+				return nil
+			}
+			return err
+		})
+	}
+	return lost, reads.Wait()
+}

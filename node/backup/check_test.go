@@ -1,0 +1,100 @@
+package backup
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// archived returns a repository with one backup and three segments that continue each other.
+func archived(t *testing.T) (fixture, Manifest, []Segment) {
+	f := newFixture(t)
+	m := f.add("base", "daily", 5, day)
+
+	var segments []Segment
+	var previous *Segment
+	for first := int64(2); first < 30; first += 10 {
+		s, err := f.PutSegment(t.Context(), testCluster, 1, previous, f.draft(first, first+9))
+		must(t, err)
+		segments = append(segments, s)
+		previous = &s
+	}
+	return f, m, segments
+}
+
+func (f fixture) check(readBytes int64) (Findings, *Branch) {
+	all, err := f.Catalogs(f.t.Context())
+	must(f.t, err)
+	findings, err := f.Check(f.t.Context(), all, readBytes)
+	must(f.t, err)
+	return findings, all[0].Branches[0]
+}
+
+func (f fixture) flipLastBit(object string) {
+	content, err := os.ReadFile(f.file(object))
+	must(f.t, err)
+	content[len(content)-1] ^= 1
+	f.put(object, content, 0)
+}
+
+// TestCheck: every kind of object is found missing or damaged, and no longer counts as restorable.
+func TestCheck(t *testing.T) {
+	remove := func(f fixture, object string) { must(t, os.Remove(f.file(object))) }
+	truncate := func(f fixture, object string) { must(t, os.Truncate(f.file(object), 3)) }
+
+	for name, test := range map[string]struct {
+		harm      func(fixture, string)
+		object    string
+		readBytes int64
+		want      string
+		lastState int64
+	}{
+		"missing snapshot":   {harm: remove, object: "snapshot", want: "is missing"},
+		"truncated snapshot": {harm: truncate, object: "snapshot", want: "is damaged"},
+		"flipped snapshot":   {harm: fixture.flipLastBit, object: "snapshot", readBytes: 1 << 20, want: "is damaged"},
+		"missing manifest":   {harm: remove, object: "manifest", want: "has no backup"},
+		"truncated manifest": {harm: truncate, object: "manifest", want: "is damaged"},
+		"missing first":      {harm: remove, object: "first", want: "revision 11 is missing", lastState: 5},
+		"missing segment":    {harm: remove, object: "segment", want: "revision 21 is missing", lastState: 11},
+		"truncated segment":  {harm: truncate, object: "segment", want: "is damaged", lastState: 11},
+		"flipped segment": {
+			harm:      fixture.flipLastBit,
+			object:    "segment",
+			readBytes: 1 << 20,
+			want:      "is damaged",
+			lastState: 11,
+		},
+	} {
+		f, m, segments := archived(t)
+		if findings, _ := f.check(ReadEverything); len(findings.Problems)+len(findings.Warnings) > 0 || findings.Read != 4 {
+			t.Fatalf("without a fault: %+v", findings)
+		}
+
+		test.harm(f, map[string]string{
+			"snapshot": m.dataPath(),
+			"manifest": manifestPath(testCluster, m.Name),
+			"first":    segments[0].path,
+			"segment":  segments[1].path,
+		}[test.object])
+
+		findings, branch := f.check(test.readBytes)
+		lastState := int64(0)
+		for _, r := range branch.Ranges() {
+			lastState = r.Last
+		}
+		if !strings.Contains(strings.Join(findings.Problems, "; "), test.want) || lastState != test.lastState {
+			t.Errorf("%s: %+v, restorable up to revision %d", name, findings, lastState)
+		}
+	}
+}
+
+// TestCheckAfterPrune: pruned segments are not missing.
+func TestCheckAfterPrune(t *testing.T) {
+	f, _, _ := archived(t)
+	pruned, err := f.Prune(t.Context(), f.add("next", "daily", 25, 0), Keep{Count: 1})
+	must(t, err)
+
+	if findings, _ := f.check(ReadEverything); pruned.Segments != 2 || len(findings.Problems) > 0 {
+		t.Errorf("%+v, %+v", pruned, findings)
+	}
+}

@@ -1,0 +1,53 @@
+package backup
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Line is a cluster with all that were restored or recovered from it, directly or not. Ancestors come first.
+type Line []*Catalog
+
+// Lines groups the catalogs that have a branch.
+func Lines(all []*Catalog) []Line {
+	var lines []Line
+	for _, c := range all {
+		if len(c.Branches) == 0 {
+			continue
+		}
+
+		i := slices.IndexFunc(lines, func(l Line) bool { return l[0].root() == c.root() })
+		if i < 0 {
+			lines = append(lines, Line{c})
+		} else {
+			lines[i] = append(lines[i], c)
+		}
+	}
+
+	for _, l := range lines {
+		slices.SortStableFunc(l, func(a, b *Catalog) int { return cmp.Compare(len(a.Ancestors()), len(b.Ancestors())) })
+	}
+	return lines
+}
+
+// Standing says whether a branch has the newest state of the line.
+func (l Line) Standing(b *Branch) string {
+	all := branchesOf(l)
+	if replacement := replacementOf(b, all); replacement != nil {
+		return "replaced by branch " + replacement.ID
+	}
+	if len(unreplaced(all)) > 1 {
+		return "one of several that were written at the same time"
+	}
+	return "the newest"
+}
+
+// root returns the ID of the first cluster of the catalog's line.
+func (c *Catalog) root() string { return rootOf(c.Cluster, c.Ancestors()) }
+
+func rootOf(cluster string, ancestors []string) string {
+	if len(ancestors) == 0 {
+		return cluster
+	}
+	return ancestors[len(ancestors)-1]
+}

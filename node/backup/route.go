@@ -1,0 +1,204 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/store/auth"
+)
+
+// route is the way to a state in a branch: one of some backups, and the archive after it.
+type route struct {
+	// all is the whole repository.
+	all     []*Catalog
+	catalog *Catalog
+	branch  *Branch
+	// bases are the backups from which the archive leads to the state, the newest first.
+	bases []Manifest
+
+	revision int64
+	// time is that of the state; zero if it follows from the replay.
+	time time.Time
+	// users are the users and roles of the state; nil if they follow from the replay.
+	users *auth.State
+	// authVersion is the version that the users and roles must have; 0 is any.
+	authVersion uint64
+}
+
+// route finds the way to a point. It returns an error unless the listing shows that exactly that state can be restored.
+// The result then has the branch, if that was found.
+func (r Repository) route(ctx context.Context, p Point) (route, error) {
+	if err := p.check(); err != nil {
+		return route{}, err
+	}
+	all, err := r.Catalogs(ctx)
+	if err != nil {
+		return route{}, err
+	}
+	b, err := r.choose(all, p)
+	if err != nil {
+		return route{}, err
+	}
+
+	way := route{all: all, branch: b}
+	way.catalog = all[slices.IndexFunc(all, func(c *Catalog) bool { return c.Cluster == b.Cluster })]
+	if err := r.findState(ctx, &way, p); err != nil {
+		return way, err
+	}
+	err = way.findBases(p)
+	return way, err
+}
+
+// findState sets the state that a point names.
+func (r Repository) findState(ctx context.Context, way *route, p Point) error {
+	switch {
+	case !p.Time.IsZero():
+		state, err := r.stateAt(ctx, way.branch, p.Time.Unix())
+		way.revision = state.revision
+		way.time = p.Time.UTC()
+		way.users = state.users
+		return err
+
+	case p.Revision != 0:
+		way.revision = p.Revision
+		return nil
+
+	case p.Backup != "":
+		backups := way.branch.Backups
+		way.setEnd(backups[slices.IndexFunc(backups, func(m Manifest) bool { return m.Name == p.Backup })].end())
+		return nil
+	}
+
+	way.setEnd(way.branch.End)
+	return way.checkDamagedManifests()
+}
+
+func (way *route) setEnd(e End) {
+	way.revision = e.Revision
+	way.time = e.Time
+	way.authVersion = e.AuthVersion
+}
+
+// checkDamagedManifests returns an error if a backup of the line with a damaged manifest was stored after the end of the
+// branch. An older state must not pass for the newest one.
+func (way *route) checkDamagedManifests() error {
+	newest := way.branch.lastStored()
+	for _, c := range way.all {
+		mayBeOfLine := len(c.Branches) == 0 || c.root() == way.catalog.root()
+		for _, d := range c.damaged {
+			if mayBeOfLine && d.hasData && !d.stored.Before(newest) {
+				return fmt.Errorf("the newest backup cannot be used: %w; %s", d.err, way.advice(way.revision))
+			}
+		}
+	}
+	return nil
+}
+
+// findBases finds the backups from which the state can be reached.
+func (way *route) findBases(p Point) error {
+	preceded := false
+	for _, m := range slices.Backward(way.branch.Backups) {
+		// A backup is replaced only if its name has not been asked for.
+		if m.Revision > way.revision || (p.Backup != "" && m.Name != p.Backup) {
+			continue
+		}
+
+		preceded = true
+		if _, reached := chain(way.branch.Segments, m.Revision, way.revision); reached >= way.revision {
+			way.bases = append(way.bases, m)
+		}
+	}
+
+	switch {
+	case len(way.bases) > 0:
+		return nil
+	case !preceded:
+		return fmt.Errorf("revision %d cannot be restored, because no backup precedes it: "+
+			"choose a later state, an older backup or another branch: %s", way.revision, describe(way.line()))
+	}
+	return way.refuse(errors.New("the archive has a gap before it"))
+}
+
+// line returns all branches of the line that the route is in.
+func (way *route) line() []*Branch {
+	return branchesOf(slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
+		return c.root() != way.catalog.root()
+	}))
+}
+
+// refuse returns the error for a state that cannot be reached.
+func (way *route) refuse(cause error) error {
+	return fmt.Errorf("revision %d of branch %s cannot be restored: %w; %s",
+		way.revision, way.branch.ID, cause, way.advice(way.revision))
+}
+
+// advice names the newest state up to a revision that can be restored, so that a person loses no more than necessary.
+func (way *route) advice(upTo int64) string {
+	for _, r := range slices.Backward(way.branch.Ranges()) {
+		if r.First <= upTo {
+			return fmt.Sprintf("to accept an older state, restore branch %s to revision %d or earlier; its last state is of %s",
+				way.branch.ID, min(r.Last, upTo), format(r.Until))
+		}
+	}
+	return "choose another state: " + describe(way.line())
+}
+
+// markLost notes that an object is missing or damaged, so that advice does not rely on it.
+func (way *route) markLost(object string) { way.catalog.setSuspect(map[string]bool{object: true}) }
+
+// knownRevision returns the greatest revision of any cluster in the repository.
+func (way *route) knownRevision() (known int64) {
+	for _, b := range branchesOf(way.all) {
+		known = max(known, b.End.Revision)
+	}
+	return known
+}
+
+// unused describes the data of the line that is or may be newer than the restored state, which is of a time.
+func (way *route) unused(restored time.Time) []string {
+	var notes []string
+	end := way.branch.End
+	if end.Revision > way.revision {
+		notes = append(notes, fmt.Sprintf("branch %s continues for %d revisions, up to revision %d of %s",
+			way.branch.ID, end.Revision-way.revision, end.Revision, format(end.Time)))
+	}
+
+	line := way.line()
+	for _, b := range line {
+		isNewer := b.Replaces(way.branch) || replacementOf(b, line) == nil || b.End.Time.After(restored)
+		if b != way.branch && isNewer && !way.branch.Replaces(b) {
+			notes = append(notes, fmt.Sprintf("branch %s has another history, up to revision %d of %s",
+				b.ID, b.End.Revision, format(b.End.Time)))
+		}
+	}
+
+	for _, c := range way.all {
+		if c.root() == way.catalog.root() || len(c.Branches) == 0 {
+			notes = append(notes, c.unusable(restored)...)
+		}
+	}
+	return notes
+}
+
+// unusable describes the objects that may have a state after a time, but cannot be read or trusted.
+func (c *Catalog) unusable(after time.Time) []string {
+	var notes []string
+	if c.ignored() > 0 {
+		notes = append(notes, fmt.Sprintf("%d backups and %d segments of cluster %s are not signed by the given keys",
+			len(c.untrusted), c.untrustedSegments, c.Cluster))
+	}
+	for _, d := range c.damaged {
+		if !d.stored.Before(after) {
+			notes = append(notes, fmt.Sprintf("backup %s of cluster %s has a damaged manifest", d.name, c.Cluster))
+		}
+	}
+	for _, o := range c.orphans {
+		if isSnapshot(o.Name) && !o.Modified.Before(after) {
+			notes = append(notes, fmt.Sprintf("snapshot %s of cluster %s has no manifest", o.Name, c.Cluster))
+		}
+	}
+	return notes
+}

@@ -1,0 +1,162 @@
+package backup
+
+import (
+	"cmp"
+	"crypto/ed25519"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+)
+
+const (
+	segmentSuffix = ".seg"
+	// segmentPrefix is the readable part of a segment's name: branch, first and last revision, and the two times.
+	segmentPrefix = "%d-%016d-%016d-%d-%d-"
+)
+
+// Segment is an object of the archive, as its name describes it. See the package documentation.
+type Segment struct {
+	// Branch is the number of the segment's branch.
+	Branch int
+	// Start is the position before its first event, and End the one after its last event.
+	Start, End Position
+	// From and Until are the earliest and the latest time of its marks, in seconds since 1970; 0 without marks.
+	From, Until int64
+
+	authVersion uint64
+	recipients  uint32
+	bytes       uint32
+	previous    uint32
+	sum         [16]byte
+
+	path string
+	// stored is when the segment was written, by the clock of the store.
+	stored time.Time
+	// suspect says that the object has another size than its name, or has failed a check.
+	suspect bool
+}
+
+// packedFields are the fields of a segment's name that people need not read.
+type packedFields struct {
+	Start, End  Digest
+	AuthVersion uint64
+	Recipients  uint32
+	Bytes       uint32
+	Previous    uint32
+	Sum         [16]byte
+}
+
+// Is reports whether two segments are the same object.
+func (s Segment) Is(other Segment) bool { return s.path == other.path }
+
+// Intact reports whether the listing shows nothing wrong with the segment.
+func (s Segment) Intact() bool { return !s.suspect }
+
+// id is how the next segment refers to this one.
+func (s Segment) id() uint32 { return binary.BigEndian.Uint32(s.sum[:]) }
+
+// covers reports whether the segment has the position at a revision.
+func (s Segment) covers(revision int64) bool {
+	return s.Start.Revision <= revision && revision <= s.End.Revision
+}
+
+// compareSegments orders segments as the states at their ends have followed each other.
+func compareSegments(a, b Segment) int {
+	return cmp.Or(
+		cmp.Compare(a.End.Revision, b.End.Revision),
+		cmp.Compare(a.authVersion, b.authVersion),
+		cmp.Compare(a.Until, b.Until),
+		cmp.Compare(a.Start.Revision, b.Start.Revision),
+		strings.Compare(a.path, b.path),
+	)
+}
+
+// segmentPath returns the path at which a segment is stored.
+func (k Keys) segmentPath(cluster string, s Segment) (string, error) {
+	prefix := fmt.Sprintf(segmentPrefix, s.Branch, s.Start.Revision+1, s.End.Revision, s.From, s.Until)
+	fields, err := binary.Append(nil, binary.BigEndian, packedFields{
+		Start:       s.Start.Digest,
+		End:         s.End.Digest,
+		AuthVersion: s.authVersion,
+		Recipients:  s.recipients,
+		Bytes:       s.bytes,
+		Previous:    s.previous,
+		Sum:         s.sum,
+	})
+	if err != nil {
+		return "", err
+	}
+
+	suffix := segmentSuffix
+	if len(k.Recipients) > 0 {
+		suffix += encryptedSuffix
+	}
+	fields = append(fields, k.sign(signedSegment, signedName(cluster, prefix, fields, suffix))...)
+	return path.Join(cluster, archiveDir, prefix+base64.RawURLEncoding.EncodeToString(fields)+suffix), nil
+}
+
+// signedName returns the bytes that the signature of a segment covers.
+func signedName(cluster, prefix string, fields []byte, suffix string) []byte {
+	return fmt.Appendf(nil, "%s/%s%s%s", cluster, prefix, fields, suffix)
+}
+
+// parseSegmentName returns the segment of a cluster that has a name. The error is errUntrusted, or errDamaged for any
+// other object, such as the temporary file of an upload.
+func (k Keys) parseSegmentName(cluster, name string) (Segment, error) {
+	stem, extension, _ := strings.Cut(name, ".")
+	suffix := "." + extension
+	if suffix != segmentSuffix && suffix != segmentSuffix+encryptedSuffix {
+		return Segment{}, errDamaged
+	}
+
+	s := Segment{path: path.Join(cluster, archiveDir, name)}
+	var first int64
+	var encoded string
+	_, err := fmt.Sscanf(stem, segmentPrefix+"%s", &s.Branch, &first, &s.End.Revision, &s.From, &s.Until, &encoded)
+	s.Start.Revision = first - 1
+	if err != nil || !s.valid() {
+		return Segment{}, errDamaged
+	}
+
+	fields, signature, err := s.unpack(encoded)
+	if err != nil {
+		return Segment{}, err
+	}
+	if !k.trusts(signedSegment, signedName(cluster, strings.TrimSuffix(stem, encoded), fields, suffix), signature) {
+		return Segment{}, errUntrusted
+	}
+	return s, nil
+}
+
+// valid reports whether the readable part of the name is in range.
+func (s Segment) valid() bool {
+	revisionsInOrder := 1 <= s.Start.Revision && s.Start.Revision <= s.End.Revision
+	return s.Branch >= 1 && revisionsInOrder && 0 <= s.From && s.From <= s.Until
+}
+
+// unpack sets the packed fields of a name. It returns them as bytes, and the signature that follows them.
+func (s *Segment) unpack(encoded string) (fields, signature []byte, err error) {
+	decoded, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
+	if err != nil {
+		return nil, nil, errDamaged
+	}
+
+	var packed packedFields
+	size, err := binary.Decode(decoded, binary.BigEndian, &packed)
+	signatureBytes := len(decoded) - size
+	if err != nil || (signatureBytes != 0 && signatureBytes != ed25519.SignatureSize) {
+		return nil, nil, errDamaged
+	}
+
+	s.Start.Digest = packed.Start
+	s.End.Digest = packed.End
+	s.authVersion = packed.AuthVersion
+	s.recipients = packed.Recipients
+	s.bytes = packed.Bytes
+	s.previous = packed.Previous
+	s.sum = packed.Sum
+	return decoded[:size], decoded[size:], nil
+}

@@ -1,0 +1,125 @@
+package backup
+
+import (
+	"crypto/ed25519"
+	"encoding/hex"
+	"errors"
+	"iter"
+	"os"
+	"path"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// readEvents reads a stored segment as a restore does.
+func (f fixture) readEvents(s Segment) error {
+	fetched, err := f.fetch(f.t.Context(), s)
+	if err != nil {
+		return err
+	}
+	return f.open(fetched, func(_ SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error {
+		for _, err := range events {
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// TestGoldenSegment pins the name and the unencrypted part of a segment, and with them the digests.
+func TestGoldenSegment(t *testing.T) {
+	f := newFixture(t)
+	f.now = time.Unix(100, 0)
+	s := f.segment(2, 3, at(100, 2), at(101, 3))
+	object, err := os.ReadFile(f.file(s.path))
+	must(t, err)
+
+	// The size and the checksum that follow in the name depend on the compressor.
+	const wantName = "1-0000000000000002-0000000000000003-100-101-eDglgipvnmKROeYFSYF4oAAAAAAAAAACAAAA"
+	const wantStart = "72616674736d616e2d6172636869766520320a3f7ddcaaa2649b4f9139e605498178a0"
+	if name := path.Base(s.path); !strings.HasPrefix(name, wantName) {
+		t.Errorf("the name has changed (it is frozen): %s", name)
+	}
+	if start := hex.EncodeToString(object[:len(segmentMagic)+2*digestBytes]); start != wantStart {
+		t.Errorf("the format has changed (it is frozen): %s", start)
+	}
+}
+
+// TestLongestSegmentName: a file system allows 255 bytes, and the temporary file of an upload has 14 more.
+func TestLongestSegmentName(t *testing.T) {
+	_, key := newSigningKey(t)
+	keys := Keys{Recipients: []string{"any"}, SigningKey: key}
+	last := Position{Revision: 1 << 53}
+	s := Segment{
+		Branch: 1 << 30,
+		Start:  last,
+		End:    last,
+		From:   1 << 36,
+		Until:  1 << 36,
+	}
+
+	stored, err := keys.segmentPath(testCluster, s)
+	must(t, err)
+	if n := len(path.Base(stored)); n > 255-14 {
+		t.Errorf("the name has %d bytes", n)
+	}
+}
+
+// TestIncompleteSegment: a segment with the right checksum is still rejected unless its events are exactly those that it
+// names.
+func TestIncompleteSegment(t *testing.T) {
+	f := newFixture(t)
+	must(t, f.readEvents(f.segment(2, 5)))
+
+	for name, events := range map[string]*Draft{
+		"short":         f.draft(2, 4),
+		"long":          f.draft(2, 6),
+		"late":          f.draft(3, 5),
+		"other history": f.copiedAt(3).draft(2, 5),
+	} {
+		d := f.draft(2, 5)
+		d.events = events.events
+		s, err := f.PutSegment(t.Context(), testCluster, 1, nil, d)
+		must(t, err)
+
+		if err := f.readEvents(s); !errors.Is(err, kv.ErrMalformed) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestSignedNames: a signature fits only its own name in its own cluster.
+func TestSignedNames(t *testing.T) {
+	public, private := newSigningKey(t)
+	otherPublic, _ := newSigningKey(t)
+	f := newFixture(t)
+	unsigned := path.Base(f.segment(2, 5).path)
+	f.Keys.SigningKey = private
+	signed := path.Base(f.segment(2, 5).path)
+
+	reader := Keys{PublicKeys: []ed25519.PublicKey{otherPublic, public}}
+	if _, err := reader.parseSegmentName(testCluster, signed); err != nil {
+		t.Fatal(err)
+	}
+
+	for what, forged := range map[string][2]string{
+		"no signature":          {testCluster, unsigned},
+		"another cluster":       {otherCluster, signed},
+		"another branch":        {testCluster, "2" + signed[1:]},
+		"another encoding":      {testCluster, signed + encryptedSuffix},
+		"another last revision": {testCluster, strings.Replace(signed, "0005-", "0006-", 1)},
+	} {
+		if _, err := reader.parseSegmentName(forged[0], forged[1]); !errors.Is(err, errUntrusted) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+
+	reader.PublicKeys = reader.PublicKeys[:1]
+	if _, err := reader.parseSegmentName(testCluster, signed); !errors.Is(err, errUntrusted) {
+		t.Errorf("another key: %v", err)
+	}
+}

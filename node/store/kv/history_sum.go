@@ -1,0 +1,106 @@
+package kv
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// EventSum returns what an event adds to the history sum. A deletion has version 0. It is frozen: see the package doc.
+func EventSum(event *KeyValue) uint64 {
+	var fields [40]byte
+	binary.LittleEndian.PutUint64(fields[0:], xxhash.Sum64(event.Key))
+	binary.LittleEndian.PutUint64(fields[8:], xxhash.Sum64(event.Value))
+	binary.LittleEndian.PutUint64(fields[16:], uint64(event.ModRevision))
+	binary.LittleEndian.PutUint64(fields[24:], uint64(event.Version))
+	binary.LittleEndian.PutUint64(fields[32:], uint64(event.Lease))
+	return xxhash.Sum64(fields[:])
+}
+
+// HistorySum returns the sum of all events up to the view's revision. Two stores of one cluster that have the same sum
+// at a revision have had the same writes up to it.
+func (v *View) HistorySum() uint64 { return v.meta.historySum }
+
+// HistorySums returns the history sums at earlier revisions. It omits those that are in the future, or before
+// RetainedAfter. It reads all events after the lowest of the others, and stops with the error of ctx.
+func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revision]uint64, error) {
+	oldest, err := v.RetainedAfter()
+	if err != nil {
+		return nil, err
+	}
+	unknown := func(r Revision) bool { return r < oldest || r > v.meta.revision }
+	wanted := slices.DeleteFunc(slices.Sorted(slices.Values(revisions)), unknown)
+	if len(wanted) == 0 {
+		return nil, nil
+	}
+
+	// later[i] is the sum of the events after wanted[i], up to wanted[i+1].
+	later := make([]uint64, len(wanted))
+	i := 0
+	err = v.RetainedEvents(wanted[0], func(e Event) bool {
+		for i+1 < len(wanted) && wanted[i+1] < e.KV.ModRevision {
+			i++
+		}
+		later[i] += EventSum(&e.KV)
+		return ctx.Err() == nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	sums := make(map[Revision]uint64, len(wanted))
+	sum := v.meta.historySum
+	for i, revision := range slices.Backward(wanted) {
+		sum -= later[i]
+		sums[revision] = sum
+	}
+	return sums, ctx.Err()
+}
+
+// Origin says how the cluster of a store began.
+type Origin struct {
+	// Revision is the first revision of the cluster. The store has no complete history before it.
+	Revision Revision
+	// Ancestors are the IDs of the cluster that it was restored or recovered from, of the one that this cluster came
+	// from, and so on.
+	Ancestors []uint64
+}
+
+// Origin returns how the view's cluster began.
+func (v *View) Origin() (Origin, error) { return readOrigin(v.snap) }
+
+func readOrigin(r engine.Reader) (Origin, error) {
+	origin := Origin{Revision: 1}
+	err := eachRow(r.NewIter, "the origin", rowOrigin(), append(rowOrigin(), 0), func(_, value []byte) (err error) {
+		origin, err = decodeOrigin(value)
+		return err
+	})
+	return origin, err
+}
+
+func (o *Origin) append(b []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(o.Revision))
+	for _, id := range o.Ancestors {
+		b = binary.AppendUvarint(b, id)
+	}
+	return b
+}
+
+func decodeOrigin(b []byte) (Origin, error) {
+	d := codec.NewDecoder(b)
+	o := Origin{Revision: Revision(d.Uvarint())}
+	for d.Len() > 0 && !d.Failed() {
+		o.Ancestors = append(o.Ancestors, d.Uvarint())
+	}
+
+	if d.Failed() || o.Revision < 1 {
+		return Origin{}, fmt.Errorf("origin row of %d bytes: %w", len(b), ErrCorrupt)
+	}
+	return o, nil
+}

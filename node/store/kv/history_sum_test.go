@@ -1,0 +1,118 @@
+package kv
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"testing"
+)
+
+func applyCommands(t *testing.T, s *Store, commands ...Command) {
+	t.Helper()
+	for _, c := range commands {
+		index := s.Applied().Index + 1
+		c.ID = CommandID{Origin: 1, Boot: 1, Seq: index}
+		results, err := s.Apply([]Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
+		if err != nil || results[0].Err != nil {
+			t.Fatal(results, err)
+		}
+	}
+}
+
+func putCommand(key, value string) Command {
+	return Command{Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte(key), Value: []byte(value)}}}}}
+}
+
+func purgeAll(t *testing.T, s *Store) {
+	t.Helper()
+	for !s.Purged() {
+		if _, err := s.GC(1); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func historySum(s *Store) uint64 {
+	v := s.View()
+	defer v.Close()
+	return v.HistorySum()
+}
+
+// TestHistorySumTellsHistoriesApart: equal states at equal revisions have other sums if an earlier write differs.
+func TestHistorySumTellsHistoriesApart(t *testing.T) {
+	onEachEngine(t, testHistorySumTellsHistoriesApart)
+}
+
+func testHistorySumTellsHistoriesApart(t *testing.T, g testEngine) {
+	var sums []uint64
+	for i, first := range []string{"old", "new", "old"} {
+		name := string(rune('a' + i))
+		s := mustOpen(t, name, g.options(name))
+		applyCommands(t, s, putCommand("k", first), putCommand("k", "same"))
+		sums = append(sums, historySum(s))
+		mustClose(t, s)
+	}
+
+	if sums[0] == sums[1] || sums[0] != sums[2] {
+		t.Errorf("the sums are %x", sums)
+	}
+}
+
+// TestRetainedHistory: compacted events stay until they are released, and give the sums of earlier revisions.
+func TestRetainedHistory(t *testing.T) { onEachEngine(t, testRetainedHistory) }
+
+func testRetainedHistory(t *testing.T, g testEngine) {
+	options := g.options("s")
+	options.RetainHistory = true
+	s := mustOpen(t, "s", options)
+	defer mustClose(t, s)
+
+	large := string(make([]byte, 2000)) // a separated value
+	deletion := Command{Txn: Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("a"), End: []byte("z")}}}}}
+	want := map[Revision]uint64{1: 0}
+	for _, c := range []Command{putCommand("a", large), putCommand("b", "v"), putCommand("a", "v"), deletion} {
+		applyCommands(t, s, c)
+		want[s.Revision()] = historySum(s)
+	}
+	applyCommands(t, s, Command{Compact: &Compaction{Revision: 5}})
+
+	for _, released := range []Revision{1, 3, 4} {
+		s.RetainAfter(released)
+		purgeAll(t, s)
+		maps.DeleteFunc(want, func(r Revision, _ uint64) bool { return r < released })
+
+		v := s.View()
+		got, err := v.HistorySums(t.Context(), []Revision{6, 5, 4, 4, 3, 2, 1})
+		if err != nil || !maps.Equal(got, want) {
+			t.Errorf("released up to %d: %x, want %x: %v", released, got, want, err)
+		}
+
+		ignore := func(Event) bool { return true }
+		if !errors.Is(v.RetainedEvents(released-1, ignore), ErrCompacted) || !errors.Is(v.Events(4, ignore), ErrCompacted) {
+			t.Errorf("released up to %d: earlier events can be read", released)
+		}
+		mustClose(t, v)
+	}
+}
+
+// TestOrigin: a detached store names its ancestors, and has no history before its raised revision.
+func TestOrigin(t *testing.T) { onEachEngine(t, testOrigin) }
+
+func testOrigin(t *testing.T, g testEngine) {
+	s := mustOpen(t, "s", g.options("s"))
+	defer mustClose(t, s)
+	applyCommands(t, s, putCommand("k", "v"))
+
+	err := errors.Join(s.AddAncestor(7), s.AddAncestor(8), s.AddAncestor(8), s.Detach(Applied{Index: 9}, 1000))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	v := s.View()
+	defer mustClose(t, v)
+	origin, originErr := v.Origin()
+	retained, err := v.RetainedAfter()
+	if errors.Join(originErr, err) != nil || !slices.Equal(origin.Ancestors, []uint64{8, 7}) || retained != 1000 {
+		t.Errorf("%+v, history after %d: %v, %v", origin, retained, originErr, err)
+	}
+}
