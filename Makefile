@@ -169,6 +169,11 @@ sim: ## simulate whole clusters with random faults for two minutes
 	go test ./node/sim -count=1 -run TestSim -v -timeout 0 \
 		$(if $(SEED),-sim.seed $(SEED),$(if $(HOURS),-sim.hours $(HOURS),-sim.for $(or $(FOR),2m)))
 
+.PHONY: backup-model
+backup-model: ## test backups, the archive and restores against a model with 10,000 seeds
+	go test ./node/backup -count=1 -run TestModel -timeout 0 \
+		$(if $(SEED),-v -model.seed $(SEED),-model.seeds $(or $(SEEDS),10000))
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for ten seconds
 	hack/scripts/fuzz.sh $(FUZZTIME)

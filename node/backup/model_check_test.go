@@ -1,0 +1,259 @@
+package backup_test
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/kv"
+)
+
+func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+// requireFault fails the test unless a fault explains a failure.
+func (w *world) requireFault(format string, args ...any) {
+	if !w.faults.happened {
+		w.t.Fatalf("without a fault "+format, args...)
+	}
+}
+
+// forget removes pruned backups from the model, and checks that the others are those which the schedule keeps.
+func (w *world) forget(pruned []string, newest backup.Manifest, keep backup.Keep) {
+	inSchedule := func(m backup.Manifest) bool { return m.Schedule != "" && m.Schedule == newest.Schedule }
+	want := slices.DeleteFunc(slices.Clone(w.backups), func(m backup.Manifest) bool { return !inSchedule(m) })
+	want = want[:max(len(want)-keep.Count, 0)]
+
+	w.backups = slices.DeleteFunc(w.backups, func(m backup.Manifest) bool {
+		isPruned := slices.Contains(pruned, m.Name)
+		isExpired := slices.ContainsFunc(want, func(other backup.Manifest) bool { return other.Name == m.Name })
+		if isPruned && (!inSchedule(m) || m.Name == newest.Name) {
+			w.t.Fatalf("backup %s was pruned", m.Name)
+		}
+		if isPruned != isExpired {
+			w.requireFault("backup %s was pruned: %v", m.Name, isPruned)
+		}
+		return isPruned
+	})
+}
+
+// restore restores a point, and checks the result against the model.
+func (w *world) restore(p backup.Point) (*kv.Store, backup.Restored, error) {
+	into := &storeLoader{store: newStore(w.t)}
+	done, err := w.repository(w.readerKeys).RestoreInto(w.t.Context(), into,
+		backup.Restore{Point: p, Scratch: w.scratch})
+	if err != nil {
+		w.logf("restore of %+v is refused: %v", p, err)
+		w.totals.refused.Add(1)
+		w.requireFault("the restore of %+v is refused: %v", p, err)
+		return nil, done, err
+	}
+
+	got, err := readState(into.store)
+	nodetest.NoError(w.t, err)
+	got.revision = done.Revision
+	w.logf("restore of %+v has branch %s as of %s, %v", p, done.Branch, done.Time.Format("04:05.000"), got)
+
+	if problem := w.judge(p, done, got); problem != "" {
+		w.t.Fatalf("the restore of %+v %s\nresult %+v\nstate %v", p, problem, done, got)
+	}
+	w.totals.exact.Add(1)
+	return into.store, done, nil
+}
+
+// judge returns what is wrong with a restored state, or "".
+func (w *world) judge(p backup.Point, done backup.Restored, got *state) string {
+	cluster, _, _ := strings.Cut(done.Branch, "-")
+	switch {
+	case w.neighbor != nil && cluster == w.neighbor.cluster:
+		return "has the state of an unrelated cluster"
+	case p.Revision != 0 && done.Revision != p.Revision, !p.Time.IsZero() && !done.Time.Equal(p.Time):
+		return "reports another point"
+	case p.Branch != "" && done.Branch != p.Branch:
+		return "reports another branch"
+	case done.SignaturesVerified != (w.signingKeyFile != ""):
+		return "misreports its signatures"
+	case !got.hasLeasesOfKeys():
+		return "has the wrong leases"
+	}
+
+	problem := "has a state that the cluster never had"
+	for _, h := range w.genuine {
+		if h.cluster != cluster || !slices.ContainsFunc(h.states, got.hasKeysOf) {
+			continue
+		}
+		if problem = w.judgeIn(h, p, done.Time, got); problem == "" {
+			break
+		}
+	}
+	return problem
+}
+
+// judgeIn is judge for a history that has had the restored keys.
+func (w *world) judgeIn(h *history, p backup.Point, reported time.Time, got *state) string {
+	// Roles have no revision. A restore to a revision gets them from that moment, or from a little later.
+	fits := func(s *state) bool { return got.hasKeysOf(s) && slices.Equal(got.roles, s.roles) }
+	if p.Revision != 0 {
+		fits = func(s *state) bool { return s.revision >= got.revision && slices.Equal(got.roles, s.roles) }
+	}
+	if !slices.ContainsFunc(h.states, fits) {
+		return "has roles that the cluster never had with its keys"
+	}
+	if w.faults.timeMayBeWrong(reported) {
+		return ""
+	}
+
+	if !p.Time.IsZero() && !slices.ContainsFunc(h.during(p.Time, p.Time.Add(backup.MarkTolerance)), fits) {
+		return fmt.Sprintf("differs from the state at that time, %v", h.during(p.Time, p.Time))
+	}
+	for _, s := range h.states {
+		if s.since.Before(reported) && s.revision > got.revision {
+			return fmt.Sprintf("lacks a write from before its reported time, %v", s)
+		}
+	}
+	return ""
+}
+
+func (s *state) hasKeysOf(other *state) bool {
+	return s.revision == other.revision && maps.Equal(s.keys, other.keys)
+}
+
+// hasLeasesOfKeys reports whether all leases of keys exist, and whether all leases have their TTL. One that has ended
+// before it was archived gets a minute.
+func (s *state) hasLeasesOfKeys() bool {
+	for id, ttl := range s.leases {
+		if ttl != ttlOf(id) && ttl != 60 {
+			return false
+		}
+	}
+	for _, v := range s.keys {
+		if v.lease != 0 && s.leases[v.lease] == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// checkRandomRestore restores any point after a fault, and otherwise one that must be restorable.
+func (w *world) checkRandomRestore() {
+	p := backup.Point{Cluster: pick(w, []string{w.firstCluster, w.cluster.cluster})}
+	if w.faults.happened {
+		w.restore(w.anyPoint(p))
+		return
+	}
+	if w.neighbor == nil && w.chance(2) {
+		p.Cluster = ""
+	}
+
+	// The last write is archived by now, and with it all earlier marks.
+	w.settle()
+	last := w.cluster.last()
+	oldest := w.oldestRestorable()
+	lastChange := slices.IndexFunc(w.cluster.states, last.hasKeysOf)
+	from := oldest.since.Add(2 * time.Second).Truncate(time.Second)
+	until := w.cluster.states[lastChange].since
+
+	dice := w.rand.IntN(4)
+	switch {
+	case dice == 0 && len(w.backups) > 0:
+		p.Backup = pick(w, w.backups).Name
+	case dice == 1:
+		p.Revision = oldest.revision + w.rand.Int64N(last.revision-oldest.revision+1)
+	case dice == 2 && from.Before(until):
+		p.Time = from.Add(w.between(0, until.Sub(from))).Truncate(time.Second)
+	default:
+		if !w.restoresLastState(p) {
+			w.t.Fatalf("without a fault the newest state is not %v", last)
+		}
+		return
+	}
+	w.restore(p)
+}
+
+// oldestRestorable returns the state from which the archive has not been pruned.
+func (w *world) oldestRestorable() *state {
+	if i := slices.IndexFunc(w.backups, func(m backup.Manifest) bool { return m.Schedule != "" }); i >= 0 {
+		return &state{since: w.backups[i].Finished, revision: w.backups[i].Revision}
+	}
+	return w.cluster.states[0]
+}
+
+// anyPoint adds a random part of any history to a point.
+func (w *world) anyPoint(p backup.Point) backup.Point {
+	h := pick(w, w.genuine)
+	if w.chance(3) && (w.neighbor == nil || h != w.neighbor.history) {
+		p = backup.Point{Branch: backup.BranchID(h.cluster, 1+w.rand.IntN(2))}
+	}
+
+	switch w.rand.IntN(5) {
+	case 0:
+		p.Revision = pick(w, h.states).revision
+	case 1, 2:
+		p.Time = w.began.Add(w.between(0, time.Since(w.began))).Truncate(time.Second)
+	case 3:
+		if len(w.backups) > 0 {
+			p.Backup = pick(w, w.backups).Name
+		}
+	}
+	return p
+}
+
+// restoresLastState reports whether a point is restored to the cluster's current state.
+func (w *world) restoresLastState(p backup.Point) bool {
+	store, done, err := w.restore(p)
+	if err != nil {
+		return false
+	}
+
+	got, err := readState(store)
+	nodetest.NoError(w.t, err)
+	got.revision = done.Revision
+	last := w.cluster.last()
+	return got.hasKeysOf(last) && slices.Equal(got.roles, last.roles)
+}
+
+// checkStatus checks that what a healthy leader reports can be restored.
+func (w *world) checkStatus() {
+	status := w.cluster.leading().archiver.Status()
+	healthy := status != nil && status.Problem == "" && !status.NeedsBackup
+	if !healthy || w.faults.harmed || time.Now().Before(w.bucket.unreachableUntil) {
+		return
+	}
+
+	_, done, err := w.restore(backup.Point{Cluster: w.cluster.cluster})
+	if err != nil || done.Branch != status.Branch || done.Revision < status.Revision {
+		w.t.Fatalf("the leader reports %+v, but a restore returns %+v: %v", status, done, err)
+	}
+}
+
+// checkRecovery ends all faults, and checks that new writes become restorable.
+func (w *world) checkRecovery() {
+	w.logf("the faults end")
+	w.stopOthers()
+	w.retainBytes.Store(1 << 30)
+	w.bucket.change(func() { w.bucket.nextPut = putFault{} })
+	pause(time.Until(w.bucket.unreachableUntil))
+
+	// The leader does not read old objects again. Their damage lasts until the next backup of a schedule.
+	if w.faults.flipped {
+		w.takeBackup()
+	}
+
+	// The longest wait is for the branch of a stopped copy to be quiet, and then for the pause between two backups.
+	const rounds = 12
+	for range rounds {
+		w.write(w.cluster)
+		w.settle()
+		if w.restoresLastState(backup.Point{Cluster: w.cluster.cluster}) {
+			return
+		}
+		w.requireFault("the newest state is not %v", w.cluster.last())
+		pause(time.Minute)
+	}
+	w.t.Fatalf("%d minutes after the last fault, %v cannot be restored; the leader reports %+v",
+		rounds, w.cluster.last(), w.cluster.leading().archiver.Status())
+}

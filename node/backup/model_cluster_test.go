@@ -1,0 +1,254 @@
+package backup_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/funcr"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/kv/memory"
+)
+
+// modelCluster is a running cluster of real stores and archivers. A list of commands stands for Raft: the leader
+// applies each at once, and followers when they pass a barrier.
+type modelCluster struct {
+	*history
+	world   *world
+	members []*modelMember
+	stop    context.CancelFunc
+	running sync.WaitGroup
+	killed  atomic.Bool
+
+	mu sync.Mutex
+	// log has the entries after the index at which the members have started.
+	log    []kv.Entry
+	leader int // -1 during an election
+	term   uint64
+}
+
+type modelMember struct {
+	cluster  *modelCluster
+	store    *kv.Store
+	archiver *archive.Archiver
+	// clockError is how far its time of day is wrong, as a time.Duration.
+	clockError atomic.Int64
+}
+
+// volume is the saved state of a cluster.
+type volume struct {
+	history history
+	chunks  [][]byte
+}
+
+func newStore(t testing.TB) *kv.Store {
+	store, err := kv.Open("store", kv.Options{Engine: memory.New(), CacheSlots: 16, RetainHistory: true})
+	nodetest.NoError(t, err)
+	return store
+}
+
+// saveVolume copies a store.
+func (w *world) saveVolume(store *kv.Store, h history) volume {
+	view := store.View()
+	defer view.Close()
+
+	v := volume{history: history{cluster: h.cluster, states: slices.Clone(h.states)}}
+	nodetest.NoError(w.t, view.Export(func(chunk []byte) error {
+		v.chunks = append(v.chunks, bytes.Clone(chunk))
+		return nil
+	}))
+	return v
+}
+
+// emptyVolume returns that of a new cluster.
+func (w *world) emptyVolume() volume {
+	store := newStore(w.t)
+	defer store.Close()
+
+	open := kv.Command{ID: kv.CommandID{Origin: 1, Boot: 1, Seq: 1}, Open: true}
+	nodetest.Expect(w.t, nil)(store.Apply([]kv.Entry{{Index: 1, Term: 1, Command: open.AppendTo(nil)}}, 0, nil))
+
+	first := &state{since: time.Now(), revision: 1, keys: map[string]version{}, leases: map[int64]int64{}}
+	return w.saveVolume(store, history{cluster: w.newClusterID(), states: []*state{first}})
+}
+
+// start starts a cluster on copies of a volume.
+func (w *world) start(v volume, members int, signingKeyFile string) *modelCluster {
+	c := &modelCluster{
+		history: &history{cluster: v.history.cluster, states: slices.Clone(v.history.states)},
+		world:   w,
+		term:    1,
+	}
+	for range members {
+		c.members = append(c.members, &modelMember{cluster: c, store: w.loadVolume(v)})
+	}
+
+	var ctx context.Context
+	ctx, c.stop = context.WithCancel(w.t.Context())
+	cfg := archive.Config{
+		Location:       "bucket",
+		Recipients:     w.writerKeys.Recipients,
+		SigningKeyFile: signingKeyFile,
+		Interval:       archiveInterval,
+	}
+	for i, m := range c.members {
+		m.archiver = archive.New(cfg, m.forArchiver(i))
+		c.running.Go(func() { m.archiver.Run(ctx) })
+	}
+
+	w.started = append(w.started, c)
+	return c
+}
+
+func (w *world) loadVolume(v volume) *kv.Store {
+	store := newStore(w.t)
+	in, err := store.BeginImport()
+	nodetest.NoError(w.t, err)
+	for _, chunk := range v.chunks {
+		nodetest.NoError(w.t, in.Add(chunk))
+	}
+	nodetest.Expect(w.t, nil)(in.Finish())
+	nodetest.NoError(w.t, store.Switch(in))
+	return store
+}
+
+func (m *modelMember) forArchiver(index int) archive.Member {
+	c, w := m.cluster, m.cluster.world
+	location := connection{bucket: w.bucket, latency: w.newLatency(), killed: &c.killed}
+	name := fmt.Sprintf("%s/%d.%d", c.cluster[12:], len(w.started), index)
+
+	return archive.Member{
+		Name:         name,
+		Store:        m.store,
+		Purge:        m.purge,
+		RetainBytes:  w.retainBytes.Load,
+		Reserve:      func(context.Context) (int, func(), error) { return 1 << 20, func() {}, nil },
+		Barrier:      m.barrier,
+		LeaderTerm:   func() uint64 { return c.termOf(index) },
+		Cluster:      func() string { return c.cluster },
+		Clock:        m.clock,
+		OpenLocation: func(string) (objectstore.Store, error) { return location, nil },
+		Log:          funcr.New(func(_, line string) { w.logf("%s: %s", name, line) }, funcr.Options{}),
+	}
+}
+
+func (m *modelMember) clock() time.Time { return time.Now().Add(time.Duration(m.clockError.Load())) }
+
+func (c *modelCluster) termOf(member int) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.leader != member {
+		return 0
+	}
+	return c.term
+}
+
+// elect makes a member the leader, or none with -1.
+func (c *modelCluster) elect(member int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leader = member
+	c.term++
+}
+
+func (m *modelMember) barrier(context.Context) error {
+	c := m.cluster
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.leader < 0 || c.killed.Load() {
+		return errors.New("no leader")
+	}
+	return m.applyLocked()
+}
+
+// applyLocked applies the rest of the log.
+func (m *modelMember) applyLocked() error {
+	applied := m.store.Applied().Index
+	first := slices.IndexFunc(m.cluster.log, func(e kv.Entry) bool { return e.Index > applied })
+	if first < 0 {
+		return nil
+	}
+
+	results, err := m.store.Apply(m.cluster.log[first:], 0, nil)
+	for _, r := range results {
+		err = errors.Join(err, r.Err)
+	}
+	_, purgeErr := m.store.GC(math.MaxInt)
+	return errors.Join(err, purgeErr)
+}
+
+func (m *modelMember) purge() {
+	m.cluster.mu.Lock()
+	defer m.cluster.mu.Unlock()
+	if _, err := m.store.GC(math.MaxInt); err != nil {
+		m.cluster.world.t.Error(err)
+	}
+}
+
+// leading returns the leader, which has applied the whole log.
+func (c *modelCluster) leading() *modelMember {
+	m := c.members[c.leader]
+	nodetest.NoError(c.world.t, m.barrier(c.world.t.Context()))
+	return m
+}
+
+// commit applies a command on the leader and to the model.
+func (c *modelCluster) commit(command kv.Command) {
+	leader := c.leading()
+	index := leader.store.Applied().Index + 1
+	command.ID = kv.CommandID{Origin: 1, Boot: 1, Seq: index}
+	command.Floor = index
+
+	c.mu.Lock()
+	c.log = append(c.log, kv.Entry{Index: index, Term: 1, Command: command.AppendTo(nil)})
+	c.mu.Unlock()
+	c.leading()
+
+	next := c.last().next()
+	next.apply(command)
+	c.states = append(c.states, next)
+}
+
+func (c *modelCluster) save() volume { return c.world.saveVolume(c.leading().store, *c.history) }
+
+// shutDown stops the members. If they are killed, they upload nothing more.
+func (c *modelCluster) shutDown(kill bool) {
+	c.killed.Store(kill)
+	c.stop()
+	c.running.Wait()
+	c.killed.Store(true)
+}
+
+// source returns a member as the source of a backup.
+func (m *modelMember) source() backup.Source {
+	return backup.StoreSource{Store: m.store, Cluster: m.cluster.cluster, SortBytes: 1 << 20, Barrier: m.barrier}
+}
+
+// storeLoader restores into a store in memory.
+type storeLoader struct {
+	*kv.Loader
+	store *kv.Store
+}
+
+func (l *storeLoader) Load(c kv.Contents) (err error) {
+	l.Loader, err = l.store.Load(c, kv.Applied{Index: 1, Term: 1})
+	return err
+}
+
+func (l *storeLoader) Finish(c kv.Completion) error {
+	defer l.Close()
+	c.Open = true
+	return l.Loader.Finish(c)
+}

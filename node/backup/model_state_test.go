@@ -1,0 +1,129 @@
+package backup_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// state is the model of a store. It shares no code with package kv. A state is never changed once it is in a history.
+type state struct {
+	// since is the true time at which the cluster got the state.
+	since    time.Time
+	revision int64
+	keys     map[string]version
+	leases   map[int64]int64 // TTL by ID
+	roles    []string
+}
+
+type version struct {
+	value                      string
+	create, mod, number, lease int64
+}
+
+// next returns a copy that begins now.
+func (s *state) next() *state {
+	return &state{
+		since:    time.Now(),
+		revision: s.revision,
+		keys:     maps.Clone(s.keys),
+		leases:   maps.Clone(s.leases),
+		roles:    slices.Clone(s.roles),
+	}
+}
+
+// apply changes the state as a command does.
+func (s *state) apply(c kv.Command) {
+	before := maps.Clone(s.keys)
+	switch {
+	case c.Grant != nil:
+		s.leases[c.Grant.ID] = c.Grant.TTL
+	case c.Revoke != nil:
+		delete(s.leases, c.Revoke.Leases[0])
+		maps.DeleteFunc(s.keys, func(_ string, v version) bool { return v.lease == c.Revoke.Leases[0] })
+	case c.Auth != nil:
+		s.roles = slices.Sorted(slices.Values(append(s.roles, c.Auth.Role)))
+	}
+
+	for _, op := range c.Txn.Success {
+		if op.Delete != nil {
+			delete(s.keys, string(op.Delete.Key))
+			continue
+		}
+
+		v, exists := s.keys[string(op.Put.Key)]
+		if !exists {
+			v.create = s.revision + 1
+		}
+		v.value = string(op.Put.Value)
+		v.mod = s.revision + 1
+		v.number++
+		v.lease = op.Put.Lease
+		s.keys[string(op.Put.Key)] = v
+	}
+
+	if !maps.Equal(before, s.keys) {
+		s.revision++
+	}
+}
+
+// readState returns the state of a store, without its revision.
+func readState(store *kv.Store) (*state, error) {
+	view := store.View()
+	defer view.Close()
+
+	s := &state{keys: map[string]version{}, leases: map[int64]int64{}}
+	for _, role := range store.Auth().Roles() {
+		s.roles = append(s.roles, role.Name)
+	}
+	err := view.Leases(func(l kv.Lease) bool {
+		s.leases[l.ID] = l.TTL
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return s, view.CurrentFrom(nil, func(k kv.KeyValue) bool {
+		s.keys[string(k.Key)] = version{
+			value:  string(k.Value),
+			create: int64(k.CreateRevision),
+			mod:    int64(k.ModRevision),
+			number: k.Version,
+			lease:  k.Lease,
+		}
+		return true
+	})
+}
+
+func (s *state) String() string {
+	var keys []string
+	for _, key := range slices.Sorted(maps.Keys(s.keys)) {
+		keys = append(keys, fmt.Sprintf("%s=%v", key, s.keys[key]))
+	}
+	return fmt.Sprintf("revision %d: %s, leases %v, roles %v", s.revision, strings.Join(keys, " "), s.leases, s.roles)
+}
+
+// history is all states of one run of a cluster, including those from before a rollback that it has kept.
+type history struct {
+	cluster string
+	states  []*state
+}
+
+func (h *history) last() *state { return h.states[len(h.states)-1] }
+
+// during returns the states that the cluster has had between two times.
+func (h *history) during(from, until time.Time) []*state {
+	var found []*state
+	for i, s := range h.states {
+		endedBefore := i+1 < len(h.states) && h.states[i+1].since.Before(from)
+		if !endedBefore && !s.since.After(until) {
+			found = append(found, s)
+		}
+	}
+	return found
+}

@@ -1,0 +1,198 @@
+package backup_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/replication/wait"
+)
+
+// bucket is the location of a model: objects in memory, with versions and with faults.
+type bucket struct {
+	mu      sync.Mutex
+	objects map[string]*storedObject
+	// deleted are the objects that were deleted through the store, in that order.
+	deleted []*storedObject
+	written int
+
+	// unreachableUntil is the end of an outage.
+	unreachableUntil time.Time
+	// nextPut is the fault of the next write.
+	nextPut putFault
+}
+
+type storedObject struct {
+	name    string
+	content []byte
+	// original is the content before it was overwritten; nil if it was not.
+	original []byte
+	// number counts the writes. Names contain random parts, so a seed chooses objects by their numbers.
+	number   int
+	modified time.Time
+	// visible is when it appears.
+	visible time.Time
+}
+
+// putFault makes a write appear late, or be reported as failed although it has succeeded.
+type putFault struct {
+	delay time.Duration
+	fails bool
+}
+
+var errUnreachable = errors.New("the bucket is unreachable")
+
+// change runs f with the lock.
+func (b *bucket) change(f func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	f()
+}
+
+// harm applies a fault to one object, which choose picks by its index in the order of writing.
+func (b *bucket) harm(choose func(count int) int, fault func(*storedObject)) (name string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.objects) == 0 {
+		return "nothing"
+	}
+
+	all := slices.SortedFunc(maps.Values(b.objects), func(a, b *storedObject) int { return a.number - b.number })
+	o := all[choose(len(all))]
+	fault(o)
+	return o.name
+}
+
+// connection is the objectstore.Store of one process.
+type connection struct {
+	*bucket
+	latency time.Duration
+	// killed makes all requests fail.
+	killed *atomic.Bool
+}
+
+// request waits for the latency, and then runs f with the lock.
+func (c connection) request(ctx context.Context, f func() error) error {
+	if err := wait.Sleep(ctx, c.latency); err != nil {
+		return err
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.killed.Load() || time.Now().Before(c.unreachableUntil) {
+		return errUnreachable
+	}
+	return f()
+}
+
+func (c connection) find(name string) *storedObject {
+	if o := c.objects[name]; o != nil && !time.Now().Before(o.visible) {
+		return o
+	}
+	return nil
+}
+
+func (c connection) Put(ctx context.Context, name string, content io.Reader, _ int64) error {
+	all, err := io.ReadAll(content)
+	if err != nil {
+		return err
+	}
+	return c.PutIfAbsent(ctx, name, all)
+}
+
+func (c connection) PutIfAbsent(ctx context.Context, name string, content []byte) error {
+	return c.request(ctx, func() error {
+		if c.objects[name] != nil {
+			return objectstore.ErrExists
+		}
+
+		fault := c.nextPut
+		c.nextPut = putFault{}
+		c.written++
+		c.objects[name] = &storedObject{
+			name:     name,
+			content:  bytes.Clone(content),
+			number:   c.written,
+			modified: time.Now(),
+			visible:  time.Now().Add(fault.delay),
+		}
+
+		if fault.fails {
+			return errUnreachable
+		}
+		return nil
+	})
+}
+
+func (c connection) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	return c.get(ctx, name, func(o *storedObject) []byte { return o.content })
+}
+
+func (c connection) GetOriginal(ctx context.Context, name string) (io.ReadCloser, error) {
+	return c.get(ctx, name, func(o *storedObject) []byte { return o.original })
+}
+
+func (c connection) get(ctx context.Context, name string, version func(*storedObject) []byte) (io.ReadCloser, error) {
+	var content []byte
+	err := c.request(ctx, func() error {
+		o := c.find(name)
+		if o == nil || version(o) == nil {
+			return objectstore.ErrNotFound
+		}
+		content = version(o)
+		return nil
+	})
+	return io.NopCloser(bytes.NewReader(content)), err
+}
+
+func (c connection) List(ctx context.Context, dir string) ([]objectstore.Object, error) {
+	entries := map[string]objectstore.Object{}
+	err := c.request(ctx, func() error {
+		for path, o := range c.objects {
+			rest, below := strings.CutPrefix(path, strings.TrimPrefix(dir+"/", "/"))
+			if below && c.find(path) != nil {
+				name, _, isDir := strings.Cut(rest, "/")
+				entries[name] = objectstore.Object{
+					Name:     name,
+					IsDir:    isDir,
+					Bytes:    int64(len(o.content)),
+					Modified: o.modified,
+				}
+			}
+		}
+		return nil
+	})
+
+	byName := func(a, b objectstore.Object) int { return strings.Compare(a.Name, b.Name) }
+	return slices.SortedFunc(maps.Values(entries), byName), err
+}
+
+func (c connection) Each(ctx context.Context, dir string, visit func(objectstore.Object)) error {
+	all, err := c.List(ctx, dir)
+	for _, o := range all {
+		visit(o)
+	}
+	return err
+}
+
+func (c connection) Delete(ctx context.Context, name string) error {
+	return c.request(ctx, func() error {
+		if o := c.find(name); o != nil {
+			c.deleted = append(c.deleted, o)
+			delete(c.objects, name)
+		}
+		return nil
+	})
+}
+
+func (connection) LockPeriod() time.Duration { return 0 }
+
+func (connection) String() string { return "bucket" }

@@ -1,0 +1,358 @@
+package backup_test
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+var (
+	modelSeeds = flag.Uint64("model.seeds", 200, "number of seeds of TestModel")
+	modelSeed  = flag.Uint64("model.seed", 0, "run only this seed of TestModel, and print its steps")
+)
+
+const archiveInterval = 2 * time.Second
+
+// TestModel runs the archive, backups, pruning and restores of random clusters on a simulated clock, against a model.
+//
+//   - Every restore has exactly a state that its cluster once had, at the revision and the time that it reports, or it
+//     is refused.
+//   - Before the first fault none is refused. A quarter of the seeds have no faults.
+//   - While the leader reports a healthy archive and no object was harmed, its revision can be restored.
+//   - After the faults have ended, new writes become restorable without a person.
+//
+// A seed fixes the steps and their times. It does not fix the random parts of names, or the order of goroutines that
+// wake at the same instant.
+func TestModel(t *testing.T) {
+	t.Parallel()
+	keys := newModelKeys(t)
+	scratch := t.TempDir()
+
+	first, last := uint64(1), *modelSeeds
+	if *modelSeed != 0 {
+		first, last = *modelSeed, *modelSeed
+	}
+
+	var totals modelTotals
+	t.Cleanup(func() {
+		t.Logf("%d restores were exact, and %d were refused", totals.exact.Load(), totals.refused.Load())
+	})
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) { newWorld(t, seed, keys, scratch, &totals).run() })
+		})
+	}
+}
+
+type modelTotals struct{ exact, refused atomic.Int64 }
+
+// modelKeys are the files of the keys that all seeds share.
+type modelKeys struct {
+	encryption          backup.Keys
+	signing, forgersKey string
+}
+
+func newModelKeys(t *testing.T) modelKeys {
+	keys := modelKeys{encryption: nodetest.NewBackupKeys(t)}
+	keys.signing, _ = nodetest.NewSigningKey(t)
+	keys.forgersKey, _ = nodetest.NewSigningKey(t)
+	return keys
+}
+
+// world is one run of the model.
+type world struct {
+	t       *testing.T
+	rand    *rand.Rand
+	keys    modelKeys
+	scratch string
+	totals  *modelTotals
+
+	bucket      *bucket
+	retainBytes atomic.Int64
+	// signingKeyFile is "" if the world does not sign.
+	signingKeyFile         string
+	writerKeys, readerKeys backup.Keys
+
+	// cluster is the one that is backed up, and firstCluster the ID with which its line has begun.
+	cluster      *modelCluster
+	firstCluster string
+	// others write to the same bucket for a while: copies of the cluster, and forgers. neighbor is an unrelated
+	// cluster.
+	others   []*modelCluster
+	neighbor *modelCluster
+	started  []*modelCluster
+	// genuine are all histories that a restore may return.
+	genuine []*history
+	saved   []volume
+	// backups are those of the cluster that have not been pruned.
+	backups []backup.Manifest
+	counter int64
+
+	faults faults
+
+	logMu sync.Mutex
+	began time.Time
+	log   []string
+}
+
+func newWorld(t *testing.T, seed uint64, keys modelKeys, scratch string, totals *modelTotals) *world {
+	// The simulated clock begins in 2000, and the revisions of restored clusters need a later one.
+	pause(27 * 366 * 24 * time.Hour)
+
+	w := &world{
+		t:       t,
+		rand:    rand.New(rand.NewPCG(seed, 0)),
+		keys:    keys,
+		scratch: scratch,
+		totals:  totals,
+		bucket:  &bucket{objects: map[string]*storedObject{}},
+		began:   time.Now(),
+	}
+	w.retainBytes.Store(1 << 30)
+
+	if w.chance(4) {
+		w.writerKeys.Recipients = keys.encryption.Recipients
+		w.readerKeys.IdentityFile = keys.encryption.IdentityFile
+	}
+	if w.chance(2) {
+		w.signingKeyFile = keys.signing
+		nodetest.NoError(t, w.writerKeys.ReadSigningKey(keys.signing))
+		nodetest.NoError(t, w.readerKeys.ReadPublicKeys(keys.signing))
+	}
+	return w
+}
+
+// chance returns true once in n calls.
+func (w *world) chance(n int) bool { return w.rand.IntN(n) == 0 }
+
+func (w *world) between(low, high time.Duration) time.Duration {
+	return low + time.Duration(w.rand.Int64N(int64(high-low)))
+}
+
+func pick[T any](w *world, all []T) T { return all[w.rand.IntN(len(all))] }
+
+func (w *world) unique() int64 {
+	w.counter++
+	return w.counter
+}
+
+func (w *world) newClusterID() string { return fmt.Sprintf("%016x", w.rand.Uint64()) }
+
+func (w *world) newLatency() time.Duration { return w.between(time.Millisecond, 60*time.Millisecond) }
+
+// pause moves the simulated clock, and waits until all other goroutines have done what was due.
+func pause(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
+}
+
+func (w *world) logf(format string, args ...any) {
+	w.logMu.Lock()
+	defer w.logMu.Unlock()
+	w.log = append(w.log, time.Now().UTC().Format("04:05.000 ")+fmt.Sprintf(format, args...))
+}
+
+func (w *world) run() {
+	defer w.finish()
+
+	w.runCluster(w.emptyVolume())
+	w.firstCluster = w.cluster.cluster
+	if w.chance(5) {
+		w.neighbor = w.start(w.emptyVolume(), 1, w.signingKeyFile)
+		w.genuine = append(w.genuine, w.neighbor.history)
+	}
+	w.settle()
+
+	w.faults.enable(w)
+	for range 40 + w.rand.IntN(40) {
+		w.step()
+		pause(w.between(time.Millisecond, 1500*time.Millisecond))
+	}
+
+	w.checkRecovery()
+	for range 3 {
+		w.checkRandomRestore()
+	}
+}
+
+// finish stops all clusters, and prints the steps after a failure.
+func (w *world) finish() {
+	for _, c := range w.started {
+		c.shutDown(true)
+	}
+	if w.t.Failed() || *modelSeed != 0 {
+		w.t.Logf("steps:\n%s", strings.Join(w.log, "\n"))
+	}
+}
+
+// runCluster starts the cluster that is backed up.
+func (w *world) runCluster(v volume) {
+	w.cluster = w.start(v, 1+w.rand.IntN(3), w.signingKeyFile)
+	w.genuine = append(w.genuine, w.cluster.history)
+}
+
+// settle waits as long as a healthy archive needs for all writes so far, and for a backup.
+func (w *world) settle() { pause(2*archiveInterval + 2*time.Second) }
+
+func (w *world) step() {
+	dice := w.rand.IntN(100)
+	switch {
+	case dice < 50:
+		w.write(w.cluster)
+	case dice < 56:
+		w.compact()
+	case dice < 63:
+		w.cluster.elect(w.rand.IntN(len(w.cluster.members)))
+		w.logf("member %d leads", w.cluster.leader)
+	case dice < 70:
+		w.takeBackup()
+	case dice < 78:
+		w.checkRandomRestore()
+	case dice < 80:
+		w.checkStatus()
+	case dice < 81:
+		pause(w.between(10*time.Second, 70*time.Second))
+	case dice < 82:
+		w.disaster()
+	case dice < 88:
+		w.saved = append(w.saved, w.cluster.save())
+	default:
+		w.faults.inject(w)
+	}
+
+	for _, c := range append(w.others, w.neighbor) {
+		if c != nil && w.chance(3) {
+			w.write(c)
+		}
+	}
+}
+
+// write commits a random command. There are few values, so that two histories often have equal writes.
+func (w *world) write(c *modelCluster) {
+	leases := sortedKeys(c.last().leases)
+	var command kv.Command
+
+	dice := w.rand.IntN(12)
+	switch {
+	case dice == 0:
+		command.Auth = &auth.Change{Op: auth.AddRole, Role: fmt.Sprint("role", w.unique())}
+	case dice == 1:
+		id := w.unique()
+		command.Grant = &kv.Lease{ID: id, TTL: ttlOf(id)}
+	case dice == 2 && len(leases) > 0:
+		command.Revoke = &kv.Revocation{Leases: []int64{pick(w, leases)}}
+	default:
+		for _, i := range w.rand.Perm(5)[:1+w.rand.IntN(3)] {
+			key := []byte{byte('a' + i)}
+			op := kv.Op{Put: &kv.PutRequest{Key: key, Value: []byte{byte('x' + w.rand.IntN(2))}}}
+			if w.chance(4) {
+				op = kv.Op{Delete: &kv.DeleteRequest{Key: key}}
+			} else if len(leases) > 0 && w.chance(3) {
+				op.Put.Lease = pick(w, leases)
+			}
+			command.Txn.Success = append(command.Txn.Success, op)
+		}
+	}
+
+	c.commit(command)
+	if c == w.cluster {
+		w.logf("wrote %v", c.last())
+	}
+}
+
+func ttlOf(lease int64) int64 { return 100 + lease }
+
+// compact compacts at the current revision.
+func (w *world) compact() {
+	if store := w.cluster.leading().store; store.Compacted() < store.Revision() {
+		w.cluster.commit(kv.Command{Compact: &kv.Compaction{Revision: store.Revision()}})
+		w.logf("compacted at revision %d", store.Revision())
+	}
+}
+
+// repository returns the repository of a command that runs beside the cluster.
+func (w *world) repository(keys backup.Keys) backup.Repository {
+	return backup.Repository{
+		Store: connection{bucket: w.bucket, latency: w.newLatency(), killed: new(atomic.Bool)},
+		Keys:  keys,
+	}
+}
+
+// takeBackup takes a backup by hand, or for a schedule that then prunes.
+func (w *world) takeBackup() {
+	r := w.repository(w.writerKeys)
+	created, err := r.Create(w.t.Context(), backup.Request{
+		Source:   pick(w, w.cluster.members).source(),
+		Name:     fmt.Sprint("backup", w.unique()),
+		Schedule: pick(w, []string{"", "often", "often", "seldom"}),
+	})
+	w.logf("backup %s of schedule %q, branch %d, revision %d: %v",
+		created.Name, created.Schedule, created.Branch, created.Revision, err)
+	if err != nil {
+		w.requireFault("a backup has failed: %v", err)
+		return
+	}
+	if created.Diverged {
+		w.requireFault("a backup has begun a new branch")
+	}
+	w.backups = append(w.backups, created.Manifest)
+
+	keep := backup.Keep{Count: 1 + w.rand.IntN(3)}
+	pruned, err := r.Prune(w.t.Context(), created.Manifest, keep)
+	w.logf("kept %d, pruned %+v: %v", keep.Count, pruned, err)
+	if err != nil {
+		w.requireFault("pruning has failed: %v", err)
+	}
+	w.forget(pruned.Backups, created.Manifest, keep)
+}
+
+// disaster destroys the cluster, and continues with a restore of the line's newest state.
+func (w *world) disaster() {
+	w.logf("disaster")
+	w.stopOthers()
+	last := w.cluster.save()
+	w.cluster.shutDown(true)
+	pause(time.Second)
+
+	store, done, err := w.restore(backup.Point{Cluster: w.firstCluster})
+	if err != nil {
+		w.runCluster(last)
+		return
+	}
+
+	first, err := readState(store)
+	nodetest.NoError(w.t, err)
+	first.since = time.Now()
+	first.revision = done.NewRevision
+	for _, h := range w.genuine {
+		if h.last().revision >= first.revision {
+			w.t.Errorf("the new cluster begins at revision %d, and cluster %s has had %v",
+				first.revision, h.cluster, h.last())
+		}
+	}
+
+	w.saved = nil
+	w.backups = nil
+	w.runCluster(w.saveVolume(store, history{cluster: w.newClusterID(), states: []*state{first}}))
+	w.logf("cluster %s continues", w.cluster.cluster)
+	w.settle()
+}
+
+func (w *world) stopOthers() {
+	for _, c := range w.others {
+		c.shutDown(w.chance(2))
+	}
+	w.others = nil
+}
