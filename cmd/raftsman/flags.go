@@ -154,9 +154,11 @@ func (r *repositoryFlags) open(cmd *cobra.Command) (backup.Repository, error) {
 func registerPoint(cmd *cobra.Command, p *backup.Point) {
 	f := cmd.Flags()
 	f.StringVar(&p.Cluster, "from-cluster", "",
-		"ID of a cluster, if the location has several; it also stands for those that were restored or recovered from it")
+		"ID of a cluster, if the location has several; it also stands for those that were restored or "+
+			"recovered from it")
 	f.StringVar(&p.Branch, "branch", "", "ID of exactly one branch, as raftsman backup list shows it")
-	f.StringVar(&p.Backup, "backup", "", "name of a backup; alone it means the state of that backup, without the archive")
+	f.StringVar(&p.Backup, "backup", "",
+		"name of a backup; alone it means the state of that backup, without the archive")
 }
 
 // bumpFlag is the flag --bump-revision.

@@ -23,6 +23,7 @@ func newInspectCommand() *cobra.Command {
 		Use:   "inspect log|store DIR",
 		Short: "Show what a stopped member has on disk, as one JSON object per line",
 	}
+
 	cmd.AddCommand(&cobra.Command{
 		Use: "log DIR",
 		Short: "Show every record of the log in DIR (a data directory or its log): " +
@@ -30,12 +31,14 @@ func newInspectCommand() *cobra.Command {
 		Args: oneDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error { return inspectLog(cmd.OutOrStdout(), args[0]) },
 	})
+
 	cmd.AddCommand(&cobra.Command{
 		Use:   "store DIR",
 		Short: "Show the applied index and the revision of the store in DIR (a data directory or its store)",
 		Args:  oneDirectory,
 		RunE:  func(cmd *cobra.Command, args []string) error { return inspectStore(cmd.OutOrStdout(), args[0]) },
 	})
+
 	return cmd
 }
 

@@ -12,6 +12,13 @@ import (
 )
 
 func main() {
+	if err := newRootCommand().Execute(); err != nil {
+		fmt.Fprintln(os.Stderr, "raftsman:", err)
+		os.Exit(1)
+	}
+}
+
+func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "raftsman",
 		Short:         "A replicated key-value store with the etcd v3 API, and its Kubernetes operator",
@@ -36,11 +43,7 @@ func main() {
 		newOperatorCommand(),
 		newVersionCommand(),
 	)
-
-	if err := root.Execute(); err != nil {
-		fmt.Fprintln(os.Stderr, "raftsman:", err)
-		os.Exit(1)
-	}
+	return root
 }
 
 // noArguments rejects arguments of commands that accept only flags.

@@ -19,7 +19,8 @@ func newSnapshotCommand() *cobra.Command {
 	return cmd
 }
 
-const skipHashCheckUsage = "accept a file without a checksum, such as etcd's member/snap/db; it may lack the last writes"
+const skipHashCheckUsage = "accept a file without a checksum, such as etcd's member/snap/db; " +
+	"it may lack the last writes"
 
 func newImportCommand() *cobra.Command {
 	var target targetFlags

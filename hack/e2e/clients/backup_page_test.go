@@ -45,9 +45,10 @@ func TestBackupPage(t *testing.T) {
 	s3 := newS3Server(t, p)
 	must(t, s3.client.MakeBucket(t.Context(), "backups", minio.MakeBucketOptions{}))
 	page := newBackupPage(t, p, s3)
+	page.run("backup keygen")
 	page.startMember("--form")
 	page.put("backup")
-	page.run("backup create")
+	page.run("--schedule daily")
 	wantTexts(t, page.run("backup verify"), "daily", "with the checksum of the member")
 
 	s3.kill(s3.members...)
@@ -70,10 +71,12 @@ func TestBackupPage(t *testing.T) {
 	page.awaitArchive(page.put("later"), time.Time{})
 	page.put("snapshot")
 	page.run("snapshot save")
+	page.kill(page.members...)
+	page.run("--name stopped")
 	page.replace = append(page.replace, "2026-12-24T14:05:00Z", second.Format(time.RFC3339))
 
 	page.restore("--time", "key/", "backup", "outage")
-	page.restore("key.txt --data-dir", "key/l", "later")
+	page.restore("key.txt --data-dir", "key/", "backup", "later", "outage", "snapshot")
 	page.restore("import backup.db --data-dir /var/lib", "key/", "backup", "later", "outage", "snapshot")
 	page.restore("--bump-revision=0", "key/", "backup", "later", "outage", "snapshot")
 	page.checkLocal()
@@ -187,13 +190,16 @@ func (p *backupPage) awaitArchive(revision int64, after time.Time) (until time.T
 		if _, err := p.client.Put(ctx, "tick", ""); err != nil { // without writes the leader uploads only once a minute
 			return err
 		}
+
 		out := p.output(`raftsman backup list --from "$LOCATION"`)
-		if match := regexp.MustCompile(` to (\d+),.* until (\S+)`).FindStringSubmatch(out); match != nil {
+		match := regexp.MustCompile(`restorable: revisions \d+ to (\d+) \(\S+ to (\S+)\)`).FindStringSubmatch(out)
+		if match != nil {
 			newest, _ := strconv.ParseInt(match[1], 10, 64)
 			if until, _ = time.Parse(time.RFC3339, match[2]); newest >= revision && until.After(after) {
 				return nil
 			}
 		}
+
 		return errors.New(out)
 	})
 	return until

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -49,6 +50,7 @@ func TestBackupToS3(t *testing.T) {
 		{"encrypted", large, testEncrypted},
 		{"environment", small, testEnvironment},
 		{"object-lock", large, testObjectLock},
+		{"object-lock-junk", small, testJunkOverLockedObjects},
 		{"same-name", small, testSameName},
 		{"wrong-location", small, testWrongLocation},
 		{"damaged", small, testDamaged},
@@ -60,7 +62,7 @@ func TestBackupToS3(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			must(t, s3.client.MakeBucket(t.Context(), c.name, minio.MakeBucketOptions{
-				ObjectLocking: c.name == "object-lock",
+				ObjectLocking: strings.HasPrefix(c.name, "object-lock"),
 			}))
 			c.run(&backupTest{
 				T:        t,
@@ -98,7 +100,6 @@ func (b *backupTest) create(location, name string, flags ...string) []string {
 		location,
 		"--name",
 		name,
-		"--bytes-per-second=0",
 		"--endpoints=http://" + b.source.members[0].Client,
 	}, flags...)
 }
@@ -159,13 +160,16 @@ func wantTexts(t *testing.T, out string, want ...string) {
 	}
 }
 
+// backupRow matches the name and the time of a backup in a listing.
+var backupRow = regexp.MustCompile(`^ +(\S+) +\d{4}-\d\d-\d\dT`)
+
 // wantBackups checks the names of the listed backups, and the number of objects with data.
 func (b *backupTest) wantBackups(want ...string) {
 	b.Helper()
 	var got []string
 	for line := range strings.Lines(b.succeeds([]string{"backup", "list", "--from", b.location()})) {
-		if name := strings.Fields(line)[0]; strings.HasPrefix(line, " ") && name != "NAME" {
-			got = append(got, name)
+		if row := backupRow.FindStringSubmatch(line); row != nil {
+			got = append(got, row[1])
 		}
 	}
 
@@ -298,6 +302,29 @@ func testObjectLock(b *backupTest) {
 		"enable Object Lock for the bucket")
 }
 
+// testJunkOverLockedObjects: someone who may put objects overwrites a signed backup, and adds a newer one of their own.
+func testJunkOverLockedObjects(b *backupTest) {
+	signingKey, publicKey := filepath.Join(b.TempDir(), "key"), filepath.Join(b.TempDir(), "pub")
+	keygen := []string{"backup", "keygen", "--signing-key", signingKey, "--public-key", publicKey}
+	b.succeeds(keygen)
+	b.fails(keygen, "a key is never replaced")
+	b.succeeds(b.create(b.location("lockMode", "compliance", "lockDays", "2"), "a", "--signing-key", signingKey))
+
+	for o := range b.s3.client.ListObjectsIter(b.Context(), b.bucket, minio.ListObjectsOptions{Recursive: true}) {
+		_, err := b.s3.client.PutObject(b.Context(), b.bucket, o.Key, strings.NewReader("junk"), 4,
+			minio.PutObjectOptions{SendContentMd5: true})
+		must(b.T, o.Err, err)
+	}
+	b.succeeds(b.create(b.location(), "forged"))
+
+	b.succeeds([]string{"backup", "list", "--from", b.location(), "--public-key", publicKey},
+		"backup a was overwritten", "backup forged of cluster")
+	target := newStore(b.T, b.programs, raftsman)
+	b.succeeds(b.restore(target, "--public-key", publicKey), "from backup a\n", "all signatures are verified",
+		"not used: 1 backups")
+	b.wantSource(target)
+}
+
 // testSameName lets a second backup of the same name finish while the first one is about to write its manifest.
 func testSameName(b *backupTest) {
 	var once sync.Once
@@ -354,16 +381,16 @@ func testDamaged(b *backupTest) {
 		if content == nil {
 			must(b.T, os.Remove(data))
 		}
-		b.fails(verify, filepath.Base(data), "use another backup")
-		b.fails(b.restore(target), filepath.Base(data), "use another backup")
+		b.succeeds([]string{"backup", "list", "--from", b.location()}, "problem: backup a", filepath.Base(data))
+		b.fails(verify, filepath.Base(data), "take a new backup")
+		b.fails(b.restore(target), filepath.Base(data), "has no usable backup")
 	}
 	must(b.T, os.MkdirAll(filepath.Dir(data), 0o700), os.WriteFile(data, intact, 0o600))
 	b.succeeds(b.restore(target))
 	b.wantSource(target)
 
 	must(b.T, os.WriteFile(manifest, []byte("{"), 0o600))
-	b.succeeds([]string{"backup", "list", "--from", b.location()}, "/backups/a.json: the manifest is damaged",
-		"use another backup")
+	b.succeeds([]string{"backup", "list", "--from", b.location()}, "/backups/a.json: the object is damaged")
 }
 
 // atPart returns a location whose proxy calls do once, before it forwards the part of an upload with this number.

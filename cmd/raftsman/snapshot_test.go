@@ -1,0 +1,102 @@
+package main
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/nodetest"
+)
+
+// savedSnapshot returns the snapshot file of a cluster with one key.
+func savedSnapshot(t *testing.T) []byte {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+
+	source := cluster.BackupSource()
+	_, _, err := source.Identify(t.Context())
+	nodetest.NoError(t, err)
+	snapshot, err := source.Open(t.Context(), nil)
+	nodetest.NoError(t, err)
+	defer snapshot.Close()
+
+	file, err := io.ReadAll(snapshot)
+	nodetest.NoError(t, err)
+	return file
+}
+
+// importCommands returns the arguments of the two commands that take a file.
+func importCommands(t *testing.T, content []byte) [][]string {
+	dir := t.TempDir()
+	nodetest.WriteFile(t, filepath.Join(dir, "file"), content)
+	return [][]string{
+		{"snapshot", "import", filepath.Join(dir, "file")},
+		{"restore", "--from", dir, "--file", "file"},
+	}
+}
+
+// runImport runs a command with a new data directory, and returns its output.
+func runImport(t *testing.T, args ...string) (string, error) {
+	var out bytes.Buffer
+	cmd := newRootCommand()
+	cmd.SetOut(&out)
+	cmd.SetErr(&out)
+	cmd.SetArgs(append(args, "--data-dir", t.TempDir(), "--name=a", "--advertise-peer=localhost:1"))
+
+	err := cmd.ExecuteContext(t.Context())
+	return out.String(), err
+}
+
+// TestImportsShareNoRevision: each import of one file begins above what the cluster of the previous one can have
+// written.
+func TestImportsShareNoRevision(t *testing.T) {
+	commands := importCommands(t, savedSnapshot(t))
+
+	previous := int64(2)
+	for _, args := range append(commands, commands...) {
+		out, err := runImport(t, args...)
+		nodetest.NoError(t, err)
+
+		printed := regexp.MustCompile(`new cluster \w+, at revision (\d+)`).FindStringSubmatch(out)
+		revision, _ := strconv.ParseInt(printed[1], 10, 64)
+		if revision < previous+100 {
+			t.Errorf("%v begins at revision %d, and the previous one at %d", args, revision, previous)
+		}
+		previous = revision
+	}
+}
+
+// TestImportOfAPackedDatabase: a file without a checksum needs a flag, and gets a warning.
+func TestImportOfAPackedDatabase(t *testing.T) {
+	snapshot := savedSnapshot(t)
+	var packed bytes.Buffer
+	packer := gzip.NewWriter(&packed)
+	nodetest.Expect(t, nil)(packer.Write(snapshot[:len(snapshot)-sha256.Size]))
+	nodetest.NoError(t, packer.Close())
+
+	commands := importCommands(t, packed.Bytes())
+	temporary := t.TempDir()
+	t.Setenv("TMPDIR", temporary)
+
+	for _, args := range commands {
+		if _, err := runImport(t, args...); err == nil || !strings.Contains(err.Error(), "--skip-hash-check") {
+			t.Errorf("%v: %v", args, err)
+		}
+
+		out, err := runImport(t, append(args, "--skip-hash-check")...)
+		if err != nil || !strings.Contains(out, "1 keys") || !strings.Contains(out, "may lack the last writes") {
+			t.Errorf("%v with the flag: %v\n%s", args, err, out)
+		}
+	}
+
+	if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
+		t.Errorf("temporary files: %v, %v", left, err)
+	}
+}
