@@ -217,8 +217,8 @@ func TestSnapshotOfAnotherCluster(t *testing.T) {
 	}
 }
 
-// TestBackupAfterARollback: without an archive, too, the backup of the abandoned history is not the newest one, whether the
-// cluster has reached its revision again or not.
+// TestBackupAfterARollback: without an archive, too, the backup of the abandoned history is not the newest one, whether
+// the cluster has reached its revision again or not.
 func TestBackupAfterARollback(t *testing.T) {
 	for _, writes := range []int{1, 3, 5} {
 		cluster := nodetest.StartCluster(t, nil, "a")
@@ -256,12 +256,17 @@ func TestBackupOfAStoppedMember(t *testing.T) {
 	for _, name := range []string{leader, follower} {
 		member, err := newcluster.OpenStopped(cluster.Config(name).DataDir, t.TempDir())
 		nodetest.NoError(t, err)
-		r.MustCreate(backup.Request{Name: name, Source: backup.StoreSource{
-			Store:     member.Store,
-			Cluster:   member.Identity.Cluster.String(),
-			SortBytes: 1 << 20,
-			StoppedAt: member.LastWrite,
-		}})
+
+		r.MustCreate(backup.Request{
+			Name: name,
+			Source: backup.StoreSource{
+				Store:     member.Store,
+				Cluster:   member.Identity.Cluster.String(),
+				SortBytes: 1 << 20,
+				StoppedAt: member.LastWrite,
+			},
+		})
+
 		nodetest.NoError(t, member.Close())
 	}
 

@@ -13,7 +13,8 @@ type Branch struct {
 	ID      string
 	Cluster string
 	Number  int
-	// Backups and Segments are sorted by revision. They include those of earlier branches from before this one diverged.
+	// Backups and Segments are sorted by revision. They include those of earlier branches from before this one
+	// diverged.
 	Backups  []Manifest
 	Segments []Segment
 	End      End
@@ -107,10 +108,44 @@ func (b *Branch) Replaces(other *Branch) bool {
 		return b.Cluster == other.Cluster && b.Number > other.Number
 	}
 
-	return slices.ContainsFunc(backups, func(m Manifest) bool {
-		end, recorded := m.Replaces[other.ID]
-		return recorded && !other.End.exceeds(end)
-	})
+	return slices.ContainsFunc(backups, func(m Manifest) bool { return m.replaces(other) })
+}
+
+// replaces reports whether the backup has recorded the end of a branch that has not grown since.
+func (m Manifest) replaces(b *Branch) bool {
+	end, recorded := m.Replaces[BranchID(b.Cluster, b.Number)]
+	grown := b.End.exceeds(end) || b.End.Time.After(end.Time)
+	return recorded && !grown
+}
+
+// recordEnd adds the branch to Manifest.Replaces. Histories with the same number share an entry, because their suffixes
+// change when they are pruned. It has the latest time of any object, so that pruning never looks like growth.
+func (b *Branch) recordEnd(ends map[string]End) {
+	id := BranchID(b.Cluster, b.Number)
+	end := ends[id]
+	times := []time.Time{end.Time}
+	for _, m := range b.OwnBackups() {
+		times = append(times, m.Started)
+	}
+	for _, s := range b.OwnSegments() {
+		times = append(times, s.end().Time)
+	}
+
+	if b.End.exceeds(end) {
+		end = b.End
+	}
+	end.Time = slices.MaxFunc(times, time.Time.Compare)
+	ends[id] = end
+}
+
+// SegmentsAfterBackups returns the number of segments that the newest backup does not make unnecessary.
+func (b *Branch) SegmentsAfterBackups() (count int) {
+	for _, s := range b.Segments {
+		if len(b.Backups) == 0 || !s.precedes(b.Backups[len(b.Backups)-1]) {
+			count++
+		}
+	}
+	return count
 }
 
 // replacementOf returns the last of some branches that replaces b; nil if none does.

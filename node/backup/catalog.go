@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -39,6 +40,10 @@ type damagedManifest struct {
 
 // Catalogs lists all clusters that have objects in the repository. Errors are those of the store.
 func (r Repository) Catalogs(ctx context.Context) ([]*Catalog, error) {
+	return r.catalogs(ctx, math.MaxInt)
+}
+
+func (r Repository) catalogs(ctx context.Context, earlierSegments int) ([]*Catalog, error) {
 	ids, err := r.clusters(ctx)
 	if err != nil {
 		return nil, err
@@ -46,7 +51,7 @@ func (r Repository) Catalogs(ctx context.Context) ([]*Catalog, error) {
 
 	var all []*Catalog
 	for _, id := range ids {
-		c, err := r.Catalog(ctx, id)
+		c, err := r.catalog(ctx, id, earlierSegments)
 		if err != nil {
 			return nil, err
 		}
@@ -57,9 +62,24 @@ func (r Repository) Catalogs(ctx context.Context) ([]*Catalog, error) {
 	return all, nil
 }
 
-// Catalog lists one cluster. It reads the manifests, and those few segments in which a backup or another segment ends. An
-// object that cannot be used does not prevent the use of the others. Errors are those of the store.
+// Catalog lists one cluster. It reads the manifests, and those few segments in which a backup or another segment ends.
+// An object that cannot be used does not prevent the use of the others. Errors are those of the store.
 func (r Repository) Catalog(ctx context.Context, cluster string) (*Catalog, error) {
+	return r.catalog(ctx, cluster, math.MaxInt)
+}
+
+// recentSegments is how many segments from before the newest backup of a branch RecentCatalog has: those of a few
+// hours.
+const recentSegments = 2000
+
+// RecentCatalog is Catalog for a writer. It leaves out most segments before the newest backup of each branch, so its
+// memory does not grow with the length of the archive.
+func (r Repository) RecentCatalog(ctx context.Context, cluster string) (*Catalog, error) {
+	return r.catalog(ctx, cluster, recentSegments)
+}
+
+// catalog lists a cluster, with a number of the segments before the newest backup of each branch.
+func (r Repository) catalog(ctx context.Context, cluster string, earlierSegments int) (*Catalog, error) {
 	c := &Catalog{Cluster: cluster}
 	backups, err := r.listManifests(ctx, c)
 	if err != nil {
@@ -69,7 +89,7 @@ func (r Repository) Catalog(ctx context.Context, cluster string) (*Catalog, erro
 	if err := r.listData(ctx, c, backups); err != nil {
 		return nil, err
 	}
-	segments, err := r.listSegments(ctx, c)
+	segments, err := r.listSegments(ctx, c, backups, earlierSegments)
 	if err != nil {
 		return nil, err
 	}
@@ -158,28 +178,54 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []Manifest
 // backupOfData returns the name of the backup after which an object in the directory data is named.
 func backupOfData(object string) string { return object[:max(strings.LastIndex(object, "-"), 0)] }
 
-// listSegments returns the trusted segments, and counts the others in the catalog.
-func (r Repository) listSegments(ctx context.Context, c *Catalog) ([]Segment, error) {
-	objects, err := r.Store.List(ctx, path.Join(c.Cluster, archiveDir))
+// listSegments returns the trusted segments, and counts the others in the catalog. Of the segments that precede the
+// newest backup of a branch, it keeps only a number of the last ones.
+func (r Repository) listSegments(ctx context.Context, c *Catalog, backups []Manifest, keep int) ([]Segment, error) {
+	newest := map[int]Manifest{}
+	for _, m := range backups {
+		if !m.suspect && m.end().exceeds(newest[m.Branch].end()) {
+			newest[m.Branch] = m
+		}
+	}
+
+	var all []Segment
+	earlier := map[int][]Segment{}
+	err := r.Store.Each(ctx, path.Join(c.Cluster, archiveDir), func(o objectstore.Object) {
+		s, err := parseSegmentName(c.Cluster, o.Name)
+		if err != nil {
+			return
+		}
+		s.stored = o.Modified
+		s.suspect = o.Bytes != int64(s.bytes)
+
+		if !s.precedes(newest[s.Branch]) {
+			all = append(all, s)
+			return
+		}
+		earlier[s.Branch] = append(earlier[s.Branch], s)
+		if len(earlier[s.Branch])/2 > keep {
+			earlier[s.Branch] = lastSegments(earlier[s.Branch], keep)
+		}
+	})
 	if err != nil {
 		return nil, err
 	}
 
-	var all []Segment
-	for _, o := range objects {
-		s, err := r.Keys.parseSegmentName(c.Cluster, o.Name)
-		if errors.Is(err, errUntrusted) {
-			c.untrustedSegments++
-		}
-		if err != nil {
-			continue
-		}
-
-		s.stored = o.Modified
-		s.suspect = o.Bytes != int64(s.bytes)
-		all = append(all, s)
+	for _, segments := range earlier {
+		all = append(all, lastSegments(segments, keep)...)
 	}
+	slices.SortFunc(all, compareSegments)
+
+	listed := len(all)
+	all = slices.DeleteFunc(all, func(s Segment) bool { return !r.Keys.trustsSegment(s) })
+	c.untrustedSegments = listed - len(all)
 	return all, nil
+}
+
+// lastSegments removes all but a number of the last segments.
+func lastSegments(segments []Segment, count int) []Segment {
+	slices.SortFunc(segments, compareSegments)
+	return slices.Delete(segments, 0, max(len(segments)-count, 0))
 }
 
 // ignored returns the number of objects that no trusted key has signed.
@@ -232,8 +278,8 @@ type Placement struct {
 	Diverged bool
 }
 
-// Place returns the branch for a store of the cluster. head must have been read linearizably after the listing, with the
-// digest at NewestEnd.
+// Place returns the branch for a store of the cluster. head must have been read linearizably after the listing, with
+// the digest at NewestEnd.
 //
 // If the store has purged the history back to the end of the newest branch, it continues that branch. That is safe: all
 // its objects begin at later revisions, so a gap separates them from the earlier ones.

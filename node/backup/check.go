@@ -78,7 +78,8 @@ func (c *Catalog) addFindings(f *Findings) {
 	for _, b := range c.Branches {
 		f.Problems = append(f.Problems, b.missingSegments()...)
 		if len(b.Backups) == 0 {
-			f.Problems = append(f.Problems, fmt.Sprintf("branch %s has no backup on which its archive can be replayed", b.ID))
+			f.Problems = append(f.Problems, fmt.Sprintf("branch %s has no backup on which its archive can be replayed",
+				b.ID))
 		}
 	}
 
@@ -92,7 +93,8 @@ func (c *Catalog) addFindings(f *Findings) {
 	}
 	for _, o := range c.orphans {
 		if isSnapshot(o.Name) {
-			f.Warnings = append(f.Warnings, fmt.Sprintf("the manifest of %s is missing, unless that backup is still running",
+			f.Warnings = append(f.Warnings, fmt.Sprintf(
+				"the manifest of %s is missing, unless that backup is still running",
 				path.Join(c.Cluster, dataDir, o.Name)))
 		}
 	}
@@ -104,15 +106,17 @@ func (b *Branch) missingSegments() []string {
 	for _, s := range b.Segments {
 		listed[s.id()] = true
 	}
-	prunedBefore := int64(0)
+	// Pruning deletes from the beginning, up to the oldest backup of a schedule.
+	prunedUpTo := int64(0)
 	if i := slices.IndexFunc(b.Backups, func(m Manifest) bool { return m.Schedule != "" }); i >= 0 {
-		prunedBefore = b.Backups[i].Revision
+		prunedUpTo = b.Backups[i].Revision
 	}
 
 	var missing []string
 	for _, s := range b.OwnSegments() {
-		if s.previous != 0 && !listed[s.previous] && s.Start.Revision >= prunedBefore {
-			missing = append(missing, fmt.Sprintf("archive of branch %s: the segment that ends at revision %d is missing",
+		if s.previous != 0 && !listed[s.previous] && s.Start.Revision > prunedUpTo {
+			missing = append(missing, fmt.Sprintf(
+				"archive of branch %s: the segment that ends at revision %d is missing",
 				b.ID, s.Start.Revision))
 		}
 	}
@@ -186,8 +190,8 @@ func (r Repository) segmentObject(s Segment) checkedObject {
 	}
 }
 
-// selectNewest returns the suspect objects, and the newest others that fit into a budget of bytes. It also returns their
-// size.
+// selectNewest returns the suspect objects, and the newest others that fit into a budget of bytes. It also returns
+// their size.
 func selectNewest(objects []checkedObject, budget int64) (selected []checkedObject, totalBytes int64) {
 	slices.SortStableFunc(objects, func(a, b checkedObject) int { return b.stored.Compare(a.stored) })
 	for _, o := range objects {

@@ -66,7 +66,8 @@ func TestCheck(t *testing.T) {
 		},
 	} {
 		f, m, segments := archived(t)
-		if findings, _ := f.check(ReadEverything); len(findings.Problems)+len(findings.Warnings) > 0 || findings.Read != 4 {
+		if findings, _ := f.check(ReadEverything); len(findings.Problems)+len(findings.Warnings) > 0 ||
+			findings.Read != 4 {
 			t.Fatalf("without a fault: %+v", findings)
 		}
 

@@ -113,9 +113,6 @@ func compress(out io.Writer, write func(io.Writer) error) error {
 // errKey matches the errors for a private key that is missing or wrong.
 var errKey = errors.New("set the private key (identity) that belongs to one of its recipients")
 
-// errNoKey matches those of them that do not depend on the object.
-var errNoKey = fmt.Errorf("%w", errKey)
-
 // encoding says how an object is stored.
 type encoding struct{ encrypted, compressed bool }
 
@@ -149,15 +146,15 @@ func (k Keys) decode(form encoding, in io.Reader, read func(io.Reader) error) er
 // decrypt returns the plain text of an object. The error matches errKey if the private key is missing or wrong.
 func (k Keys) decrypt(in io.Reader) (io.Reader, error) {
 	if k.IdentityFile == "" {
-		return nil, fmt.Errorf("it is encrypted: %w", errNoKey)
+		return nil, fmt.Errorf("it is encrypted: %w", errKey)
 	}
 	text, err := os.ReadFile(k.IdentityFile)
 	if err != nil {
-		return nil, fmt.Errorf("it is encrypted: %w: %w", err, errNoKey)
+		return nil, fmt.Errorf("it is encrypted: %w: %w", err, errKey)
 	}
 	identities, err := age.ParseIdentities(strings.NewReader(string(text)))
 	if err != nil {
-		return nil, fmt.Errorf("it is encrypted, and %s holds no private keys of age: %w", k.IdentityFile, errNoKey)
+		return nil, fmt.Errorf("it is encrypted, and %s holds no private keys of age: %w", k.IdentityFile, errKey)
 	}
 
 	decrypted, err := age.Decrypt(in, identities...)

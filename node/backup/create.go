@@ -37,8 +37,8 @@ type Created struct {
 // hang.
 const cleanupTimeout = 10 * time.Second
 
-// Create takes a backup. It holds two parts of the upload in memory, and writes no temporary file unless it verifies. If
-// an earlier attempt with the same RequestID has succeeded, it returns that manifest.
+// Create takes a backup. It holds two parts of the upload in memory, and writes no temporary file unless it verifies.
+// If an earlier attempt with the same RequestID has succeeded, it returns that manifest.
 //
 // It returns an error if the name or a recipient is invalid, if another backup has the name, if the source sends no
 // complete snapshot, if the verification fails, or if the store fails.
@@ -117,7 +117,7 @@ func (r Repository) earlierAttempt(ctx context.Context, m Manifest) (Manifest, e
 // upload stores the snapshot, and completes the manifest. diverged is that of Created.
 func (r Repository) upload(ctx context.Context, source Source, m *Manifest) (diverged bool, err error) {
 	// The listing comes first, so that the snapshot has every write in it unless the cluster was rolled back.
-	c, err := r.Catalog(ctx, m.ClusterID)
+	c, err := r.RecentCatalog(ctx, m.ClusterID)
 	if err != nil {
 		return false, err
 	}
@@ -180,20 +180,20 @@ func (r Repository) place(ctx context.Context, c *Catalog, s *Snapshot, m *Manif
 	return placement.Diverged, err
 }
 
-// endsOfLine returns the ends of the branches that precede the first backup of a branch: the earlier ones of its cluster,
-// and those of the line's other clusters, unless they come from this one.
+// endsOfLine returns the ends of the branches that precede the first backup of a branch: the earlier ones of its
+// cluster, and those of the line's other clusters, unless they come from this one.
 func (r Repository) endsOfLine(ctx context.Context, own *Catalog, m Manifest) (map[string]End, error) {
 	ends := map[string]End{}
 	for _, b := range own.Branches {
 		if b.Number < m.Branch {
-			ends[b.ID] = b.End
+			b.recordEnd(ends)
 		}
 	}
 	if len(m.Ancestors) == 0 {
 		return ends, nil
 	}
 
-	all, err := r.unverified().Catalogs(ctx)
+	all, err := r.unverified().catalogs(ctx, recentSegments)
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func (r Repository) endsOfLine(ctx context.Context, own *Catalog, m Manifest) (m
 			continue
 		}
 		for _, b := range c.Branches {
-			ends[b.ID] = b.End
+			b.recordEnd(ends)
 		}
 	}
 	return ends, nil

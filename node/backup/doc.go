@@ -13,10 +13,10 @@
 //
 // # Histories, branches and lines
 //
-// A revision does not identify a state: after a rollback of all its volumes, a cluster uses the same revisions for other
-// writes. A Position does. It is a revision with a Digest of all writes up to it. A backup names its position, and a
-// segment of the archive those that it leads from and to. A replay joins two objects only where their positions are
-// equal, so it cannot mix two histories.
+// A revision does not identify a state: after a rollback of all its volumes, a cluster uses the same revisions for
+// other writes. A Position does. It is a revision with a Digest of all writes up to it. A backup names its position,
+// and a segment of the archive those that it leads from and to. A replay joins two objects only where their positions
+// are equal, so it cannot mix two histories.
 //
 // The objects of one history form a Branch. A writer continues the cluster's newest branch if the end of that branch is
 // part of its own history. Otherwise it begins the branch with the next number (Catalog.Place). A restored or recovered
@@ -35,17 +35,18 @@
 //	CLUSTER/archive/BRANCH-FIRST-LAST-FROM-UNTIL-FIELDS.seg
 //	                                 a segment of the archive
 //
-// CLUSTER is the cluster ID. Snapshots and segments are compressed with zstd. If they are then encrypted with age, their
-// names end with ".age". Manifests are not encrypted.
+// CLUSTER is the cluster ID. Snapshots and segments are compressed with zstd. If they are then encrypted with age,
+// their names end with ".age". Manifests are not encrypted.
 //
 // A backup exists when its manifest does. The manifest is written last, and only if it is absent. No object is ever
-// replaced, and there is no index: a listing is the list of backups. The last field of a manifest is its seal, on a line
-// of its own. It has the SHA-256 of all preceding bytes, and their signature.
+// replaced, and there is no index: a listing is the list of backups. The last field of a manifest is its seal, on a
+// line of its own. It has the SHA-256 of all preceding bytes, and their signature.
 //
 // # Archive
 //
-// A segment holds all events of the revisions FIRST to LAST, and none if FIRST is LAST+1. Its marks are within the seconds
-// FROM to UNTIL since 1970; both are 0 without marks. FIELDS is URL-safe base64 of the following. Numbers are big-endian.
+// A segment holds all events of the revisions FIRST to LAST, and none if FIRST is LAST+1. Its marks are within the
+// seconds FROM to UNTIL since 1970; both are 0 without marks. FIELDS is URL-safe base64 of the following. Numbers are
+// big-endian.
 //
 //	8   digest before FIRST
 //	8   digest at LAST
@@ -67,6 +68,6 @@
 //
 // # Signatures
 //
-// Signatures are Ed25519 (RFC 8032). The message is "raftsman manifest\n" or "raftsman segment\n", followed by the signed
-// bytes. A repository that has keys ignores every manifest and segment that none of them has signed.
+// Signatures are Ed25519 (RFC 8032). The message is "raftsman manifest\n" or "raftsman segment\n", followed by the
+// signed bytes. A repository that has keys ignores every manifest and segment that none of them has signed.
 package backup

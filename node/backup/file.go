@@ -99,5 +99,7 @@ func (r Repository) downloadFile(ctx context.Context, object, to string) error {
 	}
 
 	r.Progress.Printf("restoring %s", r.url(object))
-	return r.read(ctx, object, func(stored io.Reader) error { return r.download(stored, name, objects[i].Bytes, "", to) })
+	return r.read(ctx, object, func(stored io.Reader) error {
+		return r.download(stored, name, objects[i].Bytes, "", to)
+	})
 }

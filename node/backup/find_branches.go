@@ -74,6 +74,7 @@ func (f *branchFinder) split(ctx context.Context, number int, unplaced []object)
 			id = fmt.Sprintf("%s.%.8s", BranchID(f.cluster, number), rivals[len(rivals)-1].end.Digest)
 		}
 	}
+
 	return branches, nil
 }
 
@@ -113,13 +114,16 @@ type candidate struct {
 // candidates returns the own objects of a branch and those that it may have inherited, from the highest revision down.
 func (f *branchFinder) candidates(number int, own []object) []candidate {
 	var all []candidate
-	isOwn := map[object]bool{}
 	for _, o := range own {
 		all = append(all, candidate{object: o, own: true})
-		isOwn[o] = true
 	}
+
+	// Both are in the same order.
 	for _, o := range f.objects {
-		if o.branch <= number && !isOwn[o] {
+		switch {
+		case len(own) > 0 && o == own[0]:
+			own = own[1:]
+		case o.branch <= number:
 			all = append(all, candidate{object: o})
 		}
 	}

@@ -51,7 +51,7 @@ func FuzzSegmentName(f *testing.F) {
 	f.Add(strings.Replace(name, "0002-", "0009-", 1))
 
 	f.Fuzz(func(t *testing.T, name string) {
-		s, err := Keys{}.parseSegmentName(testCluster, name)
+		s, err := parseSegmentName(testCluster, name)
 		if err != nil {
 			return
 		}

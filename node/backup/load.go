@@ -70,13 +70,13 @@ func (r Repository) download(stored io.Reader, name string, size int64, sum, pat
 		return err
 	})
 	switch {
-	case errors.Is(decodeErr, errNoKey):
+	case errors.Is(decodeErr, errKey):
 		return decodeErr
 	case errors.Is(decodeErr, syscall.ENOSPC):
 		return fmt.Errorf("%w; the download needs more temporary space", decodeErr)
 	}
 
-	// Only the checksum of the whole object distinguishes damage from a failed transfer, or from a wrong key.
+	// Only the checksum of the whole object distinguishes damage from a failed transfer.
 	if _, err := io.Copy(io.Discard, in); err != nil {
 		return fmt.Errorf("the download has failed: %w; try again", err)
 	}

@@ -172,7 +172,8 @@ func (k Keys) decodeManifest(text []byte, cluster, name string) (Manifest, error
 		return Manifest{}, otherVersionOrDamaged(text)
 	}
 	if m.ClusterID != cluster || m.Name != name {
-		return Manifest{}, fmt.Errorf("%w: it describes backup %.128q of cluster %.16q", errDamaged, m.Name, m.ClusterID)
+		return Manifest{}, fmt.Errorf("%w: it describes backup %.128q of cluster %.16q",
+			errDamaged, m.Name, m.ClusterID)
 	}
 	if !m.valid() {
 		return Manifest{}, errDamaged

@@ -95,7 +95,8 @@ func around(segments []Segment, at int64) []Segment {
 func nearestState(marks []markedState, at int64) (markedState, error) {
 	// Two members may have marked the same second. The earlier state has no later write.
 	slices.SortFunc(marks, func(a, b markedState) int { return cmp.Or(cmp.Compare(a.time, b.time), a.compare(b)) })
-	next, exact := slices.BinarySearchFunc(marks, at, func(m markedState, at int64) int { return cmp.Compare(m.time, at) })
+	next, exact := slices.BinarySearchFunc(marks,
+		at, func(m markedState, at int64) int { return cmp.Compare(m.time, at) })
 	if exact {
 		return marks[next], nil
 	}
@@ -115,8 +116,8 @@ func nearestState(marks []markedState, at int64) (markedState, error) {
 	return before, nil
 }
 
-// checkUndisputed returns an error if a later state has an earlier time, or an earlier state a later time. One of the two
-// marks then comes from a wrong clock, and nothing shows which one.
+// checkUndisputed returns an error if a later state has an earlier time, or an earlier state a later time. One of the
+// two marks then comes from a wrong clock, and nothing shows which one.
 func (r Repository) checkUndisputed(ctx context.Context, segments []Segment, state markedState) error {
 	for _, s := range segments {
 		if !s.mayDispute(state) {

@@ -15,8 +15,8 @@ type Point struct {
 	Cluster string
 	// Branch selects exactly one branch by its ID.
 	Branch string
-	// Backup is the name of a backup. Alone it selects the state of that backup. With Time or Revision the replay begins
-	// there.
+	// Backup is the name of a backup. Alone it selects the state of that backup. With Time or Revision the replay
+	// begins there.
 	Backup string
 	// At most one of Time and Revision is set. Time is a whole second.
 	Time     time.Time
@@ -141,13 +141,12 @@ func (b *Branch) outlived(candidates []*Branch, named string) bool {
 	return b.Cluster == named && !slices.ContainsFunc(candidates, mayBeNewer)
 }
 
-// checkSuccessors returns an error if a cluster that cannot be verified claims to continue a branch. It may have a key of
-// its own, and the older state must not pass for the newest one.
+// checkSuccessors returns an error if a cluster that cannot be verified claims to continue a branch. It may have a key
+// of its own, and the older state must not pass for the newest one.
 func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 	for _, c := range all {
 		for _, m := range c.untrusted {
-			end, recorded := m.Replaces[b.ID]
-			if c.Cluster != b.Cluster && recorded && !b.End.exceeds(end) {
+			if c.Cluster != b.Cluster && m.replaces(b) {
 				return fmt.Errorf("cluster %s in %s claims to continue cluster %s, but its backup %s %s: "+
 					"add the public key of that cluster, or, if the backup is forged, %s to %s",
 					c.Cluster, r.Store, b.Cluster, m.Name, describeSigner(m), chooseBranch, b.ID)
@@ -165,6 +164,8 @@ func (b *Branch) fits(p Point) bool {
 		return false
 	case !p.Time.IsZero():
 		return b.hasTime(p.Time.Unix())
+	case p.Revision != 0 && p.Branch != "": // also one that the branch has inherited
+		return p.Revision <= b.End.Revision
 	case p.Revision != 0:
 		return b.hasRevision(p.Revision)
 	}

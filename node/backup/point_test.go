@@ -18,7 +18,8 @@ func (f fixture) wantRoutes(want map[Point]string) {
 		if err == nil {
 			base := way.bases[0]
 			segments, _ := chain(way.branch.Segments, base.Revision, way.revision)
-			got = fmt.Sprintf("%s: %s+%d=%d", strings.TrimLeft(way.branch.ID, "0"), base.Name, len(segments), way.revision)
+			got = fmt.Sprintf("%s: %s+%d=%d",
+				strings.TrimLeft(way.branch.ID, "0"), base.Name, len(segments), way.revision)
 		}
 		if !strings.Contains(got, text) {
 			f.t.Errorf("%+v: %s\nwant %s", p, got, text)
@@ -181,8 +182,8 @@ func TestRouteFollowsTheLine(t *testing.T) {
 	}
 }
 
-// TestRouteBesideACopy: a cluster that was restored while the original went on does not replace it, even if the original
-// was idle.
+// TestRouteBesideACopy: a cluster that was restored while the original went on does not replace it, even if the
+// original was idle.
 func TestRouteBesideACopy(t *testing.T) {
 	original := newFixture(t)
 	original.add("a", "", 10, 3*day)
@@ -235,20 +236,29 @@ func TestRouteWithAWrongClock(t *testing.T) {
 		wrong int64 // the time of the mark at revision 11
 		want  map[Point]string
 	}{
-		"ahead": {wrong: 140, want: map[Point]string{
-			{Time: second(100)}: "=10",
-			{Time: second(140)}: "clock was wrong",
-			{Time: second(150)}: "=30",
-		}},
-		"behind": {wrong: 90, want: map[Point]string{
-			{Time: second(90)}:  "=5", // the earlier of two states has no later write
-			{Time: second(91)}:  "clock was wrong",
-			{Time: second(140)}: "=20",
-		}},
-		"a year ahead": {wrong: year, want: map[Point]string{
-			{Time: second(140)}:  "=20",
-			{Time: second(year)}: "does not have",
-		}},
+		"ahead": {
+			wrong: 140,
+			want: map[Point]string{
+				{Time: second(100)}: "=10",
+				{Time: second(140)}: "clock was wrong",
+				{Time: second(150)}: "=30",
+			},
+		},
+		"behind": {
+			wrong: 90,
+			want: map[Point]string{
+				{Time: second(90)}:  "=5", // the earlier of two states has no later write
+				{Time: second(91)}:  "clock was wrong",
+				{Time: second(140)}: "=20",
+			},
+		},
+		"a year ahead": {
+			wrong: year,
+			want: map[Point]string{
+				{Time: second(140)}:  "=20",
+				{Time: second(year)}: "does not have",
+			},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)

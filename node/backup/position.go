@@ -49,8 +49,8 @@ type Head struct {
 	Earlier map[int64]Digest `json:"earlier,omitempty"`
 }
 
-// HeadOf returns the head of a view. Earlier has those of the revisions that the view's history reaches. Errors are those
-// of the store and of ctx.
+// HeadOf returns the head of a view. Earlier has those of the revisions that the view's history reaches. Errors are
+// those of the store and of ctx.
 func HeadOf(ctx context.Context, view *kv.View, earlier []int64) (Head, error) {
 	users, err := view.Auth()
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"path"
 	"slices"
 	"strings"
@@ -55,8 +54,9 @@ func (p Pruned) Describe(err error) string {
 // deletes the archive before the oldest backup of any schedule. Manifests go first, so that an interruption leaves no
 // incomplete backup.
 //
-// The branches that newest's branch has replaced count as its older part. That includes earlier clusters of the line, but
-// only from the second backup of the schedule on: a cluster that still runs has shown that by then, and is not replaced.
+// The branches that newest's branch has replaced count as its older part. That includes earlier clusters of the line,
+// but only from the second backup of the schedule on: a cluster that still runs has shown that by then, and is not
+// replaced.
 //
 // Errors are those of the store. The result then says what was deleted before the error.
 func (r Repository) Prune(ctx context.Context, newest Manifest, keep Keep) (Pruned, error) {
@@ -88,8 +88,8 @@ func (r Repository) Prune(ctx context.Context, newest Manifest, keep Keep) (Prun
 	return pruned, nil
 }
 
-// series returns the branch of a backup and those that it has replaced, the newest first, with their catalogs. It returns
-// nothing if the backup is not listed.
+// series returns the branch of a backup and those that it has replaced, the newest first, with their catalogs. It
+// returns nothing if the backup is not listed.
 func (r Repository) series(ctx context.Context, newest Manifest) ([]*Catalog, []*Branch, error) {
 	own, err := r.Catalog(ctx, newest.ClusterID)
 	if err != nil {
@@ -144,8 +144,10 @@ type prunePlan struct {
 	// counted is the number of kept backups that count for the limit, and locked that of the backups that are kept only
 	// because of Object Lock.
 	counted, locked int
-	// neededFrom is, for the branches of the series, the revision from which their archive is kept.
-	neededFrom map[*Branch]int64
+	// oldest has the backup before which the archive of a branch is deleted. ended are the branches whose whole archive
+	// is.
+	oldest map[*Branch]Manifest
+	ended  map[*Branch]bool
 }
 
 // planPrune decides about the backups that precede newest. They are sorted by revision, because times are wrong after
@@ -160,24 +162,21 @@ func planPrune(series []*Branch, newest Manifest, keep Keep, lockPeriod time.Dur
 		lockPeriod: lockPeriod,
 		now:        own[i].stored,
 		counted:    1, // newest
-		neededFrom: map[*Branch]int64{},
+		oldest:     map[*Branch]Manifest{},
+		ended:      map[*Branch]bool{},
 	}
 	plan.decide(own[:i])
 
 	// The archive of a branch without scheduled backups lasts as long as a backup at its end would.
-	endExpires := map[*Branch]bool{}
 	for _, b := range series[1:] {
-		endExpires[b] = keep.expires(plan.counted, plan.age(b.lastStored()))
+		plan.ended[b] = keep.expires(plan.counted, plan.age(b.lastStored()))
 		plan.decide(b.OwnBackups())
 	}
 
 	for _, b := range series {
-		oldest, found := plan.oldestKept(b)
-		switch {
-		case found:
-			plan.neededFrom[b] = oldest
-		case endExpires[b]:
-			plan.neededFrom[b] = math.MaxInt64
+		if oldest, found := plan.oldestKept(b); found {
+			plan.oldest[b] = oldest
+			plan.ended[b] = false
 		}
 	}
 	return plan
@@ -204,27 +203,28 @@ func (p *prunePlan) decide(backups []Manifest) {
 	}
 }
 
-// oldestKept returns the lowest revision of a branch's remaining backups of any schedule.
-func (p *prunePlan) oldestKept(b *Branch) (revision int64, found bool) {
+// oldestKept returns the first of a branch's remaining backups of any schedule.
+func (p *prunePlan) oldestKept(b *Branch) (_ Manifest, found bool) {
 	for _, m := range b.Backups {
 		isExpired := func(expired Manifest) bool { return expired.dataPath() == m.dataPath() }
 		if m.Schedule != "" && !slices.ContainsFunc(p.expired, isExpired) {
-			return m.Revision, true
+			return m, true
 		}
 	}
-	return 0, false
+	return Manifest{}, false
 }
 
-// unneededSegments returns the segments of a catalog that no branch needs, the oldest first. A branch outside the series
-// needs all of its own. The last segment of a branch that has backups stays, because the archive continues after it.
+// unneededSegments returns the segments of a catalog that no branch needs, the oldest first. A branch outside the
+// series needs all of its own. The last segment of a branch that has backups stays, because the archive continues after
+// it.
 func (p *prunePlan) unneededSegments(c *Catalog) []Segment {
 	needed := map[string]bool{}
 	var all []Segment
 	for _, b := range c.Branches {
-		from := p.neededFrom[b]
 		for i, s := range b.Segments {
-			isLast := i == len(b.Segments)-1 && from != math.MaxInt64
-			if s.End.Revision >= from || isLast || p.age(s.stored) < p.lockPeriod {
+			inUse := !s.precedes(p.oldest[b]) || i == len(b.Segments)-1
+			locked := p.age(s.stored) < p.lockPeriod
+			if (inUse && !p.ended[b]) || locked {
 				needed[s.path] = true
 			}
 		}

@@ -105,7 +105,7 @@ func TestPruneOrphansAndSegments(t *testing.T) {
 	}
 
 	f.prune(f.add("own", "own", 50, 0), 1)
-	f.wantSegments(21, 31, 41)
+	f.wantSegments(31, 41)
 	if got := f.names(dataDir); got != "damaged other own running" {
 		t.Errorf("data %q", got)
 	}
@@ -122,7 +122,7 @@ func (f fixture) prune(newest Manifest, count int) {
 // wantSegments checks the last revisions of the cluster's segments.
 func (f fixture) wantSegments(want ...int64) {
 	f.t.Helper()
-	segments, err := f.listSegments(f.t.Context(), &Catalog{Cluster: f.cluster})
+	segments, err := f.listSegments(f.t.Context(), &Catalog{Cluster: f.cluster}, nil, 0)
 	endsAt := func(s Segment, last int64) bool { return s.End.Revision == last }
 	if err != nil || !slices.EqualFunc(segments, want, endsAt) {
 		f.t.Errorf("segments %q, want those that end at %v: %v", f.names(archiveDir), want, err)
@@ -136,6 +136,17 @@ func (f fixture) wantBackups(want string) {
 	}
 }
 
+// TestPruneAnIdleCluster: segments that have only the marks from before the oldest backup are deleted too.
+func TestPruneAnIdleCluster(t *testing.T) {
+	f := newFixture(t)
+	for _, second := range []int64{30, 40, 50, 60} {
+		f.segment(51, 50, at(second, 50))
+	}
+
+	f.prune(f.add("a", "own", 50, 0), 1)
+	f.wantSegments(50, 50)
+}
+
 // TestPruneCountsOnlyIntactBackups: a backup whose snapshot is gone does not push out a good one.
 func TestPruneCountsOnlyIntactBackups(t *testing.T) {
 	f := newFixture(t)
@@ -146,8 +157,8 @@ func TestPruneCountsOnlyIntactBackups(t *testing.T) {
 	f.wantBackups("a b c")
 }
 
-// TestPruneAnAbandonedBranch: its backups are older than those of the new branch, whatever their revisions are. What the
-// new branch has inherited stays as long as that needs it.
+// TestPruneAnAbandonedBranch: its backups are older than those of the new branch, whatever their revisions are. What
+// the new branch has inherited stays as long as that needs it.
 func TestPruneAnAbandonedBranch(t *testing.T) {
 	f := newFixture(t)
 	f.add("a", "other", 5, 5*day)
@@ -163,7 +174,7 @@ func TestPruneAnAbandonedBranch(t *testing.T) {
 
 	f.prune(next.add("e", "own", 18, day), 2)
 	f.wantBackups("a d e")
-	f.wantSegments(10, 50, 20)
+	f.wantSegments(10, 20, 50)
 
 	f.prune(next.add("f", "other", 20, 0), 1)
 	f.wantBackups("d e f")

@@ -34,11 +34,19 @@ type replayer struct {
 	ttls  map[int64]int64
 }
 
-// replay leads from a loaded backup to the state of a route. It returns the users and leases of that state, and its time.
+// replay leads from a loaded backup to the state of a route. It returns the users and leases of that state, and its
+// time.
 func (r Repository) replay(
 	ctx context.Context, into Loader, way *route, base Manifest, contents kv.Contents,
 ) (kv.Completion, time.Time, error) {
-	p := &replayer{repository: r, way: way, into: into, at: base.Position, time: base.Started, ttls: map[int64]int64{}}
+	p := &replayer{
+		repository: r,
+		way:        way,
+		into:       into,
+		at:         base.Position,
+		time:       base.Started,
+		ttls:       map[int64]int64{},
+	}
 	for _, l := range contents.Leases {
 		p.ttls[l.ID] = l.TTL
 	}

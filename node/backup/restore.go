@@ -49,8 +49,8 @@ type Restored struct {
 	// Branch and Revision identify the restored state. A file has no branch.
 	Branch   string
 	Revision int64
-	// Time is that of the state, by the old cluster's clock: it has all writes that were acknowledged before. It is zero
-	// for a file.
+	// Time is that of the state, by the old cluster's clock: it has all writes that were acknowledged before. It is
+	// zero for a file.
 	Time time.Time
 	// NewRevision is the first revision of the new cluster.
 	NewRevision int64

@@ -82,8 +82,8 @@ func (way *route) setEnd(e End) {
 	way.authVersion = e.AuthVersion
 }
 
-// checkDamagedManifests returns an error if a backup of the line with a damaged manifest was stored after the end of the
-// branch. An older state must not pass for the newest one.
+// checkDamagedManifests returns an error if a backup of the line with a damaged manifest was stored after the end of
+// the branch. An older state must not pass for the newest one.
 func (way *route) checkDamagedManifests() error {
 	newest := way.branch.lastStored()
 	for _, c := range way.all {
@@ -139,7 +139,8 @@ func (way *route) refuse(cause error) error {
 func (way *route) advice(upTo int64) string {
 	for _, r := range slices.Backward(way.branch.Ranges()) {
 		if r.First <= upTo {
-			return fmt.Sprintf("to accept an older state, restore branch %s to revision %d or earlier; its last state is of %s",
+			return fmt.Sprintf(
+				"to accept an older state, restore branch %s to revision %d or earlier; its last state is of %s",
 				way.branch.ID, min(r.Last, upTo), format(r.Until))
 		}
 	}
@@ -190,15 +191,18 @@ func (c *Catalog) unusable(after time.Time) []string {
 		notes = append(notes, fmt.Sprintf("%d backups and %d segments of cluster %s are not signed by the given keys",
 			len(c.untrusted), c.untrustedSegments, c.Cluster))
 	}
+
 	for _, d := range c.damaged {
 		if !d.stored.Before(after) {
 			notes = append(notes, fmt.Sprintf("backup %s of cluster %s has a damaged manifest", d.name, c.Cluster))
 		}
 	}
+
 	for _, o := range c.orphans {
 		if isSnapshot(o.Name) && !o.Modified.Before(after) {
 			notes = append(notes, fmt.Sprintf("snapshot %s of cluster %s has no manifest", o.Name, c.Cluster))
 		}
 	}
+
 	return notes
 }

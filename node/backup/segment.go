@@ -104,7 +104,8 @@ type chainer struct {
 func (c *chainer) add(event *kv.KeyValue) error {
 	sameRevision := c.hasEvents && event.ModRevision == c.revision
 	if !sameRevision && event.ModRevision != c.revision+1 {
-		return fmt.Errorf("an event of revision %d follows revision %d: %w", event.ModRevision, c.revision, kv.ErrMalformed)
+		return fmt.Errorf("an event of revision %d follows revision %d: %w",
+			event.ModRevision, c.revision, kv.ErrMalformed)
 	}
 
 	if !sameRevision {
@@ -321,6 +322,7 @@ func (r Repository) open(f fetchedSegment, visit segmentVisitor) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", r.url(f.path), err)
 	}
+
 	return nil
 }
 

@@ -63,6 +63,14 @@ func (s Segment) covers(revision int64) bool {
 	return s.Start.Revision <= revision && revision <= s.End.Revision
 }
 
+// precedes reports whether a backup makes the segment unnecessary for all states from its own on.
+func (s Segment) precedes(m Manifest) bool {
+	if s.End.Revision != m.Revision {
+		return s.End.Revision < m.Revision
+	}
+	return s.authVersion <= m.AuthVersion && s.Until < m.Started.Unix()
+}
+
 // compareSegments orders segments as the states at their ends have followed each other.
 func compareSegments(a, b Segment) int {
 	return cmp.Or(
@@ -103,30 +111,68 @@ func signedName(cluster, prefix string, fields []byte, suffix string) []byte {
 	return fmt.Appendf(nil, "%s/%s%s%s", cluster, prefix, fields, suffix)
 }
 
-// parseSegmentName returns the segment of a cluster that has a name. The error is errUntrusted, or errDamaged for any
-// other object, such as the temporary file of an upload.
-func (k Keys) parseSegmentName(cluster, name string) (Segment, error) {
+// nameParts are the parts of a segment's name.
+type nameParts struct {
+	prefix, suffix    string
+	fields, signature []byte
+}
+
+// splitName returns the parts of a name. The error is errDamaged if it is not that of a segment.
+func splitName(name string) (nameParts, error) {
+	const numbers = 5
 	stem, extension, _ := strings.Cut(name, ".")
-	suffix := "." + extension
-	if suffix != segmentSuffix && suffix != segmentSuffix+encryptedSuffix {
-		return Segment{}, errDamaged
+	pieces := strings.SplitN(stem, "-", numbers+1)
+	encoded := pieces[len(pieces)-1]
+	parts := nameParts{prefix: strings.TrimSuffix(stem, encoded), suffix: "." + extension}
+
+	decoded, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
+	size := binary.Size(packedFields{})
+	hasSize := len(decoded) == size || len(decoded) == size+ed25519.SignatureSize
+	hasSuffix := parts.suffix == segmentSuffix || parts.suffix == segmentSuffix+encryptedSuffix
+	if err != nil || !hasSize || !hasSuffix {
+		return nameParts{}, errDamaged
 	}
 
-	s := Segment{path: path.Join(cluster, archiveDir, name)}
-	var first int64
-	var encoded string
-	_, err := fmt.Sscanf(stem, segmentPrefix+"%s", &s.Branch, &first, &s.End.Revision, &s.From, &s.Until, &encoded)
-	s.Start.Revision = first - 1
-	if err != nil || !s.valid() {
-		return Segment{}, errDamaged
-	}
+	parts.fields = decoded[:size]
+	parts.signature = decoded[size:]
+	return parts, nil
+}
 
-	fields, signature, err := s.unpack(encoded)
+// trustsSegment verifies the signature in the name of a segment.
+func (k Keys) trustsSegment(s Segment) bool {
+	cluster, _, _ := strings.Cut(s.path, "/")
+	parts, err := splitName(path.Base(s.path))
+	signed := signedName(cluster, parts.prefix, parts.fields, parts.suffix)
+	return err == nil && k.trusts(signedSegment, signed, parts.signature)
+}
+
+// parseSegmentName returns the segment of a cluster that has a name. The error is errDamaged for any other object, such
+// as the temporary file of an upload.
+func parseSegmentName(cluster, name string) (Segment, error) {
+	parts, err := splitName(name)
 	if err != nil {
 		return Segment{}, err
 	}
-	if !k.trusts(signedSegment, signedName(cluster, strings.TrimSuffix(stem, encoded), fields, suffix), signature) {
-		return Segment{}, errUntrusted
+	var packed packedFields
+	if _, err := binary.Decode(parts.fields, binary.BigEndian, &packed); err != nil {
+		return Segment{}, errDamaged
+	}
+
+	s := Segment{
+		Start:       Position{Digest: packed.Start},
+		End:         Position{Digest: packed.End},
+		authVersion: packed.AuthVersion,
+		recipients:  packed.Recipients,
+		bytes:       packed.Bytes,
+		previous:    packed.Previous,
+		sum:         packed.Sum,
+		path:        path.Join(cluster, archiveDir, name),
+	}
+	var first int64
+	_, err = fmt.Sscanf(parts.prefix, segmentPrefix, &s.Branch, &first, &s.End.Revision, &s.From, &s.Until)
+	s.Start.Revision = first - 1
+	if err != nil || !s.valid() {
+		return Segment{}, errDamaged
 	}
 	return s, nil
 }
@@ -135,28 +181,4 @@ func (k Keys) parseSegmentName(cluster, name string) (Segment, error) {
 func (s Segment) valid() bool {
 	revisionsInOrder := 1 <= s.Start.Revision && s.Start.Revision <= s.End.Revision
 	return s.Branch >= 1 && revisionsInOrder && 0 <= s.From && s.From <= s.Until
-}
-
-// unpack sets the packed fields of a name. It returns them as bytes, and the signature that follows them.
-func (s *Segment) unpack(encoded string) (fields, signature []byte, err error) {
-	decoded, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
-	if err != nil {
-		return nil, nil, errDamaged
-	}
-
-	var packed packedFields
-	size, err := binary.Decode(decoded, binary.BigEndian, &packed)
-	signatureBytes := len(decoded) - size
-	if err != nil || (signatureBytes != 0 && signatureBytes != ed25519.SignatureSize) {
-		return nil, nil, errDamaged
-	}
-
-	s.Start.Digest = packed.Start
-	s.End.Digest = packed.End
-	s.authVersion = packed.AuthVersion
-	s.recipients = packed.Recipients
-	s.bytes = packed.Bytes
-	s.previous = packed.Previous
-	s.sum = packed.Sum
-	return decoded[:size], decoded[size:], nil
 }

@@ -69,8 +69,8 @@ func TestLongestSegmentName(t *testing.T) {
 	}
 }
 
-// TestIncompleteSegment: a segment with the right checksum is still rejected unless its events are exactly those that it
-// names.
+// TestIncompleteSegment: a segment with the right checksum is still rejected unless its events are exactly those that
+// it names.
 func TestIncompleteSegment(t *testing.T) {
 	f := newFixture(t)
 	must(t, f.readEvents(f.segment(2, 5)))
@@ -102,24 +102,29 @@ func TestSignedNames(t *testing.T) {
 	signed := path.Base(f.segment(2, 5).path)
 
 	reader := Keys{PublicKeys: []ed25519.PublicKey{otherPublic, public}}
-	if _, err := reader.parseSegmentName(testCluster, signed); err != nil {
-		t.Fatal(err)
+	trusts := func(cluster, name string) bool {
+		s, err := parseSegmentName(cluster, name)
+		must(t, err)
+		return reader.trustsSegment(s)
+	}
+	if !trusts(testCluster, signed) {
+		t.Fatal("the genuine name is rejected")
 	}
 
-	for what, forged := range map[string][2]string{
-		"no signature":          {testCluster, unsigned},
-		"another cluster":       {otherCluster, signed},
-		"another branch":        {testCluster, "2" + signed[1:]},
-		"another encoding":      {testCluster, signed + encryptedSuffix},
-		"another last revision": {testCluster, strings.Replace(signed, "0005-", "0006-", 1)},
+	for what, trusted := range map[string]bool{
+		"no signature":          trusts(testCluster, unsigned),
+		"another cluster":       trusts(otherCluster, signed),
+		"another branch":        trusts(testCluster, "2"+signed[1:]),
+		"another encoding":      trusts(testCluster, signed+encryptedSuffix),
+		"another last revision": trusts(testCluster, strings.Replace(signed, "0005-", "0006-", 1)),
 	} {
-		if _, err := reader.parseSegmentName(forged[0], forged[1]); !errors.Is(err, errUntrusted) {
-			t.Errorf("%s: %v", what, err)
+		if trusted {
+			t.Errorf("a name with %s is trusted", what)
 		}
 	}
 
 	reader.PublicKeys = reader.PublicKeys[:1]
-	if _, err := reader.parseSegmentName(testCluster, signed); !errors.Is(err, errUntrusted) {
-		t.Errorf("another key: %v", err)
+	if trusts(testCluster, signed) {
+		t.Error("a name of another key is trusted")
 	}
 }

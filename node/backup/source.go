@@ -33,8 +33,8 @@ type Snapshot struct {
 	Description
 	// Bytes is the size of the file.
 	Bytes int64
-	// StoppedAt is the time of the last write if the member is stopped. It may then lack writes of its cluster. Otherwise
-	// the snapshot has all writes that were acknowledged before it was opened.
+	// StoppedAt is the time of the last write if the member is stopped. It may then lack writes of its cluster.
+	// Otherwise the snapshot has all writes that were acknowledged before it was opened.
 	StoppedAt time.Time
 }
 
@@ -46,9 +46,9 @@ type Description struct {
 	KeysSum   string   `json:"keysSum"`
 }
 
-// Metadata of the gRPC method Maintenance.Snapshot, which only Raftsman knows. MetadataBytesPerSecond in a request limits
-// the member's rate. A request with MetadataRevisions, which has one number in each value, receives MetadataDescription in
-// its header, as JSON.
+// Metadata of the gRPC method Maintenance.Snapshot, which only Raftsman knows. MetadataBytesPerSecond in a request
+// limits the member's rate. A request with MetadataRevisions, which has one number in each value, receives
+// MetadataDescription in its header, as JSON.
 const (
 	MetadataBytesPerSecond = "raftsman-bytes-per-second"
 	MetadataRevisions      = "raftsman-revisions"
@@ -201,10 +201,13 @@ func produce(write func(io.Writer) error) io.ReadCloser {
 	var writing sync.WaitGroup
 	writing.Go(func() { out.CloseWithError(write(out)) })
 
-	return readCloser{Reader: in, close: func() error {
-		defer writing.Wait()
-		return in.Close()
-	}}
+	return readCloser{
+		Reader: in,
+		close: func() error {
+			defer writing.Wait()
+			return in.Close()
+		},
+	}
 }
 
 type readCloser struct {

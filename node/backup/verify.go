@@ -21,18 +21,20 @@ type Verified struct {
 	Restored Restored
 }
 
-// Verify proves that a point can be restored, in a temporary directory below scratch. It compares the backup that precedes
-// the point (VerifyBackup), and replays the archive on it. Unless the point names a backup, it first checks every object
-// of the point's line.
+// Verify proves that a point can be restored, in a temporary directory below scratch. It compares the backup that
+// precedes the point (VerifyBackup), and replays the archive on it. Unless the point names a backup, it first checks
+// every object of the point's line.
 //
-// It returns an error if Check finds a problem, and for every reason for which VerifyBackup or Restore fail. The findings
-// are valid with any error.
+// It returns an error if Check finds a problem, and for every reason for which VerifyBackup or Restore fail. The
+// findings are valid with any error.
 func (r Repository) Verify(ctx context.Context, p Point, scratch string) (Verified, error) {
 	way, routeErr := r.route(ctx, p)
 
 	var v Verified
 	if p.Backup == "" && way.catalog != nil {
-		line := slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool { return c.root() != way.catalog.root() })
+		line := slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
+			return c.root() != way.catalog.root()
+		})
 		var err error
 		if v.Findings, err = r.Check(ctx, line, ReadEverything); err != nil {
 			return v, err
@@ -85,6 +87,7 @@ func (r Repository) VerifyBackup(ctx context.Context, m Manifest, scratch string
 	if err != nil {
 		return fmt.Errorf("verify backup %s: %w", m.Name, err)
 	}
+
 	return nil
 }
 

@@ -185,8 +185,8 @@ func (c *Cluster) LeaderState() string {
 	return DescribeStore(c.t, leader.Disk.Store)
 }
 
-// SaveVolume copies the data directory of a cluster's only member while that is stopped. rollBack stops the member again,
-// and starts it on that copy.
+// SaveVolume copies the data directory of a cluster's only member while that is stopped. rollBack stops the member
+// again, and starts it on that copy.
 func (c *Cluster) SaveVolume(name string) (rollBack func()) {
 	c.t.Helper()
 	var saved string

@@ -171,8 +171,8 @@ func (c *Cluster) Restart(name string) *Member {
 	return c.Start(c.Config(name))
 }
 
-// RestartWith restarts a member, and waits until it is ready. change runs while the member is stopped, and may change its
-// settings.
+// RestartWith restarts a member, and waits until it is ready. change runs while the member is stopped, and may change
+// its settings.
 func (c *Cluster) RestartWith(name string, change func(*node.Config)) {
 	c.t.Helper()
 	c.Stop(name)

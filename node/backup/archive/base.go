@@ -16,10 +16,16 @@ const (
 	maxBackupPause = 5 * time.Minute
 )
 
+// maxReplay is the number of segments after the newest backup from which the leader takes another one. It bounds the time
+// of a restore and the memory of a listing. With the default interval, a daily backup prevents it.
+const maxReplay = 20_000
+
 // base is the state of the backup on which the archive is replayed.
 type base struct {
 	// missing says that the segments which the uploader writes do not lead back to a backup.
 	missing bool
+	// outdated says that they do, but that there are more than maxReplay.
+	outdated bool
 	// problem is the error of the last attempt.
 	problem error
 
@@ -31,9 +37,12 @@ type base struct {
 	nextAttempt time.Time
 }
 
-func (b *base) setMissing(missing bool) {
+func (b *base) wanted() bool { return b.missing || b.outdated }
+
+func (b *base) setState(missing, outdated bool) {
 	b.missing = missing
-	if !missing {
+	b.outdated = outdated
+	if !b.wanted() {
 		b.problem = nil
 		b.pause = 0
 		b.nextAttempt = time.Time{}
@@ -55,7 +64,7 @@ func (b *base) await(ctx context.Context) {
 func (u *uploader) startBackupIfDue(ctx context.Context) {
 	b := &u.base
 	// With a rival the backup would begin a branch of its own.
-	if !b.missing || b.result != nil || time.Now().Before(b.nextAttempt) || u.rivals.problem != nil {
+	if !b.wanted() || b.result != nil || time.Now().Before(b.nextAttempt) || u.rivals.problem != nil {
 		return
 	}
 

@@ -28,7 +28,7 @@ func (u *uploader) list(ctx context.Context) (err error) {
 	}
 	u.repository = repository
 
-	c, err := u.repository.Catalog(ctx, u.member.Cluster())
+	c, err := u.repository.RecentCatalog(ctx, u.member.Cluster())
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,8 @@ func (u *uploader) enter(placement backup.Placement, next cursor) {
 // checkBase finds out whether the segments from a revision on continue a backup. b is nil for a new branch.
 func (u *uploader) checkBase(b *backup.Branch, runStart int64) {
 	wasMissing := u.base.missing
-	u.base.setMissing(b == nil || !u.repository.HasBackupSince(b, runStart))
+	missing := b == nil || !u.repository.HasBackupSince(b, runStart)
+	u.base.setState(missing, !missing && b.SegmentsAfterBackups() > maxReplay)
 	if !u.base.missing && !u.status.Until.IsZero() && !wasMissing {
 		return
 	}

@@ -131,7 +131,7 @@ func (a *Archiver) newestArchived(ctx context.Context) (_ kv.Revision, found boo
 	if err != nil {
 		return 0, false
 	}
-	c, err := repository.Catalog(ctx, a.member.Cluster())
+	c, err := repository.RecentCatalog(ctx, a.member.Cluster())
 	if err != nil || len(c.Branches) == 0 {
 		return 0, false
 	}

@@ -109,27 +109,33 @@ func (d directory) GetOriginal(_ context.Context, name string) (io.ReadCloser, e
 	return nil, fmt.Errorf("%s: a directory keeps no versions: %w", d.path(name), ErrNotFound)
 }
 
-func (d directory) List(_ context.Context, dir string) ([]Object, error) {
-	entries, err := os.ReadDir(d.path(dir))
+func (d directory) List(ctx context.Context, dir string) ([]Object, error) {
+	return collect(ctx, d, dir)
+}
+
+func (d directory) Each(_ context.Context, dir string, visit func(Object)) error {
+	file, err := os.Open(d.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		return nil
 	}
 	if err != nil {
-		return nil, d.explain(err)
+		return d.explain(err)
 	}
+	defer file.Close()
 
-	var all []Object
-	for _, e := range entries {
-		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) { // deleted after ReadDir
-			continue
+	const entriesPerRead = 1000
+	for {
+		infos, err := file.Readdir(entriesPerRead) // it skips files that are deleted meanwhile
+		for _, info := range infos {
+			visit(Object{Name: info.Name(), IsDir: info.IsDir(), Bytes: info.Size(), Modified: info.ModTime()})
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
 		}
 		if err != nil {
-			return nil, d.explain(err)
+			return d.explain(err)
 		}
-		all = append(all, Object{Name: e.Name(), IsDir: e.IsDir(), Bytes: info.Size(), Modified: info.ModTime()})
 	}
-	return all, nil
 }
 
 func (d directory) Delete(_ context.Context, name string) error {

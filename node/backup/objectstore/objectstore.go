@@ -20,6 +20,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 )
@@ -46,6 +47,8 @@ type Store interface {
 	GetOriginal(ctx context.Context, name string) (io.ReadCloser, error)
 	// List returns the objects and the directories in a directory, sorted by name. "" is the top directory.
 	List(ctx context.Context, dir string) ([]Object, error)
+	// Each is List in any order, for a directory that may not fit into memory.
+	Each(ctx context.Context, dir string, visit func(Object)) error
 	// Delete deletes an object, if it exists.
 	Delete(ctx context.Context, name string) error
 	// LockPeriod returns for how long new objects are protected from deletion.
@@ -62,6 +65,17 @@ type Object struct {
 	Bytes int64
 	// Modified is by the clock of the store, not by that of the writer.
 	Modified time.Time
+}
+
+// collect implements List with Each.
+func collect(ctx context.Context, s Store, dir string) ([]Object, error) {
+	var all []Object
+	if err := s.Each(ctx, dir, func(o Object) { all = append(all, o) }); err != nil {
+		return nil, err
+	}
+
+	slices.SortFunc(all, func(a, b Object) int { return strings.Compare(a.Name, b.Name) })
+	return all, nil
 }
 
 // Open returns the store at a location. It sends no request. It returns an error if the location or one of its

@@ -268,27 +268,23 @@ func (b *bucket) putWhole(ctx context.Context, name string, content []byte, opti
 // core returns the library's interface to single requests.
 func (b *bucket) core() minio.Core { return minio.Core{Client: b.client} }
 
-func (b *bucket) List(ctx context.Context, dir string) ([]Object, error) {
-	prefix := strings.TrimPrefix(b.key(dir)+"/", "/")
+func (b *bucket) List(ctx context.Context, dir string) ([]Object, error) { return collect(ctx, b, dir) }
 
-	var all []Object
+func (b *bucket) Each(ctx context.Context, dir string, visit func(Object)) error {
+	prefix := strings.TrimPrefix(b.key(dir)+"/", "/")
 	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
 		if o.Err != nil {
-			return nil, b.explain("list", dir, o.Err)
+			return b.explain("list", dir, o.Err)
 		}
 		name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/")
 		if name == "" { // an object that stands for the directory itself
 			continue
 		}
-		all = append(all, Object{Name: name, IsDir: isDir, Bytes: o.Size, Modified: o.LastModified})
-	}
-	// The library ends a canceled listing without an error.
-	if err := ctx.Err(); err != nil {
-		return nil, b.explain("list", dir, err)
+		visit(Object{Name: name, IsDir: isDir, Bytes: o.Size, Modified: o.LastModified})
 	}
 
-	slices.SortFunc(all, func(a, b Object) int { return strings.Compare(a.Name, b.Name) })
-	return all, nil
+	// The library ends a canceled listing without an error.
+	return b.explain("list", dir, ctx.Err())
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {

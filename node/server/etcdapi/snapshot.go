@@ -20,8 +20,8 @@ import (
 // scan.
 const maxSortBytes = 64 << 20
 
-// SnapshotMemory returns how many bytes a snapshot reserves of an account's limit, and how many of them it uses for sorting. The others are for
-// the copies of the value that is being written.
+// SnapshotMemory returns how many bytes a snapshot reserves of an account's limit, and how many of them it uses for
+// sorting. The others are for the copies of the value that is being written.
 func SnapshotMemory(maxAccountBytes int64) (reserved int64, sortBytes int) {
 	reserved = min(2*maxSortBytes, maxAccountBytes/2)
 	return reserved, int(reserved / 2)

@@ -327,9 +327,9 @@ func (s *Store) AddAncestor(cluster uint64) error {
 	})
 }
 
-// Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. raiseTo is
-// that of a Completion. Only the applying goroutine may call Detach. It returns ErrClosed, ErrCorrupt or an error of the
-// disk.
+// Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. raiseTo
+// is that of a Completion. Only the applying goroutine may call Detach. It returns ErrClosed, ErrCorrupt or an error of
+// the disk.
 func (s *Store) Detach(at Applied, raiseTo Revision) error {
 	return s.changeOrigin(func(b *batch, origin Origin) {
 		at.StateHash = b.meta.StateHash
