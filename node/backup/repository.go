@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strings"
 	"time"
 
 	"raftsman.dev/node/backup/objectstore"
@@ -95,10 +96,10 @@ func (r Repository) read(ctx context.Context, object string, use func(io.Reader)
 		}
 	}
 
-	if err != nil {
+	if err != nil && !strings.Contains(err.Error(), object) { // the store's own errors name it
 		return fmt.Errorf("%s: %w", r.url(object), err)
 	}
-	return nil
+	return err
 }
 
 func useObject(

@@ -41,7 +41,7 @@ func (r Repository) Verify(ctx context.Context, p Point, scratch string) (Verifi
 		}
 	}
 	if n := len(v.Problems); n > 0 {
-		err := fmt.Errorf("%d objects are missing or damaged: take a new backup; %s",
+		err := fmt.Errorf("objects are missing or damaged (%d): take a new backup; %s",
 			n, strings.Join(v.Problems[:min(n, 3)], "; "))
 		return v, errors.Join(err, routeErr)
 	}
