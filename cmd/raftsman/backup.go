@@ -29,7 +29,47 @@ parameters:
   lockMode     governance or compliance protects new objects with S3 Object Lock
   lockDays     for how many days`,
 	}
-	cmd.AddCommand(newBackupCreateCommand(), newBackupListCommand(), newBackupVerifyCommand(), newBackupKeygenCommand())
+	cmd.AddCommand(
+		newBackupCreateCommand(),
+		newBackupListCommand(),
+		newBackupVerifyCommand(),
+		newBackupDeleteCommand(),
+		newBackupKeygenCommand(),
+	)
+	return cmd
+}
+
+func newBackupDeleteCommand() *cobra.Command {
+	var repository repositoryFlags
+	var cluster, name string
+	cmd := &cobra.Command{
+		Use:   "delete --from LOCATION --backup NAME",
+		Short: "Delete one backup, also if it is damaged",
+		Long: `Delete one backup, also if it is damaged or forged. The archive stays.
+
+It refuses to delete the last intact backup of a branch that is not replaced.`,
+		Args: noArguments,
+	}
+
+	repository.register(cmd, "from")
+	repository.registerPublicKey(cmd)
+	cmd.Flags().StringVar(&name, "backup", "", "name of the backup")
+	cmd.Flags().StringVar(&cluster, "from-cluster", "", "ID of its cluster, if several have a backup of this name")
+	_ = cmd.MarkFlagRequired("backup") // fails only for an unknown flag
+
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		r, err := repository.open(cmd)
+		if err != nil {
+			return err
+		}
+		cluster, err := r.Delete(cmd.Context(), cluster, name)
+		if err != nil {
+			return err
+		}
+
+		fmt.Fprintf(cmd.OutOrStdout(), "deleted backup %s of cluster %s\n", name, cluster)
+		return nil
+	}
 	return cmd
 }
 

@@ -55,6 +55,7 @@ reads all of them.`,
 			return err
 		}
 		printFindings(cmd, findings)
+		warnIfUnverified(cmd, r)
 		return nil
 	}
 	return cmd
@@ -81,6 +82,12 @@ func printLines(to io.Writer, lines []backup.Line) error {
 
 func printBranch(out io.Writer, b *backup.Branch, line backup.Line) {
 	fmt.Fprintf(out, "  branch %s: %s\n", b.ID, line.Standing(b))
+	if b.Number > 1 {
+		revision, began := b.Beginning()
+		fmt.Fprintf(out,
+			"    began at revision %d (%s), because the location had another history, as after a rollback\n",
+			revision, formatTime(began))
+	}
 
 	restorable := int64(0)
 	for _, r := range b.Ranges() {
@@ -93,10 +100,15 @@ func printBranch(out io.Writer, b *backup.Branch, line backup.Line) {
 
 	for i, m := range b.OwnBackups() {
 		if i == 0 {
-			fmt.Fprintln(out, "    NAME\tSTARTED\tREVISION\tBYTES\tINTACT\tENCRYPTED\tSIGNED\tVERIFIED\tSCHEDULE")
+			fmt.Fprintln(out, "    NAME\tSTARTED\tREVISION\tBYTES\tINTACT\tENCRYPTED\tSIGNED\tTESTED\tSCHEDULE")
+		}
+
+		schedule := m.Schedule
+		if schedule == backup.AnySchedule {
+			schedule = "(archive)"
 		}
 		fmt.Fprintf(out, "    %s\t%s\t%d\t%d\t%v\t%v\t%v\t%v\t%s\n", m.Name, formatTime(m.Started), m.Revision, m.Bytes,
-			m.Intact(), len(m.Recipients) > 0, m.Signed(), m.Verified, m.Schedule)
+			m.Intact(), len(m.Recipients) > 0, m.Signed(), m.Verified, schedule)
 	}
 }
 
@@ -111,6 +123,12 @@ func printFindings(cmd *cobra.Command, f backup.Findings) {
 	default:
 		fmt.Fprintf(cmd.OutOrStdout(), "compared the sizes of %d objects, and the checksums of %d: "+
 			"raftsman backup verify reads all\n", f.Objects, f.Read)
+	}
+}
+
+func warnIfUnverified(cmd *cobra.Command, r backup.Repository) {
+	if !r.Keys.Verifies() {
+		fmt.Fprintln(cmd.OutOrStdout(), "warning: no signature was verified, because --public-key is not set")
 	}
 }
 
@@ -150,9 +168,7 @@ damaged. With --backup it verifies only that backup.`,
 			fmt.Fprintf(out, "the archive leads from there to revision %d of %s\n",
 				v.Restored.Revision, formatTime(v.Restored.Time))
 		}
-		if !r.Keys.Verifies() {
-			fmt.Fprintln(out, "warning: no signature was verified, because --public-key is not set")
-		}
+		warnIfUnverified(cmd, r)
 		return admin.JobResult{Location: r.Location(m), Revision: v.Restored.Revision, Verified: true}, nil
 	})
 }

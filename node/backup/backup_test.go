@@ -122,7 +122,7 @@ func TestDamagedBackup(t *testing.T) {
 	})
 
 	nodetest.WhileDamaged(t, r.Files("backups")[1], func(missing bool) {
-		r.CheckRestoreFails(backup.Restore{Point: backup.Point{Backup: "second"}}, "does not have")
+		r.CheckRestoreFails(backup.Restore{Point: backup.Point{Backup: "second"}}, "has no backup second")
 		if !missing {
 			r.CheckRestoreFails(backup.Restore{}, "second.json: the object is damaged")
 		}

@@ -89,6 +89,26 @@ func (b *Branch) OwnSegments() []Segment {
 	return slices.DeleteFunc(slices.Clone(b.Segments), func(s Segment) bool { return s.Branch != b.Number })
 }
 
+// Beginning returns the first revision that the branch itself has recorded, and its first time.
+func (b *Branch) Beginning() (revision int64, began time.Time) {
+	revision, began = b.End.Revision, b.End.Time
+	for _, m := range b.OwnBackups() {
+		revision = min(revision, m.Revision)
+		if m.Started.Before(began) {
+			began = m.Started
+		}
+	}
+
+	for _, s := range b.OwnSegments() {
+		revision = min(revision, s.Start.Revision)
+		if s.From != 0 && second(s.From).Before(began) {
+			began = second(s.From)
+		}
+	}
+
+	return revision, began
+}
+
 // lastStored returns when the branch's newest object was stored, by the clock of the store.
 func (b *Branch) lastStored() time.Time {
 	var times []time.Time
@@ -148,9 +168,9 @@ func (b *Branch) SegmentsAfterBackups() (count int) {
 	return count
 }
 
-// replacementOf returns the last of some branches that replaces b; nil if none does.
+// replacementOf returns the first of some branches that replaces b; nil if none does.
 func replacementOf(b *Branch, branches []*Branch) *Branch {
-	for _, other := range slices.Backward(branches) {
+	for _, other := range branches {
 		if other != b && other.Replaces(b) {
 			return other
 		}
@@ -248,7 +268,7 @@ func (b *Branch) String() string {
 
 // String names the revisions and the times.
 func (r Range) String() string {
-	if r.First == r.Last && r.From.Equal(r.Until) {
+	if r.First == r.Last && format(r.From) == format(r.Until) {
 		return fmt.Sprintf("revision %d (%s)", r.First, format(r.From))
 	}
 	return fmt.Sprintf("revisions %d to %d (%s to %s)", r.First, r.Last, format(r.From), format(r.Until))

@@ -210,6 +210,10 @@ func selectNewest(objects []checkedObject, budget int64) (selected []checkedObje
 
 // readAll reads objects, and returns the error of each one that is missing or damaged. Other errors end it.
 func (r Repository) readAll(ctx context.Context, objects []checkedObject, totalBytes int64) ([]error, error) {
+	if len(objects) == 0 {
+		return nil, nil
+	}
+
 	meter := r.Progress.Bytes("checking", totalBytes)
 	defer meter.Done()
 

@@ -111,7 +111,7 @@ func compress(out io.Writer, write func(io.Writer) error) error {
 }
 
 // errKey matches the errors for a private key that is missing or wrong.
-var errKey = errors.New("set the private key (identity) that belongs to one of its recipients")
+var errKey = errors.New("set the private key of one of its recipients (--identity, or identitySecret)")
 
 // encoding says how an object is stored.
 type encoding struct{ encrypted, compressed bool }

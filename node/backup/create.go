@@ -199,7 +199,7 @@ func (r Repository) endsOfLine(ctx context.Context, own *Catalog, m Manifest) (m
 	}
 	for _, c := range all {
 		related := slices.Contains(m.Ancestors, c.Cluster) || c.root() == rootOf(m.ClusterID, m.Ancestors)
-		if !related || c.Cluster == m.ClusterID || slices.Contains(c.Ancestors(), m.ClusterID) {
+		if !related || c.isInLineOf(m.ClusterID) {
 			continue
 		}
 		for _, b := range c.Branches {

@@ -33,6 +33,11 @@ type Import struct {
 // If the file is damaged (etcdfile.ErrInvalid), lacks a checksum (etcdfile.ErrNoChecksum), or its revision cannot be
 // raised, the data directory is not changed. Other errors are those of newcluster.Import.
 func ImportFile(ctx context.Context, req Import) (Restored, error) {
+	if encodingOf(req.Path).encrypted {
+		return Restored{}, fmt.Errorf("%s is encrypted: use `raftsman restore` with --identity, or `age --decrypt`",
+			req.Path)
+	}
+
 	dir, err := os.MkdirTemp("", "raftsman-unpack-")
 	if err != nil {
 		return Restored{}, fmt.Errorf("%w; set TMPDIR to a directory for temporary files", err)

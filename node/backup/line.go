@@ -42,6 +42,11 @@ func (l Line) Standing(b *Branch) string {
 	return "the newest"
 }
 
+// isInLineOf reports whether the catalog is that of a cluster or of one of its successors. "" is any cluster.
+func (c *Catalog) isInLineOf(cluster string) bool {
+	return cluster == "" || c.Cluster == cluster || slices.Contains(c.Ancestors(), cluster)
+}
+
 // root returns the ID of the first cluster of the catalog's line.
 func (c *Catalog) root() string { return rootOf(c.Cluster, c.Ancestors()) }
 

@@ -13,7 +13,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -189,7 +188,7 @@ func (k Keys) decodeManifest(text []byte, cluster, name string) (Manifest, error
 // valid reports whether the manifest has what a restore relies on.
 func (m Manifest) valid() bool {
 	complete := m.Revision >= 1 && m.Branch >= 1 && m.SHA256 != ""
-	dataIsOwn := strings.HasPrefix(m.Data, m.Name+"-") && m.Data == path.Base(m.Data) // a path could lead anywhere
+	dataIsOwn := backupOfData(m.Data) == m.Name && m.Data == path.Base(m.Data) // a path could lead anywhere
 	isNoClusterID := func(id string) bool { return !clusterPattern.MatchString(id) }
 	return complete && dataIsOwn && !slices.ContainsFunc(m.Ancestors, isNoClusterID)
 }

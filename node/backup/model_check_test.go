@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/kv"
@@ -216,11 +217,19 @@ func (w *world) restoresLastState(p backup.Point) bool {
 	return got.hasKeysOf(last) && slices.Equal(got.roles, last.roles)
 }
 
+// healthyStatus returns the leader's status. healthy says that it reports no problem, and that there is none that it
+// cannot know yet.
+func (w *world) healthyStatus() (status *admin.Archive, healthy bool) {
+	status = w.cluster.leading().archiver.Status()
+	reportsHealthy := status != nil && status.Problem == "" && !status.NeedsBackup
+	bucketWorks := !w.faults.harmed && time.Now().After(w.bucket.unreachableUntil) && w.bucket.nextPut == putFault{}
+	return status, reportsHealthy && bucketWorks
+}
+
 // checkStatus checks that what a healthy leader reports can be restored.
 func (w *world) checkStatus() {
-	status := w.cluster.leading().archiver.Status()
-	healthy := status != nil && status.Problem == "" && !status.NeedsBackup
-	if !healthy || w.faults.harmed || time.Now().Before(w.bucket.unreachableUntil) {
+	status, healthy := w.healthyStatus()
+	if !healthy {
 		return
 	}
 

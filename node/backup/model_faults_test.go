@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"time"
+
+	"raftsman.dev/node/backup"
 )
 
 // faults are the kinds of faults that a world may have, and what has happened so far.
@@ -67,7 +69,13 @@ func (f *faults) inject(w *world) {
 
 // restartOn stops or kills all members, and starts them on a volume.
 func (w *world) restartOn(v volume) {
-	w.cluster.shutDown(w.chance(2))
+	_, healthy := w.healthyStatus()
+	kill := w.chance(2)
+	w.cluster.shutDown(kill)
+	if healthy && !kill && !w.restoresLastState(backup.Point{Cluster: w.cluster.cluster}) {
+		w.t.Fatalf("after a clean stop the newest state is not %v", w.cluster.last())
+	}
+
 	pause(w.between(time.Second, 5*time.Second))
 	w.runCluster(v)
 	w.logf("started on %v", w.cluster.last())

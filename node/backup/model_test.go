@@ -29,7 +29,8 @@ const archiveInterval = 2 * time.Second
 //   - Every restore has exactly a state that its cluster once had, at the revision and the time that it reports, or it
 //     is refused.
 //   - Before the first fault none is refused. A quarter of the seeds have no faults.
-//   - While the leader reports a healthy archive and no object was harmed, its revision can be restored.
+//   - While the leader reports a healthy archive and no object was harmed, its revision can be restored, and after
+//     a clean stop every write.
 //   - After the faults have ended, new writes become restorable without a person.
 //
 // A seed fixes the steps and their times. It does not fix the random parts of names, or the order of goroutines that

@@ -57,9 +57,12 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 		fitting = ofNamedCluster
 	}
 
+	hasBackup := func(b *Branch) bool { return b.fits(Point{Backup: p.Backup}) }
 	switch {
+	case len(fitting) == 0 && p.Backup != "" && !slices.ContainsFunc(scope, hasBackup):
+		return nil, fmt.Errorf("%s has no backup %s that can be used: see raftsman backup list", r.Store, p.Backup)
 	case len(fitting) == 0:
-		return nil, fmt.Errorf("%s does not have the requested backup, time or revision: choose one of these: %s",
+		return nil, fmt.Errorf("%s does not have the requested time or revision: choose one of these: %s",
 			r.Store, describe(scope))
 	case len(fitting) > 1:
 		return nil, fmt.Errorf("%s has the requested backup, time or revision in several histories: %s: %s",
@@ -75,9 +78,7 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 		return nil, r.errNoBackup(all)
 	}
 
-	selected := slices.DeleteFunc(slices.Clone(all), func(c *Catalog) bool {
-		return p.Cluster != "" && c.Cluster != p.Cluster && !slices.Contains(c.Ancestors(), p.Cluster)
-	})
+	selected := slices.DeleteFunc(slices.Clone(all), func(c *Catalog) bool { return !c.isInLineOf(p.Cluster) })
 	scope := slices.DeleteFunc(branchesOf(selected), func(b *Branch) bool { return p.Branch != "" && b.ID != p.Branch })
 	if len(scope) == 0 {
 		return nil, fmt.Errorf("%s does not have the requested cluster or branch: choose one of these: %s",

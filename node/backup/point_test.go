@@ -55,7 +55,7 @@ func TestRoute(t *testing.T) {
 		{Backup: "old", Revision: 55}:     "has a gap",
 		{Time: second(112)}:               "does not have",
 		{Revision: 61}:                    "does not have",
-		{Backup: "none"}:                  "does not have",
+		{Backup: "none"}:                  "has no backup none",
 		{Cluster: otherCluster}:           "does not have",
 		{Branch: testCluster + "-2"}:      "does not have",
 		{Time: second(102), Revision: 19}: "not both",
@@ -177,7 +177,7 @@ func TestRouteFollowsTheLine(t *testing.T) {
 	way, err := first.route(t.Context(), Point{Revision: 11})
 	must(t, err)
 	unused := strings.Join(way.unused(second(10)), "; ")
-	if !strings.Contains(unused, "c1-1 continues for 1 revisions") || !strings.Contains(unused, "c3-1 has another") {
+	if !strings.Contains(unused, "c1-1 continues up to revision 12") || !strings.Contains(unused, "c3-1 has another") {
 		t.Errorf("not used: %s", unused)
 	}
 }

@@ -221,8 +221,9 @@ func (p *prunePlan) unneededSegments(c *Catalog) []Segment {
 	needed := map[string]bool{}
 	var all []Segment
 	for _, b := range c.Branches {
-		for i, s := range b.Segments {
-			inUse := !s.precedes(p.oldest[b]) || i == len(b.Segments)-1
+		continued := b.continuedSegment()
+		for _, s := range b.Segments {
+			inUse := !s.precedes(p.oldest[b]) || s.Is(continued)
 			locked := p.age(s.stored) < p.lockPeriod
 			if (inUse && !p.ended[b]) || locked {
 				needed[s.path] = true
@@ -234,6 +235,16 @@ func (p *prunePlan) unneededSegments(c *Catalog) []Segment {
 	slices.SortFunc(all, compareSegments)
 	all = slices.CompactFunc(all, Segment.Is)
 	return slices.DeleteFunc(all, func(s Segment) bool { return needed[s.path] })
+}
+
+// continuedSegment returns the segment after which the archive continues: the last one that was stored at its end.
+func (b *Branch) continuedSegment() (last Segment) {
+	for _, s := range b.Segments {
+		if s.End != last.End || !s.stored.Before(last.stored) {
+			last = s
+		}
+	}
+	return last
 }
 
 func (r Repository) deleteBackup(ctx context.Context, m Manifest) error {

@@ -147,6 +147,19 @@ func TestPruneAnIdleCluster(t *testing.T) {
 	f.wantSegments(50, 50)
 }
 
+// TestPruneKeepsWhatTheLeaderContinues: its last segment may have no mark, and so seem older than others.
+func TestPruneKeepsWhatTheLeaderContinues(t *testing.T) {
+	f := newFixture(t)
+	earlier := f.segment(2, 10, at(5, 10))
+	must(t, os.Chtimes(f.file(earlier.path), f.now, f.now.Add(-time.Minute)))
+	last := f.segment(11, 10)
+
+	f.prune(f.add("a", "own", 20, 0), 1)
+	if intact, err := f.CheckSegment(t.Context(), last); !intact {
+		t.Errorf("the last segment is gone: %v", err)
+	}
+}
+
 // TestPruneCountsOnlyIntactBackups: a backup whose snapshot is gone does not push out a good one.
 func TestPruneCountsOnlyIntactBackups(t *testing.T) {
 	f := newFixture(t)

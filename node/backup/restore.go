@@ -174,6 +174,10 @@ func (r Repository) loadBase(
 ) (Manifest, kv.Contents, error) {
 	var newestErr error
 	for _, m := range way.bases {
+		if errors.Is(newestErr, errKey) && slices.Equal(m.Recipients, way.bases[0].Recipients) {
+			continue
+		}
+
 		r.Progress.Printf("restoring revision %d of branch %s from backup %s", way.revision, way.branch.ID, m.Name)
 		file, err := r.downloadBackup(ctx, m, dir)
 		if err == nil {

@@ -139,8 +139,8 @@ func (way *route) refuse(cause error) error {
 func (way *route) advice(upTo int64) string {
 	for _, r := range slices.Backward(way.branch.Ranges()) {
 		if r.First <= upTo {
-			return fmt.Sprintf(
-				"to accept an older state, restore branch %s to revision %d or earlier; its last state is of %s",
+			return fmt.Sprintf("branch %s can be restored to revision %d or earlier: "+
+				"set that branch and revision, and no backup; its last usable state is of %s",
 				way.branch.ID, min(r.Last, upTo), format(r.Until))
 		}
 	}
@@ -163,14 +163,14 @@ func (way *route) unused(restored time.Time) []string {
 	var notes []string
 	end := way.branch.End
 	if end.Revision > way.revision {
-		notes = append(notes, fmt.Sprintf("branch %s continues for %d revisions, up to revision %d of %s",
-			way.branch.ID, end.Revision-way.revision, end.Revision, format(end.Time)))
+		notes = append(notes, fmt.Sprintf("branch %s continues up to revision %d of %s",
+			way.branch.ID, end.Revision, format(end.Time)))
 	}
 
-	line := way.line()
-	for _, b := range line {
-		isNewer := b.Replaces(way.branch) || replacementOf(b, line) == nil || b.End.Time.After(restored)
-		if b != way.branch && isNewer && !way.branch.Replaces(b) {
+	// An earlier cluster is in the restored state already. An earlier branch of the same one has writes that are not.
+	for _, b := range way.line() {
+		isPredecessor := b.Cluster != way.branch.Cluster && way.branch.Replaces(b)
+		if b != way.branch && !isPredecessor {
 			notes = append(notes, fmt.Sprintf("branch %s has another history, up to revision %d of %s",
 				b.ID, b.End.Revision, format(b.End.Time)))
 		}

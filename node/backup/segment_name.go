@@ -55,6 +55,9 @@ func (s Segment) Is(other Segment) bool { return s.path == other.path }
 // Intact reports whether the listing shows nothing wrong with the segment.
 func (s Segment) Intact() bool { return !s.suspect }
 
+// AuthVersion returns the version of the users and roles at the end of the segment.
+func (s Segment) AuthVersion() uint64 { return s.authVersion }
+
 // id is how the next segment refers to this one.
 func (s Segment) id() uint32 { return binary.BigEndian.Uint32(s.sum[:]) }
 

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -23,46 +22,69 @@ type Verified struct {
 
 // Verify proves that a point can be restored, in a temporary directory below scratch. It compares the backup that
 // precedes the point (VerifyBackup), and replays the archive on it. Unless the point names a backup, it first checks
-// every object of the point's line.
+// every object of the clusters that the point may mean.
 //
 // It returns an error if Check finds a problem, and for every reason for which VerifyBackup or Restore fail. The
 // findings are valid with any error.
 func (r Repository) Verify(ctx context.Context, p Point, scratch string) (Verified, error) {
-	way, routeErr := r.route(ctx, p)
+	way, restoreErr := r.route(ctx, p)
 
 	var v Verified
 	if p.Backup == "" && way.catalog != nil {
-		line := slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
-			return c.root() != way.catalog.root()
-		})
 		var err error
-		if v.Findings, err = r.Check(ctx, line, ReadEverything); err != nil {
+		if v.Findings, err = r.Check(ctx, way.catalogsFor(p), ReadEverything); err != nil {
 			return v, err
 		}
 	}
-	if n := len(v.Problems); n > 0 {
-		err := fmt.Errorf("objects are missing or damaged (%d): take a new backup; %s",
-			n, strings.Join(v.Problems[:min(n, 3)], "; "))
-		return v, errors.Join(err, routeErr)
+	if restoreErr == nil {
+		restoreErr = r.verifyRoute(ctx, &way, scratch, &v)
 	}
-	if routeErr != nil {
-		return v, routeErr
+
+	n := len(v.Problems)
+	problems := fmt.Sprintf("objects are missing or damaged (%d): %s", n, strings.Join(v.Problems[:min(n, 3)], "; "))
+	switch {
+	case n == 0:
+		return v, restoreErr
+	case restoreErr != nil:
+		return v, fmt.Errorf("the newest state cannot be restored, so take a new backup: %s: %w", problems, restoreErr)
 	}
+	return v, fmt.Errorf("revision %d can still be restored, but %s; "+
+		"remove a damaged backup with `raftsman backup delete`; "+
+		"damaged parts of the archive stay until they are pruned", way.revision, problems)
+}
+
+// catalogsFor returns the clusters of the route's line that a point may mean.
+func (way *route) catalogsFor(p Point) []*Catalog {
+	if p.Branch != "" {
+		return []*Catalog{way.catalog}
+	}
+	return slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
+		return c.root() != way.catalog.root() || !c.isInLineOf(p.Cluster)
+	})
+}
+
+// verifyRoute verifies the newest intact backup of a route, and replays the archive on it.
+func (r Repository) verifyRoute(ctx context.Context, way *route, scratch string, v *Verified) error {
+	isIntact := func(base Manifest) bool {
+		return slices.ContainsFunc(way.branch.Backups, func(m Manifest) bool {
+			return m.Name == base.Name && m.Intact()
+		})
+	}
+	way.bases = way.bases[max(slices.IndexFunc(way.bases, isIntact), 0):]
 
 	v.Backup = way.bases[0]
 	if err := r.VerifyBackup(ctx, v.Backup, scratch); err != nil {
-		return v, err
+		return err
 	}
 	v.Restored = Restored{Source: r.Location(v.Backup), Branch: way.branch.ID, Revision: way.revision, Time: way.time}
 	if way.revision == v.Backup.Revision {
-		return v, nil
+		return nil
 	}
 
-	err := importInto(scratch, func(in *newcluster.Importer) (err error) {
-		v.Restored, err = r.restoreRoute(ctx, in, &way, 0, in.Scratch)
+	return importInto(scratch, func(in *newcluster.Importer) (err error) {
+		v.Restored, err = r.restoreRoute(ctx, in, way, 0, in.Scratch)
 		return err
 	})
-	return v, err
 }
 
 // VerifyBackup restores a backup into a temporary directory below scratch, and compares the checksum of all keys in the

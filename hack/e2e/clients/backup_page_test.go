@@ -73,10 +73,11 @@ func TestBackupPage(t *testing.T) {
 	page.run("snapshot save")
 	page.kill(page.members...)
 	page.run("--name stopped")
+	wantTexts(t, page.run("backup delete"), "deleted backup stopped")
 	page.replace = append(page.replace, "2026-12-24T14:05:00Z", second.Format(time.RFC3339))
 
 	page.restore("--time", "key/", "backup", "outage")
-	page.restore("key.txt --data-dir", "key/", "backup", "later", "outage", "snapshot")
+	page.restore("key.txt --data-dir", "key/l", "later")
 	page.restore("import backup.db --data-dir /var/lib", "key/", "backup", "later", "outage", "snapshot")
 	page.restore("--bump-revision=0", "key/", "backup", "later", "outage", "snapshot")
 	page.checkLocal()

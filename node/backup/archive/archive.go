@@ -138,8 +138,7 @@ func (a *Archiver) lead(ctx context.Context, term uint64) {
 	}
 
 	if err := u.finish(ctx); err != nil {
-		a.member.Log.Info("cannot archive the last changes, the next leader will",
-			"archived", int64(u.revision), "problem", err.Error())
+		a.member.Log.Error(err, "cannot archive the last changes, the next leader will", "archived", int64(u.revision))
 	}
 }
 

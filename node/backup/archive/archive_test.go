@@ -538,6 +538,22 @@ func TestLostObjects(t *testing.T) {
 	}
 }
 
+// TestLastUploadAfterALoss: a leader that steps down uploads its last changes even if the segment before them is gone.
+func TestLastUploadAfterALoss(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		m.term.Store(1)
+		advance(time.Second)
+		nodetest.NoError(t, os.Remove(m.repository.Files("archive")[0]))
+
+		m.put("v", "k")
+		m.term.Store(0)
+		advance(uploadInterval)
+		m.wantEvents(2)
+	})
+}
+
 // TestRunningCopy: two clusters with one ID do not replace each other's branches forever. The one that remains becomes the
 // newest.
 func TestRunningCopy(t *testing.T) {

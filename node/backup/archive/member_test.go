@@ -192,6 +192,10 @@ func TestDamagedNewestBackup(t *testing.T) {
 			len(done.Unused) > 0 {
 			t.Errorf("%+v", done)
 		}
+		_, err := r.Verify(t.Context(), backup.Point{}, t.TempDir())
+		if err == nil || !strings.Contains(err.Error(), "revision 3 can still be restored") {
+			t.Errorf("verify: %v", err)
+		}
 	})
 
 	done, err := r.Restore(t.Context(), backup.Restore{

@@ -46,10 +46,8 @@ type cursor struct {
 	previous *backup.Segment
 	// nextMark is the number of the first mark that is not uploaded.
 	nextMark int
-	// uploaded is when this uploader has stored previous, and authVersion that of its users and roles. Both are zero if
-	// it was stored by another one.
-	uploaded    time.Time
-	authVersion uint64
+	// uploaded is when this uploader has stored previous; zero if another one has.
+	uploaded time.Time
 }
 
 // leads reports whether the member still leads in the uploader's term.
@@ -112,8 +110,12 @@ func (u *uploader) finish(ctx context.Context) error {
 	defer u.base.await(ctx)
 
 	u.uploaded = time.Time{} // the last marks are due too
-	for u.previous != nil {
+	for u.branch != 0 {
 		more, err := u.uploadNext(ctx)
+		if errors.Is(err, errLostSegment) { // a gap makes a restore refuse, but a missing end would go unnoticed
+			u.previous = nil
+			more, err = u.uploadNext(ctx)
+		}
 		if err != nil || !more || ctx.Err() != nil {
 			return cmp.Or(err, ctx.Err())
 		}
@@ -146,10 +148,14 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 
 // due reports whether a segment must be uploaded now.
 func (u *uploader) due(s *segment) bool {
+	if u.previous == nil {
+		return true
+	}
+
 	last, _ := s.End()
-	hasChanges := last > u.revision || s.AuthVersion() != u.authVersion
+	hasChanges := last > u.revision || s.AuthVersion() != u.previous.AuthVersion()
 	hasOldMarks := len(s.marks) > 0 && time.Since(u.uploaded) >= idleInterval
-	return u.previous == nil || hasChanges || hasOldMarks
+	return hasChanges || hasOldMarks
 }
 
 // upload stores a segment, and moves the cursor to its end.
@@ -165,7 +171,6 @@ func (u *uploader) upload(ctx context.Context, s *segment) error {
 	u.revision, u.historySum = s.End()
 	u.previous = &stored
 	u.uploaded = time.Now()
-	u.authVersion = s.AuthVersion()
 	if n := len(s.marks); n > 0 {
 		u.nextMark = s.marks[n-1].number + 1
 	}

@@ -1,0 +1,68 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+)
+
+// Delete deletes the backup with a name, also if it is damaged or not trusted. It returns the ID of its cluster.
+// cluster may be "" if only one has such a backup.
+//
+// It returns an error if there is not exactly one such backup, if it is the last intact one of a branch that is not
+// replaced, or if the store fails.
+func (r Repository) Delete(ctx context.Context, cluster, name string) (string, error) {
+	all, err := r.catalogs(ctx, recentSegments)
+	if err != nil {
+		return "", err
+	}
+	owners := slices.DeleteFunc(slices.Clone(all), func(c *Catalog) bool {
+		return (cluster != "" && c.Cluster != cluster) || !c.hasBackup(name)
+	})
+	switch {
+	case len(owners) == 0:
+		return "", fmt.Errorf("%s has no backup %s: see raftsman backup list", r.Store, name)
+	case len(owners) > 1:
+		return "", fmt.Errorf("clusters %s and %s both have a backup %s: %s",
+			owners[0].Cluster, owners[1].Cluster, name, chooseCluster)
+	}
+	c := owners[0]
+
+	for _, b := range unreplaced(branchesOf(all)) {
+		intact := slices.DeleteFunc(b.OwnBackups(), func(m Manifest) bool { return m.suspect })
+		if b.Cluster == c.Cluster && len(intact) == 1 && intact[0].Name == name {
+			return "", fmt.Errorf("backup %s is the last intact one of branch %s: take another one first", name, b.ID)
+		}
+	}
+	return c.Cluster, r.deleteNamed(ctx, c.Cluster, name)
+}
+
+// hasBackup reports whether the catalog has a manifest with a name, in any condition.
+func (c *Catalog) hasBackup(name string) bool {
+	isNamed := func(m Manifest) bool { return m.Name == name }
+	return slices.ContainsFunc(c.untrusted, isNamed) ||
+		slices.ContainsFunc(c.damaged, func(d damagedManifest) bool { return d.name == name }) ||
+		slices.ContainsFunc(c.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.Backups, isNamed) })
+}
+
+// deleteNamed deletes a manifest, and then all data that is named after it.
+func (r Repository) deleteNamed(ctx context.Context, cluster, name string) error {
+	if err := r.Store.Delete(ctx, manifestPath(cluster, name)); err != nil {
+		return err
+	}
+
+	objects, err := r.Store.List(ctx, path.Join(cluster, dataDir))
+	if err != nil {
+		return err
+	}
+	for _, o := range objects {
+		if backupOfData(o.Name) != name {
+			continue
+		}
+		if err := r.Store.Delete(ctx, path.Join(cluster, dataDir, o.Name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
