@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"testing/iotest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
@@ -241,6 +243,93 @@ func TestBackupAfterARollback(t *testing.T) {
 	}
 }
 
+// TestNewSigningKeyAfterARollback: the first backup with another key continues the newest branch, not the first one.
+func TestNewSigningKeyAfterARollback(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	r := nodetest.NewRepository(t)
+	var reader backup.Keys
+	changeKey := func() {
+		file, public := nodetest.NewSigningKey(t)
+		nodetest.NoError(t, r.Keys.ReadSigningKey(file))
+		reader.PublicKeys = append(reader.PublicKeys, public.PublicKeys...)
+	}
+	backUp := func(name string, writes int) {
+		for range writes {
+			nodetest.Put(t, cluster.KV("a"), "k", name)
+		}
+		r.MustCreate(cluster.BackupRequest(name))
+	}
+
+	changeKey()
+	rollBack := cluster.SaveVolume("a")
+	backUp("abandoned", 7)
+	rollBack()
+	backUp("first-key", 2)
+	changeKey()
+	backUp("second-key", 2)
+
+	r.Keys = reader
+	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+}
+
+// TestReplacedSnapshot: whatever is put in the place of a snapshot is damage, and not a wrong key or a full disk.
+func TestReplacedSnapshot(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	other := nodetest.NewRepository(t)
+	other.Keys = nodetest.NewBackupKeys(t)
+	foreign, err := os.ReadFile(other.Location(other.MustCreate(cluster.BackupRequest("foreign"))))
+	nodetest.NoError(t, err)
+
+	r := nodetest.NewRepository(t)
+	r.Keys = nodetest.NewBackupKeys(t)
+	r.MustCreate(cluster.BackupRequest("older"))
+	nodetest.WriteFile(t, r.Location(r.MustCreate(cluster.BackupRequest("replaced"))), foreign)
+
+	done := r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	if !strings.Contains(done.Warnings[0], "the object is damaged") {
+		t.Errorf("%+v", done)
+	}
+}
+
+// backUpStopped backs up the data directory of a stopped member.
+func backUpStopped(t *testing.T, r nodetest.Repository, name, dataDir string) {
+	member, err := newcluster.OpenStopped(dataDir, t.TempDir())
+	nodetest.NoError(t, err)
+	defer member.Close()
+
+	r.MustCreate(backup.Request{
+		Name: name,
+		Source: backup.StoreSource{
+			Store:     member.Store,
+			Cluster:   member.Identity.Cluster.String(),
+			SortBytes: 1 << 20,
+			StoppedAt: member.LastWrite,
+		},
+	})
+}
+
+// TestBackupOfAnAbandonedVolume: it does not become the newest state because of its higher revision.
+func TestBackupOfAnAbandonedVolume(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	r := nodetest.NewRepository(t)
+	rollBack := cluster.SaveVolume("a")
+	for range 4 {
+		nodetest.Put(t, cluster.KV("a"), "k", "old")
+	}
+	nodetest.Expect(t, nil)(cluster.KV("a").Compact(t.Context(), &pb.CompactionRequest{Revision: 5, Physical: true}))
+	nodetest.NoError(t, cluster.Member("a").Disk.Store.Flush())
+	r.MustCreate(cluster.BackupRequest("old"))
+
+	var abandoned string
+	cluster.RestartWith("a", func(cfg *node.Config) { abandoned = nodetest.CopyDir(t, cfg.DataDir) })
+	rollBack()
+	nodetest.Put(t, cluster.KV("a"), "k", "new")
+	r.MustCreate(cluster.BackupRequest("new"))
+
+	backUpStopped(t, r, "abandoned", abandoned)
+	r.CheckRestoreFails(backup.Restore{}, "several histories")
+}
+
 // TestBackupOfAStoppedMember: it needs no quorum. A member that has missed writes does not pass for a rollback.
 func TestBackupOfAStoppedMember(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -254,20 +343,7 @@ func TestBackupOfAStoppedMember(t *testing.T) {
 	cluster.StopLeaderLast()
 
 	for _, name := range []string{leader, follower} {
-		member, err := newcluster.OpenStopped(cluster.Config(name).DataDir, t.TempDir())
-		nodetest.NoError(t, err)
-
-		r.MustCreate(backup.Request{
-			Name: name,
-			Source: backup.StoreSource{
-				Store:     member.Store,
-				Cluster:   member.Identity.Cluster.String(),
-				SortBytes: 1 << 20,
-				StoppedAt: member.LastWrite,
-			},
-		})
-
-		nodetest.NoError(t, member.Close())
+		backUpStopped(t, r, name, cluster.Config(name).DataDir)
 	}
 
 	r.CheckRestore(backup.Restore{}, onTwo)

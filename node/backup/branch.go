@@ -134,7 +134,8 @@ func (b *Branch) Replaces(other *Branch) bool {
 // replaces reports whether the backup has recorded the end of a branch that has not grown since.
 func (m Manifest) replaces(b *Branch) bool {
 	end, recorded := m.Replaces[BranchID(b.Cluster, b.Number)]
-	grown := b.End.exceeds(end) || b.End.Time.After(end.Time)
+	isLater := func(backup Manifest) bool { return backup.Branch == b.Number && backup.Started.After(end.Time) }
+	grown := b.End.exceeds(end) || b.End.Time.After(end.Time) || slices.ContainsFunc(b.Backups, isLater)
 	return recorded && !grown
 }
 

@@ -20,6 +20,11 @@ type Catalog struct {
 	// Branches are sorted by number.
 	Branches []*Branch
 
+	// ancestors are the clusters that this one came from, the nearest first.
+	ancestors []string
+	// unverified is set for a writer whose key has signed nothing here yet. It has what other keys have written.
+	unverified *Catalog
+
 	// damaged are the manifests that cannot be decoded.
 	damaged []damagedManifest
 	// untrusted are the manifests, and untrustedSegments the number of segments, that no trusted key has signed.
@@ -59,6 +64,8 @@ func (r Repository) catalogs(ctx context.Context, earlierSegments int) ([]*Catal
 			all = append(all, c)
 		}
 	}
+
+	inferAncestors(all)
 	return all, nil
 }
 
@@ -75,7 +82,13 @@ const recentSegments = 2000
 // RecentCatalog is Catalog for a writer. It leaves out most segments before the newest backup of each branch, so its
 // memory does not grow with the length of the archive.
 func (r Repository) RecentCatalog(ctx context.Context, cluster string) (*Catalog, error) {
-	return r.catalog(ctx, cluster, recentSegments)
+	c, err := r.catalog(ctx, cluster, recentSegments)
+	if err != nil || len(c.Branches) > 0 || c.ignored() == 0 {
+		return c, err
+	}
+
+	c.unverified, err = r.unverified().catalog(ctx, cluster, recentSegments)
+	return c, err
 }
 
 // catalog lists a cluster, with a number of the segments before the newest backup of each branch.
@@ -85,6 +98,10 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierSegments
 	if err != nil {
 		return nil, err
 	}
+	if len(backups) > 0 {
+		c.ancestors = backups[0].Ancestors
+	}
+
 	// Data is stored before its manifest, so it must be listed after it.
 	if err := r.listData(ctx, c, backups); err != nil {
 		return nil, err
@@ -189,6 +206,14 @@ func (r Repository) listSegments(ctx context.Context, c *Catalog, backups []Mani
 	}
 
 	var all []Segment
+	addIfTrusted := func(s Segment) {
+		if r.Keys.trustsSegment(s) {
+			all = append(all, s)
+		} else {
+			c.untrustedSegments++
+		}
+	}
+
 	earlier := map[int][]Segment{}
 	err := r.Store.Each(ctx, path.Join(c.Cluster, archiveDir), func(o objectstore.Object) {
 		s, err := parseSegmentName(c.Cluster, o.Name)
@@ -199,7 +224,7 @@ func (r Repository) listSegments(ctx context.Context, c *Catalog, backups []Mani
 		s.suspect = o.Bytes != int64(s.bytes)
 
 		if !s.precedes(newest[s.Branch]) {
-			all = append(all, s)
+			addIfTrusted(s)
 			return
 		}
 		earlier[s.Branch] = append(earlier[s.Branch], s)
@@ -212,13 +237,11 @@ func (r Repository) listSegments(ctx context.Context, c *Catalog, backups []Mani
 	}
 
 	for _, segments := range earlier {
-		all = append(all, lastSegments(segments, keep)...)
+		for _, s := range lastSegments(segments, keep) {
+			addIfTrusted(s)
+		}
 	}
 	slices.SortFunc(all, compareSegments)
-
-	listed := len(all)
-	all = slices.DeleteFunc(all, func(s Segment) bool { return !r.Keys.trustsSegment(s) })
-	c.untrustedSegments = listed - len(all)
 	return all, nil
 }
 
@@ -233,17 +256,13 @@ func (c *Catalog) ignored() int { return len(c.untrusted) + c.untrustedSegments 
 
 // Ancestors returns the clusters that this one was restored or recovered from, the nearest first. Only backups name
 // them.
-func (c *Catalog) Ancestors() []string {
-	for _, b := range c.Branches {
-		if len(b.Backups) > 0 {
-			return b.Backups[0].Ancestors
-		}
-	}
-	return nil
-}
+func (c *Catalog) Ancestors() []string { return c.ancestors }
 
 // NewestEnd returns the revision at which the branch with the highest number ends, if there is one.
 func (c *Catalog) NewestEnd() []int64 {
+	if c.unverified != nil {
+		return c.unverified.NewestEnd()
+	}
 	if len(c.Branches) == 0 {
 		return nil
 	}
@@ -289,6 +308,12 @@ func (c *Catalog) Place(head Head) Placement {
 
 // place continues the newest branch if there is only one, and if it fits.
 func (c *Catalog) place(fits func(*Branch) bool) Placement {
+	// After a change of the signing key the numbers go on. Forged objects can influence nothing else here.
+	if c.unverified != nil {
+		if p := c.unverified.place(fits); p.Number <= maxBranches {
+			return Placement{Number: p.Number, Diverged: p.Diverged}
+		}
+	}
 	if len(c.Branches) == 0 {
 		return Placement{Number: 1}
 	}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"path"
 	"slices"
 	"time"
 
@@ -40,7 +39,7 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 	var findings Findings
 	var objects []checkedObject
 	for _, c := range all {
-		c.addFindings(&findings)
+		c.addFindings(&findings, r.now())
 		objects = append(objects, r.objectsOf(c)...)
 	}
 
@@ -70,8 +69,12 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 	return findings, nil
 }
 
+// manifestDelay is the time after which a snapshot without a manifest is no longer taken for a backup that is being
+// verified.
+const manifestDelay = time.Hour
+
 // addFindings adds what the listing itself shows.
-func (c *Catalog) addFindings(f *Findings) {
+func (c *Catalog) addFindings(f *Findings, now time.Time) {
 	for _, d := range c.damaged {
 		f.Problems = append(f.Problems, fmt.Sprintf("manifest of backup %s: %v", d.name, d.err))
 	}
@@ -92,10 +95,13 @@ func (c *Catalog) addFindings(f *Findings) {
 			c.untrustedSegments, c.Cluster))
 	}
 	for _, o := range c.orphans {
-		if isSnapshot(o.Name) {
-			f.Warnings = append(f.Warnings, fmt.Sprintf(
-				"the manifest of %s is missing, unless that backup is still running",
-				path.Join(c.Cluster, dataDir, o.Name)))
+		missing := fmt.Sprintf("the manifest of backup %s of cluster %s is missing", backupOfData(o.Name), c.Cluster)
+		switch {
+		case !isSnapshot(o.Name):
+		case now.Sub(o.Modified) > manifestDelay:
+			f.Problems = append(f.Problems, missing)
+		default:
+			f.Warnings = append(f.Warnings, missing+", unless that backup is still running")
 		}
 	}
 }

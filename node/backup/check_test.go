@@ -52,7 +52,7 @@ func TestCheck(t *testing.T) {
 		"missing snapshot":   {harm: remove, object: "snapshot", want: "is missing"},
 		"truncated snapshot": {harm: truncate, object: "snapshot", want: "is damaged"},
 		"flipped snapshot":   {harm: fixture.flipLastBit, object: "snapshot", readBytes: 1 << 20, want: "is damaged"},
-		"missing manifest":   {harm: remove, object: "manifest", want: "has no backup"},
+		"missing manifest":   {harm: remove, object: "manifest", want: "manifest of backup base"},
 		"truncated manifest": {harm: truncate, object: "manifest", want: "is damaged"},
 		"missing first":      {harm: remove, object: "first", want: "revision 11 is missing", lastState: 5},
 		"missing segment":    {harm: remove, object: "segment", want: "revision 21 is missing", lastState: 11},

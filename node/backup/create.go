@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -160,8 +161,8 @@ func (m *Manifest) describe(s *Snapshot) {
 func (r Repository) place(ctx context.Context, c *Catalog, s *Snapshot, m *Manifest) (diverged bool, err error) {
 	stopped := !s.StoppedAt.IsZero()
 	placement := c.Place(s.Head)
-	if stopped { // it may just have missed the last writes
-		placement = c.place(func(b *Branch) bool { return !s.contradicts(b.End.Position) })
+	if stopped {
+		placement = c.place(s.mayBeIn)
 	}
 	m.Branch = placement.Number
 
@@ -180,30 +181,62 @@ func (r Repository) place(ctx context.Context, c *Catalog, s *Snapshot, m *Manif
 	return placement.Diverged, err
 }
 
+// mayBeIn reports whether the snapshot of a stopped member fits the newest branch. It may just have missed the last
+// writes. If it is ahead, it would become the newest state, so nothing may suggest that its history was abandoned.
+func (s *Snapshot) mayBeIn(b *Branch) bool {
+	if s.Revision < b.End.Revision || s.Includes(b.End.Position) {
+		return true
+	}
+	return !s.contradicts(b.End.Position) && b.Number == 1 && s.StoppedAt.After(b.End.Time)
+}
+
 // endsOfLine returns the ends of the branches that precede the first backup of a branch: the earlier ones of its
 // cluster, and those of the line's other clusters, unless they come from this one.
 func (r Repository) endsOfLine(ctx context.Context, own *Catalog, m Manifest) (map[string]End, error) {
+	unverified, err := r.unverifiedEnds(ctx, own, m)
+	if err != nil {
+		return nil, err
+	}
+
 	ends := map[string]End{}
 	for _, b := range own.Branches {
 		if b.Number < m.Branch {
 			b.recordEnd(ends)
 		}
 	}
-	if len(m.Ancestors) == 0 {
-		return ends, nil
-	}
+	for _, id := range slices.Sorted(maps.Keys(unverified)) {
+		if _, verified := ends[id]; verified || len(ends) >= maxReplaced {
+			continue
+		}
 
+		// A forged end in the future would hide that the branch goes on.
+		end := unverified[id]
+		if end.Time.After(m.Started) {
+			end.Time = m.Started
+		}
+		ends[id] = end
+	}
+	return ends, nil
+}
+
+// unverifiedEnds is endsOfLine for the objects that other keys may have signed.
+func (r Repository) unverifiedEnds(ctx context.Context, own *Catalog, m Manifest) (map[string]End, error) {
+	if len(m.Ancestors) == 0 && own.ignored() == 0 {
+		return nil, nil
+	}
 	all, err := r.unverified().catalogs(ctx, recentSegments)
 	if err != nil {
 		return nil, err
 	}
+
+	ends := map[string]End{}
 	for _, c := range all {
 		related := slices.Contains(m.Ancestors, c.Cluster) || c.root() == rootOf(m.ClusterID, m.Ancestors)
-		if !related || c.isInLineOf(m.ClusterID) {
-			continue
-		}
 		for _, b := range c.Branches {
-			b.recordEnd(ends)
+			isEarlier := !c.isInLineOf(m.ClusterID) || (c.Cluster == m.ClusterID && b.Number < m.Branch)
+			if related && isEarlier {
+				b.recordEnd(ends)
+			}
 		}
 	}
 	return ends, nil

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path"
 	"slices"
+
+	"raftsman.dev/node/backup/objectstore"
 )
 
 // Delete deletes the backup with a name, also if it is damaged or not trusted. It returns the ID of its cluster.
@@ -38,10 +40,11 @@ func (r Repository) Delete(ctx context.Context, cluster, name string) (string, e
 	return c.Cluster, r.deleteNamed(ctx, c.Cluster, name)
 }
 
-// hasBackup reports whether the catalog has a manifest with a name, in any condition.
+// hasBackup reports whether the catalog has a manifest or a snapshot with a name, in any condition.
 func (c *Catalog) hasBackup(name string) bool {
 	isNamed := func(m Manifest) bool { return m.Name == name }
 	return slices.ContainsFunc(c.untrusted, isNamed) ||
+		slices.ContainsFunc(c.orphans, func(o objectstore.Object) bool { return backupOfData(o.Name) == name }) ||
 		slices.ContainsFunc(c.damaged, func(d damagedManifest) bool { return d.name == name }) ||
 		slices.ContainsFunc(c.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.Backups, isNamed) })
 }

@@ -104,7 +104,6 @@ func (r Repository) downloadFile(ctx context.Context, object, to string) error {
 	}
 
 	r.Progress.Printf("restoring %s", r.url(object))
-	return r.read(ctx, object, func(stored io.Reader) error {
-		return r.download(stored, name, objects[i].Bytes, "", to)
-	})
+	want := expectation{name: name, bytes: objects[i].Bytes}
+	return r.read(ctx, object, func(stored io.Reader) error { return r.download(stored, want, to) })
 }

@@ -9,6 +9,13 @@ import (
 	"strings"
 )
 
+// Each branch takes a pass over all objects, so forged ones must not add any number. A catalog has the branches with
+// the highest maxBranches numbers, and maxRivals histories of each.
+const (
+	maxBranches = 256
+	maxRivals   = 8
+)
+
 // object is a backup or a segment. Exactly one of the pointers is set.
 type object struct {
 	backup  *Manifest
@@ -46,7 +53,8 @@ func (r Repository) findBranches(
 	}
 
 	var all []*Branch
-	for _, number := range slices.Sorted(maps.Keys(byNumber)) {
+	numbers := slices.Sorted(maps.Keys(byNumber))
+	for _, number := range numbers[max(len(numbers)-maxBranches, 0):] {
 		branches, err := f.split(ctx, number, byNumber[number])
 		if err != nil {
 			return nil, err
@@ -61,7 +69,11 @@ func (r Repository) findBranches(
 func (f *branchFinder) split(ctx context.Context, number int, unplaced []object) ([]*Branch, error) {
 	var branches []*Branch
 	id := BranchID(f.cluster, number)
-	for len(unplaced) > 0 {
+	for len(unplaced) > 0 && len(branches) < maxRivals {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+
 		b := &Branch{ID: id, Cluster: f.cluster, Number: number}
 		rivals, err := f.walkBack(ctx, b, unplaced)
 		if err != nil {

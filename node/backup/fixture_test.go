@@ -81,7 +81,7 @@ func (f fixture) unrelated(cluster string) fixture {
 }
 
 func (f fixture) replacing() fixture {
-	m := Manifest{ClusterID: f.cluster, Branch: f.branch, Ancestors: f.ancestors}
+	m := Manifest{ClusterID: f.cluster, Branch: f.branch, Ancestors: f.ancestors, Started: f.now}
 	var err error
 	f.replaces, err = f.endsOfLine(f.t.Context(), f.catalog(), m)
 	must(f.t, err)
@@ -123,7 +123,7 @@ func (f fixture) draft(first, last int64, marks ...Mark) *Draft {
 		must(f.t, d.AddEvent(f.event(revision)))
 	}
 	for _, m := range marks {
-		must(f.t, d.AddMark(m.Time, kv.Revision(m.Revision), auth.New()))
+		must(f.t, d.AddMark(m, auth.New()))
 	}
 	must(f.t, d.SetAuth(auth.New()))
 	return d

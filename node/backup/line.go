@@ -30,6 +30,30 @@ func Lines(all []*Catalog) []Line {
 	return lines
 }
 
+// inferAncestors places the clusters that have no backup, as far as the backups of others name them.
+func inferAncestors(all []*Catalog) {
+	for _, c := range all {
+		if c.hasBackups() {
+			continue
+		}
+
+		for _, other := range all {
+			if i := slices.Index(other.ancestors, c.Cluster); i >= 0 {
+				c.ancestors = other.ancestors[i+1:]
+				break
+			}
+			isReplaced := func(b *Branch) bool { return replacementOf(b, other.Branches) != nil }
+			if other != c && slices.ContainsFunc(c.Branches, isReplaced) {
+				c.ancestors = []string{other.root()}
+			}
+		}
+	}
+}
+
+func (c *Catalog) hasBackups() bool {
+	return slices.ContainsFunc(c.Branches, func(b *Branch) bool { return len(b.Backups) > 0 })
+}
+
 // Standing says whether a branch has the newest state of the line.
 func (l Line) Standing(b *Branch) string {
 	all := branchesOf(l)

@@ -1,12 +1,14 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -28,9 +30,8 @@ type Loader interface {
 // match errKey.
 func (r Repository) downloadBackup(ctx context.Context, m Manifest, dir string) (*etcdfile.File, error) {
 	path := filepath.Join(dir, "snapshot.db")
-	err := r.read(ctx, m.dataPath(), func(stored io.Reader) error {
-		return r.download(stored, m.Data, m.Bytes, m.SHA256, path)
-	})
+	want := expectation{name: m.Data, bytes: m.Bytes, sha256: m.SHA256, decodedBytes: m.SnapshotBytes}
+	err := r.read(ctx, m.dataPath(), func(stored io.Reader) error { return r.download(stored, want, path) })
 	if err != nil {
 		return nil, err
 	}
@@ -51,37 +52,47 @@ func (r Repository) downloadBackup(ctx context.Context, m Manifest, dir string) 
 	return file, nil
 }
 
-// download decodes an object of a name and a size into a file. It compares the object's SHA-256 with sum, unless that
-// is "".
-func (r Repository) download(stored io.Reader, name string, size int64, sum, path string) error {
+// expectation is what is known of a stored snapshot.
+type expectation struct {
+	name  string
+	bytes int64
+	// sha256 is that of the object, and decodedBytes the size of its content. Both are zero for a file without a
+	// manifest.
+	sha256       string
+	decodedBytes int64
+}
+
+// download decodes an object into a file. The error matches errDamaged if it is not the expected one.
+func (r Repository) download(stored io.Reader, want expectation, path string) error {
 	file, err := os.Create(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
 
-	meter := r.Progress.Bytes("downloading", size)
+	meter := r.Progress.Bytes("downloading", want.bytes)
 	defer meter.Done()
 	hash := sha256.New()
-	in := io.TeeReader(io.LimitReader(stored, size+1), io.MultiWriter(hash, meter))
+	in := io.TeeReader(io.LimitReader(stored, want.bytes+1), io.MultiWriter(hash, meter))
 
-	decodeErr := r.Keys.decode(encodingOf(name), in, func(content io.Reader) error {
-		_, err := io.Copy(file, content)
+	decodeErr := r.Keys.decode(encodingOf(want.name), in, func(content io.Reader) error {
+		_, err := io.Copy(file, io.LimitReader(content, cmp.Or(want.decodedBytes, math.MaxInt64)))
 		return err
 	})
-	switch {
-	case errors.Is(decodeErr, errKey):
+	if errors.Is(decodeErr, errKey) && r.Keys.IdentityFile == "" {
 		return decodeErr
-	case errors.Is(decodeErr, syscall.ENOSPC):
-		return fmt.Errorf("%w; the download needs more temporary space", decodeErr)
 	}
 
-	// Only the checksum of the whole object distinguishes damage from a failed transfer.
+	// Only the checksum of the whole object distinguishes damage from a failed transfer or a wrong key.
 	if _, err := io.Copy(io.Discard, in); err != nil {
 		return fmt.Errorf("the download has failed: %w; try again", err)
 	}
-	if got := hex.EncodeToString(hash.Sum(nil)); sum != "" && got != sum {
-		return fmt.Errorf("%w: its SHA-256 is %.16s, but the manifest names %.16s", errDamaged, got, sum)
+	if got := hex.EncodeToString(hash.Sum(nil)); want.sha256 != "" && got != want.sha256 {
+		return fmt.Errorf("%w: its SHA-256 is %.16s, but the manifest names %.16s", errDamaged, got, want.sha256)
+	}
+
+	if errors.Is(decodeErr, syscall.ENOSPC) {
+		return fmt.Errorf("%w; the download needs more temporary space", decodeErr)
 	}
 	return errors.Join(decodeErr, file.Close())
 }

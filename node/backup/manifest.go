@@ -19,8 +19,11 @@ import (
 // layoutVersion is the version of manifests and of what they refer to.
 const layoutVersion = 2
 
-// maxManifestBytes bounds the size of a manifest that is read.
-const maxManifestBytes = 1 << 20
+// maxManifestBytes bounds the size of a manifest, and maxReplaced the number of branches in Replaces.
+const (
+	maxManifestBytes = 256 << 10
+	maxReplaced      = 512
+)
 
 var namePattern = regexp.MustCompile(`^[a-zA-Z0-9][-._a-zA-Z0-9]{0,127}$`)
 
@@ -131,14 +134,20 @@ func (k Keys) encodeManifest(m Manifest) ([]byte, error) {
 		PublicKey: k.publicKey(),
 		Signature: k.sign(signedManifest, fields),
 	})
-	return slices.Concat(fields, []byte(sealPrefix), sealText, []byte(sealSuffix)), err
+
+	text = slices.Concat(fields, []byte(sealPrefix), sealText, []byte(sealSuffix))
+	if len(text) > maxManifestBytes {
+		return nil, fmt.Errorf("the manifest would have %d bytes, the limit is %d: use fewer recipients",
+			len(text), maxManifestBytes)
+	}
+	return text, err
 }
 
 // errUntrusted matches the error for an intact manifest that none of the repository's keys has signed.
 var errUntrusted = errors.New("it is not signed by a trusted key")
 
-// manifest reads one manifest. With errUntrusted it also returns what the manifest claims. Other errors are those of
-// read.
+// manifest reads one manifest. With errUntrusted it also returns the name, the data, the ancestors and the signer that
+// the manifest claims. Other errors are those of read.
 func (r Repository) manifest(ctx context.Context, cluster, name string) (m Manifest, err error) {
 	err = r.read(ctx, manifestPath(cluster, name), func(in io.Reader) error {
 		text, err := io.ReadAll(io.LimitReader(in, maxManifestBytes))
@@ -180,7 +189,14 @@ func (k Keys) decodeManifest(text []byte, cluster, name string) (Manifest, error
 
 	m.signer = s.PublicKey
 	if !k.trusts(signedManifest, fields, s.Signature) {
-		return m, errUntrusted
+		return Manifest{
+			ClusterID: cluster,
+			Name:      name,
+			Data:      m.Data,
+			Started:   m.Started,
+			Ancestors: m.Ancestors,
+			signer:    m.signer,
+		}, errUntrusted
 	}
 	return m, nil
 }

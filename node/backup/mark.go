@@ -18,6 +18,7 @@ type markedState struct {
 	time     int64
 	revision int64
 	users    *auth.State
+	repeated bool
 }
 
 // compare orders two states as they have followed each other, whatever their times are.
@@ -52,6 +53,10 @@ func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedSta
 // marks reads the marks of a segment.
 func (r Repository) marks(ctx context.Context, s Segment) ([]markedState, error) {
 	h, err := r.header(ctx, s)
+	if isLost(err) {
+		return nil, fmt.Errorf("the times up to %s cannot be read: %w; restore to another time, or to a revision",
+			format(second(s.Until)), err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +70,7 @@ func (r Repository) marks(ctx context.Context, s Segment) ([]markedState, error)
 
 	var all []markedState
 	for _, m := range h.Marks {
-		all = append(all, markedState{time: m.Time, revision: m.Revision, users: users[m.Auth]})
+		all = append(all, markedState{time: m.Time, revision: m.Revision, users: users[m.Auth], repeated: m.Repeated})
 	}
 	return all, nil
 }
@@ -138,6 +143,10 @@ func (r Repository) checkUndisputed(ctx context.Context, segments []Segment, sta
 }
 
 func (s markedState) disputedBy(other markedState) bool {
+	if other.time == s.time { // two members differ by a few writes, but one member only after a step of its clock
+		return (s.repeated || other.repeated) && s.compare(other) != 0
+	}
+
 	near := max(s.time-other.time, other.time-s.time) <= disputeWindow
 	return near && cmp.Compare(s.time, other.time)*s.compare(other) < 0
 }
@@ -149,5 +158,5 @@ func (s Segment) mayDispute(state markedState) bool {
 	earlierState := s.Start.Revision < state.revision ||
 		(s.Start.Revision == state.revision && s.authVersion < state.users.Version())
 
-	return near && ((s.From < state.time && laterState) || (s.Until > state.time && earlierState))
+	return near && ((s.From <= state.time && laterState) || (s.Until > state.time && earlierState))
 }

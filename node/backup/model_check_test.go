@@ -44,7 +44,7 @@ func (w *world) forget(pruned []string, newest backup.Manifest, keep backup.Keep
 
 // restore restores a point, and checks the result against the model.
 func (w *world) restore(p backup.Point) (*kv.Store, backup.Restored, error) {
-	into := &storeLoader{store: newStore(w.t)}
+	into := nodetest.NewMemoryLoader(w.t)
 	done, err := w.repository(w.readerKeys).RestoreInto(w.t.Context(), into,
 		backup.Restore{Point: p, Scratch: w.scratch})
 	if err != nil {
@@ -54,7 +54,7 @@ func (w *world) restore(p backup.Point) (*kv.Store, backup.Restored, error) {
 		return nil, done, err
 	}
 
-	got, err := readState(into.store)
+	got, err := readState(into.Store)
 	nodetest.NoError(w.t, err)
 	got.revision = done.Revision
 	w.logf("restore of %+v has branch %s as of %s, %v", p, done.Branch, done.Time.Format("04:05.000"), got)
@@ -63,7 +63,7 @@ func (w *world) restore(p backup.Point) (*kv.Store, backup.Restored, error) {
 		w.t.Fatalf("the restore of %+v %s\nresult %+v\nstate %v", p, problem, done, got)
 	}
 	w.totals.exact.Add(1)
-	return into.store, done, nil
+	return into.Store, done, nil
 }
 
 // judge returns what is wrong with a restored state, or "".

@@ -235,20 +235,3 @@ func (c *modelCluster) shutDown(kill bool) {
 func (m *modelMember) source() backup.Source {
 	return backup.StoreSource{Store: m.store, Cluster: m.cluster.cluster, SortBytes: 1 << 20, Barrier: m.barrier}
 }
-
-// storeLoader restores into a store in memory.
-type storeLoader struct {
-	*kv.Loader
-	store *kv.Store
-}
-
-func (l *storeLoader) Load(c kv.Contents) (err error) {
-	l.Loader, err = l.store.Load(c, kv.Applied{Index: 1, Term: 1})
-	return err
-}
-
-func (l *storeLoader) Finish(c kv.Completion) error {
-	defer l.Close()
-	c.Open = true
-	return l.Loader.Finish(c)
-}

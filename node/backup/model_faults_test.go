@@ -118,10 +118,10 @@ func (w *world) stepClock() {
 		duration += time.Minute
 	}
 
-	// A member believes the clock with which it has started. A backup believes it at once.
+	// A member believes a step back, and one that lasts. A backup believes every step.
 	pause(time.Second)
-	status := c.leading().archiver.Status()
-	if duration > time.Minute || status == nil || status.NeedsBackup || w.faults.harmed {
+	_, healthy := w.healthyStatus()
+	if step < 0 || duration > time.Minute || !healthy || w.faults.timeMayBeWrong(time.Now()) {
 		margin := step.Abs() + 2*time.Minute
 		w.faults.wrongTimes = append(w.faults.wrongTimes, period{
 			time.Now().Add(-margin), time.Now().Add(duration + margin),

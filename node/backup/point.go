@@ -142,16 +142,28 @@ func (b *Branch) outlived(candidates []*Branch, named string) bool {
 	return b.Cluster == named && !slices.ContainsFunc(candidates, mayBeNewer)
 }
 
-// checkSuccessors returns an error if a cluster that cannot be verified claims to continue a branch. It may have a key
-// of its own, and the older state must not pass for the newest one.
+// checkSuccessors returns an error if a cluster that cannot be used may continue a branch. The older state must not
+// pass for the newest one.
 func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 	for _, c := range all {
-		for _, m := range c.untrusted {
-			if c.Cluster != b.Cluster && m.replaces(b) {
-				return fmt.Errorf("cluster %s in %s claims to continue cluster %s, but its backup %s %s: "+
-					"add the public key of that cluster, or, if the backup is forged, %s to %s",
-					c.Cluster, r.Store, b.Cluster, m.Name, describeSigner(m), chooseBranch, b.ID)
-			}
+		// A backup from before the branch's end, by both clocks, is that of a copy.
+		claims := func(m Manifest) bool {
+			isOlder := m.Started.Before(b.End.Time) && m.stored.Before(b.lastStored())
+			return slices.Contains(m.Ancestors, b.Cluster) && !isOlder
+		}
+		if i := slices.IndexFunc(c.untrusted, claims); i >= 0 && !c.hasBackups() {
+			return fmt.Errorf("cluster %s in %s claims to continue cluster %s, but its backup %s %s: "+
+				"add the public key of that cluster, or, if the backup is forged, %s to %s",
+				c.Cluster, r.Store, b.Cluster, c.untrusted[i].Name, describeSigner(c.untrusted[i]), chooseBranch, b.ID)
+		}
+
+		mayBeLater := func(other *Branch) bool {
+			return !b.Replaces(other) && !other.lastStored().Before(b.lastStored())
+		}
+		if c.Cluster != b.Cluster && !c.hasBackups() && slices.ContainsFunc(c.Branches, mayBeLater) {
+			return fmt.Errorf("cluster %s in %s has a newer archive, and may continue cluster %s, "+
+				"but it has no usable backup: to restore the older cluster, %s to %s",
+				c.Cluster, r.Store, b.Cluster, chooseBranch, b.ID)
 		}
 	}
 	return nil

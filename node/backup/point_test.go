@@ -3,6 +3,7 @@ package backup
 import (
 	"crypto/ed25519"
 	"fmt"
+	"path"
 	"strings"
 	"testing"
 	"time"
@@ -146,8 +147,11 @@ func TestRouteBesideAnUnusableCluster(t *testing.T) {
 	f.add("old", "", 10, day)
 	f.unrelated(otherCluster).segment(1000, 1005)
 
-	f.wantRoutes(map[Point]string{{}: "set the cluster ID"})
-	way, err := f.route(t.Context(), Point{Cluster: testCluster})
+	f.wantRoutes(map[Point]string{
+		{}:                     "set the cluster ID",
+		{Cluster: testCluster}: "has a newer archive",
+	})
+	way, err := f.route(t.Context(), Point{Branch: testCluster + "-1"})
 	if err != nil || way.revision != 10 || way.knownRevision() != 1005 {
 		t.Errorf("revision %d, known %d: %v", way.revision, way.knownRevision(), err)
 	}
@@ -176,7 +180,7 @@ func TestRouteFollowsTheLine(t *testing.T) {
 
 	way, err := first.route(t.Context(), Point{Revision: 11})
 	must(t, err)
-	unused := strings.Join(way.unused(second(10)), "; ")
+	unused := strings.Join(way.unused(second(10), 0), "; ")
 	if !strings.Contains(unused, "c1-1 continues up to revision 12") || !strings.Contains(unused, "c3-1 has another") {
 		t.Errorf("not used: %s", unused)
 	}
@@ -225,8 +229,65 @@ func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
 		{Branch: testCluster + "-1"}: "c1-1: a+0=10",
 	})
 
-	reader.Keys.PublicKeys = append(reader.Keys.PublicKeys, nextPublic)
-	reader.wantRoutes(map[Point]string{{Cluster: testCluster}: "c2-1: b+0=100"})
+	withBoth := reader
+	withBoth.Keys.PublicKeys = []ed25519.PublicKey{firstPublic, nextPublic}
+	withBoth.wantRoutes(map[Point]string{{Cluster: testCluster}: "c2-1: b+0=100"})
+
+	first.add("went-on", "", 200, 0)
+	reader.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: went-on+0=200"})
+}
+
+// TestRouteBesideAForgedEnd: an unsigned segment in the future does not hide that the original has gone on.
+func TestRouteBesideAForgedEnd(t *testing.T) {
+	forger := newFixture(t)
+	forger.now = second(50)
+	forger.segment(11, 900, at(4_000_000_000, 900))
+	original := forger
+	_, original.Keys.SigningKey = newSigningKey(t)
+	original.add("a", "own", 10, 3*day)
+
+	staging := original.restoredAs(otherCluster)
+	staging.add("x", "own", 55, 2*day)
+	original.add("b", "own", 60, day)
+	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: b+0=60"})
+}
+
+// TestRouteBesideJunk: what looks like a damaged backup stops the restore of the newest state only until a branch is
+// named.
+func TestRouteBesideJunk(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "", 10, day)
+	f.put(manifestPath(otherCluster, "x"), nil, 0)
+	f.put(path.Join(otherCluster, dataDir, "x-1"), nil, 0)
+
+	f.wantRoutes(map[Point]string{
+		{}:                           "set the branch",
+		{Branch: testCluster + "-1"}: "a+0=10",
+	})
+}
+
+// TestUnusedData: later users, and a cluster that may have been imported from this one, are reported.
+func TestUnusedData(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "", 10, day)
+	f.unrelated(otherCluster).add("imported", "", 100, 0)
+
+	way, err := f.route(t.Context(), Point{Cluster: testCluster})
+	must(t, err)
+	unused := strings.Join(way.unused(second(10), 0), "; ")
+	if !strings.Contains(unused, "later users and roles") || !strings.Contains(unused, otherCluster+" began") {
+		t.Errorf("not used: %s", unused)
+	}
+}
+
+// TestRouteToARepeatedSecond: a member has marked one second twice, and only the second mark has the last write.
+func TestRouteToARepeatedSecond(t *testing.T) {
+	f := newFixture(t)
+	f.add("base", "", 2, day)
+	f.segment(2, 10, at(140, 10))
+	f.segment(11, 11, Mark{Time: 139, Revision: 10, Repeated: true}, Mark{Time: 140, Revision: 11, Repeated: true})
+
+	f.wantRoutes(map[Point]string{{Time: second(140)}: "clock was wrong"})
 }
 
 // TestRouteWithAWrongClock: seconds about which two clocks disagree are refused. The others stay usable.

@@ -55,8 +55,8 @@ func (p Pruned) Describe(err error) string {
 // incomplete backup.
 //
 // The branches that newest's branch has replaced count as its older part. That includes earlier clusters of the line,
-// but only from the second backup of the schedule on: a cluster that still runs has shown that by then, and is not
-// replaced.
+// once this one has two backups of the schedule and they have missed one. A cluster that still runs has shown that by
+// then, and is not replaced.
 //
 // Errors are those of the store. The result then says what was deleted before the error.
 func (r Repository) Prune(ctx context.Context, newest Manifest, keep Keep) (Pruned, error) {
@@ -110,13 +110,34 @@ func (r Repository) series(ctx context.Context, newest Manifest) ([]*Catalog, []
 			if err != nil {
 				return nil, nil, err
 			}
-			catalogs = append(catalogs, c)
+			if c.hasMissed(newest.Schedule, current.lastStored()) {
+				catalogs = append(catalogs, c)
+			}
 		}
 	}
 
 	replaced := slices.DeleteFunc(branchesOf(catalogs), func(b *Branch) bool { return !current.Replaces(b) })
 	slices.SortStableFunc(replaced, func(a, b *Branch) int { return b.End.Time.Compare(a.End.Time) })
 	return catalogs, slices.Insert(replaced, 0, current), nil
+}
+
+// hasMissed reports whether the cluster has missed a backup of a schedule by some time, as the last two let expect it.
+func (c *Catalog) hasMissed(schedule string, now time.Time) bool {
+	var times []time.Time
+	for _, b := range c.Branches {
+		for _, m := range b.OwnBackups() {
+			if m.Schedule == schedule {
+				times = append(times, m.stored)
+			}
+		}
+	}
+	if len(times) < 2 {
+		return true
+	}
+
+	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) })
+	period := times[0].Sub(times[1])
+	return now.Sub(times[0]) > period+period/2
 }
 
 // replacedClusters returns the other clusters that have a branch in Replaces.
@@ -170,7 +191,13 @@ func planPrune(series []*Branch, newest Manifest, keep Keep, lockPeriod time.Dur
 	// The archive of a branch without scheduled backups lasts as long as a backup at its end would.
 	for _, b := range series[1:] {
 		plan.ended[b] = keep.expires(plan.counted, plan.age(b.lastStored()))
+		first := len(plan.expired)
 		plan.decide(b.OwnBackups())
+
+		// An archive that stays needs a backup.
+		if _, found := plan.oldestKept(b); !found && !plan.ended[b] && first < len(plan.expired) {
+			plan.expired = slices.Delete(plan.expired, first, first+1)
+		}
 	}
 
 	for _, b := range series {

@@ -220,6 +220,36 @@ func TestPruneEarlierClusters(t *testing.T) {
 	unrelated.wantBackups("x")
 }
 
+// TestPruneByAgeKeepsAnArchiveUsable: an earlier cluster keeps its last backup for as long as its archive stays.
+func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
+	old := newFixture(t)
+	old.add("a", "own", 10, 9*day)
+	old.add("b", "own", 20, 8*day)
+	old.segment(21, 30)
+
+	next := old.restoredAs(otherCluster)
+	next.add("c", "own", 100, day)
+	_, err := next.Prune(t.Context(), next.add("d", "own", 110, 0), Keep{MaxAge: 3 * day})
+	must(t, err)
+	old.wantBackups("b")
+
+	// Even without that backup the old cluster is a part of the line.
+	must(t, os.Remove(old.file(manifestPath(testCluster, "b"))))
+	old.wantRoutes(map[Point]string{{}: "c2-1: d+0=110"})
+}
+
+// TestPruneBetweenTwoBackupsOfTheOriginal: a copy whose schedule runs more often waits until the original is overdue.
+func TestPruneBetweenTwoBackupsOfTheOriginal(t *testing.T) {
+	original := newFixture(t)
+	original.add("a", "own", 10, day+3*time.Hour)
+	original.add("b", "own", 20, 3*time.Hour)
+	staging := original.restoredAs(otherCluster)
+	staging.add("x", "own", 100, time.Hour)
+
+	staging.prune(staging.add("y", "own", 110, 0), 1)
+	original.wantBackups("a b")
+}
+
 // TestPruneBesideTheOriginal: a restored copy deletes nothing of a cluster that has gone on.
 func TestPruneBesideTheOriginal(t *testing.T) {
 	original := newFixture(t)

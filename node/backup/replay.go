@@ -34,11 +34,11 @@ type replayer struct {
 	ttls  map[int64]int64
 }
 
-// replay leads from a loaded backup to the state of a route. It returns the users and leases of that state, and its
-// time.
+// replay leads from a loaded backup to the state of a route. It returns the users and leases of that state, and which
+// state it is.
 func (r Repository) replay(
 	ctx context.Context, into Loader, way *route, base Manifest, contents kv.Contents,
-) (kv.Completion, time.Time, error) {
+) (kv.Completion, End, error) {
 	p := &replayer{
 		repository: r,
 		way:        way,
@@ -54,20 +54,22 @@ func (r Repository) replay(
 	completion := kv.Completion{Auth: contents.Auth, Leases: contents.Leases}
 	if base.Revision < way.revision {
 		if err := p.replaySegments(ctx); err != nil {
-			return kv.Completion{}, time.Time{}, err
+			return kv.Completion{}, End{}, err
 		}
 
 		var err error
 		if completion.Leases, err = p.attachedLeases(); err != nil {
-			return kv.Completion{}, time.Time{}, err
+			return kv.Completion{}, End{}, err
 		}
 	}
 
+	reached := End{Position: p.at, AuthVersion: base.AuthVersion, Time: cmp.Or(way.time, p.time)}
 	users, err := p.finalUsers(ctx, base)
 	if err == nil && users != nil {
+		reached.AuthVersion = users.Version()
 		completion.Auth, err = withTokenKey(users, users.Revision(), rand.Text())
 	}
-	return completion, cmp.Or(way.time, p.time), err
+	return completion, reached, err
 }
 
 // errOtherHistory matches the error for a segment that does not continue the loaded state.

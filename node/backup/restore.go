@@ -133,14 +133,14 @@ func (r Repository) restoreRoute(
 	if err != nil {
 		return Restored{}, err
 	}
-	completion, stateTime, err := r.replay(ctx, into, way, base, contents)
+	completion, reached, err := r.replay(ctx, into, way, base, contents)
 	if err != nil {
 		return Restored{}, err
 	}
 
 	done.Source = r.Location(base)
-	done.Time = stateTime
-	done.Unused = way.unused(stateTime)
+	done.Time = reached.Time
+	done.Unused = way.unused(reached.Time, reached.AuthVersion)
 	if !done.SignaturesVerified {
 		done.Warnings = append(done.Warnings, warnUnverified(base))
 	}

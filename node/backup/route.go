@@ -73,6 +73,9 @@ func (r Repository) findState(ctx context.Context, way *route, p Point) error {
 	}
 
 	way.setEnd(way.branch.End)
+	if p.Branch != "" {
+		return nil
+	}
 	return way.checkDamagedManifests()
 }
 
@@ -90,7 +93,8 @@ func (way *route) checkDamagedManifests() error {
 		mayBeOfLine := len(c.Branches) == 0 || c.root() == way.catalog.root()
 		for _, d := range c.damaged {
 			if mayBeOfLine && d.hasData && !d.stored.Before(newest) {
-				return fmt.Errorf("the newest backup cannot be used: %w; %s", d.err, way.advice(way.revision))
+				return fmt.Errorf("a backup that may be the newest one cannot be used: %w; to do without it, %s: %s",
+					d.err, chooseBranch, way.branch)
 			}
 		}
 	}
@@ -158,13 +162,18 @@ func (way *route) knownRevision() (known int64) {
 	return known
 }
 
-// unused describes the data of the line that is or may be newer than the restored state, which is of a time.
-func (way *route) unused(restored time.Time) []string {
+// unused describes the data of the line that is or may be newer than the restored state, which has a time and a version
+// of its users and roles.
+func (way *route) unused(restored time.Time, authVersion uint64) []string {
 	var notes []string
 	end := way.branch.End
-	if end.Revision > way.revision {
+	switch {
+	case end.Revision > way.revision:
 		notes = append(notes, fmt.Sprintf("branch %s continues up to revision %d of %s",
 			way.branch.ID, end.Revision, format(end.Time)))
+	case end.AuthVersion > authVersion:
+		notes = append(notes,
+			fmt.Sprintf("branch %s has later users and roles, of %s", way.branch.ID, format(end.Time)))
 	}
 
 	// An earlier cluster is in the restored state already. An earlier branch of the same one has writes that are not.
@@ -179,6 +188,13 @@ func (way *route) unused(restored time.Time) []string {
 	for _, c := range way.all {
 		if c.root() == way.catalog.root() || len(c.Branches) == 0 {
 			notes = append(notes, c.unusable(restored)...)
+			continue
+		}
+
+		// A snapshot file does not name its cluster.
+		if revision, began := c.Branches[0].Beginning(); revision >= way.revision && began.After(end.Time) {
+			notes = append(notes, fmt.Sprintf("cluster %s began at %s, perhaps from a snapshot file of this one",
+				c.Cluster, format(began)))
 		}
 	}
 	return notes

@@ -26,6 +26,8 @@ const (
 	digestBytes  = 8
 	// maxSegmentBytes bounds the size of a segment that is read. One is a few MiB, unless a single revision is larger.
 	maxSegmentBytes = 1 << 30
+	// maxHeaderBytes bounds the size of its header after decompression.
+	maxHeaderBytes = 32 << 20
 )
 
 // SegmentHeader is what a segment holds besides its events.
@@ -59,6 +61,8 @@ type Mark struct {
 	Revision int64 `json:"revision"`
 	// Auth is an index into SegmentHeader.Auth.
 	Auth int `json:"auth"`
+	// Repeated says that the member's clock was set back to before its earlier marks.
+	Repeated bool `json:"repeated,omitempty"`
 }
 
 // MarkTolerance is the longest time that the linearizable read for a Mark may take. It usually takes a millisecond.
@@ -133,8 +137,9 @@ type Draft struct {
 	header SegmentHeader
 	chain  chainer
 	events bytes.Buffer
-	// authVersion is that of the last users and roles in the header.
+	// authVersion is that of the last users and roles in the header, and authBytes the size of all.
 	authVersion uint64
+	authBytes   int
 }
 
 // NewDraft returns an empty segment that begins after a revision, at which the store had a history sum.
@@ -157,12 +162,18 @@ func (d *Draft) AddEvent(event kv.KeyValue) error {
 // AddLease records the TTL of a lease that an event names.
 func (d *Draft) AddLease(l kv.Lease) { d.header.LeaseTTLs[l.ID] = l.TTL }
 
-// AddMark adds the state at a second since 1970. Errors are those of SetAuth.
-func (d *Draft) AddMark(second int64, revision kv.Revision, users *auth.State) error {
+// AddMark adds a mark with its users and roles. It leaves the mark out if the header has no room for further ones.
+// Errors are those of SetAuth.
+func (d *Draft) AddMark(m Mark, users *auth.State) error {
+	if users.Version() != d.authVersion && d.authBytes > maxHeaderBytes/4 {
+		return nil
+	}
 	if err := d.SetAuth(users); err != nil {
 		return err
 	}
-	d.header.Marks = append(d.header.Marks, Mark{Time: second, Revision: int64(revision), Auth: len(d.header.Auth) - 1})
+
+	m.Auth = len(d.header.Auth) - 1
+	d.header.Marks = append(d.header.Marks, m)
 	return nil
 }
 
@@ -178,6 +189,7 @@ func (d *Draft) SetAuth(users *auth.State) error {
 
 	d.header.Auth = append(d.header.Auth, encoded)
 	d.authVersion = users.Version()
+	d.authBytes += len(encoded)
 	return nil
 }
 
@@ -364,7 +376,7 @@ func (f fetchedSegment) checked(h SegmentHeader, events iter.Seq2[kv.KeyValue, e
 
 // readSegmentHeader reads the line that precedes the events.
 func readSegmentHeader(in *bufio.Reader) (SegmentHeader, error) {
-	line, err := in.ReadBytes('\n')
+	line, err := readLine(in, maxHeaderBytes)
 	if err != nil {
 		return SegmentHeader{}, err
 	}
@@ -374,4 +386,16 @@ func readSegmentHeader(in *bufio.Reader) (SegmentHeader, error) {
 		return SegmentHeader{}, errors.New("its format is unknown: use the version of Raftsman that wrote it")
 	}
 	return h, nil
+}
+
+// readLine reads a line. The error matches errDamaged if that is longer than a limit.
+func readLine(in *bufio.Reader, maxBytes int) (line []byte, _ error) {
+	for len(line) <= maxBytes {
+		part, err := in.ReadSlice('\n')
+		line = append(line, part...)
+		if !errors.Is(err, bufio.ErrBufferFull) {
+			return line, err
+		}
+	}
+	return nil, fmt.Errorf("%w: its header is too long", errDamaged)
 }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bufio"
 	"crypto/ed25519"
 	"encoding/hex"
 	"errors"
@@ -90,6 +91,20 @@ func TestIncompleteSegment(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+// TestHeaderWithoutAnEnd: a small object that expands to any size is rejected early.
+func TestHeaderWithoutAnEnd(t *testing.T) {
+	if _, err := readSegmentHeader(bufio.NewReader(endless{})); !errors.Is(err, errDamaged) {
+		t.Error(err)
+	}
+}
+
+type endless struct{}
+
+func (endless) Read(p []byte) (int, error) {
+	clear(p)
+	return len(p), nil
 }
 
 // TestSignedNames: a signature fits only its own name in its own cluster.

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -192,7 +193,8 @@ func (s StoreSource) Open(ctx context.Context, earlier []int64) (*Snapshot, erro
 		_, err = out.Write(sum)
 		return err
 	})
-	return &Snapshot{ReadCloser: content, Description: description, Bytes: export.Bytes(), StoppedAt: s.StoppedAt}, nil
+	size := export.Bytes() + sha256.Size
+	return &Snapshot{ReadCloser: content, Description: description, Bytes: size, StoppedAt: s.StoppedAt}, nil
 }
 
 // produce returns what write writes on another goroutine, and then its error. Close waits until write has returned.

@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/kv/memory"
 )
 
 // Repository is a backup repository in a temporary directory.
@@ -130,6 +131,33 @@ func (r Repository) CheckRestoreFails(req backup.Restore, text string) {
 	if _, err := cluster.TryStart(cfg); err == nil {
 		r.t.Errorf("a member starts after the error %q", text)
 	}
+}
+
+// MemoryLoader is a backup.Loader for a store in memory, which is open to clients afterwards.
+type MemoryLoader struct {
+	*kv.Loader
+	Store *kv.Store
+}
+
+// NewMemoryLoader returns a loader with an empty store.
+func NewMemoryLoader(t testing.TB) *MemoryLoader {
+	t.Helper()
+	store, err := kv.Open("store", kv.Options{Engine: memory.New(), CacheSlots: 16})
+	NoError(t, err)
+	return &MemoryLoader{Store: store}
+}
+
+// Load implements backup.Loader.
+func (l *MemoryLoader) Load(c kv.Contents) (err error) {
+	l.Loader, err = l.Store.Load(c, kv.Applied{Index: 1, Term: 1})
+	return err
+}
+
+// Finish implements backup.Loader.
+func (l *MemoryLoader) Finish(c kv.Completion) error {
+	defer l.Close()
+	c.Open = true
+	return l.Loader.Finish(c)
 }
 
 // WhileDamaged calls f three times: while a file has a flipped bit, is truncated, and is missing. Then it repairs it.

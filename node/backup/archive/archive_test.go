@@ -27,6 +27,7 @@ import (
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/kv/memory"
 )
@@ -54,6 +55,8 @@ type soloMember struct {
 	clockOffset atomic.Int64 // a time.Duration
 	// unreachable makes requests to the location fail, and noMemory backups.
 	unreachable, noMemory atomic.Bool
+	// hangs makes uploads wait until their context ends.
+	hangs atomic.Bool
 	// onBarrier replaces the barrier, which otherwise succeeds at once.
 	onBarrier atomic.Pointer[func() error]
 }
@@ -103,13 +106,13 @@ func (m *soloMember) reserve(context.Context) (sortBytes int, release func(), er
 }
 
 func (m *soloMember) openLocation(string) (objectstore.Store, error) {
-	return failingStore{Store: m.repository.Store, failing: &m.unreachable}, nil
+	return failingStore{Store: m.repository.Store, failing: &m.unreachable, hanging: &m.hangs}, nil
 }
 
 // failingStore can neither be listed nor written while failing is set.
 type failingStore struct {
 	objectstore.Store
-	failing *atomic.Bool
+	failing, hanging *atomic.Bool
 }
 
 var errUnreachable = errors.New("unreachable")
@@ -122,6 +125,10 @@ func (s failingStore) List(ctx context.Context, dir string) ([]objectstore.Objec
 }
 
 func (s failingStore) PutIfAbsent(ctx context.Context, name string, content []byte) error {
+	if s.hanging.Load() {
+		<-ctx.Done()
+		return ctx.Err()
+	}
 	if s.failing.Load() {
 		return errUnreachable
 	}
@@ -393,49 +400,92 @@ func TestIdleCluster(t *testing.T) {
 	})
 }
 
-// TestClockStepsForAMoment: no second is marked with the state of another one, and the later ones can all be restored.
-func TestClockStepsForAMoment(t *testing.T) {
+// writeEachSecond writes for some seconds, with a clock that is wrong between two of them. It begins in the middle of a
+// second, so the true state of second n has revision n+1.
+func (m *soloMember) writeEachSecond(seconds, wrongFrom, wrongUntil int, step time.Duration) {
+	for second := range seconds {
+		m.clockOffset.Store(0)
+		if wrongFrom <= second && second < wrongUntil {
+			m.clockOffset.Store(int64(step))
+		}
+		m.put("v", "k")
+		advance(time.Second)
+	}
+}
+
+// TestWrongClock: a restore to a time is exact or refused. After a moment ahead, only that moment is refused.
+func TestWrongClock(t *testing.T) {
 	t.Parallel()
-	for _, step := range []time.Duration{40 * time.Second, -20 * time.Second} {
+	for name, test := range map[string]struct {
+		from, until int
+		step        time.Duration
+		exactFrom   int64
+	}{
+		"ahead for a moment":   {from: 30, until: 34, step: 40 * time.Second, exactFrom: 36},
+		"behind for a moment":  {from: 30, until: 34, step: -20 * time.Second, exactFrom: 36},
+		"ahead from the start": {until: 6, step: 40 * time.Second, exactFrom: 48},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			m := startSolo(t, nodetest.NewRepository(t))
+			if test.from == 0 {
+				m.clockOffset.Store(int64(test.step))
+			}
 			m.term.Store(1)
 			advance(time.Second / 2)
+			m.writeEachSecond(80, test.from, test.until, test.step)
 
-			for second := range 80 {
-				m.clockOffset.Store(0)
-				if 30 <= second && second < 34 {
-					m.clockOffset.Store(int64(step))
-				}
-				m.put("v", "k")
-				advance(time.Second)
-			}
-
-			marks := m.marks(start)
-			for second := int64(1); second < 78; second++ {
-				revision, marked := marks[second]
-				clockWasWrong := 30 <= second && second <= 35
-				if (marked || !clockWasWrong) && revision != second+1 {
-					t.Errorf("with a step of %v, second %d has revision %d", step, second, revision)
+			for second := int64(2); second < 78; second += 3 {
+				revision, err := m.restoredRevision(start.Add(time.Duration(second) * time.Second))
+				if (err == nil || second >= test.exactFrom) && revision != second+1 {
+					t.Errorf("%s: second %d has revision %d: %v", name, second, revision, err)
 				}
 			}
 		})
 	}
 }
 
-// TestClockIsCorrected: a step that stays is believed after a minute.
+// restoredRevision restores a time into a store in memory.
+func (m *soloMember) restoredRevision(at time.Time) (int64, error) {
+	into := nodetest.NewMemoryLoader(m.t)
+	done, err := m.repository.RestoreInto(m.t.Context(), into, backup.Restore{
+		Point:   backup.Point{Time: at},
+		Scratch: m.t.TempDir(),
+	})
+	return done.Revision, err
+}
+
+// TestClockIsCorrected: a step that stays is believed after a minute at the latest.
 func TestClockIsCorrected(t *testing.T) {
+	t.Parallel()
+	for _, step := range []time.Duration{time.Hour, -time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			m := startSolo(t, nodetest.NewRepository(t))
+			m.term.Store(1)
+			advance(10 * time.Second)
+			m.clockOffset.Store(int64(step))
+			advance(70 * time.Second)
+
+			status := m.archiver.Status()
+			if age := time.Now().Add(step).Sub(status.Until); age < 0 || age > 2*uploadInterval {
+				t.Errorf("after a step of %v the status is %+v", step, status)
+			}
+		})
+	}
+}
+
+// TestLocationHangs: the status shows a request that neither ends nor fails.
+func TestLocationHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startSolo(t, nodetest.NewRepository(t))
 		m.term.Store(1)
-		advance(10 * time.Second)
-		m.clockOffset.Store(int64(-time.Hour))
-		advance(70 * time.Second)
+		advance(2 * uploadInterval)
 
-		status := m.archiver.Status()
-		if age := time.Now().Add(-time.Hour).Sub(status.Until); age < 0 || age > 2*uploadInterval {
+		m.hangs.Store(true)
+		m.put("v", "k")
+		advance(40 * time.Second)
+		if status := m.archiver.Status(); !strings.Contains(status.Problem, "has not finished") {
 			t.Errorf("the status is %+v", status)
 		}
 	})
@@ -551,6 +601,30 @@ func TestLastUploadAfterALoss(t *testing.T) {
 		m.term.Store(0)
 		advance(uploadInterval)
 		m.wantEvents(2)
+	})
+}
+
+// TestRollbackOfUsers: a rollback that loses only a change of users or roles begins a new branch too.
+func TestRollbackOfUsers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		repository := nodetest.NewRepository(t)
+		before := startSolo(t, repository)
+		before.apply(kv.Command{Auth: &auth.Change{Op: auth.AddRole, Role: "abandoned"}})
+		before.term.Store(1)
+		advance(uploadInterval)
+		before.term.Store(0)
+		advance(uploadInterval)
+
+		after := startSolo(t, repository)
+		after.term.Store(1)
+		advance(uploadInterval)
+
+		into := nodetest.NewMemoryLoader(t)
+		done, err := repository.RestoreInto(t.Context(), into, backup.Restore{Scratch: t.TempDir()})
+		if roles := into.Store.Auth().Roles(); err != nil || len(roles) > 0 {
+			t.Errorf("%+v has the roles %v: %v", done, roles, err)
+		}
 	})
 }
 

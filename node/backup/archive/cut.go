@@ -79,7 +79,8 @@ func (s *segment) addMarks(view *kv.View, marks []mark) error {
 		if m.revision > last {
 			return s.SetAuth(m.auth)
 		}
-		if err := s.AddMark(m.time, m.revision, m.auth); err != nil {
+		stored := backup.Mark{Time: m.time, Revision: int64(m.revision), Repeated: m.repeated}
+		if err := s.AddMark(stored, m.auth); err != nil {
 			return err
 		}
 		s.marks = append(s.marks, m)

@@ -21,6 +21,8 @@ type mark struct {
 	time   int64
 	// recorded is the same moment by the monotonic clock.
 	recorded time.Time
+	// repeated says that this process has marked the second, or a later one, before.
+	repeated bool
 	revision kv.Revision
 	auth     *auth.State
 }
@@ -30,6 +32,8 @@ type markLog struct {
 	mu    sync.Mutex
 	marks []mark
 	next  int
+	// latest is the latest time of any mark.
+	latest int64
 }
 
 // add numbers and appends a mark, and drops the oldest one if there are too many.
@@ -41,7 +45,9 @@ func (l *markLog) add(m mark) {
 		l.marks = l.marks[1:]
 	}
 	m.number = l.next
+	m.repeated = m.time <= l.latest
 	l.next++
+	l.latest = max(l.latest, m.time)
 	l.marks = append(l.marks, m)
 }
 
@@ -54,28 +60,41 @@ func (l *markLog) from(number int) []mark {
 	return l.marks[len(l.marks)-count:]
 }
 
-// doubtTime is how long the time of day must keep a step before it is believed.
+// doubtTime is how long the time of day must keep a step ahead before it is believed.
 const doubtTime = time.Minute
 
-// clockWatch compares the time of day with the monotonic clock. A clock that is wrong for a moment would otherwise mark
-// seconds with the state of other ones.
+// clockWatch compares the time of day with the monotonic clock. A clock that is ahead for a moment would otherwise mark
+// seconds with a state that is too old. A step back is believed at once: the clock may have been wrong from the start, and
+// only the marks after the step show a restore that.
 type clockWatch struct {
 	clock func() time.Time
-	// believed is the last time of day that was believed, and believedAt the same moment by the monotonic clock.
-	believed, believedAt time.Time
+	// believed is the last reading that was believed, and beforeStep the last one before a step back.
+	believed, beforeStep reading
 }
 
-// steady reports whether the time of day has made no step, has undone it, or has kept it for doubtTime.
+// reading is one moment by both clocks.
+type reading struct{ day, monotonic time.Time }
+
+// stepSince returns how far the time of day has jumped since another reading.
+func (r reading) stepSince(earlier reading) time.Duration {
+	return r.day.Sub(earlier.day) - r.monotonic.Sub(earlier.monotonic)
+}
+
+// steady reports whether the time of day can be believed.
 func (w *clockWatch) steady() bool {
-	now := w.clock().Round(0) // without a reading of the monotonic clock
-	elapsed := time.Since(w.believedAt)
-	step := now.Sub(w.believed) - elapsed
-	if step.Abs() > backup.MarkTolerance && elapsed < doubtTime {
+	now := reading{day: w.clock().Round(0), monotonic: time.Now()}
+	step := now.stepSince(w.believed)
+	isRecent := func(r reading) bool { return now.monotonic.Sub(r.monotonic) < doubtTime }
+	hasReturned := isRecent(w.beforeStep) && now.stepSince(w.beforeStep).Abs() <= backup.MarkTolerance
+
+	switch {
+	case step < -backup.MarkTolerance:
+		w.beforeStep = w.believed
+	case step > backup.MarkTolerance && isRecent(w.believed) && !hasReturned:
 		return false
 	}
 
 	w.believed = now
-	w.believedAt = time.Now()
 	return true
 }
 

@@ -14,6 +14,8 @@ import (
 const (
 	// idleInterval is the time between two segments that have only marks.
 	idleInterval = time.Minute
+	// stallTime is how long a step may take before the archive counts as failing.
+	stallTime = 30 * time.Second
 	// finishTimeout bounds the last upload of a term, which delays the stop of a member.
 	finishTimeout = 3 * time.Second
 )
@@ -81,25 +83,35 @@ func (u *uploader) reportStatus(uploadErr error) {
 // catchUp uploads segments until the archive has all changes, or the leadership has ended.
 func (u *uploader) catchUp(ctx context.Context) error {
 	for u.leads() {
-		// Under constant writes this loop may never end, so it does everything that is due.
-		u.pollBackup()
-		if time.Now().After(u.nextListing) {
-			if err := u.list(ctx); err != nil {
-				return err
-			}
-		}
-
-		more, err := u.uploadNext(ctx)
-		if err != nil {
+		more, err := u.step(ctx)
+		if err != nil || !more {
 			return err
-		}
-		u.startBackupIfDue(ctx)
-		if !more {
-			break
 		}
 		u.reportStatus(nil)
 	}
 	return nil
+}
+
+// step uploads one segment. Under constant writes a turn may never end, so each step also does what else is due.
+func (u *uploader) step(ctx context.Context) (more bool, err error) {
+	// A location that hangs returns an error only after minutes.
+	stalled := u.status
+	stalled.Problem = fmt.Sprintf("a request to the archive's location has not finished for %v: "+
+		"check that it is reachable, and that its server runs", stallTime)
+	defer time.AfterFunc(stallTime, func() { u.publish(u.term, stalled) }).Stop()
+
+	u.pollBackup()
+	if time.Now().After(u.nextListing) {
+		if err := u.list(ctx); err != nil {
+			return false, err
+		}
+	}
+
+	more, err = u.uploadNext(ctx)
+	if err == nil {
+		u.startBackupIfDue(ctx)
+	}
+	return more, err
 }
 
 // finish uploads the rest of the store's changes, and waits briefly for a running backup, even if ctx has ended. The

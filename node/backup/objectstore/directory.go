@@ -127,6 +127,9 @@ func (d directory) Each(_ context.Context, dir string, visit func(Object)) error
 	for {
 		infos, err := file.Readdir(entriesPerRead) // it skips files that are deleted meanwhile
 		for _, info := range infos {
+			if info.Mode()&(fs.ModeNamedPipe|fs.ModeDevice) != 0 { // opening it could block forever
+				continue
+			}
 			visit(Object{Name: info.Name(), IsDir: info.IsDir(), Bytes: info.Size(), Modified: info.ModTime()})
 		}
 		if errors.Is(err, io.EOF) {
