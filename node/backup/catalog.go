@@ -20,6 +20,10 @@ type Catalog struct {
 	// Branches are sorted by number.
 	Branches []*Branch
 
+	// keys have verified the objects.
+	keys Keys
+	// partial says that segments before the newest backups are left out.
+	partial bool
 	// ancestors are the clusters that this one came from, the nearest first.
 	ancestors []string
 	// unverified is set for a writer whose key has signed nothing here yet. It has what other keys have written.
@@ -93,7 +97,7 @@ func (r Repository) RecentCatalog(ctx context.Context, cluster string) (*Catalog
 
 // catalog lists a cluster, with a number of the segments before the newest backup of each branch.
 func (r Repository) catalog(ctx context.Context, cluster string, earlierSegments int) (*Catalog, error) {
-	c := &Catalog{Cluster: cluster}
+	c := &Catalog{Cluster: cluster, keys: r.Keys}
 	backups, err := r.listManifests(ctx, c)
 	if err != nil {
 		return nil, err
@@ -215,19 +219,13 @@ func (r Repository) listSegments(ctx context.Context, c *Catalog, backups []Mani
 	}
 
 	earlier := map[int][]Segment{}
-	err := r.Store.Each(ctx, path.Join(c.Cluster, archiveDir), func(o objectstore.Object) {
-		s, err := parseSegmentName(c.Cluster, o.Name)
-		if err != nil {
-			return
-		}
-		s.stored = o.Modified
-		s.suspect = o.Bytes != int64(s.bytes)
-
+	err := r.eachSegment(ctx, c.Cluster, func(s Segment) {
 		if !s.precedes(newest[s.Branch]) {
 			addIfTrusted(s)
 			return
 		}
 		earlier[s.Branch] = append(earlier[s.Branch], s)
+		c.partial = c.partial || len(earlier[s.Branch]) > keep
 		if len(earlier[s.Branch])/2 > keep {
 			earlier[s.Branch] = lastSegments(earlier[s.Branch], keep)
 		}
@@ -243,6 +241,20 @@ func (r Repository) listSegments(ctx context.Context, c *Catalog, backups []Mani
 	}
 	slices.SortFunc(all, compareSegments)
 	return all, nil
+}
+
+// eachSegment lists the segments of a cluster in any order, without verifying them.
+func (r Repository) eachSegment(ctx context.Context, cluster string, visit func(Segment)) error {
+	return r.Store.Each(ctx, path.Join(cluster, archiveDir), func(o objectstore.Object) {
+		s, err := parseSegmentName(cluster, o.Name)
+		if err != nil {
+			return
+		}
+
+		s.stored = o.Modified
+		s.suspect = o.Bytes != int64(s.bytes)
+		visit(s)
+	})
 }
 
 // lastSegments removes all but a number of the last segments.

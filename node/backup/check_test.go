@@ -1,9 +1,13 @@
 package backup
 
 import (
+	"context"
+	"io"
 	"os"
 	"strings"
 	"testing"
+
+	"raftsman.dev/node/backup/objectstore"
 )
 
 // archived returns a repository with one backup and three segments that continue each other.
@@ -86,6 +90,33 @@ func TestCheck(t *testing.T) {
 		if !strings.Contains(strings.Join(findings.Problems, "; "), test.want) || lastState != test.lastState {
 			t.Errorf("%s: %+v, restorable up to revision %d", name, findings, lastState)
 		}
+	}
+}
+
+// versionedStore has kept the original versions of its objects in another store.
+type versionedStore struct {
+	objectstore.Store
+	originals objectstore.Store
+}
+
+func (s versionedStore) GetOriginal(ctx context.Context, name string) (io.ReadCloser, error) {
+	return s.originals.Get(ctx, name)
+}
+
+// TestJunkOverVersionedObjects: every kind of object is read from its original version.
+func TestJunkOverVersionedObjects(t *testing.T) {
+	f, m, segments := archived(t)
+	originals := newFixture(t)
+	must(t, os.CopyFS(originals.Store.String(), os.DirFS(f.Store.String())))
+	f.Store = versionedStore{Store: f.Store, originals: originals.Store}
+
+	for _, object := range []string{manifestPath(testCluster, m.Name), m.dataPath(), segments[1].path} {
+		f.put(object, []byte("junk"), 0)
+	}
+
+	findings, branch := f.check(0)
+	if ranges := branch.Ranges(); len(findings.Problems) > 0 || len(ranges) != 1 || ranges[0].Last != 31 {
+		t.Errorf("%+v, with %v", findings, branch)
 	}
 }
 

@@ -78,11 +78,10 @@ func (r Repository) Prune(ctx context.Context, newest Manifest, keep Keep) (Prun
 		if err := r.deleteOrphans(ctx, c, plan.now); err != nil {
 			return pruned, err
 		}
-		for _, s := range plan.unneededSegments(c) {
-			if err := r.Store.Delete(ctx, s.path); err != nil {
-				return pruned, err
-			}
-			pruned.Segments++
+		deleted, err := r.deleteSegments(ctx, c, plan)
+		pruned.Segments += deleted
+		if err != nil {
+			return pruned, err
 		}
 	}
 	return pruned, nil
@@ -91,7 +90,7 @@ func (r Repository) Prune(ctx context.Context, newest Manifest, keep Keep) (Prun
 // series returns the branch of a backup and those that it has replaced, the newest first, with their catalogs. It
 // returns nothing if the backup is not listed.
 func (r Repository) series(ctx context.Context, newest Manifest) ([]*Catalog, []*Branch, error) {
-	own, err := r.Catalog(ctx, newest.ClusterID)
+	own, err := r.RecentCatalog(ctx, newest.ClusterID)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -106,7 +105,7 @@ func (r Repository) series(ctx context.Context, newest Manifest) ([]*Catalog, []
 	hasRunBefore := func(m Manifest) bool { return m.Schedule == newest.Schedule && !isNewest(m) }
 	if slices.ContainsFunc(current.Backups, hasRunBefore) {
 		for _, cluster := range newest.replacedClusters() {
-			c, err := r.unverified().Catalog(ctx, cluster)
+			c, err := r.unverified().RecentCatalog(ctx, cluster)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -169,6 +168,8 @@ type prunePlan struct {
 	// is.
 	oldest map[*Branch]Manifest
 	ended  map[*Branch]bool
+	// continued has the segment after which the archive of a branch continues.
+	continued map[*Branch]Segment
 }
 
 // planPrune decides about the backups that precede newest. They are sorted by revision, because times are wrong after
@@ -185,6 +186,7 @@ func planPrune(series []*Branch, newest Manifest, keep Keep, lockPeriod time.Dur
 		counted:    1, // newest
 		oldest:     map[*Branch]Manifest{},
 		ended:      map[*Branch]bool{},
+		continued:  map[*Branch]Segment{},
 	}
 	plan.decide(own[:i])
 
@@ -201,6 +203,7 @@ func planPrune(series []*Branch, newest Manifest, keep Keep, lockPeriod time.Dur
 	}
 
 	for _, b := range series {
+		plan.continued[b] = b.continuedSegment()
 		if oldest, found := plan.oldestKept(b); found {
 			plan.oldest[b] = oldest
 			plan.ended[b] = false
@@ -241,27 +244,48 @@ func (p *prunePlan) oldestKept(b *Branch) (_ Manifest, found bool) {
 	return Manifest{}, false
 }
 
-// unneededSegments returns the segments of a catalog that no branch needs, the oldest first. A branch outside the
-// series needs all of its own. The last segment of a branch that has backups stays, because the archive continues after
-// it.
-func (p *prunePlan) unneededSegments(c *Catalog) []Segment {
-	needed := map[string]bool{}
-	var all []Segment
-	for _, b := range c.Branches {
-		continued := b.continuedSegment()
-		for _, s := range b.Segments {
-			inUse := !s.precedes(p.oldest[b]) || s.Is(continued)
-			locked := p.age(s.stored) < p.lockPeriod
-			if (inUse && !p.ended[b]) || locked {
-				needed[s.path] = true
-			}
-		}
-		all = append(all, b.Segments...)
+// needs reports whether a segment of a cluster must stay. Its own branch decides that: what a later one has inherited
+// is of use only with a backup that the own branch keeps too. A branch outside the series needs all its segments.
+func (p *prunePlan) needs(c *Catalog, s Segment) bool {
+	if p.age(s.stored) < p.lockPeriod {
+		return true
 	}
 
-	slices.SortFunc(all, compareSegments)
-	all = slices.CompactFunc(all, Segment.Is)
-	return slices.DeleteFunc(all, func(s Segment) bool { return needed[s.path] })
+	known := false
+	for _, b := range c.Branches {
+		if b.Number != s.Branch {
+			continue
+		}
+		known = true
+		isAtEnd := compareSegments(s, p.continued[b]) >= 0
+		if !p.ended[b] && (!s.precedes(p.oldest[b]) || isAtEnd) {
+			return true
+		}
+	}
+	return !known
+}
+
+// deleteSegments deletes the segments of a cluster that a plan does not need, the oldest first, and returns their
+// number. It lists them again, because the catalog has only the recent ones.
+func (r Repository) deleteSegments(ctx context.Context, c *Catalog, plan *prunePlan) (deleted int, _ error) {
+	var unneeded []Segment
+	err := r.eachSegment(ctx, c.Cluster, func(s Segment) {
+		if !plan.needs(c, s) && c.keys.trustsSegment(s) {
+			unneeded = append(unneeded, s)
+		}
+	})
+	if err != nil {
+		return 0, err
+	}
+
+	slices.SortFunc(unneeded, compareSegments)
+	for _, s := range unneeded {
+		if err := r.Store.Delete(ctx, s.path); err != nil {
+			return deleted, err
+		}
+		deleted++
+	}
+	return deleted, nil
 }
 
 // continuedSegment returns the segment after which the archive continues: the last one that was stored at its end.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -100,7 +101,21 @@ func (r Repository) RestoreInto(ctx context.Context, into Loader, req Restore) (
 		return Restored{}, errors.New("every backup has a checksum: skip the hash check only for a file")
 	}
 
-	way, err := r.route(ctx, req.Point)
+	return r.restorePoint(ctx, into, req, dir, recentSegments)
+}
+
+// errNoBase matches the error of a restore that has loaded nothing, because no backup of its route can be read.
+var errNoBase = errors.New("no backup before it can be read")
+
+// restorePoint restores a point. A long archive takes much memory, so it first lists only a number of the segments
+// before the newest backup, if that may be enough.
+func (r Repository) restorePoint(
+	ctx context.Context, into Loader, req Restore, dir string, earlierSegments int,
+) (Restored, error) {
+	if !req.Point.Time.IsZero() || req.Point.Revision != 0 {
+		earlierSegments = math.MaxInt
+	}
+	way, err := r.routeIn(ctx, req.Point, earlierSegments)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -109,7 +124,12 @@ func (r Repository) RestoreInto(ctx context.Context, into Loader, req Restore) (
 			return Restored{}, err
 		}
 	}
-	return r.restoreRoute(ctx, into, &way, req.bump(), dir)
+
+	done, err := r.restoreRoute(ctx, into, &way, req.bump(), dir)
+	if errors.Is(err, errNoBase) && way.catalog.partial {
+		return r.restorePoint(ctx, into, req, dir, math.MaxInt)
+	}
+	return done, err
 }
 
 // restoreRoute loads the state of a route, and completes the store. dir is for temporary files.
@@ -200,7 +220,7 @@ func (r Repository) loadBase(
 	if errors.Is(newestErr, errKey) {
 		return Manifest{}, kv.Contents{}, newestErr
 	}
-	return Manifest{}, kv.Contents{}, way.refuse(newestErr)
+	return Manifest{}, kv.Contents{}, way.refuse(fmt.Errorf("%w: %w", errNoBase, newestErr))
 }
 
 // emptyDir frees the space of the temporary files in a directory.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -31,10 +32,15 @@ type route struct {
 // route finds the way to a point. It returns an error unless the listing shows that exactly that state can be restored.
 // The result then has the branch, if that was found.
 func (r Repository) route(ctx context.Context, p Point) (route, error) {
+	return r.routeIn(ctx, p, math.MaxInt)
+}
+
+// routeIn is route with a number of the segments before the newest backup of each branch.
+func (r Repository) routeIn(ctx context.Context, p Point, earlierSegments int) (route, error) {
 	if err := p.check(); err != nil {
 		return route{}, err
 	}
-	all, err := r.Catalogs(ctx)
+	all, err := r.catalogs(ctx, earlierSegments)
 	if err != nil {
 		return route{}, err
 	}
