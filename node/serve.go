@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/server/adminport"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/certs"
@@ -128,6 +129,9 @@ func (m *Member) serveUnusable(problem error) {
 		Identity: m.adminIdentity(),
 		Copied:   errors.Is(problem, datadir.ErrCopy),
 		Problem:  problem.Error(),
+	}
+	if copied, ok := errors.AsType[*storage.CopyError](problem); ok {
+		node.Last = copied.Last
 	}
 	probes := health.UnusableMember(problem, clientport.Versions())
 	m.serveAdminAndMetrics(node, newPages(probes), probes)

@@ -106,6 +106,9 @@ func TestCopyUnderAnOperator(t *testing.T) {
 		strings.Contains(s.Problem, "--moved") {
 		t.Errorf("state %s, problem %q", s.State, s.Problem)
 	}
+	if s.Last == 0 || s.LastTerm == 0 {
+		t.Errorf("the copy reports entry %d of term %d as the end of its log", s.Last, s.LastTerm)
+	}
 
 	cluster.Stop("a")
 	original := cfg

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/node/raft"
 )
 
 // UnusableMember implements admin.Node for a member that cannot use its data directory: it reports the problem and
@@ -13,6 +14,8 @@ type UnusableMember struct {
 	// Copied says that the directory is a copy of another member's.
 	Copied  bool
 	Problem string
+	// Last is the end of a copy's log; zero if it is unknown.
+	Last raft.Position
 }
 
 // Status implements admin.Node.
@@ -23,6 +26,8 @@ func (m UnusableMember) Status(context.Context, admin.StatusOptions) (admin.Stat
 	}
 	st := m.Identity.status(state)
 	st.Problem = m.Problem
+	st.Last = uint64(m.Last.Index)
+	st.LastTerm = uint64(m.Last.Term)
 	return st, nil
 }
 
