@@ -68,15 +68,19 @@ func VerifyChain(chain, roots []*x509.Certificate, now time.Time, usage x509.Ext
 	return err
 }
 
-// Verify checks that a certificate passes VerifyChain for any usage, and names one of the accepted identities. Host
-// names are not checked: they depend on DNS, and prove less than the identity does.
+// ErrIdentity means that a certificate is valid, but names another cluster or role.
+var ErrIdentity = errors.New("wrong identity")
+
+// Verify checks that a certificate passes VerifyChain for any usage, and names one of the accepted identities. If it
+// does not name one, the error matches ErrIdentity. Host names are not checked: they depend on DNS, and prove less than
+// the identity does.
 func Verify(chain, roots []*x509.Certificate, now time.Time, accepted ...Identity) error {
 	if err := VerifyChain(chain, roots, now, x509.ExtKeyUsageAny); err != nil {
 		return err
 	}
 	if id, ok := IdentityOf(chain[0]); !ok || !slices.Contains(accepted, id) {
-		return fmt.Errorf("the certificate %q has the URIs %v, but needs one of %v",
-			chain[0].Subject, chain[0].URIs, accepted)
+		return fmt.Errorf("%w: the certificate %q has the URIs %v, but needs one of %v",
+			ErrIdentity, chain[0].Subject, chain[0].URIs, accepted)
 	}
 	return nil
 }

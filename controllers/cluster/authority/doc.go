@@ -4,7 +4,7 @@
 // All decisions are part of one State, which is stored in one Secret in the operator's namespace. The Secrets in the
 // cluster's namespace are copies of parts of it, and are written after it. The operator may therefore stop between any
 // two writes, and a deleted or edited copy is restored exactly. If the State is lost, Next rebuilds it from the copies,
-// with new roots.
+// with new roots. It takes no certificate and no root from Secrets that were copied from another cluster.
 //
 // A bundle is a list of trusted roots. Every change of a root, whether the operator's or that of a user's Secret, takes
 // three steps:

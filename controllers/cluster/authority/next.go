@@ -35,8 +35,14 @@ func Next(stored *State, in Input) (*State, error) {
 }
 
 // first returns a state with new roots. It keeps the roots and certificates that the cluster's Secrets still hold, so
-// that lost roots are replaced like in a rotation.
+// that lost roots are replaced like in a rotation. Of Secrets that were copied from another cluster it keeps only the
+// client mode: their certificates name that cluster, and its roots must not give access to this one.
 func first(in Input, own ownSecrets) (*State, error) {
+	mode := firstMode(in)
+	if in.hasCopiedSecrets() {
+		in.Directory, in.Published = nil, nil
+	}
+
 	isNew := in.Directory == nil && len(in.Published) == 0
 	if isNew && own.err() != nil {
 		return nil, nil
@@ -46,7 +52,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 		Member:          certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
 		Server:          certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
 		Clients:         map[string]certificate{},
-		Mode:            firstMode(in),
+		Mode:            mode,
 		RotationRequest: in.Cluster.Annotations[api.AnnotationRotateRoots],
 	}
 	s.MemberCA.add(parse(in.Directory[pki.FileMemberCA]), false)
@@ -70,6 +76,17 @@ func first(in Input, own ownSecrets) (*State, error) {
 		}
 	}
 	return s, s.issue(in, own)
+}
+
+// hasCopiedSecrets reports whether the members' certificate names another cluster, as after the restore of a namespace
+// under another name.
+func (in Input) hasCopiedSecrets() bool {
+	chain := parse(in.Directory[pki.FileMemberCert])
+	if len(chain) == 0 {
+		return false
+	}
+	id, named := pki.IdentityOf(chain[0])
+	return named && id.Cluster != Name(in.Cluster)
 }
 
 // recoverServerCA keeps the root of the server certificate, and the roots that clients and members both trust: some

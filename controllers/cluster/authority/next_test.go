@@ -188,6 +188,37 @@ func TestLostRootsAreReplacedWithoutFailure(t *testing.T) {
 	}
 }
 
+// TestCopiedSecrets gives a cluster the Secrets of another one. Its first certificates must work without any member's
+// report, and no root or key of the original may stay.
+func TestCopiedSecrets(t *testing.T) {
+	for _, name := range [][2]string{{"staging", "demo"}, {"shop", "other"}} {
+		original, copied := running(t), newWorld(t)
+		copied.Cluster.Namespace, copied.Cluster.Name = name[0], name[1]
+		copied.Cluster.Spec.TLS.Clients = api.TLSDisable
+		copied.Directory, copied.Published[clientName] = original.Directory, original.client
+		copied.down = 3
+		copied.reconcile()
+
+		files := copied.Directory
+		err := pki.Verify(parse(files[pki.FileMemberCert]), parse(files[pki.FileMemberCA]), copied.Now,
+			copied.memberIdentity())
+		if err != nil || pki.Mode(files[pki.FileClientMode]) != pki.ModeRequire {
+			t.Errorf("%s: the client mode is %s: %v", name, files[pki.FileClientMode], err)
+		}
+
+		for file, old := range original.Directory {
+			if file != pki.FileClientMode && bytes.Contains(files[file], old) {
+				t.Errorf("%s: %s of the original is kept", name, file)
+			}
+		}
+		for file, old := range original.client {
+			if bytes.Contains(copied.Published[clientName][file], old) {
+				t.Errorf("%s: %s of the original's client is kept", name, file)
+			}
+		}
+	}
+}
+
 func TestLossOpensNoPort(t *testing.T) {
 	for name, lose := range map[string]func(*world){
 		"Secrets and status": func(w *world) { w.Directory, w.Cluster.Status = nil, api.RaftClusterStatus{} },

@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/pki"
 	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
@@ -210,5 +211,6 @@ func unreachableReason(p *corev1.Pod) string {
 func failedHandshake(err error) bool {
 	alert, ok := errors.AsType[*net.OpError](err)
 	alerted := ok && alert.Op == "remote error"
-	return alerted || errors.As(err, &x509.UnknownAuthorityError{}) || errors.As(err, &x509.CertificateInvalidError{})
+	untrusted := errors.As(err, &x509.UnknownAuthorityError{}) || errors.As(err, &x509.CertificateInvalidError{})
+	return alerted || untrusted || errors.Is(err, pki.ErrIdentity)
 }
