@@ -131,7 +131,9 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	}
 
 	all := newNamespaces(config, m, o)
-	if all.steps, err = register(metrics.Registry, newClusterCollector(all, m.Elected())); err != nil {
+	all.steps, err = register(metrics.Registry, newClusterCollector(all, m.Elected()),
+		backup.NewCollector(all.backupCaches))
+	if err != nil {
 		return nil, err
 	}
 	if err := all.add(); err != nil {

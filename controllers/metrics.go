@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,7 +16,7 @@ import (
 
 // register adds the operator's own metrics to a registry. If another manager of the same process has already done so,
 // they share its counter.
-func register(registry prometheus.Registerer, clusters *clusterCollector) (func(plan.Step), error) {
+func register(registry prometheus.Registerer, collectors ...prometheus.Collector) (func(plan.Step), error) {
 	steps := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "raftsman_operator_steps_total",
 		Help: "Number of steps that the operator has planned.",
@@ -28,8 +29,10 @@ func register(registry prometheus.Registerer, clusters *clusterCollector) (func(
 		steps = already.ExistingCollector.(*prometheus.CounterVec)
 	}
 
-	if err := registry.Register(clusters); err != nil && !errors.As(err, &already) {
-		return nil, fmt.Errorf("register metrics: %w", err)
+	for _, c := range collectors {
+		if err := registry.Register(c); err != nil && !errors.As(err, &already) {
+			return nil, fmt.Errorf("register metrics: %w", err)
+		}
 	}
 	return func(s plan.Step) { steps.WithLabelValues(s.Kind(), s.Reason).Inc() }, nil
 }
@@ -63,7 +66,7 @@ func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector
 			"Number of addresses from which clients connect to a RaftCluster without TLS, at most 32.",
 			"namespace", "name"),
 		rpo: describe("raftsman_cluster_archive_rpo_seconds",
-			"Age of the newest state in the archive of a RaftCluster, at the last observation.",
+			"Age of the newest state in the archive of a RaftCluster, at the last observation; +Inf if there is none.",
 			"namespace", "name"),
 		conditions: describe("raftsman_cluster_condition",
 			"1 while a condition of a RaftCluster is True, else 0.",
@@ -104,10 +107,19 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 	for _, r := range c.source.clusters(ctx) {
 		c.collectCluster(&r, metrics)
 		c.collectTLS(&r, metrics)
-		if a := r.Status.Archive; a != nil && a.RPOSeconds != nil {
-			metrics <- gauge(c.rpo, float64(*a.RPOSeconds), r.Namespace, r.Name)
+		if r.Spec.Archive != nil {
+			metrics <- gauge(c.rpo, archiveRPO(r.Status.Archive), r.Namespace, r.Name)
 		}
 	}
+}
+
+// archiveRPO returns the age of the newest archived state in seconds. Without one it is infinite, so that an alert on
+// the age fires.
+func archiveRPO(a *api.ArchiveStatus) float64 {
+	if a == nil || a.RPOSeconds == nil {
+		return math.Inf(1)
+	}
+	return float64(*a.RPOSeconds)
 }
 
 func (c *clusterCollector) collectTLS(r *api.RaftCluster, metrics chan<- prometheus.Metric) {

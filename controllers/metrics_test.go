@@ -42,6 +42,8 @@ func TestCensus(t *testing.T) {
 		RootsExpireAt:        new(metav1.Unix(900, 0)),
 	}
 
+	r.Spec.Archive = &api.ArchiveSpec{} // without a state that can be restored
+
 	objects, elected := &found{items: []api.RaftCluster{r}}, make(chan struct{})
 	c := newClusterCollector(objects, elected)
 	if n := testutil.CollectAndCount(c); n != 0 {

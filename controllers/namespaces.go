@@ -48,10 +48,11 @@ type namespaces struct {
 }
 
 // namespaceState is the state of one namespace. err is why it cannot be managed; nil if it can. reader reads its
-// RaftClusters then.
+// RaftClusters then and, if withBackups is true, its RaftBackups and RaftBackupSchedules.
 type namespaceState struct {
-	err    error
-	reader client.Reader
+	err         error
+	reader      client.Reader
+	withBackups bool
 }
 
 func newNamespaces(config *rest.Config, m manager.Manager, o Options) *namespaces {
@@ -91,7 +92,7 @@ func (n *namespaces) manage(ctx context.Context, ns string) {
 			n.markUnwatched(ctx, ns, err)
 		}
 		if ctx.Err() == nil {
-			n.record(ns, nil, err)
+			n.record(ns, namespaceState{err: err})
 		}
 	}, namespaceInterval)
 }
@@ -152,7 +153,7 @@ func (n *namespaces) check(ctx context.Context, ns string, cached client.Reader,
 	if !withBackups && backup.Readable(ctx, n.outer.GetAPIReader(), ns) == nil {
 		return errors.New("restarting, because backups have become available")
 	}
-	n.record(ns, cached, nil)
+	n.record(ns, namespaceState{reader: cached, withBackups: withBackups})
 	return nil
 }
 
@@ -185,12 +186,12 @@ func (n *namespaces) readable(ctx context.Context, ns string) error {
 }
 
 // record records the state of a namespace and logs changes.
-func (n *namespaces) record(ns string, reader client.Reader, err error) {
+func (n *namespaces) record(ns string, state namespaceState) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	before := n.state[ns].err
-	n.state[ns] = namespaceState{err: err, reader: reader}
+	before, err := n.state[ns].err, state.err
+	n.state[ns] = state
 	log := n.options.Log.WithValues("namespace", ns)
 	switch {
 	case err == nil && before != nil:
@@ -237,6 +238,18 @@ func (n *namespaces) clusters(ctx context.Context) []api.RaftCluster {
 		}
 	}
 	return all
+}
+
+// backupCaches returns the caches of the namespaces in which the operator manages backups; none unless it is elected.
+func (n *namespaces) backupCaches() (caches []client.Reader) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, state := range n.state {
+		if state.withBackups {
+			caches = append(caches, state.reader)
+		}
+	}
+	return caches
 }
 
 // listClusters returns the RaftClusters of a namespace that can be decoded; none if the namespace cannot be read.

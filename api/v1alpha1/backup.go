@@ -10,7 +10,7 @@ const (
 	BackupComplete = "Complete"
 	BackupFailed   = "Failed"
 
-	BackupReasonPending   = "Pending"   // the cluster does not exist or is not available, or the Job cannot be created
+	BackupReasonPending   = "Pending"   // the cluster cannot be backed up, or Kubernetes does not run the Job
 	BackupReasonRunning   = "Running"   // the message has the error of the last attempt, if any
 	BackupReasonSucceeded = "Succeeded" // the manifest is written
 	BackupReasonFailed    = "BackupFailed"
@@ -18,16 +18,31 @@ const (
 	ScheduleReasonScheduled = "Scheduled"
 	ScheduleReasonSuspended = "Suspended"
 	ScheduleReasonInvalid   = "InvalidSchedule"
+	// ScheduleReasonClusterUnavailable means that the cluster is missing, hibernated or not available, or that it has
+	// no signing key.
+	ScheduleReasonClusterUnavailable = "ClusterUnavailable"
+	// ScheduleReasonBlocked means that the newest RaftBackup cannot be created, or is Pending.
+	ScheduleReasonBlocked = "BackupBlocked"
+	// ScheduleReasonOverdue means that a backup is due while the previous one still runs.
+	ScheduleReasonOverdue = "BackupOverdue"
 )
 
 // Labels of RaftBackups and of the Pods of Jobs.
 const (
 	// LabelSchedule on a RaftBackup is the name of its schedule.
 	LabelSchedule = "raftsman.dev/schedule"
-	// LabelArchive on a RaftBackup is the name of the RaftCluster whose archive has needed it.
-	LabelArchive = "raftsman.dev/archive"
 	// LabelJobOf on the Pod of a Job is the name of its RaftCluster. With LabelCluster, Services would select the Pod.
 	LabelJobOf = "raftsman.dev/job-of"
+)
+
+// Annotations of RaftBackups, of Jobs and of their Pods.
+const (
+	// AnnotationScheduleGeneration on a RaftBackup is the generation of the schedule that has created it.
+	AnnotationScheduleGeneration = "raftsman.dev/schedule-generation"
+	// AnnotationPublicKey on the Job of a backup is the public key of the signing key that it was given.
+	AnnotationPublicKey = "raftsman.dev/public-key"
+	// AnnotationTrustedKeys on the Pod of a restore has the public keys that it trusts, in PEM.
+	AnnotationTrustedKeys = "raftsman.dev/trusted-keys"
 )
 
 // RaftBackup takes one backup of a RaftCluster. Deleting it does not delete the stored backup.
@@ -83,19 +98,19 @@ type RaftBackupSpec struct {
 	// IdentitySecret names a Secret whose key "identity" holds a private key of age. Only verify needs it.
 	// +optional
 	IdentitySecret ObjectName `json:"identitySecret,omitempty"`
-	// MiBPerSecond limits the rate before compression, so that clients are not slowed down. 0 is no limit.
+	// MiBPerSecond limits the rate before compression, so that clients are not slowed down. Empty or 0 is no limit.
 	// +optional
-	// +kubebuilder:default=2
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=100000
-	MiBPerSecond *int32 `json:"mibPerSecond,omitempty"`
+	MiBPerSecond int32 `json:"mibPerSecond,omitempty"`
 	// DeadlineSeconds is how long the backup may take, from the creation of the RaftBackup, before it fails.
 	// +optional
 	// +kubebuilder:default=43200
 	// +kubebuilder:validation:Minimum=10
 	// +kubebuilder:validation:Maximum=2592000
 	DeadlineSeconds int32 `json:"deadlineSeconds,omitempty"`
-	// Resources of the Job's container.
+	// Resources of the Job's container. Empty means small requests, and limits for what the members have limits for,
+	// so that a ResourceQuota admits the Pod.
 	// +optional
 	Resources corev1.ResourceRequirements `json:"resources,omitzero"`
 }
@@ -195,6 +210,12 @@ type RaftBackupStatus struct {
 	// ClusterID is the ID of the cluster that was backed up.
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
+	// Branch is the ID of the history to which the backup belongs.
+	// +optional
+	Branch string `json:"branch,omitempty"`
+	// PublicKey verifies the signature of the backup.
+	// +optional
+	PublicKey PublicKey `json:"publicKey,omitempty"`
 	// Revision is that of the backup. It has all writes that were acknowledged before StartedAt.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
@@ -223,6 +244,10 @@ type RaftBackupStatus struct {
 	// +optional
 	// +listType=atomic
 	Pruned []string `json:"pruned,omitempty"`
+	// Warnings are about things that did not make the backup fail.
+	// +optional
+	// +listType=atomic
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // RaftBackupSchedule creates RaftBackups at regular times, and deletes old backups.
@@ -256,12 +281,14 @@ type RaftBackupScheduleList struct {
 }
 
 // RaftBackupScheduleSpec describes a schedule. One backup runs at a time, and any number of missed runs count as one.
+// A backup that is still Pending is replaced when the next one is due, or when this spec changes.
 type RaftBackupScheduleSpec struct {
 	// Schedule has the five fields of cron, as in a CronJob, or is a descriptor such as @daily or @every 6h.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=256
 	Schedule string `json:"schedule"`
-	// TimeZone of the schedule, such as Europe/Berlin. Empty means UTC.
+	// TimeZone of the schedule, such as Europe/Berlin. Empty means UTC. A time of day that occurs twice when the clocks
+	// go back runs once, and one that is skipped when they go forward runs after the change.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	TimeZone string `json:"timeZone,omitempty"`
@@ -291,7 +318,8 @@ type KeepSpec struct {
 
 // RaftBackupScheduleStatus is the state of a schedule.
 type RaftBackupScheduleStatus struct {
-	// Conditions has Ready: the schedule is valid and active, and its last backup has not failed.
+	// Conditions has Ready: the schedule is valid and active, its cluster can be backed up, and its last backup has
+	// not failed and is neither blocked nor overdue.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
@@ -311,4 +339,10 @@ type RaftBackupScheduleStatus struct {
 	// Pruning says what was deleted after that backup, or why not.
 	// +optional
 	Pruning string `json:"pruning,omitempty"`
+	// FailedBackups counts the RaftBackups of this schedule that have failed, or were replaced before they ran.
+	// +optional
+	FailedBackups int64 `json:"failedBackups,omitempty"`
+	// LastFailedTime is when the newest of them was created.
+	// +optional
+	LastFailedTime *metav1.Time `json:"lastFailedTime,omitempty"`
 }

@@ -8,6 +8,28 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:validation:Pattern=`^[0-9a-f]{16}$`
 type ID string
 
+// PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
+// key's PEM file.
+//
+// +kubebuilder:validation:MaxLength=60
+// +kubebuilder:validation:Pattern=`^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$`
+type PublicKey string
+
+// PEM returns the key as a PEM block.
+func (k PublicKey) PEM() string {
+	return "-----BEGIN PUBLIC KEY-----\n" + string(k) + "\n-----END PUBLIC KEY-----\n"
+}
+
+// SigningStatus describes the key in the Secret NAME-backup-signing, which signs backups and the archive.
+type SigningStatus struct {
+	// PublicKey verifies them. Keep it outside Kubernetes, for spec.restore.publicKeys.
+	// +optional
+	PublicKey PublicKey `json:"publicKey,omitempty"`
+	// Problem says why the key cannot be created, read or used.
+	// +optional
+	Problem string `json:"problem,omitempty"`
+}
+
 // ArchiveSpec configures the archive of changes.
 type ArchiveSpec struct {
 	// Target is where the archive is stored. Use the target of your backups: a restore replays the archive on one of
@@ -26,10 +48,17 @@ type ArchiveSpec struct {
 
 // ArchiveStatus is the state of the archive.
 type ArchiveStatus struct {
+	// Branch is the ID of the history that the leader archives. It changes if the target holds another history of this
+	// cluster, for example after the volumes of all members were restored from snapshots.
+	// +optional
+	Branch string `json:"branch,omitempty"`
+	// Notice says that the current leader has begun a new branch, or has found a gap in the archive.
+	// +optional
+	Notice string `json:"notice,omitempty"`
 	// Revision is the newest archived revision.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
-	// Until is the time up to which all changes are archived.
+	// Until is the time of the newest state that can be restored. It is absent while the leader knows of none.
 	// +optional
 	Until *metav1.Time `json:"until,omitempty"`
 	// RPOSeconds is the recovery point objective: the age of Until at the last observation.
@@ -41,7 +70,9 @@ type ArchiveStatus struct {
 //
 // +kubebuilder:validation:XValidation:rule="has(self.from) || has(self.backup)",message="restore needs from, or backup with the name of a RaftBackup in this namespace"
 // +kubebuilder:validation:XValidation:rule="!(has(self.time) && has(self.revision))",message="restore.time and restore.revision exclude each other: remove one"
-// +kubebuilder:validation:XValidation:rule="!has(self.file) || !(has(self.backup) || has(self.time) || has(self.revision) || has(self.clusterID))",message="restore.file has only one state: remove backup, time, revision and clusterID"
+// +kubebuilder:validation:XValidation:rule="!has(self.file) || !(has(self.backup) || has(self.time) || has(self.revision) || has(self.clusterID) || has(self.branch))",message="restore.file has only one state: remove backup, time, revision, clusterID and branch"
+// +kubebuilder:validation:XValidation:rule="!(has(self.file) && has(self.publicKeys))",message="restore.file has no signature that could be verified: remove publicKeys"
+// +kubebuilder:validation:XValidation:rule="has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck",message="restore.skipHashCheck applies only to restore.file: remove it"
 type RestoreSpec struct {
 	// From is the location of the backups. Empty means the target of the RaftBackup that backup names.
 	// +optional
@@ -49,9 +80,22 @@ type RestoreSpec struct {
 	// Backup is the name of a backup. With time or revision, the archive is replayed on it.
 	// +optional
 	Backup RelativePath `json:"backup,omitempty"`
-	// ClusterID is the ID of the old cluster. It is needed only if the location has several that fit.
+	// ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
+	// needed only if the location also has other clusters.
 	// +optional
 	ClusterID ID `json:"clusterID,omitempty"`
+	// Branch selects exactly one history. It is needed only if several fit: status.restore.message then lists them.
+	// +optional
+	// +kubebuilder:validation:MaxLength=64
+	// +kubebuilder:validation:Pattern=`^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$`
+	Branch string `json:"branch,omitempty"`
+	// PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
+	// this cluster's own key verifies. The key of a RaftBackup that is named without from is added. Without any key,
+	// signatures are not verified.
+	// +optional
+	// +kubebuilder:validation:MaxItems=16
+	// +listType=atomic
+	PublicKeys []PublicKey `json:"publicKeys,omitempty"`
 	// Time restores the state at the beginning of this second, such as 2026-12-24T14:05:00Z. It needs an archive.
 	// +optional
 	// +kubebuilder:validation:MaxLength=25
@@ -61,9 +105,13 @@ type RestoreSpec struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	Revision int64 `json:"revision,omitempty"`
-	// File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman.
+	// File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
+	// compressed as .zip, .gz or .zst.
 	// +optional
 	File RelativePath `json:"file,omitempty"`
+	// SkipHashCheck accepts a file without a checksum, such as etcd's member/snap/db. It may lack the last writes.
+	// +optional
+	SkipHashCheck bool `json:"skipHashCheck,omitempty"`
 	// IdentitySecret names a Secret whose key "identity" holds private keys of age, for encrypted backups.
 	// +optional
 	IdentitySecret ObjectName `json:"identitySecret,omitempty"`
@@ -72,6 +120,12 @@ type RestoreSpec struct {
 	// state.
 	// +optional
 	KeepRevision bool `json:"keepRevision,omitempty"`
+	// DeadlineSeconds is how long the Job of the restore may take, from its creation, before it fails.
+	// +optional
+	// +kubebuilder:default=43200
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=2592000
+	DeadlineSeconds int32 `json:"deadlineSeconds,omitempty"`
 }
 
 // Phase is a step of a restore, a migration or a recovery. Restore and recovery stop all Pods, run a Job on one volume,
@@ -91,8 +145,8 @@ const (
 type RestoreStatus struct {
 	// Phase is Running, Starting or Complete; or Skipped, if the volumes already held a cluster.
 	Phase Phase `json:"phase"`
-	// Message says why the restore has failed or was skipped. A failed restore stays Running, because it continues once
-	// it is corrected.
+	// Message says why the restore has failed, cannot run or was skipped. A failed restore stays Running, because it
+	// continues once it is corrected.
 	// +optional
 	Message string `json:"message,omitempty"`
 	// Source is the snapshot with which the restore has begun.
@@ -101,9 +155,26 @@ type RestoreStatus struct {
 	// Revision is that of the restored state.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
+	// Time is that of the restored state. It is absent if the source does not record it.
+	// +optional
+	Time *metav1.Time `json:"time,omitempty"`
+	// Branch is the ID of the history to which the restored state belongs.
+	// +optional
+	Branch string `json:"branch,omitempty"`
 	// NewRevision is the first revision of this cluster.
 	// +optional
 	NewRevision int64 `json:"newRevision,omitempty"`
+	// SignaturesVerified is true if the restore has used only objects that its public keys verify.
+	// +optional
+	SignaturesVerified *bool `json:"signaturesVerified,omitempty"`
+	// Unused describes newer data at the location that the restored state does not have.
+	// +optional
+	// +listType=atomic
+	Unused []string `json:"unused,omitempty"`
+	// Warnings are about things that did not make the restore fail, such as a damaged backup that it has skipped.
+	// +optional
+	// +listType=atomic
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // MigrationSpec describes the etcd cluster that a new cluster takes over.

@@ -399,6 +399,9 @@ type RaftClusterStatus struct {
 	// Operation is the operation that the operator performs. It is written before the operation starts.
 	// +optional
 	Operation *Operation `json:"operation,omitempty"`
+	// Signing describes the key that signs backups and the archive.
+	// +optional
+	Signing SigningStatus `json:"signing,omitzero"`
 	// Archive is the state of spec.archive.
 	// +optional
 	Archive *ArchiveStatus `json:"archive,omitempty"`

@@ -89,6 +89,9 @@ const (
 	// ReasonRecoveryPlanned means that status.recovery has a plan that waits for its confirmation.
 	ReasonRecoveryPlanned = "RecoveryPlanned"
 	ReasonRecovering      = "Recovering"
+	// ReasonVolumesCopied means that the only data is on copies of another cluster's volumes. The message says how to
+	// make a new cluster from them.
+	ReasonVolumesCopied = "VolumesCopied"
 )
 
 // ConditionArchiving is True while the cluster could be restored to a moment ago. It is present only with spec.archive.
@@ -98,7 +101,7 @@ const ConditionArchiving = "Archiving"
 const (
 	ReasonChangesArchived = "ChangesArchived"
 	ReasonArchiveFailing  = "ArchiveFailing"
-	// ReasonBackupNeeded means that no backup reaches the beginning of the archive, or its last gap. The operator takes
+	// ReasonBackupNeeded means that no backup reaches the beginning of the archive, or its last gap. The leader takes
 	// one.
 	ReasonBackupNeeded      = "BackupNeeded"
 	ReasonWaitingForArchive = "WaitingForArchive"
@@ -125,6 +128,8 @@ const (
 	EventRestored               = "Restored"
 	EventMigrated               = "Migrated"
 	EventRecovered              = "Recovered"
+	EventArchiveNotice          = "ArchiveNotice"
+	EventSigningKeyChanged      = "SigningKeyChanged"
 )
 
 // Labels and annotations. Services, disruption budgets and StatefulSets select by LabelCluster alone.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -32,6 +33,14 @@ func isComplete(b *api.RaftBackup) bool {
 
 func isFailed(b *api.RaftBackup) bool {
 	return meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupFailed)
+}
+
+func isUnfinished(b api.RaftBackup) bool { return !isComplete(&b) && !isFailed(&b) }
+
+// isPending reports whether something keeps a backup from running.
+func isPending(b *api.RaftBackup) bool {
+	c := meta.FindStatusCondition(b.Status.Conditions, api.BackupComplete)
+	return c != nil && c.Reason == api.BackupReasonPending
 }
 
 // message returns what a backup does, or how it has ended.
@@ -71,14 +80,20 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 		return 0, err
 	}
 
+	c.recordEnd(b)
+	return jobInterval, nil
+}
+
+// recordEnd records an event if a backup has ended.
+func (c *Controller) recordEnd(b *api.RaftBackup) {
 	switch {
 	case isComplete(b):
-		c.Events.Eventf(b, nil, corev1.EventTypeNormal, api.BackupReasonSucceeded, "Backup", "%s", message(b))
+		c.Events.Eventf(b, nil, corev1.EventTypeNormal, api.BackupReasonSucceeded, "Backup", "%s",
+			observe.Truncate(message(b), maxMessage))
 	case isFailed(b):
 		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.BackupReasonFailed, "Backup", "%s",
 			observe.Truncate(message(b), maxMessage))
 	}
-	return jobInterval, nil
 }
 
 // advance sets the status of an unfinished backup, and creates its Job if there is none. readErr is the error of
@@ -88,6 +103,7 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 	switch {
 	case job != nil && job.Succeeded:
 		setResult(b, job.Result)
+		b.Status.PublicKey = job.PublicKey
 	case job != nil && job.Failed:
 		setState(b, api.BackupReasonFailed, job.Problem)
 	case readErr != nil:
@@ -99,6 +115,10 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 		if err := c.createJob(ctx, b); err != nil {
 			setState(b, api.BackupReasonPending, observe.Truncate(err.Error(), maxMessage))
 		}
+	case job.Foreign:
+		setState(b, api.BackupReasonPending, job.Problem)
+	case job.Blocked != "":
+		setState(b, api.BackupReasonPending, fmt.Sprintf("Job %s cannot run: %s", job.Name, job.Blocked))
 	case job.Problem != "":
 		setState(b, api.BackupReasonRunning, fmt.Sprintf("Job %s has not succeeded yet: %s", job.Name, job.Problem))
 	default:
@@ -109,14 +129,9 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 
 // createJob creates the Job of a backup once its cluster is available. Its error is the message for the status.
 func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
-	cluster, err := c.cluster(ctx, client.ObjectKey{Namespace: b.Namespace, Name: b.Spec.Cluster})
+	cluster, err := c.usableCluster(ctx, b.Namespace, b.Spec.Cluster)
 	if err != nil {
-		return fmt.Errorf("waiting for RaftCluster %s: %w", b.Spec.Cluster, err)
-	}
-	initialized := meta.IsStatusConditionTrue(cluster.Status.Conditions, api.ConditionInitialized)
-	available := meta.IsStatusConditionTrue(cluster.Status.Conditions, api.ConditionAvailable)
-	if !initialized || !available {
-		return fmt.Errorf("waiting until RaftCluster %s is available", cluster.Name)
+		return fmt.Errorf("waiting for its cluster: %w", err)
 	}
 
 	schedule := &api.RaftBackupSchedule{}
@@ -159,6 +174,7 @@ func setState(b *api.RaftBackup, reason, message string) {
 func setResult(b *api.RaftBackup, r admin.JobResult) {
 	s := &b.Status
 	s.ClusterID = r.ClusterID
+	s.Branch = r.Branch
 	s.Revision = r.Revision
 	s.Location = r.Location
 	s.Bytes = r.Bytes
@@ -166,6 +182,7 @@ func setResult(b *api.RaftBackup, r admin.JobResult) {
 	s.Verified = r.Verified
 	s.Pruning = r.Pruning
 	s.Pruned = r.Pruned
+	s.Warnings = r.Warnings
 	s.StartedAt = new(metav1.NewTime(cmp.Or(r.Started, b.CreationTimestamp.Time)))
 
 	if r.Location == "" {
@@ -174,5 +191,6 @@ func setResult(b *api.RaftBackup, r admin.JobResult) {
 		return
 	}
 	s.Duration = r.Finished.Sub(r.Started).Round(100 * time.Millisecond).String()
-	setState(b, api.BackupReasonSucceeded, fmt.Sprintf("revision %d is stored in %s", r.Revision, r.Location))
+	stored := fmt.Sprintf("revision %d is stored in %s", r.Revision, r.Location)
+	setState(b, api.BackupReasonSucceeded, strings.Join(append([]string{stored}, r.Warnings...), "; "))
 }

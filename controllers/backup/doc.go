@@ -1,4 +1,4 @@
-// Package backup reconciles RaftBackups and RaftBackupSchedules, and takes the backups that an archive needs.
+// Package backup reconciles RaftBackups and RaftBackupSchedules.
 //
 // A RaftBackup is a Job that runs `raftsman backup create` as a client of the cluster. The operator itself never
 // connects to a backup's target, and never deletes anything there: the Job prunes after a successful backup of a

@@ -49,7 +49,7 @@ func TestHistory(t *testing.T) {
 		}
 	}
 
-	kept, err := (&Controller{Objects: objects, Live: objects}).history(t.Context(), owner, api.LabelSchedule)
+	kept, err := (&Controller{Objects: objects, Live: objects}).history(t.Context(), owner)
 	if err != nil || len(kept) != len(want)-1 || kept[0].Name != want[len(want)-1] {
 		t.Errorf("the history has %d backups, want %d with the newest first: %v", len(kept), len(want)-1, err)
 	}

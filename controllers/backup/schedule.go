@@ -5,11 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
-	_ "time/tzdata" // the image has no time zones
 
-	cron "github.com/netresearch/go-cron"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -19,7 +18,7 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// How many finished RaftBackups of one owner stay. The stored backups do not depend on them.
+// How many finished RaftBackups of one schedule stay. The stored backups do not depend on them.
 const (
 	maxComplete = 30
 	maxFailed   = 3
@@ -32,7 +31,8 @@ const scheduleInterval = time.Minute
 // nameTime is the format of the time in the name of a RaftBackup.
 const nameTime = "20060102150405"
 
-// reconcileSchedule creates the RaftBackup that is due, unless another one is unfinished.
+// reconcileSchedule creates the RaftBackup that is due, unless another one runs, and reports whether the schedule
+// protects its cluster.
 func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey) (time.Duration, error) {
 	s := &api.RaftBackupSchedule{}
 	if err := c.Objects.Get(ctx, key, s); err != nil {
@@ -41,29 +41,18 @@ func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey
 	if s.DeletionTimestamp != nil {
 		return 0, nil
 	}
-	backups, err := c.history(ctx, s, api.LabelSchedule)
+
+	backups, err := c.history(ctx, s)
 	if err != nil {
+		return 0, err
+	}
+	if err := c.failReplaced(ctx, backups); err != nil {
 		return 0, err
 	}
 
 	before, now := s.Status.DeepCopy(), time.Now()
-	ready := describeHistory(&s.Status, backups)
-	last := cmp.Or(s.Status.LastScheduleTime, &s.CreationTimestamp).Time
-	due, next, err := runs(s.Spec, last, now)
-
-	s.Status.NextScheduleTime = nil
-	switch {
-	case err != nil:
-		ready = notReady(api.ScheduleReasonInvalid, err.Error())
-	case s.Spec.Suspend:
-		ready = notReady(api.ScheduleReasonSuspended, "spec.suspend is true: no backups are taken")
-	default:
-		s.Status.NextScheduleTime = &metav1.Time{Time: next}
-		if err := c.runIfDue(ctx, s, backups, due); err != nil {
-			ready = notReady(api.BackupReasonFailed, err.Error())
-		}
-	}
-
+	recordHistory(&s.Status, backups)
+	ready := c.run(ctx, s, backups, now)
 	ready.ObservedGeneration = s.Generation
 	meta.SetStatusCondition(&s.Status.Conditions, ready)
 	if !equality.Semantic.DeepEqual(*before, s.Status) {
@@ -72,10 +61,135 @@ func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey
 		}
 	}
 
-	if next.IsZero() {
-		return scheduleInterval, nil
+	if next := s.Status.NextScheduleTime; next != nil {
+		return min(next.Sub(now), scheduleInterval), nil
 	}
-	return min(next.Sub(now), scheduleInterval), nil
+	return scheduleInterval, nil
+}
+
+// run creates a RaftBackup if one is due, sets the times in the status, and returns the condition Ready.
+func (c *Controller) run(
+	ctx context.Context,
+	s *api.RaftBackupSchedule,
+	newestFirst []api.RaftBackup,
+	now time.Time,
+) metav1.Condition {
+	s.Status.NextScheduleTime = nil
+	last := cmp.Or(s.Status.LastScheduleTime, &s.CreationTimestamp).Time
+	due, next, err := runs(s.Spec, last, now)
+	if err != nil {
+		return notReady(api.ScheduleReasonInvalid, err.Error())
+	}
+	if s.Spec.Suspend {
+		return notReady(api.ScheduleReasonSuspended, "spec.suspend is true: no backups are taken")
+	}
+	s.Status.NextScheduleTime = &metav1.Time{Time: next}
+
+	running := slices.IndexFunc(newestFirst, func(b api.RaftBackup) bool { return isUnfinished(b) && !isPending(&b) })
+	switch {
+	case running >= 0 && !due.IsZero() && newestFirst[running].Name != backupName(s, due):
+		b := &newestFirst[running]
+		why := fmt.Sprintf("the backup of %s waits until RaftBackup %s has ended: %s",
+			due.UTC().Format(time.RFC3339), b.Name, message(b))
+		return notReady(api.ScheduleReasonOverdue, why)
+	case !due.IsZero():
+		if err = c.createBackup(ctx, s, due); err == nil {
+			s.Status.LastScheduleTime = &metav1.Time{Time: due}
+		}
+	case len(newestFirst) > 0 && needsNewSpec(s, &newestFirst[0]):
+		err = c.createBackup(ctx, s, now)
+	}
+	if err != nil {
+		return notReady(api.ScheduleReasonBlocked, err.Error())
+	}
+
+	if _, err := c.usableCluster(ctx, s.Namespace, s.Spec.Backup.Cluster); err != nil {
+		return notReady(api.ScheduleReasonClusterUnavailable, "no backup can be taken: "+err.Error())
+	}
+	return readiness(newestFirst)
+}
+
+// needsNewSpec reports whether a backup is pending with an earlier spec of its schedule, which may be what blocks it.
+func needsNewSpec(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
+	created, _ := strconv.ParseInt(b.Annotations[api.AnnotationScheduleGeneration], 10, 64) // without it, 0 is earlier
+	return isPending(b) && created < s.Generation
+}
+
+// backupName returns the name of the RaftBackup for a time. It is the same for a repeated attempt.
+func backupName(s *api.RaftBackupSchedule, at time.Time) string {
+	return s.Name + "-" + at.UTC().Format(nameTime)
+}
+
+// createBackup creates the RaftBackup for a time, unless it exists.
+func (c *Controller) createBackup(ctx context.Context, s *api.RaftBackupSchedule, at time.Time) error {
+	b := &api.RaftBackup{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace:       s.Namespace,
+			Name:            backupName(s, at),
+			Labels:          map[string]string{api.LabelSchedule: s.Name},
+			Annotations:     map[string]string{api.AnnotationScheduleGeneration: fmt.Sprint(s.Generation)},
+			OwnerReferences: []metav1.OwnerReference{resource.Controller(s, api.KindBackupSchedule)},
+		},
+		Spec: s.Spec.Backup,
+	}
+	if err := c.Objects.Create(ctx, b); client.IgnoreAlreadyExists(err) != nil {
+		return fmt.Errorf("cannot create RaftBackup %s: %w", b.Name, err)
+	}
+	return nil
+}
+
+// failReplaced ends the unfinished backups that have a successor. They were pending when it was created. Their own
+// reconciler then deletes their Jobs.
+func (c *Controller) failReplaced(ctx context.Context, newestFirst []api.RaftBackup) error {
+	for i := 1; i < len(newestFirst); i++ {
+		b := &newestFirst[i]
+		if !isUnfinished(*b) {
+			continue
+		}
+
+		setState(b, api.BackupReasonFailed,
+			fmt.Sprintf("replaced by RaftBackup %s, because it could not run: %s", newestFirst[i-1].Name, message(b)))
+		if err := c.Objects.Status().Update(ctx, b); err != nil {
+			return err
+		}
+		c.recordEnd(b)
+	}
+	return nil
+}
+
+// recordHistory records the newest complete backup, and counts the failed ones that are not counted yet.
+func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup) {
+	for _, b := range slices.Backward(newestFirst) {
+		counted := s.LastFailedTime != nil && !s.LastFailedTime.Before(&b.CreationTimestamp)
+		switch {
+		case isComplete(&b):
+			s.LastSuccessfulTime = b.Status.StartedAt
+			s.LastSuccessfulBackup = b.Name
+			s.Pruning = b.Status.Pruning
+		case isFailed(&b) && !counted:
+			s.FailedBackups++
+			s.LastFailedTime = &b.CreationTimestamp
+		}
+	}
+}
+
+// readiness returns the condition Ready as the backups determine it.
+func readiness(newestFirst []api.RaftBackup) metav1.Condition {
+	ready := scheduled("no backup has finished yet")
+	for _, b := range slices.Backward(newestFirst) {
+		switch {
+		case isComplete(&b):
+			ready = scheduled(fmt.Sprintf("RaftBackup %s is complete", b.Name))
+		case isFailed(&b):
+			ready = notReady(api.BackupReasonFailed, fmt.Sprintf("RaftBackup %s has failed: %s", b.Name, message(&b)))
+		case isPending(&b):
+			why := fmt.Sprintf("RaftBackup %s is pending: %s", b.Name, message(&b))
+			ready = notReady(api.ScheduleReasonBlocked, why)
+		default:
+			ready.Message += fmt.Sprintf("; RaftBackup %s is not finished: %s", b.Name, message(&b))
+		}
+	}
+	return ready
 }
 
 // scheduled returns the condition Ready of a schedule that takes its backups.
@@ -92,108 +206,12 @@ func notReady(reason, message string) metav1.Condition {
 	return metav1.Condition{Type: api.ConditionReady, Status: metav1.ConditionFalse, Reason: reason, Message: message}
 }
 
-// runs returns the latest run after last that is due, or the zero time, and the first run after now.
-func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.Time, err error) {
-	schedule, err := parseSchedule(spec)
-	if err != nil {
-		return time.Time{}, time.Time{}, err
-	}
-
-	if last.Sub(now) > time.Minute { // the clock was wrong, so the age of the last backup is unknown
-		due, last = now.Truncate(time.Second), now
-	}
-	// Skip most of a long pause, but not its latest run.
-	for window := 24 * time.Hour; window < now.Sub(last)/2; window *= 2 {
-		if from := now.Add(-window); !schedule.Next(from).After(now) {
-			last = from
-		}
-	}
-
-	for next = schedule.Next(last); !next.IsZero() && !next.After(now); next = schedule.Next(next) {
-		due = next
-	}
-	if next.IsZero() {
-		return time.Time{}, next, fmt.Errorf("schedule %q names a date that never comes: correct it", spec.Schedule)
-	}
-	return due, next, nil
-}
-
-// parseSchedule returns the schedule of a spec in its time zone. Its error is the message for the status.
-func parseSchedule(spec api.RaftBackupScheduleSpec) (cron.Schedule, error) {
-	zone, err := time.LoadLocation(spec.TimeZone)
-	if err != nil || spec.TimeZone == "Local" {
-		return nil, fmt.Errorf("timeZone %q is unknown: use a name such as Europe/Berlin", spec.TimeZone)
-	}
-	if strings.Contains(spec.Schedule, "TZ=") {
-		return nil, fmt.Errorf("schedule %q names a time zone: set timeZone instead", spec.Schedule)
-	}
-
-	schedule, err := cron.ParseStandard(fmt.Sprintf("CRON_TZ=%s %s", zone, spec.Schedule))
-	if err != nil {
-		return nil, fmt.Errorf("schedule %q is invalid: %w; write it as minute, hour, day, month and weekday",
-			spec.Schedule, err)
-	}
-	return schedule, nil
-}
-
-// runIfDue creates a RaftBackup. Its name is the same for a repeated attempt.
-func (c *Controller) runIfDue(
-	ctx context.Context,
-	s *api.RaftBackupSchedule,
-	backups []api.RaftBackup,
-	due time.Time,
-) error {
-	if due.IsZero() || slices.ContainsFunc(backups, isUnfinished) {
-		return nil
-	}
-
-	b := &api.RaftBackup{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace:       s.Namespace,
-			Name:            s.Name + "-" + due.UTC().Format(nameTime),
-			Labels:          map[string]string{api.LabelSchedule: s.Name},
-			OwnerReferences: []metav1.OwnerReference{resource.Controller(s, api.KindBackupSchedule)},
-		},
-		Spec: s.Spec.Backup,
-	}
-	if err := c.Objects.Create(ctx, b); client.IgnoreAlreadyExists(err) != nil {
-		return fmt.Errorf("cannot create RaftBackup %s: %w", b.Name, err)
-	}
-	s.Status.LastScheduleTime = &metav1.Time{Time: due}
-	return nil
-}
-
-func isUnfinished(b api.RaftBackup) bool { return !isComplete(&b) && !isFailed(&b) }
-
-// describeHistory records the newest complete backup, and returns the condition Ready as the backups determine it.
-func describeHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup) metav1.Condition {
-	ready := scheduled("no backup has finished yet")
-	for _, b := range slices.Backward(newestFirst) {
-		switch {
-		case isComplete(&b):
-			s.LastSuccessfulTime = b.Status.StartedAt
-			s.LastSuccessfulBackup = b.Name
-			s.Pruning = b.Status.Pruning
-			ready = scheduled(fmt.Sprintf("RaftBackup %s is complete", b.Name))
-		case isFailed(&b):
-			ready = notReady(api.BackupReasonFailed, fmt.Sprintf("RaftBackup %s has failed: %s", b.Name, message(&b)))
-		default:
-			ready.Message += fmt.Sprintf("; RaftBackup %s is not finished: %s", b.Name, message(&b))
-		}
-	}
-	return ready
-}
-
-// history returns the RaftBackups of an owner, the newest first. It deletes those that were pruned, and those beyond
+// history returns the RaftBackups of a schedule, the newest first. It deletes those that were pruned, and those beyond
 // the limits. It reads from the API server, because the cache may lack a backup that was just created.
-func (c *Controller) history(
-	ctx context.Context,
-	owner metav1.Object,
-	label string,
-) (kept []api.RaftBackup, err error) {
+func (c *Controller) history(ctx context.Context, owner *api.RaftBackupSchedule) (kept []api.RaftBackup, err error) {
 	list := &api.RaftBackupList{}
-	labelled := client.MatchingLabels{label: owner.GetName()}
-	if err := c.Live.List(ctx, list, client.InNamespace(owner.GetNamespace()), labelled); err != nil {
+	labelled := client.MatchingLabels{api.LabelSchedule: owner.Name}
+	if err := c.Live.List(ctx, list, client.InNamespace(owner.Namespace), labelled); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(list.Items, func(a, b api.RaftBackup) int {

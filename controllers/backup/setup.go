@@ -1,18 +1,25 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/tools/events"
 	"k8s.io/client-go/util/workqueue"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	api "raftsman.dev/api/v1alpha1"
@@ -20,7 +27,7 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// Controller has the three reconcilers of this package.
+// Controller has the two reconcilers of this package.
 type Controller struct {
 	// Objects reads from the cache, and writes. Live reads from the API server.
 	Objects  client.Client
@@ -53,9 +60,39 @@ func (c *Controller) AddTo(m manager.Manager) error {
 		named("raftbackupschedule").
 			For(&api.RaftBackupSchedule{}).
 			Owns(&api.RaftBackup{}).
+			Watches(observe.Raw(), handler.EnqueueRequestsFromMapFunc(c.schedulesOf),
+				builder.WithPredicates(predicate.Funcs{UpdateFunc: backupProblemChanged})).
 			Complete(quiet(c.reconcileSchedule)),
-		named("archive").For(observe.Raw()).Complete(quiet(c.reconcileArchive)),
 	)
+}
+
+// schedulesOf returns the schedules of a RaftCluster. If they cannot be listed, their next regular reconcile notices
+// the change.
+func (c *Controller) schedulesOf(ctx context.Context, cluster client.Object) (requests []reconcile.Request) {
+	list := &api.RaftBackupScheduleList{}
+	if err := c.Objects.List(ctx, list, client.InNamespace(cluster.GetNamespace())); err != nil {
+		return nil
+	}
+
+	for _, s := range list.Items {
+		if s.Spec.Backup.Cluster == cluster.GetName() {
+			requests = append(requests, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(&s)})
+		}
+	}
+	return requests
+}
+
+// backupProblemChanged reports whether an update of a RaftCluster concerns its schedules. Most do not: with an archive,
+// the status changes at every observation.
+func backupProblemChanged(e event.UpdateEvent) bool {
+	problem := func(o client.Object) string {
+		cluster, err := observe.Decode(o.(*unstructured.Unstructured))
+		if err == nil {
+			err = checkCluster(cluster)
+		}
+		return fmt.Sprint(err)
+	}
+	return problem(e.ObjectOld) != problem(e.ObjectNew)
 }
 
 // quiet turns a function that returns the delay until its next call, or 0, into a reconciler. It does not report the
@@ -73,11 +110,37 @@ func quiet(f func(context.Context, client.ObjectKey) (time.Duration, error)) rec
 	}
 }
 
-// cluster reads a RaftCluster from the cache.
-func (c *Controller) cluster(ctx context.Context, key client.ObjectKey) (*api.RaftCluster, error) {
+// usableCluster reads a RaftCluster from the cache. It returns an error for the status if the cluster cannot be backed
+// up now.
+func (c *Controller) usableCluster(ctx context.Context, namespace, name string) (*api.RaftCluster, error) {
 	raw := observe.Raw()
-	if err := c.Objects.Get(ctx, key, raw); err != nil {
+	err := c.Objects.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, raw)
+	if apierrors.IsNotFound(err) {
+		return nil, fmt.Errorf("RaftCluster %s does not exist", name)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot read RaftCluster %s: %w", name, err)
+	}
+
+	cluster, err := observe.Decode(raw)
+	if err != nil {
 		return nil, err
 	}
-	return observe.Decode(raw)
+	return cluster, checkCluster(cluster)
+}
+
+// checkCluster returns why a cluster cannot be backed up now.
+func checkCluster(c *api.RaftCluster) error {
+	initialized := meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized)
+	available := meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionAvailable)
+	switch {
+	case c.DesiredReplicas() == 0:
+		return fmt.Errorf("RaftCluster %s is hibernated", c.Name)
+	case !initialized || !available:
+		return fmt.Errorf("RaftCluster %s is not available: see its conditions", c.Name)
+	case c.Status.Signing.Problem != "" || c.Status.Signing.PublicKey == "":
+		return fmt.Errorf("RaftCluster %s has no signing key: %s", c.Name,
+			cmp.Or(c.Status.Signing.Problem, "it is not created yet"))
+	}
+	return nil
 }

@@ -22,6 +22,7 @@ const syncAction = "SyncSecrets"
 func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) time.Duration {
 	result := s.Secrets.Sync(ctx, s.Want, s.Seen, time.Now())
 	s.Seen.TLS = result.TLS
+	s.Seen.Signing = result.Signing
 
 	modeChanged := result.TLS.Status.Clients != s.Cluster.Status.TLS.Clients
 	if r.Observer.Defaults.NetworkPolicies && modeChanged && result.TLS.Pending == "" {

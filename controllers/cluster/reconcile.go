@@ -62,6 +62,7 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 	r.Steps(step)
 	ctx = logr.NewContext(ctx, logr.FromContextOrDiscard(ctx).WithValues("step", step.String()))
 
+	before := observed.Cluster.Status.DeepCopy()
 	if err := r.announce(ctx, observed, step); err != nil {
 		return r.retry(ctx, err)
 	}
@@ -71,6 +72,8 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 	if !writesStatus(step) {
 		step, err = r.handleResult(ctx, observed, step, err)
 		err = errors.Join(err, r.report(ctx, observed, step))
+	} else if err == nil {
+		r.recordBackupChanges(observed.Cluster, before, step)
 	}
 	if err != nil {
 		return r.retry(ctx, err)

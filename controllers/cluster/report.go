@@ -73,7 +73,29 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 	r.recordOperationChange(s.Cluster, before, step)
 	r.recordQuorumChange(s.Cluster, before, step)
 	r.recordTLSChanges(s.Cluster, before.TLS)
+	r.recordBackupChanges(s.Cluster, before, step)
 	return nil
+}
+
+// recordBackupChanges records events for a new notice of the archive, and for the loss of the signing key.
+func (r *Reconciler) recordBackupChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+	if notice := archiveNotice(&c.Status); notice != "" && notice != archiveNotice(before) {
+		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventArchiveNotice, step.Kind(), "%s",
+			observe.Truncate(notice, maxNote))
+	}
+
+	if old := before.Signing.PublicKey; old != "" && old != c.Status.Signing.PublicKey {
+		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventSigningKeyChanged, syncAction,
+			"Secret %s no longer has the key that signed the earlier backups: to restore them, keep its public key %s",
+			resource.SigningSecretName(c.Name), old)
+	}
+}
+
+func archiveNotice(s *api.RaftClusterStatus) string {
+	if s.Archive == nil {
+		return ""
+	}
+	return s.Archive.Notice
 }
 
 // recordStep logs a step that was performed and records its event.
@@ -86,7 +108,7 @@ func (r *Reconciler) recordStep(ctx context.Context, c *api.RaftCluster, step pl
 	log.Info("step performed")
 	if step.Event != "" {
 		r.Events.Eventf(c, podReference(c, step.Member()), corev1.EventTypeNormal, step.Event, step.Kind(), "%s",
-			step.Message)
+			observe.Truncate(step.Message, maxNote))
 	}
 }
 

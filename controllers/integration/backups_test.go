@@ -8,8 +8,10 @@ import (
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -65,6 +67,17 @@ func (c *cluster) waitSchedule(t *testing.T, reason, quote string) *api.RaftBack
 	return s
 }
 
+// waitEventNote waits for an event with a reason and a part of a message.
+func (c *cluster) waitEventNote(t *testing.T, reason, quote string) {
+	t.Helper()
+	matches := func(e corev1.Event) bool { return e.Reason == reason && strings.Contains(e.Message, quote) }
+	c.waitFor(t, "the event "+reason+": "+quote, func(*api.RaftCluster) bool {
+		list := &corev1.EventList{}
+		err := c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace))
+		return err == nil && slices.ContainsFunc(list.Items, matches)
+	})
+}
+
 // waitBackups waits until the namespace has n RaftBackups, and returns them by name.
 func (c *cluster) waitBackups(t *testing.T, n int) []api.RaftBackup {
 	t.Helper()
@@ -84,25 +97,27 @@ func TestBackup(t *testing.T) {
 	clone.setSpec(t, "{replicas: 1, restore: {backup: first}}")
 	clone.waitReason(t, api.ReasonRestoreFailed, "cannot read RaftBackup first")
 	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+", identitySecret: keys}")
-	c.waitBackup(t, "first", api.BackupReasonPending, "waiting for RaftCluster demo")
+	c.waitBackup(t, "first", api.BackupReasonPending, "RaftCluster demo does not exist")
 	clone.waitReason(t, api.ReasonRestoreFailed, "RaftBackup first is not complete")
 	c.setSpec(t, "replicas: 1")
 	p := c.waitJob(t, "first-backup")
-	checkArguments(t, p, "--name=first", "--to=s3://one/", "--bytes-per-second=2097152",
-		"--cert=/mnt/client-secret/tls.crt")
+	checkArguments(t, p, "--name=first", "--to=s3://one/", "--bytes-per-second=0",
+		"--cert=/mnt/client-secret/tls.crt", "--signing-key=/mnt/signing-secret/signing.key")
 	id, began := c.get(t).Status.ClusterID, time.Now()
 
 	c.endJob(t, p, admin.JobResult{
 		Location:  "s3://one/a.db",
 		Revision:  7,
 		ClusterID: id,
+		Branch:    id + "-2",
+		Warnings:  []string{"began a new branch"},
 		Bytes:     9,
 		SHA256:    "ab",
 		Started:   began,
 		Finished:  began.Add(time.Minute),
 	})
 
-	s := c.waitBackup(t, "first", api.BackupReasonSucceeded, "revision 7 is stored in s3://one/a.db").Status
+	s := c.waitBackup(t, "first", api.BackupReasonSucceeded, "7 is stored in s3://one/a.db; began a new branch").Status
 	if !meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) || s.ClusterID != id || s.Bytes != 9 ||
 		s.SHA256 != "ab" || s.Duration != "1m0s" || s.StartedAt.Unix() != began.Unix() {
 		t.Errorf("the status of a complete backup is %+v", s)
@@ -111,7 +126,8 @@ func TestBackup(t *testing.T) {
 	c.waitGone(t, "first-backup", &batchv1.Job{})
 	p = clone.waitJob(t, "clone-restore")
 	checkArguments(t, p, "--from=s3://one/", "--backup=first", "--from-cluster="+id,
-		"--identity=/mnt/identity-secret/identity")
+		"--identity=/mnt/identity-secret/identity", "--branch="+id+"-2")
+	checkTrustedKeys(t, p, c.get(t).Status.Signing.PublicKey)
 	clone.endJob(t, p, restored(7))
 	clone.waitReady(t)
 	if c.exists(t, "first-backup", &batchv1.Job{}) {
@@ -201,6 +217,7 @@ func TestSchedule(t *testing.T) {
 		s.Status.LastScheduleTime.Time.Equal(latest) {
 		t.Errorf("a suspended schedule runs: %+v", s.Status)
 	}
+	c.waitReady(t)
 	set(schedule)
 	s := c.waitSchedule(t, api.ScheduleReasonScheduled, "is not finished")
 	name := "yearly-" + latest.Format("20060102150405")
@@ -232,7 +249,87 @@ func TestSchedule(t *testing.T) {
 	}
 }
 
-// TestArchive checks the condition Archiving, and the backup that an archive without one triggers.
+// setSchedule applies a schedule that last ran on a day of the month half a year ago, with further fields of its
+// backups. Each later day makes a backup due.
+func (c *cluster) setSchedule(t *testing.T, day int, fields string) (due string) {
+	t.Helper()
+	now := time.Now().UTC()
+	at := time.Date(now.Year(), now.Month()-6, day, 0, 0, 0, 0, time.UTC)
+	c.setKind(t, api.KindBackupSchedule, "yearly",
+		fmt.Sprintf("{schedule: '0 0 %d %d *', backup: {%s%s}}", day, at.Month(), backupSpec, fields))
+	return "yearly-" + at.Format("20060102150405")
+}
+
+// TestScheduleFollowsItsCluster checks that a schedule is not ready while its cluster cannot be backed up, although no
+// backup is due.
+func TestScheduleFollowsItsCluster(t *testing.T) {
+	c := newCluster(t, "")
+	c.runOperator(t)
+	c.setSchedule(t, 1, "")
+	c.waitSchedule(t, api.ScheduleReasonClusterUnavailable, "RaftCluster demo does not exist")
+
+	c.setSpec(t, "replicas: 1")
+	c.waitSchedule(t, api.ScheduleReasonScheduled, "")
+
+	c.suite.world.disconnect(c.namespace, "demo-0", true)
+	c.waitSchedule(t, api.ScheduleReasonClusterUnavailable, "RaftCluster demo is not available")
+
+	c.setSpec(t, "replicas: 0")
+	c.waitSchedule(t, api.ScheduleReasonClusterUnavailable, "RaftCluster demo is hibernated")
+}
+
+// TestBlockedSchedule checks that a backup whose Pod a quota refuses is replaced when the next one is due and when the
+// spec is corrected, and that a running one is not.
+func TestBlockedSchedule(t *testing.T) {
+	const tooLarge = ", resources: {requests: {memory: 2Gi}}"
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t)
+	c.waitReady(t)
+	c.setQuota(t, corev1.ResourceRequestsMemory, "1Gi")
+
+	c.setSchedule(t, 1, tooLarge)
+	c.missRuns(t, time.Now().AddDate(-1, 0, 0))
+	first := c.waitBackups(t, 1)[0].Name
+	c.waitSchedule(t, api.ScheduleReasonBlocked, "exceeded quota")
+
+	second := c.setSchedule(t, 2, tooLarge)
+	c.waitBackup(t, first, api.BackupReasonFailed, "replaced by RaftBackup "+second)
+	c.waitGone(t, first+"-backup", &batchv1.Job{})
+	c.waitSchedule(t, api.ScheduleReasonBlocked, second+" is pending: Job "+second+"-backup cannot run")
+
+	c.setSchedule(t, 2, "") // the default resources satisfy the quota
+	third := c.waitBackups(t, 3)[2].Name
+	p := c.waitJob(t, third+"-backup")
+	c.waitBackup(t, third, api.BackupReasonRunning, "")
+
+	fourth := c.setSchedule(t, 3, "")
+	c.waitSchedule(t, api.ScheduleReasonOverdue, "waits until RaftBackup "+third+" has ended")
+	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
+	c.waitBackup(t, third, api.BackupReasonSucceeded, "")
+	c.waitJob(t, fourth+"-backup")
+	if s := c.waitSchedule(t, api.ScheduleReasonScheduled, ""); s.Status.FailedBackups != 2 {
+		t.Errorf("after two replaced backups: %+v", s.Status)
+	}
+}
+
+// setQuota creates a ResourceQuota of which nothing is used yet.
+func (c *cluster) setQuota(t *testing.T, name corev1.ResourceName, limit string) {
+	t.Helper()
+	hard := corev1.ResourceList{name: resource.MustParse(limit)}
+	quota := &corev1.ResourceQuota{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "small"},
+		Spec:       corev1.ResourceQuotaSpec{Hard: hard},
+	}
+	c.create(t, quota)
+
+	// The controller that would set it does not run in these tests.
+	quota.Status = corev1.ResourceQuotaStatus{Hard: hard, Used: corev1.ResourceList{name: resource.MustParse("0")}}
+	if err := c.suite.api.Status().Update(t.Context(), quota); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestArchive checks the condition Archiving, status.archive, and the event for the leader's notice.
 func TestArchive(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, archive: {target: "+bucketOne+"}}")
 	c.runOperator(t)
@@ -248,26 +345,25 @@ func TestArchive(t *testing.T) {
 	report(nil, api.ReasonWaitingForArchive, "")
 	report(&admin.Archive{Problem: "access denied", NeedsBackup: true}, api.ReasonArchiveFailing,
 		"demo-0 cannot archive changes: access denied")
-	c.waitBackups(t, 0)
-	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "")
-	name := c.waitBackups(t, 1)[0].Name
-	p := c.waitJob(t, name+"-backup")
-	checkArguments(t, p, "--to=s3://one/", "--schedule=*")
-	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
-	c.waitBackup(t, name, api.BackupReasonSucceeded, "")
-	report(&admin.Archive{NeedsBackup: true, Revision: 6, Until: time.Now()}, api.ReasonBackupNeeded, "")
-	c.waitFor(t, "the leader has not found the backup yet",
-		func(r *api.RaftCluster) bool { return r.Status.Archive != nil })
+	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "demo-0 is taking the backup")
+
 	r := report(&admin.Archive{Revision: 7, Until: time.Now().Add(-time.Minute)}, api.ReasonChangesArchived, "")
 	a := r.Status.Archive
 	if a.Revision != 7 || *a.RPOSeconds < 60 || !slices.Contains(conditions(r), api.ConditionArchiving) {
 		t.Errorf("with a complete archive: %s", describe(r))
 	}
 
+	const notice = "began a new branch"
+	r = report(&admin.Archive{Branch: "b-2", Notice: notice}, api.ReasonWaitingForArchive, "can be restored yet")
+	if want := (api.ArchiveStatus{Branch: "b-2", Notice: notice}); *r.Status.Archive != want {
+		t.Errorf("without a state that can be restored: %s", describe(r))
+	}
+	c.waitEventNote(t, api.EventArchiveNotice, notice)
+
 	c.setSpec(t, "replicas: 1")
 	if r := c.waitReady(t); r.Status.Archive != nil || condition(r, api.ConditionArchiving).Type != "" {
 		t.Errorf("without an archive: %s", describe(r))
 	}
 
-	c.waitBackups(t, 1)
+	c.waitBackups(t, 0)
 }

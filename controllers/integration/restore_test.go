@@ -4,9 +4,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
@@ -41,12 +44,30 @@ func TestRestore(t *testing.T) {
 	if !c.exists(t, "data-demo-0", claim) || claim.Spec.Resources.Requests.Storage().String() != "2Gi" {
 		t.Errorf("the restore is repeated on a volume of %s, want 2Gi", claim.Spec.Resources.Requests.Storage())
 	}
-	c.endJob(t, p, restored(7))
+	checkTrustedKeys(t, p)
+
+	result := restored(7)
+	result.Time = time.Date(2026, 12, 24, 14, 5, 0, 0, time.UTC)
+	result.Branch = "00000000000000ab-1"
+	result.Unused = []string{"revisions 8 to 9"}
+	result.Warnings = []string{"a backup is damaged"}
+	c.endJob(t, p, result)
 	r = c.waitReady(t)
-	want := (api.RestoreStatus{Phase: api.PhaseComplete, Source: "s3://one/a.db", Revision: 7, NewRevision: 1007})
-	if r.Status.Restore == nil || *r.Status.Restore != want {
+	want := &api.RestoreStatus{
+		Phase:              api.PhaseComplete,
+		Source:             "s3://one/a.db",
+		Revision:           7,
+		Time:               &metav1.Time{Time: result.Time},
+		Branch:             result.Branch,
+		NewRevision:        1007,
+		SignaturesVerified: new(false),
+		Unused:             result.Unused,
+		Warnings:           result.Warnings,
+	}
+	if !equality.Semantic.DeepEqual(r.Status.Restore, want) {
 		t.Errorf("after the restore: %s", describe(r))
 	}
+	c.waitEventNote(t, api.EventRestored, "restored revision 7 of 2026-12-24T14:05:00Z")
 	c.checkMembers(t, 3)
 	c.checkStatusHistory(t)
 
@@ -114,4 +135,50 @@ func TestRestoredMemberLost(t *testing.T) {
 			t.Fatalf("the status reports the restore of the lost cluster: %s", describe(&r))
 		}
 	}
+}
+
+// backupVolume is a location on the volume that createBackupVolume creates.
+const backupVolume = "{volume: {claimName: backups}}"
+
+// createBackupVolume creates a volume on a node on which the scheduler would not start a member.
+func (c *cluster) createBackupVolume(t *testing.T) {
+	t.Helper()
+	claim := &corev1.PersistentVolumeClaim{Spec: claimSpec()}
+	claim.Namespace, claim.Name = c.namespace, "backups"
+	claim.Annotations = map[string]string{annotationNode: "node-1"}
+	c.create(t, claim)
+}
+
+// TestRestoreFromLocalVolume checks that the Job, not a member, decides on which node the first member's volume is.
+func TestRestoreFromLocalVolume(t *testing.T) {
+	c := newCluster(t, "{replicas: 3, restore: {from: "+backupVolume+", file: db, skipHashCheck: true}}")
+	c.createBackupVolume(t)
+	c.runOperator(t)
+
+	p := c.waitJob(t, "demo-restore")
+	checkArguments(t, p, "--file=db", "--skip-hash-check=true", "--cluster-id="+c.get(t).Status.ClusterID)
+	c.endJob(t, p, restored(7))
+	if r := c.waitReady(t); r.Status.VotingMembers != 3 || r.Status.Restore.Revision != 7 {
+		t.Errorf("after the restore: %s", describe(r))
+	}
+	c.checkStatusHistory(t)
+}
+
+// TestRestoreUnschedulable changes the source to a volume after the members have bound theirs. The status quotes the
+// scheduler, and its remedy works.
+func TestRestoreUnschedulable(t *testing.T) {
+	c := newCluster(t, "{replicas: 1, restore: {from: "+bucketOne+", deadlineSeconds: 2}}")
+	c.createBackupVolume(t)
+	c.runOperator(t)
+	c.waitReason(t, api.ReasonRestoreFailed, "not complete after 2s (deadlineSeconds)")
+
+	c.setSpec(t, "{replicas: 1, restore: {from: "+backupVolume+"}}")
+	r := c.waitReason(t, api.ReasonPodBlocked, "Job demo-restore cannot run: Unschedulable")
+	if !strings.Contains(r.Status.Restore.Message, "delete the claim data-demo-0") {
+		t.Errorf("the status has no remedy: %s", describe(r))
+	}
+
+	c.kubectl(t, "delete", "pvc", "data-demo-0", "--wait=false")
+	c.endJob(t, c.waitJob(t, "demo-restore"), restored(7))
+	c.waitReady(t)
 }

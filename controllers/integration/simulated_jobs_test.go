@@ -142,6 +142,10 @@ func (c *cluster) createCluster(t *testing.T, p *corev1.Pod, name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
+	if w.disks[claim.UID] == nil { // no member has started on it
+		w.disks[claim.UID] = &disk{member: fmt.Sprintf("%016x", w.rng.Uint64())}
+	}
+
 	d := w.disks[claim.UID]
 	command := memberContainer(p).Args[0]
 	switch {

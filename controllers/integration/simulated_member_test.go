@@ -14,6 +14,8 @@ type disk struct {
 	member, cluster string
 	// removed is true if the running member knows that it was removed from its group.
 	removed, corrupt bool
+	// copiedUpTo is the last log entry of a copy of another member's disk; 0 if it is not a copy.
+	copiedUpTo uint64
 	// space is its free space; nil for more than enough.
 	space *admin.Disk
 }
@@ -173,6 +175,11 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 	switch {
 	case m.disk.corrupt:
 		s.State, s.Problem = admin.StateCorrupt, "wal/0000: checksum at offset 512 does not match"
+		return s, nil
+	case m.disk.copiedUpTo > 0:
+		s.State = admin.StateCopied
+		s.LastTerm = 1
+		s.Last = m.disk.copiedUpTo
 		return s, nil
 	case m.disk.removed:
 		s.State = admin.StateRemoved

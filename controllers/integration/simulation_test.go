@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -40,6 +41,7 @@ type simulation struct {
 	network [2]int // the second and third byte of the addresses
 	hosts   int
 	disks   map[types.UID]*disk
+	nodes   map[types.UID]string // of the claims that a Pod has used
 	groups  map[string]*group
 	running map[types.UID]*process
 	silent  map[string]bool
@@ -67,6 +69,7 @@ func newSimulation(objects client.Client, seen cache.Cache, seed uint64) *simula
 		// Every address in 127.0.0.0/8 can be used: each Pod has its own, with the real admin port.
 		network: [2]int{1 + rng.IntN(200), rng.IntN(256)},
 		disks:   map[types.UID]*disk{},
+		nodes:   map[types.UID]string{},
 		groups:  map[string]*group{},
 		running: map[types.UID]*process{},
 		silent:  map[string]bool{},
@@ -113,6 +116,7 @@ func (w *simulation) turn(ctx context.Context) {
 	for i := range pods.Items {
 		p := &pods.Items[i]
 		there[p.UID] = true
+		w.schedule(ctx, p, byName)
 		w.pod(ctx, p, byName[types.NamespacedName{Namespace: p.Namespace, Name: resource.ClaimName(p.Name)}])
 	}
 
@@ -157,7 +161,52 @@ func (w *simulation) reachableMembers(g *group) map[string]bool {
 	return ids
 }
 
-// pod simulates the scheduler and the kubelet for one Pod.
+// annotationNode on a claim is the only node that reaches its volume.
+const annotationNode = "test.raftsman.dev/node"
+
+// schedule simulates the scheduler with local volumes: a Pod runs on the node of its volumes, by default node-0, and a
+// new volume stays on the node of its first Pod.
+func (w *simulation) schedule(
+	ctx context.Context,
+	p *corev1.Pod,
+	claims map[types.NamespacedName]corev1.PersistentVolumeClaim,
+) {
+	var nodes []string
+	for _, v := range p.Spec.Volumes {
+		if v.PersistentVolumeClaim == nil {
+			continue
+		}
+		claim := claims[types.NamespacedName{Namespace: p.Namespace, Name: v.PersistentVolumeClaim.ClaimName}]
+		if claim.UID == "" {
+			return
+		}
+
+		// Only this goroutine uses w.nodes.
+		if node := cmp.Or(claim.Annotations[annotationNode], w.nodes[claim.UID], p.Spec.NodeName); node != "" {
+			w.nodes[claim.UID] = node
+			nodes = append(nodes, node)
+		}
+	}
+
+	switch {
+	case p.Spec.NodeName != "" || p.DeletionTimestamp != nil:
+	case len(slices.Compact(nodes)) <= 1:
+		node := cmp.Or(append(nodes, "node-0")...)
+		binding := &corev1.Binding{Target: corev1.ObjectReference{Kind: "Node", Name: node}}
+		_ = w.api.SubResource("binding").Create(ctx, p, binding)
+	case len(p.Status.Conditions) == 0:
+		next := p.DeepCopy()
+		next.Status.Conditions = []corev1.PodCondition{{
+			Type:    corev1.PodScheduled,
+			Status:  corev1.ConditionFalse,
+			Reason:  corev1.PodReasonUnschedulable,
+			Message: "0/2 nodes are available: 2 node(s) didn't match PersistentVolume's node affinity",
+		}}
+		_ = w.api.Status().Update(ctx, next)
+	}
+}
+
+// pod simulates the kubelet for one Pod.
 func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.PersistentVolumeClaim) {
 	w.mu.Lock()
 	process := w.running[p.UID]
@@ -173,8 +222,6 @@ func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.Persis
 			Preconditions:      metav1.NewUIDPreconditions(string(p.UID)),
 		})
 	case p.Spec.NodeName == "":
-		binding := &corev1.Binding{Target: corev1.ObjectReference{Kind: "Node", Name: "node-0"}}
-		_ = w.api.SubResource("binding").Create(ctx, p, binding)
 	case p.Labels[api.LabelJobOf] != "": // it runs until the test ends it, see endJob
 	case strings.HasSuffix(memberContainer(p).Image, ":bad"):
 		w.writeStatus(

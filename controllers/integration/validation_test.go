@@ -129,6 +129,21 @@ func refusals() []refusal {
 			"{restore: {backup: a, revision: 5, time: '2026-12-24T14:05:00Z'}}",
 			"restore.time and restore.revision exclude each other",
 		},
+		{"a private key", "", "{restore: {backup: a, publicKeys: [MC4CAQAwBQYDK2Vw]}}", "spec.restore.publicKeys[0]"},
+		{"a branch without a number", "", "{restore: {backup: a, branch: 00000000000000ab}}", "spec.restore.branch"},
+		{"no hash to skip", "", "{restore: {backup: a, skipHashCheck: true}}", "applies only to restore.file"},
+		{
+			"a signed file",
+			"",
+			"{restore: {from: {s3: {bucket: abc}}, file: a.db, publicKeys: []}}",
+			"restore.file has no signature",
+		},
+		{
+			"a file of a branch",
+			"",
+			"{restore: {from: {s3: {bucket: abc}}, file: a.db, branch: 00000000000000ab-1}}",
+			"restore.file has only one state",
+		},
 		{"a time without a zone", "", "{restore: {backup: a, time: '2026-12-24T14:05:00'}}", "spec.restore.time"},
 		{
 			"a file at a revision",

@@ -11,6 +11,14 @@ import (
 	api "raftsman.dev/api/v1alpha1"
 )
 
+// Claim returns the volume claim of a member, as the StatefulSet would create it.
+func Claim(c *api.RaftCluster, member string) *corev1.PersistentVolumeClaim {
+	template := claim(c, c.Spec.Storage.Size)
+	template.Namespace = c.Namespace
+	template.Name = ClaimName(member)
+	return WithRetention(c, &template)
+}
+
 // WithRetention returns a copy of a volume claim with the metadata that determines what may delete it. Only these may
 // delete a claim: a person, the operator after the member was removed from the cluster, and the deletion of the
 // RaftCluster if storage.retention.whenDeleted is Delete.

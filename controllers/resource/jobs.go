@@ -7,8 +7,8 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/utils/ptr"
 
 	api "raftsman.dev/api/v1alpha1"
 )
@@ -69,7 +69,7 @@ func job(c *api.RaftCluster, d Defaults, name string, args ...string) *batchv1.J
 			BackoffLimit:         new(int32(jobRetries)),
 			PodReplacementPolicy: new(batchv1.Failed),
 			Template: corev1.PodTemplateSpec{
-				ObjectMeta: metav1.ObjectMeta{Labels: all, Annotations: c.Spec.Annotations},
+				ObjectMeta: metav1.ObjectMeta{Labels: all, Annotations: maps.Clone(c.Spec.Annotations)},
 				Spec:       spec,
 			},
 		},
@@ -93,6 +93,12 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 	j := memberJob(c, d, RestoreJobName(c), "restore", member, c.Status.ClusterID)
 	pod, r := &j.Spec.Template.Spec, c.Spec.Restore
 	from := mountLocation(pod, *r.From, true)
+	if r.DeadlineSeconds > 0 {
+		j.Spec.ActiveDeadlineSeconds = new(int64(r.DeadlineSeconds))
+	}
+	if a := c.Spec.Affinity; a != nil { // a new volume is bound where this Pod runs, and the member must run there too
+		pod.Affinity.PodAntiAffinity = a.PodAntiAffinity
+	}
 
 	addArgs(pod,
 		"--name="+member,
@@ -100,14 +106,17 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 		"--download-dir=$(TMPDIR)",
 		"--from="+from,
 		"--from-cluster="+string(r.ClusterID),
+		"--branch="+r.Branch,
 		"--backup="+string(r.Backup),
 		"--file="+string(r.File),
 		"--time="+r.Time,
 		fmt.Sprint("--revision=", r.Revision),
 		fmt.Sprint("--keep-revision=", r.KeepRevision),
+		fmt.Sprint("--skip-hash-check=", r.SkipHashCheck),
 	)
 
 	addIdentity(pod, r.IdentitySecret)
+	addPublicKeys(&j.Spec.Template, r.PublicKeys)
 	return j
 }
 
@@ -123,12 +132,15 @@ func RecoveryJob(c *api.RaftCluster, d Defaults) *batchv1.Job {
 func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defaults) *batchv1.Job {
 	j := job(c, d, BackupJobName(b), "backup", "create", "--name="+b.Name, "--request-id="+string(b.UID))
 	j.OwnerReferences = []metav1.OwnerReference{Controller(b, api.KindBackup)}
+	j.Annotations = map[string]string{api.AnnotationPublicKey: string(c.Status.Signing.PublicKey)}
 	pod := &j.Spec.Template.Spec
-	pod.Containers[0].Resources, pod.PriorityClassName = b.Spec.Resources, ""
+	pod.Containers[0].Resources = backupResources(b.Spec, c.Spec.Resources)
+	pod.PriorityClassName = ""
 
 	to := mountLocation(pod, b.Spec.Target, false)
-	bytesPerSecond := int64(ptr.Deref(b.Spec.MiBPerSecond, 0)) << 20
+	bytesPerSecond := int64(b.Spec.MiBPerSecond) << 20
 	addArgs(pod, "--to="+to, fmt.Sprint("--bytes-per-second=", bytesPerSecond))
+	addArgs(pod, "--signing-key="+mountSigningKey(pod, c))
 	addClient(pod, c)
 
 	for _, key := range b.Spec.Recipients {
@@ -138,15 +150,48 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 		addArgs(pod, "--verify")
 		addIdentity(pod, b.Spec.IdentitySecret)
 	}
-	schedule := b.Labels[api.LabelSchedule]
-	switch {
-	case schedule != "":
+	if schedule := b.Labels[api.LabelSchedule]; schedule != "" {
 		addArgs(pod, "--schedule="+schedule, fmt.Sprint("--keep=", keep.Count),
 			fmt.Sprintf("--keep-for=%dh", 24*keep.Days))
-	case b.Labels[api.LabelArchive] != "":
-		addArgs(pod, "--schedule=*") // backup.AnySchedule
 	}
 	return j
+}
+
+// backupResources returns the resources of a backup's container. A ResourceQuota rejects a Pod that lacks a request or
+// a limit which the quota counts. By default the container therefore has requests, and a limit wherever the members
+// have one. They are small, so that they fit into what the members leave of the quota.
+func backupResources(b api.RaftBackupSpec, members corev1.ResourceRequirements) corev1.ResourceRequirements {
+	if len(b.Resources.Requests)+len(b.Resources.Limits)+len(b.Resources.Claims) > 0 {
+		return b.Resources
+	}
+
+	requests := corev1.ResourceList{
+		corev1.ResourceCPU:    quantity.MustParse("100m"),
+		corev1.ResourceMemory: quantity.MustParse("128Mi"),
+	}
+	maxLimits := corev1.ResourceList{
+		corev1.ResourceCPU:    quantity.MustParse("1"),
+		corev1.ResourceMemory: quantity.MustParse("512Mi"),
+	}
+	if b.Verify { // its memory grows with the number of keys
+		maxLimits[corev1.ResourceMemory] = members.Limits[corev1.ResourceMemory]
+	}
+
+	limits := corev1.ResourceList{}
+	for name, most := range maxLimits {
+		if limit, ok := members.Limits[name]; ok {
+			limits[name] = smaller(limit, most)
+			requests[name] = smaller(limit, requests[name])
+		}
+	}
+	return corev1.ResourceRequirements{Requests: requests, Limits: limits}
+}
+
+func smaller(a, b quantity.Quantity) quantity.Quantity {
+	if a.Cmp(b) < 0 {
+		return a
+	}
+	return b
 }
 
 // addClient gives a command the URLs of all members, and the certificate of root.

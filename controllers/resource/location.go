@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1alpha1"
 )
@@ -79,10 +80,39 @@ func addIdentity(pod *corev1.PodSpec, secret api.ObjectName) {
 	}
 }
 
+// mountSigningKey mounts the key that signs backups and the archive, and returns the path of its file.
+func mountSigningKey(pod *corev1.PodSpec, c *api.RaftCluster) string {
+	return path.Join(mountSecret(pod, "signing-secret", api.ObjectName(SigningSecretName(c.Name))), SigningKeyFile)
+}
+
+// addPublicKeys gives a command a file with public keys, if there are any. The file is an annotation of the Pod, so
+// that it needs no further object.
+func addPublicKeys(template *corev1.PodTemplateSpec, keys []api.PublicKey) {
+	if len(keys) == 0 {
+		return
+	}
+
+	var text strings.Builder
+	for _, key := range keys {
+		text.WriteString(key.PEM())
+	}
+	metav1.SetMetaDataAnnotation(&template.ObjectMeta, api.AnnotationTrustedKeys, text.String())
+
+	file := corev1.DownwardAPIVolumeFile{
+		Path:     "keys.pem",
+		FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.annotations['" + api.AnnotationTrustedKeys + "']"},
+	}
+	source := &corev1.DownwardAPIVolumeSource{Items: []corev1.DownwardAPIVolumeFile{file}}
+	dir := mount(&template.Spec, "public-keys", corev1.VolumeSource{DownwardAPI: source}, true)
+	addArgs(&template.Spec, "--public-key="+path.Join(dir, file.Path))
+}
+
 // addArchive makes the members archive their changes.
-func addArchive(pod *corev1.PodSpec, a *api.ArchiveSpec) {
+func addArchive(pod *corev1.PodSpec, c *api.RaftCluster) {
+	a := c.Spec.Archive
 	addArgs(pod, "--archive="+mountLocation(pod, a.Target, false),
 		fmt.Sprintf("--archive-interval=%ds", a.IntervalSeconds))
+	addArgs(pod, "--archive-signing-key="+mountSigningKey(pod, c))
 	for _, key := range a.Recipients {
 		addArgs(pod, "--archive-recipient="+key)
 	}

@@ -48,7 +48,7 @@ func TestGoldenJobs(t *testing.T) {
 		Recipients:     c.Spec.Archive.Recipients,
 		Verify:         true,
 		IdentitySecret: "keys",
-		MiBPerSecond:   new(int32(4096)),
+		MiBPerSecond:   4096,
 	}}
 
 	b.Name = "daily-20261224030000"

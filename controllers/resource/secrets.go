@@ -21,6 +21,24 @@ func Secret(c *api.RaftCluster, name string, data map[string][]byte) *corev1.Sec
 	return s
 }
 
+// The keys of the Secret with the signing key. Only the private key is read.
+const (
+	SigningKeyFile = "signing.key"
+	PublicKeyFile  = "signing.pub"
+)
+
+// SigningSecretName returns the name of the Secret with the key that signs a cluster's backups and archive.
+func SigningSecretName(cluster string) string { return cluster + "-backup-signing" }
+
+// SigningSecret returns the Secret with the signing key. It must outlive the RaftCluster, as the backups do. Like a
+// volume claim that is kept, it therefore has neither an owner nor the instance label, see WithRetention.
+func SigningSecret(c *api.RaftCluster, privatePEM, publicPEM []byte) *corev1.Secret {
+	s := Secret(c, SigningSecretName(c.Name), map[string][]byte{SigningKeyFile: privatePEM, PublicKeyFile: publicPEM})
+	s.OwnerReferences = nil
+	delete(s.Labels, api.LabelInstance)
+	return s
+}
+
 // Hosts returns the names and addresses at which clients reach the members; the loopback addresses are for port
 // forwarding. Names with another DNS domain than the usual one must be listed in the spec.
 func Hosts(c *api.RaftCluster) []string {

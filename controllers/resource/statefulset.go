@@ -20,8 +20,8 @@ import (
 // userID is the ID of the user and the group of the members, the same as in the image.
 const userID = 65532
 
-// dataDir is the mount path of a member's volume.
-const dataDir = "/var/lib/raftsman"
+// DataDir is the mount path of a member's volume.
+const DataDir = "/var/lib/raftsman"
 
 // StatefulSet runs the members. All Pods start at the same time, because the cluster is bootstrapped when all of them
 // answer. Only the operator replaces Pods, because it knows the leader. The StatefulSet never deletes a volume claim,
@@ -30,7 +30,7 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	spec := pod(c, d)
 	addTLS(c, &spec)
 	if c.Spec.Archive != nil {
-		addArchive(&spec, c.Spec.Archive)
+		addArchive(&spec, c)
 	}
 	if ids := c.Status.AbandonedClusterIDs; len(ids) > 0 {
 		addArgs(&spec, abandonedFlag+strings.Join(ids, ","))
@@ -150,7 +150,7 @@ func container(c *api.RaftCluster, d Defaults) corev1.Container {
 			{Name: "admin", ContainerPort: AdminPort, Protocol: corev1.ProtocolTCP},
 		},
 		Resources:       c.Spec.Resources,
-		VolumeMounts:    []corev1.VolumeMount{{Name: volume, MountPath: dataDir}},
+		VolumeMounts:    []corev1.VolumeMount{{Name: volume, MountPath: DataDir}},
 		SecurityContext: security(c),
 		// Replaying a long log may take minutes. After that, a member whose main loop does not respond is restarted.
 		StartupProbe:   probe("/livez", 1, 600),
@@ -191,7 +191,7 @@ func args(c *api.RaftCluster) []string {
 	all := []string{
 		"node",
 		"--name=$(POD_NAME)",
-		"--data-dir=" + dataDir,
+		"--data-dir=" + DataDir,
 		fmt.Sprintf("--listen-client=:%d", ClientPort),
 		fmt.Sprintf("--listen-peer=:%d", PeerPort),
 		fmt.Sprintf("--listen-metrics=:%d", MetricsPort),

@@ -34,6 +34,7 @@ func (s *suite) backedUp(t *testing.T) {
 	c := s.fresh(t, "backed-up", name, "{networkPolicy: {clients: [{namespaceSelector: {}}]}}")
 	c.ready(t, 3)
 	c.documented(t, docCredentials)
+	key := c.documented(t, docPublicKey)
 	r := c.load(t)
 	c.documented(t, docArchive)
 	c.documented(t, docBackup)
@@ -53,16 +54,31 @@ func (s *suite) backedUp(t *testing.T) {
 
 	restored := s.in(t, "restored", "restored")
 	restored.documented(t, docCredentials)
-	c.say("  %s", restored.documented(t, docRestore, exampleTime, second.UTC().Format(time.RFC3339)))
+	c.say("  %s", restored.documented(t, docRestore, exampleTime, second.UTC().Format(time.RFC3339), "PUBLIC-KEY", key))
 	restored.ready(t, 3)
 	keys := restored.keys(t, "")
 	if !keys["before"] || keys["after"] {
 		t.Errorf("the write before the second is there: %v; the write after it: %v", keys["before"], keys["after"])
 	}
 	checkRestoredTo(t, result, keys, second.Sub(result.Began))
-	if status := restored.get(t).Status.Restore; status.NewRevision < status.Revision+backup.DefaultBump {
+
+	status := restored.verifiedRestore(t)
+	if status.NewRevision < status.Revision+1_000_000_000 {
 		t.Errorf("the revision was not raised: %+v", status)
 	}
+	if status.Time == nil || status.Time.After(second.Add(time.Second)) || len(status.Unused) == 0 {
+		t.Errorf("the status lacks the time of the state, or the newer data: %+v", status)
+	}
+}
+
+// verifiedRestore returns the status of a restore, which must have verified its signatures.
+func (c cluster) verifiedRestore(t *testing.T) *api.RestoreStatus {
+	t.Helper()
+	status := c.get(t).Status.Restore
+	if status.SignaturesVerified == nil || !*status.SignaturesVerified {
+		t.Errorf("the restore has not verified signatures: %+v", status)
+	}
+	return status
 }
 
 // checkRestoredTo checks the keys that were written once: all that were acknowledged before a moment exist, and none
@@ -179,26 +195,23 @@ func (s *suite) backupToVolume(t *testing.T) {
 	c.ready(t, 1)
 	c.client(t)
 	c.put(t, "saved", "1")
-	c.apply(
-		t, fmt.Sprintf("{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {namespace: %s, name: "+
-			"backups}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}", c.namespace))
-
-	// On one node, because both claims are local volumes.
-	node := c.kubectl(t, "get", "pod", "-n", c.namespace, c.pod(0).Name, "-o", "jsonpath={.spec.nodeName}")
-	pinned := fmt.Sprintf("nodeSelector: {kubernetes.io/hostname: %s}", node)
-	c.patchSpec(t, "{"+pinned+"}")
-	c.ready(t, 1)
+	c.apply(t, fmt.Sprintf(backupClaim, c.namespace))
 	c.beginBackup(t, "first", "verify: true, target: {volume: {claimName: backups, path: a/b}}")
 	c.finishedBackup(t, "first")
 	c.put(t, "later", "1")
-	restored := s.fresh(t, c.namespace, "copy", "{replicas: 1, restore: {backup: first}, "+pinned+"}")
+	restored := s.fresh(t, c.namespace, "copy", "{replicas: 1, restore: {backup: first}}")
 	restored.ready(t, 1)
 	if keys := restored.keys(t, ""); !keys["saved"] || keys["later"] {
 		t.Errorf("the restored cluster has the keys %v", keys)
 	}
+	restored.verifiedRestore(t)
 }
 
-// backupLatency measures puts before and during backups at the default rate. Members and Job have tight memory limits.
+// backupClaim is the claim of a local volume for backups. Its parameter is the namespace.
+const backupClaim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {namespace: %s, name: backups}, " +
+	"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}"
+
+// backupLatency measures puts before and during backups with a rate limit. Members and Job have tight memory limits.
 // It checks the ratio only against RAFTSMAN_E2E_BACKUP_P99, because that needs an idle machine.
 func (s *suite) backupLatency(t *testing.T) {
 	const (
@@ -237,7 +250,8 @@ func (s *suite) backupLatency(t *testing.T) {
 		from := r.now()
 		r.more(16000) // about as long as a backup
 		idle = append(idle, history.Gap{From: from, To: r.now()})
-		c.beginBackup(t, fmt.Sprint("b", i), "target: "+s3Target+", resources: {limits: {memory: 96Mi}}")
+		c.beginBackup(t, fmt.Sprint("b", i),
+			"target: "+s3Target+", mibPerSecond: 2, resources: {limits: {memory: 96Mi}}")
 		done = append(done, c.finishedBackup(t, fmt.Sprint("b", i)))
 	}
 

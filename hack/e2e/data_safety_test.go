@@ -31,8 +31,9 @@ func (s *suite) dataSafety(t *testing.T) {
 	r := store.load(t)
 	c.migrateWithFaults(t, r)
 	c.backUpWithFaults(t, r)
+	first := c.get(t).Status.ClusterID
 	c.recoverWithFaults(t, r)
-	c.restoreWithFaults(t, r)
+	c.restoreWithFaults(t, r, first)
 	r.more(300)
 	r.stop()
 }
@@ -122,16 +123,20 @@ func (c cluster) recoverWithFaults(t *testing.T, r running) {
 	r.more(200)
 }
 
-// restoreWithFaults pauses the load, because the writes after the last upload would be lost.
-func (c cluster) restoreWithFaults(t *testing.T, r running) {
-	id := c.ready(t, 3).Status.ClusterID
+// restoreWithFaults pauses the load, because the writes after the last upload would be lost. It names the cluster from
+// before the recovery, and must get the newest state of its successor.
+func (c cluster) restoreWithFaults(t *testing.T, r running, id string) {
+	const unknown = "00000000000000ab"
+	key := c.ready(t, 3).Status.Signing.PublicKey
 	r.pause(true)
 	c.archivedUntil(t, time.Now().Add(retryUntilDone+opLimit))
 	c.kubectl(t, "delete", "-n", c.namespace, "raftcluster/"+c.name, "--cascade=foreground")
 	c.kubectl(t, "delete", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name)
 	r.pause(false)
-	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{tls: {clients: Disable}, restore: {from: "+s3Target+"}}"))
-	c.reports(t, api.ConditionStalled, api.ReasonRestoreFailed, "set the cluster ID")
+	spec := fmt.Sprintf("{tls: {clients: Disable}, restore: {from: %s, clusterID: %q, publicKeys: [%q]}}",
+		s3Target, unknown, key)
+	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
+	c.reports(t, api.ConditionStalled, api.ReasonRestoreFailed, "branch "+id) // one of the choices
 
 	c.killingOperator(t, func() {
 		c.patchSpec(t, fmt.Sprintf("{restore: {clusterID: %q}}", id))
@@ -141,6 +146,7 @@ func (c cluster) restoreWithFaults(t *testing.T, r running) {
 		c.killLeader(t) // as soon as the restored member leads
 		c.ready(t, 3)
 	}, api.ReasonRestoring)
+	c.verifiedRestore(t)
 }
 
 // pause stops or resumes new operations of the load.

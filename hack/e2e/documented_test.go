@@ -16,6 +16,7 @@ type section struct{ page, heading string }
 // The sections whose commands the scenarios run.
 var (
 	docCredentials = section{"backup.md", "Store the credentials"}
+	docPublicKey   = section{"backup.md", "Keep the public key"}
 	docBackup      = section{"backup.md", "Take a backup"}
 	docSchedule    = section{"backup.md", "Schedule backups"}
 	docArchive     = section{"backup.md", "Archive all changes"}
@@ -41,8 +42,8 @@ func commandsOf(t *testing.T, page string) map[string]string {
 // scenario runs.
 func TestDocumentedCommandsRun(t *testing.T) {
 	run := []section{
-		docCredentials, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook, docPlan,
-		docConfirm,
+		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
+		docPlan, docConfirm,
 	}
 	for _, page := range []string{"backup.md", "migration.md", "recovery.md"} {
 		for heading, commands := range commandsOf(t, page) {

@@ -64,8 +64,9 @@ spec:
           metadata:
             type: object
           spec:
-            description: RaftBackupScheduleSpec describes a schedule. One backup runs
-              at a time, and any number of missed runs count as one.
+            description: |-
+              RaftBackupScheduleSpec describes a schedule. One backup runs at a time, and any number of missed runs count as one.
+              A backup that is still Pending is replaced when the next one is due, or when this spec changes.
             properties:
               backup:
                 description: Backup is the spec of the RaftBackups.
@@ -90,9 +91,8 @@ spec:
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   mibPerSecond:
-                    default: 2
                     description: MiBPerSecond limits the rate before compression,
-                      so that clients are not slowed down. 0 is no limit.
+                      so that clients are not slowed down. Empty or 0 is no limit.
                     format: int32
                     maximum: 100000
                     minimum: 0
@@ -108,7 +108,9 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   resources:
-                    description: Resources of the Job's container.
+                    description: |-
+                      Resources of the Job's container. Empty means small requests, and limits for what the members have limits for,
+                      so that a ResourceQuota admits the Pod.
                     properties:
                       claims:
                         description: |-
@@ -300,8 +302,9 @@ spec:
                 description: Suspend stops new backups.
                 type: boolean
               timeZone:
-                description: TimeZone of the schedule, such as Europe/Berlin. Empty
-                  means UTC.
+                description: |-
+                  TimeZone of the schedule, such as Europe/Berlin. Empty means UTC. A time of day that occurs twice when the clocks
+                  go back runs once, and one that is skipped when they go forward runs after the change.
                 maxLength: 64
                 type: string
             required:
@@ -312,8 +315,9 @@ spec:
             description: RaftBackupScheduleStatus is the state of a schedule.
             properties:
               conditions:
-                description: 'Conditions has Ready: the schedule is valid and active,
-                  and its last backup has not failed.'
+                description: |-
+                  Conditions has Ready: the schedule is valid and active, its cluster can be backed up, and its last backup has
+                  not failed and is neither blocked nor overdue.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -372,6 +376,15 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              failedBackups:
+                description: FailedBackups counts the RaftBackups of this schedule
+                  that have failed, or were replaced before they ran.
+                format: int64
+                type: integer
+              lastFailedTime:
+                description: LastFailedTime is when the newest of them was created.
+                format: date-time
+                type: string
               lastScheduleTime:
                 description: LastScheduleTime is the time for which the last RaftBackup
                   was created.

@@ -83,9 +83,8 @@ spec:
                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                 type: string
               mibPerSecond:
-                default: 2
                 description: MiBPerSecond limits the rate before compression, so that
-                  clients are not slowed down. 0 is no limit.
+                  clients are not slowed down. Empty or 0 is no limit.
                 format: int32
                 maximum: 100000
                 minimum: 0
@@ -101,7 +100,9 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               resources:
-                description: Resources of the Job's container.
+                description: |-
+                  Resources of the Job's container. Empty means small requests, and limits for what the members have limits for,
+                  so that a ResourceQuota admits the Pod.
                 properties:
                   claims:
                     description: |-
@@ -269,6 +270,9 @@ spec:
           status:
             description: RaftBackupStatus is the state of a backup.
             properties:
+              branch:
+                description: Branch is the ID of the history to which the backup belongs.
+                type: string
               bytes:
                 description: Bytes is the size of the stored snapshot.
                 format: int64
@@ -353,6 +357,11 @@ spec:
                 description: Pruning says what was deleted after this backup of a
                   schedule, or why not.
                 type: string
+              publicKey:
+                description: PublicKey verifies the signature of the backup.
+                maxLength: 60
+                pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
+                type: string
               revision:
                 description: Revision is that of the backup. It has all writes that
                   were acknowledged before StartedAt.
@@ -368,6 +377,13 @@ spec:
               verified:
                 description: Verified is true if the backup was restored and compared.
                 type: boolean
+              warnings:
+                description: Warnings are about things that did not make the backup
+                  fail.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
             type: object
         required:
         - spec

@@ -1970,15 +1970,31 @@ spec:
                     maxLength: 512
                     pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                     type: string
+                  branch:
+                    description: 'Branch selects exactly one history. It is needed
+                      only if several fit: status.restore.message then lists them.'
+                    maxLength: 64
+                    pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
+                    type: string
                   clusterID:
-                    description: ClusterID is the ID of the old cluster. It is needed
-                      only if the location has several that fit.
+                    description: |-
+                      ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
+                      needed only if the location also has other clusters.
                     maxLength: 16
                     pattern: ^[0-9a-f]{16}$
                     type: string
+                  deadlineSeconds:
+                    default: 43200
+                    description: DeadlineSeconds is how long the Job of the restore
+                      may take, from its creation, before it fails.
+                    format: int32
+                    maximum: 2592000
+                    minimum: 1
+                    type: integer
                   file:
-                    description: File is a snapshot file at the location, as etcdctl
-                      snapshot save writes it for etcd or Raftsman.
+                    description: |-
+                      File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
+                      compressed as .zip, .gz or .zst.
                     maxLength: 512
                     pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                     type: string
@@ -2086,11 +2102,30 @@ spec:
                       compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
                       state.
                     type: boolean
+                  publicKeys:
+                    description: |-
+                      PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
+                      this cluster's own key verifies. The key of a RaftBackup that is named without from is added. Without any key,
+                      signatures are not verified.
+                    items:
+                      description: |-
+                        PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
+                        key's PEM file.
+                      maxLength: 60
+                      pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
                   revision:
                     description: Revision restores the state at this revision.
                     format: int64
                     minimum: 1
                     type: integer
+                  skipHashCheck:
+                    description: SkipHashCheck accepts a file without a checksum,
+                      such as etcd's member/snap/db. It may lack the last writes.
+                    type: boolean
                   time:
                     description: Time restores the state at the beginning of this
                       second, such as 2026-12-24T14:05:00Z. It needs an archive.
@@ -2106,9 +2141,15 @@ spec:
                     remove one'
                   rule: '!(has(self.time) && has(self.revision))'
                 - message: 'restore.file has only one state: remove backup, time,
-                    revision and clusterID'
+                    revision, clusterID and branch'
                   rule: '!has(self.file) || !(has(self.backup) || has(self.time) ||
-                    has(self.revision) || has(self.clusterID))'
+                    has(self.revision) || has(self.clusterID) || has(self.branch))'
+                - message: 'restore.file has no signature that could be verified:
+                    remove publicKeys'
+                  rule: '!(has(self.file) && has(self.publicKeys))'
+                - message: 'restore.skipHashCheck applies only to restore.file: remove
+                    it'
+                  rule: has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck
               securityContext:
                 description: |-
                   SecurityContext replaces the security context of the members' container. By default the container has no
@@ -2767,6 +2808,15 @@ spec:
               archive:
                 description: Archive is the state of spec.archive.
                 properties:
+                  branch:
+                    description: |-
+                      Branch is the ID of the history that the leader archives. It changes if the target holds another history of this
+                      cluster, for example after the volumes of all members were restored from snapshots.
+                    type: string
+                  notice:
+                    description: Notice says that the current leader has begun a new
+                      branch, or has found a gap in the archive.
+                    type: string
                   revision:
                     description: Revision is the newest archived revision.
                     format: int64
@@ -2777,7 +2827,8 @@ spec:
                     format: int64
                     type: integer
                   until:
-                    description: Until is the time up to which all changes are archived.
+                    description: Until is the time of the newest state that can be
+                      restored. It is absent while the leader knows of none.
                     format: date-time
                     type: string
                 type: object
@@ -3087,10 +3138,14 @@ spec:
               restore:
                 description: Restore is the state of spec.restore.
                 properties:
+                  branch:
+                    description: Branch is the ID of the history to which the restored
+                      state belongs.
+                    type: string
                   message:
                     description: |-
-                      Message says why the restore has failed or was skipped. A failed restore stays Running, because it continues once
-                      it is corrected.
+                      Message says why the restore has failed, cannot run or was skipped. A failed restore stays Running, because it
+                      continues once it is corrected.
                     type: string
                   newRevision:
                     description: NewRevision is the first revision of this cluster.
@@ -3104,10 +3159,33 @@ spec:
                     description: Revision is that of the restored state.
                     format: int64
                     type: integer
+                  signaturesVerified:
+                    description: SignaturesVerified is true if the restore has used
+                      only objects that its public keys verify.
+                    type: boolean
                   source:
                     description: Source is the snapshot with which the restore has
                       begun.
                     type: string
+                  time:
+                    description: Time is that of the restored state. It is absent
+                      if the source does not record it.
+                    format: date-time
+                    type: string
+                  unused:
+                    description: Unused describes newer data at the location that
+                      the restored state does not have.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  warnings:
+                    description: Warnings are about things that did not make the restore
+                      fail, such as a damaged backup that it has skipped.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
                 required:
                 - phase
                 type: object
@@ -3115,6 +3193,21 @@ spec:
                 description: Selector is the label selector of the members' Pods,
                   for the scale subresource.
                 type: string
+              signing:
+                description: Signing describes the key that signs backups and the
+                  archive.
+                properties:
+                  problem:
+                    description: Problem says why the key cannot be created, read
+                      or used.
+                    type: string
+                  publicKey:
+                    description: PublicKey verifies them. Keep it outside Kubernetes,
+                      for spec.restore.publicKeys.
+                    maxLength: 60
+                    pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
+                    type: string
+                type: object
               tls:
                 description: TLS is the state of encryption and certificates.
                 properties:

@@ -84,6 +84,8 @@ func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		return a.stopPod(ctx, c, s.Pod, s.StatefulSet, false)
 	case plan.DeleteClaim:
 		return a.deleteClaim(ctx, c, s)
+	case plan.CreateClaim:
+		return a.createClaim(ctx, c, s.Member)
 	case plan.ExpandClaim:
 		return a.expandClaim(ctx, c, s.Claim)
 	case plan.RecreateStatefulSet:
@@ -121,7 +123,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 	next := c.DeepCopy()
 	s := &next.Status
 	switch {
-	case p.BootstrapMember != "":
+	case p.BootstrapMember != "" || p.NewCluster:
 		if s.ClusterID != "" || meta.IsStatusConditionTrue(s.Conditions, api.ConditionInitialized) {
 			return fmt.Errorf("%w: the cluster has already been bootstrapped", ErrChanged)
 		}

@@ -46,6 +46,16 @@ func (a Actor) setClaimOwner(ctx context.Context, c *api.RaftCluster, planned pl
 	return rejected("set the owner and labels of claim "+planned.Name, err)
 }
 
+// createClaim creates the claim of a member. It returns ErrChanged if the claim exists.
+func (a Actor) createClaim(ctx context.Context, c *api.RaftCluster, member string) error {
+	claim := resource.Claim(c, member)
+	err := a.Objects.Create(ctx, claim, client.FieldOwner(resource.FieldOwner))
+	if apierrors.IsAlreadyExists(err) {
+		return fmt.Errorf("%w: claim %s exists", ErrChanged, claim.Name)
+	}
+	return rejected("create claim "+claim.Name, err)
+}
+
 // expandClaim raises the requested size of the observed claim to the size in the spec.
 func (a Actor) expandClaim(ctx context.Context, c *api.RaftCluster, planned plan.Claim) error {
 	claim, err := a.unchangedClaim(ctx, c, planned)

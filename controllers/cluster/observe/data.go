@@ -41,29 +41,49 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	return err
 }
 
-// restore returns the restore of the spec, with the location of its RaftBackup if it names none.
+// restore returns the restore of the spec, with the location of its RaftBackup if it names none, and with all public
+// keys that it trusts.
 func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore {
-	inputs := []any{c.Spec.Restore, c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image}
+	r := &plan.Restore{Spec: *c.Spec.Restore.DeepCopy()}
+
+	// An earlier RaftCluster of this name may have continued the old cluster, and has signed with the same Secret.
+	if own := c.Status.Signing.PublicKey; own != "" && len(r.Spec.PublicKeys) > 0 {
+		r.Spec.PublicKeys = append(r.Spec.PublicKeys, own)
+	}
+
+	inputs := []any{
+		r.Spec, c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image, c.Spec.ImagePullSecrets,
+		c.Spec.NodeSelector, c.Spec.Affinity, c.Spec.Tolerations, c.Spec.PriorityClassName,
+		c.Spec.PodSecurityContext, c.Spec.SecurityContext,
+	}
 	text, _ := json.Marshal(inputs) // API types can always be encoded
-	r := &plan.Restore{Spec: *c.Spec.Restore, Digest: fmt.Sprintf("%.8x", sha256.Sum256(text))}
-	if r.Spec.From != nil {
-		return r
-	}
+	r.Digest = fmt.Sprintf("%.8x", sha256.Sum256(text))
 
-	b := &api.RaftBackup{}
-	err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(r.Spec.Backup)}, b)
-	switch {
-	case err != nil:
-		r.Problem = fmt.Sprintf("cannot read RaftBackup %s: %v; correct spec.restore.backup, "+
-			"or set spec.restore.from to the location of the backup", r.Spec.Backup, err)
-	case !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete):
-		r.Problem = fmt.Sprintf("RaftBackup %s is not complete: wait for it, or choose another one", b.Name)
+	if r.Spec.From == nil {
+		r.Problem = o.addBackup(ctx, c.Namespace, &r.Spec)
 	}
-
-	r.Spec.From = &b.Spec.Target
-	r.Spec.ClusterID = api.ID(b.Status.ClusterID)
-	r.Spec.IdentitySecret = cmp.Or(r.Spec.IdentitySecret, b.Spec.IdentitySecret)
 	return r
+}
+
+// addBackup completes a restore from the RaftBackup that it names, or returns why it cannot.
+func (o Observer) addBackup(ctx context.Context, namespace string, r *api.RestoreSpec) (problem string) {
+	b := &api.RaftBackup{}
+	if err := o.Live.Get(ctx, types.NamespacedName{Namespace: namespace, Name: string(r.Backup)}, b); err != nil {
+		return fmt.Sprintf("cannot read RaftBackup %s: %v; correct spec.restore.backup, "+
+			"or set spec.restore.from to the location of the backup", r.Backup, err)
+	}
+	if !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {
+		return fmt.Sprintf("RaftBackup %s is not complete: wait for it, or choose another one", b.Name)
+	}
+
+	r.From = &b.Spec.Target
+	r.ClusterID = api.ID(b.Status.ClusterID)
+	r.Branch = cmp.Or(r.Branch, b.Status.Branch)
+	r.IdentitySecret = cmp.Or(r.IdentitySecret, b.Spec.IdentitySecret)
+	if key := b.Status.PublicKey; key != "" {
+		r.PublicKeys = append(r.PublicKeys, key)
+	}
+	return ""
 }
 
 // migration returns the migration of the spec, with the credentials from its Secret.

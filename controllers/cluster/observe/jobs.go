@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -22,6 +23,10 @@ import (
 // maxJobProblem is the maximum length of a Job's error in a condition, in bytes.
 const maxJobProblem = 2200
 
+// maxStartDelay is how long a Job may be without a running Pod before it counts as blocked, although Kubernetes gives
+// no reason.
+const maxStartDelay = 5 * time.Minute
+
 // Job reads a Job and its Pods from the API server; nil if it does not exist. Jobs are rare, so they are not cached. It
 // returns the error of the API server if the Job or its Pods cannot be read.
 func Job(ctx context.Context, live client.Reader, owner metav1.Object, name string) (*plan.Job, error) {
@@ -33,6 +38,7 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 		Name:        name,
 		UID:         string(j.UID),
 		Key:         j.Annotations[api.AnnotationChecksum],
+		PublicKey:   api.PublicKey(j.Annotations[api.AnnotationPublicKey]),
 		Terminating: j.DeletionTimestamp != nil,
 	}
 	if !metav1.IsControlledBy(j, owner) {
@@ -48,16 +54,23 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 	if err != nil {
 		return nil, fmt.Errorf("list the Pods of Job %s: %w", name, err)
 	}
-	if len(pods.Items) == 0 {
-		seen.Problem = lastWarning(ctx, live, j.Namespace, string(j.UID), "")
-	}
 	slices.SortFunc(pods.Items, func(a, b corev1.Pod) int {
 		return a.CreationTimestamp.Compare(b.CreationTimestamp.Time)
 	})
 	for i := range pods.Items {
-		readAttempt(ctx, live, &pods.Items[i], seen)
+		readAttempt(&pods.Items[i], seen)
 	}
+	readConditions(j, seen)
 
+	if !seen.Succeeded && !seen.Failed {
+		seen.Blocked = blockedReason(ctx, live, j, pods.Items)
+	}
+	seen.Problem = Truncate(seen.Problem, maxJobProblem)
+	return seen, nil
+}
+
+// readConditions records whether Kubernetes considers a Job as finished.
+func readConditions(j *batchv1.Job, seen *plan.Job) {
 	for _, c := range j.Status.Conditions {
 		if c.Status != corev1.ConditionTrue {
 			continue
@@ -65,26 +78,52 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 		if c.Type == batchv1.JobComplete {
 			seen.Succeeded = true
 		}
-		if c.Type == batchv1.JobFailed && !seen.Succeeded {
-			seen.Failed = true
-			seen.Problem = cmp.Or(seen.Problem, c.Message)
+		if c.Type != batchv1.JobFailed || seen.Succeeded {
+			continue
+		}
+
+		seen.Failed = true
+		seen.Problem = cmp.Or(seen.Problem, c.Message)
+		if c.Reason == batchv1.JobReasonDeadlineExceeded && j.Spec.ActiveDeadlineSeconds != nil {
+			deadline := time.Duration(*j.Spec.ActiveDeadlineSeconds) * time.Second
+			seen.Problem = fmt.Sprintf("not complete after %s (deadlineSeconds): %s", deadline, seen.Problem)
 		}
 	}
-	seen.Problem = Truncate(seen.Problem, maxJobProblem)
-	return seen, nil
 }
 
-// readAttempt records the outcome of one Pod. The container's exit counts, because an injected sidecar may keep the Pod
-// running.
-func readAttempt(ctx context.Context, live client.Reader, p *corev1.Pod, seen *plan.Job) {
-	state := containerState(p, resource.JobContainer)
-	if state.Running != nil {
-		return
+// blockedReason returns why Kubernetes does not run a Pod of an unfinished Job; empty if one runs or is about to. The
+// Pods are ordered by age.
+func blockedReason(ctx context.Context, live client.Reader, j *batchv1.Job, pods []corev1.Pod) string {
+	uid, since := j.UID, j.CreationTimestamp // without a Pod, the Job's events say why none is created
+	if len(pods) > 0 {
+		last := &pods[len(pods)-1]
+		state := containerState(last, resource.JobContainer)
+		switch {
+		case state.Running != nil:
+			return ""
+		case state.Terminated != nil || last.Status.Phase == corev1.PodFailed: // the next attempt is due soon
+			return lastWarning(ctx, live, j.Namespace, string(j.UID), "")
+		case notRunningReason(last) != "":
+			return notRunningReason(last)
+		}
+		uid, since = last.UID, last.CreationTimestamp
 	}
-	end := state.Terminated
+
+	warning := lastWarning(ctx, live, j.Namespace, string(uid), "")
+	if warning == "" && time.Since(since.Time) > maxStartDelay {
+		return fmt.Sprintf("no Pod has started within %s", maxStartDelay)
+	}
+	return warning
+}
+
+// readAttempt records the outcome of one Pod, if it has ended. The container's exit counts, because an injected sidecar
+// may keep the Pod running.
+func readAttempt(p *corev1.Pod, seen *plan.Job) {
+	end := containerState(p, resource.JobContainer).Terminated
 	if end == nil {
-		warning := lastWarning(ctx, live, p.Namespace, string(p.UID), "")
-		seen.Problem = cmp.Or(notRunningReason(p), warning, seen.Problem)
+		if p.Status.Phase == corev1.PodFailed {
+			seen.Problem = cmp.Or(notRunningReason(p), seen.Problem)
+		}
 		return
 	}
 	if end.ExitCode == 0 {

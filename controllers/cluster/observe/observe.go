@@ -116,6 +116,7 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 		Recovery:         c.Spec.Recovery,
 		ProgressDeadline: time.Duration(ptr.Deref(c.Spec.ProgressDeadlineSeconds, 0)) * time.Second,
 		Name:             c.Name,
+		Namespace:        c.Namespace,
 		Replicas:         c.DesiredReplicas(),
 		Paused:           c.Spec.Paused,
 		Deleting:         c.DeletionTimestamp != nil,
@@ -211,6 +212,7 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 		Terminating:   p.DeletionTimestamp != nil,
 		PeerAddress:   resource.PeerAddress(c, p.Name),
 		ClientURL:     resource.ClientURL(c, p.Name),
+		DataDir:       resource.DataDir,
 		Image:         memberImage(&p.Spec),
 		TLSAnnotation: p.Annotations[api.AnnotationTLSDigest],
 	}
@@ -300,8 +302,8 @@ func (o Observer) unlabelled(
 	found []corev1.PersistentVolumeClaim,
 ) ([]corev1.PersistentVolumeClaim, error) {
 	var more []corev1.PersistentVolumeClaim
-	for _, p := range s.pods {
-		name := resource.ClaimName(p.Name)
+	for _, pod := range s.claimUsers() {
+		name := resource.ClaimName(pod)
 		if slices.ContainsFunc(found, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name }) {
 			continue
 		}
@@ -318,6 +320,22 @@ func (o Observer) unlabelled(
 		more = append(more, claim)
 	}
 	return more, nil
+}
+
+// claimUsers returns the names of the existing Pods. Before a restore it adds those of all desired Pods, because the
+// restore may begin without Pods if none has a claim.
+func (s *Observation) claimUsers() (pods []string) {
+	for _, p := range s.pods {
+		pods = append(pods, p.Name)
+	}
+	if s.Cluster.Spec.Restore != nil && !s.Seen.Persisted.Initialized {
+		for n := range s.Want.Replicas {
+			pods = append(pods, s.Want.Pod(n))
+		}
+	}
+
+	slices.Sort(pods)
+	return slices.Compact(pods)
 }
 
 // recordGarbage records an object that belongs to a deleted RaftCluster of the same name. Kubernetes' garbage collector

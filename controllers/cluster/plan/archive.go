@@ -19,10 +19,13 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 		return
 	}
 
-	leader, ok := seen.Leader()
-	if ok && leader.Report.Archive != nil && !leader.Report.Archive.Until.IsZero() {
+	if leader, ok := seen.Leader(); ok && leader.Report.Archive != nil {
 		reported := leader.Report.Archive
-		status.Archive = &api.ArchiveStatus{Revision: reported.Revision, Until: new(metav1.NewTime(reported.Until))}
+		status.Archive = &api.ArchiveStatus{Branch: reported.Branch, Notice: reported.Notice}
+		if !reported.Until.IsZero() {
+			status.Archive.Revision = reported.Revision
+			status.Archive.Until = new(statusTime(reported.Until))
+		}
 	}
 	if a := status.Archive; a != nil && a.Until != nil {
 		a.RPOSeconds = new(max(int64(now.Sub(a.Until.Time).Seconds()), 0))
@@ -33,12 +36,12 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 		ObservedGeneration: generation,
 		LastTransitionTime: statusTime(now),
 	}
-	c.Status, c.Reason, c.Message = archiving(want, seen)
+	c.Status, c.Reason, c.Message = archiving(seen)
 	meta.SetStatusCondition(&status.Conditions, c)
 }
 
 // archiving returns the condition Archiving.
-func archiving(want Spec, seen Observation) (is metav1.ConditionStatus, reason, message string) {
+func archiving(seen Observation) (is metav1.ConditionStatus, reason, message string) {
 	const unreported = "no leader with the current spec.archive reports its archive yet"
 	leader, ok := seen.Leader()
 	if !ok || leader.Report.Archive == nil {
@@ -53,10 +56,11 @@ func archiving(want Spec, seen Observation) (is metav1.ConditionStatus, reason, 
 	case seen.outdated(leader) || len(seen.Outdated) > 0: // it may archive to another target
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported
 	case reported.NeedsBackup:
-		message = fmt.Sprintf(
-			"the archive cannot be restored until a new backup is complete: kubectl get raftbackups -l %s=%s",
-			api.LabelArchive, want.Name)
+		message = leader.Name + " is taking the backup without which the archive cannot be restored"
 		return metav1.ConditionFalse, api.ReasonBackupNeeded, message
+	case reported.Until.IsZero():
+		message = leader.Name + " does not know of a state that can be restored yet"
+		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, message
 	}
 	message = "all changes are archived, and a backup exists on which they can be replayed"
 	return metav1.ConditionTrue, api.ReasonChangesArchived, message

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
 )
 
 // TestCopiedVolumesStay checks that the operator keeps volumes that are copies of another cluster's members, because
@@ -57,5 +58,28 @@ func TestCopiedVolumesStay(t *testing.T) {
 	if !step.Waiting() || !strings.Contains(step.Message, problem) ||
 		!strings.Contains(step.Message, "delete the claims (data-db-1, data-db-2)") {
 		t.Errorf("with one of them in a new cluster: %s", step)
+	}
+}
+
+// TestNewestCopy checks that the status names the copy with the newest log, also if the RaftCluster was copied with its
+// status, and that no copy is deleted.
+func TestNewestCopy(t *testing.T) {
+	seen := Observation{StatefulSet: &StatefulSet{Replicas: 3}}
+	for i, log := range [][2]uint64{{2, 90}, {3, 80}, {3, 70}} {
+		seen.Pods = append(seen.Pods, Pod{
+			Name:   fmt.Sprint("db-", i),
+			Report: &admin.Status{State: admin.StateCopied, LastTerm: log[0], Last: log[1]},
+		})
+	}
+
+	for _, status := range []PersistedState{{}, {ClusterID: "old"}, {ClusterID: "old", Initialized: true}} {
+		seen.Persisted = status
+		step := Next(Spec{Name: "db", Namespace: "copy", Replicas: 3}, seen, time.Now())
+		namesNewest := strings.Contains(step.Message, "kubectl -n copy exec db-1 ")
+		dropsStatus := strings.Contains(step.Message, "without its status")
+		if step.Stalled != api.ReasonVolumesCopied || !step.Done() || !namesNewest ||
+			dropsStatus != (status.ClusterID != "") {
+			t.Errorf("with the status %+v: %s", status, step)
+		}
 	}
 }

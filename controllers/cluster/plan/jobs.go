@@ -2,8 +2,10 @@ package plan
 
 import (
 	"fmt"
+	"strings"
 
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
 )
 
 // Job is the Job of a restore, a recovery or a backup.
@@ -11,12 +13,16 @@ type Job struct {
 	Name, UID string
 	// Key is RunJob.Key.
 	Key string
+	// PublicKey verifies what the Job of a backup signs.
+	PublicKey api.PublicKey
 	// Foreign reports that it has another owner. Terminating is true while it is being deleted with its Pods.
 	Foreign, Terminating bool
 	// Failed is true once Kubernetes has given up.
 	Succeeded, Failed bool
-	// Problem is the error of the last attempt, or why Kubernetes does not run its Pod.
+	// Problem is the error of the last attempt.
 	Problem string
+	// Blocked says why Kubernetes does not run a Pod of the unfinished Job; empty if one runs or is about to.
+	Blocked string
 	Result  admin.JobResult
 }
 
@@ -34,12 +40,31 @@ func stopForJob(seen Observation, s Step, run RunJob) (Step, bool) {
 		s.Action, s.Message = run, fmt.Sprintf("%s: starting a Job on the volume of %s", s.Message, run.Member)
 	case j.Foreign || j.Terminating || j.Key != run.Key:
 		return deleteJob(j, s), true
+	case j.Blocked != "":
+		s.Reason = api.ReasonPodBlocked
+		return s.wait("%s: Job %s cannot run: %s; %s", s.Message, j.Name, j.Blocked, blockedRemedy(seen, run))
 	case !j.Succeeded && !j.Failed:
 		return s.wait("%s: Job %s is running%s", s.Message, j.Name, withProblem(j.Problem))
 	default:
 		return s, false
 	}
 	return s, true
+}
+
+// blockedRemedy returns what to do about a Job that Kubernetes does not run.
+func blockedRemedy(seen Observation, run RunJob) string {
+	claim, _ := seen.claim(run.Member)
+	boundElsewhere := claim.Bound && strings.Contains(seen.Job.Blocked, "node affinity")
+
+	switch {
+	case run.Restore == nil:
+		return "if you correct the spec, also delete the Job"
+	case restoresFromVolume(run.Restore) && boundElsewhere:
+		return fmt.Sprintf("one node must reach both the volume of the backups and that of %s: if they are on "+
+			"different nodes or in different zones, delete the claim %s, which holds no data yet, "+
+			"and the operator creates a new one", run.Member, claim.Name)
+	}
+	return "the restore continues once that is corrected"
 }
 
 func withProblem(problem string) string {

@@ -26,7 +26,8 @@ type quorumRule func(want Spec, seen Observation, leader Pod, m *Membership) (St
 var rules = []rule{
 	deleting, paused, awaitGarbageCollection, adoptAbandonedClusters, updateAccess, foreignMembers, adoptCluster,
 	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, hibernate, resume, continueRecovery, continueRestore,
-	deleteDeadPods, scaleBeforeBootstrap, abandonCluster, bootstrap, requestBootstrap, restorePods,
+	restoreBeforePods, deleteDeadPods, scaleBeforeBootstrap, onlyCopies, abandonCluster, bootstrap, requestBootstrap,
+	restorePods,
 }
 
 // quorumRules follow the rules above in order of priority: pending membership changes before new ones, replacement of
@@ -186,7 +187,8 @@ func addUnsupportedUpgrade(want Spec, seen Observation, step Step) Step {
 func addDeadline(want Spec, seen Observation, step Step, now time.Time) Step {
 	limit := cmp.Or(want.ProgressDeadline, DefaultDeadline)
 	last := seen.Persisted.Operation
-	if step.Operation == api.OperationRestore || step.Operation == api.OperationMigrate {
+	restoring := step.Operation == api.OperationRestore && step.Reason != api.ReasonPodBlocked
+	if restoring || step.Operation == api.OperationMigrate {
 		return step // their time depends on the data, and they report their own failures
 	}
 	continues := step.Operation != "" && last != nil && last.Type == step.Operation
@@ -245,7 +247,7 @@ func appliedReplicas(want Spec, seen Observation) int32 {
 	switch {
 	case seen.StatefulSet != nil:
 		return seen.StatefulSet.Replicas
-	case seen.Persisted.Recovery.InProgress() || seen.Persisted.Restore.InProgress():
+	case seen.Persisted.Recovery.InProgress() || seen.Persisted.Restore.InProgress() || restoreGoesFirst(want, seen):
 		return 0
 	case seen.Persisted.ClusterID != "":
 		return podsBeforeDeletion(want, seen)

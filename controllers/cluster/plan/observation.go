@@ -16,7 +16,8 @@ import (
 // Spec is the desired state of the members, taken from the spec of a RaftCluster.
 type Spec struct {
 	// Name of the RaftCluster; members are Name-0, Name-1 and so on.
-	Name string
+	Name      string
+	Namespace string
 	// Replicas is the number of voters; 0 hibernates.
 	Replicas int32
 	// Paused forbids all steps.
@@ -94,6 +95,7 @@ type Observation struct {
 	// Blocked are the Pods that Kubernetes refuses to create or cannot run, by ordinal.
 	Blocked []BlockedPod
 	TLS     TLS
+	Signing api.SigningStatus
 	// Job is that of a restore or a recovery in progress; nil if there is none.
 	Job *Job
 	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.
@@ -168,6 +170,8 @@ type Pod struct {
 	// PeerAddress and ClientURL are the addresses of the member for other members and for clients.
 	PeerAddress string
 	ClientURL   string
+	// DataDir is the member's data directory in its container.
+	DataDir string
 	// Report is nil if the member did not answer; UnreachableReason is then the reason.
 	Report            *admin.Status
 	UnreachableReason string

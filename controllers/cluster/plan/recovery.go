@@ -201,7 +201,7 @@ func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatu
 	p.Steps = []string{
 		"stop all Pods, and wait until they are gone",
 		fmt.Sprintf("make %s, with its whole log, the only member of a cluster with a new ID", survivor.Name),
-		"raise the revision by 1,000,000,000 and compact there, so that watchers list again",
+		"raise the revision far above the old ones and compact there, so that watchers list again",
 		fmt.Sprintf("start all Pods; %s move their old data aside, and join with new IDs", strings.Join(others, ", ")),
 	}
 	return p

@@ -2,7 +2,10 @@ package plan
 
 import (
 	"fmt"
+	"strings"
+	"time"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 )
 
@@ -13,6 +16,36 @@ type Restore struct {
 	Problem string
 	// Digest changes with everything in the RaftCluster that may make a failed restore succeed.
 	Digest string
+}
+
+// restoreGoesFirst reports whether the Pods must not start before the restore. Kubernetes binds a new volume to the
+// node or zone of its first Pod. If the backups are on a volume, only the Job's Pod is sure to run where they are.
+// Without claims there is no data to keep, so no member needs to report an empty volume.
+func restoreGoesFirst(want Spec, seen Observation) bool {
+	if want.Restore == nil || seen.Persisted.ClusterID != "" || len(seen.Claims) > 0 || len(seen.Pods) > 0 {
+		return false
+	}
+	return want.Restore.Problem != "" || restoresFromVolume(&want.Restore.Spec)
+}
+
+func restoresFromVolume(r *api.RestoreSpec) bool { return r.From != nil && r.From.Volume != nil }
+
+// restoreBeforePods begins a restore that must precede the Pods.
+func restoreBeforePods(want Spec, seen Observation) (Step, bool) {
+	if !restoreGoesFirst(want, seen) || seen.StatefulSet.Replicas > 0 {
+		return Step{}, false
+	}
+
+	s := Step{
+		Action:    PatchStatus{NewCluster: true, Restore: &api.RestoreStatus{Phase: api.PhaseRunning}},
+		Reason:    api.ReasonRestoring,
+		Operation: api.OperationRestore,
+		Message:   "no member has a volume yet: restoring spec.restore",
+	}
+	if want.Restore.Problem != "" {
+		return failedRestore(s, want.Restore.Problem), true
+	}
+	return s, true
 }
 
 // beginRestore takes the place of requestBootstrap. So a restore begins only when all volumes are empty, and a
@@ -58,9 +91,32 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 	done := *status
 	done.Phase = api.PhaseComplete
 	s.Action, s.Event = PatchStatus{Restore: &done}, api.EventRestored
-	s.Message = fmt.Sprintf("restored revision %d from %s; the cluster continues at revision %d",
-		done.Revision, done.Source, done.NewRevision)
+	s.Message = restoredMessage(done)
 	return s, true
+}
+
+// restoredMessage says which state a restore has returned, and what the user should know about it.
+func restoredMessage(r api.RestoreStatus) string {
+	if r.Source == "" {
+		return "the restore is complete, but its Job has not reported which state it has restored"
+	}
+
+	state := fmt.Sprint("revision ", r.Revision)
+	if r.Time != nil {
+		state += " of " + r.Time.UTC().Format(time.RFC3339)
+	}
+	parts := []string{
+		fmt.Sprintf("restored %s from %s", state, r.Source),
+		fmt.Sprint("the cluster continues at revision ", r.NewRevision),
+	}
+
+	if r.SignaturesVerified == nil || !*r.SignaturesVerified {
+		parts = append(parts, "signatures were not verified")
+	}
+	if len(r.Unused) > 0 {
+		parts = append(parts, "newer data was not used: see status.restore.unused")
+	}
+	return strings.Join(append(parts, r.Warnings...), "; ")
 }
 
 // runRestore stops the Pods, runs the Job on the volume of the first member, and records its result.
@@ -78,6 +134,12 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 		Key:     seen.Persisted.ClusterID + "-" + want.Restore.Digest,
 		Restore: &want.Restore.Spec,
 	}
+	stopped := seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
+	if _, hasClaim := seen.claim(run.Member); stopped && !hasClaim {
+		s.Action = CreateClaim{Member: run.Member}
+		s.Message = fmt.Sprintf("%s: creating the volume claim of %s", s.Message, run.Member)
+		return s
+	}
 	if s, ok := stopForJob(seen, s, run); ok {
 		return s
 	}
@@ -87,15 +149,29 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 		return failedRestore(s, fmt.Sprintf("%s; to try again, change spec.restore or delete Job %s",
 			j.Problem, j.Name))
 	}
-	s.Action = PatchStatus{
-		Restore: &api.RestoreStatus{
-			Phase:       api.PhaseStarting,
-			Source:      j.Result.Location,
-			Revision:    j.Result.Revision,
-			NewRevision: j.Result.NewRevision,
-		},
-	}
+	s.Action = PatchStatus{Restore: restoredStatus(j.Result)}
 	return s
+}
+
+// restoredStatus returns the status after a Job has succeeded. The result is empty if its Pod was deleted before it was
+// read.
+func restoredStatus(r admin.JobResult) *api.RestoreStatus {
+	status := &api.RestoreStatus{
+		Phase:       api.PhaseStarting,
+		Source:      r.Location,
+		Revision:    r.Revision,
+		Branch:      r.Branch,
+		NewRevision: r.NewRevision,
+		Unused:      r.Unused,
+		Warnings:    r.Warnings,
+	}
+	if r.Location != "" {
+		status.SignaturesVerified = &r.SignaturesVerified
+	}
+	if !r.Time.IsZero() {
+		status.Time = new(statusTime(r.Time))
+	}
+	return status
 }
 
 // describeRestore sets the message of a restore, if there is one.
@@ -107,7 +183,7 @@ func describeRestore(status *api.RestoreStatus, step Step) {
 	case status.Phase == api.PhaseSkipped:
 		status.Message = "nothing was restored, because the volumes already hold a cluster: " +
 			"to give up its data, delete the RaftCluster and its volume claims, and apply it again"
-	case step.Reason == api.ReasonRestoreFailed:
+	case step.Reason == api.ReasonRestoreFailed, status.InProgress() && step.Reason == api.ReasonPodBlocked:
 		status.Message = step.Message
 	default:
 		status.Message = ""

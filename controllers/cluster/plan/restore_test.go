@@ -16,6 +16,7 @@ func TestRestoreJobs(t *testing.T) {
 	}{
 		{"none", "RunJob", nil},
 		{"running", "Wait", &Job{Key: "c-new"}},
+		{"blocked", "Wait operation=Restore (PodBlocked", &Job{Key: "c-new", Blocked: "exceeded quota"}},
 		{"failed", "None", &Job{Key: "c-new", Failed: true}},
 		{"succeeded", "PatchStatus restore=Starting", &Job{Key: "c-new", Succeeded: true}},
 		{"running for another spec", "DeleteJob", &Job{Key: "c-old"}},
@@ -30,11 +31,57 @@ func TestRestoreJobs(t *testing.T) {
 				Restore:         &api.RestoreStatus{Phase: api.PhaseRunning},
 			},
 			StatefulSet: &StatefulSet{Revision: "r"},
+			Claims:      []Claim{{Name: "data-db-0", Pod: "db-0"}},
 			Job:         r.job,
 		}
 		s := Next(Spec{Name: "db", Replicas: 3, Restore: &Restore{Digest: "new"}}, seen, time.Time{}).String()
 		if !strings.HasPrefix(s, r.want) {
 			t.Errorf("%s: the step is %q, want %q", r.name, s, r.want)
+		}
+	}
+}
+
+// TestRestoreGoesFirst checks that the Pods start before a restore unless its source may be a volume and no member has
+// a claim.
+func TestRestoreGoesFirst(t *testing.T) {
+	volume := Restore{Spec: api.RestoreSpec{From: &api.Location{Volume: &api.VolumeLocation{}}}}
+	bucket := Restore{Spec: api.RestoreSpec{From: &api.Location{S3: &api.S3Location{}}}}
+	for _, r := range []struct {
+		name    string
+		restore Restore
+		claims  []Claim
+		want    string
+	}{
+		{"a volume", volume, nil, "PatchStatus newCluster restore=Running"},
+		{"an unknown source", Restore{Problem: "no RaftBackup"}, nil, "None operation=Restore stalled=RestoreFailed"},
+		{"a bucket", bucket, nil, "ScaleStatefulSet replicas=3"},
+		{"an existing claim", volume, []Claim{{Name: "data-db-2", Pod: "db-2"}}, "ScaleStatefulSet replicas=3"},
+	} {
+		seen := Observation{StatefulSet: &StatefulSet{Revision: "r"}, Claims: r.claims}
+		s := Next(Spec{Name: "db", Replicas: 3, Restore: &r.restore}, seen, time.Time{}).String()
+		if !strings.HasPrefix(s, r.want) {
+			t.Errorf("%s: the step is %q, want %q", r.name, s, r.want)
+		}
+	}
+}
+
+// TestBlockedRestoreStalls checks that the progress deadline applies to a Job that cannot run, but not to one that
+// runs.
+func TestBlockedRestoreStalls(t *testing.T) {
+	for blocked, want := range map[string]string{"": "", "Unschedulable": api.ReasonDeadlineExceeded} {
+		seen := Observation{
+			Persisted: PersistedState{
+				ClusterID: "c",
+				Operation: &api.Operation{Type: api.OperationRestore},
+				Restore:   &api.RestoreStatus{Phase: api.PhaseRunning},
+			},
+			StatefulSet: &StatefulSet{Revision: "r"},
+			Claims:      []Claim{{Name: "data-db-0", Pod: "db-0"}},
+			Job:         &Job{Key: "c-", Blocked: blocked},
+		}
+		s := Next(Spec{Name: "db", Replicas: 3, Restore: &Restore{}}, seen, time.Time{}.Add(2*DefaultDeadline))
+		if s.Stalled != want {
+			t.Errorf("the step is %q, want it stalled for %q", s, want)
 		}
 	}
 }

@@ -29,6 +29,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 
 	status.Version = commonVersion(seen)
 	status.TLS = seen.TLS.Status
+	status.Signing = seen.Signing
 	if size := seen.volumeSize(want); !size.IsZero() { // while the StatefulSet is recreated, the previous size stays
 		status.VolumeSize = &size
 	}

@@ -59,6 +59,8 @@ type SetMinAvailable struct{ MinAvailable int32 }
 type PatchStatus struct {
 	// BootstrapMember is the ID of the member on which a cluster with a new random ID will be bootstrapped.
 	BootstrapMember string
+	// NewCluster draws the ID of a cluster that a restore creates before any member has started.
+	NewCluster bool
 	// AdoptCluster is the ID of an existing cluster to which the members already belong. spec.restore and
 	// spec.migrateFrom are skipped then.
 	AdoptCluster string
@@ -145,6 +147,9 @@ type DeleteClaim struct {
 	Pod   *Pod
 }
 
+// CreateClaim creates the claim of a member that has no Pod, for a Job.
+type CreateClaim struct{ Member string }
+
 // ExpandClaim raises the requested size of a claim to the size in the spec.
 type ExpandClaim struct{ Claim Claim }
 
@@ -186,6 +191,8 @@ func (s Step) Member() string {
 	case BootstrapCluster:
 		return a.Pod.Name
 	case RunJob:
+		return a.Member
+	case CreateClaim:
 		return a.Member
 	case RequestMigration:
 		return a.Pod.Name
@@ -256,6 +263,9 @@ func (p PatchStatus) describe() string {
 	var b strings.Builder
 	if p.BootstrapMember != "" {
 		fmt.Fprintf(&b, " bootstrapMember=%s", p.BootstrapMember)
+	}
+	if p.NewCluster {
+		b.WriteString(" newCluster")
 	}
 	if p.AdoptCluster != "" {
 		fmt.Fprintf(&b, " adoptCluster=%s", p.AdoptCluster)

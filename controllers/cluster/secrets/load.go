@@ -1,6 +1,6 @@
-// Package secrets reads and writes the Secrets of a RaftCluster for package authority, and holds the operator's own
-// certificates. Outside the operator's namespace it reads Secrets only by name, so it has no cache. Its errors are part
-// of the observation: they never stop a reconcile.
+// Package secrets reads and writes the Secrets of a RaftCluster for package authority, creates the key that signs its
+// backups, and holds the operator's own certificates. Outside the operator's namespace it reads Secrets only by name,
+// so it has no cache. Its errors are part of the observation: they never stop a reconcile.
 package secrets
 
 import (

@@ -28,7 +28,8 @@ const reminderInterval = 5 * time.Second
 
 // Result is the outcome of Sync.
 type Result struct {
-	TLS plan.TLS
+	TLS     plan.TLS
+	Signing api.SigningStatus
 	// Issued reports that the members' Secret has got a new certificate.
 	Issued bool
 	// InProgress reports that a change is on its way to the members, so that the next step may be possible soon.
@@ -62,6 +63,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	r.InProgress = after.Directory != nil && slices.ContainsFunc(seen.Pods, reportsOldFiles)
 
 	r.addErrors(errs)
+	r.Signing = s.syncSigningKey(ctx, s.mayWrite(want, seen))
 	return r
 }
 

@@ -34,7 +34,13 @@ spec:
       volume: {claimName: old-backups, path: team/blue}
     time: "2026-12-24T14:05:00Z"
     identitySecret: keys
+    branch: 00000000000000c1-2
+    deadlineSeconds: 600
+    publicKeys:
+    - MCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=
+    - MCowBQYDK2VwAyEABBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA=
 status:
+  signing: {publicKey: MCowBQYDK2VwAyEACCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCA=}
   clusterID: 00000000000000c2
   abandonedClusterIDs: [00000000000000c0, 00000000000000c1]
   tls: {clients: Require}

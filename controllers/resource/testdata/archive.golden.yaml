@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: e232177602abbc13
+    raftsman.dev/applied: 473d874605c5edc2
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -207,6 +207,7 @@ spec:
         - --tls-dir=/etc/raftsman/tls
         - --archive=s3://backups/team/blue?ca=%2Fmnt%2Fca-secret%2Fca.crt&credentials=%2Fmnt%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
         - --archive-interval=5s
+        - --archive-signing-key=/mnt/signing-secret/signing.key
         - --archive-recipient=age1first
         - --archive-recipient=age1second
         - --abandoned-clusters=00000000000000c0,00000000000000c1
@@ -285,6 +286,9 @@ spec:
         - mountPath: /mnt/ca-secret
           name: ca-secret
           readOnly: true
+        - mountPath: /mnt/signing-secret
+          name: signing-secret
+          readOnly: true
       enableServiceLinks: false
       priorityClassName: high
       securityContext:
@@ -320,6 +324,11 @@ spec:
           defaultMode: 292
           optional: true
           secretName: s3-roots
+      - name: signing-secret
+        secret:
+          defaultMode: 292
+          optional: true
+          secretName: archive-backup-signing
   updateStrategy:
     type: OnDelete
   volumeClaimTemplates:

@@ -17,10 +17,19 @@ metadata:
     name: archive
     uid: 00000000-0000-0000-0000-000000000003
 spec:
+  activeDeadlineSeconds: 600
   backoffLimit: 3
   podReplacementPolicy: Failed
   template:
     metadata:
+      annotations:
+        raftsman.dev/trusted-keys: |
+          -----BEGIN PUBLIC KEY-----
+          MCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=
+          -----END PUBLIC KEY-----
+          -----BEGIN PUBLIC KEY-----
+          MCowBQYDK2VwAyEABBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA=
+          -----END PUBLIC KEY-----
       labels:
         app.kubernetes.io/component: job
         app.kubernetes.io/instance: archive
@@ -43,12 +52,15 @@ spec:
         - --download-dir=$(TMPDIR)
         - --from=/mnt/backups/team/blue
         - --from-cluster=
+        - --branch=00000000000000c1-2
         - --backup=
         - --file=
         - --time=2026-12-24T14:05:00Z
         - --revision=0
         - --keep-revision=false
+        - --skip-hash-check=false
         - --identity=/mnt/identity-secret/identity
+        - --public-key=/mnt/public-keys/keys.pem
         env:
         - name: TMPDIR
           value: /mnt/scratch
@@ -75,6 +87,9 @@ spec:
           readOnly: true
         - mountPath: /mnt/identity-secret
           name: identity-secret
+          readOnly: true
+        - mountPath: /mnt/public-keys
+          name: public-keys
           readOnly: true
       enableServiceLinks: false
       priorityClassName: high
@@ -105,6 +120,12 @@ spec:
           defaultMode: 292
           optional: true
           secretName: keys
+      - downwardAPI:
+          items:
+          - fieldRef:
+              fieldPath: metadata.annotations['raftsman.dev/trusted-keys']
+            path: keys.pem
+        name: public-keys
 status: {}
 ---
 metadata:
@@ -192,6 +213,8 @@ spec:
 status: {}
 ---
 metadata:
+  annotations:
+    raftsman.dev/public-key: MCowBQYDK2VwAyEACCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCA=
   labels:
     app.kubernetes.io/component: job
     app.kubernetes.io/instance: archive
@@ -231,6 +254,7 @@ spec:
         - --result-file=/dev/termination-log
         - --to=s3://backups/team/blue?ca=%2Fmnt%2Fca-secret%2Fca.crt&credentials=%2Fmnt%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
         - --bytes-per-second=4294967296
+        - --signing-key=/mnt/signing-secret/signing.key
         - --cacert=/mnt/client-secret/ca.crt
         - --cert=/mnt/client-secret/tls.crt
         - --key=/mnt/client-secret/tls.key
@@ -248,7 +272,12 @@ spec:
         image: raftsman.dev/raftsman:0.2.0
         imagePullPolicy: IfNotPresent
         name: raftsman
-        resources: {}
+        resources:
+          limits:
+            memory: 2Gi
+          requests:
+            cpu: 100m
+            memory: 128Mi
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -264,6 +293,9 @@ spec:
           readOnly: true
         - mountPath: /mnt/ca-secret
           name: ca-secret
+          readOnly: true
+        - mountPath: /mnt/signing-secret
+          name: signing-secret
           readOnly: true
         - mountPath: /mnt/client-secret
           name: client-secret
@@ -298,6 +330,11 @@ spec:
           defaultMode: 292
           optional: true
           secretName: s3-roots
+      - name: signing-secret
+        secret:
+          defaultMode: 292
+          optional: true
+          secretName: archive-backup-signing
       - name: client-secret
         secret:
           defaultMode: 292

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,23 +85,77 @@ func TestRuns(t *testing.T) {
 	}
 }
 
-// TestRepeatedHour follows a schedule through the night in which 02:30 occurs twice. No day may lack a backup.
-func TestRepeatedHour(t *testing.T) {
-	spec := api.RaftBackupScheduleSpec{Schedule: "30 2 * * *", TimeZone: "Europe/Berlin"}
-	last := utc(t, "2026-10-24 00:30")
-	var got []string
-	for now := last; now.Before(utc(t, "2026-10-26 12:00")); now = now.Add(10 * time.Minute) {
+// follow returns the runs of a schedule between two times, as an operator that reconciles every ten minutes finds them.
+func follow(t *testing.T, spec api.RaftBackupScheduleSpec, from, to time.Time) (all []time.Time) {
+	t.Helper()
+	last := from
+	for now := from; !now.After(to); now = now.Add(10 * time.Minute) {
 		due, next, err := runs(spec, last, now)
 		if err != nil || !next.After(now) {
 			t.Fatalf("at %v the next run is at %v: %v", now, next, err)
 		}
 		if !due.IsZero() {
-			last, got = due, append(got, due.UTC().Format(layout))
+			last = due
+			all = append(all, due)
 		}
 	}
+	return all
+}
 
-	if want := []string{"2026-10-25 00:30", "2026-10-25 01:30", "2026-10-26 01:30"}; !slices.Equal(got, want) {
-		t.Errorf("runs at %q, want %q", got, want)
+// clockChanges are days on which the clocks go forward or back: at night, at midnight, and by half an hour.
+func clockChanges() map[string][]string {
+	return map[string][]string{
+		"Europe/Berlin":       {"2026-03-29", "2026-10-25"},
+		"America/New_York":    {"2026-03-08", "2026-11-01"},
+		"America/Havana":      {"2026-03-08", "2026-11-01"},
+		"America/Santiago":    {"2026-04-05", "2026-09-06"},
+		"Australia/Lord_Howe": {"2026-04-05", "2026-10-04"},
+	}
+}
+
+func TestDailyRunsOnceWhenClocksChange(t *testing.T) {
+	for zone, days := range clockChanges() {
+		location, err := time.LoadLocation(zone)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, day := range days {
+			noon, _ := time.ParseInLocation(layout, day+" 12:00", location)
+			for _, schedule := range []string{"0 0", "30 0", "30 1", "0 2", "10 2", "30 2", "0 3", "30 23"} {
+				spec := api.RaftBackupScheduleSpec{Schedule: schedule + " * * *", TimeZone: zone}
+				if got := follow(t, spec, noon.AddDate(0, 0, -2), noon.AddDate(0, 0, 1)); len(got) != 3 {
+					t.Errorf("%q in %s runs at %v in the three days around %s", spec.Schedule, zone, got, day)
+				}
+			}
+		}
+	}
+}
+
+func TestFrequentRunsKeepTheirPace(t *testing.T) {
+	paces := map[string]time.Duration{
+		"30 * * * *":   time.Hour,
+		"30 1-5 * * *": time.Hour,
+		"@every 1h":    time.Hour,
+		"*/20 * * * *": 20 * time.Minute,
+	}
+	for _, day := range clockChanges()["Europe/Berlin"] {
+		from := utc(t, day+" 00:00")
+		for schedule, pace := range paces {
+			spec := api.RaftBackupScheduleSpec{Schedule: schedule, TimeZone: "Europe/Berlin"}
+			if got := follow(t, spec, from, from.Add(3*time.Hour)); len(got) != int(3*time.Hour/pace) {
+				t.Errorf("%q runs at %v in three hours of %s", schedule, got, day)
+			}
+		}
+	}
+}
+
+// TestRepeatedHour checks that the first of the two times 02:30 counts, also for an operator that starts after both.
+func TestRepeatedHour(t *testing.T) {
+	spec := api.RaftBackupScheduleSpec{Schedule: "30 2 * * *", TimeZone: "Europe/Berlin"}
+	due, next, err := runs(spec, utc(t, "2026-10-24 00:30"), utc(t, "2026-10-25 02:00"))
+	if err != nil || !due.Equal(utc(t, "2026-10-25 00:30")) || !next.Equal(utc(t, "2026-10-26 01:30")) {
+		t.Errorf("due at %v and next at %v: %v", due.UTC(), next.UTC(), err)
 	}
 }
 

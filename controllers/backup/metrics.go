@@ -1,0 +1,127 @@
+package backup
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+)
+
+// Collector is a Prometheus collector for RaftBackups and RaftBackupSchedules. It reads their status at every scrape,
+// so that the values survive a restart of the operator, and deleted objects leave no metrics behind.
+type Collector struct {
+	caches func() []client.Reader
+
+	ready, failures, backups, lastSuccess, lastDuration, lastSize *prometheus.Desc
+}
+
+// NewCollector returns a collector for the objects in the caches, which must not overlap.
+func NewCollector(caches func() []client.Reader) *Collector {
+	describe := func(name, help string, more ...string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, append([]string{"namespace", "name", "schedule"}, more...), nil)
+	}
+	return &Collector{
+		caches: caches,
+		ready: describe("raftsman_backup_schedule_ready",
+			"1 while the condition Ready of a RaftBackupSchedule is True, else 0."),
+		failures: describe("raftsman_backup_schedule_failures_total",
+			"Number of RaftBackups of a schedule that have failed, or were replaced before they ran."),
+		backups: describe("raftsman_backups",
+			"Number of existing RaftBackups by state: pending, running, complete or failed.", "state"),
+		lastSuccess: describe("raftsman_backup_last_success_timestamp_seconds",
+			"Time at which the newest complete RaftBackup began."),
+		lastDuration: describe("raftsman_backup_last_duration_seconds", "Duration of the newest complete RaftBackup."),
+		lastSize:     describe("raftsman_backup_last_size_bytes", "Stored size of the newest complete RaftBackup."),
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (c *Collector) Describe(descriptions chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{c.ready, c.failures, c.backups, c.lastSuccess, c.lastDuration, c.lastSize} {
+		descriptions <- d
+	}
+}
+
+// Collect implements prometheus.Collector. It omits what a cache cannot provide.
+func (c *Collector) Collect(metrics chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+
+	for _, cache := range c.caches() {
+		schedules, backups := &api.RaftBackupScheduleList{}, &api.RaftBackupList{}
+		if cache.List(ctx, schedules) != nil || cache.List(ctx, backups) != nil {
+			continue
+		}
+
+		for _, s := range schedules.Items {
+			c.collectSchedule(&s, metrics)
+		}
+
+		bySeries := map[series][]api.RaftBackup{}
+		for _, b := range backups.Items {
+			of := series{b.Namespace, b.Spec.Cluster, b.Labels[api.LabelSchedule]}
+			bySeries[of] = append(bySeries[of], b)
+		}
+		for of, backups := range bySeries {
+			c.collectBackups(of, backups, metrics)
+		}
+	}
+}
+
+// series identifies the backups of one cluster and schedule. The schedule is empty for backups that were created by
+// hand.
+type series struct{ namespace, cluster, schedule string }
+
+func (s series) metric(d *prometheus.Desc, kind prometheus.ValueType, value float64, more ...string) prometheus.Metric {
+	labels := append([]string{s.namespace, s.cluster, s.schedule}, more...)
+	return prometheus.MustNewConstMetric(d, kind, value, labels...)
+}
+
+func (c *Collector) collectSchedule(s *api.RaftBackupSchedule, metrics chan<- prometheus.Metric) {
+	ready := 0.0
+	if meta.IsStatusConditionTrue(s.Status.Conditions, api.ConditionReady) {
+		ready = 1
+	}
+
+	of := series{s.Namespace, s.Spec.Backup.Cluster, s.Name}
+	metrics <- of.metric(c.ready, prometheus.GaugeValue, ready)
+	metrics <- of.metric(c.failures, prometheus.CounterValue, float64(s.Status.FailedBackups))
+}
+
+func (c *Collector) collectBackups(of series, backups []api.RaftBackup, metrics chan<- prometheus.Metric) {
+	counts := map[string]float64{"pending": 0, "running": 0, "complete": 0, "failed": 0}
+	var newest api.RaftBackupStatus
+	for _, b := range backups {
+		counts[state(&b)]++
+		if isComplete(&b) && (newest.StartedAt == nil || newest.StartedAt.Before(b.Status.StartedAt)) {
+			newest = b.Status
+		}
+	}
+
+	for state, n := range counts {
+		metrics <- of.metric(c.backups, prometheus.GaugeValue, n, state)
+	}
+	if newest.StartedAt != nil {
+		metrics <- of.metric(c.lastSuccess, prometheus.GaugeValue, float64(newest.StartedAt.Unix()))
+	}
+	if took, err := time.ParseDuration(newest.Duration); err == nil { // both are unknown if the Job's Pod was gone
+		metrics <- of.metric(c.lastDuration, prometheus.GaugeValue, took.Seconds())
+		metrics <- of.metric(c.lastSize, prometheus.GaugeValue, float64(newest.Bytes))
+	}
+}
+
+func state(b *api.RaftBackup) string {
+	switch {
+	case isComplete(b):
+		return "complete"
+	case isFailed(b):
+		return "failed"
+	case isPending(b) || len(b.Status.Conditions) == 0:
+		return "pending"
+	}
+	return "running"
+}

@@ -1,0 +1,40 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
+)
+
+// onlyCopies applies if all data is on copies of another cluster's volumes, as after the restore of a namespace under
+// another name. A copy is never the member that it was copied from, and only a person can decide that it becomes a new
+// cluster. The step names the copy with the newest log, and the commands for it. They delete no volume:
+// addCopiedVolumes asks for that once the new cluster runs.
+func onlyCopies(want Spec, seen Observation) (Step, bool) {
+	if !allAnswered(want, seen) || slices.ContainsFunc(seen.Pods, Pod.joined) {
+		return Step{}, false
+	}
+
+	copies := slices.DeleteFunc(slices.Clone(seen.Pods), func(p Pod) bool {
+		return p.Report == nil || p.Report.State != admin.StateCopied || p.Report.LastTerm == 0
+	})
+	if len(copies) == 0 {
+		return Step{}, false
+	}
+	newest := slices.MaxFunc(copies, func(a, b Pod) int { return compareLogs(a.Report, b.Report) })
+
+	message := fmt.Sprintf("the volumes are copies of those of another cluster, for example from another namespace, "+
+		"and cannot run as its members; %s has the newest log; to make a new cluster with its data, first change "+
+		"spec.archive and backup schedules that still have the other cluster's target, and then run: "+
+		"kubectl -n %[2]s exec %[1]s -c member -- /raftsman new-cluster --data-dir %[3]s --advertise-peer %[4]s && "+
+		"kubectl -n %[2]s delete pod %[1]s", newest.Name, want.Namespace, newest.DataDir, newest.PeerAddress)
+	if seen.Persisted.ClusterID != "" {
+		message = "status.clusterID names a cluster that has no member here: delete the RaftCluster with " +
+			"--cascade=orphan and apply it again without its status; " + message
+	}
+
+	reason := api.ReasonVolumesCopied
+	return Step{Action: None{}, Reason: reason, Stalled: reason, Message: message}, true
+}

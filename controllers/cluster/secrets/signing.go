@@ -1,0 +1,60 @@
+package secrets
+
+import (
+	"context"
+	"crypto/ed25519"
+	"encoding/base64"
+	"encoding/pem"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/api/pki"
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/resource"
+)
+
+// syncSigningKey describes the key that signs backups, and creates it if it is missing and create is true. It never
+// changes or deletes an existing Secret, whatever its owner and contents: stored backups depend on that key. Errors of
+// the API server keep the last known public key.
+func (s *Set) syncSigningKey(ctx context.Context, create bool) api.SigningStatus {
+	name := resource.SigningSecretName(s.cluster.Name)
+	status := api.SigningStatus{PublicKey: s.cluster.Status.Signing.PublicKey}
+
+	secret, err := get(ctx, s.store.Live, s.cluster.Namespace, name)
+	if secret == nil && err == nil && create {
+		secret, err = s.createSigningKey(ctx)
+	}
+	if err != nil && !apierrors.IsAlreadyExists(err) {
+		status.Problem = err.Error()
+	}
+	if secret == nil {
+		return status
+	}
+
+	key, err := pki.ParseSigningKey(secret.Data[resource.SigningKeyFile])
+	if err != nil {
+		return api.SigningStatus{
+			Problem: fmt.Sprintf("cannot use %s of Secret %s: %v; correct it, or delete the Secret to get a new key",
+				resource.SigningKeyFile, name, err),
+		}
+	}
+
+	block, _ := pem.Decode(pki.EncodePublicKey(key.Public().(ed25519.PublicKey)))
+	return api.SigningStatus{PublicKey: api.PublicKey(base64.StdEncoding.EncodeToString(block.Bytes))}
+}
+
+func (s *Set) createSigningKey(ctx context.Context) (*corev1.Secret, error) {
+	private, public, err := pki.NewSigningKey()
+	if err != nil {
+		return nil, err
+	}
+
+	secret := resource.SigningSecret(s.cluster, private, public)
+	if err := s.store.Objects.Create(ctx, secret, client.FieldOwner(resource.FieldOwner)); err != nil {
+		return nil, fmt.Errorf("create Secret %s/%s: %w", secret.Namespace, secret.Name, err)
+	}
+	return secret, nil
+}

@@ -1,0 +1,79 @@
+package integration
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"raftsman.dev/api/pki"
+	api "raftsman.dev/api/v1alpha1"
+)
+
+const signingSecret = "demo-backup-signing"
+
+// checkTrustedKeys checks the public keys that the Pod of a restore gets.
+func checkTrustedKeys(t *testing.T, p *corev1.Pod, want ...api.PublicKey) {
+	t.Helper()
+	keys, _ := pki.ParsePublicKeys([]byte(p.Annotations[api.AnnotationTrustedKeys])) // an error leaves no keys
+
+	var got []api.PublicKey
+	for _, key := range keys {
+		got = append(got, api.PublicKey(bytes.Split(pki.EncodePublicKey(key), []byte("\n"))[1]))
+	}
+	if !slices.Equal(got, want) || (argument(p, "--public-key") != "") != (len(want) > 0) {
+		t.Errorf("Pod %s trusts %q in the file %q, want %q", p.Name, got, argument(p, "--public-key"), want)
+	}
+}
+
+// TestSigningKeyOutlivesCluster checks that the next RaftCluster of the same name has the same key, and that its
+// restore trusts this key beside those of the manifest. A lost key is replaced with a warning.
+func TestSigningKeyOutlivesCluster(t *testing.T) {
+	const older = "MCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
+	c := newCluster(t, "{replicas: 1, storage: {retention: {whenDeleted: Delete}}}")
+	c.runOperator(t)
+	key := c.waitReady(t).Status.Signing.PublicKey
+
+	c.delete(t)
+	c.waitGone(t, "demo-member", &corev1.Secret{})
+	c.waitGone(t, "data-demo-0", &corev1.PersistentVolumeClaim{})
+	c.setSpec(t, "{replicas: 1, restore: {from: "+bucketOne+", publicKeys: ["+older+"]}}")
+	checkTrustedKeys(t, c.waitJob(t, "demo-restore"), older, key)
+
+	c.kubectl(t, "delete", "secret", signingSecret)
+	c.waitEventNote(t, api.EventSigningKeyChanged, string(key))
+}
+
+// TestOwnSigningKey checks that an invalid key of the user is reported and holds up backups, and that a valid one is
+// used.
+func TestOwnSigningKey(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	secret := &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: signingSecret},
+		Data:       map[string][]byte{"signing.key": []byte("not a key")},
+	}
+	c.create(t, secret)
+	c.runOperator(t)
+	if r := c.waitReady(t); !strings.Contains(r.Status.Signing.Problem, "cannot use signing.key") {
+		t.Errorf("with an invalid key: %s", describe(r))
+	}
+	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
+	c.waitBackup(t, "first", api.BackupReasonPending, "has no signing key: cannot use signing.key")
+
+	private, public, err := pki.NewSigningKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	secret.Data["signing.key"] = private
+	if err := c.suite.api.Update(t.Context(), secret); err != nil {
+		t.Fatal(err)
+	}
+
+	c.endJob(t, c.waitJob(t, "first-backup"), restored(7))
+	if b := c.waitBackup(t, "first", api.BackupReasonSucceeded, ""); b.Status.PublicKey.PEM() != string(public) {
+		t.Errorf("the backup has the key %q, want %s", b.Status.PublicKey, public)
+	}
+}

@@ -1,0 +1,54 @@
+package resource
+
+import (
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"sigs.k8s.io/yaml"
+
+	api "raftsman.dev/api/v1alpha1"
+)
+
+func TestBackupResources(t *testing.T) {
+	const (
+		requests = "requests: {cpu: 100m, memory: 128Mi}"
+		large    = "{limits: {cpu: 4, memory: 8Gi}}"
+		small    = "{limits: {cpu: 50m, memory: 96Mi}, requests: {cpu: 50m, memory: 96Mi}}"
+	)
+	for _, c := range []struct{ name, backup, members, want string }{
+		{"members without limits", "{}", "{}", "{" + requests + "}"},
+		{"large members", "{}", large, "{" + requests + ", limits: {cpu: 1, memory: 512Mi}}"},
+		{"small members", "{}", small, small},
+		{"verify", "{verify: true}", large, "{" + requests + ", limits: {cpu: 1, memory: 8Gi}}"},
+		{"verify without limits", "{verify: true}", "{}", "{" + requests + "}"},
+		{"its own", "{resources: {limits: {memory: 1Gi}}}", large, "{limits: {memory: 1Gi}}"},
+	} {
+		members := decode[corev1.ResourceRequirements](t, c.members)
+		want := decode[corev1.ResourceRequirements](t, c.want)
+		got := backupResources(decode[api.RaftBackupSpec](t, c.backup), members)
+		if !equality.Semantic.DeepEqual(got, want) {
+			t.Errorf("%s: got %s, want %s", c.name, &got, c.want)
+		}
+	}
+}
+
+// TestRestoreAvoidsWhatMembersAvoid checks that a restore does not bind a new volume where its member cannot run.
+func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	c.Spec.Affinity = new(decode[corev1.Affinity](t,
+		"podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}"))
+
+	got := RestoreJob(c, Defaults{}, "archive-0").Spec.Template.Spec.Affinity
+	if !equality.Semantic.DeepEqual(got, c.Spec.Affinity) {
+		t.Errorf("the Job's affinity is %s", got)
+	}
+}
+
+func decode[T any](t *testing.T, text string) (value T) {
+	t.Helper()
+	if err := yaml.UnmarshalStrict([]byte(text), &value); err != nil {
+		t.Fatal(err)
+	}
+	return value
+}
