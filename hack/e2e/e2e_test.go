@@ -85,6 +85,10 @@ func (s *suite) scenarios() []scenario {
 			false,
 		},
 		{"backup to a volume: it is restored by the name of its RaftBackup", s.backupToVolume, false},
+		{"branched backup: all volumes are rolled back, and a restore returns the new history", s.rolledBack, false},
+		{"blocked backup: a schedule reports what holds it up, and continues once that ends", s.blockedSchedule, false},
+		{"local backup: it is restored although the members prefer another node", s.restoreFromOtherNode, false},
+		{"namespace backup: its copy under another name becomes a second cluster", s.namespaceCopied, false},
 		{"backup latency: puts before and during backups, with limited memory", s.backupLatency, false},
 		{
 			"recovery: two of three disks are destroyed, and the documented steps keep what the third has",
