@@ -19,7 +19,7 @@ type Client struct {
 	HTTP *http.Client
 }
 
-// Status returns a member's status.
+// Status returns a member's status. base may also be the URL of its metrics port, unless options.Hash is set.
 func (c Client) Status(ctx context.Context, base string, options StatusOptions) (Status, error) {
 	query := url.Values{}
 	if options.Hash {

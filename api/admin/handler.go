@@ -43,7 +43,7 @@ type Node interface {
 // /v1/open, /v1/access and /v1/migrate. Every response that is not 2xx has an *Error as its body.
 func NewHandler(m Node) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { serveStatus(m, w, r) })
+	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { serveStatus(m.Status, w, r) })
 	handle(mux, "form", m.Bootstrap)
 	handle(mux, "change", m.Change)
 	handle(mux, "transfer", m.Transfer)
@@ -62,7 +62,7 @@ func NewHandler(m Node) http.Handler {
 	return mux
 }
 
-func serveStatus(m Node, w http.ResponseWriter, r *http.Request) {
+func serveStatus(get func(context.Context, StatusOptions) (Status, error), w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	options := StatusOptions{Hash: query.Get("hash") == "1", Quorum: query.Get("quorum") == "1"}
 
@@ -73,7 +73,7 @@ func serveStatus(m Node, w http.ResponseWriter, r *http.Request) {
 		defer cancel()
 	}
 
-	status, err := m.Status(ctx, options)
+	status, err := get(ctx, options)
 	if err != nil {
 		refuse(w, err)
 		return

@@ -1,0 +1,43 @@
+package page
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+)
+
+// OpenBrowser opens a URL in the program that the environment variable BROWSER names, or else in the desktop's
+// browser. It does not wait for the browser. It fails if there is no desktop, or the program cannot be started; the
+// caller should have printed the URL.
+func OpenBrowser(url string) error {
+	command, err := browserCommand(runtime.GOOS, os.Getenv)
+	if err != nil {
+		return err
+	}
+
+	browser := exec.Command(command[0], append(command[1:], url)...)
+	if err := browser.Start(); err != nil {
+		return fmt.Errorf("start a browser: %w", err)
+	}
+
+	go func() { _ = browser.Wait() }() // the browser reports its own problems
+	return nil
+}
+
+// browserCommand returns the command that opens the URL which is appended to it.
+func browserCommand(system string, getenv func(string) string) ([]string, error) {
+	switch {
+	case getenv("BROWSER") != "":
+		return []string{getenv("BROWSER")}, nil
+	case system == "darwin":
+		return []string{"open"}, nil
+	case system == "windows":
+		return []string{"rundll32", "url.dll,FileProtocolHandler"}, nil
+	case getenv("DISPLAY") == "" && getenv("WAYLAND_DISPLAY") == "":
+		// Without a desktop, xdg-open would start a text browser in this terminal.
+		return nil, errors.New("start a browser: this session has no desktop")
+	}
+	return []string{"xdg-open"}, nil
+}
