@@ -392,6 +392,7 @@ func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 	m.background.Go(func() { m.membership.CheckClaims(m.running) })
 	m.background.Go(func() { m.leases.Run(m.running) })
 	m.background.Go(func() { m.archiver.Run(m.running) })
+	m.background.Go(func() { m.sampleActivity(m.running) })
 	m.background.Go(func() { m.membership.PublishClientURLs(m.running, m.cfg.HeartbeatInterval) })
 
 	m.every(time.Second, func() {

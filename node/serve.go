@@ -1,11 +1,13 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"net/http"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/replication/activity"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/server/adminport"
 	"raftsman.dev/node/server/admission"
@@ -112,10 +114,32 @@ func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probe
 
 	m.servers.http.Serve(m.ports.Admin, adminport.Protect(admin.NewHandler(node), m.cfg.AdminHosts(), m.cfg.Log))
 
+	// These pages are only on the metrics port, not on the client port.
+	pages = m.withReadOnlyStatus(pages, node)
 	if m.cfg.Pprof {
-		pages = health.WithProfiles(pages) // only here, not on the client port
+		pages = health.WithProfiles(pages)
 	}
 	m.servers.http.Serve(m.ports.Metrics, health.Restrict(pages, probes, m.servers.certs.MayMonitor))
+}
+
+// withReadOnlyStatus adds the endpoints for the live page and the kubectl plugin to other pages.
+func (m *Member) withReadOnlyStatus(pages http.Handler, node admin.Node) http.Handler {
+	observable := adminport.ReadOnly{Node: node}
+	if m.runner != nil {
+		observable.Recorder = m.runner.Activity()
+	}
+
+	mux := http.NewServeMux()
+	mux.Handle("/", pages)
+	mux.Handle("/v1/", admin.NewReadOnlyHandler(observable))
+	return mux
+}
+
+// sampleActivity records the member's load every second, until ctx ends.
+func (m *Member) sampleActivity(ctx context.Context) {
+	m.runner.Activity().Sample(ctx, func() activity.Counters {
+		return activity.Counters{Commit: uint64(m.runner.Status().Commit)}
+	})
 }
 
 func (m *Member) adminIdentity() adminport.Identity {

@@ -56,7 +56,7 @@ const (
 	EventTransfer EventKind = "transfer"
 	// EventStepDown: the member no longer leads Term, for Reason.
 	EventStepDown EventKind = "stepDown"
-	// EventMembership: this leader has appended the configuration Members at Index. Previous is the one before it.
+	// EventMembership: this voter has appended the configuration Members at Index. Previous is the one before it.
 	EventMembership EventKind = "membership"
 )
 

@@ -6,6 +6,7 @@
 //	transport   the connections between members, their handshake and their frames
 //	snapshot    the transfer of a member's state to another one, with resume and a rate limit
 //	membership  bootstraps a cluster, changes its members, and has a quorum confirm what a peer claims
+//	activity    records elections, membership changes and traces of entries, for the live page
 //	wait        sleeps for a duration, or waits for a notification
 //
 // They import the layers store, disk and raft, and nothing of backup or server. Start reading at package replica.

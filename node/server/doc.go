@@ -7,6 +7,6 @@
 //	etcdapi     etcd's gRPC services, their permissions and their errors
 //	gateway     the same services in JSON over HTTP
 //	login       passwords and tokens
-//	adminport   the operator's endpoint
+//	adminport   the operator's endpoint, and its read-only part on the metrics port
 //	health      readiness, probes and metrics
 package server

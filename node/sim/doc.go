@@ -40,6 +40,7 @@
 //	replication/transport       the decisions of the handshake and the records of peers run; connections do not
 //	replication/runner          none: events call the replica, the log writer and the applier (env.go)
 //	replication/membership      none: the simulated operator requests changes from the replica
+//	replication/activity        none: it only observes the runner
 //	replication/wait            none: nothing blocks in virtual time
 //
 //	backup                      none: it works on stopped members and on files. Its tests use real members

@@ -26,18 +26,21 @@ func (r *Runner) runReplica() {
 			return
 		case <-ticker.C:
 			r.replica.Tick()
+			r.activity.Tick()
 			r.state.LastTick = time.Now()
 		case <-r.inbox.wake:
 			runtime.Gosched() // lets other goroutines add their input to this turn
 		}
 
 		in = r.inbox.take(in)
+		r.activity.BeginTurn(in.messages)
 		in.deliver(r.replica)
 		r.replica.Pump()
 		r.counters.turns.Add(1)
 		r.publish()
 
 		s := r.Status()
+		r.activity.EndTurn(&s.BasicStatus, s.Applied)
 		if r.disk.Recovered(s.Applied, s.Rebuilding) {
 			r.loops.Go(r.deleteQuarantined)
 		}
@@ -195,9 +198,15 @@ func (e replicaEnv) Send(msgs []raft.Message) {
 	e.env.Send(msgs)
 }
 
-func (e replicaEnv) WriterReady()               { signal(e.wakeWriter) }
-func (e replicaEnv) ApplierReady()              { signal(e.wakeApplier) }
-func (e replicaEnv) Events(events []raft.Event) { e.env.Events(events) }
+func (e replicaEnv) WriterReady()  { signal(e.wakeWriter) }
+func (e replicaEnv) ApplierReady() { signal(e.wakeApplier) }
+
+func (e replicaEnv) Events(events []raft.Event) {
+	for _, event := range events {
+		e.activity.Event(event)
+	}
+	e.env.Events(events)
+}
 
 // Fetch reads old entries of the log on a goroutine of its own. Learners get them at a bounded rate.
 func (e replicaEnv) Fetch(f raft.Fetch) {

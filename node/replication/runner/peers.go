@@ -35,7 +35,10 @@ func (p Peers) Connected(peer raft.MemberID, boot raft.Boot) {
 
 // Unreachable reports that the connection to a peer has failed or was lost.
 func (p Peers) Unreachable(peer raft.MemberID) {
-	p.inbox.call(func(x *replica.Replica) { x.Unreachable(peer) })
+	p.inbox.call(func(x *replica.Replica) {
+		p.activity.Unreachable(peer)
+		x.Unreachable(peer)
+	})
 }
 
 // Answer answers the question of a peer. Errors: outcome.ErrStopped, or the context's.

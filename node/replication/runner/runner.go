@@ -12,6 +12,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/activity"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/replication/wait"
@@ -51,12 +52,13 @@ type Env interface {
 
 // Runner runs one replica. Its methods are safe for concurrent use.
 type Runner struct {
-	cfg     Config
-	env     Env
-	disk    *storage.Disk
-	replica *replica.Replica
-	inbox   *inbox
-	catchUp *catchUp
+	cfg      Config
+	env      Env
+	disk     *storage.Disk
+	replica  *replica.Replica
+	inbox    *inbox
+	catchUp  *catchUp
+	activity *activity.Recorder
 	snapshots
 
 	status           atomic.Pointer[Status]
@@ -110,6 +112,11 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 	}
 
 	r.running, r.stop = context.WithCancel(context.Background())
+	r.activity = activity.NewRecorder(activity.Config{
+		Self:         cfg.Core.ID,
+		Boot:         cfg.Core.Boot,
+		TickInterval: cfg.TickInterval,
+	})
 
 	var err error
 	r.replica, err = replica.New(replica.Config{
@@ -182,6 +189,9 @@ func (r *Runner) Stats() Stats {
 		Waiting:   r.replica.PendingProposals(),
 	}
 }
+
+// Activity returns the recorder of the member's recent history.
+func (r *Runner) Activity() *activity.Recorder { return r.activity }
 
 // runOnMainLoop runs f on the main loop and waits until it has returned.
 func (r *Runner) runOnMainLoop(ctx context.Context, f func(*replica.Replica)) error {

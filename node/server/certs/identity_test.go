@@ -216,6 +216,7 @@ func TestProbesNeedNoCertificate(t *testing.T) {
 
 	for _, path := range []string{
 		"/metrics", "/health", "/version", "/readyz/data_corruption", "/livez/../metrics", "/debug/pprof/",
+		"/v1/status", "/v1/activity",
 	} {
 		wantProbe(t, cluster, path, 403, "this page requires a client certificate")
 	}

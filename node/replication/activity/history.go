@@ -1,0 +1,84 @@
+package activity
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/raft"
+)
+
+// Bounds of the history.
+const (
+	maxEvents  = 1000
+	maxSamples = 15 * 60
+)
+
+// cursorFormat has the boot, and the numbers of events and samples that were added in it.
+const cursorFormat = "%d-%d-%d"
+
+// history holds the newest events and samples. It is safe for concurrent use.
+type history struct {
+	boot raft.Boot
+	mu   struct {
+		sync.Mutex
+		events        recent[admin.Event]
+		samples       recent[admin.Sample]
+		latencyBounds []float64
+	}
+}
+
+// addEvent adds an event that happens now.
+func (h *history) addEvent(e admin.Event) {
+	e.Time = time.Now()
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.events.add(e, maxEvents)
+}
+
+func (h *history) addSample(s admin.Sample, latencyBounds []float64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	h.mu.samples.add(s, maxSamples)
+	h.mu.latencyBounds = latencyBounds
+}
+
+// fill sets the events and samples after a cursor, and the next cursor.
+func (h *history) fill(a *admin.Activity, cursor string) {
+	var boot, events, samples uint64
+	if _, err := fmt.Sscanf(cursor, cursorFormat, &boot, &events, &samples); err != nil || boot != uint64(h.boot) {
+		events, samples = 0, 0
+	}
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	a.Events = h.mu.events.after(events)
+	a.Samples = h.mu.samples.after(samples)
+	a.LatencyBounds = h.mu.latencyBounds
+	a.Cursor = fmt.Sprintf(cursorFormat, uint64(h.boot), h.mu.events.added, h.mu.samples.added)
+}
+
+// recent holds the last elements of a sequence. An element is never overwritten, so readers can share the slice.
+type recent[T any] struct {
+	kept  []T
+	added uint64
+}
+
+func (r *recent[T]) add(element T, limit int) {
+	if len(r.kept) == limit {
+		r.kept = r.kept[1:]
+	}
+	r.kept = append(r.kept, element)
+	r.added++
+}
+
+// after returns the kept elements that follow the first n of the sequence.
+func (r *recent[T]) after(n uint64) []T {
+	end := uint64(len(r.kept))
+	newer := min(r.added-min(n, r.added), end)
+	return r.kept[end-newer : end : end]
+}

@@ -1,0 +1,179 @@
+package activity
+
+import (
+	"sync/atomic"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/raft"
+)
+
+// contactTicks is how many heartbeat intervals a leader may be silent before a follower reports no contact.
+const contactTicks = 3
+
+// Config configures a Recorder.
+type Config struct {
+	Self raft.MemberID
+	Boot raft.Boot
+	// TickInterval is the length of a tick of the core.
+	TickInterval time.Duration
+}
+
+// Recorder records the activity of one member. Report and Sample are safe for concurrent use. Only the main loop may
+// call the other methods.
+type Recorder struct {
+	cfg     Config
+	history history
+	tracer  tracer
+
+	// The state of the core, as its events have reported it.
+	role       raft.Role
+	term       raft.Term
+	membership raft.Membership
+	config     raft.Index
+
+	// leader is the last leader that this member has followed; 0 if it has led itself since then.
+	leader       raft.MemberID
+	silentTicks  atomic.Int64 // since the last message of leader
+	disconnected bool         // the connection to leader has failed since then
+
+	election election
+}
+
+// NewRecorder returns a recorder whose first event is the start of the member.
+func NewRecorder(cfg Config) *Recorder {
+	r := &Recorder{cfg: cfg}
+	r.history.boot = cfg.Boot
+	r.tracer.self = cfg.Self
+	r.tracer.tickInterval = cfg.TickInterval
+
+	r.history.addEvent(admin.Event{Kind: admin.EventStarted})
+	return r
+}
+
+// Tick counts a tick of the core.
+func (r *Recorder) Tick() {
+	r.silentTicks.Add(1)
+	r.tracer.tick()
+}
+
+// BeginTurn takes the messages that the core is about to receive.
+func (r *Recorder) BeginTurn(messages []raft.Message) {
+	fromLeader := false
+	for i := range messages {
+		m := &messages[i]
+		if reply, ok := m.Body.(raft.VoteReply); ok {
+			r.recordVote(m, reply)
+		}
+		fromLeader = fromLeader || (m.From == r.leader && isFromLeader(m.Body))
+	}
+
+	if fromLeader {
+		r.resetSilence()
+	}
+	r.tracer.beginTurn(messages)
+}
+
+// isFromLeader reports whether only a leader sends such a message. A former leader that has restarted sends others.
+func isFromLeader(body raft.Body) bool {
+	switch body.(type) {
+	case raft.Append, raft.Heartbeat:
+		return true
+	}
+	return false
+}
+
+func (r *Recorder) resetSilence() {
+	r.silentTicks.Store(0)
+	r.disconnected = false
+}
+
+// EndTurn takes the status of the core and the applied index after a turn.
+func (r *Recorder) EndTurn(status *raft.BasicStatus, applied raft.Index) {
+	r.tracer.endTurn(status, applied, r.membership)
+}
+
+// Unreachable takes the report that the connection to a peer has failed.
+func (r *Recorder) Unreachable(peer raft.MemberID) {
+	if peer == r.leader {
+		r.disconnected = true
+	}
+}
+
+// Event takes an event of the core.
+func (r *Recorder) Event(e raft.Event) {
+	switch e := e.(type) {
+	case raft.RoleChanged:
+		r.recordRole(e)
+	case raft.ConfigChanged:
+		r.recordMembership(e)
+	case raft.TransferStarted:
+		r.history.addEvent(admin.Event{
+			Kind:   admin.EventTransfer,
+			Term:   uint64(r.term),
+			Peer:   r.name(e.To),
+			Reason: e.Reason,
+		})
+	}
+}
+
+// recordMembership records a change that this member takes part in. A member that starts or joins reads old
+// configurations from the log, and would report them with the wrong time.
+func (r *Recorder) recordMembership(e raft.ConfigChanged) {
+	self, isMember := r.membership.Find(r.cfg.Self)
+	isVoter := isMember && self.Suffrage != raft.SuffrageLearner
+
+	if isVoter && e.Index > r.config {
+		r.history.addEvent(admin.Event{
+			Kind:     admin.EventMembership,
+			Term:     uint64(r.term),
+			Index:    uint64(e.Index),
+			Members:  listMembers(e.Membership),
+			Previous: listMembers(r.membership),
+		})
+	}
+
+	r.membership = e.Membership
+	r.config = e.Index
+}
+
+// Report returns the activity of the member, whose status the caller supplies.
+func (r *Recorder) Report(status admin.Status, options admin.ActivityOptions) admin.Activity {
+	if options.Trace && status.Role == admin.RoleLeader {
+		r.tracer.request()
+	}
+
+	follows := status.Leader != "" && status.Role != admin.RoleLeader
+	activity := admin.Activity{
+		Status:        status,
+		Time:          time.Now(),
+		LeaderContact: follows && r.silentTicks.Load() <= contactTicks,
+		Trace:         r.tracer.finished.Load(),
+	}
+
+	r.history.fill(&activity, options.After)
+	return activity
+}
+
+// name returns the name of a member, its ID if it is not in the membership, or "" for ID 0.
+func (r *Recorder) name(id raft.MemberID) string {
+	if id == 0 {
+		return ""
+	}
+	if member, ok := r.membership.Find(id); ok {
+		return member.Name
+	}
+	return id.String()
+}
+
+func listMembers(m raft.Membership) []admin.Member {
+	var members []admin.Member
+	for _, x := range m.Members {
+		members = append(members, admin.Member{
+			ID:       x.ID.String(),
+			Name:     x.Name,
+			Suffrage: admin.Suffrage(x.Suffrage.String()),
+		})
+	}
+	return members
+}

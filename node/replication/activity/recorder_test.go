@@ -1,0 +1,192 @@
+package activity
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/raft"
+)
+
+const tick = 100 * time.Millisecond
+
+var (
+	leading   = admin.Status{Role: admin.RoleLeader, Leader: "a"}
+	following = admin.Status{Role: admin.RoleFollower, Leader: "b"}
+)
+
+// threeVoters are a, b and c, with the IDs 1, 2 and 3.
+func threeVoters() raft.Membership {
+	return raft.Membership{Members: []raft.Member{
+		{ID: 1, Name: "a", Suffrage: raft.SuffrageVoter},
+		{ID: 2, Name: "b", Suffrage: raft.SuffrageVoter},
+		{ID: 3, Name: "c", Suffrage: raft.SuffrageVoter},
+	}}
+}
+
+// newFollower returns the recorder of a, which follows b in term 1.
+func newFollower() *Recorder {
+	r := NewRecorder(Config{Self: 1, Boot: 7, TickInterval: tick})
+	r.Event(raft.ConfigChanged{Index: 1, Membership: threeVoters()})
+	r.Event(raft.RoleChanged{Role: raft.RoleFollower, Term: 1, Leader: 2})
+	return r
+}
+
+func receive(r *Recorder, from raft.MemberID, term raft.Term, body raft.Body) {
+	r.BeginTurn([]raft.Message{{From: from, Term: term, Body: body}})
+}
+
+func tickTimes(r *Recorder, n int) {
+	for range n {
+		r.Tick()
+	}
+}
+
+// checkEvents compares the events that follow the two of newFollower, without their times and members.
+func checkEvents(t *testing.T, r *Recorder, want ...admin.Event) {
+	t.Helper()
+
+	var got []admin.Event
+	for _, e := range r.Report(following, admin.ActivityOptions{}).Events[2:] {
+		e.Time = time.Time{}
+		e.Members = nil
+		e.Previous = nil
+		got = append(got, e)
+	}
+
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("events:\n%+v\nwant:\n%+v", got, want)
+	}
+}
+
+func TestElectionAfterTimeout(t *testing.T) {
+	r := newFollower()
+	tickTimes(r, 5)
+	receive(r, 2, 1, raft.Heartbeat{})
+
+	r.Unreachable(2)
+	tickTimes(r, 6)
+	receive(r, 2, 2, raft.VoteRequest{Pre: true}) // b has restarted, and no longer leads
+	tickTimes(r, 6)
+
+	r.Event(raft.RoleChanged{Role: raft.RolePreCandidate, Term: 1})
+	r.Event(raft.RoleChanged{Role: raft.RolePreCandidate, Term: 1}) // a repeated timeout
+	receive(r, 3, 2, raft.VoteReply{Pre: true, Granted: true})
+	r.Event(raft.RoleChanged{Role: raft.RoleCandidate, Term: 2})
+	receive(r, 3, 2, raft.VoteReply{Granted: true})
+	r.Event(raft.RoleChanged{Role: raft.RoleLeader, Term: 2, Leader: 1})
+	receive(r, 3, 2, raft.VoteReply{Granted: true}) // a duplicate
+	receive(r, 2, 2, raft.VoteReply{})
+	r.Event(raft.RoleChanged{Role: raft.RoleFollower, Term: 2, Reason: "lost contact with a quorum"})
+
+	checkEvents(t, r,
+		admin.Event{
+			Kind:         admin.EventTimeout,
+			Term:         1,
+			Peer:         "b",
+			Silence:      12 * tick,
+			Disconnected: true,
+		},
+		admin.Event{Kind: admin.EventCampaign, Term: 2},
+		admin.Event{Kind: admin.EventVote, Term: 2, Peer: "c", Granted: true},
+		admin.Event{Kind: admin.EventElected, Term: 2},
+		admin.Event{Kind: admin.EventVote, Term: 2, Peer: "b"},
+		admin.Event{Kind: admin.EventStepDown, Term: 2, Reason: "lost contact with a quorum"},
+	)
+}
+
+func TestCampaignAfterTransfer(t *testing.T) {
+	r := newFollower()
+	r.Event(raft.RoleChanged{Role: raft.RoleCandidate, Term: 2})
+	checkEvents(t, r, admin.Event{Kind: admin.EventCampaign, Term: 2, Peer: "b"})
+}
+
+func TestLeaderContact(t *testing.T) {
+	r := newFollower()
+	hasContact := func() bool { return r.Report(following, admin.ActivityOptions{}).LeaderContact }
+
+	tickTimes(r, contactTicks+1)
+	receive(r, 3, 1, raft.Heartbeat{})
+	if hasContact() {
+		t.Error("contact with a silent leader")
+	}
+
+	receive(r, 2, 1, raft.Append{})
+	if !hasContact() {
+		t.Error("no contact after an append")
+	}
+}
+
+// TestOldConfigurationsAreNoEvents: a member that joins reads the changes of the past from the log.
+func TestOldConfigurationsAreNoEvents(t *testing.T) {
+	r := NewRecorder(Config{Self: 4, TickInterval: tick})
+	r.Event(raft.RoleChanged{Role: raft.RoleFollower, Term: 1, Leader: 2})
+
+	withSelf := func(suffrage raft.Suffrage) raft.Membership {
+		return raft.Membership{Members: append(threeVoters().Members, raft.Member{ID: 4, Suffrage: suffrage})}
+	}
+	r.Event(raft.ConfigChanged{Index: 1, Membership: threeVoters()})
+	r.Event(raft.ConfigChanged{Index: 2, Membership: withSelf(raft.SuffrageLearner)})
+	r.Event(raft.ConfigChanged{Index: 3, Membership: withSelf(raft.SuffrageIncoming)})
+	r.Event(raft.ConfigChanged{Index: 4, Membership: withSelf(raft.SuffrageVoter)})
+
+	checkEvents(t, r, admin.Event{Kind: admin.EventMembership, Term: 1, Index: 4})
+}
+
+func TestCursor(t *testing.T) {
+	r := newFollower()
+	eventsAfter := func(cursor string) []admin.Event {
+		return r.Report(following, admin.ActivityOptions{After: cursor}).Events
+	}
+	cursor := r.Report(following, admin.ActivityOptions{}).Cursor
+
+	r.Event(raft.RoleChanged{Role: raft.RoleFollower, Term: 2, Leader: 3})
+	for cursor, want := range map[string]int{cursor: 1, "6-2-0": 3, "garbage": 3, "7-99-99": 0} {
+		if got := eventsAfter(cursor); len(got) != want {
+			t.Errorf("after %q: %d events, want %d", cursor, len(got), want)
+		}
+	}
+
+	for i := range 3 * maxEvents {
+		r.Event(raft.TransferStarted{To: 2, Reason: fmt.Sprint(i)})
+	}
+	if got := eventsAfter(cursor); len(got) != maxEvents || got[0].Reason != fmt.Sprint(2*maxEvents) {
+		t.Errorf("a full history has %d events, from %+v on", len(got), got[0])
+	}
+}
+
+func TestSamples(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newFollower()
+		start := time.Now()
+		time.Sleep(300 * time.Millisecond)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		var writes atomic.Uint64
+		writes.Store(10)
+		go r.Sample(ctx, func() Counters { return Counters{Commit: writes.Load(), Writes: []uint64{writes.Load(), 1}} })
+
+		synctest.Wait()
+		writes.Add(5)
+		time.Sleep(2 * time.Second)
+
+		want := []admin.Sample{
+			{Time: start.Add(time.Second), Commit: 15, Writes: []uint64{5, 0}},
+			{Time: start.Add(2 * time.Second), Commit: 15},
+		}
+		equal := func(a, b admin.Sample) bool {
+			return a.Time.Equal(b.Time) && a.Commit == b.Commit && slices.Equal(a.Writes, b.Writes)
+		}
+		if got := r.Report(following, admin.ActivityOptions{}).Samples; !slices.EqualFunc(got, want, equal) {
+			t.Errorf("samples %+v, want %+v", got, want)
+		}
+	})
+}

@@ -1,0 +1,53 @@
+package activity
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/replication/wait"
+)
+
+// Counters are the numbers that a sample is computed from.
+type Counters struct {
+	Commit uint64
+	// Writes counts the write requests since the start, by latency: one element for each upper bound in LatencyBounds
+	// (seconds), and one for slower requests.
+	Writes        []uint64
+	LatencyBounds []float64
+}
+
+// Sample records a sample at every full second until ctx ends, so that the samples of all members cover the same
+// seconds.
+func (r *Recorder) Sample(ctx context.Context, read func() Counters) {
+	before := read()
+	for {
+		nextSecond := time.Now().Truncate(time.Second).Add(time.Second)
+		if wait.Sleep(ctx, time.Until(nextSecond)) != nil {
+			return
+		}
+
+		now := read()
+		sample := admin.Sample{
+			Time:   time.Now().Round(time.Second),
+			Commit: now.Commit,
+			Writes: increase(before.Writes, now.Writes),
+		}
+		r.history.addSample(sample, now.LatencyBounds)
+		before = now
+	}
+}
+
+// increase returns by how much each counter has grown, or nil if none has.
+func increase(before, now []uint64) []uint64 {
+	if slices.Equal(before, now) {
+		return nil
+	}
+
+	grown := slices.Clone(now)
+	for i := range before {
+		grown[i] -= before[i]
+	}
+	return grown
+}

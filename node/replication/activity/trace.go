@@ -1,0 +1,154 @@
+package activity
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/raft"
+)
+
+const (
+	// requestLifetime is how long a request for a trace waits for an entry.
+	requestLifetime = 3 * time.Second
+	// tracePause is the least time between the beginnings of two traces.
+	tracePause = 500 * time.Millisecond
+	// stragglerTimeout ends the trace of an applied entry that some member has not acknowledged; traceTimeout ends
+	// every trace.
+	stragglerTimeout = 250 * time.Millisecond
+	traceTimeout     = time.Second
+)
+
+// tracer follows one entry at a time through a leader. Everything that the main loop learns in one turn gets the time
+// at which the turn began.
+type tracer struct {
+	self         raft.MemberID
+	tickInterval time.Duration
+
+	requestTicks atomic.Int64 // left until the request expires; not positive without a request
+	pauseTicks   int64        // left until the next trace may begin
+	finished     atomic.Pointer[admin.Trace]
+
+	last      raft.Index // of the log, before this turn
+	turnBegan time.Time  // zero unless this turn may begin or continue a trace
+
+	current *admin.Trace
+	members []raft.MemberID // of current.Copies
+}
+
+// request asks for a trace of the next entry. Any goroutine may call it.
+func (t *tracer) request() { t.requestTicks.Store(t.ticks(requestLifetime)) }
+
+// ticks returns a duration in ticks, rounded up.
+func (t *tracer) ticks(d time.Duration) int64 {
+	return int64((d + t.tickInterval - 1) / t.tickInterval)
+}
+
+func (t *tracer) tick() {
+	t.requestTicks.Add(-1)
+	t.pauseTicks--
+}
+
+func (t *tracer) beginTurn(messages []raft.Message) {
+	t.turnBegan = time.Time{}
+
+	switch {
+	case t.current != nil:
+		t.turnBegan = time.Now()
+		t.noteAcknowledgements(messages)
+	case t.requestTicks.Load() > 0 && t.pauseTicks <= 0:
+		t.turnBegan = time.Now()
+	}
+}
+
+func (t *tracer) noteAcknowledgements(messages []raft.Message) {
+	for i := range messages {
+		m := &messages[i]
+		reply, ok := m.Body.(raft.AppendReply)
+		accepted := ok && !reply.Rejected && uint64(m.Term) == t.current.Term
+
+		if accepted && uint64(reply.Match) >= t.current.Index {
+			t.noteDurable(m.From)
+		}
+	}
+}
+
+func (t *tracer) endTurn(status *raft.BasicStatus, applied raft.Index, membership raft.Membership) {
+	switch {
+	case t.turnBegan.IsZero():
+	case t.current != nil:
+		t.advance(status, applied)
+	case status.Role == raft.RoleLeader && status.Last > t.last:
+		t.begin(status.Term, membership)
+	}
+	t.last = status.Last
+}
+
+// begin starts to trace the first entry that this turn has appended.
+func (t *tracer) begin(term raft.Term, membership raft.Membership) {
+	t.requestTicks.Store(0)
+	t.pauseTicks = t.ticks(tracePause)
+
+	t.current = &admin.Trace{Index: uint64(t.last + 1), Term: uint64(term), Proposed: t.turnBegan}
+	t.members = nil
+	for _, m := range membership.Members {
+		t.members = append(t.members, m.ID)
+		t.current.Copies = append(t.current.Copies, admin.Copy{
+			Name:     m.Name,
+			Suffrage: admin.Suffrage(m.Suffrage.String()),
+		})
+	}
+}
+
+// advance notes the steps that the entry has taken in this turn, and ends the trace after the last one.
+func (t *tracer) advance(status *raft.BasicStatus, applied raft.Index) {
+	// In a later term, another entry may have the same index.
+	if uint64(status.Term) != t.current.Term {
+		t.finish()
+		return
+	}
+
+	index := raft.Index(t.current.Index)
+	if status.Durable >= index {
+		t.noteDurable(t.self)
+	}
+	if status.Commit >= index {
+		t.note(&t.current.Committed)
+	}
+	if applied >= index {
+		t.note(&t.current.Applied)
+	}
+
+	if t.isComplete() {
+		t.finish()
+	}
+}
+
+func (t *tracer) isComplete() bool {
+	age := t.turnBegan.Sub(t.current.Proposed)
+	if t.current.Applied == 0 {
+		return age >= traceTimeout
+	}
+
+	isMissing := func(c admin.Copy) bool { return c.Durable == 0 }
+	return age >= stragglerTimeout || !slices.ContainsFunc(t.current.Copies, isMissing)
+}
+
+func (t *tracer) noteDurable(member raft.MemberID) {
+	if i := slices.Index(t.members, member); i >= 0 {
+		t.note(&t.current.Copies[i].Durable)
+	}
+}
+
+// note sets the time of a step, unless the step was taken in an earlier turn.
+func (t *tracer) note(step *time.Duration) {
+	if *step == 0 {
+		*step = max(t.turnBegan.Sub(t.current.Proposed), time.Nanosecond)
+	}
+}
+
+func (t *tracer) finish() {
+	t.finished.Store(t.current)
+	t.current = nil
+}

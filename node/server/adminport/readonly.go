@@ -1,0 +1,44 @@
+package adminport
+
+import (
+	"context"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/replication/activity"
+)
+
+// ReadOnly implements admin.Observable: the part of a node that the metrics port shows.
+type ReadOnly struct {
+	Node admin.Node
+	// Recorder is nil for a member that does not run Raft.
+	Recorder *activity.Recorder
+}
+
+// Status implements admin.Observable. It withholds the problem of a migration, which may quote a key.
+func (r ReadOnly) Status(ctx context.Context, options admin.StatusOptions) (admin.Status, error) {
+	status, err := r.Node.Status(ctx, options)
+	if err != nil {
+		return admin.Status{}, err
+	}
+
+	if status.Migration != nil && status.Migration.Problem != "" {
+		migration := *status.Migration
+		migration.Problem = "the migration has a problem: see the status of the RaftCluster"
+		status.Migration = &migration
+	}
+	return status, nil
+}
+
+// Activity implements admin.Observable.
+func (r ReadOnly) Activity(ctx context.Context, options admin.ActivityOptions) (admin.Activity, error) {
+	status, err := r.Status(ctx, admin.StatusOptions{})
+	if err != nil {
+		return admin.Activity{}, err
+	}
+
+	if r.Recorder == nil {
+		return admin.Activity{Status: status, Time: time.Now()}, nil
+	}
+	return r.Recorder.Report(status, options), nil
+}
