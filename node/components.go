@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/storage"
@@ -26,6 +27,7 @@ type Components struct {
 	Membership *membership.Service
 	Reports    membership.Reports
 	Readiness  *health.Readiness
+	Metrics    *metrics.Registry
 
 	// PeerIdentity returns what the member says about itself in a handshake with a peer.
 	PeerIdentity func() transport.Identity
@@ -43,6 +45,7 @@ func (m *Member) Components() Components {
 		Membership:   m.membership,
 		Reports:      m.reports(),
 		Readiness:    m.readiness,
+		Metrics:      m.metrics,
 		PeerIdentity: m.peerIdentity,
 	}
 }

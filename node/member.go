@@ -11,6 +11,7 @@ import (
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
@@ -52,6 +53,7 @@ type Member struct {
 	readiness  *health.Readiness
 	archiver   *archive.Archiver // nil without an archive
 	servers    servers
+	metrics    *metrics.Registry
 	migration  chan migrationOrder
 }
 
@@ -91,6 +93,7 @@ func newMember(cfg Config) *Member {
 		lifecycle: newLifecycle(),
 		runID:     datadir.RandomID(),
 		migration: make(chan migrationOrder, 1),
+		metrics:   metrics.NewRegistry(),
 	}
 	m.servers.http.Failed = m.storageFailed
 	return m
@@ -241,6 +244,7 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 		Program:   m.cfg.Program,
 		Bounds:    storage.Bounds{Low: m.cfg.LowSpaceBytes, Out: m.cfg.OutOfSpaceBytes},
 		KeepBytes: sizes.TailBytes,
+		Clock:     time.Now,
 		OpenStore: store.Open,
 		Logger:    m.cfg.Log,
 		Quarantined: func(reason error) {
@@ -399,6 +403,7 @@ func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 		m.watch.Tick(time.Now())
 		m.readiness.UnreadyReason() // updates gRPC's health service
 	})
+	m.every(time.Second, m.countKeys)
 	m.every(m.cfg.ElectionTimeout, guard.CheckLeader)
 	m.every(admission.SweepInterval, m.servers.quota.Sweep)
 }

@@ -42,15 +42,8 @@ func (s *servers) handshakes() listen.Handshakes {
 func (m *Member) serve(guard *etcdapi.Guard) (err error) {
 	probes := m.readiness.Member(clientport.Versions())
 	pages := newPages(probes)
-	pages.Handle("GET /metrics", health.Metrics(health.Sources{
-		Disk:      m.disk,
-		Runner:    m.runner,
-		Transport: m.transport,
-		Quota:     m.servers.quota,
-		Watch:     m.watch,
-		Certs:     m.servers.certs,
-		Archive:   m.archiver.Status,
-	}))
+	m.registerMetrics()
+	pages.Handle("GET /metrics", m.metrics.Handler())
 
 	m.servers.clients, err = clientport.Serve(m.clientPortConfig(guard, pages))
 	if err != nil {
@@ -88,7 +81,8 @@ func (m *Member) clientPortConfig(guard *etcdapi.Guard, pages http.Handler) clie
 		Quota:          m.servers.quota,
 		AdvertisedURLs: m.cfg.AdvertiseClient,
 		OnFailure:      m.storageFailed,
-		AuditLog:       m.cfg.Log,
+		Log:            m.cfg.Log,
+		Metrics:        m.metrics,
 	}
 }
 

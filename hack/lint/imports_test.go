@@ -25,6 +25,7 @@ var stacks = [][]string{
 		"node/disk",
 		"node/raft",
 		"node/outcome",
+		"node/metrics",
 		"api",
 	},
 	{
@@ -52,6 +53,7 @@ var confined = map[string][]string{
 	"github.com/cockroachdb/pebble":   {"node/store/kv", "node/sim"},
 	"github.com/hashicorp/go-msgpack": {"node/replication/transport"},
 	"github.com/minio/minio-go":       {"node/backup/objectstore"},
+	"github.com/prometheus":           {"node/metrics", "controllers"},
 	"go.etcd.io/bbolt":                {"node/backup/etcdfile"},
 	"google.golang.org/grpc":          {"node/server", "node/backup", "node/nodetest", "cmd"},
 	"k8s.io":                          {"api/v1alpha1", "controllers", "cmd"},

@@ -8,5 +8,5 @@
 //	gateway     the same services in JSON over HTTP
 //	login       passwords and tokens
 //	adminport   the operator's endpoint, and its read-only part on the metrics port
-//	health      readiness, probes and metrics
+//	health      readiness and probes
 package server

@@ -14,6 +14,8 @@
 //	raft/quorum                 runs
 //	raft/codec                  runs
 //	outcome                     its errors are used
+//	metrics                     log and store count, without a clock; nothing reads the counts
+//	metrics/metricstest         none: it is for other tests
 //
 //	disk                        the layer of files
 //	disk/wal                    runs, on a simulated disk

@@ -37,7 +37,7 @@ func raftsman(program []string) system {
 		System:   members.Raftsman(program),
 		pages:    func(m launch.Member) string { return m.Metrics },
 		profiled: "--pprof",
-		syncs:    "raftsman_wal_fsyncs_total",
+		syncs:    "etcd_disk_wal_fsync_duration_seconds_count|raftsman_wal_fsyncs_total", // the second for --before
 		entries:  "raftsman_wal_entries_total",
 	}
 }

@@ -210,7 +210,7 @@ func (o *joinOptions) admit(ctx context.Context, client *clientv3.Client, url, m
 		if time.Since(mentioned) > 10*time.Second {
 			mentioned = time.Now()
 			values, err := members.Metrics(ctx, metrics, "raftsman_snapshot_received_bytes_total",
-				"raftsman_applied_index")
+				"etcd_server_proposals_applied_total")
 			if err == nil {
 				o.progress("  %.2f GB received, entry %.0f applied", values[0]/1e9, values[1])
 			}

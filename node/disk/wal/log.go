@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 )
 
@@ -26,6 +27,8 @@ type Options struct {
 	// KeepBytes bounds the payload of committed entries that Open returns, so that its memory use does not grow with
 	// the log. Older entries are returned without payload (raft.Restored.OnDisk). Default 32 MiB.
 	KeepBytes int
+	// Clock times the syncs for the metrics. It may be nil.
+	Clock metrics.Clock
 }
 
 // Stats are counters since Open.
@@ -41,7 +44,8 @@ type Stats struct {
 // Log is the log of one member. Append, Compact, Seal, Reserve, Release and Close must be called from one goroutine.
 // Read and Stats may be called concurrently.
 type Log struct {
-	opts Options
+	opts  Options
+	syncs *metrics.Histogram
 
 	// Owned by the writing goroutine, except for the constant fields of directory.
 	directory

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 )
 
@@ -20,7 +21,11 @@ import (
 func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 	opts.SegmentBytes = cmp.Or(opts.SegmentBytes, 64<<20)
 	opts.KeepBytes = cmp.Or(opts.KeepBytes, 32<<20)
-	l := &Log{opts: opts, directory: directory{fs: fsys, dir: dir}}
+	l := &Log{
+		opts:      opts,
+		syncs:     metrics.NewHistogram(metrics.DiskBounds()),
+		directory: directory{fs: fsys, dir: dir},
+	}
 	l.write = 1
 	l.mu.segments = map[uint64]vfs.File{}
 

@@ -219,9 +219,12 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	if !sync {
 		return nil
 	}
+
+	began := l.opts.Clock.Now()
 	if err := l.file.Sync(); err != nil {
 		return fmt.Errorf("sync segment %s: %w", l.path(w.at.segment), err)
 	}
+	l.syncs.Observe(l.opts.Clock.Since(began))
 
 	l.durable = l.write - 1
 	return nil

@@ -3,6 +3,7 @@ package runner
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
@@ -14,6 +15,14 @@ import (
 // ErrStopped of package outcome, one that matches kv.ErrMalformed, or the context's. After ErrUnknown, ErrStopped or
 // the context's error, the command may still be applied.
 func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
+	result, err := r.propose(ctx, c, answerBytes)
+	if err != nil {
+		r.counters.failedProposals.Add(1)
+	}
+	return result, err
+}
+
+func (r *Runner) propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
 	p, err := r.replica.Register(c, r.Status().Ticks)
 	if err != nil {
 		return kv.Result{}, err
@@ -42,14 +51,18 @@ func (r *Runner) Barrier(ctx context.Context) error {
 	return cmp.Or(err, result)
 }
 
-// ClientBarrier is Barrier for a linearizable read of a client, and counts it in Stats.Reads. Probes, leases and the
+// ClientBarrier is Barrier for a linearizable read of a client, and counts it in the metrics. Probes, leases and the
 // operator's status requests use Barrier: they are not counted. Errors as for Barrier.
 func (r *Runner) ClientBarrier(ctx context.Context) error {
-	if err := r.Barrier(ctx); err != nil {
-		return err
+	began := time.Now()
+	err := r.Barrier(ctx)
+	if time.Since(began) >= slowRead {
+		r.counters.slowReads.Add(1)
 	}
-	r.counters.reads.Add(1)
-	return nil
+	if err == nil {
+		r.counters.reads.Add(1)
+	}
+	return err
 }
 
 // ChangeMembership starts a membership change on the leader and returns the log position of its first entry. Errors:

@@ -27,7 +27,7 @@ func (r *Runner) runReplica() {
 		case <-ticker.C:
 			r.replica.Tick()
 			r.activity.Tick()
-			r.state.LastTick = time.Now()
+			r.recordTick(time.Now())
 		case <-r.inbox.wake:
 			runtime.Gosched() // lets other goroutines add their input to this turn
 		}
@@ -45,6 +45,14 @@ func (r *Runner) runReplica() {
 			r.loops.Go(r.deleteQuarantined)
 		}
 	}
+}
+
+// recordTick records the time of a tick. A leader sends its heartbeats at every tick.
+func (r *Runner) recordTick(now time.Time) {
+	if r.Status().Leads() && now.Sub(r.state.LastTick) >= 2*r.cfg.TickInterval {
+		r.counters.lateHeartbeats.Add(1)
+	}
+	r.state.LastTick = now
 }
 
 // sealAfter is how long the log writer must be idle before it seals the log.
@@ -233,7 +241,9 @@ func (e replicaEnv) Fetch(f raft.Fetch) {
 // CompactLog compacts the log once the store holds the removed entries durably.
 func (e replicaEnv) CompactLog(start raft.LogStart) {
 	e.storeWork.Go(func() {
+		began := time.Now()
 		err := e.disk.PrepareCompaction(start, e.cfg.Tuning.KeepEntries)
+		e.counters.storeSaves.Observe(time.Since(began))
 		if err == nil {
 			err = e.runOnLogWriter(func() error { return e.disk.CompactLog(start) })
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/go-logr/logr"
 
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/activity"
@@ -79,20 +80,24 @@ type Runner struct {
 	storeWork sync.WaitGroup // goroutines that the store may block without a time limit
 }
 
-// counters are documented at Stats.
+// counters are documented at Stats and at RegisterMetrics.
 type counters struct {
 	turns     atomic.Uint64
 	forwarded atomic.Uint64
 	installed atomic.Uint64
 	reads     atomic.Uint64
+
+	leaderChanges   atomic.Uint64
+	lateHeartbeats  atomic.Uint64
+	failedProposals atomic.Uint64
+	slowReads       atomic.Uint64
+	storeSaves      *metrics.Histogram
 }
 
 // Stats holds counters since the start, and the present number of proposals.
 type Stats struct {
-	Turns     uint64 // of the main loop
 	Forwarded uint64 // proposals that were sent to a leader
 	Installed uint64 // snapshots that were installed
-	Reads     uint64 // linearizable reads of clients whose wait succeeded, see ClientBarrier
 	Waiting   int    // proposals that have no outcome yet
 }
 
@@ -111,6 +116,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 		logJobs:          make(chan func()),
 	}
 
+	r.counters.storeSaves = metrics.NewHistogram(metrics.DiskBounds())
 	r.running, r.stop = context.WithCancel(context.Background())
 	r.activity = activity.NewRecorder(activity.Config{
 		Self:         cfg.Core.ID,
@@ -182,10 +188,8 @@ func (r *Runner) WaitForStore(timeout time.Duration) bool {
 // Stats returns the counters.
 func (r *Runner) Stats() Stats {
 	return Stats{
-		Turns:     r.counters.turns.Load(),
 		Forwarded: r.counters.forwarded.Load(),
 		Installed: r.counters.installed.Load(),
-		Reads:     r.counters.reads.Load(),
 		Waiting:   r.replica.PendingProposals(),
 	}
 }

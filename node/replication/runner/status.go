@@ -102,6 +102,9 @@ func (r *Runner) publish() {
 	} else {
 		endLast = r.endLeaderContext
 		next.LeaderContext, r.endLeaderContext = context.WithCancel(context.Background())
+		if next.Leader != 0 {
+			r.counters.leaderChanges.Add(1)
+		}
 	}
 
 	r.status.Store(new(next))

@@ -37,6 +37,7 @@ import (
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/store/kv"
@@ -63,6 +64,8 @@ type Config struct {
 	SegmentBytes int64
 	// KeepBytes is how many bytes of the newest entries the log keeps in memory when it opens.
 	KeepBytes int
+	// Clock times the syncs of the log for the metrics. It may be nil.
+	Clock metrics.Clock
 	// OpenStore opens the store in a directory. In an empty directory it creates a new one.
 	OpenStore func(dir string, s *Space) (*kv.Store, error)
 	// Quarantined is called after a damaged store was quarantined, before a new one opens in its place.
@@ -141,6 +144,7 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 		Covered:      covered,
 		SegmentBytes: cmp.Or(d.cfg.SegmentBytes, SegmentBytes(d.Space.Size())),
 		KeepBytes:    d.cfg.KeepBytes,
+		Clock:        d.cfg.Clock,
 	})
 	if err != nil {
 		return raft.Restored{}, errors.Join(fmt.Errorf("log of data directory %s: %w", d.cfg.Path, err), damage)

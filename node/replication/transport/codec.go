@@ -36,6 +36,8 @@ const (
 	frameRepairRequest
 	frameRepairReply
 	frameSnapshotRequest
+	framePing
+	framePong
 )
 
 // ErrFrame: the bytes are not a valid frame.

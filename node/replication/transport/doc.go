@@ -167,6 +167,8 @@
 //	13    RepairRequest     a first and b last index of the damaged entries
 //	14    RepairReply       a first index in the log of the sender; raw entries
 //	15    SnapshotRequest   a minimum index, b index and c term of a committed entry
+//	16    ping              no array, but 8 bytes that only the sender interprets; sent every 2 s
+//	17    pong              the body of the newest ping that the sender has received
 //
 // Entries are stored one after another in the encoding of package raft (codec.go), as in the log. A reader skips frames
 // of an unknown kind, so that a newer version can add some. It can also add elements to the array, but no lists.

@@ -22,7 +22,9 @@ type peer struct {
 	cancel context.CancelFunc
 	wake   chan struct{}
 
-	boot atomic.Uint64 // see verifiedBoot
+	boot           atomic.Uint64 // see verifiedBoot
+	unansweredPing atomic.Uint64 // the body of the peer's newest ping, 0 for none
+	metrics        peerMetrics
 
 	// Guarded by the transport's lock.
 	isMember bool     // in the membership
@@ -41,6 +43,7 @@ type peer struct {
 
 func newPeer(t *Transport, id raft.MemberID) *peer {
 	p := &peer{t: t, id: id, wake: make(chan struct{}, 1)}
+	p.metrics.roundTrips = newRoundTrips()
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
 	return p
 }
@@ -69,6 +72,8 @@ func (p *peer) send(msgs []raft.Message, maxBytes int) {
 	}
 	if queued {
 		p.signal()
+	} else {
+		p.metrics.dropped.Add(uint64(len(msgs)))
 	}
 }
 
@@ -204,6 +209,9 @@ func (p *peer) write(c net.Conn, answer hello) error {
 	var spare []raft.Message
 	keepAlive := time.NewTicker(p.t.cfg.idleTimeout / 3)
 	defer keepAlive.Stop()
+	ping := time.NewTicker(pingInterval)
+	defer ping.Stop()
+	p.unansweredPing.Store(0) // its pong would report the time without a connection
 
 	for {
 		select {
@@ -216,6 +224,10 @@ func (p *peer) write(c net.Conn, answer hello) error {
 			if err := writeFrames(c, keepAliveFrame()); err != nil {
 				return err
 			}
+		case <-ping.C:
+			if err := writeFrames(c, pingFrame(framePing, uint64(p.t.clock()))); err != nil {
+				return err
+			}
 		case <-p.wake:
 		}
 
@@ -224,6 +236,10 @@ func (p *peer) write(c net.Conn, answer hello) error {
 		}
 		if answer.unknownAddress != "" {
 			p.verifyAddress(&answer)
+		}
+
+		if err := p.answerPing(c); err != nil {
+			return err
 		}
 
 		msgs := p.takeQueue(spare)
@@ -249,7 +265,7 @@ func (p *peer) flush(c net.Conn, enc *encoder, msgs []raft.Message) error {
 		}
 
 		p.t.writes.Add(1)
-		p.t.bytes.Add(uint64(enc.buf.Len()))
+		p.metrics.sentBytes.Add(uint64(enc.buf.Len()))
 		if err := writeFrames(c, enc.buf.Bytes()); err != nil {
 			return err
 		}

@@ -24,6 +24,7 @@ const (
 // receiver is the receiving side of one connection for messages.
 type receiver struct {
 	t    *Transport
+	peer *peer
 	conn net.Conn
 	in   *bufio.Reader
 	dec  *decoder
@@ -47,6 +48,7 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 
 	r := receiver{
 		t:    t,
+		peer: p,
 		conn: c,
 		in:   bufio.NewReaderSize(c, readBufferBytes),
 		dec:  newDecoder(),
@@ -94,6 +96,9 @@ func (r *receiver) readBatch() (batch []raft.Message, err error) {
 		if known {
 			m.From, m.To = r.from.Member, r.self
 			batch = append(batch, m)
+			r.peer.metrics.receivedBytes.Add(uint64(frameHeader + len(body)))
+		} else {
+			r.peer.receivePing(kind, body)
 		}
 
 		nextArrived := r.in.Buffered() >= frameHeader

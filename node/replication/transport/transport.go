@@ -99,14 +99,6 @@ type PeerStatus struct {
 	ClientURLs string
 }
 
-// Stats count the messages, write calls and bytes sent to peers, without snapshots.
-type Stats struct{ Messages, Writes, Bytes uint64 }
-
-// Stats returns the counters.
-func (t *Transport) Stats() Stats {
-	return Stats{Messages: t.messages.Load(), Writes: t.writes.Load(), Bytes: t.bytes.Load()}
-}
-
 // Transport carries messages between this member and its peers.
 type Transport struct {
 	cfg  Config
@@ -114,14 +106,16 @@ type Transport struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
+	created time.Time // see clock
+
 	handshaker handshaker
 	streams    streams
 	budget     *semaphore.Weighted // of Config.ReceiveBytes
 	polling    sync.Mutex          // see pollForDialer
 	requests   *requestListener
 
-	messages, writes, bytes atomic.Uint64
-	mu                      struct {
+	messages, writes atomic.Uint64
+	mu               struct {
 		sync.Mutex
 		peers         map[raft.MemberID]*peer
 		lastAddresses map[raft.MemberID]string   // the known address at which each member answered last
@@ -133,7 +127,7 @@ type Transport struct {
 // New returns a transport that accepts connections.
 func New(cfg Config) *Transport {
 	cfg.setDefaults()
-	t := &Transport{cfg: cfg, budget: semaphore.NewWeighted(cfg.ReceiveBytes)}
+	t := &Transport{cfg: cfg, created: time.Now(), budget: semaphore.NewWeighted(cfg.ReceiveBytes)}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 
 	t.handshaker = handshaker{

@@ -11,6 +11,7 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/admission/grpcmeter"
@@ -69,8 +71,10 @@ type Config struct {
 	Quota       *admission.Quota
 	// AdvertisedURLs are the URLs at which clients reach the port.
 	AdvertisedURLs []string
-	// AuditLog receives a line for every administrative call.
-	AuditLog logr.Logger
+	// Log receives the audit log, and the lines about slow requests.
+	Log logr.Logger
+	// Metrics receives the metrics of the port, before the port serves.
+	Metrics *metrics.Registry
 	// DrainTimeout is how long running requests may continue after Backend.Readiness was disabled.
 	DrainTimeout time.Duration
 	// OnFailure is called when a server ends with an error although the port was not stopped.
@@ -83,6 +87,7 @@ type Port struct {
 	grpc        *grpc.Server
 	members     *grpc.Server // serves forwarded requests
 	http        *http.Server
+	observer    *etcdapi.Observer
 	closeLeader func()             // closes the connection for requests that are forwarded to the leader
 	cancel      context.CancelFunc // ends drainWhenDisabled
 	serving     sync.WaitGroup
@@ -112,12 +117,14 @@ func Serve(cfg Config) (*Port, error) {
 }
 
 // createGRPCServers creates the servers for clients and for forwarded requests, and registers the services. A request
-// passes the meter, the guard, the limiter and the authorizer, in this order.
+// passes the meter, the observer, the guard, the limiter and the authorizer, in this order.
 func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
+	services.Audit = etcdapi.NewAudit(cfg.Log)
+	p.observer = etcdapi.NewObserver(cfg.Log, cfg.Backend.work)
 	limiter := grpclimit.New(cfg.Quota)
-	authorizer := &etcdapi.Authorizer{Services: services, Log: cfg.AuditLog}
+	authorizer := &etcdapi.Authorizer{Services: services}
 
 	options := []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(cfg.Guard.Unary),
@@ -135,13 +142,30 @@ func (p *Port) createGRPCServers() {
 	options = append(options, authorizer.Options()...)
 
 	meter := grpcmeter.Options(admission.New(cfg.Quota.Limit()), acceptedTLS{insecure.NewCredentials()})
-	p.grpc = grpc.NewServer(append(meter, options...)...)
+	// Forwarded requests are not observed: the member that forwards them counts them.
+	observer := []grpc.ServerOption{
+		grpc.ChainUnaryInterceptor(p.observer.Unary),
+		grpc.ChainStreamInterceptor(p.observer.Stream),
+	}
+	p.grpc = grpc.NewServer(slices.Concat(meter, observer, options)...)
 	// Idle workers take memory, and renewals arrive on streams that stay open.
 	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
 
 	servers := etcdapi.Servers{Clients: p.grpc, Members: p.members}
 	p.closeLeader = etcdapi.Register(servers, services, cfg.Limits, limiter)
 	healthpb.RegisterHealthServer(p.grpc, cfg.Backend.Readiness.GRPC())
+
+	p.observer.AddMethods(p.grpc.GetServiceInfo())
+	p.observer.RegisterMetrics(cfg.Metrics)
+	cfg.Guard.RegisterMetrics(cfg.Metrics)
+	limiter.RegisterMetrics(cfg.Metrics)
+	services.Audit.RegisterMetrics(cfg.Metrics)
+	registerVersion(cfg.Metrics)
+}
+
+// Durations returns the durations of the clients' calls of a unary gRPC method, or nil if there is no such method.
+func (p *Port) Durations(fullMethod string) *metrics.Histogram {
+	return p.observer.Durations(fullMethod)
 }
 
 // createHTTPServer creates the server for the JSON gateway and for Config.HTTPHandler.

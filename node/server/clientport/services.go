@@ -2,8 +2,10 @@ package clientport
 
 import (
 	"context"
+	"strings"
 	"time"
 
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/replication/runner"
@@ -24,6 +26,16 @@ const requestTimeout = 5 * time.Second
 // Versions returns the versions that a member reports.
 func Versions() health.Versions {
 	return health.Versions{Server: etcdapi.Version, Cluster: etcdapi.StorageVersion, Storage: etcdapi.StorageVersion}
+}
+
+// registerVersion adds the metric by which dashboards for etcd find their clusters.
+func registerVersion(r *metrics.Registry) {
+	r.Register(metrics.Metric{
+		Name:   "etcd_cluster_version",
+		Type:   metrics.TypeGauge,
+		Labels: []string{"cluster_version"},
+		Help:   "Always 1. The label is the version of etcd's API that this member implements.",
+	}, func(s metrics.Series) { s.Value(1, strings.TrimSuffix(etcdapi.StorageVersion, ".0")) })
 }
 
 // Backend holds the components of the member that serve the client port. It implements etcdapi.Member, KV, Auth and
@@ -52,6 +64,11 @@ func (b Backend) services() etcdapi.Services {
 		Logins:       b.Logins,
 		ClientScheme: b.Certs.ClientScheme,
 	}
+}
+
+// work returns the time that the member has spent on its log and its store.
+func (b Backend) work() etcdapi.Work {
+	return etcdapi.Work{LogSyncs: b.Disk.Log.SyncTime(), Applies: b.Disk.Store.ApplyTime()}
 }
 
 // Propose implements etcdapi.KV.
@@ -112,12 +129,9 @@ func (b Backend) HashKeys(at kv.Revision) (kv.KeysHash, error) { return b.Disk.S
 // Status implements etcdapi.Maintenance.
 func (b Backend) Status() etcdapi.Status {
 	status := b.Runner.Status()
-	size := b.Disk.Store.Size()
-	space := b.Disk.Space
-
 	return etcdapi.Status{
-		DBSize:      size,
-		DBSizeQuota: size + max(space.Free()-space.LowBound(), 0),
+		DBSize:      b.Disk.Store.Size(),
+		DBSizeQuota: b.Disk.QuotaBytes(),
 		NoSpace:     status.Space.Low,
 		Leader:      uint64(status.Leader),
 		Index:       uint64(status.Commit),

@@ -5,29 +5,64 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/go-logr/logr"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/status"
 
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 )
 
-// audit logs a call that has ended. Without a valid token, the caller is the user of the certificate.
-func (a *Authorizer) audit(ctx context.Context, method string, request any, err error) {
-	remote, result := "", "ok"
-	if p, ok := peer.FromContext(ctx); ok {
-		remote = p.Addr.String()
+// Audit writes the audit log, and counts denied calls. It is safe for concurrent use.
+type Audit struct {
+	log     logr.Logger
+	denials *reasonCounter
+	// Anyone who can connect can cause denials, so their lines have a bounded rate. Administrative calls have a limit of
+	// their own: a misconfigured application must not hide them.
+	deniedAdminLogs *logLimit
+	deniedDataLogs  *logLimit
+}
+
+// NewAudit returns an Audit that writes to log.
+func NewAudit(log logr.Logger) *Audit {
+	return &Audit{
+		log:             log,
+		denials:         newReasonCounter(denialReasons()),
+		deniedAdminLogs: newLogLimit(),
+		deniedDataLogs:  newLogLimit(),
 	}
-	if err != nil {
-		result = status.Convert(toStatus(err)).Message()
+}
+
+// RegisterMetrics adds the count of denied calls.
+func (a *Audit) RegisterMetrics(r *metrics.Registry) {
+	a.denials.register(r, "raftsman_denied_requests_total", "Calls, logins and new watchers that this member denied.")
+}
+
+// record handles a call that has ended. It logs the call if its rule says so, or if it was denied.
+func (a *Audit) record(ctx context.Context, method string, r rule, request any, err error) {
+	if !a.denials.count(err) {
+		if r.audited {
+			a.log.Info("audit", auditLine(ctx, method, request, err)...)
+		}
+		return
 	}
 
+	limit := a.deniedDataLogs
+	if r.audited {
+		limit = a.deniedAdminLogs
+	}
+	if omitted, allowed := limit.allow(); allowed {
+		a.log.Info("audit", append(auditLine(ctx, method, request, err), "omitted", omitted)...)
+	}
+}
+
+// auditLine returns the keys and values for a call. Without a valid token, the caller is the user of the certificate.
+func auditLine(ctx context.Context, method string, request any, err error) []any {
 	caller := cmp.Or(callerOf(ctx).Name, certificateUser(ctx), "anonymous")
 	line := []any{
 		"caller", caller,
-		"remote", remote,
+		"remote", remoteOf(ctx),
 		"call", method,
-		"result", result,
+		"result", resultOf(err),
 	}
 	if target := auditTarget(request); target != "" {
 		line = append(line, "target", target)
@@ -36,7 +71,7 @@ func (a *Authorizer) audit(ctx context.Context, method string, request any, err 
 		line = append(line, "forwarded", true)
 	}
 
-	a.Log.Info("audit", line...)
+	return line
 }
 
 // auditTarget describes the object of a request. It selects single fields, so that no password is logged, and shortens

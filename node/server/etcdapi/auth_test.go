@@ -268,6 +268,10 @@ func TestAuditOfClientCalls(t *testing.T) {
 
 	change := &pb.AuthUserChangePasswordRequest{Name: "root", Password: nodetest.Password}
 	nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(cluster.Auth.UserChangePassword(cluster.User, change))
+	forbidden := []byte("the-forbidden-key")
+	nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(
+		cluster.KV("a").Put(cluster.User, &pb.PutRequest{Key: forbidden}))
+	nodetest.OpenWatch(cluster.User, t, cluster.Dial("a")).Create(&pb.WatchCreateRequest{Key: forbidden})
 	cluster.Stop("a")
 	sent, _ := metadata.FromOutgoingContext(cluster.User)
 
@@ -275,6 +279,9 @@ func TestAuditOfClientCalls(t *testing.T) {
 		`"msg"="audit" "caller"="u" "remote"="127.0.0.1:`:                                                         true,
 		`"call"="/etcdserverpb.Auth/UserChangePassword" "result"="etcdserver: permission denied" "target"="root"`: true,
 		`"call"="/etcdserverpb.Auth/Authenticate" "result"="ok" "target"="u"`:                                     true,
+		`"call"="/etcdserverpb.KV/Put" "result"="etcdserver: permission denied"`:                                  true,
+		`"call"="/etcdserverpb.Watch/Watch" "result"="etcdserver: permission denied"`:                             true,
+		string(forbidden): false,
 		nodetest.Password: false,
 		sent["token"][0]:  false,
 	} {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/go-logr/logr"
 	"google.golang.org/grpc"
 
 	"raftsman.dev/node/store/auth"
@@ -14,7 +13,6 @@ import (
 // Authorizer identifies the caller of every request, enforces the rule of its method, and writes the audit log.
 type Authorizer struct {
 	Services Services
-	Log      logr.Logger
 }
 
 // Options returns the interceptors. They must follow those of grpclimit.Limiter, because a request may wait in them.
@@ -30,12 +28,11 @@ func (a *Authorizer) unary(
 ) (response any, err error) {
 	rule := ruleFor(info.FullMethod, request)
 	ctx, err = a.admit(ctx, rule.callers)
+	endStage(ctx, stageAdmission)
 	if err == nil {
 		response, err = handle(ctx, request)
 	}
-	if rule.audited {
-		a.audit(ctx, info.FullMethod, request, err)
-	}
+	a.Services.Audit.record(ctx, info.FullMethod, rule, request, err)
 	return response, err
 }
 
@@ -50,9 +47,7 @@ func (a *Authorizer) stream(
 	if err == nil {
 		err = handle(server, contextStream{s, ctx})
 	}
-	if rule.audited {
-		a.audit(ctx, info.FullMethod, nil, err)
-	}
+	a.Services.Audit.record(ctx, info.FullMethod, rule, nil, err)
 	return err
 }
 
@@ -106,7 +101,10 @@ func (s *Services) confirmRefusal(ctx context.Context, try func() error) error {
 	if err := try(); err == nil || !auth.IsRefusal(err) {
 		return err
 	}
-	if err := s.CatchUp(ctx); err != nil {
+
+	err := s.CatchUp(ctx)
+	endStage(ctx, stageReadIndex)
+	if err != nil {
 		return err
 	}
 	return try()
@@ -129,6 +127,7 @@ func (s *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes
 		}
 
 		res, err := s.Propose(ctx, c, reserve)
+		endStage(ctx, stageReplication)
 		if err != nil {
 			return res, err
 		}
@@ -148,6 +147,7 @@ func (s *Services) read(ctx context.Context, c kv.Command, reserve func(bytes in
 	}
 
 	res, err := s.Read(ctx, c.Txn, reserve)
+	endStage(ctx, stageRead)
 	if after := s.AuthState(); after != before {
 		if err := check(ctx, after, permits); err != nil {
 			return kv.Result{}, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/go-logr/logr"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -123,7 +124,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 
 // TestMethodWithoutRuleIsRefused covers CVE-2026-33186: a path without its first slash.
 func TestMethodWithoutRuleIsRefused(t *testing.T) {
-	a := &Authorizer{Services: Services{Auth: authDisabled()}}
+	a := &Authorizer{Services: Services{Auth: authDisabled(), Audit: NewAudit(logr.Discard())}}
 	handle := func(context.Context, any) (any, error) { return nil, nil }
 	for method, want := range map[string]error{"/etcdserverpb.KV/Put": nil, "etcdserverpb.KV/Put": auth.ErrDenied} {
 		_, err := a.unary(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method}, handle)

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
+
+	"raftsman.dev/node/metrics"
 )
 
 // Guard decides which requests reach the services, and converts all errors to gRPC statuses. It must precede every
@@ -20,8 +22,9 @@ import (
 // Clients can require a leader (metadata "hasleader: true", as etcd's clients send it). Without a leader their requests
 // are rejected, and their open streams end when the leader has been missing for a while.
 type Guard struct {
-	caughtUp  func(context.Context) error
-	hasLeader func() bool
+	caughtUp   func(context.Context) error
+	hasLeader  func() bool
+	rejections *reasonCounter
 
 	mu         sync.Mutex
 	missed     int             // consecutive checks that found no leader
@@ -35,9 +38,21 @@ const missedLimit = 3
 // NewGuard creates a guard. caughtUp returns once this member has applied everything that was committed before it
 // started, or the reason why it has not. hasLeader reports whether this member currently knows a leader.
 func NewGuard(caughtUp func(context.Context) error, hasLeader func() bool) *Guard {
-	g := &Guard{caughtUp: caughtUp, hasLeader: hasLeader}
+	g := &Guard{caughtUp: caughtUp, hasLeader: hasLeader, rejections: newReasonCounter(rejectionReasons())}
 	g.leaderLost, g.endStreams = context.WithCancel(context.Background())
 	return g
+}
+
+// RegisterMetrics adds the count of rejected calls.
+func (g *Guard) RegisterMetrics(r *metrics.Registry) {
+	g.rejections.register(r, "raftsman_rejected_requests_total",
+		"Calls that this member rejected because of its state or a limit.")
+}
+
+// finish counts the error of a call, and converts it to a gRPC status.
+func (g *Guard) finish(err error) error {
+	g.rejections.count(err)
+	return toStatus(err)
 }
 
 // CheckLeader checks whether a leader is known. It must be called once per election timeout.
@@ -77,10 +92,10 @@ func (g *Guard) admit(ctx context.Context, method string) error {
 // Unary is the interceptor for unary requests.
 func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if err := g.admit(ctx, info.FullMethod); err != nil {
-		return nil, toStatus(err)
+		return nil, g.finish(err)
 	}
 	response, err := handle(ctx, req)
-	return response, toStatus(err)
+	return response, g.finish(err)
 }
 
 // Stream is the interceptor for streams. A stream that requires a leader ends when the leader is lost: the cause of its
@@ -92,10 +107,10 @@ func (g *Guard) Stream(
 	handle grpc.StreamHandler,
 ) error {
 	if err := g.admit(stream.Context(), info.FullMethod); err != nil {
-		return toStatus(err)
+		return g.finish(err)
 	}
 	if !requiresLeader(stream.Context()) {
-		return toStatus(handle(srv, stream))
+		return g.finish(handle(srv, stream))
 	}
 
 	ctx, cancel := context.WithCancelCause(stream.Context())
@@ -106,7 +121,7 @@ func (g *Guard) Stream(
 	g.mu.Unlock()
 	defer context.AfterFunc(lost, func() { cancel(rpctypes.ErrGRPCNoLeader) })()
 
-	return toStatus(handle(srv, contextStream{stream, ctx}))
+	return g.finish(handle(srv, contextStream{stream, ctx}))
 }
 
 // contextStream is a stream whose context an interceptor has replaced.

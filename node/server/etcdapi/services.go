@@ -58,6 +58,7 @@ type Services struct {
 	Auth
 	Watch  *watch.Hub
 	Logins *login.Service
+	Audit  *Audit
 	// ClientScheme returns the scheme of the members' client URLs for a caller with or without TLS. If it is nil or
 	// returns "", the URLs are listed as advertised.
 	ClientScheme func(secure bool) string
@@ -73,6 +74,8 @@ func (s Services) awaitReadable(ctx context.Context, serializable bool) error {
 	if err != nil || serializable {
 		return err
 	}
+
+	defer endStage(ctx, stageReadIndex)
 	return s.Barrier(ctx)
 }
 

@@ -149,6 +149,7 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 
 	account.Release(cost)
 	if rejectsOnlyWatcher(err) {
+		w.services.Audit.record(ctx, pb.Watch_Watch_FullMethodName, rules[pb.Watch_Watch_FullMethodName], nil, err)
 		return w.Reject(ctx, err)
 	}
 	return err

@@ -30,6 +30,8 @@ type Member struct {
 	CheckRead func(ctx context.Context, serializable bool) error
 	// Versions is the response to /version.
 	Versions Versions
+	// Unhealthy is called for each request of /health that fails. It may be nil.
+	Unhealthy func()
 }
 
 // UnusableMember returns the state of a member that cannot use its data directory.
@@ -127,6 +129,9 @@ func (m Member) health(w http.ResponseWriter, r *http.Request) {
 	response := m.checkHealth(r)
 	text, _ := json.Marshal(response) // strings can always be encoded
 	if response.Health != "true" {
+		if m.Unhealthy != nil {
+			m.Unhealthy()
+		}
 		http.Error(w, string(text), http.StatusServiceUnavailable)
 		return
 	}

@@ -42,7 +42,7 @@ func TestPages(t *testing.T) {
 		}
 
 		p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+"/metrics", "")
-		if !strings.Contains(p.Text, "raftsman_has_leader 1") {
+		if !strings.Contains(p.Text, "etcd_server_has_leader 1") {
 			t.Errorf("/metrics: %d", p.Code)
 		}
 	}

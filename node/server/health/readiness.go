@@ -40,6 +40,7 @@ type Readiness struct {
 	store           *kv.Store
 	electionTimeout time.Duration
 	grpc            *health.Server
+	healthFailures  atomic.Uint64
 
 	caughtUp chan struct{}   // closed once the member has applied what was committed before it started
 	stopping context.Context // ends when clients' streams must end
@@ -248,6 +249,7 @@ func (r *Readiness) Member(v Versions) Member {
 		Alarms:    r.alarms,
 		CheckRead: r.checkRead,
 		Versions:  v,
+		Unhealthy: func() { r.healthFailures.Add(1) },
 	}
 }
 

@@ -20,6 +20,7 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 		return nil, ErrClosed
 	}
 
+	began := s.metrics.clock.Now()
 	b := &s.batch
 	b.begin()
 	defer b.end()
@@ -50,9 +51,12 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 	if config != 0 {
 		b.meta.ConfigIndex, b.meta.Membership = config, bytes.Clone(membership)
 	}
+
+	committing := s.metrics.clock.Now()
 	if err := s.commitBatch(b); err != nil {
 		return nil, err
 	}
+	s.metrics.applied(began, committing, b.writes.counts)
 
 	s.stateHashes = append(s.stateHashes, b.stateHashes...)
 	return results, nil

@@ -112,6 +112,7 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int)
 		b.leases.attach(kv.Lease, kv.Key)
 	}
 
+	b.writes.counts.add(kv.Version)
 	b.writes.put(pending{
 		kv:     kv,
 		hash:   hash,
@@ -437,6 +438,7 @@ type writeSet struct {
 	newest  map[uint64]int32    // by hash: index in list of the newest key, plus 1
 	sorted  []int32             // indexes into list, in key order; those from len(sorted) on are not sorted in yet
 	changes []rangecount.Change // scratch
+	counts  writeCounts
 }
 
 // maxReused is the largest number of keys for which a set's memory is used again.
@@ -476,6 +478,7 @@ func (w *writeSet) clear() {
 	w.list = w.list[:0]
 	w.sorted = w.sorted[:0]
 	w.changes = w.changes[:0]
+	w.counts = writeCounts{}
 }
 
 func (w *writeSet) key(index int32) []byte { return w.list[index].kv.Key }

@@ -27,6 +27,7 @@ type purgeStep struct {
 	rows   [][]byte // keys of the blocks, and of the separated values that their events have replaced
 	newest map[string]Event
 	upTo   Revision
+	events int
 }
 
 // AddedEvents returns the number of events that the last Apply added to the history. Only the applying goroutine may
@@ -56,6 +57,7 @@ func (s *Store) GC(events int) (more bool, err error) {
 		return false, nil
 	}
 
+	s.metrics.purging()
 	step, more, err := s.nextPurge(upTo, events)
 	if err != nil {
 		return false, err
@@ -69,6 +71,8 @@ func (s *Store) GC(events int) (more bool, err error) {
 	if err := s.commitPurge(step, m); err != nil {
 		return false, err
 	}
+	s.metrics.purged(step.events, more)
+
 	if !more && s.hasTombstones {
 		s.hasTombstones, err = anyTombstone(s.gen.db)
 	}
@@ -79,13 +83,12 @@ func (s *Store) GC(events int) (more bool, err error) {
 // nextPurge collects the next blocks that have no event after a revision.
 func (s *Store) nextPurge(upTo Revision, events int) (step purgeStep, more bool, err error) {
 	step.newest, step.upTo = map[string]Event{}, s.meta.purged
-	found := 0
 
 	err = eachBlock(s.gen.db, s.meta.purged, func(last eventPosition, block []byte) error {
 		if last.revision > upTo {
 			return errStop
 		}
-		if found >= events && found > 0 {
+		if step.events >= events && step.events > 0 {
 			more = true
 			return errStop
 		}
@@ -98,7 +101,7 @@ func (s *Store) nextPurge(upTo Revision, events int) (step purgeStep, more bool,
 			if e.prevSeparated {
 				step.rows = append(step.rows, rowValue(nil, e.PrevRevision, e.KV.Key))
 			}
-			found++
+			step.events++
 			return true
 		})
 	})

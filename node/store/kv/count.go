@@ -27,6 +27,8 @@ type published struct {
 	gen    *generation
 	meta   meta
 	counts rangecount.Index // number of keys, as far as known
+	// addedKeys is the number of created minus deleted keys since the store adopted gen.
+	addedKeys int64
 }
 
 // publisher publishes the state that readers see, with the counts known for it.
@@ -278,6 +280,9 @@ func (p *publisher) update(m meta, writes *writeSet) {
 	defer p.mu.Unlock()
 	next := *p.Load()
 	next.meta = m
+	if writes != nil {
+		next.addedKeys += writes.counts.addedKeys
+	}
 	if writes != nil && (len(p.scans) > 0 || !next.counts.Empty()) {
 		if changes := writes.countChanges(); len(changes) > 0 {
 			next.counts = next.counts.Add(changes)

@@ -14,6 +14,8 @@ type generation struct {
 	number      uint64
 	refs        atomic.Int64
 	removeFiles func() error // deletes the files after the close; nil keeps them
+	// initialKeys is the number of keys that it had when the store adopted it; nil until they are counted.
+	initialKeys atomic.Pointer[int64]
 }
 
 func (g *generation) release() error {

@@ -67,7 +67,8 @@ type Options struct {
 	// DiskFull configures how Pebble waits while the disk is full or no file descriptor is left.
 	DiskFull lsm.DiskFullPolicy
 	// Clock throttles Pebble's flushes and compactions during writes, so that reads and writes get the processors.
-	// CheckCost times scans with it. The zero value does neither. It influences nothing that is stored.
+	// CheckCost and the metrics measure time with it. The zero value does none of that. It influences nothing that is
+	// stored.
 	Clock lsm.Clock
 }
 
@@ -100,6 +101,7 @@ type Store struct {
 	dir       string // the store's name in messages
 	opts      Options
 	published publisher // the state that readers see
+	metrics   *storeMetrics
 
 	// Owned by the applying goroutine.
 	gen           *generation // nil once the store is closed
@@ -137,6 +139,7 @@ func Open(dir string, opts Options) (*Store, error) {
 		opts:      opts,
 		cache:     newMetaCache(opts.CacheSlots),
 		published: publisher{stretchKeys: opts.StretchKeys},
+		metrics:   newStoreMetrics(opts.Clock.Now),
 	}
 
 	if !opts.RetainHistory {
@@ -215,6 +218,9 @@ func (s *Store) adopt(gen *generation) error {
 		s.stateHashes = []StateHash{{m.Index, m.StateHash}}
 	}
 
+	if m.Index == 0 {
+		gen.initialKeys.Store(new(int64))
+	}
 	s.published.replace(gen, m)
 	return nil
 }

@@ -50,10 +50,11 @@ func Metrics(ctx context.Context, address string, names ...string) ([]float64, e
 }
 
 // parseMetrics returns the values of the named metrics in Prometheus' text format. It adds up the values of all labels.
+// "a|b" names a metric that versions of a program export under different names.
 func parseMetrics(text string, names ...string) ([]float64, error) {
 	sums := make([]float64, len(names))
 	for i, name := range names {
-		series := regexp.MustCompile(`(?m)^`+regexp.QuoteMeta(name)+`(?:{.*})? +(\S+)`).FindAllStringSubmatch(text, -1)
+		series := regexp.MustCompile(`(?m)^(?:`+name+`)(?:{.*})? +(\S+)`).FindAllStringSubmatch(text, -1)
 		if series == nil {
 			return nil, fmt.Errorf("no metric %s", name)
 		}

@@ -8,7 +8,7 @@ import (
 func TestParseMetrics(t *testing.T) {
 	const text = "# HELP a_total things\n# TYPE a_total counter\na_total 7\na_total_more 5\nb{x=\"1 }\"} " +
 		"2\nb{x=\"2\"} 3.5 1700000000\n"
-	got, err := parseMetrics(text, "a_total", "b")
+	got, err := parseMetrics(text, "a_total", "c|b")
 	if err != nil || !slices.Equal(got, []float64{7, 5.5}) {
 		t.Errorf("got %v, %v; want 7 and 5.5", got, err)
 	}

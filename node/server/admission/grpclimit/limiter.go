@@ -33,8 +33,9 @@ const maxUnreserved = requestOverhead
 // request while it is handled, a response until gRPC or the JSON gateway has written it. Requests without such a
 // connection share one account.
 type Limiter struct {
-	quota  *admission.Quota
-	shared *admission.Account
+	quota   *admission.Quota
+	shared  *admission.Account
+	traffic traffic
 }
 
 // StreamReadTimeout is how long a message of a stream waits for room: the longest time for which a client may read
@@ -56,7 +57,7 @@ func (l *Limiter) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		// Clients that reach this limit wait. With a limit beyond the quota they would get errors.
 		grpc.MaxConcurrentStreams(uint32(min(maxStreams, l.quota.MaxAccountBytes()/requestOverhead))),
-		grpc.ForceServerCodecV2(codec{grpcmeter.Codec{CodecV2: decoder}}),
+		grpc.ForceServerCodecV2(codec{grpcmeter.Codec{CodecV2: decoder}, &l.traffic}),
 		grpc.ChainUnaryInterceptor(l.unary),
 		grpc.ChainStreamInterceptor(l.stream),
 	}
@@ -303,8 +304,17 @@ const (
 	pieceBytes = 256 << 10
 )
 
-// codec is gRPC's codec for protocol buffers. It also encodes outgoing messages.
-type codec struct{ encoding.CodecV2 }
+// codec is gRPC's codec for protocol buffers. It also encodes outgoing messages, and counts all bytes.
+type codec struct {
+	encoding.CodecV2
+	traffic *traffic
+}
+
+// Unmarshal implements encoding.CodecV2.
+func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
+	c.traffic.received.Add(uint64(data.Len()))
+	return c.CodecV2.Unmarshal(data, v)
+}
 
 // Marshal implements encoding.CodecV2.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
@@ -320,6 +330,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		return nil, fmt.Errorf("encode %T: %w", out.message, err)
 	}
 
+	c.traffic.sent.Add(uint64(len(data)))
 	out.message = nil // it can be freed
 	pieces := max(1, len(data)/pieceBytes)
 	out.Send(pieces)

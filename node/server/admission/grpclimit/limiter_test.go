@@ -71,7 +71,7 @@ type resetStream struct {
 func (s resetStream) Context() context.Context { return s.ctx }
 
 func (s resetStream) SendMsg(m any) error {
-	_, err := codec{}.Marshal(m)
+	_, err := codec{traffic: &traffic{}}.Marshal(m)
 	return err
 }
 

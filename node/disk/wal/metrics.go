@@ -1,0 +1,26 @@
+package wal
+
+import (
+	"time"
+
+	"raftsman.dev/node/metrics"
+)
+
+// RegisterMetrics adds the metrics of the log.
+func (l *Log) RegisterMetrics(r *metrics.Registry) {
+	r.Histogram("etcd_disk_wal_fsync_duration_seconds",
+		"Duration of one fdatasync of the log. Every write waits for it on a majority of members.",
+		l.syncs)
+	r.Counter("raftsman_wal_entries_total",
+		"Entries appended to the log.",
+		func() uint64 { return l.Stats().Entries })
+	r.Counter("raftsman_wal_bytes_total",
+		"Bytes written to the log.",
+		func() uint64 { return l.Stats().Bytes })
+	r.Gauge("raftsman_wal_segments",
+		"Segments of the log on disk.",
+		func() float64 { return float64(l.Stats().Segments) })
+}
+
+// SyncTime returns the total duration of the syncs that have ended. It is safe for concurrent use.
+func (l *Log) SyncTime() time.Duration { return l.syncs.Sum() }

@@ -1,0 +1,71 @@
+package metrics
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// Histogram counts durations in buckets. It is safe for concurrent use.
+type Histogram struct {
+	bounds []time.Duration
+	counts []atomic.Uint64 // one for each bound, and one for longer durations
+	sum    atomic.Int64
+}
+
+// NewHistogram returns a histogram whose buckets have the given inclusive upper bounds, in ascending order.
+func NewHistogram(bounds []time.Duration) *Histogram {
+	return &Histogram{bounds: bounds, counts: make([]atomic.Uint64, len(bounds)+1)}
+}
+
+// Doubling returns n bounds, each of which is twice the previous one.
+func Doubling(first time.Duration, n int) []time.Duration {
+	bounds := make([]time.Duration, n)
+	for i := range bounds {
+		bounds[i] = first << i
+	}
+	return bounds
+}
+
+// DiskBounds returns etcd's bounds for operations of the disk, 1 ms to 8 s, and three finer ones for fast disks.
+func DiskBounds() []time.Duration { return Doubling(time.Millisecond/8, 17) }
+
+// Observe counts one duration.
+func (h *Histogram) Observe(d time.Duration) {
+	bucket, _ := slices.BinarySearch(h.bounds, d)
+	h.counts[bucket].Add(1)
+	h.sum.Add(int64(d))
+}
+
+// Sum returns the sum of all durations.
+func (h *Histogram) Sum() time.Duration { return time.Duration(h.sum.Load()) }
+
+// Bucket is the number of durations up to and including a bound.
+type Bucket struct {
+	Bound time.Duration
+	Count uint64
+}
+
+// Buckets returns the cumulative buckets, and the number of all durations, including those above the last bound.
+func (h *Histogram) Buckets() (buckets []Bucket, total uint64) {
+	buckets = make([]Bucket, len(h.bounds))
+	for i, bound := range h.bounds {
+		total += h.counts[i].Load()
+		buckets[i] = Bucket{Bound: bound, Count: total}
+	}
+	return buckets, total + h.counts[len(h.bounds)].Load()
+}
+
+// Clock returns the current time. A nil Clock stands still, so that all durations are 0.
+type Clock func() time.Time
+
+// Now returns the current time.
+func (c Clock) Now() time.Time {
+	if c == nil {
+		return time.Time{}
+	}
+	return c()
+}
+
+// Since returns the time that has passed since t.
+func (c Clock) Since(t time.Time) time.Duration { return c.Now().Sub(t) }

@@ -1,0 +1,38 @@
+// Package metricstest reads metrics for tests, as Prometheus does.
+package metricstest
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/metrics"
+)
+
+// Scrape returns the values of the series of a registry's declared metrics. The keys are spelled as in the text format:
+// name{label="value"}.
+func Scrape(t testing.TB, r *metrics.Registry) map[string]float64 {
+	t.Helper()
+	response := httptest.NewRecorder()
+	r.Handler().ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	if response.Code != http.StatusOK {
+		t.Fatalf("scrape: %d %s", response.Code, response.Body)
+	}
+
+	values := map[string]float64{}
+	for line := range strings.Lines(response.Body.String()) {
+		if strings.HasPrefix(line, "#") || strings.HasPrefix(line, "go_") || strings.HasPrefix(line, "process_") {
+			continue
+		}
+
+		space := strings.LastIndexByte(line, ' ')
+		value, err := strconv.ParseFloat(strings.TrimSpace(line[space:]), 64)
+		if err != nil {
+			t.Fatalf("line %q: %v", line, err)
+		}
+		values[line[:space]] = value
+	}
+	return values
+}

@@ -1,0 +1,132 @@
+package metrics
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+)
+
+// Type is the type of a metric, as Prometheus names it.
+type Type string
+
+// The types of metrics.
+const (
+	TypeCounter   Type = "counter"
+	TypeGauge     Type = "gauge"
+	TypeHistogram Type = "histogram"
+)
+
+// Metric describes a metric. A histogram is exported in seconds, or in milliseconds if its name ends with that word.
+type Metric struct {
+	Name   string
+	Type   Type
+	Labels []string
+	Help   string
+}
+
+// Registry holds the metrics of one member. All metrics must be registered before it is scraped. The methods panic if a
+// name is invalid or registered twice.
+type Registry struct {
+	prometheus *prometheus.Registry
+	declared   []Metric
+}
+
+// NewRegistry returns a registry with the metrics of the Go runtime and of the process.
+func NewRegistry() *Registry {
+	r := &Registry{prometheus: prometheus.NewRegistry()}
+	r.prometheus.MustRegister(
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
+	return r
+}
+
+// Handler serves the metrics in the formats of Prometheus.
+func (r *Registry) Handler() http.Handler {
+	// A compressor takes about 1 MiB for each request, far more than the page.
+	return promhttp.HandlerFor(r.prometheus, promhttp.HandlerOpts{DisableCompression: true})
+}
+
+// Declared returns the registered metrics, including those that have no series at present.
+func (r *Registry) Declared() []Metric { return slices.Clone(r.declared) }
+
+// Register adds a metric that has labels, or that may be absent. Each scrape calls collect, on any goroutine.
+func (r *Registry) Register(m Metric, collect func(Series)) {
+	r.declared = append(r.declared, m)
+	r.prometheus.MustRegister(collector{m, prometheus.NewDesc(m.Name, m.Help, m.Labels, nil), collect})
+}
+
+// Counter adds a counter without labels.
+func (r *Registry) Counter(name, help string, read func() uint64) {
+	r.Register(Metric{Name: name, Type: TypeCounter, Help: help}, func(s Series) { s.Value(float64(read())) })
+}
+
+// Gauge adds a gauge without labels.
+func (r *Registry) Gauge(name, help string, read func() float64) {
+	r.Register(Metric{Name: name, Type: TypeGauge, Help: help}, func(s Series) { s.Value(read()) })
+}
+
+// Flag adds a gauge without labels that is 1 or 0.
+func (r *Registry) Flag(name, help string, read func() bool) {
+	r.Gauge(name, help, func() float64 { return BoolToFloat(read()) })
+}
+
+// Histogram adds a histogram without labels.
+func (r *Registry) Histogram(name, help string, h *Histogram) {
+	r.Register(Metric{Name: name, Type: TypeHistogram, Help: help}, func(s Series) { s.Histogram(h) })
+}
+
+// BoolToFloat returns 1 for true and 0 for false.
+func BoolToFloat(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// collector is the prometheus.Collector of one metric.
+type collector struct {
+	metric  Metric
+	desc    *prometheus.Desc
+	collect func(Series)
+}
+
+func (c collector) Describe(out chan<- *prometheus.Desc) { out <- c.desc }
+
+func (c collector) Collect(out chan<- prometheus.Metric) { c.collect(Series{c.metric, c.desc, out}) }
+
+// Series receives the series of one metric during a scrape. Its methods take one value for each of the metric's labels.
+type Series struct {
+	metric Metric
+	desc   *prometheus.Desc
+	out    chan<- prometheus.Metric
+}
+
+// Value adds a series of a counter or a gauge.
+func (s Series) Value(value float64, labels ...string) {
+	kind := prometheus.GaugeValue
+	if s.metric.Type == TypeCounter {
+		kind = prometheus.CounterValue
+	}
+	s.out <- prometheus.MustNewConstMetric(s.desc, kind, value, labels...)
+}
+
+// Histogram adds a series of a histogram.
+func (s Series) Histogram(h *Histogram, labels ...string) {
+	unit := float64(time.Second)
+	if strings.HasSuffix(s.metric.Name, "_milliseconds") {
+		unit = float64(time.Millisecond)
+	}
+
+	buckets, total := h.Buckets()
+	byBound := make(map[float64]uint64, len(buckets))
+	for _, b := range buckets {
+		byBound[float64(b.Bound)/unit] = b.Count
+	}
+	s.out <- prometheus.MustNewConstHistogram(s.desc, total, float64(h.Sum())/unit, byBound, labels...)
+}

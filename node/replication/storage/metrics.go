@@ -1,0 +1,31 @@
+package storage
+
+import "raftsman.dev/node/metrics"
+
+// QuotaBytes estimates the size of the store at which this member's disk is low on space.
+func (d *Disk) QuotaBytes() int64 { return d.Store.Size() + max(d.Space.Free()-d.Space.LowBound(), 0) }
+
+// RegisterMetrics adds the metrics of the volume, the log and the store.
+func (d *Disk) RegisterMetrics(r *metrics.Registry) {
+	d.Log.RegisterMetrics(r)
+	d.Store.RegisterMetrics(r)
+
+	r.Gauge("etcd_server_quota_backend_bytes",
+		"Size of the store at which this member's disk is low on space, estimated from the free space.",
+		func() float64 { return float64(d.QuotaBytes()) })
+	r.Gauge("raftsman_disk_free_bytes",
+		"Free bytes on the data directory's volume.",
+		func() float64 { return float64(d.Space.Free()) })
+	r.Gauge("raftsman_disk_size_bytes",
+		"The size of the data directory's volume.",
+		func() float64 { return float64(d.Space.Size()) })
+	r.Gauge("raftsman_disk_reserve_bytes",
+		"Free bytes below which this member's disk is low on space.",
+		func() float64 { return float64(d.Space.LowBound()) })
+	r.Gauge("raftsman_disk_low",
+		"1 while this member's disk is low on space, 2 while it is out of space.",
+		func() float64 {
+			state := d.Space.State()
+			return metrics.BoolToFloat(state.Low) + metrics.BoolToFloat(state.Out)
+		})
+}

@@ -1,0 +1,42 @@
+package certs
+
+import (
+	"time"
+
+	"raftsman.dev/node/metrics"
+)
+
+// RegisterMetrics adds the metrics of certificates and handshakes.
+func (k *Keeper) RegisterMetrics(r *metrics.Registry) {
+	r.Flag("raftsman_tls_reload_failed",
+		"1 while the certificate files cannot be used, and previous ones stay in use.",
+		func() bool { return k.Status().Problem != "" })
+
+	byPort := func(name string, kind metrics.Type, help string, read func(Stats) (value float64, exists bool)) {
+		m := metrics.Metric{Name: name, Type: kind, Labels: []string{"port"}, Help: help}
+		r.Register(m, func(s metrics.Series) {
+			for _, port := range Ports() {
+				if value, exists := read(k.Stats(port)); exists {
+					s.Value(value, string(port))
+				}
+			}
+		})
+	}
+	byPort("raftsman_tls_plain_connections", metrics.TypeGauge,
+		"Open connections without TLS.",
+		func(s Stats) (float64, bool) { return float64(s.Plain), true })
+	byPort("raftsman_tls_anonymous_connections", metrics.TypeGauge,
+		"Open TLS connections without a client certificate.",
+		func(s Stats) (float64, bool) { return float64(s.Anonymous), true })
+	byPort("raftsman_tls_handshake_failures_total", metrics.TypeCounter,
+		"Connections that were refused, or whose TLS handshake failed.",
+		func(s Stats) (float64, bool) { return float64(s.FailedHandshakes), true })
+	byPort("raftsman_tls_certificate_expiry_timestamp_seconds", metrics.TypeGauge,
+		"When the port's certificate expires, in Unix time.",
+		func(s Stats) (float64, bool) { return timestamp(s.CertificateExpiry) })
+	byPort("raftsman_tls_root_expiry_timestamp_seconds", metrics.TypeGauge,
+		"When the last of the roots that the port trusts expires, in Unix time.",
+		func(s Stats) (float64, bool) { return timestamp(s.RootExpiry) })
+}
+
+func timestamp(t time.Time) (seconds float64, exists bool) { return float64(t.Unix()), !t.IsZero() }

@@ -1,0 +1,57 @@
+package certs_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/metrics/metricstest"
+	"raftsman.dev/node/server/certs"
+)
+
+// TestTLSMetricsFollowFiles: only ports with a certificate have an expiry, and unusable files do not change it.
+func TestTLSMetricsFollowFiles(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "certs")
+	now := time.Now()
+	if err := certs.Create(dir, "demo", []string{"localhost"}, now, time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	files := certs.Options{Dir: filepath.Join(dir, certs.DirMember)}.Files(certs.Peer)
+	keeper, err := certs.Load(certs.Options{Peer: files}, time.Now, logr.Discard())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	r := metrics.NewRegistry()
+	keeper.RegisterMetrics(r)
+
+	check := func(reloadFailed float64) {
+		t.Helper()
+		got := metricstest.Scrape(t, r)
+		if got["raftsman_tls_reload_failed"] != reloadFailed {
+			t.Errorf("raftsman_tls_reload_failed is not %v: %v", reloadFailed, got)
+		}
+
+		for _, kind := range []string{"certificate", "root"} {
+			name := "raftsman_tls_" + kind + "_expiry_timestamp_seconds"
+			peer := name + `{port="peer"}`
+			if want := float64(now.Add(time.Hour).Unix()); got[peer] != want {
+				t.Errorf("%s of the peer port is %v, want %v", name, got[peer], want)
+			}
+			if _, exists := got[name+`{port="client"}`]; exists {
+				t.Errorf("the client port has no certificate, but %s", name)
+			}
+		}
+	}
+	check(0)
+
+	if err := os.WriteFile(files.Cert, []byte("garbage"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	keeper.Reload()
+	check(1)
+}

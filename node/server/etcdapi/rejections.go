@@ -1,0 +1,99 @@
+package etcdapi
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/login"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+// reason is a value of the label "reason", with a test for the errors that it counts.
+type reason struct {
+	label   string
+	matches func(error) bool
+}
+
+// anyOf returns a test for errors that match one of the given ones.
+func anyOf(errs ...error) func(error) bool {
+	return func(err error) bool {
+		for _, target := range errs {
+			if errors.Is(err, target) {
+				return true
+			}
+		}
+		return false
+	}
+}
+
+// rejectionReasons are the reasons for which a member rejects the calls of permitted callers.
+func rejectionReasons() []reason {
+	tooCostly := anyOf(kv.ErrKeepsTooMuch, kv.ErrScansTooMuch)
+	return []reason{
+		{"no_leader", anyOf(outcome.ErrNoLeader, rpctypes.ErrGRPCNoLeader)},
+		{"no_space", anyOf(outcome.ErrNoSpace)},
+		{"too_many_proposals", anyOf(outcome.ErrBusy)},
+		{"no_memory", anyOf(admission.ErrFull, admission.ErrResponseDropped)},
+		{"slow_client", anyOf(admission.ErrSlowClient)},
+		{"too_large", anyOf(rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps, kv.ErrMalformed)},
+		{"too_costly", func(err error) bool { return tooCostly(err) || errors.As(err, new(*kv.RemovalError)) }},
+		{"not_serving", anyOf(outcome.ErrNotOpen, outcome.ErrNotCaughtUp, outcome.ErrDiverged, outcome.ErrLearner)},
+	}
+}
+
+// denialReasons are the reasons for which a member denies access.
+func denialReasons() []reason {
+	return []reason{
+		{"no_user", anyOf(auth.ErrNoUser)},
+		{"invalid_token", anyOf(auth.ErrInvalidToken)},
+		{"wrong_password", anyOf(login.ErrFailed)},
+		{"permission_denied", anyOf(auth.ErrDenied)},
+	}
+}
+
+// reasonCounter counts errors by reason. It is safe for concurrent use.
+type reasonCounter struct {
+	reasons []reason
+	counts  []atomic.Uint64
+}
+
+func newReasonCounter(reasons []reason) *reasonCounter {
+	return &reasonCounter{reasons: reasons, counts: make([]atomic.Uint64, len(reasons))}
+}
+
+// count counts an error under the first reason that matches it, and reports whether there is one.
+func (c *reasonCounter) count(err error) bool {
+	if err == nil {
+		return false
+	}
+
+	for i, r := range c.reasons {
+		if r.matches(err) {
+			c.counts[i].Add(1)
+			return true
+		}
+	}
+	return false
+}
+
+// register adds the counter, and lists the reasons at the end of its description.
+func (c *reasonCounter) register(r *metrics.Registry, name, help string) {
+	separator := " Reasons: "
+	for _, reason := range c.reasons {
+		help += separator + reason.label
+		separator = ", "
+	}
+
+	m := metrics.Metric{Name: name, Type: metrics.TypeCounter, Labels: []string{"reason"}, Help: help + "."}
+	r.Register(m, func(s metrics.Series) {
+		for i, reason := range c.reasons {
+			s.Value(float64(c.counts[i].Load()), reason.label)
+		}
+	})
+}

@@ -1,0 +1,106 @@
+package etcdapi
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+)
+
+// slowRequest is the duration from which a unary call is logged, as in etcd.
+const slowRequest = 300 * time.Millisecond
+
+// Work is the total time that a member has spent on two tasks which all requests share.
+type Work struct {
+	LogSyncs time.Duration
+	Applies  time.Duration
+}
+
+// stage is a part of the way of a unary call.
+type stage int
+
+const (
+	stageAdmission   stage = iota // waiting for the member to catch up and for memory; identifying the caller
+	stageReadIndex                // waiting until the store is up to date
+	stageRead                     // reading the store
+	stageReplication              // from the proposal until it is applied
+	stages
+)
+
+// stageKeys are the keys of the stages in the log.
+var stageKeys = [stages]string{"admission", "readIndex", "read", "replication"}
+
+// timeline is the context of a unary call. It records the duration of each stage. Only the call's goroutine uses it.
+type timeline struct {
+	context.Context
+	began      time.Time
+	workBefore Work
+	recorded   time.Duration // the sum of spent
+	spent      [stages]time.Duration
+}
+
+type timelineKey struct{}
+
+// Value implements context.Context.
+func (t *timeline) Value(key any) any {
+	if key == (timelineKey{}) {
+		return t
+	}
+	return t.Context.Value(key)
+}
+
+// endStage adds the time since the end of the previous stage to a stage. It does nothing for a stream.
+func endStage(ctx context.Context, s stage) {
+	if t, ok := ctx.Value(timelineKey{}).(*timeline); ok {
+		elapsed := time.Since(t.began)
+		t.spent[s] += elapsed - t.recorded
+		t.recorded = elapsed
+	}
+}
+
+// logSlow logs a slow call with its stages, and with the member's work that has ended during the call. That work shows
+// whether this member's disk, its store or else its peers have delayed the replication. Keys are not logged.
+func (o *Observer) logSlow(t *timeline, method string, took time.Duration, err error) {
+	omitted, allowed := o.slowLogs.allow()
+	if !allowed {
+		return
+	}
+
+	line := []any{
+		"call", method,
+		"remote", remoteOf(t),
+		"result", resultOf(err),
+		"took", formatDuration(took),
+	}
+	for s, spent := range t.spent {
+		if spent > 0 {
+			line = append(line, stageKeys[s], formatDuration(spent))
+		}
+	}
+
+	work := o.work()
+	o.log.Info("slow request", append(line,
+		"other", formatDuration(took-t.recorded),
+		"memberLogSyncs", formatDuration(work.LogSyncs-t.workBefore.LogSyncs),
+		"memberApplies", formatDuration(work.Applies-t.workBefore.Applies),
+		"omitted", omitted)...)
+}
+
+func formatDuration(d time.Duration) string { return d.Round(100 * time.Microsecond).String() }
+
+// remoteOf returns the address of a call's connection.
+func remoteOf(ctx context.Context) string {
+	if p, ok := peer.FromContext(ctx); ok {
+		return p.Addr.String()
+	}
+	return ""
+}
+
+// resultOf returns "ok", or the error as the client receives it.
+func resultOf(err error) string {
+	if err == nil {
+		return "ok"
+	}
+	return status.Convert(toStatus(err)).Message()
+}
