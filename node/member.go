@@ -369,6 +369,7 @@ func (m *Member) run() error {
 		return err
 	}
 	m.background.Go(func() { m.readiness.CatchUp(m.running) })
+	m.background.Go(func() { m.sampleActivity(m.running) })
 	m.cfg.Log.Info("member is up",
 		"member", m.identity.Member.String(),
 		"cluster", m.membership.Local.Cluster().String(),
@@ -396,7 +397,6 @@ func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 	m.background.Go(func() { m.membership.CheckClaims(m.running) })
 	m.background.Go(func() { m.leases.Run(m.running) })
 	m.background.Go(func() { m.archiver.Run(m.running) })
-	m.background.Go(func() { m.sampleActivity(m.running) })
 	m.background.Go(func() { m.membership.PublishClientURLs(m.running, m.cfg.HeartbeatInterval) })
 
 	m.every(time.Second, func() {

@@ -132,7 +132,8 @@ func (m *Member) withReadOnlyStatus(pages http.Handler, node admin.Node) http.Ha
 // sampleActivity records the member's load every second, until ctx ends.
 func (m *Member) sampleActivity(ctx context.Context) {
 	m.runner.Activity().Sample(ctx, func() activity.Counters {
-		return activity.Counters{Commit: uint64(m.runner.Status().Commit)}
+		writes, bounds := m.servers.clients.WriteLatencies()
+		return activity.Counters{Commit: uint64(m.runner.Status().Commit), Writes: writes, LatencyBounds: bounds}
 	})
 }
 

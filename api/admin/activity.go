@@ -87,8 +87,9 @@ type Sample struct {
 	Time time.Time `json:"time"`
 	// Commit is the commit index at Time.
 	Commit uint64 `json:"commit"`
-	// Writes counts the write requests that this member has answered in this second, by their latency. It has one more
-	// element than Activity.LatencyBounds, for slower requests. It is nil if there were none.
+	// Writes counts the puts, deletes and transactions that this member has answered in this second, successfully or
+	// not, by their latency. It has one more element than Activity.LatencyBounds, for slower requests. It is nil if
+	// there were none.
 	Writes []uint64 `json:"writes,omitempty"`
 }
 

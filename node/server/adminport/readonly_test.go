@@ -36,6 +36,17 @@ func TestActivity(t *testing.T) {
 		return nil
 	})
 
+	nodetest.Eventually(t, "a sample with the latency of a write", func() error {
+		nodetest.Put(t, cluster.KV("a"), "secret-key", "secret-value")
+		activity := activityOf(t, cluster, "a")
+		for _, sample := range activity.Samples {
+			if len(sample.Writes) == len(activity.LatencyBounds)+1 && slices.Max(sample.Writes) > 0 {
+				return nil
+			}
+		}
+		return fmt.Errorf("samples %+v", activity.Samples)
+	})
+
 	old := cluster.Leader()
 	if page := cluster.MetricsPage(old, "/v1/activity"); strings.Contains(page.Text, "secret") {
 		t.Errorf("the activity has a key or a value: %s", page.Text)

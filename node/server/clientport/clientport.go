@@ -163,11 +163,6 @@ func (p *Port) createGRPCServers() {
 	registerVersion(cfg.Metrics)
 }
 
-// Durations returns the durations of the clients' calls of a unary gRPC method, or nil if there is no such method.
-func (p *Port) Durations(fullMethod string) *metrics.Histogram {
-	return p.observer.Durations(fullMethod)
-}
-
 // createHTTPServer creates the server for the JSON gateway and for Config.HTTPHandler.
 func (p *Port) createHTTPServer() error {
 	handler, err := gateway.Handler(gateway.Options{
