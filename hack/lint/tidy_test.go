@@ -28,7 +28,8 @@ func TestTidy(t *testing.T) {
 	}
 }
 
-// checkGlobals rejects package-level variables other than sentinel errors, tables and interface assertions.
+// checkGlobals rejects package-level variables other than sentinel errors, tables, embedded files and interface
+// assertions.
 func checkGlobals(t *testing.T, file source) {
 	t.Helper()
 	for _, decl := range file.syntax.Decls {
@@ -38,7 +39,8 @@ func checkGlobals(t *testing.T, file source) {
 		}
 		for _, spec := range g.Specs {
 			v := spec.(*ast.ValueSpec)
-			if v.Names[0].Name == "_" {
+			isEmbedded := v.Type != nil && types.ExprString(v.Type) == "embed.FS" // read-only
+			if v.Names[0].Name == "_" || isEmbedded {
 				continue
 			}
 			for i, name := range v.Names {

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 )
 
@@ -26,6 +27,7 @@ type Server struct {
 	cfg      Config
 	listener net.Listener
 	secret   string // the first element of every path
+	monitor  *monitor
 }
 
 // Listen opens the port. It fails if the port is in use. Call Serve next, which also closes the port.
@@ -34,7 +36,13 @@ func Listen(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the port of the live page: %w: choose another port", err)
 	}
-	return &Server{cfg: cfg, listener: listener, secret: rand.Text()}, nil
+
+	return &Server{
+		cfg:      cfg,
+		listener: listener,
+		secret:   rand.Text(),
+		monitor:  newMonitor(cfg),
+	}, nil
 }
 
 // URL returns the address of the page. It contains a secret, without which the server answers no request.
@@ -42,8 +50,22 @@ func (s *Server) URL() string { return "http://" + s.listener.Addr().String() + 
 
 // Serve serves the page until ctx ends, and then returns nil. It fails if the port no longer accepts connections.
 func (s *Server) Serve(ctx context.Context) error {
-	server := &http.Server{Handler: http.NotFoundHandler(), ReadHeaderTimeout: 5 * time.Second}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+	ctx, cancel := context.WithCancel(ctx)
+	var background sync.WaitGroup
+	defer background.Wait()
+	defer cancel()
+
+	server := &http.Server{
+		Handler:           s.handler(),
+		ReadHeaderTimeout: 5 * time.Second,
+		BaseContext:       func(net.Listener) context.Context { return ctx },
+	}
+
+	background.Go(func() { s.monitor.run(ctx) })
+	background.Go(func() {
+		<-ctx.Done()
+		_ = server.Close() // the error would be that of closing the port twice
+	})
 
 	if err := server.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve the live page: %w", err)

@@ -1,0 +1,97 @@
+// The buttons of `raftsman local`. Each has its command (source.go) in its attributes "data-action" and "data-member".
+
+import { html, render } from "./dom.js";
+import { icon } from "./icons.js";
+
+/** How long the outcome of a command stays on the screen. */
+const successMilliseconds = 3000;
+const failureMilliseconds = 15_000;
+
+/** What to say during and after the commands whose effect is slow, or easy to miss. */
+const progressTexts = { add: "Adding a member…", remove: "Removing the member…", write: "Writing…" };
+const successTexts = {
+  add: "The new member is a voter.",
+  remove: "The member is removed.",
+  write: "The key is written.",
+};
+
+let messageTimer = null;
+
+export function renderToolbar(view) {
+  const loadSwitch = {
+    class: "switch",
+    "aria-pressed": String(view.writing),
+    "data-action": view.writing ? "stopLoad" : "startLoad",
+  };
+
+  render("toolbar", view.controls && [
+    button("Keep writing", loadSwitch),
+    button("Add a member", { "data-action": "add" }),
+    button("Write a key", { class: "primary", "data-action": "write" }),
+  ]);
+}
+
+/** Returns the buttons of a row. There are always three, so that the focus stays where it is when the state changes. */
+export function memberButtons({ name, process }) {
+  const command = (label, action, isDisabled = false) => button(label, {
+    "aria-label": `${label} ${name}`,
+    "aria-disabled": isDisabled && "true",
+    "data-action": action,
+    "data-member": name,
+  });
+
+  return html(
+    "div",
+    { class: "button-group" },
+    process === "stopped" ? command("Start", "start") : command("Kill", "kill"),
+    process === "frozen" ? command("Resume", "start") : command("Freeze", "freeze", process === "stopped"),
+    command("Remove", "remove"),
+  );
+}
+
+function button(label, attributes) {
+  return html("button", { type: "button", ...attributes }, label);
+}
+
+/** Sends the command of every button that is pressed, after a call of onCommand. */
+export function listenForCommands(onCommand) {
+  document.addEventListener("click", (event) => {
+    const pressed = event.target.closest("button[data-action]:not([aria-disabled])");
+    if (pressed !== null) {
+      onCommand();
+      run(pressed.dataset.action, pressed.dataset.member);
+    }
+  });
+}
+
+async function run(action, member) {
+  showMessage({ status: progressTexts[action] });
+  if (action === "remove") {
+    document.getElementById("members-title").focus(); // the button disappears with its row
+  }
+
+  try {
+    await send({ action, member });
+    showMessage({ status: successTexts[action] }, successMilliseconds);
+  } catch (error) {
+    showMessage({ error: error.message }, failureMilliseconds);
+  }
+}
+
+async function send(command) {
+  const response = await fetch("commands", { method: "POST", body: JSON.stringify(command) });
+  if (!response.ok) {
+    throw new Error(await response.text());
+  }
+}
+
+/** Replaces the message at the bottom of the window. Without a time it stays until the next one. */
+function showMessage({ status, error }, milliseconds) {
+  render("command-status", status && html("p", { class: "message" }, status));
+  render("command-error", error && html("p", { class: "message", "data-level": "critical" }, icon("critical"), error));
+
+  clearTimeout(messageTimer);
+  if (milliseconds) {
+    messageTimer = setTimeout(() => showMessage({}), milliseconds);
+  }
+}

@@ -1,0 +1,270 @@
+package page
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"raftsman.dev/api/admin"
+)
+
+// election is the story of one election, told from the events of its candidate, and so by one clock.
+type election struct {
+	// Time is when the candidate has won. Both Time and Term are those of the last step while Won is false.
+	Time      time.Time `json:"time"`
+	Term      uint64    `json:"term"`
+	Candidate string    `json:"candidate"`
+	Won       bool      `json:"won"`
+	// Cause is one sentence.
+	Cause   string   `json:"cause"`
+	Steps   []step   `json:"steps"`
+	Ballots []ballot `json:"ballots"`
+}
+
+// step is one step of an election.
+type step struct {
+	Time  time.Time       `json:"time"`
+	Kind  admin.EventKind `json:"kind"`
+	Title string          `json:"title"`
+	Text  string          `json:"text"`
+}
+
+// ballot is one voter's answer to the candidate.
+type ballot struct {
+	Name string `json:"name"`
+	Vote vote   `json:"vote"`
+}
+
+type vote string
+
+const (
+	voteGranted vote = "granted"
+	voteRefused vote = "refused"
+	voteMissing vote = "missing"
+)
+
+// findElections returns the elections that were won, oldest first.
+func findElections(o *observation) []election {
+	byTerm := map[uint64]election{}
+	for _, name := range o.reporters() {
+		events := o.reports[name].events
+		for i, event := range events {
+			if event.Kind == admin.EventElected {
+				byTerm[event.Term] = wonElection(o, name, events, i)
+			}
+		}
+	}
+
+	for _, name := range o.reporters() {
+		addWitnessed(o, byTerm, o.reports[name].events)
+	}
+
+	return slices.SortedFunc(maps.Values(byTerm), func(a, b election) int { return cmp.Compare(a.Term, b.Term) })
+}
+
+// addWitnessed adds the elections that a member has seen as a follower, and whose winner's events are lost.
+func addWitnessed(o *observation, byTerm map[uint64]election, events []admin.Event) {
+	var lastTerm uint64 // with a leader, since the member has started
+	for _, event := range events {
+		switch event.Kind {
+		case admin.EventStarted:
+			lastTerm = 0
+		case admin.EventElected:
+			lastTerm = event.Term
+		case admin.EventFollowing:
+			known, isKnown := byTerm[event.Term]
+			isBetter := !isKnown || (known.Steps == nil && event.Time.Before(known.Time))
+
+			if lastTerm != 0 && event.Term > lastTerm && isBetter {
+				byTerm[event.Term] = election{
+					Time:      event.Time,
+					Term:      event.Term,
+					Candidate: event.Peer,
+					Won:       true,
+					Cause:     witnessedCause(o, event),
+				}
+			}
+			lastTerm = event.Term
+		}
+	}
+}
+
+func witnessedCause(o *observation, following admin.Event) string {
+	name, transfer, ok := o.findEvent(admin.EventTransfer, following.Term-1)
+	if ok && transfer.Peer == following.Peer {
+		return transferCause(o, name, following.Term-1)
+	}
+	return "The cause is unknown: " + following.Peer + " has restarted since then, or does not answer."
+}
+
+// findEvent returns the last event of a kind that only the leader of a term reports, and the name of that leader.
+func (o *observation) findEvent(kind admin.EventKind, term uint64) (string, admin.Event, bool) {
+	for name, r := range o.reports {
+		for _, event := range slices.Backward(r.events) {
+			if event.Kind == kind && event.Term == term {
+				return name, event, true
+			}
+		}
+	}
+	return "", admin.Event{}, false
+}
+
+// wonElection tells the election that a member has won with events[elected].
+func wonElection(o *observation, name string, events []admin.Event, elected int) election {
+	won := events[elected]
+	e := attempt(o, name, events[:elected])
+	e.Time = won.Time
+	e.Term = won.Term
+	e.Won = true
+
+	e.countVotes(votersOf(won.Members), events)
+	e.Steps = append(e.Steps, step{
+		Time:  won.Time,
+		Kind:  admin.EventElected,
+		Title: fmt.Sprintf("Term %d", won.Term),
+		Text:  name + " is the leader",
+	})
+	return e
+}
+
+// attempt tells what a member has done to become leader since it last had one, up to the end of events.
+func attempt(o *observation, name string, events []admin.Event) election {
+	e := election{Candidate: name, Cause: name + " started, and found no leader."}
+
+	var campaign admin.Event
+	for _, event := range sinceLastLeader(events) {
+		switch event.Kind {
+		case admin.EventTimeout:
+			e.Cause = cmp.Or(timeoutCause(o, name, event), e.Cause)
+			e.addStep(event, "Timeout", name+" asks who would vote for it")
+		case admin.EventCampaign:
+			campaign = event
+		}
+	}
+
+	// Of several campaigns, the last one counts.
+	if campaign.Peer != "" {
+		e.Cause = transferCause(o, campaign.Peer, campaign.Term-1)
+		e.addStep(admin.Event{Time: campaign.Time, Kind: admin.EventTransfer},
+			"Transfer", campaign.Peer+" tells "+name+" to campaign")
+	}
+	if campaign.Kind != "" {
+		e.addStep(campaign, "Candidate", fmt.Sprintf("%s asks for votes in term %d", name, campaign.Term))
+	}
+	return e
+}
+
+// sinceLastLeader returns the events since the member has started, or last found a leader.
+func sinceLastLeader(events []admin.Event) []admin.Event {
+	for i, event := range slices.Backward(events) {
+		switch event.Kind {
+		case admin.EventStarted, admin.EventFollowing, admin.EventElected:
+			return events[i+1:]
+		}
+	}
+	return events
+}
+
+func (e *election) addStep(event admin.Event, title, text string) {
+	e.Time = event.Time
+	e.Term = event.Term
+	e.Steps = append(e.Steps, step{Time: event.Time, Kind: event.Kind, Title: title, Text: text})
+}
+
+// countVotes fills the ballots from the candidate's events, and adds the step of the votes.
+func (e *election) countVotes(voters []admin.Member, events []admin.Event) {
+	votes := map[string]vote{e.Candidate: voteGranted}
+	granted := 1
+	for _, event := range events {
+		switch {
+		case event.Kind != admin.EventVote || event.Term != e.Term:
+		case event.Granted:
+			votes[event.Peer] = voteGranted
+			granted++
+		default:
+			votes[event.Peer] = voteRefused
+		}
+	}
+
+	for _, voter := range voters {
+		e.Ballots = append(e.Ballots, ballot{Name: voter.Name, Vote: cmp.Or(votes[voter.Name], voteMissing)})
+	}
+	slices.SortFunc(e.Ballots, func(a, b ballot) int { return cmp.Compare(a.Name, b.Name) })
+
+	e.Steps = append(e.Steps, step{
+		Time:  e.Time,
+		Kind:  admin.EventVote,
+		Title: "Votes",
+		Text:  fmt.Sprintf("%d of %d (%d needed)", granted, len(voters), majority(len(voters))),
+	})
+}
+
+// timeoutCause says why a member's election timeout has passed. It returns "" if the member had no leader before.
+func timeoutCause(o *observation, name string, timeout admin.Event) string {
+	leader, stepDown, ok := o.findEvent(admin.EventStepDown, timeout.Term)
+
+	switch {
+	case ok && !stepDown.Time.After(timeout.Time):
+		return stepDownText(leader, stepDown)
+	case timeout.Peer != "":
+		return silenceText(name, timeout)
+	}
+	return ""
+}
+
+func stepDownText(leader string, stepDown admin.Event) string {
+	return fmt.Sprintf("The leader %s stepped down: %s.", leader, stepDown.Reason)
+}
+
+func silenceText(name string, timeout admin.Event) string {
+	symptom := "fell silent"
+	if timeout.Disconnected {
+		symptom = "was unreachable"
+	}
+
+	return fmt.Sprintf("The leader %s %s: %s received nothing from it for %.1f s.",
+		timeout.Peer, symptom, name, timeout.Silence.Seconds())
+}
+
+// transferCause says why the leader of a term has transferred its leadership.
+func transferCause(o *observation, leader string, term uint64) string {
+	text := "The leader " + leader + " transferred its leadership"
+
+	_, event, ok := o.findEvent(admin.EventTransfer, term)
+	if !ok {
+		_, event, ok = o.findEvent(admin.EventStepDown, term) // a leader that is removed starts no transfer
+	}
+
+	if !ok {
+		return text + "."
+	}
+	return text + " (" + event.Reason + ")."
+}
+
+// currentElection returns the election to show: while there is no leader, the attempt that has begun first; otherwise
+// the last one that was won. It returns nil if none is known.
+func currentElection(o *observation, p *present, won []election) *election {
+	var current *election
+	for _, m := range p.members {
+		if p.leaderID != "" || !m.answers {
+			continue
+		}
+
+		e := attempt(o, m.Name, m.events)
+		if len(e.Steps) > 0 && (current == nil || e.Steps[0].Time.Before(current.Steps[0].Time)) {
+			current = &e
+		}
+	}
+
+	if current == nil && len(won) > 0 {
+		current = &won[len(won)-1]
+	}
+
+	// After a rolling restart the members may have forgotten the last election. An older one would mislead.
+	if current != nil && p.leaderID != "" && current.Term < p.term {
+		return nil
+	}
+	return current
+}

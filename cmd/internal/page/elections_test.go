@@ -1,0 +1,155 @@
+package page
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"raftsman.dev/api/admin"
+)
+
+// happen adds events to a member's answer. They happen some seconds ago, by that member's clock.
+func (w *world) happen(name string, secondsAgo int, events ...admin.Event) {
+	answer := w.answers[name]
+	for _, event := range events {
+		event.Time = answer.Time.Add(-time.Duration(secondsAgo) * time.Second)
+		answer.Events = append(answer.Events, event)
+	}
+}
+
+// win lets a win term 5 with the vote of c. transferredBy is empty after a timeout.
+func (w *world) win(secondsAgo int, transferredBy string) {
+	w.happen("a", secondsAgo,
+		admin.Event{Kind: admin.EventCampaign, Term: 5, Peer: transferredBy},
+		admin.Event{Kind: admin.EventVote, Term: 5, Peer: "c", Granted: true},
+		admin.Event{Kind: admin.EventElected, Term: 5, Members: voters("a", "b", "c")},
+	)
+}
+
+func following(leader string, term uint64) admin.Event {
+	return admin.Event{Kind: admin.EventFollowing, Term: term, Peer: leader}
+}
+
+func timeout(leader string, term uint64) admin.Event {
+	return admin.Event{Kind: admin.EventTimeout, Term: term, Peer: leader, Silence: 1200 * time.Millisecond}
+}
+
+func stepDown(term uint64, reason string) admin.Event {
+	return admin.Event{Kind: admin.EventStepDown, Term: term, Reason: reason}
+}
+
+func TestCauseOfAnElection(t *testing.T) {
+	causes := map[string]func(*world){
+		"a started, and found no leader.": func(w *world) {
+			w.happen("a", 20, following("b", 3), timeout("b", 3), admin.Event{Kind: admin.EventStarted})
+			w.happen("a", 10, timeout("", 4))
+			w.win(10, "")
+		},
+		"The leader b fell silent: a received nothing from it for 1.2 s.": func(w *world) {
+			w.happen("a", 10, following("b", 4), timeout("b", 4))
+			w.win(10, "")
+			w.happen("b", 5, stepDown(4, "a is in a higher term")) // a consequence, not the cause
+		},
+		"The leader b stepped down: its disk does not respond.": func(w *world) {
+			w.happen("b", 12, stepDown(4, "its disk does not respond"))
+			w.happen("a", 10, following("b", 4), timeout("b", 4))
+			w.win(10, "")
+		},
+		"The leader b transferred its leadership (requested).": func(w *world) {
+			w.happen("b", 10, admin.Event{Kind: admin.EventTransfer, Term: 4, Peer: "a", Reason: "requested"})
+			w.win(10, "b")
+		},
+		"The cause is unknown: a has restarted since then, or does not answer.": func(w *world) {
+			w.happen("c", 10, following("b", 4), following("a", 5))
+		},
+	}
+
+	for want, change := range causes {
+		w := newWorld("a", "b", "c")
+		change(w)
+
+		if got := w.view().Election; got == nil || got.Cause != want || got.Candidate != "a" || !got.Won {
+			t.Errorf("election %+v, want the cause %q", got, want)
+		}
+	}
+}
+
+func TestBallots(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	w.happen("a", 12, admin.Event{Kind: admin.EventVote, Term: 4, Peer: "b", Granted: true}) // a lost campaign
+	w.win(10, "")
+
+	want := []ballot{{"a", voteGranted}, {"b", voteMissing}, {"c", voteGranted}}
+	if got := w.view().Election.Ballots; !slices.Equal(got, want) {
+		t.Errorf("ballots %v, want %v", got, want)
+	}
+}
+
+// TestNoElectionIsInvented: a member that starts finds a leader, which was elected at an unknown time.
+func TestNoElectionIsInvented(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	w.happen("b", 100, admin.Event{Kind: admin.EventElected, Term: 4})
+	w.happen("c", 10, following("b", 4), admin.Event{Kind: admin.EventStarted}, following("a", 5))
+
+	if got := w.view().Election; got != nil {
+		t.Errorf("election %+v", got)
+	}
+}
+
+func TestUndecidedElection(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	w.happen("b", 3, following("a", 5), timeout("a", 5))
+	w.happen("c", 4, following("a", 5), timeout("a", 5))
+	w.loseLeader()
+
+	if got := w.view().Election; got == nil || got.Won || got.Candidate != "c" {
+		t.Errorf("election %+v, want the attempt of c", got)
+	}
+}
+
+func TestTimeline(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	w.answers["c"].Time = w.now.Add(-time.Hour) // a wrong clock
+	w.cluster.Operations = []Operation{
+		{Time: w.now.Add(-window - time.Second), Text: "Too old."},
+		{Time: w.now.Add(-time.Second), Text: "A backup was taken."},
+	}
+
+	change := func(index uint64, from, to admin.Suffrage) admin.Event {
+		event := admin.Event{Kind: admin.EventMembership, Index: index}
+		if from != "" {
+			event.Previous = []admin.Member{{ID: "D", Name: "d", Suffrage: from}}
+		}
+		if to != "" {
+			event.Members = []admin.Member{{ID: "D", Name: "d", Suffrage: to}}
+		}
+		return event
+	}
+	w.happen("a", 50, change(10, "", admin.SuffrageLearner))
+	w.happen("a", 45, change(11, admin.SuffrageLearner, admin.SuffrageIncoming))
+	w.happen("a", 44, change(12, admin.SuffrageIncoming, admin.SuffrageVoter))
+	w.happen("a", 30, change(14, admin.SuffrageOutgoing, ""))
+	w.happen("b", 2, change(10, "", admin.SuffrageLearner)) // b catches up
+
+	w.happen("a", 10, timeout("b", 4))
+	w.win(10, "")
+	w.happen("c", 10, timeout("b", 4), following("a", 5)) // part of that election
+	w.happen("c", 5, timeout("a", 5))
+
+	var got []string
+	for _, entry := range w.view().Timeline {
+		got = append(got, entry.Text)
+	}
+
+	want := []string{
+		"A backup was taken.",
+		"The leader a fell silent: c received nothing from it for 1.2 s.",
+		"a was elected in term 5. The leader b fell silent: a received nothing from it for 1.2 s.",
+		"d was removed.",
+		"d became a voter.",
+		"d joined as a learner.",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("timeline:\n%q\nwant:\n%q", got, want)
+	}
+}

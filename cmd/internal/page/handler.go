@@ -1,0 +1,138 @@
+package page
+
+import (
+	"crypto/subtle"
+	"embed"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"path"
+	"strings"
+)
+
+//go:embed assets
+var assets embed.FS
+
+// contentTypes does not use package mime, whose table on Windows comes from the registry and may be wrong for scripts.
+var contentTypes = map[string]string{
+	".html": "text/html; charset=utf-8",
+	".css":  "text/css; charset=utf-8",
+	".js":   "text/javascript; charset=utf-8",
+	".svg":  "image/svg+xml",
+}
+
+// securityHeaders are set on every response.
+var securityHeaders = map[string]string{
+	"Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+		"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+		"require-trusted-types-for 'script'",
+	"Cross-Origin-Opener-Policy":   "same-origin",
+	"Cross-Origin-Resource-Policy": "same-origin",
+	"Referrer-Policy":              "no-referrer", // the URL has the secret
+	"X-Content-Type-Options":       "nosniff",
+	"Cache-Control":                "no-store",
+}
+
+// maxCommandBytes bounds the body of a command.
+const maxCommandBytes = 1 << 10
+
+func (s *Server) handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /", serveAsset)
+	mux.HandleFunc("GET /views", s.streamViews)
+	if s.cfg.Controls != nil {
+		mux.HandleFunc("POST /commands", s.runCommand)
+	}
+
+	sameOriginOnly := http.NewCrossOriginProtection().Handler(mux)
+	return s.guard(http.StripPrefix("/"+s.secret, sameOriginOnly))
+}
+
+// guard passes on only requests that name this machine and have the secret.
+func (s *Server) guard(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		for name, value := range securityHeaders {
+			w.Header().Set(name, value)
+		}
+
+		secret, _, hasSlash := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+		hasSecret := hasSlash && subtle.ConstantTimeCompare([]byte(secret), []byte(s.secret)) == 1
+
+		if !hasSecret || !isLoopback(r.Host) {
+			http.Error(w, "open the whole address that the command has printed", http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// isLoopback reports whether a Host header names this machine. Any port is accepted, for tunnels such as ssh -L.
+func isLoopback(header string) bool {
+	host, _, err := net.SplitHostPort(header)
+	if err != nil {
+		host = header
+	}
+	return host == "127.0.0.1" || host == "localhost"
+}
+
+func serveAsset(w http.ResponseWriter, r *http.Request) {
+	name := r.URL.Path
+	if name == "/" {
+		name = "/index.html"
+	}
+
+	content, err := assets.ReadFile("assets" + name)
+	if err != nil {
+		http.NotFound(w, r)
+		return
+	}
+
+	w.Header().Set("Content-Type", contentTypes[path.Ext(name)])
+	_, _ = w.Write(content) // an error means that the browser has disconnected
+}
+
+// streamViews sends every new view as a server-sent event, until the browser disconnects.
+func (s *Server) streamViews(w http.ResponseWriter, r *http.Request) {
+	views, unsubscribe := s.monitor.subscribe()
+	defer unsubscribe()
+
+	w.Header().Set("Content-Type", "text/event-stream")
+	for {
+		select {
+		case <-r.Context().Done():
+			return
+		case v := <-views:
+			if sendEvent(w, v) != nil {
+				return
+			}
+		}
+	}
+}
+
+func sendEvent(w http.ResponseWriter, v *view) error {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintf(w, "data: %s\n\n", text); err != nil {
+		return err
+	}
+	return http.NewResponseController(w).Flush()
+}
+
+// runCommand carries out the command of a button. The body of a response that is not 2xx is a message for the user.
+func (s *Server) runCommand(w http.ResponseWriter, r *http.Request) {
+	var command Command
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxCommandBytes)).Decode(&command); err != nil {
+		http.Error(w, "invalid command: "+err.Error(), http.StatusBadRequest)
+		return
+	}
+
+	defer s.monitor.refresh()
+	if err := s.cfg.Controls(r.Context(), command); err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
+}

@@ -1,0 +1,95 @@
+package page
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestAccess(t *testing.T) {
+	const (
+		page  = "http://127.0.0.1:80/SECRET/"
+		kill  = `{"action":"kill","member":"a"}`
+		other = "http://127.0.0.1:81"
+	)
+
+	tests := []struct {
+		name   string
+		url    string
+		body   string // for a POST
+		header http.Header
+		code   int
+	}{
+		{"the page", page, "", nil, http.StatusOK},
+		{"a script through a tunnel", "http://localhost:9/SECRET/scripts/main.js", "", nil, http.StatusOK},
+		{"a command", page + "commands", kill, http.Header{"Sec-Fetch-Site": {"same-origin"}}, http.StatusNoContent},
+		{"no secret", "http://127.0.0.1:80/", "", nil, http.StatusForbidden},
+		{"a longer secret", "http://127.0.0.1:80/SECRETS/views", "", nil, http.StatusForbidden},
+		{"a command without the secret", "http://127.0.0.1:80/commands", kill, nil, http.StatusForbidden},
+		{"DNS rebinding", "http://localhost.example.com:80/SECRET/", "", nil, http.StatusForbidden},
+		{"another site", page + "commands", kill, http.Header{"Sec-Fetch-Site": {"cross-site"}}, http.StatusForbidden},
+		{"another port", page + "commands", kill, http.Header{"Origin": {other}}, http.StatusForbidden},
+		{"a command by GET", page + "commands", "", nil, http.StatusNotFound},
+		{"a directory", page + "scripts/", "", nil, http.StatusNotFound},
+		{"a member's path", page + "v1/status", "", nil, http.StatusNotFound},
+	}
+
+	var commands []Command
+	cfg := Config{Controls: func(_ context.Context, c Command) error {
+		commands = append(commands, c)
+		return nil
+	}}
+
+	for _, test := range tests {
+		response := serve(cfg, test.url, test.body, test.header)
+		if response.Code != test.code {
+			t.Errorf("%s: status %d, want %d", test.name, response.Code, test.code)
+		}
+		if !strings.HasPrefix(response.Header().Get("Content-Security-Policy"), "default-src 'none'") {
+			t.Errorf("%s: no Content-Security-Policy", test.name)
+		}
+	}
+
+	if want := []Command{{Action: ActionKill, Member: "a"}}; !slices.Equal(commands, want) {
+		t.Errorf("commands %v, want %v", commands, want)
+	}
+	if response := serve(Config{}, page+"commands", kill, nil); response.Code != http.StatusMethodNotAllowed {
+		t.Errorf("a command without controls: status %d", response.Code)
+	}
+}
+
+func serve(cfg Config, url, body string, header http.Header) *httptest.ResponseRecorder {
+	request := httptest.NewRequest(http.MethodGet, url, strings.NewReader(body))
+	request.Header = header
+	if body != "" {
+		request.Method = http.MethodPost
+	}
+
+	response := httptest.NewRecorder()
+	server := &Server{cfg: cfg, secret: "SECRET", monitor: newMonitor(cfg)}
+	server.handler().ServeHTTP(response, request)
+	return response
+}
+
+func TestListensOnLoopbackWithANewSecret(t *testing.T) {
+	var secrets []string
+	for range 2 {
+		server, err := Listen(Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.HasPrefix(server.URL(), "http://127.0.0.1:") || slices.Contains(secrets, server.secret) {
+			t.Errorf("URL %s after the secrets %v", server.URL(), secrets)
+		}
+		secrets = append(secrets, server.secret)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := server.Serve(ctx); err != nil {
+			t.Error(err)
+		}
+	}
+}

@@ -1,0 +1,174 @@
+package page
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"raftsman.dev/api/admin"
+)
+
+const (
+	// pollInterval is the time between two views.
+	pollInterval = time.Second
+	// patience is how long a view waits for the members. A later answer is part of the next view.
+	patience = 600 * time.Millisecond
+	// requestTimeout bounds a request to a member, and a call of the Source.
+	requestTimeout = 5 * time.Second
+)
+
+// monitor polls the cluster while it has subscribers, and sends them the views.
+type monitor struct {
+	cfg  Config
+	wake chan struct{}
+	mu   struct {
+		sync.Mutex
+		subscribers map[chan *view]bool
+	}
+
+	// Only run uses these.
+	seen     *observation
+	asking   map[string]bool // the members with a request under way
+	answers  chan answer
+	requests sync.WaitGroup
+}
+
+// answer is the outcome of one request to a member.
+type answer struct {
+	name     string
+	activity admin.Activity
+	err      error
+	received time.Time
+}
+
+func newMonitor(cfg Config) *monitor {
+	m := &monitor{
+		cfg:     cfg,
+		wake:    make(chan struct{}, 1),
+		seen:    newObservation(),
+		asking:  map[string]bool{},
+		answers: make(chan answer),
+	}
+	m.mu.subscribers = map[chan *view]bool{}
+	return m
+}
+
+// subscribe returns a channel with the views from now on. A subscriber that is slow misses views.
+func (m *monitor) subscribe() (views <-chan *view, unsubscribe func()) {
+	subscriber := make(chan *view, 1)
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.subscribers[subscriber] = true
+	m.refresh()
+
+	return subscriber, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		delete(m.mu.subscribers, subscriber)
+	}
+}
+
+// refresh requests a view before the next one is due.
+func (m *monitor) refresh() {
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (m *monitor) hasSubscribers() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.mu.subscribers) > 0
+}
+
+func (m *monitor) publish(v *view) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for subscriber := range m.mu.subscribers {
+		select {
+		case subscriber <- v:
+		default:
+		}
+	}
+}
+
+// run polls until ctx ends.
+func (m *monitor) run(ctx context.Context) {
+	defer m.requests.Wait()
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case a := <-m.answers:
+			m.receive(a)
+			continue
+		case <-ticker.C:
+		case <-m.wake:
+		}
+
+		if m.hasSubscribers() {
+			m.poll(ctx)
+			m.publish(newView(m.seen, m.cfg.Controls != nil, time.Now()))
+		}
+	}
+}
+
+// poll asks the source, and then all members at once. It does not wait for a member that is still busy with an earlier
+// request, so a frozen member delays few views.
+func (m *monitor) poll(ctx context.Context) {
+	sourceCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	m.seen.setCluster(m.cfg.Source(sourceCtx))
+
+	awaited := map[string]bool{}
+	for _, member := range m.seen.cluster.Members {
+		if member.URL != "" && !member.isHalted() && !m.asking[member.Name] {
+			awaited[member.Name] = true
+			m.ask(ctx, member)
+		}
+	}
+
+	timeout := time.After(patience)
+	for len(awaited) > 0 {
+		select {
+		case a := <-m.answers:
+			m.receive(a)
+			delete(awaited, a.name)
+		case <-timeout:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// ask starts a request to a member.
+func (m *monitor) ask(ctx context.Context, member Member) {
+	m.asking[member.Name] = true
+	options := admin.ActivityOptions{After: m.seen.reports[member.Name].activity.Cursor, Trace: true}
+
+	m.requests.Go(func() {
+		requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+
+		a := answer{name: member.Name}
+		a.activity, a.err = admin.Client{HTTP: member.HTTP}.Activity(requestCtx, member.URL, options)
+		a.received = time.Now()
+
+		select {
+		case m.answers <- a:
+		case <-ctx.Done():
+		}
+	})
+}
+
+func (m *monitor) receive(a answer) {
+	delete(m.asking, a.name)
+	m.seen.add(a)
+}

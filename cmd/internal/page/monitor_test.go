@@ -1,0 +1,92 @@
+package page
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// network answers requests from a world, and counts them. A member without an answer hangs.
+type network struct {
+	*world
+	requests atomic.Int64
+}
+
+func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
+	n.requests.Add(1)
+	activity := n.answers[r.URL.Host]
+	if activity == nil {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+
+	recorder := httptest.NewRecorder()
+	err := json.NewEncoder(recorder).Encode(activity)
+	return recorder.Result(), err
+}
+
+// startMonitor monitors a world. Its source fails while sourceFails is set.
+func startMonitor(t *testing.T, w *world, sourceFails *atomic.Bool) (*monitor, *network) {
+	n := &network{world: w}
+	for i := range w.cluster.Members {
+		w.cluster.Members[i].HTTP = &http.Client{Transport: n}
+	}
+
+	m := newMonitor(Config{Source: func(context.Context) (Cluster, error) {
+		if sourceFails.Load() {
+			return Cluster{}, errors.New("the API server does not answer")
+		}
+		return w.cluster, nil
+	}})
+	go m.run(t.Context())
+	return m, n
+}
+
+func TestMembersAreAskedOnlyWhileAPageIsOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, n := startMonitor(t, newWorld("a", "b", "c"), new(atomic.Bool))
+		time.Sleep(time.Minute + pollInterval/2)
+
+		views, unsubscribe := m.subscribe()
+		<-views
+		<-views
+		unsubscribe()
+		time.Sleep(time.Minute)
+
+		if got := n.requests.Load(); got != 2*3 {
+			t.Errorf("%d requests for two views of three members", got)
+		}
+	})
+}
+
+func TestHangingMemberAndFailingSourceDoNotStopTheViews(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld("a", "b", "c")
+		w.hide("c")
+		var sourceFails atomic.Bool
+		m, _ := startMonitor(t, w, &sourceFails)
+
+		views, unsubscribe := m.subscribe()
+		defer unsubscribe()
+		<-views
+		sourceFails.Store(true)
+
+		for range 20 {
+			before := time.Now()
+			v := <-views
+
+			if waited := time.Since(before); waited > pollInterval+patience {
+				t.Fatalf("no view for %v", waited)
+			}
+			if v.Problem == "" || v.Members[0].Stale || !v.Members[2].Stale {
+				t.Fatalf("problem %q, members %+v", v.Problem, v.Members)
+			}
+		}
+	})
+}

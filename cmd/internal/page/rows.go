@@ -1,0 +1,147 @@
+package page
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/url"
+
+	"raftsman.dev/api/admin"
+)
+
+// row is one member in the table.
+type row struct {
+	Name    string       `json:"name"`
+	Node    string       `json:"node"`
+	Zone    string       `json:"zone"`
+	Process ProcessState `json:"process"`
+
+	// Role is the member's Raft role, or else its state, such as "stopped" or "unjoined".
+	Role  string `json:"role"`
+	Level level  `json:"level"`
+	// Note says what is unusual about the member.
+	Note string `json:"note"`
+	// Stale says that the member does not answer: the remaining fields are the last that are known.
+	Stale bool `json:"stale"`
+
+	Term uint64      `json:"term"`
+	Disk *admin.Disk `json:"disk"`
+	// Held, Committed and Applied are log indexes.
+	Held      uint64 `json:"held"`
+	Committed uint64 `json:"committed"`
+	Applied   uint64 `json:"applied"`
+	// Lag is the number of committed entries that the member has not acknowledged; nil if no leader says so.
+	Lag *uint64 `json:"lag"`
+}
+
+func (p *present) rows() []row {
+	rows := []row{}
+	for i := range p.members {
+		rows = append(rows, p.row(&p.members[i]))
+	}
+	return rows
+}
+
+func (p *present) row(m *memberState) row {
+	status := m.status()
+	r := row{
+		Name:      m.Name,
+		Node:      m.Node,
+		Zone:      m.Zone,
+		Process:   m.Process,
+		Stale:     !m.answers,
+		Term:      status.Term,
+		Disk:      status.Disk,
+		Held:      status.Last,
+		Committed: status.Commit,
+		Applied:   status.Applied,
+	}
+
+	id := p.idOf(m)
+	if progress, ok := p.progress(id); ok {
+		commit := p.leader.status().Commit
+		r.Lag = new(commit - min(commit, progress.Match))
+		r.Held = max(r.Held, progress.Match)
+	}
+
+	// A follower that answered a moment after its leader would seem to be ahead of it, which no follower ever is.
+	if p.leader != nil && m.answers && status.Leader == p.leaderID {
+		r.Held = min(r.Held, p.leader.status().Last)
+		r.Committed = min(r.Committed, p.leader.status().Commit)
+		r.Applied = min(r.Applied, r.Committed)
+	}
+
+	if m.answers {
+		r.Role = string(status.Role)
+		if status.State != admin.StateJoined {
+			r.Role = string(status.State)
+		}
+		r.Level, r.Note = p.describeAnswering(m)
+	} else {
+		r.Role = "silent"
+		if m.isHalted() {
+			r.Role = string(m.Process)
+		}
+		r.Level, r.Note = p.describeSilent(m, id)
+	}
+	return r
+}
+
+// idOf returns the ID of a member, or "" if neither it nor the membership has reported one.
+func (p *present) idOf(m *memberState) string {
+	for _, member := range p.membership.Members {
+		if p.find(member.ID) == m {
+			return member.ID
+		}
+	}
+	return m.status().MemberID
+}
+
+func (p *present) describeAnswering(m *memberState) (level, string) {
+	status := m.status()
+	impairment := p.impairment(status.MemberID)
+
+	switch {
+	case status.State == admin.StateUnjoined:
+		return levelUnknown, "waits to be added to the cluster"
+	case status.State != admin.StateJoined || status.Problem != "":
+		return levelCritical, status.Problem
+	case impairment != "":
+		return levelWarning, impairment
+	case status.Role == admin.RoleLeader && status.MemberID != p.leaderID:
+		return levelWarning, "has not learned of the newer term yet"
+	case status.Role == admin.RoleCandidate:
+		return levelWarning, "asks for votes"
+	case status.Role != admin.RoleLeader && !m.activity.LeaderContact:
+		return levelWarning, "receives nothing from a leader"
+	case !p.isUp(status.MemberID):
+		return levelWarning, "the leader receives nothing from it"
+	case status.Disk != nil && status.Disk.Low:
+		return levelWarning, "is low on disk space"
+	}
+	return levelOK, ""
+}
+
+func (p *present) describeSilent(m *memberState, id string) (level, string) {
+	switch {
+	case m.isHalted():
+		return levelCritical, m.Problem
+	case p.isUp(id):
+		return levelUnknown, "works with the other members, but does not answer this page: " + m.silence()
+	}
+	return levelCritical, m.silence()
+}
+
+// silence says why a member does not answer.
+func (m *memberState) silence() string {
+	reason := "no answer in time"
+	if m.URL == "" {
+		reason = "its address is unknown"
+	} else if m.err != nil && !errors.Is(m.err, context.DeadlineExceeded) {
+		reason = m.err.Error()
+		if failed, ok := errors.AsType[*url.Error](m.err); ok {
+			reason = failed.Err.Error() // without the method and the URL
+		}
+	}
+	return cmp.Or(m.Problem, reason)
+}

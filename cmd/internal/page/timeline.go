@@ -1,0 +1,141 @@
+package page
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/api/admin"
+)
+
+const (
+	// maxEntries bounds the timeline.
+	maxEntries = 200
+	// electionSpan is how long after a leader's end an election still belongs to the same story.
+	electionSpan = 3 * time.Second
+)
+
+// entry is one line of the timeline.
+type entry struct {
+	Time    time.Time `json:"time"`
+	Kind    entryKind `json:"kind"`
+	Text    string    `json:"text"`
+	Warning bool      `json:"warning,omitempty"`
+}
+
+type entryKind string
+
+const (
+	entryElection   entryKind = "election"
+	entryMembership entryKind = "membership"
+	entryMember     entryKind = "member"
+	entryOperation  entryKind = "operation"
+)
+
+// newTimeline returns what has happened within the window, newest first.
+func newTimeline(o *observation, elections []election, now time.Time) []entry {
+	entries := membershipEntries(o)
+
+	for _, e := range elections {
+		text := fmt.Sprintf("%s was elected in term %d. %s", e.Candidate, e.Term, e.Cause)
+		entries = append(entries, entry{Time: e.Time, Kind: entryElection, Text: text})
+	}
+
+	for _, name := range o.reporters() {
+		entries = append(entries, memberEntries(name, o.reports[name].events, elections)...)
+	}
+
+	for _, op := range o.cluster.Operations {
+		entries = append(entries, entry{Time: op.Time, Kind: entryOperation, Text: op.Text, Warning: op.Warning})
+	}
+
+	entries = slices.DeleteFunc(entries, func(e entry) bool { return now.Sub(e.Time) > window })
+	slices.SortStableFunc(entries, func(a, b entry) int { return b.Time.Compare(a.Time) })
+	return entries[:min(len(entries), maxEntries)]
+}
+
+// memberEntries returns a member's starts, and its losses of a leader that no election has followed at once.
+func memberEntries(name string, events []admin.Event, elections []election) []entry {
+	var entries []entry
+	for _, event := range events {
+		tellsIt := func(e election) bool { return e.Term > event.Term && e.Time.Sub(event.Time) < electionSpan }
+		next := entry{Time: event.Time, Kind: entryMember, Warning: true}
+
+		switch {
+		case event.Kind == admin.EventStarted:
+			next.Text = name + " started."
+			next.Warning = false
+		case event.Kind == admin.EventStepDown && !slices.ContainsFunc(elections, tellsIt):
+			next.Text = stepDownText(name, event)
+		case event.Kind == admin.EventTimeout && event.Peer != "" && !slices.ContainsFunc(elections, tellsIt):
+			next.Text = silenceText(name, event)
+		default:
+			continue
+		}
+		entries = append(entries, next)
+	}
+	return entries
+}
+
+// membershipEntries returns an entry for each change of the membership. Every voter reports it; the first report has
+// the right time.
+func membershipEntries(o *observation) []entry {
+	first := map[uint64]admin.Event{}
+	for _, r := range o.reports {
+		for _, event := range r.events {
+			known, isKnown := first[event.Index]
+			if event.Kind == admin.EventMembership && (!isKnown || event.Time.Before(known.Time)) {
+				first[event.Index] = event
+			}
+		}
+	}
+
+	entries := []entry{}
+	for _, event := range first {
+		if text := describeChange(event.Previous, event.Members); text != "" {
+			entries = append(entries, entry{Time: event.Time, Kind: entryMembership, Text: text})
+		}
+	}
+	return entries
+}
+
+// describeChange says how two memberships differ. It returns "" for the step into a joint configuration, because the
+// step out of it tells the result, and for a change of addresses.
+func describeChange(before, after []admin.Member) string {
+	suffrages := map[string]admin.Suffrage{}
+	for _, member := range before {
+		suffrages[member.ID] = member.Suffrage
+	}
+
+	var added, promoted, removed []string
+	for _, member := range after {
+		was := suffrages[member.ID]
+		delete(suffrages, member.ID)
+
+		switch {
+		case member.Suffrage == admin.SuffrageLearner && was == "":
+			added = append(added, member.Name)
+		case member.Suffrage == admin.SuffrageVoter && was != admin.SuffrageVoter:
+			promoted = append(promoted, member.Name)
+		}
+	}
+
+	for _, member := range before {
+		if _, isGone := suffrages[member.ID]; isGone {
+			removed = append(removed, member.Name)
+		}
+	}
+
+	return strings.TrimSpace(sentence(added, "joined as a learner. ", "joined as learners. ") +
+		sentence(promoted, "became a voter. ", "became voters. ") +
+		sentence(removed, "was removed. ", "were removed. "))
+}
+
+// sentence is agree with sorted names, or "" without names.
+func sentence(names []string, singular, plural string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return agree(slices.Sorted(slices.Values(names)), singular, plural)
+}

@@ -1,0 +1,85 @@
+package page
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// view is everything that the page shows at one moment. The scripts in assets/ read it as JSON.
+type view struct {
+	Name     string    `json:"name"`
+	Location string    `json:"location"`
+	Time     time.Time `json:"time"`
+	// Problem is the error of the Source.
+	Problem string `json:"problem,omitempty"`
+	// Controls says that the page has buttons; Writing is Cluster.Writing.
+	Controls bool `json:"controls"`
+	Writing  bool `json:"writing"`
+
+	Summary  summary   `json:"summary"`
+	Members  []row     `json:"members"`
+	Trace    *trace    `json:"trace"`
+	Election *election `json:"election"`
+	Timeline []entry   `json:"timeline"`
+	Curves   curves    `json:"curves"`
+}
+
+// level says how good a state is. The page shows it by colour, shape and word.
+type level string
+
+const (
+	levelOK       level = "ok"
+	levelWarning  level = "warning"
+	levelCritical level = "critical"
+	levelUnknown  level = "unknown"
+)
+
+func newView(o *observation, controls bool, now time.Time) *view {
+	present := newPresent(o, now)
+	elections := findElections(o)
+
+	v := &view{
+		Name:     o.cluster.Name,
+		Location: o.cluster.Location,
+		Time:     now,
+		Controls: controls,
+		Writing:  o.cluster.Writing,
+		Summary:  present.summary(o.cluster.Operator),
+		Members:  present.rows(),
+		Trace:    o.trace,
+		Election: currentElection(o, present, elections),
+		Timeline: newTimeline(o, elections, now),
+		Curves:   o.load.curves(now),
+	}
+
+	if o.sourceError != nil {
+		v.Problem = o.sourceError.Error()
+	}
+	return v
+}
+
+// count returns a number with its noun, such as "1 failure" or "2 failures".
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// list joins words as in "a, b and c".
+func list(words []string) string {
+	last := len(words) - 1
+	if last < 1 {
+		return strings.Join(words, "")
+	}
+	return strings.Join(words[:last], ", ") + " and " + words[last]
+}
+
+// agree returns the names with the form of a verb that fits their number.
+func agree(names []string, singular, plural string) string {
+	if len(names) == 1 {
+		return names[0] + " " + singular
+	}
+	return list(names) + " " + plural
+}

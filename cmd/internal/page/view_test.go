@@ -1,0 +1,259 @@
+package page
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/api/admin"
+)
+
+// world is a cluster as its source and its members describe it. A member's ID is its name in upper case.
+type world struct {
+	now     time.Time
+	cluster Cluster
+	answers map[string]*admin.Activity // a member without one does not answer
+}
+
+// newWorld returns a healthy cluster whose first member leads term 5.
+func newWorld(names ...string) *world {
+	w := &world{now: time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC), answers: map[string]*admin.Activity{}}
+	membership := &admin.Membership{Index: 1, Committed: true, Members: voters(names...)}
+
+	for _, name := range names {
+		w.cluster.Members = append(w.cluster.Members, Member{Name: name, URL: "http://" + name})
+		w.answers[name] = &admin.Activity{
+			Time:          w.now,
+			LeaderContact: true,
+			Status: admin.Status{
+				MemberID:   strings.ToUpper(name),
+				State:      admin.StateJoined,
+				Role:       admin.RoleFollower,
+				Term:       5,
+				Leader:     strings.ToUpper(names[0]),
+				Ready:      true,
+				Membership: membership,
+			},
+		}
+	}
+
+	leader := w.answers[names[0]]
+	leader.LeaderContact = false
+	leader.Status.Role = admin.RoleLeader
+	for _, voter := range membership.Members[1:] {
+		leader.Status.Progress = append(leader.Status.Progress, admin.Progress{ID: voter.ID, Active: true})
+	}
+	return w
+}
+
+func voters(names ...string) (members []admin.Member) {
+	for _, name := range names {
+		members = append(members, admin.Member{ID: strings.ToUpper(name), Name: name, Suffrage: admin.SuffrageVoter})
+	}
+	return members
+}
+
+func (w *world) status(name string) *admin.Status { return &w.answers[name].Status }
+
+// hide makes members unreachable for the page only.
+func (w *world) hide(names ...string) {
+	for _, name := range names {
+		delete(w.answers, name)
+	}
+}
+
+// cutOff makes a follower unreachable for the leader a.
+func (w *world) cutOff(name string) {
+	w.answers[name].LeaderContact = false
+	for i, progress := range w.status("a").Progress {
+		if progress.ID == strings.ToUpper(name) {
+			w.status("a").Progress[i].Active = false
+		}
+	}
+}
+
+// loseLeader makes a fail, and lets the others notice.
+func (w *world) loseLeader() {
+	w.hide("a")
+	for _, answer := range w.answers {
+		answer.LeaderContact = false
+	}
+}
+
+func (w *world) observe() *observation {
+	o := newObservation()
+	o.setCluster(w.cluster, nil)
+
+	for _, member := range w.cluster.Members {
+		if activity := w.answers[member.Name]; activity != nil {
+			o.add(answer{name: member.Name, activity: *activity, received: w.now})
+		} else {
+			o.add(answer{name: member.Name, err: errors.New("connection refused")})
+		}
+	}
+	return o
+}
+
+func (w *world) view() *view { return newView(w.observe(), false, w.now) }
+
+func TestSummary(t *testing.T) {
+	const (
+		survivesOne  = "The cluster is serving, and can survive the failure of 1 member."
+		survivesNone = "The cluster is serving, but cannot survive the next failure of a member."
+	)
+
+	tests := []struct {
+		name   string
+		change func(*world)
+		level  level
+		text   string
+	}{
+		{"healthy", func(*world) {}, levelOK, survivesOne},
+		{
+			"the operator works",
+			func(w *world) { w.cluster.Operator = "The operator restarts c." },
+			levelOK, survivesOne + " The operator restarts c.",
+		},
+		{"only the page misses a follower", func(w *world) { w.hide("c") }, levelOK, survivesOne},
+		{"only the page misses the leader", func(w *world) { w.hide("a") }, levelOK, survivesOne},
+		{
+			"a follower answers, but is cut off",
+			func(w *world) { w.cutOff("c") },
+			levelWarning, survivesNone + " c is down or cut off.",
+		},
+		{
+			"a follower is frozen, and the leader has not noticed",
+			func(w *world) { w.cluster.Members[2].Process = ProcessFrozen },
+			levelWarning, survivesNone + " c is down or cut off.",
+		},
+		{
+			"a follower rebuilds its store",
+			func(w *world) { w.status("c").Rebuilding = true },
+			levelWarning, survivesNone + " c rebuilds its store.",
+		},
+		{
+			"no space",
+			func(w *world) { w.status("a").NoSpace = true },
+			levelWarning, "The cluster is serving only reads and deletes, and can survive the failure of 1 member. " +
+				"Disk space is low.",
+		},
+		{
+			"a majority on one node",
+			func(w *world) {
+				w.cluster.Members[1].Node = "n"
+				w.cluster.Members[2].Node = "n"
+			},
+			levelWarning, survivesOne + " It cannot survive the loss of node n.",
+		},
+		{
+			"a majority in one of two zones",
+			func(w *world) {
+				for i, zone := range []string{"x", "y", "y"} {
+					w.cluster.Members[i].Zone = zone
+				}
+			},
+			levelWarning, survivesOne + " It cannot survive the loss of zone y.",
+		},
+		{
+			"the leader is killed, and the followers have not noticed",
+			func(w *world) { w.cluster.Members[0].Process = ProcessStopped },
+			levelCritical, "The cluster is not serving at the moment: it has to elect a leader. a is down or cut off.",
+		},
+		{
+			"the leader fails",
+			(*world).loseLeader,
+			levelCritical, "The cluster is not serving at the moment: it has to elect a leader. a is down or cut off.",
+		},
+		{
+			"the leader is alone",
+			func(w *world) {
+				w.cutOff("b")
+				w.cutOff("c")
+			},
+			levelCritical, "The cluster is not serving: it has no quorum, with 1 of 3 voters up. " +
+				"b and c are down or cut off.",
+		},
+		{
+			"the old half of a joint configuration has no majority",
+			func(w *world) {
+				members := w.status("a").Membership.Members
+				members[1].Suffrage = admin.SuffrageOutgoing
+				members[2].Suffrage = admin.SuffrageIncoming
+				w.cutOff("b")
+			},
+			levelCritical, "The cluster is not serving: it has no quorum, with 2 of 3 voters up. b is down or cut off.",
+		},
+		{
+			"no member is ready",
+			func(w *world) {
+				for name := range w.answers {
+					w.status(name).Ready = false
+				}
+			},
+			levelCritical, "The cluster is not serving: it has a leader, but no member is ready for clients.",
+		},
+		{
+			"no member answers",
+			func(w *world) { w.hide("a", "b", "c") },
+			levelUnknown, "It is unknown whether the cluster is serving: no member answers this page.",
+		},
+	}
+
+	for _, test := range tests {
+		w := newWorld("a", "b", "c")
+		test.change(w)
+
+		got := w.view().Summary
+		if text := strings.TrimSpace(got.Text + " " + got.Detail); got.Level != test.level || text != test.text {
+			t.Errorf("%s:\ngot  %s: %s\nwant %s: %s", test.name, got.Level, text, test.level, test.text)
+		}
+	}
+}
+
+func TestOldAnswersSayNothingAboutNow(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	v := newView(w.observe(), false, w.now.Add(answerLifetime))
+
+	if v.Summary.Level != levelUnknown || !v.Members[0].Stale {
+		t.Errorf("summary %+v, leader %+v", v.Summary, v.Members[0])
+	}
+}
+
+func TestDeposedLeader(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	w.status("b").Role = admin.RoleLeader
+	w.status("b").Term = 6
+	w.status("b").Progress = []admin.Progress{{ID: "A"}, {ID: "C", Active: true}}
+
+	v := w.view()
+	if v.Summary.Leader != "b" || v.Summary.Up != 2 || v.Members[0].Level != levelWarning {
+		t.Errorf("summary %+v, old leader %+v", v.Summary, v.Members[0])
+	}
+}
+
+func TestRows(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	setLog := func(name string, applied, commit, last uint64) {
+		w.status(name).Applied = applied
+		w.status(name).Commit = commit
+		w.status(name).Last = last
+	}
+	setLog("a", 98, 100, 103)
+	setLog("b", 104, 105, 109) // has answered later than a
+	w.status("a").Progress[0].Match = 101
+	w.status("a").Progress[1].Match = 40
+
+	w.cutOff("c")
+	w.hide("c")
+	w.cluster.Members[2].Problem = "its node is not ready"
+
+	rows := w.view().Members
+	if b := rows[1]; !slices.Equal([]uint64{b.Applied, b.Committed, b.Held, *b.Lag}, []uint64{100, 100, 103, 0}) {
+		t.Errorf("b: %+v", b)
+	}
+	if c := rows[2]; c.Held != 40 || *c.Lag != 60 || c.Note != "its node is not ready" || c.Level != levelCritical {
+		t.Errorf("c: %+v", c)
+	}
+}
