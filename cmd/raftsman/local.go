@@ -13,11 +13,16 @@ import (
 func newLocalCommand() *cobra.Command {
 	cfg := local.Config{}
 	cmd := &cobra.Command{
-		Use:   "local --members N --data-dir DIR [-- FLAGS FOR EVERY MEMBER]",
-		Short: "Run a whole cluster on this machine, for a first try, tests and benchmarks",
-		Long: `Run all members of a cluster as child processes on loopback, until interrupted. The first start creates
-the cluster, later starts resume it. The client, peer, metrics and admin ports of member i are
-base-port + 10*i + 0, 1, 2 and 3. Flags after -- are passed to every member.
+		Use:   "local [--members N] [--data-dir DIR] [-- FLAGS FOR EVERY MEMBER]",
+		Short: "Run a whole cluster on this machine, and show it on a live page",
+		Long: `Run all members of a cluster as child processes on loopback, until interrupted. A live page shows
+them, and has buttons that kill, freeze, start, add and remove members.
+
+Without --data-dir the data is temporary, and the page opens in your browser. With it, the first start creates
+the cluster, later starts resume it, and the address of the page is only printed.
+
+The client, peer, metrics and admin ports of member i are base-port + 10*i + 0, 1, 2 and 3. Flags after -- are
+passed to every member.
 The peer and admin ports use TLS, with certificates in DIR/tls. The client and metrics ports use plain text.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			binary, err := os.Executable()
@@ -27,6 +32,9 @@ The peer and admin ports use TLS, with certificates in DIR/tls. The client and m
 			cfg.Binary = binary
 			cfg.Args = args
 			cfg.Out = cmd.OutOrStdout()
+			if !cmd.Flags().Changed("open-browser") {
+				cfg.OpenBrowser = cfg.DataDir == ""
+			}
 
 			ctx, stop := untilSignal(cmd)
 			defer stop()
@@ -36,8 +44,10 @@ The peer and admin ports use TLS, with certificates in DIR/tls. The client and m
 
 	f := cmd.Flags()
 	f.IntVar(&cfg.Members, "members", 3, "number of members")
-	f.StringVar(&cfg.DataDir, "data-dir", "", "directory of the members' data and logs")
+	f.StringVar(&cfg.DataDir, "data-dir", "", "directory of the members' data and logs (default: a temporary one)")
 	f.IntVar(&cfg.BasePort, "base-port", 2379, "client port of the first member")
 	f.BoolVar(&cfg.Plain, "plain", false, "use plain text on the peer and admin ports, too")
+	f.IntVar(&cfg.PagePort, "page-port", 0, "port of the live page on 127.0.0.1 (default: a free one)")
+	f.BoolVar(&cfg.OpenBrowser, "open-browser", false, "open the live page (default: only without --data-dir)")
 	return cmd
 }

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -75,6 +76,32 @@ func TestEtcdctl(t *testing.T) {
 		cfg := Config{Members: 2, BasePort: 2379, Args: strings.Fields(args)}
 		if got := cfg.etcdctl(); got != want {
 			t.Errorf("%q: %s, want %s", args, got, want)
+		}
+	}
+}
+
+// TestInitialMembers: a later start continues with the members that the page's buttons have left.
+func TestInitialMembers(t *testing.T) {
+	for existing, want := range map[string]string{
+		"":            "m0 m1 m2",
+		"m0":          "m0 m1 m2",
+		"m1 m2 m3":    "m1 m2 m3",
+		"m0 m1 m2 m5": "m0 m1 m2 m5",
+		"m2 m4":       "m0 m2 m4",
+	} {
+		cfg := Config{Members: 3, BasePort: 2379, DataDir: t.TempDir()}
+		for name := range strings.FieldsSeq(existing) {
+			if err := os.Mkdir(filepath.Join(cfg.DataDir, name), 0o700); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		var names []string
+		for _, m := range cfg.initialMembers() {
+			names = append(names, m.Name)
+		}
+		if got := strings.Join(names, " "); got != want {
+			t.Errorf("with data of %q: %s, want %s", existing, got, want)
 		}
 	}
 }

@@ -1,0 +1,147 @@
+package local
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+
+	"raftsman.dev/cmd/raftsman/launch"
+)
+
+// Config describes a group of members on this machine.
+type Config struct {
+	// Binary is the raftsman executable; Args are additional flags for every member.
+	Binary string
+	Args   []string
+	// Members is the number of members, 1 to 9. If DataDir has the directories of more, all of them are started.
+	Members int
+	// DataDir holds a directory and a log file for each member. If it is empty, Run uses a temporary directory, and
+	// deletes it at the end.
+	DataDir string
+	// BasePort is the client port of member 0. Its peer, metrics and admin ports follow, and the ports of each further
+	// member are 10 higher.
+	BasePort int
+	// Plain makes the peer and admin ports use plain text. Otherwise they use certificates that Run creates in DataDir.
+	Plain bool
+	// PagePort is the port of the live page; 0 chooses a free one. OpenBrowser opens the page once the cluster is ready.
+	PagePort    int
+	OpenBrowser bool
+	// Out receives progress messages.
+	Out io.Writer
+}
+
+// Validate returns an error for invalid settings. It names the flag and says how to correct it.
+func (c *Config) Validate() error {
+	switch {
+	case c.Members < 1 || c.Members > maxMembers:
+		return fmt.Errorf("--members is %d: it must be 1 to %d", c.Members, maxMembers)
+	case c.BasePort < 1024 || c.BasePort+launch.PortsPerMember*c.Members > 65536:
+		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports from there on",
+			c.BasePort, launch.PortsPerMember*c.Members)
+	}
+
+	reserved := []string{"--tls-dir", "--peer-cert-file", "--peer-ca-file", "--admin-cert-file", "--admin-ca-file"}
+	for _, name := range reserved {
+		if c.flag(name) != "" {
+			return fmt.Errorf("%s cannot be passed to the members: remove it, "+
+				"because `raftsman local` manages their peer and admin certificates", name)
+		}
+	}
+	return nil
+}
+
+// clientScheme returns the scheme of the members' client URLs: https if the flags for every member configure TLS.
+func (c *Config) clientScheme() string {
+	if c.flag("--client-cert-file") != "" {
+		return "https"
+	}
+	return "http"
+}
+
+// flag returns the value of a flag in Args, or "" if it is not set.
+func (c *Config) flag(name string) string {
+	for i, arg := range c.Args {
+		if value, ok := strings.CutPrefix(arg, name+"="); ok {
+			return value
+		}
+		if arg == name && i+1 < len(c.Args) {
+			return c.Args[i+1]
+		}
+	}
+	return ""
+}
+
+// etcdctl returns the beginning of an etcdctl command that connects to the members. Without --client-ca-file the
+// command trusts the members' certificate itself. With it, the user must name a client's files: a server certificate
+// may not allow client authentication.
+func (c *Config) etcdctl() string {
+	var urls []string
+	for _, m := range c.initialMembers() {
+		urls = append(urls, c.clientScheme()+"://"+m.Client)
+	}
+
+	cmd := "etcdctl --endpoints=" + strings.Join(urls, ",")
+	cert, ca := c.flag("--client-cert-file"), c.flag("--client-ca-file")
+	switch {
+	case cert == "":
+		return cmd
+	case ca == "":
+		return cmd + " --cacert=" + cert
+	}
+
+	return cmd + " --cacert=" + ca + " --cert=CLIENT.crt --key=CLIENT.key"
+}
+
+// places returns the names, files and addresses that members can have.
+func (c *Config) places() []launch.Member {
+	fitting := (65536 - c.BasePort) / launch.PortsPerMember
+	return launch.Layout(c.DataDir, c.BasePort, min(maxMembers, fitting))
+}
+
+// initialMembers returns the members that have data, and as many new ones as are needed to reach Members. The buttons
+// of the page may have added and removed members in an earlier run.
+func (c *Config) initialMembers() []launch.Member {
+	missing := c.Members
+	for _, m := range c.places() {
+		if hasData(m) {
+			missing--
+		}
+	}
+
+	var members []launch.Member
+	for _, m := range c.places() {
+		switch {
+		case hasData(m):
+			members = append(members, m)
+		case missing > 0:
+			members = append(members, m)
+			missing--
+		}
+	}
+	return members
+}
+
+func hasData(m launch.Member) bool {
+	_, err := os.Stat(m.Dir)
+	return err == nil
+}
+
+// portsAreFree returns an error if another process listens on one of the ports: its responses would be taken for a new
+// member's.
+func portsAreFree(members ...launch.Member) error {
+	for _, m := range members {
+		for _, address := range []string{m.Client, m.Peer, m.Metrics, m.Admin} {
+			l, err := net.Listen("tcp", address)
+			if err != nil {
+				return fmt.Errorf("member %s cannot use its port: stop the other process, "+
+					"which may be another `raftsman local`, or choose another --base-port: %w", m.Name, err)
+			}
+			if err := l.Close(); err != nil {
+				return fmt.Errorf("close %s: %w", address, err)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,91 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/cmd/internal/page"
+)
+
+// maxOperations bounds the operations that are kept for the page.
+const maxOperations = 200
+
+// describeCluster is the page.Source.
+func (g *group) describeCluster(context.Context) (page.Cluster, error) {
+	cluster := page.Cluster{Name: "local", Location: "processes on this machine", Writing: g.writing.Load()}
+	for _, m := range g.members() {
+		described := page.Member{Name: m.Name, URL: "http://" + m.Metrics, Process: m.state}
+
+		switch {
+		case m.exit != "":
+			described.Problem = fmt.Sprintf("ended by itself (%s): see %s", m.exit, m.Log)
+		case m.state != page.ProcessStopped:
+			described.Node = fmt.Sprint("PID ", m.process.Pid)
+		}
+		cluster.Members = append(cluster.Members, described)
+	}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	cluster.Operations = slices.Clone(g.mu.operations)
+	return cluster, nil
+}
+
+// record adds an operation to the page's timeline.
+func (g *group) record(text string, warning bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.mu.operations = append(g.mu.operations, page.Operation{Time: time.Now(), Text: text, Warning: warning})
+	g.mu.operations = g.mu.operations[max(0, len(g.mu.operations)-maxOperations):]
+}
+
+// control is the page.Controls.
+func (g *group) control(ctx context.Context, command page.Command) error {
+	switch command.Action {
+	case page.ActionWrite:
+		return g.write(ctx)
+	case page.ActionStartLoad, page.ActionStopLoad:
+		g.writing.Store(command.Action == page.ActionStartLoad)
+		return nil
+	case page.ActionKill:
+		return g.controlProcess(ctx, command.Member, "killed", g.kill)
+	case page.ActionFreeze:
+		return g.controlProcess(ctx, command.Member, "froze", g.freeze)
+	case page.ActionStart:
+		return g.controlProcess(ctx, command.Member, "brought back", g.revive)
+	case page.ActionAdd:
+		return g.changeMembership(func() error { return g.add(ctx) })
+	case page.ActionRemove:
+		return g.changeMembership(func() error { return g.remove(ctx, command.Member) })
+	}
+	return fmt.Errorf("unknown action %q", command.Action)
+}
+
+// controlProcess does something to a member's process, and records it with a verb in the past tense.
+func (g *group) controlProcess(ctx context.Context, name, verb string, do func(member) error) error {
+	return g.call(ctx, func() error {
+		m, err := g.find(name)
+		if err != nil {
+			return err
+		}
+		if err := do(m); err != nil {
+			return err
+		}
+
+		g.record("You "+verb+" "+name+".", false)
+		return nil
+	})
+}
+
+// changeMembership runs one change at a time.
+func (g *group) changeMembership(change func() error) error {
+	if !g.changing.TryLock() {
+		return errors.New("another member is being added or removed: wait until that is done")
+	}
+	defer g.changing.Unlock()
+	return change()
+}

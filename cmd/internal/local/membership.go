@@ -1,0 +1,229 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/page"
+	"raftsman.dev/cmd/raftsman/launch"
+)
+
+// retryInterval is the pause between two steps of a membership change.
+const retryInterval = 50 * time.Millisecond
+
+var errNoLeader = errors.New("the cluster has no leader")
+
+// reporting is a running member with its status.
+type reporting struct {
+	launch.Member
+	status admin.Status
+}
+
+// observe reads the status of every running member, and finds the leader.
+func (g *group) observe(ctx context.Context) (members []reporting, leader reporting, err error) {
+	for _, m := range g.running() {
+		status, err := g.client.Status(ctx, g.cfg.adminURL(m.Member), admin.StatusOptions{})
+		if err != nil {
+			return nil, leader, fmt.Errorf("member %s: %w", m.Name, err)
+		}
+
+		members = append(members, reporting{m.Member, status})
+		if status.Role == admin.RoleLeader && status.Term > leader.status.Term {
+			leader = reporting{m.Member, status}
+		}
+	}
+
+	if leader.status.Membership == nil {
+		return nil, leader, errNoLeader
+	}
+	return members, leader, nil
+}
+
+// repeat calls step until it is done, for at most growTimeout. A process that ended delivers is an error; ended may be
+// nil.
+func (g *group) repeat(
+	ctx context.Context,
+	ended <-chan *launch.Process,
+	step func(context.Context) (done bool, err error),
+) error {
+	ctx, cancel := context.WithTimeout(ctx, growTimeout)
+	defer cancel()
+
+	for {
+		done, err := step(ctx)
+		if done {
+			return nil
+		}
+
+		select {
+		case <-time.After(retryInterval):
+		case process := <-ended:
+			return errors.New(g.noteExit(process, " before the group was complete"))
+		case <-ctx.Done():
+			return fmt.Errorf("the group was not complete after %v: %w; see the logs in %s",
+				growTimeout, errors.Join(err, ctx.Err()), g.cfg.DataDir)
+		}
+	}
+}
+
+// grow adds the missing members to the cluster: all at once as learners, then it promotes them in one joint change.
+func (g *group) grow(ctx context.Context, ended <-chan *launch.Process) error {
+	return g.repeat(ctx, ended, g.advance)
+}
+
+// advance requests the next change from the leader, which rejects a promotion until the learners have caught up. done
+// is true when all running members are voters of one cluster and serve clients.
+func (g *group) advance(ctx context.Context) (done bool, err error) {
+	members, leader, err := g.observe(ctx)
+	if err != nil {
+		return false, err
+	}
+
+	change := g.nextChange(leader.status, members)
+	if len(change.AddLearners)+len(change.Promote) > 0 {
+		return false, g.client.Change(ctx, g.cfg.adminURL(leader.Member), change)
+	}
+
+	allReady := !slices.ContainsFunc(members, func(m reporting) bool { return !m.status.Ready })
+	return isSettled(leader.status.Membership) && allReady, nil
+}
+
+func isSettled(m *admin.Membership) bool { return m.Committed && !m.Joint }
+
+// nextChange adds the members that the leader does not know as learners. If there are none, it promotes the learners.
+func (g *group) nextChange(leader admin.Status, members []reporting) admin.ChangeRequest {
+	suffrages := map[string]admin.Suffrage{}
+	for _, x := range leader.Membership.Members {
+		suffrages[x.ID] = x.Suffrage
+	}
+
+	change := admin.ChangeRequest{ClusterID: leader.ClusterID, Index: leader.Membership.Index}
+	for _, m := range members {
+		id := m.status.MemberID
+		switch suffrages[id] {
+		case "":
+			change.AddLearners = append(change.AddLearners, admin.Member{
+				ID:          id,
+				Name:        m.Name,
+				PeerAddress: m.Peer,
+				ClientURLs:  []string{g.cfg.clientScheme() + "://" + m.Client},
+			})
+		case admin.SuffrageLearner:
+			change.Promote = append(change.Promote, id)
+		}
+	}
+
+	if len(change.AddLearners) > 0 {
+		change.Promote = nil // in the next step
+	}
+	return change
+}
+
+// add starts a new member in the first free place, and makes it a voter.
+func (g *group) add(ctx context.Context) error {
+	if _, _, err := g.observe(ctx); err != nil {
+		return fmt.Errorf("cannot add a member: %w", err)
+	}
+
+	places := g.cfg.places()
+	free := slices.IndexFunc(places, func(place launch.Member) bool {
+		_, err := g.find(place.Name)
+		return err != nil
+	})
+	if free < 0 {
+		return fmt.Errorf("cannot add a member: a local cluster has at most %d", len(places))
+	}
+
+	if err := portsAreFree(places[free]); err != nil {
+		return err
+	}
+
+	g.record("You added "+places[free].Name+".", false)
+	if err := g.call(ctx, func() error { return g.start(places[free], g.layout()) }); err != nil {
+		return err
+	}
+	return g.grow(ctx, nil)
+}
+
+// remove removes a member: first from the membership, then its process, then its data.
+func (g *group) remove(ctx context.Context, name string) error {
+	if err := g.checkRemoval(ctx, name); err != nil {
+		return fmt.Errorf("cannot remove %s: %w", name, err)
+	}
+
+	g.record("You removed "+name+".", false)
+	err := g.repeat(ctx, nil, func(ctx context.Context) (bool, error) { return g.advanceRemoval(ctx, name) })
+	if err != nil {
+		return err
+	}
+
+	return g.call(ctx, func() error {
+		m, err := g.find(name)
+		if err != nil {
+			return err
+		}
+		if err := g.kill(m); err != nil {
+			return err
+		}
+
+		g.forget(name)
+		return os.RemoveAll(m.Dir)
+	})
+}
+
+// checkRemoval returns an error if the cluster cannot commit the removal of a member, or would have no quorum after it.
+func (g *group) checkRemoval(ctx context.Context, name string) error {
+	if _, err := g.find(name); err != nil {
+		return err
+	}
+
+	_, leader, err := g.observe(ctx)
+	if err != nil {
+		return err
+	}
+
+	voters, running := 0, 0
+	for _, x := range leader.status.Membership.Members {
+		if x.Name == name || x.Suffrage == admin.SuffrageLearner {
+			continue
+		}
+
+		voters++
+		if m, err := g.find(x.Name); err == nil && m.state == page.ProcessRunning {
+			running++
+		}
+	}
+
+	switch {
+	case voters == 0:
+		return errors.New("it is the only voter")
+	case running <= voters/2:
+		return errors.New("the remaining voters would have no quorum: start those that are down first")
+	}
+	return nil
+}
+
+// advanceRemoval requests the removal of a member. done is true when the membership without it is committed.
+func (g *group) advanceRemoval(ctx context.Context, name string) (done bool, err error) {
+	_, leader, err := g.observe(ctx)
+	if err != nil {
+		return false, err
+	}
+
+	membership := leader.status.Membership
+	i := slices.IndexFunc(membership.Members, func(x admin.Member) bool { return x.Name == name })
+	if i < 0 {
+		return isSettled(membership) && leader.Name != name, nil
+	}
+
+	return false, g.client.Change(ctx, g.cfg.adminURL(leader.Member), admin.ChangeRequest{
+		ClusterID: leader.status.ClusterID,
+		Index:     membership.Index,
+		Remove:    []string{membership.Members[i].ID},
+	})
+}

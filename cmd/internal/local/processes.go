@@ -1,0 +1,162 @@
+package local
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"syscall"
+
+	"raftsman.dev/cmd/internal/page"
+	"raftsman.dev/cmd/raftsman/launch"
+)
+
+// Only the goroutine of Run calls the methods in this file that start or signal a process.
+
+// startAll starts every member. The first member of a new group bootstraps the cluster, after the others have reported
+// that they are new as well.
+func (g *group) startAll() error {
+	members := g.cfg.initialMembers()
+	fresh := !slices.ContainsFunc(members, hasData)
+
+	for i, m := range members {
+		var flags []string
+		if i == 0 && fresh {
+			flags = []string{"--form"}
+		}
+
+		if err := g.start(m, members, flags...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// start starts the process of a member.
+func (g *group) start(m launch.Member, peers []launch.Member, flags ...string) error {
+	command := append([]string{g.cfg.Binary}, m.Args(peers)...)
+	if !g.cfg.Plain {
+		command = append(command, TLSArgs(g.cfg.DataDir)...)
+	}
+
+	process, err := launch.Start(m.Log, slices.Concat(command, flags, g.cfg.Args)...)
+	if err != nil {
+		return fmt.Errorf("member %s: %w", m.Name, err)
+	}
+	g.store(member{Member: m, process: process, state: page.ProcessRunning})
+
+	go func() {
+		<-process.Ended()
+		select {
+		case g.ended <- process:
+		case <-g.done:
+		}
+	}()
+	return nil
+}
+
+// kill ends a member's process at once, as a power failure would, and waits until its ports are free.
+func (g *group) kill(m member) error {
+	if err := g.signal(m, syscall.SIGKILL, page.ProcessStopped); err != nil {
+		return err
+	}
+	<-m.process.Ended()
+	return nil
+}
+
+// freeze suspends a member's process. Its connections stay open, as those of a machine that hangs.
+func (g *group) freeze(m member) error {
+	if m.state != page.ProcessRunning {
+		return fmt.Errorf("cannot freeze %s: it is %s", m.Name, m.state)
+	}
+	return g.signal(m, syscall.SIGSTOP, page.ProcessFrozen)
+}
+
+// revive resumes a frozen member, or starts a stopped one with its data.
+func (g *group) revive(m member) error {
+	switch m.state {
+	case page.ProcessFrozen:
+		return g.signal(m, syscall.SIGCONT, page.ProcessRunning)
+	case page.ProcessStopped:
+		return g.start(m.Member, g.layout())
+	}
+	return fmt.Errorf("cannot start %s: it is running", m.Name)
+}
+
+func (g *group) signal(m member, signal syscall.Signal, next page.ProcessState) error {
+	if err := m.process.Signal(signal); err != nil {
+		return fmt.Errorf("member %s: %w", m.Name, err)
+	}
+
+	m.state = next
+	g.store(m)
+	return nil
+}
+
+// noteExit takes the end of a process, and describes it with the end of its log. It returns "" if a button has ended
+// the process.
+func (g *group) noteExit(process *launch.Process, consequence string) string {
+	for _, m := range g.members() {
+		if m.process != process || m.state == page.ProcessStopped {
+			continue
+		}
+
+		m.state = page.ProcessStopped
+		m.exit, _ = process.State()
+		g.store(m)
+		g.record(fmt.Sprintf("The process of %s ended (%s).", m.Name, m.exit), true)
+
+		return fmt.Sprintf("member %s ended (%s)%s; the end of its log:\n%s",
+			m.Name, m.exit, consequence, m.Tail(tailBytes))
+	}
+	return ""
+}
+
+// stopAll interrupts the members that still run, and kills them after stopTimeout.
+func (g *group) stopAll() {
+	var processes []*launch.Process
+	for _, m := range g.members() {
+		if m.state == page.ProcessFrozen {
+			_ = m.process.Signal(syscall.SIGCONT) // if it fails, Stop kills the process
+		}
+		if _, done := m.process.State(); !done {
+			processes = append(processes, m.process)
+		}
+	}
+
+	if len(processes) == 0 {
+		return
+	}
+
+	fmt.Fprintf(g.cfg.Out, "stopping %d members\n", len(processes))
+	if err := launch.Stop(stopTimeout, processes...); err != nil {
+		fmt.Fprintln(g.cfg.Out, err)
+	}
+}
+
+// layout returns the names, files and addresses of the members.
+func (g *group) layout() []launch.Member {
+	var all []launch.Member
+	for _, m := range g.members() {
+		all = append(all, m.Member)
+	}
+	return all
+}
+
+// store adds a member to the list, or replaces the one of the same name.
+func (g *group) store(m member) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	byName := func(x member, name string) int { return cmp.Compare(x.Name, name) }
+	if i, found := slices.BinarySearchFunc(g.mu.members, m.Name, byName); found {
+		g.mu.members[i] = m
+	} else {
+		g.mu.members = slices.Insert(g.mu.members, i, m)
+	}
+}
+
+func (g *group) forget(name string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.members = slices.DeleteFunc(g.mu.members, func(m member) bool { return m.Name == name })
+}

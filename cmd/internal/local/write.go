@@ -1,0 +1,90 @@
+package local
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+)
+
+const (
+	// counterKey is the only key that the buttons write. Its value counts the writes.
+	counterKey = "raftsman-local/counter"
+	// writeTimeout outlasts an election.
+	writeTimeout = 3 * time.Second
+	// loadInterval is the time between two writes of the load. loadPause follows a failure, or a check that finds the
+	// load switched off.
+	loadInterval = 10 * time.Millisecond
+	loadPause    = 250 * time.Millisecond
+)
+
+// write puts the counter, as a client would: through the JSON gateway of a running member. The members take turns.
+func (g *group) write(ctx context.Context) error {
+	running := g.running()
+	switch {
+	case len(running) == 0:
+		return errors.New("cannot write: no member runs")
+	case g.cfg.clientScheme() != "http":
+		return fmt.Errorf("cannot write, because the client port uses TLS: use %s", g.cfg.etcdctl())
+	}
+
+	n := g.written.Add(1)
+	m := running[n%uint64(len(running))]
+
+	err := put(ctx, m.Client, counterKey, fmt.Sprint(n))
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return fmt.Errorf("%s did not confirm the write within %v: it may still be committed", m.Name, writeTimeout)
+	case err != nil:
+		return fmt.Errorf("write through %s: %w", m.Name, err)
+	}
+	return nil
+}
+
+func put(ctx context.Context, address, key, value string) error {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+
+	body, _ := json.Marshal(map[string][]byte{"key": []byte(key), "value": []byte(value)}) // cannot fail for bytes
+	url := "http://" + address + "/v3/kv/put"
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+
+	text, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode == http.StatusOK {
+		return err
+	}
+
+	refusal := struct{ Message string }{Message: response.Status}
+	_ = json.Unmarshal(text, &refusal) // without a message, the status remains
+	return errors.New(refusal.Message)
+}
+
+// runLoad writes the counter again and again while the load is switched on, until ctx ends. It continues after a
+// failure: the page shows when the cluster does not serve.
+func (g *group) runLoad(ctx context.Context) {
+	for {
+		next := time.After(loadInterval)
+		if !g.writing.Load() || g.write(ctx) != nil {
+			next = time.After(loadPause)
+		}
+
+		select {
+		case <-ctx.Done():
+			return
+		case <-next:
+		}
+	}
+}
