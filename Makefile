@@ -64,6 +64,10 @@ release: ## write the files of a release for amd64 and arm64 into dist/VERSION
 generate: ## regenerate deepcopy code, CRDs, roles and the chart's copies of them
 	hack/scripts/generate.sh
 
+.PHONY: screenshots
+screenshots: build ## take the pictures of the live page in docs/images, and more in dist/
+	hack/scripts/page.sh screenshots
+
 .PHONY: clean
 clean: ## remove bin/ and dist/
 	@! ls $(DIST)/*/mode > /dev/null 2>&1 || { echo "dist/ has a quickstart: run make quickstart-down first" >&2; exit 1; }
@@ -106,8 +110,8 @@ test: unit clients ## unit and clients; needs only Linux, Go and make
 test-all: test test-rest ## test and test-rest (root)
 
 .PHONY: test-rest
-test-rest: ## race, clients-extra, torture, devcluster-test, signer-test and e2e (root)
-	$(MAKE) race clients-extra torture devcluster-test signer-test
+test-rest: ## race, clients-extra, page-test, torture, devcluster-test, signer-test and e2e (root)
+	$(MAKE) race clients-extra page-test torture devcluster-test signer-test
 	$(MAKE) e2e KUBERNETES=1.37
 
 ##@ Parts of the tests
@@ -137,6 +141,10 @@ race: ## run the tests of node and controllers under the race detector
 clients-extra: build ## test with a client for Node (needs npm) and with Patroni (root)
 	cd hack/e2e && RAFTSMAN_CLIENTS=$(BIN)/raftsman $(GO_TEST) ./clients -count=1 -v -timeout 15m \
 		-run '$(if $(RUN),Test$(RUN),^($(EXTRA_CLIENTS))$$)'
+
+.PHONY: page-test
+page-test: build ## test the live page in Chromium, which it installs if it runs as root (needs npm)
+	hack/scripts/page.sh test
 
 .PHONY: torture
 torture: build ## kill real members, damage their files, hang and fill their disks (root)

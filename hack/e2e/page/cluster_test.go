@@ -1,0 +1,174 @@
+package page
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/raftsman/launch"
+	"raftsman.dev/hack/e2e/internal/members"
+)
+
+// Environment variables that hack/scripts/page.sh sets.
+const (
+	envBinary      = "RAFTSMAN_PAGE"             // the raftsman executable
+	envAxe         = "RAFTSMAN_PAGE_AXE"         // the script of axe-core
+	envScreenshots = "RAFTSMAN_PAGE_SCREENSHOTS" // the directory for the pictures
+)
+
+// patience bounds every wait.
+const patience = 90 * time.Second
+
+// cluster is a running `raftsman local`.
+type cluster struct {
+	t       *testing.T
+	process *launch.Process
+	layout  []launch.Member // has room for added members
+	tempDir string          // of the process
+	pageURL string
+}
+
+// startCluster runs `raftsman local` as a new user would, except for its ports, and returns when it has opened the
+// page. Its browser is a script that notes the URL.
+func startCluster(t *testing.T) *cluster {
+	t.Helper()
+	binary := os.Getenv(envBinary)
+	if binary == "" {
+		t.Skip("needs Chromium: run make page-test")
+	}
+
+	dir := t.TempDir()
+	opener := filepath.Join(dir, "browser")
+	must(t, os.WriteFile(opener, []byte("#!/bin/sh\necho \"$1\" > \"$0.url\"\n"), 0o700))
+
+	base := reservePorts(t)
+	c := &cluster{t: t, layout: launch.Layout(dir, base, 2*members.Size), tempDir: t.TempDir()}
+	log := launch.Member{Log: filepath.Join(dir, "local.log")}
+
+	var err error
+	c.process, err = launch.Start(log.Log,
+		"env", "BROWSER="+opener, "TMPDIR="+c.tempDir, binary, "local", fmt.Sprint("--base-port=", base))
+	must(t, err)
+
+	t.Cleanup(func() {
+		c.stop()
+		if t.Failed() {
+			t.Logf("output of raftsman local:\n%s", log.Tail(8<<10))
+		}
+	})
+
+	eventually(t, "the browser is opened", func(context.Context) error {
+		text, err := os.ReadFile(opener + ".url")
+		url, isComplete := strings.CutSuffix(string(text), "\n")
+		if !isComplete {
+			return errors.Join(errors.New("no URL"), err)
+		}
+
+		c.pageURL = url
+		return nil
+	})
+	return c
+}
+
+// reservePorts reserves two adjacent ranges, so that members can be added, and returns the first port.
+func reservePorts(t *testing.T) (base int) {
+	t.Helper()
+	reserve := func(base int) (int, error) {
+		ports, err := members.Reserve(base)
+		if err != nil {
+			return 0, err
+		}
+		t.Cleanup(func() { must(t, ports.Release()) })
+
+		_, port, _ := net.SplitHostPort(ports.Members("")[0].Client)
+		return strconv.Atoi(port)
+	}
+
+	eventually(t, "free ports", func(context.Context) (err error) {
+		if base, err = reserve(0); err == nil {
+			_, err = reserve(base + members.Size*launch.PortsPerMember)
+		}
+		return err
+	})
+	return base
+}
+
+func (c *cluster) stop() { must(c.t, launch.Stop(patience, c.process)) }
+
+// status asks a member itself, without the page.
+func (c *cluster) status(name string) (admin.Status, error) {
+	ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
+	defer cancel()
+
+	number, err := strconv.Atoi(strings.TrimPrefix(name, "m"))
+	if err != nil {
+		return admin.Status{}, fmt.Errorf("%q is not the name of a member", name)
+	}
+	return admin.Client{}.Status(ctx, "http://"+c.layout[number].Metrics, admin.StatusOptions{})
+}
+
+// secretKey is the key of the load. The page must not show it.
+const secretKey = "secret-key"
+
+// startLoad has several clients write to the first three members until the test ends. They ignore failures.
+func (c *cluster) startLoad() {
+	var endpoints []string
+	for _, m := range c.layout[:members.Size] {
+		endpoints = append(endpoints, m.Client)
+	}
+
+	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
+	must(c.t, err)
+
+	var writers sync.WaitGroup
+	for range 8 {
+		writers.Go(func() { keepWriting(c.t.Context(), client) })
+	}
+
+	c.t.Cleanup(func() {
+		writers.Wait()
+		must(c.t, client.Close())
+	})
+}
+
+// keepWriting writes at most 100 times per second, which leaves CPU time to the browser.
+func keepWriting(ctx context.Context, client *clientv3.Client) {
+	for range time.Tick(10 * time.Millisecond) {
+		request, cancel := context.WithTimeout(ctx, 2*time.Second)
+		_, _ = client.Put(request, secretKey, "secret-value")
+		cancel()
+
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+func eventually(t *testing.T, what string, condition func(context.Context) error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+
+	if err := members.Poll(ctx, patience, condition); err != nil {
+		t.Fatalf("%s: %v", what, err)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,3 @@
+// Package page tests the live page of `raftsman local` in Chromium, with real members, and takes the pictures for the
+// documentation. The package has only tests. Run them with `make page-test` and `make screenshots`.
+package page
