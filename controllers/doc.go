@@ -4,6 +4,7 @@
 //
 //   - cluster reconciles RaftClusters: observe, plan, act, report.
 //   - backup reconciles RaftBackups and RaftBackupSchedules.
+//   - monitor keeps a PodMonitor for each RaftCluster.
 //   - signer issues the client certificates of Pods.
 //   - resource builds the Kubernetes objects, as pure functions.
 //   - ports serves the operator's own probes and metrics.
@@ -23,6 +24,7 @@
 // +kubebuilder:rbac:groups=apps,resources=statefulsets,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=services;serviceaccounts,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups=networking.k8s.io,resources=networkpolicies,verbs=get;list;watch;create;patch;delete
+// +kubebuilder:rbac:groups=monitoring.coreos.com,resources=podmonitors,verbs=get;create;patch;delete
 // +kubebuilder:rbac:groups=policy,resources=poddisruptionbudgets,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=pods,verbs=get;list;watch;patch;delete
 // +kubebuilder:rbac:groups="",resources=secrets,verbs=get;create;update;delete

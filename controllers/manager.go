@@ -41,6 +41,7 @@ import (
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/cluster/secrets"
+	"raftsman.dev/controllers/monitor"
 	"raftsman.dev/controllers/ports"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/controllers/signer"
@@ -52,6 +53,8 @@ const (
 	// maxErrorDelay is the longest delay after a failed reconcile. Certificates with the shortest lifetime must be
 	// renewed within 20 s.
 	maxErrorDelay = 10 * time.Second
+	// pollsPerMonitorCheck is how many polls pass between two checks of a PodMonitor: a minute by default.
+	pollsPerMonitorCheck = 6
 )
 
 // Options are the operator's settings.
@@ -80,6 +83,9 @@ type Options struct {
 	// NetworkPolicies enables a NetworkPolicy for each RaftCluster. The policies admit the operator by Namespace and by
 	// the labels that the chart and config/ give its Pods.
 	NetworkPolicies bool
+	// PodMonitors enables a PodMonitor for each RaftCluster, with the settings in Scraping.
+	PodMonitors bool
+	Scraping    resource.Scraping
 	// Poll is the interval between status requests to the members while no operation is in progress; at least 1 s.
 	Poll time.Duration
 	Log  logr.Logger
@@ -96,6 +102,8 @@ func (o Options) Validate() error {
 		return fmt.Errorf("--concurrency is %d: it must be at least 1", o.Concurrency)
 	case o.Poll < time.Second:
 		return fmt.Errorf("--poll-interval is %s: it must be at least 1s", o.Poll)
+	case o.Scraping.Interval < 0 || o.Scraping.Interval%time.Second != 0:
+		return fmt.Errorf("--pod-monitor-interval is %s: it must be a whole number of seconds", o.Scraping.Interval)
 	case o.Namespace == "":
 		return errors.New(
 			"the operator needs a namespace for the roots of its certificates: set --namespace or POD_NAMESPACE")
@@ -234,6 +242,18 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 
 	if err := watchClusters(m, r, o.Concurrency); err != nil {
 		return fmt.Errorf("watch RaftClusters and their objects: %w", err)
+	}
+
+	monitors := &monitor.Controller{
+		Objects:  m.GetClient(),
+		Live:     m.GetAPIReader(),
+		Events:   r.Events,
+		Enabled:  o.PodMonitors,
+		Scraping: o.Scraping,
+		Interval: pollsPerMonitorCheck * o.Poll,
+	}
+	if err := monitors.AddTo(m); err != nil {
+		return fmt.Errorf("add the controller of PodMonitors: %w", err)
 	}
 
 	if !withBackups {

@@ -141,6 +141,15 @@ rules:
   - delete
   - get
 - apiGroups:
+  - monitoring.coreos.com
+  resources:
+  - podmonitors
+  verbs:
+  - create
+  - delete
+  - get
+  - patch
+- apiGroups:
   - networking.k8s.io
   resources:
   - networkpolicies
@@ -284,6 +293,15 @@ rules:
   - create
   - delete
   - get
+- apiGroups:
+  - monitoring.coreos.com
+  resources:
+  - podmonitors
+  verbs:
+  - create
+  - delete
+  - get
+  - patch
 - apiGroups:
   - networking.k8s.io
   resources:

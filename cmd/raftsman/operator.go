@@ -77,6 +77,13 @@ func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 	f.BoolVar(&o.NetworkPolicies, "network-policies", false,
 		"create a NetworkPolicy for each RaftCluster; it locks out an operator that runs outside Kubernetes or on "+
 			"the host network")
+	f.BoolVar(&o.PodMonitors, "pod-monitors", false,
+		"create a PodMonitor of the Prometheus operator for each RaftCluster")
+	f.StringToStringVar(&o.Scraping.Labels, "pod-monitor-labels", nil,
+		"further labels of the PodMonitors, as KEY=VALUE")
+	f.DurationVar(&o.Scraping.Interval, "pod-monitor-interval", 0,
+		"scrape interval of the PodMonitors; 0 for the default of the Prometheus")
+	f.Var(&o.Scraping.Relabelings, "pod-monitor-relabelings", "further relabelings of the PodMonitors, as a JSON list")
 }
 
 func runOperator(ctx context.Context, o controllers.Options) error {

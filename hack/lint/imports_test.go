@@ -31,6 +31,7 @@ var stacks = [][]string{
 	{
 		"controllers",
 		"controllers/backup",
+		"controllers/monitor",
 		"controllers/signer",
 		"controllers/cluster",
 		"controllers/resource",

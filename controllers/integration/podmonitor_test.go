@@ -1,0 +1,67 @@
+package integration
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/controllers"
+	"raftsman.dev/controllers/monitor"
+	"raftsman.dev/controllers/resource"
+)
+
+// TestPodMonitor checks that the operator works without the CRD and says so, creates its PodMonitor once it can,
+// reverts edits, deletes it when it is disabled, and leaves a user's object of the same name alone.
+func TestPodMonitor(t *testing.T) {
+	c := newCluster(t, "{replicas: 1}")
+	enable := func(o *controllers.Options) {
+		o.PodMonitors = true
+		o.Scraping = resource.Scraping{
+			Labels:      map[string]string{"release": "prometheus"},
+			Interval:    90 * time.Second,
+			Relabelings: resource.Relabelings{{"action": "labeldrop", "regex": "container"}},
+		}
+	}
+	await := func(want string, args ...string) {
+		t.Helper()
+		err := wait(t.Context(), waitLimit, want, func() error {
+			if got := c.kubectl(t, args...); !strings.Contains(got, want) {
+				return fmt.Errorf("got %s", got)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	warnings := []string{"get", "events", "--field-selector=reason=" + monitor.EventFailed}
+	monitors := []string{"get", "podmonitors", "-o", "jsonpath=[{range .items[*]}{.metadata.labels.release} " +
+		"{.spec.podMetricsEndpoints[*]['interval', 'tlsConfig.keySecret.name']} " +
+		"{.spec.podMetricsEndpoints[*].relabelings[*]['replacement', 'regex']}{end}]"}
+	created := "[prometheus 90s demo-metrics etcd/" + c.namespace + "/demo demo container]"
+
+	first := c.runOperator(t, enable)
+	c.waitReady(t)
+	await("install the Prometheus operator", warnings...)
+
+	const crds = "--filename=testdata/monitoring-crds.yaml"
+	c.kubectl(t, "create", crds)
+	c.kubectl(t, "wait", "--for=condition=Established", crds)
+	await(created, monitors...)
+	c.kubectl(t, "patch", "podmonitor", "demo-member", "--type=merge", "-p", `{"spec":{"podMetricsEndpoints":[]}}`)
+	await(created, monitors...)
+
+	first.cancel()
+	second := c.runOperator(t)
+	await("[]", monitors...)
+	second.cancel()
+
+	own := resource.PodMonitor(c.get(t), resource.Scraping{})
+	own.SetOwnerReferences(nil)
+	own.SetLabels(map[string]string{"release": "mine"})
+	c.create(t, own)
+	c.runOperator(t, enable)
+	await("does not belong to this RaftCluster", warnings...)
+	await("[mine ", monitors...)
+}

@@ -1,0 +1,120 @@
+// Package monitor keeps a PodMonitor for each RaftCluster, so that the Prometheus operator scrapes its members.
+//
+// It is a controller of its own, and does not watch PodMonitors: a missing CRD or permission must not keep the operator
+// from managing the clusters. It reverts edits at its next periodic check.
+package monitor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/tools/events"
+	ctrl "sigs.k8s.io/controller-runtime"
+	"sigs.k8s.io/controller-runtime/pkg/builder"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/resource"
+)
+
+// EventFailed is the reason of the warning that a RaftCluster gets if its PodMonitor cannot be written.
+const EventFailed = "PodMonitorFailed"
+
+// Controller creates the PodMonitors, or deletes them.
+type Controller struct {
+	// Objects reads from the cache, and writes. Live reads from the API server.
+	Objects client.Client
+	Live    client.Reader
+	Events  events.EventRecorder
+	// Enabled is false if the clusters must not have PodMonitors. Those of an earlier operator are then deleted.
+	Enabled  bool
+	Scraping resource.Scraping
+	// Interval is the time between two checks of a PodMonitor.
+	Interval time.Duration
+}
+
+// AddTo adds the controller to a manager. It returns an error if the manager rejects it.
+func (m *Controller) AddTo(to manager.Manager) error {
+	return ctrl.NewControllerManagedBy(to).
+		Named("podmonitor").
+		For(observe.Raw(), builder.WithPredicates(predicate.GenerationChangedPredicate{})).
+		WithOptions(controller.Options{SkipNameValidation: new(true)}).
+		Complete(m)
+}
+
+// Reconcile implements reconcile.Reconciler.
+func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
+	raw := observe.Raw()
+	if err := m.Objects.Get(ctx, request.NamespacedName, raw); err != nil {
+		return ctrl.Result{}, client.IgnoreNotFound(err)
+	}
+	if raw.GetDeletionTimestamp() != nil {
+		return ctrl.Result{}, nil
+	}
+
+	// A PodMonitor does not depend on the spec, which may be invalid.
+	c := &api.RaftCluster{}
+	c.Namespace, c.Name = raw.GetNamespace(), raw.GetName()
+	c.UID = raw.GetUID()
+	want := resource.PodMonitor(c, m.Scraping)
+
+	if !m.Enabled {
+		return ctrl.Result{}, m.remove(ctx, c, want)
+	}
+	if err := m.apply(ctx, c, want); err != nil && ctx.Err() == nil {
+		m.Events.Eventf(raw, nil, corev1.EventTypeWarning, EventFailed, "ApplyPodMonitor",
+			"the members may not be scraped: PodMonitor %s: %.800v", want.GetName(), err)
+	}
+	return ctrl.Result{RequeueAfter: m.Interval}, nil
+}
+
+// apply creates or updates the PodMonitor, unless its name is taken.
+func (m *Controller) apply(ctx context.Context, c *api.RaftCluster, want *unstructured.Unstructured) error {
+	found, err := m.read(ctx, want)
+	switch {
+	case meta.IsNoMatchError(err):
+		return fmt.Errorf("install the Prometheus operator, or disable metrics.podMonitor in the chart: %w", err)
+	case apierrors.IsNotFound(err):
+	case err != nil:
+		return err
+	case !resource.BelongsTo(c, found):
+		return errors.New("it exists and does not belong to this RaftCluster: rename or delete it")
+	}
+
+	return m.Objects.Apply(ctx, client.ApplyConfigurationFromUnstructured(want),
+		client.FieldOwner(resource.FieldOwner), client.ForceOwnership)
+}
+
+// remove deletes the PodMonitor if it belongs to the cluster.
+func (m *Controller) remove(ctx context.Context, c *api.RaftCluster, want *unstructured.Unstructured) error {
+	found, err := m.read(ctx, want)
+	switch {
+	case meta.IsNoMatchError(err), apierrors.IsNotFound(err), apierrors.IsForbidden(err):
+		return nil // an operator that does not use PodMonitors needs neither their CRD nor a permission
+	case err != nil:
+		return fmt.Errorf("read PodMonitor %s: %w", want.GetName(), err)
+	case !resource.BelongsTo(c, found):
+		return nil
+	}
+
+	if err := m.Objects.Delete(ctx, found, client.Preconditions{UID: new(found.GetUID())}); err != nil {
+		return client.IgnoreNotFound(fmt.Errorf("delete PodMonitor %s: %w", want.GetName(), err))
+	}
+	return nil
+}
+
+func (m *Controller) read(ctx context.Context, want *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+	found := &unstructured.Unstructured{}
+	found.SetGroupVersionKind(want.GroupVersionKind())
+	return found, m.Live.Get(ctx, client.ObjectKeyFromObject(want), found)
+}

@@ -1,0 +1,101 @@
+package resource
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	api "raftsman.dev/api/v1alpha1"
+)
+
+// Scraping holds the settings that the PodMonitors of all clusters share.
+type Scraping struct {
+	// Labels are further labels of each PodMonitor, by which a Prometheus selects it.
+	Labels map[string]string
+	// Interval is the scrape interval, in whole seconds; 0 is the default of the Prometheus.
+	Interval time.Duration
+	// Relabelings follow the operator's own. They have the format of the Prometheus operator.
+	Relabelings Relabelings
+}
+
+// Relabelings is a list of relabeling rules. As a flag it is written in JSON.
+type Relabelings []map[string]any
+
+// Set implements pflag.Value.
+func (r *Relabelings) Set(text string) error {
+	if err := json.Unmarshal([]byte(text), r); err != nil {
+		return fmt.Errorf("want a JSON list of objects: %w", err)
+	}
+	return nil
+}
+
+// String implements pflag.Value.
+func (r *Relabelings) String() string {
+	if len(*r) == 0 {
+		return ""
+	}
+	text, _ := json.Marshal(r) // it was decoded from JSON
+	return string(text)
+}
+
+// Type implements pflag.Value.
+func (*Relabelings) Type() string { return "json" }
+
+// PodMonitor makes the Prometheus operator scrape the members. Each cluster needs its own, because it has its own
+// roots. The object is unstructured, so that Raftsman does not depend on the Prometheus operator's module.
+func PodMonitor(c *api.RaftCluster, s Scraping) *unstructured.Unstructured {
+	secret := func(key string) map[string]any { return map[string]any{"name": c.Name + "-metrics", "key": key} }
+	endpoint := map[string]any{
+		"port":   "metrics",
+		"scheme": "https", // the port accepts TLS in every client mode
+		"tlsConfig": map[string]any{
+			"serverName": c.Name + "." + c.Namespace + ".svc", // the certificate does not name the Pods' addresses
+			"ca":         map[string]any{"secret": secret("ca.crt")},
+			"cert":       map[string]any{"secret": secret(corev1.TLSCertKey)},
+			"keySecret":  secret(corev1.TLSPrivateKeyKey),
+		},
+		"relabelings": relabelings(c, s.Relabelings),
+	}
+	if s.Interval > 0 {
+		endpoint["interval"] = fmt.Sprintf("%ds", s.Interval/time.Second)
+	}
+
+	monitor := &unstructured.Unstructured{Object: map[string]any{
+		"apiVersion": "monitoring.coreos.com/v1",
+		"kind":       "PodMonitor",
+		"spec": map[string]any{
+			"selector":            map[string]any{"matchLabels": map[string]any{api.LabelCluster: c.Name}},
+			"podMetricsEndpoints": []any{endpoint},
+		},
+	}}
+
+	// The cluster's own name is left to monitors that users write.
+	m := meta(c, c.Name+"-member")
+	monitor.SetName(m.Name)
+	monitor.SetNamespace(m.Namespace)
+	monitor.SetLabels(labels(c, s.Labels))
+	monitor.SetOwnerReferences(m.OwnerReferences)
+	return monitor
+}
+
+// relabelings returns the rules for the labels of the members' series. Alerts for etcd select jobs by the word etcd,
+// and take each job for one cluster. The label name matches the operator's metrics. The instance is the Pod's name,
+// which unlike its address survives a restart.
+func relabelings(c *api.RaftCluster, more Relabelings) []any {
+	rules := []any{
+		map[string]any{"action": "replace", "targetLabel": "job", "replacement": "etcd/" + c.Namespace + "/" + c.Name},
+		map[string]any{"action": "replace", "targetLabel": "name", "replacement": c.Name},
+		map[string]any{
+			"action":       "replace",
+			"targetLabel":  "instance",
+			"sourceLabels": []any{"__meta_kubernetes_pod_name"},
+		},
+	}
+	for _, rule := range more {
+		rules = append(rules, rule)
+	}
+	return rules
+}
