@@ -61,7 +61,7 @@ release: ## write the files of a release for amd64 and arm64 into dist/VERSION
 	hack/scripts/release.sh $(VERSION) $(IMG) $(DIST)/$(VERSION)
 
 .PHONY: generate
-generate: ## regenerate deepcopy code, CRDs, roles and the chart's copies of them
+generate: ## regenerate deepcopy code, CRDs, roles, dashboards and docs/reference.md
 	hack/scripts/generate.sh
 
 .PHONY: screenshots
@@ -110,8 +110,8 @@ test: unit clients ## unit and clients; needs only Linux, Go and make
 test-all: test test-rest ## test and test-rest (root)
 
 .PHONY: test-rest
-test-rest: ## race, clients-extra, page-test, torture, devcluster-test, signer-test and e2e (root)
-	$(MAKE) race clients-extra page-test torture devcluster-test signer-test
+test-rest: ## race, more clients, page, faults, monitoring, signer and e2e (root)
+	$(MAKE) race clients-extra page-test torture monitoring devcluster-test signer-test
 	$(MAKE) e2e KUBERNETES=1.37
 
 ##@ Parts of the tests
@@ -151,6 +151,10 @@ torture: build ## kill real members, damage their files, hang and fill their dis
 	cd hack/e2e && RAFTSMAN_TORTURE=$(BIN)/raftsman go test ./torture -count=1 -v -timeout 60m -run 'TestTorture/$(RUN)' \
 		-torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
 		$(if $(SEED),-torture.seed $(SEED)) $(if $(SOAK),-torture.soak $(SOAK))
+
+.PHONY: monitoring
+monitoring: build ## test alerts and dashboards with Prometheus and real members (root)
+	cd hack/e2e && RAFTSMAN_MONITORING=$(BIN)/raftsman $(GO_TEST) ./monitoring -count=1 -v -timeout 15m -run 'Test$(RUN)'
 
 .PHONY: devcluster-test
 devcluster-test: ## test the development cluster and the quickstart (root)

@@ -22,6 +22,7 @@ updates:
   # Tools. Kubernetes, in hack/devcluster/programs/kube, is updated by hand, together with the list of releases.
   - package-ecosystem: gomod
     directories:
+      - /hack/dashboards
       - /hack/tools
       - /hack/tools/*
     schedule:

@@ -8,32 +8,52 @@ const (
 	ConditionDegraded    = "Degraded"    // the cluster tolerates fewer failures than it should with its replicas
 	ConditionInitialized = "Initialized" // the cluster once had the desired number of voters; stays True from then on
 	ConditionEncrypted   = "Encrypted"   // all ports of all members require TLS
-	ConditionReconciling = "Reconciling"
-	ConditionStalled     = "Stalled"
+	ConditionReconciling = "Reconciling" // the operator works towards the spec; for helm --wait, Flux and Argo CD
+	ConditionStalled     = "Stalled"     // the operator cannot continue without a person; the message says why
 )
 
 // Reasons of conditions.
 const (
-	ReasonQuorumHealthy            = "QuorumHealthy"
-	ReasonQuorumLost               = "QuorumLost"
-	ReasonWaitingForFirstMember    = "WaitingForFirstMember"
-	ReasonForming                  = "Forming"
-	ReasonAddingLearner            = "AddingLearner"
+	// ReasonQuorumHealthy means that a quorum serves clients.
+	ReasonQuorumHealthy = "QuorumHealthy"
+	// ReasonQuorumLost means that no majority of the voters answers.
+	ReasonQuorumLost = "QuorumLost"
+	// ReasonWaitingForFirstMember means that a new cluster waits for its Pods before it is bootstrapped.
+	ReasonWaitingForFirstMember = "WaitingForFirstMember"
+	// ReasonForming means that a new cluster is being bootstrapped.
+	ReasonForming = "Forming"
+	// ReasonAddingLearner means that a new member is being added, at first without a vote.
+	ReasonAddingLearner = "AddingLearner"
+	// ReasonWaitingForLearnerCatchUp means that a new member is still receiving the data.
 	ReasonWaitingForLearnerCatchUp = "WaitingForLearnerCatchUp"
-	ReasonPromotingLearners        = "PromotingLearners"
-	ReasonTransferringLeadership   = "TransferringLeadership"
-	ReasonRemovingMember           = "RemovingMember"
-	ReasonDeletingVolume           = "DeletingVolume"
-	ReasonRollingUpdate            = "RollingUpdate"
-	ReasonReplacingMember          = "ReplacingMember"
-	ReasonOpeningToClients         = "OpeningToClients"
-	ReasonPaused                   = "Paused"
-	ReasonHibernated               = "Hibernated"
-	ReasonAllMembersLost           = "AllMembersLost"
-	ReasonClusterIDMismatch        = "ClusterIDMismatch"
-	ReasonDeadlineExceeded         = "DeadlineExceeded"
-	ReasonInvalidSpec              = "InvalidSpec"
-	ReasonUnsupportedUpgradePath   = "UnsupportedUpgradePath"
+	// ReasonPromotingLearners means that new members that have caught up become voters.
+	ReasonPromotingLearners = "PromotingLearners"
+	// ReasonTransferringLeadership means that leadership moves away from a member that must stop.
+	ReasonTransferringLeadership = "TransferringLeadership"
+	// ReasonRemovingMember means that a member is being removed from the membership.
+	ReasonRemovingMember = "RemovingMember"
+	// ReasonDeletingVolume means that the volume of a removed member is being deleted.
+	ReasonDeletingVolume = "DeletingVolume"
+	// ReasonRollingUpdate means that the Pods are being restarted, one at a time.
+	ReasonRollingUpdate = "RollingUpdate"
+	// ReasonReplacingMember means that a member is being replaced by one with a new ID and an empty volume.
+	ReasonReplacingMember = "ReplacingMember"
+	// ReasonOpeningToClients means that a new cluster has reached its size, and begins to serve clients.
+	ReasonOpeningToClients = "OpeningToClients"
+	// ReasonPaused means that spec.paused stops all changes by the operator.
+	ReasonPaused = "Paused"
+	// ReasonHibernated means that spec.replicas is 0: the Pods are stopped, and the volumes are kept.
+	ReasonHibernated = "Hibernated"
+	// ReasonAllMembersLost means that no volume has the data of the cluster any more.
+	ReasonAllMembersLost = "AllMembersLost"
+	// ReasonClusterIDMismatch means that a volume belongs to another cluster.
+	ReasonClusterIDMismatch = "ClusterIDMismatch"
+	// ReasonDeadlineExceeded means that an operation has made no progress for spec.progressDeadlineSeconds.
+	ReasonDeadlineExceeded = "DeadlineExceeded"
+	// ReasonInvalidSpec means that the operator cannot use the spec.
+	ReasonInvalidSpec = "InvalidSpec"
+	// ReasonUnsupportedUpgradePath means that the members cannot change directly to the version of the image.
+	ReasonUnsupportedUpgradePath = "UnsupportedUpgradePath"
 	// ReasonApplyingObjects means that the operator updates Services, the PodDisruptionBudget or the StatefulSet.
 	ReasonApplyingObjects = "ApplyingObjects"
 	// ReasonMemberUnhealthy means that a member is down while the others serve clients.
@@ -79,13 +99,18 @@ const (
 
 // Reasons of conditions during a restore, a migration and a recovery.
 const (
-	ReasonRestoring     = "Restoring"
+	// ReasonRestoring means that the first member's volume is being restored from a backup.
+	ReasonRestoring = "Restoring"
+	// ReasonRestoreFailed means that the restore has failed.
 	ReasonRestoreFailed = "RestoreFailed"
-	ReasonMigrating     = "Migrating"
+	// ReasonMigrating means that the first member copies a running etcd.
+	ReasonMigrating = "Migrating"
 	// ReasonMigrationFailing means that the migration makes no progress, or has begun again. It is retried.
 	ReasonMigrationFailing = "MigrationFailing"
-	ReasonReadyForCutOver  = "ReadyForCutOver"
-	ReasonRecoveryRefused  = "RecoveryRefused"
+	// ReasonReadyForCutOver means that the copy of the etcd is up to date, and waits for the cut-over.
+	ReasonReadyForCutOver = "ReadyForCutOver"
+	// ReasonRecoveryRefused means that spec.recovery is not safe or does not match the cluster.
+	ReasonRecoveryRefused = "RecoveryRefused"
 	// ReasonRecoveryPlanned means that status.recovery has a plan that waits for its confirmation.
 	ReasonRecoveryPlanned = "RecoveryPlanned"
 	ReasonRecovering      = "Recovering"

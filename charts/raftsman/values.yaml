@@ -81,6 +81,36 @@ metrics:
     interval: 30s
     # Labels of the ServiceMonitor, if your Prometheus selects ServiceMonitors by labels.
     labels: {}
+  podMonitor:
+    # Make the operator create a PodMonitor for each RaftCluster (needs the CRDs of the Prometheus operator). It scrapes the
+    # members with the cluster's certificate, as the job etcd/NAMESPACE/NAME. If false, the operator deletes its PodMonitors.
+    enabled: false
+    # The scrape interval.
+    interval: 30s
+    # Labels of the PodMonitors, if your Prometheus selects PodMonitors by labels.
+    labels: {}
+    # Further relabelings of the members' targets. Do not add labels whose values differ between the members of a cluster.
+    relabelings: []
+  prometheusRule:
+    # Create a PrometheusRule with the alerts (needs the CRDs of the Prometheus operator).
+    enabled: false
+    # Labels of the PrometheusRule, if your Prometheus selects rules by labels.
+    labels: {}
+    # Further labels of every alert, for example to route it.
+    alertLabels: {}
+    # Names of alerts to leave out.
+    disabled: []
+    # Where docs/runbooks.md is published. Each alert links to its section.
+    runbookURL: https://raftsman.dev/docs/runbooks.md
+  dashboards:
+    # Create a ConfigMap with two dashboards for the sidecar of Grafana.
+    enabled: false
+    # Its namespace; empty means that of the release.
+    namespace: ""
+    # The labels by which the sidecar finds it.
+    labels: {grafana_dashboard: "1"}
+    # Its annotations, for example to choose a folder.
+    annotations: {}
 
 # Resources of the operator's container.
 resources:

@@ -178,6 +178,15 @@ rules:
   - delete
   - get
 - apiGroups:
+  - monitoring.coreos.com
+  resources:
+  - podmonitors
+  verbs:
+  - create
+  - delete
+  - get
+  - patch
+- apiGroups:
   - networking.k8s.io
   resources:
   - networkpolicies
@@ -519,6 +528,10 @@ spec:
             - --health-address=:8081
             - --metrics-address=:9090
             - --metrics-cert-dir=/etc/raftsman/metrics
+            - --pod-monitors
+            - --pod-monitor-interval=15s
+            - "--pod-monitor-labels=release=prometheus"
+            - "--pod-monitor-relabelings=[{\"action\":\"labeldrop\",\"regex\":\"container\"}]"
             - --concurrency=8
             - --log-level=debug
             - --poll-interval=30s
@@ -600,6 +613,8 @@ spec:
       app.kubernetes.io/component: operator
   endpoints:
     - port: metrics
+      # The label namespace of a series is that of its RaftCluster, not that of the operator.
+      honorLabels: true
       interval: 15s
       scheme: https
       authorization:

@@ -5,7 +5,11 @@ fullnameOverride: keeper
 rbac: {aggregate: false}
 serviceAccount: {name: keeper-account, annotations: {team: blue}}
 operator: {concurrency: 8, logLevel: debug, pollInterval: 30s, networkPolicies: false, extraArgs: [--leader-elect=false]}
-metrics: {port: 9090, tlsSecret: keeper-tls, serviceMonitor: {enabled: true, interval: 15s, labels: {release: prometheus}}}
+metrics:
+  port: 9090
+  tlsSecret: keeper-tls
+  serviceMonitor: {enabled: true, interval: 15s, labels: {release: prometheus}}
+  podMonitor: {enabled: true, interval: 15s, labels: {release: prometheus}, relabelings: [{action: labeldrop, regex: container}]}
 podLabels: {team: blue}
 podAnnotations: {note: hello}
 nodeSelector: {disk: fast}

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Generates all files that depend on the Go types and their markers: deepcopy code, the CRD, the operator's roles, and the
-# chart's copies of CRD and roles. With --check it writes nothing, and fails if a file is not up to date.
+# chart's copies of CRD and roles; also the dashboards and docs/reference.md.
+# With --check it writes nothing, and fails if a file is not up to date.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -13,7 +14,7 @@ esac
 
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
-mkdir -p "$out"/{api/v1alpha1,config/crd/bases,config/rbac,charts/raftsman/templates}
+mkdir -p "$out"/{api/v1alpha1,config/crd/bases,config/rbac,charts/raftsman/{templates,monitoring},docs}
 
 gen() { go tool -modfile=hack/tools/go.mod controller-gen "$@"; }
 
@@ -70,6 +71,12 @@ for part in clusterRules signerRules ownRules; do
     exit 1
   }
 done
+
+go run -C hack/dashboards . "$out/charts/raftsman/monitoring"
+
+go build -ldflags "-s -w" -o "$out/raftsman" ./cmd/raftsman
+go run ./hack/reference "$out/raftsman" > "$out/docs/reference.md"
+rm "$out/raftsman"
 
 stale=0
 while IFS= read -r file; do

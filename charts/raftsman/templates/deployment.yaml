@@ -52,6 +52,18 @@ spec:
             {{- if .Values.operator.networkPolicies }}
             - --network-policies
             {{- end }}
+            {{- if (.Values.metrics.podMonitor).enabled }}
+            - --pod-monitors
+            {{- with .Values.metrics.podMonitor.interval }}
+            - --pod-monitor-interval={{ . }}
+            {{- end }}
+            {{- range $key, $value := .Values.metrics.podMonitor.labels }}
+            - {{ printf "--pod-monitor-labels=%s=%s" $key $value | quote }}
+            {{- end }}
+            {{- with .Values.metrics.podMonitor.relabelings }}
+            - {{ printf "--pod-monitor-relabelings=%s" (toJson .) | quote }}
+            {{- end }}
+            {{- end }}
             - --concurrency={{ .Values.operator.concurrency }}
             - --log-level={{ .Values.operator.logLevel }}
             - --poll-interval={{ .Values.operator.pollInterval }}

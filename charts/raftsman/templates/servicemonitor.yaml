@@ -15,6 +15,8 @@ spec:
       {{- include "raftsman.selector" . | nindent 6 }}
   endpoints:
     - port: metrics
+      # The label namespace of a series is that of its RaftCluster, not that of the operator.
+      honorLabels: true
       interval: {{ .Values.metrics.serviceMonitor.interval }}
 {{- if not .Values.metrics.insecure }}
 {{- $reader := printf "%s-metrics-reader" (include "raftsman.fullname" .) }}

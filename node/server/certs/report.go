@@ -86,6 +86,7 @@ type Stats struct {
 	// CertificateExpiry is that of the port's own certificate, RootExpiry that of the trusted root that expires last.
 	// They are zero if there is none.
 	CertificateExpiry, RootExpiry time.Time
+	CertificateLifetime           time.Duration
 }
 
 // Stats returns the metrics of a port.
@@ -93,6 +94,7 @@ func (k *Keeper) Stats(port Port) (s Stats) {
 	p := k.policy(port)
 	if p.chain != nil {
 		s.CertificateExpiry = p.chain[0].NotAfter
+		s.CertificateLifetime = p.chain[0].NotAfter.Sub(p.chain[0].NotBefore)
 	}
 
 	for _, root := range p.roots {

@@ -1,0 +1,221 @@
+# Alerts for Raftsman, as a rule file of Prometheus. The chart turns it into a PrometheusRule, and adds the annotation
+# runbook_url. docs/runbooks.md has a section for each alert.
+#
+# The series of members need the labels namespace and name, and the job etcd/NAMESPACE/NAME. Those of the operator have
+# namespace and name of their own.
+groups:
+  - name: raftsman.availability
+    rules:
+      # Either source suffices: the members, or the operator. Members without a cluster have no voters. If no member can be
+      # scraped, the operator decides; without it, the cluster counts as down.
+      - alert: RaftsmanUnavailable
+        expr: |
+          max by (namespace, name) (etcd_server_has_leader{job=~"etcd/.+/.+"} and raftsman_voters > 0) == 0
+          or (
+            max by (namespace, name) (raftsman_cluster_condition{condition="Available"}) == 0
+            and on (namespace, name) raftsman_cluster_condition{condition="Initialized"} == 1
+            and on (namespace, name) raftsman_cluster_members{kind="desired"} > 0
+          )
+          or (
+            max by (namespace, name) (up{job=~"etcd/.+/.+"}) == 0
+            unless on (namespace, name) raftsman_cluster_condition{condition="Available"}
+          )
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster has no quorum.
+          description: Cluster {{ $labels.namespace }}/{{ $labels.name }} serves no writes and no linearizable reads.
+
+      # A Pod that does not exist has no series up, so the ready members are compared with the voters.
+      - alert: RaftsmanMemberDown
+        expr: |
+          (
+            max by (namespace, name) (raftsman_voters) - sum by (namespace, name) (raftsman_ready) > 0
+            or count by (namespace, name) (up{job=~"etcd/.+/.+"} == 0)
+          )
+          unless on (namespace, name) raftsman_cluster_condition{condition="Initialized"} == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A member is not ready, or cannot be scraped.
+          description: >-
+            Members of cluster {{ $labels.namespace }}/{{ $labels.name }} that are not ready or cannot be scraped: {{ $value }}.
+
+      - alert: RaftsmanFrequentElections
+        expr: max by (namespace, name) (increase(etcd_server_leader_changes_seen_total{job=~"etcd/.+/.+"}[15m])) >= 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader has changed four times or more in 15 minutes.
+          description: >-
+            The leader of cluster {{ $labels.namespace }}/{{ $labels.name }} has changed {{ $value | printf "%.0f" }} times in
+            15 minutes.
+
+      # The other codes are results of the request itself, such as a compacted revision.
+      - alert: RaftsmanRequestsFailing
+        expr: |
+          sum by (namespace, name) (rate(grpc_server_handled_total{
+            job=~"etcd/.+/.+", grpc_type="unary", grpc_code=~"Unavailable|DeadlineExceeded|ResourceExhausted|Internal|DataLoss"
+          }[5m]))
+          / sum by (namespace, name) (rate(grpc_server_handled_total{job=~"etcd/.+/.+", grpc_type="unary"}[5m]))
+          > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 5 % of the requests fail.
+          description: >-
+            {{ $value | humanizePercentage }} of the requests to cluster {{ $labels.namespace }}/{{ $labels.name }} fail or are
+            rejected.
+
+      - alert: RaftsmanSlowDisk
+        expr: |
+          histogram_quantile(0.99, sum by (namespace, name, instance, le) (
+            rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"etcd/.+/.+"}[5m])
+          )) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The 99th percentile of a member's log syncs is above 250 ms.
+          description: >-
+            One percent of the log syncs of member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }}
+            take more than {{ $value | humanizeDuration }}.
+
+      - alert: RaftsmanSlowNetwork
+        expr: |
+          histogram_quantile(0.9, sum by (namespace, name, instance, To, le) (
+            rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~"etcd/.+/.+"}[5m])
+          )) > 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The 90th percentile of the round trips between two members is above 150 ms.
+          description: >-
+            A tenth of the round trips from member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }}
+            to member {{ $labels.To }} take more than {{ $value | humanizeDuration }}.
+
+  - name: raftsman.data
+    rules:
+      - alert: RaftsmanNoSpace
+        expr: max by (namespace, name) (raftsman_no_space) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster rejects puts for lack of disk space.
+          description: Cluster {{ $labels.namespace }}/{{ $labels.name }} rejects puts with NOSPACE. Reads and deletes continue.
+
+      - alert: RaftsmanDiskLow
+        expr: min by (namespace, name, instance) (raftsman_disk_free_bytes < 2 * raftsman_disk_reserve_bytes)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A member's disk has less than twice its reserve free.
+          description: >-
+            Member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }} has {{ $value | humanize1024 }}B
+            of disk space left.
+
+      # Under the operator a diverged member restarts at once and repairs itself, so this is a divergence that lasts.
+      - alert: RaftsmanDiverged
+        expr: |
+          max by (namespace, name) (
+            raftsman_diverged > 0 or raftsman_diverged_members > 0 or raftsman_suspected_index > raftsman_attested_index
+          )
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The members have different states.
+          description: The members of cluster {{ $labels.namespace }}/{{ $labels.name }} have different states at the same log index.
+
+      - alert: RaftsmanMemberRebuilding
+        expr: max by (namespace, name, instance) (raftsman_is_rebuilding > 0 or raftsman_lost_entries > 0)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: A member has not finished the repair of its store or log.
+          description: >-
+            Member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }} has been waiting for data from
+            its peers for 30 minutes.
+
+      - alert: RaftsmanArchiveFailing
+        expr: |
+          max by (namespace, name) (raftsman_archive_healthy == 0 or raftsman_archive_rpo_seconds > 300)
+          or (
+            max by (namespace, name) (raftsman_cluster_archive_rpo_seconds > 300)
+            and on (namespace, name) raftsman_cluster_members{kind="ready"} > 0
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The archive is out of date, or cannot be restored.
+          description: The recent writes of cluster {{ $labels.namespace }}/{{ $labels.name }} cannot be restored from its archive.
+
+  - name: raftsman.security
+    rules:
+      # The operator renews a certificate when a third of its lifetime is left.
+      - alert: RaftsmanCertificateExpiring
+        expr: |
+          min by (namespace, name) (
+            raftsman_tls_certificate_expiry_timestamp_seconds - time() < raftsman_tls_certificate_lifetime_seconds / 6
+            or raftsman_tls_root_expiry_timestamp_seconds - time() < 7 * 86400
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A member's certificate is in the last sixth of its lifetime, or its roots expire within a week.
+          description: >-
+            A certificate of cluster {{ $labels.namespace }}/{{ $labels.name }} expires in {{ $value | humanizeDuration }}.
+
+      - alert: RaftsmanCertificateInvalid
+        expr: max by (namespace, name, instance) (raftsman_tls_reload_failed) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A member cannot use its new certificate files.
+          description: >-
+            Member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }} keeps its previous certificates,
+            because the current files are invalid.
+
+      # Clients renew an expired token after it was denied, so that is no fault.
+      - alert: RaftsmanRequestsDenied
+        expr: sum by (namespace, name) (rate(raftsman_denied_requests_total{reason!="invalid_token"}[5m])) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: The cluster keeps denying requests.
+          description: >-
+            Cluster {{ $labels.namespace }}/{{ $labels.name }} denies {{ $value | humanize }} requests per second.
+
+  - name: raftsman.operator
+    rules:
+      - alert: RaftsmanStalled
+        expr: max by (namespace, name) (raftsman_cluster_condition{condition="Stalled"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The operator cannot continue without a person.
+          description: RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has the condition Stalled.
+
+      - alert: RaftsmanDegraded
+        expr: |
+          max by (namespace, name) (raftsman_cluster_condition{condition="Degraded"}) == 1
+          and on (namespace, name) raftsman_cluster_condition{condition="Initialized"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster survives fewer failures than its spec provides for.
+          description: RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has the condition Degraded.
+
+      - alert: RaftsmanOperatorDown
+        expr: absent(raftsman_operator_namespace_watched)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: No active operator is scraped.
+          description: No operator of Raftsman reports metrics. Failed members are not replaced, and certificates are not renewed.
+
+      - alert: RaftsmanNamespaceNotWatched
+        expr: max by (namespace) (raftsman_operator_namespace_watched) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The operator cannot read a namespace.
+          description: The operator does not manage the RaftClusters of {{ or $labels.namespace "any namespace" }}.

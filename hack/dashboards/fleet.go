@@ -1,0 +1,102 @@
+package main
+
+import (
+	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
+	"github.com/grafana/grafana-foundation-sdk/go/units"
+)
+
+const (
+	// allMembers selects the series of the members in the chosen namespaces, and allClusters those of the operator.
+	allMembers  selector = `job=~"etcd/.+/.+", namespace=~"$namespace"`
+	allClusters selector = `namespace=~"$namespace"`
+
+	byCluster     = "namespace, name"
+	clusterLegend = "{{namespace}}/{{name}}"
+)
+
+// fleet returns the dashboard of all clusters and of the operator.
+func fleet() board {
+	return board{
+		uid:   "raftsman-fleet",
+		title: "Raftsman / Fleet",
+		variables: []*dashboard.QueryVariableBuilder{
+			labelVariable("namespace", "Namespace", "raftsman_term", "namespace").
+				Multi(true).
+				IncludeAll(true).
+				AllValue(".*"),
+		},
+		rows: []row{fleetOverview(), fleetLoad(), fleetOperator()},
+	}
+}
+
+// perCluster aggregates the series of an expression for each cluster.
+func perCluster(aggregation, expr string) string {
+	return aggregation + " by (" + byCluster + ") (" + expr + ")"
+}
+
+func fleetOverview() row {
+	hasLeader := perCluster("max", allMembers.of("etcd_server_has_leader"))
+	ready := perCluster("sum", allMembers.of("raftsman_ready"))
+	voters := perCluster("max", allMembers.of("raftsman_voters"))
+	free := allMembers.of("raftsman_disk_free_bytes") + " / raftsman_disk_size_bytes"
+	expiry := allMembers.of("raftsman_tls_certificate_expiry_timestamp_seconds")
+	scraped := perCluster("max", allMembers.of("up"))
+
+	return row{"Overview", []panel{
+		figure("Clusters", "Clusters that Prometheus scrapes.", units.Short, "count("+scraped+")"),
+		problems("Without a leader", "Clusters in which no member that answers knows a leader.", "red",
+			scraped+" unless "+hasLeader+" == 1"),
+		problems("With a member down", "Clusters with fewer ready members than voters.", "orange",
+			ready+" < "+voters),
+		problems("Out of space", "Clusters that reject puts for lack of disk space.", "red",
+			perCluster("max", allMembers.of("raftsman_no_space"))+" == 1"),
+		problems("Stalled", "RaftClusters on which the operator cannot continue without a person.", "red",
+			allClusters.of("raftsman_cluster_condition", `condition="Stalled"`)+" == 1"),
+		problems("Alerts", "Alerts of Raftsman that fire.", "orange",
+			allClusters.of("ALERTS", `alertname=~"Raftsman.+"`, `alertstate="firing"`)),
+		clusterTable(
+			column{"Has a leader", units.BoolYesNo, hasLeader},
+			column{"Ready", units.Short, ready},
+			column{"Voters", units.Short, voters},
+			column{"Keys", units.Short, perCluster("max", allMembers.of("etcd_debugging_mvcc_keys_total"))},
+			column{"Store", units.BytesIEC, perCluster("max", allMembers.of("etcd_mvcc_db_total_size_in_bytes"))},
+			column{"Least free disk", units.PercentUnit, perCluster("min", free)},
+			column{"Certificates expire in", units.Seconds, perCluster("min", expiry) + " - time()"},
+		),
+	}}
+}
+
+func fleetLoad() row {
+	const unary = `grpc_type="unary"`
+	elections := "increase(" + allMembers.of("etcd_server_leader_changes_seen_total") + "[15m])"
+	syncs := allMembers.quantile(0.99, byCluster+", instance", "etcd_disk_wal_fsync_duration_seconds")
+
+	return row{"Load", []panel{
+		graph("Requests", "Unary calls of clients.", units.RequestsPerSecond,
+			query{clusterLegend, allMembers.rate(byCluster, "grpc_server_started_total", unary)}),
+		graph("Failed requests", "Unary calls that timed out or were rejected.", units.RequestsPerSecond,
+			query{clusterLegend, allMembers.rate(byCluster, "grpc_server_handled_total", unary, failedCodes)}),
+		graph("Latency, p99", "Of the calls that read and write keys.", units.Seconds,
+			query{clusterLegend, allMembers.quantile(0.99, byCluster, "grpc_server_handling_seconds", keyCalls)}),
+		graph("Log sync, p99", "Of each cluster's slowest member.", units.Seconds,
+			query{clusterLegend, perCluster("max", syncs)}),
+		graph("Changes of leader", "In the last 15 minutes.", units.Short,
+			query{clusterLegend, perCluster("max", elections)}),
+		graph("Size of the store", "Of each cluster's largest member.", units.BytesIEC,
+			query{clusterLegend, perCluster("max", allMembers.of("etcd_mvcc_db_total_size_in_bytes"))}),
+	}}
+}
+
+func fleetOperator() row {
+	const reconciler selector = `controller="raftcluster"`
+
+	return row{"Operator", []panel{
+		graph("Conditions", "Number of RaftClusters on which each condition is True.", units.Short,
+			query{"{{condition}}", "sum by (condition) (" + allClusters.of("raftsman_cluster_condition") + ")"}),
+		graph("Steps", "Steps that the operator plans, in all namespaces. None means that nothing is to do.",
+			units.OpsPerSecond,
+			query{"{{kind}}", "sum by (kind) (rate(raftsman_operator_steps_total[$__rate_interval]))"}),
+		graph("Reconciles", "By result, in all namespaces.", units.OpsPerSecond,
+			query{"{{result}}", reconciler.rate("result", "controller_runtime_reconcile_total")}),
+	}}
+}

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"sigs.k8s.io/yaml"
+)
+
+const alertsFile = "charts/raftsman/monitoring/alerts.yaml"
+
+// alerts lists the rules of the chart.
+func (p *page) alerts() error {
+	text, err := os.ReadFile(alertsFile)
+	if err != nil {
+		return err
+	}
+
+	var file struct {
+		Groups []struct {
+			Rules []struct {
+				Alert, For          string
+				Labels, Annotations map[string]string
+			}
+		}
+	}
+	if err := yaml.Unmarshal(text, &file); err != nil {
+		return fmt.Errorf("%s: %w", alertsFile, err)
+	}
+
+	p.paragraph("## Alerts")
+	p.paragraph("Each name links to its runbook. The expressions are in " + code(alertsFile) + ".")
+	p.table("alert", "severity", "fires after", "meaning")
+	for _, group := range file.Groups {
+		for _, rule := range group.Rules {
+			p.row(runbookLink(rule.Alert), rule.Labels["severity"], rule.For, rule.Annotations["summary"])
+		}
+	}
+	return nil
+}
+
+func runbookLink(name string) string {
+	return fmt.Sprintf("[%s](runbooks.md#%s)", code(name), strings.ToLower(name))
+}

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const vocabularyFile = "api/v1alpha1/vocabulary.go"
+
+// word is a constant of the API with its comment.
+type word struct{ name, value, meaning string }
+
+// conditions lists the conditions and reasons of a RaftCluster with their comments.
+func (p *page) conditions() error {
+	words, err := readVocabulary()
+	if err != nil {
+		return err
+	}
+	runbooks, err := os.ReadFile("docs/runbooks.md")
+	if err != nil {
+		return err
+	}
+
+	p.paragraph("## Conditions")
+	p.table("condition of a RaftCluster", "is True while")
+	for _, w := range words {
+		if strings.HasPrefix(w.name, "Condition") {
+			p.row(code(w.value), w.meaning)
+		}
+	}
+
+	p.paragraph("## Reasons")
+	p.paragraph("A reason that needs a person links to its runbook.")
+	p.table("reason", "means that")
+	slices.SortFunc(words, func(a, b word) int { return strings.Compare(a.value, b.value) })
+	for _, w := range words {
+		switch {
+		case !strings.HasPrefix(w.name, "Reason"):
+		case strings.Contains(string(runbooks), "# "+w.value+"\n"):
+			p.row(runbookLink(w.value), w.meaning)
+		default:
+			p.row(code(w.value), w.meaning)
+		}
+	}
+	return nil
+}
+
+func readVocabulary() (words []word, err error) {
+	file, err := parser.ParseFile(token.NewFileSet(), vocabularyFile, nil, parser.ParseComments)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, decl := range file.Decls {
+		group, ok := decl.(*ast.GenDecl)
+		if !ok || group.Tok != token.CONST {
+			continue
+		}
+		for _, spec := range group.Specs {
+			w, err := wordOf(group, spec.(*ast.ValueSpec))
+			if err != nil {
+				return nil, fmt.Errorf("%s: %s: %w", vocabularyFile, w.name, err)
+			}
+			words = append(words, w)
+		}
+	}
+	return words, nil
+}
+
+// wordOf returns a constant. Its meaning is its comment, without the beginning that repeats its name.
+func wordOf(group *ast.GenDecl, spec *ast.ValueSpec) (w word, err error) {
+	w.name = spec.Names[0].Name
+	comment := spec.Doc.Text() + spec.Comment.Text()
+	if !group.Lparen.IsValid() {
+		comment = group.Doc.Text()
+	}
+	w.meaning = regexp.MustCompile(`^`+w.name+` (means that|means|is True while)\s`).ReplaceAllString(comment, "")
+	w.meaning = strings.TrimSuffix(strings.TrimSpace(w.meaning), ".")
+
+	if literal, ok := spec.Values[0].(*ast.BasicLit); ok && literal.Kind == token.STRING {
+		w.value, err = strconv.Unquote(literal.Value)
+	}
+	return w, err
+}

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"fmt"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// flags lists the flags of all commands, as their help prints them.
+func (p *page) flags(binary string) error {
+	p.paragraph("## Flags")
+	return p.commandFlags(binary, nil)
+}
+
+// commandFlags lists the flags of a command and of its subcommands.
+func (p *page) commandFlags(binary string, command []string) error {
+	name := strings.Join(append([]string{"raftsman"}, command...), " ")
+	cmd := exec.Command(binary, append(slices.Clone(command), "--help")...)
+	cmd.Env = []string{} // some defaults come from the environment
+	help, err := cmd.Output()
+	if err != nil {
+		return fmt.Errorf("%s --help: %w", name, err)
+	}
+
+	if flags := parseFlags(helpSection(string(help), "Flags:")); len(flags) > 0 {
+		p.paragraph("### " + name)
+		p.table("flag", "value", "description")
+		for _, f := range flags {
+			p.row(code(f.name), f.value, f.description)
+		}
+	}
+
+	for line := range strings.Lines(helpSection(string(help), "Available Commands:")) {
+		sub := strings.Fields(line)[0]
+		if sub == "help" || sub == "completion" {
+			continue
+		}
+		if err := p.commandFlags(binary, append(slices.Clone(command), sub)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// helpSection returns the lines of a help text from a title to the next empty line.
+func helpSection(help, title string) string {
+	_, rest, _ := strings.Cut(help, "\n"+title+"\n")
+	section, _, _ := strings.Cut(rest, "\n\n")
+	return section
+}
+
+type flag struct{ name, value, description string }
+
+// parseFlags parses the list of flags in a help text, and omits those that every program has.
+func parseFlags(section string) (flags []flag) {
+	first := regexp.MustCompile(`^ {2,6}(?:-\w, )?(--[\w-]+)(?: (\S+))? {2,}(.*)`)
+	for line := range strings.Lines(section) {
+		if m := first.FindStringSubmatch(line); m != nil {
+			flags = append(flags, flag{m[1], m[2], m[3]})
+		} else if len(flags) > 0 {
+			flags[len(flags)-1].description += " " + line
+		}
+	}
+	return slices.DeleteFunc(flags, func(f flag) bool { return f.name == "--help" || f.name == "--version" })
+}

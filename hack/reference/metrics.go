@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/go-logr/logr"
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/client-go/rest"
+	runtimemetrics "sigs.k8s.io/controller-runtime/pkg/metrics"
+
+	"raftsman.dev/controllers"
+	"raftsman.dev/node"
+	"raftsman.dev/node/metrics"
+)
+
+// memberMetrics lists what a running member has declared.
+func (p *page) memberMetrics() (err error) {
+	dir, err := os.MkdirTemp("", "reference-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
+	const anyPort = "127.0.0.1:0"
+	m, err := node.Start(node.Config{
+		Name:          "reference",
+		DataDir:       dir,
+		ListenClient:  anyPort,
+		ListenPeer:    anyPort,
+		ListenMetrics: anyPort,
+		ListenAdmin:   anyPort,
+		Log:           logr.Discard(),
+	})
+	if err != nil {
+		return fmt.Errorf("start a member: %w", err)
+	}
+
+	p.paragraph("## Metrics of a member")
+	p.paragraph("A member also exports the usual metrics of the Go runtime and of the process.")
+	p.metricsTable(m.Components().Metrics.Declared())
+	return m.Stop(context.Background())
+}
+
+// operatorMetrics lists what an operator registers. The operator is not started, so it needs no API server.
+func (p *page) operatorMetrics() error {
+	registry := prometheus.NewRegistry()
+	runtimemetrics.Registry = registry
+	_, err := controllers.NewManager(&rest.Config{Host: "127.0.0.1:1"}, controllers.Options{
+		HealthAddress:  "0",
+		MetricsAddress: "0",
+		Poll:           time.Second,
+		Log:            logr.Discard(),
+	})
+	if err != nil {
+		return fmt.Errorf("create an operator: %w", err)
+	}
+
+	descriptions := make(chan *prometheus.Desc)
+	go func() {
+		registry.Describe(descriptions)
+		close(descriptions)
+	}()
+
+	var all []metrics.Metric
+	for d := range descriptions {
+		m, err := parseDescription(d.String())
+		if err != nil {
+			return err
+		}
+		all = append(all, m)
+	}
+
+	p.paragraph("## Metrics of the operator")
+	p.paragraph("The operator also exports the metrics of controller-runtime, of the Go runtime and of the process. " +
+		"Only the\nactive operator reports RaftClusters. The label `name` is that of the RaftCluster.")
+	p.metricsTable(all)
+	return nil
+}
+
+// parseDescription parses the text of a prometheus.Desc, which has no accessors. The type follows from the name.
+func parseDescription(text string) (metrics.Metric, error) {
+	parts := regexp.MustCompile(`fqName: "(\w+)", help: ("(?:[^"\\]|\\.)*").*variableLabels: {(.*?)}`).
+		FindStringSubmatch(text)
+	if parts == nil {
+		return metrics.Metric{}, fmt.Errorf("cannot parse the description %s", text)
+	}
+
+	help, err := strconv.Unquote(parts[2])
+	m := metrics.Metric{
+		Name:   parts[1],
+		Type:   metrics.TypeGauge,
+		Labels: strings.Fields(strings.ReplaceAll(parts[3], ",", " ")),
+		Help:   help,
+	}
+	if strings.HasSuffix(m.Name, "_total") {
+		m.Type = metrics.TypeCounter
+	}
+	return m, err
+}
+
+func (p *page) metricsTable(all []metrics.Metric) {
+	slices.SortFunc(all, func(a, b metrics.Metric) int { return strings.Compare(a.Name, b.Name) })
+
+	p.table("metric", "type", "labels", "description")
+	for _, m := range all {
+		p.row(code(m.Name), string(m.Type), code(m.Labels...), m.Help)
+	}
+}
