@@ -100,6 +100,7 @@ func (s *suite) scenarios() []scenario {
 			s.dataSafety,
 			false,
 		},
+		{"monitoring: a Prometheus set up from the chart answers all dashboards, and alerts", s.monitored, false},
 		{"two operators at once: growing and shrinking", s.twoOperators, false},
 		{"operator upgraded: no Pod restarts", s.operatorUpgraded, false},
 		{

@@ -47,6 +47,7 @@ func (c Cache) catalogue() []bundle {
 		inModule("provisioner", "./provisioner"),
 		inModule("pause", "./pause"),
 		single("versitygw", goInstall{parent: "github.com/versity/versitygw/cmd", version: versitygwVersion}),
+		{name: "prometheus", programs: []string{"prometheus", "promtool"}, source: debian{pkg: "prometheus"}},
 	}
 }
 
