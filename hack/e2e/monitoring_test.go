@@ -63,14 +63,16 @@ func (s *suite) monitored(t *testing.T) {
 	s.kubectl(t, "wait", "--for=delete", "-n", c.namespace, "podmonitor/"+c.name+"-member", "--timeout=1m")
 }
 
-// monitoringObject waits for an object of the Prometheus operator.
+// monitoringObject waits for an object of the Prometheus operator, whose kinds the suite's client does not know.
 func (s *suite) monitoringObject(t *testing.T, kind, namespace, name string) *unstructured.Unstructured {
 	t.Helper()
 	o := &unstructured.Unstructured{}
-	o.SetAPIVersion("monitoring.coreos.com/v1")
-	o.SetKind(kind)
 	s.until(t, "the "+kind+" exists", func(ctx context.Context) error {
-		return s.k.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, o)
+		text, err := s.k.Run(ctx, s.k.Kubectl, "get", kind, name, "-n", namespace, "-o", "json")
+		if err != nil {
+			return err
+		}
+		return o.UnmarshalJSON([]byte(text))
 	})
 	return o
 }
