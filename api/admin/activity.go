@@ -61,7 +61,7 @@ const (
 )
 
 // Event is a step of an election, or a change of the membership, as one member has seen it. Peer is a name, or an ID if
-// the member is not in the membership.
+// the name is unknown.
 type Event struct {
 	Time time.Time `json:"time"`
 	Kind EventKind `json:"kind"`

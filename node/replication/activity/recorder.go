@@ -30,6 +30,7 @@ type Recorder struct {
 	role       raft.Role
 	term       raft.Term
 	membership raft.Membership
+	previous   raft.Membership // has the name of a leader that has removed itself
 	config     raft.Index
 
 	// leader is the last leader that this member has followed; 0 if it has led itself since then.
@@ -133,6 +134,7 @@ func (r *Recorder) recordMembership(e raft.ConfigChanged) {
 		})
 	}
 
+	r.previous = r.membership
 	r.membership = e.Membership
 	r.config = e.Index
 }
@@ -155,13 +157,16 @@ func (r *Recorder) Report(status admin.Status, options admin.ActivityOptions) ad
 	return activity
 }
 
-// name returns the name of a member, its ID if it is not in the membership, or "" for ID 0.
+// name returns the name of a member, its ID if the name is unknown, or "" for ID 0.
 func (r *Recorder) name(id raft.MemberID) string {
 	if id == 0 {
 		return ""
 	}
-	if member, ok := r.membership.Find(id); ok {
-		return member.Name
+
+	for _, membership := range []raft.Membership{r.membership, r.previous} {
+		if member, ok := membership.Find(id); ok {
+			return member.Name
+		}
 	}
 	return id.String()
 }

@@ -107,6 +107,18 @@ func TestCampaignAfterTransfer(t *testing.T) {
 	checkEvents(t, r, admin.Event{Kind: admin.EventCampaign, Term: 2, Peer: "b"})
 }
 
+func TestRemovedLeaderKeepsItsName(t *testing.T) {
+	r := newFollower()
+	without := raft.Membership{Members: slices.Delete(threeVoters().Members, 1, 2)}
+	r.Event(raft.ConfigChanged{Index: 2, Membership: without})
+	r.Event(raft.RoleChanged{Role: raft.RoleCandidate, Term: 2})
+
+	checkEvents(t, r,
+		admin.Event{Kind: admin.EventMembership, Term: 1, Index: 2},
+		admin.Event{Kind: admin.EventCampaign, Term: 2, Peer: "b"},
+	)
+}
+
 func TestLeaderContact(t *testing.T) {
 	r := newFollower()
 	hasContact := func() bool { return r.Report(following, admin.ActivityOptions{}).LeaderContact }
@@ -165,7 +177,7 @@ func TestSamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newFollower()
 		start := time.Now()
-		time.Sleep(300 * time.Millisecond)
+		<-time.After(300 * time.Millisecond)
 
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -176,7 +188,7 @@ func TestSamples(t *testing.T) {
 
 		synctest.Wait()
 		writes.Add(5)
-		time.Sleep(2 * time.Second)
+		<-time.After(2 * time.Second)
 
 		want := []admin.Sample{
 			{Time: start.Add(time.Second), Commit: 15, Writes: []uint64{5, 0}},

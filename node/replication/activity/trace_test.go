@@ -25,7 +25,7 @@ func newLeader() *leader {
 
 // turn lets a millisecond pass, and takes a turn.
 func (l *leader) turn(messages ...raft.Message) {
-	time.Sleep(time.Millisecond)
+	<-time.After(time.Millisecond)
 	l.BeginTurn(messages)
 	l.EndTurn(&l.status, l.applied)
 }
@@ -85,7 +85,7 @@ func TestTrace(t *testing.T) {
 func TestTraceOfAnEntryThatIsNotCommitted(t *testing.T) {
 	endings := map[string]func(*leader){
 		"no quorum": func(l *leader) {
-			time.Sleep(traceTimeout)
+			<-time.After(traceTimeout)
 			l.turn()
 		},
 		"another leader commits the same index": func(l *leader) {
