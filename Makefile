@@ -143,7 +143,7 @@ clients-extra: build ## test with a client for Node (needs npm) and with Patroni
 		-run '$(if $(RUN),Test$(RUN),^($(EXTRA_CLIENTS))$$)'
 
 .PHONY: page-test
-page-test: build ## test the live page in Chromium, which it installs if it runs as root (needs npm)
+page-test: build ## test the live page in Chromium; as root it installs Chromium and npm
 	hack/scripts/page.sh test
 
 .PHONY: torture

@@ -25,8 +25,9 @@ type Config struct {
 	BasePort int
 	// Plain makes the peer and admin ports use plain text. Otherwise they use certificates that Run creates in DataDir.
 	Plain bool
-	// PagePort is the port of the live page; 0 chooses a free one. OpenBrowser opens the page once the cluster is ready.
-	PagePort    int
+	// PagePort is the port of the live page; 0 chooses a free one.
+	PagePort int
+	// OpenBrowser opens the page once the cluster is ready.
 	OpenBrowser bool
 	// Out receives progress messages.
 	Out io.Writer

@@ -142,7 +142,7 @@ func (g *group) serve(ctx context.Context) error {
 
 	if g.cfg.OpenBrowser {
 		if err := page.OpenBrowser(server.URL()); err != nil {
-			fmt.Fprintf(g.cfg.Out, "open the page yourself, because this command cannot %v\n", err)
+			fmt.Fprintf(g.cfg.Out, "%v: open the address of the page yourself\n", err)
 		}
 	}
 

@@ -19,7 +19,7 @@ func OpenBrowser(url string) error {
 
 	browser := exec.Command(command[0], append(command[1:], url)...)
 	if err := browser.Start(); err != nil {
-		return fmt.Errorf("start a browser: %w", err)
+		return fmt.Errorf("cannot start a browser: %w", err)
 	}
 
 	go func() { _ = browser.Wait() }() // the browser reports its own problems
@@ -37,7 +37,7 @@ func browserCommand(system string, getenv func(string) string) ([]string, error)
 		return []string{"rundll32", "url.dll,FileProtocolHandler"}, nil
 	case getenv("DISPLAY") == "" && getenv("WAYLAND_DISPLAY") == "":
 		// Without a desktop, xdg-open would start a text browser in this terminal.
-		return nil, errors.New("start a browser: this session has no desktop")
+		return nil, errors.New("cannot start a browser without a desktop")
 	}
 	return []string{"xdg-open"}, nil
 }

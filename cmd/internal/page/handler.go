@@ -1,6 +1,7 @@
 package page
 
 import (
+	"context"
 	"crypto/subtle"
 	"embed"
 	"encoding/json"
@@ -37,12 +38,14 @@ var securityHeaders = map[string]string{
 // maxCommandBytes bounds the body of a command.
 const maxCommandBytes = 1 << 10
 
-func (s *Server) handler() http.Handler {
+// handler returns the handler of all paths. Commands run with ctx, so that closing the page does not leave a change of
+// the membership half done.
+func (s *Server) handler(ctx context.Context) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /", serveAsset)
 	mux.HandleFunc("GET /views", s.streamViews)
 	if s.cfg.Controls != nil {
-		mux.HandleFunc("POST /commands", s.runCommand)
+		mux.HandleFunc("POST /commands", func(w http.ResponseWriter, r *http.Request) { s.runCommand(ctx, w, r) })
 	}
 
 	sameOriginOnly := http.NewCrossOriginProtection().Handler(mux)
@@ -122,7 +125,7 @@ func sendEvent(w http.ResponseWriter, v *view) error {
 }
 
 // runCommand carries out the command of a button. The body of a response that is not 2xx is a message for the user.
-func (s *Server) runCommand(w http.ResponseWriter, r *http.Request) {
+func (s *Server) runCommand(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	var command Command
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxCommandBytes)).Decode(&command); err != nil {
 		http.Error(w, "invalid command: "+err.Error(), http.StatusBadRequest)
@@ -130,7 +133,7 @@ func (s *Server) runCommand(w http.ResponseWriter, r *http.Request) {
 	}
 
 	defer s.monitor.refresh()
-	if err := s.cfg.Controls(r.Context(), command); err != nil {
+	if err := s.cfg.Controls(ctx, command); err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}

@@ -70,7 +70,7 @@ func serve(cfg Config, url, body string, header http.Header) *httptest.ResponseR
 
 	response := httptest.NewRecorder()
 	server := &Server{cfg: cfg, secret: "SECRET", monitor: newMonitor(cfg)}
-	server.handler().ServeHTTP(response, request)
+	server.handler(request.Context()).ServeHTTP(response, request)
 	return response
 }
 

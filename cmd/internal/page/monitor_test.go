@@ -51,13 +51,13 @@ func startMonitor(t *testing.T, w *world, sourceFails *atomic.Bool) (*monitor, *
 func TestMembersAreAskedOnlyWhileAPageIsOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, n := startMonitor(t, newWorld("a", "b", "c"), new(atomic.Bool))
-		time.Sleep(time.Minute + pollInterval/2)
+		<-time.After(time.Minute + pollInterval/2)
 
 		views, unsubscribe := m.subscribe()
 		<-views
 		<-views
 		unsubscribe()
-		time.Sleep(time.Minute)
+		<-time.After(time.Minute)
 
 		if got := n.requests.Load(); got != 2*3 {
 			t.Errorf("%d requests for two views of three members", got)

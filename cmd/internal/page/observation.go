@@ -15,8 +15,8 @@ const (
 	answerLifetime = 2500 * time.Millisecond
 	// maxEvents bounds the events that are kept of each member.
 	maxEvents = 1000
-	// maxSkew is the difference between a member's clock and this machine's from which on times are corrected. A smaller
-	// one cannot be told from the delay of an answer.
+	// maxSkew is the difference between a member's clock and this machine's from which on times are corrected. A
+	// smaller one cannot be told from the delay of an answer.
 	maxSkew = 2 * time.Second
 )
 
@@ -65,6 +65,11 @@ func (o *observation) add(a answer) {
 		return
 	}
 
+	before, now := r.activity.Status.ClusterID, a.activity.Status.ClusterID
+	if before != "" && now != "" && before != now {
+		r.events = nil // their terms and indexes mean nothing in the new cluster
+	}
+
 	r.activity = a.activity
 	r.received = a.received
 	skew := clockSkew(a)
@@ -81,9 +86,12 @@ func (o *observation) add(a answer) {
 	}
 	o.load.dropBefore(a.received.Add(-window))
 
-	if t := a.activity.Trace; t != nil && o.trace.isBefore(t) {
-		o.trace = &trace{Trace: *t, Leader: a.name}
-		o.trace.Proposed = t.Proposed.Add(skew)
+	if a.activity.Trace != nil {
+		t := &trace{Trace: *a.activity.Trace, Leader: a.name}
+		t.Proposed = t.Proposed.Add(skew)
+		if o.trace == nil || t.Proposed.After(o.trace.Proposed) {
+			o.trace = t
+		}
 	}
 }
 
@@ -106,12 +114,4 @@ func (m Member) isHalted() bool { return m.Process == ProcessFrozen || m.Process
 type trace struct {
 	admin.Trace
 	Leader string `json:"leader"`
-}
-
-// isBefore reports whether another trace is newer. t may be nil.
-func (t *trace) isBefore(other *admin.Trace) bool {
-	if t == nil {
-		return true
-	}
-	return t.Term < other.Term || (t.Term == other.Term && t.Index < other.Index)
 }

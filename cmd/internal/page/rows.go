@@ -30,7 +30,7 @@ type row struct {
 	Held      uint64 `json:"held"`
 	Committed uint64 `json:"committed"`
 	Applied   uint64 `json:"applied"`
-	// Lag is the number of committed entries that the member has not acknowledged; nil if no leader says so.
+	// Lag is the number of committed entries that the member lacks; nil on the leader, or if it is unknown.
 	Lag *uint64 `json:"lag"`
 }
 
@@ -59,9 +59,14 @@ func (p *present) row(m *memberState) row {
 
 	id := p.idOf(m)
 	if progress, ok := p.progress(id); ok {
-		commit := p.leader.status().Commit
-		r.Lag = new(commit - min(commit, progress.Match))
-		r.Held = max(r.Held, progress.Match)
+		// A new leader's Match is 0 until the member has answered it.
+		matched := max(progress.Match, status.Commit)
+		r.Held = max(r.Held, matched)
+
+		if matched > 0 || m.answers {
+			commit := p.leader.status().Commit
+			r.Lag = new(commit - min(commit, matched))
+		}
 	}
 
 	// A follower that answered a moment after its leader would seem to be ahead of it, which no follower ever is.
@@ -126,8 +131,10 @@ func (p *present) describeSilent(m *memberState, id string) (level, string) {
 	switch {
 	case m.isHalted():
 		return levelCritical, m.Problem
+	case m.URL != "" && m.received.IsZero() && m.err == nil:
+		return levelUnknown, cmp.Or(m.Problem, "has not answered yet")
 	case p.isUp(id):
-		return levelUnknown, "works with the other members, but does not answer this page: " + m.silence()
+		return levelUnknown, "is up, but this page cannot reach it: " + m.silence()
 	}
 	return levelCritical, m.silence()
 }

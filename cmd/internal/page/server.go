@@ -56,9 +56,8 @@ func (s *Server) Serve(ctx context.Context) error {
 	defer cancel()
 
 	server := &http.Server{
-		Handler:           s.handler(),
+		Handler:           s.handler(ctx),
 		ReadHeaderTimeout: 5 * time.Second,
-		BaseContext:       func(net.Listener) context.Context { return ctx },
 	}
 
 	background.Go(func() { s.monitor.run(ctx) })

@@ -257,3 +257,36 @@ func TestRows(t *testing.T) {
 		t.Errorf("c: %+v", c)
 	}
 }
+
+// TestLagUnderANewLeader: the leader has no word from a member that failed before the election.
+func TestLagUnderANewLeader(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	w.status("a").Commit = 100
+	w.status("b").Commit = 90
+	w.cluster.Members[1].Process = ProcessStopped
+	w.hide("c")
+
+	rows := w.view().Members
+	if *rows[1].Lag != 10 || rows[2].Lag != nil {
+		t.Errorf("lag %d of b, want 10; lag %v of c, want none", *rows[1].Lag, rows[2].Lag)
+	}
+}
+
+// TestNewClusterUnderTheSameNames: after a recovery or a restore, terms and indexes may begin anew.
+func TestNewClusterUnderTheSameNames(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	w.status("a").ClusterID = "old"
+	w.answers["a"].Trace = &admin.Trace{Term: 9, Proposed: w.now.Add(-time.Minute)}
+	w.happen("a", 100, admin.Event{Kind: admin.EventElected, Term: 9})
+	o := w.observe()
+
+	w = newWorld("a", "b", "c")
+	w.status("a").ClusterID = "new"
+	w.answers["a"].Trace = &admin.Trace{Term: 5, Proposed: w.now}
+	w.win(10, "")
+	o.add(answer{name: "a", activity: *w.answers["a"], received: w.now})
+
+	if v := newView(o, false, w.now); v.Election.Term != 5 || v.Trace.Term != 5 {
+		t.Errorf("election %+v, trace %+v", v.Election, v.Trace)
+	}
+}

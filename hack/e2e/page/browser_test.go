@@ -16,6 +16,7 @@ import (
 // Widths of the window, in CSS pixels. narrow is the width at which WCAG 1.4.10 demands that nothing scrolls sideways.
 const (
 	wide   = 1280
+	medium = 800
 	narrow = 320
 )
 
@@ -168,7 +169,7 @@ func (b *browser) checkAccessibility(state string) {
 	screens := []struct {
 		width  int64
 		scheme string
-	}{{narrow, "dark"}, {wide, "dark"}, {wide, "light"}}
+	}{{narrow, "dark"}, {medium, "light"}, {wide, "dark"}, {wide, "light"}}
 
 	for _, screen := range screens {
 		b.setScreen(screen.width, screen.scheme)

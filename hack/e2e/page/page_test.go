@@ -74,6 +74,20 @@ func TestKillTheLeader(t *testing.T) {
 	}
 }
 
+// TestFreezeTheLeader: the page tells a leader that hangs from one that has ended.
+func TestFreezeTheLeader(t *testing.T) {
+	c := startCluster(t)
+	b := openBrowser(t, c.pageURL)
+
+	old := b.leader()
+	b.click("Freeze " + old)
+	b.await("#election", "^The leader "+old+" fell silent: .* is the leader")
+
+	b.click("Resume " + old)
+	b.await(rowOf(old), "Follower")
+	b.await("#verdict", survivesOne)
+}
+
 func TestAddAndRemove(t *testing.T) {
 	c := startCluster(t)
 	b := openBrowser(t, c.pageURL)
@@ -93,6 +107,7 @@ func TestAddAndRemove(t *testing.T) {
 	old := b.leader()
 	b.click("Remove " + old)
 	b.await("#timeline", old+` was removed\.`)
+	b.await("#election", "^The leader "+old+" transferred its leadership")
 	b.await(rowOf(old), "^$")
 	b.await("#figures", "Voters up 3 of 3")
 	b.await("#verdict", survivesOne)

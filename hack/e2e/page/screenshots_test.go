@@ -41,6 +41,9 @@ func TestScreenshots(t *testing.T) {
 	b.shoot("page", "body")
 	b.shoot("entry", `[aria-labelledby="trace-title"]`)
 
+	b.setScreen(medium, "light")
+	b.shoot("medium", "body")
+
 	b.setScreen(phone, "light")
 	b.shoot("narrow", "body")
 

@@ -1,8 +1,8 @@
 // Receives the views from the server (view.go), and has each part of the page draw them.
 
+import { renderCharts } from "./charts.js";
 import { listenForCommands, renderToolbar } from "./controls.js";
 import { html, render } from "./dom.js";
-import { renderCharts } from "./charts.js";
 import { renderElection } from "./election.js";
 import { clock } from "./format.js";
 import { renderMembers } from "./members.js";

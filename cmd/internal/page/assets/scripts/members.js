@@ -55,7 +55,7 @@ function row(member, scale, hasControls) {
 }
 
 function place({ node, zone }) {
-  return html("small", {}, [node, zone].filter(Boolean).join(" · "));
+  return [node, zone].filter(Boolean).map((name) => html("small", { class: "place", title: name }, name));
 }
 
 function role(member) {

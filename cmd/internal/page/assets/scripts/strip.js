@@ -1,8 +1,8 @@
 // A member's log as a strip. A log has millions of entries, and the members differ only in the last few. So all strips
 // show the same section, which reaches from before the slowest member to the end of the longest log.
 
-import { html } from "./dom.js";
-import { integer, percent } from "./format.js";
+import { html, spoken } from "./dom.js";
+import { integer, none, percent } from "./format.js";
 
 /** The strips show at least this many entries. Up to twice as many are drawn as single cells. */
 const minEntries = 32;
@@ -27,13 +27,19 @@ export function scaleEnds({ from, to }) {
 export function logStrip(member, { from, to }) {
   const length = to - from;
   const bar = (stage) => html("div", { class: stage, style: { width: percent((member[stage] - from) / length) } });
-  const number = (stage) => html("span", { class: `key ${stage}` }, `${stage} `, html("b", {}, integer(member[stage])));
+  const index = (stage) => (member[stage] > 0 ? integer(member[stage]) : none);
+  const number = (stage) => html("span", { class: `key ${stage}` }, `${stage} `, html("b", {}, index(stage)));
 
   const strip = html(
     "div",
     { class: "strip", "data-cells": length <= 2 * minEntries, style: { "--entries": length } },
     ["held", "committed", "applied"].map(bar),
   );
-  const numbers = html("div", { class: "keys" }, number("applied"), " ", number("committed"), " ", number("held"));
+  const numbers = html(
+    "div",
+    { class: "keys" },
+    ["applied", "committed", "held"].map((stage) => [number(stage), " "]),
+    member.stale && spoken("as last known"),
+  );
   return [strip, numbers];
 }
