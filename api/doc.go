@@ -4,4 +4,5 @@
 //	v1alpha1  the custom resources
 //	admin     a member's admin endpoint: its types, its handler and its client
 //	pki       the identities in certificates, and the files of a member's TLS directory
+//	usage     the method with which a member reports what fills its store
 package api

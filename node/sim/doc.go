@@ -33,6 +33,7 @@
 //	store/compactor             none: compactions are proposed at random (housekeeping.go)
 //	store/auth                  none: authentication stays disabled; the tests of kv cover its commands
 //	store/watch                 none: it has random tests of its own
+//	store/prefixes              none: it only reads
 //
 //	replication                 the layer of the replicated log
 //	replication/replica         runs, with the batching of proposals

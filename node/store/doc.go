@@ -6,6 +6,7 @@
 //   - watch delivers the changes of kv to watchers.
 //   - lease counts the time of leases on the leader, and proposes their revocation.
 //   - compactor proposes the automatic compaction of the history.
+//   - prefixes finds the prefixes of keys that take the most space.
 //
 // The layer does not depend on Raft. Package replication passes committed entries to kv, and lease and compactor
 // propose commands through small interfaces. Of package raft it imports only the byte decoder, raft/codec.

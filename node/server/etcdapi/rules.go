@@ -3,6 +3,8 @@ package etcdapi
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"raftsman.dev/api/usage"
 )
 
 // callers says which callers reach the handler of a method while authentication is enabled.
@@ -56,6 +58,8 @@ var rules = map[string]rule{
 	pb.Maintenance_Snapshot_FullMethodName:   {rootOnly, audited},
 	pb.Maintenance_MoveLeader_FullMethodName: {rootOnly, audited},
 	pb.Maintenance_Downgrade_FullMethodName:  {rootOnly, audited},
+
+	usage.FullMethod: {rootOnly, audited},
 
 	pb.Auth_Authenticate_FullMethodName:         {anyCaller, audited},
 	pb.Auth_AuthStatus_FullMethodName:           {anyCaller, audited},

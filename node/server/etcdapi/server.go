@@ -60,6 +60,7 @@ func Register(s grpc.ServiceRegistrar, services Services, limits Limits, memory 
 	pb.RegisterWatchServer(s, &watchServer{services: services, limits: limits, memory: memory})
 	pb.RegisterLeaseServer(s, leases)
 	pb.RegisterAuthServer(s, &authServer{services: services})
+	registerUsage(s, &usageServer{services: services, memory: memory})
 	return leader.close
 }
 

@@ -1,0 +1,161 @@
+package etcdapi
+
+import (
+	"context"
+	"encoding/json"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"raftsman.dev/api/usage"
+	"raftsman.dev/node/replication/wait"
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/prefixes"
+)
+
+// A scan works for scanSlice, and then pauses scanPauseFactor times as long as it has worked, but at most for
+// maxScanPause. It thus takes a quarter of one core or of the disk's time, and less if the member is busy.
+const (
+	scanSlice       = 5 * time.Millisecond
+	scanPauseFactor = 3
+	maxScanPause    = time.Second
+
+	scanProgressInterval = time.Second
+)
+
+// usageServer serves the method of package usage.
+type usageServer struct {
+	services Services
+	memory   *grpclimit.Limiter
+	scanning atomic.Bool
+}
+
+func registerUsage(registrar grpc.ServiceRegistrar, s *usageServer) {
+	method := grpc.StreamDesc{
+		StreamName:    usage.Method,
+		ServerStreams: true,
+		Handler:       func(_ any, stream grpc.ServerStream) error { return s.serve(stream) },
+	}
+	service := &grpc.ServiceDesc{
+		ServiceName: usage.Service,
+		HandlerType: (*any)(nil),
+		Streams:     []grpc.StreamDesc{method},
+	}
+	registrar.RegisterService(service, s)
+}
+
+// serve scans this member's own state, so it needs no quorum.
+func (s *usageServer) serve(stream grpc.ServerStream) error {
+	ctx := stream.Context()
+	request, err := receiveUsageRequest(stream)
+	if err != nil {
+		return err
+	}
+	if err := s.services.awaitReadable(ctx, true); err != nil {
+		return err
+	}
+
+	if !s.scanning.CompareAndSwap(false, true) {
+		return status.Error(codes.ResourceExhausted,
+			"raftsman: this member is already scanning its store: retry later, or ask another member")
+	}
+	result, err := s.scan(stream, request)
+	s.scanning.Store(false)
+	if err != nil {
+		return err
+	}
+
+	return sendUsage(stream, usage.Message{Result: &result})
+}
+
+func (s *usageServer) scan(stream grpc.ServerStream, request usage.Request) (usage.Result, error) {
+	ctx := stream.Context()
+	account := s.memory.Account(ctx)
+	reserved := min(prefixes.MaxBytes, s.memory.MaxAccountBytes()/2)
+	if err := account.Await(ctx, reserved, admission.WaitTimeout); err != nil {
+		return usage.Result{}, err
+	}
+	defer account.Release(reserved)
+
+	view := s.services.View()
+	defer view.Close()
+
+	pace := scanPace(ctx, func(steps int64) error { return sendUsage(stream, usage.Message{Scanned: steps}) })
+	root, err := prefixes.Tree(request, func(add func([]byte, usage.Size)) error {
+		return view.Versions(request.Prefix, pace, func(version kv.KeyValue, newest bool) {
+			add(version.Key, sizeOf(version, newest))
+		})
+	})
+
+	return usage.Result{
+		Revision:  int64(view.Revision()),
+		Compacted: int64(max(view.Compacted(), 0)),
+		DiskBytes: s.services.Status().DBSize,
+		Root:      root,
+	}, err
+}
+
+func sizeOf(version kv.KeyValue, newest bool) usage.Size {
+	bytes := int64(len(version.Key) + len(version.Value))
+	if newest {
+		return usage.Size{Keys: 1, Bytes: bytes}
+	}
+	return usage.Size{Versions: 1, HistoryBytes: bytes}
+}
+
+// scanPace returns the function that a scan calls at every step. It pauses the scan, reports its progress, and returns
+// the error of ctx or of progress.
+func scanPace(ctx context.Context, progress func(steps int64) error) func() error {
+	var steps int64
+	resumed := time.Now()
+	reported := resumed
+
+	return func() error {
+		steps++
+		worked := time.Since(resumed)
+		if worked < scanSlice {
+			return nil
+		}
+
+		if err := wait.Sleep(ctx, min(scanPauseFactor*worked, maxScanPause)); err != nil {
+			return err
+		}
+		resumed = time.Now()
+
+		if resumed.Sub(reported) < scanProgressInterval {
+			return nil
+		}
+		reported = resumed
+		return progress(steps)
+	}
+}
+
+func receiveUsageRequest(stream grpc.ServerStream) (request usage.Request, err error) {
+	var encoded wrapperspb.BytesValue
+	if err := stream.RecvMsg(&encoded); err != nil {
+		return request, err
+	}
+
+	err = json.Unmarshal(encoded.GetValue(), &request)
+	if err == nil {
+		err = request.Validate()
+	}
+	if err != nil {
+		return request, status.Errorf(codes.InvalidArgument, "raftsman: invalid request: %.200v", err)
+	}
+	return request, nil
+}
+
+func sendUsage(stream grpc.ServerStream, m usage.Message) error {
+	encoded, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	return stream.SendMsg(wrapperspb.Bytes(encoded))
+}

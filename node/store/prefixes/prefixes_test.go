@@ -1,0 +1,122 @@
+package prefixes
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/usage"
+)
+
+type version struct {
+	key  string
+	size usage.Size
+}
+
+func treeOf(t *testing.T, request usage.Request, versions []version) (_ usage.Node, passes int) {
+	t.Helper()
+	root, err := Tree(request, func(add func([]byte, usage.Size)) error {
+		passes++
+		for _, v := range versions {
+			add([]byte(v.key), v.size)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return root, passes
+}
+
+func describe(n usage.Node) string {
+	var children []string
+	for _, child := range n.Children {
+		children = append(children, describe(child))
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%s=%d%v", n.Prefix, n.Total(), children), "[]")
+}
+
+func TestLevels(t *testing.T) {
+	long := strings.Repeat("x", usage.MaxPrefixBytes)
+	tests := []struct {
+		prefix string
+		depth  int
+		keys   []string
+		want   string
+	}{
+		{"", 2, []string{"/r/a/1", "/r/b/1", "/r/b/2"}, "=3[/r/=3[/r/b/=2 /r/a/=1]]"},
+		{"", 2, []string{"a", "a/", "a/b"}, "=3[a/=2[a/b=1] a=1]"},
+		{"", 1, []string{"a", "b", "c", "c"}, "=4[c=2 a=1]"},
+		{"a/b", 1, []string{"a/b", "a/b/c", "a/bc/d"}, "a/b=3[a/b/=1 a/bc/=1]"},
+		{"", 1, []string{"\x1b[2J\xff"}, `=1[\x1b[2J\xff=1]`},
+		{"", 3, []string{long + "1", long + "2"}, "=2[" + long + "=2]"},
+	}
+
+	for _, test := range tests {
+		var versions []version
+		for _, key := range test.keys {
+			versions = append(versions, version{key, usage.Size{Keys: 1, Bytes: 1}})
+		}
+
+		request := usage.Request{Prefix: []byte(test.prefix), Separator: "/", Depth: test.depth, Top: 2}
+		root, passes := treeOf(t, request, versions)
+		if got := describe(root); got != test.want || passes != 1 {
+			t.Errorf("%q: %s in %d passes, want %s in one", test.keys, got, passes, test.want)
+		}
+	}
+}
+
+// TestManyPrefixes hides a prefix of small versions among far more prefixes than the table holds, each larger than one
+// of these versions. The prefix must be found, and every size must equal a plain sum.
+func TestManyPrefixes(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	var versions []version
+	for i := range 10 * maxCandidates {
+		size := usage.Size{Keys: 1, Bytes: 50 + random.Int64N(100)}
+		versions = append(versions, version{fmt.Sprintf("d%d/%d", i%3, i), size})
+
+		if i < 3*maxCandidates && i%5000 != 0 {
+			continue // rare at first, so that it is dropped and returns
+		}
+		versions = append(versions, version{"d1/hot", usage.Size{Versions: 1, HistoryBytes: 1}})
+	}
+
+	root, passes := treeOf(t, usage.Request{Separator: "/", Depth: 2, Top: 5}, versions)
+	if passes != 2 || len(root.Children) != 3 {
+		t.Fatalf("%s in %d passes, want three directories in two", describe(root), passes)
+	}
+	if first := root.Children[0]; len(first.Children) == 0 || first.Children[0].Prefix != "d1/hot" {
+		t.Errorf("d1/hot is not the largest: %s", describe(root))
+	}
+	checkSizes(t, root, versions)
+}
+
+func checkSizes(t *testing.T, n usage.Node, versions []version) {
+	t.Helper()
+	isDirectory := n.Prefix == "" || strings.HasSuffix(n.Prefix, "/")
+
+	var want usage.Size
+	for _, v := range versions {
+		if v.key == n.Prefix || (isDirectory && strings.HasPrefix(v.key, n.Prefix)) {
+			want.Add(v.size)
+		}
+	}
+	if n.Size != want {
+		t.Errorf("%q has %+v, want %+v", n.Prefix, n.Size, want)
+	}
+
+	for _, child := range n.Children {
+		checkSizes(t, child, versions)
+	}
+}
+
+func TestTableIsBounded(t *testing.T) {
+	table := &table{request: usage.Request{Separator: "/", Depth: 3}, candidates: map[string]*candidate{}}
+	for i := range 3 * maxCandidates {
+		table.add(fmt.Appendf(nil, "%d/b/c", i), usage.Size{Bytes: 1})
+		if len(table.candidates) > maxCandidates {
+			t.Fatalf("%d candidates after %d keys", len(table.candidates), i)
+		}
+	}
+}
