@@ -74,6 +74,8 @@ type Options struct {
 	MetricsSecurity               ports.MetricsSecurity
 	// WatchNamespaces are the namespaces to watch; empty means all.
 	WatchNamespaces []string
+	// ReadNodes makes the operator read the zones and the readiness of nodes, which needs a ClusterRole.
+	ReadNodes bool
 	// Signer makes the operator the signer of Pod certificates, if Kubernetes and its permissions allow it.
 	Signer bool
 	// noSigner says why it is not; empty if it is. NewManager sets it.
@@ -219,6 +221,11 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 		return fmt.Errorf("add the deletion of unused roots: %w", err)
 	}
 
+	var nodes *observe.Nodes
+	if o.ReadNodes {
+		nodes = &observe.Nodes{Live: m.GetAPIReader()}
+	}
+
 	r := &cluster.Reconciler{
 		Observer: observe.Observer{
 			Objects:  m.GetClient(),
@@ -228,6 +235,7 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 			Defaults: defaults,
 			NoSigner: o.noSigner,
 			Reports:  &observe.Reports{},
+			Nodes:    nodes,
 		},
 		Actor: act.Actor{
 			Objects:      m.GetClient(),

@@ -19,7 +19,7 @@ import (
 // +kubebuilder:printcolumn:name=Leader,type=string,JSONPath=`.status.leader`
 // +kubebuilder:printcolumn:name=Version,type=string,JSONPath=`.status.version`
 // +kubebuilder:printcolumn:name=Available,type=string,JSONPath=`.status.conditions[?(@.type=="Available")].status`
-// +kubebuilder:printcolumn:name=Reason,type=string,JSONPath=`.status.conditions[?(@.type=="Progressing")].reason`
+// +kubebuilder:printcolumn:name=Reason,type=string,JSONPath=`.status.reason`
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name=ClusterID,type=string,JSONPath=`.status.clusterID`,priority=1
 // +kubebuilder:printcolumn:name=Learners,type=integer,JSONPath=`.status.learners`,priority=1
@@ -419,6 +419,14 @@ type RaftClusterStatus struct {
 	// +optional
 	// +listType=atomic
 	AbandonedClusterIDs []string `json:"abandonedClusterIDs,omitempty"`
+	// Reason is what the operator does or waits for, followed by the problems that need a person, such as
+	// RollingUpdate,ArchiveFailing. It is QuorumHealthy if there is neither. Programs should read the conditions.
+	// +optional
+	Reason string `json:"reason,omitempty"`
+	// Details are the whole texts of the conditions' messages that were cut to about 200 characters.
+	// +optional
+	// +listType=atomic
+	Details []string `json:"details,omitempty"`
 	// Conditions of the cluster. Package v1alpha1 defines all types and reasons.
 	// +optional
 	// +listType=map
@@ -444,6 +452,12 @@ type MemberStatus struct {
 	// Version that the member runs.
 	// +optional
 	Version string `json:"version,omitempty"`
+	// Node on which the member's Pod runs.
+	// +optional
+	Node string `json:"node,omitempty"`
+	// Zone of that node: its label topology.kubernetes.io/zone.
+	// +optional
+	Zone string `json:"zone,omitempty"`
 	// Disk is the state of the member's disk: ok; filling, if the free space is less than twice the limit below which
 	// the data may not grow; low, if it is below that limit; or full, if the member accepts no more log entries.
 	// +optional

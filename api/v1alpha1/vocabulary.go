@@ -58,6 +58,12 @@ const (
 	ReasonApplyingObjects = "ApplyingObjects"
 	// ReasonMemberUnhealthy means that a member is down while the others serve clients.
 	ReasonMemberUnhealthy = "MemberUnhealthy"
+	// ReasonNodeNotReady means that a member is down because Kubernetes reports its node as not ready.
+	ReasonNodeNotReady = "NodeNotReady"
+	// ReasonMajorityOnOneNode means that the failure of one node would leave the voters without a quorum.
+	ReasonMajorityOnOneNode = "MajorityOnOneNode"
+	// ReasonMajorityInOneZone means that the failure of one of several zones would leave the voters without a quorum.
+	ReasonMajorityInOneZone = "MajorityInOneZone"
 	// ReasonMissingVoters means that the cluster has fewer voters than spec.replicas.
 	ReasonMissingVoters = "MissingVoters"
 	// ReasonPodBlocked means that Kubernetes refuses to create a Pod or cannot run it. The message quotes Kubernetes.
@@ -155,6 +161,9 @@ const (
 	EventRecovered              = "Recovered"
 	EventArchiveNotice          = "ArchiveNotice"
 	EventSigningKeyChanged      = "SigningKeyChanged"
+	EventArchiveFailing         = "ArchiveFailing"
+	EventEditReverted           = "EditReverted"
+	EventSecretRepaired         = "SecretRepaired"
 )
 
 // Labels and annotations. Services, disruption budgets and StatefulSets select by LabelCluster alone.

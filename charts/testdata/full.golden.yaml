@@ -242,6 +242,13 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resources:
+  - nodes
+  verbs:
+  - get
+  - list
 ---
 # Source: raftsman/templates/signer.yaml
 apiVersion: rbac.authorization.k8s.io/v1

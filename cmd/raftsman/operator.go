@@ -97,6 +97,8 @@ func runOperator(ctx context.Context, o controllers.Options) error {
 			"cannot find the API server: not running in a Pod and no kubeconfig found: set KUBECONFIG (%w)", err)
 	}
 
+	o.ReadNodes = len(o.WatchNamespaces) == 0 // otherwise the operator has no ClusterRole
+
 	logf.SetLogger(o.Log)
 	klog.SetLogger(o.Log)
 	m, err := controllers.NewManager(rest, o)

@@ -37,6 +37,12 @@ func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) ti
 			"Secret %s has new certificates", resource.MemberSecretName(s.Cluster.Name))
 	}
 
+	for _, name := range result.Repaired {
+		secret := &corev1.ObjectReference{APIVersion: "v1", Kind: "Secret", Namespace: s.Cluster.Namespace, Name: name}
+		r.Events.Eventf(s.Cluster, secret, corev1.EventTypeWarning, api.EventSecretRepaired, syncAction,
+			"Secret %s was missing or had other contents, and the operator has restored it", name)
+	}
+
 	if result.InProgress {
 		return operationInterval
 	}

@@ -98,6 +98,7 @@ func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation,
 		r.retryCreation(ctx, observed)
 	}
 	r.recordStep(ctx, observed.Cluster, step)
+	r.recordRevertedEdits(observed, step)
 	return nil
 }
 

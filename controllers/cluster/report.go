@@ -46,7 +46,7 @@ func (r *Reconciler) announce(ctx context.Context, s *observe.Observation, step 
 func shows(c *api.RaftCluster, kind, reason, message string) bool {
 	s := meta.FindStatusCondition(c.Status.Conditions, kind)
 	return s != nil && s.Reason == reason && s.ObservedGeneration == c.Generation &&
-		strings.HasPrefix(s.Message, message)
+		strings.HasPrefix(c.Status.FullMessage(s.Message), message)
 }
 
 // describe computes the status for a step.
@@ -72,6 +72,7 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 
 	r.recordOperationChange(s.Cluster, before, step)
 	r.recordQuorumChange(s.Cluster, before, step)
+	r.recordArchiveFailure(s.Cluster, before, step)
 	r.recordTLSChanges(s.Cluster, before.TLS)
 	r.recordBackupChanges(s.Cluster, before, step)
 	return nil
@@ -149,7 +150,7 @@ func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClus
 	switch {
 	case !showsLostQuorum(before) && showsLostQuorum(&c.Status):
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventQuorumLost, step.Kind(), "%s",
-			observe.Truncate(step.Message, maxNote))
+			meta.FindStatusCondition(c.Status.Conditions, api.ConditionAvailable).Message)
 	case showsLostQuorum(before) && meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionAvailable):
 		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventQuorumRestored, step.Kind(),
 			"a quorum of the members answers again")
@@ -159,4 +160,30 @@ func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClus
 func showsLostQuorum(s *api.RaftClusterStatus) bool {
 	available := meta.FindStatusCondition(s.Conditions, api.ConditionAvailable)
 	return available != nil && available.Status == metav1.ConditionFalse && available.Reason == api.ReasonQuorumLost
+}
+
+// recordArchiveFailure records an event when the archive begins to fail.
+func (r *Reconciler) recordArchiveFailure(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+	fails := func(archiving *metav1.Condition) bool {
+		return archiving != nil && archiving.Reason == api.ReasonArchiveFailing
+	}
+
+	now := meta.FindStatusCondition(c.Status.Conditions, api.ConditionArchiving)
+	if fails(now) && !fails(meta.FindStatusCondition(before.Conditions, api.ConditionArchiving)) {
+		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventArchiveFailing, step.Kind(), "%s", now.Message)
+	}
+}
+
+// recordRevertedEdits records an event for each object in which a step has reverted a change by others.
+func (r *Reconciler) recordRevertedEdits(s *observe.Observation, step plan.Step) {
+	if _, applies := step.Action.(plan.ApplyObjects); !applies {
+		return
+	}
+
+	for _, edit := range s.Edits {
+		kind := edit.Object.GetObjectKind().GroupVersionKind().Kind
+		r.Events.Eventf(s.Cluster, edit.Object, corev1.EventTypeWarning, api.EventEditReverted, step.Kind(),
+			"%s %s: %s, and the operator has reverted it: change the RaftCluster instead",
+			kind, edit.Object.GetName(), observe.Truncate(edit.Change, maxNote/2))
+	}
 }

@@ -67,17 +67,6 @@ func (c *cluster) waitSchedule(t *testing.T, reason, quote string) *api.RaftBack
 	return s
 }
 
-// waitEventNote waits for an event with a reason and a part of a message.
-func (c *cluster) waitEventNote(t *testing.T, reason, quote string) {
-	t.Helper()
-	matches := func(e corev1.Event) bool { return e.Reason == reason && strings.Contains(e.Message, quote) }
-	c.waitFor(t, "the event "+reason+": "+quote, func(*api.RaftCluster) bool {
-		list := &corev1.EventList{}
-		err := c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace))
-		return err == nil && slices.ContainsFunc(list.Items, matches)
-	})
-}
-
 // waitBackups waits until the namespace has n RaftBackups, and returns them by name.
 func (c *cluster) waitBackups(t *testing.T, n int) []api.RaftBackup {
 	t.Helper()
@@ -345,6 +334,10 @@ func TestArchive(t *testing.T) {
 	report(nil, api.ReasonWaitingForArchive, "")
 	report(&admin.Archive{Problem: "access denied", NeedsBackup: true}, api.ReasonArchiveFailing,
 		"demo-0 cannot archive changes: access denied")
+	c.waitEventMessage(t, api.EventArchiveFailing, "access denied; runbook: ArchiveFailing")
+	if table := c.kubectl(t, "get", "raft"); !strings.Contains(table, api.ReasonArchiveFailing) {
+		t.Errorf("kubectl get does not show the failure:\n%s", table)
+	}
 	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "demo-0 is taking the backup")
 
 	r := report(&admin.Archive{Revision: 7, Until: time.Now().Add(-time.Minute)}, api.ReasonChangesArchived, "")
@@ -358,7 +351,7 @@ func TestArchive(t *testing.T) {
 	if want := (api.ArchiveStatus{Branch: "b-2", Notice: notice}); *r.Status.Archive != want {
 		t.Errorf("without a state that can be restored: %s", describe(r))
 	}
-	c.waitEventNote(t, api.EventArchiveNotice, notice)
+	c.waitEventMessage(t, api.EventArchiveNotice, notice)
 
 	c.setSpec(t, "replicas: 1")
 	if r := c.waitReady(t); r.Status.Archive != nil || condition(r, api.ConditionArchiving).Type != "" {

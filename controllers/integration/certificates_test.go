@@ -160,6 +160,8 @@ func TestSecretsHeal(t *testing.T) {
 		return string(c.memberFile(t, pki.FileClientMode)) == "Require" &&
 			bytes.Equal(key, readSecret(t, c.namespace, "demo-client").Data["tls.key"])
 	})
+	c.waitEventMessage(t, api.EventSecretRepaired, "Secret demo-client ")
+	c.waitEventMessage(t, api.EventSecretRepaired, "Secret demo-member ")
 	if err := c.suite.api.Delete(t.Context(), c.roots(t)); err != nil {
 		t.Fatal(err)
 	}

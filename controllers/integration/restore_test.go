@@ -67,7 +67,7 @@ func TestRestore(t *testing.T) {
 	if !equality.Semantic.DeepEqual(r.Status.Restore, want) {
 		t.Errorf("after the restore: %s", describe(r))
 	}
-	c.waitEventNote(t, api.EventRestored, "restored revision 7 of 2026-12-24T14:05:00Z")
+	c.waitEventMessage(t, api.EventRestored, "restored revision 7 of 2026-12-24T14:05:00Z")
 	c.checkMembers(t, 3)
 	c.checkStatusHistory(t)
 

@@ -44,7 +44,7 @@ func TestSigningKeyOutlivesCluster(t *testing.T) {
 	checkTrustedKeys(t, c.waitJob(t, "demo-restore"), older, key)
 
 	c.kubectl(t, "delete", "secret", signingSecret)
-	c.waitEventNote(t, api.EventSigningKeyChanged, string(key))
+	c.waitEventMessage(t, api.EventSigningKeyChanged, string(key))
 }
 
 // TestOwnSigningKey checks that an invalid key of the user is reported and holds up backups, and that a valid one is

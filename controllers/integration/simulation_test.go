@@ -191,7 +191,7 @@ func (w *simulation) schedule(
 	switch {
 	case p.Spec.NodeName != "" || p.DeletionTimestamp != nil:
 	case len(slices.Compact(nodes)) <= 1:
-		node := cmp.Or(append(nodes, "node-0")...)
+		node := cmp.Or(append(nodes, nodeOf(p))...)
 		binding := &corev1.Binding{Target: corev1.ObjectReference{Kind: "Node", Name: node}}
 		_ = w.api.SubResource("binding").Create(ctx, p, binding)
 	case len(p.Status.Conditions) == 0:
@@ -242,6 +242,14 @@ func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.Persis
 				Running: &corev1.ContainerStateRunning{StartedAt: process.since},
 			}, ready, process.since))
 	}
+}
+
+// nodeOf returns the node for a Pod: the one that it selects by name, or else the node of its ordinal in the pool that
+// it selects. Only tests of the placement create Node objects.
+func nodeOf(p *corev1.Pod) string {
+	ordinal := p.Name[strings.LastIndex(p.Name, "-")+1:]
+	pool := cmp.Or(p.Spec.NodeSelector["pool"], "node")
+	return cmp.Or(p.Spec.NodeSelector[corev1.LabelHostname], pool+"-"+ordinal)
 }
 
 // status returns the status that a kubelet reports for a Pod.

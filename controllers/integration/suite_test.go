@@ -389,9 +389,11 @@ func (c *cluster) waitReady(t *testing.T) *api.RaftCluster {
 }
 
 // condition returns the condition with a type, an empty one if it is absent.
+// condition returns a condition with its whole message.
 func condition(c *api.RaftCluster, kind string) metav1.Condition {
 	for _, cond := range c.Status.Conditions {
 		if cond.Type == kind {
+			cond.Message = c.Status.FullMessage(cond.Message)
 			return cond
 		}
 	}

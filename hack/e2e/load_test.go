@@ -28,10 +28,11 @@ const (
 	judgment       = time.Minute     // time limit for the linearizability check
 )
 
-// condition returns the condition of the given type, or an empty one if it does not exist.
+// condition returns the condition of the given type with its whole message, or an empty one if it does not exist.
 func condition(c *api.RaftCluster, kind string) metav1.Condition {
 	for _, cond := range c.Status.Conditions {
 		if cond.Type == kind {
+			cond.Message = c.Status.FullMessage(cond.Message)
 			return cond
 		}
 	}

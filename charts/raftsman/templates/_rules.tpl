@@ -138,6 +138,15 @@
   - list
   - watch
 {{- end -}}
+{{- define "raftsman.nodeRules" -}}
+- apiGroups:
+  - ""
+  resources:
+  - nodes
+  verbs:
+  - get
+  - list
+{{- end -}}
 {{- define "raftsman.signerRules" -}}
 - apiGroups:
   - certificates.k8s.io

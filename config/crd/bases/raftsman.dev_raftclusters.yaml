@@ -34,7 +34,7 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Available")].status
       name: Available
       type: string
-    - jsonPath: .status.conditions[?(@.type=="Progressing")].reason
+    - jsonPath: .status.reason
       name: Reason
       type: string
     - jsonPath: .metadata.creationTimestamp
@@ -2902,6 +2902,13 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              details:
+                description: Details are the whole texts of the conditions' messages
+                  that were cut to about 200 characters.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
               hibernatedReplicas:
                 description: |-
                   HibernatedReplicas is the number of Pods that the cluster had before it was hibernated, 0 if it is not
@@ -2984,6 +2991,9 @@ spec:
                     name:
                       description: Name of the member and of its Pod.
                       type: string
+                    node:
+                      description: Node on which the member's Pod runs.
+                      type: string
                     ready:
                       description: Ready is true if the member serves clients.
                       type: boolean
@@ -2993,6 +3003,9 @@ spec:
                       type: string
                     version:
                       description: Version that the member runs.
+                      type: string
+                    zone:
+                      description: 'Zone of that node: its label topology.kubernetes.io/zone.'
                       type: string
                   required:
                   - name
@@ -3076,6 +3089,11 @@ spec:
                 description: ReadyReplicas is the number of members that serve clients.
                 format: int32
                 type: integer
+              reason:
+                description: |-
+                  Reason is what the operator does or waits for, followed by the problems that need a person, such as
+                  RollingUpdate,ArchiveFailing. It is QuorumHealthy if there is neither. Programs should read the conditions.
+                type: string
               recovery:
                 description: Recovery is the plan for spec.recovery, and its progress.
                 properties:

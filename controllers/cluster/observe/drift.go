@@ -21,6 +21,12 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
+// Edit is a change that another field manager has made in an object. Object is what the operator applies.
+type Edit struct {
+	Object client.Object
+	Change string
+}
+
 // objects compares the existing objects with those for the spec at the current sizes. It records those that are
 // missing, were applied from another spec or have been changed by others since (see package ownership), and the fields
 // that admission has changed in what the operator applied.
@@ -115,10 +121,17 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 	if kind == "StatefulSet" && (edit != "" || checksum == "") {
 		s.Seen.StatefulSet.Edited = true
 	}
+
+	// A field that a new spec adds looks like one that an unknown manager has removed.
+	sameSpec := checksum == want.GetAnnotations()[api.AnnotationChecksum]
+	if edit != "" && (sameSpec || !strings.HasPrefix(edit, ownership.UnknownManager)) {
+		s.Edits = append(s.Edits, Edit{Object: want, Change: edit})
+	}
+
 	if edit != "" {
 		return edit, nil
 	}
-	if checksum != want.GetAnnotations()[api.AnnotationChecksum] {
+	if !sameSpec {
 		return "applied from another spec", nil
 	}
 

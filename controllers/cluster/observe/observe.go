@@ -49,6 +49,7 @@ type Observer struct {
 	NoSigner string
 	// Reports remembers the members' last reports; nil remembers none.
 	Reports *Reports
+	Nodes   *Nodes
 }
 
 // memberContainer is the name of the member's container. Admission may add other containers before and after it.
@@ -70,7 +71,9 @@ type Observation struct {
 	Want    plan.Spec
 	Seen    plan.Observation
 	Secrets *secrets.Set
-	pods    []corev1.Pod // in the order of Seen.Pods
+	// Edits are the changes by others that the next application of the objects reverts.
+	Edits []Edit
+	pods  []corev1.Pod // in the order of Seen.Pods
 	// set is the StatefulSet. It is read only once, because its revision and its template must match.
 	set *appsv1.StatefulSet
 }
@@ -103,6 +106,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 			return nil, err
 		}
 	}
+	o.placement(ctx, s)
 	o.blockedPods(ctx, s)
 	s.Seen.LastReports = o.Reports.record(key, s.Seen, time.Now())
 	return s, nil

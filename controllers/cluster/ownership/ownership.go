@@ -34,6 +34,9 @@ func edits(set *fieldpath.Set) *fieldpath.Set {
 	return set.FilterIncludeMatches(fieldpath.MakePrefixMatcherOrDie("spec")).RecursiveDifference(allocated)
 }
 
+// UnknownManager begins the result of Edit for a field that no manager owns.
+const UnknownManager = "an unknown manager"
+
 // Edit returns the first field of an object that another manager has changed, with the manager's name; empty for none.
 // want is what owner applies, as unstructured content. It returns an error if managedFields cannot be decoded.
 func Edit(o metav1.Object, want map[string]any, owner string) (string, error) {
@@ -49,7 +52,7 @@ func Edit(o metav1.Object, want map[string]any, owner string) (string, error) {
 	}
 
 	if at := lacks(own.set, want, ""); at != "" {
-		return "an unknown manager has changed or removed " + strings.TrimPrefix(at, "."), nil
+		return UnknownManager + " has changed or removed " + strings.TrimPrefix(at, "."), nil
 	}
 	return "", nil
 }

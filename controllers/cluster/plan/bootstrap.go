@@ -62,10 +62,10 @@ func otherClusterMessage(seen Observation, p Pod) string {
 		return fmt.Sprintf("%s: restore its own volume; or, if you do not need the data of cluster %s, "+
 			"delete the claim %s and then the Pod, and the member joins with an empty volume", text, other, claim.Name)
 	}
-	return fmt.Sprintf("%s, and no leader of cluster %s answers: do not delete any volume, because this one may hold "+
+	return fmt.Sprintf("%s, and no leader answers: do not delete any volume, because this one may hold "+
 		"the last copy of the data; to continue with cluster %s, delete the RaftCluster with --cascade=orphan and "+
 		"apply it again; to continue with cluster %s, restore the volumes of its members",
-		text, own, other, own)
+		text, other, own)
 }
 
 // joined reports whether the member in a Pod answers, belongs to a cluster and has usable data.
@@ -302,7 +302,8 @@ func awaitQuorum(want Spec, seen Observation) Step {
 		return s
 	}
 	if !allAnswered(want, seen) {
-		s.Message += ", and not all members answer: " + describeVolumes(want, seen)
+		s.Message += fmt.Sprintf(", and not all members answer (%s): %s",
+			strings.Join(silentMembers(want, seen), ", "), describeVolumes(want, seen))
 		return s
 	}
 
@@ -335,11 +336,14 @@ func leaderless(seen Observation) (reason, why string) {
 }
 
 // allAnswered reports whether the member of every Pod of the StatefulSet has answered.
-func allAnswered(want Spec, seen Observation) bool {
+func allAnswered(want Spec, seen Observation) bool { return len(silentMembers(want, seen)) == 0 }
+
+// silentMembers returns the names of the StatefulSet's Pods that are missing, or whose member has not answered.
+func silentMembers(want Spec, seen Observation) (names []string) {
 	for n := range seen.StatefulSet.Replicas {
 		if p, ok := seen.pod(want.Pod(n)); !ok || p.Report == nil {
-			return false
+			names = append(names, want.Pod(n))
 		}
 	}
-	return true
+	return names
 }

@@ -57,6 +57,7 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	step = addAdmissionChanges(seen, step)
 	step = addDeferredSteps(seen, step)
 	step = addCopiedVolumes(want, seen, step)
+	step = addLostNodes(seen, step)
 	step = addBlockedPod(seen, step)
 	step = addUnsupportedUpgrade(want, seen, step)
 	step = addDeadline(want, seen, step, now)
@@ -97,8 +98,14 @@ func addBlockedPod(seen Observation, step Step) Step {
 	if step.Reason != api.ReasonQuorumLost {
 		step.Reason = api.ReasonPodBlocked
 	}
-	if !strings.Contains(step.Message, b.Reason) {
-		step.Message = fmt.Sprintf("%s; Pod %s cannot run: %s", step.Message, b.Name, b.Reason)
+
+	blocked := fmt.Sprintf("Pod %s cannot run: %s", b.Name, b.Reason)
+	switch {
+	case strings.Contains(step.Message, b.Reason):
+	case step.Reason == api.ReasonQuorumLost:
+		step.Message += "; " + blocked
+	default:
+		step.Message = blocked + "; " + step.Message
 	}
 	return step
 }
@@ -162,9 +169,9 @@ func addCopiedVolumes(want Spec, seen Observation, step Step) Step {
 	}
 
 	step.Reason = api.ReasonMemberUnhealthy
-	step.Message = fmt.Sprintf("%s; members cannot join because their volumes were copied or moved from other "+
-		"members: %s; if you do not need their data, delete the claims (%s) and then the Pods; %s reports%s",
-		step.Message, strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], withReason(firstProblem))
+	step.Message = fmt.Sprintf("members cannot join because their volumes were copied or moved from other "+
+		"members: %s; if you do not need their data, delete the claims (%s) and then the Pods; %s reports%s; %s",
+		strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], withReason(firstProblem), step.Message)
 	return step
 }
 

@@ -87,6 +87,8 @@ type Observation struct {
 	MinAvailable *int32
 	// Pods by ordinal, each with the report of its member. The names of Pods and claims are always those of members.
 	Pods []Pod
+	// Zones is the number of zones that are known to have a node on which a member may run.
+	Zones int
 	// Claims by ordinal.
 	Claims []Claim
 	// Garbage are the objects of a deleted RaftCluster of the same name. Kubernetes' garbage collector is about to
@@ -154,6 +156,10 @@ type Pod struct {
 	UID  string
 	// IP is the address at which the operator reaches the member.
 	IP string
+	// Node and Zone say where it runs; each is empty if it is not known.
+	Node, Zone string
+	// NodeNotReady reports that Kubernetes has lost contact with the node.
+	NodeNotReady bool
 	// Revision is the controller-revision-hash of the template from which it was created.
 	Revision string
 	// Image is the member's image. Version is its tag; empty if it has none.

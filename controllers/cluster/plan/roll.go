@@ -138,8 +138,8 @@ func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step,
 		case seen.claimDeletion(p.Name) != "":
 			advice := ""
 			if len(m.Voters()) < 3 {
-				advice = "; too few other members have the data to replace it: " +
-					"do not restart this Pod, and set replicas to 3 first"
+				advice = "; do not restart this Pod, and set replicas to 3 first: " +
+					"too few other members have the data to replace it"
 			}
 			return s.wait("%s%s", seen.claimDeletion(p.Name), advice)
 		}

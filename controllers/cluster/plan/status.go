@@ -47,6 +47,9 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	}
 	access.Status, access.Reason, access.Message = accessControl(want, seen)
 	meta.SetStatusCondition(&status.Conditions, access)
+
+	shortenMessages(status)
+	status.Reason = reasons(status.Conditions)
 }
 
 // countMembers sets the numbers of Pods and members.
@@ -72,8 +75,9 @@ func statusTime(t time.Time) metav1.Time { return metav1.NewTime(t.Truncate(time
 // DescribeUnwatched sets the conditions that depend on an observation to Unknown, because the operator cannot watch the
 // cluster's objects. It reports whether the status has changed. The next Describe reverts it.
 func DescribeUnwatched(status *api.RaftClusterStatus, cause error, now time.Time) (changed bool) {
-	message := fmt.Sprintf("this status is out of date: the operator does not manage the cluster until you grant it "+
-		"the missing permission: %v", cause)
+	message := brief(status, api.ReasonNotWatched,
+		fmt.Sprintf("this status is out of date until the operator gets the missing permission: %v", cause))
+	status.Reason = api.ReasonNotWatched
 	kinds := []string{
 		api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded,
 		api.ConditionAccessControlled,
@@ -145,6 +149,7 @@ func members(want Spec, seen Observation, before []api.MemberStatus) []api.Membe
 	m := seen.Membership()
 	for _, p := range seen.Pods {
 		s := api.MemberStatus{Name: p.Name, Role: "unknown", Ready: p.Ready && !p.Terminating}
+		s.Node, s.Zone = p.Node, p.Zone
 		if r := p.Report; r != nil {
 			s.ID = r.MemberID
 			s.Version = r.Version
@@ -265,6 +270,12 @@ func conditions(
 		degraded = true
 		reason = api.ReasonLowDiskSpace
 		message = short
+	case reason == api.ReasonQuorumHealthy: // a placement lasts, and must not hide a new problem
+		if crowded, where := concentration(seen, seen.Membership().Voters()); crowded != "" {
+			degraded = true
+			reason = crowded
+			message = where
+		}
 	}
 	set(api.ConditionDegraded, degraded, reason, message)
 
@@ -306,8 +317,11 @@ func degradation(want Spec, seen Observation) (bool, string, string) {
 
 	voters := leader.membership().Voters()
 	if down := int32(len(voters)) - countHealthy(leader, voters, nil); down > 0 {
-		return true, api.ReasonMemberUnhealthy, fmt.Sprintf("%d of %d voters are down or lag behind the leader",
-			down, len(voters))
+		why := fmt.Sprintf("%d of %d voters are down or lag behind the leader", down, len(voters))
+		if lost := seen.describeLostNodes(); lost != "" {
+			return true, api.ReasonNodeNotReady, why + ": " + lost
+		}
+		return true, api.ReasonMemberUnhealthy, why
 	}
 	if len(voters) < int(want.Replicas) {
 		return true, api.ReasonMissingVoters, fmt.Sprintf("%d of %d members are voters", len(voters), want.Replicas)

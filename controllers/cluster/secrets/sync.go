@@ -32,6 +32,8 @@ type Result struct {
 	Signing api.SigningStatus
 	// Issued reports that the members' Secret has got a new certificate.
 	Issued bool
+	// Repaired names the Secrets that were missing or changed, and have been restored.
+	Repaired []string
 	// InProgress reports that a change is on its way to the members, so that the next step may be possible soon.
 	InProgress bool
 }
@@ -43,6 +45,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	defer cancel()
 
 	before := s.input(seen, now)
+	damaged := s.damaged()
 	errs := []error{s.err}
 	if s.err == nil && s.mayWrite(want, seen) {
 		errs = s.writeAll(ctx, before)
@@ -58,6 +61,11 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	changed := func(file string) bool { return !bytes.Equal(before.Directory[file], after.Directory[file]) }
 	r.Issued = changed(pki.FileMemberCert) || changed(pki.FileServerCert)
 
+	if seen.Persisted.Initialized { // before that, they may not have been written yet
+		remaining := s.damaged()
+		r.Repaired = slices.DeleteFunc(damaged, func(name string) bool { return slices.Contains(remaining, name) })
+	}
+
 	digest := pki.Digest(after.Directory)
 	reportsOldFiles := func(p plan.Pod) bool { return p.Report != nil && isBehind(p, digest) }
 	r.InProgress = after.Directory != nil && slices.ContainsFunc(seen.Pods, reportsOldFiles)
@@ -65,6 +73,27 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	r.addErrors(errs)
 	r.Signing = s.syncSigningKey(ctx, s.mayWrite(want, seen))
 	return r
+}
+
+// damaged returns the names of the wanted Secrets that are missing, or differ from the stored state.
+func (s *Set) damaged() (names []string) {
+	if s.err != nil || s.state == nil {
+		return nil
+	}
+
+	stored := map[string]authority.Data{resource.MemberSecretName(s.cluster.Name): s.state.Directory()}
+	for name := range s.state.Clients {
+		if _, wanted := s.clients[name]; wanted {
+			stored[name] = s.state.ClientSecret(name)
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(stored)) {
+		if have := s.found[name]; have == nil || !authority.Contains(have.Data, stored[name]) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // writeAll stores the next state and then its copies. It returns the result of each write.

@@ -1,0 +1,70 @@
+package plan
+
+import (
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
+)
+
+func TestMessagesAreBriefAndLoseNothing(t *testing.T) {
+	messages := []string{
+		"short",
+		strings.Repeat("x", maxMessage),
+		strings.Repeat("a clause of several words; ", 30),
+		strings.Repeat("word ", 200),
+		"x" + strings.Repeat("ä", 300),
+	}
+
+	for _, message := range messages {
+		status := &api.RaftClusterStatus{Conditions: []metav1.Condition{
+			{Reason: api.ReasonQuorumLost, Message: message},
+			{Reason: api.ReasonRollingUpdate, Message: message},
+		}}
+		shortenMessages(status)
+
+		needsPerson, other := status.Conditions[0].Message, status.Conditions[1].Message
+		if needsPerson != other+"; runbook: QuorumLost" || len(other) > maxMessage || !utf8.ValidString(other) {
+			t.Errorf("%q has become %q and %q", message, needsPerson, other)
+		}
+		if got := status.FullMessage(needsPerson); got != message || len(status.Details) > 1 {
+			t.Errorf("%q is restored as %q from %d details", message, got, len(status.Details))
+		}
+	}
+}
+
+// TestWarningsSurviveTheCut uses names and IDs of a realistic length.
+func TestWarningsSurviveTheCut(t *testing.T) {
+	seen := Observation{Persisted: PersistedState{ClusterID: "0123456789abcdef"}}
+	stray := Pod{Name: "a-cluster-with-a-long-name-0", Report: &admin.Status{ClusterID: "fedcba9876543210"}}
+
+	message := brief(&api.RaftClusterStatus{}, api.ReasonClusterIDMismatch, otherClusterMessage(seen, stray))
+	if !strings.Contains(message, "do not delete any volume") {
+		t.Errorf("the warning is cut off: %s", message)
+	}
+}
+
+func TestReasons(t *testing.T) {
+	tests := []struct{ progressing, degraded, archiving, want string }{
+		{api.ReasonQuorumHealthy, api.ReasonQuorumHealthy, api.ReasonChangesArchived, "QuorumHealthy"},
+		{api.ReasonQuorumHealthy, api.ReasonLowDiskSpace, api.ReasonArchiveFailing, "LowDiskSpace,ArchiveFailing"},
+		{api.ReasonRollingUpdate, api.ReasonMemberUnhealthy, api.ReasonArchiveFailing, "RollingUpdate,ArchiveFailing"},
+		{api.ReasonQuorumLost, api.ReasonQuorumLost, api.ReasonWaitingForArchive, "QuorumLost"},
+		{api.ReasonPaused, api.ReasonMemberUnhealthy, api.ReasonChangesArchived, "Paused,MemberUnhealthy"},
+	}
+
+	for _, test := range tests {
+		got := reasons([]metav1.Condition{
+			{Type: api.ConditionProgressing, Reason: test.progressing},
+			{Type: api.ConditionDegraded, Reason: test.degraded},
+			{Type: api.ConditionArchiving, Reason: test.archiving},
+		})
+		if got != test.want {
+			t.Errorf("%+v: got %s", test, got)
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package plan
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
+)
+
+func TestConcentration(t *testing.T) {
+	tests := []struct {
+		places string // NODE/ZONE of each voter
+		zones  int
+		want   string
+	}{
+		{"a/x b/y c/z", 3, ""},
+		{"a/x a/x c/z", 3, api.ReasonMajorityOnOneNode},
+		{"a/x b/x c/z", 2, api.ReasonMajorityInOneZone},
+		{"a/x b/x c/x", 3, api.ReasonMajorityInOneZone},
+		{"a/x b/x c/x", 1, ""},
+		{"a/ b/ c/z", 2, ""},
+		{"a/x a/x b/y b/y c/z", 3, ""},
+		{"a/x a/x b/y c/z", 3, api.ReasonMajorityOnOneNode}, // two of four are no majority, but the quorum needs one
+		{"a/x", 3, ""},
+		{"a/x a/x", 3, ""},
+	}
+
+	for _, test := range tests {
+		learner := Pod{Node: "a", Zone: "x", Report: &admin.Status{MemberID: "learner"}}
+		seen := Observation{Zones: test.zones, Pods: []Pod{learner}}
+
+		var voters []string
+		for i, place := range strings.Fields(test.places) {
+			node, zone, _ := strings.Cut(place, "/")
+			voters = append(voters, fmt.Sprint(i))
+			report := &admin.Status{MemberID: voters[i]}
+			seen.Pods = append(seen.Pods, Pod{Name: voters[i], Node: node, Zone: zone, Report: report})
+		}
+
+		if got, message := concentration(seen, voters); got != test.want {
+			t.Errorf("%s in %d zones: %q (%s), want %q", test.places, test.zones, got, message, test.want)
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/controllers"
+)
+
+// waitEventMessage waits for an event with a reason, whose message contains a text.
+func (c *cluster) waitEventMessage(t *testing.T, reason, text string) {
+	t.Helper()
+	err := wait(t.Context(), waitLimit, "the event "+reason+" with "+text, func() error {
+		list := &corev1.EventList{}
+		err := c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace))
+		for _, e := range list.Items {
+			if e.Reason == reason && strings.Contains(e.Message, text) {
+				return nil
+			}
+		}
+		return errors.Join(err, errors.New("there is none"))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// waitDegraded waits until the condition Degraded has a reason, and a message that contains a text.
+func (c *cluster) waitDegraded(t *testing.T, reason, text string) *api.RaftCluster {
+	t.Helper()
+	return c.waitFor(t, reason, func(r *api.RaftCluster) bool {
+		degraded := condition(r, api.ConditionDegraded)
+		return degraded.Status == metav1.ConditionTrue && degraded.Reason == reason &&
+			strings.Contains(degraded.Message, text)
+	})
+}
+
+// createNodes creates one node for each zone, in a pool that has the name of the namespace. They are not ready.
+func (c *cluster) createNodes(t *testing.T, zones ...string) {
+	t.Helper()
+	for i, zone := range zones {
+		c.create(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{
+			Name:   fmt.Sprintf("%s-%d", c.namespace, i),
+			Labels: map[string]string{"pool": c.namespace, corev1.LabelTopologyZone: zone},
+		}})
+	}
+}
+
+func TestMajorityOnOneNode(t *testing.T) {
+	c := newCluster(t, "{replicas: 3, nodeSelector: {kubernetes.io/hostname: only}}")
+	c.runOperator(t)
+	c.waitReady(t)
+
+	r := c.waitDegraded(t, api.ReasonMajorityOnOneNode, "3 of 3 voters (demo-0, demo-1, demo-2) run on node only")
+	if r.Status.Members[1].Node != "only" || !strings.Contains(c.kubectl(t, "get", "raft"), "MajorityOnOneNode") {
+		t.Errorf("the status has the reason %q and the members %+v", r.Status.Reason, r.Status.Members)
+	}
+}
+
+// TestZonesAndNodes has all members in one zone, while a spare node is in another. Then the operator loses a member.
+func TestZonesAndNodes(t *testing.T) {
+	c := newCluster(t, "")
+	c.createNodes(t, "north", "north", "north", "south")
+	if err := c.apply(t.Context(), "{replicas: 3, nodeSelector: {pool: "+c.namespace+"}}"); err != nil {
+		t.Fatal(err)
+	}
+	c.runOperator(t, func(o *controllers.Options) { o.ReadNodes = true })
+	c.waitReady(t)
+
+	r := c.waitDegraded(t, api.ReasonMajorityInOneZone, "run in zone north")
+	if r.Status.Members[2].Zone != "north" {
+		t.Errorf("the status has the members %+v", r.Status.Members)
+	}
+
+	c.suite.world.disconnect(c.namespace, "demo-2", true)
+	r = c.waitFor(t, "the node is named as the cause", func(r *api.RaftCluster) bool {
+		ready := condition(r, api.ConditionReady)
+		return ready.Reason == api.ReasonNodeNotReady &&
+			ready.Message == "demo-2 does not answer: its node "+c.namespace+"-2 is not ready"
+	})
+	if degraded := condition(r, api.ConditionDegraded); !strings.HasPrefix(degraded.Message, "3 of 3 voters") {
+		t.Errorf("the silent member still votes, but Degraded says: %s", degraded.Message)
+	}
+}
+
+// TestRevertedEditIsRecorded also checks that a change of the spec and new certificates count as no edit and no damage.
+func TestRevertedEditIsRecorded(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t)
+	c.waitReady(t)
+
+	if err := c.apply(t.Context(), "{replicas: 1, labels: {a: b}, tls: {extraHosts: [a.example]}}"); err != nil {
+		t.Fatal(err)
+	}
+	c.waitReady(t)
+	c.checkNoEvent(t, api.EventEditReverted)
+	c.checkNoEvent(t, api.EventSecretRepaired)
+
+	c.kubectl(t, "patch", "service/demo", "-p", `{"spec":{"sessionAffinity":"ClientIP"}}`)
+	c.waitEventMessage(t, api.EventEditReverted, "Service demo: kubectl-patch has changed spec.sessionAffinity")
+}
