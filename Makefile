@@ -38,6 +38,11 @@ build: ## build the binary into bin/
 	@mkdir -p $(BIN)
 	go build -ldflags "-s -w" -o $(BIN)/raftsman ./cmd/raftsman
 
+.PHONY: plugin
+plugin: ## build the kubectl plugin into bin/
+	@mkdir -p $(BIN)
+	go build -ldflags "-s -w" -o $(BIN)/kubectl-raft ./cmd/kubectl-raft
+
 .PHONY: image
 image: build $(BIN)/devcluster ## write the image to dist/image.tar, without a container engine
 	@mkdir -p $(DIST)
@@ -98,7 +103,7 @@ vulncheck: ## look for known vulnerabilities in the code that the binary calls
 	go tool -modfile=hack/tools/govulncheck/go.mod govulncheck ./...
 
 .PHONY: cross
-cross: ## run the arm64 binary under qemu-user, and compile for macOS
+cross: ## run the arm64 binary under qemu-user, and compile for macOS and Windows
 	hack/scripts/cross.sh
 
 ##@ Test

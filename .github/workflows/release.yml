@@ -21,7 +21,7 @@ jobs:
   # This job runs the compiler and the tools, so it has no right to publish and no secret.
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
@@ -32,6 +32,8 @@ jobs:
           cache: false # a release does not use what other workflows have compiled
       # The build fails if the tag is not the version in the source.
       - run: make release VERSION="${GITHUB_REF_NAME#v}" IMG="${IMAGE:?set the variable RELEASE_IMAGE}:${GITHUB_REF_NAME#v}"
+        env:
+          REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
       - name: Take the notes from the first section of the changelog
         run: awk '/^## / { section++; next } section == 1' CHANGELOG.md > dist/notes.md
       - uses: actions/upload-artifact@v4

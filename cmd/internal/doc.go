@@ -1,5 +1,9 @@
 // Package internal holds what the commands use, but a member and the operator do not. It has no code of its own.
 //
-//	local  starts, bootstraps and stops a cluster of processes on one machine, for `raftsman local`
-//	page   the live page: shows a cluster in a browser, for `raftsman local` and `kubectl raft ui`
+//	local   starts, bootstraps and stops a cluster of processes on one machine, for `raftsman local`
+//	page    the live page: shows a cluster in a browser, for `raftsman local` and `kubectl raft ui`
+//	status  the status screen and its checks, for `raftsman status` and `kubectl raft status`
+//	usage   the tree of what fills a store, for `raftsman usage` and `kubectl raft usage`
+//	kube    reads and changes a RaftCluster and reaches its members from outside Kubernetes, for `kubectl raft`
+//	output  the flag --output, exit codes, sizes and times
 package internal

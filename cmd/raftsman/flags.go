@@ -79,10 +79,15 @@ func (c *clientFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSliceVar(&c.endpoints, "endpoints", []string{"http://127.0.0.1:2379"},
 		"comma-separated client URLs of the members")
+	f.StringVar(&c.user, "user", "", "user with the role root; its password is read from "+passwordVariable)
+	c.registerTLS(cmd)
+}
+
+func (c *clientFlags) registerTLS(cmd *cobra.Command) {
+	f := cmd.Flags()
 	f.StringVar(&c.ca, "cacert", "", "PEM roots of the members' certificates")
 	f.StringVar(&c.cert, "cert", "", "PEM client certificate")
 	f.StringVar(&c.key, "key", "", "PEM private key of --cert")
-	f.StringVar(&c.user, "user", "", "user with the role root; its password is read from "+passwordVariable)
 }
 
 // config reads the password and the files that the flags name.

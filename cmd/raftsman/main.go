@@ -9,13 +9,12 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"raftsman.dev/cmd/internal/output"
 )
 
 func main() {
-	if err := newRootCommand().Execute(); err != nil {
-		fmt.Fprintln(os.Stderr, "raftsman:", err)
-		os.Exit(1)
-	}
+	os.Exit(output.Finish(os.Stderr, "raftsman", newRootCommand().Execute()))
 }
 
 func newRootCommand() *cobra.Command {
@@ -33,6 +32,8 @@ func newRootCommand() *cobra.Command {
 	root.AddCommand(
 		newNodeCommand(),
 		newLocalCommand(),
+		newStatusCommand(),
+		newUsageCommand(),
 		newCertsCommand(),
 		newInspectCommand(),
 		newNewClusterCommand(),

@@ -60,6 +60,8 @@ func (s *suite) scenarios() []scenario {
 		{"two nodes drained at once: the disruption budget keeps a quorum", s.drainedTwice, false},
 		{"node powered off: writes continue, the member returns with its data", s.nodeOff, false},
 		{"leader's node powered off: writes resume within 3 s", s.leaderNodeOff, false},
+		{"plugin status: within 4 s without a node, the operator, a quorum and rights", s.pluginStatus, false},
+		{"plugin commands: each one works, and a report has no key", s.pluginCommands, false},
 		{"partition between two nodes: writes continue", s.partition, false},
 		{"leader's node partitioned: writes resume within 3 s", s.leaderNodeCutOff, false},
 		{"DNS down for a minute: writes continue", s.withoutDNS, false},

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the platforms on which the tests do not run: the arm64 binary of a release serves a put and a get under an
-# emulator, and the main module and its tests compile for macOS.
+# emulator, and the main module and its tests compile for macOS, and the kubectl plugin for Windows.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export CGO_ENABLED=0
@@ -51,3 +51,6 @@ stop_member
 step "build and vet for macOS"
 GOOS=darwin go build ./...
 GOOS=darwin go vet ./...
+
+step "vet the plugin for Windows"
+GOOS=windows go vet ./cmd/kubectl-raft

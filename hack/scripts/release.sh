@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Writes the files of a release for linux/amd64 and linux/arm64: hack/scripts/release.sh VERSION IMAGE DIRECTORY.
-# SIGNING_KEY is the file of an SSH key that signs the checksums.
+# SIGNING_KEY is the file of an SSH key that signs the checksums. For REPOSITORY_URL, see hack/scripts/plugin.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 fail() { echo "hack/scripts/release.sh: $*" >&2; exit 2; }
 [ $# -eq 3 ] || fail "usage: hack/scripts/release.sh VERSION REPOSITORY:TAG DIRECTORY"
 version=$1 image=$2 final=$(realpath -m "$3") key=${SIGNING_KEY:-}
 
-for place in "cmd/raftsman/version.go:var version = \"$version\"" "charts/raftsman/Chart.yaml:version: $version"; do
+for place in "cmd/raftsman/version.go:var version = \"$version\"" \
+  "cmd/kubectl-raft/main.go:const version = \"$version\"" "charts/raftsman/Chart.yaml:version: $version"; do
   grep -qxF "${place#*:}" "${place%%:*}" || fail "${place%%:*} does not have the version $version: change it there"
 done
 [ -z "$(git status --porcelain)" ] || fail "the working tree has changes: commit or remove them"
@@ -32,6 +33,7 @@ done
 
 go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" \
   --arch amd64,arm64 --binary "$prefix-linux-{arch}" --tag "$image" --out "$prefix.oci.tar"
+hack/scripts/plugin.sh "$version" "$out"
 hack/scripts/chart.sh "$out" "$image"
 hack/scripts/manifest.sh "$image" "$out/install.yaml"
 

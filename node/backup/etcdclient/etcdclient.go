@@ -35,7 +35,7 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 	if len(endpoints) == 0 {
 		return nil, errors.New("no endpoints: name the client URLs of the members")
 	}
-	tlsConfig, err := c.tls()
+	tlsConfig, err := c.TLS()
 	if err != nil {
 		return nil, err
 	}
@@ -55,8 +55,9 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 	return clientv3.New(config)
 }
 
-// tls returns the settings for TLS; nil if there is neither a CA nor a client certificate.
-func (c Config) tls() (*tls.Config, error) {
+// TLS returns the settings for TLS; nil if there is neither a CA nor a client certificate. It returns an error if a
+// certificate or key is invalid.
+func (c Config) TLS() (*tls.Config, error) {
 	hasCA := len(c.CA) > 0
 	hasCertificate := len(c.Cert) > 0 || len(c.Key) > 0
 	if !hasCA && !hasCertificate {

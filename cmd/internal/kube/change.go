@@ -1,0 +1,175 @@
+package kube
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+)
+
+// Restart requests a rolling restart. It returns the error of the API server.
+func (c Cluster) Restart(ctx context.Context, now time.Time) error {
+	return c.annotate(ctx, api.AnnotationRestartedAt, now.UTC().Format(time.RFC3339))
+}
+
+// SetPaused sets spec.paused. It returns the error of the API server.
+func (c Cluster) SetPaused(ctx context.Context, paused bool) error {
+	return c.patch(ctx, map[string]any{"spec": map[string]any{"paused": paused}})
+}
+
+// Replaceable returns the member with a name or an ID. It returns an error if there is none, if the operator would not
+// replace it, or if the replacement of another member is still pending.
+func (c Cluster) Replaceable(nameOrID string) (api.MemberStatus, error) {
+	var found []api.MemberStatus
+	var names []string
+	for _, m := range c.Status.Members {
+		if m.ID == "" {
+			continue
+		}
+
+		names = append(names, m.Name)
+		if m.Name == nameOrID || m.ID == nameOrID {
+			found = append(found, m)
+		} else if m.ID == c.Annotations[api.AnnotationReplaceMember] {
+			return m, fmt.Errorf("%s is still to be replaced: wait for it, or remove the annotation %s",
+				m.Name, api.AnnotationReplaceMember)
+		}
+	}
+
+	switch {
+	case len(found) == 0:
+		return api.MemberStatus{}, fmt.Errorf("%s has no member %s: name one of [%s]",
+			c.Name, nameOrID, strings.Join(names, ", "))
+	case len(found) > 1:
+		return found[0], fmt.Errorf("%s has two member IDs, so it is already being replaced: wait for that", nameOrID)
+	case c.DesiredReplicas() < 3:
+		return found[0], errors.New("a replacement needs two other voters: scale the cluster to 3 members first")
+	}
+	return found[0], nil
+}
+
+// Replace requests the replacement of a member. It returns the error of the API server.
+func (c Cluster) Replace(ctx context.Context, m api.MemberStatus) error {
+	return c.annotate(ctx, api.AnnotationReplaceMember, m.ID)
+}
+
+func (c Cluster) annotate(ctx context.Context, key, value string) error {
+	return c.patch(ctx, map[string]any{"metadata": map[string]any{"annotations": map[string]string{key: value}}})
+}
+
+// patch changes only the given fields, so a plugin that is older than the operator removes none.
+func (c Cluster) patch(ctx context.Context, fields map[string]any) error {
+	patch, err := json.Marshal(fields)
+	if err != nil {
+		return err
+	}
+
+	err = c.client.Objects.Patch(ctx, c.RaftCluster, client.RawPatch(types.MergePatchType, patch), fieldOwner)
+	if err != nil {
+		return fmt.Errorf("change RaftCluster %s/%s: %w", c.Namespace, c.Name, err)
+	}
+	return nil
+}
+
+// BackupOptions select the name and the target of a backup. Without Schedule and Claim, the target is that of the
+// cluster's only schedule, or else that of its archive.
+type BackupOptions struct {
+	// Name of the RaftBackup; empty for the name of the cluster and the time.
+	Name string
+	// Schedule is the RaftBackupSchedule whose settings are used.
+	Schedule string
+	// Claim is the PersistentVolumeClaim to which the backup is written.
+	Claim  string
+	Verify bool
+}
+
+// CreateBackup creates a RaftBackup. No schedule deletes it. It returns an error if the target is missing or ambiguous,
+// and those of the API server.
+func (c Cluster) CreateBackup(ctx context.Context, o BackupOptions, now time.Time) (*api.RaftBackup, error) {
+	spec, err := c.backupSpec(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	spec.Cluster = c.Name
+	spec.Verify = spec.Verify || o.Verify
+
+	if o.Name == "" {
+		o.Name = fmt.Sprintf("%.40s-%s", c.Name, now.UTC().Format("20060102150405")) // at most 56 characters
+	}
+
+	backup := &api.RaftBackup{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: o.Name}, Spec: spec}
+	if err := c.client.Objects.Create(ctx, backup, fieldOwner); err != nil {
+		return nil, fmt.Errorf("create RaftBackup %s: %w", o.Name, err)
+	}
+	return backup, nil
+}
+
+func (c Cluster) backupSpec(ctx context.Context, o BackupOptions) (spec api.RaftBackupSpec, err error) {
+	if o.Claim != "" {
+		spec.Target.Volume = &api.VolumeLocation{ClaimName: api.ObjectName(o.Claim)}
+		return spec, nil
+	}
+
+	schedules, err := c.schedules(ctx)
+	if err != nil {
+		return spec, fmt.Errorf("list RaftBackupSchedules: %w", err)
+	}
+
+	var names []string
+	for _, s := range schedules {
+		names = append(names, s.Name)
+	}
+
+	switch {
+	case slices.Contains(names, o.Schedule):
+		return schedules[slices.Index(names, o.Schedule)].Spec.Backup, nil
+	case o.Schedule != "" || len(schedules) > 1:
+		return spec, fmt.Errorf("set --schedule to one of the RaftBackupSchedules of %s: %v", c.Name, names)
+	case len(schedules) == 1:
+		return schedules[0].Spec.Backup, nil
+	case c.Spec.Archive != nil:
+		return api.RaftBackupSpec{Target: c.Spec.Archive.Target, Recipients: c.Spec.Archive.Recipients}, nil
+	}
+	return spec, fmt.Errorf("%s has no schedule and no archive whose target could be used: "+
+		"set --claim, or create a RaftBackupSchedule (docs/backup.md)", c.Name)
+}
+
+// AwaitBackup updates a RaftBackup until it is complete, and calls progress with each new state before that. It returns
+// an error if the backup fails or cannot be read, or if ctx ends.
+func (c Cluster) AwaitBackup(ctx context.Context, backup *api.RaftBackup, progress func(state string)) error {
+	last := ""
+	return wait.PollUntilContextCancel(ctx, time.Second, true, func(ctx context.Context) (done bool, _ error) {
+		if err := c.client.Objects.Get(ctx, c.key(backup.Name), backup); err != nil {
+			return false, fmt.Errorf("read RaftBackup %s, which continues: %w", backup.Name, err)
+		}
+
+		conditions := backup.Status.Conditions
+		failed := meta.FindStatusCondition(conditions, api.BackupFailed)
+		if failed != nil && failed.Status == metav1.ConditionTrue {
+			return false, fmt.Errorf("RaftBackup %s has failed: %s%s%s",
+				backup.Name, failed.Message, api.RunbookMarker, api.BackupReasonFailed)
+		}
+
+		state := "waiting for the operator"
+		if complete := meta.FindStatusCondition(conditions, api.BackupComplete); complete != nil {
+			state = complete.Reason + ": " + complete.Message
+			done = complete.Status == metav1.ConditionTrue
+		}
+		if state != last && !done {
+			last = state
+			progress(state)
+		}
+		return done, nil
+	})
+}

@@ -1,0 +1,204 @@
+package kube
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/status"
+	"raftsman.dev/controllers/cluster/authority"
+)
+
+// The topics of the checks that need Kubernetes.
+const (
+	topicOperator  = "operator"
+	topicSpec      = "spec"
+	topicPlacement = "placement"
+	topicBackups   = "backups"
+	topicAccess    = "access"
+)
+
+// accessResult returns the result for something that could not be read. A missing right is no fault of the cluster.
+func accessResult(err error) status.Result {
+	if _, missing := errors.AsType[missingRight](err); missing || apierrors.IsForbidden(err) {
+		return status.Note
+	}
+	return status.Warning
+}
+
+// warn adds a warning with the message of a condition.
+func (c Cluster) warn(s *status.Cluster, topic string, condition metav1.Condition) {
+	runbook := ""
+	if slices.Contains(api.Runbooks(), condition.Reason) {
+		runbook = condition.Reason
+	}
+	s.Add(topic, status.Warning, runbook, "%s", c.Status.FullMessage(condition.Message))
+}
+
+// checkConditions adds what only the operator knows.
+func (c Cluster) checkConditions(s *status.Cluster) {
+	ready := c.condition(api.ConditionReady)
+	stalled := c.condition(api.ConditionStalled)
+	// The members' own answers describe these reasons better, and are never out of date.
+	aboutMembers := []string{api.ReasonQuorumLost, api.ReasonMemberUnhealthy, api.ReasonNodeNotReady}
+
+	switch {
+	case c.Spec.Paused:
+		s.Add(topicSpec, status.Note, "",
+			"the operator changes and repairs nothing until: kubectl raft resume %s", c.Name)
+	case stalled.Status == metav1.ConditionTrue:
+		c.warn(s, topicSpec, stalled)
+	case c.Status.ObservedGeneration != c.Generation:
+		s.Add(topicSpec, status.Note, "", "the operator has not seen the last change of the spec yet")
+	case ready.Status == metav1.ConditionTrue:
+		s.Pass(topicSpec, "the cluster is as its spec says")
+	case slices.Contains(api.Runbooks(), ready.Reason) && !slices.Contains(aboutMembers, ready.Reason):
+		c.warn(s, topicSpec, ready)
+	}
+
+	degraded := c.condition(api.ConditionDegraded)
+	switch degraded.Reason {
+	case api.ReasonMajorityOnOneNode, api.ReasonMajorityInOneZone:
+		c.warn(s, topicPlacement, degraded)
+	case api.ReasonMissingVoters:
+		c.warn(s, topicSpec, degraded)
+	}
+
+	archiving := c.condition(api.ConditionArchiving)
+	switch {
+	case archiving.Type == "" || s.Has(status.TopicArchive):
+	case archiving.Status == metav1.ConditionFalse:
+		c.warn(s, status.TopicArchive, archiving)
+	case archiving.Status == metav1.ConditionTrue:
+		s.Pass(status.TopicArchive, "%s", archiving.Message)
+	default:
+		s.Add(status.TopicArchive, status.Note, "", "%s", archiving.Message)
+	}
+}
+
+func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
+	const topic = status.TopicCertificates
+	if problem := c.Status.TLS.Problem; problem != "" {
+		s.Add(topic, status.Warning, api.EventCertificateProblem, "%s", problem)
+	}
+	if encrypted := c.condition(api.ConditionEncrypted); encrypted.Reason == api.ReasonPlainTextAllowed {
+		s.Add(topic, status.Note, "", "clients may connect in plain text, and then have full access")
+	}
+	if s.CertificatesExpireAt.IsZero() {
+		return
+	}
+
+	// The operator renews a certificate when a third of its lifetime is left. If it does not run, it cannot report that
+	// a renewal is overdue.
+	overdue := s.CertificatesExpireAt.Sub(now) < authority.Lifetime(c.RaftCluster)/6
+	expiry := describeExpiry(s.CertificatesExpireAt, now)
+	if overdue && c.Status.TLS.Problem == "" {
+		s.Add(topic, status.Warning, api.EventCertificateProblem, "a certificate %s, and has not been renewed", expiry)
+	}
+	s.Pass(topic, "the first one %s", expiry)
+}
+
+func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod]) {
+	recorded, actual := s.Recorded.State, s.Verdict.State
+	runs := slices.ContainsFunc(operators.value, func(p corev1.Pod) bool { return isReady(&p) })
+
+	switch {
+	case operators.err == nil && !runs:
+		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
+			"no Pod of the operator is ready: the RaftCluster shows its last known state, and nothing is repaired")
+	case recorded != actual:
+		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
+			"the RaftCluster still says %s: if this does not change within a minute, check the operator", recorded)
+	case runs:
+		s.Pass(topicOperator, "its Pod is ready")
+	}
+}
+
+// describeBackups sets the line about backups.
+func describeBackups(
+	s *status.Cluster,
+	backups reading[[]api.RaftBackup],
+	schedules reading[[]api.RaftBackupSchedule],
+	now time.Time,
+) {
+	if backups.err != nil || schedules.err != nil {
+		return
+	}
+
+	last := ""
+	offer := func(name string, at *metav1.Time) {
+		if at != nil && at.After(s.LastBackupAt) {
+			last, s.LastBackupAt = name, at.Time
+		}
+	}
+	for _, b := range backups.value {
+		if meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {
+			offer(b.Name, b.Status.StartedAt)
+		}
+	}
+
+	var next []time.Time
+	for _, schedule := range schedules.value {
+		offer(schedule.Status.LastSuccessfulBackup, schedule.Status.LastSuccessfulTime)
+		if at := schedule.Status.NextScheduleTime; at != nil && !schedule.Spec.Suspend {
+			next = append(next, at.Time)
+		}
+	}
+
+	parts := []string{"none is complete", "none is scheduled"}
+	if last != "" {
+		parts[0] = fmt.Sprintf("the newest is %s old (%s)", output.Duration(now.Sub(s.LastBackupAt)), last)
+	}
+	if len(next) > 0 {
+		parts[1] = "the next is due in " + output.Duration(slices.MinFunc(next, time.Time.Compare).Sub(now))
+	}
+	s.Backups = strings.Join(parts, "; ")
+}
+
+func (c Cluster) checkBackups(
+	s *status.Cluster,
+	backups reading[[]api.RaftBackup],
+	schedules reading[[]api.RaftBackupSchedule],
+) {
+	if err := cmp.Or(backups.err, schedules.err); err != nil {
+		s.Add(topicAccess, accessResult(err), "", "the backups are not known: %v", err)
+		return
+	}
+
+	for _, schedule := range schedules.value {
+		ready := meta.FindStatusCondition(schedule.Status.Conditions, api.ConditionReady)
+		switch {
+		case schedule.Spec.Suspend:
+			s.Add(topicBackups, status.Note, "", "RaftBackupSchedule %s is suspended", schedule.Name)
+		case ready != nil && ready.Status == metav1.ConditionFalse:
+			s.Add(topicBackups, status.Warning, api.BackupReasonFailed,
+				"RaftBackupSchedule %s: %s", schedule.Name, ready.Message)
+		}
+	}
+
+	// A schedule reports its own failures. Another one matters until a later backup has succeeded.
+	for _, b := range backups.value {
+		failed := meta.FindStatusCondition(b.Status.Conditions, api.BackupFailed)
+		matters := b.Labels[api.LabelSchedule] == "" && b.CreationTimestamp.After(s.LastBackupAt)
+		if matters && failed != nil && failed.Status == metav1.ConditionTrue {
+			s.Add(topicBackups, status.Warning, api.BackupReasonFailed, "RaftBackup %s: %s", b.Name, failed.Message)
+		}
+	}
+
+	switch {
+	case !s.LastBackupAt.IsZero():
+		s.Pass(topicBackups, "%s", s.Backups)
+	case !s.Has(topicBackups) && c.Spec.Archive == nil:
+		s.Add(topicBackups, status.Note, "", "the cluster has no backup: see docs/backup.md")
+	}
+}

@@ -1,0 +1,313 @@
+package kube
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/status"
+	"raftsman.dev/controllers/resource"
+)
+
+// The names of the containers whose state and log matter. Admission may add others.
+const (
+	memberContainer   = "member"
+	operatorContainer = "operator"
+)
+
+// reading is the result of a request to the API server.
+type reading[T any] struct {
+	value T
+	err   error
+}
+
+// start calls read in the background. The returned function waits for its result.
+func start[T any](ctx context.Context, read func(context.Context) (T, error)) func() reading[T] {
+	var result reading[T]
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		result.value, result.err = read(ctx)
+	}()
+
+	return func() reading[T] {
+		<-done
+		return result
+	}
+}
+
+// Inspect returns the status of the cluster within status.Timeout. What cannot be read in that time becomes a check.
+// Unless head is nil, it is called with what the RaftCluster and its backups say, without waiting for the members.
+func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *status.Cluster {
+	ctx, cancel := context.WithTimeout(ctx, status.Timeout)
+	defer cancel()
+
+	backups := start(ctx, c.backups)
+	schedules := start(ctx, c.schedules)
+	operators := start(ctx, c.client.operatorPods)
+	members := start(ctx, c.askMembers)
+
+	now := time.Now()
+	s := c.describe(now)
+	describeBackups(s, backups(), schedules(), now)
+	if head != nil {
+		head(s)
+	}
+
+	s.Members = members().value
+	s.Assess()
+
+	c.checkConditions(s)
+	c.checkCertificates(s, now)
+	c.checkBackups(s, backups(), schedules())
+	c.checkOperator(s, operators())
+	if err := members().err; err != nil {
+		s.Add(topicAccess, accessResult(err), "", "the members were not asked: %v", err)
+	}
+	return s
+}
+
+// describe returns what the RaftCluster says about the cluster as a whole.
+func (c Cluster) describe(now time.Time) *status.Cluster {
+	s := &status.Cluster{
+		Name:      c.Name,
+		Namespace: c.Namespace,
+		ClusterID: c.Status.ClusterID,
+		Recorded:  new(c.recordedVerdict()),
+		Operation: c.describeOperation(now),
+	}
+
+	if a := c.Status.Archive; a != nil && a.Until != nil {
+		s.Archive = status.DescribeArchive(a.Revision, now.Sub(a.Until.Time))
+	}
+
+	tls := c.Status.TLS
+	if tls.CertificatesExpireAt != nil {
+		s.CertificatesExpireAt = tls.CertificatesExpireAt.Time
+		s.Certificates = "the first one " + describeExpiry(s.CertificatesExpireAt, now)
+	}
+	if tls.Rotation != "" {
+		s.Certificates += fmt.Sprintf("; the roots are being replaced (%s)", tls.Rotation)
+	}
+	return s
+}
+
+func describeExpiry(at, now time.Time) string {
+	if at.Before(now) {
+		return fmt.Sprintf("expired %s ago", output.Duration(now.Sub(at)))
+	}
+	return "expires in " + output.Duration(at.Sub(now))
+}
+
+// condition returns a condition of the RaftCluster; the zero value if it has none of this type.
+func (c Cluster) condition(kind string) metav1.Condition {
+	return *cmp.Or(meta.FindStatusCondition(c.Status.Conditions, kind), &metav1.Condition{})
+}
+
+func (c Cluster) recordedVerdict() status.Verdict {
+	v := status.Verdict{Source: status.SourceOperator}
+	available := c.condition(api.ConditionAvailable)
+
+	switch {
+	case available.Status == metav1.ConditionTrue:
+		v.State = status.Available
+		v.Survives = c.recordedTolerance()
+	case available.Reason == api.ReasonHibernated:
+		v.State = status.Hibernated
+	case available.Status == metav1.ConditionFalse:
+		v.State, v.Why = status.Unavailable, available.Reason
+	default:
+		v.State, v.Why = status.Unknown, cmp.Or(available.Reason, "the RaftCluster has no status yet")
+	}
+	return v
+}
+
+func (c Cluster) recordedTolerance() *int {
+	if c.Status.Leader == "" {
+		return nil
+	}
+
+	healthy := 0
+	for _, m := range c.Status.Members {
+		if m.Lag == "ok" && (m.Role == status.RoleLeader || m.Role == status.RoleVoter) {
+			healthy++
+		}
+	}
+	return new(status.Survives(int(c.Status.VotingMembers), healthy))
+}
+
+// describeOperation returns what the operator does; empty if it does nothing.
+func (c Cluster) describeOperation(now time.Time) string {
+	progressing := c.condition(api.ConditionProgressing)
+	message, _, _ := strings.Cut(progressing.Message, api.RunbookMarker) // a check names the runbook
+
+	op := c.Status.Operation
+	switch {
+	case op != nil:
+		return fmt.Sprintf("%s, for %s: %s", op.Type, output.Duration(now.Sub(op.StartedAt.Time)), message)
+	case progressing.Status == metav1.ConditionTrue:
+		return message
+	}
+	return ""
+}
+
+// askMembers returns the members with their reports. An error says why they could not be asked; they are then returned
+// as Kubernetes knows them.
+func (c Cluster) askMembers(ctx context.Context) ([]status.Member, error) {
+	reach := start(ctx, c.metricsPorts)
+	members, running := c.members(ctx)
+
+	ports := reach()
+	if apierrors.IsForbidden(ports.err) {
+		return members, missingRight("get the Secret " + c.Name + "-metrics and create pods/portforward")
+	}
+	if ports.err != nil {
+		return members, ports.err
+	}
+
+	asked := status.Cluster{Members: slices.Clone(members)}
+	asked.Ask(ctx, admin.Client{HTTP: ports.value.http}, func(m status.Member) string {
+		if !running[m.Name] {
+			return ""
+		}
+		return ports.value.url(m.Name)
+	})
+
+	// The error of a refused upgrade has only the text of the API server's answer.
+	refused := func(m status.Member) bool { return strings.Contains(m.Silence, `resource "pods/portforward"`) }
+	if slices.ContainsFunc(asked.Members, refused) {
+		return members, missingRight("create pods/portforward")
+	}
+	return asked.Members, nil
+}
+
+// missingRight is an error that names what the user may not do.
+type missingRight string
+
+func (r missingRight) Error() string { return "that needs the right to " + string(r) }
+
+// members returns the members as the RaftCluster, their Pods and their nodes describe them, and the names of those
+// whose process may run.
+func (c Cluster) members(ctx context.Context) (members []status.Member, running map[string]bool) {
+	for _, m := range c.Status.Members {
+		members = append(members, status.Member{
+			Name:    m.Name,
+			ID:      m.ID,
+			Role:    m.Role,
+			Ready:   m.Ready,
+			Disk:    m.Disk,
+			Version: m.Version,
+			Node:    m.Node,
+			Zone:    m.Zone,
+		})
+	}
+
+	running = map[string]bool{}
+	pods, err := c.pods(ctx)
+	if err != nil { // the RaftCluster alone has to do
+		for _, m := range members {
+			running[m.Name] = true
+		}
+		return members, running
+	}
+
+	for _, pod := range pods {
+		if !slices.ContainsFunc(members, func(m status.Member) bool { return m.Name == pod.Name }) {
+			members = append(members, status.Member{Name: pod.Name})
+		}
+	}
+	slices.SortStableFunc(members, func(a, b status.Member) int { // by ordinal
+		return cmp.Or(cmp.Compare(len(a.Name), len(b.Name)), cmp.Compare(a.Name, b.Name))
+	})
+
+	for i := range members {
+		running[members[i].Name] = c.addPod(ctx, &members[i], pods)
+	}
+	return members, running
+}
+
+// addPod adds the state of a member's Pod, and reports whether its process may run.
+func (c Cluster) addPod(ctx context.Context, m *status.Member, pods []corev1.Pod) (running bool) {
+	i := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == m.Name })
+	if i < 0 {
+		m.Ready, m.Silence = false, "it has no Pod"
+		return false
+	}
+
+	pod := &pods[i]
+	if m.Node != pod.Spec.NodeName {
+		m.Node, m.Zone = pod.Spec.NodeName, pod.Labels[corev1.LabelTopologyZone]
+	}
+	m.Ready = isReady(pod)
+
+	if !m.Ready && c.client.nodeIsNotReady(ctx, pod) {
+		m.Silence = fmt.Sprintf("its node %s is not ready", m.Node)
+		m.Runbook = api.ReasonNodeNotReady
+		return false // port-forwarding needs the kubelet
+	}
+
+	m.Silence = whyNotRunning(pod)
+	if podCondition(pod, corev1.PodScheduled).Status == corev1.ConditionFalse {
+		m.Runbook = api.ReasonPodBlocked
+	}
+	return m.Silence == ""
+}
+
+func podCondition(pod *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {
+	for _, c := range pod.Status.Conditions {
+		if c.Type == kind {
+			return c
+		}
+	}
+	return corev1.PodCondition{}
+}
+
+func isReady(pod *corev1.Pod) bool {
+	return podCondition(pod, corev1.PodReady).Status == corev1.ConditionTrue && pod.DeletionTimestamp == nil
+}
+
+// nodeIsNotReady reports whether Kubernetes has lost contact with the node of a Pod.
+func (c *Client) nodeIsNotReady(ctx context.Context, pod *corev1.Pod) bool {
+	if pod.Spec.NodeName == "" {
+		return false
+	}
+
+	var node corev1.Node
+	if err := c.Objects.Get(ctx, client.ObjectKey{Name: pod.Spec.NodeName}, &node); err != nil {
+		return resource.LostByNode(pod) // the role view may not read nodes
+	}
+	return !resource.NodeIsReady(&node)
+}
+
+// whyNotRunning returns why the member's container of a Pod does not run; empty if it does.
+func whyNotRunning(pod *corev1.Pod) string {
+	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled.Status == corev1.ConditionFalse {
+		return fmt.Sprintf("its Pod has no node: %.200s", scheduled.Message)
+	}
+
+	for _, container := range pod.Status.ContainerStatuses {
+		state := container.State
+		switch {
+		case container.Name != memberContainer:
+		case state.Running != nil:
+			return ""
+		case state.Waiting != nil:
+			return "its container does not run: " + state.Waiting.Reason
+		case state.Terminated != nil:
+			return fmt.Sprintf("its container has stopped with exit code %d", state.Terminated.ExitCode)
+		}
+	}
+	return "its Pod has not started: " + cmp.Or(pod.Status.Reason, string(pod.Status.Phase))
+}

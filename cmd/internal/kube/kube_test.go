@@ -1,0 +1,377 @@
+package kube
+
+import (
+	"archive/zip"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/streaming/pkg/httpstream"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/cmd/internal/status"
+)
+
+// world is a Kubernetes cluster with the healthy RaftCluster demo. Connections to its members hang.
+type world struct {
+	cluster *api.RaftCluster
+	pods    []*corev1.Pod // the members, and then the operator
+	others  []client.Object
+	// viewer forbids what the role view may not read.
+	viewer bool
+	logs   map[string]string // by Pod
+}
+
+func newWorld() *world {
+	w := &world{cluster: &api.RaftCluster{ObjectMeta: object("demo")}}
+	s := &w.cluster.Status
+	s.Leader, s.VotingMembers = "demo-0", 3
+	s.TLS.Clients = api.TLSAllow
+	s.Conditions = []metav1.Condition{
+		{Type: api.ConditionAvailable, Status: metav1.ConditionTrue},
+		{Type: api.ConditionReady, Status: metav1.ConditionTrue},
+	}
+
+	for i, role := range []string{status.RoleLeader, status.RoleVoter, status.RoleVoter} {
+		name := fmt.Sprint("demo-", i)
+		s.Members = append(s.Members, api.MemberStatus{Name: name, ID: fmt.Sprint("id", i), Role: role, Lag: "ok"})
+		w.addPod(name, map[string]string{api.LabelCluster: "demo"})
+	}
+	w.addPod("raftsman", map[string]string{api.LabelName: "raftsman", api.LabelComponent: "operator"})
+	return w
+}
+
+func object(name string) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: "default", Name: name}
+}
+
+func (w *world) addPod(name string, labels map[string]string) {
+	pod := &corev1.Pod{ObjectMeta: object(name), Spec: corev1.PodSpec{NodeName: "node-" + name}}
+	pod.Labels = labels
+	pod.Status.Conditions = []corev1.PodCondition{
+		{Type: corev1.PodReady, Status: corev1.ConditionTrue},
+		{Type: corev1.ContainersReady, Status: corev1.ConditionTrue},
+	}
+
+	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
+	pod.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: memberContainer, State: running}}
+	w.pods = append(w.pods, pod)
+}
+
+// loseNode does to a Pod what the node controller does.
+func (w *world) loseNode(pod int) { w.pods[pod].Status.Conditions[0].Status = corev1.ConditionFalse }
+
+func (w *world) addSchedule(name, claim string) *api.RaftBackupSchedule {
+	schedule := &api.RaftBackupSchedule{ObjectMeta: object(name)}
+	schedule.Spec.Backup.Cluster = "demo"
+	schedule.Spec.Backup.Target.Volume = &api.VolumeLocation{ClaimName: api.ObjectName(claim)}
+	w.others = append(w.others, schedule)
+	return schedule
+}
+
+func (w *world) open(t *testing.T) Cluster {
+	t.Helper()
+	scheme, err := newScheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	builder := fake.NewClientBuilder().WithScheme(scheme).WithObjects(append(w.others, w.cluster)...)
+	for _, pod := range w.pods {
+		builder.WithObjects(pod)
+	}
+	if w.viewer {
+		w.cluster.Status.TLS.Clients = api.TLSRequire
+		builder.WithInterceptorFuncs(interceptor.Funcs{Get: getAsViewer})
+	}
+
+	c := &Client{Namespace: "default", Objects: builder.Build()}
+	c.Dial = func(context.Context, client.ObjectKey, int) (net.Conn, error) {
+		<-t.Context().Done()
+		return nil, net.ErrClosed
+	}
+	c.Logs = func(_ context.Context, pod client.ObjectKey, _ *corev1.PodLogOptions) (io.ReadCloser, error) {
+		if log, exists := w.logs[pod.Name]; exists {
+			return io.NopCloser(strings.NewReader(log)), nil
+		}
+		return nil, errors.New("no route to host")
+	}
+
+	cluster, err := c.Get(t.Context(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cluster
+}
+
+func getAsViewer(
+	ctx context.Context,
+	c client.WithWatch,
+	key client.ObjectKey,
+	o client.Object,
+	_ ...client.GetOption,
+) error {
+	switch o.(type) {
+	case *corev1.Secret, *corev1.Node:
+		return apierrors.NewForbidden(corev1.Resource("objects"), key.Name, errors.New("not with the role view"))
+	}
+	return c.Get(ctx, key, o)
+}
+
+func TestHeadDoesNotWaitForSilentMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newWorld().open(t)
+		began := time.Now()
+
+		var head strings.Builder
+		s := c.Inspect(t.Context(), func(s *status.Cluster) {
+			if time.Since(began) == 0 {
+				s.WriteHead(&head)
+			}
+		})
+
+		if !strings.Contains(head.String(), "Available; survives 1 failure (according to the operator)") {
+			t.Errorf("printed at once: %q", &head)
+		}
+		if took := time.Since(began); took != status.Timeout || !errors.Is(status.Exit(s), status.ExitWarning) {
+			t.Errorf("three silent members took %v, and give %v", took, status.Exit(s))
+		}
+		for _, m := range s.Members {
+			if !strings.Contains(m.Silence, "no answer in time") {
+				t.Errorf("%s is explained by %q", m.Name, m.Silence)
+			}
+		}
+	})
+}
+
+func TestStatusWithTheRoleView(t *testing.T) {
+	tests := []struct {
+		want   string
+		exit   error
+		change func(*world)
+	}{
+		{`note +the members were not asked: .* get the Secret demo-metrics`, nil, func(*world) {}},
+		{`(?s)node-demo-1 is not ready +runbook: NodeNotReady.*another failure would stop it`, status.ExitWarning,
+			func(w *world) { w.loseNode(1) }},
+		{`(?s)Unavailable: 1 of 3 members are ready.*still says Available`, status.ExitFailed, func(w *world) {
+			w.loseNode(1)
+			w.loseNode(2)
+		}},
+		{`failed +Unavailable: Restoring \(according to the operator\)\n`, status.ExitFailed, func(w *world) {
+			w.cluster.Status.Conditions[0].Status = metav1.ConditionFalse
+			w.cluster.Status.Conditions[0].Reason = api.ReasonRestoring
+		}},
+		{`demo-0: it has no Pod`, status.ExitWarning, func(w *world) { w.pods = w.pods[1:] }},
+		{`no Pod of the operator is ready`, status.ExitWarning, func(w *world) { w.loseNode(3) }},
+		{`a certificate expired \S+ ago`, status.ExitWarning, func(w *world) {
+			w.cluster.Status.TLS.CertificatesExpireAt = new(metav1.NewTime(time.Now().Add(-time.Hour)))
+		}},
+		{`nightly: denied +runbook: BackupFailed`, status.ExitWarning, func(w *world) {
+			failed := metav1.Condition{Type: api.ConditionReady, Status: metav1.ConditionFalse, Message: "denied"}
+			w.addSchedule("nightly", "a").Status.Conditions = []metav1.Condition{failed}
+		}},
+		{`warning +the whole text +runbook: InvalidSpec`, status.ExitWarning, func(w *world) {
+			w.cluster.Status.Details = []string{"the whole text"}
+			w.cluster.Status.Conditions = append(w.cluster.Status.Conditions, metav1.Condition{
+				Type:    api.ConditionStalled,
+				Status:  metav1.ConditionTrue,
+				Reason:  api.ReasonInvalidSpec,
+				Message: "the whole" + api.DetailsMarker + api.RunbookMarker + api.ReasonInvalidSpec,
+			})
+		}},
+	}
+
+	for _, test := range tests {
+		w := newWorld()
+		w.viewer = true
+		test.change(w)
+		s := w.open(t).Inspect(t.Context(), nil)
+
+		var text strings.Builder
+		s.Write(&text)
+		if !regexp.MustCompile(test.want).MatchString(text.String()) || !errors.Is(status.Exit(s), test.exit) {
+			t.Errorf("want %s and %v, got %v:\n%s", test.want, test.exit, status.Exit(s), &text)
+		}
+
+		for _, check := range s.Checks {
+			if check.Runbook != "" && !slices.Contains(api.Runbooks(), check.Runbook) {
+				t.Errorf("%q has the unknown runbook %q", check.Message, check.Runbook)
+			}
+		}
+	}
+}
+
+func TestReplaceNamesTheID(t *testing.T) {
+	c := newWorld().open(t)
+	m, err := c.Replaceable("demo-1")
+	if err == nil {
+		err = c.Replace(t.Context(), m)
+	}
+	if id := c.Annotations[api.AnnotationReplaceMember]; err != nil || id != "id1" {
+		t.Fatalf("the annotation is %q: %v", id, err)
+	}
+
+	if _, err := c.Replaceable("demo-2"); err == nil || !strings.Contains(err.Error(), "demo-1 is still to be") {
+		t.Errorf("a second request would cancel the first: %v", err)
+	}
+}
+
+func TestBackupTarget(t *testing.T) {
+	tests := []struct {
+		schedules []string
+		options   BackupOptions
+		want      string // the claim, or "" for an error
+	}{
+		{nil, BackupOptions{}, "of-archive"},
+		{nil, BackupOptions{Schedule: "a"}, ""},
+		{[]string{"a"}, BackupOptions{}, "of-a"},
+		{[]string{"a"}, BackupOptions{Claim: "own"}, "own"},
+		{[]string{"a", "b"}, BackupOptions{}, ""},
+		{[]string{"a", "b"}, BackupOptions{Schedule: "b"}, "of-b"},
+	}
+
+	for _, test := range tests {
+		w := newWorld()
+		w.cluster.Spec.Archive = &api.ArchiveSpec{}
+		w.cluster.Spec.Archive.Target.Volume = &api.VolumeLocation{ClaimName: "of-archive"}
+		w.addSchedule("foreign", "of-another-cluster").Spec.Backup.Cluster = "other"
+		for _, name := range test.schedules {
+			w.addSchedule(name, "of-"+name)
+		}
+
+		got := ""
+		backup, err := w.open(t).CreateBackup(t.Context(), test.options, time.Now())
+		if err == nil {
+			got = string(backup.Spec.Target.Volume.ClaimName)
+		}
+		if got != test.want {
+			t.Errorf("%+v: the backup goes to %q (%v)", test, got, err)
+		}
+	}
+}
+
+func TestLogsAreMergedByTime(t *testing.T) {
+	w := newWorld()
+	w.logs = map[string]string{
+		"demo-0": "2026-01-01T00:00:01Z one\n2026-01-01T00:00:04Z four\n",
+		"demo-1": "2026-01-01T00:00:02.5Z two\n",
+		"raftsman": `2026-01-01T00:00:03Z {"namespace":"default","name":"demo"}` + "\n" +
+			`2026-01-01T00:00:03Z {"namespace":"other","name":"demo"}` + "\n",
+	}
+
+	var got []string
+	emit := func(line LogLine) { got = append(got, line.Source+" "+line.Text) }
+	err := w.open(t).Logs(t.Context(), LogOptions{}, emit, func(err error) { got = append(got, err.Error()) })
+
+	want := []string{
+		"read the log of Pod demo-2: no route to host",
+		"demo-0 one",
+		"demo-1 two",
+		`operator {"namespace":"default","name":"demo"}`,
+		"demo-0 four",
+	}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q (%v), want %q", got, err, want)
+	}
+}
+
+func TestReportHasNothingConfidential(t *testing.T) {
+	const key = "secret\\\"\x00secret"
+	line, err := json.Marshal(map[string]string{
+		"error":   fmt.Sprintf("read key %q: row %x: visible-cause", key, "secret"),
+		"request": `{"users":[{"permissions":[{"prefix":"secret/"}]}]}`,
+		"target":  fmt.Sprintf("role READ %q", key),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	w := newWorld()
+	w.viewer = true
+	w.logs = map[string]string{"demo-0": "2026-01-01T00:00:01Z " + string(line)}
+	w.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "visible-account", Prefixes: []string{"secret/"}}}
+	w.cluster.Annotations = map[string]string{corev1.LastAppliedConfigAnnotation: "secret"}
+	w.cluster.Status.Details = []string{fmt.Sprintf("the value of key %q is damaged", key)}
+	w.pods[0].Spec.Containers = []corev1.Container{{Env: []corev1.EnvVar{{Name: "visible-name", Value: "secret"}}}}
+
+	var file bytes.Buffer
+	if _, err := w.open(t).Report(t.Context(), &file, "1.2.3"); err != nil {
+		t.Fatal(err)
+	}
+	all := unzip(t, file.Bytes())
+
+	for _, text := range []string{"visible-cause", "visible-account", "visible-name", "1.2.3", "no route to host"} {
+		if !strings.Contains(all, text) {
+			t.Errorf("the report lacks %q", text)
+		}
+	}
+	if leak := regexp.MustCompile(fmt.Sprintf(".*(secret|%x).*", "secret")).FindString(all); leak != "" {
+		t.Errorf("the report has the line %s", leak)
+	}
+}
+
+func unzip(t *testing.T, file []byte) string {
+	t.Helper()
+	archive, err := zip.NewReader(bytes.NewReader(file), int64(len(file)))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var all strings.Builder
+	for _, entry := range archive.File {
+		content, err := entry.Open()
+		if err == nil {
+			_, err = io.Copy(&all, content)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return all.String()
+}
+
+// TestForwardingToASilentNode: callers keep their deadlines and share one attempt, which is repeated if it fails.
+func TestForwardingToASilentNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failures := make(chan error)
+		f := &forwarder{
+			open:    func(client.ObjectKey) (httpstream.Connection, error) { return nil, <-failures },
+			tunnels: map[client.ObjectKey]*tunnel{},
+		}
+		dial := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := f.dial(ctx, client.ObjectKey{Name: "demo-0"}, 1)
+			return err
+		}
+
+		for range 2 {
+			if err := dial(); !errors.Is(err, context.DeadlineExceeded) {
+				t.Fatal(err)
+			}
+		}
+		failures <- io.EOF
+		synctest.Wait()
+
+		go func() { failures <- net.ErrClosed }()
+		if err := dial(); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("the next attempt returns %v", err)
+		}
+	})
+}

@@ -1,0 +1,234 @@
+package kube
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1alpha1"
+)
+
+const (
+	// logTimeout is how long a node may take to start sending a log.
+	logTimeout = 5 * time.Second
+	// reattachInterval is how often a followed log looks for new and restarted Pods.
+	reattachInterval = 2 * time.Second
+	maxLineBytes     = 1 << 20
+)
+
+// LogLine is a line in the log of a member or of the operator. Time is when its node has received it.
+type LogLine struct {
+	Time   time.Time `json:"time"`
+	Source string    `json:"source"`
+	Text   string    `json:"text"`
+}
+
+// LogOptions select the lines of each Pod.
+type LogOptions struct {
+	// Since is the age of the oldest line; 0 is no limit.
+	Since time.Duration
+	// Tail is the greatest number of lines; negative is no limit.
+	Tail int64
+	// Previous reads the logs of the containers before their last restart.
+	Previous bool
+	// Follow continues with new lines until the context ends, also with those of new Pods.
+	Follow bool
+}
+
+// logSource is the log of one Pod. Only one goroutine reads it at a time.
+type logSource struct {
+	pod        client.ObjectKey
+	isOperator bool
+	// last is the time of the last line that was read.
+	last    time.Time
+	reading sync.Mutex
+}
+
+// Logs passes the lines of the members, and those of the operator about this cluster, to emit, in the order of their
+// time. Logs that cannot be read are reported to onError. It returns an error if no log can be read.
+func (c Cluster) Logs(ctx context.Context, o LogOptions, emit func(LogLine), onError func(error)) error {
+	pods, err := c.pods(ctx)
+	if err != nil {
+		return fmt.Errorf("list the Pods of %s: %w", c.Name, err)
+	}
+	operators, err := c.client.operatorPods(ctx)
+	if err != nil {
+		onError(fmt.Errorf("the operator's log is left out: %w", err))
+	}
+
+	sources := map[client.ObjectKey]*logSource{}
+	addSources(sources, append(pods, operators...), o.Previous)
+
+	lines, errs := c.readBacklog(ctx, sources, o)
+	if len(errs) > 0 && len(errs) == len(sources) && !o.Follow {
+		return errors.Join(errs...)
+	}
+	for _, err := range errs {
+		onError(err)
+	}
+	for _, line := range lines {
+		emit(line)
+	}
+
+	if o.Follow {
+		c.follow(ctx, sources, emit)
+	}
+	return nil
+}
+
+// addSources adds the Pods that are new. With restartedOnly it adds only those that have a previous log.
+func addSources(sources map[client.ObjectKey]*logSource, pods []corev1.Pod, restartedOnly bool) {
+	restarted := func(c corev1.ContainerStatus) bool { return c.RestartCount > 0 }
+	for _, pod := range pods {
+		key := client.ObjectKeyFromObject(&pod)
+		wanted := !restartedOnly || slices.ContainsFunc(pod.Status.ContainerStatuses, restarted)
+		if wanted && sources[key] == nil {
+			sources[key] = &logSource{pod: key, isOperator: pod.Labels[api.LabelComponent] == "operator"}
+		}
+	}
+}
+
+// readBacklog returns the lines that exist now, sorted, and one error for each source that has failed.
+func (c Cluster) readBacklog(
+	ctx context.Context,
+	sources map[client.ObjectKey]*logSource,
+	o LogOptions,
+) (lines []LogLine, errs []error) {
+	options := corev1.PodLogOptions{Previous: o.Previous}
+	if o.Since > 0 {
+		options.SinceSeconds = new(int64(max(o.Since/time.Second, 1)))
+	}
+	if o.Tail >= 0 {
+		options.TailLines = &o.Tail
+	}
+
+	var results []func() reading[[]LogLine]
+	began := time.Now()
+	for _, source := range sources {
+		results = append(results, start(ctx, func(ctx context.Context) (own []LogLine, err error) {
+			err = c.readLog(ctx, source, options, func(line LogLine) { own = append(own, line) })
+			if source.last.IsZero() {
+				source.last = began // following must not return the lines that the options have excluded
+			}
+			return own, err
+		}))
+	}
+
+	for _, result := range results {
+		lines = append(lines, result().value...)
+		if err := result().err; err != nil {
+			errs = append(errs, err)
+		}
+	}
+	slices.SortStableFunc(lines, func(a, b LogLine) int { return a.Time.Compare(b.Time) })
+	return lines, errs
+}
+
+// follow emits new lines as they arrive, until ctx ends.
+func (c Cluster) follow(ctx context.Context, sources map[client.ObjectKey]*logSource, emit func(LogLine)) {
+	var readers sync.WaitGroup
+	defer readers.Wait()
+
+	var emitting sync.Mutex
+	emitOne := func(line LogLine) {
+		emitting.Lock()
+		defer emitting.Unlock()
+		emit(line)
+	}
+
+	// Errors are expected while Pods restart. The next round tries again.
+	wait.UntilWithContext(ctx, func(ctx context.Context) {
+		pods, _ := c.pods(ctx)
+		operators, _ := c.client.operatorPods(ctx)
+		pods = append(pods, operators...)
+		addSources(sources, pods, false)
+
+		for _, pod := range pods {
+			source := sources[client.ObjectKeyFromObject(&pod)]
+			if !source.reading.TryLock() {
+				continue
+			}
+
+			readers.Go(func() {
+				defer source.reading.Unlock()
+				_ = c.readLog(ctx, source, corev1.PodLogOptions{Follow: true}, emitOne)
+			})
+		}
+	}, reattachInterval)
+}
+
+// readLog emits the lines of a source that are newer than those that it has read before.
+func (c Cluster) readLog(ctx context.Context, s *logSource, options corev1.PodLogOptions, emit func(LogLine)) error {
+	name := s.pod.Name
+	options.Container = memberContainer
+	if s.isOperator {
+		name, options.Container = "operator", operatorContainer
+	}
+
+	options.Timestamps = true
+	after := s.last
+	if !after.IsZero() {
+		options.SinceTime = new(metav1.NewTime(after)) // in whole seconds
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	timeout := time.AfterFunc(logTimeout, cancel)
+	stream, err := c.client.Logs(ctx, s.pod, &options)
+	if !timeout.Stop() {
+		err = fmt.Errorf("its node has not answered within %v", logTimeout)
+	}
+	if err != nil {
+		return fmt.Errorf("read the log of Pod %s: %w", s.pod.Name, err)
+	}
+	defer stream.Close()
+
+	lines := bufio.NewScanner(stream)
+	lines.Buffer(nil, maxLineBytes)
+	for lines.Scan() {
+		stamp, text, _ := strings.Cut(lines.Text(), " ")
+		at, err := time.Parse(time.RFC3339Nano, stamp)
+		if err != nil { // the kubelet's own message, in place of a log
+			return fmt.Errorf("read the log of Pod %s: %.200s", s.pod.Name, lines.Text())
+		}
+		if !at.After(after) {
+			continue
+		}
+
+		s.last = at
+		if !s.isOperator || c.isAbout(text) {
+			emit(LogLine{Time: at, Source: name, Text: text})
+		}
+	}
+
+	if err := lines.Err(); err != nil {
+		return fmt.Errorf("read the log of Pod %s: %w", s.pod.Name, err)
+	}
+	return nil
+}
+
+// isAbout reports whether a line of the operator concerns this cluster: it names it, or is an error that names no
+// object.
+func (c Cluster) isAbout(text string) bool {
+	var line struct{ Level, Namespace, Name string }
+	if err := json.Unmarshal([]byte(text), &line); err != nil {
+		return true // such as a panic
+	}
+
+	if line.Namespace == "" {
+		return line.Level == "ERROR"
+	}
+	return line.Namespace == c.Namespace && line.Name == c.Name
+}

@@ -1,0 +1,210 @@
+package kube
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	corev1 "k8s.io/api/core/v1"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/cmd/internal/status"
+	"raftsman.dev/controllers/resource"
+	"raftsman.dev/node/backup/etcdclient"
+)
+
+// keyCA is the key of the roots in a Secret with a client certificate.
+const keyCA = "ca.crt"
+
+// certificate reads a Secret with a client certificate. Its name is that of the cluster and a suffix.
+func (c Cluster) certificate(ctx context.Context, suffix string) (etcdclient.Config, error) {
+	var secret corev1.Secret
+	if err := c.client.Objects.Get(ctx, c.key(c.Name+suffix), &secret); err != nil {
+		return etcdclient.Config{}, fmt.Errorf("read Secret %s: %w", c.Name+suffix, err)
+	}
+
+	data := secret.Data
+	if len(data[keyCA]) == 0 || len(data[corev1.TLSCertKey]) == 0 {
+		return etcdclient.Config{}, fmt.Errorf("the Secret %s has no certificate: check the operator", secret.Name)
+	}
+	return etcdclient.Config{CA: data[keyCA], Cert: data[corev1.TLSCertKey], Key: data[corev1.TLSPrivateKeyKey]}, nil
+}
+
+// tlsConfig returns the settings for connections to any member with the certificate of a Secret.
+func (c Cluster) tlsConfig(ctx context.Context, suffix string) (*tls.Config, error) {
+	files, err := c.certificate(ctx, suffix)
+	if err != nil {
+		return nil, err
+	}
+
+	config, err := files.TLS()
+	if err != nil {
+		return nil, fmt.Errorf("use Secret %s: %w", c.Name+suffix, err)
+	}
+	config.ServerName = c.Name + "." + c.Namespace + ".svc" // a server certificate of one's own has this name, too
+	return config, nil
+}
+
+// metricsPorts is the way to the metrics ports of the members.
+type metricsPorts struct {
+	http   *http.Client
+	scheme string
+}
+
+// url returns the base URL of a member's port.
+func (p metricsPorts) url(member string) string { return p.scheme + "://" + member }
+
+// metricsPorts returns an error if the ports need a certificate that cannot be read.
+func (c Cluster) metricsPorts(ctx context.Context) (metricsPorts, error) {
+	config, err := c.tlsConfig(ctx, "-metrics")
+	transport := &http.Transport{
+		TLSClientConfig: config,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			member, _, _ := strings.Cut(address, ":")
+			return c.client.Dial(ctx, c.key(member), resource.MetricsPort)
+		},
+		TLSHandshakeTimeout: 2 * status.Timeout, // a handshake outlives its request
+	}
+
+	ports := metricsPorts{http: &http.Client{Transport: transport}, scheme: "https"}
+	acceptsPlainText := c.Status.TLS.Clients == api.TLSAllow || c.Status.TLS.Clients == api.TLSDisable
+	if err != nil && acceptsPlainText {
+		ports.scheme = "http"
+		return ports, nil
+	}
+	return ports, err
+}
+
+func (c Cluster) clientsUseTLS() bool { return c.Status.TLS.Clients != api.TLSDisable }
+
+// ChooseMember returns a member that answers, if possible one with a role. It returns an error if none can.
+func (c Cluster) ChooseMember(ctx context.Context, role string) (string, error) {
+	best, bestScore := "", 0
+	for _, m := range c.Inspect(ctx, nil).Members {
+		score := 0
+		for _, merit := range []bool{m.Silence == "", m.Ready, m.Role == role} {
+			if !merit {
+				break
+			}
+			score++
+		}
+		if score > bestScore {
+			best, bestScore = m.Name, score
+		}
+	}
+
+	if best == "" {
+		return "", fmt.Errorf("no member of %s answers: see kubectl raft status %[1]s", c.Name)
+	}
+	return best, nil
+}
+
+// DialRoot returns a connection to the client port of a member, as the user root. It fails if the Secret NAME-client
+// cannot be read.
+func (c Cluster) DialRoot(ctx context.Context, member string) (*grpc.ClientConn, error) {
+	security := insecure.NewCredentials()
+	if c.clientsUseTLS() {
+		config, err := c.tlsConfig(ctx, "-client")
+		if err != nil {
+			return nil, err
+		}
+		security = credentials.NewTLS(config)
+	}
+
+	dial := func(ctx context.Context, _ string) (net.Conn, error) {
+		return c.client.Dial(ctx, c.key(member), resource.ClientPort)
+	}
+	return grpc.NewClient("passthrough:///"+member,
+		grpc.WithTransportCredentials(security), grpc.WithContextDialer(dial))
+}
+
+// ForwardClients forwards one port on loopback to the client port of each member until ctx ends. It writes the
+// certificate of root to dir, and returns the environment variables with which etcdctl uses both. Failures of single
+// connections go to onError.
+func (c Cluster) ForwardClients(
+	ctx context.Context,
+	members []string,
+	dir string,
+	onError func(error),
+) (environment []string, err error) {
+	scheme := "http"
+	if c.clientsUseTLS() {
+		scheme = "https"
+		if environment, err = c.writeRootCertificate(ctx, dir); err != nil {
+			return nil, err
+		}
+	}
+
+	var endpoints []string
+	for _, member := range members {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, fmt.Errorf("open a local port for %s: %w", member, err)
+		}
+		context.AfterFunc(ctx, func() { _ = listener.Close() })
+
+		go c.acceptClients(ctx, listener, member, onError)
+		endpoints = append(endpoints, scheme+"://"+listener.Addr().String())
+	}
+
+	return append(environment, "ETCDCTL_ENDPOINTS="+strings.Join(endpoints, ",")), nil
+}
+
+func (c Cluster) writeRootCertificate(ctx context.Context, dir string) (environment []string, err error) {
+	files, err := c.certificate(ctx, "-client")
+	if err != nil {
+		return nil, err
+	}
+
+	for name, content := range map[string][]byte{"CACERT": files.CA, "CERT": files.Cert, "KEY": files.Key} {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			return nil, err
+		}
+		environment = append(environment, "ETCDCTL_"+name+"="+path)
+	}
+	return environment, nil
+}
+
+func (c Cluster) acceptClients(ctx context.Context, listener net.Listener, member string, onError func(error)) {
+	for {
+		local, err := listener.Accept()
+		if err != nil {
+			return
+		}
+
+		go func() {
+			defer local.Close()
+			if err := c.forwardClient(ctx, local, member); err != nil && ctx.Err() == nil {
+				onError(fmt.Errorf("%s: %w", member, err))
+			}
+		}()
+	}
+}
+
+// forwardClient returns an error if the connection fails before the member has sent anything.
+func (c Cluster) forwardClient(ctx context.Context, local net.Conn, member string) error {
+	remote, err := c.client.Dial(ctx, c.key(member), resource.ClientPort)
+	if err != nil {
+		return err
+	}
+	defer remote.Close()
+
+	go func() {
+		_, _ = io.Copy(remote, local)
+		_ = remote.Close()
+	}()
+	if received, err := io.Copy(local, remote); received == 0 {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,220 @@
+package kube
+
+import (
+	"archive/zip"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/yaml"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/cmd/internal/status"
+)
+
+const (
+	// reportTimeout is how long each file of a report may take.
+	reportTimeout = 30 * time.Second
+	// reportLines is the number of lines from each log.
+	reportLines  = 10_000
+	maxPageBytes = 8 << 20
+
+	redacted = "REDACTED"
+)
+
+// reportFile returns the content of one file of a report. With an error, it may return a part of the content.
+type reportFile func(context.Context) ([]byte, error)
+
+// Report writes a zip file for a bug report. It reads no keys and no values, includes no Secret, and removes the names
+// of keys from what it reads. It returns what could not be read, which the zip file lists too, and the error of w.
+func (c Cluster) Report(ctx context.Context, w io.Writer, pluginVersion string) (missing []string, err error) {
+	files := c.reportFiles(ctx)
+	files["version.txt"] = text("kubectl-raft " + pluginVersion + "\n")
+
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+
+	contents := map[string]func() reading[[]byte]{}
+	for name, read := range files {
+		contents[name] = start(ctx, read)
+	}
+
+	archive := zip.NewWriter(w)
+	add := func(name string, content []byte) {
+		if len(content) == 0 || err != nil {
+			return
+		}
+
+		var file io.Writer
+		header := &zip.FileHeader{Name: c.Name + "/" + name, Method: zip.Deflate, Modified: time.Now()}
+		if file, err = archive.CreateHeader(header); err == nil {
+			_, err = file.Write(redactText(content))
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(contents)) {
+		content := contents[name]()
+		if content.err != nil {
+			missing = append(missing, fmt.Sprintf("%s: %v", name, content.err))
+		}
+		add(name, content.value)
+	}
+	add("missing.txt", []byte(strings.Join(missing, "\n")))
+
+	return missing, errors.Join(err, archive.Close())
+}
+
+func (c Cluster) reportFiles(ctx context.Context) map[string]reportFile {
+	s := c.Inspect(ctx, nil)
+	var screen strings.Builder
+	s.Write(&screen)
+
+	files := map[string]reportFile{
+		"status.txt":  text(screen.String()),
+		"status.json": func(context.Context) ([]byte, error) { return json.MarshalIndent(s, "", "  ") },
+
+		"raftcluster.yaml":  func(context.Context) ([]byte, error) { return redactedYAML(c.RaftCluster) },
+		"backups.yaml":      objects(c.backups),
+		"schedules.yaml":    objects(c.schedules),
+		"events.yaml":       objects(c.events),
+		"pods.yaml":         objects(c.pods),
+		"operators.yaml":    objects(c.client.operatorPods),
+		"statefulsets.yaml": c.labelled(&appsv1.StatefulSetList{}),
+		"services.yaml":     c.labelled(&corev1.ServiceList{}),
+		"claims.yaml":       c.labelled(&corev1.PersistentVolumeClaimList{}),
+		"budgets.yaml":      c.labelled(&policyv1.PodDisruptionBudgetList{}),
+
+		"log.txt":          c.logFile(LogOptions{Tail: reportLines}),
+		"log-previous.txt": c.logFile(LogOptions{Tail: reportLines, Previous: true}),
+	}
+
+	for _, m := range s.Members {
+		if m.Report != nil {
+			files[m.Name+"/metrics.txt"] = c.page(m, "/metrics")
+			files[m.Name+"/activity.json"] = c.page(m, "/v1/activity")
+		}
+	}
+	return files
+}
+
+func text(content string) reportFile {
+	return func(context.Context) ([]byte, error) { return []byte(content), nil }
+}
+
+func objects[T any](read func(context.Context) (T, error)) reportFile {
+	return func(ctx context.Context) ([]byte, error) {
+		value, err := read(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return redactedYAML(value)
+	}
+}
+
+func (c Cluster) labelled(list client.ObjectList) reportFile {
+	return objects(func(ctx context.Context) (client.ObjectList, error) { return list, c.list(ctx, list) })
+}
+
+func (c Cluster) logFile(o LogOptions) reportFile {
+	return func(ctx context.Context) ([]byte, error) {
+		var content bytes.Buffer
+		var errs []error
+
+		emit := func(line LogLine) {
+			fmt.Fprintln(&content, line.Time.Format(time.RFC3339Nano), line.Source, line.Text)
+		}
+		err := c.Logs(ctx, o, emit, func(err error) { errs = append(errs, err) })
+		return content.Bytes(), errors.Join(append(errs, err)...)
+	}
+}
+
+// page reads a page of a member's metrics port.
+func (c Cluster) page(m status.Member, path string) reportFile {
+	return func(ctx context.Context) ([]byte, error) {
+		ports, err := c.metricsPorts(ctx)
+		if err != nil {
+			return nil, err
+		}
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, ports.url(m.Name)+path, nil)
+		if err != nil {
+			return nil, err
+		}
+
+		response, err := ports.http.Do(request)
+		if err != nil {
+			return nil, err
+		}
+		defer response.Body.Close()
+
+		if response.StatusCode != http.StatusOK {
+			return nil, fmt.Errorf("the member answers %s", response.Status)
+		}
+		return io.ReadAll(io.LimitReader(response.Body, maxPageBytes))
+	}
+}
+
+// redactedYAML returns Kubernetes objects without the fields that may hold secrets or parts of keys.
+func redactedYAML(objects any) ([]byte, error) {
+	encoded, err := json.Marshal(objects)
+	if err != nil {
+		return nil, err
+	}
+
+	var tree any
+	if err := json.Unmarshal(encoded, &tree); err != nil {
+		return nil, err
+	}
+	redactFields(tree, "")
+	return yaml.Marshal(tree)
+}
+
+// redactFields changes decoded JSON in place. parent is the name of the field that holds it.
+func redactFields(tree any, parent string) {
+	switch node := tree.(type) {
+	case []any:
+		for _, element := range node {
+			redactFields(element, parent)
+		}
+
+	case map[string]any:
+		delete(node, "managedFields")
+		for field, value := range node {
+			foreignAnnotation := parent == "annotations" && !strings.HasPrefix(field, api.Group+"/")
+			variable := parent == "env" && field == "value"
+			if foreignAnnotation || variable || field == "prefixes" {
+				node[field] = redacted
+			} else {
+				redactFields(value, field)
+			}
+		}
+	}
+}
+
+// The ways in which members name keys: in a field of a log line, quoted in an error, and as a row of the store. In
+// JSON, the quotes of an error are escaped once more.
+var (
+	keyField      = regexp.MustCompile(`"(key|prefix|target|request)":"(\\.|[^"\\])*"`)
+	quotedKey     = regexp.MustCompile(`\b(keys?|row) "(\\.|[^"\\])*"`)
+	quotedKeyJSON = regexp.MustCompile(`\b(keys?|row) \\"(\\\\\\.|\\\\[^\\]|[^"\\])*\\"`)
+	hexRow        = regexp.MustCompile(`\brow [0-9a-f]{6,}`)
+)
+
+func redactText(content []byte) []byte {
+	content = keyField.ReplaceAll(content, []byte(`"$1":"`+redacted+`"`))
+	content = quotedKeyJSON.ReplaceAll(content, []byte("$1 "+redacted))
+	content = quotedKey.ReplaceAll(content, []byte("$1 "+redacted))
+	return hexRow.ReplaceAll(content, []byte("row "+redacted))
+}

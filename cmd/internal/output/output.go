@@ -1,0 +1,120 @@
+// Package output is what the commands for people have in common: the flag --output, exit codes, and the way in which
+// they write sizes and times.
+package output
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/util/duration"
+	"sigs.k8s.io/yaml"
+)
+
+// Format is the value of the flag --output.
+type Format string
+
+const (
+	Text Format = "text"
+	JSON Format = "json"
+	YAML Format = "yaml"
+)
+
+var formats = []string{string(Text), string(JSON), string(YAML)}
+
+// Register adds the flag to a command.
+func (f *Format) Register(cmd *cobra.Command) {
+	*f = Text
+	cmd.Flags().VarP(f, "output", "o", "format of the output: text, json or yaml")
+
+	complete := cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)
+	_ = cmd.RegisterFlagCompletionFunc("output", complete) // fails only for an unknown flag
+}
+
+// Set implements pflag.Value.
+func (f *Format) Set(text string) error {
+	if !slices.Contains(formats, text) {
+		return errors.New("use text, json or yaml")
+	}
+	*f = Format(text)
+	return nil
+}
+
+// String implements pflag.Value.
+func (f *Format) String() string { return string(*f) }
+
+// Type implements pflag.Value.
+func (*Format) Type() string { return "FORMAT" }
+
+// Write writes a value as JSON or as a YAML document, or calls asText. It returns the error of encoding or writing.
+func (f *Format) Write(w io.Writer, value any, asText func(io.Writer)) error {
+	switch *f {
+	case JSON:
+		encoder := json.NewEncoder(w)
+		encoder.SetIndent("", "  ")
+		return encoder.Encode(value)
+
+	case YAML:
+		text, err := yaml.Marshal(value)
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(w, "---\n%s", text)
+		return err
+	}
+
+	asText(w)
+	return nil
+}
+
+// ExitCode is an error that ends a program with this code and without a message: the command has written its result.
+type ExitCode int
+
+// Error implements error.
+func (c ExitCode) Error() string { return "exit code " + strconv.Itoa(int(c)) }
+
+// Finish returns the exit code for the result of a command. It writes an error that is not an ExitCode to w, and
+// returns 1 for it.
+func Finish(w io.Writer, program string, err error) int {
+	if err == nil {
+		return 0
+	}
+	if code, ok := errors.AsType[ExitCode](err); ok {
+		return int(code)
+	}
+
+	fmt.Fprintf(w, "%s: %v\n", program, err)
+	return 1
+}
+
+// Bytes returns a size such as "512 B" or "1.5 GiB".
+func Bytes(n int64) string {
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
+	}
+
+	const units = "KMGTPE"
+	value, unit := float64(n)/1024, 0
+	for value >= 1024 {
+		value /= 1024
+		unit++
+	}
+	return fmt.Sprintf("%.1f %ciB", value, units[unit])
+}
+
+// Duration returns a length of time as kubectl writes ages, such as "42s" or "3h5m". A negative one, which differences
+// between clocks cause, counts as zero.
+func Duration(d time.Duration) string { return duration.HumanDuration(max(d, 0)) }
+
+// Count returns a number with its noun, such as "1 key" or "2 keys".
+func Count[N int | int32 | int64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

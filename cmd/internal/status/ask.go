@@ -1,0 +1,187 @@
+package status
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+
+	"raftsman.dev/api/admin"
+)
+
+// Ask requests the status of all members at the same time, until ctx ends. baseURL returns the URL of a member's
+// metrics port, or "" for one that is not to be asked. A Silence that the caller has set is kept unless the member
+// answers, because it is the cause of the error.
+func (c *Cluster) Ask(ctx context.Context, client admin.Client, baseURL func(Member) string) {
+	var requests sync.WaitGroup
+	for i := range c.Members {
+		m := &c.Members[i]
+		base := baseURL(*m)
+		if base == "" {
+			continue
+		}
+
+		requests.Go(func() {
+			report, err := client.Status(ctx, base, admin.StatusOptions{Quorum: true})
+			switch {
+			case err == nil:
+				m.Report, m.Silence = &report, ""
+			case m.Silence == "":
+				m.Silence = explain(err)
+			}
+		})
+	}
+	requests.Wait()
+}
+
+// explain returns why a request has failed, in a few words.
+func explain(err error) string {
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return "no answer in time: it is frozen, overloaded or cut off"
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "connection refused: its process does not run"
+	case strings.Contains(err.Error(), "403 Forbidden"):
+		return "it requires a client certificate"
+	}
+
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		err = failed.Err
+	}
+	return err.Error()
+}
+
+// Discover asks the members of the cluster that some metrics ports belong to. It also asks the other members of the
+// membership, assuming that the ports of all members are at the same distance from each other. It returns an error if
+// no member answers.
+func Discover(ctx context.Context, client admin.Client, endpoints []string) (*Cluster, error) {
+	first, err := firstAnswer(ctx, client, endpoints)
+	if err != nil {
+		return nil, err
+	}
+
+	// At first there is one row for each URL, named after it.
+	guessed := guessURLs(first)
+	urls := slices.Clone(endpoints)
+	for _, base := range guessed {
+		urls = append(urls, base)
+	}
+	slices.Sort(urls)
+
+	asked := &Cluster{}
+	for _, base := range slices.Compact(urls) {
+		asked.Members = append(asked.Members, Member{Name: base})
+	}
+	asked.Ask(ctx, client, func(m Member) string { return m.Name })
+
+	c := &Cluster{ClusterID: first.report.ClusterID}
+	for _, e := range first.members() {
+		c.Members = append(c.Members, asked.rowOf(e, guessed[e.ID]))
+	}
+	slices.SortFunc(c.Members, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
+	return c, nil
+}
+
+// rowOf returns the row of a member from rows by URL. base is where it was expected.
+func (c *Cluster) rowOf(e admin.Member, base string) Member {
+	m := Member{Name: e.Name, ID: e.ID, Silence: "its metrics port is not known: add it to the endpoints"}
+	for _, asked := range c.Members {
+		switch {
+		case asked.Report != nil && asked.Report.MemberID == e.ID:
+			m.Report, m.Silence = asked.Report, ""
+			return m
+		case asked.Name == base && asked.Report != nil:
+			m.Silence = fmt.Sprintf("%s: another member answers there", base)
+		case asked.Name == base:
+			m.Silence = fmt.Sprintf("%s: %s", base, asked.Silence)
+		}
+	}
+	return m
+}
+
+// answer is the result of a request to one URL.
+type answer struct {
+	base   string
+	report admin.Status
+	err    error
+}
+
+// members returns the membership, or the member alone if it has none.
+func (a answer) members() []admin.Member {
+	if a.report.Membership == nil || len(a.report.Membership.Members) == 0 {
+		return []admin.Member{{ID: a.report.MemberID, Name: a.report.Name}}
+	}
+	return a.report.Membership.Members
+}
+
+// firstAnswer returns the first answer of a member that belongs to a cluster; otherwise that of any member.
+func firstAnswer(ctx context.Context, client admin.Client, endpoints []string) (answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout/2)
+	defer cancel()
+
+	answers := make(chan answer, len(endpoints))
+	for _, base := range endpoints {
+		go func() {
+			report, err := client.Status(ctx, base, admin.StatusOptions{})
+			answers <- answer{base, report, err}
+		}()
+	}
+
+	var outsider *answer
+	var reasons []string
+	for range endpoints {
+		a := <-answers
+		switch {
+		case a.err != nil:
+			reasons = append(reasons, fmt.Sprintf("\n  %s: %s", a.base, explain(a.err)))
+		case a.report.State == admin.StateJoined:
+			return a, nil
+		default:
+			outsider = &a
+		}
+	}
+
+	if outsider != nil {
+		return *outsider, nil
+	}
+	slices.Sort(reasons)
+	return answer{}, fmt.Errorf("no member answers: check that the endpoints are the URLs of metrics ports%s",
+		strings.Join(reasons, ""))
+}
+
+// guessURLs returns the likely URLs of the other members' metrics ports, by member ID.
+func guessURLs(a answer) map[string]string {
+	members := a.members()
+	self := slices.IndexFunc(members, func(e admin.Member) bool { return e.ID == a.report.MemberID })
+	base, err := url.Parse(a.base)
+	if self < 0 || err != nil {
+		return nil
+	}
+
+	_, metricsPort := splitAddress(base.Host)
+	_, peerPort := splitAddress(members[self].PeerAddress)
+	if metricsPort == 0 || peerPort == 0 {
+		return nil
+	}
+
+	guessed := map[string]string{}
+	for _, e := range members {
+		host, port := splitAddress(e.PeerAddress)
+		guessed[e.ID] = base.Scheme + "://" + net.JoinHostPort(host, strconv.Itoa(port+metricsPort-peerPort))
+	}
+	guessed[a.report.MemberID] = a.base
+	return guessed
+}
+
+// splitAddress returns the host and the port of an address; port 0 if it has none.
+func splitAddress(address string) (host string, port int) {
+	host, digits, _ := net.SplitHostPort(address)
+	port, _ = strconv.Atoi(digits)
+	return host, port
+}

@@ -1,0 +1,364 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/cmd/internal/output"
+)
+
+// The topics of the checks that Assess adds.
+const (
+	TopicQuorum       = "quorum"
+	TopicMembers      = "members"
+	TopicDisks        = "disks"
+	TopicVersions     = "versions"
+	TopicArchive      = "archive"
+	TopicCertificates = "certificates"
+)
+
+// Assess replaces what the caller knows about the members by what they report, and sets the verdict and the checks.
+func (c *Cluster) Assess() {
+	leader := c.leader()
+	membership := c.membership(leader)
+	for i := range c.Members {
+		c.Members[i].update(leader, membership)
+	}
+
+	c.Verdict = c.verdict(leader)
+	c.checkQuorum()
+	if c.Verdict.State == Hibernated {
+		return
+	}
+
+	c.checkMembers(leader)
+	c.checkDisks()
+	c.checkVersions()
+	c.checkArchive(leader)
+}
+
+// joined returns the reports of the members that belong to this cluster.
+func (c *Cluster) joined() (reports []*admin.Status) {
+	for _, m := range c.Members {
+		r := m.Report
+		if r != nil && r.State == admin.StateJoined && r.ClusterID == cmp.Or(c.ClusterID, r.ClusterID) {
+			reports = append(reports, r)
+		}
+	}
+	return reports
+}
+
+// leader returns the report of the leader that has a quorum; nil if it has not answered.
+func (c *Cluster) leader() (leader *admin.Status) {
+	for _, r := range c.joined() {
+		leads := r.Role == admin.RoleLeader && r.Quorate && r.Membership != nil
+		if leads && (leader == nil || r.Term > leader.Term) {
+			leader = r
+		}
+	}
+	return leader
+}
+
+// membership returns that of the leader, or else the newest one; nil if no member reports one.
+func (c *Cluster) membership(leader *admin.Status) (newest *admin.Membership) {
+	if leader != nil {
+		return leader.Membership
+	}
+	for _, r := range c.joined() {
+		if r.Membership != nil && (newest == nil || r.Membership.Index > newest.Index) {
+			newest = r.Membership
+		}
+	}
+	return newest
+}
+
+func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
+	if r := m.Report; r != nil {
+		m.ID = r.MemberID
+		m.Role = string(r.State)
+		m.Ready = r.Ready && r.Quorate // its probe fails only some seconds after it has lost the leader
+		m.Version = r.Version
+		m.Disk = diskState(r.Disk)
+	}
+
+	usable := m.Report == nil || m.Report.State == admin.StateJoined
+	if membership != nil && usable {
+		m.updateRole(membership)
+	}
+	if leader == nil {
+		return
+	}
+
+	if m.ID == leader.MemberID {
+		m.Role = RoleLeader
+	}
+	if p, ok := progressOf(leader, m.ID); ok {
+		m.Behind = new(leader.Commit - min(p.Match, leader.Commit))
+		m.Ready = m.Ready && (m.Report != nil || p.Active) // Kubernetes notices a failed node much later
+	}
+}
+
+// updateRole takes the role from a membership, and the ID of a member that has not answered.
+func (m *Member) updateRole(membership *admin.Membership) {
+	for _, e := range membership.Members {
+		if e.ID != m.ID && (m.ID != "" || e.Name != m.Name) {
+			continue
+		}
+
+		m.ID, m.Role = e.ID, RoleVoter
+		if e.Suffrage == admin.SuffrageLearner {
+			m.Role = RoleLearner
+		}
+	}
+}
+
+func progressOf(leader *admin.Status, id string) (admin.Progress, bool) {
+	i := slices.IndexFunc(leader.Progress, func(p admin.Progress) bool { return p.ID == id })
+	if i < 0 {
+		return admin.Progress{}, false
+	}
+	return leader.Progress[i], true
+}
+
+// keepsUp reports whether a member would count for a quorum now.
+func keepsUp(leader *admin.Status, id string) bool {
+	p, _ := progressOf(leader, id)
+	return id == leader.MemberID || (p.Active && (p.Caught || p.Mode == "stream"))
+}
+
+// diskState returns the words of status.members[].disk of a RaftCluster.
+func diskState(d *admin.Disk) string {
+	switch {
+	case d == nil:
+		return ""
+	case d.Out:
+		return "full"
+	case d.Low:
+		return "low"
+	case d.FreeBytes < 2*d.LowBytes:
+		return "filling"
+	}
+	return "ok"
+}
+
+func (c *Cluster) verdict(leader *admin.Status) Verdict {
+	joined := c.joined()
+	if c.Recorded != nil && (len(joined) == 0 || c.Recorded.State == Hibernated) {
+		return c.verdictWithoutMembers()
+	}
+
+	v := Verdict{State: Unavailable, Source: SourceMembers}
+	switch {
+	case len(joined) == 0:
+		v.Why = "no member that answers belongs to a cluster"
+	case !slices.ContainsFunc(joined, func(r *admin.Status) bool { return r.Quorate }):
+		v.Why = "no member that answers has a quorum"
+	case !slices.ContainsFunc(joined, func(r *admin.Status) bool { return r.Open }):
+		v.Why = "the cluster is not open to clients yet"
+	case leader == nil:
+		v.State = Available
+	default:
+		v.State = Available
+		v.Survives = new(min(survives(leader, admin.SuffrageIncoming), survives(leader, admin.SuffrageOutgoing)))
+	}
+	return v
+}
+
+// survives returns how many failures one half of a joint configuration survives.
+func survives(leader *admin.Status, half admin.Suffrage) int {
+	voters, healthy := 0, 0
+	for _, e := range leader.Membership.Members {
+		if e.Suffrage != admin.SuffrageVoter && e.Suffrage != half {
+			continue
+		}
+
+		voters++
+		if keepsUp(leader, e.ID) {
+			healthy++
+		}
+	}
+	return Survives(voters, healthy)
+}
+
+// verdictWithoutMembers corrects the recorded verdict by the readiness of the Pods, which is known without an operator.
+func (c *Cluster) verdictWithoutMembers() Verdict {
+	v := *c.Recorded
+	if v.State != Available {
+		return v
+	}
+
+	voters, ready := 0, 0
+	for _, m := range c.Members {
+		silentMember := m.Role == RoleUnknown && m.ID != ""
+		if m.Role != RoleLeader && m.Role != RoleVoter && !silentMember {
+			continue
+		}
+
+		voters++
+		if m.Ready {
+			ready++
+		}
+	}
+
+	switch {
+	case ready <= voters/2:
+		why := fmt.Sprintf("%d of %d members are ready", ready, voters)
+		return Verdict{State: Unavailable, Source: SourcePods, Why: why}
+	case v.Survives != nil && Survives(voters, ready) < *v.Survives:
+		return Verdict{State: Available, Source: SourcePods, Survives: new(Survives(voters, ready))}
+	}
+	return v
+}
+
+func (c *Cluster) checkQuorum() {
+	v := c.Verdict
+	message := fmt.Sprintf("%s (according to the %s)", v, v.Source)
+
+	switch v.State {
+	case Available:
+		c.Add(TopicQuorum, Passed, "", "%s", message)
+	case Unavailable:
+		c.Add(TopicQuorum, Failed, c.outageRunbook(), "%s", message)
+	case Hibernated:
+		c.Add(TopicQuorum, Note, "", "%s", message)
+	default:
+		c.Add(TopicQuorum, Warning, api.RunbookOperatorNotRunning, "%s", message)
+	}
+}
+
+// outageRunbook returns the runbook for a cluster that does not serve; empty if that is expected, as during a restore.
+func (c *Cluster) outageRunbook() string {
+	switch {
+	case c.Recorded == nil || c.Recorded.State != Unavailable:
+		return api.ReasonQuorumLost
+	case slices.Contains(api.Runbooks(), c.Recorded.Why):
+		return c.Recorded.Why
+	}
+	return ""
+}
+
+func (c *Cluster) checkMembers(leader *admin.Status) {
+	for _, m := range c.Members {
+		if problem := c.problemOf(m, leader); problem != "" {
+			c.Add(TopicMembers, Warning, cmp.Or(m.Runbook, api.ReasonMemberUnhealthy), "%s: %s", m.Name, problem)
+		}
+		if r := m.Report; r != nil && r.TLS != nil && r.TLS.Problem != "" {
+			c.Add(TopicCertificates, Warning, api.EventCertificateProblem, "%s: %s", m.Name, r.TLS.Problem)
+		}
+	}
+
+	if leader != nil && leader.Suspected > leader.Attested {
+		c.Add(TopicMembers, Warning, api.ReasonMemberUnhealthy,
+			"the states of the members differ at index %d, and no majority agrees", leader.Suspected)
+	}
+	if len(c.Members) > 0 {
+		c.Pass(TopicMembers, "%d of %[1]d are ready", len(c.Members))
+	}
+}
+
+// problemOf returns the most important problem of a member; empty if it has none.
+func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
+	r := m.Report
+	switch {
+	case m.Silence != "" && leader != nil && keepsUp(leader, m.ID):
+		return m.Silence + "; it has recently answered the leader"
+	case m.Silence != "":
+		return m.Silence
+	case r == nil && !m.Ready:
+		return "it is not ready"
+	case r == nil:
+		return ""
+	case r.Problem != "":
+		return r.Problem
+	case r.State != admin.StateJoined:
+		return "it has not joined the cluster"
+	case c.ClusterID != "" && r.ClusterID != c.ClusterID:
+		return "it belongs to another cluster, " + r.ClusterID
+	case r.Diverged != nil:
+		return fmt.Sprintf("its state differs from the majority's at index %d", r.Diverged.Index)
+	case r.Rebuilding:
+		return "it has lost its store, and waits for a snapshot"
+	case r.Lost > 0:
+		return fmt.Sprintf("its disk has lost %d log entries, which no other member has restored yet", r.Lost)
+	case leader == nil:
+		return "" // the check of the quorum says it once for all members
+	case !r.Quorate:
+		return "it cannot reach the leader"
+	case m.Role == RoleLearner:
+		return "it is a learner, and does not vote yet"
+	case !keepsUp(leader, m.ID):
+		return "it has not caught up with the leader"
+	case !r.Ready:
+		return "it does not serve clients"
+	}
+	return ""
+}
+
+func (c *Cluster) checkDisks() {
+	if slices.ContainsFunc(c.joined(), func(r *admin.Status) bool { return r.NoSpace && r.Quorate }) {
+		c.Add(TopicDisks, Failed, api.ReasonLowDiskSpace, "puts are refused, because too little disk space is left")
+	}
+
+	known := false
+	for _, m := range c.Members {
+		known = known || m.Disk != ""
+		if m.Disk == "" || m.Disk == "ok" {
+			continue
+		}
+
+		space := ""
+		if m.Report != nil {
+			space = fmt.Sprintf(": %s are free, and puts are refused below %s",
+				output.Bytes(m.Report.Disk.FreeBytes), output.Bytes(m.Report.Disk.LowBytes))
+		}
+		c.Add(TopicDisks, Warning, api.ReasonLowDiskSpace, "%s: its disk is %s%s", m.Name, m.Disk, space)
+	}
+
+	if known {
+		c.Pass(TopicDisks, "no disk is filling up")
+	}
+}
+
+func (c *Cluster) checkVersions() {
+	var versions []string
+	for _, m := range c.Members {
+		if m.Version != "" && !slices.Contains(versions, m.Version) {
+			versions = append(versions, m.Version)
+		}
+	}
+
+	switch {
+	case len(versions) > 1:
+		c.Add(TopicVersions, Note, "", "the members run different versions: %s", strings.Join(versions, ", "))
+	case len(versions) == 1:
+		c.Pass(TopicVersions, "the members run %s", versions[0])
+	}
+}
+
+func (c *Cluster) checkArchive(leader *admin.Status) {
+	if leader == nil || leader.Archive == nil {
+		return
+	}
+
+	a := leader.Archive
+	if !a.Until.IsZero() {
+		c.Archive = DescribeArchive(a.Revision, time.Duration(a.RPOSeconds*float64(time.Second)))
+	}
+
+	switch {
+	case a.Problem != "":
+		c.Add(TopicArchive, Warning, api.ReasonArchiveFailing, "%s cannot archive changes: %s", leader.Name, a.Problem)
+	case a.NeedsBackup:
+		c.Add(TopicArchive, Warning, api.ReasonArchiveFailing, "the archive cannot be restored until it has a backup")
+	}
+}
+
+// DescribeArchive returns the line about an archive whose newest change has an age.
+func DescribeArchive(revision int64, age time.Duration) string {
+	return fmt.Sprintf("has the changes until %s ago, revision %d", output.Duration(age), revision)
+}

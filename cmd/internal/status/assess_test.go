@@ -1,0 +1,97 @@
+package status
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1alpha1"
+)
+
+// healthy returns a cluster of the voters a, b and c, and the report of its leader a.
+func healthy() (*Cluster, *admin.Status) {
+	c := &Cluster{ClusterID: "1"}
+	membership := &admin.Membership{}
+	for _, name := range []string{"a", "b", "c"} {
+		voter := admin.Member{ID: name, Name: name, Suffrage: admin.SuffrageVoter}
+		membership.Members = append(membership.Members, voter)
+		c.Members = append(c.Members, Member{Name: name, Report: &admin.Status{
+			MemberID:   name,
+			ClusterID:  "1",
+			Name:       name,
+			State:      admin.StateJoined,
+			Role:       admin.RoleFollower,
+			Open:       true,
+			Ready:      true,
+			Quorate:    true,
+			Membership: membership,
+		}})
+	}
+
+	leader := c.Members[0].Report
+	leader.Role = admin.RoleLeader
+	leader.Progress = []admin.Progress{{ID: "b", Active: true, Caught: true}, {ID: "c", Active: true, Caught: true}}
+	return c, leader
+}
+
+func TestAssess(t *testing.T) {
+	tests := []struct {
+		want   string
+		exit   error
+		change func(c *Cluster, leader *admin.Status)
+	}{
+		{"survives 1 failure", nil, func(*Cluster, *admin.Status) {}},
+		{"c: it has not caught up", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Progress[1].Caught = false }},
+		{"puts are refused", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
+		{"no majority agrees", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Suspected = 7 }},
+		{"a: its disk is filling", ExitWarning, func(_ *Cluster, l *admin.Status) {
+			l.Disk = &admin.Disk{FreeBytes: 150, LowBytes: 100, SizeBytes: 800}
+		}},
+		{"a cannot archive changes: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
+			l.Archive = &admin.Archive{Problem: "denied"}
+		}},
+		{"a: bad key", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Problem: "bad key"} }},
+		{"another failure would stop it", nil, func(_ *Cluster, l *admin.Status) {
+			l.Membership.Members[2].Suffrage = admin.SuffrageOutgoing // the new half has two voters
+		}},
+		{"b: timeout; it has recently answered the leader", ExitWarning, func(c *Cluster, _ *admin.Status) {
+			c.Members[1] = Member{Name: "b", Silence: "timeout"}
+		}},
+		{"Unavailable: no member that answers has a quorum", ExitFailed, func(c *Cluster, l *admin.Status) {
+			l.ClusterID = "2" // its quorum is that of another cluster
+			c.Members[1].Report.Quorate = false
+			c.Members[2].Report.Quorate = false
+		}},
+	}
+
+	for _, test := range tests {
+		c, leader := healthy()
+		test.change(c, leader)
+		c.Assess()
+
+		var text strings.Builder
+		c.Write(&text)
+		if !strings.Contains(text.String(), test.want) || !errors.Is(Exit(c), test.exit) {
+			t.Errorf("want %q and %v, got %v:\n%s", test.want, test.exit, Exit(c), &text)
+		}
+
+		for _, check := range c.Checks {
+			if check.Result.rank() >= Warning.rank() && !slices.Contains(api.Runbooks(), check.Runbook) {
+				t.Errorf("%q has the unknown runbook %q", check.Message, check.Runbook)
+			}
+		}
+	}
+}
+
+func TestGuessURLs(t *testing.T) {
+	members := []admin.Member{{ID: "a", PeerAddress: "one:2380"}, {ID: "b", PeerAddress: "[::1]:2390"}}
+	report := admin.Status{MemberID: "a", Membership: &admin.Membership{Members: members}}
+
+	got := guessURLs(answer{base: "https://alias:2381", report: report})
+	if want := map[string]string{"a": "https://alias:2381", "b": "https://[::1]:2391"}; !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

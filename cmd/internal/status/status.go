@@ -1,0 +1,187 @@
+// Package status is the status screen of a cluster, with or without Kubernetes.
+//
+// The caller fills a Cluster with what it knows. Cluster.Ask or Discover adds the reports of the members, and
+// Cluster.Assess derives the verdict and the checks from both. The screen shows the checks that have not passed;
+// `kubectl raft check` shows all.
+package status
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/output"
+)
+
+// Timeout is how long the members have to answer. A member without a quorum needs half of it.
+const Timeout = 3 * time.Second
+
+// Cluster is the status of a cluster, and the output of -o json.
+type Cluster struct {
+	Name      string `json:"name,omitempty"`
+	Namespace string `json:"namespace,omitempty"`
+	ClusterID string `json:"clusterID,omitempty"`
+
+	// Verdict is the best one that is known. Recorded is that of the RaftCluster, which may be out of date.
+	Verdict  Verdict  `json:"verdict"`
+	Recorded *Verdict `json:"recorded,omitempty"`
+
+	// Each of these is one line for people; empty if it does not apply.
+	Operation    string `json:"operation,omitempty"`
+	Backups      string `json:"backups,omitempty"`
+	Archive      string `json:"archive,omitempty"`
+	Certificates string `json:"certificates,omitempty"`
+
+	LastBackupAt         time.Time `json:"lastBackupAt,omitzero"`
+	CertificatesExpireAt time.Time `json:"certificatesExpireAt,omitzero"`
+
+	Members []Member `json:"members"`
+	Checks  []Check  `json:"checks"`
+}
+
+// Member is one member.
+type Member struct {
+	Name string `json:"name"`
+	ID   string `json:"id,omitempty"`
+	// Role is leader, voter or learner, or the state of a member outside the cluster.
+	Role  string `json:"role,omitempty"`
+	Ready bool   `json:"ready"`
+	// Behind is the number of committed entries that it lacks, as the leader reports it.
+	Behind *uint64 `json:"behind,omitempty"`
+	// Disk is ok, filling, low or full.
+	Disk    string `json:"disk,omitempty"`
+	Version string `json:"version,omitempty"`
+	Node    string `json:"node,omitempty"`
+	Zone    string `json:"zone,omitempty"`
+
+	// Report is the member's answer. Silence says why a member has not answered, or cannot.
+	Report  *admin.Status `json:"report,omitempty"`
+	Silence string        `json:"silence,omitempty"`
+	// Runbook is the one for the Silence, if it is known better than by "a member is unhealthy".
+	Runbook string `json:"-"`
+}
+
+// The roles of members, as in status.members[].role of a RaftCluster.
+const (
+	RoleLeader  = "leader"
+	RoleVoter   = "voter"
+	RoleLearner = "learner"
+	RoleUnknown = "unknown" // it has not answered the operator
+)
+
+// State says whether a cluster serves clients.
+type State string
+
+const (
+	Available   State = "Available"
+	Unavailable State = "Unavailable"
+	Hibernated  State = "Hibernated"
+	Unknown     State = "Unknown"
+)
+
+// Source is the origin of a Verdict.
+type Source string
+
+const (
+	SourceMembers  Source = "members"
+	SourceOperator Source = "operator"
+	SourcePods     Source = "Pods"
+)
+
+// Verdict says whether a cluster serves clients, and how many failures it survives.
+type Verdict struct {
+	State  State  `json:"state"`
+	Source Source `json:"source"`
+	// Survives is the number of further members that may fail; nil if it is not known.
+	Survives *int `json:"survives,omitempty"`
+	// Why explains a State other than Available. From the operator, it is the reason of a condition.
+	Why string `json:"why,omitempty"`
+}
+
+// String returns the verdict as the end of a sentence about the cluster.
+func (v Verdict) String() string {
+	switch {
+	case v.Why != "":
+		return fmt.Sprintf("%s: %s", v.State, v.Why)
+	case v.Survives == nil:
+		return string(v.State)
+	case *v.Survives == 0:
+		return fmt.Sprintf("%s; another failure would stop it", v.State)
+	}
+	return fmt.Sprintf("%s; survives %s", v.State, output.Count(*v.Survives, "failure"))
+}
+
+// Survives returns how many of the healthy voters may fail before the voters have no quorum.
+func Survives(voters, healthy int) int { return max(healthy-(voters/2+1), 0) }
+
+// Result is the outcome of a Check.
+type Result string
+
+const (
+	Passed Result = "ok"
+	// Note is worth knowing, but is no fault.
+	Note Result = "note"
+	// Warning needs attention, while the cluster still serves its clients.
+	Warning Result = "warning"
+	// Failed means that clients cannot read or write.
+	Failed Result = "failed"
+)
+
+// Check is one finding. A topic has several if several members have a problem.
+type Check struct {
+	Topic   string `json:"topic"`
+	Result  Result `json:"result"`
+	Message string `json:"message"`
+	// Runbook is a heading in docs/runbooks.md.
+	Runbook string `json:"runbook,omitempty"`
+}
+
+// The exit codes of a command that shows a status. 1 is any other error.
+const (
+	ExitWarning output.ExitCode = 2
+	ExitFailed  output.ExitCode = 3
+)
+
+// ExitHelp describes the exit codes.
+const ExitHelp = `Exit codes: 0 all is well, 1 the status could not be read, 2 the cluster serves but needs attention,
+3 clients cannot read or write.`
+
+// Exit returns the exit code for the worst check of some clusters; nil for 0.
+func Exit(clusters ...*Cluster) error {
+	has := func(result Result) bool {
+		return slices.ContainsFunc(clusters, func(c *Cluster) bool {
+			return slices.ContainsFunc(c.Checks, func(check Check) bool { return check.Result == result })
+		})
+	}
+
+	switch {
+	case has(Failed):
+		return ExitFailed
+	case has(Warning):
+		return ExitWarning
+	}
+	return nil
+}
+
+// Add adds a check.
+func (c *Cluster) Add(topic string, result Result, runbook, format string, args ...any) {
+	c.Checks = append(c.Checks, Check{
+		Topic:   topic,
+		Result:  result,
+		Message: fmt.Sprintf(format, args...),
+		Runbook: runbook,
+	})
+}
+
+// Has reports whether a topic has a check.
+func (c *Cluster) Has(topic string) bool {
+	return slices.ContainsFunc(c.Checks, func(check Check) bool { return check.Topic == topic })
+}
+
+// Pass adds a check that has passed, unless the topic has a finding.
+func (c *Cluster) Pass(topic, format string, args ...any) {
+	if !c.Has(topic) {
+		c.Add(topic, Passed, "", format, args...)
+	}
+}

@@ -1,0 +1,216 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+)
+
+// labelWidth is the width of the labels in the head of the screen.
+const labelWidth = len("certificates")
+
+// Write writes the whole screen.
+func (c *Cluster) Write(w io.Writer) {
+	c.WriteHead(w)
+	c.WriteMembers(w)
+}
+
+// WriteHead writes the lines above the table. If the cluster has a recorded verdict, they do not depend on the members,
+// and can be written before these are asked.
+func (c *Cluster) WriteHead(w io.Writer) {
+	verdict := c.Verdict.String()
+	if c.Recorded != nil {
+		verdict = fmt.Sprintf("%s (according to the %s)", c.Recorded, c.Recorded.Source)
+	}
+
+	identity := c.ClusterID
+	if c.Namespace != "" {
+		identity = strings.TrimPrefix(identity+", namespace "+c.Namespace, ", ")
+	}
+
+	lines := [][2]string{
+		{cmp.Or(c.Name, "status"), verdict},
+		{"cluster", identity},
+		{"now", c.Operation},
+		{"backups", c.Backups},
+		{"archive", c.Archive},
+		{"certificates", c.Certificates},
+	}
+	for _, line := range lines {
+		if line[1] != "" {
+			fmt.Fprintf(w, "%-*s  %s\n", max(labelWidth, len(c.Name)), line[0], line[1])
+		}
+	}
+}
+
+// WriteMembers writes the table, and below it what the head does not say.
+func (c *Cluster) WriteMembers(w io.Writer) {
+	if len(c.Members) > 0 {
+		fmt.Fprintln(w)
+		c.writeTable(w)
+	}
+
+	var findings []Check
+	for _, check := range c.Checks {
+		correctsHead := check.Topic == TopicQuorum && c.Recorded != nil && c.Recorded.String() != c.Verdict.String()
+		if check.Result != Passed || correctsHead {
+			findings = append(findings, check)
+		}
+	}
+	slices.SortStableFunc(findings, func(a, b Check) int { return cmp.Compare(b.Result.rank(), a.Result.rank()) })
+
+	if len(findings) > 0 {
+		fmt.Fprintln(w)
+	}
+	for _, check := range findings {
+		fmt.Fprintf(w, "%-7s  %s\n", check.Result, check.text())
+	}
+}
+
+func (r Result) rank() int { return slices.Index([]Result{Passed, Note, Warning, Failed}, r) }
+
+func (c Check) text() string {
+	if c.Runbook == "" {
+		return c.Message
+	}
+	return c.Message + "   runbook: " + c.Runbook
+}
+
+// column is a column of the table of members. An optional one is left out if no member has a value.
+type column struct {
+	title    string
+	value    func(Member) string
+	optional bool
+}
+
+func columns() []column {
+	return []column{
+		{title: "MEMBER", value: func(m Member) string { return m.Name }},
+		{title: "ROLE", value: func(m Member) string { return m.Role }},
+		{title: "READY", value: Member.readyCell},
+		{title: "TERM", value: Member.termCell},
+		{title: "COMMIT", value: Member.commitCell},
+		{title: "BEHIND", value: Member.behindCell},
+		{title: "DISK", value: Member.diskCell},
+		{title: "VERSION", value: func(m Member) string { return m.Version }},
+		{title: "NODE", value: func(m Member) string { return m.Node }, optional: true},
+		{title: "ZONE", value: func(m Member) string { return m.Zone }, optional: true},
+	}
+}
+
+func (c *Cluster) writeTable(w io.Writer) {
+	rows := make([][]string, 1+len(c.Members))
+	for _, column := range columns() {
+		hasValue := slices.ContainsFunc(c.Members, func(m Member) bool { return column.value(m) != "" })
+		if column.optional && !hasValue {
+			continue
+		}
+
+		rows[0] = append(rows[0], column.title)
+		for i, m := range c.Members {
+			rows[1+i] = append(rows[1+i], cmp.Or(column.value(m), "-"))
+		}
+	}
+	writeRows(w, rows)
+}
+
+func (m Member) readyCell() string {
+	switch {
+	case m.Ready && m.Silence != "":
+		return "silent"
+	case m.Ready:
+		return "yes"
+	}
+	return "no"
+}
+
+func (m Member) termCell() string {
+	if m.Report == nil {
+		return ""
+	}
+	return fmt.Sprint(m.Report.Term)
+}
+
+func (m Member) commitCell() string {
+	if m.Report == nil {
+		return ""
+	}
+	return fmt.Sprint(m.Report.Commit)
+}
+
+func (m Member) behindCell() string {
+	if m.Behind == nil {
+		return ""
+	}
+	return fmt.Sprint(*m.Behind)
+}
+
+func (m Member) diskCell() string {
+	if m.Report == nil || m.Report.Disk == nil || m.Report.Disk.SizeBytes <= 0 {
+		return m.Disk
+	}
+	return fmt.Sprintf("%d %% free", 100*m.Report.Disk.FreeBytes/m.Report.Disk.SizeBytes)
+}
+
+// WriteChecks writes all checks, by topic.
+func (c *Cluster) WriteChecks(w io.Writer) {
+	firstOf := func(topic string) int {
+		return slices.IndexFunc(c.Checks, func(check Check) bool { return check.Topic == topic })
+	}
+	checks := slices.Clone(c.Checks)
+	slices.SortStableFunc(checks, func(a, b Check) int { return cmp.Compare(firstOf(a.Topic), firstOf(b.Topic)) })
+
+	var rows [][]string
+	for _, check := range checks {
+		rows = append(rows, []string{string(check.Result), check.Topic, check.text()})
+	}
+	writeRows(w, rows)
+}
+
+// WriteList writes one line for each cluster.
+func WriteList(w io.Writer, clusters []*Cluster) {
+	rows := [][]string{{"NAMESPACE", "NAME", "STATE", "READY", "SURVIVES", "LEADER", "ATTENTION"}}
+	for _, c := range clusters {
+		ready, leader := 0, "-"
+		for _, m := range c.Members {
+			if m.Ready {
+				ready++
+			}
+			if m.Role == RoleLeader {
+				leader = m.Name
+			}
+		}
+
+		survives := "-"
+		if c.Verdict.Survives != nil {
+			survives = fmt.Sprint(*c.Verdict.Survives)
+		}
+
+		members := fmt.Sprintf("%d/%d", ready, len(c.Members))
+		state := string(c.Verdict.State)
+		rows = append(rows, []string{c.Namespace, c.Name, state, members, survives, leader, c.attention()})
+	}
+	writeRows(w, rows)
+}
+
+// attention returns the runbooks of the checks.
+func (c *Cluster) attention() string {
+	var runbooks []string
+	for _, check := range c.Checks {
+		if check.Runbook != "" && !slices.Contains(runbooks, check.Runbook) {
+			runbooks = append(runbooks, check.Runbook)
+		}
+	}
+	return cmp.Or(strings.Join(runbooks, ","), "-")
+}
+
+func writeRows(w io.Writer, rows [][]string) {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	for _, row := range rows {
+		fmt.Fprintln(table, strings.Join(row, "\t"))
+	}
+	_ = table.Flush() // an error means that the reader has gone
+}

@@ -1,0 +1,177 @@
+// Package usage asks a member what fills its store, and shows the answer as a tree.
+package usage
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	api "raftsman.dev/api/usage"
+	"raftsman.dev/cmd/internal/output"
+)
+
+// Help is the description of a command that calls Options.Run.
+const Help = `Show what fills the store: keys, bytes and history by prefix, the largest first.
+
+HISTORY is what a compaction would remove: replaced and deleted versions. Sizes are those of keys and values before
+compression. One member scans its own copy of the data, a follower if possible, with at most a quarter of one core.
+The output shows names of keys, so the command needs the role root.`
+
+const (
+	// maxMessageBytes has room for the largest tree, even if all its prefixes consist of escapes.
+	maxMessageBytes = 32 << 20
+	// progressInterval is the time between two lines of progress.
+	progressInterval = 5 * time.Second
+)
+
+// Options are the flags of a command.
+type Options struct {
+	prefix  string
+	request api.Request
+	format  output.Format
+}
+
+// Register adds the flags to a command, and their validation.
+func (o *Options) Register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&o.prefix, "prefix", "", "only the keys that begin with this prefix")
+	f.StringVar(&o.request.Separator, "separator", "/", "character that ends a level of a key")
+	f.IntVar(&o.request.Depth, "depth", 3, fmt.Sprintf("number of levels, at most %d", api.MaxDepth))
+	f.IntVar(&o.request.Top, "top", 10, fmt.Sprintf("number of prefixes shown below each, at most %d", api.MaxTop))
+	o.format.Register(cmd)
+
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		o.request.Prefix = []byte(o.prefix)
+		return o.request.Validate()
+	}
+}
+
+// Run asks the member behind a connection, and writes the result to the command's output. Errors name the member.
+func (o *Options) Run(ctx context.Context, cmd *cobra.Command, conn grpc.ClientConnInterface, member string) error {
+	reported := time.Now()
+	result, err := Ask(ctx, conn, o.request, func(scanned int64) {
+		if time.Since(reported) >= progressInterval {
+			reported = time.Now()
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s has read %d versions so far\n", member, scanned)
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("scan the store of %s: %w%s", member, err, remedy(err))
+	}
+
+	return o.format.Write(cmd.OutOrStdout(), result, func(w io.Writer) { Write(w, member, result) })
+}
+
+func remedy(err error) string {
+	switch status.Code(err) {
+	case codes.PermissionDenied, codes.Unauthenticated:
+		return ": use the credentials of a user with the role root"
+	case codes.Unimplemented:
+		return ": the server is not Raftsman, or an older version"
+	}
+	return ""
+}
+
+// Ask makes a member scan its store, and waits for the result. It calls progress about once per second. Errors are
+// those of gRPC.
+func Ask(
+	ctx context.Context,
+	conn grpc.ClientConnInterface,
+	request api.Request,
+	progress func(scanned int64),
+) (api.Result, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	encoded, err := json.Marshal(request)
+	if err != nil {
+		return api.Result{}, err
+	}
+
+	method := &grpc.StreamDesc{ServerStreams: true}
+	stream, err := conn.NewStream(ctx, method, api.FullMethod, grpc.MaxCallRecvMsgSize(maxMessageBytes))
+	if err != nil {
+		return api.Result{}, err
+	}
+	_ = stream.SendMsg(wrapperspb.Bytes(encoded)) // RecvMsg returns the reason of a failure
+
+	for {
+		var received wrapperspb.BytesValue
+		if err := stream.RecvMsg(&received); err != nil {
+			return api.Result{}, err
+		}
+
+		var m api.Message
+		if err := json.Unmarshal(received.GetValue(), &m); err != nil {
+			return api.Result{}, fmt.Errorf("decode the response: %w", err)
+		}
+		if m.Result != nil {
+			return *m.Result, nil
+		}
+		progress(m.Scanned)
+	}
+}
+
+// Write writes a result as a tree.
+func Write(w io.Writer, member string, r api.Result) {
+	history := "never compacted"
+	if r.Compacted > 0 {
+		history = fmt.Sprintf("history since revision %d", r.Compacted)
+	}
+	fmt.Fprintf(w, "%s at revision %d, %s; the store takes %s on disk\n\n",
+		member, r.Revision, history, output.Bytes(r.DiskBytes))
+
+	name := r.Root.Prefix
+	if name == "" {
+		name = "(all keys)"
+	}
+	rows := appendChildren([]row{{name, r.Root.Size}}, r.Root, "")
+
+	width := len("PREFIX")
+	for _, row := range rows {
+		width = max(width, utf8.RuneCountInString(row.label))
+	}
+
+	const layout = "%-*s  %9v  %10s  %9v  %10s  %5s\n"
+	fmt.Fprintf(w, layout, width, "PREFIX", "KEYS", "SIZE", "VERSIONS", "HISTORY", "SHARE")
+	for _, row := range rows {
+		share := fmt.Sprintf("%.0f %%", 100*float64(row.Total())/float64(max(r.Root.Total(), 1)))
+		fmt.Fprintf(w, layout, width, row.label,
+			row.Keys, output.Bytes(row.Bytes), row.Versions, output.Bytes(row.HistoryBytes), share)
+	}
+}
+
+type row struct {
+	label string
+	api.Size
+}
+
+// appendChildren appends the rows below a node. Each shows only the part of its prefix that it adds.
+func appendChildren(rows []row, n api.Node, indent string) []row {
+	rest := n.Rest()
+	hasRest := len(n.Children) > 0 && rest != api.Size{}
+
+	for i, child := range n.Children {
+		branch, below := "├─ ", "│  "
+		if i == len(n.Children)-1 && !hasRest {
+			branch, below = "└─ ", "   "
+		}
+		rows = append(rows, row{indent + branch + strings.TrimPrefix(child.Prefix, n.Prefix), child.Size})
+		rows = appendChildren(rows, child, indent+below)
+	}
+
+	if hasRest {
+		rows = append(rows, row{indent + "└─ (others)", rest})
+	}
+	return rows
+}

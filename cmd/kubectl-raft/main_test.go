@@ -1,0 +1,101 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+
+	api "raftsman.dev/api/v1alpha1"
+	"raftsman.dev/cmd/internal/kube"
+	"raftsman.dev/cmd/internal/output"
+)
+
+func TestVersionIsThatOfTheServer(t *testing.T) {
+	source, err := os.ReadFile("../raftsman/version.go")
+	if err != nil || !strings.Contains(string(source), fmt.Sprintf("var version = %q", version)) {
+		t.Errorf("cmd/raftsman/version.go does not have the version %s: %v", version, err)
+	}
+}
+
+// run runs a command line on a namespace with the RaftClusters demo and shop.
+func run(t *testing.T, line, input string) (text string, code int) {
+	t.Helper()
+	scheme := runtime.NewScheme()
+	if err := errors.Join(api.AddToScheme(scheme), corev1.AddToScheme(scheme)); err != nil {
+		t.Fatal(err)
+	}
+
+	objects := fake.NewClientBuilder().WithScheme(scheme)
+	for _, name := range []string{"demo", "shop"} {
+		c := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}}
+		c.Status.Members = []api.MemberStatus{{Name: name + "-0", ID: "1"}}
+		c.Status.Conditions = []metav1.Condition{
+			{Type: api.ConditionAvailable, Status: metav1.ConditionFalse, Reason: api.ReasonQuorumLost},
+		}
+		objects.WithObjects(c)
+	}
+
+	root := newRootCommand(func(*genericclioptions.ConfigFlags) (*kube.Client, error) {
+		return &kube.Client{Namespace: "default", Objects: objects.Build()}, nil
+	})
+
+	var out strings.Builder
+	root.SetOut(&out)
+	root.SetErr(&out)
+	root.SetIn(strings.NewReader(input))
+	root.SetArgs(arguments(strings.Split(line, " ")))
+	code = output.Finish(&out, "kubectl raft", root.ExecuteContext(t.Context()))
+	return out.String(), code
+}
+
+func TestCommandLines(t *testing.T) {
+	tests := []struct {
+		line, input string
+		code        int
+		want        string
+	}{
+		{"kubectl-raft", "", 3, "default    shop  Unavailable"},
+		{"kubectl-raft demo -o json", "", 3, `"state": "Unavailable"`},
+		{"kubectl-raft check demo -o yaml", "", 3, "runbook: QuorumLost"},
+		{"kubectl-raft status demo -o wide", "", 1, "use text, json or yaml"},
+		{"kubectl-raft status nothing", "", 1, "lists all clusters"},
+		{"kubectl-raft check", "", 1, "name one of demo, shop"},
+		{"kubectl-raft restart", "", 1, "use kubectl raft restart NAME"},
+		{"kubectl-raft etcdctl demo get key", "", 1, "put -- before"},
+		{"kubectl-raft usage demo --depth 9", "", 1, "use 1 to 8"},
+		{"kubectl-raft replace demo demo-0", "", 1, "nothing was changed"},
+		{"kubectl-raft replace demo demo-0", "yes\n", 0, "The operator replaces demo-0."},
+		{"kubectl-raft replace demo shop-0 -y", "", 1, "name one of [demo-0]"},
+		{"/bin/kubectl_complete-raft rest", "", 0, "restart\t"},
+		{"/bin/kubectl_complete-raft logs ", "", 0, "demo\nshop\n"},
+		{"/bin/kubectl_complete-raft replace shop ", "", 0, "shop-0\n"},
+	}
+
+	for _, test := range tests {
+		if text, code := run(t, test.line, test.input); code != test.code || !strings.Contains(text, test.want) {
+			t.Errorf("%s: exit code %d, want %d and %q:\n%s", test.line, code, test.code, test.want, text)
+		}
+	}
+}
+
+func TestEveryCommandIsDocumented(t *testing.T) {
+	page, err := os.ReadFile("../../docs/plugin.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	_, rights, _ := strings.Cut(string(page), "\n## Rights\n")
+	for _, cmd := range newRootCommand(nil).Commands() {
+		if !strings.Contains(rights, "`"+cmd.Name()+"`") {
+			t.Errorf("docs/plugin.md does not say which rights %s needs", cmd.Name())
+		}
+	}
+}

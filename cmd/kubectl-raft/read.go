@@ -1,0 +1,155 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/cmd/internal/kube"
+	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/page"
+	"raftsman.dev/cmd/internal/status"
+	"raftsman.dev/cmd/internal/usage"
+)
+
+func (p plugin) newUICommand() *cobra.Command {
+	var port int
+	var noBrowser bool
+	cmd := &cobra.Command{
+		Use:   "ui [NAME]",
+		Short: "Open the live page of a cluster in a browser",
+		Long: `Serve the live page of a cluster on 127.0.0.1 until interrupted, and open it in a browser. The page
+shows members, logs, elections and load. It shows no keys, and changes nothing.`,
+		Args: takes(0, 1),
+	}
+	cmd.Flags().IntVar(&port, "port", 0, "port on 127.0.0.1 (default: a free one)")
+	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "only print the address of the page")
+
+	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
+		source, err := c.PageSource(cmd.Context())
+		if err != nil {
+			return err
+		}
+		server, err := page.Listen(page.Config{Source: source, Port: port})
+		if err != nil {
+			return err
+		}
+
+		fmt.Fprintf(cmd.OutOrStdout(), "The page of %s is at %s\nPress Ctrl-C to stop.\n", c.Name, server.URL())
+		if !noBrowser {
+			if err := page.OpenBrowser(server.URL()); err != nil {
+				warn(cmd, err)
+			}
+		}
+		return server.Serve(cmd.Context())
+	})
+}
+
+func (p plugin) newLogsCommand() *cobra.Command {
+	var o kube.LogOptions
+	var format output.Format
+	cmd := &cobra.Command{
+		Use:   "logs [NAME]",
+		Short: "Print the logs of all members and of the operator, in the order of time",
+		Long: `Print the logs of all members, and the operator's lines about this cluster, in the order of time.
+With --follow, continue with new lines, also across restarts of Pods.`,
+		Args: takes(0, 1),
+	}
+
+	f := cmd.Flags()
+	f.BoolVarP(&o.Follow, "follow", "f", false, "continue with new lines until interrupted")
+	f.DurationVar(&o.Since, "since", 0, "only lines that are newer than this, such as 10m")
+	f.Int64Var(&o.Tail, "tail", 1000, "number of lines to read from the end of each log; -1 is all")
+	f.BoolVarP(&o.Previous, "previous", "p", false, "the logs from before the last restart of each container")
+	cmd.MarkFlagsMutuallyExclusive("follow", "previous")
+	format.Register(cmd)
+
+	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
+		width := max(len("operator"), len(c.Name+"-0"))
+		emit := func(line kube.LogLine) {
+			// Errors of writing mean that the reader has gone, which ends the process by a signal.
+			if format == output.JSON {
+				_ = json.NewEncoder(cmd.OutOrStdout()).Encode(line) // on one line
+				return
+			}
+			_ = format.Write(cmd.OutOrStdout(), line, func(w io.Writer) {
+				fmt.Fprintf(w, "%-*s %s\n", width, line.Source, line.Text)
+			})
+		}
+		return c.Logs(cmd.Context(), o, emit, func(err error) { warn(cmd, err) })
+	})
+}
+
+func (p plugin) newUsageCommand() *cobra.Command {
+	var o usage.Options
+	var member string
+	cmd := &cobra.Command{
+		Use:   "usage [NAME]",
+		Short: "Show what fills the store: keys, bytes and history by prefix",
+		Long:  usage.Help + " It uses the Secret NAME-client.",
+		Example: `  kubectl raft usage demo
+  kubectl raft usage demo --prefix /registry/events/ --depth 1 --top 30`,
+		Args: takes(0, 1),
+	}
+	o.Register(cmd)
+	cmd.Flags().StringVar(&member, "member", "", "member that scans its store (default: a follower)")
+	_ = cmd.RegisterFlagCompletionFunc("member", p.completeMember) // fails only for an unknown flag
+
+	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) (err error) {
+		ctx := cmd.Context()
+		if member == "" {
+			if member, err = c.ChooseMember(ctx, status.RoleVoter); err != nil {
+				return err
+			}
+		}
+
+		conn, err := c.DialRoot(ctx, member)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+
+		return o.Run(ctx, cmd, conn, member)
+	})
+}
+
+func (p plugin) newReportCommand() *cobra.Command {
+	var path string
+	cmd := &cobra.Command{
+		Use:   "report [NAME]",
+		Short: "Write a zip file for a bug report",
+		Long: `Write a zip file with the status, the Kubernetes objects, the events, the logs and the metrics of a
+cluster.
+
+It has no keys, no values and no Secrets. It has the names of nodes, users and buckets, and IP
+addresses: read it before you publish it.`,
+		Args: takes(0, 1),
+	}
+	cmd.Flags().StringVar(&path, "file", "", "file to create (default: raftsman-NAME-TIME.zip)")
+
+	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
+		if path == "" {
+			path = fmt.Sprintf("raftsman-%s-%s.zip", c.Name, time.Now().UTC().Format("20060102-150405"))
+		}
+		file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return fmt.Errorf("%w: choose another --file", err)
+		}
+
+		missing, err := c.Report(cmd.Context(), file, version)
+		if err := errors.Join(err, file.Close(), cmd.Context().Err()); err != nil {
+			return fmt.Errorf("write %s: %w", path, errors.Join(err, os.Remove(path)))
+		}
+
+		for _, problem := range missing {
+			warn(cmd, problem)
+		}
+		fmt.Fprintln(cmd.OutOrStdout(), "wrote", path)
+		return nil
+	})
+}

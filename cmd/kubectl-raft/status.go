@@ -1,0 +1,172 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+	"k8s.io/apimachinery/pkg/util/wait"
+
+	"raftsman.dev/cmd/internal/kube"
+	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/status"
+)
+
+const (
+	// watchInterval is the pause between two screens of --watch.
+	watchInterval = 2 * time.Second
+	// listConcurrency is the number of clusters whose members are asked at the same time.
+	listConcurrency = 16
+)
+
+// statusOptions are the flags of `kubectl raft status`.
+type statusOptions struct {
+	allNamespaces bool
+	watch         bool
+	format        output.Format
+}
+
+func (p plugin) newStatusCommand() *cobra.Command {
+	var o statusOptions
+	cmd := &cobra.Command{
+		Use:   "status [NAME]",
+		Short: "Show whether a cluster serves, how many failures it survives, and each member",
+		Long: `Show whether a cluster serves, how many failures it survives, its backups, its certificates and each
+member. Without a NAME, show one line for each cluster.
+
+The command prints what the RaftCluster says at once, and asks the members for at most 3 s. It needs
+neither the operator nor a quorum. With the role view, it shows what the RaftCluster and the Pods
+say.
+
+` + status.ExitHelp,
+		Example: `  kubectl raft status demo
+  kubectl raft status demo -o json | jq .verdict
+  kubectl raft status -A`,
+		Args:              takes(0, 1),
+		ValidArgsFunction: p.completeCluster,
+		RunE:              func(cmd *cobra.Command, args []string) error { return o.run(cmd, p, args) },
+	}
+
+	cmd.Flags().BoolVarP(&o.allNamespaces, "all-namespaces", "A", false, "list the clusters of all namespaces")
+	cmd.Flags().BoolVarP(&o.watch, "watch", "w", false, "repeat every 2 s until interrupted")
+	o.format.Register(cmd)
+	return cmd
+}
+
+func (o *statusOptions) run(cmd *cobra.Command, p plugin, args []string) error {
+	if o.allNamespaces && len(args) > 0 {
+		return errors.New("--all-namespaces lists all clusters: remove the name, or use -n")
+	}
+	client, err := p.client()
+	if err != nil {
+		return err
+	}
+
+	show := func(ctx context.Context) error {
+		if len(args) == 0 {
+			return o.list(ctx, cmd.OutOrStdout(), client)
+		}
+		return o.show(ctx, cmd.OutOrStdout(), client, args[0])
+	}
+	if !o.watch {
+		return show(cmd.Context())
+	}
+
+	wait.UntilWithContext(cmd.Context(), func(ctx context.Context) {
+		if o.format == output.Text {
+			fmt.Fprintf(cmd.OutOrStdout(), "\n--- %s\n", time.Now().Format(time.TimeOnly))
+		}
+
+		err := show(ctx)
+		if ctx.Err() == nil { // the error of one round does not end the watch
+			output.Finish(cmd.ErrOrStderr(), "kubectl raft", err)
+		}
+	}, watchInterval)
+	return nil
+}
+
+func (o *statusOptions) show(ctx context.Context, w io.Writer, client *kube.Client, name string) error {
+	c, err := client.Get(ctx, name)
+	if err != nil {
+		return err
+	}
+
+	s := c.Inspect(ctx, func(s *status.Cluster) {
+		if o.format == output.Text {
+			s.WriteHead(w)
+		}
+	})
+	if ctx.Err() != nil { // the members would seem silent
+		return ctx.Err()
+	}
+
+	if err := o.format.Write(w, s, s.WriteMembers); err != nil {
+		return err
+	}
+	return status.Exit(s)
+}
+
+func (o *statusOptions) list(ctx context.Context, w io.Writer, client *kube.Client) error {
+	clusters, err := client.List(ctx, o.allNamespaces)
+	if err != nil {
+		return err
+	}
+
+	all := make([]*status.Cluster, len(clusters))
+	var inspections errgroup.Group
+	inspections.SetLimit(listConcurrency)
+	for i, c := range clusters {
+		inspections.Go(func() error {
+			all[i] = c.Inspect(ctx, nil)
+			return ctx.Err()
+		})
+	}
+	if err := inspections.Wait(); err != nil {
+		return err
+	}
+
+	err = o.format.Write(w, all, func(w io.Writer) {
+		switch {
+		case len(all) > 0:
+			status.WriteList(w, all)
+		case o.allNamespaces:
+			fmt.Fprintln(w, "No namespace has a RaftCluster.")
+		default:
+			fmt.Fprintf(w, "Namespace %s has no RaftCluster. -A lists those of all namespaces.\n", client.Namespace)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return status.Exit(all...)
+}
+
+func (p plugin) newCheckCommand() *cobra.Command {
+	var format output.Format
+	cmd := &cobra.Command{
+		Use:   "check [NAME]",
+		Short: "Run all checks of a cluster, and name the runbook for each problem",
+		Long: `Check quorum, members, disks, versions, placement, certificates, backups, archive and operator.
+Unlike status, also list the checks that have passed. The runbooks are in docs/runbooks.md.
+
+` + status.ExitHelp,
+		Args: takes(0, 1),
+	}
+	format.Register(cmd)
+
+	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
+		s := c.Inspect(cmd.Context(), nil)
+		if err := cmd.Context().Err(); err != nil {
+			return err
+		}
+
+		if err := format.Write(cmd.OutOrStdout(), s.Checks, s.WriteChecks); err != nil {
+			return err
+		}
+		return status.Exit(s)
+	})
+}

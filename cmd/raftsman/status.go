@@ -1,0 +1,68 @@
+package main
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/status"
+)
+
+// statusOptions are the flags of `raftsman status`.
+type statusOptions struct {
+	client clientFlags
+	format output.Format
+}
+
+// newStatusCommand is `raftsman status`.
+func newStatusCommand() *cobra.Command {
+	var o statusOptions
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show whether a cluster serves, how many failures it survives, and each member",
+		Long: `Show whether a cluster serves, how many failures it survives, and each member.
+
+The command asks the metrics ports of all members, for at most 3 s. One endpoint is enough if the metrics port of
+every member is at the same distance from its peer port. The default endpoints are those of raftsman local.
+
+` + status.ExitHelp,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+	}
+
+	local := []string{"http://127.0.0.1:2381", "http://127.0.0.1:2391", "http://127.0.0.1:2401"}
+	cmd.Flags().StringSliceVar(&o.client.endpoints, "metrics-endpoints", local,
+		"comma-separated URLs of the members' metrics ports")
+	o.client.registerTLS(cmd)
+	o.format.Register(cmd)
+	return cmd
+}
+
+func (o *statusOptions) run(cmd *cobra.Command) error {
+	cfg, err := o.client.config()
+	if err != nil {
+		return err
+	}
+	tlsConfig, err := cfg.TLS()
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(cmd.Context(), status.Timeout)
+	defer cancel()
+
+	client := admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}}
+	cluster, err := status.Discover(ctx, client, cfg.Endpoints)
+	if err != nil {
+		return err
+	}
+	cluster.Assess()
+
+	if err := o.format.Write(cmd.OutOrStdout(), cluster, cluster.Write); err != nil {
+		return err
+	}
+	return status.Exit(cluster)
+}

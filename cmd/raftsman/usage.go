@@ -1,0 +1,58 @@
+package main
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/cmd/internal/usage"
+	"raftsman.dev/node/backup/etcdclient"
+)
+
+// usageOptions are the flags of `raftsman usage`.
+type usageOptions struct {
+	client clientFlags
+	usage  usage.Options
+}
+
+// newUsageCommand is `raftsman usage`.
+func newUsageCommand() *cobra.Command {
+	var o usageOptions
+	cmd := &cobra.Command{
+		Use:   "usage",
+		Short: "Show what fills the store: keys, bytes and history by prefix",
+		Long:  usage.Help,
+		Args:  noArguments,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+	}
+
+	o.client.register(cmd)
+	o.usage.Register(cmd)
+	return cmd
+}
+
+func (o *usageOptions) run(cmd *cobra.Command) error {
+	ctx, stop := untilSignal(cmd)
+	defer stop()
+
+	cfg, err := o.client.config()
+	if err != nil {
+		return err
+	}
+	members, err := cfg.Members(ctx)
+	if err != nil {
+		return err
+	}
+
+	members = slices.DeleteFunc(members, func(m etcdclient.Member) bool { return m.Err != nil })
+	follower := slices.IndexFunc(members, func(m etcdclient.Member) bool { return !m.Leads() })
+	endpoint := members[max(follower, 0)].Endpoint
+
+	client, err := cfg.Dial(endpoint)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
+	return o.usage.Run(ctx, cmd, client.ActiveConnection(), endpoint)
+}
