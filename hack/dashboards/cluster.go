@@ -147,7 +147,8 @@ func protection() row {
 	expiry := "min by (port) (" + members.of("raftsman_tls_certificate_expiry_timestamp_seconds") + ") - time()"
 
 	return row{"Archive and security", []panel{
-		graph("Age of the archive", "The writes of this period would be lost with all volumes. Empty without an archive.",
+		graph("Age of the archive",
+			"The writes of this period would be lost with all volumes. Empty without an archive.",
 			units.Seconds,
 			query{"age", "max(" + members.of("raftsman_archive_rpo_seconds") + ")"}),
 		graph("Denied", "Calls without a permission, and failed TLS handshakes.", units.RequestsPerSecond,

@@ -93,7 +93,8 @@ func (s *suite) scrapeJob(t *testing.T, kind, namespace, name string, port int) 
 	monitor := s.monitoringObject(t, kind, namespace, name)
 	selector, _, _ := unstructured.NestedStringMap(monitor.Object, "spec", "selector", "matchLabels")
 	pods := &corev1.PodList{}
-	if err := s.k.API.List(t.Context(), pods, client.InNamespace(namespace), client.MatchingLabels(selector)); err != nil {
+	err := s.k.API.List(t.Context(), pods, client.InNamespace(namespace), client.MatchingLabels(selector))
+	if err != nil {
 		t.Fatal(err)
 	}
 

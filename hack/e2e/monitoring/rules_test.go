@@ -171,7 +171,8 @@ func TestEveryAlertHasCase(t *testing.T) {
 
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
-			if !slices.ContainsFunc(ruleCases(), func(c ruleCase) bool { return slices.Contains(c.alerts, rule.Alert) }) {
+			fires := func(c ruleCase) bool { return slices.Contains(c.alerts, rule.Alert) }
+			if !slices.ContainsFunc(ruleCases(), fires) {
 				t.Errorf("no case of ruleCases fires %s", rule.Alert)
 			}
 		}
@@ -195,15 +196,14 @@ func TestRules(t *testing.T) {
 			}
 
 			checks := []any{firingAt(faultBegins), firingAt(faultEnds-1, c.alerts...), firingAt(caseEnds - 1)}
-			text, err := yaml.Marshal(map[string]any{
-				"rule_files": []string{rules},
-				"tests":      []any{map[string]any{"interval": "1m", "input_series": series, "promql_expr_test": checks}},
-			})
+			test := map[string]any{"interval": "1m", "input_series": series, "promql_expr_test": checks}
+			text, err := yaml.Marshal(map[string]any{"rule_files": []string{rules}, "tests": []any{test}})
 			nodetest.NoError(t, err)
 
 			file := filepath.Join(t.TempDir(), "test.yaml")
 			nodetest.WriteFile(t, file, text)
-			if out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", file).CombinedOutput(); err != nil {
+			out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", file).CombinedOutput()
+			if err != nil {
 				t.Errorf("%v\n%s", err, out)
 			}
 		})

@@ -16,8 +16,8 @@ import (
 type Audit struct {
 	log     logr.Logger
 	denials *reasonCounter
-	// Anyone who can connect can cause denials, so their lines have a bounded rate. Administrative calls have a limit of
-	// their own: a misconfigured application must not hide them.
+	// Anyone who can connect can cause denials, so their lines have a bounded rate. Administrative calls have a limit
+	// of their own: a misconfigured application must not hide them.
 	deniedAdminLogs *logLimit
 	deniedDataLogs  *logLimit
 }

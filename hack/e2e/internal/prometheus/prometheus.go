@@ -1,4 +1,4 @@
-// Package prometheus runs a real Prometheus with the chart's alerts, and sends it the queries of the chart's dashboards.
+// Package prometheus runs a real Prometheus with the chart's alerts, and sends it the queries of its dashboards.
 package prometheus
 
 import (
