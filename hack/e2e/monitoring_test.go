@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"sigs.k8s.io/controller-runtime/pkg/client"
+	"k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/yaml"
 
 	"raftsman.dev/controllers/resource"
@@ -92,14 +92,13 @@ func (s *suite) scrapeJob(t *testing.T, kind, namespace, name string, port int) 
 	t.Helper()
 	monitor := s.monitoringObject(t, kind, namespace, name)
 	selector, _, _ := unstructured.NestedStringMap(monitor.Object, "spec", "selector", "matchLabels")
-	pods := &corev1.PodList{}
-	err := s.k.API.List(t.Context(), pods, client.InNamespace(namespace), client.MatchingLabels(selector))
+	pods, err := s.k.Pods(t.Context(), namespace, labels.FormatLabels(selector))
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	var targets []prometheus.Target
-	for _, pod := range pods.Items {
+	for _, pod := range pods {
 		address, stop, err := s.k.Forward(kube.Pod{Namespace: namespace, Name: pod.Name}, port)
 		if err != nil {
 			t.Fatal(err)
@@ -121,9 +120,8 @@ func (s *suite) scrapeJob(t *testing.T, kind, namespace, name string, port int) 
 // answerDashboards waits until every query in the release's dashboards has an answer.
 func (c cluster) answerDashboards(t *testing.T, server *prometheus.Server) {
 	t.Helper()
-	dashboards := &corev1.ConfigMap{}
-	key := client.ObjectKey{Namespace: system, Name: release + "-dashboards"}
-	if err := c.k.API.Get(t.Context(), key, dashboards); err != nil || len(dashboards.Data) == 0 {
+	dashboards, err := c.k.Core.CoreV1().ConfigMaps(system).Get(t.Context(), release+"-dashboards", metav1.GetOptions{})
+	if err != nil || len(dashboards.Data) == 0 {
 		t.Fatalf("no dashboards: %v", err)
 	}
 
