@@ -146,7 +146,17 @@ func resources() row {
 func protection() row {
 	expiry := "min by (port) (" + members.of("raftsman_tls_certificate_expiry_timestamp_seconds") + ") - time()"
 
-	return row{"Archive and security", []panel{
+	const backups selector = `namespace="$namespace", name="$cluster"`
+	newest := func(metric string) string { return "max by (schedule) (" + backups.of(metric) + ")" }
+
+	return row{"Backups and security", []panel{
+		graph("Age of the newest backup", "For each schedule, and for backups by hand. Empty without a backup.",
+			units.Seconds,
+			query{"backup {{schedule}}", "time() - " + newest("raftsman_backup_last_success_timestamp_seconds")}),
+		graph("Size of the newest backup", "As it is stored. Empty without a backup.", units.BytesIEC,
+			query{"backup {{schedule}}", newest("raftsman_backup_last_size_bytes")}),
+		graph("RaftBackups", "The existing ones, by state.", units.Short,
+			query{"{{state}}", "sum by (state) (" + backups.of("raftsman_backups") + ")"}),
 		graph("Age of the archive",
 			"The writes of this period would be lost with all volumes. Empty without an archive.",
 			units.Seconds,

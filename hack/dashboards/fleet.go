@@ -40,6 +40,7 @@ func fleetOverview() row {
 	voters := perCluster("max", allMembers.of("raftsman_voters"))
 	free := allMembers.of("raftsman_disk_free_bytes") + " / raftsman_disk_size_bytes"
 	expiry := allMembers.of("raftsman_tls_certificate_expiry_timestamp_seconds")
+	backedUp := allClusters.of("raftsman_backup_last_success_timestamp_seconds")
 	scraped := perCluster("max", allMembers.of("up"))
 
 	return row{"Overview", []panel{
@@ -61,6 +62,7 @@ func fleetOverview() row {
 			column{"Keys", units.Short, perCluster("max", allMembers.of("etcd_debugging_mvcc_keys_total"))},
 			column{"Store", units.BytesIEC, perCluster("max", allMembers.of("etcd_mvcc_db_total_size_in_bytes"))},
 			column{"Least free disk", units.PercentUnit, perCluster("min", free)},
+			column{"Age of the newest backup", units.Seconds, "time() - " + perCluster("max", backedUp)},
 			column{"Certificates expire in", units.Seconds, perCluster("min", expiry) + " - time()"},
 		),
 	}}

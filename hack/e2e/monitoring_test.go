@@ -58,6 +58,15 @@ func (s *suite) monitored(t *testing.T) {
 	s.objectStoreReplicas(t, 1)
 	fires("the object store is back")
 
+	suspend := func(value string) {
+		c.kubectl(t, "patch", "-n", c.namespace, "raftbackupschedule/nightly", "--type=merge", "-p",
+			`{"spec":{"suspend":`+value+`}}`)
+	}
+	suspend("true")
+	fires("the schedule is suspended", "RaftsmanBackupsFailing")
+	suspend("false")
+	fires("the schedule is resumed")
+
 	s.upgrade(t)
 	s.awaitOperatorLease(t)
 	s.kubectl(t, "wait", "--for=delete", "-n", c.namespace, "podmonitor/"+c.name+"-member", "--timeout=1m")

@@ -148,6 +148,18 @@ groups:
           summary: The archive is out of date, or cannot be restored.
           description: The recent writes of cluster {{ $labels.namespace }}/{{ $labels.name }} cannot be restored from its archive.
 
+      # A hibernated cluster cannot be backed up, and does not change.
+      - alert: RaftsmanBackupsFailing
+        expr: |
+          max by (namespace, name, schedule) (raftsman_backup_schedule_ready) == 0
+          unless on (namespace, name) raftsman_cluster_members{kind="desired"} == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: A schedule takes no backups, or its last backup has failed.
+          description: >-
+            RaftBackupSchedule {{ $labels.schedule }} does not back up cluster {{ $labels.namespace }}/{{ $labels.name }}.
+
   - name: raftsman.security
     rules:
       # The operator renews a certificate when a third of its lifetime is left.

@@ -79,6 +79,7 @@ func healthy() values {
 		`raftsman_cluster_members{kind="desired"}`:            "3",
 		`raftsman_cluster_members{kind="ready"}`:              "3",
 		`raftsman_cluster_archive_rpo_seconds`:                "60",
+		`raftsman_backup_schedule_ready`:                      "1",
 	}
 }
 
@@ -109,6 +110,7 @@ func ruleCases() []ruleCase {
 			`raftsman_cluster_members{kind="desired"}`: "0",
 			`raftsman_cluster_members{kind="ready"}`:   "0",
 			`raftsman_cluster_archive_rpo_seconds`:     "9000",
+			`raftsman_backup_schedule_ready`:           "0",
 		}),
 		fires("not bootstrapped yet", values{
 			available:                "0",
@@ -139,6 +141,7 @@ func ruleCases() []ruleCase {
 		fires("uploads lag", values{"0:raftsman_archive_rpo_seconds": "301"}, "RaftsmanArchiveFailing"),
 		fires("the operator reports an old archive", values{"raftsman_cluster_archive_rpo_seconds": "301"},
 			"RaftsmanArchiveFailing"),
+		fires("a backup has failed", values{"raftsman_backup_schedule_ready": "0"}, "RaftsmanBackupsFailing"),
 
 		fires("14 of 90 days are left", values{"1:raftsman_tls_certificate_expiry_timestamp_seconds": "1209600"},
 			"RaftsmanCertificateExpiring"),
