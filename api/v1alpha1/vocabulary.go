@@ -119,7 +119,8 @@ const (
 	ReasonRecoveryRefused = "RecoveryRefused"
 	// ReasonRecoveryPlanned means that status.recovery has a plan that waits for its confirmation.
 	ReasonRecoveryPlanned = "RecoveryPlanned"
-	ReasonRecovering      = "Recovering"
+	// ReasonRecovering means that a confirmed recovery makes a new cluster from the survivor.
+	ReasonRecovering = "Recovering"
 	// ReasonVolumesCopied means that the only data is on copies of another cluster's volumes. The message says how to
 	// make a new cluster from them.
 	ReasonVolumesCopied = "VolumesCopied"
@@ -130,11 +131,14 @@ const ConditionArchiving = "Archiving"
 
 // Reasons of ConditionArchiving.
 const (
+	// ReasonChangesArchived means that the archive is up to date and can be restored.
 	ReasonChangesArchived = "ChangesArchived"
-	ReasonArchiveFailing  = "ArchiveFailing"
+	// ReasonArchiveFailing means that the leader cannot upload to the archive.
+	ReasonArchiveFailing = "ArchiveFailing"
 	// ReasonBackupNeeded means that no backup reaches the beginning of the archive, or its last gap. The leader takes
 	// one.
-	ReasonBackupNeeded      = "BackupNeeded"
+	ReasonBackupNeeded = "BackupNeeded"
+	// ReasonWaitingForArchive means that no leader has reported the state of the archive yet.
 	ReasonWaitingForArchive = "WaitingForArchive"
 )
 
