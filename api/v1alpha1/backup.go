@@ -345,4 +345,7 @@ type RaftBackupScheduleStatus struct {
 	// LastFailedTime is when the newest of them was created.
 	// +optional
 	LastFailedTime *metav1.Time `json:"lastFailedTime,omitempty"`
+	// LastFailedBackup is its name.
+	// +optional
+	LastFailedBackup string `json:"lastFailedBackup,omitempty"`
 }

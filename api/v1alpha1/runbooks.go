@@ -44,6 +44,7 @@ func Runbooks() []string {
 		ReasonNotWatched,
 		ReasonArchiveFailing,
 		ReasonRestoreFailed,
+		ReasonVolumesCopied,
 		ReasonMigrationFailing,
 		ReasonRecoveryRefused,
 		ReasonRecoveryPlanned,

@@ -138,12 +138,11 @@ func (c *Controller) createBackup(ctx context.Context, s *api.RaftBackupSchedule
 	return nil
 }
 
-// failReplaced ends the unfinished backups that have a successor. They were pending when it was created. Their own
-// reconciler then deletes their Jobs.
+// failReplaced ends the pending backups that have a successor. Their own reconciler then deletes their Jobs.
 func (c *Controller) failReplaced(ctx context.Context, newestFirst []api.RaftBackup) error {
 	for i := 1; i < len(newestFirst); i++ {
 		b := &newestFirst[i]
-		if !isUnfinished(*b) {
+		if !isPending(b) {
 			continue
 		}
 
@@ -160,7 +159,9 @@ func (c *Controller) failReplaced(ctx context.Context, newestFirst []api.RaftBac
 // recordHistory records the newest complete backup, and counts the failed ones that are not counted yet.
 func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup) {
 	for _, b := range slices.Backward(newestFirst) {
-		counted := s.LastFailedTime != nil && !s.LastFailedTime.Before(&b.CreationTimestamp)
+		// Times have only seconds, so names decide as they do in history.
+		counted := s.LastFailedTime != nil &&
+			cmp.Or(b.CreationTimestamp.Compare(s.LastFailedTime.Time), strings.Compare(b.Name, s.LastFailedBackup)) <= 0
 		switch {
 		case isComplete(&b):
 			s.LastSuccessfulTime = b.Status.StartedAt
@@ -169,6 +170,7 @@ func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup
 		case isFailed(&b) && !counted:
 			s.FailedBackups++
 			s.LastFailedTime = &b.CreationTimestamp
+			s.LastFailedBackup = b.Name
 		}
 	}
 }

@@ -374,6 +374,9 @@ spec:
                   that have failed, or were replaced before they ran.
                 format: int64
                 type: integer
+              lastFailedBackup:
+                description: LastFailedBackup is its name.
+                type: string
               lastFailedTime:
                 description: LastFailedTime is when the newest of them was created.
                 format: date-time
