@@ -17,6 +17,11 @@ groups:
             and on (namespace, name) raftsman_cluster_members{kind="desired"} > 0
           )
           or (
+            2 * count by (namespace, name) (raftsman_ready == 0 and etcd_server_is_learner == 0 and raftsman_voters > 0)
+            >= on (namespace, name) max by (namespace, name) (raftsman_voters > 0)
+            unless on (namespace, name) raftsman_cluster_condition{condition="Initialized"} == 0
+          )
+          or (
             max by (namespace, name) (up{job=~"etcd/.+/.+"}) == 0
             unless on (namespace, name) raftsman_cluster_condition{condition="Available"}
           )
@@ -117,7 +122,8 @@ groups:
       - alert: RaftsmanDiverged
         expr: |
           max by (namespace, name) (
-            raftsman_diverged > 0 or raftsman_diverged_members > 0 or raftsman_suspected_index > raftsman_attested_index
+            raftsman_diverged > 0 or raftsman_diverged_members > 0
+            or (raftsman_suspected_index > raftsman_attested_index and etcd_server_is_leader == 1)
           )
         for: 1m
         labels: {severity: critical}

@@ -138,7 +138,7 @@ func attempt(o *observation, name string, events []admin.Event) election {
 		switch event.Kind {
 		case admin.EventTimeout:
 			e.Cause = cmp.Or(timeoutCause(o, name, event), e.Cause)
-			e.addStep(event, "Timeout", name+" asks who would vote for it")
+			e.addStep(event, "Timeout", name+" has no leader, and asks who would vote for it")
 		case admin.EventCampaign:
 			campaign = event
 		}

@@ -147,6 +147,8 @@ func (p *present) impairment(id string) string {
 	switch {
 	case status.Diverged != nil || progress.Diverged != nil:
 		return "has a state that differs from the majority's"
+	case status.DiskHangs:
+		return "has a disk that hangs"
 	case status.Rebuilding:
 		return "rebuilds its store"
 	case status.Disk != nil && status.Disk.Out:
@@ -157,6 +159,13 @@ func (p *present) impairment(id string) string {
 		return "receives a snapshot"
 	}
 	return ""
+}
+
+// canAcknowledge reports whether a member is up and can write its log, as a commit needs it of a majority.
+func (p *present) canAcknowledge(id string) bool {
+	m := p.find(id)
+	hangs := m != nil && m.answers && m.status().DiskHangs
+	return p.isUp(id) && !hangs
 }
 
 func (p *present) isHealthy(id string) bool { return p.isUp(id) && p.impairment(id) == "" }

@@ -40,6 +40,10 @@ func (p *present) summary(operator string) summary {
 		s.Level, s.Text = p.service(*s.Survives, len(problems) > 0)
 	case levelUnknown:
 		problems = nil
+	case levelCritical:
+		if p.spare(p.isUp) < 0 { // it steps down within seconds
+			s.Leader = ""
+		}
 	}
 
 	s.Detail = strings.TrimSpace(strings.Join(append(problems, operator), " "))
@@ -67,6 +71,8 @@ func (p *present) outage(s summary) (level, string) {
 	case !hasQuorum:
 		return levelCritical, fmt.Sprintf("The cluster is not serving: it has no quorum, with %d of %s up.",
 			s.Up, count(s.Voters, "voter"))
+	case p.spare(p.canAcknowledge) < 0:
+		return levelCritical, "The cluster is not serving writes: too few voters can write to their disks."
 	case p.leaderID == "":
 		return levelCritical, "The cluster is not serving at the moment: it has to elect a leader."
 	case !slices.ContainsFunc(p.members, isReady):
@@ -105,6 +111,7 @@ func (p *present) problems() []string {
 	}
 
 	if len(down) > 0 {
+		slices.Sort(down)
 		sentences = slices.Insert(sentences, 0, agree(down, "is", "are")+" down or cut off.")
 	}
 	if place := p.singlePointOfFailure(); place != "" {
@@ -113,7 +120,8 @@ func (p *present) problems() []string {
 	if p.anyReports(func(s *admin.Status) bool { return s.NoSpace || (s.Disk != nil && s.Disk.Low) }) {
 		sentences = append(sentences, "Disk space is low.")
 	}
-	if p.anyReports(func(s *admin.Status) bool { return s.Suspected > s.Attested }) {
+	// A former leader keeps what it had suspected.
+	if p.leader != nil && p.leader.status().Suspected > p.leader.status().Attested {
 		sentences = append(sentences, "The members' states differ, and no majority agrees.")
 	}
 	return sentences

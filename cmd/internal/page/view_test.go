@@ -134,6 +134,21 @@ func TestSummary(t *testing.T) {
 			levelWarning, survivesNone + " c rebuilds its store.",
 		},
 		{
+			"the disk of a follower hangs",
+			func(w *world) { w.status("c").DiskHangs = true },
+			levelWarning, survivesNone + " c has a disk that hangs.",
+		},
+		{
+			"the disks of both followers hang",
+			func(w *world) {
+				w.status("b").DiskHangs = true
+				w.status("c").DiskHangs = true
+			},
+			levelCritical, "The cluster is not serving writes: too few voters can write to their disks. " +
+				"b has a disk that hangs. c has a disk that hangs.",
+		},
+		{"a former leader has suspected a difference", func(w *world) { w.status("b").Suspected = 7 }, levelOK, survivesOne},
+		{
 			"no space",
 			func(w *world) { w.status("a").NoSpace = true },
 			levelWarning, "The cluster is serving only reads and deletes, and can survive the failure of 1 member. " +

@@ -98,7 +98,9 @@ func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 		m.Role = RoleLeader
 	}
 	if p, ok := progressOf(leader, m.ID); ok {
-		m.Behind = new(leader.Commit - min(p.Match, leader.Commit))
+		if p.Match > 0 { // a new leader knows nothing of a member that has not answered it
+			m.Behind = new(leader.Commit - min(p.Match, leader.Commit))
+		}
 		m.Ready = m.Ready && (m.Report != nil || p.Active) // Kubernetes notices a failed node much later
 	}
 }
@@ -152,6 +154,7 @@ func (c *Cluster) verdict(leader *admin.Status) Verdict {
 		return c.verdictWithoutMembers()
 	}
 
+	hangs := func(r *admin.Status) bool { return !canAcknowledge(r) }
 	v := Verdict{State: Unavailable, Source: SourceMembers}
 	switch {
 	case len(joined) == 0:
@@ -162,27 +165,47 @@ func (c *Cluster) verdict(leader *admin.Status) Verdict {
 		v.Why = "the cluster is not open to clients yet"
 	case leader == nil:
 		v.State = Available
+	case c.spare(leader, canAcknowledge) < 0 && slices.ContainsFunc(joined, hangs):
+		v.Why = "too few voters can write to their disks"
 	default:
 		v.State = Available
-		v.Survives = new(min(survives(leader, admin.SuffrageIncoming), survives(leader, admin.SuffrageOutgoing)))
+		v.Survives = new(max(c.spare(leader, canLead), 0))
+		if leader.NoSpace {
+			v.Why = "only for reads and deletes, because disk space is low"
+		}
 	}
 	return v
 }
 
-// survives returns how many failures one half of a joint configuration survives.
-func survives(leader *admin.Status, half admin.Suffrage) int {
-	voters, healthy := 0, 0
-	for _, e := range leader.Membership.Members {
-		if e.Suffrage != admin.SuffrageVoter && e.Suffrage != half {
-			continue
-		}
+// canAcknowledge reports whether a member can write its log. It answers heartbeats even if it cannot.
+func canAcknowledge(r *admin.Status) bool { return !r.DiskHangs }
 
-		voters++
-		if keepsUp(leader, e.ID) {
-			healthy++
+// canLead reports whether a member could take the place of a failed leader.
+func canLead(r *admin.Status) bool {
+	isFull := r.Disk != nil && r.Disk.Out
+	return canAcknowledge(r) && !isFull && r.Diverged == nil && !r.Rebuilding && r.Lost == 0
+}
+
+// spare returns how many more voters are up than a majority needs, without those whose own report fails a condition. It is
+// negative without a majority. A joint configuration needs a majority of each half.
+func (c *Cluster) spare(leader *admin.Status, condition func(*admin.Status) bool) int {
+	spareIn := func(half admin.Suffrage) int {
+		voters, healthy := 0, 0
+		for _, e := range leader.Membership.Members {
+			if e.Suffrage != admin.SuffrageVoter && e.Suffrage != half {
+				continue
+			}
+
+			voters++
+			fails := func(r *admin.Status) bool { return r.MemberID == e.ID && !condition(r) }
+			if keepsUp(leader, e.ID) && !slices.ContainsFunc(c.joined(), fails) {
+				healthy++
+			}
 		}
+		return healthy - (voters/2 + 1)
 	}
-	return Survives(voters, healthy)
+
+	return min(spareIn(admin.SuffrageIncoming), spareIn(admin.SuffrageOutgoing))
 }
 
 // verdictWithoutMembers corrects the recorded verdict by the readiness of the Pods, which is known without an operator.
@@ -281,6 +304,8 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return "it belongs to another cluster, " + r.ClusterID
 	case r.Diverged != nil:
 		return fmt.Sprintf("its state differs from the majority's at index %d", r.Diverged.Index)
+	case r.DiskHangs:
+		return "its disk hangs"
 	case r.Rebuilding:
 		return "it has lost its store, and waits for a snapshot"
 	case r.Lost > 0:

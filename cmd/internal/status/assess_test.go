@@ -46,6 +46,15 @@ func TestAssess(t *testing.T) {
 		{"survives 1 failure", nil, func(*Cluster, *admin.Status) {}},
 		{"c: it has not caught up", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Progress[1].Caught = false }},
 		{"puts are refused", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
+		{"Available: only for reads", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
+		{"c: its disk hangs", ExitWarning, func(c *Cluster, _ *admin.Status) { c.Members[2].Report.DiskHangs = true }},
+		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) {
+			c.Members[2].Report.Rebuilding = true
+		}},
+		{"Unavailable: too few voters can write", ExitFailed, func(c *Cluster, _ *admin.Status) {
+			c.Members[1].Report.DiskHangs = true
+			c.Members[2].Report.DiskHangs = true
+		}},
 		{"no majority agrees", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Suspected = 7 }},
 		{"a: its disk is filling", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Disk = &admin.Disk{FreeBytes: 150, LowBytes: 100, SizeBytes: 800}
@@ -83,6 +92,17 @@ func TestAssess(t *testing.T) {
 				t.Errorf("%q has the unknown runbook %q", check.Message, check.Runbook)
 			}
 		}
+	}
+}
+
+func TestBehindOfAMemberThatTheLeaderHasNotReached(t *testing.T) {
+	c, leader := healthy()
+	leader.Commit = 9
+	leader.Progress[0].Match = 7
+	c.Assess()
+
+	if b := c.Members[1].Behind; b == nil || *b != 2 || c.Members[2].Behind != nil {
+		t.Errorf("the members are %+v", c.Members)
 	}
 }
 

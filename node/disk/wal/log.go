@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/metrics"
@@ -46,6 +48,9 @@ type Stats struct {
 type Log struct {
 	opts  Options
 	syncs *metrics.Histogram
+	// syncBegan is when the running sync began, as the time since opened; 0 if none runs.
+	syncBegan atomic.Int64
+	opened    time.Time
 
 	// Owned by the writing goroutine, except for the constant fields of directory.
 	directory

@@ -22,5 +22,10 @@ func (l *Log) RegisterMetrics(r *metrics.Registry) {
 		func() float64 { return float64(l.Stats().Segments) })
 }
 
-// SyncTime returns the total duration of the syncs that have ended. It is safe for concurrent use.
-func (l *Log) SyncTime() time.Duration { return l.syncs.Sum() }
+// SyncTime returns the total duration of all syncs, including one that is running. It is safe for concurrent use.
+func (l *Log) SyncTime() time.Duration {
+	if began := l.syncBegan.Load(); began != 0 {
+		return l.syncs.Sum() + l.opts.Clock.Since(l.opened) - time.Duration(began)
+	}
+	return l.syncs.Sum()
+}

@@ -24,6 +24,7 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 	l := &Log{
 		opts:      opts,
 		syncs:     metrics.NewHistogram(metrics.DiskBounds()),
+		opened:    opts.Clock.Now(),
 		directory: directory{fs: fsys, dir: dir},
 	}
 	l.write = 1

@@ -221,7 +221,10 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	}
 
 	began := l.opts.Clock.Now()
-	if err := l.file.Sync(); err != nil {
+	l.syncBegan.Store(int64(began.Sub(l.opened)))
+	err := l.file.Sync()
+	l.syncBegan.Store(0)
+	if err != nil {
 		return fmt.Errorf("sync segment %s: %w", l.path(w.at.segment), err)
 	}
 	l.syncs.Observe(l.opts.Clock.Since(began))

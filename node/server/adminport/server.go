@@ -319,6 +319,7 @@ func fillRaftStatus(st *admin.Status, s raft.Status) {
 	st.Lost = uint64(s.Lost)
 	st.Repaired = s.Repaired
 	st.Rebuilding = s.Rebuilding
+	st.DiskHangs = s.DiskHangs
 	st.Role = roleOf(s)
 	st.NoSpace = s.Space.Low
 	st.Diverged = divergence(s.Diverged)
