@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/internal/page"
 )
 
@@ -45,7 +46,7 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 	case c.Spec.Paused:
 		described.Operator = "The operator is paused."
 	case operation != "":
-		described.Operator = "Operator: " + operation + "."
+		described.Operator = "Operator: " + admin.RedactKeys(operation) + "."
 	}
 
 	members, running := c.members(ctx)
@@ -75,7 +76,7 @@ func (s *pageSource) readSlowly(ctx context.Context, c Cluster) {
 	for _, e := range events {
 		s.operations = append(s.operations, page.Operation{
 			Time:    lastSeen(e),
-			Text:    e.Reason + ": " + e.Message,
+			Text:    e.Reason + ": " + admin.RedactKeys(e.Message),
 			Warning: e.Type == corev1.EventTypeWarning,
 		})
 	}

@@ -21,6 +21,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/yaml"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1alpha1"
 	"raftsman.dev/cmd/internal/status"
 )
@@ -32,7 +33,7 @@ const (
 	reportLines  = 10_000
 	maxPageBytes = 8 << 20
 
-	redacted = "REDACTED"
+	redacted = admin.Redacted
 )
 
 // reportFile returns the content of one file of a report. With an error, it may return a part of the content.
@@ -174,7 +175,8 @@ func redactedYAML(objects any) ([]byte, error) {
 	}
 
 	var tree any
-	if err := json.Unmarshal(encoded, &tree); err != nil {
+	// YAML folds long lines, which would separate a key from the word before it.
+	if err := json.Unmarshal(redactText(encoded), &tree); err != nil {
 		return nil, err
 	}
 	redactFields(tree, "")
@@ -207,14 +209,11 @@ func redactFields(tree any, parent string) {
 // JSON, the quotes of an error are escaped once more.
 var (
 	keyField      = regexp.MustCompile(`"(key|prefix|target|request)":"(\\.|[^"\\])*"`)
-	quotedKey     = regexp.MustCompile(`\b(keys?|row) "(\\.|[^"\\])*"`)
-	quotedKeyJSON = regexp.MustCompile(`\b(keys?|row) \\"(\\\\\\.|\\\\[^\\]|[^"\\])*\\"`)
-	hexRow        = regexp.MustCompile(`\brow [0-9a-f]{6,}`)
+	quotedKeyJSON = regexp.MustCompile(`\b(keys?|row) \\"(\\\\\\.|\\\\[^\\]|[^"\\\n])*(\\")?`)
 )
 
 func redactText(content []byte) []byte {
 	content = keyField.ReplaceAll(content, []byte(`"$1":"`+redacted+`"`))
 	content = quotedKeyJSON.ReplaceAll(content, []byte("$1 "+redacted))
-	content = quotedKey.ReplaceAll(content, []byte("$1 "+redacted))
-	return hexRow.ReplaceAll(content, []byte("row "+redacted))
+	return []byte(admin.RedactKeys(string(content)))
 }

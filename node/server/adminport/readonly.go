@@ -15,13 +15,14 @@ type ReadOnly struct {
 	Recorder *activity.Recorder
 }
 
-// Status implements admin.Observable. It withholds the problem of a migration, which may quote a key.
+// Status implements admin.Observable. It withholds the keys that problems may quote.
 func (r ReadOnly) Status(ctx context.Context, options admin.StatusOptions) (admin.Status, error) {
 	status, err := r.Node.Status(ctx, options)
 	if err != nil {
 		return admin.Status{}, err
 	}
 
+	status.Problem = admin.RedactKeys(status.Problem)
 	if status.Migration != nil && status.Migration.Problem != "" {
 		migration := *status.Migration
 		migration.Problem = "the migration has a problem: see the status of the RaftCluster"

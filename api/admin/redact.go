@@ -1,0 +1,18 @@
+package admin
+
+import "regexp"
+
+// Redacted takes the place of a text that is withheld.
+const Redacted = "REDACTED"
+
+// The ways in which errors name keys: quoted, or as a row of the store. A message that was cut may lack the closing quote.
+var (
+	quotedKey = regexp.MustCompile(`\b(keys?|row) "(\\.|[^"\\\n])*"?`)
+	hexRow    = regexp.MustCompile(`\brow [0-9a-f]{6,}`)
+)
+
+// RedactKeys removes the keys from the text of an error, for readers who may not see them.
+func RedactKeys(text string) string {
+	text = quotedKey.ReplaceAllString(text, "$1 "+Redacted)
+	return hexRow.ReplaceAllString(text, "row "+Redacted)
+}
