@@ -284,7 +284,8 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		}
 	}
 
-	err = in.Add(append(row("ka", "\x02\x02\x01\x00v"), row("ma", "\x05\x01\x00\x02\x00\x00\x00\x00\x00\x00\x00")...))
+	applied := "\x05\x01\x00\x02\x00\x00\x00" + string(make([]byte, 4+8)) // the state hash and the history sum are 0
+	err = in.Add(append(row("ka", "\x02\x02\x01\x00v"), row("ma", applied)...))
 	if err != nil {
 		t.Fatal(err)
 	}
