@@ -38,7 +38,7 @@ With --schedule, --keep and --keep-for it then deletes older backups of the same
 that this one has replaced.`,
 	}
 
-	o.client.register(cmd)
+	o.client.register(cmd, defaultEndpoint)
 	o.repository.register(cmd, "to")
 	o.repository.registerIdentity(cmd)
 	f := cmd.Flags()

@@ -75,10 +75,12 @@ type clientFlags struct {
 	user      string
 }
 
-func (c *clientFlags) register(cmd *cobra.Command) {
+// defaultEndpoint is etcdctl's.
+const defaultEndpoint = "http://127.0.0.1:2379"
+
+func (c *clientFlags) register(cmd *cobra.Command, defaultEndpoints ...string) {
 	f := cmd.Flags()
-	f.StringSliceVar(&c.endpoints, "endpoints", []string{"http://127.0.0.1:2379"},
-		"comma-separated client URLs of the members")
+	f.StringSliceVar(&c.endpoints, "endpoints", defaultEndpoints, "comma-separated client URLs of the members")
 	f.StringVar(&c.user, "user", "", "user with the role root; its password is read from "+passwordVariable)
 	c.registerTLS(cmd)
 }

@@ -46,7 +46,7 @@ rejects all writes, copies the last changes and exits. Start the member with ` +
 If the command fails or is interrupted, etcd continues as before, and the command can be run again.`,
 	}
 
-	o.source.register(cmd)
+	o.source.register(cmd, defaultEndpoint)
 	o.target.register(cmd)
 	cmd.Flags().BoolVar(&o.atOnce, "cut-over", false,
 		"cut over as soon as the copy is complete, without waiting for input")

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -49,6 +50,16 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 	tlsConfig, err := cfg.TLS()
 	if err != nil {
 		return err
+	}
+
+	scheme := "http://"
+	if tlsConfig != nil {
+		scheme = "https://"
+	}
+	for i, endpoint := range cfg.Endpoints {
+		if !strings.Contains(endpoint, "://") {
+			cfg.Endpoints[i] = scheme + endpoint
+		}
 	}
 
 	ctx, cancel := context.WithTimeout(cmd.Context(), status.Timeout)

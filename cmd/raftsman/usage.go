@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -26,7 +27,7 @@ func newUsageCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	o.client.register(cmd)
+	o.client.register(cmd, defaultEndpoint, "http://127.0.0.1:2389", "http://127.0.0.1:2399") // raftsman local
 	o.usage.Register(cmd)
 	return cmd
 }
@@ -46,7 +47,11 @@ func (o *usageOptions) run(cmd *cobra.Command) error {
 
 	members = slices.DeleteFunc(members, func(m etcdclient.Member) bool { return m.Err != nil })
 	follower := slices.IndexFunc(members, func(m etcdclient.Member) bool { return !m.Leads() })
-	endpoint := members[max(follower, 0)].Endpoint
+	member := members[max(follower, 0)]
+	endpoint := member.Endpoint
+	if member.Status.GetLeader() == 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no leader, so it may lack the newest writes\n", endpoint)
+	}
 
 	client, err := cfg.Dial(endpoint)
 	if err != nil {

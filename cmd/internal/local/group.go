@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -158,9 +159,15 @@ func (g *group) describe(pageURL string) {
 			m.Name, m.process.Pid, g.cfg.clientScheme(), m.Client, g.cfg.adminURL(m.Member), m.Metrics, m.Log)
 	}
 
+	var metrics []string
+	for _, m := range members {
+		metrics = append(metrics, m.Metrics)
+	}
+	fmt.Fprintf(g.cfg.Out, "status: raftsman status --metrics-endpoints %s\n", strings.Join(metrics, ","))
+
 	if !g.cfg.Plain {
 		f := operatorFiles(g.cfg.DataDir)
-		fmt.Fprintf(g.cfg.Out, "status: curl --cacert %s --cert %s --key %s %s/v1/status\n",
+		fmt.Fprintf(g.cfg.Out, "admin: curl --cacert %s --cert %s --key %s %s/v1/status\n",
 			f.CA, f.Cert, f.Key, g.cfg.adminURL(members[0].Member))
 	}
 	fmt.Fprintf(g.cfg.Out, "page: %s\n", pageURL)
