@@ -33,6 +33,12 @@ func (r *Runner) registerRoleMetrics(to *metrics.Registry) {
 	to.Flag("etcd_server_is_leader",
 		"1 while this member leads.",
 		func() bool { return r.Status().Leads() })
+	to.Flag("etcd_server_is_learner",
+		"1 while this member is a learner.",
+		func() bool {
+			status := r.Status()
+			return status.Suffrage(status.Self) == raft.SuffrageLearner
+		})
 	to.Counter("etcd_server_leader_changes_seen_total",
 		"Times that a new leader became known to this member.",
 		r.counters.leaderChanges.Load)
