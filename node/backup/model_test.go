@@ -40,21 +40,35 @@ func TestModel(t *testing.T) {
 	keys := newModelKeys(t)
 	scratch := t.TempDir()
 
-	first, last := uint64(1), *modelSeeds
-	if *modelSeed != 0 {
-		first, last = *modelSeed, *modelSeed
-	}
-
 	var totals modelTotals
 	t.Cleanup(func() {
 		t.Logf("%d restores were exact, and %d were refused", totals.exact.Load(), totals.refused.Load())
 	})
-	for seed := first; seed <= last; seed++ {
+	for _, seed := range seedsToRun() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { newWorld(t, seed, keys, scratch, &totals).run() })
 		})
 	}
+}
+
+// slowListingSeed has slow listings, and so long pauses between them, when a copy of the cluster stops.
+const slowListingSeed = 3435
+
+// seedsToRun returns the seeds that the flags ask for, and those that have once found a fault.
+func seedsToRun() []uint64 {
+	if *modelSeed != 0 {
+		return []uint64{*modelSeed}
+	}
+
+	var seeds []uint64
+	for i := range *modelSeeds {
+		seeds = append(seeds, i+1)
+	}
+	if *modelSeeds < slowListingSeed {
+		seeds = append(seeds, slowListingSeed)
+	}
+	return seeds
 }
 
 type modelTotals struct{ exact, refused atomic.Int64 }

@@ -44,7 +44,13 @@ func (u *uploader) list(ctx context.Context) (err error) {
 		return err
 	}
 
-	u.nextListing = time.Now().Add(min(max(pausePerListing*time.Since(began), minListingPause), maxListingPause))
+	pause := min(max(pausePerListing*time.Since(began), minListingPause), maxListingPause)
+	if u.rivals.problem != nil {
+		// The newest state cannot be chosen until the copy is known to have stopped, so that must not wait long.
+		pause = min(pause, quietTime)
+	}
+
+	u.nextListing = time.Now().Add(pause)
 	return nil
 }
 
