@@ -11,6 +11,7 @@
 //	make bench SMOKE=1                          one short pair with few keys, about a minute: checks that it works
 //	make bench BENCH_FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
 //	make bench BENCH_FLAGS='--json figures.json'
+//	make bench BENCH_FLAGS=--observed           with the requests of an open live page and of Prometheus
 //	make bench BENCH_FLAGS=--tls                mutual TLS on the peer and client ports of both systems
 //	make bench BENCH_FLAGS='--tls --plain'      adds a table of Raftsman with TLS against Raftsman in plain text
 //

@@ -44,6 +44,7 @@ func main() {
 // options are the flags of `bench`.
 type options struct {
 	raftsman, etcd, before, system string
+	observed                       bool
 	pairs                          int
 	quick, list, tls, plain        bool
 	json                           string
@@ -58,6 +59,8 @@ func parse(args []string) (options, error) {
 		"the etcd program; (cd hack/devcluster && go run . tool etcd) builds one and prints its path")
 	f.StringVar(&o.before, "before", "",
 		"another raftsman program to compare with; with --etcd as well, there are two tables")
+	f.BoolVar(&o.observed, "observed", false,
+		"ask Raftsman's members what an open live page and Prometheus ask, during the whole run")
 	f.BoolVar(&o.tls, "tls", false, "use mutual TLS on the peer and client ports of all systems")
 	f.BoolVar(&o.plain, "plain", false, "with --tls: also compare with the same raftsman program in plain text")
 	f.StringVar(&o.system, "system", "both", "systems to run: both, raftsman or etcd")
@@ -251,6 +254,7 @@ func (o *options) systems() ([]system, error) {
 		}
 		s := x.make(program)
 		s.Name, s.TLS = x.name, o.tls && x.name != "plain"
+		s.observed = o.observed && x.name == "raftsman"
 		all = append(all, s)
 	}
 

@@ -85,6 +85,11 @@ func (p *plan) measure(ctx context.Context, s system, seed uint64) (m measuremen
 	}
 	defer func() { err = g.stop(ctx, err) }()
 
+	if s.observed {
+		stop := g.observe(ctx)
+		defer func() { err = errors.Join(err, stop()) }()
+	}
+
 	t := trial{
 		plan:   p,
 		group:  g,
