@@ -16,6 +16,9 @@ import (
 	"raftsman.dev/hack/e2e/internal/prometheus"
 )
 
+// scrapeTargets is the number of Pods that Prometheus scrapes: three members and the operator.
+const scrapeTargets = 4
+
 // monitored enables monitoring in the chart, and configures a Prometheus from nothing but the objects that result. The
 // Prometheus operator itself does not run. Package monitoring has the faults of members.
 func (s *suite) monitored(t *testing.T) {
@@ -36,7 +39,9 @@ func (s *suite) monitored(t *testing.T) {
 	server := prometheus.Start(t, s.alertRules(t),
 		s.scrapeJob(t, "PodMonitor", c.namespace, c.name+"-member", resource.MetricsPort),
 		s.scrapeJob(t, "ServiceMonitor", system, release, operatorMetricsPort))
-	s.until(t, "members and operator are scraped", func(ctx context.Context) error { return server.Scraped(ctx, 4) })
+	s.until(t, "members and operator are scraped", func(ctx context.Context) error {
+		return server.Scraped(ctx, scrapeTargets)
+	})
 	fires := func(after string, alerts ...string) {
 		t.Helper()
 		s.until(t, after, func(ctx context.Context) error {
@@ -108,12 +113,12 @@ func (s *suite) scrapeJob(t *testing.T, kind, namespace, name string, port int) 
 
 	var targets []prometheus.Target
 	for _, pod := range pods {
-		address, stop, err := s.k.Forward(kube.Pod{Namespace: namespace, Name: pod.Name}, port)
+		relay, err := s.k.Relay(kube.Pod{Namespace: namespace, Name: pod.Name}, port)
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(stop)
-		targets = append(targets, prometheus.Target{Pod: pod.Name, Address: address})
+		t.Cleanup(func() { _ = relay.Close() })
+		targets = append(targets, prometheus.Target{Pod: pod.Name, Address: relay.Addr().String()})
 	}
 
 	secrets := func(name, key string) []byte {
@@ -140,6 +145,9 @@ func (c cluster) answerDashboards(t *testing.T, server *prometheus.Server) {
 	}
 	c.until(t, "all queries have an answer", func(ctx context.Context) error {
 		c.put(t, "key", "value") // quantiles need requests
+		if err := server.Scraped(ctx, scrapeTargets); err != nil {
+			return err
+		}
 		return server.Answers(ctx, queries)
 	})
 	c.say("  all %d queries of the dashboards have an answer", len(queries))
