@@ -5,7 +5,8 @@ import "regexp"
 // Redacted takes the place of a text that is withheld.
 const Redacted = "REDACTED"
 
-// The ways in which errors name keys: quoted, or as a row of the store. A message that was cut may lack the closing quote.
+// The ways in which errors name keys: quoted, or as a row of the store. A message that was cut may lack the closing
+// quote.
 var (
 	quotedKey = regexp.MustCompile(`\b(keys?|row) "(\\.|[^"\\\n])*"?`)
 	hexRow    = regexp.MustCompile(`\brow [0-9a-f]{6,}`)

@@ -147,7 +147,12 @@ func TestSummary(t *testing.T) {
 			levelCritical, "The cluster is not serving writes: too few voters can write to their disks. " +
 				"b has a disk that hangs. c has a disk that hangs.",
 		},
-		{"a former leader has suspected a difference", func(w *world) { w.status("b").Suspected = 7 }, levelOK, survivesOne},
+		{
+			"a former leader has suspected a difference",
+			func(w *world) { w.status("b").Suspected = 7 },
+			levelOK,
+			survivesOne,
+		},
 		{
 			"no space",
 			func(w *world) { w.status("a").NoSpace = true },

@@ -186,8 +186,8 @@ func canLead(r *admin.Status) bool {
 	return canAcknowledge(r) && !isFull && r.Diverged == nil && !r.Rebuilding && r.Lost == 0
 }
 
-// spare returns how many more voters are up than a majority needs, without those whose own report fails a condition. It is
-// negative without a majority. A joint configuration needs a majority of each half.
+// spare returns how many more voters are up than a majority needs, without those whose own report fails a condition. It
+// is negative without a majority. A joint configuration needs a majority of each half.
 func (c *Cluster) spare(leader *admin.Status, condition func(*admin.Status) bool) int {
 	spareIn := func(half admin.Suffrage) int {
 		voters, healthy := 0, 0

@@ -628,8 +628,8 @@ func TestRollbackOfUsers(t *testing.T) {
 	})
 }
 
-// TestRunningCopy: two clusters with one ID do not replace each other's branches forever. The one that remains becomes the
-// newest.
+// TestRunningCopy: two clusters with one ID do not replace each other's branches forever. The one that remains becomes
+// the newest.
 func TestRunningCopy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -16,8 +16,8 @@ const (
 	maxBackupPause = 5 * time.Minute
 )
 
-// maxReplay is the number of segments after the newest backup from which the leader takes another one. It bounds the time
-// of a restore and the memory of a listing. With the default interval, a daily backup prevents it.
+// maxReplay is the number of segments after the newest backup from which the leader takes another one. It bounds the
+// time of a restore and the memory of a listing. With the default interval, a daily backup prevents it.
 const maxReplay = 20_000
 
 // base is the state of the backup on which the archive is replayed.
@@ -59,8 +59,8 @@ func (b *base) await(ctx context.Context) {
 	<-b.result
 }
 
-// startBackupIfDue begins to take a backup beside the uploads, if the archive needs one. The branch must have a segment,
-// so that the backup is placed in it.
+// startBackupIfDue begins to take a backup beside the uploads, if the archive needs one. The branch must have a
+// segment, so that the backup is placed in it.
 func (u *uploader) startBackupIfDue(ctx context.Context) {
 	b := &u.base
 	// With a rival the backup would begin a branch of its own.

@@ -157,8 +157,8 @@ func (u *uploader) notice(message, details string) {
 	u.status.Notice = details
 }
 
-// firstNewMark returns the number of the first mark that the archive lacks at a cursor, and that a run from a revision on
-// can restore.
+// firstNewMark returns the number of the first mark that the archive lacks at a cursor, and that a run from a revision
+// on can restore.
 func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
 	marked := int64(0)
 	if c.previous != nil {
@@ -176,8 +176,8 @@ func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
 	return number
 }
 
-// findCursor returns the newest end of a segment in some branches that is part of a view's retained history. Without one
-// it returns the newest such backup, or else the view's own position.
+// findCursor returns the newest end of a segment in some branches that is part of a view's retained history. Without
+// one it returns the newest such backup, or else the view's own position.
 func findCursor(ctx context.Context, view *kv.View, branches []*backup.Branch) (cursor, error) {
 	var segments, backups []candidate
 	for _, b := range branches {
@@ -209,8 +209,8 @@ type candidate struct {
 	segment  *backup.Segment
 }
 
-// newestInHistory returns the cursor at the newest candidate that is part of a view's retained history. Of equal ones it
-// takes the last.
+// newestInHistory returns the cursor at the newest candidate that is part of a view's retained history. Of equal ones
+// it takes the last.
 func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate) (newest cursor, ok bool, _ error) {
 	revisions := make([]kv.Revision, len(candidates))
 	for i, c := range candidates {
@@ -231,8 +231,8 @@ func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate)
 	return newest, ok, nil
 }
 
-// quietTime is how long other branches must not grow before their writer counts as stopped. An idle one writes a segment
-// every idleInterval.
+// quietTime is how long other branches must not grow before their writer counts as stopped. An idle one writes a
+// segment every idleInterval.
 const quietTime = 3 * idleInterval
 
 // rivals watches the branches of a copy of the cluster, which has the same ID and writes to the same location.

@@ -64,8 +64,8 @@ func (l *markLog) from(number int) []mark {
 const doubtTime = time.Minute
 
 // clockWatch compares the time of day with the monotonic clock. A clock that is ahead for a moment would otherwise mark
-// seconds with a state that is too old. A step back is believed at once: the clock may have been wrong from the start, and
-// only the marks after the step show a restore that.
+// seconds with a state that is too old. A step back is believed at once: the clock may have been wrong from the start,
+// and only the marks after the step show a restore that.
 type clockWatch struct {
 	clock func() time.Time
 	// believed is the last reading that was believed, and beforeStep the last one before a step back.

@@ -211,7 +211,8 @@ func TestDamagedNewestBackup(t *testing.T) {
 	}
 }
 
-// TestArchiveTakesBackups: after a gap, and after a change of the recipients, the leader takes the backup that it needs.
+// TestArchiveTakesBackups: after a gap, and after a change of the recipients, the leader takes the backup that it
+// needs.
 func TestArchiveTakesBackups(t *testing.T) {
 	cluster, _, r := archivedMember(t)
 	before := cluster.LeaderState()

@@ -15,8 +15,8 @@ import (
 // second check after it. By then it is usually known to be archived, and need not be read.
 const boundInterval = 5 * time.Second
 
-// retention keeps the store from purging compacted history that is not archived yet. Followers do that too, because each
-// of them may be the next leader.
+// retention keeps the store from purging compacted history that is not archived yet. Followers do that too, because
+// each of them may be the next leader.
 type retention struct {
 	member Member
 
@@ -56,8 +56,8 @@ type stretch struct {
 	bytes int64
 }
 
-// enforceBound gives up the retained history whenever it exceeds the bound, until ctx ends. Keeping only a part would not
-// prevent the gap.
+// enforceBound gives up the retained history whenever it exceeds the bound, until ctx ends. Keeping only a part would
+// not prevent the gap.
 func (r *retention) enforceBound(ctx context.Context) {
 	var measured []stretch
 	for {
@@ -86,7 +86,8 @@ func (r *retention) enforceBound(ctx context.Context) {
 		}
 
 		if room < 0 {
-			r.member.Log.Info("purging compacted history that may not be archived, because it takes too much disk space",
+			r.member.Log.Info(
+				"purging compacted history that may not be archived, because it takes too much disk space",
 				"archived", int64(released), "revision", int64(purgeable), "boundBytes", bound)
 			r.update(func() { r.abandoned = purgeable })
 		}

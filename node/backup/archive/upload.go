@@ -195,8 +195,8 @@ var errLostSegment = errors.New("check that the location is intact, and that no 
 // maxDistrusted bounds the number of damaged segments that an uploader remembers.
 const maxDistrusted = 100
 
-// checkPrevious reads the previous segment back. It may be damaged, or gone, as when a volume is unmounted or a bucket is
-// emptied. An upload would then succeed, and leave a gap.
+// checkPrevious reads the previous segment back. It may be damaged, or gone, as when a volume is unmounted or a bucket
+// is emptied. An upload would then succeed, and leave a gap.
 func (u *uploader) checkPrevious(ctx context.Context) error {
 	if u.previous == nil {
 		return nil

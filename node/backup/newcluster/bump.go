@@ -13,8 +13,8 @@ const MaxRevision = 1 << 53
 type Bump int64
 
 // BumpByClock begins the cluster at the number of microseconds since 2026, plus a margin. No cluster writes a million
-// revisions a second, so that is above every revision of every earlier cluster. A fixed number is not: two clusters from
-// the same snapshot would use the same revisions.
+// revisions a second, so that is above every revision of every earlier cluster. A fixed number is not: two clusters
+// from the same snapshot would use the same revisions.
 const BumpByClock Bump = -1
 
 // margin is the number of revisions that BumpByClock leaves for writes that are in no backup.

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestBumpByClock: a new cluster begins above everything that an earlier one can have written by then, whichever snapshot
-// each of them began with.
+// TestBumpByClock: a new cluster begins above everything that an earlier one can have written by then, whichever
+// snapshot each of them began with.
 func TestBumpByClock(t *testing.T) {
 	const writesPerSecond = 500_000
 	start := time.Date(2027, time.March, 1, 0, 0, 0, 0, time.UTC)
