@@ -41,7 +41,7 @@ var stacks = [][]string{
 }
 
 // deterministic lists the packages that may use no clock, file, socket or library.
-var deterministic = []string{"node/raft", "node/store/auth", "node/store/kv/rangecount"}
+var deterministic = []string{"node/raft", "node/store/auth", "node/store/kv/rangecount", "node/store/limit"}
 
 // pure lists the standard packages that deterministic packages may import.
 var pure = []string{

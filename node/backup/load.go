@@ -139,8 +139,13 @@ func (r Repository) openFile(path string, skipHashCheck bool) (*etcdfile.File, e
 	return file, nil
 }
 
-// loadFile loads the keys of a snapshot file, and reports the progress. It stops when ctx ends.
+// loadFile loads the keys of a snapshot file, and reports the progress. It stops when ctx ends. It loads
+// nothing if the file exceeds a fixed limit.
 func (r Repository) loadFile(ctx context.Context, into Loader, file *etcdfile.File) error {
+	if err := file.CheckLimits(); err != nil {
+		return err
+	}
+
 	meter := r.Progress.Count("importing", "keys", int64(file.Keys))
 	defer meter.Done()
 

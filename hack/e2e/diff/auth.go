@@ -57,6 +57,8 @@ type authState struct {
 	permissions map[string][]*authpb.Permission
 	// tokens holds the token of each user's last login, also if it is no longer valid.
 	tokens map[string]string
+	// owners holds the user that last granted each lease, or "" if authentication was disabled.
+	owners map[int64]string
 }
 
 type user struct {
@@ -71,6 +73,7 @@ func newAuthState() *authState {
 		users:       map[string]*user{},
 		permissions: map[string][]*authpb.Permission{},
 		tokens:      map[string]string{},
+		owners:      map[int64]string{},
 	}
 }
 
@@ -174,6 +177,37 @@ func (a *authState) mayCancelWatchers(request proto.Message, name string) bool {
 	}
 
 	return false
+}
+
+// learnOwner records the owner of a lease that a successful request has granted.
+func (a *authState) learnOwner(o op) {
+	q, ok := o.Req.(*pb.LeaseGrantRequest)
+	switch {
+	case ok && a.enabled:
+		a.owners[q.GetID()] = o.User
+	case ok:
+		delete(a.owners, q.GetID())
+	}
+}
+
+// needsOwner reports whether only Raftsman may deny a request to its user: it revokes another user's lease, or attaches
+// a key to the lease of another user who has not the role root.
+func (a *authState) needsOwner(o op) bool {
+	foreign := func(id int64) bool { return id != 0 && a.owners[id] != "" && a.owners[id] != o.User }
+	if q, ok := o.Req.(*pb.LeaseRevokeRequest); ok {
+		return foreign(q.GetID())
+	}
+
+	found := false
+	_ = protorange.Range(o.Req.ProtoReflect(), func(p protopath.Values) error { // the function never fails
+		if m, ok := p.Index(-1).Value.Interface().(protoreflect.Message); ok {
+			put, _ := m.Interface().(*pb.PutRequest)
+			id := put.GetLease()
+			found = found || (foreign(id) && !a.user(a.owners[id]).roles[root])
+		}
+		return nil
+	})
+	return found
 }
 
 // grantedTwice reports whether etcd would keep both the old and the new permission for a range: the role has the range

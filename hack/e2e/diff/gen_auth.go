@@ -59,6 +59,9 @@ func (g *generator) withCaller(o op) op {
 	}
 
 	auth := g.oracle.auth
+	if auth.enabled && auth.user(o.User).loggedIn && auth.needsOwner(o) {
+		o.User = root
+	}
 	if u := auth.user(o.User); auth.enabled && !u.loggedIn && !u.noPassword && u.password != "" && !g.rarely(3) {
 		return auth.login(o.User)
 	}

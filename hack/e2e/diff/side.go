@@ -97,6 +97,7 @@ func (s *side) run(o op) outcome {
 
 	s.learn(o, m)
 	s.auth.learn(o.Req, m)
+	s.auth.learnOwner(o)
 	plain(o.Req, m)
 	return outcome{resp: m}
 }

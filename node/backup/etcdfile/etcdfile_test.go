@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/limit"
 )
 
 func must(t testing.TB, err error) {
@@ -266,6 +267,17 @@ func TestKeyOfMissingLease(t *testing.T) {
 	})
 	if f, versions := read(t, file); f.Keys != 1 || f.Detached != 1 || versions[1].Lease != 0 {
 		t.Errorf("%d keys, %d detached: %+v", f.Keys, f.Detached, versions)
+	}
+}
+
+// TestTooManyLeases: a file beyond a fixed limit can be opened, but says that no member can hold it.
+func TestTooManyLeases(t *testing.T) {
+	f, _ := read(t, export(t, sample(t, 0, 1)))
+	must(t, f.CheckLimits())
+
+	f.Contents.Leases = make([]kv.Lease, limit.Leases+1)
+	if err := f.CheckLimits(); !errors.Is(err, limit.ErrLeases) {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -56,6 +56,7 @@ type File struct {
 	db      *bbolt.DB
 	newest  map[string]int // by key: the number of its last record, counted from 1
 	leases  map[int64]bool
+	census  kv.Census
 }
 
 // Open verifies the checksum of a snapshot file and reads it. It does not change the file.
@@ -99,6 +100,16 @@ func open(path string, options openOptions) (*File, error) {
 		return nil, errors.Join(fmt.Errorf("snapshot %s: %w", path, err), f.Close())
 	}
 	return f, nil
+}
+
+// CheckLimits returns an error if a member cannot hold the file's data, because it exceeds fixed limits (package
+// limit). It names each of them. Those of users and roles are checked when the file is opened.
+func (f *File) CheckLimits() error {
+	if err := f.census.Check(len(f.Contents.Leases)); err != nil {
+		return fmt.Errorf("%w\nThe data exceeds fixed limits of Raftsman: "+
+			"change it at the source, compact the source, and try again", err)
+	}
+	return nil
 }
 
 // Close closes the file. Errors are those of the file system.
@@ -371,6 +382,8 @@ func (f *File) findNewest(tx *bbolt.Tx) error {
 
 		if len(v.Key) > 0 && v.ModRevision <= f.Contents.Revision {
 			f.newest[string(v.Key)] = number
+		} else {
+			f.census.AddKey(v.Key) // one of Events
 		}
 		return nil
 	})
@@ -398,6 +411,10 @@ func (f *File) countKeys(tx *bbolt.Tx) error {
 		if v.Version > 0 {
 			f.Keys++
 		}
+		if !f.history { // otherwise the events may detach it
+			f.census.AddAttached(v.Lease)
+		}
+		f.census.AddKey(v.Key)
 		if detached {
 			f.Detached++
 		}

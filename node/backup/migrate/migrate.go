@@ -187,6 +187,9 @@ func (m *migration) loadWhileSpooling(ctx context.Context, spool io.Writer) erro
 // loadSnapshot loads the keys and the history in a new snapshot of the source.
 func (m *migration) loadSnapshot(ctx context.Context) error {
 	return m.withSnapshot(ctx, func(file *etcdfile.File) error {
+		if err := file.CheckLimits(); err != nil {
+			return err
+		}
 		if err := m.loadKeys(file); err != nil {
 			return err
 		}
@@ -198,7 +201,7 @@ func (m *migration) loadSnapshot(ctx context.Context) error {
 			return fmt.Errorf("the history in the snapshot ends at revision %d, not at %d: compact the source",
 				m.in.Revision(), file.Head)
 		}
-		return nil
+		return m.in.CheckLeases(len(file.Contents.Leases))
 	})
 }
 

@@ -3,6 +3,7 @@ package migrate_test
 import (
 	"context"
 	"net"
+	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -11,6 +12,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/limit"
 )
 
 // wantRefusal checks that a migration fails before it copies anything.
@@ -62,6 +64,18 @@ func TestRefusesMembersWithDifferentData(t *testing.T) {
 }
 
 // TestRefusesAFrozenSource: another cluster may have taken over, so the alarm must stay.
+// TestRefusesDataBeyondTheLimits: the migration reads the snapshot, and stops before it loads a key.
+func TestRefusesDataBeyondTheLimits(t *testing.T) {
+	source := startEtcd(t, "a")
+	source.put(strings.Repeat("k", limit.KeyBytes+1), "v")
+	to := newTarget(t)
+
+	_, err := (&script{}).run(nodetest.Context(t), source.config, to)
+	wantError(t, err, "versions of keys that are too long: 1; ")
+	to.wantNoMember()
+	source.wantAlarms()
+}
+
 func TestRefusesAFrozenSource(t *testing.T) {
 	t.Parallel()
 	const otherMember = 0xabc

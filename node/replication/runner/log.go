@@ -12,7 +12,7 @@ import (
 
 // Propose replicates a command and returns its result once this member has applied it. answerBytes bounds the memory of
 // the response, see kv.Result.AnswerTooLarge; 0 means no bound. Errors: ErrBusy, ErrNoSpace, ErrNoLeader, ErrUnknown or
-// ErrStopped of package outcome, one that matches kv.ErrMalformed, or the context's. After ErrUnknown, ErrStopped or
+// ErrStopped of package outcome, one of kv.Command.Check, or the context's. After ErrUnknown, ErrStopped or
 // the context's error, the command may still be applied.
 func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
 	result, err := r.propose(ctx, c, answerBytes)

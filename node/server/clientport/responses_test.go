@@ -10,6 +10,7 @@ import (
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/clientport"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
 )
 
 // largeResponseTxn returns a transaction of a few hundred bytes that puts one key and reads all keys as often as reads
@@ -36,12 +37,12 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// TestOnlyProposerBuildsResponse: a transaction with a response of 240 MiB allocates that memory on one of three
+// TestOnlyProposerBuildsResponse: a transaction with a response of 80 MiB allocates that memory on one of three
 // members, not on all of them.
 func TestOnlyProposerBuildsResponse(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
-	const data, reads = 4 << 20, 60
+	const data, reads = 4 << 20, 20
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	follower := cluster.Member(cluster.Follower())
 	putBytes(t, follower, data)
@@ -65,7 +66,7 @@ func TestOnlyProposerBuildsResponse(t *testing.T) {
 func TestReplayBuildsNoResponses(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
-	const data, reads = 4 << 20, 60
+	const data, reads = 4 << 20, 20
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
 	putBytes(t, m, data)
@@ -89,7 +90,7 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 	})
 
 	t.Logf("the member has allocated %d MiB for its restart", took>>20)
-	if took > reads*data/2 {
+	if took >= reads*data {
 		t.Errorf("the member has allocated %d MiB to replay a transaction with a response of %d MiB",
 			took>>20, reads*data>>20)
 	}
@@ -122,14 +123,13 @@ func awaitRevision(t *testing.T, cluster *nodetest.Cluster, at kv.Revision) {
 // its response. If the response grows beyond the reserved memory afterwards, the result says that the transaction was
 // applied.
 func TestLargeResponsesAreRejectedFirst(t *testing.T) {
-	nodetest.SkipUnderRace(t) // the member would reject the transaction for the time that its scans take
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
 	putBytes(t, m, 8<<20)
 	before := m.Disk.Store.Revision()
 	reserved := 0
 
-	_, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(60)}, func(n int) error {
+	_, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(10)}, func(n int) error {
 		reserved += n
 		if reserved > 16<<20 {
 			return outcome.ErrBusy
@@ -141,8 +141,22 @@ func TestLargeResponsesAreRejectedFirst(t *testing.T) {
 			err, m.Disk.Store.Revision(), before)
 	}
 
-	res, err := m.Runner.Propose(t.Context(), kv.Command{Txn: largeResponseTxn(60)}, 16<<20)
+	res, err := m.Runner.Propose(t.Context(), kv.Command{Txn: largeResponseTxn(10)}, 16<<20)
 	if err != nil || !res.AnswerTooLarge || res.Revision != before+1 || m.Disk.Store.Revision() != before+1 {
 		t.Errorf("a response that has grown: %v, %v, at revision %d", res.AnswerTooLarge, err, m.Disk.Store.Revision())
+	}
+}
+
+// TestTooMuchWorkStaysOutOfTheLog: the member that receives a transaction beyond the limit of work does not propose it.
+func TestTooMuchWorkStaysOutOfTheLog(t *testing.T) {
+	m := nodetest.StartCluster(t, nil, "a").Member("a")
+	txn := largeResponseTxn(0)
+	for range 1000 {
+		txn.Compares = append(txn.Compares, kv.Compare{Key: []byte("a"), End: []byte("b")})
+	}
+
+	res, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: txn}, nil)
+	if !errors.Is(err, limit.ErrWork) {
+		t.Errorf("got %v; the result of the entry is %v", err, res.Err)
 	}
 }

@@ -73,8 +73,15 @@ func (b Backend) work() etcdapi.Work {
 
 // Propose implements etcdapi.KV.
 func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
-	if err := b.Disk.Store.CheckCost(ctx, &c.Txn); err != nil {
+	endTurn, err := b.Disk.Store.AwaitTurn(ctx, &c)
+	if err != nil {
 		return kv.Result{}, err
+	}
+
+	proposing := ctx
+	if endTurn != nil { // the turn lasts until the command is applied, also if the client leaves
+		defer endTurn()
+		proposing = context.WithoutCancel(ctx)
 	}
 
 	maxBytes, err := b.Disk.Store.ReserveAnswer(ctx, &c.Txn, reserve)
@@ -82,7 +89,11 @@ func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes i
 		return kv.Result{}, err
 	}
 
-	res, err := b.Runner.Propose(ctx, c, maxBytes)
+	if err := b.Disk.Store.CheckRemoval(ctx, &c.Txn); err != nil {
+		return kv.Result{}, err
+	}
+
+	res, err := b.Runner.Propose(proposing, c, maxBytes)
 	if err == nil && res.AnswerTooLarge {
 		err = &etcdapi.AppliedError{Revision: res.Revision}
 	}

@@ -13,12 +13,13 @@ import (
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
 	"raftsman.dev/node/store/watch"
 )
 
 // translations is the only place where our errors are mapped to etcd's codes and messages, which clients match word for
 // word. The first match wins. A request that may have been executed gets Unavailable, unless its context has ended.
-var translations = []struct{ internal, etcd error }{
+var translations = []translation{
 	{auth.ErrNoUser, rpctypes.ErrGRPCUserEmpty},
 	{auth.ErrInvalidToken, rpctypes.ErrGRPCInvalidAuthToken},
 	{auth.ErrDenied, rpctypes.ErrGRPCPermissionDenied},
@@ -33,7 +34,6 @@ var translations = []struct{ internal, etcd error }{
 	{auth.ErrNoRootUser, rpctypes.ErrGRPCRootUserNotExist},
 	{auth.ErrNoRootRole, rpctypes.ErrGRPCRootRoleNotExist},
 	{auth.ErrInvalidChange, rpctypes.ErrGRPCInvalidAuthMgmt},
-	{auth.ErrTooLarge, status.Error(codes.FailedPrecondition, "raftsman: "+auth.ErrTooLarge.Error())},
 	{login.ErrNotEnabled, rpctypes.ErrGRPCAuthNotEnabled},
 	{login.ErrFailed, rpctypes.ErrGRPCAuthFailed},
 	{login.ErrVerifyOnly, status.Error(codes.FailedPrecondition, "raftsman: "+login.ErrVerifyOnly.Error())},
@@ -45,8 +45,16 @@ var translations = []struct{ internal, etcd error }{
 	{kv.ErrCompacted, rpctypes.ErrGRPCCompacted},
 	{kv.ErrFutureRevision, rpctypes.ErrGRPCFutureRev},
 	{kv.ErrMalformed, rpctypes.ErrGRPCTooManyOps},
-	{kv.ErrKeepsTooMuch, status.Error(codes.InvalidArgument, "raftsman: "+kv.ErrKeepsTooMuch.Error())},
-	{kv.ErrScansTooMuch, status.Error(codes.InvalidArgument, "raftsman: "+kv.ErrScansTooMuch.Error())},
+	withCode(limit.ErrKeyBytes, codes.InvalidArgument),
+	withCode(limit.ErrOperations, codes.InvalidArgument),
+	withCode(limit.ErrWork, codes.InvalidArgument),
+	withCode(limit.ErrKeptBytes, codes.InvalidArgument),
+	withCode(limit.ErrNameBytes, codes.InvalidArgument),
+	withCode(limit.ErrLeases, codes.FailedPrecondition),
+	withCode(limit.ErrLeaseShare, codes.FailedPrecondition),
+	withCode(limit.ErrLeaseKeys, codes.FailedPrecondition),
+	withCode(limit.ErrAuthBytes, codes.FailedPrecondition),
+	withCode(limit.ErrUserRoles, codes.FailedPrecondition),
 	{kv.ErrClosed, rpctypes.ErrGRPCStopped},
 	{watch.ErrClosed, rpctypes.ErrGRPCStopped},
 	{watch.ErrDuplicate, status.Error(codes.InvalidArgument, "mvcc: duplicate watch ID provided on the WatchStream")},
@@ -80,6 +88,13 @@ var translations = []struct{ internal, etcd error }{
 	{outcome.ErrTransferFailed, rpctypes.ErrGRPCTimeoutDueToLeaderFail},
 	{context.Canceled, rpctypes.ErrGRPCCanceled},
 	{context.DeadlineExceeded, rpctypes.ErrGRPCDeadlineExceeded},
+}
+
+type translation struct{ internal, etcd error }
+
+// withCode translates an error that etcd does not have. It keeps its message.
+func withCode(err error, code codes.Code) translation {
+	return translation{err, status.Error(code, "raftsman: "+err.Error())}
 }
 
 func unavailable(message string) error { return status.Error(codes.Unavailable, "raftsman: "+message) }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/limit"
 )
 
 // TestAppliedErrorIsUnavailable: a transaction that was applied but has no response gets the code of an unknown
@@ -27,5 +28,20 @@ func TestAppliedErrorIsUnavailable(t *testing.T) {
 func TestNoSpaceOnTheLeader(t *testing.T) {
 	if got := toStatus(errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)); !errors.Is(got, rpctypes.ErrGRPCNoSpace) {
 		t.Errorf("%v", got)
+	}
+}
+
+// TestLimitsAreFinal: the error of a fixed limit keeps its message, and has a code that clients do not retry.
+func TestLimitsAreFinal(t *testing.T) {
+	for _, err := range []error{
+		limit.ErrKeyBytes, limit.ErrOperations, limit.ErrWork, limit.ErrKeptBytes,
+		limit.ErrLeases, limit.ErrLeaseShare, limit.ErrLeaseKeys,
+		limit.ErrAuthBytes, limit.ErrNameBytes, limit.ErrUserRoles,
+	} {
+		got := status.Convert(toStatus(fmt.Errorf("apply: %w", err)))
+		final := got.Code() == codes.InvalidArgument || got.Code() == codes.FailedPrecondition
+		if !final || got.Message() != "raftsman: "+err.Error() {
+			t.Errorf("%v: %s", got.Code(), got.Message())
+		}
 	}
 }

@@ -2,11 +2,10 @@ package etcdapi
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"io"
-	"math"
-	"sync/atomic"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -24,27 +23,14 @@ type leaseServer struct {
 	pb.UnimplementedLeaseServer
 	services Services
 	leader   *leaderConn
-	ids      leaseIDs
 }
 
-// leaseIDs generates the IDs of leases for which the client chooses none. The IDs ascend, so that leases that are
-// granted one after the other, and often expire so, are adjacent in the store. They have etcd's format, from the
-// highest bits on: 15 bits of the member's ID, 40 bits of the process's start time in ms, and a counter that overflows
-// into the time. A process would have to grant 256 leases per ms on average for the next one to reuse its IDs.
-type leaseIDs struct{ last atomic.Int64 }
-
-func (i *leaseIDs) begin(member uint64, now time.Time) {
-	memberBits := member & (1<<15 - 1)
-	timeBits := uint64(now.UnixMilli()) & (1<<40 - 1)
-	i.last.Store(int64(memberBits<<48 | timeBits<<8))
-}
-
-func (i *leaseIDs) next() int64 {
-	for {
-		if id := i.last.Add(1) & math.MaxInt64; id != 0 {
-			return id
-		}
-	}
+// newLeaseID returns a positive ID for a lease whose client chooses none. It is random, so that a client cannot guess
+// the leases of others, or take the ID that the next one will get.
+func newLeaseID() int64 {
+	var random [8]byte
+	_, _ = rand.Read(random[:]) // it never fails
+	return max(1, int64(binary.BigEndian.Uint64(random[:])>>1))
 }
 
 // LeaseGrant creates a lease. If the ID is 0, this member chooses one.
@@ -65,7 +51,7 @@ func (s *leaseServer) grant(ctx context.Context, l *kv.Lease) (kv.Result, error)
 	choose := l.ID == 0
 	for {
 		if choose {
-			l.ID = s.ids.next()
+			l.ID = newLeaseID()
 		}
 		res, err := s.services.propose(ctx, kv.Command{Grant: l}, nil)
 		if !choose || !errors.Is(err, kv.ErrLeaseExists) {

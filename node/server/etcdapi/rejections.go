@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
 )
 
 // reason is a value of the label "reason", with a test for the errors that it counts.
@@ -34,7 +35,7 @@ func anyOf(errs ...error) func(error) bool {
 
 // rejectionReasons are the reasons for which a member rejects the calls of permitted callers.
 func rejectionReasons() []reason {
-	tooCostly := anyOf(kv.ErrKeepsTooMuch, kv.ErrScansTooMuch)
+	tooCostly := func(err error) bool { return errors.As(err, new(limit.Error)) }
 	return []reason{
 		{"no_leader", anyOf(outcome.ErrNoLeader, rpctypes.ErrGRPCNoLeader)},
 		{"no_space", anyOf(outcome.ErrNoSpace)},

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -51,14 +50,12 @@ func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 // server has stopped.
 func Register(s grpc.ServiceRegistrar, services Services, limits Limits, memory *grpclimit.Limiter) func() {
 	leader := &leaderConn{member: services}
-	leases := &leaseServer{services: services, leader: leader}
-	leases.ids.begin(services.Header().MemberID, time.Now())
 
 	pb.RegisterKVServer(s, &kvServer{services: services, limits: limits, memory: memory})
 	pb.RegisterClusterServer(s, &clusterServer{services: services, leader: leader})
 	pb.RegisterMaintenanceServer(s, &maintenanceServer{services: services, memory: memory})
 	pb.RegisterWatchServer(s, &watchServer{services: services, limits: limits, memory: memory})
-	pb.RegisterLeaseServer(s, leases)
+	pb.RegisterLeaseServer(s, &leaseServer{services: services, leader: leader})
 	pb.RegisterAuthServer(s, &authServer{services: services})
 	registerUsage(s, &usageServer{services: services, memory: memory})
 	return leader.close

@@ -8,8 +8,11 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+
+	"raftsman.dev/node/store/limit"
 )
 
 // apply applies a change and checks that the original state stays as it is, and that the new one can be stored.
@@ -90,7 +93,9 @@ func TestErrorsAndRevisions(t *testing.T) {
 		{grant("r", Read, "", "b"), ErrInvalidChange, 4},
 		{grant("r", Read, "b", "b"), ErrInvalidChange, 4},
 		{grant("r", 0, "a", "b"), ErrInvalidChange, 4},
-		{grant("r", Read, strings.Repeat("k", maxBytes), ""), ErrTooLarge, 4},
+		{grant("r", Read, strings.Repeat("k", limit.BoundBytes+1), ""), limit.ErrKeyBytes, 4},
+		{Change{Op: AddRole, Role: strings.Repeat("r", limit.NameBytes+1)}, limit.ErrNameBytes, 4},
+		{Change{Op: AddUser, User: strings.Repeat("u", limit.NameBytes+1)}, limit.ErrNameBytes, 4},
 		{grant("r", Read, "a", "c"), nil, 5},
 		{Change{Op: RevokePermission, Role: "r", Permission: Permission{Key: "a"}}, ErrPermissionNotGranted, 5},
 		{Change{Op: RevokePermission, Role: "r", Permission: Permission{Key: "a", End: "c"}}, nil, 6},
@@ -111,6 +116,23 @@ func TestErrorsAndRevisions(t *testing.T) {
 		if !errors.Is(err, step.err) || s.Revision() != step.revision {
 			t.Fatalf("step %d: %v at revision %d, want %v at %d", i, err, s.Revision(), step.err, step.revision)
 		}
+	}
+}
+
+// TestRestoreChecksLimits: users and roles of another cluster have the same limits as those that are added here.
+func TestRestoreChecksLimits(t *testing.T) {
+	var names []string
+	for i := range limit.UserRoles + 1 {
+		names = append(names, strconv.Itoa(i))
+	}
+	if _, err := Restore(2, "", []User{{Name: "u", Roles: names}}, nil); !errors.Is(err, limit.ErrUserRoles) {
+		t.Errorf("too many roles of a user: %v", err)
+	}
+
+	long := Permission{Access: Read, Key: strings.Repeat("k", limit.KeyBytes)}
+	large := Role{Name: "r", Permissions: slices.Repeat([]Permission{long}, limit.AuthBytes/limit.KeyBytes)}
+	if _, err := Restore(2, "", nil, []Role{large}); !errors.Is(err, limit.ErrAuthBytes) {
+		t.Errorf("too many bytes: %v", err)
 	}
 }
 

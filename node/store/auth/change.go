@@ -2,8 +2,11 @@ package auth
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
+
+	"raftsman.dev/node/store/limit"
 )
 
 // Errors of a change. The state stays as it is.
@@ -19,12 +22,7 @@ var (
 	ErrNoRootUser           = errors.New("user root does not exist")
 	ErrNoRootRole           = errors.New("user root does not have the role root")
 	ErrInvalidChange        = errors.New("invalid change of users or roles")
-	ErrTooLarge             = errors.New("users and roles would take more than 2 MiB: delete those that are not needed")
 )
-
-// maxBytes bounds the encoded state, which every member holds in memory and writes again at each change. Frozen: all
-// members must reject the same changes.
-const maxBytes = 2 << 20
 
 // Op is the kind of a change. Frozen: it is part of the format.
 type Op uint64
@@ -59,7 +57,7 @@ type Change struct {
 }
 
 // Apply returns the state after a change; s itself if the change has no effect. It does not check who requests the
-// change. Errors are those of a change, from ErrUserExists to ErrTooLarge.
+// change. Errors are those of a change, from ErrUserExists to ErrInvalidChange, and those of the limits.
 func (s *State) Apply(c *Change) (*State, error) {
 	if s.includes(c) {
 		return s, nil
@@ -78,10 +76,40 @@ func (s *State) Apply(c *Change) (*State, error) {
 	}
 
 	adds := slices.Contains([]Op{AddUser, ChangePassword, GrantRole, AddRole, GrantPermission, SetManaged}, c.Op)
-	if adds && len(next.AppendTo(nil)) > maxBytes {
-		return nil, ErrTooLarge
+	if !adds {
+		return next, nil
+	}
+	if err := next.checkLimits(); err != nil {
+		return nil, err
 	}
 	return next, nil
+}
+
+// checkLimits returns the error of a fixed limit that the state exceeds, with the name of the user or role.
+func (s *State) checkLimits() error {
+	for _, u := range s.users {
+		switch {
+		case max(len(u.Name), len(u.Hash)) > limit.NameBytes:
+			return fmt.Errorf("user %.64q: %w", u.Name, limit.ErrNameBytes)
+		case len(u.Roles) > limit.UserRoles:
+			return fmt.Errorf("user %.64q: %w", u.Name, limit.ErrUserRoles)
+		}
+	}
+
+	tooLong := func(p Permission) bool { return max(len(p.Key), len(p.End)) > limit.BoundBytes }
+	for _, r := range s.roles {
+		switch {
+		case len(r.Name) > limit.NameBytes:
+			return fmt.Errorf("role %.64q: %w", r.Name, limit.ErrNameBytes)
+		case slices.ContainsFunc(r.Permissions, tooLong):
+			return fmt.Errorf("a permission of role %.64q: %w", r.Name, limit.ErrKeyBytes)
+		}
+	}
+
+	if len(s.AppendTo(nil)) > limit.AuthBytes {
+		return limit.ErrAuthBytes
+	}
+	return nil
 }
 
 // includes reports whether a change succeeds without a new revision.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/limit"
 )
 
 // AppendTo appends the encoded state to b.
@@ -52,7 +53,7 @@ func (c *Change) AppendTo(b []byte) []byte {
 
 // DecodeChange decodes the output of Change.AppendTo. ok is false if b is malformed. State.Apply validates the fields.
 func DecodeChange(b []byte) (c *Change, ok bool) {
-	if len(b) > maxBytes { // a decoded list takes far more memory than its bytes
+	if len(b) > limit.AuthBytes { // a decoded list takes far more memory than its bytes
 		return nil, false
 	}
 

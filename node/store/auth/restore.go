@@ -38,8 +38,8 @@ func Restore(revision uint64, tokenKey string, users []User, roles []Role) (*Sta
 			return nil, err
 		}
 	}
-	if len(s.AppendTo(nil)) > maxBytes {
-		return nil, ErrTooLarge
+	if err := s.checkLimits(); err != nil {
+		return nil, err
 	}
 
 	return s, nil

@@ -39,6 +39,15 @@ func (s *State) RightsOf(c Caller) (Rights, error) {
 	return Rights{User: *u, state: s, unrestricted: u.HasRole(Root)}, nil
 }
 
+// Of returns the rights of another user in the same state. They permit nothing if there is no such user.
+func (r Rights) Of(user string) Rights {
+	if r.state == nil { // authentication is disabled, or r permits nothing
+		return r
+	}
+	other, _ := r.state.RightsOf(Caller{Name: user}) // the zero value after an error
+	return other
+}
+
 // Unrestricted reports whether the caller may do everything: it has the role root, or authentication is disabled.
 func (r Rights) Unrestricted() bool { return r.unrestricted }
 

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+
+	"raftsman.dev/node/store/limit"
 )
 
 // The response to a command can take far more memory than its log entry: 60 ranges over all data fit into one kilobyte.
@@ -48,11 +50,13 @@ const answerHeadroomBytes = 4 << 20
 
 // ReserveAnswer measures the response to a writing transaction on the current state, including the transaction's own
 // writes, for the larger of the branches. reserve receives the bytes as they add up; its error stops the measurement
-// and is returned. limit is the value for Entry.MaxAnswerBytes: the measured size and some reserve. It is 0 if the
-// transaction returns at most one key, whose size the limit for requests bounds.
-func (s *Store) ReserveAnswer(ctx context.Context, t *Txn, reserve func(bytes int) error) (limit int, err error) {
-	returnsKeys := func(op *Op) bool { return op.returnedRange() != nil }
-	if t.count(returnsKeys) == 0 {
+// and is returned. maxBytes is the value for Entry.MaxAnswerBytes: the measured size and some reserve. It is 0 if
+// the transaction returns at most one key, whose size the limit for requests bounds.
+//
+// The transaction must have passed Check. ReserveAnswer returns limit.ErrWork if the ranges of a branch exceed that
+// limit, also if the other branch would be executed.
+func (s *Store) ReserveAnswer(ctx context.Context, t *Txn, reserve func(bytes int) error) (maxBytes int, err error) {
+	if t.all(func(op *Op) bool { return op.returnedRange() == nil }) {
 		return 0, nil
 	}
 
@@ -61,18 +65,21 @@ func (s *Store) ReserveAnswer(ctx context.Context, t *Txn, reserve func(bytes in
 
 	v.ctx = ctx
 	m := answerMeasurement{view: v, puts: putsOf(t), reserve: reserve}
-
-	err = t.addLarger(&m.total, func(op *Op) error {
-		if r := op.returnedRange(); r != nil {
-			return m.read(r)
+	severalKeys := false
+	for _, ops := range [][]Op{t.Success, t.Failure} {
+		m.total = 0
+		m.keys = 0
+		m.work = work{src: v, max: limit.Work}
+		if err := addOps(ops, &m.total, m.addOp); err != nil {
+			return 0, err
 		}
-		return nil
-	})
-	if err != nil || !t.returnsSeveralKeys() {
-		return 0, err
+		severalKeys = severalKeys || m.keys > 1
 	}
 
-	return m.total + m.total/4 + answerHeadroomBytes, nil
+	if !severalKeys {
+		return 0, nil
+	}
+	return m.largest + m.largest/4 + answerHeadroomBytes, nil
 }
 
 // addLarger adds up what the operations of a transaction need, for the larger of its branches. add adds one operation
@@ -81,16 +88,8 @@ func (t *Txn) addLarger(sum *int, add func(*Op) error) error {
 	before, largest := *sum, *sum
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		*sum = before
-		for i := range ops {
-			var err error
-			if ops[i].Txn != nil {
-				err = ops[i].Txn.addLarger(sum, add)
-			} else {
-				err = add(&ops[i])
-			}
-			if err != nil {
-				return err
-			}
+		if err := addOps(ops, sum, add); err != nil {
+			return err
 		}
 		largest = max(largest, *sum)
 	}
@@ -99,16 +98,16 @@ func (t *Txn) addLarger(sum *int, add func(*Op) error) error {
 	return nil
 }
 
-// returnsSeveralKeys reports whether a response may contain more than one key.
-func (t *Txn) returnsSeveralKeys() bool {
-	keys := 0 // a range counts as two
-	_ = t.addLarger(&keys, func(op *Op) error {
-		if r := op.returnedRange(); r != nil {
-			keys += 1 + min(len(r.End), 1)
+// addOps is addLarger for one branch.
+func addOps(ops []Op, sum *int, add func(*Op) error) (err error) {
+	for i := 0; i < len(ops) && err == nil; i++ {
+		if ops[i].Txn != nil {
+			err = ops[i].Txn.addLarger(sum, add)
+		} else {
+			err = add(&ops[i])
 		}
-		return nil
-	})
-	return keys > 1
+	}
+	return err
 }
 
 // returnedRange returns the range whose keys an operation returns, or nil if it returns none.
@@ -126,29 +125,55 @@ func (o *Op) returnedRange() *RangeRequest {
 
 // answerMeasurement adds up the size of a response.
 type answerMeasurement struct {
-	view            *View
-	puts            txnPuts
-	reserve         func(bytes int) error
-	total, reserved int
+	view    *View
+	puts    txnPuts
+	reserve func(bytes int) error
+	largest int // bytes of the largest branch so far, which are reserved
+
+	// Of the current branch.
+	total int // bytes
+	keys  int // a range counts as two
+	work  work
 }
 
 // add adds to the total, and reserves the part of it that no other branch has reserved.
 func (m *answerMeasurement) add(bytes int) error {
 	m.total += bytes
-	if m.total <= m.reserved || m.reserve == nil {
+	more := m.total - m.largest
+	m.largest = max(m.largest, m.total)
+	if more <= 0 || m.reserve == nil {
 		return nil
 	}
-	more := m.total - m.reserved
-	m.reserved = m.total
 	return m.reserve(more)
 }
 
-// read adds a range. A range at a revision that cannot be read adds nothing: it fails when the command is applied.
-func (m *answerMeasurement) read(r *RangeRequest) error {
+// addOp adds the keys that an operation returns. A range at a revision that cannot be read adds nothing: it fails when
+// the command is applied.
+func (m *answerMeasurement) addOp(op *Op) error {
+	r := op.returnedRange()
+	if r == nil {
+		return nil
+	}
+
+	m.keys += 1 + min(len(r.End), 1)
 	if checkRevision(&m.view.meta, r.Revision) != nil {
 		return nil
 	}
 
+	var err error
+	if op.Delete != nil {
+		err = m.work.addDelete(op.Delete)
+	} else {
+		err = m.work.addRange(r)
+	}
+	if err != nil {
+		return err
+	}
+	return m.read(r)
+}
+
+// read adds a range.
+func (m *answerMeasurement) read(r *RangeRequest) error {
 	src, err := stateFor(m.view, r)
 	if err != nil {
 		return err

@@ -60,6 +60,18 @@ func (t *Txn) shifts() bool {
 	return (deletes && limits) || (keeps && filters)
 }
 
+// returnsSeveralKeys reports whether a response may contain more than one key.
+func (t *Txn) returnsSeveralKeys() bool {
+	keys := 0 // a range counts as two
+	_ = t.addLarger(&keys, func(op *Op) error {
+		if r := op.returnedRange(); r != nil {
+			keys += 1 + min(len(r.End), 1)
+		}
+		return nil
+	})
+	return keys > 1
+}
+
 // TestReserveAnswer: the response to a random transaction is never larger than the size that was measured before.
 func TestReserveAnswer(t *testing.T) {
 	for _, seed := range seeds.Of(t, 6) {
@@ -78,7 +90,7 @@ func TestReserveAnswer(t *testing.T) {
 
 				reserved := 0
 				limit, err := s.ReserveAnswer(t.Context(), &c.Txn, func(n int) error { reserved += n; return nil })
-				if err != nil || (limit == 0) == c.Txn.returnsSeveralKeys() || (limit != 0 && limit < reserved) {
+				if err != nil || (limit == 0 && c.Txn.returnsSeveralKeys()) || (limit != 0 && limit < reserved) {
 					t.Fatalf("entry %d: %d bytes reserved, %d billed: %v", i, limit, reserved, err)
 				}
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"raftsman.dev/node/store/limit"
 )
 
 // Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log. config
@@ -92,7 +94,7 @@ func (b *batch) execute(c *Command, e *Entry) (res Result, err error) {
 	case kindCompact:
 		err = b.compact(c.Compact)
 	case kindGrant:
-		err = b.grant(c.Grant)
+		err = b.grant(c.Grant, c.Caller)
 	case kindRevoke:
 		err = b.revoke(c.Revoke)
 	case kindCheckpoint:
@@ -117,11 +119,11 @@ func (b *batch) admit(c *Command) bool {
 
 // txn checks the whole transaction, then executes it at one new revision if it writes.
 func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
-	chosen, err := choose(b, t)
-	if err != nil {
+	if err := t.Check(); err != nil { // of a decoded command, it can only be the error of a limit
 		return Result{}, err
 	}
-	if err := check(b, &chosen); err != nil {
+	chosen, err := plan(b, t, work{max: limit.Work, writing: true})
+	if err != nil {
 		return Result{}, err
 	}
 

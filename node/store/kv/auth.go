@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -66,14 +67,42 @@ func (b *batch) authorize(c *Command) error {
 	if err != nil {
 		return err
 	}
-	return c.authorize(rights, b.authorizeLease)
+	return c.authorize(rights, b)
 }
 
 // Authorize returns auth.ErrDenied unless the rights permit a command, or a read-only transaction, on the current
 // state.
-func (s *Store) Authorize(r auth.Rights, c Command) error { return c.authorize(r, s.AuthorizeLease) }
+func (s *Store) Authorize(r auth.Rights, c Command) error { return c.authorize(r, s) }
 
-func (c *Command) authorize(r auth.Rights, authorizeLease func(auth.Rights, auth.Access, int64) error) error {
+// leaseState is a state of the leases against which commands are authorized: the store, or a batch.
+type leaseState interface {
+	// leaseOwner returns the owner of a lease, or "" if it has none or does not exist.
+	leaseOwner(id int64) (string, error)
+	AuthorizeLease(r auth.Rights, access auth.Access, id int64) error
+}
+
+func (s *Store) leaseOwner(id int64) (string, error) {
+	p, err := s.published.pin()
+	if err != nil {
+		return "", err
+	}
+	defer p.gen.release()
+
+	row := rowLease(nil, id)
+	value, closer, err := p.gen.db.Get(row)
+	if err != nil || closer == nil {
+		return "", readError("a lease", err)
+	}
+	l, err := decodeLease(row, value)
+	return l.Owner, errors.Join(err, closer.Close())
+}
+
+func (b *batch) leaseOwner(id int64) (string, error) {
+	l, _ := b.lease(id) // the change that revokes a lease has no owner
+	return l.Owner, nil
+}
+
+func (c *Command) authorize(r auth.Rights, state leaseState) error {
 	if r.Unrestricted() {
 		return nil
 	}
@@ -83,28 +112,64 @@ func (c *Command) authorize(r auth.Rights, authorizeLease func(auth.Rights, auth
 	case kindGrant:
 		return nil
 	case kindTxn:
-		if err := c.Txn.authorize(r, &leases); err != nil {
+		var attaching []*PutRequest
+		if err := c.Txn.authorize(r, &attaching); err != nil {
 			return err
+		}
+		for _, p := range attaching {
+			if err := authorizeAttach(r, state, p); err != nil {
+				return err
+			}
+			leases = append(leases, p.Lease)
 		}
 		slices.Sort(leases)
 		leases = slices.Compact(leases)
 	case kindRevoke:
 		leases = c.Revoke.Leases
+		if err := authorizeRevoke(r, state, leases); err != nil {
+			return err
+		}
 	default:
 		return auth.ErrDenied
 	}
 
 	for _, id := range leases {
-		if err := authorizeLease(r, auth.Write, id); err != nil {
+		if err := state.AuthorizeLease(r, auth.Write, id); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// authorize checks the compares and both branches, at every depth. It collects the leases to which keys would be
-// attached.
-func (t *Txn) authorize(r auth.Rights, leases *[]int64) error {
+// isForeign reports whether a lease with that owner belongs to another user than the caller.
+func isForeign(r auth.Rights, owner string) bool { return owner != "" && owner != r.User.Name }
+
+// authorizeRevoke denies the revocation of another user's lease.
+func authorizeRevoke(r auth.Rights, state leaseState, leases []int64) error {
+	for _, id := range leases {
+		owner, err := state.leaseOwner(id)
+		if err != nil {
+			return err
+		}
+		if isForeign(r, owner) {
+			return auth.ErrDenied
+		}
+	}
+	return nil
+}
+
+// authorizeAttach permits a key on another user's lease only if that user may write it, too. With any other key the
+// owner could no longer renew or use its own lease.
+func authorizeAttach(r auth.Rights, state leaseState, p *PutRequest) error {
+	owner, err := state.leaseOwner(p.Lease)
+	if err != nil || !isForeign(r, owner) {
+		return err
+	}
+	return r.Of(owner).Check(auth.Write, auth.RangeOf(p.Key, nil))
+}
+
+// authorize checks the compares and both branches, at every depth. It collects the puts that name a lease.
+func (t *Txn) authorize(r auth.Rights, attaching *[]*PutRequest) error {
 	for i := range t.Compares {
 		if err := r.Check(auth.Read, auth.RangeOf(t.Compares[i].Key, t.Compares[i].End)); err != nil {
 			return err
@@ -112,7 +177,7 @@ func (t *Txn) authorize(r auth.Rights, leases *[]int64) error {
 	}
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		for i := range ops {
-			if err := ops[i].authorize(r, leases); err != nil {
+			if err := ops[i].authorize(r, attaching); err != nil {
 				return err
 			}
 		}
@@ -120,19 +185,19 @@ func (t *Txn) authorize(r auth.Rights, leases *[]int64) error {
 	return nil
 }
 
-func (o *Op) authorize(r auth.Rights, leases *[]int64) error {
+func (o *Op) authorize(r auth.Rights, attaching *[]*PutRequest) error {
 	switch {
 	case o.Range != nil:
 		return r.Check(auth.Read, auth.RangeOf(o.Range.Key, o.Range.End))
 	case o.Put != nil:
 		if o.Put.Lease != 0 {
-			*leases = append(*leases, o.Put.Lease)
+			*attaching = append(*attaching, o.Put)
 		}
 		return r.Check(writeAccess(o.Put.PrevKV), auth.RangeOf(o.Put.Key, nil))
 	case o.Delete != nil:
 		return r.Check(writeAccess(o.Delete.PrevKV), auth.RangeOf(o.Delete.Key, o.Delete.End))
 	case o.Txn != nil:
-		return o.Txn.authorize(r, leases)
+		return o.Txn.authorize(r, attaching)
 	}
 	return auth.ErrDenied
 }
@@ -165,9 +230,9 @@ func (s *Store) AuthorizeLease(r auth.Rights, access auth.Access, id int64) erro
 	return nil
 }
 
-// authorizeLease is Store.AuthorizeLease with the batch's own writes. Its result does not depend on where the batch
+// AuthorizeLease is Store.AuthorizeLease with the batch's own writes. Its result does not depend on where the batch
 // began.
-func (b *batch) authorizeLease(r auth.Rights, access auth.Access, id int64) error {
+func (b *batch) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
 	keys := b.leases.attachedTo(id)
 	if b.s.AuthorizeLease(r, access, id) != nil {
 		keys = b.leaseKeys(id) // the batch may have detached the denied keys

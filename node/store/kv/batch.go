@@ -21,6 +21,7 @@ type batch struct {
 	history     history           // the events
 	windows     map[uint64]window // the deduplication windows that it has changed, by origin
 	leases      leaseChanges
+	leaseCounts leaseCounts // its changes to the store's
 	auth        *auth.State
 	origin      *Origin // set if the batch begins a new cluster
 	stateHashes []StateHash
@@ -33,6 +34,7 @@ type batch struct {
 // begin resets the batch to the store's current state.
 func (b *batch) begin() {
 	b.meta, b.auth = b.s.meta, b.s.Auth()
+	b.leaseCounts = leaseCounts{}
 	b.end()
 	b.history.events = 0
 	b.lookup.db, b.lookup.hasTombstones = b.s.gen.db, b.s.hasTombstones
@@ -112,6 +114,7 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int)
 		b.leases.attach(kv.Lease, kv.Key)
 	}
 
+	b.leaseCounts.moveKey(previous.lease, kv.Lease)
 	b.writes.counts.add(kv.Version)
 	b.writes.put(pending{
 		kv:     kv,
@@ -234,6 +237,35 @@ func (b *batch) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
 	}
 
 	return visitOwn(nil)
+}
+
+func (b *batch) scanDeleted(lo, hi []byte, f func(key []byte) error) error {
+	for _, i := range b.writes.within(lo, hi) {
+		kv := &b.writes.list[i].kv
+		if kv.Version > 0 || kv.ModRevision < b.meta.compacted {
+			continue
+		}
+		if err := f(kv.Key); err != nil {
+			return err
+		}
+	}
+
+	return scanTombstones(b.s.gen.db, lo, hi, b.meta.compacted, func(key []byte) error {
+		if b.writes.find(key, b.hash(key)) != nil {
+			return nil
+		}
+		return f(key)
+	})
+}
+
+func (b *batch) eventsAfter(at Revision, f func(Event) error) error {
+	err := eachEvent(b.s.gen.db, at+1, f)
+	for i := 0; err == nil && i < len(b.history.plain.list); i++ {
+		if own := &b.history.plain.list[i]; own.last.revision > at {
+			err = eachEventOfBlock(own.events, at+1, f)
+		}
+	}
+	return err
 }
 
 // rowWriter adds rows to a batch of the engine. It keeps the first error, which commit returns.
@@ -483,21 +515,25 @@ func (w *writeSet) clear() {
 
 func (w *writeSet) key(index int32) []byte { return w.list[index].kv.Key }
 
-// inOrder returns the indexes of all keys in key order. A few new keys are inserted one by one, so that a batch that
-// alternates between writes and small scans does not sort all keys each time.
+// inOrder returns the indexes of all keys in key order. It sorts only the new keys and merges them in, so that a batch
+// that alternates between writes and small scans does not sort all keys each time.
 func (w *writeSet) inOrder() []int32 {
-	first := len(w.sorted)
-	few := first > 0 && len(w.list)-first <= 32
-	for i := int32(first); int(i) < len(w.list); i++ {
-		at := len(w.sorted)
-		if few {
-			at, _ = w.search(w.key(i))
-		}
-		w.sorted = slices.Insert(w.sorted, at, i)
+	compare := func(x, y int32) int { return bytes.Compare(w.key(x), w.key(y)) }
+	old := len(w.sorted)
+	for i := old; i < len(w.list); i++ {
+		w.sorted = append(w.sorted, int32(i))
 	}
 
-	if !few {
-		slices.SortFunc(w.sorted, func(x, y int32) int { return bytes.Compare(w.key(x), w.key(y)) })
+	slices.SortFunc(w.sorted[old:], compare)
+	if old == 0 {
+		return w.sorted
+	}
+
+	for before, index := range slices.Backward(slices.Clone(w.sorted[old:])) { // before: the smaller new keys
+		at, _ := slices.BinarySearchFunc(w.sorted[:old], index, compare)
+		copy(w.sorted[at+before+1:], w.sorted[at:old])
+		w.sorted[at+before] = index
+		old = at
 	}
 	return w.sorted
 }

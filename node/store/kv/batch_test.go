@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv/engine"
 	"raftsman.dev/node/store/kv/memory"
 )
@@ -72,7 +73,7 @@ func TestRowOrder(t *testing.T) {
 
 	for i := range 50 {
 		b.admit(&Command{ID: CommandID{Origin: uint64(i + 1), Boot: 1, Seq: 1}})
-		must(t, b.grant(&Lease{ID: int64(i + 1), TTL: 5}))
+		must(t, b.grant(&Lease{ID: int64(i + 1), TTL: 5}, auth.Caller{}))
 	}
 
 	rows := rowRecorder{keys: map[byte][]string{}}

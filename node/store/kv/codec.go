@@ -7,6 +7,7 @@ import (
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/limit"
 )
 
 // Limits and constants of the encoded command (see the package doc). Frozen.
@@ -46,7 +47,7 @@ const (
 )
 
 // Check returns an error that matches ErrMalformed if the command must not be proposed, because members could not
-// decode it.
+// decode it. For a transaction it may also return the other errors of Txn.Check.
 func (c *Command) Check() error {
 	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil)
 	if kinds > 1 {
@@ -55,7 +56,7 @@ func (c *Command) Check() error {
 
 	switch c.kind() {
 	case kindTxn:
-		return c.Txn.check(0)
+		return c.Txn.Check()
 	case kindRevoke:
 		return checkLeaseCount(len(c.Revoke.Leases))
 	case kindCheckpoint:
@@ -78,23 +79,51 @@ func checkLeaseCount(n int) error {
 // countTrue returns how many of at most eight conditions hold.
 func countTrue(conditions ...bool) int { return bits.OnesCount8(flags(conditions...)) }
 
-func (t *Txn) check(depth int) error {
+// Check returns an error if the transaction is invalid on every state. It matches ErrMalformed, limit.ErrOperations or
+// limit.ErrKeyBytes.
+func (t *Txn) Check() error {
+	_, err := t.shape()
+	return err
+}
+
+// shape describes a transaction with both branches, at all depths.
+type shape struct {
+	operations int // and compares
+	unbounded  int // those of them whose work depends on the state
+}
+
+// shape is Check, and returns the shape of a valid transaction.
+func (t *Txn) shape() (s shape, err error) {
+	err = t.check(0, &s)
+	return s, err
+}
+
+// check is Check for a transaction at a depth, which it adds to a shape. The limit of operations also keeps every list
+// within maxListed.
+func (t *Txn) check(depth int, s *shape) error {
 	if depth > maxNesting {
 		return fmt.Errorf("transactions are nested more than %d deep: %w", maxNesting, ErrMalformed)
 	}
-	if max(len(t.Compares), len(t.Success), len(t.Failure)) > maxListed {
-		return fmt.Errorf("transaction with more than %d operations: %w", maxListed, ErrMalformed)
+
+	s.operations += len(t.Compares) + len(t.Success) + len(t.Failure)
+	if s.operations > limit.Operations {
+		return limit.ErrOperations
 	}
 
 	for i := range t.Compares {
-		if !t.Compares[i].known() {
+		c := &t.Compares[i]
+		if !c.known() {
 			return fmt.Errorf("compare %d has an unknown target or result: %w", i, ErrMalformed)
 		}
+		if err := checkKeys(c.Key, c.End); err != nil {
+			return err
+		}
+		s.unbounded += countTrue(len(c.End) > 0 || c.Target == CompareValue)
 	}
 
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		for i := range ops {
-			if err := ops[i].check(depth); err != nil {
+			if err := ops[i].check(depth, s); err != nil {
 				return err
 			}
 		}
@@ -103,17 +132,24 @@ func (t *Txn) check(depth int) error {
 	return nil
 }
 
-func (o *Op) check(depth int) error {
+func (o *Op) check(depth int, s *shape) error {
 	fields := countTrue(o.Range != nil, o.Put != nil, o.Delete != nil, o.Txn != nil)
 	switch {
 	case fields != 1:
 		return fmt.Errorf("operation with %d fields set instead of one: %w", fields, ErrMalformed)
 	case o.Range != nil && !o.Range.known():
 		return fmt.Errorf("range has an unknown sort order or target: %w", ErrMalformed)
-	case o.Txn != nil:
-		return o.Txn.check(depth + 1)
+	case o.Range != nil:
+		s.unbounded += countTrue(!o.Range.isPointRead())
+		return checkKeys(o.Range.Key, o.Range.End)
+	case o.Put != nil:
+		s.unbounded += countTrue(o.Put.IgnoreValue)
+		return checkStoredKey(o.Put.Key)
+	case o.Delete != nil:
+		s.unbounded += countTrue(len(o.Delete.End) > 0)
+		return checkKeys(o.Delete.Key, o.Delete.End)
 	}
-	return nil
+	return o.Txn.check(depth+1, s)
 }
 
 func (c *Compare) known() bool { return c.Target <= CompareLease && c.Result <= CompareNotEqual }

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/limit"
 )
 
 // sample returns a command in which every field of every kind of operation is set.
@@ -313,7 +314,7 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 		"an unknown sort":    {Failure: []Op{{Txn: &Txn{Failure: []Op{{Range: &RangeRequest{Target: 5}}}}}}},
 	} {
 		c := Command{Txn: bad}
-		if err := c.Check(); !errors.Is(err, ErrMalformed) {
+		if err := c.Check(); !errors.Is(err, ErrMalformed) && !errors.Is(err, limit.ErrOperations) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if _, err := DecodeCommand(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {

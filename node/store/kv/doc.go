@@ -47,7 +47,7 @@
 //	b <key>              version of a key that was current at the purged revision, if it is not the newest one;
 //	                     value as in k
 //	l <lease (8)>        lease: granted TTL in seconds (s), remaining TTL in seconds by the newest checkpoint or
-//	                     0 (s), index of the entry that granted it
+//	                     0 (s), index of the entry that granted it, name of its owner
 //	a <lease (8)> <key>  a key that is attached to a lease; the value is empty
 //	u                    all users and roles, in the format of package auth; missing before their first change
 //	w <origin (8)>       deduplication window of one proposing member: boot, floor, then words (8). Bit i of word n
@@ -131,7 +131,14 @@
 // commands of other members, and entries that are replayed at start. ReserveAnswer measures a response before its
 // command is proposed, so that a request for too much data is rejected before it changes anything (answer.go). A batch
 // ends early once the writes and responses of its entries take about 16 MiB, because an entry can write far more than
-// its own size. CheckCost limits what a single entry deletes, keeps and scans (cost.go).
+// its own size.
+//
+// # Limits
+//
+// Package limit has the fixed limits. A transaction is planned before it writes: its compares choose the branches, and
+// the chosen operations are checked. The plan counts the work (work.go) and the keys of leases (lease_counts.go) from
+// the logical state, so all members reject the same commands. Read-only transactions are planned in the same way.
+// Heavy transactions take turns on the member that receives them (turns.go). Census checks data before an import.
 //
 // # Commands (version 4, frozen)
 //
@@ -167,7 +174,7 @@
 // A command without a caller has an empty name and the number 0. While authentication is enabled, a
 // command fails unless the caller's permissions at that position in the log allow it (auth.go). The commands of the
 // cluster itself need no caller: open, checkpoint, revoke with a term, and the operator's change of users. Automatic
-// compaction names the user root.
+// compaction names the user root. The caller of a grant becomes the owner of the lease.
 //
 // A command is applied at most once. It is a duplicate if its boot is older than the newest one of its origin, or if
 // its sequence is below the floor, 65536 or more above it, or marked in the window. A newer boot starts an empty

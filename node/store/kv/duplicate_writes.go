@@ -58,12 +58,12 @@ type writeCheck struct {
 	keys        [][]byte        // all keys that are put, sorted; a range of keys is a range of indexes
 	put         fenwickTree     // number of puts of each key
 	deleted     fenwickTree     // deletes that begin at each key, minus those that end there
-	done        []span
+	done        []writeSpan
 	deletesPuts bool
 }
 
-// span is a put of the key at index lo, or a delete of the keys [lo, hi).
-type span struct {
+// writeSpan is a put of the key at index lo, or a delete of the keys [lo, hi).
+type writeSpan struct {
 	lo, hi int32
 	delete bool
 }
@@ -143,7 +143,7 @@ func (c *writeCheck) list(ops []Op) error {
 		if c.put.upTo(at+1) > c.put.upTo(at) || c.deleted.upTo(at+1) > 0 {
 			return fmt.Errorf("key %q: %w", p.Key, ErrDuplicateKey)
 		}
-		c.do(span{lo: int32(at)})
+		c.do(writeSpan{lo: int32(at)})
 	}
 
 	return nil
@@ -165,16 +165,16 @@ func (c *writeCheck) remove(d *DeleteRequest) {
 
 	if from < to {
 		c.deletesPuts = c.deletesPuts || c.put.upTo(to) > c.put.upTo(from)
-		c.do(span{int32(from), int32(to), true})
+		c.do(writeSpan{int32(from), int32(to), true})
 	}
 }
 
-func (c *writeCheck) do(s span) {
+func (c *writeCheck) do(s writeSpan) {
 	c.done = append(c.done, s)
 	c.add(s, 1)
 }
 
-func (c *writeCheck) add(s span, by int32) {
+func (c *writeCheck) add(s writeSpan, by int32) {
 	if !s.delete {
 		c.put.add(int(s.lo), by)
 		return

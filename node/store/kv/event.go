@@ -45,6 +45,9 @@ type Lease struct {
 	// Granted is the index of the entry that granted the lease. It distinguishes leases that reuse an ID after a
 	// revocation.
 	Granted uint64
+	// Owner is the user that granted the lease. It is empty if authentication was disabled then, or if the lease was
+	// imported.
+	Owner string
 }
 
 // LeaseChange is one change of a lease: its new state, or its revocation.

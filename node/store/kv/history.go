@@ -164,15 +164,20 @@ func eachBlock(r engine.Reader, from Revision, f func(last eventPosition, block 
 // Separated values are missing. f must not keep its argument.
 func eachEvent(r engine.Reader, from Revision, f func(Event) error) error {
 	return eachBlock(r, from, func(_ eventPosition, block []byte) error {
-		var stop error
-		err := EachEvent(block, func(e Event) bool {
-			if e.KV.ModRevision >= from {
-				stop = f(e)
-			}
-			return stop == nil
-		})
-		return cmp.Or(err, stop)
+		return eachEventOfBlock(block, from, f)
 	})
+}
+
+// eachEventOfBlock is eachEvent for one block.
+func eachEventOfBlock(block []byte, from Revision, f func(Event) error) error {
+	var stop error
+	err := EachEvent(block, func(e Event) bool {
+		if e.KV.ModRevision >= from {
+			stop = f(e)
+		}
+		return stop == nil
+	})
+	return cmp.Or(err, stop)
 }
 
 // findEvent reads the event of a key at a revision, without a separated value. The caller owns the result. If the

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv/engine"
 )
 
@@ -98,6 +99,13 @@ func (b *batch) lease(id int64) (Lease, bool) {
 }
 
 func (b *batch) setLease(l Lease, deleted bool) {
+	if before, existed := b.lease(l.ID); existed {
+		b.leaseCounts.addLeases(before.Owner, -1)
+	}
+	if !deleted {
+		b.leaseCounts.addLeases(l.Owner, 1)
+	}
+
 	b.leases.changes = append(b.leases.changes, LeaseChange{Lease: l, Revoked: deleted})
 	b.leases.latest[l.ID] = int32(len(b.leases.changes))
 	b.row = rowLease(b.row[:0], l.ID)
@@ -108,12 +116,20 @@ func (b *batch) setLease(l Lease, deleted bool) {
 	b.meta.hashRow(&b.buf, b.row[:n], b.row[n:])
 }
 
-// grant creates a lease.
-func (b *batch) grant(l *Lease) error {
+// grant creates a lease that belongs to the caller.
+func (b *batch) grant(l *Lease, caller auth.Caller) error {
 	if _, exists := b.lease(l.ID); exists {
 		return fmt.Errorf("lease %016x: %w", uint64(l.ID), ErrLeaseExists)
 	}
-	b.setLease(Lease{ID: l.ID, TTL: l.TTL, Granted: b.meta.Index}, false)
+	if err := b.checkGrant(caller); err != nil {
+		return err
+	}
+
+	granted := Lease{ID: l.ID, TTL: l.TTL, Granted: b.meta.Index}
+	if user := b.auth.User(caller.Name); user != nil {
+		granted.Owner = user.Name // one copy for all its leases
+	}
+	b.setLease(granted, false)
 	return nil
 }
 

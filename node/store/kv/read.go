@@ -107,13 +107,16 @@ func upperRow(kind byte, hi []byte) []byte {
 }
 
 // Read executes a read-only transaction on a consistent state. Errors are ErrCompacted, ErrFutureRevision, ErrClosed,
-// ErrCorrupt, and that of ctx.
+// ErrCorrupt, those of Txn.Check, limit.ErrWork, and that of ctx.
 func (s *Store) Read(ctx context.Context, t Txn) (Result, error) { return s.ReadWithQuota(ctx, t, nil) }
 
 // ReadWithQuota is Read with a limit on memory: reserve receives the size in bytes of each part of the response before
 // it is copied. An error of reserve stops the read and is returned. The read also stops when ctx ends.
 func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int) error) (Result, error) {
 	if err := ctx.Err(); err != nil {
+		return Result{}, err
+	}
+	if err := t.Check(); err != nil {
 		return Result{}, err
 	}
 
@@ -128,13 +131,11 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 	v.ctx = ctx
 	defer v.Close()
 
-	b, err := choose(v, &t)
+	b, endTurn, err := v.planRead(&t)
 	if err != nil {
 		return Result{}, err
 	}
-	if err := check(v, &b); err != nil {
-		return Result{}, err
-	}
+	defer endTurn()
 
 	return readTxn(v, &b, func(bytes int) error {
 		if err := ctx.Err(); err != nil || reserve == nil {

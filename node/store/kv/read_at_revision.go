@@ -91,6 +91,10 @@ func (p pastState) findVersion(key []byte, newest Revision, charge func(bytes in
 // findBareVersion is findVersion without a separated value.
 func (p pastState) findBareVersion(key []byte, newest Revision) (KeyValue, bool, error) {
 	for at := newest; at != 0; {
+		if p.view != nil && p.view.ctx.Err() != nil { // a key may have any number of events
+			return KeyValue{}, false, p.view.ctx.Err()
+		}
+
 		e, ok, err := findEvent(p.r, at, key)
 		switch {
 		case err != nil:
@@ -161,6 +165,19 @@ func getTombstone(r engine.Reader, key []byte) (Revision, error) {
 	}
 	at, err := decodeTombstone(key, v)
 	return at, errors.Join(err, closer.Close())
+}
+
+// scanTombstones calls f for the keys in [lo, hi) that were deleted at or after a revision, in order, until it returns
+// an error. f must not keep its argument.
+func scanTombstones(r engine.Reader, lo, hi []byte, from Revision, f func(key []byte) error) error {
+	first, end := rowTombstone(nil, lo), upperRow(prefixTombstone, hi)
+	return eachRow(r.NewIter, "the tombstones", first, end, func(row, value []byte) error {
+		at, err := decodeTombstone(row[1:], value)
+		if err != nil || at < from {
+			return err
+		}
+		return f(row[1:])
+	})
 }
 
 // anyTombstone reports whether there is any tombstone.

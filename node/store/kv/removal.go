@@ -35,9 +35,9 @@ func (e *RemovalError) Error() string {
 		"delete smaller ranges one after the other, or raise the memory limit of all members"
 }
 
-// checkRemoval returns a *RemovalError if a transaction would delete too many keys at once on the current state, in
+// CheckRemoval returns a *RemovalError if a transaction would delete too many keys at once on the current state, in
 // either branch.
-func (s *Store) checkRemoval(ctx context.Context, t *Txn) error {
+func (s *Store) CheckRemoval(ctx context.Context, t *Txn) error {
 	if s.opts.RemovalBytes == 0 {
 		return nil
 	}

@@ -63,7 +63,7 @@ func TestRemovalIsBounded(t *testing.T) {
 		"a key that the lease has":    {txn: Txn{Success: []Op{put("a3", 7)}}},
 		"a lease that does not exist": {txn: Txn{Success: []Op{put("d", 9)}}},
 	} {
-		err := s.CheckCost(t.Context(), &test.txn)
+		err := s.CheckRemoval(t.Context(), &test.txn)
 		var got *RemovalError
 		errors.As(err, &got)
 		if (test.want == nil && err != nil) || (test.want != nil && (got == nil || *got != *test.want)) {

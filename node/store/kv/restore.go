@@ -25,8 +25,9 @@ type Contents struct {
 // It reads no clock, so no lease expires while it works.
 //
 // It writes many batches. After an error, or a crash before Finish has returned, the store is incomplete, and the
-// caller must delete it. Errors match ErrMalformed if the input is not a valid state or history. Only the applying
-// goroutine may use a Loader, and it must call Close.
+// caller must delete it. Errors match ErrMalformed if the input is not a valid state or history, and those of package
+// limit if it exceeds one; Census finds that out beforehand. Only the applying goroutine may use a Loader, and it
+// must call Close.
 type Loader struct {
 	b       *batch
 	pending []KeyValue // the events of the next revision
@@ -87,6 +88,10 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 		return fmt.Errorf("%s, after revision %d of %d: %w", kv.describe(), b.meta.revision, newest, ErrMalformed)
 	}
 
+	if err := checkStoredKey(kv.Key); err != nil {
+		return err
+	}
+
 	beginsRevision := kv.ModRevision > b.meta.revision
 	if beginsRevision && b.bytes() >= loadBatchBytes {
 		if err := l.commitBatch(); err != nil {
@@ -136,6 +141,10 @@ func (l *Loader) Replay(kv KeyValue) error {
 		return nil
 	case kv.ModRevision > l.Revision()+1 || !kv.valid():
 		return fmt.Errorf("%s, but revision %d is the next one: %w", kv.describe(), l.Revision()+1, ErrMalformed)
+	}
+
+	if err := checkStoredKey(kv.Key); err != nil {
+		return err
 	}
 
 	l.pending = append(l.pending, kv)
@@ -255,6 +264,12 @@ func (l *Loader) AttachedLeases() (ids []int64, err error) {
 	return ids, err
 }
 
+// CheckLeases is Census.Check for the committed keys and that many leases.
+func (l *Loader) CheckLeases(leases int) error {
+	census := Census{leaseKeys: l.b.s.leaseCounts.keys}
+	return census.Check(leases)
+}
+
 // Completion is what a store needs besides its keys.
 type Completion struct {
 	Auth *auth.State
@@ -269,11 +284,14 @@ type Completion struct {
 	Open bool
 }
 
-// Finish completes the store and makes it durable. Errors are those of Commit, and ErrMalformed if a key is attached to
-// a missing lease.
+// Finish completes the store and makes it durable. Errors are those of Commit and CheckLeases, and ErrMalformed if a key
+// is attached to a missing lease.
 func (l *Loader) Finish(c Completion) error {
 	attached, err := l.AttachedLeases()
 	if err != nil {
+		return err
+	}
+	if err := l.CheckLeases(len(c.Leases)); err != nil {
 		return err
 	}
 

@@ -145,7 +145,7 @@ func TestRestoreOfManyBatches(t *testing.T) {
 	const keys = 3 * maxBatchBytes >> 18
 	var all []KeyValue
 	for i := range keys {
-		key := fmt.Appendf(nil, "%03d%s", i, strings.Repeat("k", 1<<15)) // each event is a block
+		key := fmt.Appendf(nil, "%03d%s", i, strings.Repeat("k", 8000)) // four events fill a block
 		revision := Revision(2 + i/(keys/2))
 		all = append(all, KeyValue{
 			Key:            key,

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"unique"
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
@@ -65,12 +66,14 @@ func decodeTombstone(key, b []byte) (Revision, error) {
 func (l *Lease) append(b []byte) []byte {
 	b = binary.AppendVarint(b, l.TTL)
 	b = binary.AppendVarint(b, l.RemainingTTL)
-	return binary.AppendUvarint(b, l.Granted)
+	b = binary.AppendUvarint(b, l.Granted)
+	return append(b, l.Owner...)
 }
 
 func decodeLease(key, b []byte) (Lease, error) {
 	d := codec.NewDecoder(b)
 	l := Lease{TTL: d.Varint(), RemainingTTL: d.Varint(), Granted: d.Uvarint()}
+	l.Owner = unique.Make(string(d.Rest())).Value() // many leases share one copy of a name
 	if len(key) != 9 || !d.Done() {
 		return Lease{}, fmt.Errorf("lease row %x: %w", key, ErrCorrupt)
 	}

@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv/engine"
 	"raftsman.dev/node/store/kv/lsm"
+	"raftsman.dev/node/store/limit"
 )
 
 // Options configure a store.
@@ -47,8 +48,7 @@ type Options struct {
 	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may
 	// differ in it. Default 512.
 	ValueSeparationThreshold int
-	// RemovalBytes is how much memory one command may take to delete keys, and to keep values; see CheckCost. 0 is no
-	// limit.
+	// RemovalBytes is how much memory one command may take to delete keys; see CheckRemoval. 0 is no limit.
 	RemovalBytes int
 	// RetainHistory keeps compacted history until Store.RetainAfter releases it.
 	RetainHistory bool
@@ -67,8 +67,7 @@ type Options struct {
 	// DiskFull configures how Pebble waits while the disk is full or no file descriptor is left.
 	DiskFull lsm.DiskFullPolicy
 	// Clock throttles Pebble's flushes and compactions during writes, so that reads and writes get the processors.
-	// CheckCost and the metrics measure time with it. The zero value does none of that. It influences nothing that is
-	// stored.
+	// The metrics measure time with it. The zero value does none of that. It influences nothing that is stored.
 	Clock lsm.Clock
 }
 
@@ -103,9 +102,13 @@ type Store struct {
 	published publisher // the state that readers see
 	metrics   *storeMetrics
 
+	writeTurns sync.Map      // by user name: a channel like readTurn; see AwaitTurn
+	readTurn   chan struct{} // full while a heavy read runs
+
 	// Owned by the applying goroutine.
 	gen           *generation // nil once the store is closed
 	meta          meta
+	leaseCounts   leaseCounts
 	windows       map[uint64]window
 	leases        map[int64]leaseWithKeys // changed under leasesMu
 	cache         metaCache
@@ -140,6 +143,7 @@ func Open(dir string, opts Options) (*Store, error) {
 		cache:     newMetaCache(opts.CacheSlots),
 		published: publisher{stretchKeys: opts.StretchKeys},
 		metrics:   newStoreMetrics(opts.Clock.Now),
+		readTurn:  make(chan struct{}, 1),
 	}
 
 	if !opts.RetainHistory {
@@ -194,6 +198,11 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 
+	leaseCounts, err := readLeaseCounts(gen.db)
+	if err != nil {
+		return err
+	}
+
 	hasTombstones, err := anyTombstone(gen.db)
 	if err != nil {
 		return err
@@ -206,6 +215,7 @@ func (s *Store) adopt(gen *generation) error {
 
 	s.published.auth.Store(users)
 	s.gen = gen
+	s.leaseCounts = leaseCounts
 	s.meta = m
 	s.windows = windows
 	s.hasTombstones = hasTombstones
@@ -311,6 +321,7 @@ func (s *Store) commitBatch(b *batch) error {
 	}
 
 	s.applyLeases(b)
+	s.leaseCounts.apply(&b.leaseCounts)
 	s.opts.OnChange(Changes{
 		Index:       s.meta.Index,
 		Term:        s.meta.Term,
@@ -408,7 +419,9 @@ func isCommandError(err error) bool {
 	all := []error{
 		ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrCompacted, ErrFutureRevision, ErrFenced,
 	}
-	return auth.IsRefusal(err) || slices.ContainsFunc(all, func(of error) bool { return errors.Is(err, of) })
+	_, beyondLimit := errors.AsType[limit.Error](err)
+	return beyondLimit || auth.IsRefusal(err) ||
+		slices.ContainsFunc(all, func(of error) bool { return errors.Is(err, of) })
 }
 
 // discardLogger drops Pebble's log messages, except for fatal ones.

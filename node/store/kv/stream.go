@@ -22,8 +22,11 @@ type Chunk struct {
 // returns it.
 //
 // Stream ignores sort orders other than by key, and limits on revisions. The caller must reject them. Other errors are
-// ErrCompacted and ErrFutureRevision.
+// ErrCompacted, ErrFutureRevision and limit.ErrKeyBytes.
 func (v *View) Stream(r *RangeRequest, bytes int, room func(bytes int) error, f func(Chunk) error) error {
+	if err := checkKeys(r.Key, r.End); err != nil {
+		return err
+	}
 	if err := checkRevision(&v.meta, r.Revision); err != nil {
 		return err
 	}

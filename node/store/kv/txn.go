@@ -26,7 +26,13 @@ type source interface {
 	state
 	// stat is get without the value.
 	stat(key []byte) (KeyValue, bool, error)
+	// scanDeleted calls f for the keys in [lo, hi) that do not exist and were deleted at or after the compacted
+	// revision, in any order. All members know these. f works as in scan.
+	scanDeleted(lo, hi []byte, f func(key []byte) error) error
+	// eventsAfter calls f for the events after a revision that is not compacted, in order. Values may be missing.
+	eventsAfter(at Revision, f func(Event) error) error
 	lease(id int64) (Lease, bool)
+	leaseKeyCount(id int64) int
 	position() *meta
 	// atRevision returns the state at an earlier revision, which must not be compacted.
 	atRevision(Revision) (state, error)
@@ -41,16 +47,21 @@ func stateFor(src source, r *RangeRequest) (state, error) {
 }
 
 // holds evaluates a compare for every key of its range.
-func holds(src source, c *Compare) (bool, error) {
+func (p *planner) holds(c *Compare) (bool, error) {
+	src := p.src
 	lo, hi, one := bounds(c.Key, c.End)
 	needsValue := c.Target == CompareValue
 	switch {
 	case one && needsValue:
-		kv, exists, err := src.get(lo, nil)
+		kv, exists, err := src.get(lo, p.addBytes)
 		return holdsFor(c, kv, exists), err
 	case one:
 		kv, exists, err := src.stat(lo)
 		return holdsFor(c, kv, exists), err
+	}
+
+	if err := p.addScan(&p.compared, lo, hi, needsValue); err != nil {
+		return false, err
 	}
 
 	all := holdsFor(c, KeyValue{}, false) // an empty range is compared like a missing key
@@ -101,11 +112,29 @@ type branch struct {
 	nested    []branch // by index in ops; nil if there are no nested transactions
 }
 
+// planner finds the operations that a transaction executes, and checks them before any is executed.
+type planner struct {
+	work
+	attached counts[int64] // keys that the puts add to each lease
+}
+
+// plan returns the branch that a transaction executes on a state, or the reason why it cannot be executed: an error of
+// the command, or of a limit. w says how to count its work. t must have passed Check.
+func plan(src source, t *Txn, w work) (branch, error) {
+	w.src = src
+	p := planner{work: w}
+	b, err := p.choose(t)
+	if err != nil {
+		return branch{}, err
+	}
+	return b, p.check(&b)
+}
+
 // choose evaluates all compares, also those of nested transactions, on the state before the transaction, as in etcd.
-func choose(src source, t *Txn) (branch, error) {
+func (p *planner) choose(t *Txn) (branch, error) {
 	b := branch{succeeded: true, ops: t.Success}
 	for i := range t.Compares {
-		ok, err := holds(src, &t.Compares[i])
+		ok, err := p.holds(&t.Compares[i])
 		if err != nil {
 			return b, err
 		}
@@ -123,7 +152,7 @@ func choose(src source, t *Txn) (branch, error) {
 			b.nested = make([]branch, len(b.ops))
 		}
 		var err error
-		if b.nested[i], err = choose(src, b.ops[i].Txn); err != nil {
+		if b.nested[i], err = p.choose(b.ops[i].Txn); err != nil {
 			return b, err
 		}
 	}
@@ -132,17 +161,19 @@ func choose(src source, t *Txn) (branch, error) {
 }
 
 // check returns the error of the first operation that cannot be executed, as in etcd. Nothing has been changed then.
-func check(src source, b *branch) error {
+func (p *planner) check(b *branch) error {
 	for i := range b.ops {
 		var err error
 		op := &b.ops[i]
 		switch {
 		case op.Range != nil:
-			err = checkRevision(src.position(), op.Range.Revision)
+			err = p.checkRange(op.Range)
 		case op.Put != nil:
-			err = checkPut(src, op.Put)
+			err = p.checkPut(op.Put)
+		case op.Delete != nil:
+			err = p.addDelete(op.Delete)
 		case op.Txn != nil:
-			err = check(src, &b.nested[i])
+			err = p.check(&b.nested[i])
 		}
 
 		if err != nil {
@@ -152,24 +183,34 @@ func check(src source, b *branch) error {
 	return nil
 }
 
-func checkPut(src source, p *PutRequest) error {
-	if p.Lease != 0 {
-		if _, ok := src.lease(p.Lease); !ok {
-			return fmt.Errorf("lease %016x: %w", uint64(p.Lease), ErrLeaseNotFound)
-		}
-	}
-	if !p.IgnoreValue && !p.IgnoreLease {
-		return nil
-	}
-
-	_, exists, err := src.stat(p.Key)
-	if err != nil {
+func (p *planner) checkRange(r *RangeRequest) error {
+	if err := checkRevision(p.src.position(), r.Revision); err != nil {
 		return err
 	}
-	if !exists {
-		return ErrKeyNotFound
+	return p.addRange(r)
+}
+
+func (p *planner) checkPut(put *PutRequest) error {
+	if put.Lease != 0 {
+		if _, ok := p.src.lease(put.Lease); !ok {
+			return fmt.Errorf("lease %016x: %w", uint64(put.Lease), ErrLeaseNotFound)
+		}
+		if err := p.checkAttach(put); err != nil {
+			return err
+		}
 	}
-	return nil
+
+	if put.IgnoreValue || put.IgnoreLease {
+		_, exists, err := p.src.stat(put.Key)
+		if err != nil {
+			return err
+		}
+		if !exists {
+			return ErrKeyNotFound
+		}
+	}
+
+	return p.addPut(put)
 }
 
 // checkRevision returns an error if a revision cannot be read; 0 and less are the newest one.
@@ -194,12 +235,17 @@ func readRange(src source, r *RangeRequest, charge func(bytes int) error) (*Rang
 	res := &RangeResult{Revision: src.position().revision}
 	lo, hi, one := bounds(r.Key, r.End)
 	if one {
-		if r.CountOnly {
-			charge = nil
-		}
 		var kv KeyValue
 		var ok bool
-		if kv, ok, err = then.get(lo, charge); ok {
+		switch {
+		case !r.CountOnly:
+			kv, ok, err = then.get(lo, charge)
+		case r.isPointRead(): // without the value, which nothing would limit
+			kv, ok, err = src.stat(lo)
+		default:
+			kv, ok, err = then.get(lo, nil)
+		}
+		if ok {
 			res.visit(r, kv)
 		}
 	} else {

@@ -78,8 +78,16 @@ func (v *View) Compacted() Revision { return v.meta.compacted }
 
 func (v *View) position() *meta { return &v.meta }
 
-// lease is never called: only writes check leases.
-func (v *View) lease(int64) (Lease, bool) { return Lease{}, false }
+// lease and leaseKeyCount assume that every lease exists and is empty. Leases are checked when a command is applied.
+func (v *View) lease(int64) (Lease, bool) { return Lease{}, true }
+
+func (v *View) leaseKeyCount(int64) int { return 0 }
+
+func (v *View) scanDeleted(lo, hi []byte, f func(key []byte) error) error {
+	return scanTombstones(v.snap, lo, hi, v.meta.compacted, f)
+}
+
+func (v *View) eventsAfter(at Revision, f func(Event) error) error { return eachEvent(v.snap, at+1, f) }
 
 func (v *View) atRevision(at Revision) (state, error) {
 	return pastState{r: v.snap, at: at, view: v}, nil

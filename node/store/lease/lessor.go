@@ -39,8 +39,8 @@ type Options struct {
 	// limit; at most Pause.
 	BatchInterval time.Duration
 	// Granularity is the unit to which expiry times are rounded up: leases that expire within one Granularity are
-	// handed out in order of their IDs. Leases that were granted together mostly have similar IDs, and revoking
-	// neighbours is cheaper. 0 is no rounding; at most Pause.
+	// handed out in order of their IDs. That is the order of the store's rows, in which revoking
+	// them is cheaper. 0 is no rounding; at most Pause.
 	Granularity time.Duration
 }
 

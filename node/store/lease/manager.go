@@ -35,8 +35,8 @@ type Clock struct {
 // The rate at which the leader revokes expired leases. One log entry can revoke expiryBatch of them without delaying
 // what follows it by more than some milliseconds, and with expiryInFlight of them in flight client writes get
 // between. At the even rate that follows, at most 11,400 a second, 100,000 leases that expire together are revoked in
-// 9 s, where the log keeps up. Leases that expire within one expiryGrain are revoked in order of their IDs:
-// neighbours cost the store less. etcd looks for expired leases every 500 ms.
+// 9 s, where the log keeps up. Leases that expire within one expiryGrain are revoked in order of their IDs,
+// which costs the store less. etcd looks for expired leases every 500 ms.
 const (
 	expiryBatch    = 64
 	expiryInFlight = 8 * expiryBatch

@@ -1,0 +1,73 @@
+package kv
+
+import (
+	"errors"
+	"fmt"
+
+	"raftsman.dev/node/store/limit"
+)
+
+// The checks of the fixed limits (package limit). The work of a transaction is counted in work.go, and leases in
+// lease_counts.go.
+
+// checkKeys returns limit.ErrKeyBytes unless the key and the end of a range are short enough.
+func checkKeys(key, end []byte) error {
+	if max(len(key), len(end)) > limit.BoundBytes {
+		return limit.ErrKeyBytes
+	}
+	return nil
+}
+
+// checkStoredKey returns an error that matches limit.ErrKeyBytes unless a key may be stored.
+func checkStoredKey(key []byte) error {
+	if len(key) > limit.KeyBytes {
+		return fmt.Errorf("the key that begins with %q has %d bytes: %w", key[:64], len(key), limit.ErrKeyBytes)
+	}
+	return nil
+}
+
+// Census checks the data of another store against the fixed limits, so that an import can be refused before it begins.
+// The zero value is empty.
+type Census struct {
+	longKeys  int
+	firstLong error
+	leaseKeys counts[int64]
+}
+
+// AddKey counts a key that the import would write, also one of its history.
+func (c *Census) AddKey(key []byte) {
+	err := checkStoredKey(key)
+	if err == nil {
+		return
+	}
+
+	c.longKeys++
+	if c.firstLong == nil {
+		c.firstLong = err
+	}
+}
+
+// AddAttached counts a key of the final state that is attached to a lease; 0 is none.
+func (c *Census) AddAttached(lease int64) {
+	if lease != 0 {
+		c.leaseKeys.add(lease, 1)
+	}
+}
+
+// Check returns nil if the data, with that many leases, is within the limits. Otherwise the error has a line for each
+// limit that is exceeded, and matches its error.
+func (c *Census) Check(leases int) error {
+	var all []error
+	if c.longKeys > 0 {
+		all = append(all, fmt.Errorf("versions of keys that are too long: %d; %w", c.longKeys, c.firstLong))
+	}
+	if leases > limit.Leases {
+		all = append(all, fmt.Errorf("there are %d leases: %w", leases, limit.ErrLeases))
+	}
+	for _, id := range sortedKeys(nil, c.leaseKeys) {
+		if keys := c.leaseKeys[id]; keys > limit.LeaseKeys {
+			all = append(all, fmt.Errorf("lease %016x has %d keys: %w", uint64(id), keys, limit.ErrLeaseKeys))
+		}
+	}
+	return errors.Join(all...)
+}

@@ -1,0 +1,265 @@
+package kv
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/limit"
+)
+
+// limitStore applies commands to a store in memory, as a member that creates no responses.
+type limitStore struct {
+	*Store
+	t    *testing.T
+	disk *memory.Disk
+}
+
+func newLimitStore(t *testing.T) *limitStore {
+	s := &limitStore{t: t, disk: memory.New()}
+	s.Store = mustOpen(t, "s", Options{Engine: s.disk})
+	t.Cleanup(func() { mustClose(t, s.Store) })
+	return s
+}
+
+func (s *limitStore) restart() {
+	s.t.Helper()
+	if err := errors.Join(s.Flush(), s.Close()); err != nil {
+		s.t.Fatal(err)
+	}
+	s.Store = mustOpen(s.t, "s", Options{Engine: s.disk})
+}
+
+// apply applies commands together, and returns their errors.
+func (s *limitStore) apply(commands ...Command) (errs []error) {
+	s.t.Helper()
+	var entries []Entry
+	for i, c := range commands {
+		index := s.Applied().Index + 1 + uint64(i)
+		c.ID, c.Floor = CommandID{Origin: 1, Boot: 1, Seq: index}, index
+		entries = append(entries, Entry{Index: index, Term: 1, Command: c.AppendTo(nil), NoAnswer: true})
+	}
+
+	for len(errs) < len(entries) {
+		for _, r := range mustApply(s.t, s.Store, entries[len(errs):]) {
+			errs = append(errs, r.Err)
+		}
+	}
+	return errs
+}
+
+// want applies commands together. The last one must have that error, and all others none.
+func (s *limitStore) want(want error, commands ...Command) {
+	s.t.Helper()
+	errs := s.apply(commands...)
+	last := len(errs) - 1
+	if err := errors.Join(errs[:last]...); err != nil || !errors.Is(errs[last], want) {
+		s.t.Fatalf("the last command returns %v, want %v; the others return %.200v", errs[last], want, err)
+	}
+}
+
+func commandOf(ops ...Op) Command { return Command{Txn: Txn{Success: ops}} }
+
+// numberedPuts returns puts of the keys prefix0 and so on.
+func numberedPuts(prefix string, n int, value []byte) (ops []Op) {
+	for i := range n {
+		ops = append(ops, Op{Put: &PutRequest{Key: fmt.Append(nil, prefix, i), Value: value}})
+	}
+	return ops
+}
+
+func prefixEnd(prefix string) []byte { return []byte(auth.OnPrefix(auth.Read, prefix).End) }
+
+func rangeOn(prefix string, revision Revision) Op {
+	return Op{Range: &RangeRequest{Key: []byte(prefix), End: prefixEnd(prefix), Revision: revision, Limit: 1}}
+}
+
+func deleteOn(prefix string) Op {
+	return Op{Delete: &DeleteRequest{Key: []byte(prefix), End: prefixEnd(prefix)}}
+}
+
+// comparesOn returns a transaction with n compares of a prefix, which hold.
+func comparesOn(prefix string, n int) Txn {
+	c := Compare{Key: []byte(prefix), End: prefixEnd(prefix), Result: CompareNotEqual, Number: -1}
+	return Txn{Compares: slices.Repeat([]Compare{c}, n)}
+}
+
+// TestLimitsAtApply: a transaction beyond a limit is rejected when it is applied, and changes nothing.
+func TestLimitsAtApply(t *testing.T) {
+	s := newLimitStore(t)
+	s.want(nil,
+		commandOf(numberedPuts("large", 10, make([]byte, 1<<20))...), // revision 2
+		commandOf(numberedPuts("gone", 5000, nil)...),
+		commandOf(deleteOn("gone")),
+		commandOf(numberedPuts("many", 5000, nil)...)) // revision 5
+
+	times := func(n int, op Op) Txn { return Txn{Success: slices.Repeat([]Op{op}, n)} }
+	key := func(n int) []byte { return bytes.Repeat([]byte("k"), n) }
+	keep := func(n int) Txn {
+		ops := numberedPuts("large", n, nil)
+		for _, op := range ops {
+			op.Put.IgnoreValue = true
+		}
+		return Txn{Success: ops}
+	}
+	largeValue := Compare{Key: []byte("large0"), Target: CompareValue, Result: CompareNotEqual}
+	halfOfAll := times(limit.Operations/2, get("x").Success[0])
+	ownPuts := Txn{Success: slices.Concat(numberedPuts("own", 5000, nil), times(30, rangeOn("own", 0)).Success)}
+
+	for _, test := range []struct {
+		name string
+		txn  Txn
+		want error
+	}{
+		{"a long key", times(1, putOf(key(limit.KeyBytes+1))), limit.ErrKeyBytes},
+		{"the longest key", times(1, putOf(key(limit.KeyBytes))), nil},
+		{"the page after it", times(1, Op{Range: &RangeRequest{Key: append(key(limit.KeyBytes), 0)}}), nil},
+		{"a long end", times(1, Op{Range: &RangeRequest{Key: key(1), End: key(1 << 14)}}), limit.ErrKeyBytes},
+		{"a long deleted key", times(1, Op{Delete: &DeleteRequest{Key: key(1 << 14)}}), limit.ErrKeyBytes},
+		{"a long compared key", Txn{Compares: []Compare{{Key: key(1 << 14)}}}, limit.ErrKeyBytes},
+		{"nested operations", times(2, Op{Txn: &halfOfAll}), limit.ErrOperations},
+
+		{"30 compares of a small range", comparesOn("large", 30), nil},
+		{"many compares of an empty range", comparesOn("empty", 40), limit.ErrWork},
+		{"compares of many keys", comparesOn("many", 30), limit.ErrWork},
+		{"compares of deleted keys", comparesOn("gone", 30), limit.ErrWork},
+		{"compares of one value", Txn{Compares: slices.Repeat([]Compare{largeValue}, 300)}, limit.ErrWork},
+		{"ranges of many keys", times(30, rangeOn("many", 0)), limit.ErrWork},
+		{"ranges of large values", times(20, rangeOn("large", 0)), limit.ErrWork},
+		{"ranges of its own puts", ownPuts, limit.ErrWork},
+		{"deletes of the same keys", times(30, deleteOn("many")), limit.ErrWork},
+		{"a range whose keys have changed since", times(1, rangeOn("gone", 3)), limit.ErrWork},
+		{"a range whose keys have not changed since", times(1, rangeOn("large", 2)), nil},
+		{"ten kept values", keep(10), limit.ErrKeptBytes},
+		{"nine kept values", keep(9), nil},
+	} {
+		before := s.Applied().StateHash
+		nested := commandOf(Op{Txn: &Txn{Success: []Op{putOf([]byte("x"))}}}, Op{Txn: &test.txn})
+		err := s.apply(nested)[0]
+		if changed := s.Applied().StateHash != before; !errors.Is(err, test.want) || changed != (err == nil) {
+			t.Errorf("%s: got %v, want %v; the state has changed: %v", test.name, err, test.want, changed)
+		}
+	}
+
+	if _, err := s.Read(t.Context(), comparesOn("many", 200)); !errors.Is(err, limit.ErrWork) {
+		t.Errorf("a transaction that only reads: %v", err)
+	}
+}
+
+// TestWorkSeesTheCommandBefore: compares are counted with the keys that the same batch has just written.
+func TestWorkSeesTheCommandBefore(t *testing.T) {
+	s := newLimitStore(t)
+	compares := Command{Txn: comparesOn("p", 30)}
+	s.want(limit.ErrWork, compares, commandOf(numberedPuts("p", 5000, nil)...), compares)
+}
+
+// TestLongKeysAreNotRead: the reads that bypass transactions have the limit, too.
+func TestLongKeysAreNotRead(t *testing.T) {
+	s := newLimitStore(t)
+	v := s.View()
+	defer v.Close()
+
+	read := get(strings.Repeat("k", limit.BoundBytes+1))
+	_, readErr := s.Read(t.Context(), read)
+	streamErr := v.Stream(read.Success[0].Range, 1, anyRoom, func(Chunk) error { return nil })
+	if !errors.Is(readErr, limit.ErrKeyBytes) || !errors.Is(streamErr, limit.ErrKeyBytes) {
+		t.Errorf("read: %v; stream: %v", readErr, streamErr)
+	}
+}
+
+// withUsers enables authentication. The users ua and ub may write the prefix of their name, and the prefix "shared".
+func withUsers() Command {
+	managed := auth.Managed{Prefix: "u", Enabled: true}
+	for _, name := range []string{"ua", "ub"} {
+		may := []auth.Permission{auth.OnPrefix(auth.Write, "shared"), auth.OnPrefix(auth.Write, name)}
+		managed.Roles = append(managed.Roles, auth.Role{Name: name, Permissions: may})
+	}
+	return Command{Auth: &auth.Change{Op: auth.SetManaged, Managed: managed}}
+}
+
+func grantBy(user string, id int64) Command {
+	return Command{Caller: auth.Caller{Name: user}, Grant: &Lease{ID: id, TTL: 60}}
+}
+
+func revokeBy(user string, id int64) Command {
+	return Command{Caller: auth.Caller{Name: user}, Revoke: &Revocation{Leases: []int64{id}}}
+}
+
+func attachBy(user, key string, id int64) Command {
+	c := commandOf(Op{Put: &PutRequest{Key: []byte(key), Lease: id}})
+	c.Caller.Name = user
+	return c
+}
+
+// TestLeaseShares: one user gets half of the leases, the next one half of the rest, and root all that remain.
+func TestLeaseShares(t *testing.T) {
+	s := newLimitStore(t)
+	s.want(nil, withUsers())
+
+	id := int64(0)
+	grants := func(user string, n int) (all []Command) {
+		for range n {
+			id++
+			all = append(all, grantBy(user, id))
+		}
+		return all
+	}
+
+	const shared = limit.Leases - limit.RootLeases
+	s.want(limit.ErrLeaseShare, grants("ua", shared/2+1)...)
+	s.restart()
+	s.want(limit.ErrLeaseShare, revokeBy("ua", 1), grantBy("ua", -1), grantBy("ua", -2))
+	s.want(limit.ErrLeaseShare, grants("ub", shared/4+1)...)
+	s.want(limit.ErrLeases, grants(auth.Root, shared/4+limit.RootLeases+1)...)
+}
+
+// TestLeaseOwners: a user can neither end another user's lease nor make it unusable for its owner.
+func TestLeaseOwners(t *testing.T) {
+	steps := []struct {
+		name string
+		Command
+		want error
+	}{
+		{"grant without authentication", grantBy("", 9), nil},
+		{"enable it", withUsers(), nil},
+		{"revoke a lease without an owner", revokeBy("ub", 9), nil},
+		{"grant", grantBy("ua", 1), nil},
+		{"checkpoint", Command{Checkpoint: &Checkpoint{Term: 1, AppliedIndex: 99, Leases: []Lease{{ID: 1}}}}, nil},
+		{"revoke a foreign lease without keys", revokeBy("ub", 1), auth.ErrDenied},
+		{"attach a key that the owner may not write", attachBy("ub", "ub", 1), auth.ErrDenied},
+		{"attach a key that both may write", attachBy("ub", "shared", 1), nil},
+		{"revoke a foreign lease with that key", revokeBy("ub", 1), auth.ErrDenied},
+		{"revoke as the owner", revokeBy("ua", 1), nil},
+		{"grant the ID again", grantBy("ub", 1), nil},
+		{"attach as the former owner", attachBy("ua", "ua", 1), auth.ErrDenied},
+		{"revoke as root", revokeBy(auth.Root, 1), nil},
+		{"grant as root", grantBy(auth.Root, 2), nil},
+		{"use root's lease", attachBy("ua", "ua", 2), nil},
+		{"revoke root's lease", revokeBy("ua", 2), auth.ErrDenied},
+	}
+
+	var commands []Command
+	var got []error
+	oneByOne := newLimitStore(t)
+	for _, step := range steps {
+		rights, _ := oneByOne.Auth().RightsOf(step.Caller)
+		if early := oneByOne.Authorize(rights, step.Command); step.Caller.Name != "" && !errors.Is(early, step.want) {
+			t.Errorf("%s, before the proposal: got %v, want %v", step.name, early, step.want)
+		}
+
+		commands = append(commands, step.Command)
+		got = append(got, oneByOne.apply(step.Command)...)
+		oneByOne.restart()
+	}
+
+	for i, inOneBatch := range newLimitStore(t).apply(commands...) {
+		if step := steps[i]; !errors.Is(got[i], step.want) || !errors.Is(inOneBatch, step.want) {
+			t.Errorf("%s: got %v, and %v in one batch, want %v", step.name, got[i], inOneBatch, step.want)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+// Package limit has the fixed limits of the state machine, and their errors. They bound what every member must do and
+// keep for a log entry. Packages kv and auth check them when the entry is applied, by counting, so all members reject
+// the same commands. A rejected command changes nothing.
+//
+// The limits are frozen like the format of commands: they decide what a log means. None is a setting, and none depends
+// on a member's memory.
+package limit
+
+import "fmt"
+
+// Limits of keys and transactions.
+const (
+	// KeyBytes is the maximum length of a stored key. The storage engine keeps keys in its indexes and its manifest.
+	KeyBytes = 8 << 10
+	// BoundBytes is the maximum length of any other key: one that is read, compared or deleted, or a bound of a range
+	// or a permission. The next page of a list begins at the last key and a zero byte.
+	BoundBytes = KeyBytes + 1
+	// Operations is the maximum number of compares and operations in a transaction, in both branches and at all depths.
+	Operations = 1 << 16
+	// Work is the maximum work of a transaction, in keys that it visits. Package kv defines what counts.
+	Work = 1_000_000
+	// KeptBytes is the maximum size of the values that a transaction keeps with IgnoreValue, besides the first one.
+	KeptBytes = 8 << 20
+)
+
+// Limits of leases.
+const (
+	// Leases is the maximum number of leases. A member holds all of them in memory, at about 250 bytes each.
+	Leases = 200_000
+	// RootLeases is how many of the Leases only users with the role root may grant.
+	RootLeases = 10_000
+	// LeaseKeys is the maximum number of keys that are attached to one lease.
+	LeaseKeys = 1_000_000
+)
+
+// Limits of users and roles.
+const (
+	// AuthBytes is the maximum encoded size of all users and roles, and so bounds their number. A member holds them in
+	// memory, and writes them again at each change.
+	AuthBytes = 2 << 20
+	// NameBytes is the maximum length of the name of a user or a role, and of a password hash.
+	NameBytes = 1 << 10
+	// UserRoles is the maximum number of roles of one user. The check of a permission may search all of them.
+	UserRoles = 1000
+)
+
+// Error is the type of this package's errors. Each names a limit and says what to do.
+type Error struct {
+	format string // of the message, with one verb for the limit
+	limit  int
+}
+
+// Error returns the message.
+func (e Error) Error() string { return fmt.Sprintf(e.format, e.limit) }
+
+// The errors for the limits of the same names. ErrKeyBytes is also that for BoundBytes.
+var (
+	ErrKeyBytes = Error{"a key or the end of a range is longer than the limit of %d bytes: " +
+		"use shorter keys, and keep large data in values", KeyBytes}
+	ErrOperations = Error{"the transaction exceeds the limit of %d compares and operations, " +
+		"nested ones included: split it", Operations}
+	ErrWork = Error{"the transaction exceeds the limit on its work, that of visiting %d keys: " +
+		"use fewer ranges and compares of values, avoid ranges that overlap, " +
+		"and read past revisions in a request that does not write", Work}
+	ErrKeptBytes = Error{"the transaction exceeds the limit of %d MiB for values that it keeps with ignore_value: " +
+		"split it", KeptBytes >> 20}
+
+	ErrLeases = Error{"the limit of %d leases is reached: " +
+		"revoke leases, or attach several keys to one lease", Leases}
+	ErrLeaseShare = Error{"the user has its share of the limit of %d leases, half of what other users leave: " +
+		"revoke leases, or attach several keys to one lease", Leases}
+	ErrLeaseKeys = Error{"the limit of %d keys for one lease is exceeded: use several leases", LeaseKeys}
+
+	ErrAuthBytes = Error{"users and roles would take more than the limit of %d MiB: " +
+		"delete those that are not needed", AuthBytes >> 20}
+	ErrNameBytes = Error{"the name of a user or role, or a password hash, is longer than the limit of %d bytes: " +
+		"use a shorter one", NameBytes}
+	ErrUserRoles = Error{"the limit of %d roles for one user is exceeded: " +
+		"combine their permissions in fewer roles", UserRoles}
+)
