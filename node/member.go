@@ -226,7 +226,6 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 			MemTableBytes:   sizes.MemTableBytes,
 			BlockCacheBytes: sizes.BlockCacheBytes,
 			CacheSlots:      sizes.CachedKeys,
-			RemovalBytes:    sizes.RemovalBytes,
 			RetainHistory:   m.cfg.Archive.Location != "",
 		},
 		Running: m.running,

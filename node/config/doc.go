@@ -24,8 +24,8 @@
 // Each size is a share of that memory, up to a maximum beyond which the part does not get faster. With less than
 // MinMemory the sizes are those for MinMemory. Nothing is allocated in advance: a size is how much a part may grow.
 //
-// From MinMemory on, all sizes together are at most 80 % of the memory (TestSizesFitTogether). A tenth of the memory is
-// for the deletion of keys. Client connections get what the other parts leave of 70 %: 130 connections with 96 MiB,
+// From MinMemory on, all sizes together are at most 80 % of the memory (TestSizesFitTogether). Client connections get
+// what the other parts leave of 70 %: 130 connections with 96 MiB,
 // 3,700 with 1 GiB. The remaining 20 % are for the program (about 20 MiB), for memory that depends on the data (leases,
 // watchers, table indexes), and for garbage that Go has not collected yet.
 //

@@ -90,9 +90,6 @@ type Sizes struct {
 	BlockCacheBytes int64
 	// CachedKeys is how many keys' newest versions the store caches, at about 96 bytes each.
 	CachedKeys int
-	// RemovalBytes is how much memory one request, or the expiry of one lease, may use to delete keys or to keep
-	// values.
-	RemovalBytes int
 	// TailBytes is how much of the end of the log is kept in memory for slow followers; older entries are read from
 	// disk.
 	TailBytes int
@@ -131,7 +128,6 @@ func SizesFor(memory int64) Sizes {
 		MemTableBytes:   uint64(share(64, 12<<20)),
 		BlockCacheBytes: share(16, 64<<20),
 		CachedKeys:      int(share(32, 192<<20) / 96),
-		RemovalBytes:    int(share(10, 1<<30)),
 		TailBytes:       int(share(64, 4<<20)),
 		RingBytes:       int(share(32, 8<<20)),
 		PendingBytes:    int(share(18, 64<<20)),

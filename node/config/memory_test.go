@@ -55,7 +55,7 @@ func TestSizesFitTogether(t *testing.T) {
 		// Three stages of entries, and two followers, as in a cluster of three.
 		maximum := s.RequestBytes + s.EventBytes + 4*int64(s.MemTableBytes) + s.BlockCacheBytes +
 			96*int64(s.CachedKeys) +
-			int64(s.TailBytes+s.RingBytes+3*s.PendingBytes+2*s.InflightBytes+s.RemovalBytes) +
+			int64(s.TailBytes+s.RingBytes+3*s.PendingBytes+2*s.InflightBytes) +
 			int64(s.Connections)*ConnectionBytes
 		if maximum > memory/10*8 {
 			t.Errorf("with %d MiB all parts together may take %d MiB", memory>>20, maximum>>20)

@@ -27,11 +27,15 @@ const exportChunkBytes = 512
 // large.
 const valueSeparationThreshold = 5
 
+// pieceBytes is the size of a piece of a large deletion. It is so small that each key is a piece.
+const pieceBytes = 1
+
 // options returns the options that open the store.
 func (b backend) options(pebble bool) kv.Options {
 	o := kv.Options{
 		CacheSlots:               64,
 		ValueSeparationThreshold: valueSeparationThreshold,
+		PieceBytes:               pieceBytes,
 		ExportChunkBytes:         exportChunkBytes,
 		StateHashInterval:        stateHashInterval,
 	}

@@ -102,8 +102,6 @@ func toStatus(err error) error {
 	switch {
 	case errors.As(err, new(*outcome.ManagedError)):
 		code = codes.FailedPrecondition
-	case errors.As(err, new(*kv.RemovalError)):
-		code = codes.InvalidArgument
 	case errors.As(err, new(*outcome.JoinError)):
 		code = codes.InvalidArgument // etcd's code for unusable peer URLs
 	}

@@ -123,7 +123,7 @@ func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 // no rejection.
 func TestRejectionsByReason(t *testing.T) {
 	g := NewGuard(func(context.Context) error { return nil }, func() bool { return true })
-	for _, err := range []error{nil, outcome.ErrBusy, admission.ErrFull, &kv.RemovalError{}, kv.ErrCompacted} {
+	for _, err := range []error{nil, outcome.ErrBusy, admission.ErrFull, kv.ErrKeepsTooMuch, kv.ErrCompacted} {
 		fail := func(context.Context, any) (any, error) { return nil, err }
 		_, _ = g.Unary(t.Context(), nil, &grpc.UnaryServerInfo{}, fail)
 	}

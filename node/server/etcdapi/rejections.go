@@ -42,7 +42,7 @@ func rejectionReasons() []reason {
 		{"no_memory", anyOf(admission.ErrFull, admission.ErrResponseDropped)},
 		{"slow_client", anyOf(admission.ErrSlowClient)},
 		{"too_large", anyOf(rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps, kv.ErrMalformed)},
-		{"too_costly", func(err error) bool { return tooCostly(err) || errors.As(err, new(*kv.RemovalError)) }},
+		{"too_costly", tooCostly},
 		{"not_serving", anyOf(outcome.ErrNotOpen, outcome.ErrNotCaughtUp, outcome.ErrDiverged, outcome.ErrLearner)},
 	}
 }

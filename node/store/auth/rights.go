@@ -64,6 +64,28 @@ func (r Rights) Check(access Access, keys Range) error {
 	return nil
 }
 
+// PermittedUntil reports whether an access to a key is permitted. If so, it is also permitted to all further keys
+// before end; a nil end is no upper bound.
+func (r Rights) PermittedUntil(access Access, key []byte) (end []byte, permitted bool) {
+	if r.unrestricted {
+		return nil, true
+	}
+
+	for _, kind := range []Access{Read, Write} {
+		if access&kind == 0 {
+			continue
+		}
+		hi, found := r.endOf(kind, key)
+		if !found {
+			return nil, false
+		}
+		if reaches(end, hi) {
+			end = hi
+		}
+	}
+	return end, true
+}
+
 // covers follows adjacent spans from the start of the range until one reaches its end. The spans of several roles are
 // not merged in advance, because that would take memory for each pair of a user and a permission.
 func (r Rights) covers(access Access, keys Range) bool {

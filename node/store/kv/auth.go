@@ -145,47 +145,42 @@ func writeAccess(prevKV bool) auth.Access {
 }
 
 // AuthorizeLease returns auth.ErrDenied unless the rights permit an access to every key that is attached to a lease.
+// Other errors are those of a View.
 func (s *Store) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
 	if r.Unrestricted() {
 		return nil
 	}
 
-	s.leasesMu.RLock()
-	defer s.leasesMu.RUnlock()
+	v := s.View()
+	defer v.Close()
+	return v.authorizeLease(r, access, id)
+}
 
-	l := s.leases[id]
-	var buf []byte
-	for key := range l.keys.all() {
-		buf = append(buf[:0], key...)
-		if err := r.Check(access, auth.RangeOf(buf, nil)); err != nil {
-			return err
-		}
-	}
-
-	return nil
+func (v *View) authorizeLease(r auth.Rights, access auth.Access, id int64) error {
+	keys := attachedIter{r: v.snap}
+	defer keys.close()
+	return keys.eachDenied(id, r, access, func([]byte) error { return auth.ErrDenied })
 }
 
 // authorizeLease is Store.AuthorizeLease with the batch's own writes. Its result does not depend on where the batch
 // began.
 func (b *batch) authorizeLease(r auth.Rights, access auth.Access, id int64) error {
-	keys := b.leases.attachedTo(id)
-	if b.s.AuthorizeLease(r, access, id) != nil {
-		keys = b.leaseKeys(id) // the batch may have detached the denied keys
+	denyIfAttached := func(key []byte) error { // the batch may have detached the key
+		now, err := b.newestMeta(key, b.hash(key))
+		if err == nil && now.lease == id {
+			return auth.ErrDenied
+		}
+		return err
 	}
 
-	for _, key := range keys {
+	for _, key := range b.leases.attachedTo(id) {
 		if r.Check(access, auth.RangeOf(key, nil)) == nil {
 			continue
 		}
-
-		now, err := b.newestMeta(key, b.hash(key))
-		if err != nil {
+		if err := denyIfAttached(key); err != nil {
 			return err
-		}
-		if now.lease == id {
-			return auth.ErrDenied
 		}
 	}
 
-	return nil
+	return b.lookup.attached.eachDenied(id, r, access, denyIfAttached)
 }

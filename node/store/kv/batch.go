@@ -28,6 +28,9 @@ type batch struct {
 	lookup      *lookup
 	row         []byte // scratch, like buf
 	buf         []byte
+
+	pieceBytes     int      // memory of the deletions that count towards the next piece; see makeRoom
+	storedRevision Revision // of the newest event in the database, pieces included
 }
 
 // begin resets the batch to the store's current state.
@@ -35,7 +38,8 @@ func (b *batch) begin() {
 	b.meta, b.auth = b.s.meta, b.s.Auth()
 	b.end()
 	b.history.events = 0
-	b.lookup.db, b.lookup.hasTombstones = b.s.gen.db, b.s.hasTombstones
+	b.storedRevision = b.meta.revision
+	b.lookup.open(b.s.gen.db, b.s.hasTombstones)
 }
 
 // maxScratchBytes is the largest scratch buffer, in bytes, that a batch keeps for the next one.
@@ -43,19 +47,28 @@ const maxScratchBytes = 8 << 20
 
 // end drops all references to the entries' data, so that it can be garbage collected.
 func (b *batch) end() {
+	b.dropWrites()
+	b.leases.clear()
+	clear(b.windows)
+	b.writes.counts = writeCounts{}
+	b.history.last = eventPosition{}
+	b.stateHashes = b.stateHashes[:0]
+	b.answerBytes = 0
+	b.origin = nil
+}
+
+// dropWrites removes the keys and events from the batch. Their numbers stay.
+func (b *batch) dropWrites() {
 	b.lookup.close()
 	b.writes.clear()
-	b.leases.clear()
+	b.leases.clearAttached()
 	b.history.clear()
-	clear(b.windows)
 	clear(b.values)
 	clear(b.kept)
 	b.values = b.values[:0]
 	b.kept = b.kept[:0]
 	b.rows = b.rows[:0]
-	b.stateHashes = b.stateHashes[:0]
-	b.answerBytes = 0
-	b.origin = nil
+	b.pieceBytes = 0
 	if cap(b.rows) > maxScratchBytes {
 		b.rows = nil
 	}
@@ -70,8 +83,8 @@ func (b *batch) hash(key []byte) uint64 { return b.s.opts.Hash(key) }
 // read.
 const maxBatchBytes = 16 << 20
 
-// full reports whether the batch must end.
-func (b *batch) full() bool { return b.bytes() >= maxBatchBytes }
+// full reports whether the batch must end. Pieces end it, because readers see no change until it commits.
+func (b *batch) full() bool { return b.bytes() >= maxBatchBytes || b.s.uncommitted != nil }
 
 // bytes returns about how many bytes the writes and responses of the batch take.
 func (b *batch) bytes() int { return len(b.rows) + writeOverhead*len(b.writes.list) + b.answerBytes }
@@ -129,8 +142,9 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int)
 // key was not written for as long as the history reaches back.
 func (b *batch) keep(key []byte) error {
 	kv, ok, err := getStored(b.s.gen.db, prefixKey, key)
-	if ok {
+	if ok && kv.ModRevision <= b.meta.purged { // otherwise a piece has replaced the version, and has kept it
 		b.kept = append(b.kept, kv)
+		b.pieceBytes += len(kv.Value)
 	}
 	return err
 }
@@ -153,8 +167,8 @@ func (b *batch) newestMeta(key []byte, hash uint64) (keyMeta, error) {
 // atRevision returns the state at an earlier revision, which must not be compacted: a past state of the database, or
 // one of the batch's own revisions.
 func (b *batch) atRevision(at Revision) (state, error) {
-	if at < b.s.meta.revision {
-		return pastState{r: b.s.gen.db, at: at}, nil
+	if at < b.storedRevision {
+		return newPastState(b.s.gen.db, at, nil), nil
 	}
 
 	past := &batch{s: b.s}
@@ -257,9 +271,26 @@ func (w *rowWriter) setOrDelete(key, value []byte, present bool) {
 	}
 }
 
-// fill converts the batch to rows, by kind and in key order: the database inserts them fastest in that order. stored is
-// the history.
-func (b *batch) fill(rows *rowWriter, stored []block) {
+// commit commits the rows, unless one of them has failed.
+func (w *rowWriter) commit() error {
+	if w.err != nil {
+		return w.err
+	}
+	return w.Commit()
+}
+
+// newRows begins a batch of the engine with room for the rows of b. stored is the history.
+func (b *batch) newRows(stored []block) rowWriter {
+	size := len(b.rows) + 64*len(b.writes.list) + 1024
+	for i := range stored {
+		size += len(stored[i].events)
+	}
+	return rowWriter{Batch: b.s.gen.db.NewBatch(size)}
+}
+
+// fillWrites converts the keys and events to rows, by kind and in key order: the database inserts them fastest in that
+// order. stored is the history.
+func (b *batch) fillWrites(rows *rowWriter, stored []block) {
 	order := b.writes.inOrder()
 	for _, i := range order {
 		p := &b.writes.list[i]
@@ -292,7 +323,13 @@ func (b *batch) fill(rows *rowWriter, stored []block) {
 		rows.set(rowKept(nil, b.kept[i].Key), appendStored(nil, &b.kept[i]))
 	}
 
-	b.fillLeases(rows, order)
+	b.fillAttached(rows, order)
+}
+
+// fill converts the whole batch to rows. stored is the history.
+func (b *batch) fill(rows *rowWriter, stored []block) {
+	b.fillWrites(rows, stored)
+	b.fillLeases(rows)
 	for _, origin := range sortedKeys(make([]uint64, 0, 8), b.windows) {
 		key, w := rowWindow(origin), b.windows[origin]
 		b.buf = w.appendTo(append(b.buf[:0], key...))
@@ -370,11 +407,10 @@ func (h *history) all() [][]byte {
 	return all
 }
 
-// clear empties the history, except for the number of events. The plain blocks belong to Options.OnChange now.
+// clear removes the blocks. The plain ones belong to Options.OnChange now.
 func (h *history) clear() {
 	h.plain.clear(true)
 	h.bare.clear(false)
-	h.last = eventPosition{}
 }
 
 // block is a block of the history.
@@ -468,9 +504,10 @@ func (w *writeSet) put(p pending) {
 	w.newest[p.hash] = int32(len(w.list))
 }
 
+// clear removes the keys. Their counts stay.
 func (w *writeSet) clear() {
 	if len(w.list) > maxReused { // maps do not shrink, and clearing a large one for each batch is slow
-		*w = writeSet{}
+		*w = writeSet{counts: w.counts}
 	}
 	clear(w.list)
 	clear(w.newest)
@@ -478,7 +515,6 @@ func (w *writeSet) clear() {
 	w.list = w.list[:0]
 	w.sorted = w.sorted[:0]
 	w.changes = w.changes[:0]
-	w.counts = writeCounts{}
 }
 
 func (w *writeSet) key(index int32) []byte { return w.list[index].kv.Key }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"raftsman.dev/node/store/kv/engine"
 )
 
 // compact makes all revisions before the given one unreadable. That only changes one number: GC removes the data later.
@@ -28,7 +30,15 @@ type purgeStep struct {
 	newest map[string]Event
 	upTo   Revision
 	events int
+	bytes  int // about how much memory the step takes
 }
+
+const (
+	// maxPurgeBytes is the memory, in bytes, at which a step of GC ends with the current block.
+	maxPurgeBytes = 2 << 20
+	// purgeOverhead is about how many bytes an event takes in a step besides its key and value.
+	purgeOverhead = 512
+)
 
 // AddedEvents returns the number of events that the last Apply added to the history. Only the applying goroutine may
 // call it.
@@ -49,18 +59,30 @@ func (s *Store) purgeable(m meta) Revision {
 // idle. No read can see a difference, and members may differ in their progress. It returns ErrClosed, ErrCorrupt or an
 // error of the disk.
 func (s *Store) GC(events int) (more bool, err error) {
-	if s.gen == nil {
-		return false, ErrClosed
+	if err := s.checkWritable(); err != nil {
+		return false, err
 	}
-	upTo := s.purgeable(s.meta)
-	if upTo <= s.meta.purged {
-		return false, nil
+
+	for {
+		purged, more, err := s.purgeSome(events)
+		events -= purged
+		if err != nil || !more || events <= 0 {
+			return more, err
+		}
+	}
+}
+
+// purgeSome is GC for one step, whose memory is bounded. It returns the number of purged events.
+func (s *Store) purgeSome(events int) (purged int, more bool, err error) {
+	if s.Purged() {
+		return 0, false, nil
 	}
 
 	s.metrics.purging()
+	upTo := max(s.purgeable(s.meta), s.meta.purged)
 	step, more, err := s.nextPurge(upTo, events)
 	if err != nil {
-		return false, err
+		return 0, false, err
 	}
 
 	m := s.meta
@@ -68,33 +90,45 @@ func (s *Store) GC(events int) (more bool, err error) {
 	if !more {
 		m.purged = upTo
 	}
-	if err := s.commitPurge(step, m); err != nil {
-		return false, err
+	if more {
+		s.purgeUnfinished.Store(true)
 	}
+	if err := s.commitPurge(step, m); err != nil {
+		return 0, false, err
+	}
+	s.purgeUnfinished.Store(more)
 	s.metrics.purged(step.events, more)
 
 	if !more && s.hasTombstones {
 		s.hasTombstones, err = anyTombstone(s.gen.db)
 	}
 
-	return more, err
+	return step.events, more, err
+}
+
+// anyBlockUpTo reports whether the history has a block without events after a revision.
+func anyBlockUpTo(r engine.Reader, at Revision) (bool, error) {
+	last, block, err := readBlock(r, eventPosition{revision: at})
+	return block != nil && last.revision <= at, err
 }
 
 // nextPurge collects the next blocks that have no event after a revision.
 func (s *Store) nextPurge(upTo Revision, events int) (step purgeStep, more bool, err error) {
 	step.newest, step.upTo = map[string]Event{}, s.meta.purged
 
-	err = eachBlock(s.gen.db, s.meta.purged, func(last eventPosition, block []byte) error {
+	err = eachBlock(s.gen.db, eventPosition{revision: s.meta.purged}, func(last eventPosition, block []byte) error {
 		if last.revision > upTo {
 			return errStop
 		}
-		if step.events >= events && step.events > 0 {
+		full := step.events >= events || step.bytes >= maxPurgeBytes
+		if full && step.events > 0 {
 			more = true
 			return errStop
 		}
 
 		step.rows = append(step.rows, rowHistory(last))
 		step.upTo = last.revision
+		step.bytes += len(block)
 
 		return EachEvent(bytes.Clone(block), func(e Event) bool {
 			step.newest[string(e.KV.Key)] = e
@@ -102,6 +136,7 @@ func (s *Store) nextPurge(upTo Revision, events int) (step purgeStep, more bool,
 				step.rows = append(step.rows, rowValue(nil, e.PrevRevision, e.KV.Key))
 			}
 			step.events++
+			step.bytes += purgeOverhead
 			return true
 		})
 	})
@@ -118,7 +153,7 @@ func (s *Store) commitPurge(step purgeStep, m meta) error {
 	}
 
 	l := newLookup()
-	l.db, l.hasTombstones = s.gen.db, s.hasTombstones
+	l.open(s.gen.db, s.hasTombstones)
 	defer l.close()
 
 	// sorted, so that the first error does not depend on map order

@@ -6,15 +6,14 @@ import (
 	"time"
 )
 
-// A small command can take far more memory and time than its size: it may delete a range, keep large values, or scan
+// A small command can take far more memory and time than its size: it may keep large values, or scan
 // the same keys many times. Every member pays that cost, applies no other command meanwhile, and pays it again when it
 // replays its log. So the member that receives a request measures the cost before it proposes the command. It measures
 // on its own state, which lacks the writes that are still on their way through the log.
 
-// Errors of CheckCost, besides *RemovalError.
+// Errors of CheckCost.
 var (
-	ErrKeepsTooMuch = errors.New("the transaction keeps more bytes of values with ignore_value than the memory limit " +
-		"of the members allows: split it, or raise the memory limit of all members")
+	ErrKeepsTooMuch = errors.New("the transaction keeps more than 8 MiB of values with ignore_value: split it")
 	ErrScansTooMuch = errors.New("the compares and ranges of the transaction take too long to scan for one write: " +
 		"use fewer or smaller ranges, or read them in a request that does not write")
 )
@@ -23,19 +22,18 @@ const (
 	// keptFactor is how many times a kept value is in memory while it is written: 3.6 were measured with values of 1.4
 	// MB.
 	keptFactor = 4
+	// maxKeptBytes is how much memory the kept values of one transaction may take.
+	maxKeptBytes = keptFactor * 8 << 20
 	// maxScanTime is how long the scans of a writing transaction may take, besides the slowest one.
 	maxScanTime = time.Second
 	// ownPutTime is how long a scan takes for a key that the transaction itself has put, as measured.
 	ownPutTime = 50 * time.Nanosecond
 )
 
-// CheckCost returns an error if a writing transaction would take too much memory or time on the current state: a
-// *RemovalError, ErrKeepsTooMuch or ErrScansTooMuch. It does not evaluate compares, so either branch counts.
+// CheckCost returns an error if a writing transaction would take too much memory or time on the current state:
+// ErrKeepsTooMuch or ErrScansTooMuch. It does not evaluate compares, so either branch counts.
 func (s *Store) CheckCost(ctx context.Context, t *Txn) error {
-	if err := s.checkScans(ctx, t); err != nil { // first, because it also bounds the time of checkRemoval
-		return err
-	}
-	if err := s.checkRemoval(ctx, t); err != nil {
+	if err := s.checkScans(ctx, t); err != nil {
 		return err
 	}
 	return s.checkKeptValues(t)
@@ -45,7 +43,7 @@ func (s *Store) CheckCost(ctx context.Context, t *Txn) error {
 // contained it.
 func (s *Store) checkKeptValues(t *Txn) error {
 	keeps := func(op *Op) bool { return op.Put != nil && op.Put.IgnoreValue }
-	if s.opts.RemovalBytes == 0 || t.count(keeps) < 2 {
+	if t.count(keeps) < 2 {
 		return nil
 	}
 
@@ -55,7 +53,7 @@ func (s *Store) checkKeptValues(t *Txn) error {
 	total := 0 // bytes of memory
 	add := func(bytes int) error {
 		total += keptFactor * bytes
-		if total > s.opts.RemovalBytes {
+		if total > maxKeptBytes {
 			return ErrKeepsTooMuch
 		}
 		return nil

@@ -13,13 +13,13 @@ import (
 
 func TestCheckCost(t *testing.T) {
 	o := small(nil)
-	o.Engine, o.RemovalBytes = memory.New(), 3<<20*keptFactor
+	o.Engine = memory.New()
 	var now time.Time // every scan takes a tenth of the limit
 	o.Clock.Now = func() time.Time { now = now.Add(maxScanTime / 10); return now }
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
 
-	mustApply(t, s, puts(1, 4, letter, strings.Repeat("x", 1<<20))) // b to e
+	mustApply(t, s, puts(1, 4, letter, strings.Repeat("x", 3<<20))) // b to e
 	keep := func(keys ...string) (ops []Op) {
 		for _, key := range keys {
 			ops = append(ops, Op{Put: &PutRequest{Key: []byte(key), IgnoreValue: true}})

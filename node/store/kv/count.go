@@ -29,13 +29,17 @@ type published struct {
 	counts rangecount.Index // number of keys, as far as known
 	// addedKeys is the number of created minus deleted keys since the store adopted gen.
 	addedKeys int64
+	// held is this state while the database has pieces of a later one, and nil otherwise.
+	held *sharedSnapshot
 }
 
 // publisher publishes the state that readers see, with the counts known for it.
 type publisher struct {
 	atomic.Pointer[published]
-	// seq is odd while a batch is being committed. The published state matches the database whenever seq is even.
+	// seq is odd while a batch is being committed. The published state matches the database whenever seq is even and
+	// holds does not change, unless the state is held.
 	seq         atomic.Uint64
+	holds       atomic.Uint64 // grows after a state is held, and before the first piece is written
 	stretchKeys int
 	auth        atomic.Pointer[auth.State] // see Store.Auth
 
@@ -274,12 +278,29 @@ func (p *publisher) replace(gen *generation, m meta) {
 	p.Store(&published{gen: gen, meta: m, counts: rangecount.New(p.stretchKeys)})
 }
 
-// update publishes the state after a commit. writes is nil if it wrote no key.
-func (p *publisher) update(m meta, writes *writeSet) {
+// hold makes readers use a snapshot of the published state instead of the database, until the next update. It returns
+// the known counts.
+func (p *publisher) hold(s *sharedSnapshot) rangecount.Index {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	next := *p.Load()
+	next.held = s
+	p.Store(&next)
+	p.holds.Add(1)
+	return next.counts
+}
+
+// update publishes the state after a commit. writes is nil if it wrote no key, and pieces if none came before it.
+func (p *publisher) update(m meta, writes *writeSet, pieces *uncommitted) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	next := *p.Load()
 	next.meta = m
+	if pieces != nil { // scans, and the stretches that they have published meanwhile, have missed these changes
+		next.held = nil
+		next.counts = pieces.counts
+		clear(p.scans)
+	}
 	if writes != nil {
 		next.addedKeys += writes.counts.addedKeys
 	}

@@ -96,9 +96,23 @@
 // Members may differ in the boundaries of blocks, in the purged revision and in the previous revisions of events. What
 // can be read is the same.
 //
+// # Large deletions
+//
+// A range or a revocation may delete any number of keys at one revision. Once such deletions take Options.PieceBytes of
+// memory, the batch writes its keys and events to the database as a piece, and continues empty. Its last commit adds
+// the rest, with the leases, users, deduplication windows and the applied row (pieces.go).
+//
+// Until that commit, readers and snapshots use a snapshot of the database from before the first piece. After a crash
+// the database may have some of the pieces. They need no mark: only pieces have events after the revision of the applied
+// row. Open undoes them. It reads each key at that revision, as any read of the past does, restores its rows and removes
+// the events. The log then applies the entries again. Members may differ in their pieces; only the boundaries of history
+// blocks depend on them.
+//
+// Options.OnChange receives no events of a batch with pieces. GC and the Loader also take a large revision in parts.
+//
 // # Memory
 //
-// Besides the engine's own memory, a store holds the deduplication windows and the leases with their keys, which it
+// Besides the engine's own memory, a store holds the deduplication windows and the leases without their keys, which it
 // reads when it opens, a cache of the newest versions without values (Options.CacheSlots), and the known counts.
 //
 // # Counts
@@ -131,7 +145,7 @@
 // commands of other members, and entries that are replayed at start. ReserveAnswer measures a response before its
 // command is proposed, so that a request for too much data is rejected before it changes anything (answer.go). A batch
 // ends early once the writes and responses of its entries take about 16 MiB, because an entry can write far more than
-// its own size. CheckCost limits what a single entry deletes, keeps and scans (cost.go).
+// its own size. CheckCost limits what a single entry keeps and scans (cost.go).
 //
 // # Commands (version 4, frozen)
 //

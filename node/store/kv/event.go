@@ -24,7 +24,8 @@ type Changes struct {
 	Compacted Revision
 	// Blocks contain the events in order, encoded: decode them with EachEvent. They are never modified, so the receiver
 	// may keep them. An event's revision is its KV.ModRevision. The events of one revision may be spread over
-	// consecutive blocks.
+	// consecutive blocks. Blocks is empty if the batch was written in pieces: the receiver then reads the events from a
+	// View.
 	Blocks [][]byte
 	// Leases are the changes of leases, in order: grants, checkpoints and revocations.
 	Leases []LeaseChange

@@ -86,7 +86,7 @@ func (s *Store) HashKeys(at Revision) (KeysHash, error) {
 func (v *View) hashVersions(h hash.Hash, at Revision) error {
 	base := v.meta.compacted
 	if base > 0 {
-		err := pastState{r: v.snap, at: base}.scan(nil, nil, true, func(kv KeyValue) error {
+		err := newPastState(v.snap, base, nil).scan(nil, nil, true, func(kv KeyValue) error {
 			writeRow(h, kv.Key, appendVersion(nil, &kv))
 			return nil
 		})

@@ -147,10 +147,11 @@ func checkBlock(key, value []byte) error {
 	return nil
 }
 
-// eachBlock calls f for every block that may contain events at or after revision from, in order, until f returns an
-// error, which it returns. f must not keep its argument.
-func eachBlock(r engine.Reader, from Revision, f func(last eventPosition, block []byte) error) error {
-	first := rowHistory(eventPosition{revision: max(from, 0)})
+// eachBlock calls f for every block that may contain events at or after a position, in order, until f returns an error,
+// which it returns. f must not keep its argument.
+func eachBlock(r engine.Reader, from eventPosition, f func(last eventPosition, block []byte) error) error {
+	from.revision = max(from.revision, 0)
+	first := rowHistory(from)
 	return eachRow(r.NewIter, "history", first, []byte{prefixHistory + 1}, func(key, block []byte) error {
 		last, err := decodeHistoryKey(key)
 		if err != nil {
@@ -163,31 +164,79 @@ func eachBlock(r engine.Reader, from Revision, f func(last eventPosition, block 
 // eachEvent calls f for every event at or after revision from, in order, until f returns an error, which it returns.
 // Separated values are missing. f must not keep its argument.
 func eachEvent(r engine.Reader, from Revision, f func(Event) error) error {
-	return eachBlock(r, from, func(_ eventPosition, block []byte) error {
-		var stop error
-		err := EachEvent(block, func(e Event) bool {
-			if e.KV.ModRevision >= from {
-				stop = f(e)
+	return eachBlock(r, eventPosition{revision: from}, func(_ eventPosition, block []byte) error {
+		return eachEventOf(block, func(e Event) error {
+			if e.KV.ModRevision < from {
+				return nil
 			}
-			return stop == nil
+			return f(e)
 		})
-		return cmp.Or(err, stop)
 	})
 }
+
+// eachEventOf is EachEvent until f returns an error, which it returns.
+func eachEventOf(block []byte, f func(Event) error) error {
+	var stop error
+	err := EachEvent(block, func(e Event) bool {
+		stop = f(e)
+		return stop == nil
+	})
+	return cmp.Or(err, stop)
+}
+
+// deletionHints remember, for revisions of several blocks, the block in which a deletion was found last. Keys are
+// deleted in key order and read in key order, so the next one is usually in the same block or in the next one. Without
+// hints, reading the keys of a large deletion would take quadratic time.
+type deletionHints map[Revision]uint32
+
+// maxDeletionHints bounds the memory of deletionHints.
+const maxDeletionHints = 4096
 
 // findEvent reads the event of a key at a revision, without a separated value. The caller owns the result. If the
 // revision put and then deleted the key, it returns the deletion. ok is false if there is no such event or if it was
 // purged.
-func findEvent(r engine.Reader, at Revision, key []byte) (found Event, ok bool, err error) {
-	err = eachEvent(r, at, func(e Event) error {
-		if e.KV.ModRevision == at && bytes.Equal(e.KV.Key, key) {
-			e.KV.Key, e.KV.Value = bytes.Clone(e.KV.Key), bytes.Clone(e.KV.Value)
-			found, ok = e, true
+func (h deletionHints) findEvent(r engine.Reader, at Revision, key []byte) (Event, bool, error) {
+	hint := h[at]
+	e, ok, err := h.search(r, eventPosition{revision: at, sub: hint}, key)
+	if err == nil && !ok && hint > 0 {
+		return h.search(r, eventPosition{revision: at}, key)
+	}
+	return e, ok, err
+}
+
+// search is findEvent without the blocks that end before a position.
+func (h deletionHints) search(r engine.Reader, from eventPosition, key []byte) (found Event, ok bool, err error) {
+	at, passed := from.revision, from.sub // the blocks before event number passed do not contain the deletion
+	err = eachBlock(r, from, func(last eventPosition, block []byte) error {
+		err := eachEventOf(block, func(e Event) error {
+			if e.KV.ModRevision == at && bytes.Equal(e.KV.Key, key) {
+				e.KV.Key, e.KV.Value = bytes.Clone(e.KV.Key), bytes.Clone(e.KV.Value)
+				found, ok = e, true
+			}
+			if e.KV.ModRevision > at || (ok && found.Deletion()) {
+				return errStop
+			}
+			return nil
+		})
+		if err == nil {
+			passed = last.sub + 1
 		}
-		if e.KV.ModRevision > at || (ok && found.Deletion()) {
-			return errStop
-		}
-		return nil
+		return err
 	})
+
+	if ok && found.Deletion() {
+		h.set(at, passed)
+	}
 	return found, ok, withoutStop(err)
+}
+
+// set records that the next search in a revision starts at an event.
+func (h deletionHints) set(at Revision, sub uint32) {
+	if h == nil || h[at] == sub {
+		return
+	}
+	if len(h) == maxDeletionHints {
+		clear(h)
+	}
+	h[at] = sub
 }

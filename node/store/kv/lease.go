@@ -1,25 +1,19 @@
 package kv
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
 	"raftsman.dev/node/store/kv/engine"
 )
 
-// readLeases reads all leases of the state, with their keys.
-func readLeases(r engine.Reader) (map[int64]leaseWithKeys, error) {
-	leases := map[int64]leaseWithKeys{}
+// readLeases reads all leases of the state.
+func readLeases(r engine.Reader) (map[int64]Lease, error) {
+	leases := map[int64]Lease{}
 	err := eachLease(r, func(l Lease) bool {
-		leases[l.ID] = leaseWithKeys{Lease: l}
+		leases[l.ID] = l
 		return true
 	})
-	if err != nil {
-		return nil, err
-	}
-
-	err = eachAttachedKey(r, func(id int64, key []byte) { attach(leases, id, key, true) })
 	return leases, err
 }
 
@@ -77,15 +71,28 @@ func (c *leaseChanges) attachedTo(id int64) (keys [][]byte) {
 	return keys
 }
 
+// maxReusedLeases is the largest number of entries for which a map of leaseChanges is used again. Maps do not shrink,
+// and clearing a large one for each batch is slow.
+const maxReusedLeases = 1 << 12
+
+// clear removes the changes of leases.
 func (c *leaseChanges) clear() {
-	// Maps do not shrink, and clearing a large one for each batch is slow.
-	if c.latest == nil || len(c.changes)+len(c.attached) > 1<<12 {
-		*c = leaseChanges{latest: map[int64]int32{}, lastAttached: map[int64]int32{}}
+	if c.latest == nil || len(c.changes) > maxReusedLeases {
+		c.latest = map[int64]int32{}
 	}
 	clear(c.latest)
+	c.changes = nil // the receiver of the changes owns them
+}
+
+// clearAttached removes the attached keys.
+func (c *leaseChanges) clearAttached() {
+	if c.lastAttached == nil || len(c.attached) > maxReusedLeases {
+		c.lastAttached = map[int64]int32{}
+		c.attached = nil
+	}
 	clear(c.lastAttached)
 	clear(c.attached)
-	c.changes, c.attached = nil, c.attached[:0] // the receiver of the changes owns them
+	c.attached = c.attached[:0]
 }
 
 func (b *batch) lease(id int64) (Lease, bool) {
@@ -94,7 +101,7 @@ func (b *batch) lease(id int64) (Lease, bool) {
 		return c.Lease, !c.Revoked
 	}
 	l, ok := b.s.leases[id]
-	return l.Lease, ok
+	return l, ok
 }
 
 func (b *batch) setLease(l Lease, deleted bool) {
@@ -144,33 +151,12 @@ func (b *batch) revoke(r *Revocation) error {
 // revokeOne deletes a lease and all its keys at one revision.
 func (b *batch) revokeOne(id int64) error {
 	w := &txnExecution{batch: b, nextRevision: b.meta.revision + 1}
-	for _, key := range b.leaseKeys(id) {
-		hash := b.hash(key)
-		previous, err := b.newestMeta(key, hash)
-		if err != nil {
-			return err
-		}
-		if previous.lease != id { // detached or deleted by now
-			continue
-		}
-		if err := w.write(KeyValue{Key: key, ModRevision: w.nextRevision}, hash, previous); err != nil {
-			return err
-		}
+	if err := w.deleteAttached(id); err != nil {
+		return err
 	}
 
 	b.setLease(Lease{ID: id}, true)
 	return nil
-}
-
-// leaseKeys returns the keys attached to a lease, in order. Some may be repeated, or be detached by now.
-func (b *batch) leaseKeys(id int64) [][]byte {
-	keys := b.leases.attachedTo(id)
-	l := b.s.leases[id]
-	for key := range l.keys.all() {
-		keys = append(keys, []byte(key))
-	}
-	slices.SortFunc(keys, bytes.Compare)
-	return keys
 }
 
 func (b *batch) checkpoint(c *Checkpoint) error {
@@ -188,8 +174,8 @@ func (b *batch) checkpoint(c *Checkpoint) error {
 	return nil
 }
 
-// fillLeases converts the changes of leases and of their keys to rows. order contains the written keys in order.
-func (b *batch) fillLeases(rows *rowWriter, order []int32) {
+// fillAttached converts the changes of the leases' keys to rows. order contains the written keys in order.
+func (b *batch) fillAttached(rows *rowWriter, order []int32) {
 	for _, i := range order {
 		p := &b.writes.list[i]
 		if from := p.before.lease; from != 0 && from != p.kv.Lease {
@@ -201,6 +187,10 @@ func (b *batch) fillLeases(rows *rowWriter, order []int32) {
 			rows.set(b.buf, nil)
 		}
 	}
+}
+
+// fillLeases converts the changes of leases to rows.
+func (b *batch) fillLeases(rows *rowWriter) {
 	for _, id := range sortedKeys(nil, b.leases.latest) {
 		l, present := b.lease(id)
 		b.buf = rowLease(b.buf[:0], id)
@@ -212,21 +202,11 @@ func (b *batch) fillLeases(rows *rowWriter, order []int32) {
 
 // applyLeases applies the changes of a committed batch to the leases in memory.
 func (s *Store) applyLeases(b *batch) {
-	s.leasesMu.Lock()
-	defer s.leasesMu.Unlock()
-
 	for id := range b.leases.latest {
 		if l, exists := b.lease(id); exists {
-			s.leases[id] = leaseWithKeys{l, s.leases[id].keys}
+			s.leases[id] = l
 		} else {
 			delete(s.leases, id)
-		}
-	}
-
-	for i := range b.writes.list {
-		if p := &b.writes.list[i]; p.before.lease != p.kv.Lease {
-			attach(s.leases, p.before.lease, p.kv.Key, false)
-			attach(s.leases, p.kv.Lease, p.kv.Key, true)
 		}
 	}
 }

@@ -1,123 +1,178 @@
 package kv
 
 import (
-	"encoding/binary"
-	"iter"
+	"bytes"
+	"errors"
+	"slices"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv/engine"
 )
 
-// leaseWithKeys is a lease of the newest state with its attached keys.
-type leaseWithKeys struct {
-	Lease
-	keys keySet
+// The keys of a lease are its rows a. They are never held in memory, because a lease may have any number of keys.
+
+// attachedIter iterates over the keys of one lease at a time. Moving it to another lease is far cheaper than a new
+// iterator, which matters because leases expire by the thousand. It must be closed.
+type attachedIter struct {
+	r     engine.Reader
+	it    engine.Iterator // nil until the first use
+	lease []byte          // the common beginning of the lease's rows
 }
 
-// attach attaches a key to a lease if present is true, and detaches it otherwise. Keys of leases that do not exist are
-// ignored.
-func attach(leases map[int64]leaseWithKeys, id int64, key []byte, present bool) {
-	l, ok := leases[id]
-	if !ok {
-		return
+// first moves to the first key of a lease at or after a key, and returns it. The key is nil if there is none, and is
+// valid until the next move.
+func (a *attachedIter) first(id int64, from []byte) ([]byte, error) {
+	// Without exact bounds, a move would pass the deleted rows of all the revoked leases that follow.
+	a.lease = rowAttached(a.lease[:0], id, nil)
+	end := rowAttached(nil, id+1, nil)
+	if id == -1 { // the highest ID as an unsigned number
+		end = []byte{prefixAttached + 1}
 	}
-	if present {
-		l.keys.add(string(key))
-	} else {
-		l.keys.remove(string(key))
+
+	if a.it == nil {
+		it, err := a.r.NewIter(nil, nil)
+		if err != nil {
+			return nil, readError("the keys of a lease", err)
+		}
+		a.it = it
 	}
-	leases[id] = l
+	a.it.SetBounds(a.lease, end)
+	return a.seek(from)
 }
 
-// keySet is a set of keys. Most leases have few keys. These are packed into one string, so that the garbage collector
-// has little work with 100,000 leases.
-type keySet struct {
-	few     string              // each key after its length (4 bytes, big-endian)
-	many    map[string]struct{} // nil while the keys are in few
-	removal int                 // about how many bytes of memory the deletion of all keys takes
+// seek is first within the same lease.
+func (a *attachedIter) seek(from []byte) ([]byte, error) {
+	return a.key(a.it.Seek(slices.Concat(a.lease, from)))
 }
 
-// maxPacked is the maximum size of the packed keys, in bytes.
-const maxPacked = 512
+// next is seek for the key after the current one.
+func (a *attachedIter) next() ([]byte, error) { return a.key(a.it.Next()) }
 
-// all returns the keys, in no particular order.
-func (s *keySet) all() iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for rest := s.few; rest != ""; {
-			end := packedEnd(rest)
-			if !yield(rest[packedLength:end]) {
-				return
+func (a *attachedIter) key(found bool) ([]byte, error) {
+	if !found {
+		return nil, readError("the keys of a lease", a.it.Error())
+	}
+	return a.it.Key()[len(a.lease):], nil
+}
+
+// each calls f for the keys of a lease from a key on, in order, until f returns an error, which it returns. f must not
+// keep the key.
+func (a *attachedIter) each(id int64, from []byte, f func(key []byte) error) error {
+	key, err := a.first(id, from)
+	for ; key != nil; key, err = a.next() {
+		if err := f(key); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// eachDenied is each for the keys to which the rights do not permit an access. It skips a permitted range with one
+// seek, so its cost depends on the number of permissions, not on the number of permitted keys.
+func (a *attachedIter) eachDenied(id int64, r auth.Rights, access auth.Access, f func(key []byte) error) error {
+	key, err := a.first(id, nil)
+	for key != nil {
+		end, permitted := r.PermittedUntil(access, key)
+		switch {
+		case permitted && end == nil:
+			return nil
+		case permitted:
+			key, err = a.seek(end)
+		default:
+			if err := f(key); err != nil {
+				return err
 			}
-			rest = rest[end:]
+			key, err = a.next()
 		}
-		for key := range s.many {
-			if !yield(key) {
-				return
+	}
+	return err
+}
+
+// close releases the state. The error of Close is ignored, because the moves have already reported it.
+func (a *attachedIter) close() {
+	if a.it != nil {
+		_ = a.it.Close()
+		a.it = nil
+	}
+}
+
+// LeaseKeys calls f for the keys attached to a lease, in order, until f returns false. f must not keep the key.
+func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
+	keys := attachedIter{r: v.snap}
+	defer keys.close()
+
+	return withoutStop(keys.each(id, nil, func(key []byte) error {
+		if !f(key) {
+			return errStop
+		}
+		return nil
+	}))
+}
+
+// leaseKeyOverhead is about how many bytes a key takes in the result of CopyLeaseKeys besides its own: a slice header,
+// with the spare capacity and the copies of a growing list.
+const leaseKeyOverhead = 64
+
+// CopyLeaseKeys returns the keys attached to a lease, in order. It returns auth.ErrDenied, before it copies anything,
+// unless the rights permit reading all of them. charge receives the size of each key in bytes before it is copied. Its
+// error stops the read and is returned.
+func (v *View) CopyLeaseKeys(id int64, r auth.Rights, charge func(bytes int) error) ([][]byte, error) {
+	if err := v.authorizeLease(r, auth.Read, id); err != nil {
+		return nil, err
+	}
+
+	var keys [][]byte
+	var refused error
+	err := v.LeaseKeys(id, func(key []byte) bool {
+		if refused = charge(leaseKeyOverhead + len(key)); refused != nil {
+			return false
+		}
+		keys = append(keys, bytes.Clone(key))
+		return true
+	})
+	if err := errors.Join(err, refused); err != nil {
+		return nil, err
+	}
+	return keys, nil
+}
+
+// scanAttached calls f for the keys of a lease from a key on, in order, with their newest versions. It includes the
+// batch's own writes. It stops at the first error of f and returns it. f must not keep the key, and must not write.
+func (b *batch) scanAttached(id int64, from []byte, f func(key []byte, newest keyMeta) error) error {
+	visit := func(key []byte) error {
+		newest, err := b.newestMeta(key, b.hash(key))
+		if err != nil || newest.lease != id { // detached or deleted by now
+			return err
+		}
+		return f(key, newest)
+	}
+
+	own := b.leases.attachedTo(id)
+	own = slices.DeleteFunc(own, func(key []byte) bool { return bytes.Compare(key, from) < 0 })
+	slices.SortFunc(own, bytes.Compare)
+	own = slices.CompactFunc(own, bytes.Equal)
+	visitOwn := func(before []byte) error { // the batch's own keys before a key, or all remaining ones if it is nil
+		for ; len(own) > 0 && (before == nil || bytes.Compare(own[0], before) < 0); own = own[1:] {
+			if err := visit(own[0]); err != nil {
+				return err
 			}
 		}
+		return nil
 	}
-}
 
-// packedLength is the size of a packed key's length, in bytes.
-const packedLength = 4
-
-// packedEnd returns the end of the first packed key.
-func packedEnd(keys string) int {
-	return packedLength + int(keys[0])<<24 + int(keys[1])<<16 + int(keys[2])<<8 + int(keys[3])
-}
-
-// packed returns a key after its length.
-func packed(key string) string {
-	b := make([]byte, 0, packedLength+len(key))
-	b = binary.BigEndian.AppendUint32(b, uint32(len(key)))
-	return string(append(b, key...))
-}
-
-func (s *keySet) has(key string) bool {
-	if s.many != nil {
-		_, present := s.many[key]
-		return present
-	}
-	for k := range s.all() {
-		if k == key {
-			return true
+	err := b.lookup.attached.each(id, from, func(key []byte) error {
+		if err := visitOwn(key); err != nil {
+			return err
 		}
-	}
-	return false
-}
-
-func (s *keySet) add(key string) {
-	if s.has(key) {
-		return
-	}
-
-	s.removal += removalBytes(len(key))
-	if s.many == nil && len(s.few)+packedLength+len(key) <= maxPacked {
-		s.few += packed(key)
-		return
-	}
-
-	if s.many == nil {
-		many := map[string]struct{}{}
-		for k := range s.all() {
-			many[k] = struct{}{}
+		attachedAgain := len(own) > 0 && bytes.Equal(own[0], key)
+		if attachedAgain {
+			return nil
 		}
-		s.few, s.many = "", many
+		return visit(key)
+	})
+	if err != nil {
+		return err
 	}
 
-	s.many[key] = struct{}{}
-}
-
-func (s *keySet) remove(key string) {
-	if !s.has(key) {
-		return
-	}
-
-	s.removal -= removalBytes(len(key))
-	delete(s.many, key)
-	for at := 0; at < len(s.few); {
-		end := at + packedEnd(s.few[at:])
-		if s.few[at+packedLength:end] == key {
-			s.few = s.few[:at] + s.few[end:]
-			return
-		}
-		at = end
-	}
+	return visitOwn(nil)
 }

@@ -1,48 +1,100 @@
 package kv
 
 import (
+	"errors"
 	"fmt"
-	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 
-	"raftsman.dev/node/store/kv/seeds"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv/memory"
 )
 
-// TestAttachments compares the keys of leases with a plain map, for few and many keys. Keys attached to a lease that
-// does not exist must be ignored.
-func TestAttachments(t *testing.T) {
-	type attached struct {
-		lease int64
-		key   string
+// leasedKeys is the number of keys of each prefix in openWithLease.
+const leasedKeys = 100
+
+// openWithLease returns a store in which lease -1 has keys with the prefixes a, c and e. rows counts the reads of views.
+func openWithLease(t *testing.T, rows *atomic.Int64) *Store {
+	s := mustOpen(t, "s", Options{Engine: rowCounter{memory.New(), rows}})
+	t.Cleanup(func() { mustClose(t, s) })
+
+	var puts []Op
+	for _, prefix := range "ace" {
+		for i := range leasedKeys {
+			puts = append(puts, Op{Put: &PutRequest{Key: fmt.Appendf(nil, "%c%d", prefix, i), Lease: -1}})
+		}
 	}
-	for _, seed := range seeds.Of(t, 3) {
-		rng := rand.New(rand.NewPCG(seed, 12))
-		leases, model := map[int64]leaseWithKeys{0: {}, 1: {}, 2: {}}, map[attached]bool{}
-		for step := range 4000 {
-			x := attached{int64(rng.IntN(3)), fmt.Sprint(rng.IntN(maxPacked / 4))}
-			present := rng.IntN(8) < 3+2*(step/1000%2) // fewer keys, then more of them
-			attach(leases, 3, []byte(x.key), true)
-			attach(leases, x.lease, []byte(x.key), present)
-			if present {
-				model[x] = true
-			} else {
-				delete(model, x)
-			}
 
-			n := 0
-			for lease, l := range leases {
-				for key := range l.keys.all() {
-					n++
-					if !model[attached{lease, key}] {
-						t.Fatalf("seed %d: after %d steps lease %d has key %s", seed, step, lease, key)
-					}
-				}
-			}
+	w := &entryBuilder{}
+	mustApply(t, s, []Entry{w.command(Command{Grant: &Lease{ID: -1, TTL: 5}}), w.entry(puts...)})
+	return s
+}
 
-			if n != len(model) || len(leases) != 3 {
-				t.Fatalf("seed %d: after %d steps %d keys on %d leases, want %d on 3",
-					seed, step, n, len(leases), len(model))
+// rightsWith returns the rights of a user with some permissions.
+func rightsWith(t *testing.T, permissions ...auth.Permission) auth.Rights {
+	state, err := auth.New().Apply(&auth.Change{
+		Op:      auth.SetManaged,
+		Managed: auth.Managed{Prefix: "u", Enabled: true, Roles: []auth.Role{{Name: "u", Permissions: permissions}}},
+	})
+	must(t, err)
+	rights, err := state.RightsOf(auth.Caller{Name: "u"})
+	must(t, err)
+	return rights
+}
+
+// TestAuthorizeLeaseSkipsPermittedKeys: the check finds any denied key, and reads one row for each permission.
+func TestAuthorizeLeaseSkipsPermittedKeys(t *testing.T) {
+	var rows atomic.Int64
+	s := openWithLease(t, &rows)
+	both := auth.Read | auth.Write
+	a, c, e := auth.OnPrefix(both, "a"), auth.OnPrefix(both, "c"), auth.OnPrefix(both, "e")
+	readAll := auth.OnPrefix(auth.Read, "")
+
+	for name, test := range map[string]struct {
+		permissions []auth.Permission
+		want        error
+	}{
+		"each prefix":             {[]auth.Permission{a, c, e}, nil},
+		"all keys":                {[]auth.Permission{auth.OnPrefix(both, "")}, nil},
+		"without the middle":      {[]auth.Permission{a, e}, auth.ErrDenied},
+		"without the last key":    {[]auth.Permission{a, c, {Access: both, Key: "e", End: "e99"}}, auth.ErrDenied},
+		"the last only to read":   {[]auth.Permission{a, c, readAll}, auth.ErrDenied},
+		"one key at its boundary": {[]auth.Permission{{Access: both, Key: "a0"}, c, e}, auth.ErrDenied},
+	} {
+		rows.Store(0)
+		err := s.AuthorizeLease(rightsWith(t, test.permissions...), both, -1)
+		if !errors.Is(err, test.want) || rows.Load() > 4 {
+			t.Errorf("%s: %v after %d rows, want %v", name, err, rows.Load(), test.want)
+		}
+	}
+}
+
+// TestCopyLeaseKeys: the permission comes before the first charge, and a refused charge ends the read.
+func TestCopyLeaseKeys(t *testing.T) {
+	v := openWithLease(t, new(atomic.Int64)).View()
+	defer mustClose(t, v)
+
+	errFull := errors.New("full")
+	for name, test := range map[string]struct {
+		prefix        string
+		room          int
+		keys, charges int
+		want          error
+	}{
+		"permitted": {"", 1000, 3 * leasedKeys, 3 * leasedKeys, nil},
+		"no room":   {"", 5, 0, 6, errFull},
+		"denied":    {"a", 1000, 0, 0, auth.ErrDenied},
+	} {
+		charges := 0
+		keys, err := v.CopyLeaseKeys(-1, rightsWith(t, auth.OnPrefix(auth.Read, test.prefix)), func(int) error {
+			charges++
+			if charges > test.room {
+				return errFull
 			}
+			return nil
+		})
+		if !errors.Is(err, test.want) || len(keys) != test.keys || charges != test.charges {
+			t.Errorf("%s: %d keys after %d charges, %v", name, len(keys), charges, err)
 		}
 	}
 }

@@ -12,11 +12,19 @@ type lookup struct {
 	db            engine.DB
 	hasTombstones bool                   // there may be tombstones
 	finders       map[byte]engine.Finder // by kind of row, each created on first use
-	row           []byte                 // scratch: the key of a row
-	count         int                    // number of keys that were read
+	attached      attachedIter
+	row           []byte // scratch: the key of a row
+	count         int    // number of keys that were read
 }
 
 func newLookup() *lookup { return &lookup{finders: map[byte]engine.Finder{}} }
+
+// open selects the database to read.
+func (l *lookup) open(db engine.DB, hasTombstones bool) {
+	l.db = db
+	l.attached.r = db
+	l.hasTombstones = hasTombstones
+}
 
 // newestMeta returns a key's newest version, or the revision of its deletion.
 func (l *lookup) newestMeta(key []byte) (keyMeta, error) {
@@ -60,4 +68,5 @@ func (l *lookup) close() {
 		_ = f.Close()
 	}
 	clear(l.finders)
+	l.attached.close()
 }

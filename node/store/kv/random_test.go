@@ -548,10 +548,12 @@ func hashOf(t *testing.T, s *Store) string {
 	return fmt.Sprintf("%016x at %d", hash, at)
 }
 
-// open opens a store with a random size from which values are separated, different each time.
+// open opens a store with a random size from which values are separated and a random size of pieces, different each
+// time.
 func (p *modelTest) open(dir string) *Store {
 	o := p.engine.options(dir)
 	o.ValueSeparationThreshold = 1 + p.gen.rng.IntN(12)
+	o.PieceBytes = []int{1, 3 * removalOverhead, 0}[p.gen.rng.IntN(3)]
 	return mustOpen(p.t, dir, o)
 }
 

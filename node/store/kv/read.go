@@ -149,7 +149,7 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 func (r *RangeRequest) isPointRead() bool { return r != nil && len(r.End) == 0 && r.Revision <= 0 }
 
 // readOne reads a single key without a snapshot: it reads the key and then checks whether a batch was committed in the
-// meantime. ok is false if that happened at every attempt.
+// meantime. ok is false if that happened at every attempt, or if the database has pieces.
 func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result, bool, error) {
 	var reserved int
 	var refused error
@@ -163,7 +163,7 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 
 	const attempts = 4
 	for range attempts {
-		before := s.published.seq.Load()
+		before, holds := s.published.seq.Load(), s.published.holds.Load()
 		if before%2 == 1 { // a batch is being committed
 			runtime.Gosched()
 			continue
@@ -174,11 +174,16 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 			return Result{}, false, err
 		}
 
+		if p.held != nil {
+			return Result{}, false, p.gen.release()
+		}
+
 		kv, ok, err := getKey(p.gen.db, r.Key, charge)
 		if err := p.gen.release(); err != nil {
 			return Result{}, false, err
 		}
-		if refused == nil && s.published.seq.Load() != before {
+		changed := s.published.seq.Load() != before || s.published.holds.Load() != holds
+		if refused == nil && changed {
 			continue
 		}
 		if err != nil {

@@ -13,6 +13,13 @@ type pastState struct {
 	r    engine.Reader
 	at   Revision
 	view *View // view of the newest state; nil within a batch
+
+	hints deletionHints // may be nil
+}
+
+// newPastState returns a state for reading many keys. view may be nil.
+func newPastState(r engine.Reader, at Revision, view *View) pastState {
+	return pastState{r: r, at: at, view: view, hints: deletionHints{}}
 }
 
 // beginCount begins a count of the newest state, from which the past one is derived.
@@ -91,7 +98,7 @@ func (p pastState) findVersion(key []byte, newest Revision, charge func(bytes in
 // findBareVersion is findVersion without a separated value.
 func (p pastState) findBareVersion(key []byte, newest Revision) (KeyValue, bool, error) {
 	for at := newest; at != 0; {
-		e, ok, err := findEvent(p.r, at, key)
+		e, ok, err := p.hints.findEvent(p.r, at, key)
 		switch {
 		case err != nil:
 			return KeyValue{}, false, err

@@ -1,14 +1,9 @@
 package kv
 
-import (
-	"context"
-	"fmt"
-)
+import "bytes"
 
-// One command may delete any number of keys, by a range or with a lease. Every member holds all of them in memory while
-// it applies the command, also when it replays its log. The number is therefore limited. The member that receives the
-// request checks the limit before it proposes the command: it rejects requests that delete more keys, and puts that
-// attach one more key to a lease that is at the limit.
+// One command may delete any number of keys, by a range or with a lease. It finds and deletes them in portions, and the
+// batch writes its rows in pieces (pieces.go), so the memory does not depend on the number of keys.
 
 // Memory to delete one key, measured with keys of 40 to 1000 bytes. It is used by the event, the rows, the tombstone
 // and the batch.
@@ -17,87 +12,117 @@ const (
 	removalFactor   = 8       // times the key's length
 )
 
-func removalBytes(key int) int { return removalOverhead + removalFactor*key }
+// removalBytes returns about how much memory the deletion of a key takes until its rows are written.
+func removalBytes(key []byte) int { return removalOverhead + removalFactor*len(key) }
 
-// RemovalError means that a request, or the end of a lease, would delete more keys at once than the memory limit
-// allows.
-type RemovalError struct {
-	Lease int64 // 0 for a request
+// portion contains the next keys to be deleted, in order.
+type portion struct {
+	deletions []deletion
+	room      int    // bytes of memory that further deletions may take
+	next      []byte // the first key that found no room; nil if there is none
 }
 
-// Error returns a message that says how to avoid the error.
-func (e *RemovalError) Error() string {
-	if e.Lease != 0 {
-		return fmt.Sprintf("lease %016x has the maximum number of keys that a member can delete at once when the "+
-			"lease ends: use several leases, or raise the memory limit of all members", uint64(e.Lease))
+// deletion is a key to be deleted, with its newest version.
+type deletion struct {
+	key      []byte
+	previous keyMeta
+}
+
+// add adds a copy of a key. It returns errStop instead if the portion is full.
+func (p *portion) add(key []byte, previous keyMeta) error {
+	if p.room <= 0 {
+		p.next = bytes.Clone(key)
+		return errStop
 	}
-	return "the request deletes more keys at once than the memory limit of the members allows: " +
-		"delete smaller ranges one after the other, or raise the memory limit of all members"
-}
-
-// checkRemoval returns a *RemovalError if a transaction would delete too many keys at once on the current state, in
-// either branch.
-func (s *Store) checkRemoval(ctx context.Context, t *Txn) error {
-	if s.opts.RemovalBytes == 0 {
-		return nil
-	}
-	total := 0 // bytes of memory
-	return t.addLarger(&total, func(op *Op) error {
-		switch {
-		case op.Put != nil && op.Put.Lease != 0:
-			return s.checkAttach(op.Put.Lease, op.Put.Key)
-		case op.Delete != nil && len(op.Delete.End) > 0:
-			return s.addRemoval(ctx, op.Delete, &total)
-		}
-		return nil // the request contains the single key, so its size limit applies
-	})
-}
-
-// addRemoval adds the memory that the deletion of a range takes to total.
-func (s *Store) addRemoval(ctx context.Context, d *DeleteRequest, total *int) error {
-	v := s.View()
-	defer v.Close()
-	v.ctx = ctx
-	lo, hi, _ := bounds(d.Key, d.End)
-	return v.scan(lo, hi, false, func(kv KeyValue) error {
-		*total += removalBytes(len(kv.Key))
-		if *total > s.opts.RemovalBytes {
-			return &RemovalError{}
-		}
-		return nil
-	})
-}
-
-// checkAttach returns a *RemovalError if the lease already has as many keys as can be deleted at once.
-func (s *Store) checkAttach(id int64, key []byte) error {
-	s.leasesMu.RLock()
-	defer s.leasesMu.RUnlock()
-	l := s.leases[id]
-	full := l.keys.removal+removalBytes(len(key)) > s.opts.RemovalBytes
-	if full && !l.keys.has(string(key)) {
-		return &RemovalError{Lease: id}
-	}
+	p.room -= removalBytes(key)
+	p.deletions = append(p.deletions, deletion{bytes.Clone(key), previous})
 	return nil
 }
 
-// RevocableCount returns how many of the leases, counted from the first, one command may revoke: at least one, and as
-// many as Options.RemovalBytes allows for their keys.
-func (s *Store) RevocableCount(leases []int64) int {
-	if s.opts.RemovalBytes == 0 {
-		return len(leases)
+// removeAll deletes keys in portions, and returns their number. find adds the keys from a key on to a portion, in
+// order, and returns the error of portion.add. The search starts at first.
+func (e *txnExecution) removeAll(first []byte, find func(from []byte, p *portion) error) (deleted int64, err error) {
+	for from := first; ; {
+		p := portion{room: e.s.opts.PieceBytes}
+		if err := withoutStop(find(from, &p)); err != nil {
+			return 0, err
+		}
+
+		for _, d := range p.deletions {
+			if err := e.makeRoom(d.key); err != nil {
+				return 0, err
+			}
+			if err := e.remove(d.key, d.previous); err != nil {
+				return 0, err
+			}
+		}
+
+		deleted += int64(len(p.deletions))
+		if p.next == nil {
+			return deleted, nil
+		}
+		from = p.next
+	}
+}
+
+// remove deletes a key whose newest version is previous.
+func (e *txnExecution) remove(key []byte, previous keyMeta) error {
+	return e.write(KeyValue{Key: key, ModRevision: e.nextRevision}, e.hash(key), previous)
+}
+
+func (e *txnExecution) delete(d *DeleteRequest) (*DeleteResult, error) {
+	lo, hi, one := bounds(d.Key, d.End)
+	if one {
+		return e.deleteKey(lo, d.PrevKV)
+	}
+	return e.deleteRange(lo, hi, d.PrevKV)
+}
+
+// deleteKey deletes a key if it exists. It returns the key's version if prevKV is set and the response has room. The
+// cache suffices, except for the value.
+func (e *txnExecution) deleteKey(key []byte, prevKV bool) (*DeleteResult, error) {
+	previous, err := e.newestMeta(key, e.hash(key))
+	if err != nil || previous.version <= 0 {
+		return &DeleteResult{}, err
 	}
 
-	s.leasesMu.RLock()
-	defer s.leasesMu.RUnlock()
-
-	sum := 0
-	for i, id := range leases {
-		l := s.leases[id]
-		sum += l.keys.removal
-		if sum > s.opts.RemovalBytes && i > 0 {
-			return i
+	res := &DeleteResult{Deleted: 1}
+	if prevKV && !e.noAnswer {
+		kv, _, err := e.get(key, nil)
+		if err != nil {
+			return nil, err
+		}
+		if e.charge(answerBytes(&kv)) == nil {
+			res.Prev = []KeyValue{kv}
 		}
 	}
+	return res, e.remove(key, previous)
+}
 
-	return len(leases)
+// deleteRange is deleteKey for the keys in [lo, hi).
+func (e *txnExecution) deleteRange(lo, hi []byte, prevKV bool) (res *DeleteResult, err error) {
+	res = &DeleteResult{}
+	res.Deleted, err = e.removeAll(lo, func(from []byte, p *portion) error {
+		returnsPrev := prevKV && !e.noAnswer
+		return e.scan(from, hi, returnsPrev, func(kv KeyValue) error {
+			if err := p.add(kv.Key, kv.keyMeta()); err != nil {
+				return err
+			}
+			if returnsPrev && e.charge(answerBytes(&kv)) == nil {
+				res.Prev = append(res.Prev, kv.copy())
+			} else {
+				res.Prev = nil
+			}
+			return nil
+		})
+	})
+	return res, err
+}
+
+// deleteAttached deletes the keys that are attached to a lease.
+func (e *txnExecution) deleteAttached(id int64) error {
+	_, err := e.removeAll(nil, func(from []byte, p *portion) error {
+		return e.scanAttached(id, from, p.add)
+	})
+	return err
 }

@@ -1,83 +1,243 @@
 package kv
 
 import (
-	"errors"
 	"fmt"
+	"math"
+	"runtime"
+	"slices"
+	"sync/atomic"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/kv/lsm"
 	"raftsman.dev/node/store/kv/memory"
 )
 
-// removalStore returns a store with the keys a0 to a9 on lease 7, b0 to b4 on lease 8, and c. One command may delete 10
-// such keys.
-func removalStore(t *testing.T) *Store {
-	o := small(nil)
-	o.Engine, o.RemovalBytes = memory.New(), 10*removalBytes(2)
-	s := mustOpen(t, "s", o)
-	t.Cleanup(func() { mustClose(t, s) })
-	index := uint64(0)
+// manyKeys is the number of keys of a large deletion in the tests of memory, and maxHeapGrowth how many bytes it may
+// take: about 200 for each key, which a single copy of all keys exceeds.
+const (
+	manyKeys      = 30_000
+	maxHeapGrowth = 6 << 20
+)
 
-	apply := func(c Command) {
-		index++
-		c.ID, c.Floor = CommandID{Origin: 1, Boot: 1, Seq: index}, index
-		mustApply(t, s, []Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}})
-	}
+func longKey(i int) []byte { return fmt.Appendf(nil, "key-%0200d", i) }
 
-	put := func(key string, lease int64) {
-		apply(Command{Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte(key), Lease: lease}}}}})
-	}
-	apply(Command{Grant: &Lease{ID: 7, TTL: 60}})
-	apply(Command{Grant: &Lease{ID: 8, TTL: 60}})
-	for i := range 10 {
-		put(fmt.Sprint("a", i), 7)
-	}
+func liveHeap() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
 
-	for i := range 5 {
-		put(fmt.Sprint("b", i), 8)
-	}
+// measuredStore is a store on Pebble and a real disk, whose memory hardly depends on its data.
+type measuredStore struct {
+	*Store
+	entryBuilder
+	t         *testing.T
+	committed func()
+}
 
-	put("c", 0)
+func openMeasured(t *testing.T) *measuredStore {
+	s := &measuredStore{t: t}
+	pebble := lsm.New(t.TempDir(), lsm.Options{
+		FS:              vfs.Default,
+		MemTableBytes:   512 << 10,
+		BlockCacheBytes: 256 << 10,
+		Logger:          discardLogger{},
+	})
+	s.Store = mustOpen(t, "s", Options{Engine: hookedEngine{pebble, &s.committed}, CacheSlots: 16, PieceBytes: 1 << 20})
+	t.Cleanup(func() { mustClose(t, s.Store) })
 	return s
 }
 
-// TestRemovalIsBounded: a request that deletes more keys than the limit is rejected before it is proposed.
-func TestRemovalIsBounded(t *testing.T) {
-	s := removalStore(t)
-	del := func(key, end string) Op { return Op{Delete: &DeleteRequest{Key: []byte(key), End: []byte(end)}} }
-	put := func(key string, lease int64) Op { return Op{Put: &PutRequest{Key: []byte(key), Lease: lease}} }
-	for name, test := range map[string]struct {
-		txn  Txn
-		want *RemovalError
-	}{
-		"a range of ten":          {txn: Txn{Success: []Op{del("a", "b")}}},
-		"ten, and one more":       {txn: Txn{Success: []Op{del("a", "b"), del("c", "d")}}, want: &RemovalError{}},
-		"everything":              {txn: Txn{Success: []Op{del("\x00", "\x00")}}, want: &RemovalError{}},
-		"in the branch not taken": {txn: Txn{Failure: []Op{del("a", "c")}}, want: &RemovalError{}},
-		"ten in each branch":      {txn: Txn{Success: []Op{del("a", "b")}, Failure: []Op{del("a", "b")}}},
-		"nested": {
-			txn:  Txn{Success: []Op{del("b", "c"), {Txn: &Txn{Success: []Op{del("a", "b")}}}}},
-			want: &RemovalError{},
-		},
-		"another key for a lease":     {txn: Txn{Success: []Op{put("b5", 8)}}},
-		"an eleventh key for one":     {txn: Txn{Success: []Op{put("d", 7)}}, want: &RemovalError{Lease: 7}},
-		"a key that the lease has":    {txn: Txn{Success: []Op{put("a3", 7)}}},
-		"a lease that does not exist": {txn: Txn{Success: []Op{put("d", 9)}}},
-	} {
-		err := s.CheckCost(t.Context(), &test.txn)
-		var got *RemovalError
-		errors.As(err, &got)
-		if (test.want == nil && err != nil) || (test.want != nil && (got == nil || *got != *test.want)) {
-			t.Errorf("%s: got %v, want %v", name, err, test.want)
+// bounded runs f, and checks the live heap at its first commits, at some later ones and at its end.
+func (s *measuredStore) bounded(what string, f func()) {
+	before := liveHeap()
+	peak, commits := before, 0
+	s.committed = func() {
+		if commits < 3 || commits%16 == 0 {
+			peak = max(peak, liveHeap())
 		}
+		commits++
+	}
+
+	f()
+	s.committed = nil
+	growth := max(peak, liveHeap()) - before
+	if growth > maxHeapGrowth {
+		s.t.Errorf("%s takes %d KiB, want at most %d", what, growth>>10, maxHeapGrowth>>10)
 	}
 }
 
-// TestRevocable: leases that expire together are revoked by several commands if they have many keys.
-func TestRevocable(t *testing.T) {
-	s := removalStore(t)
-	for want, leases := range map[int][]int64{1: {7, 8}, 2: {8, 9, 7}, 3: {9, 10, 8}} {
-		if got := s.RevocableCount(leases); got != want {
-			t.Errorf("%d of the leases %v may go with one command, want %d", got, leases, want)
+func (s *measuredStore) apply(c Command) Result {
+	res := mustApply(s.t, s.Store, []Entry{s.command(c)})[0]
+	must(s.t, res.Err)
+	return res
+}
+
+// fill attaches manyKeys keys to lease 1.
+func (s *measuredStore) fill() {
+	s.apply(Command{Grant: &Lease{ID: 1, TTL: 60}})
+	for i := 0; i < manyKeys; {
+		var txn Txn
+		for ; len(txn.Success) < 250; i++ {
+			txn.Success = append(txn.Success, Op{Put: &PutRequest{Key: longKey(i), Lease: 1}})
 		}
+		s.apply(Command{Txn: txn})
+	}
+}
+
+// wantDeletions checks that the newest revision has deleted manyKeys keys, and follows a given one.
+func (s *measuredStore) wantDeletions(after Revision) {
+	v := s.View()
+	defer mustClose(s.t, v)
+
+	deletions := 0
+	must(s.t, v.RevisionEvents(after+1, 0, func(e Event) error {
+		if e.Deletion() {
+			deletions++
+		}
+		return nil
+	}))
+	if left := countByScan(s.t, v, []byte("key-"), []byte("key.")); left > 0 || deletions != manyKeys {
+		s.t.Errorf("%d keys are deleted and %d are left", deletions, left)
+	}
+	if v.Revision() != after+1 {
+		s.t.Errorf("the deletion leads from revision %d to %d", after, v.Revision())
+	}
+}
+
+func TestDeleteRangeInBoundedMemory(t *testing.T) {
+	s := openMeasured(t)
+	s.fill()
+	before := s.Revision()
+
+	s.bounded("a deletion between two puts", func() {
+		ops := []Op{putOf([]byte("a")), deleteRangeOf("key-", "key."), putOf([]byte("z"))}
+		if res := s.apply(Command{Txn: Txn{Success: ops}}); res.Responses[1].Delete.Deleted != manyKeys {
+			t.Errorf("the response is %s", show(&res))
+		}
+	})
+	s.wantDeletions(before)
+
+	s.apply(Command{Txn: Txn{Success: []Op{putOf([]byte("a"))}}})
+	s.apply(Command{Compact: &Compaction{Revision: s.Revision()}})
+	s.bounded("the purge", func() {
+		_, err := s.GC(math.MaxInt)
+		must(t, err)
+	})
+}
+
+func TestRevocationInBoundedMemory(t *testing.T) {
+	s := openMeasured(t)
+	s.bounded("a lease with many keys", s.fill)
+	before := s.Revision()
+
+	s.bounded("its revocation", func() { s.apply(Command{Revoke: &Revocation{Leases: []int64{1}}}) })
+	s.wantDeletions(before)
+}
+
+// TestLoadInBoundedMemory: a state may have any number of deletions at its own revision.
+func TestLoadInBoundedMemory(t *testing.T) {
+	deletions := func(yield func(KeyValue, error) bool) {
+		for i := range manyKeys {
+			if !yield(KeyValue{Key: longKey(i), ModRevision: 2}, nil) {
+				return
+			}
+		}
+	}
+
+	s := openMeasured(t)
+	s.bounded("a state with a large deletion", func() {
+		l, err := s.Load(Contents{Revision: 2, Versions: deletions}, Applied{Index: 1, Term: 1})
+		must(t, err)
+		defer l.Close()
+		must(t, l.Commit())
+	})
+	s.wantDeletions(1)
+}
+
+func TestReplayInBoundedMemory(t *testing.T) {
+	const perRevision = 100
+	const last = 1 + manyKeys/perRevision
+	puts := func(yield func(KeyValue, error) bool) {
+		for i := range manyKeys {
+			at := Revision(2 + i/perRevision)
+			if !yield(KeyValue{Key: longKey(i), CreateRevision: at, ModRevision: at, Version: 1}, nil) {
+				return
+			}
+		}
+	}
+
+	s := openMeasured(t)
+	l, err := s.Load(Contents{Revision: last, Versions: puts}, Applied{Index: 1, Term: 1})
+	must(t, err)
+	defer l.Close()
+
+	s.bounded("the replay of a large deletion", func() {
+		for i := range manyKeys {
+			must(t, l.Replay(KeyValue{Key: longKey(i), ModRevision: last + 1}))
+		}
+		must(t, l.Commit())
+	})
+	s.wantDeletions(last)
+}
+
+// TestPurgeOfLargeRevision: GC purges a revision of many blocks completely, also if the compaction is right after it
+// and the store is opened again between the steps.
+func TestPurgeOfLargeRevision(t *testing.T) {
+	o := inPieces(memory.New())
+	s := mustOpen(t, "s", o)
+	w := &entryBuilder{}
+	mustApply(t, s, w.keys(0, 10))
+	mustApply(t, s, []Entry{w.entry(deleteRangeOf("k", "l"))})
+	mustApply(t, s, []Entry{w.put("z", "1"), w.compact(13)})
+
+	for step, more := 0, true; more; step++ {
+		var err error
+		more, err = s.GC(1)
+		must(t, err)
+		if step == 5 {
+			must(t, s.Flush())
+			mustClose(t, s)
+			s = mustOpen(t, "s", o)
+		}
+		if s.Purged() == more {
+			t.Fatalf("after step %d, more is %v and Purged too", step, more)
+		}
+	}
+
+	defer mustClose(t, s)
+	if left, err := anyTombstone(s.gen.db); left || err != nil {
+		t.Errorf("tombstones are left: %v, %v", left, err)
+	}
+}
+
+// TestReadBeforeLargeDeletion: a read before a revision of many blocks does not search all of them for each key, even
+// if the revision has not deleted the keys in their order.
+func TestReadBeforeLargeDeletion(t *testing.T) {
+	const keys = 300
+	var rows atomic.Int64
+	o := inPieces(nil)
+	o.Engine = rowCounter{memory.New(), &rows}
+	s := mustOpen(t, "s", o)
+	defer mustClose(t, s)
+
+	w := &entryBuilder{}
+	middle := string(numbered(keys / 2))
+	mustApply(t, s, w.keys(0, keys))
+	before := s.Revision()
+	mustApply(t, s, []Entry{w.entry(deleteRangeOf(middle, "l"), deleteRangeOf("k", middle))})
+
+	read := everything()
+	read.Success[0].Range.Revision = before
+	rows.Store(0)
+	res, err := s.Read(t.Context(), read)
+	must(t, err)
+
+	kvs := res.Responses[0].Range.KVs
+	if len(kvs) != keys || !slices.Equal(kvs[keys-1].Key, numbered(keys-1)) || rows.Load() > 10*keys {
+		t.Errorf("read %d keys from %d rows", len(kvs), rows.Load())
 	}
 }

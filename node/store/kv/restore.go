@@ -2,6 +2,7 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -28,8 +29,10 @@ type Contents struct {
 // caller must delete it. Errors match ErrMalformed if the input is not a valid state or history. Only the applying
 // goroutine may use a Loader, and it must call Close.
 type Loader struct {
-	b       *batch
-	pending []KeyValue // the events of the next revision
+	b            *batch
+	pending      []KeyValue    // the events of the next revision that are not written yet
+	pendingBytes int           // memory of the deletions among them; see removalBytes
+	partial      *txnExecution // of the next revision if some of its events are written; nil otherwise
 }
 
 // loadBatchBytes is the size from which a Loader commits its batch. It is well below maxScratchBytes and the size of a
@@ -79,7 +82,7 @@ func (l *Loader) writeVersions(c Contents) error {
 func (l *Loader) Close() { l.b.end() }
 
 // writeVersion writes a version as the only event of its key. It first commits a full batch, but only between
-// revisions, because the history numbers the events of a revision within one batch.
+// revisions, because the history numbers the events of a revision within one batch. Many deletions become pieces.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
 	inOrder := b.meta.revision <= kv.ModRevision && kv.ModRevision <= newest
@@ -88,8 +91,13 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	}
 
 	beginsRevision := kv.ModRevision > b.meta.revision
-	if beginsRevision && b.bytes() >= loadBatchBytes {
+	if beginsRevision && l.full() {
 		if err := l.commitBatch(); err != nil {
+			return err
+		}
+	}
+	if kv.Version == 0 {
+		if err := b.makeRoom(kv.Key); err != nil {
 			return err
 		}
 	}
@@ -112,6 +120,9 @@ func (kv *KeyValue) describe() string {
 		kv.Key, kv.Version, kv.CreateRevision, kv.ModRevision)
 }
 
+// full reports whether the batch must be committed before the next revision.
+func (l *Loader) full() bool { return l.b.bytes() >= loadBatchBytes || l.b.full() }
+
 // commitBatch commits the batch and begins the next one.
 func (l *Loader) commitBatch() error {
 	defer l.b.begin()
@@ -119,13 +130,18 @@ func (l *Loader) commitBatch() error {
 }
 
 // Revision returns the newest revision whose events are complete. After Commit that is the newest one.
-func (l *Loader) Revision() Revision { return l.b.meta.revision }
+func (l *Loader) Revision() Revision {
+	if l.partial != nil {
+		return l.partial.nextRevision - 1
+	}
+	return l.b.meta.revision
+}
 
 // Replay adds an event; a deletion has version 0. Events must come in order and without a gap in their revisions. Those
 // up to Revision are skipped, so histories may overlap if Commit is called between them. The store owns the event. The
 // error matches ErrMalformed if an event is invalid or missing.
 func (l *Loader) Replay(kv KeyValue) error {
-	if len(l.pending) > 0 && kv.ModRevision != l.pending[0].ModRevision {
+	if kv.ModRevision != l.Revision()+1 {
 		if err := l.writePending(); err != nil {
 			return err
 		}
@@ -138,26 +154,60 @@ func (l *Loader) Replay(kv KeyValue) error {
 		return fmt.Errorf("%s, but revision %d is the next one: %w", kv.describe(), l.Revision()+1, ErrMalformed)
 	}
 
+	if l.pendingBytes >= l.b.s.opts.PieceBytes {
+		if err := l.writePart(); err != nil {
+			return err
+		}
+	}
+	if kv.Version == 0 { // the puts of a revision have fit in one request
+		l.pendingBytes += removalBytes(kv.Key)
+	}
+
 	l.pending = append(l.pending, kv)
 	return nil
 }
 
-// writePending writes the events of one revision.
+// writePending writes the remaining events of the next revision, if there are any.
 func (l *Loader) writePending() error {
-	events := l.pending
-	l.pending = nil
-	if len(events) == 0 {
+	if len(l.pending) == 0 {
 		return nil
 	}
+
+	txn := cmp.Or(l.partial, &txnExecution{batch: l.b, nextRevision: l.Revision() + 1})
+	l.partial = nil
+	if err := l.writeEvents(txn); err != nil {
+		return err
+	}
+
+	if l.full() {
+		return l.commitBatch()
+	}
+	return nil
+}
+
+// writePart writes the pending events of a revision that has further ones.
+func (l *Loader) writePart() error {
+	if l.partial == nil {
+		l.partial = &txnExecution{
+			batch:        l.b,
+			nextRevision: l.Revision() + 1,
+			replaced:     map[string]keyMeta{}, // a later part may delete a key that this one puts
+		}
+	}
+	return l.writeEvents(l.partial)
+}
+
+// writeEvents writes the pending events.
+func (l *Loader) writeEvents(txn *txnExecution) error {
+	events := l.pending
+	l.pending, l.pendingBytes = nil, 0
 
 	byKey := make(map[string][]int, len(events)) // indexes into events
 	for i := range events {
 		key := string(events[i].Key)
 		byKey[key] = append(byKey[key], i)
 	}
-
-	txn := txnExecution{batch: l.b, nextRevision: events[0].ModRevision}
-	if len(byKey) < len(events) {
+	if len(byKey) < len(events) && txn.replaced == nil {
 		txn.replaced = map[string]keyMeta{}
 	}
 
@@ -175,21 +225,27 @@ func (l *Loader) writePending() error {
 			return err
 		}
 	}
-
-	if l.b.bytes() >= loadBatchBytes {
-		return l.commitBatch()
-	}
 	return nil
 }
 
 // replay writes an event of another store. If verify is set, the event must follow from the key's previous version.
 func (e *txnExecution) replay(kv KeyValue, verify bool) error {
+	if kv.Version == 0 {
+		if err := e.makeRoom(kv.Key); err != nil {
+			return err
+		}
+	}
+
 	hash := e.hash(kv.Key)
 	previous, err := e.newestMeta(kv.Key, hash)
 	if err != nil {
 		return err
 	}
 
+	if kv.Version > 0 && previous.mod == kv.ModRevision { // an earlier part of the revision has changed the key
+		return fmt.Errorf("%s, and that revision also deletes it among thousands of keys: "+
+			"compact the source at a later revision, and start again: %w", kv.describe(), ErrMalformed)
+	}
 	if verify && !kv.follows(previous) {
 		return fmt.Errorf("%s, but its previous version is %d with create revision %d: an event is missing: %w",
 			kv.describe(), previous.version, previous.create, ErrMalformed)
@@ -297,14 +353,6 @@ func (l *Loader) Finish(c Completion) error {
 		return err
 	}
 
-	leases, err := readLeases(s.gen.db) // the keys were attached before their leases existed
-	if err != nil {
-		return err
-	}
-
-	s.leasesMu.Lock()
-	s.leases = leases
-	s.leasesMu.Unlock()
 	return s.Flush()
 }
 
@@ -341,8 +389,8 @@ func (s *Store) Detach(at Applied, raiseTo Revision) error {
 
 // changeOrigin commits and flushes a batch that change has filled.
 func (s *Store) changeOrigin(change func(*batch, Origin)) error {
-	if s.gen == nil {
-		return ErrClosed
+	if err := s.checkWritable(); err != nil {
+		return err
 	}
 	origin, err := readOrigin(s.gen.db)
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -47,9 +46,9 @@ type Options struct {
 	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may
 	// differ in it. Default 512.
 	ValueSeparationThreshold int
-	// RemovalBytes is how much memory one command may take to delete keys, and to keep values; see CheckCost. 0 is no
-	// limit.
-	RemovalBytes int
+	// PieceBytes is about how much memory the deletions of ranges and revocations take before their rows are written as
+	// a piece (see the package doc). Members may differ in it. Default 4 MiB.
+	PieceBytes int
 	// RetainHistory keeps compacted history until Store.RetainAfter releases it.
 	RetainHistory bool
 	// Logger receives Pebble's log messages; nil drops them, except for fatal ones.
@@ -81,6 +80,7 @@ func (o *Options) setDefaults() {
 	o.StateHashInterval = cmp.Or(o.StateHashInterval, StateHashInterval)
 	o.StretchKeys = cmp.Or(o.StretchKeys, 512)
 	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, 512)
+	o.PieceBytes = cmp.Or(o.PieceBytes, 4<<20)
 	o.Logger = cmp.Or[pebble.Logger](o.Logger, discardLogger{})
 	if o.Hash == nil {
 		seed := maphash.MakeSeed()
@@ -107,15 +107,18 @@ type Store struct {
 	gen           *generation // nil once the store is closed
 	meta          meta
 	windows       map[uint64]window
-	leases        map[int64]leaseWithKeys // changed under leasesMu
+	leases        map[int64]Lease
 	cache         metaCache
 	batch         batch
-	stateHashes   []StateHash // not returned by TakeStateHashes yet
-	hasTombstones bool        // there may be tombstones; if not, lookups skip them
+	uncommitted   *uncommitted // nil unless the database has pieces
+	stateHashes   []StateHash  // not returned by TakeStateHashes yet
+	hasTombstones bool         // there may be tombstones; if not, lookups skip them
 
-	leasesMu       sync.RWMutex  // guards reads of leases on other goroutines
+	pieces         atomic.Uint64 // number of written pieces
 	lastGeneration atomic.Uint64 // highest generation number in use
 	retainedAfter  atomic.Int64  // GC keeps the events after this revision
+	// purgeUnfinished is set while the purged revision may have blocks left: GC takes several steps for a large one.
+	purgeUnfinished atomic.Bool
 }
 
 // Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that
@@ -184,6 +187,10 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 
+	if err := undoPieces(gen.db, m); err != nil {
+		return err
+	}
+
 	windows, err := readWindows(gen.db)
 	if err != nil {
 		return err
@@ -199,6 +206,11 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 
+	purgeUnfinished, err := anyBlockUpTo(gen.db, m.purged)
+	if err != nil {
+		return err
+	}
+
 	users, err := readAuth(gen.db)
 	if err != nil {
 		return err
@@ -209,9 +221,8 @@ func (s *Store) adopt(gen *generation) error {
 	s.meta = m
 	s.windows = windows
 	s.hasTombstones = hasTombstones
-	s.leasesMu.Lock()
+	s.purgeUnfinished.Store(purgeUnfinished)
 	s.leases = leases
-	s.leasesMu.Unlock()
 	s.cache.clear()
 	s.stateHashes = nil
 	if m.Index > 0 && m.Index%s.opts.StateHashInterval == 0 {
@@ -222,7 +233,7 @@ func (s *Store) adopt(gen *generation) error {
 		gen.initialKeys.Store(new(int64))
 	}
 	s.published.replace(gen, m)
-	return nil
+	return s.endPieces()
 }
 
 // readMeta checks the layout version and reads the applied row. A database without an applied row is new and empty, at
@@ -278,12 +289,7 @@ func readWindows(r engine.Reader) (map[uint64]window, error) {
 // commitBatch writes the rows of the batch and updates what the store keeps in memory.
 func (s *Store) commitBatch(b *batch) error {
 	stored := b.history.stored()
-	size := len(b.rows) + 64*len(b.writes.list) + 1024
-	for i := range stored {
-		size += len(stored[i].events)
-	}
-
-	rows := rowWriter{Batch: s.gen.db.NewBatch(size)}
+	rows := b.newRows(stored)
 	defer rows.Close()
 
 	authChanged := b.auth != s.Auth()
@@ -304,38 +310,44 @@ func (s *Store) commitBatch(b *batch) error {
 	}
 
 	maps.Copy(s.windows, b.windows)
-	for i := range b.writes.list {
-		p := &b.writes.list[i]
-		s.cache.put(p.kv.Key, p.hash, p.kv.keyMeta())
-		s.hasTombstones = s.hasTombstones || p.kv.Version == 0
-	}
-
+	s.cacheWrites(b)
 	s.applyLeases(b)
+
+	var blocks [][]byte
+	if s.uncommitted == nil { // otherwise the first events are only in the database
+		blocks = b.history.all()
+	}
 	s.opts.OnChange(Changes{
 		Index:       s.meta.Index,
 		Term:        s.meta.Term,
 		Revision:    s.meta.revision,
 		Compacted:   s.meta.compacted,
-		Blocks:      b.history.all(),
+		Blocks:      blocks,
 		Leases:      b.leases.changes,
 		AuthChanged: authChanged,
 	})
 
-	return nil
+	return s.endPieces()
+}
+
+// cacheWrites records in memory the keys that the batch has written to the database.
+func (s *Store) cacheWrites(b *batch) {
+	for i := range b.writes.list {
+		p := &b.writes.list[i]
+		s.cache.put(p.kv.Key, p.hash, p.kv.keyMeta())
+		s.hasTombstones = s.hasTombstones || p.kv.Version == 0
+	}
 }
 
 // commit writes rows atomically and publishes the new state to readers. writes contains the written keys; nil is none.
 func (s *Store) commit(rows *rowWriter, m meta, writes *writeSet) error {
-	if rows.err != nil {
-		return rows.err
-	}
 	s.published.seq.Add(1)
 	defer s.published.seq.Add(1)
-	if err := rows.Commit(); err != nil {
+	if err := rows.commit(); err != nil {
 		return err
 	}
 	s.meta = m
-	s.published.update(m, writes)
+	s.published.update(m, writes, s.uncommitted)
 	return nil
 }
 
@@ -351,7 +363,7 @@ func (s *Store) Compacted() Revision { return s.published.Load().meta.compacted 
 // Purged reports whether all history that compactions made unreadable has been purged, unless it is retained.
 func (s *Store) Purged() bool {
 	m := s.published.Load().meta
-	return s.purgeable(m) <= m.purged
+	return s.purgeable(m) <= m.purged && !s.purgeUnfinished.Load()
 }
 
 // OpenToClients reports whether the cluster is open to clients.
@@ -400,7 +412,7 @@ func (s *Store) Close() error {
 	s.published.seq.Add(1)
 	s.published.replace(nil, s.meta)
 	s.published.seq.Add(1)
-	return gen.release()
+	return errors.Join(s.endPieces(), gen.release())
 }
 
 // isCommandError reports whether an error is that of a command, which has changed nothing, and not of the store.

@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -26,14 +25,13 @@ type View struct {
 // View pins the newest state. It takes no lock that Apply holds, and reads the state's position in the log from the
 // state itself.
 func (s *Store) View() *View {
-	p, err := s.published.pin()
-	v := &View{published: *p, s: s, ctx: context.Background()}
+	p, snap, err := s.published.snapshot()
+	v := &View{published: *p, s: s, snap: snap, ctx: context.Background()}
 	if err != nil {
 		v.snap = unreadable{err}
 		return v
 	}
 
-	v.snap = v.gen.db.NewSnapshot()
 	m, ok, err := getMeta(v.snap)
 	if err != nil {
 		v.snap = unreadable{errors.Join(err, v.snap.Close())}
@@ -47,6 +45,29 @@ func (s *Store) View() *View {
 	}
 
 	return v
+}
+
+// snapshot is pin with a snapshot of the published state or of a later committed one. It never contains pieces of a
+// batch that is not committed.
+func (p *publisher) snapshot() (*published, engine.Snapshot, error) {
+	for {
+		holds := p.holds.Load()
+		now, err := p.pin()
+		if err != nil {
+			return now, nil, err
+		}
+
+		if now.held == nil {
+			snap := now.gen.db.NewSnapshot()
+			if p.holds.Load() == holds {
+				return now, snap, nil
+			}
+			_ = snap.Close() // nothing was read from it
+		} else if now.held.acquire() {
+			return now, now.held, nil
+		}
+		_ = now.gen.release() // it can only fail for a generation that the store has replaced or closed meanwhile
+	}
 }
 
 // unreadable is a state whose reads fail.
@@ -82,7 +103,7 @@ func (v *View) position() *meta { return &v.meta }
 func (v *View) lease(int64) (Lease, bool) { return Lease{}, false }
 
 func (v *View) atRevision(at Revision) (state, error) {
-	return pastState{r: v.snap, at: at, view: v}, nil
+	return newPastState(v.snap, at, v), nil
 }
 
 // Events calls f for all events from revision from to the view's revision, in order, until f returns false. f must not
@@ -127,6 +148,38 @@ func (v *View) events(from Revision, f func(Event) bool) error {
 	}))
 }
 
+// RevisionEvents calls f for the events of a revision, in order. It starts with the block that has event number first,
+// counted from 0. f must not keep the event. It may wait for a client: the view holds one block and one value meanwhile,
+// and no iterator. It returns ErrCompacted if the revision is compacted.
+func (v *View) RevisionEvents(at Revision, first uint32, f func(Event) error) error {
+	if at < v.meta.compacted {
+		return fmt.Errorf("events of revision %d, compacted at %d: %w", at, v.meta.compacted, ErrCompacted)
+	}
+
+	for from := (eventPosition{revision: at, sub: first}); from.revision == at; from.sub++ {
+		last, block, err := readBlock(v.snap, from)
+		if err != nil || block == nil {
+			return err
+		}
+
+		err = eachEventOf(block, func(e Event) error {
+			if e.KV.ModRevision != at {
+				return nil
+			}
+			if err := e.KV.fetch(v.snap, nil); err != nil {
+				return err
+			}
+			e.prevSeparated = false
+			return f(e)
+		})
+		if err != nil {
+			return err
+		}
+		from = last
+	}
+	return nil
+}
+
 // PrevKV returns the version that an event replaced. ok is false if the key did not exist or if the previous revision
 // is compacted. The caller owns the result.
 func (v *View) PrevKV(e Event) (kv KeyValue, ok bool, err error) {
@@ -138,19 +191,6 @@ func (v *View) PrevKV(e Event) (kv KeyValue, ok bool, err error) {
 
 // Leases calls f for every lease, ordered by ID as an unsigned number, until f returns false.
 func (v *View) Leases(f func(Lease) bool) error { return eachLease(v.snap, f) }
-
-// LeaseKeys calls f for the keys attached to a lease, in order, until f returns false. f must not keep the key.
-func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
-	lease := rowAttached(nil, id, nil)
-	end := []byte{prefixAttached + 1}
-	err := eachRow(v.snap.NewIter, "the keys of a lease", lease, end, func(key, _ []byte) error {
-		if !bytes.HasPrefix(key, lease) || !f(key[len(lease):]) {
-			return errStop
-		}
-		return nil
-	})
-	return withoutStop(err)
-}
 
 func (v *View) stat(key []byte) (KeyValue, bool, error) { return getStored(v.snap, prefixKey, key) }
 

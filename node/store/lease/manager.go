@@ -191,7 +191,7 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 	work, at := lessor.Work(now)
 	applied := m.mu.appliedIndex
 	m.mu.Unlock()
-	return decisions(work, applied, m.store), min(max(at-now, 0), m.election/2)
+	return decisions(work, applied), min(max(at-now, 0), m.election/2)
 }
 
 // Proposed reports the outcome of a decision. If it was certainly not carried out, the leader decides again.
@@ -209,14 +209,12 @@ func (m *Manager) Proposed(d Decision, err error) {
 }
 
 // decisions splits work into commands. seen is the newest entry that the work is based on.
-func decisions(w Work, seen uint64, store *kv.Store) (all []Decision) {
-	for rest := w.Expired; len(rest) > 0; {
-		n := store.RevocableCount(rest)
+func decisions(w Work, seen uint64) (all []Decision) {
+	if len(w.Expired) > 0 {
 		all = append(all, Decision{
-			Work:    Work{Term: w.Term, Expired: rest[:n]},
-			Command: kv.Command{Revoke: &kv.Revocation{Term: w.Term, AppliedIndex: seen, Leases: rest[:n]}},
+			Work:    Work{Term: w.Term, Expired: w.Expired},
+			Command: kv.Command{Revoke: &kv.Revocation{Term: w.Term, AppliedIndex: seen, Leases: w.Expired}},
 		})
-		rest = rest[n:]
 	}
 	if len(w.Checkpoints) > 0 {
 		all = append(all, Decision{

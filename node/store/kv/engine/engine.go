@@ -45,6 +45,8 @@ type Iterator interface {
 	First() bool
 	Next() bool
 	Seek(key []byte) bool
+	// SetBounds replaces the bounds, neither of which may be nil. The next move must be First or Seek.
+	SetBounds(lo, hi []byte)
 	Key() []byte
 	Value() []byte
 	// Error returns the error that stopped the iterator, or nil at the end of the range.

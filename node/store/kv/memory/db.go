@@ -153,6 +153,11 @@ func (i *iterator) Seek(key []byte) bool {
 	return i.Next()
 }
 
+func (i *iterator) SetBounds(lo, hi []byte) {
+	i.from, _ = i.rows.find(lo)
+	i.to, _ = i.rows.find(hi)
+}
+
 func (i *iterator) Next() bool {
 	if i.err != nil || i.next >= i.to {
 		return false

@@ -1,0 +1,226 @@
+package kv
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/kv/seeds"
+)
+
+// inPieces returns options with which every deleted key is a piece.
+func inPieces(d *memory.Disk) Options {
+	o := onDisk(d)
+	o.PieceBytes = 1
+	return o
+}
+
+// applyUpTo applies the log up to an index, in batches that are as large as possible.
+func applyUpTo(s *Store, log []Entry, last int) error {
+	for at := int(s.Applied().Index); at < last; at = int(s.Applied().Index) {
+		if _, err := s.Apply(log[at:last], 0, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hashesByIndex returns the hash of the state after each entry, on a store that writes no pieces.
+func hashesByIndex(t *testing.T, log []Entry) []string {
+	s := mustOpen(t, "s", onDisk(memory.New()))
+	defer mustClose(t, s)
+
+	hashes := []string{hashOf(t, s)}
+	for i := range log {
+		mustApply(t, s, log[i:i+1])
+		hashes = append(hashes, hashOf(t, s))
+	}
+	if s.Pieces() > 0 {
+		t.Fatalf("the reference has written %d pieces", s.Pieces())
+	}
+	return hashes
+}
+
+// TestCrashBetweenPieces stops a random log at every commit, with all earlier pieces durable. Readers must still see
+// the last complete batch, and so must the store when it is opened again, although every attempt to undo the pieces is
+// interrupted too. The rest of the log must lead to the state, the state hash and the history sum of a store that writes
+// no pieces.
+func TestCrashBetweenPieces(t *testing.T) {
+	const batch = 25
+	for _, seed := range seeds.Of(t, 3) {
+		p := &modelTest{t: t, seed: seed, gen: newGenerator(seed), model: newModel()}
+		p.extend(12 * batch)
+		hashes := hashesByIndex(t, p.log)
+
+		base := memory.New()
+		interruptedUndos := 0
+		for last := batch; last <= len(p.log); last += batch {
+			for cut := 0; ; cut++ {
+				disk := base.Clone()
+				s := mustOpen(t, "s", inPieces(disk))
+				disk.Set(memory.Rule{Ops: memory.OpCommit, After: cut, Err: errPowerLoss})
+				err := applyUpTo(s, p.log, last)
+				disk.Set()
+				if err == nil {
+					_, err = s.GC(p.gen.rng.IntN(100))
+					must(t, errors.Join(err, s.Flush(), s.Close()))
+					base = disk
+					break
+				}
+
+				check := func(when string, index uint64) {
+					if got := hashOf(t, s); got != hashes[index] {
+						t.Fatalf("seed %d, cut %d before entry %d, %s: %s, want %s",
+							seed, cut, last, when, got, hashes[index])
+					}
+					p.compareSeparated(s)
+				}
+				applied := s.Applied().Index
+				check("before the crash", applied)
+				must(t, errors.Join(s.Flush(), s.Close()))
+
+				interruptedUndos += interruptUndo(t, disk)
+				s = mustOpen(t, "s", inPieces(disk))
+				check("after the crash", applied)
+				must(t, applyUpTo(s, p.log, last))
+				check("after the replay", uint64(last))
+				mustClose(t, s)
+			}
+		}
+
+		if interruptedUndos < 20 {
+			t.Errorf("seed %d: only %d interruptions of an undo", seed, interruptedUndos)
+		}
+	}
+}
+
+// interruptUndo undoes the pieces on a disk. It loses power after each commit, and returns how often.
+func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
+	for ; ; interruptions++ {
+		db, err := disk.Open(1, true, func(error) {})
+		must(t, err)
+		m, err := readMeta(db.NewIter)
+		must(t, err)
+
+		disk.Set(memory.Rule{Ops: memory.OpCommit, After: 1, Err: errPowerLoss})
+		err = undoPieces(db, m)
+		disk.Set()
+		if err == nil { // the last commit is lost, and left to Open
+			mustClose(t, db)
+			return interruptions
+		}
+		if !errors.Is(err, errPowerLoss) {
+			t.Fatal(err)
+		}
+		must(t, errors.Join(db.Flush(), db.Close()))
+	}
+}
+
+// TestPiecesAfterPurge: a revision puts a key whose version is only in its row, and deletes it in a later piece. The
+// version must stay readable, and must come back if the revision is undone.
+func TestPiecesAfterPurge(t *testing.T) {
+	w := &entryBuilder{}
+	log := slices.Concat(w.keys(0, 5), []Entry{w.put("z", "1"), w.put("z", "2"), w.compact(8)})
+	rewrite := []Op{
+		{Txn: &Txn{Success: []Op{putOf(numbered(3))}}},
+		{Txn: &Txn{Success: []Op{deleteRangeOf("key-", "key.")}}},
+	}
+	log = append(log, w.entry(rewrite...))
+	hashes := hashesByIndex(t, log)
+
+	for cut := 0; ; cut++ {
+		disk := memory.New()
+		s := mustOpen(t, "s", inPieces(disk))
+		for i := range log[:8] {
+			mustApply(t, s, log[i:i+1])
+		}
+		_, err := s.GC(100)
+		must(t, err)
+
+		disk.Set(memory.Rule{Ops: memory.OpCommit, After: cut, Times: 1, Err: errPowerLoss})
+		failed := applyUpTo(s, log, len(log)) != nil
+		if _, err := s.GC(1); failed && cut > 0 && !errors.Is(err, errUnfinished) {
+			t.Errorf("cut %d: a write on top of the pieces returned %v", cut, err)
+		}
+		disk.Set()
+		must(t, errors.Join(s.Flush(), s.Close()))
+
+		s = mustOpen(t, "s", inPieces(disk))
+		if got, want := hashOf(t, s), hashes[s.Applied().Index]; got != want {
+			t.Errorf("cut %d: %s, want %s", cut, got, want)
+		}
+		mustClose(t, s)
+		if !failed {
+			return
+		}
+	}
+}
+
+func deleteRangeOf(key, end string) Op {
+	return Op{Delete: &DeleteRequest{Key: []byte(key), End: []byte(end)}}
+}
+
+// TestReadersSeeNoPieces: while keys are put and deleted in pieces, every read sees all of them or none.
+func TestReadersSeeNoPieces(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, g testEngine) {
+		o := g.options("s")
+		o.PieceBytes = 2 * removalOverhead
+		s := mustOpen(t, "s", o)
+		defer mustClose(t, s)
+
+		const keys = 20
+		var puts []Op
+		for i := range keys {
+			puts = append(puts, putOf(numbered(i)))
+		}
+		count := Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("k"), End: []byte("l"), CountOnly: true}}}}
+
+		var done atomic.Bool
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		defer done.Store(true)
+		for all, read := range map[int64]Txn{keys: count, 1: get(string(numbered(0)))} {
+			readers.Go(func() {
+				for !done.Load() {
+					res, err := s.Read(t.Context(), read)
+					want := all * int64(1-res.Revision%2) // even revisions put the keys
+					if err != nil || res.Responses[0].Range.Count != want {
+						t.Errorf("%s, %v; want %d keys", show(&res), err, want)
+						return
+					}
+				}
+			})
+		}
+
+		w := &entryBuilder{}
+		for range 100 {
+			mustApply(t, s, []Entry{w.entry(puts...)})
+			mustApply(t, s, []Entry{w.entry(deleteRangeOf("k", "l"))})
+		}
+		if s.Pieces() == 0 {
+			t.Error("no piece was written")
+		}
+	})
+}
+
+// TestLoaderRejectsPutAfterWrittenDeletion: the history cannot hold a deletion and a later put in one revision, and a
+// deletion that is already written cannot be left out.
+func TestLoaderRejectsPutAfterWrittenDeletion(t *testing.T) {
+	s := mustOpen(t, "s", inPieces(memory.New()))
+	defer mustClose(t, s)
+
+	created := func(at Revision) KeyValue {
+		return KeyValue{Key: []byte("a"), CreateRevision: at, ModRevision: at, Version: 1}
+	}
+	l, err := s.Load(Contents{Revision: 2, Versions: versions(created(2))}, Applied{Index: 1, Term: 1})
+	must(t, err)
+	defer l.Close()
+
+	err = errors.Join(l.Replay(KeyValue{Key: []byte("a"), ModRevision: 3}), l.Replay(created(3)), l.Commit())
+	if !errors.Is(err, ErrMalformed) {
+		t.Errorf("the replay returned %v", err)
+	}
+}
