@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -180,6 +179,10 @@ func rejectsOnlyWatcher(err error) bool {
 // send sends one response. A large response is sent in fragments if the watcher accepts them. All fragments but the
 // last say that more follow.
 func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
+	if r.Large != nil {
+		return s.sendLarge(stream, w, r)
+	}
+
 	maximum := math.MaxInt
 	if r.Request != nil && r.Request.Fragment {
 		maximum = s.limits.RequestBytes
@@ -234,11 +237,7 @@ func (s *watchServer) response(r *watch.Response) *pb.WatchResponse {
 func addEvents(out *pb.WatchResponse, events []*watch.Event, r *watch.Request, maximum int) (deferred int) {
 	size := 0
 	for i, e := range events {
-		next := &mvccpb.Event{Kv: toKeyValue(&e.KV)}
-		if e.Deletion() {
-			next.Type = mvccpb.Event_DELETE
-		}
-
+		next := toEvent(&e.Event, nil)
 		later := 0
 		if r.PrevKV {
 			next.PrevKv = toKeyValue(e.Prev)

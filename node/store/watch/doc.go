@@ -39,8 +39,8 @@
 // Two things may exceed QueueBytes:
 //
 //   - One revision. The limit is checked before the revision is queued. So even the largest revision passes, at the
-//     latest when nothing else is queued. It takes its new keys and values, which fit in one request, about 250 bytes
-//     for each deleted key, and at most Options.StreamBytes of previous versions.
+//     latest when nothing else is queued. It takes at most 4 MiB and one event for each watcher, and at most
+//     Options.StreamBytes of previous versions.
 //   - 16 KiB in each stream's queue, and 16 KiB being sent. A client that reads therefore receives small events without
 //     delay although other clients do not read and have filled the queues. Its larger events wait until the other
 //     clients read or are disconnected. This package disconnects no client.
@@ -51,8 +51,13 @@
 //
 // # Large revisions
 //
-// One request can delete any number of keys, and their previous versions may take more memory than the member has. The
-// hub keeps at most Options.StreamBytes of previous versions for one revision. Of the others the pump records only the
+// One request can delete any number of keys. The store does not publish the events of such a batch, so the pump reads
+// them from history, once for each group. When it has copied 4 MiB of a revision, it only counts the further events of
+// each watcher that has some already. Such a watcher gets a Large instead of its events, and the sender reads them from
+// the store (Stream.ReadLarge). If the revision is compacted before that, the watcher is canceled as if it were behind.
+//
+// The previous versions of a few events may also take more memory than the member has.
+// The hub keeps at most Options.StreamBytes of them for one revision. Of the others the pump records only the
 // size (Event.DeferredBytes), and the sender reads them again from the store (Stream.Previous), as many as it sends at
 // a time. A version that was compacted in the meantime is missing. The same happens in etcd, which reads all previous
 // versions when it sends.

@@ -132,6 +132,8 @@ type Response struct {
 	Err error
 	// Events are ordered by revision. They include all events of each revision that this watcher has to receive.
 	Events []*Event
+	// Large, if not nil, stands for the events of Revision, and Events is empty.
+	Large *Large
 	// Request is the watcher's request; nil if ID is -1.
 	Request *Request
 }

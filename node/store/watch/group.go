@@ -21,6 +21,9 @@ type limits struct {
 	joinDistance kv.Revision
 	// reservedBytes is how many bytes of events a stream may queue even if all queues together are full.
 	reservedBytes int
+	// revisionBytes is how many bytes the events of one revision may take, without previous versions, before the
+	// watchers of further events get a Large.
+	revisionBytes int
 }
 
 // With these limits a turn takes a few milliseconds, and new events wait that long. Other values only change the
@@ -33,6 +36,7 @@ func defaultLimits() limits {
 		catchUpGroups: 4,
 		joinDistance:  4096,
 		reservedBytes: 16 << 10,
+		revisionBytes: 4 << 20,
 	}
 }
 
@@ -117,6 +121,8 @@ type groupRead struct {
 	touched   []*watcher  // watchers with events in this revision
 	copied    []*Event    // events of this revision that a watcher needs
 	prevBytes int         // bytes of previous versions kept for this revision
+	heldBytes int         // bytes of copied, without previous versions, and of the watchers' lists
+	number    uint32      // of the next event within this revision
 	events    int         // read in this turn, like the next two
 	bytes     int
 	lookups   int
@@ -217,6 +223,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 	if revision != r.revision {
 		r.flush()
 		r.revision = revision
+		r.number = 0
 	}
 
 	r.events++
@@ -227,8 +234,12 @@ func (r *groupRead) process(e *kv.Event) bool {
 		if revision < w.next || !w.passesFilters(e) || r.err != nil {
 			return
 		}
+		if r.countLarge(w) {
+			return
+		}
 		if shared == nil {
 			shared = copyEvent(e)
+			r.heldBytes += shared.bytes()
 		}
 
 		if w.PrevKV && !shared.prevLoaded {
@@ -241,15 +252,36 @@ func (r *groupRead) process(e *kv.Event) bool {
 
 		if len(w.batch) == 0 {
 			r.touched = append(r.touched, w)
+			w.first = r.number
 		}
 
 		w.batch = append(w.batch, shared)
+		r.heldBytes += pointerBytes
 	})
 	if shared != nil {
 		r.copied = append(r.copied, shared)
 	}
 
+	r.number++
 	return r.err == nil && !r.group.empty()
+}
+
+// pointerBytes is the size of an element of watcher.batch.
+const pointerBytes = 8
+
+// countLarge counts an event for a watcher instead of keeping it, if the revision is too large. It reports whether it
+// did. A watcher's first event is always kept, so the watcher of one key never has to read the store.
+func (r *groupRead) countLarge(w *watcher) bool {
+	if len(w.batch) > 0 && r.heldBytes > r.hub.limits.revisionBytes {
+		w.large = &Large{watcher: w, first: w.first, events: len(w.batch)}
+		w.batch = nil
+	}
+	if w.large == nil {
+		return false
+	}
+
+	w.large.events++
+	return true
 }
 
 // flush queues the events of the revision for each watcher. A watcher without room leaves the group and resumes later
@@ -261,14 +293,14 @@ func (r *groupRead) flush() {
 		switch {
 		case !w.Fragment && len(w.batch) > 1 && w.messageBytes(w.batch) > r.hub.opts.QueueBytes:
 			r.pump.cancel(w, Response{Err: ErrTooLarge})
-		case w.stream.offer(w, w.batch, room):
+		case w.stream.offer(w, r.revision, room):
 			w.progressDue = 0
 		default:
 			r.group.remove(w)
 			w.next = r.revision
 			r.pump.markBehind(w)
 		}
-		w.batch = nil
+		w.batch, w.large = nil, nil
 	}
 
 	r.hub.release(r.copied)
@@ -276,6 +308,7 @@ func (r *groupRead) flush() {
 	r.touched = r.touched[:0]
 	r.copied = r.copied[:0]
 	r.prevBytes = 0
+	r.heldBytes = 0
 }
 
 // advanceTo moves the group to a revision up to which everything has been read.
@@ -289,6 +322,6 @@ func (r *groupRead) advanceTo(revision kv.Revision) {
 // discard discards the events of a revision that could not be read completely.
 func (r *groupRead) discard() {
 	for _, w := range r.touched {
-		w.batch = nil
+		w.batch, w.large = nil, nil
 	}
 }

@@ -29,6 +29,10 @@ type History interface {
 	// Events calls f with the events from a revision on, in order, until f returns false or the snapshot has no more
 	// events. An event is valid only during the call. Events returns kv.ErrCompacted if from < Compacted().
 	Events(from kv.Revision, f func(kv.Event) bool) error
+	// RevisionEvents calls f with the events of a revision that is not compacted, in order, until f returns an error,
+	// which it returns. It starts with event number first, counted from 0, or earlier. An event is valid only during
+	// the call. f may wait, and may call PrevKV.
+	RevisionEvents(at kv.Revision, first uint32, f func(kv.Event) error) error
 	// PrevKV returns the version before an event; false if there was none or if it is compacted. The caller owns the
 	// result. PrevKV may be called from within Events.
 	PrevKV(e kv.Event) (kv.KeyValue, bool, error)

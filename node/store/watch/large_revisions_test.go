@@ -123,3 +123,76 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 		t.Errorf("%d events, want 10", n)
 	}
 }
+
+// deleteMany adds watchers, and deletes more keys in one revision than the hub keeps.
+func deleteMany(t *testing.T, watchers ...Request) *fixture {
+	b := newFixture(t, Options{})
+	b.hub.limits.revisionBytes = 5 * eventOverhead
+	var puts, deletions []kv.KeyValue
+	for i := range largeKeys {
+		puts = append(puts, put(i, "v"))
+		deletions = append(deletions, del(i))
+	}
+
+	b.write(puts...)
+	for _, r := range watchers {
+		b.watch(r)
+	}
+	b.responses()
+	b.write(deletions...)
+	b.runUntilIdle()
+	return b
+}
+
+func (b *fixture) next() Response {
+	b.Helper()
+	r, ok, err := b.stream.take()
+	if !ok || err != nil {
+		b.Fatalf("%v, %v instead of a response", ok, err)
+	}
+	return r
+}
+
+// The events of a large revision are not queued. The watcher of one key receives its event as usual.
+func TestLargeRevisionIsNotQueued(t *testing.T) {
+	b := deleteMany(t, Request{Key: key(10), End: key(90)}, Request{Key: key(95)})
+	if queued := b.hub.Stats().QueuedBytes; queued > 2*eventOverhead {
+		t.Errorf("%d bytes are queued", queued)
+	}
+
+	large := b.next()
+	next := 10
+	err := b.stream.ReadLarge(&large, func(e *kv.Event, _ *kv.KeyValue) error {
+		if string(e.KV.Key) != string(key(next)) {
+			t.Errorf("event of %s, want %s", e.KV.Key, key(next))
+		}
+		next++
+		return nil
+	})
+	if err != nil || next != 90 {
+		t.Errorf("the events end before key %d: %v", next, err)
+	}
+
+	if one := b.next(); len(one.Events) != 1 || one.ID != 1 {
+		t.Errorf("the watcher of one key receives %s", describe(one))
+	}
+}
+
+// If a large revision is compacted while it is queued, the watcher is canceled and receives nothing after the gap.
+func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
+	b := deleteMany(t, Request{Key: key(0), End: []byte{0}, Fragment: true})
+	b.write(put(1, "later"))
+	b.runUntilIdle()
+	b.hub.Publish(b.store.compact(4))
+
+	r := b.next()
+	err := b.stream.ReadLarge(&r, func(*kv.Event, *kv.KeyValue) error { return errors.New("an event") })
+	if !errors.Is(err, ErrCanceled) || !r.Canceled || r.CompactRevision != 4 {
+		t.Errorf("%s, %v", describe(r), err)
+	}
+
+	b.wantResponses()
+	if stats := b.hub.Stats(); stats.Watchers != 0 || stats.QueuedBytes != 0 || b.store.opened() != 0 {
+		t.Errorf("%+v, and %d open views", stats, b.store.opened())
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -144,4 +145,57 @@ func TestWatchALargeDeletion(t *testing.T) {
 	}
 
 	p.CheckPeakMemory()
+}
+
+// TestWatchManyDeletions: a member with the least memory deletes many keys in one revision. A watcher receives them in one
+// response or in fragments, or is canceled if its one response would be too large.
+func TestWatchManyDeletions(t *testing.T) {
+	const keys, perTxn = 25_600, 128
+	cluster := nodetest.StartCluster(t, func(c *node.Config) { c.Sizes = config.SizesFor(config.MinMemory) }, "a")
+	ctx := nodetest.Context(t)
+	kv := cluster.KV("a")
+	for i := 0; i < keys; {
+		txn := &pb.TxnRequest{}
+		for ; len(txn.Success) < perTxn; i++ {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%05d", i), Value: make([]byte, 200)}
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		nodetest.Expect(t, nil)(kv.Txn(ctx, txn))
+	}
+
+	open := func(fragment, prevKV bool) *nodetest.Watch {
+		w := nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
+		w.Create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), Fragment: fragment, PrevKv: prevKV})
+		return w
+	}
+	whole, fragments, tooLarge := open(false, false), open(true, false), open(false, true)
+
+	deleted, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+	if err != nil || deleted.Deleted != keys {
+		t.Fatalf("deleted %d keys: %v", deleted.GetDeleted(), err)
+	}
+
+	receive := func(w *nodetest.Watch) (messages int) {
+		next := 0
+		for more := true; more; messages++ {
+			r := w.Next()
+			for _, e := range r.Events {
+				if string(e.Kv.Key) != fmt.Sprintf("k%05d", next) || e.Kv.ModRevision != deleted.Header.Revision {
+					t.Fatalf("event %d is %v", next, e)
+				}
+				next++
+			}
+			more = r.Fragment
+		}
+		if next != keys {
+			t.Errorf("received %d events, want %d", next, keys)
+		}
+		return messages
+	}
+	if one, several := receive(whole), receive(fragments); one != 1 || several < 2 {
+		t.Errorf("%d messages without fragments, and %d with them", one, several)
+	}
+	if r := tooLarge.Next(); !r.Canceled || !strings.Contains(r.CancelReason, "fragment") {
+		t.Errorf("canceled is %v, with the reason %q and %d events", r.Canceled, r.CancelReason, len(r.Events))
+	}
 }

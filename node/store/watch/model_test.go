@@ -185,6 +185,19 @@ func (v *view) Events(from kv.Revision, f func(kv.Event) bool) error {
 	return nil
 }
 
+func (v *view) RevisionEvents(at kv.Revision, first uint32, f func(kv.Event) error) error {
+	var stop error
+	number := uint32(0)
+	err := v.Events(at, func(e kv.Event) bool {
+		if e.KV.ModRevision == at && number >= first/2*2 { // blocks of two events
+			stop = f(e)
+		}
+		number++
+		return stop == nil && e.KV.ModRevision == at
+	})
+	return cmp.Or(err, stop)
+}
+
 func (v *view) PrevKV(e kv.Event) (kv.KeyValue, bool, error) {
 	v.store.mu.Lock()
 	v.store.mu.lookups++
@@ -263,6 +276,12 @@ type client struct {
 
 // check checks one response against the store.
 func (c *client) check(r Response) error {
+	if r.Large != nil {
+		if err := c.readLarge(&r); err != nil {
+			return err
+		}
+	}
+
 	x := c.live[r.ID]
 	if published := c.stream.hub.revision(); r.Revision > published {
 		return fmt.Errorf("%s, but only %d was published", describe(r), published)
@@ -295,6 +314,23 @@ func (c *client) check(r Response) error {
 	return c.checkDelivered(x, r.Revision)
 }
 
+// readLarge replaces a response with Large by one with the events, or by the watcher's cancellation.
+func (c *client) readLarge(r *Response) error {
+	var events []*Event
+	err := c.stream.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) error {
+		event := copyEvent(e)
+		event.Prev = prev
+		events = append(events, event)
+		return nil
+	})
+	if errors.Is(err, ErrCanceled) {
+		return nil
+	}
+
+	r.Events = events
+	return err
+}
+
 func (c *client) canceled(x *expectation, r Response) error {
 	delete(c.live, x.id)
 	_, compacted := c.store.revisions()
@@ -322,7 +358,7 @@ func (c *client) tooLarge(x *expectation, r Response) error {
 		if e.KV.ModRevision != expected[0].KV.ModRevision {
 			break
 		}
-		bytes += len(e.KV.Key) + len(e.KV.Value)
+		bytes += wireOverhead + len(e.KV.Key) + len(e.KV.Value)
 		if prev := newestBefore(all, e.KV.Key, e.KV.ModRevision); x.request.PrevKV && prev != nil {
 			bytes += len(prev.KV.Key) + len(prev.KV.Value)
 		}

@@ -4,12 +4,16 @@ import "raftsman.dev/node/store/kv"
 
 // This file has the pump's operations on a stream's queue. None of them blocks.
 
-// offer queues a revision's events for a watcher. It appends them to the watcher's last response if that is still
+// offer queues a watcher's events of a revision. It appends them to the watcher's last response if that is still
 // queued and small. room is whether all queues together have room for the revision. If the events do not fit, offer
 // returns false, and the watcher has to resume at this revision: the stream resumes it (Stream.requestResumeLocked) or
 // the hub does (pump.resumeRejected). Events of a canceled watcher are dropped.
-func (s *Stream) offer(w *watcher, events []*Event, room bool) bool {
+func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
+	events := w.batch
 	bytes := 0
+	if w.large != nil {
+		bytes = eventOverhead
+	}
 	for _, e := range events {
 		bytes += e.bytes()
 	}
@@ -33,8 +37,16 @@ func (s *Stream) offer(w *watcher, events []*Event, room bool) bool {
 		return false
 	}
 
+	if w.large != nil {
+		s.pushLocked(item{
+			Response: Response{ID: w.ID, Revision: revision, Large: w.large, Request: &w.Request},
+			bytes:    bytes,
+		})
+		w.lastResponse = 0 // later events must not be appended to responses before this one
+		return true
+	}
+
 	s.hub.retain(events)
-	revision := events[0].KV.ModRevision
 	if w.lastResponse >= s.mu.first {
 		last := &s.mu.items[w.lastResponse-s.mu.first]
 		if last.bytes+bytes <= joinBytes {

@@ -60,6 +60,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		catchUpGroups: 1 + rng.IntN(3),
 		joinDistance:  kv.Revision(rng.IntN(20)),
 		reservedBytes: rng.IntN(600),
+		revisionBytes: rng.IntN(3000),
 	}
 
 	for range 1 + rng.IntN(5) {

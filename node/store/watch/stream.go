@@ -23,6 +23,8 @@ type watcher struct {
 	bucket  *bucket       // its entry in the group's index
 	slot    int           // its position in spot
 	batch   []*Event      // its events of the revision that is being read
+	first   uint32        // the number of the first of them within the revision
+	large   *Large        // replaces batch if the revision is too large
 	behind  bool          // counted in Stats.Behind
 	removed bool          // removed; lists that still hold it skip it
 	// rejected is the watcher's element in pump.rejected while it waits for room in all queues together, otherwise nil.
@@ -54,6 +56,7 @@ type item struct {
 	Response
 	bytes   int
 	control bool
+	dropped bool // it is not sent: see Stream.abandon
 }
 
 // Stream is one client's connection with any number of watchers. Its methods may be called by several goroutines.
@@ -278,6 +281,11 @@ func (s *Stream) take() (Response, bool, error) {
 	if s.mu.err != nil {
 		wake(s.notify) // for other waiting callers
 		return Response{}, false, s.mu.err
+	}
+
+	for len(s.mu.items) > 0 && s.mu.items[0].dropped {
+		s.hub.release(s.popLocked().Events)
+		s.requestResumeLocked()
 	}
 	if len(s.mu.items) == 0 {
 		return Response{}, false, nil

@@ -1,0 +1,123 @@
+package watch
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// ErrCanceled is returned by Stream.ReadLarge if it has canceled the watcher.
+var ErrCanceled = errors.New("the watcher was canceled")
+
+// Large stands for the events of one watcher in a revision that is too large to be queued. Stream.ReadLarge reads them
+// from the store.
+type Large struct {
+	watcher *watcher
+	first   uint32 // number of the watcher's first event within the revision
+	events  int    // how many events the watcher receives
+}
+
+// wireOverhead is about how many bytes an event takes in a message besides its keys and values.
+const wireOverhead = 16
+
+// ReadLarge calls f for the events of a response with Large, in order. prev is the version before the event, as
+// Stream.Previous returns it. f must not keep its arguments. It may wait for the client, and its error is returned.
+// ReadLarge may be called again until the next call of Next.
+//
+// It cancels the watcher and returns ErrCanceled in two cases: the revision was compacted while it was queued, which it
+// finds before the first call of f; or the watcher accepts no fragments and the events take more than
+// Options.QueueBytes. It then replaces r by the response that says so. The caller must send that instead of the events.
+// Any other error means that the store cannot be read.
+func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) error) error {
+	view := s.hub.opts.History()
+	compacted := view.Compacted()
+	if r.Revision < compacted {
+		return errors.Join(s.abandon(r, Response{CompactRevision: compacted}), view.Close())
+	}
+
+	err := r.Large.read(view, r.Revision, s.hub.opts.QueueBytes, f)
+	if errors.Is(err, ErrTooLarge) {
+		err = s.abandon(r, Response{Err: ErrTooLarge})
+	}
+	return errors.Join(err, view.Close())
+}
+
+// errComplete ends the reading of a revision after the watcher's last event.
+var errComplete = errors.New("all events are read")
+
+// read is ReadLarge on a snapshot. It returns ErrTooLarge if the events must fit in maxBytes and do not.
+func (l *Large) read(view History, at kv.Revision, maxBytes int64, f func(*kv.Event, *kv.KeyValue) error) error {
+	w := l.watcher
+	left := l.events
+	bytes := int64(0)
+
+	err := view.RevisionEvents(at, l.first, func(e kv.Event) error {
+		if !w.covers(e.KV.Key) || !w.passesFilters(&e) {
+			return nil
+		}
+
+		event := Event{Event: e}
+		if w.PrevKV {
+			if err := event.loadPrev(func() History { return view }, math.MaxInt); err != nil {
+				return err
+			}
+		}
+
+		bytes += int64(wireOverhead + len(e.KV.Key) + len(e.KV.Value) + event.prevBytes())
+		if !w.Fragment && bytes > maxBytes {
+			return ErrTooLarge
+		}
+		if err := f(&event.Event, event.Prev); err != nil {
+			return err
+		}
+
+		left--
+		if left == 0 {
+			return errComplete
+		}
+		return nil
+	})
+
+	switch {
+	case errors.Is(err, errComplete):
+		return nil
+	case err == nil:
+		return fmt.Errorf("the history lacks %d events of revision %d: %w", left, at, kv.ErrCorrupt)
+	}
+	return err
+}
+
+// covers reports whether a key is in the watcher's range.
+func (w *watcher) covers(key []byte) bool {
+	if w.single {
+		return string(key) == w.key
+	}
+	return string(key) >= w.key && (w.end == "" || string(key) < w.end)
+}
+
+// abandon cancels the watcher of a response with Large, and replaces the response by canceled. The watcher's queued
+// responses are dropped, because they would follow a gap. It returns ErrCanceled.
+func (s *Stream) abandon(r *Response, canceled Response) error {
+	w := r.Large.watcher
+	canceled.ID = w.ID
+	canceled.Revision = s.hub.revision()
+	canceled.Canceled = true
+	canceled.Request = &w.Request
+	*r = canceled
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if !w.ended {
+		s.endLocked(w, canceled, false)
+		s.hub.enqueue(func(p *pump) { p.remove(w) })
+	}
+	for i := range s.mu.items {
+		if s.mu.items[i].Request == &w.Request {
+			s.mu.items[i].dropped = true
+		}
+	}
+	return ErrCanceled
+}
