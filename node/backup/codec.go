@@ -76,19 +76,24 @@ func recipientsSum(recipients []string) uint32 {
 // encode compresses and encrypts what write writes. It uses one goroutine and a few MiB. After an error it closes
 // neither stream, so that the output stays incomplete.
 func (k Keys) encode(out io.Writer, write func(io.Writer) error) error {
+	return k.encrypt(out, func(encrypted io.Writer) error { return compress(encrypted, write) })
+}
+
+// encrypt is encode without compression.
+func (k Keys) encrypt(out io.Writer, write func(io.Writer) error) error {
 	recipients, err := k.recipients()
 	if err != nil {
 		return err
 	}
 	if len(recipients) == 0 {
-		return compress(out, write)
+		return write(out)
 	}
 
 	encrypted, err := age.Encrypt(out, recipients...)
 	if err != nil {
 		return err
 	}
-	if err := compress(encrypted, write); err != nil {
+	if err := write(encrypted); err != nil {
 		return err
 	}
 	return encrypted.Close()

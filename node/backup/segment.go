@@ -136,7 +136,10 @@ type Draft struct {
 	start  Position
 	header SegmentHeader
 	chain  chainer
-	events bytes.Buffer
+	// frames are the first events, compressed. events are the others.
+	frames     [][]byte
+	events     bytes.Buffer
+	eventBytes int
 	// authVersion is that of the last users and roles in the header, and authBytes the size of all.
 	authVersion uint64
 	authBytes   int
@@ -156,7 +159,38 @@ func (d *Draft) AddEvent(event kv.KeyValue) error {
 	if err := d.chain.add(&event); err != nil {
 		return err
 	}
-	return etcdfile.WriteEvent(&d.events, event)
+	if d.events.Len() >= frameBytes {
+		if err := d.compressEvents(); err != nil {
+			return err
+		}
+	}
+
+	before := d.events.Len()
+	err := etcdfile.WriteEvent(&d.events, event)
+	d.eventBytes += d.events.Len() - before
+	return err
+}
+
+// frameBytes is the size from which a draft compresses its events. Only a large revision reaches it.
+const frameBytes = 5 << 20
+
+// compressEvents moves the events into a frame.
+func (d *Draft) compressEvents() error {
+	var frame bytes.Buffer
+	err := compress(&frame, func(out io.Writer) error {
+		_, err := d.events.WriteTo(out)
+		return err
+	})
+	d.frames = append(d.frames, bytes.Clone(frame.Bytes()))
+	return err
+}
+
+// CompressedBytes returns the size of the events that are already compressed: all but the last few MiB.
+func (d *Draft) CompressedBytes() (n int) {
+	for _, frame := range d.frames {
+		n += len(frame)
+	}
+	return n
 }
 
 // AddLease records the TTL of a lease that an event names.
@@ -196,8 +230,8 @@ func (d *Draft) SetAuth(users *auth.State) error {
 // End returns the revision after the last event, and the history sum there.
 func (d *Draft) End() (kv.Revision, uint64) { return d.chain.revision, d.chain.sum }
 
-// EventBytes returns the size of the events.
-func (d *Draft) EventBytes() int { return d.events.Len() }
+// EventBytes returns the size of the events without compression.
+func (d *Draft) EventBytes() int { return d.eventBytes }
 
 // AuthVersion returns the version of the users and roles at the end of the segment.
 func (d *Draft) AuthVersion() uint64 { return d.authVersion }
@@ -251,13 +285,29 @@ func timesOf(marks []Mark) (from, until int64) {
 func (k Keys) encodeSegment(d *Draft) ([]byte, error) {
 	object := bytes.NewBufferString(segmentMagic)
 	object.Write(d.chain.digests())
+	object.Grow(d.CompressedBytes() + d.CompressedBytes()/8) // the rest usually fits too
 
-	err := k.encode(object, func(out io.Writer) error {
-		if err := json.NewEncoder(out).Encode(d.header); err != nil {
-			return err
-		}
+	writeHeader := func(out io.Writer) error { return json.NewEncoder(out).Encode(d.header) }
+	writeEvents := func(out io.Writer) error {
 		_, err := out.Write(d.events.Bytes())
 		return err
+	}
+
+	err := k.encrypt(object, func(out io.Writer) error {
+		if len(d.frames) == 0 {
+			return compress(out, func(out io.Writer) error { return errors.Join(writeHeader(out), writeEvents(out)) })
+		}
+
+		// Consecutive frames are one stream of zstd.
+		if err := compress(out, writeHeader); err != nil {
+			return err
+		}
+		for _, frame := range d.frames {
+			if _, err := out.Write(frame); err != nil {
+				return err
+			}
+		}
+		return compress(out, writeEvents)
 	})
 	return object.Bytes(), err
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"math"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -560,6 +561,74 @@ func TestGap(t *testing.T) {
 		advance(time.Minute)
 		if status := m.archiver.Status(); status.NeedsBackup || status.Problem != "" || status.RPOSeconds > 4 {
 			t.Errorf("with a new backup the status is %+v", status)
+		}
+	})
+}
+
+// putAndDelete puts keys of 1 KiB with the given number of random bytes, and a few seconds later deletes them at once. It
+// returns the revision before the deletion.
+func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
+	random := rand.NewChaCha8([32]byte{})
+	for i := 0; i < keys; {
+		var some []string
+		for ; i < keys && len(some) < 1000; i++ {
+			key := make([]byte, 1<<10)
+			_, _ = random.Read(key[6 : 6+randomBytes]) // it never fails
+			copy(key, fmt.Sprintf("k%05d", i))
+			some = append(some, string(key))
+		}
+		m.put("", some...)
+	}
+	advance(3 * uploadInterval)
+
+	before := m.store.Revision()
+	m.apply(kv.Command{Txn: kv.Txn{Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: []byte("k"), End: []byte("l")}}}}})
+	return int64(before)
+}
+
+// TestLargeRevision: a revision that is compressed in several frames is archived whole.
+func TestLargeRevision(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		m.term.Store(1)
+		advance(3 * uploadInterval)
+
+		before := m.putAndDelete(6000, 8)
+		advance(2 * time.Minute)
+		got, err := m.restoredRevision(time.Now().Add(-90 * time.Second))
+		if status := m.archiver.Status(); err != nil || got != before+1 || status.Notice != "" {
+			t.Errorf("restored revision %d, want %d: %v, with the status %+v", got, before+1, err, status)
+		}
+	})
+}
+
+// TestTooLargeRevision: the archive keeps the last second before a revision that does not fit in a segment, and
+// continues from a new backup.
+func TestTooLargeRevision(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		m.term.Store(1)
+		advance(3 * uploadInterval)
+
+		before := m.putAndDelete(21_000, 1018)
+		deleted := time.Now()
+		advance(time.Minute)
+		m.put("v", "later")
+		advance(2 * time.Minute)
+
+		status := m.archiver.Status()
+		if status.NeedsBackup || status.Problem != "" || !strings.Contains(status.Notice, "gap") {
+			t.Errorf("the status is %+v", status)
+		}
+		for at, want := range map[time.Time]int64{
+			deleted.Add(-time.Second):         before,
+			time.Now().Add(-90 * time.Second): before + 2,
+		} {
+			if got, err := m.restoredRevision(at); err != nil || got != want {
+				t.Errorf("restored revision %d, want %d: %v", got, want, err)
+			}
 		}
 	})
 }

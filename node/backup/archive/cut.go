@@ -11,23 +11,42 @@ import (
 // segmentBytes is the size of events after which a segment ends with the current revision.
 const segmentBytes = 4 << 20
 
+// maxCompressedBytes bounds the compressed events of a segment, which is in memory twice during its upload. Only the
+// deletion of about a million keys or more reaches it. The archive then has a gap at that revision, and continues from a
+// new backup.
+const maxCompressedBytes = 16 << 20
+
+// errTooLarge means that a revision does not fit in a segment.
+var errTooLarge = errors.New("a revision deletes too many keys for the archive")
+
 // segment is the next segment.
 type segment struct {
 	*backup.Draft
 	marks []mark
 	// more says that the store has events after its end.
 	more bool
+	// beforeGap says that the next revision is too large.
+	beforeGap bool
 }
 
 // cut collects the next segment. The view is closed before the upload, which may take long. The error matches
-// kv.ErrCompacted if the store has purged the events that come next.
+// kv.ErrCompacted if the store has purged the events that come next, and errTooLarge if they do not fit in a segment.
 func (u *uploader) cut() (*segment, error) {
+	if u.revision+1 == u.tooLarge {
+		return nil, fmt.Errorf("revision %d: %w", u.tooLarge, errTooLarge)
+	}
+
 	marks := u.marks.from(u.nextMark) // before the view, so that it has their revisions
 	view := u.member.Store.View()
 	defer view.Close()
 
-	s := &segment{Draft: backup.NewDraft(u.revision, u.historySum, u.member.Clock())}
-	if err := s.addEvents(view); err != nil {
+	s, err := u.collect(view, view.Revision())
+	if errors.Is(err, errTooLarge) { // the states before a large deletion are those that a user may want back
+		tooLarge, _ := s.End()
+		s, err = u.collect(view, tooLarge-1)
+		s.beforeGap = true
+	}
+	if err != nil {
 		return nil, err
 	}
 
@@ -39,8 +58,14 @@ func (u *uploader) cut() (*segment, error) {
 	return s, s.addMarks(view, marks)
 }
 
-// addEvents adds the next events, and the TTLs of their leases.
-func (s *segment) addEvents(view *kv.View) error {
+// collect returns a segment with the next events, up to a revision at most. It also returns the segment with an error.
+func (u *uploader) collect(view *kv.View, until kv.Revision) (*segment, error) {
+	s := &segment{Draft: backup.NewDraft(u.revision, u.historySum, u.member.Clock())}
+	return s, s.addEvents(view, until)
+}
+
+// addEvents adds the next events up to a revision at most, and the TTLs of their leases.
+func (s *segment) addEvents(view *kv.View, until kv.Revision) error {
 	leases := map[int64]bool{}
 	var addErr error
 
@@ -48,7 +73,8 @@ func (s *segment) addEvents(view *kv.View) error {
 	err := view.RetainedEvents(after, func(e kv.Event) bool {
 		// A segment ends only between two revisions, so that it never has a part of a transaction.
 		last, _ := s.End()
-		if s.EventBytes() >= segmentBytes && e.KV.ModRevision > last {
+		full := s.EventBytes() >= segmentBytes && e.KV.ModRevision > last
+		if full || e.KV.ModRevision > until {
 			s.more = true
 			return false
 		}
@@ -57,6 +83,9 @@ func (s *segment) addEvents(view *kv.View) error {
 			leases[e.KV.Lease] = true
 		}
 		addErr = s.AddEvent(e.KV)
+		if s.CompressedBytes() > maxCompressedBytes {
+			addErr = errTooLarge
+		}
 		return addErr == nil
 	})
 	if err := errors.Join(err, addErr); err != nil || len(leases) == 0 {

@@ -69,7 +69,7 @@ func (u *uploader) resume(ctx context.Context, c *backup.Catalog) error {
 	if placement.Branch != nil {
 		sources = []*backup.Branch{placement.Branch}
 	}
-	next, err := findCursor(ctx, view, sources)
+	next, err := findCursor(ctx, view, sources, u.tooLarge)
 	if err != nil {
 		return err
 	}
@@ -171,17 +171,17 @@ func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
 }
 
 // findCursor returns the newest end of a segment in some branches that is part of a view's retained history. Without one
-// it returns the newest such backup, or else the view's own position.
-func findCursor(ctx context.Context, view *kv.View, branches []*backup.Branch) (cursor, error) {
+// it returns the newest such backup, or else the view's own position. It ignores positions before the revision oldest.
+func findCursor(ctx context.Context, view *kv.View, branches []*backup.Branch, oldest kv.Revision) (cursor, error) {
 	var segments, backups []candidate
 	for _, b := range branches {
 		for i, s := range b.Segments {
-			if s.Intact() {
+			if s.Intact() && s.End.Revision >= int64(oldest) {
 				segments = append(segments, candidate{position: s.End, segment: &b.Segments[i]})
 			}
 		}
 		for _, m := range b.Backups {
-			if m.Intact() {
+			if m.Intact() && m.Position.Revision >= int64(oldest) {
 				backups = append(backups, candidate{position: m.Position})
 			}
 		}

@@ -36,6 +36,8 @@ type uploader struct {
 	branch int
 	cursor
 	base base
+	// tooLarge is the newest revision that did not fit in a segment, or 0. The archive continues after it.
+	tooLarge kv.Revision
 
 	status report
 }
@@ -58,7 +60,8 @@ func (u *uploader) leads() bool { return u.member.LeaderTerm() == u.term }
 // turn uploads all changes so far, and reports the state of the archive.
 func (u *uploader) turn(ctx context.Context) {
 	err := u.catchUp(ctx)
-	if errors.Is(err, kv.ErrCompacted) || errors.Is(err, errLostSegment) { // the listing shows how to go on
+	hasGap := errors.Is(err, kv.ErrCompacted) || errors.Is(err, errTooLarge) || errors.Is(err, errLostSegment)
+	if hasGap { // the listing shows how to go on
 		u.relist()
 		err = u.catchUp(ctx)
 	}
@@ -147,6 +150,12 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 		}
 	}
 
+	if s.beforeGap {
+		u.tooLarge = u.revision + 1
+		u.member.Log.Info("a revision deletes too many keys for the archive, continuing from a new backup",
+			"revision", int64(u.tooLarge))
+	}
+
 	u.status.Revision = int64(u.revision)
 	u.retention.setArchived(u.revision)
 
@@ -166,8 +175,8 @@ func (u *uploader) due(s *segment) bool {
 
 	last, _ := s.End()
 	hasChanges := last > u.revision || s.AuthVersion() != u.previous.AuthVersion()
-	hasOldMarks := len(s.marks) > 0 && time.Since(u.uploaded) >= idleInterval
-	return hasChanges || hasOldMarks
+	marksAreDue := len(s.marks) > 0 && (s.beforeGap || time.Since(u.uploaded) >= idleInterval)
+	return hasChanges || marksAreDue
 }
 
 // upload stores a segment, and moves the cursor to its end.
