@@ -89,10 +89,6 @@ func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes i
 		return kv.Result{}, err
 	}
 
-	if err := b.Disk.Store.CheckRemoval(ctx, &c.Txn); err != nil {
-		return kv.Result{}, err
-	}
-
 	res, err := b.Runner.Propose(proposing, c, maxBytes)
 	if err == nil && res.AnswerTooLarge {
 		err = &etcdapi.AppliedError{Revision: res.Revision}

@@ -29,7 +29,11 @@ func workOf(src source, t *Txn) (int, error) {
 func TestWorkIsEqualOnAllMembers(t *testing.T) {
 	for _, seed := range seeds.Of(t, 4) {
 		eager := mustOpen(t, "a", onDisk(memory.New()))
-		lazy := mustOpen(t, "b", Options{Engine: memory.New(), ValueSeparationThreshold: 1 << 20})
+		lazy := mustOpen(t, "b", Options{
+			Engine:                   memory.New(),
+			ValueSeparationThreshold: 1 << 20,
+			PieceBytes:               int(seed%2) * 5000, // with every other seed its batches write pieces
+		})
 		g := newGenerator(seed)
 		counted := 0
 
