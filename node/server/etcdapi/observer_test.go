@@ -21,6 +21,7 @@ import (
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
 )
 
 func logTo(lines *[]string) logr.Logger {
@@ -123,7 +124,7 @@ func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 // no rejection.
 func TestRejectionsByReason(t *testing.T) {
 	g := NewGuard(func(context.Context) error { return nil }, func() bool { return true })
-	for _, err := range []error{nil, outcome.ErrBusy, admission.ErrFull, &kv.RemovalError{}, kv.ErrCompacted} {
+	for _, err := range []error{nil, outcome.ErrBusy, admission.ErrFull, limit.ErrKeptBytes, kv.ErrCompacted} {
 		fail := func(context.Context, any) (any, error) { return nil, err }
 		_, _ = g.Unary(t.Context(), nil, &grpc.UnaryServerInfo{}, fail)
 	}

@@ -39,6 +39,15 @@ func (s *State) RightsOf(c Caller) (Rights, error) {
 	return Rights{User: *u, state: s, unrestricted: u.HasRole(Root)}, nil
 }
 
+// Of returns the rights of another user in the same state. They permit nothing if there is no such user.
+func (r Rights) Of(user string) Rights {
+	if r.state == nil { // authentication is disabled, or r permits nothing
+		return r
+	}
+	other, _ := r.state.RightsOf(Caller{Name: user}) // the zero value after an error
+	return other
+}
+
 // Unrestricted reports whether the caller may do everything: it has the role root, or authentication is disabled.
 func (r Rights) Unrestricted() bool { return r.unrestricted }
 
@@ -62,6 +71,28 @@ func (r Rights) Check(access Access, keys Range) error {
 		return ErrDenied
 	}
 	return nil
+}
+
+// PermittedUntil reports whether an access to a key is permitted. If so, it is also permitted to all further keys
+// before end; a nil end is no upper bound.
+func (r Rights) PermittedUntil(access Access, key []byte) (end []byte, permitted bool) {
+	if r.unrestricted {
+		return nil, true
+	}
+
+	for _, kind := range []Access{Read, Write} {
+		if access&kind == 0 {
+			continue
+		}
+		hi, found := r.endOf(kind, key)
+		if !found {
+			return nil, false
+		}
+		if reaches(end, hi) {
+			end = hi
+		}
+	}
+	return end, true
 }
 
 // covers follows adjacent spans from the start of the range until one reaches its end. The spans of several roles are

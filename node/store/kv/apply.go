@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"raftsman.dev/node/store/limit"
 )
 
 // Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log. config
@@ -14,10 +16,11 @@ import (
 //
 // There is one result for each applied entry. Once the writes and responses of a batch take about 16 MiB, it ends
 // early, but after the first entry and after that membership change at the earliest. The caller then passes the
-// remaining entries again, with the same config. An error concerns the store itself; then no entry was applied.
+// remaining entries again, with the same config. A batch that has written pieces ends in the same way. An error concerns
+// the store itself; then no entry was applied, and if pieces were written, the store must be opened again.
 func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Result, error) {
-	if s.gen == nil {
-		return nil, ErrClosed
+	if err := s.checkWritable(); err != nil {
+		return nil, err
 	}
 
 	began := s.metrics.clock.Now()
@@ -92,7 +95,7 @@ func (b *batch) execute(c *Command, e *Entry) (res Result, err error) {
 	case kindCompact:
 		err = b.compact(c.Compact)
 	case kindGrant:
-		err = b.grant(c.Grant)
+		err = b.grant(c.Grant, c.Caller)
 	case kindRevoke:
 		err = b.revoke(c.Revoke)
 	case kindCheckpoint:
@@ -117,11 +120,11 @@ func (b *batch) admit(c *Command) bool {
 
 // txn checks the whole transaction, then executes it at one new revision if it writes.
 func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
-	chosen, err := choose(b, t)
-	if err != nil {
+	if err := t.Check(); err != nil { // of a decoded command, it can only be the error of a limit
 		return Result{}, err
 	}
-	if err := check(b, &chosen); err != nil {
+	chosen, err := plan(b, t, work{max: limit.Work, writing: true})
+	if err != nil {
 		return Result{}, err
 	}
 
@@ -253,68 +256,4 @@ func (e *txnExecution) write(kv KeyValue, hash uint64, previous keyMeta) error {
 		previous.mod, previous.separated = before.mod, before.separated
 	}
 	return e.batch.write(kv, hash, previous, math.MaxInt)
-}
-
-func (e *txnExecution) delete(d *DeleteRequest) (*DeleteResult, error) {
-	returnsPrev := d.PrevKV && !e.noAnswer
-	res := &DeleteResult{}
-	var deletions []deletion
-	var err error
-	if lo, hi, one := bounds(d.Key, d.End); one {
-		deletions, res.Prev, err = e.findKey(lo, returnsPrev)
-	} else {
-		deletions, res.Prev, err = e.findRange(lo, hi, returnsPrev)
-	}
-	if err != nil {
-		return nil, err
-	}
-
-	for _, v := range deletions {
-		if err := e.write(KeyValue{Key: v.key, ModRevision: e.nextRevision}, e.hash(v.key), v.previous); err != nil {
-			return nil, err
-		}
-	}
-
-	res.Deleted = int64(len(deletions))
-	return res, nil
-}
-
-// findKey returns the deletion of a key if it exists, and its version if returnsPrev is set and the response has room.
-// The cache suffices, except for the value.
-func (e *txnExecution) findKey(key []byte, returnsPrev bool) (found []deletion, prev []KeyValue, err error) {
-	previous, err := e.newestMeta(key, e.hash(key))
-	if err != nil || previous.version <= 0 {
-		return nil, nil, err
-	}
-
-	if returnsPrev {
-		kv, _, err := e.get(key, nil)
-		if err != nil {
-			return nil, nil, err
-		}
-		if e.charge(answerBytes(&kv)) == nil {
-			prev = []KeyValue{kv}
-		}
-	}
-	return []deletion{{key, previous}}, prev, nil
-}
-
-// findRange is findKey for the keys in [lo, hi).
-func (e *txnExecution) findRange(lo, hi []byte, returnsPrev bool) (found []deletion, prev []KeyValue, err error) {
-	err = e.scan(lo, hi, returnsPrev, func(kv KeyValue) error {
-		found = append(found, deletion{bytes.Clone(kv.Key), kv.keyMeta()})
-		if returnsPrev && e.charge(answerBytes(&kv)) == nil {
-			prev = append(prev, kv.copy())
-		} else {
-			prev = nil
-		}
-		return nil
-	})
-	return found, prev, err
-}
-
-// deletion is a key to be deleted, with its newest version.
-type deletion struct {
-	key      []byte
-	previous keyMeta
 }

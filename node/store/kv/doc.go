@@ -47,7 +47,7 @@
 //	b <key>              version of a key that was current at the purged revision, if it is not the newest one;
 //	                     value as in k
 //	l <lease (8)>        lease: granted TTL in seconds (s), remaining TTL in seconds by the newest checkpoint or
-//	                     0 (s), index of the entry that granted it
+//	                     0 (s), index of the entry that granted it, name of its owner
 //	a <lease (8)> <key>  a key that is attached to a lease; the value is empty
 //	u                    all users and roles, in the format of package auth; missing before their first change
 //	w <origin (8)>       deduplication window of one proposing member: boot, floor, then words (8). Bit i of word n
@@ -96,9 +96,23 @@
 // Members may differ in the boundaries of blocks, in the purged revision and in the previous revisions of events. What
 // can be read is the same.
 //
+// # Large deletions
+//
+// A range or a revocation may delete any number of keys at one revision. Once such deletions take Options.PieceBytes of
+// memory, the batch writes its keys and events to the database as a piece, and continues empty. Its last commit adds
+// the rest, with the leases, users, deduplication windows and the applied row (pieces.go).
+//
+// Until that commit, readers and snapshots use a snapshot of the database from before the first piece. After a crash
+// the database may have some of the pieces. They need no mark: only pieces have events after the revision of the applied
+// row. Open undoes them. It reads each key at that revision, as any read of the past does, restores its rows and removes
+// the events. The log then applies the entries again. Members may differ in their pieces; only the boundaries of history
+// blocks depend on them.
+//
+// Options.OnChange receives no events of a batch with pieces. GC and the Loader also take a large revision in parts.
+//
 // # Memory
 //
-// Besides the engine's own memory, a store holds the deduplication windows and the leases with their keys, which it
+// Besides the engine's own memory, a store holds the deduplication windows and the leases without their keys, which it
 // reads when it opens, a cache of the newest versions without values (Options.CacheSlots), and the known counts.
 //
 // # Counts
@@ -131,7 +145,14 @@
 // commands of other members, and entries that are replayed at start. ReserveAnswer measures a response before its
 // command is proposed, so that a request for too much data is rejected before it changes anything (answer.go). A batch
 // ends early once the writes and responses of its entries take about 16 MiB, because an entry can write far more than
-// its own size. CheckCost limits what a single entry deletes, keeps and scans (cost.go).
+// its own size.
+//
+// # Limits
+//
+// Package limit has the fixed limits. A transaction is planned before it writes: its compares choose the branches, and
+// the chosen operations are checked. The plan counts the work (work.go) and the keys of leases (lease_counts.go) from
+// the logical state, so all members reject the same commands. Read-only transactions are planned in the same way.
+// Heavy transactions take turns on the member that receives them (turns.go). Census checks data before an import.
 //
 // # Commands (version 4, frozen)
 //
@@ -167,7 +188,7 @@
 // A command without a caller has an empty name and the number 0. While authentication is enabled, a
 // command fails unless the caller's permissions at that position in the log allow it (auth.go). The commands of the
 // cluster itself need no caller: open, checkpoint, revoke with a term, and the operator's change of users. Automatic
-// compaction names the user root.
+// compaction names the user root. The caller of a grant becomes the owner of the lease.
 //
 // A command is applied at most once. It is a duplicate if its boot is older than the newest one of its origin, or if
 // its sequence is below the floor, 65536 or more above it, or marked in the window. A newer boot starts an empty

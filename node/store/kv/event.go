@@ -24,7 +24,8 @@ type Changes struct {
 	Compacted Revision
 	// Blocks contain the events in order, encoded: decode them with EachEvent. They are never modified, so the receiver
 	// may keep them. An event's revision is its KV.ModRevision. The events of one revision may be spread over
-	// consecutive blocks.
+	// consecutive blocks. Blocks is empty if the batch was written in pieces: the receiver then reads the events from a
+	// View.
 	Blocks [][]byte
 	// Leases are the changes of leases, in order: grants, checkpoints and revocations.
 	Leases []LeaseChange
@@ -45,6 +46,9 @@ type Lease struct {
 	// Granted is the index of the entry that granted the lease. It distinguishes leases that reuse an ID after a
 	// revocation.
 	Granted uint64
+	// Owner is the user that granted the lease. It is empty if authentication was disabled then, or if the lease was
+	// imported.
+	Owner string
 }
 
 // LeaseChange is one change of a lease: its new state, or its revocation.

@@ -107,13 +107,16 @@ func upperRow(kind byte, hi []byte) []byte {
 }
 
 // Read executes a read-only transaction on a consistent state. Errors are ErrCompacted, ErrFutureRevision, ErrClosed,
-// ErrCorrupt, and that of ctx.
+// ErrCorrupt, those of Txn.Check, limit.ErrWork, and that of ctx.
 func (s *Store) Read(ctx context.Context, t Txn) (Result, error) { return s.ReadWithQuota(ctx, t, nil) }
 
 // ReadWithQuota is Read with a limit on memory: reserve receives the size in bytes of each part of the response before
 // it is copied. An error of reserve stops the read and is returned. The read also stops when ctx ends.
 func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int) error) (Result, error) {
 	if err := ctx.Err(); err != nil {
+		return Result{}, err
+	}
+	if err := t.Check(); err != nil {
 		return Result{}, err
 	}
 
@@ -128,13 +131,11 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 	v.ctx = ctx
 	defer v.Close()
 
-	b, err := choose(v, &t)
+	b, endTurn, err := v.planRead(&t)
 	if err != nil {
 		return Result{}, err
 	}
-	if err := check(v, &b); err != nil {
-		return Result{}, err
-	}
+	defer endTurn()
 
 	return readTxn(v, &b, func(bytes int) error {
 		if err := ctx.Err(); err != nil || reserve == nil {
@@ -149,7 +150,7 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 func (r *RangeRequest) isPointRead() bool { return r != nil && len(r.End) == 0 && r.Revision <= 0 }
 
 // readOne reads a single key without a snapshot: it reads the key and then checks whether a batch was committed in the
-// meantime. ok is false if that happened at every attempt.
+// meantime. ok is false if that happened at every attempt, or if the database has pieces.
 func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result, bool, error) {
 	var reserved int
 	var refused error
@@ -163,7 +164,7 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 
 	const attempts = 4
 	for range attempts {
-		before := s.published.seq.Load()
+		before, holds := s.published.seq.Load(), s.published.holds.Load()
 		if before%2 == 1 { // a batch is being committed
 			runtime.Gosched()
 			continue
@@ -174,11 +175,16 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 			return Result{}, false, err
 		}
 
+		if p.held != nil {
+			return Result{}, false, p.gen.release()
+		}
+
 		kv, ok, err := getKey(p.gen.db, r.Key, charge)
 		if err := p.gen.release(); err != nil {
 			return Result{}, false, err
 		}
-		if refused == nil && s.published.seq.Load() != before {
+		changed := s.published.seq.Load() != before || s.published.holds.Load() != holds
+		if refused == nil && changed {
 			continue
 		}
 		if err != nil {

@@ -35,8 +35,8 @@ type Clock struct {
 // The rate at which the leader revokes expired leases. One log entry can revoke expiryBatch of them without delaying
 // what follows it by more than some milliseconds, and with expiryInFlight of them in flight client writes get
 // between. At the even rate that follows, at most 11,400 a second, 100,000 leases that expire together are revoked in
-// 9 s, where the log keeps up. Leases that expire within one expiryGrain are revoked in order of their IDs:
-// neighbours cost the store less. etcd looks for expired leases every 500 ms.
+// 9 s, where the log keeps up. Leases that expire within one expiryGrain are revoked in order of their IDs,
+// which costs the store less. etcd looks for expired leases every 500 ms.
 const (
 	expiryBatch    = 64
 	expiryInFlight = 8 * expiryBatch
@@ -191,7 +191,7 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 	work, at := lessor.Work(now)
 	applied := m.mu.appliedIndex
 	m.mu.Unlock()
-	return decisions(work, applied, m.store), min(max(at-now, 0), m.election/2)
+	return decisions(work, applied), min(max(at-now, 0), m.election/2)
 }
 
 // Proposed reports the outcome of a decision. If it was certainly not carried out, the leader decides again.
@@ -209,14 +209,12 @@ func (m *Manager) Proposed(d Decision, err error) {
 }
 
 // decisions splits work into commands. seen is the newest entry that the work is based on.
-func decisions(w Work, seen uint64, store *kv.Store) (all []Decision) {
-	for rest := w.Expired; len(rest) > 0; {
-		n := store.RevocableCount(rest)
+func decisions(w Work, seen uint64) (all []Decision) {
+	if len(w.Expired) > 0 {
 		all = append(all, Decision{
-			Work:    Work{Term: w.Term, Expired: rest[:n]},
-			Command: kv.Command{Revoke: &kv.Revocation{Term: w.Term, AppliedIndex: seen, Leases: rest[:n]}},
+			Work:    Work{Term: w.Term, Expired: w.Expired},
+			Command: kv.Command{Revoke: &kv.Revocation{Term: w.Term, AppliedIndex: seen, Leases: w.Expired}},
 		})
-		rest = rest[n:]
 	}
 	if len(w.Checkpoints) > 0 {
 		all = append(all, Decision{
