@@ -9,8 +9,8 @@
 // new branch if the repository has another history of the cluster. It repeats the listing every few minutes, to notice
 // lost objects. Whenever its segments do not lead back to a backup, it takes one.
 //
-// Every member keeps compacted history until it is archived, up to a bound. Beyond that bound the archive gets a gap. So
-// it does at a revision that is too large for a segment (maxCompressedBytes).
+// Every member keeps compacted history until it is archived, up to a bound. Beyond that bound the archive gets a gap.
+// So it does at a revision that is too large for a segment (maxCompressedBytes).
 package archive
 
 import (

@@ -565,8 +565,8 @@ func TestGap(t *testing.T) {
 	})
 }
 
-// putAndDelete puts keys of 1 KiB with the given number of random bytes, and a few seconds later deletes them at once. It
-// returns the revision before the deletion.
+// putAndDelete puts keys of 1 KiB with the given number of random bytes, and a few seconds later deletes them at once.
+// It returns the revision before the deletion.
 func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
 	random := rand.NewChaCha8([32]byte{})
 	for i := 0; i < keys; {

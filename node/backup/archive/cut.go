@@ -12,8 +12,8 @@ import (
 const segmentBytes = 4 << 20
 
 // maxCompressedBytes bounds the compressed events of a segment, which is in memory twice during its upload. Only the
-// deletion of about a million keys or more reaches it. The archive then has a gap at that revision, and continues from a
-// new backup.
+// deletion of about a million keys or more reaches it. The archive then has a gap at that revision, and continues from
+// a new backup.
 const maxCompressedBytes = 16 << 20
 
 // errTooLarge means that a revision does not fit in a segment.

@@ -16,8 +16,8 @@ import (
 //
 // There is one result for each applied entry. Once the writes and responses of a batch take about 16 MiB, it ends
 // early, but after the first entry and after that membership change at the earliest. The caller then passes the
-// remaining entries again, with the same config. A batch that has written pieces ends in the same way. An error concerns
-// the store itself; then no entry was applied, and if pieces were written, the store must be opened again.
+// remaining entries again, with the same config. A batch that has written pieces ends in the same way. An error
+// concerns the store itself; then no entry was applied, and if pieces were written, the store must be opened again.
 func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Result, error) {
 	if err := s.checkWritable(); err != nil {
 		return nil, err

@@ -103,10 +103,10 @@
 // the rest, with the leases, users, deduplication windows and the applied row (pieces.go).
 //
 // Until that commit, readers and snapshots use a snapshot of the database from before the first piece. After a crash
-// the database may have some of the pieces. They need no mark: only pieces have events after the revision of the applied
-// row. Open undoes them. It reads each key at that revision, as any read of the past does, restores its rows and removes
-// the events. The log then applies the entries again. Members may differ in their pieces; only the boundaries of history
-// blocks depend on them.
+// the database may have some of the pieces. They need no mark: only pieces have events after the revision of the
+// applied row. Open undoes them. It reads each key at that revision, as any read of the past does, restores its rows
+// and removes the events. The log then applies the entries again. Members may differ in their pieces; only the
+// boundaries of history blocks depend on them.
 //
 // Options.OnChange receives no events of a batch with pieces. GC and the Loader also take a large revision in parts.
 //

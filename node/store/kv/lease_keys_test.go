@@ -13,7 +13,8 @@ import (
 // leasedKeys is the number of keys of each prefix in openWithLease.
 const leasedKeys = 100
 
-// openWithLease returns a store in which lease -1 has keys with the prefixes a, c and e. rows counts the reads of views.
+// openWithLease returns a store in which lease -1 has keys with the prefixes a, c and e. rows counts the reads of
+// views.
 func openWithLease(t *testing.T, rows *atomic.Int64) *Store {
 	s := mustOpen(t, "s", Options{Engine: rowCounter{memory.New(), rows}})
 	t.Cleanup(func() { mustClose(t, s) })

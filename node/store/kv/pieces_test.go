@@ -46,8 +46,8 @@ func hashesByIndex(t *testing.T, log []Entry) []string {
 
 // TestCrashBetweenPieces stops a random log at every commit, with all earlier pieces durable. Readers must still see
 // the last complete batch, and so must the store when it is opened again, although every attempt to undo the pieces is
-// interrupted too. The rest of the log must lead to the state, the state hash and the history sum of a store that writes
-// no pieces.
+// interrupted too. The rest of the log must lead to the state, the state hash and the history sum of a store that
+// writes no pieces.
 func TestCrashBetweenPieces(t *testing.T) {
 	const batch = 25
 	for _, seed := range seeds.Of(t, 3) {

@@ -157,8 +157,8 @@ func (v *View) events(from Revision, f func(Event) bool) error {
 }
 
 // RevisionEvents calls f for the events of a revision, in order. It starts with the block that has event number first,
-// counted from 0. f must not keep the event. It may wait for a client: the view holds one block and one value meanwhile,
-// and no iterator. It returns ErrCompacted if the revision is compacted.
+// counted from 0. f must not keep the event. It may wait for a client: the view holds one block and one value
+// meanwhile, and no iterator. It returns ErrCompacted if the revision is compacted.
 func (v *View) RevisionEvents(at Revision, first uint32, f func(Event) error) error {
 	if at < v.meta.compacted {
 		return fmt.Errorf("events of revision %d, compacted at %d: %w", at, v.meta.compacted, ErrCompacted)

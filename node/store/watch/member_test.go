@@ -147,8 +147,8 @@ func TestWatchALargeDeletion(t *testing.T) {
 	p.CheckPeakMemory()
 }
 
-// TestWatchManyDeletions: a member with the least memory deletes many keys in one revision. A watcher receives them in one
-// response or in fragments, or is canceled if its one response would be too large.
+// TestWatchManyDeletions: a member with the least memory deletes many keys in one revision. A watcher receives them in
+// one response or in fragments, or is canceled if its one response would be too large.
 func TestWatchManyDeletions(t *testing.T) {
 	const keys, perTxn = 25_600, 128
 	cluster := nodetest.StartCluster(t, func(c *node.Config) { c.Sizes = config.SizesFor(config.MinMemory) }, "a")
