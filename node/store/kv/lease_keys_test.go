@@ -48,7 +48,9 @@ func TestAuthorizeLeaseSkipsPermittedKeys(t *testing.T) {
 	var rows atomic.Int64
 	s := openWithLease(t, &rows)
 	both := auth.Read | auth.Write
-	a, c, e := auth.OnPrefix(both, "a"), auth.OnPrefix(both, "c"), auth.OnPrefix(both, "e")
+	a := auth.OnPrefix(both, "a")
+	c := auth.OnPrefix(both, "c")
+	e := auth.OnPrefix(both, "e")
 	readAll := auth.OnPrefix(auth.Read, "")
 
 	for name, test := range map[string]struct {

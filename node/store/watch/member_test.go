@@ -168,7 +168,9 @@ func TestWatchManyDeletions(t *testing.T) {
 		w.Create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), Fragment: fragment, PrevKv: prevKV})
 		return w
 	}
-	whole, fragments, tooLarge := open(false, false), open(true, false), open(false, true)
+	whole := open(false, false)
+	fragments := open(true, false)
+	tooLarge := open(false, true)
 
 	deleted, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
 	if err != nil || deleted.Deleted != keys {
