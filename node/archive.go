@@ -30,9 +30,12 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 
 // reserveForBackup charges a backup that the member takes itself to the clients' quota, like any other snapshot.
 func (m *Member) reserveForBackup(ctx context.Context) (sortBytes int, release func(), err error) {
-	reserved, sortBytes := etcdapi.SnapshotMemory(m.servers.quota.MaxAccountBytes())
-	account := m.servers.quota.Open(nil)
-	if err := account.Await(ctx, reserved, admission.WaitTimeout); err != nil {
+	reserved, sortBytes := etcdapi.SnapshotMemory(m.servers.quota)
+	account, err := m.servers.quota.Open(admission.Identity{Rank: admission.RankRoot}, nil)
+	if err != nil {
+		return 0, nil, err
+	}
+	if err := account.Keep(ctx, reserved, admission.ResponseTimeout); err != nil {
 		account.Close()
 		return 0, nil, err
 	}

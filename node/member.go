@@ -132,7 +132,8 @@ func (m *Member) openPorts() (err error) {
 	if err != nil {
 		return err
 	}
-	m.servers.quota = admission.New(m.cfg.Limits.QuotaBytes)
+	clients := m.servers.descriptors.Clients(admission.MaxConnections(m.cfg.Sizes.ClientBytes))
+	m.servers.quota = admission.New(m.cfg.Sizes.ClientBytes, clients)
 
 	addresses := listen.Addresses{
 		Client:  m.cfg.ListenClient,
@@ -140,7 +141,7 @@ func (m *Member) openPorts() (err error) {
 		Metrics: m.cfg.ListenMetrics,
 		Admin:   m.cfg.ListenAdmin,
 	}
-	m.ports, err = listen.OpenPorts(addresses, m.servers.handshakes(), m.servers.descriptors, m.cfg.Sizes.Connections)
+	m.ports, err = listen.OpenPorts(addresses, m.servers.handshakes(), m.servers.descriptors, clients)
 	return err
 }
 
@@ -224,8 +225,8 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 			OpenFiles:       m.servers.descriptors.Store,
 			OnChange:        m.applied,
 			MemTableBytes:   sizes.MemTableBytes,
-			BlockCacheBytes: sizes.BlockCacheBytes,
-			CacheSlots:      sizes.CachedKeys,
+			BlockCacheBytes: sizes.BlockCacheBytes(),
+			CacheSlots:      sizes.CachedKeys(),
 			RemovalBytes:    sizes.RemovalBytes,
 			RetainHistory:   m.cfg.Archive.Location != "",
 		},
@@ -243,7 +244,7 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 		Moved:     m.cfg.Moved,
 		Program:   m.cfg.Program,
 		Bounds:    storage.Bounds{Low: m.cfg.LowSpaceBytes, Out: m.cfg.OutOfSpaceBytes},
-		KeepBytes: sizes.TailBytes,
+		KeepBytes: sizes.RecentBytes,
 		Clock:     time.Now,
 		OpenStore: store.Open,
 		Logger:    m.cfg.Log,
@@ -273,7 +274,7 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 			ElectionTicks:       election,
 			HeartbeatTicks:      1,
 			DiskTimeoutTicks:    diskPatience * election,
-			TailBytes:           sizes.TailBytes,
+			TailBytes:           sizes.RecentBytes,
 			MaxUncommittedBytes: sizes.PendingBytes,
 			MaxInflightBytes:    sizes.InflightBytes,
 			Rand:                newRand(),
@@ -308,8 +309,9 @@ func (m *Member) newWatchHub() *watch.Hub {
 		History:          func() watch.History { return store.View() },
 		Revision:         store.Revision(),
 		Compacted:        store.Compacted(),
-		RingBytes:        m.cfg.Sizes.RingBytes,
-		QueueBytes:       m.cfg.Sizes.EventBytes,
+		RingBytes:        m.cfg.Sizes.RecentBytes,
+		QueueBytes:       m.servers.quota.MaxEventBytes(),
+		Quota:            m.servers.quota,
 		ProgressInterval: m.cfg.WatchProgressInterval,
 		Rand:             newRand(),
 	})
@@ -405,7 +407,6 @@ func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 	})
 	m.every(time.Second, m.countKeys)
 	m.every(m.cfg.ElectionTimeout, guard.CheckLeader)
-	m.every(admission.SweepInterval, m.servers.quota.Sweep)
 }
 
 // runWithoutDisk closes what open has opened before it found the problem, and reports the problem to the operator.

@@ -22,7 +22,7 @@ import (
 // servers holds the servers of the client, admin and metrics ports, and the limits that they share.
 type servers struct {
 	descriptors listen.Descriptors
-	quota       *admission.Quota // memory of clients' requests and responses
+	quota       *admission.Quota // memory of clients
 	certs       *certs.Keeper
 	logins      *login.Service
 	clients     *clientport.Port
@@ -31,7 +31,7 @@ type servers struct {
 
 func (s *servers) handshakes() listen.Handshakes {
 	return listen.Handshakes{
-		Client:  clientport.Handshake(s.certs, s.quota),
+		Client:  clientport.Handshake(s.certs),
 		Peer:    s.certs.Handshake(certs.Peer),
 		Metrics: s.certs.Handshake(certs.Metrics),
 		Admin:   s.certs.Handshake(certs.Admin),

@@ -123,7 +123,6 @@ func (c *Config) Default() {
 	}
 
 	c.Sizes = cmp.Or(c.Sizes, SizesFor(1<<30))
-	c.Limits.QuotaBytes = cmp.Or(c.Limits.QuotaBytes, c.Sizes.RequestBytes)
 	c.Limits.Default()
 }
 

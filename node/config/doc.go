@@ -21,22 +21,16 @@
 //
 // # Sizes
 //
-// Each size is a share of that memory, up to a maximum beyond which the part does not get faster. With less than
-// MinMemory the sizes are those for MinMemory. Nothing is allocated in advance: a size is how much a part may grow.
+// Each size is a share of what the program itself leaves of that memory. Clients get half, and the caches a twelfth.
+// The buffers of the log and the store have a maximum beyond which they do not get faster. With less than MinMemory the
+// sizes are those for MinMemory. Nothing is allocated in advance: a size is how much a part may grow.
 //
-// From MinMemory on, all sizes together are at most 80 % of the memory (TestSizesFitTogether). A tenth of the memory is
-// for the deletion of keys. Client connections get what the other parts leave of 70 %: 130 connections with 96 MiB,
-// 3,700 with 1 GiB. The remaining 20 % are for the program (about 20 MiB), for memory that depends on the data (leases,
-// watchers, table indexes), and for garbage that Go has not collected yet.
-//
-// Two limits are not part of the 80 %, because they are normally used only for a moment: requests that are still
-// arriving may take another RequestBytes (package grpcmeter), and requests that wait for room a quarter of it (package
-// admission). Together that is up to 21 % of the memory. A member can therefore run out of memory if clients fill these
-// and all other limits at the same time.
+// The program and all sizes together stay within Go's memory limit (TestSizesFitTogether). The rest is for memory that
+// depends on the data (leases, table indexes), and for garbage that Go has not collected yet.
 //
 // # Startup
 //
 // A start needs no more memory than normal operation. The log is read through a window of 256 KiB, and at most
-// TailBytes of its committed entries are kept in memory (package wal, KeepBytes). The other entries are applied in
+// RecentBytes of its committed entries are kept in memory (package wal, KeepBytes). The other entries are applied in
 // batches of 4 MiB, two at a time (package raft, Restored.OnDisk). Snapshots are sent and received in chunks.
 package config

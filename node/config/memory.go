@@ -78,26 +78,20 @@ func selectLimit(cgroup, machine uint64) ProcessMemory {
 
 // Sizes are the limits of a member's parts, in bytes unless stated otherwise.
 type Sizes struct {
-	// RequestBytes bounds the total memory of client requests that are being handled, and of encoded responses that are
-	// not sent yet.
-	RequestBytes int64
-	// EventBytes bounds the events that are queued for watchers or being sent, before they are encoded.
-	EventBytes int64
+	// ClientBytes bounds the memory of clients: connections, requests, responses, watchers and their queued events. See
+	// package admission.
+	ClientBytes int64
 	// MemTableBytes is the size of one memtable of the store. Up to four exist while the disk is slower than the
 	// clients.
 	MemTableBytes uint64
-	// BlockCacheBytes is the size of the store's block cache.
-	BlockCacheBytes int64
-	// CachedKeys is how many keys' newest versions the store caches, at about 96 bytes each.
-	CachedKeys int
+	// CacheBytes is the size of the store's caches: BlockCacheBytes and CachedKeys.
+	CacheBytes int64
 	// RemovalBytes is how much memory one request, or the expiry of one lease, may use to delete keys or to keep
 	// values.
 	RemovalBytes int
-	// TailBytes is how much of the end of the log is kept in memory for slow followers; older entries are read from
-	// disk.
-	TailBytes int
-	// RingBytes is how much of the newest events is kept in memory for watchers; older ones are read from the store.
-	RingBytes int
+	// RecentBytes is how much of the end of the log is kept in memory for slow followers, and also how much of the
+	// newest events for watchers. Older ones are read from disk.
+	RecentBytes int
 	// PendingBytes bounds the entries that this member is processing, separately for each stage: proposed but not
 	// answered, appended but not committed, committed but not applied. Beyond it clients get "too many requests". A
 	// single entry may be larger.
@@ -105,39 +99,32 @@ type Sizes struct {
 	// InflightBytes bounds the entries that are sent to one follower and not acknowledged yet. It also bounds the large
 	// frames from all peers that this member is reading or has not handled yet.
 	InflightBytes int
-	// Connections is how many clients may be connected at the same time, at ConnectionBytes each.
-	Connections int
 }
 
-// ConnectionBytes is the memory of an idle client connection: 44 KiB were measured with TLS and gRPC, 22 KiB without
-// TLS.
-const ConnectionBytes = 44 << 10
+// BlockCacheBytes returns the size of the store's block cache.
+func (s Sizes) BlockCacheBytes() int64 { return s.CacheBytes / 3 * 2 }
 
-// bytes returns the memory of all parts at their limits, without connections: with entries in three stages and two
-// followers, as in a cluster of three.
-func (s *Sizes) bytes() int64 {
-	return s.RequestBytes + s.EventBytes + 4*int64(s.MemTableBytes) + s.BlockCacheBytes + 96*int64(s.CachedKeys) +
-		int64(s.TailBytes+s.RingBytes+3*s.PendingBytes+2*s.InflightBytes)
+// CachedKeys returns how many keys' newest versions the store caches.
+func (s Sizes) CachedKeys() int {
+	const bytesPerKey = 96
+	return int(min(s.CacheBytes/3, 192<<20) / bytesPerKey)
 }
+
+// programBytes is the memory of a member without data and clients.
+const programBytes = 24 << 20
 
 // SizesFor derives the sizes from the memory that the process may use.
 func SizesFor(memory int64) Sizes {
-	memory = max(memory, MinMemory)
+	memory = max(memory, MinMemory) - programBytes
 	share := func(part, maximum int64) int64 { return min(memory/part, maximum) }
 
-	s := Sizes{
-		RequestBytes:    share(6, 1<<30),
-		EventBytes:      share(24, 256<<20),
-		MemTableBytes:   uint64(share(64, 12<<20)),
-		BlockCacheBytes: share(16, 64<<20),
-		CachedKeys:      int(share(32, 192<<20) / 96),
-		RemovalBytes:    int(share(10, 1<<30)),
-		TailBytes:       int(share(64, 4<<20)),
-		RingBytes:       int(share(32, 8<<20)),
-		PendingBytes:    int(share(18, 64<<20)),
-		InflightBytes:   int(share(32, 16<<20)),
+	return Sizes{
+		ClientBytes:   memory / 2,
+		MemTableBytes: uint64(share(80, 12<<20)),
+		CacheBytes:    memory / 12,
+		RemovalBytes:  int(share(9, 1<<30)),
+		RecentBytes:   int(share(80, 8<<20)),
+		PendingBytes:  int(share(20, 64<<20)),
+		InflightBytes: int(share(48, 16<<20)),
 	}
-
-	s.Connections = int((memory/10*7 - s.bytes()) / ConnectionBytes)
-	return s
 }

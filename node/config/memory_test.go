@@ -48,47 +48,32 @@ func TestGOMEMLIMITComesFirst(t *testing.T) {
 	}
 }
 
-// TestSizesFitTogether: all parts at their limits use at most 80 % of the memory.
+// TestSizesFitTogether: the program and all parts at their limits stay within Go's memory limit.
 func TestSizesFitTogether(t *testing.T) {
-	for _, memory := range []int64{MinMemory, 128 << 20, 256 << 20, 512 << 20, 1 << 30, 4 << 30, 64 << 30} {
+	for memory := int64(MinMemory); memory <= 256<<30; memory += memory / 16 {
 		s := SizesFor(memory)
+		store := 4*int64(s.MemTableBytes) + s.CacheBytes
 		// Three stages of entries, and two followers, as in a cluster of three.
-		maximum := s.RequestBytes + s.EventBytes + 4*int64(s.MemTableBytes) + s.BlockCacheBytes +
-			96*int64(s.CachedKeys) +
-			int64(s.TailBytes+s.RingBytes+3*s.PendingBytes+2*s.InflightBytes+s.RemovalBytes) +
-			int64(s.Connections)*ConnectionBytes
-		if maximum > memory/10*8 {
-			t.Errorf("with %d MiB all parts together may take %d MiB", memory>>20, maximum>>20)
+		log := int64(3*s.PendingBytes + 2*s.InflightBytes)
+		total := programBytes + s.ClientBytes + store + log + 2*int64(s.RecentBytes)
+
+		if limit := selectLimit(uint64(memory), 1<<50).GoLimit; total > limit {
+			t.Errorf("with %d MiB all parts together may take %d MiB, Go's limit is %d", memory>>20, total>>20, limit>>20)
 		}
 	}
 }
 
-// TestSizesGrowWithMemory: with more memory no part gets smaller. Below MinMemory the sizes are constant.
+// TestSizesGrowWithMemory: the quota of clients and the caches grow without a maximum. Below MinMemory the sizes are
+// constant.
 func TestSizesGrowWithMemory(t *testing.T) {
 	if SizesFor(0) != SizesFor(MinMemory) {
 		t.Error("with less than MinMemory the sizes differ from those for MinMemory")
 	}
 
-	previous := SizesFor(MinMemory)
-	for memory := int64(MinMemory); memory <= 16<<30; memory += memory / 3 {
-		s := SizesFor(memory)
-		if s.RequestBytes < previous.RequestBytes || s.EventBytes < previous.EventBytes ||
-			s.MemTableBytes < previous.MemTableBytes || s.BlockCacheBytes < previous.BlockCacheBytes ||
-			s.CachedKeys < previous.CachedKeys ||
-			s.TailBytes < previous.TailBytes || s.RingBytes < previous.RingBytes ||
-			s.PendingBytes < previous.PendingBytes || s.InflightBytes < previous.InflightBytes ||
-			s.Connections < previous.Connections {
-			t.Errorf("with %d MiB a part is smaller than with less memory: %+v, then %+v", memory>>20, previous, s)
+	for memory := int64(MinMemory); memory <= 64<<30; memory *= 2 {
+		s, twice := SizesFor(memory), SizesFor(2*memory)
+		if twice.ClientBytes < 2*s.ClientBytes || twice.BlockCacheBytes() < 2*s.BlockCacheBytes() {
+			t.Errorf("with %d MiB the sizes are %+v, with twice as much %+v", memory>>20, s, twice)
 		}
-		previous = s
-	}
-
-	if s := SizesFor(MinMemory); s.Connections < 100 {
-		t.Errorf("with the least memory %d clients may connect", s.Connections)
-	}
-
-	// Larger sizes do not make a member faster: these are the measured ones (hack/e2e/bench/findings.md).
-	if s := SizesFor(64 << 30); s.MemTableBytes != 12<<20 || s.BlockCacheBytes != 64<<20 || s.RingBytes != 8<<20 {
-		t.Errorf("with plenty of memory the sizes are %+v", s)
 	}
 }

@@ -15,14 +15,11 @@ import (
 	"google.golang.org/grpc"
 
 	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 )
 
-// ProcessMemory is Go's memory limit of a Process, in bytes. ProcessQuota is the part of it for the requests and
-// responses of clients.
-const (
-	ProcessMemory = 256 << 20
-	ProcessQuota  = 48 << 20
-)
+// ProcessMemory is Go's memory limit of a Process, in bytes. Its sizes are derived from it.
+const ProcessMemory = 256 << 20
 
 // envDataDir is the environment variable that makes Main run a member on this data directory.
 const envDataDir = "RAFTSMAN_TEST_MEMBER"
@@ -67,7 +64,7 @@ func runMember(dir string) error {
 		ListenAdmin:   "127.0.0.1:0",
 		Log:           funcr.New(func(_, line string) { fmt.Fprintln(os.Stderr, line) }, funcr.Options{}),
 	}
-	cfg.Limits.QuotaBytes = ProcessQuota
+	cfg.Sizes = config.SizesFor(ProcessMemory)
 	m, err := node.Start(cfg)
 	if err != nil {
 		return err

@@ -8,11 +8,9 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -88,7 +86,7 @@ func TestScansAreBounded(t *testing.T) {
 // TestRangesAreBounded: a range that needs more memory than the quota allows is rejected, and its memory is released.
 // The same range succeeds as a stream.
 func TestRangesAreBounded(t *testing.T) {
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.QuotaBytes = 2 << 20 }, "a")
+	cluster := nodetest.StartCluster(t, withQuota(2<<20), "a")
 	kv := cluster.KV("a")
 	ctx := nodetest.Context(t)
 	for i := range 100 {
@@ -97,7 +95,9 @@ func TestRangesAreBounded(t *testing.T) {
 
 	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	for range 3 {
-		if _, err := kv.Range(ctx, all); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
+		const want = "needs at least 1.9 MiB of memory, and this member allows 1.8 MiB for one: read fewer keys"
+		_, err := kv.Range(ctx, all)
+		if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), want) {
 			t.Errorf("a range of 2 MB: %v", err)
 		}
 		r, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 30})

@@ -1,59 +1,41 @@
-// Package admission bounds the total memory of clients' requests and their responses. A request is charged while it is
-// handled, a response until its bytes are written to the connection. Clients that send requests and do not read the
-// responses therefore use up the quota, but not the process's memory.
+// Package admission decides which client may use how much of a member's memory. One Quota covers connections, requests
+// from their first byte on, responses until their last byte is written, watchers, and the events that wait for them.
 //
-// # Packages
-//
-//	admission  the quota and its accounts, and the charges of HTTP requests
-//	grpcmeter  gRPC requests until a handler receives them
-//	grpclimit  gRPC requests while they are handled, and their responses
-//
-// # Shares
-//
-// Each connection has an account. An account may hold at most as much as is still free: a single account half of the
-// quota, two accounts a third each, a hundred about a hundredth each. There is always memory left for the next
-// connection, however many greedy ones exist. (Switches share their packet buffers in this way: Choudhury and Hahne,
-// Dynamic Queue Length Thresholds, 1998.)
+//	admission  the quota, the account of each connection, and the charges of HTTP requests
+//	grpcmeter  charges gRPC requests as they arrive, and disconnects clients that make no progress
+//	grpclimit  charges the decoding of gRPC requests, and their responses
 //
 // # Order
 //
-// Memory is charged before it is allocated: a value is copied from the store only once there is room for it, and the
-// memory reserved for a response becomes the charge of the encoded response in one step. Hundreds of requests may be at
-// this point at the same time, and a moment without a charge would admit all of them. A response that
-// turns out much larger than its reservation is dropped if there is no room for it.
+// Permission first, then reservation, then allocation. Only the bytes that a client sends are charged before its
+// permissions are known.
+//
+// # Shares
+//
+// A connection belongs to an Identity: the user of its last request, at first that of its certificate. Two rules divide
+// the quota between identities.
+//
+// A reservation must leave a fraction of what its identity holds free (as in the packet buffers of switches: Choudhury
+// and Hahne, Dynamic Queue Length Thresholds, 1998). So one identity can use most of the quota, but not all. The
+// fraction is largest for memory that is kept for long, and smallest for a connection that holds little. Large
+// responses therefore cannot block the small requests of their own identity.
+//
+// If there is no room, the identity that holds the most loses connections, as long as it holds more than the one that
+// asks. Root may hold eight times as much as a user, and a user eight times as much as all callers without a user
+// together. The number of connections is divided in the same way. Root and callers without a user also displace their
+// own connections, so that an administrator can always connect and log in. The operator and the kubelet's probes use
+// other ports, which the quota does not cover.
 //
 // # Waiting
 //
-// A request that finds no room waits for at most WaitTimeout. Waiting requests already take memory, so only a quarter
-// of the quota may wait at the same time; beyond that, requests fail immediately. There is no queue: a waiting request
-// retries every 5 to 40 ms, so no client waits behind a greedy one.
+// Arriving bytes cannot wait, because they would block their connection. A response can. It grows in a Reservation; if
+// that finds no room, the request releases it, measures the whole response, and waits for all of it. No request
+// waits with a part of its response, and the waiting requests of an identity hold at most a quarter of the quota, so
+// they cannot block each other. A request that waits displaces others only after a delay that grows with its size:
+// their responses are probably being sent. Only a response above MaxResponseBytes is refused (TooLargeError).
 //
-// # Clients that do not read
+// # Events
 //
-// A response makes progress whenever a piece of it is written to the connection. If it makes none for one to two
-// sweep intervals, the client is disconnected: gRPC has no other way to discard a message that waits for the client's
-// flow-control window.
-//
-// The last response of a stream, which includes every response to a unary request, is an exception. When a client
-// resets a stream while gRPC takes over its last response, gRPC drops the response without freeing it (grpc-go 1.85,
-// loopyWriter.preprocessData). This looks like a response that is never read, although the client reads. Last responses
-// without progress are therefore tolerated while those of all clients together take at most a quarter of the quota.
-// Beyond that, the clients with the most bytes of them are disconnected: clients that do not read, or a client whose
-// dropped responses have accumulated that much. Three quarters of the quota always remain available.
-//
-// # HTTP
-//
-// HTTP connections have accounts, too. A response that the JSON gateway translates stays charged until its JSON is
-// written (Relay). It counts twice, because the JSON is larger than the response and both exist for a moment. Headers
-// and body of a request are charged from their arrival until the request ends.
-//
-// # Watchers
-//
-// A watcher and its keys are charged until it ends. Events that wait for watchers have a separate limit, see package
-// watch.
-//
-// # Requests that are arriving
-//
-// A gRPC request is charged once it has arrived completely. Until then package grpcmeter charges it to a second quota
-// of the same size. That package also disconnects clients that do not read the response to a unary request.
+// Watchers share their events, so these belong to no identity. The watch hub queues more only while the quota has room
+// (RoomForEvents). Otherwise its watchers fall behind, and read the events from the store later.
 package admission

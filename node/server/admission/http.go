@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// bodyCopies is how many times the bytes of a request's body are charged: a decoder's buffer grows by doubling.
-const bodyCopies = 2
+// bodyCopies is how many times the bytes of a request's body are charged: a decoder's buffer grows by doubling,
+// and the decoded request is encoded for the gRPC server.
+const bodyCopies = 4
 
 // Estimates for the memory of a decoded request, in addition to its encoded size.
 const (
@@ -36,7 +37,7 @@ type (
 // request ends or the next response is taken; the previous one has been written by then.
 type Relay struct {
 	Account *Account // of the request's connection
-	// Under the account's lock:
+	// Under the quota's lock:
 	responseBytes int64 // bytes of the response taken last
 	bodyBytes     int64 // bytes charged for the request's body
 	ended         bool
@@ -53,7 +54,7 @@ func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		relay := &Relay{Account: r.Context().Value(accountKey{}).(*Account)}
 		cost := requestCost(r)
-		if relay.Account.Admit(r.Context(), cost) != nil {
+		if relay.Account.Reserve(cost) != nil {
 			rejectRequest(w)
 			return
 		}
@@ -80,7 +81,7 @@ func requestCost(r *http.Request) int64 {
 // deadline is short.
 func rejectRequest(w http.ResponseWriter) {
 	// It fails only on a closed connection.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(WaitTimeout))
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(RequestTimeout))
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Connection", "close") // otherwise the server waits for the rest of the body
 	w.WriteHeader(http.StatusTooManyRequests)
@@ -93,25 +94,27 @@ func RelayOf(ctx context.Context) *Relay {
 	return relay
 }
 
-// chargeResponseLocked takes over the charge of a response that the relay has received.
-func (r *Relay) chargeResponseLocked(bytes int64) {
+// TakeOver takes over the charge of a response that the relay has received.
+func (r *Relay) TakeOver(bytes int64) {
+	r.Account.quota.mu.Lock()
+	defer r.Account.quota.mu.Unlock()
 	if r.ended {
-		r.Account.releaseLocked(bytes)
+		r.Account.addLocked(-bytes)
 		return
 	}
-	r.Account.releaseLocked(r.responseBytes)
+	r.Account.addLocked(-r.responseBytes)
 	r.responseBytes = bytes
 }
 
 // chargeBody charges more bytes of the body. It waits for room.
 func (r *Relay) chargeBody(ctx context.Context, bytes int64) error {
-	if err := r.Account.Await(ctx, bytes, WaitTimeout); err != nil {
+	if err := r.Account.AwaitRequest(ctx, bytes); err != nil {
 		return err
 	}
-	r.Account.mu.Lock()
-	defer r.Account.mu.Unlock()
+	r.Account.quota.mu.Lock()
+	defer r.Account.quota.mu.Unlock()
 	if r.ended {
-		r.Account.releaseLocked(bytes)
+		r.Account.addLocked(-bytes)
 		return http.ErrBodyReadAfterClose
 	}
 	r.bodyBytes += bytes
@@ -119,9 +122,9 @@ func (r *Relay) chargeBody(ctx context.Context, bytes int64) error {
 }
 
 func (r *Relay) release() {
-	r.Account.mu.Lock()
-	defer r.Account.mu.Unlock()
-	r.Account.releaseLocked(r.responseBytes + r.bodyBytes)
+	r.Account.quota.mu.Lock()
+	defer r.Account.quota.mu.Unlock()
+	r.Account.addLocked(-r.responseBytes - r.bodyBytes)
 	r.ended = true
 }
 

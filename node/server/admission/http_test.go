@@ -15,8 +15,8 @@ import (
 // connection.
 func TestHTTPRequestsAreCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, served := New(10*httpOverhead), 0
-		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, q.Open(nil)),
+		q, served := New(ConnectionBytes+5*httpOverhead, 1), 0
+		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, open(t, q, alice)),
 			http.MethodGet, "/", nil)
 		r.Header.Set("Large", strings.Repeat("a", httpOverhead))
 		w := httptest.NewRecorder()
@@ -30,7 +30,7 @@ func TestHTTPRequestsAreCharged(t *testing.T) {
 		}))
 
 		h.ServeHTTP(w, r)
-		if served != 2 || w.Code != http.StatusTooManyRequests || q.Used() != 0 {
+		if served != 2 || w.Code != http.StatusTooManyRequests || q.Used() != ConnectionBytes {
 			t.Errorf("%d requests were served, want 2; the next got status %d; %d bytes stay charged",
 				served, w.Code, q.Used())
 		}
@@ -47,15 +47,15 @@ func TestDecodedJSONIsCharged(t *testing.T) {
 			`{"compare":[{"key":"` + strings.Repeat("a", 500_000): nil,
 			strings.Repeat(`{"ID":1}`, 20_000):                    nil,
 		} {
-			q := New(4 << 20)
-			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, q.Open(nil)),
+			q := New(4<<20, 1)
+			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, open(t, q, alice)),
 				http.MethodPost, "/", strings.NewReader(body))
 			var err error
 			Handler(
 				http.HandlerFunc(
 					func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })).ServeHTTP(
 				httptest.NewRecorder(), r)
-			if !errors.Is(err, want) || q.Used() != 0 {
+			if !errors.Is(err, want) || q.Used() != ConnectionBytes {
 				t.Errorf("%.30s: %v, want %v; %d bytes stay charged", body, err, want, q.Used())
 			}
 		}

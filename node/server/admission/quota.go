@@ -1,221 +1,170 @@
 package admission
 
 import (
-	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
-var (
-	// ErrFull: the quota has no room for a request or its response; the request was not executed.
-	ErrFull = errors.New("the memory for requests is used up")
-	// ErrResponseDropped: the request was executed, but the quota has no room for its response.
-	ErrResponseDropped = errors.New("no memory for the response")
-	// ErrSlowClient: the client does not read the messages of a stream.
-	ErrSlowClient = errors.New("client does not read")
-)
+// ConnectionBytes is charged for each connection: its goroutines, its buffers and the state of TLS.
+const ConnectionBytes = 48 << 10
 
+// MaxConnections returns how many connections a quota of the given bytes admits. They leave two fifths of it to their
+// requests.
+func MaxConnections(limit int64) int { return int(limit / 5 * 3 / ConnectionBytes) }
+
+// Rank says how large a share an identity gets under pressure.
+type Rank uint8
+
+// The ranks. Each may hold eight times as much as the one before.
 const (
-	// WaitTimeout is how long a request waits for room.
-	WaitTimeout = time.Second
-	// SweepInterval is the time between two calls of Sweep.
-	SweepInterval = 10 * time.Second
-
-	// A waiting request retries after minRetryInterval, and then after twice as long each time, up to maxRetryInterval:
-	// hundreds may wait.
-	minRetryInterval = 5 * time.Millisecond
-	maxRetryInterval = 40 * time.Millisecond
-	// waitingShare: waiting requests may take one part in waitingShare of the quota in addition.
-	waitingShare = 4
+	RankAnonymous Rank = iota // authentication is enabled, and the caller is not known as a user
+	RankUser
+	RankRoot
 )
 
-// Quota is a limit on memory. Quotas and accounts are safe for concurrent use.
+// weigh makes the amounts of different ranks comparable.
+func (r Rank) weigh(amount int64) int64 { return amount << (3 * (RankRoot - r)) }
+
+// Identity is the owner of connections. All connections of an identity have one share of the quota.
+type Identity struct {
+	Name string
+	Rank Rank
+}
+
+// share is what an identity holds. The quota's lock guards the fields that change.
+type share struct {
+	Identity
+	accounts map[*Account]struct{}
+	used     int64
+	waiting  int64         // bytes held by requests that wait in Reservation.Await
+	turn     chan struct{} // holds an element while one of these requests measures its response and waits for room
+}
+
+// Quota is a limit on the memory of clients. Quotas and accounts are safe for concurrent use.
 type Quota struct {
-	limit        int64
-	used         atomic.Int64
-	waiting      atomic.Int64 // bytes of requests that wait for room
-	disconnected atomic.Uint64
-	mu           struct {
+	limit          int64
+	maxConnections int
+
+	reserved atomic.Int64 // by all accounts; written under the lock
+	events   atomic.Int64
+	stalled  atomic.Uint64 // connections that were closed for lack of progress
+	dropped  atomic.Uint64 // connections that were refused or displaced
+
+	mu struct {
 		sync.Mutex
-		accounts map[*Account]struct{}
+		shares      map[Identity]*share
+		connections int
+		opened      uint64
 	}
 }
 
-// New creates a quota with the given limit in bytes.
-func New(limit int64) *Quota {
-	q := &Quota{limit: limit}
-	q.mu.accounts = map[*Account]struct{}{}
+// New creates a quota with limits in bytes and in connections.
+func New(limit int64, maxConnections int) *Quota {
+	q := &Quota{limit: limit, maxConnections: maxConnections}
+	q.mu.shares = map[Identity]*share{}
 	return q
 }
 
 // Limit returns the limit in bytes.
 func (q *Quota) Limit() int64 { return q.limit }
 
-// Used returns how many bytes are reserved.
-func (q *Quota) Used() int64 { return q.used.Load() }
+// Used returns how many bytes are charged.
+func (q *Quota) Used() int64 { return q.reserved.Load() + q.events.Load() }
 
-// MaxAccountBytes returns how many bytes one account may reserve if there is no other.
-func (q *Quota) MaxAccountBytes() int64 { return q.limit / 2 }
+// MaxResponseBytes returns the most memory that one response may take.
+func (q *Quota) MaxResponseBytes() int64 { return q.limit / 10 * 9 }
 
-// Disconnected returns how many connections Sweep has closed.
-func (q *Quota) Disconnected() uint64 { return q.disconnected.Load() }
+// MaxEventBytes returns the most memory that queued events may take.
+func (q *Quota) MaxEventBytes() int64 { return q.limit / 4 }
 
-// Open creates an account. Sweep calls disconnect, if it is not nil, when the client does not read. The account must be
-// closed when the connection ends.
-func (q *Quota) Open(disconnect func()) *Account {
-	a := &Account{q: q, disconnect: disconnect}
+// ChargeEvents adds to the memory of queued events; bytes is negative when events leave the queues.
+func (q *Quota) ChargeEvents(bytes int64) { q.events.Add(bytes) }
+
+// RoomForEvents reports whether more events may be queued. A few always may, so that no identity can stop all watchers.
+func (q *Quota) RoomForEvents() bool {
+	return q.events.Load() <= q.limit/spareQuiet || q.limit-q.Used() >= q.limit/spareResponse
+}
+
+// Open creates the account of a connection, which must be closed when the connection ends. disconnect closes the
+// connection if it is displaced or stalls; with nil it is never displaced. The error is ErrFull.
+func (q *Quota) Open(id Identity, disconnect func()) (*Account, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.mu.accounts[a] = struct{}{}
-	return a
-}
 
-// Account holds the reservations of one connection.
-type Account struct {
-	q          *Quota
-	disconnect func()
-	mu         struct {
-		sync.Mutex
-		used          int64
-		closed        bool
-		period        uint64
-		responses     unsentBytes // of streams that continue
-		lastResponses unsentBytes // the last ones on their streams
+	q.mu.opened++
+	q.mu.connections++
+	a := &Account{quota: q, number: q.mu.opened, disconnect: disconnect}
+	a.joinLocked(id)
+
+	hasPlace := q.mu.connections <= q.maxConnections || a.displaceLocked(byConnections, 0)
+	if !hasPlace || !a.takeLocked(ConnectionBytes, spareQuiet, true) {
+		a.closeLocked()
+		q.dropped.Add(1)
+		return nil, ErrFull
 	}
+	return a, nil
 }
 
-// Reserve reserves all the bytes, or none and returns ErrFull.
-func (a *Account) Reserve(bytes int64) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.mu.closed {
-		return ErrFull
+// measure is what identities compete for.
+type measure struct {
+	ofShare   func(*share) int64
+	ofAccount func(*Account) int64
+}
+
+var (
+	byMemory = measure{
+		ofShare:   func(s *share) int64 { return s.used },
+		ofAccount: func(a *Account) int64 { return a.used },
 	}
-
-	free := a.q.limit - a.q.used.Add(bytes)
-	if a.mu.used+bytes > free {
-		a.q.used.Add(-bytes)
-		return ErrFull
+	byConnections = measure{
+		ofShare:   func(s *share) int64 { return int64(len(s.accounts)) },
+		ofAccount: func(*Account) int64 { return 1 },
 	}
-	a.mu.used += bytes
-	return nil
-}
+)
 
-// Exchange replaces a reservation by another one, even if there is no room for it: the response exists already. The new
-// reservation must be sent or released.
-func (a *Account) Exchange(reserved, taken int64) { a.Release(reserved - taken) }
-
-// Release releases reserved bytes.
-func (a *Account) Release(bytes int64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.releaseLocked(bytes)
-}
-
-func (a *Account) releaseLocked(bytes int64) {
-	if !a.mu.closed { // otherwise Close has released everything
-		a.q.used.Add(-bytes)
-		a.mu.used -= bytes
-	}
-}
-
-// Close releases everything, because gRPC does not free all that it held for a connection. Later releases have no
-// effect.
-func (a *Account) Close() {
-	a.q.mu.Lock()
-	delete(a.q.mu.accounts, a)
-	a.q.mu.Unlock()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.releaseLocked(a.mu.used)
-	a.mu.closed = true
-}
-
-// Await retries Reserve for at most the given time. It then returns ErrFull. It does so immediately if the bytes can
-// never fit. If ctx ends first, it returns the context's error.
-func (a *Account) Await(ctx context.Context, bytes int64, timeout time.Duration) error {
-	err := a.Reserve(bytes)
-	if err == nil || bytes > a.q.MaxAccountBytes() {
-		return err
-	}
-
-	end := time.After(timeout)
-	for pause := minRetryInterval; ; pause = min(2*pause, maxRetryInterval) {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-end:
-			return ErrFull
-		case <-time.After(pause):
-			if a.Reserve(bytes) == nil {
-				return nil
-			}
+// displaceLocked closes a connection in favor of a, which wants more of a measure. It reports whether there is one that
+// the rules of the package allow it to close.
+func (a *Account) displaceLocked(m measure, more int64) bool {
+	own := a.share.Load()
+	loser, most := own, own.Rank.weigh(m.ofShare(own)+more)
+	for _, s := range a.quota.mu.shares {
+		if amount := s.Rank.weigh(m.ofShare(s)); amount > most {
+			loser, most = s, amount
 		}
 	}
-}
 
-// Admit reserves the memory of a request that has arrived. It waits for room, unless too many bytes are waiting
-// already.
-// The error is ErrFull or the context's.
-func (a *Account) Admit(ctx context.Context, bytes int64) error {
-	if err := a.Reserve(bytes); err == nil {
-		return nil
+	mayBeAdministrator := own.Rank != RankUser && a.used+more <= quietBytes
+	if loser == own && !mayBeAdministrator {
+		return false
 	}
-	defer a.q.waiting.Add(-bytes)
-	if a.q.waiting.Add(bytes) > a.q.limit/waitingShare {
-		return ErrFull
+
+	victim := loser.largestAccount(m, a)
+	if victim == nil {
+		return false
 	}
-	return a.Await(ctx, bytes, WaitTimeout)
+
+	victim.closeLocked()
+	a.quota.dropped.Add(1)
+	go victim.disconnect() // it may take locks that the caller holds
+	return true
 }
 
-// Reservation is the memory that one request has reserved for its response while the response is built. It is used by
-// one goroutine.
-type Reservation struct {
-	account  *Account
-	copies   int64 // charged for each byte
-	reserved int64
-	needed   int64 // needed for the response; more than reserved after an Add that failed
-}
-
-// NewReservation begins a reservation for a response that will exist in the given number of copies. It must be
-// released.
-func (a *Account) NewReservation(copies int) Reservation {
-	return Reservation{account: a, copies: int64(copies)}
-}
-
-// Add reserves more bytes for the response. The error is ErrFull.
-func (r *Reservation) Add(bytes int) error {
-	r.needed += r.copies * int64(bytes)
-	if r.needed <= r.reserved {
-		return nil
+// largestAccount returns the largest account that can be displaced, and of equal ones the oldest; nil if there is none.
+func (s *share) largestAccount(m measure, except *Account) (largest *Account) {
+	precedes := func(a, b *Account) bool {
+		if m.ofAccount(a) != m.ofAccount(b) {
+			return m.ofAccount(a) > m.ofAccount(b)
+		}
+		return a.number < b.number
 	}
-	if err := r.account.Reserve(r.needed - r.reserved); err != nil {
-		return err
+
+	for a := range s.accounts {
+		if a == except || a.disconnect == nil {
+			continue
+		}
+		if largest == nil || precedes(a, largest) {
+			largest = a
+		}
 	}
-	r.reserved = r.needed
-	return nil
-}
-
-// Release releases all reserved bytes.
-func (r *Reservation) Release() { r.account.Release(r.Detach()) }
-
-// Detach ends the reservation. The caller becomes responsible for its reserved bytes.
-func (r *Reservation) Detach() (reserved int64) {
-	reserved = r.reserved
-	r.reserved, r.needed = 0, 0
-	return reserved
-}
-
-// Await releases everything and then waits until it can reserve what the response needed when Add failed. The request
-// can then be retried without failing at the same point. The error is ErrFull or the context's.
-func (r *Reservation) Await(ctx context.Context) error {
-	wanted := r.needed
-	r.Release()
-	if err := r.account.Await(ctx, wanted, WaitTimeout); err != nil {
-		return err
-	}
-	r.reserved = wanted
-	return nil
+	return largest
 }

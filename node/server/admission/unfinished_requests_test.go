@@ -53,7 +53,7 @@ func TestUnfinishedRequests(t *testing.T) {
 		}
 	}
 
-	if sent*size < nodetest.ProcessQuota {
+	if sent*size < nodetest.ProcessMemory/2 {
 		t.Fatalf("after %d requests: %v", sent, err)
 	}
 

@@ -110,11 +110,11 @@ func TestClientMemoryOverJSON(t *testing.T) {
 	for name, send := range map[string]func(t *testing.T, p *nodetest.Process){
 		"unread JSON": func(t *testing.T, p *nodetest.Process) {
 			const body = `{"key":"bGFyZ2Uv","range_end":"bGFyZ2Uw","limit":5}` // large/ to large0
-			post(t, p, 80, 8, "/v3/kv/range", len(body), body)
+			post(t, p, 80, "/v3/kv/range", len(body), body)
 		},
 		"unfinished JSON": func(t *testing.T, p *nodetest.Process) {
 			const size = 3_900_000
-			post(t, p, 150, 150, "/v3/kv/put", size, `{"key":"YQ==","value":"`+strings.Repeat("A", size-100))
+			post(t, p, 150, "/v3/kv/put", size, `{"key":"YQ==","value":"`+strings.Repeat("A", size-100))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -130,22 +130,19 @@ func TestClientMemoryOverJSON(t *testing.T) {
 	}
 }
 
-// post sends a request on each connection, atATime of them concurrently. It returns when the member has begun to
-// respond to each request, or after 5 s.
-func post(t *testing.T, p *nodetest.Process, connections, atATime int, path string, length int, body string) {
+// post sends a request on each connection. It returns when the member has begun to respond to each request, or after
+// 3 s.
+func post(t *testing.T, p *nodetest.Process, connections int, path string, length int, body string) {
 	t.Helper()
 	var all sync.WaitGroup
-	turns := make(chan struct{}, atATime)
 	for range connections {
-		turns <- struct{}{}
 		c, err := net.Dial("tcp", p.ClientAddress)
 		nodetest.NoError(t, err)
 		t.Cleanup(func() { c.Close() })
 		small := c.(*net.TCPConn).SetReadBuffer(4 << 10) // otherwise the kernel buffers much of the response
-		nodetest.NoError(t, errors.Join(small, c.SetDeadline(time.Now().Add(5*time.Second))))
+		nodetest.NoError(t, errors.Join(small, c.SetDeadline(time.Now().Add(3*time.Second))))
 
 		all.Go(func() {
-			defer func() { <-turns }()
 			_, _ = fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s",
 				path, length, body)
 			_, _ = c.Read(make([]byte, 1)) // the member may reject the request, or wait for the rest of it

@@ -7,14 +7,13 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
 
 // TestWatchersAreCharged: a watcher counts towards the quota even with a short key, until it ends for whatever reason.
 func TestWatchersAreCharged(t *testing.T) {
-	const quotaBytes = 16 << 20
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.QuotaBytes = quotaBytes }, "a")
+	const quotaBytes = 8 << 20
+	cluster := nodetest.StartCluster(t, withQuota(quotaBytes), "a")
 	client := cluster.KV("a")
 	nodetest.Put(t, client, "k", "v")
 	if _, err := client.Compact(nodetest.Context(t), &pb.CompactionRequest{Revision: 2}); err != nil {
@@ -46,7 +45,7 @@ func TestWatchersAreCharged(t *testing.T) {
 
 	const measuredBytes = 400 // of one watcher
 	for n := 0; !create(&pb.WatchCreateRequest{Key: []byte("k")}, 1).Canceled; n++ {
-		if n*measuredBytes > quotaBytes/2 {
+		if n*measuredBytes > quotaBytes {
 			t.Fatalf("%d watchers were created", n)
 		}
 	}
@@ -56,7 +55,7 @@ func TestWatchersAreCharged(t *testing.T) {
 // watcher whose keys exceed the quota is rejected.
 func TestWatchedKeys(t *testing.T) {
 	const quotaBytes = 16 << 20
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.QuotaBytes = quotaBytes }, "a")
+	cluster := nodetest.StartCluster(t, withQuota(quotaBytes), "a")
 	used := func() int64 { return int64(cluster.Metric("a", "raftsman_request_memory_bytes")) }
 	ctx, cancel := context.WithCancel(nodetest.Context(t))
 	defer cancel()

@@ -262,7 +262,7 @@ func TestPortsServeDuringFlood(t *testing.T) {
 	cluster.Bootstrap(func(cfg *node.Config) {
 		cluster.WithTLS(cfg)
 		cfg.Default()
-		cfg.Sizes.Connections = 16
+		cfg.Sizes.ClientBytes = 1 << 20 // 16 places
 	}, "a")
 	m := cluster.Member("a")
 	d, err := listen.ProcessDescriptors()

@@ -102,12 +102,13 @@ func Serve(cfg Config) (*Port, error) {
 		return nil, err
 	}
 
-	port := gateway.Split(cfg.Listener, handshakeTimeout)
+	identify := func(c net.Conn) admission.Identity { return etcdapi.IdentityOf(cfg.Backend.AuthState(), c) }
+	port := gateway.Split(cfg.Quota.Listener(cfg.Listener, identify), handshakeTimeout)
 	p.serving.Go(port.Serve)
 	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(port.GRPC())) })
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
 
-	forwarded := cfg.Quota.Listener(cfg.Backend.Membership.Transport.Requests())
+	forwarded := cfg.Quota.Listener(cfg.Backend.Membership.Transport.Requests(), etcdapi.MemberIdentity)
 	p.serving.Go(func() { p.reportFailure(p.members.Serve(forwarded)) })
 
 	var open context.Context
@@ -117,13 +118,13 @@ func Serve(cfg Config) (*Port, error) {
 }
 
 // createGRPCServers creates the servers for clients and for forwarded requests, and registers the services. A request
-// passes the meter, the observer, the guard, the limiter and the authorizer, in this order.
+// passes the meter, the observer, the guard, the authorizer and the limiter, in this order.
 func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
 	services.Audit = etcdapi.NewAudit(cfg.Log)
 	p.observer = etcdapi.NewObserver(cfg.Log, cfg.Backend.work)
-	limiter := grpclimit.New(cfg.Quota)
+	traffic := &grpclimit.Traffic{}
 	authorizer := &etcdapi.Authorizer{Services: services}
 
 	options := []grpc.ServerOption{
@@ -138,10 +139,10 @@ func (p *Port) createGRPCServers() {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
 	}
-	options = append(options, limiter.Options()...)
 	options = append(options, authorizer.Options()...)
+	options = append(options, grpclimit.Options(cfg.Quota, traffic)...)
 
-	meter := grpcmeter.Options(admission.New(cfg.Quota.Limit()), acceptedTLS{insecure.NewCredentials()})
+	meter := grpcmeter.Options(acceptedTLS{insecure.NewCredentials()}, cfg.Guard.Finish)
 	// Forwarded requests are not observed: the member that forwards them counts them.
 	observer := []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(p.observer.Unary),
@@ -152,13 +153,13 @@ func (p *Port) createGRPCServers() {
 	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
 
 	servers := etcdapi.Servers{Clients: p.grpc, Members: p.members}
-	p.closeLeader = etcdapi.Register(servers, services, cfg.Limits, limiter)
+	p.closeLeader = etcdapi.Register(servers, services, cfg.Limits)
 	healthpb.RegisterHealthServer(p.grpc, cfg.Backend.Readiness.GRPC())
 
 	p.observer.AddMethods(p.grpc.GetServiceInfo())
 	p.observer.RegisterMetrics(cfg.Metrics)
 	cfg.Guard.RegisterMetrics(cfg.Metrics)
-	limiter.RegisterMetrics(cfg.Metrics)
+	traffic.RegisterMetrics(cfg.Metrics)
 	services.Audit.RegisterMetrics(cfg.Metrics)
 	registerVersion(cfg.Metrics)
 }

@@ -11,18 +11,10 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// Handshake returns the handshake of the client port. It opens the connection's account below TLS, because the HTTP
-// server needs the *tls.Conn itself.
-func Handshake(k *certs.Keeper, q *admission.Quota) listen.Handshake {
+// Handshake returns the handshake of the client port, which also prepares a connection for its account.
+func Handshake(k *certs.Keeper) listen.Handshake {
 	handshake := k.Handshake(certs.Client)
-	return func(raw net.Conn) (net.Conn, bool, error) {
-		charged := q.Conn(raw)
-		c, trusted, err := handshake(charged)
-		if err != nil {
-			_ = charged.Close() // closes the account
-		}
-		return c, trusted, err
-	}
+	return func(raw net.Conn) (net.Conn, bool, error) { return handshake(admission.Conn(raw)) }
 }
 
 // acceptedTLS are the credentials of connections whose handshake is complete. The embedded ones are for plain text.

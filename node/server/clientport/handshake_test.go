@@ -2,7 +2,6 @@ package clientport
 
 import (
 	"crypto/tls"
-	"errors"
 	"io"
 	"net"
 	"path/filepath"
@@ -13,7 +12,6 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/certs"
 )
 
@@ -55,44 +53,12 @@ func connect(t *testing.T, config *tls.Config) net.Conn {
 	return server
 }
 
-// TestHandshakeOpensAccount: the servers receive the *tls.Conn itself, and find the account of the connection in it.
-func TestHandshakeOpensAccount(t *testing.T) {
+// TestHandshakeKeepsTLSConn: the servers receive the *tls.Conn itself.
+func TestHandshakeKeepsTLSConn(t *testing.T) {
 	keeper, client := newKeeper(t)
-	quota := admission.New(1 << 20)
-	raw := connect(t, client)
-
-	conn, trusted, err := Handshake(keeper, quota)(raw)
+	conn, trusted, err := Handshake(keeper)(connect(t, client))
 	if _, secure := conn.(*tls.Conn); err != nil || !trusted || !secure {
 		t.Fatalf("the handshake returns a %T, trusted %v: %v", conn, trusted, err)
-	}
-
-	account := admission.AccountOf(conn.RemoteAddr())
-	if account == nil {
-		t.Fatal("the connection has no account")
-	}
-	if err := account.Reserve(100); err != nil || quota.Used() != 100 {
-		t.Fatalf("%d bytes are used after a reservation of 100: %v", quota.Used(), err)
-	}
-
-	if err := conn.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if quota.Used() != 0 {
-		t.Errorf("%d bytes are used after the connection was closed", quota.Used())
-	}
-}
-
-// TestFailedHandshakeClosesAccount: the listener closes only the raw connection, so a refused client would otherwise
-// leave an account behind. The account is closed together with its connection.
-func TestFailedHandshakeClosesAccount(t *testing.T) {
-	keeper, _ := newKeeper(t)
-	raw := connect(t, nil)
-
-	if _, _, err := Handshake(keeper, admission.New(1<<20))(raw); err == nil {
-		t.Fatal("a client without TLS is accepted")
-	}
-	if err := raw.SetDeadline(time.Time{}); !errors.Is(err, io.ErrClosedPipe) {
-		t.Errorf("the connection is still open: %v", err)
 	}
 }
 

@@ -97,6 +97,12 @@ func (b Backend) Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) e
 	return b.Disk.Store.ReadWithQuota(ctx, txn, reserve)
 }
 
+// Measure implements etcdapi.KV.
+func (b Backend) Measure(ctx context.Context, txn kv.Txn, add func(bytes int) error) error {
+	_, err := b.Disk.Store.ReserveAnswer(ctx, &txn, add)
+	return err
+}
+
 // View implements etcdapi.KV.
 func (b Backend) View() *kv.View { return b.Disk.Store.View() }
 

@@ -15,7 +15,7 @@ type Authorizer struct {
 	Services Services
 }
 
-// Options returns the interceptors. They must follow those of grpclimit.Limiter, because a request may wait in them.
+// Options returns the interceptors. They must precede those of grpclimit, so that a refused request is not decoded.
 func (a *Authorizer) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(a.unary), grpc.ChainStreamInterceptor(a.stream)}
 }
@@ -67,6 +67,7 @@ func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Contex
 	if err != nil {
 		return ctx, err
 	}
+	a.Services.chargeToCaller(ctx, caller)
 
 	switch allowed {
 	case anyCaller:

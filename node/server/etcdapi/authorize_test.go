@@ -103,7 +103,7 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 func TestEveryMethodHasARule(t *testing.T) {
 	server := grpc.NewServer()
 	defer server.Stop()
-	defer Register(server, *new(laggingMember).services(), Limits{}, nil)()
+	defer Register(server, *new(laggingMember).services(), Limits{})()
 
 	healthpb.RegisterHealthServer(server, healthpb.UnimplementedHealthServer{})
 	unused := maps.Clone(rules)

@@ -100,6 +100,8 @@ func toStatus(err error) error {
 	// Unavailable, clients may conclude that nothing was done.
 	code := codes.Unavailable
 	switch {
+	case errors.As(err, new(*admission.TooLargeError)):
+		code = codes.ResourceExhausted
 	case errors.As(err, new(*outcome.ManagedError)):
 		code = codes.FailedPrecondition
 	case errors.As(err, new(*kv.RemovalError)):

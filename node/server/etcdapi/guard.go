@@ -49,8 +49,8 @@ func (g *Guard) RegisterMetrics(r *metrics.Registry) {
 		"Calls that this member rejected because of its state or a limit.")
 }
 
-// finish counts the error of a call, and converts it to a gRPC status.
-func (g *Guard) finish(err error) error {
+// Finish counts the error of a call, and converts it to a gRPC status.
+func (g *Guard) Finish(err error) error {
 	g.rejections.count(err)
 	return toStatus(err)
 }
@@ -92,10 +92,10 @@ func (g *Guard) admit(ctx context.Context, method string) error {
 // Unary is the interceptor for unary requests.
 func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if err := g.admit(ctx, info.FullMethod); err != nil {
-		return nil, g.finish(err)
+		return nil, g.Finish(err)
 	}
 	response, err := handle(ctx, req)
-	return response, g.finish(err)
+	return response, g.Finish(err)
 }
 
 // Stream is the interceptor for streams. A stream that requires a leader ends when the leader is lost: the cause of its
@@ -107,10 +107,10 @@ func (g *Guard) Stream(
 	handle grpc.StreamHandler,
 ) error {
 	if err := g.admit(stream.Context(), info.FullMethod); err != nil {
-		return g.finish(err)
+		return g.Finish(err)
 	}
 	if !requiresLeader(stream.Context()) {
-		return g.finish(handle(srv, stream))
+		return g.Finish(handle(srv, stream))
 	}
 
 	ctx, cancel := context.WithCancelCause(stream.Context())
@@ -121,7 +121,7 @@ func (g *Guard) Stream(
 	g.mu.Unlock()
 	defer context.AfterFunc(lost, func() { cancel(rpctypes.ErrGRPCNoLeader) })()
 
-	return g.finish(handle(srv, contextStream{stream, ctx}))
+	return g.Finish(handle(srv, contextStream{stream, ctx}))
 }
 
 // contextStream is a stream whose context an interceptor has replaced.

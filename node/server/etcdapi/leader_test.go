@@ -297,34 +297,7 @@ func (fakeLeaseLeader) LeaseTimeToLive(
 	_ context.Context,
 	r *pb.LeaseTimeToLiveRequest,
 ) (*pb.LeaseTimeToLiveResponse, error) {
-	response := &pb.LeaseTimeToLiveResponse{ID: r.ID, TTL: 7}
-	if r.Keys {
-		response.Keys = [][]byte{make([]byte, 5<<20)}
-	}
-	return response, nil
-}
-
-// TestLargeResponseOfLeader: a response of the leader that exceeds gRPC's default limit of 4 MiB reaches the client.
-func TestLargeResponseOfLeader(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	server := grpc.NewServer()
-	pb.RegisterLeaseServer(server, fakeLeaseLeader{})
-	go func() { _ = server.Serve(listener) }()
-	defer server.Stop()
-
-	f := newFakeFollower(listener.Addr().String())
-	l := &leaderConn{member: f}
-	defer l.close()
-
-	r, err := (&leaseServer{services: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}).LeaseTimeToLive(
-		t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
-	if err != nil || len(r.GetKeys()) != 1 {
-		t.Errorf("%d keys, %v", len(r.GetKeys()), err)
-	}
+	return &pb.LeaseTimeToLiveResponse{ID: r.ID, TTL: 7}, nil
 }
 
 // A leader whose process hangs accepts connections but never responds. A lease request that was forwarded to it goes to

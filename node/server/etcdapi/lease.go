@@ -1,6 +1,8 @@
 package etcdapi
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -83,6 +86,12 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	return &pb.LeaseRevokeResponse{Header: header(s.services, res.Revision)}, err
 }
 
+// The memory of one element of a response, in addition to the bytes of a key.
+const (
+	listedLeaseBytes = 128
+	listedKeyBytes   = 48
+)
+
 // LeaseLeases lists the leases in this member's state.
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
 	if err := s.services.awaitReadable(ctx, true); err != nil {
@@ -92,15 +101,36 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	v := s.services.View()
 	defer v.Close()
 
-	var ids []int64
-	err := v.Leases(func(l kv.Lease) bool {
-		ids = append(ids, l.ID)
+	err := s.services.authorize(ctx, func(r auth.Rights) error {
+		var denied error
+		err := v.Leases(func(l kv.Lease) bool {
+			denied = s.services.AuthorizeLease(r, auth.Read, l.ID)
+			return denied == nil
+		})
+		return cmp.Or(err, denied)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	leases := 0
+	err = v.Leases(func(kv.Lease) bool {
+		leases++
 		return true
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := s.authorize(ctx, auth.Read, ids...); err != nil {
+	if err := grpclimit.Reserve(ctx, leases*listedLeaseBytes); err != nil {
+		return nil, err
+	}
+
+	ids := make([]int64, 0, leases)
+	err = v.Leases(func(l kv.Lease) bool {
+		ids = append(ids, l.ID)
+		return true
+	})
+	if err != nil {
 		return nil, err
 	}
 
@@ -112,16 +142,9 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	return out, nil
 }
 
-// authorize checks the caller's access to all keys that are attached to the leases.
-func (s *leaseServer) authorize(ctx context.Context, access auth.Access, ids ...int64) error {
-	return s.services.authorize(ctx, func(r auth.Rights) error {
-		for _, id := range ids {
-			if err := s.services.AuthorizeLease(r, access, id); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+// authorize checks the caller's access to all keys that are attached to a lease.
+func (s *leaseServer) authorize(ctx context.Context, access auth.Access, id int64) error {
+	return s.services.authorize(ctx, func(r auth.Rights) error { return s.services.AuthorizeLease(r, access, id) })
 }
 
 // LeaseTimeToLive returns the remaining TTL of a lease, -1 if it does not exist. Only the leader knows the TTL.
@@ -133,9 +156,61 @@ func (s *leaseServer) LeaseTimeToLive(
 		return nil, err
 	}
 
-	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, r) }
-	remote := remoteCall(r, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
-	return serveOrForward(ctx, s.leader, repeatable, local, remote)
+	// The keys are read from this member's store: it could not reserve memory for the leader's response.
+	withoutKeys := &pb.LeaseTimeToLiveRequest{ID: r.GetID()}
+	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, withoutKeys) }
+	remote := remoteCall(withoutKeys, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
+	out, err := serveOrForward(ctx, s.leader, repeatable, local, remote)
+	if err != nil || !r.GetKeys() || out.GetGrantedTTL() == 0 {
+		return out, err
+	}
+
+	if kv.Revision(out.GetHeader().GetRevision()) > s.services.Header().Revision {
+		if err := s.services.CatchUp(ctx); err != nil {
+			return nil, err
+		}
+	}
+	out.Keys, err = s.attachedKeys(ctx, r.GetID())
+	return out, err
+}
+
+// attachedKeys returns the keys of a lease, if the caller may read all of them.
+func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, error) {
+	v := s.services.View()
+	defer v.Close()
+
+	err := check(ctx, s.services.AuthState(), func(r auth.Rights) error {
+		var denied error
+		err := v.LeaseKeys(id, func(key []byte) bool {
+			denied = r.Check(auth.Read, auth.RangeOf(key, nil))
+			return denied == nil
+		})
+		return cmp.Or(err, denied)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	count, size := 0, 0
+	err = v.LeaseKeys(id, func(key []byte) bool {
+		count++
+		size += len(key)
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	// Only messages are removed from a response while it is encoded, so these keys exist twice.
+	if err := grpclimit.Reserve(ctx, 2*size+count*listedKeyBytes); err != nil {
+		return nil, err
+	}
+
+	keys := make([][]byte, 0, count)
+	err = v.LeaseKeys(id, func(key []byte) bool {
+		keys = append(keys, bytes.Clone(key))
+		return true
+	})
+	return keys, err
 }
 
 func (s *leaseServer) timeToLive(
@@ -154,27 +229,7 @@ func (s *leaseServer) timeToLive(
 
 	out.TTL = remaining
 	out.GrantedTTL = granted
-	if r.GetKeys() {
-		v := s.services.View()
-		defer v.Close()
-		err = v.LeaseKeys(r.GetID(), func(key []byte) bool {
-			out.Keys = append(out.Keys, append([]byte(nil), key...))
-			return true
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-
-	// The keys that were read are checked, because the lease may have other keys by now.
-	return out, check(ctx, s.services.AuthState(), func(r auth.Rights) error {
-		for _, key := range out.Keys {
-			if err := r.Check(auth.Read, auth.RangeOf(key, nil)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return out, nil
 }
 
 // LeaseKeepAlive renews leases one after the other. The header is created before the renewal: a lease that is gone at

@@ -8,14 +8,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
 )
 
 type maintenanceServer struct {
 	pb.UnimplementedMaintenanceServer
 	services Services
-	memory   *grpclimit.Limiter
 }
 
 // Status reports the state of this member.

@@ -35,14 +35,13 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		return err
 	}
 
-	account := s.memory.Account(ctx)
-	timeout := admission.WaitTimeout
+	account := grpclimit.Account(ctx)
 	var reserved int64
 	defer func() { account.Release(reserved) }()
 	reserve := func(bytes int) error { // releases the previous chunk's memory before it waits for more
 		account.Release(reserved)
 		reserved = 0
-		if err := account.Await(ctx, int64(bytes), timeout); err != nil {
+		if err := account.Keep(ctx, int64(bytes), admission.ResponseTimeout); err != nil {
 			return err
 		}
 		reserved = int64(bytes)
@@ -56,7 +55,6 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		if err := check(ctx, s.services.AuthState(), permits); err != nil {
 			return err
 		}
-		timeout = grpclimit.StreamReadTimeout // the client has read a part of the response
 
 		part := &pb.RangeResponse{Kvs: toKeyValues(c.KVs)}
 		if c.Last {

@@ -39,12 +39,18 @@ func rejectionReasons() []reason {
 		{"no_leader", anyOf(outcome.ErrNoLeader, rpctypes.ErrGRPCNoLeader)},
 		{"no_space", anyOf(outcome.ErrNoSpace)},
 		{"too_many_proposals", anyOf(outcome.ErrBusy)},
-		{"no_memory", anyOf(admission.ErrFull, admission.ErrResponseDropped)},
+		{"no_memory", lacksMemory},
 		{"slow_client", anyOf(admission.ErrSlowClient)},
 		{"too_large", anyOf(rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps, kv.ErrMalformed)},
 		{"too_costly", func(err error) bool { return tooCostly(err) || errors.As(err, new(*kv.RemovalError)) }},
 		{"not_serving", anyOf(outcome.ErrNotOpen, outcome.ErrNotCaughtUp, outcome.ErrDiverged, outcome.ErrLearner)},
 	}
+}
+
+func lacksMemory(err error) bool {
+	return errors.Is(err, admission.ErrFull) ||
+		errors.Is(err, admission.ErrResponseDropped) ||
+		errors.As(err, new(*admission.TooLargeError))
 }
 
 // denialReasons are the reasons for which a member denies access.

@@ -24,10 +24,6 @@ type Limits struct {
 	RequestBytes int
 	// TxnOps is the maximum number of operations in a transaction. Default 128, as in etcd.
 	TxnOps int
-	// QuotaBytes bounds the total memory of requests that are being handled and of responses that are not sent yet (see
-	// node/server/admission). Beyond it, requests fail with "too many requests". One response may take half of it;
-	// RangeStream or a limit reduce the size.
-	QuotaBytes int64
 }
 
 // MaxRequestBytes is the largest valid Limits.RequestBytes. A write becomes one log entry, and the remaining 1 MiB of
@@ -46,21 +42,21 @@ const frameOverhead = 512 << 10
 // MaxMessageBytes is the maximum message size to configure in gRPC.
 func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 
-// Register adds the services to a gRPC server, which must have the options of the limiter. Services that this version
+// Register adds the services to a gRPC server, which must have the options of grpclimit. Services that this version
 // does not implement return Unimplemented. The returned function closes the connection to the leader; call it when the
 // server has stopped.
-func Register(s grpc.ServiceRegistrar, services Services, limits Limits, memory *grpclimit.Limiter) func() {
+func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() {
 	leader := &leaderConn{member: services}
 	leases := &leaseServer{services: services, leader: leader}
 	leases.ids.begin(services.Header().MemberID, time.Now())
 
-	pb.RegisterKVServer(s, &kvServer{services: services, limits: limits, memory: memory})
+	pb.RegisterKVServer(s, &kvServer{services: services, limits: limits})
 	pb.RegisterClusterServer(s, &clusterServer{services: services, leader: leader})
-	pb.RegisterMaintenanceServer(s, &maintenanceServer{services: services, memory: memory})
-	pb.RegisterWatchServer(s, &watchServer{services: services, limits: limits, memory: memory})
+	pb.RegisterMaintenanceServer(s, &maintenanceServer{services: services})
+	pb.RegisterWatchServer(s, &watchServer{services: services, limits: limits})
 	pb.RegisterLeaseServer(s, leases)
 	pb.RegisterAuthServer(s, &authServer{services: services})
-	registerUsage(s, &usageServer{services: services, memory: memory})
+	registerUsage(s, &usageServer{services: services})
 	return leader.close
 }
 
@@ -68,7 +64,6 @@ type kvServer struct {
 	pb.UnimplementedKVServer
 	services Services
 	limits   Limits
-	memory   *grpclimit.Limiter
 }
 
 // header returns this member's response header with the given revision.
@@ -149,18 +144,21 @@ func (s *kvServer) read(ctx context.Context, t kv.Txn, serializable bool) (kv.Re
 	if err := s.services.awaitReadable(ctx, serializable); err != nil {
 		return kv.Result{}, err
 	}
-	return withReservedMemory(ctx, t, s.services.read)
+	return s.withReservedMemory(ctx, t, s.services.read)
 }
 
 // execution reads or proposes a command. It calls reserve with the bytes that it adds to the response.
 type execution func(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error)
 
 // withReservedMemory executes a transaction and reserves memory for its response while the response is built.
-func withReservedMemory(ctx context.Context, t kv.Txn, execute execution) (res kv.Result, err error) {
-	err = grpclimit.WithReservation(ctx, func(reserve func(bytes int) error) (err error) {
+func (s *kvServer) withReservedMemory(ctx context.Context, t kv.Txn, execute execution) (res kv.Result, err error) {
+	build := func(reserve func(bytes int) error) (err error) {
 		res, err = execute(ctx, kv.Command{Txn: t}, reserve)
 		return err
-	})
+	}
+	measure := func(add func(bytes int) error) error { return s.services.Measure(ctx, t, add) }
+
+	err = grpclimit.WithReservation(ctx, build, measure)
 	return res, err
 }
 
@@ -171,7 +169,7 @@ func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Res
 	if etcdLogBytes(r) > s.limits.RequestBytes {
 		return kv.Result{}, rpctypes.ErrGRPCRequestTooLarge
 	}
-	return withReservedMemory(ctx, t, s.services.propose)
+	return s.withReservedMemory(ctx, t, s.services.propose)
 }
 
 // etcdLogBytes returns the size in bytes that etcd compares with its limit: the request as it would be encoded in

@@ -107,6 +107,8 @@ type KV interface {
 	// Read executes a read-only transaction on this member's current state. It calls reserve with the bytes that are
 	// added to the response; an error of reserve ends the read and is returned.
 	Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error)
+	// Measure passes to add what Read or Propose would pass to reserve, without building the response.
+	Measure(ctx context.Context, txn kv.Txn, add func(bytes int) error) error
 	// View opens a snapshot of this member's current state. The caller closes it.
 	View() *kv.View
 	// AwaitPurged waits, for a limited time, until this member has deleted the compacted versions.

@@ -13,6 +13,7 @@ import (
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -20,10 +21,10 @@ import (
 // scan.
 const maxSortBytes = 64 << 20
 
-// SnapshotMemory returns how many bytes a snapshot reserves of an account's limit, and how many of them it uses for
+// SnapshotMemory returns how many bytes a snapshot reserves of a quota, and how many of them it uses for
 // sorting. The others are for the copies of the value that is being written.
-func SnapshotMemory(maxAccountBytes int64) (reserved int64, sortBytes int) {
-	reserved = min(2*maxSortBytes, maxAccountBytes/2)
+func SnapshotMemory(q *admission.Quota) (reserved int64, sortBytes int) {
+	reserved = min(2*maxSortBytes, q.Limit()/8)
 	return reserved, int(reserved / 2)
 }
 
@@ -32,9 +33,9 @@ func SnapshotMemory(maxAccountBytes int64) (reserved int64, sortBytes int) {
 // error.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
 	ctx := out.Context()
-	account := s.memory.Account(ctx)
-	reserved, sortBytes := SnapshotMemory(s.memory.MaxAccountBytes())
-	if err := account.Await(ctx, reserved, admission.WaitTimeout); err != nil {
+	account := grpclimit.Account(ctx)
+	reserved, sortBytes := SnapshotMemory(account.Quota())
+	if err := account.Keep(ctx, reserved, admission.ResponseTimeout); err != nil {
 		return err
 	}
 	defer account.Release(reserved)

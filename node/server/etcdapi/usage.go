@@ -32,7 +32,6 @@ const (
 // usageServer serves the method of package usage.
 type usageServer struct {
 	services Services
-	memory   *grpclimit.Limiter
 	scanning atomic.Bool
 }
 
@@ -76,9 +75,9 @@ func (s *usageServer) serve(stream grpc.ServerStream) error {
 
 func (s *usageServer) scan(stream grpc.ServerStream, request usage.Request) (usage.Result, error) {
 	ctx := stream.Context()
-	account := s.memory.Account(ctx)
-	reserved := min(prefixes.MaxBytes, s.memory.MaxAccountBytes()/2)
-	if err := account.Await(ctx, reserved, admission.WaitTimeout); err != nil {
+	account := grpclimit.Account(ctx)
+	reserved := min(prefixes.MaxBytes, account.Quota().Limit()/4)
+	if err := account.Keep(ctx, reserved, admission.ResponseTimeout); err != nil {
 		return usage.Result{}, err
 	}
 	defer account.Release(reserved)

@@ -24,7 +24,6 @@ type watchServer struct {
 	pb.UnimplementedWatchServer
 	services Services
 	limits   Limits
-	memory   *grpclimit.Limiter
 }
 
 // Memory that is charged for a watcher.
@@ -39,7 +38,6 @@ type watchers struct {
 	services  *Services
 	authorize func(keys auth.Range) error // for all watchers of the stream
 	account   *admission.Account
-	headroom  int64 // bytes of the account that a new watcher must leave free, for the responses of the stream
 }
 
 // Watch serves one stream with any number of watchers. One goroutine reads the client's requests, another one sends the
@@ -58,8 +56,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 		Stream:    w,
 		services:  &s.services,
 		authorize: s.authorizer(callerOf(ctx)),
-		account:   s.memory.Account(ctx),
-		headroom:  s.memory.MaxAccountBytes() / 8,
+		account:   grpclimit.Account(ctx),
 	}
 	go func() {
 		if err := s.receive(ctx, all, stream); err != nil {
@@ -76,6 +73,9 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 			err = context.Cause(ctx) // the reason why receive has ended the stream
 		}
 
+		if errors.As(err, new(*admission.TooLargeError)) {
+			return watch.ErrTooLarge // it names the remedy for a watcher
+		}
 		if errors.Is(err, context.Canceled) {
 			return rpctypes.ErrGRPCWatchCanceled
 		}
@@ -127,30 +127,33 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	q := fromWatchCreate(r)
 	q.Authorize = w.authorize
 
-	account := w.account
-	cost := int64(watcherOverhead + keyCopies*(len(q.Key)+len(q.End)))
-	err := account.Admit(ctx, cost+w.headroom)
+	err := w.services.confirmRefusal(ctx, func() error { return w.add(ctx, q) })
 	if errors.Is(err, admission.ErrFull) {
 		return w.Reject(ctx, err)
 	}
-	if err != nil {
-		return err
-	}
-	account.Release(w.headroom)
-	q.OnEnd = func() { account.Release(cost) }
-
-	err = w.services.confirmRefusal(ctx, func() error {
-		_, err := w.Watch(ctx, q)
-		return err
-	})
-	if err == nil {
-		return nil
-	}
-
-	account.Release(cost)
 	if rejectsOnlyWatcher(err) {
 		w.services.Audit.record(ctx, pb.Watch_Watch_FullMethodName, rules[pb.Watch_Watch_FullMethodName], nil, err)
 		return w.Reject(ctx, err)
+	}
+	return err
+}
+
+// add adds a watcher, and charges it until it ends.
+func (w watchers) add(ctx context.Context, q watch.Request) error {
+	if err := q.Check(); err != nil {
+		return err
+	}
+
+	account := w.account
+	cost := int64(watcherOverhead + keyCopies*(len(q.Key)+len(q.End)))
+	if err := account.Keep(ctx, cost, admission.RequestTimeout); err != nil {
+		return err
+	}
+	q.OnEnd = func() { account.Release(cost) }
+
+	_, err := w.Watch(ctx, q)
+	if err != nil {
+		account.Release(cost)
 	}
 	return err
 }
@@ -187,20 +190,15 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 
 	events := r.Events
 	for {
-		out := s.response(r)
-		deferred := addEvents(out, events, r.Request, maximum)
-		sent := events[:len(out.Events)]
-		events = events[len(sent):]
-		out.Fragment = len(events) > 0
-		var err error
-		if deferred == 0 {
-			err = stream.Send(out)
-		} else {
-			err = s.memory.SendLarge(stream, proto.Size(out)+deferred, func() (proto.Message, error) {
-				return out, addDeferred(out, w, sent)
-			})
-		}
+		count, bytes := nextFragment(events, r.Request, maximum)
+		fragment := events[:count]
+		events = events[count:]
 
+		err := grpclimit.SendLarge(stream, watchResponseOverhead+bytes, func() (proto.Message, error) {
+			out := s.response(r)
+			out.Fragment = len(events) > 0
+			return out, addEvents(out, w, fragment, r.Request)
+		})
 		if err != nil || len(events) == 0 {
 			return err
 		}
@@ -229,49 +227,53 @@ func (s *watchServer) response(r *watch.Response) *pb.WatchResponse {
 	return out
 }
 
-// addEvents adds events of about the given number of bytes in total, at least one. It returns the size of their
-// previous versions that have to be read later.
-func addEvents(out *pb.WatchResponse, events []*watch.Event, r *watch.Request, maximum int) (deferred int) {
-	size := 0
+// The sizes of the parts of a response, in addition to their keys and values.
+const (
+	watchResponseOverhead = 256 // encoded, with the reason for a cancellation
+	versionOverhead       = 80  // encoded, at most
+	versionMemory         = 200 // as a message, with its part of the event
+)
+
+// nextFragment returns how many of the events fit in the given encoded bytes, at least one, and the memory that they
+// take in a response.
+func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (count, memory int) {
+	encoded := 0
+	for _, e := range events {
+		versions, bytes := 1, len(e.KV.Key)+len(e.KV.Value)
+		if r.PrevKV {
+			versions++
+			bytes += e.DeferredBytes
+			if e.Prev != nil {
+				bytes += len(e.Prev.Key) + len(e.Prev.Value)
+			}
+		}
+
+		encoded += bytes + versions*versionOverhead
+		if count > 0 && encoded >= maximum {
+			break
+		}
+		count++
+		memory += bytes + versions*versionMemory
+	}
+	return count, memory
+}
+
+// addEvents adds events to a response. It reads the previous versions that were deferred.
+func addEvents(out *pb.WatchResponse, w *watch.Stream, events []*watch.Event, r *watch.Request) error {
+	out.Events = make([]*mvccpb.Event, len(events))
 	for i, e := range events {
 		next := &mvccpb.Event{Kv: toKeyValue(&e.KV)}
 		if e.Deletion() {
 			next.Type = mvccpb.Event_DELETE
 		}
-
-		later := 0
 		if r.PrevKV {
-			next.PrevKv = toKeyValue(e.Prev)
-			if e.DeferredBytes > 0 {
-				later = e.DeferredBytes + versionOverhead
+			prev, err := w.Previous(e)
+			if err != nil {
+				return err
 			}
+			next.PrevKv = toKeyValue(prev)
 		}
-
-		size += proto.Size(next) + later
-		if i > 0 && size >= maximum {
-			break
-		}
-
-		deferred += later
-		out.Events = append(out.Events, next)
-	}
-	return deferred
-}
-
-// versionOverhead is the maximum size of a version in a message without its key and value.
-const versionOverhead = 80
-
-// addDeferred reads the previous versions that were deferred.
-func addDeferred(out *pb.WatchResponse, w *watch.Stream, events []*watch.Event) error {
-	for i, e := range events {
-		if e.DeferredBytes == 0 {
-			continue
-		}
-		prev, err := w.Previous(e)
-		if err != nil {
-			return err
-		}
-		out.Events[i].PrevKv = toKeyValue(prev)
+		out.Events[i] = next
 	}
 	return nil
 }

@@ -218,6 +218,9 @@ func (r *responseWriter) Write(b []byte) (int, error) {
 	if r.code != http.StatusOK {
 		return len(b), nil // the text says why this is not a gRPC request
 	}
+	if len(b) == 0 {
+		return 0, nil // the pipe would wait for a read
+	}
 	return r.body.Write(b)
 }
 

@@ -55,7 +55,7 @@ func Handler(o Options) (http.Handler, error) {
 
 	route := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-			o.GRPC.ServeHTTP(w, r)
+			o.GRPC.ServeHTTP(&deadlineWriter{ResponseWriter: w, timeout: o.WriteTimeout}, r)
 			return
 		}
 		mux.ServeHTTP(w, r)
@@ -136,20 +136,37 @@ func (b *deadlineBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// deadlineWriter sets a deadline for each write.
+// deadlineWriter sets a deadline for each piece that is written.
 type deadlineWriter struct {
 	http.ResponseWriter
 	timeout time.Duration
 }
 
-func (w *deadlineWriter) Write(b []byte) (int, error) {
-	if err := http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
-		return 0, err
+func (w *deadlineWriter) Write(b []byte) (written int, err error) {
+	const pieceBytes = 256 << 10
+	for piece := range slices.Chunk(b, pieceBytes) {
+		if err := http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
+			return written, err
+		}
+
+		n, err := w.ResponseWriter.Write(piece)
+		written += n
+		if err != nil {
+			return written, err
+		}
 	}
-	return w.ResponseWriter.Write(b)
+	return written, nil
 }
 
-// Unwrap lets http.ResponseController flush.
+// Flush implements http.Flusher. It removes the deadline afterwards: in HTTP/2 that would end even an idle stream.
+func (w *deadlineWriter) Flush() {
+	// These fail only if the client is gone, which the next write reports.
+	controller := http.NewResponseController(w.ResponseWriter)
+	_ = controller.Flush()
+	_ = controller.SetWriteDeadline(time.Time{})
+}
+
+// Unwrap lets http.ResponseController reach the connection.
 func (w *deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // rejectDNSRebinding rejects requests from browsers, without TLS, for a name that a web page may have made resolve to

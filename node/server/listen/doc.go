@@ -19,8 +19,7 @@
 // idle for Options.Idle: then the connection that has been idle for the longest time is closed. Active connections are
 // never closed.
 //
-// On the client port a connection is closed if it finds no place within 20 ms. Clients of a full member thus get an
-// error quickly and can use another member.
+// The client port always has places for strangers: package admission decides which of its trusted connections stay.
 //
 // A connection ends if its peer neither acknowledges nor reads sent data for userTimeout (Linux's TCP_USER_TIMEOUT; see
 // tcp(7)). The layers above limit the time for the first request.

@@ -32,8 +32,6 @@ type Options struct {
 	StrangerBytes int
 	// Idle is how long a connection must have been idle before it may be closed in favor of a waiting one.
 	Idle time.Duration
-	// MaxWait is how long a connection waits for a place before it is closed. 0 means without a limit.
-	MaxWait time.Duration
 	// Handshake runs for each connection, in a goroutine of its own. The connection is closed if it fails or takes
 	// longer than HandshakeTimeout.
 	Handshake        Handshake

@@ -154,20 +154,3 @@ func TestCloseEndsWait(t *testing.T) {
 		t.Errorf("the connection that waited is still open: %v", err)
 	}
 }
-
-// TestMaxWait: a connection that finds no place in time is closed.
-func TestMaxWait(t *testing.T) {
-	l := open(t, Options{MaxConnections: 1, Idle: time.Hour, MaxWait: time.Millisecond})
-	client, server := connect(t, l)
-	sendByte(t, client, server)
-	go func() { _, _ = l.Accept() }() // ends with the listener
-	late := dial(t, l)
-	if err := late.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := late.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("the connection that waited is still open: %v", err)
-	}
-
-	sendByte(t, client, server)
-}

@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/admission"
 )
 
 // getPage sends an HTTP request and reads the response. The connection stays open, unless the server closes it.
@@ -51,7 +52,7 @@ func TestProbesOnBusyPort(t *testing.T) {
 func TestConnectionsFollowFromMemory(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.Sizes = config.SizesFor(1 << 30)
-		cfg.Sizes.Connections = 10
+		cfg.Sizes.ClientBytes = 1 << 20
 	}, "a")
 	served := 0
 
@@ -68,8 +69,8 @@ func TestConnectionsFollowFromMemory(t *testing.T) {
 		}
 	}
 
-	if served != 10 {
-		t.Errorf("%d idle clients are served, want 10", served)
+	if want := admission.MaxConnections(1 << 20); served != want {
+		t.Errorf("%d idle clients are served, want %d", served, want)
 	}
 }
 

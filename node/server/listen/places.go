@@ -33,13 +33,8 @@ func newPlaces(o Options) *places {
 	return p
 }
 
-// await waits until there is a place for the connection. It returns false after Options.MaxWait, and when ctx ends.
+// await waits until there is a place for the connection. It returns false when ctx ends.
 func (p *places) await(ctx context.Context, c *conn) bool {
-	if p.options.MaxWait > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, p.options.MaxWait)
-		defer cancel()
-	}
 	for {
 		wait := p.admit(c)
 		if wait == 0 {

@@ -12,9 +12,6 @@ import (
 // that ping every 30 s, such as kube-apiserver, keep theirs.
 const idleConnection = 40 * time.Second
 
-// clientWaitTimeout is how long a client waits for a place: long enough for a short request to end.
-const clientWaitTimeout = 20 * time.Millisecond
-
 // handshakeTimeout is how long a client may take for its first bytes and the TLS handshake, as in etcd.
 const handshakeTimeout = 10 * time.Second
 
@@ -31,14 +28,13 @@ type Addresses struct{ Client, Peer, Metrics, Admin string }
 // Handshakes are their handshakes.
 type Handshakes struct{ Client, Peer, Metrics, Admin Handshake }
 
-// OpenPorts opens all four ports, or none. The client port serves at most clients connections at a time, whatever the
-// descriptors allow. The error names the flag of the address that cannot be used.
+// OpenPorts opens all four ports, or none. The server of the client port must keep at most clients connections, a
+// result of d.Clients. The error names the flag of the address that cannot be used.
 func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, error) {
 	client := Options{
 		Handshake:      h.Client,
-		MaxConnections: min(d.Client, clients),
+		MaxConnections: clients + handshakePlaces(clients),
 		StrangerBytes:  clients * clientHandshakeBytes,
-		MaxWait:        clientWaitTimeout,
 	}
 
 	p := &Ports{}
@@ -66,6 +62,13 @@ func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, e
 	}
 	return p, nil
 }
+
+// handshakePlaces is how many connections the client port accepts beyond those that its server keeps. A new client can
+// thus always show who it is, and the server decides who has to leave.
+func handshakePlaces(clients int) int { return max(minStrangers, clients/8) }
+
+// Clients returns how many of the wanted client connections the descriptors allow.
+func (d Descriptors) Clients(wanted int) int { return min(wanted, d.Client-handshakePlaces(d.Client)) }
 
 // Close closes what is open; closing twice is harmless.
 func (p *Ports) Close() error {

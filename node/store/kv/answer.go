@@ -165,6 +165,9 @@ func (m *answerMeasurement) read(r *RangeRequest) error {
 		if !r.matches(&kv) {
 			return nil
 		}
+		if r.dropsValue() {
+			kv.Value = nil
+		}
 		taken++
 		if taken > r.Limit && !r.fetchesAll() {
 			return cmp.Or(m.add(answerBytes(&kv)), errStop)

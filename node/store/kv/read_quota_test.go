@@ -108,7 +108,7 @@ func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 			idle()
 			size := 0
 			for _, kv := range c.KVs {
-				size += len(kv.Key) + len(kv.Value)
+				size += answerBytes(&kv)
 			}
 			if size > room {
 				t.Errorf("%+v: a chunk has %d bytes, there was room for %d", r, size, room)
@@ -118,7 +118,7 @@ func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 		}))
 
 		mustClose(t, v)
-		if largest < 1000 || room > 1001 || keys == 0 {
+		if largest < 1000 || room > largest || keys == 0 {
 			t.Errorf("%+v: %d keys, the largest chunk has %d bytes, and there was room for %d", r, keys, largest, room)
 		}
 	}

@@ -14,7 +14,7 @@ type Chunk struct {
 }
 
 // Stream reads a range in chunks, which together are the result of Read. A chunk has at most the given number of bytes
-// of keys and values, or a single larger key.
+// of memory, or a single larger key.
 //
 // room reserves memory: it is called with the size of the largest chunk so far, before the first chunk and before each
 // larger one. That much is needed until Stream returns. f owns the chunk that it receives. Both may wait for the
@@ -106,7 +106,7 @@ func (s *rangeStream) run(src state, lo []byte, room func(bytes int) error, f fu
 // visit adds a key to the chunk. It ends the scan at a key that is beyond the limit or belongs to the next chunk.
 func (s *rangeStream) visit(kv KeyValue) error {
 	cut := s.r.Limit > 0 && s.taken == s.r.Limit
-	size := len(kv.Key) + len(kv.Value)
+	size := answerBytes(&kv)
 	overflows := len(s.chunk) > 0 && s.size+size > s.maxChunkBytes
 	needsMoreRoom := size > s.largest
 	full := !cut && (overflows || needsMoreRoom)

@@ -216,7 +216,7 @@ func readRange(src source, r *RangeRequest, charge func(bytes int) error) (*Rang
 
 // answerBytes returns about how many bytes a key takes in a response.
 func answerBytes(kv *KeyValue) int {
-	const overhead = 128
+	const overhead = 320 // its KeyValue in a slice that grows, and the same again as a protocol buffer
 	return len(kv.Key) + len(kv.Value) + overhead
 }
 

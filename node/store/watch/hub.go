@@ -35,6 +35,14 @@ type History interface {
 	Close() error
 }
 
+// Quota is memory that the queued events share with others. Its methods must not block. The hub notices new room at the
+// next Publish or Tick.
+type Quota interface {
+	// ChargeEvents adds to the bytes of queued events, or subtracts from them.
+	ChargeEvents(bytes int64)
+	RoomForEvents() bool
+}
+
 // Options configure a hub and connect it to the store.
 type Options struct {
 	// History opens a snapshot of the store's newest state. It must include everything that has been published with
@@ -51,6 +59,8 @@ type Options struct {
 	// QueueBytes bounds the events that are queued or being sent on all streams together; an event in several queues
 	// counts once. The default is 256 MiB. The package documentation lists what may exceed it.
 	QueueBytes int64
+	// Quota, if not nil, is charged for these events. While it has no room, the queues count as full.
+	Quota Quota
 	// ProgressInterval is the idle time after which a watcher with Request.Progress receives a progress notification;
 	// default 10 minutes. Rand, if not nil, lengthens each interval by up to a tenth. Only the pump uses Rand.
 	ProgressInterval time.Duration

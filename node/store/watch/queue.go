@@ -138,7 +138,7 @@ func (s *Stream) takeWatchers() []*watcher {
 func (h *Hub) retain(events []*Event) {
 	for _, e := range events {
 		if e.refs.Add(1) == 1 {
-			h.queued.Add(int64(e.bytes()))
+			h.addQueued(int64(e.bytes()))
 		}
 	}
 }
@@ -149,11 +149,20 @@ func (h *Hub) release(events []*Event) {
 			continue
 		}
 		bytes := int64(e.bytes())
-		if now := h.queued.Add(-bytes); now <= h.opts.QueueBytes && now+bytes > h.opts.QueueBytes {
+		if now := h.addQueued(-bytes); now <= h.opts.QueueBytes && now+bytes > h.opts.QueueBytes {
 			wake(h.notify) // there is room again: rejected watchers can resume
 		}
 	}
 }
 
+func (h *Hub) addQueued(bytes int64) (now int64) {
+	if h.opts.Quota != nil {
+		h.opts.Quota.ChargeEvents(bytes)
+	}
+	return h.queued.Add(bytes)
+}
+
 // hasRoom reports whether all queues together have room for another revision.
-func (h *Hub) hasRoom() bool { return h.queued.Load() <= h.opts.QueueBytes }
+func (h *Hub) hasRoom() bool {
+	return h.queued.Load() <= h.opts.QueueBytes && (h.opts.Quota == nil || h.opts.Quota.RoomForEvents())
+}

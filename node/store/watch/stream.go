@@ -102,10 +102,7 @@ func (h *Hub) Stream() *Stream {
 // many responses to requests are queued. On an error nothing is queued: ErrDuplicate, ErrEmptyRange, kv.ErrCompacted
 // for a negative Start, the error of Request.Authorize or of the context, or the error that ended the stream.
 func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
-	if r.Start < 0 {
-		return 0, kv.ErrCompacted
-	}
-	if err := r.authorize(); err != nil {
+	if err := r.Check(); err != nil {
 		return 0, err
 	}
 
@@ -135,6 +132,14 @@ func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 	})
 	s.cancelIfDeniedLocked(w) // the permissions may have changed during the wait
 	return w.ID, nil
+}
+
+// Check returns the errors of Stream.Watch for a negative Start and for missing permissions. It allocates no watcher.
+func (r *Request) Check() error {
+	if r.Start < 0 {
+		return kv.ErrCompacted
+	}
+	return r.authorize()
 }
 
 func newWatcher(s *Stream, r Request) (*watcher, error) {

@@ -15,18 +15,17 @@ import (
 )
 
 const (
-	// smallRequestBytes is the encoded size up to which a decoded request takes little more than requestOverhead.
+	// includedGrowth is by how many bytes a request may grow without a further charge.
+	includedGrowth = 8 << 10
+	// smallRequestBytes is the encoded size up to which a request grows by little more than includedGrowth.
 	smallRequestBytes = 128
 	// levelBytes is the decoder's stack for one level of nesting.
 	levelBytes = 1 << 10
 )
 
-// deferringCodec does not decode requests that would grow by more than requestOverhead: two bytes can encode a message
-// that takes
-//  150. A codec does not know the connection, so it cannot reserve memory. It stores such a request as the unknown
-//     fields of an
-//
-// empty message, and the interceptors of Limiter decode it. Interceptors that read requests must follow those.
+// deferringCodec does not decode requests that would grow by more than includedGrowth: two bytes can encode a message
+// that takes 150 bytes. A codec does not know the connection, so it cannot reserve memory. It stores such a request as
+// the unknown fields of an empty message, and the interceptors of this package decode it.
 type deferringCodec struct{ encoding.CodecV2 }
 
 // Unmarshal implements encoding.CodecV2.
@@ -39,7 +38,7 @@ func (c deferringCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	defer buffer.Free()
 
 	encoded, m := buffer.ReadOnlyData(), v.(proto.Message)
-	if decodedGrowth(encoded, m.ProtoReflect().Descriptor()) <= requestOverhead {
+	if decodedGrowth(encoded, m.ProtoReflect().Descriptor()) <= includedGrowth {
 		return proto.Unmarshal(encoded, m)
 	}
 

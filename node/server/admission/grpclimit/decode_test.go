@@ -47,7 +47,8 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 		return errors.Join(err, s.SendMsg(&emptypb.Empty{}))
 	}
 
-	s := grpc.NewServer(New(admission.New(limit)).Options()...)
+	q := admission.New(limit, 1)
+	s := grpc.NewServer(Options(q, &Traffic{})...)
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: "test",
 		Methods:     []grpc.MethodDesc{{MethodName: "unary", Handler: unary}},
@@ -61,7 +62,7 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 		t.Fatal(err)
 	}
 
-	go func() { _ = s.Serve(l) }()
+	go func() { _ = s.Serve(q.Listener(l, asUser)) }()
 	defer s.Stop()
 
 	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -76,7 +77,7 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 // TestDecodedSizeIsCharged sends requests whose encoded size fits into the small quota, and whose decoded size does
 // not.
 func TestDecodedSizeIsCharged(t *testing.T) {
-	const small, large = 4 << 20, 64 << 20
+	const small, large = 2 << 20, 64 << 20
 	nest := func(r *pb.TxnRequest, depth int) *pb.TxnRequest {
 		for range depth {
 			r = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: r}}}}

@@ -1,128 +1,159 @@
 package grpclimit
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"net"
+	"runtime"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/server/admission"
 )
+
+type pipeListener struct{ net.Listener }
+
+func (pipeListener) Accept() (net.Conn, error) {
+	server, _ := net.Pipe()
+	return server, nil
+}
+
+func asUser(net.Conn) admission.Identity { return admission.Identity{Rank: admission.RankUser} }
+
+// connect returns a new quota, and the context of a request on its only connection.
+func connect(t *testing.T, limit int64) (*admission.Quota, context.Context) {
+	t.Helper()
+	q := admission.New(limit, 1)
+	c, err := q.Listener(pipeListener{}, asUser).Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return q, peer.NewContext(t.Context(), &peer.Peer{Addr: c.RemoteAddr()})
+}
+
+// page returns a response with values of the given sizes.
+func page(sizes ...int) *pb.RangeResponse {
+	r := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 7}, More: true, Count: 9}
+	for i, size := range sizes {
+		r.Kvs = append(r.Kvs, &mvccpb.KeyValue{Key: []byte{byte(i)}, Value: bytes.Repeat([]byte{byte(i)}, size)})
+	}
+	return r
+}
 
 // TestUnreadResponsesStayCharged: many requests run at the same time, take a while to build their responses, and the
 // responses are not read. Only as many requests get a response as there is room for.
 func TestUnreadResponsesStayCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const (
-			limit    = 4 << 20
-			value    = 64 << 10
-			requests = 100
-		)
-		q := admission.New(limit)
-		c := New(q)
-		read := func(reserve func(bytes int) error) error { return reserve(value) }
-
+		const limit, value = 4 << 20, 64 << 10
+		q, ctx := connect(t, limit)
 		handle := func(ctx context.Context, _ any) (any, error) {
-			if err := WithReservation(ctx, read); err != nil {
+			if err := Reserve(ctx, value); err != nil {
 				return nil, err
 			}
-			<-time.After(admission.WaitTimeout / 10) // other requests wait for room in the meantime
-			return &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{{Value: make([]byte, value)}}}, nil
+			<-time.After(time.Second) // other requests wait for room in the meantime
+			return page(value), nil
 		}
 
 		var all sync.WaitGroup
-		var mu sync.Mutex
-		responses := 0
-		for range requests {
+		var responses atomic.Int64
+		for range 100 {
 			all.Go(func() {
-				if r, _ := c.unary(t.Context(), &pb.RangeRequest{}, nil, handle); r != nil {
-					mu.Lock()
-					defer mu.Unlock()
-					responses++
+				if r, _ := interceptUnary(ctx, &pb.RangeRequest{}, nil, handle); r != nil {
+					responses.Add(1)
 				}
 			})
 		}
 
 		all.Wait()
-		if maximum := limit / 2 / value; responses == 0 || responses > maximum {
-			t.Errorf("%d requests were answered, there is room for %d", responses, maximum)
-		}
-		if used := q.Used(); used > limit/2 {
-			t.Errorf("%d bytes are used, one account may have %d", used, limit/2)
+		if n := responses.Load(); n == 0 || n > limit/value || q.Used() > limit {
+			t.Errorf("%d requests were answered, and %d bytes are used", n, q.Used())
 		}
 	})
 }
 
-// resetStream is a stream that drops its messages without an error, as gRPC does when a client has just reset the
-// stream.
-type resetStream struct {
-	grpc.ServerStream
-	ctx context.Context
-}
-
-func (s resetStream) Context() context.Context { return s.ctx }
-
-func (s resetStream) SendMsg(m any) error {
-	_, err := codec{traffic: &traffic{}}.Marshal(m)
-	return err
-}
-
-// TestDroppedResponses: when a client cancels requests, gRPC silently drops the responses. The client stays connected
-// nevertheless. A client that does not read a stream is disconnected.
-func TestDroppedResponses(t *testing.T) {
-	q := admission.New(4 << 20)
-	c := New(q)
-	inner, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer inner.Close()
-
-	client, err := net.Dial("tcp", inner.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-
-	server, err := q.Listener(inner).Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer server.Close()
-
-	stream := resetStream{ctx: peer.NewContext(t.Context(), &peer.Peer{Addr: server.RemoteAddr()})}
-	send := func(_ any, s grpc.ServerStream) error { return s.SendMsg(&pb.WatchResponse{}) }
-	for range 10 {
-		r, err := c.unary(stream.ctx, &pb.RangeRequest{}, nil,
-			func(context.Context, any) (any, error) { return &pb.RangeResponse{}, nil })
-		if err := errors.Join(err, stream.SendMsg(r), c.stream(nil, stream, nil, send)); err != nil {
+// TestChargeEndsWithResponse: the charge ends when gRPC frees a response, and also when it silently drops one.
+func TestChargeEndsWithResponse(t *testing.T) {
+	for _, freed := range []bool{true, false} {
+		q, ctx := connect(t, 4<<20)
+		handle := func(context.Context, any) (any, error) { return page(1 << 20), nil }
+		response, err := interceptUnary(ctx, &pb.RangeRequest{}, nil, handle)
+		if err != nil {
 			t.Fatal(err)
 		}
+
+		data, err := newCodec(nil, &Traffic{}).Marshal(response)
+		runtime.GC()
+		if err != nil || q.Used() < 1<<20 {
+			t.Fatalf("%d bytes are charged for an unsent response: %v", q.Used(), err)
+		}
+		runtime.KeepAlive(data)
+		if freed {
+			data.Free()
+		}
+
+		deadline := time.Now().Add(10 * time.Second)
+		for !freed && q.Used() > admission.ConnectionBytes && time.Now().Before(deadline) {
+			runtime.GC()
+		}
+		if q.Used() != admission.ConnectionBytes {
+			t.Errorf("freed %v: %d bytes stay charged", freed, q.Used()-admission.ConnectionBytes)
+		}
+	}
+}
+
+// TestEncode: a message decodes to what it was, takes little more than its size, and no longer holds its large parts.
+func TestEncode(t *testing.T) {
+	inTxn := func(ranges ...*pb.RangeResponse) *pb.TxnResponse {
+		txn := &pb.TxnResponse{Succeeded: true}
+		for _, r := range ranges {
+			txn.Responses = append(txn.Responses, &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: r}})
+		}
+		return txn
 	}
 
-	for range 3 {
-		q.Sweep()
-	}
+	encoded := page(1)
+	encoded.ProtoReflect().SetUnknown(protowire.AppendBytes([]byte{9<<3 | 2}, make([]byte, 3*pieceBytes)))
 
-	if q.Disconnected() != 0 {
-		t.Error("a client was disconnected for answers that were dropped")
-	}
+	for name, m := range map[string]proto.Message{
+		"encoded":     encoded,
+		"empty":       &pb.RangeResponse{},
+		"small":       page(1, 2),
+		"many":        page(slices.Repeat([]int{10}, 50_000)...),
+		"half pieces": page(slices.Repeat([]int{pieceBytes/2 + 1}, 8)...),
+		"mixed":       page(slices.Repeat([]int{0, pieceBytes + 1, 10, pieceBytes - 20}, 4)...),
+		"nested":      inTxn(page(1), page(pieceBytes, pieceBytes), page(), page(3*pieceBytes)),
+		"only bytes":  &pb.SnapshotResponse{Header: &pb.ResponseHeader{Revision: 1}, Blob: make([]byte, pieceBytes)},
+	} {
+		want, size := proto.Clone(m), proto.Size(m)
+		pieces, err := encode(m, size)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
 
-	err = c.stream(nil, stream, nil, func(_ any, s grpc.ServerStream) error {
-		err := send(nil, s)
-		q.Sweep()
-		q.Sweep()
-		return err
-	})
-	if err != nil || q.Disconnected() != 1 {
-		t.Errorf("%d clients were disconnected for a stream that is not read: %v", q.Disconnected(), err)
+		got := m.ProtoReflect().New().Interface()
+		if err := proto.Unmarshal(pieces.Materialize(), got); err != nil || !proto.Equal(got, want) {
+			t.Errorf("%s: the decoded message differs: %v", name, err)
+		}
+
+		capacity := 0
+		for _, piece := range pieces {
+			capacity += cap(piece.ReadOnlyData())
+		}
+		if pieces.Len() != size || capacity > size+size/8 {
+			t.Errorf("%s: %d bytes are encoded as %d, in buffers of %d", name, size, pieces.Len(), capacity)
+		}
+		if size > 2*pieceBytes && proto.Size(m) > 100 {
+			t.Errorf("%s: the message still has %d bytes", name, proto.Size(m))
+		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// readBufferBytes is the size of gRPC's own buffer, which that of conn replaces.
-	readBufferBytes = 32 << 10
+	// readBufferBytes is the size of the buffer that replaces gRPC's own. Larger reads bypass it.
+	readBufferBytes = 8 << 10
 	// A connection is closed if maxIdleChecks checks in a row find that a stream has made no progress. Counting them
 	// instead of measuring time keeps clients connected when the member itself was paused.
 	checkInterval = 10 * time.Second
@@ -25,6 +25,7 @@ var errNotReading = errors.New("the client exceeds its share of memory and does 
 type conn struct {
 	net.Conn
 	account *admission.Account
+	reject  func(error) error
 
 	in      *bufio.Reader
 	unread  int    // bytes before the next frame from the client
@@ -33,14 +34,20 @@ type conn struct {
 	mu struct {
 		sync.Mutex
 		out     scanner
-		streams map[uint32]*stream
+		streams map[uint32]*Stream
 		check   *time.Timer // nil while there is no stream to check
 	}
 }
 
-func newConn(inner net.Conn, account *admission.Account) *conn {
-	c := &conn{Conn: inner, account: account, in: bufio.NewReaderSize(inner, readBufferBytes), unread: prefaceBytes}
-	c.mu.streams = map[uint32]*stream{}
+func newConn(inner net.Conn, account *admission.Account, reject func(error) error) *conn {
+	c := &conn{
+		Conn:    inner,
+		account: account,
+		reject:  reject,
+		in:      bufio.NewReaderSize(inner, readBufferBytes),
+		unread:  prefaceBytes,
+	}
+	c.mu.streams = map[uint32]*Stream{}
 	return c
 }
 
@@ -136,7 +143,7 @@ func (c *conn) checkProgress() {
 	c.mu.Lock()
 	for _, s := range c.mu.streams {
 		s.idleChecks++
-		if s.exempt.Load() {
+		if s.exempt.Load() && s.unsent.Load() == 0 {
 			s.idleChecks = 0
 		}
 		stalled = stalled || s.idleChecks >= maxIdleChecks
@@ -150,6 +157,7 @@ func (c *conn) checkProgress() {
 
 	c.mu.Unlock()
 	if stalled {
+		c.account.CountStall()
 		_ = c.Close() // gRPC receives the error
 	}
 }

@@ -8,18 +8,14 @@
 //
 // # Memory
 //
-// Each connection has an account in a quota, with the shares that package admission describes. The quota is separate
-// from that of running requests, because those may wait for room, and the reader of a connection must not.
-//
 // A stream is charged from its HEADERS frame until the server sends its status or either side resets it. If there is no
-// room, it is rejected with "too many requests". A DATA frame is charged before gRPC reads it, until a handler takes
-// over the message. If there is no room, its stream is canceled, and the connection continues once that stream has
-// ended. The message is then incomplete, so it is not executed. The client receives the code Canceled: gRPC lets no
-// other code interrupt a read.
+// room, it is rejected with "too many requests". A DATA frame is charged before gRPC reads it, until its unary
+// request ends or the handler of its stream reads the message. If there is no room, the stream is canceled, and the
+// connection continues once that stream has ended. The message is then incomplete, so it is not executed. The client
+// receives the code Canceled: gRPC lets no other code interrupt a read.
 //
 // # Time
 //
-// A unary request that has not arrived completely, and its response, must make progress. Otherwise the connection is
-// closed after 20 to 30 s: gRPC has no other way to discard a response. Package admission has the deadline for the
-// responses of streams.
+// A unary request that has not arrived completely, and every response, must make progress. Otherwise the connection is
+// closed after 20 to 30 s: gRPC has no other way to discard a response.
 package grpcmeter

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
@@ -27,6 +28,8 @@ import (
 )
 
 const testLimit = 2 << 20
+
+var user = admission.Identity{Rank: admission.RankUser}
 
 // server is a metered server on a network in memory.
 type server struct {
@@ -38,8 +41,7 @@ type server struct {
 	puts     atomic.Int64
 }
 
-func (s *server) Put(ctx context.Context, _ *pb.PutRequest) (*pb.PutResponse, error) {
-	ReleaseRequest(ctx)
+func (s *server) Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error) {
 	s.puts.Add(1)
 	return &pb.PutResponse{}, nil
 }
@@ -50,8 +52,9 @@ func (s *server) Range(ctx context.Context, _ *pb.RangeRequest) (*pb.RangeRespon
 	return nil, ctx.Err()
 }
 
-// Watch sends one response and reads nothing.
+// Watch sends one response, which counts as unsent if the client sets a header, and reads nothing.
 func (s *server) Watch(w pb.Watch_WatchServer) error {
+	StreamOf(w.Context()).AddUnsent(int32(len(metadata.ValueFromIncomingContext(w.Context(), "unsent"))))
 	err := w.Send(&pb.WatchResponse{})
 	<-w.Context().Done()
 	return err
@@ -68,23 +71,25 @@ func (s *server) LeaseKeepAlive(l pb.Lease_LeaseKeepAliveServer) (err error) {
 // withServer runs a test with a simulated clock, and checks that nothing stays charged after it.
 func withServer(t *testing.T, test func(*testing.T, *server)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &server{quota: admission.New(testLimit), listener: bufconn.Listen(1 << 16)}
-		g := grpc.NewServer(append(Options(s.quota, insecure.NewCredentials()),
+		s := &server{quota: admission.New(testLimit, 1), listener: bufconn.Listen(1 << 16)}
+		reject := func(error) error { return status.Error(codes.ResourceExhausted, "no room") }
+		g := grpc.NewServer(append(Options(insecure.NewCredentials(), reject),
 			grpc.ForceServerCodecV2(Codec{encoding.GetCodecV2("proto")}), grpc.InitialWindowSize(testLimit))...)
 		pb.RegisterKVServer(g, s)
 		pb.RegisterWatchServer(g, s)
 		pb.RegisterLeaseServer(g, s)
-		go g.Serve(s.listener)
+		go g.Serve(s.quota.Listener(s.listener, func(net.Conn) admission.Identity { return user }))
 		defer s.checkUsed(t, 0, 0)
 		defer g.Stop()
 		test(t, s)
 	})
 }
 
+// checkUsed checks the charges beyond that for the connection.
 func (s *server) checkUsed(t *testing.T, least, most int64) {
 	t.Helper()
 	synctest.Wait()
-	if used := s.quota.Used(); used < least || used > most {
+	if used := max(0, s.quota.Used()-admission.ConnectionBytes); used < least || used > most {
 		t.Errorf("%d bytes are charged, want %d to %d", used, least, most)
 	}
 }
@@ -159,12 +164,12 @@ func TestShareOfConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withServer(t, func(t *testing.T, s *server) {
-				c, room := s.dialRaw(t), testLimit/2/x.memory
+				c, room := s.dialRaw(t), testLimit/x.memory
 				for range 2 * room {
 					x.send(c)
 				}
 
-				s.checkUsed(t, testLimit/3, testLimit/2)
+				s.checkUsed(t, testLimit/4*3, testLimit)
 				if open := c.opened - c.ended.Load(); open > room || c.closed.Load() {
 					t.Errorf("%d streams are open, there is room for %d; disconnected: %v", open, room, c.closed.Load())
 				}
@@ -193,7 +198,13 @@ func TestDeadlines(t *testing.T) {
 		"full stream that is not read": {true, func(c *rawClient) {
 			id := c.open(pb.Watch_Watch_FullMethodName)
 			synctest.Wait()
-			c.sendPart(id, testLimit/2, maxFrameBytes)
+			c.sendPart(id, testLimit-1<<10, maxFrameBytes)
+		}},
+		"unread message of a stream, although the client sends": {true, func(c *rawClient) {
+			id := c.open(pb.Watch_Watch_FullMethodName, "unsent", "true")
+			<-time.After(19 * time.Second)
+			_ = c.WriteData(id, false, []byte{0})
+			time.AfterFunc(19*time.Second, func() { _ = c.WriteData(id, false, []byte{0}) })
 		}},
 		"slow handler": {
 			false,
@@ -233,7 +244,7 @@ func TestLongStream(t *testing.T) {
 		for range 2000 {
 			_ = c.WriteDataPadded(id, false, append(prefix(2), 1<<3, 0), make([]byte, 10))
 		}
-		s.checkUsed(t, streamOverhead, streamOverhead+1<<10)
+		s.checkUsed(t, RequestOverhead, RequestOverhead+1<<10)
 	})
 }
 
@@ -295,7 +306,7 @@ func FuzzFrames(f *testing.F) {
 			c.open(pb.KV_Put_FullMethodName)
 			c.open(pb.Lease_LeaseKeepAlive_FullMethodName)
 			_, _ = c.conn.Write(input)
-			s.checkUsed(t, 0, testLimit/2)
+			s.checkUsed(t, 0, testLimit)
 		})
 	})
 }

@@ -14,19 +14,23 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
-// Options returns the options of a server that has the given credentials and charges its streams to q. The server must
-// use Codec, and add its other interceptors as chains, which run after those of this package.
-func Options(q *admission.Quota, creds credentials.TransportCredentials) []grpc.ServerOption {
+// Options returns the options of a server that has the given credentials, and whose connections come from
+// admission.Quota.Listener. The server must use Codec, and add its other interceptors as chains, which run after those
+// of this package. reject is called with admission.ErrFull for each stream that finds no room, and returns its status.
+func Options(creds credentials.TransportCredentials, reject func(error) error) []grpc.ServerOption {
 	return []grpc.ServerOption{
-		grpc.Creds(meteredCredentials{creds, q}), grpc.ReadBufferSize(0), // conn has the buffer
-		grpc.InTapHandle(openStream), grpc.UnaryInterceptor(interceptUnary), grpc.StreamInterceptor(interceptStream),
+		grpc.Creds(meteredCredentials{creds, reject}),
+		grpc.ReadBufferSize(0), // conn has the buffer
+		grpc.InTapHandle(openStream),
+		grpc.UnaryInterceptor(interceptUnary),
+		grpc.StreamInterceptor(interceptStream),
 	}
 }
 
 // meteredCredentials put a conn between gRPC and the decrypted connection.
 type meteredCredentials struct {
 	credentials.TransportCredentials
-	quota *admission.Quota
+	reject func(error) error
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
@@ -35,12 +39,12 @@ func (m meteredCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials
 	if err != nil {
 		return nil, nil, err
 	}
-	return newConn(inner, m.quota.Open(nil)), info, nil
+	return newConn(inner, admission.AccountOf(raw.RemoteAddr()), m.reject), info, nil
 }
 
 // openStream runs on the goroutine that reads the connection, right after it has read the headers of a new stream.
 func openStream(ctx context.Context, info *tap.Info) (context.Context, error) {
-	cost := streamOverhead + len(info.FullMethodName)
+	cost := RequestOverhead + len(info.FullMethodName)
 	for key, values := range info.Header {
 		for _, value := range values {
 			cost += len(key) + len(value) + itemOverhead
@@ -50,22 +54,15 @@ func openStream(ctx context.Context, info *tap.Info) (context.Context, error) {
 	return p.LocalAddr.(localAddr).conn.open(ctx, int64(cost))
 }
 
-// streamOf returns the stream of a request; nil if the request came through the server's ServeHTTP, or to another
+// StreamOf returns the stream of a request; nil if the request came through the server's ServeHTTP, or to another
 // server.
-func streamOf(ctx context.Context) *stream {
-	s, _ := ctx.Value(streamKey{}).(*stream)
+func StreamOf(ctx context.Context) *Stream {
+	s, _ := ctx.Value(streamKey{}).(*Stream)
 	return s
 }
 
-// ReleaseRequest ends the charge for the message of a unary request. The caller charges it from then on.
-func ReleaseRequest(ctx context.Context) {
-	if s := streamOf(ctx); s != nil {
-		s.release(allBytes)
-	}
-}
-
 func interceptUnary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	if s := streamOf(ctx); s != nil {
+	if s := StreamOf(ctx); s != nil {
 		s.exempt.Store(true)
 		defer s.exempt.Store(false)
 	}
@@ -73,18 +70,19 @@ func interceptUnary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, h
 }
 
 func interceptStream(server any, inner grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-	s := streamOf(inner.Context())
+	s := StreamOf(inner.Context())
 	if s == nil {
 		return handle(server, inner)
 	}
 	s.exempt.Store(true)
+	defer s.exempt.Store(false)
 	return handle(server, meteredStream{inner, s})
 }
 
 // meteredStream ends the charge for each message that the handler reads.
 type meteredStream struct {
 	grpc.ServerStream
-	stream *stream
+	stream *Stream
 }
 
 // RecvMsg implements grpc.ServerStream.
@@ -94,7 +92,7 @@ func (m meteredStream) RecvMsg(message any) error {
 
 type incomingMessage struct {
 	message any
-	stream  *stream
+	stream  *Stream
 }
 
 // Codec extends a codec for the servers that use Options. Only the codec knows the size in which a message arrived:

@@ -2,33 +2,32 @@ package grpcmeter
 
 import (
 	"context"
-	"math"
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/mem"
+
+	"raftsman.dev/node/server/admission"
 )
 
 const (
-	// streamOverhead is the memory of a stream and of the goroutine that waits for its request.
-	streamOverhead = 6 << 10
-	// includedBytes of data are part of streamOverhead. Large requests therefore cannot cause the cancellation of the
+	// RequestOverhead is the memory of a stream, of its goroutine, and of a small request and response.
+	RequestOverhead = 14 << 10
+	// includedBytes of data are part of RequestOverhead. Large requests therefore cannot cause the cancellation of the
 	// watches and lease renewals on their connection.
 	includedBytes = 1 << 10
 	// itemOverhead is the memory that keeps track of one frame or one header field.
 	itemOverhead = 64
-
-	allBytes = math.MaxInt64
 )
 
-// stream is the charge of one HTTP/2 stream, and the context of its request.
-type stream struct {
+// Stream is the charge of one HTTP/2 stream, and the context of its request.
+type Stream struct {
 	context.Context
 	cancel context.CancelFunc
 	conn   *conn
-	// exempt says that the stream may be idle: its handler runs, or it is not a unary request.
+	// The stream may be idle while its handler runs (exempt), unless messages wait for the client (unsent).
 	exempt atomic.Bool
+	unsent atomic.Int32
 
 	// Under the lock of conn:
 	overhead   int64 // charged until the stream ends
@@ -41,11 +40,18 @@ type stream struct {
 type streamKey struct{}
 
 // Value implements context.Context.
-func (s *stream) Value(key any) any {
+func (s *Stream) Value(key any) any {
 	if key == (streamKey{}) {
 		return s
 	}
 	return s.Context.Value(key)
+}
+
+// AddUnsent adds to the number of messages that wait for the client. It does nothing for a nil stream.
+func (s *Stream) AddUnsent(messages int32) {
+	if s != nil {
+		s.unsent.Add(messages)
+	}
 }
 
 // open charges the stream whose headers were read last, and returns its context.
@@ -53,11 +59,11 @@ func (c *conn) open(ctx context.Context, overhead int64) (context.Context, error
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.account.Reserve(overhead) != nil {
-		return ctx, rpctypes.ErrGRPCRequestTooManyRequests
+	if err := c.account.Reserve(overhead); err != nil {
+		return ctx, c.reject(err)
 	}
 
-	s := &stream{conn: c, overhead: overhead}
+	s := &Stream{conn: c, overhead: overhead}
 	s.Context, s.cancel = context.WithCancel(ctx) // gRPC cancels ctx when the stream ends
 	c.mu.streams[c.opening] = s
 	if c.mu.check == nil {
@@ -81,12 +87,15 @@ func (c *conn) chargeOrCancel(f frame, bytes int) (ended <-chan struct{}) {
 	if more := charge(memory) - charge(s.memory); more > 0 && c.account.Reserve(more) != nil {
 		s.ended = make(chan struct{})
 		s.cancel()
+		_ = c.reject(admission.ErrFull) // only counts it: the status is Canceled
 		return s.ended
 	}
 
 	s.bytes += int64(bytes)
 	s.memory = memory
-	s.idleChecks = 0
+	if s.unsent.Load() == 0 { // a client that sends must also read
+		s.idleChecks = 0
+	}
 	return nil
 }
 
@@ -103,7 +112,7 @@ func frameMemory(length int) int64 {
 func charge(memory int64) int64 { return max(0, memory-includedBytes) }
 
 // release ends the charge for bytes of messages, and for their share of the memory.
-func (s *stream) release(bytes int64) {
+func (s *Stream) release(bytes int64) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 

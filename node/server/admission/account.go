@@ -1,0 +1,208 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+)
+
+var (
+	// ErrFull: the quota has no room for a request or its response; the request was not executed.
+	ErrFull = errors.New("the memory for requests is used up")
+	// ErrResponseDropped: the request was executed, but the quota has no room for its response.
+	ErrResponseDropped = errors.New("no memory for the response")
+	// ErrSlowClient: the client does not read the messages of a stream.
+	ErrSlowClient = errors.New("client does not read")
+)
+
+const (
+	// RequestTimeout is how long a request waits for room for itself.
+	RequestTimeout = time.Second
+	// ResponseTimeout is how long a request waits for room for its response. Within this time the clients that do not
+	// read are disconnected.
+	ResponseTimeout = 30 * time.Second
+
+	// A waiting request retries after minRetryInterval, and then after twice as long each time, up to maxRetryInterval:
+	// hundreds may wait.
+	minRetryInterval = 5 * time.Millisecond
+	maxRetryInterval = 40 * time.Millisecond
+
+	// A waiting request displaces others after minPatience, and its fraction of the quota of maxPatience.
+	minPatience = 100 * time.Millisecond
+	maxPatience = 10 * time.Second
+)
+
+// A reservation must leave one part in so many of what its identity holds free.
+const (
+	spareKept     = 8
+	spareResponse = 16
+	spareArriving = 32
+	spareQuiet    = 64 // for any reservation with which the account stays within quietBytes
+
+	quietBytes = ConnectionBytes + 64<<10
+)
+
+// Account holds the reservations of one connection.
+type Account struct {
+	quota      *Quota
+	number     uint64 // ascends with the time of Open
+	disconnect func()
+	share      atomic.Pointer[share] // written under the quota's lock
+
+	// Under the quota's lock:
+	used   int64
+	closed bool
+}
+
+// Identify moves the account, with all that it holds, to an identity.
+func (a *Account) Identify(id Identity) {
+	if a.share.Load().Identity == id {
+		return
+	}
+
+	a.quota.mu.Lock()
+	defer a.quota.mu.Unlock()
+	if !a.closed {
+		a.leaveLocked()
+		a.joinLocked(id)
+	}
+}
+
+func (a *Account) joinLocked(id Identity) {
+	s := a.quota.mu.shares[id]
+	if s == nil {
+		s = &share{Identity: id, accounts: map[*Account]struct{}{}, turn: make(chan struct{}, 1)}
+		a.quota.mu.shares[id] = s
+	}
+	s.accounts[a] = struct{}{}
+	s.used += a.used
+	a.share.Store(s)
+}
+
+func (a *Account) leaveLocked() {
+	s := a.share.Load()
+	s.used -= a.used
+	delete(s.accounts, a)
+	if len(s.accounts) == 0 {
+		delete(a.quota.mu.shares, s.Identity)
+	}
+}
+
+// Reserve reserves memory for bytes that cannot wait: all of them, or none and returns ErrFull.
+func (a *Account) Reserve(bytes int64) error {
+	if !a.take(bytes, spareArriving, true) {
+		return ErrFull
+	}
+	return nil
+}
+
+// AwaitRequest is Reserve for a request that can wait for RequestTimeout. The error is ErrFull or the context's.
+func (a *Account) AwaitRequest(ctx context.Context, bytes int64) error {
+	if bytes > a.quota.MaxResponseBytes() {
+		return ErrFull
+	}
+	return a.await(ctx, bytes, spareArriving, RequestTimeout)
+}
+
+// Await reserves memory for a response, and waits for room. The error is ErrFull after the timeout,
+// *TooLargeError or the context's.
+func (a *Account) Await(ctx context.Context, bytes int64, timeout time.Duration) error {
+	return a.await(ctx, bytes, spareResponse, timeout)
+}
+
+// Keep is Await for memory that a stream keeps while it sends responses. It leaves room for those.
+func (a *Account) Keep(ctx context.Context, bytes int64, timeout time.Duration) error {
+	return a.await(ctx, bytes, spareKept, timeout)
+}
+
+func (a *Account) await(ctx context.Context, bytes, spare int64, timeout time.Duration) error {
+	if maximum := a.quota.MaxResponseBytes(); bytes > maximum {
+		return &TooLargeError{Bytes: bytes, Limit: maximum}
+	}
+	if a.take(bytes, spare, false) {
+		return nil
+	}
+
+	began := time.Now()
+	patience := minPatience + time.Duration(float64(maxPatience)*float64(bytes)/float64(a.quota.limit))
+	for pause := minRetryInterval; time.Since(began) < timeout; pause = min(2*pause, maxRetryInterval) {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pause):
+		}
+
+		if a.take(bytes, spare, time.Since(began) >= patience) {
+			return nil
+		}
+	}
+	return ErrFull
+}
+
+func (a *Account) take(bytes, spare int64, displace bool) bool {
+	a.quota.mu.Lock()
+	defer a.quota.mu.Unlock()
+	return a.takeLocked(bytes, spare, displace)
+}
+
+// takeLocked reserves bytes if one part in spare of what the identity then holds stays free.
+func (a *Account) takeLocked(bytes, spare int64, displace bool) bool {
+	if a.closed {
+		return false
+	}
+	if a.used+bytes <= quietBytes {
+		spare = spareQuiet
+	}
+
+	for a.quota.limit-a.quota.Used()-bytes < (a.share.Load().used+bytes)/spare {
+		if !displace || !a.displaceLocked(byMemory, bytes) {
+			return false
+		}
+	}
+
+	a.addLocked(bytes)
+	return true
+}
+
+// Release releases reserved bytes.
+func (a *Account) Release(bytes int64) {
+	if bytes == 0 {
+		return
+	}
+	a.quota.mu.Lock()
+	defer a.quota.mu.Unlock()
+	a.addLocked(-bytes)
+}
+
+func (a *Account) addLocked(bytes int64) {
+	if !a.closed { // otherwise Close has released everything
+		a.used += bytes
+		a.share.Load().used += bytes
+		a.quota.reserved.Add(bytes)
+	}
+}
+
+// Close releases everything, because gRPC does not free all that it held for a connection. Later reservations fail, and
+// later releases have no effect.
+func (a *Account) Close() {
+	a.quota.mu.Lock()
+	defer a.quota.mu.Unlock()
+	a.closeLocked()
+}
+
+func (a *Account) closeLocked() {
+	if a.closed {
+		return
+	}
+	a.addLocked(-a.used)
+	a.leaveLocked()
+	a.quota.mu.connections--
+	a.closed = true
+}
+
+// Quota returns the quota of the account.
+func (a *Account) Quota() *Quota { return a.quota }
+
+// CountStall records that the connection is closed because its client makes no progress.
+func (a *Account) CountStall() { a.quota.stalled.Add(1) }

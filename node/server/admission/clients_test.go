@@ -1,0 +1,234 @@
+package admission_test
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+)
+
+func withMemory(bytes int64) func(*node.Config) {
+	return func(cfg *node.Config) { cfg.Sizes = config.SizesFor(bytes) }
+}
+
+// TestLargePages: a member serves several pages at once that each take two fifths of its memory, like a page of 10,000
+// Pods of 10 KB with 256 MiB. It stays within its memory, and serves small requests on the same connection meanwhile.
+func TestLargePages(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	const keys, valueBytes = 10_000, 10_000
+	p := nodetest.StartProcess(t)
+	kv := pb.NewKVClient(p.Dial())
+	value := strings.Repeat("x", valueBytes)
+	for batch := range keys / 100 {
+		puts := nodetest.Ops(100, func(i int) *pb.RequestOp {
+			return nodetest.OpPut(fmt.Sprintf("pods/%d/%d", batch, i), value)
+		})
+		_, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: puts})
+		nodetest.NoError(t, err)
+	}
+
+	var pages sync.WaitGroup
+	for range 3 {
+		pages.Go(func() {
+			page := &pb.RangeRequest{Key: []byte("pods/"), RangeEnd: []byte("pods0"), Limit: keys}
+			r, err := kv.Range(t.Context(), page, grpc.MaxCallRecvMsgSize(1<<30))
+			if err != nil || len(r.Kvs) != keys || string(r.Kvs[keys-1].Value) != value {
+				t.Errorf("a page has %d keys: %v", len(r.GetKvs()), err)
+			}
+		})
+	}
+
+	for range 20 {
+		nodetest.Put(t, kv, "lease", "renewed")
+	}
+	pages.Wait()
+	p.CheckPeakMemory()
+}
+
+// startWatch creates a watcher that lasts until the end of the test.
+func startWatch(ctx context.Context, conn *grpc.ClientConn) error {
+	w, err := pb.NewWatchClient(conn).Watch(ctx)
+	if err != nil {
+		return err
+	}
+
+	create := &pb.WatchCreateRequest{Key: []byte("a"), PrevKv: true}
+	_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv reports it
+	r, err := w.Recv()
+	if r.GetCanceled() {
+		return errors.New(r.GetCancelReason())
+	}
+	return err
+}
+
+// TestConnectionsOfAnAPIServer: with the least memory, a member serves the 160 connections and watches of a
+// kube-apiserver with 100 CRDs, and still has room for a large request.
+func TestConnectionsOfAnAPIServer(t *testing.T) {
+	cluster := nodetest.StartCluster(t, withMemory(config.MinMemory), "a")
+	for i := range 160 {
+		if err := startWatch(t.Context(), cluster.Dial("a")); err != nil {
+			t.Fatalf("connection %d: %v", i, err)
+		}
+	}
+	nodetest.Put(t, cluster.KV("a"), "large", strings.Repeat("x", 1<<20))
+}
+
+// allocated returns how many bytes the process allocates while f runs.
+func allocated(f func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+// leasedKeys is how many keys of 1 KB grantLargeLease attaches.
+const leasedKeys = 5000
+
+// grantLargeLease grants the lease 7, and attaches keys to it.
+func grantLargeLease(ctx context.Context, t *testing.T, conn *grpc.ClientConn) {
+	t.Helper()
+	_, err := pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 7, TTL: 600})
+	nodetest.NoError(t, err)
+
+	for batch := range leasedKeys / 100 {
+		puts := nodetest.Ops(100, func(i int) *pb.RequestOp {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "secret/%d/%01000d", batch, i), Lease: 7}
+			return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}}
+		})
+		_, err := pb.NewKVClient(conn).Txn(ctx, &pb.TxnRequest{Success: puts})
+		nodetest.NoError(t, err)
+	}
+}
+
+// TestKeysOfLeaseAtFollower: a follower returns all keys of a lease. It charges them to its own client, instead of
+// receiving them from the leader without a reservation.
+func TestKeysOfLeaseAtFollower(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	leader, follower := cluster.Leader(), cluster.Follower()
+	grantLargeLease(nodetest.Context(t), t, cluster.Dial(leader))
+
+	r, err := pb.NewLeaseClient(cluster.Dial(follower)).LeaseTimeToLive(nodetest.Context(t),
+		&pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}, grpc.MaxCallRecvMsgSize(1<<30))
+	if err != nil || len(r.Keys) != leasedKeys {
+		t.Errorf("%d keys, want %d: %v", len(r.GetKeys()), leasedKeys, err)
+	}
+	if sent := cluster.Metric(leader, "etcd_network_client_grpc_sent_bytes_total"); sent > 1<<20 {
+		t.Errorf("the leader has sent %v bytes", sent)
+	}
+}
+
+// TestPermissionComesFirst: a refused request allocates neither its response nor its own decoded form.
+func TestPermissionComesFirst(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	conn := cluster.Dial("a")
+	kv, leases := pb.NewKVClient(conn), pb.NewLeaseClient(conn)
+	grantLargeLease(cluster.Root, t, conn)
+
+	emptyCompares := &pb.TxnRequest{Compare: make([]*pb.Compare, 40_000)} // 80 KB that become 5 MB
+	for i := range emptyCompares.Compare {
+		emptyCompares.Compare[i] = &pb.Compare{}
+	}
+
+	for name, test := range map[string]struct {
+		call func() (any, error)
+		want error
+	}{
+		"keys of another user's lease": {func() (any, error) {
+			return leases.LeaseTimeToLive(cluster.User, &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true})
+		}, rpctypes.ErrGRPCPermissionDenied},
+		"transaction without a user": {func() (any, error) {
+			return kv.Txn(t.Context(), emptyCompares)
+		}, rpctypes.ErrGRPCUserEmpty},
+	} {
+		const calls = 50
+		took := allocated(func() {
+			for range calls {
+				if _, err := test.call(); !errors.Is(err, test.want) {
+					t.Errorf("%s: %v, want %v", name, err, test.want)
+					return
+				}
+			}
+		})
+		if took/calls > 2<<20 {
+			t.Errorf("%s: each refusal has allocated %d KiB", name, took/calls>>10)
+		}
+	}
+}
+
+// TestFloodOfConnections: while a certificate without a user, or a user, opens more connections than a member has room
+// for, root connects with a certificate or a password, and another user keeps its connection.
+func TestFloodOfConnections(t *testing.T) {
+	cluster := nodetest.StartAuthCluster(t, withQuota(2<<20), "a")
+	certificateOf := cluster.RequireCertificates()
+	dial := func(config *tls.Config) *grpc.ClientConn {
+		address := cluster.Member("a").ClientAddress()
+		conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(credentials.NewTLS(config)))
+		nodetest.NoError(t, err)
+		t.Cleanup(func() { conn.Close() })
+		return conn
+	}
+	flood := func(user string) {
+		config := certificateOf(user)
+		for range 40 {
+			_ = startWatch(t.Context(), dial(config)) // refused sooner or later
+		}
+	}
+
+	// Like etcdctl with --user, this connection has only the certificate that the flood uses.
+	withPassword := dial(certificateOf("nobody"))
+	leases, err := pb.NewLeaseClient(withPassword).LeaseKeepAlive(login(t, withPassword, "u"))
+	nodetest.NoError(t, err)
+	renew := func() {
+		t.Helper()
+		nodetest.NoError(t, leases.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+		_, err := leases.Recv()
+		nodetest.NoError(t, err)
+	}
+	renew()
+
+	flood("nobody")
+	renew()
+
+	for _, next := range []string{"nobody", "u"} {
+		flood(next)
+		nodetest.Put(t, pb.NewKVClient(dial(certificateOf("root"))), "repaired", "yes")
+
+		conn := dial(certificateOf("nobody"))
+		_, err := pb.NewKVClient(conn).Put(login(t, conn, "root"), &pb.PutRequest{Key: []byte("repaired")})
+		nodetest.NoError(t, err)
+	}
+}
+
+// login returns a context with a token of the user.
+func login(t *testing.T, conn *grpc.ClientConn, user string) context.Context {
+	t.Helper()
+	request := &pb.AuthenticateRequest{Name: user, Password: nodetest.Password}
+	r, err := pb.NewAuthClient(conn).Authenticate(nodetest.Context(t), request)
+	nodetest.NoError(t, err)
+	return metadata.AppendToOutgoingContext(t.Context(), "token", r.Token)
+}
+
+func withQuota(bytes int64) func(*node.Config) {
+	return func(cfg *node.Config) {
+		cfg.Sizes = config.SizesFor(1 << 30)
+		cfg.Sizes.ClientBytes = bytes
+	}
+}
