@@ -72,7 +72,12 @@ func (a *Account) Identify(id Identity) {
 func (a *Account) joinLocked(id Identity) {
 	s := a.quota.mu.shares[id]
 	if s == nil {
-		s = &share{Identity: id, accounts: map[*Account]struct{}{}, turn: make(chan struct{}, 1)}
+		s = &share{
+			Identity:  id,
+			accounts:  map[*Account]struct{}{},
+			turn:      make(chan struct{}, 1),
+			writeTurn: make(chan struct{}, 1),
+		}
 		a.quota.mu.shares[id] = s
 	}
 	s.accounts[a] = struct{}{}

@@ -88,6 +88,22 @@ func TestConnectionsOfAnAPIServer(t *testing.T) {
 	nodetest.Put(t, cluster.KV("a"), "large", strings.Repeat("x", 1<<20))
 }
 
+// TestLargeWritesWait: writes that fit in the quota, but not in the log's queue together, all succeed.
+func TestLargeWritesWait(t *testing.T) {
+	kv := nodetest.StartCluster(t, withMemory(config.MinMemory), "a").KV("a")
+	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}
+
+	var all sync.WaitGroup
+	for range 16 {
+		all.Go(func() {
+			if _, err := kv.Put(nodetest.Context(t), put); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+}
+
 // allocated returns how many bytes the process allocates while f runs.
 func allocated(f func()) uint64 {
 	var before, after runtime.MemStats

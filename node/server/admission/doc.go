@@ -34,6 +34,8 @@
 // they cannot block each other. A request that waits displaces others only after a delay that grows with its size:
 // their responses are probably being sent. Only a response above MaxResponseBytes is refused (TooLargeError).
 //
+// Writes also wait at a Gate for their turn in the log.
+//
 // # Events
 //
 // Watchers share their events, so these belong to no identity. The watch hub queues more only while the quota has room

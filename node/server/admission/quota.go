@@ -38,6 +38,8 @@ type share struct {
 	used     int64
 	waiting  int64         // bytes held by requests that wait in Reservation.Await
 	turn     chan struct{} // holds an element while one of these requests measures its response and waits for room
+
+	writeTurn chan struct{} // holds an element while a write is next at the Gate
 }
 
 // Quota is a limit on the memory of clients. Quotas and accounts are safe for concurrent use.

@@ -296,6 +296,31 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 	})
 }
 
+// TestGateIsFair: a write waits for at most two of another identity, however many of them came first.
+func TestGateIsFair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, g := New(limit, 2), NewGate(100)
+		flood := open(t, q, alice)
+		var all sync.WaitGroup
+		for range 10 {
+			all.Go(func() {
+				if g.Enter(t.Context(), flood, 1000) == nil {
+					<-time.After(time.Second)
+					g.Leave(1000)
+				}
+			})
+		}
+		synctest.Wait()
+
+		began := time.Now()
+		if err := g.Enter(t.Context(), open(t, q, bob), 1); err != nil || time.Since(began) != 2*time.Second {
+			t.Fatalf("after %v: %v", time.Since(began), err)
+		}
+		g.Leave(1)
+		all.Wait()
+	})
+}
+
 // TestEventsShareTheQuota: queued events take room from requests, and requests from all but a few events.
 func TestEventsShareTheQuota(t *testing.T) {
 	q := New(limit, 1)

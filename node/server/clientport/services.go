@@ -10,6 +10,8 @@ import (
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/health"
@@ -49,6 +51,7 @@ type Backend struct {
 	Logins     *login.Service
 	Readiness  *health.Readiness
 	Certs      *certs.Keeper
+	Writes     *admission.Gate
 }
 
 // services returns the component that implements each of etcd's services.
@@ -80,6 +83,13 @@ func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes i
 	maxBytes, err := b.Disk.Store.ReserveAnswer(ctx, &c.Txn, reserve)
 	if err != nil {
 		return kv.Result{}, err
+	}
+
+	if bytes := grpclimit.RequestBytes(ctx); bytes > 0 {
+		if err := b.Writes.Enter(ctx, grpclimit.Account(ctx), bytes); err != nil {
+			return kv.Result{}, err
+		}
+		defer b.Writes.Leave(bytes)
 	}
 
 	res, err := b.Runner.Propose(ctx, c, maxBytes)

@@ -129,6 +129,14 @@ func (c *requestContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
+// RequestBytes returns the encoded size of the unary request of ctx; 0 if there is none.
+func RequestBytes(ctx context.Context) int64 {
+	if c, ok := ctx.Value(requestContextKey{}).(*requestContext); ok {
+		return int64(proto.Size(c.request))
+	}
+	return 0
+}
+
 // reserveAttempts is how often a response is built. A third attempt is needed only if the data has grown.
 const reserveAttempts = 4
 
