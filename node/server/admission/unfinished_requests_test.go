@@ -58,7 +58,5 @@ func TestUnfinishedRequests(t *testing.T) {
 	}
 
 	nodetest.Put(t, pb.NewKVClient(p.Dial()), "small", "value")
-	if peak := p.PeakMemory(); peak > nodetest.ProcessMemory {
-		t.Errorf("the member took %d MiB, its limit is %d", peak>>20, nodetest.ProcessMemory>>20)
-	}
+	p.CheckPeakMemory()
 }
