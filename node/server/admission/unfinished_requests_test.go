@@ -53,12 +53,10 @@ func TestUnfinishedRequests(t *testing.T) {
 		}
 	}
 
-	if sent*size < nodetest.ProcessQuota {
+	if sent*size < nodetest.ProcessMemory/2 {
 		t.Fatalf("after %d requests: %v", sent, err)
 	}
 
 	nodetest.Put(t, pb.NewKVClient(p.Dial()), "small", "value")
-	if peak := p.PeakMemory(); peak > nodetest.ProcessMemory {
-		t.Errorf("the member took %d MiB, its limit is %d", peak>>20, nodetest.ProcessMemory>>20)
-	}
+	p.CheckPeakMemory()
 }

@@ -10,6 +10,8 @@ import (
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/health"
@@ -49,6 +51,7 @@ type Backend struct {
 	Logins     *login.Service
 	Readiness  *health.Readiness
 	Certs      *certs.Keeper
+	Writes     *admission.Gate
 }
 
 // services returns the component that implements each of etcd's services.
@@ -89,6 +92,13 @@ func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes i
 		return kv.Result{}, err
 	}
 
+	if bytes := grpclimit.RequestBytes(ctx); bytes > 0 {
+		if err := b.Writes.Enter(ctx, grpclimit.Account(ctx), bytes); err != nil {
+			return kv.Result{}, err
+		}
+		defer b.Writes.Leave(bytes)
+	}
+
 	res, err := b.Runner.Propose(proposing, c, maxBytes)
 	if err == nil && res.AnswerTooLarge {
 		err = &etcdapi.AppliedError{Revision: res.Revision}
@@ -102,6 +112,12 @@ func (b Backend) Barrier(ctx context.Context) error { return b.Runner.ClientBarr
 // Read implements etcdapi.KV.
 func (b Backend) Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error) {
 	return b.Disk.Store.ReadWithQuota(ctx, txn, reserve)
+}
+
+// Measure implements etcdapi.KV.
+func (b Backend) Measure(ctx context.Context, txn kv.Txn, add func(bytes int) error) error {
+	_, err := b.Disk.Store.ReserveAnswer(ctx, &txn, add)
+	return err
 }
 
 // View implements etcdapi.KV.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/watch"
 )
@@ -71,7 +72,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 		return err
 	}
 
-	return s.memory.SendLarge(stream, proto.Size(s.response(r))+size, func() (proto.Message, error) {
+	return grpclimit.SendLarge(stream, proto.Size(s.response(r))+size, func() (proto.Message, error) {
 		events := make([]byte, 0, size)
 		err := w.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
 			events, err = appendEvent(events, toEvent(e, prev))
