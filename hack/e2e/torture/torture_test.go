@@ -3,17 +3,12 @@
 package torture
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
-	"os/signal"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -79,67 +74,12 @@ func TestMain(m *testing.M) {
 	if os.Getenv(envBinary) == "" || os.Getenv(envInner) != "" {
 		os.Exit(m.Run())
 	}
-	code, err := inNamespace()
+	code, err := members.InNamespace("raftsman-torture-", envInner)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "torture:", err)
 		code = max(code, 1)
 	}
 	os.Exit(code)
-}
-
-// inNamespace runs this program again with the same arguments, as the first process of a new process namespace and in a
-// new mount namespace. Both need root. It removes the directory of the child process afterwards.
-func inNamespace() (code int, err error) {
-	if os.Geteuid() != 0 {
-		return 1, errors.New("mounts and namespaces need root: run the test as root on Linux")
-	}
-
-	dir, err := os.MkdirTemp("", "raftsman-torture-")
-	if err != nil {
-		return 1, err
-	}
-	defer func() { err = errors.Join(err, members.RemoveCgroups(filepath.Base(dir)), os.RemoveAll(dir)) }()
-
-	self, err := os.Executable()
-	if err != nil {
-		return 1, err
-	}
-
-	// The kernel kills the child process when the thread that started it ends, even if this process is killed. On
-	// SIGINT and SIGTERM, this process kills the child itself and then removes the directory.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, os.Interrupt, syscall.SIGTERM)
-	inner := exec.Command(self, os.Args[1:]...)
-	inner.Stdout, inner.Stderr = os.Stdout, os.Stderr
-	inner.Env = append(os.Environ(), envInner+"="+dir, "TMPDIR="+dir)
-
-	inner.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:   syscall.CLONE_NEWPID,
-		Unshareflags: syscall.CLONE_NEWNS,
-		Pdeathsig:    syscall.SIGKILL,
-		Setpgid:      true,
-	}
-
-	if err := inner.Start(); err != nil {
-		return 1, err
-	}
-
-	done := make(chan error, 1)
-	go func() { done <- inner.Wait() }()
-	select {
-	case err = <-done:
-	case s := <-stop:
-		err = errors.Join(fmt.Errorf("%v", s), inner.Process.Kill(), <-done)
-	}
-
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
-		return exit.ExitCode(), nil
-	}
-	return 0, err
 }
 
 // TestTorture runs the scenarios one after the other, each with a new group.

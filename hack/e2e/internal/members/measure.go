@@ -176,6 +176,20 @@ func (c *Cgroup) Peak() (uint64, error) {
 	return strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
 }
 
+// Anonymous returns the memory of the group's processes that is not backed by files, in bytes.
+func (c *Cgroup) Anonymous() (uint64, error) {
+	text, err := os.ReadFile(filepath.Join(c.dir, "memory.stat"))
+	if err != nil {
+		return 0, fmt.Errorf("read the memory of a control group: %w", err)
+	}
+
+	line := regexp.MustCompile(`(?m)^(?:rss|anon) (\d+)$`).FindSubmatch(text) // version 1 or 2
+	if line == nil {
+		return 0, fmt.Errorf("no anonymous memory in memory.stat of %s", c.dir)
+	}
+	return strconv.ParseUint(string(line[1]), 10, 64)
+}
+
 // Remove removes the group. It retries, because processes that were killed may still be exiting.
 func (c *Cgroup) Remove() error {
 	tick := time.NewTicker(pollEvery)

@@ -41,6 +41,15 @@ type System struct {
 	size int
 	// commands returns the commands that run the members of a group.
 	commands func(*Group) [][]string
+	// separately returns one command for each member of a group that commands has formed. It is nil if commands does
+	// that itself.
+	separately func(*Group) [][]string
+}
+
+// WithSize returns the system with another number of members, from 1 to Size.
+func (s System) WithSize(size int) System {
+	s.size = size
+	return s
 }
 
 // Raftsman runs a group with `raftsman local`: the members are child processes of one command. program is the
@@ -53,12 +62,22 @@ func Raftsman(program []string, flags ...string) System {
 		commands: func(g *Group) [][]string {
 			_, port, _ := strings.Cut(g.Members[0].Client, ":")
 			command := slices.Concat(program, []string{
-				"local", "--members", fmt.Sprint(Size), "--data-dir", g.Dir, "--base-port", port,
+				"local", "--members", fmt.Sprint(g.size), "--data-dir", g.Dir, "--base-port", port,
 			})
 			if g.TLS {
 				return [][]string{slices.Concat(command, []string{"--"}, raftsmanTLSArgs(g.Dir), g.Flags)}
 			}
 			return [][]string{slices.Concat(command, []string{"--plain", "--"}, g.Flags)}
+		},
+		separately: func(g *Group) (commands [][]string) {
+			for _, m := range g.Members {
+				args := m.Args(g.Members)
+				if g.TLS {
+					args = slices.Concat(args, raftsmanPeerTLSArgs(g.Dir), raftsmanTLSArgs(g.Dir))
+				}
+				commands = append(commands, slices.Concat(program, args, g.Flags))
+			}
+			return commands
 		},
 	}
 }
@@ -155,7 +174,16 @@ func (p *Ports) Bootstrap(ctx context.Context, binary, dir string, flags ...stri
 // start starts a group with its data in dir and waits until its members are voters that serve linearizable reads. If it
 // fails, some processes may run.
 func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup) (*Group, error) {
-	g := &Group{
+	g, err := p.newGroup(s, dir)
+	if err != nil {
+		return g, err
+	}
+	return g, g.form(ctx, memory)
+}
+
+// newGroup returns a group without processes, also if it cannot create the certificates.
+func (p *Ports) newGroup(s System, dir string) (g *Group, err error) {
+	g = &Group{
 		System:      s,
 		Members:     p.Members(dir)[:s.size],
 		Dir:         dir,
@@ -163,21 +191,27 @@ func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup)
 		ports:       p,
 	}
 	if s.TLS {
-		var err error
-		if g.Credentials, err = createCertificates(dir); err != nil {
-			return g, err
-		}
+		g.Credentials, err = createCertificates(dir)
 	}
+	return g, err
+}
 
-	for i, command := range s.commands(g) {
-		process, err := launch.Start(filepath.Join(dir, fmt.Sprintf("%s-%d.log", s.Name, i)),
+// form runs the commands of the system in a control group, and waits until the members are ready.
+func (g *Group) form(ctx context.Context, memory *Cgroup) error {
+	for i, command := range g.commands(g) {
+		process, err := launch.Start(filepath.Join(g.Dir, fmt.Sprintf("%s-%d.log", g.Name, i)),
 			memory.Command(command)...)
 		if err != nil {
-			return g, err
+			return err
 		}
 		g.processes = append(g.processes, process)
 	}
 
+	return g.awaitReady(ctx)
+}
+
+// awaitReady waits until all members are ready. It fails after a minute, or when a process exits.
+func (g *Group) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()
 
@@ -194,9 +228,9 @@ func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup)
 	})
 
 	if err = errors.Join(err, g.Ended()); err != nil {
-		return g, fmt.Errorf("%s is not ready: %w", s.Name, err)
+		return fmt.Errorf("%s is not ready: %w", g.Name, err)
 	}
-	return g, nil
+	return nil
 }
 
 // ready checks that a member reports the complete membership and serves a linearizable read.
@@ -232,9 +266,9 @@ func (g *Group) URLs() []string {
 
 // Ended returns an error if one of the started processes has exited.
 func (g *Group) Ended() error {
-	for _, p := range g.processes {
+	for i, p := range g.processes {
 		if state, done := p.State(); done {
-			return fmt.Errorf("a process of %s has exited: %s", g.Name, state)
+			return fmt.Errorf("process %d of %s has exited: %s", i, g.Name, state)
 		}
 	}
 	return nil

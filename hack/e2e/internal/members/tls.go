@@ -2,6 +2,8 @@ package members
 
 import (
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"os"
 	"path/filepath"
 	"time"
@@ -12,16 +14,18 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
+const certificateLifetime = 24 * time.Hour
+
 // tlsDir returns the directory of a group's certificates. `raftsman local` looks for them there.
 func tlsDir(dir string) string { return filepath.Join(dir, "tls") }
 
 // createCertificates creates the certificates of the group in dir, and returns the credentials of its clients.
 func createCertificates(dir string) (credentials.TransportCredentials, error) {
-	if err := certs.Create(tlsDir(dir), "local", []string{"127.0.0.1"}, time.Now(), 24*time.Hour); err != nil {
+	if err := certs.Create(tlsDir(dir), "local", []string{"127.0.0.1"}, time.Now(), certificateLifetime); err != nil {
 		return nil, err
 	}
 
-	files := certs.CredentialFiles(filepath.Join(tlsDir(dir), certs.DirClient))
+	files := rootFiles(dir)
 	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
 	if err != nil {
 		return nil, err
@@ -44,6 +48,46 @@ func createCertificates(dir string) (credentials.TransportCredentials, error) {
 	}), nil
 }
 
+func rootFiles(dir string) certs.Files {
+	return certs.CredentialFiles(filepath.Join(tlsDir(dir), certs.DirClient))
+}
+
+// RootFiles returns the credentials of the user root, for a group with TLS.
+func (g *Group) RootFiles() certs.Files { return rootFiles(g.Dir) }
+
+// ClientTLS issues a client certificate with a Common Name for a group with TLS, and returns the settings of its
+// holder. The name need not be that of a user.
+func (g *Group) ClientTLS(name string) (*tls.Config, error) {
+	path := filepath.Join(tlsDir(g.Dir), certs.DirRoots, "client")
+	cert, certErr := os.ReadFile(path + ".crt")
+	key, keyErr := os.ReadFile(path + ".key")
+	if err := errors.Join(certErr, keyErr); err != nil {
+		return nil, err
+	}
+
+	root, err := pki.ParseRoot(pki.KeyPair{Cert: cert, Key: key})
+	if err != nil {
+		return nil, err
+	}
+
+	issued, err := root.Issue(pki.Leaf{CommonName: name, Client: true}, time.Now(), certificateLifetime)
+	if err != nil {
+		return nil, err
+	}
+
+	pair, err := tls.X509KeyPair(issued.Cert, issued.Key)
+	if err != nil {
+		return nil, err
+	}
+
+	return &tls.Config{
+		MinVersion:   tls.VersionTLS13,
+		ServerName:   "127.0.0.1",
+		RootCAs:      pki.NewPool([]*x509.Certificate{root.Certificate}),
+		Certificates: []tls.Certificate{pair},
+	}, nil
+}
+
 func memberFiles(dir string) (peer, client certs.Files) {
 	o := certs.Options{Dir: filepath.Join(tlsDir(dir), certs.DirMember)}
 	return o.Files(certs.Peer), o.Files(certs.Client)
@@ -55,6 +99,12 @@ func raftsmanTLSArgs(dir string) []string {
 	return []string{
 		"--client-cert-file=" + client.Cert, "--client-key-file=" + client.Key, "--client-ca-file=" + client.CA,
 	}
+}
+
+// raftsmanPeerTLSArgs returns the flags that `raftsman local` adds for mutual TLS on the peer port.
+func raftsmanPeerTLSArgs(dir string) []string {
+	peer, _ := memberFiles(dir)
+	return []string{"--peer-cert-file=" + peer.Cert, "--peer-key-file=" + peer.Key, "--peer-ca-file=" + peer.CA}
 }
 
 // etcdTLSArgs returns the flags for mutual TLS on the peer and client ports. The JSON gateway is disabled, because it
