@@ -1,0 +1,38 @@
+// Command hostile checks that no request stops a cluster. It attacks three members of Raftsman that use TLS and
+// authentication, each with 256 MiB of memory and a volume of 500 MiB. Run it with `make hostile`, as root on Linux.
+//
+// # Attacks
+//
+// A seed determines the sequence of attacks, but not their timing. Three run at the same time. They are dealt from a
+// shuffled deck that has random requests for every method of the API (requests.go), over gRPC and the JSON gateway, and
+// scenarios that need several steps or a particular shape (scenarios.go, raw.go). Sizes, counts, nesting and
+// parallelism are extreme. Clients may leave responses unread, cancel at once, or send incomplete or damaged requests.
+//
+// Each attacker has its own address. Two may write one prefix each, one may read all keys, and one has a certificate
+// that names no user. Root does not attack.
+//
+// # Rounds
+//
+//  1. Root stores a lease with 20,000 keys, and some large values.
+//  2. The attacks run for three minutes, until the time is over, or until the disks are full.
+//  3. An attacker fills the disks, and then sends the writes that a full cluster still accepts.
+//  4. During these attacks root deletes, revokes, compacts and disarms.
+//  5. Every five minutes, and in the last round, all members are killed during the attacks, and started again.
+//  6. The attacks end. Root saves a snapshot, deletes the attackers' keys and compacts, until puts succeed again.
+//
+// A run lasts at least until the deck has been dealt once.
+//
+// # What must hold
+//
+//   - No member exits. None goes 10 s without serving a linearizable read to root on a new connection, or without
+//     passing its liveness probe.
+//   - In step 2, and until the disks are full, every request of a well-behaved user succeeds without a retry, and
+//     their p99 is under 1 s. Latencies count from the scheduled time.
+//   - Each step of root succeeds within a minute.
+//   - All members serve reads within 10 s after their start, and have equal keys at the end.
+//   - The attacks had an effect: every method was called, and the members executed those that users may call.
+//
+// The attackers share the processors with the members, so latencies need an otherwise idle machine.
+//
+// To examine a failure, pass the seed, select attacks by name with --only, and print each with --verbose.
+package main
