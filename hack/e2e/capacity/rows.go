@@ -1,0 +1,286 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+)
+
+// row is a request whose size is the number of keys, unless its name says otherwise.
+type row struct {
+	name    string
+	request func(ctx context.Context, s *store, size int) error
+	removes bool // the keys; only the last row of a suite may
+}
+
+// suite is a set of rows that use the same keys.
+type suite struct {
+	data data
+	// smallest is tried with every memory limit. The other sizes are for 256 MiB, and grow with the limit.
+	smallest int
+	sizes    []int
+	rows     []row
+}
+
+func (s suite) sizesFor(memory int) []int {
+	all := []int{s.smallest}
+	for _, size := range s.sizes {
+		all = append(all, size*memory/256)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// suites returns all rows. Their largest sizes are beyond what etcd serves, unless it streams the response.
+func suites() []suite {
+	pods := data{valueBytes: 10_000}
+	small := data{valueBytes: 16}
+
+	return []suite{
+		{pods, 2500, []int{2500, 5000, 7500, 10_000, 12_500}, []row{
+			{name: "page of Pods at an earlier revision", request: page},
+			{name: "list of Pods", request: list},
+			{name: "list of Pods in a transaction", request: listInTxn},
+			{name: "list of Pods in four parts at once", request: listInParts},
+			{name: "list of Pods as a stream", request: listAsStream},
+			{name: "watch of the history of Pods", request: watchHistory},
+		}},
+		{pods, 1250, []int{2500, 5000, 7500, 10_000}, []row{
+			{"delete Pods with prev_kv", deleteWithValues, true},
+		}},
+		{pods, 1250, []int{2500, 5000, 7500, 10_000}, []row{
+			{"delete Pods that are watched", deleteWatched, true},
+		}},
+		{small, 100_000, []int{100_000, 200_000, 400_000}, []row{
+			{name: "list of small keys", request: list},
+			{"delete small keys", deleteAll, true},
+		}},
+		{data{small.valueBytes, true}, 50_000, []int{100_000, 200_000, 400_000}, []row{
+			{name: "list of a lease's keys", request: listLease},
+			{"revoke a lease", revoke, true},
+		}},
+		{data{}, 25_000, []int{50_000, 100_000, 200_000}, []row{
+			{name: "watchers on 10 streams", request: watchersOnFewStreams},
+		}},
+		{data{}, 2000, []int{2000, 4000, 8000}, []row{
+			{name: "watchers with a stream each", request: watchersOnStreams},
+		}},
+		{data{}, 500, []int{1000, 1500, 2000, 3000}, []row{
+			{name: "watchers with a connection each", request: watchersOnConnections},
+		}},
+	}
+}
+
+func everything() *pb.RangeRequest {
+	return &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd)}
+}
+
+// complete returns the error of a request, or one that says that its response is incomplete.
+func complete(err error, got, want int) error {
+	if err == nil && got != want {
+		return fmt.Errorf("the response has %d keys or events, want %d", got, want)
+	}
+	return err
+}
+
+// page reads as a kube-apiserver does.
+func page(ctx context.Context, s *store, size int) error {
+	request := everything()
+	request.Limit = int64(size)
+	request.Revision = s.revision
+
+	response, err := pb.NewKVClient(s.conn).Range(ctx, request)
+	return complete(err, len(response.GetKvs()), size)
+}
+
+func list(ctx context.Context, s *store, size int) error {
+	response, err := pb.NewKVClient(s.conn).Range(ctx, everything())
+	return complete(err, len(response.GetKvs()), size)
+}
+
+func listInTxn(ctx context.Context, s *store, size int) error {
+	read := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: everything()}}
+	response, err := pb.NewKVClient(s.conn).Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{read}})
+	if err != nil {
+		return err
+	}
+	return complete(nil, len(response.Responses[0].GetResponseRange().GetKvs()), size)
+}
+
+func listInParts(ctx context.Context, s *store, size int) error {
+	const parts = 4
+	var readers errgroup.Group
+	for part := range parts {
+		first, end := size*part/parts, size*(part+1)/parts
+		readers.Go(func() error {
+			response, err := pb.NewKVClient(s.conn).Range(ctx, &pb.RangeRequest{Key: key(first), RangeEnd: key(end)})
+			return complete(err, len(response.GetKvs()), end-first)
+		})
+	}
+	return readers.Wait()
+}
+
+func listAsStream(ctx context.Context, s *store, size int) error {
+	stream, err := pb.NewKVClient(s.conn).RangeStream(ctx, everything())
+	got := 0
+	for err == nil {
+		var chunk *pb.RangeStreamResponse
+		chunk, err = stream.Recv()
+		got += len(chunk.GetRangeResponse().GetKvs())
+	}
+
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return complete(err, got, size)
+}
+
+func watchHistory(ctx context.Context, s *store, size int) error {
+	request := &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd), StartRevision: 1}
+	stream, err := watch(ctx, s.conn, request, 1)
+	if err != nil {
+		return err
+	}
+	return receive(stream, size)
+}
+
+func deleteAll(ctx context.Context, s *store, size int) error {
+	request := &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd)}
+	response, err := pb.NewKVClient(s.conn).DeleteRange(ctx, request)
+	return complete(err, int(response.GetDeleted()), size)
+}
+
+func deleteWithValues(ctx context.Context, s *store, size int) error {
+	request := &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd), PrevKv: true}
+	response, err := pb.NewKVClient(s.conn).DeleteRange(ctx, request)
+	return complete(err, len(response.GetPrevKvs()), size)
+}
+
+// deleteWatched deletes keys that are watched as a kube-apiserver does: with previous values, and without fragments.
+func deleteWatched(ctx context.Context, s *store, size int) error {
+	request := &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd), PrevKv: true}
+	stream, err := watch(ctx, s.conn, request, 1)
+	if err != nil {
+		return err
+	}
+
+	if err := deleteAll(ctx, s, size); err != nil {
+		return err
+	}
+	return receive(stream, size)
+}
+
+func listLease(ctx context.Context, s *store, size int) error {
+	response, err := pb.NewLeaseClient(s.conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: leaseID, Keys: true})
+	return complete(err, len(response.GetKeys()), size)
+}
+
+func revoke(ctx context.Context, s *store, _ int) error {
+	if _, err := pb.NewLeaseClient(s.conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: leaseID}); err != nil {
+		return err
+	}
+
+	request := everything()
+	request.CountOnly = true
+	response, err := pb.NewKVClient(s.conn).Range(ctx, request)
+	return complete(err, int(response.GetCount()), 0)
+}
+
+func watchersOnFewStreams(ctx context.Context, s *store, size int) error {
+	return s.notifyWatchers(ctx, 1, 10, size/10)
+}
+
+// watchersOnStreams puts 100 streams on each connection.
+func watchersOnStreams(ctx context.Context, s *store, size int) error {
+	return s.notifyWatchers(ctx, size/100, size/100*100, 1)
+}
+
+func watchersOnConnections(ctx context.Context, s *store, size int) error {
+	return s.notifyWatchers(ctx, size, size, 1)
+}
+
+// notifyWatchers spreads streams over new connections, creates watchers of one key on each, and puts that key. Every
+// watcher must receive the event.
+func (s *store) notifyWatchers(ctx context.Context, connections, streams, watchersEach int) error {
+	conns := make([]*grpc.ClientConn, connections)
+	for i := range conns {
+		conn, err := s.dial()
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		conns[i] = conn
+	}
+
+	open := make([]pb.Watch_WatchClient, streams)
+	openers, opening := errgroup.WithContext(ctx)
+	openers.SetLimit(8)
+	for i := 0; i < streams && opening.Err() == nil; i++ {
+		openers.Go(func() (err error) {
+			open[i], err = watch(ctx, conns[i%connections], &pb.WatchCreateRequest{Key: key(0)}, watchersEach)
+			return err
+		})
+	}
+	if err := errors.Join(openers.Wait(), ctx.Err()); err != nil {
+		return err
+	}
+
+	if _, err := pb.NewKVClient(s.conn).Put(ctx, &pb.PutRequest{Key: key(0), Value: []byte("changed")}); err != nil {
+		return err
+	}
+
+	var receivers errgroup.Group
+	for _, stream := range open {
+		receivers.Go(func() error { return receive(stream, watchersEach) })
+	}
+	return receivers.Wait()
+}
+
+// watch opens a stream, and creates a number of equal watchers on it, a hundred at a time.
+func watch(ctx context.Context, conn *grpc.ClientConn, r *pb.WatchCreateRequest, n int) (pb.Watch_WatchClient, error) {
+	stream, err := pb.NewWatchClient(conn).Watch(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	request := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}
+	for ; n > 0; n -= 100 {
+		for range min(n, 100) {
+			_ = stream.Send(request) // Recv returns the reason of a failure
+		}
+		for range min(n, 100) {
+			if _, err := next(stream); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return stream, nil
+}
+
+// receive reads a number of events.
+func receive(stream pb.Watch_WatchClient, want int) error {
+	got := 0
+	for got < want {
+		response, err := next(stream)
+		if err != nil {
+			return err
+		}
+		got += len(response.Events)
+	}
+	return complete(nil, got, want)
+}
+
+// next returns the next response of a stream. The cancellation of a watcher is an error.
+func next(stream pb.Watch_WatchClient) (*pb.WatchResponse, error) {
+	response, err := stream.Recv()
+	if response.GetCanceled() {
+		return nil, fmt.Errorf("a watcher was canceled: %s", response.CancelReason)
+	}
+	return response, err
+}
