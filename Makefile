@@ -229,6 +229,22 @@ kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (
 kubestore-migration: build ## move a Kubernetes API server from etcd to Raftsman and back (root)
 	cd hack/e2e && RAFTSMAN_KUBESTORE_MIGRATION=$(BIN)/raftsman go test ./kubestore -count=1 -v -timeout 20m -run TestMigration
 
+.PHONY: kubestore-start
+kubestore-start: build ## start an API server with 20,000 Pods and 100 CRDs on small members (root)
+	cd hack/e2e && RAFTSMAN_KUBESTORE_START=$(BIN)/raftsman go test ./kubestore -count=1 -v -timeout 30m -run TestLargeStart
+
+.PHONY: hostile
+hostile: build ## attack small members with generated requests for 20 minutes (root)
+	cd hack/e2e && go build -o $(BIN)/hostile ./hostile
+	$(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) $(if $(SEED),--seed $(SEED)) \
+		$(if $(RUN),--verbose --only '$(RUN)')
+
+.PHONY: capacity
+capacity: build $(BIN)/devcluster ## check that large requests need no more memory than on etcd (root)
+	cd hack/e2e && go build -o $(BIN)/capacity ./capacity
+	etcd=$$($(BIN)/devcluster tool etcd) && \
+		$(BIN)/capacity --raftsman $(BIN)/raftsman --etcd $$etcd --rows '$(RUN)' $(CAPACITY_FLAGS)
+
 ##@ Measure
 
 .PHONY: bench

@@ -1,0 +1,324 @@
+package kubestore
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	machinery "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
+	"k8s.io/apimachinery/pkg/util/uuid"
+	clientscheme "k8s.io/client-go/kubernetes/scheme"
+	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/rest"
+
+	"raftsman.dev/hack/e2e/internal/members"
+	"raftsman.dev/hack/programs"
+)
+
+const (
+	// envStart names the Raftsman binary, and enables TestLargeStart.
+	envStart = "RAFTSMAN_KUBESTORE_START"
+
+	startMemory = 512 << 20 // of each member
+	startCRDs   = 100
+	startPods   = 20_000
+	podBytes    = 10_000
+	// startPatience is the time limit of each step. Decoding the Pods alone takes the API server many seconds.
+	startPatience = 3 * time.Minute
+	crdGroup      = "kubestore.example.com"
+)
+
+// largeStart is the state of TestLargeStart.
+type largeStart struct {
+	stage
+	t     *testing.T
+	group *members.Limited
+	kv    pb.KVClient
+	core  coreclient.CoreV1Interface
+}
+
+// TestLargeStart starts an API server on a store that has many Pods and CRDs, in members with little memory. The API
+// server reads each type in full, on a connection of its own: in pages of 10,000 keys up to 1.36, then as a stream.
+func TestLargeStart(t *testing.T) {
+	binary := os.Getenv(envStart)
+	if binary == "" {
+		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore-start`")
+	}
+
+	s := &largeStart{stage: stage{out: os.Stderr}, t: t}
+	s.startMembers(binary)
+	s.storeObjects()
+	s.say("three members with %d MiB hold %d Pods of %d bytes and %d CRDs",
+		startMemory>>20, startPods, len(encodePod(0)), startCRDs)
+
+	began := time.Now()
+	s.startAPIServer()
+	s.await("the cache has all Pods", func(ctx context.Context) error {
+		list, err := s.core.Pods("").List(ctx, metav1.ListOptions{ResourceVersion: "0"})
+		if err == nil && len(list.Items) != startPods {
+			err = fmt.Errorf("it lists %d", len(list.Items))
+		}
+		return err
+	})
+
+	// The first request for a custom resource creates its cache.
+	for n := range startCRDs {
+		s.awaitCached(fmt.Sprintf("/apis/%s/v1/%s", crdGroup, plural(n)), "first")
+	}
+	s.say("the caches were filled after %v", time.Since(began).Round(time.Second))
+
+	s.checkWatches()
+	s.await("the API server is ready", func(ctx context.Context) error {
+		_, err := get(ctx, s.web, s.url+"/readyz")
+		return err
+	})
+	s.checkMetrics()
+}
+
+func (s *largeStart) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// await polls a condition. It fails the test at once if a member exits.
+func (s *largeStart) await(what string, check func(context.Context) error) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), startPatience)
+	defer cancel()
+
+	tick := time.NewTicker(250 * time.Millisecond)
+	defer tick.Stop()
+	for err := check(ctx); err != nil; err = check(ctx) {
+		s.must(s.group.Ended())
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			s.t.Fatalf("timeout after %v: %s: %v", startPatience, what, err)
+		}
+	}
+	s.must(s.group.Ended())
+}
+
+// awaitCached waits until the cache behind a path lists an object.
+func (s *largeStart) awaitCached(path, name string) {
+	s.t.Helper()
+	s.await("the cache of "+path+" has "+name, func(ctx context.Context) error {
+		text, err := get(ctx, s.web, s.url+path+"?resourceVersion=0&fieldSelector=metadata.name="+name)
+		if err == nil && !strings.Contains(text, fmt.Sprintf(`"name":%q`, name)) {
+			err = fmt.Errorf("it lists %s", text)
+		}
+		return err
+	})
+}
+
+func (s *largeStart) startMembers(binary string) {
+	system := members.Raftsman([]string{binary})
+	system.TLS = true
+
+	group, err := members.StartLimited(s.t.Context(), system, s.t.TempDir(), members.Limits{Memory: startMemory})
+	s.must(err)
+	s.group = group
+	s.t.Cleanup(func() {
+		if s.t.Failed() {
+			s.t.Log(group.Tails())
+		}
+		s.must(group.Close())
+	})
+
+	conn, err := grpc.NewClient(group.Members[0].Client,
+		grpc.WithTransportCredentials(group.Credentials), grpc.WithNoProxy())
+	s.must(err)
+	s.t.Cleanup(func() { s.must(conn.Close()) })
+	s.kv = pb.NewKVClient(conn)
+}
+
+// storeObjects writes the objects as an API server would have stored them, which is much faster than creating them.
+func (s *largeStart) storeObjects() {
+	writers, ctx := errgroup.WithContext(s.t.Context())
+	writers.SetLimit(64)
+
+	for n := 0; n < startPods && ctx.Err() == nil; n++ {
+		writers.Go(func() error { return s.putPod(ctx, n) })
+	}
+	for n := range startCRDs {
+		key := fmt.Sprintf("/registry/apiextensions.k8s.io/customresourcedefinitions/%s.%s", plural(n), crdGroup)
+		writers.Go(func() error { return s.put(ctx, key, encodeCRD(n)) })
+		writers.Go(func() error { return s.putCustom(ctx, n, "first") })
+	}
+
+	s.must(writers.Wait())
+}
+
+func (s *largeStart) put(ctx context.Context, key string, value []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	_, err := s.kv.Put(ctx, &pb.PutRequest{Key: []byte(key), Value: value})
+	return err
+}
+
+func (s *largeStart) putPod(ctx context.Context, n int) error {
+	return s.put(ctx, "/registry/pods/"+namespace+"/"+podName(n), encodePod(n))
+}
+
+func (s *largeStart) putCustom(ctx context.Context, crd int, name string) error {
+	object := fmt.Appendf(nil, `{"apiVersion": "%s/v1", "kind": "Thing%d", "metadata": {"name": %q, "uid": %q}}`,
+		crdGroup, crd, name, uuid.NewUUID())
+	return s.put(ctx, fmt.Sprintf("/registry/%s/%s/%s", crdGroup, plural(crd), name), object)
+}
+
+func podName(n int) string { return fmt.Sprintf("web-%05d", n) }
+
+func plural(crd int) string { return fmt.Sprintf("thing%ds", crd) }
+
+// encodePod returns a Pod of at least podBytes, as an API server stores it.
+func encodePod(n int) []byte {
+	pod := &corev1.Pod{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace:         namespace,
+			Name:              podName(n),
+			UID:               uuid.NewUUID(),
+			CreationTimestamp: metav1.Now(),
+		},
+		Spec: corev1.PodSpec{
+			NodeName:   fmt.Sprint("node-", n%200),
+			Containers: []corev1.Container{{Name: "web", Image: "example.com/web:1"}},
+		},
+	}
+
+	// Random settings take the place of managed fields and status, and keep the Pod from being compressed away.
+	container := &pod.Spec.Containers[0]
+	for size := pod.Size(); size < podBytes; {
+		setting := corev1.EnvVar{
+			Name:  fmt.Sprint("SETTING_", len(container.Env)),
+			Value: strings.Repeat(rand.Text(), 4),
+		}
+		container.Env = append(container.Env, setting)
+		size += setting.Size() + 2
+	}
+
+	encoded, err := machinery.Encode(protobuf.NewSerializer(clientscheme.Scheme, clientscheme.Scheme), pod)
+	if err != nil {
+		panic(fmt.Sprintf("a Pod has no encoding: %v", err))
+	}
+	return encoded
+}
+
+// encodeCRD returns a CRD without status. The API server establishes it.
+func encodeCRD(n int) []byte {
+	return fmt.Appendf(nil, `{
+		"apiVersion": "apiextensions.k8s.io/v1",
+		"kind": "CustomResourceDefinition",
+		"metadata": {"name": "%[1]s.%[2]s", "uid": %[3]q, "generation": 1},
+		"spec": {
+			"group": %[2]q,
+			"scope": "Cluster",
+			"names": {"plural": %[1]q, "kind": "Thing%[4]d"},
+			"versions": [
+				{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}}
+			]
+		}
+	}`, plural(n), crdGroup, uuid.NewUUID(), n)
+}
+
+// startAPIServer starts the API server of the version in KUBERNETES, and waits until it responds.
+func (s *largeStart) startAPIServer() {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	s.must(err)
+	port := strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
+	s.must(listener.Close())
+
+	dir := s.t.TempDir()
+	token := rand.Text()
+	tokens := filepath.Join(dir, "tokens.csv")
+	s.must(os.WriteFile(tokens, []byte(token+",admin,admin,system:masters\n"), 0o600))
+
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	s.must(err)
+	signer := filepath.Join(dir, "service-account.key")
+	block := &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}
+	s.must(os.WriteFile(signer, pem.EncodeToMemory(block), 0o600))
+
+	files := s.group.RootFiles()
+	programs.Start(s.t, "kube-apiserver",
+		"--etcd-servers="+strings.Join(s.group.URLs(), ","),
+		"--etcd-cafile="+files.CA, "--etcd-certfile="+files.Cert, "--etcd-keyfile="+files.Key,
+		"--bind-address=127.0.0.1", "--secure-port="+port, "--cert-dir="+dir, "--token-auth-file="+tokens,
+		"--advertise-address=192.0.2.1", "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/16",
+		"--service-account-issuer=https://kubernetes.default.svc",
+		"--service-account-key-file="+signer, "--service-account-signing-key-file="+signer)
+
+	s.url = "https://127.0.0.1:" + port
+	config := &rest.Config{
+		Host:            s.url,
+		BearerToken:     token,
+		TLSClientConfig: rest.TLSClientConfig{Insecure: true}, // the API server signs its own certificate
+		ContentConfig:   rest.ContentConfig{ContentType: machinery.ContentTypeProtobuf},
+	}
+	s.web, err = rest.HTTPClientFor(config)
+	s.must(err)
+	s.core, err = coreclient.NewForConfigAndClient(config, s.web)
+	s.must(err)
+
+	s.await("the API server responds", func(ctx context.Context) error {
+		text, err := get(ctx, s.web, s.url+"/version")
+		if err != nil {
+			return err
+		}
+
+		var version struct{ GitVersion string }
+		s.must(json.Unmarshal([]byte(text), &version))
+		s.say("kube-apiserver %s is running", version.GitVersion)
+		return nil
+	})
+}
+
+// checkWatches checks that all caches follow the store at the same time.
+func (s *largeStart) checkWatches() {
+	s.must(s.putPod(s.t.Context(), startPods))
+	for n := range startCRDs {
+		s.must(s.putCustom(s.t.Context(), n, "second"))
+	}
+
+	s.awaitCached("/api/v1/pods", podName(startPods))
+	for n := range startCRDs {
+		s.awaitCached(fmt.Sprintf("/apis/%s/v1/%s", crdGroup, plural(n)), "second")
+	}
+}
+
+// checkMetrics checks that the lists came from caches, and that no cache has lost its watch and was filled again.
+func (s *largeStart) checkMetrics() {
+	m, err := scrape(s.t.Context(), s.web, s.url+"/metrics")
+	s.must(err)
+
+	pods := m.sum(cacheStarts, `group=""`, `resource="pods"`)
+	custom := m.sum(cacheStarts, fmt.Sprintf("group=%q", crdGroup))
+	if pods != 1 || custom != startCRDs {
+		s.t.Errorf("the cache of Pods was filled %v times, and those of the CRDs %v times; want 1 and %d",
+			pods, custom, startCRDs)
+	}
+
+	memory, err := s.group.Anonymous()
+	s.must(err)
+	s.say("%v caches; %v of %v requests to the store failed; a member uses at most %d MiB", m.sum(cacheStarts),
+		m.sum("etcd_request_errors_total"), m.sum("etcd_requests_total"), memory>>20)
+}
