@@ -37,7 +37,8 @@ func (s suite) sizesFor(memory int) []int {
 	return slices.Compact(all)
 }
 
-// suites returns all rows. Their largest sizes are beyond what etcd serves, unless it streams the response.
+// suites returns all rows. Their sizes end near the limits of etcd. Keys that are removed must be stored again for each
+// size, so those suites have few.
 func suites() []suite {
 	pods := data{valueBytes: 10_000}
 	small := data{valueBytes: 16}
@@ -51,10 +52,10 @@ func suites() []suite {
 			{name: "list of Pods as a stream", request: listAsStream},
 			{name: "watch of the history of Pods", request: watchHistory},
 		}},
-		{pods, 1250, []int{2500, 5000, 7500, 10_000}, []row{
+		{pods, 1250, []int{5000, 10_000, 12_500}, []row{
 			{"delete Pods with prev_kv", deleteWithValues, true},
 		}},
-		{pods, 1250, []int{2500, 5000, 7500, 10_000}, []row{
+		{pods, 1250, []int{5000, 10_000, 12_500}, []row{
 			{"delete Pods that are watched", deleteWatched, true},
 		}},
 		{small, 100_000, []int{100_000, 200_000, 400_000}, []row{
@@ -65,10 +66,10 @@ func suites() []suite {
 			{name: "list of a lease's keys", request: listLease},
 			{"revoke a lease", revoke, true},
 		}},
-		{data{}, 25_000, []int{50_000, 100_000, 200_000}, []row{
+		{data{}, 25_000, []int{100_000, 200_000}, []row{
 			{name: "watchers on 10 streams", request: watchersOnFewStreams},
 		}},
-		{data{}, 2000, []int{2000, 4000, 8000}, []row{
+		{data{}, 2000, []int{2000, 3000, 4000}, []row{
 			{name: "watchers with a stream each", request: watchersOnStreams},
 		}},
 		{data{}, 500, []int{1000, 1500, 2000, 3000}, []row{
