@@ -39,6 +39,8 @@ type customer struct {
 	mu        sync.Mutex
 	latencies map[string][]time.Duration // by request, including those that failed
 	failures  int
+	// delays are how late the operations began. The latencies include them, but the members do not cause them.
+	delays []time.Duration
 }
 
 func newCustomer(r *run) *customer {
@@ -75,8 +77,11 @@ func (c *customer) work(ctx context.Context) {
 			conn:     c.r.cluster.conns[good][n%members.Size],
 			key:      numbered(good.prefix(), n%1000),
 		}
-		all.Go(func() { operations[n%len(operations)](v) })
-		pause(ctx, time.Until(v.due.Add(workEvery)))
+		all.Go(func() {
+			c.recordDelay(time.Since(v.due))
+			operations[n%len(operations)](v)
+		})
+		pause(ctx, time.Until(began.Add(time.Duration(n+1)*workEvery)))
 	}
 }
 
@@ -111,6 +116,12 @@ func (c *customer) record(name string, took time.Duration, err error) int {
 		c.failures++
 	}
 	return c.failures
+}
+
+func (c *customer) recordDelay(delay time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.delays = append(c.delays, delay)
 }
 
 func (v *visit) put() {
@@ -288,7 +299,10 @@ func (c *customer) judge(out io.Writer) error {
 		fmt.Fprintf(out, "  %-20s %10v %10v %10v\n",
 			name, percentile(some, 50), percentile(some, 99), percentile(some, 100))
 	}
-	fmt.Fprintf(out, "  in total: %v\n\n", c)
+
+	slices.Sort(c.delays)
+	fmt.Fprintf(out, "  in total: %v; this process began its operations up to %v late (p99)\n\n",
+		c, percentile(c.delays, 99))
 
 	all, failures := c.figures()
 	if failures > 0 || len(all) < leastRequests || percentile(all, 99) >= p99Limit {
