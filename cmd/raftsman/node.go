@@ -113,8 +113,8 @@ func (o *nodeOptions) registerSpace(cmd *cobra.Command) {
 		"free space on the volume below which writes that add data are rejected (default 1/8 of the volume, at most "+
 			"1 GiB)")
 	f.Int64Var(&o.cfg.OutOfSpaceBytes, "out-of-space-bytes", 0,
-		"free space on the volume below which this member accepts no more log entries (default 1/32 of the volume, "+
-			"at most 128 MiB)")
+		"free space on the volume below which only root's deletions, compactions and revocations are accepted "+
+			"(default 1/16 of the volume, at most half of --low-space-bytes)")
 	f.StringVar(&o.mode, "auto-compaction-mode", "periodic",
 		"unit of --auto-compaction-retention: periodic or revision, as in etcd")
 	f.StringVar(&o.retention, "auto-compaction-retention", "0",

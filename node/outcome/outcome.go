@@ -1,6 +1,9 @@
 package outcome
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // Errors of any request.
 var (
@@ -65,3 +68,18 @@ type JoinError struct{ Problem string }
 
 // Error returns the problem.
 func (e *JoinError) Error() string { return e.Problem }
+
+// DeletionError refuses a deletion whose history does not fit on the disk. It matches ErrNoSpace.
+type DeletionError struct {
+	// Keys is how many of the keys would fit.
+	Keys int
+}
+
+// Error says how to proceed.
+func (e *DeletionError) Error() string {
+	return fmt.Sprintf("database space exceeded: a deletion is kept in the history until the next compaction, and the "+
+		"disk has space for about %d deleted keys: delete a smaller range and compact, or enlarge the volumes", e.Keys)
+}
+
+// Unwrap returns ErrNoSpace.
+func (e *DeletionError) Unwrap() error { return ErrNoSpace }

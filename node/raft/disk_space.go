@@ -9,7 +9,7 @@ import (
 // Space is the state of the free disk space: of one member or, as decided by the leader, of the whole cluster.
 //
 //	low  commands that can make the data grow are refused
-//	out  hardly any space is left: all commands and membership changes are refused
+//	out  the last space is left: only commands that repair the cluster are accepted (Proposal.Repairs)
 //
 // Heartbeats carry the leader's decision.
 type Space struct {
@@ -39,25 +39,41 @@ func (e SpaceChanged) String() string { return "cluster: " + e.Space.String() }
 // elected, the clients of the others are served through it.
 const deferredCampaignFactor = 4
 
-// defersCampaign reports whether this member lets others campaign first: as leader it could accept no commands, or not
-// serve clients.
+// defersCampaign reports whether this member lets others campaign first: as leader it could accept hardly any command,
+// or not serve clients.
 func (c *Core) defersCampaign() bool {
 	impaired := c.space.Out || c.stateCheck.diverged.Index != 0
 	return impaired && c.elapsed < deferredCampaignFactor*c.timeout
 }
 
-// ReportSpace reports the free space of this member's own disk.
+// ReportSpace reports the free space of this member's own disk. A follower passes a change on at once, because a small
+// disk can fill up between two heartbeats.
 func (c *Core) ReportSpace(s Space) {
 	s.Low = s.Low || s.Out
+	changed := s != c.space
 	c.space = s
-	if c.role == RoleLeader {
+
+	switch {
+	case c.role == RoleLeader:
 		c.decideSpace()
+	case changed && c.leader != 0:
+		c.send(c.leader, HeartbeatReply{Space: s})
 	}
 }
 
-// decideSpace decides which commands this leader accepts. It refuses those that can make the data grow if its own disk
-// is low, or if there is no quorum without the members whose disks are low. It refuses all commands if the same holds
-// for "out of space".
+// Accepts reports whether a cluster in this state accepts a proposal.
+func (s Space) Accepts(p Proposal) bool {
+	if s.Out {
+		return p.Repairs
+	}
+	return !s.Low || !p.Grows
+}
+
+// Prefers reports whether a proposal is exempt from the limits on pending bytes, which other clients could use up.
+func (s Space) Prefers(p Proposal) bool { return s.Low && p.Repairs }
+
+// decideSpace decides which commands this leader accepts. The cluster is low on space if the leader's own disk is, or
+// if there is no quorum without the members whose disks are. The same holds for "out of space".
 func (c *Core) decideSpace() {
 	notLow := map[MemberID]bool{c.cfg.ID: !c.space.Low}
 	notOut := map[MemberID]bool{c.cfg.ID: !c.space.Out}
@@ -80,17 +96,26 @@ func (c *Core) setClusterSpace(s Space) {
 	}
 }
 
-// lacksSpaceFor reports whether this member has no space for the entries of an append.
+// lacksSpaceFor reports whether this member has no space for the entries of an append. While the whole cluster is out
+// of space, new entries repair it, and every member needs them.
 func (c *Core) lacksSpaceFor(a Append) bool {
-	return c.space.Out && a.Prev.Index+Index(len(a.Entries)) > c.log.last.Index && !internalOnly(a.Entries)
+	if !c.space.Out || c.clusterSpace.Out {
+		return false
+	}
+	return a.Prev.Index+Index(len(a.Entries)) > c.log.last.Index && !internalOnly(a.Entries)
 }
 
 // peerLacksSpace reports whether a peer is not sent the entries that it lacks, because it has no space for them.
 func (c *Core) peerLacksSpace(p *progress) bool {
-	if !p.space.Out || p.next > c.log.last.Index {
+	switch {
+	case !p.space.Out || p.next > c.log.last.Index:
+		return false
+	case p.next < c.log.firstInMemory():
+		return true
+	case c.clusterSpace.Out:
 		return false
 	}
-	return p.next < c.log.firstInMemory() || !internalOnly(c.log.slice(p.next, c.log.last.Index, c.cfg.MaxAppendBytes))
+	return !internalOnly(c.log.slice(p.next, c.log.last.Index, c.cfg.MaxAppendBytes))
 }
 
 // internalOnly reports whether the entries contain no command of a client. Those few bytes are always accepted: without

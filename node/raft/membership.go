@@ -23,8 +23,6 @@ func (c *Core) planChange(change Change) (Membership, Refusal) {
 		return Membership{}, RefusedNoLeader
 	case c.transferTarget != 0:
 		return Membership{}, RefusedTransferring
-	case c.clusterSpace.Out:
-		return Membership{}, RefusedNoSpace
 	case change.ExpectedConfig != 0 && change.ExpectedConfig != in.index:
 		return Membership{}, RefusedStaleConfig
 	case c.commit < c.noop || in.index > c.commit || in.membership.Joint():

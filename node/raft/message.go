@@ -122,10 +122,11 @@ type SnapshotRequest struct {
 
 // Proposal is a command that is to be appended to the log. Ref is chosen by the proposing member and identifies the
 // proposal in a refusal. The payload is opaque. Grows is set if the command can make the data grow: it is then refused
-// while disk space is low.
+// while disk space is low. Repairs is set if the command may use the last disk space; Grows is not set then.
 type Proposal struct {
 	Ref     uint64
 	Grows   bool
+	Repairs bool
 	Payload []byte
 }
 

@@ -529,6 +529,6 @@ func inputTable() []cell {
 		{"RecordBoot", "", [4]string{"updates its state", "updates its state", "updates its state", "sends Append"}},
 		{"ClearDivergence", "", [4]string{"ignored", "ignored", "ignored", "ignored"}},
 		{"Unreachable", "", [4]string{"refuses to clients", "ignored", "ignored", "updates its state"}},
-		{"ReportSpace", "", all("updates its state")},
+		{"ReportSpace", "", [4]string{"answers", "updates its state", "updates its state", "updates its state"}},
 	}
 }

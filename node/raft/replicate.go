@@ -52,16 +52,17 @@ func (c *Core) forward(ps []Proposal) {
 
 // accept appends a proposal to the log, or returns the reason why it is refused.
 func (c *Core) accept(p Proposal) Refusal {
+	busy := c.uncommitted > 0 && c.uncommitted+len(p.Payload) > c.cfg.MaxUncommittedBytes
 	switch {
 	case c.role != RoleLeader:
 		return RefusedNoLeader
 	case c.transferTarget != 0:
 		return RefusedTransferring
-	case c.clusterSpace.Out || (p.Grows && c.clusterSpace.Low):
+	case !c.clusterSpace.Accepts(p):
 		return RefusedNoSpace
 	case len(p.Payload) > MaxPayload:
 		return RefusedInvalid
-	case c.uncommitted > 0 && c.uncommitted+len(p.Payload) > c.cfg.MaxUncommittedBytes:
+	case busy && !c.clusterSpace.Prefers(p):
 		return RefusedBusy
 	}
 	c.append(EntryCommand, p.Payload)

@@ -34,6 +34,7 @@ import (
 //	                         messages in flight that match, or only the first one
 //	stream ok | fail         end the oldest snapshot stream
 //	propose ID PAYLOAD... [grows]   propose in one batch; grows: the commands can make the data grow
+//	propose ID PAYLOAD... repairs   the commands may use the last disk space
 //	points [every=N]         from now on the stores compute a state checksum at every Nth entry
 //	spoil ID                 from now on the state of its store is wrong
 //	space ID [low] [out]     set the free space of its disk
@@ -171,9 +172,14 @@ func (s *script) runRequest() {
 	case "propose":
 		var ps []Proposal
 		for _, arg := range s.d.CmdArgs[1:] {
-			if !slices.Contains([]string{"quiet", "terse", "grows"}, arg.Key) {
+			if !slices.Contains([]string{"quiet", "terse", "grows", "repairs"}, arg.Key) {
 				w.nextRef++
-				ps = append(ps, Proposal{Ref: w.nextRef, Grows: s.d.HasArg("grows"), Payload: []byte(arg.Key)})
+				ps = append(ps, Proposal{
+					Ref:     w.nextRef,
+					Grows:   s.d.HasArg("grows"),
+					Repairs: s.d.HasArg("repairs"),
+					Payload: []byte(arg.Key),
+				})
 			}
 		}
 		w.input(s.node(), func(core *Core) { core.Propose(ps) })

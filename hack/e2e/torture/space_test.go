@@ -15,11 +15,11 @@ import (
 	"raftsman.dev/hack/e2e/internal/load"
 )
 
-// The size of a disk that fills up, and the free space that counts as low: less than an eighth, but more than a 32nd of
+// The size of a disk that fills up, and the free space that counts as low: less than an eighth, but more than a 16th of
 // the size.
 const (
 	smallDisk = 256 << 20
-	lowSpace  = 20 << 20
+	lowSpace  = 28 << 20
 )
 
 // diskFull fills the leader's disk, first until space is low, then completely. Puts must be rejected with etcd's

@@ -20,6 +20,9 @@ import (
 type Options struct {
 	// SegmentBytes is the size of a segment. A write that does not fit gets a larger one. Default 64 MiB.
 	SegmentBytes int64
+	// LeaveBytes is the free disk space that whole segments leave to the store, whose flush must precede a compaction
+	// of the log. Small writes continue below it, in short segments. 0 leaves nothing.
+	LeaveBytes int64
 	// Create makes a new log where none exists, or where its creation was interrupted. Without it, Open returns
 	// ErrMissing or damage.
 	Create bool

@@ -147,3 +147,28 @@ func (l *Log) readRun(r run) ([]raft.Entry, error) {
 	// Later writes have replaced these.
 	return slices.DeleteFunc(entries, func(e raft.Entry) bool { return e.Index > r.last }), nil
 }
+
+// EndOfSegment returns the highest index up to limit after which a new segment begins, so that a compaction up to there
+// removes a segment. The newest keep segments, at least 1, are not considered. It returns 0 if there is no such index.
+func (l *Log) EndOfSegment(limit raft.Index, keep int) raft.Index {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+
+	runs := l.mu.runs
+	if len(runs) == 0 {
+		return 0
+	}
+
+	// Runs are in the order of their origins.
+	newest := runs[len(runs)-1].origin
+	needed := newest + 1 - min(uint64(keep), newest)
+	if at := l.mu.find(limit + 1); at < len(runs) {
+		needed = min(needed, runs[at].origin)
+	}
+
+	at, _ := slices.BinarySearchFunc(runs, needed, func(r run, n uint64) int { return cmp.Compare(r.origin, n) })
+	if at == 0 {
+		return 0
+	}
+	return runs[at-1].last
+}

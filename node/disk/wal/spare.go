@@ -30,8 +30,33 @@ func (l *Log) Reserve() error {
 	}
 
 	var err error
-	l.spare, err = l.createFile(name, l.opts.SegmentBytes)
+	l.spare, err = l.createWhole(name, l.opts.SegmentBytes)
 	return l.fail(err)
+}
+
+// RemoveSpare removes the preallocated segment of a log that is not open, which frees its disk space.
+func RemoveSpare(fsys vfs.FS, dir string) error { return fsys.RemoveAll(filepath.Join(dir, spareName)) }
+
+// createWhole is createFile for a whole segment, which leaves Options.LeaveBytes.
+func (l *Log) createWhole(name string, size int64) (vfs.File, error) {
+	if !l.leavesEnough(size) {
+		if err := l.releaseAll(); err != nil {
+			return nil, err
+		}
+		if !l.leavesEnough(size) {
+			return nil, fmt.Errorf("%w: the last %d bytes are left to the store", ErrNoSpace, l.opts.LeaveBytes)
+		}
+	}
+	return l.createFile(name, size)
+}
+
+// leavesEnough reports whether a new file of that size leaves Options.LeaveBytes, or the free space is unknown.
+func (l *Log) leavesEnough(size int64) bool {
+	if l.opts.LeaveBytes == 0 {
+		return true
+	}
+	free, _, err := l.fs.Free(l.dir)
+	return err != nil || free-size >= l.opts.LeaveBytes
 }
 
 // createFile creates a file of zeros with its space reserved. If the disk is full, it removes the file again. If that
@@ -66,7 +91,7 @@ func noSpace(err error) error {
 // createSegmentFile creates the file of a segment. It uses the spare one if that is large enough.
 func (l *Log) createSegmentFile(name string, size int64) (vfs.File, error) {
 	if l.spare == nil || size > l.opts.SegmentBytes {
-		return l.createFile(name, size)
+		return l.createWhole(name, size)
 	}
 	if err := l.fs.Rename(filepath.Join(l.dir, spareName), name); err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 
@@ -10,6 +11,10 @@ import (
 
 // maxRecordBytes bounds the size of one record of entries, and thereby of one read from disk.
 const maxRecordBytes = 1 << 20
+
+// shortSegmentBytes is the size of a segment on a disk that has no space for a whole one. It holds the writes that free
+// space: a cut of the log, or a command that deletes.
+const shortSegmentBytes = 64 << 10
 
 // pendingWrite is a write that is being encoded.
 type pendingWrite struct {
@@ -136,6 +141,10 @@ func (l *Log) createSegment(need int64) error {
 
 	number, size := l.number+1, max(l.opts.SegmentBytes, segmentHeaderSize+need)
 	file, err := l.createSegmentFile(l.path(number), size)
+	if errors.Is(err, ErrNoSpace) && segmentHeaderSize+need <= shortSegmentBytes && shortSegmentBytes < size {
+		size = shortSegmentBytes
+		file, err = l.createFile(l.path(number), size)
+	}
 	if err != nil {
 		return err
 	}

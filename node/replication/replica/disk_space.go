@@ -2,16 +2,27 @@ package replica
 
 import "raftsman.dev/node/raft"
 
-// ReportSpace passes the free space of this member's disk to the core. While it is low, the log keeps only a few
-// applied entries.
+// ReportSpace passes the free space of this member's disk to the core. While it is low, the log keeps only its newest
+// segments.
 func (r *Replica) ReportSpace(s raft.Space) {
-	r.low = s.Low || s.Out
+	s.Low = s.Low || s.Out
+	r.space = s
 	r.core.ReportSpace(s)
-	if r.low {
-		r.lastCompactionAttempt = 0 // retry a compaction for which the store was not ready
+	if s.Low {
 		r.maybeCompactLog()
 	}
 }
 
-// keepWhenSpaceLow is how many applied entries the log keeps while the disk is low on space.
-const keepWhenSpaceLow = 64
+// compactionPointWhenLow returns the index up to which the log is compacted while the disk is low on space, or 0. It
+// goes by bytes, not by entries: so the log returns the space of every command, whatever its size. A segment stays for
+// followers that lag when this member becomes the leader, because they may have no space for a snapshot.
+func (r *Replica) compactionPointWhenLow() raft.Index {
+	keep := 2
+	if r.space.Out {
+		keep = 1
+	}
+	if r.log.Stats().Segments <= keep {
+		return 0
+	}
+	return r.log.EndOfSegment(r.compactionLimit(), keep)
+}

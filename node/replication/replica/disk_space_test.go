@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"raftsman.dev/node/disk/wal"
@@ -69,7 +70,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 	w.checkEqual()
 }
 
-// While the disk is low on space, the log keeps only a few applied entries.
+// While the disk is low on space, the log keeps only two segments, however few entries they hold.
 func TestLowSpaceCompactsLog(t *testing.T) {
 	w, h := singleMember(t, 6, Tuning{KeepEntries: 1000})
 	for i := range 300 {
@@ -84,7 +85,15 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 
 	h.replica.ReportSpace(raft.Space{Low: true})
 	h.replica.Pump()
-	w.until("a cut", func() bool { return h.replica.BasicStatus().First > 200 })
+	short := func() bool { return h.replica.log.Stats().Segments <= 2 }
+	w.until("a cut", short)
+
+	for range 10 {
+		p, err := h.remove(strings.Repeat("k", 64<<10))
+		h.must(err)
+		w.outcome(p)
+	}
+	w.until("a cut after large entries", short)
 }
 
 // If the log has no space, the writer keeps the batches in order and writes them once there is space.

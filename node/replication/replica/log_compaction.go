@@ -7,27 +7,14 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// maybeCompactLog compacts the log once twice KeepEntries have been applied since its start. It keeps what reachable
-// followers, and peers that receive a snapshot, still need. This ends at KeepSegments, so that a slow follower cannot
-// fill the disk; it gets a snapshot then.
+// maybeCompactLog starts a compaction of the log if one is due.
 func (r *Replica) maybeCompactLog() {
-	keep := raft.Index(r.tuning.KeepEntries)
-	if r.low {
-		keep = min(keep, keepWhenSpaceLow)
-	}
-
-	first := r.core.BasicStatus().First
-	busy := r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired
-	tooEarly := r.applied < first+2*keep || r.applied < r.lastCompactionAttempt+keep/4
-	if busy || tooEarly {
+	if r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired {
 		return
 	}
 
-	r.lastCompactionAttempt = r.applied
-	at := r.applied - keep
-	if floor := r.compactionLimit(); floor < at && r.log.Stats().Segments <= r.tuning.KeepSegments {
-		at = floor
-	}
+	first := r.core.BasicStatus().First
+	at := r.compactionPoint(first)
 	if at < first {
 		return
 	}
@@ -39,6 +26,22 @@ func (r *Replica) maybeCompactLog() {
 
 	r.compacting = true
 	r.env.CompactLog(start)
+}
+
+// compactionPoint returns the index up to which the log is compacted now, or one before its first entry. With enough
+// disk space that happens once twice KeepEntries have been applied since the start of the log.
+func (r *Replica) compactionPoint(first raft.Index) raft.Index {
+	if r.space.Low {
+		return r.compactionPointWhenLow()
+	}
+
+	keep := raft.Index(r.tuning.KeepEntries)
+	if r.applied < first+2*keep || r.applied < r.lastCompactionAttempt+keep/4 {
+		return 0
+	}
+
+	r.lastCompactionAttempt = r.applied
+	return min(r.applied-keep, r.compactionLimit())
 }
 
 // snapshotPeer is a peer that receives a snapshot, and from where on it will need the log.
@@ -75,6 +78,9 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 // compactionLimit returns the highest index up to which no follower needs the log. A peer that receives a snapshot
 // needs the entries after it: while the stream is in progress, while it may be resumed after a break, and until the
 // peer has acknowledged the snapshot.
+//
+// Beyond KeepSegments nothing is kept for others, so that a slow follower cannot fill the disk; it gets a snapshot
+// then. Nor is this member's last space used for a follower that lags by segments and has no space to catch up.
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
 	for _, p := range r.core.Status().Progress {
@@ -83,7 +89,9 @@ func (r *Replica) compactionLimit() raft.Index {
 			delete(r.snapshotPeers, p.ID)
 			peer = nil
 		}
-		if peer == nil && p.Active && p.Mode != raft.ModeSnapshot {
+		bothOut := p.Space.Out && r.space.Out
+		stuck := bothOut && r.log.EndOfSegment(r.applied, 2) > p.Match
+		if peer == nil && p.Active && p.Mode != raft.ModeSnapshot && !stuck {
 			lowest = min(lowest, p.Match)
 		}
 	}
@@ -96,6 +104,9 @@ func (r *Replica) compactionLimit() raft.Index {
 		lowest = min(lowest, peer.from)
 	}
 
+	if r.log.Stats().Segments > r.tuning.KeepSegments {
+		return r.applied
+	}
 	return lowest
 }
 

@@ -14,8 +14,7 @@ import (
 // Proposal is one command of this member's clients from its registration to its outcome.
 type Proposal struct {
 	seq            uint64
-	payload        []byte
-	grows          bool
+	encoded        raft.Proposal
 	done           chan Outcome
 	maxAnswerBytes int
 	abandoned      atomic.Bool
@@ -60,8 +59,14 @@ func newProposalTracker(origin raft.MemberID, boot raft.Boot, maxCount, maxBytes
 }
 
 // register assigns an ID to the command and encodes it. A sequence number is always less than maxCount above the lowest
-// one without an outcome, so the replicated window of command IDs stays bounded.
-func (t *proposalTracker) register(cmd kv.Command, deadline uint64) (*Proposal, error) {
+// one without an outcome, so the replicated window of command IDs stays bounded. kind has the flags of the proposal. A
+// preferred one is exempt from maxBytes.
+func (t *proposalTracker) register(
+	cmd kv.Command,
+	kind raft.Proposal,
+	preferred bool,
+	deadline uint64,
+) (*Proposal, error) {
 	if err := cmd.Check(); err != nil {
 		return nil, err
 	}
@@ -72,18 +77,19 @@ func (t *proposalTracker) register(cmd kv.Command, deadline uint64) (*Proposal, 
 	switch {
 	case t.mu.stopped:
 		return nil, outcome.ErrStopped
-	case t.mu.next-t.mu.low >= uint64(t.maxCount) || t.mu.bytes >= t.maxBytes:
+	case t.mu.next-t.mu.low >= uint64(t.maxCount) || (t.mu.bytes >= t.maxBytes && !preferred):
 		return nil, fmt.Errorf("%d proposals of %d bytes are waiting on this member: %w",
 			len(t.mu.pending), t.mu.bytes, outcome.ErrBusy)
 	}
 
-	p := &Proposal{seq: t.mu.next, grows: cmd.Grows(), done: make(chan Outcome, 1), deadlineTick: deadline}
+	p := &Proposal{seq: t.mu.next, encoded: kind, done: make(chan Outcome, 1), deadlineTick: deadline}
 	cmd.ID = kv.CommandID{Origin: uint64(t.origin), Boot: uint64(t.boot), Seq: p.seq}
 	cmd.Floor = t.mu.low
-	p.payload = cmd.AppendTo(nil)
+	p.encoded.Ref = p.seq
+	p.encoded.Payload = cmd.AppendTo(nil)
 	t.mu.next++
 	t.mu.pending[p.seq] = p
-	t.mu.bytes += len(p.payload)
+	t.mu.bytes += len(p.encoded.Payload)
 	return p, nil
 }
 
@@ -124,7 +130,7 @@ func (t *proposalTracker) applied(id kv.CommandID, result kv.Result) {
 
 func (t *proposalTracker) finishLocked(p *Proposal, o Outcome) {
 	delete(t.mu.pending, p.seq)
-	t.mu.bytes -= len(p.payload)
+	t.mu.bytes -= len(p.encoded.Payload)
 	for t.mu.low < t.mu.next && t.mu.pending[t.mu.low] == nil {
 		t.mu.low++
 	}

@@ -27,7 +27,7 @@ func outcomeOf(p *Proposal) *Outcome {
 
 func mustRegister(t *testing.T, w *proposalTracker, deadline uint64) *Proposal {
 	t.Helper()
-	p, err := w.register(put(), deadline)
+	p, err := w.register(put(), raft.Proposal{}, false, deadline)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func TestSequencesAndFloors(t *testing.T) {
 
 	floor := func(p *Proposal) uint64 {
 		t.Helper()
-		c, err := kv.DecodeCommand(p.payload)
+		c, err := kv.DecodeCommand(p.encoded.Payload)
 		if err != nil || c.ID != (kv.CommandID{Origin: 7, Boot: 3, Seq: p.seq}) {
 			t.Fatalf("command %+v: %v", c.ID, err)
 		}
@@ -110,22 +110,22 @@ func TestRoomForProposals(t *testing.T) {
 	w := newProposalTracker(7, 3, 2, 1<<20)
 	first := mustRegister(t, w, 100)
 	mustRegister(t, w, 100)
-	if _, err := w.register(put(), 100); !errors.Is(err, outcome.ErrBusy) {
+	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("a third of two: %v", err)
 	}
 	// An answer to sequence 2 makes no room: the window begins at the lowest sequence number without an outcome.
 	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
-	if _, err := w.register(put(), 100); !errors.Is(err, outcome.ErrBusy) {
+	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("a third of two behind a hole: %v", err)
 	}
 	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{})
 	mustRegister(t, w, 100)
 
-	size := len(first.payload)
+	size := len(first.encoded.Payload)
 	w = newProposalTracker(7, 3, 100, 2*size)
 	mustRegister(t, w, 100)
 	mustRegister(t, w, 100) // reaches the limit
-	if _, err := w.register(put(), 100); !errors.Is(err, outcome.ErrBusy) {
+	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("bytes over the bound: %v", err)
 	}
 	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{})
@@ -133,7 +133,8 @@ func TestRoomForProposals(t *testing.T) {
 	if w.mu.bytes != 2*size {
 		t.Fatalf("%d bytes are counted, want %d", w.mu.bytes, 2*size)
 	}
-	if _, err := w.register(kv.Command{Txn: kv.Txn{Success: []kv.Op{{}}}}, 100); !errors.Is(err, kv.ErrMalformed) {
+	empty := kv.Command{Txn: kv.Txn{Success: []kv.Op{{}}}}
+	if _, err := w.register(empty, raft.Proposal{}, false, 100); !errors.Is(err, kv.ErrMalformed) {
 		t.Fatalf("a command that is none: %v", err)
 	}
 }
@@ -209,7 +210,7 @@ func TestStopAnswersAllProposals(t *testing.T) {
 	if o := outcomeOf(b); o == nil || o.Err != nil {
 		t.Errorf("the outcome of the answered one is %+v", o)
 	}
-	if _, err := w.register(put(), 50); !errors.Is(err, outcome.ErrStopped) || w.count() != 0 {
+	if _, err := w.register(put(), raft.Proposal{}, false, 50); !errors.Is(err, outcome.ErrStopped) || w.count() != 0 {
 		t.Errorf("registered after the stop: %v, %d wait", err, w.count())
 	}
 }

@@ -71,7 +71,7 @@ type Replica struct {
 	batcher   proposalBatcher
 	// The state of the cluster's free disk space, shared with the goroutines of clients.
 	clusterSpace atomic.Pointer[raft.Space]
-	low          bool // this member's own disk is low on space
+	space        raft.Space // of this member's own disk
 
 	now      uint64 // ticks since the start
 	resendAt uint64 // tick at which all unanswered requests are sent again
@@ -220,10 +220,12 @@ func (r *Replica) Applier() *Applier { return &r.applier }
 // for concurrent use. Errors: ErrBusy, ErrNoSpace, ErrStopped, or one that matches kv.ErrMalformed; the command has no
 // effect then.
 func (r *Replica) Register(cmd kv.Command, now uint64) (*Proposal, error) {
-	if s := r.clusterSpace.Load(); s.Out || (s.Low && cmd.Grows()) {
+	kind := raft.Proposal{Grows: cmd.Grows(), Repairs: r.applier.store.Repairs(&cmd)}
+	space := r.clusterSpace.Load()
+	if !space.Accepts(kind) {
 		return nil, outcome.ErrNoSpace // the leader would refuse it
 	}
-	return r.proposals.register(cmd, now+r.tuning.RequestTicks)
+	return r.proposals.register(cmd, kind, space.Prefers(kind), now+r.tuning.RequestTicks)
 }
 
 // propose passes registered proposals to the core. It skips those that have timed out since they were registered.
@@ -233,23 +235,21 @@ func (r *Replica) propose(ps []*Proposal) {
 	}
 
 	ps = r.proposals.recordAttempt(ps, r.now+r.tuning.RetryTicks)
-	if r.applier.backlog() > r.tuning.MaxApplyBacklogBytes {
-		for _, p := range ps {
+	busy := r.applier.backlog() > r.tuning.MaxApplyBacklogBytes
+	space := r.clusterSpace.Load()
+
+	proposals := make([]raft.Proposal, 0, len(ps))
+	for _, p := range ps {
+		if busy && !space.Prefers(p.encoded) {
 			r.proposals.refused(p.seq, raft.RefusedBusy, r.now)
+			continue
 		}
-		return
+		proposals = append(proposals, p.encoded)
 	}
 
-	if len(ps) == 0 {
-		return
+	if len(proposals) > 0 {
+		r.core.Propose(proposals)
 	}
-
-	proposals := make([]raft.Proposal, len(ps))
-	for i, p := range ps {
-		proposals[i] = raft.Proposal{Ref: p.seq, Grows: p.grows, Payload: p.payload}
-	}
-
-	r.core.Propose(proposals)
 }
 
 // Barrier requests a linearizable read. Barriers that arrive together share one round.

@@ -74,22 +74,31 @@ func (w *Writer) Run() (WriteResult, error) {
 		return WriteResult{MessagesAfterPersist: delayed}, nil
 	}
 
-	if err := w.log.Append(batches); err != nil {
-		if errors.Is(err, wal.ErrNoSpace) {
-			w.putBack()
+	err := w.log.Append(batches)
+	if errors.Is(err, wal.ErrNoSpace) && len(batches) > 1 {
+		// The first batch alone may fit. Once it is applied, the log can be compacted, which makes room for the next.
+		if err = w.log.Append(batches[:1]); err == nil {
+			seq := batches[0].Seq
+			w.putBack(1)
+			return WriteResult{Seq: seq}, nil
 		}
+	}
+	if errors.Is(err, wal.ErrNoSpace) {
+		w.putBack(0)
+	}
+	if err != nil {
 		return WriteResult{}, fmt.Errorf("append %d batches to the log: %w", len(batches), err)
 	}
 
 	return WriteResult{Seq: batches[len(batches)-1].Seq, MessagesAfterPersist: delayed}, nil
 }
 
-// putBack puts the batches and messages of a failed turn back at the front of the queue.
-func (w *Writer) putBack() {
+// putBack puts the batches of a turn, except for the written ones, and all its messages back at the front of the queue.
+func (w *Writer) putBack(written int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	w.mu.batches = append(w.batches, w.mu.batches...)
+	w.mu.batches = append(w.batches[written:], w.mu.batches...)
 	w.mu.delayed = append(w.delayed, w.mu.delayed...)
 	w.batches, w.delayed = nil, nil
 }

@@ -8,6 +8,7 @@
 //	             and allocates segments
 //	applier      applies committed entries to the store and wakes the requests that wait for them
 //	disk watch   measures the free space of the volume
+//	reclaimer    frees the space of purged history while the volume is low on space
 //
 // The other goroutines put their input for the main loop into the inbox and wake the loop. The main loop never waits
 // for a disk or a peer.

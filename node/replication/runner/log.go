@@ -7,6 +7,7 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -23,8 +24,15 @@ func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv
 }
 
 func (r *Runner) propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
+	status := r.Status()
+	claimed, err := r.disk.Claim(ctx, &c, storage.Cluster{Members: len(status.Membership.Members), Space: status.Space})
+	if err != nil {
+		return kv.Result{}, err
+	}
+
 	p, err := r.replica.Register(c, r.Status().Ticks)
 	if err != nil {
+		r.disk.Release(claimed)
 		return kv.Result{}, err
 	}
 
@@ -34,8 +42,13 @@ func (r *Runner) propose(ctx context.Context, c kv.Command, answerBytes int) (kv
 	r.inbox.put(func(a *arrivals) { a.proposals = append(a.proposals, p) })
 	select {
 	case o := <-p.Done():
+		r.disk.Release(claimed)
 		return o.Result, o.Err
 	case <-ctx.Done():
+		go func() { // the command needs its space also without a client
+			<-p.Done()
+			r.disk.Release(claimed)
+		}()
 		return kv.Result{}, ctx.Err()
 	}
 }

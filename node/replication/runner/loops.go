@@ -142,6 +142,11 @@ func (r *Runner) runApplier() {
 			return
 		}
 
+		// Purging writes, too. It must not take the last space from the compactions that free space.
+		if r.reclaiming.Load() && r.disk.Space.State().Out {
+			continue
+		}
+
 		more, err := r.replica.Applier().GC()
 		if err != nil {
 			r.env.StorageFailed(err)
@@ -190,6 +195,43 @@ func (r *Runner) runDiskWatch() {
 		r.inbox.call(func(x *replica.Replica) { x.ReportSpace(space) })
 		if r.disk.Space.NeedsRetry() {
 			signal(r.wakeWriter)
+		}
+		if space.Low {
+			signal(r.wakeReclaimer)
+		}
+	}
+}
+
+// runReclaimer frees the disk space of purged history while the disk is low on space. The store's own compactions
+// follow its writes, of which there are hardly any then.
+func (r *Runner) runReclaimer() {
+	reclaimed := int64(-1) // an earlier process may have purged history
+	for {
+		select {
+		case <-r.running.Done():
+			return
+		case <-r.wakeReclaimer:
+		}
+
+		purged := r.disk.Store.PurgeSteps()
+		if purged == reclaimed || r.disk.Store.Compacted() < 0 {
+			continue
+		}
+
+		wasLow := r.disk.Space.State().Low
+		r.reclaiming.Store(true)
+		err := r.disk.Store.Reclaim(r.running)
+		r.reclaiming.Store(false)
+		signal(r.wakeApplier)
+
+		if err != nil {
+			r.cfg.Logger.V(1).Info("not all space of purged history was freed: retrying", "error", err.Error())
+			continue
+		}
+		reclaimed = purged
+		r.disk.Space.MeasureSoon()
+		if wasLow {
+			signal(r.wakeReclaimer) // for what GC has purged meanwhile
 		}
 	}
 }

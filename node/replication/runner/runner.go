@@ -70,9 +70,11 @@ type Runner struct {
 	statusChanged wait.Signal // notified by the main loop, and by Stop
 	storeChanged  wait.Signal // notified by the applier, and by Stop
 
-	wakeWriter  chan struct{}
-	wakeApplier chan struct{}
-	logJobs     chan func() // for the log writer
+	wakeWriter    chan struct{}
+	wakeApplier   chan struct{}
+	wakeReclaimer chan struct{}
+	logJobs       chan func() // for the log writer
+	reclaiming    atomic.Bool // the reclaimer is working
 
 	running   context.Context // ends at Stop
 	stop      context.CancelFunc
@@ -113,6 +115,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 		endLeaderContext: func() {},
 		wakeWriter:       make(chan struct{}, 1),
 		wakeApplier:      make(chan struct{}, 1),
+		wakeReclaimer:    make(chan struct{}, 1),
 		logJobs:          make(chan func()),
 	}
 
@@ -150,6 +153,7 @@ func (r *Runner) Start() {
 	r.loops.Go(r.runWriter)
 	r.loops.Go(r.runDiskWatch)
 	r.storeWork.Go(r.runApplier)
+	r.storeWork.Go(r.runReclaimer)
 }
 
 // Stop makes the goroutines end and returns at once. Waiting requests fail with outcome.ErrStopped.

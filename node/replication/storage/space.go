@@ -11,11 +11,11 @@ import (
 )
 
 // Bounds are how many bytes must be free on the volume: below Low it is low on space, below Out it is out of space.
-// Zero stands for the default: an eighth of the volume, at most 1 GiB, and a 32nd of it, at most 128 MiB.
+// Zero stands for the default: an eighth of the volume, at most 1 GiB, and half of Low, at most a 16th of it.
 type Bounds struct{ Low, Out int64 }
 
 func (b Bounds) low(size int64) int64 { return cmp.Or(b.Low, min(size/8, 1<<30)) }
-func (b Bounds) out(size int64) int64 { return cmp.Or(b.Out, min(size/32, 128<<20)) }
+func (b Bounds) out(size int64) int64 { return cmp.Or(b.Out, min(size/16, b.low(size)/2)) }
 
 // evaluate returns the new state of a volume; before is its previous state. Free space must exceed a bound by a quarter
 // before the volume counts as recovered, so that the state does not change back and forth at the bound.
@@ -36,8 +36,9 @@ type Space struct {
 
 	free, size       atomic.Int64
 	low, out         atomic.Bool
-	logFull          atomic.Bool // the log could not allocate its next segment
-	unwritten        atomic.Bool // the log writer holds a batch for which there was no space
+	logFull          atomic.Bool  // the log could not allocate its next segment
+	unwritten        atomic.Bool  // the log writer holds a batch for which there was no space
+	claimed          atomic.Int64 // bytes, see Disk.Claim
 	measureRequested chan struct{}
 	// Bytes appended to the log when the log writer last requested a measurement; only the log writer uses it.
 	measuredAtBytes uint64
@@ -98,6 +99,9 @@ func (s *Space) LowBound() int64 { return s.cfg.Bounds.low(s.size.Load()) }
 // OutBound returns the free space below which the volume is out of space.
 func (s *Space) OutBound() int64 { return s.cfg.Bounds.out(s.size.Load()) }
 
+// FlushBound returns the free space that flushes of the store leave to its compactions and to the log.
+func (s *Space) FlushBound() int64 { return s.OutBound() / 2 }
+
 // MeasureRequested returns a channel that delivers a value when free space should be measured at once.
 func (s *Space) MeasureRequested() <-chan struct{} { return s.measureRequested }
 
@@ -130,7 +134,7 @@ func (s *Space) SetUnwritten(kept bool) { s.unwritten.Store(kept) }
 
 // measurementsPerBound is the number of measurements while the log grows by the size of the lower bound. A small volume
 // could otherwise fill up between two periodic measurements.
-const measurementsPerBound = 4
+const measurementsPerBound = 8
 
 // Reserve frees a part of the disk space of removed segments and allocates the next segment. The log writer calls it
 // after each write. If there is no space for a segment, Reserve returns nil and the volume counts as out of space. It

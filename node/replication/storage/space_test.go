@@ -14,8 +14,11 @@ func TestDiskBounds(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	c := Bounds{}
 	for _, v := range []struct{ size, low, out, segment int64 }{
-		{256 * mib, 32 * mib, 8 * mib, 4 * mib}, {gib, 128 * mib, 32 * mib, 16 * mib},
-		{4 * gib, 512 * mib, 128 * mib, 64 * mib}, {100 * gib, gib, 128 * mib, 64 * mib}, {32 * mib, 4 * mib, mib, mib},
+		{256 * mib, 32 * mib, 16 * mib, 4 * mib},
+		{gib, 128 * mib, 64 * mib, 16 * mib},
+		{4 * gib, 512 * mib, 256 * mib, 64 * mib},
+		{100 * gib, gib, 512 * mib, 64 * mib},
+		{32 * mib, 4 * mib, 2 * mib, mib},
 	} {
 		low := c.low(v.size)
 		out := c.out(v.size)
@@ -27,13 +30,13 @@ func TestDiskBounds(t *testing.T) {
 	}
 
 	s, seen := raft.Space{}, ""
-	for _, free := range []int64{200, 129, 127, 130, 159, 31, 39, 41, 161, 129} {
+	for _, free := range []int64{200, 129, 127, 130, 159, 63, 79, 81, 161, 129} {
 		s = c.evaluate(s, free*mib, gib)
 		seen += fmt.Sprintf("%d %v, ", free, s)
 	}
 
 	const want = "200 has space, 129 has space, 127 low on space, 130 low on space, 159 low on space, " +
-		"31 out of space, 39 out of space, 41 low on space, 161 has space, 129 has space, "
+		"63 out of space, 79 out of space, 81 low on space, 161 has space, 129 has space, "
 	if seen != want {
 		t.Errorf("states: %s", seen)
 	}

@@ -8,6 +8,21 @@
 // log, or from a peer's snapshot if the log was compacted. The quarantined store is deleted when the new one has caught
 // up. Any other damage is an error: the member must be replaced.
 //
+// # Disk space
+//
+// The end of the free space is a reserve. The figures are the defaults, as parts of the volume:
+//
+//	below  1/8    low   commands that add data are refused. The log keeps two segments, and the store reclaims the
+//	                    space of purged history at once
+//	below  1/16   out   only commands that repair the cluster are accepted (kv.Store.Repairs)
+//	below  3/64         the log allocates only short segments, so that the flush fits that lets it shrink
+//	below  1/32         large flushes of the store wait, so that the compactions fit that let it shrink
+//	below  1/256        all tables wait. The rest is for Pebble's manifest and for a start
+//
+// Space measures, and the leader decides for the cluster (raft.Space). A measurement shows a command only after it was
+// written, and a deletion writes history for every key before a compaction can free anything. So each command first
+// claims the space that it needs (Disk.Claim).
+//
 // # Copies
 //
 // A data directory, a volume or a snapshot of one can be copied, and the copy can be started while the original runs.
@@ -103,6 +118,13 @@ func Open(cfg Config) (*Disk, raft.Restored, error) {
 		return nil, raft.Restored{}, err
 	}
 
+	// A start writes a few small files. The log allocates its next segment again if there is space.
+	if d.Space.State().Out {
+		if err := wal.RemoveSpare(cfg.FS, cfg.Dir.Log()); err != nil {
+			return nil, raft.Restored{}, fmt.Errorf("free disk space for the start: %w", err)
+		}
+	}
+
 	restored, err := d.openUnlessCopy()
 	if err != nil {
 		return nil, raft.Restored{}, errors.Join(err, d.Close())
@@ -143,6 +165,7 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 		Create:       d.cfg.Dir.Identity().Cluster == 0,
 		Covered:      covered,
 		SegmentBytes: cmp.Or(d.cfg.SegmentBytes, SegmentBytes(d.Space.Size())),
+		LeaveBytes:   d.Space.OutBound() * 3 / 4,
 		KeepBytes:    d.cfg.KeepBytes,
 		Clock:        d.cfg.Clock,
 	})

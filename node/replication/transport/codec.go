@@ -196,7 +196,7 @@ func (e *encoder) fillRequest(body raft.Body) (kind uint8, err error) {
 		for _, p := range b.Proposals {
 			e.refs = append(e.refs, p.Ref)
 			e.payloads = append(e.payloads, p.Payload)
-			e.raw = append(e.raw, packFlags(p.Grows))
+			e.raw = append(e.raw, packFlags(p.Grows, p.Repairs))
 		}
 		v.Refs = e.refs
 		v.Payloads = e.payloads
@@ -395,7 +395,12 @@ func (d *decoder) forward() (raft.Body, error) {
 	}
 	f := raft.Forward{Proposals: make([]raft.Proposal, len(v.Refs))}
 	for i := range v.Refs {
-		f.Proposals[i] = raft.Proposal{Ref: v.Refs[i], Grows: v.Raw[i]&1 != 0, Payload: v.Payloads[i]}
+		f.Proposals[i] = raft.Proposal{
+			Ref:     v.Refs[i],
+			Grows:   v.Raw[i]&1 != 0,
+			Repairs: v.Raw[i]&2 != 0,
+			Payload: v.Payloads[i],
+		}
 	}
 	return f, nil
 }

@@ -159,7 +159,7 @@
 //	                        refs index and checksum of the state, or nil
 //	6     HeartbeatReply    a read round; flags 1 low on space, 2 out of space; refs as in Heartbeat
 //	7     TimeoutNow
-//	8     Forward           refs and payloads of the proposals; raw one byte for each, 1 if it lets the data grow
+//	8     Forward           refs and payloads of the proposals; raw one byte for each: 1 lets the data grow, 2 repairs
 //	9     ForwardRefused    a reason; refs of the proposals
 //	10    ReadRequest       a ref
 //	11    ReadReply         a ref, b read index, c reason of a refusal

@@ -157,7 +157,10 @@ func bodies() []raft.Body {
 		raft.HeartbeatReply{Space: raft.Space{Low: true, Out: true}, StateHash: raft.StateHash{Index: 1024, Sum: 7}},
 		raft.TimeoutNow{},
 		raft.Forward{
-			Proposals: []raft.Proposal{{Ref: 1, Payload: []byte("x")}, {Ref: 2, Grows: true, Payload: []byte("y")}},
+			Proposals: []raft.Proposal{
+				{Ref: 1, Repairs: true, Payload: []byte("x")},
+				{Ref: 2, Grows: true, Payload: []byte("y")},
+			},
 		},
 		raft.ForwardRefused{Refs: []uint64{1, 2}, Reason: raft.RefusedBusy},
 		raft.ReadRequest{Ref: 11},

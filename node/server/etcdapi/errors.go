@@ -90,6 +90,10 @@ func toStatus(err error) error {
 		return err
 	}
 
+	if deletion, ok := errors.AsType[*outcome.DeletionError](err); ok { // etcd's NOSPACE would hide the remedy
+		return status.Error(codes.ResourceExhausted, "raftsman: "+deletion.Error())
+	}
+
 	for _, t := range translations {
 		if errors.Is(err, t.internal) {
 			return t.etcd

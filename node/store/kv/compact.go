@@ -54,7 +54,7 @@ func (s *Store) GC(events int) (more bool, err error) {
 	}
 	upTo := s.purgeable(s.meta)
 	if upTo <= s.meta.purged {
-		return false, nil
+		return s.purgeReplaced(events)
 	}
 
 	s.metrics.purging()
@@ -72,12 +72,16 @@ func (s *Store) GC(events int) (more bool, err error) {
 		return false, err
 	}
 	s.metrics.purged(step.events, more)
+	s.purgeSteps.Add(1)
 
 	if !more && s.hasTombstones {
 		s.hasTombstones, err = anyTombstone(s.gen.db)
 	}
 
-	return more, err
+	if more || err != nil {
+		return more, err
+	}
+	return s.purgeReplaced(events)
 }
 
 // nextPurge collects the next blocks that have no event after a revision.

@@ -91,6 +91,9 @@
 // b, and the tombstone if the event is the deletion that wrote it. A write of a key whose newest version is not later
 // than the purged revision first copies that version to row b, because no event holds it any more.
 //
+// Last, GC removes the rows b and v of the versions that the events at the compacted revision replaced. An older event
+// that shares a block with later ones may then refer to a missing value; no read returns such an event.
+//
 // With Options.RetainHistory, GC also keeps the events that the archive still needs (Store.RetainAfter).
 //
 // Members may differ in the boundaries of blocks, in the purged revision and in the previous revisions of events. What

@@ -110,12 +110,14 @@ type Store struct {
 	leases        map[int64]leaseWithKeys // changed under leasesMu
 	cache         metaCache
 	batch         batch
-	stateHashes   []StateHash // not returned by TakeStateHashes yet
-	hasTombstones bool        // there may be tombstones; if not, lookups skip them
+	stateHashes   []StateHash   // not returned by TakeStateHashes yet
+	hasTombstones bool          // there may be tombstones; if not, lookups skip them
+	replacedUpTo  eventPosition // where purgeReplaced continues
 
 	leasesMu       sync.RWMutex  // guards reads of leases on other goroutines
 	lastGeneration atomic.Uint64 // highest generation number in use
 	retainedAfter  atomic.Int64  // GC keeps the events after this revision
+	purgeSteps     atomic.Int64  // commits of GC
 }
 
 // Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that
@@ -213,6 +215,7 @@ func (s *Store) adopt(gen *generation) error {
 	s.leases = leases
 	s.leasesMu.Unlock()
 	s.cache.clear()
+	s.replacedUpTo = eventPosition{}
 	s.stateHashes = nil
 	if m.Index > 0 && m.Index%s.opts.StateHashInterval == 0 {
 		s.stateHashes = []StateHash{{m.Index, m.StateHash}}

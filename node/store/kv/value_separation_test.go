@@ -42,15 +42,23 @@ func separatedRows(t testing.TB, v *View) (present, referenced map[string]bool) 
 	return present, referenced
 }
 
-// compareSeparated checks that every separated value is referred to and that every reference has a value.
+// compareSeparated checks that every separated value is referred to and that every needed reference has a value.
 func (p *modelTest) compareSeparated(s *Store) {
 	p.t.Helper()
 	v := s.View()
 	defer mustClose(p.t, v)
 
 	present, referenced := separatedRows(p.t, v)
+	replaced := map[string]bool{} // no read needs these values
+	must(p.t, eachEvent(v.snap, 0, func(e Event) error {
+		if e.KV.ModRevision <= min(v.meta.compacted, v.meta.purged+1) {
+			replaced[string(rowValue(nil, e.PrevRevision, e.KV.Key))] = true
+		}
+		return nil
+	}))
+
 	for row := range referenced {
-		if !present[row] {
+		if !present[row] && !replaced[row] {
 			p.fatalf("value %q is not there", row)
 		}
 	}
@@ -113,7 +121,7 @@ func TestValueSeparation(t *testing.T) {
 			}
 		}
 
-		apart("4 b=2", "5 a=3") // the event that replaced the value of b is at the compacted revision
+		apart("5 a=3") // also if the event that replaced the value of b is at the compacted revision
 		mustApply(t, s, []Entry{w.put("c", "small"), w.compact(7)})
 		if _, err := s.GC(100); err != nil {
 			t.Fatal(err)

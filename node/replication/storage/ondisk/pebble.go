@@ -51,7 +51,7 @@ func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 	options := p.Options
 	options.Logger = pebbleLogger{p, &opening}
 	options.DiskFull = lsm.DiskFullPolicy{
-		ReserveBytes: uint64(s.OutBound() / 2),
+		ReserveBytes: uint64(s.FlushBound()),
 		Wait:         func(err error) error { return p.waitForSpace(s, err) },
 	}
 	options.Clock = lsm.Clock{Now: time.Now, After: time.After}

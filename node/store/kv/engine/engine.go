@@ -4,6 +4,7 @@
 package engine
 
 import (
+	"context"
 	"errors"
 	"io"
 )
@@ -85,6 +86,10 @@ type DB interface {
 	Flush() error
 	// Size is the generation's size on disk in bytes.
 	Size() int64
+	// Unflushed is an upper bound for the bytes that have been committed but not flushed.
+	Unflushed() int64
+	// Reclaim frees the disk space of deleted rows that no reader needs. It needs little free space itself.
+	Reclaim(ctx context.Context) error
 	// Close closes the generation. Data that was not flushed may be lost.
 	Close() error
 }

@@ -20,9 +20,16 @@ type DiskFullPolicy struct {
 	// it, and Pebble can be closed. Pebble keeps retrying until it is closed, so Wait must block for a moment even
 	// then. nil: a full disk is an error like any other.
 	Wait func(error) error
-	// ReserveBytes is the free disk space, in bytes, that tables must leave to the manifest and the Raft log.
+	// ReserveBytes is the free disk space, in bytes, that large flushes leave to compactions, which free space, and to
+	// the Raft log. Compactions, and the small flushes that let the log shrink, leave an eighth of it to the manifest.
 	ReserveBytes uint64
 }
+
+// compacting is Pebble's category for files that a compaction writes.
+const compacting vfs.DiskWriteCategory = "pebble-compaction"
+
+// manifestShare is ReserveBytes divided by the part of it that no table may use.
+const manifestShare = 8
 
 // isShortage reports whether an error means that the disk is full or that no file descriptor is left.
 func isShortage(err error) bool {
@@ -40,6 +47,7 @@ type retryFS struct {
 	vfs.FS
 	policy   DiskFullPolicy
 	tableErr atomic.Pointer[error] // error of the last table that failed
+	added    atomic.Int64          // bytes of tables that add data, since their last check of the reserve
 }
 
 func newRetryFS(fs vfs.FS, p DiskFullPolicy) vfs.FS {
@@ -73,11 +81,21 @@ func (f *retryFS) createTable(name string, category vfs.DiskWriteCategory) (vfs.
 			return nil, err
 		}
 	}
-	if err := f.checkReserve(name); err != nil {
+	if err := f.checkFree(name, f.policy.ReserveBytes/manifestShare); err != nil {
 		return nil, err
 	}
+
 	file, err := f.FS.Create(name, category)
-	return f.wrap(file, name, true, err)
+	if err != nil {
+		return nil, err
+	}
+	return &retryFile{
+		File:     file,
+		fs:       f,
+		name:     name,
+		isTable:  true,
+		addsData: category != compacting,
+	}, nil
 }
 
 func (f *retryFS) wrap(file vfs.File, name string, isTable bool, err error) (vfs.File, error) {
@@ -114,10 +132,10 @@ func (f *retryFS) OpenDir(name string) (vfs.File, error) {
 	return f.wrap(dir, name, true, err)
 }
 
-// checkReserve returns ENOSPC if only the space reserved for the manifest and the log is left.
-func (f *retryFS) checkReserve(name string) error {
+// checkFree returns ENOSPC if fewer bytes than that are free.
+func (f *retryFS) checkFree(name string, bytes uint64) error {
 	usage, err := f.FS.GetDiskUsage(f.PathDir(name))
-	if err == nil && usage.AvailBytes < f.policy.ReserveBytes {
+	if err == nil && usage.AvailBytes < bytes {
 		return syscall.ENOSPC
 	}
 	return nil // no reserve if the free space is unknown
@@ -126,14 +144,15 @@ func (f *retryFS) checkReserve(name string) error {
 // retryFile is a file that is written through a retryFS.
 type retryFile struct {
 	vfs.File
-	fs      *retryFS
-	name    string
-	isTable bool
-	written int // bytes written since the last check of the reserve
+	fs       *retryFS
+	name     string
+	isTable  bool
+	addsData bool // a table of a flush or of a received snapshot
+	written  int  // bytes written since the last check of the reserve
 }
 
-// reserveCheckBytes is the number of bytes of a table between two checks of the reserve.
-const reserveCheckBytes = 1 << 20
+// reserveCheckBytes is the number of bytes between two checks of the reserve, and so the size of a small flush.
+const reserveCheckBytes = 256 << 10
 
 func (f *retryFile) Write(b []byte) (int, error) {
 	if f.isTable {
@@ -151,15 +170,28 @@ func (f *retryFile) Write(b []byte) (int, error) {
 }
 
 func (f *retryFile) writeTable(b []byte) (int, error) {
-	f.written += len(b)
-	if f.written >= reserveCheckBytes {
-		f.written = 0
-		if err := f.fs.checkReserve(f.name); err != nil {
-			return 0, f.save(err)
-		}
+	if err := f.checkReserve(len(b)); err != nil {
+		return 0, f.save(err)
 	}
 	n, err := f.File.Write(b)
 	return n, f.save(err)
+}
+
+// checkReserve counts the bytes of the next write, and returns ENOSPC if the table may not grow. A flush has many
+// tables, which are counted together.
+func (f *retryFile) checkReserve(bytes int) error {
+	reserve := f.fs.policy.ReserveBytes
+	if f.addsData && f.fs.added.Add(int64(bytes)) >= reserveCheckBytes {
+		f.fs.added.Store(0)
+		return f.fs.checkFree(f.name, reserve)
+	}
+
+	f.written += bytes
+	if f.written < reserveCheckBytes {
+		return nil
+	}
+	f.written = 0
+	return f.fs.checkFree(f.name, reserve/manifestShare)
 }
 
 // Sync records the error of a table that fails only now. A failed sync is never retried.

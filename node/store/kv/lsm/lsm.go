@@ -106,6 +106,7 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	// Compression of data that is rewritten repeatedly costs more processor time than the saved disk space is worth.
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	options.Experimental.SpanPolicyFunc = splitByKind
+	e.opts.DiskFull.limitTables(options)
 	return options
 }
 
@@ -208,6 +209,8 @@ func (d db) NewBatch(size int) engine.Batch {
 func (d db) NewLoader() engine.Loader { return newLoader(d.DB, d.e, d.number) }
 
 func (d db) Size() int64 { return int64(d.Metrics().DiskSpaceUsage()) }
+
+func (d db) Unflushed() int64 { return int64(d.Metrics().MemTable.Size) }
 
 func (s snapshot) Get(key []byte) ([]byte, io.Closer, error) { return get(s.Snapshot, key) }
 

@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -65,6 +66,12 @@ func (d *db) Size() int64 {
 	}
 	return size
 }
+
+// Unflushed returns 0: a flush takes no space on the simulated volume.
+func (d *db) Unflushed() int64 { return 0 }
+
+// Reclaim flushes, which drops the deleted rows.
+func (d *db) Reclaim(context.Context) error { return d.Flush() }
 
 // Close drops everything that is not durable, so that the next opener cannot depend on it.
 func (d *db) Close() error {

@@ -1,0 +1,115 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/kv"
+)
+
+const (
+	// smallCommand and smallDeletion are the bytes that a command, and the keys that it deletes, may need whatever is
+	// free. So data can be deleted piece by piece as long as the cluster accepts the command at all. A small command
+	// fits into a short segment of the log.
+	smallCommand  = 48 << 10
+	smallDeletion = 256 << 10
+	// maxDeletionGrowth bounds how many times the store's size a deletion of all keys writes. The store's tables omit
+	// the prefix that a key shares with the previous one, in up to 15 of 16 rows, but its history does not.
+	maxDeletionGrowth = 64
+)
+
+// Cluster is what Claim must know about the cluster.
+type Cluster struct {
+	// Members is the number of members, all of which propose commands at the same time.
+	Members int
+	Space   raft.Space
+}
+
+// Claim claims the disk space that a command needs in log and store. The caller passes the returned bytes to Release
+// once the command has its outcome.
+//
+// Commands share this member's part of the space above OutBound. Each gets at most half of what is left, so that large
+// commands cannot keep small ones out. Commands that repair the cluster never wait for others while space is low, and
+// their deletions may use all space above FlushBound.
+//
+// The error matches outcome.ErrBusy if other commands hold the space, and outcome.ErrNoSpace if the command does not
+// fit on its own; for a deletion of ranges or leases it is an *outcome.DeletionError. Other errors are the store's or
+// the context's.
+func (d *Disk) Claim(ctx context.Context, c *kv.Command, cluster Cluster) (bytes int64, err error) {
+	repairs := d.Store.Repairs(c)
+	bytes, deletesMany := c.DiskBytes()
+	room := d.room(d.Space.Free(), false, cluster)
+
+	// Whether data may be added is the leader's decision.
+	if bytes > max(room, smallCommand) && !c.Grows() {
+		return 0, outcome.ErrNoSpace
+	}
+	preferred := repairs && cluster.Space.Low && bytes <= smallCommand
+
+	if deletesMany {
+		var deletion int64
+		deletion, room, err = d.measureDeletion(ctx, c, repairs, cluster)
+		if err != nil {
+			return 0, err
+		}
+		bytes += deletion
+	}
+
+	others := d.Space.claimed.Add(bytes) - bytes
+	if others > 0 && bytes > (room-others)/2 && !preferred {
+		d.Release(bytes)
+		return 0, fmt.Errorf("commands in progress have claimed %d bytes of disk space: %w", others, outcome.ErrBusy)
+	}
+	return bytes, nil
+}
+
+// Release ends a claim.
+func (d *Disk) Release(bytes int64) { d.Space.claimed.Add(-bytes) }
+
+// room returns how many of the free bytes the commands of one kind may claim on this member.
+func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
+	room := free - d.Space.FlushBound()
+	if !repairs {
+		room = free - d.Space.OutBound()
+	}
+
+	// The disks that are low are smaller than this one. They hold the same store, which tells the size of their reserve.
+	if cluster.Space.Low && !d.Space.State().Low {
+		room = min(room, d.Store.Size()/16)
+	}
+
+	if repairs {
+		return room
+	}
+	return room / int64(max(cluster.Members, 1))
+}
+
+// measureDeletion returns the bytes that a command writes to delete its ranges or leases, and the room for it. Errors
+// as for Claim.
+func (d *Disk) measureDeletion(
+	ctx context.Context,
+	c *kv.Command,
+	repairs bool,
+	cluster Cluster,
+) (bytes, room int64, err error) {
+	// Earlier deletions may have been applied since the last measurement, and may not be flushed yet.
+	stored, unflushed := d.Store.Size(), d.Store.Unflushed()
+	free, _, err := d.cfg.FS.Free(d.cfg.Path)
+	if err != nil {
+		free = d.Space.Free() // the periodic measurement reports the error
+	}
+
+	room = d.room(free-unflushed, repairs, cluster)
+	if room/maxDeletionGrowth > stored+unflushed {
+		return 0, room, nil
+	}
+
+	limit := max(room, smallDeletion)
+	bytes, keys, err := d.Store.DeletionBytes(ctx, c, limit)
+	if err == nil && bytes > limit {
+		err = &outcome.DeletionError{Keys: keys}
+	}
+	return bytes, room, err
+}
