@@ -152,7 +152,7 @@ func container(c *api.RaftCluster, d Defaults) corev1.Container {
 		Resources:       c.Spec.Resources,
 		VolumeMounts:    []corev1.VolumeMount{{Name: volume, MountPath: DataDir}},
 		SecurityContext: security(c),
-		// Replaying a long log may take minutes. After that, a member whose main loop does not respond is restarted.
+		// Replaying a long log may take minutes. After that, a member that makes no progress is restarted.
 		StartupProbe:   probe("/livez", 1, 600),
 		LivenessProbe:  probe("/livez", 10, 3),
 		ReadinessProbe: probe("/readyz", 2, 2),

@@ -28,6 +28,7 @@ func (r *Runner) runReplica() {
 			r.replica.Tick()
 			r.activity.Tick()
 			r.recordTick(time.Now())
+			r.watchApplier()
 		case <-r.inbox.wake:
 			runtime.Gosched() // lets other goroutines add their input to this turn
 		}
@@ -147,7 +148,7 @@ func (r *Runner) runApplier() {
 			continue
 		}
 
-		more, err := r.replica.Applier().GC()
+		more, err := watched(&r.applierWatch, r.replica.Applier().GC)
 		if err != nil {
 			r.env.StorageFailed(err)
 			return
@@ -162,7 +163,7 @@ func (r *Runner) runApplier() {
 // applyAll runs the replica's applier until nothing is left to apply.
 func (r *Runner) applyAll() error {
 	for {
-		turn, err := r.replica.Applier().Run()
+		turn, err := watched(&r.applierWatch, r.replica.Applier().Run)
 		if err != nil || turn.Index == 0 {
 			return err
 		}

@@ -66,6 +66,7 @@ type Runner struct {
 	state            Status // the fields that publish does not read from the replica; only the main loop uses it
 	endLeaderContext context.CancelFunc
 	counters         counters
+	applierWatch     applierWatch
 
 	statusChanged wait.Signal // notified by the main loop, and by Stop
 	storeChanged  wait.Signal // notified by the applier, and by Stop
@@ -143,6 +144,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 	r.snapshots = newSnapshots(r)
 	r.replica.ReportSpace(disk.Space.State())
 	r.publish()
+	r.applierWatch.lastAtStart = r.Status().Last
 	disk.SetCatchUpIndex(r.Status().Commit)
 	return r, nil
 }

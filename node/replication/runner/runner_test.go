@@ -37,6 +37,12 @@ func (alone) SendSnapshot(context.Context, raft.MemberID, func(io.ReadWriter) er
 // newRunner starts a runner on a real disk. Its disk is closed at the end of the test.
 func newRunner(t *testing.T) *Runner {
 	t.Helper()
+	return newRunnerWith(t, nil)
+}
+
+// newRunnerWith is newRunner with a function that the applier calls after each batch.
+func newRunnerWith(t *testing.T, onChange func(kv.Changes)) *Runner {
+	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")
 	dir, err := datadir.Open(vfs.OS(), path, "a", 1, datadir.Random64)
 	if err != nil {
@@ -45,7 +51,7 @@ func newRunner(t *testing.T) *Runner {
 
 	log := testr.New(t)
 	store := ondisk.Pebble{
-		Options: kv.Options{MemTableBytes: 4 << 20},
+		Options: kv.Options{MemTableBytes: 4 << 20, OnChange: onChange},
 		Running: t.Context(),
 		Failed:  alone{t}.StorageFailed,
 		Logger:  log,

@@ -19,6 +19,8 @@ type Status struct {
 	// Ticks counts the ticks since the start; LastTick is the time of the last one.
 	Ticks    uint64
 	LastTick time.Time
+	// Applier is updated at every tick.
+	Applier ApplierStatus
 	// LeaderContext ends when the known leader changes. "No leader" counts as a value of its own.
 	LeaderContext context.Context
 }

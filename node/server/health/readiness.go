@@ -25,6 +25,11 @@ const (
 	readyLag = 10_000
 	// stuckAfter is how long the main loop may make no progress before the member counts as stuck.
 	stuckAfter = 15 * time.Second
+	// slowApply is how long the applier may work on one entry before that is a reason not to be ready.
+	slowApply = 2 * time.Second
+	// applierStuckAfter is how long the applier may work without a write to the store before it counts as stuck. What
+	// an entry reads without writing is bounded, and takes seconds.
+	applierStuckAfter = time.Minute
 	// requestTimeout is how long a request waits for this member to catch up, as in etcd.
 	requestTimeout = 5 * time.Second
 )
@@ -218,6 +223,8 @@ func transientReason(status *runner.Status, caughtUp bool) string {
 		return "the disk does not respond"
 	case lag > 0 && status.Lost > 0:
 		return fmt.Sprintf("the store waits for %d lost entries of the log", status.Lost)
+	case lag > 0 && status.Applier.Busy > slowApply:
+		return fmt.Sprintf("the store has applied no entry for %v", status.Applier.Busy)
 	case lag > readyLag:
 		return fmt.Sprintf("the store is %d entries behind", lag)
 	}
@@ -244,7 +251,7 @@ func (h grpcHealth) Check(
 // Member returns the state that the probes report. The checks have etcd's names.
 func (r *Readiness) Member(v Versions) Member {
 	return Member{
-		Live:      []Check{{Name: "serializable_read", Run: r.checkProgress}},
+		Live:      []Check{{Name: "serializable_read", Run: r.checkLive}},
 		Ready:     r.checks(),
 		Alarms:    r.alarms,
 		CheckRead: r.checkRead,
@@ -253,10 +260,17 @@ func (r *Readiness) Member(v Versions) Member {
 	}
 }
 
-// checkProgress fails if the main loop makes no progress.
-func (r *Readiness) checkProgress(context.Context) error {
-	if stalled := time.Since(r.runner.Status().LastTick); stalled > stuckAfter {
+func (r *Readiness) checkLive(context.Context) error { return checkProgress(r.runner.Status()) }
+
+// checkProgress fails if the main loop or the applier makes no progress. All members apply the same entries, so one
+// entry must not make them restart again and again: a turn that writes may take any time, and so may an entry that was
+// in the log at the start, because the restart has not helped then.
+func checkProgress(status *runner.Status) error {
+	if stalled := time.Since(status.LastTick); stalled > stuckAfter {
 		return fmt.Errorf("the main loop has made no progress for %v", stalled)
+	}
+	if a := status.Applier; a.Stalled > applierStuckAfter && !a.Replaying {
+		return fmt.Errorf("the store has made no progress after entry %d for %v", status.Applied, a.Stalled)
 	}
 	return nil
 }

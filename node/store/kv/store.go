@@ -102,6 +102,7 @@ type Store struct {
 	opts      Options
 	published publisher // the state that readers see
 	metrics   *storeMetrics
+	work      *atomic.Uint64
 
 	// Owned by the applying goroutine.
 	gen           *generation // nil once the store is closed
@@ -124,6 +125,7 @@ type Store struct {
 // the store is damaged. No error removes any data.
 func Open(dir string, opts Options) (*Store, error) {
 	opts.setDefaults()
+	work := new(atomic.Uint64)
 	if opts.Engine == nil {
 		opts.Engine = lsm.New(dir, lsm.Options{
 			FS:              opts.FS,
@@ -133,12 +135,14 @@ func Open(dir string, opts Options) (*Store, error) {
 			Logger:          opts.Logger,
 			DiskFull:        opts.DiskFull,
 			Clock:           opts.Clock,
+			Work:            work,
 		})
 	}
 
 	s := &Store{
 		dir:       dir,
 		opts:      opts,
+		work:      work,
 		cache:     newMetaCache(opts.CacheSlots),
 		published: publisher{stretchKeys: opts.StretchKeys},
 		metrics:   newStoreMetrics(opts.Clock.Now),
@@ -344,6 +348,10 @@ func (s *Store) commit(rows *rowWriter, m meta, writes *writeSet) error {
 
 // Applied returns the store's position in the log.
 func (s *Store) Applied() Applied { return s.published.Load().meta.Applied }
+
+// Work returns a number that grows while a store on Pebble writes rows or tables, or waits for disk space. Reads do not
+// change it.
+func (s *Store) Work() uint64 { return s.work.Load() }
 
 // Revision returns the store's revision.
 func (s *Store) Revision() Revision { return s.published.Load().meta.revision }

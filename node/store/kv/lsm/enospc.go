@@ -46,15 +46,22 @@ func isNoDescriptor(err error) bool {
 type retryFS struct {
 	vfs.FS
 	policy   DiskFullPolicy
+	work     *atomic.Uint64        // Options.Work
 	tableErr atomic.Pointer[error] // error of the last table that failed
 	added    atomic.Int64          // bytes of tables that add data, since their last check of the reserve
 }
 
-func newRetryFS(fs vfs.FS, p DiskFullPolicy) vfs.FS {
+func newRetryFS(fs vfs.FS, p DiskFullPolicy, work *atomic.Uint64) vfs.FS {
 	if p.Wait == nil {
 		return fs
 	}
-	return &retryFS{FS: fs, policy: p}
+
+	wait := p.Wait
+	p.Wait = func(err error) error {
+		work.Add(1)
+		return wait(err)
+	}
+	return &retryFS{FS: fs, policy: p, work: work}
 }
 
 func isTable(name string) bool {
@@ -170,6 +177,7 @@ func (f *retryFile) Write(b []byte) (int, error) {
 }
 
 func (f *retryFile) writeTable(b []byte) (int, error) {
+	f.fs.work.Add(1)
 	if err := f.checkReserve(len(b)); err != nil {
 		return 0, f.save(err)
 	}

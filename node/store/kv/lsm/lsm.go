@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -44,6 +45,8 @@ type Options struct {
 	DiskFull DiskFullPolicy
 	// Clock throttles flushes and compactions during writes; the zero value does not throttle.
 	Clock Clock
+	// Work, if not nil, counts batches. With DiskFull it also counts writes to tables, and waits.
+	Work *atomic.Uint64
 	// ReadOnly opens databases for reading only and changes nothing on disk. It is for tools.
 	ReadOnly bool
 }
@@ -57,7 +60,12 @@ type Engine struct {
 var _ engine.Engine = (*Engine)(nil)
 
 // New returns the engine for a directory. It does not access the disk.
-func New(dir string, opts Options) *Engine { return &Engine{dir: dir, opts: opts} }
+func New(dir string, opts Options) *Engine {
+	if opts.Work == nil {
+		opts.Work = new(atomic.Uint64)
+	}
+	return &Engine{dir: dir, opts: opts}
+}
 
 func (e *Engine) path(name string) string { return e.opts.FS.PathJoin(e.dir, name) }
 
@@ -85,7 +93,7 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 // options returns the Pebble options that all databases share.
 func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	options := &pebble.Options{
-		FS:                          newRetryFS(bufferedFS{orderedFS{e.opts.FS}}, e.opts.DiskFull),
+		FS:                          newRetryFS(bufferedFS{orderedFS{e.opts.FS}}, e.opts.DiskFull, e.opts.Work),
 		DisableWAL:                  true,
 		MemTableSize:                e.opts.MemTableBytes,
 		MaxOpenFiles:                e.opts.OpenFiles,
@@ -203,6 +211,7 @@ func (d db) NewFinder(lo, hi []byte) (engine.Finder, error) {
 
 func (d db) NewBatch(size int) engine.Batch {
 	d.throttler.written.Add(1)
+	d.e.opts.Work.Add(1)
 	return batch{d.NewBatchWithSize(size)}
 }
 
