@@ -65,7 +65,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	if err := s.services.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	token, err := s.services.Logins.Login(ctx, s.services.AuthState(), r.GetName(), r.GetPassword())
+	token, err := s.services.Logins.Login(ctx, s.services.AuthState(), originOf(ctx), r.GetName(), r.GetPassword())
 	return &pb.AuthenticateResponse{Header: s.header(), Token: token}, err
 }
 

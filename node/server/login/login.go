@@ -49,9 +49,9 @@ type Service struct {
 
 	cost      int
 	compare   func(hash, password []byte) error // bcrypt's
-	hashing   chan struct{}                     // one element for each hash in progress
-	passwords cache[struct{}]                   // verified pairs of a hash and a password
-	salt      string                            // of the keys in passwords
+	turns     turns
+	passwords cache[struct{}] // verified pairs of a hash and a password
+	salt      string          // of the keys in passwords
 }
 
 // New checks the settings and reads the key files. The error names the flag and says how to correct it.
@@ -61,11 +61,12 @@ func New(cfg Config) (*Service, error) {
 		cost:    cmp.Or(cfg.BcryptCost, bcrypt.DefaultCost),
 		salt:    rand.Text(),
 		compare: bcrypt.CompareHashAndPassword,
-		hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), // the other processors serve requests
 	}
 	if s.now == nil {
 		s.now = time.Now
 	}
+	s.turns.now = s.now
+	s.turns.slots = max(1, runtime.GOMAXPROCS(0)/2) // the other processors serve requests
 
 	if s.cost < bcrypt.MinCost || s.cost > bcrypt.MaxCost {
 		return nil, fmt.Errorf("--bcrypt-cost is %d: it must be %d to %d", s.cost, bcrypt.MinCost, bcrypt.MaxCost)

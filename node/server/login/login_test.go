@@ -59,7 +59,9 @@ func (f *fixture) change(all ...auth.Change) {
 	}
 }
 
-func (f *fixture) login() string { return must(f.Login(context.Background(), f.state, "u", "p")) }
+func (f *fixture) login() string {
+	return must(f.Login(context.Background(), f.state, Origin{}, "u", "p"))
+}
 
 func (f *fixture) accepts(token string) bool {
 	caller, _ := f.Verify(f.state, token)
@@ -232,12 +234,13 @@ func TestLoginStormIsBounded(t *testing.T) {
 		synctest.Wait()
 		close(release)
 		logins.Wait()
-		if n := hashes.Swap(0); n != int64(cap(f.hashing)) {
-			t.Errorf("1000 logins took %d hashes, want %d", n, cap(f.hashing))
+		if n := hashes.Swap(0); n != int64(f.turns.slots) {
+			t.Errorf("1000 logins took %d hashes, want %d", n, f.turns.slots)
 		}
 
 		for _, name := range []string{"u", "root", "unknown"} {
-			if _, err := f.Login(t.Context(), f.state, name, ""); !errors.Is(err, ErrFailed) || hashes.Swap(0) != 1 {
+			_, err := f.Login(t.Context(), f.state, Origin{}, name, "")
+			if !errors.Is(err, ErrFailed) || hashes.Swap(0) != 1 {
 				t.Errorf("wrong password of %s: %v, want a failure after one hash", name, err)
 			}
 		}

@@ -14,10 +14,10 @@ import (
 var ErrPasswordTooLong = bcrypt.ErrPasswordTooLong
 
 // Hash returns the hash of a new password. It waits while too many hashes are in progress. The error is
-// ErrPasswordTooLong or the context's.
+// ErrPasswordTooLong, one that matches outcome.ErrBusy, or the context's.
 func (s *Service) Hash(ctx context.Context, password string) (string, error) {
 	var hash []byte
-	err := s.inTurn(ctx, func() (err error) {
+	err := s.turns.run(ctx, Origin{}, "", func() (err error) {
 		hash, err = bcrypt.GenerateFromPassword([]byte(password), s.cost)
 		return err
 	})
@@ -25,13 +25,13 @@ func (s *Service) Hash(ctx context.Context, password string) (string, error) {
 }
 
 // Login checks a password and returns a token. It waits like Hash. Errors: ErrNotEnabled, ErrFailed,
-// ErrVerifyOnly, or the context's.
-func (s *Service) Login(ctx context.Context, state *auth.State, name, password string) (token string, err error) {
+// ErrVerifyOnly, one that matches outcome.ErrBusy, or the context's.
+func (s *Service) Login(ctx context.Context, state *auth.State, from Origin, name, password string) (string, error) {
 	if !state.Enabled() {
 		return "", ErrNotEnabled
 	}
 	u := state.User(name)
-	if err := s.inTurn(ctx, func() error { return s.checkPassword(u, password) }); err != nil {
+	if err := s.turns.run(ctx, from, name, func() error { return s.checkPassword(u, password) }); err != nil {
 		return "", err
 	}
 	return s.issue(state, u)
@@ -39,7 +39,7 @@ func (s *Service) Login(ctx context.Context, state *auth.State, name, password s
 
 // checkPassword computes one hash for every failure, so that the time does not reveal which users exist. A correct
 // password is hashed only once: etcd's clients log in for every stream, and all at once after an outage. The cache must
-// be read within inTurn. Otherwise a client could try passwords at any rate by canceling the logins that have to wait.
+// be read within a turn. Otherwise a client could try passwords at any rate by canceling the logins that have to wait.
 func (s *Service) checkPassword(u *auth.User, password string) error {
 	if u == nil || u.Hash == "" {
 		_ = s.compare(s.placeholderHash(), []byte(password)) // only its duration matters
@@ -57,15 +57,3 @@ func (s *Service) checkPassword(u *auth.User, password string) error {
 
 // placeholderHash returns a well-formed bcrypt hash with the configured cost.
 func (s *Service) placeholderHash() []byte { return fmt.Appendf(nil, "$2a$%02d$%053d", s.cost, 0) }
-
-// inTurn calls f when fewer than the maximum number of hashes are in progress. The client port's memory quota bounds
-// the number of waiting requests.
-func (s *Service) inTurn(ctx context.Context, f func() error) error {
-	select {
-	case s.hashing <- struct{}{}:
-		defer func() { <-s.hashing }()
-		return f()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
