@@ -191,6 +191,7 @@ func (p *Port) createHTTPServer() error {
 		},
 		ErrorLog: log.New(io.Discard, "", 0), // it would log only errors that clients cause
 	}
+	gateway.Prepare(p.http)
 	return nil
 }
 

@@ -32,7 +32,7 @@ type acceptedTLS struct {
 
 // ServerHandshake returns the state of the TLS handshake, if there was one.
 func (a acceptedTLS) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	secure, ok := c.(*tls.Conn)
+	secure, ok := c.(interface{ ConnectionState() tls.ConnectionState })
 	if !ok {
 		return a.TransportCredentials.ServerHandshake(c)
 	}

@@ -23,7 +23,7 @@ type Splitter struct {
 }
 
 // Split creates a Splitter; Serve runs it. l returns plain-text connections, or *tls.Conn after the handshake. timeout
-// limits the time for the first bytes in plain text.
+// limits the time for the first bytes in plain text, and for a first request that decides on the server.
 func Split(l net.Listener, timeout time.Duration) *Splitter {
 	s := &Splitter{inner: l, handshakeTimeout: timeout}
 	s.stopped, s.stop = context.WithCancel(context.Background())
@@ -35,7 +35,7 @@ func Split(l net.Listener, timeout time.Duration) *Splitter {
 // GRPC returns the listener of the gRPC server.
 func (s *Splitter) GRPC() net.Listener { return s.grpc }
 
-// HTTP returns the listener of the HTTP server.
+// HTTP returns the listener of the HTTP server, which needs Prepare.
 func (s *Splitter) HTTP() net.Listener { return s.http }
 
 // Serve accepts connections until the listener is closed. It returns once every accepted connection has been delivered
@@ -72,7 +72,7 @@ func (s *Splitter) route(raw net.Conn) {
 
 func (s *Splitter) detectProtocol(raw net.Conn) (to *subListener, conn net.Conn, err error) {
 	if secure, ok := raw.(*tls.Conn); ok {
-		return s.byALPN(secure), secure, nil
+		return s.byALPN(secure)
 	}
 	if err := raw.SetDeadline(time.Now().Add(s.handshakeTimeout)); err != nil {
 		return nil, nil, err
@@ -98,12 +98,16 @@ func (s *Splitter) byPreface(raw net.Conn) (*subListener, net.Conn, error) {
 
 // byALPN needs all protocols that the client has offered. crypto/tls keeps only the chosen one, so the connection below
 // it provides them.
-func (s *Splitter) byALPN(c *tls.Conn) *subListener {
-	hello, ok := c.NetConn().(interface{ OfferedProtocols() []string })
-	if ok && slices.Equal(hello.OfferedProtocols(), []string{"h2"}) {
-		return s.grpc
+func (s *Splitter) byALPN(c *tls.Conn) (*subListener, net.Conn, error) {
+	if c.ConnectionState().NegotiatedProtocol != "h2" {
+		return s.http, c, nil
 	}
-	return s.http
+
+	hello, ok := c.NetConn().(interface{ OfferedProtocols() []string })
+	if ok && !slices.Contains(hello.OfferedProtocols(), "http/1.1") {
+		return s.grpc, c, nil
+	}
+	return s.byFirstRequest(c)
 }
 
 // prefixedConn is a connection whose first bytes have been read already. reader returns them again.
