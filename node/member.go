@@ -120,10 +120,22 @@ func (m *Member) prepare() (err error) {
 	}
 
 	m.cfg.Advertise(m.ports.Peer.Addr(), m.ports.Client.Addr())
+
+	// A wrong name is rejected at the first start. Later it has worked before, and DNS must not keep a member down.
+	if datadir.HasJoined(vfs.OS(), m.cfg.DataDir) {
+		return nil
+	}
 	if err := m.cfg.Resolve(m.running); err != nil {
 		return errors.Join(err, m.ports.Close())
 	}
 	return nil
+}
+
+// reportUnresolved logs a name in the settings that does not resolve.
+func (m *Member) reportUnresolved() {
+	if err := m.cfg.Resolve(m.running); err != nil && m.running.Err() == nil {
+		m.cfg.Log.Info("a name does not resolve: the member runs nevertheless", "error", err.Error())
+	}
 }
 
 // openPorts listens on the four ports, with the limits for their connections.
@@ -380,6 +392,7 @@ func (m *Member) run() error {
 		"admin", m.ports.Admin.Addr().String())
 
 	if m.membership.Local.Cluster() != 0 {
+		m.background.Go(m.reportUnresolved)
 		return nil
 	}
 	if m.cfg.Bootstrap {

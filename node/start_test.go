@@ -231,3 +231,29 @@ func TestDamagedIdentity(t *testing.T) {
 	nodetest.WriteFile(t, filepath.Join(cluster.Config("a").DataDir, "identity"), []byte("damaged"))
 	cluster.CheckReportsCorrupt("a", "identity")
 }
+
+// TestRestartWithoutDNS: a member that has joined starts although the names of a peer and of its own client URL do not
+// resolve, or DNS does not respond.
+func TestRestartWithoutDNS(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	notFound := func(context.Context, string) ([]string, error) { return nil, &net.DNSError{IsNotFound: true} }
+	silent := func(ctx context.Context, _ string) ([]string, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+
+	for _, change := range []func(*node.Config){
+		func(cfg *node.Config) {
+			cfg.AdvertiseClient, cfg.LookupHost = []string{"http://a.invalid:2379"}, notFound
+		},
+		func(cfg *node.Config) { cfg.Peers, cfg.LookupHost = []string{"b.invalid:2380"}, notFound },
+		func(cfg *node.Config) { cfg.Peers, cfg.LookupHost = []string{"b.invalid:2380"}, silent },
+	} {
+		cluster.Stop("a")
+		cfg := cluster.Config("a")
+		change(&cfg)
+		cluster.Start(cfg)
+		cluster.AwaitReady("a")
+		nodetest.Put(t, cluster.KV("a"), "k", "v")
+	}
+}

@@ -229,6 +229,12 @@ func (d *Dir) loadOrCreate(name string, minBoot raft.Boot, draw func() uint64) e
 	return nil
 }
 
+// HasJoined reports whether a directory holds the readable identity of a member of a cluster. It changes nothing.
+func HasJoined(fsys vfs.FS, path string) bool {
+	d := Dir{fs: fsys, path: path}
+	return d.readIdentity() == nil && d.id.Cluster != 0 && !d.id.Removed
+}
+
 // readIdentity reads the identity from disk.
 func (d *Dir) readIdentity() error {
 	file := filepath.Join(d.path, identityFile)
