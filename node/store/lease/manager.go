@@ -156,13 +156,42 @@ func (m *Manager) Run(ctx context.Context) {
 
 		all, wait := m.Decisions()
 		for _, d := range all {
-			proposals.Go(func() { // the lessor bounds how many of these are in flight
-				_, err := m.log.Propose(ctx, d.Command)
-				m.Proposed(d, err)
-			})
+			proposals.Go(func() { m.propose(ctx, d) }) // the lessor bounds how many of these are in flight
 		}
 
 		next = m.clock.After(wait)
+	}
+}
+
+// propose proposes a decision and reports its outcome. If the disk has no space to delete the keys of all expired
+// leases, it proposes each half on its own, so that one large lease does not keep the others alive.
+func (m *Manager) propose(ctx context.Context, d Decision) {
+	_, err := m.log.Propose(ctx, d.Command)
+	if !errors.As(err, new(*outcome.DeletionError)) {
+		m.Proposed(d, err)
+		return
+	}
+
+	expired := d.Work.Expired
+	if len(expired) < 2 {
+		select { // each attempt reads the keys
+		case <-ctx.Done():
+		case <-m.clock.After(m.election):
+		}
+		m.Proposed(d, err)
+		return
+	}
+
+	var halves sync.WaitGroup
+	defer halves.Wait()
+	for _, half := range [][]int64{expired[:len(expired)/2], expired[len(expired)/2:]} {
+		revocation := *d.Command.Revoke
+		revocation.Leases = half
+		part := Decision{
+			Work:    Work{Term: d.Work.Term, Expired: half},
+			Command: kv.Command{Revoke: &revocation},
+		}
+		halves.Go(func() { m.propose(ctx, part) })
 	}
 }
 

@@ -1,0 +1,57 @@
+package lease
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/kv"
+)
+
+// tightLog has no disk space to revoke lease 3. It records the leases that it revokes.
+type tightLog struct {
+	Log
+	mu      sync.Mutex
+	revoked []int64
+}
+
+func (l *tightLog) Propose(_ context.Context, c kv.Command) (kv.Result, error) {
+	if slices.Contains(c.Revoke.Leases, 3) {
+		return kv.Result{}, &outcome.DeletionError{}
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.revoked = append(l.revoked, c.Revoke.Leases...)
+	return kv.Result{}, nil
+}
+
+// A lease whose deletion does not fit on the disk does not keep the leases alive that expire together with it.
+func TestLargeLeaseDoesNotBlockExpiry(t *testing.T) {
+	store, err := kv.Open(t.TempDir(), kv.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+
+	log := &tightLog{}
+	clock := Clock{Now: func() time.Duration { return 0 }, After: time.After}
+	m, err := NewManager(log, store, time.Millisecond, clock)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	expired := []int64{1, 2, 3, 4, 5}
+	m.propose(t.Context(), Decision{
+		Work:    Work{Term: 1, Expired: expired},
+		Command: kv.Command{Revoke: &kv.Revocation{Term: 1, Leases: expired}},
+	})
+
+	slices.Sort(log.revoked)
+	if want := []int64{1, 2, 4, 5}; !slices.Equal(log.revoked, want) {
+		t.Errorf("revoked %v, want %v", log.revoked, want)
+	}
+}
