@@ -459,7 +459,7 @@ type MemberStatus struct {
 	// +optional
 	Zone string `json:"zone,omitempty"`
 	// Disk is the state of the member's disk: ok; filling, if the free space is less than twice the limit below which
-	// the data may not grow; low, if it is below that limit; or full, if the member accepts no more log entries.
+	// the data may not grow; low, if it is below that limit; or full, if only the space for repairs is left.
 	// +optional
 	Disk string `json:"disk,omitempty"`
 	// LastKnownState is the last known state of the member's disk while the quorum is lost, from its newest report.

@@ -2932,7 +2932,7 @@ spec:
                     disk:
                       description: |-
                         Disk is the state of the member's disk: ok; filling, if the free space is less than twice the limit below which
-                        the data may not grow; low, if it is below that limit; or full, if the member accepts no more log entries.
+                        the data may not grow; low, if it is below that limit; or full, if only the space for repairs is left.
                       type: string
                     id:
                       description: ID is the member ID, 16 hex digits.

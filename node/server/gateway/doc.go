@@ -4,9 +4,10 @@
 // # Which server gets a connection
 //
 // Split examines the client's first bytes. Without TLS, gRPC clients begin with the HTTP/2 preface, "PRI"; all
-// other clients use HTTP/1.1. With TLS, clients that offer the protocol "h2" but not "http/1.1" (ALPN) are gRPC clients,
-// and those without "h2" are not. If a client offers both, as browsers, curl and some gRPC clients do, its first request
-// decides. The HTTP server forwards later gRPC requests, as from a proxy, to the gRPC server, within its own limits.
+// other clients use HTTP/1.1. With TLS, clients that offer the protocol "h2" but not "http/1.1" (ALPN) are gRPC
+// clients, and those without "h2" are not. If a client offers both, as browsers, curl and some gRPC clients do, its
+// first request decides. The HTTP server forwards later gRPC requests, as from a proxy, to the gRPC server, within its
+// own limits.
 //
 // # Identity of the caller
 //

@@ -11,7 +11,7 @@ const (
 	operationBytes = 64
 	// deletedKeyCopies is how often a deletion writes its key: in rows k, d and h, and in row b or a.
 	deletedKeyCopies = 4
-	// maxAnonymousRepairBytes bounds the DiskBytes of a command that repairs the cluster while authentication is disabled.
+	// maxAnonymousRepairBytes bounds the DiskBytes of a repair while authentication is disabled.
 	maxAnonymousRepairBytes = 4 << 10
 )
 
@@ -87,8 +87,8 @@ func (o *Op) diskBytes() int {
 }
 
 // DeletionBytes estimates how many bytes a command adds to the store by deleting ranges, in any branch, or by revoking
-// leases, and returns the number of these keys. It stops counting once size exceeds limit. Errors: ErrClosed, ErrCorrupt,
-// an error of the disk, or the context's.
+// leases, and returns the number of these keys. It stops counting once size exceeds limit. Errors: ErrClosed,
+// ErrCorrupt, an error of the disk, or the context's.
 func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (size int64, keys int, err error) {
 	v := s.View()
 	defer v.Close()

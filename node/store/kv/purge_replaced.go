@@ -38,7 +38,8 @@ func (s *Store) findReplaced(from eventPosition, events int) (rows [][]byte, nex
 	next = eventPosition{from.revision, math.MaxUint32}
 	seen := 0
 
-	err = eachRow(s.gen.db.NewIter, "history", rowHistory(from), []byte{prefixHistory + 1}, func(key, block []byte) error {
+	end := []byte{prefixHistory + 1}
+	err = eachRow(s.gen.db.NewIter, "history", rowHistory(from), end, func(key, block []byte) error {
 		last, err := decodeHistoryKey(key)
 		if err != nil {
 			return err
