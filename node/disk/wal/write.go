@@ -141,8 +141,8 @@ func (l *Log) createSegment(need int64) error {
 
 	number, size := l.number+1, max(l.opts.SegmentBytes, segmentHeaderSize+need)
 	file, err := l.createSegmentFile(l.path(number), size)
-	if errors.Is(err, ErrNoSpace) && segmentHeaderSize+need <= shortSegmentBytes && shortSegmentBytes < size {
-		size = shortSegmentBytes
+	if errors.Is(err, ErrNoSpace) && segmentHeaderSize+need <= shortSegmentBytes {
+		size = min(size, shortSegmentBytes)
 		file, err = l.createFile(l.path(number), size)
 	}
 	if err != nil {
