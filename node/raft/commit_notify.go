@@ -20,11 +20,12 @@ func (c *Core) heartbeat(p *progress) {
 	commit := min(c.commit, p.match)
 	at, diverged := c.hashToCompare(p)
 	c.send(p.id, Heartbeat{
-		Commit:    commit,
-		Read:      c.newestRound(),
-		Space:     c.clusterSpace,
-		StateHash: at,
-		Diverged:  diverged,
+		Commit:     commit,
+		Read:       c.newestRound(),
+		Space:      c.clusterSpace,
+		StateHash:  at,
+		Diverged:   diverged,
+		Replicated: c.Replicated(),
 	})
 	p.sentCommit = max(p.sentCommit, commit)
 }
@@ -36,6 +37,7 @@ func (c *Core) handleHeartbeat(from MemberID, b Heartbeat) {
 	}
 	c.setClusterSpace(b.Space)
 	if !b.NoReply {
+		c.replicated = b.Replicated
 		c.send(from, HeartbeatReply{Read: b.Read, Space: c.space, StateHash: c.compareState(b)})
 	}
 }

@@ -90,7 +90,7 @@ func TestCommitNotifyKeepsDivergence(t *testing.T) {
 
 	l.takeSent()
 	l.tick(l.cfg.HeartbeatTicks)
-	want := Heartbeat{Commit: l.commit, StateHash: StateHash{1, 3}, Diverged: true}
+	want := Heartbeat{Commit: l.commit, StateHash: StateHash{1, 3}, Diverged: true, Replicated: l.commit}
 	if got := onlySent[Heartbeat](l, 2); got != want {
 		t.Errorf("after a tick the peer that differs receives %+v, want %+v", got, want)
 	}

@@ -58,6 +58,7 @@ type Core struct {
 
 	space        Space // free space of this member's own disk
 	clusterSpace Space // which commands the leader accepts, as last received or decided
+	replicated   Index // Heartbeat.Replicated, as last received
 	stateCheck   stateCheck
 
 	repair repair

@@ -96,6 +96,23 @@ func (c *Core) setClusterSpace(s Space) {
 	}
 }
 
+// Replicated returns the index up to which all members that answer the leader have the log, as far as this member
+// knows. Any member may become the leader, and a member that is low on space cannot store a snapshot in place of later
+// entries.
+func (c *Core) Replicated() Index {
+	if c.role != RoleLeader {
+		return c.replicated
+	}
+
+	lowest := c.log.last.Index
+	for _, p := range c.peers {
+		if p.alive() {
+			lowest = min(lowest, p.match)
+		}
+	}
+	return lowest
+}
+
 // lacksSpaceFor reports whether this member has no space for the entries of an append. While the whole cluster is out
 // of space, new entries repair it, and every member needs them.
 func (c *Core) lacksSpaceFor(a Append) bool {

@@ -49,14 +49,15 @@ type AppendReply struct {
 // confirms, or 0. Space says which commands of clients the leader accepts. StateHash is the state checksum that the
 // leader compares with those of its peers. If Diverged is set, the receiver's state differs at StateHash, which then
 // has the majority's checksum. A NoReply heartbeat carries only the commit index, without Read and StateHash, and a
-// receiver in the same term does not answer it.
+// receiver in the same term does not answer it. Replicated is Core.Replicated, or 0 with NoReply.
 type Heartbeat struct {
-	Commit    Index
-	Read      uint64
-	Space     Space
-	StateHash StateHash
-	Diverged  bool
-	NoReply   bool
+	Commit     Index
+	Read       uint64
+	Space      Space
+	StateHash  StateHash
+	Diverged   bool
+	NoReply    bool
+	Replicated Index
 }
 
 // HeartbeatReply copies Read from the heartbeat. It reports the free space of the sender's disk, and the sender's own

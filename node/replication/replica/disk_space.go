@@ -14,8 +14,8 @@ func (r *Replica) ReportSpace(s raft.Space) {
 }
 
 // compactionPointWhenLow returns the index up to which the log is compacted while the disk is low on space, or 0. It
-// goes by bytes, not by entries: so the log returns the space of every command, whatever its size. A segment stays for
-// followers that lag when this member becomes the leader, because they may have no space for a snapshot.
+// goes by bytes, not by entries: so the log returns the space of every command, whatever its size. Every member, not
+// only the leader, keeps what others still need, because they have no space for a snapshot.
 func (r *Replica) compactionPointWhenLow() raft.Index {
 	keep := 2
 	if r.space.Out {
@@ -24,5 +24,18 @@ func (r *Replica) compactionPointWhenLow() raft.Index {
 	if r.log.Stats().Segments <= keep {
 		return 0
 	}
-	return r.log.EndOfSegment(r.compactionLimit(), keep)
+
+	limit := r.compactionLimit()
+	if replicated := r.core.Replicated(); !r.lagsBeyondReserve(replicated) {
+		limit = min(limit, replicated)
+	}
+	return r.log.EndOfSegment(limit, keep)
+}
+
+// reserveSegments is more than the log can grow while the disk is low on space, with the default sizes.
+const reserveSegments = 10
+
+// lagsBeyondReserve reports whether a member whose log ends at an index fell behind before space became low.
+func (r *Replica) lagsBeyondReserve(match raft.Index) bool {
+	return r.log.EndOfSegment(r.applied, reserveSegments) > match
 }

@@ -133,3 +133,39 @@ func TestWriterRetriesAfterNoSpace(t *testing.T) {
 		t.Errorf("the store holds %q", got)
 	}
 }
+
+// A follower that is low on space keeps the entries that another one lacks: as the next leader it could not send that
+// member a snapshot. It compacts its log once the other has caught up.
+func TestLowSpaceKeepsLogForOthers(t *testing.T) {
+	w := newCluster(t, 5, 3, Tuning{KeepEntries: 1000})
+	l := w.leader()
+	var followers []*host
+	for _, id := range w.ids {
+		if w.hosts[id] != l {
+			followers = append(followers, w.hosts[id])
+		}
+	}
+
+	low, out := followers[0].replica, followers[1].replica
+	out.ReportSpace(raft.Space{Out: true})
+	out.Pump()
+	for low.log.Stats().Segments < 6 {
+		p, err := l.put("k", "value")
+		l.must(err)
+		w.outcome(p)
+	}
+
+	low.ReportSpace(raft.Space{Low: true})
+	low.Pump()
+	later := low.Now() + 5
+	w.until("some heartbeats", func() bool { return low.Now() > later })
+	if first, last := low.BasicStatus().First, out.BasicStatus().Last; first > last+1 {
+		t.Fatalf("the log begins at %d, and that of the other follower ends at %d", first, last)
+	}
+
+	out.ReportSpace(raft.Space{})
+	w.until("a cut", func() bool {
+		low.ReportSpace(raft.Space{Low: true}) // as after each measurement
+		return low.log.Stats().Segments <= 2
+	})
+}

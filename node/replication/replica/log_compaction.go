@@ -80,7 +80,7 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 // peer has acknowledged the snapshot.
 //
 // Beyond KeepSegments nothing is kept for others, so that a slow follower cannot fill the disk; it gets a snapshot
-// then. Nor is this member's last space used for a follower that lags by segments and has no space to catch up.
+// then. Nor is this member's last space used for a follower that lags far and has no space to catch up.
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
 	for _, p := range r.core.Status().Progress {
@@ -89,8 +89,7 @@ func (r *Replica) compactionLimit() raft.Index {
 			delete(r.snapshotPeers, p.ID)
 			peer = nil
 		}
-		bothOut := p.Space.Out && r.space.Out
-		stuck := bothOut && r.log.EndOfSegment(r.applied, 2) > p.Match
+		stuck := p.Space.Out && r.space.Out && r.lagsBeyondReserve(p.Match)
 		if peer == nil && p.Active && p.Mode != raft.ModeSnapshot && !stuck {
 			lowest = min(lowest, p.Match)
 		}

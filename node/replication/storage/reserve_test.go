@@ -26,6 +26,7 @@ type tenantCluster struct {
 }
 
 // startTenantCluster starts one member for each size of a volume, in MiB. The first one leads.
+// Below 64 MiB, segments and memtables no longer shrink with the volume.
 func startTenantCluster(t *testing.T, sizes ...int) *tenantCluster {
 	nodetest.SkipUnderRace(t)
 
@@ -77,7 +78,7 @@ func (c *tenantCluster) fillWithValues() {
 	})
 }
 
-// flood sends commands of the tenant that free nothing, in parallel through all members: about twice a volume in all.
+// flood sends commands of the tenant that free nothing, in parallel through all members: about a volume in all.
 func (c *tenantCluster) flood() {
 	long := func(n int) string { return "a" + strings.Repeat("x", n) }
 	deletion := []*pb.RequestOp{nodetest.OpDelete("absent", "")}
@@ -157,8 +158,8 @@ func deleteRange(ctx context.Context, kv pb.KVClient, key, end string) (int64, e
 // members start again, and root's deletion and compaction free the space.
 func TestTenantCannotUseUpReserve(t *testing.T) {
 	for name, sizes := range map[string][]int{
-		"equal disks":       {32, 32, 32},
-		"the leader's disk": {32, 512, 512},
+		"equal disks":       {64, 64, 64},
+		"the leader's disk": {64, 512, 512},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := startTenantCluster(t, sizes...)
@@ -181,7 +182,7 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 			}
 			c.compact(kv)
 
-			for i := range 150 { // 30 % of the volume
+			for i := range 250 { // a quarter of the volume
 				put := &pb.PutRequest{Key: fmt.Append(nil, "again", i), Value: make([]byte, 64<<10)}
 				nodetest.Eventually(t, "a put after the compaction", func() error {
 					_, err := kv.Put(c.Root, put)

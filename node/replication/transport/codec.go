@@ -152,6 +152,7 @@ func (e *encoder) fill(m raft.Message) (kind uint8, err error) {
 		v.Flags = packFlags(b.Space.Low, b.Space.Out, b.Diverged, b.NoReply)
 		v.A = uint64(b.Commit)
 		v.B = b.Read
+		v.C = uint64(b.Replicated)
 		e.fillStateHash(b.StateHash)
 		return frameHeartbeat, nil
 	case raft.HeartbeatReply:
@@ -321,12 +322,13 @@ func (d *decoder) body(kind uint8) (raft.Body, error) {
 	case frameHeartbeat:
 		p, err := d.stateHash()
 		return raft.Heartbeat{
-			Commit:    raft.Index(v.A),
-			Read:      v.B,
-			Space:     raft.Space{Low: first, Out: second},
-			StateHash: p,
-			Diverged:  v.Flags&4 != 0,
-			NoReply:   v.Flags&8 != 0,
+			Commit:     raft.Index(v.A),
+			Read:       v.B,
+			Space:      raft.Space{Low: first, Out: second},
+			StateHash:  p,
+			Diverged:   v.Flags&4 != 0,
+			NoReply:    v.Flags&8 != 0,
+			Replicated: raft.Index(v.C),
 		}, err
 	case frameHeartbeatReply:
 		p, err := d.stateHash()

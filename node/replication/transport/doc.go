@@ -155,8 +155,8 @@
 //	2     VoteReply         a campaign; flags 1 pre-vote, 2 granted
 //	3     Append            a index and b term of the previous entry, c commit index; raw entries
 //	4     AppendReply       a match index, b index and c term of the hint; flags 1 rejected
-//	5     Heartbeat         a commit index, b read round; flags 1 low on space, 2 out of space, 4 diverged, 8 quiet;
-//	                        refs index and checksum of the state, or nil
+//	5     Heartbeat         a commit index, b read round, c replicated index; flags 1 low on space, 2 out of space,
+//	                        4 diverged, 8 quiet; refs index and checksum of the state, or nil
 //	6     HeartbeatReply    a read round; flags 1 low on space, 2 out of space; refs as in Heartbeat
 //	7     TimeoutNow
 //	8     Forward           refs and payloads of the proposals; raw one byte for each: 1 lets the data grow, 2 repairs

@@ -43,9 +43,12 @@ func (d db) Reclaim(ctx context.Context) error {
 	slices.SortFunc(edges, bytes.Compare)
 	edges = slices.CompactFunc(edges, bytes.Equal)
 
+	// Pebble 2.1 panics if a manual compaction is canceled after it has offered it to the throttler.
+	uncanceled := context.WithoutCancel(ctx)
+
 	var first error
 	for i := 1; i < len(edges) && ctx.Err() == nil; i++ {
-		first = cmp.Or(first, d.Compact(ctx, edges[i-1], edges[i], false))
+		first = cmp.Or(first, d.Compact(uncanceled, edges[i-1], edges[i], false))
 	}
 	return cmp.Or(markCorruption(first), ctx.Err())
 }
