@@ -99,6 +99,9 @@ func (r *Runner) sealLog() (more bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("seal the log: %w", err)
 	}
+	if r.disk.Space.State().Low {
+		r.disk.Space.MeasureSoon() // commands may be waiting for the released space
+	}
 	return more, nil
 }
 

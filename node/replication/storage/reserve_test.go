@@ -71,6 +71,8 @@ func (c *tenantCluster) fill(send func(i int) error) {
 // fillWithValues fills the disks with large values. Three of four are under a/, and the others in between under b/.
 func (c *tenantCluster) fillWithValues() {
 	kv, value := c.KV("m0"), make([]byte, 64<<10)
+	defer func() { c.User, c.Root = c.Login("u"), c.Login("root") }() // with new deadlines
+
 	c.fill(func(i int) error {
 		key := fmt.Appendf(nil, "%c/%d", "aaab"[i%4], i)
 		_, err := kv.Put(c.User, &pb.PutRequest{Key: key, Value: value})
@@ -165,7 +167,7 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 			c := startTenantCluster(t, sizes...)
 			c.fillWithValues()
 			c.flood()
-			c.User, c.Root = c.Login("u"), c.Login("root") // with new deadlines
+			c.User = c.Login("u") // with a new deadline
 
 			nodetest.Eventually(t, "a deletion of the tenant", func() error {
 				_, err := deleteRange(c.User, c.KV("m2"), "a/0", "")
@@ -174,6 +176,9 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 
 			c.Crash("m0")
 			c.Restart("m0")
+			c.AwaitReady("m0")
+			c.Auth = pb.NewAuthClient(c.Dial("m0"))
+			c.Root = c.Login("root")
 			c.checkServesData("m0")
 
 			kv := c.KV("m0")
