@@ -114,7 +114,7 @@ func declaredInputs() map[string]bool {
 	inputs := map[string]bool{}
 	for method := range reflect.TypeFor[*Core]().Methods() {
 		inputs[method.Name] = !slices.Contains([]string{
-			"Tick", "Step", "Take", "BasicStatus", "Status", "Membership", "LogStartAt", "Answer",
+			"Tick", "Step", "Take", "BasicStatus", "Replicated", "Status", "Membership", "LogStartAt", "Answer",
 		}, method.Name)
 	}
 	maps.DeleteFunc(inputs, func(_ string, isInput bool) bool { return !isInput })
@@ -529,6 +529,6 @@ func inputTable() []cell {
 		{"RecordBoot", "", [4]string{"updates its state", "updates its state", "updates its state", "sends Append"}},
 		{"ClearDivergence", "", [4]string{"ignored", "ignored", "ignored", "ignored"}},
 		{"Unreachable", "", [4]string{"refuses to clients", "ignored", "ignored", "updates its state"}},
-		{"ReportSpace", "", all("updates its state")},
+		{"ReportSpace", "", [4]string{"answers", "updates its state", "updates its state", "updates its state"}},
 	}
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"raftsman.dev/node/disk/wal"
@@ -69,7 +70,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 	w.checkEqual()
 }
 
-// While the disk is low on space, the log keeps only a few applied entries.
+// While the disk is low on space, the log keeps only two segments, however few entries they hold.
 func TestLowSpaceCompactsLog(t *testing.T) {
 	w, h := singleMember(t, 6, Tuning{KeepEntries: 1000})
 	for i := range 300 {
@@ -84,7 +85,15 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 
 	h.replica.ReportSpace(raft.Space{Low: true})
 	h.replica.Pump()
-	w.until("a cut", func() bool { return h.replica.BasicStatus().First > 200 })
+	short := func() bool { return h.replica.log.Stats().Segments <= 2 }
+	w.until("a cut", short)
+
+	for range 10 {
+		p, err := h.remove(strings.Repeat("k", 64<<10))
+		h.must(err)
+		w.outcome(p)
+	}
+	w.until("a cut after large entries", short)
 }
 
 // If the log has no space, the writer keeps the batches in order and writes them once there is space.
@@ -123,4 +132,40 @@ func TestWriterRetriesAfterNoSpace(t *testing.T) {
 	if got, _ := h.value("k"); got != "last word" {
 		t.Errorf("the store holds %q", got)
 	}
+}
+
+// A follower that is low on space keeps the entries that another one lacks: as the next leader it could not send that
+// member a snapshot. It compacts its log once the other has caught up.
+func TestLowSpaceKeepsLogForOthers(t *testing.T) {
+	w := newCluster(t, 5, 3, Tuning{KeepEntries: 1000})
+	l := w.leader()
+	var followers []*host
+	for _, id := range w.ids {
+		if w.hosts[id] != l {
+			followers = append(followers, w.hosts[id])
+		}
+	}
+
+	low, out := followers[0].replica, followers[1].replica
+	out.ReportSpace(raft.Space{Out: true})
+	out.Pump()
+	for low.log.Stats().Segments < 6 {
+		p, err := l.put("k", "value")
+		l.must(err)
+		w.outcome(p)
+	}
+
+	low.ReportSpace(raft.Space{Low: true})
+	low.Pump()
+	later := low.Now() + 5
+	w.until("some heartbeats", func() bool { return low.Now() > later })
+	if first, last := low.BasicStatus().First, out.BasicStatus().Last; first > last+1 {
+		t.Fatalf("the log begins at %d, and that of the other follower ends at %d", first, last)
+	}
+
+	out.ReportSpace(raft.Space{})
+	w.until("a cut", func() bool {
+		low.ReportSpace(raft.Space{Low: true}) // as after each measurement
+		return low.log.Stats().Segments <= 2
+	})
 }

@@ -28,6 +28,7 @@ func (r *Runner) runReplica() {
 			r.replica.Tick()
 			r.activity.Tick()
 			r.recordTick(time.Now())
+			r.watchApplier()
 		case <-r.inbox.wake:
 			runtime.Gosched() // lets other goroutines add their input to this turn
 		}
@@ -98,6 +99,9 @@ func (r *Runner) sealLog() (more bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("seal the log: %w", err)
 	}
+	if r.disk.Space.State().Low {
+		r.disk.Space.MeasureSoon() // commands may be waiting for the released space
+	}
 	return more, nil
 }
 
@@ -142,7 +146,12 @@ func (r *Runner) runApplier() {
 			return
 		}
 
-		more, err := r.replica.Applier().GC()
+		// Purging writes, too. It must not take the last space from the compactions that free space.
+		if r.reclaiming.Load() && r.disk.Space.State().Out {
+			continue
+		}
+
+		more, err := watched(&r.applierWatch, r.replica.Applier().GC)
 		if err != nil {
 			r.env.StorageFailed(err)
 			return
@@ -157,7 +166,7 @@ func (r *Runner) runApplier() {
 // applyAll runs the replica's applier until nothing is left to apply.
 func (r *Runner) applyAll() error {
 	for {
-		turn, err := r.replica.Applier().Run()
+		turn, err := watched(&r.applierWatch, r.replica.Applier().Run)
 		if err != nil || turn.Index == 0 {
 			return err
 		}
@@ -190,6 +199,43 @@ func (r *Runner) runDiskWatch() {
 		r.inbox.call(func(x *replica.Replica) { x.ReportSpace(space) })
 		if r.disk.Space.NeedsRetry() {
 			signal(r.wakeWriter)
+		}
+		if space.Low {
+			signal(r.wakeReclaimer)
+		}
+	}
+}
+
+// runReclaimer frees the disk space of purged history while the disk is low on space. The store's own compactions
+// follow its writes, of which there are hardly any then.
+func (r *Runner) runReclaimer() {
+	reclaimed := int64(-1) // an earlier process may have purged history
+	for {
+		select {
+		case <-r.running.Done():
+			return
+		case <-r.wakeReclaimer:
+		}
+
+		purged := r.disk.Store.PurgeSteps()
+		if purged == reclaimed || r.disk.Store.Compacted() < 0 {
+			continue
+		}
+
+		wasLow := r.disk.Space.State().Low
+		r.reclaiming.Store(true)
+		err := r.disk.Store.Reclaim(r.running)
+		r.reclaiming.Store(false)
+		signal(r.wakeApplier)
+
+		if err != nil {
+			r.cfg.Logger.V(1).Info("not all space of purged history was freed: retrying", "error", err.Error())
+			continue
+		}
+		reclaimed = purged
+		r.disk.Space.MeasureSoon()
+		if wasLow {
+			signal(r.wakeReclaimer) // for what GC has purged meanwhile
 		}
 	}
 }

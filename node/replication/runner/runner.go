@@ -66,13 +66,16 @@ type Runner struct {
 	state            Status // the fields that publish does not read from the replica; only the main loop uses it
 	endLeaderContext context.CancelFunc
 	counters         counters
+	applierWatch     applierWatch
 
 	statusChanged wait.Signal // notified by the main loop, and by Stop
 	storeChanged  wait.Signal // notified by the applier, and by Stop
 
-	wakeWriter  chan struct{}
-	wakeApplier chan struct{}
-	logJobs     chan func() // for the log writer
+	wakeWriter    chan struct{}
+	wakeApplier   chan struct{}
+	wakeReclaimer chan struct{}
+	logJobs       chan func() // for the log writer
+	reclaiming    atomic.Bool // the reclaimer is working
 
 	running   context.Context // ends at Stop
 	stop      context.CancelFunc
@@ -113,6 +116,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 		endLeaderContext: func() {},
 		wakeWriter:       make(chan struct{}, 1),
 		wakeApplier:      make(chan struct{}, 1),
+		wakeReclaimer:    make(chan struct{}, 1),
 		logJobs:          make(chan func()),
 	}
 
@@ -140,6 +144,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 	r.snapshots = newSnapshots(r)
 	r.replica.ReportSpace(disk.Space.State())
 	r.publish()
+	r.applierWatch.lastAtStart = r.Status().Last
 	disk.SetCatchUpIndex(r.Status().Commit)
 	return r, nil
 }
@@ -150,6 +155,7 @@ func (r *Runner) Start() {
 	r.loops.Go(r.runWriter)
 	r.loops.Go(r.runDiskWatch)
 	r.storeWork.Go(r.runApplier)
+	r.storeWork.Go(r.runReclaimer)
 }
 
 // Stop makes the goroutines end and returns at once. Waiting requests fail with outcome.ErrStopped.

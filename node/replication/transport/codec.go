@@ -152,6 +152,7 @@ func (e *encoder) fill(m raft.Message) (kind uint8, err error) {
 		v.Flags = packFlags(b.Space.Low, b.Space.Out, b.Diverged, b.NoReply)
 		v.A = uint64(b.Commit)
 		v.B = b.Read
+		v.C = uint64(b.Replicated)
 		e.fillStateHash(b.StateHash)
 		return frameHeartbeat, nil
 	case raft.HeartbeatReply:
@@ -196,7 +197,7 @@ func (e *encoder) fillRequest(body raft.Body) (kind uint8, err error) {
 		for _, p := range b.Proposals {
 			e.refs = append(e.refs, p.Ref)
 			e.payloads = append(e.payloads, p.Payload)
-			e.raw = append(e.raw, packFlags(p.Grows))
+			e.raw = append(e.raw, packFlags(p.Grows, p.Repairs))
 		}
 		v.Refs = e.refs
 		v.Payloads = e.payloads
@@ -321,12 +322,13 @@ func (d *decoder) body(kind uint8) (raft.Body, error) {
 	case frameHeartbeat:
 		p, err := d.stateHash()
 		return raft.Heartbeat{
-			Commit:    raft.Index(v.A),
-			Read:      v.B,
-			Space:     raft.Space{Low: first, Out: second},
-			StateHash: p,
-			Diverged:  v.Flags&4 != 0,
-			NoReply:   v.Flags&8 != 0,
+			Commit:     raft.Index(v.A),
+			Read:       v.B,
+			Space:      raft.Space{Low: first, Out: second},
+			StateHash:  p,
+			Diverged:   v.Flags&4 != 0,
+			NoReply:    v.Flags&8 != 0,
+			Replicated: raft.Index(v.C),
 		}, err
 	case frameHeartbeatReply:
 		p, err := d.stateHash()
@@ -395,7 +397,12 @@ func (d *decoder) forward() (raft.Body, error) {
 	}
 	f := raft.Forward{Proposals: make([]raft.Proposal, len(v.Refs))}
 	for i := range v.Refs {
-		f.Proposals[i] = raft.Proposal{Ref: v.Refs[i], Grows: v.Raw[i]&1 != 0, Payload: v.Payloads[i]}
+		f.Proposals[i] = raft.Proposal{
+			Ref:     v.Refs[i],
+			Grows:   v.Raw[i]&1 != 0,
+			Repairs: v.Raw[i]&2 != 0,
+			Payload: v.Payloads[i],
+		}
 	}
 	return f, nil
 }

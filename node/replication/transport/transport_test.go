@@ -144,7 +144,7 @@ func bodies() []raft.Body {
 		raft.VoteReply{Granted: true, Campaign: 4},
 		raft.Append{Prev: raft.Position{Index: 7, Term: 2}, Commit: 6, Entries: []raft.Entry{e}},
 		raft.AppendReply{Rejected: true, Match: 7, Hint: raft.Position{Index: 3, Term: 1}},
-		raft.Heartbeat{Commit: 6, Read: 9},
+		raft.Heartbeat{Commit: 6, Read: 9, Replicated: 4},
 		raft.Heartbeat{
 			Commit:    6,
 			Space:     raft.Space{Low: true},
@@ -157,7 +157,10 @@ func bodies() []raft.Body {
 		raft.HeartbeatReply{Space: raft.Space{Low: true, Out: true}, StateHash: raft.StateHash{Index: 1024, Sum: 7}},
 		raft.TimeoutNow{},
 		raft.Forward{
-			Proposals: []raft.Proposal{{Ref: 1, Payload: []byte("x")}, {Ref: 2, Grows: true, Payload: []byte("y")}},
+			Proposals: []raft.Proposal{
+				{Ref: 1, Repairs: true, Payload: []byte("x")},
+				{Ref: 2, Grows: true, Payload: []byte("y")},
+			},
 		},
 		raft.ForwardRefused{Refs: []uint64{1, 2}, Reason: raft.RefusedBusy},
 		raft.ReadRequest{Ref: 11},

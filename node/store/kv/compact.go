@@ -63,11 +63,18 @@ func (s *Store) GC(events int) (more bool, err error) {
 		return false, err
 	}
 
-	for {
-		purged, more, err := s.purgeSome(events)
-		events -= purged
-		if err != nil || !more || events <= 0 {
-			return more, err
+	for left := events; ; {
+		purged, more, err := s.purgeSome(left)
+		if err != nil {
+			return false, err
+		}
+		if !more {
+			return s.purgeReplaced(min(events, maxPurgeBytes/purgeOverhead))
+		}
+
+		left -= purged
+		if left <= 0 {
+			return true, nil
 		}
 	}
 }
@@ -98,6 +105,7 @@ func (s *Store) purgeSome(events int) (purged int, more bool, err error) {
 	}
 	s.purgeUnfinished.Store(more)
 	s.metrics.purged(step.events, more)
+	s.purgeSteps.Add(1)
 
 	if !more && s.hasTombstones {
 		s.hasTombstones, err = anyTombstone(s.gen.db)

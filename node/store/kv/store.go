@@ -103,6 +103,7 @@ type Store struct {
 	opts      Options
 	published publisher // the state that readers see
 	metrics   *storeMetrics
+	work      *atomic.Uint64
 
 	writeTurns sync.Map      // by user name: a channel like readTurn; see AwaitTurn
 	readTurn   chan struct{} // full while a heavy read runs
@@ -115,13 +116,15 @@ type Store struct {
 	leases        map[int64]Lease
 	cache         metaCache
 	batch         batch
-	uncommitted   *uncommitted // nil unless the database has pieces
-	stateHashes   []StateHash  // not returned by TakeStateHashes yet
-	hasTombstones bool         // there may be tombstones; if not, lookups skip them
+	uncommitted   *uncommitted  // nil unless the database has pieces
+	stateHashes   []StateHash   // not returned by TakeStateHashes yet
+	hasTombstones bool          // there may be tombstones; if not, lookups skip them
+	replacedUpTo  eventPosition // where purgeReplaced continues
 
 	pieces         atomic.Uint64 // number of written pieces
 	lastGeneration atomic.Uint64 // highest generation number in use
 	retainedAfter  atomic.Int64  // GC keeps the events after this revision
+	purgeSteps     atomic.Int64  // commits of GC
 	// purgeUnfinished is set while the purged revision may have blocks left: GC takes several steps for a large one.
 	purgeUnfinished atomic.Bool
 }
@@ -130,6 +133,7 @@ type Store struct {
 // the store is damaged. No error removes any data.
 func Open(dir string, opts Options) (*Store, error) {
 	opts.setDefaults()
+	work := new(atomic.Uint64)
 	if opts.Engine == nil {
 		opts.Engine = lsm.New(dir, lsm.Options{
 			FS:              opts.FS,
@@ -139,12 +143,14 @@ func Open(dir string, opts Options) (*Store, error) {
 			Logger:          opts.Logger,
 			DiskFull:        opts.DiskFull,
 			Clock:           opts.Clock,
+			Work:            work,
 		})
 	}
 
 	s := &Store{
 		dir:       dir,
 		opts:      opts,
+		work:      work,
 		cache:     newMetaCache(opts.CacheSlots),
 		published: publisher{stretchKeys: opts.StretchKeys},
 		metrics:   newStoreMetrics(opts.Clock.Now),
@@ -236,6 +242,7 @@ func (s *Store) adopt(gen *generation) error {
 	s.purgeUnfinished.Store(purgeUnfinished)
 	s.leases = leases
 	s.cache.clear()
+	s.replacedUpTo = eventPosition{}
 	s.stateHashes = nil
 	if m.Index > 0 && m.Index%s.opts.StateHashInterval == 0 {
 		s.stateHashes = []StateHash{{m.Index, m.StateHash}}
@@ -366,6 +373,10 @@ func (s *Store) commit(rows *rowWriter, m meta, writes *writeSet) error {
 
 // Applied returns the store's position in the log.
 func (s *Store) Applied() Applied { return s.published.Load().meta.Applied }
+
+// Work returns a number that grows while a store on Pebble writes rows or tables, or waits for disk space. Reads do not
+// change it.
+func (s *Store) Work() uint64 { return s.work.Load() }
 
 // Revision returns the store's revision.
 func (s *Store) Revision() Revision { return s.published.Load().meta.revision }
