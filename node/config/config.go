@@ -71,8 +71,8 @@ type Config struct {
 	// LowSpaceBytes and OutOfSpaceBytes are bounds for the free space on the data directory's volume. If the leader
 	// or too many members are below LowSpaceBytes, commands of clients that add data fail with etcd's NOSPACE error.
 	// Below OutOfSpaceBytes only root's commands that add no data are accepted. Both states end by themselves once the
-	// free space exceeds the bound by a quarter: there is no alarm to disarm. Defaults: an eighth of the volume, at most
-	// 1 GiB, and a 16th of it, at most half of LowSpaceBytes.
+	// free space exceeds the bound by a quarter: there is no alarm to disarm. Defaults: an eighth of the volume, at
+	// most 1 GiB, and a 16th of it, at most half of LowSpaceBytes.
 	LowSpaceBytes, OutOfSpaceBytes int64
 	// AutoCompaction is how much history the leader keeps. Default: all of it, as in etcd, because some clients request
 	// compactions themselves, such as kube-apiserver.

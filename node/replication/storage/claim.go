@@ -75,7 +75,8 @@ func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
 		room = free - d.Space.OutBound()
 	}
 
-	// The disks that are low are smaller than this one. They hold the same store, which tells the size of their reserve.
+	// The disks that are low are smaller than this one. They hold the same store, which tells the size of their
+	// reserve.
 	if cluster.Space.Low && !d.Space.State().Low {
 		room = min(room, d.Store.Size()/16)
 	}

@@ -91,7 +91,8 @@ func (r *Reservation) Await(ctx context.Context, measure func(add func(bytes int
 }
 
 // awaitTurn waits for the identity's earlier requests, each of which has an earlier deadline. It returns ErrFull at
-// once if the waiting requests would hold more than a quarter of the quota: they might fill the room that they wait for.
+// once if the waiting requests would hold more than a quarter of the quota: they might fill the room that they wait
+// for.
 func (r *Reservation) awaitTurn(ctx context.Context) (end func(), err error) {
 	q, s := r.Account.quota, r.Account.share.Load()
 	addWaiting := func(bytes int64) int64 {

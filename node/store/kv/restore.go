@@ -340,8 +340,8 @@ type Completion struct {
 	Open bool
 }
 
-// Finish completes the store and makes it durable. Errors are those of Commit and CheckLeases, and ErrMalformed if a key
-// is attached to a missing lease.
+// Finish completes the store and makes it durable. Errors are those of Commit and CheckLeases, and ErrMalformed if a
+// key is attached to a missing lease.
 func (l *Loader) Finish(c Completion) error {
 	attached, err := l.AttachedLeases()
 	if err != nil {
