@@ -58,7 +58,8 @@ func TestSizesFitTogether(t *testing.T) {
 		total := programBytes + s.ClientBytes + store + log + 2*int64(s.RecentBytes)
 
 		if limit := selectLimit(uint64(memory), 1<<50).GoLimit; total > limit {
-			t.Errorf("with %d MiB all parts together may take %d MiB, Go's limit is %d", memory>>20, total>>20, limit>>20)
+			t.Errorf("with %d MiB all parts together may take %d MiB, Go's limit is %d",
+				memory>>20, total>>20, limit>>20)
 		}
 	}
 }

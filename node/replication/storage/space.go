@@ -123,7 +123,8 @@ func (s *Space) NoteLogFull(err error) bool {
 		return false
 	}
 	if !s.logFull.Swap(true) {
-		s.cfg.Logger.Error(err, "the disk is full: this member appends only small entries to its log until there is free space")
+		s.cfg.Logger.Error(err,
+			"the disk is full: this member appends only small entries to its log until there is free space")
 		s.MeasureSoon()
 	}
 	return true

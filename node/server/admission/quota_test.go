@@ -118,7 +118,8 @@ func TestSharesOfConnections(t *testing.T) {
 
 		for i, a := range first {
 			if want := i < places-test.kept; a.closed != want {
-				t.Fatalf("connection %d of %v is displaced by %v: %v, want %v", i, test.first, test.second, a.closed, want)
+				t.Fatalf("connection %d of %v is displaced by %v: %v, want %v",
+					i, test.first, test.second, a.closed, want)
 			}
 		}
 		if q.Used() != places*ConnectionBytes {

@@ -2,7 +2,6 @@ package kv
 
 import (
 	"bytes"
-	"errors"
 	"slices"
 
 	"raftsman.dev/node/store/auth"
@@ -107,33 +106,6 @@ func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
 		}
 		return nil
 	}))
-}
-
-// leaseKeyOverhead is about how many bytes a key takes in the result of CopyLeaseKeys besides its own: a slice header,
-// with the spare capacity and the copies of a growing list.
-const leaseKeyOverhead = 64
-
-// CopyLeaseKeys returns the keys attached to a lease, in order. It returns auth.ErrDenied, before it copies anything,
-// unless the rights permit reading all of them. charge receives the size of each key in bytes before it is copied. Its
-// error stops the read and is returned.
-func (v *View) CopyLeaseKeys(id int64, r auth.Rights, charge func(bytes int) error) ([][]byte, error) {
-	if err := v.authorizeLease(r, auth.Read, id); err != nil {
-		return nil, err
-	}
-
-	var keys [][]byte
-	var refused error
-	err := v.LeaseKeys(id, func(key []byte) bool {
-		if refused = charge(leaseKeyOverhead + len(key)); refused != nil {
-			return false
-		}
-		keys = append(keys, bytes.Clone(key))
-		return true
-	})
-	if err := errors.Join(err, refused); err != nil {
-		return nil, err
-	}
-	return keys, nil
 }
 
 // scanAttached calls f for the keys of a lease from a key on, in order, with their newest versions. It includes the

@@ -71,33 +71,3 @@ func TestAuthorizeLeaseSkipsPermittedKeys(t *testing.T) {
 		}
 	}
 }
-
-// TestCopyLeaseKeys: the permission comes before the first charge, and a refused charge ends the read.
-func TestCopyLeaseKeys(t *testing.T) {
-	v := openWithLease(t, new(atomic.Int64)).View()
-	defer mustClose(t, v)
-
-	errFull := errors.New("full")
-	for name, test := range map[string]struct {
-		prefix        string
-		room          int
-		keys, charges int
-		want          error
-	}{
-		"permitted": {"", 1000, 3 * leasedKeys, 3 * leasedKeys, nil},
-		"no room":   {"", 5, 0, 6, errFull},
-		"denied":    {"a", 1000, 0, 0, auth.ErrDenied},
-	} {
-		charges := 0
-		keys, err := v.CopyLeaseKeys(-1, rightsWith(t, auth.OnPrefix(auth.Read, test.prefix)), func(int) error {
-			charges++
-			if charges > test.room {
-				return errFull
-			}
-			return nil
-		})
-		if !errors.Is(err, test.want) || len(keys) != test.keys || charges != test.charges {
-			t.Errorf("%s: %d keys after %d charges, %v", name, len(keys), charges, err)
-		}
-	}
-}

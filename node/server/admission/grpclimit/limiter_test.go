@@ -116,7 +116,8 @@ func TestEncode(t *testing.T) {
 	inTxn := func(ranges ...*pb.RangeResponse) *pb.TxnResponse {
 		txn := &pb.TxnResponse{Succeeded: true}
 		for _, r := range ranges {
-			txn.Responses = append(txn.Responses, &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: r}})
+			response := &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: r}}
+			txn.Responses = append(txn.Responses, response)
 		}
 		return txn
 	}
