@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,11 +13,14 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// remove proposes one delete at a member.
-func (h *host) remove(key string) (*Proposal, error) {
-	p, err := h.replica.Register(kv.Command{
-		Txn: kv.Txn{Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: []byte(key)}}}},
-	}, h.replica.Now())
+// remove proposes a transaction that deletes keys at a member.
+func (h *host) remove(keys ...string) (*Proposal, error) {
+	var deletes []kv.Op
+	for _, key := range keys {
+		deletes = append(deletes, kv.Op{Delete: &kv.DeleteRequest{Key: []byte(key)}})
+	}
+
+	p, err := h.replica.Register(kv.Command{Txn: kv.Txn{Success: deletes}}, h.replica.Now())
 	if err == nil {
 		h.replica.Propose([]*Proposal{p})
 		h.replica.Pump()
@@ -89,7 +93,7 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 	w.until("a cut", short)
 
 	for range 10 {
-		p, err := h.remove(strings.Repeat("k", 64<<10))
+		p, err := h.remove(slices.Repeat([]string{strings.Repeat("k", 8<<10)}, 8)...)
 		h.must(err)
 		w.outcome(p)
 	}

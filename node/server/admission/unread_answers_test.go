@@ -93,9 +93,9 @@ func leaseWithLongKeys(t *testing.T, p *nodetest.Process, id int64) {
 	t.Helper()
 	conn := p.Dial()
 	_, err := pb.NewLeaseClient(conn).LeaseGrant(nodetest.Context(t), &pb.LeaseGrantRequest{ID: id, TTL: 600})
-	for i := 0; i < 16 && err == nil; i++ {
+	for i := 0; i < 128 && err == nil; i++ {
 		_, err = pb.NewKVClient(conn).Put(nodetest.Context(t), &pb.PutRequest{
-			Key:   fmt.Appendf(nil, "leased/%065536d", i),
+			Key:   fmt.Appendf(nil, "leased/%08000d", i),
 			Lease: id,
 		})
 	}

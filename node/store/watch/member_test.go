@@ -157,7 +157,7 @@ func TestWatchManyDeletions(t *testing.T) {
 	for i := 0; i < keys; {
 		txn := &pb.TxnRequest{}
 		for ; len(txn.Success) < perTxn; i++ {
-			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%05d", i), Value: make([]byte, 200)}
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%05d", i), Value: make([]byte, 400)}
 			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 		}
 		nodetest.Expect(t, nil)(kv.Txn(ctx, txn))
