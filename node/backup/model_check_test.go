@@ -222,8 +222,7 @@ func (w *world) restoresLastState(p backup.Point) bool {
 func (w *world) healthyStatus() (status *admin.Archive, healthy bool) {
 	status = w.cluster.leading().archiver.Status()
 	reportsHealthy := status != nil && status.Problem == "" && !status.NeedsBackup
-	bucketWorks := !w.faults.harmed && time.Now().After(w.bucket.unreachableUntil) && w.bucket.nextPut == putFault{}
-	return status, reportsHealthy && bucketWorks
+	return status, reportsHealthy && !w.faults.harmed && w.bucket.works()
 }
 
 // checkStatus checks that what a healthy leader reports can be restored.

@@ -57,6 +57,13 @@ func (b *bucket) change(f func()) {
 	f()
 }
 
+// works reports whether the bucket is reachable and its next write has no fault.
+func (b *bucket) works() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Now().After(b.unreachableUntil) && b.nextPut == putFault{}
+}
+
 // harm applies a fault to one object, which choose picks by its index in the order of writing.
 func (b *bucket) harm(choose func(count int) int, fault func(*storedObject)) (name string) {
 	b.mu.Lock()

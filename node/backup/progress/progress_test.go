@@ -15,18 +15,34 @@ func pass(d time.Duration) {
 	synctest.Wait()
 }
 
-func wantOutput(t *testing.T, out *strings.Builder, want ...string) {
+// output collects what a reporter prints from its timers.
+type output struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (o *output) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.text.Write(p)
+}
+
+// wantOutput checks the lines that were printed since the last call.
+func wantOutput(t *testing.T, out *output, want ...string) {
 	t.Helper()
-	if got, want := out.String(), strings.Join(append(want, ""), "\n"); got != want {
+	out.mu.Lock()
+	defer out.mu.Unlock()
+
+	if got, want := out.text.String(), strings.Join(append(want, ""), "\n"); got != want {
 		t.Errorf("the output is\n%swant\n%s", got, want)
 	}
-	out.Reset()
+	out.text.Reset()
 }
 
 // TestPlainLines: the rate is that of the last seconds, and a step that has stalled has no remaining time.
 func TestPlainLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var out strings.Builder
+		var out output
 		r := New(&out)
 		m := r.Bytes("downloading", 40<<20)
 
@@ -57,7 +73,7 @@ func TestPlainLines(t *testing.T) {
 // TestSeveralMeters: the newest one is shown. A total that is unknown or exceeded is left out.
 func TestSeveralMeters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var out strings.Builder
+		var out output
 		r := New(&out)
 		outer := r.Count("verifying", "objects", 0)
 		inner := r.Count("replaying", "revisions", 100)
