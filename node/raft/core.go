@@ -37,10 +37,11 @@ type Core struct {
 	voters      quorum.Joint[MemberID] // of the configuration in force
 	configIndex Index                  // index of the configuration in force
 
-	commit   Index
-	applied  Index
-	applying Index // entries up to this one have been handed out to be applied
-	writer   logWriter
+	commit     Index
+	applied    Index
+	applying   Index // entries up to this one have been handed out to be applied
+	backlogged bool  // see Backlogged
+	writer     logWriter
 
 	// Time, in ticks.
 	now              uint64 // since the start

@@ -155,7 +155,7 @@ const (
 	NotRefused Refusal = iota
 	// RefusedNoLeader: no leader is known, or the request reached a member that does not lead.
 	RefusedNoLeader
-	// RefusedBusy: the limit on uncommitted bytes is reached. Retry later.
+	// RefusedBusy: the limit on uncommitted or unapplied bytes is reached. Retry later.
 	RefusedBusy
 	// RefusedTransferring: leadership is being transferred. Retry at the new leader.
 	RefusedTransferring

@@ -222,6 +222,8 @@ func passInput(l *harness, kind string) {
 		l.Unreachable(2)
 	case "ReportSpace":
 		l.ReportSpace(Space{Low: true})
+	case "Backlogged":
+		l.Backlogged(true)
 	default:
 		l.t.Fatalf("no sample of %s: add one", kind)
 	}
@@ -229,8 +231,8 @@ func passInput(l *harness, kind string) {
 
 // fingerprint formats the state of a member that messages may change.
 func fingerprint(l *harness) string {
-	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v",
-		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.boots)
+	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v %v",
+		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.boots, l.backlogged)
 }
 
 // observe passes one message to a member in a role and describes the effects.
@@ -529,6 +531,9 @@ func inputTable() []cell {
 		{"RecordBoot", "", [4]string{"updates its state", "updates its state", "updates its state", "sends Append"}},
 		{"ClearDivergence", "", [4]string{"ignored", "ignored", "ignored", "ignored"}},
 		{"Unreachable", "", [4]string{"refuses to clients", "ignored", "ignored", "updates its state"}},
+		{"Backlogged", "", [4]string{
+			"updates its state", "updates its state", "updates its state", "updates its state",
+		}},
 		{"ReportSpace", "", [4]string{"answers", "updates its state", "updates its state", "updates its state"}},
 	}
 }

@@ -50,9 +50,14 @@ func (c *Core) forward(ps []Proposal) {
 	}
 }
 
+// Backlogged reports whether too many committed entries wait for the applier. They are in memory, so meanwhile this
+// member takes no further entries: as leader it refuses proposals as busy, and as follower it ignores appends as if
+// they were lost.
+func (c *Core) Backlogged(is bool) { c.backlogged = is }
+
 // accept appends a proposal to the log, or returns the reason why it is refused.
 func (c *Core) accept(p Proposal) Refusal {
-	busy := c.uncommitted > 0 && c.uncommitted+len(p.Payload) > c.cfg.MaxUncommittedBytes
+	busy := c.backlogged || c.uncommitted >= c.cfg.MaxUncommittedBytes // whatever its size: a large one must not starve
 	switch {
 	case c.role != RoleLeader:
 		return RefusedNoLeader
@@ -238,6 +243,9 @@ func (c *Core) detectLostAppends(p *progress) {
 func (c *Core) handleAppend(from MemberID, a Append) {
 	if c.lacksSpaceFor(a) {
 		return // the leader sends it again once this member reports free space
+	}
+	if c.backlogged && len(a.Entries) > 0 {
+		return // the leader sends it again after its next heartbeat
 	}
 
 	if at := c.committedConflict(a); at != 0 {

@@ -153,7 +153,12 @@ func (h *host) newReplica(restored raft.Restored) error {
 		Store:    h.store,
 		Restored: restored,
 		Env:      h,
-		Tuning:   replica.Tuning{RequestTicks: 100, RetryTicks: 20, KeepEntries: h.w.plan.KeepEntries},
+		Tuning: replica.Tuning{
+			RequestTicks:         100,
+			RetryTicks:           20,
+			KeepEntries:          h.w.plan.KeepEntries,
+			MaxApplyBacklogBytes: 100 * int(h.w.plan.KeepEntries), // about as many entries
+		},
 	})
 	if err != nil {
 		return fmt.Errorf("start: %w", err)

@@ -38,6 +38,7 @@ func (r *Replica) Receive(msgs []raft.Message) {
 }
 
 func (r *Replica) receive(m raft.Message) {
+	r.reportBacklog()
 	if err := r.core.Step(m); err != nil {
 		r.env.Events([]raft.Event{MessageRejected{From: m.From, Reason: err}})
 	}

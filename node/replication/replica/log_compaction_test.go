@@ -198,28 +198,6 @@ func (h *host) wantBusy(waiting int, want bool, when string) {
 	}
 }
 
-// TestBacklogRefuses: while too many committed entries are not applied, proposals are refused as busy and have no
-// effect.
-func TestBacklogRefuses(t *testing.T) {
-	_, l := singleMember(t, 25, Tuning{MaxApplyBacklogBytes: 10})
-	l.replica.applier.queue(payloads(100, 10))
-	l.replica.batcher.ticked = true // so that no proposal waits at the batcher
-	atBound, err := l.put("k", "v")
-	l.must(err)
-	l.replica.applier.queue(payloads(101, 1))
-	l.replica.batcher.ticked = true
-	last := l.replica.BasicStatus().Last
-	over, err := l.put("k", "w")
-	l.must(err)
-	if o := outcomeOf(over); o == nil || !errors.Is(o.Err, outcome.ErrBusy) || l.replica.BasicStatus().Last != last {
-		t.Fatalf("outcome %+v with 11 bytes to apply of 10, log up to %d", o, l.replica.BasicStatus().Last)
-	}
-
-	if o := outcomeOf(atBound); o != nil {
-		t.Fatalf("outcome %+v with 10 bytes to apply of 10", o)
-	}
-}
-
 // TestWhenCompactionStarts: no compaction starts during another one or during a switch to a snapshot. Not every applied
 // entry leads to a new attempt.
 func TestWhenCompactionStarts(t *testing.T) {
@@ -286,8 +264,8 @@ func TestAnswersMatchRequests(t *testing.T) {
 
 	// A second time: the request is no longer there.
 	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
-	r.answer(nil, []raft.Refused{{Ref: p.seq, Reason: raft.RefusedBusy}})
-	if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrBusy) {
+	r.answer(nil, []raft.Refused{{Ref: p.seq, Reason: raft.RefusedNoSpace}})
+	if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrNoSpace) {
 		t.Fatalf("the outcome of the proposal is %+v", o)
 	}
 

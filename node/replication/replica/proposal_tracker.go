@@ -22,6 +22,7 @@ type Proposal struct {
 	attempts     int    // attempts whose result is unknown
 	deadlineTick uint64 // tick at which it times out
 	retryTick    uint64 // tick at which it is proposed again
+	busy         bool   // the last attempt was refused as busy
 }
 
 // Done delivers the outcome, once.
@@ -172,7 +173,8 @@ func (t *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now u
 	}
 }
 
-// refused ends one attempt that this member's own core has refused, and which therefore cannot be applied.
+// refused ends one attempt that this member's own core has refused, and which therefore cannot be applied. Unless
+// space is lacking, the proposal waits for the next tick: the writes that keep the leader busy may be another user's.
 func (t *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -183,14 +185,13 @@ func (t *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 	}
 
 	p.attempts--
-	switch {
-	case p.attempts == 0 && reason == raft.RefusedBusy:
-		t.finishLocked(p, Outcome{Err: outcome.ErrBusy})
-	case p.attempts == 0 && reason == raft.RefusedNoSpace:
+	if p.attempts == 0 && reason == raft.RefusedNoSpace {
 		t.finishLocked(p, Outcome{Err: outcome.ErrNoSpace})
-	default:
-		p.retryTick = now + 1
+		return
 	}
+
+	p.busy = reason == raft.RefusedBusy
+	p.retryTick = now + 1
 }
 
 // due fails the proposals that are past their deadline. It returns, in order, those that are to be proposed again now.
@@ -204,6 +205,8 @@ func (t *proposalTracker) due(now uint64, all bool) []*Proposal {
 		p := t.mu.pending[seq]
 		switch {
 		case p == nil:
+		case now >= p.deadlineTick && p.attempts == 0 && p.busy:
+			t.finishLocked(p, Outcome{Err: outcome.ErrBusy})
 		case now >= p.deadlineTick && p.attempts == 0:
 			t.finishLocked(p, Outcome{Err: outcome.ErrNoLeader})
 		case now >= p.deadlineTick:

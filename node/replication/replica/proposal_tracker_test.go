@@ -166,17 +166,14 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	w.refused(9, raft.RefusedBusy, 30) // unknown
 	w.refusedByLeader(5, raft.RefusedNoLeader, 40)
 	w.refusedByLeader(9, raft.RefusedNoLeader, 40)
-	if o := outcomeOf(ps[3]); o == nil || !errors.Is(o.Err, outcome.ErrBusy) {
-		t.Fatalf("busy and never taken: %+v", o)
-	}
 
-	if got := due(w, 31, false); !slices.Equal(got, []uint64{2, 3, 6}) {
+	if got := due(w, 31, false); !slices.Equal(got, []uint64{2, 3, 4, 6}) {
 		t.Fatalf("%v are tried again at 31", got)
 	}
-	if got := due(w, 41, false); !slices.Equal(got, []uint64{2, 3, 5, 6}) {
+	if got := due(w, 41, false); !slices.Equal(got, []uint64{2, 3, 4, 5, 6}) {
 		t.Fatalf("%v are tried again at 41", got)
 	}
-	if got := due(w, 49, false); len(got) != 4 || w.count() != 5 {
+	if got := due(w, 49, false); len(got) != 5 || w.count() != 6 {
 		t.Fatalf("%v tried again, %d wait just before the deadline", got, w.count())
 	}
 	if got := due(w, 50, false); len(got) != 0 || w.count() != 0 {
@@ -184,9 +181,10 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	}
 
 	for i, want := range []error{
-		outcome.ErrNoLeader, outcome.ErrUnknown, outcome.ErrNoLeader, nil, outcome.ErrUnknown, outcome.ErrUnknown,
+		outcome.ErrNoLeader, outcome.ErrUnknown, outcome.ErrNoLeader,
+		outcome.ErrBusy, outcome.ErrUnknown, outcome.ErrUnknown,
 	} {
-		if o := outcomeOf(ps[i]); want != nil && (o == nil || !errors.Is(o.Err, want)) {
+		if o := outcomeOf(ps[i]); o == nil || !errors.Is(o.Err, want) {
 			t.Errorf("the outcome of proposal %d is %+v, want %v", i+1, o, want)
 		}
 	}

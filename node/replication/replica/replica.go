@@ -31,8 +31,8 @@ type Tuning struct {
 	// MaxProposals is at most kv.MaxInFlight. Defaults 8192 and 64 MiB.
 	MaxProposals     int
 	MaxProposalBytes int
-	// MaxApplyBacklogBytes bounds the committed entries that the store has not applied. Beyond it proposals are refused
-	// as busy. Default 64 MiB.
+	// MaxApplyBacklogBytes bounds the committed entries that the store has not applied. Beyond it this member takes no
+	// further entries, see raft.Core.Backlogged. Default 64 MiB.
 	MaxApplyBacklogBytes int
 	// KeepEntries is how many applied entries the log keeps for followers that lag. It is compacted when it has twice
 	// as many. Default 10000.
@@ -235,21 +235,20 @@ func (r *Replica) propose(ps []*Proposal) {
 	}
 
 	ps = r.proposals.recordAttempt(ps, r.now+r.tuning.RetryTicks)
-	busy := r.applier.backlog() > r.tuning.MaxApplyBacklogBytes
-	space := r.clusterSpace.Load()
-
 	proposals := make([]raft.Proposal, 0, len(ps))
 	for _, p := range ps {
-		if busy && !space.Prefers(p.encoded) {
-			r.proposals.refused(p.seq, raft.RefusedBusy, r.now)
-			continue
-		}
 		proposals = append(proposals, p.encoded)
 	}
 
 	if len(proposals) > 0 {
+		r.reportBacklog()
 		r.core.Propose(proposals)
 	}
+}
+
+// reportBacklog precedes each call that can add entries to the core's log.
+func (r *Replica) reportBacklog() {
+	r.core.Backlogged(r.applier.backlog() > r.tuning.MaxApplyBacklogBytes)
 }
 
 // Barrier requests a linearizable read. Barriers that arrive together share one round.

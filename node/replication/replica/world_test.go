@@ -45,10 +45,12 @@ type host struct {
 	fetches     []raft.Fetch
 	snapshots   []raft.MemberID
 	compactions []raft.LogStart
-	removed     bool
-	installed   int
-	events      []raft.Event
-	loseEntries bool // lose entries at the next start
+
+	applierHangs bool
+	removed      bool
+	installed    int
+	events       []raft.Event
+	loseEntries  bool // lose entries at the next start
 }
 
 func newWorld(t *testing.T, seed uint64, tuning Tuning) *world {
@@ -163,7 +165,7 @@ func (h *host) step() {
 	case !h.up():
 	case h.writing && h.w.rng.IntN(2) == 0:
 		h.write()
-	case h.applying && h.w.rng.IntN(2) == 0:
+	case h.applying && !h.applierHangs && h.w.rng.IntN(2) == 0:
 		h.apply()
 	case len(h.fetches) > 0:
 		h.fetch()

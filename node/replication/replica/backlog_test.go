@@ -1,0 +1,75 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/outcome"
+)
+
+const (
+	backlogBound = 10_000
+	backlogValue = 1000
+)
+
+// TestSlowFollowerTakesNoMoreEntries: a follower whose applier hangs keeps a bounded part of the log in memory while
+// the others continue, and catches up afterwards.
+func TestSlowFollowerTakesNoMoreEntries(t *testing.T) {
+	w := newCluster(t, 31, 3, Tuning{MaxApplyBacklogBytes: backlogBound})
+	slow := w.followers()[0]
+	slow.applierHangs = true
+
+	for i := range 100 {
+		p, err := w.leader().put(fmt.Sprint("k", i), strings.Repeat("v", backlogValue))
+		slow.must(err)
+		slow.must(w.outcome(p).Err)
+	}
+	if got := slow.replica.applier.backlog(); got <= backlogBound || got > 2*backlogBound {
+		t.Errorf("%d bytes wait for the applier, want a little more than %d", got, backlogBound)
+	}
+
+	slow.applierHangs = false
+	w.until("the follower has caught up", w.settled)
+	w.checkEqual()
+}
+
+// TestSlowLeaderDelaysWrites: while the leader's applier hangs, the writes of all members wait, and fail only at their
+// deadline.
+func TestSlowLeaderDelaysWrites(t *testing.T) {
+	w := newCluster(t, 32, 3, Tuning{MaxApplyBacklogBytes: backlogBound})
+	leader, follower := w.leader(), w.followers()[0]
+	leader.applierHangs = true
+
+	for leader.replica.applier.backlog() <= backlogBound {
+		p, err := follower.put("k", strings.Repeat("v", backlogValue))
+		follower.must(err)
+		follower.must(w.outcome(p).Err)
+	}
+	last := leader.replica.BasicStatus().Last
+
+	late, err := leader.put("late", "v")
+	leader.must(err)
+	if o := w.outcome(late); !errors.Is(o.Err, outcome.ErrBusy) {
+		t.Errorf("a write that the leader never took: %+v, want %v", o, outcome.ErrBusy)
+	}
+
+	own, err := leader.put("own", "v")
+	leader.must(err)
+	forwarded, err := follower.put("forwarded", "v")
+	follower.must(err)
+
+	began := leader.replica.Now()
+	w.until("ten ticks", func() bool { return leader.replica.Now() > began+10 })
+	if now := leader.replica.BasicStatus().Last; now != last {
+		t.Errorf("the log has grown from %d to %d", last, now)
+	}
+
+	leader.applierHangs = false
+	leader.must(w.outcome(own).Err)
+	follower.must(w.outcome(forwarded).Err)
+	if got, _ := leader.value("late"); got != "" {
+		t.Error("the refused write was applied")
+	}
+}
