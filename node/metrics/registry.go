@@ -49,7 +49,8 @@ func NewRegistry() *Registry {
 // Handler serves the metrics in the formats of Prometheus.
 func (r *Registry) Handler() http.Handler {
 	// A compressor takes about 1 MiB for each request, far more than the page.
-	return promhttp.HandlerFor(r.prometheus, promhttp.HandlerOpts{DisableCompression: true})
+	options := promhttp.HandlerOpts{DisableCompression: true}
+	return promhttp.HandlerForTransactional(&sharingGatherer{from: r.prometheus}, options)
 }
 
 // Declared returns the registered metrics, including those that have no series at present.

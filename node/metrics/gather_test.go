@@ -1,0 +1,39 @@
+package metrics
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+)
+
+// TestOverlappingScrapesShareValues: a scrape gets new values unless one that began just now is still in progress.
+func TestOverlappingScrapesShareValues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gathered := 0
+		s := &sharingGatherer{from: prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+			gathered++
+			return nil, nil
+		})}
+
+		scrape := func(when string, want int) (done func()) {
+			t.Helper()
+			_, done, err := s.Gather()
+			if err != nil || gathered != want {
+				t.Errorf("%s: gathered %d times, want %d: %v", when, gathered, want, err)
+			}
+			return done
+		}
+
+		scrape("at first", 1)()
+		endUnread := scrape("after a complete scrape", 2)
+		scrape("during another scrape", 2)()
+
+		<-time.After(2 * sharedFor)
+		scrape("during an old scrape", 3)
+		endUnread()
+		scrape("after the end of the old scrape", 3)
+	})
+}
