@@ -94,16 +94,21 @@ func decodeEvent(d *codec.Decoder, last Revision, bare bool) (Event, error) {
 	return e, nil
 }
 
+// newBlockDecoder returns a decoder at the first event of a block, and the block's form.
+func newBlockDecoder(block []byte) (d codec.Decoder, bare bool) {
+	d = codec.NewDecoder(block)
+	bare = len(block) > 1 && block[0] == 0 // no event has revision 0
+	if bare {
+		d.Byte()
+	}
+	return d, bare
+}
+
 // EachEvent calls f for the events of a block, in order, until f returns false. Keys and values alias the block. Blocks
 // from Changes contain all values. Errors match ErrCorrupt.
 func EachEvent(block []byte, f func(Event) bool) error {
 	last := Revision(0)
-	d := codec.NewDecoder(block)
-	bare := len(block) > 1 && block[0] == 0 // no event has revision 0
-	if bare {
-		d.Byte()
-	}
-
+	d, bare := newBlockDecoder(block)
 	for d.Len() > 0 {
 		e, err := decodeEvent(&d, last, bare)
 		if err != nil || !f(e) {
@@ -208,26 +213,51 @@ func (h deletionHints) findEvent(r engine.Reader, at Revision, key []byte) (Even
 func (h deletionHints) search(r engine.Reader, from eventPosition, key []byte) (found Event, ok bool, err error) {
 	at, passed := from.revision, from.sub // the blocks before event number passed do not contain the deletion
 	err = eachBlock(r, from, func(last eventPosition, block []byte) error {
-		err := eachEventOf(block, func(e Event) error {
-			if e.KV.ModRevision == at && bytes.Equal(e.KV.Key, key) {
-				e.KV.Key, e.KV.Value = bytes.Clone(e.KV.Key), bytes.Clone(e.KV.Value)
-				found, ok = e, true
-			}
-			if e.KV.ModRevision > at || (ok && found.Deletion()) {
-				return errStop
-			}
-			return nil
-		})
-		if err == nil {
-			passed = last.sub + 1
+		e, inBlock, err := findInBlock(block, at, key)
+		if err != nil {
+			return err
 		}
-		return err
+		if inBlock {
+			e.KV.Key, e.KV.Value = bytes.Clone(e.KV.Key), bytes.Clone(e.KV.Value)
+			found, ok = e, true
+		}
+
+		if last.revision > at || (ok && found.Deletion()) {
+			return errStop
+		}
+		passed = last.sub + 1
+		return nil
 	})
 
 	if ok && found.Deletion() {
 		h.set(at, passed)
 	}
 	return found, ok, withoutStop(err)
+}
+
+// findInBlock returns the last event of a key at a revision in a block. It aliases the block. Other events are only
+// skipped, not decoded: a block has up to thousands of them.
+func findInBlock(block []byte, at Revision, key []byte) (found Event, ok bool, err error) {
+	d, bare := newBlockDecoder(block)
+	for last := Revision(0); d.Len() > 0; {
+		start := d
+		revision := last + Revision(d.Uvarint())
+		if revision > at {
+			break
+		}
+
+		matches := bytes.Equal(d.Bytes(), key) && revision == at
+		d.Uvarint()
+		d.Bytes()
+		if matches || d.Failed() {
+			if found, err = decodeEvent(&start, last, bare); err != nil {
+				return Event{}, false, err
+			}
+			ok = true
+		}
+		last = revision
+	}
+	return found, ok, nil
 }
 
 // set records that the next search in a revision starts at an event.

@@ -45,10 +45,6 @@ type uncommitted struct {
 	counts rangecount.Index // the known counts after the pieces
 }
 
-// Pieces returns how many pieces the store has written since it was opened. It grows while a large deletion makes
-// progress, although the applied index does not.
-func (s *Store) Pieces() uint64 { return s.pieces.Load() }
-
 // makeRoom precedes a write whose size no request bounds. It writes a piece if these writes have filled the batch.
 func (b *batch) makeRoom(key []byte) error {
 	if b.pieceBytes >= b.s.opts.PieceBytes {

@@ -38,8 +38,8 @@ func hashesByIndex(t *testing.T, log []Entry) []string {
 		mustApply(t, s, log[i:i+1])
 		hashes = append(hashes, hashOf(t, s))
 	}
-	if s.Pieces() > 0 {
-		t.Fatalf("the reference has written %d pieces", s.Pieces())
+	if s.pieces.Load() > 0 {
+		t.Fatalf("the reference has written %d pieces", s.pieces.Load())
 	}
 	return hashes
 }
@@ -200,7 +200,7 @@ func TestReadersSeeNoPieces(t *testing.T) {
 			mustApply(t, s, []Entry{w.entry(puts...)})
 			mustApply(t, s, []Entry{w.entry(deleteRangeOf("k", "l"))})
 		}
-		if s.Pieces() == 0 {
+		if s.pieces.Load() == 0 {
 			t.Error("no piece was written")
 		}
 	})
