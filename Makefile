@@ -115,8 +115,9 @@ test: unit clients ## unit and clients; needs only Linux, Go and make
 test-all: test test-rest ## test and test-rest (root)
 
 .PHONY: test-rest
-test-rest: ## race, more clients, page, faults, monitoring, signer and e2e (root)
+test-rest: ## race, more clients, page, faults, attacks, monitoring, signer and e2e (root)
 	$(MAKE) race clients-extra page-test torture monitoring devcluster-test signer-test
+	$(MAKE) hostile FOR=30s SEED=1 P99=10s
 	$(MAKE) e2e KUBERNETES=1.37
 
 ##@ Parts of the tests
@@ -237,7 +238,7 @@ kubestore-start: build ## start an API server with 20,000 Pods and 100 CRDs on s
 hostile: build ## attack small members with generated requests for 20 minutes (root)
 	cd hack/e2e && go build -o $(BIN)/hostile ./hostile
 	$(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) $(if $(SEED),--seed $(SEED)) \
-		$(if $(RUN),--verbose --only '$(RUN)')
+		$(if $(P99),--p99 $(P99)) $(if $(RUN),--verbose --only '$(RUN)')
 
 .PHONY: capacity
 capacity: build $(BIN)/devcluster ## check that large requests need no more memory than on etcd (root)

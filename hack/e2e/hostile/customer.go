@@ -101,6 +101,9 @@ func (v *visit) measure(name string, request func(context.Context) error) bool {
 			v.r.say("good user: %s on m%d failed after %v: %v%s",
 				name, v.member, took.Round(time.Millisecond), err, v.r.current())
 		}
+		if v.r.verbose && took >= v.r.p99Limit {
+			v.r.say("good user: %s on m%d took %v", name, v.member, took.Round(time.Millisecond))
+		}
 	}
 	return err == nil
 }
@@ -305,9 +308,9 @@ func (c *customer) judge(out io.Writer) error {
 		c, percentile(c.delays, 99))
 
 	all, failures := c.figures()
-	if failures > 0 || len(all) < leastRequests || percentile(all, 99) >= p99Limit {
+	if failures > 0 || len(all) < leastRequests || percentile(all, 99) >= c.r.p99Limit {
 		return fmt.Errorf("the well-behaved user had %v; want at least %d, none failed, and a p99 under %v",
-			c, leastRequests, p99Limit)
+			c, leastRequests, c.r.p99Limit)
 	}
 	return nil
 }

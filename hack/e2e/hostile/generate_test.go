@@ -127,12 +127,12 @@ func TestCustomerIsJudged(t *testing.T) {
 	}
 
 	for _, test := range tests {
-		c := newCustomer(nil)
+		c := newCustomer(&run{config: config{p99Limit: time.Second}})
 		for range test.fast {
 			c.record("get", time.Millisecond, nil)
 		}
 		for range test.slow {
-			c.record("put", p99Limit, test.failure)
+			c.record("put", time.Second, test.failure)
 		}
 
 		if err := c.judge(io.Discard); (err == nil) != test.passes {

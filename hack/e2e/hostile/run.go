@@ -21,7 +21,6 @@ const (
 	stallLimit  = 10 * time.Second
 	startLimit  = 10 * time.Second
 	repairLimit = time.Minute
-	p99Limit    = time.Second
 	// shortBytes is the free space above which a member has no reason to report NOSPACE.
 	shortBytes = diskBytes / 4
 )
