@@ -146,6 +146,7 @@ func (m *Member) openPorts() (err error) {
 	}
 	clients := m.servers.descriptors.Clients(admission.MaxConnections(m.cfg.Sizes.ClientBytes))
 	m.servers.quota = admission.New(m.cfg.Sizes.ClientBytes, clients)
+	m.servers.quota.FollowHeap(m.running)
 
 	addresses := listen.Addresses{
 		Client:  m.cfg.ListenClient,
@@ -322,6 +323,7 @@ func (m *Member) newWatchHub() *watch.Hub {
 		Compacted:        store.Compacted(),
 		RingBytes:        m.cfg.Sizes.RecentBytes,
 		QueueBytes:       m.servers.quota.MaxEventBytes(),
+		MessageBytes:     m.servers.quota.MaxResponseBytes(),
 		Quota:            m.servers.quota,
 		ProgressInterval: m.cfg.WatchProgressInterval,
 		Rand:             newRand(),

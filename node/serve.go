@@ -77,7 +77,7 @@ func (m *Member) clientPortConfig(guard *etcdapi.Guard, pages http.Handler) clie
 			Certs:      m.servers.certs,
 			Logins:     m.servers.logins,
 			// The writes of three members together stay below the bound of their leader.
-			Writes: admission.NewGate(int64(m.cfg.Sizes.PendingBytes / 4)),
+			Writes: admission.NewGate(int64(m.cfg.Sizes.PendingBytes / 3)),
 		},
 		Limits:         m.cfg.Limits,
 		Quota:          m.servers.quota,

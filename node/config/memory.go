@@ -90,7 +90,7 @@ type Sizes struct {
 	// newest events for watchers. Older ones are read from disk.
 	RecentBytes int
 	// PendingBytes bounds the entries that this member is processing, separately for each stage: proposed but not
-	// answered, appended but not committed, committed but not applied. Beyond it clients get "too many requests". A
+	// answered, appended but not committed, committed but not applied. Beyond it writes wait. A
 	// single entry may be larger.
 	PendingBytes int
 	// InflightBytes bounds the entries that are sent to one follower and not acknowledged yet. It also bounds the large
@@ -116,11 +116,11 @@ func SizesFor(memory int64) Sizes {
 	share := func(part, maximum int64) int64 { return min(memory/part, maximum) }
 
 	return Sizes{
-		ClientBytes:   memory / 2,
+		ClientBytes:   memory / 5 * 3,
 		MemTableBytes: uint64(share(80, 12<<20)),
 		CacheBytes:    memory / 12,
 		RecentBytes:   int(share(80, 8<<20)),
-		PendingBytes:  int(share(20, 64<<20)),
+		PendingBytes:  int(share(48, 64<<20)),
 		InflightBytes: int(share(48, 16<<20)),
 	}
 }

@@ -32,6 +32,7 @@
 //	store/lease                 runs; events call the steps of Manager.Run and Manager.Renew
 //	store/compactor             none: compactions are proposed at random (housekeeping.go)
 //	store/auth                  none: authentication stays disabled; the tests of kv cover its commands
+//	store/turn                  none: it only orders the requests of clients
 //	store/watch                 none: it has random tests of its own
 //	store/prefixes              none: it only reads
 //

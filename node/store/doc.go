@@ -4,6 +4,7 @@
 //     rows in Pebble, and kv/memory in memory, for simulations.
 //   - auth holds users, roles and permissions as an immutable value within that state.
 //   - limit has the fixed limits that kv and auth check when they apply a command.
+//   - turn shares the processors and the applier between users.
 //   - watch delivers the changes of kv to watchers.
 //   - lease counts the time of leases on the leader, and proposes their revocation.
 //   - compactor proposes the automatic compaction of the history.

@@ -16,23 +16,35 @@ import (
 // ErrStopped of package outcome, one of kv.Command.Check, or the context's. After ErrUnknown, ErrStopped or
 // the context's error, the command may still be applied.
 func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
-	result, err := r.propose(ctx, c, answerBytes)
+	return r.ProposeThen(ctx, c, answerBytes, func() {})
+}
+
+// ProposeThen is Propose, and calls ended once the command has its outcome. If ctx ends first, that is after it has
+// returned: the command keeps its place in memory and in the log also without a client.
+func (r *Runner) ProposeThen(ctx context.Context, c kv.Command, answerBytes int, ended func()) (kv.Result, error) {
+	result, err := r.propose(ctx, c, answerBytes, ended)
 	if err != nil {
 		r.counters.failedProposals.Add(1)
 	}
 	return result, err
 }
 
-func (r *Runner) propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
+func (r *Runner) propose(ctx context.Context, c kv.Command, answerBytes int, ended func()) (kv.Result, error) {
 	status := r.Status()
 	claimed, err := r.disk.Claim(ctx, &c, storage.Cluster{Members: len(status.Membership.Members), Space: status.Space})
 	if err != nil {
+		ended()
 		return kv.Result{}, err
+	}
+
+	release := func() {
+		r.disk.Release(claimed)
+		ended()
 	}
 
 	p, err := r.replica.Register(c, r.Status().Ticks)
 	if err != nil {
-		r.disk.Release(claimed)
+		release()
 		return kv.Result{}, err
 	}
 
@@ -42,12 +54,12 @@ func (r *Runner) propose(ctx context.Context, c kv.Command, answerBytes int) (kv
 	r.inbox.put(func(a *arrivals) { a.proposals = append(a.proposals, p) })
 	select {
 	case o := <-p.Done():
-		r.disk.Release(claimed)
+		release()
 		return o.Result, o.Err
 	case <-ctx.Done():
-		go func() { // the command needs its space also without a client
+		go func() {
 			<-p.Done()
-			r.disk.Release(claimed)
+			release()
 		}()
 		return kv.Result{}, ctx.Err()
 	}

@@ -152,3 +152,36 @@ func TestWaitIsBounded(t *testing.T) {
 	}
 	close(release)
 }
+
+// A command whose client has left ends only when it is applied.
+func TestProposeThenOutlastsTheClient(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	client, leave := context.WithCancel(ctx)
+	hang, release := context.WithCancel(ctx)
+	defer release()
+	r := newRunnerWith(t, func(c kv.Changes) {
+		if c.Revision == 2 {
+			leave()
+			<-hang.Done()
+		}
+	})
+
+	if err := r.Bootstrap(ctx, raft.Member{ID: r.Status().Self, Name: "a", PeerAddress: "a:1"}); err != nil {
+		t.Fatal(err)
+	}
+
+	ended := make(chan struct{}, 2)
+	_, err := r.ProposeThen(client, put("k"), 0, func() { ended <- struct{}{} })
+	if !errors.Is(err, context.Canceled) || len(ended) > 0 {
+		t.Fatalf("%v; the command has ended with its client: %v", err, len(ended) > 0)
+	}
+
+	release()
+	select {
+	case <-ended:
+	case <-ctx.Done():
+		t.Fatal("the command has not ended")
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"raftsman.dev/node/store/turn"
 )
 
 var (
@@ -77,6 +79,7 @@ func (a *Account) joinLocked(id Identity) {
 			accounts:  map[*Account]struct{}{},
 			turn:      make(chan struct{}, 1),
 			writeTurn: make(chan struct{}, 1),
+			work:      a.quota.turns.Of(id),
 		}
 		a.quota.mu.shares[id] = s
 	}
@@ -156,11 +159,15 @@ func (a *Account) takeLocked(bytes, spare int64, displace bool) bool {
 	if a.closed {
 		return false
 	}
+
+	var shortage int64
 	if a.used+bytes <= quietBytes {
 		spare = spareQuiet
+	} else {
+		shortage = a.quota.shortageLocked(a.share.Load().used + bytes)
 	}
 
-	for a.quota.limit-a.quota.Used()-bytes < (a.share.Load().used+bytes)/spare {
+	for a.quota.limit-a.quota.Used()-shortage-bytes < (a.share.Load().used+bytes)/spare {
 		if !displace || !a.displaceLocked(byMemory, bytes) {
 			return false
 		}
@@ -208,6 +215,9 @@ func (a *Account) closeLocked() {
 
 // Quota returns the quota of the account.
 func (a *Account) Quota() *Quota { return a.quota }
+
+// Turns returns the share of the account's identity in the processors.
+func (a *Account) Turns() *turn.Share { return a.share.Load().work }
 
 // CountStall records that the connection is closed because its client makes no progress.
 func (a *Account) CountStall() { a.quota.stalled.Add(1) }

@@ -36,6 +36,16 @@
 //
 // Writes also wait at a Gate for their turn in the log.
 //
+// # The heap
+//
+// Charges are estimates, and log and store take more memory at times than is planned for them. So the quota also
+// follows the live memory that each garbage collection measures (FollowHeap). What is missing there counts as used for
+// the large reservations of identities that hold much, and close to the limit these identities lose connections.
+//
+// # Processors
+//
+// Each identity also has a turn.Share, in which its scans and its large writes take turns.
+//
 // # Events
 //
 // Watchers share their events, so these belong to no identity. The watch hub queues more only while the quota has room

@@ -10,6 +10,9 @@ import (
 // gateTimeout is how long a write waits at a Gate.
 const gateTimeout = 5 * time.Second
 
+// proposalBytes is what a write takes in the log's queues in addition to its request.
+const proposalBytes = 256
+
 // Gate bounds the bytes of the writes that are being replicated. The log rejects writes beyond its own bound, whoever
 // has filled it. At the gate they wait instead, and identities take turns.
 type Gate struct {
@@ -23,7 +26,7 @@ func NewGate(limit int64) *Gate { return &Gate{limit: limit, bytes: semaphore.Ne
 // Enter waits until a write may be proposed. After a success the caller must call Leave with the same bytes. The error
 // is ErrFull after 5 s, or the context's.
 func (g *Gate) Enter(ctx context.Context, a *Account, bytes int64) error {
-	bytes = min(bytes, g.limit)
+	bytes = g.weigh(bytes)
 	if g.bytes.TryAcquire(bytes) { // it fails while others wait
 		return nil
 	}
@@ -47,4 +50,6 @@ func (g *Gate) Enter(ctx context.Context, a *Account, bytes int64) error {
 }
 
 // Leave ends a write.
-func (g *Gate) Leave(bytes int64) { g.bytes.Release(min(bytes, g.limit)) }
+func (g *Gate) Leave(bytes int64) { g.bytes.Release(g.weigh(bytes)) }
+
+func (g *Gate) weigh(bytes int64) int64 { return min(bytes+proposalBytes, g.limit) }

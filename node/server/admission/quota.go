@@ -3,10 +3,12 @@ package admission
 import (
 	"sync"
 	"sync/atomic"
+
+	"raftsman.dev/node/store/turn"
 )
 
 // ConnectionBytes is charged for each connection: its goroutines, its buffers and the state of TLS.
-const ConnectionBytes = 48 << 10
+const ConnectionBytes = 40 << 10
 
 // MaxConnections returns how many connections a quota of the given bytes admits. They leave two fifths of it to their
 // requests.
@@ -40,12 +42,14 @@ type share struct {
 	turn     chan struct{} // holds an element while one of these requests measures its response and waits for room
 
 	writeTurn chan struct{} // holds an element while a write is next at the Gate
+	work      *turn.Share
 }
 
 // Quota is a limit on the memory of clients. Quotas and accounts are safe for concurrent use.
 type Quota struct {
 	limit          int64
 	maxConnections int
+	turns          turn.Shares[Identity]
 
 	reserved atomic.Int64 // by all accounts; written under the lock
 	events   atomic.Int64
@@ -57,6 +61,7 @@ type Quota struct {
 		shares      map[Identity]*share
 		connections int
 		opened      uint64
+		shortage    shortage
 	}
 }
 
@@ -128,11 +133,9 @@ var (
 // the rules of the package allow it to close.
 func (a *Account) displaceLocked(m measure, more int64) bool {
 	own := a.share.Load()
-	loser, most := own, own.Rank.weigh(m.ofShare(own)+more)
-	for _, s := range a.quota.mu.shares {
-		if amount := s.Rank.weigh(m.ofShare(s)); amount > most {
-			loser, most = s, amount
-		}
+	loser := a.quota.largestShareLocked(m)
+	if loser.Rank.weigh(m.ofShare(loser)) <= own.Rank.weigh(m.ofShare(own)+more) {
+		loser = own
 	}
 
 	mayBeAdministrator := own.Rank != RankUser && a.used+more <= quietBytes
@@ -140,13 +143,27 @@ func (a *Account) displaceLocked(m measure, more int64) bool {
 		return false
 	}
 
-	victim := loser.largestAccount(m, a)
+	return a.quota.dropLocked(loser.largestAccount(m, a))
+}
+
+// largestShareLocked returns the share that holds the most for its rank; nil if there is no connection.
+func (q *Quota) largestShareLocked(m measure) (largest *share) {
+	for _, s := range q.mu.shares {
+		if largest == nil || s.Rank.weigh(m.ofShare(s)) > largest.Rank.weigh(m.ofShare(largest)) {
+			largest = s
+		}
+	}
+	return largest
+}
+
+// dropLocked closes the connection of an account, and reports whether there is one.
+func (q *Quota) dropLocked(victim *Account) bool {
 	if victim == nil {
 		return false
 	}
 
 	victim.closeLocked()
-	a.quota.dropped.Add(1)
+	q.dropped.Add(1)
 	go victim.disconnect() // it may take locks that the caller holds
 	return true
 }

@@ -20,7 +20,8 @@ type TooLargeError struct {
 func (e *TooLargeError) Error() string {
 	const mib = 1 << 20
 	return fmt.Sprintf("the response needs at least %.1f MiB of memory, and this member allows %.1f MiB for one: "+
-		"read fewer keys at a time (set a limit, or use RangeStream), or raise the member's memory limit",
+		"read fewer keys at a time (set a limit, use RangeStream, or delete without prev_kv), "+
+		"or raise the member's memory limit",
 		float64(e.Bytes)/mib, float64(e.Limit)/mib)
 }
 

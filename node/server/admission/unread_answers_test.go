@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync"
@@ -161,7 +162,7 @@ func (client slowClient) send(t *testing.T, c *grpc.ClientConn) {
 		if err == nil {
 			err = s.SendMsg(client.request)
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, io.EOF) { // the member may have rejected the stream already
 			t.Fatalf("request %d: %v", i, err)
 		}
 		if client.method != pb.Watch_Watch_FullMethodName {

@@ -8,6 +8,7 @@ import (
 
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/clientport"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
@@ -25,7 +26,7 @@ func largeResponseTxn(reads int) kv.Txn {
 
 // backendOf returns a backend that proposes through a member.
 func backendOf(m *nodetest.Member) clientport.Backend {
-	return clientport.Backend{Disk: m.Disk, Runner: m.Runner}
+	return clientport.Backend{Disk: m.Disk, Runner: m.Runner, Writes: admission.NewGate(1 << 20)}
 }
 
 // allocated returns how many bytes are allocated while f runs, on all goroutines.

@@ -81,25 +81,22 @@ func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes i
 		return kv.Result{}, err
 	}
 
-	proposing := ctx
-	if endTurn != nil { // the turn lasts until the command is applied, also if the client leaves
-		defer endTurn()
-		proposing = context.WithoutCancel(ctx)
-	}
-
 	maxBytes, err := b.Disk.Store.ReserveAnswer(ctx, &c.Txn, reserve)
 	if err != nil {
+		endTurn()
 		return kv.Result{}, err
 	}
 
-	if bytes := grpclimit.RequestBytes(ctx); bytes > 0 {
-		if err := b.Writes.Enter(ctx, grpclimit.Account(ctx), bytes); err != nil {
-			return kv.Result{}, err
-		}
-		defer b.Writes.Leave(bytes)
+	bytes := grpclimit.RequestBytes(ctx)
+	if err := b.Writes.Enter(ctx, grpclimit.Account(ctx), bytes); err != nil {
+		endTurn()
+		return kv.Result{}, err
 	}
 
-	res, err := b.Runner.Propose(proposing, c, maxBytes)
+	res, err := b.Runner.ProposeThen(ctx, c, maxBytes, func() {
+		b.Writes.Leave(bytes)
+		endTurn()
+	})
 	if err == nil && res.AnswerTooLarge {
 		err = &etcdapi.AppliedError{Revision: res.Revision}
 	}

@@ -57,7 +57,7 @@ func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Contex
 	case noCaller:
 		return ctx, auth.ErrDenied
 	case probes:
-		return ctx, nil
+		return a.Services.chargeToCaller(ctx, auth.Caller{}), nil
 	}
 
 	caller, err := a.Services.identify(ctx)
@@ -67,7 +67,7 @@ func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Contex
 	if err != nil {
 		return ctx, err
 	}
-	a.Services.chargeToCaller(ctx, caller)
+	ctx = a.Services.chargeToCaller(ctx, caller)
 
 	switch allowed {
 	case anyCaller:

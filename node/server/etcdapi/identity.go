@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/turn"
 )
 
 // IdentityOf returns whose share of the quota a new connection uses: that of its certificate's user. While
@@ -45,15 +46,18 @@ func userIdentity(state *auth.State, caller auth.Caller) admission.Identity {
 	return admission.Identity{Name: caller.Name, Rank: admission.RankUser}
 }
 
-// chargeToCaller moves the connection of a request to the share of its caller, if that is a user.
-func (s *Services) chargeToCaller(ctx context.Context, caller auth.Caller) {
-	state := s.AuthState()
-	if !state.Enabled() || FromMember(ctx) {
-		return
+// chargeToCaller moves the connection of a request to the share of its caller, if that is a user. It returns a context
+// in which the request takes its turns in that share.
+func (s *Services) chargeToCaller(ctx context.Context, caller auth.Caller) context.Context {
+	account := grpclimit.Account(ctx)
+	if account == nil {
+		return ctx
 	}
 
-	id := userIdentity(state, caller)
-	if account := grpclimit.Account(ctx); account != nil && id.Rank != admission.RankAnonymous {
-		account.Identify(id)
+	if state := s.AuthState(); state.Enabled() && !FromMember(ctx) {
+		if id := userIdentity(state, caller); id.Rank != admission.RankAnonymous {
+			account.Identify(id)
+		}
 	}
+	return turn.NewContext(ctx, account.Turns())
 }

@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -17,6 +16,7 @@ import (
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/turn"
 )
 
 // maxTTL is etcd's maximum TTL of a lease, in seconds.
@@ -88,23 +88,23 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	defer v.Close()
 
 	err := s.services.authorize(ctx, func(r auth.Rights) error {
-		var denied error
-		err := v.Leases(func(l kv.Lease) bool {
-			denied = s.services.AuthorizeLease(r, auth.Read, l.ID)
-			return denied == nil
-		})
-		return cmp.Or(err, denied)
+		return turn.Run(ctx, func() error { return v.AuthorizeLeases(r, auth.Read) })
 	})
 	if err != nil {
 		return nil, err
 	}
 
+	eachLease := func(f func(id int64)) error {
+		return turn.Run(ctx, func() error {
+			return v.Leases(func(l kv.Lease) bool {
+				f(l.ID)
+				return true
+			})
+		})
+	}
+
 	leases := 0
-	err = v.Leases(func(kv.Lease) bool {
-		leases++
-		return true
-	})
-	if err != nil {
+	if err := eachLease(func(int64) { leases++ }); err != nil {
 		return nil, err
 	}
 	if err := grpclimit.Reserve(ctx, leases*listedLeaseBytes); err != nil {
@@ -112,11 +112,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	}
 
 	ids := make([]int64, 0, leases)
-	err = v.Leases(func(l kv.Lease) bool {
-		ids = append(ids, l.ID)
-		return true
-	})
-	if err != nil {
+	if err := eachLease(func(id int64) { ids = append(ids, id) }); err != nil {
 		return nil, err
 	}
 
@@ -165,37 +161,36 @@ func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, err
 	v := s.services.View()
 	defer v.Close()
 
-	err := check(ctx, s.services.AuthState(), func(r auth.Rights) error {
-		var denied error
-		err := v.LeaseKeys(id, func(key []byte) bool {
-			denied = r.Check(auth.Read, auth.RangeOf(key, nil))
-			return denied == nil
+	err := check(ctx, s.services.AuthState(), func(r auth.Rights) error { return v.AuthorizeLease(r, auth.Read, id) })
+	if err != nil {
+		return nil, err
+	}
+
+	eachKey := func(f func(key []byte)) error {
+		return turn.Run(ctx, func() error {
+			return v.LeaseKeys(id, func(key []byte) bool {
+				f(key)
+				return true
+			})
 		})
-		return cmp.Or(err, denied)
+	}
+
+	count, size := 0, 0
+	err = eachKey(func(key []byte) {
+		count++
+		size += len(key)
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	count, size := 0, 0
-	err = v.LeaseKeys(id, func(key []byte) bool {
-		count++
-		size += len(key)
-		return true
-	})
-	if err != nil {
-		return nil, err
-	}
 	// Only messages are removed from a response while it is encoded, so these keys exist twice.
 	if err := grpclimit.Reserve(ctx, 2*size+count*listedKeyBytes); err != nil {
 		return nil, err
 	}
 
 	keys := make([][]byte, 0, count)
-	err = v.LeaseKeys(id, func(key []byte) bool {
-		keys = append(keys, bytes.Clone(key))
-		return true
-	})
+	err = eachKey(func(key []byte) { keys = append(keys, bytes.Clone(key)) })
 	return keys, err
 }
 

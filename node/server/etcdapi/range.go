@@ -50,7 +50,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 
 	v := s.services.View()
 	defer v.Close()
-	return v.Stream(q, min(s.limits.RequestBytes, streamChunk), reserve, func(c kv.Chunk) error {
+	return v.Stream(ctx, q, min(s.limits.RequestBytes, streamChunk), reserve, func(c kv.Chunk) error {
 		// The view may be newer than the first check.
 		if err := check(ctx, s.services.AuthState(), permits); err != nil {
 			return err

@@ -1,7 +1,9 @@
 package etcdapi
 
 import (
+	"context"
 	"errors"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -10,6 +12,7 @@ import (
 
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/turn"
 	"raftsman.dev/node/store/watch"
 )
 
@@ -18,6 +21,10 @@ import (
 
 // largeFragmentBytes is the size from which a fragment of a large revision is sent.
 const largeFragmentBytes = 256 << 10
+
+// largeTurn is how long a large revision is read before the user's other scans get a turn. It is about as long as one
+// of those, so that they cannot starve the watcher.
+const largeTurn = 100 * time.Millisecond
 
 // eventsField is the number of the field WatchResponse.Events.
 const eventsField = 11
@@ -36,16 +43,37 @@ func (s *watchServer) sendLarge(stream pb.Watch_WatchServer, w *watch.Stream, r 
 	return err
 }
 
+// readLarge is Stream.ReadLarge in a turn.Run. It may take seconds, so it lets the user's other scans run in between,
+// and stops when ctx ends.
+func readLarge(ctx context.Context, w *watch.Stream, r *watch.Response, f func(*kv.Event, *kv.KeyValue) error) error {
+	return turn.Run(ctx, func() error {
+		began := time.Now()
+		return w.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) error {
+			if err := f(e, prev); err != nil {
+				return err
+			}
+
+			if time.Since(began) < largeTurn {
+				return nil
+			}
+
+			err := turn.Pause(ctx, ctx.Err)
+			began = time.Now()
+			return err
+		})
+	})
+}
+
 // sendFragments sends a large revision in fragments. All but the last say that more follow.
 func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
 	var events []byte
-	err := w.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
+	err := readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
 		event := toEvent(e, prev)
 		full := len(events) > 0 && len(events)+eventBytes(event) > min(largeFragmentBytes, s.limits.RequestBytes)
 		if full {
 			out := s.responseWith(r, events)
 			out.Fragment = true
-			if err := stream.Send(out); err != nil {
+			if err := turn.Pause(stream.Context(), func() error { return stream.Send(out) }); err != nil {
 				return err
 			}
 			events = nil
@@ -64,7 +92,7 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 // sendWhole sends a large revision in one message. It measures the message first, and creates it when there is room.
 func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
 	size := 0
-	err := w.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) error {
+	err := readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
 		size += eventBytes(toEvent(e, prev))
 		return nil
 	})
@@ -74,7 +102,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 
 	return grpclimit.SendLarge(stream, proto.Size(s.response(r))+size, func() (proto.Message, error) {
 		events := make([]byte, 0, size)
-		err := w.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
+		err := readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
 			events, err = appendEvent(events, toEvent(e, prev))
 			return err
 		})

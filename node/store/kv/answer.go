@@ -60,10 +60,15 @@ func (s *Store) ReserveAnswer(ctx context.Context, t *Txn, reserve func(bytes in
 		return 0, nil
 	}
 
-	v := s.View()
-	defer v.Close()
+	err = s.readInTurn(ctx, t, func(v *View) (err error) {
+		maxBytes, err = v.measureAnswer(t, reserve)
+		return err
+	})
+	return maxBytes, err
+}
 
-	v.ctx = ctx
+// measureAnswer is ReserveAnswer on a view.
+func (v *View) measureAnswer(t *Txn, reserve func(bytes int) error) (maxBytes int, err error) {
 	m := answerMeasurement{view: v, puts: putsOf(t), reserve: reserve}
 	severalKeys := false
 	for _, ops := range [][]Op{t.Success, t.Failure} {

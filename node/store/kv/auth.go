@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -218,14 +219,38 @@ func (s *Store) AuthorizeLease(r auth.Rights, access auth.Access, id int64) erro
 
 	v := s.View()
 	defer v.Close()
-	return v.authorizeLease(r, access, id)
+	return v.AuthorizeLease(r, access, id)
 }
 
-func (v *View) authorizeLease(r auth.Rights, access auth.Access, id int64) error {
+// AuthorizeLease is Store.AuthorizeLease on the view's state.
+func (v *View) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
+	if r.Unrestricted() {
+		return nil
+	}
+
 	keys := attachedIter{r: v.snap}
 	defer keys.close()
-	return keys.eachDenied(id, r, access, func([]byte) error { return auth.ErrDenied })
+	return keys.eachDenied(id, r, access, deny)
 }
+
+// AuthorizeLeases is AuthorizeLease for all leases.
+func (v *View) AuthorizeLeases(r auth.Rights, access auth.Access) error {
+	if r.Unrestricted() {
+		return nil
+	}
+
+	keys := attachedIter{r: v.snap}
+	defer keys.close()
+
+	var denied error
+	err := v.Leases(func(l Lease) bool {
+		denied = keys.eachDenied(l.ID, r, access, deny)
+		return denied == nil
+	})
+	return cmp.Or(err, denied)
+}
+
+func deny([]byte) error { return auth.ErrDenied }
 
 // AuthorizeLease is Store.AuthorizeLease with the batch's own writes. Its result does not depend on where the batch
 // began.

@@ -382,7 +382,7 @@ func TestAbortedCount(t *testing.T) {
 	v := s.View()
 	defer mustClose(t, v)
 
-	err = v.Stream(&limited, 1, anyRoom, func(Chunk) error {
+	err = v.Stream(t.Context(), &limited, 1, anyRoom, func(Chunk) error {
 		checkStretches(t, s, 20, 30) // no scan is active while the stream waits for its client
 		return bad
 	})
@@ -503,7 +503,7 @@ func TestRepeatedCountIsCheap(t *testing.T) {
 	defer mustClose(t, v)
 
 	rows.Store(0)
-	must(t, v.Stream(&page, 100, anyRoom, func(c Chunk) error {
+	must(t, v.Stream(t.Context(), &page, 100, anyRoom, func(c Chunk) error {
 		if c.Last && (c.Count != n-1234 || !c.More) {
 			t.Errorf("a stream: count %d, more %v", c.Count, c.More)
 		}

@@ -90,9 +90,6 @@ func (o *Op) diskBytes() int {
 // leases, and returns the number of these keys. It stops counting once size exceeds limit. Errors: ErrClosed,
 // ErrCorrupt, an error of the disk, or the context's.
 func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (size int64, keys int, err error) {
-	v := s.View()
-	defer v.Close()
-
 	// A version that no event holds any more is copied to row b.
 	count := func(key, version []byte) error {
 		size += int64(operationBytes + deletedKeyCopies*len(key) + len(version))
@@ -103,11 +100,12 @@ func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (siz
 		return ctx.Err()
 	}
 
-	if c.kind() == kindRevoke {
-		err = v.eachRevoked(c.Revoke, count)
-	} else {
-		err = v.eachInDeletedRanges(&c.Txn, count)
-	}
+	err = s.scanInTurn(ctx, func(v *View) error {
+		if c.kind() == kindRevoke {
+			return v.eachRevoked(c.Revoke, count)
+		}
+		return v.eachInDeletedRanges(&c.Txn, count)
+	})
 	return size, keys, withoutStop(err)
 }
 

@@ -155,7 +155,7 @@
 // Package limit has the fixed limits. A transaction is planned before it writes: its compares choose the branches, and
 // the chosen operations are checked. The plan counts the work (work.go) and the keys of leases (lease_counts.go) from
 // the logical state, so all members reject the same commands. Read-only transactions are planned in the same way.
-// Heavy transactions take turns on the member that receives them (turns.go). Census checks data before an import.
+// Scans and large writes take turns on the member that receives them (turns.go). Census checks data before an import.
 //
 // # Commands (version 4, frozen)
 //

@@ -166,7 +166,7 @@ func TestLongKeysAreNotRead(t *testing.T) {
 
 	read := get(strings.Repeat("k", limit.BoundBytes+1))
 	_, readErr := s.Read(t.Context(), read)
-	streamErr := v.Stream(read.Success[0].Range, 1, anyRoom, func(Chunk) error { return nil })
+	streamErr := v.Stream(t.Context(), read.Success[0].Range, 1, anyRoom, func(Chunk) error { return nil })
 	if !errors.Is(readErr, limit.ErrKeyBytes) || !errors.Is(streamErr, limit.ErrKeyBytes) {
 		t.Errorf("read: %v; stream: %v", readErr, streamErr)
 	}

@@ -463,7 +463,7 @@ func (p *modelTest) streamed(s *Store, r *RangeRequest) (Result, error) {
 	v := s.View()
 	defer mustClose(p.t, v)
 	complete := RangeResult{Revision: v.Revision()}
-	err := v.Stream(r, p.gen.rng.IntN(40), anyRoom, func(c Chunk) error {
+	err := v.Stream(p.t.Context(), r, p.gen.rng.IntN(40), anyRoom, func(c Chunk) error {
 		complete.KVs = append(complete.KVs, c.KVs...)
 		complete.Count, complete.More = c.Count, c.More
 		return nil

@@ -7,6 +7,7 @@ import (
 	"runtime"
 
 	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/limit"
 )
 
 // errStop ends an iteration early. The function that iterates returns it.
@@ -127,22 +128,22 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 		}
 	}
 
-	v := s.View()
-	v.ctx = ctx
-	defer v.Close()
-
-	b, endTurn, err := v.planRead(&t)
-	if err != nil {
-		return Result{}, err
-	}
-	defer endTurn()
-
-	return readTxn(v, &b, func(bytes int) error {
+	charge := func(bytes int) error {
 		if err := ctx.Err(); err != nil || reserve == nil {
 			return err
 		}
 		return reserve(bytes)
+	}
+
+	var res Result
+	err := s.readInTurn(ctx, &t, func(v *View) error {
+		b, err := plan(v, &t, work{max: limit.Work})
+		if err == nil {
+			res, err = readTxn(v, &b, charge)
+		}
+		return err
 	})
+	return res, err
 }
 
 // isPointRead reports whether a range reads one key at the newest revision. A range that names the newest revision does

@@ -100,7 +100,7 @@ func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 			}
 		}
 
-		must(t, v.Stream(r, 100, func(bytes int) error {
+		must(t, v.Stream(t.Context(), r, 100, func(bytes int) error {
 			idle()
 			room = bytes
 			return nil

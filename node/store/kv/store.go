@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -105,9 +104,6 @@ type Store struct {
 	metrics   *storeMetrics
 	work      *atomic.Uint64
 
-	writeTurns sync.Map      // by user name: a channel like readTurn; see AwaitTurn
-	readTurn   chan struct{} // full while a heavy read runs
-
 	// Owned by the applying goroutine.
 	gen           *generation // nil once the store is closed
 	meta          meta
@@ -154,7 +150,6 @@ func Open(dir string, opts Options) (*Store, error) {
 		cache:     newMetaCache(opts.CacheSlots),
 		published: publisher{stretchKeys: opts.StretchKeys},
 		metrics:   newStoreMetrics(opts.Clock.Now),
-		readTurn:  make(chan struct{}, 1),
 	}
 
 	if !opts.RetainHistory {

@@ -1,7 +1,10 @@
 package kv
 
 import (
+	"context"
 	"slices"
+
+	"raftsman.dev/node/store/turn"
 )
 
 // Chunk is a part of the result of a range, in order. Only the last one has the number of all keys, and whether the
@@ -22,8 +25,14 @@ type Chunk struct {
 // returns it.
 //
 // Stream ignores sort orders other than by key, and limits on revisions. The caller must reject them. Other errors are
-// ErrCompacted, ErrFutureRevision and limit.ErrKeyBytes.
-func (v *View) Stream(r *RangeRequest, bytes int, room func(bytes int) error, f func(Chunk) error) error {
+// ErrCompacted, ErrFutureRevision, limit.ErrKeyBytes and that of ctx. Each chunk is read in a turn.Run.
+func (v *View) Stream(
+	ctx context.Context,
+	r *RangeRequest,
+	bytes int,
+	room func(bytes int) error,
+	f func(Chunk) error,
+) error {
 	if err := checkKeys(r.Key, r.End); err != nil {
 		return err
 	}
@@ -45,20 +54,7 @@ func (v *View) Stream(r *RangeRequest, bytes int, room func(bytes int) error, f 
 	if err := room(bytes); err != nil {
 		return err
 	}
-	if r.CountOnly || r.Limit > 0 {
-		s.rest = src.beginCount()
-		defer s.rest.end()
-	}
-
-	if r.CountOnly {
-		count, err := s.rest.count(lo, hi)
-		if err != nil {
-			return err
-		}
-		return f(Chunk{Last: true, Count: count})
-	}
-
-	return s.run(src, lo, room, f)
+	return s.run(ctx, src, lo, room, f)
 }
 
 // rangeStream is the state of a Stream call.
@@ -79,15 +75,21 @@ type rangeStream struct {
 
 // run reads chunk by chunk. It closes its iterators before each call that may wait for the client, because open
 // iterators keep tables in memory.
-func (s *rangeStream) run(src state, lo []byte, room func(bytes int) error, f func(Chunk) error) error {
+func (s *rangeStream) run(
+	ctx context.Context,
+	src state,
+	lo []byte,
+	room func(bytes int) error,
+	f func(Chunk) error,
+) error {
 	for {
 		s.next = nil
 		largest := s.largest
-		if err := withoutStop(src.scan(lo, s.hi, s.r.readsValues(), s.visit)); err != nil {
+		if err := turn.Run(ctx, func() error { return s.readChunk(src, lo) }); err != nil {
 			return err
 		}
 		if s.next == nil {
-			return f(Chunk{KVs: s.chunk, Last: true, Count: s.count, More: s.taken < s.count})
+			return f(Chunk{KVs: s.chunk, Last: true, Count: s.count, More: s.taken < s.count && !s.r.CountOnly})
 		}
 
 		if len(s.chunk) > 0 {
@@ -104,6 +106,20 @@ func (s *rangeStream) run(src state, lo []byte, room func(bytes int) error, f fu
 		}
 		lo = s.next
 	}
+}
+
+// readChunk reads the chunk that begins at lo. With the first one it counts the keys beyond the limit.
+func (s *rangeStream) readChunk(src state, lo []byte) (err error) {
+	if !s.counted && (s.r.CountOnly || s.r.Limit > 0) {
+		s.rest = src.beginCount()
+		defer s.rest.end()
+	}
+
+	if s.r.CountOnly {
+		s.count, err = s.rest.count(lo, s.hi)
+		return err
+	}
+	return withoutStop(src.scan(lo, s.hi, s.r.readsValues(), s.visit))
 }
 
 // visit adds a key to the chunk. It ends the scan at a key that is beyond the limit or belongs to the next chunk.

@@ -5,22 +5,23 @@ import (
 	"errors"
 
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/store/turn"
 )
-
-// The limits bound one transaction, not a thousand of them at once. So a member lets heavy transactions take turns, and
-// other requests wait for a few of them at most. That decides only when a transaction runs, and never its result, so an
-// estimate on the member's own state suffices.
 
 const (
-	// heavyWork is the work from which a transaction is heavy, in keys. It takes a few milliseconds.
-	heavyWork = 20_000
-	// heavyOperations is the number of compares and operations from which a writing transaction is heavy.
-	heavyOperations = 2000
+	// operationWork is the work of a compare or an operation in a write, in keys.
+	operationWork = 10
+	// fewOperations is the number of compares and operations up to which a transaction takes no turn, if each of them
+	// concerns one key. Kubernetes sends three.
+	fewOperations = 4
 )
 
-// AwaitTurn precedes the proposal of a command. If its transaction is heavy, AwaitTurn waits until this member has no
-// other heavy one of the same user in progress, and returns a function that ends the turn. The caller must call that
-// once the command is applied or lost, and not earlier because its client has left. Otherwise end is nil.
+// isSmall reports whether a transaction is about as cheap as its request, so that it needs no turn.
+func (s shape) isSmall() bool { return s.unbounded == 0 && s.operations <= fewOperations }
+
+// AwaitTurn precedes the proposal of a command. Unless its transaction is small, AwaitTurn estimates its work on this
+// member's state, and waits for turn.Write. It returns a function that ends the turn. The caller must call that once
+// the command is applied or lost, and not earlier because its client has left.
 //
 // The errors are those of Txn.Check and of ctx, and those of the limits that the transaction exceeds on the current
 // state. They keep a command out of the log that would be rejected when it is applied.
@@ -29,21 +30,23 @@ func (s *Store) AwaitTurn(ctx context.Context, c *Command) (end func(), err erro
 	if err != nil {
 		return nil, err
 	}
-
-	light := shape.operations < heavyOperations
-	if light && shape.unbounded > 0 {
-		light = s.tryPlan(ctx, &c.Txn, work{max: heavyWork, writing: true, estimating: true}) == nil
-	}
-	if light {
-		return nil, nil
+	if shape.isSmall() {
+		return func() {}, nil
 	}
 
-	turn, _ := s.writeTurns.LoadOrStore(c.Caller.Name, make(chan struct{}, 1))
-	if end, err = takeTurn(ctx, turn.(chan struct{})); err != nil {
-		return nil, err
+	estimate := shape.operations * operationWork
+	if shape.unbounded > 0 && estimate < turn.MaxWriteWork {
+		counting := work{max: turn.MaxWriteWork, total: estimate, writing: true, estimating: true}
+		if estimate, err = s.tryPlan(ctx, &c.Txn, counting); err != nil {
+			estimate = turn.MaxWriteWork
+		}
 	}
 
-	err = s.tryPlan(ctx, &c.Txn, work{max: limit.Work, writing: true})
+	if end, err = turn.Write(ctx, estimate); err != nil || estimate < turn.MaxWriteWork {
+		return end, err
+	}
+
+	_, err = s.tryPlan(ctx, &c.Txn, work{max: limit.Work, writing: true})
 	if errors.As(err, new(limit.Error)) || ctx.Err() != nil { // any other error may depend on writes in progress
 		end()
 		return nil, errors.Join(ctx.Err(), err)
@@ -51,40 +54,39 @@ func (s *Store) AwaitTurn(ctx context.Context, c *Command) (end func(), err erro
 	return end, nil
 }
 
-// tryPlan plans a transaction on the current state.
-func (s *Store) tryPlan(ctx context.Context, t *Txn, w work) error {
+// tryPlan plans a transaction on the current state, and returns its work.
+func (s *Store) tryPlan(ctx context.Context, t *Txn, w work) (total int, err error) {
+	err = s.scanInTurn(ctx, func(v *View) error {
+		b, err := plan(v, t, w)
+		total = b.work
+		return err
+	})
+	return total, err
+}
+
+// scanInTurn is withView in a turn.Run.
+func (s *Store) scanInTurn(ctx context.Context, scan func(*View) error) error {
+	return turn.Run(ctx, func() error { return s.withView(ctx, scan) })
+}
+
+// readInTurn is scanInTurn for the reads of a transaction, but takes no turn for a small one. It also returns the
+// errors of Txn.Check.
+func (s *Store) readInTurn(ctx context.Context, t *Txn, read func(*View) error) error {
+	shape, err := t.shape()
+	switch {
+	case err != nil:
+		return err
+	case shape.isSmall():
+		return s.withView(ctx, read)
+	}
+	return s.scanInTurn(ctx, read)
+}
+
+// withView calls read with a view of the newest state, whose scans stop when ctx ends.
+func (s *Store) withView(ctx context.Context, read func(*View) error) error {
 	v := s.View()
 	defer v.Close()
 
 	v.ctx = ctx
-	_, err := plan(v, t, w)
-	return err
-}
-
-// planRead plans a read-only transaction. One with much counted work waits for its turn, which end ends. The first
-// pass over a key does not count, so no ordinary read waits.
-func (v *View) planRead(t *Txn) (b branch, end func(), err error) {
-	b, err = plan(v, t, work{max: heavyWork})
-	if !errors.Is(err, limit.ErrWork) {
-		return b, func() {}, err
-	}
-
-	if end, err = takeTurn(v.ctx, v.s.readTurn); err != nil {
-		return branch{}, nil, err
-	}
-	if b, err = plan(v, t, work{max: limit.Work}); err != nil {
-		end()
-		return branch{}, nil, err
-	}
-	return b, end, nil
-}
-
-// takeTurn waits for the place in a channel of capacity 1.
-func takeTurn(ctx context.Context, turn chan struct{}) (end func(), err error) {
-	select {
-	case turn <- struct{}{}:
-		return func() { <-turn }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return read(v)
 }

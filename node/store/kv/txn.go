@@ -110,6 +110,7 @@ type branch struct {
 	succeeded bool
 	ops       []Op
 	nested    []branch // by index in ops; nil if there are no nested transactions
+	work      int      // of the whole transaction, in keys; only in the outermost branch
 }
 
 // planner finds the operations that a transaction executes, and checks them before any is executed.
@@ -127,7 +128,10 @@ func plan(src source, t *Txn, w work) (branch, error) {
 	if err != nil {
 		return branch{}, err
 	}
-	return b, p.check(&b)
+
+	err = p.check(&b)
+	b.work = p.work.total
+	return b, err
 }
 
 // choose evaluates all compares, also those of nested transactions, on the state before the transaction, as in etcd.
@@ -262,7 +266,7 @@ func readRange(src source, r *RangeRequest, charge func(bytes int) error) (*Rang
 
 // answerBytes returns about how many bytes a key takes in a response.
 func answerBytes(kv *KeyValue) int {
-	const overhead = 320 // its KeyValue in a slice that grows, and the same again as a protocol buffer
+	const overhead = 256 // its KeyValue in a slice that grows, and the same again as a protocol buffer
 	return len(kv.Key) + len(kv.Value) + overhead
 }
 

@@ -42,7 +42,7 @@ type work struct {
 	// writing is set for a transaction that goes through the log. Only then do reads of the past count with their
 	// history: any other read delays no write, and ends with its request.
 	writing bool
-	// estimating counts the first pass over a key as well, but no deleted keys; see AwaitTurn.
+	// estimating counts the first pass over a key as well; see AwaitTurn.
 	estimating bool
 
 	total                   int // in keys
@@ -82,7 +82,7 @@ func (w *work) addScan(earlier *coverage, lo, hi []byte, values bool) error {
 	}
 
 	if w.estimating {
-		return w.addKeys(span{lo, hi}, values)
+		repeated = []span{{lo, hi}}
 	}
 
 	addDeleted := func(key []byte) error { return w.addBytes(len(key)) } // the engine may still have their rows

@@ -1,13 +1,11 @@
 package kv
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"raftsman.dev/node/store/kv/memory"
 	"raftsman.dev/node/store/kv/seeds"
@@ -154,59 +152,6 @@ func TestKeysOfOneLease(t *testing.T) {
 	s.want(limit.ErrLeaseKeys, commandOf(attach("a")), commandOf(attach("b"), attach("c")))
 	s.want(limit.ErrLeaseKeys, commandOf(attach("b")), commandOf(attach("a")), commandOf(attach("c")))
 	s.want(nil, commandOf(deleteOn("a")), commandOf(attach("c")))
-}
-
-// TestHeavyTransactionsTakeTurns: a heavy transaction waits for that of the same user, and for no other.
-func TestHeavyTransactionsTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newLimitStore(t)
-		s.want(nil, commandOf(numberedPuts("p", heavyWork, nil)...))
-		await := func(ctx context.Context, user string, txn Txn) (func(), error) {
-			c := Command{Txn: txn}
-			c.Caller.Name = user
-			return s.AwaitTurn(ctx, &c)
-		}
-
-		if _, err := await(t.Context(), "a", comparesOn("p", 30)); !errors.Is(err, limit.ErrWork) {
-			t.Fatalf("beyond the limit: %v", err)
-		}
-		heavy := attachBy("", "x", 7).Txn
-		heavy.Success = append(heavy.Success, rangeOn("p", 0))
-		endFirst, err := await(t.Context(), "a", heavy)
-		if endFirst == nil {
-			t.Fatalf("a heavy transaction has no turn: %v", err)
-		}
-		if end, err := await(t.Context(), "a", comparesOn("p1234", 1)); end != nil || err != nil {
-			t.Fatalf("a light transaction has a turn, or fails: %v", err)
-		}
-		if end, err := await(t.Context(), "b", heavy); end == nil {
-			t.Fatalf("another user has no turn: %v", err)
-		}
-
-		s.readTurn <- struct{}{}
-		done := make(chan error, 2)
-		go func() {
-			_, err := await(t.Context(), "a", heavy)
-			done <- err
-		}()
-		go func() {
-			_, err := s.Read(t.Context(), comparesOn("p", 2))
-			done <- err
-		}()
-		if _, err := s.Read(t.Context(), comparesOn("p", 1)); err != nil {
-			t.Fatalf("one scan: %v", err)
-		}
-
-		synctest.Wait()
-		if len(done) > 0 {
-			t.Fatal("a heavy transaction has not waited")
-		}
-		endFirst()
-		<-s.readTurn
-		if err := errors.Join(<-done, <-done); err != nil || len(s.readTurn) > 0 {
-			t.Fatalf("after the wait: %v, with %d reads that keep their turn", err, len(s.readTurn))
-		}
-	})
 }
 
 // TestCensus: the error names every limit that the data exceeds, and none that it only reaches.

@@ -52,9 +52,10 @@
 // # Large revisions
 //
 // One request can delete any number of keys. The store does not publish the events of such a batch, so the pump reads
-// them from history, once for each group. When it has copied 4 MiB of a revision, it only counts the further events of
-// each watcher that has some already. Such a watcher gets a Large instead of its events, and the sender reads them from
-// the store (Stream.ReadLarge). If the revision is compacted before that, the watcher is canceled as if it were behind.
+// them from history, once for each group. When it has copied 4 MiB of a revision, or looked up 512 previous versions,
+// it only counts the further events of each watcher that has some already. Such a watcher gets a Large instead of its
+// events, and the sender reads them from the store (Stream.ReadLarge). If the revision is compacted before that, the
+// watcher is canceled as if it were behind.
 //
 // The previous versions of a few events may also take more memory than the member has.
 // The hub keeps at most Options.StreamBytes of them for one revision. Of the others the pump records only the
@@ -63,7 +64,7 @@
 // versions when it sends.
 //
 // A watcher that accepts fragments (Request.Fragment) receives a revision of any size. Any other watcher must receive
-// it in one message: if the keys and values of its events take more than Options.QueueBytes, the watcher is canceled
+// it in one message: if the keys and values of its events take more than Options.MessageBytes, the watcher is canceled
 // with ErrTooLarge. It has then received everything before this revision, and nothing of it. A revision with a single
 // event is always sent.
 package watch

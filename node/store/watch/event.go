@@ -85,7 +85,7 @@ type Request struct {
 	// Progress requests a progress notification when the watcher has received no events for Options.ProgressInterval.
 	Progress bool
 	// Fragment accepts a response in several messages. Without it, a revision whose events take more than
-	// Options.QueueBytes cancels the watcher with ErrTooLarge.
+	// Options.MessageBytes cancels the watcher with ErrTooLarge.
 	Fragment bool
 	// Authorize returns an error if the client may not read the keys now; the watcher is then rejected or canceled. It
 	// is called at creation, after each change of users or roles, and before events are queued. It must not block. nil

@@ -24,19 +24,22 @@ type limits struct {
 	// revisionBytes is how many bytes the events of one revision may take, without previous versions, before the
 	// watchers of further events get a Large.
 	revisionBytes int
+	// revisionLookups is the same for the lookups of previous versions.
+	revisionLookups int
 }
 
 // With these limits a turn takes a few milliseconds, and new events wait that long. Other values only change the
 // timing.
 func defaultLimits() limits {
 	return limits{
-		events:        4096,
-		bytes:         1 << 20,
-		lookups:       256,
-		catchUpGroups: 4,
-		joinDistance:  4096,
-		reservedBytes: 16 << 10,
-		revisionBytes: 4 << 20,
+		events:          4096,
+		bytes:           1 << 20,
+		lookups:         256,
+		catchUpGroups:   4,
+		joinDistance:    4096,
+		reservedBytes:   16 << 10,
+		revisionBytes:   4 << 20,
+		revisionLookups: 512,
 	}
 }
 
@@ -117,16 +120,17 @@ type groupRead struct {
 	view  History // opened when needed
 	moved bool
 
-	revision  kv.Revision // being read
-	touched   []*watcher  // watchers with events in this revision
-	copied    []*Event    // events of this revision that a watcher needs
-	prevBytes int         // bytes of previous versions kept for this revision
-	heldBytes int         // bytes of copied, without previous versions, and of the watchers' lists
-	number    uint32      // of the next event within this revision
-	events    int         // read in this turn, like the next two
-	bytes     int
-	lookups   int
-	err       error
+	revision        kv.Revision // being read
+	touched         []*watcher  // watchers with events in this revision
+	copied          []*Event    // events of this revision that a watcher needs
+	prevBytes       int         // bytes of previous versions kept for this revision
+	heldBytes       int         // bytes of copied, without previous versions, and of the watchers' lists
+	revisionLookups int         // lookups of previous versions for this revision
+	number          uint32      // of the next event within this revision
+	events          int         // read in this turn, like the next two
+	bytes           int
+	lookups         int
+	err             error
 }
 
 func (r *groupRead) open() History {
@@ -247,6 +251,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 			r.prevBytes += shared.prevBytes()
 			if shared.prevLoaded {
 				r.lookups++
+				r.revisionLookups++
 			}
 		}
 
@@ -272,7 +277,8 @@ const pointerBytes = 8
 // countLarge counts an event for a watcher instead of keeping it, if the revision is too large. It reports whether it
 // did. A watcher's first event is always kept, so the watcher of one key never has to read the store.
 func (r *groupRead) countLarge(w *watcher) bool {
-	if len(w.batch) > 0 && r.heldBytes > r.hub.limits.revisionBytes {
+	tooManyLookups := w.PrevKV && r.revisionLookups >= r.hub.limits.revisionLookups
+	if len(w.batch) > 0 && (r.heldBytes > r.hub.limits.revisionBytes || tooManyLookups) {
 		w.large = &Large{watcher: w, first: w.first, events: len(w.batch)}
 		w.batch = nil
 	}
@@ -291,7 +297,7 @@ func (r *groupRead) flush() {
 	r.hub.retain(r.copied)
 	for _, w := range r.touched {
 		switch {
-		case !w.Fragment && len(w.batch) > 1 && w.messageBytes(w.batch) > r.hub.opts.QueueBytes:
+		case !w.Fragment && len(w.batch) > 1 && w.messageBytes(w.batch) > r.hub.opts.MessageBytes:
 			r.pump.cancel(w, Response{Err: ErrTooLarge})
 		case w.stream.offer(w, r.revision, room):
 			w.progressDue = 0
@@ -309,6 +315,7 @@ func (r *groupRead) flush() {
 	r.copied = r.copied[:0]
 	r.prevBytes = 0
 	r.heldBytes = 0
+	r.revisionLookups = 0
 }
 
 // advanceTo moves the group to a revision up to which everything has been read.

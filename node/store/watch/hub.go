@@ -63,6 +63,9 @@ type Options struct {
 	// QueueBytes bounds the events that are queued or being sent on all streams together; an event in several queues
 	// counts once. The default is 256 MiB. The package documentation lists what may exceed it.
 	QueueBytes int64
+	// MessageBytes bounds the keys and values of one revision for a watcher that accepts no fragments. Default
+	// QueueBytes.
+	MessageBytes int64
 	// Quota, if not nil, is charged for these events. While it has no room, the queues count as full.
 	Quota Quota
 	// ProgressInterval is the idle time after which a watcher with Request.Progress receives a progress notification;
@@ -80,6 +83,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.QueueBytes == 0 {
 		o.QueueBytes = 256 << 20
+	}
+	if o.MessageBytes == 0 {
+		o.MessageBytes = o.QueueBytes
 	}
 	if o.ProgressInterval == 0 {
 		o.ProgressInterval = 10 * time.Minute

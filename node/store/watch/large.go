@@ -28,8 +28,8 @@ const wireOverhead = 16
 //
 // It cancels the watcher and returns ErrCanceled in two cases: the revision was compacted while it was queued, which it
 // finds before the first call of f; or the watcher accepts no fragments and the events take more than
-// Options.QueueBytes. It then replaces r by the response that says so. The caller must send that instead of the events.
-// Any other error means that the store cannot be read.
+// Options.MessageBytes. It then replaces r by the response that says so. The caller must send that instead of the
+// events. Any other error means that the store cannot be read.
 func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) error) error {
 	view := s.hub.opts.History()
 	compacted := view.Compacted()
@@ -37,7 +37,7 @@ func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) e
 		return errors.Join(s.abandon(r, Response{CompactRevision: compacted}), view.Close())
 	}
 
-	err := r.Large.read(view, r.Revision, s.hub.opts.QueueBytes, f)
+	err := r.Large.read(view, r.Revision, s.hub.opts.MessageBytes, f)
 	if errors.Is(err, ErrTooLarge) {
 		err = s.abandon(r, Response{Err: ErrTooLarge})
 	}

@@ -153,6 +153,29 @@ func (b *fixture) next() Response {
 	return r
 }
 
+// The pump looks up only a few previous versions of one revision, however small they are: all watchers wait meanwhile.
+func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.hub.limits.revisionLookups = 5
+	var puts []kv.KeyValue
+	for i := range 10 {
+		puts = append(puts, put(i, "v"))
+	}
+
+	b.write(puts...)
+	b.watch(Request{Key: key(0), End: key(10), PrevKV: true})
+	b.watch(Request{Key: key(0), End: key(10)})
+	b.responses()
+	b.write(puts...)
+	b.runUntilIdle()
+
+	for range 2 {
+		if r := b.next(); (r.Large != nil) != r.Request.PrevKV {
+			t.Errorf("with previous versions %v: %d events are queued", r.Request.PrevKV, len(r.Events))
+		}
+	}
+}
+
 // The events of a large revision are not queued. The watcher of one key receives its event as usual.
 func TestLargeRevisionIsNotQueued(t *testing.T) {
 	b := deleteMany(t, Request{Key: key(10), End: key(90)}, Request{Key: key(95)})

@@ -151,7 +151,10 @@ func TestWatchALargeDeletion(t *testing.T) {
 // one response or in fragments, or is canceled if its one response would be too large.
 func TestWatchManyDeletions(t *testing.T) {
 	const keys, perTxn = 25_600, 128
-	cluster := nodetest.StartCluster(t, func(c *node.Config) { c.Sizes = config.SizesFor(config.MinMemory) }, "a")
+	cluster := nodetest.StartCluster(t, func(c *node.Config) {
+		c.Sizes = config.SizesFor(config.MinMemory)
+		c.Sizes.ClientBytes = 10 << 20 // less than the values
+	}, "a")
 	ctx := nodetest.Context(t)
 	kv := cluster.KV("a")
 	for i := 0; i < keys; {

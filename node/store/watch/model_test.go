@@ -364,7 +364,7 @@ func (c *client) tooLarge(x *expectation, r Response) error {
 		}
 	}
 
-	if !errors.Is(r.Err, ErrTooLarge) || x.request.Fragment || int64(bytes) <= c.stream.hub.opts.QueueBytes {
+	if !errors.Is(r.Err, ErrTooLarge) || x.request.Fragment || int64(bytes) <= c.stream.hub.opts.MessageBytes {
 		return fmt.Errorf("watcher %d %+v: canceled with %v where the next revision takes %d bytes",
 			x.id, x.request, r.Err, bytes)
 	}

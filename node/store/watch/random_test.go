@@ -51,16 +51,18 @@ func newWorld(t *testing.T, seed uint64) *world {
 	})
 	if rng.IntN(2) == 0 { // smaller than one revision
 		w.hub.opts.StreamBytes, w.hub.opts.QueueBytes = 1+rng.IntN(20), 1+rng.Int64N(60)
+		w.hub.opts.MessageBytes = w.hub.opts.QueueBytes
 	}
 
 	w.hub.limits = limits{
-		events:        1 + rng.IntN(20),
-		bytes:         1 + rng.IntN(1000),
-		lookups:       1 + rng.IntN(5),
-		catchUpGroups: 1 + rng.IntN(3),
-		joinDistance:  kv.Revision(rng.IntN(20)),
-		reservedBytes: rng.IntN(600),
-		revisionBytes: rng.IntN(3000),
+		events:          1 + rng.IntN(20),
+		bytes:           1 + rng.IntN(1000),
+		lookups:         1 + rng.IntN(5),
+		catchUpGroups:   1 + rng.IntN(3),
+		joinDistance:    kv.Revision(rng.IntN(20)),
+		reservedBytes:   rng.IntN(600),
+		revisionBytes:   rng.IntN(3000),
+		revisionLookups: 1 + rng.IntN(20),
 	}
 
 	for range 1 + rng.IntN(5) {

@@ -1,8 +1,6 @@
 package grpclimit
 
 import (
-	"bytes"
-
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
@@ -19,13 +17,16 @@ const (
 	includedGrowth = 8 << 10
 	// smallRequestBytes is the encoded size up to which a request grows by little more than includedGrowth.
 	smallRequestBytes = 128
+	// largeRequestBytes is the encoded size above which decoding may take milliseconds, so that it waits for a turn.
+	largeRequestBytes = 32 << 10
 	// levelBytes is the decoder's stack for one level of nesting.
 	levelBytes = 1 << 10
 )
 
-// deferringCodec does not decode requests that would grow by more than includedGrowth: two bytes can encode a message
-// that takes 150 bytes. A codec does not know the connection, so it cannot reserve memory. It stores such a request as
-// the unknown fields of an empty message, and the interceptors of this package decode it.
+// deferringCodec does not decode requests that are large, or would grow by more than includedGrowth: two bytes can
+// encode a message that takes 150 bytes. A codec does not know the connection, so it can neither reserve memory nor
+// wait for a turn. It stores such a request as the unknown fields of an empty message, and the interceptors of this
+// package decode it.
 type deferringCodec struct{ encoding.CodecV2 }
 
 // Unmarshal implements encoding.CodecV2.
@@ -34,34 +35,24 @@ func (c deferringCodec) Unmarshal(data mem.BufferSlice, v any) error {
 		return c.CodecV2.Unmarshal(data, v)
 	}
 
-	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
-	defer buffer.Free()
+	m := v.(proto.Message)
+	if data.Len() <= largeRequestBytes {
+		buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
+		defer buffer.Free()
 
-	encoded, m := buffer.ReadOnlyData(), v.(proto.Message)
-	if decodedGrowth(encoded, m.ProtoReflect().Descriptor()) <= includedGrowth {
-		return proto.Unmarshal(encoded, m)
+		if encoded := buffer.ReadOnlyData(); decodedGrowth(encoded, m.ProtoReflect().Descriptor()) <= includedGrowth {
+			return proto.Unmarshal(encoded, m)
+		}
 	}
 
 	proto.Reset(m)
-	m.ProtoReflect().SetUnknown(bytes.Clone(encoded))
+	m.ProtoReflect().SetUnknown(data.Materialize())
 	return nil
-}
-
-// deferredBytes returns the memory that decodeDeferred needs for m, in addition to its encoded size.
-func deferredBytes(m proto.Message) int64 {
-	r := m.ProtoReflect()
-	if len(r.GetUnknown()) == 0 {
-		return 0
-	}
-	return decodedGrowth(r.GetUnknown(), r.Descriptor())
 }
 
 // decodeDeferred decodes what deferringCodec has stored in m. Fields that are really unknown stay so.
 func decodeDeferred(m proto.Message) error {
 	encoded := m.ProtoReflect().GetUnknown()
-	if len(encoded) == 0 {
-		return nil
-	}
 	m.ProtoReflect().SetUnknown(nil)
 	if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(encoded, m); err != nil {
 		return status.Errorf(codes.Internal, "decode the request: %v", err) // gRPC uses this code, too

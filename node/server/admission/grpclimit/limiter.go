@@ -3,6 +3,7 @@ package grpclimit
 import (
 	"context"
 	"errors"
+	"runtime"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
@@ -12,6 +13,7 @@ import (
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpcmeter"
+	"raftsman.dev/node/store/turn"
 )
 
 const (
@@ -72,13 +74,22 @@ func (p payer) cost(size int) int64 { return p.copies()*int64(size) + messageOve
 
 // decode reserves the memory by which a request grows, and then decodes it. The caller releases the reserved bytes.
 func (p payer) decode(ctx context.Context, request proto.Message) (reserved int64, err error) {
-	if growth := deferredBytes(request); growth > 0 {
-		reserved = growth + int64(proto.Size(request)) // both forms exist for a moment
-		if err := p.account.AwaitRequest(ctx, reserved); err != nil {
-			return 0, err
-		}
+	encoded := request.ProtoReflect().GetUnknown()
+	if len(encoded) == 0 {
+		return 0, nil
 	}
-	return reserved, decodeDeferred(request)
+
+	err = turn.Run(ctx, func() error {
+		if growth := decodedGrowth(encoded, request.ProtoReflect().Descriptor()); growth > includedGrowth {
+			bytes := growth + int64(len(encoded)) // both forms exist for a moment
+			if err := turn.Pause(ctx, func() error { return p.account.AwaitRequest(ctx, bytes) }); err != nil {
+				return err
+			}
+			reserved = bytes
+		}
+		return decodeDeferred(request)
+	})
+	return reserved, err
 }
 
 // interceptUnary charges the response to a request, from the first reservation of its handler until it is written.
@@ -180,27 +191,55 @@ func interceptStream(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, 
 type chargedStream struct {
 	grpc.ServerStream
 	payer payer
+
+	received, sent timeSlice
 }
 
-// RecvMsg reserves memory while it decodes a message that grows much. The handler charges what it keeps.
+// timeSlice counts the messages of a stream in one direction.
+type timeSlice int
+
+// messagesPerSlice is how many messages a stream handles before other goroutines run. Go would let each of a thousand
+// busy streams run for 10 ms. They cannot take turns instead, because they wait for their clients in between.
+const messagesPerSlice = 16
+
+func (t *timeSlice) count() {
+	*t++
+	if *t%messagesPerSlice == 0 {
+		runtime.Gosched()
+	}
+}
+
+// RecvMsg reserves memory while it decodes a message that is large or grows much. The handler charges what it keeps.
 func (s *chargedStream) RecvMsg(m any) error {
+	s.received.count()
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
 
-	reserved, err := s.payer.decode(s.Context(), m.(proto.Message))
-	s.payer.account.Release(reserved)
+	// The charge for the arriving message has ended, and a large one may wait for its turn.
+	message := m.(proto.Message)
+	encoded := int64(len(message.ProtoReflect().GetUnknown()))
+	if encoded == 0 {
+		return nil
+	}
+	if err := s.payer.account.Reserve(encoded); err != nil {
+		return err
+	}
+
+	growth, err := s.payer.decode(s.Context(), message)
+	s.payer.account.Release(encoded + growth)
 	return err
 }
 
 // SendMsg reserves memory before it encodes a message. It fails like SendLarge.
 func (s *chargedStream) SendMsg(m any) error {
 	if _, charged := m.(*outgoing); charged {
+		s.sent.count()
 		return s.ServerStream.SendMsg(m)
 	}
 
 	message := m.(proto.Message)
-	return SendLarge(s.ServerStream, proto.Size(message), func() (proto.Message, error) { return message, nil })
+	return SendLarge(s, proto.Size(message), func() (proto.Message, error) { return message, nil })
 }
 
 // SendLarge builds and sends a message that takes at most the given bytes of memory. It builds the message only when

@@ -14,11 +14,13 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/store/turn"
 )
 
 type pipeListener struct{ net.Listener }
@@ -157,4 +159,52 @@ func TestEncode(t *testing.T) {
 			t.Errorf("%s: the message still has %d bytes", name, proto.Size(m))
 		}
 	}
+}
+
+// largeMessages is a stream that receives messages as deferringCodec leaves large ones.
+type largeMessages struct {
+	grpc.ServerStream
+	ctx     context.Context
+	encoded []byte
+}
+
+func (s largeMessages) Context() context.Context { return s.ctx }
+
+func (s largeMessages) RecvMsg(m any) error {
+	m.(proto.Message).ProtoReflect().SetUnknown(s.encoded)
+	return nil
+}
+
+// TestLargeMessageIsChargedUntilItsTurn: it is decoded in a turn of its user, and holds its memory while it waits.
+func TestLargeMessageIsChargedUntilItsTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, ctx := connect(t, 4<<20)
+		ctx = turn.NewContext(ctx, Account(ctx).Turns())
+		release := make(chan struct{})
+		for range 1000 { // more than there are processors
+			go func() {
+				_ = turn.Run(ctx, func() error {
+					<-release
+					return nil
+				})
+			}()
+		}
+		synctest.Wait()
+
+		encoded, _ := proto.Marshal(&pb.PutRequest{Value: make([]byte, 1<<20)})
+		stream := &chargedStream{ServerStream: largeMessages{ctx: ctx, encoded: encoded}, payer: payerOf(ctx)}
+		var got pb.PutRequest
+		done := make(chan error, 1)
+		go func() { done <- stream.RecvMsg(&got) }()
+
+		synctest.Wait()
+		if len(done) > 0 || q.Used() < 1<<20 {
+			t.Errorf("decoded without a turn: %v; %d bytes are charged", len(done) > 0, q.Used())
+		}
+
+		close(release)
+		if err := <-done; err != nil || len(got.Value) != 1<<20 || q.Used() != admission.ConnectionBytes {
+			t.Errorf("%d bytes are decoded, %d stay charged: %v", len(got.Value), q.Used(), err)
+		}
+	})
 }
