@@ -1,6 +1,7 @@
 package watch_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -150,17 +151,22 @@ func TestWatchALargeDeletion(t *testing.T) {
 // TestWatchManyDeletions: a member with the least memory deletes many keys in one revision. A watcher receives them in
 // one response or in fragments, or is canceled if its one response would be too large.
 func TestWatchManyDeletions(t *testing.T) {
-	const keys, perTxn = 25_600, 128
+	const keys, perTxn, largeValues = 25_600, 128, 1024
 	cluster := nodetest.StartCluster(t, func(c *node.Config) {
 		c.Sizes = config.SizesFor(config.MinMemory)
 		c.Sizes.ClientBytes = 10 << 20 // less than the values
 	}, "a")
-	ctx := nodetest.Context(t)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute) // the race detector makes it twenty times slower
+	defer cancel()
 	kv := cluster.KV("a")
 	for i := 0; i < keys; {
 		txn := &pb.TxnRequest{}
 		for ; len(txn.Success) < perTxn; i++ {
-			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%05d", i), Value: make([]byte, 400)}
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%05d", i)}
+			if i < largeValues {
+				put.Value = make([]byte, 10_000)
+			}
 			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 		}
 		nodetest.Expect(t, nil)(kv.Txn(ctx, txn))
