@@ -208,7 +208,8 @@ func (g *group) checkRemoval(ctx context.Context, name string) error {
 	return nil
 }
 
-// advanceRemoval requests the removal of a member. done is true when the membership without it is committed.
+// advanceRemoval requests the removal of a member, or first the transfer of its leadership. done is true when the
+// membership without it is committed.
 func (g *group) advanceRemoval(ctx context.Context, name string) (done bool, err error) {
 	_, leader, err := g.observe(ctx)
 	if err != nil {
@@ -219,6 +220,12 @@ func (g *group) advanceRemoval(ctx context.Context, name string) (done bool, err
 	i := slices.IndexFunc(membership.Members, func(x admin.Member) bool { return x.Name == name })
 	if i < 0 {
 		return isSettled(membership) && leader.Name != name, nil
+	}
+
+	// A leader that is removed under writes may find no voter with its whole log, and leaves them to a timeout.
+	if leader.Name == name {
+		request := admin.TransferRequest{ClusterID: leader.status.ClusterID}
+		return false, g.client.Transfer(ctx, g.cfg.adminURL(leader.Member), request)
 	}
 
 	return false, g.client.Change(ctx, g.cfg.adminURL(leader.Member), admin.ChangeRequest{
