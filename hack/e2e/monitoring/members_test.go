@@ -74,7 +74,8 @@ func (m monitored) answerQueries() {
 	nodetest.NoError(m.t, err)
 	for heading, script := range runbooks {
 		for line := range strings.Lines(script) {
-			if strings.HasPrefix(heading, "Raftsman") && !strings.HasPrefix(line, "kubectl") {
+			isCommand := strings.HasPrefix(line, "kubectl") || strings.HasPrefix(line, "etcdctl")
+			if strings.HasPrefix(heading, "Raftsman") && !isCommand {
 				_, err := m.prometheus.Query(m.t.Context(), line)
 				nodetest.NoError(m.t, err)
 			}
