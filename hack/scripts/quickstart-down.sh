@@ -78,6 +78,7 @@ uninstall() {
     others=$(kubectl get raftclusters -A -o name)
   fi
   kubectl -n "$namespace" delete pvc -l raftsman.dev/cluster=demo --ignore-not-found
+  kubectl -n "$namespace" delete secret demo-backup-signing --ignore-not-found # it outlives its RaftCluster
 
   if [ -e "$dir/existing-operator" ]; then
     say "the operator remains, because it was installed before the quickstart"
