@@ -151,7 +151,8 @@ func TestWatchALargeDeletion(t *testing.T) {
 // TestWatchManyDeletions: a member with the least memory deletes many keys in one revision. A watcher receives them in
 // one response or in fragments, or is canceled if its one response would be too large.
 func TestWatchManyDeletions(t *testing.T) {
-	const keys, perTxn, largeValues = 25_600, 128, 1024
+	const keys, perTxn = 25_600, 128
+	const largeValues = 1024
 	cluster := nodetest.StartCluster(t, func(c *node.Config) {
 		c.Sizes = config.SizesFor(config.MinMemory)
 		c.Sizes.ClientBytes = 10 << 20 // less than the values
