@@ -32,8 +32,8 @@
 //   - All members serve reads within 10 s after their start, and have equal keys at the end.
 //   - The attacks had an effect: every method was called, and the members executed those that users may call.
 //
-// The attackers share the processors with the members, so latencies need an otherwise idle machine. The short run
-// of `make test-all` therefore allows the p99 to be as long as a stall.
+// The attackers share the processors with the members, so latencies need an otherwise idle machine. On another one,
+// raise the limit with --p99.
 //
 // To examine a failure, pass the seed, select attacks by name with --only, and print each with --verbose.
 package main
