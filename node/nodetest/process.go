@@ -18,7 +18,8 @@ import (
 	"raftsman.dev/node/config"
 )
 
-// ProcessMemory is Go's memory limit of a Process, in bytes. Its sizes are derived from it.
+// ProcessMemory is the memory of a Process, in bytes. Its sizes and the settings of its garbage collector are those of
+// a member in a container with this limit.
 const ProcessMemory = 256 << 20
 
 // envDataDir is the environment variable that makes Main run a member on this data directory.
@@ -64,6 +65,7 @@ func runMember(dir string) error {
 		ListenAdmin:   "127.0.0.1:0",
 		Log:           funcr.New(func(_, line string) { fmt.Fprintln(os.Stderr, line) }, funcr.Options{}),
 	}
+	config.ProcessMemory{Memory: ProcessMemory, GoLimit: ProcessMemory / 10 * 9}.Apply()
 	cfg.Sizes = config.SizesFor(ProcessMemory)
 	m, err := node.Start(cfg)
 	if err != nil {
@@ -103,7 +105,7 @@ func StartProcess(t testing.TB, setup ...string) *Process {
 
 	// The shell replaces itself with the member. Without Main the child runs no test and ends.
 	cmd := exec.Command("/bin/sh", "-c", script+`exec "$0" "$@"`, os.Args[0], "-test.run=^$")
-	cmd.Env = append(os.Environ(), envDataDir+"="+t.TempDir(), fmt.Sprintf("GOMEMLIMIT=%d", ProcessMemory))
+	cmd.Env = append(os.Environ(), envDataDir+"="+t.TempDir())
 	var log strings.Builder
 	cmd.Stderr = &log
 	stdin, err := cmd.StdinPipe()
