@@ -30,6 +30,16 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
+// keptHeap is liveHeap, but measures again while that is above a bound. Pebble's flushes and compactions allocate in
+// the background, and all that counts as live if it falls within a collection. What the caller keeps counts every time.
+func keptHeap(bound int64) int64 {
+	least := liveHeap()
+	for tries := 0; least > bound && tries < 50; tries++ {
+		least = min(least, liveHeap())
+	}
+	return least
+}
+
 // measuredStore is a store on Pebble and a real disk, whose memory hardly depends on its data.
 type measuredStore struct {
 	*Store
@@ -57,14 +67,14 @@ func (s *measuredStore) bounded(what string, f func()) {
 	peak, commits := before, 0
 	s.committed = func() {
 		if commits < 3 || commits%16 == 0 {
-			peak = max(peak, liveHeap())
+			peak = max(peak, keptHeap(before+maxHeapGrowth))
 		}
 		commits++
 	}
 
 	f()
 	s.committed = nil
-	growth := max(peak, liveHeap()) - before
+	growth := max(peak, keptHeap(before+maxHeapGrowth)) - before
 	if growth > maxHeapGrowth {
 		s.t.Errorf("%s takes %d KiB, want at most %d", what, growth>>10, maxHeapGrowth>>10)
 	}
