@@ -14,18 +14,18 @@ import (
 
 // Limits are the resources of each member, in bytes.
 type Limits struct {
-	// Memory is the limit of the member's control group.
+	// Memory is the limit of the member's control group; 0 for no control group.
 	Memory int64
 	// Disk is the size of the member's own volume; 0 for none. A volume stays mounted if this process is killed, unless
 	// it runs in InNamespace.
 	Disk int64
 }
 
-// Limited is a group in which each member has a control group of its own, as in a Pod. It needs root on Linux. Use
-// Anonymous in place of the measurements of Group.
+// Limited is a group whose members can be killed and started one by one. Each can have a control group and a volume of
+// its own, as in a Pod; these need root on Linux.
 type Limited struct {
 	*Group
-	cgroups []*Cgroup // by member
+	cgroups []*Cgroup // by member; nil without a memory limit
 	mounts  []string
 }
 
@@ -63,14 +63,16 @@ func StartLimited(ctx context.Context, s System, root string, limits Limits) (*L
 // provide creates the control group and the volume of each member.
 func (l *Limited) provide(name string, limits Limits) error {
 	for _, m := range l.Members {
-		memory, err := NewCgroup(name + "-" + m.Name)
-		if err != nil {
-			return err
-		}
+		if limits.Memory > 0 {
+			memory, err := NewCgroup(name + "-" + m.Name)
+			if err != nil {
+				return err
+			}
 
-		l.cgroups = append(l.cgroups, memory)
-		if err := memory.Limit(limits.Memory); err != nil {
-			return err
+			l.cgroups = append(l.cgroups, memory)
+			if err := memory.Limit(limits.Memory); err != nil {
+				return err
+			}
 		}
 
 		if limits.Disk == 0 {
@@ -130,21 +132,59 @@ func output(command ...string) (string, error) {
 // Start starts the members, which must not be running, with the data that they have. It returns when all serve
 // linearizable reads, and fails after a minute or when one exits.
 func (l *Limited) Start(ctx context.Context) error {
+	l.processes = nil
+	l.pids = nil
+	for i := range l.Members {
+		process, err := l.launch(i)
+		if err != nil {
+			return err
+		}
+		l.processes = append(l.processes, process)
+		l.pids = append(l.pids, process.Pid)
+	}
+
+	return l.awaitReady(ctx)
+}
+
+// StartMember starts member i again, with further flags. It must not be running. StartMember does not wait for it.
+func (l *Limited) StartMember(i int, flags ...string) error {
+	process, err := l.launch(i, flags...)
+	if err != nil {
+		return err
+	}
+
+	l.processes[i] = process
+	l.pids[i] = process.Pid
+	return nil
+}
+
+func (l *Limited) launch(i int, flags ...string) (*launch.Process, error) {
 	commands := l.commands
 	if l.separately != nil {
 		commands = l.separately
 	}
 
-	l.processes = nil
-	for i, command := range commands(l.Group) {
-		process, err := launch.Start(l.Members[i].Log, l.cgroups[i].Command(command)...)
-		if err != nil {
-			return err
-		}
-		l.processes = append(l.processes, process)
+	command := append(commands(l.Group)[i], flags...)
+	if l.cgroups != nil {
+		command = l.cgroups[i].Command(command)
+	}
+	return launch.Start(l.Members[i].Log, command...)
+}
+
+// AwaitMember waits until member i reports that all members are voters, and serves a linearizable read. It fails when
+// ctx ends or a member exits.
+func (l *Limited) AwaitMember(ctx context.Context, i int) error {
+	return l.Await(ctx, func(ctx context.Context) error { return l.ready(ctx, l.Members[i]) })
+}
+
+// KillMember kills member i, and waits until it has exited.
+func (l *Limited) KillMember(i int) error {
+	if err := l.processes[i].Signal(os.Kill); err != nil {
+		return err
 	}
 
-	return l.awaitReady(ctx)
+	<-l.processes[i].Ended()
+	return nil
 }
 
 // Kill kills all members, and waits until they have exited.

@@ -156,7 +156,12 @@ func Start(ctx context.Context, s System, root string, base int, memory *Cgroup)
 
 // Close stops the group, removes its data and releases its ports.
 func (g *Group) Close() error {
-	return errors.Join(g.stop(), os.RemoveAll(g.Dir), g.ports.Release())
+	// An etcd leader that is interrupted together with its followers tries for seven seconds to transfer leadership.
+	patience := stopPatience
+	if g.separately == nil {
+		patience = 0
+	}
+	return errors.Join(launch.Stop(patience, g.processes...), os.RemoveAll(g.Dir), g.ports.Release())
 }
 
 func (g *Group) stop() error { return launch.Stop(stopPatience, g.processes...) }
@@ -215,10 +220,7 @@ func (g *Group) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()
 
-	err := Poll(ctx, 2*time.Second, func(ctx context.Context) error {
-		if g.Ended() != nil {
-			return nil
-		}
+	err := g.Await(ctx, func(ctx context.Context) error {
 		for _, m := range g.Members {
 			if err := g.ready(ctx, m); err != nil {
 				return fmt.Errorf("member %s: %w", m.Name, err)
@@ -226,11 +228,22 @@ func (g *Group) awaitReady(ctx context.Context) error {
 		}
 		return nil
 	})
-
-	if err = errors.Join(err, g.Ended()); err != nil {
+	if err != nil {
 		return fmt.Errorf("%s is not ready: %w", g.Name, err)
 	}
 	return nil
+}
+
+// Await calls is until it returns nil, with a time limit of two seconds for each call. It fails when ctx ends or a
+// process exits.
+func (g *Group) Await(ctx context.Context, is func(context.Context) error) error {
+	err := Poll(ctx, 2*time.Second, func(ctx context.Context) error {
+		if g.Ended() != nil {
+			return nil
+		}
+		return is(ctx)
+	})
+	return errors.Join(err, g.Ended())
 }
 
 // ready checks that a member reports the complete membership and serves a linearizable read.
