@@ -259,16 +259,17 @@ bench-leases: build $(BIN)/devcluster ## measure puts while 100,000 leases expir
 	etcd=$$($(BIN)/devcluster tool etcd) && \
 		$(BIN)/bench leases --raftsman $(BIN)/raftsman --etcd $$etcd $(LEASES_FLAGS)
 
-.PHONY: bench-backup
-bench-backup: build $(BIN)/devcluster ## measure backup and restore of 5 GB, compared with etcd
+.PHONY: bench-kube
+bench-kube: build $(BIN)/devcluster ## compare with etcd on the work of a kube-apiserver, with plots
 	cd hack/e2e && go build -o $(BIN)/bench ./bench
-	programs=$$(for p in etcd etcdctl etcdutl versitygw; do echo --$$p=$$($(BIN)/devcluster tool $$p); done) && \
-		$(BIN)/bench backup --raftsman $(BIN)/raftsman $$programs $(BACKUP_FLAGS)
+	programs=$$(for p in etcd etcdctl etcdutl; do echo --$$p=$$($(BIN)/devcluster tool $$p); done) && \
+		$(BIN)/bench kube --raftsman $(BIN)/raftsman $$programs --plots $(BIN)/plots \
+			--size $(or $(SIZE),full) $(KUBE_FLAGS)
 
-.PHONY: join
-join: build ## measure how a member joins a filled store under load
+.PHONY: bench-growth
+bench-growth: build ## measure one member with up to 20 GB and 10 million keys (root)
 	cd hack/e2e && go build -o $(BIN)/bench ./bench
-	$(BIN)/bench join --raftsman $(BIN)/raftsman $(JOIN_FLAGS)
+	$(BIN)/bench growth --raftsman $(BIN)/raftsman $(GROWTH_FLAGS)
 
 .PHONY: scale-test
 scale-test: ## measure one operator with 100 RaftClusters and simulated members

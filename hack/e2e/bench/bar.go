@@ -8,11 +8,19 @@ import (
 
 // bar is the limit for the ratio of a figure, Raftsman's divided by etcd's: a minimum or a maximum. Zero means no
 // limit.
-type bar struct{ least, most float64 }
+type bar struct {
+	least, most float64
+	// own is set if the limit applies to Raftsman's figure itself.
+	own bool
+}
 
 func atLeast(ratio float64) bar { return bar{least: ratio} }
 
 func atMost(ratio float64) bar { return bar{most: ratio} }
+
+func ownAtLeast(value float64) bar { return bar{least: value, own: true} }
+
+func ownAtMost(value float64) bar { return bar{most: value, own: true} }
 
 func (b bar) asks() bool { return b != bar{} }
 
@@ -24,7 +32,7 @@ func (b bar) met(ratio float64) bool {
 	return b.most == 0 || ratio <= b.most
 }
 
-// verdict returns the limit as text, with MISSED if the ratio is not within it, or "?" if the ratio is unknown.
+// verdict returns the limit as text, followed by "met", "MISSED", or "?" if the ratio is unknown.
 func (b bar) verdict(ratio float64) string {
 	if !b.asks() {
 		return ""
@@ -39,7 +47,7 @@ func (b bar) verdict(ratio float64) string {
 	case math.IsNaN(ratio):
 		return asked + " ?"
 	case b.met(ratio):
-		return asked
+		return asked + " met"
 	}
 
 	return asked + " MISSED"
@@ -51,7 +59,7 @@ func verdicts(table []line) string {
 	var missed, unknown []string
 	for _, l := range table {
 		name := l.Workload + ": " + l.Quantity
-		ratio := float64(l.Ratio)
+		ratio := l.judged()
 		switch {
 		case !l.bar.asks():
 		case math.IsNaN(ratio):

@@ -14,8 +14,9 @@ func TestVerdict(t *testing.T) {
 		want  string
 	}{
 		{bar{}, 9, ""}, {bar{}, nan, ""},
-		{atLeast(1), 1, ">= 1.00"}, {atLeast(1), 0.99, ">= 1.00 MISSED"}, {atLeast(1), nan, ">= 1.00 ?"},
-		{atMost(0.6), 0.6, "<= 0.60"}, {atMost(0.6), 0.61, "<= 0.60 MISSED"}, {atMost(0.6), nan, "<= 0.60 ?"},
+		{atLeast(1), 1, ">= 1.00 met"}, {atLeast(1), 0.99, ">= 1.00 MISSED"}, {atLeast(1), nan, ">= 1.00 ?"},
+		{atMost(0.6), 0.6, "<= 0.60 met"}, {atMost(0.6), 0.61, "<= 0.60 MISSED"},
+		{atMost(0.6), nan, "<= 0.60 ?"},
 	} {
 		if got := c.bar.verdict(c.ratio); got != c.want {
 			t.Errorf("%+v: verdict %q for %v, want %q", c.bar, got, c.ratio, c.want)

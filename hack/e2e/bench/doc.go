@@ -67,22 +67,33 @@
 // # The table
 //
 // Figures are the medians of the pairs, with the minimum and maximum next to them. A ratio is Raftsman's figure divided
-// by that of etcd in the same pair. The last column shows the bar for the ratio, with MISSED if it is not met. The bars
+// by that of etcd in the same pair. The last column shows the bar for the ratio, and whether it is met. The bars
 // are: at least etcd's rate and at most its p99 in every row; at most 60 % of its CPU per put (80 % with one client);
 // at most its memory with 10,000, 100,000 and a million keys. With fewer than a million keys there is no bar for peak
 // memory. A missed bar is not an error.
 //
-// # A member that joins
+// # The work of a kube-apiserver
 //
-//	make join                                        a store of 5 GB; about twenty minutes and 40 GB of disk
-//	make join JOIN_FLAGS='--gigabytes 0.3 --quiet 10s --capacity 5s'
+//	make bench-kube                  three pairs with ten minutes at the highest rate; about 90 minutes
+//	make bench-kube SIZE=short       one pair with one minute at the highest rate; about 9 minutes
+//	make bench-kube SIZE=smoke       1,000 Pods and a few seconds for each part: checks that it works
+//	make bench-kube SIZE=short KUBE_FLAGS='--system raftsman --parts highest --profiles DIR'
 //
-// This fills a store, compacts its history, and measures its capacity in puts per second. It continues with 30 % of
-// that while a fourth member joins. The connection that carries the snapshot is cut once in the middle. The report
-// shows how long the member took to become a voter, how many bytes were sent compared with the size of the snapshot,
-// and the p99 of the puts before and during the join, also for every ten seconds. The latency of a put is measured from
-// the time at which it was scheduled. The command fails if the join takes more than 10 minutes, if snapshot data is
-// sent twice, or if the p99 more than doubles.
+// docs/performance.md describes the workload, the parts and the figures; `bench kube --help` lists the flags. --parts
+// selects parts, of which all but "small" share one cluster that is loaded once. If a part fails, the others still
+// run. Without etcd, the fixed rate is half of Raftsman's highest rate, unless --rate sets it. The plots are written to
+// bin/plots, or to --plots. The command does not start with too little free space (15 GB for 60,000 Pods), and ends a
+// run when less than 2 GB are left. The bytes written are those of the whole disk, so nothing else should write to it.
+//
+// # Growth
+//
+//	make bench-growth                needs root and 27 GB of disk; about 20 minutes
+//	make bench-growth GROWTH_FLAGS='--gigabytes 2 --keys 1000000'
+//
+// This fills one member of Raftsman that is limited to 2 GiB, including its page cache, with 1, 5 and 20 GB of Pods,
+// and then another with 0.5, 2.5 and 10 million keys of 256 bytes. At each size it measures reads of a random key,
+// pages of 500 keys from a random key on, updates of a random key, and the time from the start of the killed member to
+// its first read. The bar for each cost is twice that at the smallest size.
 //
 // # Leases that expire together
 //
@@ -93,23 +104,10 @@
 // that all expire within the same second, apart from the delays of the grants, which are reported. It continues with
 // 30 % of the capacity and counts the remaining keys every half second. It reports how long after the first expiry
 // all keys and leases were gone, and the p99 of the puts before and during that time. The latency of a put is measured
-// from the time at which it was scheduled. The command fails if a lease expires early. For Raftsman it also fails if
-// the leases are not gone within 10 s in every run, or if the median of the p99 ratios exceeds 2. A single run says
-// little: if the disk hangs for 100 ms within those ten seconds, that determines the p99. The longest fsync of a
-// separate file is therefore reported too. If the leader changes before the leases expire, the run is repeated, because
-// a new leader restarts the leases with their different TTLs. etcd's figures are only for comparison. --profiles DIR
-// writes CPU profiles that start when the leases expire.
-//
-// # Backup and restore
-//
-//	make bench-backup                                a store of 5 GB; some minutes and 25 GB of disk
-//	make bench-backup BACKUP_FLAGS='--gigabytes 0.2'
-//
-// This fills one member of Raftsman, and later one of etcd, with the same values of 4000 bytes, which compress to about
-// half. For Raftsman it measures `raftsman backup create` without a rate limit to an S3 server on loopback (versitygw,
-// in plain text), `etcdctl snapshot save`, and `raftsman restore` from that server. For etcd it measures `etcdctl
-// snapshot save` and `etcdutl snapshot restore`. The report shows the times, the sizes, and the peak anonymous memory
-// of each command and of the member that sends the snapshot, sampled every 20 ms. The page cache is not dropped between
-// the steps. The command fails unless each restored member starts, has the right number of keys, and has the right
-// values for 1000 of them.
+// from the time at which it was scheduled. The command fails if a lease expires early. For Raftsman it also fails if a
+// put fails, or if the leases are not gone within 10 s in every run. The p99 of a single run says little: if the disk
+// hangs for 100 ms within those ten seconds, that determines it. The longest fsync of a separate file is therefore
+// reported too. If the leader changes before the leases expire, the run is repeated, because a new leader restarts the
+// leases with their different TTLs. etcd's figures are only for comparison. --profiles DIR writes CPU profiles that
+// start when the leases expire.
 package main

@@ -63,10 +63,11 @@ type place struct {
 	progress func(format string, args ...any)
 }
 
+const dataDirUsage = "existing directory on the disk to measure (default: the system's temporary directory)"
+
 // parse parses the arguments of a measurement. f has the flags that only some measurements have.
 func (p *place) parse(f *flag.FlagSet, args []string) error {
-	f.StringVar(&p.root, "data-dir", "",
-		"existing directory on the disk to measure (default: the system's temporary directory)")
+	f.StringVar(&p.root, "data-dir", "", dataDirUsage)
 	f.IntVar(&p.base, "base-port", 21000, "first of 40 free ports")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -190,7 +191,15 @@ func (g *group) profile(ctx context.Context, workload string, d time.Duration) (
 		name := strings.NewReplacer(",", "", " ",
 			"-").Replace(fmt.Sprintf("%s %s %s.pprof", g.system.Name, workload, m.Name))
 		all.Go(func() error {
-			text, err := members.Get(ctx, url)
+			// The member may be about to start.
+			ctx, cancel := context.WithTimeout(ctx, d+10*time.Second)
+			defer cancel()
+
+			var text []byte
+			err := members.Poll(ctx, 0, func(ctx context.Context) (err error) {
+				text, err = members.Get(ctx, url)
+				return err
+			})
 			if err != nil {
 				return err
 			}
@@ -223,18 +232,9 @@ func (g *group) watchMemory(ctx context.Context) *atomic.Uint64 {
 // is lower than what the store can sustain. The members count as idle when together they use less than a quarter of one
 // core during the interval look. The result says whether they are.
 func (g *group) settle(ctx context.Context, look, bound time.Duration) (result string, err error) {
-	return settle(ctx, g.CPU, look, bound)
-}
-
-// settle is group.settle for the members whose CPU time used returns.
-func settle(
-	ctx context.Context,
-	used func() (time.Duration, error),
-	look, bound time.Duration,
-) (result string, err error) {
 	atRest, began := look/4, time.Now()
 	for last := time.Duration(-1); time.Since(began) < bound; pause(ctx, look) {
-		cpu, err := used()
+		cpu, err := g.CPU()
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return "", err
 		}

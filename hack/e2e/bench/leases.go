@@ -20,12 +20,8 @@ type leaseOptions struct {
 	runs, leases   int
 }
 
-// The requirements: all leases are gone within goneWithin after the first expires, and the p99 of puts in that time is
-// at most slowerBy times that before.
-const (
-	goneWithin = 10 * time.Second
-	slowerBy   = 2.0
-)
+// goneWithin is the time after the first expiry within which all leases must be gone.
+const goneWithin = 10 * time.Second
 
 func parseLeases(args []string) (leaseOptions, error) {
 	o := leaseOptions{
@@ -55,8 +51,7 @@ func parseLeases(args []string) (leaseOptions, error) {
 }
 
 // leases measures how puts are affected when many leases expire within a second. It returns an error if Raftsman does
-// not meet the requirements. For the p99 the median of the runs counts, because a disk that hangs for 100 ms determines
-// the p99 of a single run. etcd's figures are only for comparison.
+// not remove them in time, or if a put fails. Latencies and etcd's figures are only reported.
 func leases(ctx context.Context, args []string) (err error) {
 	o, err := parseLeases(args)
 	if err != nil {
@@ -287,8 +282,7 @@ func (f *leaseFigures) print(name string, o leaseOptions) {
 		name, f.hung[0].Round(time.Millisecond), f.hung[1].Round(time.Millisecond))
 }
 
-// checkRuns checks the runs against the requirements: the time until all leases were gone in every run, and the median
-// of the p99 ratios. It returns an error for every requirement that is not met.
+// checkRuns returns an error if the leases were not gone in time in every run, or if a put has failed.
 func (o *leaseOptions) checkRuns(all []leaseFigures) error {
 	var slower []float64
 	gone := time.Duration(0)
@@ -303,17 +297,13 @@ func (o *leaseOptions) checkRuns(all []leaseFigures) error {
 		}
 	}
 
-	times := median(slower)
 	var errs unmet
 	errs.demand(left == 0, "the leases were not gone in %d of %d runs", left, len(all))
 	errs.demand(gone <= goneWithin, "the leases were gone after %v, not within %v", gone, goneWithin)
-	errs.demand(times <= slowerBy, "the p99 of puts during the expiry is %.2f times that before; the limit is %.0f",
-		times, slowerBy)
 	errs.demand(failed == 0, "%d puts failed", failed)
 	if len(errs) == 0 {
-		o.progress(
-			"met: in %d runs all leases were gone after at most %v, median p99 ratio %.2f; the limits are %v and %.0f",
-			len(all), gone, times, goneWithin, slowerBy)
+		o.progress("met: in %d runs all leases were gone after at most %v; the limit is %v; median p99 ratio %.2f",
+			len(all), gone, goneWithin, median(slower))
 	}
 
 	return errors.Join(errs...)

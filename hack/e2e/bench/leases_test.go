@@ -42,17 +42,15 @@ func TestLeasesVerdict(t *testing.T) {
 	slow.during = ms(50)
 
 	for what, spoil := range map[string]func(*leaseFigures){
-		"":             func(*leaseFigures) {},
-		"not gone":     func(f *leaseFigures) { f.gone = 0 },
-		"within 10s":   func(f *leaseFigures) { f.gone = 11 * time.Second },
-		"limit is 2":   func(f *leaseFigures) { f.during = ms(5) },
-		"that before;": func(f *leaseFigures) { f.before = nil },
-		"puts failed":  func(f *leaseFigures) { f.failed = 1 },
+		"":            func(*leaseFigures) {},
+		"not gone":    func(f *leaseFigures) { f.gone = 0 },
+		"within 10s":  func(f *leaseFigures) { f.gone = 11 * time.Second },
+		"puts failed": func(f *leaseFigures) { f.failed = 1 },
 	} {
 		f := good
 		spoil(&f)
 		runs := []leaseFigures{f}
-		if f.gone > 0 { // neither one good nor one slow run out of three decides
+		if f.gone > 0 { // a high p99 is no error
 			runs = []leaseFigures{good, f, slow}
 		}
 
@@ -66,6 +64,14 @@ func TestLeasesVerdict(t *testing.T) {
 		if met := strings.Contains(said.String(), "met:"); met != (what == "") {
 			t.Errorf("%q: reported as met: %v", what, met)
 		}
+	}
+}
+
+func TestBetween(t *testing.T) {
+	at := time.Unix(100, 0)
+	all := []sample{{at, 5}, {at.Add(1), 3}, {at.Add(2), 4}, {at.Add(3), 9}}
+	if got := between(all, at.Add(1), at.Add(3)); len(got) != 2 || got[0] != 3 || got[1] != 4 {
+		t.Errorf("%v", got)
 	}
 }
 

@@ -23,10 +23,10 @@ func main() {
 	what, args := bench, os.Args[1:]
 	if len(args) > 0 {
 		switch args[0] {
-		case "join":
-			what, args = join, args[1:]
-		case "backup":
-			what, args = backups, args[1:]
+		case "kube":
+			what, args = kube, args[1:]
+		case "growth":
+			what, args = growth, args[1:]
 		case "leases":
 			what, args = leases, args[1:]
 		}
@@ -39,6 +39,11 @@ func main() {
 		stop()
 		os.Exit(1)
 	}
+}
+
+// timedProgress prints a line that begins with the time of day.
+func timedProgress(format string, args ...any) {
+	fmt.Printf(time.Now().UTC().Format(time.TimeOnly)+"  "+format+"\n", args...)
 }
 
 // options are the flags of `bench`.
@@ -163,12 +168,12 @@ func bench(ctx context.Context, args []string) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(o.root)) }()
 
-	o.progress = func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
+	o.progress = timedProgress
 	debug.SetGCPercent(400) // the load generator shares the cores with the members, and there is enough memory
 	c := observeConditions(o.plan, o.pairs)
 	c.TLS = o.tls
 	o.progress("%v", c)
-	results, err := o.runPairs(ctx, slices.Clone(systems))
+	results, err := o.runPairs(ctx, slices.Clone(systems), o.measure)
 
 	// If a run fails, the results up to then are still reported.
 	for _, s := range systems {
@@ -182,18 +187,23 @@ func bench(ctx context.Context, args []string) (err error) {
 }
 
 // runPairs measures the systems alternately, in reverse order in every second pair.
-func (o *options) runPairs(ctx context.Context, systems []system) (map[string]runs, error) {
+func (o *options) runPairs(
+	ctx context.Context,
+	systems []system,
+	measure func(ctx context.Context, s system, seed uint64) (measurement, error),
+) (map[string]runs, error) {
 	results := map[string]runs{}
 	var failures []error
 	for pair := range o.pairs {
 		for _, s := range systems {
-			o.progress("%s pair %d of %d: %s, load average %s",
-				time.Now().UTC().Format(time.TimeOnly), pair+1, o.pairs, s.Name, firstLine("/proc/loadavg"))
-			m, err := o.measure(ctx, s, uint64(pair))
+			o.progress("pair %d of %d: %s, load average %s", pair+1, o.pairs, s.Name, firstLine("/proc/loadavg"))
+			m, err := measure(ctx, s, uint64(pair))
+			if len(m.order) > 0 || err == nil {
+				results[s.Name] = append(results[s.Name], m)
+			}
 			if err != nil {
 				return results, errors.Join(append(failures, err)...)
 			}
-			results[s.Name] = append(results[s.Name], m)
 			failures = append(failures, m.failures...)
 		}
 		slices.Reverse(systems)
@@ -220,12 +230,12 @@ func (o *options) report(results map[string]runs, c conditions) error {
 		}
 	}
 
-	o.progress("\n%v\n", c)
+	fmt.Printf("\n%v\n\n", c)
 	if err := printTable(os.Stdout, c.Other, table); err != nil {
 		return err
 	}
 	if beside {
-		o.progress("\n%s", verdicts(table))
+		fmt.Printf("\n%s\n", verdicts(table))
 	}
 
 	return nil

@@ -28,6 +28,8 @@ type figure struct {
 type measurement struct {
 	order  []figure
 	values map[figure]float64
+	// curves are the courses of quantities, for plots.
+	curves map[chart]curve
 	// failures are the errors of rows without figures.
 	failures []error
 }
@@ -39,6 +41,16 @@ func (m *measurement) add(f figure, v float64) {
 	m.order = append(m.order, f)
 	m.values[f] = v
 }
+
+func (m *measurement) addCurve(c chart, points curve) {
+	if m.curves == nil {
+		m.curves = map[chart]curve{}
+	}
+	m.curves[c] = points
+}
+
+// peakAnonymous is the largest anonymous memory of the members in a run.
+var peakAnonymous = figure{"all", "peak anonymous", "MiB", 0, bar{}}
 
 // plan is the configuration of every run.
 type plan struct {
@@ -119,7 +131,7 @@ func (p *plan) measure(ctx context.Context, s system, seed uint64) (m measuremen
 
 	resident, _, err := g.Memory()
 	t.add(figure{"all", "peak resident", "MiB", 0, bar{}}, mebibytes(resident))
-	t.add(figure{"all", "peak anonymous", "MiB", 0, bar{}}, mebibytes(t.memory.Load()))
+	t.add(peakAnonymous, mebibytes(t.memory.Load()))
 	t.add(figure{"all", "cgroup peak", "MiB", 0, bar{}}, t.cgroupPeak())
 	return t.measurement, errors.Join(err, g.Ended())
 }

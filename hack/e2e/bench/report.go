@@ -42,6 +42,14 @@ type line struct {
 	RatioRuns    []number `json:"ratioRuns"`
 }
 
+// judged returns the number to which the bar applies.
+func (l line) judged() float64 {
+	if l.bar.own {
+		return float64(l.Raftsman)
+	}
+	return float64(l.Ratio)
+}
+
 // number is a float64 that is null in JSON if it is NaN or infinite.
 type number float64
 
@@ -54,7 +62,7 @@ func (n number) MarshalJSON() ([]byte, error) {
 }
 
 // compare returns the table with the median of each system and the median of the ratios of the pairs. Without barred,
-// the lines have no bars, which apply only to a comparison with etcd.
+// the lines have none of the bars that apply only to a comparison with etcd.
 func compare(ours, theirs runs, barred bool) []line {
 	var table []line
 	seen := map[figure]bool{}
@@ -77,11 +85,11 @@ func compare(ours, theirs runs, barred bool) []line {
 				OtherRuns:    b,
 				RatioRuns:    pairs,
 			}
-			if !barred {
+			if !barred && !l.bar.own {
 				l.bar = bar{}
 			}
 
-			l.Verdict = l.bar.verdict(float64(l.Ratio))
+			l.Verdict = l.bar.verdict(l.judged())
 			table = append(table, l)
 		}
 	}
@@ -127,52 +135,66 @@ func printTable(out io.Writer, other string, table []line) error {
 	return w.Flush()
 }
 
-// conditions describe the environment of the measurement.
+// machine describes where and when a measurement began.
+type machine struct {
+	When   time.Time `json:"when"`
+	Go     string    `json:"go"`
+	Kernel string    `json:"kernel"`
+	CPU    string    `json:"cpu"`
+	Cores  int       `json:"cores"`
+	Load   string    `json:"loadAverage"`
+}
+
+func (m machine) String() string {
+	return fmt.Sprintf("%s, %s, %d cores, Linux %s, load average %s",
+		m.When.UTC().Format(time.DateTime), m.CPU, m.Cores, m.Kernel, m.Load)
+}
+
+// conditions describe the environment and the settings of `bench`.
 type conditions struct {
-	When     time.Time `json:"when"`
-	Go       string    `json:"go"`
-	Kernel   string    `json:"kernel"`
-	CPU      string    `json:"cpu"`
-	Cores    int       `json:"cores"`
-	Load     string    `json:"loadAverage"` // before the first run
-	Pairs    int       `json:"pairs"`
-	Keys     int       `json:"keys"`
-	Clients  int       `json:"clients"`
-	Conns    int       `json:"connections"`
-	Other    string    `json:"other"`
-	TLS      bool      `json:"tls"`
-	Measured string    `json:"measured"`
+	machine
+	Pairs    int    `json:"pairs"`
+	Keys     int    `json:"keys"`
+	Clients  int    `json:"clients"`
+	Conns    int    `json:"connections"`
+	Other    string `json:"other"`
+	TLS      bool   `json:"tls"`
+	Measured string `json:"measured"`
 }
 
 func (c conditions) String() string {
-	return fmt.Sprintf("%s, %s, %d cores, Linux %s, load average %s; %d pairs, %d keys, "+
-		"%d clients on %d connections, %s each workload; TLS: %v",
-		c.When.UTC().Format(time.DateTime), c.CPU, c.Cores, c.Kernel, c.Load, c.Pairs, c.Keys, c.Clients, c.Conns,
-		c.Measured, c.TLS)
+	return fmt.Sprintf("%v; %d pairs, %d keys, %d clients on %d connections, %s each workload; TLS: %v",
+		c.machine, c.Pairs, c.Keys, c.Clients, c.Conns, c.Measured, c.TLS)
 }
 
 func observeConditions(p plan, pairs int) conditions {
-	c := conditions{
-		When:     time.Now(),
-		Go:       runtime.Version(),
-		Cores:    runtime.NumCPU(),
+	return conditions{
+		machine:  observeMachine(),
 		Pairs:    pairs,
 		Keys:     int(p.keys),
 		Clients:  p.clients,
 		Conns:    p.conns,
 		Measured: p.measured.String(),
-		Kernel:   firstLine("/proc/sys/kernel/osrelease"),
-		Load:     firstLine("/proc/loadavg"),
-		CPU:      "unknown CPU",
+	}
+}
+
+func observeMachine() machine {
+	m := machine{
+		When:   time.Now(),
+		Go:     runtime.Version(),
+		Cores:  runtime.NumCPU(),
+		Kernel: firstLine("/proc/sys/kernel/osrelease"),
+		Load:   firstLine("/proc/loadavg"),
+		CPU:    "unknown CPU",
 	}
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
 		for line := range strings.Lines(string(text)) {
 			if name, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "model name" {
-				c.CPU = strings.TrimSpace(value)
+				m.CPU = strings.TrimSpace(value)
 			}
 		}
 	}
-	return c
+	return m
 }
 
 func firstLine(path string) string {

@@ -25,9 +25,7 @@ type steady struct {
 // parse parses the arguments. f has the flags that only some measurements have, and o the defaults. event describes the
 // event in the help, such as "the member joins".
 func (o *steady) parse(f *flag.FlagSet, args []string, event string) error {
-	o.progress = func(format string, args ...any) {
-		fmt.Printf(time.Now().UTC().Format(time.TimeOnly)+"  "+format+"\n", args...)
-	}
+	o.progress = timedProgress
 	f.IntVar(&o.value, "value-bytes", o.value, "size of a value")
 	f.IntVar(&o.workers, "workers", 128, "number of clients that put")
 	f.Float64Var(&o.share, "share", 0.3, "put rate while "+event+", as a share of the measured capacity")
