@@ -41,8 +41,8 @@ type EventKind string
 const (
 	// EventStarted: the process has started.
 	EventStarted EventKind = "started"
-	// EventTimeout: the election timeout has passed, and the member starts a pre-vote. Peer is the leader that it last
-	// followed, if any. Silence and Disconnected describe the connection to that leader.
+	// EventTimeout: the election timeout has passed or the leader has stopped, and the member starts a pre-vote. Peer
+	// is the leader that it last followed, if any. Silence, Disconnected and Stopped describe that leader.
 	EventTimeout EventKind = "timeout"
 	// EventCampaign: the member is a candidate in Term. Peer is set if that leader has transferred leadership to it.
 	EventCampaign EventKind = "campaign"
@@ -74,6 +74,8 @@ type Event struct {
 	Silence time.Duration `json:"silence,omitempty"`
 	// Disconnected says that the connection to the leader has failed since its last message.
 	Disconnected bool `json:"disconnected,omitempty"`
+	// Stopped says that the leader has closed its connection and no longer answers: its process has ended.
+	Stopped bool `json:"stopped,omitempty"`
 
 	// Members and Previous have no addresses.
 	Index    uint64   `json:"index,omitempty"`

@@ -59,7 +59,7 @@ type Config struct {
 
 	// ElectionTimeout is how long a follower waits for its leader before it campaigns. Each wait is randomized to 1 to
 	// 2 times this value. HeartbeatInterval is the interval between the leader's heartbeats, and the length of a tick.
-	// Defaults 1 s and 100 ms.
+	// Defaults 1 s and 100 ms. A follower does not wait for a leader whose process has ended.
 	ElectionTimeout, HeartbeatInterval time.Duration
 	// KeepEntries is the number of applied entries that the log keeps for followers that lag. Default 10,000.
 	KeepEntries uint64

@@ -173,9 +173,13 @@ func (w *world) fault(n *node) {
 		w.cut[[2]MemberID{n.id, other}] = true
 	case dice < 80:
 		n.hung = !n.hung
-	case dice < 85:
+	case dice < 83:
 		if n.up {
 			w.input(n, func(core *Core) { core.Unreachable(other) })
+		}
+	case dice < 86: // true or false
+		if n.up {
+			w.input(n, func(core *Core) { core.PeerStopped(other) })
 		}
 	default:
 		n.hung = false

@@ -47,8 +47,9 @@ type Core struct {
 	now              uint64 // since the start
 	elapsed, timeout int
 
-	campaign uint64
-	votes    map[MemberID]bool
+	campaign         uint64
+	failoverCampaign uint64 // the last campaign that PeerStopped has started
+	votes            map[MemberID]bool
 	leaderState
 
 	readSeq            uint64   // number of the newest read round; never decreases in one boot
@@ -136,6 +137,7 @@ func (c *Core) Tick() {
 	onlyVoter := c.isOnlyVoter()
 	switch {
 	case c.elapsed < c.timeout && !onlyVoter:
+		c.repeatPreVote()
 	case c.canCampaignNow() && (onlyVoter || !c.defersCampaign()):
 		c.becomePreCandidate()
 	case c.leader != 0:

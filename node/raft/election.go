@@ -52,10 +52,16 @@ func (c *Core) startCampaign(role Role, req VoteRequest, term Term) {
 	c.campaign++
 	c.resetElectionTimer()
 	c.emitRoleChanged("")
+	c.requestVotes(req, term)
+}
+
+// requestVotes sends a request of the current campaign to every other voter that has not answered it.
+func (c *Core) requestVotes(req VoteRequest, term Term) {
 	req.Campaign, req.Last = c.campaign, c.log.last
 
 	for _, x := range c.log.config().membership.Members {
-		if x.ID != c.cfg.ID && c.voters.Has(x.ID) {
+		_, answered := c.votes[x.ID]
+		if x.ID != c.cfg.ID && c.voters.Has(x.ID) && !answered {
 			c.sendVote(x.ID, req, term)
 		}
 	}
@@ -128,16 +134,27 @@ func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 	if !upToDate && c.leader == 0 && c.hard.Vote == 0 {
 		c.shortenElectionTimeout()
 	}
+	if c.role == RoleCandidate {
+		c.expectSplitVote(m.From, req.Last)
+	}
 }
 
 // yieldPreVote ends this member's pre-vote in favour of a peer that campaigns at the same time, as members do that
 // waited for the same disk or lost the same leader. Two candidates would split the votes and cost an election timeout.
-// The longer log has priority, then the higher ID. Both pre-votes are still granted, so that no member waits for a peer
-// that makes no progress.
+// Both pre-votes are still granted, so that no member waits for a peer that makes no progress.
 func (c *Core) yieldPreVote(to MemberID, last Position) {
-	if last != c.log.last || to > c.cfg.ID {
+	if !c.hasPriorityOver(to, last) {
 		c.becomeFollower(c.hard.Term, 0, "")
 	}
+}
+
+// hasPriorityOver decides between this member and a peer that campaigns at the same time, and whose log ends at last.
+// The longer log has priority, then the higher ID.
+func (c *Core) hasPriorityOver(peer MemberID, last Position) bool {
+	if last == c.log.last {
+		return c.cfg.ID > peer
+	}
+	return c.log.last.AtLeast(last)
 }
 
 // shortenElectionTimeout shortens the election timeout after a vote request from a peer that lacks entries: there is no

@@ -22,6 +22,12 @@ func (e RoleChanged) String() string {
 	return s
 }
 
+// LeaderStopped reports that the process of the member's leader seems to have ended, see Core.PeerStopped.
+type LeaderStopped struct{ Leader MemberID }
+
+// String is stable: golden scripts print it.
+func (e LeaderStopped) String() string { return fmt.Sprintf("leader %v has stopped", e.Leader) }
+
 // TransferStarted reports that a leader has started to transfer leadership.
 type TransferStarted struct {
 	To     MemberID

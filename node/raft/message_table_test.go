@@ -220,6 +220,8 @@ func passInput(l *harness, kind string) {
 		l.ClearDivergence()
 	case "Unreachable":
 		l.Unreachable(2)
+	case "PeerStopped":
+		l.PeerStopped(2)
 	case "ReportSpace":
 		l.ReportSpace(Space{Low: true})
 	case "Backlogged":
@@ -531,6 +533,9 @@ func inputTable() []cell {
 		{"RecordBoot", "", [4]string{"updates its state", "updates its state", "updates its state", "sends Append"}},
 		{"ClearDivergence", "", [4]string{"ignored", "ignored", "ignored", "ignored"}},
 		{"Unreachable", "", [4]string{"refuses to clients", "ignored", "ignored", "updates its state"}},
+		{"PeerStopped", "", [4]string{
+			"becomes pre-candidate, sends VoteRequest, refuses to clients", "ignored", "ignored", "ignored",
+		}},
 		{"Backlogged", "", [4]string{
 			"updates its state", "updates its state", "updates its state", "updates its state",
 		}},

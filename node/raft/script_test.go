@@ -48,6 +48,7 @@ import (
 //	damage ID [lost=(INDEX,...)] [store]   a member that is down loses the content of entries, or its store
 //	compact ID at=INDEX      compact its log
 //	unreachable ID peer=ID   its transport reports lost messages to a peer
+//	stopped ID peer=ID       its transport reports that the process of a peer has ended
 //	send from=ID to=ID term=N kind=KIND [boot=N] [pre] [transfer] [prev=INDEX] [prevterm=N] [commit=N]
 //	    deliver this message
 //	state [ID...]            role, term and log of members
@@ -204,6 +205,8 @@ func (s *script) runRequest() {
 		w.input(s.node(), func(core *Core) { core.ReportSpace(Space{Low: s.d.HasArg("low"), Out: s.d.HasArg("out")}) })
 	case "unreachable":
 		w.input(s.node(), func(core *Core) { core.Unreachable(s.id("peer")) })
+	case "stopped":
+		w.input(s.node(), func(core *Core) { core.PeerStopped(s.id("peer")) })
 	case "state":
 		for _, n := range s.members() {
 			s.state(n)

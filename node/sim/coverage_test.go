@@ -36,6 +36,8 @@ func coveredFaults() []coveredFault {
 		{"peer of another cluster", []string{"rejected: of another cluster"}},
 		{"crash", []string{"crash"}}, {"crash between any two effects", []string{"process ended between two effects"}},
 		{"crash of all members", []string{"power lost everywhere"}}, {"kill", []string{"process killed"}},
+		{"stopped process reported late", []string{"late report of a stopped process"}},
+		{"running process reported as stopped", []string{"false report of a stopped process"}},
 		{"pause", []string{"process paused"}}, {"pause in a ReadIndex", []string{"paused in a ReadIndex"}},
 		{"pause in an fsync", []string{"paused in an fsync"}},
 		{"slow member", []string{"member slow"}}, {"unsynced data lost", []string{"unsynced sector lost"}},

@@ -49,6 +49,7 @@ func recurringFaults() []recurringFault {
 		{"throttle", 30, 1000, 15_000, onLink((*network).throttle)},
 		{"misdirect", 30, 500, 10_000, onLink((*network).misdirect)},
 		{"disconnect", 40, 300, 8000, onLink((*network).disconnect)},
+		{"false report", 30, 100, 5000, onRunningHost((*host).reportLeaderStopped)},
 		{"foreign message", 30, 200, 5000, onRunningHost((*host).receiveForeignMessage)},
 		{"crash", 50, 1500, 20_000, onRunningHost((*host).crash)},
 		{"kill", 40, 1500, 20_000, onRunningHost((*host).kill)},

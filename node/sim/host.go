@@ -289,6 +289,10 @@ func (h *host) crash() {
 	h.replica = nil
 	h.runID++
 	h.powerOff()
+	if h.killed {
+		h.w.net.reportStopped(h)
+	}
+
 	stores := h.crashBackends(h.w)
 	_ = h.sender.Close() // of a process that has ended
 	h.backend().Set()

@@ -111,8 +111,11 @@ func (n *network) schedule(x *linkState, delay int64, p packet) {
 // maxBacklog is the highest delay of a throttled link's queue. Further messages are dropped, as by a full queue.
 const maxBacklog = 5 * second
 
+// maxLatency is the longest time that a message takes without a fault, in microseconds.
+const maxLatency = 500
+
 func (n *network) delay(x *linkState, m raft.Message) (delay int64, fits bool) {
-	d := n.w.between(50, 500)
+	d := n.w.between(50, maxLatency)
 	if x.rate > 0 {
 		busy := max(x.busyUntil, n.w.now)
 		if busy-n.w.now > maxBacklog {
@@ -243,6 +246,36 @@ func (n *network) disconnect(l link) {
 			from.replica.Connected(l.to, to.boot)
 		}
 	})
+}
+
+// reportStopped makes the other members detect that a process has ended. As in the transport, the report follows the
+// messages that were in flight, unless a fault has delayed them. It may be lost, or arrive long after a restart.
+func (n *network) reportStopped(ended *host) {
+	w := n.w
+	for _, h := range w.runningHosts() {
+		lost := !w.noFaults && w.chance(w.plan.Loss)
+		if lost || !n.connects(ended, h) {
+			continue
+		}
+
+		delay := w.between(maxLatency, 3*millisecond)
+		name := "stopped process reported"
+		if !w.noFaults && w.chance(10*w.plan.Delay) {
+			delay += w.between(millisecond, 3*second)
+			name = "late report of a stopped process"
+		}
+
+		w.countFault(name)
+		h.stepLater(delay, func() { h.replica.PeerStopped(ended.id) })
+	}
+}
+
+// reportLeaderStopped reports to a member that the process of its leader has ended, whether it has or not.
+func (h *host) reportLeaderStopped() {
+	if leader := h.replica.BasicStatus().Leader; leader != 0 && leader != h.id {
+		h.w.countFault("false report of a stopped process")
+		h.stepLater(0, func() { h.replica.PeerStopped(leader) })
+	}
 }
 
 func (n *network) heal() {

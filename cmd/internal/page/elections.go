@@ -138,7 +138,7 @@ func attempt(o *observation, name string, events []admin.Event) election {
 		switch event.Kind {
 		case admin.EventTimeout:
 			e.Cause = cmp.Or(timeoutCause(o, name, event), e.Cause)
-			e.addStep(event, "Timeout", name+" has no leader, and asks who would vote for it")
+			e.addStep(event, "Pre-vote", name+" has no leader, and asks who would vote for it")
 		case admin.EventCampaign:
 			campaign = event
 		}
@@ -201,7 +201,7 @@ func (e *election) countVotes(voters []admin.Member, events []admin.Event) {
 	})
 }
 
-// timeoutCause says why a member's election timeout has passed. It returns "" if the member had no leader before.
+// timeoutCause says why a member has started a pre-vote. It returns "" if the member had no leader before.
 func timeoutCause(o *observation, name string, timeout admin.Event) string {
 	leader, stepDown, ok := o.findEvent(admin.EventStepDown, timeout.Term)
 
@@ -219,6 +219,11 @@ func stepDownText(leader string, stepDown admin.Event) string {
 }
 
 func silenceText(name string, timeout admin.Event) string {
+	if timeout.Stopped {
+		return fmt.Sprintf("The leader %s stopped: it closed its connection to %s, and no longer answered.",
+			timeout.Peer, name)
+	}
+
 	symptom := "fell silent"
 	if timeout.Disconnected {
 		symptom = "was unreachable"

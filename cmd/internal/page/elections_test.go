@@ -50,6 +50,11 @@ func TestCauseOfAnElection(t *testing.T) {
 			w.win(10, "")
 			w.happen("b", 5, stepDown(4, "a is in a higher term")) // a consequence, not the cause
 		},
+		"The leader b stopped: it closed its connection to a, and no longer answered.": func(w *world) {
+			stopped := admin.Event{Kind: admin.EventTimeout, Term: 4, Peer: "b", Stopped: true}
+			w.happen("a", 10, following("b", 4), stopped)
+			w.win(10, "")
+		},
 		"The leader b stepped down: its disk does not respond.": func(w *world) {
 			w.happen("b", 12, stepDown(4, "its disk does not respond"))
 			w.happen("a", 10, following("b", 4), timeout("b", 4))

@@ -46,8 +46,8 @@ func TestKillTheLeader(t *testing.T) {
 
 	old := b.leader()
 	b.click("Kill " + old)
-	leader := b.await("#election", `^The leader `+old+` was unreachable: .* for [\d.]+ s\. `+
-		`Timeout .* Candidate .* Votes 2 of 3 \(2 needed\) .*`+old+` did not answer.* Term \d+ (m\d) is the leader`)[1]
+	leader := b.await("#election", `^The leader `+old+` stopped: .* no longer answered\. `+
+		`Pre-vote .* Candidate .* Votes 2 of 3 \(2 needed\) .*`+old+` did not answer.* Term \d+ (m\d) is the leader`)[1]
 
 	b.await("#verdict", survivesNone+" "+old+" is down")
 	b.await(rowOf(leader), "Leader")

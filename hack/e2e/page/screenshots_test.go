@@ -29,7 +29,7 @@ func TestScreenshots(t *testing.T) {
 
 	old := b.leader()
 	b.click("Kill " + old)
-	b.await("#election", "unreachable.* is the leader")
+	b.await("#election", "stopped.* is the leader")
 	b.awaitSeconds(3)
 	b.shoot("one-down", "body")
 	b.shoot("members", `[aria-labelledby="members-title"]`)

@@ -13,6 +13,8 @@ type election struct {
 	// timedOut says that a timeout was recorded since the member last had a leader. Without a quorum the timeout
 	// repeats every second or two, and would push the cause out of the history.
 	timedOut bool
+	// leaderStopped says that the core has reported raft.LeaderStopped since the leader's last message.
+	leaderStopped bool
 	// term is that of the last campaign; answered lists the voters that have answered in it.
 	term     raft.Term
 	answered []raft.MemberID
@@ -64,6 +66,7 @@ func (r *Recorder) recordTimeout(term raft.Term) {
 		Peer:         r.name(r.leader),
 		Silence:      time.Duration(r.silentTicks.Load()) * r.cfg.TickInterval,
 		Disconnected: r.disconnected,
+		Stopped:      r.election.leaderStopped,
 	})
 }
 

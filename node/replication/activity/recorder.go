@@ -87,6 +87,7 @@ func isFromLeader(body raft.Body) bool {
 func (r *Recorder) resetSilence() {
 	r.silentTicks.Store(0)
 	r.disconnected = false
+	r.election.leaderStopped = false
 }
 
 // EndTurn takes the status of the core and the applied index after a turn.
@@ -106,6 +107,8 @@ func (r *Recorder) Event(e raft.Event) {
 	switch e := e.(type) {
 	case raft.RoleChanged:
 		r.recordRole(e)
+	case raft.LeaderStopped:
+		r.election.leaderStopped = true
 	case raft.ConfigChanged:
 		r.recordMembership(e)
 	case raft.TransferStarted:

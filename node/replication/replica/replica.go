@@ -293,6 +293,9 @@ func (r *Replica) Connected(peer raft.MemberID, boot raft.Boot) {
 // Unreachable reports that messages to a peer were lost.
 func (r *Replica) Unreachable(peer raft.MemberID) { r.core.Unreachable(peer) }
 
+// PeerStopped reports that the process of a peer seems to have ended: see raft.Core.PeerStopped.
+func (r *Replica) PeerStopped(peer raft.MemberID) { r.core.PeerStopped(peer) }
+
 // Change requests a membership change. The outcome reports whether it has begun.
 func (r *Replica) Change(c raft.Change, done chan<- ChangeOutcome) {
 	r.core.ChangeMembership(r.registerChange(done), c)

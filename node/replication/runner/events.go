@@ -11,6 +11,9 @@ func (r *Runner) LogEvent(e raft.Event) {
 	case raft.RoleChanged:
 		log.Info("role changed",
 			"role", e.Role.String(), "term", uint64(e.Term), "leader", name(e.Leader), "reason", e.Reason)
+	case raft.LeaderStopped:
+		log.Info("the leader has closed its connection and no longer answers: not waiting for the election timeout",
+			"leader", name(e.Leader))
 	case raft.EntriesLost:
 		log.Info("entries of the log were lost on disk: requesting them from peers",
 			"count", e.Count, "first", uint64(e.First), "last", uint64(e.Last))

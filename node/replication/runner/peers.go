@@ -41,6 +41,12 @@ func (p Peers) Unreachable(peer raft.MemberID) {
 	})
 }
 
+// PeerStopped reports that the process of a peer seems to have ended. The replica receives the report after the
+// messages of all earlier calls of Receive.
+func (p Peers) PeerStopped(peer raft.MemberID) {
+	p.inbox.call(func(x *replica.Replica) { x.PeerStopped(peer) })
+}
+
 // Answer answers the question of a peer. Errors: outcome.ErrStopped, or the context's.
 func (p Peers) Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error) {
 	done := make(chan raft.Answer, 1)

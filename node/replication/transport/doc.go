@@ -26,6 +26,14 @@
 // handshake the transport does not read it: both sides use gRPC (see package etcdapi). It is closed after the handshake
 // if the dialer is not in the membership.
 //
+// # Detection of stopped members
+//
+// When a process ends, the kernel closes its connections and its port. So when the connection on which a peer sends
+// messages ends, the member sends an identity request to the address at which that peer answered last. If the request
+// fails, or another process answers, it calls Handler.PeerStopped. If the peer answers, only the connection was lost,
+// for example to a proxy or a new certificate. The connection in the other direction is not used for this: messages
+// that arrive after the report would make a follower wait for its dead leader again.
+//
 // # Handshake (integers are little-endian)
 //
 // The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the

@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
+	"os"
 	"time"
 
 	"raftsman.dev/node/raft"
@@ -60,6 +62,9 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 		if boot := p.verifiedBoot(); !r.verified && boot != 0 && boot != from.Boot {
 			t.cfg.Handler.Connected(from.Member, boot) // a false boot must not lock out the real member
 		}
+		if r.verified {
+			t.wg.Go(func() { t.reportIfStopped(from) })
+		}
 	}()
 
 	for {
@@ -71,6 +76,21 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 		if err := r.deliver(batch); err != nil {
 			return err
 		}
+	}
+}
+
+// reportIfStopped finds out why the connection of a peer has ended, and calls Handler.PeerStopped if that process no
+// longer answers at its address. A timeout proves nothing: the network may be slow.
+func (t *Transport) reportIfStopped(peer Identity) {
+	ctx, cancel := context.WithTimeout(t.ctx, identityTimeout)
+	defer cancel()
+
+	address, _, _ := t.addresses(peer.Member)
+	answer, err := t.RequestIdentity(ctx, address)
+	runs := err == nil && answer.Member == peer.Member && answer.Boot == peer.Boot
+	timedOut := ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
+	if !runs && !timedOut {
+		t.cfg.Handler.PeerStopped(peer.Member)
 	}
 }
 

@@ -27,6 +27,9 @@ type Handler interface {
 	// Connected reports the boot of a peer to which this member has opened a connection.
 	Connected(peer raft.MemberID, boot raft.Boot)
 	Unreachable(peer raft.MemberID)
+	// PeerStopped reports that the process of a peer seems to have ended, after the last Receive of its messages. The
+	// report may be false, and none is made if the peer's machine or the network fails.
+	PeerStopped(peer raft.MemberID)
 	// Join makes this member, which has no cluster yet, join a cluster durably. It returns an error if the member does
 	// not join.
 	Join(cluster raft.ClusterID) error
@@ -76,7 +79,7 @@ const (
 	helloTimeout     = 3 * time.Second
 	writeTimeout     = 5 * time.Second
 	streamTimeout    = 30 * time.Second
-	identityTimeout  = time.Second      // for the check whether another process has the ID of a dialer
+	identityTimeout  = time.Second      // for the check which process answers at the address of a member
 	frameTimeout     = 2 * writeTimeout // from the header of a frame to its end
 	idleTimeout      = time.Minute      // a dialer sends three keep-alive frames in this time
 	maxBootLead      = time.Hour        // of a boot over this member's clock, unless it answers at a known address

@@ -22,6 +22,7 @@ type recordingHandler struct {
 	received    chan raft.Message
 	connected   chan raft.Boot
 	unreachable chan raft.MemberID
+	stopped     chan raft.MemberID
 	rolledBack  chan error
 	copied      chan error
 	answer      atomic.Pointer[raft.Answer]
@@ -35,6 +36,7 @@ func newRecordingHandler() *recordingHandler {
 		received:    make(chan raft.Message, 1000),
 		connected:   make(chan raft.Boot, 100),
 		unreachable: make(chan raft.MemberID, 1000),
+		stopped:     make(chan raft.MemberID, 1000),
 		rolledBack:  make(chan error, 100),
 		copied:      make(chan error, 100),
 	}
@@ -65,6 +67,8 @@ func (s *recordingHandler) Unreachable(id raft.MemberID) {
 	default:
 	}
 }
+
+func (s *recordingHandler) PeerStopped(id raft.MemberID) { s.stopped <- id }
 
 func (s *recordingHandler) Join(c raft.ClusterID) error {
 	if s.adopt == nil {

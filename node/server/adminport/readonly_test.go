@@ -56,7 +56,7 @@ func TestActivity(t *testing.T) {
 	nodetest.Eventually(t, "the steps of the election", func() error {
 		events := activityOf(t, cluster, cluster.Leader()).Events
 		timeout := slices.IndexFunc(events, func(e admin.Event) bool {
-			return e.Kind == admin.EventTimeout && e.Peer == old && e.Silence > 0
+			return e.Kind == admin.EventTimeout && e.Peer == old && e.Stopped
 		})
 		if timeout < 0 {
 			return fmt.Errorf("no timeout in %+v", events)

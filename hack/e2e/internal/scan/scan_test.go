@@ -18,6 +18,7 @@ type receiver struct {
 
 func (receiver) Connected(raft.MemberID, raft.Boot) {}
 func (receiver) Unreachable(raft.MemberID)          {}
+func (receiver) PeerStopped(raft.MemberID)          {}
 
 func (r receiver) Receive(all []raft.Message) error {
 	for _, m := range all {

@@ -1,0 +1,45 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"testing"
+)
+
+// TestStoppedPeerIsReported: a peer that has sent messages closes its connections and its port.
+func TestStoppedPeerIsReported(t *testing.T) {
+	a, _ := connectedPair(t) // closes b
+	if id := await(t, "the call of PeerStopped", a.stopped); id != 2 {
+		t.Errorf("member %v is reported, want 2", id)
+	}
+}
+
+// TestOnlyStoppedPeersAreReported: a peer that answers with the same boot has only lost its connection.
+func TestOnlyStoppedPeersAreReported(t *testing.T) {
+	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, nil)
+	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 5, Name: "b"}, nil)
+	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
+	await(t, "a connection", a.connected)
+
+	a.reportIfStopped(b.self())
+	if len(a.stopped) > 0 {
+		t.Fatal("a running peer is reported")
+	}
+
+	earlier := b.self()
+	earlier.Boot--
+	a.reportIfStopped(earlier)
+	if len(a.stopped) != 1 {
+		t.Error("a peer that has restarted is not reported")
+	}
+}
+
+func TestTimeoutIsNotReportedAsStopped(t *testing.T) {
+	timeOut := func(context.Context, string) (net.Conn, error) { return nil, context.DeadlineExceeded }
+	a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, Config{Dial: timeOut})
+
+	a.reportIfStopped(Identity{Member: 2, Boot: 5})
+	if len(a.stopped) > 0 {
+		t.Error("a peer is reported after a timeout")
+	}
+}
