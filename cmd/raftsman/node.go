@@ -104,7 +104,7 @@ func (o *nodeOptions) registerReplication(cmd *cobra.Command) {
 	f.Uint64Var(&o.cfg.KeepEntries, "log-keep-entries", 0,
 		"number of applied entries to keep in the log for members that lag behind (default 10000)")
 	f.IntVar(&o.cfg.SnapshotBytesPerSecond, "snapshot-bytes-per-second", 0,
-		"rate limit for all snapshots together that this member sends to others (default 16777216)")
+		"rate limit for all snapshots together that this member sends to others (default: none)")
 }
 
 func (o *nodeOptions) registerSpace(cmd *cobra.Command) {

@@ -63,10 +63,8 @@ type Config struct {
 	ElectionTimeout, HeartbeatInterval time.Duration
 	// KeepEntries is the number of applied entries that the log keeps for followers that lag. Default 10,000.
 	KeepEntries uint64
-	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots. A higher rate shortens the
-	// transfer, a lower one leaves more of disk and network to clients. A learner that catches up from old entries of
-	// the leader's log gets them at an eighth of this rate, or three times as fast as clients write if that is more.
-	// Default 16 MiB, at least 1 MiB and at most 4 GiB.
+	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots, at least 1 MiB. It leaves more
+	// of disk and network to clients, but the receiver may never catch up if they write faster. Default 0: no limit.
 	SnapshotBytesPerSecond int
 	// LowSpaceBytes and OutOfSpaceBytes are bounds for the free space on the data directory's volume. If the leader
 	// or too many members are below LowSpaceBytes, commands of clients that add data fail with etcd's NOSPACE error.
@@ -112,7 +110,6 @@ func (c *Config) Default() {
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
 	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, 100*time.Millisecond)
 	c.KeepEntries = cmp.Or(c.KeepEntries, 10_000)
-	c.SnapshotBytesPerSecond = cmp.Or(c.SnapshotBytesPerSecond, 16<<20)
 	c.WatchProgressInterval = cmp.Or(c.WatchProgressInterval, 10*time.Minute)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 5*time.Second)
 	c.Archive.Interval = cmp.Or(c.Archive.Interval, 5*time.Second)
@@ -160,9 +157,9 @@ func (c *Config) validateReplication() error {
 	case c.ElectionTimeout < 3*c.HeartbeatInterval || c.ElectionTimeout > time.Minute:
 		return fmt.Errorf("--election-timeout is %v: it must be at least three heartbeat intervals (%v) and at most 1m",
 			c.ElectionTimeout, 3*c.HeartbeatInterval)
-	case c.SnapshotBytesPerSecond < 1<<20 || c.SnapshotBytesPerSecond > 4<<30:
-		return fmt.Errorf("--snapshot-bytes-per-second is %d: it must be %d to %d",
-			c.SnapshotBytesPerSecond, 1<<20, 4<<30)
+	case c.SnapshotBytesPerSecond != 0 && c.SnapshotBytesPerSecond < 1<<20:
+		return fmt.Errorf("--snapshot-bytes-per-second is %d: it must be at least %d, or 0 for no limit",
+			c.SnapshotBytesPerSecond, 1<<20)
 	}
 	return nil
 }

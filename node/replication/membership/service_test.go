@@ -166,7 +166,6 @@ func (s *testService) newRunner(dir *datadir.Dir, path string) *storage.Disk {
 		TickInterval: testTick,
 		Cluster:      s.Local.Cluster,
 		// These tests need no limit on the rate at which a learner catches up.
-		SnapshotBytesPerSecond: 1 << 30,
 	}, disk, restored, s)
 	must(s.t, err)
 	return disk

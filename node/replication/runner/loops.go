@@ -10,7 +10,6 @@ import (
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
-	"raftsman.dev/node/replication/wait"
 )
 
 // runReplica is the main loop.
@@ -262,22 +261,14 @@ func (e replicaEnv) Events(events []raft.Event) {
 	e.env.Events(events)
 }
 
-// Fetch reads old entries of the log on a goroutine of its own. Learners get them at a bounded rate.
+// Fetch reads old entries of the log on a goroutine of its own.
 func (e replicaEnv) Fetch(f raft.Fetch) {
-	learner := !f.Repair && f.To != e.state.Self && e.state.Suffrage(f.To) == raft.SuffrageLearner
 	e.loops.Go(func() {
-		if learner {
-			f.MaxBytes = min(f.MaxBytes, catchUpBytes)
-		}
-
 		span, err := e.disk.Log.Read(f.From, f.MaxBytes)
 		if err != nil {
 			e.cfg.Logger.Info("cannot read old entries from the log",
 				"peer", f.To.String(), "index", f.From, "error", err.Error())
 			span = raft.Span{}
-		}
-		if learner && wait.Sleep(e.running, e.catchUp.delay(f.To, span, e.Status().Commit)) != nil {
-			return
 		}
 
 		e.inbox.call(func(x *replica.Replica) { x.Fetched(f, span) })
@@ -307,7 +298,6 @@ func (e replicaEnv) CompactLog(start raft.LogStart) {
 
 func (e replicaEnv) MembershipChanged(m raft.Membership) {
 	e.state.Membership = m
-	e.catchUp.retain(m)
 	e.env.MembershipChanged(m)
 }
 

@@ -27,8 +27,7 @@ type Config struct {
 	TickInterval time.Duration
 	// Cluster returns the cluster that the member belongs to, 0 for none.
 	Cluster func() raft.ClusterID
-	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots. Learners get old entries of
-	// the log at a fraction of that rate, see catchUp.
+	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots. 0 is no limit.
 	SnapshotBytesPerSecond int
 	Logger                 logr.Logger
 }
@@ -58,7 +57,6 @@ type Runner struct {
 	disk     *storage.Disk
 	replica  *replica.Replica
 	inbox    *inbox
-	catchUp  *catchUp
 	activity *activity.Recorder
 	snapshots
 
@@ -111,7 +109,6 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 		env:              env,
 		disk:             disk,
 		inbox:            newInbox(),
-		catchUp:          newCatchUp(cfg.SnapshotBytesPerSecond, time.Now),
 		state:            Status{Self: cfg.Core.ID, LastTick: time.Now()},
 		endLeaderContext: func() {},
 		wakeWriter:       make(chan struct{}, 1),

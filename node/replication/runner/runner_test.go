@@ -77,11 +77,10 @@ func newRunnerWith(t *testing.T, onChange func(kv.Changes)) *Runner {
 			HeartbeatTicks: 1,
 			Rand:           rand.New(rand.NewPCG(1, 2)),
 		},
-		Tuning:                 replica.Tuning{KeepEntries: 100},
-		TickInterval:           10 * time.Millisecond,
-		Cluster:                func() raft.ClusterID { return 1 },
-		SnapshotBytesPerSecond: 1 << 20,
-		Logger:                 log,
+		Tuning:       replica.Tuning{KeepEntries: 100},
+		TickInterval: 10 * time.Millisecond,
+		Cluster:      func() raft.ClusterID { return 1 },
+		Logger:       log,
 	}, disk, restored, alone{t})
 	if err != nil {
 		t.Fatal(err)

@@ -22,8 +22,8 @@ var ErrRejected = errors.New("snapshot rejected")
 // ErrRejected.
 type Connect func(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error
 
-// Dispatcher sends the snapshots of a Sender: one at a time to each peer, a few at a time in all, at a bounded rate.
-// It is safe for concurrent use.
+// Dispatcher sends the snapshots of a Sender: one at a time to each peer, a few at a time in all, at the rate of a
+// Throttle. It is safe for concurrent use.
 type Dispatcher struct {
 	sender   *Sender
 	throttle *Throttle

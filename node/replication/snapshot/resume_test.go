@@ -375,6 +375,15 @@ func TestThrottle(t *testing.T) {
 	}
 }
 
+func TestThrottleWithoutLimit(t *testing.T) {
+	throttle := NewThrottle(0, time.Now)
+	for range 3 {
+		if wait := throttle.Take(MaxChunk); wait != 0 {
+			t.Fatalf("a chunk waits for %v", wait)
+		}
+	}
+}
+
 // TestResume: a transfer is resumed only for the same snapshot, and only while the log follows its state. The receiver
 // accepts the rest only with the state that it holds.
 func TestResume(t *testing.T) {

@@ -18,15 +18,20 @@ type Throttle struct {
 	}
 }
 
-// NewThrottle returns a throttle of rate bytes per second. now is the clock.
+// NewThrottle returns a throttle of rate bytes per second, 0 for no limit. now is the clock.
 func NewThrottle(rate int64, now func() time.Time) *Throttle {
-	return &Throttle{rate: max(1, rate), now: now}
+	return &Throttle{rate: rate, now: now}
 }
 
 // Take reserves n bytes and returns how long to wait before sending them.
 func (t *Throttle) Take(n int) time.Duration {
+	if t.rate == 0 {
+		return 0
+	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	now := t.now()
 	if earliest := now.Add(-burst); t.mu.sentAt.Before(earliest) {
 		t.mu.sentAt = earliest
