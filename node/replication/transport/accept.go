@@ -200,6 +200,7 @@ func (t *Transport) addSender(c net.Conn, from Identity) *peer {
 	t.mu.conns[c] = from.Member
 	p := t.ensureLocked(from.Member)
 	p.reported = from.Address
+	p.endBackoff()
 	return p
 }
 

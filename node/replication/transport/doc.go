@@ -16,7 +16,8 @@
 // Every member dials every other one, and sends messages only on connections that it has opened itself. On accepted
 // connections it only receives. Names are resolved at every dial. A member tries the address at which the peer answered
 // last, then the addresses in the membership, then all addresses from discovery, then the one that the peer has sent
-// itself. The handshake shows which member answers, so the addresses of members are learned, not configured.
+// itself. The handshake shows which member answers, so the addresses of members are learned, not configured. After a
+// failed dial the member waits for up to a second, or until that peer connects to it.
 //
 // Every snapshot has a connection of its own, on which both sides send (see package snapshot). At the end the receiver
 // answers with one zero byte, or with an error: its length (1 byte, not 0) and its text. A new snapshot connection from

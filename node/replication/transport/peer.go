@@ -21,6 +21,7 @@ type peer struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wake   chan struct{}
+	dialed chan struct{} // the peer has connected to this member
 
 	boot           atomic.Uint64 // see verifiedBoot
 	unansweredPing atomic.Uint64 // the body of the peer's newest ping, 0 for none
@@ -42,7 +43,7 @@ type peer struct {
 }
 
 func newPeer(t *Transport, id raft.MemberID) *peer {
-	p := &peer{t: t, id: id, wake: make(chan struct{}, 1)}
+	p := &peer{t: t, id: id, wake: make(chan struct{}, 1), dialed: make(chan struct{}, 1)}
 	p.metrics.roundTrips = newRoundTrips()
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
 	return p
@@ -156,7 +157,7 @@ func (p *peer) run() {
 		if err != nil {
 			p.t.cfg.Log("cannot connect to peer",
 				"peer", p.id.String(), "error", err.Error(), "retryIn", backoff.String())
-			_ = wait.Sleep(p.ctx, backoff)
+			p.awaitRetry(backoff)
 			backoff = min(2*backoff, maxBackoff)
 			continue
 		}
@@ -167,6 +168,23 @@ func (p *peer) run() {
 			p.t.cfg.Log("connection to peer lost", "peer", p.id.String(), "error", err.Error())
 			_ = wait.Sleep(p.ctx, minBackoff)
 		}
+	}
+}
+
+// awaitRetry waits for the backoff, or until the peer connects to this member, as it does when it has started.
+func (p *peer) awaitRetry(backoff time.Duration) {
+	select {
+	case <-time.After(backoff):
+	case <-p.dialed:
+	case <-p.ctx.Done():
+	}
+}
+
+// endBackoff makes the current or the next awaitRetry return at once.
+func (p *peer) endBackoff() {
+	select {
+	case p.dialed <- struct{}{}:
+	default:
 	}
 }
 
