@@ -39,8 +39,9 @@ type Core struct {
 
 	commit     Index
 	applied    Index
-	applying   Index // entries up to this one have been handed out to be applied
-	backlogged bool  // see Backlogged
+	applying   Index    // entries up to this one have been handed out to be applied
+	backlogged bool     // see Backlogged
+	ignored    Position // the last entry of the last append that was ignored because of the backlog
 	writer     logWriter
 
 	// Time, in ticks.

@@ -52,8 +52,20 @@ func (c *Core) forward(ps []Proposal) {
 
 // Backlogged reports whether too many committed entries wait for the applier. They are in memory, so meanwhile this
 // member takes no further entries: as leader it refuses proposals as busy, and as follower it ignores appends as if
-// they were lost.
-func (c *Core) Backlogged(is bool) { c.backlogged = is }
+// they were lost. When the backlog ends, it requests them again.
+func (c *Core) Backlogged(is bool) {
+	c.backlogged = is
+	if is || c.ignored == (Position{}) {
+		return
+	}
+
+	// The leader would detect the loss with the same result (detectLostAppends), but only after one or two heartbeat
+	// intervals, in which the applier runs out of work.
+	if c.role == RoleFollower && c.leader != 0 && c.ignored.Index > c.log.last.Index {
+		c.rejectAppend(c.leader, c.ignored)
+	}
+	c.ignored = Position{}
+}
 
 // accept appends a proposal to the log, or returns the reason why it is refused.
 func (c *Core) accept(p Proposal) Refusal {
@@ -245,26 +257,19 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 		return // the leader sends it again once this member reports free space
 	}
 	if c.backlogged && len(a.Entries) > 0 {
-		return // the leader sends it again after its next heartbeat
+		c.ignored = a.Entries[len(a.Entries)-1].Position()
+		return
 	}
 
 	if at := c.committedConflict(a); at != 0 {
 		c.out.Events = append(c.out.Events, c.conflictAt(from, a, at))
-		c.send(from, AppendReply{
-			Match:    a.Prev.Index,
-			Rejected: true,
-			Hint:     c.log.findConflictByTerm(a.Prev.Index, a.Prev.Term),
-		})
+		c.rejectAppend(from, a.Prev)
 		return
 	}
 
 	c.repairEntries(a.Entries)
 	if a.Prev.Index > c.commit && !c.log.holds(a.Prev) {
-		c.send(from, AppendReply{
-			Match:    a.Prev.Index,
-			Rejected: true,
-			Hint:     c.log.findConflictByTerm(a.Prev.Index, a.Prev.Term),
-		})
+		c.rejectAppend(from, a.Prev)
 		return
 	}
 
@@ -272,6 +277,15 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 	last := a.Prev.Index + Index(len(a.Entries))
 	c.advanceCommit(min(a.Commit, last))
 	c.sendAfterPersist(from, AppendReply{Match: c.ackLimit(max(last, c.commit))})
+}
+
+// rejectAppend reports to the leader that this log cannot be continued after prev.
+func (c *Core) rejectAppend(leader MemberID, prev Position) {
+	c.send(leader, AppendReply{
+		Match:    prev.Index,
+		Rejected: true,
+		Hint:     c.log.findConflictByTerm(prev.Index, prev.Term),
+	})
 }
 
 // committedConflict returns the index of a committed entry for which the leader has another one, or 0. A leader holds

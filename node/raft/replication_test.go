@@ -410,3 +410,32 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 		}
 	}
 }
+
+// TestIgnoredAppendsAreRequestedAgain: a follower asks for them once when its backlog ends, and the leader sends them
+// without a tick.
+func TestIgnoredAppendsAreRequestedAgain(t *testing.T) {
+	leader := newHarness(t, 1, voters(3))
+	leader.lead()
+	follower := newHarness(t, 2, voters(3))
+	term := leader.hard.Term
+	follower.step(1, term, Append{Prev: Position{1, 1}, Entries: leader.log.between(2, 2)})
+	leader.ack(2)
+	follower.takeSent()
+
+	follower.Backlogged(true)
+	leader.propose("ignored")
+	follower.step(1, term, onlySent[Append](leader, 2))
+	leader.takeSent()
+	if sent := follower.takeSent(); len(sent) > 0 {
+		t.Fatalf("a backlogged follower sends %v", sent)
+	}
+
+	for range 2 {
+		follower.input(func(core *Core) { core.Backlogged(false) })
+	}
+	leader.step(2, term, onlySent[AppendReply](follower, 1))
+	follower.step(1, term, onlySent[Append](leader, 2))
+	if follower.log.last != leader.log.last {
+		t.Errorf("the follower's log ends at %v, want %v", follower.log.last, leader.log.last)
+	}
+}

@@ -246,7 +246,7 @@ func (r *Replica) propose(ps []*Proposal) {
 	}
 }
 
-// reportBacklog precedes each call that can add entries to the core's log.
+// reportBacklog precedes each call that can add entries to the core's log, and follows each turn of the Applier.
 func (r *Replica) reportBacklog() {
 	r.core.Backlogged(r.applier.backlog() > r.tuning.MaxApplyBacklogBytes)
 }
@@ -341,6 +341,7 @@ func (r *Replica) HandleApplied(t ApplyResult) {
 		r.installed()
 	}
 	r.core.Applied(t.Index, t.StateHashes, t.Installed)
+	r.reportBacklog()
 	r.reads.serve(r.applied)
 	r.maybeCompactLog()
 }
