@@ -329,6 +329,9 @@ func (l *Log) Stats() Stats {
 	return s
 }
 
+// SegmentBytes returns Options.SegmentBytes. It may be called concurrently.
+func (l *Log) SegmentBytes() int64 { return l.opts.SegmentBytes }
+
 // Close closes all files. Everything that Append has returned for is durable already. Afterwards, writes return
 // ErrClosed.
 func (l *Log) Close() error {

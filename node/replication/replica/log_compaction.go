@@ -79,7 +79,7 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 // needs the entries after it: while the stream is in progress, while it may be resumed after a break, and until the
 // peer has acknowledged the snapshot.
 //
-// Beyond KeepSegments nothing is kept for others, so that a slow follower cannot fill the disk; it gets a snapshot
+// Beyond keepSegments nothing is kept for others, so that a slow follower cannot fill the disk; it gets a snapshot
 // then. Nor is this member's last space used for a follower that lags far and has no space to catch up.
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
@@ -103,11 +103,26 @@ func (r *Replica) compactionLimit() raft.Index {
 		lowest = min(lowest, peer.from)
 	}
 
-	if r.log.Stats().Segments > r.tuning.KeepSegments {
+	if r.log.Stats().Segments > r.keepSegments() {
 		return r.applied
 	}
 	return lowest
 }
+
+// keepSegments returns how many segments the log keeps for other members at most: KeepSegments, or the size of the
+// store if that is more and there is space. With a fixed bound, the writes during the transfer of a large snapshot
+// would exceed it every time, and the receiver would never catch up. With this one it does if the snapshot is sent
+// faster than the log grows.
+func (r *Replica) keepSegments() int {
+	if r.space.Low {
+		return r.tuning.KeepSegments
+	}
+	return max(r.tuning.KeepSegments, int(r.storeBytes/r.log.SegmentBytes()))
+}
+
+// ReportStoreSize reports the size of the store on disk, in bytes. The owner does not measure it itself, because that
+// may wait for the disk.
+func (r *Replica) ReportStoreSize(bytes int64) { r.storeBytes = bytes }
 
 // LogCompacted reports the result of Env.CompactLog: the log now begins after start, or err says why it could not be
 // compacted. ErrNotDurable is not a failure: the log is compacted later, when more entries have been applied. It

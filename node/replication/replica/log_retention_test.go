@@ -8,7 +8,7 @@ import (
 )
 
 // TestLogIsKeptForASnapshot: while a snapshot is sent to a peer, and for SnapshotTicks after the stream has failed, the
-// log keeps the entries after that snapshot, up to KeepSegments.
+// log keeps the entries after that snapshot, up to KeepSegments or the size of the store.
 func TestLogIsKeptForASnapshot(t *testing.T) {
 	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10, KeepSegments: 1000, SnapshotTicks: 1 << 40})
 	l := w.leader()
@@ -55,7 +55,14 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	}
 
 	l.replica.tuning.KeepSegments = 1
+	l.replica.ReportStoreSize(1000 * l.wal.SegmentBytes())
 	write(600)
+	if first() > from+1 {
+		t.Fatalf("less log than store: the log begins at %d, the snapshot goes to %d", first(), from)
+	}
+
+	l.replica.ReportStoreSize(l.wal.SegmentBytes())
+	write(50)
 	if first() <= from+1 {
 		t.Fatalf("too much log: it still begins at %d, in %d segments", first(), l.wal.Stats().Segments)
 	}

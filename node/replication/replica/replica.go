@@ -38,7 +38,8 @@ type Tuning struct {
 	// as many. Default 10000.
 	KeepEntries uint64
 	// KeepSegments bounds the size of the log, in segments, that is kept for followers that lag or receive a snapshot.
-	// Beyond it they may need a snapshot, or another one. Default 32, which is 2 GiB.
+	// Beyond it they may need a snapshot, or another one. If the store is larger, its size is the bound. Default 32,
+	// which is 2 GiB.
 	KeepSegments int
 	// SnapshotTicks is how long the log is kept for a peer after its snapshot stream has ended or failed. Default 3000.
 	SnapshotTicks uint64
@@ -81,6 +82,7 @@ type Replica struct {
 	changes               map[uint64]chan<- ChangeOutcome // membership changes and transfers, by ref
 	nextRef               uint64
 	received              *receivedSnapshot
+	storeBytes            int64 // see ReportStoreSize
 	compacting            bool
 	pendingCompaction     *pendingCompaction
 	snapshotPeers         map[raft.MemberID]*snapshotPeer

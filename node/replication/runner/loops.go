@@ -275,7 +275,8 @@ func (e replicaEnv) Fetch(f raft.Fetch) {
 	})
 }
 
-// CompactLog compacts the log once the store holds the removed entries durably.
+// CompactLog compacts the log once the store holds the removed entries durably. Then it measures the store, whose size
+// bounds the log that is kept for other members from then on.
 func (e replicaEnv) CompactLog(start raft.LogStart) {
 	e.storeWork.Go(func() {
 		began := time.Now()
@@ -293,6 +294,9 @@ func (e replicaEnv) CompactLog(start raft.LogStart) {
 				e.env.StorageFailed(err)
 			}
 		})
+
+		size := e.disk.Store.Size()
+		e.inbox.call(func(x *replica.Replica) { x.ReportStoreSize(size) })
 	})
 }
 
