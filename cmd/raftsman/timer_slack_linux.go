@@ -13,6 +13,7 @@ const timerSlack = time.Millisecond
 
 // raiseTimerSlack saves the CPU time that Go's runtime spends on sleeps of a few microseconds, most of them in its
 // monitor thread. A put then costs 0.82 of the CPU time with one client and 0.84 with 64 (hack/e2e/bench/findings.md).
+// With values of 10 KB it costs about 0.9 (medians of three short pairs, with 4 and 64 clients).
 // Nothing depends on it: to remove it, delete the call.
 //
 // It applies only with two processors, which Go also selects for every CPU limit up to 2. With one, the monitor thread
