@@ -8,6 +8,7 @@ import (
 	"hash/crc64"
 	"io"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/store/auth"
@@ -38,7 +39,7 @@ type bucket struct {
 	each func(add func(record) error) error
 }
 
-// NewExport measures the file of a view, for which it reads all keys and values. The view must stay open until the file
+// NewExport measures the file of a view, for which it reads all keys but no large value. The view must stay open until the file
 // is written. sortBytes bounds the memory for sorting the keys; less of it means more scans. Measuring and writing call
 // pace for every key, with its cost in bytes. pace may pause them briefly, or end them with an error.
 //
@@ -175,6 +176,8 @@ const (
 	keyCost = 256
 	// scanSpeed is how many times as fast a scan may be, because it sends nothing.
 	scanSpeed = 4
+	// valueField is the number of the value in etcd's KeyValue message.
+	valueField = 5
 )
 
 // keyBucket measures the current versions, and returns the bucket that reads them again in the order of their
@@ -194,15 +197,27 @@ func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysS
 	size.add(revisionMark(v.Revision()))
 
 	table := crc64.MakeTable(crc64.ECMA)
-	encoder := versionEncoder{add: func(r record) error {
-		size.add(r)
-		if len(r.key) == revisionBytes { // not a deletion
-			sum.Keys++
-			sum.Hash += crc64.Checksum(r.value, table)
+	var buf []byte
+	err = v.Current(func(version kv.KeyValue) error {
+		valueBytes, valueSum := version.ValueBytes(), version.ValueSum()
+		version.Value = nil
+		r, err := encodeVersion(buf[:0], version, 0)
+		if err != nil {
+			return err
 		}
-		return pace((keyCost + len(r.value)) / scanSpeed)
-	}}
-	err = v.Current(encoder.encode)
+
+		size.add(r)
+		if valueBytes > 0 {
+			size.bytes += int64(protowire.SizeTag(valueField) + protowire.SizeBytes(valueBytes))
+		}
+
+		buf = binary.BigEndian.AppendUint64(r.value, valueSum)
+		if version.Version > 0 {
+			sum.Keys++
+			sum.Hash += crc64.Checksum(buf, table)
+		}
+		return pace(keyCost / scanSpeed)
+	})
 	return size, sum, err
 }
 

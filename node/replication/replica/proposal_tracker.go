@@ -71,6 +71,7 @@ func (t *proposalTracker) register(
 	if err := cmd.Check(); err != nil {
 		return nil, err
 	}
+	cmd.Compress()
 
 	t.mu.Lock()
 	defer t.mu.Unlock()

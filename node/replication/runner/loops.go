@@ -199,43 +199,7 @@ func (r *Runner) runDiskWatch() {
 		if r.disk.Space.NeedsRetry() {
 			signal(r.wakeWriter)
 		}
-		if space.Low {
-			signal(r.wakeReclaimer)
-		}
-	}
-}
-
-// runReclaimer frees the disk space of purged history while the disk is low on space. The store's own compactions
-// follow its writes, of which there are hardly any then.
-func (r *Runner) runReclaimer() {
-	reclaimed := int64(-1) // an earlier process may have purged history
-	for {
-		select {
-		case <-r.running.Done():
-			return
-		case <-r.wakeReclaimer:
-		}
-
-		purged := r.disk.Store.PurgeSteps()
-		if purged == reclaimed || r.disk.Store.Compacted() < 0 {
-			continue
-		}
-
-		wasLow := r.disk.Space.State().Low
-		r.reclaiming.Store(true)
-		err := r.disk.Store.Reclaim(r.running)
-		r.reclaiming.Store(false)
-		signal(r.wakeApplier)
-
-		if err != nil {
-			r.cfg.Logger.V(1).Info("not all space of purged history was freed: retrying", "error", err.Error())
-			continue
-		}
-		reclaimed = purged
-		r.disk.Space.MeasureSoon()
-		if wasLow {
-			signal(r.wakeReclaimer) // for what GC has purged meanwhile
-		}
+		signal(r.wakeReclaimer)
 	}
 }
 

@@ -202,7 +202,7 @@ func fill(t *testing.T, cluster *nodetest.Cluster, at string, mebibytes int) {
 	t.Helper()
 	kv := cluster.KV(at)
 	rng := rand.New(rand.NewPCG(1, 1))
-	value := make([]byte, 64<<10)
+	value := nodetest.Incompressible(64 << 10)
 
 	for i := range mebibytes * 16 {
 		for k := range value {

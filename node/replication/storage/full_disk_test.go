@@ -42,7 +42,7 @@ func startOnVolumes(t *testing.T, mib int) (*nodetest.Cluster, map[string]nodete
 func tryPut(kv pb.KVClient, key string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Timeout)
 	defer cancel()
-	value := make([]byte, 64<<10)
+	value := nodetest.Incompressible(64 << 10)
 	rand.Read(value)
 	_, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(key), Value: value})
 	return err

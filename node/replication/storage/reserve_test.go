@@ -70,7 +70,7 @@ func (c *tenantCluster) fill(send func(i int) error) {
 
 // fillWithValues fills the disks with large values. Three of four are under a/, and the others in between under b/.
 func (c *tenantCluster) fillWithValues() {
-	kv, value := c.KV("m0"), make([]byte, 64<<10)
+	kv, value := c.KV("m0"), nodetest.Incompressible(64<<10)
 	defer func() { c.User, c.Root = c.Login("u"), c.Login("root") }() // with new deadlines
 
 	c.fill(func(i int) error {
@@ -189,7 +189,7 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 			c.compact(kv)
 
 			for i := range 250 { // a quarter of the volume
-				put := &pb.PutRequest{Key: fmt.Append(nil, "again", i), Value: make([]byte, 64<<10)}
+				put := &pb.PutRequest{Key: fmt.Append(nil, "again", i), Value: nodetest.Incompressible(64 << 10)}
 				nodetest.Eventually(t, "a put after the compaction", func() error {
 					_, err := kv.Put(c.Root, put)
 					return err

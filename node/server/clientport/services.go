@@ -151,6 +151,7 @@ func (b Backend) Status() etcdapi.Status {
 	status := b.Runner.Status()
 	return etcdapi.Status{
 		DBSize:      b.Disk.Store.Size(),
+		DBSizeInUse: b.Disk.Store.UsedBytes(),
 		DBSizeQuota: b.Disk.QuotaBytes(),
 		NoSpace:     status.Space.Low,
 		Leader:      uint64(status.Leader),

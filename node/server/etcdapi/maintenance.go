@@ -24,7 +24,7 @@ func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 		Version:          Version,
 		StorageVersion:   StorageVersion,
 		DbSize:           st.DBSize,
-		DbSizeInUse:      st.DBSize,
+		DbSizeInUse:      min(st.DBSizeInUse, st.DBSize),
 		DbSizeQuota:      st.DBSizeQuota,
 		Leader:           st.Leader,
 		RaftIndex:        st.Index,

@@ -41,7 +41,9 @@ const (
 
 // Status is the state of the member that Maintenance.Status reports.
 type Status struct {
-	DBSize, DBSizeQuota    int64 // in bytes; the quota is the size at which writes are rejected, as currently estimated
+	DBSize                 int64 // in bytes, like the next two
+	DBSizeInUse            int64 // of the keys and their history, whether they are flushed or not
+	DBSizeQuota            int64 // the size at which writes are rejected, as currently estimated
 	Leader, Index, Applied uint64
 	Learner                bool
 	NoSpace                bool // writes that grow the data are rejected for lack of disk space

@@ -101,7 +101,7 @@ func (s *usageServer) scan(stream grpc.ServerStream, request usage.Request) (usa
 }
 
 func sizeOf(version kv.KeyValue, newest bool) usage.Size {
-	bytes := int64(len(version.Key) + len(version.Value))
+	bytes := int64(len(version.Key) + version.ValueBytes())
 	if newest {
 		return usage.Size{Keys: 1, Bytes: bytes}
 	}

@@ -186,17 +186,20 @@ func (m *answerMeasurement) read(r *RangeRequest) error {
 
 	lo, hi, one := bounds(r.Key, r.End)
 	if one {
-		_, _, err := src.get(lo, m.add)
+		kv, exists, err := src.stat(lo)
+		if exists {
+			err = m.add(answerBytes(&kv))
+		}
 		return errors.Join(err, m.add(m.puts.within(lo, append(bytes.Clone(lo), 0))))
 	}
 
 	taken := int64(0)
-	err = src.scan(lo, hi, r.readsValues(), func(kv KeyValue) error {
+	err = src.scan(lo, hi, func(kv KeyValue) error {
 		if !r.matches(&kv) {
 			return nil
 		}
 		if r.dropsValue() {
-			kv.Value = nil
+			kv = kv.withoutValue()
 		}
 		taken++
 		if taken > r.Limit && !r.fetchesAll() {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"raftsman.dev/node/store/limit"
@@ -14,7 +13,7 @@ import (
 // is the index of the last membership change among the entries and membership its content; with config 0 they stay as
 // they are.
 //
-// There is one result for each applied entry. Once the writes and responses of a batch take about 16 MiB, it ends
+// There is one result for each applied entry. Once the writes and responses of a batch take about 4 MiB, it ends
 // early, but after the first entry and after that membership change at the earliest. The caller then passes the
 // remaining entries again, with the same config. A batch that has written pieces ends in the same way. An error
 // concerns the store itself; then no entry was applied, and if pieces were written, the store must be opened again.
@@ -139,9 +138,7 @@ func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
 		nextRevision:   b.meta.revision + 1,
 		noAnswer:       e.NoAnswer,
 		maxAnswerBytes: e.MaxAnswerBytes,
-	}
-	if deletesPuts {
-		w.replaced = map[string]keyMeta{}
+		deletesPuts:    deletesPuts,
 	}
 
 	res, err := w.run(&chosen)
@@ -160,7 +157,9 @@ type txnExecution struct {
 	maxAnswerBytes int  // maximum size of the responses in bytes; 0 is no limit
 	txnAnswerBytes int  // size of the responses so far, in bytes
 
-	replaced map[string]keyMeta // previous versions of the keys it has put; nil if it deletes none of them
+	// deletesPuts is set if the transaction may delete a key that it has put. Such a put has an event but no version,
+	// so its value must not be separated: GC would never remove it.
+	deletesPuts bool
 }
 
 func (e *txnExecution) run(b *branch) (Result, error) {
@@ -224,6 +223,7 @@ func (e *txnExecution) put(p *PutRequest) (*PutResult, error) {
 		}
 	}
 
+	compressed := p.compressed
 	returnsPrev := p.PrevKV && !e.noAnswer
 	if previous.version > 0 && (returnsPrev || p.IgnoreValue) {
 		old, _, err := e.get(p.Key, nil)
@@ -231,29 +231,22 @@ func (e *txnExecution) put(p *PutRequest) (*PutResult, error) {
 			return nil, err
 		}
 		if p.IgnoreValue {
-			kv.Value = old.Value
+			kv.Value, compressed = old.Value, nil
 		}
 		if returnsPrev && e.charge(answerBytes(&old)) == nil {
 			res.Prev = &old
 		}
 	}
 
-	return res, e.write(kv, hash, previous)
+	e.write(kv, compressed, hash, previous)
+	return res, nil
 }
 
-// write adds a write of the transaction to the batch. If the transaction deletes a key that it has put, the history has
-// two events for one revision, and both name the key's previous revision from before the transaction. Reads of the past
-// therefore skip the put, and no event records that its value was replaced. So that value must not be separated: GC
-// would never remove it.
-func (e *txnExecution) write(kv KeyValue, hash uint64, previous keyMeta) error {
+// write adds a write of the transaction to the batch. compressed is that of batch.separate.
+func (e *txnExecution) write(kv KeyValue, compressed []byte, hash uint64, previous keyMeta) {
 	e.meta.revision = e.nextRevision
-	if e.replaced == nil {
-		return e.batch.write(kv, hash, previous, e.s.opts.ValueSeparationThreshold)
+	if !e.deletesPuts {
+		e.separate(&kv, compressed)
 	}
-	if kv.Version > 0 {
-		e.replaced[string(kv.Key)] = previous
-	} else if before, put := e.replaced[string(kv.Key)]; put {
-		previous.mod, previous.separated = before.mod, before.separated
-	}
-	return e.batch.write(kv, hash, previous, math.MaxInt)
+	e.batch.write(kv, hash, previous)
 }

@@ -2,7 +2,6 @@ package kv
 
 import (
 	"bytes"
-	"encoding/binary"
 	"slices"
 
 	"raftsman.dev/node/store/auth"
@@ -15,9 +14,9 @@ type batch struct {
 	s           *Store
 	meta        meta
 	writes      writeSet
-	rows        []byte            // the rows of the written keys, one after the other
-	values      []KeyValue        // the versions whose values will be stored in rows of their own
-	kept        []KeyValue        // the versions that the batch keeps for reads of the past (row b)
+	rows        []byte // the rows of the written versions, one after the other
+	values      []separatedValue
+	valueBytes  int               // of the separated values, before compression
 	history     history           // the events
 	windows     map[uint64]window // the deduplication windows that it has changed, by origin
 	leases      leaseChanges
@@ -27,8 +26,7 @@ type batch struct {
 	stateHashes []StateHash
 	answerBytes int // bytes of the responses to its entries
 	lookup      *lookup
-	row         []byte // scratch, like buf
-	buf         []byte
+	row, buf    []byte // scratch
 
 	pieceBytes     int      // memory of the deletions that count towards the next piece; see makeRoom
 	storedRevision Revision // of the newest event in the database, pieces included
@@ -41,7 +39,7 @@ func (b *batch) begin() {
 	b.end()
 	b.history.events = 0
 	b.storedRevision = b.meta.revision
-	b.lookup.open(b.s.gen.db, b.s.hasTombstones)
+	b.lookup.open(b.s.gen.db)
 }
 
 // maxScratchBytes is the largest scratch buffer, in bytes, that a batch keeps for the next one.
@@ -66,9 +64,8 @@ func (b *batch) dropWrites() {
 	b.leases.clearAttached()
 	b.history.clear()
 	clear(b.values)
-	clear(b.kept)
 	b.values = b.values[:0]
-	b.kept = b.kept[:0]
+	b.valueBytes = 0
 	b.rows = b.rows[:0]
 	b.pieceBytes = 0
 	if cap(b.rows) > maxScratchBytes {
@@ -81,15 +78,17 @@ func (b *batch) position() *meta { return &b.meta }
 func (b *batch) hash(key []byte) uint64 { return b.s.opts.Hash(key) }
 
 // maxBatchBytes is about how many bytes the writes and responses of a batch may take before it ends after the current
-// entry. A command can write and return far more than the size of its entry: it may keep a value, delete a range, and
-// read.
-const maxBatchBytes = 16 << 20
+// entry. A command can write and return far more than the size of its entry: its values may be compressed, and it may
+// keep a value, delete a range, and read.
+const maxBatchBytes = 4 << 20
 
 // full reports whether the batch must end. Pieces end it, because readers see no change until it commits.
 func (b *batch) full() bool { return b.bytes() >= maxBatchBytes || b.s.uncommitted != nil }
 
 // bytes returns about how many bytes the writes and responses of the batch take.
-func (b *batch) bytes() int { return len(b.rows) + writeOverhead*len(b.writes.list) + b.answerBytes }
+func (b *batch) bytes() int {
+	return len(b.rows) + b.valueBytes + writeOverhead*(len(b.writes.list)+len(b.writes.older)) + b.answerBytes
+}
 
 // writeOverhead is about how many bytes a write takes in a batch besides its key and value.
 const writeOverhead = 128
@@ -97,37 +96,30 @@ const writeOverhead = 128
 // beginCount returns nil: counts are only kept for published states.
 func (b *batch) beginCount() *rangeCount { return nil }
 
-// write adds a key's new version, which replaces previous; version 0 is a deletion. A value of threshold bytes or more
-// is stored in a row of its own.
-func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int) error {
-	previousIsPurged := previous.version > 0 && previous.mod <= b.meta.purged
-	if previousIsPurged {
-		if err := b.keep(kv.Key); err != nil {
-			return err
-		}
-	}
-
-	from := len(b.rows)
-	if kv.Version > 0 {
-		b.rows = appendVersion(b.rows, &kv)
-	}
-
-	row := b.rows[from:]
-	b.meta.hashKey(&b.buf, &kv, row)
+// write adds a key's new version, which replaces previous; version 0 is a deletion.
+func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta) {
+	b.meta.hashKey(&b.buf, &kv)
 	b.meta.historySum += EventSum(&kv)
-	kv.separated = len(kv.Value) >= threshold
-	if kv.separated {
-		b.values = append(b.values, kv)
-		from = len(b.rows)
-		b.rows = appendStored(b.rows, &kv)
-	}
 
-	b.history.add(&kv, previous, row, b.rows[from:])
+	event := Event{KV: kv}
+	written := kv.keyMeta()
+	b.meta.usedBytes += written.place().rowBytes(kv.Key)
+	switch {
+	case previous.version == 0:
+	case previous.mod == kv.ModRevision: // the transaction deletes a key that it has put, and overwrites that row
+		b.meta.usedBytes -= previous.place().rowBytes(kv.Key)
+	default:
+		event.replaced = previous.place()
+	}
+	b.history.add(&event)
+
 	if kv.Lease != 0 && kv.Lease != previous.lease {
 		b.leases.attach(kv.Lease, kv.Key)
 	}
-
 	b.leaseCounts.moveKey(previous.lease, kv.Lease)
+
+	from := len(b.rows)
+	b.rows = appendStored(b.rows, &kv)
 	b.writes.counts.add(kv.Version)
 	b.writes.put(pending{
 		kv:     kv,
@@ -136,21 +128,10 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta, threshold int)
 		to:     len(b.rows),
 		before: previous,
 	})
-
-	return nil
 }
 
-// keep keeps a key's version in the database before the first write since the version's event was purged. No other row
-// holds that version any more, and reads at the compacted revision may need it. So a put reads the database only if its
-// key was not written for as long as the history reaches back.
-func (b *batch) keep(key []byte) error {
-	kv, ok, err := getStored(b.s.gen.db, prefixKey, key)
-	if ok && kv.ModRevision <= b.meta.purged { // otherwise a piece has replaced the version, and has kept it
-		b.kept = append(b.kept, kv)
-		b.pieceBytes += len(kv.Value)
-	}
-	return err
-}
+// stored returns the state of the database, without the batch's own writes.
+func (b *batch) stored() storedState { return storedState{r: b.s.gen.db, at: latest} }
 
 // newestMeta returns a key's newest version from the batch, the cache or the database.
 func (b *batch) newestMeta(key []byte, hash uint64) (keyMeta, error) {
@@ -171,10 +152,10 @@ func (b *batch) newestMeta(key []byte, hash uint64) (keyMeta, error) {
 // one of the batch's own revisions.
 func (b *batch) atRevision(at Revision) (state, error) {
 	if at < b.storedRevision {
-		return newPastState(b.s.gen.db, at, nil), nil
+		return storedState{r: b.s.gen.db, at: at}, nil
 	}
 
-	past := &batch{s: b.s}
+	past := &batch{s: b.s, lookup: b.lookup}
 	for _, block := range b.history.plain.list {
 		err := EachEvent(block.events, func(e Event) bool {
 			if e.KV.ModRevision <= at {
@@ -208,7 +189,7 @@ func (b *batch) get(key []byte, charge func(bytes int) error) (KeyValue, bool, e
 	p := b.writes.find(key, b.hash(key))
 	switch {
 	case p == nil:
-		return getKey(b.s.gen.db, key, charge)
+		return b.stored().get(key, charge)
 	case p.kv.Version == 0:
 		return KeyValue{}, false, nil
 	case charge != nil:
@@ -216,11 +197,14 @@ func (b *batch) get(key []byte, charge func(bytes int) error) (KeyValue, bool, e
 			return KeyValue{}, false, err
 		}
 	}
-	return p.kv.copy(), true, nil
+	kv, err := b.complete(p.kv)
+	return kv, err == nil, err
 }
 
+func (b *batch) complete(kv KeyValue) (KeyValue, error) { return b.stored().complete(kv) }
+
 // scan merges the batch's writes with the database.
-func (b *batch) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
+func (b *batch) scan(lo, hi []byte, f func(KeyValue) error) error {
 	own := b.writes.within(lo, hi)
 	visitOwn := func(before []byte) error { // the batch's own keys before a key, or all remaining ones if it is nil
 		for len(own) > 0 && (before == nil || bytes.Compare(b.writes.key(own[0]), before) < 0) {
@@ -236,7 +220,7 @@ func (b *batch) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
 		return nil
 	}
 
-	err := scanKeys(b.s.gen.db, lo, hi, values, func(kv KeyValue) error {
+	err := b.stored().scan(lo, hi, func(kv KeyValue) error {
 		if err := visitOwn(kv.Key); err != nil {
 			return err
 		}
@@ -264,29 +248,12 @@ func (b *batch) scanDeleted(lo, hi []byte, f func(key []byte) error) error {
 		}
 	}
 
-	return scanTombstones(b.s.gen.db, lo, hi, b.meta.compacted, func(key []byte) error {
+	return b.stored().scanDeleted(lo, hi, b.meta.compacted, func(key []byte) error {
 		if b.writes.find(key, b.hash(key)) != nil {
 			return nil
 		}
 		return f(key)
 	})
-}
-
-func (b *batch) eventsAfter(at Revision, f func(Event) error) error {
-	later := func(e Event) error {
-		if e.KV.ModRevision <= at {
-			return nil
-		}
-		return f(e)
-	}
-
-	err := eachEvent(b.s.gen.db, at+1, f)
-	for i := 0; err == nil && i < len(b.history.plain.list); i++ {
-		if own := &b.history.plain.list[i]; own.last.revision > at {
-			err = eachEventOf(own.events, later)
-		}
-	}
-	return err
 }
 
 // rowWriter adds rows to a batch of the engine. It keeps the first error, which commit returns.
@@ -298,6 +265,13 @@ type rowWriter struct {
 func (w *rowWriter) set(key, value []byte) { w.setOrDelete(key, value, true) }
 
 func (w *rowWriter) delete(key []byte) { w.setOrDelete(key, nil, false) }
+
+// deleteSized is delete for a row whose value has that many bytes.
+func (w *rowWriter) deleteSized(key []byte, valueBytes int) {
+	if w.err == nil {
+		w.err = w.DeleteSized(key, valueBytes)
+	}
+}
 
 // setOrDelete writes a row if present is true, and deletes it otherwise.
 func (w *rowWriter) setOrDelete(key, value []byte, present bool) {
@@ -320,7 +294,10 @@ func (w *rowWriter) commit() error {
 
 // newRows begins a batch of the engine with room for the rows of b. stored is the history.
 func (b *batch) newRows(stored []block) rowWriter {
-	size := len(b.rows) + 64*len(b.writes.list) + 1024
+	size := len(b.rows) + 96*(len(b.writes.list)+len(b.writes.older)) + 1024
+	for i := range b.values {
+		size += len(b.values[i].stored) + 96
+	}
 	for i := range stored {
 		size += len(stored[i].events)
 	}
@@ -330,36 +307,29 @@ func (b *batch) newRows(stored []block) rowWriter {
 // fillWrites converts the keys and events to rows, by kind and in key order: the database inserts them fastest in that
 // order. stored is the history.
 func (b *batch) fillWrites(rows *rowWriter, stored []block) {
+	setVersion := func(p *pending) {
+		b.buf = rowKey(b.buf[:0], p.kv.Key, p.kv.ModRevision)
+		rows.set(b.buf, b.rows[p.from:p.to])
+	}
+
 	order := b.writes.inOrder()
 	for _, i := range order {
-		p := &b.writes.list[i]
-		b.buf = rowKey(b.buf[:0], p.kv.Key)
-		rows.setOrDelete(b.buf, b.rows[p.from:p.to], p.kv.Version > 0)
+		setVersion(&b.writes.list[i])
+	}
+	for i := range b.writes.older {
+		setVersion(&b.writes.older[i])
 	}
 
-	for i := range b.values { // including those that the batch itself has replaced, because events refer to them
+	for i := range b.values {
 		v := &b.values[i]
-		b.buf = rowValue(b.buf[:0], v.ModRevision, v.Key)
-		rows.set(b.buf, v.Value)
-	}
-
-	for _, i := range order {
-		p := &b.writes.list[i]
-		if deleted := p.kv.Version == 0; deleted || p.before.deleted() {
-			b.buf = rowTombstone(b.buf[:0], p.kv.Key)
-			n := len(b.buf)
-			b.buf = binary.AppendUvarint(b.buf, uint64(p.kv.ModRevision))
-			rows.setOrDelete(b.buf[:n], b.buf[n:], deleted)
-		}
+		b.buf = rowValue(b.buf[:0], v.revision, v.key)
+		rows.set(b.buf, v.stored)
 	}
 
 	for i := range stored {
 		b.buf = stored[i].last.append(b.buf[:0])
 		rows.set(b.buf, stored[i].events)
-	}
-
-	for i := range b.kept {
-		rows.set(rowKept(nil, b.kept[i].Key), appendStored(nil, &b.kept[i]))
+		b.meta.usedBytes += blockRowBytes(stored[i].events)
 	}
 
 	b.fillAttached(rows, order)
@@ -390,8 +360,8 @@ func sortedKeys[K int64 | uint64, V any](buf []K, m map[K]V) []K {
 }
 
 // history collects a batch's events in two forms. plain contains all events with their values, for Options.OnChange.
-// Its blocks are also stored as they are, up to the first event that refers to a separated value. That event and all
-// later ones are stored as bare blocks.
+// Its blocks are also stored as they are, up to the first event with a separated value. That event and all later ones
+// are stored as bare blocks, which only refer to such values.
 type history struct {
 	plain, bare blocks
 	storedPlain int           // number of plain blocks that are stored, if there are bare ones
@@ -399,30 +369,27 @@ type history struct {
 	events      int           // number of events
 }
 
-// add appends an event with the key's row and the row as it is stored in history. The events of a batch must come in
-// order.
-func (h *history) add(kv *KeyValue, previous keyMeta, row, stored []byte) {
-	if h.last.revision == kv.ModRevision {
+// add appends an event. The events of a batch must come in order.
+func (h *history) add(e *Event) {
+	if h.last.revision == e.KV.ModRevision {
 		h.last.sub++
 	} else {
-		h.last = eventPosition{revision: kv.ModRevision}
+		h.last = eventPosition{revision: e.KV.ModRevision}
 	}
 
 	h.events++
 	bare := len(h.bare.list) > 0
-	firstBare := !bare && (kv.separated || previous.separated)
+	firstBare := !bare && e.KV.separated()
 	if firstBare {
 		h.storedPlain = len(h.plain.list)
 	}
-
-	to := h.plain.next(len(kv.Key)+len(row), firstBare)
-	to.events = appendEvent(to.events, to.last.revision, kv.ModRevision, kv.Key, previous.mod, row)
-	to.last = h.last
 	if bare || firstBare {
-		to = h.bare.next(len(kv.Key)+len(stored), false)
-		to.events = appendBare(to.events, to.last.revision, kv.ModRevision, kv.Key, previous, stored)
-		to.last = h.last
+		h.bare.add(e, h.last, false)
 	}
+
+	plain := *e
+	plain.KV.ref = valueRef{}
+	h.plain.add(&plain, h.last, firstBare)
 }
 
 // stored returns the blocks to be stored.
@@ -465,19 +432,26 @@ type blocks struct {
 	hint  int     // expected size of a block: the largest of the previous batch
 }
 
-// next returns the block for the next event, which takes about size bytes: a new one if the open one is full or if
-// fresh is set.
-func (b *blocks) next(size int, fresh bool) *block {
+// add appends the event at a position. It begins a new block if the open one is full or if fresh is set.
+func (b *blocks) add(e *Event, at eventPosition, fresh bool) {
+	size := len(e.KV.Key) + 64
+	if !e.KV.separated() {
+		size += len(e.KV.Value)
+	}
+
 	n := len(b.list)
 	fits := n > 0 && len(b.list[n-1].events)+size <= blockBytes
 	if fresh || !fits {
 		if b.spare == nil {
-			b.spare = make([]byte, 0, max(b.hint, size+32))
+			b.spare = make([]byte, 0, max(b.hint, size))
 		}
 		b.list = append(b.list, block{events: b.spare})
 		b.spare = nil
 	}
-	return &b.list[len(b.list)-1]
+
+	open := &b.list[len(b.list)-1]
+	open.events = AppendEvent(open.events, open.last.revision, e)
+	open.last = at
 }
 
 // clear removes all blocks. If handedOver is set, they belong to a receiver now and must not be reused.
@@ -498,7 +472,7 @@ func (b *blocks) clear(handedOver bool) {
 	b.list = b.list[:0]
 }
 
-// pending is a key's newest version in a batch, and the position of its stored row in batch.rows.
+// pending is a version in a batch, and the position of its stored row in batch.rows.
 type pending struct {
 	kv       KeyValue
 	hash     uint64
@@ -509,7 +483,8 @@ type pending struct {
 
 // writeSet contains the keys that a batch has written, in order of their first write.
 type writeSet struct {
-	list    []pending
+	list    []pending           // with their newest versions
+	older   []pending           // the versions of earlier revisions that the batch itself has replaced
 	newest  map[uint64]int32    // by hash: index in list of the newest key, plus 1
 	sorted  []int32             // indexes into list, in key order; those from len(sorted) on are not sorted in yet
 	changes []rangecount.Change // scratch
@@ -531,6 +506,9 @@ func (w *writeSet) find(key []byte, hash uint64) *pending {
 
 func (w *writeSet) put(p pending) {
 	if old := w.find(p.kv.Key, p.hash); old != nil {
+		if old.kv.ModRevision < p.kv.ModRevision {
+			w.older = append(w.older, *old)
+		}
 		p.before, p.next = old.before, old.next // the database does not change within the batch
 		*old = p
 		return
@@ -545,13 +523,15 @@ func (w *writeSet) put(p pending) {
 
 // clear removes the keys. Their counts stay.
 func (w *writeSet) clear() {
-	if len(w.list) > maxReused { // maps do not shrink, and clearing a large one for each batch is slow
+	if len(w.list)+len(w.older) > maxReused { // maps do not shrink, and clearing a large one for each batch is slow
 		*w = writeSet{counts: w.counts}
 	}
 	clear(w.list)
+	clear(w.older)
 	clear(w.newest)
 	clear(w.changes)
 	w.list = w.list[:0]
+	w.older = w.older[:0]
 	w.sorted = w.sorted[:0]
 	w.changes = w.changes[:0]
 }

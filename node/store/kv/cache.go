@@ -2,6 +2,8 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
+	"math"
 	"math/bits"
 )
 
@@ -11,19 +13,22 @@ type keyMeta struct {
 	create, mod Revision
 	version     int64
 	lease       int64
-	separated   bool // its value is stored in a row of its own
+	valueBytes  uint32 // as stored
+	separated   bool   // its value is stored in a row of its own
 }
 
-// deleted reports whether the key was deleted, and has a tombstone if that is its state in the database.
-func (m *keyMeta) deleted() bool { return m.version == 0 && m.mod > 0 }
+func (m *keyMeta) place() versionPlace {
+	return versionPlace{revision: m.mod, valueBytes: m.valueBytes, separated: m.separated}
+}
 
 func (kv *KeyValue) keyMeta() keyMeta {
 	return keyMeta{
-		create:    kv.CreateRevision,
-		mod:       kv.ModRevision,
-		version:   kv.Version,
-		lease:     kv.Lease,
-		separated: kv.separated,
+		create:     kv.CreateRevision,
+		mod:        kv.ModRevision,
+		version:    kv.Version,
+		lease:      kv.Lease,
+		valueBytes: cmp.Or(kv.ref.stored, uint32(len(kv.Value))),
+		separated:  kv.separated(),
 	}
 }
 
@@ -50,7 +55,8 @@ type cacheShard struct {
 // cacheSlot is the position of a key in the ring and the fields of its keyMeta, packed to save memory.
 type cacheSlot struct {
 	at          uint64 // beginning of the key, as a total number of bytes written
-	len         uint32
+	valueBytes  uint32
+	len         uint16
 	separated   bool
 	create, mod Revision
 	version     int64
@@ -59,11 +65,12 @@ type cacheSlot struct {
 
 func (s *cacheSlot) keyMeta() keyMeta {
 	return keyMeta{
-		create:    s.create,
-		mod:       s.mod,
-		version:   s.version,
-		lease:     s.lease,
-		separated: s.separated,
+		create:     s.create,
+		mod:        s.mod,
+		version:    s.version,
+		lease:      s.lease,
+		valueBytes: s.valueBytes,
+		separated:  s.separated,
 	}
 }
 
@@ -72,6 +79,7 @@ func (s *cacheSlot) set(p keyMeta) {
 	s.mod = p.mod
 	s.version = p.version
 	s.lease = p.lease
+	s.valueBytes = p.valueBytes
 	s.separated = p.separated
 }
 
@@ -163,7 +171,7 @@ func (c *cacheShard) get(key []byte, hash uint64) (keyMeta, bool) {
 }
 
 func (c *cacheShard) put(key []byte, hash uint64, p keyMeta) {
-	if len(key) == 0 || len(key) > cacheKeyBytes*c.maxSlots/4 {
+	if len(key) == 0 || len(key) > min(cacheKeyBytes*c.maxSlots/4, math.MaxUint16) {
 		return
 	}
 
@@ -196,7 +204,7 @@ func (c *cacheShard) enter(i int, key []byte, hash uint64) {
 		c.used++
 	}
 	c.hashes[i] = hash | 1
-	c.slots[i].at, c.slots[i].len = c.at, uint32(len(key))
+	c.slots[i].at, c.slots[i].len = c.at, uint16(len(key))
 	c.at += uint64(len(key))
 }
 

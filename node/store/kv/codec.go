@@ -12,9 +12,12 @@ import (
 
 // Limits and constants of the encoded command (see the package doc). Frozen.
 const (
-	commandVersion = 4
+	commandVersion = 5
 	maxNesting     = 256
 	maxListed      = 1 << 16
+	// maxExpansion is how many times as large as in the log a value may be. The queues of the log are limited by the
+	// size of their entries, which must therefore bound the memory and the work of applying them.
+	maxExpansion = 16
 )
 
 // The kinds of commands. Frozen.
@@ -41,6 +44,7 @@ const (
 	flagPrevKV      = 1
 	flagIgnoreValue = 2
 	flagIgnoreLease = 4
+	flagCompressed  = 8
 
 	flagKeysOnly  = 1
 	flagCountOnly = 2
@@ -156,6 +160,28 @@ func (c *Compare) known() bool { return c.Target <= CompareLease && c.Result <= 
 
 func (r *RangeRequest) known() bool { return r.Order <= SortDescend && r.Target <= SortByValue }
 
+// Compress compresses the large values of the command, which AppendTo then encodes in that form. All members store them
+// as they are, so each value is compressed only once. The values must not change afterwards.
+func (c *Command) Compress() {
+	c.Txn.all(func(op *Op) bool {
+		if op.Put == nil {
+			return true
+		}
+		if block := compress(op.Put.Value); block != nil && len(op.Put.Value) <= maxExpansion*len(block) {
+			op.Put.compressed = block
+		}
+		return true
+	})
+}
+
+// encodedValue returns the value as it is in the log.
+func (p *PutRequest) encodedValue() []byte {
+	if p.compressed != nil {
+		return p.compressed
+	}
+	return p.Value
+}
+
 // AppendTo appends the encoded command to dst. The command must pass Check.
 func (c *Command) AppendTo(dst []byte) []byte {
 	if dst == nil {
@@ -231,12 +257,21 @@ func (c *Command) kind() byte {
 
 // size estimates the bytes of keys and values, so that most commands are encoded in one allocation.
 func (t *Txn) size() int {
+	const overhead = 24
 	n := 0
-	for _, op := range t.Success {
-		if op.Put != nil {
-			n += len(op.Put.Key) + len(op.Put.Value) + 16
-		}
+	for i := range t.Compares {
+		n += len(t.Compares[i].Key) + overhead
 	}
+
+	t.all(func(op *Op) bool {
+		switch {
+		case op.Put != nil:
+			n += len(op.Put.Key) + len(op.Put.encodedValue()) + overhead
+		case op.Range != nil:
+			n += len(op.Range.Key) + overhead
+		}
+		return true
+	})
 	return n
 }
 
@@ -263,9 +298,9 @@ func appendOps(b []byte, ops []Op) []byte {
 			b = appendRange(append(b, opRange), op.Range)
 		case op.Put != nil:
 			p := op.Put
-			b = append(b, opPut, flags(p.PrevKV, p.IgnoreValue, p.IgnoreLease))
+			b = append(b, opPut, flags(p.PrevKV, p.IgnoreValue, p.IgnoreLease, p.compressed != nil))
 			b = codec.AppendBytes(b, p.Key)
-			b = codec.AppendBytes(b, p.Value)
+			b = codec.AppendBytes(b, p.encodedValue())
 			b = binary.AppendVarint(b, p.Lease)
 		case op.Delete != nil:
 			b = append(b, opDelete, flags(op.Delete.PrevKV))
@@ -315,7 +350,8 @@ func decodeID(d *codec.Decoder) CommandID {
 	return CommandID{Origin: d.Uvarint(), Boot: d.Uvarint(), Seq: d.Uvarint()}
 }
 
-// DecodeCommand decodes a command that AppendTo encoded. Keys and values alias b. Errors match ErrMalformed.
+// DecodeCommand decodes a command that AppendTo encoded. Keys and uncompressed values alias b. Errors match
+// ErrMalformed.
 func DecodeCommand(b []byte) (Command, error) {
 	d := codec.NewDecoder(b)
 	if version := d.Byte(); version != commandVersion && !d.Failed() {
@@ -429,8 +465,8 @@ func decodeOps(d *codec.Decoder, depth int) []Op {
 }
 
 func decodePut(d *codec.Decoder) *PutRequest {
-	f := d.Flags(flagPrevKV | flagIgnoreValue | flagIgnoreLease)
-	return &PutRequest{
+	f := d.Flags(flagPrevKV | flagIgnoreValue | flagIgnoreLease | flagCompressed)
+	p := &PutRequest{
 		PrevKV:      f&flagPrevKV != 0,
 		IgnoreValue: f&flagIgnoreValue != 0,
 		IgnoreLease: f&flagIgnoreLease != 0,
@@ -438,6 +474,13 @@ func decodePut(d *codec.Decoder) *PutRequest {
 		Value:       d.Bytes(),
 		Lease:       d.Varint(),
 	}
+
+	if f&flagCompressed != 0 {
+		value, ok := decompress(nil, p.Value, maxExpansion*len(p.Value))
+		d.Require(ok)
+		p.compressed, p.Value = p.Value, value
+	}
+	return p
 }
 
 func decodeDelete(d *codec.Decoder) *DeleteRequest {

@@ -83,7 +83,7 @@ func TestGoldenForms(t *testing.T) {
 		historySum:    0x1112131415161718,
 		openToClients: true,
 		compacted:     9,
-		purged:        7,
+		localMeta:     localMeta{purged: 7, swept: eventPosition{8, 1}, dropped: eventPosition{6, 2}, usedBytes: 99},
 	}
 
 	rest := []Command{
@@ -101,37 +101,24 @@ func TestGoldenForms(t *testing.T) {
 		},
 	}
 
-	block := appendEvent(nil, 0, 300, []byte("k"), 2, appendVersion(nil, &KeyValue{
-		CreateRevision: 2,
-		ModRevision:    300,
-		Version:        4,
-		Value:          []byte("v"),
-	}))
+	small, large := sampleEvents()
+	deletion := Event{KV: KeyValue{Key: []byte("k"), ModRevision: 301}, replaced: versionPlace{300, 200, true}}
+	compressed := Command{Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte("k"), compressed: []byte("\x01\x00v")}}}}}
 
-	apart := appendStored(nil, &KeyValue{
-		CreateRevision: 2,
-		ModRevision:    300,
-		Version:        4,
-		Lease:          -1,
-		Value:          []byte("v"),
-		separated:      true,
-	})
-
-	bare := appendBare(nil, 0, 300, []byte("k"), keyMeta{mod: 2, separated: true}, apart)
 	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	for name, form := range map[string]struct {
 		bytes []byte
 		want  string
 	}{
-		"put command":  {put.AppendTo(nil), "048080808080808080800101010100000000010200036b65790576616c75650000"},
-		"open command": {open.AppendTo(nil), "0401020304000001"},
+		"put command":  {put.AppendTo(nil), "058080808080808080800101010100000000010200036b65790576616c75650000"},
+		"open command": {open.AppendTo(nil), "0501020304000001"},
 		"full command": {
 			all.AppendTo(nil),
-			"04ac020209070000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
+			"05ac020209070000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
 				"020103020401720173020406080a0c04000101000000016e0000000000000000",
 		},
-		"applied row":   {m.append(nil), "ac0202054d0a0801040302011817161514131211616263"},
-		"key row's key": {rowKey(nil, []byte("a\x00")), "6b6100"},
+		"applied row":   {m.append(nil), "ac0202054d0a0808010602c60101040302011817161514131211616263"},
+		"key row's key": {rowKey(nil, []byte("a\x00"), 300), "6b6100ff0001fffffffffffffed3"},
 		"key row": {appendVersion(nil, &KeyValue{
 			CreateRevision: 2,
 			ModRevision:    300,
@@ -139,35 +126,46 @@ func TestGoldenForms(t *testing.T) {
 			Lease:          -1,
 			Value:          []byte("v"),
 		}), "02ac02040176"},
-		"compact command": {rest[0].AppendTo(nil), "0401020304000002d804"},
-		"grant command":   {rest[1].AppendTo(nil), "04010203040000030378"},
-		"revoke command":  {rest[2].AppendTo(nil), "04010203040000040708020a0b"},
-		"left command":    {rest[3].AppendTo(nil), "04010203040000050708010a3c"},
-		"history's key":   {rowHistory(eventPosition{300, 2}), "68000000000000012c00000002"},
-		"history block": {
-			appendEvent(block, 300, 301, []byte("k"), 300, nil),
-			"ac02016b020602ac0204007601016bac0200",
-		},
-		"bare key row": {apart, "0002ac020401"},
-		"value's key":  {rowValue(nil, 300, []byte("k")), "76000000000000012c6b"},
-		"bare block": {
-			appendBare(bare, 300, 301, []byte("k"), keyMeta{mod: 300}, nil),
-			"00ac02016b05060002ac02040101016bd80400",
-		},
-		"grave's key":      {rowTombstone(nil, []byte("a\x00")), "646100"},
-		"before's key":     {rowKept(nil, []byte("a\x00")), "626100"},
+		"compact command":  {rest[0].AppendTo(nil), "0501020304000002d804"},
+		"grant command":    {rest[1].AppendTo(nil), "05010203040000030378"},
+		"revoke command":   {rest[2].AppendTo(nil), "05010203040000040708020a0b"},
+		"left command":     {rest[3].AppendTo(nil), "05010203040000050708010a3c"},
+		"history's key":    {rowHistory(eventPosition{300, 2}), "68000000000000012c00000002"},
+		"history block":    {AppendEvent(AppendEvent(nil, 0, &small), 300, &deletion), "ac02016b02060602ac0204017601016bac02910300"},
+		"bare key row":     {appendStored(nil, &large.KV), "0002ac020401d804c8010807060504030201"},
+		"value's key":      {rowValue(nil, 300, []byte("k")), "76000000000000012c6b"},
+		"bare block":       {AppendEvent(nil, 0, &large), "ac02016b0206120002ac020401d804c8010807060504030201"},
+		"compressed put":   {compressed.AppendTo(nil), "050000000000000000010208016b030100760000"},
 		"lease's key":      {rowLease(nil, -2), "6cfffffffffffffffe"},
 		"lease":            {(&Lease{ID: -2, TTL: 60, RemainingTTL: 7, Granted: 300}).append(nil), "780eac02"},
 		"attached key":     {rowAttached(nil, 258, []byte("k")), "6100000000000001026b"},
 		"window row's key": {rowWindow(258), "770000000000000102"},
 		"window row":       {w.appendTo(nil), "034102000000000000000000000000000080"},
 		"origin row":       {(&Origin{Revision: 300, Ancestors: []uint64{7, 8}}).append(rowOrigin()), "6d6fac020708"},
-		"version row":      {append(rowVersion(), layoutVersion), "6d7605"},
+		"version row":      {append(rowVersion(), layoutVersion), "6d7606"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
 			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)
 		}
 	}
+}
+
+// sampleEvents returns a put of a small value and one of a separated value.
+func sampleEvents() (small, large Event) {
+	small.replaced = versionPlace{revision: 2, valueBytes: 3}
+	small.KV = KeyValue{
+		Key:            []byte("k"),
+		CreateRevision: 2,
+		ModRevision:    300,
+		Version:        4,
+		Lease:          -1,
+		Value:          []byte("v"),
+	}
+
+	large = small
+	large.KV.Value = nil
+	large.KV.ref = valueRef{bytes: 600, stored: 200, sum: 0x0102030405060708}
+	return small, large
 }
 
 // TestGoldenState pins the exported state of a small store, including its state hash.
@@ -202,9 +200,12 @@ func testGoldenState(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 
-	const want = "02646201050d680000000000000005000000002302016200050202010076010163000503030100760101640005040401" +
-		"00760101620200026b63050303010076026b64050404010076026d611a050205050000013b753d63fb9a3bbf6608325c" +
-		"6d656d62657273026d760105097700000000000000010a01031800000000000000" +
+	const want = "0d6800000000000000050000000024" +
+		"020162000502020100760101630005030301007601016400050404010076010162020200" +
+		"0c6b620001fffffffffffffffa00" + "0c6b620001fffffffffffffffd050202010076" +
+		"0c6b630001fffffffffffffffc050303010076" + "0c6b640001fffffffffffffffb050404010076" +
+		"026d612005020505000000000000c602013b753d63fb9a3bbf6608325c6d656d62657273" + "026d760106" +
+		"097700000000000000010a01031800000000000000" +
 		"097700000000000000020a01000200000000000000"
 	if got := hex.EncodeToString(state); got != want {
 		t.Errorf("the layout has changed (it is frozen): %s, want %s", got, want)
@@ -441,7 +442,7 @@ func FuzzDecodeRows(f *testing.F) {
 		revision:      77,
 		openToClients: true,
 		compacted:     9,
-		purged:        7,
+		localMeta:     localMeta{purged: 7, swept: eventPosition{8, 1}, dropped: eventPosition{6, 2}, usedBytes: 99},
 	}
 
 	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
@@ -457,17 +458,9 @@ func FuzzDecodeRows(f *testing.F) {
 		Value:          []byte("v"),
 	}))
 
-	row := appendStored(nil, &KeyValue{
-		CreateRevision: 2,
-		ModRevision:    300,
-		Version:        4,
-		Lease:          -1,
-		separated:      true,
-	})
-
-	f.Add(row)
-	f.Add(appendBare(appendBare(nil, 0, 300, []byte("k"), keyMeta{mod: 2, separated: true}, row), 300, 301, []byte("k"),
-		keyMeta{mod: 300, separated: true}, nil))
+	small, large := sampleEvents()
+	f.Add(appendStored(nil, &large.KV))
+	f.Add(AppendEvent(AppendEvent(nil, 0, &small), 300, &large))
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		decodeAll(b)
@@ -499,7 +492,7 @@ func FuzzImport(f *testing.F) {
 	for _, row := range [][2][]byte{
 		{rowVersion(), {layoutVersion}}, {rowApplied(), (&meta{Applied: Applied{Index: 9}, revision: 2}).append(nil)},
 		{
-			rowKey(nil, []byte("a")),
+			rowKey(nil, []byte("a"), 2),
 			appendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 2, Version: 1, Value: []byte("v")}),
 		},
 		{rowWindow(5), w.appendTo(nil)},

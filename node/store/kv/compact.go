@@ -1,10 +1,7 @@
 package kv
 
 import (
-	"bytes"
 	"fmt"
-	"maps"
-	"slices"
 
 	"raftsman.dev/node/store/kv/engine"
 )
@@ -24,22 +21,6 @@ func (b *batch) compact(c *Compaction) error {
 	return nil
 }
 
-// purgeStep is one step of GC: the rows to remove, and the last event of each key in the removed blocks.
-type purgeStep struct {
-	rows   [][]byte // keys of the blocks, and of the separated values that their events have replaced
-	newest map[string]Event
-	upTo   Revision
-	events int
-	bytes  int // about how much memory the step takes
-}
-
-const (
-	// maxPurgeBytes is the memory, in bytes, at which a step of GC ends with the current block.
-	maxPurgeBytes = 2 << 20
-	// purgeOverhead is about how many bytes an event takes in a step besides its key and value.
-	purgeOverhead = 512
-)
-
 // AddedEvents returns the number of events that the last Apply added to the history. Only the applying goroutine may
 // call it.
 func (s *Store) AddedEvents() int { return s.batch.history.events }
@@ -51,11 +32,18 @@ func (s *Store) RetainAfter(revision Revision) { s.retainedAfter.Store(int64(rev
 // purgeable returns the newest revision whose events GC may purge. Events at the compacted revision stay, because a
 // watcher may start there.
 func (s *Store) purgeable(m meta) Revision {
-	return min(m.compacted-1, Revision(s.retainedAfter.Load()))
+	return max(min(m.compacted-1, Revision(s.retainedAfter.Load())), m.purged)
 }
 
-// GC purges history that a compaction made unreadable: blocks with about the given number of events, and at least one
-// block. more is false once everything is purged. Only the applying goroutine may call it, and should do so when it is
+// Purged reports whether all history that compactions made unreadable has been purged, unless it is retained.
+func (s *Store) Purged() bool {
+	m := s.published.Load().meta
+	upTo := s.purgeable(m)
+	return upTo < 1 || (m.swept.revision > upTo+1 && m.dropped.revision > upTo)
+}
+
+// GC purges history that a compaction made unreadable: about the given number of events, and at least one block of
+// them. more is false once everything is purged. Only the applying goroutine may call it, and should do so when it is
 // idle. No read can see a difference, and members may differ in their progress. It returns ErrClosed, ErrCorrupt or an
 // error of the disk.
 func (s *Store) GC(events int) (more bool, err error) {
@@ -63,144 +51,140 @@ func (s *Store) GC(events int) (more bool, err error) {
 		return false, err
 	}
 
-	for left := events; ; {
-		purged, more, err := s.purgeSome(left)
+	for left := max(events, 1); left > 0 && !s.Purged(); {
+		purged, err := s.purgeSome(left)
 		if err != nil {
-			return false, err
+			return false, fmt.Errorf("remove compacted history from the store: %w", err)
 		}
-		if !more {
-			return s.purgeReplaced(min(events, maxPurgeBytes/purgeOverhead))
-		}
-
 		left -= purged
-		if left <= 0 {
-			return true, nil
-		}
 	}
+	return !s.Purged(), nil
 }
 
-// purgeSome is GC for one step, whose memory is bounded. It returns the number of purged events.
-func (s *Store) purgeSome(events int) (purged int, more bool, err error) {
-	if s.Purged() {
-		return 0, false, nil
-	}
+// maxPurgeBytes is the size of the deleted rows' keys at which each part of a step of GC ends with the current block.
+const maxPurgeBytes = 512 << 10
 
+// purgeStep is one commit of GC.
+type purgeStep struct {
+	db     engine.DB
+	meta   meta
+	rows   rowWriter
+	row    []byte // scratch
+	events int    // that the current part has visited
+	bytes  int    // of the keys of the rows that the current part has deleted
+}
+
+// purgeSome is GC for one step, whose memory is bounded. It returns about how many events it has purged.
+func (s *Store) purgeSome(events int) (int, error) {
 	s.metrics.purging()
-	upTo := max(s.purgeable(s.meta), s.meta.purged)
-	step, more, err := s.nextPurge(upTo, events)
-	if err != nil {
-		return 0, false, err
+	step := purgeStep{db: s.gen.db, meta: s.meta, rows: rowWriter{Batch: s.gen.db.NewBatch(0)}}
+	defer step.rows.Close()
+	step.meta.purged = s.purgeable(s.meta)
+
+	if err := step.sweep(events); err != nil {
+		return 0, err
+	}
+	swept := step.events
+	if err := step.drop(events); err != nil {
+		return 0, err
 	}
 
-	m := s.meta
-	m.purged = step.upTo
-	if !more {
-		m.purged = upTo
+	step.rows.set(rowApplied(), step.meta.append(nil))
+	if err := s.commit(&step.rows, step.meta, nil); err != nil {
+		return 0, err
 	}
-	if more {
-		s.purgeUnfinished.Store(true)
-	}
-	if err := s.commitPurge(step, m); err != nil {
-		return 0, false, err
-	}
-	s.purgeUnfinished.Store(more)
-	s.metrics.purged(step.events, more)
+
+	s.metrics.purged(step.events, !s.Purged())
 	s.purgeSteps.Add(1)
-
-	if !more && s.hasTombstones {
-		s.hasTombstones, err = anyTombstone(s.gen.db)
-	}
-
-	return step.events, more, err
+	return max(swept, step.events), nil
 }
 
-// anyBlockUpTo reports whether the history has a block without events after a revision.
-func anyBlockUpTo(r engine.Reader, at Revision) (bool, error) {
-	last, block, err := readBlock(r, eventPosition{revision: at})
-	return block != nil && last.revision <= at, err
-}
+// sweep removes the versions that the next events have replaced. It goes one revision beyond the purged one: the events
+// of that revision stay, but no read needs what they replaced. Otherwise a deletion and a compaction at its revision
+// would free nothing until the next write, which a full disk may refuse.
+func (p *purgeStep) sweep(events int) error {
+	from, upTo := p.meta.swept, p.meta.purged+1
+	p.meta.swept = eventPosition{revision: upTo + 1}
 
-// nextPurge collects the next blocks that have no event after a revision.
-func (s *Store) nextPurge(upTo Revision, events int) (step purgeStep, more bool, err error) {
-	step.newest, step.upTo = map[string]Event{}, s.meta.purged
-
-	err = eachBlock(s.gen.db, eventPosition{revision: s.meta.purged}, func(last eventPosition, block []byte) error {
-		if last.revision > upTo {
-			return errStop
-		}
-		full := step.events >= events || step.bytes >= maxPurgeBytes
-		if full && step.events > 0 {
-			more = true
-			return errStop
-		}
-
-		step.rows = append(step.rows, rowHistory(last))
-		step.upTo = last.revision
-		step.bytes += len(block)
-
-		return EachEvent(bytes.Clone(block), func(e Event) bool {
-			step.newest[string(e.KV.Key)] = e
-			if e.prevSeparated {
-				step.rows = append(step.rows, rowValue(nil, e.PrevRevision, e.KV.Key))
+	return p.eachBlock(from, events, &p.meta.swept, func(last eventPosition, block []byte) error {
+		err := EachEvent(block, func(e Event) bool {
+			p.events++
+			if revision := e.KV.ModRevision; from.revision <= revision && revision <= upTo {
+				p.removeVersion(e.KV.Key, e.replaced)
 			}
-			step.events++
-			step.bytes += purgeOverhead
+			return e.KV.ModRevision <= upTo
+		})
+		if err == nil && last.revision > upTo {
+			return errStop
+		}
+		return err
+	})
+}
+
+// drop removes the next blocks that are swept and have no event after the purged revision, with the rows of their
+// deletions.
+func (p *purgeStep) drop(events int) error {
+	from := p.meta.dropped
+	p.meta.dropped = eventPosition{revision: p.meta.purged + 1}
+
+	return p.eachBlock(from, events, &p.meta.dropped, func(last eventPosition, block []byte) error {
+		switch {
+		case last.revision > p.meta.purged:
+			return errStop
+		case !last.before(p.meta.swept):
+			p.meta.dropped = last
+			return errStop
+		}
+
+		p.row = last.append(p.row[:0])
+		p.rows.deleteSized(p.row, len(block))
+		p.meta.usedBytes -= blockRowBytes(block)
+
+		return EachEvent(block, func(e Event) bool {
+			p.events++
+			if e.Deletion() {
+				p.removeVersion(e.KV.Key, versionPlace{revision: e.KV.ModRevision})
+			}
 			return true
 		})
 	})
-
-	return step, more, withoutStop(err)
 }
 
-func (s *Store) commitPurge(step purgeStep, m meta) error {
-	rows := rowWriter{Batch: s.gen.db.NewBatch(1024 + 64*len(step.newest))}
-	defer rows.Close()
-
-	for _, row := range step.rows {
-		rows.delete(row)
-	}
-
-	l := newLookup()
-	l.open(s.gen.db, s.hasTombstones)
-	defer l.close()
-
-	// sorted, so that the first error does not depend on map order
-	for _, key := range slices.Sorted(maps.Keys(step.newest)) {
-		e := step.newest[key]
-		if err := s.purgeEvent(&rows, l, []byte(key), &e); err != nil {
+// eachBlock begins a part of the step, and calls f for the blocks from a position on until f returns an error. If the
+// part has visited that many events or is full, it ends earlier, and sets next to the position at which to continue.
+func (p *purgeStep) eachBlock(
+	from eventPosition,
+	events int,
+	next *eventPosition,
+	f func(last eventPosition, block []byte) error,
+) error {
+	p.events, p.bytes = 0, 0
+	return withoutStop(eachBlock(p.db, from, func(last eventPosition, block []byte) error {
+		if err := f(last, block); err != nil {
 			return err
 		}
-	}
+		if p.events < events && p.bytes < maxPurgeBytes {
+			return nil
+		}
 
-	rows.set(rowApplied(), m.append(nil))
-	if err := s.commit(&rows, m, nil); err != nil {
-		return fmt.Errorf("remove compacted history from the store: %w", err)
-	}
-	return nil
+		*next = eventPosition{revision: last.revision, sub: last.sub + 1}
+		return errStop
+	}))
 }
 
-// purgeEvent keeps the version of a purged event if a read at the compacted revision still needs it, that is if it is
-// not the key's newest version. It removes the tombstone of a purged deletion if the key does not exist again.
-func (s *Store) purgeEvent(rows *rowWriter, l *lookup, key []byte, e *Event) error {
-	now, cached := s.cache.get(key, s.opts.Hash(key))
-	if !cached { // and it is not added to the cache, which is for keys that are written often
-		var err error
-		if now, err = l.newestMeta(key); err != nil {
-			return err
-		}
+// removeVersion deletes the rows of a version, if there is one.
+func (p *purgeStep) removeVersion(key []byte, v versionPlace) {
+	if v.revision == 0 {
+		return
 	}
 
-	isNewest := now.mod == e.KV.ModRevision && (now.version == 0) == e.Deletion()
-	switch {
-	case !e.Deletion() && !isNewest:
-		rows.set(rowKept(nil, key), appendStored(nil, &e.KV))
-		return nil
-	case e.Deletion() && isNewest:
-		rows.delete(rowTombstone(nil, key))
+	p.row = rowKey(p.row[:0], key, v.revision)
+	p.rows.delete(p.row)
+	p.bytes += len(p.row)
+	if v.separated {
+		p.row = rowValue(p.row[:0], v.revision, key)
+		p.rows.deleteSized(p.row, int(v.valueBytes))
+		p.bytes += len(p.row)
 	}
-
-	if e.PrevRevision != 0 || e.Deletion() { // row b may hold a put of the deletion's revision
-		rows.delete(rowKept(nil, key))
-	}
-	return nil
+	p.meta.usedBytes -= v.rowBytes(key)
 }

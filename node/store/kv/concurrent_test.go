@@ -119,7 +119,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 
 	applier.Go(func() {
 		for i := uint64(1); i <= 200; i++ {
-			if _, err := s.Apply(puts(i, i, letter, strings.Repeat("v", 4000)), 0, nil); err != nil {
+			if _, err := s.Apply(puts(i, i, letter, string(noise(4000))), 0, nil); err != nil {
 				t.Error(err)
 			}
 		}

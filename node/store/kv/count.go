@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/engine"
 	"raftsman.dev/node/store/kv/rangecount"
 )
 
@@ -60,9 +59,9 @@ type countScan struct {
 type rangeCount struct {
 	view  *View
 	known rangecount.Index
-	scan  *countScan // nil if nothing is recorded
-	past  *pastState // the earlier state to count, nil for the view itself
-	it    engine.Iterator
+	scan  *countScan   // nil if nothing is recorded
+	past  *storedState // the earlier state to count, nil for the view itself
+	it    *versionIter
 }
 
 // beginCount begins a count, which must be ended.
@@ -81,17 +80,16 @@ func (c *rangeCount) end() {
 
 // count returns the number of keys in [lo, hi); a nil hi is no upper bound. It ends the count.
 func (c *rangeCount) count(lo, hi []byte) (int64, error) {
-	n, err := c.countView(lo, hi)
-	if err == nil && c.past != nil {
-		n, err = c.past.count(lo, hi, n)
+	defer c.end()
+
+	if c.past != nil {
+		return c.countPast(span{lo, hi})
 	}
-	return n, err
+	return c.countView(lo, hi)
 }
 
 // countView returns the number of the view's keys in [lo, hi).
 func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
-	defer c.end()
-
 	for p := range c.known.Pieces(lo, hi) {
 		if p.Kind != rangecount.Known {
 			if p.N, err = c.countPiece(p, hi); err != nil {
@@ -102,7 +100,7 @@ func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
 	}
 
 	if c.it != nil {
-		c.it.Close()
+		c.it.close()
 	}
 	if err != nil {
 		return 0, err
@@ -117,8 +115,8 @@ func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
 // countPiece counts the keys of one piece of a range that ends at hi, by a scan.
 func (c *rangeCount) countPiece(p rangecount.Piece, hi []byte) (n int64, err error) {
 	if c.it == nil {
-		if c.it, err = c.view.snap.NewIter(rowKey(nil, p.Lo), upperRow(prefixKey, hi)); err != nil {
-			return 0, readError("a range", err)
+		if c.it, err = newVersionIter(c.view.snap, p.Lo, hi, latest); err != nil {
+			return 0, err
 		}
 	}
 
@@ -128,10 +126,13 @@ func (c *rangeCount) countPiece(p rangecount.Piece, hi []byte) (n int64, err err
 		piece.scan = nil
 	}
 
-	for ok := c.it.Seek(rowKey(nil, p.Lo)); ok; ok = c.it.Next() {
-		key := c.it.Key()[1:]
+	for ok := c.it.seek(p.Lo); ok; ok = c.it.next() {
+		key := c.it.kv.Key
 		if p.Hi != nil && bytes.Compare(key, p.Hi) >= 0 {
 			break
+		}
+		if c.it.kv.Version == 0 {
+			continue
 		}
 		if piece.scan != nil {
 			piece.add(key)
@@ -139,8 +140,8 @@ func (c *rangeCount) countPiece(p rangecount.Piece, hi []byte) (n int64, err err
 		n++
 	}
 
-	if err := c.it.Error(); err != nil {
-		return 0, readError("a range", err)
+	if c.it.err != nil {
+		return 0, c.it.err
 	}
 	if piece.scan != nil && p.StretchFollows {
 		piece.closeGap(p.Hi)

@@ -18,7 +18,7 @@ import (
 // countByScan counts the keys of [lo, hi) one by one.
 func countByScan(t *testing.T, v *View, lo, hi []byte) (n int64) {
 	t.Helper()
-	must(t, v.scan(lo, hi, false, func(KeyValue) error { n++; return nil }))
+	must(t, v.scan(lo, hi, func(KeyValue) error { n++; return nil }))
 	return n
 }
 
@@ -149,7 +149,7 @@ func TestLearnInParts(t *testing.T) {
 		}
 	}
 
-	mustClose(t, c.it)
+	c.it.close()
 	for round := 0; len(c.scan.observed) > 0; round++ {
 		mustApply(t, s, []Entry{
 			w.entry(deleteOf(numbered(2*round)), putOf(fmt.Appendf(numbered(2*round+1), "%d", round)),
@@ -463,6 +463,11 @@ func (i countedIterator) Next() bool {
 	return i.Iterator.Next()
 }
 
+func (i countedIterator) NextPrefix() bool {
+	i.rows.Add(1)
+	return i.Iterator.NextPrefix()
+}
+
 func (i countedIterator) Seek(key []byte) bool {
 	i.rows.Add(1)
 	return i.Iterator.Seek(key)
@@ -635,7 +640,7 @@ func countConcurrently(t *testing.T, s *Store, seed uint64, done *atomic.Bool) {
 		}
 
 		want := int64(0)
-		err := v.scan(r.Key, r.End, false, func(KeyValue) error { want++; return nil })
+		err := v.scan(r.Key, r.End, func(KeyValue) error { want++; return nil })
 		got, readErr := readRange(v, &r, anyRoom)
 		if err := errors.Join(err, readErr, v.Close()); err != nil {
 			t.Errorf("reader %d, read %d: %v", seed, reads, err)

@@ -13,24 +13,11 @@ import (
 func (v *View) Auth() (*auth.State, error) { return readAuth(v.snap) }
 
 // Current calls f for what a store keeps after a compaction at the view's revision: the newest version of every key,
-// and the deletions of that revision, which have version 0. The order is not defined. f must not keep its argument and
-// must not wait for a client, because an open iterator keeps tables in memory. Current stops at the first error of f,
-// and returns it.
-func (v *View) Current(f func(KeyValue) error) error { return v.current(true, f) }
-
-// CurrentFrom calls f for the newest versions of the keys from a key on, in order, until f returns false. f must not
-// keep its argument.
-func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
-	return withoutStop(v.scan(key, nil, true, func(kv KeyValue) error {
-		if !f(kv) {
-			return errStop
-		}
-		return nil
-	}))
-}
-
-func (v *View) current(values bool, f func(KeyValue) error) error {
-	if err := v.scan(nil, nil, values, f); err != nil {
+// and the deletions of that revision, which have version 0. Large values are left out: see KeyValue.ValueBytes and
+// KeyValue.ValueSum. The order is not defined. f must not keep its argument and must not wait for a client, because an
+// open iterator keeps tables in memory. Current stops at the first error of f, and returns it.
+func (v *View) Current(f func(KeyValue) error) error {
+	if err := v.scan(nil, nil, f); err != nil {
 		return err
 	}
 	return eachEvent(v.snap, v.meta.revision, func(e Event) error {
@@ -41,17 +28,29 @@ func (v *View) current(values bool, f func(KeyValue) error) error {
 	})
 }
 
-// CurrentByRevision is Current in the order of modification revisions, and of keys within a revision. f owns its
-// argument and may wait.
+// CurrentFrom calls f for the newest versions of the keys from a key on, in order, until f returns false. f must not
+// keep its argument.
+func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
+	return withoutStop(v.scan(key, nil, v.withValues(func(kv KeyValue) error {
+		if !f(kv) {
+			return errStop
+		}
+		return nil
+	})))
+}
+
+// CurrentByRevision is Current with all values, in the order of modification revisions, and of keys within a revision.
+// That is the order in which large values are stored. f must not keep its argument, and may wait.
 //
 // The store is sorted by key, so the order takes memory: at most about sortBytes, besides the version that f receives.
 // If that is too little for all keys, they are scanned repeatedly, and each scan selects the next ones. The scans call
 // pace for every key. It may pause them briefly, or end them with an error.
 func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyValue) error) error {
+	visit := v.withValues(f)
 	var after versionRef
 	for {
 		s := selection{after: after, maxBytes: sortBytes}
-		err := v.current(false, func(kv KeyValue) error {
+		err := v.Current(func(kv KeyValue) error {
 			s.offer(kv)
 			return pace()
 		})
@@ -65,7 +64,7 @@ func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyVal
 			if err != nil {
 				return err
 			}
-			if err := f(kv); err != nil {
+			if err := visit(kv); err != nil {
 				return err
 			}
 		}
@@ -78,12 +77,17 @@ func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyVal
 	}
 }
 
-// versionRef names the newest version or the deletion of a key.
+// versionRef names the newest version or the deletion of a key. It holds the version's row if that is short, as it is
+// with a separated value.
 type versionRef struct {
 	key      []byte
 	revision Revision
-	deletion bool
+	row      []byte
+	complete bool // row is set
 }
+
+// maxHeldValueBytes is the size of the largest value that a versionRef holds.
+const maxHeldValueBytes = 32
 
 func (r versionRef) compare(other versionRef) int {
 	if r.revision != other.revision {
@@ -93,18 +97,24 @@ func (r versionRef) compare(other versionRef) int {
 }
 
 // bytes returns about how much memory the reference takes in a growing slice.
-func (r versionRef) bytes() int { return 64 + len(r.key) }
+func (r versionRef) bytes() int { return 96 + len(r.key) + len(r.row) }
 
-// resolve reads the version that a reference names.
+// resolve returns the version that a reference names, without a separated value.
 func (v *View) resolve(r versionRef) (KeyValue, error) {
-	if r.deletion {
-		return KeyValue{Key: bytes.Clone(r.key), ModRevision: r.revision}, nil
+	if r.complete {
+		return decodeRow(r.key, r.revision, r.row)
 	}
-	kv, ok, err := v.get(bytes.Clone(r.key), nil)
-	if err == nil && !ok {
-		err = fmt.Errorf("a scan finds key %q, but a lookup does not: %w", r.key, ErrCorrupt)
+
+	row, closer, err := v.snap.Get(rowKey(nil, r.key, r.revision))
+	switch {
+	case err != nil:
+		return KeyValue{}, readError(fmt.Sprintf("key %q", r.key), err)
+	case closer == nil:
+		return KeyValue{}, fmt.Errorf("a scan finds key %q, but a lookup does not: %w", r.key, ErrCorrupt)
 	}
-	return kv, err
+
+	kv, err := decodeRow(r.key, r.revision, bytes.Clone(row))
+	return kv, cmp.Or(err, closer.Close())
 }
 
 // selection collects the smallest references that follow a given one, within a limit of memory.
@@ -120,7 +130,7 @@ type selection struct {
 
 // offer adds a version if it belongs to the selection. At the limit it drops the greater half.
 func (s *selection) offer(kv KeyValue) {
-	ref := versionRef{kv.Key, kv.ModRevision, kv.Version == 0}
+	ref := versionRef{key: kv.Key, revision: kv.ModRevision}
 	done := ref.compare(s.after) <= 0
 	leftForLater := s.cut && ref.compare(s.last) > 0
 	if done || leftForLater {
@@ -128,6 +138,10 @@ func (s *selection) offer(kv KeyValue) {
 	}
 
 	ref.key = bytes.Clone(ref.key)
+	if len(kv.Value) <= maxHeldValueBytes {
+		ref.row = appendStored(nil, &kv)
+		ref.complete = true
+	}
 	s.refs = append(s.refs, ref)
 	s.bytes += ref.bytes()
 	for s.bytes > s.maxBytes && len(s.refs) > 1 {

@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"bytes"
 	"context"
 )
 
@@ -9,7 +8,7 @@ import (
 const (
 	// operationBytes is the size of a command, a compare or an operation in the log, without keys and values.
 	operationBytes = 64
-	// deletedKeyCopies is how often a deletion writes its key: in rows k, d and h, and in row b or a.
+	// deletedKeyCopies is how often a deletion writes its key: in rows k, h and a, and again when GC removes it.
 	deletedKeyCopies = 4
 	// maxAnonymousRepairBytes bounds the DiskBytes of a repair while authentication is disabled.
 	maxAnonymousRepairBytes = 4 << 10
@@ -90,9 +89,8 @@ func (o *Op) diskBytes() int {
 // leases, and returns the number of these keys. It stops counting once size exceeds limit. Errors: ErrClosed,
 // ErrCorrupt, an error of the disk, or the context's.
 func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (size int64, keys int, err error) {
-	// A version that no event holds any more is copied to row b.
-	count := func(key, version []byte) error {
-		size += int64(operationBytes + deletedKeyCopies*len(key) + len(version))
+	count := func(key []byte) error {
+		size += int64(operationBytes + deletedKeyCopies*len(key))
 		if size > limit {
 			return errStop
 		}
@@ -109,41 +107,38 @@ func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (siz
 	return size, keys, withoutStop(err)
 }
 
-// eachInDeletedRanges calls f with the rows k in the ranges that a transaction may delete, until f returns an error.
-func (v *View) eachInDeletedRanges(t *Txn, f func(key, version []byte) error) (err error) {
+// eachInDeletedRanges calls f with the keys in the ranges that a transaction may delete, until f returns an error.
+func (v *View) eachInDeletedRanges(t *Txn, f func(key []byte) error) (err error) {
 	t.all(func(op *Op) bool {
 		if op.Delete == nil {
 			return true
 		}
 
 		lo, hi, one := bounds(op.Delete.Key, op.Delete.End)
-		end := []byte{prefixKey + 1}
-		if hi != nil {
-			end = rowKey(nil, hi)
-		}
-		if start := rowKey(nil, lo); !one && bytes.Compare(start, end) < 0 {
-			err = eachRow(v.snap.NewIter, "the keys of a deletion", start, end, f)
+		if !one && (span{lo, hi}).endsAfter(lo) {
+			err = v.scan(lo, hi, func(kv KeyValue) error { return f(kv.Key) })
 		}
 		return err == nil
 	})
 	return err
 }
 
-// eachRevoked calls f with the rows a of the leases, until f returns an error.
-func (v *View) eachRevoked(r *Revocation, f func(key, version []byte) error) error {
-	for _, id := range r.Leases {
-		end := rowAttached(nil, id+1, nil)
-		if id == -1 { // the highest row
-			end = []byte{prefixAttached + 1}
-		}
+// eachRevoked calls f with the keys of the leases, until f returns an error.
+func (v *View) eachRevoked(r *Revocation, f func(key []byte) error) error {
+	keys := attachedIter{r: v.snap}
+	defer keys.close()
 
-		err := eachRow(v.snap.NewIter, "the keys of a lease", rowAttached(nil, id, nil), end, f)
-		if err != nil {
+	for _, id := range r.Leases {
+		if err := keys.each(id, nil, f); err != nil {
 			return err
 		}
 	}
 	return nil
 }
+
+// UsedBytes returns about how many bytes the keys and their history take as rows, with large values compressed. It
+// includes rows that are not flushed yet, and none that GC has removed.
+func (s *Store) UsedBytes() int64 { return s.published.Load().meta.usedBytes }
 
 // Unflushed returns about how many bytes the next flushes write, or 0 once the store is closed.
 func (s *Store) Unflushed() int64 {

@@ -5,11 +5,11 @@
 // All members apply the same commands in the same order and reach the same logical state. Nothing local (clock, random
 // numbers, map order) influences it.
 //
-// # Files (layout version 5)
+// # Files (layout version 6)
 //
 // The state consists of rows, pairs of a key and a value, in an engine (package engine): Pebble in production (package
 // lsm), memory in simulations. On Pebble, the store's directory holds generations. A generation is one Pebble database,
-// with Pebble's default comparer and without a write-ahead log: entries that were not flushed are applied again from
+// in the order of its keys' bytes and without a write-ahead log: entries that were not flushed are applied again from
 // the Raft log. The file current names the current generation:
 //
 //	gen-<number>         directory of a generation; number: 16 lower-case hexadecimal digits
@@ -31,21 +31,22 @@
 //
 //	m v                  layout version (1)
 //	m a                  applied index and its term, configuration index, revision, compacted revision + 1,
-//	                     purged revision + 1, flags (1): 1 open to clients; state hash (4), history sum (8),
-//	                     membership. Written with every batch
+//	                     purged revision + 1, the two positions of GC (each a revision and a number), used bytes (s),
+//	                     flags (1): 1 open to clients; state hash (4), history sum (8), membership. Written with every
+//	                     batch
 //	m o                  origin of a cluster that did not begin empty: its first revision, then the IDs of its
 //	                     ancestors
-//	k <key>              newest version of a key: create revision, modification revision, version, lease (s), value.
-//	                     If the value is separated: a zero byte, then the same fields without the value
+//	k <key> 0 1 <inverted revision (8)>
+//	                     version of a key: create revision, modification revision, version, lease (s), value. Empty
+//	                     for a deletion. Each zero byte of the key is followed by 0xff. If the value is separated: a
+//	                     zero byte, the four numbers, the value's size, the size of its row, and its XXH64 (8)
 //	v <revision (8)> <key>
-//	                     separated value of the version that was written at that revision
-//	d <key>              tombstone: the revision at which the key was deleted
+//	                     separated value of the version that was written at that revision; a block of S2 if the row
+//	                     is smaller than the value
 //	h <revision (8)> <number (4)>
 //	                     history block: events of one batch, up to about 32 KiB or one larger event. The row's key
 //	                     is the position of the block's last event: its revision, and its number within that
 //	                     revision, from 0
-//	b <key>              version of a key that was current at the purged revision, if it is not the newest one;
-//	                     value as in k
 //	l <lease (8)>        lease: granted TTL in seconds (s), remaining TTL in seconds by the newest checkpoint or
 //	                     0 (s), index of the entry that granted it, name of its owner
 //	a <lease (8)> <key>  a key that is attached to a lease; the value is empty
@@ -55,49 +56,41 @@
 //	                     commands count as applied
 //
 // An event in a history block: its revision minus that of the event before it in the block, or its revision if it is
-// the first; key (length-prefixed); the key's previous revision, which is the revision of its previous event, deletions
-// included, or 0 if that is not known; the version as in row k (length-prefixed), empty for a deletion. If a
-// transaction puts a key and then deletes it, both events name the previous revision of before the transaction, and the
-// value of the put is not separated.
-//
-// A history block that begins with a zero byte may refer to separated values. After that byte, each previous revision
-// is doubled, plus 1 if the value of that version is separated. Blocks without the zero byte, and all blocks that
-// Options.OnChange receives, contain all values.
+// the first; key (length-prefixed); the revision of the version that it replaces, or 0; unless that is 0, the stored
+// size of that version's value, doubled, plus 1 if it is separated; the new version as in row k (length-prefixed). If a
+// transaction puts a key and then deletes it, the put has an event with its value and no row k, and the deletion
+// replaces nothing. The blocks that Options.OnChange receives contain all values.
 //
 // Any change of a row's format needs a new layout version. A store or snapshot of another version is rejected.
 //
 // # Separated values
 //
-// Values of Options.ValueSeparationThreshold and more are stored in rows of their own (v). Rows k and b and events
-// refer to them. Each value is written once, in order of revisions, so compactions of the database, which sort the
-// other rows by key, rarely rewrite it. A read costs a second lookup. GC removes the value together with the event that
-// replaced its version. A reference to a missing row is corruption. Members may separate different values; checksums do
-// not depend on it.
+// Values of Options.ValueSeparationThreshold and more are stored in rows of their own (v), to which their row k and
+// their event refer. They are written in order of revisions, so compactions of the database, which sort the other rows
+// by key, rarely rewrite them. A read costs a second lookup. Counts, lists of keys and the measuring of responses need
+// only the reference. A missing row, or a value with another checksum, is corruption. Members may separate different
+// values; checksums do not depend on it.
 //
-// With values of 1 KiB and 64 or 1000 clients, puts reach 1.3 to 1.7 times the rate at 0.74 of the CPU time. Listing
-// 10,000 such values takes 33 ms instead of 9. To stop separating values, set the threshold above the largest request.
-// The code that reads them (value_separation.go) must stay until a new layout version has rewritten existing stores.
+// The member that receives a large value compresses it (Command.Compress). It has that form in the log, between the
+// members, in the store and in snapshots to members. The store compresses values that reach it in another way.
 //
 // # History
 //
-// A put writes one event and reads no history. A read at an earlier revision starts at the key's row k, or at its
-// tombstone, and follows the previous revisions of the events back to the newest event that is not later than the
-// wanted revision. If an event of that chain was purged, row b holds the version; without such a row, or if it is
-// later, the key did not exist.
+// A write adds a row k and an event, and changes no earlier row. The versions of a key are neighbours, the newest
+// first. So one seek finds a key at any revision, and a scan passes the older versions of a key with one seek. Rows k
+// serve reads; the events serve watchers, the archive and GC, which need the order of revisions.
 //
 // A compaction changes only the compacted revision, the oldest one that can be read. GC purges the unreadable history
-// later, in small steps. It removes blocks whose events are all older than the compacted revision. For the last event
-// of each key in them, it writes row b if the event is a put and not the key's newest version. Otherwise it removes row
-// b, and the tombstone if the event is the deletion that wrote it. A write of a key whose newest version is not later
-// than the purged revision first copies that version to row b, because no event holds it any more.
+// later, in small steps and without a lookup (compact.go). It follows the events with two positions. The first removes
+// the versions that the events up to the compacted revision have replaced. The second removes the blocks whose events
+// are all older than that revision, and the rows of their deletions. An event that stays because it shares a block with
+// later ones may refer to a missing value; no read returns such an event.
 //
-// Last, GC removes the rows b and v of the versions that the events at the compacted revision replaced. An older event
-// that shares a block with later ones may then refer to a missing value; no read returns such an event.
+// The store counts the size of the rows k, v and h as it writes and removes them (Store.UsedBytes).
 //
 // With Options.RetainHistory, GC also keeps the events that the archive still needs (Store.RetainAfter).
 //
-// Members may differ in the boundaries of blocks, in the purged revision and in the previous revisions of events. What
-// can be read is the same.
+// Members may differ in the boundaries of blocks, and in the progress of GC. What can be read is the same.
 //
 // # Large deletions
 //
@@ -107,8 +100,8 @@
 //
 // Until that commit, readers and snapshots use a snapshot of the database from before the first piece. After a crash
 // the database may have some of the pieces. They need no mark: only pieces have events after the revision of the
-// applied row. Open undoes them. It reads each key at that revision, as any read of the past does, restores its rows
-// and removes the events. The log then applies the entries again. Members may differ in their pieces; only the
+// applied row. Open undoes them. It removes these events and their versions, and attaches the keys to their earlier
+// leases. The log then applies the entries again. Members may differ in their pieces; only the
 // boundaries of history blocks depend on them.
 //
 // Options.OnChange receives no events of a batch with pieces. GC and the Loader also take a large revision in parts.
@@ -129,8 +122,8 @@
 // The known counts are published together with the state that they belong to. Each commit updates them and notifies the
 // scans that are running on an older state, which update their own counts before they publish them. Counts are dropped
 // if the scan began on a state that was not the published one, missed a change, or failed. The count at an earlier
-// revision is the present one, corrected by the events since; if there are more events than keys, the keys are scanned
-// instead.
+// revision is the present one, corrected by the events since, or that of an earlier page of the same list
+// (count_past.go).
 //
 // With a million keys, a page of 500 keys and its count takes 3 ms of CPU time instead of 357 ms (BenchmarkCount), and
 // the stretches take about 250 KiB. To remove them, let rangeCount.countView scan the whole range, and delete package
@@ -147,7 +140,7 @@
 // Only the member whose client waits needs the responses of a command. Apply skips them for entries with NoAnswer:
 // commands of other members, and entries that are replayed at start. ReserveAnswer measures a response before its
 // command is proposed, so that a request for too much data is rejected before it changes anything (answer.go). A batch
-// ends early once the writes and responses of its entries take about 16 MiB, because an entry can write far more than
+// ends early once the writes and responses of its entries take about 4 MiB, because an entry can write far more than
 // its own size.
 //
 // # Limits
@@ -157,7 +150,7 @@
 // the logical state, so all members reject the same commands. Read-only transactions are planned in the same way.
 // Scans and large writes take turns on the member that receives them (turns.go). Census checks data before an import.
 //
-// # Commands (version 4, frozen)
+// # Commands (version 5, frozen)
 //
 // The form of a command in the log. Numbers are unsigned varints, (s) signed ones, (1) one byte. Byte strings are
 // length-prefixed. A list is its length, at most 65536, and its elements. Transactions are nested at most 256 deep.
@@ -179,7 +172,8 @@
 //	           sort target (1): 0 key, 1 version, 2 create revision, 3 modification revision, 4 value;
 //	           key, end, limit (s), revision (s), lowest and highest modification revision (s, s),
 //	           lowest and highest create revision (s, s)
-//	2 put      flags (1): 1 return the previous version, 2 keep the value, 4 keep the lease; key, value, lease (s)
+//	2 put      flags (1): 1 return the previous version, 2 keep the value, 4 keep the lease, 8 the value is a
+//	           block of S2, at most 16 times smaller than its content; key, value, lease (s)
 //	3 delete   flags (1): 1 return the previous versions; key, end
 //	4 txn      a transaction
 //
@@ -203,10 +197,10 @@
 // # Checksums
 //
 // StateHash is a running CRC-32C of everything that commands have written, in order. A put adds the length of the key,
-// the key and the version as in row k, with its value. A deletion adds the length of the key, the key and four zero
-// bytes. A change of a lease adds the key and the value of row l, both length-prefixed, with an empty value if the
-// lease was revoked. A compaction adds "h" and the key of row h for the compacted revision and number 0, both
-// length-prefixed. A change of users or roles adds the key and the value of row u in the same way.
+// the key and the version as in row k with a value that is not separated. A deletion adds the length of the key, the
+// key and four zero bytes. A change of a lease adds the key and the value of row l, both length-prefixed, with an empty
+// value if the lease was revoked. A compaction adds "h" and the key of row h for the compacted revision and number 0,
+// both length-prefixed. A change of users or roles adds the key and the value of row u in the same way.
 //
 // The history sum identifies the writes up to a revision, which the revision itself does not after a rollback of all
 // volumes. It is the sum of all events modulo 2^64. An event counts as the XXH64 of five numbers (8): the XXH64 of its

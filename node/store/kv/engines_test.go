@@ -4,11 +4,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/store/kv/lsm"
 	"raftsman.dev/node/store/kv/memory"
 )
 
@@ -30,11 +28,7 @@ func onEachEngine(t *testing.T, f func(t *testing.T, g testEngine)) {
 
 type pebbleEngine struct{ fs vfs.FS }
 
-func (p pebbleEngine) options(string) Options {
-	o := small(p.fs)
-	o.Clock = lsm.Clock{Now: time.Now, After: time.After}
-	return o
-}
+func (p pebbleEngine) options(string) Options { return small(p.fs) }
 
 func (p pebbleEngine) generations(dir string) int {
 	names, err := p.fs.List(dir)

@@ -4,11 +4,22 @@ package kv
 // set.
 type Event struct {
 	KV KeyValue
-	// PrevRevision is the revision of the key's previous event, deletions included, or 0 if there is none or it is
-	// unknown. It only helps to find the previous version: members may differ in it.
-	PrevRevision Revision
 
-	prevSeparated bool // the previous version's value is stored in a row of its own
+	replaced versionPlace // the version that GC removes with the event; zero if the key did not exist
+}
+
+// versionPlace describes the rows of a version, for their removal.
+type versionPlace struct {
+	revision   Revision
+	valueBytes uint32 // as stored
+	separated  bool
+}
+
+// rowBytes returns about how much space the rows of the version take.
+func (v versionPlace) rowBytes(key []byte) int64 {
+	const overhead = 24
+	rows := 1 + countTrue(v.separated)
+	return int64(rows*(overhead+len(key))) + int64(v.valueBytes)
 }
 
 // Deletion reports whether the key was deleted.

@@ -34,7 +34,7 @@ func filled(t testing.TB, o Options, n, size int) *Store {
 		mustApply(
 			t, s, puts(
 				i, min(i+at-1, uint64(n)), func(i uint64) string { return fmt.Sprintf("%08d", i*7919%uint64(n)) },
-				string(bytes.Repeat([]byte{byte(i)}, size))))
+				string(noise(size))))
 	}
 	return s
 }
@@ -108,7 +108,7 @@ func TestExportKeepsBlockCache(t *testing.T) {
 	hot := func() int64 {
 		before := pebbleOf(s).Metrics().BlockCache.Misses
 		for i := range 100 {
-			if _, ok, err := getKey(s.gen.db, fmt.Appendf(nil, "%08d", i), nil); err != nil || !ok {
+			if _, ok, err := s.batch.stored().get(fmt.Appendf(nil, "%08d", i), nil); err != nil || !ok {
 				t.Fatalf("key %d: %v, %v", i, ok, err)
 			}
 		}
@@ -216,7 +216,7 @@ func BenchmarkImport(b *testing.B) {
 	defer mustClose(b, source)
 
 	const n, size = 128 << 10, 1 << 10
-	value := make([]byte, size)
+	value := noise(size)
 	for i := uint64(1); i <= n; i += 64 {
 		for j := range value {
 			value[j] = byte(uint64(j) * i >> 5)

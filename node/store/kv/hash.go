@@ -19,25 +19,21 @@ func (s *Store) Hash() (sum, applied uint64, err error) {
 
 	h := crc64.New(crc64.MakeTable(crc64.ECMA))
 	m := v.meta
-	m.purged = never
+	m.localMeta = localMeta{}
 	_, _ = h.Write(m.append(nil))
 
-	err = v.rows(nil, func(key, value []byte) error {
-		switch key[0] {
-		case prefixKey: // members may differ in which values are separated
-			kv, err := decodeStored(key[1:], value)
-			if err != nil {
-				return err
-			}
-			if err := kv.fetch(v.snap, nil); err != nil {
-				return err
-			}
-			writeRow(h, key, appendVersion(nil, &kv))
-		case prefixWindow, prefixLease, prefixAttached, prefixAuth:
-			writeRow(h, key, value)
-		}
+	err = v.scan(nil, nil, v.withValues(func(kv KeyValue) error {
+		writeRow(h, kv.Key, appendVersion(nil, &kv))
 		return nil
-	})
+	}))
+	for _, kind := range []byte{prefixAttached, prefixLease, prefixAuth, prefixWindow} {
+		if err == nil {
+			err = eachRowOfKind(v.snap, "the whole state", kind, func(key, value []byte) error {
+				writeRow(h, key, value)
+				return nil
+			})
+		}
+	}
 	if err != nil {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)
 	}
@@ -86,10 +82,10 @@ func (s *Store) HashKeys(at Revision) (KeysHash, error) {
 func (v *View) hashVersions(h hash.Hash, at Revision) error {
 	base := v.meta.compacted
 	if base > 0 {
-		err := newPastState(v.snap, base, nil).scan(nil, nil, true, func(kv KeyValue) error {
+		err := v.stateAt(base).scan(nil, nil, v.withValues(func(kv KeyValue) error {
 			writeRow(h, kv.Key, appendVersion(nil, &kv))
 			return nil
-		})
+		}))
 		if err != nil {
 			return err
 		}

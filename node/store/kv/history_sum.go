@@ -16,7 +16,7 @@ import (
 func EventSum(event *KeyValue) uint64 {
 	var fields [40]byte
 	binary.LittleEndian.PutUint64(fields[0:], xxhash.Sum64(event.Key))
-	binary.LittleEndian.PutUint64(fields[8:], xxhash.Sum64(event.Value))
+	binary.LittleEndian.PutUint64(fields[8:], event.ValueSum())
 	binary.LittleEndian.PutUint64(fields[16:], uint64(event.ModRevision))
 	binary.LittleEndian.PutUint64(fields[24:], uint64(event.Version))
 	binary.LittleEndian.PutUint64(fields[32:], uint64(event.Lease))
@@ -43,12 +43,12 @@ func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revis
 	// later[i] is the sum of the events after wanted[i], up to wanted[i+1].
 	later := make([]uint64, len(wanted))
 	i := 0
-	err = v.RetainedEvents(wanted[0], func(e Event) bool {
+	err = eachEvent(v.snap, wanted[0]+1, func(e Event) error {
 		for i+1 < len(wanted) && wanted[i+1] < e.KV.ModRevision {
 			i++
 		}
 		later[i] += EventSum(&e.KV)
-		return ctx.Err() == nil
+		return ctx.Err()
 	})
 	if err != nil {
 		return nil, err

@@ -133,8 +133,8 @@ func TestLimitsAtApply(t *testing.T) {
 		{"ranges of large values", times(20, rangeOn("large", 0)), limit.ErrWork},
 		{"ranges of its own puts", ownPuts, limit.ErrWork},
 		{"deletes of the same keys", times(30, deleteOn("many")), limit.ErrWork},
-		{"a range whose keys have changed since", times(1, rangeOn("gone", 3)), limit.ErrWork},
-		{"a range whose keys have not changed since", times(1, rangeOn("large", 2)), nil},
+		{"ranges of keys that were deleted since", times(30, rangeOn("gone", 3)), limit.ErrWork},
+		{"one range of them", times(1, rangeOn("gone", 3)), nil},
 		{"ten kept values", keep(10), limit.ErrKeptBytes},
 		{"nine kept values", keep(9), nil},
 	} {

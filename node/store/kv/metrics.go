@@ -98,13 +98,12 @@ func (s *Store) RegisterMetrics(r *metrics.Registry) {
 }
 
 func (s *Store) registerContentMetrics(r *metrics.Registry) {
-	size := func() float64 { return float64(s.Size()) }
 	r.Gauge("etcd_mvcc_db_total_size_in_bytes",
 		"Size of the store on disk.",
-		size)
+		func() float64 { return float64(s.Size()) })
 	r.Gauge("etcd_mvcc_db_total_size_in_use_in_bytes",
-		"Equal to the size of the store on disk, because the store needs no defragmentation.",
-		size)
+		"Part of the store's size that holds keys and their history. The rest is freed without a defragmentation.",
+		func() float64 { return float64(min(s.UsedBytes(), s.Size())) })
 	r.Gauge("raftsman_store_revision",
 		"The store's revision.",
 		func() float64 { return float64(s.Revision()) })
@@ -203,7 +202,7 @@ func (s *Store) CountKeys(ctx context.Context, pause func(context.Context) error
 
 // countSome counts at most keysPerScan keys from a key on. next is the first key that it has not counted, or nil.
 func (v *View) countSome(from []byte) (n int64, next []byte, err error) {
-	err = v.scan(from, nil, false, func(kv KeyValue) error {
+	err = v.scan(from, nil, func(kv KeyValue) error {
 		if n == keysPerScan {
 			next = bytes.Clone(kv.Key)
 			return errStop

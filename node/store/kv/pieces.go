@@ -1,8 +1,6 @@
 package kv
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -83,7 +81,6 @@ func (b *batch) writePiece() error {
 
 	b.dropWrites()
 	b.storedRevision = b.history.last.revision
-	b.lookup.hasTombstones = s.hasTombstones
 	return nil
 }
 
@@ -113,40 +110,47 @@ func (s *Store) checkWritable() error {
 
 // undoPieces returns the database to the state of its applied row. Only pieces have events after that row's revision.
 // Each block of them is undone in one commit, so the work can be interrupted and repeated.
-func undoPieces(db engine.DB, m meta) error {
-	u := undo{committed: newPastState(db, m.revision, nil), db: db, purged: m.purged}
-	for from := (eventPosition{revision: m.revision + 1}); ; from.sub++ {
+func undoPieces(db engine.DB, committed Revision) error {
+	for from := (eventPosition{revision: committed + 1}); ; from.sub++ {
 		var block []byte
 		var err error
 		if from, block, err = readBlock(db, from); err != nil || block == nil {
 			return err
 		}
-		if err := u.block(from, block); err != nil {
+		if err := undoBlock(db, committed, from, block); err != nil {
 			return fmt.Errorf("undo the unfinished revision %d: %w", from.revision, err)
 		}
 	}
 }
 
-// undo is the state of undoPieces.
-type undo struct {
-	db        engine.DB
-	committed pastState
-	purged    Revision
-}
+// undoBlock removes a block with the versions of its events, and attaches their keys to the leases that they had at the
+// committed revision.
+func undoBlock(db engine.DB, committed Revision, last eventPosition, block []byte) error {
+	finder, err := db.NewFinder()
+	if err != nil {
+		return err
+	}
+	defer finder.Close()
 
-// block removes a block of events, and restores their keys.
-func (u undo) block(last eventPosition, block []byte) error {
-	rows := rowWriter{Batch: u.db.NewBatch(4 * len(block))}
+	rows := rowWriter{Batch: db.NewBatch(2 * len(block))}
 	defer rows.Close()
 
-	err := eachEventOf(block, func(e Event) error {
-		if e.KV.separated {
-			rows.delete(rowValue(nil, e.KV.ModRevision, e.KV.Key))
+	var row []byte
+	err = eachEventOf(block, func(e Event) error {
+		key := e.KV.Key
+		rows.delete(rowKey(row[:0], key, e.KV.ModRevision))
+		if e.KV.separated() {
+			rows.delete(rowValue(row[:0], e.KV.ModRevision, key))
 		}
-		if e.PrevRevision > u.committed.at { // the key's first event restores it
-			return nil
+		if e.KV.Lease != 0 {
+			rows.delete(rowAttached(row[:0], e.KV.Lease, key))
 		}
-		return u.restoreKey(&rows, &e)
+
+		before, err := findVersion(finder, &row, key, committed)
+		if before.Lease != 0 {
+			rows.set(rowAttached(row[:0], before.Lease, key), nil)
+		}
+		return err
 	})
 	if err != nil {
 		return err
@@ -154,40 +158,4 @@ func (u undo) block(last eventPosition, block []byte) error {
 
 	rows.delete(rowHistory(last))
 	return rows.commit()
-}
-
-// restoreKey restores the rows of a key from before an event. A row b that a piece has written stays: it equals the
-// key's newest version, and the key's next write would write it again.
-func (u undo) restoreKey(rows *rowWriter, e *Event) error {
-	key := e.KV.Key
-	now, _, err := getStored(u.db, prefixKey, key)
-	if err != nil {
-		return err
-	}
-	before, existed, err := u.committed.findBareVersion(key, e.PrevRevision)
-	if err != nil {
-		return err
-	}
-
-	if now.Lease != 0 {
-		rows.delete(rowAttached(nil, now.Lease, key))
-	}
-	if existed && before.Lease != 0 {
-		rows.set(rowAttached(nil, before.Lease, key), nil)
-	}
-
-	hadTombstone := !existed && e.PrevRevision > max(u.purged, 0) // no read needs an older one
-	rows.setOrDelete(rowKey(nil, key), appendStored(nil, &before), existed)
-	rows.setOrDelete(rowTombstone(nil, key), binary.AppendUvarint(nil, uint64(e.PrevRevision)), hadTombstone)
-	return nil
-}
-
-// readBlock returns a copy of the first block that ends at or after a position, and the position of its last event. The
-// block is nil if there is none.
-func readBlock(r engine.Reader, from eventPosition) (last eventPosition, block []byte, err error) {
-	err = eachBlock(r, from, func(at eventPosition, found []byte) error {
-		last, block = at, bytes.Clone(found)
-		return errStop
-	})
-	return last, block, withoutStop(err)
 }

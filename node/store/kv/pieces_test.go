@@ -76,7 +76,7 @@ func TestCrashBetweenPieces(t *testing.T) {
 						t.Fatalf("seed %d, cut %d before entry %d, %s: %s, want %s",
 							seed, cut, last, when, got, hashes[index])
 					}
-					p.compareSeparated(s)
+					p.compareRows(s)
 				}
 				applied := s.Applied().Index
 				check("before the crash", applied)
@@ -106,7 +106,7 @@ func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 		must(t, err)
 
 		disk.Set(memory.Rule{Ops: memory.OpCommit, After: 1, Err: errPowerLoss})
-		err = undoPieces(db, m)
+		err = undoPieces(db, m.revision)
 		disk.Set()
 		if err == nil { // the last commit is lost, and left to Open
 			mustClose(t, db)

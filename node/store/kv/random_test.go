@@ -80,6 +80,9 @@ func (g *generator) value() []byte {
 	if g.one(40) {
 		size = g.rng.IntN(9000)
 	}
+	if size > 12 && size%2 == 0 {
+		return noise(size)
+	}
 	return bytes.Repeat([]byte{byte('a' + g.rng.IntN(4))}, size)
 }
 
@@ -426,7 +429,7 @@ func (p *modelTest) compare(s *Store) {
 
 	p.compareHistory(s)
 	p.compareCounts(s)
-	p.compareSeparated(s)
+	p.compareRows(s)
 	reads := []Txn{everything()}
 	p.gen.now, p.gen.old = p.model.revision, p.model.compacted
 	for range 8 {

@@ -3,7 +3,6 @@ package kv
 import (
 	"context"
 	"errors"
-	"fmt"
 	"runtime"
 
 	"raftsman.dev/node/store/kv/engine"
@@ -47,36 +46,6 @@ func eachRowOfKind(r engine.Reader, what string, prefix byte, f func(key, value 
 	return eachRow(r.NewIter, what, []byte{prefix}, []byte{prefix + 1}, f)
 }
 
-// getKey reads one key. The caller owns the result. charge receives the size that the key takes in a response, before a
-// large value is copied, and its error is returned; nil accepts any size.
-func getKey(r engine.Reader, key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
-	kv, ok, err := getStored(r, prefixKey, key)
-	if ok {
-		err = kv.fetch(r, charge)
-	}
-	return kv, ok && err == nil, err
-}
-
-// getStored reads a version of a key from its row of a kind, prefixKey or prefixKept, without a separated value. The
-// caller owns the result.
-func getStored(r engine.Reader, kind byte, key []byte) (KeyValue, bool, error) {
-	var room [128]byte
-	v, closer, err := r.Get(append(append(room[:0], kind), key...))
-	if err != nil {
-		return KeyValue{}, false, readError(fmt.Sprintf("key %q", key), err)
-	}
-	if closer == nil {
-		return KeyValue{}, false, nil
-	}
-
-	own := make([]byte, len(key)+len(v)) // one allocation for both
-	copy(own, key)
-	copy(own[len(key):], v)
-	kv, err := decodeStored(own[:len(key):len(key)], own[len(key):])
-	err = errors.Join(err, closer.Close())
-	return kv, err == nil, err
-}
-
 // getMeta reads the applied row of a database whose layout is known. ok is false if there is none.
 func getMeta(r engine.Reader) (m meta, ok bool, err error) {
 	v, closer, err := r.Get(rowApplied())
@@ -85,26 +54,6 @@ func getMeta(r engine.Reader) (m meta, ok bool, err error) {
 	}
 	m, err = decodeMeta(v)
 	return m, err == nil, errors.Join(err, closer.Close())
-}
-
-// scanKeys calls f for the keys in [lo, hi) in order, until it returns an error. Unless values is set, separated values
-// are missing. f must not keep its argument.
-func scanKeys(r engine.Reader, lo, hi []byte, values bool, f func(KeyValue) error) error {
-	return eachRow(r.NewIter, "a range", rowKey(nil, lo), upperRow(prefixKey, hi), func(key, value []byte) error {
-		kv, err := decodeStored(key[1:], value)
-		if err != nil {
-			return err
-		}
-		return kv.withValue(r, values, f)
-	})
-}
-
-// upperRow returns the upper bound of the rows of a kind that belong to the keys before hi; a nil hi is no upper bound.
-func upperRow(kind byte, hi []byte) []byte {
-	if hi == nil {
-		return []byte{kind + 1}
-	}
-	return append([]byte{kind}, hi...)
 }
 
 // Read executes a read-only transaction on a consistent state. Errors are ErrCompacted, ErrFutureRevision, ErrClosed,
@@ -180,7 +129,7 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 			return Result{}, false, p.gen.release()
 		}
 
-		kv, ok, err := getKey(p.gen.db, r.Key, charge)
+		kv, ok, err := storedState{r: p.gen.db, at: latest}.get(r.Key, charge)
 		if err := p.gen.release(); err != nil {
 			return Result{}, false, err
 		}

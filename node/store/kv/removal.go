@@ -5,8 +5,7 @@ import "bytes"
 // One command may delete any number of keys, by a range or with a lease. It finds and deletes them in portions, and the
 // batch writes its rows in pieces (pieces.go), so the memory does not depend on the number of keys.
 
-// Memory to delete one key, measured with keys of 40 to 1000 bytes. It is used by the event, the rows, the tombstone
-// and the batch.
+// Memory to delete one key, measured with keys of 40 to 1000 bytes. It is used by the event, the rows and the batch.
 const (
 	removalOverhead = 1 << 10 // bytes
 	removalFactor   = 8       // times the key's length
@@ -52,9 +51,7 @@ func (e *txnExecution) removeAll(first []byte, find func(from []byte, p *portion
 			if err := e.makeRoom(d.key); err != nil {
 				return 0, err
 			}
-			if err := e.remove(d.key, d.previous); err != nil {
-				return 0, err
-			}
+			e.remove(d.key, d.previous)
 		}
 
 		deleted += int64(len(p.deletions))
@@ -66,8 +63,8 @@ func (e *txnExecution) removeAll(first []byte, find func(from []byte, p *portion
 }
 
 // remove deletes a key whose newest version is previous.
-func (e *txnExecution) remove(key []byte, previous keyMeta) error {
-	return e.write(KeyValue{Key: key, ModRevision: e.nextRevision}, e.hash(key), previous)
+func (e *txnExecution) remove(key []byte, previous keyMeta) {
+	e.write(KeyValue{Key: key, ModRevision: e.nextRevision}, nil, e.hash(key), previous)
 }
 
 func (e *txnExecution) delete(d *DeleteRequest) (*DeleteResult, error) {
@@ -96,24 +93,27 @@ func (e *txnExecution) deleteKey(key []byte, prevKV bool) (*DeleteResult, error)
 			res.Prev = []KeyValue{kv}
 		}
 	}
-	return res, e.remove(key, previous)
+
+	e.remove(key, previous)
+	return res, nil
 }
 
 // deleteRange is deleteKey for the keys in [lo, hi).
 func (e *txnExecution) deleteRange(lo, hi []byte, prevKV bool) (res *DeleteResult, err error) {
 	res = &DeleteResult{}
 	res.Deleted, err = e.removeAll(lo, func(from []byte, p *portion) error {
-		returnsPrev := prevKV && !e.noAnswer
-		return e.scan(from, hi, returnsPrev, func(kv KeyValue) error {
+		return e.scan(from, hi, func(kv KeyValue) error {
 			if err := p.add(kv.Key, kv.keyMeta()); err != nil {
 				return err
 			}
-			if returnsPrev && e.charge(answerBytes(&kv)) == nil {
-				res.Prev = append(res.Prev, kv.copy())
-			} else {
+			if !prevKV || e.noAnswer || e.charge(answerBytes(&kv)) != nil {
 				res.Prev = nil
+				return nil
 			}
-			return nil
+
+			prev, err := e.complete(kv)
+			res.Prev = append(res.Prev, prev)
+			return err
 		})
 	})
 	return res, err

@@ -219,8 +219,8 @@ func TestPurgeOfLargeRevision(t *testing.T) {
 	}
 
 	defer mustClose(t, s)
-	if left, err := anyTombstone(s.gen.db); left || err != nil {
-		t.Errorf("tombstones are left: %v, %v", left, err)
+	if left := s.UsedBytes(); left > 1000 {
+		t.Errorf("%d bytes are left", left)
 	}
 }
 

@@ -60,7 +60,7 @@ func testReplay(t *testing.T, g testEngine) {
 		l.Close()
 		p.gen.now, p.gen.old = p.model.revision, p.model.compacted
 		p.compareHistory(s)
-		p.compareSeparated(s)
+		p.compareRows(s)
 		mustClose(t, s)
 	}
 }
@@ -72,7 +72,11 @@ func (p *modelTest) comparePast(s *Store) {
 	v := s.View()
 	defer mustClose(p.t, v)
 
-	must(p.t, v.Events(p.model.compacted+1, func(e Event) bool { got = append(got, e.KV.copy()); return true }))
+	must(p.t, v.Events(p.model.compacted+1, func(e Event) bool {
+		kv, err := v.complete(e.KV)
+		got = append(got, kv)
+		return err == nil
+	}))
 	for _, e := range p.model.events {
 		if e.KV.ModRevision > p.model.compacted {
 			want = append(want, e.KV)

@@ -108,7 +108,9 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	}
 
 	b.meta.revision = kv.ModRevision
-	return b.write(kv, b.hash(kv.Key), keyMeta{}, b.s.opts.ValueSeparationThreshold)
+	b.separate(&kv, nil)
+	b.write(kv, b.hash(kv.Key), keyMeta{})
+	return nil
 }
 
 // valid reports whether a store can hold the version, or the deletion.
@@ -200,7 +202,7 @@ func (l *Loader) writePart() error {
 		l.partial = &txnExecution{
 			batch:        l.b,
 			nextRevision: l.Revision() + 1,
-			replaced:     map[string]keyMeta{}, // a later part may delete a key that this one puts
+			deletesPuts:  true, // a later part may delete a key that this one puts
 		}
 	}
 	return l.writeEvents(l.partial)
@@ -216,9 +218,7 @@ func (l *Loader) writeEvents(txn *txnExecution) error {
 		key := string(events[i].Key)
 		byKey[key] = append(byKey[key], i)
 	}
-	if len(byKey) < len(events) && txn.replaced == nil {
-		txn.replaced = map[string]keyMeta{}
-	}
+	txn.deletesPuts = txn.deletesPuts || len(byKey) < len(events)
 
 	for i, kv := range events {
 		// The history can hold a put and then a deletion. etcd also lets a put follow the deletion of an open-ended
@@ -259,7 +259,9 @@ func (e *txnExecution) replay(kv KeyValue, verify bool) error {
 		return fmt.Errorf("%s, but its previous version is %d with create revision %d: an event is missing: %w",
 			kv.describe(), previous.version, previous.create, ErrMalformed)
 	}
-	return e.write(kv, hash, previous)
+
+	e.write(kv, nil, hash, previous)
+	return nil
 }
 
 // follows reports whether a put or a deletion of the previous version results in this event.

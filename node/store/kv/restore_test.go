@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -43,7 +44,11 @@ func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 	var all []KeyValue
 	c := Contents{Revision: v.Revision(), Auth: s.Auth()}
 	err := errors.Join(
-		v.CurrentByRevision(sortBytes, t.Context().Err, func(kv KeyValue) error { all = append(all, kv); return nil }),
+		v.CurrentByRevision(sortBytes, t.Context().Err, func(kv KeyValue) error {
+			kv.Value = bytes.Clone(kv.Value)
+			all = append(all, kv)
+			return nil
+		}),
 		v.Leases(func(l Lease) bool { l.Granted = 0; c.Leases = append(c.Leases, l); return true }),
 	)
 	if err != nil {

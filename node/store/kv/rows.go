@@ -9,34 +9,27 @@ import (
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv/engine"
 )
 
 const (
 	// layoutVersion is the version of the rows, the only one that this program reads and writes.
-	layoutVersion = 5
+	layoutVersion = 6
 
-	prefixMeta      = 'm'
-	prefixKey       = 'k'
-	prefixWindow    = 'w'
-	prefixHistory   = 'h'
-	prefixTombstone = 'd'
-	prefixKept      = 'b'
-	prefixLease     = 'l'
-	prefixAttached  = 'a'
-	prefixValue     = 'v'
-	prefixAuth      = 'u'
+	prefixMeta     = 'm'
+	prefixKey      = engine.VersionedKind
+	prefixWindow   = 'w'
+	prefixHistory  = 'h'
+	prefixLease    = 'l'
+	prefixAttached = 'a'
+	prefixValue    = 'v'
+	prefixAuth     = 'u'
 )
 
 func rowVersion() []byte { return []byte("mv") }
 func rowApplied() []byte { return []byte("ma") }
 func rowOrigin() []byte  { return []byte("mo") }
 func rowAuth() []byte    { return []byte{prefixAuth} }
-
-func rowKey(dst, key []byte) []byte { return append(append(dst, prefixKey), key...) }
-
-func rowTombstone(dst, key []byte) []byte { return append(append(dst, prefixTombstone), key...) }
-
-func rowKept(dst, key []byte) []byte { return append(append(dst, prefixKept), key...) }
 
 func rowLease(dst []byte, id int64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, prefixLease), uint64(id))
@@ -51,16 +44,6 @@ func decodeAttached(key []byte) (lease int64, attached []byte, err error) {
 		return 0, nil, fmt.Errorf("row %x of a lease's attached key: %w", key, ErrCorrupt)
 	}
 	return int64(binary.BigEndian.Uint64(key[1:])), key[9:], nil
-}
-
-// decodeTombstone decodes a tombstone: the revision at which the key was deleted.
-func decodeTombstone(key, b []byte) (Revision, error) {
-	d := codec.NewDecoder(b)
-	r := Revision(d.Uvarint())
-	if !d.Done() || r < 1 {
-		return 0, fmt.Errorf("tombstone of key %q: %w", key, ErrCorrupt)
-	}
-	return r, nil
 }
 
 func (l *Lease) append(b []byte) []byte {
@@ -103,15 +86,13 @@ func checkRow(key, value []byte) error {
 		_, err = decodeMeta(value)
 	case string(key) == string(rowOrigin()):
 		_, err = decodeOrigin(value)
-	case key[0] == prefixKey, key[0] == prefixKept:
-		_, err = decodeStored(key[1:], value)
+	case key[0] == prefixKey:
+		err = checkVersionRow(key, value)
 	case key[0] == prefixValue && len(key) > 9:
 	case key[0] == prefixWindow:
 		_, _, err = decodeWindowRow(key, value)
 	case key[0] == prefixHistory:
 		err = checkBlock(key, value)
-	case key[0] == prefixTombstone:
-		_, err = decodeTombstone(key[1:], value)
 	case key[0] == prefixAuth:
 		_, err = decodeAuth(key, value)
 	case key[0] == prefixLease:
@@ -129,26 +110,38 @@ type meta struct {
 	revision      Revision
 	historySum    uint64
 	openToClients bool
-	// compacted is the oldest revision that can be read, or never before the first compaction. History blocks whose
-	// events are all older than purged are removed; purged differs between members.
-	compacted, purged Revision
+	// compacted is the oldest revision that can be read, or never before the first compaction.
+	compacted Revision
+	localMeta
+}
+
+// localMeta is the part of the applied row in which members may differ.
+type localMeta struct {
+	// purged is the newest revision whose events may be incomplete, or never.
+	purged Revision
+	// swept and dropped are the positions at which the two parts of GC continue; see purgeStep.
+	swept, dropped eventPosition
+	// usedBytes is about the size of the versions, values and events that GC has not removed.
+	usedBytes int64
 }
 
 // never is the compacted revision before the first compaction: as in etcd, revision 0 can still be compacted.
 const never Revision = -1
 
-func newMeta() meta { return meta{revision: 1, compacted: never, purged: never} }
+func newMeta() meta { return meta{revision: 1, compacted: never, localMeta: localMeta{purged: never}} }
 
-// hashKey adds the result of one operation on a key to the state hash: the key and its row, or zeros if the key
+// hashKey adds the result of one operation on a key to the state hash: the key and its version, or zeros if the key
 // was deleted.
-func (m *meta) hashKey(scratch *[]byte, kv *KeyValue, row []byte) {
-	table := crc32.MakeTable(crc32.Castagnoli)
+func (m *meta) hashKey(scratch *[]byte, kv *KeyValue) {
 	*scratch = codec.AppendBytes((*scratch)[:0], kv.Key)
 	if kv.Version == 0 {
-		*scratch = appendVersion(*scratch, &KeyValue{})
+		kv = &KeyValue{}
 	}
+	*scratch = appendMetadata(*scratch, kv)
+
+	table := crc32.MakeTable(crc32.Castagnoli)
 	m.StateHash = crc32.Update(m.StateHash, table, *scratch)
-	m.StateHash = crc32.Update(m.StateHash, table, row)
+	m.StateHash = crc32.Update(m.StateHash, table, kv.Value)
 }
 
 // hashRow adds a change of any other row to the state hash: the row's key and value; the value is empty if the
@@ -166,6 +159,11 @@ func (m *meta) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(m.revision))
 	b = binary.AppendUvarint(b, uint64(m.compacted+1))
 	b = binary.AppendUvarint(b, uint64(m.purged+1))
+	for _, p := range []eventPosition{m.swept, m.dropped} {
+		b = binary.AppendUvarint(b, uint64(p.revision))
+		b = binary.AppendUvarint(b, uint64(p.sub))
+	}
+	b = binary.AppendVarint(b, m.usedBytes)
 	b = append(b, flags(m.openToClients))
 	b = binary.LittleEndian.AppendUint32(b, m.StateHash)
 	b = binary.LittleEndian.AppendUint64(b, m.historySum)
@@ -181,6 +179,9 @@ func decodeMeta(b []byte) (meta, error) {
 	m.revision = Revision(d.Uvarint())
 	m.compacted = Revision(d.Uvarint()) - 1
 	m.purged = Revision(d.Uvarint()) - 1
+	m.swept = eventPosition{Revision(d.Uvarint()), uint32(d.Uvarint())}
+	m.dropped = eventPosition{Revision(d.Uvarint()), uint32(d.Uvarint())}
+	m.usedBytes = d.Varint()
 	m.openToClients = d.Flags(1) != 0
 	m.StateHash = d.Uint32()
 	m.historySum = d.Uint64()
@@ -194,12 +195,13 @@ func decodeMeta(b []byte) (meta, error) {
 }
 
 // appendVersion appends a version of a key: its metadata, then its value.
-func appendVersion(b []byte, kv *KeyValue) []byte {
+func appendVersion(b []byte, kv *KeyValue) []byte { return append(appendMetadata(b, kv), kv.Value...) }
+
+func appendMetadata(b []byte, kv *KeyValue) []byte {
 	b = binary.AppendUvarint(b, uint64(kv.CreateRevision))
 	b = binary.AppendUvarint(b, uint64(kv.ModRevision))
 	b = binary.AppendUvarint(b, uint64(kv.Version))
-	b = binary.AppendVarint(b, kv.Lease)
-	return append(b, kv.Value...)
+	return binary.AppendVarint(b, kv.Lease)
 }
 
 // decodeVersion decodes the output of appendVersion. The value aliases b.

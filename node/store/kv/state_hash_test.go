@@ -123,7 +123,7 @@ func TestStateHashesDetectDivergence(t *testing.T) {
 	applyInBatches(t, sound, entries[:at], rng)
 	applyInBatches(t, wrong, entries[:at], rng)
 	rows := wrong.gen.db.NewBatch(100)
-	must(t, errors.Join(rows.Delete(rowKey(nil, []byte("k58"))), rows.Commit(), rows.Close()))
+	must(t, errors.Join(rows.Set(rowKey(nil, []byte("k58"), wrong.Revision()), nil), rows.Commit(), rows.Close()))
 	wrong.cache.clear()
 	want, got := applyInBatches(t, sound, entries[at:], rng), applyInBatches(t, wrong, entries[at:], rng)
 	if len(want) != 2 || len(got) != 2 || got[0] == want[0] || got[1] == want[1] {

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv/engine"
 	"raftsman.dev/node/store/kv/lsm"
@@ -66,9 +67,8 @@ type Options struct {
 	OnChange func(Changes)
 	// DiskFull configures how Pebble waits while the disk is full or no file descriptor is left.
 	DiskFull lsm.DiskFullPolicy
-	// Clock throttles Pebble's flushes and compactions during writes, so that reads and writes get the processors.
-	// The metrics measure time with it. The zero value does none of that. It influences nothing that is stored.
-	Clock lsm.Clock
+	// Clock measures time for the metrics; nil measures none. It influences nothing that is stored.
+	Clock metrics.Clock
 }
 
 func (o *Options) setDefaults() {
@@ -105,24 +105,21 @@ type Store struct {
 	work      *atomic.Uint64
 
 	// Owned by the applying goroutine.
-	gen           *generation // nil once the store is closed
-	meta          meta
-	leaseCounts   leaseCounts
-	windows       map[uint64]window
-	leases        map[int64]Lease
-	cache         metaCache
-	batch         batch
-	uncommitted   *uncommitted  // nil unless the database has pieces
-	stateHashes   []StateHash   // not returned by TakeStateHashes yet
-	hasTombstones bool          // there may be tombstones; if not, lookups skip them
-	replacedUpTo  eventPosition // where purgeReplaced continues
+	gen         *generation // nil once the store is closed
+	meta        meta
+	leaseCounts leaseCounts
+	windows     map[uint64]window
+	leases      map[int64]Lease
+	cache       metaCache
+	batch       batch
+	uncommitted *uncommitted // nil unless the database has pieces
+	stateHashes []StateHash  // not returned by TakeStateHashes yet
 
 	pieces         atomic.Uint64 // number of written pieces
 	lastGeneration atomic.Uint64 // highest generation number in use
 	retainedAfter  atomic.Int64  // GC keeps the events after this revision
 	purgeSteps     atomic.Int64  // commits of GC
-	// purgeUnfinished is set while the purged revision may have blocks left: GC takes several steps for a large one.
-	purgeUnfinished atomic.Bool
+	pastCounts     pastCounts
 }
 
 // Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that
@@ -138,7 +135,6 @@ func Open(dir string, opts Options) (*Store, error) {
 			OpenFiles:       opts.OpenFiles,
 			Logger:          opts.Logger,
 			DiskFull:        opts.DiskFull,
-			Clock:           opts.Clock,
 			Work:            work,
 		})
 	}
@@ -149,14 +145,14 @@ func Open(dir string, opts Options) (*Store, error) {
 		work:      work,
 		cache:     newMetaCache(opts.CacheSlots),
 		published: publisher{stretchKeys: opts.StretchKeys},
-		metrics:   newStoreMetrics(opts.Clock.Now),
+		metrics:   newStoreMetrics(opts.Clock),
 	}
 
 	if !opts.RetainHistory {
 		s.retainedAfter.Store(math.MaxInt64)
 	}
 
-	s.batch = batch{s: s, lookup: newLookup(), windows: map[uint64]window{}}
+	s.batch = batch{s: s, lookup: &lookup{}, windows: map[uint64]window{}}
 	number, exists, err := opts.Engine.Current()
 	if err != nil {
 		return nil, err
@@ -194,7 +190,7 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 
-	if err := undoPieces(gen.db, m); err != nil {
+	if err := undoPieces(gen.db, m.revision); err != nil {
 		return err
 	}
 
@@ -213,16 +209,6 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 
-	hasTombstones, err := anyTombstone(gen.db)
-	if err != nil {
-		return err
-	}
-
-	purgeUnfinished, err := anyBlockUpTo(gen.db, m.purged)
-	if err != nil {
-		return err
-	}
-
 	users, err := readAuth(gen.db)
 	if err != nil {
 		return err
@@ -233,11 +219,8 @@ func (s *Store) adopt(gen *generation) error {
 	s.leaseCounts = leaseCounts
 	s.meta = m
 	s.windows = windows
-	s.hasTombstones = hasTombstones
-	s.purgeUnfinished.Store(purgeUnfinished)
 	s.leases = leases
 	s.cache.clear()
-	s.replacedUpTo = eventPosition{}
 	s.stateHashes = nil
 	if m.Index > 0 && m.Index%s.opts.StateHashInterval == 0 {
 		s.stateHashes = []StateHash{{m.Index, m.StateHash}}
@@ -350,7 +333,6 @@ func (s *Store) cacheWrites(b *batch) {
 	for i := range b.writes.list {
 		p := &b.writes.list[i]
 		s.cache.put(p.kv.Key, p.hash, p.kv.keyMeta())
-		s.hasTombstones = s.hasTombstones || p.kv.Version == 0
 	}
 }
 
@@ -378,12 +360,6 @@ func (s *Store) Revision() Revision { return s.published.Load().meta.revision }
 
 // Compacted returns the oldest revision that can be read, or -1 before the first compaction, as in etcd.
 func (s *Store) Compacted() Revision { return s.published.Load().meta.compacted }
-
-// Purged reports whether all history that compactions made unreadable has been purged, unless it is retained.
-func (s *Store) Purged() bool {
-	m := s.published.Load().meta
-	return s.purgeable(m) <= m.purged && !s.purgeUnfinished.Load()
-}
 
 // OpenToClients reports whether the cluster is open to clients.
 func (s *Store) OpenToClients() bool { return s.published.Load().meta.openToClients }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -29,6 +30,13 @@ func puts(first, last uint64, key func(i uint64) string, value string) []Entry {
 		entries = append(entries, Entry{Index: i, Term: 1, Command: c.AppendTo(nil)})
 	}
 	return entries
+}
+
+// noise returns a value of that size that cannot be compressed.
+func noise(size int) []byte {
+	value := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+	return value
 }
 
 func letter(i uint64) string { return string(rune('a' + i%26)) }
@@ -159,7 +167,7 @@ func testViewOutlivesSwitch(t *testing.T, g testEngine) {
 	}
 
 	n := 0
-	if err := v.scan([]byte{}, nil, true, func(kv KeyValue) error {
+	if err := v.scan([]byte{}, nil, func(kv KeyValue) error {
 		n++
 		if string(kv.Value) != "old" {
 			t.Errorf("the old view shows %s=%s", kv.Key, kv.Value)
@@ -256,6 +264,7 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 
+	version := string(rowKey(nil, []byte("a"), 2))
 	for name, chunk := range map[string][]byte{
 		"an older layout":     row("mv", string(rune(layoutVersion-1))),
 		"a newer layout":      row("mv", string(rune(layoutVersion+1))),
@@ -263,29 +272,30 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		"a row of the future": row("i\x00", ""),
 		"a broken block":      row(string(rowHistory(eventPosition{2, 0})), "\x02"),
 		"a block's wrong end": row(string(rowHistory(eventPosition{3, 0})),
-			string(appendEvent(nil, 0, 2, []byte("a"), 0, nil))),
-		"half a bare block":           row(string(rowHistory(eventPosition{2, 0})), "\x00\x02\x01"),
-		"an earlier value of nothing": row(string(rowHistory(eventPosition{2, 0})), "\x00\x02\x01a\x01\x00"),
-		"two values":                  row("ka", "\x00\x02\x02\x01\x00v"),
-		"a value of no key":           row("v\x00\x00\x00\x00\x00\x00\x00\x02", "v"),
-		"a broken grave":              row("da", ""),
-		"a broken version":            row("ba", "\x01"),
-		"a broken lease":              row("l", "\x00\x00\x00"),
-		"an attached nothing":         row(string(rowAttached(nil, 1, nil)), ""),
-		"an empty key":                row("", ""),
-		"a broken applied row":        row("ma", "\x01"),
-		"a broken key":                row("ka", "\x01"),
-		"a broken window":             row("w\x00\x00\x00\x00\x00\x00\x00\x01", "\x01\x01\x01"),
-		"a window of no origin":       row("w", "\x01\x01"),
-		"half a row":                  row("ka", "123456")[:5],
+			string(AppendEvent(nil, 0, &Event{KV: KeyValue{Key: []byte("a"), ModRevision: 2}}))),
+		"half a block":                    row(string(rowHistory(eventPosition{2, 0})), "\x02\x01"),
+		"a later version replaced":        row(string(rowHistory(eventPosition{2, 0})), "\x02\x01a\x03\x00\x00"),
+		"two values":                      row(version, "\x00\x02\x02\x01\x00v"),
+		"a version of another revision":   row(version, "\x03\x03\x01\x00v"),
+		"a key without a revision":        row("ka", ""),
+		"a zero byte that is not escaped": row(strings.Replace(version, "a", "a\x00a", 1), ""),
+		"a value of no key":               row("v\x00\x00\x00\x00\x00\x00\x00\x02", "v"),
+		"a broken lease":                  row("l", "\x00\x00\x00"),
+		"an attached nothing":             row(string(rowAttached(nil, 1, nil)), ""),
+		"an empty key":                    row("", ""),
+		"a broken applied row":            row("ma", "\x01"),
+		"a broken key":                    row(version, "\x01"),
+		"a broken window":                 row("w\x00\x00\x00\x00\x00\x00\x00\x01", "\x01\x01\x01"),
+		"a window of no origin":           row("w", "\x01\x01"),
+		"half a row":                      row("ka", "123456")[:5],
 	} {
 		if err := in.Add(chunk); err == nil {
 			t.Errorf("%s was taken", name)
 		}
 	}
 
-	applied := "\x05\x01\x00\x02\x00\x00\x00" + string(make([]byte, 4+8)) // the state hash and the history sum are 0
-	err = in.Add(append(row("ka", "\x02\x02\x01\x00v"), row("ma", applied)...))
+	applied := meta{Applied: Applied{Index: 5, Term: 1}, revision: 2}
+	err = in.Add(append(row(version, "\x02\x02\x01\x00v"), row("ma", string(applied.append(nil)))...))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -119,11 +119,15 @@ func (s *rangeStream) readChunk(src state, lo []byte) (err error) {
 		s.count, err = s.rest.count(lo, s.hi)
 		return err
 	}
-	return withoutStop(src.scan(lo, s.hi, s.r.readsValues(), s.visit))
+	return withoutStop(src.scan(lo, s.hi, func(kv KeyValue) error { return s.visit(src, kv) }))
 }
 
 // visit adds a key to the chunk. It ends the scan at a key that is beyond the limit or belongs to the next chunk.
-func (s *rangeStream) visit(kv KeyValue) error {
+func (s *rangeStream) visit(src state, kv KeyValue) error {
+	if s.r.KeysOnly {
+		kv = kv.withoutValue()
+	}
+
 	cut := s.r.Limit > 0 && s.taken == s.r.Limit
 	size := answerBytes(&kv)
 	overflows := len(s.chunk) > 0 && s.size+size > s.maxChunkBytes
@@ -148,11 +152,12 @@ func (s *rangeStream) visit(kv KeyValue) error {
 		s.count++
 	}
 
-	if s.r.KeysOnly {
-		kv.Value = nil
+	kv, err := src.complete(kv)
+	if err != nil {
+		return err
 	}
 
-	s.chunk = append(s.chunk, kv.copy())
+	s.chunk = append(s.chunk, kv)
 	s.size += size
 	s.taken++
 	return nil

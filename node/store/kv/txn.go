@@ -14,9 +14,13 @@ type state interface {
 	// get returns a key's version. The caller owns the result. charge receives the size of the version in bytes before
 	// it is copied, and may return an error; nil accepts any size.
 	get(key []byte, charge func(bytes int) error) (KeyValue, bool, error)
+	// stat is get, but the value may be missing.
+	stat(key []byte) (KeyValue, bool, error)
 	// scan calls f for every key in [lo, hi) in order, until f returns an error, which it returns. A nil hi is no upper
-	// bound. f must not keep its argument. Unless values is set, separated values are missing.
-	scan(lo, hi []byte, values bool, f func(KeyValue) error) error
+	// bound. f must not keep its argument. Separated values may be missing.
+	scan(lo, hi []byte, f func(KeyValue) error) error
+	// complete returns a copy of a version that scan has found, with its value. The caller owns the result.
+	complete(kv KeyValue) (KeyValue, error)
 	// beginCount begins a count, which must be ended. nil means that keys can only be counted by a scan.
 	beginCount() *rangeCount
 }
@@ -24,13 +28,9 @@ type state interface {
 // source is the newest state, which a transaction reads.
 type source interface {
 	state
-	// stat is get without the value.
-	stat(key []byte) (KeyValue, bool, error)
 	// scanDeleted calls f for the keys in [lo, hi) that do not exist and were deleted at or after the compacted
 	// revision, in any order. All members know these. f works as in scan.
 	scanDeleted(lo, hi []byte, f func(key []byte) error) error
-	// eventsAfter calls f for the events after a revision that is not compacted, in order. Values may be missing.
-	eventsAfter(at Revision, f func(Event) error) error
 	lease(id int64) (Lease, bool)
 	leaseKeyCount(id int64) int
 	position() *meta
@@ -60,12 +60,18 @@ func (p *planner) holds(c *Compare) (bool, error) {
 		return holdsFor(c, kv, exists), err
 	}
 
-	if err := p.addScan(&p.compared, lo, hi, needsValue); err != nil {
+	if err := p.addScan(&p.compared, src, span{lo, hi}, needsValue); err != nil {
 		return false, err
 	}
 
 	all := holdsFor(c, KeyValue{}, false) // an empty range is compared like a missing key
-	err := src.scan(lo, hi, needsValue, func(kv KeyValue) error {
+	err := src.scan(lo, hi, func(kv KeyValue) (err error) {
+		if needsValue {
+			if kv, err = src.complete(kv); err != nil {
+				return err
+			}
+		}
+
 		all = holdsFor(c, kv, true)
 		if !all {
 			return errStop
@@ -241,13 +247,10 @@ func readRange(src source, r *RangeRequest, charge func(bytes int) error) (*Rang
 	if one {
 		var kv KeyValue
 		var ok bool
-		switch {
-		case !r.CountOnly:
+		if r.CountOnly { // without the value, which nothing would limit
+			kv, ok, err = then.stat(lo)
+		} else {
 			kv, ok, err = then.get(lo, charge)
-		case r.isPointRead(): // without the value, which nothing would limit
-			kv, ok, err = src.stat(lo)
-		default:
-			kv, ok, err = then.get(lo, nil)
 		}
 		if ok {
 			res.visit(r, kv)
@@ -267,7 +270,7 @@ func readRange(src source, r *RangeRequest, charge func(bytes int) error) (*Rang
 // answerBytes returns about how many bytes a key takes in a response.
 func answerBytes(kv *KeyValue) int {
 	const overhead = 256 // its KeyValue in a slice that grows, and the same again as a protocol buffer
-	return len(kv.Key) + len(kv.Value) + overhead
+	return len(kv.Key) + kv.ValueBytes() + overhead
 }
 
 // scanInto reads the keys of a range up to its limit and counts the rest.
@@ -282,16 +285,21 @@ func scanInto(src state, r *RangeRequest, res *RangeResult, lo, hi []byte, charg
 		return err
 	}
 
-	err = src.scan(lo, hi, r.readsValues(), func(kv KeyValue) error {
+	err = src.scan(lo, hi, func(kv KeyValue) error {
 		res.Count++
 		if res.includes(r, &kv) {
 			if r.dropsValue() {
-				kv.Value = nil
+				kv = kv.withoutValue()
 			}
 			if err := charge(answerBytes(&kv)); err != nil {
 				return err
 			}
-			res.KVs = append(res.KVs, kv.copy())
+
+			kv, err := src.complete(kv)
+			if err != nil {
+				return err
+			}
+			res.KVs = append(res.KVs, kv)
 		}
 
 		if rest != nil && res.Count > r.Limit {
@@ -346,14 +354,6 @@ func (r *RangeRequest) dropsValue() bool { return r.KeysOnly && r.Target != Sort
 
 // readsValues reports whether values are returned or used for sorting.
 func (r *RangeRequest) readsValues() bool { return !r.CountOnly && !r.dropsValue() }
-
-// copy returns a copy that the caller owns.
-func (kv KeyValue) copy() KeyValue {
-	kv.Key = bytes.Clone(kv.Key)
-	kv.Value = bytes.Clone(kv.Value)
-	kv.separated = false
-	return kv
-}
 
 func (r *RangeRequest) filtered() bool {
 	return r.MinMod != 0 || r.MaxMod != 0 || r.MinCreate != 0 || r.MaxCreate != 0

@@ -15,9 +15,8 @@ type KeyValue struct {
 	Version        int64
 	Lease          int64
 
-	// separated is set if the value is stored in a row of its own. It is only used between the store and its engine and
-	// never set in a result.
-	separated bool
+	// ref is set if the value is stored in a row of its own, and has not been read. It is never set in a result.
+	ref valueRef
 }
 
 // CommandID identifies a command uniquely: the member that proposed it, that member's boot, and the sequence within the
@@ -192,6 +191,8 @@ type PutRequest struct {
 	Lease                    int64
 	PrevKV                   bool
 	IgnoreValue, IgnoreLease bool
+
+	compressed []byte // Value as a block of S2, or nil; see Command.Compress
 }
 
 // DeleteRequest deletes the keys in [Key, End), as in RangeRequest.

@@ -5,71 +5,152 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"math"
+	"slices"
 
+	"github.com/cespare/xxhash/v2"
+	"github.com/klauspost/compress/s2"
+
+	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/kv/engine"
 )
 
-// A large value is separated: it is stored in a row of its own, whose key is the revision and the key of the write. The
-// key's row and the event in the history refer to it and contain everything else. The value is written once instead of
-// twice, in order of revisions, so compactions rarely rewrite it, and the rows that the database sorts by key are
-// small.
+// A large value is separated: it is compressed and stored in a row of its own, whose key is the revision and the key of
+// the write. The version's row and the event in the history refer to it and contain everything else. The value is
+// written once instead of twice, in order of revisions, so compactions rarely rewrite it, and the rows that the
+// database sorts by key are small.
+
+// valueRef describes a separated value. It is zero if the value is not separated.
+type valueRef struct {
+	bytes  uint32 // of the value
+	stored uint32 // bytes of its row; fewer if it is compressed
+	sum    uint64 // XXH64 of the value
+}
+
+func (kv *KeyValue) separated() bool { return kv.ref.stored > 0 }
+
+// ValueBytes returns the size of the value, also of one that the store has left out.
+func (kv *KeyValue) ValueBytes() int {
+	if kv.separated() {
+		return int(kv.ref.bytes)
+	}
+	return len(kv.Value)
+}
+
+// ValueSum returns the XXH64 of the value, also of one that the store has left out.
+func (kv *KeyValue) ValueSum() uint64 {
+	if kv.separated() {
+		return kv.ref.sum
+	}
+	return xxhash.Sum64(kv.Value)
+}
+
+// minCompressedBytes is the size of the smallest value that is worth compressing.
+const minCompressedBytes = 512
+
+// compress returns a value as a block of S2, or nil if that saves less than an eighth.
+func compress(value []byte) []byte {
+	if len(value) < minCompressedBytes {
+		return nil
+	}
+	if block := s2.Encode(nil, value); len(block) <= len(value)-len(value)/8 {
+		return block
+	}
+	return nil
+}
+
+// decompress returns the value in a block of S2, in buf if it fits. ok is false if the block is invalid or if the value
+// has more than maxBytes.
+func decompress(buf, block []byte, maxBytes int) (value []byte, ok bool) {
+	if size, err := s2.DecodedLen(block); err != nil || size > maxBytes {
+		return nil, false
+	}
+	value, err := s2.Decode(buf, block)
+	return value, err == nil
+}
+
+// separatedValue is the content of a row v in a batch.
+type separatedValue struct {
+	key      []byte
+	revision Revision
+	stored   []byte
+}
+
+// separate separates the value of a new version if it is large. compressed is the value as a block of S2, or nil if it
+// has not been compressed yet.
+func (b *batch) separate(kv *KeyValue, compressed []byte) {
+	if len(kv.Value) < b.s.opts.ValueSeparationThreshold {
+		return
+	}
+
+	stored := compressed
+	if stored == nil {
+		stored = compress(kv.Value)
+	}
+	if stored == nil || len(stored) >= len(kv.Value) {
+		stored = kv.Value
+	}
+
+	kv.ref = valueRef{
+		bytes:  uint32(len(kv.Value)),
+		stored: uint32(len(stored)),
+		sum:    xxhash.Sum64(kv.Value),
+	}
+	b.values = append(b.values, separatedValue{key: kv.Key, revision: kv.ModRevision, stored: stored})
+	b.valueBytes += len(kv.Value)
+}
 
 // rowValue returns the key of a separated value's row.
 func rowValue(dst []byte, at Revision, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(append(dst, prefixValue), uint64(at)), key...)
 }
 
-// appendStored appends a version in its stored form: like appendVersion, or, if the value is separated, a zero byte and
-// the version without the value.
+// appendStored appends a version in its stored form: nothing for a deletion; a zero byte and the version with a
+// reference in place of a separated value; and otherwise the same as appendVersion.
 func appendStored(b []byte, kv *KeyValue) []byte {
-	if !kv.separated {
+	switch {
+	case kv.Version == 0:
+		return b
+	case !kv.separated():
 		return appendVersion(b, kv)
 	}
-	bare := *kv
-	bare.Value = nil
-	return appendVersion(append(b, 0), &bare)
+
+	b = appendMetadata(append(b, 0), kv)
+	b = binary.AppendUvarint(b, uint64(kv.ref.bytes))
+	b = binary.AppendUvarint(b, uint64(kv.ref.stored))
+	return binary.LittleEndian.AppendUint64(b, kv.ref.sum)
 }
 
-// decodeStored decodes a version in its stored form. The value aliases b and is missing if it is separated.
+// decodeStored decodes a version that is not a deletion. The value aliases b and is missing if it is separated.
 func decodeStored(key, b []byte) (KeyValue, error) {
-	separated := len(b) > 0 && b[0] == 0 // no create revision is 0
-	if separated {
-		b = b[1:]
+	if len(b) == 0 || b[0] != 0 { // no create revision is 0
+		return decodeVersion(key, b)
 	}
-	kv, err := decodeVersion(key, b)
-	if err == nil && separated && len(kv.Value) > 0 {
-		return KeyValue{}, fmt.Errorf("row of key %q has a value, and a separated value as well: %w", key, ErrCorrupt)
+
+	kv, err := decodeVersion(key, b[1:])
+	if err != nil {
+		return KeyValue{}, err
 	}
-	kv.separated = separated
-	return kv, err
+
+	d := codec.NewDecoder(kv.Value)
+	size, stored := d.Uvarint(), d.Uvarint()
+	kv.Value = nil
+	kv.ref = valueRef{bytes: uint32(size), stored: uint32(stored), sum: d.Uint64()}
+	if !d.Done() || stored == 0 || stored > size || size > math.MaxInt32 {
+		return KeyValue{}, fmt.Errorf("row of key %q has an invalid reference to its value: %w", key, ErrCorrupt)
+	}
+	return kv, nil
 }
 
-// fetch adds the value to a version if it is separated. charge receives the size of the whole version in a response
-// before the value is copied: many clients may read large values at the same time, and a rejected read must not
-// allocate memory.
-func (kv *KeyValue) fetch(r engine.Reader, charge func(bytes int) error) error {
-	return kv.withValue(r, true, func(complete KeyValue) error {
-		if charge != nil {
-			if err := charge(answerBytes(&complete)); err != nil {
-				return err
-			}
-		}
-		if kv.separated {
-			kv.Value, kv.separated = bytes.Clone(complete.Value), false
-		}
+// fetch reads the value of a version if it is separated. The value is in *buf, which grows as needed. If buf is nil,
+// the caller owns the value.
+func (kv *KeyValue) fetch(r engine.Reader, buf *[]byte) error {
+	if !kv.separated() {
 		return nil
-	})
-}
-
-// withValue calls f with the version, including a separated value if values is set, and returns its error. The version
-// is valid until f returns, because the value is not copied.
-func (kv *KeyValue) withValue(r engine.Reader, values bool, f func(KeyValue) error) error {
-	if !kv.separated || !values {
-		return f(*kv)
 	}
 
 	var name [128]byte
-	value, closer, err := r.Get(rowValue(name[:0], kv.ModRevision, kv.Key))
+	stored, closer, err := r.Get(rowValue(name[:0], kv.ModRevision, kv.Key))
 	switch {
 	case err != nil:
 		return readError(fmt.Sprintf("the value of key %q of revision %d", kv.Key, kv.ModRevision), err)
@@ -78,8 +159,46 @@ func (kv *KeyValue) withValue(r engine.Reader, values bool, f func(KeyValue) err
 			kv.Key, kv.ModRevision, ErrCorrupt)
 	}
 
-	complete := *kv
-	complete.Value = value
-	err = f(complete)
-	return cmp.Or(closer.Close(), err) // errStop must not hide an error
+	if buf == nil {
+		buf = new([]byte)
+	}
+	return cmp.Or(kv.setValue(stored, buf), closer.Close())
+}
+
+// setValue sets a separated value from its row, using buf as fetch does.
+func (kv *KeyValue) setValue(stored []byte, buf *[]byte) error {
+	ok := true
+	if kv.ref.stored < kv.ref.bytes {
+		*buf, ok = decompress(*buf, stored, int(kv.ref.bytes))
+	} else {
+		*buf = append((*buf)[:0], stored...)
+	}
+	if !ok || xxhash.Sum64(*buf) != kv.ref.sum {
+		return fmt.Errorf("the value of key %q of revision %d does not match its checksum: %w",
+			kv.Key, kv.ModRevision, ErrCorrupt)
+	}
+
+	kv.Value = slices.Clip(*buf)
+	kv.ref = valueRef{}
+	return nil
+}
+
+// complete returns a copy of a scanned version, with its value. The caller owns it.
+func (kv KeyValue) complete(r engine.Reader) (KeyValue, error) {
+	kv.Key = bytes.Clone(kv.Key)
+	if kv.separated() && len(kv.Value) == 0 { // a batch has the values of its own writes
+		err := kv.fetch(r, nil)
+		return kv, err
+	}
+
+	kv.Value = bytes.Clone(kv.Value)
+	kv.ref = valueRef{}
+	return kv, nil
+}
+
+// withoutValue returns a version with an empty value.
+func (kv KeyValue) withoutValue() KeyValue {
+	kv.Value = nil
+	kv.ref = valueRef{}
+	return kv
 }

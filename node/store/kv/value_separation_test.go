@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,65 +9,63 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/kv/memory"
 )
 
-// separatedRows returns the rows of separated values in a view, and those that other rows and events refer to.
-func separatedRows(t testing.TB, v *View) (present, referenced map[string]bool) {
-	t.Helper()
-	present, referenced = map[string]bool{}, map[string]bool{}
-
-	refer := func(kv KeyValue) {
-		if kv.separated {
-			referenced[string(rowValue(nil, kv.ModRevision, kv.Key))] = true
-		}
-	}
-
-	must(t, v.rows(nil, func(key, value []byte) error {
-		switch key[0] {
-		case prefixValue:
-			present[string(key)] = true
-		case prefixKey, prefixKept:
-			kv, err := decodeStored(key[1:], value)
-			refer(kv)
-			return err
-		case prefixHistory:
-			return EachEvent(value, func(e Event) bool {
-				refer(e.KV)
-				refer(KeyValue{Key: e.KV.Key, ModRevision: e.PrevRevision, separated: e.prevSeparated})
-				return true
-			})
-		}
-		return nil
-	}))
-
-	return present, referenced
-}
-
-// compareSeparated checks that every separated value is referred to and that every needed reference has a value.
-func (p *modelTest) compareSeparated(s *Store) {
+// compareRows checks that the rows of versions and values are exactly those that the history needs, as far as GC has
+// come, and that they add up to UsedBytes.
+func (p *modelTest) compareRows(s *Store) {
 	p.t.Helper()
 	v := s.View()
 	defer mustClose(p.t, v)
 
-	present, referenced := separatedRows(p.t, v)
-	replaced := map[string]bool{} // no read needs these values
-	must(p.t, eachEvent(v.snap, 0, func(e Event) error {
-		if e.KV.ModRevision <= min(v.meta.compacted, v.meta.purged+1) {
-			replaced[string(rowValue(nil, e.PrevRevision, e.KV.Key))] = true
-		}
-		return nil
+	removable := map[string]bool{} // the rows of versions that an event will remove
+	used := int64(0)
+	must(p.t, eachBlock(v.snap, eventPosition{}, func(_ eventPosition, block []byte) error {
+		used += blockRowBytes(block)
+		return EachEvent(block, func(e Event) bool {
+			removable[string(rowKey(nil, e.KV.Key, e.replaced.revision))] = true
+			if e.Deletion() {
+				removable[string(rowKey(nil, e.KV.Key, e.KV.ModRevision))] = true
+			}
+			return true
+		})
 	}))
 
-	for row := range referenced {
-		if !present[row] && !replaced[row] {
-			p.fatalf("value %q is not there", row)
-		}
-	}
+	values := map[string]bool{}
+	var laterKey []byte
+	must(p.t, eachRowOfKind(v.snap, "versions", prefixKey, func(row, value []byte) error {
+		at, err := revisionOf(row)
+		must(p.t, err)
+		kv, err := decodeRow(keyOf(row), at, value)
 
-	for row := range present {
-		if !referenced[row] {
+		present := kv.Version > 0 && !bytes.Equal(kv.Key, laterKey)
+		if !present && !removable[string(row)] {
+			p.fatalf("no event will remove version %d of key %q", at, kv.Key)
+		}
+		if kv.separated() {
+			values[string(rowValue(nil, at, kv.Key))] = true
+		}
+
+		meta := kv.keyMeta()
+		used += meta.place().rowBytes(kv.Key)
+		laterKey = bytes.Clone(kv.Key)
+		return err
+	}))
+
+	must(p.t, eachRowOfKind(v.snap, "values", prefixValue, func(row, _ []byte) error {
+		if !values[string(row)] {
 			p.fatalf("nothing refers to value %q", row)
 		}
+		delete(values, string(row))
+		return nil
+	}))
+	if len(values) > 0 {
+		p.fatalf("values are missing: %v", values)
+	}
+	if used != v.meta.usedBytes {
+		p.fatalf("the rows take %d bytes, but the store has counted %d", used, v.meta.usedBytes)
 	}
 }
 
@@ -80,7 +79,8 @@ func (w *entryBuilder) compact(revision Revision) Entry {
 	return w.command(Command{Compact: &Compaction{Revision: revision}})
 }
 
-// TestValueSeparation: large values are stored once, in rows of their own, for as long as a read can see them.
+// TestValueSeparation: large values are stored once, compressed, in rows of their own, for as long as a read can see
+// them.
 func TestValueSeparation(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		w, o := &entryBuilder{}, g.options("s")
@@ -96,8 +96,10 @@ func TestValueSeparation(t *testing.T) {
 			var got []string
 			must(t, v.rows(nil, func(key, value []byte) error {
 				if key[0] == prefixValue {
-					got = append(got, fmt.Sprintf("%d %s=%s", key[8], key[9:], value[:1]))
-				} else if len(value) >= 600 {
+					raw, _ := decompress(nil, value, 600)
+					got = append(got, fmt.Sprintf("%d %s=%.1s", key[8], key[9:], raw))
+				}
+				if len(value) >= 600 {
 					t.Errorf("row %q has %d bytes", key, len(value))
 				}
 				return nil
@@ -162,6 +164,71 @@ func TestMissingValueIsCorruption(t *testing.T) {
 			t.Errorf("keys alone: %v %v", res, err)
 		}
 	})
+}
+
+// TestWrongValueIsCorruption: a row that holds another value than its version describes is never returned.
+func TestWrongValueIsCorruption(t *testing.T) {
+	w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
+	defer mustClose(t, s)
+	mustApply(t, s, []Entry{w.put("a", value("1"))})
+
+	for name, row := range map[string][]byte{
+		"another value":  compress([]byte(value("2"))),
+		"a larger value": compress([]byte(value("11"))),
+		"no block":       []byte("\xff"),
+	} {
+		rows := s.gen.db.NewBatch(0)
+		must(t, errors.Join(rows.Set(rowValue(nil, 2, []byte("a")), row), rows.Commit(), rows.Close()))
+		if _, err := s.Read(t.Context(), get("a")); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestCompressedCommands: a value is compressed in the log if that saves space, and unless it would grow more than
+// maxExpansion times. In each case the store returns it as it was put.
+func TestCompressedCommands(t *testing.T) {
+	random := noise(4000)
+	for name, test := range map[string]struct {
+		value      []byte
+		compressed bool
+	}{
+		"compressible": {bytes.Repeat(random[:1000], 4), true},
+		"random":       {random, false},
+		"small":        {bytes.Repeat(random[:100], 4), false},
+		"zeros":        {make([]byte, 4000), false},
+	} {
+		c := commandOf(Op{Txn: &Txn{Success: []Op{{Put: &PutRequest{Key: []byte("a"), Value: test.value}}}}})
+		c.ID = CommandID{Origin: 1, Boot: 1, Seq: 1}
+		c.Compress()
+		encoded := c.AppendTo(nil)
+		if got := len(encoded) < len(test.value); got != test.compressed {
+			t.Errorf("%s: a value of %d bytes makes a command of %d", name, len(test.value), len(encoded))
+		}
+
+		s := mustOpen(t, "s", onDisk(memory.New()))
+		mustApply(t, s, []Entry{{Index: 1, Term: 1, Command: encoded}})
+		res, err := s.Read(t.Context(), get("a"))
+		if err != nil || !bytes.Equal(res.Responses[0].Range.KVs[0].Value, test.value) {
+			t.Errorf("%s: another value was read: %v", name, err)
+		}
+		mustClose(t, s)
+	}
+}
+
+// TestInvalidCompressedValues: a command does not decode if a value does not, or if it would take too much memory.
+func TestInvalidCompressedValues(t *testing.T) {
+	valid := compress(bytes.Repeat([]byte("0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"), 10))
+	for name, block := range map[string][]byte{
+		"cut":       valid[:len(valid)-1],
+		"too large": compress(make([]byte, 1<<20)),
+		"empty":     {},
+	} {
+		c := commandOf(Op{Put: &PutRequest{Key: []byte("a"), compressed: block}})
+		if _, err := DecodeCommand(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }
 
 // BenchmarkRangeSeparatedValues reads a range with and without separated values.

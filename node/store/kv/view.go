@@ -77,6 +77,8 @@ func (u unreadable) Get([]byte) ([]byte, io.Closer, error) { return nil, nil, u.
 
 func (u unreadable) NewIter(_, _ []byte) (engine.Iterator, error) { return nil, u.err }
 
+func (u unreadable) NewFinder() (engine.Finder, error) { return nil, u.err }
+
 func (u unreadable) Close() error { return nil }
 
 // Close releases the state.
@@ -105,14 +107,12 @@ func (v *View) lease(int64) (Lease, bool) { return Lease{}, true }
 func (v *View) leaseKeyCount(int64) int { return 0 }
 
 func (v *View) scanDeleted(lo, hi []byte, f func(key []byte) error) error {
-	return scanTombstones(v.snap, lo, hi, v.meta.compacted, f)
+	return v.stateAt(latest).scanDeleted(lo, hi, v.meta.compacted, f)
 }
 
-func (v *View) eventsAfter(at Revision, f func(Event) error) error { return eachEvent(v.snap, at+1, f) }
+func (v *View) atRevision(at Revision) (state, error) { return v.stateAt(at), nil }
 
-func (v *View) atRevision(at Revision) (state, error) {
-	return newPastState(v.snap, at, v), nil
-}
+func (v *View) stateAt(at Revision) storedState { return storedState{r: v.snap, at: at, view: v} }
 
 // Events calls f for all events from revision from to the view's revision, in order, until f returns false. f must not
 // keep the event. It returns ErrCompacted if some of these events may have been purged.
@@ -143,16 +143,15 @@ func (v *View) RetainedEvents(after Revision, f func(Event) bool) error {
 }
 
 func (v *View) events(from Revision, f func(Event) bool) error {
+	var value []byte
 	return withoutStop(eachEvent(v.snap, from, func(e Event) error {
-		return e.KV.withValue(v.snap, true, func(kv KeyValue) error {
-			e.KV = kv
-			e.KV.separated = false
-			e.prevSeparated = false
-			if !f(e) {
-				return errStop
-			}
-			return nil
-		})
+		if err := e.KV.fetch(v.snap, &value); err != nil {
+			return err
+		}
+		if !f(e) {
+			return errStop
+		}
+		return nil
 	}))
 }
 
@@ -177,7 +176,6 @@ func (v *View) RevisionEvents(at Revision, first uint32, f func(Event) error) er
 			if err := e.KV.fetch(v.snap, nil); err != nil {
 				return err
 			}
-			e.prevSeparated = false
 			return f(e)
 		})
 		if err != nil {
@@ -191,31 +189,36 @@ func (v *View) RevisionEvents(at Revision, first uint32, f func(Event) error) er
 // PrevKV returns the version that an event replaced. ok is false if the key did not exist or if the previous revision
 // is compacted. The caller owns the result.
 func (v *View) PrevKV(e Event) (kv KeyValue, ok bool, err error) {
-	if e.PrevRevision == 0 || e.KV.ModRevision-1 < v.meta.compacted {
+	if e.KV.ModRevision-1 < v.meta.compacted {
 		return KeyValue{}, false, nil
 	}
-	return pastState{r: v.snap, at: e.KV.ModRevision - 1}.findVersion(e.KV.Key, e.PrevRevision, nil)
+	return v.stateAt(e.KV.ModRevision-1).get(e.KV.Key, nil)
 }
 
 // Leases calls f for every lease, ordered by ID as an unsigned number, until f returns false.
 func (v *View) Leases(f func(Lease) bool) error { return eachLease(v.snap, f) }
 
-func (v *View) stat(key []byte) (KeyValue, bool, error) { return getStored(v.snap, prefixKey, key) }
+func (v *View) stat(key []byte) (KeyValue, bool, error) { return v.stateAt(latest).stat(key) }
 
 func (v *View) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
-	return getKey(v.snap, key, charge)
+	return v.stateAt(latest).get(key, charge)
 }
 
-func (v *View) scan(lo, hi []byte, values bool, f func(KeyValue) error) error {
-	const every = 256 // keys between two checks of the context
-	seen := 0
-	return scanKeys(v.snap, lo, hi, values, func(kv KeyValue) error {
-		if seen%every == 0 && v.ctx.Err() != nil {
-			return v.ctx.Err()
+func (v *View) scan(lo, hi []byte, f func(KeyValue) error) error {
+	return v.stateAt(latest).scan(lo, hi, f)
+}
+
+func (v *View) complete(kv KeyValue) (KeyValue, error) { return kv.complete(v.snap) }
+
+// withValues returns a function that reads the value of a version and passes both to f, which must not keep them.
+func (v *View) withValues(f func(KeyValue) error) func(KeyValue) error {
+	var value []byte
+	return func(kv KeyValue) error {
+		if err := kv.fetch(v.snap, &value); err != nil {
+			return err
 		}
-		seen++
 		return f(kv)
-	})
+	}
 }
 
 // Export passes the whole state to f in chunks, in order. A chunk is a sequence of rows, each as length-prefixed key

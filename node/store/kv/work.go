@@ -13,7 +13,7 @@ import (
 // transaction writes anything, and limited (limit.Work).
 //
 // All members must count the same. The count therefore uses only the transaction and the logical state before it: keys
-// and values, and the deletions and events since the compacted revision. It does not depend on what a member really
+// and values, and the deletions since the compacted revision. It does not depend on what a member really
 // reads, which differs with its batches, its purged history, and whether it creates the response.
 //
 // The first pass over a key is free, once for the compares, once for the ranges and once for the deletes. So a store of
@@ -23,11 +23,10 @@ import (
 const (
 	// bytesPerKey is how many bytes of keys and values count as one more key.
 	bytesPerKey = 256
-	// seekWork is the work to open an iterator: to begin a scan, or to find an event.
+	// seekWork is the work to open an iterator.
 	seekWork = 100
 	// localWork stands for work that differs between members, and so can only be limited by how often it occurs: to
-	// pass rows that the engine has not removed yet, to derive a past state from a batch, or to find an old event in a
-	// revision of any size.
+	// pass rows that the engine has not removed yet, or to derive a past state from a batch.
 	localWork = 3000
 	// overlapWork replaces localWork for a scan that overlaps an earlier one in a writing transaction. Nothing bounds
 	// the rows of keys that were deleted before the compacted revision, so a write may pass them only about 30 times.
@@ -39,8 +38,7 @@ const (
 type work struct {
 	src source
 	max int // in keys
-	// writing is set for a transaction that goes through the log. Only then do reads of the past count with their
-	// history: any other read delays no write, and ends with its request.
+	// writing is set for a transaction that goes through the log. Any other delays no write, and ends with its request.
 	writing bool
 	// estimating counts the first pass over a key as well; see AwaitTurn.
 	estimating bool
@@ -63,9 +61,9 @@ func (w *work) add(keys int) error {
 // addBytes counts a visit of a key with that many bytes.
 func (w *work) addBytes(bytes int) error { return w.add(1 + bytes/bytesPerKey) }
 
-// addScan counts a scan of [lo, hi), and adds it to the earlier scans of its kind. A nil hi is no upper bound.
-func (w *work) addScan(earlier *coverage, lo, hi []byte, values bool) error {
-	repeated := earlier.add(span{lo, hi})
+// addScan counts a scan of some keys of a state, and adds it to the earlier scans of its kind.
+func (w *work) addScan(earlier *coverage, scanned state, keys span, values bool) error {
+	repeated := earlier.add(keys)
 	cost := seekWork
 	switch {
 	case len(repeated) > 0 && w.writing:
@@ -82,12 +80,12 @@ func (w *work) addScan(earlier *coverage, lo, hi []byte, values bool) error {
 	}
 
 	if w.estimating {
-		repeated = []span{{lo, hi}}
+		repeated = []span{keys}
 	}
 
 	addDeleted := func(key []byte) error { return w.addBytes(len(key)) } // the engine may still have their rows
 	for _, s := range repeated {
-		if err := w.addKeys(s, values); err != nil {
+		if err := w.addKeys(scanned, s, values); err != nil {
 			return err
 		}
 		if err := w.src.scanDeleted(s.lo, s.hi, addDeleted); err != nil {
@@ -98,12 +96,12 @@ func (w *work) addScan(earlier *coverage, lo, hi []byte, values bool) error {
 }
 
 // addKeys counts the keys of a span.
-func (w *work) addKeys(s span, values bool) error {
-	return w.src.scan(s.lo, s.hi, values, func(kv KeyValue) error {
-		if !values { // some members would have the value nevertheless
-			kv.Value = nil
+func (w *work) addKeys(scanned state, s span, values bool) error {
+	return scanned.scan(s.lo, s.hi, func(kv KeyValue) error {
+		if !values {
+			kv = kv.withoutValue()
 		}
-		return w.addBytes(len(kv.Key) + len(kv.Value))
+		return w.addBytes(len(kv.Key) + kv.ValueBytes())
 	})
 }
 
@@ -118,40 +116,17 @@ func (w *work) addRange(r *RangeRequest) error {
 	if one {
 		hi = append(bytes.Clone(lo), 0)
 	}
-	if err := w.addScan(&w.read, lo, hi, one || r.readsValues()); err != nil {
-		return err
-	}
 	if r.Revision > 0 && w.writing {
-		return w.addHistory(r.Revision, span{lo, hi})
+		if err := w.add(localWork); err != nil {
+			return err
+		}
 	}
-	return nil
-}
 
-// addHistory counts what it takes to follow the keys of a span back to a revision; see pastState.
-func (w *work) addHistory(at Revision, keys span) error {
-	if err := w.add(localWork); err != nil {
+	then, err := stateFor(w.src, r)
+	if err != nil {
 		return err
 	}
-
-	var revision Revision
-	var events, wanted int // of that revision so far. The search for each wanted event reads all its events
-	return w.src.eventsAfter(at, func(e Event) error {
-		if e.KV.ModRevision != revision {
-			revision = e.KV.ModRevision
-			events, wanted = 0, 0
-		}
-
-		events++
-		cost := 1 + len(e.KV.Key)/bytesPerKey + wanted
-		if keys.contains(e.KV.Key) {
-			wanted++
-			cost += seekWork + events
-			if e.PrevRevision <= at { // the key's first event since; its next search may end in purged history
-				cost += localWork
-			}
-		}
-		return w.add(cost)
-	})
+	return w.addScan(&w.read, then, span{lo, hi}, one || r.readsValues())
 }
 
 // addDelete counts a delete.
@@ -160,7 +135,7 @@ func (w *work) addDelete(d *DeleteRequest) error {
 	if one {
 		return nil
 	}
-	return w.addScan(&w.deleted, lo, hi, false)
+	return w.addScan(&w.deleted, w.src, span{lo, hi}, false)
 }
 
 // addPut counts a put. The first value that is kept is free: a request has contained it.

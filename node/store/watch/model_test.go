@@ -63,9 +63,6 @@ func (s *store) write(cut func() bool, revisions ...[]kv.KeyValue) kv.Changes {
 func (s *store) eventLocked(c kv.KeyValue) kv.Event {
 	e := kv.Event{KV: kv.KeyValue{Key: c.Key, ModRevision: s.mu.revision}}
 	prev := newestBefore(s.mu.all, c.Key, s.mu.revision)
-	if prev != nil {
-		e.PrevRevision = prev.KV.ModRevision
-	}
 	if c.Value == nil {
 		return e
 	}

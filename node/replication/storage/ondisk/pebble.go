@@ -54,7 +54,7 @@ func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 		ReserveBytes: uint64(s.FlushBound()),
 		Wait:         func(err error) error { return p.waitForSpace(s, err) },
 	}
-	options.Clock = lsm.Clock{Now: time.Now, After: time.After}
+	options.Clock = time.Now
 	options.MemTableBytes = min(uint64(storage.SegmentBytes(s.Size())), options.MemTableBytes)
 
 	options.OnCorruption = func(err error) {

@@ -4,6 +4,7 @@
 package engine
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -12,6 +13,24 @@ import (
 // ErrCorrupt matches all errors about damaged stored data. Both engines return it when they open and when they read,
 // with the name of the damaged file or row.
 var ErrCorrupt = errors.New("store is damaged")
+
+// The keys of versioned rows begin with VersionedKind. Their prefix ends with the first PrefixEnd, and the rest tells
+// the versions apart. Any other key is a prefix as a whole. All rows are sorted by the bytes of their keys.
+const (
+	VersionedKind = 'k'
+	PrefixEnd     = "\x00\x01"
+)
+
+// Split returns the length of a key's prefix.
+func Split(key []byte) int {
+	if len(key) == 0 || key[0] != VersionedKind {
+		return len(key)
+	}
+	if end := bytes.Index(key, []byte(PrefixEnd)); end >= 0 {
+		return end + len(PrefixEnd)
+	}
+	return len(key)
+}
 
 // Engine stores the generations of one store. Calls must not be concurrent, except for Open and Remove of different
 // generations.
@@ -37,6 +56,8 @@ type Reader interface {
 	Get(key []byte) (value []byte, closer io.Closer, err error)
 	// NewIter iterates over the rows in [lo, hi) in order; nil is no bound.
 	NewIter(lo, hi []byte) (Iterator, error)
+	// NewFinder returns a Finder for the state as it is now.
+	NewFinder() (Finder, error)
 }
 
 // Iterator starts before the first row.
@@ -46,6 +67,9 @@ type Iterator interface {
 	First() bool
 	Next() bool
 	Seek(key []byte) bool
+	// NextPrefix is Next to the first row with another prefix, however many rows lie between. The upper bound must be a
+	// prefix as a whole.
+	NextPrefix() bool
 	// SetBounds replaces the bounds, neither of which may be nil. The next move must be First or Seek.
 	SetBounds(lo, hi []byte)
 	Key() []byte
@@ -55,12 +79,11 @@ type Iterator interface {
 	Close() error
 }
 
-// Finder looks up single rows in the state that was the newest when it was created. It is cheaper than Get for missing
-// rows.
+// Finder looks up single versioned rows. Unlike an Iterator, it skips the tables that lack a prefix.
 type Finder interface {
-	// Find returns the value of a key, which is valid until the next call and must not be modified. ok is false if
-	// there is no such row.
-	Find(key []byte) (value []byte, ok bool, err error)
+	// Find returns the first row at or after a key that has the key's prefix. found is nil if there is none. The
+	// results are valid until the next call and must not be modified.
+	Find(key []byte) (found, value []byte, err error)
 	Close() error
 }
 
@@ -78,8 +101,6 @@ type DB interface {
 	// NewDurableIter is NewIter on the state that would survive a loss of power now.
 	NewDurableIter(lo, hi []byte) (Iterator, error)
 	NewSnapshot() Snapshot
-	// NewFinder returns a Finder for rows in [lo, hi).
-	NewFinder(lo, hi []byte) (Finder, error)
 	// NewBatch starts a batch of about the given number of bytes.
 	NewBatch(size int) Batch
 	// NewLoader starts a bulk load into an empty generation.
@@ -110,6 +131,8 @@ type Loader interface {
 type Batch interface {
 	Set(key, value []byte) error
 	Delete(key []byte) error
+	// DeleteSized is Delete for a row whose value has that many bytes. It lets the engine free large rows first.
+	DeleteSized(key []byte, valueBytes int) error
 	Commit() error
 	Close() error
 }

@@ -26,7 +26,7 @@ func TestBufferedTables(t *testing.T) {
 				return failure
 			}))
 
-			f, err := bufferedFS{disk}.Create("1.sst", flushing)
+			f, err := bufferedFS{disk}.Create("1.sst", vfs.WriteCategoryUnspecified)
 			if err != nil {
 				t.Fatal(err)
 			}

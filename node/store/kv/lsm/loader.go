@@ -42,12 +42,15 @@ var _ engine.Loader = (*loader)(nil)
 func newLoader(db *pebble.DB, e *Engine, number uint64) *loader {
 	options := e.options(func(error) {}) // only used for writing
 	options.EnsureDefaults()
+	writer := options.MakeWriterOptions(lowestLevel, Format.MaxTableFormat())
+	writer.DisableValueBlocks = true // as in splitByKind
+
 	return &loader{
 		db:      db,
 		fs:      e.opts.FS,
 		dir:     e.path(generationName(number) + "-tables"),
 		limit:   memTables * int(e.opts.MemTableBytes),
-		options: options.MakeWriterOptions(lowestLevel, Format.MaxTableFormat()),
+		options: writer,
 	}
 }
 

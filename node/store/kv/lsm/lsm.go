@@ -1,15 +1,5 @@
 // Package lsm is the storage engine for production: each generation is a Pebble database without a write-ahead log, in
 // a directory of its own beside the file that names the current one. The package doc of kv specifies the files.
-//
-// # Throttled compactions
-//
-// During writes, flushes and compactions that are not urgent pause regularly, which leaves the processors to requests
-// (compaction_throttle.go). On two cores, the p99 of puts fell to 0.7 with 64 and 1000 clients, and from 215 ms to
-// between 27 and 72 ms while 100,000 leases expire. These figures include a change of the tables' boundaries, see
-// hack/e2e/bench/findings.md.
-//
-// A zero Options.Clock turns throttling off. To remove it, delete that field and the throttler; Pebble then uses its
-// own scheduler. Nothing on disk changes.
 package lsm
 
 import (
@@ -43,8 +33,6 @@ type Options struct {
 	Logger    pebble.Logger
 	// DiskFull configures waiting while the disk is full or no file descriptor is left; the zero value does not wait.
 	DiskFull DiskFullPolicy
-	// Clock throttles flushes and compactions during writes; the zero value does not throttle.
-	Clock Clock
 	// Work, if not nil, counts batches. With DiskFull it also counts writes to tables, and waits.
 	Work *atomic.Uint64
 	// ReadOnly opens databases for reading only and changes nothing on disk. It is for tools.
@@ -77,23 +65,23 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 	cache := pebble.NewCache(e.opts.BlockCacheBytes + 2*int64(e.opts.MemTableBytes))
 	defer cache.Unref()
 
-	options, throttler := e.options(onCorruption), newThrottler(e.opts.Clock)
+	options := e.options(onCorruption)
 	options.Cache = cache
 	options.ErrorIfNotExists = exists
 	options.ReadOnly = e.opts.ReadOnly
-	throttler.install(options)
 	p, err := pebble.Open(dir, options)
 	if err != nil {
 		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
 	}
 
-	return db{p, number, e, throttler}, nil
+	return db{p, number, e}, nil
 }
 
 // options returns the Pebble options that all databases share.
 func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	options := &pebble.Options{
 		FS:                          newRetryFS(bufferedFS{orderedFS{e.opts.FS}}, e.opts.DiskFull, e.opts.Work),
+		Comparer:                    newComparer(),
 		DisableWAL:                  true,
 		MemTableSize:                e.opts.MemTableBytes,
 		MaxOpenFiles:                e.opts.OpenFiles,
@@ -111,21 +99,45 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	// A bloom filter avoids most reads of tables that do not contain the key. A single-level index saves one block per
 	// read.
 	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), IndexBlockSize: 256 << 10}
-	// Compression of data that is rewritten repeatedly costs more processor time than the saved disk space is worth.
+	// The store compresses large values itself, once. Pebble would do that again at every compaction.
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	options.Experimental.SpanPolicyFunc = splitByKind
 	e.opts.DiskFull.limitTables(options)
 	return options
 }
 
+// newComparer returns Pebble's default order of keys, with the prefixes of engine.Split. Bloom filters contain the
+// prefixes.
+func newComparer() *pebble.Comparer {
+	c := *pebble.DefaultComparer
+	c.Split = engine.Split
+	c.ImmediateSuccessor = nextPrefix
+	return &c
+}
+
+// nextPrefix appends the smallest prefix that is greater than the given one.
+func nextPrefix(dst, prefix []byte) []byte {
+	dst = append(append(dst, prefix...), 0)
+	if engine.Split(dst[len(dst)-len(prefix)-1:]) > len(prefix) {
+		return dst
+	}
+
+	// The prefix ends with engine.PrefixEnd, so any longer key is one of its versions.
+	dst = dst[:len(dst)-1]
+	dst[len(dst)-1]++
+	return dst
+}
+
 // splitByKind ends a table whenever the first byte of the keys changes. Rows of different kinds are never in one table,
 // so a compaction can process one kind alone. From level 0 Pebble still adds adjacent tables that overlap nothing
 // below, as long as the compaction does not become too large.
 func splitByKind(start []byte) (pebble.SpanPolicy, []byte, error) {
+	// Values stay in the blocks of their keys, where Pebble reports any damage with the name of the file.
+	policy := pebble.SpanPolicy{DisableValueSeparationBySuffix: true}
 	if len(start) == 0 || start[0] == 0xff {
-		return pebble.SpanPolicy{}, nil, nil
+		return policy, nil, nil
 	}
-	return pebble.SpanPolicy{}, []byte{start[0] + 1}, nil
+	return policy, []byte{start[0] + 1}, nil
 }
 
 // openError adds ErrCorrupt to a failure to open the database, unless the operating system reports another cause (a
@@ -155,9 +167,8 @@ func markCorruption(err error) error {
 // db is an open generation.
 type db struct {
 	*pebble.DB
-	number    uint64
-	e         *Engine
-	throttler *throttler
+	number uint64
+	e      *Engine
 }
 
 // The types below consist of one pointer each, so converting them to an interface does not allocate.
@@ -187,6 +198,20 @@ func newIter(r pebble.Reader, o *pebble.IterOptions) (engine.Iterator, error) {
 	return iterator{it}, nil
 }
 
+// newFinder uses an iterator that also checks the bloom filters of the lowest level. Otherwise it would read a block of
+// that level to find that a key is missing.
+func newFinder(r pebble.Reader) (engine.Finder, error) {
+	it, err := r.NewIter(&pebble.IterOptions{
+		LowerBound:   []byte{engine.VersionedKind},
+		UpperBound:   []byte{engine.VersionedKind + 1},
+		UseL6Filters: true,
+	})
+	if err != nil {
+		return nil, markCorruption(err)
+	}
+	return finder{it}, nil
+}
+
 func (d db) Get(key []byte) ([]byte, io.Closer, error) { return get(d.DB, key) }
 
 func (d db) NewIter(lo, hi []byte) (engine.Iterator, error) {
@@ -199,18 +224,9 @@ func (d db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
 
 func (d db) NewSnapshot() engine.Snapshot { return snapshot{d.DB.NewSnapshot()} }
 
-// NewFinder uses an iterator that also checks the bloom filters of the lowest level. Get does not: it reads a block of
-// that level to find that a key is missing.
-func (d db) NewFinder(lo, hi []byte) (engine.Finder, error) {
-	it, err := d.DB.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, UseL6Filters: true})
-	if err != nil {
-		return nil, markCorruption(err)
-	}
-	return finder{it}, nil
-}
+func (d db) NewFinder() (engine.Finder, error) { return newFinder(d.DB) }
 
 func (d db) NewBatch(size int) engine.Batch {
-	d.throttler.written.Add(1)
 	d.e.opts.Work.Add(1)
 	return batch{d.NewBatchWithSize(size)}
 }
@@ -227,20 +243,28 @@ func (s snapshot) NewIter(lo, hi []byte) (engine.Iterator, error) {
 	return newIter(s.Snapshot, &pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 }
 
+func (s snapshot) NewFinder() (engine.Finder, error) { return newFinder(s.Snapshot) }
+
 func (b batch) Set(key, value []byte) error { return b.Batch.Set(key, value, nil) }
 
 func (b batch) Delete(key []byte) error { return b.Batch.Delete(key, nil) }
+
+func (b batch) DeleteSized(key []byte, valueBytes int) error {
+	return b.Batch.DeleteSized(key, uint32(valueBytes), nil)
+}
 
 func (b batch) Commit() error { return b.Batch.Commit(pebble.NoSync) }
 
 func (i iterator) Seek(key []byte) bool { return i.SeekGE(key) }
 
-func (f finder) Find(key []byte) ([]byte, bool, error) {
+func (f finder) Find(key []byte) (found, value []byte, err error) {
 	if !f.SeekPrefixGE(key) {
-		return nil, false, markCorruption(f.Error())
+		return nil, nil, markCorruption(f.Error())
 	}
-	value, err := f.ValueAndErr()
-	return value, err == nil, markCorruption(err)
+	if value, err = f.ValueAndErr(); err != nil {
+		return nil, nil, markCorruption(err)
+	}
+	return f.Key(), value, nil
 }
 
 func (i iterator) Error() error { return markCorruption(i.Iterator.Error()) }

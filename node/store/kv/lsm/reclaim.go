@@ -43,7 +43,7 @@ func (d db) Reclaim(ctx context.Context) error {
 	slices.SortFunc(edges, bytes.Compare)
 	edges = slices.CompactFunc(edges, bytes.Equal)
 
-	// Pebble 2.1 panics if a manual compaction is canceled after it has offered it to the throttler.
+	// Pebble 2.1 panics if a manual compaction is canceled after it has offered it to the scheduler.
 	uncanceled := context.WithoutCancel(ctx)
 
 	var first error

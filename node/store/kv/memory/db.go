@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -46,7 +47,7 @@ func (d *db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
 	return d.durable().NewIter(lo, hi)
 }
 
-func (d *db) NewFinder(_, _ []byte) (engine.Finder, error) { return finder{d.newest()}, nil }
+func (d *db) NewFinder() (engine.Finder, error) { return d.newest().NewFinder() }
 
 func (d *db) NewBatch(int) engine.Batch { return &batch{db: d} }
 
@@ -135,12 +136,26 @@ func (s state) NewIter(lo, hi []byte) (engine.Iterator, error) {
 
 func (s state) Close() error { return nil }
 
+func (s state) NewFinder() (engine.Finder, error) { return finder{s}, nil }
+
 type finder struct{ state }
 
-func (f finder) Find(key []byte) ([]byte, bool, error) {
-	value, closer, err := f.Get(key)
-	return value, closer != nil, err
+func (f finder) Find(key []byte) (found, value []byte, err error) {
+	if err := f.injectedError(); err != nil {
+		return nil, nil, err
+	}
+
+	i, _ := f.rows.find(key)
+	if i == len(f.rows) || !samePrefix(f.rows[i].key, key) {
+		return nil, nil, nil
+	}
+	if err := f.check(f.rows[i]); err != nil {
+		return nil, nil, err
+	}
+	return f.rows[i].key, f.rows[i].value, nil
 }
+
+func samePrefix(a, b []byte) bool { return bytes.Equal(a[:engine.Split(a)], b[:engine.Split(b)]) }
 
 // iterator iterates over the rows between two positions. It stops at the first damaged row.
 type iterator struct {
@@ -175,6 +190,13 @@ func (i *iterator) Next() bool {
 	return i.err == nil
 }
 
+func (i *iterator) NextPrefix() bool {
+	for i.next < i.to && samePrefix(i.rows[i.next].key, i.row.key) {
+		i.next++
+	}
+	return i.Next()
+}
+
 func (i *iterator) Key() []byte   { return i.row.key }
 func (i *iterator) Value() []byte { return i.row.value }
 func (i *iterator) Error() error  { return i.err }
@@ -196,6 +218,8 @@ func (b *batch) Delete(key []byte) error {
 	b.rows = append(b.rows, &row{key: slices.Clone(key)})
 	return nil
 }
+
+func (b *batch) DeleteSized(key []byte, _ int) error { return b.Delete(key) }
 
 func (b *batch) Commit() error {
 	d, g := b.db.d, b.db.g

@@ -1,0 +1,12 @@
+package nodetest
+
+import "math/rand/v2"
+
+// Incompressible returns a value of random letters. It takes its full size in the log and in the store.
+func Incompressible(size int) []byte {
+	value := make([]byte, size)
+	for i := range value {
+		value[i] = byte('a' + rand.IntN(26))
+	}
+	return value
+}

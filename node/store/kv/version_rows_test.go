@@ -1,0 +1,104 @@
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+
+	"raftsman.dev/node/store/kv/memory"
+)
+
+// TestRowsAreInOrder: rows sort by key and then by descending revision, whatever bytes the keys have, and the bound of
+// a key separates them.
+func TestRowsAreInOrder(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	random := func() ([]byte, Revision) {
+		key := make([]byte, rng.IntN(5))
+		for i := range key {
+			key[i] = "\x00\x01\x02\xff"[rng.IntN(4)]
+		}
+		return key, Revision(1 + rng.IntN(3)<<(8*rng.IntN(8)))
+	}
+
+	for range 20_000 {
+		a, aAt := random()
+		b, bAt := random()
+		row := rowKey(nil, a, aAt)
+
+		want := cmp.Or(bytes.Compare(a, b), cmp.Compare(bAt, aAt))
+		if got := bytes.Compare(row, rowKey(nil, b, bAt)); got != want {
+			t.Fatalf("%q at %d compares to %q at %d as %d", a, aAt, b, bAt, got)
+		}
+		if below := bytes.Compare(row, rowBound(nil, b)) < 0; below != (bytes.Compare(a, b) < 0) {
+			t.Fatalf("%q at %d is below the bound of %q: %t", a, aAt, b, below)
+		}
+		if at, err := revisionOf(row); err != nil || at != aAt || !bytes.Equal(keyOf(row), a) {
+			t.Fatalf("%q at %d became %q at %d: %v", a, aAt, keyOf(row), at, err)
+		}
+	}
+}
+
+// openCounted opens a store that counts the moves of its iterators.
+func openCounted(t *testing.T) *Store {
+	t.Helper()
+	o := onDisk(memory.New())
+	o.Engine = rowCounter{o.Engine, &atomic.Int64{}}
+	return mustOpen(t, "s", o)
+}
+
+// readCounted reads a range from a store of openCounted, and returns the number of moves that it took.
+func readCounted(t *testing.T, s *Store, r *RangeRequest) (res *RangeResult, steps int) {
+	t.Helper()
+	rows := s.opts.Engine.(rowCounter).rows
+	rows.Store(0)
+
+	result, err := s.Read(t.Context(), Txn{Success: []Op{{Range: r}}})
+	must(t, err)
+	return result.Responses[0].Range, int(rows.Load())
+}
+
+// TestPastReadOfOneKey: the cost of reading a key does not depend on how often it was written since.
+func TestPastReadOfOneKey(t *testing.T) {
+	w, s := &entryBuilder{}, openCounted(t)
+	defer mustClose(t, s)
+	for i := range 500 {
+		mustApply(t, s, []Entry{w.put("a", fmt.Sprint(i))})
+	}
+
+	res, steps := readCounted(t, s, &RangeRequest{Key: []byte("a"), End: []byte("b"), Revision: 2})
+	if string(res.KVs[0].Value) != "0" || steps > 5 {
+		t.Errorf("read %q in %d steps", res.KVs[0].Value, steps)
+	}
+}
+
+// TestPastPages: after the first page, a page of a list at an earlier revision costs what its keys cost, and has the
+// right count. Two lists at the same revision do not disturb each other.
+func TestPastPages(t *testing.T) {
+	const keys, page = 600, 20
+	w, s := &entryBuilder{}, openCounted(t)
+	defer mustClose(t, s)
+
+	mustApply(t, s, w.keys(0, keys))
+	at := s.Revision()
+	var changes []Entry
+	for i := range keys / 2 {
+		changes = append(changes, w.entry(putOf(numbered(2*i)), deleteOf(numbered(2*i+1))))
+	}
+	mustApply(t, s, changes)
+
+	for read := 0; read < keys/2; read += page {
+		for _, first := range []int{keys/2 + read, read} {
+			r := &RangeRequest{Key: numbered(first), End: []byte{0}, Limit: page, Revision: at}
+			res, steps := readCounted(t, s, r)
+			if res.Count != int64(keys-first) || len(res.KVs) != page {
+				t.Fatalf("from key %d on: %d keys, count %d", first, len(res.KVs), res.Count)
+			}
+			if read > 0 && steps > 5*page {
+				t.Fatalf("the page from key %d on took %d steps", first, steps)
+			}
+		}
+	}
+}
