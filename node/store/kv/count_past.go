@@ -14,6 +14,10 @@ const fewEvents = 256
 
 // countPast returns the number of keys in a span at the past revision.
 func (c *rangeCount) countPast(keys span) (int64, error) {
+	if !keys.endsAfter(keys.lo) {
+		return 0, nil
+	}
+
 	lost, few, err := c.past.lostKeys(keys, fewEvents)
 	if err != nil {
 		return 0, err
@@ -33,6 +37,9 @@ func (c *rangeCount) countPast(keys span) (int64, error) {
 // countDistantPast is countPast after many events. If they are more than the keys, it scans the keys instead.
 func (c *rangeCount) countDistantPast(keys span) (int64, error) {
 	if earlier, ok := c.view.s.pastCounts.nearest(c.past.at, keys); ok {
+		if bytes.Equal(earlier.lo, keys.lo) { // also if both are nil, which would be no upper bound
+			return earlier.n, nil
+		}
 		passed, err := c.past.countKeys(earlier.lo, keys.lo)
 		return earlier.n - passed, err
 	}

@@ -102,3 +102,24 @@ func TestPastPages(t *testing.T) {
 		}
 	}
 }
+
+// TestPastCountsOfOddRanges: a remembered count does not falsify that of a range without a first key, or of one that
+// begins after its end.
+func TestPastCountsOfOddRanges(t *testing.T) {
+	w, s := &entryBuilder{}, openCounted(t)
+	defer mustClose(t, s)
+
+	mustApply(t, s, w.keys(0, 30))
+	at := s.Revision()
+	mustApply(t, s, []Entry{w.entry(numberedPuts("later", 2*fewEvents, nil)...)})
+
+	for _, test := range []struct {
+		first []byte
+		want  int64
+	}{{nil, 10}, {nil, 10}, {numbered(20), 0}, {numbered(5), 5}} {
+		res, _ := readCounted(t, s, &RangeRequest{Key: test.first, End: numbered(10), CountOnly: true, Revision: at})
+		if res.Count != test.want {
+			t.Errorf("from %q on: %d keys, want %d", test.first, res.Count, test.want)
+		}
+	}
+}
