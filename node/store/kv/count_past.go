@@ -67,7 +67,7 @@ func (s storedState) lostKeys(keys span, maxEvents int64) (n int64, ok bool, err
 		case !keys.contains(e.KV.Key):
 		case e.Deletion():
 			n++
-		case e.KV.Version == 1:
+		case e.replaced.revision == 0: // a replayed put of version 1 may replace a version; see Loader.writeEvents
 			n--
 		}
 		return nil

@@ -132,3 +132,24 @@ func TestReplayChecksEvents(t *testing.T) {
 		mustClose(t, s)
 	}
 }
+
+// TestPastCountAfterReplayedRewrite: a key that one revision of etcd deletes and puts again has existed before it,
+// although its only event has version 1.
+func TestPastCountAfterReplayedRewrite(t *testing.T) {
+	s := mustOpen(t, "s", small(vfs.NewMem()))
+	defer mustClose(t, s)
+
+	key := []byte("a")
+	created := func(at Revision) KeyValue { return KeyValue{Key: key, CreateRevision: at, ModRevision: at, Version: 1} }
+	l, err := s.Load(Contents{Revision: 2, Versions: versions(created(2))}, Applied{Index: 1, Term: 1})
+	must(t, err)
+	defer l.Close()
+	must(t, errors.Join(l.Replay(KeyValue{Key: key, ModRevision: 3}), l.Replay(created(3)), l.Commit()))
+
+	count := &RangeRequest{Key: key, End: []byte{0}, CountOnly: true, Revision: 2}
+	res, err := s.Read(t.Context(), Txn{Success: []Op{{Range: count}}})
+	must(t, err)
+	if n := res.Responses[0].Range.Count; n != 1 {
+		t.Errorf("%d keys", n)
+	}
+}
