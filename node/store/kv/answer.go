@@ -179,7 +179,7 @@ func (m *answerMeasurement) addOp(op *Op) error {
 
 // read adds a range.
 func (m *answerMeasurement) read(r *RangeRequest) error {
-	src, err := stateFor(m.view, r)
+	src, err := stateFor(m.view, r.Revision)
 	if err != nil {
 		return err
 	}

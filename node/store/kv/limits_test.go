@@ -135,6 +135,8 @@ func TestLimitsAtApply(t *testing.T) {
 		{"deletes of the same keys", times(30, deleteOn("many")), limit.ErrWork},
 		{"ranges of keys that were deleted since", times(30, rangeOn("gone", 3)), limit.ErrWork},
 		{"one range of them", times(1, rangeOn("gone", 3)), nil},
+		{"ranges of keys that were created since", times(30, rangeOn("many", 3)), limit.ErrWork},
+		{"one range before their creation", times(1, rangeOn("many", 3)), nil},
 		{"ten kept values", keep(10), limit.ErrKeptBytes},
 		{"nine kept values", keep(9), nil},
 	} {

@@ -40,7 +40,7 @@ func (v *View) Stream(
 		return err
 	}
 
-	src, err := stateFor(v, r)
+	src, err := stateFor(v, r.Revision)
 	if err != nil {
 		return err
 	}

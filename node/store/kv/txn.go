@@ -38,10 +38,13 @@ type source interface {
 	atRevision(Revision) (state, error)
 }
 
+// isPast reports whether a requested revision is an earlier one. 0 and less are the newest.
+func isPast(src source, at Revision) bool { return at > 0 && at < src.position().revision }
+
 // stateFor returns the state that a range reads: the newest one, or the one at the requested revision.
-func stateFor(src source, r *RangeRequest) (state, error) {
-	if r.Revision > 0 && r.Revision < src.position().revision {
-		return src.atRevision(r.Revision)
+func stateFor(src source, at Revision) (state, error) {
+	if isPast(src, at) {
+		return src.atRevision(at)
 	}
 	return src, nil
 }
@@ -60,7 +63,7 @@ func (p *planner) holds(c *Compare) (bool, error) {
 		return holdsFor(c, kv, exists), err
 	}
 
-	if err := p.addScan(&p.compared, src, span{lo, hi}, needsValue); err != nil {
+	if err := p.addScan(&p.compared, 0, span{lo, hi}, needsValue); err != nil {
 		return false, err
 	}
 
@@ -237,7 +240,7 @@ func checkRevision(now *meta, r Revision) error {
 // readRange reads a range on src, or on its state at the requested revision. The caller owns the result. charge
 // receives the size of each part of the response in bytes, before it is copied, and may return an error.
 func readRange(src source, r *RangeRequest, charge func(bytes int) error) (*RangeResult, error) {
-	then, err := stateFor(src, r)
+	then, err := stateFor(src, r.Revision)
 	if err != nil {
 		return nil, err
 	}

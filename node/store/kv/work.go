@@ -61,8 +61,8 @@ func (w *work) add(keys int) error {
 // addBytes counts a visit of a key with that many bytes.
 func (w *work) addBytes(bytes int) error { return w.add(1 + bytes/bytesPerKey) }
 
-// addScan counts a scan of some keys of a state, and adds it to the earlier scans of its kind.
-func (w *work) addScan(earlier *coverage, scanned state, keys span, values bool) error {
+// addScan counts a scan of some keys at a revision, 0 for the newest, and adds it to the earlier scans of its kind.
+func (w *work) addScan(earlier *coverage, at Revision, keys span, values bool) error {
 	repeated := earlier.add(keys)
 	cost := seekWork
 	switch {
@@ -82,9 +82,24 @@ func (w *work) addScan(earlier *coverage, scanned state, keys span, values bool)
 	if w.estimating {
 		repeated = []span{keys}
 	}
+	if len(repeated) == 0 {
+		return nil
+	}
+	return w.addPass(repeated, at, values)
+}
+
+// addPass counts the keys that a scan of some spans at a revision passes, whether they exist at that revision or not.
+func (w *work) addPass(spans []span, at Revision, values bool) error {
+	scanned, err := stateFor(w.src, at)
+	if err != nil {
+		return err
+	}
 
 	addDeleted := func(key []byte) error { return w.addBytes(len(key)) } // the engine may still have their rows
-	for _, s := range repeated {
+	for _, s := range spans {
+		if err := w.addLaterKeys(s, at); err != nil {
+			return err
+		}
 		if err := w.addKeys(scanned, s, values); err != nil {
 			return err
 		}
@@ -93,6 +108,19 @@ func (w *work) addScan(earlier *coverage, scanned state, keys span, values bool)
 		}
 	}
 	return nil
+}
+
+// addLaterKeys counts the present keys of a span that were created after a revision.
+func (w *work) addLaterKeys(s span, at Revision) error {
+	if !isPast(w.src, at) {
+		return nil
+	}
+	return w.src.scan(s.lo, s.hi, func(kv KeyValue) error {
+		if kv.CreateRevision <= at {
+			return nil
+		}
+		return w.addBytes(len(kv.Key))
+	})
 }
 
 // addKeys counts the keys of a span.
@@ -121,12 +149,7 @@ func (w *work) addRange(r *RangeRequest) error {
 			return err
 		}
 	}
-
-	then, err := stateFor(w.src, r)
-	if err != nil {
-		return err
-	}
-	return w.addScan(&w.read, then, span{lo, hi}, one || r.readsValues())
+	return w.addScan(&w.read, r.Revision, span{lo, hi}, one || r.readsValues())
 }
 
 // addDelete counts a delete.
@@ -135,7 +158,7 @@ func (w *work) addDelete(d *DeleteRequest) error {
 	if one {
 		return nil
 	}
-	return w.addScan(&w.deleted, w.src, span{lo, hi}, false)
+	return w.addScan(&w.deleted, 0, span{lo, hi}, false)
 }
 
 // addPut counts a put. The first value that is kept is free: a request has contained it.
