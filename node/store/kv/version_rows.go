@@ -3,6 +3,7 @@ package kv
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -127,6 +128,9 @@ type versionIter struct {
 	at   Revision
 	row  []byte // scratch
 
+	ctx     context.Context // moves fail once it has ended; may be nil
+	visited int             // number of rows
+
 	kv  KeyValue // the current version, valid until the next move; without a separated value
 	err error    // why a move has failed; nil at the end of the range
 }
@@ -153,6 +157,10 @@ func (it *versionIter) seek(key []byte) bool {
 // settle moves from a key's newest row to the first row that is not later than the iterator's revision.
 func (it *versionIter) settle(found bool) bool {
 	for found {
+		if it.err = it.checkContext(); it.err != nil {
+			return false
+		}
+
 		row := it.rows.Key()
 		mod, err := revisionOf(row)
 		if err == nil && mod > it.at {
@@ -172,6 +180,18 @@ func (it *versionIter) settle(found bool) bool {
 	return false
 }
 
+// rowsPerCheck is the number of rows between two checks whether the request of a scan has ended.
+const rowsPerCheck = 256
+
+// checkContext counts a visited row, and from time to time returns the error of the context.
+func (it *versionIter) checkContext() error {
+	it.visited++
+	if it.ctx == nil || it.visited%rowsPerCheck != 1 {
+		return nil
+	}
+	return it.ctx.Err()
+}
+
 // close releases the iterator. The error of Close is ignored, because the moves have already reported it.
 func (it *versionIter) close() { _ = it.rows.Close() }
 
@@ -184,6 +204,10 @@ type storedState struct {
 
 // stat returns a key's version without a separated value. The caller owns the result.
 func (s storedState) stat(key []byte) (KeyValue, bool, error) {
+	if s.view != nil && s.view.ctx.Err() != nil { // a lookup may pass many versions that GC has removed
+		return KeyValue{}, false, s.view.ctx.Err()
+	}
+
 	finder, err := s.r.NewFinder()
 	if err != nil {
 		return KeyValue{}, false, readError(fmt.Sprintf("key %q", key), err)
@@ -236,9 +260,6 @@ func (s storedState) scanDeleted(lo, hi []byte, since Revision, f func(key []byt
 	})
 }
 
-// keysPerCheck is the number of keys between two checks whether the request of a scan has ended.
-const keysPerCheck = 256
-
 // scanVersions is scan with the deletions.
 func (s storedState) scanVersions(lo, hi []byte, f func(*KeyValue) error) error {
 	it, err := newVersionIter(s.r, lo, hi, s.at)
@@ -247,13 +268,10 @@ func (s storedState) scanVersions(lo, hi []byte, f func(*KeyValue) error) error 
 	}
 	defer it.close()
 
-	seen := 0
+	if s.view != nil {
+		it.ctx = s.view.ctx
+	}
 	for ok := it.first(); ok; ok = it.next() {
-		if s.view != nil && seen%keysPerCheck == 0 && s.view.ctx.Err() != nil {
-			return s.view.ctx.Err()
-		}
-		seen++
-
 		if err := f(&it.kv); err != nil {
 			return err
 		}

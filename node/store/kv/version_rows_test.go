@@ -3,6 +3,8 @@ package kv
 import (
 	"bytes"
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
@@ -120,6 +122,29 @@ func TestPastCountsOfOddRanges(t *testing.T) {
 		res, _ := readCounted(t, s, &RangeRequest{Key: test.first, End: numbered(10), CountOnly: true, Revision: at})
 		if res.Count != test.want {
 			t.Errorf("from %q on: %d keys, want %d", test.first, res.Count, test.want)
+		}
+	}
+}
+
+// TestFruitlessReadsEndWithTheRequest: reads stop with their request even if they find no key.
+func TestFruitlessReadsEndWithTheRequest(t *testing.T) {
+	w, s := &entryBuilder{}, openCounted(t)
+	defer mustClose(t, s)
+	mustApply(t, s, w.keys(0, 10))
+
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	for name, r := range map[string]*RangeRequest{
+		"a missing key":         {Key: []byte("missing")},
+		"a range of later keys": {Key: []byte{0}, End: []byte{0}, Revision: 1},
+	} {
+		err := s.withView(ended, func(v *View) error {
+			_, err := readRange(v, r, func(int) error { return nil })
+			return err
+		})
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
