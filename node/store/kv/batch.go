@@ -186,13 +186,19 @@ func (b *batch) stat(key []byte) (KeyValue, bool, error) {
 }
 
 func (b *batch) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
-	p := b.writes.find(key, b.hash(key))
-	switch {
-	case p == nil:
+	// The cache answers repeated reads of a missing key. In the database each would pass all versions that GC has
+	// removed and the engine still holds, and no limit counts that.
+	hash := b.hash(key)
+	if newest, err := b.newestMeta(key, hash); err != nil || newest.version == 0 {
+		return KeyValue{}, false, err
+	}
+
+	p := b.writes.find(key, hash)
+	if p == nil {
 		return b.stored().get(key, charge)
-	case p.kv.Version == 0:
-		return KeyValue{}, false, nil
-	case charge != nil:
+	}
+
+	if charge != nil {
 		if err := charge(answerBytes(&p.kv)); err != nil {
 			return KeyValue{}, false, err
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"raftsman.dev/node/store/kv/engine"
 	"raftsman.dev/node/store/kv/memory"
 	"raftsman.dev/node/store/kv/seeds"
 	"raftsman.dev/node/store/limit"
@@ -114,6 +115,34 @@ func TestFirstPassIsFree(t *testing.T) {
 	if got, err := workOf(v, &txn); err != nil || got != seekWork+overlapWork+11 {
 		t.Errorf("a second pass over 11 of the keys: %d, %v", got, err)
 	}
+}
+
+// TestMissingKeyIsLookedUpOnce: reads of a missing key count as no work, although each lookup passes the removed
+// versions of the key. So a write must not repeat the lookup.
+func TestMissingKeyIsLookedUpOnce(t *testing.T) {
+	w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
+	defer mustClose(t, s)
+
+	lookups := 0
+	s.gen.db = finderCounter{s.gen.db, &lookups}
+	differs := Compare{Key: []byte("gone"), Target: CompareValue}
+	ops := slices.Repeat([]Op{{Txn: &Txn{Compares: []Compare{differs}}}, get("gone").Success[0]}, 50)
+	must(t, mustApply(t, s, []Entry{w.entry(ops...)})[0].Err)
+
+	if lookups != 1 {
+		t.Errorf("%d lookups", lookups)
+	}
+}
+
+// finderCounter counts the finders of a database.
+type finderCounter struct {
+	engine.DB
+	finders *int
+}
+
+func (d finderCounter) NewFinder() (engine.Finder, error) {
+	*d.finders++
+	return d.DB.NewFinder()
 }
 
 // TestCoverage compares the repeated parts of random spans with a set of single keys.
