@@ -72,7 +72,8 @@
 // values; checksums do not depend on it.
 //
 // The member that receives a large value compresses it (Command.Compress). It has that form in the log, between the
-// members, in the store and in snapshots to members. The store compresses values that reach it in another way.
+// members, in the store and in snapshots to members. The store compresses values that reach it in another way. No
+// value is stored more than 16 times smaller than it is, so the size of the volume bounds the work of reading all.
 //
 // # History
 //

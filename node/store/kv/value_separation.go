@@ -59,6 +59,30 @@ func compress(value []byte) []byte {
 	return nil
 }
 
+// compressForStore is compress, but the block is at most maxExpansion times smaller than the value. The size of the
+// volume must bound the work of a scan that reads values, and the size of a backup.
+func compressForStore(value []byte) []byte {
+	block := compress(value)
+	if block == nil || len(value) <= maxExpansion*len(block) {
+		return block
+	}
+
+	head := len(value) - len(value)/maxExpansion
+	block, err := s2.ConcatBlocks(nil, s2.Encode(nil, value[:head]), literalBlock(value[head:]))
+	if err != nil {
+		return nil
+	}
+	return block
+}
+
+// literalBlock returns a block of S2 that contains data uncompressed. data must not be empty.
+func literalBlock(data []byte) []byte {
+	const literalTag = 63 << 2 // followed by the length minus 1 in four bytes
+	block := append(binary.AppendUvarint(nil, uint64(len(data))), literalTag)
+	block = binary.LittleEndian.AppendUint32(block, uint32(len(data)-1))
+	return append(block, data...)
+}
+
 // decompress returns the value in a block of S2, in buf if it fits. ok is false if the block is invalid or if the value
 // has more than maxBytes.
 func decompress(buf, block []byte, maxBytes int) (value []byte, ok bool) {
@@ -85,7 +109,7 @@ func (b *batch) separate(kv *KeyValue, compressed []byte) {
 
 	stored := compressed
 	if stored == nil {
-		stored = compress(kv.Value)
+		stored = compressForStore(kv.Value)
 	}
 	if stored == nil || len(stored) >= len(kv.Value) {
 		stored = kv.Value

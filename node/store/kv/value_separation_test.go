@@ -216,6 +216,25 @@ func TestCompressedCommands(t *testing.T) {
 	}
 }
 
+// TestStoredValuesExpandLittle: values that compress extremely well still take their share of the volume.
+func TestStoredValuesExpandLittle(t *testing.T) {
+	for _, size := range []int{minCompressedBytes, 4001, 1 << 20} {
+		w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
+		value := strings.Repeat("ab", size)[:size]
+		mustApply(t, s, []Entry{w.put("a", value)})
+
+		least := int64(size / maxExpansion)
+		if used := s.UsedBytes(); used < least || used > least+200 {
+			t.Errorf("a value of %d bytes takes %d", size, used)
+		}
+		res, err := s.Read(t.Context(), get("a"))
+		if err != nil || string(res.Responses[0].Range.KVs[0].Value) != value {
+			t.Errorf("a value of %d bytes has changed: %v", size, err)
+		}
+		mustClose(t, s)
+	}
+}
+
 // TestInvalidCompressedValues: a command does not decode if a value does not, or if it would take too much memory.
 func TestInvalidCompressedValues(t *testing.T) {
 	valid := compress(bytes.Repeat([]byte("0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"), 10))
