@@ -102,15 +102,16 @@
 // Until that commit, readers and snapshots use a snapshot of the database from before the first piece. After a crash
 // the database may have some of the pieces. They need no mark: only pieces have events after the revision of the
 // applied row. Open undoes them. It removes these events and their versions, and attaches the keys to their earlier
-// leases. The log then applies the entries again. Members may differ in their pieces; only the
-// boundaries of history blocks depend on them.
+// leases. The log then applies the entries again. Members may differ in their pieces; only the boundaries of history
+// blocks depend on them.
 //
 // Options.OnChange receives no events of a batch with pieces. GC and the Loader also take a large revision in parts.
 //
 // # Memory
 //
 // Besides the engine's own memory, a store holds the deduplication windows and the leases without their keys, which it
-// reads when it opens, a cache of the newest versions without values (Options.CacheSlots), and the known counts.
+// reads when it opens, a cache of the newest versions without values (Options.CacheSlots), the known counts, and
+// the latest counts at earlier revisions.
 //
 // # Counts
 //

@@ -5,7 +5,7 @@ package kv
 type Event struct {
 	KV KeyValue
 
-	replaced versionPlace // the version that GC removes with the event; zero if the key did not exist
+	replaced versionPlace // the version that GC removes for the event; zero if no earlier revision has left one
 }
 
 // versionPlace describes the rows of a version, for their removal.

@@ -119,8 +119,8 @@ func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 	}
 }
 
-// TestPiecesAfterPurge: a revision puts a key whose version is only in its row, and deletes it in a later piece. The
-// version must stay readable, and must come back if the revision is undone.
+// TestPiecesAfterPurge: a revision puts a key whose event is purged, and deletes it in a later piece. The earlier
+// version must come back if the revision is undone.
 func TestPiecesAfterPurge(t *testing.T) {
 	w := &entryBuilder{}
 	log := slices.Concat(w.keys(0, 5), []Entry{w.put("z", "1"), w.put("z", "2"), w.compact(8)})

@@ -224,8 +224,8 @@ func TestPurgeOfLargeRevision(t *testing.T) {
 	}
 }
 
-// TestReadBeforeLargeDeletion: a read before a revision of many blocks does not search all of them for each key, even
-// if the revision has not deleted the keys in their order.
+// TestReadBeforeLargeDeletion: a read before a deletion that was written in pieces finds all keys, in a few steps for
+// each.
 func TestReadBeforeLargeDeletion(t *testing.T) {
 	const keys = 300
 	var rows atomic.Int64

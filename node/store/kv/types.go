@@ -15,7 +15,8 @@ type KeyValue struct {
 	Version        int64
 	Lease          int64
 
-	// ref is set if the value is stored in a row of its own, and has not been read. It is never set in a result.
+	// ref is set if the value is stored in a row of its own. Value is then missing, except in the batch that writes it.
+	// It is never set in a result.
 	ref valueRef
 }
 
