@@ -148,3 +148,50 @@ func TestFruitlessReadsEndWithTheRequest(t *testing.T) {
 		}
 	}
 }
+
+// TestPastCountsAreKeptApart: a remembered count serves only ranges with the same revision and the same end.
+func TestPastCountsAreKeptApart(t *testing.T) {
+	w, s := &entryBuilder{}, openCounted(t)
+	defer mustClose(t, s)
+	mustApply(t, s, w.keys(0, 2*fewEvents)) // key i at revision i+2
+
+	for _, at := range []Revision{21, 11} {
+		for _, end := range []int{30, 15, 5} {
+			r := &RangeRequest{Key: numbered(0), End: numbered(end), CountOnly: true, Revision: at}
+			res, _ := readCounted(t, s, r)
+			if want := int64(min(int(at)-1, end)); res.Count != want {
+				t.Errorf("up to key %d at revision %d: %d keys, want %d", end, at, res.Count, want)
+			}
+		}
+	}
+}
+
+// TestPurgeOfLongKeys: long keys fill a step of GC with replaced versions before it has visited its number of events.
+// The blocks of the remaining events must stay, or their versions would never be removed.
+func TestPurgeOfLongKeys(t *testing.T) {
+	const keys = 100
+	onEachEngine(t, func(t *testing.T, g testEngine) {
+		w, s := &entryBuilder{}, mustOpen(t, "s", g.options("s"))
+		defer mustClose(t, s)
+
+		zeros := string(make([]byte, 8000))
+		create := numberedPuts(zeros, keys, nil)
+		mustApply(t, s, []Entry{w.entry(create...)})
+		mustApply(t, s, []Entry{w.entry(deleteRangeOf("\x00", "\x01"))})
+		mustApply(t, s, []Entry{w.entry(create...)})
+		mustApply(t, s, []Entry{w.entry(create...)})
+		mustApply(t, s, []Entry{w.put("z", "1"), w.compact(6)})
+
+		_, err := s.GC(1 << 20)
+		must(t, err)
+
+		rows := 0
+		must(t, eachRowOfKind(s.gen.db, "versions", prefixKey, func(_, _ []byte) error {
+			rows++
+			return nil
+		}))
+		if rows != keys+1 {
+			t.Errorf("%d versions of %d keys are left", rows, keys+1)
+		}
+	})
+}
