@@ -194,11 +194,11 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if memory < config.MinMemory {
+	if memory.Memory < config.MinMemory {
 		cfg.Log.Info("this member has less memory than it needs: raise its memory limit",
-			"usable", memory, "needed", config.MinMemory)
+			"usable", memory.Memory, "needed", config.MinMemory)
 	}
-	cfg.Sizes = config.SizesFor(memory)
+	cfg.Sizes = memory.Sizes()
 
 	// gRPC and its JSON gateway log errors of clients as errors of the server, in their own format.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, debugLines{cfg.Log}))
@@ -244,16 +244,16 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	return cfg, nil
 }
 
-// limitMemory sets Go's memory limit for this process. It returns the memory, in bytes, from which the sizes of buffers
+// limitMemory sets Go's memory limit for this process. It returns the memory from which the sizes of buffers
 // and caches are derived.
-func limitMemory(log logr.Logger) (int64, error) {
+func limitMemory(log logr.Logger) (config.ProcessMemory, error) {
 	p, err := config.MeasureMemory()
 	if err != nil {
-		return 0, err
+		return p, err
 	}
 	p.Apply()
 	log.Info("set the memory limit", "usable", p.Memory, "from", p.Source, "goLimit", p.GoLimit)
-	return p.Memory, nil
+	return p, nil
 }
 
 // debugLines writes lines of text to the log at level debug.

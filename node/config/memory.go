@@ -20,6 +20,8 @@ type ProcessMemory struct {
 	Memory int64
 	// GoLimit is Go's memory limit in bytes, see debug.SetMemoryLimit.
 	GoLimit int64
+	// Limited is set if Memory is a limit of this process, and not a share of the machine.
+	Limited bool
 	// Source says where Memory comes from.
 	Source string
 }
@@ -29,7 +31,7 @@ type ProcessMemory struct {
 func MeasureMemory() (ProcessMemory, error) {
 	goLimit := debug.SetMemoryLimit(-1)
 	if goLimit < math.MaxInt64 {
-		return ProcessMemory{Memory: goLimit, GoLimit: goLimit, Source: "GOMEMLIMIT"}, nil
+		return ProcessMemory{Memory: goLimit, GoLimit: goLimit, Limited: true, Source: "GOMEMLIMIT"}, nil
 	}
 
 	cgroup, err := memlimit.FromCgroup()
@@ -67,7 +69,12 @@ func (p ProcessMemory) Apply() {
 // memory.
 func selectLimit(cgroup, machine uint64) ProcessMemory {
 	if cgroup > 0 && cgroup < machine {
-		return ProcessMemory{Memory: int64(cgroup), GoLimit: int64(cgroup / 10 * 9), Source: "control group"}
+		return ProcessMemory{
+			Memory:  int64(cgroup),
+			GoLimit: int64(cgroup / 10 * 9),
+			Limited: true,
+			Source:  "control group",
+		}
 	}
 	return ProcessMemory{
 		Memory:  int64(machine / 4),
@@ -84,8 +91,10 @@ type Sizes struct {
 	// MemTableBytes is the size of one memtable of the store. Up to four exist while the disk is slower than the
 	// clients.
 	MemTableBytes uint64
-	// CacheBytes is the size of the store's caches: BlockCacheBytes and CachedKeys.
-	CacheBytes int64
+	// BlockCacheBytes is the size of the store's cache of blocks.
+	BlockCacheBytes int64
+	// CachedKeys is how many keys' newest versions the store caches at most, at cachedKeyBytes each.
+	CachedKeys int
 	// RecentBytes is how much of the end of the log is kept in memory for slow followers, and also how much of the
 	// newest events for watchers. Older ones are read from disk.
 	RecentBytes int
@@ -98,13 +107,21 @@ type Sizes struct {
 	InflightBytes int
 }
 
-// BlockCacheBytes returns the size of the store's block cache.
-func (s Sizes) BlockCacheBytes() int64 { return s.CacheBytes / 3 * 2 }
+// cachedKeyBytes is the memory of one of Sizes.CachedKeys.
+const cachedKeyBytes = 96
 
-// CachedKeys returns how many keys' newest versions the store caches.
-func (s Sizes) CachedKeys() int {
-	const bytesPerKey = 96
-	return int(min(s.CacheBytes/3, 192<<20) / bytesPerKey)
+// unlimitedBlockCacheBytes is the size of the block cache without a memory limit. The kernel then keeps the store's
+// files in its page cache, and gives that memory to other processes when they need it. The blocks are the same in both
+// caches.
+const unlimitedBlockCacheBytes = 32 << 20
+
+// Sizes returns the sizes for this process.
+func (p ProcessMemory) Sizes() Sizes {
+	s := SizesFor(p.Memory)
+	if !p.Limited {
+		s.BlockCacheBytes = min(s.BlockCacheBytes, unlimitedBlockCacheBytes)
+	}
+	return s
 }
 
 // programBytes is the memory of a member without data and clients.
@@ -116,11 +133,12 @@ func SizesFor(memory int64) Sizes {
 	share := func(part, maximum int64) int64 { return min(memory/part, maximum) }
 
 	return Sizes{
-		ClientBytes:   memory / 5 * 3,
-		MemTableBytes: uint64(share(80, 12<<20)),
-		CacheBytes:    memory / 12,
-		RecentBytes:   int(share(80, 8<<20)),
-		PendingBytes:  int(share(48, 64<<20)),
-		InflightBytes: int(share(48, 16<<20)),
+		ClientBytes:     memory / 5 * 3,
+		MemTableBytes:   uint64(share(80, 12<<20)),
+		BlockCacheBytes: memory / 18,
+		CachedKeys:      int(share(36, 192<<20) / cachedKeyBytes),
+		RecentBytes:     int(share(80, 8<<20)),
+		PendingBytes:    int(share(48, 64<<20)),
+		InflightBytes:   int(share(48, 16<<20)),
 	}
 }

@@ -14,7 +14,7 @@ func TestSelectLimit(t *testing.T) {
 	}{
 		"control group": {
 			group: 200 << 20,
-			want:  ProcessMemory{Memory: 200 << 20, GoLimit: 180 << 20, Source: "control group"},
+			want:  ProcessMemory{Memory: 200 << 20, GoLimit: 180 << 20, Limited: true, Source: "control group"},
 		},
 		"neither": {want: ProcessMemory{Memory: 2000 << 20, GoLimit: 7200 << 20, Source: "a quarter of the machine"}},
 		"group above the machine": {
@@ -43,7 +43,7 @@ func TestMeasure(t *testing.T) {
 func TestGOMEMLIMITComesFirst(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(100 << 20))
 	p, err := MeasureMemory()
-	if err != nil || p != (ProcessMemory{Memory: 100 << 20, GoLimit: 100 << 20, Source: "GOMEMLIMIT"}) {
+	if err != nil || p != (ProcessMemory{Memory: 100 << 20, GoLimit: 100 << 20, Limited: true, Source: "GOMEMLIMIT"}) {
 		t.Errorf("measured %+v, %v", p, err)
 	}
 }
@@ -52,7 +52,7 @@ func TestGOMEMLIMITComesFirst(t *testing.T) {
 func TestSizesFitTogether(t *testing.T) {
 	for memory := int64(MinMemory); memory <= 256<<30; memory += memory / 16 {
 		s := SizesFor(memory)
-		store := 4*int64(s.MemTableBytes) + s.CacheBytes
+		store := 4*int64(s.MemTableBytes) + s.BlockCacheBytes + int64(s.CachedKeys)*cachedKeyBytes
 		// Three stages of entries, and two followers, as in a cluster of three.
 		log := int64(3*s.PendingBytes + 2*s.InflightBytes)
 		total := programBytes + s.ClientBytes + store + log + 2*int64(s.RecentBytes)
@@ -73,7 +73,7 @@ func TestSizesGrowWithMemory(t *testing.T) {
 
 	for memory := int64(MinMemory); memory <= 64<<30; memory *= 2 {
 		s, twice := SizesFor(memory), SizesFor(2*memory)
-		if twice.ClientBytes < 2*s.ClientBytes || twice.BlockCacheBytes() < 2*s.BlockCacheBytes() {
+		if twice.ClientBytes < 2*s.ClientBytes || twice.BlockCacheBytes < 2*s.BlockCacheBytes {
 			t.Errorf("with %d MiB the sizes are %+v, with twice as much %+v", memory>>20, s, twice)
 		}
 	}
