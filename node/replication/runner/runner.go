@@ -29,7 +29,10 @@ type Config struct {
 	Cluster func() raft.ClusterID
 	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots. 0 is no limit.
 	SnapshotBytesPerSecond int
-	Logger                 logr.Logger
+	// OnLag, if not nil, is called when the applier falls behind the commit index, and when it has caught up. It must
+	// not block.
+	OnLag  func(lagging bool)
+	Logger logr.Logger
 }
 
 // Env is the environment of a Runner: the other components of the member. The main loop calls most methods, which

@@ -6,6 +6,12 @@
 // requests wait for a turn in it before they scan the store, are decoded from many bytes, or give the applier much
 // work. Users do not wait for each other here, and a small request for one key takes no turn.
 //
+// Small steps, such as a frame or a request for one key, add up as well. They are paced: after a few of them, the
+// user's next steps wait until the other runnable goroutines have run (Share.Pace).
+//
+// The applier is one goroutine among those of all users, but every write and every linearizable read waits for it.
+// While it lags, each user therefore gets only a small part of the time (Shares.SetLagging).
+//
 // Turns decide only when a request runs, and never its result. Without a Share in the context, nothing waits.
 package turn
 
@@ -13,6 +19,8 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
+	"time"
 	"weak"
 
 	"golang.org/x/sync/semaphore"
@@ -26,6 +34,12 @@ const MaxWriteWork = 20_000
 type Share struct {
 	processors *semaphore.Weighted
 	writes     *semaphore.Weighted
+	lagging    *atomic.Bool
+
+	pace struct {
+		sync.Mutex
+		steps int // since the last yield
+	}
 }
 
 // NewShare returns a share with a turn for each processor, so that a user alone can keep all of them busy.
@@ -33,7 +47,47 @@ func NewShare() *Share {
 	return &Share{
 		processors: semaphore.NewWeighted(int64(max(runtime.GOMAXPROCS(0), 2))),
 		writes:     semaphore.NewWeighted(MaxWriteWork),
+		lagging:    new(atomic.Bool),
 	}
+}
+
+const (
+	// stepsPerRound is how many steps a user takes in one round of Go's scheduler: about a millisecond of work.
+	stepsPerRound = 64
+	// While the applier lags, a user pauses for laggingPause after each round. After a turn on a processor, that turn
+	// stays unused for pauseFactor times as long as it took, and at most for maxPause.
+	laggingPause = 10 * time.Millisecond
+	pauseFactor  = 10
+	maxPause     = 250 * time.Millisecond
+)
+
+// Pace precedes some small steps of the user, and waits briefly if the processors are busy. However many connections
+// and streams the user has, it adds work no faster than the scheduler's queue drains, so that queue stays short for
+// other users and for Raft. With an idle processor it waits only for a lagging applier.
+func (s *Share) Pace(steps int) {
+	s.pace.Lock() // here the user's other goroutines wait without being runnable
+	defer s.pace.Unlock()
+
+	s.pace.steps += steps
+	if s.pace.steps < stepsPerRound {
+		return
+	}
+
+	s.pace.steps = 0
+	if s.lagging.Load() {
+		<-time.After(laggingPause)
+	} else {
+		runtime.Gosched()
+	}
+}
+
+// endTurn ends a turn on a processor that began at a time.
+func (s *Share) endTurn(began time.Time) {
+	if !s.lagging.Load() {
+		s.processors.Release(1)
+		return
+	}
+	time.AfterFunc(min(pauseFactor*time.Since(began), maxPause), func() { s.processors.Release(1) })
 }
 
 // Shares holds the Share of each user for as long as anything uses it. A write keeps its turn after its client has
@@ -42,7 +96,16 @@ func NewShare() *Share {
 type Shares[User comparable] struct {
 	mu     sync.Mutex
 	byUser map[User]weak.Pointer[Share]
+
+	lagging atomic.Bool
 }
+
+// SetLagging reports whether committed entries wait for the applier. Meanwhile all users pause between their turns and
+// rounds. A user with few requests hardly notices that.
+func (all *Shares[User]) SetLagging(lagging bool) { all.lagging.Store(lagging) }
+
+// Lagging returns the last argument of SetLagging.
+func (all *Shares[User]) Lagging() bool { return all.lagging.Load() }
 
 // Of returns the share of a user.
 func (all *Shares[User]) Of(user User) *Share {
@@ -57,6 +120,7 @@ func (all *Shares[User]) Of(user User) *Share {
 	}
 
 	s := NewShare()
+	s.lagging = &all.lagging
 	all.byUser[user] = weak.Make(s)
 	runtime.AddCleanup(s, all.forget, user)
 	return s
@@ -89,7 +153,7 @@ func Run(ctx context.Context, work func() error) error {
 	if err := s.processors.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer s.processors.Release(1)
+	defer s.endTurn(time.Now())
 	return work()
 }
 

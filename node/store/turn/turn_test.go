@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // TestRun: a user has one turn for each processor. Work that pauses gives up its turn, also if its context has ended,
@@ -56,6 +57,55 @@ func TestRun(t *testing.T) {
 		all.Wait()
 		if free := share.processors.TryAcquire(turns); canceled.Load() != 2 || !free {
 			t.Errorf("%d were canceled, want 2; all turns are free: %v", canceled.Load(), free)
+		}
+	})
+}
+
+// TestLaggingApplier: while the applier lags, a user with many steps or long turns gets a small part of the time. One
+// with few steps does not wait, and no user does afterwards.
+func TestLaggingApplier(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all Shares[string]
+		busy, quiet := all.Of("busy"), all.Of("quiet")
+		took := func(f func()) time.Duration {
+			began := time.Now()
+			f()
+			return time.Since(began)
+		}
+
+		tenRounds := func() {
+			for range 10 * stepsPerRound {
+				busy.Pace(1)
+			}
+		}
+		const work = time.Millisecond
+		scan := func() error {
+			<-time.After(work)
+			return nil
+		}
+		twoTurnsInARow := func() {
+			var turns sync.WaitGroup
+			for range max(runtime.GOMAXPROCS(0), 2) + 1 {
+				turns.Go(func() { _ = Run(NewContext(t.Context(), busy), scan) })
+			}
+			turns.Wait()
+		}
+
+		all.SetLagging(true)
+		if got := took(tenRounds); got != 10*laggingPause {
+			t.Errorf("ten rounds took %v", got)
+		}
+		if got := took(func() { quiet.Pace(4) }); got != 0 {
+			t.Errorf("a few steps of another user took %v", got)
+		}
+		if got := took(twoTurnsInARow); got != (pauseFactor+2)*work {
+			t.Errorf("two turns in a row took %v", got)
+		}
+
+		all.SetLagging(false)
+		<-time.After(maxPause)
+		if got := took(tenRounds) + took(twoTurnsInARow); got != 2*work {
+			t.Errorf("without a lag it took %v", got)
 		}
 	})
 }
