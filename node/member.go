@@ -280,6 +280,7 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 	election := m.cfg.Ticks(m.cfg.ElectionTimeout)
 	sizes := m.cfg.Sizes
 	return runner.Config{
+		OnLag: m.servers.quota.SetApplierLagging,
 		Core: raft.Config{
 			ID:                  m.identity.Member,
 			Boot:                m.identity.Boot,

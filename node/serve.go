@@ -31,7 +31,7 @@ type servers struct {
 
 func (s *servers) handshakes() listen.Handshakes {
 	return listen.Handshakes{
-		Client:  clientport.Handshake(s.certs),
+		Client:  clientport.Handshake(s.certs, s.quota),
 		Peer:    s.certs.Handshake(certs.Peer),
 		Metrics: s.certs.Handshake(certs.Metrics),
 		Admin:   s.certs.Handshake(certs.Admin),

@@ -26,7 +26,7 @@ type Config struct {
 	MaxInflightMessages int
 	MaxInflightBytes    int
 	// MaxUncommittedBytes bounds the payload of the leader's uncommitted entries. Further proposals are refused as
-	// busy. Default 64 MiB.
+	// busy. A single entry may be larger. Default 64 MiB.
 	MaxUncommittedBytes int
 	// TailBytes bounds the payload of the applied entries that are kept in memory for followers. Older ones are read
 	// from the log. Default 32 MiB.

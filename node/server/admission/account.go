@@ -128,7 +128,7 @@ func (a *Account) await(ctx context.Context, bytes, spare int64, timeout time.Du
 	if maximum := a.quota.MaxResponseBytes(); bytes > maximum {
 		return &TooLargeError{Bytes: bytes, Limit: maximum}
 	}
-	if a.take(bytes, spare, false) {
+	if !a.needsCollection(bytes) && a.take(bytes, spare, false) {
 		return nil
 	}
 
@@ -141,7 +141,7 @@ func (a *Account) await(ctx context.Context, bytes, spare int64, timeout time.Du
 		case <-time.After(pause):
 		}
 
-		if a.take(bytes, spare, time.Since(began) >= patience) {
+		if !a.needsCollection(bytes) && a.take(bytes, spare, time.Since(began) >= patience) {
 			return nil
 		}
 	}
@@ -164,7 +164,7 @@ func (a *Account) takeLocked(bytes, spare int64, displace bool) bool {
 	if a.used+bytes <= quietBytes {
 		spare = spareQuiet
 	} else {
-		shortage = a.quota.shortageLocked(a.share.Load().used + bytes)
+		shortage = a.quota.shortageLocked(a.share.Load().used, bytes)
 	}
 
 	for a.quota.limit-a.quota.Used()-shortage-bytes < (a.share.Load().used+bytes)/spare {
@@ -174,6 +174,7 @@ func (a *Account) takeLocked(bytes, spare int64, displace bool) bool {
 	}
 
 	a.addLocked(bytes)
+	a.quota.noteReservedLocked(bytes)
 	return true
 }
 

@@ -209,7 +209,7 @@ func TestFloodOfConnections(t *testing.T) {
 	}
 
 	// Like etcdctl with --user, this connection has only the certificate that the flood uses.
-	withPassword := dial(certificateOf("nobody"))
+	withPassword := dial(certificateOf("stranger"))
 	leases, err := pb.NewLeaseClient(withPassword).LeaseKeepAlive(login(t, withPassword, "u"))
 	nodetest.NoError(t, err)
 	renew := func() {
@@ -220,14 +220,14 @@ func TestFloodOfConnections(t *testing.T) {
 	}
 	renew()
 
-	flood("nobody")
+	flood("stranger")
 	renew()
 
-	for _, next := range []string{"nobody", "u"} {
+	for _, next := range []string{"stranger", "u"} {
 		flood(next)
 		nodetest.Put(t, pb.NewKVClient(dial(certificateOf("root"))), "repaired", "yes")
 
-		conn := dial(certificateOf("nobody"))
+		conn := dial(certificateOf("stranger"))
 		_, err := pb.NewKVClient(conn).Put(login(t, conn, "root"), &pb.PutRequest{Key: []byte("repaired")})
 		nodetest.NoError(t, err)
 	}

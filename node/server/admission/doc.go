@@ -39,12 +39,17 @@
 // # The heap
 //
 // Charges are estimates, and log and store take more memory at times than is planned for them. So the quota also
-// follows the live memory that each garbage collection measures (FollowHeap). What is missing there counts as used for
-// the large reservations of identities that hold much, and close to the limit these identities lose connections.
+// follows the memory of the process (FollowHeap). This affects only identities that hold much:
+//
+//   - The live memory that each garbage collection finds beyond the plan counts as used. A reservation that is large by
+//     itself waits for a recent measurement.
+//   - While the process exceeds Go's memory limit, their responses and their reading wait for the collector.
+//   - They lose connections if the live memory is close to the limit, or if the collector starves the applier.
 //
 // # Processors
 //
-// Each identity also has a turn.Share, in which its scans and its large writes take turns.
+// Each identity also has a turn.Share, in which its scans and its large writes take turns, and which paces its reads,
+// writes, frames and messages.
 //
 // # Events
 //

@@ -13,8 +13,8 @@ const gateTimeout = 5 * time.Second
 // proposalBytes is what a write takes in the log's queues in addition to its request.
 const proposalBytes = 256
 
-// Gate bounds the bytes of the writes that are being replicated. The log rejects writes beyond its own bound, whoever
-// has filled it. At the gate they wait instead, and identities take turns.
+// Gate bounds the bytes of the writes that are being replicated. Writes would also wait at the log's own bound, but
+// in no fair order. At the gate, identities take turns.
 type Gate struct {
 	limit int64
 	bytes *semaphore.Weighted

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"errors"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -18,7 +19,14 @@ func TestShortageDelaysLargeReservations(t *testing.T) {
 		large := open(t, q, alice)
 		q.observeHeap(goLimit/100*ceilingPercent-limit/4, goLimit)
 
-		fill(large, spareResponse)
+		if !large.take(limit/8*3, spareResponse, false) {
+			t.Error("a single response may not use the headroom")
+		}
+		large.Release(limit / 8 * 3)
+
+		for range 1024 {
+			large.take(limit/1024, spareResponse, false)
+		}
 		if large.used < limit/5 || large.used > limit/4+ConnectionBytes {
 			t.Errorf("a user has got %d bytes, want nearly %d", large.used, limit/4)
 		}
@@ -36,13 +44,87 @@ func TestShortageDelaysLargeReservations(t *testing.T) {
 	})
 }
 
+// TestSuddenReservations: a reservation that is large by itself waits for a new measurement, however old the last one
+// is. A second one waits although the first is not allocated when the next measurement is taken.
+func TestSuddenReservations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = limit / 3
+		const others = goLimit/100*fullPercent - size*3/2 // memory outside the quota, such as that of leases
+		q := New(limit, 10)
+		q.setRuntime(&fakeRuntime{collected: func() { q.observeHeap(others, goLimit) }})
+
+		first, second := open(t, q, alice), open(t, q, alice)
+		if err := first.Await(t.Context(), size, time.Second); err != nil {
+			t.Fatal(err)
+		}
+
+		q.observeHeap(others, goLimit)
+		if err := second.Await(t.Context(), size, time.Second/2); !errors.Is(err, ErrFull) {
+			t.Errorf("before the first is allocated: %v", err)
+		}
+
+		q.setRuntime(&fakeRuntime{collected: func() { q.observeHeap(others+q.Used(), goLimit) }})
+		if err := second.Await(t.Context(), size, ResponseTimeout); !errors.Is(err, ErrFull) {
+			t.Errorf("after the measurement has expired: %v", err)
+		}
+
+		first.Release(size)
+		if err := second.Await(t.Context(), size, 2*shortageLasts); err != nil {
+			t.Errorf("after the first is released: %v", err)
+		}
+	})
+}
+
+// TestExceededLimit: while the process exceeds its limit, an identity that holds much gets no memory for responses and
+// reads slowly, although the quota has room. Others do not wait.
+func TestExceededLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New(limit, 10)
+		large, small := open(t, q, alice), open(t, q, bob)
+		if err := large.Reserve(limit / minorShare); err != nil {
+			t.Fatal(err)
+		}
+
+		process := &fakeRuntime{exceeds: true, collected: func() {}}
+		q.setRuntime(process)
+		if err := large.Await(t.Context(), 1<<20, time.Second); !errors.Is(err, ErrFull) {
+			t.Errorf("a response that waits: %v", err)
+		}
+		if err := (&Reservation{Account: large, Copies: 1}).Add(10 << 10); !errors.Is(err, ErrFull) {
+			t.Errorf("a response that grows: %v", err)
+		}
+
+		began := time.Now()
+		large.delayRead(16 << 10)
+		small.delayRead(16 << 10)
+		if err := small.Await(t.Context(), 1<<20, time.Second); err != nil || time.Since(began) != maxReadDelay {
+			t.Errorf("one read of each and a response of the other user took %v: %v", time.Since(began), err)
+		}
+
+		process.exceeds = false
+		if err := large.Await(t.Context(), 1<<20, 0); err != nil {
+			t.Errorf("afterwards: %v", err)
+		}
+	})
+}
+
+// fakeRuntime calls collected after each collection.
+type fakeRuntime struct {
+	exceeds   bool
+	collected func()
+}
+
+func (r *fakeRuntime) exceedsLimit() bool { return r.exceeds }
+
+func (r *fakeRuntime) collect(bool) { go r.collected() }
+
 // TestDangerDisconnectsTheLargest: close to the limit, the identity that holds the most loses as many connections as it
 // takes. Identities that hold little keep theirs, even if that is not enough.
 func TestDangerDisconnectsTheLargest(t *testing.T) {
 	const each = 1 << 20
 	q := New(limit, 100)
 	small := open(t, q, bob)
-	for range 50 {
+	for range 60 {
 		if err := open(t, q, alice).Reserve(each - ConnectionBytes); err != nil {
 			t.Fatal(err)
 		}
@@ -53,14 +135,39 @@ func TestDangerDisconnectsTheLargest(t *testing.T) {
 		t.Errorf("%d connections were closed at the mark", got)
 	}
 
-	q.observeHeap(goLimit/100*ceilingPercent+30*each, goLimit)
-	if got := q.dropped.Load(); got != 30 {
-		t.Errorf("%d connections were closed, want 30", got)
+	q.observeHeap(goLimit/100*ceilingPercent+49*each, goLimit)
+	if got := q.dropped.Load(); got != 49 {
+		t.Errorf("%d connections were closed, want 49", got)
 	}
 
 	q.observeHeap(goLimit, goLimit)
 	if small.closed || q.Used() > limit/minorShare+ConnectionBytes {
 		t.Errorf("%d bytes are left; the small identity is disconnected: %v", q.Used(), small.closed)
+	}
+}
+
+// TestStarvedApplier: the identity that holds the most loses half of its connections if the collector lacks room and
+// the applier lags. One of the two is no reason.
+func TestStarvedApplier(t *testing.T) {
+	q := New(limit, 100)
+	small := open(t, q, bob)
+	for range 40 {
+		if err := open(t, q, alice).Reserve(1 << 20); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	const scanned = 60 << 20
+	q.observeCollector(scanned/10, scanned)
+	q.SetApplierLagging(true)
+	q.observeCollector(scanned/2, scanned)
+	if got := q.dropped.Load(); got != 0 {
+		t.Errorf("%d connections were closed too early", got)
+	}
+
+	q.observeCollector(scanned/10, scanned)
+	if got := q.dropped.Load(); got != 21 || small.closed {
+		t.Errorf("%d connections were closed, want 21; that of the small identity: %t", got, small.closed)
 	}
 }
 
@@ -77,7 +184,7 @@ func TestFollowHeap(t *testing.T) {
 
 		runtime.GC()
 		q.mu.Lock()
-		measured[q.mu.shortage.until] = true
+		measured[q.mu.heap.shortage.until] = true
 		q.mu.Unlock()
 	}
 }

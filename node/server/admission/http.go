@@ -48,11 +48,16 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, accountKey{}, AccountOf(c.RemoteAddr()))
 }
 
+// httpSteps is the work of an HTTP request, in the steps of turn.Share.Pace.
+const httpSteps = 8
+
 // Handler charges each request and the part of its body that h reads, and makes it a Relay. The server needs
 // ConnContext and a listener of Quota.Listener.
 func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		relay := &Relay{Account: r.Context().Value(accountKey{}).(*Account)}
+		relay.Account.Turns().Pace(httpSteps)
+
 		cost := requestCost(r)
 		if relay.Account.Reserve(cost) != nil {
 			rejectRequest(w)

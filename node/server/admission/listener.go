@@ -13,6 +13,19 @@ func Conn(inner net.Conn) net.Conn {
 	return c
 }
 
+// handshakeSteps is the work of a TLS handshake, in the steps of turn.Share.Pace.
+const handshakeSteps = 64
+
+// PaceHandshake precedes the handshake of a connection, whose user is not known yet. The connections from one IP
+// address are paced together.
+func (q *Quota) PaceHandshake(from net.Addr) {
+	host, _, _ := net.SplitHostPort(from.String()) // empty if there is none
+	q.turns.Of(Identity{Name: "handshakes of " + host}).Pace(handshakeSteps)
+}
+
+// SetApplierLagging reports whether committed entries wait for the applier: see turn.Shares.SetLagging.
+func (q *Quota) SetApplierLagging(lagging bool) { q.turns.SetLagging(lagging) }
+
 // Listener returns a listener that opens an account for every connection of l, and closes those that find no room.
 // AccountOf returns the account. identify returns the first identity of a connection.
 func (q *Quota) Listener(l net.Listener, identify func(net.Conn) Identity) net.Listener {
@@ -48,7 +61,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// conn closes its account when it is closed.
+// conn paces its reads and writes, and closes its account when it is closed.
 type conn struct {
 	net.Conn
 	remote  *remote
@@ -57,6 +70,29 @@ type conn struct {
 
 // RemoteAddr returns the client's address, from which AccountOf gets the account.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
+
+func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.pace(n)
+	if a := c.account.Load(); a != nil && n >= bytesPerStep {
+		a.delayRead(n)
+	}
+	return n, err
+}
+
+func (c *conn) Write(b []byte) (int, error) {
+	c.pace(len(b))
+	return c.Conn.Write(b)
+}
+
+// bytesPerStep is how many bytes cost about as much as a small request, to encrypt and to encode.
+const bytesPerStep = 4 << 10
+
+func (c *conn) pace(bytes int) {
+	if a := c.account.Load(); a != nil {
+		a.Turns().Pace(1 + bytes/bytesPerStep)
+	}
+}
 
 func (c *conn) Close() error {
 	if a := c.account.Load(); a != nil {

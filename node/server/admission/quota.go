@@ -61,7 +61,7 @@ type Quota struct {
 		shares      map[Identity]*share
 		connections int
 		opened      uint64
-		shortage    shortage
+		heap        heap
 	}
 }
 

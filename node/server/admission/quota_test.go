@@ -31,7 +31,7 @@ func open(t *testing.T, q *Quota, id Identity) *Account {
 	return a
 }
 
-// fill reserves until there is no room, and displaces nobody.
+// fill reserves until there is no room, and displaces no connection.
 func fill(a *Account, spare int64) {
 	for bytes := int64(limit); bytes > 0; bytes /= 2 {
 		for a.take(bytes, spare, false) {

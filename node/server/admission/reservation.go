@@ -47,7 +47,8 @@ func (r *Reservation) Add(bytes int) error {
 		return nil
 	}
 
-	if r.needed > r.Account.quota.MaxResponseBytes() || !r.Account.take(missing, spareResponse, false) {
+	tooLarge := r.needed > r.Account.quota.MaxResponseBytes()
+	if tooLarge || r.Account.needsCollection(missing) || !r.Account.take(missing, spareResponse, false) {
 		return ErrFull
 	}
 	r.Bytes += missing

@@ -12,9 +12,12 @@ import (
 )
 
 // Handshake returns the handshake of the client port, which also prepares a connection for its account.
-func Handshake(k *certs.Keeper) listen.Handshake {
+func Handshake(k *certs.Keeper, quota *admission.Quota) listen.Handshake {
 	handshake := k.Handshake(certs.Client)
-	return func(raw net.Conn) (net.Conn, bool, error) { return handshake(admission.Conn(raw)) }
+	return func(raw net.Conn) (net.Conn, bool, error) {
+		quota.PaceHandshake(raw.RemoteAddr())
+		return handshake(admission.Conn(raw))
+	}
 }
 
 // acceptedTLS are the credentials of connections whose handshake is complete. The embedded ones are for plain text.

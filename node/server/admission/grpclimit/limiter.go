@@ -3,7 +3,6 @@ package grpclimit
 import (
 	"context"
 	"errors"
-	"runtime"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
@@ -191,27 +190,11 @@ func interceptStream(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, 
 type chargedStream struct {
 	grpc.ServerStream
 	payer payer
-
-	received, sent timeSlice
-}
-
-// timeSlice counts the messages of a stream in one direction.
-type timeSlice int
-
-// messagesPerSlice is how many messages a stream handles before other goroutines run. Go would let each of a thousand
-// busy streams run for 10 ms. They cannot take turns instead, because they wait for their clients in between.
-const messagesPerSlice = 16
-
-func (t *timeSlice) count() {
-	*t++
-	if *t%messagesPerSlice == 0 {
-		runtime.Gosched()
-	}
 }
 
 // RecvMsg reserves memory while it decodes a message that is large or grows much. The handler charges what it keeps.
 func (s *chargedStream) RecvMsg(m any) error {
-	s.received.count()
+	s.payer.account.Turns().Pace(1) // one frame may bring thousands of messages
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
@@ -234,7 +217,7 @@ func (s *chargedStream) RecvMsg(m any) error {
 // SendMsg reserves memory before it encodes a message. It fails like SendLarge.
 func (s *chargedStream) SendMsg(m any) error {
 	if _, charged := m.(*outgoing); charged {
-		s.sent.count()
+		s.payer.account.Turns().Pace(1)
 		return s.ServerStream.SendMsg(m)
 	}
 

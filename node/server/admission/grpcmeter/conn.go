@@ -78,6 +78,7 @@ func (c *conn) nextFrame() error {
 		return err
 	}
 
+	c.account.Turns().Pace(1) // one read may bring hundreds of frames
 	f := parseFrame(header)
 	c.unread = headerBytes + f.length
 	switch {
