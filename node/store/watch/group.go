@@ -11,11 +11,13 @@ import (
 // reserve of a stream.
 type limits struct {
 	events  int // read from history
+	matches int // of an event and a watcher
 	bytes   int
 	lookups int // lookups of previous versions
-	// catchUpGroups is how many groups may read from history at the same time, and separately how many may read from
-	// the ring: those must not wait for the ones that read from history.
-	catchUpGroups int
+	// catchUpGroups is how many groups may read old revisions at the same time, and separately how many may read recent
+	// ones: those in the ring, and the last recentRevisions.
+	catchUpGroups   int
+	recentRevisions kv.Revision
 	// joinDistance is how many revisions a watcher may be ahead of a catch-up group that reads from history to join it
 	// instead of starting its own.
 	joinDistance kv.Revision
@@ -33,9 +35,11 @@ type limits struct {
 func defaultLimits() limits {
 	return limits{
 		events:          4096,
+		matches:         16 << 10,
 		bytes:           1 << 20,
 		lookups:         256,
 		catchUpGroups:   4,
+		recentRevisions: 1024,
 		joinDistance:    4096,
 		reservedBytes:   16 << 10,
 		revisionBytes:   4 << 20,
@@ -127,7 +131,8 @@ type groupRead struct {
 	heldBytes       int         // bytes of copied, without previous versions, and of the watchers' lists
 	revisionLookups int         // lookups of previous versions for this revision
 	number          uint32      // of the next event within this revision
-	events          int         // read in this turn, like the next two
+	events          int         // read in this turn, like the next three
+	matches         int
 	bytes           int
 	lookups         int
 	err             error
@@ -150,7 +155,7 @@ func (r *groupRead) close() error {
 // full reports whether the turn has reached one of its limits.
 func (r *groupRead) full() bool {
 	l := &r.hub.limits
-	return r.events >= l.events || r.bytes >= l.bytes || r.lookups >= l.lookups
+	return r.events >= l.events || r.matches > l.matches || r.bytes >= l.bytes || r.lookups >= l.lookups
 }
 
 // spans reads from the ring. The caller has limited their bytes to one turn, so only lookups of previous versions can
@@ -235,6 +240,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 	var shared *Event
 
 	r.group.index.match(e.KV.Key, func(w *watcher) {
+		r.matches++
 		if revision < w.next || !w.passesFilters(e) || r.err != nil {
 			return
 		}

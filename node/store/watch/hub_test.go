@@ -479,6 +479,36 @@ func TestRingReadersDoNotWaitForHistory(t *testing.T) {
 	}
 }
 
+// A watcher that is a few revisions behind does not wait for those of old revisions either if the ring is empty, as it
+// is after a large deletion. And a turn of the old ones ends early if each event has many watchers.
+func TestRecentWatcherWithoutRing(t *testing.T) {
+	b := newFixture(t, Options{RingBytes: 1})
+	for range 1000 {
+		b.write(put(1, "a"))
+	}
+
+	b.hub.limits.catchUpGroups = 1
+	b.hub.limits.matches = 10
+	b.hub.limits.joinDistance = 10
+	b.hub.limits.recentRevisions = 10
+	for range 20 {
+		b.watch(Request{Key: key(1), Start: 2})
+	}
+	b.hub.pump.turn()
+
+	near := b.hub.Stream()
+	if _, err := near.Watch(t.Context(), Request{Key: key(1), Start: 1000}); err != nil {
+		t.Fatal(err)
+	}
+	for range 20 {
+		b.hub.pump.turn()
+	}
+
+	if s := b.hub.Stats(); s.Behind != 20 || len(near.mu.items) != 2 {
+		t.Errorf("%+v, and %d responses for the recent watcher; want 20 behind, and 2", s, len(near.mu.items))
+	}
+}
+
 // The ring is empty while there are no watchers. A watcher that needs events from that time reads them from history.
 func TestRingIsEmptyWithoutWatchers(t *testing.T) {
 	b := newFixture(t, Options{})
@@ -510,6 +540,7 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 	b := newFixture(t, Options{RingBytes: 1})
 
 	b.hub.limits = limits{
+		matches:       1000,
 		events:        4,
 		bytes:         1 << 20,
 		lookups:       100,
@@ -590,7 +621,9 @@ func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 	for _, budget := range []int{1 << 20, 2500} {
 		b := newFixture(t, Options{RingBytes: 1500, StreamBytes: budget})
 		// One span of the ring, or 20 events of history.
-		b.hub.limits = limits{events: 100, bytes: 95, lookups: 100, catchUpGroups: 1}
+		b.hub.limits.events = 100
+		b.hub.limits.bytes = 95
+		b.hub.limits.catchUpGroups = 1
 		other := b.hub.Stream()
 		if _, err := other.Watch(context.Background(), Request{Key: key(2)}); err != nil {
 			t.Fatal(err)

@@ -205,6 +205,8 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 		return true
 	}
 
+	// Groups that will catch up soon are counted on their own, so that watchers of old revisions cannot keep them out.
+	recent := min(ringStart, p.synced.revision-p.hub.limits.recentRevisions)
 	count := 0
 	for _, g := range p.catchUpGroups {
 		readsRing := g.revision >= ringStart
@@ -213,7 +215,7 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 			g.add(w)
 			return true
 		}
-		if readsRing == inRing {
+		if (g.revision >= recent) == (w.next-1 >= recent) {
 			count++
 		}
 	}

@@ -55,6 +55,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 	}
 
 	w.hub.limits = limits{
+		matches:         50,
+		recentRevisions: 3,
 		events:          1 + rng.IntN(20),
 		bytes:           1 + rng.IntN(1000),
 		lookups:         1 + rng.IntN(5),
