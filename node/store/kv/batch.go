@@ -90,8 +90,9 @@ func (b *batch) bytes() int {
 	return len(b.rows) + b.valueBytes + writeOverhead*(len(b.writes.list)+len(b.writes.older)) + b.answerBytes
 }
 
-// writeOverhead is about how many bytes a write takes in a batch besides its key and value.
-const writeOverhead = 128
+// writeOverhead is about how many bytes a write takes in a batch besides its key and value, with its event
+// and its rows. A full batch has fewer than maxReused writes.
+const writeOverhead = 640
 
 // beginCount returns nil: counts are only kept for published states.
 func (b *batch) beginCount() *rangeCount { return nil }

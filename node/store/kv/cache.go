@@ -104,7 +104,7 @@ func newMetaCache(slots int) metaCache {
 
 	c := metaCache{shards: make([]cacheShard, n), shift: 65 - bits.Len(uint(n))}
 	limit := cacheWays
-	for limit < slots/n {
+	for 2*limit <= slots/n {
 		limit *= 2
 	}
 

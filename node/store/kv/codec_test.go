@@ -103,7 +103,7 @@ func TestGoldenForms(t *testing.T) {
 
 	small, large := sampleEvents()
 	deletion := Event{KV: KeyValue{Key: []byte("k"), ModRevision: 301}, replaced: versionPlace{300, 200, true}}
-	compressed := Command{Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte("k"), compressed: []byte("\x01\x00v")}}}}}
+	compressed := commandOf(Op{Put: &PutRequest{Key: []byte("k"), compressed: []byte("\x01\x00v")}})
 
 	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	for name, form := range map[string]struct {
@@ -126,12 +126,15 @@ func TestGoldenForms(t *testing.T) {
 			Lease:          -1,
 			Value:          []byte("v"),
 		}), "02ac02040176"},
-		"compact command":  {rest[0].AppendTo(nil), "0501020304000002d804"},
-		"grant command":    {rest[1].AppendTo(nil), "05010203040000030378"},
-		"revoke command":   {rest[2].AppendTo(nil), "05010203040000040708020a0b"},
-		"left command":     {rest[3].AppendTo(nil), "05010203040000050708010a3c"},
-		"history's key":    {rowHistory(eventPosition{300, 2}), "68000000000000012c00000002"},
-		"history block":    {AppendEvent(AppendEvent(nil, 0, &small), 300, &deletion), "ac02016b02060602ac0204017601016bac02910300"},
+		"compact command": {rest[0].AppendTo(nil), "0501020304000002d804"},
+		"grant command":   {rest[1].AppendTo(nil), "05010203040000030378"},
+		"revoke command":  {rest[2].AppendTo(nil), "05010203040000040708020a0b"},
+		"left command":    {rest[3].AppendTo(nil), "05010203040000050708010a3c"},
+		"history's key":   {rowHistory(eventPosition{300, 2}), "68000000000000012c00000002"},
+		"history block": {
+			AppendEvent(AppendEvent(nil, 0, &small), 300, &deletion),
+			"ac02016b02060602ac0204017601016bac02910300",
+		},
 		"bare key row":     {appendStored(nil, &large.KV), "0002ac020401d804c8010807060504030201"},
 		"value's key":      {rowValue(nil, 300, []byte("k")), "76000000000000012c6b"},
 		"bare block":       {AppendEvent(nil, 0, &large), "ac02016b0206120002ac020401d804c8010807060504030201"},
