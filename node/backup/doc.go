@@ -26,7 +26,7 @@
 // grown since. The newest state of a line is the end of the only branch that is not replaced. No clock decides that. If
 // there are several such branches, two clusters ran at the same time, and a person must choose.
 //
-// # Layout (version 2)
+// # Layout (version 3)
 //
 // A repository is a location of package objectstore. Several clusters can share one:
 //

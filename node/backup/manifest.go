@@ -17,7 +17,7 @@ import (
 )
 
 // layoutVersion is the version of manifests and of what they refer to.
-const layoutVersion = 2
+const layoutVersion = 3
 
 // maxManifestBytes bounds the size of a manifest, and maxReplaced the number of branches in Replaces.
 const (

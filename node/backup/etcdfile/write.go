@@ -39,9 +39,9 @@ type bucket struct {
 	each func(add func(record) error) error
 }
 
-// NewExport measures the file of a view, for which it reads all keys but no large value. The view must stay open until the file
-// is written. sortBytes bounds the memory for sorting the keys; less of it means more scans. Measuring and writing call
-// pace for every key, with its cost in bytes. pace may pause them briefly, or end them with an error.
+// NewExport measures the file of a view, for which it reads all keys but no large value. The view must stay open until
+// the file is written. sortBytes bounds the memory for sorting the keys; less of it means more scans. Measuring and
+// writing call pace for every key, with its cost in bytes. pace may pause them briefly, or end them with an error.
 //
 // Errors are those of pace and of the store.
 func NewExport(v *kv.View, sortBytes int, pace func(bytes int) error) (*Export, error) {
