@@ -35,6 +35,7 @@ func (r *Runner) runReclaimer() {
 
 		purged := store.PurgeSteps()
 		if purged == reclaimed || store.Compacted() < 0 {
+			wasLow = wasLow && !store.Purged()
 			continue
 		}
 
