@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -102,12 +103,35 @@ func (r *run) cleanUp() []step {
 	}
 }
 
+// deletePrefix deletes the keys with a prefix. If the history of that does not fit on the disk, it does what the error
+// advises: it deletes a smaller range and compacts.
 func deletePrefix(prefix string) step {
 	return step{"delete a prefix", func(ctx context.Context, conn *grpc.ClientConn) error {
 		key, end := span(prefix)
 		_, err := pb.NewKVClient(conn).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key, RangeEnd: end})
-		return err
+
+		_, advice, found := strings.Cut(fmt.Sprint(err), "the disk has space for about ")
+		var fit int64
+		if _, scanErr := fmt.Sscan(advice, &fit); !found || scanErr != nil {
+			return err
+		}
+		return errors.Join(err, deleteFirst(ctx, conn, key, end, max(fit/2, 1)))
 	}}
+}
+
+// deleteFirst deletes at most the first n keys of a range, and compacts.
+func deleteFirst(ctx context.Context, conn *grpc.ClientConn, key, end []byte, n int64) error {
+	kv := pb.NewKVClient(conn)
+	page, err := kv.Range(ctx, &pb.RangeRequest{Key: key, RangeEnd: end, Limit: n, KeysOnly: true})
+	if err != nil || len(page.Kvs) == 0 {
+		return err
+	}
+
+	last := page.Kvs[len(page.Kvs)-1].Key
+	if _, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key, RangeEnd: append(last, 0)}); err != nil {
+		return err
+	}
+	return compact(0).do(ctx, conn)
 }
 
 func revoke(lease int64) step {
