@@ -194,7 +194,8 @@ func (q *Quota) isSudden(bytes int64) bool { return bytes > q.limit/minorShare }
 
 // noteReservedLocked records a reservation that has succeeded.
 func (q *Quota) noteReservedLocked(bytes int64) {
-	if sudden := &q.mu.heap.sudden; q.isSudden(bytes) {
+	sudden := &q.mu.heap.sudden
+	if q.isSudden(bytes) {
 		*sudden = expiring{bytes: sudden.current() + bytes, until: time.Now().Add(allocationTakes)}
 	}
 }
