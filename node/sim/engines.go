@@ -2,11 +2,11 @@ package sim
 
 import (
 	"bytes"
-	"encoding/binary"
 
 	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/kv/engine"
 	"raftsman.dev/node/store/kv/memory"
 )
 
@@ -61,34 +61,20 @@ func (b backend) crash(w *World) backend {
 	return backend{b.Disk.Crash(w.rng), b.pebble.CrashClone(pebblefs.CrashCloneCfg{})}
 }
 
-// alter changes the last byte of a key's newest value without the store's knowledge; ok is false if it cannot. The
-// value is the end of the key's row, or of a separate row.
+// alter changes the last byte of a version's value without the store's knowledge, and returns its key; ok is false if
+// it cannot. Separated values are left alone: the store finds such a change itself, by their checksum.
 func (b backend) alter(w *World) (key []byte, ok bool) {
-	row, ok := b.Alter(w.rng, func(key, row []byte, newest func([]byte) []byte) []byte {
-		inKeyRow := key[0] == 'k' && len(row) >= 5 && row[0] != 0
-		inValueRow := key[0] == 'v' && isOf(newest(append([]byte("k"), key[9:]...)), key[1:9])
-		if !inKeyRow && !inValueRow {
+	row, ok := b.Alter(w.rng, func(key, row []byte) []byte {
+		hasValue := key[0] == engine.VersionedKind && len(row) >= 5 && row[0] != 0
+		if !hasValue {
 			return nil
 		}
 		row = bytes.Clone(row)
 		row[len(row)-1] ^= 1
 		return row
 	})
-	switch {
-	case !ok:
+	if !ok {
 		return nil, false
-	case row[0] == 'v':
-		return row[9:], true
 	}
-	return row[1:], true
-}
-
-// isOf reports whether a key's row refers to the separate value row of this revision. row is nil if the key has none.
-func isOf(row, revision []byte) bool {
-	if len(row) == 0 || row[0] != 0 {
-		return false
-	}
-	_, n := binary.Uvarint(row[1:])
-	mod, _ := binary.Uvarint(row[1+n:])
-	return mod == binary.BigEndian.Uint64(revision)
+	return row[1 : engine.Split(row)-len(engine.PrefixEnd)], true // no key of the simulator has a zero byte
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -483,7 +484,9 @@ func TestRepeatedCountIsCheap(t *testing.T) {
 	s, w := mustOpen(t, "s", o), &entryBuilder{}
 	defer mustClose(t, s)
 
-	mustApply(t, s, w.keys(0, n))
+	for batch := range slices.Chunk(w.keys(0, n), 1000) {
+		mustApply(t, s, batch)
+	}
 	read := func(r RangeRequest) (*RangeResult, int) {
 		t.Helper()
 		rows.Store(0)

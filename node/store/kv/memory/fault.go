@@ -116,12 +116,8 @@ func (d *Disk) CorruptName() {
 
 // Alter changes the value of one row in all states of the current generation, without the knowledge of the open store.
 // Later reads return the new value without an error. The row is drawn from the durable ones. change returns its new
-// value, or nil to leave it; newest reads the newest state and returns nil for a missing row. ok is false if no row was
-// changed.
-func (d *Disk) Alter(
-	rng *rand.Rand,
-	change func(key, value []byte, newest func(key []byte) []byte) []byte,
-) (key []byte, ok bool) {
+// value, or nil to leave it. ok is false if no row was changed.
+func (d *Disk) Alter(rng *rand.Rand, change func(key, value []byte) []byte) (key []byte, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -133,12 +129,7 @@ func (d *Disk) Alter(
 	all := g.durable
 	old := all[rng.IntN(len(all))]
 
-	value := change(old.key, old.value, func(key []byte) []byte {
-		if r := g.newest().get(key); r != nil {
-			return r.value
-		}
-		return nil
-	})
+	value := change(old.key, old.value)
 	if value == nil || g.newest().get(old.key) != old {
 		return nil, false
 	}
