@@ -19,7 +19,7 @@ type alteration struct {
 	active   bool // until another state has replaced the altered one
 	recorded bool // the change was detected and the store marked as damaged: the next start rebuilds it
 	occurred bool // the store was altered at some time
-	// key and value are those of the altered row.
+	// key is that of the altered row, and value its newest one, which may be a later version.
 	key, value string
 }
 
@@ -166,25 +166,14 @@ func (w *World) mustKeepLogs() bool {
 // endAlteration is called when another state has replaced the altered one.
 func (h *host) endAlteration() { h.alteration.active = false }
 
-// checkAlteredStore checks an altered store after it has applied entries. If the altered row is overwritten in every
-// version, and no command had a different effect than on other members, the store is no longer altered.
+// checkAlteredStore checks an altered store after it has applied entries. If GC has removed the altered row,
+// and no command had a different effect than on other members, the store is no longer altered.
 func (c *stateChecker) checkAlteredStore(h *host, applied kv.Applied) {
 	first, known := c.stateHashes[applied.Index]
-	if known && first.sum == applied.StateHash && !h.backend().Altered() && !h.isHistoryAltered() {
+	if known && first.sum == applied.StateHash && !h.backend().Altered() {
 		h.w.countFault("altered state overwritten before it was detected")
 		h.endAlteration()
 	}
-}
-
-// isHistoryAltered reports whether the history still holds the altered value. It reads the key at the compacted
-// revision, whose version is taken from the altered row.
-func (h *host) isHistoryAltered() bool {
-	at := h.store.Compacted()
-	if at <= 0 {
-		return false
-	}
-	value, _, err := h.readKey(h.alteration.key, at)
-	return !h.stoppedBy(err) && value != "" && value == h.alteration.value
 }
 
 // pauseLeadership prevents an altered store from being sent as a snapshot before it is detected, since a majority could
