@@ -11,7 +11,8 @@ import (
 )
 
 // Hash returns a checksum of the logical state and the applied index it belongs to. It is equal on equal members: it
-// does not depend on the batches in which entries were applied, on purged history, or on separated values. Errors are
+// does not depend on the batches in which entries were applied, on purged history, or on separated values. It reads
+// every row, so it finds damage also in those that GC has yet to remove. Errors are
 // those of a View.
 func (s *Store) Hash() (sum, applied uint64, err error) {
 	v := s.View()
@@ -26,13 +27,14 @@ func (s *Store) Hash() (sum, applied uint64, err error) {
 		writeRow(h, kv.Key, appendVersion(nil, &kv))
 		return nil
 	}))
-	for _, kind := range []byte{prefixAttached, prefixLease, prefixAuth, prefixWindow} {
-		if err == nil {
-			err = eachRowOfKind(v.snap, "the whole state", kind, func(key, value []byte) error {
+	if err == nil {
+		err = v.rows(nil, func(key, value []byte) error {
+			switch key[0] {
+			case prefixAttached, prefixLease, prefixAuth, prefixWindow:
 				writeRow(h, key, value)
-				return nil
-			})
-		}
+			}
+			return nil
+		})
 	}
 	if err != nil {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)
