@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/replication/wait"
 )
 
 // Guard decides which requests reach the services, and converts all errors to gRPC statuses. It must precede every
@@ -76,6 +78,29 @@ func requiresLeader(ctx context.Context) bool {
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }
 
+const (
+	// electionGrace is how long a request that requires a leader waits for the end of an election.
+	electionGrace = 500 * time.Millisecond
+	// leaderPoll is the interval at which it checks that.
+	leaderPoll = 10 * time.Millisecond
+)
+
+// awaitLeader reports whether a leader is known, or becomes known within electionGrace. When the leader's process ends,
+// its clients reconnect to the followers at the moment at which these elect the next one. An error would end their
+// watches. Once the leader has been missing for an election timeout, requests no longer wait.
+func (g *Guard) awaitLeader(ctx context.Context) bool {
+	for waited := time.Duration(0); !g.hasLeader(); waited += leaderPoll {
+		g.mu.Lock()
+		recent := g.missed <= 1
+		g.mu.Unlock()
+
+		if !recent || waited >= electionGrace || wait.Sleep(ctx, leaderPoll) != nil {
+			return false
+		}
+	}
+	return true
+}
+
 // admit returns an error if a request must not reach its service.
 func (g *Guard) admit(ctx context.Context, method string) error {
 	if !strings.HasPrefix(method, "/"+healthpb.Health_ServiceDesc.ServiceName+"/") {
@@ -83,7 +108,7 @@ func (g *Guard) admit(ctx context.Context, method string) error {
 			return err
 		}
 	}
-	if requiresLeader(ctx) && !g.hasLeader() {
+	if requiresLeader(ctx) && !g.awaitLeader(ctx) {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	return nil
