@@ -128,7 +128,7 @@ func (a *Account) await(ctx context.Context, bytes, spare int64, timeout time.Du
 	if maximum := a.quota.MaxResponseBytes(); bytes > maximum {
 		return &TooLargeError{Bytes: bytes, Limit: maximum}
 	}
-	if !a.needsCollection(bytes) && a.take(bytes, spare, false) {
+	if a.tryTake(bytes, spare, false) {
 		return nil
 	}
 
@@ -141,11 +141,16 @@ func (a *Account) await(ctx context.Context, bytes, spare int64, timeout time.Du
 		case <-time.After(pause):
 		}
 
-		if !a.needsCollection(bytes) && a.take(bytes, spare, time.Since(began) >= patience) {
+		if a.tryTake(bytes, spare, time.Since(began) >= patience) {
 			return nil
 		}
 	}
 	return ErrFull
+}
+
+// tryTake is take for a caller that can try again, and so can wait for a garbage collection.
+func (a *Account) tryTake(bytes, spare int64, displace bool) bool {
+	return !a.needsCollection(bytes) && a.take(bytes, spare, displace)
 }
 
 func (a *Account) take(bytes, spare int64, displace bool) bool {

@@ -71,28 +71,32 @@ type conn struct {
 // RemoteAddr returns the client's address, from which AccountOf gets the account.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
+// bytesPerStep is how many bytes cost about as much as a small request, to encrypt and to encode.
+const bytesPerStep = 4 << 10
+
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.pace(n)
-	if a := c.account.Load(); a != nil && n >= bytesPerStep {
+	a := c.account.Load()
+	if a == nil { // during the handshake
+		return n, err
+	}
+
+	a.paceBytes(n)
+	if n >= bytesPerStep {
 		a.delayRead(n)
 	}
 	return n, err
 }
 
 func (c *conn) Write(b []byte) (int, error) {
-	c.pace(len(b))
+	if a := c.account.Load(); a != nil {
+		a.paceBytes(len(b))
+	}
 	return c.Conn.Write(b)
 }
 
-// bytesPerStep is how many bytes cost about as much as a small request, to encrypt and to encode.
-const bytesPerStep = 4 << 10
-
-func (c *conn) pace(bytes int) {
-	if a := c.account.Load(); a != nil {
-		a.Turns().Pace(1 + bytes/bytesPerStep)
-	}
-}
+// paceBytes paces one read or write of that many bytes.
+func (a *Account) paceBytes(bytes int) { a.Turns().Pace(1 + bytes/bytesPerStep) }
 
 func (c *conn) Close() error {
 	if a := c.account.Load(); a != nil {

@@ -47,8 +47,7 @@ func (r *Reservation) Add(bytes int) error {
 		return nil
 	}
 
-	tooLarge := r.needed > r.Account.quota.MaxResponseBytes()
-	if tooLarge || r.Account.needsCollection(missing) || !r.Account.take(missing, spareResponse, false) {
+	if r.needed > r.Account.quota.MaxResponseBytes() || !r.Account.tryTake(missing, spareResponse, false) {
 		return ErrFull
 	}
 	r.Bytes += missing
