@@ -50,7 +50,7 @@ func (h *host) alterStore() {
 	}
 
 	h.alteration = alteration{active: true, occurred: true, recorded: h.alteration.recorded, key: string(key)}
-	value, _, err := h.readKey(h.alteration.key, 0)
+	value, _, err := h.readKey(h.alteration.key)
 	if h.stoppedBy(err) {
 		return
 	}

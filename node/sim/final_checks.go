@@ -8,7 +8,7 @@ func (c *stateChecker) checkFinalStates(members []*host) error {
 	var hash uint64
 	for i, h := range members {
 		for key, want := range c.acked {
-			got, _, err := h.readKey(key, 0)
+			got, _, err := h.readKey(key)
 			if err != nil || got != want {
 				return fmt.Errorf("member %d has %q for %s (error: %v), but %q was acknowledged",
 					h.id, got, key, err, want)

@@ -8,10 +8,10 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// readKey reads a key from the host's own store, at a revision or, with 0, at the newest one.
-func (h *host) readKey(key string, at kv.Revision) (value string, revision int64, err error) {
+// readKey reads a key from the host's own store.
+func (h *host) readKey(key string) (value string, revision int64, err error) {
 	res, err := h.store.Read(context.Background(), kv.Txn{
-		Success: []kv.Op{{Range: &kv.RangeRequest{Key: []byte(key), Revision: at}}},
+		Success: []kv.Op{{Range: &kv.RangeRequest{Key: []byte(key)}}},
 	})
 	if err != nil {
 		return "", 0, err
@@ -32,7 +32,7 @@ func (h *host) readKey(key string, at kv.Revision) (value string, revision int64
 // readLocal reads from the host's own store. Within one process run a key never returns to an older revision. That the
 // store holds no uncommitted data is checked elsewhere (see stateChecker.checkStore).
 func (h *host) readLocal(key string) (value string, ok bool) {
-	value, revision, err := h.readKey(key, 0)
+	value, revision, err := h.readKey(key)
 	if h.stoppedBy(err) {
 		return "", false
 	}

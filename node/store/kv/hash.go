@@ -12,8 +12,7 @@ import (
 
 // Hash returns a checksum of the logical state and the applied index it belongs to. It is equal on equal members: it
 // does not depend on the batches in which entries were applied, on purged history, or on separated values. It reads
-// every row, so it finds damage also in those that GC has yet to remove. Errors are
-// those of a View.
+// every row, so it finds damage also in those that GC has yet to remove. Errors are those of a View.
 func (s *Store) Hash() (sum, applied uint64, err error) {
 	v := s.View()
 	defer v.Close()
