@@ -113,7 +113,7 @@ const cachedKeyBytes = 96
 // unlimitedBlockCacheBytes is the size of the block cache without a memory limit. The kernel then keeps the store's
 // files in its page cache, and gives that memory to other processes when they need it. The blocks are the same in both
 // caches.
-const unlimitedBlockCacheBytes = 32 << 20
+const unlimitedBlockCacheBytes = 64 << 20
 
 // Sizes returns the sizes for this process.
 func (p ProcessMemory) Sizes() Sizes {
