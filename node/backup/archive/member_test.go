@@ -39,7 +39,12 @@ func awaitArchive(t *testing.T, cluster *nodetest.Cluster, what string, holds fu
 // awaitArchived waits until all writes so far can be restored.
 func awaitArchived(t *testing.T, cluster *nodetest.Cluster) {
 	t.Helper()
-	revision := int64(cluster.Member(cluster.Leader()).Disk.Store.Revision())
+
+	// A follower may have applied and acknowledged a write that the leader has not applied yet.
+	leader := cluster.Member(cluster.Leader())
+	nodetest.NoError(t, leader.Runner.Barrier(nodetest.Context(t)))
+	revision := int64(leader.Disk.Store.Revision())
+
 	awaitArchive(t, cluster, "a complete archive", func(s admin.Archive) bool {
 		return s.Revision == revision && s.Problem == "" && !s.NeedsBackup
 	})
