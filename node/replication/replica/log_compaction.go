@@ -29,7 +29,8 @@ func (r *Replica) maybeCompactLog() {
 }
 
 // compactionPoint returns the index up to which the log is compacted now, or one before its first entry. With enough
-// disk space that happens once twice KeepEntries have been applied since the start of the log.
+// disk space that happens once twice KeepEntries have been applied since the start of the log, and for the segments
+// beyond keepSegments: few large entries can fill those.
 func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 	if r.space.Low {
 		return r.compactionPointWhenLow()
@@ -37,11 +38,20 @@ func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 
 	keep := raft.Index(r.tuning.KeepEntries)
 	if r.applied < first+2*keep || r.applied < r.lastCompactionAttempt+keep/4 {
-		return 0
+		return r.endOfExcessSegments()
 	}
 
 	r.lastCompactionAttempt = r.applied
 	return min(r.applied-keep, r.compactionLimit())
+}
+
+// endOfExcessSegments returns the last index of the applied segments beyond keepSegments, or 0.
+func (r *Replica) endOfExcessSegments() raft.Index {
+	keep := r.keepSegments()
+	if r.log.Stats().Segments <= keep {
+		return 0
+	}
+	return r.log.EndOfSegment(r.applied, keep)
 }
 
 // snapshotPeer is a peer that receives a snapshot, and from where on it will need the log.

@@ -70,6 +70,23 @@ func TestLogIsCompacted(t *testing.T) {
 	}
 }
 
+// TestLogOfLargeEntriesIsCompacted: the log stays within KeepSegments, however few entries they hold.
+func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
+	const segments = 4
+	w, l := singleMember(t, 21, Tuning{KeepEntries: 10_000, KeepSegments: segments})
+
+	for i := 0; l.replica.BasicStatus().First < 500; i++ {
+		w.putWithoutTicks(l, fmt.Sprint("k", i%50))
+		if got := l.wal.Stats().Segments; got > segments+1 {
+			t.Fatalf("the log has %d segments after write %d, want at most %d and a new one", got, i, segments)
+		}
+	}
+
+	if got := l.wal.Stats().Segments; got < segments {
+		t.Errorf("the log keeps %d segments, want %d", got, segments)
+	}
+}
+
 // TestLogIsKeptForLaggingFollower: the log keeps what a reachable follower lacks, up to KeepSegments.
 func TestLogIsKeptForLaggingFollower(t *testing.T) {
 	const keep = 8
