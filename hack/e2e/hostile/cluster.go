@@ -80,7 +80,7 @@ func startCluster(ctx context.Context, binary, dir string) (*cluster, error) {
 }
 
 func (c *cluster) connect() (err error) {
-	for _, u := range append(attackers(), root, good) {
+	for _, u := range append(attackers(), root) {
 		if c.certificates[u], err = c.ClientTLS(string(u)); err != nil {
 			return err
 		}
@@ -96,14 +96,18 @@ func (c *cluster) connect() (err error) {
 	return nil
 }
 
-// dial returns a new connection. Its calls wait until it is established, as those of etcd's client do.
 func (c *cluster) dial(u user, member int) (*grpc.ClientConn, error) {
+	return dial(c.Members[member].Client, c.certificates[u])
+}
+
+// dial returns a new connection. Its calls wait until it is established, as those of etcd's client do.
+func dial(address string, settings *tls.Config) (*grpc.ClientConn, error) {
 	reconnect := backoff.DefaultConfig
 	reconnect.BaseDelay = 100 * time.Millisecond
 	reconnect.MaxDelay = time.Second
 
-	return grpc.NewClient(c.Members[member].Client,
-		grpc.WithTransportCredentials(credentials.NewTLS(c.certificates[u])),
+	return grpc.NewClient(address,
+		grpc.WithTransportCredentials(credentials.NewTLS(settings)),
 		grpc.WithNoProxy(),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: stallLimit}),
 		grpc.WithDefaultCallOptions(grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(memoryBytes)))

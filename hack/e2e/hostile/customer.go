@@ -3,12 +3,13 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
-	"slices"
+	"os"
 	"sync"
 	"time"
 
@@ -18,6 +19,9 @@ import (
 	"raftsman.dev/hack/e2e/internal/members"
 )
 
+// envCustomer is set in the process of the well-behaved user, and holds its target in JSON.
+const envCustomer = "RAFTSMAN_HOSTILE_CUSTOMER"
+
 const (
 	// workEvery is the interval at which the well-behaved user begins an operation, whether or not earlier ones have
 	// ended.
@@ -25,26 +29,61 @@ const (
 	// keylessFor is how long its lease has no key.
 	keylessFor = 200 * time.Millisecond
 	lockTTL    = 60 // seconds
-	// leastRequests is the number of requests below which a p99 means nothing.
-	leastRequests = 100
-	// shownFailures is the number of failures that are printed when they happen.
-	shownFailures = 10
 )
 
-// customer is the well-behaved user. It retries nothing.
-type customer struct {
-	r        *run
-	outcomes *tally
-
-	mu        sync.Mutex
-	latencies map[string][]time.Duration // by request, including those that failed
-	failures  int
-	// delays are how late the operations began. The latencies include them, but the members do not cause them.
-	delays []time.Duration
+// target is where the well-behaved user finds the cluster.
+type target struct {
+	Dir       string   // of the group, with its certificates
+	Addresses []string // of the client ports
 }
 
-func newCustomer(r *run) *customer {
-	return &customer{r: r, outcomes: newTally(), latencies: map[string][]time.Duration{}}
+// measurement is the result of one request of the well-behaved user.
+type measurement struct {
+	Request string
+	Member  int
+	Took    time.Duration // from the scheduled time
+	Late    time.Duration // the part of Took before the request began, which the members do not cause
+	Outcome string
+	Error   string // empty after a success
+}
+
+// customer is the well-behaved user. It retries nothing. It has a process of its own, because in that of the attackers
+// it would wait behind their goroutines and their garbage collections.
+type customer struct {
+	target
+	tls   *tls.Config
+	conns []*grpc.ClientConn // by member
+
+	mu  sync.Mutex
+	out *json.Encoder
+}
+
+// runCustomer is the process of the well-behaved user. It works until its standard input ends, and writes a measurement
+// for each request to its standard output.
+func runCustomer(ctx context.Context, encodedTarget string) (err error) {
+	c := &customer{out: json.NewEncoder(os.Stdout)}
+	if err := json.Unmarshal([]byte(encodedTarget), &c.target); err != nil {
+		return fmt.Errorf("read %s: %w", envCustomer, err)
+	}
+
+	group := members.Group{Dir: c.Dir}
+	if c.tls, err = group.ClientTLS(string(good)); err != nil {
+		return err
+	}
+
+	for _, address := range c.Addresses {
+		conn, err := dial(address, c.tls)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		c.conns = append(c.conns, conn)
+	}
+
+	stop := background(ctx, c.work)
+	defer stop()
+	_, err = io.Copy(io.Discard, os.Stdin)
+	return err
 }
 
 // visit is one operation of the customer, with one or more requests.
@@ -74,57 +113,33 @@ func (c *customer) work(ctx context.Context) {
 			ctx:      context.WithoutCancel(ctx),
 			due:      began.Add(time.Duration(n) * workEvery),
 			member:   n % members.Size,
-			conn:     c.r.cluster.conns[good][n%members.Size],
+			conn:     c.conns[n%members.Size],
 			key:      numbered(good.prefix(), n%1000),
 		}
-		all.Go(func() {
-			c.recordDelay(time.Since(v.due))
-			operations[n%len(operations)](v)
-		})
+		all.Go(func() { operations[n%len(operations)](v) })
 		pause(ctx, time.Until(began.Add(time.Duration(n+1)*workEvery)))
 	}
 }
 
-// measure runs a request, and reports whether it succeeded. The request counts if it ends before the disks are full.
+// measure runs a request, writes its measurement, and reports whether it succeeded.
 func (v *visit) measure(name string, request func(context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(v.ctx, stallLimit)
 	defer cancel()
 
+	m := measurement{Request: name, Member: v.member, Late: time.Since(v.due)}
 	err := request(ctx)
-	took := time.Since(v.due)
+	m.Took = time.Since(v.due)
 	v.due = time.Now()
 
-	v.r.noteOutcome(outcomeOf(err))
-	if !v.r.full.Load() {
-		failures := v.record(name, took, err)
-		if err != nil && failures <= shownFailures {
-			v.r.say("good user: %s on m%d failed after %v: %v%s",
-				name, v.member, took.Round(time.Millisecond), err, v.r.current())
-		}
-		if v.r.verbose && took >= v.r.p99Limit {
-			v.r.say("good user: %s on m%d took %v", name, v.member, took.Round(time.Millisecond))
-		}
-	}
-	return err == nil
-}
-
-// record counts a request, and returns the number of failures so far.
-func (c *customer) record(name string, took time.Duration, err error) int {
-	c.outcomes.add(name, outcomeOf(err))
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.latencies[name] = append(c.latencies[name], took)
+	m.Outcome = outcomeOf(err)
 	if err != nil {
-		c.failures++
+		m.Error = err.Error()
 	}
-	return c.failures
-}
 
-func (c *customer) recordDelay(delay time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.delays = append(c.delays, delay)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	_ = v.out.Encode(m) // if nobody reads it, the standard input has ended too
+	return err == nil
 }
 
 func (v *visit) put() {
@@ -242,7 +257,7 @@ func (v *visit) login() {
 
 func (v *visit) connect() {
 	v.measure("connect and get", func(ctx context.Context) error {
-		conn, err := v.r.cluster.dial(good, v.member)
+		conn, err := dial(v.Addresses[v.member], v.tls)
 		if err != nil {
 			return err
 		}
@@ -255,14 +270,14 @@ func (v *visit) connect() {
 
 func (v *visit) gateway() {
 	v.measure("get in JSON", func(ctx context.Context) error {
-		url := v.r.cluster.URLs()[v.member] + "/v3/kv/range"
+		url := "https://" + v.Addresses[v.member] + "/v3/kv/range"
 		body := encodeJSON(&pb.RangeRequest{Key: v.key})
 		request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 		if err != nil {
 			return err
 		}
 
-		transport := &http.Transport{TLSClientConfig: v.r.cluster.certificates[good].Clone(), DisableKeepAlives: true}
+		transport := &http.Transport{TLSClientConfig: v.tls.Clone(), DisableKeepAlives: true}
 		response, err := transport.RoundTrip(request)
 		if err != nil {
 			return err
@@ -274,51 +289,4 @@ func (v *visit) gateway() {
 		}
 		return nil
 	})
-}
-
-// figures returns the sorted latencies of all requests, and the number of failures.
-func (c *customer) figures() (all []time.Duration, failures int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	for _, some := range c.latencies {
-		all = append(all, some...)
-	}
-	slices.Sort(all)
-	return all, c.failures
-}
-
-func (c *customer) String() string {
-	all, failures := c.figures()
-	return fmt.Sprintf("%d requests, %d failed, p99 %v", len(all), failures, percentile(all, 99))
-}
-
-// judge prints the customer's figures, and returns an error if they miss the goal. The customer must have stopped.
-func (c *customer) judge(out io.Writer) error {
-	c.outcomes.print(out, "the well-behaved user, while there was disk space")
-	fmt.Fprintf(out, "\n  %-20s %10s %10s %10s\n", "latency", "p50", "p99", "longest")
-	for _, name := range slices.Sorted(maps.Keys(c.latencies)) {
-		some := slices.Sorted(slices.Values(c.latencies[name]))
-		fmt.Fprintf(out, "  %-20s %10v %10v %10v\n",
-			name, percentile(some, 50), percentile(some, 99), percentile(some, 100))
-	}
-
-	slices.Sort(c.delays)
-	fmt.Fprintf(out, "  in total: %v; this process began its operations up to %v late (p99)\n\n",
-		c, percentile(c.delays, 99))
-
-	all, failures := c.figures()
-	if failures > 0 || len(all) < leastRequests || percentile(all, 99) >= c.r.p99Limit {
-		return fmt.Errorf("the well-behaved user had %v; want at least %d, none failed, and a p99 under %v",
-			c, leastRequests, c.r.p99Limit)
-	}
-	return nil
-}
-
-// percentile returns the smallest of the sorted latencies that p percent do not exceed, in whole milliseconds.
-func percentile(sorted []time.Duration, p int) time.Duration {
-	if len(sorted) == 0 {
-		return 0
-	}
-	return sorted[(len(sorted)*p+99)/100-1].Truncate(time.Millisecond)
 }

@@ -41,10 +41,13 @@ func main() {
 
 	var code int
 	var err error
-	if dir := os.Getenv(envInner); dir == "" {
+	switch {
+	case os.Getenv(envCustomer) != "":
+		err = runCustomer(context.Background(), os.Getenv(envCustomer))
+	case os.Getenv(envInner) != "":
+		err = execute(context.Background(), c, os.Getenv(envInner))
+	default:
 		code, err = members.InNamespace("raftsman-hostile-", envInner)
-	} else {
-		err = execute(context.Background(), c, dir)
 	}
 
 	if err != nil {
@@ -66,12 +69,13 @@ func execute(ctx context.Context, c config, dir string) (err error) {
 	}
 
 	r := &run{
-		config:    c,
-		began:     time.Now(),
-		generator: attacks,
-		attackers: newTally(),
-		repairs:   newTally(),
-		running:   map[int]string{},
+		config:     c,
+		began:      time.Now(),
+		generator:  attacks,
+		experience: newExperience(),
+		attackers:  newTally(),
+		repairs:    newTally(),
+		running:    map[int]string{},
 	}
 	r.say("seed %d, for %v", c.seed, c.lasts)
 	if r.cluster, err = startCluster(ctx, c.raftsman, dir); err != nil {
@@ -79,7 +83,6 @@ func execute(ctx context.Context, c config, dir string) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.cluster.close()) }()
 
-	r.customer = newCustomer(r)
 	err = r.rounds(ctx)
 	if err != nil {
 		fmt.Println(r.cluster.Tails())
@@ -87,7 +90,7 @@ func execute(ctx context.Context, c config, dir string) (err error) {
 
 	r.attackers.print(os.Stdout, "attackers")
 	r.repairs.print(os.Stdout, "root")
-	err = errors.Join(err, r.customer.judge(os.Stdout))
+	err = errors.Join(err, r.experience.judge(os.Stdout, c.p99Limit))
 	if err == nil && c.only == nil {
 		err = checkEffect(r.attackers)
 	}

@@ -41,13 +41,13 @@ const (
 // run is the state of the whole test.
 type run struct {
 	config
-	began     time.Time
-	started   time.Time // of the members' processes
-	last      bool      // the current round is the last one
-	cluster   *cluster
-	customer  *customer
-	attackers *tally
-	repairs   *tally
+	began      time.Time
+	started    time.Time // of the members' processes
+	last       bool      // the current round is the last one
+	cluster    *cluster
+	experience *experience
+	attackers  *tally
+	repairs    *tally
 
 	revision atomic.Int64 // the newest that root has read
 	filling  atomic.Bool  // this round has reached the step that fills the disks
@@ -103,12 +103,16 @@ func (r *run) round(ctx context.Context) error {
 // endure runs the well-behaved user during the attacks until the disks are full, and then root's first aid.
 func (r *run) endure(ctx context.Context) error {
 	compactAt := r.revision.Load()
-	stopCustomer := background(ctx, r.customer.work)
+	var customerErr error
+	stopCustomer := background(ctx, func(ctx context.Context) { customerErr = r.observeCustomer(ctx) })
 	await(ctx, roundLimit, func() bool { return r.full.Load() || r.isOver() })
 
 	r.filling.Store(true)
 	await(ctx, fillLimit, r.full.Load)
 	stopCustomer()
+	if customerErr != nil {
+		return fmt.Errorf("run the well-behaved user: %w", customerErr)
+	}
 	if !r.full.Load() {
 		return fmt.Errorf("the disks are not full after %v of large puts", fillLimit)
 	}
@@ -311,7 +315,7 @@ func (r *run) report(ctx context.Context) {
 		}
 
 		r.say("%d hostile calls; revision %d; at most %d MiB of memory, at least %d MiB of disk free; good user: %v",
-			r.attackers.total(), r.revision.Load(), memory>>20, r.leastFree()>>20, r.customer)
+			r.attackers.total(), r.revision.Load(), memory>>20, r.leastFree()>>20, r.experience)
 	}
 }
 
