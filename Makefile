@@ -115,8 +115,9 @@ test: unit clients ## unit and clients; needs only Linux, Go and make
 test-all: test test-rest ## test and test-rest (root)
 
 .PHONY: test-rest
-test-rest: ## race, more clients, page, faults, monitoring, signer and e2e (root)
+test-rest: ## race, more clients, page, faults, attacks, monitoring, signer and e2e (root)
 	$(MAKE) race clients-extra page-test torture monitoring devcluster-test signer-test
+	$(MAKE) hostile FOR=30s SEED=1 P99=10s
 	$(MAKE) e2e KUBERNETES=1.37
 
 ##@ Parts of the tests
