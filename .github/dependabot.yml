@@ -23,6 +23,7 @@ updates:
   - package-ecosystem: gomod
     directories:
       - /hack/dashboards
+      - /hack/protogen
       - /hack/tools
       - /hack/tools/*
     schedule:

@@ -198,12 +198,12 @@ func (a *authState) needsOwner(o op) bool {
 		return foreign(q.GetID())
 	}
 
-	found := false
+	deniedAttach := func(id int64) bool { return foreign(id) && !a.user(a.owners[id]).roles[root] }
+	found := deniedAttach(queueLease(o.Req))
 	_ = protorange.Range(o.Req.ProtoReflect(), func(p protopath.Values) error { // the function never fails
 		if m, ok := p.Index(-1).Value.Interface().(protoreflect.Message); ok {
 			put, _ := m.Interface().(*pb.PutRequest)
-			id := put.GetLease()
-			found = found || (foreign(id) && !a.user(a.owners[id]).roles[root])
+			found = found || deniedAttach(put.GetLease())
 		}
 		return nil
 	})
@@ -259,13 +259,15 @@ func (a *authState) refusal(o op) error {
 
 // malformed reports whether an outcome rejects the form of a request.
 func malformed(o outcome) bool {
-	return o.code == codes.Unimplemented || strings.HasPrefix(o.text, "bcrypt: ") || slices.ContainsFunc([]error{
+	otherForm := o.code == codes.Unimplemented || strings.HasPrefix(o.text, "bcrypt: ") ||
+		strings.HasSuffix(o.text, "field must be provided")
+	return otherForm || slices.ContainsFunc([]error{
 		rpctypes.ErrGRPCEmptyKey, rpctypes.ErrGRPCValueProvided, rpctypes.ErrGRPCLeaseProvided,
 		rpctypes.ErrGRPCTooManyOps,
 		rpctypes.ErrGRPCDuplicateKey, rpctypes.ErrGRPCInvalidSortOption, rpctypes.ErrGRPCRequestTooLarge,
 		rpctypes.ErrGRPCLeaseTTLTooLarge, rpctypes.ErrGRPCPermissionNotGiven,
 		rpctypes.ErrGRPCKeyNotFound, // also the error for an empty operation in a transaction
-	}, func(err error) bool { return o == failure(err) })
+	}, func(err error) bool { return o.text == failure(err).text }) // Lock and Election have other codes
 }
 
 // namesNothing reports whether a request is a transaction without a key, or asks for the user without a name.

@@ -10,6 +10,9 @@
 // Sequences also change users and roles, and enable and disable authentication. Each request is sent as root, as a user
 // with some permissions, with an invalid token, or with none. JWTs and certificates are not compared.
 //
+// Lock and Campaign wait for the keys before their own. Diff deletes these once the new key exists, so that the request
+// returns. Observe reads the leader, changes its value, and reads again.
+//
 // The first difference ends the run. Diff shrinks the sequence to a short script that can be replayed with --script.
 // Add the script to testdata once the difference is fixed: TestScripts runs it on the stores that the previous scripts
 // have used, or on fresh ones if the script requires it. A script has one request per line:

@@ -53,7 +53,7 @@ func (g *generator) next() op {
 		{4, fixed("MemberPromote", &pb.MemberPromoteRequest{ID: 1})}, // no member has this ID
 	}
 
-	all = append(all, g.authChoices()...)
+	all = slices.Concat(all, g.authChoices(), g.queueChoices())
 	sum := 0
 	for _, c := range all {
 		sum += c.weight

@@ -84,6 +84,7 @@ func kinds() map[string]kind {
 	}
 
 	maps.Copy(all, authKinds())
+	maps.Copy(all, queueKinds())
 	return all
 }
 

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/protobuf/reflect/protorange"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/testing/protocmp"
+
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
 )
 
 // opPatience is the time limit for one request.
@@ -33,6 +35,8 @@ type side struct {
 	compactions map[int64]bool
 	// deletedPuts are the revisions in which a transaction has put a key and then deleted it.
 	deletedPuts []int64
+	// leader is the result of the last campaign; nil if there was none.
+	leader *v3electionpb.LeaderKey
 	// written is the number of requests that may have written. seen holds its value when a member last caught up.
 	written int
 	seen    map[int]int
@@ -96,6 +100,7 @@ func (s *side) run(o op) outcome {
 	}
 
 	s.learn(o, m)
+	s.learnLeader(m)
 	s.auth.learn(o.Req, m)
 	s.auth.learnOwner(o)
 	plain(o.Req, m)

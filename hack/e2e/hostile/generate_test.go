@@ -13,6 +13,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"raftsman.dev/api/usage"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
 // deal returns the volleys of the first attacks of a seed whose names match a pattern.
@@ -45,6 +47,8 @@ func TestEveryMethodIsAttacked(t *testing.T) {
 		pb.Cluster_ServiceDesc,
 		pb.Maintenance_ServiceDesc,
 		pb.Auth_ServiceDesc,
+		v3lockpb.Lock_ServiceDesc,
+		v3electionpb.Election_ServiceDesc,
 		healthpb.Health_ServiceDesc,
 	} {
 		for _, m := range service.Methods {

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"raftsman.dev/api/usage"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
 // method is a method of the client port.
@@ -27,7 +29,12 @@ type method struct {
 var methods = sync.OnceValue(func() []method {
 	all := []method{{path: usage.FullMethod, input: (&wrapperspb.BytesValue{}).ProtoReflect().Descriptor()}}
 
-	for _, file := range []protoreflect.FileDescriptor{pb.File_rpc_proto, healthpb.File_grpc_health_v1_health_proto} {
+	for _, file := range []protoreflect.FileDescriptor{
+		pb.File_rpc_proto,
+		healthpb.File_grpc_health_v1_health_proto,
+		(&v3lockpb.LockRequest{}).ProtoReflect().Descriptor().ParentFile(),
+		(&v3electionpb.LeaderKey{}).ProtoReflect().Descriptor().ParentFile(),
+	} {
 		for s := range file.Services().Len() {
 			service := file.Services().Get(s)
 			for i := range service.Methods().Len() {

@@ -129,6 +129,10 @@ func (d draw) request(m method, n int) proto.Message {
 		text, _ := json.Marshal(request) // it has only strings and numbers
 		return wrapperspb.Bytes(text)
 	}
+
+	if r := d.queueRequest(m); r != nil {
+		return r
+	}
 	return d.message(m.input)
 }
 

@@ -31,6 +31,8 @@ func scenarios() []card {
 		{"held connections", draw.heldConnections},
 		{"wrong passwords", draw.wrongPasswords},
 		{"lease theft", draw.leaseTheft},
+		{"long queue", draw.longQueue},
+		{"many observers", draw.manyObservers},
 		{"raw connections", draw.rawConnections},
 		{"raw frames", draw.rawFrames},
 	}

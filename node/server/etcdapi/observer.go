@@ -91,7 +91,7 @@ func (o *Observer) Unary(
 	took := time.Since(t.began)
 	m.durations.Observe(took)
 	m.countResult(err)
-	if took >= slowRequest {
+	if took-t.spent[stageQueue] >= slowRequest {
 		o.logSlow(t, info.FullMethod, took, err)
 	}
 	return response, err

@@ -35,18 +35,9 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		return err
 	}
 
-	account := grpclimit.Account(ctx)
-	var reserved int64
-	defer func() { account.Release(reserved) }()
-	reserve := func(bytes int) error { // releases the previous chunk's memory before it waits for more
-		account.Release(reserved)
-		reserved = 0
-		if err := account.Keep(ctx, int64(bytes), admission.ResponseTimeout); err != nil {
-			return err
-		}
-		reserved = int64(bytes)
-		return nil
-	}
+	memory := chunkMemory{account: grpclimit.Account(ctx)}
+	defer memory.release()
+	reserve := func(bytes int) error { return memory.reserve(ctx, bytes) }
 
 	v := s.services.View()
 	defer v.Close()
@@ -64,6 +55,27 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		}
 		return out.Send(&pb.RangeStreamResponse{RangeResponse: part})
 	})
+}
+
+// chunkMemory is the memory that is reserved for the chunks of a kv.View.Stream.
+type chunkMemory struct {
+	account  *admission.Account
+	reserved int64
+}
+
+// reserve releases the previous chunk's memory before it waits for more.
+func (m *chunkMemory) reserve(ctx context.Context, bytes int) error {
+	m.release()
+	if err := m.account.Keep(ctx, int64(bytes), admission.ResponseTimeout); err != nil {
+		return err
+	}
+	m.reserved = int64(bytes)
+	return nil
+}
+
+func (m *chunkMemory) release() {
+	m.account.Release(m.reserved)
+	m.reserved = 0
 }
 
 // fromStreamedRange is fromRange, but rejects what a stream cannot do. The messages are etcd's.

@@ -5,6 +5,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"raftsman.dev/api/usage"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
 // callers says which callers reach the handler of a method while authentication is enabled.
@@ -43,6 +45,14 @@ var rules = map[string]rule{
 	pb.Lease_LeaseKeepAlive_FullMethodName:  {anyUser, notAudited},
 	pb.Lease_LeaseTimeToLive_FullMethodName: {anyUser, notAudited},
 	pb.Lease_LeaseLeases_FullMethodName:     {anyUser, notAudited},
+
+	v3lockpb.Lock_Lock_FullMethodName:             {anyUser, notAudited},
+	v3lockpb.Lock_Unlock_FullMethodName:           {anyUser, notAudited},
+	v3electionpb.Election_Campaign_FullMethodName: {anyUser, notAudited},
+	v3electionpb.Election_Proclaim_FullMethodName: {anyUser, notAudited},
+	v3electionpb.Election_Leader_FullMethodName:   {anyUser, notAudited},
+	v3electionpb.Election_Observe_FullMethodName:  {anyUser, notAudited},
+	v3electionpb.Election_Resign_FullMethodName:   {anyUser, notAudited},
 
 	pb.Cluster_MemberList_FullMethodName:    {anyUser, notAudited},
 	pb.Cluster_MemberAdd_FullMethodName:     {rootOnly, audited},

@@ -13,6 +13,8 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -46,13 +48,16 @@ func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 // server has stopped.
 func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() {
 	leader := &leaderConn{member: services}
+	keys := &kvServer{services: services, limits: limits}
 
-	pb.RegisterKVServer(s, &kvServer{services: services, limits: limits})
+	pb.RegisterKVServer(s, keys)
 	pb.RegisterClusterServer(s, &clusterServer{services: services, leader: leader})
 	pb.RegisterMaintenanceServer(s, &maintenanceServer{services: services})
 	pb.RegisterWatchServer(s, &watchServer{services: services, limits: limits})
 	pb.RegisterLeaseServer(s, &leaseServer{services: services, leader: leader})
 	pb.RegisterAuthServer(s, &authServer{services: services})
+	v3lockpb.RegisterLockServer(s, &lockServer{kv: keys})
+	v3electionpb.RegisterElectionServer(s, &electionServer{kv: keys})
 	registerUsage(s, &usageServer{services: services})
 	return leader.close
 }

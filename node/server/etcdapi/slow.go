@@ -25,11 +25,12 @@ const (
 	stageReadIndex                // waiting until the store is up to date
 	stageRead                     // reading the store
 	stageReplication              // from the proposal until it is applied
+	stageQueue                    // waiting for a lock, or to be elected
 	stages
 )
 
 // stageKeys are the keys of the stages in the log.
-var stageKeys = [stages]string{"admission", "readIndex", "read", "replication"}
+var stageKeys = [stages]string{"admission", "readIndex", "read", "replication", "queue"}
 
 // timeline is the context of a unary call. It records the duration of each stage. Only the call's goroutine uses it.
 type timeline struct {

@@ -55,7 +55,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	all := watchers{
 		Stream:    w,
 		services:  &s.services,
-		authorize: s.authorizer(callerOf(ctx)),
+		authorize: s.services.watchAuthorizer(callerOf(ctx)),
 		account:   grpclimit.Account(ctx),
 	}
 	go func() {
@@ -85,10 +85,10 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	}
 }
 
-// authorizer returns the watch.Request.Authorize of a caller.
-func (s *watchServer) authorizer(caller auth.Caller) func(keys auth.Range) error {
+// watchAuthorizer returns the watch.Request.Authorize of a caller.
+func (s *Services) watchAuthorizer(caller auth.Caller) func(keys auth.Range) error {
 	return func(keys auth.Range) error {
-		rights, err := s.services.AuthState().RightsOf(caller)
+		rights, err := s.AuthState().RightsOf(caller)
 		if err != nil {
 			return err
 		}

@@ -17,6 +17,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
 	"google.golang.org/protobuf/encoding/protojson"
+
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
 // Options configure the HTTP side of a client port.
@@ -92,6 +95,8 @@ func newJSONHandler(c inProcessConn) (http.Handler, error) {
 		gw.RegisterClusterHandlerClient(ctx, mux, pb.NewClusterClient(c)),
 		gw.RegisterMaintenanceHandlerClient(ctx, mux, pb.NewMaintenanceClient(c)),
 		gw.RegisterAuthHandlerClient(ctx, mux, pb.NewAuthClient(c)),
+		v3lockpb.RegisterLockHandlerClient(ctx, mux, v3lockpb.NewLockClient(c)),
+		v3electionpb.RegisterElectionHandlerClient(ctx, mux, v3electionpb.NewElectionClient(c)),
 	)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,193 @@
+package etcdapi
+
+import (
+	"bytes"
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/watch"
+)
+
+type electionServer struct {
+	v3electionpb.UnimplementedElectionServer
+	kv *kvServer
+}
+
+// Campaign returns when the lease leads. As in etcd, the header is that of the moment at which it became a candidate.
+func (s *electionServer) Campaign(
+	ctx context.Context,
+	r *v3electionpb.CampaignRequest,
+) (*v3electionpb.CampaignResponse, error) {
+	out, err := s.campaign(ctx, r)
+	return out, toQueueError(err)
+}
+
+func (s *electionServer) campaign(
+	ctx context.Context,
+	r *v3electionpb.CampaignRequest,
+) (*v3electionpb.CampaignResponse, error) {
+	q, err := s.kv.openQueue(ctx, r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	defer q.close()
+
+	lease, err := q.leaseOrGrant(ctx, r.GetLease(), q.keyOf)
+	if err != nil {
+		return nil, err
+	}
+	own, err := q.join(ctx, lease, r.GetValue())
+	if err != nil {
+		return nil, err
+	}
+
+	if own.existed && !bytes.Equal(own.value, r.GetValue()) {
+		if _, err := s.proclaim(ctx, own.ticket, lease, r.GetValue()); err != nil {
+			return nil, err
+		}
+	}
+
+	_, err = q.awaitFirst(ctx, own)
+	if errors.Is(err, errTicketGone) {
+		return nil, errNotElected
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	leader := &v3electionpb.LeaderKey{Name: r.GetName(), Key: own.key, Rev: int64(own.created), Lease: lease}
+	return &v3electionpb.CampaignResponse{Header: own.header, Leader: leader}, nil
+}
+
+func ticketOf(leader *v3electionpb.LeaderKey) ticket {
+	return ticket{leader.GetKey(), kv.Revision(leader.GetRev())}
+}
+
+// Proclaim changes the value of a leader's key.
+func (s *electionServer) Proclaim(
+	ctx context.Context,
+	r *v3electionpb.ProclaimRequest,
+) (*v3electionpb.ProclaimResponse, error) {
+	if r.GetLeader() == nil {
+		return nil, errNoLeaderKey
+	}
+
+	own := ticketOf(r.GetLeader())
+	lease, err := s.kv.leaseOrGrant(ctx, r.GetLeader().GetLease(), func(int64) []byte { return own.key })
+	if err != nil {
+		return nil, toQueueError(err)
+	}
+
+	h, err := s.proclaim(ctx, own, lease, r.GetValue())
+	return &v3electionpb.ProclaimResponse{Header: h}, toQueueError(err)
+}
+
+func (s *electionServer) proclaim(
+	ctx context.Context,
+	t ticket,
+	lease int64,
+	value []byte,
+) (*pb.ResponseHeader, error) {
+	r, err := s.kv.Txn(ctx, &pb.TxnRequest{Compare: t.isCurrent(), Success: putOps(t.key, value, lease)})
+	if err == nil && !r.GetSucceeded() {
+		return nil, errNotElected
+	}
+	return r.GetHeader(), err
+}
+
+// Resign deletes a leader's key. It also succeeds if that leadership has ended already.
+func (s *electionServer) Resign(
+	ctx context.Context,
+	r *v3electionpb.ResignRequest,
+) (*v3electionpb.ResignResponse, error) {
+	if r.GetLeader() == nil {
+		return nil, errNoLeaderKey
+	}
+
+	left, err := s.kv.leave(ctx, ticketOf(r.GetLeader()))
+	return &v3electionpb.ResignResponse{Header: left.GetHeader()}, toQueueError(err)
+}
+
+// Leader returns the key and the value of the leader, linearizably.
+func (s *electionServer) Leader(
+	ctx context.Context,
+	r *v3electionpb.LeaderRequest,
+) (out *v3electionpb.LeaderResponse, err error) {
+	q, err := s.kv.openQueue(ctx, r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	defer q.close()
+
+	if err := q.services.awaitReadable(ctx, false); err != nil {
+		return nil, err
+	}
+
+	key, _, err := q.first(ctx, func(leader *kv.KeyValue, revision kv.Revision) error {
+		out = s.leaderResponse(leader, revision)
+		return grpclimit.Reserve(ctx, len(leader.Key)+len(leader.Value))
+	})
+	if err == nil && key == nil {
+		err = errNoElectedLeader
+	}
+	return out, err
+}
+
+func (s *electionServer) leaderResponse(leader *kv.KeyValue, revision kv.Revision) *v3electionpb.LeaderResponse {
+	return &v3electionpb.LeaderResponse{Header: header(s.kv.services, revision), Kv: toKeyValue(leader)}
+}
+
+// Observe sends the current leader, and then each new leader and each new value. Like etcd's, it sends nothing while
+// there is no leader, and skips leaders that have resigned before it learns of their predecessor's end.
+func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3electionpb.Election_ObserveServer) error {
+	ctx := stream.Context()
+	q, err := s.kv.openQueue(ctx, r.GetName())
+	if err != nil {
+		return err
+	}
+	defer q.close()
+
+	if err := q.services.awaitReadable(ctx, false); err != nil {
+		return err
+	}
+
+	send := func(leader *kv.KeyValue, revision kv.Revision) error {
+		return stream.Send(s.leaderResponse(leader, revision))
+	}
+	for {
+		if err := observeLeader(ctx, q, send); err != nil {
+			return err
+		}
+	}
+}
+
+// observeLeader waits for a leader, and sends its values until its key is deleted or the queue must be read again.
+func observeLeader(ctx context.Context, q *queue, send func(*kv.KeyValue, kv.Revision) error) error {
+	key, revision, err := q.first(ctx, send)
+	if err != nil {
+		return err
+	}
+
+	if key == nil {
+		anyPut := watch.Request{Key: q.prefix, End: q.end, Start: revision + 1, NoDelete: true}
+		err := q.follow(ctx, []watch.Request{anyPut}, func(e *kv.Event) (bool, error) {
+			key, revision = bytes.Clone(e.KV.Key), e.KV.ModRevision
+			return false, send(&e.KV, revision)
+		})
+		if err != nil || key == nil {
+			return err
+		}
+	}
+
+	return q.follow(ctx, []watch.Request{{Key: key, Start: revision + 1}}, func(e *kv.Event) (bool, error) {
+		if e.Deletion() {
+			return false, nil
+		}
+		return true, send(&e.KV, e.KV.ModRevision)
+	})
+}

@@ -1,0 +1,53 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
+)
+
+type lockServer struct {
+	v3lockpb.UnimplementedLockServer
+	kv *kvServer
+}
+
+// Lock returns when the lease holds the lock. It returns at once if the lease holds it already.
+func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
+	out, err := s.lock(ctx, r)
+	return out, toQueueError(err)
+}
+
+func (s *lockServer) lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
+	q, err := s.kv.openQueue(ctx, r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	defer q.close()
+
+	lease, err := q.leaseOrGrant(ctx, r.GetLease(), q.keyOf)
+	if err != nil {
+		return nil, err
+	}
+	own, err := q.join(ctx, lease, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	revision, err := q.awaitFirst(ctx, own)
+	if errors.Is(err, errTicketGone) {
+		return nil, errSessionExpired
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &v3lockpb.LockResponse{Header: header(s.kv.services, revision), Key: own.key}, nil
+}
+
+// Unlock deletes the key of a lock. As in etcd, it deletes any key that the caller may write.
+func (s *lockServer) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
+	deleted, err := s.kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: r.GetKey()})
+	return &v3lockpb.UnlockResponse{Header: deleted.GetHeader()}, toQueueError(err)
+}

@@ -1,0 +1,298 @@
+package etcdapi
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/store/watch"
+)
+
+const (
+	// sessionTTL is the TTL of the lease for a request that names none, in seconds, as in etcd.
+	sessionTTL = 60
+	// waiterBytes is the memory of a call that waits in a queue or observes it: its deeper stack and its watch stream.
+	waiterBytes = 16 << 10
+	// waiterKeyCopies is how often such a call holds the queue's name: in both ends of the range, and in its own key.
+	waiterKeyCopies = 3
+	// scanChunkBytes is the size of the chunks in which a queue is read.
+	scanChunkBytes = 16 << 10
+	// withdrawTimeout bounds the deletion of the key of a call that has failed.
+	withdrawTimeout = 5 * time.Second
+)
+
+// errTicketGone: the key of a waiting call was deleted, usually because its lease has ended.
+var errTicketGone = errors.New("the key was deleted during the wait")
+
+// queue is a lock or an election: the keys NAME/LEASE, with the lease's ID in hexadecimal, in the order of their
+// creation. The first key holds the lock or leads. etcd's client libraries use the same keys, so their users and those
+// of the services exclude each other.
+//
+// A queue belongs to one call, whose memory it charges until close.
+type queue struct {
+	*kvServer
+	prefix, end []byte
+	account     *admission.Account
+	reserved    int64
+}
+
+// ticket is a key in a queue.
+type ticket struct {
+	key     []byte
+	created kv.Revision
+}
+
+// openQueue returns the queue of a name, if the caller may read it. The caller must close it.
+func (s *kvServer) openQueue(ctx context.Context, name []byte) (*queue, error) {
+	if len(name) >= limit.KeyBytes {
+		return nil, limit.ErrKeyBytes
+	}
+
+	q := &queue{
+		kvServer: s,
+		prefix:   slices.Concat(name, []byte{'/'}),
+		end:      slices.Concat(name, []byte{'/' + 1}),
+		account:  grpclimit.Account(ctx),
+		reserved: int64(waiterBytes + waiterKeyCopies*len(name)),
+	}
+	if err := s.services.authorize(ctx, q.permitsReading); err != nil {
+		return nil, err
+	}
+	if err := q.account.Keep(ctx, q.reserved, admission.RequestTimeout); err != nil {
+		return nil, err
+	}
+	return q, nil
+}
+
+func (q *queue) close() { q.account.Release(q.reserved) }
+
+func (q *queue) permitsReading(r auth.Rights) error {
+	return r.Check(auth.Read, auth.RangeOf(q.prefix, q.end))
+}
+
+func (q *queue) keyOf(lease int64) []byte { return fmt.Appendf(slices.Clip(q.prefix), "%x", lease) }
+
+// leaseOrGrant returns the lease of a request. For 0 it grants one, if the caller may write the key that keyOf returns
+// for it.
+func (s *kvServer) leaseOrGrant(ctx context.Context, lease int64, keyOf func(lease int64) []byte) (int64, error) {
+	if lease != 0 {
+		return lease, nil
+	}
+	if err := s.services.Serving(); err != nil {
+		return 0, err
+	}
+
+	lease = newLeaseID()
+	permits := func(r auth.Rights) error { return r.Check(auth.Write, auth.RangeOf(keyOf(lease), nil)) }
+	if err := s.services.authorize(ctx, permits); err != nil {
+		return 0, err
+	}
+
+	_, err := s.services.propose(ctx, kv.Command{Grant: &kv.Lease{ID: lease, TTL: sessionTTL}}, nil)
+	return lease, err
+}
+
+// joined is the result of queue.join.
+type joined struct {
+	ticket
+	header  *pb.ResponseHeader
+	existed bool   // the lease had a key already
+	value   []byte // of that key
+}
+
+// join appends the key of a lease to the queue. A key that exists already keeps its place and its value.
+func (q *queue) join(ctx context.Context, lease int64, value []byte) (joined, error) {
+	key := q.keyOf(lease)
+	r, err := q.Txn(ctx, &pb.TxnRequest{
+		Compare: ticket{key: key}.isCurrent(),
+		Success: putOps(key, value, lease),
+		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}},
+	})
+	if err != nil {
+		return joined{}, err
+	}
+
+	own := joined{ticket: ticket{key, kv.Revision(r.GetHeader().GetRevision())}, header: r.GetHeader()}
+	if !r.GetSucceeded() {
+		existing := r.GetResponses()[0].GetResponseRange().GetKvs()[0]
+		own.created = kv.Revision(existing.GetCreateRevision())
+		own.existed = true
+		own.value = existing.GetValue()
+	}
+	return own, nil
+}
+
+// isCurrent returns the condition that the key has the ticket's create revision; for 0, that it does not exist.
+func (t ticket) isCurrent() []*pb.Compare {
+	return []*pb.Compare{{
+		Key:         t.key,
+		Target:      pb.Compare_CREATE,
+		TargetUnion: &pb.Compare_CreateRevision{CreateRevision: int64(t.created)},
+	}}
+}
+
+func putOps(key, value []byte, lease int64) []*pb.RequestOp {
+	put := &pb.PutRequest{Key: key, Value: value, Lease: lease}
+	return []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}}
+}
+
+// leave deletes the key of a ticket, unless it was created again.
+func (s *kvServer) leave(ctx context.Context, t ticket) (*pb.TxnResponse, error) {
+	remove := &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: t.key}}
+	return s.Txn(ctx, &pb.TxnRequest{Compare: t.isCurrent(), Success: []*pb.RequestOp{{Request: remove}}})
+}
+
+// withdraw deletes the key of a call that has failed, also after the client has left. Otherwise the key would become
+// the first one, and block the queue for as long as the client renews its lease.
+func (q *queue) withdraw(ctx context.Context, t ticket) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
+	defer cancel()
+
+	_, _ = q.leave(ctx, t) // the client gets the first error, and the key ends with its lease at the latest
+}
+
+// awaitFirst waits until a key is the first of the queue, and returns the revision at which it has seen that. After an
+// error it withdraws the key, unless that is gone (errTicketGone), or an earlier call may have got the lock with it.
+func (q *queue) awaitFirst(ctx context.Context, own joined) (kv.Revision, error) {
+	mayBeHeld := own.existed
+	for {
+		previous, revision, err := q.predecessor(ctx, own.ticket)
+		if errors.Is(err, errTicketGone) || (err == nil && previous == nil) {
+			return revision, err
+		}
+
+		if err == nil {
+			mayBeHeld = false
+			err = q.awaitDeletion(ctx, revision, previous, own.key)
+		}
+		if err == nil { // a member that lags may not know yet that the caller's lease has ended
+			err = q.services.awaitReadable(ctx, false)
+		}
+		if err == nil {
+			continue
+		}
+
+		if !mayBeHeld {
+			q.withdraw(ctx, own.ticket)
+		}
+		return 0, err
+	}
+}
+
+// predecessor returns the key before a ticket, nil if there is none, and the revision of that state. Each call waits
+// only for its predecessor, so a release wakes one of them.
+func (q *queue) predecessor(ctx context.Context, own ticket) ([]byte, kv.Revision, error) {
+	v := q.services.View()
+	defer v.Close()
+
+	var previous ticket
+	exists := false
+	err := q.scan(ctx, v, &kv.RangeRequest{Key: q.prefix, End: q.end, KeysOnly: true}, func(x *kv.KeyValue) error {
+		exists = exists || (x.CreateRevision == own.created && bytes.Equal(x.Key, own.key))
+		if previous.created < x.CreateRevision && x.CreateRevision < own.created {
+			previous = ticket{x.Key, x.CreateRevision}
+		}
+		return nil
+	})
+	if err == nil && !exists {
+		err = errTicketGone
+	}
+	return bytes.Clone(previous.key), v.Revision(), err // the key alone, without the memory of its chunk
+}
+
+// first passes the first key of the queue to f, with its value, unless the queue is empty. It returns the key, or nil,
+// and the revision of that state. The value is charged until f returns.
+func (q *queue) first(ctx context.Context, f func(*kv.KeyValue, kv.Revision) error) ([]byte, kv.Revision, error) {
+	v := q.services.View()
+	defer v.Close()
+
+	var oldest ticket
+	err := q.scan(ctx, v, &kv.RangeRequest{Key: q.prefix, End: q.end, KeysOnly: true}, func(x *kv.KeyValue) error {
+		if oldest.key == nil || x.CreateRevision < oldest.created {
+			oldest = ticket{x.Key, x.CreateRevision}
+		}
+		return nil
+	})
+	if err != nil || oldest.key == nil {
+		return nil, v.Revision(), err
+	}
+
+	err = q.scan(ctx, v, &kv.RangeRequest{Key: oldest.key}, func(x *kv.KeyValue) error { return f(x, v.Revision()) })
+	return bytes.Clone(oldest.key), v.Revision(), err
+}
+
+// scan calls f with the keys of a range in the queue. A sorted read would hold the whole queue in memory, in each of
+// its calls.
+func (q *queue) scan(ctx context.Context, v *kv.View, r *kv.RangeRequest, f func(*kv.KeyValue) error) error {
+	memory := chunkMemory{account: q.account}
+	defer memory.release()
+
+	reserve := func(bytes int) error { return memory.reserve(ctx, bytes) }
+	return v.Stream(ctx, r, scanChunkBytes, reserve, func(c kv.Chunk) error {
+		// The view may be newer than the first check.
+		if err := check(ctx, q.services.AuthState(), q.permitsReading); err != nil {
+			return err
+		}
+
+		for i := range c.KVs {
+			if err := f(&c.KVs[i]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// awaitDeletion waits until one of the keys may have been deleted after a revision.
+func (q *queue) awaitDeletion(ctx context.Context, after kv.Revision, keys ...[]byte) error {
+	defer endStage(ctx, stageQueue)
+
+	var requests []watch.Request
+	for _, key := range keys {
+		requests = append(requests, watch.Request{Key: key, Start: after + 1, NoPut: true})
+	}
+	return q.follow(ctx, requests, func(*kv.Event) (bool, error) { return false, nil })
+}
+
+// follow passes the events of new watchers to f, until that returns false or an error. It also returns nil if events
+// are compacted, or too large for the hub: the caller then reads the queue again.
+func (q *queue) follow(ctx context.Context, requests []watch.Request, f func(*kv.Event) (more bool, _ error)) error {
+	w := watchers{Stream: q.services.Watch.Stream(), services: &q.services, account: q.account}
+	defer w.Close()
+
+	for _, r := range requests {
+		r.Authorize = q.services.watchAuthorizer(callerOf(ctx))
+		r.Fragment = true // no revision is too large then
+		if err := w.add(ctx, r); err != nil {
+			return err
+		}
+	}
+
+	for {
+		r, err := w.Next(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err != nil:
+			return err
+		case r.Canceled, r.Large != nil:
+			return r.Err
+		}
+
+		for _, e := range r.Events {
+			if more, err := f(&e.Event); !more || err != nil {
+				return err
+			}
+		}
+	}
+}
