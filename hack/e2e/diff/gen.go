@@ -43,11 +43,17 @@ func (g *generator) draw(n int) iter.Seq[op] {
 
 // next returns the next request of the sequence.
 func (g *generator) next() op {
+	if len(g.oracle.alarms) > 0 {
+		o := g.duringAlarm()
+		o.Member = g.IntN(members.Size)
+		return o
+	}
+
 	all := []choice{
 		{180, g.rangeOp}, {80, g.rangeStreamOp}, {220, g.putOp}, {70, g.deleteOp}, {190, g.txnOp}, {20, g.compactOp},
 		{45, g.createWatch}, {20, g.cancelWatch}, {15, g.progressWatch}, {6, g.closeWatch},
 		{40, g.grantOp}, {20, g.revokeOp}, {15, g.keepAliveOp}, {20, g.timeToLiveOp}, {10, g.leasesOp},
-		{16, g.hashKVOp}, {1, fixed("Defragment", &pb.DefragmentRequest{})}, {4, g.alarmOp},
+		{16, g.hashKVOp}, {1, fixed("Defragment", &pb.DefragmentRequest{})}, {12, g.alarmOp},
 		{2, fixed("Hash", &pb.HashRequest{})},
 		{2, fixed("Status", &pb.StatusRequest{})}, {2, fixed("MemberList", &pb.MemberListRequest{})},
 		{4, fixed("MemberPromote", &pb.MemberPromoteRequest{ID: 1})}, // no member has this ID
@@ -291,15 +297,5 @@ func (g *generator) hashKVOp() op {
 		if at := g.revision(2); !g.oracle.compactions[at] {
 			return op{Kind: "HashKV", Req: &pb.HashKVRequest{Revision: at}}
 		}
-	}
-}
-
-func (g *generator) alarmOp() op {
-	return op{
-		Kind: "Alarm",
-		Req: &pb.AlarmRequest{
-			Action: pick(g, pb.AlarmRequest_GET, pb.AlarmRequest_DEACTIVATE),
-			Alarm:  pb.AlarmType(g.IntN(3)),
-		},
 	}
 }

@@ -75,7 +75,7 @@ func kinds() map[string]kind {
 		"HashKV":           call(pb.NewMaintenanceClient, pb.MaintenanceClient.HashKV).local(always),
 		"Hash":             call(pb.NewMaintenanceClient, pb.MaintenanceClient.Hash).local(always),
 		"Defragment":       call(pb.NewMaintenanceClient, pb.MaintenanceClient.Defragment).local(always),
-		"Alarm":            call(pb.NewMaintenanceClient, pb.MaintenanceClient.Alarm).local(always),
+		"Alarm":            call(pb.NewMaintenanceClient, pb.MaintenanceClient.Alarm),
 		"Status":           call(pb.NewMaintenanceClient, pb.MaintenanceClient.Status).local(always),
 		"MemberList":       call(pb.NewClusterClient, pb.ClusterClient.MemberList).local(always),
 		"MemberPromote":    call(pb.NewClusterClient, pb.ClusterClient.MemberPromote).local(always),
@@ -222,6 +222,8 @@ func plain(q, m proto.Message) {
 		slices.SortFunc(r.Keys, slices.Compare)
 	case *pb.LeaseLeasesResponse:
 		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.GetID(), b.GetID()) })
+	case *pb.AlarmResponse:
+		sortAlarms(r.Alarms)
 	case *pb.HashKVResponse:
 		r.Hash = 0
 	case *pb.AuthenticateResponse:

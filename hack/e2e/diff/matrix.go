@@ -157,7 +157,7 @@ func reachable() map[string][]string {
 		frame     = "ResourceExhausted: grpc: received message larger than max (N vs. N)"
 		noLease   = "NotFound: etcdserver: requested lease not found"
 	)
-	return withQueueOutcomes(withAuthOutcomes(map[string][]string{
+	all := withAuthOutcomes(map[string][]string{
 		"Range": {"ok", emptyKey, sort, compacted, future},
 		"RangeStream": {
 			"ok", emptyKey, sort, compacted, future,
@@ -192,7 +192,8 @@ func reachable() map[string][]string {
 		"Status":          {"ok"},
 		"MemberList":      {"ok"},
 		"MemberPromote":   {"NotFound: etcdserver: member not found"},
-	}))
+	})
+	return withAlarmOutcomes(withQueueOutcomes(all))
 }
 
 // withAuthOutcomes adds the outcomes of the Auth service, and the refusals of other requests.

@@ -37,6 +37,8 @@ type side struct {
 	deletedPuts []int64
 	// leader is the result of the last campaign; nil if there was none.
 	leader *v3electionpb.LeaderKey
+	// alarms are the active alarms.
+	alarms []*pb.AlarmMember
 	// written is the number of requests that may have written. seen holds its value when a member last caught up.
 	written int
 	seen    map[int]int
@@ -101,6 +103,7 @@ func (s *side) run(o op) outcome {
 
 	s.learn(o, m)
 	s.learnLeader(m)
+	s.learnAlarms(o, m)
 	s.auth.learn(o.Req, m)
 	s.auth.learnOwner(o)
 	plain(o.Req, m)

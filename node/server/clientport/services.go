@@ -154,6 +154,7 @@ func (b Backend) Status() etcdapi.Status {
 		DBSizeInUse: b.Disk.Store.UsedBytes(),
 		DBSizeQuota: b.Disk.QuotaBytes(),
 		NoSpace:     status.Space.Low,
+		Alarms:      b.Disk.Store.Alarms(),
 		Leader:      uint64(status.Leader),
 		Index:       uint64(status.Commit),
 		Applied:     uint64(status.Applied),

@@ -89,6 +89,8 @@ func auditTarget(request any) string {
 		return fmt.Sprintf("%.400s %.400q %.400q", r.GetRole(), r.GetKey(), r.GetRangeEnd())
 	case *pb.MemberAddRequest:
 		return fmt.Sprintf("%.400s", fmt.Sprint(r.GetPeerURLs()))
+	case *pb.AlarmRequest:
+		return fmt.Sprintf("%v %v %v", r.GetAction(), r.GetAlarm(), raft.MemberID(r.GetMemberID()))
 	case *pb.MoveLeaderRequest:
 		return raft.MemberID(r.GetTargetID()).String()
 	case interface{ GetID() uint64 }:

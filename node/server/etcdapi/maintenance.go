@@ -2,10 +2,9 @@ package etcdapi
 
 import (
 	"context"
+	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/kv"
@@ -36,6 +35,9 @@ func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 
 	if st.NoSpace {
 		out.Errors = append(out.Errors, "alarm:NOSPACE")
+	}
+	for _, a := range st.Alarms {
+		out.Errors = append(out.Errors, fmt.Sprintf("memberID:%d alarm:%v", a.Member, a.Type))
 	}
 	if st.Leader == 0 {
 		out.Errors = append(out.Errors, "etcdserver: no leader")
@@ -84,21 +86,4 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 // Defragment does nothing: the store reclaims space automatically.
 func (s *maintenanceServer) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	return &pb.DefragmentResponse{}, nil
-}
-
-// Alarm lists the active alarms. They follow measurements, so a client can neither activate nor disarm them. A request
-// to disarm gets the same response as from etcd when no such alarm is active.
-func (s *maintenanceServer) Alarm(_ context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
-	out := &pb.AlarmResponse{Header: header(s.services, s.services.Header().Revision)}
-	action, alarm := r.GetAction(), r.GetAlarm()
-	if action == pb.AlarmRequest_ACTIVATE && alarm != pb.AlarmType_NONE {
-		return nil, status.Error(codes.Unimplemented,
-			"raftsman: alarms follow measurements and cannot be activated by clients")
-	}
-
-	includesNoSpace := alarm == pb.AlarmType_NONE || alarm == pb.AlarmType_NOSPACE
-	if action == pb.AlarmRequest_GET && includesNoSpace && s.services.Status().NoSpace {
-		out.Alarms = []*pb.AlarmMember{{MemberID: out.Header.MemberId, Alarm: pb.AlarmType_NOSPACE}}
-	}
-	return out, nil
 }

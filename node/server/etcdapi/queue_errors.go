@@ -23,6 +23,7 @@ var codeless = []error{
 	rpctypes.ErrGRPCLeaseNotFound,
 	rpctypes.ErrGRPCRequestTooLarge,
 	rpctypes.ErrGRPCNoSpace,
+	rpctypes.ErrGRPCCorrupt,
 }
 
 // unknownError is an error that clients receive with the code Unknown.

@@ -102,7 +102,10 @@ func ruleFor(method string, request any) rule {
 	}
 
 	decoded := len(r.ProtoReflect().GetUnknown()) == 0 // grpclimit may decode the action later
-	if decoded && r.GetAction() == pb.AlarmRequest_GET {
+	switch {
+	case !decoded:
+		return rule{anyUser, audited} // the handler requires root for a change
+	case r.GetAction() == pb.AlarmRequest_GET:
 		return rule{anyUser, notAudited}
 	}
 	return rules[method]

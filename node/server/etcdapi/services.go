@@ -46,7 +46,8 @@ type Status struct {
 	DBSizeQuota            int64 // the size at which writes are rejected, as currently estimated
 	Leader, Index, Applied uint64
 	Learner                bool
-	NoSpace                bool // writes that grow the data are rejected for lack of disk space
+	NoSpace                bool       // writes that grow the data are rejected for lack of disk space
+	Alarms                 []kv.Alarm // that clients have activated
 }
 
 // Services are the parts of a member that answer clients. All methods are safe for concurrent use. Errors are those

@@ -350,5 +350,8 @@ func (r *Readiness) alarms() (all []string) {
 	if status.IsDiverged() {
 		all = append(all, "CORRUPT")
 	}
+	for _, a := range r.store.Alarms() {
+		all = append(all, a.Type.String())
+	}
 	return all
 }

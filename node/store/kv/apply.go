@@ -73,7 +73,12 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 	if !b.admit(&c) {
 		return Result{ID: c.ID, Duplicate: true, Revision: b.meta.revision}, nil
 	}
-	if err = b.authorize(&c); err == nil {
+
+	err = b.authorize(&c)
+	if err == nil {
+		err = b.meta.checkAlarms(&c)
+	}
+	if err == nil {
 		res, err = b.execute(&c, e)
 	}
 
@@ -101,6 +106,8 @@ func (b *batch) execute(c *Command, e *Entry) (res Result, err error) {
 		err = b.checkpoint(c.Checkpoint)
 	case kindAuth:
 		res.Err = b.changeAuth(c.Auth)
+	case kindAlarm:
+		res.Succeeded, err = b.changeAlarm(c.Alarm)
 	}
 	return res, err
 }

@@ -29,6 +29,7 @@ const (
 	kindRevoke     = 4
 	kindCheckpoint = 5
 	kindAuth       = 6
+	kindAlarm      = 7
 )
 
 // The kinds of operations in a transaction. Frozen.
@@ -53,7 +54,8 @@ const (
 // Check returns an error that matches ErrMalformed if the command must not be proposed, because members could not
 // decode it. For a transaction it may also return the other errors of Txn.Check.
 func (c *Command) Check() error {
-	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil)
+	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil,
+		c.Alarm != nil)
 	if kinds > 1 {
 		return fmt.Errorf("command of %d kinds at once: %w", kinds, ErrMalformed)
 	}
@@ -68,6 +70,10 @@ func (c *Command) Check() error {
 	case kindAuth:
 		if _, ok := auth.DecodeChange(c.Auth.AppendTo(nil)); !ok {
 			return fmt.Errorf("%w: %w", auth.ErrInvalidChange, ErrMalformed)
+		}
+	case kindAlarm:
+		if !c.Alarm.Type.known() {
+			return fmt.Errorf("alarm of the unknown type %d: %w", c.Alarm.Type, ErrMalformed)
 		}
 	}
 	return nil
@@ -212,6 +218,8 @@ func (c *Command) AppendTo(dst []byte) []byte {
 		dst = appendCheckpoint(dst, c.Checkpoint)
 	case kindAuth:
 		dst = c.Auth.AppendTo(dst)
+	case kindAlarm:
+		dst = append(c.Alarm.append(dst), flags(c.Alarm.Active))
 	}
 	return dst
 }
@@ -251,6 +259,8 @@ func (c *Command) kind() byte {
 		return kindCheckpoint
 	case c.Auth != nil:
 		return kindAuth
+	case c.Alarm != nil:
+		return kindAlarm
 	}
 	return kindTxn
 }
@@ -390,6 +400,8 @@ func (c *Command) decodeBody(d *codec.Decoder) {
 		change, ok := auth.DecodeChange(d.Rest())
 		d.Require(ok)
 		c.Auth = change
+	case kindAlarm:
+		c.Alarm = &AlarmChange{Alarm: decodeAlarm(d), Active: d.Flags(1) != 0}
 	default:
 		d.Fail()
 	}

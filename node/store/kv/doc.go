@@ -32,8 +32,8 @@
 //	m v                  layout version (1)
 //	m a                  applied index and its term, configuration index, revision, compacted revision + 1,
 //	                     purged revision + 1, the two positions of GC (each a revision and a number), used bytes (s),
-//	                     flags (1): 1 open to clients; state hash (4), history sum (8), membership. Written with every
-//	                     batch
+//	                     flags (1): 1 open to clients, 2 a list of alarms follows, each a member and a type (1);
+//	                     state hash (4), history sum (8), membership. Written with every batch
 //	m o                  origin of a cluster that did not begin empty: its first revision, then the IDs of its
 //	                     ancestors
 //	k <key> 0 1 <inverted revision (8)>
@@ -165,6 +165,7 @@
 //	4 revoke      term, seen index, list of leases (s); see Revocation
 //	5 checkpoint  term, seen index, list of: lease (s), remaining TTL in seconds (s); see Checkpoint
 //	6 auth        a change of users or roles, in the format of package auth
+//	7 alarm       member, type (1): 1 NOSPACE, 2 CORRUPT; flags (1): 1 activate
 //
 //	txn        list of compares, list of operations if all compares hold, list of operations otherwise
 //	compare    target (1): 0 version, 1 create revision, 2 modification revision, 3 value, 4 lease;
@@ -203,6 +204,7 @@
 // key and four zero bytes. A change of a lease adds the key and the value of row l, both length-prefixed, with an empty
 // value if the lease was revoked. A compaction adds "h" and the key of row h for the compacted revision and number 0,
 // both length-prefixed. A change of users or roles adds the key and the value of row u in the same way.
+// A change of the alarms adds "ma" and their new list.
 //
 // The history sum identifies the writes up to a revision, which the revision itself does not after a rollback of all
 // volumes. It is the sum of all events modulo 2^64. An event counts as the XXH64 of five numbers (8): the XXH64 of its

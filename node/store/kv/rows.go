@@ -110,10 +110,17 @@ type meta struct {
 	revision      Revision
 	historySum    uint64
 	openToClients bool
+	alarms        []Alarm // immutable
 	// compacted is the oldest revision that can be read, or never before the first compaction.
 	compacted Revision
 	localMeta
 }
+
+// The flags of the applied row.
+const (
+	flagOpen   = 1
+	flagAlarms = 2
+)
 
 // localMeta is the part of the applied row in which members may differ.
 type localMeta struct {
@@ -164,7 +171,10 @@ func (m *meta) append(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(p.sub))
 	}
 	b = binary.AppendVarint(b, m.usedBytes)
-	b = append(b, flags(m.openToClients))
+	b = append(b, flags(m.openToClients, len(m.alarms) > 0))
+	if len(m.alarms) > 0 {
+		b = appendAlarms(b, m.alarms)
+	}
 	b = binary.LittleEndian.AppendUint32(b, m.StateHash)
 	b = binary.LittleEndian.AppendUint64(b, m.historySum)
 	return append(b, m.Membership...)
@@ -182,7 +192,11 @@ func decodeMeta(b []byte) (meta, error) {
 	m.swept = eventPosition{Revision(d.Uvarint()), uint32(d.Uvarint())}
 	m.dropped = eventPosition{Revision(d.Uvarint()), uint32(d.Uvarint())}
 	m.usedBytes = d.Varint()
-	m.openToClients = d.Flags(1) != 0
+	f := d.Flags(flagOpen | flagAlarms)
+	m.openToClients = f&flagOpen != 0
+	if f&flagAlarms != 0 {
+		m.alarms = decodeAlarms(&d)
+	}
 	m.StateHash = d.Uint32()
 	m.historySum = d.Uint64()
 	m.Membership = bytes.Clone(d.Rest())

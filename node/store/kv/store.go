@@ -414,6 +414,7 @@ func (s *Store) Close() error {
 func isCommandError(err error) bool {
 	all := []error{
 		ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrCompacted, ErrFutureRevision, ErrFenced,
+		ErrNoSpaceAlarm, ErrCorruptAlarm,
 	}
 	_, beyondLimit := errors.AsType[limit.Error](err)
 	return beyondLimit || auth.IsRefusal(err) ||

@@ -42,6 +42,7 @@ type Command struct {
 	Revoke     *Revocation
 	Checkpoint *Checkpoint
 	Auth       *auth.Change
+	Alarm      *AlarmChange
 
 	Txn Txn
 }

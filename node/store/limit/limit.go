@@ -44,6 +44,9 @@ const (
 	UserRoles = 1000
 )
 
+// Alarms is the maximum number of alarms that clients have activated. A member writes them with every batch.
+const Alarms = 64
+
 // Error is the type of this package's errors. Each names a limit and says what to do.
 type Error struct {
 	format string // of the message, with one verb for the limit
@@ -77,4 +80,6 @@ var (
 		"use a shorter one", NameBytes}
 	ErrUserRoles = Error{"the limit of %d roles for one user is exceeded: " +
 		"combine their permissions in fewer roles", UserRoles}
+
+	ErrAlarms = Error{"the limit of %d alarms is reached: run etcdctl alarm disarm", Alarms}
 )

@@ -1,0 +1,88 @@
+package etcdapi
+
+import (
+	"context"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+// Alarm lists, activates or deactivates alarms, linearizably.
+//
+// There are two kinds. A client's alarm is replicated, and lasts until a client deactivates it. The alarm NOSPACE for
+// low disk space follows measurements: it is listed under this member's ID, and a deactivation has no effect on it.
+func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+	if r.GetAction() != pb.AlarmRequest_GET { // see ruleFor
+		if err := s.services.authorize(ctx, auth.Rights.CheckRoot); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.services.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+
+	var alarms []kv.Alarm
+	var err error
+	switch r.GetAction() {
+	case pb.AlarmRequest_GET:
+		alarms = s.listAlarms(r.GetAlarm())
+	case pb.AlarmRequest_ACTIVATE, pb.AlarmRequest_DEACTIVATE:
+		alarms, err = s.changeAlarm(ctx, r)
+	}
+
+	out := &pb.AlarmResponse{Header: header(s.services, s.services.Header().Revision)}
+	for _, a := range alarms {
+		out.Alarms = append(out.Alarms, &pb.AlarmMember{MemberID: a.Member, Alarm: pb.AlarmType(a.Type)})
+	}
+	return out, err
+}
+
+// listAlarms returns the alarms of a type; for NONE, all.
+func (s *maintenanceServer) listAlarms(of pb.AlarmType) []kv.Alarm {
+	st := s.services.Status()
+	all := slices.Clone(st.Alarms)
+	measured := kv.Alarm{Member: s.services.Header().MemberID, Type: kv.AlarmNoSpace}
+	if st.NoSpace && !slices.Contains(all, measured) {
+		all = append(all, measured)
+	}
+
+	isOther := func(a kv.Alarm) bool { return of != pb.AlarmType_NONE && of != pb.AlarmType(a.Type) }
+	return slices.DeleteFunc(all, isOther)
+}
+
+// changeAlarm returns the alarm that is active now, or that it has deactivated. A request that would change nothing
+// is not proposed, so `etcdctl alarm disarm` needs no disk space unless a client has activated an alarm.
+func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest) ([]kv.Alarm, error) {
+	if r.GetAlarm() == pb.AlarmType_NONE {
+		return nil, nil
+	}
+	if _, known := pb.AlarmType_name[int32(r.GetAlarm())]; !known {
+		return nil, status.Error(codes.InvalidArgument, "raftsman: unknown alarm: use NOSPACE or CORRUPT")
+	}
+
+	change := &kv.AlarmChange{
+		Alarm:  kv.Alarm{Member: r.GetMemberID(), Type: kv.AlarmType(r.GetAlarm())}, // the store numbers them like etcd
+		Active: r.GetAction() == pb.AlarmRequest_ACTIVATE,
+	}
+
+	var res kv.Result
+	if change.Active != slices.Contains(s.services.Status().Alarms, change.Alarm) {
+		err := s.services.Serving()
+		if err == nil {
+			res, err = s.services.propose(ctx, kv.Command{Alarm: change}, nil)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	if change.Active || res.Succeeded {
+		return []kv.Alarm{change.Alarm}, nil
+	}
+	return nil, nil
+}
