@@ -65,7 +65,8 @@ func (v *volley) frame(message []byte, n int) []byte {
 		message = append(message, bytes.Repeat(empty, max(0, hugeBytes-len(message))/len(empty))...)
 	}
 
-	compressed, length := byte(0), uint32(len(message))
+	message, compressed := v.compression.apply(message)
+	length := uint32(len(message))
 	if v.damage == misframed {
 		d := newDraw(uint64(len(message)), n)
 		compressed = pick[byte](d, 0, 0, 1)

@@ -198,6 +198,9 @@ func (d draw) randomAttack(m method) attack {
 	if d.oneIn(12) {
 		v.token = string(d.bytes(pick(d, 20, 15_000, 60_000, 1<<20)))
 	}
+	if !v.protocol.isJSON() && !m.streams && d.oneIn(6) { // compressing thousands of messages would take too long
+		v.compression = pick(d, gzipped, gzipped, bomb, disguisedBomb)
+	}
 
 	// Requests that are never completed or answered do not reach the disk, and their danger is in their number.
 	if v.manner == unfinished || caller == reader || caller == stranger {

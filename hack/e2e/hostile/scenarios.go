@@ -33,6 +33,7 @@ func scenarios() []card {
 		{"lease theft", draw.leaseTheft},
 		{"long queue", draw.longQueue},
 		{"many observers", draw.manyObservers},
+		{"compressed requests", draw.compressedRequests},
 		{"raw connections", draw.rawConnections},
 		{"raw frames", draw.rawFrames},
 	}

@@ -55,6 +55,8 @@ type volley struct {
 	route    string // for JSON
 	manner   manner
 	damage   damage // empty for none
+	// compression is empty for none. It has no effect on JSON.
+	compression compression
 
 	calls       int
 	parallel    int // calls that are open at a time
@@ -77,6 +79,9 @@ func (v *volley) String() string {
 	}
 	if v.damage != "" {
 		text += ", " + string(v.damage)
+	}
+	if v.compression != "" {
+		text += ", " + string(v.compression)
 	}
 	if v.token != "" {
 		text += fmt.Sprintf(", with a token of %d bytes", len(v.token))
@@ -258,6 +263,10 @@ func (f *firing) newRequest(ctx context.Context, body []byte) *http.Request {
 		Header:        http.Header{"Content-Type": {"application/grpc"}, "Te": {"trailers"}},
 		Body:          io.NopCloser(bytes.NewReader(body)),
 		ContentLength: int64(len(body)),
+	}
+
+	if f.compression != "" {
+		request.Header.Set("Grpc-Encoding", "gzip")
 	}
 
 	tokenHeader := "Token"

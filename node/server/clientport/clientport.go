@@ -130,7 +130,6 @@ func (p *Port) createGRPCServers() {
 	options := []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(cfg.Guard.Unary),
 		grpc.ChainStreamInterceptor(cfg.Guard.Stream),
-		grpc.MaxRecvMsgSize(cfg.Limits.MaxMessageBytes()),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.NumStreamWorkers(streamWorkers),
@@ -140,7 +139,7 @@ func (p *Port) createGRPCServers() {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
 	}
 	options = append(options, authorizer.Options()...)
-	options = append(options, grpclimit.Options(cfg.Quota, traffic)...)
+	options = append(options, grpclimit.Options(cfg.Quota, cfg.Limits.MaxMessageBytes(), traffic)...)
 
 	meter := grpcmeter.Options(acceptedTLS{insecure.NewCredentials()}, cfg.Guard.Finish)
 	// Forwarded requests are not observed: the member that forwards them counts them.

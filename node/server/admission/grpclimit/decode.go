@@ -26,17 +26,18 @@ const (
 // deferringCodec does not decode requests that are large, or would grow by more than includedGrowth: two bytes can
 // encode a message that takes 150 bytes. A codec does not know the connection, so it can neither reserve memory nor
 // wait for a turn. It stores such a request as the unknown fields of an empty message, and the interceptors of this
-// package decode it.
+// package decode it. It does the same with a compressed request.
 type deferringCodec struct{ encoding.CodecV2 }
 
 // Unmarshal implements encoding.CodecV2.
 func (c deferringCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	if data.Len() <= smallRequestBytes {
+	compressed := len(data) == 1 && isCompressed(data[0].ReadOnlyData()) // deferringDecompressor returns one buffer
+	if !compressed && data.Len() <= smallRequestBytes {
 		return c.CodecV2.Unmarshal(data, v)
 	}
 
 	m := v.(proto.Message)
-	if data.Len() <= largeRequestBytes {
+	if !compressed && data.Len() <= largeRequestBytes {
 		buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 		defer buffer.Free()
 

@@ -48,7 +48,7 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 	}
 
 	q := admission.New(limit, 1)
-	s := grpc.NewServer(Options(q, &Traffic{})...)
+	s := grpc.NewServer(Options(q, 4<<20, &Traffic{})...)
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: "test",
 		Methods:     []grpc.MethodDesc{{MethodName: "unary", Handler: unary}},

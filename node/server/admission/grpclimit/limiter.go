@@ -29,17 +29,25 @@ const (
 )
 
 // Options returns the options with which a gRPC server charges its responses, and the decoding of its requests. All
-// connections of the server must come from q.Listener. traffic counts the bytes of the messages.
-func Options(q *admission.Quota, traffic *Traffic) []grpc.ServerOption {
+// connections of the server must come from q.Listener. maxMessageBytes bounds a request, both compressed and
+// decompressed. traffic counts the bytes of the messages.
+func Options(q *admission.Quota, maxMessageBytes int, traffic *Traffic) []grpc.ServerOption {
+	l := limiter{maxMessageBytes: maxMessageBytes}
 	decoder := deferringCodec{encoding.GetCodecV2(encodingproto.Name)}
 	return []grpc.ServerOption{
 		// Clients that reach this limit wait. With a limit beyond the quota they would get errors.
 		grpc.MaxConcurrentStreams(uint32(min(maxStreams, q.Limit()/2/grpcmeter.RequestOverhead))),
 		grpc.ForceServerCodecV2(newCodec(grpcmeter.Codec{CodecV2: decoder}, traffic)),
-		grpc.ChainUnaryInterceptor(interceptUnary),
-		grpc.ChainStreamInterceptor(interceptStream),
+		grpc.MaxRecvMsgSize(maxMessageBytes),
+		//nolint:staticcheck // its successor is global, and would compress responses without a charge
+		grpc.RPCDecompressor(deferringDecompressor{}),
+		grpc.ChainUnaryInterceptor(l.interceptUnary),
+		grpc.ChainStreamInterceptor(l.interceptStream),
 	}
 }
+
+// limiter has the interceptors of a server.
+type limiter struct{ maxMessageBytes int }
 
 // payer is who is charged for a request.
 type payer struct {
@@ -71,11 +79,19 @@ func (p payer) copies() int64 {
 // cost returns the charge for a message of the given size while it is sent.
 func (p payer) cost(size int) int64 { return p.copies()*int64(size) + messageOverhead }
 
-// decode reserves the memory by which a request grows, and then decodes it. The caller releases the reserved bytes.
-func (p payer) decode(ctx context.Context, request proto.Message) (reserved int64, err error) {
+// decode reserves the memory by which a request grows, and then decompresses and decodes it. The caller releases the
+// reserved bytes.
+func (p payer) decode(ctx context.Context, request proto.Message, maxBytes int) (reserved int64, err error) {
 	encoded := request.ProtoReflect().GetUnknown()
 	if len(encoded) == 0 {
 		return 0, nil
+	}
+
+	if isCompressed(encoded) {
+		if encoded, reserved, err = p.decompress(ctx, encoded, maxBytes); err != nil {
+			return reserved, err
+		}
+		request.ProtoReflect().SetUnknown(encoded)
 	}
 
 	err = turn.Run(ctx, func() error {
@@ -84,7 +100,7 @@ func (p payer) decode(ctx context.Context, request proto.Message) (reserved int6
 			if err := turn.Pause(ctx, func() error { return p.account.AwaitRequest(ctx, bytes) }); err != nil {
 				return err
 			}
-			reserved = bytes
+			reserved += bytes
 		}
 		return decodeDeferred(request)
 	})
@@ -92,9 +108,14 @@ func (p payer) decode(ctx context.Context, request proto.Message) (reserved int6
 }
 
 // interceptUnary charges the response to a request, from the first reservation of its handler until it is written.
-func interceptUnary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func (l limiter) interceptUnary(
+	ctx context.Context,
+	request any,
+	_ *grpc.UnaryServerInfo,
+	handle grpc.UnaryHandler,
+) (any, error) {
 	p := payerOf(ctx)
-	growth, err := p.decode(ctx, request.(proto.Message))
+	growth, err := p.decode(ctx, request.(proto.Message), l.maxMessageBytes)
 	defer p.account.Release(growth)
 	if err != nil {
 		return nil, err
@@ -176,19 +197,25 @@ func Reserve(ctx context.Context, bytes int) error {
 	return WithReservation(ctx, reserve, reserve)
 }
 
-func interceptStream(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+func (l limiter) interceptStream(
+	server any,
+	s grpc.ServerStream,
+	_ *grpc.StreamServerInfo,
+	handle grpc.StreamHandler,
+) error {
 	p := payerOf(s.Context())
 	if err := p.account.Reserve(streamOverhead); err != nil {
 		return err
 	}
 	defer p.account.Release(streamOverhead)
 
-	return handle(server, &chargedStream{ServerStream: s, payer: p})
+	return handle(server, &chargedStream{ServerStream: s, limiter: l, payer: p})
 }
 
 // chargedStream is a stream whose messages are charged.
 type chargedStream struct {
 	grpc.ServerStream
+	limiter
 	payer payer
 }
 
@@ -209,7 +236,7 @@ func (s *chargedStream) RecvMsg(m any) error {
 		return err
 	}
 
-	growth, err := s.payer.decode(s.Context(), message)
+	growth, err := s.payer.decode(s.Context(), message, s.maxMessageBytes)
 	s.payer.account.Release(encoded + growth)
 	return err
 }

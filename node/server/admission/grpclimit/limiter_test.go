@@ -70,7 +70,7 @@ func TestUnreadResponsesStayCharged(t *testing.T) {
 		var responses atomic.Int64
 		for range 100 {
 			all.Go(func() {
-				if r, _ := interceptUnary(ctx, &pb.RangeRequest{}, nil, handle); r != nil {
+				if r, _ := (limiter{}).interceptUnary(ctx, &pb.RangeRequest{}, nil, handle); r != nil {
 					responses.Add(1)
 				}
 			})
@@ -88,7 +88,7 @@ func TestChargeEndsWithResponse(t *testing.T) {
 	for _, freed := range []bool{true, false} {
 		q, ctx := connect(t, 4<<20)
 		handle := func(context.Context, any) (any, error) { return page(1 << 20), nil }
-		response, err := interceptUnary(ctx, &pb.RangeRequest{}, nil, handle)
+		response, err := limiter{}.interceptUnary(ctx, &pb.RangeRequest{}, nil, handle)
 		if err != nil {
 			t.Fatal(err)
 		}
