@@ -34,6 +34,7 @@ func scenarios() []card {
 		{"long queue", draw.longQueue},
 		{"many observers", draw.manyObservers},
 		{"compressed requests", draw.compressedRequests},
+		{"WebSockets", draw.webSockets},
 		{"raw connections", draw.rawConnections},
 		{"raw frames", draw.rawFrames},
 	}

@@ -36,7 +36,8 @@ type (
 // Relay is an HTTP request that passes responses on to its client in another format. A response stays charged until the
 // request ends or the next response is taken; the previous one has been written by then.
 type Relay struct {
-	Account *Account // of the request's connection
+	Account  *Account      // of the request's connection
+	received chan struct{} // see NoteReceived
 	// Under the quota's lock:
 	responseBytes int64 // bytes of the response taken last
 	bodyBytes     int64 // bytes charged for the request's body
@@ -55,7 +56,7 @@ const httpSteps = 8
 // ConnContext and a listener of Quota.Listener.
 func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		relay := &Relay{Account: r.Context().Value(accountKey{}).(*Account)}
+		relay := &Relay{Account: r.Context().Value(accountKey{}).(*Account), received: make(chan struct{}, 1)}
 		relay.Account.Turns().Pace(httpSteps)
 
 		cost := requestCost(r)

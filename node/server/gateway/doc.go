@@ -16,6 +16,11 @@
 // connection. A service therefore sees the same caller for both kinds of requests, and nothing in the request can
 // change that.
 //
+// # WebSocket
+//
+// /v3/watch also serves a watch stream over WebSocket, with one request or response in each message. It needs
+// admission.Handler, which charges the messages.
+//
 // # Web pages
 //
 // A web page can send requests to any address that the browser reaches. Requests that change or read keys are POST

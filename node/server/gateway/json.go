@@ -45,7 +45,7 @@ func Handler(o Options) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	jsonHandler = withLimits(o, jsonHandler)
+	jsonHandler = withWebSocket(o, withLimits(o, jsonHandler))
 
 	mux := http.NewServeMux()
 	mux.Handle("/", withLimits(o, o.HTTPHandler))
@@ -77,15 +77,20 @@ func trustedHosts(advertisedURLs []string) []string {
 	return hosts
 }
 
-// newJSONHandler returns a handler that translates JSON requests to calls over c. The JSON has etcd's format: fields
-// are named as in the API's definition, fields without a value are omitted, and unknown ones are ignored.
-func newJSONHandler(c inProcessConn) (http.Handler, error) {
-	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{
+// newMarshaler returns etcd's format of JSON: fields are named as in the API's definition, fields without a value are
+// omitted, and unknown ones are ignored.
+func newMarshaler() runtime.Marshaler {
+	return &runtime.HTTPBodyMarshaler{
 		Marshaler: &runtime.JSONPb{
 			MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 			UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
 		},
-	}))
+	}
+}
+
+// newJSONHandler returns a handler that translates JSON requests to calls over c.
+func newJSONHandler(c inProcessConn) (http.Handler, error) {
+	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()))
 
 	ctx := context.Background() // not used: the connection exists already
 	err := errors.Join(
@@ -107,8 +112,10 @@ func newJSONHandler(c inProcessConn) (http.Handler, error) {
 	}), nil
 }
 
+const watchPath = "/v3/watch"
+
 // streamingPaths are the paths of requests whose bodies may continue while the response is sent.
-var streamingPaths = []string{"/v3/watch", "/v3/lease/keepalive"}
+var streamingPaths = []string{watchPath, "/v3/lease/keepalive"}
 
 // withLimits limits the size of a request, the time to send it, and how long the client may leave the response unread.
 func withLimits(o Options, h http.Handler) http.Handler {
@@ -141,6 +148,9 @@ func (b *deadlineBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// pieceBytes is how much of a response a client must read within Options.WriteTimeout.
+const pieceBytes = 256 << 10
+
 // deadlineWriter sets a deadline for each piece that is written.
 type deadlineWriter struct {
 	http.ResponseWriter
@@ -148,7 +158,6 @@ type deadlineWriter struct {
 }
 
 func (w *deadlineWriter) Write(b []byte) (written int, err error) {
-	const pieceBytes = 256 << 10
 	for piece := range slices.Chunk(b, pieceBytes) {
 		if err := http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
 			return written, err
@@ -175,7 +184,8 @@ func (w *deadlineWriter) Flush() {
 func (w *deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // rejectDNSRebinding rejects requests from browsers, without TLS, for a name that a web page may have made resolve to
-// this address. Browsers send the page's origin with all requests except GET and HEAD, which read no keys here.
+// this address. Browsers send the page's origin with all requests except GET and HEAD, which read no keys here,
+// and with every request for a WebSocket.
 func rejectDNSRebinding(hosts []string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil && r.Header.Get("Origin") != "" && !isTrustedHost(hosts, r.Host) {

@@ -225,6 +225,7 @@ func (s *chargedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
+	defer s.payer.relay.NoteReceived()
 
 	// The charge for the arriving message has ended, and a large one may wait for its turn.
 	message := m.(proto.Message)

@@ -1,0 +1,168 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/server/admission"
+)
+
+const (
+	// Browsers cannot set the header Authorization of a WebSocket. As in etcd, they may offer the subprotocols
+	// bearerProtocol and the token, or send the token in tokenCookie.
+	bearerProtocol = "Bearer"
+	tokenCookie    = "token"
+	// closeTimeout bounds the wait for sending the frame that ends a WebSocket.
+	closeTimeout = time.Second
+)
+
+// withWebSocket serves a watch over WebSocket if the request asks for one, and passes other requests to h.
+func withWebSocket(o Options, h http.Handler) http.Handler {
+	// By default the upgrader rejects web pages of other sites, and does not compress.
+	upgrader := &websocket.Upgrader{Subprotocols: []string{bearerProtocol}}
+	headers := runtime.NewServeMux() // only for its rules that turn headers into metadata
+
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != watchPath || !websocket.IsWebSocketUpgrade(r) {
+			h.ServeHTTP(w, r)
+			return
+		}
+
+		ctx, err := runtime.AnnotateContext(r.Context(), headers, withToken(r), pb.Watch_Watch_FullMethodName)
+		if err != nil {
+			http.Error(w, status.Convert(err).Message(), http.StatusBadRequest)
+			return
+		}
+
+		conn, err := upgrader.Upgrade(w, r, nil)
+		if err != nil {
+			return // the upgrader has responded
+		}
+		conn.SetReadLimit(o.MaxRequestBytes)
+
+		s := &socket{Options: o, conn: conn, json: newMarshaler()}
+		s.serve(context.WithValue(ctx, callerKey{}, r))
+	})
+}
+
+// withToken returns the request with the header Authorization, if it has a token in another place.
+func withToken(r *http.Request) *http.Request {
+	r = r.Clone(r.Context())
+	if offered := websocket.Subprotocols(r); len(offered) == 2 && offered[0] == bearerProtocol {
+		r.Header.Set("Authorization", offered[1])
+	} else if cookie, err := r.Cookie(tokenCookie); err == nil && r.Header.Get("Authorization") == "" {
+		r.Header.Set("Authorization", cookie.Value)
+	}
+	return r
+}
+
+// socket is a watch stream over WebSocket. Each message is one request or one response, in the JSON of the gateway.
+type socket struct {
+	Options
+	conn *websocket.Conn
+	json runtime.Marshaler
+}
+
+// serve runs the stream until either side ends it. The last message to the client has the reason.
+func (s *socket) serve(ctx context.Context) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer s.conn.Close() // it also ends forwardRequests
+
+	stream := inProcessConn{s.GRPC}.start(ctx, pb.Watch_Watch_FullMethodName)
+	go func() {
+		if err := s.forwardRequests(ctx, stream); err != nil {
+			cancel(err)
+		}
+	}()
+
+	err := s.forwardResponses(stream)
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	if errors.Is(err, admission.ErrFull) {
+		err = rpctypes.ErrGRPCRequestTooManyRequests
+	}
+
+	// Both fail if the client is gone.
+	_ = s.write("error", status.Convert(err).Proto())
+	closing := websocket.FormatCloseMessage(websocket.CloseGoingAway, "")
+	_ = s.conn.WriteControl(websocket.CloseMessage, closing, time.Now().Add(closeTimeout))
+}
+
+// forwardRequests returns nil if the stream has ended, so that its status reaches the client.
+func (s *socket) forwardRequests(ctx context.Context, stream *call) error {
+	ended := false
+	send := func(text []byte) error {
+		var request pb.WatchRequest
+		if err := s.json.Unmarshal(text, &request); err != nil {
+			return status.Errorf(codes.InvalidArgument, "raftsman: invalid watch request: %.200v", err)
+		}
+
+		err := stream.SendMsg(&request)
+		ended = errors.Is(err, io.EOF)
+		return err
+	}
+
+	for {
+		err := s.forwardRequest(ctx, send)
+		if ended {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// forwardRequest waits any time for a message to begin, and ReadTimeout for its end.
+func (s *socket) forwardRequest(ctx context.Context, send func([]byte) error) error {
+	if err := s.conn.SetReadDeadline(time.Time{}); err != nil {
+		return err
+	}
+	_, message, err := s.conn.NextReader()
+	if err != nil {
+		return err
+	}
+
+	if err := s.conn.SetReadDeadline(time.Now().Add(s.ReadTimeout)); err != nil {
+		return err
+	}
+	return admission.RelayOf(ctx).ForwardMessage(ctx, message, send)
+}
+
+func (s *socket) forwardResponses(stream *call) error {
+	for {
+		var response pb.WatchResponse
+		if err := stream.RecvMsg(&response); err != nil {
+			return err
+		}
+		if err := s.write("result", &response); err != nil {
+			return err
+		}
+	}
+}
+
+// write sends an object with one field. It is one frame, as in etcd, so the time limit grows with its size.
+func (s *socket) write(field string, value any) error {
+	text, err := s.json.Marshal(map[string]any{field: value})
+	if err != nil {
+		return err
+	}
+
+	pieces := time.Duration(1 + len(text)/pieceBytes)
+	if err := s.conn.SetWriteDeadline(time.Now().Add(pieces * s.WriteTimeout)); err != nil {
+		return err
+	}
+	return s.conn.WriteMessage(websocket.TextMessage, text)
+}
