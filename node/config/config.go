@@ -37,6 +37,8 @@ type Config struct {
 	// single files; see certs.Options. The member reloads the files when they change.
 	TLSDir                       string
 	PeerTLS, AdminTLS, ClientTLS certs.Files
+	// TLSMinVersion is certs.Options.MinVersion.
+	TLSMinVersion certs.TLSVersion
 	// Insecure lets ports without a certificate listen beyond loopback.
 	Insecure bool
 

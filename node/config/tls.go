@@ -14,6 +14,7 @@ func (c *Config) TLS() certs.Options {
 		Peer:         c.PeerTLS,
 		Admin:        c.AdminTLS,
 		Client:       c.ClientTLS,
+		MinVersion:   c.TLSMinVersion,
 		PlainMetrics: c.Insecure || isLoopback(hostOf(c.ListenMetrics)),
 	}
 }

@@ -58,6 +58,8 @@ type Options struct {
 	Peer, Admin, Client Files
 	// PlainMetrics keeps the metrics port open, in plain text too, although Client is set. It has no effect with Dir.
 	PlainMetrics bool
+	// MinVersion is the lowest version on the client and metrics ports. Default: TLS13 with Dir, otherwise TLS12.
+	MinVersion TLSVersion
 }
 
 // Files returns the files of a port.
@@ -79,6 +81,9 @@ func (o Options) path(name string) string { return filepath.Join(o.Dir, name) }
 
 // Validate rejects incomplete and contradictory flags. It reads no file. The error names the flag.
 func (o Options) Validate() error {
+	if o.MinVersion != "" && o.MinVersion != TLS12 && o.MinVersion != TLS13 {
+		return fmt.Errorf("--tls-min-version is %q: it must be %s or %s", o.MinVersion, TLS12, TLS13)
+	}
 	if o.Dir != "" && cmp.Or(o.Peer, o.Admin, o.Client) != (Files{}) {
 		return errors.New("--tls-dir holds the certificates of all ports: " +
 			"remove it, or the --peer-*-file, --admin-*-file and --client-*-file flags")

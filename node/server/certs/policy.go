@@ -61,8 +61,9 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	}
 
 	p.server = p.serverConfig(now)
-	if o.Dir == "" && port.role() == "" {
-		p.server.MinVersion = tls.VersionTLS12 // as in etcd
+	if o.allowsTLS12(port) {
+		p.server.MinVersion = tls.VersionTLS12
+		p.server.CipherSuites = cipherSuites
 	}
 	return p, nil
 }
