@@ -161,6 +161,8 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f.StringVar(&o.cfg.ClientTLS.Key, "client-key-file", "", "PEM private key of --client-cert-file")
 	f.StringVar(&o.cfg.ClientTLS.CA, "client-ca-file", "",
 		"PEM roots of clients: clients must present a certificate signed by one of them")
+	f.StringVar(&o.cfg.ClientCRL, "client-crl-file", "",
+		"revocation list for the certificates of clients, in DER or PEM; reloaded when the file changes")
 	f.StringVar((*string)(&o.cfg.TLSMinVersion), "tls-min-version", "",
 		"lowest version of TLS on the client and metrics ports: TLS1.2 or TLS1.3 (default: TLS1.3 with --tls-dir, "+
 			"otherwise TLS1.2)")

@@ -39,6 +39,8 @@ type Config struct {
 	PeerTLS, AdminTLS, ClientTLS certs.Files
 	// TLSMinVersion is certs.Options.MinVersion.
 	TLSMinVersion certs.TLSVersion
+	// ClientCRL is certs.Options.ClientCRL.
+	ClientCRL string
 	// Insecure lets ports without a certificate listen beyond loopback.
 	Insecure bool
 

@@ -15,6 +15,7 @@ func (c *Config) TLS() certs.Options {
 		Admin:        c.AdminTLS,
 		Client:       c.ClientTLS,
 		MinVersion:   c.TLSMinVersion,
+		ClientCRL:    c.ClientCRL,
 		PlainMetrics: c.Insecure || isLoopback(hostOf(c.ListenMetrics)),
 	}
 }

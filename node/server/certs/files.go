@@ -60,6 +60,8 @@ type Options struct {
 	PlainMetrics bool
 	// MinVersion is the lowest version on the client and metrics ports. Default: TLS13 with Dir, otherwise TLS12.
 	MinVersion TLSVersion
+	// ClientCRL is a file with revocation lists for the certificates of clients; "" is none.
+	ClientCRL string
 }
 
 // Files returns the files of a port.
@@ -83,6 +85,10 @@ func (o Options) path(name string) string { return filepath.Join(o.Dir, name) }
 func (o Options) Validate() error {
 	if o.MinVersion != "" && o.MinVersion != TLS12 && o.MinVersion != TLS13 {
 		return fmt.Errorf("--tls-min-version is %q: it must be %s or %s", o.MinVersion, TLS12, TLS13)
+	}
+	if o.ClientCRL != "" && o.Files(Client).CA == "" {
+		return errors.New("--client-crl-file is given without --client-ca-file or --tls-dir: " +
+			"name the roots of clients, or the port does not ask for their certificates")
 	}
 	if o.Dir != "" && cmp.Or(o.Peer, o.Admin, o.Client) != (Files{}) {
 		return errors.New("--tls-dir holds the certificates of all ports: " +
@@ -141,6 +147,9 @@ func (o Options) read() (contents, error) {
 		if err := o.readPort(all, port); err != nil {
 			return nil, err
 		}
+	}
+	if err := all.add(o.ClientCRL); err != nil {
+		return nil, fmt.Errorf("--client-crl-file %s: %w: use a file that this process can read", o.ClientCRL, err)
 	}
 	if o.Dir == "" {
 		return all, nil

@@ -21,6 +21,7 @@ type policy struct {
 	chain   []*x509.Certificate // that of pair
 	cluster string              // named in pair; only on the peer and admin ports
 	roots   []*x509.Certificate
+	revoked revoked // only on the client and metrics ports
 	server  *tls.Config
 }
 
@@ -48,6 +49,13 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		if p.roots, err = pki.ParseCertificates(c[f.CA]); err != nil {
 			return nil, fmt.Errorf("%s: %w: use the PEM certificates of the trusted roots",
 				o.describe(port, "ca", f.CA), err)
+		}
+	}
+
+	if o.ClientCRL != "" && port.role() == "" {
+		if p.revoked, err = parseRevoked(c[o.ClientCRL]); err != nil {
+			return nil, fmt.Errorf("--client-crl-file %s: %w: use a certificate revocation list in DER or PEM",
+				o.ClientCRL, err)
 		}
 	}
 
@@ -112,7 +120,9 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 	case p.roots != nil:
 		c.ClientCAs = pki.NewPool(p.roots)
 		c.ClientAuth = tls.VerifyClientCertIfGiven
-		c.VerifyConnection = rejectMembers
+		c.VerifyConnection = func(s tls.ConnectionState) error {
+			return errors.Join(rejectMembers(s), p.revoked.check(s.PeerCertificates))
+		}
 		if p.port == Client && p.needsCertificate() {
 			c.ClientAuth = tls.RequireAndVerifyClientCert
 		}
@@ -154,7 +164,7 @@ func (p *policy) recheck(c *conn) error {
 	case p.port == Client && p.needsCertificate() && len(c.chain) == 0:
 		return errors.New("the port requires a client certificate")
 	}
-	return nil
+	return p.revoked.check(c.chain)
 }
 
 // warning returns why others will reject the port's certificate, or "".

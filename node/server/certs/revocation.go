@@ -1,0 +1,46 @@
+package certs
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+)
+
+// revoked holds the serial numbers of revoked certificates, in decimal.
+//
+// As in etcd, a number is revoked for all issuers, and neither the signature nor the dates of a list are checked. The
+// file is as trusted as that of the roots, and a list that was ignored for such a reason would admit a stolen key.
+type revoked map[string]bool
+
+// parseRevoked parses one revocation list in DER, or several in PEM.
+func parseRevoked(file []byte) (revoked, error) {
+	var lists [][]byte
+	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		lists = append(lists, block.Bytes)
+	}
+	if lists == nil {
+		lists = [][]byte{file}
+	}
+
+	all := revoked{}
+	for _, der := range lists {
+		list, err := x509.ParseRevocationList(der)
+		if err != nil {
+			return nil, err
+		}
+		for _, entry := range list.RevokedCertificateEntries {
+			all[entry.SerialNumber.String()] = true
+		}
+	}
+	return all, nil
+}
+
+// check returns an error if a certificate of the chain is revoked.
+func (r revoked) check(chain []*x509.Certificate) error {
+	for _, c := range chain {
+		if r[c.SerialNumber.String()] {
+			return fmt.Errorf("--client-crl-file revokes the certificate with serial number %x", c.SerialNumber)
+		}
+	}
+	return nil
+}
