@@ -20,7 +20,7 @@ export CGO_ENABLED := 0
 
 # Tests that `make test` leaves to `make test-rest`: those for Kubernetes 1.37, and those that need more than Go.
 SIGNER_TESTS  := TestSigner|TestTwoSigners
-EXTRA_CLIENTS := TestPatroni|TestNode
+EXTRA_CLIENTS := TestPatroni|TestRabbitMQ|TestNode
 # This test draws new seeds, so `make unit` runs it on its own, without the cache of test results.
 SIM_TEST := TestSim
 # `make verify` runs vet. Running it with the tests would analyse all dependencies again.
@@ -144,7 +144,7 @@ race: ## run the tests of node and controllers under the race detector
 	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 45m $(CORE)
 
 .PHONY: clients-extra
-clients-extra: build ## test with a client for Node (needs npm) and with Patroni (root)
+clients-extra: build ## test with a client for Node (needs npm), Patroni and RabbitMQ (root)
 	cd hack/e2e && RAFTSMAN_CLIENTS=$(BIN)/raftsman $(GO_TEST) ./clients -count=1 -v -timeout 15m \
 		-run '$(if $(RUN),Test$(RUN),^($(EXTRA_CLIENTS))$$)'
 
