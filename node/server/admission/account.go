@@ -25,10 +25,11 @@ const (
 	// read are disconnected.
 	ResponseTimeout = 30 * time.Second
 
-	// A waiting request retries after minRetryInterval, and then after twice as long each time, up to maxRetryInterval:
-	// hundreds may wait.
-	minRetryInterval = 5 * time.Millisecond
-	maxRetryInterval = 40 * time.Millisecond
+	// A waiting request retries after minRetryInterval, and then after twice as long each time, up to maxRetryInterval.
+	// Thousands may wait, so those of one identity together retry only once in sharedRetryInterval.
+	minRetryInterval    = 5 * time.Millisecond
+	maxRetryInterval    = 40 * time.Millisecond
+	sharedRetryInterval = 500 * time.Microsecond
 
 	// A waiting request displaces others after minPatience, and its fraction of the quota of maxPatience.
 	minPatience = 100 * time.Millisecond
@@ -132,13 +133,17 @@ func (a *Account) await(ctx context.Context, bytes, spare int64, timeout time.Du
 		return nil
 	}
 
+	retrying := &a.share.Load().retrying
+	retrying.Add(1)
+	defer retrying.Add(-1)
+
 	began := time.Now()
 	patience := minPatience + time.Duration(float64(maxPatience)*float64(bytes)/float64(a.quota.limit))
 	for pause := minRetryInterval; time.Since(began) < timeout; pause = min(2*pause, maxRetryInterval) {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(pause):
+		case <-time.After(max(pause, time.Duration(retrying.Load())*sharedRetryInterval)):
 		}
 
 		if a.tryTake(bytes, spare, time.Since(began) >= patience) {

@@ -3,6 +3,7 @@ package admission
 import (
 	"errors"
 	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -108,13 +109,46 @@ func TestExceededLimit(t *testing.T) {
 	})
 }
 
+// TestManyWaitersRetryRarely: each attempt takes the quota's lock and may measure the process. Thousands of waiting
+// requests of one identity make no more attempts than a hundred do.
+func TestManyWaitersRetryRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const waiters = 2000
+		const timeout = 10 * time.Second
+
+		q := New(limit, 10)
+		a := open(t, q, alice)
+		fill(a, spareResponse)
+		process := &fakeRuntime{}
+		q.setRuntime(process)
+
+		var all sync.WaitGroup
+		for range waiters {
+			all.Go(func() {
+				if err := a.Await(t.Context(), checkEvery, timeout); !errors.Is(err, ErrFull) {
+					t.Errorf("a request for which there is no room has got %v", err)
+				}
+			})
+		}
+		all.Wait()
+
+		if want := 2 * int(timeout/sharedRetryInterval); process.checks < waiters || process.checks > want {
+			t.Errorf("%d attempts, want %d to %d", process.checks, waiters, want)
+		}
+	})
+}
+
 // fakeRuntime calls collected after each collection.
 type fakeRuntime struct {
 	exceeds   bool
+	checks    int
 	collected func()
 }
 
-func (r *fakeRuntime) exceedsLimit() bool { return r.exceeds }
+func (r *fakeRuntime) exceedsLimit() bool {
+	r.checks++
+	return r.exceeds
+}
 
 func (r *fakeRuntime) collect(bool) { go r.collected() }
 

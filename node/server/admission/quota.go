@@ -40,6 +40,7 @@ type share struct {
 	used     int64
 	waiting  int64         // bytes held by requests that wait in Reservation.Await
 	turn     chan struct{} // holds an element while one of these requests measures its response and waits for room
+	retrying atomic.Int64  // number of requests that wait for room
 
 	writeTurn chan struct{} // holds an element while a write is next at the Gate
 	work      *turn.Share
