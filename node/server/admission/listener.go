@@ -98,12 +98,13 @@ func (c *conn) Write(b []byte) (int, error) {
 // paceBytes paces one read or write of that many bytes.
 func (a *Account) paceBytes(bytes int) { a.Turns().Pace(1 + bytes/bytesPerStep) }
 
-// PaceDecompression precedes the decompression of that many bytes. It paces them as if they were read.
+// PaceDecompression precedes the decompression of that many bytes. It paces and delays them as if they were read.
 func (a *Account) PaceDecompression(bytes int) {
 	const readBytes = 16 << 10 // a frame of HTTP/2
-	for ; bytes > 0; bytes -= readBytes {
-		a.paceBytes(min(bytes, readBytes))
+	for rest := bytes; rest > 0; rest -= readBytes {
+		a.paceBytes(min(rest, readBytes))
 	}
+	a.delayRead(bytes)
 }
 
 func (c *conn) Close() error {

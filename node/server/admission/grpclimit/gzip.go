@@ -10,8 +10,6 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	"raftsman.dev/node/store/turn"
 )
 
 const (
@@ -45,30 +43,31 @@ func (deferringDecompressor) Do(r io.Reader) ([]byte, error) {
 	return compressed, err
 }
 
-// decompress reserves memory for the size that a request claims in its trailer, and decompresses no more than that.
-// The request thus costs as much as one that arrives with this size. The caller releases the reserved bytes, also after
-// an error.
-func (p payer) decompress(ctx context.Context, compressed []byte, maxBytes int) (_ []byte, reserved int64, _ error) {
-	size := int64(binary.LittleEndian.Uint32(compressed[len(compressed)-4:]))
+// reserveContent reserves memory for the size that a request claims in its trailer, and returns that size. The request
+// thus costs as much as one that arrives with this size. The caller releases it.
+func (p payer) reserveContent(ctx context.Context, compressed []byte, maxBytes int) (size int64, err error) {
+	size = int64(binary.LittleEndian.Uint32(compressed[len(compressed)-4:]))
 	if size > int64(maxBytes) {
-		return nil, 0, status.Errorf(codes.ResourceExhausted, // gRPC's own message
+		return 0, status.Errorf(codes.ResourceExhausted, // gRPC's own message
 			"grpc: received message after decompression larger than max %d", maxBytes)
 	}
 
-	if err := p.account.AwaitRequest(ctx, size+gzipReaderBytes); err != nil {
-		return nil, 0, err
+	if err := p.account.AwaitRequest(ctx, size); err != nil {
+		return 0, err
 	}
-	defer p.account.Release(gzipReaderBytes)
+	return size, nil
+}
+
+// decompress returns the content of a request, which must have the given size. It must run in a turn, which bounds the
+// number of decompressors.
+func (p payer) decompress(compressed []byte, size int64) ([]byte, error) {
 	p.account.PaceDecompression(int(size) + gzipReaderBytes)
 
-	var content []byte
-	err := turn.Run(ctx, func() (err error) {
-		if content, err = gunzip(compressed, size); err != nil {
-			return status.Errorf(codes.Internal, "decompress the request: %v", err) // gRPC uses this code, too
-		}
-		return nil
-	})
-	return content, size, err
+	content, err := gunzip(compressed, size)
+	if err != nil {
+		return nil, status.Errorf(codes.Internal, "decompress the request: %v", err) // gRPC uses this code, too
+	}
+	return content, nil
 }
 
 // gunzip returns the content, which must have the given size.

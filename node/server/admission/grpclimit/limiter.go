@@ -3,6 +3,7 @@ package grpclimit
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
@@ -87,14 +88,21 @@ func (p payer) decode(ctx context.Context, request proto.Message, maxBytes int) 
 		return 0, nil
 	}
 
-	if isCompressed(encoded) {
-		if encoded, reserved, err = p.decompress(ctx, encoded, maxBytes); err != nil {
-			return reserved, err
+	compressed := isCompressed(encoded)
+	if compressed {
+		if reserved, err = p.reserveContent(ctx, encoded, maxBytes); err != nil {
+			return 0, err
 		}
-		request.ProtoReflect().SetUnknown(encoded)
 	}
 
-	err = turn.Run(ctx, func() error {
+	err = turn.Run(ctx, func() (err error) {
+		if compressed {
+			if encoded, err = p.decompress(encoded, reserved); err != nil {
+				return err
+			}
+			request.ProtoReflect().SetUnknown(encoded)
+		}
+
 		if growth := decodedGrowth(encoded, request.ProtoReflect().Descriptor()); growth > includedGrowth {
 			bytes := growth + int64(len(encoded)) // both forms exist for a moment
 			if err := turn.Pause(ctx, func() error { return p.account.AwaitRequest(ctx, bytes) }); err != nil {
@@ -209,7 +217,9 @@ func (l limiter) interceptStream(
 	}
 	defer p.account.Release(streamOverhead)
 
-	return handle(server, &chargedStream{ServerStream: s, limiter: l, payer: p})
+	charged := &chargedStream{ServerStream: s, limiter: l, payer: p}
+	defer charged.end()
+	return handle(server, charged)
 }
 
 // chargedStream is a stream whose messages are charged.
@@ -217,10 +227,39 @@ type chargedStream struct {
 	grpc.ServerStream
 	limiter
 	payer payer
+
+	// The goroutine that receives may outlive the handler.
+	mu    sync.Mutex
+	held  int64 // bytes of the last received message
+	ended bool
 }
 
-// RecvMsg reserves memory while it decodes a message that is large or grows much. The handler charges what it keeps.
+// hold replaces the reservation of the last received message with another one, which the caller has made.
+func (s *chargedStream) hold(bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.payer.account.Release(s.held)
+	s.held = 0
+	if s.ended {
+		s.payer.account.Release(bytes)
+	} else {
+		s.held = bytes
+	}
+}
+
+// end follows the return of the handler.
+func (s *chargedStream) end() {
+	s.mu.Lock()
+	s.ended = true
+	s.mu.Unlock()
+	s.hold(0)
+}
+
+// RecvMsg charges a message that is large or grows much, until the handler asks for the next one or returns. The
+// handler charges what it keeps for longer.
 func (s *chargedStream) RecvMsg(m any) error {
+	s.hold(0)
 	s.payer.account.Turns().Pace(1) // one frame may bring thousands of messages
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
@@ -238,7 +277,7 @@ func (s *chargedStream) RecvMsg(m any) error {
 	}
 
 	growth, err := s.payer.decode(s.Context(), message, s.maxMessageBytes)
-	s.payer.account.Release(encoded + growth)
+	s.hold(encoded + growth)
 	return err
 }
 

@@ -175,8 +175,9 @@ func (s largeMessages) RecvMsg(m any) error {
 	return nil
 }
 
-// TestLargeMessageIsChargedUntilItsTurn: it is decoded in a turn of its user, and holds its memory while it waits.
-func TestLargeMessageIsChargedUntilItsTurn(t *testing.T) {
+// TestLargeMessageIsCharged: it is decoded in a turn of its user. It holds its memory while it waits for that, and then
+// until the next message or the end of the handler.
+func TestLargeMessageIsCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, ctx := connect(t, 4<<20)
 		ctx = turn.NewContext(ctx, Account(ctx).Turns())
@@ -203,8 +204,17 @@ func TestLargeMessageIsChargedUntilItsTurn(t *testing.T) {
 		}
 
 		close(release)
-		if err := <-done; err != nil || len(got.Value) != 1<<20 || q.Used() != admission.ConnectionBytes {
-			t.Errorf("%d bytes are decoded, %d stay charged: %v", len(got.Value), q.Used(), err)
+		if err := <-done; err != nil || len(got.Value) != 1<<20 || q.Used() < 1<<20 {
+			t.Errorf("%d bytes are decoded, %d are charged: %v", len(got.Value), q.Used(), err)
+		}
+
+		if err := stream.RecvMsg(&got); err != nil || q.Used() > 2<<20 {
+			t.Errorf("%d bytes are charged for the second message: %v", q.Used(), err)
+		}
+
+		stream.end()
+		if err := stream.RecvMsg(&got); err != nil || q.Used() != admission.ConnectionBytes {
+			t.Errorf("%d bytes stay charged after the end of the handler: %v", q.Used(), err)
 		}
 	})
 }
