@@ -22,11 +22,12 @@ const (
 	// sessionTTL is the TTL of the lease for a request that names none, in seconds, as in etcd.
 	sessionTTL = 60
 	// waiterBytes is the memory of a call that waits in a queue or observes it: its deeper stack and its watch stream.
-	waiterBytes = 16 << 10
-	// waiterKeyCopies is how often such a call holds the queue's name: in both ends of the range, and in its own key.
-	waiterKeyCopies = 3
-	// scanChunkBytes is the size of the chunks in which a queue is read.
-	scanChunkBytes = 16 << 10
+	waiterBytes = 32 << 10
+	// waiterKeyCopies is how often such a call holds the queue's name: in both ends of the range, in its own key,
+	// and in that of its predecessor.
+	waiterKeyCopies = 4
+	// smallValueBytes is reserved to read the first key of a queue. A larger value is measured first.
+	smallValueBytes = 4 << 10
 	// withdrawTimeout bounds the deletion of the key of a call that has failed.
 	withdrawTimeout = 5 * time.Second
 )
@@ -197,17 +198,16 @@ func (q *queue) predecessor(ctx context.Context, own ticket) ([]byte, kv.Revisio
 
 	var previous ticket
 	exists := false
-	err := q.scan(ctx, v, &kv.RangeRequest{Key: q.prefix, End: q.end, KeysOnly: true}, func(x *kv.KeyValue) error {
-		exists = exists || (x.CreateRevision == own.created && bytes.Equal(x.Key, own.key))
-		if previous.created < x.CreateRevision && x.CreateRevision < own.created {
-			previous = ticket{x.Key, x.CreateRevision}
+	err := q.eachTicket(ctx, v, func(key []byte, created kv.Revision) {
+		exists = exists || (created == own.created && bytes.Equal(key, own.key))
+		if previous.created < created && created < own.created {
+			previous = ticket{append(previous.key[:0], key...), created}
 		}
-		return nil
 	})
 	if err == nil && !exists {
 		err = errTicketGone
 	}
-	return bytes.Clone(previous.key), v.Revision(), err // the key alone, without the memory of its chunk
+	return previous.key, v.Revision(), err
 }
 
 // first passes the first key of the queue to f, with its value, unless the queue is empty. It returns the key, or nil,
@@ -217,40 +217,33 @@ func (q *queue) first(ctx context.Context, f func(*kv.KeyValue, kv.Revision) err
 	defer v.Close()
 
 	var oldest ticket
-	err := q.scan(ctx, v, &kv.RangeRequest{Key: q.prefix, End: q.end, KeysOnly: true}, func(x *kv.KeyValue) error {
-		if oldest.key == nil || x.CreateRevision < oldest.created {
-			oldest = ticket{x.Key, x.CreateRevision}
+	err := q.eachTicket(ctx, v, func(key []byte, created kv.Revision) {
+		if oldest.key == nil || created < oldest.created {
+			oldest = ticket{append(oldest.key[:0], key...), created}
 		}
-		return nil
 	})
 	if err != nil || oldest.key == nil {
 		return nil, v.Revision(), err
 	}
 
-	err = q.scan(ctx, v, &kv.RangeRequest{Key: oldest.key}, func(x *kv.KeyValue) error { return f(x, v.Revision()) })
-	return bytes.Clone(oldest.key), v.Revision(), err
-}
-
-// scan calls f with the keys of a range in the queue. A sorted read would hold the whole queue in memory, in each of
-// its calls.
-func (q *queue) scan(ctx context.Context, v *kv.View, r *kv.RangeRequest, f func(*kv.KeyValue) error) error {
 	memory := chunkMemory{account: q.account}
 	defer memory.release()
 
 	reserve := func(bytes int) error { return memory.reserve(ctx, bytes) }
-	return v.Stream(ctx, r, scanChunkBytes, reserve, func(c kv.Chunk) error {
-		// The view may be newer than the first check.
-		if err := check(ctx, q.services.AuthState(), q.permitsReading); err != nil {
-			return err
-		}
-
-		for i := range c.KVs {
-			if err := f(&c.KVs[i]); err != nil {
-				return err
-			}
-		}
-		return nil
+	err = v.Stream(ctx, &kv.RangeRequest{Key: oldest.key}, smallValueBytes, reserve, func(c kv.Chunk) error {
+		return f(&c.KVs[0], v.Revision())
 	})
+	return oldest.key, v.Revision(), err
+}
+
+// eachTicket calls f for the keys of the queue, as kv.View.EachKey does. A sorted read would hold the whole queue in
+// memory, in each of its calls.
+func (q *queue) eachTicket(ctx context.Context, v *kv.View, f func(key []byte, created kv.Revision)) error {
+	// The view may be newer than the first check.
+	if err := check(ctx, q.services.AuthState(), q.permitsReading); err != nil {
+		return err
+	}
+	return v.EachKey(ctx, q.prefix, q.end, f)
 }
 
 // awaitDeletion waits until one of the keys may have been deleted after a revision.

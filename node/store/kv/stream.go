@@ -57,6 +57,17 @@ func (v *View) Stream(
 	return s.run(ctx, src, lo, room, f)
 }
 
+// EachKey calls f for the keys in [key, end) in order, with the revisions of their creation. It copies nothing, so f
+// must not keep the key. It runs in one turn.Run, so f must not wait. The errors are ErrCorrupt and that of ctx.
+func (v *View) EachKey(ctx context.Context, key, end []byte, f func(key []byte, created Revision)) error {
+	return turn.Run(ctx, func() error {
+		return v.scan(key, end, func(kv KeyValue) error {
+			f(kv.Key, kv.CreateRevision)
+			return ctx.Err()
+		})
+	})
+}
+
 // rangeStream is the state of a Stream call.
 type rangeStream struct {
 	r             *RangeRequest
