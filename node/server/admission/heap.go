@@ -23,8 +23,8 @@ const (
 const (
 	// minorShare is the part of the quota up to which an identity is not affected by a lack of memory elsewhere.
 	minorShare = 16
-	// shortageLasts is how long a measurement counts. Memory that grows step by step causes a newer one in time. A
-	// sudden reservation, which is larger than a minor share by itself, does not: it waits for a new measurement.
+	// shortageLasts is how long a measurement counts. After that, a reservation for which it has left no room waits for
+	// a new one. So does a sudden reservation, which is larger than a minor share by itself.
 	shortageLasts = time.Second
 	// allocationTakes is how long a sudden reservation may not be allocated yet, and so be missing in a measurement.
 	allocationTakes = 2 * time.Second
@@ -201,8 +201,8 @@ func (q *Quota) noteReservedLocked(bytes int64) {
 }
 
 // needsCollection reports whether the account must wait for a garbage collection before it takes more bytes, and starts
-// one. That is so for a sudden reservation without a recent measurement, and while the process exceeds Go's memory
-// limit. The runtime lets that happen rather than spend more than half of the time on garbage, and large messages leave
+// one. That is so if the measurement is outdated (see shortageLasts), and while the process exceeds Go's memory limit.
+// The runtime lets that happen rather than spend more than half of the time on garbage, and large messages leave
 // several times their size of it.
 func (a *Account) needsCollection(more int64) bool {
 	q := a.quota
@@ -220,8 +220,10 @@ func (a *Account) needsCollection(more int64) bool {
 		h.exceeded = h.runtime.exceedsLimit()
 	}
 
-	outdated := q.isSudden(more) && time.Now().After(h.shortage.until)
 	holdsMuch := a.share.Load().used+more > q.limit/minorShare
+	lackedRoom := holdsMuch && a.used+more > quietBytes && h.shortage.bytes > 0 &&
+		q.Used()+more+h.shortage.bytes > q.limit
+	outdated := (lackedRoom || q.isSudden(more)) && time.Now().After(h.shortage.until)
 	waits := outdated || (h.exceeded && holdsMuch)
 	if waits && !h.collecting {
 		h.collecting = true

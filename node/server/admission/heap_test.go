@@ -109,6 +109,29 @@ func TestExceededLimit(t *testing.T) {
 	})
 }
 
+// TestShortageOutlastsItsMeasurement: a process that allocates nothing has no collections. The requests that wait must
+// not take that for the end of the shortage, because together they would fill the quota before the next measurement.
+func TestShortageOutlastsItsMeasurement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New(limit, 10)
+		a := open(t, q, alice)
+		process := &fakeRuntime{}
+		process.collected = func() { q.observeHeap(goLimit/100*ceilingPercent-limit/2+q.Used(), goLimit) }
+		process.collected()
+		q.setRuntime(process)
+
+		var all sync.WaitGroup
+		for range 100 {
+			all.Go(func() { _ = a.Await(t.Context(), limit/100, 5*shortageLasts) })
+		}
+		all.Wait()
+
+		if used := q.Used(); used < limit/3 || used > limit/2 {
+			t.Errorf("%d bytes are reserved, and the heap has room for %d", used, limit/2)
+		}
+	})
+}
+
 // TestManyWaitersRetryRarely: each attempt takes the quota's lock and may measure the process. Thousands of waiting
 // requests of one identity make no more attempts than a hundred do.
 func TestManyWaitersRetryRarely(t *testing.T) {
