@@ -138,7 +138,7 @@ func SizesFor(memory int64) Sizes {
 		BlockCacheBytes: memory / 18,
 		CachedKeys:      int(share(36, 192<<20) / cachedKeyBytes),
 		RecentBytes:     int(share(80, 8<<20)),
-		PendingBytes:    int(share(48, 64<<20)),
-		InflightBytes:   int(share(48, 16<<20)),
+		PendingBytes:    int(share(96, 64<<20)),
+		InflightBytes:   int(share(96, 16<<20)),
 	}
 }

@@ -13,7 +13,7 @@ import (
 const (
 	// Large reservations wait while they would take the live memory beyond ceilingPercent. A burst of large writes
 	// needs the rest in log and store, and cannot wait for it.
-	ceilingPercent = 62
+	ceilingPercent = 55
 	// A sudden one that is alone may reach fullPercent, so that the largest response finds room.
 	fullPercent = 82
 	// Beyond dangerPercent, the identities that hold much lose connections.

@@ -179,9 +179,9 @@ func (r *fakeRuntime) collect(bool) { go r.collected() }
 // takes. Identities that hold little keep theirs, even if that is not enough.
 func TestDangerDisconnectsTheLargest(t *testing.T) {
 	const each = 1 << 20
-	q := New(limit, 100)
+	q := New(2*limit, 100)
 	small := open(t, q, bob)
-	for range 60 {
+	for range 90 {
 		if err := open(t, q, alice).Reserve(each - ConnectionBytes); err != nil {
 			t.Fatal(err)
 		}
@@ -192,13 +192,13 @@ func TestDangerDisconnectsTheLargest(t *testing.T) {
 		t.Errorf("%d connections were closed at the mark", got)
 	}
 
-	q.observeHeap(goLimit/100*ceilingPercent+49*each, goLimit)
-	if got := q.dropped.Load(); got != 49 {
-		t.Errorf("%d connections were closed, want 49", got)
+	q.observeHeap(goLimit/100*ceilingPercent+63*each, goLimit)
+	if got := q.dropped.Load(); got != 63 {
+		t.Errorf("%d connections were closed, want 63", got)
 	}
 
 	q.observeHeap(goLimit, goLimit)
-	if small.closed || q.Used() > limit/minorShare+ConnectionBytes {
+	if small.closed || q.Used() > q.limit/minorShare+ConnectionBytes {
 		t.Errorf("%d bytes are left; the small identity is disconnected: %v", q.Used(), small.closed)
 	}
 }
